@@ -226,7 +226,8 @@ func (f *front) carryOut(g *request.Group) {
 	}
 }
 
-// takesTurns reports whether a group's read may take long, and holds no latches.
+// takesTurns reports whether a group's read may take long, and holds no latches. Unlike Group.TakesTurns, it
+// includes small batch gets, because all simulated reads are small.
 func takesTurns(g *request.Group) bool { return g.TakesLong() && !g.Latched() }
 
 // work is how long a long read works before its only checkpoint. It is longer than the time that needs no

@@ -21,6 +21,10 @@ type rawBatchGet struct {
 	req *kvrpcpb.RawBatchGetRequest
 }
 
+func (c rawBatchGet) Needs() (request.Needs, error) {
+	return request.Needs{Snapshot: true, Point: len(c.req.Keys) <= request.FewKeys}, nil
+}
+
 func (c rawBatchGet) Execute(ctx context.Context, snap storage.Snapshot, now time.Time) (request.Result, error) {
 	cf, err := c.ParseCF(c.req.Cf)
 	if err != nil {

@@ -41,6 +41,10 @@ type rawGetKeyTTL struct {
 	req *kvrpcpb.RawGetKeyTTLRequest
 }
 
+func (rawGetKeyTTL) Needs() (request.Needs, error) {
+	return request.Needs{Snapshot: true, Point: true}, nil
+}
+
 func (c rawGetKeyTTL) Execute(_ context.Context, snap storage.Snapshot, now time.Time) (request.Result, error) {
 	if !c.expires() {
 		return request.Result{}, errTTLUnknown

@@ -100,7 +100,7 @@ func (c rawBatchScan) Execute(ctx context.Context, snap storage.Snapshot, now ti
 			err = c.Limits.CheckPairs(len(resp.Kvs)+len(page), size)
 		}
 		if err == nil {
-			err = ctx.Err()
+			err = request.Checkpoint(ctx)
 		}
 		if err != nil {
 			return request.Result{}, err
@@ -140,6 +140,9 @@ func (c rawChecksum) Execute(ctx context.Context, snap storage.Snapshot, now tim
 				sums.TotalBytes += uint64(len(key) + len(value))
 				return true, nil
 			})
+		}
+		if err == nil {
+			err = request.Checkpoint(ctx)
 		}
 		if err != nil {
 			return request.Result{}, err

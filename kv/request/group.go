@@ -101,6 +101,12 @@ func (g *Group) Latched() bool { return len(g.Tasks) > 0 && g.Tasks[0].Latched()
 // TakesLong reports whether the next step may take much longer than that of a short command.
 func (g *Group) TakesLong() bool { return !g.short || len(g.Tasks) == 1 && g.Tasks[0].findsLocks }
 
+// TakesTurns reports whether the group reads in turns with other long reads (Turns). Such a group has one
+// task.
+func (g *Group) TakesTurns() bool {
+	return len(g.Tasks) == 1 && !g.Latched() && !g.Tasks[0].needs.Short && !g.Tasks[0].needs.Point
+}
+
 // StartGroup begins the tasks of a group.
 func (x *Executor) StartGroup(g *Group) Parted {
 	for _, t := range g.Tasks {

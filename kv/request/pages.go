@@ -15,8 +15,12 @@ import (
 // DeadlineStride is the number of keys between two checkpoints.
 const DeadlineStride = 128
 
-// Checkpoint is called by a command that may take long after each DeadlineStride keys. It returns an error if
-// the command must end. The shell may pass a context that waits here until it is the command's turn (Turns).
+// FewKeys is the number of keys up to which a batch get counts as a point request.
+const FewKeys = 16
+
+// Checkpoint is called by a command that may take long after each DeadlineStride keys, and after each of its
+// ranges. It returns an error if the command must end. The shell may pass a context that waits here until it
+// is the command's turn (Turns).
 func Checkpoint(ctx context.Context) error {
 	if shared, ok := ctx.(interface{ Checkpoint() error }); ok {
 		return shared.Checkpoint()

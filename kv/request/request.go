@@ -70,6 +70,8 @@ type Needs struct {
 	// Short is set if the command reads and writes little, and ends after one write at most. It may then share a
 	// snapshot and a write with others (group.go).
 	Short bool
+	// Point is set if the command reads at most FewKeys single keys. It then never waits for a turn.
+	Point bool
 	// Once is set if the client must not repeat the command after an unknown outcome. Clients repeat a request
 	// after each region error, so such an outcome is reported as a text, which clients return to their user.
 	Once bool

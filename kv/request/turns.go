@@ -13,8 +13,9 @@ import "time"
 //  3. Each owner has a queue, and the owners take turns, however many reads each of them has.
 //
 // Turns is a machine like the Executor: it does not block, it is not safe for concurrent use, and the clock
-// is an argument. The shell asks it at each checkpoint of a read (Checkpoint). Commands with latches never
-// take part, because others wait for their latches.
+// is an argument. The shell asks it before a read's first key, because a page may end before its first
+// checkpoint, and then at each checkpoint (Checkpoint). Point requests never take part, nor do commands with
+// latches, because others wait for their latches (Group.TakesTurns).
 type Turns struct {
 	places, running, waiting int
 	owners                   map[string]*readOwner

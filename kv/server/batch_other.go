@@ -22,7 +22,8 @@ import (
 // like point writes, but each in its own call. All others go through the executor, in groups
 // (request.Groups). The receiver performs short ones; each that may take long or wait has its own goroutine.
 
-// maxLongReads limits the number of long reads that one stream performs at the same time.
+// maxLongReads limits the number of long reads that one stream performs at the same time. The same limit
+// applies separately to point reads that have their own goroutine.
 const maxLongReads = 16
 
 // receivedGets keeps the memory of transactions' gets that are answered, for later gets.
@@ -191,12 +192,17 @@ func (st *stream) release(tasks []*request.Task) {
 	}
 }
 
-// turn implements client. A read that still waits for its snapshot does not occupy a place, and neither does
-// a command with latches: it must not wait for a client that reads slowly.
-func (st *stream) turn(ctx context.Context) (leave func(), err error) {
+// room implements client. A read that still waits for its snapshot does not occupy a place, and neither does
+// a command with latches: it must not wait for a client that reads slowly. Point reads have their own places,
+// because a long read keeps its place while it waits for its turn.
+func (st *stream) room(ctx context.Context, long bool) (leave func(), err error) {
+	places := st.pointReads
+	if long {
+		places = st.longReads
+	}
 	select {
-	case st.longReads <- struct{}{}:
-		return func() { <-st.longReads }, nil
+	case places <- struct{}{}:
+		return func() { <-places }, nil
 	case <-ctx.Done():
 		return func() {}, ctx.Err()
 	}

@@ -40,9 +40,9 @@ type stream struct {
 	// caller is the client, and meter counts what it uses.
 	caller rpc.Caller
 	meter  *usage.Meter
-	// work are the stream's goroutines. longReads has an item for each long read in progress.
-	work      *sync.WaitGroup
-	longReads chan struct{}
+	// work are the stream's goroutines. The channels have an item for each of these that reads (room).
+	work                  *sync.WaitGroup
+	longReads, pointReads chan struct{}
 
 	callers callerBatches // used only by the receiver
 	sending sync.Mutex
@@ -88,7 +88,7 @@ func (s *Server) serveStream(conn tikvpb.Tikv_BatchCommandsServer, refusal error
 		server: s, conn: conn, ctx: conn.Context(), sweep: time.NewTimer(time.Hour), refusal: refusal, work: work,
 		caller: s.access.Security.CallerOf(conn.Context()),
 		wake:   make(chan struct{}, 1), idle: make(chan struct{}, 1), over: make(chan struct{}),
-		longReads: make(chan struct{}, maxLongReads),
+		longReads: make(chan struct{}, maxLongReads), pointReads: make(chan struct{}, maxLongReads),
 	}
 	st.meter = s.usage.Open(s.access.clientOf(st.ctx))
 	st.callers.init(s)

@@ -62,8 +62,9 @@ type client interface {
 	flushLarge() error
 	// spawn runs fn on a goroutine that may wait. It returns false if no caller waits for the answers any more.
 	spawn(fn func()) bool
-	// turn waits while too many large reads are in progress. The caller calls leave after its own read.
-	turn(ctx context.Context) (leave func(), err error)
+	// room waits while too many reads of the same kind, long or not, produce or send their answers. The caller
+	// calls leave after its own read.
+	room(ctx context.Context, long bool) (leave func(), err error)
 }
 
 // groupRun performs the steps of a group of tasks (request.Group), for the commands of a message, for single
@@ -119,7 +120,7 @@ func (r *groupRun) run() {
 			r.read(ctx, snap, err)
 			continue
 		}
-		leave, err := r.client.turn(ctx)
+		leave, err := r.client.room(ctx, r.TakesTurns())
 		if err != nil {
 			_ = snap.Close() // nothing was read from it
 		}
@@ -215,15 +216,19 @@ func (r *groupRun) wait(ctx context.Context) {
 
 // read executes the commands on a snapshot, or ends them with err if no snapshot could be taken.
 func (r *groupRun) read(ctx context.Context, snap storage.Snapshot, err error) {
-	now, end, before := r.server.now(), func() {}, r.reading
+	end, before := func() {}, r.reading
 	r.in(&r.waited)
-	if err == nil && !r.Latched() && r.TakesLong() {
-		long := r.server.turns.begin(ctx, r.server.access.ownerOf(r.ctx))
+	if err == nil && r.TakesTurns() {
+		long := r.server.turns.begin(ctx, r.server.access.ownerOfKeys(r.ctx, r.Tasks[0].Owner.(*received).req))
 		ctx, end = long, func() {
 			long.end()
 			r.waited, r.reading = r.waited+long.waited, r.reading-long.waited
 		}
+		if err = long.Checkpoint(); err != nil {
+			_ = snap.Close() // nothing was read from it
+		}
 	}
+	now := r.server.now()
 	for all := false; !all; {
 		latched := r.Latched()
 		all = r.Execute(ctx, snap, err, now)

@@ -92,7 +92,7 @@ func (c *singleCall) written([]*request.Task)    {}
 func (c *singleCall) flushLarge() error          { return nil }
 func (c *singleCall) spawn(fn func()) bool       { c.next <- fn; return true }
 
-func (c *singleCall) turn(context.Context) (leave func(), err error) { return func() {}, nil }
+func (c *singleCall) room(context.Context, bool) (leave func(), err error) { return func() {}, nil }
 
 // perform performs a request, and returns its response. If ctx ends first, the response shows whether the
 // request may still be applied.

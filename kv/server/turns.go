@@ -5,6 +5,7 @@ import (
 	"runtime"
 	runtimemetrics "runtime/metrics"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,7 +13,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc/peer"
 
+	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -20,7 +23,7 @@ import (
 type turns struct {
 	mu      sync.Mutex
 	machine *request.Turns
-	began   time.Time
+	now     func() time.Duration
 	// watching is set while a timer calls adapt. points is the number of point requests at its last call, and
 	// latencies are the counts of the scheduling latencies.
 	watching  bool
@@ -37,7 +40,9 @@ const watchEvery = 100 * time.Millisecond
 const schedLatencies = "/sched/latencies:seconds"
 
 func newTurns(answered func() uint64) *turns {
-	return &turns{machine: request.NewTurns(runtime.GOMAXPROCS(0)), began: time.Now(), answered: answered}
+	began := time.Now()
+	now := func() time.Duration { return time.Since(began) }
+	return &turns{machine: request.NewTurns(runtime.GOMAXPROCS(0)), now: now, answered: answered}
 }
 
 // longRead is the context of a read that may take long. It waits at checkpoints while it is the turn of
@@ -57,14 +62,14 @@ func (s *turns) begin(ctx context.Context, owner string) *longRead {
 	r.state.Wake = func() { r.woken <- struct{}{} }
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.machine.Begin(&r.state, owner, time.Since(s.began))
+	s.machine.Begin(&r.state, owner, s.now())
 	return r
 }
 
 func (r *longRead) end() {
 	r.turns.mu.Lock()
 	defer r.turns.mu.Unlock()
-	r.turns.machine.End(&r.state, time.Since(r.turns.began))
+	r.turns.machine.End(&r.state, r.turns.now())
 }
 
 var errLongReads = &region.ServerIsBusyError{Reason: "too many long reads wait for a processor"}
@@ -73,7 +78,7 @@ var errLongReads = &region.ServerIsBusyError{Reason: "too many long reads wait f
 func (r *longRead) Checkpoint() error {
 	s := r.turns
 	s.mu.Lock()
-	turn := s.machine.Check(&r.state, time.Since(s.began))
+	turn := s.machine.Check(&r.state, s.now())
 	if !s.watching && s.machine.Running() > 0 {
 		s.watching = true
 		time.AfterFunc(watchEvery, s.watch)
@@ -100,7 +105,7 @@ func (s *turns) watch() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	answered := s.answered()
-	s.machine.Adapt(runtime.GOMAXPROCS(0), answered != s.points, late, time.Since(s.began))
+	s.machine.Adapt(runtime.GOMAXPROCS(0), answered != s.points, late, s.now())
 	s.points = answered
 	if s.watching = s.machine.Running() > 0; s.watching {
 		time.AfterFunc(watchEvery, s.watch)
@@ -134,10 +139,21 @@ func (s *turns) readLatencies() time.Duration {
 	return 0
 }
 
-// ownerOf names the client whose reads share one turn: the name in its certificate, or else its connection.
+// ownerOfKeys names the owner whose reads share one turn: the keyspace of the request's first key, or else
+// the client. So a team does not get more turns by starting more programs.
+func (a *Access) ownerOfKeys(ctx context.Context, req request.Request) string {
+	if req.GetContext().GetApiVersion() == keyspace.V2 {
+		if id, ok := keyspace.IDOf(commands.FirstKey(req)); ok {
+			return "keyspace " + strconv.Itoa(int(id))
+		}
+	}
+	return a.ownerOf(ctx)
+}
+
+// ownerOf names a client as an owner of reads: by its certificate, or else by its connection.
 func (a *Access) ownerOf(ctx context.Context) string {
 	if c := a.Security.CallerOf(ctx); c.Name != "" {
-		return c.Name
+		return "certificate " + c.Name
 	}
 	return addressOf(ctx)
 }

@@ -29,6 +29,7 @@ func (c kvScan) Needs() (request.Needs, error) {
 	}
 	needs, err := needsAt(c.req.Version, c.req.Context, nil, r)
 	needs.Passes = c.passing
+	needs.Point = c.req.Limit == 0 // a follower sends such a scan before each get (request.Task.ForLeader)
 	return needs, err
 }
 
