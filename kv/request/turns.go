@@ -11,16 +11,25 @@ import "time"
 //  2. After that, a read needs a place. There are fewer places than processors while point requests arrive.
 //     The read gives its place up after slice if others wait.
 //  3. Each owner has a queue, and the owners take turns, however many reads each of them has.
+//  4. A store with one core cannot keep one free. While point requests arrive, its reads pause after each
+//     slice.
 //
 // Turns is a machine like the Executor: it does not block, it is not safe for concurrent use, and the clock
 // is an argument. The shell asks it before a read's first key, because a page may end before its first
 // checkpoint, and then at each checkpoint (Checkpoint). Point requests never take part, nor do commands with
 // latches, because others wait for their latches (Group.TakesTurns).
 type Turns struct {
+	// OneCore is set if the store's processors share one core.
+	OneCore bool
+
 	places, running, waiting int
 	owners                   map[string]*readOwner
 	// ring are the owners with waiting reads, in the order of their turns.
 	ring []*readOwner
+	// pausing is set while reads must pause. worked is the time that reads with a place have used since the last
+	// pause.
+	pausing bool
+	worked  time.Duration
 }
 
 type readOwner struct {
@@ -56,7 +65,7 @@ const (
 
 const (
 	freeTime, freeEvery = time.Millisecond, 20 * time.Millisecond
-	slice               = time.Millisecond
+	slice, pause        = time.Millisecond, time.Millisecond
 	maxWaitingReads     = 1024
 	// manyOwners is the number of owners from which on those without reads are forgotten.
 	manyOwners = 256
@@ -120,6 +129,16 @@ func (x *Turns) Check(r *LongRead, now time.Duration) Turn {
 	return WaitTurn
 }
 
+// Pause returns how long a read that may continue must first be idle, or 0. The read keeps its place
+// meanwhile, so no other one runs instead.
+func (x *Turns) Pause(r *LongRead, now time.Duration) time.Duration {
+	if !x.pausing || !r.placed || x.worked < slice {
+		return 0
+	}
+	x.worked, r.seen, r.until = 0, now+pause, now+pause+slice
+	return pause
+}
+
 // End removes a read, whether it waits or not.
 func (x *Turns) End(r *LongRead, now time.Duration) {
 	if r.queued {
@@ -152,7 +171,7 @@ func (x *Turns) Adapt(processors int, points bool, late, now time.Duration) {
 	default:
 		most--
 	}
-	x.places = max(1, min(x.places, most))
+	x.places, x.pausing = max(1, min(x.places, most)), x.OneCore && points
 	x.next(now)
 }
 
@@ -167,10 +186,14 @@ func (x *Turns) Places() int { return x.places }
 
 // count adds the work of a read to that of its owner.
 func (x *Turns) count(r *LongRead, now time.Duration) {
+	work := max(0, now-r.seen) // a read may end during its pause
 	if o := r.owner; now-o.since >= freeEvery {
-		o.since, o.used = now, min(now-r.seen, freeEvery)
+		o.since, o.used = now, min(work, freeEvery)
 	} else {
-		o.used += now - r.seen
+		o.used += work
+	}
+	if r.placed {
+		x.worked += work
 	}
 	r.seen = now
 }

@@ -77,6 +77,29 @@ func TestPlacesDependOnPointRequests(t *testing.T) {
 	require.Equal(t, 1, x.Places())
 }
 
+// With one core, reads pause after a slice of work, which may be that of several pages. They do so only while
+// point requests arrive.
+func TestOneCorePauses(t *testing.T) {
+	for _, c := range []struct {
+		oneCore, points bool
+		want            time.Duration
+	}{{true, true, milli}, {true, false, 0}, {false, true, 0}} {
+		x, woken := NewTurns(2), []string{}
+		x.OneCore = c.oneCore
+		x.Adapt(2, c.points, 0, 0)
+		first := begin(x, "a", 0, &woken)
+		require.Equal(t, Continue, x.Check(first, 2*milli))
+		require.Zero(t, x.Pause(first, 2*milli), "its slice has just begun")
+		x.End(first, 2*milli+milli/2)
+		second := begin(x, "a", 3*milli, &woken)
+		require.Equal(t, Continue, x.Check(second, 3*milli))
+		require.Equal(t, Continue, x.Check(second, 3*milli+milli/2))
+		require.Equal(t, c.want, x.Pause(second, 3*milli+milli/2), "%+v", c)
+		require.Equal(t, Continue, x.Check(second, 5*milli))
+		require.Zero(t, x.Pause(second, 5*milli), "a pause is no work")
+	}
+}
+
 func TestTooManyReadsWait(t *testing.T) {
 	x, woken := NewTurns(1), []string{}
 	require.Equal(t, Continue, x.Check(begin(x, "a", 0, &woken), 2*milli))

@@ -45,6 +45,9 @@ func newTurns(answered func() uint64) *turns {
 	return &turns{machine: request.NewTurns(runtime.GOMAXPROCS(0)), now: now, answered: answered}
 }
 
+// WithCores sets the number of cores that the store may use.
+func WithCores(n int) Option { return func(s *Server) { s.turns.machine.OneCore = n == 1 } }
+
 // longRead is the context of a read that may take long. It waits at checkpoints while it is the turn of
 // others.
 type longRead struct {
@@ -96,7 +99,18 @@ func (r *longRead) Checkpoint() error {
 		}
 		r.waited += time.Since(began)
 	}
+	r.pause()
 	return r.Err()
+}
+
+// pause leaves the core to point requests for a moment, if the store has only one.
+func (r *longRead) pause() {
+	s := r.turns
+	s.mu.Lock()
+	idle := s.machine.Pause(&r.state, s.now())
+	s.mu.Unlock()
+	time.Sleep(idle)
+	r.waited += idle
 }
 
 // watch adapts the number of places to the load, and runs again while there are long reads.
