@@ -42,10 +42,16 @@ func (s *Server) ReadRows(req *brpb.BackupRequest, to grpc.ServerStream, sum boo
 	watchdog := time.NewTimer(backupStall) // not stopped at the end, because read may still reset it then
 	read := func() {
 		summary, err := s.readRows(to.Context(), req, func(part *metapb.Region, r *rows.Rows) error {
-			if sum {
+			turn := &backupTurn{turns: s.turns, ctx: to.Context(), owner: s.access.ownerOf(to.Context())}
+			defer turn.end()
+			if r.Visit = turn.visit; sum {
 				return r.SumUp()
 			}
-			file, err := snapfile.NewStream(part, r.Open, backupPace(to.Context(), req.RateLimit))
+			pace := backupPace(to.Context(), req.RateLimit)
+			file, err := snapfile.NewStream(part, r.Open, func(bytes int) error {
+				turn.end()
+				return pace(bytes)
+			})
 			if err != nil {
 				return err
 			}
@@ -70,6 +76,36 @@ func (s *Server) ReadRows(req *brpb.BackupRequest, to grpc.ServerStream, sum boo
 	}
 }
 
+// backupTurn lets a backup take turns with other long reads. Each block of the file is a read of its own,
+// which ends before the backup waits for its rate limit or its client. Otherwise a slow backup would occupy a
+// place that it does not use.
+type backupTurn struct {
+	turns *turns
+	ctx   context.Context
+	owner string
+	read  *longRead // nil between two blocks
+	keys  int       // visited by read
+}
+
+// visit is called before each key. It waits while it is the turn of others.
+func (b *backupTurn) visit() error {
+	if b.read == nil {
+		b.read, b.keys = b.turns.begin(b.ctx, b.owner), 0
+	}
+	if b.keys++; b.keys%request.DeadlineStride != 1 {
+		return nil
+	}
+	return b.read.Checkpoint()
+}
+
+// end releases the backup's place until its next key.
+func (b *backupTurn) end() {
+	if b.read != nil {
+		b.read.end()
+		b.read = nil
+	}
+}
+
 // backupBurst is how many bytes a limited backup sends at once. The store reads and compresses them without a
 // pause, and clients' requests may have to wait meanwhile.
 const backupBurst = 64 << 10
@@ -77,7 +113,7 @@ const backupBurst = 64 << 10
 // backupPace spreads the work for a stream evenly over time. 0 means no limit.
 func backupPace(ctx context.Context, bytesPerSecond uint64) snapfile.Pace {
 	if bytesPerSecond == 0 {
-		return nil
+		return func(int) error { return nil }
 	}
 	limit := rate.NewLimiter(rate.Limit(bytesPerSecond), backupBurst)
 	return func(n int) error {

@@ -9,6 +9,7 @@ import (
 
 	brpb "github.com/pingcap/kvproto/pkg/brpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -86,6 +87,42 @@ func TestBackupStalls(t *testing.T) {
 		time.Sleep(10 * backupStall)
 		require.Greater(t, to.sent, 1)
 	})
+}
+
+// hookedStream calls a function instead of sending a message.
+type hookedStream struct {
+	grpc.ServerStream
+	ctx  context.Context
+	send func()
+}
+
+func (s hookedStream) Context() context.Context { return s.ctx }
+func (s hookedStream) SendMsg(any) error        { s.send(); return nil }
+
+// Backups and their sums wait for their turn, and occupy no place while they send.
+func TestBackupsTakeTurns(t *testing.T) {
+	s := newStandalone(t, memdb.New())
+	mustPut(t, s, engine.Default, "a", "1")
+	for _, c := range []struct{ raw, sum bool }{{true, false}, {true, true}, {false, false}, {false, true}} {
+		srv := NewServer(s)
+		leave := crowd(t, srv, "")
+		sent, ended := false, make(chan error, 1)
+		to := hookedStream{ctx: t.Context(), send: func() {
+			srv.turns.mu.Lock()
+			defer srv.turns.mu.Unlock()
+			sent = true
+			assert.Zero(t, srv.turns.machine.Running(), "%+v", c)
+		}}
+		go func() {
+			req := &brpb.BackupRequest{IsRawKv: c.raw, EndVersion: 1, Context: &kvrpcpb.Context{RegionId: 1}}
+			_, err := srv.ReadRows(req, to, c.sum)
+			ended <- err
+		}()
+		awaitWaiting(t, srv, 1)
+		leave()
+		require.NoError(t, <-ended)
+		require.Equal(t, !c.sum, sent)
+	}
 }
 
 func TestBackupRequestsThatAreRefused(t *testing.T) {

@@ -32,8 +32,10 @@ func crowd(t *testing.T, s *Server, owner string) (leave func()) {
 		require.NoError(t, r.Checkpoint())
 	}
 	return func() {
+		s.turns.mu.Lock() // all end before a waiting read continues
+		defer s.turns.mu.Unlock()
 		for _, r := range reads {
-			r.end()
+			s.turns.machine.End(&r.state, s.turns.now())
 		}
 	}
 }

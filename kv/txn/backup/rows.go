@@ -20,6 +20,9 @@ import (
 type Rows struct {
 	// Summary describes the rows read so far.
 	Summary backup.Summary
+	// Visit is called before each key is read, also one that is omitted. It may wait, and its error ends the
+	// reading. It may be nil.
+	Visit func() error
 
 	snap engine.Snapshot
 	part engine.IterOptions
@@ -34,13 +37,20 @@ func Raw(snap engine.Snapshot, start, end []byte, layout keyspace.Layout, now ti
 	}
 	r.open = func(cf engine.CF) (engine.Source, error) {
 		it, err := snap.NewIterator(cf, r.part)
-		return &rawRows{Iterator: it, summary: &r.Summary, cf: cf, layout: layout}, err
+		return &rawRows{Iterator: it, visit: r.visit, summary: &r.Summary, cf: cf, layout: layout}, err
 	}
 	return r
 }
 
 // Open returns the sorted rows of a column family. Its error is the error of the snapshot.
 func (r *Rows) Open(cf engine.CF) (engine.Source, error) { return r.open(cf) }
+
+func (r *Rows) visit() error {
+	if r.Visit == nil {
+		return nil
+	}
+	return r.Visit()
+}
 
 // SumUp reads all rows, which computes the Summary.
 func (r *Rows) SumUp() error {
@@ -61,6 +71,7 @@ func (r *Rows) SumUp() error {
 // rawRows are the raw values of a column family.
 type rawRows struct {
 	engine.Iterator
+	visit   func() error
 	summary *backup.Summary
 	cf      engine.CF
 	layout  keyspace.Layout
@@ -85,6 +96,9 @@ func (r *rawRows) Next() bool {
 }
 
 func (r *rawRows) move() bool {
+	if r.err = r.visit(); r.err != nil {
+		return false
+	}
 	if r.begun {
 		return r.Iterator.Next()
 	}

@@ -30,6 +30,7 @@ func At(snap storage.Snapshot, start, end []byte, since, at uint64) *Rows {
 		}
 		return &versions{
 			records: records, values: values{snap: snap, part: r.part}, since: since, at: at, summary: &r.Summary,
+			visit: r.visit,
 		}, nil
 	}
 	return r
@@ -47,6 +48,7 @@ func (nothing) Close() error  { return nil }
 type versions struct {
 	records    *mvcc.Scanner
 	values     values
+	visit      func() error
 	since, at  uint64
 	summary    *backup.Summary
 	key, value []byte
@@ -60,6 +62,9 @@ func (v *versions) Value() []byte { return v.value }
 // Next moves to the next row.
 func (v *versions) Next() bool {
 	for v.err == nil {
+		if v.err = v.visit(); v.err != nil {
+			return false
+		}
 		if v.key, _, v.err = v.records.Next(); v.err != nil || v.key == nil {
 			return false
 		}
