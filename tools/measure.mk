@@ -85,7 +85,7 @@ changes-long:
 # scans.
 FAIR = 8s
 fairness:
-	SHOAL_FAIRNESS=$(FAIR) go test ./test/fairness -count=1 -v -run GetsBesideScans
+	SHOAL_FAIRNESS=$(FAIR) go test ./test/fairness -count=1 -timeout 0 -v -run GetsBesideScans
 
 # How fast a region's data moves from disk to disk; SHOAL_RATE_MIB sets the amount.
 snapshot-rate:

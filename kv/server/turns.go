@@ -126,15 +126,20 @@ func (s *turns) watch() {
 	}
 }
 
-// readLatencies returns the scheduling latency that 99 % of the goroutines have not exceeded since the last
-// call. Only watch calls it, which never runs twice at the same time.
-func (s *turns) readLatencies() time.Duration {
+// allLatencies returns the scheduling latencies since the start of the process.
+func allLatencies() *runtimemetrics.Float64Histogram {
 	sample := []runtimemetrics.Sample{{Name: schedLatencies}}
 	runtimemetrics.Read(sample)
 	if sample[0].Value.Kind() != runtimemetrics.KindFloat64Histogram {
-		return 0
+		return &runtimemetrics.Float64Histogram{}
 	}
-	h := sample[0].Value.Float64Histogram()
+	return sample[0].Value.Float64Histogram()
+}
+
+// readLatencies returns the scheduling latency that 99 % of the goroutines have not exceeded since the last
+// call. Only watch calls it, which never runs twice at the same time.
+func (s *turns) readLatencies() time.Duration {
+	h := allLatencies()
 	fresh, all := slices.Clone(h.Counts), uint64(0)
 	for i := range fresh {
 		if i < len(s.latencies) {
@@ -187,12 +192,15 @@ var (
 		[]string{"state"}, nil)
 	longWaitsDesc = prometheus.NewDesc("shoal_server_long_read_waits_total",
 		"Times that a long read has waited for its turn.", nil, nil)
+	processorWaitDesc = prometheus.NewDesc("shoal_server_processor_wait_seconds",
+		"How long goroutines that could run have waited for one of Go's processors; a sample of them.", nil, nil)
 )
 
 // Describe implements prometheus.Collector.
 func (s *turns) Describe(ch chan<- *prometheus.Desc) {
 	ch <- longReadsDesc
 	ch <- longWaitsDesc
+	ch <- processorWaitDesc
 }
 
 // Collect implements prometheus.Collector.
@@ -207,4 +215,23 @@ func (s *turns) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(longReadsDesc, prometheus.GaugeValue, float64(g.n), g.state)
 	}
 	ch <- prometheus.MustNewConstMetric(longWaitsDesc, prometheus.CounterValue, float64(s.waits.Load()))
+	ch <- processorWaits(allLatencies())
+}
+
+// processorWaits converts the scheduling latencies to a metric. The collector of Prometheus' library has no
+// bound between 1 and 10 ms. The sum is a lower limit, because the runtime only counts.
+func processorWaits(h *runtimemetrics.Float64Histogram) prometheus.Metric {
+	count, sum, buckets := uint64(0), 0.0, make(map[float64]uint64)
+	// The bounds are powers of two in nanoseconds, like some of the runtime's: from 16 µs to 1 s.
+	for bound, i := time.Duration(1<<14), 0; bound <= 1<<30; bound *= 2 {
+		for ; i < len(h.Counts) && h.Buckets[i] < bound.Seconds(); i++ {
+			count += h.Counts[i]
+		}
+		buckets[bound.Seconds()] = count
+	}
+	count = 0
+	for i, n := range h.Counts {
+		count, sum = count+n, sum+float64(n)*max(0, h.Buckets[i])
+	}
+	return prometheus.MustNewConstHistogram(processorWaitDesc, count, sum, buckets)
 }

@@ -70,16 +70,16 @@ func TestGetsBesideScans(t *testing.T) {
 	short := min(each, usual)
 	bench(short, "--workload", "read", "--clients", "16", "--loaded=false")()
 
-	report := func(name string, r result, before buckets) {
+	report := func(name string, r result, before *latencies) {
 		fmt.Printf("%-22s %8.0f/s   client p99 %8.2f ms", name, r.Total.PerSecond, float64(r.Total.P99)/1000)
 		if before != nil {
-			fmt.Printf("   inside the stores p99 %8.2f ms", 1000*getsOf(t, c).since(before).quantile(0.99))
+			before.printSince(t, c)
 		}
 		fmt.Println()
 	}
-	before := getsOf(t, c)
+	before := latenciesOf(t, c)
 	report("gets alone", bench(short, gets...)(), before)
-	before = getsOf(t, c)
+	before = latenciesOf(t, c)
 	scanning := bench(each, scans...)
 	report("gets beside scans", bench(each, gets...)(), before)
 	report("scans beside gets", scanning(), nil)
@@ -126,13 +126,35 @@ func sum(t *testing.T, c *process.Cluster, pattern string) (all float64) {
 	return all
 }
 
-var getBucket = regexp.MustCompile(`tikv_grpc_msg_duration_seconds_bucket\{type="raw_get",le="([0-9.e+-]+)"\} (\S+)`)
+// latencies are the times of all stores. The duration of a get begins when its goroutine has a processor, so
+// the waits of all goroutines for a processor are reported beside it.
+type latencies struct{ gets, waits buckets }
 
-// getsOf returns the durations of all gets inside the stores.
-func getsOf(t *testing.T, c *process.Cluster) buckets {
-	all := buckets{}
+func latenciesOf(t *testing.T, c *process.Cluster) *latencies {
+	l := &latencies{
+		gets:  bucketsOf(t, c, `tikv_grpc_msg_duration_seconds_bucket{type="raw_get",`),
+		waits: bucketsOf(t, c, `shoal_server_processor_wait_seconds_bucket{`),
+	}
+	require.NotEmpty(t, l.gets)
+	if os.Getenv(serverEnv) == "" { // another build may lack the metric
+		require.NotEmpty(t, l.waits)
+	}
+	return l
+}
+
+func (l *latencies) printSince(t *testing.T, c *process.Cluster) {
+	now := latenciesOf(t, c)
+	fmt.Printf("   inside the stores p99 %8.2f ms", 1000*now.gets.since(l.gets).quantile(0.99))
+	if len(now.waits) > 0 {
+		fmt.Printf("   wait for a processor p99 %8.2f ms", 1000*now.waits.since(l.waits).quantile(0.99))
+	}
+}
+
+// bucketsOf adds up a histogram of all stores. Its lines begin with prefix.
+func bucketsOf(t *testing.T, c *process.Cluster, prefix string) buckets {
+	all, line := buckets{}, regexp.MustCompile(regexp.QuoteMeta(prefix)+`le="([0-9.e+-]+)"\} (\S+)`)
 	for i := range c.Status {
-		for _, m := range getBucket.FindAllStringSubmatch(metricsOf(t, c, i), -1) {
+		for _, m := range line.FindAllStringSubmatch(metricsOf(t, c, i), -1) {
 			bound, err := strconv.ParseFloat(m[1], 64)
 			require.NoError(t, err)
 			n, err := strconv.ParseFloat(m[2], 64)
@@ -140,7 +162,6 @@ func getsOf(t *testing.T, c *process.Cluster) buckets {
 			all[bound] += n
 		}
 	}
-	require.NotEmpty(t, all)
 	return all
 }
 
