@@ -31,8 +31,8 @@ import (
 type Limits struct {
 	// Memory limits the size of all queues. Beyond it, the region with the most bytes loses its feeds.
 	Memory int
-	// Stream limits the queue of one stream. Beyond it, no new pages are read for it, and a change from the log
-	// ends its feed.
+	// Stream limits the queue of one stream. Beyond half of it, no new pages are read for the stream. Beyond
+	// all of it, a change from the log ends its feed.
 	Stream int
 	// Pages is the number of pages that are read at the same time, and Page the size of one.
 	Pages, Page int
@@ -147,6 +147,8 @@ type registration struct {
 	// queued is the size of its rows in the stream's queue, and sentAt when it has sent a resolved timestamp.
 	queued int
 	sentAt time.Duration
+	// announced is the number of its resolved timestamps in the queue.
+	announced int
 }
 
 // delayed is a registration that is refused, or repeated, later.
@@ -366,7 +368,7 @@ func (m *Machine) startPages() {
 	for _, r := range m.waiting {
 		switch {
 		case r.ended:
-		case m.pages < m.limits.Pages && (r.to.bytes+r.to.promised < m.limits.Stream):
+		case m.pages < m.limits.Pages && m.fitsPage(r.to):
 			r.waits = false
 			m.pages++
 			r.to.promised += m.limits.Page

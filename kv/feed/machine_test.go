@@ -296,7 +296,7 @@ func TestSlowClientLosesItsFeeds(t *testing.T) {
 	r.register(1, 1)
 	r.take()
 	r.holds = true
-	for range 6 {
+	for range 2 {
 		r.write(1, "a", value, ts)
 	}
 	r.register(2, 1)
@@ -305,6 +305,36 @@ func TestSlowClientLosesItsFeeds(t *testing.T) {
 	require.Len(t, r.pages, 1, "a page was requested for a stream without room")
 	r.take()
 	require.Len(t, r.pages, 2)
+}
+
+// A scan whose client is slow leaves room for changes from the log.
+func TestScanDoesNotCongestItsStream(t *testing.T) {
+	r := newRig(t, func(l *Limits) { l.Stream, l.Page = 8000, 1000 })
+	r.register(1, 1)
+	r.holds = true
+	r.register(2, 1)
+	for n := byte(1); len(r.pages) > 0; n++ {
+		q := r.pages[0]
+		r.pages = r.pages[1:]
+		row := &Row{Key: []byte{n}, Value: make([]byte, 871), CommitTS: 7}
+		r.m.PageRead(r.now, q, &Page{Index: r.index, Rows: []*Row{row}, Next: Cursor{Key: []byte{n + 1}}}, nil)
+		r.settle()
+	}
+	require.Positive(t, r.m.Stats().Bytes)
+	r.write(1, "a", "1", 20)
+	require.Len(t, r.observers, 2, "both feeds continue")
+}
+
+func TestResolvedTimestampsDoNotFillTheQueue(t *testing.T) {
+	r := newRig(t)
+	r.register(1, 1)
+	r.take()
+	for ts := range uint64(3 * maxAnnounced) {
+		r.tick(time.Second, 20+ts)
+	}
+	require.Len(t, r.take(), maxAnnounced)
+	r.tick(time.Second, 1000)
+	require.Equal(t, uint64(1000), r.take()[0].Resolved)
 }
 
 func TestLargestRegionEndsWithoutMemory(t *testing.T) {
@@ -332,7 +362,9 @@ func TestStalledStreamEnds(t *testing.T) {
 	_, err := r.m.Take(1)
 	require.NoError(t, err)
 	r.write(1, "a", "1", 30)
+	require.False(t, r.m.Stalled(1))
 	r.tick(6*time.Minute, 40)
+	require.True(t, r.m.Stalled(1))
 	_, err = r.m.Take(1)
 	require.ErrorIs(t, err, ErrStalled)
 }
@@ -374,6 +406,17 @@ func TestNewFeedWaitsForTheEndOfAMerge(t *testing.T) {
 	}
 	r.tick(time.Second, 0)
 	require.IsType(t, &region.MergingError{}, r.only().Err)
+}
+
+func TestDeregisterDuringAMerge(t *testing.T) {
+	r := newRig(t)
+	r.merging = true
+	r.register(1, 1)
+	r.m.Deregister(r.now, 1, 1, 1)
+	require.IsType(t, &region.NotFoundError{}, r.only().Err)
+	r.merging = false
+	r.tick(time.Second, 0)
+	require.Empty(t, r.take())
 }
 
 func TestMessagesHaveLimits(t *testing.T) {

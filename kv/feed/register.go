@@ -164,7 +164,11 @@ func (m *Machine) Deregister(now time.Duration, streamID, requestID, regionID ui
 		}
 	}
 	m.later = slices.DeleteFunc(m.later, func(d delayed) bool {
-		return d.err == nil && d.r.to == m.streams[streamID] && d.r.RequestID == requestID &&
+		waits := d.err == nil && d.r.to == m.streams[streamID] && d.r.RequestID == requestID &&
 			(regionID == 0 || regionID == d.r.RegionID)
+		if waits { // for the end of a merge
+			m.push(d.r, item{of: d.r, err: &region.NotFoundError{RegionID: d.r.RegionID}})
+		}
+		return waits
 	})
 }

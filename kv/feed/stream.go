@@ -59,6 +59,10 @@ const (
 	maxMessageEvents = 64
 )
 
+// maxAnnounced limits the resolved timestamps of one feed in the queue. Without it, idle feeds would fill the
+// memory while their client receives nothing. A later timestamp includes those that were left out.
+const maxAnnounced = 32
+
 // ErrStalled ends a stream whose client receives nothing.
 var ErrStalled = errors.New("the client has received nothing for too long")
 
@@ -70,9 +74,13 @@ func (m *Machine) Pending() bool {
 // hasRoom reports whether a page can be read for one of the waiting feeds.
 func (m *Machine) hasRoom() bool {
 	return m.pages < m.limits.Pages && slices.ContainsFunc(m.waiting, func(r *registration) bool {
-		return !r.ended && r.to.bytes+r.to.promised < m.limits.Stream
+		return !r.ended && m.fitsPage(r.to)
 	})
 }
+
+// fitsPage reports whether a page may be read for a stream. Pages fill only half of its queue. Otherwise a
+// scan would leave no room for the next change from the log, which would end its feed.
+func (m *Machine) fitsPage(s *stream) bool { return s.bytes+s.promised < m.limits.Stream/2 }
 
 // Open adds the stream of a client.
 func (m *Machine) Open(now time.Duration, id uint64) { m.streams[id] = &stream{id: id, movedAt: now} }
@@ -167,9 +175,10 @@ func (m *Machine) pushResolved(feeds []*registration) {
 	at := make(map[group]int)
 	var groups []item
 	for _, r := range feeds {
-		if r.ended {
+		if r.ended || r.announced == maxAnnounced {
 			continue
 		}
+		r.announced++
 		g := group{r.to, r.RequestID, r.resolved}
 		i, ok := at[g]
 		if !ok {
@@ -223,6 +232,13 @@ func (m *Machine) checkStreams() {
 	for _, s := range m.streams { // order-free: each by itself
 		s.stalled = s.stalled || len(s.items) > 0 && m.now-s.movedAt > m.limits.Stall
 	}
+}
+
+// Stalled reports whether a stream must end with ErrStalled. Take returns this error too, but a sender that
+// waits for its client does not call Take.
+func (m *Machine) Stalled(id uint64) bool {
+	s := m.streams[id]
+	return s != nil && s.stalled
 }
 
 // Waits reports whether a stream has something to send.
@@ -280,6 +296,7 @@ func (m *Machine) Take(id uint64) (*Message, error) {
 // are none.
 func (msg *Message) resolve(i *item) bool {
 	for _, r := range i.feeds {
+		r.announced--
 		if !r.ended {
 			msg.Regions = append(msg.Regions, r.RegionID)
 		}

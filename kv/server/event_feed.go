@@ -83,7 +83,7 @@ func (s changeDataService) EventFeed(to cdcpb.ChangeData_EventFeedServer) error 
 
 // serveFeeds ends when the client closes its side, and the feeds with it.
 func (s *Server) serveFeeds(to cdcpb.ChangeData_EventFeedServer) error {
-	id, waiting := s.feeds.open(addressOf(to.Context()))
+	id, stream := s.feeds.open(addressOf(to.Context()))
 	defer s.feeds.close(id)
 	ctx, cancel := context.WithCancel(to.Context())
 	defer cancel()
@@ -95,7 +95,7 @@ func (s *Server) serveFeeds(to cdcpb.ChangeData_EventFeedServer) error {
 	if !s.lifecycle.startUnlessDrained(receive) {
 		return errStopping
 	}
-	if err := s.feeds.send(ctx, id, waiting, s.whileGranted(to)); err != nil {
+	if err := s.sendFeeds(ctx, to, id, stream); err != nil {
 		if stderrors.Is(err, feed.ErrStalled) {
 			err = status.Error(codes.DeadlineExceeded, err.Error())
 		}
@@ -106,6 +106,22 @@ func (s *Server) serveFeeds(to cdcpb.ChangeData_EventFeedServer) error {
 		return err
 	default:
 		return to.Context().Err()
+	}
+}
+
+// sendFeeds sends until ctx ends or the stream stalls. The sender has its own goroutine: while the client
+// receives nothing, Send blocks until the handler of the stream returns.
+func (s *Server) sendFeeds(ctx context.Context, to cdcpb.ChangeData_EventFeedServer, id uint64, stream feedStream,
+) error {
+	sent := make(chan error, 1)
+	if !s.lifecycle.startUnlessDrained(func() { sent <- s.feeds.send(ctx, id, stream.waiting, s.whileGranted(to)) }) {
+		return errStopping
+	}
+	select {
+	case err := <-sent:
+		return err
+	case <-stream.stalled:
+		return feed.ErrStalled
 	}
 }
 

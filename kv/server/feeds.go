@@ -54,10 +54,10 @@ type Feeds struct {
 	watching map[uint64]func() // ends the frequent pairs of a region
 }
 
-// feedStream is a client's stream. waiting wakes its sender.
+// feedStream is a client's stream. waiting wakes its sender, and stalled its handler.
 type feedStream struct {
-	waiting chan struct{}
-	client  string
+	waiting, stalled chan struct{}
+	client           string
 }
 
 // feedInputs are the queued inputs of the machine.
@@ -216,8 +216,10 @@ func (f *Feeds) step(now time.Duration, tick bool) {
 		f.machine.Deliver(now)
 	}
 	for id, s := range f.streams {
-		if f.machine.Waits(id) {
-			wakeSender(s.waiting)
+		if f.machine.Stalled(id) {
+			wakeStream(s.stalled)
+		} else if f.machine.Waits(id) {
+			wakeStream(s.waiting)
 		}
 	}
 }
@@ -228,9 +230,9 @@ func (f *Feeds) pair(regionID uint64) (feed.Pair, bool) {
 	return feed.Pair{Index: p.Index, Timestamp: p.Timestamp, Version: p.Version, Heard: heard}, ok
 }
 
-func wakeSender(waiting chan struct{}) {
+func wakeStream(ch chan struct{}) {
 	select {
-	case waiting <- struct{}{}:
+	case ch <- struct{}{}:
 	default:
 	}
 }
@@ -280,16 +282,15 @@ func (f *Feeds) read(regionID uint64, use func(storage.Snapshot) error) error {
 	return err
 }
 
-// open adds the stream of a client. Its sender waits on the channel.
-func (f *Feeds) open(client string) (id uint64, waiting <-chan struct{}) {
+// open adds the stream of a client.
+func (f *Feeds) open(client string) (id uint64, s feedStream) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.lastID++
-	ch := make(chan struct{}, 1)
-	f.streams[f.lastID] = feedStream{ch, client}
-	id = f.lastID
+	id, s = f.lastID, feedStream{make(chan struct{}, 1), make(chan struct{}, 1), client}
+	f.streams[id] = s
 	f.call(func(m *feed.Machine, now time.Duration) { m.Open(now, id) })
-	return id, ch
+	return id, s
 }
 
 func (f *Feeds) close(id uint64) {
