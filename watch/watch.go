@@ -133,6 +133,8 @@ type Watcher struct {
 	resets   []Range
 	waiting  int
 	returned uint64
+	// handled is the Resolved of the last batch after which the program has called Next again.
+	handled uint64
 	// resumed is when the watcher last began to receive again, after it had waited for Next.
 	resumed time.Time
 	// raw is set if the watcher follows raw keys: those of a keyspace, or all, once a store reports that the
@@ -220,6 +222,7 @@ func (w *Watcher) Next(ctx context.Context) (Batch, error) {
 func (w *Watcher) take() (b Batch, ok bool, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.handled = w.returned
 	if w.err != nil {
 		return b, false, w.err
 	}
@@ -251,11 +254,12 @@ func (w *Watcher) Close() error {
 	return nil
 }
 
-// needed returns the timestamp above which the program has not received all changes.
+// needed returns the timestamp from which the program may have to continue. The last batch does not count
+// until the program calls Next again: it may fail to save that batch, and then continues from the one before.
 func (w *Watcher) needed() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return max(w.returned, w.options.From)
+	return max(w.handled, w.options.From)
 }
 
 // fail ends the watcher with its first error.

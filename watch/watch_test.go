@@ -1,11 +1,14 @@
 package watch
 
 import (
+	"context"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/watch/progress"
 )
 
 func TestStoredRange(t *testing.T) {
@@ -39,4 +42,19 @@ func TestRangesOfKeyspaces(t *testing.T) {
 		require.Equal(t, "user/", string(s.boundary(start)))
 		require.Equal(t, "user0", string(s.boundary(end)))
 	}
+}
+
+// A program that cannot save a batch continues from the batch before, so the barrier must stay there.
+func TestBarrierStaysBeforeTheLastBatch(t *testing.T) {
+	w := &Watcher{options: Options{From: 5}, ranges: progress.New(nil, nil, 10)}
+	w.room = sync.NewCond(&w.mu)
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	b, err := w.Next(ctx)
+	require.NoError(t, err)
+	require.Equal(t, uint64(10), b.Resolved)
+	require.Equal(t, uint64(5), w.needed())
+	_, err = w.Next(ctx)
+	require.ErrorIs(t, err, context.Canceled)
+	require.Equal(t, uint64(10), w.needed())
 }
