@@ -309,11 +309,12 @@ func (p *changePrinter) encode(value []byte) (*string, error) {
 // resolvedEvery is how often a program learns a new timestamp while nothing changes.
 const resolvedEvery = 10 * time.Second
 
-// printResolved prints, for programs, the timestamp up to which all changes were printed: after changes as
-// soon as they are complete, and otherwise every resolvedEvery.
+// printResolved prints, for programs, the timestamp up to which all changes were printed: each new one until
+// it has passed the printed changes, and otherwise every resolvedEvery. It must not wait for the newest
+// change, because under steady writes there is always a newer one.
 func (p *changePrinter) printResolved() error {
-	complete := p.news && p.resolved >= p.printed || p.until > 0 && p.resolved >= p.until
-	if p.output != asJSON || p.resolved <= p.told || !complete && time.Since(p.toldAt) < resolvedEvery {
+	due := p.news || p.told < p.printed || p.until > 0 && p.resolved >= p.until
+	if p.output != asJSON || p.resolved <= p.told || !due && time.Since(p.toldAt) < resolvedEvery {
 		return nil
 	}
 	p.told, p.toldAt, p.news = p.resolved, time.Now(), false
