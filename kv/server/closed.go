@@ -48,12 +48,16 @@ type closer struct {
 	events chan func()
 	leader *closed.Leader
 	held   abandoned
+	// requestedAt is when this store last requested pairs of other leaders (closed_raw.go).
+	requestedAt machine.Instant
 
 	mu       sync.Mutex
 	replicas *closed.Replicas
 	// watched has the regions with feeds, and how many each has.
 	watched     map[uint64]int
 	subscribers map[*func()]struct{}
+	// requested has the regions with feeds on other stores, and when these last requested pairs.
+	requested map[uint64]machine.Instant
 	// holders are the locks that hold timestamps back, as of the last tick, and latest its timestamp.
 	holders []closed.Held
 	latest  uint64
@@ -66,7 +70,7 @@ func WithClosed(o ClosedOptions) Option {
 		s.closed = &closer{
 			ClosedOptions: o, server: s, events: make(chan func()), leader: closed.NewLeader(s.storeID),
 			replicas: closed.NewReplicas(s.storeID, o.View), watched: make(map[uint64]int),
-			subscribers: make(map[*func()]struct{}),
+			subscribers: make(map[*func()]struct{}), requested: make(map[uint64]machine.Instant),
 		}
 		s.rules.Closed = o.At
 	}
@@ -104,7 +108,7 @@ func (c *closer) run() {
 func (c *closer) interval() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.watched) > 0 {
+	if len(c.watched)+len(c.requested) > 0 {
 		return closed.EveryWatched
 	}
 	return closed.Every
@@ -127,11 +131,14 @@ func (c *closer) tick(ctx context.Context) {
 	now, txn := c.Clock(), c.Transactions()
 	c.mu.Lock()
 	c.replicas.Tick(now, c.Heard())
-	watched := maps.Clone(c.watched)
+	maps.DeleteFunc(c.requested, func(_ uint64, at machine.Instant) bool { return now-at > requestLasts })
 	c.mu.Unlock()
 	defer c.ticked()
-	if !txn && len(watched) == 0 {
-		return
+	var watched map[uint64]bool
+	if !txn {
+		if watched = c.watchedRaw(ctx, now); len(watched) == 0 {
+			return
+		}
 	}
 	ts, err := c.server.fetchTimestamp(ctx)
 	if err != nil {
@@ -143,7 +150,7 @@ func (c *closer) tick(ctx context.Context) {
 	}
 	c.leader.Begin()
 	t.Snapshot, t.Led = c.Led(func(v *machine.RegionView) bool {
-		return (txn || watched[v.Region.Id] > 0) && c.leader.Due(v, now)
+		return (txn || watched[v.Region.Id]) && c.leader.Due(v, now)
 	})
 	pairs, long := c.leader.Tick(&t)
 	c.show(ts)
@@ -318,6 +325,7 @@ func (s *Server) CheckLeader(ctx context.Context,
 	}
 	c.mu.Lock()
 	resp := c.replicas.Receive(req)
+	c.noteRequests(req)
 	c.mu.Unlock()
 	c.ticked()
 	return resp, nil
