@@ -195,6 +195,8 @@ func TestConfirmation(t *testing.T) {
 	require.Empty(t, r.l.Answered(4, yes(200)), "a learner")
 	require.Equal(t, []Closed{{7, 6, Pair{r.applied, 200, 5}}}, r.l.Answered(3, yes(200)))
 	require.Empty(t, r.l.Answered(2, yes(200)), "it is already published")
+	closed, _, _ = r.tick(250)
+	require.Empty(t, closed, "the votes for the last pair do not count")
 
 	r.view.Region = regionOf(7, 5, "", "")
 	r.view.Region.Peers = r.view.Region.Peers[:1]

@@ -25,21 +25,22 @@ type question struct {
 	open bool
 	pair Closed
 	// tick is the timestamp of the pair's tick: only answers to requests of this or a later tick count.
-	tick   uint64
+	tick uint64
+	// voters are those of the region of.
+	of     *metapb.Region
 	voters quorum.JointConfig
 	votes  map[uint64]bool
 }
 
 // ask makes a pair wait for confirmation. It returns true if the leader is the only voter.
 func (q *question) ask(pair Closed, tick uint64, v *machine.RegionView) (confirmed bool) {
-	members := rules.ConfStateOf(v.Region)
-	*q = question{
-		open: true, pair: pair, tick: tick,
-		voters: quorum.JointConfig{
-			quorum.NewMajority(members.Voters...), quorum.NewMajority(members.VotersOutgoing...),
-		},
-		votes: map[uint64]bool{v.PeerID: true},
+	if q.of != v.Region { // idle regions ask again and again, with the same members
+		members := rules.ConfStateOf(v.Region)
+		q.of, q.votes = v.Region, make(map[uint64]bool)
+		q.voters = quorum.JointConfig{quorum.NewMajority(members.Voters...), quorum.NewMajority(members.VotersOutgoing...)}
 	}
+	clear(q.votes)
+	q.open, q.pair, q.tick, q.votes[v.PeerID] = true, pair, tick, true
 	return q.confirmed()
 }
 

@@ -29,6 +29,8 @@ type Replicas struct {
 	// least is the result of Least for all regions, until changed is set.
 	least   uint64
 	changed bool
+	// forgetAt is when Tick next looks for replicas that are gone.
+	forgetAt machine.Instant
 	silence
 }
 
@@ -200,7 +202,10 @@ func (s *Replicas) Least(start, end []byte) uint64 {
 		return s.least
 	}
 	least, asked := uint64(math.MaxUint64), &metapb.Region{StartKey: start, EndKey: end}
-	for id := range s.regions { // order-free: a minimum
+	for id, known := range s.regions { // order-free: a minimum
+		if known.counts.Timestamp >= least {
+			continue // look cannot lower it, and costs most of this loop
+		}
 		r, _ := s.look(id)
 		if r != nil && r.counts.Timestamp > 0 && region.Overlaps(r.region, asked) {
 			least = min(least, r.counts.Timestamp)
@@ -230,15 +235,25 @@ func (s *Replicas) Slowest(leads bool) (slowest Closed) {
 	return slowest
 }
 
+// forgetEvery is how often the memory of replicas that are gone is freed. All methods ignore such replicas.
+const forgetEvery = machine.Instant(30 * time.Second)
+
 // Tick forgets the replicas that are gone. heard is when the store last heard from the scheduler.
 func (s *Replicas) Tick(now, heard machine.Instant) {
+	if now >= s.forgetAt {
+		s.forgetAt = now + forgetEvery
+		s.forget()
+	}
+	s.changed = true
+	s.silence.tick(s, now, heard)
+}
+
+func (s *Replicas) forget() {
 	for id, r := range s.regions { // order-free: each replica is judged alone
 		if v := s.view(id); v == nil || v.Gone || v.PeerID != r.peerID {
 			delete(s.regions, id)
 		}
 	}
-	s.changed = true
-	s.silence.tick(s, now, heard)
 }
 
 // silence protects readers from gc while the store does not hear from the scheduler. Versions may be deleted

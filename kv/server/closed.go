@@ -153,12 +153,13 @@ func (c *closer) tick(ctx context.Context) {
 		return (txn || watched[v.Region.Id]) && c.leader.Due(v, now)
 	})
 	pairs, long := c.leader.Tick(&t)
-	c.show(ts)
+	held := c.leader.Held()
+	c.show(held, ts)
 	c.searchOn(ctx, t.Snapshot, long)
 	c.publish(pairs)
 	c.send(ctx, ts)
 	if txn {
-		c.endAbandoned(ctx, ts)
+		c.endAbandoned(ctx, held, ts)
 		c.report(ctx)
 	}
 }
@@ -260,8 +261,7 @@ func (c *closer) least(r *kvrpcpb.KeyRange) uint64 {
 }
 
 // show updates what administrators see.
-func (c *closer) show(ts uint64) {
-	held := c.leader.Held()
+func (c *closer) show(held []closed.Held, ts uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.holders, c.latest = held, ts

@@ -25,10 +25,10 @@ const (
 type abandoned map[uint64]machine.Instant
 
 // endAbandoned ends the expired transactions of those regions whose timestamps they hold back.
-func (c *closer) endAbandoned(ctx context.Context, ts uint64) {
+func (c *closer) endAbandoned(ctx context.Context, held []closed.Held, ts uint64) {
 	now, before := c.Clock(), c.held
 	c.held = make(abandoned)
-	for _, h := range c.leader.Held() {
+	for _, h := range held {
 		next, known := before[h.RegionID]
 		if known {
 			c.held[h.RegionID] = next

@@ -91,8 +91,7 @@ func appliedIndex(snap engine.Snapshot, regionID uint64) (uint64, error) {
 }
 
 // Led takes one snapshot for those regions that this store leads and the caller wants, ordered by ID. The
-// caller closes the snapshot, which is nil if there is no such region. The applied index comes from the
-// snapshot: that of a view may be older.
+// caller closes the snapshot, which is nil if there is no such region.
 func (s *Storage) Led(wants func(*machine.RegionView) bool) (engine.Snapshot, []machine.Led) {
 	var before []*machine.RegionView
 	s.router.Views(func(_ uint64, v *machine.RegionView) bool {
@@ -115,9 +114,19 @@ func (s *Storage) Led(wants func(*machine.RegionView) bool) (engine.Snapshot, []
 		if !v.StillLeads(before[i]) {
 			continue
 		}
-		if applied, err := appliedIndex(snap, v.Region.Id); err == nil { // after an error the timestamp does not move
+		if applied, err := appliedBetween(snap, before[i], v); err == nil { // after an error the timestamp does not move
 			led = append(led, machine.Led{RegionView: v, Applied: applied, Leased: v.StillHolds(before[i], now)})
 		}
 	}
 	return snap, led
+}
+
+// appliedBetween returns the applied index in a snapshot that was taken between two views. The index of a
+// view may be older, unless the peer has hibernated all the time. A peer hibernates only when it has applied
+// its whole log, and it publishes a new view when it wakes, before it applies another entry.
+func appliedBetween(snap engine.Snapshot, before, after *machine.RegionView) (uint64, error) {
+	if before == after && after.Asleep {
+		return after.Log.Applied, nil
+	}
+	return appliedIndex(snap, after.Region.Id)
 }
