@@ -119,6 +119,28 @@ func TestKeyspacesOfEarlierReleases(t *testing.T) {
 	require.Contains(t, ctl(t, "keyspace", "show", "closed"), "DISABLED")
 }
 
+// A restore of the whole cluster is interrupted, and then one keyspace is restored and used. The first
+// command must not continue and overwrite it.
+func TestRestoreOfAKeyspaceEndsAnInterruptedOne(t *testing.T) {
+	const dir = "../../../test/compat/testdata/backups/keyspaces"
+	to := shoaltest.Start(t, shoaltest.Stores(1)).PD()
+	t.Setenv(endpointsVariable, to)
+	broken := errors.New("broken")
+	fail := func(context.Context, backup.Part) error { return broken }
+	err := (&options{pd: to, timeout: time.Minute}).withCluster(t.Context(), func(c *backup.Cluster) error {
+		_, _, err := backup.Restore(t.Context(), c, []string{dir}, backup.RestoreOptions{
+			Step: func(string) {}, Load: fail, Puts: fail,
+		})
+		return err
+	})
+	require.ErrorIs(t, err, broken)
+	ctl(t, "restore", dir, "--keyspace", "shop")
+	ctl(t, "kv", "put", "apples", "new", "--keyspace", "shop")
+	_, err = runWith("", "restore", dir)
+	require.ErrorContains(t, err, "the cluster is not empty")
+	require.Equal(t, "new", scanned(t, "--keyspace", "shop")["apples"])
+}
+
 // TestFromVersion1IntoAKeyspace restores backups of clusters without keyspaces into one keyspace of another
 // cluster: raw keys, some of which expire, and transactions. The first restore is interrupted.
 func TestFromVersion1IntoAKeyspace(t *testing.T) {

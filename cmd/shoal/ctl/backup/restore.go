@@ -196,10 +196,10 @@ func (r *restoring) barrier() string {
 const intoKeyspace = "."
 
 // replaces reports whether a barrier belongs to a restore that this one replaces, because it loads rows into
-// the same keys.
+// the same keys. A restore of the whole cluster shares keys with every other one.
 func (r *restoring) replaces(barrier string) bool {
 	_, into, _ := strings.Cut(barrier, intoKeyspace)
-	return strings.HasPrefix(barrier, restorePrefix) && (r.Keyspace == "" || into == r.Keyspace)
+	return strings.HasPrefix(barrier, restorePrefix) && (r.Keyspace == "" || into == "" || into == r.Keyspace)
 }
 
 // check returns an error if the cluster cannot store the data, or has other data.
