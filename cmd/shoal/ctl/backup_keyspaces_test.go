@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"net/http"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/shoaltest"
 )
 
@@ -45,7 +47,11 @@ func remaining(t *testing.T, key, keyspace string) time.Duration {
 func TestBackupOfKeyspaces(t *testing.T) {
 	from := shoaltest.Start(t, shoaltest.Stores(3)).PD()
 	t.Setenv(endpointsVariable, from)
-	for _, name := range []string{"shop", "bank", "closed"} {
+	created, err := http.Post("http://"+from+api.KeyspacePrefix, "application/json",
+		strings.NewReader(`{"name":"shop","config":{"owner":"annabel"}}`))
+	require.NoError(t, err)
+	require.NoError(t, created.Body.Close())
+	for _, name := range []string{"bank", "closed"} {
 		ctl(t, "keyspace", "create", name)
 	}
 	ctl(t, "kv", "put", "apples", "7", "--keyspace", "shop")
@@ -58,7 +64,7 @@ func TestBackupOfKeyspaces(t *testing.T) {
 	}
 	b := openBankIn(t, "bank", from)
 	b.open(t)
-	_, err := b.client.SplitRegions(t.Context(), [][]byte{accountKey(accounts / 2)}, false, nil)
+	_, err = b.client.SplitRegions(t.Context(), [][]byte{accountKey(accounts / 2)}, false, nil)
 	require.NoError(t, err)
 	b.moveUntilTheEnd(t)
 	ctl(t, "keyspace", "disable", "closed")
@@ -82,6 +88,7 @@ func TestBackupOfKeyspaces(t *testing.T) {
 	restored := openBankIn(t, "bank", to)
 	require.Equal(t, b.all(t, first.Timestamp), restored.all(t, now(t, restored.client)))
 	require.Contains(t, ctl(t, "keyspace", "show", "closed"), "DISABLED")
+	require.Contains(t, ctl(t, "keyspace", "show", "shop", "-o", "json"), "annabel")
 	ctl(t, "keyspace", "enable", "closed")
 	require.Eventually(t, func() bool {
 		value, err := runWith("", "kv", "get", "apples", "--keyspace", "closed")

@@ -24,10 +24,16 @@ func (c *Client) Keyspace(ctx context.Context, name string) (res api.Keyspace, e
 func keyspacePath(name string) string { return api.KeyspacePrefix + "/" + url.PathEscape(name) }
 
 // CreateKeyspace creates a keyspace, and returns when clients can use it.
-func (c *Client) CreateKeyspace(ctx context.Context, name string) (res api.Keyspace, err error) {
+func (c *Client) CreateKeyspace(ctx context.Context, name string) (api.Keyspace, error) {
+	return c.CreateConfiguredKeyspace(ctx, api.NewKeyspace{Name: name})
+}
+
+// CreateConfiguredKeyspace is CreateKeyspace with a configuration, which is saved atomically with the
+// keyspace.
+func (c *Client) CreateConfiguredKeyspace(ctx context.Context, k api.NewKeyspace) (res api.Keyspace, err error) {
 	patient := *c // regions are split meanwhile
 	patient.http.Timeout = time.Minute
-	return res, leading(patient.doAt(ctx, http.MethodPost, api.KeyspacePrefix, api.NewKeyspace{Name: name}, &res))
+	return res, leading(patient.doAt(ctx, http.MethodPost, api.KeyspacePrefix, k, &res))
 }
 
 // SetKeyspaceState enables or disables a keyspace.
@@ -36,13 +42,4 @@ func (c *Client) SetKeyspaceState(ctx context.Context, name string, to api.Keysp
 ) {
 	change := api.ChangeKeyspace{State: string(to)}
 	return res, leading(c.doAt(ctx, http.MethodPut, keyspacePath(name)+"/state", change, &res))
-}
-
-// ConfigureKeyspace sets items of a keyspace's configuration, which only clients read.
-func (c *Client) ConfigureKeyspace(ctx context.Context, name string, items map[string]string) error {
-	change := api.ConfigureKeyspace{Config: make(map[string]*string)}
-	for item, value := range items {
-		change.Config[item] = &value
-	}
-	return leading(c.doAt(ctx, http.MethodPatch, keyspacePath(name)+"/config", change, new(api.Keyspace)))
 }

@@ -66,10 +66,7 @@ func (r *restoring) createKeyspaces(ctx context.Context) error {
 			continue
 		}
 		r.Step("creating keyspace " + k.Name)
-		made, err := r.pd.CreateKeyspace(ctx, k.Name)
-		if err == nil && len(k.Config) > 0 {
-			err = r.pd.ConfigureKeyspace(ctx, k.Name, k.Config)
-		}
+		made, err := r.pd.CreateConfiguredKeyspace(ctx, api.NewKeyspace{Name: k.Name, Config: k.Config})
 		if err != nil {
 			return errors.Annotatef(err, "keyspace %q cannot be created", k.Name)
 		}
