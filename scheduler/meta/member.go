@@ -90,8 +90,10 @@ type Config struct {
 	GRPC     []grpc.ServerOption
 	Handlers map[string]http.Handler
 	// GuardClients and GuardPeers return handlers that reject requests which their senders may not make: for
-	// HTTP requests of clients, and for the port for other members. They may be nil.
-	GuardClients, GuardPeers func(http.Handler) http.Handler
+	// HTTP requests of clients, and for the port for other members. They may be nil. That port serves before
+	// Start returns, so its guard gets its own way to read the member's data.
+	GuardClients func(http.Handler) http.Handler
+	GuardPeers   func(http.Handler, LocalReader) http.Handler
 	// Security protects all connections, those to other members included.
 	Security rpc.Security
 	// Quota is the size of etcd's file above which the writes of other programs are rejected; DefaultQuota if 0.
@@ -194,8 +196,8 @@ func Start(ctx context.Context, cfg Config) (*Member, error) {
 		return nil, errors.Annotate(err, "start etcd")
 	}
 	n.connectSecurely()
-	n.servePeers()
 	n.client = v3client.New(n.etcd.Server)
+	n.servePeers()
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.watching.Go(func() { n.followAddresses(n.ctx) })
 	if err = n.awaitEtcd(ctx, g.size == 1); err != nil {
@@ -437,9 +439,11 @@ func (n *Member) stopEtcd() {
 
 // key returns a key's full name. Names are relative to the cluster's root, except those that begin with a
 // slash: they are for programs that do not know the root.
-func (n *Member) key(name string) string {
+func (n *Member) key(name string) string { return keyIn(n.clusterID, name) }
+
+func keyIn(clusterID uint64, name string) string {
 	if strings.HasPrefix(name, "/") {
 		return name
 	}
-	return fmt.Sprintf("/pd/%d/%s", n.clusterID, name)
+	return fmt.Sprintf("/pd/%d/%s", clusterID, name)
 }

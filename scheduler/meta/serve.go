@@ -95,8 +95,12 @@ func (n *Member) run(serve func(net.Listener) error, l net.Listener) {
 
 // servePeers serves the other members.
 func (n *Member) servePeers() {
+	handler := etcdhttp.NewPeerHandler(n.etcd.GetLogger(), n.etcd.Server)
+	if n.cfg.GuardPeers != nil {
+		handler = n.cfg.GuardPeers(handler, n.readWhileStarting)
+	}
 	n.ports.raft = &http.Server{
-		Handler:     guarded(n.cfg.GuardPeers, etcdhttp.NewPeerHandler(n.etcd.GetLogger(), n.etcd.Server)),
+		Handler:     handler,
 		ReadTimeout: peerReadTimeout,
 		ErrorLog:    zap.NewStdLog(zap.NewNop()), // members often break connections
 	}

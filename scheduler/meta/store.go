@@ -35,9 +35,31 @@ func Put(key string, value []byte) Op { return Op{key: key, value: value} }
 // Delete removes a key, which may be absent.
 func Delete(key string) Op { return Op{key: key, delete: true} }
 
+// LocalReader reads like Member.ReadLocal.
+type LocalReader func(ctx context.Context, key string) ([]byte, error)
+
 // ReadLocal returns a value that this member knows, or nil. Another one may already have been written.
 func (n *Member) ReadLocal(ctx context.Context, key string) ([]byte, error) {
-	res, err := n.client.Get(ctx, n.key(key), clientv3.WithSerializable())
+	return n.readApplied(ctx, n.key(key))
+}
+
+// readWhileStarting is ReadLocal for a member that may not have reached its group yet. It takes the cluster
+// id from the member's own data, too.
+func (n *Member) readWhileStarting(ctx context.Context, key string) ([]byte, error) {
+	value, err := n.readApplied(ctx, clusterIDKey)
+	if err != nil || value == nil {
+		return nil, err
+	}
+	id, err := parseClusterID(value)
+	if err != nil {
+		return nil, err
+	}
+	return n.readApplied(ctx, keyIn(id, key))
+}
+
+// readApplied reads a key by its full name. It needs no other member.
+func (n *Member) readApplied(ctx context.Context, key string) ([]byte, error) {
+	res, err := n.client.Get(ctx, key, clientv3.WithSerializable())
 	if err != nil || len(res.Kvs) == 0 {
 		return nil, errors.Annotatef(err, "read %s", key)
 	}

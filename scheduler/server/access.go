@@ -17,6 +17,7 @@ import (
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/machine"
+	"github.com/shoal-kv/shoal/scheduler/meta"
 )
 
 // table returns the grants. Each member reads them from its own etcd, because the members that do not lead
@@ -26,7 +27,11 @@ func (s *Server) table(ctx context.Context) (t access.Table, err error) {
 	if err != nil {
 		return t, err
 	}
-	value, err := node.ReadLocal(ctx, machine.AccessKey)
+	return readTable(ctx, node.ReadLocal)
+}
+
+func readTable(ctx context.Context, read meta.LocalReader) (t access.Table, err error) {
+	value, err := read(ctx, machine.AccessKey)
 	if err == nil && len(value) > 0 {
 		err = json.Unmarshal(value, &t)
 	}
@@ -122,14 +127,18 @@ func (s *Server) guardPages(h http.Handler) http.Handler {
 }
 
 // guardPeers rejects what other processes than members send to the port for members, which could write any
-// data. A member that starts does not know the grants yet, and must connect to the others first: until then,
-// only names in the configuration protect the port.
-func (s *Server) guardPeers(h http.Handler) http.Handler {
+// data. The port serves while the member starts and waits for its group, which may take long. read then
+// returns the grants that the member had when it stopped.
+func (s *Server) guardPeers(h http.Handler, read meta.LocalReader) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if c := s.security.HTTPCaller(r); !c.Member {
-			t, err := s.table(r.Context())
-			if s.security.RestrictsMembers() || err == nil && t.Mode == access.Enforced {
+			t, err := readTable(r.Context(), read)
+			if s.security.RestrictsMembers() || t.Mode == access.Enforced {
 				writeRefusal(w, http.StatusForbidden, rpc.NotMember(c, "this port"))
+				return
+			}
+			if err != nil {
+				writeRefusal(w, http.StatusServiceUnavailable, err)
 				return
 			}
 		}

@@ -3,6 +3,7 @@ package access
 
 import (
 	"context"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -39,7 +40,14 @@ type cluster struct {
 	shop rpc.Files
 }
 
-func start(t *testing.T) *cluster {
+// quickHeartbeats returns the flags of stores that learn of changed grants soon.
+func quickHeartbeats(t *testing.T) []string {
+	file := filepath.Join(t.TempDir(), "store.toml")
+	require.NoError(t, os.WriteFile(file, []byte("[raftstore]\npd-store-heartbeat-tick-interval = \"200ms\"\n"), 0o600))
+	return []string{"--config", file}
+}
+
+func start(t *testing.T, setup process.Setup) *cluster {
 	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{Level: zap.NewAtomicLevel()}) // the client's logger is global
 	a, err := authority.Open(filepath.Join(t.TempDir(), "authority"))
 	require.NoError(t, err)
@@ -49,7 +57,8 @@ func start(t *testing.T) *cluster {
 		return files
 	}
 	c := &cluster{t: t, bin: process.Build(t), shop: issue("shop")}
-	c.Cluster = process.Setup{Schedulers: 1, Stores: 2, Members: issue("member"), Client: issue("root")}.Start(t, c.bin)
+	setup.Members, setup.Client = issue("member"), issue("root")
+	c.Cluster = setup.Start(t, c.bin)
 	t.Cleanup(config.UpdateGlobal(func(g *config.Config) { g.Security = c.security() }))
 	return c
 }
@@ -87,7 +96,7 @@ func set(ctx context.Context, client *txnkv.Client, key string) error {
 
 // The owner of the certificate "shop" may use its own keyspace, and nothing else.
 func TestGrants(t *testing.T) {
-	c := start(t)
+	c := start(t, process.Setup{Schedulers: 1, Stores: 2})
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
 	for _, command := range []string{

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/test/process"
 	"github.com/shoal-kv/shoal/watch"
 )
 
@@ -48,7 +49,7 @@ func refusal(ctx context.Context, t *testing.T, w *watch.Watcher) string {
 // The right to read a keyspace is enough to watch it, and that to write it for a bulk load of raw keys. A
 // watcher ends when its grant is revoked.
 func TestGrantsForChangesAndBulkLoads(t *testing.T) {
-	c := start(t)
+	c := start(t, process.Setup{Schedulers: 1, Stores: 2, StoreFlags: quickHeartbeats(t)})
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
 	for _, command := range []string{
