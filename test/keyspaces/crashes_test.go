@@ -2,8 +2,6 @@ package keyspaces
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -34,10 +32,8 @@ func leadingScheduler(t *testing.T, c *process.Cluster) (leads *process.Process)
 // A store is down when the change begins, and then the leading scheduler is killed. The next one continues
 // the change, for which the command waits. Afterwards the cluster keeps its keyspaces, whoever dies.
 // Package scheduler/machine tests a crash after each step.
-func TestInPlaceWithCrashes(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "store.toml")
-	require.NoError(t, os.WriteFile(file, []byte("[raftstore]\npd-store-heartbeat-tick-interval = \"200ms\"\n"), 0o600))
-	c := process.StartGroup(t, process.Build(t), 3, 3, "--config", file)
+func inPlaceWithCrashes(t *testing.T, bin string) {
+	c := process.StartGroup(t, bin, 3, 3, quickHeartbeats(t)...)
 	set(t, txnClient(t, c), "a", "1")
 	run := transfer(t, c)
 	data := func() (d api.Data) {

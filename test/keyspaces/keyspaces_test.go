@@ -30,6 +30,7 @@ import (
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/shoaltest"
+	"github.com/shoal-kv/shoal/test/process"
 	"github.com/shoal-kv/shoal/watch"
 )
 
@@ -44,7 +45,7 @@ func within(t *testing.T) context.Context {
 	return ctx
 }
 
-func rawClient(t *testing.T, c *shoaltest.Cluster, opts ...rawkv.ClientOpt) *rawkv.Client {
+func rawClient(t *testing.T, c cluster, opts ...rawkv.ClientOpt) *rawkv.Client {
 	opts = append(opts, rawkv.WithAPIVersion(kvrpcpb.APIVersion_V2))
 	client, err := rawkv.NewClientWithOpts(within(t), []string{c.PD()}, opts...)
 	require.NoError(t, err)
@@ -93,8 +94,8 @@ func list(t *testing.T, client *txnkv.Client) (keys []string) {
 }
 
 // Three clients write the key "a", and each reads its own value. No command leaves the keys of its client.
-func TestThreeClientsShareACluster(t *testing.T) {
-	c, ctx := shoaltest.Start(t), within(t)
+func threeClientsShareACluster(t *testing.T, c *process.Cluster) {
+	ctx := within(t)
 	raw, txn := rawClient(t, c), txnClient(t, c, txnkv.WithAPIVersion(kvrpcpb.APIVersion_V2))
 	require.NoError(t, raw.Put(ctx, []byte("a"), []byte("raw")))
 	old := txnClient(t, c)
@@ -151,8 +152,8 @@ func TestThreeClientsShareACluster(t *testing.T) {
 }
 
 // Values expire if they were written with a TTL, without a setting of the stores.
-func TestTTLOfSingleValues(t *testing.T) {
-	c, ctx := shoaltest.Start(t), within(t)
+func ttlOfSingleValues(t *testing.T, c *process.Cluster) {
+	ctx := within(t)
 	raw := rawClient(t, c)
 	require.NoError(t, raw.PutWithTTL(ctx, []byte("brief"), []byte("v"), 1))
 	require.NoError(t, raw.PutWithTTL(ctx, []byte("longer"), []byte("v"), 1000))
@@ -195,7 +196,7 @@ func TestKeyspacesFromTheStart(t *testing.T) {
 }
 
 // ask sends a request to the scheduler's HTTP API.
-func ask(t *testing.T, c *shoaltest.Cluster, method, path, body string, into any) int {
+func ask(t *testing.T, c cluster, method, path, body string, into any) int {
 	req, err := http.NewRequestWithContext(within(t), method, "http://"+c.PD()+api.KeyspacePrefix+path, strings.NewReader(body))
 	require.NoError(t, err)
 	resp, err := http.DefaultClient.Do(req)
@@ -205,13 +206,13 @@ func ask(t *testing.T, c *shoaltest.Cluster, method, path, body string, into any
 	return resp.StatusCode
 }
 
-func create(t *testing.T, c *shoaltest.Cluster, name string) (k api.Keyspace) {
+func create(t *testing.T, c cluster, name string) (k api.Keyspace) {
 	require.Equal(t, http.StatusOK, ask(t, c, http.MethodPost, "", `{"name":"`+name+`"}`, &k))
 	return k
 }
 
 // regions returns the cluster's regions, in the order of their keys.
-func regions(t *testing.T, c *shoaltest.Cluster) (all []api.Region) {
+func regions(t *testing.T, c cluster) (all []api.Region) {
 	resp, err := http.Get("http://" + c.PD() + api.Prefix + "/regions")
 	require.NoError(t, err)
 	defer resp.Body.Close()
@@ -222,7 +223,7 @@ func regions(t *testing.T, c *shoaltest.Cluster) (all []api.Region) {
 }
 
 // merge requests that a region is merged into another one, and returns the scheduler's answer.
-func merge(t *testing.T, c *shoaltest.Cluster, from, to api.Region) string {
+func merge(t *testing.T, c cluster, from, to api.Region) string {
 	body, err := json.Marshal(api.OperatorRequest{Name: "merge-region", Source: from.ID, Target: to.ID})
 	require.NoError(t, err)
 	resp, err := http.Post("http://"+c.PD()+api.Prefix+"/operators", "application/json", bytes.NewReader(body))
@@ -234,8 +235,8 @@ func merge(t *testing.T, c *shoaltest.Cluster, from, to api.Region) string {
 }
 
 // Two neighbours write the same keys. No scan, split or merge shows one of them the keys of the other.
-func TestNeighbours(t *testing.T) {
-	c, ctx := shoaltest.Start(t), within(t)
+func neighbours(t *testing.T, c *process.Cluster) {
+	ctx := within(t)
 	require.Equal(t, uint32(1), create(t, c, "shop").ID)
 	require.Equal(t, uint32(2), create(t, c, "bank").ID)
 	shop, bank := rawClient(t, c, rawkv.WithKeyspace("shop")), rawClient(t, c, rawkv.WithKeyspace("bank"))
@@ -270,10 +271,11 @@ func TestNeighbours(t *testing.T) {
 	require.Contains(t, merge(t, c, all[i], all[i-1]), "The operator is created")
 	require.Eventually(t, func() bool { return len(regions(t, c)) < len(all) }, patience, 50*time.Millisecond)
 	check()
-	for i := range c.Addrs() { // each leader moves
-		c.StopStore(i)
+	for _, store := range c.Stores { // each leader moves
+		store.Stop()
 		check()
-		c.StartStore(i)
+		store.Start()
+		c.WaitWhole()
 	}
 	require.NoError(t, shop.DeleteRange(ctx, nil, nil))
 	_, err = shop.Get(ctx, []byte("a"))
@@ -387,12 +389,12 @@ func TestExpiredValuesOfKeyspacesAreReclaimed(t *testing.T) {
 
 // A client of shop leaves locks, and one of bank requests gc up to the present time. Each transaction in shop
 // still ends completely or not at all, and the old versions remain readable.
-func TestGCOfOneKeyspace(t *testing.T) {
-	c, ctx := shoaltest.Start(t), within(t)
-	create(t, c, "shop")
-	create(t, c, "bank")
-	shop := txnClient(t, c, txnkv.WithAPIVersion(kvrpcpb.APIVersion_V2), txnkv.WithKeyspace("shop"))
-	bank := txnClient(t, c, txnkv.WithAPIVersion(kvrpcpb.APIVersion_V2), txnkv.WithKeyspace("bank"))
+func gcOfOneKeyspace(t *testing.T, c *process.Cluster) {
+	ctx := within(t)
+	create(t, c, "gc-shop")
+	create(t, c, "gc-bank")
+	shop := txnClient(t, c, txnkv.WithAPIVersion(kvrpcpb.APIVersion_V2), txnkv.WithKeyspace("gc-shop"))
+	bank := txnClient(t, c, txnkv.WithAPIVersion(kvrpcpb.APIVersion_V2), txnkv.WithKeyspace("gc-bank"))
 	set(t, shop, "a", "old")
 	set(t, shop, "b", "old")
 	before, err := shop.GetTimestamp(ctx)

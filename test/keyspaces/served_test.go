@@ -23,7 +23,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/rpc"
-	"github.com/shoal-kv/shoal/shoaltest"
+	"github.com/shoal-kv/shoal/test/process"
 )
 
 // user reads or writes a key, and returns the error that a client gets.
@@ -162,7 +162,7 @@ const (
 
 // everyUser connects a client of each kind and API version, which are the first four users. Those of version
 // 2 can start in an unused cluster, and in one with keyspaces.
-func everyUser(t *testing.T, c *shoaltest.Cluster) []*user {
+func everyUser(t *testing.T, c cluster) []*user {
 	raw1, err := rawkv.NewClientWithOpts(within(t), []string{c.PD()})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, raw1.Close()) })
@@ -197,10 +197,10 @@ var (
 
 // The first write to a cluster decides which clients it serves. All others get an error with the reason, at
 // once.
-func TestWhichClientsAreServed(t *testing.T) {
+func whichClientsAreServed(t *testing.T, bin string) {
 	for first, want := range [][]string{withRaw, withTxn, withKeyspaces, withKeyspaces} {
-		users := everyUser(t, shoaltest.Start(t, shoaltest.Stores(1)))
-		t.Run("first "+users[first].name, func(t *testing.T) {
+		t.Run(fmt.Sprint("user ", first, " writes first"), func(t *testing.T) {
+			users := everyUser(t, process.StartCluster(t, bin, 1))
 			for _, u := range users[:4] {
 				u.check(t, served, false)
 			}
