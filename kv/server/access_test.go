@@ -7,6 +7,7 @@ import (
 	"crypto/x509/pkix"
 	"fmt"
 	"reflect"
+	"sync/atomic"
 	"testing"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
@@ -21,7 +22,9 @@ import (
 	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/proto/access"
+	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/rpc/authority"
 )
@@ -148,6 +151,40 @@ func TestEveryCommandIsChecked(t *testing.T) {
 	answer, err = s.call(calledBy(t, "reader"), "RawPut", &kvrpcpb.RawPutRequest{Key: []byte("k"), Value: []byte("v")})
 	require.NoError(t, err)
 	require.Contains(t, answer, "may not write this cluster's keys")
+}
+
+// Neither a full disk nor a drain switches the check off, also for requests that may use the last space of a
+// disk. A write without a grant never reaches the storage.
+func TestGrantsHoldInAStoreInTrouble(t *testing.T) {
+	s := newGuarded(t, access.Enforced)
+	var writes atomic.Int64
+	full := &hooked{Storage: s.storage}
+	full.write = func(_ context.Context, _ storage.Target, _ []storage.Modify, done func(error)) {
+		writes.Add(1)
+		done(&region.DiskFullError{})
+	}
+	s.storage = full
+	urgent := &kvrpcpb.Context{DiskFullOpt: kvrpcpb.DiskFullOpt_AllowedOnAlreadyFull}
+	answer, err := s.call(calledBy(t, "root"), "RawPut", &kvrpcpb.RawPutRequest{Key: []byte("k"), Value: []byte("v")})
+	require.NoError(t, err)
+	require.Contains(t, answer, "disk_full")
+	from, err := s.newCaller(urgent)
+	require.NoError(t, err)
+	check := func() {
+		for method, req := range requests(t, s) {
+			reflect.ValueOf(req).Elem().FieldByName("Context").Set(reflect.ValueOf(urgent))
+			answer, err := s.call(calledBy(t, "nobody"), method, req)
+			require.NoError(t, err, method)
+			require.Contains(t, answer, "permission denied: certificate 'nobody' may not", method)
+		}
+		st := &stream{server: s, ctx: t.Context(), caller: rpc.Caller{Name: "nobody"}}
+		err := st.gather(&callerBatch{caller: from}, &frame{method: rawDelete, key: []byte("k")}, 1, s.wall())
+		require.ErrorContains(t, err, "permission denied")
+	}
+	check()
+	s.Drain()
+	check()
+	require.EqualValues(t, 1, writes.Load())
 }
 
 // An audit serves what no grant allows, and counts it.

@@ -15,7 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/keyspacepb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/pdpb"
 	"github.com/pingcap/log"
 	"github.com/stretchr/testify/require"
 	"github.com/tikv/client-go/v2/rawkv"
@@ -28,6 +30,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/node"
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/shoaltest"
 	"github.com/shoal-kv/shoal/test/process"
@@ -352,6 +355,52 @@ func TestKeyspacesOverHTTP(t *testing.T) {
 	require.Contains(t, text, "1 to 20 letters")
 	require.Equal(t, http.StatusInternalServerError, ask(t, c, http.MethodGet, "/none", "", &text))
 	require.Contains(t, text, "keyspace does not exist")
+	keyspacesOverGRPC(t, c)
+}
+
+// keyspacesOverGRPC lists, watches and disables the keyspaces of a cluster that has shop and bank.
+func keyspacesOverGRPC(t *testing.T, c cluster) {
+	ctx := within(t)
+	conn, err := rpc.Dial(c.PD(), rpc.Security{})
+	require.NoError(t, err)
+	defer conn.Close()
+	members, err := pdpb.NewPDClient(conn).GetMembers(ctx, &pdpb.GetMembersRequest{})
+	require.NoError(t, err)
+	client, h := keyspacepb.NewKeyspaceClient(conn), &pdpb.RequestHeader{ClusterId: members.Header.ClusterId}
+	show := func(list []*keyspacepb.KeyspaceMeta) (shown []string) {
+		for _, k := range list {
+			shown = append(shown, fmt.Sprintf("%d %s %s", k.Id, k.Name, k.State))
+		}
+		return shown
+	}
+	all := []string{"0 DEFAULT ENABLED", "1 shop ENABLED", "2 bank ENABLED"}
+	listed, err := client.GetAllKeyspaces(ctx, &keyspacepb.GetAllKeyspacesRequest{Header: h})
+	require.NoError(t, err)
+	require.Equal(t, all, show(listed.Keyspaces))
+	listed, err = client.GetAllKeyspaces(ctx, &keyspacepb.GetAllKeyspacesRequest{Header: h, StartId: 1, Limit: 1})
+	require.NoError(t, err)
+	require.Equal(t, all[1:2], show(listed.Keyspaces))
+
+	changes, err := client.WatchKeyspaces(ctx, &keyspacepb.WatchKeyspacesRequest{Header: h})
+	require.NoError(t, err)
+	changed, err := changes.Recv()
+	require.NoError(t, err)
+	require.Equal(t, all, show(changed.Keyspaces))
+	disable := func(id uint32) *keyspacepb.UpdateKeyspaceStateResponse {
+		resp, err := client.UpdateKeyspaceState(ctx, &keyspacepb.UpdateKeyspaceStateRequest{
+			Header: h, Id: id, State: keyspacepb.KeyspaceState_DISABLED,
+		})
+		require.NoError(t, err)
+		return resp
+	}
+	require.Contains(t, disable(0).Header.GetError().GetMessage(), "cannot modify default keyspace's state")
+	require.Equal(t, pdpb.ErrorType_ENTRY_NOT_FOUND, disable(3).Header.GetError().GetType())
+	for range 2 { // the same state again succeeds
+		require.Equal(t, keyspacepb.KeyspaceState_DISABLED, disable(2).GetKeyspace().GetState())
+	}
+	changed, err = changes.Recv()
+	require.NoError(t, err)
+	require.Equal(t, []string{"2 bank DISABLED"}, show(changed.Keyspaces))
 }
 
 // Stores delete expired values of keyspaces from their disks: the values do not return when the clock is set
