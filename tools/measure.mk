@@ -4,7 +4,7 @@
 # --- benchmarks -------------------------------------------------------------------------------------------------------
 
 .PHONY: bench bench-go bench-logstore benchmarks bench-loads bench-large growth soak dragonboat replica-bench snapshot-rate \
-	spool-rate spool-outage fairness
+	spool-rate spool-outage fairness default-group
 
 # A fresh cluster: raw puts and gets, or for instance BENCH="ycsb a --rate 2000".
 bench: build
@@ -86,6 +86,11 @@ changes-long:
 FAIR = 8s
 fairness:
 	SHOAL_FAIRNESS=$(FAIR) go test ./test/fairness -count=1 -timeout 0 -v -run GetsBesideScans
+
+# Gets of a client with resource control: their duration with and without it, and no failure while the scheduler is frozen for FROZEN.
+FROZEN = 60s
+default-group:
+	SHOAL_SCHEDULER_FROZEN=$(FROZEN) go test ./test/txn -count=1 -timeout 0 -v -run 'TestOnProcesses/GroupsWithoutTheScheduler'
 
 # How fast a region's data moves from disk to disk; SHOAL_RATE_MIB sets the amount.
 snapshot-rate:

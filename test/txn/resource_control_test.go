@@ -1,8 +1,13 @@
 package txn
 
 import (
+	"cmp"
 	"context"
+	"fmt"
+	"os"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
@@ -58,16 +63,46 @@ func tokenRequests(t *testing.T) (n float64) {
 	return n
 }
 
+// frozenEnv sets the least time for which the scheduler does not answer (`make default-group`). If it is set,
+// the test also prints what resource control costs.
+const frozenEnv = "SHOAL_SCHEDULER_FROZEN"
+
+// getsInARound is the number of gets that groupsWithoutTheScheduler sends at a time.
+const getsInARound = 100
+
+// printCost prints the median duration of a get with and without resource control, which alternate.
+func printCost(round func()) {
+	var with, without []time.Duration
+	measure := func(control func(), into *[]time.Duration) {
+		control()
+		began := time.Now()
+		round()
+		*into = append(*into, time.Since(began)/getsInARound)
+	}
+	const rounds = 101
+	for range rounds {
+		measure(tikv.DisableResourceControl, &without)
+		measure(tikv.EnableResourceControl, &with)
+	}
+	slices.Sort(with)
+	slices.Sort(without)
+	fmt.Printf("a get takes %s with resource control, and %s without\n", with[rounds/2], without[rounds/2])
+}
+
 // The scheduler does not answer. A client with resource control continues to read, also after it has asked
 // for tokens without an answer.
 func groupsWithoutTheScheduler(t *testing.T, c *process.Cluster) {
-	client, ctx := connect(t, c)
+	frozen, err := time.ParseDuration(cmp.Or(os.Getenv(frozenEnv), "0s"))
+	require.NoError(t, err)
+	client, _ := connect(t, c)
+	ctx, cancel := context.WithTimeout(context.Background(), patience+frozen)
+	t.Cleanup(cancel)
 	controlResources(t, ctx, client)
 	write(t, client, map[string]string{"group/a": "1"})
 	ts, err := client.GetTimestamp(ctx)
 	require.NoError(t, err)
 	read := func() {
-		for range 100 {
+		for range getsInARound {
 			s := client.GetSnapshot(ts)
 			s.SetResourceGroupName("default")
 			got, err := s.Get(ctx, []byte("group/a"))
@@ -75,10 +110,12 @@ func groupsWithoutTheScheduler(t *testing.T, c *process.Cluster) {
 			require.Equal(t, "1", string(got.Value))
 		}
 	}
-	read()
+	if read(); frozen > 0 {
+		printCost(read)
+	}
 	c.Scheduler.Suspend()
 	defer c.Scheduler.Resume()
-	for asked := tokenRequests(t); tokenRequests(t) == asked; {
+	for asked, began := tokenRequests(t), time.Now(); tokenRequests(t) == asked || time.Since(began) < frozen; {
 		read()
 	}
 	read()
