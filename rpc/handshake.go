@@ -17,6 +17,7 @@ import (
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/mem"
 )
 
 // The protocols on our connections, by their names in TLS.
@@ -36,7 +37,7 @@ func (s Security) accept(raw net.Conn, protocols ...string) (conn net.Conn, grpc
 	if _, err := io.ReadFull(raw, begin); err != nil {
 		return nil, false, s.refuse(raw, err)
 	}
-	conn = &begunConn{Conn: raw, begin: begin}
+	conn = begun(raw, begin)
 	switch encrypted := begin[0] == tlsRecord; {
 	case encrypted && !s.Enabled():
 		answerInPlainText(raw, begin, "This port speaks plain text, and the client TLS.")
@@ -74,6 +75,37 @@ func (c *begunConn) Read(b []byte) (int, error) {
 	n := copy(b, c.begin)
 	c.begin = c.begin[n:]
 	return n, nil
+}
+
+// readyReader is what grpc looks for in a connection, so that an idle one needs no buffer.
+type readyReader interface {
+	// ReadOnReady waits for data, and returns them in a buffer of this size from the pool.
+	ReadOnReady(size int, pool mem.BufferPool) (buf *[]byte, n int, err error)
+}
+
+// begunReadyConn is a begunConn whose connection is a readyReader.
+type begunReadyConn struct {
+	*begunConn
+	rest readyReader
+}
+
+// ReadOnReady implements readyReader.
+func (c begunReadyConn) ReadOnReady(size int, pool mem.BufferPool) (*[]byte, int, error) {
+	if len(c.begin) == 0 {
+		return c.rest.ReadOnReady(size, pool)
+	}
+	buf := pool.Get(size)
+	n, err := c.Read(*buf)
+	return buf, n, err
+}
+
+// begun returns a connection that reads begin, and then from conn.
+func begun(conn net.Conn, begin []byte) net.Conn {
+	c := &begunConn{Conn: conn, begin: begin}
+	if rest, ok := conn.(readyReader); ok {
+		return begunReadyConn{c, rest}
+	}
+	return c
 }
 
 // refuse logs why a client is rejected. It logs nothing for a client that only connects and disconnects.
@@ -211,7 +243,7 @@ func answerInPlainText(raw net.Conn, begin []byte, text string) {
 
 // answerHTTP2 waits for a request and ends the connection with a GOAWAY frame. gRPC's clients show its text
 // in the error of that request.
-func answerHTTP2(raw net.Conn, begun int, text string) {
+func answerHTTP2(raw net.Conn, read int, text string) {
 	const (
 		preface                   = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 		headers, settings, goAway = 1, 4, 7 // types of frames; three bytes with the length are before the type
@@ -219,7 +251,7 @@ func answerHTTP2(raw net.Conn, begun int, text string) {
 	)
 	_, err := raw.Write([]byte{0, 0, 0, settings, 0, 0, 0, 0, 0})
 	if err == nil {
-		_, err = io.CopyN(io.Discard, raw, int64(len(preface)-begun))
+		_, err = io.CopyN(io.Discard, raw, int64(len(preface)-read))
 	}
 	for frame := [9]byte{}; err == nil && frame[3] != headers; {
 		if _, err = io.ReadFull(raw, frame[:]); err == nil {
@@ -246,6 +278,9 @@ type handshakes struct {
 func (h handshakes) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn,
 	credentials.AuthInfo, error,
 ) {
+	if raw = newSocket(raw); !h.Enabled() {
+		return raw, h.info(), nil
+	}
 	host := h.host
 	if host == "" {
 		host = hostOf(authority)
@@ -259,7 +294,7 @@ func (h handshakes) ClientHandshake(ctx context.Context, authority string, raw n
 
 // ServerHandshake implements credentials.TransportCredentials.
 func (h handshakes) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	conn, _, err := h.accept(raw, http2)
+	conn, _, err := h.accept(newSocket(raw), http2)
 	if err != nil {
 		return nil, nil, err
 	}

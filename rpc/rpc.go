@@ -23,7 +23,6 @@ import (
 	"github.com/pingcap/errors"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/experimental"
 	"google.golang.org/grpc/keepalive"
 )
@@ -34,6 +33,12 @@ const (
 
 	streamWindow     = 2 << 20
 	connectionWindow = 8 << 20
+
+	// writeBuffer is the size up to which grpc collects frames for one system call. Only a write in progress has
+	// such a buffer.
+	writeBuffer = 256 << 10
+	// keptReadBuffer is the size of grpc's reads if each connection keeps its buffer, as with TLS.
+	keptReadBuffer = 32 << 10
 
 	pingAfter   = 10 * time.Second
 	pingTimeout = 3 * time.Second
@@ -57,12 +62,10 @@ func Dial(addr string, sec Security, opts ...grpc.DialOption) (*grpc.ClientConn,
 	if err != nil {
 		return nil, err
 	}
-	creds := insecure.NewCredentials()
-	if sec.Enabled() {
-		creds = handshakes{Security: sec}
-	}
 	all := []grpc.DialOption{
-		grpc.WithTransportCredentials(creds),
+		grpc.WithTransportCredentials(handshakes{Security: sec}),
+		grpc.WithReadBufferSize(readBuffer(sec)),
+		grpc.WithWriteBufferSize(writeBuffer),
 		grpc.WithNoProxy(),
 		experimental.WithBufferPool(buffers),
 		grpc.WithStaticStreamWindowSize(streamWindow),
@@ -110,6 +113,8 @@ func Listen(addr string) (net.Listener, error) {
 func ServerOptions(sec Security) []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.Creds(handshakes{Security: sec}),
+		grpc.ReadBufferSize(readBuffer(sec)),
+		grpc.WriteBufferSize(writeBuffer),
 		experimental.BufferPool(buffers),
 		grpc.StaticStreamWindowSize(streamWindow),
 		grpc.StaticConnWindowSize(connectionWindow),
@@ -119,6 +124,13 @@ func ServerOptions(sec Security) []grpc.ServerOption {
 		grpc.MaxRecvMsgSize(MaxMessage),
 		grpc.MaxSendMsgSize(MaxMessage),
 	}
+}
+
+func readBuffer(sec Security) int {
+	if sec.Enabled() {
+		return keptReadBuffer
+	}
+	return plainReadBuffer
 }
 
 // hostPort removes an address's scheme, because Security has the same information, and checks the rest.
