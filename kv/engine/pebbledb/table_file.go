@@ -3,24 +3,21 @@ package pebbledb
 import (
 	"errors"
 	"syscall"
-	"unsafe"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/shoal-kv/shoal/files"
 )
 
-const (
-	// tableBuffer is the size of one write of a table. tableWriteback is the number of cached bytes after which
-	// the kernel starts to write them back.
-	tableBuffer, tableWriteback = 1 << 20, 1 << 20
-	// directUnit is the alignment of the memory, offset and length of a direct write.
-	directUnit = 4096
-)
+// tableBuffer is the size of one write of a table. tableWriteback is the number of cached bytes after which
+// the kernel starts to write them back.
+const tableBuffer, tableWriteback = 1 << 20, 1 << 20
 
 // tableFile writes a table of unknown size once, directly to the disk if the file system supports it. Writing
 // through the kernel's cache takes several times as much CPU as the disk needs, and fills the cache with data
 // that may not be read soon. tableFile collects the table's small blocks in a buffer. While one buffer is
 // being written, the next one is filled, because otherwise the table's builder would wait. The last part,
-// whose length is not a multiple of directUnit, is written through the cache.
+// whose length is not a multiple of files.DirectUnit, is written through the cache.
 type tableFile struct {
 	vfs.File
 	// buf is aligned, and its first n bytes are in use. spare is the other buffer, which may be being written.
@@ -32,21 +29,15 @@ type tableFile struct {
 }
 
 func newTableFile(file vfs.File) *tableFile {
-	f := &tableFile{File: file, buf: alignedBuffer(tableBuffer), written: make(chan error, 1)}
+	f := &tableFile{File: file, buf: files.AlignedBuffer(tableBuffer), written: make(chan error, 1)}
 	f.written <- nil
 	if fd := file.Fd(); fd != vfs.InvalidFd {
-		f.direct = setDirect(fd, true)
+		f.direct = files.SetDirect(fd, true)
 	}
 	if !f.direct {
 		f.File = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: tableWriteback})
 	}
 	return f
-}
-
-func alignedBuffer(n int) []byte {
-	b := make([]byte, n+directUnit)
-	past := int(uintptr(unsafe.Pointer(unsafe.SliceData(b))) % directUnit)
-	return b[directUnit-past:][:n:n]
 }
 
 // Write adds to the buffer. It may return the error of an earlier write.
@@ -71,7 +62,7 @@ func (f *tableFile) handOver() error {
 		return err
 	}
 	if f.spare == nil {
-		f.spare = alignedBuffer(tableBuffer)
+		f.spare = files.AlignedBuffer(tableBuffer)
 	}
 	full := f.buf
 	f.buf, f.spare, f.n = f.spare, full, 0
@@ -92,7 +83,7 @@ func (f *tableFile) flush() error {
 
 // put writes b. For the last part it turns direct writes off.
 func (f *tableFile) put(b []byte) error {
-	if whole := len(b) &^ (directUnit - 1); f.direct && whole > 0 {
+	if whole := len(b) &^ (files.DirectUnit - 1); f.direct && whole > 0 {
 		n, err := f.File.Write(b[:whole])
 		if errors.Is(err, syscall.EINVAL) { // the flag was accepted, but the write was not
 			err = nil
@@ -106,7 +97,7 @@ func (f *tableFile) put(b []byte) error {
 	}
 	if f.direct {
 		f.direct = false
-		setDirect(f.File.Fd(), false)
+		files.SetDirect(f.File.Fd(), false)
 	}
 	_, err := f.File.Write(b)
 	return err

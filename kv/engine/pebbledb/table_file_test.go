@@ -9,6 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/files"
 )
 
 // refusing is a file whose file system accepts the flag for direct writes, and then rejects the writes.
@@ -27,6 +29,8 @@ func (f *refusing) Write(p []byte) (int, error) {
 
 // A table's file has the written content, for any size of the writes and any length, and with or without
 // direct writes.
+const directUnit = files.DirectUnit
+
 func TestTableFileHoldsWhatWasWritten(t *testing.T) {
 	data := make([]byte, 3*tableBuffer)
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(data) // never fails

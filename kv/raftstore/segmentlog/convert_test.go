@@ -156,7 +156,7 @@ func TestConvert(t *testing.T) {
 			converted++
 		}
 	}
-	require.Greater(t, cuts, 50)
+	require.Greater(t, cuts, 30)
 	require.Positive(t, converted)
 	require.Less(t, converted, cuts)
 

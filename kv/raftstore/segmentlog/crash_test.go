@@ -92,6 +92,7 @@ func (f *failingFile) Sync() error { return f.fs.change(f.File.Sync) }
 // oldest first.
 func TestCrashAnywhere(t *testing.T) {
 	var moved, recycled uint64
+	withoutZeros := map[bool]int{}
 	for seed := range uint64(max(1, *cuts/50)) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		fs, history := NewMemFS(), []model{{}} // at the last sync, and after each later write
@@ -125,6 +126,7 @@ func TestCrashAnywhere(t *testing.T) {
 			}
 			require.ErrorIs(t, err, errPower)
 			moved, recycled = moved+l.Metrics().MovedBytes, recycled+l.Metrics().Recycled
+			withoutZeros[l.segments.large]++
 			_ = l.Close()
 			percent := []int{0, 20, 50, 90, 100}[crash%5]
 			fs.Crash(func(n int) int {
@@ -137,6 +139,7 @@ func TestCrashAnywhere(t *testing.T) {
 	}
 	require.NotZero(t, moved, "garbage collection had nothing to do")
 	require.NotZero(t, recycled, "no segment was written over")
+	require.Len(t, withoutZeros, 2, "segments with zeros and without")
 }
 
 // What recovery finds is made durable, because the process that wrote it may have been killed before a sync.

@@ -46,7 +46,7 @@ const (
 
 var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
-	zeros      [pageSize]byte
+	zeros      [zeroPiece]byte
 )
 
 type header struct {

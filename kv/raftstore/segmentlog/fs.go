@@ -3,6 +3,7 @@ package segmentlog
 import (
 	"io"
 	"os"
+	"strings"
 
 	"github.com/pingcap/errors"
 
@@ -25,7 +26,7 @@ type FS interface {
 	SyncDir(dir string) error
 }
 
-// File is a file of a log.
+// File is a file of a log. Reads may run beside other calls, but only one write runs at a time.
 type File interface {
 	io.ReaderAt
 	io.WriterAt
@@ -59,6 +60,9 @@ func (OS) Open(name string) (File, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
+	}
+	if strings.HasSuffix(name, suffix) {
+		return openDirect(osFile{f})
 	}
 	return osFile{f}, nil
 }

@@ -2,8 +2,9 @@
 // describes the format and the recovery, with figures.
 //
 // The log is a sequence of segments. They are filled with zeros at first, and overwritten once nothing in
-// them is needed, so that a sync never has to make a new file length or new extents durable. A Write appends
-// one batch to the newest segment, with one write and at most one sync. The index of entries is in memory.
+// them is needed, so that a sync does not have to make a new file length or new extents durable. Only while
+// batches are large do new segments get no zeros (largeBatch). A Write appends one batch to the newest
+// segment, with one write and at most one sync. The index of entries is in memory.
 //
 // The order of Write: encode (first the data that garbage collection moves, then the updates) → room in the
 // newest segment, or a new one → one write, padded to the end of the page so that the kernel never has to

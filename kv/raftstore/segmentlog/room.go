@@ -89,10 +89,10 @@ func (s *segments) prepare() {
 	if s.opts.InCaller || s.spare != nil || len(s.idle) > 0 {
 		return
 	}
-	next, size := &spare{done: make(chan prepared, 1)}, s.target
+	next, size, withZeros := &spare{done: make(chan prepared, 1)}, s.target, !s.large
 	s.spare = next
 	go func() {
-		seg, err := s.create(size, true, &next.enough)
+		seg, err := s.create(size, withZeros, &next.enough)
 		next.done <- prepared{seg, err}
 	}()
 }
@@ -128,9 +128,10 @@ func (s *segments) fresh(n int64) (*segment, error) {
 func (s *segments) createWithRoom(n int64) (*segment, error) {
 	least := (n + pageSize - 1) / pageSize * pageSize
 	size := max(least, s.target)
-	seg, err := s.create(size, size > least, &atomic.Int64{})
+	withZeros := size > least && !s.large
+	seg, err := s.create(size, withZeros, &atomic.Int64{})
 	for tries := 0; s.hasRoomNow(err, tries); tries++ {
-		seg, err = s.create(size, size > least, &atomic.Int64{})
+		seg, err = s.create(size, withZeros, &atomic.Int64{})
 	}
 	if files.IsFull(err) && size > least {
 		seg, err = s.create(least, false, &atomic.Int64{})

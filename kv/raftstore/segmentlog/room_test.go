@@ -142,3 +142,38 @@ func TestUnfinishedSegment(t *testing.T) {
 	}
 	require.NoError(t, l.Close())
 }
+
+// Large batches are written once, without zeros before them. Small ones get their zeros again. A power cut
+// loses none of them.
+func TestNoZerosForLargeBatches(t *testing.T) {
+	fs := NewMemFS()
+	opts := Options{Dir: "log", FS: fs, SegmentBytes: 4 << 20, InCaller: true}
+	l, err := Open(opts)
+	require.NoError(t, err)
+	last, largeBatch := uint64(0), int(l.segments.largeBatch())
+	// fill writes entries until a segment begins, and reports whether its file has the full length.
+	fill := func(size int) bool {
+		for before := len(l.segments.live); len(l.segments.live) == before; {
+			last++
+			entries := []eraftpb.Entry{{Term: 1, Index: last, Data: make([]byte, size)}}
+			require.NoError(t, l.Write([]logstore.Update{{RegionID: 1, Entries: entries, Sync: true}}))
+		}
+		seg := l.segments.live[len(l.segments.live)-1]
+		length, err := seg.file.Size()
+		require.NoError(t, err)
+		return length == seg.size
+	}
+	require.True(t, fill(largeBatch))
+	require.False(t, fill(largeBatch))
+	require.True(t, fill(largeBatch/8))
+	fill(largeBatch)
+	require.False(t, fill(largeBatch))
+
+	fs.Crash(nil)
+	l, err = Open(opts)
+	require.NoError(t, err)
+	entries, err := l.Entries(1, 1, last+1, 0)
+	require.NoError(t, err)
+	require.Len(t, entries, int(last))
+	require.NoError(t, l.Close())
+}

@@ -41,6 +41,10 @@ type segments struct {
 	spare *spare     // the segment that a goroutine prepares; nil if there is none
 	// target is the size of the next new segment.
 	target int64
+	// batches is the number of batches in the newest segment. large is true if those of the last full one were
+	// large (largeBatch).
+	batches int64
+	large   bool
 
 	named     uint64 // the oldest segment that the newest batch names
 	metrics   Metrics
@@ -117,18 +121,20 @@ func (s *segments) following(n, live int64) (*segment, error) {
 		}
 		if !s.sealed {
 			s.grow(live)
+			s.large = last.end >= s.batches*s.largeBatch()
 		}
 	}
 	seg, err := s.fresh(n)
 	if err != nil {
 		return nil, err
 	}
-	seg.seq, seg.end, seg.life = seq, 0, 0
+	seg.seq, seg.end, seg.life, s.batches = seq, 0, 0, 0
 	return seg, nil
 }
 
 // write appends a padded batch of n bytes that names the oldest segment.
 func (s *segments) write(seg *segment, padded []byte, n int64, oldest uint64) error {
+	defer s.warnIfSlow("slow write of the log", seg, time.Now())
 	_, err := seg.file.WriteAt(padded, seg.end)
 	for tries := 0; s.hasRoomNow(err, tries); tries++ { // a file system that copies on write needs space
 		_, err = seg.file.WriteAt(padded, seg.end)
@@ -137,22 +143,26 @@ func (s *segments) write(seg *segment, padded []byte, n int64, oldest uint64) er
 		return errors.Annotatef(err, "write %s", seg.name)
 	}
 	s.metrics.WrittenBytes += uint64(n)
+	s.batches++
 	seg.end, s.dirty, s.named = seg.end+n, true, oldest
 	return nil
 }
 
-// slowSync is the duration from which a sync is logged.
-const slowSync = time.Second
+// slowDisk is the duration from which a write or a sync is logged.
+const slowDisk = time.Second
+
+func (s *segments) warnIfSlow(message string, seg *segment, begin time.Time) {
+	if took := time.Since(begin); took > slowDisk {
+		s.opts.Logger.Warn(message, zap.String("file", s.path(seg.name)), zap.Duration("took", took))
+	}
+}
 
 func (s *segments) syncSegment(seg *segment) error {
-	begin := time.Now()
+	defer s.warnIfSlow("slow sync of the log", seg, time.Now())
 	if err := seg.file.Sync(); err != nil {
 		return errors.Annotatef(err, "sync %s", seg.name)
 	}
 	s.metrics.Syncs++
-	if took := time.Since(begin); took > slowSync {
-		s.opts.Logger.Warn("slow sync of the log", zap.String("file", s.path(seg.name)), zap.Duration("took", took))
-	}
 	return nil
 }
 
@@ -203,6 +213,11 @@ func (s *segments) remove(seg *segment) {
 // occupy the disk for so long that the writes of all regions wait.
 const zeroPiece = 256 << 10
 
+// largeBatch returns the average size of batches from which new segments get no zeros: 64 KiB by default.
+// Zeros double the bytes that are written, and for such batches that costs more than making the file's length
+// durable in each sync.
+func (s *segments) largeBatch() int64 { return s.opts.SegmentBytes / 512 }
+
 // create makes a segment, durably. With zeros, its syncs are cheaper. If enough is not zero, a writer waits
 // for the segment, and it ends as soon as it has that many bytes.
 func (s *segments) create(size int64, withZeros bool, enough *atomic.Int64) (*segment, error) {
@@ -212,15 +227,13 @@ func (s *segments) create(size int64, withZeros bool, enough *atomic.Int64) (*se
 		return nil, errors.Annotatef(err, "create %s", seg.name)
 	}
 	if withZeros {
-		// Write page by page. If the kernel caches a file in larger pieces, it later also counts writes in larger
-		// pieces, whatever reaches the disk.
-		for at := int64(0); at < size && err == nil; at += pageSize {
-			_, err = seg.file.WriteAt(zeros[:], at)
-			if end := at + pageSize; err == nil && (end%zeroPiece == 0 || end == size) {
+		for at := int64(0); at < size && err == nil; at += zeroPiece {
+			end := min(at+zeroPiece, size)
+			if _, err = seg.file.WriteAt(zeros[:end-at], at); err == nil {
 				err = seg.file.Sync()
-				if least := enough.Load(); least > 0 && end >= least {
-					size = end
-				}
+			}
+			if least := enough.Load(); least > 0 && end >= least {
+				size = end
 			}
 		}
 	}

@@ -1,10 +1,10 @@
-package pebbledb
+package files
 
 import "golang.org/x/sys/unix"
 
-// setDirect turns direct writes, which bypass the page cache, on or off for a file. It reports whether the
+// SetDirect turns direct writes, which bypass the page cache, on or off for a file. It reports whether the
 // file system supports them.
-func setDirect(fd uintptr, on bool) bool {
+func SetDirect(fd uintptr, on bool) bool {
 	flags, err := unix.FcntlInt(fd, unix.F_GETFL, 0)
 	if err != nil {
 		return false

@@ -1,0 +1,106 @@
+package segmentlog
+
+import (
+	stderrors "errors"
+	"io"
+	"os"
+	"sync"
+	"syscall"
+
+	"github.com/shoal-kv/shoal/files"
+)
+
+// directFile is a segment whose writes bypass the kernel's cache. A batch is synced at once and seldom read,
+// and its way through the cache costs up to three times as much CPU time. Reads use the cache, because a
+// replica that catches up reads many small entries. Each write removes its pages from the cache, so a read
+// never finds old content.
+//
+// A direct write consists of whole pages. A batch is padded at its end, but begins within a page. So the
+// beginning of this page is written again with the same bytes, as the kernel would do.
+type directFile struct {
+	osFile
+	// direct is the same file, opened for direct writes; nil after the file system has refused one.
+	direct *os.File
+	// last is the content of the last page that was written, and lastAt its offset; -1 if it is not known.
+	last   [pageSize]byte
+	lastAt int64
+}
+
+// directPiece is the size of the largest direct write.
+const directPiece = 512 << 10
+
+var directBuffers = sync.Pool{New: func() any { return (*[directPiece]byte)(files.AlignedBuffer(directPiece)) }}
+
+// openDirect returns f with direct writes, if its file system has them. After an error f is closed.
+func openDirect(f osFile) (File, error) {
+	direct, err := os.OpenFile(f.Name(), os.O_WRONLY, 0)
+	if err != nil {
+		return nil, stderrors.Join(err, f.Close())
+	}
+	if !files.SetDirect(direct.Fd(), true) {
+		_ = direct.Close() // nothing was written
+		return f, nil
+	}
+	return &directFile{osFile: f, direct: direct, lastAt: -1}, nil
+}
+
+// WriteAt implements File. It may be repeated after an error.
+func (f *directFile) WriteAt(b []byte, at int64) (int, error) {
+	if f.direct == nil || (at+int64(len(b)))%pageSize != 0 {
+		f.lastAt = -1
+		return f.osFile.WriteAt(b, at)
+	}
+	buf := directBuffers.Get().(*[directPiece]byte)
+	defer directBuffers.Put(buf)
+	for done := 0; done < len(b); {
+		n, err := f.writePiece(buf[:], b[done:], at+int64(done))
+		if stderrors.Is(err, syscall.EINVAL) { // the flag was accepted, but the write was not
+			_ = f.direct.Close() // Sync uses the other descriptor
+			f.direct = nil
+			return f.osFile.WriteAt(b, at)
+		}
+		if err != nil {
+			return done, err
+		}
+		done += n
+	}
+	return len(b), nil
+}
+
+// writePiece writes as much of b as fits into buf, and returns that length.
+func (f *directFile) writePiece(buf, b []byte, at int64) (int, error) {
+	head := int(at % pageSize)
+	page := at - int64(head)
+	if err := f.readHead(buf[:head], page); err != nil {
+		return 0, err
+	}
+	n := copy(buf[head:], b)
+	buf, f.lastAt = buf[:head+n], -1
+	if _, err := f.direct.WriteAt(buf, page); err != nil {
+		return 0, err
+	}
+	copy(f.last[:], buf[len(buf)-pageSize:])
+	f.lastAt = page + int64(len(buf)-pageSize)
+	return n, nil
+}
+
+// readHead reads the beginning of a page.
+func (f *directFile) readHead(head []byte, page int64) error {
+	if page == f.lastAt || len(head) == 0 {
+		copy(head, f.last[:])
+		return nil
+	}
+	n, err := f.ReadAt(head, page)
+	if clear(head[n:]); stderrors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
+}
+
+// Close implements File.
+func (f *directFile) Close() error {
+	if f.direct == nil {
+		return f.osFile.Close()
+	}
+	return stderrors.Join(f.direct.Close(), f.osFile.Close())
+}
