@@ -199,8 +199,14 @@ func (d *DB) writeOptions(sync bool) *pebble.WriteOptions {
 	return pebble.NoSync
 }
 
+// keptBatch is the size up to which Reset keeps a batch's buffer. A busy store applies batches of a little
+// more than a MiB, which is pebble's default.
+const keptBatch = 4 << 20
+
 // NewBatch returns an empty batch. Its buffer comes from pebble's pool, and Close returns it.
-func (d *DB) NewBatch() engine.Batch { return &batch{db: d, b: d.pdb.NewBatch()} }
+func (d *DB) NewBatch() engine.Batch {
+	return &batch{db: d, b: d.pdb.NewBatch(pebble.WithMaxRetainedSizeBytes(keptBatch))}
+}
 
 // NewSnapshot returns a snapshot of the present state.
 func (d *DB) NewSnapshot() engine.Snapshot {

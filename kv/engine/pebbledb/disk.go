@@ -45,7 +45,7 @@ type disk struct {
 	makeRoom, mayCompact func() bool
 	// noRoomAt is when a compaction ended for lack of space, in nanoseconds.
 	noRoomAt atomic.Int64
-	// seldomSynced is set if the log needs neither preallocated space nor the space of an old log.
+	// seldomSynced is set if the log needs no preallocated space.
 	seldomSynced bool
 }
 
@@ -73,6 +73,7 @@ func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, er
 	if kind, _ := parseName(d.PathBase(name)); kind == logFile && d.mine(name) {
 		open = d.createLog
 	}
+	create := func() (vfs.File, error) { return open(name, category) }
 	if d.mine(name) && !d.frozen(name) {
 		if category == rewriteCategory {
 			if err := d.verifyBlob(*d.rewritten.Load()); err != nil {
@@ -80,10 +81,13 @@ func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, er
 			}
 		}
 		if category == compactionCategory || category == rewriteCategory {
-			return d.createForCompaction(name)
+			return buffered(d.createForCompaction(name))
+		}
+		if category == flushCategory {
+			return buffered(d.create("create", name, create))
 		}
 	}
-	return d.create("create", name, func() (vfs.File, error) { return open(name, category) })
+	return d.create("create", name, create)
 }
 
 func (d *disk) ReuseForWrite(from, to string, category vfs.DiskWriteCategory) (vfs.File, error) {

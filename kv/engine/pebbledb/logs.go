@@ -11,11 +11,11 @@ import (
 	"go.uber.org/zap"
 )
 
-// The space of logs. A log that was written before is synced faster than a new one, so pebble keeps up to
-// five old logs, each of the size of a memtable, for later use. For a store with little data that is many
-// times the data. Therefore the engine keeps only one itself. When almost nothing has been written for some
-// time, the engine rests: it flushes long logs, keeps no old one, and returns the memory of its memtables. An
-// engine that is seldom synced never keeps an old log.
+// The space of logs. A log that was written before is written and synced faster than a new one, so pebble
+// keeps up to five old logs, each of the size of a memtable, for later use. For a store with little data that
+// is many times the data. Therefore the engine keeps only one itself. When almost nothing has been written
+// for some time, the engine rests: it flushes long logs, keeps no old one, and returns the memory of its
+// memtables.
 
 // spareName is the file that the next log will use. Pebble ignores it, and Open removes it.
 const spareName = "SPARE"
@@ -32,7 +32,7 @@ type spareLog struct {
 func (d *disk) wantSpare(wanted bool) {
 	d.spare.mu.Lock()
 	defer d.spare.mu.Unlock()
-	d.spare.wanted = wanted && !d.seldomSynced
+	d.spare.wanted = wanted
 }
 
 // keepLog keeps an old log if it is longer than the one that is kept. It returns false if the log must be

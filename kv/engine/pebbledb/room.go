@@ -83,8 +83,11 @@ func (d *DB) Flush() error {
 	return err
 }
 
-// compactionCategory is pebble's name for the files that a compaction writes.
-const compactionCategory vfs.DiskWriteCategory = "pebble-compaction"
+// Pebble's names for the files that a flush and a compaction write.
+const (
+	flushCategory      vfs.DiskWriteCategory = "pebble-memtable-flush"
+	compactionCategory vfs.DiskWriteCategory = "pebble-compaction"
+)
 
 const (
 	// compactionStep is the number of bytes after which a compaction looks again for space.
