@@ -32,6 +32,8 @@ type callerBatches struct {
 	seen   map[string]*callerBatch
 	loads  map[uint64]*regionLoad // by region
 	writes []*writeCall
+	// bounded is the context of the latest writes with a deadline, or nil.
+	bounded *sharedDeadline
 	// points are the message's point reads. readers are their callers, and targets the callers' regions.
 	points  []pointRead
 	readers []*callerBatch

@@ -45,21 +45,22 @@ func (d *sharedDeadline) leave() {
 	}
 }
 
-// issueWrites starts the message's writes.
+// issueWrites starts the message's writes. Their context ends slightly after their deadline, so that the next
+// messages can share it. This does not delay the answer at the deadline (expire).
 func (st *stream) issueWrites() {
-	var shared *sharedDeadline
-	for _, w := range st.callers.writes {
+	l := &st.callers
+	for _, w := range l.writes {
 		if !w.deadline.IsZero() {
-			if shared == nil || shared.at != w.deadline {
-				shared.leave()
-				shared = shareDeadline(st.ctx, w.deadline)
+			latest := w.deadline.Add(min(w.from.maxDuration/256, sweepInterval))
+			if l.bounded == nil || l.bounded.at.Before(w.deadline) || l.bounded.at.After(latest) {
+				l.bounded.leave()
+				l.bounded = shareDeadline(st.ctx, latest)
 			}
-			shared.users.Add(1)
-			w.bounded = shared
+			l.bounded.users.Add(1)
+			w.bounded = l.bounded
 		}
 		w.issue()
 	}
-	shared.leave()
 }
 
 // gatherSize is the size from which on a call accepts no further command. It is far below the largest raft
