@@ -63,7 +63,7 @@ func startStore(ctx context.Context, cfg *config.Config, logger *log.Logger,
 	pages := daemon.UseHugePages(int(min(hugePages, cfg.MemoryUsageLimit/4)))
 	n, err := node.Start(ctx, cfg, scheduler, logger.Logger, registry,
 		node.WithEngine(config.EngineBadger, openBadger), node.WithLogLevel(logger.Level), node.WithRecentLog(logger.Recent),
-		node.WithBuild(version.Hash()), node.WithCores(node.AddProcessor()),
+		node.WithBuild(version.Hash()), node.WithCores(node.EnsureProcessors()),
 		node.WithRest(pages.Rest))
 	if err != nil {
 		scheduler.Close()

@@ -7,13 +7,16 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestAddProcessor(t *testing.T) {
+func TestEnsureProcessors(t *testing.T) {
 	before := runtime.GOMAXPROCS(0)
 	t.Cleanup(func() { runtime.GOMAXPROCS(before) })
-	t.Setenv(processorsVariable, "7")
-	require.Equal(t, before, AddProcessor())
-	require.Equal(t, before, runtime.GOMAXPROCS(0), "the environment's stays")
-	t.Setenv(processorsVariable, "")
-	require.Equal(t, before, AddProcessor())
-	require.Equal(t, before+1, runtime.GOMAXPROCS(0))
+	for _, c := range []struct {
+		variable    string
+		cores, want int
+	}{{"1", 1, 1}, {"", 1, 2}, {"", 2, 2}} {
+		t.Setenv(processorsVariable, c.variable)
+		runtime.GOMAXPROCS(c.cores)
+		require.Equal(t, c.cores, EnsureProcessors())
+		require.Equal(t, c.want, runtime.GOMAXPROCS(0), "%+v", c)
+	}
 }

@@ -124,7 +124,7 @@ func BenchmarkSnapshotRate(b *testing.B) {
 		mib, err = strconv.Atoi(s)
 		require.NoError(b, err)
 	}
-	cores := AddProcessor() // as a store's process does
+	cores := EnsureProcessors() // as a store's process does
 	b.Cleanup(func() { runtime.GOMAXPROCS(cores) })
 	dir := b.TempDir()
 	rig := newRateRig(b, dir, mib)
