@@ -1,13 +1,11 @@
-// Package changes tests change feeds, with a client that is as strict as TiCDC, and package watch. Most tests
-// share a cluster in this process.
 package changes
 
 import (
-	"context"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -16,153 +14,36 @@ import (
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/cdcpb"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
-	"github.com/pingcap/log"
 	"github.com/stretchr/testify/require"
-	"github.com/tikv/client-go/v2/txnkv"
-	"github.com/tikv/client-go/v2/txnkv/transaction"
-	"go.uber.org/zap"
-	"google.golang.org/grpc"
+	"github.com/tikv/client-go/v2/tikv"
+	"github.com/tikv/client-go/v2/tikvrpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
-	"github.com/shoal-kv/shoal/cmd/shoal/pdapi"
-	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/local"
-	"github.com/shoal-kv/shoal/rpc"
-	"github.com/shoal-kv/shoal/scheduler/api"
-	"github.com/shoal-kv/shoal/scheduler/client"
 	"github.com/shoal-kv/shoal/shoaltest"
 )
 
-// patience limits each wait.
-const patience = 2 * time.Minute
-
-// cluster is a cluster with all clients that these tests need.
-type cluster struct {
-	*shoaltest.Cluster
-	t   *testing.T
-	ctx context.Context
-	txn *txnkv.Client
-	pd  *client.Client
-	api *pdapi.Client
-}
-
-func start(t *testing.T, opts ...shoaltest.Option) *cluster {
-	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{Level: zap.NewAtomicLevel()}) // the client uses a global logger
-	c := &cluster{Cluster: shoaltest.Start(t, opts...), t: t}
-	var cancel context.CancelFunc
-	c.ctx, cancel = context.WithTimeout(context.Background(), time.Hour)
-	t.Cleanup(cancel)
-	var err error
-	c.txn, err = txnkv.NewClient([]string{c.PD()})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.txn.Close()) })
-	dial := func(_ context.Context, addr string) (*grpc.ClientConn, error) { return rpc.Dial(addr, rpc.Security{}) }
-	c.pd, err = client.New(c.ctx, []string{c.PD()}, dial, zap.NewNop())
-	require.NoError(t, err)
-	t.Cleanup(c.pd.Close)
-	c.api, err = pdapi.New(c.PD())
-	require.NoError(t, err)
-	return c
-}
-
-// write commits pairs; an empty value deletes the key. how may change the transaction.
-func (c *cluster) write(pairs map[string]string, how ...func(*txnkv.KVTxn)) uint64 {
-	txn, err := c.txn.Begin()
-	require.NoError(c.t, err)
-	for _, change := range how {
-		change(txn)
-	}
-	for key, value := range pairs {
-		if value == "" {
-			err = txn.Delete([]byte(key))
-		} else {
-			err = txn.Set([]byte(key), []byte(value))
-		}
-		require.NoError(c.t, err)
-	}
-	require.NoError(c.t, txn.Commit(c.ctx))
-	done := transaction.TxnProbe{KVTxn: txn}.GetCommitter()
-	return max(done.GetCommitTS(), done.GetOnePCCommitTS())
-}
-
-func onePC(txn *txnkv.KVTxn) { txn.SetEnable1PC(true) }
-func async(txn *txnkv.KVTxn) { txn.SetEnableAsyncCommit(true) }
-
-func (c *cluster) now() uint64 {
-	ts, err := c.pd.GetTimestamp(c.ctx)
-	require.NoError(c.t, err)
-	return ts
-}
-
-func stored(key string) []byte { return keys.EncodeBytes(nil, []byte(key)) }
-
-// region returns the region with a key, and the address of its leader.
-func (c *cluster) region(key string) (r *metapb.Region, addr string) {
-	require.Eventually(c.t, func() bool {
-		found, leader, err := c.pd.GetRegion(c.ctx, stored(key))
-		if err != nil || leader.GetStoreId() == 0 {
-			return false
-		}
-		store, err := c.pd.GetStore(c.ctx, leader.StoreId)
-		require.NoError(c.t, err)
-		r, addr = found, store.Address
-		return true
-	}, patience, 50*time.Millisecond)
-	return r, addr
-}
-
-// feed registers a feed at the region's present leader, and repeats this until it is accepted.
-func (c *cluster) feed(key string, checkpoint uint64) (*feedStream, *feed, *metapb.Region) {
-	for {
-		r, addr := c.region(key)
-		s := openStream(c.t, addr)
-		f := s.register(r, 1, checkpoint, nil, nil)
-		s.receive(func() bool { return f.initialized || f.ended != nil })
-		if f.ended == nil {
-			return s, f, r
-		}
-		require.True(c.t, f.ended.NotLeader != nil || f.ended.EpochNotMatch != nil || f.ended.RegionNotFound != nil, "%v", f.ended)
-	}
-}
-
-// split makes a region of [from, to).
-func (c *cluster) split(from, to string) {
-	_, err := c.txn.SplitRegions(c.ctx, [][]byte{[]byte(from), []byte(to)}, false, nil)
-	require.NoError(c.t, err)
-	require.Eventually(c.t, func() bool {
-		r, _ := c.region(from)
-		return string(r.StartKey) == string(stored(from)) && string(r.EndKey) == string(stored(to))
-	}, patience, 50*time.Millisecond)
-}
-
 func TestChangeFeeds(t *testing.T) {
-	var shift atomic.Int64 // of the schedulers' clock
-	c := start(t, func(o *local.Options) {
-		o.Scheduler.Clocks.Wall = func() time.Time { return time.Now().Add(time.Duration(shift.Load())) }
-	})
+	t.Parallel()
+	c := start(t)
 	c.write(map[string]string{"first": "1"}) // now the cluster holds transactions
-	for _, test := range []struct {
-		name string
-		run  func(*cluster, *testing.T)
-	}{
-		{"rows", rows},
-		{"hot key during a scan", hotKey},
-		{"a new checkpoint", newCheckpoint},
-		{"two requests", twoRequests},
-		{"dashboard", dashboard},
-		{"refusals", refusals},
-		{"gc", collected}, // before a watcher keeps old versions
-		{"bank", bank},
-		{"ctl", ctlContinues},
-		{"leader transfer", transfer},
-		{"clock set back", func(c *cluster, t *testing.T) { setBack(c, t, &shift) }},
-		{"restart", restart},
-	} {
-		t.Run(test.name, func(t *testing.T) {
-			c.t = t
-			test.run(c, t)
-		})
-	}
+	c.run("rows", rows)
+	c.run("rewritten locks and records", rewritten)
+	c.run("hot key during a scan", hotKey)
+	c.run("a new checkpoint", newCheckpoint)
+	c.run("two requests", twoRequests)
+	c.run("register after a split", registerAfterASplit)
+	c.run("dashboard", dashboard)
+	c.run("refusals", refusals)
+	c.run("gc", collected) // before a watcher keeps old versions
+	c.run("bank", bank)
+	c.run("ctl until", ctlContinues)
+	c.run("leader transfer", transfer)
+	c.run("ctl after a signal", ctlAfterASignal)
+	c.run("restart", restart)
 }
 
 // Only committed changes are rows, whatever else happens to a key.
@@ -181,13 +62,8 @@ func rows(c *cluster, t *testing.T) {
 	require.NoError(t, locks.LockKeysWithWaitTime(c.ctx, 1000, []byte("rows2")))
 	require.NoError(t, locks.Commit(c.ctx))
 
-	gone, err := c.txn.Begin() // is rolled back after its prewrite
-	require.NoError(t, err)
-	require.NoError(t, gone.Set([]byte("rows2"), []byte("never")))
-	committer, err := transaction.TxnProbe{KVTxn: gone}.NewCommitter(1)
-	require.NoError(t, err)
-	require.NoError(t, committer.PrewriteAllMutations(c.ctx))
-	require.NoError(t, committer.CleanupMutations(c.ctx))
+	gone := c.prewrite(patience, false, "never", "rows2")
+	require.NoError(t, gone.CleanupMutations(c.ctx))
 
 	last := c.write(map[string]string{"rows2": "3"})
 	s.receive(func() bool { return f.resolved >= last })
@@ -203,6 +79,35 @@ func rows(c *cluster, t *testing.T) {
 	s.end()
 }
 
+// A heartbeat writes a lock again. The protected rollback of a transaction that began at another one's commit
+// timestamp writes that commit record again. Neither is a change.
+func rewritten(c *cluster, t *testing.T) {
+	c.split("again", "agaio")
+	s, f, _ := c.feed("again", c.now())
+	key, long := []byte("again"), strings.Repeat("x", 1000)
+	txn := c.prewrite(patience, false, long, "again")
+	c.heartbeat(txn)
+	c.commit(txn)
+
+	bo := tikv.NewBackofferWithVars(c.ctx, int(patience.Milliseconds()), nil)
+	at, err := c.txn.GetRegionCache().LocateKey(bo, key)
+	require.NoError(t, err)
+	resp, err := c.txn.SendReq(bo, tikvrpc.NewRequest(tikvrpc.CmdCheckTxnStatus, &kvrpcpb.CheckTxnStatusRequest{
+		PrimaryKey: key, LockTs: txn.GetCommitTS(), CurrentTs: c.now(), RollbackIfNotExist: true,
+	}), at.Region, patience)
+	require.NoError(t, err)
+	require.Equal(t, &kvrpcpb.CheckTxnStatusResponse{Action: kvrpcpb.Action_LockNotExistRollback}, resp.Resp)
+
+	last := c.now()
+	s.receive(func() bool { return f.resolved >= last })
+	require.Contains(t, []int{1, 2}, len(f.rows), "the row may come again")
+	for _, row := range f.rows {
+		require.Equal(t, txn.GetCommitTS(), row.CommitTs)
+		require.Equal(t, long, string(row.Value))
+	}
+	s.end()
+}
+
 // A key that changes while its region is read appears with each version once.
 func hotKey(c *cluster, t *testing.T) {
 	c.split("hot", "hou")
@@ -215,7 +120,7 @@ func hotKey(c *cluster, t *testing.T) {
 		c.write(pairs)
 	}
 	begin := c.now()
-	const changes = 200
+	changes := size(t, "SHOAL_CHANGES_VERSIONS", 200)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for i := range changes {
@@ -291,16 +196,28 @@ func twoRequests(c *cluster, t *testing.T) {
 	s.end()
 }
 
+// A client that registers again as soon as it has the error of a split is no duplicate.
+func registerAfterASplit(c *cluster, t *testing.T) {
+	c.split("part", "paru")
+	s, f, r := c.feed("part", c.now())
+	var wg sync.WaitGroup
+	wg.Go(func() { c.split("part3", "part6") })
+	defer wg.Wait()
+	s.receive(func() bool { return f.ended != nil })
+	parts := f.ended.GetEpochNotMatch().GetCurrentRegions()
+	i := slices.IndexFunc(parts, func(part *metapb.Region) bool { return part.Id == r.Id })
+	require.GreaterOrEqual(t, i, 0, "%v", f.ended)
+	f = s.register(parts[i], 1, f.checkpoint, nil, nil)
+	s.receive(func() bool { return f.initialized || f.ended != nil })
+	require.Nil(t, f.ended.GetDuplicateRequest())
+	s.end()
+}
+
 // The dashboard shows the client of a feed, and the lock that holds its timestamp back.
 func dashboard(c *cluster, t *testing.T) {
 	c.split("dash", "dasi")
 	s, _, r := c.feed("dash", c.now())
-	txn, err := c.txn.Begin()
-	require.NoError(t, err)
-	require.NoError(t, txn.Set([]byte("dash1"), []byte("never")))
-	committer, err := transaction.TxnProbe{KVTxn: txn}.NewCommitter(1)
-	require.NoError(t, err)
-	require.NoError(t, committer.PrewriteAllMutations(c.ctx))
+	committer := c.prewrite(patience, false, "never", "dash1")
 	require.Eventually(t, func() bool {
 		resp, err := http.Get("http://" + c.PD() + "/dashboard/api/overview")
 		require.NoError(t, err)
@@ -343,7 +260,10 @@ func refusals(c *cluster, t *testing.T) {
 		q.RegionEpoch = &metapb.RegionEpoch{Version: r.RegionEpoch.Version - 1, ConfVer: r.RegionEpoch.ConfVer}
 	}).EpochNotMatch.CurrentRegions[:1])
 	_, leader := c.region("ref")
-	for _, addr := range c.Addrs() {
+	_, err := openStream(t, leader, "unknown-feature").stream.Recv()
+	require.Equal(t, codes.Unimplemented, status.Code(err))
+	require.ErrorContains(t, err, "unknown-feature")
+	for _, addr := range c.Addrs {
 		if addr != leader {
 			follower := openStream(t, addr)
 			f := follower.register(r, 1, c.now(), nil, nil)
@@ -359,41 +279,37 @@ func refusals(c *cluster, t *testing.T) {
 func transfer(c *cluster, t *testing.T) {
 	c.split("lead", "leae")
 	s, f, r := c.feed("lead", c.now())
-	_, old := c.region("lead")
-	require.Eventually(t, func() bool {
-		_, addr := c.region("lead")
-		for _, p := range r.Peers {
-			if store, err := c.pd.GetStore(c.ctx, p.StoreId); err == nil && store.Address != old && addr == old {
-				_, _ = c.api.AddOperator(c.ctx, api.OperatorRequest{Name: "transfer-leader", Region: r.Id, To: p.StoreId})
-				break
-			}
+	old := slices.Index(c.Addrs, s.addr)
+	for _, p := range r.Peers {
+		if c.index(p.StoreId) == old {
+			c.moveLeader(r, p.StoreId)
 		}
-		return addr != old
-	}, patience, 100*time.Millisecond)
+	}
 	last := c.write(map[string]string{"lead1": "after"})
 	s.receive(func() bool { return f.resolved >= last })
 	require.Len(t, f.of("lead1"), 1)
 
-	var alone, others []int
-	for i, addr := range c.Addrs() {
-		if addr == old {
-			alone = append(alone, i)
-		} else {
-			others = append(others, i)
+	for i, p := range c.Stores {
+		if i != old {
+			p.Suspend()
+			defer p.Resume()
 		}
 	}
-	c.Partition(alone, others)
-	defer c.Heal()
 	began := time.Now()
 	s.receive(func() bool { return f.ended != nil })
 	require.NotNil(t, f.ended.NotLeader)
-	t.Logf("the feed of the store that is cut off ended after %s", time.Since(began))
+	within(t, 15*time.Second, time.Since(began), "the end of the feed on a store that is cut off")
 }
 
-// When the schedulers' clock is set back, their timestamps continue, and so does the resolved one.
-func setBack(c *cluster, _ *testing.T, shift *atomic.Int64) {
-	c.split("clock", "clocl")
-	s, f, _ := c.feed("clock", c.now())
+// When the scheduler's clock is set back, its timestamps continue, and so does the resolved one. The cluster
+// is in this process, because a test cannot set the clock of another one.
+func TestClockSetBack(t *testing.T) {
+	t.Parallel()
+	var shift atomic.Int64
+	c := connect(t, shoaltest.Start(t, func(o *local.Options) {
+		o.Scheduler.Clocks.Wall = func() time.Time { return time.Now().Add(time.Duration(shift.Load())) }
+	}).PD())
+	s, f, _ := c.feed("clock", c.write(map[string]string{"clock": "right"}))
 	for _, hours := range []int64{-1, 0} {
 		shift.Store(hours * int64(time.Hour))
 		for range 3 {

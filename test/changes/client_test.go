@@ -3,6 +3,7 @@ package changes
 import (
 	"context"
 	"io"
+	"strings"
 	"testing"
 
 	"github.com/pingcap/kvproto/pkg/cdcpb"
@@ -18,11 +19,14 @@ import (
 // ends its process.
 type feedStream struct {
 	t      testing.TB
+	addr   string
 	stream cdcpb.ChangeData_EventFeedV2Client
 	feeds  map[feedKey]*feed
 	// waiting is the number of feeds without a resolved timestamp. ended are the feeds that have ended.
 	waiting int
 	ended   []feedKey
+	// dropsValues makes the feeds keep their rows without values.
+	dropsValues bool
 }
 
 type feedKey struct{ region, request uint64 }
@@ -37,7 +41,7 @@ type feed struct {
 }
 
 // openStream opens a stream to the store at an address.
-func openStream(t testing.TB, addr string) *feedStream {
+func openStream(t testing.TB, addr string, features ...string) *feedStream {
 	conn, err := rpc.Dial(addr, rpc.Security{})
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(context.Background(), 10*patience)
@@ -45,10 +49,10 @@ func openStream(t testing.TB, addr string) *feedStream {
 		cancel()
 		require.NoError(t, conn.Close())
 	})
-	ctx = metadata.AppendToOutgoingContext(ctx, "features", "stream-multiplexing")
+	ctx = metadata.AppendToOutgoingContext(ctx, "features", strings.Join(append(features, "stream-multiplexing"), ","))
 	stream, err := cdcpb.NewChangeDataClient(conn).EventFeedV2(ctx)
 	require.NoError(t, err)
-	return &feedStream{t: t, stream: stream, feeds: make(map[feedKey]*feed)}
+	return &feedStream{t: t, addr: addr, stream: stream, feeds: make(map[feedKey]*feed)}
 }
 
 // register requests a feed with old values. start and end are stored keys.
@@ -93,6 +97,9 @@ func (s *feedStream) check(msg *cdcpb.ChangeDataEvent) {
 		require.True(t, len(rows) <= 1 || e.Size() <= 64<<10, "event of %d bytes", e.Size())
 		for _, row := range rows {
 			f.check(t, row)
+			if s.dropsValues {
+				row.Value, row.OldValue = nil, nil
+			}
 		}
 	}
 	if r := msg.ResolvedTs; r != nil {

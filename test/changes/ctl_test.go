@@ -1,16 +1,16 @@
 package changes
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/cmd/shoal/ctl"
+	"github.com/shoal-kv/shoal/test/process"
 )
 
 // watchLine is a line of `ctl watch -o json`.
@@ -21,22 +21,53 @@ type watchLine struct {
 	Resolved   uint64
 }
 
-// ctlWatch runs `ctl watch`, and returns its lines and the --from that it prints at its end.
+// ctlWatch runs `ctl watch` to its end.
 func (c *cluster) ctlWatch(args ...string) (lines []watchLine, from string) {
-	cmd := ctl.Command()
-	var out, told bytes.Buffer
-	cmd.SetOut(&out)
-	cmd.SetErr(&told)
-	cmd.SetArgs(append([]string{"--pd", c.PD(), "-o", "json", "watch"}, args...))
-	require.NoError(c.t, cmd.ExecuteContext(c.ctx), told.String())
-	for text := range strings.Lines(out.String()) {
-		var line watchLine
-		require.NoError(c.t, json.Unmarshal([]byte(text), &line), text)
-		lines = append(lines, line)
+	return c.parseWatch(c.Run(append([]string{"ctl", "-o", "json", "watch"}, args...)...))
+}
+
+// parseWatch returns the lines of JSON in the output of `ctl watch`, and the --from at its end.
+func (c *cluster) parseWatch(output string) (lines []watchLine, from string) {
+	for text := range strings.Lines(output) {
+		if strings.HasPrefix(text, "{") {
+			var line watchLine
+			require.NoError(c.t, json.Unmarshal([]byte(text), &line), text)
+			lines = append(lines, line)
+		}
 	}
-	next := regexp.MustCompile(`--from (\d+)`).FindStringSubmatch(told.String())
-	require.Len(c.t, next, 2, told.String())
+	next := regexp.MustCompile(`continue with --from (\d+)`).FindStringSubmatch(output)
+	require.Len(c.t, next, 2, output)
 	return lines, next[1]
+}
+
+// A signal ends the command during writes, and then all stores are killed. The next run, with the --from that
+// the first one has printed, shows all other changes.
+func ctlAfterASignal(c *cluster, t *testing.T) {
+	first := process.Start(t, filepath.Join(t.TempDir(), "watch.log"), build(t),
+		"ctl", "--pd", c.PD(), "-o", "json", "watch", "signal", "--from", fmt.Sprint(c.now()))
+	want := make(map[string]uint64)
+	write := func() {
+		key := fmt.Sprint("signal", len(want))
+		want[key] = c.write(map[string]string{key: "1"}, onePC)
+	}
+	require.Eventually(t, func() bool {
+		write()
+		return strings.Count(first.Output(), `"resolved"`) > 2
+	}, patience, poll)
+	write()
+	first.Stop()
+	write()
+	lines, from := c.parseWatch(first.Output())
+	c.restartStores()
+	write()
+	rest, _ := c.ctlWatch("signal", "--from", from, "--until", fmt.Sprint(c.now()))
+	got := make(map[string]uint64)
+	for _, line := range append(lines, rest...) {
+		if line.Resolved == 0 {
+			got[line.Key] = line.CommitTS
+		}
+	}
+	require.Equal(t, want, got)
 }
 
 // Two runs of the command, the second with the --from that the first one has printed, show each change once.

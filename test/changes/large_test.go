@@ -1,12 +1,8 @@
 package changes
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"net/http"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,25 +14,14 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
-	kvconfig "github.com/shoal-kv/shoal/kv/config"
-	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/client"
 	"github.com/shoal-kv/shoal/watch"
 )
 
-// size returns the size of a test: a small sample, or the number in the environment (`make changes-long`).
-func size(t *testing.T, variable string, sample int) int {
-	text := os.Getenv(variable)
-	if text == "" {
-		return sample
-	}
-	n, err := strconv.Atoi(text)
-	require.NoError(t, err)
-	return n
-}
+// These tests measure, so they do not run in parallel with others.
 
-// Regions split, merge and move, and stores restart, while a copy follows the accounts. The resolved
+// Regions split, merge and move, and stores are killed, while a copy follows the accounts. The resolved
 // timestamp continues after each change.
 func TestChangesUnderFaults(t *testing.T) {
 	c := start(t)
@@ -56,92 +41,76 @@ func TestChangesUnderFaults(t *testing.T) {
 	wg.Wait()
 	last := c.now()
 	f.follow(w, func() bool { return f.resolved >= last })
-	t.Logf("the longest pause was %s", longest)
+	within(t, 10*time.Second, longest, "the longest pause of the resolved timestamp")
 }
 
-// disturb changes a region or a store. The scheduler may reject a change that does not fit the present state.
+// disturb changes a region or kills the store that leads it. It returns when the scheduler knows the change.
 func (c *cluster) disturb(r *rand.Rand, round int) {
-	regions, err := c.pd.ScanRegions(c.ctx, nil, nil, 0)
-	require.NoError(c.t, err)
+	regions := c.regions()
 	i := r.IntN(len(regions))
-	region := regions[i].Meta
 	switch round % 5 {
 	case 0, 1:
-		_, _ = c.txn.SplitRegions(c.ctx, [][]byte{[]byte(account(r.IntN(accounts)))}, false, nil)
+		key := fmt.Sprint(account(r.IntN(accounts)), "/", round)
+		_, err := c.txn.SplitRegions(c.ctx, [][]byte{[]byte(key)}, false, nil)
+		require.NoError(c.t, err)
+		require.Eventually(c.t, func() bool { return len(c.regions()) == len(regions)+1 }, patience, poll)
 	case 2:
-		store := r.IntN(len(c.Addrs()))
-		c.StopStore(store)
-		c.StartStore(store)
+		store := c.Stores[c.index(regions[i].Leader.StoreId)]
+		store.Kill()
+		store.Start()
 	case 3:
-		to := region.Peers[r.IntN(len(region.Peers))].StoreId
-		_, _ = c.api.AddOperator(c.ctx, api.OperatorRequest{Name: "transfer-leader", Region: region.Id, To: to})
+		c.moveLeader(regions[i].Meta, regions[i].Leader.StoreId)
 	case 4:
-		if i > 0 {
-			_, _ = c.api.AddOperator(c.ctx, api.OperatorRequest{
-				Name: "merge-region", Source: region.Id, Target: regions[i-1].Meta.Id,
-			})
-		}
+		i = max(i, 1)
+		merge := api.OperatorRequest{Name: "merge-region", Source: regions[i].Meta.Id, Target: regions[i-1].Meta.Id}
+		c.operate(merge, func(all []client.Region) bool { return len(all) == len(regions)-1 })
 	}
 }
 
-// A client that receives nothing loses its feed, and the memory of the changes is free. Other streams
-// continue. Afterwards the client gets the rest from the stored versions.
+// A client that receives nothing loses its feed when the queue of its stream is full, and the memory of the
+// changes is free. Another stream continues. Afterwards the client gets the rest from the stored versions.
 func TestSlowClient(t *testing.T) {
-	cfg := kvconfig.NewTestConfig()
-	cfg.CDC.SinkMemoryQuota = 16 * kvconfig.MiB
-	cfg.Coprocessor.RegionMaxSize = 16 * kvconfig.GiB // one region has all keys
-	c := start(t, func(o *local.Options) { o.Config = cfg })
-	c.write(map[string]string{"slow": "0"})
-	from := c.now()
+	const streamLimit = 16 << 20
+	c := start(t, `coprocessor.region-max-size = "16GiB"`, "split.enabled = false") // one region has all keys
+	from := c.write(map[string]string{"slow": "0"})
 	slow, f, _ := c.feed("slow", from)
-	w := c.watch(watch.Options{From: from})
-	value := strings.Repeat("v", 1<<20)
+	other, all, _ := c.feed("slow", from)
+	slow.dropsValues, other.dropsValues = true, true
 	const writers = 4
-	writes := size(t, "SHOAL_CHANGES_MIB", 24) / writers * writers
-	ends := make(chan uint64, writers)
+	value := strings.Repeat("v", 1<<20/2)
+	rounds := size(t, "SHOAL_CHANGES_MIB", 20) << 20 / (writers * len(value))
 	began, queued := time.Now(), 0.0
-	for w := range writers {
-		go func() {
-			last := uint64(0)
-			for i := range writes / writers {
-				last = c.write(map[string]string{fmt.Sprintf("slow%d", w): strconv.Itoa(i) + value})
-			}
-			ends <- last
-		}()
-	}
-	var last uint64
-	look := time.NewTicker(100 * time.Millisecond)
-	defer look.Stop()
-	for ended := 0; ended < writers; {
-		select {
-		case ts := <-ends:
-			last, ended = max(last, ts), ended+1
-		case <-look.C:
-			queued = max(queued, c.queued())
+	for round := range rounds {
+		var wg sync.WaitGroup
+		for w := range writers {
+			wg.Go(func() { c.write(map[string]string{fmt.Sprint("slow", w): strconv.Itoa(round) + value}) })
 		}
+		other.receive(func() bool { return len(all.rows) >= round*writers || all.ended != nil })
+		queued = max(queued, c.metric(slices.Index(c.Addrs, slow.addr), "tikv_cdc_sink_memory_bytes"))
+		wg.Wait()
 	}
-	t.Logf("%.0f MiB/s; at most %.1f MiB waited for clients in a store", float64(writes)/time.Since(began).Seconds(), queued/(1<<20))
-	require.LessOrEqual(t, queued, float64(cfg.CDC.SinkMemoryQuota))
-	got := 0
-	for resolved := uint64(0); resolved < last; {
-		b, err := w.Next(c.ctx)
-		require.NoError(t, err)
-		got, resolved = got+len(b.Changes), b.Resolved
-	}
-	require.Equal(t, writes, got)
+	t.Logf("%.0f MiB/s; at most %.1f MiB waited for clients", float64(rounds*writers*len(value)>>20)/time.Since(began).Seconds(),
+		queued/(1<<20))
+	require.Greater(t, queued, float64(streamLimit/2))
+	require.Less(t, queued, float64(2*streamLimit))
+	last := c.now()
+	other.receive(func() bool { return all.resolved >= last || all.ended != nil })
+	require.Nil(t, all.ended)
+	require.Len(t, all.rows, rounds*writers)
 
 	slow.receive(func() bool { return f.ended != nil })
 	require.NotNil(t, f.ended.Congested)
-	require.Less(t, len(f.rows), writes)
-	again, rest, _ := c.feed("slow", max(f.checkpoint, f.resolved))
-	again.receive(func() bool { return rest.resolved >= last })
+	require.Less(t, len(f.rows), len(all.rows))
+	r, addr := c.region("slow")
+	again := openStream(t, addr)
+	again.dropsValues = true
+	rest := again.register(r, 1, max(f.checkpoint, f.resolved), nil, nil)
+	again.receive(func() bool { return rest.resolved >= last || rest.ended != nil })
 	seen := make(map[uint64]bool)
 	for _, row := range append(f.rows, rest.rows...) {
 		seen[row.CommitTs] = true
 	}
-	require.Len(t, seen, writes)
-
-	require.NoError(t, w.Close()) // gc does not wait for it any more
+	require.Len(t, seen, len(all.rows))
 	c.collectDuringScan(from, last)
 }
 
@@ -165,24 +134,6 @@ func (c *cluster) collectDuringScan(from, last uint64) {
 	require.Contains(c.t, f.ended.GetServerIsBusy().GetReason(), strconv.FormatUint(last, 10), "%v", f.ended)
 }
 
-// queued returns the size of the changes that wait for clients in the store with the most.
-func (c *cluster) queued() (most float64) {
-	stores, err := c.pd.GetAllStores(c.ctx)
-	require.NoError(c.t, err)
-	for _, s := range stores {
-		resp, err := http.Get("http://" + s.StatusAddress + "/metrics")
-		require.NoError(c.t, err)
-		body, err := io.ReadAll(resp.Body)
-		require.NoError(c.t, errors.Join(err, resp.Body.Close()))
-		_, text, _ := strings.Cut(string(body), "\ntikv_cdc_sink_memory_bytes ")
-		text, _, _ = strings.Cut(text, "\n")
-		n, err := strconv.ParseFloat(text, 64)
-		require.NoError(c.t, err)
-		most = max(most, n)
-	}
-	return most
-}
-
 // Many registrations at once: each region gets its feeds, and none waits for long.
 func TestManyFeeds(t *testing.T) {
 	c := start(t)
@@ -193,12 +144,8 @@ func TestManyFeeds(t *testing.T) {
 	c.write(map[string]string{"many": "0"})
 	_, err := c.txn.SplitRegions(c.ctx, keys, false, nil)
 	require.NoError(t, err)
-	var regions []client.Region
-	require.Eventually(t, func() bool { // the scheduler knows all regions and their leaders
-		regions, err = c.pd.ScanRegions(c.ctx, nil, nil, 0)
-		return err == nil && len(regions) > len(keys) &&
-			!slices.ContainsFunc(regions, func(r client.Region) bool { return r.Leader == nil })
-	}, patience, 100*time.Millisecond)
+	require.Eventually(t, func() bool { return len(c.regions()) > len(keys) }, patience, 2*poll)
+	regions := c.regions()
 	streams := make(map[uint64]*feedStream)
 	byID := make(map[uint64]*metapb.Region)
 	began, checkpoint := time.Now(), c.now()
@@ -232,9 +179,29 @@ func TestManyFeeds(t *testing.T) {
 			})
 		}
 	}
+	t.Logf("%d regions with 5 feeds each are resolved after %s; %d registrations were refused first", len(regions),
+		time.Since(began), refused)
+	c.logIdleCost(streams)
+}
+
+// logIdleCost prints what the stores need while their feeds are idle. It ends the streams.
+func (c *cluster) logIdleCost(streams map[uint64]*feedStream) {
+	total := func(name string) (sum float64) {
+		for i := range c.Stores {
+			sum += c.metric(i, name)
+		}
+		return sum
+	}
+	idle := time.Duration(size(c.t, "SHOAL_CHANGES_IDLE_SECONDS", 1)) * time.Second
+	before, began := total("process_cpu_seconds_total"), time.Now()
+	var wg sync.WaitGroup
+	for _, s := range streams {
+		wg.Go(func() { s.receive(func() bool { return len(s.feeds) == 0 || time.Since(began) > idle }) })
+	}
+	wg.Wait()
+	c.t.Logf("all stores with idle feeds: %.0f %% of a core, %.0f MiB",
+		100*(total("process_cpu_seconds_total")-before)/time.Since(began).Seconds(), total("process_resident_memory_bytes")/(1<<20))
 	for _, s := range streams {
 		s.end()
 	}
-	t.Logf("%d regions with 5 feeds each are resolved after %s; %d registrations were refused first", len(regions),
-		time.Since(began), refused)
 }

@@ -2,18 +2,18 @@ package changes
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
 	"github.com/tikv/client-go/v2/rawkv"
 	"github.com/tikv/client-go/v2/txnkv"
 
-	kvconfig "github.com/shoal-kv/shoal/kv/config"
-	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/watch"
 )
@@ -22,6 +22,7 @@ import (
 type rawCopy struct {
 	*cluster
 	values           map[string]string
+	expires          map[string]time.Time
 	resolved, resets uint64
 }
 
@@ -41,24 +42,59 @@ func (f *rawCopy) follow(w *watch.Watcher, until func() bool) {
 			if f.values[string(c.Key)] = string(c.Value); c.Deleted {
 				delete(f.values, string(c.Key))
 			}
-			require.Equal(f.t, !c.Deleted && string(c.Key) == "raw3", !c.Expires.IsZero(), "%s", c.Key)
+			f.expires[string(c.Key)] = c.Expires
+			require.Equal(f.t, !c.Deleted && strings.HasPrefix(string(c.Key), "raw3"), !c.Expires.IsZero(), "%s", c.Key)
 		}
 		f.resolved = b.Resolved
 	}
 }
 
+// catchUp follows until the copy has all acknowledged writes.
+func (f *rawCopy) catchUp(w *watch.Watcher) {
+	at := f.now()
+	f.follow(w, func() bool { return f.resolved >= at })
+}
+
+// requireEqual requires that the values of the copy that have not expired are those of a scan.
+func (f *rawCopy) requireEqual(raw *rawkv.Client) {
+	maps.DeleteFunc(f.values, func(key, _ string) bool {
+		return !f.expires[key].IsZero() && !f.expires[key].After(time.Now())
+	})
+	keys, values, err := raw.Scan(f.ctx, []byte("raw"), []byte("ray"), 100)
+	require.NoError(f.t, err)
+	scanned := make(map[string]string)
+	for i := range keys {
+		scanned[string(keys[i])] = string(values[i])
+	}
+	require.NotEmpty(f.t, scanned)
+	require.Equal(f.t, scanned, f.values)
+}
+
 // A watcher of an empty cluster learns from the first write what it holds.
 func TestRawChanges(t *testing.T) {
-	cfg := kvconfig.NewTestConfig()
-	cfg.Storage.EnableTTL = true
-	c := start(t, func(o *local.Options) { o.Config = cfg })
+	t.Parallel()
+	c := start(t, "storage.enable-ttl = true")
 	raw, err := rawkv.NewClientWithOpts(c.ctx, []string{c.PD()})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, raw.Close()) }()
 	w := c.watch(watch.Options{Prefix: []byte("raw")})
 	defer func() { require.NoError(t, w.Close()) }()
 	require.NoError(t, raw.Put(c.ctx, []byte("other"), []byte("x")))
-	c.followRaw(t, raw, w, []byte("raw5"))
+	f := c.followRaw(t, raw, w, []byte("raw5"))
+
+	resets, brief := f.resets, []byte("raw3 expires")
+	for _, r := range c.regions() {
+		c.moveLeader(r.Meta, r.Leader.StoreId)
+	}
+	require.NoError(t, raw.PutWithTTL(c.ctx, brief, []byte("x"), 1))
+	f.catchUp(w)
+	require.Equal(t, resets, f.resets, "the feeds continue under other leaders")
+	require.Contains(t, f.values, string(brief))
+	require.Eventually(t, func() bool {
+		value, err := raw.Get(c.ctx, brief)
+		return err == nil && value == nil
+	}, patience, poll)
+	f.requireEqual(raw)
 
 	past := c.watch(watch.Options{From: c.now()})
 	defer func() { require.NoError(t, past.Close()) }()
@@ -72,6 +108,7 @@ func TestRawChanges(t *testing.T) {
 
 // A watcher of a keyspace's raw keys sees neither the same keys of its neighbour nor those of transactions.
 func TestRawChangesOfAKeyspace(t *testing.T) {
+	t.Parallel()
 	c := start(t)
 	clients := make(map[string]*rawkv.Client)
 	for _, name := range []string{"shop", "bank"} {
@@ -131,7 +168,7 @@ func (c *cluster) changesTo(w *watch.Watcher, ts uint64) (changes []string) {
 
 // followRaw requires that a copy of raw keys equals a scan once the resolved timestamp has passed the last
 // write, although ranges are deleted and a region is split.
-func (c *cluster) followRaw(t *testing.T, raw *rawkv.Client, w *watch.Watcher, split []byte) {
+func (c *cluster) followRaw(t *testing.T, raw *rawkv.Client, w *watch.Watcher, split []byte) *rawCopy {
 	var stop atomic.Bool
 	var wg sync.WaitGroup
 	for client := range size(t, "SHOAL_CHANGES_CLIENTS", 4) {
@@ -149,27 +186,17 @@ func (c *cluster) followRaw(t *testing.T, raw *rawkv.Client, w *watch.Watcher, s
 			}
 		})
 	}
-	f := &rawCopy{cluster: c, values: make(map[string]string)}
-	check := func() {
-		at := c.now()
-		f.follow(w, func() bool { return f.resolved >= at })
-	}
-	check()
+	f := &rawCopy{cluster: c, values: make(map[string]string), expires: make(map[string]time.Time)}
+	f.catchUp(w)
 	_, err := c.api.SplitRegions(c.ctx, [][]byte{split})
 	require.NoError(t, err)
-	check()
+	f.catchUp(w)
 	before := f.resets
 	require.NoError(t, raw.DeleteRange(c.ctx, []byte("raw1"), []byte("raw4")))
 	f.follow(w, func() bool { return f.resets > before })
 	stop.Store(true)
 	wg.Wait()
-	check()
-	keys, values, err := raw.Scan(c.ctx, []byte("raw"), []byte("ray"), 100)
-	require.NoError(t, err)
-	scanned := make(map[string]string)
-	for i := range keys {
-		scanned[string(keys[i])] = string(values[i])
-	}
-	require.NotEmpty(t, scanned)
-	require.Equal(t, scanned, f.values)
+	f.catchUp(w)
+	f.requireEqual(raw)
+	return f
 }

@@ -177,11 +177,9 @@ func restart(c *cluster, t *testing.T) {
 	var wg sync.WaitGroup
 	c.transfers(&stop, &wg)
 	f.follow(w, func() bool { return f.compared > 10 })
-	for i := range c.Addrs() {
-		c.StopStore(i)
-		c.StartStore(i)
-	}
-	f.follow(w, func() bool { return f.resolved > c.now()-1<<32 }) // 16 s
+	c.restartStores()
+	restarted := c.now()
+	f.follow(w, func() bool { return f.resolved > restarted })
 	require.NoError(t, w.Close())
 	f.later = nil // the program has saved only its state as of the last timestamp
 	w = c.watch(watch.Options{ID: "restart", Prefix: []byte("bank"), From: f.resolved})

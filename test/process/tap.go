@@ -18,7 +18,9 @@ type Tap struct {
 
 	mu     sync.Mutex
 	passed map[string]Traffic
-	open   map[net.Conn]struct{}
+	// open has the member's address of each connection.
+	open    map[net.Conn]string
+	blocked string
 }
 
 // These are the kinds of ports that a cluster has behind a tap.
@@ -37,7 +39,7 @@ type Traffic struct {
 
 // NewTap returns a tap without proxies.
 func NewTap(t testing.TB, text string) *Tap {
-	return &Tap{t: t, text: []byte(text), passed: make(map[string]Traffic), open: make(map[net.Conn]struct{})}
+	return &Tap{t: t, text: []byte(text), passed: make(map[string]Traffic), open: make(map[net.Conn]string)}
 }
 
 // Before returns the address of a new proxy before a member's address. ports is its kind.
@@ -72,6 +74,22 @@ func (w *Tap) Cut() {
 	}
 }
 
+// Block ends the connections to the member with an address, and refuses new ones until Unblock. The member
+// then hears no other member. A test can still reach it at the address itself.
+func (w *Tap) Block(address string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.blocked = address
+	for conn, to := range w.open {
+		if to == address {
+			_ = conn.Close()
+		}
+	}
+}
+
+// Unblock ends Block.
+func (w *Tap) Unblock() { w.Block("") }
+
 func (w *Tap) pass(from net.Conn, ports, address string) {
 	defer from.Close()
 	to, err := net.Dial("tcp", address)
@@ -80,7 +98,9 @@ func (w *Tap) pass(from net.Conn, ports, address string) {
 	}
 	defer to.Close()
 	w.mu.Lock()
-	w.open[from] = struct{}{}
+	if w.open[from] = address; address == w.blocked {
+		_ = from.Close()
+	}
 	w.mu.Unlock()
 	defer func() {
 		w.mu.Lock()
