@@ -73,12 +73,14 @@ replica-bench:
 	cd test/replicabench && $(OTHER) go build -buildvcs=false -trimpath -o $(CURDIR)/bin/replicabench .
 	bin/replicabench $(REPLICABENCH)
 
-# Change feeds while regions change and stores restart, with a slow client, in many regions, and with 100 clients of raw keys. Then
-# the cost of a watcher of 10,000 idle regions, whose scheduler is gone for a minute. `make test` runs a sample.
+# Change feeds and stale reads at full size, with their time limits: while regions change and stores are killed, with a slow client,
+# in many regions, with 100 clients of raw keys, and on a follower that is cut off for two minutes. Then the cost of a watcher of
+# 10,000 idle regions, whose scheduler is gone for a minute. `make test` runs a sample.
 .PHONY: changes-long
 changes-long:
 	SHOAL_CHANGES_FAULTS=100 SHOAL_CHANGES_MIB=500 SHOAL_CHANGES_REGIONS=10000 SHOAL_CHANGES_CLIENTS=100 \
-		go test -count=1 -timeout 60m -v ./test/changes -run 'Faults|Slow|Many|Raw'
+		SHOAL_CHANGES_VERSIONS=1000 SHOAL_CHANGES_CUT_SECONDS=120 SHOAL_CHANGES_IDLE_SECONDS=10 SHOAL_CHANGES_TIMED=1 \
+		go test -count=1 -timeout 60m -v ./test/changes
 	SHOAL_IDLE_REGIONS=10000 SHOAL_IDLE_SECONDS=20 SHOAL_SCHEDULER_GONE=60 $(FIGURES) '^TestIdleTransactions$$'
 
 # Gets at a fixed rate alone and beside 32 scanning clients: latencies inside the stores; a minute. FAIR is the duration beside the
@@ -113,7 +115,7 @@ FIGURES = go test -count=1 -timeout 60m -v ./test/robustness -run
 
 # CPU and memory of 2,000 regions without work, over a minute: with raw keys, and with transactions.
 idle-cost:
-	SHOAL_IDLE_REGIONS=2000 SHOAL_IDLE_SECONDS=60 $(FIGURES) '^TestIdle'
+	SHOAL_IDLE_REGIONS=2000 SHOAL_IDLE_SECONDS=60 SHOAL_SAFE_SECONDS=10 $(FIGURES) '^TestIdle'
 
 # CPU of a get and of a put over 1 to 1,000 regions of one store. SHOAL_BENCH_STORES=3 uses three stores.
 bench-regions:

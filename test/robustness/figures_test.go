@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"math"
 	"os"
 	"os/exec"
 	"slices"
@@ -32,8 +33,8 @@ import (
 )
 
 // These tests measure real processes. Each is small in the usual run and prints its figures; `make
-// idle-cost`, bench-regions, failover-time and split-stall run the full size. No test fails because of a slow
-// result.
+// idle-cost`, bench-regions, failover-time and split-stall run the full size. Only `make idle-cost` sets a
+// time limit.
 
 // sized returns the number that a make target sets in the environment, or a small default.
 func sized(name string, small int) int {
@@ -266,6 +267,8 @@ func TestIdleTransactions(t *testing.T) {
 	require.NoError(t, txn.Commit(context.Background()))
 	c.txn = true
 	c.divide(n, 100_000)
+	c.awaitSleep(n)
+	indexes := c.appliedIndexes()
 	c.idle(n)
 	begun := time.Now()
 	now, err := client.GetTimestamp(context.Background())
@@ -273,8 +276,23 @@ func TestIdleTransactions(t *testing.T) {
 	require.Eventually(t, func() bool { return client.GetMinSafeTS(oracle.GlobalTxnScope) >= now }, time.Minute,
 		50*time.Millisecond, "every replica can be read at this timestamp")
 	t.Logf("every replica of %d idle regions could be read at a new timestamp after %s", n, time.Since(begun))
+	if limit := sized("SHOAL_SAFE_SECONDS", 0); limit > 0 {
+		require.LessOrEqual(t, time.Since(begun), time.Duration(limit)*time.Second)
+	}
 	require.Equal(t, 3*n, c.asleep())
+	require.Equal(t, indexes, c.appliedIndexes(), "closed timestamps need no entries")
 	c.idleFeeds(n, client)
+}
+
+// appliedIndexes returns the applied index of each region on the first store.
+func (c *cluster) appliedIndexes() map[uint64]uint64 {
+	indexes := map[uint64]uint64{}
+	for _, r := range c.regionList() {
+		s, _ := c.regionOn(0, r.ID)
+		require.Positive(c.t, s.Log.Applied, "region %d", r.ID)
+		indexes[r.ID] = s.Log.Applied
+	}
+	return indexes
 }
 
 // idleFeeds prints what a watcher of all regions costs while nothing changes. Then the scheduler does not
@@ -284,16 +302,23 @@ func (c *cluster) idleFeeds(n int, client *txnkv.Client) {
 	w, err := watch.Open(ctx, []string{c.pd}, watch.Options{})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, w.Close()) }()
+	var resolved uint64
+	follow := func(ctx context.Context, until uint64) {
+		for resolved < until {
+			b, err := w.Next(ctx)
+			if err != nil && ctx.Err() != nil {
+				return
+			}
+			require.NoError(t, err)
+			require.GreaterOrEqual(t, b.Resolved, resolved)
+			resolved = b.Resolved
+		}
+	}
 	reach := func() {
 		now, err := client.GetTimestamp(ctx)
 		require.NoError(t, err)
 		begun := time.Now()
-		for last := uint64(0); last < now; {
-			b, err := w.Next(ctx)
-			require.NoError(t, err)
-			require.GreaterOrEqual(t, b.Resolved, last)
-			last = b.Resolved
-		}
+		follow(ctx, now)
 		t.Logf("the watcher has reached a new timestamp after %s", time.Since(begun))
 	}
 	reach()
@@ -301,16 +326,25 @@ func (c *cluster) idleFeeds(n int, client *txnkv.Client) {
 	c.idle(n)
 	reach()
 	require.NoError(t, c.scheduler.cmd.Process.Signal(syscall.SIGSTOP))
-	<-time.After(time.Duration(sized("SHOAL_SCHEDULER_GONE", 2)) * time.Second)
+	stopped := time.Now()
+	outage, cancel := context.WithTimeout(ctx, time.Duration(sized("SHOAL_SCHEDULER_GONE", 2))*time.Second)
+	defer cancel()
+	follow(outage, math.MaxUint64)
+	require.Less(t, oracle.GetTimeFromTS(resolved).Sub(stopped), time.Second, "only the scheduler issues timestamps")
 	require.NoError(t, c.scheduler.cmd.Process.Signal(syscall.SIGCONT))
 	reach()
+}
+
+// awaitSleep waits until all peers of n regions hibernate.
+func (c *cluster) awaitSleep(n int) {
+	require.Eventually(c.t, func() bool { return c.asleep() == 3*n }, 2*time.Minute, 500*time.Millisecond,
+		"all peers of all regions sleep")
 }
 
 // idle waits until all peers of n regions hibernate, and prints what they cost then.
 func (c *cluster) idle(n int) {
 	t, watch := c.t, time.Duration(sized("SHOAL_IDLE_SECONDS", 1))*time.Second
-	require.Eventually(t, func() bool { return c.asleep() == 3*n }, 2*time.Minute, 500*time.Millisecond,
-		"all peers of all regions sleep")
+	c.awaitSleep(n)
 	before := map[*process]time.Duration{}
 	for _, p := range c.processes() {
 		before[p] = p.cpu(t)
