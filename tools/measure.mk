@@ -30,11 +30,13 @@ benchmarks: build dragonboat bench-loads
 	go run ./test/benchpage docs/benchmarks.md docs/benchmarks.svg bin/raw.json bin/txn.json
 
 # More keys, larger values and many regions, beside etcd. TURNS is the number of fresh clusters for each store and load.
+# BASELINE is the binary of another build, which then takes part, too.
 TURNS = 3
 bench-loads: build
 	rm -f bin/loads.json
 	for load in "--keys 1000000" "--value-size 1024" "--value-size 16384 --keys 20000" "--regions 48"; do \
-		bin/shoal bench compare --clients 64 --turns $(TURNS) --rounds 1 --duration 4s -o json $$load >>bin/loads.json || exit; \
+		bin/shoal bench compare --clients 64 --turns $(TURNS) --rounds 2 --duration 4s -o json $$load \
+			$(if $(BASELINE),--baseline $(BASELINE)) >>bin/loads.json || exit; \
 	done
 	go run ./test/benchpage -loads docs/benchmarks.md bin/loads.json
 
