@@ -144,7 +144,7 @@ func TestServicesUnderAServiceManager(t *testing.T) {
 	require.NotNil(t, quota)
 	cores, err := strconv.Atoi(quota[1])
 	require.NoError(t, err)
-	require.Contains(t, metrics, fmt.Sprintf("\ngo_sched_gomaxprocs_threads %d\n", cores+1),
+	require.Contains(t, metrics, fmt.Sprintf("\ngo_sched_gomaxprocs_threads %d\n", max(cores, 2)),
 		"the store's: a thread that waits for the disk keeps one")
 	require.Contains(t, metrics, fmt.Sprintf("\ngo_sched_gomaxprocs_threads %d\n", cores), "the scheduler's")
 	guide, err := os.ReadFile("../../docs/monitoring.md")

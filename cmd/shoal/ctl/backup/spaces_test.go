@@ -178,7 +178,7 @@ func TestRowsThatMoveIntoAKeyspace(t *testing.T) {
 	require.ErrorContains(t, r.open(), "--keyspace needs one full backup")
 }
 
-// A restore into a keyspace continues only there, and replaces only restores into the same one.
+// A restore into a keyspace continues only there, and replaces only restores into the same one or into all.
 func TestBarriersOfRestores(t *testing.T) {
 	restore := func(into string) *restoring {
 		return &restoring{chain: []*Manifest{{ID: "0123456789abcdef"}}, RestoreOptions: RestoreOptions{Keyspace: into}}
@@ -188,7 +188,7 @@ func TestBarriersOfRestores(t *testing.T) {
 	require.NotEqual(t, shop.barrier(), bank.barrier())
 	for _, r := range []*restoring{all, shop, bank} {
 		require.True(t, all.replaces(r.barrier()))
-		require.Equal(t, r == shop, shop.replaces(r.barrier()))
+		require.Equal(t, r != bank, shop.replaces(r.barrier()))
 		require.False(t, r.replaces("shoal-backup-0123456789abcdef"))
 	}
 }
