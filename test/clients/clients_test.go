@@ -31,9 +31,11 @@ func start(t *testing.T) []*client {
 	require.NoError(t, err)
 	_, err = at.store.SplitRegion(w.ctx, &kvrpcpb.SplitRegionRequest{Context: at.context, SplitKeys: [][]byte{[]byte("m")}})
 	require.NoError(t, err)
+	// Until both parts have reported, the scheduler returns the undivided region for the keys of the other one.
 	require.Eventually(t, func() bool {
-		at, err = w.locate("m")
-		return err == nil && string(at.StartKey) == string(w.stored("m"))
+		left, errLeft := w.locate("a")
+		right, errRight := w.locate("m")
+		return errLeft == nil && errRight == nil && left.end == "m" && string(right.StartKey) == string(w.stored("m"))
 	}, patience, time.Millisecond)
 	return clients
 }
