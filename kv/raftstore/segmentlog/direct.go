@@ -1,6 +1,7 @@
 package segmentlog
 
 import (
+	"cmp"
 	stderrors "errors"
 	"io"
 	"os"
@@ -35,7 +36,8 @@ var directBuffers = sync.Pool{New: func() any { return (*[directPiece]byte)(file
 func openDirect(f osFile) (File, error) {
 	direct, err := os.OpenFile(f.Name(), os.O_WRONLY, 0)
 	if err != nil {
-		return nil, stderrors.Join(err, f.Close())
+		_ = f.Close() // nothing was written
+		return nil, err
 	}
 	if !files.SetDirect(direct.Fd(), true) {
 		_ = direct.Close() // nothing was written
@@ -102,5 +104,5 @@ func (f *directFile) Close() error {
 	if f.direct == nil {
 		return f.osFile.Close()
 	}
-	return stderrors.Join(f.direct.Close(), f.osFile.Close())
+	return cmp.Or(f.direct.Close(), f.osFile.Close())
 }
