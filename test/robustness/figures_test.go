@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
 	"os"
 	"os/exec"
@@ -279,8 +280,12 @@ func TestIdleTransactions(t *testing.T) {
 	if limit := sized("SHOAL_SAFE_SECONDS", 0); limit > 0 {
 		require.LessOrEqual(t, time.Since(begun), time.Duration(limit)*time.Second)
 	}
-	require.Equal(t, 3*n, c.asleep())
-	require.Equal(t, indexes, c.appliedIndexes(), "closed timestamps need no entries")
+	// The replicas of each region are compared once a day, which wakes it and needs two entries.
+	compared := 1 + n/200
+	require.GreaterOrEqual(t, c.asleep(), 3*(n-compared))
+	after := c.appliedIndexes()
+	maps.DeleteFunc(after, func(id, index uint64) bool { return index == indexes[id] })
+	require.LessOrEqual(t, len(after), compared, "closed timestamps need no entries: %v", after)
 	c.idleFeeds(n, client)
 }
 
