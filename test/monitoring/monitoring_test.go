@@ -60,8 +60,9 @@ func TestMonitoring(t *testing.T) {
 	h := history{first: first}
 	require.Eventually(t, func() bool {
 		h.last, h.now = c.scrape(t, jobs), time.Now()
-		return len(h.query(t, "tikv_gcworker_autogc_safe_point > 0")) > 0
-	}, time.Minute, time.Second, "the stores hear of the safe point")
+		synced := grafana("rate(etcd_disk_wal_fsync_duration_seconds_count[$__rate_interval]) > 0")
+		return len(h.query(t, "tikv_gcworker_autogc_safe_point > 0")) > 0 && len(h.evaluate(t, synced)) > 0
+	}, time.Minute, time.Second, "the stores hear of the safe point, and the scheduler saves something")
 	t.Run("board", func(t *testing.T) { testBoard(t, h) })
 	t.Run("alerts", func(t *testing.T) { testAlerts(t, h) })
 }
