@@ -116,6 +116,10 @@ func hunt(t *testing.T, b bug) (by, what string) {
 	run.Env = append(os.Environ(), childEnv+"="+seeds, childDataEnv+"="+b.data(), "GOGC=800")
 	out, err = run.CombinedOutput()
 	if m := verdict.FindStringSubmatch(string(out)); m != nil {
+		var seed uint64
+		if _, err := fmt.Sscanf(m[1], "seed %d", &seed); err == nil {
+			require.NoError(t, runWithData(seed, b.data()), "the seed fails without %s, too", b.name)
+		}
 		return m[1], m[2]
 	}
 	if i := bytes.Index(out, []byte("panic: ")); i >= 0 {
@@ -191,19 +195,25 @@ func TestBudget(t *testing.T) {
 		}
 	}
 	for seed := uint64(1); seed <= seeds; seed++ {
-		cfg := Draw(seed)
-		switch os.Getenv(childDataEnv) {
-		case "txn":
-			cfg.SetTxn(true)
-		case "keyspaces":
-			cfg.SetKeyspaces()
-		}
-		if r := Run(cfg, nil); r.Err() != nil {
-			fmt.Printf("VERDICT seed %d: %s\n", seed, firstLine(r.Err()))
+		if err := runWithData(seed, os.Getenv(childDataEnv)); err != nil {
+			fmt.Printf("VERDICT seed %d: %s\n", seed, firstLine(err))
 			return
 		}
 	}
 	fmt.Printf("PLAYED %d seeds\n", seeds)
+}
+
+// runWithData runs a seed with the kind of data that a bug needs.
+func runWithData(seed uint64, data string) error {
+	cfg := Draw(seed)
+	switch data {
+	case "txn":
+		cfg.SetTxn(true)
+	case "keyspaces":
+		cfg.SetKeyspaces()
+	}
+	r := Run(cfg, nil)
+	return r.Err()
 }
 
 func firstLine(err error) string {

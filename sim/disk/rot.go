@@ -26,11 +26,12 @@ func (r *Rot) soundHash(hash uint64) uint64 {
 // RotMark replaces one byte of a value's padding.
 const RotMark = ','
 
-// Rot changes the value of a raw key, and reports whether it has. It needs a value with padding.
+// Rot changes the value of a raw key, and reports whether it has. It needs a value with padding that has not
+// changed yet: Rotten cannot distinguish the replicas with one change from those with two.
 func (d *Disk) Rot(key []byte) bool {
 	value := d.valueOf(key)
 	at := bytes.Index(value, []byte(".."))
-	if at < 0 || d.State.Failed() {
+	if at < 0 || d.Rotten(key) || d.State.Failed() {
 		return false
 	}
 	id := append([]byte{byte(engine.Default)}, key...)
