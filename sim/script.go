@@ -23,6 +23,7 @@ import (
 //
 //	stores 5 · replicas 5 · seed 7 · prevote off · lease off · loggc 5 · sleep 5 · stall off
 //	memory 20000 · cache 1000 · ttl on (values can expire) · txn on (the cluster has transactional data)
+//	keyspaces on                the cluster has keyspaces; merge accepts a key in quotes, with Go's escapes
 //	versions 1                  seconds after which old versions of transactions' keys are deleted
 //	report 2                    ticks between a leader's reports to the schedulers
 //	measure 5                   ticks between two counts of a region's data; without it the size is unknown
@@ -218,6 +219,8 @@ func configure(cfg *Config, words []string) error {
 		cfg.TTL = on
 	case "txn":
 		cfg.Txn = on
+	case "keyspaces":
+		cfg.Keyspaces = on
 	case "versions":
 		cfg.VersionLife = time.Duration(n) * time.Second
 	case "report":

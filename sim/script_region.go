@@ -99,6 +99,9 @@ func (s *script) split(st *store, a *try, keys []string) error {
 
 // merge requests a merge with the neighbouring region that contains a key, in the store's view.
 func (s *script) merge(st *store, a *try, key string) error {
+	if unquoted, err := strconv.Unquote(key); err == nil {
+		key = unquoted
+	}
 	into := st.st.View(contextOf(st, key).RegionId)
 	if into == nil {
 		return errors.New("the store has no peer of the target")
