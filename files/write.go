@@ -1,5 +1,5 @@
 // Package files replaces files atomically, so that a crash leaves no incomplete file, and reads text files in
-// the encodings that editors use.
+// the encodings that editors use. It also prepares files and buffers for direct writes.
 package files
 
 import (
