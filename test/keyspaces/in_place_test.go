@@ -4,9 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -14,6 +17,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/shoaltest"
 )
@@ -41,6 +45,22 @@ func changeData(t *testing.T, c *shoaltest.Cluster, meanwhile func()) (d api.Dat
 		return d.Becomes == ""
 	}, patience, 20*time.Millisecond)
 	return d
+}
+
+// waitForKeyspaces waits until every store knows that the cluster has keyspaces, which it learns from the
+// answer to its next heartbeat. Until then it rejects the same requests, but with other reasons.
+func waitForKeyspaces(t *testing.T, addrs []string) {
+	for _, addr := range addrs {
+		conn, err := rpc.Dial(addr, rpc.Security{})
+		require.NoError(t, err)
+		require.Eventually(t, func() bool {
+			resp, err := tikvpb.NewTikvClient(conn).RawGet(within(t), &kvrpcpb.RawGetRequest{
+				Context: &kvrpcpb.Context{}, Key: []byte("k"),
+			})
+			return err == nil && strings.Contains(resp.Error, "this cluster has keyspaces")
+		}, patience, 20*time.Millisecond, addr)
+		require.NoError(t, conn.Close())
+	}
 }
 
 // transfers is a run of clients of version 1 that transfer money, and add up all amounts meanwhile.
@@ -96,6 +116,7 @@ func TestInPlace(t *testing.T) {
 	require.NoError(t, err)
 	c.StopStore(0)
 	require.Equal(t, api.Data{Kind: registration.KeyspaceData}, changeData(t, c, func() { c.StartStore(0) }))
+	waitForKeyspaces(t, c.Addrs())
 	for i, u := range users {
 		u.check(t, withKeyspaces[i], true)
 	}

@@ -104,8 +104,9 @@ func TestAnOddReplicaIsFoundAndRepaired(t *testing.T) {
 	require.Contains(t, logged.String(), "a replica is damaged")
 	require.Eventually(t, func() bool { return strings.Contains(ctl("consistency-check", id), "equal") }, time.Minute,
 		100*time.Millisecond)
-	require.Eventually(t, func() bool { right, _ := at.read(); return right == len(values) }, time.Minute,
-		50*time.Millisecond)
+	// A wrong value fails the test at once. Reads are only repeated while a change of the leader rejects some.
+	readsAll := func() bool { right, _ := at.read(); return right == len(values) }
+	require.Eventually(t, readsAll, time.Minute, 50*time.Millisecond)
 	require.Len(t, at.region().Peers, 3)
 	// If the wrong replica was the leader, the others are those that differed from it.
 	require.Regexp(t, "(rebuilt|equal again) after", ctl("consistency-check", "--history", id))
@@ -127,8 +128,7 @@ func TestAnOddReplicaIsFoundAndRepaired(t *testing.T) {
 	require.LessOrEqual(t, string(healed.StartKey), "key005")
 	require.Greater(t, string(healed.EndKey), "key005")
 	require.Less(t, string(healed.EndKey), "key1")
-	right, _ := at.read()
-	require.Equal(t, len(values), right)
+	require.Eventually(t, readsAll, time.Minute, 50*time.Millisecond)
 	require.Eventually(t, func() bool { return strings.Contains(ctl("health"), "differed from a majority and was rebuilt") },
 		time.Minute, 100*time.Millisecond)
 }
