@@ -46,12 +46,18 @@ func TestPrefixesAndRestarts(t *testing.T) {
 	require.NoError(t, err)
 	c.testStatusPort(shop)
 
-	for _, p := range append(c.Stores, c.Schedulers...) {
-		p.Kill()
-	}
+	// Only a scheduler that knows the grants can follow them alone. It saves what it knows every 100 ms, and
+	// when it stops.
+	peers := c.Scheduler.Args[slices.Index(c.Scheduler.Args, "--peer-urls")+1]
+	require.Eventually(t, func() bool {
+		code, _ := c.page(shop, peers+"/members")
+		return code == http.StatusForbidden
+	}, patience, 20*time.Millisecond)
+	c.Stores[0].Kill()
+	c.Scheduler.Stop()
+	c.Schedulers[1].Kill()
 	c.Stores[0].Start() // it opens no port before a scheduler answers
 	c.Scheduler.Start() // it waits for the other one
-	peers := c.Scheduler.Args[slices.Index(c.Scheduler.Args, "--peer-urls")+1]
 	code, text := c.page(shop, peers+"/members")
 	require.Equal(t, http.StatusForbidden, code, text)
 	require.Contains(t, text, "belongs to none")
