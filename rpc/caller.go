@@ -136,12 +136,13 @@ type accepted struct{ handshakes }
 
 // ServerHandshake implements credentials.TransportCredentials.
 func (a accepted) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return conn, a.infoOf(conn), nil
+	return conn, a.infoOf(conn, nil), nil
 }
 
 // infoOf describes an accepted connection.
-func (h handshakes) infoOf(conn net.Conn) credentials.AuthInfo {
+func (h handshakes) infoOf(conn net.Conn, arrivals *Arrivals) credentials.AuthInfo {
 	info := h.info()
+	info.arrivals = arrivals
 	if secure, ok := conn.(*tls.Conn); ok {
 		info.name = nameOf(secure.ConnectionState().PeerCertificates)
 	}

@@ -294,11 +294,13 @@ func (h handshakes) ClientHandshake(ctx context.Context, authority string, raw n
 
 // ServerHandshake implements credentials.TransportCredentials.
 func (h handshakes) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	conn, _, err := h.accept(newSocket(raw), http2)
+	raw = newSocket(raw)
+	arrivals := arrivalsAt(raw)
+	conn, _, err := h.accept(raw, http2)
 	if err != nil {
 		return nil, nil, err
 	}
-	return conn, h.infoOf(conn), nil
+	return conn, h.infoOf(conn, arrivals), nil
 }
 
 // authInfo describes the security of a connection.
@@ -307,6 +309,8 @@ type authInfo struct {
 	kind string
 	// name is the common name in the client's certificate. Only servers set it.
 	name string
+	// arrivals are those of an accepted connection, or nil.
+	arrivals *Arrivals
 }
 
 // AuthType implements credentials.AuthInfo.

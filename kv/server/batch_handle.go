@@ -151,7 +151,8 @@ func (l *callerBatches) startOver() {
 // handle performs one message. It collects the point commands by caller, and issues the writes first, because
 // other goroutines can work on them while this one serves the reads. An error ends the stream.
 func (st *stream) handle(msg *batchRequest) error {
-	start := time.Now()
+	now := time.Now()
+	start := st.arrivals.Latest(now)
 	st.callers.startOver()
 	for i := range msg.commands {
 		c, id := &msg.commands[i], msg.ids[i]
@@ -169,7 +170,7 @@ func (st *stream) handle(msg *batchRequest) error {
 		}
 	}
 	st.issueWrites()
-	if err := st.issueReads(start); err != nil {
+	if err := st.issueReads(start, now); err != nil {
 		return err
 	}
 	for i := range msg.commands {
@@ -180,10 +181,10 @@ func (st *stream) handle(msg *batchRequest) error {
 		}
 	}
 	l := &st.callers
-	if st.meter.Add(start, l.usage) && l.key != nil {
-		st.meter.Pass(start, l.key, l.version)
+	if st.meter.Add(now, l.usage) && l.key != nil {
+		st.meter.Pass(now, l.key, l.version)
 	}
-	st.issueGroups(start)
+	st.issueGroups(start, now)
 	return nil
 }
 

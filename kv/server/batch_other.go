@@ -99,7 +99,7 @@ func (st *stream) blind(r *received) {
 
 // issueGroups performs the message's groups. It begins with the groups that write, because the others may
 // have to wait until the client reads their answers.
-func (st *stream) issueGroups(start time.Time) {
+func (st *stream) issueGroups(start, began time.Time) {
 	groups := st.callers.groups.All
 	if len(groups) == 0 {
 		return
@@ -115,7 +115,7 @@ func (st *stream) issueGroups(start time.Time) {
 	runs, targets := make([]*groupRun, 0, len(groups)), make([]storage.Target, 0, len(groups))
 	for _, g := range groups {
 		r := &groupRun{
-			Group: g, server: st.server, client: st, meter: st.meter, ctx: st.ctx, began: start, spent: spent{until: start},
+			Group: g, server: st.server, client: st, meter: st.meter, ctx: st.ctx, began: began, spent: spent{until: start},
 		}
 		if g.TakesLong() {
 			st.spawn(r.perform)

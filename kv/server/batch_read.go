@@ -52,13 +52,14 @@ func (st *stream) gatherRead(batch *callerBatch, c *frame, id uint64) error {
 	return nil
 }
 
-// issueReads starts the message's reads. An error ends the stream.
-func (st *stream) issueReads(start time.Time) error {
+// issueReads starts the reads of a message that arrived at start, and is handled since began. An error ends
+// the stream.
+func (st *stream) issueReads(start, began time.Time) error {
 	l := &st.callers
 	if len(l.points) == 0 {
 		return nil
 	}
-	if err := st.readNow(start); err != nil {
+	if err := st.readNow(start, began); err != nil {
 		return err
 	}
 	var calls []*readCall
@@ -93,7 +94,7 @@ func (s *Server) readNow(at []storage.Target) (snaps []storage.Snapshot, end fun
 }
 
 // readNow performs the reads of the regions that can be read at once. An error ends the stream.
-func (st *stream) readNow(start time.Time) error {
+func (st *stream) readNow(start, began time.Time) error {
 	l, s := &st.callers, st.server
 	snaps, end := s.readNow(l.targets)
 	defer end()
@@ -127,7 +128,7 @@ func (st *stream) readNow(start time.Time) error {
 		st.answerReads(&l.results)
 		took := time.Since(start)
 		s.metrics.done(rawGet, done, took, request.Failure{})
-		l.usage.ReadTime += took - blocked
+		l.usage.ReadTime += took - began.Sub(start) - blocked
 	}
 	return nil
 }
