@@ -11,8 +11,8 @@ import "time"
 //  2. After that, a read needs a place. There are fewer places than processors while point requests arrive.
 //     The read gives its place up after slice if others wait.
 //  3. Each owner has a queue, and the owners take turns, however many reads each of them has.
-//  4. A store with one core cannot keep one free. While point requests arrive, its reads pause after each
-//     slice.
+//  4. One place is still too many if the store has one core, or if other processes use its cores. While point
+//     requests arrive at such a store, its reads pause after each slice, and longer while goroutines are late.
 //
 // Turns is a machine like the Executor: it does not block, it is not safe for concurrent use, and the clock
 // is an argument. The shell asks it before a read's first key, because a page may end before its first
@@ -26,10 +26,9 @@ type Turns struct {
 	owners                   map[string]*readOwner
 	// ring are the owners with waiting reads, in the order of their turns.
 	ring []*readOwner
-	// pausing is set while reads must pause. worked is the time that reads with a place have used since the last
-	// pause.
-	pausing bool
-	worked  time.Duration
+	// pause is the length of the pauses, or 0. worked is the time that reads with a place have used since the
+	// last one.
+	pause, worked time.Duration
 }
 
 type readOwner struct {
@@ -65,12 +64,15 @@ const (
 
 const (
 	freeTime, freeEvery = time.Millisecond, 20 * time.Millisecond
-	slice, pause        = time.Millisecond, time.Millisecond
+	slice               = time.Millisecond
 	maxWaitingReads     = 1024
+	// Pauses grow by pauseStep, and shrink ten times slower, because one calm interval may be an accident.
+	// longestPause leaves long reads a quarter of a core, so none starves.
+	pauseStep, longestPause = time.Millisecond, 3 * time.Millisecond
 	// manyOwners is the number of owners from which on those without reads are forgotten.
 	manyOwners = 256
-	// lateAbove and lateBelow are scheduling latencies above which there is one place less, and below which
-	// there is one more.
+	// lateAbove and lateBelow are scheduling latencies above which long reads get less time, and below which
+	// they get more.
 	lateAbove, lateBelow = time.Millisecond, time.Millisecond / 2
 )
 
@@ -132,11 +134,11 @@ func (x *Turns) Check(r *LongRead, now time.Duration) Turn {
 // Pause returns how long a read that may continue must first be idle, or 0. The read keeps its place
 // meanwhile, so no other one runs instead.
 func (x *Turns) Pause(r *LongRead, now time.Duration) time.Duration {
-	if !x.pausing || !r.placed || x.worked < slice {
+	if x.pause == 0 || !r.placed || x.worked < slice {
 		return 0
 	}
-	x.worked, r.seen, r.until = 0, now+pause, now+pause+slice
-	return pause
+	x.worked, r.seen, r.until = 0, now+x.pause, now+x.pause+slice
+	return x.pause
 }
 
 // End removes a read, whether it waits or not.
@@ -154,24 +156,27 @@ func (x *Turns) End(r *LongRead, now time.Duration) {
 	}
 }
 
-// Adapt changes the number of places. processors are those of the store, and points is true if point requests
-// have arrived since the last call. late is how long goroutines that could run have recently waited for a
-// processor, for nearly all of them.
+// Adapt changes the number of places, and the pauses. processors are those of the store, and points is true
+// if point requests have arrived since the last call. late is how long goroutines that could run have recently
+// waited for a processor, for nearly all of them.
 func (x *Turns) Adapt(processors int, points bool, late, now time.Duration) {
-	most := processors
+	most, shortest := processors-1, time.Duration(0)
+	if x.OneCore && points {
+		shortest = pauseStep
+	}
 	switch {
 	case !points:
-		x.places = processors
-	case late > lateAbove:
+		most, x.places, x.pause = processors, processors, 0
+	case late > lateAbove && x.places > 1:
 		x.places--
-		most--
+	case late > lateAbove:
+		x.pause = min(x.pause+pauseStep, longestPause)
+	case late < lateBelow && x.pause > 0:
+		x.pause -= pauseStep / 10
 	case late < lateBelow && x.waiting > 0:
 		x.places++
-		most--
-	default:
-		most--
 	}
-	x.places, x.pausing = max(1, min(x.places, most)), x.OneCore && points
+	x.places, x.pause = max(1, min(x.places, most)), max(x.pause, shortest)
 	x.next(now)
 }
 

@@ -100,6 +100,33 @@ func TestOneCorePauses(t *testing.T) {
 	}
 }
 
+// If goroutines are late beside a single place, its reads pause, up to a limit. The pauses end before there
+// are more places.
+func TestPausesDependOnLateness(t *testing.T) {
+	x, woken, now := NewTurns(3), []string{}, 2*milli
+	read := begin(x, "a", 0, &woken)
+	require.Equal(t, Continue, x.Check(read, now))
+	for i, c := range []struct {
+		points      bool
+		late, pause time.Duration
+	}{
+		{true, 2 * milli, 0}, // two places
+		{true, 2 * milli, 0}, // one
+		{true, 2 * milli, milli},
+		{true, 2 * milli, 2 * milli},
+		{true, 2 * milli, 3 * milli},
+		{true, 2 * milli, 3 * milli},
+		{true, milli * 3 / 4, 3 * milli},
+		{true, 0, milli * 29 / 10},
+		{false, 2 * milli, 0},
+	} {
+		x.Adapt(3, c.points, c.late, now)
+		now += 5 * milli
+		require.Equal(t, Continue, x.Check(read, now))
+		require.Equal(t, c.pause, x.Pause(read, now), "step %d", i)
+	}
+}
+
 func TestTooManyReadsWait(t *testing.T) {
 	x, woken := NewTurns(1), []string{}
 	require.Equal(t, Continue, x.Check(begin(x, "a", 0, &woken), 2*milli))

@@ -103,7 +103,7 @@ func (r *longRead) Checkpoint() error {
 	return r.Err()
 }
 
-// pause leaves the core to point requests for a moment, if the store has only one.
+// pause leaves the core to point requests for a moment, if the store has none to spare.
 func (r *longRead) pause() {
 	s := r.turns
 	s.mu.Lock()
