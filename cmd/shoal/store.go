@@ -60,6 +60,7 @@ func startStore(ctx context.Context, cfg *config.Config, logger *log.Logger,
 	if err != nil {
 		return nil, err
 	}
+	daemon.UseShortSlices()
 	pages := daemon.UseHugePages(int(min(hugePages, cfg.MemoryUsageLimit/4)))
 	n, err := node.Start(ctx, cfg, scheduler, logger.Logger, registry,
 		node.WithEngine(config.EngineBadger, openBadger), node.WithLogLevel(logger.Level), node.WithRecentLog(logger.Recent),

@@ -126,8 +126,8 @@ func sum(t *testing.T, c *process.Cluster, pattern string) (all float64) {
 	return all
 }
 
-// latencies are the times of all stores. The duration of a get begins when its goroutine has a processor, so
-// the waits of all goroutines for a processor are reported beside it.
+// latencies are the times of all stores. The duration of a get begins when the kernel receives its message.
+// The waits of all goroutines for a processor are what the stores adapt their long reads to.
 type latencies struct{ gets, waits buckets }
 
 func latenciesOf(t *testing.T, c *process.Cluster) *latencies {

@@ -1,0 +1,6 @@
+//go:build !linux
+
+package daemon
+
+// UseShortSlices does nothing: this kernel decides by itself.
+func UseShortSlices() {}
