@@ -44,11 +44,12 @@ bench-loads: build
 # need 20 GB of disk. PEERS=etcd measures etcd, which needs fewer keys.
 LARGE = 15m
 LARGE_KEYS = 10000000
+LARGE_VALUE = 1024
 PEERS = shoal
 bench-large: build
 	echo 'memory-usage-limit = "2GiB"' >bin/large.toml
-	bin/shoal bench compare --peers $(PEERS) --clients 64 --turns 1 --rounds 1 --duration $(LARGE) --keys $(LARGE_KEYS) --value-size 1024 \
-		--kv.config bin/large.toml
+	bin/shoal bench compare --peers $(PEERS) --clients 64 --turns 1 --rounds 1 --duration $(LARGE) --keys $(LARGE_KEYS) \
+		--value-size $(LARGE_VALUE) --kv.config bin/large.toml
 
 # How the cost of an operation grows with clients, values, regions and keys, one at a time.
 GROWTH = bin/shoal bench compare --peers shoal --turns 3 --rounds 1 -o json

@@ -5,7 +5,9 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -139,6 +141,8 @@ type comparison struct {
 type sample struct {
 	peer, operation string
 	turn, round     int
+	// disk is the size of the cluster's files after the measurement.
+	disk int64
 	*Result
 }
 
@@ -219,11 +223,22 @@ func (c *comparison) turn(ctx context.Context, turn int, p *peer, clients int) e
 			if err != nil {
 				return err
 			}
-			c.samples = append(c.samples, &sample{p.name, operation, turn, round, r})
+			c.samples = append(c.samples, &sample{p.name, operation, turn, round, sizeOfFiles(dir), r})
 			c.show(c.samples[len(c.samples)-1])
 		}
 	}
 	return nil
+}
+
+// sizeOfFiles adds up the files in a directory. It skips those that a running server removes meanwhile.
+func sizeOfFiles(dir string) (size int64) {
+	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+		if err == nil && !info.IsDir() {
+			size += info.Size()
+		}
+		return nil
+	})
+	return size
 }
 
 // load writes every key once.

@@ -58,8 +58,7 @@ func inMemory(t *testing.T, o Compare, begun func(name string, m *memory)) *comp
 	c := &comparison{Compare: o, dir: t.TempDir(), began: time.Now(), limits: map[int]Limit{}}
 	for _, name := range o.Peers {
 		c.peers = append(c.peers, &peer{name, func(_ context.Context, dir string) (peerCluster, error) {
-			_, err := os.Stat(dir)
-			require.NoError(t, err)
+			require.NoError(t, os.WriteFile(filepath.Join(dir, "data"), []byte("12345"), 0o600))
 			m := &memory{data: map[string][]byte{}}
 			begun(name, m)
 			return m, nil
@@ -95,6 +94,7 @@ func testTurns(t *testing.T) {
 		require.Equal(t, []int{1, 3}[i/2%2], row.Clients)
 		require.Equal(t, []string{"shoal", "etcd"}[i%2], row.Peer)
 		require.Len(t, row.Samples, 4)
+		require.EqualValues(t, 5, row.Disk)
 		require.Zero(t, row.Errors)
 	}
 }
@@ -144,7 +144,7 @@ func TestFiguresOfAComparison(t *testing.T) {
 				total := Figures{PerSecond: rate, P50: 1000, P99: 2000, Max: int64(3000 + round), Errors: 1}
 				r := &Result{Clients: 64, Total: total}
 				r.Cost = Cost{Servers: 12, Client: 7, Memory: int64(100+round) << 20}
-				c.samples = append(c.samples, &sample{p.name, opPut, turn, round, r})
+				c.samples = append(c.samples, &sample{p.name, opPut, turn, round, int64(9-round) << 20, r})
 			}
 		}
 	}
@@ -154,20 +154,20 @@ func TestFiguresOfAComparison(t *testing.T) {
 			Operation: "put", Clients: 64, Peer: "shoal", PerSecond: 200.5, Least: 100, Most: 301, Ratio: 1,
 			Decay: 100.5 / 300.5,
 			P50:   1000, P99: 2000, Max: 3002, Servers: 12, Client: 7, Memory: 102 << 20, Errors: 6, Calls: 1000,
-			Samples: []float64{300, 200, 100, 301, 201, 101},
+			Disk: 9 << 20, Samples: []float64{300, 200, 100, 301, 201, 101},
 		},
 		{
 			Operation: "put", Clients: 64, Peer: "etcd", PerSecond: 50, Least: 50, Most: 50, Ratio: 4.01, Decay: 1,
 			P50: 1000, P99: 2000, Max: 3002, Servers: 12, Client: 7, Memory: 102 << 20, Errors: 6, Calls: 1000,
-			Samples: []float64{50, 50, 50, 50, 50, 50},
+			Disk: 9 << 20, Samples: []float64{50, 50, 50, 50, 50, 50},
 		},
 	}, r.Rows)
 	var out bytes.Buffer
 	require.NoError(t, r.print(&out))
 	require.Contains(t, out.String(), `
-put  clients                ops/s    least     most  ratio  decay   p50 ms   p99 ms   max ms   CPU µs  client     MiB   gRPC errors
-          64  shoal           200      100      301   1.00   0.33     1.00     2.00     3.00     12.0     7.0     102    20%      6
-          64  etcd             50       50       50   4.01   1.00     1.00     2.00     3.00     12.0     7.0     102     5%      6
+put  clients                ops/s    least     most  ratio  decay   p50 ms   p99 ms   max ms   CPU µs  client     MiB   gRPC errors disk MiB
+          64  shoal           200      100      301   1.00   0.33     1.00     2.00     3.00     12.0     7.0     102    20%      6        9
+          64  etcd             50       50       50   4.01   1.00     1.00     2.00     3.00     12.0     7.0     102     5%      6        9
 `)
 }
 

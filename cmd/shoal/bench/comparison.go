@@ -46,6 +46,8 @@ type Compared struct {
 	Client float64 `json:"client_us_per_op"`
 	// Memory is the largest resident memory of all servers together, without mapped files.
 	Memory int64 `json:"servers_memory_bytes"`
+	// Disk is the largest size of all servers' files together, after a round.
+	Disk int64 `json:"servers_disk_bytes"`
 	// Errors is the sum of all rounds.
 	Errors int64 `json:"errors"`
 	// Calls is the number of gRPC calls per second that this machine can do with the same number of callers.
@@ -95,7 +97,7 @@ func (c *comparison) compared(operation string, clients int, peer string) *Compa
 	for _, s := range same {
 		row.Samples = append(row.Samples, s.Total.PerSecond)
 		row.Memory, row.Errors = max(row.Memory, s.Cost.Memory), row.Errors+s.Total.Errors
-		row.Max = max(row.Max, s.Total.Max)
+		row.Max, row.Disk = max(row.Max, s.Total.Max), max(row.Disk, s.disk)
 		switch s.round {
 		case 0:
 			first = append(first, s.Total.PerSecond)
@@ -145,16 +147,18 @@ func (r *Comparison) print(w io.Writer) error {
 		row := &r.Rows[i]
 		if row.Operation != last {
 			last = row.Operation
-			p.f("\n%-4s %7s  %-10s %8s %8s %8s %6s %6s %8s %8s %8s %8s %7s %7s %6s %6s\n", last, "clients", "", "ops/s", "least",
-				"most", "ratio", "decay", "p50 ms", "p99 ms", "max ms", "CPU µs", "client", "MiB", "gRPC", "errors")
+			p.f("\n%-4s %7s  %-10s %8s %8s %8s %6s %6s %8s %8s %8s %8s %7s %7s %6s %6s %8s\n", last, "clients", "",
+				"ops/s", "least", "most", "ratio", "decay", "p50 ms", "p99 ms", "max ms", "CPU µs", "client", "MiB", "gRPC",
+				"errors", "disk MiB")
 		}
-		p.f("%12d  %-10s %8.0f %8.0f %8.0f %6.2f %6.2f %8.2f %8.2f %8.2f %8.1f %7.1f %7d %5.0f%% %6d\n", row.Clients, row.Peer,
-			row.PerSecond, row.Least, row.Most, row.Ratio, row.Decay, row.P50/1000, row.P99/1000, float64(row.Max)/1000,
-			row.Servers, row.Client, row.Memory>>20, 100*row.PerSecond/row.Calls, row.Errors)
+		p.f("%12d  %-10s %8.0f %8.0f %8.0f %6.2f %6.2f %8.2f %8.2f %8.2f %8.1f %7.1f %7d %5.0f%% %6d %8d\n",
+			row.Clients, row.Peer, row.PerSecond, row.Least, row.Most, row.Ratio, row.Decay, row.P50/1000, row.P99/1000,
+			float64(row.Max)/1000, row.Servers, row.Client, row.Memory>>20, 100*row.PerSecond/row.Calls, row.Errors,
+			row.Disk>>20)
 	}
 	p.f("\nratio: operations per second of the first store ÷ this one's; decay: last round ÷ first round\n")
 	p.f("max ms: the longest wait for an answer in all rounds\n")
-	p.f("CPU µs, MiB: of all servers together, a CPU's time for one operation; client: the same of the clients\n")
+	p.f("CPU µs, MiB, disk: of all servers together, a CPU's time for one operation; client: the same of the clients\n")
 	p.f("gRPC: share of the empty calls that as many callers can do here\n")
 	if r.Command != "" {
 		p.f("again: %s\n", r.Command)
