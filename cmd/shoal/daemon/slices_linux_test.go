@@ -11,10 +11,14 @@ import (
 
 func TestAllThreadsGetShortSlices(t *testing.T) {
 	before, err := unix.SchedGetAttr(0, 0)
-	if err != nil || before.Policy != unix.SCHED_NORMAL || before.Runtime == 0 {
-		t.Skip("this kernel has no time slices for threads of this policy")
-	}
 	UseShortSlices()
+	if err != nil {
+		return // a sandbox without these calls, in which the process continues as well
+	}
+	want := uint64(timeSlice)
+	if before.Policy != unix.SCHED_NORMAL || before.Runtime == 0 { // 0: a kernel before 6.12
+		want = before.Runtime
+	}
 	threads, err := os.ReadDir("/proc/self/task")
 	require.NoError(t, err)
 	for _, thread := range threads {
@@ -22,7 +26,7 @@ func TestAllThreadsGetShortSlices(t *testing.T) {
 		require.NoError(t, err)
 		attr, err := unix.SchedGetAttr(id, 0)
 		require.NoError(t, err)
-		require.EqualValues(t, timeSlice, attr.Runtime)
+		require.Equal(t, want, attr.Runtime)
 		require.Equal(t, before.Nice, attr.Nice)
 	}
 }
