@@ -12,7 +12,8 @@ import "time"
 //     The read gives its place up after slice if others wait.
 //  3. Each owner has a queue, and the owners take turns, however many reads each of them has.
 //  4. One place is still too many if the store has one core, or if other processes use its cores. While point
-//     requests arrive at such a store, its reads pause after each slice, and longer while goroutines are late.
+//     requests arrive at such a store, its reads pause after each slice, and longer while goroutines are
+//     late.
 //
 // Turns is a machine like the Executor: it does not block, it is not safe for concurrent use, and the clock
 // is an argument. The shell asks it before a read's first key, because a page may end before its first
@@ -157,8 +158,8 @@ func (x *Turns) End(r *LongRead, now time.Duration) {
 }
 
 // Adapt changes the number of places, and the pauses. processors are those of the store, and points is true
-// if point requests have arrived since the last call. late is how long goroutines that could run have recently
-// waited for a processor, for nearly all of them.
+// if point requests have arrived since the last call. late is how long goroutines that could run have
+// recently waited for a processor, for nearly all of them.
 func (x *Turns) Adapt(processors int, points bool, late, now time.Duration) {
 	most, shortest := processors-1, time.Duration(0)
 	if x.OneCore && points {

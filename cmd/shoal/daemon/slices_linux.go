@@ -11,9 +11,10 @@ import (
 // timeSlice is shorter than the kernel's default on any machine.
 const timeSlice = 500 * time.Microsecond
 
-// UseShortSlices asks the kernel for short time slices. A thread that a request wakes may then interrupt other
-// processes. Otherwise it waits for the next tick, up to 4 ms, even behind a process with the lowest priority.
-// The process gets no larger share of the cores, and needs no privilege. Linux before 6.12 ignores the request.
+// UseShortSlices asks the kernel for short time slices. A thread that a request wakes may then interrupt
+// other processes. Otherwise it waits for the next tick, up to 4 ms, even behind a process with the lowest
+// priority. The process gets no larger share of the cores, and needs no privilege. Linux before 6.12 ignores
+// the request.
 func UseShortSlices() {
 	// A new thread inherits the slice of its creator, which may not have had its turn here yet.
 	done := make(map[string]bool)
