@@ -124,12 +124,16 @@ func (m *RaftMachine) keepLog(p *peer, keep bool) {
 }
 
 // renew replaces a marked peer's data with a snapshot whose range is reserved, and reports whether it does.
-// It requires that the peer's log continues the snapshot. Otherwise raft handles the snapshot.
+// Otherwise raft handles the snapshot. There are two conditions:
+//
+//   - The snapshot is from the leader of the peer's term. After a late one, the peer may lead by itself.
+//   - The peer's durable log continues the snapshot. No entries are written during the install, and data that
+//     is ahead of the log on disk looks like a log that has lost entries.
 func (m *RaftMachine) renew(p *peer, msg *eraftpb.Message) bool {
-	at := snapshotEntryID(msg.Snapshot)
+	at, log := snapshotEntryID(msg.Snapshot), p.node.Raft.RaftLog
 	if msg.MsgType != eraftpb.MessageType_MsgSnapshot || p.damage.reason == "" || p.removed ||
-		p.damage.term != 0 && p.damage.term != msg.Term ||
-		at.Index > p.node.Raft.RaftLog.Committed() || at.Index < p.log.truncated.Index {
+		msg.Term != p.term() || p.damage.term != 0 && p.damage.term != msg.Term ||
+		at.Index > min(log.Committed(), log.Stabled()) || at.Index < p.log.truncated.Index {
 		return false
 	}
 	var data raft_serverpb.RaftSnapshotData

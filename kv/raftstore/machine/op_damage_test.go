@@ -211,6 +211,38 @@ func TestADamagedFollowerDoesNotGoBackBehindALoad(t *testing.T) {
 	require.False(t, g.views[1].Damaged)
 }
 
+// If the data were ahead of the durable log, the store could not load the peer again, nor start after a
+// crash.
+func TestADamagedFollowersDataStaysBehindItsDurableLog(t *testing.T) {
+	g, leader, log := damagedFollower(t, 3)
+	d, e := writeEntry("d", 1), writeEntry("e", 1)
+	d.Index, d.Term, e.Index, e.Term = log[2].Index+1, 7, log[2].Index+2, 7
+	g.lazy = true
+	g.run(leader(&eraftpb.Message{
+		MsgType: eraftpb.MessageType_MsgAppend, Index: log[2].Index, LogTerm: 7, Commit: d.Index,
+		Entries: []*eraftpb.Entry{&d, &e},
+	}))
+	g.run(leader(snapshotOf(t, threeRegion(), &d)))
+	g.lazy = false
+	g.run(g.owed...)
+	require.False(t, g.reload(append(log, d, e)))
+	require.True(t, g.views[1].Damaged)
+
+	g.run(leader(snapshotOf(t, threeRegion(), &d)))
+	require.True(t, g.reload(append(log, d, e)))
+	require.False(t, g.views[1].Damaged)
+}
+
+// A snapshot of an earlier term does not take back the data of a peer that leads by now.
+func TestADamagedLeaderIgnoresALateSnapshot(t *testing.T) {
+	g, leader, log := damagedFollower(t, 3)
+	g.lead()
+	g.run(leader(snapshotOf(t, threeRegion(), &log[1])))
+	require.False(t, g.reload(nil))
+	require.True(t, g.views[1].Damaged)
+	require.True(t, g.has("c"))
+}
+
 // A leader builds a snapshot that a damaged follower can use, once it has applied enough entries.
 func TestASnapshotForADamagedFollower(t *testing.T) {
 	g := newRig(t, threeRegion())
