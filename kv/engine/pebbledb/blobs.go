@@ -41,3 +41,14 @@ func (d *DB) separation() pebble.ValueSeparationPolicy {
 	}
 	return p
 }
+
+// concurrentCompactions returns how many compactions may run without a backlog, and with one. Two can keep up
+// with the writes of two cores. Pebble rewrites a blob file only if it may start a compaction and no other is
+// due, and does not count garbage in blob files as backlog. With one compaction at a time, that garbage would
+// grow for as long as the writes last.
+func (d *DB) concurrentCompactions() (usual, most int) {
+	if d.writesBlobs.Load() {
+		return 2, 2
+	}
+	return 1, 2
+}

@@ -91,12 +91,14 @@ func TestGarbageInBlobFilesIsFreed(t *testing.T) {
 		require.NoError(t, b.Commit(false))
 		require.NoError(t, b.Close())
 	}
+	require.Equal(t, 1, db.UsualCompactions())
 	for i := range keys {
 		write(i)
 	}
 	for range 4 * keys {
 		write(rng.IntN(keys))
 	}
+	require.Equal(t, 2, db.UsualCompactions(), "rewrites of blob files need a place of their own")
 	require.Eventually(t, func() bool {
 		write(rng.IntN(keys)) // a compaction may become useful only with the next flush
 		return db.Metrics().TableBytes < keys*size*3/2

@@ -14,3 +14,9 @@ func (d *DB) SeparateValuesFrom(size int) { d.separated.Store(int64(size)) }
 
 // EndCompactionPause ends the pause after a compaction that has found no space.
 func (d *DB) EndCompactionPause() { d.disk.noRoomAt.Store(0) }
+
+// UsualCompactions returns how many compactions pebble may run at the same time without a backlog.
+func (d *DB) UsualCompactions() int {
+	usual, _ := d.popts.CompactionConcurrencyRange()
+	return usual
+}

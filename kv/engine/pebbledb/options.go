@@ -152,12 +152,11 @@ func (o Options) pebble(d *DB) *pebble.Options {
 		Comparer:           comparer(),
 		Cache:              pebble.NewCache(o.BlockCacheBytes),
 		MemTableSize:       uint64(o.MemTableBytes),
-		// Tables may pile up at level 0, because stopping writes would stop every region of the store. Two
-		// concurrent compactions can keep up with the writes of two cores.
+		// Tables may pile up at level 0, because stopping writes would stop every region of the store.
 		MemTableStopWritesThreshold: o.MaxMemTables,
 		L0CompactionThreshold:       4,
 		L0StopWritesThreshold:       64,
-		CompactionConcurrencyRange:  func() (int, int) { return 1, 2 },
+		CompactionConcurrencyRange:  d.concurrentCompactions,
 		MaxOpenFiles:                o.MaxOpenFiles,
 		WALBytesPerSync:             o.LogBytesPerSync,
 		Cleaner:                     newCleaner(pebble.ArchiveCleaner.Clean),
@@ -165,6 +164,7 @@ func (o Options) pebble(d *DB) *pebble.Options {
 		EventListener: &pebble.EventListener{
 			BackgroundError: d.backgroundFailed, DataCorruption: d.tableDamaged, FlushEnd: d.flushed,
 			CompactionBegin: d.compacting, CompactionEnd: d.compacted, BlobFileRewriteBegin: d.rewriting,
+			BlobFileCreated: func(pebble.BlobFileCreateInfo) { d.writesBlobs.Store(true) },
 			WriteStallBegin: func(info pebble.WriteStallBeginInfo) {
 				d.stalls.Add(1)
 				o.Logger.Warn("engine stops writes", zap.String("dir", o.Dir), zap.String("reason", info.Reason))
