@@ -18,7 +18,7 @@ type call struct {
 	from     *caller
 	ids      []uint64
 	bytes    int // of the received commands
-	start    time.Time
+	received time.Time
 	logTime  time.Duration // of a write: slowLog.logTime at the start
 	deadline time.Time     // zero: none
 	slot     int           // index in the stream's pending calls
@@ -38,11 +38,11 @@ func (c *call) add(id uint64, of method, size int) {
 }
 
 // ready resets a call for reuse. It keeps the memory of the slices.
-func (c *call) ready(from *caller, start time.Time) {
-	c.from, c.start, c.bytes, c.deadline, c.roomUntil = from, start, 0, time.Time{}, time.Time{}
+func (c *call) ready(from *caller, received time.Time) {
+	c.from, c.received, c.bytes, c.deadline, c.roomUntil = from, received, 0, time.Time{}, time.Time{}
 	c.ids, c.methods = c.ids[:0], c.methods[:0]
 	if from.maxDuration > 0 {
-		c.deadline = start.Add(from.maxDuration)
+		c.deadline = received.Add(from.maxDuration)
 	}
 }
 
@@ -105,7 +105,7 @@ func (st *stream) answerAll(c *call, f request.Failure) {
 	for i, id := range c.ids {
 		st.answers.addBody(id, c.methods[i], body)
 	}
-	c.ended(st.server, f, time.Since(c.start))
+	c.ended(st.server, f, time.Since(c.received))
 }
 
 // ended adds the call's commands to the metrics, method by method, and logs slow ones.

@@ -152,7 +152,7 @@ func (l *callerBatches) startOver() {
 // other goroutines can work on them while this one serves the reads. An error ends the stream.
 func (st *stream) handle(msg *batchRequest) error {
 	now := time.Now()
-	start := st.arrivals.Latest(now)
+	received := st.arrivals.Latest(now)
 	st.callers.startOver()
 	for i := range msg.commands {
 		c, id := &msg.commands[i], msg.ids[i]
@@ -165,17 +165,17 @@ func (st *stream) handle(msg *batchRequest) error {
 		}
 		st.callers.count(c.method, len(c.key)+len(c.value))
 		st.callers.key, st.callers.version = c.key, batch.rules.Layout
-		if err := st.gather(batch, c, id, start); err != nil {
+		if err := st.gather(batch, c, id, received); err != nil {
 			st.refuse(c, id, batch.failure(err))
 		}
 	}
 	st.issueWrites()
-	if err := st.issueReads(start, now); err != nil {
+	if err := st.issueReads(received, now); err != nil {
 		return err
 	}
 	for i := range msg.commands {
 		if c := &msg.commands[i]; c.method == otherMethod {
-			if err := st.other(c, msg.ids[i], start); err != nil {
+			if err := st.other(c, msg.ids[i], received); err != nil {
 				return err
 			}
 		}
@@ -184,7 +184,7 @@ func (st *stream) handle(msg *batchRequest) error {
 	if st.meter.Add(now, l.usage) && l.key != nil {
 		st.meter.Pass(now, l.key, l.version)
 	}
-	st.issueGroups(start, now)
+	st.issueGroups(received, now)
 	return nil
 }
 
@@ -199,7 +199,7 @@ func (l *callerBatches) count(of method, size int) {
 }
 
 // gather adds a point command to a call of its callerBatch. An error is the command's answer.
-func (st *stream) gather(batch *callerBatch, c *frame, id uint64, start time.Time) error {
+func (st *stream) gather(batch *callerBatch, c *frame, id uint64, received time.Time) error {
 	if st.refusal != nil {
 		return st.refusal
 	}
@@ -231,7 +231,7 @@ func (st *stream) gather(batch *callerBatch, c *frame, id uint64, start time.Tim
 	if batch.write == nil {
 		st.callers.used = append(st.callers.used, batch)
 	}
-	return st.gatherWrite(batch, c, id, start)
+	return st.gatherWrite(batch, c, id, received)
 }
 
 // refuse answers a command that is not part of a call.

@@ -42,7 +42,7 @@ func receive(of method) (*received, message) {
 }
 
 // other adds a command that is not decoded yet to the message's groups. An error ends the stream.
-func (st *stream) other(c *frame, id uint64, start time.Time) error {
+func (st *stream) other(c *frame, id uint64, received time.Time) error {
 	var of method
 	var body []byte
 	err := eachField(c.whole, func(num protowire.Number, typ protowire.Type, field []byte, _ uint64) error {
@@ -61,7 +61,7 @@ func (st *stream) other(c *frame, id uint64, start time.Time) error {
 	if err := st.server.checkCluster(req.GetContext()); err != nil {
 		return err
 	}
-	r.began, r.id, r.size, r.load = start, id, len(c.whole), st.callers.load(req.GetContext().GetRegionId())
+	r.began, r.id, r.size, r.load = received, id, len(c.whole), st.callers.load(req.GetContext().GetRegionId())
 	st.callers.count(of, len(body))
 	st.server.prepare(st.ctx, r, st.refusal)
 	if !r.task.Blind() && !st.startLoad(r) {
@@ -99,7 +99,7 @@ func (st *stream) blind(r *received) {
 
 // issueGroups performs the message's groups. It begins with the groups that write, because the others may
 // have to wait until the client reads their answers.
-func (st *stream) issueGroups(start, began time.Time) {
+func (st *stream) issueGroups(received, began time.Time) {
 	groups := st.callers.groups.All
 	if len(groups) == 0 {
 		return
@@ -115,7 +115,8 @@ func (st *stream) issueGroups(start, began time.Time) {
 	runs, targets := make([]*groupRun, 0, len(groups)), make([]storage.Target, 0, len(groups))
 	for _, g := range groups {
 		r := &groupRun{
-			Group: g, server: st.server, client: st, meter: st.meter, ctx: st.ctx, began: began, spent: spent{until: start},
+			Group: g, server: st.server, client: st, meter: st.meter, ctx: st.ctx, began: began,
+			spent: spent{until: received},
 		}
 		if g.TakesLong() {
 			st.spawn(r.perform)

@@ -52,14 +52,14 @@ func (st *stream) gatherRead(batch *callerBatch, c *frame, id uint64) error {
 	return nil
 }
 
-// issueReads starts the reads of a message that arrived at start, and is handled since began. An error ends
+// issueReads starts the reads of a message. began is the time at which its handling began. An error ends
 // the stream.
-func (st *stream) issueReads(start, began time.Time) error {
+func (st *stream) issueReads(received, began time.Time) error {
 	l := &st.callers
 	if len(l.points) == 0 {
 		return nil
 	}
-	if err := st.readNow(start, began); err != nil {
+	if err := st.readNow(received, began); err != nil {
 		return err
 	}
 	var calls []*readCall
@@ -69,7 +69,7 @@ func (st *stream) issueReads(start, began time.Time) error {
 			continue
 		}
 		if p.from.read == nil {
-			p.from.read = st.newReadCall(p.from.caller, start)
+			p.from.read = st.newReadCall(p.from.caller, received)
 			calls = append(calls, p.from.read)
 		}
 		p.from.read.gets = append(p.from.read.gets, *p)
@@ -94,7 +94,7 @@ func (s *Server) readNow(at []storage.Target) (snaps []storage.Snapshot, end fun
 }
 
 // readNow performs the reads of the regions that can be read at once. An error ends the stream.
-func (st *stream) readNow(start, began time.Time) error {
+func (st *stream) readNow(received, began time.Time) error {
 	l, s := &st.callers, st.server
 	snaps, end := s.readNow(l.targets)
 	defer end()
@@ -126,9 +126,9 @@ func (st *stream) readNow(start, began time.Time) error {
 	}
 	if done += len(l.results); done > 0 {
 		st.answerReads(&l.results)
-		took := time.Since(start)
+		took := time.Since(received)
 		s.metrics.done(rawGet, done, took, request.Failure{})
-		l.usage.ReadTime += took - began.Sub(start) - blocked
+		l.usage.ReadTime += took - began.Sub(received) - blocked
 	}
 	return nil
 }
@@ -184,9 +184,9 @@ func newReadCall() *readCall {
 	return r
 }
 
-func (st *stream) newReadCall(from *caller, start time.Time) *readCall {
+func (st *stream) newReadCall(from *caller, received time.Time) *readCall {
 	r := st.server.reads.Get().(*readCall)
-	r.ready(from, start)
+	r.ready(from, received)
 	r.st, r.late = st, errReadLate
 	r.gets, r.snap, r.err = r.gets[:0], nil, nil
 	r.phase.Store(asking)
@@ -264,7 +264,7 @@ func (r *readCall) serveFrom(first int) error {
 			return err
 		}
 	}
-	r.ended(st.server, request.Failure{}, time.Since(r.start))
+	r.ended(st.server, request.Failure{}, time.Since(r.received))
 	return nil
 }
 

@@ -67,7 +67,7 @@ func (st *stream) issueWrites() {
 // entry.
 const gatherSize = 256 << 10
 
-func (st *stream) gatherWrite(batch *callerBatch, c *frame, id uint64, start time.Time) error {
+func (st *stream) gatherWrite(batch *callerBatch, c *frame, id uint64, received time.Time) error {
 	var m storage.Modify
 	var err error
 	if c.method == rawPut {
@@ -79,7 +79,7 @@ func (st *stream) gatherWrite(batch *callerBatch, c *frame, id uint64, start tim
 		return err
 	}
 	if batch.write == nil || batch.write.bytes+len(c.whole) > gatherSize {
-		batch.write = st.newWriteCall(batch.caller, start)
+		batch.write = st.newWriteCall(batch.caller, received)
 		st.callers.writes = append(st.callers.writes, batch.write)
 	}
 	batch.write.batch = append(batch.write.batch, m)
@@ -93,9 +93,9 @@ func newWriteCall() *writeCall {
 	return w
 }
 
-func (st *stream) newWriteCall(from *caller, start time.Time) *writeCall {
+func (st *stream) newWriteCall(from *caller, received time.Time) *writeCall {
 	w := st.server.writes.Get().(*writeCall)
-	w.ready(from, start)
+	w.ready(from, received)
 	w.st, w.late, w.logTime = st, errWriteLate, st.server.slow.logTime()
 	w.batch = w.batch[:0]
 	return w
@@ -148,7 +148,7 @@ func (w *writeCall) retryOneByOne() {
 		if !open {
 			break
 		}
-		one := st.newWriteCall(w.from, w.start)
+		one := st.newWriteCall(w.from, w.received)
 		one.batch = append(one.batch, w.batch[i])
 		one.add(id, w.methods[i], w.bytes/len(w.ids))
 		one.issue()

@@ -44,7 +44,7 @@ func (l *regionLoad) wait(limits *Limits, c *call) bool {
 	}
 	l.waiting = append(l.waiting, c)
 	l.waitingBytes += c.bytes
-	c.roomUntil = c.start.Add(roomInterval)
+	c.roomUntil = c.received.Add(roomInterval)
 	return true
 }
 
