@@ -158,7 +158,8 @@ func (r *Comparison) print(w io.Writer) error {
 	}
 	p.f("\nratio: operations per second of the first store ÷ this one's; decay: last round ÷ first round\n")
 	p.f("max ms: the longest wait for an answer in all rounds\n")
-	p.f("CPU µs, MiB, disk: of all servers together, a CPU's time for one operation; client: the same of the clients\n")
+	p.f("CPU µs: CPU time of one operation in all servers together; client: in the clients\n")
+	p.f("MiB, disk MiB: the most memory and the largest size of files, of all servers together\n")
 	p.f("gRPC: share of the empty calls that as many callers can do here\n")
 	if r.Command != "" {
 		p.f("again: %s\n", r.Command)
