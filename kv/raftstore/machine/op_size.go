@@ -11,7 +11,7 @@ import (
 //
 // check    countNext, regularly: this leader has never counted the region, or the region has changed since
 //          then. It reads one region at a time, as background work, including hibernating regions.
-//          countWritten, when entries are applied: the region may be above the limit, or have twice its size,
+//          countWritten, when entries are applied: the region seems above the limit, or twice as large,
 //          and must be measured at once.
 // propose  A MeasureRegion job, which returns the exact size and, if that is too large, the split keys.
 // after    The scheduler learns of a size that differs from the last one in its reports. If there are split
@@ -99,9 +99,9 @@ func (w *sizeWatch) count(found sizes, counted writes) {
 }
 
 // replaced returns the part of the written data by which a region did not grow, or the former value if too
-// little was written for a result.
+// little was written for a result. The default Diff is enough for a region of the largest size.
 func replaced(former, written, before, after uint64) uint64 {
-	if written <= before/noticeable {
+	if written <= before/(2*noticeable) {
 		return former
 	}
 	grown := after - min(before, after)
@@ -130,14 +130,17 @@ func (w *sizeWatch) stale(age uint64) bool {
 }
 
 // urgent reports whether the region must be measured at once: enough was written since the last measurement,
-// and the region may be too large, or seems to have more than twice the size.
+// and the region seems too large, or seems to have more than twice the size. If recent writes replaced pairs,
+// a region just below its limit is not read again for each Diff. Should new keys follow instead, it is
+// measured before it exceeds the limit by half of a part.
 func (w *sizeWatch) urgent(l *SplitLimits) bool {
 	later := w.applied.since(w.counted)
 	if later.bytes < l.Diff && later.keys < l.SplitKeys/16+1 {
 		return false
 	}
 	now, most := w.now(), w.atMost()
-	return !w.known || most.bytes >= l.MaxSize || most.keys >= l.MaxKeys ||
+	return !w.known || now.bytes >= l.MaxSize || now.keys >= l.MaxKeys ||
+		most.bytes >= l.MaxSize+l.SplitSize/2 || most.keys >= l.MaxKeys+l.SplitKeys/2 ||
 		now.bytes > 2*w.measured.bytes || now.keys > 2*w.measured.keys
 }
 

@@ -189,3 +189,28 @@ func TestOverwritesAddNoKeys(t *testing.T) {
 		})
 	}
 }
+
+// A region just below its limit is seldom read while its pairs are overwritten. When new keys follow, it is
+// read before it is much too large.
+func TestOverwritesNearTheLimit(t *testing.T) {
+	limits := SplitLimits{MaxSize: 144 << 20, SplitSize: 96 << 20, MaxKeys: 1e9, SplitKeys: 1e9, Diff: 6 << 20}
+	const step = 1 << 20
+	var w sizeWatch
+	truth, counts := sizes{142 << 20, 142}, 0
+	w.count(truth, w.applied)
+	write := func() (urgent bool) {
+		w.applied.bytes += step
+		w.applied.keys++
+		return w.urgent(&limits)
+	}
+	for range 6 + 4*50 {
+		if write() {
+			counts++
+			w.count(truth, w.applied)
+		}
+	}
+	require.Equal(t, 1+4, counts, "one count after Diff, then one for each 50 MiB")
+	for truth.bytes += step; !write(); truth.bytes += step {
+		require.Less(t, truth.bytes, limits.MaxSize+limits.SplitSize/2)
+	}
+}
