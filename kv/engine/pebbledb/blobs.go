@@ -18,8 +18,9 @@ const (
 	// maxGarbage is the share of garbage in the blob files above which pebble rewrites them.
 	maxGarbage = 0.2
 	// maxBlobDepth is the number of overlapping blob files that a table may refer to. A compaction that would
-	// exceed it copies the values, so that a scan reads neighbouring values from few files.
-	maxBlobDepth = 50
+	// exceed it copies the values. That limits the references that pebble keeps in memory, and the number of
+	// files. A lower limit makes scans no faster, because each large value is read on its own anyway.
+	maxBlobDepth = 1000
 	// rewritePause is the time without rewrites after damage was found in a blob file. Pebble would try the same
 	// file again and again.
 	rewritePause = 10 * time.Minute

@@ -135,6 +135,11 @@ const diskFormat = pebble.FormatValueSeparation
 // For other data this number is two. A read may have to search each of these tables.
 const shortLivedTables = 8
 
+// baseLevelBytes is the size of the level that receives the tables of level 0: about as much as one compaction
+// of these brings. Each such compaction copies the whole level. The level also holds newer versions of pairs
+// in the last one, so pebble's 64 MiB would double the disk use of a small store under overwrites.
+const baseLevelBytes = 16 << 20
+
 // fastest is pebble's profile of this name, but with Snappy for the blocks of blob files. MinLZ decodes a
 // block that ends with a long repetition, such as padding, twenty times slower. In a table, other data
 // follows.
@@ -177,6 +182,7 @@ func (o Options) pebble(d *DB) *pebble.Options {
 		// A flush writes one blob file, not eight: blob files are never joined, and each takes a file descriptor.
 		// The tables of the other levels have pebble's sizes.
 		po.TargetFileSizes[0], po.TargetFileSizes[1] = 16<<20, 4<<20
+		po.LBaseMaxBytes = baseLevelBytes
 	}
 	compression := &fastest
 	if o.Compression == NoCompression {
