@@ -37,6 +37,8 @@ type healing struct {
 	next, pause uint64
 	// partsAt is the index of the last comparison in parts.
 	partsAt uint64
+	// startedIn is the last term in which this peer has started such a comparison.
+	startedIn uint64
 	// collecting: this leader has started that comparison at the tick begun, and collects the reports.
 	collecting bool
 	begun      uint64
@@ -107,6 +109,11 @@ func (m *RaftMachine) heal(p *peer) {
 	h := &p.heal
 	if h.collecting && (!p.isLeader() || p.ticks-h.begun > collectFor*uint64(m.cfg.ElectionTicks)) {
 		h.collecting, h.reports, h.patience = false, nil, 0
+	}
+	if h.next > 0 && p.isLeader() && h.startedIn != p.term() {
+		// The successor of a wrong leader does not wait for the end of its pause. By then a balancer would have
+		// returned the leadership, and the wrong replica would never be rebuilt.
+		m.compareInParts(p)
 	}
 	if h.next == 0 || p.ticks < h.next || h.order != nil || p.damage.reason != "" {
 		return
@@ -179,7 +186,7 @@ func (m *RaftMachine) compareInParts(p *peer) {
 			m.sendHealing(p, q, storemsg.Healing{Step: storemsg.HashInParts, Index: index})
 		}
 	}
-	h.collecting, h.begun, h.reports = true, p.ticks, nil
+	h.collecting, h.begun, h.startedIn, h.reports = true, p.ticks, p.term(), nil
 	h.patience = max(2*h.patience, firstPause*uint64(m.cfg.ElectionTicks))
 	m.hashInParts(p, index)
 }

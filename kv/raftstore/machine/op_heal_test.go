@@ -248,6 +248,22 @@ func TestReportsOfADifferenceEnd(t *testing.T) {
 	require.False(t, g.raft.peers[1].heal.busy(nil))
 }
 
+// A replica that differed from its leader compares the replicas as soon as it leads, and only once before its
+// pause ends.
+func TestASuccessorComparesAtOnce(t *testing.T) {
+	g := healingRig(t, threeRegion())
+	g.lead()
+	g.tick()
+	g.raft.peers[1].heal = healing{next: 1000, pause: 1000}
+	g.run(Tick{}) // g.tick would consume the messages
+	asked := g.steps()
+	require.Len(t, asked[12], 1)
+	require.Equal(t, storemsg.HashInParts, asked[12][0].Step)
+	g.run(g.step(12, storemsg.Healing{Step: storemsg.ReportHash, Index: asked[12][0].Index, Damaged: true}))
+	g.run(Tick{})
+	require.Empty(t, g.steps())
+}
+
 // A store rebuilds one replica after the other. A replica that is gone gives its turn back.
 func TestAStoreRebuildsOneReplica(t *testing.T) {
 	var r rebuilds
