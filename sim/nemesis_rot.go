@@ -128,10 +128,24 @@ func (s *store) watchHealing(r *machine.ReportHealing) {
 		!region.Contains(v.Region, s.c.rot.key) || !s.disk.Rotten(s.c.rot.key) {
 		return
 	}
-	if n, of := s.c.rottenReplicas(v); 2*(n-1) <= of {
+	n, of := s.c.rottenReplicas(v)
+	if of -= s.c.emptyReplicas(v); 2*(n-1) <= of {
 		s.c.violate("store %d has rebuilt region %d with a changed value that only %d of %d replicas had", s.id, r.RegionID,
 			n-1, of)
 	}
+}
+
+// emptyReplicas returns the number of a region's replicas that wait for their first snapshot. They were added
+// after the comparison, because a comparison needs the hashes of all replicas.
+func (c *Cluster) emptyReplicas(v *machine.RegionView) (n int) {
+	for _, p := range v.Region.Peers {
+		if s := c.storeWith(p.StoreId); s != nil && s.runs() && !s.disk.Rotten(c.rot.key) {
+			if own := s.st.View(v.Region.Id); own == nil || own.PeerID != p.Id || len(own.Region.GetPeers()) == 0 {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // swapped reports whether clients swap the values of a stored key. The first eight bytes of a key do not
