@@ -19,7 +19,7 @@ type call struct {
 	ids      []uint64
 	bytes    int // of the received commands
 	received time.Time
-	logTime  time.Duration // of a write: slowLog.logTime at the start
+	logTime  time.Duration // of a write: slowLog.logTime when the call is created
 	deadline time.Time     // zero: none
 	slot     int           // index in the stream's pending calls
 	// late is the answer to all commands if the deadline comes first.

@@ -135,10 +135,10 @@ const diskFormat = pebble.FormatValueSeparation
 // For other data this number is two. A read may have to search each of these tables.
 const shortLivedTables = 8
 
-// baseLevelBytes is the size of the level that receives the tables of level 0: about as much as one
-// compaction of these brings. Each such compaction copies the whole level. The level also holds newer
-// versions of pairs in the last one, so pebble's 64 MiB would double the disk use of a small store under
-// overwrites.
+// baseLevelBytes is the size of the base level, into which level 0 is compacted. It is about the size of the
+// input from level 0, because each such compaction rewrites the whole base level. Each pair in this level may
+// also have an old version in the last level, so pebble's 64 MiB would double the disk use of a small store
+// under overwrites.
 const baseLevelBytes = 16 << 20
 
 // fastest is pebble's profile of this name, but with Snappy for the blocks of blob files. MinLZ decodes a

@@ -99,7 +99,8 @@ func (w *sizeWatch) count(found sizes, counted writes) {
 }
 
 // replaced returns the part of the written data by which a region did not grow, or the former value if too
-// little was written for a result. The default Diff is enough for a region of the largest size.
+// little was written for a result. The threshold must be below the default Diff for a region of the default
+// MaxSize, or such a region would never get a result, and be counted after every Diff.
 func replaced(former, written, before, after uint64) uint64 {
 	if written <= before/(2*noticeable) {
 		return former
@@ -130,9 +131,9 @@ func (w *sizeWatch) stale(age uint64) bool {
 }
 
 // urgent reports whether the region must be measured at once: enough was written since the last measurement,
-// and the region seems too large, or seems to have more than twice the size. If recent writes replaced pairs,
-// a region just below its limit is not read again for each Diff. Should new keys follow instead, it is
-// measured before it exceeds the limit by half of a part.
+// and the region seems too large, or seems to have more than twice the size. Under overwrites, a region just
+// below its limit is not measured after every Diff. If new keys follow the overwrites, it is measured when it
+// may exceed the limit by half of SplitSize.
 func (w *sizeWatch) urgent(l *SplitLimits) bool {
 	later := w.applied.since(w.counted)
 	if later.bytes < l.Diff && later.keys < l.SplitKeys/16+1 {
