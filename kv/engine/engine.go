@@ -188,6 +188,23 @@ type ValueSeparator interface {
 	SeparateValues()
 }
 
+// Sizer is an engine that knows what it stores in a range without reading pairs, from the properties of its
+// tables. Not every engine is a Sizer.
+type Sizer interface {
+	Stored(cf CF, r Range) (Stored, error)
+}
+
+// Stored estimates what an engine stores in a range, in memory and on disk.
+type Stored struct {
+	// Pairs includes overwritten and deleted pairs that the engine has not dropped yet. Bytes is the size of
+	// their keys and values before compression.
+	Pairs, Bytes uint64
+	// Deletes is the number of deleted keys, whose pairs may be among these. RangeDeletes is true if a deleted
+	// range may cover some of them.
+	Deletes      uint64
+	RangeDeletes bool
+}
+
 // Packer is a Snapshot that can write ranges as tables in the engine's own format. An engine that accepts
 // this format (TableStager) imports the tables unchanged, so only the sender has to build them. Not every
 // engine's snapshot is a Packer.

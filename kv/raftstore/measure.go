@@ -11,13 +11,24 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 )
 
-// measure reads a region's keys and the lengths of its values to find its size and, if it is too large, its
-// split keys. It reads only as much as one split can divide. The remaining data stays in the last part, which
-// is measured after the split. If pace returns an error, the measurement ends without a result.
+// measure finds a region's size and, if it is too large, its split keys. A measurement in the background
+// takes the size from the properties of the engine's tables if it can (table_size.go). Otherwise it reads the
+// region's keys and the lengths of its values, but only as many as one split can divide. The remaining data
+// stays in the last part, which is measured after the split. If pace returns an error, the measurement ends
+// without a result.
 func (d *Disk) measure(t machine.MeasureRegion, pace snapfile.Pace) (found machine.Measured, err error) {
 	found.Task = t
 	snap := d.Data.NewSnapshot()
 	defer func() { _ = snap.Close() }()
+	if sizer, ok := d.Data.(engine.Sizer); ok && t.Background {
+		tables := tableSize{sizer: sizer, snap: snap}
+		size, ok, err := tables.ofRegion(t.Region)
+		found.Failed = pace != nil && pace(tables.cost) != nil
+		if err != nil || found.Failed || ok && size.farBelow(&t.Limits) {
+			found.Size, found.Count = size.bytes, size.keys
+			return found, err
+		}
+	}
 	scan, err := newRegionScan(snap, t.Region)
 	if err != nil {
 		return found, err

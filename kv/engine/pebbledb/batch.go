@@ -15,6 +15,7 @@ type batch struct {
 	b         *pebble.Batch
 	ranges    bool // it contains range deletes
 	committed bool
+	sampler   sampler
 }
 
 func (b *batch) Put(cf engine.CF, key, value []byte) {
@@ -23,6 +24,7 @@ func (b *batch) Put(cf engine.CF, key, value []byte) {
 	copy(op.Key[1:], key)
 	copy(op.Value, value)
 	must(op.Finish())
+	b.sampler.add(cf, key, engine.Stored{Pairs: 1, Bytes: uint64(len(key) + len(value))})
 }
 
 func (b *batch) Delete(cf engine.CF, key []byte) {
@@ -30,10 +32,12 @@ func (b *batch) Delete(cf engine.CF, key []byte) {
 	op.Key[0] = byte(cf)
 	copy(op.Key[1:], key)
 	must(op.Finish())
+	b.sampler.add(cf, key, engine.Stored{Deletes: 1})
 }
 
 func (b *batch) DeleteRange(cf engine.CF, start, end []byte) {
 	b.ranges = true
+	b.sampler.addRangeDelete(cf, start, end)
 	if len(end) == 0 { // up to the first key of the next column family
 		op := b.b.DeleteRangeDeferred(1+len(start), 1)
 		op.Key[0], op.Value[0] = byte(cf), byte(cf)+1
@@ -82,6 +86,9 @@ func (b *batch) Commit(sync bool) error {
 	if err := b.b.Commit(b.db.writeOptions(sync)); err != nil {
 		b.db.fault.fail(err)
 	}
+	if len(b.sampler.samples) > 0 {
+		b.db.unflushed.add(b.sampler.samples, b.b.SeqNum())
+	}
 	if b.ranges {
 		b.db.pin.drop()
 	}
@@ -91,6 +98,7 @@ func (b *batch) Commit(sync bool) error {
 func (b *batch) Reset() {
 	b.b.Reset()
 	b.ranges, b.committed = false, false
+	b.sampler.samples = b.sampler.samples[:0]
 }
 
 func (b *batch) Close() error { return b.b.Close() }

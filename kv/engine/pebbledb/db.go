@@ -48,6 +48,7 @@ type DB struct {
 	halvedFrom  uint64
 	cacheBytes  atomic.Int64 // the size of the cache of table blocks
 	separated   atomic.Int64 // the size from which values are kept apart, or 0
+	unflushed   unflushed
 	// writesBlobs is true once the engine has created a blob file.
 	writesBlobs atomic.Bool
 	bufs        sync.Pool // *[]byte, for keys with their column family's byte

@@ -168,8 +168,12 @@ func (o Options) pebble(d *DB) *pebble.Options {
 		Cleaner:                     newCleaner(pebble.ArchiveCleaner.Clean),
 		Logger:                      pebbleLog{d},
 		EventListener: &pebble.EventListener{
-			BackgroundError: d.backgroundFailed, DataCorruption: d.tableDamaged, FlushEnd: d.flushed,
+			BackgroundError: d.backgroundFailed, DataCorruption: d.tableDamaged,
 			CompactionBegin: d.compacting, CompactionEnd: d.compacted, BlobFileRewriteBegin: d.rewriting,
+			FlushEnd: func(info pebble.FlushInfo) {
+				d.flushed(info)
+				d.unflushed.drop(&info)
+			},
 			BlobFileCreated: func(pebble.BlobFileCreateInfo) { d.writesBlobs.Store(true) },
 			WriteStallBegin: func(info pebble.WriteStallBeginInfo) {
 				d.stalls.Add(1)

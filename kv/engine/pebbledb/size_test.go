@@ -41,3 +41,36 @@ func TestApproximateSizeIsThatOfTheData(t *testing.T) {
 	require.Equal(t, uint64(10*pairSize), got, "what is deleted does not count, although the tables still hold it")
 	require.NoError(t, db.Close())
 }
+
+// A write counts once, before and after its flush, and only in its own range and column family.
+func TestStoredIncludesTheMemtables(t *testing.T) {
+	db, err := Open(Options{Dir: "db", FS: vfs.NewMem()})
+	require.NoError(t, err)
+	batch := db.NewBatch()
+	for i := range 30_000 {
+		if key := fmt.Appendf(nil, "k%06d", i); i%3 > 0 {
+			batch.Put(engine.Write, key, make([]byte, 100))
+		} else {
+			batch.Delete(engine.Write, key)
+		}
+		require.NoError(t, batch.Commit(false))
+		batch.Reset()
+	}
+	require.NoError(t, batch.Close())
+	for range 2 {
+		all, err := db.Stored(engine.Write, engine.Range{})
+		require.NoError(t, err)
+		require.InEpsilon(t, 20_000, all.Pairs, 0.01)
+		require.InEpsilon(t, 20_000*107, all.Bytes, 0.01)
+		require.InEpsilon(t, 10_000, all.Deletes, 0.01)
+		part, err := db.Stored(engine.Write, engine.Range{Start: []byte("k005000"), End: []byte("k015000")})
+		require.NoError(t, err)
+		require.InEpsilon(t, 20_000/3, part.Pairs, 0.1)
+		other, err := db.Stored(engine.Default, engine.Range{})
+		require.NoError(t, err)
+		require.Zero(t, other)
+		require.NoError(t, db.pdb.Flush())
+	}
+	require.Empty(t, db.unflushed.samples)
+	require.NoError(t, db.Close())
+}

@@ -331,9 +331,9 @@ type (
 	BuildSnapshot struct{ RegionID, PeerID uint64 }
 	// SyncState makes the data engine durable. StateSynced answers it.
 	SyncState struct{ RegionID, PeerID, CompactTo uint64 }
-	// MeasureRegion reads a region to find its size and split keys. Measured always answers it. If Half is
-	// true, the only split key is the middle of the region, whatever its size. If Background is true, other
-	// work has priority.
+	// MeasureRegion finds a region's size and split keys. Measured always answers it. If Half is true, the only
+	// split key is the middle of the region, whatever its size. If Background is true, other work has priority,
+	// and a size far below the limits may come from the properties of the engine's tables.
 	MeasureRegion struct {
 		RegionID, PeerID uint64
 		Region           *metapb.Region

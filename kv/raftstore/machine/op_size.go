@@ -10,10 +10,10 @@ import (
 // too large is split.
 //
 // check    countNext, regularly: this leader has never counted the region, or the region has changed since
-//          then. It reads one region at a time, as background work, including hibernating regions.
+//          then. It counts one region at a time, as background work, including hibernating regions.
 //          countWritten, when entries are applied: the region seems above the limit, or twice as large,
 //          and must be measured at once.
-// propose  A MeasureRegion job, which returns the exact size and, if that is too large, the split keys.
+// propose  A MeasureRegion job, which returns the size and, if that is too large, the split keys.
 // after    The scheduler learns of a size that differs from the last one in its reports. If there are split
 //          keys, a normal Split follows (op_split.go), and both parts are counted again.
 //
