@@ -135,13 +135,18 @@ split-stall:
 
 # --- long tests under load --------------------------------------------------------------------------------------------
 
-.PHONY: failovers kills-tls rolling-restart restarts moved-machines many-regions bank paused-store memory-limit backup
+.PHONY: failovers kills-tls rolling-restart restarts moved-machines many-regions bank paused-store memory-limit backup power-cuts
 
 LONG = go test -count=1 -v -timeout
 
 # Fifty leaders of a scheduler group are killed, one after the other; ten minutes.
 failovers:
 	SHOAL_FAILOVERS=50 $(LONG) 60m ./test/failover
+
+# The raft log loses its power 1,000 times in memory, and 1,000 times on a file system in a loop device. It needs Linux and root.
+MKFS = mkfs.ext4
+power-cuts:
+	$(LONG) 20m ./kv/raftstore/segmentlog -run 'Anywhere$$' -cuts 1000 -mkfs $(MKFS)
 
 # Stores are killed under load, with TLS on every port.
 kills-tls:

@@ -22,6 +22,9 @@ type Raftstore struct {
 	// HibernateRegions stops the heartbeats of a region without work until a request arrives or one of its
 	// stores falls silent.
 	HibernateRegions bool `toml:"hibernate-regions"`
+	// IOUring makes the store write and sync its raft log through io_uring, which saves CPU time. It needs
+	// Linux 6.3 or later. If the system does not allow io_uring, the store uses ordinary system calls.
+	IOUring bool `toml:"io-uring"`
 	// Capacity is the size that the store reports and may fill (--capacity). 0 means the size of the disk.
 	Capacity Size `toml:"capacity"`
 
@@ -139,6 +142,7 @@ func defaultRaftstore() Raftstore {
 		MaxLeaderLease:       Duration{700 * time.Millisecond},
 		Prevote:              true,
 		HibernateRegions:     true,
+		IOUring:              true,
 		RaftLimits: RaftLimits{
 			RaftEntryMaxSize:    8 * MiB,
 			RaftMaxSizePerMsg:   MiB,

@@ -26,7 +26,7 @@ const segmentDir = "raft-log"
 func (n *Node) segmentOptions() segmentlog.Options {
 	return segmentlog.Options{
 		Dir: filepath.Join(n.cfg.Storage.DataDir, segmentDir), FS: n.logFS, MakeRoom: n.reserve.MakeRoom,
-		Logger: n.logger.Named(logDir),
+		IOUring: n.cfg.Raftstore.IOUring, Logger: n.logger.Named(logDir),
 	}
 }
 

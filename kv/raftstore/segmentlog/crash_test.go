@@ -15,7 +15,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 )
 
-var cuts = flag.Int("cuts", 200, "how often TestCrashAnywhere cuts the power")
+var cuts = flag.Int("cuts", 200, "how often TestCrashAnywhere and TestShutdownAnywhere cut the power")
 
 // small returns options for a log whose first segment is one page.
 func small(fs FS) Options { return Options{Dir: "data/log", FS: fs, SegmentBytes: 128 << 10} }
@@ -45,7 +45,7 @@ func (f *failingFS) Open(name string) (File, error) {
 		return nil, err
 	}
 	file, err := f.FS.Open(name)
-	return &failingFile{file, f}, err
+	return &failingFile{File: file, fs: f}, err
 }
 
 func (f *failingFS) change(do func() error) error {
@@ -69,7 +69,8 @@ func (f *failingFS) SyncDir(dir string) error {
 
 type failingFile struct {
 	File
-	fs *failingFS
+	fs       *failingFS
+	unsynced bool
 }
 
 // WriteAt performs the write during which the power fails: the crash then tears it.
@@ -82,16 +83,51 @@ func (f *failingFile) WriteAt(b []byte, at int64) (int, error) {
 		return 0, err
 	}
 	n, _ := f.File.WriteAt(b, at)
+	f.unsynced = true
 	return n, err
 }
 
-func (f *failingFile) Sync() error { return f.fs.change(f.File.Sync) }
+func (f *failingFile) Sync() error {
+	f.unsynced = false
+	return f.fs.change(f.File.Sync)
+}
+
+// weakRing is a durableWriter for any file system, which often gives up before, during or after its work.
+type weakRing struct {
+	t   *testing.T
+	rng *rand.Rand
+	// done counts the batches that it has completed.
+	done *int
+}
+
+func (r weakRing) writeDurably(segment File, b []byte, at int64, note File, content noteBytes) (bool, error) {
+	require.False(r.t, segment.(*failingFile).unsynced, "a real ring would leave the earlier writes unsynced")
+	steps := []func() error{
+		func() error { _, err := segment.WriteAt(b[:len(b)/2], at); return err },
+		func() error { _, err := segment.WriteAt(b, at); return err },
+		segment.Sync,
+		func() error { _, err := note.WriteAt(content[:], 0); return err },
+	}
+	for _, step := range steps {
+		if r.rng.IntN(10) == 0 {
+			return false, nil
+		}
+		if err := step(); err != nil {
+			return false, err
+		}
+	}
+	*r.done++
+	return true, nil
+}
+
+func (weakRing) close() error { return nil }
 
 // S22: the power may fail at any time: during a write, between a write and its sync, or during a change of
 // segments. Recovery finds everything that was synced. Of later writes it finds only complete ones, the
 // oldest first.
 func TestCrashAnywhere(t *testing.T) {
 	var moved, recycled uint64
+	var byRing int
 	withoutZeros := map[bool]int{}
 	for seed := range uint64(max(1, *cuts/50)) {
 		rng := rand.New(rand.NewPCG(seed, 1))
@@ -106,6 +142,9 @@ func TestCrashAnywhere(t *testing.T) {
 			require.NotEqual(t, -1, i, "seed %d, crash %d: never was what was found: %s", seed, crash,
 				history[len(history)-1].differs(l))
 			history = history[i : i+1] // what was found is durable
+			if crash%2 == 0 {
+				l.segments.ring = weakRing{t, rng, &byRing}
+			}
 			for err == nil {
 				now := maps.Clone(history[len(history)-1])
 				var updates []logstore.Update
@@ -139,6 +178,7 @@ func TestCrashAnywhere(t *testing.T) {
 	}
 	require.NotZero(t, moved, "garbage collection had nothing to do")
 	require.NotZero(t, recycled, "no segment was written over")
+	require.NotZero(t, byRing, "no batch was written by a ring")
 	require.Len(t, withoutZeros, 2, "segments with zeros and without")
 }
 

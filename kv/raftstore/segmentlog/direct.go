@@ -55,7 +55,7 @@ func (f *directFile) WriteAt(b []byte, at int64) (int, error) {
 	buf := directBuffers.Get().(*[directPiece]byte)
 	defer directBuffers.Put(buf)
 	for done := 0; done < len(b); {
-		n, err := f.writePiece(buf[:], b[done:], at+int64(done))
+		n, err := f.writePiece(buf[:], b[done:], at+int64(done), f.direct.WriteAt)
 		if stderrors.Is(err, syscall.EINVAL) { // the flag was accepted, but the write was not
 			_ = f.direct.Close() // Sync uses the other descriptor
 			f.direct = nil
@@ -69,8 +69,8 @@ func (f *directFile) WriteAt(b []byte, at int64) (int, error) {
 	return len(b), nil
 }
 
-// writePiece writes as much of b as fits into buf, and returns that length.
-func (f *directFile) writePiece(buf, b []byte, at int64) (int, error) {
+// writePiece passes as much of b as fits into buf to write, as whole pages, and returns that length.
+func (f *directFile) writePiece(buf, b []byte, at int64, write func([]byte, int64) (int, error)) (int, error) {
 	head := int(at % pageSize)
 	page := at - int64(head)
 	if err := f.readHead(buf[:head], page); err != nil {
@@ -78,7 +78,7 @@ func (f *directFile) writePiece(buf, b []byte, at int64) (int, error) {
 	}
 	n := copy(buf[head:], b)
 	buf, f.lastAt = buf[:head+n], -1
-	if _, err := f.direct.WriteAt(buf, page); err != nil {
+	if _, err := write(buf, page); err != nil {
 		return 0, err
 	}
 	copy(f.last[:], buf[len(buf)-pageSize:])

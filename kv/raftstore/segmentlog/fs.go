@@ -36,6 +36,18 @@ type File interface {
 	Close() error
 }
 
+// durableWriter performs the steps of a synced batch together, which costs less CPU time (ring_linux.go).
+type durableWriter interface {
+	// writeDurably writes at most maxDurableWrite bytes to a segment, and makes these bytes durable, but no
+	// earlier ones. Only then does it write the note. If it returns false without an error, any part of this may
+	// have happened, and the caller must do all of it again. An error is final, like that of a sync.
+	writeDurably(segment File, b []byte, at int64, note File, content noteBytes) (done bool, err error)
+	close() error
+}
+
+// maxDurableWrite is the size of the largest batch for a durableWriter. Direct writes of larger ones are cheaper.
+const maxDurableWrite = 64 << 10
+
 // OS is the operating system's file system.
 type OS struct{}
 

@@ -8,7 +8,8 @@
 //
 // The order of Write: encode (first the data that garbage collection moves, then the updates) → room in the
 // newest segment, or a new one → one write, padded to the end of the page so that the kernel never has to
-// read a page first → the index applies the batch → segments without live data are freed → sync.
+// read a page first → the index applies the batch → segments without live data are freed → sync. With
+// io_uring, the write of a small batch includes its sync (ring_linux.go).
 //
 // Garbage collection begins with the oldest segment: it copies the live data into the batches of later
 // Writes, a little each time, without a sync of its own. Because the oldest segment is always freed first, a
@@ -49,6 +50,8 @@ type Options struct {
 	SegmentBytes int64
 	// InCaller makes Write prepare new segments itself. Otherwise a goroutine prepares each in advance.
 	InCaller bool
+	// IOUring makes the log write and sync small batches through Linux's io_uring, if the system allows it.
+	IOUring bool
 	// MakeRoom, if not nil, is called when the disk is full. It frees space and reports whether there is some.
 	MakeRoom func() bool
 	// Logger may be nil.
@@ -107,6 +110,11 @@ func Open(opts Options) (*Log, error) {
 	if err := l.recover(); err != nil {
 		_ = segments.close()
 		return nil, errors.Annotatef(err, "open the raft log in %s", opts.Dir)
+	}
+	if opts.IOUring {
+		if segments.ring, err = openRing(); err != nil {
+			opts.Logger.Info("io_uring is not available, so writes take more CPU time", zap.String("reason", err.Error()))
+		}
 	}
 	segments.prepare()
 	l.measure()
@@ -184,11 +192,10 @@ func (l *Log) PutRecord(key, value []byte) error {
 	return l.commit(true)
 }
 
-// commit writes the encoded batch, and syncs it if necessary. It applies the batch to the index before the
-// sync, so that readers see it as early as in an engine.
+// commit writes the encoded batch, and syncs it if necessary.
 func (l *Log) commit(sync bool) error {
 	if len(l.batch) > headerSize {
-		l.fault = errors.Annotate(l.append(), "write the raft log")
+		l.fault = errors.Annotate(l.append(sync), "write the raft log")
 	}
 	if l.fault == nil && sync {
 		l.sync()
@@ -219,7 +226,7 @@ func (l *Log) encode(updates []logstore.Update) error {
 }
 
 // append writes the batch at the end of the log, and applies it to the index.
-func (l *Log) append() error {
+func (l *Log) append(sync bool) error {
 	s, size := l.segments, int64(len(l.batch))
 	if s.full(size) {
 		seg, err := s.following(size, l.index.bytes)
@@ -231,11 +238,12 @@ func (l *Log) append() error {
 		l.mu.Unlock()
 	}
 	l.number++
-	oldest, seg := s.live[0].seq, s.live[len(s.live)-1]
-	seal(l.batch, header{seq: seg.seq, number: l.number, oldest: oldest})
+	seg := s.live[len(s.live)-1]
+	h := header{seq: seg.seq, number: l.number, oldest: s.live[0].seq}
+	seal(l.batch, h)
 	at := seg.end
 	l.batch = pad(l.batch, at)
-	if err := s.write(seg, l.batch, size, oldest); err != nil {
+	if err := s.write(seg, l.batch, size, h, sync); err != nil {
 		return err
 	}
 	l.mu.Lock()

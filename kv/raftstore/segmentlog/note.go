@@ -15,17 +15,24 @@ type noteFile struct {
 	file File
 }
 
-func (n *noteFile) write(number uint64) error {
-	var b [12]byte
+// noteBytes is the content of the file: the number and its checksum.
+type noteBytes [12]byte
+
+func encodeNote(number uint64) (b noteBytes) {
 	binary.LittleEndian.PutUint64(b[:], number)
 	binary.LittleEndian.PutUint32(b[8:], crc32.Checksum(b[:8], castagnoli))
+	return b
+}
+
+func (n *noteFile) write(number uint64) error {
+	b := encodeNote(number)
 	_, err := n.file.WriteAt(b[:], 0)
 	return errors.Trace(err)
 }
 
 // read returns 0 if there is no valid note.
 func (n *noteFile) read() uint64 {
-	var b [12]byte
+	var b noteBytes
 	_, err := n.file.ReadAt(b[:], 0)
 	if err != nil || crc32.Checksum(b[:8], castagnoli) != binary.LittleEndian.Uint32(b[8:]) {
 		return 0

@@ -34,6 +34,9 @@ type segments struct {
 	note   noteFile
 	dirty  bool // there are writes since the last sync
 	sealed bool // the newest segment is full, because recovery found it
+	// ring is nil if the log has none. It sets synced when it has made all those writes durable.
+	ring   durableWriter
+	synced bool
 
 	live  []*segment // oldest first, with consecutive numbers
 	freed []*segment // without live data, but named by a durable batch
@@ -132,20 +135,39 @@ func (s *segments) following(n, live int64) (*segment, error) {
 	return seg, nil
 }
 
-// write appends a padded batch of n bytes that names the oldest segment.
-func (s *segments) write(seg *segment, padded []byte, n int64, oldest uint64) error {
-	defer s.warnIfSlow("slow write of the log", seg, time.Now())
-	_, err := seg.file.WriteAt(padded, seg.end)
-	for tries := 0; s.hasRoomNow(err, tries); tries++ { // a file system that copies on write needs space
-		_, err = seg.file.WriteAt(padded, seg.end)
+// write appends a padded batch of n bytes with this header. If sync is true, a call of sync follows.
+func (s *segments) write(seg *segment, padded []byte, n int64, h header, sync bool) (err error) {
+	// The ring syncs only its own batch, so it cannot follow one that is not durable.
+	if s.ring != nil && sync && !s.dirty && len(padded) <= maxDurableWrite {
+		err = s.writeDurably(seg, padded, h.number)
+	}
+	if err == nil && !s.synced {
+		err = s.writeAt(seg, padded)
 	}
 	if err != nil {
 		return errors.Annotatef(err, "write %s", seg.name)
 	}
 	s.metrics.WrittenBytes += uint64(n)
 	s.batches++
-	seg.end, s.dirty, s.named = seg.end+n, true, oldest
+	seg.end, s.dirty, s.named = seg.end+n, true, h.oldest
 	return nil
+}
+
+func (s *segments) writeDurably(seg *segment, padded []byte, number uint64) (err error) {
+	defer s.warnIfSlow("slow sync of the log", seg, time.Now())
+	if s.synced, err = s.ring.writeDurably(seg.file, padded, seg.end, s.note.file, encodeNote(number)); s.synced {
+		s.metrics.Syncs++
+	}
+	return err
+}
+
+func (s *segments) writeAt(seg *segment, padded []byte) error {
+	defer s.warnIfSlow("slow write of the log", seg, time.Now())
+	_, err := seg.file.WriteAt(padded, seg.end)
+	for tries := 0; s.hasRoomNow(err, tries); tries++ { // a file system that copies on write needs space
+		_, err = seg.file.WriteAt(padded, seg.end)
+	}
+	return err
 }
 
 // slowDisk is the duration from which a write or a sync is logged.
@@ -171,19 +193,25 @@ func (s *segments) sync(number uint64, live int64) error {
 	if !s.dirty {
 		return nil
 	}
+	if !s.synced {
+		if err := s.syncAndNote(number); err != nil {
+			return err
+		}
+	}
+	s.dirty, s.synced = false, false
+	s.release(live)
+	return nil
+}
+
+func (s *segments) syncAndNote(number uint64) error {
 	if err := s.syncSegment(s.live[len(s.live)-1]); err != nil {
 		return err
 	}
-	s.dirty = false
 	err := s.note.write(number)
 	for tries := 0; s.hasRoomNow(err, tries); tries++ {
 		err = s.note.write(number)
 	}
-	if err != nil {
-		return errors.Annotate(err, "note what is durable")
-	}
-	s.release(live)
-	return nil
+	return errors.Annotate(err, "note what is durable")
 }
 
 // free removes segments without live data from the list. They can be overwritten only after a batch that no
@@ -254,6 +282,10 @@ func (s *segments) close() error {
 			s.idle = append(s.idle, ready.seg)
 		}
 		s.spare = nil
+	}
+	if s.ring != nil {
+		_ = s.ring.close() // it has no data
+		s.ring = nil
 	}
 	var err error
 	if s.note.file != nil {

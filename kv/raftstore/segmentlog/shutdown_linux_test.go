@@ -1,0 +1,91 @@
+package segmentlog
+
+import (
+	"flag"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+
+	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
+)
+
+var mkfs = flag.String("mkfs", "", "command that creates the file system of TestShutdownAnywhere, which needs root")
+
+// image is a file system of the test's own, on a loop device.
+type image struct {
+	t         *testing.T
+	file, dir string
+}
+
+func (m image) run(command ...string) {
+	out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
+	require.NoError(m.t, err, "%s: %s", command, out)
+}
+
+// mount returns the root of the mounted image.
+func (m image) mount() *os.File {
+	m.run("mount", "-o", "loop", m.file, m.dir)
+	var inside, outside unix.Stat_t
+	require.NoError(m.t, unix.Stat(m.dir, &inside))
+	require.NoError(m.t, unix.Stat(m.file, &outside))
+	require.NotEqual(m.t, outside.Dev, inside.Dev, "the machine's own file system must not be shut down")
+	root, err := os.Open(m.dir)
+	require.NoError(m.t, err)
+	return root
+}
+
+// shutDown stops a file system at once. It loses its cache and the unwritten part of its journal.
+func shutDown(root *os.File) error {
+	const request, noLogFlush = 0x8004587d, 2 // FS_IOC_SHUTDOWN
+	return unix.IoctlSetPointerInt(int(root.Fd()), request, noLogFlush)
+}
+
+// TestCrashAnywhere for the kernel's part: a real file system is shut down while the log writes to it, with
+// io_uring and without. Recovery finds everything that was synced. The disk's own cache is not lost here.
+func TestShutdownAnywhere(t *testing.T) {
+	if *mkfs == "" {
+		t.Skip("make power-cuts runs this test")
+	}
+	testRing(t)
+	disk := image{t, filepath.Join(t.TempDir(), "image"), t.TempDir()}
+	require.NoError(t, os.WriteFile(disk.file, nil, 0o600))
+	require.NoError(t, os.Truncate(disk.file, 512<<20))
+	disk.run(*mkfs, "-q", disk.file)
+	t.Cleanup(func() { _ = unix.Unmount(disk.dir, unix.MNT_DETACH) }) // it is still mounted only after a failure
+	rng, history, synced := rand.New(rand.NewPCG(1, 1)), []model{{}}, 0
+	for cut := range *cuts {
+		root := disk.mount()
+		l, err := Open(Options{Dir: filepath.Join(disk.dir, "log"), SegmentBytes: 4 << 20, IOUring: cut%4 > 0})
+		require.NoError(t, err, "cut %d", cut)
+		i := slices.IndexFunc(history, func(m model) bool { return m.differs(l) == "" })
+		require.NotEqual(t, -1, i, "cut %d: a synced write is lost: %s", cut, history[0].differs(l))
+		history = history[i : i+1]
+		down := make(chan error, 1)
+		time.AfterFunc(time.Duration(rng.IntN(50_000))*time.Microsecond, func() { down <- shutDown(root) })
+		for err == nil && len(down) == 0 {
+			now, sync := maps.Clone(history[len(history)-1]), rng.IntN(5) > 0
+			updates := []logstore.Update{{RegionID: 1, Sync: sync}}
+			for range []int{1, 1, 3, 50}[rng.IntN(4)] {
+				updates = append(updates, now.draw(rng))
+			}
+			history = append(history, now)
+			if err = l.Write(updates); err == nil && sync {
+				history, synced = history[len(history)-1:], synced+1
+			}
+		}
+		require.NoError(t, <-down)
+		_ = l.Close() // it fails, like everything else on this file system
+		require.NoError(t, root.Close())
+		disk.run("umount", disk.dir)
+	}
+	require.Greater(t, synced, *cuts)
+	t.Logf("%d cuts, %d synced writes", *cuts, synced)
+}
