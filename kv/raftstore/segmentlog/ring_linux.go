@@ -52,17 +52,19 @@ const (
 	opNop, opWrite    = 0, 23
 	sqeLink, sqeAsync = 1 << 2, 1 << 4
 	offsetSQEs        = 0x10000000
+	// setupCoopTaskrun lets the kernel release a finished request without interrupting the submitting thread.
+	setupCoopTaskrun = 1 << 8
 	// featureLinux63 is IORING_FEAT_REG_REG_RING. It only marks the oldest kernel that the log trusts.
 	featureLinux63 = 1 << 13
 )
 
 type ringParams struct {
-	sqEntries, cqEntries, _, _, _, features uint32
-	_                                       [4]uint32
-	sqHead, sqTail, _, _, _, _, sqArray     uint32
-	_                                       [3]uint32
-	cqHead, cqTail, _, _, _, cqes           uint32
-	_                                       [4]uint32
+	sqEntries, cqEntries, flags, _, _, features uint32
+	_                                           [4]uint32
+	sqHead, sqTail, _, _, _, _, sqArray         uint32
+	_                                           [3]uint32
+	cqHead, cqTail, _, _, _, cqes               uint32
+	_                                           [4]uint32
 }
 
 type sqe struct {
@@ -86,7 +88,7 @@ const ringRequests = 2
 
 // openRing returns a ring, or the reason why this system has none.
 func openRing() (durableWriter, error) {
-	var p ringParams
+	p := ringParams{flags: setupCoopTaskrun}
 	fd, _, errno := unix.Syscall(unix.SYS_IO_URING_SETUP, ringRequests, uintptr(unsafe.Pointer(&p)), 0)
 	if errno != 0 {
 		return nil, os.NewSyscallError("io_uring_setup", errno)
