@@ -40,7 +40,7 @@ const (
 
 type regionSize struct{ bytes, keys uint64 }
 
-// farBelow reports whether a region of this estimated size certainly needs no split.
+// farBelow reports whether an estimate is so far below the limits that its error does not matter.
 func (s regionSize) farBelow(l *machine.SplitLimits) bool {
 	return float64(s.bytes) < (1-tolerance)*float64(l.MaxSize) && float64(s.keys) < (1-tolerance)*float64(l.MaxKeys)
 }
