@@ -146,7 +146,7 @@ failovers:
 # The raft log loses its power 1,000 times in memory, and 1,000 times on a file system in a loop device. It needs Linux and root.
 MKFS = mkfs.ext4
 power-cuts:
-	$(LONG) 20m ./kv/raftstore/segmentlog -run 'Anywhere$$' -cuts 1000 -mkfs $(MKFS)
+	$(LONG) 20m -tags mounts ./kv/raftstore/segmentlog -run 'Anywhere$$' -cuts 1000 -mkfs $(MKFS)
 
 # Stores are killed under load, with TLS on every port.
 kills-tls:

@@ -45,7 +45,8 @@ type durableWriter interface {
 	close() error
 }
 
-// maxDurableWrite is the size of the largest batch for a durableWriter. Direct writes of larger ones are cheaper.
+// maxDurableWrite is the size of the largest batch for a durableWriter. Larger ones cost less as direct
+// writes.
 const maxDurableWrite = 64 << 10
 
 // OS is the operating system's file system.

@@ -23,11 +23,11 @@ import (
 // Three rules keep this safe:
 //
 //   - Both writes are sqeAsync. Otherwise the kernel begins them in the submitting call, where they can wait
-//     for the file system's journal. The garbage collector waits for that call, so the process would freeze.
+//     for the file system's journal. The garbage collector waits for that call, and the process freezes.
 //   - The batch is written with RWF_DSYNC. A separate fsync that fails does not cancel the request linked to
 //     it, so the note would claim that lost data is durable.
-//   - The batch is written through the page cache. A direct write is completed by the submitting thread, which
-//     may by then wait for another file, such as a table of the data engine.
+//   - The batch is written through the page cache. A direct write is completed by the submitting thread,
+//     which may by then wait for another file, such as a table of the data engine.
 type ring struct {
 	fd     uintptr
 	file   *os.File // fd, in the runtime's poller
@@ -188,9 +188,9 @@ func (r *ring) write(segment osFile, b []byte, at int64, note osFile) (done bool
 }
 
 // repeatable reports whether a write that ended with errno may be done again. The kernel cancels a request if
-// it cannot start a thread for it, or if the submitting thread exits. On a full disk, the ordinary write makes
-// room; it writes every page again that was not durable, so its sync cannot hide a loss. Any other error is
-// final, because it may be that of the sync.
+// it cannot start a thread for it, or if the submitting thread exits. On a full disk, the ordinary write
+// makes room; it writes every page again that was not durable, so its sync cannot hide a loss. Any other
+// error is final, because it may be that of the sync.
 func repeatable(errno syscall.Errno) bool {
 	return errno == unix.ECANCELED || errno == unix.EINTR || errno == unix.EAGAIN ||
 		errno == unix.ENOSPC || errno == unix.EDQUOT

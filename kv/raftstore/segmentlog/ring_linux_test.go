@@ -13,11 +13,13 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 )
 
-// testRing returns a ring, or skips the test on a system that does not allow one.
+// testRing returns a ring, or nil on a system that refuses one. Any other reason for its absence is an error.
 func testRing(t *testing.T) durableWriter {
 	r, err := openRing()
 	if err != nil {
-		t.Skipf("io_uring is not available: %v", err)
+		require.Regexp(t, "^io_uring_setup: |older than Linux", err.Error())
+		t.Logf("io_uring is not available: %v", err)
+		return nil
 	}
 	t.Cleanup(func() { require.NoError(t, r.close()) })
 	return r
@@ -40,9 +42,10 @@ func (c *countingRing) writeDurably(segment File, b []byte, at int64, note File,
 }
 
 // Batches of the ring share pages with direct writes: with large batches, and with those that are not synced.
-// The log has all of them after a restart, and the note always names the last synced batch.
+// The log has all of them after a restart, and the note always names the last synced batch. The same
+// holds on a system that refuses io_uring.
 func TestRingAlternatesWithDirectWrites(t *testing.T) {
-	testRing(t)
+	available := testRing(t) != nil
 	opts := Options{Dir: t.TempDir(), SegmentBytes: 4 << 20, IOUring: true}
 	rng, want := rand.New(rand.NewPCG(1, 1)), model{}
 	for range 3 {
@@ -50,7 +53,9 @@ func TestRingAlternatesWithDirectWrites(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, want.differs(l))
 		ring := &countingRing{durableWriter: l.segments.ring}
-		l.segments.ring = ring
+		if available {
+			l.segments.ring = ring
+		}
 		for range 100 {
 			sync := rng.IntN(5) > 0
 			updates := []logstore.Update{{RegionID: 1, Sync: sync}}
@@ -63,7 +68,7 @@ func TestRingAlternatesWithDirectWrites(t *testing.T) {
 			}
 		}
 		require.Empty(t, want.differs(l))
-		require.Greater(t, ring.done, 25)
+		require.Equal(t, available, ring.done > 25)
 		require.Zero(t, ring.undone)
 		require.NoError(t, l.Close())
 	}
@@ -72,6 +77,9 @@ func TestRingAlternatesWithDirectWrites(t *testing.T) {
 // The note is written only after the batch is durable, and the ring stays usable after each failure.
 func TestRingFailures(t *testing.T) {
 	ring, dir := testRing(t), t.TempDir()
+	if ring == nil {
+		return
+	}
 	open := func(name string, flag int) osFile {
 		f, err := os.OpenFile(name, flag, 0o600)
 		require.NoError(t, err)

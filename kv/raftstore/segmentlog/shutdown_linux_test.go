@@ -1,3 +1,5 @@
+//go:build mounts
+
 package segmentlog
 
 import (
@@ -17,7 +19,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 )
 
-var mkfs = flag.String("mkfs", "", "command that creates the file system of TestShutdownAnywhere, which needs root")
+var mkfs = flag.String("mkfs", "mkfs.ext4", "command that creates the file system of TestShutdownAnywhere")
 
 // image is a file system of the test's own, on a loop device.
 type image struct {
@@ -50,11 +52,9 @@ func shutDown(root *os.File) error {
 
 // TestCrashAnywhere for the kernel's part: a real file system is shut down while the log writes to it, with
 // io_uring and without. Recovery finds everything that was synced. The disk's own cache is not lost here.
+// It needs root; make power-cuts runs it.
 func TestShutdownAnywhere(t *testing.T) {
-	if *mkfs == "" {
-		t.Skip("make power-cuts runs this test")
-	}
-	testRing(t)
+	require.NotNil(t, testRing(t), "this test needs io_uring")
 	disk := image{t, filepath.Join(t.TempDir(), "image"), t.TempDir()}
 	require.NoError(t, os.WriteFile(disk.file, nil, 0o600))
 	require.NoError(t, os.Truncate(disk.file, 512<<20))
