@@ -84,7 +84,8 @@ func TestShutdownAnywhere(t *testing.T) {
 		require.NoError(t, <-down)
 		_ = l.Close() // it fails, like everything else on this file system
 		require.NoError(t, root.Close())
-		disk.run("umount", disk.dir)
+		// The kernel releases the files of a closed ring a moment later.
+		require.Eventually(t, func() bool { return unix.Unmount(disk.dir, 0) == nil }, waitLimit, waitTick)
 	}
 	require.Greater(t, synced, *cuts)
 	t.Logf("%d cuts, %d synced writes", *cuts, synced)
