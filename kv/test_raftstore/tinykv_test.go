@@ -62,14 +62,20 @@ func TestTinyKVCallCommand(t *testing.T) {
 	defer c.Shutdown()
 	c.MustPut([]byte("a"), []byte("v"))
 	c.split("m")
-	left := c.GetRegion([]byte("a"))
 	call := func(r *metapb.Region, key string) *raft_cmdpb.RaftCmdResponse {
 		req := NewRequest(r.Id, r.RegionEpoch, []*raft_cmdpb.Request{NewGetCfCmd(CfDefault, []byte(key))})
 		resp, err := c.CallCommandOnLeader(&req, 10*time.Second)
 		require.NoError(t, err)
 		return resp
 	}
-	require.Equal(t, "v", string(call(left, "a").Responses[0].Get.Value))
+	var left *metapb.Region
+	var got *raft_cmdpb.RaftCmdResponse
+	c.Eventually(func() bool {
+		left = c.GetRegion([]byte("a"))
+		got = call(left, "a")
+		return string(left.EndKey) == "m" && got.Header.Error == nil
+	}, "the new region serves reads")
+	require.Equal(t, "v", string(got.Responses[0].Get.Value))
 	require.Equal(t, left.Id, call(left, "z").Header.Error.GetKeyNotInRegion().GetRegionId())
 	require.NotNil(t, call(&metapb.Region{Id: 999}, "a").Header.Error.GetNotLeader())
 }

@@ -26,7 +26,10 @@ import (
 // regions, and then the clients' writes are as fast as before.
 func TestLeadersLeaveASlowDisk(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "store.toml")
-	require.NoError(t, os.WriteFile(file, []byte("[raftstore]\npd-store-heartbeat-tick-interval = \"200ms\"\n"), 0o600))
+	// A leader whose log write hangs leaves by itself, but not before an election timeout. The write
+	// that begins a new segment can take several slow syncs, and the scheduler must act first.
+	const settings = "[raftstore]\npd-store-heartbeat-tick-interval = \"200ms\"\nraft-election-timeout-ticks = 40\n"
+	require.NoError(t, os.WriteFile(file, []byte(settings), 0o600))
 	c := process.StartCluster(t, build(t), 3, "--config", file)
 	l := newLoad(t, rawRequests(t, c))
 	l.start(50)
