@@ -333,12 +333,10 @@ func (x *transactions) caughtUp(deadline world.Time) {
 	if behind() && !x.c.w.Halted() {
 		x.c.violate("the watcher has not caught up %s after healing", rereading)
 	}
-	if x.rawWatcher != nil && !x.c.w.Halted() {
-		x.rawWatcher.checkRaw()
-	}
 }
 
-// checkRaw compares the copy of raw keys with the data of the regions' leaders. No client writes any more.
+// checkRaw compares the copy of raw keys with the data of the regions' leaders. The cluster must be at rest:
+// no client writes any more, and no region is between two leaders.
 func (w *watcher) checkRaw() {
 	c, stored := w.cl.c, make(map[string]string)
 	for _, r := range c.regions() {

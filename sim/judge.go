@@ -52,6 +52,9 @@ func (c *Cluster) judge() {
 		return
 	}
 	c.compareReplicas()
+	if c.txns != nil && c.txns.rawWatcher != nil {
+		c.txns.rawWatcher.checkRaw()
+	}
 	if c.txns != nil {
 		c.txns.judge()
 	}
