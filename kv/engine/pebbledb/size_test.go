@@ -74,3 +74,21 @@ func TestStoredIncludesTheMemtables(t *testing.T) {
 	require.Empty(t, db.unflushed.samples)
 	require.NoError(t, db.Close())
 }
+
+// The table of a received snapshot deletes its own range. This tombstone covers nothing if no older table has
+// pairs in the range, and must not make the region's leader read the whole region.
+func TestStoredIgnoresARangeDeleteOfNothing(t *testing.T) {
+	db, err := Open(Options{Dir: "db", FS: vfs.NewMem()})
+	require.NoError(t, err)
+	batch := db.NewBatch()
+	batch.DeleteRange(engine.Default, []byte("a"), []byte("z"))
+	batch.Put(engine.Default, []byte("k"), []byte("v"))
+	require.NoError(t, batch.Commit(false))
+	require.NoError(t, batch.Close())
+	require.NoError(t, db.pdb.Flush())
+	stored, err := db.Stored(engine.Default, engine.Range{})
+	require.NoError(t, err)
+	require.EqualValues(t, 1, stored.Pairs)
+	require.False(t, stored.RangeDeletes)
+	require.NoError(t, db.Close())
+}
