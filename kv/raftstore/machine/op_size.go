@@ -27,10 +27,10 @@ type sizeWatch struct {
 	passive
 	// applied counts all writes that the peer has applied, counted those before the last measurement.
 	applied, counted writes
-	// measured is the result of the last measurement, if known is true. If exact is false, it is only an
-	// estimate.
-	measured     sizes
-	known, exact bool
+	// measured is the result of the last measurement, if known is true. If hasCount is false, it is only
+	// the first estimate.
+	measured        sizes
+	known, hasCount bool
 	// replacing is the part of the written data, in 1/whole, that replaced other data between the last two
 	// counts.
 	replacing sizes
@@ -88,14 +88,14 @@ func (w *sizeWatch) atMost() sizes {
 
 // count records the result of a measurement that began after the writes in counted.
 func (w *sizeWatch) count(found sizes, counted writes) {
-	if w.exact {
+	if w.hasCount {
 		written := counted.since(w.counted)
 		w.replacing = sizes{
 			replaced(w.replacing.bytes, written.bytes, w.measured.bytes, found.bytes),
 			replaced(w.replacing.keys, written.keys, w.measured.keys, found.keys),
 		}
 	}
-	w.known, w.exact, w.measured, w.counted = true, true, found, counted
+	w.known, w.hasCount, w.measured, w.counted = true, true, found, counted
 }
 
 // replaced returns the part of the written data by which a region did not grow, or the former value if too
@@ -126,7 +126,7 @@ func distance(a, b uint64) uint64 { return max(a, b) - min(a, b) }
 func (w *sizeWatch) stale(age uint64) bool {
 	const bytesPerTick = 1 << 10
 	later := w.applied.since(w.counted)
-	return !w.exact || later != writes{} && (age >= w.measured.bytes/bytesPerTick ||
+	return !w.hasCount || later != writes{} && (age >= w.measured.bytes/bytesPerTick ||
 		later.bytes > w.measured.bytes/noticeable || later.keys+later.deletes > w.measured.keys/noticeable)
 }
 
@@ -224,7 +224,7 @@ func (m *RaftMachine) handleMeasured(mail Measured) {
 		w.version != mail.Task.Region.RegionEpoch.GetVersion() {
 		return
 	}
-	if w.exact && mail.Task.applied.bytes < w.counted.bytes {
+	if w.hasCount && mail.Task.applied.bytes < w.counted.bytes {
 		return // a later measurement took less time
 	}
 	w.count(sizes{mail.Size, mail.Count}, mail.Task.applied)

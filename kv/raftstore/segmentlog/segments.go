@@ -34,7 +34,7 @@ type segments struct {
 	note   noteFile
 	dirty  bool // there are writes since the last sync
 	sealed bool // the newest segment is full, because recovery found it
-	// ring is nil if the log has none. It sets synced when it has made all those writes durable.
+	// ring is nil without io_uring. synced is true if the ring has already made the last batch durable.
 	ring   durableWriter
 	synced bool
 

@@ -50,8 +50,8 @@ func shutDown(root *os.File) error {
 	return unix.IoctlSetPointerInt(int(root.Fd()), request, noLogFlush)
 }
 
-// TestCrashAnywhere for the kernel's part: a real file system is shut down while the log writes to it, with
-// io_uring and without. Recovery finds everything that was synced. The disk's own cache is not lost here.
+// A real file system is shut down while the log writes to it, with io_uring and without. Recovery finds
+// everything that was synced. The test does not lose the disk's own cache.
 // It needs root; make power-cuts runs it.
 func TestShutdownAnywhere(t *testing.T) {
 	require.NotNil(t, testRing(t), "this test needs io_uring")
