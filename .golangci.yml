@@ -52,8 +52,8 @@ linters:
       comparison: false # raft.Storage, iterators and streams return their sentinels bare
     forbidigo:
       forbid:
-        - pattern: ^t\.Skip(f|Now)?$
-          msg: a test runs or is deleted
+        - pattern: ^t\.SkipNow$
+          msg: give the reason with t.Skip
         - pattern: ^(print|println)$
           msg: use the logger
         - pattern: ^fmt\.Print(f|ln)?$

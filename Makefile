@@ -32,7 +32,7 @@ endif
 
 # The engine badger needs a tag and a workspace file, which package badgerdb explains. Everything here is built and tested
 # with both. Other modules in this tree are not: OTHER stands before their commands.
-export GOFLAGS := $(filter-out -tags=%,$(shell go env GOFLAGS)) -tags=badger
+export GOFLAGS := $(filter-out -tags=% -trimpath,$(shell go env GOFLAGS)) -trimpath -tags=badger
 export GOWORK := $(CURDIR)/badger.work
 OTHER = GOFLAGS= GOWORK=off
 

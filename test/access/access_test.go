@@ -56,7 +56,7 @@ func start(t *testing.T, setup process.Setup) *cluster {
 		require.NoError(t, err)
 		return files
 	}
-	c := &cluster{t: t, bin: process.Build(t), shop: issue("shop")}
+	c := &cluster{t: t, bin: process.Binary(t), shop: issue("shop")}
 	setup.Members, setup.Client = issue("member"), issue("root")
 	c.Cluster = setup.Start(t, c.bin)
 	t.Cleanup(config.UpdateGlobal(func(g *config.Config) { g.Security = c.security() }))

@@ -82,7 +82,7 @@ func network() string { return fmt.Sprintf("127.%d.%d.", 1+rand.IntN(250), rand.
 // TestDeploying starts the packages with the configuration that they contain, and follows the guide to three
 // machines as far as that is possible without root.
 func TestDeploying(t *testing.T) {
-	bin, packages := process.Build(t), t.TempDir()
+	bin, packages := process.Binary(t), t.TempDir()
 	pack(t, bin, "", packages)
 	root := unpack(t, packages, t.TempDir())
 

@@ -39,7 +39,7 @@ func TestGetsBesideScans(t *testing.T) {
 		require.NoError(t, err)
 		long = true
 	}
-	bin := process.Build(t)
+	bin := process.Binary(t)
 	server := os.Getenv(serverEnv)
 	if server == "" {
 		server = bin

@@ -12,7 +12,7 @@ import (
 
 // TestOnProcesses runs the scenarios with real processes. They share one binary, because its build is slow.
 func TestOnProcesses(t *testing.T) {
-	bin := process.Build(t)
+	bin := process.Binary(t)
 	t.Run("OneCluster", func(t *testing.T) { onOneCluster(t, bin) })
 	t.Run("WhichClientsAreServed", func(t *testing.T) { whichClientsAreServed(t, bin) })
 	t.Run("InPlaceWithCrashes", func(t *testing.T) { inPlaceWithCrashes(t, bin) })

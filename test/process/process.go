@@ -16,8 +16,12 @@ import (
 	"github.com/shoal-kv/shoal/rpc"
 )
 
-// Build builds the same binary that make builds for users.
-func Build(t testing.TB) string {
+// Binary returns the path of the binary under test. The Makefile links it once for all packages and names it in
+// SHOAL_BIN. Under a plain `go test`, each call builds it.
+func Binary(t testing.TB) string {
+	if bin := os.Getenv("SHOAL_BIN"); bin != "" {
+		return bin
+	}
 	bin := filepath.Join(t.TempDir(), "shoal")
 	BuildAt(t, ".", bin)
 	return bin
@@ -33,7 +37,8 @@ func BuildAt(t testing.TB, dir, bin string) {
 	if _, err := os.Stat(workspace); err != nil {
 		workspace = "off" // a release that always contains badger
 	}
-	cmd := exec.Command("go", "build", "-buildvcs=false", "-tags=badger", "-o", bin, "github.com/shoal-kv/shoal/cmd/shoal")
+	cmd := exec.Command("go", "build", "-buildvcs=false", "-trimpath", "-tags=badger", "-o", bin,
+		"github.com/shoal-kv/shoal/cmd/shoal")
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=", "GOWORK="+workspace)
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, string(out))

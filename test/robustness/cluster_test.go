@@ -45,7 +45,7 @@ type cluster struct {
 	txn bool
 }
 
-func buildBinary(t *testing.T) string { return binary.Build(t) }
+func buildBinary(t *testing.T) string { return binary.Binary(t) }
 
 // freePorts returns ports on which no process listens.
 func freePorts(t *testing.T, n int) (ports []int) {

@@ -46,7 +46,7 @@ func (m machine) addresses() (list []string) {
 // machine. With SHOAL_MOVES=n they also move to unused addresses, n times one by one and n times at once. The
 // cluster continues with its data.
 func TestMovedMachines(t *testing.T) {
-	c := processes.StartGroup(t, processes.Build(t), 3, 3)
+	c := processes.StartGroup(t, processes.Binary(t), 3, 3)
 	machines := make([]machine, len(c.Stores))
 	for i := range machines {
 		machines[i] = machine{c.Schedulers[i], c.Stores[i]}

@@ -33,7 +33,7 @@ type cluster struct {
 const onlyThese = "[security]\ncert-allowed-cn = [\"member\", \"client\"]\nmember-names = [\"member\"]\n"
 
 func startCluster(t *testing.T, secret string) *cluster {
-	c := &cluster{t: t, bin: process.Build(t), dir: t.TempDir(), tap: process.NewTap(t, secret)}
+	c := &cluster{t: t, bin: process.Binary(t), dir: t.TempDir(), tap: process.NewTap(t, secret)}
 	old := openAuthority(t, filepath.Join(c.dir, "old"))
 	c.members, c.client = c.place("members"), c.place("client")
 	copyFiles(t, issue(t, old, "member"), c.members)

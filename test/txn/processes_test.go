@@ -26,7 +26,7 @@ import (
 
 // TestOnProcesses runs scenarios on one cluster of real processes. Each scenario has its own keys.
 func TestOnProcesses(t *testing.T) {
-	c := process.StartCluster(t, process.Build(t), 3)
+	c := process.StartCluster(t, process.Binary(t), 3)
 	for _, scenario := range []struct {
 		name string
 		run  func(*testing.T, *process.Cluster)
