@@ -15,8 +15,8 @@ import (
 
 // Caller is the sender of a request.
 type Caller struct {
-	// Name is the common name in the sender's certificate. It is empty in plain text, and for a process that
-	// calls itself.
+	// Name is the common name in the sender's certificate. It is empty in plain text, for a process that calls
+	// itself, and for a certificate without a common name, which never belongs to a member.
 	Name string
 	// Member is set for the stores and schedulers of the cluster. In plain text callers cannot be distinguished,
 	// so every caller counts as a member.
@@ -29,7 +29,19 @@ type Caller struct {
 const (
 	callerKey    = "shoal-caller-bin"
 	callerHeader = "Shoal-Caller"
+	// nameless is the value for a sender whose certificate has no common name. An empty header counts as absent,
+	// and no grant can have this name.
+	nameless = "\x00"
 )
+
+// forwardedName returns the value that names the caller in a forwarded request. It is empty only for a member
+// without a certificate.
+func (c Caller) forwardedName() string {
+	if c.Name == "" && !c.Member {
+		return nameless
+	}
+	return c.Name
+}
 
 // RestrictsMembers reports whether the configuration names the members, so that others cannot act as one.
 func (s Security) RestrictsMembers() bool { return s.source != nil && len(s.files.MemberNames) > 0 }
@@ -92,18 +104,19 @@ func (s Security) caller(name string, forwarded []string) Caller {
 	s.mu.Lock()
 	own := s.latest
 	s.mu.Unlock()
-	c := Caller{Name: name, Member: own.isMember(name)}
-	if c.Member && len(forwarded) > 0 {
-		return Caller{Name: forwarded[0], Member: own.isMember(forwarded[0])}
+	if len(forwarded) > 0 && own.isMember(name) {
+		if name = forwarded[0]; name == nameless {
+			return Caller{}
+		}
 	}
-	return c
+	return Caller{Name: name, Member: own.isMember(name)}
 }
 
 // OnBehalf returns a context for requests to other members that this process sends because of the request
 // with the context ctx.
 func (s Security) OnBehalf(ctx context.Context) context.Context {
-	if c := s.CallerOf(ctx); c.Name != "" {
-		return metadata.AppendToOutgoingContext(ctx, callerKey, c.Name)
+	if name := s.CallerOf(ctx).forwardedName(); name != "" {
+		return metadata.AppendToOutgoingContext(ctx, callerKey, name)
 	}
 	return ctx
 }
@@ -111,8 +124,8 @@ func (s Security) OnBehalf(ctx context.Context) context.Context {
 // NameCaller names the sender of a received HTTP request in the request that forwards it.
 func (s Security) NameCaller(received, forwarded *http.Request) {
 	forwarded.Header.Del(callerHeader)
-	if c := s.HTTPCaller(received); c.Name != "" {
-		forwarded.Header.Set(callerHeader, url.QueryEscape(c.Name))
+	if name := s.HTTPCaller(received).forwardedName(); name != "" {
+		forwarded.Header.Set(callerHeader, url.QueryEscape(name))
 	}
 }
 

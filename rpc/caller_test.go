@@ -2,6 +2,8 @@ package rpc_test
 
 import (
 	"context"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -115,4 +117,35 @@ func TestHTTPCallers(t *testing.T) {
 	require.Equal(t, rpc.Caller{Name: "Käufer 7"}, seen[1])
 	send(store, "")
 	require.Equal(t, rpc.Caller{Name: "store", Member: true}, seen[2])
+}
+
+// A certificate without a common name is no member: not after a member has forwarded its request, and not for
+// a process whose own certificate has no name either.
+func TestACertificateWithoutANameIsNoMember(t *testing.T) {
+	a := newAuthority(t)
+	files := issue(t, a, "")
+	store, nameless := newSide(t, issue(t, a, "store")).Security, newSide(t, files).Security
+	addr := serveWhoami(t, store)
+	through := &rpc.Forwarder{
+		Security: store,
+		Target:   func(context.Context, string) (string, error) { return addr, nil },
+		Dial:     func(addr string) (*grpc.ClientConn, error) { return rpc.Dial(addr, store) },
+	}
+	defer through.Close()
+	near := serveWhoami(t, store, grpc.UnaryInterceptor(through.Call))
+	require.Equal(t, "{ false}", ask(t, t.Context(), addr, nameless))
+	require.Equal(t, "{ false}", ask(t, t.Context(), near, nameless))
+	require.Equal(t, "{ false}", ask(t, t.Context(), serveWhoami(t, nameless), nameless))
+
+	from := func(name string) *http.Request {
+		r := httptest.NewRequest(http.MethodGet, "https://store/", nil)
+		r.TLS.PeerCertificates = []*x509.Certificate{{Subject: pkix.Name{CommonName: name}}}
+		return r
+	}
+	forwarded := from("store")
+	store.NameCaller(from(""), forwarded)
+	require.Equal(t, rpc.Caller{}, store.HTTPCaller(forwarded))
+
+	files.MemberNames = []string{"store"}
+	require.ErrorContains(t, files.Check("ca", "cert", "key"), "has no common name")
 }

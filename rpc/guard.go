@@ -9,7 +9,8 @@ import (
 )
 
 // Guard returns an error for a request whose sender may not make it. req is nil for a stream. Its methods
-// Call and Stream are interceptors.
+// Call and Stream are interceptors. They must precede those of a Forwarder, whose requests carry a member's
+// certificate.
 type Guard func(ctx context.Context, method string, req any) error
 
 // Call is the interceptor for unary calls.
@@ -30,6 +31,10 @@ func (g Guard) Stream(srv any, from grpc.ServerStream, info *grpc.StreamServerIn
 
 // NotMember returns the error for a request that only members of the cluster may send.
 func NotMember(c Caller, what string) error {
+	if c.Name == "" {
+		return status.Errorf(codes.PermissionDenied, "permission denied: %s is for the stores and schedulers of the "+
+			"cluster, and a certificate without a common name belongs to none: give it one", what)
+	}
 	return status.Errorf(codes.PermissionDenied, "permission denied: %s is for the stores and schedulers of the cluster, and "+
 		"certificate '%s' belongs to none; security.member-names lists their names", what, c.Name)
 }

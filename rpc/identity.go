@@ -113,6 +113,10 @@ func (f Files) parse(c content) (*identity, error) {
 	if i.certificate, err = tls.X509KeyPair([]byte(c[certFile]), []byte(c[keyFile])); err != nil {
 		return nil, &fileError{keyFile, errors.Annotatef(err, "%s does not fit %s", f.Key, f.Cert)}
 	}
+	if len(f.MemberNames) > 0 && i.name() == "" {
+		return nil, &fileError{certFile, errors.Errorf(
+			"%s has no common name, and security.member-names is set: members are known by these names", f.Cert)}
+	}
 	for _, a := range authorities {
 		i.authorities.AddCert(a)
 	}
@@ -165,9 +169,10 @@ func (i *identity) leaf() *x509.Certificate { return i.certificate.Leaf }
 
 func (i *identity) name() string { return i.leaf().Subject.CommonName }
 
-// isMember reports whether a certificate with this name belongs to a member of the cluster.
+// isMember reports whether a certificate with this name belongs to a member of the cluster. A certificate
+// without a name does not, even if this process's has none: all such certificates would be members.
 func (i *identity) isMember(name string) bool {
-	return name == i.name() || slices.Contains(i.members, name)
+	return name != "" && (name == i.name() || slices.Contains(i.members, name))
 }
 
 // host returns a host for which the certificate is valid.

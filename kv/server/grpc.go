@@ -74,8 +74,8 @@ func NewGRPC(s *Server, config GRPCConfig) *GRPC {
 			grpc.MaxSendMsgSize(math.MaxInt32), // Limits.MaxResponseSize limits it with an error, which keeps the stream
 			grpc.MaxConcurrentStreams(maxStreams),
 			grpc.WaitForHandlers(true),
-			grpc.ChainUnaryInterceptor(forwarder.Call, guard.Call),
-			grpc.ChainStreamInterceptor(forwarder.Stream, guard.Stream),
+			grpc.ChainUnaryInterceptor(guard.Call, forwarder.Call),
+			grpc.ChainStreamInterceptor(guard.Stream, forwarder.Stream),
 		)...),
 		health: health.NewServer(),
 		config: config,

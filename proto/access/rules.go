@@ -101,6 +101,9 @@ type DeniedError struct {
 }
 
 func (e *DeniedError) Error() string {
+	if e.Certificate == "" {
+		return "permission denied: a certificate without a common name may not " + e.May
+	}
 	return fmt.Sprintf("permission denied: certificate '%s' may not %s", e.Certificate, e.May)
 }
 

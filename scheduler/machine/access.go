@@ -70,6 +70,9 @@ func (t *Term) checkEnforceable(admin string, group Schedulers, at Now) error {
 			admin)
 	}
 	names := append([]string{group.Members[0]}, group.Others...)
+	if slices.Contains(names, "") {
+		return errors.New("the certificate of a scheduler has no common name: members are known by these names")
+	}
 	known := map[string][]string{"the scheduler": group.Members}
 	for _, s := range t.Cluster.Stores() {
 		if s.Silent(at.Now) {
@@ -77,6 +80,9 @@ func (t *Term) checkEnforceable(admin string, group Schedulers, at Now) error {
 		}
 		if len(s.Self.Members) == 0 {
 			return errors.Errorf("store %d has not reported the name in its certificate yet: try again in ten seconds", s.ID())
+		}
+		if s.Self.Members[0] == "" {
+			return errors.Errorf("the certificate of store %d has no common name: members are known by these names", s.ID())
 		}
 		names = append(names, s.Self.Members[0])
 		known[fmt.Sprintf("store %d", s.ID())] = s.Self.Members

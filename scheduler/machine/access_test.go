@@ -76,6 +76,8 @@ func TestGrantsAreEnforced(t *testing.T) {
 	refused("bob", "'bob' has no grant for admin")
 	report(registration.Store{})
 	refused("ann", "store 1 has not reported the name in its certificate")
+	report(registration.Store{Members: []string{""}})
+	refused("ann", "the certificate of store 1 has no common name")
 	report(registration.Store{Members: []string{"store"}})
 	refused("ann", "store 1 would refuse the member with certificate 'scheduler'")
 	report(registration.Store{Members: []string{"other", "scheduler", "store"}})

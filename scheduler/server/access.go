@@ -59,12 +59,12 @@ func (s *Server) judge(t access.Table, err error) error {
 
 // checkCaller is the guard of all gRPC requests (methodRules).
 func (s *Server) checkCaller(ctx context.Context, method string, req any) error {
-	rule := methodRules[method]
-	if !s.security.Enabled() || rule == anyone || readsSafePoint(req) {
+	if !s.security.Enabled() {
 		return nil
 	}
-	c := s.security.CallerOf(ctx)
-	if c.Member {
+	rule, c := methodRules[method], s.security.CallerOf(ctx)
+	open := rule == anyone || readsSafePoint(req)
+	if c.Member || open && (c.Name != "" || strings.HasPrefix(method, healthService)) {
 		return nil
 	}
 	if rule == membersOnly && s.security.RestrictsMembers() {
@@ -77,11 +77,19 @@ func (s *Server) checkCaller(ctx context.Context, method string, req any) error 
 	if rule == membersOnly && t.Mode == access.Enforced {
 		return rpc.NotMember(c, method)
 	}
-	if err := s.judge(t, t.Rules(nil).Of(c.Name).CheckAdmin("call "+method)); err != nil {
+	if c.Name == "" { // no grant can name it, so its client fails at its start
+		err = &access.DeniedError{May: "use this cluster"}
+	} else {
+		err = t.Rules(nil).Of(c.Name).CheckAdmin("call " + method)
+	}
+	if err := s.judge(t, err); err != nil {
 		return status.Error(codes.PermissionDenied, err.Error())
 	}
 	return nil
 }
+
+// healthService begins the methods that report whether a scheduler serves.
+const healthService = "/grpc.health.v1.Health/"
 
 // safePointKey is the end of the etcd key at which clients of transactions look for the txn safe point. If
 // that were refused, they would repeat it for 20 seconds.

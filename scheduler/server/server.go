@@ -117,8 +117,8 @@ func (s *Server) Start(ctx context.Context) error {
 	guard := rpc.Guard(s.checkCaller)
 	member.GuardClients, member.GuardPeers = s.guardPages, s.guardPeers
 	member.GRPC = []grpc.ServerOption{
-		grpc.ChainUnaryInterceptor(s.metrics.TimeCall, s.forwards.Call, guard.Call),
-		grpc.ChainStreamInterceptor(s.forwards.Stream, guard.Stream),
+		grpc.ChainUnaryInterceptor(s.metrics.TimeCall, guard.Call, s.forwards.Call),
+		grpc.ChainStreamInterceptor(guard.Stream, s.forwards.Stream),
 	}
 	member.Quota, member.Lease, member.Watch = s.cfg.QuotaBackendBytes, s.cfg.LeaderLease, s.metrics.Watch()
 	member.Wall, member.Monotonic = s.cfg.Clocks.Wall, s.cfg.Clocks.Monotonic
