@@ -67,7 +67,7 @@ func Open(o Options) (*Spool, error) {
 // open is Open with another file system and another cluster.
 func open(o Options, files queue.FS, connect func(ctx context.Context) (cluster, error)) (*Spool, error) {
 	o.complete()
-	q, err := queue.Open(files, o.MaxSize)
+	q, err := queue.OpenLogged(files, o.MaxSize, o.Logger)
 	if err != nil {
 		return nil, err
 	}

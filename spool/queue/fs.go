@@ -4,6 +4,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+
+	"github.com/shoal-kv/shoal/files"
 )
 
 // FS is the part of a file system that a queue uses, within one directory. Tests replace it by a file system
@@ -18,6 +20,8 @@ type FS interface {
 	// Size returns a file's size.
 	Size(name string) (int64, error)
 	Truncate(name string, size int64) error
+	// Rewrite makes the bytes from an offset on durable, even if an earlier sync of them has failed.
+	Rewrite(name string, from int64) error
 	Remove(name string) error
 	List() ([]string, error)
 	// Sync makes the names of new and removed files durable.
@@ -60,6 +64,9 @@ func (d Dir) Size(name string) (int64, error) {
 
 // Truncate cuts a file.
 func (d Dir) Truncate(name string, size int64) error { return os.Truncate(d.path(name), size) }
+
+// Rewrite writes the end of a file again, and syncs it.
+func (d Dir) Rewrite(name string, from int64) error { return files.Rewrite(d.path(name), from) }
 
 // Remove removes a file.
 func (d Dir) Remove(name string) error { return os.Remove(d.path(name)) }

@@ -5,21 +5,23 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/files/records"
 )
 
 // FuzzSegment reads any bytes as a segment. What decodes encodes to a record with the same content.
 func FuzzSegment(f *testing.F) {
 	r := record{first: 7, accepted: 9, tried: Attempt{Start: 1, Primary: []byte("k")}, rows: []Pair{{[]byte("k"), []byte("v")}}}
-	whole := appendFrame(nil, r.encode)
+	whole := records.AppendFrame(nil, r.encode)
 	f.Add(whole)
 	f.Add(append(bytes.Clone(whole), whole[:len(whole)-1]...))
-	f.Add(appendFrame(nil, func(b []byte) []byte { return append(b, `{"state":{"finished":[[1,2]]}}`...) }))
+	f.Add(records.AppendFrame(nil, func(b []byte) []byte { return append(b, `{"state":{"finished":[[1,2]]}}`...) }))
 	f.Fuzz(func(t *testing.T, in []byte) {
-		content, next, err := readFrame(bytes.NewReader(in), 0, int64(len(in)))
-		if err != nil {
-			content = in // also without a frame around it
-		} else {
-			require.LessOrEqual(t, next, int64(len(in)))
+		found, err := rowFrames(1).Next(bytes.NewReader(in), 0, int64(len(in)))
+		require.NoError(t, err)
+		content := in // also without a frame around it
+		if found.Record != nil {
+			content = records.Payload(found.Record)
 		}
 		if r, err := decodeRecord(content); err == nil {
 			again, err := decodeRecord(r.encode(nil))

@@ -122,6 +122,11 @@ func (q *Queue) readLosers() error {
 	if at > size {
 		at = 0 // an administrator has moved the old file away
 	}
+	if at < size { // these lines count from now on, and their sync may have failed
+		if err := q.withReserve(func() error { return q.fs.Rewrite(LosersFile, at) }); err != nil {
+			return errors.WithStack(err)
+		}
+	}
 	f, err := q.fs.Open(LosersFile)
 	if err != nil {
 		return errors.WithStack(err)
@@ -140,9 +145,6 @@ func (q *Queue) readLosers() error {
 		if json.Unmarshal(line, &l) == nil && l.Spool.ID > 0 && l.Spool.ID <= q.last && !q.state.Finished.has(l.Spool.ID) {
 			q.state.apply(note{Lost: l.Spool.Reason, Losers: at, Rows: spans{{l.Spool.ID, l.Spool.ID}}}, q.last)
 		}
-	}
-	if err := f.Sync(); err != nil { // the lines above count now
-		return errors.WithStack(err)
 	}
 	if at < size {
 		return errors.WithStack(q.fs.Truncate(LosersFile, at))

@@ -1,11 +1,14 @@
 package queue
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"slices"
 
 	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/files/records"
 )
 
 // largestNotes is the size at which a new file with notes begins.
@@ -13,47 +16,47 @@ const largestNotes = 4 << 20
 
 func notesName(n uint64) string { return fmt.Sprintf("%020d", n) + notesSuffix }
 
-// readNotes reads the newest file that begins with a whole state, and returns the names of all files. A crash
-// can leave a newer one without it.
+// noteFrames is the format of a file with notes, which has a frame with JSON for each.
+var noteFrames = records.Frames(func(payload []byte, _, _ int64) bool { return bytes.HasPrefix(payload, []byte(`{"`)) })
+
+// readNotes applies the notes of all files, the oldest first, and returns the files' names. There are several
+// if a crash came before the removal of the old one. The new one may then lack its state.
 func (q *Queue) readNotes(names []string) (old []string, err error) {
-	found := false
-	for _, n := range slices.Backward(numbered(names, notesSuffix)) {
-		old = append(old, notesName(n))
-		q.notesCount = max(q.notesCount, n)
-		if !found {
-			if found, err = q.replay(notesName(n)); err != nil {
-				return nil, errors.Annotate(err, notesName(n))
-			}
+	for _, n := range numbered(names, notesSuffix) {
+		old, q.notesCount = append(old, notesName(n)), n
+		if err := q.replay(notesName(n)); err != nil {
+			return nil, errors.Annotate(err, notesName(n))
 		}
 	}
 	return old, nil
 }
 
-// replay applies the notes of a file, up to the first damage. It returns false if there is none.
-func (q *Queue) replay(name string) (found bool, err error) {
+// replay applies the intact notes of a file. The rows of a damaged note are unfinished again: they never
+// replace a newer value, so handing them over once more does no harm.
+func (q *Queue) replay(name string) error {
 	size, err := q.fs.Size(name)
 	if err != nil {
-		return false, errors.WithStack(err)
+		return errors.WithStack(err)
 	}
 	f, err := q.fs.Open(name)
 	if err != nil {
-		return false, errors.WithStack(err)
+		return errors.WithStack(err)
 	}
 	defer func() { _ = f.Close() }() // only reads
-	for at := int64(0); ; found = true {
-		content, next, err := readFrame(f, at, size)
-		if err == errDamaged {
-			return found, nil
-		}
+	for at := int64(0); ; {
+		found, err := noteFrames.Next(f, at, size)
 		if err != nil {
-			return false, err
+			return errors.WithStack(err)
 		}
-		n, err := decodeNote(content)
-		if err != nil || !found && n.State == nil {
-			return found, err
+		if q.report(name, at, found); found.Record == nil {
+			return nil
+		}
+		n, err := decodeNote(records.Payload(found.Record))
+		if err != nil {
+			return err
 		}
 		q.state.apply(n, ^uint64(0))
-		at = next
+		at = found.End()
 	}
 }
 
@@ -71,7 +74,7 @@ func (q *Queue) beginNotes() error {
 		return errors.WithStack(err)
 	}
 	q.notesCount++
-	buf := appendFrame(nil, func(b []byte) []byte { return append(b, whole...) })
+	buf := bytes.Repeat(records.AppendFrame(nil, func(b []byte) []byte { return append(b, whole...) }), 2)
 	if _, err = f.Write(buf); err == nil {
 		err = f.Sync()
 	}
@@ -95,6 +98,7 @@ func (q *Queue) beginNotes() error {
 func (q *Queue) write(n note) error {
 	q.mu.Lock()
 	err := q.failed
+	n.Accepted = q.last
 	q.mu.Unlock()
 	if err != nil {
 		return err
@@ -123,7 +127,7 @@ func (q *Queue) appendNote(n note) error {
 	if err != nil {
 		return errors.WithStack(err)
 	}
-	buf := appendFrame(nil, func(b []byte) []byte { return append(b, content...) })
+	buf := records.AppendFrame(nil, func(b []byte) []byte { return append(b, content...) })
 	if _, err := q.notes.Write(buf); err != nil {
 		_ = q.notes.Close() // nothing may follow the damaged end; the next note begins a new file
 		q.notes = nil

@@ -5,7 +5,11 @@
 // that arrive during a sync share the next one. What becomes of the rows is in a second kind of file, as
 // notes: the start of a transaction before it commits rows, the commit, or why they are losers. After a
 // crash, the last note about a row says what is known about it. Each start of the process begins new files,
-// so nothing is ever written behind the damaged end of an old one.
+// so nothing is ever written behind the torn end of an old one.
+//
+// Both kinds of files follow the rule of package files/records. The queue continues behind damage, and counts
+// the rows that it cannot read as lost. Each note, and Close, records the last accepted row, so that rows
+// that are missing at the end are counted, too.
 //
 // The file of losers, losers.ndjson, is for people. A loser is synced there before the note about it, and has
 // its number in its line, so that a crash between the two adds no second line.
@@ -23,6 +27,9 @@ import (
 
 	"github.com/docker/go-units"
 	"github.com/pingcap/errors"
+	"go.uber.org/zap"
+
+	"github.com/shoal-kv/shoal/files/records"
 )
 
 // ErrFull refuses rows because the queue has reached its maximum size.
@@ -54,8 +61,9 @@ func (s segment) name() string { return fmt.Sprintf("%020d", s.first) + rowsSuff
 
 // Queue is an open queue.
 type Queue struct {
-	fs    FS
-	limit int64
+	fs     FS
+	limit  int64
+	logger *zap.Logger
 
 	mu       sync.Mutex // guards the fields below
 	segments []segment  // the oldest first
@@ -85,8 +93,11 @@ type write struct {
 }
 
 // Open opens the queue in a directory, or creates it. limit is the maximum size of all segments in bytes.
-func Open(files FS, limit int64) (*Queue, error) {
-	q := &Queue{fs: files, limit: limit}
+func Open(files FS, limit int64) (*Queue, error) { return OpenLogged(files, limit, zap.NewNop()) }
+
+// OpenLogged is Open for a queue that logs the damage and the torn tails that it finds.
+func OpenLogged(files FS, limit int64, logger *zap.Logger) (*Queue, error) {
+	q := &Queue{fs: files, limit: limit, logger: logger}
 	names, err := files.List()
 	if err != nil {
 		return nil, errors.Annotate(err, "the queue's directory cannot be read")
@@ -101,6 +112,7 @@ func Open(files FS, limit int64) (*Queue, error) {
 	if err := q.readLosers(); err != nil {
 		return nil, errors.Annotate(err, "the file of losers cannot be read")
 	}
+	q.finishMissing()
 	if err := q.beginNotes(); err != nil {
 		return nil, errors.Annotate(err, "the queue cannot be opened")
 	}
@@ -125,61 +137,6 @@ func numbered(names []string, suffix string) (found []uint64) {
 	}
 	slices.Sort(found)
 	return found
-}
-
-// findSegments finds the segments, and the last row that a crash has left whole. That row may have been
-// written without a sync, so the segment is synced now: the next row must not follow a gap.
-func (q *Queue) findSegments(names []string) error {
-	for _, first := range numbered(names, rowsSuffix) {
-		s := segment{first: first}
-		size, err := q.fs.Size(s.name())
-		if err != nil {
-			return errors.WithStack(err)
-		}
-		s.size = size
-		q.segments = append(q.segments, s)
-	}
-	q.last = q.state.Finished.through()
-	for i := len(q.segments) - 1; i >= 0; i-- {
-		s := &q.segments[i]
-		q.last = max(q.last, s.first-1)
-		f, err := q.fs.Open(s.name())
-		if err != nil {
-			return errors.WithStack(err)
-		}
-		last, end, err := lastRecord(f, s.size)
-		if err == nil {
-			err = f.Sync()
-		}
-		_ = f.Close() // only read and synced
-		if err != nil {
-			return errors.Annotate(err, s.name())
-		}
-		s.size = end
-		if last != nil {
-			q.last = max(q.last, last.last())
-			break
-		}
-	}
-	return nil
-}
-
-// lastRecord returns the last record before the first damage, and the offset behind it.
-func lastRecord(f File, size int64) (last *record, end int64, err error) {
-	for {
-		content, next, err := readFrame(f, end, size)
-		if err == nil {
-			var r *record
-			if r, err = decodeRecord(content); err == nil {
-				last, end = r, next
-				continue
-			}
-		}
-		if err == errDamaged {
-			err = nil
-		}
-		return last, end, err
-	}
 }
 
 // Append accepts rows. now is the time of acceptance, which grows if an earlier row was committed after it.
@@ -234,7 +191,7 @@ func (q *Queue) flush() {
 		for _, w := range group {
 			w.first, w.accepted = last+1, max(accepted, w.now)
 			last = w.last()
-			buf = appendFrame(buf, w.encode)
+			buf = records.AppendFrame(buf, w.encode)
 		}
 		err := q.failed
 		if err == nil {
@@ -319,6 +276,7 @@ func (q *Queue) removeFinished() {
 func (q *Queue) Close() {
 	q.noting.Lock()
 	defer q.noting.Unlock()
+	q.noteAccepted()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.failed == nil {

@@ -42,19 +42,19 @@ func (q *Queue) Read() (rows []Row, ok bool, err error) {
 				return nil, false, errors.WithStack(err)
 			}
 		}
-		content, next, err := readFrame(c.file, c.at, s.size)
-		var r *record
-		if err == nil {
-			r, err = decodeRecord(content)
+		expected := max(c.next, s.first)
+		r, next, err := q.nextRecord(c.file, s, c.at, expected)
+		if err != nil {
+			return nil, false, err
 		}
-		switch {
-		case err == errDamaged || err == nil && r.first > end:
-			if err := q.skip(max(c.next, s.first), end); err != nil {
+		if r == nil || r.first > end {
+			if err := q.skip(expected, end); err != nil {
 				return nil, false, err
 			}
 			c.next = end + 1
 			continue
-		case err != nil:
+		}
+		if err := q.skip(expected, r.first-1); err != nil {
 			return nil, false, err
 		}
 		c.at, c.next = next, r.last()+1
@@ -88,10 +88,10 @@ func (q *Queue) skip(first, last uint64) error {
 	}
 	q.noting.Lock()
 	defer q.noting.Unlock()
-	q.mu.Lock()
-	losers := q.state.Losers
-	q.mu.Unlock()
-	return q.write(note{Lost: "unreadable", Losers: losers, Rows: spans{{first, last}}})
+	if n, ok := q.unreadable(span{first, last}); ok {
+		return q.write(n)
+	}
+	return nil
 }
 
 func (q *Queue) unfinished(r *record) (rows []Row) {

@@ -2,10 +2,10 @@ package queue
 
 import (
 	"encoding/binary"
-	"hash/crc32"
-	"io"
 
 	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/files/records"
 )
 
 // Pair is a key with its value.
@@ -27,52 +27,17 @@ type record struct {
 
 func (r *record) last() uint64 { return r.first + uint64(len(r.rows)) - 1 }
 
-// A frame has the length of its content and a checksum, both in four bytes, before the content. Segments
-// have a frame for each record, files with notes one for each note.
-const (
-	frameHead = 8
-	// maxFrame is above the length of any frame, so that a damaged length is not taken for one.
-	maxFrame = 1 << 30
-)
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// appendFrame appends a frame whose content fill appends.
-func appendFrame(buf []byte, fill func([]byte) []byte) []byte {
-	at := len(buf)
-	buf = fill(append(buf, make([]byte, frameHead)...))
-	content := buf[at+frameHead:]
-	binary.LittleEndian.PutUint32(buf[at:], uint32(len(content)))
-	binary.LittleEndian.PutUint32(buf[at+4:], crc32.Checksum(content, castagnoli))
-	return buf
+// rowFrames returns the format of a segment, which has a frame for each record, at the place where the row
+// with this number is expected. Each row has at least two bytes, which limits the numbers behind damage.
+func rowFrames(next uint64) records.Format {
+	return records.Frames(func(payload []byte, _, bad int64) bool {
+		first, _ := binary.Uvarint(payload)
+		return first > next && first-next <= uint64(bad/2)
+	})
 }
 
-// errDamaged means that there is no whole frame: the file ends here, or a crash or the disk has damaged it.
-var errDamaged = errors.NewNoStackError("there is no whole record")
-
-// readFrame returns the content of the frame at an offset, and the offset behind it. size is that of the
-// file.
-func readFrame(f io.ReaderAt, at, size int64) (content []byte, next int64, err error) {
-	var head [frameHead]byte
-	if at+frameHead > size {
-		return nil, 0, errDamaged
-	}
-	if _, err := f.ReadAt(head[:], at); err != nil && err != io.EOF {
-		return nil, 0, errors.WithStack(err)
-	}
-	length := int64(binary.LittleEndian.Uint32(head[:]))
-	if length == 0 || length > min(maxFrame, size-at-frameHead) {
-		return nil, 0, errDamaged
-	}
-	content = make([]byte, length)
-	if _, err := f.ReadAt(content, at+frameHead); err != nil && err != io.EOF {
-		return nil, 0, errors.WithStack(err)
-	}
-	if crc32.Checksum(content, castagnoli) != binary.LittleEndian.Uint32(head[4:]) {
-		return nil, 0, errDamaged
-	}
-	return content, at + frameHead + length, nil
-}
+// errDamaged means that a frame has a valid checksum, and a content that the queue does not write.
+var errDamaged = errors.NewNoStackError("a record is malformed")
 
 // encode appends the content of a record's frame: unsigned varints, and bytes behind their length.
 func (r *record) encode(buf []byte) []byte {

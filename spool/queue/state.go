@@ -7,10 +7,12 @@ import (
 	"github.com/pingcap/errors"
 )
 
-// state is what became of the rows. A file with notes begins with a whole state, and each further note
-// changes it.
+// state is what became of the rows. A file with notes begins with a whole state, twice, so that damage of one
+// copy loses nothing. Each further note changes it.
 type state struct {
-	Finished spans `json:"finished"`
+	// Accepted is the last row that is known to be durable.
+	Accepted uint64 `json:"accepted"`
+	Finished spans  `json:"finished"`
 	// Tried has the unfinished rows that a transaction may have committed.
 	Tried []trial `json:"tried"`
 	// Own are the sorted commit timestamps of rows of this queue, as long as it has unfinished rows.
@@ -34,6 +36,8 @@ type trial struct {
 // note is one change of the state.
 type note struct {
 	State *state `json:"state,omitempty"`
+	// Accepted is the last row that was accepted before the note.
+	Accepted uint64 `json:"accepted,omitempty"`
 	// Rows are the rows to which the note applies.
 	Rows spans `json:"rows,omitempty"`
 	// Tried is the transaction that is about to commit the rows.
@@ -78,6 +82,12 @@ func (s *state) apply(n note, last uint64) {
 		*s = *n.State
 	}
 	s.Newest, s.Purged = max(s.Newest, n.Commit), max(s.Purged, n.Purged)
+	s.Accepted = max(s.Accepted, n.Accepted)
+	for _, rows := range append(stateSpans(n.State), n.Rows) { // the notes of release ec1f7673 lack Accepted
+		if len(rows) > 0 {
+			s.Accepted = max(s.Accepted, rows[len(rows)-1][1])
+		}
+	}
 	if len(n.Rows) == 0 {
 		return
 	}

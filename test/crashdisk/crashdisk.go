@@ -3,6 +3,7 @@
 package crashdisk
 
 import (
+	"errors"
 	"io"
 	"math/rand/v2"
 	"sync/atomic"
@@ -92,6 +93,15 @@ func (d *Disk) Truncate(name string, size int64) error {
 		err = d.Sync() // the file is a new one here
 	}
 	return err
+}
+
+// Rewrite syncs a file, which is enough on a disk whose syncs do not fail.
+func (d *Disk) Rewrite(name string, _ int64) error {
+	f, err := d.OpenReadWrite(name, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
 }
 
 // Remove removes a file.

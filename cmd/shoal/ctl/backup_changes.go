@@ -29,6 +29,9 @@ func (b *backups) follow(ctx context.Context, cmd *cobra.Command, dir string) er
 	if err := b.withCluster(ctx, func(c *backup.Cluster) error { return c.Check(ctx, dir, m) }); err != nil {
 		return b.explain(ctx, err)
 	}
+	if warnOf(cmd, changes.Torn()); changes.Damage() != nil {
+		warnOf(cmd, changes.Damage().Error())
+	}
 	o := watch.Options{
 		Keyspace: changes.Keyspace, Txn: true, From: changes.End, ID: "backup-" + m.ID, Hold: max(b.keep, leastHold),
 		Warn: func(text string) { cmd.PrintErrln("warning: " + text) },
@@ -57,6 +60,13 @@ func (b *backups) follow(ctx context.Context, cmd *cobra.Command, dir string) er
 	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s has all changes up to %s (%d); run the command again to continue within %s\n", dir,
 		clock(oracle.GetTimeFromTS(changes.End)), changes.End, brief(o.Hold))
 	return err
+}
+
+// warnOf prints a warning, unless it is empty.
+func warnOf(cmd *cobra.Command, warning string) {
+	if warning != "" {
+		cmd.PrintErrln("warning: " + warning)
+	}
 }
 
 // shownChanges is what -o json prints at the end of `backup --log`. All changes between From and Until are

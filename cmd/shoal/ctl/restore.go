@@ -49,7 +49,7 @@ last of these backups, up to a time, a timestamp or the latest one. If that is
 interrupted, delete the restored rows before you run the command again.
 
 With --check the command reads the backups, compares the checksums of all their
-files, and ends. It needs no cluster.`,
+files, also of the changes after them, and ends. It needs no cluster.`,
 		Example: `  shoal ctl restore /backup/monday
   shoal ctl restore /backup/monday /backup/tuesday
   shoal ctl restore /backup/monday --keyspace shop
@@ -92,13 +92,17 @@ type shownRestore struct {
 }
 
 // changesUntil returns the changes after the last backup, and the timestamp up to which they will be loaded.
-func changesUntil(dirs []string, word string) (changes *backup.Changes, until uint64, err error) {
+func changesUntil(cmd *cobra.Command, dirs []string, word string) (changes *backup.Changes, until uint64, err error) {
 	if word == "" {
 		return nil, 0, nil
 	}
 	if changes, _, err = backup.OpenChanges(dirs[len(dirs)-1]); err != nil {
 		return nil, 0, err
 	}
+	if err := changes.Damage(); err != nil && word == latest {
+		return nil, 0, err
+	}
+	warnOf(cmd, changes.Torn())
 	if until, err = parseUntil(word, changes.End); err != nil {
 		return nil, 0, err
 	}
@@ -112,7 +116,7 @@ func (r *restores) run(cmd *cobra.Command, dirs []string) error {
 	ctx, stop := r.interruptible(cmd)
 	defer stop()
 	began := time.Now()
-	changes, until, err := changesUntil(dirs, r.until)
+	changes, until, err := changesUntil(cmd, dirs, r.until)
 	if err != nil {
 		return err
 	}
@@ -194,6 +198,13 @@ func (o *options) checkBackup(cmd *cobra.Command, dirs []string, quiet bool) err
 	p.end()
 	if err != nil {
 		return err
+	}
+	for _, dir := range dirs {
+		warning, err := backup.CheckChanges(dir)
+		if err != nil {
+			return err
+		}
+		warnOf(cmd, warning)
 	}
 	if o.output == asJSON {
 		shown := shownRestore{Directories: dirs, Total: total, Seconds: time.Since(began).Seconds()}

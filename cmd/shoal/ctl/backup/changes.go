@@ -1,13 +1,9 @@
 package backup
 
 import (
-	"bufio"
+	"cmp"
 	"context"
-	"encoding/binary"
-	stderrors "errors"
 	"fmt"
-	"hash/crc32"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -22,6 +18,7 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 
 	"github.com/shoal-kv/shoal/files"
+	"github.com/shoal-kv/shoal/files/records"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/watch"
 )
@@ -30,22 +27,17 @@ import (
 // rebuilds any moment after the backup.
 //
 // Each run of the command that follows the changes writes one file. Its name is the timestamp after which it
-// contains all changes: that of the backup, or the end of the file before. A file is a sequence of records:
+// contains all changes: that of the backup, or the end of the file before. A file is a sequence of frames
+// of package files/records. The payload is a cdcpb.ChangeDataEvent, compressed with snappy: changes, and the
+// timestamp up to which the file contains all changes. The changes of a key are in the order of their commits.
 //
-//	bytes of the payload u32 | CRC-32C of the payload u32 | payload
-//
-// Both numbers are little-endian. The payload is a cdcpb.ChangeDataEvent, compressed with snappy: changes,
-// and the timestamp up to which the file contains all changes. The changes of a key are in the order of their
-// commits. A crash may leave an incomplete record at the end of a file. The next file repeats what it lacks.
+// A file counts up to its first bad record, and the next file repeats what it lacks. changes_damage.go
+// distinguishes damage from the incomplete record that a crash may leave.
 
 const (
 	changesDir    = "changes"
 	changesSuffix = ".changes"
-	// maxRecord is the maximum size of a payload. A larger number is a sign of damage.
-	maxRecord = 1 << 30
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Changes are the changes after a backup.
 type Changes struct {
@@ -57,6 +49,11 @@ type Changes struct {
 	first, End uint64
 	names      []string
 	file       *os.File // open for writing; nil until the first Append
+	failed     bool     // an Append has failed, so the file may end with a bad record
+	// last is the last record that was read. damage and torn are nil unless changes are missing behind it.
+	last   place
+	damage *damage
+	torn   *place
 }
 
 // OpenChanges finds the changes after the backup in a directory.
@@ -86,7 +83,7 @@ func OpenChanges(dir string) (*Changes, *Manifest, error) {
 
 // read calls each for all records, and sets End.
 func (c *Changes) read(each func(*cdcpb.ChangeDataEvent) error) error {
-	c.End = c.first
+	c.End, c.damage, c.torn = c.first, nil, nil
 	for _, name := range c.names {
 		path := filepath.Join(c.dir, name)
 		after, err := strconv.ParseUint(strings.TrimSuffix(name, changesSuffix), 10, 64)
@@ -97,15 +94,10 @@ func (c *Changes) read(each func(*cdcpb.ChangeDataEvent) error) error {
 			return errors.Errorf("%s is damaged or incomplete: it ends at %s, and the next file begins at %s", c.before(name),
 				moment(c.End), moment(after))
 		}
-		f, err := os.Open(path)
-		if err != nil {
-			return err
-		}
-		err = readChanges(f, func(e *cdcpb.ChangeDataEvent) error {
+		err = c.readFile(path, func(e *cdcpb.ChangeDataEvent) error {
 			c.End = max(c.End, e.GetResolvedTs().GetTs())
 			return each(e)
 		})
-		_ = f.Close() // it was only read
 		if err != nil {
 			return err
 		}
@@ -122,45 +114,6 @@ func (c *Changes) before(name string) string {
 }
 
 func moment(ts uint64) string { return oracle.GetTimeFromTS(ts).Local().Format(time.DateTime) }
-
-// readChanges calls each for all records up to the first one that is incomplete or damaged.
-func readChanges(r io.Reader, each func(*cdcpb.ChangeDataEvent) error) error {
-	in := bufio.NewReaderSize(r, 1<<20)
-	var head [8]byte
-	for {
-		if _, err := io.ReadFull(in, head[:]); err != nil {
-			return unlessEnd(err)
-		}
-		size := binary.LittleEndian.Uint32(head[:])
-		if size > maxRecord {
-			return nil
-		}
-		payload, err := io.ReadAll(io.LimitReader(in, int64(size)))
-		if err != nil {
-			return err
-		}
-		if len(payload) < int(size) || crc32.Checksum(payload, castagnoli) != binary.LittleEndian.Uint32(head[4:]) {
-			return nil
-		}
-		e := new(cdcpb.ChangeDataEvent)
-		if payload, err = snappy.Decode(nil, payload); err == nil {
-			err = e.Unmarshal(payload)
-		}
-		if err != nil {
-			return errors.Annotate(err, "a record of changes has a valid checksum, and cannot be decoded")
-		}
-		if err := each(e); err != nil {
-			return err
-		}
-	}
-}
-
-func unlessEnd(err error) error {
-	if stderrors.Is(err, io.EOF) || stderrors.Is(err, io.ErrUnexpectedEOF) {
-		return nil
-	}
-	return err
-}
 
 // Append writes a batch that continues at End, durably.
 func (c *Changes) Append(b watch.Batch) error {
@@ -189,12 +142,14 @@ func (c *Changes) Append(b watch.Batch) error {
 		return err
 	}
 	payload := snappy.Encode(nil, text)
-	record := binary.LittleEndian.AppendUint32(nil, uint32(len(payload)))
-	record = binary.LittleEndian.AppendUint32(record, crc32.Checksum(payload, castagnoli))
-	if _, err = c.file.Write(append(record, payload...)); err == nil {
+	if len(payload) > records.MaxPayload {
+		return errors.Errorf("a batch of changes has %d bytes, and the limit is %d", len(payload), records.MaxPayload)
+	}
+	record := records.AppendFrame(nil, func(b []byte) []byte { return append(b, payload...) })
+	if _, err = c.file.Write(record); err == nil {
 		err = c.file.Sync()
 	}
-	if err == nil {
+	if c.failed = err != nil; err == nil {
 		c.End = max(c.End, b.Resolved)
 	}
 	return err
@@ -205,6 +160,11 @@ func (c *Changes) create() (err error) {
 	if err = files.MakeDir(c.dir, 0o700); err != nil {
 		return err
 	}
+	if c.last.path != "" { // the new file continues behind this record, whose sync may have failed
+		if err = files.Rewrite(c.last.path, c.last.at); err != nil {
+			return err
+		}
+	}
 	name := filepath.Join(c.dir, fmt.Sprintf("%020d%s", c.End, changesSuffix))
 	if c.file, err = os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
 		return err
@@ -212,16 +172,24 @@ func (c *Changes) create() (err error) {
 	return files.SyncDir(c.dir)
 }
 
-// Close closes the file that is being written.
+// Close closes the file that is being written. It appends a record without changes first, so that damage of
+// the last changes does not look like a torn tail.
 func (c *Changes) Close() error {
 	if c.file == nil {
 		return nil
 	}
-	return c.file.Close()
+	var err error
+	if !c.failed {
+		err = c.Append(watch.Batch{Resolved: c.End})
+	}
+	return cmp.Or(err, c.file.Close())
 }
 
 // Covers returns an error if the state at a timestamp cannot be restored.
 func (c *Changes) Covers(until uint64) error {
+	if until > c.End && c.damage != nil {
+		return c.Damage()
+	}
 	if until < c.first || until > c.End {
 		return errors.Errorf("%s has the changes from %s to %s, and %s is not between them", c.dir, moment(c.first),
 			moment(c.End), moment(until))
@@ -262,6 +230,9 @@ func (c *Changes) Apply(ctx context.Context, client *txnkv.Client, until uint64,
 		}
 		return nil
 	})
+	if err == nil && until > c.End { // a file has changed since it was opened
+		err = c.Covers(until)
+	}
 	if err == nil {
 		err = flush()
 	}

@@ -20,10 +20,10 @@ func changed(key string, ts uint64) watch.Change {
 func written(t *testing.T) *Changes {
 	c := &Changes{dir: filepath.Join(t.TempDir(), changesDir), first: 10, End: 10}
 	require.NoError(t, c.Append(watch.Batch{Changes: []watch.Change{changed("a", 15), changed("b", 25)}, Resolved: 20}))
-	require.NoError(t, c.Close())
+	require.NoError(t, c.file.Close()) // as in a crash
 	c.file = nil
 	require.NoError(t, c.Append(watch.Batch{Changes: []watch.Change{changed("b", 25)}, Resolved: 30}))
-	require.NoError(t, c.Close())
+	require.NoError(t, c.file.Close())
 	c.names = []string{"00000000000000000010.changes", "00000000000000000020.changes"}
 	return c
 }
@@ -69,6 +69,6 @@ func TestDamagedChangesAreReported(t *testing.T) {
 func FuzzReadChanges(f *testing.F) {
 	f.Add([]byte{1, 0, 0, 0, 0, 0, 0, 0, 0})
 	f.Fuzz(func(_ *testing.T, content []byte) {
-		_ = readChanges(bytes.NewReader(content), func(*cdcpb.ChangeDataEvent) error { return nil })
+		_ = new(Changes).readRecords("", bytes.NewReader(content), int64(len(content)), func(*cdcpb.ChangeDataEvent) error { return nil })
 	})
 }

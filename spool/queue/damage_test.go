@@ -1,0 +1,222 @@
+package queue_test
+
+import (
+	"io"
+	"math/rand/v2"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/shoal-kv/shoal/spool/queue"
+	"github.com/shoal-kv/shoal/test/crashdisk"
+	"github.com/shoal-kv/shoal/test/recordtest"
+)
+
+const (
+	firstRows  = "00000000000000000001.rows"
+	firstNotes = "00000000000000000001.notes"
+	// little is a limit that makes the reserve small, and lets a segment have 1000 bytes.
+	little = 8000
+)
+
+func contentOf(t *testing.T, disk queue.FS, name string) []byte {
+	f, err := disk.Open(name)
+	require.NoError(t, err)
+	content, err := io.ReadAll(f)
+	require.NoError(t, err)
+	return content
+}
+
+func replace(t *testing.T, disk queue.FS, name string, content []byte) {
+	f, err := disk.Create(name)
+	require.NoError(t, err)
+	_, err = f.Write(append([]byte{}, content...))
+	require.NoError(t, err)
+	require.NoError(t, f.Sync())
+}
+
+// filled returns a queue with one row in each record, and the offsets behind the records.
+func filled(t *testing.T, disk queue.FS, rows int) (q *queue.Queue, ends []int) {
+	q, err := queue.Open(disk, little)
+	require.NoError(t, err)
+	for n := range rows {
+		require.NoError(t, q.Append(1, queue.Attempt{}, []queue.Pair{pair(7 * n)}))
+		ends = append(ends, int(q.Counts().Bytes))
+	}
+	return q, ends
+}
+
+// opened opens a queue with these files, and returns its unfinished rows and what it has logged.
+func opened(t *testing.T, files map[string][]byte) (*queue.Queue, []queue.Row, recordtest.Outcome) {
+	disk := crashdisk.New(plenty)
+	for name, content := range files {
+		replace(t, disk, name, content)
+	}
+	core, logs := observer.New(zap.WarnLevel)
+	q, err := queue.OpenLogged(disk, little, zap.New(core))
+	require.NoError(t, err)
+	rows := read(t, q)
+	return q, rows, recordtest.Outcome{
+		Damage: logs.FilterMessageSnippet("behind the damage").Len() > 0,
+		Cut:    logs.FilterMessageSnippet("incomplete record").Len() > 0,
+	}
+}
+
+// Each row before an intact one is read or counted. After a Close, that holds for all rows.
+func TestRowsFollowTheRuleOfRecords(t *testing.T) {
+	disk := crashdisk.New(plenty)
+	q, ends := filled(t, disk, 5)
+	q.Close()
+	notes := contentOf(t, disk, firstNotes)
+	open := func(content []byte) recordtest.Outcome {
+		q, rows, o := opened(t, map[string][]byte{firstRows: content})
+		accepted := uint64(0)
+		for _, r := range rows {
+			require.Equal(t, pair(7*int(r.ID-1)), r.Pair)
+			o.Read, accepted = append(o.Read, int(r.ID-1)), r.ID
+		}
+		require.Equal(t, accepted-uint64(len(rows)), q.Counts().Lost[queue.Unreadable])
+
+		q, again, _ := opened(t, map[string][]byte{firstRows: content, firstNotes: notes})
+		require.Equal(t, rows, again)
+		require.EqualValues(t, len(ends)-len(rows), q.Counts().Lost[queue.Unreadable])
+		require.EqualValues(t, len(rows), q.Counts().Waiting)
+		return o
+	}
+	recordtest.Check(t, recordtest.File{Content: contentOf(t, disk, firstRows), Ends: ends, Salvages: true, Open: open})
+}
+
+func TestNotesFollowTheRuleOfRecords(t *testing.T) {
+	disk := crashdisk.New(plenty)
+	q, _ := filled(t, disk, 5)
+	states, ends := len(contentOf(t, disk, firstNotes)), []int{}
+	for id := range uint64(4) {
+		require.NoError(t, q.HandedOver(9, false, []uint64{id + 1}))
+		ends = append(ends, len(contentOf(t, disk, firstNotes))-states)
+	}
+	notes, segment := contentOf(t, disk, firstNotes), contentOf(t, disk, firstRows)
+	open := func(content []byte) recordtest.Outcome {
+		_, rows, o := opened(t, map[string][]byte{firstRows: segment, firstNotes: append(notes[:states:states], content...)})
+		for i := range ends {
+			if rows[0].ID == uint64(i+1) {
+				rows = rows[1:]
+			} else {
+				o.Read = append(o.Read, i)
+			}
+		}
+		return o
+	}
+	recordtest.Check(t, recordtest.File{Content: notes[states:], Ends: ends, Salvages: true, Open: open})
+}
+
+func TestADamagedStateLosesNothing(t *testing.T) {
+	disk := crashdisk.New(plenty)
+	q, _ := filled(t, disk, 3)
+	require.NoError(t, q.HandedOver(9, false, []uint64{1, 2, 3}))
+	q, err := queue.Open(disk, little)
+	require.NoError(t, err)
+	const name = "00000000000000000002.notes"
+	notes := contentOf(t, disk, name)
+	for at := range notes {
+		notes[at] ^= 1
+		after, _, _ := opened(t, map[string][]byte{name: notes})
+		require.Equal(t, q.Counts(), after.Counts(), "byte %d", at)
+		notes[at] ^= 1
+	}
+}
+
+// The rows of a deleted segment are counted, and do not keep the queue from becoming empty.
+func TestAMissingSegmentIsCounted(t *testing.T) {
+	disk := crashdisk.New(plenty)
+	q, _ := filled(t, disk, 30)
+	q.Close()
+	names, err := disk.List()
+	require.NoError(t, err)
+	segments := 0
+	for _, name := range names {
+		if !strings.HasSuffix(name, ".rows") {
+			continue
+		}
+		segments++
+		without := disk.Crash(rand.New(rand.NewPCG(1, 1)))
+		require.NoError(t, without.Remove(name))
+		q, err := queue.Open(without, little)
+		require.NoError(t, err)
+		var ids []uint64
+		for _, r := range read(t, q) {
+			ids = append(ids, r.ID)
+		}
+		require.NoError(t, q.HandedOver(9, false, ids))
+		c := q.Counts()
+		require.Less(t, len(ids), 30, name)
+		require.EqualValues(t, 30-len(ids), c.Lost[queue.Unreadable], name)
+		require.Zero(t, c.Waiting, name)
+		require.Zero(t, c.Bytes, name)
+	}
+	require.Greater(t, segments, 2)
+}
+
+// forgetful is a disk that fails to sync files with a suffix, and never writes their bytes by itself
+// afterwards, although reads return them.
+type forgetful struct {
+	*crashdisk.Disk
+	suffix string
+}
+
+type unsynced struct {
+	queue.File
+	err error
+}
+
+func (u unsynced) Sync() error { return u.err }
+
+func (d forgetful) wrap(name string, f queue.File, err error) (queue.File, error) {
+	if strings.HasSuffix(name, d.suffix) {
+		f = unsynced{f, syscall.EIO}
+	}
+	return f, err
+}
+
+func (d forgetful) Create(name string) (queue.File, error) {
+	f, err := d.Disk.Create(name)
+	return d.wrap(name, f, err)
+}
+
+func (d forgetful) Append(name string) (queue.File, error) {
+	f, err := d.Disk.Append(name)
+	return d.wrap(name, f, err)
+}
+
+func (d forgetful) Open(name string) (queue.File, error) {
+	f, err := d.Disk.Open(name)
+	return unsynced{f, nil}, err
+}
+
+// What a restart finds after a failed sync is still there after a power failure.
+func TestAFailedSyncIsNotTrusted(t *testing.T) {
+	for _, suffix := range []string{".rows", queue.LosersFile} {
+		for seed := range uint64(10) {
+			disk := forgetful{crashdisk.New(plenty), suffix}
+			q, err := queue.Open(disk, little)
+			require.NoError(t, err)
+			if err = q.Append(1, queue.Attempt{}, []queue.Pair{pair(1), pair(2)}); err == nil {
+				err = q.Lose([]queue.Loser{{Row: read(t, q)[0], Reason: "newer"}})
+			}
+			require.ErrorIs(t, err, syscall.EIO)
+			q, err = queue.Open(disk, little)
+			require.NoError(t, err)
+			rows, lost := read(t, q), losers(t, disk)
+			require.Equal(t, 2, len(rows)+len(lost))
+
+			booted := disk.Crash(rand.New(rand.NewPCG(seed, 1)))
+			q, err = queue.Open(booted, little)
+			require.NoError(t, err)
+			require.Equal(t, rows, read(t, q), suffix)
+			require.Equal(t, lost, losers(t, booted), suffix)
+		}
+	}
+}
