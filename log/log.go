@@ -24,6 +24,8 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 	"gopkg.in/natefinch/lumberjack.v2"
+
+	"github.com/shoal-kv/shoal/files"
 )
 
 // Config configures the log: its level, its form and its file.
@@ -141,6 +143,9 @@ func newLogger(c Config, w io.Writer, recent *Recent, file io.Closer) (*Logger, 
 
 // probe creates the file and its directory.
 func probe(name string) error {
+	if err := files.CheckPath(name); err != nil {
+		return err
+	}
 	if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
 		return err
 	}

@@ -21,6 +21,7 @@ func finish(root *cobra.Command) {
 		help.Args = requireTopic
 	}
 	root.SetFlagErrorFunc(flagError)
+	root.PersistentPreRunE = refuseURLs
 	usage := strings.Replace(root.UsageTemplate(), "{{if .Runnable}}",
 		`{{if and .Runnable (not (index .Annotations "`+groupOnly+`"))}}`, 1)
 	root.SetUsageTemplate(strings.ReplaceAll(usage, "FlagUsages ", fmt.Sprintf("FlagUsagesWrapped %d ", helpWidth)))

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/files"
 )
 
 // Problems collects what is wrong with a configuration, so that an administrator sees all of it at once.
@@ -85,5 +87,14 @@ func (p *Problems) Address(key, value string, listen bool) {
 	}
 	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
 		p.Addf("%s is %q; others cannot connect to that host: name one that they can reach", key, value)
+	}
+}
+
+// Directory checks a key that names a directory.
+func (p *Problems) Directory(key, value string) {
+	if value == "" {
+		p.Addf("%s is empty; it must name a directory", key)
+	} else if err := files.CheckPath(value); err != nil {
+		p.Addf("%s: %v", key, err)
 	}
 }

@@ -65,9 +65,7 @@ func defaultStorage() Storage {
 }
 
 func (s *Storage) validate(p *Problems) {
-	if s.DataDir == "" {
-		p.Addf("storage.data-dir is empty; it must name a directory")
-	}
+	p.Directory("storage.data-dir", s.DataDir)
 	if !slices.Contains(Engines[:], s.Engine) {
 		p.Addf("storage.engine is %q; it must be one of %s", s.Engine, strings.Join(Engines[:], ", "))
 	}

@@ -50,6 +50,7 @@ Clients go on as usual. Of transactions, the backup has all that was committed a
 one moment, and nothing later. Raw keys have no common moment: the backup has what
 each region held at some moment while the command ran, with each key's remaining TTL.
 
+DIR is a path, or a URL local:///PATH. Other URLs, such as s3://, are refused.
 An interrupted backup continues when the command runs again with the same DIR.
 
 Of a cluster with keyspaces, the backup has all of them, with their raw keys and
@@ -79,6 +80,7 @@ must be one of a single keyspace, and the changes are those of its transactions.
 	f := cmd.Flags()
 	f.StringVar(&b.keyspace, "keyspace", "", "back up only this `keyspace`")
 	f.StringVar(&b.since, "since", "", "`directory` of an earlier backup: write only what has changed since then")
+	f.Lookup("since").Annotations = map[string][]string{"url": {"local"}}
 	f.Var(&b.rate, "ratelimit", "how much each store sends in a second, packed; 0 for as fast as possible")
 	f.DurationVar(&b.keep, "keep", 0, "keep old versions for so long after the backup, for the next one with --since")
 	f.BoolVar(&b.quiet, "quiet", false, "show no progress")
@@ -90,7 +92,14 @@ must be one of a single keyspace, and the changes are those of its transactions.
 	return cmd
 }
 
-func (b *backups) run(cmd *cobra.Command, dir string) error {
+func (b *backups) run(cmd *cobra.Command, place string) error {
+	dir, err := backup.Directory(place)
+	if err != nil {
+		return err
+	}
+	if b.since, err = backup.Directory(b.since); err != nil {
+		return errors.Annotate(err, "--since")
+	}
 	if b.keep < 0 {
 		return errors.Errorf("--keep is %s; it must be at least 0s", b.keep)
 	}

@@ -61,7 +61,12 @@ files, also of the changes after them, and ends. It needs no cluster.`,
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 			return nil, cobra.ShellCompDirectiveFilterDirs
 		},
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			for i := range args {
+				if args[i], err = backup.Directory(args[i]); err != nil {
+					return err
+				}
+			}
 			if r.check {
 				return opts.checkBackup(cmd, args, r.quiet)
 			}

@@ -153,9 +153,7 @@ func (c *Config) Validate() error {
 	if c.Name == "" || strings.ContainsAny(c.Name, "=, ") {
 		p.Addf("name is %q; it must not be empty nor hold '=', ',' or spaces", c.Name)
 	}
-	if c.DataDir == "" {
-		p.Addf("data-dir is empty; it must name a directory")
-	}
+	p.Directory("data-dir", c.DataDir)
 	for _, list := range []struct {
 		key, value     string
 		listen, needed bool

@@ -152,9 +152,7 @@ func (c *Config) Validate() error {
 	p, h := &config.Problems{}, &c.HintedHandoff
 	p.Add(c.Log.Validate())
 	p.Address("addr", c.Addr, true)
-	if c.DataDir == "" {
-		p.Addf("data-dir is empty; it must name a directory")
-	}
+	p.Directory("data-dir", c.DataDir)
 	if h.MaxSize < config.MiB {
 		p.Addf("hinted-handoff.max-size is %v; it must be at least 1MiB", h.MaxSize)
 	}
