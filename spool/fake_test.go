@@ -21,10 +21,11 @@ type fakeStores struct {
 	rng        *rand.Rand
 	last       uint64 // timestamp
 	versions   map[string][]version
-	commits    map[uint64]uint64 // by start; 0 means rolled back
-	down       map[uint64]bool   // regions
-	collected  uint64            // the safe point
-	loseAnswer int               // percentage of commits that end without an answer
+	commits    map[uint64]uint64        // by start; 0 means rolled back
+	down       map[uint64]bool          // regions
+	collected  uint64                   // the safe point
+	loseAnswer int                      // percentage of commits that end without an answer
+	refuse     func([]queue.Pair) error // may reject a commit
 }
 
 type version struct {
@@ -95,7 +96,7 @@ func (f *fakeClient) region(_ context.Context, key []byte) (uint64, error) {
 	return uint64(key[0]), nil
 }
 
-func (f *fakeClient) newest(_ context.Context, at uint64, keys [][]byte) ([]uint64, error) {
+func (f *fakeClient) newest(_ context.Context, _, at uint64, keys [][]byte) ([]uint64, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	found := make([]uint64, len(keys))
@@ -120,6 +121,11 @@ func (f *fakeClient) commit(_ context.Context, start uint64, rows []queue.Pair) 
 	defer f.mu.Unlock()
 	if err := f.serves(keysOf(rows)...); err != nil {
 		return 0, err
+	}
+	if f.refuse != nil {
+		if err := f.refuse(rows); err != nil {
+			return 0, classify(err)
+		}
 	}
 	if _, ended := f.commits[start]; ended {
 		return 0, errors.New("rolled back")

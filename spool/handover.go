@@ -3,6 +3,7 @@ package spool
 import (
 	"bytes"
 	"context"
+	stderrors "errors"
 	"slices"
 	"time"
 
@@ -44,34 +45,41 @@ func (s *Spool) pump() {
 	}
 }
 
+// windowRows limits the rows in memory. Each needs some hundred bytes there, however short it is.
+const windowRows = 100_000
+
 // fill reads rows until those in memory are enough for all batches, twice.
 func (s *Spool) fill() error {
 	for {
 		s.mu.Lock()
-		full := s.held >= 2*int(s.opts.BatchSize)*s.opts.RetryConcurrency
+		full := s.held >= 2*int(s.opts.BatchSize)*s.opts.RetryConcurrency || len(s.window) >= windowRows
 		s.mu.Unlock()
 		if full {
 			return nil
 		}
-		rows, ok, err := s.queue.Read()
-		if !ok || err != nil {
-			return err
+		if len(s.unwindowed) == 0 {
+			s.unwindowed = nil // frees the record
+			rows, ok, err := s.queue.Read()
+			if !ok || err != nil {
+				return err
+			}
+			s.unwindowed = rows
 		}
-		c := s.reachable()
-		for _, r := range rows {
-			region := s.regionOf(c, r)
-			s.mu.Lock()
-			s.window[r.ID] = r
-			s.held += sizeOf(r)
-			s.machine.Add(machine.Row{ID: r.ID, Key: xxhash.Sum64(r.Key), Region: region, Size: sizeOf(r)})
-			s.mu.Unlock()
-		}
+		r := s.unwindowed[0]
+		s.unwindowed = s.unwindowed[1:]
+		region := s.regionOf(r)
+		s.mu.Lock()
+		s.window[r.ID] = r
+		s.held += sizeOf(r)
+		s.machine.Add(machine.Row{ID: r.ID, Key: xxhash.Sum64(r.Key), Region: region, Size: sizeOf(r)})
+		s.mu.Unlock()
 	}
 }
 
 func sizeOf(r queue.Row) int { return len(r.Key) + len(r.Value) }
 
-func (s *Spool) regionOf(c cluster, r queue.Row) uint64 {
+func (s *Spool) regionOf(r queue.Row) uint64 {
+	c := s.reachable()
 	if c == nil {
 		return 0
 	}
@@ -95,9 +103,9 @@ func (s *Spool) handOver(b machine.Batch) {
 	case !h.asked:
 		outcome = machine.NotAsked
 	}
-	left, c := make(map[uint64]uint64), s.reachable()
+	left := make(map[uint64]uint64)
 	for _, r := range h.rows {
-		left[r.ID] = s.regionOf(c, r)
+		left[r.ID] = s.regionOf(r)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -128,7 +136,7 @@ func (h *handover) run() error {
 	}
 	c := h.reachable()
 	if c == nil {
-		return errors.New("the scheduler does not answer")
+		return h.unreachable()
 	}
 	if err := h.rate.WaitN(h.ctx, min(h.size(), h.rate.Burst())); err != nil {
 		return err
@@ -142,9 +150,30 @@ func (h *handover) run() error {
 	if err := h.giveUp(); err != nil { // rows whose earlier transaction has committed nothing
 		return err
 	}
+	return h.writeAll(c)
+}
+
+// writeAll writes the rows, and repeats the transaction after conflicts. If the cluster refuses a row, its error
+// does not name the row, so writeAll divides the batch until that row is alone.
+func (h *handover) writeAll(c cluster) error {
+	ctx, cancel := context.WithTimeout(h.ctx, h.opts.WriteTimeout)
+	defer cancel()
 	for len(h.rows) > 0 {
-		if err := h.write(ctx, c); err != nil && (!conflicting(err) || ctx.Err() != nil) {
+		switch err := h.write(ctx, c); {
+		case err == nil, conflicting(err) && ctx.Err() == nil:
+		case !stderrors.Is(err, ErrRow):
 			return err
+		case len(h.rows) == 1:
+			h.opts.Logger.Warn("the cluster refuses a kept row", zap.Uint64("id", h.rows[0].ID))
+			return h.lose([]queue.Loser{{Row: h.rows[0], Reason: string(machine.Refused), Error: err.Error()}})
+		default:
+			n := len(h.rows) / 2
+			half := &handover{Spool: h.Spool, rows: slices.Clone(h.rows[:n])}
+			err := half.writeAll(c)
+			if h.rows = append(half.rows, h.rows[n:]...); err != nil {
+				return err
+			}
+			return h.writeAll(c)
 		}
 	}
 	return nil
@@ -261,7 +290,7 @@ func (h *handover) write(ctx context.Context, c cluster) error {
 		return err
 	}
 	commit, err := c.commit(ctx, start, pairs)
-	if err != nil && conflicting(err) {
+	if conflicting(err) || stderrors.Is(err, ErrRow) { // nothing is committed
 		return err
 	}
 	for i := range h.rows {
@@ -275,22 +304,25 @@ func (h *handover) write(ctx context.Context, c cluster) error {
 
 // judge moves the rows that must not be written to the file of losers.
 func (h *handover) judge(ctx context.Context, c cluster, start uint64) error {
-	keys := make([][]byte, len(h.rows))
+	keys, since := make([][]byte, len(h.rows)), start
 	for i, r := range h.rows {
-		keys[i] = r.Key
+		keys[i], since = r.Key, min(since, r.Accepted)
 	}
-	newest, err := c.newest(ctx, start, keys)
+	newest, err := c.newest(ctx, since, start, keys)
 	if err != nil {
 		return err
 	}
-	safe, err := c.safePoint(ctx) // after the records were read: they were complete above this timestamp
-	if err != nil {
-		return err
+	var safe uint64
+	if h.opts.LoseOlder {
+		// After the records were read: they were complete above this timestamp.
+		if safe, err = c.safePoint(ctx); err != nil {
+			return err
+		}
 	}
 	var losers []queue.Loser
 	for i, r := range h.rows {
 		e := machine.Evidence{Newest: newest[i], Own: h.queue.Own(newest[i]), SafePoint: safe}
-		switch v := machine.Judge(r.Accepted, e, h.opts.WriteOlder); v {
+		switch v := machine.Judge(r.Accepted, e, !h.opts.LoseOlder); v {
 		case machine.Write:
 		case machine.Newer:
 			losers = append(losers, queue.Loser{Row: r, Reason: string(v), Newer: e.Newest})
@@ -299,7 +331,7 @@ func (h *handover) judge(ctx context.Context, c cluster, start uint64) error {
 		}
 	}
 	if len(losers) > 0 {
-		h.opts.Logger.Info("kept rows lose", zap.Int("rows", len(losers)), zap.String("reason", losers[0].Reason))
+		h.opts.Logger.Warn("kept rows lose", zap.Int("rows", len(losers)), zap.String("reason", losers[0].Reason))
 	}
 	return h.lose(losers)
 }

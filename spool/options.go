@@ -16,7 +16,10 @@ type Options struct {
 	// Dir is the directory of the queue. It must exist, and only one spool may use it.
 	Dir string
 	// Connect opens a client of the cluster. The spool calls it until it succeeds, and closes the client.
+	// While its error has the cause ErrDenied, the spool keeps no rows.
 	Connect func(ctx context.Context) (*txnkv.Client, error)
+	// Keyspace names the keyspace that Connect opens, if any. Open fails while rows wait for another one.
+	Keyspace string
 
 	// MaxSize is the maximum size of the queue in bytes.
 	MaxSize int64
@@ -33,8 +36,15 @@ type Options struct {
 	RetryConcurrency int
 	// WriteTimeout is how long a write waits for its commit.
 	WriteTimeout time.Duration
-	// WriteOlder writes kept rows although gc may have deleted something newer. Otherwise they are losers.
+	// LoseOlder makes losers of the rows that were accepted before gc's safe point, because a later deletion of
+	// their keys would not be seen. By default they are written.
+	LoseOlder bool
+	// WriteOlder is true in the result of Defaults. Clearing it there has the effect of LoseOlder.
+	//
+	// Deprecated: Use LoseOlder.
 	WriteOlder bool
+	// fromDefaults distinguishes a WriteOlder that was cleared from one that was never set.
+	fromDefaults bool
 
 	Logger   *zap.Logger
 	Registry prometheus.Registerer
@@ -46,7 +56,7 @@ func Defaults() Options {
 		MaxSize: 10 << 30, MaxAge: 168 * time.Hour,
 		RetryInterval: time.Second, RetryMaxInterval: 200 * time.Second,
 		BatchSize: 512_000, RetryConcurrency: 20,
-		WriteTimeout: 10 * time.Second,
+		WriteTimeout: 10 * time.Second, WriteOlder: true, fromDefaults: true,
 	}
 }
 
@@ -60,6 +70,7 @@ func (o *Options) complete() {
 	orElse(&o.BatchSize, d.BatchSize)
 	orElse(&o.RetryConcurrency, d.RetryConcurrency)
 	orElse(&o.WriteTimeout, d.WriteTimeout)
+	o.LoseOlder = o.LoseOlder || o.fromDefaults && !o.WriteOlder
 	if o.Logger == nil {
 		o.Logger = zap.NewNop()
 	}
@@ -75,9 +86,13 @@ func orElse[T comparable](value *T, otherwise T) {
 	}
 }
 
+// batchRows limits the rows of a transaction that hands over rows. Its duration depends more on their number
+// than on their size, and it must end within WriteTimeout on a slow link too.
+const batchRows = 1000
+
 func (o *Options) limits() machine.Limits {
 	return machine.Limits{
-		BatchSize: int(o.BatchSize), Concurrency: o.RetryConcurrency,
+		BatchSize: int(o.BatchSize), BatchRows: batchRows, Concurrency: o.RetryConcurrency,
 		FirstPause: o.RetryInterval, LongestPause: max(o.RetryInterval, o.RetryMaxInterval),
 	}
 }

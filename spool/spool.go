@@ -4,7 +4,8 @@
 // A write waits for its commit, or also for all replicas. With Any, a write that cannot be committed now is
 // kept in a durable queue (package queue) and handed over later, in the order and after the pauses that
 // package machine decides. A kept row never replaces a value that is newer than the time at which it was
-// accepted: it goes to a file of losers instead.
+// accepted: it goes to a file of losers instead, as does a row that the cluster refuses. Replay writes losers
+// by the same rule.
 //
 // Each kept row ends once: handed over, or in the file of losers. The queue notes the start of every
 // transaction before it commits kept rows. If the outcome of one is unknown, because the answer or the whole
@@ -33,6 +34,11 @@ type Spool struct {
 	rate    *rate.Limiter
 	connect func(ctx context.Context) (cluster, error)
 
+	// unwindowed are rows that were read and do not fit into the window yet. Only the pump uses them.
+	unwindowed []queue.Row
+	// replaying is held by a replay's transaction, and shared by those who keep rows (see ErrWaiting).
+	replaying sync.RWMutex
+
 	mu        sync.Mutex // guards the fields below
 	clock     machine.Clock
 	cluster   cluster // nil until the spool has connected
@@ -40,6 +46,7 @@ type Spool struct {
 	window    map[uint64]queue.Row // the rows that the machine has
 	held      int                  // their bytes
 	lastError error                // of the last failure that delays rows
+	denied    error                // of the last attempt to connect, if its cause is ErrDenied
 	committed uint64
 
 	kick  chan struct{} // asks the pump to look again
@@ -57,7 +64,7 @@ func Open(o Options) (*Spool, error) {
 	connect := func(ctx context.Context) (cluster, error) {
 		c, err := o.Connect(ctx)
 		if err != nil {
-			return nil, err
+			return nil, classify(err)
 		}
 		return client{c}, nil
 	}
@@ -69,6 +76,10 @@ func open(o Options, files queue.FS, connect func(ctx context.Context) (cluster,
 	o.complete()
 	q, err := queue.OpenLogged(files, o.MaxSize, o.Logger)
 	if err != nil {
+		return nil, err
+	}
+	if err := q.SetKeyspace(o.Keyspace); err != nil {
+		q.Close()
 		return nil, err
 	}
 	s := &Spool{
@@ -117,7 +128,11 @@ func (s *Spool) listen() {
 	tick := time.NewTicker(listenEvery)
 	defer tick.Stop()
 	for {
-		if err := s.hear(); err != nil && s.ctx.Err() == nil {
+		switch err := s.hear(); {
+		case err == nil || s.ctx.Err() != nil:
+		case lasting(err):
+			s.delayed(err)
+		default:
 			s.delayed(errors.Annotate(err, "the scheduler does not answer"))
 		}
 		select {
@@ -136,12 +151,16 @@ func (s *Spool) hear() error {
 	s.mu.Unlock()
 	if c == nil {
 		opened, err := s.connect(ctx)
+		s.mu.Lock()
+		if s.denied = nil; lasting(err) {
+			s.denied = err
+		} else if err == nil {
+			s.cluster, c = opened, opened
+		}
+		s.mu.Unlock()
 		if err != nil {
 			return err
 		}
-		s.mu.Lock()
-		s.cluster, c = opened, opened
-		s.mu.Unlock()
 	}
 	was := s.reachable()
 	_, err := s.timestamp(ctx, c)
@@ -177,6 +196,16 @@ func (s *Spool) reachable() cluster {
 		return nil
 	}
 	return s.cluster
+}
+
+// unreachable returns the reason why reachable returns nil.
+func (s *Spool) unreachable() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.denied != nil {
+		return s.denied
+	}
+	return errors.New("the scheduler does not answer")
 }
 
 // now is the time of acceptance.

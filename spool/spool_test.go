@@ -171,6 +171,12 @@ func checkHistory(t *testing.T, all []version, keptAt map[string]uint64, committ
 func TestEnds(t *testing.T) {
 	key := []byte("0")
 	write := func(value string) []Row { return []Row{{Key: key, Value: []byte(value)}} }
+	collect := func(_ *process, stores *fakeStores) {
+		now := stores.now()
+		stores.mu.Lock()
+		defer stores.mu.Unlock()
+		stores.collected = now + 1<<30
+	}
 	for name, test := range map[string]struct {
 		options func(*Options)
 		during  func(p *process, stores *fakeStores)
@@ -184,20 +190,13 @@ func TestEnds(t *testing.T) {
 			stores.versions["0"] = append(stores.versions["0"], version{at + 1<<30, "other", at})
 			stores.last = at + 1<<30
 		}},
-		"collected": {want: "collected", during: func(_ *process, stores *fakeStores) {
-			now := stores.now()
-			stores.mu.Lock()
-			defer stores.mu.Unlock()
-			stores.collected = now + 1<<30
-		}},
-		"collected, but written": {
-			options: func(o *Options) { o.WriteOlder = true },
-			during: func(_ *process, stores *fakeStores) {
-				now := stores.now()
-				stores.mu.Lock()
-				defer stores.mu.Unlock()
-				stores.collected = now + 1<<30
-			},
+		"collected": {want: "collected", options: func(o *Options) { o.LoseOlder = true }, during: collect},
+		"collected, by the deprecated option": {
+			want: "collected", options: func(o *Options) { o.WriteOlder = false }, during: collect,
+		},
+		"written after gc": {during: collect},
+		"written after gc, without Defaults": {
+			options: func(o *Options) { *o = Options{MaxSize: o.MaxSize, RetryInterval: o.RetryInterval} }, during: collect,
 		},
 		"expired": {want: "expired", options: func(o *Options) { o.MaxAge = -time.Hour }},
 		"purged":  {want: "purged", during: func(p *process, _ *fakeStores) { require.NoError(t, p.Purge()) }},

@@ -2,12 +2,14 @@ package spool
 
 import (
 	"maps"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/shoal-kv/shoal/spool/machine"
+	"github.com/shoal-kv/shoal/spool/queue"
 )
 
 // Status describes a spool. Kept is the sum of HandedOver, Waiting and all Lost.
@@ -21,6 +23,8 @@ type Status struct {
 	HandedOver uint64            `json:"handed_over"`
 	Waiting    uint64            `json:"waiting"`
 	Lost       map[string]uint64 `json:"lost"`
+	// LosersFile is the path of the file of losers, if that has rows.
+	LosersFile string `json:"losers_file,omitempty"`
 	// InDoubt counts waiting rows that may already be committed; only the cluster knows.
 	InDoubt uint64 `json:"in_doubt"`
 	// Bytes is the size of the queue on the disk, and MaxSize its limit.
@@ -30,7 +34,8 @@ type Status struct {
 	Oldest *time.Time `json:"oldest,omitempty"`
 	// Regions are the regions that did not take the last rows.
 	Regions []Pause `json:"regions"`
-	// Error is the last reason why rows had to wait. It is empty if none waits.
+	// Error is the last reason why rows had to wait. It is empty if none waits, unless the cluster denies the
+	// connection.
 	Error string `json:"error,omitempty"`
 }
 
@@ -49,6 +54,9 @@ func (s *Spool) Status() Status {
 		Reachable: reachable, Kept: c.Accepted, HandedOver: c.HandedOver, Waiting: c.Waiting, Lost: c.Lost,
 		InDoubt: c.InDoubt, Bytes: c.Bytes, MaxSize: c.Limit, Regions: []Pause{},
 	}
+	if s.queue.HasLosers() {
+		st.LosersFile = filepath.Join(s.opts.Dir, queue.LosersFile)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st.Committed = s.committed
@@ -62,6 +70,8 @@ func (s *Spool) Status() Status {
 	}
 	if s.lastError != nil && c.Waiting > 0 {
 		st.Error = s.lastError.Error()
+	} else if s.denied != nil {
+		st.Error = s.denied.Error()
 	}
 	return st
 }
@@ -95,7 +105,7 @@ func newMetrics(s *Spool, r prometheus.Registerer) (*metrics, error) {
 	}, []string{"outcome"})}
 	for _, outcome := range []string{
 		outcomeCommitted, outcomeKept, outcomeHandedOver, string(machine.Newer), string(machine.Collected),
-		string(machine.Expired), string(machine.Purged),
+		string(machine.Expired), string(machine.Purged), string(machine.Refused),
 	} {
 		m.rows.WithLabelValues(outcome)
 	}

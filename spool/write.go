@@ -33,6 +33,10 @@ var Levels = []string{string(Any), string(Quorum), string(All)}
 var (
 	// ErrRow means that a row is not one that a cluster can hold. Nothing was written.
 	ErrRow = errors.NewNoStackError("the row cannot be written")
+	// ErrDenied means that the cluster takes no rows of this spool until an administrator changes something: a
+	// grant is missing, the keyspace is disabled or does not exist, or the cluster holds another kind of data.
+	// Nothing was written or kept.
+	ErrDenied = errors.NewNoStackError("the cluster takes no rows of this spool")
 	// ErrFull means that the queue has reached its maximum size. Nothing was kept.
 	ErrFull = queue.ErrFull
 	// ErrUndetermined means that the rows may be committed or not. Writing them again does no harm, unless
@@ -50,6 +54,7 @@ const anyPatience = time.Second
 
 // Write writes rows in one transaction; of two rows with one key the later one counts. It returns true if
 // they are kept and not committed yet. Kept rows are handed over one by one: each of them may become a loser.
+// Rows that the cluster is known to refuse are not kept.
 func (s *Spool) Write(ctx context.Context, level Level, rows []Row) (kept bool, err error) {
 	if !slices.Contains(Levels, string(level)) {
 		return false, errors.Errorf("the level is %q; it must be any, quorum or all", string(level))
@@ -59,15 +64,17 @@ func (s *Spool) Write(ctx context.Context, level Level, rows []Row) (kept bool, 
 	}
 	patience := s.opts.WriteTimeout
 	c := s.reachable()
+	if c == nil {
+		if err := s.unreachable(); level != Any || lasting(err) {
+			return false, err
+		}
+	}
 	if level == Any {
 		patience = min(patience, anyPatience)
 		if c == nil || s.failing(ctx, c, rows) {
 			err := s.keep(queue.Attempt{}, rows)
 			return err == nil, err
 		}
-	}
-	if c == nil {
-		return false, errors.New("the scheduler does not answer")
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -79,8 +86,8 @@ func (s *Spool) Write(ctx context.Context, level Level, rows []Row) (kept bool, 
 		}
 	}
 	start, commit, err := s.commit(ctx, c, rows)
-	if err != nil && level == Any {
-		s.failed(c, rows)
+	if err != nil && level == Any && !lasting(err) {
+		s.failed(c, rows, err)
 		if full := s.keep(queue.Attempt{Start: start, Primary: rows[0].Key}, rows); full == nil {
 			return true, nil
 		} else if errors.Cause(err) != ErrUndetermined {
@@ -147,6 +154,8 @@ func (s *Spool) commit(ctx context.Context, c cluster, rows []Row) (start, commi
 
 // keep accepts rows for later.
 func (s *Spool) keep(tried queue.Attempt, rows []Row) error {
+	s.replaying.RLock()
+	defer s.replaying.RUnlock()
 	if err := s.queue.Append(s.now(), tried, rows); err != nil {
 		s.delayed(err)
 		return err
@@ -156,7 +165,7 @@ func (s *Spool) keep(tried queue.Attempt, rows []Row) error {
 	return nil
 }
 
-// regions returns the regions of some rows; those that cannot be found out are 0.
+// regions returns the regions of some rows. The last one is 0 if the search has failed.
 func (s *Spool) regions(ctx context.Context, c cluster, rows []Row) []uint64 {
 	found := make([]uint64, 0, 1)
 	ctx, cancel := context.WithTimeout(ctx, anyPatience)
@@ -164,7 +173,7 @@ func (s *Spool) regions(ctx context.Context, c cluster, rows []Row) []uint64 {
 	for _, r := range rows {
 		id, err := c.region(ctx, r.Key)
 		if err != nil {
-			id = 0
+			return append(found, 0)
 		}
 		if !slices.Contains(found, id) {
 			found = append(found, id)
@@ -173,10 +182,11 @@ func (s *Spool) regions(ctx context.Context, c cluster, rows []Row) []uint64 {
 	return found
 }
 
-// failing reports whether a region of the rows could not take its last write.
+// failing reports whether a region of the rows could not take its last write. After a denial it reports false,
+// so that the write gets the cluster's answer.
 func (s *Spool) failing(ctx context.Context, c cluster, rows []Row) bool {
 	s.mu.Lock()
-	none := len(s.machine.Pauses()) == 0
+	none := len(s.machine.Pauses()) == 0 || lasting(s.lastError)
 	s.mu.Unlock()
 	if none {
 		return false
@@ -188,13 +198,14 @@ func (s *Spool) failing(ctx context.Context, c cluster, rows []Row) bool {
 }
 
 // failed makes writes with Any for the regions of these rows go to the queue at once.
-func (s *Spool) failed(c cluster, rows []Row) {
+func (s *Spool) failed(c cluster, rows []Row, err error) {
 	regions := s.regions(s.ctx, c, rows)
 	if len(regions) > 1 {
 		return // it is unknown which one failed; the hand-over finds out
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.lastError = err
 	s.machine.Fail(regions[0], s.since())
 }
 

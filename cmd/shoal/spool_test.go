@@ -113,7 +113,7 @@ func TestSpoolOutage(t *testing.T) {
 	s := startSpool(t, c.PD())
 	code, answer, err := s.write("quorum", `{"key":"k0","value":"00000000"}`)
 	require.NoError(t, err)
-	require.Equal(t, "200 committed 1 rows\n", fmt.Sprintf("%d %s", code, answer))
+	require.Equal(t, "200 committed 1 row\n", fmt.Sprintf("%d %s", code, answer))
 
 	c.StopStore(1)
 	c.StopStore(2)
@@ -194,7 +194,7 @@ func TestSpoolCommands(t *testing.T) {
 	text, err := pipe.CombinedOutput()
 	require.Error(t, err)
 	require.Contains(t, string(text), "row 2 (line 2)")
-	require.Contains(t, string(text), "1 rows are committed and 0 kept; the first row that is not is row 2")
+	require.Contains(t, string(text), "1 row is committed, and 0 kept; the first row that is not is row 2")
 
 	c.StopStore(0)
 	code, answer, err := s.write("any", "{\"key\":\"5\",\"value\":\"Eve\"}\n{\"key\":\"6\",\"value\":\"Flo\"}")
@@ -207,7 +207,7 @@ func TestSpoolCommands(t *testing.T) {
 	s.Start()
 	s.await(func(st spool.Status) bool { return st.Reachable })
 	text, err = shoal("spool", "status", "--wait", "-o", "json", "--addr", addr).Output() // without the progress
-	require.NoError(t, err)
+	require.Error(t, err, "a row was lost")
 	var st spool.Status
 	require.NoError(t, json.Unmarshal(text, &st))
 	require.EqualValues(t, 1, st.HandedOver)

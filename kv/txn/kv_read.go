@@ -99,6 +99,9 @@ func (v *view) checkNewest(key, encoded []byte, l *keys.Lock) error {
 	newest, err := v.Change(encoded, keys.MaxTimestamp)
 	if err == nil && newest != nil && newest.CommitTS > v.version {
 		conflict.ConflictTs, conflict.ConflictCommitTs = newest.StartTS, newest.CommitTS
+		if v.context.GetApiVersion() == kvrpcpb.APIVersion_V2 {
+			conflict.Primary = key // a record names no primary key, but client-go cannot decode an empty one
+		}
 		return keyError{&kvrpcpb.KeyError{Conflict: conflict}}
 	}
 	return err

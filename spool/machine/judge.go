@@ -16,6 +16,8 @@ const (
 	Expired Verdict = "expired"
 	// Purged means that an administrator has given up the row.
 	Purged Verdict = "purged"
+	// Refused means that the cluster never takes the row, for instance because its key is too long.
+	Refused Verdict = "refused"
 	// Unreadable means that the disk has damaged the row.
 	Unreadable Verdict = "unreadable"
 )

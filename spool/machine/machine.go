@@ -23,6 +23,7 @@ type Row struct {
 // Limits are the settings of a machine.
 type Limits struct {
 	BatchSize   int // bytes; a larger row is a batch of its own
+	BatchRows   int
 	Concurrency int // batches that are under way at the same time
 	// FirstPause follows the first failure of a region. It doubles with each further one, up to LongestPause.
 	FirstPause, LongestPause time.Duration
@@ -96,9 +97,13 @@ func (m *Machine) Next(now time.Duration) (b Batch, wake time.Duration, ok bool)
 		return b, wake, false
 	}
 	b.Region = from.id
-	// A region that has failed gets small batches, so that a single row that it refuses does not hold up others.
-	limit := m.limits.BatchSize >> min(from.failures, 30)
-	for size := 0; len(from.ready) > 0 && (size == 0 || size+from.ready[0].Size <= limit); {
+	// A region that has failed gets smaller batches, because a slow link may need too long for a full one.
+	shift := min(from.failures, 30)
+	bytes, count := m.limits.BatchSize>>shift, m.limits.BatchRows>>shift
+	for size := 0; len(from.ready) > 0; {
+		if len(b.Rows) > 0 && (len(b.Rows) >= count || size+from.ready[0].Size > bytes) {
+			break
+		}
 		r := heap.Pop(&from.ready).(Row)
 		size += r.Size
 		b.Rows = append(b.Rows, r)

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-var limits = Limits{BatchSize: 100, Concurrency: 3, FirstPause: time.Second, LongestPause: 10 * time.Second}
+var limits = Limits{BatchSize: 100, BatchRows: 3, Concurrency: 3, FirstPause: time.Second, LongestPause: 10 * time.Second}
 
 // TestOrder ends batches in any way. The rows of a key must be sent in order, one at a time, and each row
 // until it is finished.
@@ -34,6 +34,7 @@ func TestOrder(t *testing.T) {
 					size += r.Size
 				}
 				require.True(t, len(b.Rows) == 1 || size <= limits.BatchSize)
+				require.LessOrEqual(t, len(b.Rows), limits.BatchRows)
 				open = append(open, b)
 				require.LessOrEqual(t, len(open), limits.Concurrency)
 				if rapid.Bool().Draw(t, "another") {

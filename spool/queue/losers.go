@@ -3,6 +3,7 @@ package queue
 import (
 	"bufio"
 	"bytes"
+	"encoding/base64"
 	"encoding/json"
 	"io"
 	"time"
@@ -11,7 +12,7 @@ import (
 	"github.com/pingcap/errors"
 )
 
-// loser is a line of the file of losers. `shoal ctl kv import` reads such lines, and ignores Spool.
+// loser is a line of the file of losers. `shoal ctl kv import` also reads such lines, and ignores Spool.
 type loser struct {
 	Key      any    `json:"key"`
 	Value    any    `json:"value"`
@@ -26,6 +27,7 @@ type why struct {
 	Accepted time.Time `json:"accepted"`
 	// Newer is when the newer record of the key was committed.
 	Newer *time.Time `json:"newer,omitempty"`
+	Error string     `json:"error,omitempty"`
 }
 
 // Loser is a row that is not handed over.
@@ -34,6 +36,8 @@ type Loser struct {
 	Reason string
 	// Newer is the commit timestamp of the record that is newer; 0 if none is known.
 	Newer uint64
+	// Error is the text with which the cluster has refused the row.
+	Error string
 }
 
 func (l *Loser) line() ([]byte, error) {
@@ -41,7 +45,7 @@ func (l *Loser) line() ([]byte, error) {
 	if utf8.Valid(l.Key) && utf8.Valid(l.Value) {
 		line = loser{Key: string(l.Key), Value: string(l.Value), Encoding: "text"}
 	}
-	line.Spool = why{ID: l.ID, Reason: l.Reason, Accepted: timeOf(l.Accepted)}
+	line.Spool = why{ID: l.ID, Reason: l.Reason, Accepted: timeOf(l.Accepted), Error: l.Error}
 	if l.Newer > 0 {
 		at := timeOf(l.Newer)
 		line.Spool.Newer = &at
@@ -51,6 +55,37 @@ func (l *Loser) line() ([]byte, error) {
 	enc.SetEscapeHTML(false)
 	err := enc.Encode(line)
 	return buf.Bytes(), errors.WithStack(err)
+}
+
+// ParseLoser parses a line of the file of losers. The time of acceptance is rounded down to a millisecond.
+func ParseLoser(text []byte) (l Loser, err error) {
+	var line loser
+	if err := json.Unmarshal(text, &line); err != nil {
+		return l, errors.Annotate(err, "it is not a line of "+LosersFile)
+	}
+	key, _ := line.Key.(string)
+	value, _ := line.Value.(string)
+	switch line.Encoding {
+	case "text":
+		l.Key, l.Value = []byte(key), []byte(value)
+	case "base64":
+		if l.Key, err = base64.StdEncoding.DecodeString(key); err == nil {
+			l.Value, err = base64.StdEncoding.DecodeString(value)
+		}
+	}
+	accepted := line.Spool.Accepted.UnixMilli()
+	if err != nil || len(l.Key) == 0 || len(l.Value) == 0 || accepted <= 0 || accepted >= 1<<45 {
+		return Loser{}, errors.New("it is not a line of " + LosersFile + `, which has "key", "value", "encoding" and ` +
+			`the time of acceptance in "spool"`)
+	}
+	l.ID, l.Reason, l.Accepted = line.Spool.ID, line.Spool.Reason, uint64(accepted)<<18
+	return l, nil
+}
+
+// HasLosers reports whether the file of losers has rows.
+func (q *Queue) HasLosers() bool {
+	size, err := q.fs.Size(LosersFile)
+	return err == nil && size > 0
 }
 
 func timeOf(ts uint64) time.Time { return time.UnixMilli(int64(ts >> 18)).UTC() }

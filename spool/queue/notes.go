@@ -204,6 +204,28 @@ func (q *Queue) Purge() error {
 	return q.write(note{Purged: last})
 }
 
+// SetKeyspace records the keyspace of all further rows. It fails while rows wait for another keyspace, because
+// they would be written into the wrong one.
+func (q *Queue) SetKeyspace(name string) error {
+	q.noting.Lock()
+	defer q.noting.Unlock()
+	switch old := q.state.Keyspace; { // it changes only under noting
+	case old == name:
+		return nil
+	case q.Counts().Waiting > 0:
+		return errors.Errorf("rows wait for %s, and not for %s: hand them over or purge them with the earlier setting, "+
+			"or use another directory", describeKeyspace(old), describeKeyspace(name))
+	}
+	return q.write(note{Keyspace: &name})
+}
+
+func describeKeyspace(name string) string {
+	if name == "" {
+		return "the keys outside of keyspaces"
+	}
+	return fmt.Sprintf("keyspace %q", name)
+}
+
 // Purged reports whether a row was given up.
 func (q *Queue) Purged(id uint64) bool {
 	q.mu.Lock()

@@ -97,6 +97,7 @@ func (q *Queue) skip(first, last uint64) error {
 func (q *Queue) unfinished(r *record) (rows []Row) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	rows = make([]Row, 0, len(r.rows))
 	for i, p := range r.rows {
 		row := Row{Pair: p, ID: r.first + uint64(i), Accepted: r.accepted, Tried: r.tried, Direct: r.tried.Start > 0}
 		if q.state.Finished.has(row.ID) {

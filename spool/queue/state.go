@@ -21,6 +21,8 @@ type state struct {
 	Newest uint64 `json:"newest"`
 	// Purged is the last row that an administrator has given up.
 	Purged uint64 `json:"purged"`
+	// Keyspace is the keyspace for which the unfinished rows were accepted.
+	Keyspace string `json:"keyspace,omitempty"`
 	// Losers is the size of the file of losers behind the last loser that is finished.
 	Losers int64 `json:"losers"`
 	// HandedOver and Lost count rows. Together they are all that are finished.
@@ -50,6 +52,8 @@ type note struct {
 	Lost   string `json:"lost,omitempty"`
 	Losers int64  `json:"losers,omitempty"`
 	Purged uint64 `json:"purged,omitempty"`
+	// Keyspace is the keyspace of all further rows.
+	Keyspace *string `json:"keyspace,omitempty"`
 }
 
 func decodeNote(b []byte) (n note, err error) {
@@ -87,6 +91,9 @@ func (s *state) apply(n note, last uint64) {
 		if len(rows) > 0 {
 			s.Accepted = max(s.Accepted, rows[len(rows)-1][1])
 		}
+	}
+	if n.Keyspace != nil {
+		s.Keyspace = *n.Keyspace
 	}
 	if len(n.Rows) == 0 {
 		return

@@ -24,6 +24,7 @@ import (
 	"github.com/shoal-kv/shoal/cmd/shoal/ctl/form"
 	"github.com/shoal-kv/shoal/cmd/shoal/ctl/rowfile"
 	"github.com/shoal-kv/shoal/spool"
+	"github.com/shoal-kv/shoal/spool/machine"
 )
 
 // remote is a running spool.
@@ -153,10 +154,14 @@ Each kept row ends once: it is handed over to the cluster, or lost, which means 
 spool's data directory. The reasons are:
 
   newer       the key has a newer value, or was deleted later
-  collected   gc may have deleted what is newer; --older=write writes such rows
+  refused     the cluster never takes the row, for instance because its key is too long
+  collected   with --older=lose: the row has waited for longer than gc keeps deletions
   expired     the row has waited for longer than --max-age
   purged      "shoal spool purge" has given it up
-  unreadable  the disk has damaged the row, which is not in the file`,
+  unreadable  the disk has damaged the row, which is not in the file
+
+With --wait, the command fails if rows were lost: as long as losers.ndjson has rows, and after any unreadable row.
+"shoal spool replay" writes the rows of that file; move it away when you are done with it.`,
 		Example: `  shoal spool status
   shoal spool status --wait
   shoal spool status -o json`,
@@ -166,18 +171,39 @@ spool's data directory. The reasons are:
 			defer stop()
 			var s spool.Status
 			err := r.call(ctx, http.MethodGet, "/status", nil, &s)
+			before := lostRows(s)
 			if err == nil && wait {
 				s, err = r.await(cmd, s, func(s spool.Status) bool { return s.Waiting == 0 })
 			}
 			if err != nil {
 				return err
 			}
-			return r.show(cmd.OutOrStdout(), s)
+			if err := r.show(cmd.OutOrStdout(), s); err != nil || !wait {
+				return err
+			}
+			return checkLosses(s, before)
 		},
 	}
 	r.flags(cmd)
-	cmd.Flags().BoolVar(&wait, "wait", false, "show the progress until no row waits")
+	cmd.Flags().BoolVar(&wait, "wait", false, "show the progress until no row waits; fail if rows were lost")
 	return cmd
+}
+
+func lostRows(s spool.Status) uint64 { return s.Kept - s.HandedOver - s.Waiting }
+
+// checkLosses returns an error for the losses that nobody has dealt with. The counts of a status never fall, so
+// losses before the command began count only while they are in the file of losers, or can never be there.
+func checkLosses(s spool.Status, before uint64) error {
+	switch lost, unreadable := lostRows(s), s.Lost[string(machine.Unreadable)]; {
+	case s.LosersFile != "":
+		return errors.Errorf("rows were lost, and are in %s: `shoal spool replay` writes those whose keys have not changed; "+
+			"then move the file away", s.LosersFile)
+	case unreadable > 0:
+		return errors.Errorf("the disk has damaged %s; a new data directory resets this count", countRows(unreadable))
+	case lost > before:
+		return errors.Errorf("the spool has lost %s meanwhile", countRows(lost-before))
+	}
+	return nil
 }
 
 func purgeCommand() *cobra.Command {
@@ -187,9 +213,9 @@ func purgeCommand() *cobra.Command {
 		Short: "Give up the rows that wait in a spool",
 		Long: `Give up the rows that wait in a spool: they move to the file losers.ndjson in its data directory.
 
-"shoal ctl kv import" can write them from there. A row that may already be committed waits until the cluster answers.`,
+"shoal spool replay" can write them from there. A row that may already be committed waits until the cluster answers.`,
 		Example: `  shoal spool purge
-  shoal ctl kv import data/spool/losers.ndjson`,
+  shoal spool replay`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := interruptible(cmd)
@@ -271,6 +297,13 @@ type sent struct {
 	Kept      int `json:"kept"`
 }
 
+func (s sent) String() string {
+	if s.Committed == 1 {
+		return fmt.Sprintf("1 row is committed, and %d kept", s.Kept)
+	}
+	return fmt.Sprintf("%d rows are committed, and %d kept", s.Committed, s.Kept)
+}
+
 func (w *writer) run(cmd *cobra.Command, name string) error {
 	src := cmd.InOrStdin()
 	if name != "-" {
@@ -291,13 +324,12 @@ func (w *writer) run(cmd *cobra.Command, name string) error {
 	defer stop()
 	total, err := w.send(ctx, cmd, rowsOf(ctx, rowfile.NewReader(src, w.file)))
 	if err != nil {
-		return errors.Errorf("%v\n%d rows are committed and %d kept; the first row that is not is row %d", err, total.Committed,
-			total.Kept, total.Committed+total.Kept+1)
+		return errors.Errorf("%v\n%v; the first row that is not is row %d", err, total, total.Committed+total.Kept+1)
 	}
 	if w.output == "json" {
 		return json.NewEncoder(cmd.OutOrStdout()).Encode(total)
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%d rows are committed, and %d kept\n", total.Committed, total.Kept)
+	_, err = fmt.Fprintln(cmd.OutOrStdout(), total)
 	return err
 }
 
@@ -348,7 +380,7 @@ func (w *writer) send(ctx context.Context, cmd *cobra.Command, rows <-chan read)
 		pending = 0
 		if !w.quiet && time.Since(shown) > 10*progressEvery {
 			shown = time.Now()
-			cmd.PrintErrf("%d rows are committed, and %d kept\n", total.Committed, total.Kept)
+			cmd.PrintErrln(total)
 		}
 		return nil
 	}

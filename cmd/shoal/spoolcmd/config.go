@@ -22,6 +22,9 @@ type Config struct {
 	Addr string `toml:"addr"`
 	// PD are the addresses of the schedulers, separated by commas.
 	PD string `toml:"pd"`
+	// Keyspace is the keyspace into which the spool writes. Empty means the keys that belong to none. It can
+	// change only while no row waits.
+	Keyspace string `toml:"keyspace"`
 	// DataDir is the directory of the queue and of the file of losers.
 	DataDir string `toml:"data-dir"`
 	// WriteTimeout is how long a write waits for its commit.
@@ -47,8 +50,8 @@ type HintedHandoff struct {
 	BatchSize config.Size `toml:"batch-size"`
 	// RetryConcurrency is the number of such transactions at the same time.
 	RetryConcurrency int `toml:"retry-concurrency"`
-	// Older is what happens to a row that waited until gc may have deleted something newer: lose puts it into
-	// the file of losers, write writes it.
+	// Older is what happens to a row that has waited for longer than gc.life-time, so that a later deletion of
+	// its key may not be seen: write writes it, lose puts it into the file of losers.
 	Older string `toml:"older"`
 }
 
@@ -90,7 +93,7 @@ func DefaultConfig() *Config {
 			MaxSize: config.Size(d.MaxSize), MaxAge: config.Duration{Duration: d.MaxAge},
 			RetryInterval:    config.Duration{Duration: d.RetryInterval},
 			RetryMaxInterval: config.Duration{Duration: d.RetryMaxInterval},
-			BatchSize:        config.Size(d.BatchSize), RetryConcurrency: d.RetryConcurrency, Older: loseOlder,
+			BatchSize:        config.Size(d.BatchSize), RetryConcurrency: d.RetryConcurrency, Older: writeOlder,
 		},
 		Log:      log.Default(),
 		Security: Security{CACertPath: secure.CA, CertPath: secure.Cert, KeyPath: secure.Key},
@@ -102,6 +105,7 @@ func (c *Config) flags(f *pflag.FlagSet) {
 	h := &c.HintedHandoff
 	f.StringVar(&c.Addr, "addr", c.Addr, "`host:port` to listen on; it has no passwords")
 	f.StringVar(&c.PD, "pd", c.PD, "`host:port` of the scheduler; several separated by commas; also by SHOAL_PD")
+	f.StringVar(&c.Keyspace, "keyspace", c.Keyspace, "`name` of the keyspace to write into")
 	f.StringVarP(&c.DataDir, "data-dir", "s", c.DataDir, "`directory` of the queue and of the file of losers")
 	f.DurationVar(&c.WriteTimeout.Duration, "write-timeout", c.WriteTimeout.Duration, "how long a write waits for its commit")
 	f.TextVar(&h.MaxSize, "max-size", h.MaxSize, "`size` of the queue on the disk; a full queue refuses rows")
@@ -113,7 +117,7 @@ func (c *Config) flags(f *pflag.FlagSet) {
 	f.TextVar(&h.BatchSize, "batch-size", h.BatchSize, "`size` of a transaction that hands over rows")
 	f.IntVar(&h.RetryConcurrency, "retry-concurrency", h.RetryConcurrency, "`number` of such transactions at the same time")
 	f.StringVar(&h.Older, "older", h.Older,
-		"what to `do` with a row that waited until gc may have deleted something newer: lose or write")
+		"what to `do` with a row that waited for longer than gc keeps deletions: write or lose")
 	f.StringVar(&c.Security.CACertPath, "cacert", c.Security.CACertPath, "`file` with the cluster's authority, for a cluster with TLS")
 	f.StringVar(&c.Security.CertPath, "cert", c.Security.CertPath, "`file` with the spool's certificate")
 	f.StringVar(&c.Security.KeyPath, "key", c.Security.KeyPath, "`file` with the key of that certificate")
@@ -186,10 +190,10 @@ func (c *Config) Validate() error {
 func (c *Config) options() spool.Options {
 	h := &c.HintedHandoff
 	return spool.Options{
-		Dir: c.DataDir, WriteTimeout: c.WriteTimeout.Duration,
+		Dir: c.DataDir, Keyspace: c.Keyspace, WriteTimeout: c.WriteTimeout.Duration,
 		MaxSize: int64(h.MaxSize), MaxAge: h.MaxAge.Duration,
 		RetryInterval: h.RetryInterval.Duration, RetryMaxInterval: h.RetryMaxInterval.Duration,
 		RetryRateLimit: int64(h.RetryRateLimit), BatchSize: int64(h.BatchSize), RetryConcurrency: h.RetryConcurrency,
-		WriteOlder: h.Older == writeOlder,
+		LoseOlder: h.Older == loseOlder,
 	}
 }

@@ -4,12 +4,12 @@ import (
 	"encoding/json"
 	stderrors "errors"
 	"fmt"
-	"io"
 	"mime"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/pingcap/errors"
@@ -25,7 +25,16 @@ import (
 // handler serves the rows, the status and the metrics of a spool.
 func handler(s *spool.Spool, registry *prometheus.Registry) http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST /write", func(w http.ResponseWriter, r *http.Request) { write(s, w, r) })
+	var inProgress atomic.Int64
+	limited := func(serve func(*spool.Spool, http.ResponseWriter, *body)) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			b := &body{request: r, inProgress: &inProgress}
+			defer b.release()
+			serve(s, w, b)
+		}
+	}
+	mux.Handle("POST /write", limited(write))
+	mux.Handle("POST /replay", limited(replay))
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) { answerJSON(w, http.StatusOK, s.Status()) })
 	mux.HandleFunc("POST /purge", func(w http.ResponseWriter, r *http.Request) {
 		if err := s.Purge(); err != nil {
@@ -69,25 +78,16 @@ func refuse(w http.ResponseWriter, r *http.Request, code int, err error) {
 	answer(w, r, code, result{Error: err.Error()}, err.Error())
 }
 
-// largestBody is the maximum size of one request: all its rows are in memory, and in one transaction.
-const largestBody = 64 << 20
-
-func write(s *spool.Spool, w http.ResponseWriter, r *http.Request) {
+func write(s *spool.Spool, w http.ResponseWriter, b *body) {
+	r := b.request
 	level, opts, err := parameters(r)
 	if err != nil {
 		refuse(w, r, http.StatusBadRequest, err)
 		return
 	}
-	rows, err := readRows(http.MaxBytesReader(w, r.Body, largestBody), opts)
-	if err != nil {
-		code := http.StatusBadRequest
-		var large *http.MaxBytesError
-		if stderrors.As(err, &large) {
-			code, err = http.StatusRequestEntityTooLarge,
-				errors.Errorf("the request has more than %d MiB, and nothing was written: divide its rows among several requests",
-					largestBody>>20)
-		}
-		refuse(w, r, code, err)
+	rows, refused := b.readRows(opts)
+	if refused != nil {
+		refuse(w, r, refused.code, refused)
 		return
 	}
 	kept, err := s.Write(r.Context(), level, rows)
@@ -98,10 +98,35 @@ func write(s *spool.Spool, w http.ResponseWriter, r *http.Request) {
 	}
 	if kept {
 		answer(w, r, http.StatusAccepted, result{Status: "kept", Rows: len(rows)},
-			fmt.Sprintf("kept %d rows on this machine; they are written when the cluster can take them", len(rows)))
+			"kept "+countRows(len(rows))+" on this machine, until the cluster takes rows again")
 		return
 	}
-	answer(w, r, http.StatusOK, result{Status: "committed", Rows: len(rows)}, fmt.Sprintf("committed %d rows", len(rows)))
+	answer(w, r, http.StatusOK, result{Status: "committed", Rows: len(rows)}, "committed "+countRows(len(rows)))
+}
+
+func countRows[N int | uint64](n N) string {
+	if n == 1 {
+		return "1 row"
+	}
+	return fmt.Sprintf("%d rows", n)
+}
+
+func replay(s *spool.Spool, w http.ResponseWriter, b *body) {
+	losers, refused := b.readLosers()
+	if refused != nil {
+		refuse(w, b.request, refused.code, refused)
+		return
+	}
+	switch done, err := s.Replay(b.request.Context(), losers); {
+	case err == nil:
+		answerJSON(w, http.StatusOK, done)
+	case stderrors.Is(err, spool.ErrWaiting):
+		refuse(w, b.request, http.StatusConflict, errors.Errorf("%v. `shoal spool status --wait` ends when none does", err))
+	case stderrors.Is(err, spool.ErrDenied):
+		refuse(w, b.request, http.StatusForbidden, err)
+	default:
+		refuse(w, b.request, http.StatusServiceUnavailable, err)
+	}
 }
 
 // explain returns the status of an error, and what the client can do.
@@ -109,6 +134,8 @@ func explain(err error) (code int, advice string) {
 	switch cause := errors.Cause(err); {
 	case cause == spool.ErrRow:
 		return http.StatusBadRequest, "Nothing was written"
+	case cause == spool.ErrDenied:
+		return http.StatusForbidden, "Nothing was written or kept"
 	case cause == spool.ErrFull:
 		return http.StatusInsufficientStorage,
 			"Nothing was kept. `shoal spool status` shows why rows wait, and --max-size sets the limit"
@@ -168,29 +195,3 @@ func parameters(r *http.Request) (level spool.Level, opts rowfile.Options, err e
 	}
 	return level, opts, nil
 }
-
-func readRows(body io.Reader, opts rowfile.Options) (rows []spool.Row, err error) {
-	for reader := rowfile.NewReader(body, opts); ; {
-		row, err := reader.Next()
-		if err == io.EOF && len(rows) == 0 {
-			return nil, errors.New(`there are no rows; a line is {"key":"…","value":"…"}`)
-		}
-		if err == io.EOF {
-			return rows, nil
-		}
-		if err != nil {
-			// The reader names flags, which are parameters here.
-			return nil, fmt.Errorf("%w; nothing was written", parameterError{err})
-		}
-		rows = append(rows, spool.Row(row))
-	}
-}
-
-type parameterError struct{ error }
-
-func (e parameterError) Error() string {
-	return strings.NewReplacer("say --delimiter ", "say ?delimiter=", "such as --key-column ", "such as ?key-column=",
-		"--key-column", "key-column", "--value-column", "value-column").Replace(e.error.Error())
-}
-
-func (e parameterError) Unwrap() error { return e.error }

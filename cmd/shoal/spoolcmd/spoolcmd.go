@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"path/filepath"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -76,7 +77,7 @@ Flags override the configuration file, which overrides the defaults.`,
 	f.StringVarP(&file, "config", "C", "", "configuration `file` in TOML")
 	f.BoolVar(&check, "config-check", false, "check the configuration and exit")
 	f.BoolVar(&sample, "print-sample-config", false, "print a configuration file with all defaults and exit")
-	cmd.AddCommand(statusCommand(), purgeCommand(), writeCommand())
+	cmd.AddCommand(statusCommand(), purgeCommand(), writeCommand(), replayCommand())
 	return cmd
 }
 
@@ -118,6 +119,9 @@ func start(cfg *Config, logger *zap.Logger) (*service, error) {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	o := cfg.options()
+	if o.Dir, err = filepath.Abs(o.Dir); err != nil { // the status names the file of losers
+		return nil, errors.WithStack(err)
+	}
 	o.Logger, o.Registry = logger, registry
 	o.Connect = func(ctx context.Context) (*txnkv.Client, error) { return connect(ctx, cfg) }
 	listener, err := net.Listen("tcp", cfg.Addr)
@@ -145,7 +149,7 @@ func start(cfg *Config, logger *zap.Logger) (*service, error) {
 	return s, nil
 }
 
-// connect refuses a cluster of raw keys.
+// connect refuses a cluster of raw keys, and a keyspace that the spool cannot open.
 func connect(ctx context.Context, cfg *Config) (*txnkv.Client, error) {
 	pd, err := pdapi.NewSecure(cfg.PD, cfg.Security.files())
 	if err != nil {
@@ -156,9 +160,19 @@ func connect(ctx context.Context, cfg *Config) (*txnkv.Client, error) {
 		return nil, err
 	}
 	if cluster.Data == registration.RawData {
-		return nil, errors.New("the cluster holds raw keys, and a spool needs one that holds transactions")
+		return nil, errors.Annotate(spool.ErrDenied, "the cluster holds raw keys, and a spool needs one that holds transactions")
 	}
-	return rawclient.OpenTxn(ctx, cfg.PD, cfg.Security.files(), false)
+	client, err := rawclient.OpenTxn(ctx, cfg.PD, cfg.Security.files(), false)
+	if err != nil || cfg.Keyspace == "" {
+		return client, err
+	}
+	// client-go leaves its connections open if it cannot load the keyspace, and the spool tries every second.
+	_, err = client.GetPDClient().LoadKeyspace(ctx, cfg.Keyspace)
+	_ = client.Close() // it has no transaction
+	if err != nil {
+		return nil, errors.Annotatef(err, "keyspace %q", cfg.Keyspace)
+	}
+	return rawclient.OpenTxnIn(ctx, cfg.Keyspace, cfg.PD, cfg.Security.files(), false)
 }
 
 func (s *service) Fatal() <-chan error { return s.fatal }

@@ -115,6 +115,9 @@ func (n *ndjsonReader) parse(text []byte) (row Row, err error) {
 	dec := json.NewDecoder(bytes.NewReader(text))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&l); err != nil {
+		if wrong := (*json.UnmarshalTypeError)(nil); stderrors.As(err, &wrong) && wrong.Field != "" {
+			return row, errors.Errorf("%q is a JSON %s, and must be a string: write it in quotes", wrong.Field, wrong.Value)
+		}
 		return row, errors.Annotate(err, `it is not {"key":"…","value":"…","encoding":"…"}`)
 	}
 	if _, err := dec.Token(); err != io.EOF {

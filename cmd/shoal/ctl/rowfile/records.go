@@ -124,6 +124,9 @@ func (c *records) endsLine(b byte) bool {
 	return c.loneCR || stderrors.Is(err, io.EOF)
 }
 
+// mostFields limits the memory of a record, in which an empty field takes many times its one byte.
+const mostFields = 1 << 16
+
 // take adds a byte that does not end a record.
 func (c *records) take(at place, b byte) (place, error) {
 	switch {
@@ -132,6 +135,8 @@ func (c *records) take(at place, b byte) (place, error) {
 	case at == quoted:
 		c.buf.WriteByte(b)
 		return quoted, nil
+	case b == c.delimiter && len(c.ends) == mostFields-1:
+		return at, errors.Errorf("it has more than %d fields", mostFields)
 	case b == c.delimiter:
 		c.ends = append(c.ends, c.buf.Len())
 		return atStart, nil

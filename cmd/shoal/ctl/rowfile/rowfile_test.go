@@ -126,7 +126,7 @@ func TestWhatIsWrongIsNamedWithItsPlace(t *testing.T) {
 		{NDJSON, "{\"key\":\"a\",\"value\":\"\"}\n\n{", 1, `row 2 (line 3): it is not {"key":`},
 		{NDJSON, "[\n{\"key\":\"a\",\"value\":\"\"}]", 0, "row 1 (line 1): it is a list, and not one object a line"},
 		{NDJSON, `{"key":"a"}`, 0, `row 1 (line 1): "key" or "value" is missing`},
-		{NDJSON, `{"key":"a","value":1}`, 0, "cannot unmarshal number"},
+		{NDJSON, `{"key":"a","value":1}`, 0, `"value" is a JSON number, and must be a string`},
 		{NDJSON, `{"key":"a","value":"","ttl":5}`, 0, `unknown field "ttl"`},
 		{NDJSON, `{"key":"a","value":""} {}`, 0, "one line is one object"},
 		{NDJSON, `{"key":"a","value":"","encoding":"hax"}`, 0, `encoding is "hax": it must be`},
