@@ -5,6 +5,7 @@ version: "2"
 run:
   timeout: 10m
   tests: true
+  build-tags: [badger, e2e, sim, racetest]
 
 linters:
   default: none

@@ -1,18 +1,5 @@
-# Shoal needs Go and make, nothing else. `make run` starts a cluster, `make test` checks the tree.
-#
-#   build run test lint format          for daily work
-#   docs                                writes the reference pages in docs/ from the code
-#   package deploy-test                 bin/package: a .deb and a .tar.gz for machines with amd64 and arm64; the guides' commands
-#   container-test                      the guide's commands for containers, with podman
-#   sim sim-long                        simulated clusters with faults: 200 seeds; as many as fit in an hour
-#   sim-stages                          the staged suites' scenarios in virtual time, 200 seeds each
-#   sim-bugs sim-corpus sim-agree       deliberate bugs; new hashes for the corpus; 100 seeds in three processes
-#   fuzz FUZZTIME=10m                   every fuzz target for that long, one after the other; FUZZ=NAME for some of them
-#   project1 … project4c                the staged suites, one stage a target
-#   course TINYKV=../tinykv             TinyKV's own test files against this tree
-#   RACE=1 make test                    the same under the race detector (needs a C compiler)
-#
-# Benchmarks, and long tests under load, are in tools/measure.mk.
+# Shoal needs Go and make, nothing else. `make run` starts a cluster, `make test` checks the tree, and `make help` lists
+# all targets. CONTRIBUTING.md describes the tiers of tests.
 
 SHELL := /bin/bash
 .DEFAULT_GOAL := build
@@ -21,20 +8,17 @@ MODULE  := github.com/shoal-kv/shoal
 VERSION := $(MODULE)/cmd/shoal/version
 TOOLS   := $(CURDIR)/bin/tools
 
-# The race detector is the only thing here that needs cgo; without it everything is pure Go and static.
-ifeq ($(RACE),1)
-export CGO_ENABLED := 1
-RACEFLAG := -race
-else
+# Everything but the race detector is pure Go and static.
 export CGO_ENABLED := 0
-RACEFLAG :=
-endif
 
-# The engine badger needs a tag and a workspace file, which package badgerdb explains. Everything here is built and tested
-# with both. Other modules in this tree are not: OTHER stands before their commands.
-export GOFLAGS := $(filter-out -tags=% -trimpath,$(shell go env GOFLAGS)) -trimpath -tags=badger
+# The binary, the tests, go vet and the linter compile with the same flags, so that they share one build cache.
+# The engine badger needs a tag and a workspace file, which package badgerdb explains. The other modules in this tree use
+# neither: OTHER stands before their commands.
+COMMON := $(filter-out -tags=% -trimpath -buildvcs=%,$(or $(GOFLAGS),$(shell go env GOFLAGS))) -buildvcs=false -trimpath
+override GOFLAGS := $(COMMON) -tags=badger
+export GOFLAGS
 export GOWORK := $(CURDIR)/badger.work
-OTHER = GOFLAGS= GOWORK=off
+OTHER = GOFLAGS='$(COMMON)' GOWORK=off
 
 git = $(shell git -C $(CURDIR) $(1) 2>/dev/null || echo unknown)
 
@@ -44,67 +28,112 @@ LDFLAGS = \
 	-X $(VERSION).gitHash=$(call git,rev-parse --verify -q HEAD) \
 	-X $(VERSION).gitBranch=$(BRANCH) \
 	-X '$(VERSION).buildTime=$(BUILT)'
-COMPILE = go build -buildvcs=false -trimpath -ldflags "$(LDFLAGS)"
+COMPILE = go build -ldflags "$(LDFLAGS)"
 
-# Two packages at a time keep the cluster tests, which live on elections of a few hundred milliseconds, off each other's
-# cores; the timeout is a package's. .ci/run has a GOTEST of its own, which lets failed packages run once more.
-GOTEST = go test
-TEST  = $(GOTEST) $(RACEFLAG) -p 2 -timeout 40m
-STAGE = go test $(RACEFLAG) -count=1 -timeout 25m
+.PHONY: help build kv scheduler run clean
 
-.PHONY: promise release-data build kv scheduler run test ci dev lint format tools docs clean fuzz
+help: ## this list
+	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z].*:.*## / { printf "  %-13s %s\n", $$1, $$2 }' Makefile
 
-build:
+build: ## bin/shoal
 	$(COMPILE) -o bin/shoal ./cmd/shoal
 
 # Store and scheduler are commands of the one binary.
 kv scheduler: build
 
-run: build
+run: build ## a cluster on this machine
 	bin/shoal playground
 
-test:
-	go vet ./...
-	$(TEST) -vet=off ./...
-	cd examples && $(OTHER) $(TEST) ./...
-	go build -o bin/monitored ./cmd/shoal
-	cd test/monitoring && SHOAL_BIN=$(CURDIR)/bin/monitored $(OTHER) $(TEST) ./...
+clean: ## removes bin/
+	rm -rf bin
 
-dev: format lint test
+##@ Tests (FLAGS are passed to go test: make test FLAGS=-count=1)
 
-ci:
-	.ci/run
+.PHONY: test test-e2e test-sim test-race test-all test-long fuzz
 
-# --- the simulator ----------------------------------------------------------------------------------------------------
+# The gate replaces GOTEST with .ci/gotest. The time-out applies to each package. `make lint` runs go vet.
+GOTEST = go test
+TEST   = $(GOTEST) -vet=off -timeout 20m $(FLAGS)
 
-.PHONY: sim sim-long sim-stages sim-bugs sim-corpus sim-agree
+test: ## before each commit: unit tests, and samples of the simulator, the course and a cluster
+	$(TEST) ./...
 
-sim: build
-	bin/shoal sim --seeds 1..200
+# The test cache does not know that a test depends on the binary, so these tests always run. .ci/gotest reads SECOND_TRY.
+test-e2e test-long: export SHOAL_BIN = $(CURDIR)/bin/shoal
+test-e2e: export SECOND_TRY = 1
+test-e2e: build ## real processes under faults, earlier releases, the manual's recipes, a browser
+	tools/tier.sh e2e $(TEST) -count=1 -p 2
+	cd examples && $(OTHER) $(TEST) -count=1 ./...
+	cd test/monitoring && $(OTHER) $(TEST) -count=1 ./...
 
-# SECONDS_LONG is how long it may take; the seeds begin where `make sim` ends.
-SECONDS_LONG ?= 3600
-sim-long: build
-	bin/shoal sim --seeds 1001..1000000 --for $(SECONDS_LONG)s
+test-sim: ## simulated clusters with random faults, and two deliberate bugs
+	tools/tier.sh sim $(TEST)
 
-# The staged suites' scenarios in virtual time, each with this many seeds.
-SEEDS_STAGES ?= 200
-sim-stages:
-	SHOAL_SIM_SEEDS=$(SEEDS_STAGES) go test -count=1 -timeout 240m -v -run '^TestVirtualStages' ./sim
+# The packages whose goroutines share memory. The machines have none, and test/arch checks that.
+CONCURRENT = ./kv/raftstore ./kv/raftstore/segmentlog ./kv/raftstore/snapfile ./kv/raftstore/transport ./kv/request/... \
+	./kv/storage/... ./kv/server/... ./kv/node/... ./kv/test_raftstore ./kv/engine/memdb ./raft/node ./replica ./rpc ./log \
+	./scheduler/client ./scheduler/election ./scheduler/server ./spool ./spool/queue ./watch ./local ./shoaltest
 
-sim-bugs:
-	SHOAL_BUGS=$${SHOAL_BUGS:-all} go test -count=1 -timeout 120m -v -run '^TestSensitivity$$' ./sim
+test-race: export CGO_ENABLED = 1
+test-race: export SHOAL_BIN = $(CURDIR)/bin/race/shoal
+test-race: ## the packages with goroutines, and a cluster under load, with the race detector; needs a C compiler
+	$(COMPILE) -race -o $(SHOAL_BIN) ./cmd/shoal
+	$(TEST) -race -count=1 -tags badger,racetest ./test/race $(CONCURRENT)
 
-sim-corpus:
-	go test -count=1 -run '^TestCorpus$$' ./sim -rewrite
+test-all: test test-e2e test-sim test-race ## the four tiers above
 
-sim-agree:
-	SHOAL_SIM_SEEDS=100 go test -count=1 -timeout 30m -v -run '^TestProcessesAgree$$' ./sim
+test-long: build ## tests at full size, for many hours; NAME=TestBank selects one, NAME=list lists them
+	SHOAL_TEST_SIZE=full tools/tier.sh 'long:$(NAME)' $(TEST) -count=1 -p 1 -timeout 0 -v
+	$(if $(NAME),,$(MAKE) fuzz FUZZTIME=1m)
+
+# Inputs that fail are kept in the package's testdata/fuzz, where `go test` runs them from then on.
+FUZZTIME = 10s
+fuzz: ## each fuzz target for FUZZTIME=10s; NAME selects some
+	@grep -rn --include='*_test.go' '^func Fuzz' . | sed 's/^\(.*\)\/[^/]*:[0-9]*:func \(Fuzz[A-Za-z]*\).*/\1 \2/' | sort -u | \
+		grep -e '$(NAME)' | { bad=0; while read -r dir name; do \
+			echo "$$dir $$name"; go test $$dir -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) || bad=1; \
+		done; exit $$bad; }
+
+##@ Benchmarks
+
+.PHONY: bench measure
+
+bench: build ## puts and gets in a new cluster, or for instance BENCH="ycsb a --rate 2000"
+	BENCH="$(BENCH)" tools/bench.sh
+
+measure: ## the measurement NAME of the manual; without NAME, their list
+	@tools/measure.sh $(NAME) $(FLAGS)
+
+##@ Code and generated files
+
+.PHONY: lint format tools docs sim-corpus
+
+lint: tools ## the linter and go vet, on the code of all tiers
+	GOLANGCI_LINT_CACHE=$(TOOLS)/cache $(TOOLS)/golangci-lint run --allow-parallel-runners ./...
+	go vet -tags badger,e2e,sim,racetest ./...
+	cd examples && $(OTHER) go vet ./...
+
+format: tools ## formats all Go files
+	find . -name '*.go' -not -path './bin/*' -not -path '*/testdata/*' -print0 | xargs -0 $(TOOLS)/gofumpt -w
+
+# The tools have a module of their own, so that their dependencies never change Shoal's.
+tools: $(TOOLS)/installed
+
+$(TOOLS)/installed: tools/go.mod tools/go.sum
+	cd tools && $(OTHER) GOBIN=$(TOOLS) go install tool
+	touch $@
 
 # A test fails while these pages are not what this would write.
-docs:
-	go test -count=1 ./cmd/shoal -run 'TestReferenceIsCurrent$$' -rewrite
-	go test -count=1 ./test/integration -run 'TestMetricsPageIsCurrent$$' -rewrite
+docs: ## writes the reference pages in docs/ from the code
+	go test -count=1 -vet=off ./cmd/shoal -run 'TestReferenceIsCurrent$$' -rewrite
+	go test -count=1 -vet=off -tags badger,e2e ./test/integration -run 'TestMetricsPageIsCurrent$$' -rewrite
+
+sim-corpus: ## records new hashes of the simulator's corpus, after an intended change of behaviour
+	go test -count=1 -vet=off -run '^TestCorpus$$' ./sim -rewrite
+
+##@ Releases
+
+.PHONY: promise release-data
 
 # The lists of what users may count on (test/compat/promised) take in what is new; part of making a release.
 promise:
@@ -120,61 +149,24 @@ release-data:
 ARCHES = amd64 arm64
 package: BRANCH = release
 package: BUILT = $(shell TZ=UTC git log -1 --format=%cd --date='format-local:%Y-%m-%d %H:%M:%S')
-package: build
+package: build ## bin/package: a .deb and a .tar.gz for amd64 and arm64
 	for arch in $(ARCHES); do \
 		GOOS=linux GOARCH=$$arch $(COMPILE) -o bin/linux-$$arch/shoal ./cmd/shoal && \
 		tools/package/pack.sh $$arch bin/linux-$$arch/shoal bin/package || exit; \
 	done
 
-# Every command of the pages deploy, operating, monitoring and recovery in docs/, on five machines that are network namespaces. Needs root, and Debian.
-.PHONY: deploy-test
-deploy-test: ARCHES = $(shell go env GOARCH)
-deploy-test: package
-	VERSION=0.2.0 tools/package/pack.sh $(ARCHES) bin/linux-$(ARCHES)/shoal bin/package
-	SHOAL_MACHINES=$(CURDIR)/bin/package go test -count=1 -timeout 30m -v -run '^TestThePages$$' ./test/deploy
+##@ The stages of the course TinyKV (docs/course.md)
 
-# The commands for containers in docs/deploy.md, with podman. Needs root, and Debian's packages podman, podman-compose, runc and
-# iptables.
-.PHONY: container-test
-container-test: ARCHES = $(shell go env GOARCH)
-container-test: package
-	SHOAL_MACHINES=$(CURDIR)/bin/package go test -count=1 -timeout 15m -v -run '^TestContainers$$' ./test/deploy
-
-clean:
-	rm -rf bin
-
-# --- tools: a module of their own, so that what they need never meets what Shoal needs -------------------------------
-
-tools: $(TOOLS)/installed
-
-$(TOOLS)/installed: tools/go.mod tools/go.sum
-	cd tools && $(OTHER) CGO_ENABLED=0 GOBIN=$(TOOLS) go install -buildvcs=false tool
-	touch $@
-
-# Inputs that fail are kept in the package's testdata/fuzz, where `go test` runs them from then on.
-FUZZTIME = 10s
-FUZZ     = .
-fuzz:
-	@grep -rn --include='*_test.go' '^func Fuzz' . | sed 's/^\(.*\)\/[^/]*:[0-9]*:func \(Fuzz[A-Za-z]*\).*/\1 \2/' | sort -u | \
-		grep -e '$(FUZZ)' | { bad=0; while read -r dir name; do \
-			echo "$$dir $$name"; go test $$dir -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) || bad=1; \
-		done; exit $$bad; }
-
-lint: tools
-	GOLANGCI_LINT_CACHE=$(TOOLS)/cache $(TOOLS)/golangci-lint run --allow-parallel-runners ./...
-
-format: tools
-	find . -name '*.go' -not -path './bin/*' -not -path '*/testdata/*' -print0 | xargs -0 $(TOOLS)/gofumpt -w
-
-# --- the staged suites: a stage is the end of its tests' names --------------------------------------------------------
+# A stage is the end of its tests' names, in whichever tier they are.
+STAGE = go test -vet=off -tags badger,e2e,sim -count=1 -timeout 25m $(FLAGS)
 
 .PHONY: project1 project2 project2a project2aa project2ab project2ac project2b project2c
 .PHONY: project3 project3a project3b project3c project4 project4a project4b project4c course
 
-project1:
+project1: ## a store without raft
 	$(STAGE) ./kv/server -run '1$$'
 
-project2: project2a project2b project2c
+project2: project2a project2b project2c ## raft; parts: project2a (2aa, 2ab, 2ac), 2b, 2c
 
 project2a:
 	$(STAGE) ./raft -run '2A[ABC]$$'
@@ -188,7 +180,7 @@ project2b:
 project2c:
 	$(STAGE) ./raft ./kv/test_raftstore ./sim -run '2C$$'
 
-project3: project3a project3b project3c
+project3: project3a project3b project3c ## many regions; parts: project3a, 3b, 3c
 
 project3a:
 	$(STAGE) ./raft -run '3A$$'
@@ -199,13 +191,11 @@ project3b:
 project3c:
 	$(STAGE) ./scheduler/cluster ./scheduler/schedule -run '3C$$'
 
-project4: project4a project4b project4c
+project4: project4a project4b project4c ## transactions; parts: project4a, 4b, 4c
 
 project4a project4b project4c: project4%:
 	$(STAGE) ./kv/request/... ./kv/txn/... -run '4$(shell echo $* | tr a-z A-Z)$$'
 
 # TinyKV's own test files, with the renames of docs/course.md; FLAGS are for go test, and reach the script in the environment.
-course:
+course: ## TinyKV's own test files, from the checkout TINYKV=../tinykv
 	tools/course.sh "$(TINYKV)"
-
-include tools/measure.mk

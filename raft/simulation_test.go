@@ -14,10 +14,11 @@ import (
 	"github.com/shoal-kv/shoal/raft/confchange"
 	"github.com/shoal-kv/shoal/raft/quorum"
 	"github.com/shoal-kv/shoal/raft/rafttest"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 var (
-	simSeeds = flag.Int("raft.seeds", 600, "number of seeds that TestSimulation plays")
+	simSeeds = flag.Int("raft.seeds", size.Pick(200, 6000), "number of seeds that TestSimulation plays")
 	simFirst = flag.Uint64("raft.seed", 1, "first seed that TestSimulation plays")
 )
 

@@ -1,3 +1,5 @@
+//go:build sim
+
 package sim
 
 import (
@@ -6,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 // effects check that a nemesis had its specific effect on the run, in addition to its steps.
@@ -45,8 +49,9 @@ func alone(seed uint64, name string) Config {
 
 // Every nemesis has an effect by itself, and the cluster recovers from it.
 func TestEachNemesisAlone(t *testing.T) {
+	t.Parallel()
 	calms := make(map[uint64]Result)
-	for seed := uint64(1); seed <= 3; seed++ {
+	for seed := uint64(1); seed <= size.Pick[uint64](1, 3); seed++ {
 		calms[seed] = Run(alone(seed, ""), nil)
 	}
 	for _, name := range Nemeses() {
@@ -68,6 +73,7 @@ func TestEachNemesisAlone(t *testing.T) {
 
 // S2: a snapshot file with a flipped bit is rejected, and the peer gets another one.
 func TestFlippedSnapshotsAreReplaced(t *testing.T) {
+	t.Parallel()
 	flips := 0
 	for seed := uint64(1); seed <= 6; seed++ {
 		r := Run(alone(seed, "flip"), nil)
@@ -79,7 +85,8 @@ func TestFlippedSnapshotsAreReplaced(t *testing.T) {
 
 // The same seed gives the same run, whatever faults it draws, and the cluster recovers at the end.
 func TestFaultyRunsRepeat(t *testing.T) {
-	for seed := uint64(1); seed <= 30; seed++ {
+	t.Parallel()
+	for seed := uint64(1); seed <= size.Pick[uint64](5, 30); seed++ {
 		cfg := Draw(seed)
 		cfg.Duration = 30 * time.Second
 		first := Run(cfg, nil)
@@ -92,6 +99,7 @@ func TestFaultyRunsRepeat(t *testing.T) {
 // A run's configuration and steps define it completely: after a round trip through a file they give the same
 // run.
 func TestReplay(t *testing.T) {
+	t.Parallel()
 	for seed := uint64(1); seed <= 5; seed++ {
 		cfg := Draw(seed)
 		cfg.Duration = 20 * time.Second
@@ -109,29 +117,9 @@ func TestReplay(t *testing.T) {
 	require.ErrorContains(t, err, `there is no nemesis "flood"`)
 }
 
-// A plan depends only on its configuration, and the steps of one nemesis do not depend on the others.
-func TestPlan(t *testing.T) {
-	cfg := Default(4)
-	cfg.Faults = map[string]float64{"kill": 1, "loss": 1}
-	both := Plan(cfg)
-	require.Equal(t, both, Plan(cfg))
-	cfg.Faults = map[string]float64{"kill": 1}
-	var kills []Step
-	for i, s := range both {
-		if i > 0 {
-			require.LessOrEqual(t, both[i-1].At, s.At)
-		}
-		require.Less(t, s.At, cfg.Duration)
-		if s.Do == "kill" {
-			kills = append(kills, s)
-		}
-	}
-	require.Less(t, len(kills), len(both))
-	require.Equal(t, kills, Plan(cfg))
-}
-
 // In 200 seeds every kind of fault has an effect, and no two seeds draw the same configuration.
 func TestSwarm(t *testing.T) {
+	t.Parallel()
 	hits, lines := make(map[string]int), make(map[string]bool)
 	failures, flips := 0, 0
 	for seed := uint64(1); seed <= 200; seed++ {

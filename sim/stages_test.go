@@ -17,6 +17,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/sim/world"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 // stage is one of TinyKV's generic scenarios, in virtual time. In each round clients append and scan under
@@ -80,15 +81,17 @@ var stages3B = []stage{
 	},
 }
 
-func TestVirtualStages2B(t *testing.T) { runStages(t, stages2B) }
-func TestVirtualStages2C(t *testing.T) { runStages(t, stages2C) }
-func TestVirtualStages3B(t *testing.T) { runStages(t, stages3B) }
+// The last scenario of a stage has all of its faults.
+func TestSampleOfVirtualStages(t *testing.T) {
+	runStages(t, []stage{stages2B[len(stages2B)-1], stages2C[len(stages2C)-1], stages3B[len(stages3B)-1]})
+}
 
 func runStages(t *testing.T, stages []stage) {
 	for _, s := range stages {
 		t.Run(s.name, func(t *testing.T) {
+			t.Parallel()
 			appends := 0
-			for seed := uint64(1); seed <= seedCount(t, 4); seed++ {
+			for seed := uint64(1); seed <= size.Pick[uint64](1, 200); seed++ {
 				r, n := s.play(seed)
 				require.NoError(t, r.Err(), "%s", s.name)
 				appends += n

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package main
 
 import (
@@ -273,13 +275,6 @@ func closedPort(t *testing.T) string {
 	return l.Addr().String()
 }
 
-func sample(t *testing.T, text string) string {
-	t.Helper()
-	name := filepath.Join(t.TempDir(), "store.toml")
-	require.NoError(t, os.WriteFile(name, []byte(text), 0o600))
-	return name
-}
-
 func TestHelpIsThere(t *testing.T) {
 	require.Contains(t, must(t), "shoal playground")
 	require.Contains(t, must(t, "-V"), "Release Version:")
@@ -288,4 +283,11 @@ func TestHelpIsThere(t *testing.T) {
 		require.NotEmpty(t, c.Short, c.CommandPath())
 		require.Contains(t, must(t, append(strings.Fields(c.CommandPath())[1:], "--help")...), "Usage:", c.CommandPath())
 	})
+}
+
+// cobra writes these scripts to standard output, so the test needs a process.
+func TestCompletionScripts(t *testing.T) {
+	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
+		require.Contains(t, must(t, "completion", shell), "shoal")
+	}
 }

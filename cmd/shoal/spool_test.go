@@ -1,3 +1,5 @@
+//go:build e2e
+
 package main
 
 import (
@@ -26,11 +28,8 @@ import (
 	"github.com/shoal-kv/shoal/spool"
 	"github.com/shoal-kv/shoal/spool/keyinfo"
 	children "github.com/shoal-kv/shoal/test/process"
+	"github.com/shoal-kv/shoal/test/size"
 )
-
-// outage is the duration of the outage in TestSpoolOutage, with 200 writes a second. Without it, the test
-// makes a few hundred writes as fast as it can. `make spool-outage` sets it.
-const outage = "SHOAL_SPOOL_OUTAGE"
 
 // spoolProcess is `shoal spool` in a process of its own.
 type spoolProcess struct {
@@ -118,8 +117,8 @@ func TestSpoolOutage(t *testing.T) {
 	c.StopStore(1)
 	c.StopStore(2)
 	writes, pace := 600, rate.NewLimiter(rate.Inf, 0)
-	if long, err := time.ParseDuration(os.Getenv(outage)); err == nil {
-		writes, pace = int(200*long.Seconds()), rate.NewLimiter(200, 1)
+	if size.Full() { // five minutes with 200 writes per second
+		writes, pace = 5*60*200, rate.NewLimiter(200, 1)
 	}
 	const keys = 40
 	keptAt := make(map[string]uint64)

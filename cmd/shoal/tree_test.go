@@ -2,6 +2,8 @@ package main
 
 import (
 	"bytes"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -93,9 +95,6 @@ func TestCompletion(t *testing.T) {
 		require.Contains(t, out, want, args)
 		require.True(t, strings.HasPrefix(out, want), "%v: %s", args, out)
 	}
-	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
-		require.Contains(t, must(t, "completion", shell), "shoal") // in a new process: cobra writes to standard output
-	}
 	out, err := run("completion", "--help")
 	require.NoError(t, err)
 	require.Contains(t, out, "~/.local/share/bash-completion/completions/shoal")
@@ -113,4 +112,11 @@ func TestSampleConfigurations(t *testing.T) {
 			require.Equal(t, "config check successful\n", out)
 		}
 	}
+}
+
+func sample(t *testing.T, text string) string {
+	t.Helper()
+	name := filepath.Join(t.TempDir(), "store.toml")
+	require.NoError(t, os.WriteFile(name, []byte(text), 0o600))
+	return name
 }

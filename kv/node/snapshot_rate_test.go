@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -114,16 +113,11 @@ func (e *rateEnd) load(b *testing.B, size int) {
 // BenchmarkSnapshotRate moves one region's data as a snapshot from one store's directory to an empty one. It
 // prints the rate, and the rate at which the disk writes as many bytes in sequence, before and after each
 // run. Other load on the machine distorts these rates, so it also prints the CPU seconds that the whole
-// process uses for each GiB. SHOAL_RATE_MIB sets the amount of data; the default is 1024.
+// process uses for each GiB.
 //
-//	make snapshot-rate
+//	make measure NAME=snapshot-rate
 func BenchmarkSnapshotRate(b *testing.B) {
-	mib := 1024
-	if s := os.Getenv("SHOAL_RATE_MIB"); s != "" {
-		var err error
-		mib, err = strconv.Atoi(s)
-		require.NoError(b, err)
-	}
+	const mib = 1024
 	cores := EnsureProcessors() // as a store's process does
 	b.Cleanup(func() { runtime.GOMAXPROCS(cores) })
 	dir := b.TempDir()

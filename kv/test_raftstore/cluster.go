@@ -24,7 +24,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/raftstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/datadir"
-	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
+	"github.com/shoal-kv/shoal/kv/raftstore/segmentlog"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/kv/storage/raftkv"
 	"github.com/shoal-kv/shoal/proto/region"
@@ -52,11 +52,19 @@ type testingT interface {
 	Helper()
 }
 
-// Engines is a store's disk, which remains when the store stops: the raft engine, the data engine and the
-// snapshot files.
+// Engines is a store's disk, which remains when the store stops: the files of the raft log, the data engine and
+// the snapshot files.
 type Engines struct {
-	Raft, Kv *memdb.DB
-	files    *snapfile.MemFS
+	Raft  *segmentlog.MemFS
+	Kv    *memdb.DB
+	files *snapfile.MemFS
+}
+
+// openLog opens the raft log. Its segments are small, so that short tests fill and delete some.
+func (e *Engines) openLog(t testingT) *segmentlog.Log {
+	log, err := segmentlog.Open(segmentlog.Options{Dir: "raft-log", FS: e.Raft, SegmentBytes: 1 << 20, InCaller: true})
+	require.NoError(t, err)
+	return log
 }
 
 // storeNode is one running store.
@@ -76,7 +84,7 @@ func newCluster(t testingT, n int, cfg *config.Config) *Cluster {
 	}
 	c.net = newNetwork(c)
 	for id := uint64(1); id <= uint64(n); id++ {
-		c.engines[id] = &Engines{Raft: memdb.New(), Kv: memdb.New(), files: snapfile.NewMemFS()}
+		c.engines[id] = &Engines{Raft: segmentlog.NewMemFS(), Kv: memdb.New(), files: snapfile.NewMemFS()}
 	}
 	return c
 }
@@ -95,8 +103,9 @@ func (c *Cluster) Start() {
 	for id := uint64(1); id <= uint64(c.count); id++ {
 		if region.FindPeerOn(first, id) != nil {
 			e := c.engines[id]
-			disk := &raftstore.Disk{RaftLog: logstore.New(e.Raft), Data: e.Kv}
+			disk := &raftstore.Disk{RaftLog: e.openLog(c.t), Data: e.Kv}
 			require.NoError(c.t, raftstore.WriteFirstRegion(disk, first, false))
+			require.NoError(c.t, disk.RaftLog.Close())
 		}
 		c.StartServer(id)
 	}
@@ -115,7 +124,7 @@ func (c *Cluster) StartServer(id uint64) {
 	d := c.engines[id]
 	snaps, err := snapfile.New(d.files)
 	require.NoError(c.t, err)
-	n := &storeNode{id: id, disk: &raftstore.Disk{RaftLog: logstore.New(d.Raft), Data: d.Kv, Snapshots: snaps}}
+	n := &storeNode{id: id, disk: &raftstore.Disk{RaftLog: d.openLog(c.t), Data: d.Kv, Snapshots: snaps}}
 	reg := &registry{Scheduler: c.Scheduler, next: id}
 	dir := datadir.Directory{RaftLog: n.disk.RaftLog, DataEngine: d.Kv}
 	ident, err := dir.Identity(context.Background(), reg, kvrpcpb.APIVersion_V1)
@@ -144,7 +153,7 @@ func (c *Cluster) nextSeed() uint64 {
 	return c.rng.Uint64()
 }
 
-// StopServer stops a store like a crash: each engine may lose a part of the writes that are not synced.
+// StopServer stops a store like a crash: it may lose a part of the writes that are not synced.
 func (c *Cluster) StopServer(id uint64) {
 	c.mu.Lock()
 	n := c.nodes[id]
@@ -160,7 +169,8 @@ func (c *Cluster) StopServer(id uint64) {
 		defer c.mu.Unlock()
 		return c.rng.IntN(unsynced + 1)
 	}
-	d.Raft, d.Kv = d.Raft.Crash(keep), d.Kv.Crash(keep)
+	d.Raft.Crash(keep) // the log is not closed, because closing it would sync it
+	d.Kv = d.Kv.Crash(keep)
 }
 
 // Shutdown stops all stores and the network.

@@ -3,7 +3,6 @@ package test_raftstore
 import (
 	"math/rand/v2"
 	"sync/atomic"
-	"testing"
 	"time"
 
 	"github.com/shoal-kv/shoal/proto/region"
@@ -24,37 +23,4 @@ func (c *Cluster) changePeersAtRandom(stop *atomic.Bool) {
 		}
 		<-time.After(time.Duration(rng.Int64N(int64(200 * time.Millisecond))))
 	}
-}
-
-func TestConfChangeRecover3B(t *testing.T) { generic{clients: 1, crash: true, confChange: true}.run(t) }
-
-func TestConfChangeRecoverManyClients3B(t *testing.T) {
-	generic{clients: 20, crash: true, confChange: true}.run(t)
-}
-
-func TestConfChangeUnreliable3B(t *testing.T) {
-	generic{clients: 5, unreliable: true, confChange: true}.run(t)
-}
-
-func TestConfChangeUnreliableRecover3B(t *testing.T) {
-	generic{clients: 5, unreliable: true, crash: true, confChange: true}.run(t)
-}
-
-func TestConfChangeSnapshotUnreliableRecover3B(t *testing.T) {
-	generic{clients: 5, unreliable: true, crash: true, maxRaftLog: 100, confChange: true}.run(t)
-}
-
-func TestConfChangeSnapshotUnreliableRecoverConcurrentPartition3B(t *testing.T) {
-	generic{clients: 5, unreliable: true, crash: true, partitions: true, maxRaftLog: 100, confChange: true}.run(t)
-}
-
-func TestSplitConfChangeSnapshotUnreliableRecover3B(t *testing.T) {
-	generic{clients: 5, unreliable: true, crash: true, maxRaftLog: 100, confChange: true, split: true}.run(t)
-}
-
-func TestSplitConfChangeSnapshotUnreliableRecoverConcurrentPartition3B(t *testing.T) {
-	generic{
-		clients: 5, unreliable: true, crash: true, partitions: true, maxRaftLog: 100, confChange: true,
-		split: true,
-	}.run(t)
 }

@@ -25,11 +25,18 @@ type generic struct {
 	unreliable, crash, partitions bool
 	maxRaftLog                    uint64
 	confChange, split             bool
+	// sample makes one round of a second instead of three rounds of two seconds.
+	sample bool
 }
 
 const stores = 5
 
 func (g generic) run(t *testing.T) {
+	t.Parallel()
+	rounds, length := 3, 2*time.Second
+	if g.sample {
+		rounds, length = 1, time.Second
+	}
 	cfg := config.NewTestConfig()
 	if g.maxRaftLog > 0 {
 		cfg.Raftstore.RaftLogGcCountLimit, cfg.Raftstore.RaftLogGcThreshold = g.maxRaftLog, g.maxRaftLog/2
@@ -41,8 +48,8 @@ func (g generic) run(t *testing.T) {
 	c.Start()
 	defer c.Shutdown()
 	written := make([]int, g.clients)
-	for range 3 {
-		g.round(c, written)
+	for range rounds {
+		g.round(c, written, length)
 		g.check(c, written)
 	}
 	for cli, n := range written {
@@ -59,7 +66,7 @@ func (g generic) run(t *testing.T) {
 	}
 }
 
-func (g generic) round(c *Cluster, written []int) {
+func (g generic) round(c *Cluster, written []int, length time.Duration) {
 	var stop atomic.Bool
 	var clients, faults sync.WaitGroup
 	if g.unreliable {
@@ -86,7 +93,7 @@ func (g generic) round(c *Cluster, written []int) {
 			c.changePeersAtRandom(&stop)
 		}()
 	}
-	<-time.After(roundLength())
+	<-time.After(length)
 	stop.Store(true)
 	faults.Wait()
 	c.ClearFilters()
@@ -99,14 +106,6 @@ func (g generic) round(c *Cluster, written []int) {
 			c.StartServer(id)
 		}
 	}
-}
-
-// roundLength returns the length of a round. With -short, rounds are shorter, but do the same.
-func roundLength() time.Duration {
-	if testing.Short() {
-		return time.Second
-	}
-	return 2 * time.Second
 }
 
 // appendOrScan is one client. It repeatedly writes its next key, or scans its range and compares the result
@@ -162,40 +161,20 @@ func clientKey(cli, i int) []byte   { return fmt.Appendf(nil, "%02d%08d", cli, i
 func clientEnd(cli int) []byte      { return fmt.Appendf(nil, "%02d:", cli) }
 func clientValue(cli, i int) []byte { return fmt.Appendf(nil, "x %d %d y", cli, i) }
 
-func TestBasic2B(t *testing.T)                     { generic{clients: 1}.run(t) }
-func TestConcurrent2B(t *testing.T)                { generic{clients: 5}.run(t) }
-func TestUnreliable2B(t *testing.T)                { generic{clients: 5, unreliable: true}.run(t) }
-func TestManyPartitionsOneClient2B(t *testing.T)   { generic{clients: 1, partitions: true}.run(t) }
-func TestManyPartitionsManyClients2B(t *testing.T) { generic{clients: 5, partitions: true}.run(t) }
-func TestPersistOneClient2B(t *testing.T)          { generic{clients: 1, crash: true}.run(t) }
-func TestPersistConcurrent2B(t *testing.T)         { generic{clients: 5, crash: true}.run(t) }
+// These samples of the stages are part of `make test`. stages_test.go has all scenarios.
 
-func TestPersistConcurrentUnreliable2B(t *testing.T) {
-	generic{clients: 5, unreliable: true, crash: true}.run(t)
+func TestSampleOfPartitions2B(t *testing.T) {
+	generic{clients: 5, unreliable: true, crash: true, partitions: true, sample: true}.run(t)
 }
 
-func TestPersistPartition2B(t *testing.T) {
-	generic{clients: 5, crash: true, partitions: true}.run(t)
+func TestSampleOfSnapshots2C(t *testing.T) {
+	generic{clients: 5, unreliable: true, crash: true, maxRaftLog: 100, sample: true}.run(t)
 }
 
-func TestPersistPartitionUnreliable2B(t *testing.T) {
-	generic{clients: 5, unreliable: true, crash: true, partitions: true}.run(t)
+func TestSampleOfConfChanges3B(t *testing.T) {
+	generic{clients: 5, crash: true, confChange: true, sample: true}.run(t)
 }
 
-func TestSnapshotRecover2C(t *testing.T) { generic{clients: 1, crash: true, maxRaftLog: 100}.run(t) }
-
-func TestSnapshotRecoverManyClients2C(t *testing.T) {
-	generic{clients: 20, crash: true, maxRaftLog: 100}.run(t)
-}
-
-func TestSnapshotUnreliable2C(t *testing.T) {
-	generic{clients: 5, unreliable: true, maxRaftLog: 100}.run(t)
-}
-
-func TestSnapshotUnreliableRecover2C(t *testing.T) {
-	generic{clients: 5, unreliable: true, crash: true, maxRaftLog: 100}.run(t)
-}
-
-func TestSnapshotUnreliableRecoverConcurrentPartition2C(t *testing.T) {
-	generic{clients: 5, unreliable: true, crash: true, partitions: true, maxRaftLog: 100}.run(t)
+func TestSampleOfSplits3B(t *testing.T) {
+	generic{clients: 5, crash: true, split: true, sample: true}.run(t)
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/config"
-	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 )
@@ -47,11 +46,8 @@ func TestAnOlderCopyIsNoticedByTheLeader(t *testing.T) {
 
 // copied returns a copy of the disk of a stopped store.
 func (e *Engines) copied(t *testing.T) *Engines {
-	db := func(from *memdb.DB) *memdb.DB {
-		require.NoError(t, from.Checkpoint("copy"))
-		to, err := from.OpenCheckpoint("copy")
-		require.NoError(t, err)
-		return to
-	}
-	return &Engines{Raft: db(e.Raft), Kv: db(e.Kv), files: snapfile.NewMemFS()}
+	require.NoError(t, e.Kv.Checkpoint("copy"))
+	data, err := e.Kv.OpenCheckpoint("copy")
+	require.NoError(t, err)
+	return &Engines{Raft: e.Raft.Copy(), Kv: data, files: snapfile.NewMemFS()}
 }

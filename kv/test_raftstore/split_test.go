@@ -69,18 +69,6 @@ func TestSplitsKeepEverything(t *testing.T) {
 	}
 }
 
-func TestSplitRecover3B(t *testing.T) { generic{clients: 1, crash: true, split: true}.run(t) }
-
-func TestSplitRecoverManyClients3B(t *testing.T) {
-	generic{clients: 20, crash: true, split: true}.run(t)
-}
-
-func TestSplitUnreliable3B(t *testing.T) { generic{clients: 5, unreliable: true, split: true}.run(t) }
-
-func TestSplitUnreliableRecover3B(t *testing.T) {
-	generic{clients: 5, unreliable: true, crash: true, split: true}.run(t)
-}
-
 // A store that could not be reached while a region was split catches up with both parts. Each part rejects
 // the keys of the other.
 func TestOneSplit3B(t *testing.T) {

@@ -50,7 +50,7 @@ func (a Amount) Since(before Amount) Amount {
 }
 
 // The processor time of all stores together for a request and for each of its bytes, beside ReadTime. These
-// are rounded results of `make growth` with 256 clients and three replicas.
+// are rounded results of `make measure NAME=growth` with 256 clients and three replicas.
 const (
 	perRead         = 5 * time.Microsecond
 	perWrite        = 25 * time.Microsecond

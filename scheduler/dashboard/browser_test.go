@@ -1,3 +1,5 @@
+//go:build e2e
+
 package dashboard_test
 
 import (
@@ -38,8 +40,7 @@ type message struct {
 	Error  json.RawMessage `json:"error"`
 }
 
-// newBrowser returns nil on a machine without Chromium. Only a browser can test the page, but building and
-// testing Shoal must not require one.
+// newBrowser starts Chromium, or skips the test on a machine without it.
 func newBrowser(t *testing.T) *browser {
 	program := ""
 	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
@@ -49,8 +50,7 @@ func newBrowser(t *testing.T) *browser {
 		}
 	}
 	if program == "" {
-		t.Log("there is no Chromium here: the page is not tried in a browser")
-		return nil
+		t.Skip("this test needs Chromium")
 	}
 	fromTest, to, err := os.Pipe()
 	require.NoError(t, err)
@@ -86,8 +86,6 @@ func newBrowser(t *testing.T) *browser {
 	}
 	return b
 }
-
-type object = map[string]any
 
 // read processes the browser's messages, each ended by a zero byte, until the browser ends.
 func (b *browser) read(from *os.File) {

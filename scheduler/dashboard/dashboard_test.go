@@ -273,3 +273,5 @@ func TestWrongQuestions(t *testing.T) {
 		require.Equal(t, want, res.Status[:4]+strings.TrimSpace(body), path)
 	}
 }
+
+type object = map[string]any

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package dashboard_test
 
 import (
@@ -19,9 +21,6 @@ const wide = `document.documentElement.scrollWidth > document.documentElement.cl
 
 func TestPageInABrowser(t *testing.T) {
 	b := newBrowser(t)
-	if b == nil {
-		return
-	}
 	var leads atomic.Bool
 	leads.Store(true)
 	f := newFake(3000)
@@ -69,9 +68,6 @@ func TestPageInABrowser(t *testing.T) {
 // like a transactional one.
 func TestBoundariesAreUsersKeys(t *testing.T) {
 	b := newBrowser(t)
-	if b == nil {
-		return
-	}
 	f := newFake(10)
 	b.open(serve(t, func() dashboard.Source { return f }).URL+"/dashboard", 1440, 800, "light")
 	b.becomes(`document.querySelectorAll("#stores tbody tr").length === 4`)

@@ -1,23 +1,25 @@
+//go:build e2e
+
 package dashboard_test
 
 import (
-	"os"
+	"flag"
 	"path/filepath"
 	"testing"
 )
 
-// TestScreenshots saves screenshots of a running scheduler's page, wide and narrow, light and dark. It runs
-// only if SHOAL_DASHBOARD contains the page's URL. SHOAL_SHOTS is the directory for the files; empty means
-// the working directory.
+var (
+	dashboardURL = flag.String("dashboard", "", "URL of the running scheduler of which TestScreenshots takes pictures")
+	shotsDir     = flag.String("shots", ".", "directory for the pictures")
+)
+
+// TestScreenshots saves screenshots of a running scheduler's page, wide and narrow, light and dark.
 func TestScreenshots(t *testing.T) {
-	url := os.Getenv("SHOAL_DASHBOARD")
+	url := *dashboardURL
 	if url == "" {
-		return
+		t.Skip("runs only on request: -dashboard URL")
 	}
 	b := newBrowser(t)
-	if b == nil {
-		return
-	}
 	for _, window := range []struct {
 		name, scheme string
 		width        int
@@ -31,7 +33,7 @@ func TestScreenshots(t *testing.T) {
 		b.open(url+"/dashboard", window.width, 900, window.scheme)
 		b.becomes(`document.querySelectorAll("#stores tbody tr").length > 0`)
 		b.eval(`go(Math.floor(strip.buckets.length / 2)), new Promise(done => setTimeout(done, 7000))`)
-		b.shoot(filepath.Join(os.Getenv("SHOAL_SHOTS"), window.name+".png"))
+		b.shoot(filepath.Join(*shotsDir, window.name+".png"))
 	}
 	b.quiet()
 }

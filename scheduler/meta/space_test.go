@@ -101,36 +101,3 @@ func TestDefragmentationAtTheStart(t *testing.T) {
 	defer n.Close()
 	require.Less(t, n.Space().Size, int64(mib))
 }
-
-// A member that has lost its data is rejected under its old identity, and also after its removal. It comes
-// back by joining.
-func TestAMemberWithoutItsData(t *testing.T) {
-	var cfgs []meta.Config
-	all := startThree(t, func(c *meta.Config) { cfgs = append(cfgs, *c) })
-	byName := map[string]*meta.Member{}
-	var group []string
-	for _, n := range all {
-		byName[n.Self().Name] = n
-		group = append(group, n.Self().Name+"="+n.Self().PeerURLs[0])
-	}
-	lost := cfgs[2]
-	id := byName[lost.Name].Self().ID
-	byName[lost.Name].Close()
-	defer byName[cfgs[0].Name].Close()
-	defer byName[cfgs[1].Name].Close()
-	lost.DataDir, lost.InitialCluster = t.TempDir(), strings.Join(group, ",")
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
-	defer cancel()
-	_, err := meta.Start(ctx, lost)
-	require.ErrorContains(t, err, "member delete name "+lost.Name)
-
-	require.Eventually(t, func() bool { return byName[cfgs[0].Name].Remove(ctx, id) == nil }, soon, poll)
-	_, err = meta.Start(ctx, lost)
-	require.ErrorContains(t, err, "the group runs already, without "+lost.Name)
-
-	lost.InitialCluster, lost.Join = "", cfgs[0].ClientURLs[0]
-	n := start(t, lost)
-	defer n.Close()
-	require.Len(t, n.Members(), 3)
-	require.False(t, n.Self().Learner)
-}

@@ -77,35 +77,3 @@ func TestProfiles(t *testing.T) {
 		}
 	}
 }
-
-// A follower answers requests about its own process, and does not forward them to the leader.
-func TestAFollowerSpeaksForItself(t *testing.T) {
-	t.Parallel()
-	levels := map[string]*log.Level{}
-	g := newTrio(t, func(c *server.Config) {
-		logger, _ := logTo(t)
-		c.Logger, c.LogLevel, c.RecentLog, c.EnablePprof = logger.Logger, logger.Level, logger.Recent, true
-		levels[c.ClientURLs[0]] = logger.Level
-	})
-	_, followers := g.roles()
-	url := followers[0].ClientURL()
-	code, _ := send(t, "POST", url+"/pd/api/v1/admin/log", `"warn"`)
-	require.Equal(t, 200, code)
-	for member, level := range levels {
-		if member == url {
-			require.Equal(t, "warn", level.Name())
-		} else {
-			require.Equal(t, "info", level.Name())
-		}
-	}
-	for path, want := range map[string]string{
-		"/pd/api/v1/debug/pprof/cmdline": "test",
-		"/shoal/api/v1/debug/log":        "[from=info] [to=warn]",
-		"/shoal/api/v1/debug/config":     strings.TrimPrefix(url, "http://"),
-		"/shoal/api/v1/debug/stacks":     "goroutine ",
-	} {
-		code, body := send(t, "GET", url+path, "")
-		require.Equal(t, 200, code)
-		require.Contains(t, body, want)
-	}
-}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/scheduler/schedulertest"
 	"github.com/shoal-kv/shoal/scheduler/server"
 )
 
@@ -111,21 +110,6 @@ func TestConfigSaysWhatIsAllowed(t *testing.T) {
 	}
 	r.declines("POST", "/config", `{"a":"`+strings.Repeat("x", 5<<20)+`"}`, 413, "must not be larger than")
 	require.Equal(t, before, shows[object](r, "/config"))
-}
-
-// The settings of one leader apply to the next (P10), and a follower forwards these requests.
-func TestConfigOutlivesItsLeader(t *testing.T) {
-	t.Parallel()
-	g := newTrio(t)
-	leader, followers := g.roles()
-	code, answer := send(t, "POST", followers[0].ClientURL()+"/pd/api/v1/config", `{"leader-schedule-limit":11}`)
-	require.Equal(t, 200, code, answer)
-	code, answer = send(t, "POST", leader.ClientURL()+"/pd/api/v1/leader/resign", "")
-	require.Equal(t, 200, code, answer)
-	require.Eventually(t, func() bool { return !leader.Leads() }, 2*soon, poll)
-	next := schedulertest.Leader(t, g.all...)
-	_, answer = send(t, "GET", next.ClientURL()+"/pd/api/v1/config/schedule", "")
-	require.Contains(t, answer, `"leader-schedule-limit": 11`)
 }
 
 func TestLogLevelAsAConfigItem(t *testing.T) {

@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package access tests grants with real processes, certificates and clients.
 package access
 

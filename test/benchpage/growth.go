@@ -20,7 +20,7 @@ func growth(args []string) error {
 	if len(points) == 0 {
 		return errors.New("there are no results")
 	}
-	return rewrite(args[0], "make growth", grown(points))
+	return rewrite(args[0], "make measure NAME=growth", grown(points))
 }
 
 // point is the measurement for one setting.

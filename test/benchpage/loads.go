@@ -14,7 +14,7 @@ func loads(args []string) error {
 	if err != nil {
 		return err
 	}
-	return rewrite(args[0], "make bench-loads", loadTable(results))
+	return rewrite(args[0], "make measure NAME=loads", loadTable(results))
 }
 
 func loadTable(results []bench.Comparison) string {

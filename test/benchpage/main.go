@@ -1,7 +1,7 @@
 // Command benchpage writes the figures of docs/benchmarks.md from results of `shoal bench compare -o json`:
 // those of several stores with a chart; with -loads those of the same stores under other loads; with -growth
 // those of Shoal alone, for which one value after the other is increased. Each file can hold several results,
-// one after the other. `make benchmarks`, `make bench-loads` and `make growth` measure and call it.
+// one after the other. `make measure` calls it for the measurements compare, loads and growth.
 package main
 
 import (
@@ -47,7 +47,7 @@ func comparison(args []string) error {
 		return err
 	}
 	rows := compared(results)
-	if err := rewrite(args[0], "make benchmarks", table(rows)); err != nil {
+	if err := rewrite(args[0], "make measure NAME=compare", table(rows)); err != nil {
 		return err
 	}
 	return errors.WithStack(os.WriteFile(args[1], []byte(draw(rows)), 0o644))

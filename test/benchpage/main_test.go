@@ -19,7 +19,7 @@ const results = `
 func TestPageAndChart(t *testing.T) {
 	dir := t.TempDir()
 	page, chart, file := filepath.Join(dir, "page.md"), filepath.Join(dir, "chart.svg"), filepath.Join(dir, "result.json")
-	begin, end := "<!-- figures: written by `make benchmarks` -->\n", "<!-- end of figures -->\n"
+	begin, end := "<!-- figures: written by `make measure NAME=compare` -->\n", "<!-- end of figures -->\n"
 	require.NoError(t, os.WriteFile(page, []byte("before\n"+begin+"old\n"+end+"after\n"), 0o600))
 	require.NoError(t, os.WriteFile(file, []byte(results), 0o600))
 	require.NoError(t, comparison([]string{page, chart, file}))
@@ -58,7 +58,7 @@ const growing = `
 func TestGrowth(t *testing.T) {
 	dir := t.TempDir()
 	page, file := filepath.Join(dir, "page.md"), filepath.Join(dir, "result.json")
-	begin, end := "<!-- figures: written by `make growth` -->\n", "<!-- end of figures -->\n"
+	begin, end := "<!-- figures: written by `make measure NAME=growth` -->\n", "<!-- end of figures -->\n"
 	require.NoError(t, os.WriteFile(page, []byte(begin+end), 0o600))
 	require.NoError(t, os.WriteFile(file, []byte(growing), 0o600))
 	require.NoError(t, growth([]string{page, file}))
@@ -78,7 +78,7 @@ func TestGrowth(t *testing.T) {
 func TestLoads(t *testing.T) {
 	dir := t.TempDir()
 	page, file := filepath.Join(dir, "page.md"), filepath.Join(dir, "result.json")
-	begin, end := "<!-- figures: written by `make bench-loads` -->\n", "<!-- end of figures -->\n"
+	begin, end := "<!-- figures: written by `make measure NAME=loads` -->\n", "<!-- end of figures -->\n"
 	require.NoError(t, os.WriteFile(page, []byte(begin+end), 0o600))
 	require.NoError(t, os.WriteFile(file, []byte(`
 {"value_size": 16384, "regions": 1, "keys": 20000, "rows": [

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package changes
 
 import (
@@ -24,6 +26,7 @@ import (
 
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/shoaltest"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 func TestChangeFeeds(t *testing.T) {
@@ -120,7 +123,7 @@ func hotKey(c *cluster, t *testing.T) {
 		c.write(pairs)
 	}
 	begin := c.now()
-	changes := size(t, "SHOAL_CHANGES_VERSIONS", 200)
+	changes := size.Pick(200, 1000)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for i := range changes {

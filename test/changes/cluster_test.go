@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package changes tests change feeds, with a client that is as strict as TiCDC, package watch, and stale
 // reads. Stores and schedulers are real processes, except where a test sets the scheduler's clock.
 package changes
@@ -13,7 +15,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -32,52 +33,22 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/client"
 	"github.com/shoal-kv/shoal/test/process"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 // patience limits each wait, and poll is the interval at which a test checks what it waits for.
 const patience, poll = 2 * time.Minute, 50 * time.Millisecond
 
-// binary is the program that all tests of this package share.
-var binary struct {
-	once sync.Once
-	path string
-}
-
 func TestMain(m *testing.M) {
 	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{Level: zap.NewAtomicLevel()}) // the client uses a global logger
-	code := m.Run()
-	if binary.path != "" {
-		_ = os.RemoveAll(filepath.Dir(binary.path))
-	}
-	os.Exit(code)
+	m.Run()
 }
 
-func build(t *testing.T) string {
-	binary.once.Do(func() {
-		dir, err := os.MkdirTemp("", "shoal")
-		require.NoError(t, err)
-		binary.path = filepath.Join(dir, "shoal")
-		process.BuildAt(t, ".", binary.path)
-	})
-	return binary.path
-}
-
-// size returns the size of a test: a small sample, or the number in the environment (`make changes-long`).
-func size(t *testing.T, variable string, sample int) int {
-	text := os.Getenv(variable)
-	if text == "" {
-		return sample
-	}
-	n, err := strconv.Atoi(text)
-	require.NoError(t, err)
-	return n
-}
-
-// within logs a duration. Only `make changes-long` checks its limit: other tests may slow the machine.
+// within logs a duration. It checks the limit only at full size, where no other test slows the machine.
 func within(t *testing.T, limit, took time.Duration, what string) {
 	t.Helper()
 	t.Logf("%s: %s", what, took.Round(time.Millisecond))
-	if os.Getenv("SHOAL_CHANGES_TIMED") != "" {
+	if size.Full() {
 		require.LessOrEqual(t, took, limit, what)
 	}
 }
@@ -102,7 +73,7 @@ func startWith(t *testing.T, setup process.Setup, config ...string) *cluster {
 	config = append(config, `raftstore.pd-store-heartbeat-tick-interval = "500ms"`) // its answer has the safe point
 	require.NoError(t, os.WriteFile(file, []byte(strings.Join(config, "\n")), 0o600))
 	setup.StoreFlags = []string{"--config", file}
-	processes := setup.Start(t, build(t))
+	processes := setup.Start(t, process.Binary(t))
 	c := connect(t, processes.PD())
 	c.Cluster = processes
 	return c

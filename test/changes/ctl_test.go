@@ -1,3 +1,5 @@
+//go:build e2e
+
 package changes
 
 import (
@@ -43,7 +45,7 @@ func (c *cluster) parseWatch(output string) (lines []watchLine, from string) {
 // A signal ends the command during writes, and then all stores are killed. The next run, with the --from that
 // the first one has printed, shows all other changes.
 func ctlAfterASignal(c *cluster, t *testing.T) {
-	first := process.Start(t, filepath.Join(t.TempDir(), "watch.log"), build(t),
+	first := process.Start(t, filepath.Join(t.TempDir(), "watch.log"), process.Binary(t),
 		"ctl", "--pd", c.PD(), "-o", "json", "watch", "signal", "--from", fmt.Sprint(c.now()))
 	want := make(map[string]uint64)
 	write := func() {

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package changes
 
 import (
@@ -16,6 +18,7 @@ import (
 
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/client"
+	"github.com/shoal-kv/shoal/test/size"
 	"github.com/shoal-kv/shoal/watch"
 )
 
@@ -31,7 +34,7 @@ func TestChangesUnderFaults(t *testing.T) {
 	var wg sync.WaitGroup
 	c.transfers(&stop, &wg)
 	r, longest := rand.New(rand.NewPCG(1, 2)), time.Duration(0)
-	for round := range size(t, "SHOAL_CHANGES_FAULTS", 5) {
+	for round := range size.Pick(5, 100) {
 		c.disturb(r, round)
 		began, at := time.Now(), c.now()
 		f.follow(w, func() bool { return f.resolved >= at })
@@ -78,7 +81,7 @@ func TestSlowClient(t *testing.T) {
 	slow.dropsValues, other.dropsValues = true, true
 	const writers = 4
 	value := strings.Repeat("v", 1<<20/2)
-	rounds := size(t, "SHOAL_CHANGES_MIB", 20) << 20 / (writers * len(value))
+	rounds := size.Pick(20, 500) << 20 / (writers * len(value))
 	began, queued := time.Now(), 0.0
 	for round := range rounds {
 		var wg sync.WaitGroup
@@ -138,7 +141,7 @@ func (c *cluster) collectDuringScan(from, last uint64) {
 func TestManyFeeds(t *testing.T) {
 	c := start(t)
 	var keys [][]byte
-	for i := range size(t, "SHOAL_CHANGES_REGIONS", 20) {
+	for i := range size.Pick(20, 10000) {
 		keys = append(keys, fmt.Appendf(nil, "many%06d", i))
 	}
 	c.write(map[string]string{"many": "0"})
@@ -192,7 +195,7 @@ func (c *cluster) logIdleCost(streams map[uint64]*feedStream) {
 		}
 		return sum
 	}
-	idle := time.Duration(size(c.t, "SHOAL_CHANGES_IDLE_SECONDS", 1)) * time.Second
+	idle := time.Duration(size.Pick(1, 10)) * time.Second
 	before, began := total("process_cpu_seconds_total"), time.Now()
 	var wg sync.WaitGroup
 	for _, s := range streams {

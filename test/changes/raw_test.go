@@ -1,3 +1,5 @@
+//go:build e2e
+
 package changes
 
 import (
@@ -15,6 +17,7 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 
 	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/test/size"
 	"github.com/shoal-kv/shoal/watch"
 )
 
@@ -171,7 +174,7 @@ func (c *cluster) changesTo(w *watch.Watcher, ts uint64) (changes []string) {
 func (c *cluster) followRaw(t *testing.T, raw *rawkv.Client, w *watch.Watcher, split []byte) *rawCopy {
 	var stop atomic.Bool
 	var wg sync.WaitGroup
-	for client := range size(t, "SHOAL_CHANGES_CLIENTS", 4) {
+	for client := range size.Pick(4, 100) {
 		wg.Go(func() {
 			for n := client; !stop.Load(); n += 3 {
 				key := fmt.Appendf(nil, "raw%d", n%10)

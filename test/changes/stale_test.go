@@ -1,3 +1,5 @@
+//go:build e2e
+
 package changes
 
 import (
@@ -20,6 +22,7 @@ import (
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/schedule/placement"
 	"github.com/shoal-kv/shoal/test/process"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 // T21: what is closed can be read from each replica and a learner, also from one that is cut off.
@@ -123,7 +126,7 @@ func cutOff(c *cluster, t *testing.T, tap *process.Tap) {
 	defer tap.Unblock()
 
 	newer := c.write(map[string]string{"c": "new"})
-	end := time.Now().Add(time.Duration(size(t, "SHOAL_CHANGES_CUT_SECONDS", 1)) * time.Second)
+	end := time.Now().Add(time.Duration(size.Pick(1, 120)) * time.Second)
 	ticker := time.NewTicker(poll)
 	defer ticker.Stop()
 	for ; time.Now().Before(end); <-ticker.C {
@@ -146,6 +149,10 @@ const (
 // rolls back the one with two phases, and commits the asynchronous one. A transaction with a heartbeat
 // continues, although the lock of its second key has expired.
 func TestAbandonedLocks(t *testing.T) {
+	if flag.NArg() > 0 {
+		dyingClient(t)
+		return
+	}
 	t.Parallel()
 	c := start(t)
 	from := c.write(map[string]string{"first": "1"})
@@ -155,7 +162,7 @@ func TestAbandonedLocks(t *testing.T) {
 	c.heartbeat(living)
 
 	began := time.Now()
-	dying := process.Start(t, filepath.Join(t.TempDir(), "client.log"), os.Args[0], "-test.run=^TestDyingClient$", c.PD())
+	dying := process.Start(t, filepath.Join(t.TempDir(), "client.log"), os.Args[0], "-test.run=^TestAbandonedLocks$", c.PD())
 	require.Eventually(t, func() bool { return strings.Contains(dying.Output(), allLocked) }, patience, poll)
 	dying.Kill()
 	killed, locked := time.Now(), c.now()
@@ -179,11 +186,8 @@ func TestAbandonedLocks(t *testing.T) {
 	require.Len(t, f.rows, 2)
 }
 
-// TestDyingClient is the process that the test above kills. Without its argument it does nothing.
-func TestDyingClient(t *testing.T) {
-	if flag.NArg() != 1 {
-		return
-	}
+// dyingClient runs in the child process that TestAbandonedLocks kills.
+func dyingClient(t *testing.T) {
 	c := connect(t, flag.Arg(0))
 	c.prewrite(lockTTL, true, "v", "async1", "async2")
 	c.prewrite(lockTTL, false, "v", "two phases1", "two phases2")

@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package clients replays the requests of TiKV's clients for Rust and Java, and reads the answers like them:
 // neither runs in a Go test, and both read some answers differently from client-go. The client for Python
 // uses the one for Rust.

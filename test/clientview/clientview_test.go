@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package clientview tests what the users of TiKV's client library see when a store rejects a request. One
 // server with a storage that the test controls replaces the cluster.
 package clientview

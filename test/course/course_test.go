@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package course tests that files written for TinyKV work here after the renames of docs/course.md.
 package course
 

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package deploy
 
 import (
@@ -40,10 +42,7 @@ runtime = "/usr/local/sbin/runc"
 // TestContainers runs the commands for containers in docs/deploy.md on three machines, with their
 // configuration from the same page.
 func TestContainers(t *testing.T) {
-	packages := os.Getenv("SHOAL_MACHINES")
-	if packages == "" {
-		t.Skip("make container-test runs it") //nolint:forbidigo // it needs root and a container engine
-	}
+	packages := packagesForMachines(t, "podman", "podman-compose", "runc", "iptables")
 	here, err := filepath.Abs("../..")
 	require.NoError(t, err)
 	l := newLab(t, 3, packages, func(dir string) {

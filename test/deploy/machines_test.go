@@ -1,3 +1,5 @@
+//go:build e2e
+
 package deploy
 
 import (
@@ -7,12 +9,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 // lab is a network of machines with the addresses of the pages: 10.0.0.1 and so on. A machine is a process
@@ -58,14 +63,28 @@ func (h host) command(ctx context.Context, script string) *exec.Cmd {
 	return cmd
 }
 
+// packagesForMachines runs `make package`, and returns the directory with the packages. It skips the test
+// unless this machine can run a lab, and has the programs.
+func packagesForMachines(t *testing.T, programs ...string) string {
+	size.OnlyFull(t)
+	if os.Geteuid() != 0 {
+		t.Skip("machines that are network namespaces need root")
+	}
+	for _, program := range append(programs, "ip", "nsenter", "nft", "apt") {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skipf("the pages' commands need Debian, and its program %s", program)
+		}
+	}
+	out, err := exec.Command("make", "-C", "../..", "package", "ARCHES="+runtime.GOARCH).CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	packages, err := filepath.Abs("../../bin/package")
+	require.NoError(t, err)
+	return packages
+}
+
 // newLab starts machines with the packages in root's home directory. prepare, if not nil, may add files to a
 // machine before it starts, in the directory own.
 func newLab(t *testing.T, machines int, packages string, prepare func(dir string)) *lab {
-	require.Zero(t, os.Geteuid(), "machines that are network namespaces need root")
-	for _, tool := range []string{"ip", "nsenter", "nft", "apt"} {
-		_, err := exec.LookPath(tool)
-		require.NoError(t, err, "the pages' commands run with Debian's packages iproute2, util-linux, nftables and apt")
-	}
 	l := &lab{t: t, network: namespace(t, syscall.CLONE_NEWNET, "echo up; sleep infinity")}
 	l.ip(l.network, "link add bridge type bridge")
 	l.ip(l.network, "link set bridge up")
@@ -149,10 +168,7 @@ func TestTroublesHaveCommands(t *testing.T) {
 // TestThePages runs every command of the guide to three machines and of the pages for administrators, as
 // written.
 func TestThePages(t *testing.T) {
-	packages := os.Getenv("SHOAL_MACHINES")
-	if packages == "" {
-		t.Skip("make deploy-test runs it") //nolint:forbidigo // it needs root; TestDeploying runs a part of it everywhere
-	}
+	packages := packagesForMachines(t)
 	l := newLab(t, 5, packages, nil)
 	troubles := l.troubles()
 	follow := func(page string, do func(b block)) {

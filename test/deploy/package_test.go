@@ -1,5 +1,7 @@
+//go:build e2e
+
 // Package deploy runs the commands that docs/ gives to administrators: it creates the packages, unpacks them,
-// and runs the pages' commands as written. On loopback it runs a part of them; `make deploy-test` runs all of
+// and runs the pages' commands as written. On loopback it runs a part of them. At full size it runs all of
 // them on machines that are network namespaces.
 package deploy
 

@@ -1,7 +1,7 @@
 // Command dragonboat is one member of a replicated key-value store on the raft library Dragonboat, so that
 // `shoal bench compare` can measure that library too:
 //
-//	make dragonboat
+//	make measure NAME=compare
 //	bin/shoal bench compare --peers shoal,etcd,dragonboat=bin/dragonboat
 //
 // It serves the few requests of etcd's API that a comparison sends. One raft group has all keys, and the log

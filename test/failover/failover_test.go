@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package failover kills the leaders of a scheduler group and steps the members' clocks. Members are
 // processes. Meanwhile unmodified clients check their answers.
 package failover
@@ -6,9 +8,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -24,6 +24,7 @@ import (
 
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/client"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 const (
@@ -171,17 +172,6 @@ func startClients(t *testing.T, urls []string) (f *figures, stop func()) {
 	}
 }
 
-// kills returns the number of leaders to kill: few, unless SHOAL_FAILOVERS sets more.
-func kills(t *testing.T) int {
-	text := os.Getenv("SHOAL_FAILOVERS")
-	if text == "" {
-		return 4
-	}
-	n, err := strconv.Atoi(text)
-	require.NoError(t, err, "SHOAL_FAILOVERS")
-	return n
-}
-
 // P1, P2: timestamps and IDs strictly increase and no client gets an error, with any number of leaders that
 // are killed or frozen, while every member's clock steps by up to an hour in either direction.
 func TestTimestampsAndIDsIncreaseOverFailovers(t *testing.T) {
@@ -196,7 +186,7 @@ func TestTimestampsAndIDsIncreaseOverFailovers(t *testing.T) {
 		gaps[what] = append(gaps[what], gap)
 		t.Logf("%s was %s; all clients went on after %v", leader.Name, what, gap.Round(time.Millisecond))
 	}
-	for k := range kills(t) {
+	for k := range size.Pick(4, 50) {
 		if k%2 == 0 {
 			fall("killed", (*group).failByKill)
 		} else {

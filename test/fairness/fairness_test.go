@@ -1,9 +1,10 @@
+//go:build e2e
+
 // Package fairness measures how long point requests take inside the stores while other programs scan.
 package fairness
 
 import (
 	"encoding/json"
-	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -17,34 +18,20 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/test/process"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
-// The environment selects the duration of the gets beside scans (`make fairness`), and the binary of the
-// servers, so that two builds can be compared. The other parts take at most usual.
-const (
-	forEnv    = "SHOAL_FAIRNESS"
-	serverEnv = "SHOAL_FAIRNESS_SERVER"
-	usual     = 30 * time.Second
-)
+// The gets run beside the scans for long, and every other part for short.
+const short, long = 30 * time.Second, 20 * time.Minute
 
 // TestGetsBesideScans sends gets at a fixed rate, alone and beside 32 clients that scan all keys. The
 // scanning clients are another process with a low priority. Every request must succeed, and the scans must
-// have waited for their turn. The test prints the latencies and rates, but does not judge them: that needs an
-// idle machine.
+// have waited for their turn. Beside them, the p99 of gets inside the stores is at most twice what it is
+// alone, plus 2 ms.
 func TestGetsBesideScans(t *testing.T) {
-	each, long := time.Second, false
-	if text := os.Getenv(forEnv); text != "" {
-		var err error
-		each, err = time.ParseDuration(text)
-		require.NoError(t, err)
-		long = true
-	}
+	size.OnlyFull(t)
 	bin := process.Binary(t)
-	server := os.Getenv(serverEnv)
-	if server == "" {
-		server = bin
-	}
-	c := process.StartCluster(t, server, 3)
+	c := process.StartCluster(t, bin, 3)
 	bench := func(d time.Duration, args ...string) func() result {
 		args = append([]string{
 			"bench", "raw", "--quiet", "--loaded", "--warmup", "500ms", "--duration", d.String(), "-o", "json",
@@ -67,30 +54,17 @@ func TestGetsBesideScans(t *testing.T) {
 	}
 	gets := []string{"--workload", "read", "--clients", "16", "--rate", "1000"}
 	scans := []string{"--workload", "scan", "--clients", "32"}
-	short := min(each, usual)
 	bench(short, "--workload", "read", "--clients", "16", "--loaded=false")()
 
-	report := func(name string, r result, before *latencies) {
-		fmt.Printf("%-22s %8.0f/s   client p99 %8.2f ms", name, r.Total.PerSecond, float64(r.Total.P99)/1000)
-		if before != nil {
-			before.printSince(t, c)
-		}
-		fmt.Println()
-	}
 	before := latenciesOf(t, c)
-	report("gets alone", bench(short, gets...)(), before)
+	alone := before.report(t, c, "gets alone", bench(short, gets...)())
 	before = latenciesOf(t, c)
-	scanning := bench(each, scans...)
-	report("gets beside scans", bench(each, gets...)(), before)
-	report("scans beside gets", scanning(), nil)
-	if server == bin {
-		require.Positive(t, sum(t, c, `shoal_server_long_read_waits_total (\d+)`), "the scans have taken turns")
-	}
-	if long {
-		report("scans alone", bench(short, scans...)(), nil)
-		report("gets alone, all", bench(short, "--workload", "read", "--clients", "64")(), nil)
-		report("puts alone, all", bench(short, "--workload", "write", "--clients", "64")(), nil)
-	}
+	scanning := bench(long, scans...)
+	beside := before.report(t, c, "gets beside scans", bench(long, gets...)())
+	t.Logf("scans beside gets: %.0f/s", scanning().Total.PerSecond)
+	t.Logf("scans alone: %.0f/s", bench(short, scans...)().Total.PerSecond)
+	require.Positive(t, sum(t, c, `shoal_server_long_read_waits_total (\d+)`), "the scans have taken turns")
+	require.LessOrEqual(t, beside, 2*alone+2, "p99 of gets inside the stores, in ms")
 }
 
 // result has the fields of `shoal bench -o json` that the test needs.
@@ -136,18 +110,17 @@ func latenciesOf(t *testing.T, c *process.Cluster) *latencies {
 		waits: bucketsOf(t, c, `shoal_server_processor_wait_seconds_bucket{`),
 	}
 	require.NotEmpty(t, l.gets)
-	if os.Getenv(serverEnv) == "" { // another build may lack the metric
-		require.NotEmpty(t, l.waits)
-	}
+	require.NotEmpty(t, l.waits)
 	return l
 }
 
-func (l *latencies) printSince(t *testing.T, c *process.Cluster) {
+// report logs a run of gets that began at l, and returns their p99 inside the stores in ms.
+func (l *latencies) report(t *testing.T, c *process.Cluster, name string, r result) float64 {
 	now := latenciesOf(t, c)
-	fmt.Printf("   inside the stores p99 %8.2f ms", 1000*now.gets.since(l.gets).quantile(0.99))
-	if len(now.waits) > 0 {
-		fmt.Printf("   wait for a processor p99 %8.2f ms", 1000*now.waits.since(l.waits).quantile(0.99))
-	}
+	inside := 1000 * now.gets.since(l.gets).quantile(0.99)
+	t.Logf("%s: %.0f/s; p99 inside the stores %.2f ms, wait for a processor %.2f ms, client %.2f ms", name,
+		r.Total.PerSecond, inside, 1000*now.waits.since(l.waits).quantile(0.99), float64(r.Total.P99)/1000)
+	return inside
 }
 
 // bucketsOf adds up a histogram of all stores. Its lines begin with prefix.

@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package identity starts stores on copied directories and at each other's addresses, which administrators
 // may do by accident.
 package identity

@@ -1,4 +1,4 @@
-//go:build badger
+//go:build badger && e2e
 
 package integration
 

@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package integration runs a whole cluster in one process, with its real network, disks and scheduler, and
 // with the unmodified TiKV client.
 package integration

@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package keyspaces tests clusters with keyspaces: raw keys and transactions of unmodified TiKV clients with
 // API version 2, beside transactions of version 1.
 package keyspaces

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package operating
 
 import (
@@ -16,7 +18,7 @@ import (
 // One of three schedulers loses its disk, and is replaced as described in the guide, while the others serve.
 // The clients see no error, and each timestamp is above all earlier ones.
 func TestASchedulerLosesItsDisk(t *testing.T) {
-	c := process.StartGroup(t, build(t), 3, 3)
+	c := process.StartGroup(t, process.Binary(t), 3, 3)
 	l := newLoad(t, transactions(t, c))
 	l.start(100)
 	l.getsOn(100)

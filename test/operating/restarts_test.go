@@ -1,15 +1,17 @@
+//go:build e2e
+
 package operating
 
 import (
 	"bytes"
 	"encoding/json"
 	"os"
-	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/test/process"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 // measured is the part of the benchmark's result that this test reads.
@@ -23,18 +25,15 @@ type measured struct {
 
 // All stores and schedulers are restarted while clients commit as fast as they can, without a second phase.
 // Such a client cannot ask again whether its transaction is committed, so a request that a restart loses ends
-// as an undetermined commit. SHOAL_RESTARTS is the number of rounds.
+// as an undetermined commit.
 func TestRestartsLoseNoCommit(t *testing.T) {
 	rounds, modes := 1, []string{"--one-pc"}
-	if text := os.Getenv("SHOAL_RESTARTS"); text != "" {
-		var err error
-		rounds, err = strconv.Atoi(text)
-		require.NoError(t, err, "SHOAL_RESTARTS")
-		modes = append(modes, "--async-commit")
+	if size.Full() {
+		rounds, modes = 10, append(modes, "--async-commit")
 	}
 	for _, mode := range modes {
 		t.Run(mode[2:], func(t *testing.T) {
-			c := process.StartGroup(t, build(t), 3, 3)
+			c := process.StartGroup(t, process.Binary(t), 3, 3)
 			var out, progress bytes.Buffer
 			bench := c.Command("bench", "txn", "--workload", "rmw", "--keys", "50", mode, "--duration", "1h", "-o", "json")
 			bench.Stdout, bench.Stderr = &out, &progress

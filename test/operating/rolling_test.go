@@ -1,32 +1,31 @@
+//go:build e2e
+
 // Package operating performs the procedures of docs/operating.md on a cluster, while unmodified clients send
 // requests. Each store and scheduler is a process.
 package operating
 
 import (
 	"fmt"
-	"os"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/test/process"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 // calm is the time limit for a request; it is sufficient on a machine with other work.
 const calm = 20 * time.Second
 
-// All stores and schedulers are restarted, one after the other. No request fails, and none waits for long. By
-// default the load is small; `make rolling-restart` measures with half of the highest load.
+// All stores and schedulers are restarted, one after the other. No request fails, and none waits for long. At
+// full size the load is half of the highest one, and the limit is half a second.
 func TestRollingRestart(t *testing.T) {
-	bin := build(t)
+	bin := process.Binary(t)
 	kinds := map[string]func(*testing.T, *process.Cluster) request{"transactions": transactions}
 	limit, measured := calm, false
-	if text := os.Getenv("SHOAL_RESTART_LIMIT"); text != "" {
-		var err error
-		limit, err = time.ParseDuration(text)
-		require.NoError(t, err, "SHOAL_RESTART_LIMIT")
-		kinds["raw"], measured = rawRequests, true
+	if size.Full() {
+		kinds["raw"], limit, measured = rawRequests, 500*time.Millisecond, true
 	}
 	for name, kind := range kinds {
 		t.Run(name, func(t *testing.T) {

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package operating
 
 import (
@@ -30,7 +32,7 @@ func TestLeadersLeaveASlowDisk(t *testing.T) {
 	// that begins a new segment can take several slow syncs, and the scheduler must act first.
 	const settings = "[raftstore]\npd-store-heartbeat-tick-interval = \"200ms\"\nraft-election-timeout-ticks = 40\n"
 	require.NoError(t, os.WriteFile(file, []byte(settings), 0o600))
-	c := process.StartCluster(t, build(t), 3, "--config", file)
+	c := process.StartCluster(t, process.Binary(t), 3, "--config", file)
 	l := newLoad(t, rawRequests(t, c))
 	l.start(50)
 	l.getsOn(50)

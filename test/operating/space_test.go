@@ -1,3 +1,5 @@
+//go:build e2e
+
 package operating
 
 import (
@@ -19,7 +21,7 @@ import (
 // Another program fills the scheduler's etcd. All servers report this, the cluster itself continues, and
 // there is room again after the administrator has done what `ctl health` recommends.
 func TestEtcdIsFull(t *testing.T) {
-	c := process.StartGroup(t, build(t), 1, 1)
+	c := process.StartGroup(t, process.Binary(t), 1, 1)
 	settings := filepath.Join(c.Dir, "settings.toml")
 	require.NoError(t, os.WriteFile(settings, []byte(`quota-backend-bytes = "16MiB"`), 0o600))
 	c.Schedulers[0].Stop()

@@ -16,8 +16,8 @@ import (
 	"github.com/shoal-kv/shoal/rpc"
 )
 
-// Binary returns the path of the binary under test. The Makefile links it once for all packages and names it in
-// SHOAL_BIN. Under a plain `go test`, each call builds it.
+// Binary returns the path of the binary under test. The Makefile links it once for all packages and names
+// it in SHOAL_BIN. Under a plain `go test`, each call builds it.
 func Binary(t testing.TB) string {
 	if bin := os.Getenv("SHOAL_BIN"); bin != "" {
 		return bin

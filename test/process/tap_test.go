@@ -1,3 +1,5 @@
+//go:build e2e
+
 package process
 
 import (
@@ -42,7 +44,7 @@ func TestTap(t *testing.T) {
 func TestTapFindsPlainKeys(t *testing.T) {
 	const secret = "a plain key"
 	w := NewTap(t, secret)
-	c := Setup{Schedulers: 3, Stores: 3, Tap: w}.Start(t, Build(t))
+	c := Setup{Schedulers: 3, Stores: 3, Tap: w}.Start(t, Binary(t))
 	c.Run("ctl", "kv", "put", secret, "value")
 	c.Split(secret)
 	require.Eventually(t, func() bool {

@@ -1,7 +1,7 @@
 // Command replicabench compares package replica with other raft libraries for Go:
 //
-//	make replica-bench
-//	make replica-bench REPLICABENCH="-groups 48 -clients 256 -libraries replica,dragonboat"
+//	make measure NAME=replica
+//	make measure NAME=replica FLAGS="-groups 48 -clients 256 -libraries replica,dragonboat"
 //
 // Each library replicates the same state machine with three processes on this machine, and syncs its log
 // before it acknowledges a command. The clients are goroutines in the process that leads their group, so the

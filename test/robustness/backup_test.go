@@ -1,3 +1,5 @@
+//go:build e2e
+
 package robustness
 
 import (
@@ -19,6 +21,7 @@ import (
 
 	"github.com/shoal-kv/shoal/rpc/authority"
 	processes "github.com/shoal-kv/shoal/test/process"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 // backupRig is a cluster that is backed up with the command line.
@@ -138,17 +141,12 @@ func (r *backupRig) withoutAStore(made *madeBackup, dir string) {
 }
 
 // TestBackup backs up a cluster of three stores while clients read and write and while a store is killed,
-// destroys it, and restores the backup into five stores. The command itself compares the checksums. With
-// SHOAL_BACKUP_MIB it measures instead of killing.
-//
-//	make backup
+// destroys it, and restores the backup into five stores. The command itself compares the checksums. At
+// full size it saves 2 GiB, which need about 10 GB of disk, and measures instead of killing.
 func TestBackup(t *testing.T) {
 	mib, rate, duration, figures := 8, 200, time.Second, false
-	if s := os.Getenv("SHOAL_BACKUP_MIB"); s != "" {
-		var err error
-		mib, err = strconv.Atoi(s)
-		require.NoError(t, err)
-		rate, duration, figures = 2000, 20*time.Second, true
+	if size.Full() {
+		mib, rate, duration, figures = 2048, 2000, 20*time.Second, true
 	}
 	quietClient()
 	bin, dir := buildBinary(t), t.TempDir()

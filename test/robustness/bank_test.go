@@ -1,3 +1,5 @@
+//go:build e2e
+
 package robustness
 
 import (
@@ -17,10 +19,8 @@ import (
 
 	"github.com/shoal-kv/shoal/cmd/shoal/bench"
 	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/test/size"
 )
-
-// `make bank` sets SHOAL_BANK_SECONDS (how long money is transferred) and SHOAL_BANK_EVERY (seconds between
-// two kills).
 
 // T5, T10, T11: money is transferred between accounts while stores are killed, and while regions split, merge
 // and move. Every snapshot has the same total, and the only errors that clients see are commits with an
@@ -36,7 +36,7 @@ func TestBank(t *testing.T) {
 
 	ctx, stop := context.WithCancel(t.Context())
 	var others sync.WaitGroup
-	others.Go(func() { f.killInTurn(ctx, time.Duration(sized("SHOAL_BANK_EVERY", 5))*time.Second) })
+	others.Go(func() { f.killInTurn(ctx, time.Duration(size.Pick(5, 20))*time.Second) })
 	changes := &changes{fleet: f, client: client}
 	others.Go(func() { changes.run(ctx) })
 
@@ -45,7 +45,7 @@ func TestBank(t *testing.T) {
 		o := bench.Txn{
 			Options: bench.Options{
 				PD: f.pd, Clients: 16, Seed: uint64(way), Prefix: accounts,
-				Duration: time.Duration(sized("SHOAL_BANK_SECONDS", 16)) * time.Second / ways,
+				Duration: time.Duration(size.Pick(16, 600)) * time.Second / ways,
 			},
 			Workload: bench.Bank, ValueSize: 300, Keys: 64, Check: true,
 			Pessimistic: way%2 == 1, AsyncCommit: way/2 == 1, OnePC: way/2 == 1,

@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package robustness runs Shoal as users do: real processes, with the unmodified TiKV client, and kills them.
 package robustness
 

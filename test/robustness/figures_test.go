@@ -1,14 +1,17 @@
+//go:build e2e
+
 package robustness
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
 	"math"
+	"net/http"
 	"os"
 	"os/exec"
 	"slices"
@@ -30,20 +33,28 @@ import (
 
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/test/size"
 	"github.com/shoal-kv/shoal/watch"
 )
 
-// These tests measure real processes. Each is small in the usual run and prints its figures; `make
-// idle-cost`, bench-regions, failover-time and split-stall run the full size. Only `make idle-cost` sets a
-// time limit.
-
-// sized returns the number that a make target sets in the environment, or a small default.
-func sized(name string, small int) int {
-	if n, err := strconv.Atoi(os.Getenv(name)); err == nil {
-		return n
-	}
-	return small
-}
+// These tests measure real processes, and fail if a result exceeds its limit. The limits hold on an otherwise
+// idle machine with two cores, so they are checked only at full size.
+const (
+	// 2,000 idle regions with three replicas each, in all processes together, with or without a watcher.
+	idleCoresLimit = 0.2
+	idleMiBLimit   = 768
+	// idleReadLimit is the time until every idle replica can be read at a new timestamp.
+	idleReadLimit = 10 * time.Second
+	// regionsCostLimit is the CPU time of an operation in up to 1,000 regions, divided by that in one region.
+	regionsCostLimit = 3.0
+	// failoverLimit is the time from the kill of a leader's store to the first write. An election begins after
+	// one to two seconds, and a split vote needs a second one.
+	failoverLimit = 5 * time.Second
+	// clientFailoverLimit is the same for client-go, which backs off between its attempts.
+	clientFailoverLimit = 10 * time.Second
+	// splitStallLimit is the longest wait of a put while its region splits.
+	splitStallLimit = 250 * time.Millisecond
+)
 
 // benchKey is the n-th key of `shoal bench raw`.
 func benchKey(n int) []byte { return fmt.Appendf(nil, "bench/%012d", n) }
@@ -233,14 +244,17 @@ func (c *cluster) asleep() (n int) {
 }
 
 func (c *cluster) metrics(i int) string {
-	out, err := exec.Command("curl", "-s", "http://"+c.status[i]+"/metrics").Output()
+	resp, err := http.Get("http://" + c.status[i] + "/metrics")
+	require.NoError(c.t, err)
+	defer resp.Body.Close()
+	out, err := io.ReadAll(resp.Body)
 	require.NoError(c.t, err)
 	return string(out)
 }
 
 // S21: all idle regions hibernate, cost little, and wake for the next request.
-func TestIdleCost(t *testing.T) {
-	n := sized("SHOAL_IDLE_REGIONS", 8)
+func TestIdleRegionsHibernate(t *testing.T) {
+	n := size.Pick(8, 2000)
 	c := startCluster(t, buildBinary(t), 3)
 	c.divide(n, 100_000)
 	c.idle(n)
@@ -256,7 +270,7 @@ func TestIdleCost(t *testing.T) {
 
 // T21: the closed timestamps of idle regions move, although none of their peers wakes.
 func TestIdleTransactions(t *testing.T) {
-	n := sized("SHOAL_IDLE_REGIONS", 8)
+	n := size.Pick(8, 2000)
 	c := startCluster(t, buildBinary(t), 3)
 	quietClient()
 	client, err := txnkv.NewClient([]string{c.pd})
@@ -277,8 +291,8 @@ func TestIdleTransactions(t *testing.T) {
 	require.Eventually(t, func() bool { return client.GetMinSafeTS(oracle.GlobalTxnScope) >= now }, time.Minute,
 		50*time.Millisecond, "every replica can be read at this timestamp")
 	t.Logf("every replica of %d idle regions could be read at a new timestamp after %s", n, time.Since(begun))
-	if limit := sized("SHOAL_SAFE_SECONDS", 0); limit > 0 {
-		require.LessOrEqual(t, time.Since(begun), time.Duration(limit)*time.Second)
+	if size.Full() {
+		require.LessOrEqual(t, time.Since(begun), idleReadLimit)
 	}
 	// The replicas of each region are compared once a day, which wakes it and needs two entries.
 	compared := 1 + n/200
@@ -300,7 +314,7 @@ func (c *cluster) appliedIndexes() map[uint64]uint64 {
 	return indexes
 }
 
-// idleFeeds prints what a watcher of all regions costs while nothing changes. Then the scheduler does not
+// idleFeeds checks what a watcher of all regions costs while nothing changes. Then the scheduler does not
 // answer for a while: the resolved timestamp waits, and continues afterwards.
 func (c *cluster) idleFeeds(n int, client *txnkv.Client) {
 	t, ctx := c.t, context.Background()
@@ -332,7 +346,7 @@ func (c *cluster) idleFeeds(n int, client *txnkv.Client) {
 	reach()
 	require.NoError(t, c.scheduler.cmd.Process.Signal(syscall.SIGSTOP))
 	stopped := time.Now()
-	outage, cancel := context.WithTimeout(ctx, time.Duration(sized("SHOAL_SCHEDULER_GONE", 2))*time.Second)
+	outage, cancel := context.WithTimeout(ctx, time.Duration(size.Pick(2, 60))*time.Second)
 	defer cancel()
 	follow(outage, math.MaxUint64)
 	require.Less(t, oracle.GetTimeFromTS(resolved).Sub(stopped), time.Second, "only the scheduler issues timestamps")
@@ -346,10 +360,13 @@ func (c *cluster) awaitSleep(n int) {
 		"all peers of all regions sleep")
 }
 
-// idle waits until all peers of n regions hibernate, and prints what they cost then.
+// idle waits until all peers of n regions hibernate, and at full size checks what they cost then.
 func (c *cluster) idle(n int) {
-	t, watch := c.t, time.Duration(sized("SHOAL_IDLE_SECONDS", 1))*time.Second
 	c.awaitSleep(n)
+	if !size.Full() {
+		return
+	}
+	t, watch := c.t, 20*time.Second
 	before := map[*process]time.Duration{}
 	for _, p := range c.processes() {
 		before[p] = p.cpu(t)
@@ -364,6 +381,8 @@ func (c *cluster) idle(n int) {
 	}
 	t.Logf("%d idle regions with 3 replicas each: %.2f %% of a core, %d MiB, all processes together", n,
 		100*used.Seconds()/watch.Seconds(), memory>>20)
+	require.LessOrEqual(t, used.Seconds()/watch.Seconds(), idleCoresLimit, "cores")
+	require.LessOrEqual(t, memory>>20, idleMiBLimit, "MiB")
 }
 
 func (c *cluster) client() *rawkv.Client {
@@ -398,37 +417,24 @@ func (c *cluster) bench(workload string, clients int, d time.Duration) (r run) {
 	return r
 }
 
-// regionCounts returns the numbers of regions to compare: 1 and 6, or those that a make target sets.
-func regionCounts(t *testing.T) (counts []int) {
-	for _, n := range strings.Split(cmp.Or(os.Getenv("SHOAL_BENCH_REGIONS"), "1,6"), ",") {
-		count, err := strconv.Atoi(n)
-		require.NoError(t, err)
-		counts = append(counts, count)
-	}
-	return counts
-}
-
 // TestManyRegionsThroughput compares the cost of gets and puts in one region with that in many: the CPU time
-// of an operation in all servers together, which is hardly affected by other work on the machine. With
-// several stores, the leaders are distributed.
+// of an operation in all servers together, which is hardly affected by other work on the machine.
 func TestManyRegionsThroughput(t *testing.T) {
-	counts, stores, bin := regionCounts(t), sized("SHOAL_BENCH_STORES", 3), buildBinary(t)
+	size.OnlyFull(t)
+	counts, bin := []int{1, 10, 100, 1000}, buildBinary(t)
 	var clusters []*cluster
 	for _, n := range counts {
-		c := startCluster(t, bin, stores)
+		c := startCluster(t, bin, 1)
 		c.divide(n, 100_000)
-		if n > 1 && stores > 1 {
-			c.restartStores()
-		}
 		clusters = append(clusters, c)
 	}
 	compareCost(t, "read", counts, clusters)
 	compareCost(t, "write", counts, clusters)
 }
 
-// compareCost measures the clusters in turns, and prints the median of each.
+// compareCost measures the clusters in turns, and checks the median of each.
 func compareCost(t *testing.T, workload string, counts []int, clusters []*cluster) {
-	d, rounds := time.Duration(sized("SHOAL_BENCH_SECONDS", 1))*time.Second, sized("SHOAL_BENCH_ROUNDS", 1)
+	const d, rounds = 2 * time.Second, 3
 	costs := make([][]float64, len(counts))
 	for range rounds {
 		for i, c := range clusters {
@@ -443,13 +449,15 @@ func compareCost(t *testing.T, workload string, counts []int, clusters []*cluste
 		median := costs[i][rounds/2]
 		t.Logf("%5s, %4d regions: median %.1f us, %.2f of what %d costs", workload, n, median, median/costs[0][rounds/2],
 			counts[0])
+		require.LessOrEqual(t, median/costs[0][rounds/2], regionsCostLimit)
 	}
 }
 
 // TestFailoverTime kills the store that leads, and measures the time to the first acknowledged write: of a
 // client that tries all stores repeatedly, and of an unmodified client, which may wait for its own timeouts.
 func TestFailoverTime(t *testing.T) {
-	for _, regions := range []int{1, sized("SHOAL_FAILOVER_REGIONS", 5)} {
+	size.OnlyFull(t)
+	for _, regions := range []int{1, 100} {
 		c := startCluster(t, buildBinary(t), 3)
 		if regions > 1 {
 			c.divide(regions, 100_000)
@@ -457,7 +465,7 @@ func TestFailoverTime(t *testing.T) {
 		}
 		client := c.client()
 		var asked, served []time.Duration
-		for n := range sized("SHOAL_FAILOVER_KILLS", 1) {
+		for n := range 50 {
 			key := benchKey(n * 7919 % 100_000)
 			require.NoError(t, client.Put(context.Background(), key, []byte("before")))
 			r, leads := c.leaderOf(key)
@@ -488,6 +496,8 @@ func TestFailoverTime(t *testing.T) {
 				took[len(took)/2].Round(time.Millisecond), took[len(took)*99/100].Round(time.Millisecond),
 				took[len(took)-1].Round(time.Millisecond))
 		}
+		require.LessOrEqual(t, slices.Max(asked), failoverLimit)
+		require.LessOrEqual(t, slices.Max(served), clientFailoverLimit)
 	}
 }
 
@@ -555,10 +565,11 @@ func (c *cluster) waitLeads() {
 
 // TestSplitStall measures the longest wait of writers while their region splits.
 func TestSplitStall(t *testing.T) {
+	size.OnlyFull(t)
 	c := startCluster(t, buildBinary(t), 3)
 	client := c.client()
 	syscall.Sync() // the new binary, whose write-back delays the syncs of the stores
-	regions, writers := sized("SHOAL_SPLIT_REGIONS", 4), 16
+	regions, writers := 21, 16
 	stop, results := make(chan struct{}), make(chan []time.Duration, writers)
 	for w := range writers {
 		go func() {
@@ -590,4 +601,5 @@ func TestSplitStall(t *testing.T) {
 	at := func(q float64) time.Duration { return took[int(float64(len(took)-1)*q)].Round(100 * time.Microsecond) }
 	t.Logf("%d splits under %d writers, %d writes: p50 %v, p99 %v, p99.9 %v, longest %v", regions-1, writers, len(took),
 		at(0.5), at(0.99), at(0.999), at(1))
+	require.LessOrEqual(t, at(1), splitStallLimit)
 }

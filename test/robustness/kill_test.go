@@ -1,11 +1,11 @@
+//go:build e2e
+
 package robustness
 
 import (
 	"bytes"
 	"context"
 	"fmt"
-	"os"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,6 +18,7 @@ import (
 
 	"github.com/shoal-kv/shoal/rpc/authority"
 	processes "github.com/shoal-kv/shoal/test/process"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 // worker has its own keys, and remembers the acknowledged value of each.
@@ -65,34 +66,20 @@ func (w *worker) verify(t *testing.T, ctx context.Context, client *rawkv.Client,
 	}
 }
 
-// kills returns the number of kills: 20 by default, fewer with -short.
-func kills() int {
-	if n, err := strconv.Atoi(os.Getenv("SHOAL_KILLS")); err == nil {
-		return n
-	}
-	if testing.Short() {
-		return 4
-	}
-	return 20
-}
-
 // Any store can be killed under load, even the leader's: no client gets an error, and no acknowledged write
 // is lost.
-func TestKillStores(t *testing.T) { killStores(t, processes.Setup{Schedulers: 1, Stores: 3}, kills()) }
+func TestKillStores(t *testing.T) {
+	killStores(t, processes.Setup{Schedulers: 1, Stores: 3}, size.Pick(4, 20))
+}
 
-// The same holds with TLS on every port, and no key or value is sent unencrypted between processes. A sample
-// is sufficient by default; `make kills-tls` does more.
+// The same holds with TLS on every port, and no key or value is sent unencrypted between processes.
 func TestKillStoresWithTLS(t *testing.T) {
 	a, err := authority.Open(t.TempDir())
 	require.NoError(t, err)
 	files, err := a.Issue("one", "127.0.0.1")
 	require.NoError(t, err)
-	n := 2
-	if os.Getenv("SHOAL_KILLS") != "" {
-		n = kills()
-	}
 	tap := processes.NewTap(t, marked)
-	killStores(t, processes.Setup{Schedulers: 3, Stores: 3, Members: files, Client: files, Tap: tap}, n)
+	killStores(t, processes.Setup{Schedulers: 3, Stores: 3, Members: files, Client: files, Tap: tap}, size.Pick(2, 20))
 	tap.RequireHidden()
 }
 

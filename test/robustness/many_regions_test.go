@@ -1,3 +1,5 @@
+//go:build e2e
+
 package robustness
 
 import (
@@ -8,7 +10,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,19 +18,15 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/tikv/client-go/v2/config"
 	"github.com/tikv/client-go/v2/rawkv"
+
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 // loaders is the number of concurrent clients that load data.
 const loaders = 32
 
-// megabytes returns the amount of data to load, into regions of 1 MiB: 8 by default, which gives at least 5
-// regions.
-func megabytes() int {
-	if n, err := strconv.Atoi(os.Getenv("SHOAL_MEGABYTES")); err == nil {
-		return n
-	}
-	return 8
-}
+// megabytes returns the amount of data to load into regions of 1 MiB. The small size gives at least 5 regions.
+func megabytes() int { return size.Pick(8, 64) }
 
 // The key space splits while clients load it, and they do not notice: there is no error, and every key is
 // readable. Each store is killed in turn under load, and no acknowledged write is lost.

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package robustness
 
 import (
@@ -13,13 +15,15 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 // A store stays within memory-usage-limit, however many clients read and write large values: it rejects
 // requests for which it has no memory, and clients repeat them until all are served.
 func TestMemoryLimit(t *testing.T) {
-	clients := sized("SHOAL_MEMORY_CLIENTS", 32) // `make memory-limit` has more
-	const limit, program = 192, 64               // MiB; the program's own pages do not count
+	clients := size.Pick(32, 256)
+	const limit, program = 192, 64 // MiB; the program's own pages do not count
 	config := filepath.Join(t.TempDir(), "store.toml")
 	require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, "memory-usage-limit = \"%dMB\"\n", limit), 0o600))
 	c := startCluster(t, buildBinary(t), 1, "--config", config)

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package robustness
 
 import (
@@ -11,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	processes "github.com/shoal-kv/shoal/test/process"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 // address matches an address on which a process of these tests listens.
@@ -43,8 +46,8 @@ func (m machine) addresses() (list []string) {
 }
 
 // TestMovedMachines gives new addresses to all machines of a cluster at once: each gets those of the next
-// machine. With SHOAL_MOVES=n they also move to unused addresses, n times one by one and n times at once. The
-// cluster continues with its data.
+// machine. At full size they also move to unused addresses, three times one by one and three times at once.
+// The cluster continues with its data.
 func TestMovedMachines(t *testing.T) {
 	c := processes.StartGroup(t, processes.Binary(t), 3, 3)
 	machines := make([]machine, len(c.Stores))
@@ -95,7 +98,7 @@ func TestMovedMachines(t *testing.T) {
 	}
 	allAtOnce(moved)
 
-	for round := range sized("SHOAL_MOVES", 0) {
+	for round := range size.Pick(0, 3) {
 		host := func(n int) string { return fmt.Sprintf("127.0.%d.%d:", 1+round, n) }
 		to := func(m machine, host string) map[string]string {
 			moved := make(map[string]string)

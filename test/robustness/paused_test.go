@@ -1,3 +1,5 @@
+//go:build e2e
+
 package robustness
 
 import (
@@ -18,6 +20,7 @@ import (
 	"github.com/tikv/client-go/v2/rawkv"
 
 	"github.com/shoal-kv/shoal/kv/config"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 const (
@@ -26,14 +29,9 @@ const (
 	pausedLogSize  = 4 * config.MiB
 )
 
-// pauseFor returns the length of the pause: ten minutes in `make paused-store`, otherwise very short.
-func pauseFor(t *testing.T) time.Duration {
-	if text := os.Getenv("SHOAL_PAUSE"); text != "" {
-		d, err := time.ParseDuration(text)
-		require.NoError(t, err)
-		return d
-	}
-	return 8 * time.Second
+// pauseFor returns the length of the pause.
+func pauseFor() time.Duration {
+	return size.Pick(8*time.Second, 10*time.Minute)
 }
 
 // A store is paused by SIGSTOP, so that its connections stay open, while 64 clients write. Regions stay below
@@ -52,11 +50,11 @@ func TestPausedStore(t *testing.T) {
 	paused, before := 2, c.snapshotsReceived(2)
 	require.NoError(t, c.stores[paused].cmd.Process.Signal(syscall.SIGSTOP))
 	longest, largest := uint64(0), uint64(0)
-	for end := time.Now().Add(pauseFor(t)); time.Now().Before(end) && !t.Failed(); <-time.After(500 * time.Millisecond) {
+	for end := time.Now().Add(pauseFor()); time.Now().Before(end) && !t.Failed(); <-time.After(500 * time.Millisecond) {
 		for i := range c.stores {
 			if i != paused {
-				entries, size := c.logs(i)
-				longest, largest = max(longest, entries), max(largest, size)
+				entries, bytes := c.logs(i)
+				longest, largest = max(longest, entries), max(largest, bytes)
 			}
 		}
 	}
@@ -68,7 +66,7 @@ func TestPausedStore(t *testing.T) {
 	}
 	needed := c.snapshotsReceived(paused) - before
 	t.Logf("%d writes in %s, the slowest took %s; %d regions, logs of at most %d entries and %d bytes; %d snapshots healed the store",
-		ops, pauseFor(t), slowest, len(regions), longest, largest, needed)
+		ops, pauseFor(), slowest, len(regions), longest, largest, needed)
 
 	// Between two checks by the log collector, a log can grow by the writes of that time.
 	require.LessOrEqual(t, longest, uint64(2*pausedLogCount), "entries of a log")

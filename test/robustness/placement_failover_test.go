@@ -1,3 +1,5 @@
+//go:build e2e
+
 package robustness
 
 import (
@@ -15,16 +17,17 @@ import (
 
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/client"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 // placementKills returns the minimum number of times that the schedulers' leader is killed.
-func placementKills() int { return sized("SHOAL_PLACEMENT_KILLS", 3) }
+func placementKills() int { return size.Pick(3, 30) }
 
 // killLeaders kills the schedulers' leader and starts it again, until over is set and the minimum number is
 // reached. Between two kills clients have time to find their regions, because their library gives up after
 // twenty seconds.
 func (f *fleet) killLeaders(kills *atomic.Int32, over *atomic.Bool) {
-	pause := time.Duration(sized("SHOAL_PLACEMENT_EVERY", 6)) * time.Second
+	pause := time.Duration(size.Pick(6, 20)) * time.Second
 	for !f.t.Failed() && (!over.Load() || int(kills.Load()) < placementKills()) {
 		<-time.After(pause)
 		if i := f.leader(); i >= 0 {

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package robustness
 
 import (
@@ -10,17 +12,19 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 // These tests cover the scheduler's work in a cluster of real processes, while clients use the cluster and
-// get no error. They are small in the usual run. `make placement`, `make placement-failovers` and `make
-// placement-zones` set SHOAL_PLACEMENT_MIB (the amount of data), SHOAL_PLACEMENT_KIB (the maximum size of
-// regions), SHOAL_PLACEMENT_KILLS (how often the schedulers' leader is killed) and SHOAL_PLACEMENT_EVERY
-// (seconds between two kills).
+// get no error. At full size they need about 15 GB of disk.
+
+// placementMiB returns the amount of data in a cluster.
+func placementMiB() int { return size.Pick(24, 2048) }
 
 // placementLimit is the time limit for the scheduler to handle one change of the cluster.
 func placementLimit() time.Duration {
-	return 2*time.Minute + time.Duration(sized("SHOAL_PLACEMENT_MIB", 24))*500*time.Millisecond
+	return 2*time.Minute + time.Duration(placementMiB())*500*time.Millisecond
 }
 
 // quick lets the scheduler work at full speed, and treat a store as lost after twenty seconds of silence. It
@@ -35,10 +39,10 @@ func (f *fleet) quick() {
 
 // filled returns a fleet of three stores under load.
 func filled(t *testing.T, schedulers int) (f *fleet, rest func()) {
-	f = startFleet(t, schedulers, smallPieces(t, sized("SHOAL_PLACEMENT_KIB", 768)))
+	f = startFleet(t, schedulers, smallPieces(t, size.Pick(768, 24576)))
 	f.join(3)
 	f.quick()
-	rest = f.fill(sized("SHOAL_PLACEMENT_MIB", 24))
+	rest = f.fill(placementMiB())
 	f.within(placementLimit(), "every region has three replicas", f.amiss)
 	return f, rest
 }
@@ -134,7 +138,7 @@ func TestPlacementThroughFailovers(t *testing.T) {
 
 // A zone fails. Because every zone has one replica of each region, no region loses its quorum.
 func TestPlacementByZones(t *testing.T) {
-	f := startFleet(t, 1, smallPieces(t, sized("SHOAL_PLACEMENT_KIB", 768)))
+	f := startFleet(t, 1, smallPieces(t, size.Pick(768, 6144)))
 	for zone := range 3 {
 		f.join(2, "--labels", fmt.Sprintf("zone=z%d", zone+1))
 		if zone == 0 {
@@ -142,7 +146,7 @@ func TestPlacementByZones(t *testing.T) {
 		}
 	}
 	f.quick()
-	rest := f.fill(sized("SHOAL_PLACEMENT_MIB", 16))
+	rest := f.fill(size.Pick(16, 512))
 	f.within(placementLimit(), "every region has one replica a zone", func() string {
 		if what := f.crowded(); what != "" {
 			return what

@@ -1,5 +1,5 @@
-// Package size selects how large a test is. Every tier runs its tests at their small size, and `make test-long`
-// runs them at their full size, by setting SHOAL_TEST_SIZE=full.
+// Package size selects how large a test is. Every tier runs its tests at their small size, and
+// `make test-long` runs them at their full size, by setting SHOAL_TEST_SIZE=full.
 package size
 
 import (

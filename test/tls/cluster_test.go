@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package tls runs clusters with TLS like an administrator: with real processes, certificates in files, and
 // the unmodified client.
 package tls

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package txn
 
 import (
@@ -26,6 +28,10 @@ import (
 
 // TestOnProcesses runs scenarios on one cluster of real processes. Each scenario has its own keys.
 func TestOnProcesses(t *testing.T) {
+	if flag.NArg() > 0 {
+		dyingClient(t)
+		return
+	}
 	c := process.StartCluster(t, process.Binary(t), 3)
 	for _, scenario := range []struct {
 		name string
@@ -155,7 +161,7 @@ func aLargeTransactionOfAKilledClient(t *testing.T, c *process.Cluster) {
 	_, err := client.SplitRegions(ctx, [][]byte{largeKey(0), largeKey(200), largeKey(400), largeKey(600)}, false, nil)
 	require.NoError(t, err)
 	for _, committed := range []bool{false, true} {
-		dying := process.Start(t, filepath.Join(t.TempDir(), "client.log"), os.Args[0], "-test.run=^TestDyingClient$",
+		dying := process.Start(t, filepath.Join(t.TempDir(), "client.log"), os.Args[0], "-test.run=^TestOnProcesses$",
 			c.PD(), fmt.Sprint(committed))
 		require.Eventually(t, func() bool { return strings.Contains(dying.Output(), allLocked) }, patience,
 			10*time.Millisecond)
@@ -185,11 +191,8 @@ func aLargeTransactionOfAKilledClient(t *testing.T, c *process.Cluster) {
 	}
 }
 
-// TestDyingClient is the process that the test above kills. Without its arguments it does nothing.
-func TestDyingClient(t *testing.T) {
-	if flag.NArg() != 2 {
-		return
-	}
+// dyingClient runs in the child process that the scenario above kills.
+func dyingClient(t *testing.T) {
 	transaction.ManagedLockTTL = uint64(largeTTL.Milliseconds())
 	client, ctx := connect(t, address(flag.Arg(0)))
 	txn := begin(t, client)

@@ -1,10 +1,10 @@
+//go:build e2e
+
 package txn
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"testing"
 	"time"
@@ -17,6 +17,7 @@ import (
 
 	"github.com/shoal-kv/shoal/shoaltest"
 	"github.com/shoal-kv/shoal/test/process"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 // controlResources makes the clients of this process account for their requests, until the test ends.
@@ -63,10 +64,6 @@ func tokenRequests(t *testing.T) (n float64) {
 	return n
 }
 
-// frozenEnv sets the least time for which the scheduler does not answer (`make default-group`). If it is set,
-// the test also prints what resource control costs.
-const frozenEnv = "SHOAL_SCHEDULER_FROZEN"
-
 // getsInARound is the number of gets that groupsWithoutTheScheduler sends at a time.
 const getsInARound = 100
 
@@ -92,8 +89,7 @@ func printCost(round func()) {
 // The scheduler does not answer. A client with resource control continues to read, also after it has asked
 // for tokens without an answer.
 func groupsWithoutTheScheduler(t *testing.T, c *process.Cluster) {
-	frozen, err := time.ParseDuration(cmp.Or(os.Getenv(frozenEnv), "0s"))
-	require.NoError(t, err)
+	frozen := size.Pick(0, time.Minute) // the minimum time without an answer
 	client, _ := connect(t, c)
 	ctx, cancel := context.WithTimeout(context.Background(), patience+frozen)
 	t.Cleanup(cancel)

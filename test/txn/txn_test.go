@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package txn tests transactions with the unmodified TiKV client and whole clusters: most tests use a cluster
 // in their own process, and those of processes_test.go a cluster of real processes.
 package txn

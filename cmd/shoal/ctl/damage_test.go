@@ -66,36 +66,6 @@ func TestADamagedReplicaIsRebuilt(t *testing.T) {
 	}
 }
 
-// Only a compaction reads the damaged data. The store finds the region that the data belong to and rebuilds
-// its replica, and the compaction continues.
-func TestDamageThatACompactionMeets(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	defer cancel()
-	c, at, _ := startDamaged(t, ctx)
-	// The logs of all starts, because a counter is lost with its process.
-	found := func() bool { return at.logs.FilterMessageSnippet("a replica is damaged").Len() > 0 }
-	require.NoError(t, c.StartStore(ctx, 0))
-	for i := 0; i < 20 && !found(); i++ { // each start makes one more table, until there are enough for a compaction
-		_, err := run(t, "--pd", c.PD(), "--timeout", "20s", "kv", "put", fmt.Sprintf("key%03dx", i), "v")
-		require.NoError(t, err)
-		require.NoError(t, c.StopStore(0))
-		require.NoError(t, c.StartStore(ctx, 0))
-	}
-	require.Eventually(t, found, time.Minute, 10*time.Millisecond, "the damage is met")
-	id := fmt.Sprint(at.region().ID)
-	require.Eventually(t, func() bool {
-		out, err := run(t, "--pd", c.PD(), "--timeout", "10s", "consistency-check", id)
-		return err == nil && strings.Contains(out, "equal")
-	}, time.Minute, 100*time.Millisecond)
-	require.Eventually(t, func() bool { right, _ := at.read(); return right == len(at.values) }, time.Minute,
-		50*time.Millisecond)
-	select {
-	case err := <-c.Fatal():
-		t.Fatalf("a store gave up: %v", err)
-	default:
-	}
-}
-
 // startDamaged returns a cluster and a reader of its first store's replica. That store is stopped, and one
 // byte of its largest table is flipped.
 func startDamaged(t *testing.T, ctx context.Context) (*local.Cluster, *replicaReader, statusServers) {

@@ -13,7 +13,7 @@ func TestAllThreadsGetShortSlices(t *testing.T) {
 	before, err := unix.SchedGetAttr(0, 0)
 	UseShortSlices()
 	if err != nil {
-		return // a sandbox without these calls, in which the process continues as well
+		t.Skipf("this system refuses sched_getattr: %v", err)
 	}
 	want := uint64(timeSlice)
 	if before.Policy != unix.SCHED_NORMAL || before.Runtime == 0 { // 0: a kernel before 6.12

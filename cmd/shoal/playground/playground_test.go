@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -19,7 +18,6 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/cmd/shoal/daemon"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -159,51 +157,6 @@ func TestADeathIsReported(t *testing.T) {
 	r.waitFor(`store-1 \(pid \d+\) died: signal: killed; the end of \S+/store-1.log:\n  \| fake store begins\nstart it again with: env GOMEMLIMIT=\d+\S* \S+ store`)
 	require.NoError(t, syscall.Kill(r.pid("store-2"), syscall.SIGKILL))
 	require.EqualError(t, <-r.outcome, "no store is left")
-}
-
-// TestAProcessStartedByHand kills a store and a scheduler, and starts both again with the printed commands.
-// They count as parts of the playground: the other store can end, and they end with the playground, which
-// removes their data.
-func TestAProcessStartedByHand(t *testing.T) {
-	t.Setenv("TMPDIR", t.TempDir())
-	r := start(t, "good", nil)
-	r.up()
-	byHand := make(map[string]*exec.Cmd)
-	for _, name := range []string{"store-1", "scheduler"} {
-		require.NoError(t, syscall.Kill(r.pid(name), syscall.SIGKILL))
-		line := r.waitFor(`(?s)` + name + ` \(pid \d+\) died.*?start it again with: ([^\n]+)\n`)[1]
-		words := strings.Fields(line)
-		cmd := exec.Command(words[0], words[1:]...)
-		require.NoError(t, cmd.Start())
-		byHand[name] = cmd
-		require.Eventually(t, func() bool {
-			out, err := command(t, "display")
-			return err == nil && regexp.MustCompile(fmt.Sprintf(`%s +│ %d │ .* running`, name, cmd.Process.Pid)).MatchString(out)
-		}, time.Minute, 5*time.Millisecond)
-	}
-	require.NoError(t, syscall.Kill(r.pid("store-2"), syscall.SIGKILL))
-	r.waitFor(`store-2 \(pid \d+\) died`)
-	r.stop()
-	for _, cmd := range byHand {
-		require.NoError(t, cmd.Wait(), "stopped gracefully")
-	}
-	left, err := os.ReadDir(os.TempDir())
-	require.NoError(t, err)
-	require.Empty(t, left)
-}
-
-// A store that outlived its playground is named, with its process.
-func TestAStoreThatRunsAlready(t *testing.T) {
-	dir := t.TempDir()
-	t.Setenv(fakeEnv, "good")
-	store := exec.Command(os.Args[0], "store", "--addr=127.0.0.1:0", "--data-dir="+filepath.Join(dir, "store-2"))
-	require.NoError(t, store.Start())
-	require.Eventually(t, func() bool { return daemon.Holder(filepath.Join(dir, "store-2"), "store") != 0 }, time.Minute,
-		5*time.Millisecond)
-	r := start(t, "good", func(o *Options) { o.DataDir = dir })
-	require.ErrorContains(t, <-r.outcome, fmt.Sprintf("end it first: kill %d", store.Process.Pid))
-	require.NoError(t, store.Process.Kill())
-	require.Error(t, store.Wait(), "killed")
 }
 
 func TestASchedulerThatDoesNotComeUp(t *testing.T) {

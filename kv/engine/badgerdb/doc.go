@@ -17,8 +17,7 @@
 //   - It reports a commit as successful although its log could not be written or synced. In particular, when
 //     commits run at the same time and the log is rotated, a sync can reach a closed file, and the commit is
 //     lost. The engine runs only one commit at a time, which prevents this race. Each commit carries a stamp
-//     that the engine reads back before it acknowledges the commit: a missing stamp poisons the engine. (With
-//     SHOAL_SHOW_BADGER_LOSS=1 a test shows that the library loses such commits.)
+//     that the engine reads back before it acknowledges the commit: a missing stamp poisons the engine.
 //   - It reads a damaged log up to the damage, and opens as if the log ended there. The engine therefore
 //     notes the last acknowledged stamp in a file beside the log (stamp.go), and Open rejects a database
 //     whose last stamp is older. A power cut may lose the newest notes, and the notes cannot reveal damage

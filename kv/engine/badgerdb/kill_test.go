@@ -1,20 +1,16 @@
-//go:build badger
+//go:build badger && e2e
 
 package badgerdb_test
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"os/signal"
-	"runtime"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 
-	"github.com/Connor1996/badger"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/engine"
@@ -81,63 +77,4 @@ func fullDiskChild(t *testing.T, dir string) {
 	require.ErrorAs(t, db.Sync(), &poisoned)
 	require.ErrorAs(t, db.Checkpoint(t.TempDir()+"/c"), &poisoned)
 	require.ErrorAs(t, db.Close(), &poisoned)
-}
-
-// Shows the library's own behaviour when commits run at the same time (measured): it loses some acknowledged
-// commits when the log is rotated between a write and its sync. The engine avoids this, and the loss does not
-// occur in every run, so the test runs only on request.
-func TestShowBadgerLoss(t *testing.T) {
-	if os.Getenv("SHOAL_SHOW_BADGER_LOSS") != "1" {
-		t.Log("SHOAL_SHOW_BADGER_LOSS=1 shows how the library alone loses acknowledged writes")
-		return
-	}
-	stop := make(chan struct{})
-	var burners sync.WaitGroup
-	defer burners.Wait()
-	defer close(stop)
-	for range 4 * runtime.GOMAXPROCS(0) { // the loss needs a goroutine that is scheduled late
-		burners.Go(func() {
-			for n := 0; ; n++ {
-				select {
-				case <-stop:
-					return
-				default:
-				}
-			}
-		})
-	}
-	for round := range 10 {
-		opts := badger.DefaultOptions
-		opts.Dir = t.TempDir()
-		opts.ValueDir, opts.ValueLogFileSize, opts.MaxCacheSize, opts.MaxTableSize = opts.Dir, 1<<20, 1<<20, 32<<20
-		opts.ValueLogMaxEntries = 50 // rotated very often
-		db, err := badger.Open(opts)
-		require.NoError(t, err)
-		const each, side = 100, 64
-		var wg sync.WaitGroup
-		for w := range side {
-			wg.Go(func() {
-				for n := range each {
-					txn := db.NewTransaction(true)
-					_ = txn.Set(fmt.Appendf(nil, "%d/%d", w, n), make([]byte, 1000))
-					if err := txn.Commit(); err != nil {
-						t.Error(err)
-					}
-				}
-			})
-		}
-		wg.Wait()
-		lost := 0
-		txn := db.NewTransaction(false)
-		for w := range side {
-			for n := range each {
-				if _, err := txn.Get(fmt.Appendf(nil, "%d/%d", w, n)); errors.Is(err, badger.ErrKeyNotFound) {
-					lost++
-				}
-			}
-		}
-		txn.Discard()
-		require.NoError(t, db.Close())
-		t.Logf("round %d: %d of %d acknowledged writes are lost", round, lost, each*side)
-	}
 }

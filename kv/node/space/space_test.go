@@ -129,9 +129,9 @@ func TestNoPlaceholderWithoutBlocks(t *testing.T) {
 func TestPlaceholderIsSpace(t *testing.T) {
 	d := Dir(t.TempDir())
 	require.Zero(t, d.Held())
-	if err := d.Hold(3 * mib); err != nil { // not every file system can allocate blocks
+	if err := d.Hold(3 * mib); err != nil {
 		require.Zero(t, d.Held())
-		return
+		t.Skipf("this file system cannot allocate blocks: %v", err)
 	}
 	require.Equal(t, uint64(3*mib), d.Held())
 	require.NoError(t, d.Hold(mib))

@@ -2,7 +2,6 @@ package segmentlog
 
 import (
 	"errors"
-	"flag"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -13,9 +12,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
-var cuts = flag.Int("cuts", 200, "how often TestCrashAnywhere and TestShutdownAnywhere cut the power")
+// cuts returns how often a test cuts the power.
+func cuts() int { return size.Pick(200, 1000) }
 
 // small returns options for a log whose first segment is one page.
 func small(fs FS) Options { return Options{Dir: "data/log", FS: fs, SegmentBytes: 128 << 10} }
@@ -129,7 +130,7 @@ func TestCrashAnywhere(t *testing.T) {
 	var moved, recycled uint64
 	var byRing int
 	withoutZeros := map[bool]int{}
-	for seed := range uint64(max(1, *cuts/50)) {
+	for seed := range uint64(max(1, cuts()/50)) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		fs, history := NewMemFS(), []model{{}} // at the last sync, and after each later write
 		for crash := range 50 {

@@ -78,7 +78,7 @@ func TestRingAlternatesWithDirectWrites(t *testing.T) {
 func TestRingFailures(t *testing.T) {
 	ring, dir := testRing(t), t.TempDir()
 	if ring == nil {
-		return
+		t.Skip("this system refuses io_uring")
 	}
 	open := func(name string, flag int) osFile {
 		f, err := os.OpenFile(name, flag, 0o600)

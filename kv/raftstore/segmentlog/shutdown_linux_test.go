@@ -1,4 +1,4 @@
-//go:build mounts
+//go:build e2e
 
 package segmentlog
 
@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 var mkfs = flag.String("mkfs", "mkfs.ext4", "command that creates the file system of TestShutdownAnywhere")
@@ -52,16 +53,18 @@ func shutDown(root *os.File) error {
 
 // A real file system is shut down while the log writes to it, with io_uring and without. Recovery finds
 // everything that was synced. The test does not lose the disk's own cache.
-// It needs root; make power-cuts runs it.
 func TestShutdownAnywhere(t *testing.T) {
-	require.NotNil(t, testRing(t), "this test needs io_uring")
+	size.OnlyFull(t)
+	if os.Geteuid() != 0 || testRing(t) == nil {
+		t.Skip("this test needs root and io_uring")
+	}
 	disk := image{t, filepath.Join(t.TempDir(), "image"), t.TempDir()}
 	require.NoError(t, os.WriteFile(disk.file, nil, 0o600))
 	require.NoError(t, os.Truncate(disk.file, 512<<20))
 	disk.run(*mkfs, "-q", disk.file)
 	t.Cleanup(func() { _ = unix.Unmount(disk.dir, unix.MNT_DETACH) }) // it is still mounted only after a failure
 	rng, history, synced := rand.New(rand.NewPCG(1, 1)), []model{{}}, 0
-	for cut := range *cuts {
+	for cut := range cuts() {
 		root := disk.mount()
 		l, err := Open(Options{Dir: filepath.Join(disk.dir, "log"), SegmentBytes: 4 << 20, IOUring: cut%4 > 0})
 		require.NoError(t, err, "cut %d", cut)
@@ -87,6 +90,6 @@ func TestShutdownAnywhere(t *testing.T) {
 		// The kernel releases the files of a closed ring a moment later.
 		require.Eventually(t, func() bool { return unix.Unmount(disk.dir, 0) == nil }, waitLimit, waitTick)
 	}
-	require.Greater(t, synced, *cuts)
-	t.Logf("%d cuts, %d synced writes", *cuts, synced)
+	require.Greater(t, synced, cuts())
+	t.Logf("%d cuts, %d synced writes", cuts(), synced)
 }

@@ -1,0 +1,73 @@
+#!/usr/bin/env bash
+# Runs a measurement of the manual: make measure NAME=loads FLAGS="--turns 5". Measure on an idle machine.
+#
+#   compare        Shoal beside etcd and Dragonboat: rewrites the first table and the chart of docs/benchmarks.md
+#   loads          more keys, larger values and many regions, beside etcd: rewrites their table
+#   growth         the cost of an operation by clients, values, regions and keys: rewrites its table
+#   large          10,000,000 keys of 1 KiB with 2 GiB of memory for each store; an hour, and 20 GB of disk
+#   soak           twelve runs of five minutes, which show whether a cluster slows down; needs FLAGS="--rate N"
+#   pieces         the Go benchmarks of each step of a request, for benchstat; FLAGS="-bench Router" selects some
+#   logstore       the raft log in segments beside the one in an engine
+#   replica        package replica beside hashicorp/raft and Dragonboat
+#   snapshot-rate  how fast a region's data moves from disk to disk
+#   spool-rate     writes through a spool, and the same transactions without one
+#
+# FLAGS are passed to the measuring program: `shoal bench compare` for the first four.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+name=${1:-}
+shift || true
+page=docs/benchmarks.md
+
+compare() { bin/shoal bench compare --turns 3 "$@"; }
+# other builds a program that has a module of its own.
+other() { (cd "test/$1" && GOFLAGS='' GOWORK=off go build -buildvcs=false -trimpath -o "../../bin/$1" .); }
+
+case $name in compare | loads | growth | large | soak) make -s build ;; esac
+case $name in
+compare)
+	other dragonboat
+	compare --rounds 1 --duration 2s -o json --peers shoal,etcd,dragonboat=bin/dragonboat "$@" >bin/raw.json
+	compare --rounds 1 --duration 2s -o json --workload txn "$@" >bin/txn.json
+	go run ./test/benchpage $page docs/benchmarks.svg bin/raw.json bin/txn.json
+	;;
+loads)
+	for load in "--keys 1000000" "--value-size 1024" "--value-size 16384 --keys 20000" "--regions 48"; do
+		# shellcheck disable=SC2086 # a load is several arguments
+		compare --clients 64 --rounds 2 --duration 4s -o json $load "$@"
+	done >bin/loads.json
+	go run ./test/benchpage -loads $page bin/loads.json
+	;;
+growth)
+	for point in "--clients 256,1,4,16,64,1024" "--clients 256 "{--value-size={1024,16384},--regions={8,48,500}} \
+		"--clients 256 --keys="{10000,1000000,10000000}; do
+		# shellcheck disable=SC2086 # a point is several arguments
+		compare --peers shoal --rounds 1 -o json $point "$@"
+	done >bin/growth.json
+	go run ./test/benchpage -growth $page bin/growth.json
+	;;
+large)
+	echo 'memory-usage-limit = "2GiB"' >bin/large.toml
+	compare --peers shoal --clients 64 --turns 1 --rounds 1 --duration 15m --keys 10000000 --value-size 1024 \
+		--kv.config bin/large.toml "$@"
+	;;
+soak)
+	[[ $* == *--rate* ]] || { echo 'Add FLAGS="--rate N", with 70 % of the highest rate of 256 clients.' >&2; exit 2; }
+	BENCH=$(for n in $(seq 12); do echo "raw --quiet --clients 256 --seed $n --duration 5m $*;"; done) tools/bench.sh
+	;;
+pieces)
+	go test -run '^$' -bench . -skip DestroyedRegions -benchmem -benchtime 200ms -count 6 "$@" ./raft ./rpc ./kv/keys \
+		./kv/{server,commands,request,test_raftstore} ./scheduler/cluster ./kv/raftstore/{.,logstore,machine,machine/apply,transport}
+	;;
+logstore) go run ./test/logbench "$@" ;;
+replica)
+	other replicabench
+	bin/replicabench "$@"
+	;;
+snapshot-rate) go test ./kv/node -run '^$' -bench SnapshotRate -benchtime 3x "$@" ;;
+spool-rate) go test -tags badger,e2e ./cmd/shoal -run '^$' -bench '^BenchmarkSpool$' -benchtime 1x "$@" ;;
+*)
+	sed -n '2,/^set /s/^# \{0,1\}//p' tools/measure.sh
+	[ -z "$name" ] || { echo "There is no measurement $name." >&2; exit 2; }
+	;;
+esac
