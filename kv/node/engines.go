@@ -67,10 +67,7 @@ func (n *Node) closeEngines() {
 }
 
 // hasData reports whether the directory holds a store's data.
-func hasData(dataDir string) bool {
-	_, err := os.Stat(filepath.Join(dataDir, stateDir))
-	return err == nil
-}
+func hasData(dataDir string) bool { return engineIn(filepath.Join(dataDir, stateDir)) != "" }
 
 // engineOpener opens the engine in a directory of the data directory.
 type engineOpener func(name string, cacheBytes int64, memTable config.Size) (engine.Engine, error)
@@ -175,15 +172,18 @@ func sameEngine(dataDir, name, made string) error {
 // engineOfData returns the name of the engine that created the data files, or an empty string if there are
 // none.
 func engineOfData(dataDir string) string {
-	for _, dir := range []string{stateDir, logDir} {
-		entries, _ := os.ReadDir(filepath.Join(dataDir, dir)) // the engine reports what cannot be read
-		for _, e := range entries {
-			switch name := e.Name(); {
-			case strings.HasPrefix(name, "MANIFEST-"), strings.HasPrefix(name, "marker.manifest."):
-				return config.EnginePebble
-			case name == "MANIFEST", strings.HasSuffix(name, ".vlog"):
-				return config.EngineBadger
-			}
+	return cmp.Or(engineIn(filepath.Join(dataDir, stateDir)), engineIn(filepath.Join(dataDir, logDir)))
+}
+
+// engineIn is engineOfData for the directory of one engine.
+func engineIn(dir string) string {
+	entries, _ := os.ReadDir(dir) // the engine reports what cannot be read
+	for _, e := range entries {
+		switch name := e.Name(); {
+		case strings.HasPrefix(name, "MANIFEST-"), strings.HasPrefix(name, "marker.manifest."):
+			return config.EnginePebble
+		case name == "MANIFEST", strings.HasSuffix(name, ".vlog"):
+			return config.EngineBadger
 		}
 	}
 	return ""

@@ -13,7 +13,10 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/kv/config"
+	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
+	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/raftstore"
+	"github.com/shoal-kv/shoal/kv/raftstore/datadir"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/segmentlog"
 	"github.com/shoal-kv/shoal/proto/feature"
@@ -26,24 +29,33 @@ type newCluster struct{ ControlPlane }
 func (newCluster) ClusterID() uint64                       { return 1 }
 func (newCluster) AllocID(context.Context) (uint64, error) { return 7, nil }
 
+// unopened returns a store with this directory, which has the scheduler's answer.
+func unopened(dir string, told *registration.Cluster) *Node {
+	cfg := config.Default()
+	cfg.Storage.DataDir = dir
+	n := &Node{cfg: cfg, logger: zap.NewNop()}
+	n.reserve = n.newReserve()
+	n.cluster.Store(told)
+	return n
+}
+
+// started performs the steps of a start that concern the raft log.
+func started(t *testing.T, dir string, told *registration.Cluster) *Node {
+	n := unopened(dir, told)
+	require.NoError(t, n.openEngines())
+	_, err := n.directory().Identity(t.Context(), newCluster{}, kvrpcpb.APIVersion_V1)
+	require.NoError(t, err)
+	require.NoError(t, n.begin())
+	disk := &raftstore.Disk{RaftLog: n.raftLog, Data: n.dataEngine}
+	require.NoError(t, n.moveLog(disk))
+	require.Same(t, n.raftLog, disk.RaftLog)
+	return n
+}
+
 // A store moves its raft log at the first start after the upgrade was finished, and continues with all of it.
 func TestRaftLogMovesAfterTheUpgrade(t *testing.T) {
 	dir := t.TempDir()
-	start := func(told *registration.Cluster) *Node {
-		cfg := config.Default()
-		cfg.Storage.DataDir = dir
-		n := &Node{cfg: cfg, logger: zap.NewNop()}
-		n.reserve = n.newReserve()
-		n.cluster.Store(told)
-		require.NoError(t, n.openEngines())
-		_, err := n.directory().Identity(t.Context(), newCluster{}, kvrpcpb.APIVersion_V1)
-		require.NoError(t, err)
-		require.NoError(t, n.begin())
-		disk := &raftstore.Disk{RaftLog: n.raftLog, Data: n.dataEngine}
-		require.NoError(t, n.moveLog(disk))
-		require.Same(t, n.raftLog, disk.RaftLog)
-		return n
-	}
+	start := func(told *registration.Cluster) *Node { return started(t, dir, told) }
 	inSegments := func(n *Node) bool {
 		_, ok := n.raftLog.(*segmentlog.Log)
 		_, err := os.Stat(filepath.Join(dir, logDir))
@@ -67,7 +79,9 @@ func TestRaftLogMovesAfterTheUpgrade(t *testing.T) {
 	after.closeEngines()
 
 	// An earlier build may have left an engine, before it found that it cannot read the data.
-	require.NoError(t, os.MkdirAll(filepath.Join(dir, logDir, "old"), 0o755))
+	left, err := pebbledb.Open(pebbledb.Options{Dir: filepath.Join(dir, logDir)})
+	require.NoError(t, err)
+	require.NoError(t, left.Close())
 	again := start(nil)
 	require.True(t, inSegments(again))
 	entries, err := again.raftLog.Entries(1, 6, 7, 0)
@@ -77,4 +91,102 @@ func TestRaftLogMovesAfterTheUpgrade(t *testing.T) {
 	require.Len(t, self.Starts, 3)
 	require.EqualValues(t, 1, self.Progress)
 	again.closeEngines()
+}
+
+var (
+	unfinished = &registration.Cluster{Known: feature.Segments.Level, Finished: feature.Segments.Level - 1}
+	finished   = &registration.Cluster{Known: feature.Segments.Level, Finished: feature.Segments.Level}
+)
+
+// withOneEntry creates a store whose raft log is in an engine.
+func withOneEntry(t *testing.T, dir string) {
+	n := started(t, dir, unfinished)
+	require.NoError(t, n.raftLog.Write([]logstore.Update{{
+		RegionID: 1, Entries: []eraftpb.Entry{{Index: 6, Term: 5}}, State: &raft_serverpb.RaftLocalState{LastIndex: 6},
+	}}))
+	n.closeEngines()
+}
+
+// requireOneEntry starts that store, and reports whether its log is in segments.
+func requireOneEntry(t *testing.T, dir string) (inSegments bool) {
+	n := started(t, dir, finished)
+	defer n.closeEngines()
+	entries, err := n.raftLog.Entries(1, 6, 7, 0)
+	require.NoError(t, err)
+	require.Len(t, entries, 1)
+	return n.raftEngine == nil
+}
+
+// The directories of a store may exist before it, be links, and have other files, as mount points do.
+func TestDirectoriesOfTheAdministrator(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		link   bool
+		others []string
+	}{
+		{name: "empty"},
+		{name: "other files", others: []string{"lost+found", "notes.log"}},
+		{name: "empty links", link: true},
+		{name: "links with other files", link: true, others: []string{"lost+found"}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			dir := t.TempDir()
+			var kept []string
+			for _, name := range []string{stateDir, logDir, segmentDir} {
+				path := filepath.Join(dir, name)
+				if c.link {
+					require.NoError(t, os.Symlink(t.TempDir(), path))
+					kept = append(kept, path)
+				}
+				require.NoError(t, os.MkdirAll(path, 0o755))
+				for _, other := range c.others {
+					kept = append(kept, filepath.Join(path, other))
+					require.NoError(t, os.Mkdir(filepath.Join(path, other), 0o755))
+				}
+			}
+			require.False(t, hasData(dir))
+			withOneEntry(t, dir)
+			for range 2 {
+				require.True(t, requireOneEntry(t, dir))
+			}
+			for _, path := range kept {
+				_, err := os.Stat(path)
+				require.NoError(t, err)
+			}
+			left, _ := os.ReadDir(filepath.Join(dir, logDir))
+			require.Len(t, left, len(c.others), "the old log is deleted")
+		})
+	}
+}
+
+func TestBothRaftLogsInOneDirectory(t *testing.T) {
+	dir := t.TempDir()
+	withOneEntry(t, dir)
+	require.NoError(t, os.Symlink(logDir, filepath.Join(dir, segmentDir)))
+	for range 2 {
+		require.False(t, requireOneEntry(t, dir))
+	}
+}
+
+// Segments that are not the store's log never replace the log that it has.
+func TestForeignSegmentsDeleteNothing(t *testing.T) {
+	ident, err := (&raft_serverpb.StoreIdent{ClusterId: 1, StoreId: 8}).Marshal()
+	require.NoError(t, err)
+	for refusal, key := range map[string][]byte{"belongs to no store": {1}, "mixed up": keys.StoreIdent()} {
+		dir := t.TempDir()
+		withOneEntry(t, dir)
+		foreign, err := segmentlog.Open(segmentlog.Options{Dir: filepath.Join(dir, segmentDir)})
+		require.NoError(t, err)
+		require.NoError(t, foreign.PutRecord(key, append([]byte{datadir.FormatVersion}, ident...)))
+		require.NoError(t, foreign.Close())
+
+		n := unopened(dir, finished)
+		if err = n.openEngines(); err == nil {
+			_, err = n.directory().Identity(t.Context(), newCluster{}, kvrpcpb.APIVersion_V1)
+		}
+		n.closeEngines()
+		require.ErrorContains(t, err, refusal)
+		require.NoError(t, os.RemoveAll(filepath.Join(dir, segmentDir)))
+		require.True(t, requireOneEntry(t, dir))
+	}
 }

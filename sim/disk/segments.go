@@ -28,7 +28,7 @@ func newSegments(trace *world.Trace) segments {
 
 // options make segments so small that they change often.
 func (s *segments) options() segmentlog.Options {
-	return segmentlog.Options{Dir: "raft-log", FS: s.fs, SegmentBytes: 128 << 10, InCaller: true}
+	return segmentlog.Options{Dir: "raft-log", FS: s.fs, SegmentBytes: 128 << 10, InCaller: true, Salt: 1}
 }
 
 // InSegments reports whether the raft log is in segments.

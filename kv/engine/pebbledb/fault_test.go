@@ -137,7 +137,9 @@ func testFailurePoisons(t *testing.T, f *fault) {
 	require.ErrorIs(t, db.Close(), errDisk)
 	require.EqualValues(t, 1, fatal.Load())
 
-	for state, fs := range map[string]vfs.FS{"as written": fs, "power cut": fs.CrashClone(vfs.CrashCloneCfg{})} {
+	cut := fs.CrashClone(vfs.CrashCloneCfg{})
+	requireFoundIsDurable(t, fs, &tried)
+	for state, fs := range map[string]vfs.FS{"as written": fs, "power cut": cut} {
 		db, err := pebbledb.Open(small(fs))
 		require.NoError(t, err, state)
 		tried.Range(func(k, acked any) bool {
@@ -150,6 +152,22 @@ func testFailurePoisons(t *testing.T, f *fault) {
 		require.False(t, has(t, db, "99-1000"), "written after the failure")
 		require.NoError(t, db.Close())
 	}
+}
+
+// requireFoundIsDurable opens an engine whose page cache has bytes that the disk failed to write. Nothing
+// syncs their files again, so the engine must write what it finds in them to other files.
+func requireFoundIsDurable(t *testing.T, fs *vfs.MemFS, tried *sync.Map) {
+	db, err := pebbledb.Open(small(fs))
+	require.NoError(t, err)
+	require.NoError(t, put(db, true, "after the restart"))
+	booted, err := pebbledb.Open(small(fs.CrashClone(vfs.CrashCloneCfg{})))
+	require.NoError(t, err)
+	require.True(t, has(t, booted, "after the restart"))
+	tried.Range(func(k, _ any) bool {
+		require.Equal(t, has(t, db, k.(string)), has(t, booted, k.(string)), k)
+		return true
+	})
+	require.NoError(t, errors.Join(db.Close(), booted.Close()))
 }
 
 // If the disk fails while the engine is being opened, Open returns an error, without other effects.

@@ -127,6 +127,26 @@ func requireWhole(t *testing.T, disk vfs.FS, want model, note any) (converted bo
 // S22: a power failure or a full disk at any change during the conversion leaves one whole log.
 func TestConvert(t *testing.T) {
 	disk, want := convertible(t)
+	testConvert(t, disk, want)
+}
+
+// The same holds for a directory that exists, such as a mount point. Its other files stay.
+func TestConvertIntoAMountPoint(t *testing.T) {
+	disk, want := convertible(t)
+	require.NoError(t, pebbleFS{disk}.MakeDir("/data/raft-log"))
+	require.NoError(t, pebbleFS{disk}.MakeDir("/data/raft-log/lost+found"))
+	testConvert(t, disk, want)
+}
+
+func testConvert(t *testing.T, disk *vfs.MemFS, want model) {
+	names := func(disk vfs.FS) []string {
+		data, err := pebbleFS{disk}.List("/data")
+		require.NoError(t, err)
+		log, err := pebbleFS{disk}.List("/data/raft-log")
+		require.NoError(t, err)
+		return append(data, log...)
+	}
+	before := names(disk)
 	convert := func(from vfs.FS, to FS) error {
 		db, err := pebbledb.Open(pebbledb.Options{Dir: "/data/raft", FS: from})
 		require.NoError(t, err)
@@ -154,7 +174,11 @@ func TestConvert(t *testing.T) {
 		}
 		if requireWhole(t, cut.after, want, cuts) {
 			converted++
+		} else if cuts%8 == 0 { // the next start tries again
+			require.NoError(t, convert(cut.after, pebbleFS{cut.after}))
+			require.True(t, requireWhole(t, cut.after, want, cuts))
 		}
+		require.Equal(t, slices.Contains(before, "lost+found"), slices.Contains(names(cut.after), "lost+found"))
 	}
 	require.Greater(t, cuts, 30)
 	require.Positive(t, converted)
@@ -168,8 +192,6 @@ func TestConvert(t *testing.T) {
 			break
 		}
 		require.True(t, files.IsFull(err), "%v", err)
-		names, err := pebbleFS{after}.List("/data")
-		require.NoError(t, err)
-		require.Equal(t, []string{"raft"}, names, "nothing remains")
+		require.Equal(t, before, names(after), "nothing remains")
 	}
 }

@@ -26,10 +26,14 @@ import (
 //	reset      removes all entries
 //	destroy    removes all entries and the state
 //	record     length, key, length, value; its region is 0
+//
+// The first operation is a stamp: a move of no entries, which release ec1f7673 does not write, and ignores.
+// Its region is the log's salt, and its first index the number of the last batch that was durable by then.
 const (
 	headerSize   = 32
 	checksumSize = 4
 	pageSize     = 4096
+	maxStampSize = 2 + 2*binary.MaxVarintLen64
 )
 
 type opKind byte
@@ -54,8 +58,21 @@ type header struct {
 	seq, number, oldest uint64
 }
 
-// begin empties a batch and leaves room for the header.
-func begin(b []byte) []byte { return append(b[:0], zeros[:headerSize]...) }
+// stamp shows whether a bad batch before this one is damaged. A valid batch alone does not: of several
+// batches that share one sync, a crash may keep the later ones and lose the first.
+type stamp struct {
+	// salt is a random number that all batches of a log share. Without it, a client could store a value that
+	// looks like a batch, and recovery would take the value for a sign of damage.
+	salt   uint64
+	synced uint64
+}
+
+// begin starts a batch with room for the header, and with the stamp.
+func (l *Log) begin() {
+	l.batch = append(l.batch[:0], zeros[:headerSize]...)
+	l.op(opMove, l.stamp.salt, l.stamp.synced, 0)
+	l.begun = len(l.batch)
+}
 
 // seal writes the header.
 func seal(b []byte, h header) {
@@ -191,6 +208,18 @@ func (o *operations) number() uint64 {
 	}
 	o.at += size
 	return n
+}
+
+// stamp reads the stamp at the beginning of a batch's operations; it is zero if there is none.
+func (o *operations) stamp() (s stamp) {
+	if rest := *o; rest.more() && rest.kind() == opMove {
+		s.salt, s.synced = rest.number(), rest.number()
+		if rest.number() == 0 && !rest.bad {
+			*o = rest
+			return s
+		}
+	}
+	return stamp{}
 }
 
 // bytes returns the next n bytes and their position.

@@ -11,7 +11,8 @@ import (
 // A log with any operations in its batches, or any bytes after them, opens or returns an error.
 func FuzzOpen(f *testing.F) {
 	l := new(Log)
-	l.batch = begin(nil)
+	l.stamp = stamp{salt: 1, synced: 1}
+	l.begin()
 	u := entry(7, true)[0]
 	u.Entries[0].Data, u.State, u.CompactTo = []byte("x"), state(7), 3
 	require.NoError(f, l.addUpdate(&u))
@@ -28,7 +29,7 @@ func FuzzOpen(f *testing.F) {
 		fs := NewMemFS()
 		file, err := fs.Open("data/log/000000000001.seg")
 		require.NoError(t, err)
-		batch := append(begin(nil), ops...)
+		batch := append(make([]byte, headerSize), ops...)
 		seal(batch, header{seq: 1, number: 1, oldest: 1})
 		_, err = file.WriteAt(append(batch, rest...), 0)
 		require.NoError(t, err)

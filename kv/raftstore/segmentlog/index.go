@@ -39,17 +39,21 @@ func newIndex() index {
 	return index{groups: make(map[uint64]*group), records: make(map[string]*record)}
 }
 
-const (
-	// overhead is the approximate size of what a batch contains for each live entry or state besides its bytes.
-	overhead = 32
-	// maxGap limits the number of missing entries within a group. There are some during recovery, until the
-	// moved ones are read. More than that many are a sign of damage, and would need too much memory.
-	maxGap = 1 << 21
-)
+// overhead is the approximate size of what a batch contains for each live entry or state besides its bytes.
+const overhead = 32
+
+// maxGap limits the number of missing entries within a group, for a batch in this segment. Recovery has such
+// gaps until it has read the moved entries, and a gap may be as long as the group's log. The limit is above
+// the number of entries that all segments so far can have held: a longer gap is malformed, and would only
+// exhaust the memory.
+func (s *segments) maxGap(seg *segment) uint64 {
+	return seg.seq * uint64(max(s.opts.SegmentBytes, 1<<21))
+}
 
 // take applies the operations of a batch at offset at in seg. Recovery and Write both use it.
 func (x *index) take(s *segments, seg *segment, at int64, ops []byte) error {
 	o := operations{ops: ops}
+	o.stamp()
 	base := uint32(at) + headerSize
 	for o.more() {
 		kind, region := o.kind(), o.number()
@@ -75,7 +79,7 @@ func (x *index) take(s *segments, seg *segment, at int64, ops []byte) error {
 			}
 			for i := uint64(0); i < n && !o.bad; i++ {
 				b, from, checksum := o.entry()
-				if o.bad || !g.mayHave(first+i) {
+				if o.bad || !g.mayHave(first+i, s.maxGap(seg)) {
 					o.bad = true
 					break
 				}
@@ -139,7 +143,7 @@ func (x *index) drop(s *segments, g *group, p place) {
 }
 
 // mayHave reports whether an entry with this index is near enough to the others.
-func (g *group) mayHave(i uint64) bool {
+func (g *group) mayHave(i, maxGap uint64) bool {
 	return len(g.entries) == 0 || i+maxGap >= g.first && i <= g.first+uint64(len(g.entries))+maxGap
 }
 

@@ -18,9 +18,9 @@
 // a batch that does not need it is durable.
 //
 // Recovery finds the newest segment, reads from its last batch which segment is the oldest, and applies all
-// batches between, in order. The log ends at the first incomplete batch. S22: another file has the number of
-// the last synced batch, so that recovery can distinguish damage from a torn tail. New batches are written to
-// a new segment, never after a torn batch.
+// batches between, in order. The log ends at the first incomplete batch. S22: that batch is damaged, and no
+// torn tail, if a batch behind it or a file of its own shows that it was synced (damage.go). New batches are
+// written to a new segment, never after a torn batch.
 //
 // The records of the data directory (its identity, its starts, the kind of data and the safe point) are in
 // the same batches. So a store that has lost its log has lost its identity too, and does not start without
@@ -29,7 +29,9 @@
 package segmentlog
 
 import (
+	"cmp"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 
@@ -54,6 +56,8 @@ type Options struct {
 	IOUring bool
 	// MakeRoom, if not nil, is called when the disk is full. It frees space and reports whether there is some.
 	MakeRoom func() bool
+	// Salt, if not 0, replaces the random salt of a new log, so that a simulation writes the same bytes again.
+	Salt uint32
 	// Logger may be nil.
 	Logger *zap.Logger
 }
@@ -74,6 +78,8 @@ type Log struct {
 
 	writing sync.Mutex // held by Write, PutRecord and Sync
 	batch   []byte
+	begun   int   // size of the batch without updates
+	stamp   stamp // for the next batch
 	// proposed is the size of the last batch's updates, as an estimate for the next one.
 	proposed int
 	number   uint64 // number of the last batch
@@ -111,7 +117,9 @@ func Open(opts Options) (*Log, error) {
 		_ = segments.close()
 		return nil, errors.Annotatef(err, "open the raft log in %s", opts.Dir)
 	}
+	l.stamp = stamp{salt: cmp.Or(l.stamp.salt, uint64(opts.Salt), uint64(rand.Uint32()|1<<31)), synced: l.number}
 	if opts.IOUring {
+		opts.Logger.Info("the raft log tries io_uring: if a seccomp filter kills the process now, set raftstore.io-uring = false")
 		if segments.ring, err = openRing(); err != nil {
 			opts.Logger.Info("io_uring is not available, so writes take more CPU time", zap.String("reason", err.Error()))
 		}
@@ -127,6 +135,7 @@ func (l *Log) Close() error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	if l.fault == nil {
+		err = l.segments.note.sync()
 		l.fault = errors.New("the raft log is closed")
 	}
 	if e := l.segments.close(); err == nil {
@@ -148,6 +157,7 @@ func (l *Log) Sync() error {
 
 func (l *Log) sync() {
 	l.fault = errors.Annotate(l.segments.sync(l.number, l.index.bytes), "sync the raft log")
+	l.stamp.synced = l.number // after a failure there is no next batch
 }
 
 // Write implements logstore.Log.
@@ -187,14 +197,14 @@ func (l *Log) PutRecord(key, value []byte) error {
 	if l.fault != nil {
 		return l.fault
 	}
-	l.batch = begin(l.batch)
+	l.begin()
 	l.addRecord(key, value)
 	return l.commit(true)
 }
 
 // commit writes the encoded batch, and syncs it if necessary.
 func (l *Log) commit(sync bool) error {
-	if len(l.batch) > headerSize {
+	if len(l.batch) > l.begun {
 		l.fault = errors.Annotate(l.append(sync), "write the raft log")
 	}
 	if l.fault == nil && sync {
@@ -209,7 +219,7 @@ func (l *Log) commit(sync bool) error {
 
 // encode fills the batch. After an *UpdateError it is empty.
 func (l *Log) encode(updates []logstore.Update) error {
-	l.batch = begin(l.batch)
+	l.begin()
 	if l.fault = l.addMoves(2*l.proposed + l.segments.leastMoved()); l.fault != nil {
 		return l.fault
 	}
@@ -217,7 +227,7 @@ func (l *Log) encode(updates []logstore.Update) error {
 	for i := range updates {
 		if err := l.addUpdate(&updates[i]); err != nil {
 			l.collect.regions = nil // the moves were not written
-			l.batch = begin(l.batch)
+			l.begin()
 			return err
 		}
 	}

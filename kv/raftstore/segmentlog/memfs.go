@@ -89,6 +89,15 @@ func (d *MemFS) Crash(keep func(n int) int) {
 	d.failWrite, d.failSync = nil, nil
 }
 
+// Exit is the end of a process whose machine continues: open files fail from now on, and the page cache
+// keeps what was written. Exit ends the failures of writes and syncs.
+func (d *MemFS) Exit() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.crashes++
+	d.failWrite, d.failSync = nil, nil
+}
+
 // crash returns the file after a crash that kept none, all, or some of its unsynced sectors.
 func (f *memFile) crash(keep func(n int) int) *memFile {
 	after := slices.Clone(f.synced)
@@ -122,7 +131,8 @@ func (d *MemFS) FailWrites(err error) {
 	d.failWrite = err
 }
 
-// FailSyncs makes all syncs fail with err, or succeed again if err is nil.
+// FailSyncs makes all syncs fail with err, or succeed again if err is nil. As on Linux, reads still return
+// the bytes of a failed sync, and no later sync writes them.
 func (d *MemFS) FailSyncs(err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -279,6 +289,7 @@ func (h *memHandle) WriteAt(p []byte, at int64) (n int, err error) {
 func (h *memHandle) Sync() error {
 	return h.do(func(f *memFile) error {
 		if h.fs.failSync != nil {
+			f.dirty = f.dirty[:0]
 			return h.fs.failSync
 		}
 		for _, r := range f.dirty {

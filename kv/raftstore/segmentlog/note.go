@@ -9,8 +9,9 @@ import (
 
 const noteName = "SYNCED"
 
-// noteFile holds the number of the last batch that is known to be durable. The file itself is not synced:
-// after a power failure it may be old, but never wrong.
+// noteFile holds the number of the last batch that is known to be durable. The file itself is synced only
+// with the first sync of each segment, and by Close. After a power failure it may be old, but it is never
+// wrong, and it shows if the newest segment is missing.
 type noteFile struct {
 	file File
 }
@@ -29,6 +30,8 @@ func (n *noteFile) write(number uint64) error {
 	_, err := n.file.WriteAt(b[:], 0)
 	return errors.Trace(err)
 }
+
+func (n *noteFile) sync() error { return errors.Annotatef(n.file.Sync(), "sync %s", noteName) }
 
 // read returns 0 if there is no valid note.
 func (n *noteFile) read() uint64 {

@@ -1,40 +1,39 @@
 package segmentlog
 
 import (
+	"cmp"
 	stderrors "errors"
-	"fmt"
-	"hash/crc32"
 	"io"
 	"slices"
 
 	"github.com/pingcap/errors"
-
-	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 )
 
 // recover finds the live segments, applies their batches to the index, and deletes the other segments.
 func (l *Log) recover() error {
 	s := l.segments
-	if err := s.findLive(); err != nil {
+	broken, err := s.findLive()
+	if err != nil {
 		return err
 	}
 	var data []byte
+	noted, unsure := s.note.read(), int64(0)
 	for i, seg := range s.live {
 		data = extend(data[:0], int(seg.size))
 		if err := seg.readAt(data, 0); err != nil {
 			return err
 		}
-		if err := l.replay(i, data); err != nil {
+		if unsure, err = l.replay(i, data, noted); err != nil {
 			return err
 		}
 	}
-	if l.number < s.note.read() {
-		return s.shortened()
+	if err := l.checkEnd(noted, broken); err != nil {
+		return err
 	}
 	s.sealed = true
-	if n := len(s.live); n > 0 { // a killed process may have left writes that are not on disk
+	if n := len(s.live); n > 0 {
 		s.target = max(s.target, min(s.live[n-1].size, s.opts.SegmentBytes))
-		if err := s.syncSegment(s.live[n-1]); err != nil {
+		if err := s.rewrite(s.live[n-1], data, unsure); err != nil {
 			return err
 		}
 	}
@@ -45,41 +44,57 @@ func (l *Log) recover() error {
 	return nil
 }
 
+// rewrite makes the batches of the newest segment, whose content is data, durable from an offset on. A sync
+// alone is not enough: if the disk failed to write them, the page cache may still have them, marked clean.
+// The log would continue behind batches that are gone after the next boot.
+func (s *segments) rewrite(seg *segment, data []byte, from int64) error {
+	if from < seg.end {
+		to := min((seg.end+pageSize-1)/pageSize*pageSize, seg.size)
+		if err := s.writeAt(seg, data[from:to], from); err != nil {
+			return errors.Annotatef(err, "write %s", seg.name)
+		}
+	}
+	return s.syncSegment(seg)
+}
+
 // replay applies a segment's batches up to the first incomplete one. The first batch of the next segment
-// shows whether any is missing.
-func (l *Log) replay(i int, data []byte) error {
+// shows whether any is missing. It returns the offset behind the batches up to the noted one.
+func (l *Log) replay(i int, data []byte, noted uint64) (unsure int64, _ error) {
 	s, seg := l.segments, l.segments.live[i]
 	for {
 		h, ops, ok := unseal(data[seg.end:])
 		if !ok || h.seq != seg.seq {
-			return nil
+			return unsure, nil
 		}
 		if h.number != l.number+1 && i > 0 { // a segment is synced before the next one begins
-			return s.live[i-1].damage(s.live[i-1].end)
+			return 0, s.live[i-1].damage(s.live[i-1].end)
 		}
 		if err := l.index.take(s, seg, seg.end, ops); err != nil {
-			return errors.Annotatef(err, "%s, batch %d", seg.name, h.number)
+			return 0, errors.Annotatef(err, "%s, batch %d", seg.name, h.number)
 		}
-		l.number = h.number
-		seg.end += h.size()
+		l.number, l.stamp.salt = h.number, cmp.Or((&operations{ops: ops}).stamp().salt, l.stamp.salt)
+		if seg.end += h.size(); h.number <= noted {
+			unsure = seg.end
+		}
 	}
 }
 
 // findLive creates the list of live segments from the idle ones: from the oldest segment that the newest
-// batch needs, to the one that contains this batch.
-func (s *segments) findLive() error {
+// batch needs, to the one that contains this batch. It returns the files without a valid first batch.
+func (s *segments) findLive() (broken []*segment, _ error) {
 	bySeq := map[uint64]*segment{}
 	var newest *segment
 	for _, seg := range s.idle {
 		h, ok, err := seg.first()
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if seg.seq = h.seq; !ok {
+			broken = append(broken, seg)
 			continue
 		}
 		if bySeq[seg.seq] != nil {
-			return errors.Errorf("the log is damaged: %s and %s have the same number", seg.name, bySeq[seg.seq].name)
+			return nil, errors.Errorf("the log is damaged: %s and %s have the same number", seg.name, bySeq[seg.seq].name)
 		}
 		bySeq[seg.seq] = seg
 		if newest == nil || newest.seq < seg.seq {
@@ -87,22 +102,22 @@ func (s *segments) findLive() error {
 		}
 	}
 	if newest == nil {
-		return nil
+		return broken, nil
 	}
 	data := make([]byte, newest.size)
 	if err := newest.readAt(data, 0); err != nil {
-		return err
+		return nil, err
 	}
 	last := lastBatch(newest, data)
 	s.named = last.oldest
 	for seq := last.oldest; seq <= newest.seq; seq++ {
 		if bySeq[seq] == nil {
-			return s.missing(seq)
+			return nil, s.missing(seq)
 		}
 		s.live = append(s.live, bySeq[seq])
 	}
 	s.idle = slices.DeleteFunc(s.idle, func(seg *segment) bool { return slices.Contains(s.live, seg) })
-	return nil
+	return broken, nil
 }
 
 // lastBatch returns the header of the last complete batch.
@@ -142,78 +157,4 @@ func (seg *segment) readAt(b []byte, at int64) error {
 		return errors.Annotatef(err, "read %s", seg.name)
 	}
 	return nil
-}
-
-// missing returns the error for a segment that the log needs, and whose first batch is damaged or lost.
-func (s *segments) missing(seq uint64) error {
-	for _, seg := range s.idle {
-		if seg.seq == seq {
-			return seg.damage(0)
-		}
-	}
-	return errors.Errorf("the log is damaged: segment %d is missing", seq)
-}
-
-// shortened returns the error for a log that ends before the last synced batch. The first damaged batch is
-// the first one of a further segment, or at the end of the last live one.
-func (s *segments) shortened() error {
-	if len(s.live) == 0 {
-		return s.missing(1)
-	}
-	last := s.live[len(s.live)-1]
-	for _, seg := range s.idle {
-		if seg.seq == last.seq+1 {
-			return seg.damage(0)
-		}
-	}
-	return last.damage(last.end)
-}
-
-// damage returns the error for the batch at this offset, which was synced and is damaged.
-func (seg *segment) damage(at int64) error {
-	data := make([]byte, seg.size-at)
-	if err := seg.readAt(data, at); err != nil {
-		return err
-	}
-	region, index := suspect(data)
-	return &logstore.CorruptError{
-		RegionID: region, Index: index,
-		Reason: fmt.Sprintf("%s is damaged in the batch at %d, which was synced", seg.name, at),
-	}
-}
-
-// suspect returns the region and the index of the first entry in a damaged batch that cannot be decoded or
-// whose checksum does not fit. If there is none, it returns those of the first operation.
-func suspect(data []byte) (region, index uint64) {
-	h, ok := readHeader(data)
-	if !ok {
-		return 0, 0
-	}
-	o := operations{ops: data[headerSize:min(h.size(), int64(len(data)))]}
-	for first := true; o.more(); first = false {
-		kind, id, at := o.kind(), o.number(), uint64(0)
-		switch kind {
-		case opState:
-			o.bytes(o.number())
-		case opAppend, opMove:
-			at = o.number()
-			for i := range o.number() {
-				if b, _, checksum := o.entry(); o.bad || crc32.Checksum(b, castagnoli) != checksum {
-					return id, at + i
-				}
-			}
-		case opCompact:
-			o.number()
-		case opReset, opDestroy:
-		case opRecord:
-			o.bytes(o.number())
-			o.bytes(o.number())
-		default:
-			return region, index
-		}
-		if first {
-			region, index = id, at
-		}
-	}
-	return region, index
 }

@@ -202,9 +202,9 @@ func (r *ring) run(first, second sqe) (results [ringRequests]int32, err error) {
 	tail, size := *r.sqTail, uint32(len(r.sq))
 	r.sq[tail%size], r.sq[(tail+1)%size] = first, second
 	atomic.StoreUint32(r.sqTail, tail+ringRequests)
-	_, _, _ = unix.RawSyscall6(unix.SYS_IO_URING_ENTER, r.fd, ringRequests, 0, 0, 0, 0)
+	_, _, errno := unix.RawSyscall6(unix.SYS_IO_URING_ENTER, r.fd, ringRequests, 0, 0, 0, 0)
 
-	// Each request that the kernel has taken gets a completion. If the call failed, the others are cancelled.
+	// Each request that the kernel has taken gets a completion. The others fail like the call, or are cancelled.
 	taken := atomic.LoadUint32(r.sqHead) - tail
 	atomic.StoreUint32(r.sqTail, tail+taken)
 	head := *r.cqHead
@@ -213,7 +213,7 @@ func (r *ring) run(first, second sqe) (results [ringRequests]int32, err error) {
 		return results, errors.Annotate(err, "wait for io_uring")
 	}
 	for i := range results {
-		results[i] = -int32(unix.ECANCELED)
+		results[i] = -int32(cmp.Or(errno, unix.ECANCELED))
 	}
 	for ; head != r.awaited; head++ {
 		c := &r.cq[head%uint32(len(r.cq))]

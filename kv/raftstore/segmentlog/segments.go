@@ -29,11 +29,12 @@ type segment struct {
 
 // segments has the files, and the note of the last durable batch.
 type segments struct {
-	opts   Options
-	next   atomic.Uint64 // number for the next file name
-	note   noteFile
-	dirty  bool // there are writes since the last sync
-	sealed bool // the newest segment is full, because recovery found it
+	opts    Options
+	next    atomic.Uint64 // number for the next file name
+	note    noteFile
+	dirty   bool // there are writes since the last sync
+	noteDue bool // the next sync is the first one of a segment, and includes the note
+	sealed  bool // the newest segment is full, because recovery found it
 	// ring is nil without io_uring. synced is true if the ring has already made the last batch durable.
 	ring   durableWriter
 	synced bool
@@ -56,6 +57,13 @@ type segments struct {
 
 const suffix = ".seg"
 
+// segmentNumber returns the number in a file's name; false if the file is no segment.
+func segmentNumber(name string) (uint64, bool) {
+	digits, ok := strings.CutSuffix(name, suffix)
+	number, err := strconv.ParseUint(digits, 10, 64)
+	return number, ok && err == nil
+}
+
 func (s *segments) path(name string) string { return path.Join(s.opts.Dir, name) }
 
 // openSegments creates or lists the directory. All segments are idle until recovery finds the live ones.
@@ -77,9 +85,9 @@ func openSegments(opts Options) (_ *segments, err error) {
 		return nil, errors.Trace(err)
 	}
 	for _, name := range names {
-		number, err := strconv.ParseUint(strings.TrimSuffix(name, suffix), 10, 64)
-		if err != nil || !strings.HasSuffix(name, suffix) {
-			continue // not a segment
+		number, ok := segmentNumber(name)
+		if !ok {
+			continue
 		}
 		s.next.Store(max(s.next.Load(), number+1))
 		seg := &segment{name: name}
@@ -132,6 +140,7 @@ func (s *segments) following(n, live int64) (*segment, error) {
 		return nil, err
 	}
 	seg.seq, seg.end, seg.life, s.batches = seq, 0, 0, 0
+	s.noteDue = true
 	return seg, nil
 }
 
@@ -142,7 +151,7 @@ func (s *segments) write(seg *segment, padded []byte, n int64, h header, sync bo
 		err = s.writeDurably(seg, padded, h.number)
 	}
 	if err == nil && !s.synced {
-		err = s.writeAt(seg, padded)
+		err = s.writeAt(seg, padded, seg.end)
 	}
 	if err != nil {
 		return errors.Annotatef(err, "write %s", seg.name)
@@ -161,11 +170,11 @@ func (s *segments) writeDurably(seg *segment, padded []byte, number uint64) (err
 	return err
 }
 
-func (s *segments) writeAt(seg *segment, padded []byte) error {
+func (s *segments) writeAt(seg *segment, padded []byte, at int64) error {
 	defer s.warnIfSlow("slow write of the log", seg, time.Now())
-	_, err := seg.file.WriteAt(padded, seg.end)
+	_, err := seg.file.WriteAt(padded, at)
 	for tries := 0; s.hasRoomNow(err, tries); tries++ { // a file system that copies on write needs space
-		_, err = seg.file.WriteAt(padded, seg.end)
+		_, err = seg.file.WriteAt(padded, at)
 	}
 	return err
 }
@@ -198,7 +207,12 @@ func (s *segments) sync(number uint64, live int64) error {
 			return err
 		}
 	}
-	s.dirty, s.synced = false, false
+	if s.noteDue {
+		if err := s.note.sync(); err != nil {
+			return err
+		}
+	}
+	s.dirty, s.synced, s.noteDue = false, false, false
 	s.release(live)
 	return nil
 }
