@@ -27,6 +27,10 @@ var keyspaceBugs = []bug{
 		broken: `ok && mode != want && false {`,
 	},
 	{
+		name: "sweep-knows-transactions-by-their-start", pitfall: "keyspaces", file: "proto/gc/sweep.go",
+		old: `transaction{string(l.PrimaryLock), l.LockVersion}`, broken: `transaction{"", l.LockVersion}`,
+	},
+	{
 		name: "epoch-error-lists-neighbours", pitfall: "keyspaces", file: "kv/request/failure.go",
 		old: `if c.Mode == 0 || changed == nil {`, broken: `if true || c.Mode == 0 || changed == nil {`,
 	},

@@ -55,7 +55,7 @@ func newFront(s *store) *front {
 	now := func() time.Duration { return time.Duration(s.p.Monotonic()) }
 	f.rules.MustVerify = func(ts uint64) bool { return f.clock.MustVerify(ts, now) }
 	f.executor.After = func(d time.Duration, ring func()) { s.p.After(d, func() { ring(); s.pump() }) }
-	f.executor.Waits = f.detect
+	f.executor.Waits, f.detector.Keyspaces = f.detect, f.rules.Keyspaces
 	f.executor.Timestamp = func(fetched func(ts uint64)) {
 		s.c.sched.timestamps(s.p, 1, func(_, last uint64) { f.clock.Hear(last, now()); fetched(last); s.pump() })
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/api"
 	control "github.com/shoal-kv/shoal/scheduler/machine"
 	"github.com/shoal-kv/shoal/sim/history"
+	"github.com/shoal-kv/shoal/sim/isolation"
 	"github.com/shoal-kv/shoal/sim/world"
 )
 
@@ -149,4 +150,38 @@ func (x *transaction) trespass() {
 	if answer != nil && !strings.Contains(answer.String(), "Key mode mismatched with the request mode") {
 		x.cl.c.violate("client %d of version %s may use the key %q: %s", x.cl.id, x.cl.keys.version, key, answer)
 	}
+}
+
+// neighbour returns a client of transactions in another keyspace, or nil.
+func (cl *client) neighbour() *client {
+	for _, other := range cl.c.clients {
+		if k := other.keys; k != cl.keys && k.txn && k.open && k.version == keyspace.V2 && cl.keys.version == keyspace.V2 {
+			return other
+		}
+	}
+	return nil
+}
+
+// twins performs two large transactions with the same start timestamp, one of them in the keyspace of another
+// client. Both clients die after the commit of their primary keys, and then a backup resolves the locks.
+func (t *thread) twins(other *client) {
+	history := t.cl.c.txns.history
+	records := []*isolation.Txn{history.Begin(t.cl.id), history.Begin(other.id)}
+	start, running := t.timestamp(), 2
+	other.stamp = max(other.stamp, start)
+	t.Await(func(end func()) {
+		for i, cl := range []*client{t.cl, other} {
+			cl.spawn(cl.patience, func(t *thread) {
+				x := t.beginAt(records[i], start)
+				if x.abandons = true; !x.failed {
+					x.large()
+				}
+				x.commit()
+				if running--; running == 0 {
+					cl.p.Soon(0, end)
+				}
+			})
+		}
+	})
+	t.cl.c.txns.settle()
 }

@@ -7,9 +7,11 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/kv/keys"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/sim/isolation"
 	"github.com/shoal-kv/shoal/sim/world"
@@ -37,7 +39,7 @@ type transactions struct {
 	history *isolation.History
 	// outcomes has the outcomes of transactions that clients have learned from stores: the commit timestamp, or
 	// 0 for a rollback. Real clients rely on the fact that an outcome never changes.
-	outcomes map[uint64]uint64
+	outcomes map[txnID]uint64
 	// numbers counts the numbers that were appended to lists.
 	numbers int
 	// taken has the transactions that have drawn a number from a counter, by number. They are identified by
@@ -57,12 +59,20 @@ type transactions struct {
 	resting bool
 	// echoes is the probability that a write arrives twice.
 	echoes float64
+	// backup is the client that resolves locks like a backup, or nil before its first run.
+	backup *client
 	promises
+}
+
+// txnID identifies a transaction.
+type txnID struct {
+	space keyspace.Space
+	start uint64
 }
 
 func newTransactions(c *Cluster) *transactions {
 	return &transactions{
-		c: c, history: isolation.New(), outcomes: make(map[uint64]uint64), taken: make(map[taking]uint64), echoes: 0.02,
+		c: c, history: isolation.New(), outcomes: make(map[txnID]uint64), taken: make(map[taking]uint64), echoes: 0.02,
 		committed: make(map[version]bool), overlapped: make(map[version]bool),
 		promises: promises{seen: make(map[string]struct{})},
 	}
@@ -155,12 +165,14 @@ func (x *transactions) record(refusals map[string]bool, key, value []byte) {
 }
 
 // learned records what a client has learned about a transaction's outcome.
-func (x *transactions) learned(start, commit uint64) {
-	if was, known := x.outcomes[start]; known && was != commit && start >= x.history.SafePoint() {
+func (x *transactions) learned(l *kvrpcpb.LockInfo, commit uint64) {
+	start := l.LockVersion
+	id := txnID{keyspace.SpaceOf(l.PrimaryLock, x.c.cfg.Keyspaces), start}
+	if was, known := x.outcomes[id]; known && was != commit && start >= x.history.SafePoint() {
 		x.c.violate("the transaction that began at %s is said to be committed at %s, and was said to be at %s (0: rolled back)",
 			stamp(start), stamp(commit), stamp(was))
 	}
-	x.outcomes[start] = commit
+	x.outcomes[id] = commit
 }
 
 // stored returns a key in the form that the stores and the regions' boundaries contain.

@@ -66,6 +66,8 @@ type transaction struct {
 	ttl       time.Duration
 	mortality float64
 	dead      bool
+	// abandons is set if the client dies as soon as the transaction is committed, and leaves its locks.
+	abandons bool
 	// exists records, for each key that the transaction has read or locked, whether it had a value.
 	exists map[string]bool
 	// claimed are the keys that the transaction has tried to lock before its commit.
@@ -98,6 +100,10 @@ func (cl *client) transact() {
 	counts := &cl.c.result.Counts
 	counts.Operations++
 	cl.spawn(cl.patience, func(t *thread) {
+		if other := cl.neighbour(); other != nil && world.Chance(cl.rng, 0.05) {
+			t.twins(other)
+			t.deadline = cl.c.w.Now() + world.Time(cl.patience)
+		}
 		x := t.begin()
 		if !x.failed {
 			x.work()
@@ -157,12 +163,17 @@ func (x *transaction) hold(key string) {
 // begin begins a transaction. If there is no timestamp, it has already failed.
 func (t *thread) begin() *transaction {
 	record := t.cl.c.txns.history.Begin(t.cl.id)
+	return t.beginAt(record, t.timestamp())
+}
+
+// beginAt begins a transaction with a timestamp that was requested after its record began.
+func (t *thread) beginAt(record *isolation.Txn, start uint64) *transaction {
 	x := &transaction{
 		record: record, changes: make(map[string]*change), exists: make(map[string]bool), mortality: mortality,
 		pessimistic: world.Chance(t.cl.rng, 0.3),
 		ttl:         pick(t.cl.rng, 100*time.Millisecond, time.Second, 3*time.Second),
 	}
-	x.snapshot = &snapshot{thread: t, at: t.timestamp()}
+	x.snapshot = &snapshot{thread: t, at: start}
 	x.saw = func(key, value string) {
 		if isLoaded(key) {
 			return

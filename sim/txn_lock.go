@@ -105,6 +105,9 @@ func (x *transaction) lockRefused(errs []*kvrpcpb.KeyError, tries int) (fresh bo
 		case e.Conflict != nil:
 			return true
 		case e.Deadlock != nil, e.Abort != "": // the transaction has ended, or is too old
+			for _, wait := range e.Deadlock.GetWaitChain() {
+				x.cl.checkKeys([]*kvrpcpb.KvPair{{Key: wait.Key}})
+			}
 			x.fail()
 			return false
 		default:

@@ -145,7 +145,7 @@ func (t *thread) check(l *kvrpcpb.LockInfo, caller, now uint64, force, plain boo
 	case resp.Action == kvrpcpb.Action_TTLExpirePessimisticRollback || resp.Action == kvrpcpb.Action_LockNotExistDoNothing:
 		return status{undecided: true}, true, true
 	}
-	t.cl.c.txns.learned(l.LockVersion, resp.CommitVersion)
+	t.cl.c.txns.learned(l, resp.CommitVersion)
 	return status{commit: resp.CommitVersion}, true, true
 }
 
@@ -182,7 +182,7 @@ func (t *thread) recover(primary *kvrpcpb.LockInfo) (st status, plain, ok bool) 
 		}
 		rest = others
 	}
-	t.cl.c.txns.learned(primary.LockVersion, st.commit)
+	t.cl.c.txns.learned(primary, st.commit)
 	return st, false, t.resolveKeys(append(keys, string(primary.PrimaryLock)), primary.LockVersion, st.commit)
 }
 

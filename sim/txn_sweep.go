@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/proto/gc"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	control "github.com/shoal-kv/shoal/scheduler/machine"
 )
@@ -60,6 +61,27 @@ func (t *thread) beginCollection(life time.Duration) (begun bool) {
 		}, func(res any) { begun = res == true; end() })
 	})
 	return begun
+}
+
+// backupID is the ID of the process that resolves locks like a backup.
+const backupID = 234
+
+// settle resolves the locks of all keyspaces as a backup does before it reads, unless that is in progress.
+func (x *transactions) settle() {
+	if x.backup == nil {
+		x.backup = &client{c: x.c, id: backupID, p: x.c.w.NewProcess(backupID, "backup"), rng: x.c.w.Rand("backup")}
+		x.backup.p.Start()
+	}
+	if x.backup.busy {
+		return
+	}
+	x.backup.busy = true
+	x.backup.spawn(runPatience, func(t *thread) {
+		if now := t.timestamp(); now > 0 {
+			t.sweep(gc.NewReaderSweep(now, now, keyspace.Prefix(keyspace.Txn, keyspace.Default), nil))
+		}
+		x.backup.busy = false
+	})
 }
 
 // sweepCallBy limits one request of a sweep. If it ends, the region may have been split or merged.

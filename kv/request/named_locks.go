@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
 	"github.com/shoal-kv/shoal/kv/keys"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
 // namedLocks records which locks were the error of a scan's response, and which locks clients have resolved.
@@ -22,10 +23,22 @@ type namedLocks struct {
 	resolved [256]resolvedLocks
 }
 
-// resolvedLocks are the transactions that cannot commit at or below a version.
+// resolvedLocks are the transactions that cannot commit at or below the version of a reader.
 type resolvedLocks struct {
+	reader
+	txns []uint64
+}
+
+// reader is a version in a keyspace. A start timestamp identifies a transaction only within its keyspace, so
+// what a client has resolved says nothing about the locks of another one.
+type reader struct {
 	version uint64
-	txns    []uint64
+	space   keyspace.Space
+}
+
+// readerOf returns the reader of a task that reads a key, or a range that begins there.
+func readerOf(t *Task, key []byte) reader {
+	return reader{t.needs.Version, keyspace.SpaceOf(key, t.Client.Mode != 0)}
 }
 
 // maxResolved limits the transactions that are recorded for a version.
@@ -59,14 +72,16 @@ func (n *namedLocks) passLocks(t *Task) {
 	version, txns := t.needs.Version, t.needs.Resolved
 	switch {
 	case t.needs.Passes != nil:
-		if r := n.resolvedAt(version); r.version == version && len(r.txns) > 0 {
+		r, scanned := n.resolvedAt(version), t.needs.Range
+		if len(r.txns) > 0 && scanned != nil && r.reader == readerOf(t, scanned.Start) {
 			t.command = t.needs.Passes(r.txns)
 		}
-	case len(txns) == 0 || len(txns) > maxResolved || version == keys.MaxTimestamp:
+	case len(txns) == 0 || len(txns) > maxResolved || len(t.needs.Keys) == 0:
+	case version == keys.MaxTimestamp:
 		// The newest data has no version for which the list remains true.
 	default:
-		if r := n.resolvedAt(version); r.version != version || len(r.txns) < len(txns) {
-			*r = resolvedLocks{version, slices.Clone(txns)}
+		if r, by := n.resolvedAt(version), readerOf(t, t.needs.Keys[0]); r.reader != by || len(r.txns) < len(txns) {
+			*r = resolvedLocks{by, slices.Clone(txns)}
 		}
 	}
 }

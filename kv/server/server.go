@@ -160,7 +160,7 @@ func NewServer(s storage.Storage, opts ...Option) *Server {
 	srv.reads.New = func() any { return newReadCall() }
 	srv.writes.New = func() any { return newWriteCall() }
 	srv.feedback.Store(uint64(time.Now().UnixMilli()))
-	srv.rules.Keyspaces = srv.hasKeyspaces
+	srv.rules.Keyspaces, srv.deadlocks.detector.Keyspaces = srv.hasKeyspaces, srv.hasKeyspaces
 	for _, opt := range opts {
 		opt(srv)
 	}

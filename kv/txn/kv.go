@@ -71,8 +71,11 @@ func (r writing) needs(users [][]byte, timestamps ...uint64) (request.Needs, err
 
 // checkLocks rejects keys that are too long to be locked, also as the primary key: the locks that name it
 // could never be resolved. All other commands accept keys of any length, because a lock may have been written
-// under a higher limit.
-func (r writing) checkLocks(users [][]byte, primary []byte) error {
+// under a higher limit. checkLocks also rejects a minimum commit timestamp that no commit can reach.
+func (r writing) checkLocks(users [][]byte, primary []byte, minCommitTS uint64) error {
+	if _, err := r.needs(nil, minCommitTS); err != nil {
+		return err
+	}
 	for _, key := range users {
 		if err := r.Limits.CheckKey(key); err != nil {
 			return err

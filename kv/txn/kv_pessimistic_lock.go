@@ -50,7 +50,7 @@ func (c kvPessimisticLock) Needs() (request.Needs, error) {
 	case c.req.LockOnlyIfExists && !c.req.ReturnValues:
 		return request.Needs{}, &request.InvalidError{Reason: "a lock request for existing keys must ask for their values"}
 	}
-	if err := c.checkLocks(users, c.req.PrimaryLock); err != nil {
+	if err := c.checkLocks(users, c.req.PrimaryLock, c.req.MinCommitTs); err != nil {
 		return request.Needs{}, err
 	}
 	needs, err := c.needs(users, c.req.StartVersion, c.req.ForUpdateTs)

@@ -63,7 +63,7 @@ func (c kvPrewrite) Needs() (request.Needs, error) {
 	if err := c.Limits.CheckEntry(size); err != nil {
 		return request.Needs{}, err
 	}
-	if err := c.checkLocks(c.keys(), c.req.PrimaryLock); err != nil {
+	if err := c.checkLocks(c.keys(), c.req.PrimaryLock, c.req.MinCommitTs); err != nil {
 		return request.Needs{}, err
 	}
 	needs, err := c.needs(c.keys(), c.req.StartVersion, c.req.ForUpdateTs)

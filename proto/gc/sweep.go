@@ -5,7 +5,12 @@
 // transaction that is still open. Stores reject new locks below the safe point, so no such lock is left
 // afterwards.
 //
-// A sweep of expired locks visits one region, and ends only the transactions whose clients have stopped.
+// A sweep of expired locks visits one region, and ends only the transactions whose clients have stopped. A
+// sweep for a reader does that too, and makes the other transactions commit after the reader's timestamp.
+//
+// Clients choose the timestamps in their requests, so transactions of different programs may have the same
+// start. A sweep therefore identifies a transaction by its primary key too, and names the keys that it
+// resolves: a request for a whole region would apply one transaction's outcome to the locks of the other.
 //
 // A Sweep performs no I/O: its caller sends each request to the region that contains the request's key.
 package gc
@@ -15,16 +20,28 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 )
 
-// pageLocks is the number of locks that are resolved at a time.
+// pageLocks is the number of locks that are resolved at a time, unless a store refuses so many.
 const pageLocks = 256
+
+// transaction identifies a transaction. The primary key includes the prefix of its keyspace.
+type transaction struct {
+	primary string
+	start   uint64
+}
+
+func transactionOf(l *kvrpcpb.LockInfo) transaction {
+	return transaction{string(l.PrimaryLock), l.LockVersion}
+}
 
 // Request is a request for the region that contains Key, an encoded key.
 type Request struct {
@@ -42,14 +59,19 @@ type Sweep struct {
 	// which the sweep ends, or empty.
 	now   uint64
 	until []byte
+	// reader is the timestamp of the reader for which the sweep is made, or 0.
+	reader uint64
 	// from is the user's key at which the current page begins.
 	from  []byte
 	locks []*kvrpcpb.LockInfo
-	// boundary is the key at which the page's region ends. then begins the next page, or ends the sweep.
-	boundary []byte
-	then     func()
+	// then begins the next page, or ends the sweep.
+	then func()
 	// ended contains the commit timestamp of each transaction whose outcome is known; 0 after a rollback.
-	ended map[uint64]uint64
+	ended map[transaction]uint64
+	// alive contains the transactions whose locks stay, and whether each may commit at or below reader.
+	alive map[transaction]bool
+	// undecided is the result of Undecided.
+	undecided [][]byte
 	// done is the result of Done.
 	done int
 
@@ -57,11 +79,15 @@ type Sweep struct {
 	take func(resp Response, end []byte) error
 }
 
+func newSweep(point, now uint64) *Sweep {
+	return &Sweep{point: point, now: now, ended: make(map[transaction]uint64), alive: make(map[transaction]bool)}
+}
+
 // NewSweep returns a sweep for the transactions that began before a timestamp. None began before 0.
 func NewSweep(point uint64) *Sweep {
-	s := &Sweep{point: point, now: math.MaxUint64, ended: make(map[uint64]uint64)}
+	s := newSweep(point, math.MaxUint64)
 	if point > 0 {
-		s.scan(nil)
+		s.scan(nil, pageLocks)
 	}
 	return s
 }
@@ -70,7 +96,8 @@ func NewSweep(point uint64) *Sweep {
 // keys. now is a timestamp of the present time. As any client would, the sweep leaves transactions that are
 // alive, and pessimistic locks, which hold no data.
 func NewExpirySweep(now uint64, start, end []byte) (*Sweep, error) {
-	s := &Sweep{point: now, now: now, until: end, ended: make(map[uint64]uint64)}
+	s := newSweep(now, now)
+	s.until = end
 	var from []byte
 	if len(start) > 0 {
 		var err error
@@ -78,8 +105,30 @@ func NewExpirySweep(now uint64, start, end []byte) (*Sweep, error) {
 			return nil, errors.Annotate(err, "the beginning of a sweep")
 		}
 	}
-	s.scan(from)
+	s.scan(from, pageLocks)
 	return s, nil
+}
+
+// NewReaderSweep returns a sweep after which the commit records of [start, end), a range of users' keys, are
+// complete up to the timestamp at, except in the range that Undecided returns. now is a timestamp of the
+// present time.
+func NewReaderSweep(at, now uint64, start, end []byte) *Sweep {
+	s := newSweep(at+1, now)
+	s.reader = at
+	if len(end) > 0 {
+		s.until = memcomparable.Encode(nil, end)
+	}
+	s.scan(start, pageLocks)
+	return s
+}
+
+// Undecided returns a range of users' keys with all locks whose transactions may still commit at or below the
+// reader's timestamp. It returns false if there are none.
+func (s *Sweep) Undecided() (start, end []byte, ok bool) {
+	if len(s.undecided) == 0 {
+		return nil, nil, false
+	}
+	return s.undecided[0], append(bytes.Clone(s.undecided[1]), 0), true
 }
 
 // expires reports whether the sweep ends only transactions with expired locks.
@@ -109,7 +158,7 @@ func (s *Sweep) Answer(resp Response, end []byte) error { return s.take(resp, en
 // split or merged since.
 func (s *Sweep) Again() {
 	if s.next != nil {
-		s.scan(s.from)
+		s.scan(s.from, pageLocks)
 	}
 }
 
@@ -125,22 +174,27 @@ func ask[R Response](s *Sweep, key []byte, body any, take func(resp R, end []byt
 	}
 }
 
-// scan requests the locks of a page.
-func (s *Sweep) scan(from []byte) {
+// scan requests the locks of a page. A lock may list megabytes of secondary keys, so a store may refuse a
+// page as too large. Then scan requests fewer locks.
+func (s *Sweep) scan(from []byte, limit uint32) {
 	if !bytes.Equal(from, s.from) {
 		s.done++
 	}
 	s.from = from
-	req := &kvrpcpb.ScanLockRequest{MaxVersion: s.point - 1, StartKey: from, Limit: pageLocks}
+	req := &kvrpcpb.ScanLockRequest{MaxVersion: s.point - 1, StartKey: from, Limit: limit}
 	ask(s, from, req, func(resp *kvrpcpb.ScanLockResponse, end []byte) error {
+		if resp.Error != nil && limit > 1 {
+			s.scan(from, limit/16)
+			return nil
+		}
 		if resp.Error != nil {
 			return refused(req, resp.Error)
 		}
-		s.locks, s.boundary = resp.Locks, end
+		s.locks = slices.DeleteFunc(slices.Clone(resp.Locks), s.beyond)
 		switch n := len(s.locks); {
-		case n >= pageLocks:
+		case n >= int(limit):
 			after := append(bytes.Clone(s.locks[n-1].Key), 0)
-			s.then = func() { s.scan(after) }
+			s.then = func() { s.scan(after, limit) }
 		case len(end) > 0 && (len(s.until) == 0 || bytes.Compare(end, s.until) < 0):
 			// DecodeKey fails if the boundary is between the versions of a key: a scan from this key would reach the
 			// same region again.
@@ -148,15 +202,11 @@ func (s *Sweep) scan(from []byte) {
 			if err != nil {
 				return errors.Annotate(err, "a region's boundary")
 			}
-			s.then = func() { s.scan(boundary) }
+			s.then = func() { s.scan(boundary, pageLocks) }
 		default:
 			s.then = func() { s.next = nil }
 		}
-		if s.expires() {
-			s.locks = slices.DeleteFunc(s.locks, func(l *kvrpcpb.LockInfo) bool {
-				return pessimistic(l) || !s.expired(l.LockVersion, l.LockTtl)
-			})
-		}
+		s.locks = slices.DeleteFunc(s.locks, s.ignores)
 		if slices.ContainsFunc(s.locks, pessimistic) {
 			s.rollBack()
 		} else {
@@ -164,6 +214,19 @@ func (s *Sweep) scan(from []byte) {
 		}
 		return nil
 	})
+}
+
+// beyond reports whether a lock is after the end of the sweep.
+func (s *Sweep) beyond(l *kvrpcpb.LockInfo) bool {
+	return len(s.until) > 0 && bytes.Compare(memcomparable.Encode(nil, l.Key), s.until) >= 0
+}
+
+// ignores reports whether a lock stays whatever the state of its transaction is.
+func (s *Sweep) ignores(l *kvrpcpb.LockInfo) bool {
+	if s.reader > 0 {
+		return pessimistic(l) || l.LockType == kvrpcpb.Op_Lock || l.MinCommitTs > s.reader
+	}
+	return s.expires() && (pessimistic(l) || !s.expired(l.LockVersion, l.LockTtl))
 }
 
 // rollBack removes the page's pessimistic locks, with one request for each transaction. They hold no data, so
@@ -185,25 +248,33 @@ func (s *Sweep) rollBack() {
 		req.Keys, req.ForUpdateTs = append(req.Keys, l.Key), max(req.ForUpdateTs, l.LockForUpdateTs)
 		return true
 	})
-	ask(s, s.from, req, func(resp *kvrpcpb.PessimisticRollbackResponse, end []byte) error {
+	ask(s, s.from, req, func(resp *kvrpcpb.PessimisticRollbackResponse, _ []byte) error {
 		if len(resp.Errors) > 0 {
 			return refused(req, resp.Errors[0])
 		}
 		s.done++
-		s.goOn(end, s.rollBack)
+		s.rollBack()
 		return nil
 	})
 }
 
 // judge determines the outcomes of the page's transactions, and then resolves their locks.
 func (s *Sweep) judge() {
+	s.locks = slices.DeleteFunc(s.locks, func(l *kvrpcpb.LockInfo) bool {
+		undecided, alive := s.alive[transactionOf(l)]
+		if undecided {
+			all := append(s.undecided, l.Key)
+			s.undecided = [][]byte{slices.MinFunc(all, bytes.Compare), slices.MaxFunc(all, bytes.Compare)}
+		}
+		return alive
+	})
 	for _, l := range s.locks {
-		if _, known := s.ended[l.LockVersion]; !known {
+		if _, known := s.ended[transactionOf(l)]; !known {
 			s.status(l, false)
 			return
 		}
 	}
-	s.resolve()
+	s.resolve(pageLocks)
 }
 
 // status requests a transaction's outcome from the region of its primary key, which rolls the transaction
@@ -211,22 +282,23 @@ func (s *Sweep) judge() {
 // asynchronous commit.
 func (s *Sweep) status(l *kvrpcpb.LockInfo, force bool) {
 	req := &kvrpcpb.CheckTxnStatusRequest{
-		PrimaryKey: l.PrimaryLock, LockTs: l.LockVersion, CurrentTs: s.now, RollbackIfNotExist: true,
-		ForceSyncCommit: force,
+		PrimaryKey: l.PrimaryLock, LockTs: l.LockVersion, CurrentTs: s.now, CallerStartTs: s.reader,
+		RollbackIfNotExist: !s.expires() || s.expired(l.LockVersion, l.LockTtl), ForceSyncCommit: force,
 	}
 	ask(s, l.PrimaryLock, req, func(resp *kvrpcpb.CheckTxnStatusResponse, _ []byte) error {
 		switch {
+		case resp.Error.GetTxnNotFound() != nil: // the prewrite of the primary key may still arrive
+			s.leave(l, true)
 		case resp.Error != nil:
-			return refused(req, resp.Error)
+			return stuck(l, resp.Error)
 		case resp.LockTtl == 0:
 			s.end(l, resp.CommitVersion)
 		case s.expires() && !s.expired(l.LockVersion, resp.LockTtl):
-			s.leave(l)
+			s.leave(l, resp.LockInfo.GetMinCommitTs() <= s.reader)
 		case resp.LockInfo.GetUseAsyncCommit() && !force:
 			s.secondaries(l, resp.LockInfo.Secondaries, resp.LockInfo.MinCommitTs)
 		default:
-			return errors.Errorf("transaction %d cannot be ended: its primary key keeps the lock %v", l.LockVersion,
-				resp.LockInfo)
+			return stuck(l, fmt.Sprintf("its primary key keeps the lock %v", resp.LockInfo))
 		}
 		return nil
 	})
@@ -244,7 +316,7 @@ func (s *Sweep) secondaries(l *kvrpcpb.LockInfo, left [][]byte, commitTS uint64)
 	ask(s, left[0], req, func(resp *kvrpcpb.CheckSecondaryLocksResponse, _ []byte) error {
 		switch {
 		case resp.Error != nil:
-			return refused(req, resp.Error)
+			return stuck(l, resp.Error)
 		case len(resp.Locks) == 0:
 			s.end(l, resp.CommitTs)
 		case !resp.Locks[0].UseAsyncCommit: // it fell back to two-phase commit, and the primary key decides
@@ -257,45 +329,84 @@ func (s *Sweep) secondaries(l *kvrpcpb.LockInfo, left [][]byte, commitTS uint64)
 }
 
 // leave leaves the locks of a transaction that is alive.
-func (s *Sweep) leave(alive *kvrpcpb.LockInfo) {
-	s.locks = slices.DeleteFunc(s.locks, func(l *kvrpcpb.LockInfo) bool { return l.LockVersion == alive.LockVersion })
+func (s *Sweep) leave(l *kvrpcpb.LockInfo, undecided bool) {
+	s.alive[transactionOf(l)] = undecided
 	s.judge()
 }
 
 func (s *Sweep) end(l *kvrpcpb.LockInfo, commitTS uint64) {
-	s.ended[l.LockVersion] = commitTS
+	s.ended[transactionOf(l)] = commitTS
 	s.done++
 	s.judge()
 }
 
-// resolve removes the page's locks.
-func (s *Sweep) resolve() {
+// outcome returns the timestamp at which a lock is committed, or 0 for a rollback. A faulty client may have
+// committed the primary key below the lock's minimum commit timestamp. Readers below that minimum have
+// already ignored the lock, so it is committed there: otherwise it would stay, and stop gc for all keyspaces.
+func (s *Sweep) outcome(l *kvrpcpb.LockInfo) uint64 {
+	if commitTS := s.ended[transactionOf(l)]; commitTS > 0 {
+		return max(commitTS, l.MinCommitTs)
+	}
+	return 0
+}
+
+// resolve removes the page's locks, at most limit with one request. After a refusal it sends fewer, because
+// the write may be too large, or one of the locks faulty.
+func (s *Sweep) resolve(limit int) {
 	if len(s.locks) == 0 {
 		s.then()
 		return
 	}
-	req := &kvrpcpb.ResolveLockRequest{}
-	for _, l := range s.locks {
-		if !slices.ContainsFunc(req.TxnInfos, func(t *kvrpcpb.TxnInfo) bool { return t.Txn == l.LockVersion }) {
-			req.TxnInfos = append(req.TxnInfos, &kvrpcpb.TxnInfo{Txn: l.LockVersion, Status: s.ended[l.LockVersion]})
+	first := s.locks[0]
+	req := &kvrpcpb.ResolveLockRequest{StartVersion: first.LockVersion, CommitVersion: s.outcome(first)}
+	rest := slices.DeleteFunc(slices.Clone(s.locks), func(l *kvrpcpb.LockInfo) bool {
+		if len(req.Keys) == limit || l.LockVersion != req.StartVersion || s.outcome(l) != req.CommitVersion {
+			return false
 		}
-	}
-	ask(s, s.from, req, func(resp *kvrpcpb.ResolveLockResponse, end []byte) error {
-		if resp.Error != nil {
-			return refused(req, resp.Error)
+		req.Keys = append(req.Keys, l.Key)
+		return true
+	})
+	ask(s, first.Key, req, func(resp *kvrpcpb.ResolveLockResponse, _ []byte) error {
+		switch {
+		case resp.Error != nil && len(req.Keys) > 1:
+			s.resolve(len(req.Keys) / 2)
+		case resp.Error == nil, strings.Contains(resp.Error.Retryable, errtext.TxnLockNotFound):
+			s.locks = rest
+			s.resolve(limit)
+		case req.CommitVersion == 0:
+			s.unlock(first, func() { s.locks = rest; s.resolve(limit) })
+		default:
+			return stuck(first, resp.Error)
 		}
-		s.goOn(end, s.then)
 		return nil
 	})
 }
 
-// goOn continues after some of the page's locks were removed. If the region was split since they were found,
-// the request has reached only some of them, and the page begins again.
-func (s *Sweep) goOn(end []byte, then func()) {
-	if !bytes.Equal(end, s.boundary) {
-		then = s.Again
-	}
-	then()
+// unlock removes a lock whose rollback was refused: a faulty client has committed the key, and locked it
+// again.
+func (s *Sweep) unlock(l *kvrpcpb.LockInfo, then func()) {
+	ask(s, l.Key, Unlock(l.Key, l.LockVersion).Body, func(resp *kvrpcpb.CheckTxnStatusResponse, _ []byte) error {
+		if resp.Error != nil && resp.Error.TxnNotFound == nil {
+			return stuck(l, resp.Error)
+		}
+		then()
+		return nil
+	})
+}
+
+// Unlock returns the request that removes a transaction's lock from a user's key, whatever its outcome is. It
+// treats the key as the primary key of a transaction whose time is over. The answer is TxnNotFound if the key
+// has neither a lock nor a record of the transaction.
+func Unlock(key []byte, start uint64) *Request {
+	return &Request{memcomparable.Encode(nil, key), &kvrpcpb.CheckTxnStatusRequest{
+		PrimaryKey: key, LockTs: start, CurrentTs: math.MaxUint64, ForceSyncCommit: true,
+	}}
+}
+
+// stuck returns the error for a lock that cannot be resolved.
+func stuck(l *kvrpcpb.LockInfo, why any) error {
+	return errors.Errorf("the lock of transaction %d on key %.200X cannot be resolved: %.300v; if this lasts, "+
+		"`shoal ctl txn unlock` removes the lock", l.LockVersion, l.Key, why)
 }
 
 func pessimistic(l *kvrpcpb.LockInfo) bool { return l.LockType == kvrpcpb.Op_PessimisticLock }

@@ -249,8 +249,12 @@ func TestSweepStopsAtAnError(t *testing.T) {
 	cut := append(keys.EncodeBytes(nil, []byte("b")), 0)
 	require.ErrorContains(t, gc.NewSweep(point).Answer(&kvrpcpb.ScanLockResponse{}, cut), "a region's boundary")
 	sweep := gc.NewSweep(point)
-	err := sweep.Answer(&kvrpcpb.ScanLockResponse{Error: &kvrpcpb.KeyError{Abort: "too large"}}, nil)
-	require.ErrorContains(t, err, "too large")
+	large := &kvrpcpb.ScanLockResponse{Error: &kvrpcpb.KeyError{Abort: "too large"}}
+	for _, fewer := range []uint32{16, 1} {
+		require.NoError(t, sweep.Answer(large, nil))
+		require.Equal(t, fewer, sweep.Next().Body.(*kvrpcpb.ScanLockRequest).Limit)
+	}
+	require.ErrorContains(t, sweep.Answer(large, nil), "too large")
 	require.ErrorContains(t, sweep.Answer(&kvrpcpb.GetResponse{}, nil),
 		"the answer to a *kvrpcpb.ScanLockRequest is a *kvrpcpb.GetResponse")
 }

@@ -53,6 +53,21 @@ func IDOf(key []byte) (uint32, bool) {
 	return binary.BigEndian.Uint32(key) & 0xFFFFFF, true
 }
 
+// Space is the ID of a keyspace, or NoSpace.
+type Space int32
+
+// NoSpace has the keys of API version 1.
+const NoSpace Space = -1
+
+// SpaceOf returns the keyspace of a key. prefixed is false where a key that begins with a mode is an ordinary
+// key: in a request of version 1, or in a cluster without keyspaces.
+func SpaceOf(key []byte, prefixed bool) Space {
+	if id, ok := IDOf(key); ok && prefixed {
+		return Space(id)
+	}
+	return NoSpace
+}
+
 // Prefix returns the bytes that precede the users' keys of a keyspace.
 func Prefix(m Mode, id uint32) []byte { return binary.BigEndian.AppendUint32(nil, uint32(m)<<24|id) }
 

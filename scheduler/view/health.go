@@ -63,6 +63,7 @@ func Examine(l Leader, members []api.MemberHealth) api.Health {
 	}
 	e.differences(v.Stores(), at)
 	e.collector(v)
+	e.failedGC(v)
 	e.members(members)
 	e.space(members)
 	e.settings(v)

@@ -29,3 +29,12 @@ func (e *examination) collector(v View) {
 		"start the client that collects, which `shoal ctl gc` names, or let the scheduler do it: `shoal ctl gc resume`",
 		"old versions are not deleted")
 }
+
+// failedGC adds a finding if the latest run of gc has failed. Its error names a lock that cannot be resolved.
+func (e *examination) failedGC(v View) {
+	var run machine.GCRun
+	v.Read(func(m *machine.Term) { run = m.GCRun() })
+	if run.Step == api.CollectFails {
+		e.find(api.Waits, time.Time{}, "shoal ctl gc", run.Error, "gc has failed, so old versions are not deleted")
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pingcap/errors"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/proto/consistency"
@@ -192,6 +193,18 @@ func TestHealthOfACollectorThatIsSilent(t *testing.T) {
 	require.Equal(t, c.Now().Add(-24*time.Hour).UTC(), h.Findings[0].Since)
 	require.NoError(t, c.Save(c.Term.ResumeCollecting(l.Now())))
 	require.Equal(t, api.Well, view.Examine(aged{l, 24 * time.Hour}, nil).Level)
+}
+
+// The health names the lock that stops gc, until a run succeeds.
+func TestHealthOfAFailedGC(t *testing.T) {
+	c := schedsim.New(schedsim.Config{}, 3)
+	c.Run(time.Minute, nil)
+	c.Term.EndGC(0, errors.New("the lock cannot be resolved"))
+	h := leader{c}.Health()
+	require.Equal(t, "1 region available; gc has failed, so old versions are not deleted", h.Headline)
+	require.Equal(t, "the lock cannot be resolved", h.Findings[0].Do)
+	c.Term.EndGC(0, nil)
+	require.Equal(t, api.Well, leader{c}.Health().Level)
 }
 
 // The health names temporary settings, because an administrator may have forgotten them.

@@ -23,9 +23,9 @@ func (h *History) Check() string {
 func (h *History) checkOutcomes() string {
 	for _, key := range slices.Sorted(maps.Keys(h.records)) {
 		for _, v := range h.records[key].versions {
-			if t := h.byStart[v.start]; t == nil || t.write(key) == nil {
+			if t := h.writer(key, v.start); t == nil || t.write(key) == nil {
 				return fmt.Sprintf("%s was changed at %s by a transaction that did not want it: %s", key, stamp(v.commit),
-					h.describe(v.start))
+					h.describe(key, v.start))
 			}
 		}
 	}
@@ -111,7 +111,7 @@ func (h *History) checkReads() string {
 // value returns the value of a key after its first n versions, and the transaction that wrote it.
 func (h *History) value(key string, n int) (string, *Txn) {
 	for _, v := range slices.Backward(h.of(key).sort()[:n]) {
-		t := h.byStart[v.start]
+		t := h.writer(key, v.start)
 		if w := t.write(key); !w.Lock {
 			return w.Value, t
 		}
@@ -130,7 +130,7 @@ func (h *History) checkNewest(t *Txn, r read) string {
 		if n == 0 {
 			return fmt.Sprintf("%s never was %.200q, which was read by %s", r.key, r.value, t)
 		}
-		if last := h.byStart[versions[n-1].start]; last.outcome == committed && last.end < t.begin {
+		if last := h.writer(r.key, versions[n-1].start); last.outcome == committed && last.end < t.begin {
 			return fmt.Sprintf("%s was %.200q no more, which was read by %s, after the end of %s", r.key, r.value, t, last)
 		}
 	}
@@ -142,14 +142,14 @@ func (h *History) checkUpdates() string {
 	for _, key := range slices.Sorted(maps.Keys(h.records)) {
 		versions := h.records[key].sort()
 		for i := 1; i < len(versions); i++ {
-			before, t := versions[i-1], h.byStart[versions[i].start]
+			before, t := versions[i-1], h.writer(key, versions[i].start)
 			if old, by := h.value(key, i); old != "" && t.write(key).Insert {
 				return fmt.Sprintf("%s was inserted at %s by %s, and had a value from %s", key, stamp(versions[i].commit), t, by)
 			}
 			if since := t.write(key).Since; since < before.commit {
 				return fmt.Sprintf("an update of %s is lost: it was changed at %s by %s, and since %s by %s", key,
 					stamp(before.commit),
-					h.describe(before.start), stamp(since), t)
+					h.describe(key, before.start), stamp(since), t)
 			}
 		}
 	}

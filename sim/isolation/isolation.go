@@ -70,9 +70,10 @@ type Write struct {
 // History has the transactions of a run, in the order of their beginnings, and the commit records of its
 // stores.
 type History struct {
-	stamp   int64
-	txns    []*Txn
-	byStart map[uint64]*Txn
+	stamp int64
+	txns  []*Txn
+	// byStart has the transactions with each start. Those of different keyspaces may have the same.
+	byStart map[uint64][]*Txn
 	records map[string]*records
 	// collected is the safe point below which records may have been deleted.
 	collected uint64
@@ -80,7 +81,7 @@ type History struct {
 
 // New returns an empty history.
 func New() *History {
-	return &History{byStart: make(map[uint64]*Txn), records: make(map[string]*records)}
+	return &History{byStart: make(map[uint64][]*Txn), records: make(map[string]*records)}
 }
 
 // Len returns the number of transactions.
@@ -101,7 +102,7 @@ func (h *History) Begin(client int) *Txn {
 // Started sets the timestamp at which the transaction reads.
 func (t *Txn) Started(ts uint64) {
 	t.start = ts
-	t.h.byStart[ts] = t
+	t.h.byStart[ts] = append(t.h.byStart[ts], t)
 }
 
 // Saw records a value that was read as of a timestamp.
@@ -205,7 +206,7 @@ func (h *History) Record(key string, start, commit uint64) string {
 	if was, known := r.ends[start]; known && was != commit && start >= h.collected {
 		return fmt.Sprintf("the stores have two records of one transaction on %s, %s and %s: %s", key, ending(was),
 			ending(commit),
-			h.describe(start))
+			h.describe(key, start))
 	}
 	if commit == 0 {
 		r.ends[start] += 0 // a commit stays known: only its record may have been deleted
@@ -213,8 +214,8 @@ func (h *History) Record(key string, start, commit uint64) string {
 	}
 	r.ends[start] = commit
 	if other, taken := r.at[commit]; taken && other != start {
-		return fmt.Sprintf("two transactions are committed on %s at %s: %s; and %s", key, stamp(commit), h.describe(other),
-			h.describe(start))
+		return fmt.Sprintf("two transactions are committed on %s at %s: %s; and %s", key, stamp(commit), h.describe(key, other),
+			h.describe(key, start))
 	} else if !taken {
 		r.at[commit] = start
 		r.versions, r.sorted = append(r.versions, version{start, commit}), false
@@ -229,8 +230,19 @@ func ending(commit uint64) string {
 	return "a commit at " + stamp(commit)
 }
 
-func (h *History) describe(start uint64) string {
-	if t := h.byStart[start]; t != nil {
+// writer returns the transaction with a start that changes a key. Without one it returns another with that
+// start, or nil.
+func (h *History) writer(key string, start uint64) (t *Txn) {
+	for _, t = range h.byStart[start] {
+		if t.write(key) != nil {
+			break
+		}
+	}
+	return t
+}
+
+func (h *History) describe(key string, start uint64) string {
+	if t := h.writer(key, start); t != nil {
 		return t.String()
 	}
 	return "a transaction of nobody that began at " + stamp(start)

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +19,9 @@ import (
 	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tikv/client-go/v2/txnkv"
 	"github.com/tikv/client-go/v2/txnkv/txnlock"
+
+	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 func txnCommand(opts *options) *cobra.Command {
@@ -32,7 +34,7 @@ func txnCommand(opts *options) *cobra.Command {
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE:              help,
 	}
-	cmd.AddCommand(txnListCommand(opts))
+	cmd.AddCommand(txnListCommand(opts), txnUnlockCommand(opts))
 	return cmd
 }
 
@@ -63,7 +65,7 @@ from the list at that moment.`,
 				open := openTxns{}
 				if c.txn != nil {
 					var err error
-					if open, err = findOpenTxns(ctx, c.txn, olderThan); err != nil {
+					if open, err = findOpenTxns(ctx, c, olderThan); err != nil {
 						return err
 					}
 				}
@@ -104,7 +106,8 @@ const listedKeys = 10
 
 // findOpenTxns searches all regions for locks, and asks all stores for waiting transactions. It computes ages
 // from the scheduler's time, because timestamps contain this time.
-func findOpenTxns(ctx context.Context, client *txnkv.Client, olderThan time.Duration) (openTxns, error) {
+func findOpenTxns(ctx context.Context, c *connection, olderThan time.Duration) (openTxns, error) {
+	client := c.txn
 	now, err := client.GetTimestamp(ctx)
 	if err != nil {
 		return openTxns{}, err
@@ -114,14 +117,21 @@ func findOpenTxns(ctx context.Context, client *txnkv.Client, olderThan time.Dura
 	if olderThan <= 0 {
 		latest = now
 	}
-	byStart := make(map[uint64]*openTxn)
-	at := func(start uint64) *openTxn {
-		if byStart[start] == nil {
-			byStart[start] = &openTxn{start: start}
-		}
-		return byStart[start]
+	// Transactions of different keyspaces may have the same start.
+	type identity struct {
+		space keyspace.Space
+		start uint64
 	}
-	if err := eachLock(ctx, client, latest, func(l *txnlock.Lock) { at(l.TxnID).holds(l) }); err != nil {
+	known := make(map[identity]*openTxn)
+	at := func(start uint64, key []byte) *openTxn {
+		id := identity{keyspace.SpaceOf(key, c.data == registration.KeyspaceData), start}
+		if known[id] == nil {
+			known[id] = &openTxn{start: start}
+			found.list = append(found.list, known[id])
+		}
+		return known[id]
+	}
+	if err := eachLock(ctx, client, latest, func(l *txnlock.Lock) { at(l.TxnID, l.Key).holds(l) }); err != nil {
 		return openTxns{}, err
 	}
 	waits, err := lockWaits(ctx, client)
@@ -130,10 +140,11 @@ func findOpenTxns(ctx context.Context, client *txnkv.Client, olderThan time.Dura
 	}
 	for _, w := range waits {
 		if w.Txn <= latest {
-			at(w.Txn).waits = append(at(w.Txn).waits, w)
+			waiter := at(w.Txn, w.Key)
+			waiter.waits = append(waiter.waits, w)
 		}
 	}
-	found.list = slices.SortedFunc(maps.Values(byStart), func(a, b *openTxn) int { return cmp.Compare(a.start, b.start) })
+	slices.SortStableFunc(found.list, func(a, b *openTxn) int { return cmp.Compare(a.start, b.start) })
 	return found, nil
 }
 

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"slices"
 	"time"
+
+	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
 // Edge describes a wait: the transaction Txn waits for the transaction Owner, which has locked Key.
-// Transactions are identified by their start timestamps, and Key is the user's key.
+// Within the keyspace of Key, transactions are identified by their start timestamps. Key is the user's key.
 type Edge struct {
 	Txn, Owner uint64
 	Key        []byte
@@ -27,9 +29,24 @@ const maxEdges = 1 << 18
 // all waits. It drops an edge after MaxWait: no wait is longer, and the message about its end may have been
 // lost.
 type Detector struct {
-	waits map[uint64][]timedEdge // by the waiting transaction, in the order of arrival
+	// Keyspaces reports whether the cluster has keyspaces. It may be nil.
+	Keyspaces func() bool
+
+	waits map[transaction][]timedEdge // by the waiting transaction, in the order of arrival
 	size  int
 	swept time.Duration
+}
+
+// transaction identifies a transaction. Those of two keyspaces may have the same start: a cycle through both
+// would end a wait without need, and show one program the keys of the other.
+type transaction struct {
+	space keyspace.Space
+	start uint64
+}
+
+// waiter returns the transaction that waits.
+func (d *Detector) waiter(e Edge) transaction {
+	return transaction{keyspace.SpaceOf(e.Key, d.Keyspaces != nil && d.Keyspaces()), e.Txn}
 }
 
 type timedEdge struct {
@@ -48,26 +65,29 @@ func (d *Detector) Wait(e Edge, now time.Duration) []Edge {
 	}
 	d.Done(e)
 	if d.waits == nil {
-		d.waits = make(map[uint64][]timedEdge)
+		d.waits = make(map[transaction][]timedEdge)
 	}
-	d.waits[e.Txn] = append(d.waits[e.Txn], timedEdge{e, now + MaxWait})
+	txn := d.waiter(e)
+	d.waits[txn] = append(d.waits[txn], timedEdge{e, now + MaxWait})
 	d.size++
 	return nil
 }
 
 // Done removes an edge.
 func (d *Detector) Done(e Edge) {
-	edges := d.waits[e.Txn]
+	txn := d.waiter(e)
+	edges := d.waits[txn]
 	if at := slices.IndexFunc(edges, func(other timedEdge) bool { return e.same(other.Edge) }); at >= 0 {
-		d.keep(e.Txn, slices.Delete(edges, at, at+1), 1)
+		d.keep(txn, slices.Delete(edges, at, at+1), 1)
 	}
 }
 
 // cycle returns a shortest path from e.Owner to e.Txn, followed by e, or nil.
 func (d *Detector) cycle(e Edge, now time.Duration) []Edge {
+	space := d.waiter(e).space
 	reached := map[uint64]Edge{e.Owner: {}} // for each transaction, the edge that leads to it
 	for next := []uint64{e.Owner}; len(next) > 0; next = next[1:] {
-		for _, wait := range d.waits[next[0]] {
+		for _, wait := range d.waits[transaction{space, next[0]}] {
 			if _, ok := reached[wait.Owner]; ok || wait.until <= now {
 				continue
 			}
@@ -96,7 +116,7 @@ func (d *Detector) sweep(now time.Duration) {
 	}
 }
 
-func (d *Detector) keep(txn uint64, edges []timedEdge, removed int) {
+func (d *Detector) keep(txn transaction, edges []timedEdge, removed int) {
 	d.size -= removed
 	if len(edges) == 0 {
 		delete(d.waits, txn)

@@ -106,3 +106,15 @@ func TestDetectorModel(t *testing.T) {
 		}
 	})
 }
+
+// Waits in different keyspaces form no cycle. Without keyspaces, the same keys are ordinary ones.
+func TestKeyspacesHaveTheirOwnCycles(t *testing.T) {
+	const bank, shop = "x\x00\x00\x01", "x\x00\x00\x02"
+	d := &Detector{Keyspaces: func() bool { return true }}
+	require.Nil(t, d.Wait(edge(1, 2, bank+"a"), 0))
+	require.Nil(t, d.Wait(edge(2, 1, shop+"a"), 0))
+	require.Equal(t, []Edge{edge(2, 1, shop+"a"), edge(1, 2, shop+"b")}, d.Wait(edge(1, 2, shop+"b"), 0))
+	d = &Detector{}
+	require.Nil(t, d.Wait(edge(1, 2, bank+"a"), 0))
+	require.NotNil(t, d.Wait(edge(2, 1, shop+"a"), 0))
+}

@@ -1,0 +1,50 @@
+package txn
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/kv/keys"
+	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/proto/keyspace"
+)
+
+// What a reader has resolved in its keyspace does not hide the lock of a transaction with the same start in
+// another one.
+func TestResolvedLocksStayInTheirKeyspace(t *testing.T) {
+	x, d := request.NewExecutor(64, 8), newKVData(t)
+	in := func(id uint32) []byte { return keyspace.Prefix(keyspace.Txn, id) }
+	d.given(prewriteOf(10, put(string(in(1))+"k", "1")), prewriteOf(10, put(string(in(2))+"k", "2")))
+	do := func(req request.Request) request.Response {
+		task := newTask(d.rules, req)
+		task.Client = request.Client{Mode: keyspace.Txn}
+		require.Equal(t, request.Read, x.Start(task))
+		task.Execute(context.Background(), snapshot{d.db.NewSnapshot(), d.region}, nil, time.Time{})
+		require.Equal(t, request.Answer, x.Executed(task))
+		return task.Result.Response
+	}
+	scan := func(id uint32) []*kvrpcpb.KvPair {
+		return do(&kvrpcpb.ScanRequest{StartKey: in(id), EndKey: in(id + 1), Version: 20, Limit: 9}).(*kvrpcpb.ScanResponse).Pairs
+	}
+	do(&kvrpcpb.GetRequest{Key: append(in(1), 'k'), Version: 20, Context: &kvrpcpb.Context{ResolvedLocks: []uint64{10}}})
+	require.Empty(t, scan(1))
+	require.Len(t, scan(2), 1)
+	require.NotNil(t, scan(2)[0].Error.GetLocked())
+}
+
+// A lock that no timestamp can commit would stop gc.
+func TestALockMustBeCommittable(t *testing.T) {
+	rules, prewrite := newKVData(t).rules, prewriteOf(10, put("k", "1"))
+	prewrite.MinCommitTs = keys.MaxTimestamp
+	for _, req := range []request.Request{prewrite, &kvrpcpb.PessimisticLockRequest{
+		Mutations: []*kvrpcpb.Mutation{{Op: kvrpcpb.Op_PessimisticLock, Key: b("k")}}, StartVersion: 10, ForUpdateTs: 10,
+		MinCommitTs: keys.MaxTimestamp,
+	}} {
+		_, err := Command(rules, req).Needs()
+		require.ErrorContains(t, err, "cannot be the timestamp of a transaction")
+	}
+}
