@@ -135,13 +135,15 @@ sim-corpus: ## records new hashes of the simulator's corpus, after an intended c
 
 .PHONY: promise release-data
 
-# The lists of what users may count on (test/compat/promised) take in what is new; part of making a release.
-promise:
-	SHOAL_PROMISE=add go test -count=1 -run '^TestPromised' ./cmd/shoal ./test/compat
+# Adds what is new to the lists of what users may count on. test/compat/README.md has the steps of a release.
+promise: build
+	SHOAL_BIN=$(CURDIR)/bin/shoal go test -tags badger,e2e -count=1 -run '^TestPromised' ./cmd/shoal ./test/compat -promise
 
-# A small data directory of a release, which every later build must open: RELEASE is its commit.
-release-data:
-	SHOAL_RELEASE=$(RELEASE) go test -count=1 -v -run '^TestMakeRelease$$' ./test/compat
+# Writes small data directories of a release, which every later build must open: RELEASE is its name.
+release-data: build
+	$(if $(RELEASE),,$(error name the release: make release-data RELEASE=0.3.0))
+	SHOAL_BIN=$(CURDIR)/bin/shoal go test -tags badger,e2e -count=1 -v -run '^TestReleasesOpen$$/^$(RELEASE)-' \
+		./test/compat -write-release $(RELEASE)
 
 # Packages for Linux. The same commit gives the same bytes, so their binaries have its time, and no branch. The tool that
 # packs them has a module of its own, because the linter must keep the versions of libraries that both need.

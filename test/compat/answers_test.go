@@ -1,3 +1,5 @@
+//go:build e2e
+
 package compat
 
 import (
@@ -6,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -17,10 +20,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/test/compat/promise"
+	"github.com/shoal-kv/shoal/test/process"
 )
 
 // questions are commands of `shoal ctl` that run with -o json, in this order. The IDs are those in
-// testdata/c630795-plain.txt. DIR is a directory for files; FOLLOWER is a store that has region 14 and does
+// testdata/0.1.0-plain.txt. DIR is a directory for files; FOLLOWER is a store that has region 14 and does
 // not lead it.
 var questions = []string{
 	"config show",
@@ -77,28 +81,67 @@ var questions = []string{
 	"store weight 1 1 1",
 	"store label 1 rack=r1",
 	"store remove-tombstone",
+	"store list",
+	"store show 1",
+	"balancer show",
+	"member defrag",
+	"ping",
+	"upgrade",
+	"debug zip DIR/debug.zip",
 }
 
-// txnQuestions run on the data in testdata/a9ea5de9-txn.txt.
-var txnQuestions = []string{"gc", "mvcc account"}
+// txnQuestions run on the data in testdata/0.2.0-txn.txt.
+var txnQuestions = []string{
+	"gc", "txn list", "mvcc account", "backup DIR/backup", "restore DIR/backup --check",
+}
 
-// TestPromisedAnswers queries a running cluster like a program. It compares the fields of the answers, the
+// keyspaceQuestions run on the data in testdata/0.3.0-keyspaces.txt.
+var keyspaceQuestions = []string{
+	"access list",
+	"access grant guest read --keyspace shop",
+	"access revoke guest",
+	"backup DIR/shop --keyspace shop",
+	"restore DIR/shop --keyspace copy",
+	"data",
+	"keyspace list",
+	"keyspace show shop",
+	"keyspace create new",
+	"keyspace disable new",
+	"keyspace enable new",
+	"kv ttl expires --keyspace shop",
+	"top --interval 100ms",
+}
+
+// TestPromisedAnswers queries running clusters like a program. It compares the fields of the answers, the
 // routes of both HTTP servers and the names of metrics with those of the releases.
 func TestPromisedAnswers(t *testing.T) {
-	bin := todaysBinary(t)
-	if commit := os.Getenv("SHOAL_RELEASE"); commit != "" {
-		bin = releaseBinary(t, commit)
+	bin, files := process.Binary(t), t.TempDir()
+	open := func(s setup, name string) *cluster {
+		dir := t.TempDir()
+		unpack(t, "testdata/"+name+".tar.gz", dir)
+		return s.start(t, bin, dir)
 	}
-	dir, files := t.TempDir(), t.TempDir()
-	unpack(t, "testdata/c630795-plain.tar.gz", dir)
-	c := start(t, bin, dir)
+	plain, txn, keyspaces := open(setup{}, "0.1.0-plain"), open(setup{}, "0.2.0-txn"), open(withKeyspaces, "0.3.0-keyspaces")
+	answers := slices.Concat(plain.answers(bin, files, questions), txn.answers(bin, files, txnQuestions),
+		keyspaces.answers(bin, files, keyspaceQuestions))
+	spool := txn.startSpool(bin)
+	promise.Keep(t, "promised/answers.txt", append(answers, spool.answers()...))
+	promise.Keep(t, "promised/metrics.txt", plain.complete("promised/metrics.txt", "", func() []string {
+		return slices.Concat(plain.metrics(), keyspaces.metrics(), txn.metricsAt("spool", spool.addr))
+	}))
+	promise.Keep(t, "promised/routes.txt", plain.routes("promised/routes.txt"))
+}
 
-	withTxn := t.TempDir()
-	unpack(t, "testdata/a9ea5de9-txn.tar.gz", withTxn)
-	promise.Keep(t, "promised/answers.txt", slices.Concat(c.answers(bin, files, questions),
-		start(t, bin, withTxn).answers(bin, files, txnQuestions)))
-	promise.Keep(t, "promised/metrics.txt", c.complete("promised/metrics.txt", "", c.metrics))
-	promise.Keep(t, "promised/routes.txt", c.routes("promised/routes.txt"))
+// answers returns the fields of the answers of the spool's commands.
+func (s spool) answers() (answers []string) {
+	for _, question := range []string{"write - --format csv --consistency any", "status", "purge"} {
+		cmd := exec.Command(s.Bin, strings.Fields("spool "+question+" -o json --addr "+s.addr)...)
+		cmd.Stdin = strings.NewReader("key,value\nhello,world\n")
+		out, err := cmd.Output()
+		require.NoError(s.c.t, err, question)
+		answers = append(answers, fieldsOf(s.c.t, "spool "+question, string(out))...)
+	}
+	return answers
 }
 
 // answers returns the fields of the answers to questions.
@@ -192,23 +235,30 @@ func fieldsOf(t *testing.T, of, answer string) (fields []string) {
 
 var ownMetric = regexp.MustCompile(`^(tikv|pd|shoal)_`)
 
+// chanceMetrics appear only if a store happens to send a message before its peer listens.
+var chanceMetrics = []string{"tikv_server_raft_message_dropped_total", "tikv_server_report_failure_msg_total"}
+
 // metrics returns Shoal's own metrics from all processes, with their types and labels.
-func (c *cluster) metrics() (list []string) {
-	for service, addresses := range map[string][]string{"store": c.status[:], "scheduler": {c.pd}} {
-		for _, address := range addresses {
-			page, _ := c.ask(http.MethodGet, "http://"+address+"/metrics", "")
-			families, err := new(expfmt.TextParser).TextToMetricFamilies(bytes.NewReader(page))
-			require.NoError(c.t, err)
-			for name, family := range families {
-				if !ownMetric.MatchString(name) {
-					continue // a library's metric
-				}
-				list = append(list, fmt.Sprintf("%s %s %s", service, name, strings.ToLower(family.GetType().String())))
-				for _, m := range family.Metric {
-					for _, l := range m.Label {
-						list = append(list, fmt.Sprintf("%s %s{%s}", service, name, l.GetName()))
-					}
-				}
+func (c *cluster) metrics() []string {
+	list := c.metricsAt("scheduler", c.pd)
+	for _, address := range c.status {
+		list = append(list, c.metricsAt("store", address)...)
+	}
+	return list
+}
+
+func (c *cluster) metricsAt(service, address string) (list []string) {
+	page, _ := c.ask(http.MethodGet, "http://"+address+"/metrics", "")
+	families, err := new(expfmt.TextParser).TextToMetricFamilies(bytes.NewReader(page))
+	require.NoError(c.t, err)
+	for name, family := range families {
+		if !ownMetric.MatchString(name) || slices.Contains(chanceMetrics, name) {
+			continue
+		}
+		list = append(list, fmt.Sprintf("%s %s %s", service, name, strings.ToLower(family.GetType().String())))
+		for _, m := range family.Metric {
+			for _, l := range m.Label {
+				list = append(list, fmt.Sprintf("%s %s{%s}", service, name, l.GetName()))
 			}
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -25,15 +26,20 @@ import (
 	_ "github.com/shoal-kv/shoal/replica"
 	_ "github.com/shoal-kv/shoal/replica/replicatest"
 	_ "github.com/shoal-kv/shoal/shoaltest"
+	_ "github.com/shoal-kv/shoal/spool"
 	"github.com/shoal-kv/shoal/test/arch"
 	"github.com/shoal-kv/shoal/test/compat/promise"
+	_ "github.com/shoal-kv/shoal/watch"
 )
 
 // promisedPackages are the packages whose exported names other programs may use. The README names them.
 var promisedPackages = []string{
 	"kv/engine", "kv/keys", "kv/storage", "local", "raft", "raft/node", "replica", "replica/replicatest", "shoaltest",
-	"watch",
+	"spool", "watch",
 }
+
+// optionFunctions matches the functions of other packages that make the values of local.Options.
+var optionFunctions = regexp.MustCompile(`^func (kv/node\.With\w+|kv/config\.(Default|NewTestConfig))\(`)
 
 // TestPromisedPackages compares the exported names of the promised packages, with their types, with those of
 // the releases. A renamed type counts as the old one as long as an alias with the old name refers to it.
@@ -60,7 +66,61 @@ func TestPromisedPackages(t *testing.T) {
 		require.NoError(t, err)
 		have = append(have, exported(pkg)...)
 	}
+	have = append(have, localOptions(t, from)...)
 	promise.KeepAs(t, "promised/packages.txt", have, func(entry string) string { return renamed(entry, aliases) })
+}
+
+// localOptions returns what a program needs to fill in local.Options: the types of its fields, and the
+// functions that make their values.
+func localOptions(t *testing.T, from types.Importer) (list []string) {
+	load := func(path string) *types.Package {
+		pkg, err := from.Import(arch.Module + "/" + path)
+		require.NoError(t, err)
+		return pkg
+	}
+	for _, entry := range slices.Concat(exported(load("kv/config")), exported(load("kv/node"))) {
+		if optionFunctions.MatchString(entry) {
+			list = append(list, entry)
+		}
+	}
+	reached := map[*types.Named]bool{}
+	reach(load("local").Scope().Lookup("Options").Type(), reached)
+	for named := range reached { // order-free: the list is a set
+		for _, entry := range typeEntries(typeText(named), named) {
+			if !strings.HasPrefix(entry, "method ") { // the methods serve stores and schedulers
+				list = append(list, entry)
+			}
+		}
+		pkg := load(shortPath(named.Obj().Pkg()))
+		for _, name := range pkg.Scope().Names() {
+			if c, ok := pkg.Scope().Lookup(name).(*types.Const); ok && c.Exported() && types.Identical(c.Type(), named) {
+				list = append(list, fmt.Sprintf("const %s.%s %s", shortPath(pkg), name, typeText(named)))
+			}
+		}
+	}
+	return list
+}
+
+// reach adds the named types of this module that a value of type t can contain in exported fields.
+func reach(t types.Type, reached map[*types.Named]bool) {
+	switch t := types.Unalias(t).(type) {
+	case *types.Named:
+		if pkg := t.Obj().Pkg(); pkg != nil && strings.HasPrefix(pkg.Path(), arch.Module+"/") && !reached[t] {
+			reached[t] = true
+			reach(t.Underlying(), reached)
+		}
+	case *types.Struct:
+		for f := range t.Fields() {
+			if f.Exported() {
+				reach(f.Type(), reached)
+			}
+		}
+	case *types.Map:
+		reach(t.Key(), reached)
+		reach(t.Elem(), reached)
+	case interface{ Elem() types.Type }:
+		reach(t.Elem(), reached)
+	}
 }
 
 // findAliases adds the aliases of a package for named types, from the old name to the new one.

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package compat
 
 import (
@@ -8,6 +10,7 @@ import (
 	"net/http"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,6 +21,8 @@ import (
 	"github.com/tikv/client-go/v2/rawkv"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/rpc/authority"
 	"github.com/shoal-kv/shoal/test/process"
 )
 
@@ -34,27 +39,79 @@ type cluster struct {
 	stores    [3]*process.Process
 	addr      [3]string
 	status    [3]string
+	// certificates has those of "member" for the processes, "root" for the administrator and "shop" for a
+	// client. It is empty without TLS.
+	certificates map[string]rpc.Files
+	security     rpc.Security // of the administrator
+	http         *http.Client
 }
+
+// setup is what a cluster needs at each start, besides its data.
+type setup struct {
+	storeFlags []string
+	// tls gives each start certificates of a new authority, so the test data has no key and never expires.
+	tls bool
+}
+
+// start is setup.start for the default setup.
+func start(t *testing.T, bin, dir string) *cluster { return setup{}.start(t, bin, dir) }
 
 // start runs a cluster of bin on dir, which may be empty or have another cluster's data. The cluster listens
 // on free ports and registers them, whatever addresses were registered before.
-func start(t *testing.T, bin, dir string, flags ...string) *cluster {
+func (s setup) start(t *testing.T, bin, dir string) *cluster {
 	c := &cluster{t: t, dir: dir}
+	if s.tls {
+		c.certificates = issue(t, "member", "root", "shop")
+	}
+	var err error
+	c.security, err = rpc.NewSecurity(c.certificates["root"], zap.NewNop())
+	require.NoError(t, err)
+	c.http = c.security.HTTPClient()
+	run := func(name string, args ...string) *process.Process {
+		args = slices.Concat(args, c.flagsOf("member"), []string{"--data-dir", filepath.Join(dir, name)})
+		return process.Start(t, filepath.Join(t.TempDir(), name+".log"), bin, args...)
+	}
 	at := process.FreeAddresses(t, 8)
 	c.pd = at[0]
-	c.scheduler = process.Start(t, filepath.Join(t.TempDir(), "scheduler.log"), bin,
-		"scheduler", "--data-dir", filepath.Join(dir, "scheduler"), "--client-urls", "http://"+at[0], "--peer-urls",
-		"http://"+at[1])
+	c.scheduler = run("scheduler", "scheduler", "--client-urls", c.security.URL(at[0]), "--peer-urls", c.security.URL(at[1]))
 	for i := range c.stores {
-		name := fmt.Sprintf("store-%d", i+1)
 		c.addr[i], c.status[i] = at[2+2*i], at[3+2*i]
-		c.stores[i] = process.Start(t, filepath.Join(t.TempDir(), name+".log"), bin, append([]string{
-			"store", "--pd", c.pd, "--addr", c.addr[i], "--status-addr", c.status[i], "--data-dir", filepath.Join(dir, name),
-			"--labels", fmt.Sprintf("zone=z%d", i+1),
-		}, flags...)...)
+		c.stores[i] = run(filepath.Base(c.storeDir(i)), append([]string{
+			"store", "--pd", c.pd, "--addr", c.addr[i], "--status-addr", c.status[i], "--labels", fmt.Sprintf("zone=z%d", i+1),
+		}, s.storeFlags...)...)
 	}
 	c.waitWhole()
 	return c
+}
+
+// issue returns certificates of a new authority, by name.
+func issue(t *testing.T, names ...string) map[string]rpc.Files {
+	a, err := authority.Open(filepath.Join(t.TempDir(), "authority"))
+	require.NoError(t, err)
+	certificates := map[string]rpc.Files{}
+	for _, name := range names {
+		certificates[name], err = a.Issue(name, "127.0.0.1")
+		require.NoError(t, err)
+	}
+	return certificates
+}
+
+// flagsOf returns the flags that select a certificate; none without TLS.
+func (c *cluster) flagsOf(name string) []string {
+	f, ok := c.certificates[name]
+	if !ok {
+		return nil
+	}
+	return []string{"--cacert", f.CA, "--cert", f.Cert, "--key", f.Key}
+}
+
+func (c *cluster) storeDir(i int) string { return filepath.Join(c.dir, fmt.Sprintf("store-%d", i+1)) }
+
+// kill ends all processes without warning.
+func (c *cluster) kill() {
+	for _, p := range append(c.stores[:], c.scheduler) {
+		p.Kill()
+	}
 }
 
 func (c *cluster) waitWhole() {
@@ -115,9 +172,9 @@ func (c *cluster) post(path, body string) {
 func (c *cluster) ask(method, url, body string) ([]byte, int) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, method, c.security.URL(url), strings.NewReader(body))
 	require.NoError(c.t, err)
-	res, err := http.DefaultClient.Do(req)
+	res, err := c.http.Do(req)
 	if err != nil {
 		return nil, 0
 	}
@@ -129,22 +186,39 @@ func (c *cluster) ask(method, url, body string) ([]byte, int) {
 	return answer, res.StatusCode
 }
 
-// silence replaces the logger of the client library by one that writes nothing. The library needs a logger,
+// TestMain replaces the logger of the client library by one that writes nothing. The library needs a logger,
 // because it reads the logger's level.
-func silence() { log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{Level: zap.NewAtomicLevel()}) }
+func TestMain(m *testing.M) {
+	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{Level: zap.NewAtomicLevel()})
+	m.Run()
+}
 
 func (c *cluster) client() *rawkv.Client {
-	silence()
 	client, err := rawkv.NewClient(context.Background(), []string{c.pd}, config.DefaultConfig().Security)
 	require.NoError(c.t, err)
 	c.t.Cleanup(func() { _ = client.Close() })
 	return client
 }
 
-// ctl runs a command of bin against the cluster.
+// ctl runs a command of bin against the cluster, as its administrator.
 func (c *cluster) ctl(bin string, args ...string) (string, error) {
+	return c.ctlAs("root", bin, args...)
+}
+
+// ctlJSON reads the answer to a command of the scheduler's build, which must succeed.
+func (c *cluster) ctlJSON(into any, args ...string) {
+	c.t.Helper()
+	out, err := c.ctl(c.scheduler.Bin, append(args, "-o", "json")...)
+	require.NoError(c.t, err)
+	require.NoError(c.t, json.Unmarshal([]byte(out), into), out)
+}
+
+// ctlAs is ctl with another certificate.
+func (c *cluster) ctlAs(name, bin string, args ...string) (string, error) {
 	var errs strings.Builder
-	cmd := exec.Command(bin, append([]string{"ctl", "--pd", c.pd}, args...)...)
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, bin, slices.Concat([]string{"ctl", "--pd", c.pd}, c.flagsOf(name), args)...)
 	cmd.Stderr = &errs
 	out, err := cmd.Output()
 	if err != nil {

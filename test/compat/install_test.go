@@ -1,3 +1,5 @@
+//go:build e2e
+
 package compat
 
 import (
@@ -12,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/test/size"
 )
 
 const modulePath = "github.com/shoal-kv/shoal"
@@ -19,11 +23,15 @@ const modulePath = "github.com/shoal-kv/shoal"
 // This test installs Shoal like a user: with go install from a git URL, and as a dependency of a module with
 // a test that uses package shoaltest. Both work without a C compiler.
 func TestInstallFromGit(t *testing.T) {
+	size.OnlyFull(t) // it compiles Shoal twice; examples is the small test of a module that depends on it
+	needCommit(t, "HEAD")
 	g := publish(t)
 	bin := t.TempDir()
 	g.run(bin, "install", modulePath+"/cmd/shoal@"+g.commit)
 	out, err := exec.Command(filepath.Join(bin, "shoal"), "--version").CombinedOutput()
 	require.NoError(t, err, string(out))
+	require.Contains(t, string(out), g.commit[:12])
+	require.Regexp(t, `Build Time: +\d{4}-`, string(out))
 
 	user := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(user, "go.mod"), []byte("module example.com/user\n\ngo 1.26.0\n"),

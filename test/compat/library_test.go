@@ -1,7 +1,10 @@
+//go:build e2e
+
 package compat
 
 import (
 	"bufio"
+	"crypto/sha256"
 	"fmt"
 	"io"
 	"os"
@@ -12,21 +15,32 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/proto/feature"
+	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/test/process"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
-// firstLibrary is the commit of the first release with package replica.
-const firstLibrary = "593ee961"
+// firstLibrary is the commit with the first format of package replica. It is no release, but its groups stay
+// supported.
+const firstLibrary = "593ee9613a14dc82fbb0775e88b33aee02b877c5"
 
-// TestLibraryUpgrade replaces the hosts of a release's library one by one with the present one, and then
-// returns one to the release. In each mixture every host leads once, and all hosts pass it commands. New
-// hosts of either kind receive a snapshot from a leader of the other kind.
+// TestLibraryUpgrade upgrades a group of the previous release, and at full size also one of the first format.
 func TestLibraryUpgrade(t *testing.T) {
-	old, present := libraryProgram(t, releaseSource(t, firstLibrary)), libraryProgram(t, "../..")
+	previous, first := previousRelease(), feature.Release{Name: "first format", Commit: firstLibrary}
+	for _, r := range size.Pick([]feature.Release{previous}, []feature.Release{first, previous}) {
+		t.Run(r.Name, func(t *testing.T) { libraryUpgrade(t, releaseProgram(t, r.Commit), presentProgram(t)) })
+	}
+}
+
+// libraryUpgrade replaces the hosts of a release's library one by one with the present one, and then returns
+// one to the release. In each mixture every host leads once, and all hosts pass it commands. New hosts of
+// either kind receive a snapshot from a leader of the other kind.
+func libraryUpgrade(t *testing.T, old, present string) {
 	dir, addrs := t.TempDir(), process.FreeAddresses(t, 5)
 	var hosts []*libraryHost
-	for _, addr := range addrs[:3] {
-		hosts = append(hosts, startLibrary(t, old, dir, addr, addrs[:3]...))
+	for i, addr := range addrs[:3] {
+		hosts = append(hosts, startLibrary(t, old, hostDir(dir, i), addr, addrs[:3]...))
 	}
 	var want []string
 	use := func() {
@@ -43,7 +57,7 @@ func TestLibraryUpgrade(t *testing.T) {
 	}
 	use()
 	join := func(addr, bin string) {
-		next := startLibrary(t, bin, dir, addr)
+		next := startLibrary(t, bin, hostDir(dir, len(hosts)), addr)
 		hosts[0].call(t, "lead")
 		hosts[0].call(t, "add "+addr)
 		hosts = append(hosts, next)
@@ -53,7 +67,7 @@ func TestLibraryUpgrade(t *testing.T) {
 	for i, bin := range []string{present, present, present, old} {
 		i %= 3
 		hosts[i].stop(t)
-		hosts[i] = startLibrary(t, bin, dir, addrs[i])
+		hosts[i] = startLibrary(t, bin, hostDir(dir, i), addrs[i])
 		use()
 	}
 	hosts[0], hosts[1] = hosts[1], hosts[0] // a new one leads
@@ -63,21 +77,83 @@ func TestLibraryUpgrade(t *testing.T) {
 	}
 }
 
-// libraryProgram builds the program in testdata/replica with the library in a source tree.
-func libraryProgram(t *testing.T, root string) string {
-	const place = "test/compat/testdata/replica"
-	source, err := os.ReadFile("testdata/replica/main.go")
+// writeGroup writes a group whose third member was added later, and was behind when all were killed. The
+// description lists the commands.
+func writeGroup(t *testing.T, r feature.Release, dir string) string {
+	// A host that has moved greets its former address. No other test listens on this one.
+	addrs, err := rpc.FreeAddresses("127.0.0.83", 3)
 	require.NoError(t, err)
-	if file := filepath.Join(root, place, "main.go"); root != "../.." {
-		require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o755))
-		require.NoError(t, os.WriteFile(file, source, 0o644))
+	bin := releaseProgram(t, r.Commit)
+	hosts := []*libraryHost{
+		startLibrary(t, bin, hostDir(dir, 0), addrs[0], addrs[:2]...),
+		startLibrary(t, bin, hostDir(dir, 1), addrs[1], addrs[:2]...),
+		startLibrary(t, bin, hostDir(dir, 2), addrs[2]),
 	}
+	var commands []string
+	apply := func(name string) {
+		for i := range 20 {
+			commands = append(commands, fmt.Sprint(name, "-", i))
+			hosts[i%2].call(t, "apply "+commands[len(commands)-1])
+		}
+	}
+	apply("two")
+	hosts[0].call(t, "lead")
+	hosts[0].call(t, "add "+addrs[2])
+	apply("three")
+	hosts[2].call(t, "read")
+	hosts[2].kill()
+	apply("behind")
+	hosts[0].kill()
+	hosts[1].kill()
+	return strings.Join(commands, "\n") + "\n"
+}
+
+// openGroup starts the hosts of writeGroup at free addresses. Each has all commands, and can lead.
+func openGroup(t *testing.T, _ feature.Release, _, dir, want string) {
+	bin, addrs, commands := presentProgram(t), process.FreeAddresses(t, 3), strings.Fields(want)
+	var hosts []*libraryHost
+	for i, addr := range addrs {
+		hosts = append(hosts, startLibrary(t, bin, hostDir(dir, i), addr, addrs...))
+	}
+	for _, h := range hosts {
+		require.Equal(t, commands, strings.Fields(h.call(t, "read")))
+		h.call(t, "lead")
+		commands = append(commands, "new")
+		require.Equal(t, fmt.Sprint(len(commands)), h.call(t, "apply new"))
+	}
+	for _, h := range hosts {
+		h.stop(t)
+	}
+}
+
+func hostDir(dir string, i int) string { return filepath.Join(dir, fmt.Sprintf("host-%d", i+1)) }
+
+// programDir has the program that uses the library, relative to the root of a tree.
+const programDir = "test/compat/testdata/replica"
+
+// presentProgram builds the program with the library of this tree.
+func presentProgram(t *testing.T) string {
 	bin := filepath.Join(t.TempDir(), "program")
-	build := exec.Command("go", "build", "-buildvcs=false", "-trimpath", "-o", bin, "./"+place)
+	buildProgram(t, "../..", bin)
+	return bin
+}
+
+// releaseProgram builds the program with the library of a commit.
+func releaseProgram(t *testing.T, commit string) string {
+	source, err := os.ReadFile(filepath.Join("../..", programDir, "main.go"))
+	require.NoError(t, err)
+	return cachedBuild(t, commit, fmt.Sprintf("replica-%x", sha256.Sum256(source)), func(root, bin string) {
+		require.NoError(t, os.MkdirAll(filepath.Join(root, programDir), 0o755))
+		require.NoError(t, os.WriteFile(filepath.Join(root, programDir, "main.go"), source, 0o644))
+		buildProgram(t, root, bin)
+	})
+}
+
+func buildProgram(t *testing.T, root, bin string) {
+	build := exec.Command("go", "build", "-buildvcs=false", "-trimpath", "-o", bin, "./"+programDir)
 	build.Dir, build.Env = root, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=", "GOWORK=off")
 	out, err := build.CombinedOutput()
 	require.NoError(t, err, string(out))
-	return bin
 }
 
 // libraryHost is a process of that program.
@@ -88,7 +164,7 @@ type libraryHost struct {
 }
 
 func startLibrary(t *testing.T, bin, dir, addr string, members ...string) *libraryHost {
-	h := &libraryHost{cmd: exec.Command(bin, append([]string{filepath.Join(dir, addr), addr}, members...)...)}
+	h := &libraryHost{cmd: exec.Command(bin, append([]string{dir, addr}, members...)...)}
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = log.Close() })
@@ -99,8 +175,14 @@ func startLibrary(t *testing.T, bin, dir, addr string, members ...string) *libra
 	require.NoError(t, err)
 	h.out = bufio.NewScanner(out)
 	require.NoError(t, h.cmd.Start())
-	t.Cleanup(func() { _ = h.cmd.Process.Kill() })
+	t.Cleanup(h.kill)
 	return h
+}
+
+// kill ends the process without warning, unless it has ended.
+func (h *libraryHost) kill() {
+	_ = h.cmd.Process.Kill()
+	_ = h.cmd.Wait()
 }
 
 // call returns the result of a call, which must succeed.

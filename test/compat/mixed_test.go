@@ -1,3 +1,5 @@
+//go:build e2e
+
 package compat
 
 import (
@@ -16,18 +18,24 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/tikv/client-go/v2/rawkv"
 
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/test/process"
+	"github.com/shoal-kv/shoal/test/size"
 )
 
-// firstRelease is the commit of the oldest release that a rolling upgrade to any later build supports.
-const firstRelease = "c630795"
-
-// TestRollingUpgrade replaces the processes of a release's cluster one by one with the present build, and
-// once returns the scheduler and a store to the old one. Meanwhile clients write, and regions split and
-// merge. Clients notice nothing. The upgrade can be finished only after the last process is replaced; then
-// the cluster rejects the release's build.
+// TestRollingUpgrade upgrades a cluster of the previous release, and at full size one of every release.
 func TestRollingUpgrade(t *testing.T) {
-	old, today := releaseBinary(t, firstRelease), todaysBinary(t)
+	for _, r := range size.Pick([]feature.Release{previousRelease()}, earlierReleases()) {
+		t.Run(r.Name, func(t *testing.T) { rollingUpgrade(t, r) })
+	}
+}
+
+// rollingUpgrade replaces the processes of a release's cluster one by one with the present build, and once
+// returns the scheduler and a store to the old one. Meanwhile clients write, and regions split and merge.
+// Clients notice nothing. An upgrade to a higher level can be finished only after the last process is
+// replaced; then the cluster rejects the release's build.
+func rollingUpgrade(t *testing.T, r feature.Release) {
+	old, today := releaseBinary(t, r.Commit), process.Binary(t)
 	c := start(t, old, t.TempDir())
 	l := startLoad(t, c.client())
 	for i, step := range []struct {
@@ -51,10 +59,12 @@ func TestRollingUpgrade(t *testing.T) {
 		step.of.Start()
 		c.waitCaughtUp()
 		c.divide(old, l, i)
-		c.finishUpgrade(old, today)
+		c.finishUpgrade(r, old, today)
 		l.waitProgress()
 	}
-	c.refuses(old, today)
+	if r.Level < feature.Latest {
+		c.refuses(old, today)
+	}
 	l.waitProgress()
 	l.finish()
 	for _, p := range append(c.stores[:], c.scheduler) {
@@ -64,12 +74,15 @@ func TestRollingUpgrade(t *testing.T) {
 
 // finishUpgrade finishes the upgrade, after which the old build cannot be started. While a process of the old
 // build runs, the scheduler rejects this and names each such process.
-func (c *cluster) finishUpgrade(old, today string) {
+func (c *cluster) finishUpgrade(r feature.Release, old, today string) {
 	c.t.Helper()
+	if c.scheduler.Bin == old && r.Level > 0 {
+		return // this scheduler knows only its own level, which is finished
+	}
 	missing := []string{}
 	for i, s := range c.stores {
-		if s.Bin == old {
-			missing = append(missing, fmt.Sprintf("at %s knows level 0", c.addr[i]))
+		if s.Bin == old && r.Level < feature.Latest {
+			missing = append(missing, fmt.Sprintf("at %s knows level %d", c.addr[i], r.Level))
 		}
 	}
 	if c.scheduler.Bin == old {
@@ -90,13 +103,14 @@ func (c *cluster) finishUpgrade(old, today string) {
 // refuses starts the old build after the upgrade is finished: it must end and explain why.
 func (c *cluster) refuses(old, today string) {
 	c.t.Helper()
+	advice := fmt.Sprintf("Start the store with a build of level %d or later", feature.Latest)
 	s := c.stores[2]
 	s.Stop()
 	addr := process.FreeAddresses(c.t, 2)
 	joins := process.Start(c.t, filepath.Join(c.t.TempDir(), "joins.log"), old,
 		"store", "--pd", c.pd, "--addr", addr[0], "--status-addr", addr[1], "--data-dir", c.t.TempDir())
 	require.Error(c.t, joins.Wait(), "a store of an old build may not join")
-	require.Contains(c.t, joins.Output(), "Start the store with a build of level 6 or later")
+	require.Contains(c.t, joins.Output(), advice)
 
 	before := len(s.Output())
 	s.Bin = old
@@ -104,7 +118,7 @@ func (c *cluster) refuses(old, today string) {
 	require.Error(c.t, s.Wait(), "an old build may not go on with the data")
 	// Once the store knows that the upgrade is finished, its data contains this and the old build rejects it;
 	// before that, the scheduler rejects the old build.
-	require.Regexp(c.t, "written by another release|Start the store with a build of level 6 or later", s.Output()[before:])
+	require.Regexp(c.t, "written by another release|this build of shoal knows level|"+advice, s.Output()[before:])
 	s.Bin = today
 	s.Start()
 	c.waitCaughtUp()

@@ -1,17 +1,18 @@
+//go:build e2e
+
 package compat
 
 import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"hash/crc64"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -21,150 +22,137 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/test/process"
 	"github.com/shoal-kv/shoal/test/rawmodel"
 )
 
+var writeRelease = flag.String("write-release", "", "write the test data of the `release` with this name")
+
+// fixture is a kind of data that a release leaves on disk. testdata/RELEASE-KIND.tar.gz has the files, and
+// testdata/RELEASE-KIND.txt describes what they contain.
+type fixture struct {
+	// write makes a release write its data below dir, and returns the description.
+	write func(t *testing.T, r feature.Release, dir string) string
+	// open checks that bin finds in dir all that want describes.
+	open func(t *testing.T, r feature.Release, bin, dir, want string)
+}
+
+var fixtures = map[string]fixture{
+	"plain": mode{
+		fill: (*cluster).fill, describe: (*cluster).describeRaw, use: func(c *cluster) { c.useRaw(nil) },
+	}.fixture(),
+	"ttl": mode{
+		setup: setup{storeFlags: []string{"--config", "testdata/ttl.toml"}}, describe: (*cluster).describeRaw,
+		fill: func(c *cluster, bin string) { c.fillExpiring(); c.fill(bin) },
+		use:  func(c *cluster) { c.useRaw(&rawmodel.Clock{Now: func() int64 { return time.Now().Unix() }}) },
+	}.fixture(),
+	"txn": mode{fill: (*cluster).fillTxn, describe: (*cluster).describeTxn, use: (*cluster).useTxn}.fixture(),
+	"keyspaces": mode{
+		setup: withKeyspaces,
+		fill:  (*cluster).fillKeyspaces, describe: (*cluster).describeKeyspaces, use: (*cluster).useKeyspaces,
+	}.fixture(),
+	"backup":  {writeBackup, openBackup},
+	"spool":   {writeSpool, openSpool},
+	"replica": {writeGroup, openGroup},
+}
+
+// TestReleasesOpen starts the present build on the data of each release, and checks that it finds all of it.
+// With -write-release it first writes that release's data.
+func TestReleasesOpen(t *testing.T) {
+	if *writeRelease != "" {
+		requireRelease(t, *writeRelease)
+	}
+	bin := process.Binary(t)
+	for _, r := range earlierReleases() {
+		for _, kind := range sortedKeys(fixtures) {
+			f, name := fixtures[kind], r.Name+"-"+kind
+			archive, description := "testdata/"+name+".tar.gz", "testdata/"+name+".txt"
+			if _, err := os.Stat(archive); err != nil && r.Name != *writeRelease {
+				continue // TestEveryReleaseHasData knows what must exist
+			}
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				if r.Name == *writeRelease {
+					dir := t.TempDir()
+					require.NoError(t, os.WriteFile(description, []byte(f.write(t, r, dir)), 0o644))
+					pack(t, dir, archive)
+				}
+				want, err := os.ReadFile(description)
+				require.NoError(t, err)
+				dir := t.TempDir()
+				unpack(t, archive, dir)
+				f.open(t, r, bin, dir, string(want))
+			})
+		}
+	}
+}
+
+// TestEveryReleaseHasData fails if a release was named without `make release-data`, or if TestReleasesOpen
+// would overlook an archive.
+func TestEveryReleaseHasData(t *testing.T) {
+	// These releases had fewer kinds of data.
+	kinds := map[string][]string{"0.1.0": {"plain", "ttl"}, "0.2.0": {"plain", "ttl", "txn"}}
+	var want []string
+	for _, r := range earlierReleases() {
+		if kinds[r.Name] == nil {
+			kinds[r.Name] = sortedKeys(fixtures)
+		}
+		for _, kind := range kinds[r.Name] {
+			want = append(want, "testdata/"+r.Name+"-"+kind+".tar.gz")
+		}
+	}
+	have, err := filepath.Glob("testdata/*.tar.gz")
+	require.NoError(t, err)
+	require.ElementsMatch(t, want, have)
+}
+
 // mode is a kind of cluster that a release can have.
 type mode struct {
-	flags []string // of its stores
+	setup setup
 	fill  func(c *cluster, bin string)
 	// describe lists the data that fill has written. It changes nothing.
 	describe func(c *cluster) string
-	// use uses the data in ways that describe omits because they change the data; it may be nil.
+	// use uses the data in ways that describe omits because they change the data.
 	use func(c *cluster)
 }
 
-var modes = map[string]mode{
-	"plain": {fill: (*cluster).fill, describe: (*cluster).describeRaw, use: func(c *cluster) { c.useRaw(nil) }},
-	"ttl": {
-		flags: []string{"--config", "testdata/ttl.toml"}, describe: (*cluster).describeRaw,
-		fill: func(c *cluster, bin string) { c.fillExpiring(); c.fill(bin) },
-		use:  func(c *cluster) { c.useRaw(&rawmodel.Clock{Now: func() int64 { return time.Now().Unix() }}) },
-	},
-	"txn": {fill: (*cluster).fillTxn, describe: (*cluster).describeTxn, use: (*cluster).useTxn},
+func (m mode) fixture() fixture { return fixture{m.write, m.open} }
+
+func (m mode) write(t *testing.T, r feature.Release, dir string) string {
+	bin := releaseBinary(t, r.Commit)
+	c := m.setup.start(t, bin, dir)
+	defer c.kill() // a restart must replay the logs
+	m.fill(c, bin)
+	return c.describe() + m.describe(c)
 }
 
-// TestReleasesOpen starts the present build on the data of each release, and checks that it finds all data,
-// also after the upgrade was finished and the stores have moved their raft logs. Then clients of API version
-// 1 use the cluster as before.
-func TestReleasesOpen(t *testing.T) {
-	archives, err := filepath.Glob("testdata/*.tar.gz")
-	require.NoError(t, err)
-	require.NotEmpty(t, archives)
-	bin := todaysBinary(t)
-	for _, archive := range archives {
-		name := strings.TrimSuffix(filepath.Base(archive), ".tar.gz")
-		t.Run(name, func(t *testing.T) {
-			want, err := os.ReadFile("testdata/" + name + ".txt")
-			require.NoError(t, err)
-			dir := t.TempDir()
-			unpack(t, archive, dir)
-			_, kind, _ := strings.Cut(name, "-")
-			m := modes[kind]
-			c := start(t, bin, dir, m.flags...)
-			require.Equal(t, string(want), c.describe()+m.describe(c))
-			c.moveLogs(bin)
-			require.Equal(t, string(want), c.describe()+m.describe(c))
-			if m.use != nil {
-				m.use(c)
-			}
-		})
-	}
-}
-
-// moveLogs finishes the upgrade and restarts the stores. They keep their raft logs in the engine until then.
-func (c *cluster) moveLogs(bin string) {
-	raftLog := func(i int, dir string) string { return filepath.Join(c.dir, fmt.Sprintf("store-%d", i+1), dir) }
-	for i := range c.stores {
-		require.NoDirExists(c.t, raftLog(i, "raft-log"), "the release could not go on with it")
-	}
-	c.finishUpgrade("", bin)
+// open compares the data before and after the upgrade is finished. Then clients use the cluster as before.
+func (m mode) open(t *testing.T, r feature.Release, bin, dir, want string) {
+	c := m.setup.start(t, bin, dir)
+	require.Equal(t, want, c.describe()+m.describe(c))
+	c.requireLogs(r.Level >= feature.Segments.Level) // the release could still start on this data
+	c.wait("the upgrade is finished", func() bool { _, err := c.ctl(bin, "upgrade", "finish"); return err == nil })
 	for _, s := range c.stores {
 		s.Stop()
 		s.Start()
 	}
 	c.waitCaughtUp()
+	c.requireLogs(true)
+	require.Equal(t, want, c.describe()+m.describe(c))
+	m.use(c)
+}
+
+// requireLogs checks where the stores keep their raft logs: in segments, or in an engine.
+func (c *cluster) requireLogs(inSegments bool) {
+	used, unused := "raft", "raft-log"
+	if inSegments {
+		used, unused = unused, used
+	}
 	for i := range c.stores {
-		require.DirExists(c.t, raftLog(i, "raft-log"))
-		require.NoDirExists(c.t, raftLog(i, "raft"))
+		require.DirExists(c.t, filepath.Join(c.storeDir(i), used))
+		require.NoDirExists(c.t, filepath.Join(c.storeDir(i), unused))
 	}
-}
-
-// TestMakeRelease creates the data for TestReleasesOpen, with the binary of the commit in SHOAL_RELEASE.
-func TestMakeRelease(t *testing.T) {
-	commit := os.Getenv("SHOAL_RELEASE")
-	if commit == "" {
-		t.Skip("make release-data RELEASE=COMMIT runs it") //nolint:forbidigo // it makes data for a test, and tests nothing itself
-	}
-	bin := releaseBinary(t, commit)
-	for kind, m := range modes {
-		t.Run(kind, func(t *testing.T) {
-			dir, name := t.TempDir(), fmt.Sprintf("testdata/%s-%s", commit, kind)
-			c := start(t, bin, dir, m.flags...)
-			m.fill(c, bin)
-			require.NoError(t, os.WriteFile(name+".txt", []byte(c.describe()+m.describe(c)), 0o644))
-			for _, p := range append(c.stores[:], c.scheduler) {
-				p.Kill() // a restart must replay the logs
-			}
-			pack(t, dir, name+".tar.gz")
-		})
-	}
-}
-
-var (
-	building sync.Mutex
-	built    bool
-)
-
-// todaysBinary builds the present tree, once for all tests.
-func todaysBinary(t *testing.T) string {
-	building.Lock()
-	defer building.Unlock()
-	bin, err := filepath.Abs("../../bin/compat/shoal")
-	require.NoError(t, err)
-	if !built {
-		process.BuildAt(t, ".", bin)
-		built = true
-	}
-	return bin
-}
-
-// releaseBinary builds a commit from the repository's history, once.
-func releaseBinary(t *testing.T, commit string) string {
-	dir := releaseSource(t, commit)
-	bin := filepath.Join(dir, "bin", "shoal")
-	if _, err := os.Stat(bin); err != nil {
-		process.BuildAt(t, dir, bin+".new")
-		require.NoError(t, os.Rename(bin+".new", bin))
-	}
-	return bin
-}
-
-// releaseSource returns a directory with the files of a commit.
-func releaseSource(t *testing.T, commit string) string {
-	root, err := filepath.Abs("../..")
-	require.NoError(t, err)
-	dir := filepath.Join(root, "bin", "releases", commit)
-	if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
-		return dir
-	}
-	archive := exec.Command("git", "-C", root, "archive", commit)
-	var stderr bytes.Buffer
-	archive.Stderr = &stderr
-	source, err := archive.Output()
-	require.NoError(t, err, "the release is built out of the repository's history, which must reach back to %s (`git fetch --unshallow` completes a shallow clone): %s",
-		commit, &stderr)
-	fresh := dir + ".new"
-	require.NoError(t, os.RemoveAll(fresh))
-	require.NoError(t, os.MkdirAll(fresh, 0o755))
-	extract := exec.Command("tar", "-x", "-C", fresh)
-	extract.Stdin = bytes.NewReader(source)
-	out, err := extract.CombinedOutput()
-	require.NoError(t, err, string(out))
-	require.NoError(t, os.RemoveAll(dir))
-	require.NoError(t, os.Rename(fresh, dir))
-	return dir
 }
 
 // settings are the scheduler settings that fill changes. The limits prevent the scheduler from moving
@@ -325,7 +313,7 @@ func (c *cluster) grpc() (pdpb.PDClient, *pdpb.RequestHeader) {
 
 // describe lists every region, store, rule, and changed setting of the scheduler.
 func (c *cluster) describe() string {
-	t, ctx := c.t, context.Background()
+	t := c.t
 	var w strings.Builder
 	for _, r := range c.regions() {
 		fmt.Fprintf(&w, "region %d [%s, %s)", r.ID, r.Start, r.End)
@@ -364,17 +352,22 @@ func (c *cluster) describe() string {
 			}
 		}
 	}
-	pd, header := c.grpc()
-	safe, err := pd.GetGCSafePoint(ctx, &pdpb.GetGCSafePointRequest{Header: header})
-	require.NoError(t, err)
-	fmt.Fprintf(&w, "safe point %d\n", safe.SafePoint)
 	return w.String()
 }
 
-// describeRaw lists every key.
+// describeSafePoint lists the safe point that holdVersions has set.
+func (c *cluster) describeSafePoint() string {
+	pd, header := c.grpc()
+	safe, err := pd.GetGCSafePoint(context.Background(), &pdpb.GetGCSafePointRequest{Header: header})
+	require.NoError(c.t, err)
+	return fmt.Sprintf("safe point %d\n", safe.SafePoint)
+}
+
+// describeRaw lists the safe point and every key.
 func (c *cluster) describeRaw() string {
 	t, ctx := c.t, context.Background()
 	var w strings.Builder
+	w.WriteString(c.describeSafePoint())
 	client := c.client()
 	for _, cf := range sortedKeys(families()) {
 		keys, values, err := client.Scan(ctx, nil, nil, rawkv.MaxRawKVScanLimit, families()[cf]...)

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package compat
 
 import (
@@ -41,7 +43,6 @@ type txnCluster struct {
 }
 
 func (c *cluster) txn() txnCluster {
-	silence()
 	client, err := txnkv.NewClient([]string{c.pd})
 	require.NoError(c.t, err)
 	c.t.Cleanup(func() { _ = client.Close() })
@@ -84,6 +85,12 @@ func (c txnCluster) write(values map[string][]byte) {
 		}
 	}
 	require.NoError(c.t, txn.Commit(context.Background()))
+	for _, key := range sortedKeys(values) { // an asynchronous commit removes its locks after it has returned
+		c.wait("the key is unlocked", func() bool {
+			req := &kvrpcpb.MvccGetByKeyRequest{Key: []byte(key)}
+			return c.send(key, tikvrpc.CmdMvccGetByKey, req).(*kvrpcpb.MvccGetByKeyResponse).Info.GetLock() == nil
+		})
+	}
 }
 
 // prewrite locks a key. The first key is the transaction's primary.
@@ -172,6 +179,7 @@ func (c txnCluster) die() {
 // of its commit, which no later lock blocks, and does not resolve the locks.
 func (c *cluster) describeTxn() string {
 	var w strings.Builder
+	w.WriteString(c.describeSafePoint())
 	for i, at := range c.status {
 		body, code := c.ask(http.MethodGet, "http://"+at+"/config", "")
 		if code == 0 {

@@ -6,6 +6,7 @@ package promise
 
 import (
 	"errors"
+	"flag"
 	"io/fs"
 	"os"
 	"slices"
@@ -13,8 +14,7 @@ import (
 	"testing"
 )
 
-// Adding is the environment variable that makes Keep add new entries.
-const Adding = "SHOAL_PROMISE"
+var adding = flag.Bool("promise", false, "add new entries to the lists of what releases have promised")
 
 // Keep fails for every entry of the list in file that is not in have.
 func Keep(t testing.TB, file string, have []string) {
@@ -36,7 +36,7 @@ Keep the old name or form beside the new one, as a deprecated alias. (%s has the
 			strings.Join(lost, "\n\t"), file)
 		return
 	}
-	if os.Getenv(Adding) != "add" {
+	if !*adding {
 		if len(kept) == 0 {
 			t.Fatalf("%s promises nothing; `make promise` writes it", file)
 		}

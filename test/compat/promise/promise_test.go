@@ -19,15 +19,15 @@ func (c *complaints) Errorf(string, ...any) { c.failed = true }
 
 func TestEntriesAreAddedAndNeverLost(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "list")
-	t.Setenv(Adding, "add")
+	*adding = true
+	t.Cleanup(func() { *adding = false })
 	Keep(t, file, []string{"b", "a"})
 	Keep(t, file, []string{"c", "b", "a"})
 	text, err := os.ReadFile(file)
 	require.NoError(t, err)
 	require.Equal(t, "a\nb\nc\n", string(text))
 
-	for _, adding := range []string{"add", ""} {
-		t.Setenv(Adding, adding)
+	for _, *adding = range []bool{true, false} {
 		c := complaints{TB: t}
 		Keep(&c, file, []string{"a", "c", "d"})
 		require.True(t, c.failed, "b is gone")

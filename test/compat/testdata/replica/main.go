@@ -1,5 +1,5 @@
-// Command replica is a program that uses the library, for TestLibraryUpgrade. It is built with a release and
-// with the present tree.
+// Command replica is a program that uses the library, for the tests of upgrades. It is built with a release
+// and with the present tree.
 //
 //	replica dir address [member …]
 //

@@ -1,0 +1,45 @@
+package feature
+
+// Release is a named version of Shoal.
+type Release struct {
+	Name string
+	// Commit identifies the release's source, because a clone may have no tags. It is empty for Version: a
+	// commit cannot contain its own hash.
+	Commit string
+	// Level is the latest level that the release knows.
+	Level uint32
+}
+
+// Version is the name of the release that this tree is, or will become. It is unrelated to the version of
+// TiKV's protocol, from which clients derive what a store supports.
+const Version = "0.4.0"
+
+// Releases lists all releases, the oldest first and Version last. test/compat/README.md explains how to add
+// one.
+func Releases() []Release {
+	return []Release{
+		{"0.1.0", "c630795b583b255edbe8feb6e08c31bb5b6adc6c", 0},
+		{"0.2.0", "a9ea5de9fba2731160917b1d57afe47f4323adab", 3},
+		{"0.3.0", "ec1f76734b6184dd476cd4d4551e22c27fec6735", 6},
+		{Version, "", Latest},
+	}
+}
+
+// unnamed is the number of releases, from the oldest on, whose processes do not report their own names: their
+// stores report none, and their schedulers all report the name of the first.
+const unnamed = 3
+
+// ReleaseOf returns the release of a process, from the name and the level that it reports. It returns an
+// empty string for a build that lies between two releases and reports no name.
+func ReleaseOf(reported string, level uint32) string {
+	all := Releases()
+	if reported != "" && reported != all[0].Name {
+		return reported
+	}
+	for _, r := range all[:unnamed] {
+		if r.Level == level {
+			return r.Name
+		}
+	}
+	return ""
+}

@@ -1,0 +1,78 @@
+//go:build e2e
+
+package compat
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/proto/feature"
+	"github.com/shoal-kv/shoal/test/process"
+)
+
+// writeBackup writes a backup of transactions, and a log of later changes in at least two files. The
+// description has a paragraph for each of three restores: its flags, and the rows that the cluster had then.
+func writeBackup(t *testing.T, r feature.Release, dir string) string {
+	bin := releaseBinary(t, r.Commit)
+	c := start(t, bin, t.TempDir())
+	run, x, backup := c.runner(bin), c.txn(), filepath.Join(dir, "backup")
+	run("region", "split", fmt.Sprint(c.regions()[0].ID), "m", "--txn")
+	c.waitRegions(2)
+	round := func(n int) {
+		x.write(map[string][]byte{
+			"account":                     fmt.Appendf(nil, "version %d", n),
+			fmt.Sprint("added/", n):       []byte("\x00\xff"),
+			fmt.Sprint("temporary/", n):   []byte("until the next round"),
+			fmt.Sprint("temporary/", n-1): nil,
+			"very large":                  bytes.Repeat([]byte{byte('a' + n)}, 10000),
+		})
+	}
+	round(0)
+	run("backup", backup, "--keep", "1h")
+	restores := []string{"restore\n" + c.export()}
+	round(1)
+	c.logUntil(bin, backup, x.timestamp())
+	round(2)
+	restores = append(restores, fmt.Sprintf("restore --until %d\n%s", x.timestamp(), c.export()))
+	round(3)
+	c.logUntil(bin, backup, x.timestamp())
+	return strings.Join(append(restores, "restore --until latest\n"+c.export()), "\n")
+}
+
+// logUntil runs `shoal ctl backup --log` until the log reaches a timestamp. The command reports how far it
+// has come only when it is interrupted, and continues from there in its next run.
+func (c *cluster) logUntil(bin, backup string, ts uint64) {
+	c.wait("the backup's log has all changes", func() bool {
+		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+		defer cancel()
+		cmd := exec.CommandContext(ctx, bin, "ctl", "--pd", c.pd, "backup", "--log", backup, "-o", "json")
+		cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+		out, _ := cmd.Output() // the error is that of ctx
+		var reached struct{ Until uint64 }
+		return json.Unmarshal(out, &reached) == nil && reached.Until >= ts
+	})
+}
+
+// openBackup runs each restore of the description in an empty cluster.
+func openBackup(t *testing.T, _ feature.Release, bin, dir, want string) {
+	for restore := range strings.SplitSeq(want, "\n\n") {
+		command, rows, _ := strings.Cut(restore, "\n")
+		t.Run(command, func(t *testing.T) {
+			c := process.StartCluster(t, bin, 1)
+			c.Run(append(strings.Fields("ctl "+command), filepath.Join(dir, "backup"))...)
+			out, err := c.Command("ctl", "kv", "export", "-", "--format", "ndjson").Output()
+			require.NoError(t, err)
+			require.Equal(t, strings.TrimSpace(rows), strings.TrimSpace(listRows(t, string(out))))
+		})
+	}
+}
