@@ -135,13 +135,12 @@ sim-corpus: ## records new hashes of the simulator's corpus, after an intended c
 
 .PHONY: promise release-data
 
-# Adds what is new to the lists of what users may count on. test/compat/README.md has the steps of a release.
-promise: build
+# test/compat/README.md has the steps of a release.
+promise: build ## adds what is new to the lists of what later releases must keep
 	SHOAL_BIN=$(CURDIR)/bin/shoal go test -tags badger,e2e -count=1 -run '^TestPromised' ./cmd/shoal ./test/compat -promise
 
-# Writes small data directories of a release, which every later build must open: RELEASE is its name.
-release-data: build
-	$(if $(RELEASE),,$(error name the release: make release-data RELEASE=0.3.0))
+release-data: build ## saves data of RELEASE=0.4.0, which later releases must open
+	$(if $(RELEASE),,$(error name the release: make release-data RELEASE=0.4.0))
 	SHOAL_BIN=$(CURDIR)/bin/shoal go test -tags badger,e2e -count=1 -v -run '^TestReleasesOpen$$/^$(RELEASE)-' \
 		./test/compat -write-release $(RELEASE)
 

@@ -149,7 +149,7 @@ func (s *store) knownFields(m *raft_serverpb.RaftMessage) *raft_serverpb.RaftMes
 	return m
 }
 
-// released returns a message with only those fields that release c630795 sets and reads. It is the only list
+// released returns a message with only those fields that release 0.1.0 sets and reads. It is the only list
 // of later fields that need no feature: if a build ignores them, it loses nothing that others rely on.
 func released(m *raft_serverpb.RaftMessage) *raft_serverpb.RaftMessage {
 	own := *m

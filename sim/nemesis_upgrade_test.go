@@ -12,7 +12,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 )
 
-// releasedFields are the fields that stores of release c630795 send, by kind of message. A context is listed
+// releasedFields are the fields that stores of release 0.1.0 send, by kind of message. A context is listed
 // with its length, because a heartbeat's context is returned unchanged. All messages have a type, and those
 // of raft a sender, a receiver and a term.
 const releasedFields = `
@@ -37,7 +37,7 @@ const releasedFields = `
 	RaftMessage: EndKey ExtraCtx ExtraMsg FromPeer IsTombstone MergeTarget Message RegionEpoch RegionId StartKey ToPeer
 `
 
-// The list in released has every field that stores send in addition to those of release c630795, with the
+// The list in released has every field that stores send in addition to those of release 0.1.0, with the
 // reason why it may be lost.
 func TestLaterFieldsAreListed(t *testing.T) {
 	known := make(map[string]bool)
@@ -56,7 +56,7 @@ func TestLaterFieldsAreListed(t *testing.T) {
 			}
 			for _, name := range fieldsOf(released(m)) {
 				if !known[name] {
-					c.violate("release c630795 does not know %s: send it only when a feature is on (machine.MessageNeeds), "+
+					c.violate("release 0.1.0 does not know %s: send it only when a feature is on (machine.MessageNeeds), "+
 						"or add it to released with the reason why an earlier build may ignore it", name)
 				}
 			}

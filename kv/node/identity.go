@@ -61,7 +61,7 @@ func (n *Node) begin() (err error) {
 
 // describe returns what the store reports about itself in addition to its metapb.Store.
 func (n *Node) describe() registration.Store {
-	self := registration.Store{Level: feature.Latest, TTL: n.cfg.Storage.EnableTTL}
+	self := registration.Store{Level: feature.Latest, Release: feature.Version, TTL: n.cfg.Storage.EnableTTL}
 	self.Claims, _ = n.claims.wanted.Load().(registration.Data)
 	n.starts.Describe(&self)
 	n.found.describe(&self)

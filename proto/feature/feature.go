@@ -19,7 +19,7 @@
 //     is never turned off again. Every new kind of log entry is closing, because a store with an earlier
 //     build would have to apply the entry after a restart.
 //
-// Some additions since release c630795 are not features, because an earlier build ignores them and loses
+// Some additions since release 0.1.0 are not features, because an earlier build ignores them and loses
 // nothing:
 //
 //   - Fields of messages between stores: the simulator has the table (released), and runs stores that do not
@@ -48,13 +48,13 @@ type Feature struct {
 	Closing bool
 }
 
-// Latest is the level that this build registers. Release c630795 registers none, which counts as level 0.
+// Latest is the level that this build registers. Release 0.1.0 registers none, which counts as level 0.
 const Latest uint32 = 6
 
 // The features, by level.
 var (
-	// Released is everything that release c630795 understands.
-	Released = Feature{Name: "what release c630795 has"}
+	// Released is everything that release 0.1.0 understands.
+	Released = Feature{Name: "what release 0.1.0 has"}
 
 	// DataLevel: a store records in its data the level that a build needs to open it.
 	DataLevel = Feature{Name: "data that name the level they need", Level: 1, Closing: true}
@@ -86,7 +86,7 @@ var (
 	Access = Feature{Name: "grants for certificates", Level: 6, Closing: true}
 )
 
-// All lists the features since release c630795, by level.
+// All lists the features since release 0.1.0, by level.
 func All() []Feature {
 	return []Feature{
 		DataLevel, StoreMessages, Transactions, BulkLoad, Segments, Healing, SeparateValues, Keyspaces, Access,

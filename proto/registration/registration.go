@@ -35,6 +35,8 @@ type Store struct {
 	Progress uint64 `json:"progress,omitempty"`
 	// Level is the newest feature level that the store's build knows; see proto/feature.
 	Level uint32 `json:"level,omitempty"`
+	// Release is the name of the build's release. Early releases send none: see feature.ReleaseOf.
+	Release string `json:"release,omitempty"`
 	// TTL is true if the store keeps raw values with their expiry.
 	TTL bool `json:"ttl,omitempty"`
 	// Claims is the kind of data that the store is about to serve, in a registration. It becomes the cluster's

@@ -59,6 +59,7 @@ type StoreBuild struct {
 	Address string `json:"address"`
 	State   string `json:"state"`
 	Version string `json:"version"`
+	Release string `json:"release,omitempty"`
 	Build   string `json:"build,omitempty"`
 	Level   uint32 `json:"level"`
 }
@@ -67,8 +68,9 @@ type StoreBuild struct {
 type SchedulerBuild struct {
 	Name       string   `json:"name"`
 	ClientURLs []string `json:"client_urls"`
-	// Level is nil if the scheduler does not answer.
-	Level *uint32 `json:"level,omitempty"`
+	// Level is nil, and Release empty, if the scheduler does not answer.
+	Level   *uint32 `json:"level,omitempty"`
+	Release string  `json:"release,omitempty"`
 }
 
 // WaitingFeature is a feature that is not enabled yet.

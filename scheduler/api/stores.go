@@ -18,6 +18,8 @@ type Store struct {
 type StoreMeta struct {
 	metapb.Store
 	StateName string `json:"state_name"`
+	// Release is the store's release of Shoal, if it is known. Version is that of TiKV's protocol.
+	Release string `json:"release,omitempty"`
 }
 
 // StoreStatus is the state of a store. Sizes as text are from the store's reports; sizes as numbers (MiB) are

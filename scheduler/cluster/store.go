@@ -9,6 +9,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -90,6 +91,9 @@ type Store struct {
 
 // ID returns the store's id.
 func (s *Store) ID() uint64 { return s.Meta.Id }
+
+// Release returns the name of the store's release, or an empty string if it is unknown.
+func (s *Store) Release() string { return feature.ReleaseOf(s.Self.Release, s.Self.Level) }
 
 // Labels returns the store's labels; none for an unknown store.
 func (s *Store) Labels() []*metapb.StoreLabel {

@@ -56,7 +56,7 @@ func (a *API) httpUpgrade(t *term, r *http.Request) (any, error) {
 		if store.Meta.State != metapb.StoreState_Tombstone {
 			res.Stores = append(res.Stores, api.StoreBuild{
 				ID: store.ID(), Address: store.Meta.Address, State: store.State(now).String(), Version: store.Meta.Version,
-				Build: store.Meta.GitHash, Level: store.Self.Level,
+				Release: store.Release(), Build: store.Meta.GitHash, Level: store.Self.Level,
 			})
 		}
 	}
@@ -102,7 +102,7 @@ func missingSchedulers(list []api.SchedulerBuild) (missing []string) {
 }
 
 // levelsOf asks the members of the group for the levels of their builds. The level is nil if a member does
-// not answer. A member of release c630795 answers without a level, which means 0.
+// not answer. A member of release 0.1.0 answers without a level, which means 0.
 func (a *API) levelsOf(ctx context.Context, group Group) []api.SchedulerBuild {
 	members, own := group.Members(), feature.Latest
 	res := make([]api.SchedulerBuild, len(members))
@@ -111,9 +111,9 @@ func (a *API) levelsOf(ctx context.Context, group Group) []api.SchedulerBuild {
 		res[i] = api.SchedulerBuild{Name: m.Name, ClientURLs: m.ClientURLs}
 		switch {
 		case m.ID == group.Self().ID:
-			res[i].Level = &own
+			res[i].Level, res[i].Release = &own, feature.Version
 		case status != nil:
-			res[i].Level = &status.FeatureLevel
+			res[i].Level, res[i].Release = &status.FeatureLevel, feature.ReleaseOf(status.Release, status.FeatureLevel)
 		}
 	}
 	return res

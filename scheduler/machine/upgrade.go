@@ -76,7 +76,7 @@ func (t *Term) FinishUpgrade(missing []string) (*Save, error) {
 }
 
 // MissingLevel names the stores that do not know a level, and those that have not reported their level in
-// this term. A record of an earlier term may be out of date: a scheduler of release c630795 may lead for some
+// this term. A record of an earlier term may be out of date: a scheduler of release 0.1.0 may lead for some
 // time during a downgrade, and does not update the record when a store is downgraded too.
 //
 // A store that is marked as destroyed may still serve while it is being drained. It counts until its

@@ -65,7 +65,8 @@ type Config struct {
 	// QuotaBackendBytes is the size at which the embedded etcd rejects the writes of other programs;
 	// meta.DefaultQuota if 0.
 	QuotaBackendBytes int64
-	// Version, GitHash and BuildTime describe the build; the HTTP API shows them.
+	// Version, GitHash and BuildTime describe the build; the HTTP API shows them. Version is
+	// feature.Version if empty.
 	Version, GitHash, BuildTime string
 	// Clocks default to the operating system's.
 	Clocks Clocks

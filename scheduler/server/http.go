@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/shoal-kv/shoal/profiling"
 	"github.com/shoal-kv/shoal/proto/access"
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/dashboard"
 	"github.com/shoal-kv/shoal/scheduler/httpapi"
@@ -65,7 +67,8 @@ func (t *term) TimestampsAhead() time.Duration {
 func (s *Server) newAPI() *httpapi.API {
 	c := s.cfg
 	return httpapi.New(httpapi.Config{
-		Name: c.Name, Version: c.Version, GitHash: c.GitHash, BuildTime: c.BuildTime, Started: c.Clocks.Wall(),
+		Name: c.Name, Version: cmp.Or(c.Version, feature.Version), GitHash: c.GitHash, BuildTime: c.BuildTime,
+		Started:  c.Clocks.Wall(),
 		LogLevel: c.LogLevel, EnablePprof: c.EnablePprof, RecentLog: c.RecentLog, Security: s.security, Logger: s.log,
 		Refusals: func() []access.Refusal { return s.refusals.Recent(time.Now()) },
 		Items: map[string]any{

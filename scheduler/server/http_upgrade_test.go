@@ -17,7 +17,7 @@ import (
 // it rejects an earlier build with the reason.
 func TestUpgradeIsShownAndFinished(t *testing.T) {
 	r := newRig(t)
-	r.bootstrap() // by a store without a description, as in release c630795
+	r.bootstrap() // by a store without a description, as in release 0.1.0
 	own := func(method, path string) (int, string) {
 		return send(t, method, r.s.ClientURL()+"/shoal/api/v1"+path, "")
 	}

@@ -61,7 +61,8 @@ func storeForm(s *cluster.Store, tally cluster.Tally, now time.Time) api.Store {
 		status.StartTime, status.LastHeartbeat = start.Format(time.RFC3339Nano), last.Format(time.RFC3339Nano)
 		status.Uptime = s.Heard.Sub(s.Started).String()
 	}
-	return api.Store{Store: api.StoreMeta{Store: meta, StateName: s.State(now).String()}, Status: status}
+	named := api.StoreMeta{Store: meta, StateName: s.State(now).String(), Release: s.Release()}
+	return api.Store{Store: named, Status: status}
 }
 
 // Region returns the form of a region in answers.

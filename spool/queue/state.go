@@ -87,7 +87,7 @@ func (s *state) apply(n note, last uint64) {
 	}
 	s.Newest, s.Purged = max(s.Newest, n.Commit), max(s.Purged, n.Purged)
 	s.Accepted = max(s.Accepted, n.Accepted)
-	for _, rows := range append(stateSpans(n.State), n.Rows) { // the notes of release ec1f7673 lack Accepted
+	for _, rows := range append(stateSpans(n.State), n.Rows) { // the notes of release 0.3.0 lack Accepted
 		if len(rows) > 0 {
 			s.Accepted = max(s.Accepted, rows[len(rows)-1][1])
 		}

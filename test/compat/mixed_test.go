@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"path/filepath"
 	"slices"
@@ -58,6 +59,7 @@ func rollingUpgrade(t *testing.T, r feature.Release) {
 		step.of.Bin = step.to
 		step.of.Start()
 		c.waitCaughtUp()
+		c.waitReleases(r, old)
 		c.divide(old, l, i)
 		c.finishUpgrade(r, old, today)
 		l.waitProgress()
@@ -70,6 +72,33 @@ func rollingUpgrade(t *testing.T, r feature.Release) {
 	for _, p := range append(c.stores[:], c.scheduler) {
 		require.NotContains(t, p.Output(), "panic", p.Log)
 	}
+}
+
+// waitReleases waits until `shoal ctl store` names the release of each store, if the scheduler is upgraded.
+func (c *cluster) waitReleases(r feature.Release, old string) {
+	if c.scheduler.Bin == old {
+		return
+	}
+	want := map[string]string{}
+	for i, s := range c.stores {
+		if want[c.addr[i]] = feature.Version; s.Bin == old {
+			want[c.addr[i]] = r.Name
+		}
+	}
+	c.wait(fmt.Sprint("the stores have the releases ", want), func() bool {
+		var stores []struct {
+			Store struct{ Address, Release string }
+		}
+		out, err := c.ctl(c.scheduler.Bin, "store", "-o", "json")
+		if err != nil || json.Unmarshal([]byte(out), &stores) != nil {
+			return false
+		}
+		have := map[string]string{}
+		for _, s := range stores {
+			have[s.Store.Address] = s.Store.Release
+		}
+		return maps.Equal(want, have)
+	})
 }
 
 // finishUpgrade finishes the upgrade, after which the old build cannot be started. While a process of the old

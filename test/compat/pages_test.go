@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"fmt"
 	"os"
 	"regexp"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/test/compat/promise"
 )
 
@@ -15,6 +17,18 @@ func readPage(t *testing.T, name string) string {
 	text, err := os.ReadFile("../../" + name)
 	require.NoError(t, err)
 	return string(text)
+}
+
+// TestPagesNameTheReleases fails if a step of making a release was left out.
+func TestPagesNameTheReleases(t *testing.T) {
+	changelog := readPage(t, "CHANGELOG.md")
+	for _, r := range feature.Releases() {
+		section := fmt.Sprintf(`(?m)^## %s( \(unreleased\))?\n\nFeature level %d\.`, regexp.QuoteMeta(r.Name), r.Level)
+		require.True(t, regexp.MustCompile(section).MatchString(changelog),
+			"CHANGELOG.md needs a section %s that begins with \"Feature level %d.\"", r.Name, r.Level)
+	}
+	_, install, _ := strings.Cut(readPage(t, "docs/deploy.md"), "apt install ./shoal_")
+	require.True(t, strings.HasPrefix(install, feature.Version+"_"), "docs/deploy.md must install %s", feature.Version)
 }
 
 var metricRow = regexp.MustCompile("(?m)^\\| `(\\w+)` \\|")

@@ -15,8 +15,10 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/coreos/go-semver/semver"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/cmd/shoal/version"
 	"github.com/shoal-kv/shoal/test/size"
 )
 
@@ -169,6 +171,9 @@ func TestTroublesHaveCommands(t *testing.T) {
 // written.
 func TestThePages(t *testing.T) {
 	packages := packagesForMachines(t)
+	next := semver.New(version.Release) // the guide upgrades to this version
+	next.BumpMinor()
+	pack(t, "../../bin/linux-"+runtime.GOARCH+"/shoal", next.String(), packages)
 	l := newLab(t, 5, packages, nil)
 	troubles := l.troubles()
 	follow := func(page string, do func(b block)) {

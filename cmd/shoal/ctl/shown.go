@@ -61,6 +61,7 @@ type shownStore struct {
 		Address       string `json:"address"`
 		StatusAddress string `json:"status_address"`
 		Version       string `json:"version"`
+		Release       string `json:"release,omitempty"`
 		StateName     string `json:"state_name"`
 		Labels        []struct {
 			Key   string `json:"key"`

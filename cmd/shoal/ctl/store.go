@@ -93,7 +93,7 @@ func (o *options) listStores(cmd *cobra.Command, all bool) error {
 }
 
 func storeRows(t table.Writer, stores []api.Store, now time.Time) {
-	head(t, "id>", "state", "address", "leaders>", "regions>", "size>", "free", "labels")
+	head(t, "id>", "state", "address", "release", "leaders>", "regions>", "size>", "free", "labels")
 	for _, s := range stores {
 		state := s.Store.StateName
 		if state == api.Up {
@@ -108,8 +108,8 @@ func storeRows(t table.Writer, stores []api.Store, now time.Time) {
 			state += "\n(leads all it can)"
 		}
 		t.AppendRow(table.Row{
-			s.Store.Id, state, s.Store.Address, s.Status.LeaderCount, s.Status.RegionCount, mebibytes(s.Status.RegionSize),
-			freeOf(s), strings.Join(labelsOf(s), "\n"),
+			s.Store.Id, state, s.Store.Address, s.Store.Release, s.Status.LeaderCount, s.Status.RegionCount,
+			mebibytes(s.Status.RegionSize), freeOf(s), strings.Join(labelsOf(s), "\n"),
 		})
 	}
 }
@@ -180,6 +180,7 @@ func storeFacts(t table.Writer, s api.Store, limit api.StoreLimit, now time.Time
 		"state", state,
 		"address", s.Store.Address,
 		"status page", s.Store.StatusAddress,
+		"release", s.Store.Release,
 		"protocol", "of TiKV "+s.Store.Version,
 		"labels", strings.Join(labelsOf(s), "\n"),
 		"leaders", fmt.Sprintf("%d (%s)", s.Status.LeaderCount, mebibytes(s.Status.LeaderSize)),

@@ -64,14 +64,14 @@ func (o *options) upgradeVerdict(u *api.Upgrade) string {
 }
 
 func upgradeRows(t table.Writer, u *api.Upgrade) {
-	head(t, "what", "at", "state", "protocol", "build", "level>")
+	head(t, "what", "at", "state", "release", "build", "level>")
 	for _, s := range u.Stores {
-		t.AppendRow(table.Row{fmt.Sprintf("store %d", s.ID), s.Address, s.State, s.Version, s.Build, s.Level})
+		t.AppendRow(table.Row{fmt.Sprintf("store %d", s.ID), s.Address, s.State, s.Release, s.Build, s.Level})
 	}
 	for _, s := range u.Schedulers {
 		row := table.Row{"scheduler " + s.Name, strings.Join(s.ClientURLs, ", "), "no answer", "", "", ""}
 		if s.Level != nil {
-			row[2], row[5] = "Up", *s.Level
+			row[2], row[3], row[5] = "Up", s.Release, *s.Level
 		}
 		t.AppendRow(row)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The marker decides whether an earlier release can open the directory. Release c630795 wrote 24: see the
+// The marker decides whether an earlier release can open the directory. Release 0.1.0 wrote 24: see the
 // rule at diskFormat before you change it.
 func TestFormatIsWhatTheFirstReleaseReads(t *testing.T) {
 	fs := vfs.NewMem()

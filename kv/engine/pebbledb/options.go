@@ -123,7 +123,7 @@ const tableBlock = 16 << 10
 // diskFormat is the format that the engine writes. Its log distinguishes a torn end from damage, and its
 // tables have a footer with a checksum. The format is pinned: opening a directory raises it to this format,
 // and a build whose pebble does not know the format cannot open the directory. It is the format of release
-// c630795.
+// 0.1.0.
 //
 // Rule: an update of pebble does not change diskFormat. A later release may raise it, one release after the
 // first whose pebble reads the new format, and only in a cluster whose upgrade to that release is finished: a

@@ -107,7 +107,7 @@ func TestIdentHalfWritten(t *testing.T) {
 	require.ErrorContains(t, err, "another release")
 }
 
-// A store's data names the level that it needs. Release c630795 refuses it by its first byte, a later build
+// A store's data names the level that it needs. Release 0.1.0 refuses it by its first byte, a later build
 // by the level.
 func TestDataOfAFinishedUpgradeRefuseAnEarlierBuild(t *testing.T) {
 	ctx, d, reg := context.Background(), empty(), &registry{cluster: 1}

@@ -13,11 +13,11 @@ import (
 
 // An identity begins with its format version. In version 1 the StoreIdent follows, and any build
 // opens the data. In version 2 a uvarint comes before it: the feature level that a build must know. Release
-// c630795 refuses version 2, and later builds refuse a level that they do not know, so that a build that
+// 0.1.0 refuses version 2, and later builds refuse a level that they do not know, so that a build that
 // cannot read the data never serves it. The data engine's identity gets a level when the cluster's upgrade is
 // finished.
 
-// FormatVersion is the version of all data that release c630795 writes to disk.
+// FormatVersion is the version of all data that release 0.1.0 writes to disk.
 const FormatVersion = 1
 
 const levelledVersion = 2

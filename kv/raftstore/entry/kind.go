@@ -32,7 +32,7 @@ const (
 )
 
 // known is the only table of kinds: Decode refuses a kind that is missing here. needs is the feature that the
-// cluster must have before the kind is proposed. For a kind that c630795 does not have, it is a closing
+// cluster must have before the kind is proposed. For a kind that 0.1.0 does not have, it is a closing
 // feature of a later level.
 func (k Kind) known() (name string, needs feature.Feature) {
 	switch k {

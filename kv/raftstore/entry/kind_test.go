@@ -8,7 +8,7 @@ import (
 	"github.com/shoal-kv/shoal/proto/feature"
 )
 
-// Every kind names its level. Release c630795 applies the kinds 1 to 10. Later kinds stay in logs, where that
+// Every kind names its level. Release 0.1.0 applies the kinds 1 to 10. Later kinds stay in logs, where that
 // release would find them, so they must wait until the upgrade is finished.
 func TestKindsNameTheirLevel(t *testing.T) {
 	require.EqualValues(t, 1, Version,
@@ -18,7 +18,7 @@ func TestKindsNameTheirLevel(t *testing.T) {
 		needs, known := kind.Needs()
 		switch {
 		case n >= 1 && n <= 10:
-			require.True(t, known, "%s was released with c630795 and must stay", kind)
+			require.True(t, known, "%s was released with 0.1.0 and must stay", kind)
 			require.Equal(t, feature.Released, needs, kind)
 		case known:
 			require.NotZero(t, needs.Level, "%s is new: name its feature in proto/feature, and propose it only when Feature.On",

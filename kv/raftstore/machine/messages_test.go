@@ -12,7 +12,7 @@ import (
 	"github.com/shoal-kv/shoal/proto/feature"
 )
 
-// Release c630795 drops messages of unknown kinds, so a new kind needs a feature of a later level.
+// Release 0.1.0 drops messages of unknown kinds, so a new kind needs a feature of a later level.
 func TestMessagesNameTheirLevel(t *testing.T) {
 	releasedExtra := []raft_serverpb.ExtraMessageType{
 		raft_serverpb.ExtraMessageType_MsgRegionWakeUp, raft_serverpb.ExtraMessageType_MsgWantRollbackMerge,
@@ -46,7 +46,7 @@ func TestMessagesNameTheirLevel(t *testing.T) {
 func requireLevel(t *testing.T, name string, needs feature.Feature, known, released bool) {
 	t.Helper()
 	if released {
-		require.True(t, known, "%s was released with c630795 and must stay", name)
+		require.True(t, known, "%s was released with 0.1.0 and must stay", name)
 		require.Zero(t, needs.Level, name)
 	} else if known {
 		require.NotZero(t, needs.Level, "%s is new: name its feature in proto/feature, and send it only when Feature.On",

@@ -53,7 +53,7 @@ func Convert(from *logstore.Store, opts Options) error {
 }
 
 // convertBeside writes the log to another directory, and renames that one. This is the safer way, because
-// release ec1f7673 takes any file in opts.Dir for a whole log.
+// release 0.3.0 takes any file in opts.Dir for a whole log.
 func convertBeside(from *logstore.Store, opts Options) error {
 	fs, into := opts.FS, opts
 	into.Dir += draft

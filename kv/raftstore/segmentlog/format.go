@@ -27,7 +27,7 @@ import (
 //	destroy    removes all entries and the state
 //	record     length, key, length, value; its region is 0
 //
-// The first operation is a stamp: a move of no entries, which release ec1f7673 does not write, and ignores.
+// The first operation is a stamp: a move of no entries, which release 0.3.0 does not write, and ignores.
 // Its region is the log's salt, and its first index the number of the last batch that was durable by then.
 const (
 	headerSize   = 32

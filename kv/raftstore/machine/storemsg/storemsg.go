@@ -3,7 +3,7 @@
 // Such a message is a RaftMessage whose ExtraMsg has one of the types below, and whose ExtraCtx is the
 // content. Region, epoch and peers mean the same as in every other message. A build that does not know the
 // type ignores the message. So Put uses these types only when every store knows them (feature.StoreMessages).
-// Until then it writes the form that release c630795 reads, with types and fields that kvproto has for other
+// Until then it writes the form that release 0.1.0 reads, with types and fields that kvproto has for other
 // purposes. Decode reads both forms. The values of the types are far above those of kvproto, which begin with
 // 0.
 package storemsg

@@ -19,7 +19,7 @@ func source() *metapb.Region {
 	}
 }
 
-// While a store does not know the types, messages have the form of release c630795, which must not change.
+// While a store does not know the types, messages have the form of release 0.1.0, which must not change.
 // Both forms can always be read.
 func TestTheClustersLevelDecidesTheForm(t *testing.T) {
 	merge := CommitMerge{Index: 9, Declined: true, Source: source()}
