@@ -115,6 +115,7 @@ var keyspaceQuestions = []string{
 // TestPromisedAnswers queries running clusters like a program. It compares the fields of the answers, the
 // routes of both HTTP servers and the names of metrics with those of the releases.
 func TestPromisedAnswers(t *testing.T) {
+	t.Parallel()
 	bin, files := process.Binary(t), t.TempDir()
 	open := func(s setup, name string) *cluster {
 		dir := t.TempDir()

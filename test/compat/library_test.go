@@ -27,6 +27,7 @@ const firstLibrary = "593ee9613a14dc82fbb0775e88b33aee02b877c5"
 
 // TestLibraryUpgrade upgrades a group of the previous release, and at full size also one of the first format.
 func TestLibraryUpgrade(t *testing.T) {
+	t.Parallel()
 	previous, first := previousRelease(), feature.Release{Name: "first format", Commit: firstLibrary}
 	for _, r := range size.Pick([]feature.Release{previous}, []feature.Release{first, previous}) {
 		t.Run(r.Name, func(t *testing.T) { libraryUpgrade(t, releaseProgram(t, r.Commit), presentProgram(t)) })

@@ -26,6 +26,7 @@ import (
 
 // TestRollingUpgrade upgrades a cluster of the previous release, and at full size one of every release.
 func TestRollingUpgrade(t *testing.T) {
+	t.Parallel()
 	for _, r := range size.Pick([]feature.Release{previousRelease()}, earlierReleases()) {
 		t.Run(r.Name, func(t *testing.T) { rollingUpgrade(t, r) })
 	}

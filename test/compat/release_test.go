@@ -60,6 +60,7 @@ var fixtures = map[string]fixture{
 // TestReleasesOpen starts the present build on the data of each release, and checks that it finds all of it.
 // With -write-release it first writes that release's data.
 func TestReleasesOpen(t *testing.T) {
+	t.Parallel()
 	if *writeRelease != "" {
 		requireRelease(t, *writeRelease)
 	}
