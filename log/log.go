@@ -8,19 +8,23 @@
 // or is a JSON object if Config.Format is json. Lines go to standard error or to a file. The file is rotated
 // by size; Reopen closes it, for administrators who rotate files with other tools. Errors have a stack trace
 // only while the level is debug: the message alone must explain the error. The level can change while the
-// process runs (level.go). The latest lines also remain in memory, for bug reports (recent.go).
+// process runs (level.go). The latest lines also remain in memory, for bug reports (recent.go). A
+// destination that blocks or fails stops no caller (queue.go).
 //
 // The encoder is pingcap/log's, the core zap's, the rotation lumberjack's. This package connects them and
 // closes the file.
 package log
 
 import (
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/pingcap/errors"
 	textlog "github.com/pingcap/log"
+	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 	"gopkg.in/natefinch/lumberjack.v2"
@@ -89,6 +93,7 @@ type Logger struct {
 	Level *Level
 	// Recent contains the latest lines.
 	Recent *Recent
+	queue  *queue
 	file   io.Closer // nil if logs go to standard error
 }
 
@@ -113,7 +118,18 @@ func NewRedacted(c Config, r Redaction) (*Logger, error) {
 		Filename: c.File.Filename, MaxSize: c.File.MaxSize, MaxAge: c.File.MaxDays, MaxBackups: c.File.MaxBackups,
 		LocalTime: true,
 	}
-	return newLogger(c, r.over(file), recent, file)
+	l, err := newLogger(c, r.over(file), recent, file)
+	if err == nil {
+		l.queue.failed = complaint(os.Stderr, c.File.Filename)
+	}
+	return l, err
+}
+
+// complaint returns a function that reports why the log file cannot be written.
+func complaint(to io.Writer, file string) func(error) {
+	return func(err error) {
+		_, _ = fmt.Fprintf(to, "the log file %s cannot be written, so lines are dropped until it can: %v\n", file, err)
+	}
 }
 
 func newLogger(c Config, w io.Writer, recent *Recent, file io.Closer) (*Logger, error) {
@@ -122,7 +138,8 @@ func newLogger(c Config, w io.Writer, recent *Recent, file io.Closer) (*Logger, 
 		return nil, err
 	}
 	threshold := zap.NewAtomicLevelAt(level)
-	out := zapcore.Lock(zapcore.AddSync(io.MultiWriter(recent, w)))
+	q := &queue{to: w}
+	out := zapcore.NewMultiWriteSyncer(zapcore.AddSync(recent), q)
 	terse, err := textlog.NewTextEncoder(&textlog.Config{Format: c.Format, DisableErrorVerbose: true})
 	if err != nil {
 		return nil, errors.Trace(err)
@@ -131,13 +148,22 @@ func newLogger(c Config, w io.Writer, recent *Recent, file io.Closer) (*Logger, 
 	if err != nil {
 		return nil, errors.Trace(err)
 	}
+	q.notice = func(dropped uint64) []byte {
+		line, err := terse.EncodeEntry(zapcore.Entry{
+			Level: zapcore.WarnLevel, Time: time.Now(), Message: "lines of this log are missing, because it blocked or failed",
+		}, []zapcore.Field{zap.Uint64("dropped", dropped)})
+		if err != nil {
+			return nil
+		}
+		return line.Bytes()
+	}
 	core := &stackCore{
 		Core:    textlog.NewTextCore(terse, out, threshold),
 		verbose: textlog.NewTextCore(verbose, out, threshold),
 	}
 	logger := zap.New(core, zap.AddCaller(), zap.ErrorOutput(out))
 	return &Logger{
-		Logger: logger, Level: &Level{threshold: threshold, logger: logger}, Recent: recent, file: file,
+		Logger: logger, Level: &Level{threshold: threshold, logger: logger}, Recent: recent, queue: q, file: file,
 	}, nil
 }
 
@@ -165,11 +191,25 @@ func (l *Logger) Reopen() error {
 	if l.file == nil {
 		return nil
 	}
-	if err := l.file.Close(); err != nil {
+	if err := l.queue.do(l.file.Close); err != nil {
 		return errors.Annotate(err, "close the log file")
 	}
 	return nil
 }
 
-// Close closes the log file; a later line opens it again. It does nothing for standard error.
-func (l *Logger) Close() error { return l.Reopen() }
+// Close waits a limited time for the lines in the queue, and closes the log file; a later line opens it
+// again.
+func (l *Logger) Close() error {
+	if l.file == nil {
+		return l.queue.Sync()
+	}
+	return l.Reopen()
+}
+
+// Metric returns the counter of dropped lines.
+func (l *Logger) Metric() prometheus.Collector {
+	return prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "shoal_log_dropped_lines_total",
+		Help: "Lines of the process's log that were dropped, because their destination blocked or failed.",
+	}, func() float64 { return float64(l.queue.dropped.Load()) })
+}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -20,6 +21,7 @@ func TestTextLine(t *testing.T) {
 	require.NoError(t, err)
 	l.Debug("below the level")
 	l.With(zap.Uint64("region", 7)).Info("peer created", zap.String("why", "a b"), zap.Error(errors.New("no]space")))
+	require.NoError(t, l.Sync())
 	require.Regexp(t, `^\[\d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d{3} [+-]\d\d:\d\d\] \[INFO\] \[log_test\.go:\d+\] `+
 		`\["peer created"\] \[region=7\] \[why="a b"\] \[error="no\]space"\]\n$`, out.String())
 }
@@ -32,6 +34,7 @@ func TestErrorsCarryStacksOnlyWhenDebugging(t *testing.T) {
 		l, err := newLogger(c, &out, new(Recent), nil)
 		require.NoError(t, err)
 		l.Error("write failed", zap.Error(errors.New("disk full")))
+		require.NoError(t, l.Sync())
 		require.Equal(t, verbose, strings.Contains(out.String(), "TestErrorsCarry"), out.String())
 		require.Contains(t, out.String(), "disk full")
 	}
@@ -44,6 +47,7 @@ func TestJSONLine(t *testing.T) {
 	l, err := newLogger(c, &out, new(Recent), nil)
 	require.NoError(t, err)
 	l.Warn("slow", zap.Int("ms", 3))
+	require.NoError(t, l.Sync())
 	var line map[string]any
 	require.NoError(t, json.Unmarshal(out.Bytes(), &line))
 	require.Equal(t, "WARN", line["level"])
@@ -53,7 +57,10 @@ func TestJSONLine(t *testing.T) {
 	require.Contains(t, line["caller"], "log_test.go:")
 }
 
-func TestLevelChangesWhileRunning(t *testing.T) {
+// The clock of synctest does not advance while a line is written, so each call waits for its line.
+func TestLevelChangesWhileRunning(t *testing.T) { synctest.Test(t, levelChangesWhileRunning) }
+
+func levelChangesWhileRunning(t *testing.T) {
 	var out bytes.Buffer
 	l, err := newLogger(Default(), &out, new(Recent), nil)
 	require.NoError(t, err)
@@ -69,14 +76,14 @@ func TestLevelChangesWhileRunning(t *testing.T) {
 	require.Contains(t, out.String(), "[from=error] [to=debug]", "seen although the level was above that line's")
 	child.Debug("heard")
 	require.Contains(t, out.String(), `[heard] [k=1]`)
-	require.Contains(t, out.String(), "TestLevelChangesWhileRunning\\n", "stack traces come with the level")
+	require.Contains(t, out.String(), "levelChangesWhileRunning\\n", "stack traces come with the level")
 
 	require.NoError(t, l.Level.Set("info"))
 	out.Reset()
 	require.NoError(t, l.Level.Set("info"))
 	require.Empty(t, out.String(), "nothing has changed")
 	child.Info("again")
-	require.NotContains(t, out.String(), "TestLevelChangesWhileRunning", "and go with it")
+	require.NotContains(t, out.String(), "levelChangesWhileRunning", "and go with it")
 
 	require.ErrorContains(t, l.Level.Set("loud"), `level "loud" is none of debug, info, warn, error, fatal`)
 	require.Equal(t, "info", l.Level.Name())
@@ -110,6 +117,7 @@ func TestOldFilesGo(t *testing.T) {
 	blob := strings.Repeat("x", 300<<10)
 	for range 18 {
 		l.Info(blob)
+		require.NoError(t, l.Sync())
 	}
 	require.NoError(t, l.Close())
 	var names []string
@@ -130,6 +138,7 @@ func TestAMovedFileIsLetGoOf(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, l.HasFile())
 	l.Info("one")
+	require.NoError(t, l.Sync())
 	require.NoError(t, os.Rename(c.File.Filename, c.File.Filename+".1"))
 	l.Info("two")
 	require.NoError(t, l.Reopen())

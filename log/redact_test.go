@@ -25,6 +25,7 @@ func logged(t *testing.T, c Config, r Redaction, text string) string {
 	l, err := newLogger(c, r.over(&out), new(Recent), nil)
 	require.NoError(t, err)
 	l.Info("it failed", zap.Uint64("region", 3132), zap.Error(errors.New(text)))
+	require.NoError(t, l.Sync())
 	return out.String()
 }
 

@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -24,6 +25,8 @@ import (
 
 func main() {
 	if err := execute(command()); err != nil {
+		// A service that has failed must end, even if standard error blocks.
+		time.AfterFunc(5*time.Second, func() { os.Exit(1) })
 		fmt.Fprintf(os.Stderr, "Error: %s\n", form.Printable(err.Error()))
 		os.Exit(1)
 	}

@@ -90,6 +90,14 @@ groups:
           summary: 'A replica on {{ $labels.instance }} differs from its leader''s. `shoal ctl consistency-check --all` says which one is wrong.'
           runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/recovery.md#replicas-that-differ
 
+      - alert: ShoalLogDropsLines
+        expr: 'increase(shoal_log_dropped_lines_total[1h]) > 0'
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The log of {{ $labels.instance }} drops lines. Check the disk of the log file, or the reader of standard error.'
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operating.md#logs
+
       - alert: ShoalSchedulerSpace
         expr: 'pd_server_etcd_state{type="noSpace"} > 0'
         for: 5m

@@ -57,6 +57,7 @@ func TestLogLevelOverHTTP(t *testing.T) {
 		require.Equal(t, 400, code, body)
 		require.Contains(t, answer, want)
 	}
+	require.NoError(t, logger.Sync())
 	text, err := os.ReadFile(file)
 	require.NoError(t, err)
 	require.Contains(t, string(text), "[from=info] [to=debug]")

@@ -22,6 +22,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/node"
 	"github.com/shoal-kv/shoal/local"
+	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/client"
 	"github.com/shoal-kv/shoal/scheduler/metrics"
@@ -58,13 +59,22 @@ func storeRegistry(t *testing.T) *prometheus.Registry {
 	n, err := node.Start(ctx, cfg, pd, zap.NewNop(), r)
 	require.NoError(t, err)
 	t.Cleanup(n.Close)
+	r.MustRegister(logMetric(t))
 	return r
 }
 
 func schedulerRegistry(t *testing.T) *prometheus.Registry {
 	r := prometheus.NewRegistry()
 	require.NoError(t, metrics.New(nil).Register(r))
+	r.MustRegister(logMetric(t))
 	return r
+}
+
+// logMetric returns the metric that each process registers for its log.
+func logMetric(t *testing.T) prometheus.Collector {
+	logger, err := log.New(log.Default())
+	require.NoError(t, err)
+	return logger.Metric()
 }
 
 // metric is what a registry contains about a metric.

@@ -143,6 +143,7 @@ var causes = map[string]map[string]float64{
 	},
 	"ShoalDamagedData":     {`shoal_raftstore_damaged_replicas_total`: 1},
 	"ShoalReplicasDiffer":  {`shoal_raftstore_replica_differences_total`: 1},
+	"ShoalLogDropsLines":   {`shoal_log_dropped_lines_total`: 1},
 	"ShoalSchedulerSpace":  {`pd_server_etcd_state{type="noSpace"}`: 1},
 	"ShoalOldVersionsStay": {`tikv_gcworker_autogc_safe_point`: 4e17},
 	"ShoalNobodyCollects":  {`shoal_gc_client_silence_seconds`: 1e5},

@@ -99,7 +99,7 @@ func serve(cfg *Config) error {
 	if logger.HasFile() {
 		d.Reopen = logger.Reopen
 	}
-	return d.Run(func(context.Context) (daemon.Service, error) { return start(cfg, logger.Logger) })
+	return d.Run(func(context.Context) (daemon.Service, error) { return start(cfg, logger.Logger, logger.Metric()) })
 }
 
 // service is a spool with its server.
@@ -109,7 +109,7 @@ type service struct {
 	fatal  chan error
 }
 
-func start(cfg *Config, logger *zap.Logger) (*service, error) {
+func start(cfg *Config, logger *zap.Logger, metrics ...prometheus.Collector) (*service, error) {
 	settings, err := config.Differences(cfg, DefaultConfig())
 	if err != nil {
 		return nil, err
@@ -118,6 +118,7 @@ func start(cfg *Config, logger *zap.Logger) (*service, error) {
 		zap.String("settings", settings))
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	registry.MustRegister(metrics...)
 	o := cfg.options()
 	if o.Dir, err = filepath.Abs(o.Dir); err != nil { // the status names the file of losers
 		return nil, errors.WithStack(err)

@@ -132,6 +132,7 @@ func (o *options) serve(cmd *cobra.Command, cfg *config.Config, start Start) err
 	}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	registry.MustRegister(logger.Metric())
 	d := &daemon.Daemon{Name: "store", Logger: logger.Logger, CloseLimit: cfg.Server.GracefulShutdownTimeout.Duration*3/2 +
 		beyondGrace}
 	if logger.HasFile() {

@@ -112,6 +112,7 @@ func TestLogLevel(t *testing.T) {
 	require.Equal(t, "debug", logger.Level.Name())
 	code, _ = ask(t, h, "POST", "/log-level", `{"log-level":"info"}`)
 	require.Equal(t, http.StatusMethodNotAllowed, code)
+	require.NoError(t, logger.Sync())
 	text, err := os.ReadFile(c.File.Filename)
 	require.NoError(t, err)
 	require.Contains(t, string(text), "[from=info] [to=debug]")
