@@ -21,6 +21,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 
+	"github.com/shoal-kv/shoal/files"
 	"github.com/shoal-kv/shoal/spool/machine"
 	"github.com/shoal-kv/shoal/spool/queue"
 )
@@ -68,7 +69,23 @@ func Open(o Options) (*Spool, error) {
 		}
 		return client{c}, nil
 	}
-	return open(o, queue.Dir(o.Dir), connect)
+	pins, err := files.Pin(o.Dir)
+	if err != nil {
+		return nil, errors.Annotate(err, "the queue's directory cannot be read")
+	}
+	s, err := open(o, queue.Dir(o.Dir), connect)
+	if err != nil {
+		pins.Close()
+		return nil, err
+	}
+	s.work.Go(func() {
+		defer pins.Close()
+		if err := pins.Watch(s.ctx); err != nil {
+			s.queue.Fail(errors.Annotate(err, "the spool's directory"))
+			s.delayed(err)
+		}
+	})
+	return s, nil
 }
 
 // open is Open with another file system and another cluster.
@@ -110,7 +127,8 @@ func (s *Spool) Close() {
 	}
 }
 
-// Fatal delivers the error after which the spool accepts nothing: the disk did not sync the queue.
+// Fatal delivers the error after which the spool accepts nothing: the disk did not sync the queue, or
+// its directory is gone.
 func (s *Spool) Fatal() <-chan error { return s.fatal }
 
 // since is the monotonic clock.

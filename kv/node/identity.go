@@ -14,6 +14,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/files"
 	"github.com/shoal-kv/shoal/kv/raftstore/datadir"
 	"github.com/shoal-kv/shoal/proto/consistency"
 	"github.com/shoal-kv/shoal/proto/feature"
@@ -176,13 +177,14 @@ func (f *found) describe(self *registration.Store) {
 }
 
 // markStart raises the directory's progress, and saves its record of the cluster, at the interval of the
-// store's heartbeats, until Close.
-func (n *Node) markStart() {
+// store's heartbeats, until Close. It also watches that the directory exists.
+func (n *Node) markStart(pins *files.Pins) {
 	n.found = found{} // not needed after the registration
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	n.endMarks = func() { cancel(); running.Wait() }
 	running.Go(func() { n.keepRecord(ctx) })
+	running.Go(func() { n.watchDirectories(ctx, pins) })
 	running.Go(func() {
 		tick := time.NewTicker(n.cfg.Raftstore.StoreHeartbeatEvery())
 		defer tick.Stop()

@@ -29,6 +29,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/files"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
@@ -268,7 +269,11 @@ func Start(ctx context.Context, cfg *config.Config, cp ControlPlane, logger *zap
 	if told := n.cluster.Load(); told != nil {
 		n.store.ClusterLevel(*told)
 	}
-	n.markStart()
+	pins, err := files.Pin(n.pinned()...)
+	if err != nil {
+		return nil, err
+	}
+	n.markStart(pins)
 	n.store.Start()
 	n.watchDamage()
 	n.watchSpace()

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/shoal-kv/shoal/files"
 	"github.com/shoal-kv/shoal/spool/queue"
 	"github.com/shoal-kv/shoal/test/crashdisk"
 	"github.com/shoal-kv/shoal/test/recordtest"
@@ -219,4 +220,13 @@ func TestAFailedSyncIsNotTrusted(t *testing.T) {
 			require.Equal(t, lost, losers(t, booted), suffix)
 		}
 	}
+}
+
+func TestRowsInADeletedFileAreNotAccepted(t *testing.T) {
+	dir := queue.Dir(t.TempDir())
+	q, _ := filled(t, dir, 1)
+	defer q.Close()
+	require.NoError(t, dir.Remove(firstRows))
+	require.ErrorIs(t, q.Append(1, queue.Attempt{}, []queue.Pair{pair(1)}), files.ErrGone)
+	require.ErrorIs(t, q.Failed(), files.ErrGone)
 }

@@ -16,6 +16,7 @@
 package queue
 
 import (
+	"cmp"
 	stderrors "errors"
 	"fmt"
 	"io/fs"
@@ -29,6 +30,7 @@ import (
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/files"
 	"github.com/shoal-kv/shoal/files/records"
 )
 
@@ -233,6 +235,9 @@ func (q *Queue) store(buf []byte) (err error) {
 	if synced {
 		err = file.Sync()
 	}
+	if _, missing := q.fs.Size(name); err == nil && stderrors.Is(missing, fs.ErrNotExist) {
+		err = errors.Annotate(files.ErrGone, name)
+	}
 	q.mu.Lock()
 	if err == nil {
 		q.segments[len(q.segments)-1].size += int64(len(buf))
@@ -302,7 +307,14 @@ func (q *Queue) settled() uint64 {
 	return q.last
 }
 
-// Failed returns the error of a failed sync.
+// Fail makes the queue refuse everything from now on.
+func (q *Queue) Fail(err error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.failed = cmp.Or(q.failed, err)
+}
+
+// Failed returns the error of a failed sync, or that of Fail.
 func (q *Queue) Failed() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -50,6 +50,8 @@ type Daemon struct {
 	Reopen func() error
 	// Reload reads the configuration again at SIGHUP. It gets nil while the service starts.
 	Reload func(Service) error
+	// Watch, if not nil, runs beside the service until its context ends. Its error ends the service.
+	Watch func(context.Context) error
 
 	// signals, hangups, exit and ofTerminal replace the operating system in tests.
 	signals, hangups chan os.Signal
@@ -85,20 +87,28 @@ func (d *Daemon) Run(start func(ctx context.Context) (Service, error)) error {
 	d.running.Store(&service)
 	d.notify(ready)
 	beside.Go(func() { d.feedWatchdog(running, service) })
+	watched := make(chan error, 1)
+	if d.Watch != nil {
+		beside.Go(func() { watched <- d.Watch(running) })
+	}
 	select {
-	case err := <-service.Fatal():
-		d.Logger.Error("the "+d.Name+" cannot go on", zap.Error(err))
-		return errors.Annotatef(err, "the %s cannot go on", d.Name)
+	case err = <-service.Fatal():
+	case err = <-watched:
 	case s := <-d.signals:
 		d.Logger.Info("stopping; a second signal ends at once", zap.Stringer("signal", s))
+		return d.stop(service)
 	}
-	return d.stop(service)
+	d.Logger.Error("the "+d.Name+" cannot go on", zap.Error(err))
+	return errors.Annotatef(err, "the %s cannot go on", d.Name)
 }
 
 // listen subscribes to the signals.
 func (d *Daemon) listen() (stop func()) {
 	d.signals, d.hangups = make(chan os.Signal, 2), make(chan os.Signal, 1)
 	signal.Notify(d.signals, syscall.SIGTERM, syscall.SIGINT)
+	// Otherwise the Go runtime ends the process when the reader of standard error has gone. This stays in effect
+	// for the last lines, after Run.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	if d.Reopen == nil && d.ofTerminal() {
 		signal.Notify(d.signals, syscall.SIGHUP)
 	} else {

@@ -89,6 +89,12 @@ func TestFatalErrorIsTold(t *testing.T) {
 	}
 }
 
+func TestAnErrorOfWatchEndsTheService(t *testing.T) {
+	d := &Daemon{Watch: func(context.Context) error { return errors.New("the directory is gone") }}
+	outcome, _ := run(t, d, func(context.Context) (Service, error) { return newService(), nil })
+	require.ErrorContains(t, <-outcome, "the store cannot go on: the directory is gone")
+}
+
 func TestFailedStartIsTold(t *testing.T) {
 	outcome, _ := run(t, &Daemon{}, func(context.Context) (Service, error) { return nil, errors.New("address in use") })
 	require.ErrorContains(t, <-outcome, "the store cannot start: address in use")

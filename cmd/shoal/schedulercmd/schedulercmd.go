@@ -17,6 +17,7 @@ import (
 
 	"github.com/shoal-kv/shoal/cmd/shoal/daemon"
 	"github.com/shoal-kv/shoal/cmd/shoal/version"
+	"github.com/shoal-kv/shoal/files"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -188,7 +189,12 @@ func (o *options) serve(cmd *cobra.Command, cfg *Config) error {
 		return err
 	}
 	defer func() { _ = held.Close() }() // the process ends
-	d := &daemon.Daemon{Name: "scheduler", Logger: logger.Logger, CloseLimit: closeLimit}
+	pins, err := files.Pin(cfg.DataDir)
+	if err != nil {
+		return err
+	}
+	defer pins.Close()
+	d := &daemon.Daemon{Name: "scheduler", Logger: logger.Logger, CloseLimit: closeLimit, Watch: pins.Watch}
 	if logger.HasFile() {
 		d.Reopen = logger.Reopen
 	}
@@ -240,7 +246,7 @@ func (o *options) start(ctx context.Context, cfg *Config, logger *log.Logger) (d
 	sc.Logger, sc.LogLevel, sc.RecentLog = logger.Logger, logger.Level, logger.Recent
 	sc.Version = version.Release
 	sc.Registry = prometheus.NewRegistry()
-	sc.Registry.MustRegister(collectors.NewGoCollector(),
+	sc.Registry.MustRegister(logger.Metric(), collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	s, err := server.New(sc)
 	if err != nil {

@@ -1,0 +1,46 @@
+package node
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+
+	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/files"
+	"github.com/shoal-kv/shoal/kv/config"
+)
+
+// lastingFile is in the directories of pebble and of the segments, and is never replaced. If it is gone,
+// somebody has emptied the directory.
+const lastingFile = "SYNCED"
+
+// pinned returns the names whose loss must stop the store.
+func (n *Node) pinned() []string {
+	if n.borrowed || n.cfg.Storage.Engine == config.EngineMem {
+		return nil
+	}
+	names, dirs := []string{n.cfg.Storage.DataDir}, []string{stateDir}
+	if n.raftEngine != nil {
+		dirs = append(dirs, logDir)
+	} else if n.logFS == nil {
+		dirs = append(dirs, segmentDir)
+	}
+	for _, dir := range dirs {
+		names = append(names, n.inDataDir(dir))
+		file := filepath.Join(n.inDataDir(dir), lastingFile)
+		if _, err := os.Stat(file); err == nil {
+			names = append(names, file)
+		}
+	}
+	return names
+}
+
+// watchDirectories stops the store if its data directory, or a part of it, is gone. The store would
+// acknowledge writes that no disk keeps.
+func (n *Node) watchDirectories(ctx context.Context, pins *files.Pins) {
+	defer pins.Close()
+	if err := pins.Watch(ctx); err != nil {
+		n.fault.report(errors.Annotate(err, "the data directory"))
+	}
+}

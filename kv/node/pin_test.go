@@ -1,0 +1,28 @@
+package node
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/files"
+)
+
+func TestAStoreWithoutItsDirectoryStops(t *testing.T) {
+	dir := t.TempDir()
+	n := started(t, dir, finished)
+	defer n.closeEngines()
+	for _, name := range []string{"", stateDir, segmentDir, "kv/SYNCED", "raft-log/SYNCED"} {
+		require.Contains(t, n.pinned(), filepath.Join(dir, name))
+	}
+	var fatal error
+	n.fault.tell(func(err error) { fatal = err })
+	pins, err := files.Pin(n.pinned()...)
+	require.NoError(t, err)
+	require.NoError(t, os.RemoveAll(filepath.Join(dir, segmentDir)))
+	n.watchDirectories(t.Context(), pins)
+	require.ErrorIs(t, fatal, files.ErrGone)
+	require.ErrorContains(t, fatal, filepath.Join(dir, segmentDir))
+}
