@@ -47,4 +47,14 @@ var diskBugs = []bug{
 		old:    `for len(s.live) > 1 && s.live[0].life == 0 {`,
 		broken: `for len(s.live) > 1 && s.live[0].life <= 1 {`,
 	},
+	{
+		name: "page-cache-is-trusted", pitfall: "S22", file: "kv/raftstore/segmentlog/recover.go",
+		old:    `if from < seg.end {`,
+		broken: `if from < 0 {`,
+	},
+	{
+		name: "damage-is-a-torn-tail", pitfall: "S22", file: "kv/raftstore/segmentlog/damage.go",
+		old:    `return begun, found.Record != nil,`,
+		broken: `return begun, found.At < 0,`,
+	},
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/shoal-kv/shoal/sim/world"
 )
 
-// Disks hang, become slow, fail, fill up, and flip a bit of a snapshot. After a failed write the store must
-// stop, and is started again. Whenever a store dies, unsynced data is lost; disk.crash draws how much.
+// Disks hang, become slow, fail, fill up, and flip a bit of a snapshot or of the raft log. After a failed
+// write the store must stop, and is started again. Whenever a store dies, unsynced data is lost; disk.crash
+// draws how much.
 
 func diskNemeses() []nemesis {
 	return []nemesis{
@@ -20,6 +21,7 @@ func diskNemeses() []nemesis {
 		{name: "full", every: 20 * time.Second, draw: drawFull, do: doFull},
 		{name: "flip", every: 10 * time.Second, draw: drawFlip, do: doFlip},
 		{name: "space", every: 15 * time.Second, draw: drawSpace, do: doSpace},
+		{name: "flip-log", every: 15 * time.Second, draw: drawFlipLog, do: doFlipLog},
 	}
 }
 
@@ -138,4 +140,23 @@ func doFlip(c *Cluster, s Step) (func(), bool) {
 			st.disk.FlipNext(-1)
 		}
 	}, len(hit) > 0
+}
+
+// drawFlipLog draws a power failure, after which a bit of the raft log is wrong for some time. Amount in
+// [0,1) selects the bit.
+func drawFlipLog(d *draft) Step {
+	return Step{Who: d.store(), Amount: d.rng.Float64(), For: d.between(100*time.Millisecond, 5*time.Second)}
+}
+
+// doFlipLog starts the store with the damage. It must refuse, or have all that it has acknowledged.
+func doFlipLog(c *Cluster, s Step) (func(), bool) {
+	hit := c.whoStores(s)
+	if len(hit) == 0 || !hit[0].p.Up() {
+		return nil, false
+	}
+	st := hit[0]
+	st.kill()
+	st.disk.DamageLog(s.Amount)
+	st.start()
+	return st.disk.MendLog, true
 }

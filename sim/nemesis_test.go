@@ -23,6 +23,7 @@ var effects = map[string]func(t *testing.T, calm, r Result){
 	},
 	"loss":     func(t *testing.T, calm, r Result) { require.Greater(t, r.Counts.Lost, calm.Counts.Lost+10) },
 	"eio":      func(t *testing.T, _, r Result) { require.Positive(t, r.Counts.DiskFailures) },
+	"flip-log": func(t *testing.T, _, r Result) { require.Positive(t, r.Counts.DiskFailures) },
 	"full":     func(t *testing.T, _, r Result) { require.Positive(t, r.Counts.DiskFailures) },
 	"transfer": func(t *testing.T, calm, r Result) { require.Greater(t, r.Counts.Elections, calm.Counts.Elections) },
 	"remove": func(t *testing.T, calm, r Result) {

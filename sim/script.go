@@ -105,6 +105,8 @@ import (
 //	                            their regions, until no region needs it
 //	damage X                    the data of the region's replica on X counts as damaged, until it is replaced
 //	rot X K                     the value of K, which contains "..", changes on the disk of X without an error
+//	fail-sync X                 the next sync of the raft log fails; the page cache keeps its bytes
+//	damage-log X · mend-log X   on a store that is down, a bit flips before valid batches · it flips back
 //	usage X roomy|almost|already
 //		the store's disk gets a size: it has room, or is almost full or full with what is stored now
 //	until disk X roomy|almost|already
@@ -419,11 +421,14 @@ var scriptSteps = map[string]struct {
 	) error {
 		return s.each(w[0], func(st *store) { st.disk.Refuses = false })
 	}},
-	"usage":   {2, (*script).setUsage},
-	"damage":  {1, (*script).damage},
-	"rot":     {2, (*script).spoil},
-	"recover": {0, (*script).recoverRegions},
-	"judge":   {0, (*script).judge},
+	"usage":      {2, (*script).setUsage},
+	"fail-sync":  {1, (*script).failSync},
+	"damage-log": {1, (*script).damageLog},
+	"mend-log":   {1, (*script).mendLog},
+	"damage":     {1, (*script).damage},
+	"rot":        {2, (*script).spoil},
+	"recover":    {0, (*script).recoverRegions},
+	"judge":      {0, (*script).judge},
 }
 
 func (s *script) each(name string, do func(*store)) error {

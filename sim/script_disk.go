@@ -5,6 +5,8 @@ import (
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/disk_usage"
+
+	"github.com/shoal-kv/shoal/sim/disk"
 )
 
 // scriptReserve is the reserve of a script's disks, in bytes.
@@ -28,6 +30,22 @@ func (s *script) setUsage(w []string) error {
 		return err
 	}
 	return s.each(w[0], func(st *store) { st.limitDisk(usage, scriptReserve) })
+}
+
+func (s *script) failSync(w []string) error {
+	return s.each(w[0], func(st *store) { st.disk.Fail("log-cache", disk.ErrIO) })
+}
+
+func (s *script) damageLog(w []string) error {
+	st, err := s.find(w[0])
+	if err == nil && (st.p.Up() || !st.disk.DamageLog(0.5)) {
+		err = errors.New("the store is up, or its newest segment has fewer than two synced batches")
+	}
+	return err
+}
+
+func (s *script) mendLog(w []string) error {
+	return s.each(w[0], func(st *store) { st.disk.MendLog() })
 }
 
 // untilUsage waits until a store's disk has a usage.

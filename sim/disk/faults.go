@@ -60,15 +60,17 @@ func (d *Disk) IsTorn(start, end []byte) bool {
 	return false
 }
 
-// Operations are the operations that can fail.
-var Operations = [...]string{"log-write", "log-sync", "state-write", "state-sync", "files"}
+// Operations are the operations that can fail. log-cache is a sync of the log after which only the process
+// ends, so that the next one reads the batch from the page cache, although the disk never gets it.
+var Operations = [...]string{"log-write", "log-sync", "log-cache", "state-write", "state-sync", "files"}
 
 // Fail makes an operation of the disk fail with err from now on, or succeed again if err is nil.
 func (d *Disk) Fail(what string, err error) {
 	switch what {
 	case "log-write":
 		d.failLog(err)
-	case "log-sync":
+	case "log-sync", "log-cache":
+		d.segments.keepsCache = what == "log-cache" && err != nil
 		d.segments.fs.FailSyncs(err)
 		if !d.InSegments() {
 			d.Log.FailSyncs(err)
@@ -118,6 +120,7 @@ func IsFault(err error) bool { return errors.Is(err, ErrIO) || errors.Is(err, Er
 func (d *Disk) Heal() {
 	d.faults = faults{Slow: 1, flip: -1, Flips: d.Flips, Torn: d.Torn}
 	d.StalledUntil = 0
+	d.MendLog()
 	for _, what := range Operations {
 		d.Fail(what, nil)
 	}

@@ -20,6 +20,10 @@ import (
 type segments struct {
 	fs  *tracedFS
 	log *copiedLog // nil until it is opened after a crash
+	// keepsCache makes the next crash one of the process alone: the page cache keeps the log's bytes.
+	keepsCache bool
+	// mend takes back the damage of DamageLog; nil if there is none.
+	mend func()
 }
 
 func newSegments(trace *world.Trace) segments {
@@ -38,8 +42,12 @@ func (s *segments) InSegments() bool {
 }
 
 func (s *segments) crash(keep func(n int) int) {
-	s.fs.Crash(keep)
-	s.log = nil
+	if s.keepsCache {
+		s.fs.Exit()
+	} else {
+		s.fs.Crash(keep)
+	}
+	s.log, s.keepsCache = nil, false
 }
 
 // MoveLog moves the raft log to segments, like kv/node, if the cluster may have them.
@@ -64,9 +72,14 @@ func (d *Disk) openLog(e engine.Engine) (logstore.Log, error) {
 	}
 	if d.segments.log == nil {
 		log, err := segmentlog.Open(d.options())
+		d.segments.fs.batches = batches{} // recovery writes batches again
+		if err != nil && d.segments.mend != nil {
+			return nil, errors.Join(ErrIO, err)
+		}
 		if err != nil {
 			return nil, err
 		}
+		d.segments.mend = nil
 		d.Log = memdb.New()
 		copied := &copiedLog{Log: log, to: logstore.New(d.Log)}
 		if err := copied.fill(); err != nil {
@@ -135,25 +148,35 @@ func (l *copiedLog) Sync() error {
 type tracedFS struct {
 	*segmentlog.MemFS
 	trace *world.Trace
+	batches
 }
 
 // Open implements segmentlog.FS.
 func (f *tracedFS) Open(name string) (segmentlog.File, error) {
 	file, err := f.MemFS.Open(name)
-	return tracedFile{file, f.trace}, err
+	return tracedFile{file, name, f}, err
 }
 
 type tracedFile struct {
 	segmentlog.File
-	trace *world.Trace
+	name string
+	fs   *tracedFS
 }
 
 func (f tracedFile) WriteAt(b []byte, at int64) (int, error) {
-	f.trace.Add(world.Write, nil, b)
-	return f.File.WriteAt(b, at)
+	f.fs.trace.Add(world.Write, nil, b)
+	n, err := f.File.WriteAt(b, at)
+	if err == nil {
+		f.fs.write(f.name, b, at)
+	}
+	return n, err
 }
 
 func (f tracedFile) Sync() error {
-	f.trace.Add(world.Disk, nil, []byte{'L', 's'})
-	return f.File.Sync()
+	f.fs.trace.Add(world.Disk, nil, []byte{'L', 's'})
+	err := f.File.Sync()
+	if err == nil {
+		f.fs.sync(f.name)
+	}
+	return err
 }

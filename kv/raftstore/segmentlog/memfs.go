@@ -139,6 +139,19 @@ func (d *MemFS) FailSyncs(err error) {
 	d.failSync = err
 }
 
+// Flip inverts the bit with this number in a file, in the page cache and on the disk, if the file has it.
+func (d *MemFS) Flip(name string, bit int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if f := d.files[name]; f != nil {
+		for _, content := range [][]byte{f.data, f.synced} {
+			if bit/8 < int64(len(content)) {
+				content[bit/8] ^= 1 << (bit % 8)
+			}
+		}
+	}
+}
+
 // Used returns the size of all files.
 func (d *MemFS) Used() (bytes uint64) {
 	d.mu.Lock()
