@@ -12,8 +12,8 @@ import (
 	"github.com/shoal-kv/shoal/watch"
 )
 
-// All parts work together: a transaction commits in two regions, a watcher sees it, and it is still there after
-// a restart of all stores.
+// All parts work together: a transaction commits in two regions, a watcher sees it, and it is still there
+// after a restart of all stores.
 func TestATransactionThroughAllParts(t *testing.T) {
 	c := shoaltest.Start(t, shoaltest.OnDisk())
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

@@ -149,3 +149,57 @@ func TestSwarm(t *testing.T) {
 	require.Positive(t, failures)
 	require.Positive(t, flips)
 }
+
+// A run with an artificial failure that needs two steps out of many is reduced to these two, with the same
+// result each time.
+func TestShrinkFindsTheTwoThatMatter(t *testing.T) {
+	cfg := Default(3)
+	cfg.Duration, cfg.Clients = 40*time.Second, 2
+	cfg.Faults = map[string]float64{"loss": 3, "duplicate": 3, "calendar": 3, "kill": 1, "stall": 3}
+	steps := Plan(cfg)
+	require.Greater(t, len(steps), 20)
+	var first, last Step
+	for _, s := range steps {
+		if s.Do == "kill" && first.Do == "" {
+			first = s
+		}
+		if s.Do == "stall" {
+			last = s
+		}
+	}
+	has := func(r Result) bool { return r.Counts.Faults["kill"] > 0 && r.Counts.Faults["stall"] > 0 }
+	require.NotEmpty(t, first.Do)
+	require.NotEmpty(t, last.Do)
+
+	runs, told := 0, len(steps)
+	s := &Shrinking{Fails: has, Budget: 200, Progress: func(n, left int) {
+		runs = n
+		require.LessOrEqual(t, left, told)
+		told = left
+	}}
+	short, kept := s.Shrink(cfg, steps)
+	require.Len(t, kept, 2)
+	require.ElementsMatch(t, []string{"kill", "stall"}, []string{kept[0].Do, kept[1].Do})
+	require.Less(t, short.Duration, cfg.Duration)
+	require.True(t, has(Play(short, kept, nil)))
+	require.Equal(t, 2, told)
+	require.Less(t, runs, 100)
+
+	told = len(steps)
+	shortAgain, keptAgain := s.Shrink(cfg, steps)
+	require.Equal(t, short, shortAgain)
+	require.Equal(t, kept, keptAgain)
+}
+
+// P1, P2, P10: schedulers die, are suspended or cut off, and their calendars jump. All timestamps and IDs
+// increase, and no saved state is lost.
+func TestSchedulersFailOver(t *testing.T) {
+	changes := 0
+	for seed := uint64(1); seed <= 12; seed++ {
+		first := Run(stormy(seed), nil)
+		require.NoError(t, first.Err())
+		require.Equal(t, first, Run(stormy(seed), nil), "seed %d does not repeat itself", seed)
+		changes += first.Counts.SchedulerChanges
+	}
+	require.Greater(t, changes, 12*4, "too few failovers to mean anything")
+}

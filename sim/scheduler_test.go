@@ -17,19 +17,6 @@ func stormy(seed uint64) Config {
 	return cfg
 }
 
-// P1, P2, P10: schedulers die, are suspended or cut off, and their calendars jump. All timestamps and IDs
-// increase, and no saved state is lost.
-func TestSchedulersFailOver(t *testing.T) {
-	changes := 0
-	for seed := uint64(1); seed <= 12; seed++ {
-		first := Run(stormy(seed), nil)
-		require.NoError(t, first.Err())
-		require.Equal(t, first, Run(stormy(seed), nil), "seed %d does not repeat itself", seed)
-		changes += first.Counts.SchedulerChanges
-	}
-	require.Greater(t, changes, 12*4, "too few failovers to mean anything")
-}
-
 // A group of one scheduler recovers from each fault, with only its durable state.
 func TestOneSchedulerComesBack(t *testing.T) {
 	for seed := uint64(1); seed <= 4; seed++ {

@@ -52,8 +52,8 @@ type testingT interface {
 	Helper()
 }
 
-// Engines is a store's disk, which remains when the store stops: the files of the raft log, the data engine and
-// the snapshot files.
+// Engines is a store's disk, which remains when the store stops: the files of the raft log, the data engine
+// and the snapshot files.
 type Engines struct {
 	Raft  *segmentlog.MemFS
 	Kv    *memdb.DB

@@ -16,8 +16,8 @@ import (
 // tierTags are the build tags of the tiers above `make test`.
 var tierTags = []string{"e2e", "sim", "racetest"}
 
-// TestQuickTestsStartNoProcess keeps `make test` quick, and independent of git and other programs. The modules
-// examples and test/monitoring belong to the tier e2e as a whole.
+// TestQuickTestsStartNoProcess keeps `make test` quick, and independent of git and other programs. The
+// modules examples and test/monitoring belong to the tier e2e as a whole.
 func TestQuickTestsStartNoProcess(t *testing.T) {
 	eachGoFile(t, func(name string, file *ast.File) {
 		ownModule := strings.HasPrefix(name, "examples/") || strings.HasPrefix(name, "test/monitoring/")

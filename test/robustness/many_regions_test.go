@@ -25,7 +25,8 @@ import (
 // loaders is the number of concurrent clients that load data.
 const loaders = 32
 
-// megabytes returns the amount of data to load into regions of 1 MiB. The small size gives at least 5 regions.
+// megabytes returns the amount of data to load into regions of 1 MiB. The small size gives at least 5
+// regions.
 func megabytes() int { return size.Pick(8, 64) }
 
 // The key space splits while clients load it, and they do not notice: there is no error, and every key is
