@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
 	"github.com/shoal-kv/shoal/kv/commands"
@@ -14,6 +15,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/storage/raftkv"
 	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // front serves client requests on a store. It performs the steps of the product's executor with the product's
@@ -22,6 +24,7 @@ type front struct {
 	s        *store
 	storage  *raftkv.Storage
 	rules    request.Rules
+	gate     commands.Gate
 	executor *request.Executor
 	turns    *request.Turns
 	detector lockwait.Detector
@@ -51,6 +54,7 @@ func newFront(s *store) *front {
 		executor: request.NewExecutor(64, 64),
 		turns:    request.NewTurns(1),
 	}
+	f.gate = commands.Gate{Data: f.serves, Keyspaces: f.rules.Keyspaces}
 	f.storage.ForgetTables(forgottenAfter)
 	now := func() time.Duration { return time.Duration(s.p.Monotonic()) }
 	f.rules.MustVerify = func(ts uint64) bool { return f.clock.MustVerify(ts, now) }
@@ -87,6 +91,24 @@ type served struct {
 	over   bool
 }
 
+// admit passes a request through the product's gate.
+func (f *front) admit(t *request.Task, req request.Request) error {
+	_, mode := commands.For(&f.rules, req, time.Time{})
+	_, err := f.gate.Admit(context.Background(), &commands.Applicant{
+		Version: req.GetContext().GetApiVersion(), Mode: mode, Claims: t.Latched() || t.Blind(), Body: req,
+	})
+	return err
+}
+
+// serves returns an error for a kind of data that a cluster with keyspaces rejects. Scripts send requests of
+// all kinds to other clusters.
+func (f *front) serves(_ context.Context, kind registration.Data, _ bool) (registration.Data, error) {
+	if held := registration.KeyspaceData; f.s.c.cfg.Keyspaces && !held.Serves(kind) {
+		return held, errors.Errorf("the cluster does not serve %s data", kind)
+	}
+	return "", nil
+}
+
 // handle serves one request. It calls answer once, unless the store dies before. Requests that arrive within
 // the cluster's gathering time form one message, as if one client had sent them.
 func (f *front) handle(req any, answer func(resp any)) {
@@ -94,10 +116,8 @@ func (f *front) handle(req any, answer func(resp any)) {
 	if t == nil {
 		panic(fmt.Sprintf("sim: no request of type %T", req))
 	}
-	if f.s.c.cfg.Keyspaces {
-		if err := commands.CheckKeyModes("", req.(request.Request), nil); err != nil {
-			t.Refuse(err)
-		}
+	if err := f.admit(t, req.(request.Request)); err != nil {
+		t.Refuse(err)
 	}
 	owner := &served{answer: answer}
 	if m, ok := req.(interface{ Size() int }); ok {

@@ -12,36 +12,51 @@ import (
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
-// CheckAccess returns an error unless the caller may use all keys that a request names. If the request uses
-// keys of its region that it does not name, whole is set: then the caller must also be allowed to use the
-// whole region (RegionAccess).
-func CheckAccess(rights *access.Rights, req request.Request, writes bool) (whole bool, err error) {
-	n, whole := used(req)
-	use := useOf(req, n, writes)
-	for _, key := range n.keys {
-		if err := rights.CheckKey(use, key); err != nil {
-			return whole, err
+// checkGrants returns an error unless the sender may use all keys that a request names. asReader is
+// Admission.AsReader.
+func (g *Gate) checkGrants(q *Applicant, n names) (asReader bool, err error) {
+	use := q.use()
+	if n.whole && q.Claims { // it may never reach a region, and would still change the cluster
+		return false, g.judge(q.Rights.CheckWriter())
+	}
+	if n.forReaders && (n.whole || checkNames(q.Rights, use, n) != nil) {
+		use.Write, asReader = false, q.Rights.Enforced()
+	}
+	return asReader, g.judge(checkNames(q.Rights, use, n))
+}
+
+func checkNames(rights *access.Rights, use access.Use, n names) error {
+	for _, list := range [...][][]byte{n.keys, n.others} {
+		for _, key := range list {
+			if err := rights.CheckKey(use, key); err != nil {
+				return err
+			}
 		}
+	}
+	if n.locks != nil {
+		return rights.CheckRange(use, n.locks.Start, n.locks.End)
 	}
 	use.OmitsKeyspaces = n.reads && !use.V2
 	for _, r := range n.ranges {
 		if err := rights.CheckRange(use, r.Start, r.End); err != nil {
-			return whole, err
+			return err
 		}
 	}
-	return whole, nil
+	return nil
 }
 
-// RegionAccess returns the function that checks the region of a request for which CheckAccess returns whole.
-func RegionAccess(rights *access.Rights, req request.Request, writes bool) func(*metapb.Region) error {
-	n, _ := used(req)
-	use := useOf(req, n, writes)
-	return func(r *metapb.Region) error { return CheckRegion(rights, use, r) }
+func (q *Applicant) use() access.Use {
+	return access.Use{Write: q.Writes, Raw: q.Mode == keyspace.Raw, V2: q.Version == keyspace.V2}
 }
 
-// CheckRegion returns an error unless the caller may use all keys of a region.
-func CheckRegion(rights *access.Rights, use access.Use, r *metapb.Region) error {
-	return rights.CheckRange(use, userKey(use, r.GetStartKey()), userKey(use, r.GetEndKey()))
+// Allowed reports whether the sender's grants allow the request for all keys of a region.
+func (q *Applicant) Allowed(r *metapb.Region) bool {
+	all := q.keysOf(r)
+	return q.Rights == nil || q.Rights.CheckRange(q.use(), all.Start, all.End) == nil
+}
+
+func (q *Applicant) keysOf(r *metapb.Region) request.KeyRange {
+	return request.KeyRange{Start: userKey(q.use(), r.GetStartKey()), End: userKey(q.use(), r.GetEndKey())}
 }
 
 // userKey returns a region's boundary in the form in which clients send keys.
@@ -55,45 +70,42 @@ func userKey(use access.Use, boundary []byte) []byte {
 	return boundary
 }
 
-func useOf(req request.Request, n names, writes bool) access.Use {
-	switch req.(type) {
-	case *kvrpcpb.CheckTxnStatusRequest, *kvrpcpb.CheckSecondaryLocksRequest:
-		writes = false // a reader that finds a lock must learn what became of its transaction
-	}
-	return access.Use{Write: writes, Raw: n.mode == keyspace.Raw, V2: req.GetContext().GetApiVersion() == keyspace.V2}
-}
-
-// used returns all keys and ranges that a request uses, also those whose mode does not matter. whole is set
-// if the request also uses other keys of its region. An unknown request may use any.
-func used(req request.Request) (n names, whole bool) {
-	n = named(req)
+// used returns all keys and ranges that a request uses, also those whose mode does not matter. An unknown
+// request may use any key of its region.
+func used(req request.Request) names {
+	n := named(req)
 	switch q := req.(type) {
 	case *kvrpcpb.PrewriteRequest:
-		n.keys = append(slices.Concat(n.keys, q.Secondaries), q.PrimaryLock)
+		n.others = append(slices.Clip(q.Secondaries), q.PrimaryLock)
 	case *kvrpcpb.PessimisticLockRequest:
-		n.keys = append(n.keys, q.PrimaryLock)
+		n.others = [][]byte{q.PrimaryLock}
 	case *kvrpcpb.CommitRequest:
-		n.keys = q.Keys
+		n.others, n.ends = q.Keys, true
 	case *kvrpcpb.BatchRollbackRequest:
-		n.keys = q.Keys
+		n.others, n.ends = q.Keys, true
 	case *kvrpcpb.CleanupRequest:
-		n.keys = [][]byte{q.Key}
+		n.others, n.ends = [][]byte{q.Key}, true
 	case *kvrpcpb.TxnHeartBeatRequest:
-		n.keys = [][]byte{q.PrimaryLock}
+		n.others, n.ends = [][]byte{q.PrimaryLock}, true
 	case *kvrpcpb.CheckTxnStatusRequest:
-		n.keys = [][]byte{q.PrimaryKey}
+		n.others, n.ends, n.forReaders = [][]byte{q.PrimaryKey}, true, true
 	case *kvrpcpb.CheckSecondaryLocksRequest:
-		n.keys = q.Keys
-	case *kvrpcpb.MvccGetByKeyRequest:
-		n.keys = [][]byte{q.Key}
-	case *kvrpcpb.ScanLockRequest:
-		n.ranges = []request.KeyRange{{Start: q.StartKey, End: q.EndKey}}
+		n.others, n.ends = q.Keys, true
 	case *kvrpcpb.ResolveLockRequest:
-		n.keys, whole = q.Keys, len(q.Keys) == 0
+		n.others, n.whole, n.ends, n.forReaders = q.Keys, len(q.Keys) == 0, true, len(q.TxnInfos) == 0
 	case *kvrpcpb.PessimisticRollbackRequest:
-		n.keys, whole = q.Keys, len(q.Keys) == 0
+		n.others, n.whole, n.ends = q.Keys, len(q.Keys) == 0, true
+	case *kvrpcpb.MvccGetByKeyRequest:
+		n.others = [][]byte{q.Key}
+	case *kvrpcpb.ScanLockRequest:
+		n.locks = &request.KeyRange{Start: q.StartKey, End: q.EndKey}
+	case *kvrpcpb.SplitRegionRequest:
+		n.others = slices.DeleteFunc(append([][]byte{q.SplitKey}, q.SplitKeys...), func(key []byte) bool {
+			return len(key) == 0 // not set, or rejected later
+		})
+		n.whole = len(n.others) == 0
 	default:
-		whole = len(n.keys)+len(n.ranges) == 0
+		n.whole = len(n.keys)+len(n.ranges) == 0
 	}
-	return n, whole
+	return n
 }

@@ -12,34 +12,49 @@ import (
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
-// CheckKeyModes returns an error if a request in a cluster with keyspaces names a key that its API version or
-// its kind excludes. cmd is the name of the request for the error.
+// checkModes returns an error if a request in a cluster with keyspaces names a key that its API version or
+// its kind excludes, or a key of a disabled keyspace.
 //
 // Requests that end transactions are not checked. A client of version 1 that runs gc resolves the locks of
 // all keyspaces, and would otherwise stop at the first of them. A scan of version 1 may name any range, and
 // omits the keys of keyspaces (request.Rules.Keyspaces), so that programs that list everything continue to
 // work.
-func CheckKeyModes(cmd string, req request.Request, disabled map[uint32]string) error {
-	version := req.GetContext().GetApiVersion()
-	n := named(req)
+func checkModes(q *Applicant, n names, disabled map[uint32]string) error {
 	for _, key := range n.keys {
-		if err := CheckKeyMode(cmd, n.mode, version, key, disabled); err != nil {
+		if err := checkKeyMode(q.Name, q.Mode, q.Version, key, disabled); err != nil {
 			return err
 		}
 	}
 	for _, r := range n.ranges {
-		if version == keyspace.V2 {
-			if err := CheckRangeMode(cmd, n.mode, r, disabled); err != nil {
+		if q.Version == keyspace.V2 {
+			if err := CheckRangeMode(q.Name, q.Mode, r, disabled); err != nil {
 				return err
 			}
 		} else if !n.reads && keyspace.Overlaps(r.Start, r.End) {
-			return keyModeError(cmd, r.Start, version)
+			return keyModeError(q.Name, r.Start, q.Version)
 		}
+	}
+	if n.ends || !q.heedsDisabled() {
+		return nil
+	}
+	for _, key := range n.others {
+		if err := checkEnabled(key, disabled); err != nil {
+			return err
+		}
+	}
+	if n.locks != nil {
+		return checkRangeEnabled(*n.locks, disabled)
 	}
 	return nil
 }
 
-// CheckRangeMode is CheckKeyModes for one range of a request of API version 2.
+// heedsDisabled reports whether a disabled keyspace rejects the request even where the mode of its keys does
+// not matter. Gc, backups and an administrator's tools use version 1, and must reach all keyspaces.
+func (q *Applicant) heedsDisabled() bool {
+	return q.Version == keyspace.V2 || q.Rights != nil && q.Rights.Enforced()
+}
+
+// CheckRangeMode is checkModes for one range of a request of API version 2.
 func CheckRangeMode(cmd string, want keyspace.Mode, r request.KeyRange, disabled map[uint32]string) error {
 	if !want.Contains(r.Start, r.End) {
 		wrong := r.Start
@@ -48,17 +63,27 @@ func CheckRangeMode(cmd string, want keyspace.Mode, r request.KeyRange, disabled
 		}
 		return keyModeError(cmd, wrong, keyspace.V2)
 	}
+	return checkRangeEnabled(r, disabled)
+}
+
+// checkRangeEnabled returns an error for a range with keys of a disabled keyspace.
+func checkRangeEnabled(r request.KeyRange, disabled map[uint32]string) error {
+	if len(disabled) == 0 {
+		return nil
+	}
 	for _, id := range slices.Sorted(maps.Keys(disabled)) {
-		start, end := keyspace.Prefix(want, id), keyspace.Prefix(want, id+1)
-		if bytes.Compare(r.Start, end) < 0 && bytes.Compare(start, r.End) < 0 {
-			return &request.KeyspaceDisabledError{Name: disabled[id]}
+		for _, mode := range []keyspace.Mode{keyspace.Raw, keyspace.Txn} {
+			start, end := keyspace.Prefix(mode, id), keyspace.Prefix(mode, id+1)
+			if bytes.Compare(r.Start, end) < 0 && (len(r.End) == 0 || bytes.Compare(start, r.End) < 0) {
+				return &request.KeyspaceDisabledError{Name: disabled[id]}
+			}
 		}
 	}
 	return nil
 }
 
-// CheckKeyMode is CheckKeyModes for one key of a request whose keys have the mode in API version 2.
-func CheckKeyMode(cmd string, want keyspace.Mode, version keyspace.Layout, key []byte, disabled map[uint32]string,
+// checkKeyMode is checkModes for one key of a request whose keys have the mode in API version 2.
+func checkKeyMode(cmd string, want keyspace.Mode, version keyspace.Layout, key []byte, disabled map[uint32]string,
 ) error {
 	if mode, ok := keyspace.ModeOf(key); ok != (version == keyspace.V2) || ok && mode != want {
 		return keyModeError(cmd, key, version)
@@ -81,20 +106,25 @@ func keyModeError(cmd string, key []byte, version keyspace.Layout) error {
 	return &request.KeyModeError{Cmd: cmd, Key: keys.EncodeBytes(nil, key), Version: version}
 }
 
-// names are the keys and ranges that a request names, as far as their mode matters.
+// names are the keys and ranges that a request names.
 type names struct {
-	mode   keyspace.Mode
+	// keys and ranges are those whose mode matters. reads is set if the request reads the ranges.
 	keys   [][]byte
 	ranges []request.KeyRange
-	// reads is set if the request reads the ranges.
-	reads bool
+	reads  bool
+
+	// The other fields are set only by used. others are the remaining keys, and locks is the range of a scan of
+	// locks. whole is set if the request uses keys of its region that it does not name.
+	others [][]byte
+	locks  *request.KeyRange
+	whole  bool
+	// ends is set if the request ends transactions, which a disabled keyspace allows. forReaders is set if a
+	// reader must send it when it finds a lock.
+	ends, forReaders bool
 }
 
-func named(req request.Request) names {
-	if n := rawNames(req); n.mode != 0 {
-		return n
-	}
-	n := names{mode: keyspace.Txn}
+// named returns the keys and ranges of a request whose mode matters.
+func named(req request.Request) (n names) {
 	switch q := req.(type) {
 	case *kvrpcpb.GetRequest:
 		n.keys = [][]byte{q.Key}
@@ -110,13 +140,14 @@ func named(req request.Request) names {
 		n.ranges = []request.KeyRange{{Start: q.StartKey, End: q.EndKey}}
 	case *kvrpcpb.UnsafeDestroyRangeRequest:
 		n.ranges = []request.KeyRange{{Start: q.StartKey, End: q.EndKey}}
+	default:
+		return rawNames(req)
 	}
 	return n
 }
 
-// rawNames returns the names of a request for raw keys. mode is 0 for any other request.
-func rawNames(req request.Request) names {
-	n := names{mode: keyspace.Raw}
+// rawNames is named for the requests of raw keys.
+func rawNames(req request.Request) (n names) {
 	switch q := req.(type) {
 	case *kvrpcpb.RawGetRequest:
 		n.keys = [][]byte{q.Key}
@@ -146,8 +177,6 @@ func rawNames(req request.Request) names {
 		}
 	case *kvrpcpb.RawDeleteRangeRequest:
 		n.ranges = []request.KeyRange{{Start: q.StartKey, End: q.EndKey}}
-	default:
-		n.mode = 0
 	}
 	return n
 }
@@ -181,7 +210,13 @@ func FirstKey(req request.Request) []byte {
 			return q.Pairs[0].GetKey()
 		}
 	}
-	n, _ := used(req)
+	n := used(req)
+	if len(n.keys) == 0 {
+		n.keys = n.others
+	}
+	if n.locks != nil {
+		return n.locks.Start
+	}
 	for _, r := range n.ranges {
 		n.keys = append(n.keys, r.Start)
 	}

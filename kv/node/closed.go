@@ -57,25 +57,31 @@ func (n *Node) endExpired(ctx context.Context, regionID, now uint64) (int, error
 	if err != nil {
 		return 0, err
 	}
+	err = n.sweep(ctx, sweep)
+	return sweep.Ended(), err
+}
+
+// sweep sends the requests of a sweep until its end.
+func (n *Node) sweep(ctx context.Context, sweep *gc.Sweep) error {
 	for tries := 0; sweep.Next() != nil; {
 		resp, r, err := n.askPrimary(ctx, sweep.Next())
 		if err == nil {
 			if err = sweep.Answer(resp, r.EndKey); err != nil {
-				return sweep.Ended(), err
+				return err
 			}
 			continue
 		}
 		if tries++; tries > endTries {
-			return sweep.Ended(), err
+			return err
 		}
 		select {
 		case <-ctx.Done():
-			return sweep.Ended(), ctx.Err()
+			return ctx.Err()
 		case <-time.After(endRetry):
 		}
 		sweep.Again()
 	}
-	return sweep.Ended(), nil
+	return nil
 }
 
 // askPrimary sends a request to the leader of the region with its key, as far as the scheduler knows it.

@@ -355,7 +355,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 	n.splitByLoad(&n.cfg.Split)
 	n.server = server.NewServer(n.kv, server.WithClusterID(n.ident.ClusterId), server.WithStoreID(id),
 		server.WithRaft(n.transport), server.WithSplitter(n.kv), server.WithLoader(n.kv),
-		server.WithDetector(n.detector, n.dial), server.WithCores(n.cores),
+		server.WithDetector(n.detector, n.dial), server.WithCores(n.cores), server.WithSweeper(n.sweep),
 		server.WithRegistry(reg), server.WithLimits(serverLimits(n.cfg)), n.ttl(), server.WithData(n.serves),
 		server.WithKeyspaces(n.disabledKeyspaces), server.WithReserved(n.reserving.rejects.Load),
 		server.WithAccess(server.Access{Rules: n.grants.rules.Load, Refusals: &n.grants.refusals, Logger: n.logger}),

@@ -6,16 +6,11 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/pingcap/kvproto/pkg/metapb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/shoal-kv/shoal/kv/commands"
-	"github.com/shoal-kv/shoal/kv/request"
-	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/proto/access"
-	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/rpc"
 )
 
@@ -90,64 +85,14 @@ var sentByMembers = map[method]bool{
 	kvResolveLock: true,
 }
 
-// noteMember records a client that uses the certificate of the cluster's members.
-func (a *Access) noteMember(rules *access.Rules, c rpc.Caller) {
-	if c.Member && c.Name != "" && !rules.Enforced {
+// rightsFor is rightsIn for the sender of a command. If only clients send such commands, it records a sender
+// with the certificate of the cluster's members.
+func (a *Access) rightsFor(rules *access.Rules, c rpc.Caller, onlyClients bool) *access.Rights {
+	if onlyClients && c.Member && c.Name != "" && !rules.Enforced {
 		a.note(&access.DeniedError{Certificate: c.Name, May: "be the certificate of a client: stores or schedulers have it"}, true,
 			false)
 	}
-}
-
-// checkAccess returns an error unless the caller may use the keys of a request. If these are only known with
-// the region, the task checks them later.
-func (s *Server) checkAccess(ctx context.Context, r *received) error {
-	rules := s.access.rules()
-	if rules == nil {
-		return nil
-	}
-	c := s.access.Security.CallerOf(ctx)
-	if !sentByMembers[r.of] && s.meant(r.task.Target.StoreID) {
-		s.access.noteMember(rules, c)
-	}
-	rights := rightsIn(rules, c)
-	if rights == nil {
-		return nil
-	}
-	writes := methods[r.of].writes
-	whole, err := commands.CheckAccess(rights, r.req, writes)
-	if whole {
-		check := commands.RegionAccess(rights, r.req, writes)
-		r.task.CheckRegion = func(region *metapb.Region) error { return s.access.judge(check(region)) }
-	}
-	return s.access.judge(err)
-}
-
-// checkRegionAccess returns an error unless the caller may write all keys of a region.
-func (s *Server) checkRegionAccess(ctx context.Context, at storage.Target, use access.Use) error {
-	rights := s.access.rightsOf(ctx)
-	if rights == nil {
-		return nil
-	}
-	snap, err := storage.Snap(ctx, s.storage, at)
-	if err != nil {
-		return err
-	}
-	err = commands.CheckRegion(rights, use, snap.Region())
-	if closed := snap.Close(); err == nil && closed != nil {
-		return request.Internal(closed, "closing a snapshot")
-	}
-	return s.access.judge(err)
-}
-
-// allowsKey returns an error unless the stream's client may use the key of a point command.
-func (st *stream) allowsKey(rules *access.Rules, layout keyspace.Layout, c *frame) error {
-	rights := rightsIn(rules, st.caller)
-	if rights == nil {
-		st.server.access.noteMember(rules, st.caller)
-		return nil
-	}
-	use := access.Use{Write: c.method != rawGet, Raw: true, V2: layout == keyspace.V2}
-	return st.server.access.judge(rights.CheckKey(use, c.key))
+	return rightsIn(rules, c)
 }
 
 // check is the guard of all gRPC requests (methodRules).

@@ -156,7 +156,8 @@ func (s *Server) readRows(ctx context.Context, req *brpb.BackupRequest,
 	if req.IsRawKv {
 		of = rawScan
 	}
-	if err := s.admit(ctx, of, req.GetContext().GetApiVersion(), false); err != nil {
+	q := applicant(of, req.GetContext().GetApiVersion()) // it needs the right admin, and reads disabled keyspaces too
+	if _, err := s.gate.Admit(ctx, &q); err != nil {
 		return summary, err
 	}
 	if !req.IsRawKv { // else later commits at or below its timestamp would be missing

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/rawkv"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
@@ -206,24 +205,8 @@ func (st *stream) gather(batch *callerBatch, c *frame, id uint64, received time.
 	if batch.refusal != nil {
 		return batch.refusal
 	}
-	if err := st.server.retired(batch.at.RegionID); err != nil {
+	if err := st.admitPoint(batch.caller, c); err != nil {
 		return err
-	}
-	if rules := st.server.access.rules(); rules != nil {
-		if err := st.allowsKey(rules, batch.rules.Layout, c); err != nil {
-			return err
-		}
-	}
-	if st.server.meant(batch.at.StoreID) {
-		if err := st.server.admit(st.ctx, c.method, batch.rules.Layout, c.method != rawGet); err != nil {
-			return err
-		}
-	}
-	if batch.rules.Layout == keyspace.V2 {
-		err := commands.CheckKeyMode(commandOf(c.method), keyspace.Raw, keyspace.V2, c.key, st.server.disabled())
-		if err != nil {
-			return err
-		}
 	}
 	if c.method == rawGet {
 		return st.gatherRead(batch, c, id)

@@ -63,14 +63,20 @@ func (st *stream) other(c *frame, id uint64, received time.Time) error {
 	}
 	r.began, r.id, r.size, r.load = received, id, len(c.whole), st.callers.load(req.GetContext().GetRegionId())
 	st.callers.count(of, len(body))
-	st.server.prepare(st.ctx, r, st.refusal)
+	st.server.prepare(st.ctx, r, st.refusal, false)
 	if !r.task.Blind() && !st.startLoad(r) {
 		r.task.Refuse(errRegionBehind)
 	}
-	if r.task.Blind() {
+	switch {
+	case r.task.Blind():
 		st.callers.key, st.callers.version = commands.FirstKey(req), req.GetContext().GetApiVersion()
 		st.blind(r)
-	} else {
+	case r.admitted.AsReader:
+		st.spawn(func() {
+			st.server.performAsReader(st.ctx, r)
+			st.answer([]*request.Task{&r.task})
+		})
+	default:
 		st.callers.groups.Add(&r.task, r.size)
 	}
 	return nil

@@ -2,12 +2,9 @@ package server
 
 import (
 	"context"
-	"strings"
 	"time"
 
-	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/request"
-	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
@@ -36,44 +33,6 @@ func (s *Server) meant(storeID uint64) bool { return storeID == 0 || storeID == 
 func (s *Server) ForgetData() {
 	s.dataChanges.Add(1)
 	s.data.Store(nil)
-}
-
-// admit returns an error for a request of an API version that does not match the cluster's kind of data.
-func (s *Server) admit(ctx context.Context, of method, version keyspace.Layout, write bool) error {
-	kind := methods[of].data
-	if version == keyspace.V2 {
-		kind = registration.KeyspaceData
-	}
-	held, err := s.checkData(ctx, kind, write)
-	if err != nil && held != "" && (kind == registration.KeyspaceData || held == registration.KeyspaceData) {
-		return &request.APIVersionError{Cmd: commandOf(of), Version: version, Holds: held}
-	}
-	return err
-}
-
-// commandOf returns TiKV's name of a method in errors.
-func commandOf(of method) string { return strings.TrimPrefix(methods[of].name, "kv_") }
-
-// checkKeys returns an error for a request that names keys which its API version excludes.
-func (s *Server) checkKeys(r *received) error {
-	if r.unchecked = r.req.GetContext().GetApiVersion() != keyspace.V2 && !s.hasKeyspaces(); r.unchecked {
-		return nil
-	}
-	return commands.CheckKeyModes(commandOf(r.of), r.req, s.disabled())
-}
-
-// errReserved makes a client repeat its request, which is then rejected for good when it arrives.
-var errReserved = &region.ServerIsBusyError{Reason: "the cluster has begun to reserve the request's keys for keyspaces"}
-
-// checkAgain is checkKeys for the writes of tasks. They may have waited, for example for a lock, since before
-// the cluster reserved the keys of keyspaces.
-func (s *Server) checkAgain(tasks []*request.Task) error {
-	for _, t := range tasks {
-		if r := t.Owner.(*received); r.unchecked && s.hasKeyspaces() && s.checkKeys(r) != nil {
-			return errReserved
-		}
-	}
-	return nil
 }
 
 // AwaitSubmitted waits until the writes are submitted that were checked before the call.

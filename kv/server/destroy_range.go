@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
@@ -47,16 +46,9 @@ func (s *Server) UnsafeDestroyRange(ctx context.Context, req *kvrpcpb.UnsafeDest
 }
 
 func (s *Server) destroyRange(ctx context.Context, req *kvrpcpb.UnsafeDestroyRangeRequest) error {
-	if rights := s.access.rightsOf(ctx); rights != nil {
-		_, err := commands.CheckAccess(rights, req, true)
-		if err = s.access.judge(err); err != nil {
-			return err
-		}
-	}
-	if err := s.admit(ctx, unsafeDestroyRange, req.Context.GetApiVersion(), false); err != nil {
-		return err
-	}
-	if err := s.checkKeys(&received{of: unsafeDestroyRange, req: req}); err != nil {
+	q := applicant(unsafeDestroyRange, req.Context.GetApiVersion())
+	q.Body, q.Rights = req, s.access.rightsOf(ctx)
+	if _, err := s.gate.Admit(ctx, &q); err != nil {
 		return err
 	}
 	in := engine.Range{Start: keys.EncodeBytes(nil, req.StartKey)}

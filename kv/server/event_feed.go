@@ -24,7 +24,6 @@ import (
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // WithFeeds sets the store's change feeds. Without them, the service ChangeData returns Unimplemented.
@@ -226,25 +225,14 @@ func (s *Server) checkFeed(ctx context.Context, req *cdcpb.ChangeDataRequest, q 
 		return &foreignClusterError{current: s.clusterID, requested: id}
 	}
 	switch {
-	case s.overloaded():
-		return errNoMemory
 	case q.Raw && !slices.Contains(featuresOf(ctx), rawFeeds):
 		return &compatibilityError{"change feeds of raw keys need a timestamp for each change, and Shoal has none for raw keys"}
 	case req.FilterLoop:
 		return &compatibilityError{"filter_loop is not supported: commit records do not name the source of a transaction"}
 	}
-	if err := s.checkFeedAccess(ctx, q); err != nil {
-		return err
-	}
-	kind := registration.TxnData
-	if q.Keyspace {
-		kind = registration.KeyspaceData
-	} else if q.Raw {
-		kind = registration.RawData
-	}
-	if _, err := s.checkData(ctx, kind, false); err != nil {
+	if err := s.admitFeed(ctx, q); err != nil {
 		if request.NewFailure(err, req.RegionId).Region != nil {
-			return err // the store does not know yet what data the cluster holds
+			return err
 		}
 		return &compatibilityError{err.Error()}
 	}
@@ -254,16 +242,64 @@ func (s *Server) checkFeed(ctx context.Context, req *cdcpb.ChangeDataRequest, q 
 	return nil
 }
 
-// checkFeedAccess returns an error unless the client may read the requested part of the region.
-func (s *Server) checkFeedAccess(ctx context.Context, q *feed.Request) error {
-	rights := s.access.rightsOf(ctx)
-	if rights == nil {
+// admitFeed admits the feed of a part of a region.
+func (s *Server) admitFeed(ctx context.Context, q *feed.Request) (err error) {
+	a := commands.Applicant{Name: "event_feed", Mode: keyspace.Txn, Rights: s.access.rightsOf(ctx), Alone: true}
+	if q.Raw {
+		a.Mode = keyspace.Raw
+	}
+	if q.Keyspace {
+		a.Version = keyspace.V2
+	}
+	if a.Rights != nil {
+		if a.Region, err = s.partOf(q); err != nil {
+			return err
+		}
+		if !q.Keyspace && !q.Raw && s.hasKeyspaces() && !a.Allowed(a.Region) {
+			if err := omitKeyspaces(q, &a); err != nil {
+				return err
+			}
+		}
+	}
+	_, err = s.gate.Admit(ctx, &a)
+	return err
+}
+
+// omitKeyspaces removes the keys of keyspaces from the feed of a client that may read the keys of API version
+// 1. Like a scan, its feeds may then cover any range. Where nothing remains, the feed has only resolved
+// timestamps.
+func omitKeyspaces(q *feed.Request, a *commands.Applicant) error {
+	if !a.Rights.Enforced() || a.Rights.CheckKey(access.Use{}, nil) != nil {
 		return nil
 	}
+	start, end := a.Region.StartKey, a.Region.EndKey
+	for _, mode := range []keyspace.Mode{keyspace.Raw, keyspace.Txn} {
+		lower, upper := keyspace.ModeRange(mode)
+		switch first, _ := keyspace.ModeOf(start); {
+		case first == mode && len(end) > 0 && bytes.Compare(end, upper) <= 0:
+			// No version of a key is in this range, because it is shorter than a timestamp.
+			q.Start, q.End = append(slices.Clip(start), 0), append(slices.Clip(start), 0, 0)
+			a.Rights = nil
+			return nil
+		case first == mode:
+			start = keys.EncodeBytes(nil, upper)
+		case len(end) > 0 && end[0] == lower[0]:
+			end = keys.EncodeBytes(nil, lower)
+		}
+	}
+	if keyspace.Overlaps(decodedBoundary(start), decodedBoundary(end)) {
+		return &region.ServerIsBusyError{Reason: "the region is not split at the boundaries of keyspaces yet"}
+	}
+	q.Start, q.End, a.Region = start, end, &metapb.Region{StartKey: start, EndKey: end}
+	return nil
+}
+
+// partOf returns the part of its region that a feed requests.
+func (s *Server) partOf(q *feed.Request) (*metapb.Region, error) {
 	part := &metapb.Region{StartKey: q.Start, EndKey: q.End}
 	view := s.feeds.source.View(q.RegionID)
 	if view == nil || view.Region.GetRegionEpoch().GetVersion() != q.Version {
-		return &region.EpochNotMatchError{} // the client looks the region up again
+		return nil, &region.EpochNotMatchError{} // the client looks the region up again
 	}
 	if bytes.Compare(part.StartKey, view.Region.StartKey) < 0 {
 		part.StartKey = view.Region.StartKey
@@ -271,11 +307,7 @@ func (s *Server) checkFeedAccess(ctx context.Context, q *feed.Request) error {
 	if end := view.Region.EndKey; len(end) > 0 && (len(part.EndKey) == 0 || bytes.Compare(end, part.EndKey) < 0) {
 		part.EndKey = end
 	}
-	err := commands.CheckRegion(rights, access.Use{Raw: q.Raw, V2: q.Keyspace}, part)
-	if err = s.access.judge(err); err != nil {
-		return &compatibilityError{err.Error()}
-	}
-	return nil
+	return part, nil
 }
 
 // errNoData rejects a feed of a cluster without data, because its first write may be of the other kind.

@@ -19,7 +19,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/rawkv"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
-	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -117,7 +116,7 @@ func (l *ingestion) take(ctx context.Context) error {
 		if err := l.awaitIssued(ctx, first); err != nil {
 			return err
 		}
-		return l.eachRow(ctx, keyspace.Txn, func(row ingest.Row) error { return l.rows.Version(l.to, row, first) })
+		return l.eachRow(ctx, func(row ingest.Row) error { return l.rows.Version(l.to, row, first) })
 	}
 	if err := l.rows.CheckRawBatch(first, ts); err != nil {
 		return err
@@ -127,24 +126,17 @@ func (l *ingestion) take(ctx context.Context) error {
 			return err
 		}
 	}
-	return l.eachRow(ctx, keyspace.Raw, func(row ingest.Row) error { return l.rows.Raw(l.to, l.cf, row, first, ts) })
+	return l.eachRow(ctx, func(row ingest.Row) error { return l.rows.Raw(l.to, l.cf, row, first, ts) })
 }
 
-// eachRow calls visit for each row of the last message. mode is that of the keys in API version 2.
-func (l *ingestion) eachRow(ctx context.Context, mode keyspace.Mode, visit func(ingest.Row) error) error {
-	rights := l.access.rightsOf(ctx)
-	use := access.Use{Write: true, Raw: mode == keyspace.Raw, V2: l.rows.Layout == keyspace.V2}
-	checks, disabled := l.rows.Layout == keyspace.V2 || l.hasKeyspaces(), l.disabled()
+// eachRow calls visit for each row of the last message.
+func (l *ingestion) eachRow(ctx context.Context, visit func(ingest.Row) error) error {
+	q := applicant(l.like, l.rows.Layout)
+	q.Point, q.Rights = true, l.access.rightsOf(ctx)
 	return l.msg.rows(func(row ingest.Row) error {
-		if rights != nil {
-			if err := l.access.judge(rights.CheckKey(use, row.Key)); err != nil {
-				return err
-			}
-		}
-		if checks {
-			if err := commands.CheckKeyMode(commandOf(l.like), mode, l.rows.Layout, row.Key, disabled); err != nil {
-				return err
-			}
+		q.Key = row.Key
+		if _, err := l.gate.Admit(ctx, &q); err != nil {
+			return err
 		}
 		return visit(row)
 	})
@@ -159,21 +151,17 @@ func (l *ingestion) begin(ctx context.Context, c *kvrpcpb.Context, meta *import_
 	case len(meta.Uuid) == 0 || len(meta.Uuid) > maxLoadID:
 		return &request.InvalidError{Reason: fmt.Sprintf("a table needs a uuid of 1 to %d bytes, not %d", maxLoadID,
 			len(meta.Uuid))}
-	case l.overloaded():
-		return errNoMemory
 	}
-	mode := keyspace.Raw
-	if methods[l.like].data == txnData {
-		mode = keyspace.Txn
-	}
-	l.meta, l.from = meta, request.ClientOf(c, mode)
+	q := applicant(l.like, c.GetApiVersion())
+	q.Claims, q.Alone, q.Rights = true, true, l.access.rightsOf(ctx)
+	l.meta, l.from = meta, request.ClientOf(c, q.Mode)
 	at, err := loadTarget(c, meta)
 	l.rows.Rules = rawkv.RulesFor(&l.Server.rules, c)
 	if err == nil {
 		l.cf, err = l.rows.ParseCF(meta.CfName)
 	}
 	if err == nil {
-		err = l.admit(ctx, l.like, c.GetApiVersion(), true)
+		_, err = l.gate.Admit(ctx, &q) // each row passes it again, with its key
 	}
 	if err == nil {
 		l.to, err = l.loader.WriteTables(at, meta.Uuid)
@@ -251,7 +239,7 @@ func (i importSST) MultiIngest(ctx context.Context, req *import_sstpb.MultiInges
 	}
 	at, tables, err := ingestOf(req)
 	if err == nil { // the rows were checked when they arrived, but they may replace others of the region
-		err = i.checkRegionAccess(ctx, at, access.Use{Write: true})
+		err = i.admitIn(ctx, at, commands.Applicant{Version: req.Context.GetApiVersion(), Writes: true})
 	}
 	if err == nil {
 		err = i.checkReserved(req.Ssts)

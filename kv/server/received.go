@@ -31,8 +31,8 @@ type received struct {
 	size  int
 	load  *regionLoad
 	loads bool
-	// unchecked is set if the request could have any keys when it arrived.
-	unchecked bool
+	// admitted is what remains to be checked of the request.
+	admitted commands.Admission
 	// moved is set if more than one goroutine has served the request.
 	moved bool
 }
@@ -49,27 +49,6 @@ func (s *Server) newTask(r *received) *request.Task {
 	t := commands.ReuseTask(&s.rules, &r.task, r.req, s.now())
 	t.Owner, t.Wake = r, r.wake
 	return t
-}
-
-// prepare creates the request's task. The task is rejected with the given reason, if there is one, if the
-// client may not use its keys, or if the cluster contains another kind of data.
-func (s *Server) prepare(ctx context.Context, r *received, refusal error) {
-	t := s.newTask(r)
-	if refusal == nil {
-		refusal = s.retired(t.Target.RegionID)
-	}
-	if refusal == nil && !t.Refused() {
-		refusal = s.checkAccess(ctx, r)
-	}
-	if refusal == nil && !t.Refused() && s.meant(t.Target.StoreID) {
-		refusal = s.admit(ctx, r.of, r.req.GetContext().GetApiVersion(), t.Latched() || t.Blind())
-	}
-	if refusal == nil && !t.Refused() {
-		refusal = s.checkKeys(r)
-	}
-	if refusal != nil {
-		t.Refuse(refusal)
-	}
 }
 
 // lost reports whether the client of a transaction must see a broken connection instead of an answer, because
@@ -122,13 +101,12 @@ func unary[R request.Response](ctx context.Context, s *Server, of method, req re
 		s.metrics.done(of, 1, 0, request.Failure{Text: err.Error()})
 		return resp, err
 	}
-	refusal := forwarded(ctx)
-	if refusal == nil && s.overloaded() {
-		refusal = errNoMemory
-	}
 	r := newReceived(of, req)
-	s.prepare(ctx, r, refusal)
-	resp = s.perform(ctx, r).(R)
+	if s.prepare(ctx, r, forwarded(ctx), true); r.admitted.AsReader {
+		resp = s.performAsReader(ctx, r).(R)
+	} else {
+		resp = s.perform(ctx, r).(R)
+	}
 	s.ended(r)
 	s.countCall(ctx, r, resp)
 	if r.lost() {

@@ -26,10 +26,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
+	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
-	"github.com/shoal-kv/shoal/proto/region"
+	"github.com/shoal-kv/shoal/proto/gc"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/proto/usage"
 )
@@ -54,6 +55,9 @@ type Server struct {
 	executor  *executor
 	turns     *turns
 	access    Access
+	gate      commands.Gate
+	sweeper   func(context.Context, *gc.Sweep) error // nil without a scheduler
+	sweeps    chan struct{}                          // has an element for each running sweep
 	usage     *usage.Recorder
 	deadlocks *deadlocks
 	feeds     *Feeds // nil if the server has no change feeds
@@ -130,8 +134,6 @@ func (s *Server) Busy() uint64 { return s.metrics.busy.Load() }
 
 func (s *Server) overloaded() bool { return s.overload != nil && s.overload() }
 
-var errNoMemory = &region.ServerIsBusyError{Reason: "the store is near its memory limit (memory-usage-limit)"}
-
 // WithRegistry registers the server's metrics. Without it they are counted but not exported. It panics if the
 // registry already has a server's metrics.
 func WithRegistry(r prometheus.Registerer) Option {
@@ -147,6 +149,7 @@ func NewServer(s storage.Storage, opts ...Option) *Server {
 		disabled:  func() map[uint32]string { return nil },
 		reserved:  func() bool { return false },
 		lifecycle: newLifecycle(),
+		sweeps:    make(chan struct{}, maxSweeps),
 		slow: slowLog{
 			lines: rate.NewLimiter(slowLines, slowLines), logTime: func() time.Duration { return 0 },
 		},
@@ -164,6 +167,7 @@ func NewServer(s storage.Storage, opts ...Option) *Server {
 	for _, opt := range opts {
 		opt(srv)
 	}
+	srv.gate = srv.newGate()
 	return srv
 }
 

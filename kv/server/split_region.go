@@ -14,7 +14,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
-	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
@@ -68,14 +67,19 @@ func (s *Server) splitRegion(ctx context.Context, from *caller, req *kvrpcpb.Spl
 	if from.refusal != nil {
 		return nil, from.refusal
 	}
-	if err := s.checkSplitAccess(ctx, from, req); err != nil {
-		return nil, err
-	}
 	// A split at a raw key determines the cluster's kind of data. Other boundaries are possible in each kind.
-	if v2 := from.rules.Layout == keyspace.V2; v2 || req.IsRawKv {
-		if err := s.admit(ctx, splitRegion, from.rules.Layout, !v2); err != nil {
-			return nil, err
-		}
+	q := applicant(splitRegion, from.rules.Layout)
+	v2 := q.Version == keyspace.V2
+	q.Body, q.Writes, q.Claims = req, true, req.IsRawKv && !v2
+	switch {
+	case req.IsRawKv:
+	case v2:
+		q.Mode = keyspace.Txn
+	default:
+		q.Mode = 0
+	}
+	if err := s.admitIn(ctx, from.at, q); err != nil {
+		return nil, err
 	}
 	at, err := s.splitKeys(req)
 	if err != nil {
@@ -88,27 +92,6 @@ func (s *Server) splitRegion(ctx context.Context, from *caller, req *kvrpcpb.Spl
 	bounded, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	return s.splitter.Split(bounded, from.at, at)
-}
-
-// checkSplitAccess returns an error unless the client may write the keys at which it splits a region.
-func (s *Server) checkSplitAccess(ctx context.Context, from *caller, req *kvrpcpb.SplitRegionRequest) error {
-	rights := s.access.rightsOf(ctx)
-	if rights == nil {
-		return nil
-	}
-	use := access.Use{Write: true, Raw: req.IsRawKv, V2: from.rules.Layout == keyspace.V2}
-	if len(req.SplitKeys)+len(req.SplitKey) == 0 {
-		return s.checkRegionAccess(ctx, from.at, use)
-	}
-	for _, key := range append([][]byte{req.SplitKey}, req.SplitKeys...) {
-		if len(key) == 0 {
-			continue // not set, or rejected later
-		}
-		if err := s.access.judge(rights.CheckKey(use, key)); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // splitKeys returns a request's keys in stored form, sorted and without duplicates.

@@ -28,7 +28,8 @@ func TestResolvedLocksStayInTheirKeyspace(t *testing.T) {
 		return task.Result.Response
 	}
 	scan := func(id uint32) []*kvrpcpb.KvPair {
-		return do(&kvrpcpb.ScanRequest{StartKey: in(id), EndKey: in(id + 1), Version: 20, Limit: 9}).(*kvrpcpb.ScanResponse).Pairs
+		req := &kvrpcpb.ScanRequest{StartKey: in(id), EndKey: in(id + 1), Version: 20, Limit: 9}
+		return do(req).(*kvrpcpb.ScanResponse).Pairs
 	}
 	do(&kvrpcpb.GetRequest{Key: append(in(1), 'k'), Version: 20, Context: &kvrpcpb.Context{ResolvedLocks: []uint64{10}}})
 	require.Empty(t, scan(1))

@@ -71,7 +71,7 @@ func TestKeysOfKeyspaces(t *testing.T) {
 		{"gone", rawRead, key(raw, 1, "a"), "'gone' may not read keyspace 'shop'"},
 		{"root", rawWrite, key(raw, 2, "a"), ""},
 		{"nobody", rawRead, key(raw, 1, "a"), "'nobody' may not read keyspace 'shop'"},
-		{"", rawRead, key(raw, 1, "a"), "'' may not read keyspace 'shop'"},
+		{"guest", rawRead, key(raw, 1, "a"), "'guest' may not read keyspace 'shop'"},
 	} {
 		requireDenied(t, rules.Of(tc.who).CheckKey(tc.use, tc.key), tc.denied, tc)
 		end := append(tc.key[:len(tc.key):len(tc.key)], 0)

@@ -30,7 +30,8 @@ const (
 type Rights struct {
 	rules *Rules
 	name  string
-	admin bool
+	// writer is set if any grant has the right write.
+	admin, writer bool
 	// granted has the grants without a prefix, and prefixes the others.
 	granted  map[space]Right
 	prefixes map[space][]Grant
@@ -53,6 +54,7 @@ func (t Table) Rules(keyspaces map[uint32]string) *Rules {
 			of = &Rights{rules: r, name: g.Certificate, granted: make(map[space]Right), prefixes: make(map[space][]Grant)}
 			r.callers[g.Certificate] = of
 		}
+		of.writer = of.writer || g.Right == Write
 		in, exists := ids[g.Keyspace]
 		switch {
 		case g.Right == Admin:
@@ -109,6 +111,20 @@ func (e *DeniedError) Error() string {
 
 // Admin reports whether the caller may do everything.
 func (r *Rights) Admin() bool { return r.admin }
+
+// Name returns the name in the caller's certificate.
+func (r *Rights) Name() string { return r.name }
+
+// Enforced reports whether a request that no grant allows must be rejected.
+func (r *Rights) Enforced() bool { return r.rules.Enforced }
+
+// CheckWriter returns an error unless the caller may write some keys.
+func (r *Rights) CheckWriter() error {
+	if r.admin || r.writer {
+		return nil
+	}
+	return &DeniedError{r.name, "write any keys"}
+}
 
 // CheckAdmin returns an error unless the caller may do everything. what is the request.
 func (r *Rights) CheckAdmin(what string) error {

@@ -61,6 +61,8 @@ type Sweep struct {
 	until []byte
 	// reader is the timestamp of the reader for which the sweep is made, or 0.
 	reader uint64
+	// only is set if the sweep is for the one transaction that began directly below point.
+	only bool
 	// from is the user's key at which the current page begins.
 	from  []byte
 	locks []*kvrpcpb.LockInfo
@@ -115,6 +117,20 @@ func NewExpirySweep(now uint64, start, end []byte) (*Sweep, error) {
 func NewReaderSweep(at, now uint64, start, end []byte) *Sweep {
 	s := newSweep(at+1, now)
 	s.reader = at
+	return s.within(start, end)
+}
+
+// NewTransactionSweep returns a sweep for the locks in [start, end), a range of users' keys, of the
+// transaction that began at began. It resolves them if the transaction has ended or expired. now is a
+// timestamp of the present time.
+func NewTransactionSweep(began, now uint64, start, end []byte) *Sweep {
+	s := newSweep(began+1, now)
+	s.only = true
+	return s.within(start, end)
+}
+
+// within begins a sweep of a range of users' keys.
+func (s *Sweep) within(start, end []byte) *Sweep {
 	if len(end) > 0 {
 		s.until = memcomparable.Encode(nil, end)
 	}
@@ -145,6 +161,9 @@ func (s *Sweep) Next() *Request { return s.next }
 
 // Ended returns the number of transactions whose locks were found.
 func (s *Sweep) Ended() int { return len(s.ended) }
+
+// Alive returns the number of transactions whose locks were left because they are alive.
+func (s *Sweep) Alive() int { return len(s.alive) }
 
 // Done returns a number that increases when a page is finished, when a transaction has ended, and when
 // pessimistic locks are removed. A page that begins again does not count.
@@ -223,6 +242,9 @@ func (s *Sweep) beyond(l *kvrpcpb.LockInfo) bool {
 
 // ignores reports whether a lock stays whatever the state of its transaction is.
 func (s *Sweep) ignores(l *kvrpcpb.LockInfo) bool {
+	if s.only {
+		return pessimistic(l) || l.LockVersion != s.point-1
+	}
 	if s.reader > 0 {
 		return pessimistic(l) || l.LockType == kvrpcpb.Op_Lock || l.MinCommitTs > s.reader
 	}

@@ -1,0 +1,181 @@
+package commands
+
+import (
+	"context"
+
+	"github.com/pingcap/kvproto/pkg/metapb"
+
+	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/proto/access"
+	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/region"
+	"github.com/shoal-kv/shoal/proto/registration"
+)
+
+// Gate decides whether a store serves a request. Every request of a client that uses keys passes Admit: those
+// with a command, the point reads and writes of streams, splits, bulk loads, backups and change feeds. A
+// check in any other place would miss some of them.
+//
+// Its functions describe the store. A nil function checks nothing.
+type Gate struct {
+	// Retired returns an error if the store is about to stop, and another one leads the region.
+	Retired func(regionID uint64) error
+	// Overloaded reports whether the store lacks memory.
+	Overloaded func() bool
+	// Judge returns the error of a request that no grant allows, or nil if the request is only counted.
+	Judge func(denied error) error
+	// Data returns an error unless the cluster serves a kind of data, and the kind that it holds, if that is
+	// final. With claim, an unused cluster becomes one of this kind.
+	Data func(ctx context.Context, kind registration.Data, claim bool) (held registration.Data, err error)
+	// Keyspaces reports whether the cluster has keyspaces, or reserves their keys.
+	Keyspaces func() bool
+	// Disabled returns the names of the disabled keyspaces, by ID.
+	Disabled func() map[uint32]string
+}
+
+// Applicant is a request as a Gate sees it.
+type Applicant struct {
+	// Name is TiKV's name of the request in errors.
+	Name string
+	// Version is the API version. Mode is that of the keys in version 2, and determines the kind of data in
+	// version 1. It is 0 for a request that every kind of data allows.
+	Version keyspace.Layout
+	Mode    keyspace.Mode
+	// Rights are those of the sender; nil if it may do everything.
+	Rights *access.Rights
+	// Writes is set if the request needs the right write. Claims is set if it determines the kind of data of an
+	// unused cluster.
+	Writes, Claims bool
+	// Leader is the region whose leader must serve the request; 0 if any replica may.
+	Leader uint64
+	// Misdirected is set if the request is for another store. The storage rejects it, so it must not determine
+	// the kind of data.
+	Misdirected bool
+	// Alone is set unless the request counts in the load of a stream, which has its own limit for memory.
+	Alone bool
+
+	// Body is the request that names the keys. Without it, the request uses Key if Point is set, and otherwise
+	// all keys of its region.
+	Body  request.Request
+	Key   []byte
+	Point bool
+	// Region has the stored range of a request that uses keys which it does not name. It is nil until the range
+	// is known.
+	Region *metapb.Region
+}
+
+// Admission has what remains to be checked of an admitted request.
+type Admission struct {
+	// NeedsRegion is set if the request must pass CheckRegion before it uses a key.
+	NeedsRegion bool
+	// Unreserved is set if the request could have any keys, because the cluster had no keyspaces. If it has to
+	// wait, it must pass CheckModes before it writes.
+	Unreserved bool
+	// AsReader is set if the request ends transactions, and its sender may lack the right write. Then the store
+	// must not believe what the request says about time and outcomes.
+	AsReader bool
+}
+
+// ErrNoMemory rejects a request while the store lacks memory.
+var ErrNoMemory = &region.ServerIsBusyError{Reason: "the store is near its memory limit (memory-usage-limit)"}
+
+// Admit returns an error unless the store serves a request. The grants precede the kind of data, because that
+// check may change the cluster. A command checks the sizes of its own keys and values (request.Command).
+func (g *Gate) Admit(ctx context.Context, q *Applicant) (a Admission, err error) {
+	if q.Alone && g.Overloaded != nil && g.Overloaded() {
+		return a, ErrNoMemory
+	}
+	if q.Leader != 0 && g.Retired != nil {
+		if err := g.Retired(q.Leader); err != nil {
+			return a, err
+		}
+	}
+	n, disabled := names{}, g.disabled()
+	if q.Point {
+		n.keys = [][]byte{q.Key}
+	} else if q.Rights != nil || len(disabled) > 0 {
+		n = used(q.Body)
+	}
+	if q.Rights != nil {
+		if a.AsReader, err = g.checkGrants(q, n); err != nil {
+			return a, err
+		}
+	}
+	if a.NeedsRegion = n.whole && q.Region == nil; n.whole && q.Region != nil {
+		if err := g.CheckRegion(q, q.Region); err != nil {
+			return a, err
+		}
+	}
+	if err := g.checkData(ctx, q, q.Claims && !a.AsReader); err != nil {
+		return a, err
+	}
+	// Only now is the store sure to know whether the cluster has keyspaces.
+	if a.Unreserved = q.Version != keyspace.V2 && !g.reserves(q); a.Unreserved {
+		return a, nil
+	}
+	if !q.Point && q.Rights == nil && len(disabled) == 0 {
+		n = named(q.Body)
+	}
+	return a, checkModes(q, n, disabled)
+}
+
+// reserves reports whether a request of API version 1 must leave out the keys of keyspaces. A cluster with
+// keyspaces serves no raw keys of that version at all.
+func (g *Gate) reserves(q *Applicant) bool {
+	return q.Mode != keyspace.Raw && g.Keyspaces != nil && g.Keyspaces()
+}
+
+// CheckRegion returns an error unless an admitted request may use all keys of a region.
+func (g *Gate) CheckRegion(q *Applicant, r *metapb.Region) error {
+	all := q.keysOf(r)
+	if q.Rights != nil {
+		if err := g.judge(q.Rights.CheckRange(q.use(), all.Start, all.End)); err != nil {
+			return err
+		}
+	}
+	if used(q.Body).ends || !q.heedsDisabled() {
+		return nil
+	}
+	return checkRangeEnabled(all, g.disabled())
+}
+
+// CheckModes returns an error if a request that was admitted as Unreserved names keys that the cluster has
+// reserved for keyspaces since.
+func (g *Gate) CheckModes(q *Applicant) error {
+	if !g.reserves(q) {
+		return nil
+	}
+	return checkModes(q, named(q.Body), nil)
+}
+
+// checkData returns an error if the request does not match the cluster's kind of data.
+func (g *Gate) checkData(ctx context.Context, q *Applicant, claim bool) error {
+	kind := registration.RawData
+	switch {
+	case g.Data == nil || q.Misdirected || q.Mode == 0:
+		return nil
+	case q.Version == keyspace.V2:
+		kind = registration.KeyspaceData
+	case q.Mode == keyspace.Txn:
+		kind = registration.TxnData
+	}
+	held, err := g.Data(ctx, kind, claim)
+	if err != nil && held != "" && (kind == registration.KeyspaceData || held == registration.KeyspaceData) {
+		return &request.APIVersionError{Cmd: q.Name, Version: q.Version, Holds: held}
+	}
+	return err
+}
+
+func (g *Gate) disabled() map[uint32]string {
+	if g.Disabled == nil {
+		return nil
+	}
+	return g.Disabled()
+}
+
+func (g *Gate) judge(err error) error {
+	if err == nil || g.Judge == nil {
+		return err
+	}
+	return g.Judge(err)
+}

@@ -1,0 +1,88 @@
+package commands
+
+import (
+	"context"
+	"testing"
+
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/metapb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/proto/access"
+	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/registration"
+)
+
+func rightsOf(name string) *access.Rights {
+	return access.Table{Mode: access.Enforced, Grants: []access.Grant{
+		{Certificate: "reports", Right: access.Read, Keyspace: "shop"},
+		{Certificate: "shop", Right: access.Write, Keyspace: "shop"},
+	}}.Rules(map[uint32]string{1: "shop"}).Of(name)
+}
+
+var shopKey = append(keyspace.Prefix(keyspace.Txn, 1), 'k')
+
+// Only a client that may write determines the kind of data of an unused cluster.
+func TestOnlyWritersClaimACluster(t *testing.T) {
+	claimed := false
+	g := Gate{Data: func(_ context.Context, _ registration.Data, claim bool) (registration.Data, error) {
+		claimed = claimed || claim
+		return "", nil
+	}}
+	admit := func(name string, body request.Request) error {
+		_, err := g.Admit(t.Context(), &Applicant{
+			Version: keyspace.V2, Mode: keyspace.Txn, Rights: rightsOf(name), Writes: true, Claims: true, Body: body,
+		})
+		return err
+	}
+	for _, name := range []string{"guest", "reports"} {
+		require.ErrorContains(t, admit(name, &kvrpcpb.RawBatchPutRequest{}), "may not write any keys")
+		require.ErrorContains(t, admit(name, nil), "may not write any keys", "the beginning of a bulk load")
+	}
+	require.NoError(t, admit("reports", &kvrpcpb.CheckTxnStatusRequest{PrimaryKey: shopKey}))
+	require.False(t, claimed)
+	require.NoError(t, admit("shop", nil))
+	require.True(t, claimed)
+}
+
+// A disabled keyspace gives its clients nothing, whichever version they use. Its transactions can still end,
+// and the cluster's own tools still reach it.
+func TestADisabledKeyspaceIsNotRead(t *testing.T) {
+	g := Gate{
+		Keyspaces: func() bool { return true },
+		Disabled:  func() map[uint32]string { return map[uint32]string{1: "shop"} },
+	}
+	region := &metapb.Region{}
+	region.StartKey, region.EndKey = keyspace.Range(keyspace.Txn, 1)
+	admit := func(version keyspace.Layout, rights *access.Rights, body request.Request) error {
+		q := &Applicant{Version: version, Mode: keyspace.Txn, Rights: rights, Body: body}
+		a, err := g.Admit(t.Context(), q)
+		if err == nil && a.NeedsRegion {
+			err = g.CheckRegion(q, region)
+		}
+		return err
+	}
+	for _, body := range []request.Request{
+		&kvrpcpb.MvccGetByKeyRequest{Key: shopKey}, &kvrpcpb.MvccGetByStartTsRequest{},
+		&kvrpcpb.ScanLockRequest{StartKey: shopKey, EndKey: keyspace.Prefix(keyspace.Txn, 2)}, nil,
+	} {
+		require.ErrorContains(t, admit(keyspace.V2, nil, body), `keyspace "shop" is disabled`, "%T", body)
+		require.ErrorContains(t, admit(keyspace.V1, rightsOf("shop"), body), `keyspace "shop" is disabled`, "%T", body)
+		require.NoError(t, admit(keyspace.V1, nil, body), "%T", body)
+	}
+	for _, body := range []request.Request{&kvrpcpb.CommitRequest{Keys: [][]byte{shopKey}}, &kvrpcpb.ResolveLockRequest{}} {
+		require.NoError(t, admit(keyspace.V2, rightsOf("shop"), body), "%T", body)
+	}
+}
+
+// The admission of a point command allocates nothing, also with grants.
+func TestAdmittingAPointAllocatesNothing(t *testing.T) {
+	g, rights, ctx := Gate{}, rightsOf("shop"), t.Context()
+	require.Zero(t, testing.AllocsPerRun(10, func() {
+		q := Applicant{Version: keyspace.V2, Mode: keyspace.Txn, Rights: rights, Writes: true, Key: shopKey, Point: true}
+		if _, err := g.Admit(ctx, &q); err != nil {
+			t.Fatal(err)
+		}
+	}))
+}

@@ -1,0 +1,116 @@
+package server
+
+import (
+	"context"
+	"strings"
+
+	"github.com/pingcap/kvproto/pkg/metapb"
+
+	"github.com/shoal-kv/shoal/kv/commands"
+	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/kv/storage"
+	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/region"
+)
+
+// This file describes the server and its requests to commands.Gate, which admits them.
+
+func (s *Server) newGate() commands.Gate {
+	return commands.Gate{
+		Retired: s.retired, Overloaded: s.overloaded, Judge: s.access.judge, Data: s.checkData, Keyspaces: s.hasKeyspaces,
+		Disabled: s.disabled,
+	}
+}
+
+// applicant describes a request of a method, without its keys and its sender.
+func applicant(of method, version keyspace.Layout) commands.Applicant {
+	m := &methods[of]
+	q := commands.Applicant{Name: strings.TrimPrefix(m.name, "kv_"), Version: version, Mode: keyspace.Raw, Writes: m.writes}
+	if m.data == txnData {
+		q.Mode = keyspace.Txn
+	}
+	return q
+}
+
+// applicant describes the request, without its sender.
+func (r *received) applicant() commands.Applicant {
+	q := applicant(r.of, r.req.GetContext().GetApiVersion())
+	q.Body = r.req
+	return q
+}
+
+// prepare creates the request's task. The task is rejected with the given reason, if there is one, or if the
+// request is not admitted. alone is set unless the request is a command of a stream.
+func (s *Server) prepare(ctx context.Context, r *received, refusal error, alone bool) {
+	t := s.newTask(r)
+	if r.admitted = (commands.Admission{}); refusal != nil || t.Refused() {
+		t.Refuse(refusal)
+		return
+	}
+	q := r.applicant()
+	q.Claims, q.Alone = t.Latched() || t.Blind(), alone
+	q.Leader, q.Misdirected = t.Target.RegionID, !s.meant(t.Target.StoreID)
+	if rules := s.access.rules(); rules != nil {
+		q.Rights = s.access.rightsFor(rules, s.access.Security.CallerOf(ctx), !sentByMembers[r.of] && !q.Misdirected)
+	}
+	admitted, err := s.gate.Admit(ctx, &q)
+	if err != nil {
+		t.Refuse(err)
+		return
+	}
+	if r.admitted = admitted; admitted.NeedsRegion {
+		later := q // only this copy is on the heap
+		t.CheckRegion = func(region *metapb.Region) error { return s.gate.CheckRegion(&later, region) }
+	}
+}
+
+// admitPoint admits a point command.
+func (st *stream) admitPoint(from *caller, c *frame) error {
+	s, q := st.server, applicant(c.method, from.rules.Layout)
+	q.Key, q.Point, q.Claims, q.Leader, q.Misdirected = c.key, true, q.Writes, from.at.RegionID, !s.meant(from.at.StoreID)
+	if rules := s.access.rules(); rules != nil {
+		q.Rights = s.access.rightsFor(rules, st.caller, true)
+	}
+	_, err := s.gate.Admit(st.ctx, &q)
+	return err
+}
+
+// admitIn admits a request without a task, which the leader of a region serves.
+func (s *Server) admitIn(ctx context.Context, at storage.Target, q commands.Applicant) error {
+	q.Rights, q.Leader = s.access.rightsOf(ctx), at.RegionID
+	admitted, err := s.gate.Admit(ctx, &q)
+	if err != nil || !admitted.NeedsRegion {
+		return err
+	}
+	r, err := s.regionOf(ctx, at)
+	if err != nil {
+		return err
+	}
+	return s.gate.CheckRegion(&q, r)
+}
+
+// regionOf returns the region that would serve a request.
+func (s *Server) regionOf(ctx context.Context, at storage.Target) (*metapb.Region, error) {
+	snap, err := storage.Snap(ctx, s.storage, at)
+	if err != nil {
+		return nil, err
+	}
+	r := snap.Region()
+	return r, request.Internal(snap.Close(), "closing a snapshot")
+}
+
+// errReserved makes a client repeat its request, which is then rejected for good when it arrives.
+var errReserved = &region.ServerIsBusyError{Reason: "the cluster has begun to reserve the request's keys for keyspaces"}
+
+// checkAgain checks the keys of tasks before their writes. They may have waited, for example for a lock,
+// since before the cluster reserved the keys of keyspaces.
+func (s *Server) checkAgain(tasks []*request.Task) error {
+	for _, t := range tasks {
+		if r := t.Owner.(*received); r.admitted.Unreserved {
+			if q := r.applicant(); s.gate.CheckModes(&q) != nil {
+				return errReserved
+			}
+		}
+	}
+	return nil
+}
