@@ -185,7 +185,7 @@ func TestReplay(t *testing.T) {
 	defer p.Close()
 	p.connected(t)
 	lose := func(rows ...Row) {
-		require.NoError(t, p.keep(queue.Attempt{}, rows))
+		require.NoError(t, p.keep(false, queue.Attempt{}, rows))
 		require.NoError(t, p.Purge())
 		p.emptied(t)
 	}

@@ -48,6 +48,7 @@ type Spool struct {
 	held      int                  // their bytes
 	lastError error                // of the last failure that delays rows
 	denied    error                // of the last attempt to connect, if its cause is ErrDenied
+	estimated uint64               // the latest time of acceptance that was an estimate
 	committed uint64
 
 	kick  chan struct{} // asks the pump to look again
@@ -226,7 +227,7 @@ func (s *Spool) unreachable() error {
 	return errors.New("the scheduler does not answer")
 }
 
-// now is the time of acceptance.
+// now estimates the scheduler's time.
 func (s *Spool) now() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/spool/machine"
 	"github.com/shoal-kv/shoal/spool/queue"
 )
 
@@ -72,7 +73,7 @@ func (s *Spool) Write(ctx context.Context, level Level, rows []Row) (kept bool, 
 	if level == Any {
 		patience = min(patience, anyPatience)
 		if c == nil || s.failing(ctx, c, rows) {
-			err := s.keep(queue.Attempt{}, rows)
+			err := s.keep(s.asked(ctx, c), queue.Attempt{}, rows)
 			return err == nil, err
 		}
 	}
@@ -88,7 +89,7 @@ func (s *Spool) Write(ctx context.Context, level Level, rows []Row) (kept bool, 
 	start, commit, err := s.commit(ctx, c, rows)
 	if err != nil && level == Any && !lasting(err) {
 		s.failed(c, rows, err)
-		if full := s.keep(queue.Attempt{Start: start, Primary: rows[0].Key}, rows); full == nil {
+		if full := s.keep(start > 0, queue.Attempt{Start: start, Primary: rows[0].Key}, rows); full == nil {
 			return true, nil
 		} else if errors.Cause(err) != ErrUndetermined {
 			err = full
@@ -134,7 +135,7 @@ func distinct(rows []Row) ([]Row, error) {
 // the start of the last one, which may have committed the rows in spite of an error.
 func (s *Spool) commit(ctx context.Context, c cluster, rows []Row) (start, commit uint64, err error) {
 	for {
-		if start, err = s.timestamp(ctx, c); err != nil {
+		if start, err = s.timestampAfterKept(ctx, c); err != nil {
 			return 0, 0, err
 		}
 		commit, err = c.commit(ctx, start, rows)
@@ -152,11 +153,60 @@ func (s *Spool) commit(ctx context.Context, c cluster, rows []Row) (start, commi
 	}
 }
 
-// keep accepts rows for later.
-func (s *Spool) keep(tried queue.Attempt, rows []Row) error {
+// longestLead is how far the estimate of the scheduler's time can be ahead. A time of acceptance that is further
+// ahead comes from a wrong clock of this machine.
+const longestLead = time.Second
+
+// timestampAfterKept returns a timestamp above the estimated times of acceptance. Consider a row that was kept a
+// moment before the scheduler answered again: with a lower timestamp, the next write to its key would seem
+// older, and the kept row would replace it.
+func (s *Spool) timestampAfterKept(ctx context.Context, c cluster) (uint64, error) {
+	s.mu.Lock()
+	estimated := s.estimated
+	s.mu.Unlock()
+	for {
+		ts, err := s.timestamp(ctx, c)
+		lead := time.Duration(machine.Millis(estimated)-machine.Millis(ts)+1) * time.Millisecond
+		if err != nil || ts > estimated || lead > longestLead {
+			return ts, err
+		}
+		select {
+		case <-time.After(lead):
+		case <-ctx.Done():
+			return 0, ctx.Err()
+		}
+	}
+}
+
+// asked requests a timestamp, and reports whether one has arrived. c may be nil.
+func (s *Spool) asked(ctx context.Context, c cluster) bool {
+	if c == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, anyPatience)
+	defer cancel()
+	_, err := s.timestamp(ctx, c)
+	return err == nil
+}
+
+// acceptance returns the time at which a write is kept. If a timestamp has arrived since the write began, that
+// time is exact. Otherwise it is an estimate, which may be above the timestamps that the scheduler issues next.
+func (s *Spool) acceptance(exact bool) uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if exact {
+		return s.clock.Latest()
+	}
+	now := s.clock.Now(s.since(), time.Now().UnixMilli())
+	s.estimated = max(s.estimated, now)
+	return now
+}
+
+// keep accepts rows for later. exact is as for acceptance.
+func (s *Spool) keep(exact bool, tried queue.Attempt, rows []Row) error {
 	s.replaying.RLock()
 	defer s.replaying.RUnlock()
-	if err := s.queue.Append(s.now(), tried, rows); err != nil {
+	if err := s.queue.Append(s.acceptance(exact), tried, rows); err != nil {
 		s.delayed(err)
 		return err
 	}

@@ -59,6 +59,9 @@ func (c *Clock) Hear(ts uint64, now time.Duration) {
 	}
 }
 
+// Latest returns the highest timestamp that has arrived.
+func (c *Clock) Latest() uint64 { return c.heard }
+
 // Silent returns for how long no timestamp has arrived; ok is false if none ever has.
 func (c *Clock) Silent(now time.Duration) (d time.Duration, ok bool) { return now - c.at, c.heard > 0 }
 
