@@ -13,7 +13,7 @@ import (
 // Bytes have arrived when they are in the socket, however much later they are read.
 func TestArrivalIsBeforeTheRead(t *testing.T) {
 	from, to := socketPair(t)
-	info := handshakes{}.infoOf(to, arrivalsAt(to))
+	info := handshakes{}.infoOf(to, arrivalsAt(to), nil)
 	arrivals := ArrivalsOf(peer.NewContext(t.Context(), &peer.Peer{AuthInfo: info}))
 	// The kernel begins to note times a moment after the first socket has asked for them.
 	require.Eventually(t, func() bool {

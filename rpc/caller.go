@@ -149,13 +149,14 @@ type accepted struct{ handshakes }
 
 // ServerHandshake implements credentials.TransportCredentials.
 func (a accepted) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return conn, a.infoOf(conn, nil), nil
+	slot := slotOf(conn)
+	return slot.follow(conn), a.infoOf(conn, nil, slot), nil
 }
 
 // infoOf describes an accepted connection.
-func (h handshakes) infoOf(conn net.Conn, arrivals *Arrivals) credentials.AuthInfo {
+func (h handshakes) infoOf(conn net.Conn, arrivals *Arrivals, slot *slot) credentials.AuthInfo {
 	info := h.info()
-	info.arrivals = arrivals
+	info.arrivals, info.slot = arrivals, slot
 	if secure, ok := conn.(*tls.Conn); ok {
 		info.name = nameOf(secure.ConnectionState().PeerCertificates)
 	}

@@ -34,7 +34,10 @@ type Decoder interface {
 // Codec encodes protobuf messages. It uses the fast methods of Message, Encoder and Decoder, and grpc's own
 // codec for all other messages. (kvproto's coprocessor responses are Messages that keep b, but Shoal never
 // receives them.)
-type Codec struct{}
+type Codec struct {
+	// LimitFields rejects a Message with more than MaxFields before it is decoded.
+	LimitFields bool
+}
 
 var _ encoding.CodecV2 = Codec{}
 
@@ -78,7 +81,7 @@ func marshal(m Message, b []byte) error {
 }
 
 // Unmarshal decodes a message. Only a Decoder shares memory with data afterwards.
-func (Codec) Unmarshal(data mem.BufferSlice, v any) error {
+func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if d, ok := v.(Decoder); ok {
 		return d.Decode(data)
 	}
@@ -88,6 +91,11 @@ func (Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	}
 	b := data.MaterializeToBuffer(buffers)
 	defer b.Free()
+	if c.LimitFields {
+		if err := checkFields(b.ReadOnlyData()); err != nil {
+			return err
+		}
+	}
 	m.Reset()
 	return errors.Annotatef(m.Unmarshal(b.ReadOnlyData()), "decode %T", m)
 }

@@ -40,10 +40,10 @@ func (s Security) accept(raw net.Conn, protocols ...string) (conn net.Conn, grpc
 	conn = begun(raw, begin)
 	switch encrypted := begin[0] == tlsRecord; {
 	case encrypted && !s.Enabled():
-		answerInPlainText(raw, begin, "This port speaks plain text, and the client TLS.")
+		answer(raw, begin, insecure, "This port speaks plain text, and the client TLS.")
 		return nil, false, s.refuse(raw, errors.New("the client speaks TLS, and this process has no certificates"))
 	case !encrypted && s.Enabled():
-		answerInPlainText(raw, begin,
+		answer(raw, begin, insecure,
 			"This port speaks TLS, and the client plain text: it needs a certificate of the cluster's authority.")
 		return nil, false, s.refuse(raw, errors.New("the client speaks plain text, and this port TLS"))
 	case !encrypted:
@@ -76,6 +76,9 @@ func (c *begunConn) Read(b []byte) (int, error) {
 	c.begin = c.begin[n:]
 	return n, nil
 }
+
+// CloseWrite lets an answer reach a client whose request is not read to its end.
+func (c *begunConn) CloseWrite() error { return closeWrite(c.Conn) }
 
 // readyReader is what grpc looks for in a connection, so that an idle one needs no buffer.
 type readyReader interface {
@@ -132,11 +135,17 @@ func (s Security) refuse(raw net.Conn, err error) error {
 	// If the connection were closed before everything that the client has sent is read, the client would not
 	// receive the reason.
 	_ = raw.SetDeadline(time.Now().Add(answerTimeout))
-	if half, ok := raw.(interface{ CloseWrite() error }); ok {
-		_ = half.CloseWrite()
-	}
+	_ = closeWrite(raw)
 	_, _ = io.CopyN(io.Discard, raw, 64<<10)
 	return err
+}
+
+// closeWrite ends the sending half of a connection, if it has one.
+func closeWrite(conn net.Conn) error {
+	if half, ok := conn.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return nil
 }
 
 func nameOf(certificates []*x509.Certificate) string {
@@ -228,43 +237,42 @@ func (c *clientConn) refused(alert error) *HandshakeError {
 	}
 }
 
-// answerInPlainText sends the reason to a client that expects another kind of connection, in the protocol in
-// which the client has begun.
-func answerInPlainText(raw net.Conn, begin []byte, text string) {
-	_ = raw.SetDeadline(time.Now().Add(answerTimeout))
-	if strings.HasPrefix(string(begin), greeting) {
-		answerHTTP2(raw, len(begin), text)
-		return
-	}
-	_, _ = fmt.Fprintf(raw, // the client may have disconnected
-		"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s\n",
-		len(text)+1, text)
+// refusalKind is the status of a refused connection, in HTTP/1 and as an error code of HTTP/2.
+type refusalKind struct {
+	status string
+	code   uint32
 }
 
-// answerHTTP2 waits for a request and ends the connection with a GOAWAY frame. gRPC's clients show its text
-// in the error of that request.
-func answerHTTP2(raw net.Conn, read int, text string) {
-	const (
-		preface                   = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-		headers, settings, goAway = 1, 4, 7 // types of frames; three bytes with the length are before the type
-		inadequateSecurity        = 12
-	)
-	_, err := raw.Write([]byte{0, 0, 0, settings, 0, 0, 0, 0, 0})
-	if err == nil {
-		_, err = io.CopyN(io.Discard, raw, int64(len(preface)-read))
+var insecure, overloaded = refusalKind{"400 Bad Request", 12}, refusalKind{"503 Service Unavailable", 11}
+
+// answer sends the reason to a client whose connection is refused, in the protocol in which the client has
+// begun.
+func answer(conn net.Conn, begin []byte, kind refusalKind, text string) {
+	_ = conn.SetDeadline(time.Now().Add(answerTimeout))
+	if strings.HasPrefix(string(begin), greeting) {
+		answerHTTP2(conn, len(begin), kind, text)
+		return
 	}
-	for frame := [9]byte{}; err == nil && frame[3] != headers; {
-		if _, err = io.ReadFull(raw, frame[:]); err == nil {
-			_, err = io.CopyN(io.Discard, raw, int64(binary.BigEndian.Uint32(frame[:])>>8))
+	_, _ = fmt.Fprintf(conn, // the client may have disconnected
+		"HTTP/1.0 %s\r\nContent-Type: text/plain\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s\n",
+		kind.status, len(text)+1, text)
+}
+
+// answerHTTP2 waits for a request and ends the connection with a GOAWAY frame.
+func answerHTTP2(conn net.Conn, read int, kind refusalKind, text string) {
+	_, err := conn.Write([]byte{0, 0, 0, settingsFrame, 0, 0, 0, 0, 0})
+	if err == nil {
+		_, err = io.CopyN(io.Discard, conn, int64(len(preface)-read))
+	}
+	for frame := [9]byte{}; err == nil && frame[3] != headersFrame; {
+		if _, err = io.ReadFull(conn, frame[:]); err == nil {
+			_, err = io.CopyN(io.Discard, conn, int64(binary.BigEndian.Uint32(frame[:])>>8))
 		}
 	}
 	if err != nil {
 		return // the client has disconnected, or requests nothing
 	}
-	answer := []byte{0, 0, byte(8 + len(text)), goAway, 0, 0, 0, 0, 0}
-	answer = binary.BigEndian.AppendUint32(answer, 1) // the request's stream
-	answer = binary.BigEndian.AppendUint32(answer, inadequateSecurity)
-	_, _ = raw.Write(append(answer, text...)) // the client may have disconnected
+	_, _ = conn.Write(goAway(1, kind, text)) // names the request's stream; the client may have disconnected
 }
 
 // handshakes are the credentials of all gRPC connections.
@@ -296,11 +304,11 @@ func (h handshakes) ClientHandshake(ctx context.Context, authority string, raw n
 func (h handshakes) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	raw = newSocket(raw)
 	arrivals := arrivalsAt(raw)
-	conn, _, err := h.accept(raw, http2)
+	conn, slot, _, err := h.admit(raw, http2)
 	if err != nil {
 		return nil, nil, err
 	}
-	return conn, h.infoOf(conn, arrivals), nil
+	return slot.follow(conn), h.infoOf(conn, arrivals, slot), nil
 }
 
 // authInfo describes the security of a connection.
@@ -311,6 +319,8 @@ type authInfo struct {
 	name string
 	// arrivals are those of an accepted connection, or nil.
 	arrivals *Arrivals
+	// slot is that of an accepted connection, or nil.
+	slot *slot
 }
 
 // AuthType implements credentials.AuthInfo.

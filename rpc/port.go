@@ -78,7 +78,7 @@ func (p *port) handshake(raw net.Conn) {
 		return
 	}
 	_ = raw.SetDeadline(time.Now().Add(handshakeTimeout))
-	conn, grpcOnly, err := p.security.accept(raw, http2, http1)
+	conn, _, grpcOnly, err := p.security.admit(&slottedConn{Conn: raw}, http2, http1)
 	p.leave(raw)
 	if err != nil {
 		_ = raw.Close()

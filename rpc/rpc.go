@@ -11,6 +11,9 @@
 // the handshakes of all connections, including those of HTTP and of embedded libraries. When a connection is
 // rejected, both sides learn the reason.
 //
+// Limits (limits.go) protect a port from clients that open too many connections or streams, and HTTPServer
+// (web.go) from foreign web pages.
+//
 // The callers decide what they send over a connection.
 package rpc
 
@@ -113,6 +116,8 @@ func Listen(addr string) (net.Listener, error) {
 func ServerOptions(sec Security) []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.Creds(handshakes{Security: sec}),
+		grpc.ConnectionTimeout(handshakeTimeout),
+		sec.StreamLimit(),
 		grpc.ReadBufferSize(readBuffer(sec)),
 		grpc.WriteBufferSize(writeBuffer),
 		experimental.BufferPool(buffers),

@@ -19,7 +19,10 @@ import (
 // files cannot be used, the previous ones remain in use, and a warning is logged.
 //
 // Security decides whether a connection is encrypted; the scheme of an address does not.
-type Security struct{ *source }
+type Security struct {
+	*source
+	limiter *limiter // nil unless Limited has returned it
+}
 
 // source is a process's latest usable identity.
 type source struct {
@@ -38,14 +41,14 @@ type source struct {
 func NewSecurity(files Files, logger *zap.Logger) (Security, error) {
 	s := &source{files: files, logger: logger, refusals: rate.Sometimes{First: 10, Interval: time.Second}}
 	if !files.Enabled() {
-		return Security{s}, nil
+		return Security{source: s}, nil
 	}
 	var err error
 	if s.latest, err = files.load(); err != nil {
 		return Security{}, err
 	}
 	s.latest.warnIfExpired(logger)
-	return Security{s}, nil
+	return Security{source: s}, nil
 }
 
 // Enabled reports whether connections are encrypted.

@@ -67,6 +67,10 @@ func newAuthority(t *testing.T) *authority.Authority {
 	return a
 }
 
+func init() {
+	rpc.IssueForTest = func(t *testing.T) rpc.Files { return issue(t, newAuthority(t), "member") }
+}
+
 func issue(t *testing.T, a *authority.Authority, name string) rpc.Files {
 	t.Helper()
 	f, err := a.Issue(name, "127.0.0.1")

@@ -62,7 +62,9 @@ func Default() *Config {
 		Coprocessor: defaultCoprocessor(),
 		Split:       defaultSplit(),
 		CDC:         defaultCDC(),
-		Security:    Security{CertAllowedCN: []string{}, MemberNames: []string{}, RedactInfoLog: log.ShowData},
+		Security: Security{
+			CertAllowedCN: []string{}, MemberNames: []string{}, AllowedHosts: []string{}, RedactInfoLog: log.ShowData,
+		},
 	}
 }
 

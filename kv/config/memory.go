@@ -3,6 +3,8 @@ package config
 import (
 	"fmt"
 	"strings"
+
+	"github.com/shoal-kv/shoal/rpc"
 )
 
 // How a store divides its memory. This file is the only place that decides it.
@@ -53,6 +55,9 @@ func (c *Config) DivideMemory() {
 			*share.size = max(min(rest/share.divisor, share.most)/MiB*MiB, c.Raftstore.RaftEntryMaxSize, MiB)
 		}
 	}
+	if c.Server.MaxMessageSize == 0 { // the largest message of another store must fit
+		c.Server.MaxMessageSize = min(max(rest/8/MiB*MiB, rpc.MaxMessage), GiB)
+	}
 }
 
 // DivideMemoryAgain is DivideMemory for a running store, which keeps the sizes of its queues.
@@ -60,6 +65,7 @@ func (c *Config) DivideMemoryAgain(running *Config) {
 	queues, before := &c.Raftstore.Queues, &running.Raftstore.Queues
 	queues.ProposalSize, queues.LogSize, queues.TransportSize = before.ProposalSize, before.LogSize, before.TransportSize
 	c.Server.MaxStreamSize, c.Server.MaxResponseSize = running.Server.MaxStreamSize, running.Server.MaxResponseSize
+	c.Server.MaxMessageSize = running.Server.MaxMessageSize
 	c.CDC.SinkMemoryQuota = running.CDC.SinkMemoryQuota
 	c.DivideMemory()
 }

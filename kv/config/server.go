@@ -31,6 +31,13 @@ type Server struct {
 	// stores have half of it to take over the leadership of the store's regions.
 	GracefulShutdownTimeout Duration `toml:"graceful-shutdown-timeout"`
 
+	// MaxConnections is the maximum number of connections to addr. 0 means half of the limit of open files, but
+	// at most 20,000, and fewer with little memory.
+	MaxConnections int `toml:"max-connections"`
+	// MaxMessageSize is the maximum size of a message that the store receives; a client may put many requests into
+	// one. All incomplete messages together may have twice this size. 0 means a share of memory-usage-limit,
+	// between 64 MiB and 1 GiB.
+	MaxMessageSize Size `toml:"max-message-size"`
 	// MaxScanRows is the maximum number of rows that one scan may ask for. 0 means no limit.
 	MaxScanRows int `toml:"max-scan-rows"`
 	// MaxResponseSize is the maximum amount of data, keys and values, in one answer. A row counts as at least 96
@@ -94,6 +101,10 @@ func (s *Server) validate(p *Problems) {
 		}
 	}
 	durationBetween(p, "server.graceful-shutdown-timeout", s.GracefulShutdownTimeout, Duration{}, Duration{time.Hour})
+	if s.MaxConnections != 0 {
+		between(p, "server.max-connections", s.MaxConnections, 64, 1<<20)
+	}
+	shareOrBetween(p, "server.max-message-size", s.MaxMessageSize, rpc.MaxMessage, 2047*MiB)
 	between(p, "server.max-scan-rows", s.MaxScanRows, 0, 1<<20)
 	shareOrBetween(p, "server.max-response-size", s.MaxResponseSize, MiB, GiB)
 	between(p, "server.max-stream-requests", s.MaxStreamRequests, 1, 1<<20)
@@ -159,6 +170,9 @@ type Security struct {
 	// counts. If it is not empty, the store accepts what only stores and schedulers send, such as the messages
 	// of raft, from no other name.
 	MemberNames []string `toml:"member-names"`
+	// AllowedHosts are further names by which web browsers may reach the status server without TLS. IP addresses,
+	// localhost, the machine's name and the names in its own addresses always work. Programs may use any name.
+	AllowedHosts []string `toml:"allowed-hosts"`
 	// RedactInfoLog hides users' keys and values in the log: off shows them, on writes ? instead, marker puts
 	// them between ‹ and ›.
 	RedactInfoLog log.Redaction `toml:"redact-info-log"`

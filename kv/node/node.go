@@ -376,6 +376,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 	n.grpc = server.NewGRPC(n.server,
 		server.GRPCConfig{
 			Security: n.security, Forwards: n.otherStore,
+			MaxRecvSize: int(n.cfg.Server.MaxMessageSize), MaxConnections: n.cfg.Server.MaxConnections,
 		})
 	return nil
 }

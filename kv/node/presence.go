@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/shoal-kv/shoal/kv/server"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/rpc"
 )
@@ -91,7 +92,7 @@ type startingServer struct {
 }
 
 func (n *Node) serveStarting() *startingServer {
-	opts := rpc.ServerOptions(n.security)
+	opts := rpc.ServerOptions(n.security.Limited(server.PortLimits(n.cfg.Server.MaxConnections, rpc.MaxMessage)))
 	start := strconv.FormatUint(n.starts.Number(), 10)
 	g := &startingServer{ended: make(chan struct{}), listener: &borrowedListener{Listener: n.listener}}
 	g.server = grpc.NewServer(append(opts, grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {

@@ -33,7 +33,7 @@ func (n *Node) listenStatus() (*statusServer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &statusServer{listener: l, security: n.security}, nil
+	return &statusServer{listener: l, security: n.security.Limited(rpc.SideLimits())}, nil
 }
 
 // handle registers the status server's routes.
@@ -59,6 +59,7 @@ func (s *statusServer) handle(n *Node, reg *prometheus.Registry) {
 		Ready:       func() bool { return true },
 		Record:      n.clusterRecord,
 		Recovery:    recoverer{n}, LogLevel: n.logLevel, Recent: n.recentLog, Profiling: n.cfg.Server.EnablePprof,
+		Hosts:  append([]string{n.cfg.Server.StatusAddr, n.cfg.Server.AdvertiseStatusAddr}, n.cfg.Security.AllowedHosts...),
 		Logger: n.logger,
 	})
 	s.http.Handler = n.adminsOnly(s.http.Handler)

@@ -13,6 +13,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/usage"
+	"github.com/shoal-kv/shoal/rpc"
 )
 
 // callerBatch is one caller's part of the current message: the calls with its commands.
@@ -41,6 +42,9 @@ type callerBatches struct {
 	// groups are the message's tasks of the executor.
 	groups request.Groups
 	used   []*callerBatch
+	// large is set if the message could have more than rpc.MaxFields. Then fields counts those that are decoded.
+	large  bool
+	fields int
 	// usage is what the message has used so far, without the reads of its groups. key is the last key of a point
 	// command or a blind write, as clients of the version send it; nil if there is none.
 	usage   usage.Amount
@@ -64,6 +68,9 @@ func (l *callerBatches) init(s *Server) {
 func (l *callerBatches) find(encoded []byte) (*callerBatch, error) {
 	if batch := l.seen[string(encoded)]; batch != nil {
 		return batch, nil
+	}
+	if len(encoded) > maxContext {
+		return nil, errLongContext
 	}
 	var c kvrpcpb.Context
 	if err := c.Unmarshal(encoded); err != nil {
@@ -92,6 +99,9 @@ func (l *callerBatches) decode(req message, body []byte, id uint64) error {
 		return undecodable(id, req.Unmarshal(body))
 	}
 	encoded, size := protowire.ConsumeBytes(body[n:])
+	if len(encoded) > maxContext {
+		return errLongContext
+	}
 	var context **kvrpcpb.Context
 	switch q := req.(type) {
 	case *kvrpcpb.GetRequest:
@@ -153,6 +163,7 @@ func (st *stream) handle(msg *batchRequest) error {
 	now := time.Now()
 	received := st.arrivals.Latest(now)
 	st.callers.startOver()
+	st.callers.large, st.callers.fields = msg.size > 2*rpc.MaxFields, 0
 	for i := range msg.commands {
 		c, id := &msg.commands[i], msg.ids[i]
 		if c.method == otherMethod {

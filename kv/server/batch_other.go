@@ -54,6 +54,9 @@ func (st *stream) other(c *frame, id uint64, received time.Time) error {
 	if err != nil || of == otherMethod {
 		return st.special(c, id)
 	}
+	if err := st.callers.checkFields(body); err != nil {
+		return st.refuseUndecoded(of, body, id, err)
+	}
 	r, req := receive(of)
 	if err := st.callers.decode(req, body, id); err != nil {
 		return err
@@ -226,6 +229,10 @@ func undecodable(id uint64, err error) error {
 // special performs a request that has no command.
 func (st *stream) special(c *frame, id uint64) error {
 	req := &streamRequest{}
+	if len(c.whole) > maxSpecial { // only its kind matters
+		num, _, _ := protowire.ConsumeTag(c.whole)
+		c.whole = protowire.AppendBytes(protowire.AppendTag(nil, num, protowire.BytesType), nil)
+	}
 	if err := req.Unmarshal(c.whole); err != nil {
 		return undecodable(id, err)
 	}
@@ -233,9 +240,7 @@ func (st *stream) special(c *frame, id uint64) error {
 	case *tikvpb.BatchCommandsRequest_Request_GetHealthFeedback:
 		return st.answerHealth(id)
 	case *tikvpb.BatchCommandsRequest_Request_Empty:
-		// The error can be ignored: if the stream has failed, its other goroutines return the error.
-		st.spawn(func() { _ = st.answerMessage(id, st.delayed(cmd.Empty)) })
-		return nil
+		return st.answerEmpty(id, cmd.Empty)
 	default:
 		return st.answerMessage(id, unsupported(req))
 	}

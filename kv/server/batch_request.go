@@ -18,6 +18,7 @@ import (
 type batchRequest struct {
 	commands []frame
 	ids      []uint64
+	size     int // in bytes
 }
 
 // frame is one request of a batch.
@@ -71,8 +72,11 @@ func (m *batchRequest) Unmarshal(data []byte) error { return m.decode(bytes.Clon
 // decode decodes a message. The decoded message refers to own.
 func (m *batchRequest) decode(own []byte) error {
 	m.Reset()
+	m.size = len(own)
 	err := eachField(own, func(num protowire.Number, typ protowire.Type, field []byte, number uint64) error {
 		switch {
+		case len(m.commands) > maxCommands || len(m.ids) > maxCommands:
+			return errManyCommands
 		case num == requestsField && typ == protowire.BytesType:
 			m.commands = append(m.commands, frame{whole: field})
 			return m.commands[len(m.commands)-1].decode()
@@ -91,6 +95,9 @@ func (m *batchRequest) decode(own []byte) error {
 
 func (m *batchRequest) appendPacked(packed []byte) error {
 	for len(packed) > 0 {
+		if len(m.ids) == maxCommands {
+			return errManyCommands
+		}
 		id, n := protowire.ConsumeVarint(packed)
 		if n < 0 {
 			return protowire.ParseError(n)

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	stderrors "errors"
 	"math"
@@ -28,6 +29,8 @@ type GRPCConfig struct {
 	// client is accepted: clients put up to 128 commands into one, of any size, and a message that is too large
 	// makes all commands of its stream fail.
 	MaxRecvSize int
+	// MaxConnections limits the connections. The default is rpc.ClientConnections.
+	MaxConnections int
 	// Forwards reports whether an address belongs to another store of the cluster. Requests that a client sends
 	// here for that store are forwarded. Without Forwards they are rejected.
 	Forwards func(ctx context.Context, addr string) bool
@@ -44,6 +47,14 @@ func maxMessage(entry int) int {
 
 // maxStreams limits the streams and unary requests in progress on one connection.
 const maxStreams = 1024
+
+// PortLimits returns the limits of a store's gRPC port. connections may be 0 for the default.
+func PortLimits(connections, message int) rpc.Limits {
+	return rpc.Limits{
+		Connections: cmp.Or(connections, rpc.ClientConnections()), ConnectionsSetting: "server.max-connections",
+		Streams: rpc.MaxStreams, Bytes: 2 * int64(message), BytesSetting: "twice server.max-message-size",
+	}
+}
 
 // GRPC is a store's gRPC server: the Tikv service, health checks, and the services that the caller registers.
 // Clients use the health of the service "" to check whether a store is reachable. It is SERVING until Stop.
@@ -69,7 +80,8 @@ func NewGRPC(s *Server, config GRPCConfig) *GRPC {
 	g := &GRPC{
 		server: s, forwarder: forwarder,
 		grpc: grpc.NewServer(append(
-			rpc.ServerOptions(config.Security),
+			rpc.ServerOptions(config.Security.Limited(PortLimits(config.MaxConnections, config.MaxRecvSize))),
+			grpc.ForceServerCodecV2(rpc.Codec{LimitFields: true}),
 			grpc.MaxRecvMsgSize(config.MaxRecvSize),
 			grpc.MaxSendMsgSize(math.MaxInt32), // Limits.MaxResponseSize limits it with an error, which keeps the stream
 			grpc.MaxConcurrentStreams(maxStreams),

@@ -77,6 +77,7 @@ type Server struct {
 	reserved    func() bool              // see WithReserved
 	submitting  sync.RWMutex             // held for reading while a write is checked and submitted
 
+	delayed  atomic.Int64  // number of Empty commands that wait
 	feedback atomic.Uint64 // sequence number of the last health feedback
 
 	reads, writes sync.Pool // of *readCall and *writeCall

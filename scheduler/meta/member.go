@@ -96,6 +96,10 @@ type Config struct {
 	GuardPeers   func(http.Handler, LocalReader) http.Handler
 	// Security protects all connections, those to other members included.
 	Security rpc.Security
+	// MaxConnections limits the connections to the client URLs; rpc.ClientConnections if 0.
+	MaxConnections int
+	// AllowedHosts are further names by which browsers may reach the client URLs without TLS.
+	AllowedHosts []string
 	// Quota is the size of etcd's file above which the writes of other programs are rejected; DefaultQuota if 0.
 	Quota int64
 	// Lease is how long a leader may lead without renewing its lease, in whole seconds.

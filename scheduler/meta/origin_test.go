@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A page of another site can neither change anything nor request permission to do so. Programs and the
+// A page of another site can neither send a request nor ask for permission to do so. Programs and the
 // scheduler's own pages can make changes.
 func TestPagesOfOtherSitesChangeNothing(t *testing.T) {
 	cfg := config(t, &clock{})
@@ -24,10 +24,10 @@ func TestPagesOfOtherSitesChangeNothing(t *testing.T) {
 	}{
 		{"POST", "", 200},
 		{"POST", own, 200},
-		{"GET", "http://elsewhere.example", 200},
+		{"GET", "http://elsewhere.example", 403},
 		{"POST", "http://elsewhere.example", 403},
 		{"DELETE", "null", 403},
-		{"OPTIONS", "http://elsewhere.example", 200},
+		{"OPTIONS", "http://elsewhere.example", 403},
 	} {
 		req, err := http.NewRequest(tc.method, own+"/x/y", nil)
 		require.NoError(t, err)
@@ -41,7 +41,7 @@ func TestPagesOfOtherSitesChangeNothing(t *testing.T) {
 		require.NoError(t, res.Body.Close())
 		require.Equal(t, tc.want, res.StatusCode, tc)
 		require.Empty(t, res.Header.Get("Access-Control-Allow-Origin"), tc)
-		if tc.want == 200 && tc.method != "OPTIONS" {
+		if tc.want == 200 {
 			require.Equal(t, "done", string(text))
 		}
 	}

@@ -1,17 +1,18 @@
 package meta
 
 import (
+	"cmp"
 	"context"
 	stderrors "errors"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/pingcap/errors"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
-	"go.etcd.io/etcd/pkg/v3/runtime"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/etcdhttp"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election"
@@ -31,12 +32,11 @@ import (
 
 const (
 	clientPingsEvery = 5 * time.Second // clients ping every 10 s; connections that ping more often are closed
-	headerTimeout    = 10 * time.Second
-	peerReadTimeout  = 5 * time.Minute
+	greetingTimeout  = 10 * time.Second
 	closeClientsBy   = 2 * time.Second
 	closePeersBy     = time.Second
-	// reservedFiles is the number of file descriptors that clients must leave to etcd.
-	reservedFiles = 150
+	// maxMessage limits a client's gRPC message, and maxIncomplete all that have arrived in part.
+	maxMessage, maxIncomplete = 16 << 20, 64 << 20
 )
 
 // ports are the member's listeners and the servers on them.
@@ -68,9 +68,6 @@ func (n *Member) listen() (err error) {
 		if err != nil {
 			return err
 		}
-		if files, err := runtime.FDLimit(); err == nil && files > 2*reservedFiles {
-			l = transport.LimitListener(l, int(min(files-reservedFiles, 1<<20)))
-		}
 		n.ports.clients = append(n.ports.clients, l)
 	}
 	for _, u := range peers {
@@ -99,15 +96,21 @@ func (n *Member) servePeers() {
 	if n.cfg.GuardPeers != nil {
 		handler = n.cfg.GuardPeers(handler, n.readWhileStarting)
 	}
-	n.ports.raft = &http.Server{
-		Handler:     handler,
-		ReadTimeout: peerReadTimeout,
-		ErrorLog:    zap.NewStdLog(zap.NewNop()), // members often break connections
-	}
+	n.ports.raft = n.httpServer(handler)
+	limited := n.cfg.Security.Limited(rpc.SideLimits())
 	for i, l := range n.ports.peers {
-		n.ports.peers[i] = n.cfg.Security.HTTP(l)
+		n.ports.peers[i] = limited.HTTP(l)
 		n.run(n.ports.raft.Serve, n.ports.peers[i])
 	}
+}
+
+// httpServer returns a server that logs nothing, because members and clients often break connections.
+func (n *Member) httpServer(h http.Handler) *http.Server {
+	s := rpc.HTTPServer(h, rpc.Hosts{
+		Names: slices.Concat(n.cfg.ClientURLs, n.cfg.AdvertiseClientURLs, n.cfg.AllowedHosts), Setting: "security.allowed-hosts",
+	})
+	s.ErrorLog = zap.NewStdLog(zap.NewNop())
+	return s
 }
 
 // guarded returns a handler behind its guard, if there is one.
@@ -120,10 +123,17 @@ func guarded(by func(http.Handler) http.Handler, h http.Handler) http.Handler {
 
 // serveClients serves clients and stores: gRPC and HTTP on the same ports.
 func (n *Member) serveClients() {
+	limited := n.cfg.Security.Limited(rpc.Limits{
+		Connections: cmp.Or(n.cfg.MaxConnections, rpc.ClientConnections()), ConnectionsSetting: "max-connections",
+		Streams: rpc.MaxStreams, Bytes: maxIncomplete, BytesSetting: "fixed for a scheduler",
+	})
 	g := v3rpc.Server(n.etcd.Server, nil, nil, append([]grpc.ServerOption{
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: clientPingsEvery, PermitWithoutStream: true}),
 		grpc.WaitForHandlers(true),
-		n.cfg.Security.Accepted(),
+		limited.Accepted(), limited.StreamLimit(),
+		grpc.ConnectionTimeout(greetingTimeout),
+		grpc.MaxRecvMsgSize(maxMessage),
+		grpc.ForceServerCodecV2(newClientCodec()),
 		grpc.ChainUnaryInterceptor(n.refuseWhenFull),
 	}, n.cfg.GRPC...)...)
 	v3electionpb.RegisterElectionServer(g, v3election.NewElectionServer(n.client))
@@ -132,23 +142,20 @@ func (n *Member) serveClients() {
 		n.cfg.Register(g)
 	}
 	n.ports.grpc = g
-	n.ports.http = &http.Server{
-		Handler: n.handler(g), ReadHeaderTimeout: headerTimeout, ErrorLog: zap.NewStdLog(zap.NewNop()),
-	}
+	n.ports.http = n.httpServer(n.handler(g))
 	for i, l := range n.ports.clients {
-		forHTTP, forGRPC := n.cfg.Security.Split(l)
+		forHTTP, forGRPC := limited.Split(l)
 		n.ports.clients[i] = forHTTP
 		n.run(n.ports.http.Serve, forHTTP)
 		n.run(g.Serve, forGRPC)
 	}
 }
 
-// handler serves the configured handlers, and etcd's own pages. Pages of other sites cannot read the answers,
-// because no header permits it.
+// handler serves the configured handlers, and etcd's own pages.
 func (n *Member) handler(g *grpc.Server) http.Handler {
 	mux, own := http.NewServeMux(), http.NewServeMux()
 	for path, h := range n.cfg.Handlers { // order-free: fills a map
-		mux.Handle(path, ownPagesOnly(h))
+		mux.Handle(path, h)
 	}
 	etcdhttp.HandleDebug(own)
 	etcdhttp.HandleVersion(own, n.etcd.Server)
@@ -159,6 +166,7 @@ func (n *Member) handler(g *grpc.Server) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc"):
+			_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // a stream has no end; HTTP/2 supports this
 			g.ServeHTTP(w, r)
 		case r.Method == http.MethodOptions:
 			w.WriteHeader(http.StatusOK)
@@ -166,15 +174,6 @@ func (n *Member) handler(g *grpc.Server) http.Handler {
 			pages.ServeHTTP(w, r)
 		}
 	})
-}
-
-// ownPagesOnly rejects changes that a page of another site requests. The handler may forward a request to
-// another member, which would take this member's own pages for another site, so the header Origin is removed.
-func ownPagesOnly(h http.Handler) http.Handler {
-	return http.NewCrossOriginProtection().Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r.Header.Del("Origin")
-		h.ServeHTTP(w, r)
-	}))
 }
 
 // stopClients ends the clients' streams and answers their other requests.

@@ -79,6 +79,10 @@ type Config struct {
 	RecentLog *log.Recent
 	// EnablePprof opens /debug/pprof/ on the client URLs.
 	EnablePprof bool
+	// MaxConnections limits the connections to the client URLs; rpc.ClientConnections if 0.
+	MaxConnections int
+	// AllowedHosts are further names by which browsers may reach the client URLs without TLS.
+	AllowedHosts []string
 }
 
 func (c Config) isOwnURL(url string) bool {

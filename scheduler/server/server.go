@@ -121,6 +121,7 @@ func (s *Server) Start(ctx context.Context) error {
 		grpc.ChainStreamInterceptor(guard.Stream, s.forwards.Stream),
 	}
 	member.Quota, member.Lease, member.Watch = s.cfg.QuotaBackendBytes, s.cfg.LeaderLease, s.metrics.Watch()
+	member.MaxConnections, member.AllowedHosts = s.cfg.MaxConnections, s.cfg.AllowedHosts
 	member.Wall, member.Monotonic = s.cfg.Clocks.Wall, s.cfg.Clocks.Monotonic
 	node, err := meta.Start(ctx, member)
 	if err != nil {

@@ -24,8 +24,8 @@ import (
 // Setup defines the processes of a cluster, and how they are connected.
 type Setup struct {
 	Schedulers, Stores int
-	// Flags are the flags of all processes, and StoreFlags those of the stores.
-	Flags, StoreFlags []string
+	// Flags are the flags of all processes, and the others those of the stores or the schedulers.
+	Flags, StoreFlags, SchedulerFlags []string
 	// Members is the certificate of all processes, and Client that of the test. Without them, the connections
 	// are in plain text.
 	Members, Client rpc.Files
@@ -91,9 +91,11 @@ func (c *Cluster) startSchedulers(bin string) {
 		group[i] = names[i] + "=" + peerURLs[i]
 	}
 	for i, name := range names {
-		c.Schedulers = append(c.Schedulers, c.start(name, bin, "scheduler", "--name", name,
+		c.Schedulers = append(c.Schedulers, c.start(name, bin, append([]string{
+			"scheduler", "--name", name,
 			"--client-urls", url(clients[i]), "--advertise-client-urls", url(c.pd[i]),
-			"--peer-urls", url(peers[i]), "--advertise-peer-urls", peerURLs[i], "--initial-cluster", strings.Join(group, ",")))
+			"--peer-urls", url(peers[i]), "--advertise-peer-urls", peerURLs[i], "--initial-cluster", strings.Join(group, ","),
+		}, c.setup.SchedulerFlags...)...))
 	}
 	c.Scheduler = c.Schedulers[0]
 }

@@ -51,6 +51,9 @@ type Config struct {
 	// MemoryUsageLimit is the memory that the scheduler tries not to exceed. 0 means no limit. GOMEMLIMIT in the
 	// environment takes precedence.
 	MemoryUsageLimit config.Size `toml:"memory-usage-limit"`
+	// MaxConnections is the maximum number of connections to the client URLs. 0 means half of the limit of open
+	// files, but at most 20,000, and fewer with little memory.
+	MaxConnections int `toml:"max-connections"`
 	// EnablePprof opens /debug/pprof/ on the client URLs.
 	EnablePprof bool        `toml:"enable-pprof"`
 	Log         log.Config  `toml:"log"`
@@ -78,6 +81,9 @@ type Security struct {
 	// always counts. If it is not empty, the scheduler accepts what only stores and schedulers send, such as the
 	// registration of a store, from no other name.
 	MemberNames []string `toml:"member-names"`
+	// AllowedHosts are further names by which web browsers may reach the scheduler without TLS. IP addresses,
+	// localhost, the machine's name and the names in its own addresses always work. Programs may use any name.
+	AllowedHosts []string `toml:"allowed-hosts"`
 	// RedactInfoLog hides users' keys in the log: off shows them, on writes ? instead, marker puts them between
 	// ‹ and ›.
 	RedactInfoLog log.Redaction `toml:"redact-info-log"`
@@ -121,7 +127,9 @@ func DefaultConfig() *Config {
 		QuotaBackendBytes: meta.DefaultQuota,
 		Replication:       Replication{MaxReplicas: 3},
 		GC:                GC{Enable: true, LifeTime: config.Duration{Duration: 10 * time.Minute}},
-		Security:          Security{CertAllowedCN: []string{}, MemberNames: []string{}, RedactInfoLog: log.ShowData},
+		Security: Security{
+			CertAllowedCN: []string{}, MemberNames: []string{}, AllowedHosts: []string{}, RedactInfoLog: log.ShowData,
+		},
 	}
 }
 
@@ -189,6 +197,9 @@ func (c *Config) Validate() error {
 	if q := c.QuotaBackendBytes; q < minQuota || q > maxQuota {
 		p.Addf("quota-backend-bytes is %v; it must be between %v and %v", q, minQuota, maxQuota)
 	}
+	if n := c.MaxConnections; n != 0 && (n < 64 || n > 1<<20) {
+		p.Addf("max-connections is %d; it must be between 64 and %d, or 0 for the default", n, 1<<20)
+	}
 	if m := c.MemoryUsageLimit; m != 0 && m < config.MinMemory {
 		p.Addf("memory-usage-limit is %v; it must be at least %v, or 0 for no limit", m, config.MinMemory)
 	}
@@ -232,6 +243,7 @@ func (c *Config) Server() server.Config {
 		LeaderLease:     time.Duration(c.Lease) * time.Second,
 
 		QuotaBackendBytes: int64(c.QuotaBackendBytes),
+		MaxConnections:    c.MaxConnections, AllowedHosts: c.Security.AllowedHosts,
 	}
 }
 

@@ -17,8 +17,9 @@ import (
 
 // The limits of requests. All rows of a request are in memory, and in one transaction.
 const (
-	largestBody = 64 << 20
-	mostRows    = 500_000
+	largestBody     = 64 << 20
+	mostConnections = 1024
+	mostRows        = 500_000
 	// largestRows limits the keys and values of a request. They can be much larger than its body, because a
 	// value of several CSV columns repeats their names.
 	largestRows = 128 << 20

@@ -64,6 +64,9 @@ type Security struct {
 	CertPath string `toml:"cert-path"`
 	// KeyPath is the file with the key of that certificate (--key).
 	KeyPath string `toml:"key-path"`
+	// AllowedHosts are further names by which web browsers may reach the spool. IP addresses,
+	// localhost, the machine's name and the name in addr always work. Programs may use any name.
+	AllowedHosts []string `toml:"allowed-hosts"`
 }
 
 func (s *Security) files() rpc.Files {
@@ -96,7 +99,7 @@ func DefaultConfig() *Config {
 			BatchSize:        config.Size(d.BatchSize), RetryConcurrency: d.RetryConcurrency, Older: writeOlder,
 		},
 		Log:      log.Default(),
-		Security: Security{CACertPath: secure.CA, CertPath: secure.Cert, KeyPath: secure.Key},
+		Security: Security{CACertPath: secure.CA, CertPath: secure.Cert, KeyPath: secure.Key, AllowedHosts: []string{}},
 	}
 }
 

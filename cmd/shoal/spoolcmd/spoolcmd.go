@@ -24,6 +24,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/spool"
 )
 
@@ -125,6 +126,10 @@ func start(cfg *Config, logger *zap.Logger, metrics ...prometheus.Collector) (*s
 	}
 	o.Logger, o.Registry = logger, registry
 	o.Connect = func(ctx context.Context) (*txnkv.Client, error) { return connect(ctx, cfg) }
+	plain, err := rpc.NewSecurity(rpc.Files{}, logger) // the spool's own port has no TLS
+	if err != nil {
+		return nil, err
+	}
 	listener, err := net.Listen("tcp", cfg.Addr)
 	if err != nil {
 		return nil, errors.Annotate(err, "cannot listen")
@@ -135,7 +140,12 @@ func start(cfg *Config, logger *zap.Logger, metrics ...prometheus.Collector) (*s
 		return nil, err
 	}
 	s := &service{Spool: sp, fatal: make(chan error, 1)}
-	s.server = &http.Server{Handler: handler(sp, registry), ReadHeaderTimeout: time.Minute}
+	s.server = rpc.HTTPServer(handler(sp, registry), rpc.Hosts{
+		Names: append([]string{cfg.Addr}, cfg.Security.AllowedHosts...), Setting: "security.allowed-hosts",
+	})
+	listener = plain.Limited(rpc.Limits{
+		Connections: min(rpc.ClientConnections(), mostConnections), ConnectionsSetting: "fewer with a low ulimit -n",
+	}).HTTP(listener)
 	go func() {
 		if err := s.server.Serve(listener); err != http.ErrServerClosed {
 			s.fatal <- err

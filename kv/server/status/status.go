@@ -14,7 +14,6 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -26,6 +25,7 @@ import (
 	"github.com/shoal-kv/shoal/proto/recovery"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/proto/usage"
+	"github.com/shoal-kv/shoal/rpc"
 )
 
 // Options are the sources of the answers.
@@ -63,6 +63,8 @@ type Options struct {
 	Recent *log.Recent
 	// Profiling enables /debug/pprof/.
 	Profiling bool
+	// Hosts are the names by which browsers may reach the server (rpc.Hosts).
+	Hosts []string
 	// Logger logs the errors of connections. nil logs nothing.
 	Logger *zap.Logger
 }
@@ -74,19 +76,14 @@ type Recovery interface {
 	Recover(ctx context.Context, orders []recovery.Order) []recovery.Outcome
 }
 
-// headerTimeout limits the time in which a client must send its request's header.
-const headerTimeout = 10 * time.Second
-
 // NewServer returns an HTTP server for Handler(o). The caller serves it and shuts it down.
 func NewServer(o Options) *http.Server {
 	if o.Logger == nil {
 		o.Logger = zap.NewNop()
 	}
-	return &http.Server{
-		// Pages of other sites must not be able to change anything.
-		Handler: http.NewCrossOriginProtection().Handler(Handler(o)), ReadHeaderTimeout: headerTimeout,
-		ErrorLog: zap.NewStdLog(o.Logger.Named("status")),
-	}
+	s := rpc.HTTPServer(Handler(o), rpc.Hosts{Names: o.Hosts, Setting: "security.allowed-hosts"})
+	s.ErrorLog = zap.NewStdLog(o.Logger.Named("status"))
+	return s
 }
 
 // Handler serves /status, /ready, /config, /metrics, /region/{id} and its actions, /differences, /usage,

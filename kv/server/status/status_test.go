@@ -147,7 +147,7 @@ func TestNewServer(t *testing.T) {
 		want           int
 	}{
 		{"GET", "", 200},
-		{"GET", "http://elsewhere.example", 200},
+		{"GET", "http://elsewhere.example", 403},
 		{"POST", "", 405},
 		{"POST", "http://elsewhere.example", 403}, // pages of other sites must not be able to change anything
 		{"POST", s.URL, 405},

@@ -1,0 +1,14 @@
+//go:build unix
+
+package rpc
+
+import "syscall"
+
+// openFiles returns the number of files that this process may have open.
+func openFiles() int {
+	var limit syscall.Rlimit
+	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
+		return 1024
+	}
+	return int(min(limit.Cur, 1<<30))
+}

@@ -1,0 +1,296 @@
+package rpc
+
+import (
+	"encoding/binary"
+	"math"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/pingcap/errors"
+	"google.golang.org/grpc/mem"
+)
+
+// gRPC limits the size of one message, but not the memory of all messages: it collects a whole message before
+// any interceptor runs, on any number of streams. So a port follows the HTTP/2 frames of its connections, and
+// counts the open streams and the bytes of incomplete messages. It changes no byte, and leaves all checks of the
+// protocol to gRPC.
+
+// preface is the beginning of an HTTP/2 client's bytes.
+const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+
+// The types and flags of frames.
+const (
+	dataFrame, headersFrame, resetFrame, settingsFrame, goAwayFrame = 0, 1, 3, 4, 7
+
+	endStream, padded = 0x1, 0x8
+)
+
+// frameParser divides one direction of a connection into frames.
+type frameParser struct {
+	// head has three bytes of length, type, flags, and four bytes of stream. have is the number of its bytes that
+	// have passed, if it is incomplete.
+	head [9]byte
+	have int
+	// rest is the number of bytes up to the next frame. The last padding of them are no data; padding is -1 before
+	// the byte with its length.
+	rest, padding int
+}
+
+func (p *frameParser) kind() byte     { return p.head[3] }
+func (p *frameParser) flags() byte    { return p.head[4] }
+func (p *frameParser) stream() uint32 { return binary.BigEndian.Uint32(p.head[5:]) & math.MaxInt32 }
+
+// next consumes the beginning of b, which is not empty. began reports that it has completed a frame's head, and
+// data is what it has consumed of the content of a DATA frame.
+func (p *frameParser) next(b []byte) (rest, data []byte, began bool) {
+	switch {
+	case p.rest == 0:
+		n := copy(p.head[p.have:], b)
+		if p.have += n; p.have < len(p.head) {
+			return nil, nil, false
+		}
+		p.have, p.rest, p.padding = 0, int(binary.BigEndian.Uint32(p.head[:])>>8), 0
+		if p.kind() != dataFrame {
+			p.padding = p.rest
+		} else if p.flags()&padded != 0 {
+			p.padding = -1
+		}
+		return b[n:], nil, true
+	case p.padding < 0:
+		p.rest, p.padding = p.rest-1, int(b[0])
+		return b[1:], nil, false
+	}
+	n := min(len(b), p.rest)
+	data = b[:min(n, max(0, p.rest-p.padding))]
+	p.rest -= n
+	return b[n:], data, false
+}
+
+// partial is the incomplete message of a stream. Its zero value is the state between messages.
+type partial struct {
+	// head has a flag and the length. have is the number of its bytes that have arrived.
+	head [5]byte
+	have int
+	rest int64
+	// size is the memory of what has arrived, and since is when that began.
+	size  int64
+	since time.Time
+}
+
+// pieceCost is the memory that gRPC needs for a frame beside its data.
+const pieceCost = 64
+
+// add follows a stream's data.
+func (m *partial) add(data []byte) {
+	for len(data) > 0 {
+		n := copy(m.head[m.have:], data)
+		if m.have += n; n > 0 && m.have == len(m.head) {
+			m.rest = int64(binary.BigEndian.Uint32(m.head[1:]))
+		}
+		content := min(m.rest, int64(len(data)-n))
+		data, m.rest, m.size = data[n+int(content):], m.rest-content, m.size+content
+		if m.have == len(m.head) && m.rest == 0 {
+			*m = partial{}
+		}
+	}
+	if m.have > 0 {
+		if m.size += pieceCost; m.since.IsZero() {
+			m.since = time.Now()
+		}
+	}
+}
+
+// followedConn is a gRPC server's connection, above TLS.
+type followedConn struct {
+	net.Conn
+	slot *slot
+	// writing keeps the frame with the reason for an eviction out of another write.
+	writing sync.Mutex
+
+	mu      sync.Mutex
+	in, out frameParser
+	newest  uint32             // stream
+	streams map[uint32]partial // nil after forget
+	bytes   int64              // the sum of their sizes
+	// counted is what the limiter has of this connection.
+	counted struct{ streams, bytes int64 }
+}
+
+// follow returns the connection that a gRPC server must use instead of conn. s may be nil.
+func (s *slot) follow(conn net.Conn) net.Conn {
+	if s == nil {
+		return conn
+	}
+	c := &followedConn{Conn: conn, slot: s, in: frameParser{rest: len(preface), padding: len(preface)}}
+	s.limiter.mu.Lock()
+	defer s.limiter.mu.Unlock()
+	if _, taken := s.limiter.slots[s]; taken {
+		c.streams = make(map[uint32]partial)
+	}
+	s.followed = c
+	if ready, ok := conn.(readyReader); ok {
+		return followedReadyConn{c, ready}
+	}
+	return c
+}
+
+// Read implements net.Conn.
+func (c *followedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if evicted := c.received(b[:n], err); evicted != nil {
+		return 0, evicted
+	}
+	return n, err
+}
+
+// followedReadyConn is a followedConn whose connection is a readyReader.
+type followedReadyConn struct {
+	*followedConn
+	ready readyReader
+}
+
+// ReadOnReady implements readyReader.
+func (c followedReadyConn) ReadOnReady(size int, pool mem.BufferPool) (*[]byte, int, error) {
+	buf, n, err := c.ready.ReadOnReady(size, pool)
+	var b []byte
+	if buf != nil {
+		b = (*buf)[:n]
+	}
+	if evicted := c.received(b, err); evicted != nil {
+		return nil, 0, evicted
+	}
+	return buf, n, err
+}
+
+// received follows the result of a read. It returns an error if the port has evicted the connection.
+func (c *followedConn) received(b []byte, err error) error {
+	l := c.slot.limiter
+	if grew := c.followClient(b); grew && l.Bytes > 0 && l.bytes.Load() > l.Bytes {
+		l.shed()
+	}
+	if why := c.slot.evicted.Load(); why != nil {
+		c.goAway(*why)
+		return errors.New(*why)
+	}
+	if err != nil {
+		c.slot.release()
+	}
+	return nil
+}
+
+// followClient follows bytes from the client, and reports whether the incomplete messages have grown.
+func (c *followedConn) followClient(b []byte) (grew bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for len(b) > 0 && c.streams != nil {
+		var data []byte
+		var began bool
+		switch b, data, began = c.in.next(b); {
+		case len(data) > 0:
+			if before, open := c.streams[c.in.stream()]; open {
+				m := before
+				if m.add(data); m.have > 0 || before.have > 0 {
+					c.streams[c.in.stream()], c.bytes = m, c.bytes+m.size-before.size
+				}
+			}
+		case began && c.in.kind() == headersFrame && c.in.stream() > c.newest:
+			c.newest = c.in.stream()
+			c.streams[c.newest] = partial{}
+		case began && c.in.kind() == resetFrame:
+			c.end(c.in.stream())
+		}
+	}
+	grew = c.bytes > c.counted.bytes
+	c.count()
+	return grew
+}
+
+// Write implements net.Conn.
+func (c *followedConn) Write(b []byte) (int, error) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	c.followServer(b)
+	return c.Conn.Write(b)
+}
+
+// followServer follows bytes to the client, for the streams that the server ends.
+func (c *followedConn) followServer(b []byte) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for began := false; len(b) > 0; {
+		b, _, began = c.out.next(b)
+		if began && (c.out.kind() == resetFrame || c.out.kind() == headersFrame && c.out.flags()&endStream != 0) {
+			c.end(c.out.stream())
+		}
+	}
+	c.count()
+}
+
+// end removes a stream. The caller holds mu.
+func (c *followedConn) end(stream uint32) {
+	c.bytes -= c.streams[stream].size
+	delete(c.streams, stream)
+}
+
+// count passes the changes on to the limiter. Messages within one frame change nothing. The caller holds mu.
+func (c *followedConn) count() {
+	if n := int64(len(c.streams)); n != c.counted.streams {
+		c.slot.limiter.streams.Add(n - c.counted.streams)
+		c.slot.setStreams(len(c.streams))
+		c.counted.streams = n
+	}
+	if c.bytes != c.counted.bytes {
+		c.slot.limiter.bytes.Add(c.bytes - c.counted.bytes)
+		c.counted.bytes = c.bytes
+	}
+}
+
+// forget ends the counting. c may be nil.
+func (c *followedConn) forget() {
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.streams, c.bytes = nil, 0
+	c.count()
+}
+
+// held returns the sum of size times age of the incomplete messages. c may be nil.
+func (c *followedConn) held(now time.Time) (sum float64) {
+	if c == nil {
+		return 0
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, m := range c.streams { // order-free: a sum
+		if m.size > 0 {
+			sum += float64(m.size) * max(now.Sub(m.since), time.Millisecond).Seconds()
+		}
+	}
+	return sum
+}
+
+// goAway sends the client a reason, unless the server is in the middle of a frame. It names the highest
+// possible stream as the last one that the server may have processed, because clients silently repeat later ones.
+func (c *followedConn) goAway(why string) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	if c.out.have == 0 && c.out.rest == 0 {
+		_, _ = c.Conn.Write(goAway(math.MaxInt32, overloaded, why)) // the client may have disconnected
+	}
+}
+
+// goAway returns a GOAWAY frame. gRPC's clients show its text in their errors.
+func goAway(lastStream uint32, kind refusalKind, text string) []byte {
+	b := binary.BigEndian.AppendUint32(nil, uint32(8+len(text))<<8|goAwayFrame)
+	b = binary.BigEndian.AppendUint32(append(b, 0, 0, 0, 0, 0), lastStream)
+	return append(binary.BigEndian.AppendUint32(b, kind.code), text...)
+}
+
+// Close implements net.Conn.
+func (c *followedConn) Close() error {
+	c.slot.release()
+	return c.Conn.Close()
+}

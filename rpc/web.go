@@ -1,0 +1,107 @@
+package rpc
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"os"
+	"strings"
+	"time"
+)
+
+// The limits of all HTTP servers.
+const (
+	// maxHeader has room for two of the longest keys in a URL.
+	maxHeader = 64 << 10
+	// requestTimeout limits the time for a whole request to arrive, and the time between two requests.
+	requestTimeout = 5 * time.Minute
+)
+
+// Hosts are the names by which web browsers may reach a port without TLS, besides IP addresses, localhost and
+// the name of this machine.
+type Hosts struct {
+	// Names may have a scheme and a port, which are ignored.
+	Names []string
+	// Setting is the configuration key that adds names.
+	Setting string
+}
+
+// HTTPServer returns a server with the limits of all HTTP ports, which rejects what foreign web pages send.
+//
+// A page in an administrator's browser can send requests to every port that the browser reaches. Browsers mark
+// requests of another origin, except after DNS rebinding: the page's own name then resolves to this machine,
+// and only the header Host shows it. Over TLS the certificate prevents that. Programs may use any name.
+func HTTPServer(h http.Handler, hosts Hosts) *http.Server {
+	known := map[string]bool{"localhost": true}
+	if own, err := os.Hostname(); err == nil {
+		known[hostName(own)] = true
+	}
+	for _, name := range hosts.Names {
+		known[hostName(name)] = true
+	}
+	guarded := func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		switch {
+		case fromOtherOrigin(r):
+			http.Error(w, "this port does not serve pages of other sites", http.StatusForbidden)
+		case r.TLS == nil && fromBrowser(r) && !known[hostName(r.Host)] && !isAddress(hostName(r.Host)):
+			http.Error(w, fmt.Sprintf("this port does not serve browsers under the name %.100q, because a foreign page may "+
+				"own that name: use the IP address, or add the name to %s", hostName(r.Host), hosts.Setting), http.StatusForbidden)
+		default:
+			r.Header.Del("Origin") // a process to which the request is forwarded has another origin
+			h.ServeHTTP(w, r)
+		}
+	}
+	return &http.Server{
+		Handler: http.HandlerFunc(guarded), ConnState: noteState,
+		MaxHeaderBytes: maxHeader, ReadHeaderTimeout: handshakeTimeout, ReadTimeout: requestTimeout,
+	}
+}
+
+// fromOtherOrigin reports whether a page of another origin has sent a request. A user may follow a link.
+func fromOtherOrigin(r *http.Request) bool {
+	switch r.Header.Get("Sec-Fetch-Site") {
+	case "same-origin", "none":
+		return false
+	case "": // browsers send it only to localhost and over TLS
+		origin := r.Header.Get("Origin")
+		u, err := url.Parse(origin)
+		return origin != "" && (err != nil || u.Host != r.Host)
+	}
+	return r.Method != http.MethodGet || r.Header.Get("Sec-Fetch-Dest") != "document"
+}
+
+// fromBrowser reports whether a browser has sent a request. No page can remove Origin from a request that
+// changes something. PowerShell is a program, although it begins its name as browsers do.
+func fromBrowser(r *http.Request) bool {
+	agent := r.UserAgent()
+	return r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" ||
+		strings.HasPrefix(agent, "Mozilla/") && (!strings.Contains(agent, "PowerShell/") || r.Header["Accept-Language"] != nil)
+}
+
+// hostName returns the host of a URL or an address, in the form in which names are compared.
+func hostName(addr string) string {
+	if _, rest, ok := strings.Cut(addr, "://"); ok {
+		addr = strings.TrimSuffix(rest, "/")
+	}
+	if host, _, err := net.SplitHostPort(addr); err == nil {
+		addr = host
+	}
+	return strings.ToLower(strings.TrimSuffix(strings.Trim(addr, "[]"), "."))
+}
+
+func isAddress(host string) bool {
+	_, err := netip.ParseAddr(host)
+	return err == nil
+}
+
+// noteState records whether a connection has a request in progress.
+func noteState(conn net.Conn, state http.ConnState) {
+	if s := slotOf(conn); s != nil && state == http.StateActive {
+		s.setStreams(1)
+	} else if s != nil {
+		s.setStreams(0)
+	}
+}
