@@ -21,6 +21,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/fair"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -71,6 +72,7 @@ type Machine struct {
 	// number of feeds that are not initialized.
 	waiting         []*registration
 	pages, starting int
+	starters        fair.Limit[owner]
 	// touched are the feeds that may have something to send.
 	touched []*registration
 	later   []delayed
@@ -142,6 +144,8 @@ type registration struct {
 	until time.Duration
 	// ended: the feed has sent its error, or its client has ended it. touched and waits: it is in these lists.
 	ended, touched, waits bool
+	// place is the place among the feeds that start.
+	place fair.Place[owner]
 	// started is false while the feed counts as starting.
 	started bool
 	// queued is the size of its rows in the stream's queue, and sentAt when it has sent a resolved timestamp.
@@ -160,7 +164,10 @@ type delayed struct {
 
 // New returns a machine without feeds.
 func New(limits Limits) *Machine {
-	return &Machine{limits: limits, regions: make(map[uint64]*observed), streams: make(map[uint64]*stream)}
+	return &Machine{
+		limits: limits, regions: make(map[uint64]*observed), streams: make(map[uint64]*stream),
+		starters: fair.Limit[owner]{Max: limits.Waiting},
+	}
 }
 
 // touch adds a feed to those that may have something to send, or that need a page.

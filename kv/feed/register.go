@@ -6,6 +6,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -22,6 +23,7 @@ func (m *Machine) Register(now time.Duration, q *Request, v *machine.RegionView,
 
 func (m *Machine) register(r *registration, v *machine.RegionView, safePoint uint64) {
 	if err := m.check(r, v, safePoint); err != nil {
+		r.place.Leave()
 		m.refuse(r, err)
 		return
 	}
@@ -42,7 +44,8 @@ func (m *Machine) register(r *registration, v *machine.RegionView, safePoint uin
 	}
 }
 
-// check returns the first reason to refuse a feed. The protocol defines the order.
+// check returns the first reason to refuse a feed. The protocol defines the order. It may give the feed a place
+// among those that start.
 func (m *Machine) check(r *registration, v *machine.RegionView, safePoint uint64) error {
 	if err := v.CheckPeer(r.RegionID, 0, false); err != nil {
 		return err
@@ -53,13 +56,27 @@ func (m *Machine) check(r *registration, v *machine.RegionView, safePoint uint64
 	if in := m.regions[r.RegionID]; in != nil && in.find(r.to, r.RequestID) != nil {
 		return &DuplicateError{RegionID: r.RegionID, RequestID: r.RequestID}
 	}
-	if m.starting >= m.limits.Waiting {
+	var ok bool
+	if r.place, ok = m.starters.Take(m.starting, r.owner); !ok {
 		return &BusyError{Waiting: m.starting}
 	}
 	if !r.Raw && r.Checkpoint < safePoint {
 		return &CheckpointError{Checkpoint: r.Checkpoint, SafePoint: safePoint}
 	}
 	return nil
+}
+
+// owner has a share of the feeds that start: a keyspace, or else a stream.
+type owner struct {
+	space  keyspace.Space
+	stream uint64
+}
+
+func (r *registration) owner() owner {
+	if r.Keyspace {
+		return owner{space: keyspace.SpaceOf(r.Start, true)}
+	}
+	return owner{keyspace.NoSpace, r.Stream}
 }
 
 func (in *observed) find(to *stream, request uint64) *registration {
@@ -140,6 +157,7 @@ func (m *Machine) drop(r *registration) {
 	r.ended = true
 	if !r.started {
 		m.starting--
+		r.place.Leave()
 	}
 	m.remove(r)
 	in := r.in

@@ -127,6 +127,7 @@ func (m *Machine) Deliver(now time.Duration) {
 			case e.Initialized:
 				r.started = true
 				m.starting--
+				r.place.Leave()
 				m.push(r, item{of: r, initialized: true})
 			case e.Row.lacksValue():
 				m.stats.Missing++

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/shoal-kv/shoal/kv/fair"
 	"github.com/shoal-kv/shoal/kv/request/latch"
 	"github.com/shoal-kv/shoal/kv/request/lockwait"
 	"github.com/shoal-kv/shoal/proto/region"
@@ -30,8 +31,13 @@ type Executor struct {
 	// timestamp is verified.
 	Timestamp func(fetched func(ts uint64))
 
-	latches    *latch.Table
-	maxWaiting int
+	// OwnerOf names the team for which a task waits, so that a full queue refuses only those who have filled it.
+	// If it is nil, all tasks have one owner.
+	OwnerOf func(*Task) string
+
+	latches *latch.Table
+	// The limits of the tasks that wait for latches, for transactions' locks, and for timestamps.
+	latchWaiters, lockWaiters, timestampWaiters fair.Limit[string]
 	// waiting are the tasks that do not hold all their latches yet, by their latches.
 	waiting map[*latch.Set]*Task
 	// locks has the queues for transactions' locks, and blocked the tasks in them.
@@ -62,12 +68,14 @@ const (
 	Answer
 )
 
-// NewExecutor returns an executor with a number of latches. At most maxWaiting tasks may wait for latches,
-// and as many for transactions' locks.
+// NewExecutor returns an executor with a number of latches. maxWaiting is the limit (package fair) of the tasks
+// that wait for latches, and also of those that wait for transactions' locks and for timestamps.
 func NewExecutor(latches, maxWaiting int) *Executor {
+	limit := fair.Limit[string]{Max: maxWaiting}
 	return &Executor{
-		latches: latch.NewTable(latches, maxWaiting), maxWaiting: maxWaiting, waiting: make(map[*latch.Set]*Task),
-		locks: lockwait.Queue{Max: maxWaiting}, blocked: make(map[*lockwait.Waiter]*Task),
+		latchWaiters: limit, lockWaiters: limit, timestampWaiters: limit,
+		latches: latch.NewTable(latches, 2*maxWaiting), waiting: make(map[*latch.Set]*Task),
+		locks: lockwait.Queue{Max: 2 * maxWaiting}, blocked: make(map[*lockwait.Waiter]*Task),
 		keys: newKnownKeys(latches),
 		fetches: fetches{
 			unsynced: make(map[uint64]leadership), asked: make(map[uint64]leadership), awaiting: make(map[*Task]struct{}),
@@ -91,10 +99,16 @@ func (x *Executor) Start(t *Task) Step {
 		return t.answer(&region.StoppedError{StoreID: t.Target.StoreID})
 	}
 	set := x.latches.NewSet(t.needs.Latches...)
-	held, ok := x.latches.Acquire(set)
+	held, ok := false, true
+	if x.latchWaiters.Crowded(len(x.waiting)) && !x.latches.IsFree(set) {
+		t.place, ok = x.takePlace(t, &x.latchWaiters, len(x.waiting))
+	}
+	if ok {
+		held, ok = x.latches.Acquire(set)
+	}
 	if !ok {
 		return t.answer(&region.ServerIsBusyError{
-			Reason: fmt.Sprintf("%d requests wait for keys that others are changing", x.maxWaiting),
+			Reason: fmt.Sprintf("%d requests wait for keys that others are changing", len(x.waiting)),
 		})
 	}
 	t.latches = set
@@ -107,8 +121,19 @@ func (x *Executor) Start(t *Task) Step {
 	return Wait
 }
 
+// takePlace returns a task's place in a queue of a size, or false if it must not wait there.
+func (x *Executor) takePlace(t *Task, in *fair.Limit[string], size int) (fair.Place[string], bool) {
+	return in.Take(size, func() string {
+		if x.OwnerOf == nil {
+			return ""
+		}
+		return x.OwnerOf(t)
+	})
+}
+
 // hold continues a task that has acquired its latches.
 func (x *Executor) hold(t *Task) Step {
+	t.place.Leave()
 	x.holding++
 	return x.latched(t)
 }
@@ -220,6 +245,7 @@ func (x *Executor) Blocked() int { return len(x.blocked) }
 // release releases a task's latches, or removes the task from their queues. It wakes the tasks that now hold
 // their latches, and the readers that waited for the task's write.
 func (x *Executor) release(t *Task) {
+	t.place.Leave()
 	for _, reader := range x.keys.leave(t) {
 		reader.step = Read
 		reader.Wake(Read)

@@ -39,10 +39,11 @@ type fetches struct {
 
 // awaitTimestamp makes a task wait for a timestamp. The task has no latches.
 func (x *Executor) awaitTimestamp(t *Task) Step {
-	switch {
-	case x.stopped:
+	if x.stopped {
 		return t.answer(&region.StoppedError{StoreID: t.Target.StoreID})
-	case len(x.awaiting) >= x.maxWaiting:
+	}
+	var ok bool
+	if t.place, ok = x.takePlace(t, &x.timestampWaiters, len(x.awaiting)); !ok {
 		return t.answerUnsynced()
 	}
 	t.step = Wait
@@ -75,6 +76,7 @@ func (x *Executor) afterWait(t *Task, d time.Duration, f func()) {
 }
 
 func (x *Executor) endWait(t *Task, step Step) {
+	t.place.Leave()
 	delete(x.awaiting, t)
 	t.Wake(step)
 }
@@ -115,6 +117,7 @@ func (x *Executor) fetched(ts uint64) {
 			x.waitUntilIssued(t)
 		case t.unverified > ts, t.unverified == 0 && !isSynced: // the next answer decides
 		default:
+			t.place.Leave()
 			delete(x.awaiting, t)
 			if step := x.Start(t); step != Wait {
 				t.Wake(step)

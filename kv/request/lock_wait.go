@@ -51,10 +51,13 @@ func (x *Executor) block(t *Task) bool {
 		w = &lockwait.Waiter{}
 	}
 	w.Edge, w.Lock, w.Resumes = b.Edge, b.Lock, b.Resumes
-	if w.Late || !x.locks.Add(w) {
+	place, ok := x.takePlace(t, &x.lockWaiters, len(x.blocked))
+	if !ok || w.Late || !x.locks.Add(w) {
+		place.Leave()
 		return false
 	}
 	x.release(t)
+	t.place = place
 	x.arrivals++
 	t.step, t.arrival, t.waiter = Wait, x.arrivals, w
 	x.blocked[w] = t
@@ -84,6 +87,7 @@ func (x *Executor) unblock(w *lockwait.Waiter) *Task {
 		if w.Freed == nil {
 			x.report(w, false)
 		}
+		t.place.Leave()
 		delete(x.blocked, w)
 		x.locks.Remove(w)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/kv/fair"
 	"github.com/shoal-kv/shoal/kv/request/latch"
 	"github.com/shoal-kv/shoal/kv/request/lockwait"
 	"github.com/shoal-kv/shoal/kv/storage"
@@ -52,7 +53,8 @@ type Task struct {
 	err     error // of the last execution
 	step    Step
 	latches *latch.Set
-	arrival uint64 // orders the tasks that wait
+	place   fair.Place[string] // in the queue in which the task waits
+	arrival uint64             // orders the tasks that wait
 	// waiter is the task's place in the queues for locks, if it ever had one. turn is set while it is the task's
 	// turn to take the lock for which it waited.
 	waiter *lockwait.Waiter

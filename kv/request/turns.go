@@ -1,6 +1,10 @@
 package request
 
-import "time"
+import (
+	"time"
+
+	"github.com/shoal-kv/shoal/kv/fair"
+)
 
 // Turns decides which long reads of a store run. Otherwise they would use all processors, and point requests
 // would wait until Go interrupts one of them, which takes up to 10 ms. There are no classes of requests: a
@@ -59,7 +63,7 @@ const (
 	Continue Turn = iota
 	// WaitTurn: wait until Wake is called.
 	WaitTurn
-	// RefuseRead: too many reads wait.
+	// RefuseRead: too many reads wait, and more than its share are those of the same owner.
 	RefuseRead
 )
 
@@ -115,7 +119,7 @@ func (x *Turns) Check(r *LongRead, now time.Duration) Turn {
 	case !r.placed && x.running < x.places && x.waiting == 0:
 		x.place(r, now)
 		return Continue
-	case !r.placed && x.waiting >= maxWaitingReads:
+	case !r.placed && !fair.Allows(maxWaitingReads, int64(x.waiting), int64(len(o.queue)), len(x.ring)):
 		return RefuseRead
 	}
 	if len(o.queue) == 0 {

@@ -130,8 +130,12 @@ func TestPausesDependOnLateness(t *testing.T) {
 func TestTooManyReadsWait(t *testing.T) {
 	x, woken := NewTurns(1), []string{}
 	require.Equal(t, Continue, x.Check(begin(x, "a", 0, &woken), 2*milli))
+	for range maxWaitingReads {
+		require.Equal(t, WaitTurn, x.Check(begin(x, "shop", 0, &woken), 2*milli))
+	}
+	require.Equal(t, RefuseRead, x.Check(begin(x, "shop", 0, &woken), 2*milli))
 	for i := range maxWaitingReads {
-		require.Equal(t, WaitTurn, x.Check(begin(x, fmt.Sprint(i), 0, &woken), 2*milli))
+		require.Equal(t, WaitTurn, x.Check(begin(x, fmt.Sprint(i), 0, &woken), 2*milli), "others still get a place")
 	}
 	require.Equal(t, RefuseRead, x.Check(begin(x, "late", 0, &woken), 2*milli))
 }

@@ -119,8 +119,8 @@ func (c *call) ended(s *Server, f request.Failure, d time.Duration) {
 			s.metrics.done(method(of), n, d, f)
 		}
 	}
-	if s.slow.counts(d) {
-		s.slow.call(c, d)
+	if s.slow.isSlow(d) {
+		s.slow.call(c, s.access.clientOf(c.st.ctx), d)
 	}
 }
 

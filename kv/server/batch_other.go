@@ -64,6 +64,7 @@ func (st *stream) other(c *frame, id uint64, received time.Time) error {
 	if err := st.server.checkCluster(req.GetContext()); err != nil {
 		return err
 	}
+	r.from = st.ctx
 	r.began, r.id, r.size, r.load = received, id, len(c.whole), st.callers.load(req.GetContext().GetRegionId())
 	st.callers.count(of, len(body))
 	st.server.prepare(st.ctx, r, st.refusal, false)

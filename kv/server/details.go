@@ -18,6 +18,8 @@ type spent struct {
 	// leads.
 	confirmed time.Duration
 	reading   time.Duration
+	// counted is the part of reading that the usage already has.
+	counted time.Duration
 	// writing is the time from the proposal of the writes until they were applied. Most of it is the sync of the
 	// raft log on a majority of the stores.
 	writing time.Duration
@@ -43,8 +45,8 @@ func (s *Server) ended(r *received) {
 	took := time.Since(r.began)
 	s.metrics.done(r.of, 1, took, r.task.Failure)
 	s.metrics.conflicts.count(r.task.Result.Response)
-	if s.slow.counts(took) {
-		s.slow.request(r, took)
+	if s.slow.isSlow(took) {
+		s.slow.request(r, s.access.clientOf(r.from), took)
 	}
 	if wantsDetails(r.req.GetContext()) {
 		setDetails(r.task.Result.Response, r.details(took))

@@ -219,10 +219,13 @@ func (r *groupRun) read(ctx context.Context, snap storage.Snapshot, err error) {
 	end, before := func() {}, r.reading
 	r.in(&r.waited)
 	if err == nil && r.TakesTurns() {
-		long := r.server.turns.begin(ctx, r.server.access.ownerOfKeys(r.ctx, r.Tasks[0].Owner.(*received).req))
+		req := r.Tasks[0].Owner.(*received).req
+		long := r.server.turns.begin(ctx, r.server.access.ownerOfKeys(r.ctx, req))
+		long.count = func(work time.Duration) { r.server.countWork(r.ctx, req, work) }
 		ctx, end = long, func() {
 			long.end()
 			r.waited, r.reading = r.waited+long.waited, r.reading-long.waited
+			r.counted, before = r.counted+long.counted, before+long.counted
 		}
 		if err = long.Checkpoint(); err != nil {
 			_ = snap.Close() // nothing was read from it
@@ -234,7 +237,7 @@ func (r *groupRun) read(ctx context.Context, snap storage.Snapshot, err error) {
 		all = r.Execute(ctx, snap, err, now)
 		r.in(&r.reading)
 		end() // a group that may take long has one task; its client may receive the answer slowly
-		countTasks(r.meter, r.until, usage.Amount{ReadTime: r.reading - before}, r.Tasks)
+		countTasks(r.meter, r.until, usage.Amount{ReadTime: max(0, r.reading-before)}, r.Tasks)
 		before = r.reading
 		r.event((*request.Executor).GroupExecuted)
 		if !latched {

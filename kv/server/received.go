@@ -18,6 +18,8 @@ type received struct {
 	of   method
 	req  request.Request
 	task request.Task
+	// from is the context of the call or stream, which names the client.
+	from context.Context
 	// woken receives the step with which the task is woken.
 	woken chan request.Step
 	wake  func(request.Step)
@@ -76,6 +78,7 @@ func (c *singleCall) room(context.Context, bool) (leave func(), err error) { ret
 // perform performs a request, and returns its response. If ctx ends first, the response shows whether the
 // request may still be applied.
 func (s *Server) perform(ctx context.Context, r *received) request.Response {
+	r.from = ctx
 	c := &singleCall{over: make(chan struct{}), next: make(chan func(), 1)}
 	run := &groupRun{
 		Group: request.Alone(&r.task), server: s, client: c, ctx: ctx, began: r.began, spent: spent{until: r.began},

@@ -157,6 +157,10 @@ func NewServer(s storage.Storage, opts ...Option) *Server {
 	}
 	srv.many, _ = s.(storage.ManyReader)
 	srv.executor = newExecutor(srv.metrics)
+	srv.executor.machine.OwnerOf = func(t *request.Task) string {
+		r := t.Owner.(*received)
+		return srv.access.ownerOfKeys(r.from, r.req)
+	}
 	srv.turns = newTurns(srv.metrics.points)
 	srv.usage = usage.NewRecorder(time.Now())
 	srv.deadlocks = newDeadlocks(srv.executor, srv.lifecycle)

@@ -1,13 +1,19 @@
 package server
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
+
+	"github.com/shoal-kv/shoal/kv/commands"
+	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/usage"
 )
 
 // slowLog writes a line for each slow request, with the parts of its time. A store that cannot keep up makes
@@ -19,10 +25,16 @@ type slowLog struct {
 	threshold atomic.Int64 // a time.Duration; 0 means that no request is slow
 	lines     *rate.Limiter
 	dropped   atomic.Uint64 // slow requests without a line since the last line
+
+	mu sync.Mutex
+	// heard are the clients that have had a line since a time.
+	heard map[usage.Client]bool
+	since time.Time
 }
 
-// slowLines is the number of slow requests that are logged in a second.
-const slowLines = 10
+// slowLines is the number of slow requests that are logged in a second. Beyond it, each of slowClients still gets
+// its first line of a second, so that one client cannot hide the others.
+const slowLines, slowClients = 10, 20
 
 // WithSlowLog makes the server log requests that take at least the threshold of SetSlow. logTime returns the
 // time that the store has spent on writes to its raft log so far.
@@ -33,23 +45,40 @@ func WithSlowLog(logger *zap.Logger, logTime func() time.Duration) Option {
 // SetSlow sets the duration from which a request is slow. 0 means that none is.
 func (s *Server) SetSlow(threshold time.Duration) { s.slow.threshold.Store(int64(threshold)) }
 
-// counts reports whether a request that took this long needs a line.
-func (l *slowLog) counts(took time.Duration) bool {
+// isSlow reports whether a request that took this long is slow.
+func (l *slowLog) isSlow(took time.Duration) bool {
 	threshold := l.threshold.Load()
-	if threshold == 0 || int64(took) < threshold || l.logger == nil {
-		return false
+	return threshold != 0 && int64(took) >= threshold && l.logger != nil
+}
+
+// allows reports whether a client's slow request gets a line.
+func (l *slowLog) allows(by usage.Client, now time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if now.Sub(l.since) >= time.Second {
+		l.heard, l.since = make(map[usage.Client]bool), now
 	}
-	if !l.lines.Allow() {
+	first := !l.heard[by] && len(l.heard) < slowClients
+	if first {
+		l.heard[by] = true
+	}
+	if !l.lines.AllowN(now, 1) && !first {
 		l.dropped.Add(1)
 		return false
 	}
 	return true
 }
 
-func (l *slowLog) line(of method, regionID uint64, took time.Duration, fields ...zap.Field) {
+func (l *slowLog) line(of method, regionID uint64, by usage.Client, took time.Duration, fields ...zap.Field) {
 	fields = append([]zap.Field{
 		zap.String("type", methods[of].name), zap.Uint64("region-id", regionID), zap.Duration("took", took.Round(time.Microsecond)),
 	}, fields...)
+	if name := cmp.Or(by.Certificate, by.Address); name != "" {
+		fields = append(fields, zap.String("client", name))
+	}
+	if by.Keyspace != usage.NoKeyspace {
+		fields = append(fields, zap.Uint32("keyspace-id", by.Keyspace))
+	}
 	if n := l.dropped.Swap(0); n > 0 {
 		fields = append(fields, zap.Uint64("slow requests without a line", n))
 	}
@@ -57,7 +86,14 @@ func (l *slowLog) line(of method, regionID uint64, took time.Duration, fields ..
 }
 
 // request logs a request that went through the executor, with all parts of its time that matter.
-func (l *slowLog) request(r *received, took time.Duration) {
+func (l *slowLog) request(r *received, by usage.Client, took time.Duration) {
+	by.Keyspace = usage.NoKeyspace
+	if id, ok := keyspace.IDOf(commands.FirstKey(r.req)); ok && r.req.GetContext().GetApiVersion() == keyspace.V2 {
+		by.Keyspace = id
+	}
+	if !l.allows(by, time.Now()) {
+		return
+	}
 	s := &r.spent
 	var fields []zap.Field
 	for _, part := range []struct {
@@ -74,14 +110,20 @@ func (l *slowLog) request(r *received, took time.Duration) {
 	if source := r.req.GetContext().GetRequestSource(); source != "" && !strings.HasSuffix(source, "unknown") {
 		fields = append(fields, zap.String("source", source))
 	}
-	l.line(r.of, r.task.Target.RegionID, took, fields...)
+	l.line(r.of, r.task.Target.RegionID, by, took, fields...)
 }
 
 // call logs raw reads or writes that the storage has performed together.
-func (l *slowLog) call(c *call, took time.Duration) {
+func (l *slowLog) call(c *call, by usage.Client, took time.Duration) {
+	if by.Keyspace = usage.NoKeyspace; c.from.client.Mode != 0 {
+		by.Keyspace = c.from.client.ID
+	}
+	if !l.allows(by, time.Now()) {
+		return
+	}
 	fields := []zap.Field{zap.Int("requests", len(c.ids))}
 	if syncing := l.logTime() - c.logTime; c.logTime > 0 && syncing > took/100 {
 		fields = append(fields, zap.Duration("syncing", min(syncing, took).Round(time.Microsecond)))
 	}
-	l.line(c.methods[0], c.from.at.RegionID, took, fields...)
+	l.line(c.methods[0], c.from.at.RegionID, by, took, fields...)
 }

@@ -57,11 +57,19 @@ type longRead struct {
 	woken chan struct{}
 	// waited is the time that the read has waited for its turns.
 	waited time.Duration
+	// count, if not nil, receives the time that the read has worked since began, in parts. counted is their sum.
+	// Otherwise the usage would not show reads that take minutes until they end.
+	count   func(time.Duration)
+	began   time.Time
+	counted time.Duration
 }
+
+// countEvery is the work after which a long read calls count.
+const countEvery = 5 * time.Millisecond
 
 // begin begins a read for a client. The caller must call end.
 func (s *turns) begin(ctx context.Context, owner string) *longRead {
-	r := &longRead{Context: ctx, turns: s, woken: make(chan struct{}, 1)}
+	r := &longRead{Context: ctx, turns: s, woken: make(chan struct{}, 1), began: time.Now()}
 	r.state.Wake = func() { r.woken <- struct{}{} }
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,6 +87,10 @@ var errLongReads = &region.ServerIsBusyError{Reason: "too many long reads wait f
 
 // Checkpoint implements request.Checkpoint.
 func (r *longRead) Checkpoint() error {
+	if work := time.Since(r.began) - r.waited - r.counted; r.count != nil && work >= countEvery {
+		r.counted += work
+		r.count(work)
+	}
 	s := r.turns
 	s.mu.Lock()
 	turn := s.machine.Check(&r.state, s.now())

@@ -38,9 +38,16 @@ func countTasks(m *usage.Meter, now time.Time, a usage.Amount, tasks []*request.
 	}
 }
 
+// countWork adds the time of a read that still runs to the usage of its client. The store's own reads have none.
+func (s *Server) countWork(ctx context.Context, req request.Request, work time.Duration) {
+	if by := s.access.clientOf(ctx); by != (usage.Client{}) {
+		s.usage.Add(time.Now(), by, usage.Amount{ReadTime: work}, commands.FirstKey(req), req.GetContext().GetApiVersion())
+	}
+}
+
 // countCall adds a unary call to the usage of its client.
 func (s *Server) countCall(ctx context.Context, r *received, resp request.Response) {
-	a := usage.Amount{ReadTime: r.spent.reading}
+	a := usage.Amount{ReadTime: max(0, r.spent.reading-r.spent.counted)}
 	if methods[r.of].writes {
 		a.Writes, a.WrittenBytes = 1, uint64(r.req.(interface{ Size() int }).Size())
 	} else {

@@ -29,6 +29,7 @@ var layers = []layer{
 	{"rpc", sharedHeight},
 	{"kv/keys", sharedHeight},
 	{"kv/config", sharedHeight},
+	{"kv/fair", sharedHeight},
 	{"raft", 2},
 	{"kv/engine", 2},
 	{"scheduler", 2},

@@ -59,7 +59,7 @@ func NewTable(slots, maxWaiting int) *Table {
 // another set will return s. If ok is false, too many commands wait already, and Acquire did nothing. Every
 // acquired set must be released, held or not.
 func (t *Table) Acquire(s *Set) (held, ok bool) {
-	if t.waiting == t.maxWaiting && !t.isFree(s) {
+	if t.waiting == t.maxWaiting && !t.IsFree(s) {
 		return false, false
 	}
 	if !t.advance(s) {
@@ -68,7 +68,8 @@ func (t *Table) Acquire(s *Set) (held, ok bool) {
 	return s.held, true
 }
 
-func (t *Table) isFree(s *Set) bool {
+// IsFree reports whether Acquire would hold the latches at once.
+func (t *Table) IsFree(s *Set) bool {
 	for _, slot := range s.slots {
 		if len(t.queues[slot]) > 0 {
 			return false

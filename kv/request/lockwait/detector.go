@@ -2,9 +2,11 @@ package lockwait
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
+	"github.com/shoal-kv/shoal/kv/fair"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
@@ -21,8 +23,8 @@ func (e Edge) same(other Edge) bool {
 	return e.Txn == other.Txn && e.Owner == other.Owner && bytes.Equal(e.Key, other.Key)
 }
 
-// maxEdges bounds the memory of a Detector. Further waits are not checked for cycles; their clients repeat
-// the request after MaxWait.
+// maxEdges bounds the memory of a Detector, as a limit of package fair. Further waits are not checked for
+// cycles; their clients repeat the request after MaxWait.
 const maxEdges = 1 << 18
 
 // Detector finds cycles of transactions that wait for each other. A cluster has one Detector, which receives
@@ -34,6 +36,7 @@ type Detector struct {
 
 	waits map[transaction][]timedEdge // by the waiting transaction, in the order of arrival
 	size  int
+	edges fair.Limit[keyspace.Space]
 	swept time.Duration
 }
 
@@ -52,6 +55,7 @@ func (d *Detector) waiter(e Edge) transaction {
 type timedEdge struct {
 	Edge
 	until time.Duration
+	place fair.Place[keyspace.Space]
 }
 
 // Wait adds an edge, or renews it. If it closes a cycle, it returns the cycle's edges instead: from the wait
@@ -60,15 +64,20 @@ func (d *Detector) Wait(e Edge, now time.Duration) []Edge {
 	if now-d.swept >= MaxWait {
 		d.sweep(now)
 	}
-	if cycle := d.cycle(e, now); cycle != nil || d.size >= maxEdges {
+	if cycle := d.cycle(e, now); cycle != nil {
 		return cycle
 	}
 	d.Done(e)
 	if d.waits == nil {
 		d.waits = make(map[transaction][]timedEdge)
+		d.edges.Max = cmp.Or(d.edges.Max, maxEdges)
 	}
 	txn := d.waiter(e)
-	d.waits[txn] = append(d.waits[txn], timedEdge{e, now + MaxWait})
+	place, ok := d.edges.Take(d.size, func() keyspace.Space { return txn.space })
+	if !ok {
+		return nil
+	}
+	d.waits[txn] = append(d.waits[txn], timedEdge{e, now + MaxWait, place})
 	d.size++
 	return nil
 }
@@ -78,6 +87,7 @@ func (d *Detector) Done(e Edge) {
 	txn := d.waiter(e)
 	edges := d.waits[txn]
 	if at := slices.IndexFunc(edges, func(other timedEdge) bool { return e.same(other.Edge) }); at >= 0 {
+		edges[at].place.Leave()
 		d.keep(txn, slices.Delete(edges, at, at+1), 1)
 	}
 }
@@ -111,6 +121,11 @@ func (d *Detector) cycle(e Edge, now time.Duration) []Edge {
 func (d *Detector) sweep(now time.Duration) {
 	d.swept = now
 	for txn, edges := range d.waits { // order-free: each transaction is handled by itself
+		for i := range edges {
+			if edges[i].until <= now {
+				edges[i].place.Leave()
+			}
+		}
 		left := slices.DeleteFunc(edges, func(e timedEdge) bool { return e.until <= now })
 		d.keep(txn, left, len(edges)-len(left))
 	}

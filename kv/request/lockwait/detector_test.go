@@ -91,7 +91,7 @@ func TestDetectorModel(t *testing.T) {
 			require.Equal(t, exists, cycle != nil)
 			if cycle == nil {
 				model = slices.DeleteFunc(model, func(m timedEdge) bool { return m.same(e) })
-				model = append(model, timedEdge{e, now + MaxWait})
+				model = append(model, timedEdge{Edge: e, until: now + MaxWait})
 				continue
 			}
 			require.Equal(t, e, cycle[len(cycle)-1])

@@ -14,9 +14,11 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/fair"
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/storage"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -129,16 +131,35 @@ func (s *Storage) checkTableRoom(im engine.Importer, regionID uint64) error {
 	if err != nil {
 		return err
 	}
-	total := uint64(0)
-	for _, t := range waiting {
-		total += t.Size
+	spaceOfTable := func(name string) keyspace.Space {
+		n, _ := parseTableName(name) // a foreign name has no region
+		return s.spaceOf(n.region)
 	}
-	if total > maxWaitingTables {
+	if !hasTableRoom(waiting, s.spaceOf(regionID), spaceOfTable) {
 		return &region.ServerIsBusyError{Reason: fmt.Sprintf(
-			"store %d has %d bytes of tables that no bulk load has ingested yet; the limit is %d", s.storeID, total,
+			"store %d has too many bytes of tables that no bulk load has ingested yet; the limit is %d", s.storeID,
 			uint64(maxWaitingTables))}
 	}
 	return nil
+}
+
+// spaceOf returns the keyspace of a region. In a cluster without keyspaces, a start key may look like one;
+// that region then only has a share of its own.
+func (s *Storage) spaceOf(regionID uint64) keyspace.Space {
+	if v := s.router.View(regionID); v != nil {
+		return keyspace.SpaceOf(v.Region.GetStartKey(), true)
+	}
+	return keyspace.NoSpace
+}
+
+// hasTableRoom reports whether a keyspace may add to the waiting tables.
+func hasTableRoom(waiting []engine.TableInfo, space keyspace.Space, spaceOf func(table string) keyspace.Space) bool {
+	total, sizes := int64(0), make(map[keyspace.Space]int64)
+	for _, t := range waiting {
+		total += int64(t.Size)
+		sizes[spaceOf(t.Name)] += int64(t.Size)
+	}
+	return fair.Allows(maxWaitingTables, total, sizes[space], len(sizes))
 }
 
 // tableWriter writes the tables of one ingest, one for each column family.
