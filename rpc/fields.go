@@ -6,8 +6,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// MaxFields limits the fields of a client's request, such as its keys, pairs or ranges. An empty one takes two
-// bytes in a message and about a hundred in memory, so the limit of a message's size is not enough.
+// MaxFields limits the fields of a client's request, such as its keys, pairs or ranges. An empty one takes
+// two bytes in a message and about a hundred in memory, so the limit of a message's size is not enough.
 const MaxFields = 500_000
 
 // CountFields returns the number of fields of an encoded message, without those of nested messages. It stops
@@ -30,8 +30,8 @@ func (e *FieldsError) Error() string {
 	return fmt.Sprintf("the request has %d keys and other fields, and the limit is %d: divide it", e.Fields, MaxFields)
 }
 
-// checkFields returns an error for a request with too many fields. It reads only messages that are long enough
-// for that.
+// checkFields returns an error for a request with too many fields. It reads only messages that are long
+// enough for that.
 func checkFields(b []byte) error {
 	if len(b) > 2*MaxFields {
 		if n := CountFields(b); n > MaxFields {

@@ -13,8 +13,8 @@ import (
 
 // gRPC limits the size of one message, but not the memory of all messages: it collects a whole message before
 // any interceptor runs, on any number of streams. So a port follows the HTTP/2 frames of its connections, and
-// counts the open streams and the bytes of incomplete messages. It changes no byte, and leaves all checks of the
-// protocol to gRPC.
+// counts the open streams and the bytes of incomplete messages. It changes no byte, and leaves all checks of
+// the protocol to gRPC.
 
 // preface is the beginning of an HTTP/2 client's bytes.
 const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -28,12 +28,12 @@ const (
 
 // frameParser divides one direction of a connection into frames.
 type frameParser struct {
-	// head has three bytes of length, type, flags, and four bytes of stream. have is the number of its bytes that
-	// have passed, if it is incomplete.
+	// head has three bytes of length, type, flags, and four bytes of stream. have is the number of its bytes
+	// that have passed, if it is incomplete.
 	head [9]byte
 	have int
-	// rest is the number of bytes up to the next frame. The last padding of them are no data; padding is -1 before
-	// the byte with its length.
+	// rest is the number of bytes up to the next frame. The last padding of them are no data; padding is -1
+	// before the byte with its length.
 	rest, padding int
 }
 
@@ -41,8 +41,8 @@ func (p *frameParser) kind() byte     { return p.head[3] }
 func (p *frameParser) flags() byte    { return p.head[4] }
 func (p *frameParser) stream() uint32 { return binary.BigEndian.Uint32(p.head[5:]) & math.MaxInt32 }
 
-// next consumes the beginning of b, which is not empty. began reports that it has completed a frame's head, and
-// data is what it has consumed of the content of a DATA frame.
+// next consumes the beginning of b, which is not empty. began reports that it has completed a frame's head,
+// and data is what it has consumed of the content of a DATA frame.
 func (p *frameParser) next(b []byte) (rest, data []byte, began bool) {
 	switch {
 	case p.rest == 0:
@@ -273,7 +273,8 @@ func (c *followedConn) held(now time.Time) (sum float64) {
 }
 
 // goAway sends the client a reason, unless the server is in the middle of a frame. It names the highest
-// possible stream as the last one that the server may have processed, because clients silently repeat later ones.
+// possible stream as the last one that the server may have processed, because clients silently repeat later
+// ones.
 func (c *followedConn) goAway(why string) {
 	c.writing.Lock()
 	defer c.writing.Unlock()

@@ -21,11 +21,12 @@ import (
 	"google.golang.org/grpc/tap"
 )
 
-// Limits are what all clients of a port may use together. If a port only refused whoever comes last, one client
-// could shut out all others. So at each limit, the port refuses or closes the connection that uses too much.
+// Limits are what all clients of a port may use together. If a port only refused whoever comes last, one
+// client could shut out all others. So at each limit, the port refuses or closes the connection that uses too
+// much.
 type Limits struct {
-	// Connections limits the open connections. A further one replaces an idle one, or else one of a host that has
-	// more. Otherwise it is refused.
+	// Connections limits the open connections. A further one replaces an idle one, or else one of a host that
+	// has more. Otherwise it is refused.
 	Connections int
 	// Streams limits the gRPC calls and streams in progress. Beyond it, each connection may have ownStreams.
 	Streams int
@@ -47,8 +48,8 @@ const (
 	maxTurnedAway = 16
 )
 
-// ClientConnections returns the default limit of a process's main port. It leaves half of the file descriptors
-// to the rest of the process, and fits the process's memory limit.
+// ClientConnections returns the default limit of a process's main port. It leaves half of the file
+// descriptors to the rest of the process, and fits the process's memory limit.
 func ClientConnections() int {
 	const memoryEach, least, most = 256 << 10, 1024, 20_000
 	return min(openFiles()/2, int(min(max(debug.SetMemoryLimit(-1)/memoryEach, least), most)))
@@ -216,8 +217,8 @@ func (l *limiter) evict(s *slot, why string) {
 		_ = s.raw.Close()
 		return
 	}
-	// The connection's reader wakes up, sends the reason and closes it. If the client reads nothing, gRPC may have
-	// stopped that reader.
+	// The connection's reader wakes up, sends the reason and closes it. If the client reads nothing, gRPC may
+	// have stopped that reader.
 	_ = s.raw.SetWriteDeadline(time.Now().Add(answerTimeout))
 	_ = s.raw.SetReadDeadline(time.Now())
 	time.AfterFunc(answerTimeout, func() { _ = s.raw.Close() })
@@ -282,8 +283,8 @@ func slotOf(conn net.Conn) *slot {
 	}
 }
 
-// StreamLimit returns the option with which a gRPC server refuses streams beyond the limit, before it starts a
-// goroutine for them. ServerOptions includes it.
+// StreamLimit returns the option with which a gRPC server refuses streams beyond the limit, before it starts
+// a goroutine for them. ServerOptions includes it.
 func (s Security) StreamLimit() grpc.ServerOption {
 	l := s.limiter
 	if l == nil || l.Streams == 0 {

@@ -36,7 +36,8 @@ func (*holder) BatchCommands(s tikvpb.Tikv_BatchCommandsServer) error {
 	}
 }
 
-// eachPort runs a test with a gRPC server on a port of its own and on a shared one, in plain text and with TLS.
+// eachPort runs a test with a gRPC server on a port of its own and on a shared one, in plain text and with
+// TLS.
 func eachPort(t *testing.T, l Limits, test func(t *testing.T, addr string, sec Security)) {
 	for _, name := range []string{"own", "shared", "own with TLS", "shared with TLS"} {
 		t.Run(name, func(t *testing.T) {

@@ -30,9 +30,10 @@ type Hosts struct {
 
 // HTTPServer returns a server with the limits of all HTTP ports, which rejects what foreign web pages send.
 //
-// A page in an administrator's browser can send requests to every port that the browser reaches. Browsers mark
-// requests of another origin, except after DNS rebinding: the page's own name then resolves to this machine,
-// and only the header Host shows it. Over TLS the certificate prevents that. Programs may use any name.
+// A page in an administrator's browser can send requests to every port that the browser reaches. Browsers
+// mark requests of another origin, except after DNS rebinding: the page's own name then resolves to this
+// machine, and only the header Host shows it. Over TLS the certificate prevents that. Programs may use any
+// name.
 func HTTPServer(h http.Handler, hosts Hosts) *http.Server {
 	known := map[string]bool{"localhost": true}
 	if own, err := os.Hostname(); err == nil {

@@ -153,8 +153,8 @@ func (h *handover) run() error {
 	return h.writeAll(c)
 }
 
-// writeAll writes the rows, and repeats the transaction after conflicts. If the cluster refuses a row, its error
-// does not name the row, so writeAll divides the batch until that row is alone.
+// writeAll writes the rows, and repeats the transaction after conflicts. If the cluster refuses a row, its
+// error does not name the row, so writeAll divides the batch until that row is alone.
 func (h *handover) writeAll(c cluster) error {
 	ctx, cancel := context.WithTimeout(h.ctx, h.opts.WriteTimeout)
 	defer cancel()

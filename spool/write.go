@@ -153,13 +153,13 @@ func (s *Spool) commit(ctx context.Context, c cluster, rows []Row) (start, commi
 	}
 }
 
-// longestLead is how far the estimate of the scheduler's time can be ahead. A time of acceptance that is further
-// ahead comes from a wrong clock of this machine.
+// longestLead is how far the estimate of the scheduler's time can be ahead. A time of acceptance that is
+// further ahead comes from a wrong clock of this machine.
 const longestLead = time.Second
 
-// timestampAfterKept returns a timestamp above the estimated times of acceptance. Consider a row that was kept a
-// moment before the scheduler answered again: with a lower timestamp, the next write to its key would seem
-// older, and the kept row would replace it.
+// timestampAfterKept returns a timestamp above the estimated times of acceptance. Consider a row that was
+// kept a moment before the scheduler answered again: with a lower timestamp, the next write to its key would
+// seem older, and the kept row would replace it.
 func (s *Spool) timestampAfterKept(ctx context.Context, c cluster) (uint64, error) {
 	s.mu.Lock()
 	estimated := s.estimated
@@ -189,8 +189,9 @@ func (s *Spool) asked(ctx context.Context, c cluster) bool {
 	return err == nil
 }
 
-// acceptance returns the time at which a write is kept. If a timestamp has arrived since the write began, that
-// time is exact. Otherwise it is an estimate, which may be above the timestamps that the scheduler issues next.
+// acceptance returns the time at which a write is kept. If a timestamp has arrived since the write began,
+// that time is exact. Otherwise it is an estimate, which may be above the timestamps that the scheduler
+// issues next.
 func (s *Spool) acceptance(exact bool) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -232,8 +233,8 @@ func (s *Spool) regions(ctx context.Context, c cluster, rows []Row) []uint64 {
 	return found
 }
 
-// failing reports whether a region of the rows could not take its last write. After a denial it reports false,
-// so that the write gets the cluster's answer.
+// failing reports whether a region of the rows could not take its last write. After a denial it reports
+// false, so that the write gets the cluster's answer.
 func (s *Spool) failing(ctx context.Context, c cluster, rows []Row) bool {
 	s.mu.Lock()
 	none := len(s.machine.Pauses()) == 0 || lasting(s.lastError)

@@ -34,9 +34,9 @@ type Server struct {
 	// MaxConnections is the maximum number of connections to addr. 0 means half of the limit of open files, but
 	// at most 20,000, and fewer with little memory.
 	MaxConnections int `toml:"max-connections"`
-	// MaxMessageSize is the maximum size of a message that the store receives; a client may put many requests into
-	// one. All incomplete messages together may have twice this size. 0 means a share of memory-usage-limit,
-	// between 64 MiB and 1 GiB.
+	// MaxMessageSize is the maximum size of a message that the store receives; a client may put many requests
+	// into one. All incomplete messages together may have twice this size. 0 means a share of
+	// memory-usage-limit, between 64 MiB and 1 GiB.
 	MaxMessageSize Size `toml:"max-message-size"`
 	// MaxScanRows is the maximum number of rows that one scan may ask for. 0 means no limit.
 	MaxScanRows int `toml:"max-scan-rows"`
@@ -170,8 +170,9 @@ type Security struct {
 	// counts. If it is not empty, the store accepts what only stores and schedulers send, such as the messages
 	// of raft, from no other name.
 	MemberNames []string `toml:"member-names"`
-	// AllowedHosts are further names by which web browsers may reach the status server without TLS. IP addresses,
-	// localhost, the machine's name and the names in its own addresses always work. Programs may use any name.
+	// AllowedHosts are further names by which web browsers may reach the status server without TLS. IP
+	// addresses, localhost, the machine's name and the names in its own addresses always work. Programs may use
+	// any name.
 	AllowedHosts []string `toml:"allowed-hosts"`
 	// RedactInfoLog hides users' keys and values in the log: off shows them, on writes ? instead, marker puts
 	// them between ‹ and ›.

@@ -1,8 +1,8 @@
 // Package fair limits a queue that all clients of a store share.
 //
-// A queue that refuses everything at its limit lets one team shut out all others. Here, a full queue refuses the
-// owners that have filled it. The others still get a small share each, up to twice the limit in all. Nothing is
-// taken out of a queue again, so no work is lost.
+// A queue that refuses everything at its limit lets one team shut out all others. Here, a full queue refuses
+// the owners that have filled it. The others still get a small share each, up to twice the limit in all.
+// Nothing is taken out of a queue again, so no work is lost.
 package fair
 
 // Allows reports whether an owner may add to a queue of a size. own is the owner's part of it, and owners the
@@ -28,8 +28,8 @@ type Place[Owner comparable] struct {
 // Crowded reports whether a queue of this size needs Take.
 func (l *Limit[Owner]) Crowded(size int) bool { return size >= l.Max/2 }
 
-// Take returns a place in a queue of a size, or false if the owner gets none. It calls owner only if the queue
-// is crowded.
+// Take returns a place in a queue of a size, or false if the owner gets none. It calls owner only if the
+// queue is crowded.
 func (l *Limit[Owner]) Take(size int, owner func() Owner) (p Place[Owner], ok bool) {
 	if !l.Crowded(size) {
 		return p, true

@@ -44,8 +44,8 @@ func (m *Machine) register(r *registration, v *machine.RegionView, safePoint uin
 	}
 }
 
-// check returns the first reason to refuse a feed. The protocol defines the order. It may give the feed a place
-// among those that start.
+// check returns the first reason to refuse a feed. The protocol defines the order. It may give the feed a
+// place among those that start.
 func (m *Machine) check(r *registration, v *machine.RegionView, safePoint uint64) error {
 	if err := v.CheckPeer(r.RegionID, 0, false); err != nil {
 		return err

@@ -68,8 +68,8 @@ const (
 	Answer
 )
 
-// NewExecutor returns an executor with a number of latches. maxWaiting is the limit (package fair) of the tasks
-// that wait for latches, and also of those that wait for transactions' locks and for timestamps.
+// NewExecutor returns an executor with a number of latches. maxWaiting is the limit (package fair) of the
+// tasks that wait for latches, and also of those that wait for transactions' locks and for timestamps.
 func NewExecutor(latches, maxWaiting int) *Executor {
 	limit := fair.Limit[string]{Max: maxWaiting}
 	return &Executor{

@@ -50,7 +50,8 @@ func TestMessagesThatEndAStream(t *testing.T) {
 	} {
 		stream, err := tikvpb.NewTikvClient(conn).BatchCommands(t.Context())
 		require.NoError(t, err)
-		require.NoError(t, stream.Send(&tikvpb.BatchCommandsRequest{Requests: requests, RequestIds: make([]uint64, len(requests))}))
+		ids := make([]uint64, len(requests))
+		require.NoError(t, stream.Send(&tikvpb.BatchCommandsRequest{Requests: requests, RequestIds: ids}))
 		_, err = stream.Recv()
 		require.ErrorContains(t, err, want)
 	}

@@ -32,8 +32,8 @@ type slowLog struct {
 	since time.Time
 }
 
-// slowLines is the number of slow requests that are logged in a second. Beyond it, each of slowClients still gets
-// its first line of a second, so that one client cannot hide the others.
+// slowLines is the number of slow requests that are logged in a second. Beyond it, each of slowClients still
+// gets its first line of a second, so that one client cannot hide the others.
 const slowLines, slowClients = 10, 20
 
 // WithSlowLog makes the server log requests that take at least the threshold of SetSlow. logTime returns the

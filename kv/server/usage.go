@@ -38,7 +38,8 @@ func countTasks(m *usage.Meter, now time.Time, a usage.Amount, tasks []*request.
 	}
 }
 
-// countWork adds the time of a read that still runs to the usage of its client. The store's own reads have none.
+// countWork adds the time of a read that still runs to the usage of its client. The store's own reads have
+// none.
 func (s *Server) countWork(ctx context.Context, req request.Request, work time.Duration) {
 	if by := s.access.clientOf(ctx); by != (usage.Client{}) {
 		s.usage.Add(time.Now(), by, usage.Amount{ReadTime: work}, commands.FirstKey(req), req.GetContext().GetApiVersion())

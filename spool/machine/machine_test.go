@@ -8,7 +8,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-var limits = Limits{BatchSize: 100, BatchRows: 3, Concurrency: 3, FirstPause: time.Second, LongestPause: 10 * time.Second}
+var limits = Limits{
+	BatchSize: 100, BatchRows: 3, Concurrency: 3, FirstPause: time.Second, LongestPause: 10 * time.Second,
+}
 
 // TestOrder ends batches in any way. The rows of a key must be sent in order, one at a time, and each row
 // until it is finished.

@@ -204,8 +204,8 @@ func (q *Queue) Purge() error {
 	return q.write(note{Purged: last})
 }
 
-// SetKeyspace records the keyspace of all further rows. It fails while rows wait for another keyspace, because
-// they would be written into the wrong one.
+// SetKeyspace records the keyspace of all further rows. It fails while rows wait for another keyspace,
+// because they would be written into the wrong one.
 func (q *Queue) SetKeyspace(name string) error {
 	q.noting.Lock()
 	defer q.noting.Unlock()

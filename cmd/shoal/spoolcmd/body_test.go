@@ -56,10 +56,12 @@ func TestRefusalsNameTheCause(t *testing.T) {
 		"the request is incomplete":                      {code: 400, body: cut},
 		"more than 65536 fields":                         {code: 400, query: "format=csv", body: strings.NewReader("key,value\n" + strings.Repeat(",", 1<<17))},
 		"more than 64 MiB": { // in the middle of a line
-			code: 413, body: iotest.OneByteReader(strings.NewReader(oneRow)), prepare: func(b *body) { b.read = largestBody - 9 },
+			code: 413, body: iotest.OneByteReader(strings.NewReader(oneRow)),
+			prepare: func(b *body) { b.read = largestBody - 9 },
 		},
 		"more than 64 MiB, and": { // before it is read
-			code: 413, body: iotest.ErrReader(io.ErrClosedPipe), prepare: func(b *body) { b.request.ContentLength = largestBody + 1 },
+			code: 413, body: iotest.ErrReader(io.ErrClosedPipe),
+			prepare: func(b *body) { b.request.ContentLength = largestBody + 1 },
 		},
 		"more than 500000 rows": {code: 413, body: strings.NewReader(oneRow), prepare: func(b *body) { b.rows = mostRows }},
 		"128 MiB of keys":       {code: 413, body: strings.NewReader(oneRow), prepare: func(b *body) { b.rowBytes = largestRows }},

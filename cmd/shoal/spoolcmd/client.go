@@ -191,8 +191,8 @@ With --wait, the command fails if rows were lost: as long as losers.ndjson has r
 
 func lostRows(s spool.Status) uint64 { return s.Kept - s.HandedOver - s.Waiting }
 
-// checkLosses returns an error for the losses that nobody has dealt with. The counts of a status never fall, so
-// losses before the command began count only while they are in the file of losers, or can never be there.
+// checkLosses returns an error for the losses that nobody has dealt with. The counts of a status never fall,
+// so losses before the command began count only while they are in the file of losers, or can never be there.
 func checkLosses(s spool.Status, before uint64) error {
 	switch lost, unreadable := lostRows(s), s.Lost[string(machine.Unreadable)]; {
 	case s.LosersFile != "":
