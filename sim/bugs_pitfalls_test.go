@@ -5,6 +5,11 @@ package sim
 var pitfallBugs = []bug{
 	// Elections and leadership.
 	{
+		name: "transfer-to-a-peer-that-is-down", pitfall: "R7", file: "kv/raftstore/machine/op_transfer.go",
+		old:    `	case !m.answers(p, q):`,
+		broken: `	case false:`,
+	},
+	{
 		name: "transfer-bounces-off-the-lease", pitfall: "R6", file: "raft/vote_hold.go",
 		old:    `parseTransferToken(m.Context); ok && r`,
 		broken: `parseTransferToken(m.Context); ok && m.Term == 0 && r`,

@@ -182,7 +182,7 @@ func (m *RaftMachine) handOver(p *peer, may func(*metapb.Peer) bool) {
 	var best *metapb.Peer
 	for i := range p.region.Peers {
 		q := p.region.Peers[(uint64(i)+p.term())%uint64(len(p.region.Peers))]
-		if m.answers(p, q) && p.checkTransferee(q.Id) == nil && (may == nil || may(q)) &&
+		if q.Id != p.id && m.checkTransferee(p, q.Id) == nil && (may == nil || may(q)) &&
 			(best == nil || progress[q.Id].Match > progress[best.Id].Match) {
 			best = q
 		}

@@ -11,9 +11,9 @@ import (
 // A transfer of the leadership needs no entry: raft sends the missing entries to the transferee, and requests
 // it to campaign at once.
 //
-// check    checkTransferee (R6, R7): the transferee is a voter and remains one, receives no snapshot, and
-//          lacks only a few entries. No change of peers is pending, because the transferee must apply it
-//          before it may campaign (R2). There is one transfer at a time.
+// check    checkTransferee (R6, R7): the transferee is a voter and remains one, answers, receives no
+//          snapshot, and lacks only a few entries. No change of peers is pending, because the transferee must
+//          apply it before it may campaign (R2). There is one transfer at a time.
 // propose  Raft's TransferLeader. Until it ends there is no lease, and proposals are rejected with the
 //          transferee as the leader to ask.
 // after    The transferee wins, or raft cancels the transfer: after an election timeout, or when a change
@@ -25,7 +25,7 @@ const maxTransferLag = 1024
 
 func (m *RaftMachine) transferLeader(p *peer, to *metapb.Peer, done func(error)) error {
 	if to.GetId() != p.id {
-		if err := p.checkTransferee(to.GetId()); err != nil {
+		if err := m.checkTransferee(p, to.GetId()); err != nil {
 			return err
 		}
 		p.node.TransferLeader(to.Id)
@@ -34,7 +34,7 @@ func (m *RaftMachine) transferLeader(p *peer, to *metapb.Peer, done func(error))
 	return nil
 }
 
-func (p *peer) checkTransferee(id uint64) error {
+func (m *RaftMachine) checkTransferee(p *peer, id uint64) error {
 	q := region.FindPeer(p.region, id)
 	pr, known := p.node.GetProgress()[id]
 	under := p.node.Raft.LeadTransferee()
@@ -46,6 +46,8 @@ func (p *peer) checkTransferee(id uint64) error {
 		return errors.Errorf("region %d: peer %d is a %s and cannot lead", p.regionID, id, roleName(q.Role))
 	case under != raft.None && under != id:
 		return errors.Errorf("region %d is already transferring its leadership to peer %d", p.regionID, under)
+	case !m.answers(p, q): // in a region with few writes, the log of a peer that is down looks complete
+		return errors.Errorf("region %d: peer %d has not answered for an election timeout and cannot lead", p.regionID, id)
 	case p.node.Raft.PendingConfIndex > p.applied.Index:
 		return &region.ChangingError{RegionID: p.regionID, Change: "change of peers", Index: p.node.Raft.PendingConfIndex}
 	case pr.Committed < p.node.Raft.PendingConfIndex:

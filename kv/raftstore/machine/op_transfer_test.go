@@ -19,6 +19,7 @@ func TestTransfereeMustBeReady(t *testing.T) {
 		spoil func(p *peer, pr *raft.Progress)
 	}{
 		{"", func(*peer, *raft.Progress) {}},
+		{"has not answered", func(p *peer, _ *raft.Progress) { p.ticks += uint64(testConfig(1).ElectionTicks) + 1 }},
 		{"receiving a snapshot", func(_ *peer, pr *raft.Progress) { pr.State = raft.ProgressSnapshot }},
 		{"disk does not answer", func(_ *peer, pr *raft.Progress) { pr.Stall = raft.StallApply }},
 		{"lacks", func(_ *peer, pr *raft.Progress) { pr.Match = logstore.InitIndex - 1 }},
