@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	stderrors "errors"
 	"runtime"
 	"sync"
 
@@ -11,7 +12,8 @@ import (
 
 // Apply replicates a command and returns its result. It can be called on any host, which passes the command
 // to the leader. While there is no leader, it waits until ctx ends. After an error, OutcomeOf returns whether
-// the command may still take effect. Commands of concurrent callers share log entries and syncs.
+// the command may still take effect. Commands of concurrent callers share log entries and syncs. The
+// caller may reuse the command's memory when Apply has returned.
 func (g *Group) Apply(ctx context.Context, command []byte, options ...Option) (Result, error) {
 	c, err := newCall(command, options)
 	if err != nil {
@@ -21,23 +23,27 @@ func (g *Group) Apply(ctx context.Context, command []byte, options ...Option) (R
 }
 
 func (g *Group) apply(ctx context.Context, c *call) (Result, error) {
+	// failed is the best outcome of a failure. It is Undetermined once a leader that has gone had the command.
+	failed := Rejected
 	for {
 		answer := g.propose(ctx, c)
 		if answer.Outcome == machine.Rejected && !c.local && canRetry(answer.Err) {
-			to := place{g.region.Load(), g.leaderElsewhere()}
-			if !g.hasReplica() {
-				to = g.locate(ctx)
-			}
-			if to.Leader != "" {
+			if to := g.findLeader(ctx); to.Leader != "" {
 				answer = g.forward(ctx, to, c)
 			}
 		}
 		r, err, retry := resultOf(&answer)
+		if answer.Outcome == machine.Undetermined && c.Kind == machine.Once && stderrors.Is(answer.Err, errLeaderGone) {
+			failed, retry = Undetermined, true
+		}
 		if !retry || c.local {
+			if failed == Undetermined && OutcomeOf(err) == Rejected {
+				err = &Error{Undetermined, stderrors.Unwrap(err)}
+			}
 			return r, err
 		}
 		if err := g.pause(ctx); err != nil {
-			return Result{}, &Error{Rejected, err}
+			return Result{}, &Error{failed, err}
 		}
 	}
 }
@@ -56,7 +62,7 @@ func resultOf(answer *machine.Answer) (r Result, err error, retry bool) {
 
 // Go proposes a command and does not wait. It works only on the leader's host, and rejects the command with
 // ErrNoLeader elsewhere. done is called exactly once, perhaps before Go returns. It must be short, and must
-// not wait for the group. But it may call Go.
+// not wait for the group. But it may call Go. The caller may reuse the command's memory when Go has returned.
 //
 // Nothing is sent again. So the commands that one goroutine passes to Go are applied in this order, except
 // for those that are rejected.
@@ -205,8 +211,8 @@ func (g *Group) admit(ctx context.Context, c *call, done func(machine.Answer)) (
 	if err := ctx.Err(); err != nil {
 		return false, err
 	}
-	if g.over() {
-		return false, g.cause()
+	if err := g.Err(); err != nil {
+		return false, err
 	}
 	id := g.region.Load()
 	if id == 0 {
@@ -224,7 +230,7 @@ func (g *Group) admit(ctx context.Context, c *call, done func(machine.Answer)) (
 	if err != nil {
 		return false, err
 	}
-	if c.Kind == machine.Upload {
+	if !c.Kind.Ordered() {
 		machine.Propose(g.h.store, v, machine.Position{Term: v.Term}, 0, []machine.Command{c.Command}, func(err error) {
 			done(machine.AnswerOf(err))
 		})

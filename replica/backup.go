@@ -1,10 +1,11 @@
 package replica
 
 import (
-	"bufio"
+	"cmp"
 	"context"
 	stderrors "errors"
 	"io"
+	"time"
 
 	"github.com/pingcap/errors"
 
@@ -12,63 +13,166 @@ import (
 )
 
 // Snapshot writes the state of this host to w, in the form of StateMachine.Snapshot, when it is as recent as
-// c demands. The group continues meanwhile. The Status describes the state that was written.
+// c demands. The group continues meanwhile. The Status describes the state that was written. When ctx ends,
+// the next write fails.
 func (g *Group) Snapshot(ctx context.Context, c Consistency, w io.Writer) (Status, error) {
-	var write func(io.Writer) error
-	var failed error
-	s, err := g.Read(ctx, c, func() { write, failed = g.machine.Snapshot() })
+	write, s, err := g.freeze(ctx, c)
 	if err == nil {
-		err = failed
-	}
-	if err == nil {
-		err = write(w)
+		to := &checkedWriter{ctx: ctx, to: w}
+		if err = write(to); err == nil {
+			err = to.err
+		}
 	}
 	return s, errors.Annotate(err, "the snapshot was not written")
 }
 
-// uploadSize is the size of the parts in which Restore sends a state.
-const uploadSize = 1 << 20
+func (g *Group) freeze(ctx context.Context, c Consistency) (func(io.Writer) error, Status, error) {
+	c, err := g.enterAt(ctx, c)
+	if err != nil {
+		return nil, Status{}, err
+	}
+	s := g.Status()
+	s.Consistency = c
+	var write func(io.Writer) error
+	err = g.delegate(ctx, func() error {
+		return g.guard(func() (err error) {
+			write, err = g.machine.Snapshot()
+			return err
+		})
+	})
+	if err != nil {
+		return nil, s, err
+	}
+	return write, s, nil
+}
+
+// delegate passes the caller's turn to a goroutine that calls f. So the caller can return when ctx ends,
+// although the state machine hangs.
+func (g *Group) delegate(ctx context.Context, f func() error) error {
+	done := make(chan error, 1)
+	g.running.Go(func() {
+		defer g.leave()
+		done <- f()
+	})
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-g.ended:
+		return g.cause()
+	}
+}
+
+// checkedWriter fails when its context has ended. It keeps the first error, which a state machine may ignore.
+type checkedWriter struct {
+	ctx context.Context
+	to  io.Writer
+	err error
+}
+
+func (w *checkedWriter) Write(p []byte) (n int, _ error) {
+	if w.err == nil {
+		w.err = w.ctx.Err()
+	}
+	if w.err == nil {
+		n, w.err = w.to.Write(p)
+	}
+	return n, w.err
+}
+
+const (
+	// uploadSize is the size of the parts in which Restore sends a state.
+	uploadSize = 1 << 20
+	// discardTime limits the attempts to delete the parts of a Restore that has failed.
+	discardTime = 5 * time.Second
+)
 
 // Restore replaces the state on all members by one that Snapshot has written, or that has the same form. Like
-// a command, this happens between two others. After an error, OutcomeOf returns whether it may still take
-// effect.
+// a command, this happens between two others, but it has no Index. After an error, OutcomeOf returns whether
+// it may still take effect.
+//
+// The state machine of this host restores r first as a trial, and then its former state again. So if r fails,
+// or the state machine refuses it, Restore is rejected and changes nothing. This host applies no commands
+// during the trial.
 func (g *Group) Restore(ctx context.Context, r io.Reader) error {
-	_, term, err := g.leaderTerm(ctx)
+	term, err := g.leaderTerm(ctx)
 	if err != nil {
 		return &Error{Rejected, err}
 	}
-	upload, size, in := newNumber(), uint64(0), bufio.NewReader(r)
-	for part := uint64(0); ; part++ {
-		data := make([]byte, uploadSize)
-		n, err := io.ReadFull(in, data)
-		if n > 0 {
-			one := machine.Command{Kind: machine.Upload, Numbers: [3]uint64{upload, part}, Data: data[:n]}
-			if _, err := g.apply(ctx, &call{Command: one, term: term}); err != nil {
-				return &Error{Rejected, errors.Annotate(err, "the state was not uploaded")}
-			}
-			size += uint64(n)
-		}
-		if stderrors.Is(err, io.EOF) || stderrors.Is(err, io.ErrUnexpectedEOF) {
-			break
-		}
-		if err != nil {
-			return &Error{Rejected, err}
-		}
+	if outcome, err := machine.Replace(sender{g, ctx}, r, term, newNumber(), uploadSize); err != nil {
+		return &Error{Outcome(outcome), err}
 	}
-	c := call{Command: machine.Command{Kind: machine.Restore, Numbers: [3]uint64{term, upload, size}}, term: term}
-	_, err = g.apply(ctx, &c)
-	return err
+	return nil
 }
 
-// leaderTerm waits for a leader, and returns its address and term.
-func (g *Group) leaderTerm(ctx context.Context) (addr string, term uint64, err error) {
+// sender implements machine.Sender for a call of Restore.
+type sender struct {
+	g   *Group
+	ctx context.Context
+}
+
+func (s sender) Send(c *machine.Command, term uint64) (machine.Outcome, error) {
+	_, err := s.g.apply(s.ctx, &call{Command: *c, term: term})
+	if failed := new(Error); stderrors.As(err, &failed) {
+		return machine.Outcome(failed.Outcome), failed.Err
+	}
+	return machine.Outcome(OutcomeOf(err)), err
+}
+
+func (s sender) Try(c *machine.Command) error {
+	g, restore := s.g, *c
+	if _, err := g.enterAt(s.ctx, Linearizable); err != nil {
+		return err
+	}
+	return g.delegate(s.ctx, func() error {
+		a := g.applier.Load()
+		refusal := g.guard(func() error { return a.Try(g.h.data, &restore) })
+		if g.over() {
+			return g.cause()
+		}
+		err := g.guard(func() error { return a.Prepare(g.h.data) })
+		if g.judge(a, err); err != nil {
+			g.wakeUp() // for the next attempt
+			return cmp.Or(refusal, g.Err())
+		}
+		return refusal
+	})
+}
+
+// Discard continues when the caller's context has ended.
+func (s sender) Discard(c *machine.Command) {
+	if !s.g.queue.enter() {
+		return
+	}
+	done := make(chan struct{})
+	go func() {
+		defer s.g.queue.users.Done()
+		defer close(done)
+		ctx, cancel := context.WithTimeout(context.Background(), discardTime)
+		defer cancel()
+		_, _ = s.g.apply(ctx, &call{Command: *c}) // otherwise the first snapshot of a later term deletes the parts
+	}()
+	select {
+	case <-done:
+	case <-s.ctx.Done():
+	}
+}
+
+// leaderTerm waits for a leader, and returns its term.
+func (g *Group) leaderTerm(ctx context.Context) (term uint64, err error) {
 	for s := range g.Watch(ctx) {
-		if s.Leader.Addr != "" {
-			return s.Leader.Addr, s.Term, nil
+		switch {
+		case s.Err != nil:
+			return 0, s.Err
+		case g.isOut():
+			return 0, ErrRemoved
+		case s.Leader.Addr != "":
+			return s.Term, nil
 		}
 	}
 	if ctx.Err() != nil {
-		return "", 0, noLeader(ctx)
+		return 0, noLeader(ctx)
 	}
-	return "", 0, g.cause()
+	return 0, g.cause()
 }

@@ -32,8 +32,8 @@ func hasHost(members []contact, number uint64) bool {
 }
 
 // book has the addresses of other hosts, by their numbers. The data of a group contain the addresses that its
-// members had first. The book has those that are needed before a replica has its data, and the new ones of
-// hosts that have moved.
+// members had first. The book has those that are needed before a replica has its data or after its removal,
+// and the new ones of hosts that have moved.
 type book struct {
 	data  engine.Engine
 	mu    sync.Mutex // guards changes
@@ -112,6 +112,20 @@ func (b *book) learn(hosts []contact) error {
 	return nil
 }
 
+// keep stores an address from a group's data, unless the book has one. It does not wait for the disk.
+func (b *book) keep(number uint64, addr string) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	key := bookKey(addressPrefix, number)
+	if stored, err := local(b.data, key); err != nil || stored != nil {
+		return err
+	}
+	batch := b.data.NewBatch()
+	defer func() { _ = batch.Close() }()
+	batch.Put(engine.Local, key, []byte(addr))
+	return batch.Commit(false)
+}
+
 func (b *book) find(number uint64) (contact, bool) {
 	c, _ := b.known.Load(number)
 	found, ok := c.(contact)
@@ -156,7 +170,7 @@ type resolver struct{ h *Host }
 
 func (r resolver) Address(_ context.Context, number uint64) (string, error) {
 	if addr := r.h.address(number); addr != "" {
-		return addr, nil
+		return addr, r.h.book.keep(number, addr)
 	}
 	return "", errors.Errorf("the address of host %d is not known", number)
 }

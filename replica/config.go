@@ -62,6 +62,10 @@ type Settings struct {
 	// KeepBytes limits the log that is kept for a member that is behind (72 MiB). It receives a snapshot if it
 	// needs more.
 	KeepBytes uint64
+	// HangTimeout is the time without progress after which a state machine hangs (3 s). Then the commands that
+	// wait for it end as Undetermined, and another member leads. Progress is the end of a call, or a read from
+	// the reader of Restore.
+	HangTimeout time.Duration
 }
 
 // Network makes connections between hosts.
@@ -74,7 +78,12 @@ func (s *Settings) fill() {
 	s.SnapshotBytes = cmp.Or(s.SnapshotBytes, 4<<20)
 	s.MaxWaitingBytes = cmp.Or(s.MaxWaitingBytes, 64<<20)
 	s.KeepBytes = cmp.Or(s.KeepBytes, uint64(config.Default().Raftstore.RaftLogGcSizeLimit))
+	if s.HangTimeout <= 0 {
+		s.HangTimeout = 3 * time.Second
+	}
 }
+
+func (c *Config) electionTimeout() time.Duration { return cmp.Or(c.ElectionTimeout, time.Second) }
 
 // ticks is the number of raft's ticks in an election timeout.
 const ticks = 10

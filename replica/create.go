@@ -32,7 +32,7 @@ import (
 // the first one.
 //
 // A directory that was wiped has another number. So it is no member, and cannot take part in the group with
-// the votes forgotten.
+// the votes forgotten. former.go keeps a former member from founding the group a second time.
 
 // creation is a group that a call of Create on this host waits for.
 type creation struct {
@@ -224,6 +224,9 @@ func (h *Host) found(ctx context.Context, group uint64, c *creation) ([]contact,
 	g := h.Group(group)
 	if g.hasReplica() {
 		return g.presentMembers()
+	}
+	if err := h.checkNotRemoved(ctx, group); err != nil {
+		return nil, err
 	}
 	var known []contact
 	for {

@@ -27,12 +27,8 @@ func (g *Group) Delete(ctx context.Context) error {
 	for {
 		err := g.deleteHere(ctx)
 		if stderrors.Is(err, ErrNoLeader) {
-			to := place{g.region.Load(), g.leaderElsewhere()}
-			if !g.hasReplica() {
-				to = g.locate(ctx)
-			}
-			if to.Leader != "" {
-				err = g.h.deleteAt(ctx, to)
+			if to := g.findLeader(ctx); to.Leader != "" {
+				err = g.deleteAt(ctx, to)
 			}
 		}
 		if !stderrors.Is(err, ErrNoLeader) {
@@ -45,15 +41,17 @@ func (g *Group) Delete(ctx context.Context) error {
 }
 
 // deleteAt asks another host to delete a group that it leads.
-func (h *Host) deleteAt(ctx context.Context, to place) error {
+func (g *Group) deleteAt(ctx context.Context, to place) error {
+	asked, release := g.whileLeads(ctx, to.Leader)
+	defer release()
 	var done struct{}
-	err := h.ask(ctx, to.Leader, deleteMethod, deleteRequest{to.Region}, &done)
+	err := g.h.ask(asked, to.Leader, deleteMethod, deleteRequest{to.Region}, &done)
 	switch {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
 		return ctx.Err()
-	case status.Code(err) == codes.Unavailable:
+	case status.Code(err) == codes.Unavailable || asked.Err() != nil:
 		return ErrNoLeader
 	}
 	return errors.Errorf("the leader at %s has not deleted the group: %s", to.Leader, status.Convert(err).Message())
@@ -152,13 +150,16 @@ func (h *Host) answerDestroy(ctx context.Context, body []byte) ([]byte, error) {
 	}
 	g := h.groupOf(in.Region)
 	if g == nil {
-		return []byte("{}"), nil
+		return []byte("{}"), h.noteDeleted(in.Region)
 	}
 	for v := g.view(); v != nil && !v.Gone; v = g.view() {
 		h.store.Deliver([]*raft_serverpb.RaftMessage{in.message(v)})
 		if err := g.pause(ctx); err != nil {
 			return nil, err
 		}
+	}
+	if err := h.noteDeleted(in.Region); err != nil {
+		return nil, err
 	}
 	g.end(ErrDeleted) // without the lock, because it calls the user's functions
 	h.mu.Lock()

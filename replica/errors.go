@@ -50,11 +50,15 @@ var (
 	// later command since. The outcome is Undetermined, because an earlier attempt may have been applied.
 	ErrClientExpired = errors.New("the client of this command has expired, or has sent a later command")
 	// ErrConfigChanged: the members have changed since the Status.Config that the caller knows.
-	ErrConfigChanged = errors.New("the members of the group have changed")
+	ErrConfigChanged = machine.ErrConfigChanged
 	// ErrDeleted: the group was deleted. Another one may have its number now; see Host.Group.
 	ErrDeleted = errors.New("the group was deleted")
 	// ErrClosed: the group was closed on this host.
 	ErrClosed = errors.New("the group is closed on this host")
+	// ErrStopped: the replica on this host has stopped; see Group.Err. The other members continue.
+	ErrStopped = errors.New("the replica on this host has stopped")
+	// ErrRemoved: this host was removed from the group, and the call needs a member.
+	ErrRemoved = errors.New("this host was removed from the group")
 )
 
 var errNoNumber = errors.New("replica.Once needs a number from 1 for each command")

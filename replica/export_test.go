@@ -11,6 +11,24 @@ import (
 // Asleep reports whether the replica on this host hibernates.
 func (g *Group) Asleep() bool { return g.view().Asleep }
 
+// Removed reports whether the replica on this host was removed.
+func (g *Group) Removed() bool { return g.removed.Load() }
+
+// Stored returns the bytes in the data of all groups, and in the host's own keys.
+func (h *Host) Stored(t *testing.T) (n int) {
+	snap := h.data.NewSnapshot()
+	defer func() { require.NoError(t, snap.Close()) }()
+	for _, cf := range []engine.CF{engine.Default, engine.Local} {
+		it, err := snap.NewIterator(cf, engine.IterOptions{})
+		require.NoError(t, err)
+		for ok := it.SeekGE(nil); ok; ok = it.Next() {
+			n += it.ValueLen()
+		}
+		require.NoError(t, it.Close())
+	}
+	return n
+}
+
 // Used returns the number of keys in the data of all groups, and the bytes in their logs.
 func (h *Host) Used(t *testing.T) (n uint64) {
 	snap := h.data.NewSnapshot()

@@ -1,14 +1,12 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"time"
 
-	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/kv/engine"
-	raftmachine "github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/replica/machine"
 )
@@ -53,183 +51,158 @@ func (g *Group) noteObserved(o *apply.Observed) {
 	}
 }
 
-// follow applies committed commands until the group ends.
+// The pause before another attempt to restore a state begins with the first value, and doubles up to the
+// second one.
+const (
+	firstRestorePause = 100 * time.Millisecond
+	lastRestorePause  = 10 * time.Second
+)
+
+// follow applies committed commands until the group ends. No other goroutine applies commands: a reader's
+// might recover from a panic of Apply, and the replica would continue with half a command.
 func (g *Group) follow(region uint64) {
-	g.machine = g.h.cfg.New(g.number)
-	if g.machine == nil {
-		g.fail(errNoMachine)
-		g.turn <- struct{}{}
-		return
-	}
-	g.applier = machine.NewApplier(region, g.machine)
-	g.turn <- struct{}{}
-	for {
+	g.create(region)
+	for pause := firstRestorePause; ; {
 		select {
 		case <-g.wake:
 		case <-g.ended:
 			return
 		}
-		for more := true; more; {
-			if g.enter(context.Background()) != nil {
-				return
-			}
-			var err error
-			more, err = g.advance()
-			g.leave()
-			if err != nil {
-				g.fail(err)
-				return
-			}
+		if g.catchUp() {
+			pause = firstRestorePause
+			continue
 		}
+		select {
+		case <-time.After(pause):
+		case <-g.ended:
+			return
+		}
+		pause = min(2*pause, lastRestorePause)
+		g.wakeUp()
 	}
 }
 
-// enter waits for the turn to use the state machine. It fails when ctx or the group ends.
-func (g *Group) enter(ctx context.Context) error {
+// create creates the state machine, and gives up the first turn.
+func (g *Group) create(region uint64) {
+	defer g.leave()
+	_ = g.guard(func() error {
+		if g.machine = g.h.cfg.New(g.number); g.machine == nil {
+			g.fail(errNoMachine)
+			return nil
+		}
+		g.applier.Store(machine.NewApplier(region, g.machine))
+		return nil
+	})
+}
+
+// catchUp applies all commands, in several turns. It reports whether the replica still works.
+func (g *Group) catchUp() bool {
+	for more := true; more; {
+		if g.enter(context.Background(), nil) != nil {
+			return false
+		}
+		var err error
+		if more, err = g.advance(); err != nil {
+			return false
+		}
+	}
+	return true
+}
+
+// enter waits for the turn to use the state machine. It fails when ctx or the group ends, or when the replica
+// stops if stopped is from Done.
+func (g *Group) enter(ctx context.Context, stopped <-chan struct{}) error {
 	select {
 	case <-g.turn:
 	case <-ctx.Done():
 		return ctx.Err()
+	case <-stopped:
+		return cmp.Or(g.Err(), ErrStopped)
 	case <-g.ended:
 		return g.cause()
 	}
-	if g.over() { // the state may be incomplete, and the engine closed
-		g.leave()
-		return g.cause()
+	g.turns.Add(1)
+	err := g.cause() // the engine may be closed
+	if stopped != nil {
+		err = g.Err() // the state may be incomplete
 	}
-	return nil
+	if err != nil {
+		g.leave()
+	}
+	return err
 }
 
 func (g *Group) leave() { g.turn <- struct{}{} }
 
-// advance applies the next commands. The caller has the turn.
+// advance applies the next commands, and answers their callers. It ends the caller's turn.
 func (g *Group) advance() (more bool, err error) {
+	defer g.leave()
+	defer g.moved.notify()
+	a := g.applier.Load()
+	var progress machine.Progress
+	err = g.guard(func() (err error) {
+		progress, err = g.applyNext(a)
+		return err
+	})
+	g.behind = progress.More || err != nil
+	g.applied.Store(a.Index())
+	if progress.Index != 0 {
+		g.logApplied.Store(progress.Index)
+	}
+	g.mu.Lock()
+	g.calls.Advanced(&progress)
+	g.mu.Unlock()
+	if g.judge(a, err); err == nil {
+		g.trim(a)
+	}
+	return progress.More, err
+}
+
+func (g *Group) applyNext(a *machine.Applier) (machine.Progress, error) {
+	if err := a.Prepare(g.h.data); err != nil {
+		return machine.Progress{}, err
+	}
 	g.feedMu.Lock()
 	writes, index, complete := g.feed.Take()
 	observed := g.feed.Observed()
 	g.feedMu.Unlock()
 	if complete && !g.behind {
-		g.working.Store(g.applier)
-		progress, err := g.applier.Follow(writes, index)
-		g.behind = progress.More
-		return g.advanced(&progress, err)
+		return a.Follow(writes, index)
 	}
-	if !observed { // if the replica does not exist yet, the next commands lead here again
-		g.h.store.Observe(g.region.Load(), apply.Observe{Observer: 1})
+	if !observed && !g.removed.Load() { // a refusal leads here again
+		g.observe()
 	}
 	snap := g.h.data.NewSnapshot()
 	defer func() { _ = snap.Close() }()
-	g.behind, err = g.advanceTo(snap)
-	return g.behind, err
+	return a.Advance(snap, sliceBytes)
 }
 
-func (g *Group) advanceTo(snap engine.Snapshot) (more bool, err error) {
-	g.working.Store(g.applier)
-	progress, err := g.applier.Advance(snap, sliceBytes)
-	return g.advanced(&progress, err)
-}
+// observe asks the apply worker for the group's writes. It also makes the worker call noteApplied.
+func (g *Group) observe() { g.h.store.Observe(g.region.Load(), apply.Observe{Observer: 1}) }
 
-// advanced answers the callers of the commands that were applied, and begins a snapshot if one is due.
-func (g *Group) advanced(progress *machine.Progress, err error) (more bool, _ error) {
-	g.working.Store(nil)
-	g.applied.Store(g.applier.Index())
-	if progress.Index != 0 {
-		g.logApplied.Store(progress.Index)
-	}
-	g.mu.Lock()
-	g.calls.Advanced(progress)
-	g.mu.Unlock()
-	if err != nil {
-		return false, err
-	}
-	image, err := g.trimmer.Begin(g.applier, g.h.number, g.h.settings.Load().SnapshotBytes)
-	if err != nil {
-		g.h.logger.Error("the state machine has no snapshot", zap.Uint64("group", g.number), zap.Error(err))
-	}
+// trim begins a snapshot if one is due. The caller has the turn.
+func (g *Group) trim(a *machine.Applier) {
+	var image *machine.Image
+	g.noteSnapshot(g.guard(func() (err error) {
+		image, err = g.trimmer.Begin(a, g.h.number, g.h.settings.Load().SnapshotBytes)
+		return err
+	}))
 	if image != nil {
-		g.running.Go(func() {
-			if err := g.trimmer.Write(image, g.h.data); err != nil {
-				g.h.logger.Error("a snapshot of the state machine failed", zap.Uint64("group", g.number), zap.Error(err))
-			}
-		})
-	}
-	return progress.More, nil
-}
-
-// fail ends the replica after an error of the state machine or its data. Another host must lead from now on,
-// because this one cannot answer.
-func (g *Group) fail(err error) {
-	g.h.logger.Error("a replica stops", zap.Uint64("group", g.number), zap.Error(err))
-	g.end(errors.Annotate(err, "the replica on this host has stopped"))
-}
-
-const (
-	// superviseEvery is how often the host looks for leaders whose state machine hangs or has failed.
-	superviseEvery = time.Second
-	// hangTimes is how often it must find the state machine at the same command.
-	hangTimes = 3
-)
-
-// supervise hands over the leadership of groups whose commands this host cannot apply.
-func (h *Host) supervise() {
-	tick := time.NewTicker(superviseEvery)
-	defer tick.Stop()
-	found := make(map[*Group]progress)
-	for {
-		select {
-		case <-tick.C:
-		case <-h.ended:
-			return
-		}
-		for _, g := range h.sorted() {
-			stuck := g.hangs(found)
-			g.stuck.Store(stuck)
-			if stuck {
-				g.mu.Lock()
-				g.calls.Abandon(errHangs)
-				g.mu.Unlock()
-			}
-			if stuck || g.over() {
-				g.giveUpLead()
-			}
-		}
+		g.write(image)
 	}
 }
 
-var errHangs = errors.New("the leader's state machine makes no progress")
-
-// progress is the command at which a state machine works, and how often it was found there.
-type progress struct {
-	command uint64
-	times   int
+// write writes a snapshot while commands go on.
+func (g *Group) write(image *machine.Image) {
+	g.running.Go(func() {
+		g.noteSnapshot(g.guard(func() error { return g.trimmer.Write(image, g.h.data) }))
+		g.observe()
+	})
 }
 
-func (g *Group) hangs(found map[*Group]progress) bool {
-	a := g.working.Load()
-	if a == nil {
-		delete(found, g)
-		return false
-	}
-	now := progress{a.Begun(), 1}
-	if before := found[g]; before.command == now.command {
-		now.times += before.times
-	}
-	found[g] = now
-	if now.times == hangTimes {
-		g.h.logger.Warn("the state machine makes no progress", zap.Uint64("group", g.number), zap.Uint64("command", now.command))
-	}
-	return now.times >= hangTimes
-}
-
-// giveUpLead asks another voter to lead, if this host leads.
-func (g *Group) giveUpLead() {
-	v := g.view()
-	if v == nil || !v.IsLeader {
-		return
-	}
-	for _, p := range v.Region.Peers {
-		if p.Id != v.PeerID && roleOf(v.Region, p.StoreId) == Voter {
-			g.h.store.Admin(&raftmachine.AdminRequest{RegionID: v.Region.Id, Op: raftmachine.TransferLeader{To: p}})
-		}
+func (g *Group) noteSnapshot(err error) {
+	if err != nil && !g.over() {
+		g.h.logger.Error("a snapshot of the state machine has failed, so the replica keeps its commands",
+			zap.Uint64("group", g.number), zap.Error(err))
 	}
 }

@@ -21,10 +21,10 @@ type Group struct {
 	// region is the ID of the group's region, or 0 before this host has a replica. trimmer does not change after
 	// it is set.
 	region atomic.Uint64
-	// removed is set while this host is no member any more.
-	removed atomic.Bool
-	applier *machine.Applier
-	trimmer *machine.Trimmer
+	// removed is set while this host is no member any more, and dismissed until it is invited again.
+	removed, dismissed atomic.Bool
+	applier            atomic.Pointer[machine.Applier] // nil until Config.New has returned
+	trimmer            *machine.Trimmer
 
 	queue queue
 	mu    sync.Mutex // guards calls and failure; held briefly
@@ -32,6 +32,8 @@ type Group struct {
 	// failure is set before ended is closed.
 	failure error
 	ended   chan struct{}
+	// health is whether the replica works. It changes under mu.
+	health atomic.Pointer[health]
 	// waiting is the size of the commands in queue and calls.
 	waiting atomic.Int64
 
@@ -43,16 +45,18 @@ type Group struct {
 	// turn contains a value while no goroutine uses applier and the state machine. Unlike a mutex, a caller can
 	// stop waiting for it.
 	turn    chan struct{}
+	turns   atomic.Uint64 // how often it was taken
 	machine StateMachine
 	applied atomic.Uint64
+	// moved informs the reads that wait for commands.
+	moved signal
 	// logApplied is the index of the raft log up to which the state machine has all commands.
 	logApplied atomic.Uint64
-	// working is the applier while it applies commands.
-	working atomic.Pointer[machine.Applier]
-	// stuck is set while the state machine hangs. Then the group must have another leader.
-	stuck   atomic.Bool
-	wake    chan struct{}
-	running sync.WaitGroup
+	// stuck is set while the state machine hangs. Then the group must have another leader. yielding is set while
+	// a goroutine looks for one.
+	stuck, yielding atomic.Bool
+	wake            chan struct{}
+	running         sync.WaitGroup
 
 	// changes informs those who wait for another leader, term or member.
 	changes signal
@@ -67,9 +71,11 @@ type Group struct {
 const retryPause = 20 * time.Millisecond
 
 func newGroup(h *Host, number uint64) *Group {
-	return &Group{
+	g := &Group{
 		h: h, number: number, ended: make(chan struct{}), turn: make(chan struct{}, 1), wake: make(chan struct{}, 1),
 	}
+	g.health.Store(&health{done: make(chan struct{})})
+	return g
 }
 
 // Number returns the number under which the group was created. It is 1 after Open.
@@ -96,6 +102,9 @@ func (g *Group) begin(region uint64) {
 
 // hasReplica reports whether this host has the group's data.
 func (g *Group) hasReplica() bool { return g.region.Load() != 0 && !g.removed.Load() }
+
+// isOut reports whether this host was removed, and no member has begun to add it again.
+func (g *Group) isOut() bool { return g.removed.Load() && g.dismissed.Load() && !g.over() }
 
 // view returns what the raftstore has published about the group, or nil.
 func (g *Group) view() *raftmachine.RegionView {
@@ -125,6 +134,8 @@ func (g *Group) noteView(v *raftmachine.RegionView) {
 	g.seen = v
 	if v.Gone {
 		g.removed.Store(true)
+		g.dismissed.Store(true)
+		g.moved.notify()
 	}
 	g.changes.notify()
 }
@@ -156,6 +167,7 @@ func (g *Group) leaderElsewhere() string {
 func (g *Group) Status() Status {
 	s := Status{
 		Self: Member{g.h.cfg.Addr, Gone}, Applied: g.applied.Load(), LastContact: math.MaxInt64, Consistency: Stale,
+		Err: g.Err(),
 	}
 	v := g.view()
 	if v == nil {
@@ -192,8 +204,11 @@ func (g *Group) end(cause error) {
 	defer g.mu.Unlock()
 	if g.failure == nil {
 		g.failure = cause
+		g.setHealthLocked(cause)
 		close(g.ended)
-		g.calls.Abandon(cause)
+	}
+	if a := g.applier.Load(); a != nil {
+		a.Interrupt()
 	}
 }
 

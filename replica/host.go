@@ -72,7 +72,9 @@ type Host struct {
 	alive sync.Map
 	// running are the goroutines that end with the host.
 	running sync.WaitGroup
-	ended   chan struct{}
+	// ctx ends with the host.
+	ctx    context.Context
+	cancel context.CancelFunc
 
 	// regions has the groups with a replica on this host, by the region's ID.
 	regions sync.Map
@@ -108,9 +110,10 @@ func start(c Config, only uint64) (_ *Host, err error) {
 		return nil, err
 	}
 	h := &Host{
-		cfg: c, only: only, logger: logger, clock: raftstore.Boottime, ended: make(chan struct{}),
+		cfg: c, only: only, logger: logger, clock: raftstore.Boottime,
 		groups: make(map[uint64]*Group), conns: make(map[string]*grpc.ClientConn), pending: make(map[uint64]*creation),
 	}
+	h.ctx, h.cancel = context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {
 			_ = h.Close()
@@ -144,6 +147,7 @@ func start(c Config, only uint64) (_ *Host, err error) {
 		return nil, err
 	}
 	h.running.Go(h.supervise)
+	h.running.Go(h.claimAddresses)
 	if h.moves > 0 {
 		h.running.Go(h.announce)
 	}
@@ -306,11 +310,9 @@ func (h *Host) conn(addr string) (*grpc.ClientConn, error) {
 // end makes all calls of all groups return, now and later.
 func (h *Host) end(cause error) {
 	h.mu.Lock()
-	if !h.closed {
-		h.closed = true
-		close(h.ended)
-	}
+	h.closed = true
 	h.mu.Unlock()
+	h.cancel()
 	for _, g := range h.sorted() { // later ones end when they are created
 		g.end(cause)
 	}
@@ -347,7 +349,9 @@ func (h *Host) stopServing() {
 }
 
 // Close hands over the host's leaderships, answers all calls that wait, and stops the host. It returns when
-// no state machine is in use any more.
+// no state machine is in use any more: the writer of a snapshot and the reader of a restore fail from now on.
+// If a call of a state machine has not returned after twice Settings.HangTimeout, Close returns an error.
+// Then the directory stays in use until that call returns.
 func (h *Host) Close() error {
 	h.closeOnce.Do(func() {
 		if h.store != nil {
@@ -368,13 +372,32 @@ func (h *Host) Close() error {
 		if h.store != nil {
 			h.store.Close()
 		}
+		h.closing = h.closeWhenIdle()
+	})
+	return h.closing
+}
+
+// closeWhenIdle closes the disk when no goroutine uses it any more.
+func (h *Host) closeWhenIdle() error {
+	idle, closed := make(chan struct{}), make(chan error, 1)
+	var awaited atomic.Uint64
+	go func() {
 		for _, g := range h.sorted() {
+			awaited.Store(g.number)
 			g.stop()
 		}
 		h.running.Wait()
-		h.closing = h.closeDisk()
-	})
-	return h.closing
+		close(idle)
+		closed <- h.closeDisk()
+	}()
+	limit := max(2*h.settings.Load().HangTimeout, leaveTime)
+	select {
+	case <-idle:
+		return <-closed
+	case <-time.After(limit):
+		return errors.Errorf("the state machine of group %d has not returned for %v: the host has stopped, but its "+
+			"directory is in use until then", awaited.Load(), limit)
+	}
 }
 
 func (h *Host) closeDisk() (first error) {

@@ -26,7 +26,7 @@ type node struct {
 
 // hanging is a list whose command "hang" blocks.
 type hanging struct {
-	*list
+	replica.StateMachine
 	n *node
 }
 
@@ -34,14 +34,14 @@ func (h hanging) Apply(e replica.Entry) []byte {
 	if string(e.Command) == "hang" {
 		<-h.n.hang
 	}
-	return h.list.Apply(e)
+	return h.StateMachine.Apply(e)
 }
 
 func (n *node) create(group uint64) replica.StateMachine {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.lists[group] = new(list)
-	return replica.JSON(&hanging{n.lists[group], n})
+	return hanging{replica.JSON(n.lists[group]), n}
 }
 
 // read returns the group's list on this host.

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"slices"
 	"time"
@@ -15,7 +16,8 @@ const (
 )
 
 // Watch yields the status now, and again after each change of leader, term or members, or of those that are
-// down. A slow loop skips states, but never the last one. The sequence ends with ctx or with the group.
+// down, and when the replica stops or continues. A slow loop skips states, but never the last one. The
+// sequence ends with ctx or with the group.
 func (g *Group) Watch(ctx context.Context) iter.Seq[Status] {
 	return func(yield func(Status) bool) {
 		last := g.Status()
@@ -32,11 +34,17 @@ func (g *Group) Watch(ctx context.Context) iter.Seq[Status] {
 			case <-ctx.Done():
 				return
 			case <-g.ended:
+				if last.Err == nil && errors.Is(g.cause(), ErrStopped) {
+					yield(g.Status())
+				}
 				return
 			}
 			now := g.Status()
+			if now.Err != nil && !errors.Is(now.Err, ErrStopped) {
+				return // the group was closed or deleted
+			}
 			if now.Term == last.Term && now.Leader == last.Leader && slices.Equal(now.Members, last.Members) &&
-				slices.Equal(now.Down, last.Down) {
+				slices.Equal(now.Down, last.Down) && (now.Err == nil) == (last.Err == nil) {
 				continue
 			}
 			if last = now; !yield(now) {
@@ -56,7 +64,7 @@ func (g *Group) Watch(ctx context.Context) iter.Seq[Status] {
 func (g *Group) Lead(ctx context.Context, run func(ctx context.Context, term uint64) error) error {
 	done := uint64(0) // the last term in which run was called
 	for s := range g.Watch(ctx) {
-		if s.Leader.Addr != s.Self.Addr || s.Term == done {
+		if s.Leader.Addr != s.Self.Addr || s.Term == done || s.Err != nil {
 			continue
 		}
 		if _, err := g.Read(ctx, Linearizable, nil); err != nil {
@@ -80,7 +88,7 @@ func (g *Group) leadTerm(ctx context.Context, term uint64, run func(context.Cont
 		defer close(watched)
 		defer cancel()
 		for s := range g.Watch(ctx) {
-			if s.Leader.Addr != s.Self.Addr || s.Term != term {
+			if s.Leader.Addr != s.Self.Addr || s.Term != term || s.Err != nil {
 				return
 			}
 		}

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	raftmachine "github.com/shoal-kv/shoal/kv/raftstore/machine"
-	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/replica/machine"
 )
 
@@ -35,6 +34,7 @@ func roleOf(r *metapb.Region, number uint64) Role { return Role(machine.RoleOf(r
 
 // Change gives the named hosts their roles: it adds, promotes, demotes and removes members. The others keep
 // theirs. It can be called on any member, returns when the change is complete, and can be repeated after an
+// error. So Gone for a former member changes nothing, but for an address that no member ever had it is an
 // error.
 //
 // expect, unless 0, is the Status.Config that the caller knows. If the members have changed since, nothing
@@ -43,7 +43,16 @@ func roleOf(r *metapb.Region, number uint64) Role { return Role(machine.RoleOf(r
 // A new host must wait in Open, without a list of members. It gets a vote when it has the group's data. A
 // host that was added again with an empty directory replaces its former self.
 func (g *Group) Change(ctx context.Context, expect uint64, members ...Member) (config uint64, err error) {
+	if members, err = checkMembers(members); err != nil {
+		return 0, err
+	}
 	for {
+		if g.isOut() {
+			if slices.Equal(members, []Member{{g.h.cfg.Addr, Gone}}) {
+				return g.Status().Config, nil
+			}
+			return 0, ErrRemoved
+		}
 		config, err = g.changeHere(ctx, &expect, members)
 		if addr := g.leaderElsewhere(); addr != "" && stderrors.Is(err, ErrNoLeader) {
 			config, err = g.forwardChange(ctx, addr, &expect, members)
@@ -57,11 +66,29 @@ func (g *Group) Change(ctx context.Context, expect uint64, members ...Member) (c
 	}
 }
 
+// checkMembers returns the members of a change, each once.
+func checkMembers(members []Member) (distinct []Member, err error) {
+	for _, m := range members {
+		switch i := slices.IndexFunc(distinct, func(o Member) bool { return o.Addr == m.Addr }); {
+		case m.Addr == "":
+			return nil, errors.New("a member of the change has no address")
+		case m.Role > Gone:
+			return nil, errors.Errorf("%s cannot have the role %s", m.Addr, m.Role)
+		case i < 0:
+			distinct = append(distinct, m)
+		case distinct[i] != m:
+			return nil, errors.Errorf("%s cannot be both %s and %s", m.Addr, distinct[i].Role, m.Role)
+		}
+	}
+	return distinct, nil
+}
+
 // changeHere makes the change if this host leads. It sets expect to 0 as soon as the change has begun: then
 // another leader may have to complete it.
 func (g *Group) changeHere(ctx context.Context, expect *uint64, members []Member) (config uint64, err error) {
-	v, err := g.leads()
-	if err != nil {
+	at := leader{g, ctx, members}
+	v, err := at.Leads()
+	if err != nil || !v.Ready { // it may not know the last members yet
 		return 0, ErrNoLeader
 	}
 	if config := v.Region.RegionEpoch.ConfVer; *expect != 0 && *expect != config {
@@ -71,85 +98,62 @@ func (g *Group) changeHere(ctx context.Context, expect *uint64, members []Member
 	if err != nil {
 		return 0, err
 	}
-	if to := successor(v, wanted); to != nil {
-		g.handOver(to)
-		return 0, ErrNoLeader
+	return machine.Change(at, expect, wanted)
+}
+
+// leader implements machine.Leader for a call of Change.
+type leader struct {
+	g       *Group
+	ctx     context.Context
+	members []Member
+}
+
+func (l leader) Leads() (*raftmachine.RegionView, error) {
+	v, err := l.g.leads()
+	if err != nil {
+		return nil, ErrNoLeader
 	}
-	for {
-		if v, err = g.leads(); err != nil {
-			return 0, ErrNoLeader
-		}
-		if config := v.Region.RegionEpoch.ConfVer; *expect != 0 && *expect != config {
-			return config, ErrConfigChanged // by a change that began at the same time
-		}
-		if region.IsJoint(v.Region) {
-			if err := g.pause(ctx); err != nil {
-				return 0, err
-			}
-			continue
-		}
-		changes := machine.NextChange(v.Region, wanted)
-		if changes == nil {
-			return v.Region.RegionEpoch.ConfVer, nil
-		}
-		if err := g.awaitLearners(ctx, v, members); err != nil {
-			return 0, err
-		}
-		done := make(chan error, 1)
-		g.h.store.Admin(&raftmachine.AdminRequest{
-			RegionID: v.Region.Id, Epoch: v.Region.RegionEpoch, Op: raftmachine.ChangePeers{Changes: changes},
-			Done: func(err error) { done <- err },
-		})
-		select {
-		case err = <-done:
-		case <-ctx.Done():
-			return 0, ctx.Err()
-		case <-g.ended:
-			return 0, g.cause()
-		}
-		if *expect != 0 && isEpochError(err) {
-			return 0, ErrConfigChanged
-		}
-		if err == nil {
-			*expect = 0
-		} else { // such as too few members that answer: this may pass
-			if paused := g.pause(ctx); paused != nil {
-				return 0, errors.Annotate(err, "the members were not changed")
-			}
-		}
+	return v, nil
+}
+
+func (l leader) Confirm() error { return l.g.confirm(l.ctx) }
+
+func (l leader) Admin(r *raftmachine.AdminRequest) (answer, err error) { return l.g.admin(l.ctx, r) }
+
+func (l leader) AwaitData(v *raftmachine.RegionView) error {
+	return l.g.awaitLearners(l.ctx, v, l.members)
+}
+
+func (l leader) Pause() error { return l.g.pause(l.ctx) }
+
+// admin passes a request to the raftstore, and returns its answer. err is set if ctx or the group has ended.
+func (g *Group) admin(ctx context.Context, r *raftmachine.AdminRequest) (answer, err error) {
+	done := make(chan error, 1)
+	r.Done = func(err error) { done <- err }
+	g.h.store.Admin(r)
+	select {
+	case answer = <-done:
+		return answer, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-g.ended:
+		return nil, g.cause()
 	}
 }
 
-// successor returns a member that should lead instead of this one before the change, or nil. If this leader
-// loses its vote, another one must complete the change.
-func successor(v *raftmachine.RegionView, wanted []machine.Wanted) *metapb.Peer {
-	role := func(p *metapb.Peer) Role {
-		for _, w := range wanted {
-			if w.Number == p.StoreId {
-				return Role(w.Role)
-			}
-		}
-		return roleOf(v.Region, p.StoreId)
+// checkKnown returns an error unless a member has or had this address.
+func (g *Group) checkKnown(v *raftmachine.RegionView, addr string) error {
+	known, err := machine.WasMember(g.h.data, v.Region.Id, func(number uint64, first string) bool {
+		return first == addr || g.h.address(number) == addr
+	})
+	if err != nil || known {
+		return err
 	}
-	if role(v.Leader) == Voter {
-		return nil
+	var all []string
+	for _, c := range g.contacts() {
+		all = append(all, c.Addr)
 	}
-	for _, p := range v.Region.Peers {
-		if p.Id != v.PeerID && p.Role == metapb.PeerRole_Voter && role(p) == Voter {
-			return p
-		}
-	}
-	return nil
-}
-
-// handOver asks a member to lead. This may fail, and must be repeated until it leads.
-func (g *Group) handOver(to *metapb.Peer) {
-	g.h.store.Admin(&raftmachine.AdminRequest{RegionID: g.region.Load(), Op: raftmachine.TransferLeader{To: to}})
-}
-
-func isEpochError(err error) bool {
-	var epoch *region.EpochNotMatchError
-	return stderrors.As(errors.Cause(err), &epoch)
+	return errors.Errorf("%s cannot be removed, because it never was a member. The members are %s", addr, listed(all))
 }
 
 // wanted finds the hosts at the members' addresses. It writes these to the group's data, because the other
@@ -157,6 +161,14 @@ func isEpochError(err error) bool {
 func (g *Group) wanted(ctx context.Context, v *raftmachine.RegionView, members []Member) (
 	all []machine.Wanted, err error,
 ) {
+	for _, m := range members {
+		if m.Role != Gone {
+			continue
+		}
+		if err := g.checkKnown(v, m.Addr); err != nil {
+			return nil, err
+		}
+	}
 	for _, m := range members {
 		var number uint64
 		if m.Role != Gone {
@@ -227,6 +239,9 @@ func (g *Group) awaitLearners(ctx context.Context, v *raftmachine.RegionView, me
 			if err == nil && (ready || machine.RoleOf(v.Region, number) != machine.Learner) {
 				break
 			}
+			if status.Code(err) == codes.FailedPrecondition {
+				return errors.Errorf("%s does not join: %s", m.Addr, status.Convert(err).Message())
+			}
 			if err := g.pause(ctx); err != nil {
 				return errors.Annotatef(err, "%s has not received the group's data", m.Addr)
 			}
@@ -286,8 +301,8 @@ func (h *Host) answerInvite(_ context.Context, body []byte) ([]byte, error) {
 	if err := h.book.learn(in.Members); err != nil {
 		return nil, err
 	}
-	v := g.view()
-	return json.Marshal(invited{Number: h.number, Ready: v != nil && v.Initialized && v.Leader != nil})
+	g.dismissed.Store(false)
+	return json.Marshal(invited{Number: h.number, Ready: machine.HasData(g.view())})
 }
 
 type changeRequest struct {
@@ -310,7 +325,9 @@ func (g *Group) forwardChange(ctx context.Context, addr string, expect *uint64, 
 	uint64, error,
 ) {
 	var answer changeAnswer
-	err := g.h.ask(ctx, addr, changeMethod, changeRequest{g.region.Load(), *expect, members}, &answer)
+	asked, release := g.whileLeads(ctx, addr)
+	defer release()
+	err := g.h.ask(asked, addr, changeMethod, changeRequest{g.region.Load(), *expect, members}, &answer)
 	if answer.Begun {
 		*expect = 0
 	}
@@ -349,56 +366,4 @@ func (h *Host) answerChange(ctx context.Context, body []byte) ([]byte, error) {
 		answer.Error = err.Error()
 	}
 	return json.Marshal(answer)
-}
-
-// Transfer hands the leadership to the voter at addr, and returns when it leads.
-func (g *Group) Transfer(ctx context.Context, addr string) error {
-	for {
-		s := g.Status()
-		if s.Leader.Addr == addr {
-			return nil
-		}
-		if len(s.Members) > 0 && !slices.Contains(s.Members, Member{Addr: addr}) {
-			return errors.Errorf("%s is no voter of the group", addr)
-		}
-		if elsewhere := g.leaderElsewhere(); elsewhere != "" {
-			var answer struct{}
-			request := transferRequest{g.region.Load(), addr}
-			_ = g.h.ask(ctx, elsewhere, transferMethod, request, &answer) // it is repeated until it succeeds
-		} else {
-			g.transferHere(addr)
-		}
-		if err := g.pause(ctx); err != nil {
-			return err
-		}
-	}
-}
-
-type transferRequest struct {
-	Region uint64 `json:"region"`
-	To     string `json:"to"`
-}
-
-func (g *Group) transferHere(addr string) {
-	v, err := g.leads()
-	if err != nil {
-		return
-	}
-	for _, p := range v.Region.Peers {
-		if g.h.address(p.StoreId) == addr {
-			g.handOver(p)
-		}
-	}
-}
-
-// answerTransfer hands over the leadership for another host.
-func (h *Host) answerTransfer(_ context.Context, body []byte) ([]byte, error) {
-	var in transferRequest
-	if err := json.Unmarshal(body, &in); err != nil {
-		return nil, status.Error(codes.InvalidArgument, err.Error())
-	}
-	if g := h.groupOf(in.Region); g != nil {
-		g.transferHere(in.To)
-	}
-	return []byte("{}"), nil
 }

@@ -75,15 +75,7 @@ func (h *Host) answerMeet(_ context.Context, body []byte) ([]byte, error) {
 
 // announce greets all other hosts after a move.
 func (h *Host) announce() {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	h.running.Go(func() {
-		select {
-		case <-h.ended:
-			cancel()
-		case <-ctx.Done():
-		}
-	})
+	ctx := h.ctx
 	met, greeted := []uint64{h.number}, []string{h.cfg.Addr}
 	for pause := greetPause; ; pause = min(2*pause, announcePause) {
 		missing := false
@@ -101,9 +93,7 @@ func (h *Host) announce() {
 		if !missing {
 			return
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !sleep(ctx, pause) {
 			return
 		}
 	}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -28,7 +29,8 @@ type batch struct {
 	term     uint64
 	commands []machine.Command
 	done     []func(machine.Answer)
-	size     int
+	// data has copies of the commands' bytes until they are proposed, because a caller may return before that.
+	data *[]byte
 	// alone is set if the batch must not have more commands.
 	alone bool
 }
@@ -40,6 +42,8 @@ const (
 	// commandCost is the memory of a waiting command beside its bytes.
 	commandCost = 256
 )
+
+var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // add adds a command for this term, unless the queue is closed. With flush, the caller must call Group.flush.
 func (q *queue) add(term uint64, c *machine.Command, done func(machine.Answer)) (flush, ok bool) {
@@ -54,14 +58,16 @@ func (q *queue) add(term uint64, c *machine.Command, done func(machine.Answer)) 
 	}
 	alone := c.Kind == machine.Restore // machine.Feed relies on this
 	if b == nil || alone || b.alone || b.term != term || len(b.commands) == batchCommands ||
-		b.size+len(c.Data) > batchBytes {
+		len(*b.data)+len(c.Data) > batchBytes {
 		b = &batch{
 			term: term, alone: alone, commands: make([]machine.Command, 0, q.usual),
-			done: make([]func(machine.Answer), 0, q.usual),
+			done: make([]func(machine.Answer), 0, q.usual), data: buffers.Get().(*[]byte),
 		}
 		q.batches = append(q.batches, b)
 	}
-	b.commands, b.done, b.size = append(b.commands, *c), append(b.done, done), b.size+len(c.Data)
+	*b.data = append(*b.data, c.Data...)
+	copied := machine.Command{Kind: c.Kind, Numbers: c.Numbers, Data: (*b.data)[len(*b.data)-len(c.Data):]}
+	b.commands, b.done = append(b.commands, copied), append(b.done, done)
 	if flush = !q.flushing; flush {
 		q.flushing = true
 		q.users.Add(1)
@@ -111,7 +117,10 @@ func (q *queue) flushed() (more bool) {
 
 // flush proposes the first batch. Only one goroutine at a time does this, so the batches keep their order.
 func (g *Group) flush() {
-	g.proposeBatch(g.queue.next())
+	b := g.queue.next()
+	g.proposeBatch(b)
+	*b.data = (*b.data)[:0]
+	buffers.Put(b.data)
 	if g.queue.flushed() {
 		go g.flush()
 	}
@@ -127,9 +136,7 @@ func (g *Group) proposeBatch(b *batch) {
 		err = &region.StaleCommandError{}
 	}
 	g.mu.Lock()
-	if g.failure != nil {
-		err = g.failure
-	}
+	err = cmp.Or(g.Err(), err)
 	if err != nil {
 		g.mu.Unlock()
 		for i := range b.commands {

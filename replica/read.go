@@ -11,55 +11,100 @@ import (
 // Read calls view when the state of this host is as recent as c demands. No command is applied meanwhile, so
 // view needs no lock. It must be short and must not keep what Apply changes. view may be nil. The Status
 // describes the state that view sees. Read works on any host with a replica.
+//
+// Even a Stale read waits until the state machine has the commands that are on this host.
 func (g *Group) Read(ctx context.Context, c Consistency, view func()) (Status, error) {
+	c, err := g.enterAt(ctx, c)
+	if err != nil {
+		return Status{}, err
+	}
+	defer g.leave()
+	if view != nil {
+		view()
+	}
+	s := g.Status()
+	s.Consistency = c
+	return s, nil
+}
+
+// enterAt waits for a turn in which the state is as recent as c demands, and returns the level that it has
+// reached.
+func (g *Group) enterAt(ctx context.Context, c Consistency) (Consistency, error) {
 	if c == Leased {
-		if s, done, err := g.readLeased(ctx, view); done || err != nil {
-			return s, err
+		if v := g.view(); v != nil && v.HasLease(g.h.clock()) {
+			if err := g.enter(ctx, g.Done()); err != nil {
+				return c, err
+			}
+			if snap := machine.Leased(g.h.store, g.region.Load(), g.h.data, g.h.clock); snap != nil {
+				return c, g.reach(ctx, c, snap)
+			}
+			g.leave()
 		}
 		c = Linearizable
 	}
 	for c != Stale {
+		if err := g.Err(); err != nil {
+			return c, err
+		}
 		err := g.confirm(ctx)
 		if err == nil {
 			break
 		}
 		if cause, retry := translate(err); !retry {
-			return Status{}, cause
+			return c, cause
 		}
 		if err := g.pause(ctx); err != nil {
-			return Status{}, err
+			return c, err
 		}
 	}
-	if err := g.enter(ctx); err != nil {
-		return Status{}, err
+	if err := g.enter(ctx, g.Done()); err != nil {
+		return c, err
 	}
-	defer g.leave()
-	return g.look(c, view)
+	return c, g.reach(ctx, c, g.h.data.NewSnapshot())
 }
 
-// readLeased reads by the leader's lease, if this host has it.
-func (g *Group) readLeased(ctx context.Context, view func()) (s Status, done bool, err error) {
-	if v := g.view(); v == nil || !v.HasLease(g.h.clock()) {
-		return Status{}, false, nil
+// reach waits until the group's goroutine has applied all commands in snap, which it closes. The caller has
+// the turn, and keeps it unless there is an error.
+func (g *Group) reach(ctx context.Context, c Consistency, snap engine.Snapshot) error {
+	at, err := machine.LastPosition(snap, g.region.Load())
+	_ = snap.Close()
+	for a := g.applier.Load(); err == nil; {
+		if c != Stale && g.removed.Load() { // snap may lack commands
+			err = ErrRemoved
+			break
+		}
+		if a.Reached(at) {
+			return nil
+		}
+		moved, stopped := g.moved.next(), g.Done()
+		if g.removed.Load() && !a.Partial() { // the missing commands are deleted
+			at = machine.Position{}
+			continue
+		}
+		g.leave()
+		g.wakeUp()
+		select {
+		case <-moved:
+		case <-stopped:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		if err := g.enter(ctx, stopped); err != nil {
+			return err
+		}
 	}
-	if err := g.enter(ctx); err != nil {
-		return Status{}, false, err
-	}
-	defer g.leave()
-	snap := machine.Leased(g.h.store, g.region.Load(), g.h.data, g.h.clock)
-	if snap == nil {
-		return Status{}, false, nil
-	}
-	defer func() { _ = snap.Close() }()
-	s, err = g.show(snap, Leased, view)
-	return s, true, err
+	g.leave()
+	return err
 }
 
 // confirm returns when this host's data have all commands that were acknowledged before the call.
 func (g *Group) confirm(ctx context.Context) error {
 	id := g.region.Load()
-	if id == 0 {
+	switch {
+	case id == 0:
 		return g.notHere()
+	case g.isOut():
+		return ErrRemoved
 	}
 	granted := make(chan error, 1)
 	machine.Confirm(g.h.store, id, func(err error) { granted <- err })
@@ -71,27 +116,4 @@ func (g *Group) confirm(ctx context.Context) error {
 	case <-g.ended:
 		return g.cause()
 	}
-}
-
-// look shows the state with everything that this host's data have now. The caller has the turn.
-func (g *Group) look(c Consistency, view func()) (Status, error) {
-	snap := g.h.data.NewSnapshot()
-	defer func() { _ = snap.Close() }()
-	return g.show(snap, c, view)
-}
-
-func (g *Group) show(snap engine.Snapshot, c Consistency, view func()) (Status, error) {
-	for more := true; more; {
-		var err error
-		if more, err = g.advanceTo(snap); err != nil {
-			g.fail(err)
-			return Status{}, g.cause()
-		}
-	}
-	if view != nil {
-		view()
-	}
-	s := g.Status()
-	s.Consistency = c
-	return s, nil
 }

@@ -3,7 +3,9 @@ package replica
 import (
 	"context"
 	"encoding/json"
+	"time"
 
+	"github.com/pingcap/errors"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -15,22 +17,35 @@ type place struct {
 	Region uint64 `json:"region"`
 	// Leader is the address of the leader, or "" if the host does not know it.
 	Leader string `json:"leader"`
+	// Stalled is set if the host's replica has stopped, or its state machine hangs.
+	Stalled bool `json:"stalled,omitempty"`
+	// Former is set if the host once had the region of the request.
+	Former *former `json:"former,omitempty"`
 }
 
 type locateRequest struct {
 	Group uint64 `json:"group"`
+	// Region, unless 0, asks for place.Former.
+	Region uint64 `json:"region,omitempty"`
 }
 
-// locate asks the hosts that this one knows for the group's leader.
-func (g *Group) locate(ctx context.Context) (found place) {
+// findLeader returns the place of the leader if it is another host.
+func (g *Group) findLeader(ctx context.Context) place {
+	if g.hasReplica() {
+		return place{Region: g.region.Load(), Leader: g.leaderElsewhere()}
+	}
 	for _, c := range g.h.book.all() {
-		var answer place
-		err := g.h.askShort(ctx, c.Addr, locateMethod, locateRequest{g.number}, &answer)
-		if err == nil && answer.Leader != "" || ctx.Err() != nil {
+		if answer, err := g.locateAt(ctx, c.Addr); err == nil && answer.Leader != "" || ctx.Err() != nil {
 			return answer
 		}
 	}
-	return found
+	return place{}
+}
+
+// locateAt asks a host what it knows of the group.
+func (g *Group) locateAt(ctx context.Context, addr string) (answer place, err error) {
+	err = g.h.askShort(ctx, addr, locateMethod, locateRequest{Group: g.number}, &answer)
+	return answer, err
 }
 
 // answerLocate returns what this host knows of a group.
@@ -42,10 +57,58 @@ func (h *Host) answerLocate(_ context.Context, body []byte) ([]byte, error) {
 	h.mu.Lock()
 	g := h.groups[in.Group]
 	h.mu.Unlock()
-	if g == nil {
-		return json.Marshal(place{})
+	var answer place
+	if g != nil && g.hasReplica() {
+		answer = place{Region: g.region.Load(), Leader: g.Status().Leader.Addr, Stalled: g.stalled()}
 	}
-	return json.Marshal(place{Region: g.region.Load(), Leader: g.Status().Leader.Addr})
+	if in.Region != 0 {
+		var err error
+		if answer.Former, err = h.formerOf(in.Region); err != nil {
+			return nil, err
+		}
+	}
+	return json.Marshal(answer)
+}
+
+var errLeaderGone = errors.New("it does not answer, and another host leads")
+
+// whileLeads returns a context for a request to the leader at addr. It ends with errLeaderGone when another
+// host leads and the one at addr does not answer: the connection to a frozen host breaks only much later. A
+// former leader that answers is waited for, because it learns the outcome. The caller must call release.
+func (g *Group) whileLeads(ctx context.Context, addr string) (_ context.Context, release func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	watched := make(chan struct{})
+	timer := time.AfterFunc(g.h.cfg.electionTimeout(), func() {
+		defer close(watched)
+		for sleep(ctx, watchPause) {
+			now := g.Status().Leader.Addr
+			if !g.hasReplica() {
+				now = g.findLeader(ctx).Leader
+			}
+			if now == "" || now == addr {
+				continue
+			}
+			if _, err := g.locateAt(ctx, addr); status.Code(err) == codes.DeadlineExceeded {
+				cancel(errLeaderGone) // other errors, such as from a host that closes, end the request by themselves
+			}
+		}
+	})
+	return ctx, func() {
+		cancel(nil)
+		if !timer.Stop() {
+			<-watched
+		}
+	}
+}
+
+// sleep waits for d, and reports whether ctx has not ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }
 
 type joinRequest struct {

@@ -13,19 +13,13 @@
 package replica
 
 import (
-	"bytes"
-	"encoding/json"
-	"fmt"
 	"io"
-	"reflect"
 	"time"
-
-	"github.com/pingcap/errors"
 )
 
 // StateMachine is the state that a group replicates. No two calls overlap. After the same commands, all hosts
 // must have the same state. So Apply may depend only on the state and the entry: not on clocks, random
-// numbers or the order of a map.
+// numbers or the order of a map. A panic ends the replica on this host; see Group.Err.
 type StateMachine interface {
 	// Apply executes a committed command and returns its result. The result must not change later. Apply may
 	// keep the command, but not change it.
@@ -33,7 +27,8 @@ type StateMachine interface {
 	// Snapshot returns a function that writes the present state. Apply continues while write runs, so write must
 	// not use memory that Apply changes.
 	Snapshot() (write func(io.Writer) error, err error)
-	// Restore replaces the whole state by one that write has written.
+	// Restore replaces the whole state by one that write has written. It returns an error if r has something
+	// else. It may then leave any state: the next call of the machine is Restore again.
 	Restore(r io.Reader) error
 }
 
@@ -54,6 +49,7 @@ type DurableMachine interface {
 	// be stored atomically with its Index. The last commands may be lost in a crash: they are applied again.
 	Applied() (index uint64, err error)
 	// RestoreAt is called instead of Restore. It replaces the whole state, whose last command has this Index.
+	// The new state must be durable when RestoreAt returns.
 	RestoreAt(r io.Reader, index uint64) error
 }
 
@@ -66,41 +62,6 @@ type Entry struct {
 	// Time is when the command was proposed, by the leader's clock. It never decreases.
 	Time    time.Time
 	Command []byte
-}
-
-// JSON makes a small value a StateMachine whose snapshot is the value as JSON. So all of the state must be in
-// exported fields. value must be a pointer.
-func JSON(value interface{ Apply(Entry) []byte }) StateMachine {
-	v := reflect.ValueOf(value)
-	if v.Kind() != reflect.Pointer || v.IsNil() {
-		panic(fmt.Sprintf("replica.JSON needs a pointer to a value, not %T", value))
-	}
-	return &jsonMachine{value, v.Elem()}
-}
-
-type jsonMachine struct {
-	value interface{ Apply(Entry) []byte }
-	state reflect.Value
-}
-
-func (m *jsonMachine) Apply(e Entry) []byte { return m.value.Apply(e) }
-
-func (m *jsonMachine) Snapshot() (func(io.Writer) error, error) {
-	text, err := json.Marshal(m.value)
-	if err != nil {
-		return nil, errors.Annotatef(err, "%T has no snapshot", m.value)
-	}
-	return func(w io.Writer) error { _, err := io.Copy(w, bytes.NewReader(text)); return err }, nil
-}
-
-// Restore decodes into an empty value, because json.Unmarshal adds to the maps that it finds.
-func (m *jsonMachine) Restore(r io.Reader) error {
-	text, err := io.ReadAll(r)
-	if err != nil {
-		return err
-	}
-	m.state.SetZero()
-	return json.Unmarshal(text, m.value)
 }
 
 // Result is the answer to a command.
@@ -168,4 +129,6 @@ type Status struct {
 	Log               RaftLog
 	// Consistency is what a read has reached. In other cases it is Stale.
 	Consistency Consistency
+	// Err is Group.Err: nil while the replica on this host works.
+	Err error
 }

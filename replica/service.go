@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -38,6 +39,7 @@ const (
 	meetMethod     = "Meet"
 	deleteMethod   = "Delete"
 	destroyMethod  = "Destroy"
+	claimMethod    = "Claim"
 )
 
 // frame is a message of the service. Each method has its own format.
@@ -90,7 +92,7 @@ func (h *Host) register(to *grpc.Server) {
 		changeMethod: h.answerChange, transferMethod: h.answerTransfer, applyMethod: h.answerApply,
 		locateMethod: h.answerLocate, joinMethod: h.answerJoin,
 		surveyMethod: h.answerSurvey, recoverMethod: h.answerRecover, meetMethod: h.answerMeet,
-		deleteMethod: h.answerDelete, destroyMethod: h.answerDestroy,
+		deleteMethod: h.answerDelete, destroyMethod: h.answerDestroy, claimMethod: h.answerClaim,
 	} {
 		about.Methods = append(about.Methods, grpc.MethodDesc{
 			MethodName: name,
@@ -144,6 +146,8 @@ func (g *Group) forward(ctx context.Context, to place, c *call) machine.Answer {
 	if !connected(ctx, conn) {
 		return elsewhere // the command was not sent
 	}
+	ctx, release := g.whileLeads(ctx, to.Leader)
+	defer release()
 	// Unlike Invoke, this separates the errors before the command is sent, such as when the leader closes.
 	stream, err := conn.NewStream(ctx, new(grpc.StreamDesc), "/"+serviceName+"/"+applyMethod)
 	if err != nil {
@@ -159,6 +163,7 @@ func (g *Group) forward(ctx context.Context, to place, c *call) machine.Answer {
 		err = errors.New("an empty answer")
 	}
 	if err != nil {
+		err = cmp.Or(context.Cause(ctx), err)
 		return machine.Answer{Outcome: machine.Undetermined, Err: errors.Annotatef(err, "the leader at %s", to.Leader)}
 	}
 	rest := reply[1:]
@@ -235,7 +240,7 @@ func (h *Host) answerApply(ctx context.Context, body []byte) ([]byte, error) {
 	switch {
 	case answer.Outcome == machine.Undetermined:
 		return append([]byte{kindUndetermined}, cause.Error()...), nil
-	case retry || g.over():
+	case retry || g.Err() != nil:
 		return []byte{kindElsewhere}, nil
 	case stderrors.Is(cause, ErrTermChanged):
 		return []byte{kindTermChanged}, nil

@@ -77,7 +77,7 @@ func (h *Host) startStore() error {
 		select {
 		case err := <-store.Fatal():
 			h.end(errors.Annotate(err, "this host has failed"))
-		case <-h.ended:
+		case <-h.ctx.Done():
 		}
 	})
 	return nil

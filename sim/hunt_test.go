@@ -61,6 +61,9 @@ var (
 // hunt builds the product with the bug, and runs the scripts and seeds. by is empty if the bug was not
 // detected.
 func hunt(t *testing.T, b bug) (by, what string) {
+	if b.pitfall == libraryPitfall {
+		return huntInLibrary(t, b)
+	}
 	dir := t.TempDir()
 	binary := filepath.Join(dir, "sim.test")
 	build := exec.Command("go", "test", "-c", "-overlay", b.overlay(t, dir), "-o", binary, ".")
@@ -86,6 +89,19 @@ func hunt(t *testing.T, b bug) (by, what string) {
 		t.Errorf("%s: %s\n%s", b.name, err, out)
 	}
 	return "", string(played.Find(out))
+}
+
+var libraryVerdict = regexp.MustCompile(`VERDICT (seed \d+): (.*)`)
+
+// huntInLibrary is hunt for a bug of package replica.
+func huntInLibrary(t *testing.T, b bug) (by, what string) {
+	out, err := exec.Command("go", "test", "-vet=off", "-overlay", b.overlay(t, t.TempDir()),
+		"-run", "^TestRunsAreWorthTheirName$", "../replica/replicatest").CombinedOutput()
+	if m := libraryVerdict.FindSubmatch(out); m != nil {
+		return "replicatest, " + string(m[1]), string(m[2])
+	}
+	require.NoError(t, err, "%s", out)
+	return "", ""
 }
 
 // data returns what the clients must use to detect the bug, or an empty string. The name of a pitfall of

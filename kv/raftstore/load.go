@@ -86,6 +86,19 @@ func (d *Disk) Regions() (found []*metapb.Region, err error) {
 	return found, err
 }
 
+// Tombstones returns the regions whose peers on this store were removed, with their last known members.
+func (d *Disk) Tombstones() (found []*metapb.Region, err error) {
+	snap := d.Data.NewSnapshot()
+	defer func() { _ = snap.Close() }()
+	err = eachRegionState(snap, func(s *raft_serverpb.RegionLocalState) error {
+		if s.State == raft_serverpb.PeerState_Tombstone {
+			found = append(found, s.Region)
+		}
+		return nil
+	})
+	return found, err
+}
+
 func eachRegionState(snap engine.Snapshot, visit func(*raft_serverpb.RegionLocalState) error) (err error) {
 	lower, upper := keys.AllRegionMetaRange()
 	it, err := snap.NewIterator(engine.Local, engine.IterOptions{Lower: lower, Upper: upper})

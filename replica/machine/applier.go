@@ -31,10 +31,22 @@ type Applier struct {
 	// state describes the state of m.
 	state    Head
 	sessions *sessions
-	// added is the size of the commands since the latest snapshot.
+	// restored is set if a Restore may have followed the last command. Then state.Index does not identify the
+	// state.
+	restored bool
+	// partial is set from the beginning of a restore until one has succeeded.
+	partial bool
+	// tried is set while m may have the state of a trial, and prepared once no trial has left anything on the
+	// disk.
+	tried, prepared bool
+	// added is the size of the commands since the latest snapshot, and used are the uploads that they have
+	// restored.
 	added uint64
-	// begun is the number of the last command that was given to m.
-	begun atomic.Uint64
+	used  []upload
+	// begun is the number of the last command that was given to m. moved counts how often m has read or written
+	// a part of a state while no command could be applied.
+	begun, moved atomic.Uint64
+	interrupted  atomic.Bool
 	// entries are waiting to be applied, and places are their positions.
 	entries []Entry
 	places  []Position
@@ -92,21 +104,49 @@ func NewApplier[E entryType](group uint64, m StateMachine[E]) *Applier {
 // Index returns the number of the last command that was applied.
 func (a *Applier) Index() uint64 { return a.state.Index }
 
+// At returns the position of the last command that was applied.
+func (a *Applier) At() Position { return a.state.At }
+
 // Begun returns the number of the last command that was given to the state machine. Unlike the other methods,
 // it can be called at any time.
 func (a *Applier) Begun() uint64 { return a.begun.Load() }
 
-// Advance applies the commands in the data of snap that are not applied yet, but not many more than limit
-// bytes of them. After an error the state machine may have half a state, and must not be used any more.
-func (a *Applier) Advance(snap engine.Snapshot, limit uint64) (p Progress, err error) {
-	p.Results = a.reuse()
-	defer func() { a.results = p.Results }()
+// Steps returns a number that grows while the state machine makes progress: with each command, and with each
+// read of a state that it restores. It can be called at any time.
+func (a *Applier) Steps() uint64 { return a.begun.Load() + a.moved.Load() }
+
+// Interrupt makes all work fail as soon as possible, now and later: no further command is applied, and the
+// readers and writers of states return an error. It can be called at any time.
+func (a *Applier) Interrupt() { a.interrupted.Store(true) }
+
+var errInterrupted = errors.New("the replica has stopped")
+
+// Partial reports whether the state machine lacks a whole state, because it has not started or a restore has
+// failed. It must not be read then. Prepare and Advance try again.
+func (a *Applier) Partial() bool { return !a.started || a.partial }
+
+// Reached reports whether the state machine has a whole state with all commands up to a position.
+func (a *Applier) Reached(at Position) bool { return !a.Partial() && !a.state.At.Before(at) }
+
+// start asks a DurableMachine what it has stored.
+func (a *Applier) start() (err error) {
 	if a.durable != nil && !a.started {
 		if a.stored, err = a.durable.Applied(); err != nil {
-			return p, errors.Annotate(err, "the state machine does not know what it has applied")
+			return errors.Annotate(err, "the state machine does not know what it has applied")
 		}
 	}
 	a.started = true
+	return nil
+}
+
+// Advance applies the commands in the data of snap that are not applied yet, but not many more than limit
+// bytes of them. After an error it may be called again only if Partial reports true.
+func (a *Applier) Advance(snap engine.Snapshot, limit uint64) (p Progress, err error) {
+	p.Results = a.reuse()
+	defer func() { a.results = p.Results }()
+	if err := a.start(); err != nil {
+		return p, err
+	}
 	head, err := headOf(snap, a.group)
 	if err != nil {
 		return p, err
@@ -195,6 +235,7 @@ func (a *Applier) flush(results *[]Result) error {
 	}
 	defer func() { a.entries, a.places = a.entries[:0], a.places[:0] }()
 	defer clear(a.entries)
+	a.restored = false
 	if a.skipStored(); len(a.entries) == 0 {
 		return nil
 	}
@@ -209,6 +250,8 @@ func (a *Applier) flush(results *[]Result) error {
 		r := Result{At: a.places[i], Index: a.entries[i].Index}
 		if a.applyBatch != nil {
 			r.Data = all[i]
+		} else if a.interrupted.Load() {
+			return errInterrupted
 		} else {
 			a.begun.Store(r.Index)
 			r.Data = a.apply(a.entries[i])
@@ -257,10 +300,8 @@ func (a *Applier) applySpecial(snap engine.Snapshot, at Position, c *Command, re
 	}
 	if c.Kind == Register {
 		a.sessions.register(c.Numbers[0], c.Numbers[1])
-	} else if a.state.Index >= a.stored { // otherwise the stored state is a later one
-		if err := a.restoreUploaded(snap, c); err != nil {
-			return err
-		}
+	} else if err := a.restoreUploaded(snap, c); err != nil {
+		return err
 	}
 	*results = append(*results, Result{At: at, Index: a.state.Index})
 	a.state.At = at

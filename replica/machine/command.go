@@ -30,7 +30,13 @@ const (
 	// Upload has the numbers of an upload and of a part. It is no command of the log's order, but data beside
 	// it.
 	Upload
+	// Discard has the term and the number of an upload that no Restore will use, and deletes its parts. Like
+	// Upload, it has no position.
+	Discard
 )
+
+// Ordered reports whether commands of this kind have a position, and reach the Applier.
+func (k Kind) Ordered() bool { return k < Upload }
 
 // Command is a command with what the applier must know of it.
 type Command struct {
@@ -44,7 +50,7 @@ type Command struct {
 // numbers returns how many numbers a kind has.
 func (k Kind) numbers() int {
 	switch k {
-	case Once, Register, Upload:
+	case Once, Register, Upload, Discard:
 		return 2
 	case Restore:
 		return 3
@@ -96,7 +102,7 @@ func DecodeCommand(b []byte) (c Command, err error) {
 		c.Kind, b = Kind(b[0]), b[1:]
 	}
 	n := c.Kind.numbers()
-	if c.Kind > Upload || c.Kind == together || len(b) < n*wordSize {
+	if c.Kind > Discard || c.Kind == together || len(b) < n*wordSize {
 		return c, errors.Errorf("a command has the unknown kind %d, or lacks its numbers", c.Kind)
 	}
 	for i := range n {

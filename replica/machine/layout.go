@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"encoding/binary"
 
 	"github.com/pingcap/errors"
@@ -15,6 +16,7 @@ import (
 //
 //	id 'c' term number                 → time command       a command, or several that were proposed together
 //	id 'h'                             → head               describes the latest snapshot
+//	id 'e'                             → term number        the position of a snapshot that ends with a command
 //	id 's' term number host part       → bytes              a part of a snapshot
 //	id 'm' number                      → address            of a host that is or was a member
 //	id 'u' term upload part            → bytes              a part of a state that Restore has uploaded
@@ -23,10 +25,12 @@ import (
 // number by mistake never exchange votes or commands. The end of the region's range contains the number.
 //
 // All replicas have the same commands, and each deletes those that its own latest snapshot contains. Parts
-// that the head does not name are of an unfinished snapshot.
+// that the head does not name are of an unfinished snapshot. An upload stays until a snapshot contains its
+// Restore, or its sender discards it.
 const (
 	commandTag = 'c'
 	headTag    = 'h'
+	endingTag  = 'e'
 	partTag    = 's'
 	addressTag = 'm'
 	uploadTag  = 'u'
@@ -70,7 +74,12 @@ func tagged(group uint64, tag byte, numbers ...uint64) []byte {
 // part returns the write that adds commands to the region's data.
 func part(group uint64, at Position, epoch *metapb.RegionEpoch, now int64, all []Command) entry.Part {
 	p := entry.Part{Kind: entry.Write, Epoch: entry.EpochOf(epoch)}
-	if c := &all[0]; c.Kind == Upload {
+	switch c := &all[0]; c.Kind {
+	case Discard:
+		parts := uploadOf(c).parts(group)
+		p.Body = entry.AppendOp(nil, entry.DeleteRange, engine.Default, parts.Lower, parts.Upper)
+		return p
+	case Upload:
 		key := tagged(group, uploadTag, at.Term, c.Numbers[0], c.Numbers[1])
 		p.Body = entry.AppendOp(nil, entry.Put, engine.Default, key, c.Data)
 		return p
@@ -123,4 +132,31 @@ func headOf(snap engine.Snapshot, group uint64) (Head, error) {
 		return Head{}, err
 	}
 	return decodeHead(b)
+}
+
+// parts returns the range of the snapshot's parts.
+func (h *Head) parts(group uint64) engine.IterOptions {
+	return engine.IterOptions{
+		Lower: tagged(group, partTag, h.At.Term, h.At.Number, h.Host),
+		Upper: tagged(group, partTag, h.At.Term, h.At.Number, h.Host+1),
+	}
+}
+
+// LastPosition returns the position of the last command in the group's data.
+func LastPosition(snap engine.Snapshot, group uint64) (at Position, err error) {
+	it, err := snap.NewIterator(engine.Default, engine.IterOptions{
+		Lower: tagged(group, commandTag), Upper: tagged(group, commandTag+1), KeyOnly: true,
+	})
+	if err != nil {
+		return at, err
+	}
+	found := it.SeekLT(nil)
+	if found {
+		at, err = positionIn(it.Key())
+	}
+	if err = cmp.Or(it.Close(), err); found || err != nil {
+		return at, err
+	}
+	head, err := headOf(snap, group)
+	return head.At, err
 }

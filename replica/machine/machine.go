@@ -8,6 +8,8 @@
 //	Calls     gives each command of this host its position, and learns from the Applier how it ended
 //	Applier   applies the commands in the region's data to the user's state machine
 //	Trimmer   replaces commands by a snapshot of the state machine
+//	Replace   uploads a state, tries it, and lets it replace the state of all replicas
+//	Change    gives hosts their roles
 package machine
 
 import (

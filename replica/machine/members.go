@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"encoding/binary"
+
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
@@ -54,6 +56,25 @@ func RoleOf(r *metapb.Region, number uint64) Role {
 		return Learner
 	}
 	return Voter
+}
+
+// WasMember reports whether a host for which match returns true is or was a member of the group. match
+// receives the host's number and the address that it had when it was added.
+func WasMember(data engine.Engine, group uint64, match func(number uint64, addr string) bool) (bool, error) {
+	snap := data.NewSnapshot()
+	defer func() { _ = snap.Close() }()
+	lower := tagged(group, addressTag)
+	it, err := snap.NewIterator(engine.Default, engine.IterOptions{Lower: lower, Upper: tagged(group, addressTag+1)})
+	if err != nil {
+		return false, err
+	}
+	for ok := it.SeekGE(nil); ok; ok = it.Next() {
+		if number := it.Key()[len(lower):]; len(number) == wordSize &&
+			match(binary.BigEndian.Uint64(number), string(it.Value())) {
+			return true, it.Close()
+		}
+	}
+	return false, it.Close()
 }
 
 // Wanted is the role that a host is to have.

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"bufio"
+	"bytes"
 	"io"
 	"sync/atomic"
 
@@ -15,7 +16,7 @@ import (
 // the disk, and each start would apply all of them again.
 //
 //	Begin   freezes the state machine, between two commands, when enough commands have come since the last
-//	        snapshot.
+//	        snapshot, or a Restore.
 //	Write   writes the snapshot in parts, which may take long. No restart reads them yet.
 //	Applied makes the snapshot the latest one, and deletes the commands that it contains, in one batch.
 //
@@ -24,7 +25,8 @@ import (
 //
 // The raftstore may replace the region's data by a received snapshot at any time, and with them the parts. So
 // Applied runs on the goroutine that does this, after each batch of the apply worker, and drops a snapshot
-// that began before. If nothing more is applied, the commands stay, which is harmless.
+// that began before. After Write, the shell gives the apply worker something to do, because the group may be
+// idle.
 type Trimmer struct {
 	group   uint64
 	current atomic.Pointer[Image]
@@ -32,6 +34,9 @@ type Trimmer struct {
 	size atomic.Uint64
 	// latest is the Index of the last command in the latest snapshot. It changes on the apply worker.
 	latest atomic.Uint64
+	// spent are the uploads that the next snapshot replaces. Begin uses it while current is nil, and Applied
+	// otherwise.
+	spent []upload
 }
 
 // NewTrimmer returns the Trimmer of a replica.
@@ -51,27 +56,35 @@ func (t *Trimmer) Load(e engine.Engine) error {
 
 // Image is the frozen state of a state machine.
 type Image struct {
+	from  *Applier
 	head  Head
 	write func(io.Writer) error
-	// written is set when all parts are in the engine.
+	// restored is that of the Applier.
+	restored bool
+	// written is set when Write has ended. Then all parts are in the engine, unless failed is set.
 	written atomic.Bool
+	failed  bool
 	// lost is set if a received snapshot has replaced the parts. Only Applied uses it.
 	lost bool
 }
 
 // Begin returns a snapshot that must be written, or nil if none is due: the commands since the last one must
-// take at least as many bytes as that snapshot, and as least.
+// take at least as many bytes as that snapshot, and as least, or contain a Restore.
 func (t *Trimmer) Begin(a *Applier, host, least uint64) (*Image, error) {
-	if t.current.Load() != nil || a.added < max(least, t.size.Load()) {
+	if t.current.Load() != nil || a.added < max(least, t.size.Load()) && len(a.used) == 0 {
 		return nil, nil
 	}
-	a.added = 0 // also after an error: the next attempt waits for as many commands
+	if a.Partial() || a.state.Index < a.stored { // the state machine does not have the state of a.state
+		return nil, nil
+	}
+	// Also after an error: the next attempt waits for as many commands.
+	t.spent, a.added, a.used = append(t.spent, a.used...), 0, nil
 	write, err := a.snapshot()
 	if err != nil {
 		return nil, err
 	}
 	frozen := a.sessions.frozen()
-	i := &Image{head: a.state, write: func(w io.Writer) error {
+	i := &Image{from: a, head: a.state, restored: a.restored, write: func(w io.Writer) error {
 		if err := writeSessions(w, frozen); err != nil {
 			return err
 		}
@@ -84,17 +97,14 @@ func (t *Trimmer) Begin(a *Applier, host, least uint64) (*Image, error) {
 
 // Write writes the parts of a snapshot. It may run on another goroutine than the Applier.
 func (t *Trimmer) Write(i *Image, e engine.Engine) error {
-	w := &partWriter{engine: e, group: t.group, head: &i.head}
-	err := i.write(w)
-	if err == nil {
-		err = w.flush()
-	}
-	if err != nil {
-		t.current.Store(nil)
+	defer i.written.Store(true)
+	i.failed = true // also after a panic
+	w := &partWriter{from: i.from, engine: e, cf: engine.Default, prefix: i.head.parts(t.group).Lower}
+	if err := w.writeAll(i.write); err != nil {
 		return err
 	}
-	t.size.Store(i.head.Size)
-	i.written.Store(true)
+	i.failed, i.head.Size = false, w.size
+	t.size.Store(w.size)
 	return nil
 }
 
@@ -113,173 +123,78 @@ func (t *Trimmer) Applied(effects *apply.Effects, e engine.Engine) error {
 		return nil
 	}
 	defer t.current.Store(nil)
-	if i.lost {
-		return nil
-	}
 	snap := e.NewSnapshot()
 	defer func() { _ = snap.Close() }()
 	head, err := headOf(snap, t.group)
-	if err != nil || !head.At.Before(i.head.At) {
+	if err != nil {
 		return err
 	}
-	if s, err := appliedState(snap, t.group); err != nil || s.CommitTerm == 0 {
-		return err // the replica was removed
+	s, err := appliedState(snap, t.group)
+	if err != nil {
+		return err
 	}
 	batch := e.NewBatch()
 	defer func() { _ = batch.Close() }()
-	t.replace(batch, &i.head)
-	t.latest.Store(i.head.Index)
+	if removed := s.CommitTerm == 0; !i.failed && !i.lost && !removed && head.At.Before(i.head.At) {
+		head = i.head
+		t.replace(batch, i)
+		t.latest.Store(head.Index)
+	}
+	kept := head.parts(t.group)
+	batch.DeleteRange(engine.Default, tagged(t.group, partTag), kept.Lower)
+	batch.DeleteRange(engine.Default, kept.Upper, tagged(t.group, partTag+1))
 	return batch.Commit(false)
 }
 
-func (t *Trimmer) replace(batch engine.Batch, h *Head) {
+// replace makes a snapshot the latest one, and deletes the commands and uploads that it contains.
+func (t *Trimmer) replace(batch engine.Batch, i *Image) {
+	at := i.head.At
 	erase := func(start, end []byte) { batch.DeleteRange(engine.Default, start, end) }
-	erase(tagged(t.group, commandTag), tagged(t.group, commandTag, h.At.Term, h.At.Number+1))
-	erase(tagged(t.group, partTag), tagged(t.group, partTag, h.At.Term, h.At.Number, h.Host))
-	erase(tagged(t.group, partTag, h.At.Term, h.At.Number, h.Host+1), tagged(t.group, partTag+1))
-	erase(tagged(t.group, uploadTag), tagged(t.group, uploadTag, h.At.Term)) // no command needs them any more
-	batch.Put(engine.Default, tagged(t.group, headTag), h.encode())
-}
-
-const (
-	// partSize is the size of a snapshot's parts.
-	partSize = 256 << 10
-	// syncedParts is the number of parts after which Write waits for the disk. Otherwise a large snapshot would
-	// fill all memtables, and the engine would stop the writes of all groups.
-	syncedParts = 4
-)
-
-// partWriter writes a snapshot into the engine.
-type partWriter struct {
-	engine engine.Engine
-	group  uint64
-	head   *Head
-	parts  uint64
-	buf    []byte
-}
-
-// Write implements io.Writer.
-func (w *partWriter) Write(p []byte) (n int, err error) {
-	for len(p) > 0 {
-		room := min(partSize-len(w.buf), len(p))
-		w.buf = append(w.buf, p[:room]...)
-		n, p = n+room, p[room:]
-		if len(w.buf) == partSize {
-			if err := w.flush(); err != nil {
-				return n, err
-			}
-		}
+	erase(tagged(t.group, commandTag), tagged(t.group, commandTag, at.Term, at.Number+1))
+	erase(tagged(t.group, uploadTag), tagged(t.group, uploadTag, at.Term)) // a Restore has the term of its upload
+	for _, u := range t.spent {
+		parts := u.parts(t.group)
+		erase(parts.Lower, parts.Upper)
 	}
-	return n, nil
-}
-
-func (w *partWriter) flush() error {
-	batch := w.engine.NewBatch()
-	defer func() { _ = batch.Close() }()
-	at := w.head.At
-	batch.Put(engine.Default, tagged(w.group, partTag, at.Term, at.Number, w.head.Host, w.parts), w.buf)
-	w.parts++
-	w.head.Size += uint64(len(w.buf))
-	w.buf = w.buf[:0]
-	return batch.Commit(w.parts%syncedParts == 0)
+	t.spent = nil
+	batch.Put(engine.Default, tagged(t.group, headTag), i.head.encode())
+	if !i.restored {
+		batch.Put(engine.Default, tagged(t.group, endingTag), words(at.Term, at.Number))
+	}
 }
 
 // restoreHead replaces the state by the snapshot that head describes.
+//
+// A DurableMachine may have this state already. An equal Index proves it only if the snapshot ends with a
+// command: a Restore changes the state and keeps the Index.
 func (a *Applier) restoreHead(snap engine.Snapshot, head *Head) error {
-	at := head.At
-	parts := engine.IterOptions{
-		Lower: tagged(a.group, partTag, at.Term, at.Number, head.Host),
-		Upper: tagged(a.group, partTag, at.Term, at.Number, head.Host+1),
+	ending, err := snap.Get(engine.Default, tagged(a.group, endingTag))
+	if err != nil {
+		return err
 	}
-	err := readParts(snap, parts, head.Size, func(r io.Reader) error {
+	restored := !bytes.Equal(ending, words(head.At.Term, head.At.Number))
+	stored := head.Index < a.stored || head.Index == a.stored && a.stored > 0 && !restored
+	stored, a.partial = stored && !a.partial, true
+	var known *sessions
+	err = a.readParts(snap, engine.Default, head.parts(a.group), head.Size, func(r io.Reader) (err error) {
 		buffered := bufio.NewReader(r)
-		known, err := readSessions(buffered)
-		if err != nil {
+		if known, err = readSessions(buffered); err != nil || stored {
 			return err
-		}
-		a.sessions = known
-		if head.Index <= a.stored {
-			return nil // the state machine has this state, or a later one
 		}
 		return a.replaceState(buffered, head.Index)
 	})
 	if err != nil {
 		return errors.Annotatef(err, "the state machine cannot restore the snapshot at command %d", head.Index)
 	}
-	a.state, a.added = *head, 0
+	a.state, a.sessions, a.restored, a.partial, a.added = *head, known, restored, false, 0
 	return nil
 }
 
 // replaceState lets the state machine restore a state whose last command has this index.
 func (a *Applier) replaceState(r io.Reader, index uint64) error {
 	if a.durable != nil {
+		a.stored = index
 		return a.durable.RestoreAt(r, index)
 	}
 	return a.restore(r)
-}
-
-// restoreUploaded replaces the state by one that Restore has uploaded. The clients stay registered.
-func (a *Applier) restoreUploaded(snap engine.Snapshot, c *Command) error {
-	term, upload, size := c.Numbers[0], c.Numbers[1], c.Numbers[2]
-	parts := engine.IterOptions{
-		Lower: tagged(a.group, uploadTag, term, upload), Upper: tagged(a.group, uploadTag, term, upload+1),
-	}
-	replace := func(r io.Reader) error { return a.replaceState(r, a.state.Index) }
-	a.added += size // the next snapshot replaces the parts
-	return errors.Annotate(readParts(snap, parts, size, replace), "the state machine cannot restore the uploaded state")
-}
-
-// readParts passes the content of parts with this size to read.
-func readParts(snap engine.Snapshot, parts engine.IterOptions, size uint64, read func(io.Reader) error) (err error) {
-	it, err := snap.NewIterator(engine.Default, parts)
-	if err != nil {
-		return err
-	}
-	r := &partReader{it: it, left: size}
-	defer func() {
-		if closed := it.Close(); closed != nil {
-			err = closed // the reason why the parts ended early
-		}
-	}()
-	if err := read(r); err != nil {
-		return err
-	}
-	if r.failed {
-		return errors.Errorf("the last %d bytes are missing", r.left)
-	}
-	return nil
-}
-
-// partReader reads a snapshot from the engine.
-type partReader struct {
-	it    engine.Iterator
-	begun bool
-	rest  []byte
-	// left is the number of bytes that are not read. failed is set if the engine lacks some of them.
-	left   uint64
-	failed bool
-}
-
-// Read implements io.Reader.
-func (r *partReader) Read(p []byte) (int, error) {
-	for len(r.rest) == 0 {
-		if r.left == 0 {
-			return 0, io.EOF
-		}
-		more := false
-		if r.begun {
-			more = r.it.Next()
-		} else {
-			more, r.begun = r.it.SeekGE(nil), true
-		}
-		if !more {
-			r.failed = true
-			return 0, io.ErrUnexpectedEOF
-		}
-		r.rest = r.it.Value()
-	}
-	n := copy(p, r.rest)
-	r.rest = r.rest[n:]
-	r.left -= min(r.left, uint64(n))
-	return n, nil
 }

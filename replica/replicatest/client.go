@@ -2,8 +2,11 @@ package replicatest
 
 import (
 	"bytes"
+	"cmp"
 	"math/rand/v2"
 	"time"
+
+	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/replica"
@@ -24,6 +27,7 @@ type client struct {
 type read struct {
 	host   string
 	index  uint64
+	at     machine.Position
 	seed   uint64
 	result any
 }
@@ -37,6 +41,9 @@ const (
 func (cl *client) work() {
 	for !cl.c.over {
 		cl.pause(world.Between(cl.rand, 0, 2*think))
+		if cl.c.opening {
+			continue
+		}
 		if cl.id == 0 {
 			cl.register()
 		}
@@ -131,7 +138,7 @@ func (cl *client) propose(h *host, command *machine.Command, end world.Time) (at
 	answer machine.Answer, ended bool,
 ) {
 	answer.Outcome = machine.Rejected
-	if !h.p.Up() || h.p.Suspended() {
+	if !h.runs() || h.applier.Partial() {
 		return at, answer, true
 	}
 	v, err := machine.Leads(h.store, group)
@@ -139,13 +146,17 @@ func (cl *client) propose(h *host, command *machine.Command, end world.Time) (at
 		return at, answer, true
 	}
 	cl.p.Await(func(done func()) {
-		at = h.calls.Add(v.Term, 1, func(_ int, a machine.Answer) {
+		finish := func(_ int, a machine.Answer) {
 			answer, ended = a, true
 			cl.c.w.After(0, done)
-		})
-		calls, place := h.calls, at
-		machine.Propose(h.store, v, at, h.p.Wall().UnixNano(), []machine.Command{*command},
-			func(err error) { calls.Proposed(place, err) })
+		}
+		calls, place := h.calls, machine.Position{Term: v.Term}
+		proposed := func(err error) { finish(0, machine.AnswerOf(err)) }
+		if command.Kind.Ordered() {
+			place = calls.Add(v.Term, 1, finish)
+			at, proposed = place, func(err error) { calls.Proposed(place, err) }
+		}
+		machine.Propose(h.store, v, place, h.p.Wall().UnixNano(), []machine.Command{*command}, proposed)
 		cl.c.w.After(time.Duration(end-cl.c.w.Now()), done)
 		h.pump()
 	})
@@ -154,42 +165,60 @@ func (cl *client) propose(h *host, command *machine.Command, end world.Time) (at
 
 // read reads on any host.
 func (cl *client) read(level replica.Consistency) {
-	c, h, seed := cl.c, cl.anyHost(), cl.rand.Uint64()
-	if !h.p.Up() || h.p.Suspended() {
+	c, h := cl.c, cl.anyHost()
+	before, replaced := c.acknowledged, c.lastRestore
+	if !cl.reach(h, level) {
 		return
 	}
-	before, life := c.acknowledged, h.p.Life()
-	look := func(snap engine.Snapshot) {
-		for more := true; more; {
-			more = h.advance(snap)
-		}
-		_ = snap.Close()
-		index := h.applier.Index()
-		if level != replica.Stale && index < before {
-			c.fail("A %s read on %s saw %d commands, but %d was acknowledged before", level, h.p.Name, index, before)
-		}
-		c.reads = append(c.reads, read{h.p.Name, index, seed, c.test.Query(h.user, rand.New(rand.NewPCG(seed, 0)))})
+	if index := h.applier.Index(); level != replica.Stale && index < before {
+		c.fail("A %s read on %s saw %d commands, but %d was acknowledged before", level, h.p.Name, index, before)
 	}
-	if level == replica.Stale {
-		look(h.opened.Data.NewSnapshot())
-		return
+	if level != replica.Stale && h.applier.At().Before(replaced) {
+		c.fail("A %s read on %s saw the state before a Restore that was acknowledged", level, h.p.Name)
 	}
+	c.query(h, cl.rand.Uint64())
+}
+
+// reach waits until a host's state is as recent as a read demands, and reports whether it is.
+func (cl *client) reach(h *host, level replica.Consistency) bool {
+	if !h.runs() {
+		return false
+	}
+	life, end := h.p.Life(), cl.c.w.Now()+world.Time(callTime)
+	same := func() bool { return h.p.Up() && h.p.Life() == life && h.hasPeer() }
+	var snap engine.Snapshot
 	if level == replica.Leased {
-		if snap := machine.Leased(h.store, group, h.opened.Data, h.clock); snap != nil {
-			look(snap)
-			return
+		snap = machine.Leased(h.store, group, h.opened.Data, h.clock)
+	}
+	if snap == nil {
+		if level != replica.Stale && cl.await(h, func(done func(error)) { machine.Confirm(h.store, group, done) }) != nil ||
+			!same() {
+			return false
+		}
+		snap = h.opened.Data.NewSnapshot()
+	}
+	at, err := machine.LastPosition(snap, group)
+	cl.c.must(cmp.Or(err, snap.Close()))
+	for ; same() && cl.c.w.Now() < end; cl.pause(5 * time.Millisecond) {
+		if h.applier.Reached(at) {
+			return true
 		}
 	}
-	confirmed := false
+	return false
+}
+
+var errNoAnswer = errors.New("the call has no answer in time")
+
+// await returns the answer to a call into a host's raftstore.
+func (cl *client) await(h *host, call func(done func(error))) error {
+	answer := errNoAnswer
 	cl.p.Await(func(done func()) {
-		machine.Confirm(h.store, group, func(err error) {
-			confirmed = err == nil
-			c.w.After(0, done)
+		call(func(err error) {
+			answer = err
+			cl.c.w.After(0, done)
 		})
-		c.w.After(callTime, done)
+		cl.c.w.After(callTime, done)
 		h.pump()
 	})
-	if confirmed && h.p.Up() && h.p.Life() == life {
-		look(h.opened.Data.NewSnapshot())
-	}
+	return answer
 }

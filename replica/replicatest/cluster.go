@@ -2,9 +2,11 @@ package replicatest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
@@ -22,9 +24,19 @@ type cluster struct {
 	rand  *rand.Rand // for faults
 	hosts []*host
 
-	// history has the commands in their order, and placed their positions in the log.
+	// history has the commands in their order, and placed the Index at each position in the log.
 	history []applied
-	placed  map[machine.Position]bool
+	placed  map[machine.Position]uint64
+	// uploads are the states that were proposed for a Restore, in the order of their positions. lastRestore is
+	// the position of the last one that was acknowledged.
+	uploads     []upload
+	lastRestore machine.Position
+	// spare is the host that is no voter, with its role.
+	spare machine.Wanted
+	// opening is set while the clients wait for a Restore into the new group.
+	opening bool
+	// imported are the commands of another group, whose backup this one may have begun with.
+	imported []applied
 	// rejected are the positions of the commands that were not to take effect. answered are the indexes of the
 	// acknowledged commands, and acknowledged is the largest of them.
 	rejected []machine.Position
@@ -42,14 +54,17 @@ type cluster struct {
 	// followed counts the writes that reached a state machine through memory.
 	followed                   int
 	snapshots, restores, kills int
-	fault                      string
+	// replaced and refused count the calls of Restore, changes those of Change, and retries the restores that a
+	// replica had to repeat.
+	replaced, refused, changes, retries int
+	fault                               string
 }
 
 func newCluster(test *Test, seed uint64) *cluster {
 	w := world.New(seed, world.NewTrace(nil))
 	c := &cluster{
 		test: test, w: w, net: w.NewNetwork(), rand: w.Rand("faults"),
-		placed: make(map[machine.Position]bool), answered: make(map[uint64]bool),
+		placed: make(map[machine.Position]uint64), answered: make(map[uint64]bool),
 	}
 	c.net.Weather = world.Weather{
 		Loss: 0.01, Duplicate: 0.01, MinDelay: 100 * time.Microsecond, MaxDelay: 2 * time.Millisecond, Slow: 0.01,
@@ -61,6 +76,9 @@ func newCluster(test *Test, seed uint64) *cluster {
 		peers = append(peers, &metapb.Peer{Id: id, StoreId: id})
 	}
 	c.hosts[0].found(peers)
+	c.spare = machine.Wanted{Number: uint64(test.Hosts) + 1, Role: machine.Gone}
+	c.hosts = append(c.hosts, newHost(c, c.spare.Number, fmt.Sprintf("host %d", c.spare.Number)))
+	c.opening = !test.NoRestore && seed%3 == 1
 	return c
 }
 
@@ -79,6 +97,11 @@ func (c *cluster) run() {
 			c.working--
 		})
 	}
+	c.working++
+	c.w.Run(func(p *world.Program) {
+		(&administrator{client: client{c: c, p: p, rand: c.w.Rand("administrator")}}).work()
+		c.working--
+	})
 	c.w.RunUntil(world.Time(c.test.Length))
 	c.over = true
 	c.net.HealAll()
@@ -89,18 +112,26 @@ func (c *cluster) run() {
 	}
 	c.w.RunWhile(c.w.Now()+world.Time(patience), func() bool { return c.working > 0 || !c.level() })
 	if c.fault == "" && (c.working > 0 || !c.level()) {
-		c.fail("%v after the last fault, %d clients still wait, and the hosts have applied%s commands", patience, c.working, c.levels())
+		c.fail("%v after the last fault, %d callers still wait, and the hosts have applied%s commands", patience, c.working, c.levels())
 	}
 	c.w.StopPrograms()
+	c.judgeCommands()
+	if c.fault == "" {
+		c.judgeStates()
+	}
+}
+
+// judgeCommands checks that each command took effect as often as its client was told.
+func (c *cluster) judgeCommands() {
 	for _, at := range c.rejected {
-		if c.placed[at] {
+		if _, ok := c.placed[at]; ok {
 			c.fail("A command that was rejected was applied nevertheless, at %+v", at)
 		}
 	}
 	for _, all := range c.tried {
 		times := 0
 		for _, at := range all {
-			if c.placed[at] {
+			if _, ok := c.placed[at]; ok {
 				times++
 			}
 		}
@@ -108,15 +139,15 @@ func (c *cluster) run() {
 			c.fail("A command that was sent again was applied %d times, at %+v", times, all)
 		}
 	}
-	if c.fault == "" {
-		c.judgeReads()
-	}
 }
 
-// level reports whether all hosts have applied all commands.
+// level reports whether all members have applied all commands.
 func (c *cluster) level() bool {
 	for _, h := range c.hosts {
-		if !h.p.Up() || h.applier.Index() != uint64(len(c.history)) {
+		if c.spare == (machine.Wanted{Number: h.id, Role: machine.Gone}) {
+			continue
+		}
+		if !h.p.Up() || h.applier.Index() != uint64(len(c.history)) || !h.applier.Reached(c.lastRestore) {
 			return false
 		}
 	}
@@ -202,25 +233,43 @@ func (c *cluster) noteResult(h *host, a *applied) {
 	}
 }
 
-// judgeReads compares what reads have seen with the state after the same number of commands.
-func (c *cluster) judgeReads() {
-	states := make(map[uint64][]read)
-	for _, r := range c.reads {
-		states[r.index] = append(states[r.index], r)
-	}
-	m := c.test.New()
-	for i := 0; ; i++ {
-		for _, r := range states[uint64(i)] {
-			want := c.test.Query(m, rand.New(rand.NewPCG(r.seed, 0)))
-			if !same(want, r.result) {
-				c.fail("After %d commands, a read on %s returned %.60v, and not %.60v", i, r.host, r.result, want)
-				return
+// query records what a read sees on a host.
+func (c *cluster) query(h *host, seed uint64) {
+	result := c.test.Query(h.user, rand.New(rand.NewPCG(seed, 0)))
+	c.reads = append(c.reads, read{h.p.Name, h.applier.Index(), h.applier.At(), seed, result})
+}
+
+// judgeStates applies the commands and restores of the log to a new machine. It must return the same results
+// as the hosts, and have the states that the reads have seen.
+func (c *cluster) judgeStates() {
+	m, reads := c.test.New(), c.reads
+	slices.SortStableFunc(reads, func(a, b read) int {
+		return cmp.Or(cmp.Compare(a.at.Term, b.at.Term), cmp.Compare(a.at.Number, b.at.Number))
+	})
+	judgeWhile := func(sees func(r *read) bool) {
+		for ; len(reads) > 0 && sees(&reads[0]); reads = reads[1:] {
+			r := &reads[0]
+			if want := c.test.Query(m, rand.New(rand.NewPCG(r.seed, 0))); !same(want, r.result) {
+				c.fail("After %d commands, a read on %s returned %.60v, and not %.60v", r.index, r.host, r.result, want)
 			}
 		}
-		if i == len(c.history) {
+	}
+	for i := uint64(0); c.fault == ""; i++ {
+		for _, u := range c.uploads {
+			if index, ok := c.placed[u.at]; ok && index == i {
+				judgeWhile(func(r *read) bool { return r.at.Before(u.at) })
+				if err := m.Restore(bytes.NewReader(u.state)); err != nil {
+					c.fail("Restore fails for a state that the group has accepted: %v", err)
+				}
+			}
+		}
+		judgeWhile(func(r *read) bool { return r.index <= i })
+		if i == uint64(len(c.history)) {
 			return
 		}
-		feed(m, c.history[i:i+1])
+		if a, want := &c.history[i], feed(m, c.history[i:i+1])[0]; !bytes.Equal(a.result, want) {
+			c.fail("The hosts returned %.60q for %s, but a machine with the same commands and restores %.60q", a.result, a, want)
+		}
 	}
 }
 

@@ -2,10 +2,12 @@ package replicatest
 
 import (
 	"bytes"
+	stderrors "errors"
 	"io"
 	"math/rand/v2"
 	"time"
 
+	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
@@ -14,7 +16,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/kv/config"
-	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/raftstore"
 	raftmachine "github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
@@ -165,43 +166,59 @@ func (h *host) follow() {
 	h.follows = true
 	h.p.Soon(world.Between(h.rand, 0, 20*time.Millisecond), func() {
 		h.follows = false
-		if writes, index, complete := h.feed.Take(); complete && !h.behind {
-			h.c.followed += len(writes)
-			progress, err := h.applier.Follow(writes, index)
-			h.behind = h.advanced(&progress, err)
-		} else {
-			if !h.feed.Observed() {
-				h.store.Observe(group, apply.Observe{Observer: 1})
-				h.pump()
-			}
-			snap := h.opened.Data.NewSnapshot()
-			defer func() { _ = snap.Close() }()
-			h.behind = h.advance(snap)
-		}
-		if h.behind {
+		progress, err := h.applyNext()
+		if h.behind = h.advanced(&progress, err); h.behind {
 			h.follow()
 		}
 	})
 }
 
-func (h *host) advance(snap engine.Snapshot) (more bool) {
-	progress, err := h.applier.Advance(snap, sliceBytes)
-	return h.advanced(&progress, err)
+func (h *host) applyNext() (machine.Progress, error) {
+	if err := h.applier.Prepare(h.opened.Data); err != nil {
+		return machine.Progress{}, err
+	}
+	if writes, index, complete := h.feed.Take(); complete && !h.behind {
+		h.c.followed += len(writes)
+		return h.applier.Follow(writes, index)
+	}
+	if !h.feed.Observed() && h.hasPeer() {
+		h.observe()
+	}
+	snap := h.opened.Data.NewSnapshot()
+	defer func() { _ = snap.Close() }()
+	return h.applier.Advance(snap, sliceBytes)
+}
+
+func (h *host) observe() {
+	h.store.Observe(group, apply.Observe{Observer: 1})
+	h.pump()
+}
+
+func (h *host) runs() bool { return h.p.Up() && !h.p.Suspended() }
+
+func (h *host) hasPeer() bool {
+	v := h.store.View(group)
+	return v != nil && !v.Gone
 }
 
 func (h *host) advanced(progress *machine.Progress, err error) (more bool) {
-	if err != nil {
+	if err != nil && (!stderrors.Is(err, errDisk) || !h.applier.Partial()) {
 		h.c.fail("%s: %v", h.p.Name, err)
 		return false
 	}
 	for _, r := range progress.Results {
 		if !r.Repeated && !r.Expired {
-			h.c.placed[r.At] = true
+			h.c.placed[r.At] = r.Index
 		} else {
 			h.c.repeated++
 		}
 	}
 	h.calls.Advanced(progress)
+	if err != nil {
+		h.c.retries++
+		h.calls.Abandon(err)
+		return true
+	}
 	image, err := h.trimmer.Begin(h.applier, h.id, trimBytes)
 	if err != nil {
 		h.c.fail("%s: Snapshot fails: %v", h.p.Name, err)
@@ -212,6 +229,7 @@ func (h *host) advanced(progress *machine.Progress, err error) (more bool) {
 			if err := h.trimmer.Write(image, h.opened.Data); err != nil {
 				h.c.fail("%s: a snapshot fails: %v", h.p.Name, err)
 			}
+			h.observe()
 		})
 	}
 	if progress.Restored != (machine.Position{}) {
@@ -232,6 +250,30 @@ func (w *watched) Apply(e replica.Entry) []byte {
 	e.Command = command
 	w.h.c.noteResult(w.h, &applied{e, bytes.Clone(result)})
 	return result
+}
+
+// wrongFile begins a state that the state machine refuses. A real one might accept any bytes.
+const wrongFile = "replicatest: a wrong file\n"
+
+var (
+	errWrongFile = errors.New("the file is wrong")
+	errDisk      = errors.New("the state machine's disk fails for a moment")
+)
+
+// Restore fails for a wrong file after it has changed the state, and sometimes for a right one.
+func (w *watched) Restore(r io.Reader) error {
+	if !w.h.c.over && w.h.rand.IntN(10) == 0 {
+		return errDisk
+	}
+	state, err := io.ReadAll(r)
+	if err != nil {
+		return err
+	}
+	state, wrong := bytes.CutPrefix(state, []byte(wrongFile))
+	if err := w.StateMachine.Restore(bytes.NewReader(state)); err != nil || !wrong {
+		return err
+	}
+	return errWrongFile
 }
 
 // Send implements raftstore.Transport. Messages are encoded as on a real connection.

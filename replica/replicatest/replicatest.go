@@ -1,5 +1,6 @@
 // Package replicatest tests a state machine of package replica as it will run: on several hosts that lose
-// power, stop, and lose the connections to each other, while clients apply commands and read.
+// power, stop, and lose the connections to each other, while clients apply commands and read, and an
+// administrator restores backups and changes the members.
 //
 //	func TestCounter(t *testing.T) {
 //		replicatest.Run(t, replicatest.Test{
@@ -16,7 +17,7 @@
 //   - a Restore that keeps a part of the former state
 //
 // It also checks what package replica itself promises: each acknowledged command is applied once, no rejected
-// one is, and a read sees all that was acknowledged before.
+// one is, a read sees all that was acknowledged before, and a Restore takes effect on all hosts or on none.
 package replicatest
 
 import (
@@ -24,6 +25,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -43,10 +45,14 @@ type Test struct {
 	Query func(m replica.StateMachine, r *rand.Rand) any
 	// Check returns an error if a state is wrong. It is called after each command on each host. It may be nil.
 	Check func(m replica.StateMachine) error
-	// Hosts is the number of hosts (3), Clients that of clients (4), and Seeds that of runs (20).
+	// Hosts is the number of voters (3), Clients that of clients (4), and Seeds that of runs (20). One more host
+	// takes the place of a voter from time to time.
 	Hosts, Clients, Seeds int
 	// Length is how long the faults last in each run, in virtual time (20 s).
 	Length time.Duration
+	// NoRestore leaves out Group.Restore, for a program that never calls it, and whose state cannot return to an
+	// earlier one while Entry.Index grows.
+	NoRestore bool
 }
 
 // seedVariable selects a single run.
@@ -75,7 +81,7 @@ func Run(t *testing.T, test Test) {
 	for seed := first; seed <= last; seed++ {
 		c := newCluster(&test, seed)
 		c.run()
-		fault := diagnose(t, &test, c.history, seed)
+		fault := diagnose(t, &test, slices.Concat(c.imported, c.history), seed)
 		if fault == "" {
 			fault = c.fault
 		}

@@ -35,8 +35,8 @@ func TestLibraryUpgrade(t *testing.T) {
 }
 
 // libraryUpgrade replaces the hosts of a release's library one by one with the present one, and then returns
-// one to the release. In each mixture every host leads once, and all hosts pass it commands. New hosts of
-// either kind receive a snapshot from a leader of the other kind.
+// one to the release. In each mixture every host leads once, and the others pass it a backup and commands.
+// New hosts of either kind receive a snapshot from a leader of the other kind.
 func libraryUpgrade(t *testing.T, old, present string) {
 	dir, addrs := t.TempDir(), process.FreeAddresses(t, 5)
 	var hosts []*libraryHost
@@ -45,8 +45,10 @@ func libraryUpgrade(t *testing.T, old, present string) {
 	}
 	var want []string
 	use := func() {
-		for _, leader := range hosts {
+		for i, leader := range hosts {
 			leader.call(t, "lead")
+			want = append(want, "restored")
+			hosts[(i+1)%len(hosts)].call(t, `restore {"All":["`+strings.Join(want, `","`)+`"]}`)
 			for _, h := range hosts {
 				want = append(want, fmt.Sprint(len(want)))
 				require.Equal(t, fmt.Sprint(len(want)), h.call(t, "apply "+want[len(want)-1]))

@@ -4,7 +4,7 @@
 //	replica dir address [member …]
 //
 // Without members it waits until a group adds it. Each line of the input is a call: apply COMMAND, lead, add
-// ADDRESS or read. The output is its result.
+// ADDRESS, restore JSON or read. The output is its result.
 package main
 
 import (
@@ -56,6 +56,8 @@ func main() {
 			err = g.Transfer(ctx, addr)
 		case "add":
 			_, err = g.Change(ctx, 0, replica.Member{Addr: argument})
+		case "restore":
+			err = g.Restore(ctx, strings.NewReader(argument))
 		case "read":
 			_, err = g.Read(ctx, replica.Linearizable, func() { answer = strings.Join(l.All, " ") })
 		}

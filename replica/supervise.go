@@ -1,0 +1,95 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/pingcap/errors"
+	"go.uber.org/zap"
+
+	raftmachine "github.com/shoal-kv/shoal/kv/raftstore/machine"
+)
+
+// supervise hands over the leadership of groups whose commands this host cannot apply. It adds up its own
+// pauses instead of reading a clock, so that a process which was suspended finds no hang.
+func (h *Host) supervise() {
+	found := make(map[*Group]progress)
+	for {
+		limit := h.settings.Load().HangTimeout
+		pause := min(time.Second, max(limit/3, time.Millisecond))
+		if !sleep(h.ctx, pause) {
+			return
+		}
+		before := found
+		found = make(map[*Group]progress)
+		for _, g := range h.sorted() {
+			now, busy := g.progress()
+			if busy {
+				if last, ok := before[g]; ok && last.steps == now.steps {
+					now.waited = last.waited + pause
+				}
+				found[g] = now
+			}
+			g.noteHang(now.waited >= limit)
+			if g.stalled() {
+				g.giveUpLead()
+			}
+		}
+	}
+}
+
+var errHangs = errors.New("the leader's state machine makes no progress")
+
+// progress is how far a state machine has come, and for how long it has been there.
+type progress struct {
+	steps  uint64
+	waited time.Duration
+}
+
+// progress reports whether the state machine is in use, for whatever call: Config.New, one of its methods, or
+// the view of a read.
+func (g *Group) progress() (now progress, busy bool) {
+	now.steps = g.turns.Load()
+	if a := g.applier.Load(); a != nil {
+		now.steps += a.Steps()
+	}
+	return now, g.region.Load() != 0 && len(g.turn) == 0 && !g.over()
+}
+
+func (g *Group) noteHang(hangs bool) {
+	if before := g.stuck.Swap(hangs); hangs && !before {
+		command := uint64(0)
+		if a := g.applier.Load(); a != nil {
+			command = a.Begun()
+		}
+		g.h.logger.Warn("the state machine makes no progress; see Settings.HangTimeout", zap.Uint64("group", g.number),
+			zap.Uint64("command", command))
+	}
+	if hangs && g.mu.TryLock() { // a function that was passed to Go may hang with the lock
+		defer g.mu.Unlock()
+		g.calls.Abandon(errHangs)
+	}
+}
+
+// stalled reports whether this host cannot answer the group's commands now.
+func (g *Group) stalled() bool { return g.stuck.Load() || g.Err() != nil }
+
+// giveUpLead asks another voter to lead, if this host leads. It asks only voters whose replicas work.
+// Otherwise a command that stalls all replicas would cause elections without end.
+func (g *Group) giveUpLead() {
+	v := g.view()
+	if v == nil || !v.IsLeader || g.yielding.Swap(true) {
+		return
+	}
+	g.h.running.Go(func() {
+		defer g.yielding.Store(false)
+		for _, p := range v.Region.Peers {
+			if p.Id == v.PeerID || roleOf(v.Region, p.StoreId) != Voter || g.isDown(v, p.StoreId) {
+				continue
+			}
+			if there, err := g.locateAt(g.h.ctx, g.h.address(p.StoreId)); err == nil && !there.Stalled {
+				// The raftstore accepts the first voter that can lead, and refuses the others.
+				g.h.store.Admin(&raftmachine.AdminRequest{RegionID: v.Region.Id, Op: raftmachine.TransferLeader{To: p}})
+			}
+		}
+	})
+}
