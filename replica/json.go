@@ -153,8 +153,8 @@ func isLock(t reflect.Type) bool {
 }
 
 // decodesItself reports whether a type determines what its JSON contains. A struct does not if it has the
-// method only from an embedded field, such as a time.Time: its other fields are lost. json.RawMessage does not
-// either, because the encoder changes its spaces and escapes.
+// method only from an embedded field, such as a time.Time: its other fields are lost. json.RawMessage does
+// not either, because the encoder changes its spaces and escapes.
 func decodesItself(t reflect.Type) bool {
 	p := reflect.PointerTo(t)
 	if !p.Implements(reflect.TypeFor[json.Unmarshaler]()) &&
