@@ -13,8 +13,8 @@ import (
 const (
 	// queueLimit is the size of the lines that may wait, in bytes.
 	queueLimit = 4 << 20
-	// linePatience is how long a caller waits for its line. After it has given up, no caller waits for linePause,
-	// nor until the queue is empty.
+	// linePatience is how long a caller waits for its line. After it has given up, no caller waits for
+	// linePause, nor until the queue is empty.
 	linePatience = 10 * time.Millisecond
 	linePause    = time.Second
 	// syncPatience is how long Sync, Reopen and Close wait for the queue.

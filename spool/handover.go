@@ -60,6 +60,9 @@ func (s *Spool) fill() error {
 		if len(s.unwindowed) == 0 {
 			s.unwindowed = nil // frees the record
 			rows, ok, err := s.queue.Read()
+			if lost := s.queue.NewlyUnreadable(); lost > 0 {
+				s.metrics.rows.WithLabelValues(queue.Unreadable).Add(float64(lost))
+			}
 			if !ok || err != nil {
 				return err
 			}

@@ -105,7 +105,7 @@ func newMetrics(s *Spool, r prometheus.Registerer) (*metrics, error) {
 	}, []string{"outcome"})}
 	for _, outcome := range []string{
 		outcomeCommitted, outcomeKept, outcomeHandedOver, string(machine.Newer), string(machine.Collected),
-		string(machine.Expired), string(machine.Purged), string(machine.Refused),
+		string(machine.Expired), string(machine.Purged), string(machine.Refused), queue.Unreadable,
 	} {
 		m.rows.WithLabelValues(outcome)
 	}

@@ -18,8 +18,8 @@ import (
 // Every store with pebble begins with its raft log in an engine, in raft/. A start moves the log to segments,
 // in raft-log/, as soon as the scheduler's answer to the registration shows that the cluster may have them
 // (feature.Segments). In a new cluster this is the first start, and otherwise the first one after the upgrade
-// was finished. If raft-log/ has a log, that is the whole log, and raft/ is a remainder. The store deletes the
-// remainder only after the scheduler has accepted its start with the other log.
+// was finished. If raft-log/ has a log, that is the whole log, and raft/ is a remainder. The store deletes
+// the remainder only after the scheduler has accepted its start with the other log.
 //
 // Each of the two directories may be a mount point or a symbolic link, and may have other files.
 

@@ -38,8 +38,8 @@ func (b *batches) sync(file string) {
 const shortestBatch = 36
 
 // DamageLog flips a bit of a synced batch that valid batches follow, on the disk of a store that is down.
-// where selects the bit, from 0 to 1. It reports whether there is such a batch. Until MendLog, an error of the
-// raft log's recovery counts as a fault of the disk.
+// where selects the bit, from 0 to 1. It reports whether there is such a batch. Until MendLog, an error of
+// the raft log's recovery counts as a fault of the disk.
 func (d *Disk) DamageLog(where float64) bool {
 	fs := d.segments.fs
 	if fs.covered.file == "" || d.segments.mend != nil {

@@ -1,8 +1,9 @@
 package disk
 
 import (
-	"errors"
+	stderrors "errors"
 
+	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 
 	"github.com/shoal-kv/shoal/files"
@@ -74,7 +75,7 @@ func (d *Disk) openLog(e engine.Engine) (logstore.Log, error) {
 		log, err := segmentlog.Open(d.options())
 		d.segments.fs.batches = batches{} // recovery writes batches again
 		if err != nil && d.segments.mend != nil {
-			return nil, errors.Join(ErrIO, err)
+			return nil, errors.Annotate(ErrIO, err.Error())
 		}
 		if err != nil {
 			return nil, err
@@ -110,7 +111,7 @@ func (l *copiedLog) fill() error {
 		first := u.State.LastIndex + 1
 		for ; first > 1; first-- {
 			var missing *logstore.GapError
-			if _, err := l.Entries(id, first-1, first, 0); errors.As(err, &missing) {
+			if _, err := l.Entries(id, first-1, first, 0); stderrors.As(err, &missing) {
 				break
 			} else if err != nil {
 				return err

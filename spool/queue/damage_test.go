@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/shoal-kv/shoal/files"
+	"github.com/shoal-kv/shoal/files/records"
 	"github.com/shoal-kv/shoal/spool/queue"
 	"github.com/shoal-kv/shoal/test/crashdisk"
 	"github.com/shoal-kv/shoal/test/recordtest"
@@ -155,6 +156,8 @@ func TestAMissingSegmentIsCounted(t *testing.T) {
 		c := q.Counts()
 		require.Less(t, len(ids), 30, name)
 		require.EqualValues(t, 30-len(ids), c.Lost[queue.Unreadable], name)
+		require.EqualValues(t, 30-len(ids), q.NewlyUnreadable(), name)
+		require.Zero(t, q.NewlyUnreadable(), name)
 		require.Zero(t, c.Waiting, name)
 		require.Zero(t, c.Bytes, name)
 	}
@@ -229,4 +232,27 @@ func TestRowsInADeletedFileAreNotAccepted(t *testing.T) {
 	require.NoError(t, dir.Remove(firstRows))
 	require.ErrorIs(t, q.Append(1, queue.Attempt{}, []queue.Pair{pair(1)}), files.ErrGone)
 	require.ErrorIs(t, q.Failed(), files.ErrGone)
+}
+
+// Release ec1f7673 writes the state once, and no note with the last accepted row.
+func TestNotesOfARelease(t *testing.T) {
+	disk := crashdisk.New(plenty)
+	_, ends := filled(t, disk, 4)
+	var notes []byte
+	for _, note := range []string{
+		`{"state":{"finished":[[1,1]],"tried":null,"own":[5],"newest":5,"purged":0,"losers":0,"handed_over":1,"lost":null}}`,
+		`{"rows":[[4,4]],"commit":9}`,
+	} {
+		notes = records.AppendFrame(notes, func(b []byte) []byte { return append(b, note...) })
+	}
+	segment := contentOf(t, disk, firstRows)
+	_, rows, logged := opened(t, map[string][]byte{firstRows: segment, firstNotes: notes})
+	require.Len(t, rows, 2)
+	require.Zero(t, logged)
+
+	// If the end of the segment is lost, the next row must not get the number of a finished one.
+	q, _, _ := opened(t, map[string][]byte{firstRows: segment[:ends[1]], firstNotes: notes})
+	require.NoError(t, q.Append(1, queue.Attempt{}, []queue.Pair{pair(5)}))
+	require.EqualValues(t, 5, read(t, q)[0].ID)
+	require.EqualValues(t, 1, q.Counts().Lost[queue.Unreadable])
 }

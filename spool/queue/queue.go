@@ -24,6 +24,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/docker/go-units"
@@ -85,6 +86,8 @@ type Queue struct {
 	reserveUsed bool
 
 	reading cursor // only Read uses it
+	// untold counts the unreadable rows that NewlyUnreadable has not returned yet.
+	untold atomic.Uint64
 }
 
 // write is a write that waits for its sync.
@@ -344,9 +347,7 @@ func (q *Queue) Counts() Counts {
 	}
 	c.Waiting = c.Accepted - finished
 	for _, t := range q.state.Tried {
-		for _, r := range t.Rows {
-			c.InDoubt += r[1] - r[0] + 1
-		}
+		c.InDoubt += t.Rows.count()
 	}
 	return c
 }

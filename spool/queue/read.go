@@ -88,10 +88,15 @@ func (q *Queue) skip(first, last uint64) error {
 	}
 	q.noting.Lock()
 	defer q.noting.Unlock()
-	if n, ok := q.unreadable(span{first, last}); ok {
-		return q.write(n)
+	n, ok := q.unreadable(span{first, last})
+	if !ok {
+		return nil
 	}
-	return nil
+	err := q.write(n)
+	if err == nil {
+		q.untold.Add(n.Rows.count())
+	}
+	return err
 }
 
 func (q *Queue) unfinished(r *record) (rows []Row) {

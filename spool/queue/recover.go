@@ -107,8 +107,12 @@ func (q *Queue) finishMissing() {
 	}
 	if n, ok := q.unreadable(span{1, before}); ok {
 		q.state.apply(n, q.last)
+		q.untold.Add(n.Rows.count())
 	}
 }
+
+// NewlyUnreadable returns the number of rows that were finished as Unreadable since the last call.
+func (q *Queue) NewlyUnreadable() uint64 { return q.untold.Swap(0) }
 
 // unreadable logs the unfinished rows of a range as lost, and returns the note about them; false if there are
 // none. The caller holds noting, or is Open.

@@ -41,6 +41,14 @@ func (s spans) add(r span) (_ spans, added uint64) {
 	return slices.Replace(s, from, to, r), added
 }
 
+// count returns the number of rows in the set.
+func (s spans) count() (n uint64) {
+	for _, r := range s {
+		n += r[1] - r[0] + 1
+	}
+	return n
+}
+
 // through returns the number up to which all rows are in the set.
 func (s spans) through() uint64 {
 	if len(s) == 0 || s[0][0] > 1 {

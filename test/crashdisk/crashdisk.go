@@ -3,7 +3,7 @@
 package crashdisk
 
 import (
-	"errors"
+	"cmp"
 	"io"
 	"math/rand/v2"
 	"sync/atomic"
@@ -101,7 +101,7 @@ func (d *Disk) Rewrite(name string, _ int64) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.Sync(), f.Close())
+	return cmp.Or(f.Sync(), f.Close())
 }
 
 // Remove removes a file.

@@ -182,3 +182,22 @@ func TestLongGapDuringRecovery(t *testing.T) {
 		}
 	}
 }
+
+// The batches of release ec1f7673 have no stamp. A crash may have kept a later one of them, so the log opens.
+func TestBatchesWithoutAStamp(t *testing.T) {
+	var content []byte
+	for index := uint64(1); index <= 3; index++ {
+		l := &Log{batch: make([]byte, headerSize)}
+		require.NoError(t, l.addUpdate(&entry(index, false)[0]))
+		seal(l.batch, header{seq: 1, number: index, oldest: 1})
+		content = append(content, l.batch...)
+	}
+	fs, seg := NewMemFS(), &segment{name: "000000000001.seg"}
+	f, err := fs.Open("data/log/" + seg.name)
+	require.NoError(t, err)
+	_, err = f.WriteAt(content, 0)
+	require.NoError(t, err)
+	require.EqualValues(t, 1, lastIndex(mustOpen(t, damaged(t, fs, seg, int64(len(content)/2)))))
+	require.NoError(t, mustOpen(t, fs).Write(entry(4, true)))
+	require.EqualValues(t, 4, lastIndex(mustOpen(t, fs)))
+}
