@@ -146,6 +146,9 @@ func start(c Config, only uint64) (_ *Host, err error) {
 	if err = h.startStore(); err != nil {
 		return nil, err
 	}
+	if err = h.watchDirectory(); err != nil {
+		return nil, err
+	}
 	h.running.Go(h.supervise)
 	h.running.Go(h.claimAddresses)
 	if h.moves > 0 {
