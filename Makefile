@@ -4,6 +4,10 @@
 SHELL := /bin/bash
 .DEFAULT_GOAL := build
 
+# These come only from the command line. Some systems have such variables in their environment.
+NAME :=
+RELEASE :=
+
 MODULE  := github.com/shoal-kv/shoal
 VERSION := $(MODULE)/cmd/shoal/version
 TOOLS   := $(CURDIR)/bin/tools
@@ -58,9 +62,9 @@ TEST   = $(GOTEST) -vet=off -timeout 20m $(FLAGS)
 test: ## before each commit: unit tests, and samples of the simulator, the course and a cluster
 	$(TEST) ./...
 
-# The test cache does not know that a test depends on the binary, so these tests always run. .ci/gotest reads SECOND_TRY.
+# The test cache does not know that a test depends on the binary, so these tests always run. .ci/gotest reads RETRY.
 test-e2e test-long: export SHOAL_BIN = $(CURDIR)/bin/shoal
-test-e2e: export SECOND_TRY = 1
+test-e2e: export RETRY = 1
 test-e2e: build ## real processes under faults, earlier releases, the manual's recipes, a browser
 	tools/tier.sh e2e $(TEST) -count=1 -p 2
 	cd examples && $(OTHER) $(TEST) -count=1 ./...
@@ -69,10 +73,11 @@ test-e2e: build ## real processes under faults, earlier releases, the manual's r
 test-sim: ## simulated clusters with random faults, and two deliberate bugs
 	tools/tier.sh sim $(TEST)
 
-# The packages whose goroutines share memory. The machines have none, and test/arch checks that.
+# The packages with goroutines that fit into the gate's time. test-long checks all packages.
 CONCURRENT = ./kv/raftstore ./kv/raftstore/segmentlog ./kv/raftstore/snapfile ./kv/raftstore/transport ./kv/request/... \
 	./kv/storage/... ./kv/server/... ./kv/node/... ./kv/test_raftstore ./kv/engine/memdb ./raft/node ./replica ./rpc ./log \
-	./scheduler/client ./scheduler/election ./scheduler/server ./spool ./spool/queue ./watch ./local ./shoaltest
+	./scheduler/client ./scheduler/election ./scheduler/httpapi ./scheduler/meta ./scheduler/server ./spool ./spool/queue \
+	./watch ./local ./shoaltest ./cmd/shoal/ctl/backup ./cmd/shoal/ctl/bulk ./cmd/shoal/daemon ./cmd/shoal/spoolcmd
 
 test-race: export CGO_ENABLED = 1
 test-race: export SHOAL_BIN = $(CURDIR)/bin/race/shoal
@@ -84,6 +89,7 @@ test-all: test test-e2e test-sim test-race ## the four tiers above
 
 test-long: build ## tests at full size, for many hours; NAME=TestBank selects one, NAME=list lists them
 	SHOAL_TEST_SIZE=full tools/tier.sh 'long:$(NAME)' $(TEST) -count=1 -p 1 -timeout 0 -v
+	$(if $(NAME),,CGO_ENABLED=1 $(TEST) -race -count=1 -p 1 -timeout 0 -tags badger,e2e ./cmd/... ./kv/... ./replica/... ./scheduler/...)
 	$(if $(NAME),,$(MAKE) fuzz FUZZTIME=1m)
 
 # Inputs that fail are kept in the package's testdata/fuzz, where `go test` runs them from then on.

@@ -40,5 +40,16 @@ long:*)
 	exit 2
 	;;
 esac
-# shellcheck disable=SC2086 # one argument for each package
-exec "$@" -tags "badger,$tags" -run "$run" $selected
+# shellcheck disable=SC2206 # one argument for each package
+command=("$@" -tags "badger,$tags" -run "$run" $selected)
+[[ $tier == long:* ]] || exec "${command[@]}"
+
+# go test succeeds if the tests skip, or if the name selects none. A release relies on this run, so it fails then.
+log=$(mktemp)
+trap 'rm -f "$log"' EXIT
+"${command[@]}" | tee "$log"
+if grep -e '--- SKIP: ' "$log" | grep -v ' TestScreenshots '; then
+	echo "These tests did not run; their reasons are above." >&2
+	exit 1
+fi
+grep -q -e "--- PASS: ${name:+$name }" "$log" || { echo "No test ${name:-} has run." >&2; exit 1; }

@@ -28,8 +28,8 @@ const (
 	rateTurn    = 4 * time.Second
 )
 
-// BenchmarkSpool compares quorum writes through a spool with the same transactions by TiKV's client: `make
-// spool-rate`.
+// BenchmarkSpool compares quorum writes through a spool with the same transactions by TiKV's client:
+// `make measure NAME=spool-rate`.
 func BenchmarkSpool(b *testing.B) {
 	c := shoaltest.Start(b, shoaltest.OnDisk())
 	client, err := rawclient.OpenTxn(b.Context(), c.PD(), rpc.Files{}, false)

@@ -40,10 +40,7 @@ import (
 // These tests measure real processes, and fail if a result exceeds its limit. The limits hold on an otherwise
 // idle machine with two cores, so they are checked only at full size.
 const (
-	// 2,000 idle regions with three replicas each, in all processes together, with or without a watcher.
-	idleCoresLimit = 0.2
-	idleMiBLimit   = 768
-	// idleReadLimit is the time until every idle replica can be read at a new timestamp.
+	// idleReadLimit is the time until every replica of 2,000 idle regions can be read at a new timestamp.
 	idleReadLimit = 10 * time.Second
 	// regionsCostLimit is the CPU time of an operation in up to 1,000 regions, divided by that in one region.
 	regionsCostLimit = 3.0
@@ -55,6 +52,13 @@ const (
 	// splitStallLimit is the longest wait of a put while its region splits.
 	splitStallLimit = 250 * time.Millisecond
 )
+
+// idleLimits are the limits of all processes together, by the number of idle regions with three replicas
+// each. They hold with and without a watcher.
+var idleLimits = map[int]struct {
+	cores float64
+	mib   int
+}{2000: {0.2, 768}, 10_000: {0.6, 1280}}
 
 // benchKey is the n-th key of `shoal bench raw`.
 func benchKey(n int) []byte { return fmt.Appendf(nil, "bench/%012d", n) }
@@ -270,7 +274,12 @@ func TestIdleRegionsHibernate(t *testing.T) {
 
 // T21: the closed timestamps of idle regions move, although none of their peers wakes.
 func TestIdleTransactions(t *testing.T) {
-	n := size.Pick(8, 2000)
+	for _, n := range size.Pick([]int{8}, []int{2000, 10_000}) {
+		t.Run(strconv.Itoa(n), func(t *testing.T) { idleTransactions(t, n) })
+	}
+}
+
+func idleTransactions(t *testing.T, n int) {
 	c := startCluster(t, buildBinary(t), 3)
 	quietClient()
 	client, err := txnkv.NewClient([]string{c.pd})
@@ -291,7 +300,7 @@ func TestIdleTransactions(t *testing.T) {
 	require.Eventually(t, func() bool { return client.GetMinSafeTS(oracle.GlobalTxnScope) >= now }, time.Minute,
 		50*time.Millisecond, "every replica can be read at this timestamp")
 	t.Logf("every replica of %d idle regions could be read at a new timestamp after %s", n, time.Since(begun))
-	if size.Full() {
+	if n == 2000 {
 		require.LessOrEqual(t, time.Since(begun), idleReadLimit)
 	}
 	// The replicas of each region are compared once a day, which wakes it and needs two entries.
@@ -366,7 +375,7 @@ func (c *cluster) idle(n int) {
 	if !size.Full() {
 		return
 	}
-	t, watch := c.t, 20*time.Second
+	t, watch := c.t, time.Minute
 	before := map[*process]time.Duration{}
 	for _, p := range c.processes() {
 		before[p] = p.cpu(t)
@@ -381,8 +390,8 @@ func (c *cluster) idle(n int) {
 	}
 	t.Logf("%d idle regions with 3 replicas each: %.2f %% of a core, %d MiB, all processes together", n,
 		100*used.Seconds()/watch.Seconds(), memory>>20)
-	require.LessOrEqual(t, used.Seconds()/watch.Seconds(), idleCoresLimit, "cores")
-	require.LessOrEqual(t, memory>>20, idleMiBLimit, "MiB")
+	require.LessOrEqual(t, used.Seconds()/watch.Seconds(), idleLimits[n].cores, "cores")
+	require.LessOrEqual(t, memory>>20, idleLimits[n].mib, "MiB")
 }
 
 func (c *cluster) client() *rawkv.Client {
