@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,26 +25,31 @@ import (
 )
 
 func main() {
-	if err := execute(command()); err != nil {
+	if cmd, err := execute(command()); err != nil {
+		status := ctl.ExitStatus(cmd, err)
 		// A service that has failed must end, even if standard error blocks.
-		time.AfterFunc(5*time.Second, func() { os.Exit(1) })
+		time.AfterFunc(5*time.Second, func() { os.Exit(status) })
 		fmt.Fprintf(os.Stderr, "Error: %s\n", form.Printable(err.Error()))
-		os.Exit(1)
+		os.Exit(status)
 	}
 }
 
-// execute runs a command. With --help, cobra shows the help of the last command that it knows, and ignores
-// the rest.
-func execute(root *cobra.Command) error {
+// execute runs the command that the arguments name, and returns it. With --help, cobra shows the help of the
+// last command that it knows, and ignores the rest.
+func execute(root *cobra.Command) (*cobra.Command, error) {
 	cmd, err := root.ExecuteC()
 	if err != nil {
-		return err
+		return cmd, err
 	}
 	words, help := cmd.Flags().Args(), cmd.Flags().Lookup("help")
 	if help != nil && help.Changed && len(words) > 0 && cmd.HasSubCommands() {
-		return cmd.ValidateArgs(words)
+		takesID := strings.HasSuffix(cmd.Use, "[ID]") || strings.HasSuffix(cmd.Use, "[STORE]")
+		if takesID && !strings.ContainsAny(words[0], "0123456789") { // neither an id nor an address
+			return cmd, requireSubcommand(cmd, words)
+		}
+		return cmd, cmd.ValidateArgs(words)
 	}
-	return nil
+	return cmd, nil
 }
 
 // command returns the whole tree of commands.

@@ -246,6 +246,12 @@ func TestAStoreWithoutASchedulerCanBeStopped(t *testing.T) {
 	require.NoError(t, cmd.Wait())
 }
 
+func TestAGetWithoutAClusterEndsWithTwo(t *testing.T) {
+	var exit *exec.ExitError
+	require.ErrorAs(t, shoal("ctl", "--pd", closedPort(t), "kv", "get", "k").Run(), &exit)
+	require.Equal(t, 2, exit.ExitCode())
+}
+
 func TestMistakesEndWithOne(t *testing.T) {
 	for want, args := range map[string][]string{
 		"\"no-such-command\" is not a command of": {"no-such-command"},
@@ -253,7 +259,7 @@ func TestMistakesEndWithOne(t *testing.T) {
 			"store", "--config-check", "-C",
 			sample(t, "[raftstore]\nprevot = true"),
 		},
-		"cannot be reached":                        {"ctl", "--pd", closedPort(t), "kv", "get", "k"},
+		"cannot be reached":                        {"ctl", "--pd", closedPort(t), "kv", "put", "k", "v"},
 		"--workload is \"erase\"":                  {"bench", "raw", "--workload", "erase"},
 		"client-urls has \"x\"; each must be http": {"scheduler", "--client-urls", "x"},
 	} {

@@ -18,7 +18,7 @@ func run(args ...string) (string, error) {
 	root.SetOut(&out)
 	root.SetErr(&out)
 	root.SetArgs(args)
-	err := execute(root)
+	_, err := execute(root)
 	return out.String(), err
 }
 
@@ -43,6 +43,10 @@ func TestMistakesOnTheCommandLine(t *testing.T) {
 	}
 	_, err := run("ctl", "region", "1", "--help")
 	require.NoError(t, err)
+	for _, group := range []string{"region", "store"} {
+		_, err = run("ctl", group, "NOSUCH", "--help")
+		require.ErrorContains(t, err, `"NOSUCH" is not a command of shoal ctl `+group)
+	}
 	_, err = run("ctl", "region", "1", "2")
 	require.ErrorContains(t, err, "\nUsage: shoal ctl region ")
 }

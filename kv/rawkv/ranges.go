@@ -162,7 +162,7 @@ func rawDeleteRange(r Rules, req *kvrpcpb.RawDeleteRangeRequest) request.Command
 	cf, err := r.ParseCF(req.Cf)
 	var empty bool
 	if err == nil {
-		empty, err = r.Limits.CheckRange(req.StartKey, req.EndKey)
+		empty, err = r.CheckRange(req.StartKey, req.EndKey)
 	}
 	var batch []storage.Modify
 	if !empty {

@@ -104,7 +104,7 @@ func (s *Server) splitKeys(req *kvrpcpb.SplitRegionRequest) ([][]byte, error) {
 		if len(k) == 0 {
 			return nil, &request.InvalidError{Reason: "a region cannot be split at the empty key, where the first one begins"}
 		}
-		if err := s.limits.CheckKey(k); err != nil {
+		if err := s.rules.CheckKey(k); err != nil {
 			return nil, err
 		}
 		if !req.IsRawKv || req.Context.GetApiVersion() == keyspace.V2 {

@@ -77,11 +77,11 @@ func (r writing) checkLocks(users [][]byte, primary []byte, minCommitTS uint64) 
 		return err
 	}
 	for _, key := range users {
-		if err := r.Limits.CheckKey(key); err != nil {
+		if err := r.CheckKey(key); err != nil {
 			return err
 		}
 	}
-	return r.Limits.CheckKey(primary)
+	return r.CheckKey(primary)
 }
 
 // write calls f for the transaction that began at startTS, and returns f's writes. After an error it returns

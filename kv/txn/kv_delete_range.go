@@ -12,7 +12,7 @@ import (
 // leaves no records, so it is only for ranges that no transaction uses any more. With notify_only it deletes
 // nothing.
 func kvDeleteRange(r *request.Rules, req *kvrpcpb.DeleteRangeRequest) request.Command {
-	empty, err := r.Limits.CheckRange(req.StartKey, req.EndKey)
+	empty, err := r.CheckRange(req.StartKey, req.EndKey)
 	var all []storage.Modify
 	if !empty && !req.NotifyOnly {
 		for _, cf := range engine.DataCFs {

@@ -53,6 +53,14 @@ func IDOf(key []byte) (uint32, bool) {
 	return binary.BigEndian.Uint32(key) & 0xFFFFFF, true
 }
 
+// TrimPrefix returns a key as its client sees it, without the prefix of its keyspace if it has one.
+func TrimPrefix(key []byte) []byte {
+	if _, ok := IDOf(key); ok {
+		return key[prefixLen:]
+	}
+	return key
+}
+
 // Space is the ID of a keyspace, or NoSpace.
 type Space int32
 

@@ -208,8 +208,11 @@ func (e *examination) regions(v View, q *Requirements) {
 	}
 	if s.short.n > 0 {
 		next := explain(s.short)
-		e.find(api.Risk, time.Time{}, next, "`"+next+"` shows why the first one lacks replicas, and "+
-			"`shoal ctl region check under-replicated` lists all", "%d of %d regions under-replicated", s.short.n, e.Regions)
+		do := "`" + next + "` shows why the first one lacks replicas, and `shoal ctl region check under-replicated` lists all"
+		if stores := v.Stores(); len(stores) == 1 {
+			do = "start more stores, or if this cluster keeps its single one: `shoal ctl config set max-replicas 1`"
+		}
+		e.find(api.Risk, time.Time{}, next, do, "%d of %d regions under-replicated", s.short.n, e.Regions)
 	}
 }
 

@@ -34,6 +34,8 @@ type Options struct {
 	PD string // schedulers, host:port,…
 	// Security names the certificate files for a cluster with TLS.
 	Security rpc.Files
+	// Keyspace has the keys of the run; empty means API version 1.
+	Keyspace string
 	// Clients is the maximum number of concurrent operations.
 	Clients int
 	// Rate is the number of operations that are due per second; 0 means as many as the clients can do.
@@ -88,11 +90,11 @@ const openBy = 15 * time.Second
 
 // connected opens a client of the cluster, and passes it to run with the addresses of the cluster's servers.
 func connected[C io.Closer](ctx context.Context, o Options,
-	open func(ctx context.Context, pd string, files rpc.Files, verbose bool) (C, error),
+	open func(ctx context.Context, keyspace, pd string, files rpc.Files, verbose bool) (C, error),
 	run func(C, *servers) (*Result, error),
 ) (*Result, error) {
 	opening, cancel := context.WithTimeout(ctx, openBy)
-	client, err := open(opening, o.PD, o.Security, o.Verbose)
+	client, err := open(opening, o.Keyspace, o.PD, o.Security, o.Verbose)
 	cancel()
 	if err != nil {
 		return nil, err

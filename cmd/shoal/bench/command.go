@@ -167,6 +167,7 @@ func commonFlags(f *pflag.FlagSet, o *Options, prefix string) {
 	f.StringVar(&o.PD, "pd", pd, "`host:port` of the scheduler; several separated by commas; also by SHOAL_PD")
 	o.Security = pdapi.SecurityFromEnvironment()
 	pdapi.AddSecurityFlags(f, &o.Security)
+	f.StringVar(&o.Keyspace, "keyspace", "", "the `keyspace` of the keys, in a cluster with keyspaces")
 	f.IntVar(&o.Clients, "clients", 64, "`number` of concurrent clients")
 	f.Float64Var(&o.Rate, "rate", 0, "`operations` that are due in a second; 0 for as many as the clients get done")
 	f.DurationVar(&o.Duration, "duration", 10*time.Second, "how long to measure")

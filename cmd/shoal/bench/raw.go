@@ -73,7 +73,7 @@ func RunRaw(ctx context.Context, o Raw) (*Result, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	return connected(ctx, o.Options, rawclient.Open, func(client *rawkv.Client, servers *servers) (*Result, error) {
+	return connected(ctx, o.Options, rawclient.OpenIn, func(client *rawkv.Client, servers *servers) (*Result, error) {
 		return runRaw(ctx, o, client, servers)
 	})
 }

@@ -57,7 +57,7 @@ func RunTxn(ctx context.Context, o Txn) (*Result, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	return connected(ctx, o.Options, rawclient.OpenTxn, func(client *txnkv.Client, servers *servers) (*Result, error) {
+	return connected(ctx, o.Options, rawclient.OpenTxnIn, func(client *txnkv.Client, servers *servers) (*Result, error) {
 		return runTxn(ctx, o, client, servers)
 	})
 }

@@ -85,7 +85,7 @@ func RunYCSB(ctx context.Context, o YCSB) (*Result, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	return connected(ctx, o.Options, rawclient.Open, func(client *rawkv.Client, servers *servers) (*Result, error) {
+	return connected(ctx, o.Options, rawclient.OpenIn, func(client *rawkv.Client, servers *servers) (*Result, error) {
 		return runYCSB(ctx, o, client, servers)
 	})
 }

@@ -5,6 +5,7 @@ import (
 	stderrors "errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 
 	"github.com/pingcap/errors"
@@ -17,11 +18,18 @@ import (
 // errUnfinished means that a command stopped waiting, while the scheduler continues the work.
 var errUnfinished = errors.New("the command stopped waiting (--timeout)")
 
-// explain adds advice to an error that occurred within ctx.
+// explain adds advice to an error that occurred within ctx. Only --verbose shows the words of the libraries.
 func (o *options) explain(ctx context.Context, err error) error {
 	if err == nil || stderrors.Is(err, errUnfinished) {
 		return err
 	}
+	if err = o.withAdvice(ctx, err); o.verbose {
+		return err
+	}
+	return plainError{err}
+}
+
+func (o *options) withAdvice(ctx context.Context, err error) error {
 	if cause := ctx.Err(); cause != nil && !stderrors.Is(err, cause) { // some errors do not name their cause
 		err = fmt.Errorf("%w: %w", cause, err)
 	}
@@ -43,12 +51,15 @@ func (o *options) explain(ctx context.Context, err error) error {
 	case unanswered(err):
 		return errors.Annotatef(err,
 			"no store answers for the key; `shoal ctl --pd %s store` shows which stores are up, `region` who leads", o.pd)
-	case strings.Contains(err.Error(), "ttl is not supported"), strings.Contains(err.Error(), "enable-ttl"):
-		return errors.Annotate(err,
+	case refusesTTL.MatchString(err.Error()):
+		return errors.New(
 			"this cluster keeps no time to live; its stores must be made with storage.enable-ttl = true in their configuration")
 	}
 	return err
 }
+
+// refusesTTL matches the answers of a store without TTL mode, in each release.
+var refusesTTL = regexp.MustCompile(`^(ttl is not (supported|enabled)|get ttl on non-ttl store)`)
 
 // unanswered reports whether the client gave up with this error because no server answered.
 func unanswered(err error) bool {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/cmd/shoal/ctl/form"
 	"github.com/shoal-kv/shoal/cmd/shoal/ctl/rowfile"
 )
 
@@ -84,7 +85,7 @@ func (b *batcher) end(ctx context.Context, n int64, err error) error {
 		return fmt.Errorf("%w; %s", err, b.progress())
 	}
 	if n < b.skip {
-		return errors.Errorf("the file has %d rows, and --skip leaves out %d", n, b.skip)
+		return errors.Errorf("the file has %s, and --skip leaves out %d", form.Count(n, "row"), b.skip)
 	}
 	return nil
 }

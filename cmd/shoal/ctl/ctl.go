@@ -79,7 +79,7 @@ environment variable ` + endpointsVariable + `, or where "shoal playground" has 
   shoal ctl kv export backup.csv
   shoal ctl health
   shoal ctl store
-  shoal ctl region --key hello
+  shoal ctl region --at hello
   shoal ctl --pd 127.0.0.1:2479 member
   shoal ctl shell`,
 		Args:              onlySubcommands,

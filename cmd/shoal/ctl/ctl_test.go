@@ -163,9 +163,9 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		{[]string{"region", "--show-as", "base63", "--pd", pd}, `"--show-as" flag: it must be escaped, hex, base64 or text`},
 		{
 			[]string{"region", "--read-as", "hex", "--key", "xy", "--pd", pd},
-			`--key (--read-as is hex): "xy" is not hexadecimal`,
+			`--at (--read-as is hex): "xy" is not hexadecimal`,
 		},
-		{[]string{"region", "2", "--key", "k", "--pd", pd}, "both an ID and --key"},
+		{[]string{"region", "2", "--key", "k", "--pd", pd}, "both an ID and --at"},
 		{
 			[]string{"kv", "get", "--read-as", "hex", "abc", "--pd", pd},
 			`--read-as is hex: "abc" is not hexadecimal: every byte has two digits`,

@@ -57,6 +57,7 @@ func explainRegionCommand(opts *options) *cobra.Command {
 }
 
 func explainKeyCommand(opts *options) *cobra.Command {
+	var in scope
 	var f forms
 	cmd := &cobra.Command{
 		Use:   "key KEY",
@@ -71,11 +72,15 @@ func explainKeyCommand(opts *options) *cobra.Command {
 				return err
 			}
 			return opts.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error {
+				if keys, err = in.keys(ctx, pd, keys...); err != nil {
+					return err
+				}
 				return opts.explainRegion(ctx, cmd.OutOrStdout(), pd, f.out,
 					func(space keySpace) (api.ExplainedRegion, error) { return pd.ExplainKey(ctx, space.boundary(keys[0])) })
 			})
 		},
 	}
+	in.flags(cmd)
 	f.flags(cmd)
 	return cmd
 }

@@ -94,7 +94,7 @@ escaped text never contains. A -- before it lets a word begin with a dash.`,
 	k.flags(cmd)
 	cmd.PersistentFlags().StringVar(&k.cf, "cf", "", "column `family` of raw keys: default, lock or write")
 	cmd.PersistentFlags().BoolVar(&k.txn, "txn", false, txnFlagHelp+"; with --keyspace: its transactions")
-	cmd.PersistentFlags().StringVar(&k.keyspace, "keyspace", "", "the `keyspace` of the keys, such as DEFAULT")
+	cmd.PersistentFlags().StringVar(&k.keyspace, "keyspace", "", keyspaceFlagHelp)
 	cmd.AddCommand(k.getCommand(), k.putCommand(), k.delCommand(), k.ttlCommand(), k.scanCommand(), k.exportCommand(),
 		k.importCommand())
 	return cmd
@@ -121,8 +121,10 @@ func (k *kv) withKV(ctx context.Context, action func(r records) error) error {
 func (k *kv) getCommand() *cobra.Command {
 	var raw bool
 	cmd := &cobra.Command{
-		Use:   "get KEY",
-		Short: "Print the value of a key",
+		Use:         "get KEY",
+		Short:       "Print the value of a key",
+		Long:        "Print the value of a key.\n\n" + lookupStatusHelp,
+		Annotations: map[string]string{looksUp: "true"},
 		Example: `  shoal ctl kv get hello
   shoal ctl kv get hello --show-as hex
   shoal ctl kv get picture.png --raw > picture.png`,
@@ -170,7 +172,8 @@ func (k *kv) missing(key []byte) error {
 			flags += " --txn"
 		}
 	}
-	return errors.Errorf("there is no key '%s'; `shoal ctl kv scan '%s' --limit 5%s` shows the next ones", shown, shown, flags)
+	return missingError{errors.Errorf("there is no key '%s'; `shoal ctl kv scan '%s' --limit 5%s` shows the next ones",
+		shown, shown, flags)}
 }
 
 func (k *kv) putCommand() *cobra.Command {
@@ -294,8 +297,10 @@ func (k *kv) deleteRange(cmd *cobra.Command, doomed keyRange) error {
 
 func (k *kv) ttlCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:   "ttl KEY",
-		Short: "Print a key's remaining TTL",
+		Use:         "ttl KEY",
+		Short:       "Print a key's remaining TTL",
+		Long:        "Print a key's remaining TTL.\n\n" + lookupStatusHelp,
+		Annotations: map[string]string{looksUp: "true"},
 		Example: `  shoal ctl kv put session token --ttl 30m
   shoal ctl kv ttl session`,
 		Args:              cobra.ExactArgs(1),
@@ -394,10 +399,6 @@ func (k *kv) printPairs(w io.Writer, keys, values [][]byte) error {
 			}
 			t.AppendRow(row)
 		}
-		if len(keys) == 1 {
-			t.SetCaption("1 key")
-		} else {
-			t.SetCaption("%d keys", len(keys))
-		}
+		t.SetCaption("%s", form.Count(len(keys), "key"))
 	})
 }

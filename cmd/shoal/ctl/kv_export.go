@@ -123,17 +123,19 @@ func (e *export) copy(ctx context.Context, data records, r keyRange, w rowfile.W
 		at := from.start
 		keys, values, err := e.page(ctx, &from)
 		if err != nil {
-			return errors.Annotatef(err, "stopped after %d rows, before key '%s'", p.rows, form.Escaped.Show(at))
+			return errors.Annotatef(err, "stopped after %s, before key '%s'", form.Count(p.rows, "row"),
+				form.Escaped.Show(at))
 		}
 		size := int64(0)
 		for i, key := range keys {
 			if err := w.Write(rowfile.Row{Key: key, Value: values[i]}); err != nil {
-				return errors.Annotatef(err, "stopped after %d rows, at key '%s'", p.rows+int64(i), form.Escaped.Show(key))
+				return errors.Annotatef(err, "stopped after %s, at key '%s'", form.Count(p.rows+int64(i), "row"),
+					form.Escaped.Show(key))
 			}
 			size += int64(len(key) + len(values[i]))
 		}
 		if err := w.Flush(); err != nil {
-			return errors.Annotatef(err, "stopped after %d rows", p.rows)
+			return errors.Annotatef(err, "stopped after %s", form.Count(p.rows, "row"))
 		}
 		p.add(len(keys), size, p.bytes+size)
 	}

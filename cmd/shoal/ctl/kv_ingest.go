@@ -9,6 +9,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/cmd/shoal/ctl/bulk"
+	"github.com/shoal-kv/shoal/cmd/shoal/ctl/form"
 	"github.com/shoal-kv/shoal/cmd/shoal/ctl/rowfile"
 )
 
@@ -27,7 +28,7 @@ func (i *imports) load(ctx context.Context, b *batcher, chosen bool) error {
 	rows := sortedRows{b: b}
 	done, err := loader.Load(ctx, rows.next)
 	if err == nil && rows.read < b.skip {
-		return errors.Errorf("the file has %d rows, and --skip leaves out %d", rows.read, b.skip)
+		return errors.Errorf("the file has %s, and --skip leaves out %d", form.Count(rows.read, "row"), b.skip)
 	}
 	if err == nil {
 		return nil

@@ -5,6 +5,8 @@ import (
 
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
+
+	"github.com/shoal-kv/shoal/cmd/shoal/ctl/form"
 )
 
 // scan holds the flags of `kv scan`.
@@ -72,7 +74,7 @@ func (s *scan) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	if more && !cmd.Flags().Changed("limit") {
-		cmd.PrintErrf("the first %d keys; --limit shows more\n", s.limit)
+		cmd.PrintErrf("the first %s; --limit shows more\n", form.Count(s.limit, "key"))
 	}
 	return nil
 }

@@ -209,7 +209,7 @@ func (c kvCluster) exportIsWholeOrNothing(t *testing.T) {
 	ctl(t, "kv", "put", "whole/a", "text")
 	ctl(t, "kv", "put", "whole/b", `\xff`)
 	_, err := runWith("", "kv", "export", name, "--prefix", "whole/", "--encoding", "text")
-	require.ErrorContains(t, err, name+" is as it was: stopped after 1 rows, at key 'whole/b'")
+	require.ErrorContains(t, err, name+" is as it was: stopped after 1 row, at key 'whole/b'")
 	require.ErrorContains(t, err, "not UTF-8")
 	text, err := os.ReadFile(name)
 	require.NoError(t, err)

@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -18,6 +19,7 @@ import (
 // mvccCommand shows all records that the stores have of a transactional key.
 func mvccCommand(opts *options) *cobra.Command {
 	var f forms
+	var in scope
 	cmd := &cobra.Command{
 		Use:   "mvcc KEY",
 		Short: "Show the lock, the commits and the old values of a key",
@@ -28,6 +30,7 @@ one at which it was committed. A put or delete changes the value. A lock record
 leaves it as it is, and a rollback keeps a transaction that was given up from
 coming back. Old records are deleted: see "shoal ctl gc".`,
 		Example: `  shoal ctl mvcc alice
+  shoal ctl mvcc alice --keyspace shop
   shoal ctl mvcc 616c696365 --read-as hex -o json`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -43,9 +46,16 @@ coming back. Old records are deleted: see "shoal ctl gc".`,
 					return errors.New("the cluster holds no transactions, and other keys have neither locks nor old values: " +
 						opts.ctl("kv get KEY") + " prints the value")
 				}
-				info, err := keyinfo.Of(ctx, c.txn, words[0])
+				all, err := in.wholeIn(ctx, opts)
 				if err != nil {
 					return err
+				}
+				info, err := keyinfo.Of(ctx, c.txn, slices.Concat(all.start, words[0]))
+				if err != nil {
+					return err
+				}
+				if l := info.GetLock(); l != nil {
+					l.Primary = bytes.TrimPrefix(l.Primary, all.start)
 				}
 				h, err := f.history(words[0], info)
 				if err != nil {
@@ -63,6 +73,7 @@ coming back. Old records are deleted: see "shoal ctl gc".`,
 		},
 	}
 	f.flags(cmd)
+	in.txnFlags(cmd)
 	return cmd
 }
 

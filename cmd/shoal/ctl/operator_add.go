@@ -91,7 +91,7 @@ func operatorAddCommand(opts *options) *cobra.Command {
 how it goes on.`,
 		Example: `  shoal ctl operator add transfer-leader 12 3
   shoal ctl operator add transfer-region 12 1 2 4 --roles leader,voter,learner
-  shoal ctl operator add split-region 12 --key user5000 --wait`,
+  shoal ctl operator add split-region 12 --at user5000 --wait`,
 		Args: onlySubcommands, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: help,
 	}
@@ -103,7 +103,8 @@ how it goes on.`,
 
 func operatorKindCommand(opts *options, kind operatorKind) *cobra.Command {
 	var wait bool
-	var roles, keys []string
+	var roles []string
+	var at keysFlag
 	var f forms
 	use, offers := kind.name, []offer{}
 	for _, a := range kind.arguments {
@@ -127,15 +128,15 @@ func operatorKindCommand(opts *options, kind operatorKind) *cobra.Command {
 				}
 				req.PeerRoles = roles
 			}
+			keys, err := at.parse(cmd, opts, &f)
+			if err != nil {
+				return err
+			}
 			if len(keys) > 0 {
-				at, err := f.parse(keys)
-				if err != nil {
-					return err
-				}
 				req.Policy = "usekey"
 				err = opts.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error {
 					space, err := keySpaceOf(ctx, pd)
-					for _, key := range at {
+					for _, key := range keys {
 						req.Keys = append(req.Keys, api.Key(space.boundary(key)).String())
 					}
 					return err
@@ -152,9 +153,9 @@ func operatorKindCommand(opts *options, kind operatorKind) *cobra.Command {
 		cmd.Flags().StringSliceVar(&roles, "roles", nil,
 			"`role` of each peer: leader, voter, follower or learner; voters if none is given")
 	case "split-region":
-		cmd.Flags().StringArrayVar(&keys, "key", nil, "a `key` at which to divide; may be given several times")
+		at.add(cmd, "a `key` at which to divide; may be given several times", true)
 		f.flags(cmd)
-		cmd.Example += "\n  shoal ctl operator add split-region 12 --key user3000 --key user6000"
+		cmd.Example += "\n  shoal ctl operator add split-region 12 --at user3000 --at user6000"
 	}
 	waitFlag(cmd, &wait)
 	return cmd

@@ -34,7 +34,7 @@ many voters as max-replicas in the configuration, for all keys where no override
 Keys are written as in "shoal ctl kv". The JSON of "show" and "set" has them as regions do, in hexadecimal digits: keys of
 transactions are encoded there.`,
 		Example: `  shoal ctl placement show
-  shoal ctl placement get --key hello
+  shoal ctl placement get --at hello
   shoal ctl placement replicas --prefix orders/ 5
   shoal ctl placement set rules.json
   shoal ctl placement remove pd replicas-user1-user5`,
@@ -84,27 +84,32 @@ func ruleGroups(ctx context.Context, pd *pdapi.Client) (groups []string, err err
 
 func placementGetCommand(opts *options, f *forms) *cobra.Command {
 	var region uint64
-	var key string
+	var at keysFlag
+	var in scope
 	cmd := &cobra.Command{
 		Use:   "get",
 		Short: "Show the rules that hold for a region or a key",
 		Example: `  shoal ctl placement get --region 12
-  shoal ctl placement get --key hello`,
+  shoal ctl placement get --at hello`,
 		Args: cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			byKey := cmd.Flags().Changed("key")
-			if byKey == (region != 0) {
-				return errors.New("say of what: --region ID or --key KEY")
-			}
-			user, err := f.parseFlag("key", key)
+			keys, err := at.parse(cmd, opts, f)
 			if err != nil {
 				return err
+			}
+			byKey := len(keys) > 0 || in.keyspace != ""
+			if byKey == (region != 0) {
+				return errors.New("say of what: --region ID or --at KEY")
 			}
 			return opts.showRules(cmd, f, func(ctx context.Context, pd *pdapi.Client, space keySpace) ([]*placement.Rule,
 				error,
 			) {
 				if byKey {
-					return pd.RulesAt(ctx, space.boundary(user))
+					user, err := in.keys(ctx, pd, lastKey(keys))
+					if err != nil {
+						return nil, err
+					}
+					return pd.RulesAt(ctx, space.boundary(user[0]))
 				}
 				rules, err := pd.RulesOf(ctx, region)
 				return rules, unknown(err, "region", region)
@@ -112,7 +117,8 @@ func placementGetCommand(opts *options, f *forms) *cobra.Command {
 		},
 	}
 	cmd.Flags().Uint64Var(&region, "region", 0, "`id` of the region")
-	cmd.Flags().StringVar(&key, "key", "", "the `key`")
+	at.add(cmd, "the `key`", false)
+	in.flags(cmd)
 	return cmd
 }
 

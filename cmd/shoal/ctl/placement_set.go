@@ -138,7 +138,8 @@ func (o *options) putRules(ctx context.Context, cmd *cobra.Command, pd *pdapi.Cl
 const replicasRule = "replicas"
 
 func placementReplicasCommand(opts *options, f *forms) *cobra.Command {
-	var prefix, txn bool
+	var prefix bool
+	var in scope
 	cmd := &cobra.Command{
 		Use:   "replicas START END N",
 		Short: "Set the number of replicas of a range of keys",
@@ -149,7 +150,8 @@ It makes a rule that takes the place of pd/default there, with the same location
 Regions are divided where the range begins and ends. "shoal ctl placement remove" ends it.`,
 		Example: `  shoal ctl placement replicas --prefix orders/ 5
   shoal ctl placement replicas user1 user5 1
-  shoal ctl placement replicas z '' 5`,
+  shoal ctl placement replicas z '' 5
+  shoal ctl placement replicas '' '' 5 --keyspace DEFAULT --txn`,
 		Args: cobra.RangeArgs(2, 3), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			last := len(args) - 1
@@ -165,7 +167,10 @@ Regions are divided where the range begins and ends. "shoal ctl placement remove
 				return err
 			}
 			return opts.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error {
-				rule, err := replicas(ctx, pd, span, n, txn)
+				if span, err = in.span(ctx, pd, span); err != nil {
+					return err
+				}
+				rule, err := replicas(ctx, pd, span, n, in.txn)
 				if err != nil {
 					return err
 				}
@@ -179,7 +184,7 @@ Regions are divided where the range begins and ends. "shoal ctl placement remove
 		},
 	}
 	cmd.Flags().BoolVar(&prefix, "prefix", false, "the keys that begin with START")
-	cmd.Flags().BoolVar(&txn, "txn", false, txnFlagHelp)
+	in.decidingFlags(cmd)
 	return cmd
 }
 
@@ -194,6 +199,9 @@ func fewStores(ctx context.Context, pd *pdapi.Client, replicas int) string {
 	}
 	if err != nil || up >= replicas {
 		return ""
+	}
+	if up == 1 {
+		return "only 1 store is up, so there is 1 replica until more are\n"
 	}
 	return fmt.Sprintf("only %d stores are up, so there are %d replicas until more are\n", up, up)
 }

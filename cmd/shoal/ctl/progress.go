@@ -9,6 +9,8 @@ import (
 	"github.com/docker/go-units"
 	"github.com/schollz/progressbar/v3"
 	"golang.org/x/term"
+
+	"github.com/shoal-kv/shoal/cmd/shoal/ctl/form"
 )
 
 // The intervals at which progress is shown: on a terminal as a bar that is redrawn, elsewhere as lines.
@@ -63,7 +65,7 @@ func (p *progress) add(rows int, bytes, at int64) {
 		fmt.Fprintln(p.w, p.String())
 		return
 	}
-	p.bar.Describe(fmt.Sprintf("%s %d rows, %s", p.verb, p.rows, p.rate()))
+	p.bar.Describe(fmt.Sprintf("%s %s, %s", p.verb, form.Count(p.rows, "row"), p.rate()))
 	_ = p.bar.Set64(at) // the terminal may not be writable
 }
 
@@ -89,8 +91,8 @@ func (p *progress) rate() string {
 
 // String returns a text such as "exported 1000 rows (1.2MiB of keys and values) in 3.2s, 312 rows/s".
 func (p *progress) String() string {
-	return fmt.Sprintf("%s %d rows (%s of keys and values) in %v, %s", p.verb, p.rows, units.BytesSize(float64(p.bytes)),
-		time.Since(p.began).Round(10*time.Millisecond), p.rate())
+	return fmt.Sprintf("%s %s (%s of keys and values) in %v, %s", p.verb, form.Count(p.rows, "row"),
+		units.BytesSize(float64(p.bytes)), time.Since(p.began).Round(10*time.Millisecond), p.rate())
 }
 
 // outcome is the answer of export and import with -o json.

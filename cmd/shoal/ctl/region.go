@@ -11,14 +11,17 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
 
+	"github.com/shoal-kv/shoal/cmd/shoal/ctl/form"
 	"github.com/shoal-kv/shoal/cmd/shoal/pdapi"
+	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
 // regionCommand shows and changes regions. region_list.go finds regions; region_change.go and region_split.go
 // change them.
 func regionCommand(opts *options) *cobra.Command {
-	var key string
+	var at keysFlag
+	var in scope
 	var f forms
 	cmd := &cobra.Command{
 		Use:   "region [ID]",
@@ -29,34 +32,33 @@ The table of all regions names the store of each region's leader first, and what
 shown with its replicas, as their stores see them.`,
 		Example: `  shoal ctl region
   shoal ctl region 2
-  shoal ctl region --key hello
-  shoal ctl region --key 6100ff --read-as hex --show-as hex
+  shoal ctl region --at hello
+  shoal ctl region --at hello --keyspace shop
+  shoal ctl region --at 6100ff --read-as hex --show-as hex
   shoal ctl region top --by write
   shoal ctl region check down-peer`,
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: opts.complete(regionIDs),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			byKey := cmd.Flags().Changed("key")
-			if byKey && len(args) > 0 {
-				return errors.New("both an ID and --key; one of them selects the region")
-			}
-			user, err := f.parseFlag("key", key)
-			if err != nil {
+			keys, err := at.parse(cmd, opts, &f)
+			switch {
+			case err != nil:
 				return err
-			}
-			if len(args) == 0 && !byKey {
-				return opts.listRegions(cmd, &f, nil, func(ctx context.Context, pd *pdapi.Client) ([]api.Region,
-					error,
-				) {
-					return pd.Regions(ctx)
-				})
+			case len(args) > 0 && (len(keys) > 0 || in.keyspace != ""):
+				return errors.New("both an ID and --at or --keyspace; one of them selects the region")
+			case len(args)+len(keys) == 0:
+				return opts.listRegions(cmd, &f, nil, in.regions)
 			}
 			return opts.ask(cmd, args, func(ctx context.Context, pd *pdapi.Client, id uint64) error {
 				out, err := borderFormOf(ctx, pd, f.out)
 				if err != nil {
 					return err
 				}
-				region, err := oneRegion(ctx, pd, id, out.boundary(user))
+				user, err := in.keys(ctx, pd, lastKey(keys))
+				if err != nil {
+					return err
+				}
+				region, err := oneRegion(ctx, pd, id, out.boundary(user[0]))
 				if err != nil {
 					return err
 				}
@@ -65,13 +67,27 @@ shown with its replicas, as their stores see them.`,
 		},
 	}
 	f.flags(cmd)
-	cmd.Flags().StringVar(&key, "key", "", "the region that holds this `key`")
+	at.add(cmd, "the region that holds this `key`", false)
+	in.flags(cmd)
 	cmd.AddCommand(
 		regionScanCommand(opts, &f), regionTopCommand(opts, &f), regionCheckCommand(opts, &f), regionSiblingCommand(opts, &f),
 		regionStoreCommand(opts, &f),
 		splitCommand(opts, &f), mergeCommand(opts), scatterCommand(opts), transferLeaderCommand(opts),
 	)
 	return cmd
+}
+
+// regions returns the regions of the scope.
+func (s *scope) regions(ctx context.Context, pd *pdapi.Client) ([]api.Region, error) {
+	if s.keyspace == "" {
+		return pd.Regions(ctx)
+	}
+	all, err := s.whole(ctx, pd)
+	if err != nil {
+		return nil, err
+	}
+	space := keySpace{registration.KeyspaceData}
+	return pd.RegionsBetween(ctx, space.boundary(all.start), space.boundary(all.end), 0)
 }
 
 // oneRegion finds a region by its id, or by a key in the form of boundaries if the id is 0.
@@ -216,7 +232,8 @@ func regionFacts(t table.Writer, r api.Region, f borderForm) {
 		"stores", list(places(r)),
 		"size", mebibytes(r.Size),
 		"keys", fmt.Sprintf("about %d", r.Keys),
-		"written", fmt.Sprintf("%s, %d keys in the last report", bytesSize(float64(r.WrittenBytes)), r.WrittenKeys),
-		"read", fmt.Sprintf("%s, %d keys", bytesSize(float64(r.ReadBytes)), r.ReadKeys),
+		"written", fmt.Sprintf("%s, %s in the last report", bytesSize(float64(r.WrittenBytes)),
+			form.Count(r.WrittenKeys, "key")),
+		"read", fmt.Sprintf("%s, %s", bytesSize(float64(r.ReadBytes)), form.Count(r.ReadKeys, "key")),
 	)
 }

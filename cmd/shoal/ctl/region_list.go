@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	stderrors "errors"
 	"fmt"
@@ -20,13 +21,15 @@ import (
 func regionScanCommand(opts *options, f *forms) *cobra.Command {
 	var limit int
 	var prefix bool
+	var in scope
 	cmd := &cobra.Command{
 		Use:     "scan [START [END]]",
 		Aliases: []string{"range"},
 		Short:   "Show the regions of a range, in the order of their keys",
 		Example: `  shoal ctl region scan
   shoal ctl region scan user1 user2 --limit 10
-  shoal ctl region scan --prefix user`,
+  shoal ctl region scan --prefix user
+  shoal ctl region scan --keyspace shop --txn`,
 		Args: cobra.MaximumNArgs(2), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if limit < 1 {
@@ -41,12 +44,16 @@ func regionScanCommand(opts *options, f *forms) *cobra.Command {
 				if err != nil {
 					return nil, err
 				}
+				if span, err = in.span(ctx, pd, span); err != nil {
+					return nil, err
+				}
 				return pd.RegionsBetween(ctx, space.boundary(span.start), space.boundary(span.end), limit)
 			})
 		},
 	}
 	cmd.Flags().IntVar(&limit, "limit", 1024, "`number` of regions to show at most")
 	cmd.Flags().BoolVar(&prefix, "prefix", false, "the keys that begin with START")
+	in.flags(cmd)
 	return cmd
 }
 
@@ -68,6 +75,7 @@ func (f *forms) span(args []string, prefix bool) (keyRange, error) {
 // order is a sort order of regions, with the scheduler's path for it.
 type order struct {
 	path   string
+	figure func(r api.Region) uint64
 	column *column
 }
 
@@ -87,14 +95,26 @@ func trafficColumn(name string, bytes func(r api.Region) uint64) *column {
 
 // orders returns the sort orders by name.
 func orders() map[string]order {
+	read := func(r api.Region) uint64 { return r.ReadBytes }
+	written := func(r api.Region) uint64 { return r.WrittenBytes }
 	return map[string]order{
-		"size":    {"size", nil},
-		"keys":    {"keys", nil},
-		"read":    {"readflow", trafficColumn("read>", func(r api.Region) uint64 { return r.ReadBytes })},
-		"write":   {"writeflow", trafficColumn("written>", func(r api.Region) uint64 { return r.WrittenBytes })},
-		"confver": {"confver", epochColumn()},
-		"version": {"version", epochColumn()},
+		"size":    {"size", func(r api.Region) uint64 { return r.Size }, nil},
+		"keys":    {"keys", func(r api.Region) uint64 { return r.Keys }, nil},
+		"read":    {"readflow", read, trafficColumn("read>", read)},
+		"write":   {"writeflow", written, trafficColumn("written>", written)},
+		"confver": {"confver", func(r api.Region) uint64 { return r.Epoch.ConfVer }, epochColumn()},
+		"version": {"version", func(r api.Region) uint64 { return r.Epoch.Version }, epochColumn()},
 	}
+}
+
+// top returns the first regions of a scope in an order. The scheduler sorts only all regions.
+func (s *scope) top(ctx context.Context, pd *pdapi.Client, by order, limit int) ([]api.Region, error) {
+	if s.keyspace == "" {
+		return pd.TopRegions(ctx, by.path, limit)
+	}
+	all, err := s.regions(ctx, pd)
+	slices.SortStableFunc(all, func(a, b api.Region) int { return cmp.Compare(by.figure(b), by.figure(a)) })
+	return all[:min(limit, len(all))], err
 }
 
 // orderNames returns the names in the order of the help texts.
@@ -102,6 +122,7 @@ func orderNames() []string { return []string{"size", "keys", "read", "write", "c
 
 func regionTopCommand(opts *options, f *forms) *cobra.Command {
 	by, limit := "size", 16
+	var in scope
 	cmd := &cobra.Command{
 		Use:   "top",
 		Short: "Show the largest or the busiest regions",
@@ -109,7 +130,8 @@ func regionTopCommand(opts *options, f *forms) *cobra.Command {
 peers) or version (splits and merges).`,
 		Example: `  shoal ctl region top
   shoal ctl region top --by write --limit 5
-  shoal ctl region top --by confver`,
+  shoal ctl region top --by confver
+  shoal ctl region top --keyspace shop`,
 		Args: cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			how, ok := orders()[by]
@@ -120,12 +142,13 @@ peers) or version (splits and merges).`,
 				return errors.Errorf("--limit is %d; it must be at least 1", limit)
 			}
 			return opts.listRegions(cmd, f, how.column, func(ctx context.Context, pd *pdapi.Client) ([]api.Region, error) {
-				return pd.TopRegions(ctx, how.path, limit)
+				return in.top(ctx, pd, how, limit)
 			})
 		},
 	}
 	cmd.Flags().StringVar(&by, "by", by, "`what` there is most of: size, keys, read, write, confver or version")
 	cmd.Flags().IntVar(&limit, "limit", limit, "`number` of regions to show")
+	in.flags(cmd)
 	return cmd
 }
 

@@ -18,7 +18,7 @@ import (
 
 // splitCommand asks the store that leads a region to split it.
 func splitCommand(opts *options, f *forms) *cobra.Command {
-	var txn bool
+	var in scope
 	cmd := &cobra.Command{
 		Use:   "split ID [KEY...]",
 		Short: "Divide a region at keys, or in the middle",
@@ -40,10 +40,13 @@ func splitCommand(opts *options, f *forms) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if txn {
+				if in.txn {
 					if err := out.becomeTxn(); err != nil {
 						return err
 					}
+				}
+				if keys, err = in.keys(ctx, pd, keys...); err != nil {
+					return err
 				}
 				parts, err := splitRegion(ctx, pd, id, keys, out)
 				if err != nil {
@@ -53,7 +56,7 @@ func splitCommand(opts *options, f *forms) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&txn, "txn", false, txnFlagHelp)
+	in.decidingFlags(cmd)
 	return cmd
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/tikv/client-go/v2/oracle"
 
 	"github.com/shoal-kv/shoal/cmd/shoal/ctl/backup"
+	"github.com/shoal-kv/shoal/cmd/shoal/ctl/form"
 	"github.com/shoal-kv/shoal/cmd/shoal/rawclient"
 )
 
@@ -187,7 +188,7 @@ func restoreSteps(cmd *cobra.Command, p *progress, quiet bool) backup.RestoreOpt
 }
 
 func rowsOf(total backup.Total) string {
-	text := fmt.Sprintf("%d rows (%s)", total.Rows, units.BytesSize(float64(total.Bytes)))
+	text := fmt.Sprintf("%s (%s)", form.Count(total.Rows, "row"), units.BytesSize(float64(total.Bytes)))
 	if total.Expiring.Rows > 0 {
 		text += fmt.Sprintf(", and %d that expire", total.Expiring.Rows)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/shoal-kv/shoal/cmd/shoal/ctl/form"
 	"github.com/shoal-kv/shoal/cmd/shoal/ctl/shell"
 	"github.com/shoal-kv/shoal/files"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -85,7 +86,7 @@ func (o *options) greet(ctx context.Context, cmd *cobra.Command) {
 				up++
 			}
 		}
-		cmd.PrintErrf("The cluster at %s has %d stores, %d of them up.\n", o.pd, len(stores), up)
+		cmd.PrintErrf("The cluster at %s has %s, %d of them up.\n", o.pd, form.Count(len(stores), "store"), up)
 	}
 	cmd.PrintErrln(`"help" lists the commands, Tab completes, Ctrl-D leaves.`)
 }

@@ -324,7 +324,7 @@ func (r rig) placement() {
 	r.fails("placement set /no/such/file", "no such file")
 	r.fails("placement show colour", "no rule is of group colour")
 	r.fails("placement remove pd colour", "there is no rule pd/colour")
-	r.fails("placement get", "--region ID or --key KEY")
+	r.fails("placement get", "--region ID or --at KEY")
 	r.fails("placement replicas x 3", "needs --prefix")
 	r.fails("placement replicas x y many", "at least 1")
 	r.fails("placement replicas y x 3", "not above")

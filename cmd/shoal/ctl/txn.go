@@ -41,6 +41,7 @@ func txnCommand(opts *options) *cobra.Command {
 func txnListCommand(opts *options) *cobra.Command {
 	var f forms
 	var olderThan time.Duration
+	var in scope
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List open transactions, their locks, and who waits for whom",
@@ -55,6 +56,7 @@ Waiting transactions come back to the store every second, and may be missing
 from the list at that moment.`,
 		Example: `  shoal ctl txn list
   shoal ctl txn list --older-than 1m -o json
+  shoal ctl txn list --keyspace shop
   shoal ctl mvcc alice                               # the lock and the values of one key`,
 		Args:              cobra.NoArgs,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -62,10 +64,13 @@ from the list at that moment.`,
 			ctx, cancel := opts.context(cmd)
 			defer cancel()
 			return opts.connected(ctx, false, func(c *connection) error {
+				within, err := in.wholeIn(ctx, opts)
+				if err != nil {
+					return err
+				}
 				open := openTxns{}
 				if c.txn != nil {
-					var err error
-					if open, err = findOpenTxns(ctx, c, olderThan); err != nil {
+					if open, err = findOpenTxns(ctx, c, within, olderThan); err != nil {
 						return err
 					}
 				}
@@ -78,6 +83,7 @@ from the list at that moment.`,
 		},
 	}
 	f.flags(cmd)
+	in.txnFlags(cmd)
 	cmd.Flags().DurationVar(&olderThan, "older-than", 0, "only transactions that began at least this `duration` ago")
 	return cmd
 }
@@ -105,8 +111,9 @@ type openTxns struct {
 const listedKeys = 10
 
 // findOpenTxns searches all regions for locks, and asks all stores for waiting transactions. It computes ages
-// from the scheduler's time, because timestamps contain this time.
-func findOpenTxns(ctx context.Context, c *connection, olderThan time.Duration) (openTxns, error) {
+// from the scheduler's time, because timestamps contain this time. within is a keyspace, whose prefix it
+// removes from the keys, or empty.
+func findOpenTxns(ctx context.Context, c *connection, within keyRange, olderThan time.Duration) (openTxns, error) {
 	client := c.txn
 	now, err := client.GetTimestamp(ctx)
 	if err != nil {
@@ -131,7 +138,12 @@ func findOpenTxns(ctx context.Context, c *connection, olderThan time.Duration) (
 		}
 		return known[id]
 	}
-	if err := eachLock(ctx, client, latest, func(l *txnlock.Lock) { at(l.TxnID, l.Key).holds(l) }); err != nil {
+	err = eachLock(ctx, client, within, latest, func(l *txnlock.Lock) {
+		owner := at(l.TxnID, l.Key)
+		l.Key, l.Primary = bytes.TrimPrefix(l.Key, within.start), bytes.TrimPrefix(l.Primary, within.start)
+		owner.holds(l)
+	})
+	if err != nil {
 		return openTxns{}, err
 	}
 	waits, err := lockWaits(ctx, client)
@@ -139,8 +151,9 @@ func findOpenTxns(ctx context.Context, c *connection, olderThan time.Duration) (
 		return openTxns{}, err
 	}
 	for _, w := range waits {
-		if w.Txn <= latest {
+		if w.Txn <= latest && bytes.HasPrefix(w.Key, within.start) {
 			waiter := at(w.Txn, w.Key)
+			w.Key = w.Key[len(within.start):]
 			waiter.waits = append(waiter.waits, w)
 		}
 	}
@@ -160,25 +173,25 @@ func (o *openTxn) holds(l *txnlock.Lock) {
 	}
 }
 
-// eachLock visits the locks of all transactions that began by a timestamp.
-func eachLock(ctx context.Context, client *txnkv.Client, latest uint64, visit func(*txnlock.Lock)) error {
+// eachLock visits the locks of all transactions that began by a timestamp. within must end where a region does.
+func eachLock(ctx context.Context, client *txnkv.Client, within keyRange, latest uint64,
+	visit func(*txnlock.Lock),
+) error {
 	const page = 1024
 	search := tikv.NewRegionLockResolver("shoal-ctl", client.KVStore)
-	for key := []byte{}; ; {
+	for key := within.start; ; {
 		locks, region, err := search.ScanLocksInOneRegion(tikv.NewGcResolveLockMaxBackoffer(ctx), key, latest, page)
 		if err != nil {
 			return errors.Annotate(err, "cannot list locks")
 		}
+		if key = region.EndKey; len(locks) >= page {
+			key = append(bytes.Clone(locks[len(locks)-1].Key), 0)
+		}
 		for _, l := range locks {
 			visit(l)
 		}
-		switch {
-		case len(locks) >= page:
-			key = append(bytes.Clone(locks[len(locks)-1].Key), 0)
-		case len(region.EndKey) == 0:
+		if len(key) == 0 || len(within.end) > 0 && bytes.Compare(key, within.end) >= 0 {
 			return nil
-		default:
-			key = region.EndKey
 		}
 	}
 }

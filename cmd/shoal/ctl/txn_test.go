@@ -218,7 +218,7 @@ func (c txnCluster) boundaries(t *testing.T) {
 	_, err = runWith("", "operator", "add", "split-region", id, "--key", "boundary/a")
 	require.ErrorContains(t, err, "cannot be split at key 'boundary/a'")
 	ctl(t, "operator", "add", "split-region", id, "--key", "boundary0", "--wait", "--timeout", "30s")
-	require.Contains(t, ctl(t, "operator", "show", id), "split region at 1 keys, the first 'boundary0'")
+	require.Contains(t, ctl(t, "operator", "show", id), "split region at key 'boundary0'")
 }
 
 // mvcc shows what several transactions have left of a key.

@@ -228,7 +228,7 @@ func TestADrainSaysWhatItWaitsFor(t *testing.T) {
 	var told []string
 	require.NoError(t, c.WaitDrained(t.Context(), 4, func(left string) { told = append(told, left) }))
 	require.Equal(t, []string{
-		"store 4: 2 regions left, it leads 0", "no place. What to do: make one", "store 4: 1 regions left, it leads 0",
+		"store 4: 2 regions left, it leads 0", "no place. What to do: make one", "store 4: 1 region left, it leads 0",
 	}, told)
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/cmd/shoal/ctl/form"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -103,7 +104,8 @@ func (c *Client) WaitDrained(ctx context.Context, id uint64, tell func(left stri
 		case stderrors.As(err, &refused) && refused.Code == http.StatusNotFound:
 			return err
 		}
-		now := fmt.Sprintf("store %d: %d regions left, it leads %d", id, s.Status.RegionCount, s.Status.LeaderCount)
+		now := fmt.Sprintf("store %d: %s left, it leads %d", id, form.Count(s.Status.RegionCount, "region"),
+			s.Status.LeaderCount)
 		if err != nil {
 			now = err.Error()
 		}
@@ -142,7 +144,7 @@ func (c *Client) WaitLeadsNothing(ctx context.Context, id uint64, tell func(left
 		}
 		select {
 		case <-ctx.Done():
-			return errors.Errorf("it still leads %d regions, which perhaps no other store can lead now", last)
+			return errors.Errorf("it still leads %s, which perhaps no other store can lead now", form.Count(last, "region"))
 		case <-poll.C:
 		}
 	}

@@ -1,8 +1,10 @@
 package playground
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"net"
 	"net/http"
 	"os"
@@ -151,7 +153,7 @@ type remote struct {
 }
 
 // findRemote finds the playground at a scheduler's address. Without an address it finds the one that SHOAL_PD
-// names, as for other commands, or the only running one.
+// names, or the one at the default address, as other commands do, or else the only running one.
 func findRemote(ctx context.Context, addr string) (*remote, error) {
 	dir, err := socketDir()
 	if err != nil {
@@ -178,8 +180,8 @@ func findRemote(ctx context.Context, addr string) (*remote, error) {
 			found, where = append(found, r), append(where, r.parts.PD)
 		}
 	}
-	if at := slices.IndexFunc(found, func(r *remote) bool { return r.serves(os.Getenv("SHOAL_PD")) }); at >= 0 {
-		return found[at], nil
+	if r := named(found, os.Getenv("SHOAL_PD")); r != nil {
+		return r, nil
 	}
 	switch {
 	case len(found) == 1:
@@ -190,6 +192,16 @@ func findRemote(ctx context.Context, addr string) (*remote, error) {
 		return nil, errors.Errorf("no playground of yours runs at %s; `shoal playground display` finds the only one without --at", addr)
 	}
 	return nil, errors.New("no playground of yours runs; `shoal playground` starts one")
+}
+
+// named returns the playground with one of these schedulers, by default that at the usual address; or nil.
+func named(all []*remote, endpoints string) *remote {
+	for _, r := range all {
+		if r.serves(cmp.Or(endpoints, fmt.Sprintf("127.0.0.1:%d", clientPort))) {
+			return r
+		}
+	}
+	return nil
 }
 
 // serves reports whether one of these schedulers, host:port,…, is the playground's.

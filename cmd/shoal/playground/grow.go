@@ -1,11 +1,13 @@
 package playground
 
 import (
+	"cmp"
 	"os"
 	"slices"
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/cmd/shoal/daemon"
 	"github.com/shoal-kv/shoal/local"
 )
 
@@ -52,16 +54,22 @@ func (p *playground) grow(n int) (parts, error) {
 	return added, p.members.written()
 }
 
-// place plans a store with the first free number.
+// place plans a store with the first number that is free, and whose ports are: another playground may have
+// the next ports.
 func (p *playground) place() (*spec, error) {
+	var first error
 	for i := range maxStores {
 		if slices.ContainsFunc(p.specs, func(s *spec) bool { return s.name == local.StoreName(i) }) {
 			continue
 		}
 		s := p.planStore(p.dir, addresses(p.specs), i)
-		return s, requireFree([]*spec{s})
+		err := requireFree([]*spec{s})
+		if err == nil || daemon.Holder(s.dir, s.args[0]) != 0 {
+			return s, err
+		}
+		first = cmp.Or(first, err)
 	}
-	return nil, errors.New("no place is free")
+	return nil, cmp.Or(first, errors.New("no place is free"))
 }
 
 // shrink stops a drained store and deletes its data, because a removed store can never join again.

@@ -92,7 +92,7 @@ files of the parts are the playground's own; it ignores these keys in the file.`
   shoal playground --tls
   shoal playground --kv.config store.toml --pd.config scheduler.toml
   shoal playground scale-out --kv 2
-  shoal playground scale-in --store 4`,
+  shoal playground scale-in --name store-1`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			signals := make(chan os.Signal, 4)

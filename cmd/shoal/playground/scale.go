@@ -49,13 +49,18 @@ func displayCommand() *cobra.Command {
 			t := table.NewWriter()
 			t.SetOutputMirror(cmd.OutOrStdout())
 			t.SetStyle(table.StyleLight)
-			t.AppendHeader(table.Row{"process", "pid", "address", "state"})
+			t.AppendHeader(table.Row{"process", "store id", "pid", "address", "state"})
+			ids, _ := r.parts.storeIDs(ctx) // without a scheduler the column stays empty
 			for _, part := range r.parts.Parts {
 				state := "running"
 				if !part.Running {
 					state = "ended"
 				}
-				t.AppendRow(table.Row{part.Name, part.PID, part.Addr, state})
+				id := ""
+				if ids[part.Name] != 0 {
+					id = fmt.Sprint(ids[part.Name])
+				}
+				t.AppendRow(table.Row{part.Name, id, part.PID, part.Addr, state})
 			}
 			t.Render()
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s--pd %s, data and logs in %s\n", headline(ctx, &r.parts), r.parts.PD,
@@ -65,6 +70,25 @@ func displayCommand() *cobra.Command {
 	}
 	atFlag(cmd, &at)
 	return cmd
+}
+
+// storeIDs returns the ids of the stores by the names of their processes. The numbers in the names are
+// unrelated to the ids, which the scheduler allocates in the order in which stores and regions appear.
+func (p *parts) storeIDs(ctx context.Context) (map[string]uint64, error) {
+	pd, err := p.api()
+	if err != nil {
+		return nil, err
+	}
+	stores, err := pd.AllStores(ctx)
+	ids := map[string]uint64{}
+	for _, s := range stores {
+		for _, part := range p.Parts {
+			if part.Store && part.Addr == s.Store.Address {
+				ids[part.Name] = max(ids[part.Name], s.Store.Id) // a removed store may have had the address before
+			}
+		}
+	}
+	return ids, err
 }
 
 // headline returns a line about the cluster's health; nothing if no scheduler leads.
@@ -160,33 +184,46 @@ func waitUp(ctx context.Context, pd *pdapi.Client, addr string) (uint64, error) 
 }
 
 func scaleInCommand() *cobra.Command {
-	var at string
+	var at, name string
 	var id uint64
 	cmd := &cobra.Command{
-		Use:   "scale-in --store ID",
+		Use:   "scale-in --name PROCESS",
 		Short: "Take a store out of the playground that runs: drain it, then stop it",
 		Long: `Take a store out of the playground that runs. The scheduler drains it, which this shows; when it is a tombstone its process is stopped
-and its data removed. Ctrl-C stops waiting only: the same command waits again, "shoal ctl store cancel-delete ID" takes the store back.`,
-		Example: `  shoal playground scale-in --store 4`,
-		Args:    cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
+and its data removed. Ctrl-C stops waiting only: the same command waits again, "shoal ctl store cancel-delete ID" takes the store back.
+
+The number in the name of a process is not the store's id: "shoal playground display" shows both.`,
+		Example: `  shoal playground scale-in --name store-1
+  shoal playground scale-in --store 4`,
+		Args: cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if id == 0 {
-				return errors.New("say which store: --store ID; `shoal ctl store` shows them")
+			if (id == 0) == (name == "") {
+				return errors.New("say which store: --name PROCESS or --store ID; `shoal playground display` shows them")
 			}
 			ctx, stop := interruptible(cmd)
 			defer stop()
-			return scaleIn(ctx, cmd, at, id)
+			return scaleIn(ctx, cmd, at, name, id)
 		},
 	}
+	cmd.Flags().StringVar(&name, "name", "", "name of the store's `process`, such as store-1")
 	cmd.Flags().Uint64Var(&id, "store", 0, "`id` of the store, as `shoal ctl store` shows it")
 	atFlag(cmd, &at)
 	return cmd
 }
 
-func scaleIn(ctx context.Context, cmd *cobra.Command, at string, id uint64) error {
+func scaleIn(ctx context.Context, cmd *cobra.Command, at, name string, id uint64) error {
 	r, pd, err := findCluster(ctx, at)
 	if err != nil {
 		return err
+	}
+	if name != "" {
+		ids, err := r.parts.storeIDs(ctx)
+		if err != nil {
+			return err
+		}
+		if id = ids[name]; id == 0 {
+			return errors.Errorf("no store has the name %s; `shoal playground display` shows them", name)
+		}
 	}
 	store, err := pd.Store(ctx, id)
 	if err != nil {
@@ -200,6 +237,8 @@ func scaleIn(ctx context.Context, cmd *cobra.Command, at string, id uint64) erro
 	if i < 0 {
 		return errors.Errorf("store %d at %s is no part of this playground", id, store.Store.Address)
 	}
+	name = r.parts.Parts[i].Name
+	cmd.PrintErrf("store %d is the process %s\n", id, name)
 	began := time.Now()
 	if store.Store.StateName != api.Tombstone {
 		if _, err := pd.DeleteStore(ctx, id, false); err != nil {
@@ -217,7 +256,6 @@ func scaleIn(ctx context.Context, cmd *cobra.Command, at string, id uint64) erro
 				id, r.parts.PD, id)
 		}
 	}
-	name := r.parts.Parts[i].Name
 	if err := r.ask(ctx, http.MethodDelete, "/stores/"+name, nil); err != nil {
 		return errors.Annotatef(err, "store %d is a tombstone, but %s was not stopped", id, name)
 	}

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -45,11 +46,17 @@ func TestInsideGrowsAndShrinks(t *testing.T) {
 	require.Contains(t, out, "store-3")
 	require.Contains(t, out, dir)
 
-	out, err = command(t, "scale-in", "--store", fmt.Sprint(first.Id))
+	name := regexp.MustCompile(fmt.Sprintf(`(store-\d) +│ %d +│`, first.Id)).FindStringSubmatch(out)[1]
+	_, err = command(t, "scale-in", "--name", "store-9")
+	require.ErrorContains(t, err, "no store has the name store-9")
+
+	out, err = command(t, "scale-in", "--name", name)
 	require.NoError(t, err, out)
+	require.Contains(t, out, fmt.Sprintf("store %d is the process %s", first.Id, name))
 	require.Contains(t, out, "was drained")
 	require.Len(t, stores(), 2)
 	gone := r.waitFor(`(?m)^(store-\d) was removed`)[1]
+	require.Equal(t, name, gone)
 	require.NoDirExists(t, filepath.Join(dir, gone))
 	regions, err := client.Regions(t.Context())
 	require.NoError(t, err)

@@ -63,6 +63,14 @@ func TestProcessesGrowAndShrink(t *testing.T) {
 }
 
 // With two playgrounds, the command or SHOAL_PD must name one.
+func TestTheDefaultAddressChoosesAmongPlaygrounds(t *testing.T) {
+	at := func(pd string) *remote { return &remote{parts: parts{PD: pd}} }
+	usual, other := at("127.0.0.1:2379"), at("127.0.0.1:2479")
+	require.Same(t, usual, named([]*remote{other, usual}, ""))
+	require.Same(t, other, named([]*remote{other, usual}, "127.0.0.1:2479"))
+	require.Nil(t, named([]*remote{other, at("127.0.0.1:2579")}, ""))
+}
+
 func TestTwoPlaygrounds(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	t.Setenv("SHOAL_PD", "")

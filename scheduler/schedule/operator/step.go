@@ -294,6 +294,9 @@ func (s Split) String() string {
 	if len(s.Keys) == 0 {
 		return "split region in the middle"
 	}
+	if len(s.Keys) == 1 {
+		return fmt.Sprintf("split region at key %X", s.Keys[0])
+	}
 	return fmt.Sprintf("split region at %d keys, the first %X", len(s.Keys), s.Keys[0])
 }
 

@@ -6,6 +6,7 @@ import (
 	stderrors "errors"
 	"time"
 
+	"github.com/shoal-kv/shoal/cmd/shoal/ctl/form"
 	"github.com/shoal-kv/shoal/cmd/shoal/pdapi"
 )
 
@@ -63,7 +64,7 @@ func (c *collector) cluster(ctx context.Context) {
 			return
 		}
 	}
-	c.tell("%s: %d files, %d regions", theCluster, c.summary.Files-before, c.regions)
+	c.tell("%s: %d files, %s", theCluster, c.summary.Files-before, form.Count(c.regions, "region"))
 }
 
 // eachRegion writes all regions, a line for each, in the order of their keys.
