@@ -16,6 +16,7 @@
 package log
 
 import (
+	stderrors "errors"
 	"fmt"
 	"io"
 	"os"
@@ -84,6 +85,36 @@ func (c *Config) Validate() error {
 		}
 	}
 	return nil
+}
+
+// CheckFile returns an error if New could not write the log file. It leaves no file behind.
+func (c *Config) CheckFile() error {
+	name := c.File.Filename
+	if name == "" {
+		return nil
+	}
+	return errors.Annotatef(checkWritable(name), "log.file.filename %q", name)
+}
+
+// checkWritable opens a file for writing, or else tries to create one in the nearest directory that exists.
+func checkWritable(name string) error {
+	if err := files.CheckPath(name); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(name, os.O_APPEND|os.O_WRONLY, 0)
+	for dir := name; os.IsNotExist(err) && dir != filepath.Dir(dir); {
+		dir = filepath.Dir(dir)
+		if _, err = os.Stat(dir); err == nil {
+			if f, err = os.CreateTemp(dir, ".shoal-check-"); err != nil {
+				return err
+			}
+			return stderrors.Join(f.Close(), os.Remove(f.Name()))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return f.Close()
 }
 
 // Logger is a logger with its level, its latest lines and its file.

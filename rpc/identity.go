@@ -11,6 +11,7 @@ import (
 
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
+	"golang.org/x/time/rate"
 
 	"github.com/shoal-kv/shoal/files"
 )
@@ -77,6 +78,9 @@ type identity struct {
 	authorities *x509.CertPool
 	allowed     []string
 	members     []string
+	expiry      Expiry
+	// warnings limits the warnings about the expiry.
+	warnings rate.Sometimes
 }
 
 func (f Files) load() (*identity, error) {
@@ -117,6 +121,7 @@ func (f Files) parse(c content) (*identity, error) {
 		return nil, &fileError{certFile, errors.Errorf(
 			"%s has no common name, and security.member-names is set: members are known by these names", f.Cert)}
 	}
+	i.expiry, i.warnings.Interval = expiryOf(chain, authorities), expiryWarningEvery
 	for _, a := range authorities {
 		i.authorities.AddCert(a)
 	}

@@ -98,6 +98,14 @@ groups:
           summary: 'The log of {{ $labels.instance }} drops lines. Check the disk of the log file, or the reader of standard error.'
           runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operating.md#logs
 
+      - alert: ShoalCertificateExpires
+        expr: 'shoal_certificate_expiring > 0'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The certificate of {{ $labels.instance }}, or its authority, expires soon. Replace the files; no restart is needed.'
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/tls.md#replace-certificates
+
       - alert: ShoalSchedulerSpace
         expr: 'pd_server_etcd_state{type="noSpace"} > 0'
         for: 5m

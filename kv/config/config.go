@@ -89,6 +89,9 @@ func (c *Config) Load(file string) error {
 // Decode reads TOML over c, and refuses keys that neither c nor TiKV has.
 func (c *Config) Decode(text string) (err error) {
 	c.withoutEffect, err = Decode(text, c, OnlyTiKV)
+	if err == nil {
+		c.withoutEffect, err = DecodeOldLog(text, &c.Log, c.withoutEffect)
+	}
 	if e := c.Storage.Engine; e == "raft-kv" || e == "partitioned-raft-kv" { // TiKV's engines
 		c.Storage.Engine = EnginePebble
 		c.withoutEffect = append(c.withoutEffect, "storage.engine")

@@ -6,6 +6,8 @@ import (
 
 	"github.com/BurntSushi/toml"
 	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/log"
 )
 
 // Stores and schedulers of this program start with configuration files of TiKV and PD. Most keys in such
@@ -139,6 +141,29 @@ func Decode(text string, into any, program Replaced) (without []string, err erro
 	}
 	slices.Sort(without)
 	return without, refuseEncryption(text)
+}
+
+// DecodeOldLog applies the keys with which older files of TiKV and PD configure the log, unless the table
+// [log] has the same setting. It removes them from the keys without effect, which Decode has returned.
+func DecodeOldLog(text string, c *log.Config, without []string) ([]string, error) {
+	var old struct {
+		Level  string `toml:"log-level"`
+		File   string `toml:"log-file"`
+		Format string `toml:"log-format"`
+	}
+	meta, err := toml.Decode(text, &old)
+	if err != nil {
+		return nil, errors.WithStack(err)
+	}
+	apply := func(key, value string, to *string, newKey ...string) {
+		if meta.IsDefined(key) && !meta.IsDefined(newKey...) {
+			*to, without = value, slices.DeleteFunc(without, func(k string) bool { return k == key })
+		}
+	}
+	apply("log-level", strings.Replace(old.Level, "trace", "debug", 1), &c.Level, "log", "level")
+	apply("log-file", old.File, &c.File.Filename, "log", "file", "filename")
+	apply("log-format", old.Format, &c.Format, "log", "format")
+	return without, nil
 }
 
 // listed returns the name in the list that covers a key: the key's own name, or that of a table around it. It

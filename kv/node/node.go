@@ -369,6 +369,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 	n.server.StartFeeds(feedSource{n.store.Router, n.kv})
 	reg.MustRegister(n.server.ClosedMetrics())
 	n.store.WhenLeading(n.leads)
+	reg.MustRegister(n.security.Metrics()...)
 	reg.MustRegister(collector{n}, n.feeds)
 	if n.status != nil {
 		n.status.handle(n, reg)

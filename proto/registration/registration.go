@@ -37,6 +37,8 @@ type Store struct {
 	Level uint32 `json:"level,omitempty"`
 	// Release is the name of the build's release. Early releases send none: see feature.ReleaseOf.
 	Release string `json:"release,omitempty"`
+	// CertificateEnds is when the store's certificate expires, in seconds since 1970; 0 unless that is near.
+	CertificateEnds int64 `json:"certificate_ends,omitempty"`
 	// TTL is true if the store keeps raw values with their expiry.
 	TTL bool `json:"ttl,omitempty"`
 	// Claims is the kind of data that the store is about to serve, in a registration. It becomes the cluster's

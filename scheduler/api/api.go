@@ -46,6 +46,8 @@ type Status struct {
 	StartTimestamp int64  `json:"start_timestamp"`
 	// FeatureLevel is the latest level that this build knows: see proto/feature.
 	FeatureLevel uint32 `json:"feature_level"`
+	// CertificateEnds is when the scheduler's certificate expires, in seconds since 1970; 0 unless that is near.
+	CertificateEnds int64 `json:"certificate_ends,omitempty"`
 	// Space is nil until the scheduler has started.
 	Space *Space `json:"space,omitempty"`
 }

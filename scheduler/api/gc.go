@@ -48,6 +48,13 @@ type Barrier struct {
 	SafePoint uint64 `json:"safe_point"`
 }
 
+// RestoreBarrier begins the name of the barrier by which the cluster remembers a restore until its end. The
+// barrier lasts for RestoreFor after each renewal, and so long an interrupted restore can continue.
+const (
+	RestoreBarrier = "shoal-restore-"
+	RestoreFor     = 7 * 24 * time.Hour
+)
+
 // TiDBTransactions is the prefix of the keys in etcd in which TiDB's servers record when their oldest running
 // transaction began. It is outside of the cluster's root. A key disappears soon after its server.
 const TiDBTransactions = "/tidb/server/minstartts/"

@@ -30,6 +30,8 @@ type MemberHealth struct {
 	Health     bool     `json:"health"`
 	// Space is nil if the member does not answer, or has an earlier build. PD's answer has no such field.
 	Space *Space `json:"-"`
+	// CertificateEnds is that of the member's Status.
+	CertificateEnds int64 `json:"-"`
 }
 
 // Defragmented is the space of a scheduler's etcd before and after a defragmentation.

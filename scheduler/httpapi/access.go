@@ -1,7 +1,10 @@
 package httpapi
 
 import (
+	"fmt"
 	"net/http"
+
+	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -33,6 +36,14 @@ func (a *API) httpAccess(t *term, _ *http.Request) (any, error) {
 	}, nil
 }
 
+// prefixField has the form in which the log recognizes a user's key, and can redact it.
+func prefixField(prefix access.Prefix) zap.Field {
+	if len(prefix) == 0 {
+		return zap.Skip()
+	}
+	return zap.String("prefix", fmt.Sprintf("key %X", []byte(prefix)))
+}
+
 func (a *API) httpGrant(t *term, r *http.Request, g access.Grant) (any, error) {
 	if !a.cfg.Security.Enabled() {
 		return nil, badRequest("grants are for the owners of certificates, and this cluster has no certificates: it speaks plain text")
@@ -43,6 +54,8 @@ func (a *API) httpGrant(t *term, r *http.Request, g access.Grant) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	a.audit(r, "a right is granted", zap.String("certificate", g.Certificate), zap.String("right", string(g.Right)),
+		zap.String("keyspace", g.Keyspace), prefixField(g.Prefix))
 	return a.httpAccess(t, r)
 }
 
@@ -53,6 +66,8 @@ func (a *API) httpRevoke(t *term, r *http.Request, q access.Revocation) (any, er
 	if err != nil {
 		return nil, err
 	}
+	a.audit(r, "grants are revoked", zap.String("certificate", q.Certificate), zap.Stringp("keyspace", q.Keyspace),
+		prefixField(q.Prefix))
 	return a.httpAccess(t, r)
 }
 
@@ -75,5 +90,6 @@ func (a *API) httpAccessMode(t *term, r *http.Request, q api.AccessMode) (any, e
 	if err != nil {
 		return nil, err
 	}
+	a.audit(r, "the mode of grants is set", zap.String("mode", string(q.Mode)))
 	return a.httpAccess(t, r)
 }

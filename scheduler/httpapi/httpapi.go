@@ -167,7 +167,7 @@ func (a *API) ownRoutes() []route {
 			writeJSON(w, http.StatusOK, api.Status{
 				Version: api.PDVersion, Release: a.cfg.Version, GitHash: a.cfg.GitHash, BuildTS: a.cfg.BuildTime,
 				StartTimestamp: a.cfg.Started.Unix(), FeatureLevel: feature.Latest,
-				Space: spaceOf(a.scheduler.Group()),
+				Space: spaceOf(a.scheduler.Group()), CertificateEnds: a.cfg.Security.Expiry().Announced(time.Now()),
 			})
 		}},
 	}

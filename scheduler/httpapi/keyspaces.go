@@ -1,10 +1,13 @@
 package httpapi
 
 import (
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
+
+	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/machine"
@@ -14,11 +17,11 @@ import (
 func (a *API) keyspaceRoutes() []route {
 	return []route{
 		{"GET", "", a.onCluster(httpKeyspaces)},
-		{"POST", "", a.onCluster(withBody(httpCreateKeyspace))},
+		{"POST", "", a.onCluster(withBody(a.httpCreateKeyspace))},
 		{"GET", "/{name}", a.onCluster(func(t *term, r *http.Request) (any, error) { return keyspaceNamed(t, r.PathValue("name")) })},
 		{"GET", "/id/{id}", a.onCluster(httpKeyspaceByID)},
-		{"PUT", "/{name}/state", a.onCluster(withBody(httpChangeKeyspace))},
-		{"PATCH", "/{name}/config", a.onCluster(withBody(httpConfigureKeyspace))},
+		{"PUT", "/{name}/state", a.onCluster(withBody(a.httpChangeKeyspace))},
+		{"PATCH", "/{name}/config", a.onCluster(withBody(a.httpConfigureKeyspace))},
 	}
 }
 
@@ -72,7 +75,7 @@ func httpKeyspaceByID(t *term, r *http.Request) (any, error) {
 }
 
 // httpCreateKeyspace creates a keyspace, and returns when clients can use it.
-func httpCreateKeyspace(t *term, r *http.Request, q api.NewKeyspace) (any, error) {
+func (a *API) httpCreateKeyspace(t *term, r *http.Request, q api.NewKeyspace) (any, error) {
 	var id uint32
 	err := t.change(http.StatusBadRequest, func(m *machine.Term, at machine.Now) (save *machine.Save, err error) {
 		id, save, err = m.CreateKeyspace(q, at)
@@ -81,6 +84,7 @@ func httpCreateKeyspace(t *term, r *http.Request, q api.NewKeyspace) (any, error
 	if err != nil {
 		return nil, err
 	}
+	a.audit(r, "a keyspace is created", zap.String("keyspace", q.Name), zap.Uint32("id", id))
 	boundaries := machine.KeyspaceBoundaries(id)
 	if _, done, err := t.Split(r.Context(), boundaries, 0); err != nil || done < len(boundaries) {
 		return nil, &apiError{http.StatusInternalServerError, "the regions are not divided at the boundaries of the keyspace yet: " +
@@ -95,7 +99,7 @@ func httpCreateKeyspace(t *term, r *http.Request, q api.NewKeyspace) (any, error
 	return keyspaceNamed(t, q.Name)
 }
 
-func httpChangeKeyspace(t *term, r *http.Request, q api.ChangeKeyspace) (any, error) {
+func (a *API) httpChangeKeyspace(t *term, r *http.Request, q api.ChangeKeyspace) (any, error) {
 	name, state := r.PathValue("name"), api.KeyspaceState(strings.ToUpper(q.State))
 	err := t.change(http.StatusBadRequest, func(m *machine.Term, at machine.Now) (*machine.Save, error) {
 		return m.SetKeyspaceState(name, state, at)
@@ -103,10 +107,11 @@ func httpChangeKeyspace(t *term, r *http.Request, q api.ChangeKeyspace) (any, er
 	if err != nil {
 		return nil, err
 	}
+	a.audit(r, "the state of a keyspace is set", zap.String("keyspace", name), zap.String("state", string(state)))
 	return keyspaceNamed(t, name)
 }
 
-func httpConfigureKeyspace(t *term, r *http.Request, q api.ConfigureKeyspace) (any, error) {
+func (a *API) httpConfigureKeyspace(t *term, r *http.Request, q api.ConfigureKeyspace) (any, error) {
 	name := r.PathValue("name")
 	err := t.change(http.StatusBadRequest, func(m *machine.Term, _ machine.Now) (*machine.Save, error) {
 		return m.ConfigureKeyspace(name, q.Config)
@@ -114,5 +119,7 @@ func httpConfigureKeyspace(t *term, r *http.Request, q api.ConfigureKeyspace) (a
 	if err != nil {
 		return nil, err
 	}
+	a.audit(r, "a keyspace is configured", zap.String("keyspace", name),
+		zap.Strings("items", slices.Sorted(maps.Keys(q.Config))))
 	return keyspaceNamed(t, name)
 }

@@ -177,8 +177,9 @@ func (a *API) AskMembers(ctx context.Context, group Group) []api.MemberHealth {
 		switch {
 		case m.ID == group.Self().ID:
 			res[i].Health, res[i].Space = true, spaceOf(group)
+			res[i].CertificateEnds = a.cfg.Security.Expiry().Announced(time.Now())
 		case status != nil:
-			res[i].Space = status.Space
+			res[i].Space, res[i].CertificateEnds = status.Space, status.CertificateEnds
 		}
 	}
 	return res

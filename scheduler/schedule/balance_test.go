@@ -426,6 +426,28 @@ func TestAHotRegionIsNotMovedBack(t *testing.T) {
 	require.NotZero(t, moved)
 }
 
+// The averages of regions stay high after their load has ended, but moving them then gains nothing.
+func TestIdleRegionsAreNotMovedAsHot(t *testing.T) {
+	c := spread(schedsim.Config{RegionHeartbeat: 10 * time.Second}, 4, 80)
+	c.Run(time.Minute, nil)
+	require.True(t, c.Term.Schedule.Pause(api.HotRegion, c.Now().Add(3*time.Minute)))
+	load := func(bytes uint64) {
+		for _, r := range c.Regions() {
+			if c.Term.Cluster.Region(r.Meta.Id).LeaderStore() == 1 {
+				r.Load.BytesRead, r.Load.Seconds = bytes, 10
+			}
+		}
+	}
+	load(40 * mebibyte)
+	c.Run(2*time.Minute, nil)
+	load(0)
+	c.Run(5*time.Minute, nil)
+	require.NotZero(t, c.Term.Schedule.HotChoices()[schedule.HotChoice{What: schedule.ReadSource, Store: 1}])
+	for _, rec := range append(c.Term.Schedule.Operators().History(0), c.Term.Schedule.Operators().Running()...) {
+		require.NotEqual(t, operator.HotRegion, rec.Kind, rec.Brief)
+	}
+}
+
 // Small neighbours are merged, except those that were split recently, and the result is no longer small.
 func TestSmallRegionsAreMerged(t *testing.T) {
 	cfg := configured(func(c *schedule.Config) { c.SplitMergeInterval = schedule.Duration(3 * time.Minute) })

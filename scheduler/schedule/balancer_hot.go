@@ -199,7 +199,8 @@ func (j *job) moveHot(from *cluster.Store, role cluster.Role, desc string, rate 
 	}
 }
 
-// hottest returns the regions that have been hot on a store for long enough.
+// hottest returns the regions that have been hot on a store for long enough, and still have traffic. The
+// averages of a region stay high for many minutes after its load has ended, and a move would then gain nothing.
 func (j *job) hottest(store uint64, role cluster.Role) []*cluster.Region {
 	var list []*cluster.Region
 	n := j.cl.CountOn(store, role)
@@ -209,11 +210,11 @@ func (j *job) hottest(store uint64, role cluster.Role) []*cluster.Region {
 	}
 	for i := range min(n, hotLooked) {
 		r := j.cl.RegionOn(store, role, (from+i)%n)
-		heat := r.Flow.WriteHeat
+		heat, latest := r.Flow.WriteHeat, r.Load.BytesWritten+r.Load.KeysWritten
 		if role == cluster.ReadHot {
-			heat = r.Flow.ReadHeat
+			heat, latest = r.Flow.ReadHeat, r.Load.BytesRead+r.Load.KeysRead
 		}
-		if j.hot(heat) && !j.ctl.Has(r.ID()) {
+		if j.hot(heat) && latest > 0 && !j.ctl.Has(r.ID()) {
 			list = append(list, r)
 		}
 	}

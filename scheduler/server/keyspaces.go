@@ -7,6 +7,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/keyspacepb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
+	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -120,7 +121,7 @@ func (s *keyspaces) LoadKeyspaceByID(ctx context.Context, req *keyspacepb.LoadKe
 }
 
 // UpdateKeyspaceState enables or disables a keyspace.
-func (s *keyspaces) UpdateKeyspaceState(_ context.Context, req *keyspacepb.UpdateKeyspaceStateRequest) (
+func (s *keyspaces) UpdateKeyspaceState(ctx context.Context, req *keyspacepb.UpdateKeyspaceStateRequest) (
 	*keyspacepb.UpdateKeyspaceStateResponse, error,
 ) {
 	found, err := s.find(req.GetHeader(), func(k *keyspacepb.KeyspaceMeta) bool { return k.Id == req.GetId() })
@@ -138,6 +139,8 @@ func (s *keyspaces) UpdateKeyspaceState(_ context.Context, req *keyspacepb.Updat
 		h, err := t.refused(err)
 		return &keyspacepb.UpdateKeyspaceStateResponse{Header: h}, err
 	}
+	t.log.Info("the state of a keyspace is set", zap.String("keyspace", found.Keyspace.Name),
+		zap.Stringer("state", req.GetState()), zap.String("by", s.security.CallerOf(ctx).Name))
 	found, err = s.find(req.GetHeader(), func(k *keyspacepb.KeyspaceMeta) bool { return k.Id == req.GetId() })
 	return &keyspacepb.UpdateKeyspaceStateResponse{Header: found.GetHeader(), Keyspace: found.GetKeyspace()}, err
 }

@@ -106,6 +106,11 @@ func (s *Server) Start(ctx context.Context) error {
 	if err := s.metrics.Register(s.cfg.Registry); err != nil {
 		return err
 	}
+	for _, c := range s.security.Metrics() {
+		if err := s.cfg.Registry.Register(c); err != nil {
+			return errors.WithStack(err)
+		}
+	}
 	s.api = s.newAPI() // before etcd serves, because requests then use it
 	recovered, err := s.recovered()
 	if err != nil {

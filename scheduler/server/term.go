@@ -52,7 +52,7 @@ func newTerm(ctx context.Context, s *Server, leadership *meta.Leadership) (*term
 		t: t, saved: t.metrics.SavedBound,
 		waited: t.metrics.Waits("timestamps"),
 	}
-	err := t.load(ctx, machine.Config{
+	err := t.load(ctx, len(s.cfg.Recover) > 0, machine.Config{
 		ClusterID: t.clusterID, Name: s.cfg.Name, Replicas: s.cfg.MaxReplicas, TimestampWindow: s.cfg.TSOSaveInterval,
 		Schedule: s.cfg.Schedule, Seed: uint64(s.cfg.Clocks.Wall().UnixNano()),
 		Forced: s.node.Load().Forced(), GC: s.cfg.Collecting,
@@ -75,7 +75,7 @@ func newTerm(ctx context.Context, s *Server, leadership *meta.Leadership) (*term
 	return t, nil
 }
 
-func (t *term) load(ctx context.Context, cfg machine.Config) error {
+func (t *term) load(ctx context.Context, recovered bool, cfg machine.Config) error {
 	l := machine.NewLoader(cfg, t.clocks.Monotonic())
 	for _, prefix := range l.Prefixes() {
 		if err := t.store.Scan(ctx, prefix, l.Take); err != nil {
@@ -87,7 +87,12 @@ func (t *term) load(ctx context.Context, cfg machine.Config) error {
 	}
 	at := t.now()
 	m, save := l.Term(at)
-	if ahead := m.Timestamps.Ahead(at.Wall); ahead > 2*cfg.TimestampWindow {
+	switch ahead := m.Timestamps.Ahead(at.Wall); {
+	case ahead <= 2*cfg.TimestampWindow:
+	case recovered || cfg.Forced:
+		t.log.Info("the recovery skips the timestamps that the lost schedulers may have issued; no action is needed",
+			zap.Duration("skipped", ahead))
+	default:
 		t.log.Warn("timestamps are ahead of the clock, as after a recovery of the schedulers or when the clock stepped back: they go on "+
 			"at half the speed until it has caught up", zap.Duration("by", ahead))
 	}

@@ -66,6 +66,8 @@ func Examine(l Leader, members []api.MemberHealth) api.Health {
 	e.failedGC(v)
 	e.members(members)
 	e.space(members)
+	e.certificates(v.Stores(), members, at.Wall)
+	e.restores(v)
 	e.settings(v)
 	e.conclude(at)
 	return e.Health

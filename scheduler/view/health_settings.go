@@ -40,6 +40,7 @@ func (e *examination) settings(v View) {
 	e.removed(v)
 	e.pauses(v)
 	e.limits(v.Config())
+	e.repairs(v.Config().Repair)
 	if v.Config().HaltScheduling {
 		const next = "shoal ctl config set halt-scheduling false"
 		e.find(api.Waits, time.Time{}, next, "go on with scheduling: `"+next+"`", "scheduling is halted")
@@ -92,6 +93,27 @@ func (e *examination) pauses(v View) {
 		e.find(api.Waits, time.Time{}, "shoal ctl balancer", "let them go on: `shoal ctl balancer resume all`", "%s %s paused",
 			what, one(n, "is", "are"))
 		e.found[len(e.found)-1].Until = end
+	}
+}
+
+// repairs adds a finding about repairs that are switched off: the loss of a store would go unmended.
+func (e *examination) repairs(cfg schedule.Repair) {
+	var names []string
+	for name, on := range map[string]bool{ // order-free: sorted below
+		"enable-make-up-replica": cfg.EnableMakeUpReplica, "enable-remove-down-replica": cfg.EnableRemoveDownReplica,
+		"enable-replace-offline-replica": cfg.EnableReplaceOfflineReplica,
+		"enable-remove-extra-replica":    cfg.EnableRemoveExtraReplica,
+		"enable-location-replacement":    cfg.EnableLocationReplacement,
+	} {
+		if !on {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	if n := len(names); n > 0 {
+		next := "shoal ctl config set " + names[0] + " true"
+		e.find(api.Waits, time.Time{}, next, "let the scheduler repair regions again: `"+next+"`", "%s %s off",
+			strings.Join(names, ", "), one(n, "is", "are"))
 	}
 }
 

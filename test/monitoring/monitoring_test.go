@@ -141,9 +141,12 @@ var causes = map[string]map[string]float64{
 	"ShoalSlowDisk": {
 		`tikv_raftstore_append_log_duration_seconds_bucket{le="+Inf"}`: 1e9,
 	},
-	"ShoalDamagedData":     {`shoal_raftstore_damaged_replicas_total`: 1},
-	"ShoalReplicasDiffer":  {`shoal_raftstore_replica_differences_total`: 1},
-	"ShoalLogDropsLines":   {`shoal_log_dropped_lines_total`: 1},
+	"ShoalDamagedData":    {`shoal_raftstore_damaged_replicas_total`: 1},
+	"ShoalReplicasDiffer": {`shoal_raftstore_replica_differences_total`: 1},
+	"ShoalLogDropsLines":  {`shoal_log_dropped_lines_total`: 1},
+
+	"ShoalCertificateExpires": {`shoal_certificate_expiring`: 1},
+
 	"ShoalSchedulerSpace":  {`pd_server_etcd_state{type="noSpace"}`: 1},
 	"ShoalOldVersionsStay": {`tikv_gcworker_autogc_safe_point`: 4e17},
 	"ShoalNobodyCollects":  {`shoal_gc_client_silence_seconds`: 1e5},

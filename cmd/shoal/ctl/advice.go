@@ -13,6 +13,7 @@ import (
 	tikverr "github.com/tikv/client-go/v2/error"
 
 	"github.com/shoal-kv/shoal/cmd/shoal/pdapi"
+	"github.com/shoal-kv/shoal/rpc"
 )
 
 // errUnfinished means that a command stopped waiting, while the scheduler continues the work.
@@ -105,3 +106,17 @@ func onlySubcommands(cmd *cobra.Command, args []string) error {
 
 // help prints the command's help.
 func help(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+
+// checkCertificate returns an error if the scheduler and this command refuse each other's certificates. A
+// client of gRPC would try again until its time is over, and name the cause last.
+func (o *options) checkCertificate(ctx context.Context) error {
+	pd, err := o.api()
+	if err != nil {
+		return err
+	}
+	var refused *rpc.HandshakeError
+	if _, err := pd.Members(ctx); stderrors.As(err, &refused) {
+		return err
+	}
+	return nil
+}

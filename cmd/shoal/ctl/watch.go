@@ -100,6 +100,9 @@ func (w *watching) run(cmd *cobra.Command, args []string) error {
 	}
 	opening, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
+	if err := w.checkCertificate(opening); err != nil {
+		return err
+	}
 	source, err := watch.Open(opening, strings.Split(w.pd, ","), o)
 	if err != nil {
 		return w.explain(opening, w.tooOld(err))

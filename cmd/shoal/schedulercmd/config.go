@@ -140,6 +140,9 @@ func (c *Config) Load(file string) error {
 		return errors.Annotate(err, "configuration")
 	}
 	c.withoutEffect, err = config.Decode(string(text), c, config.OnlyPD)
+	if err == nil {
+		c.withoutEffect, err = config.DecodeOldLog(string(text), &c.Log, c.withoutEffect)
+	}
 	return errors.Annotatef(err, "configuration file %s", file)
 }
 

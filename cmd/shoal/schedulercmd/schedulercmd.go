@@ -160,6 +160,9 @@ func (o *options) run(cmd *cobra.Command) error {
 		if warning := cfg.WithoutEffect(); warning != "" {
 			cmd.PrintErrln(warning)
 		}
+		if err := daemon.CheckLog(cmd.ErrOrStderr(), cfg.Log); err != nil {
+			return err
+		}
 		sc := cfg.Server()
 		sc.ForceNewCluster = o.force
 		if err := server.Check(sc); stderrors.Is(err, fs.ErrPermission) {

@@ -66,6 +66,9 @@ Flags override the configuration file, which overrides the defaults.`,
 				return err
 			}
 			if check {
+				if err := daemon.CheckLog(cmd.ErrOrStderr(), cfg.Log); err != nil {
+					return err
+				}
 				_, err := io.WriteString(cmd.OutOrStdout(), "config check successful\n")
 				return err
 			}

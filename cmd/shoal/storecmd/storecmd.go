@@ -89,6 +89,9 @@ func (o *options) run(cmd *cobra.Command, start Start, check Check) error {
 		if warning := cfg.WithoutEffect(); warning != "" {
 			cmd.PrintErrln(warning)
 		}
+		if err := daemon.CheckLog(cmd.ErrOrStderr(), cfg.Log); err != nil {
+			return err
+		}
 		cfg.LimitMemory(1)
 		if err := check(cfg); stderrors.Is(err, fs.ErrPermission) {
 			cmd.PrintErrln("the data directory is not checked:", err)

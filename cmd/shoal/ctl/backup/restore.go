@@ -39,12 +39,6 @@ type RestoreOptions struct {
 	Progress func(rows, bytes uint64)
 }
 
-// restorePrefix begins the names of the barriers of restores.
-const restorePrefix = "shoal-restore-"
-
-// restoreFor is the time within which an interrupted restore can be continued.
-const restoreFor = 7 * 24 * time.Hour
-
 // restoring is a restore in progress.
 type restoring struct {
 	RestoreOptions
@@ -84,7 +78,7 @@ func Restore(ctx context.Context, c *Cluster, dirs []string, o RestoreOptions) (
 		return total, "", err
 	}
 	whole, found := r.parts(), []backup.Summary(nil)
-	err = barrier.During(ctx, c.client.GetPDClient(), name, at, restoreFor, func(ctx context.Context) (err error) {
+	err = barrier.During(ctx, c.client.GetPDClient(), name, at, api.RestoreFor, func(ctx context.Context) (err error) {
 		if err := r.load(ctx); err != nil {
 			return err
 		}
@@ -185,7 +179,7 @@ func (r *restoring) held() registration.Data {
 
 // barrier returns the name of the barrier by which the cluster remembers the restore.
 func (r *restoring) barrier() string {
-	name := restorePrefix + r.chain[0].ID
+	name := api.RestoreBarrier + r.chain[0].ID
 	if r.Keyspace != "" {
 		name += intoKeyspace + r.Keyspace
 	}
@@ -199,7 +193,7 @@ const intoKeyspace = "."
 // the same keys. A restore of the whole cluster shares keys with every other one.
 func (r *restoring) replaces(barrier string) bool {
 	_, into, _ := strings.Cut(barrier, intoKeyspace)
-	return strings.HasPrefix(barrier, restorePrefix) && (r.Keyspace == "" || into == "" || into == r.Keyspace)
+	return strings.HasPrefix(barrier, api.RestoreBarrier) && (r.Keyspace == "" || into == "" || into == r.Keyspace)
 }
 
 // check returns an error if the cluster cannot store the data, or has other data.

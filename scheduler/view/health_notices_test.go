@@ -1,0 +1,74 @@
+package view_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/scheduler/schedsim"
+	"github.com/shoal-kv/shoal/scheduler/schedule"
+	"github.com/shoal-kv/shoal/scheduler/view"
+)
+
+func TestHealthOfCertificates(t *testing.T) {
+	c := threeStores()
+	const day = 24 * time.Hour
+	examine := func(store, scheduler time.Duration) api.Health {
+		self := c.Term.Cluster.Store(2).Self
+		self.CertificateEnds = c.Now().Add(store).Unix()
+		c.Term.Cluster.DescribeStore(2, self)
+		members := []api.MemberHealth{{Name: "s1", Health: true}, {Name: "s2", Health: true}}
+		if scheduler != 0 {
+			members[1].CertificateEnds = c.Now().Add(scheduler).Unix()
+		}
+		return view.Examine(leader{c}, members)
+	}
+	h := examine(20*day, 0)
+	require.Equal(t, api.Waits, h.Level)
+	require.Equal(t, "10 regions available; 1 certificate expires soon", h.Headline)
+
+	h = examine(20*day, day)
+	require.Equal(t, api.Risk, h.Level)
+	require.Equal(t, "2 certificates expire soon", h.Findings[0].Text)
+	require.Contains(t, h.Findings[0].Do,
+		"of store 2, scheduler s2; the first is valid until "+c.Now().Add(day).UTC().Format(time.DateTime))
+
+	require.Equal(t, "1 certificate has expired", examine(-day, 0).Findings[0].Text)
+}
+
+func TestHealthOfARestore(t *testing.T) {
+	c := threeStores()
+	l := leader{c}
+	set := func(ttl time.Duration) {
+		c.Term.SetServiceBarrier(api.RestoreBarrier+"1", int64(ttl.Seconds()), l.Now().Timestamp, l.Now()).Done(c.Now())
+	}
+	set(api.RestoreFor)
+	require.Equal(t, "10 regions available; a restore has not ended", l.Health().Headline)
+	c.Run(5*time.Minute, nil)
+	require.Equal(t, api.Risk, l.Health().Level)
+	require.Equal(t, "10 regions available; a restore was interrupted, and rows may be missing", l.Health().Headline)
+	set(0)
+	require.Equal(t, api.Well, l.Health().Level)
+}
+
+func TestHealthOfRepairsThatAreOff(t *testing.T) {
+	cfg := schedule.DefaultConfig()
+	cfg.EnableMakeUpReplica, cfg.EnableRemoveDownReplica = false, false
+	c := schedsim.New(schedsim.Config{Schedule: cfg}, 3)
+	c.Split(10, 90<<20, func(int) []uint64 { return []uint64{1, 2, 3} })
+	c.Run(time.Minute, nil)
+	h := leader{c}.Health()
+	require.Equal(t, "10 regions available; enable-make-up-replica, enable-remove-down-replica are off", h.Headline)
+	require.Equal(t, "shoal ctl config set enable-make-up-replica true", h.Next)
+}
+
+func TestHealthOfASingleStore(t *testing.T) {
+	c := schedsim.New(schedsim.Config{}, 1)
+	c.Split(1, 90<<20, func(int) []uint64 { return []uint64{1} })
+	c.Run(time.Minute, nil)
+	h := leader{c}.Health()
+	require.Equal(t, 1, h.UnderReplicated)
+	require.Contains(t, h.Findings[0].Do, "`shoal ctl config set max-replicas 1`")
+}
