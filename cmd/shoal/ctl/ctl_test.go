@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -87,6 +88,21 @@ func TestStores(t *testing.T) {
 	var stores []api.Store
 	require.NoError(t, json.Unmarshal([]byte(out), &stores))
 	require.EqualValues(t, 1, stores[0].Store.Id)
+}
+
+func TestStoresNameTheirReleases(t *testing.T) {
+	render := func(releases ...string) string {
+		var stores []api.Store
+		for _, release := range releases {
+			stores = append(stores, api.Store{Store: api.StoreMeta{Release: release}})
+		}
+		w := table.NewWriter()
+		storeRows(w, stores, time.Time{})
+		return w.Render()
+	}
+	require.Equal(t, 1, strings.Count(render("0.4.0", "0.4.0"), "release 0.4.0"))
+	require.Regexp(t, `(?s)release 0\.3\.0.*release 0\.4\.0.*release unknown`, render("0.3.0", "0.4.0", ""))
+	require.NotContains(t, render(""), "release")
 }
 
 func TestRegions(t *testing.T) {

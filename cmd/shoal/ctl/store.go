@@ -1,8 +1,10 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -92,9 +94,18 @@ func (o *options) listStores(cmd *cobra.Command, all bool) error {
 	})
 }
 
+// storeRows names a release that all stores have once, below the table, which has no room for another column.
 func storeRows(t table.Writer, stores []api.Store, now time.Time) {
-	head(t, "id>", "state", "address", "release", "leaders>", "regions>", "size>", "free", "labels")
+	head(t, "id>", "state", "address", "leaders>", "regions>", "size>", "free", "labels")
+	mixed := slices.ContainsFunc(stores, func(s api.Store) bool { return s.Store.Release != stores[0].Store.Release })
+	if !mixed && len(stores) > 0 && stores[0].Store.Release != "" {
+		t.SetCaption("release %s", stores[0].Store.Release)
+	}
 	for _, s := range stores {
+		address := s.Store.Address
+		if mixed {
+			address += "\nrelease " + cmp.Or(s.Store.Release, "unknown")
+		}
 		state := s.Store.StateName
 		if state == api.Up {
 			state += " " + uptimeOf(s)
@@ -108,8 +119,8 @@ func storeRows(t table.Writer, stores []api.Store, now time.Time) {
 			state += "\n(leads all it can)"
 		}
 		t.AppendRow(table.Row{
-			s.Store.Id, state, s.Store.Address, s.Store.Release, s.Status.LeaderCount, s.Status.RegionCount,
-			mebibytes(s.Status.RegionSize), freeOf(s), strings.Join(labelsOf(s), "\n"),
+			s.Store.Id, state, address, s.Status.LeaderCount, s.Status.RegionCount, mebibytes(s.Status.RegionSize),
+			freeOf(s), strings.Join(labelsOf(s), "\n"),
 		})
 	}
 }
