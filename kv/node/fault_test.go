@@ -49,6 +49,7 @@ func TestEngineFaultWhileTheStoreIsMade(t *testing.T) {
 func TestStoreOutlivesAFullDiskAtTheStart(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.Mkdir(filepath.Join(dir, stateDir), 0o755))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, stateDir, "MANIFEST"), nil, 0o600))
 	full := true
 	open := func(_ string, _ int64, _ *config.Config, _ *zap.Logger, onFatal func(error)) (engine.Engine, func() uint64,
 		error,
