@@ -22,8 +22,9 @@ func replayCommand() *cobra.Command {
 		Short: "Write lost rows whose keys have not changed since",
 		Long: `Write the rows of a file of losers, unless their keys have changed since the spool accepted them.
 
-Without FILE, it is losers.ndjson in the spool's data directory. The spool must reach the cluster, and no kept row may wait.
-The file stays as it is: move it away afterwards. The command may be repeated, because it skips the rows that it has written.
+Without FILE, it is losers.ndjson in the spool's data directory. The spool must reach the cluster, and no kept row may
+wait. The file stays as it is: move it away afterwards. The command may be repeated, because it skips the rows that it
+has written.
 
 A deletion that is older than gc.life-time is not seen, so its key gets the row's value.`,
 		Example: `  shoal spool replay

@@ -4,6 +4,7 @@ package spoolcmd
 
 import (
 	"context"
+	stderrors "errors"
 	"io"
 	"net"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/keyspacepb"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/spf13/cobra"
@@ -169,8 +171,10 @@ func connect(ctx context.Context, cfg *Config) (*txnkv.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	// A scheduler of an earlier release shows the kind of data only to an admin. The first write then finds out.
 	cluster, err := pd.Cluster(ctx)
-	if err != nil {
+	var refused *pdapi.Error
+	if err != nil && (!stderrors.As(err, &refused) || refused.Code != http.StatusForbidden) {
 		return nil, err
 	}
 	if cluster.Data == registration.RawData {
@@ -181,10 +185,13 @@ func connect(ctx context.Context, cfg *Config) (*txnkv.Client, error) {
 		return client, err
 	}
 	// client-go leaves its connections open if it cannot load the keyspace, and the spool tries every second.
-	_, err = client.GetPDClient().LoadKeyspace(ctx, cfg.Keyspace)
+	meta, err := client.GetPDClient().LoadKeyspace(ctx, cfg.Keyspace)
 	_ = client.Close() // it has no transaction
 	if err != nil {
 		return nil, errors.Annotatef(err, "keyspace %q", cfg.Keyspace)
+	}
+	if meta.GetState() != keyspacepb.KeyspaceState_ENABLED {
+		return nil, errors.Annotatef(spool.ErrDenied, "keyspace %q is disabled", cfg.Keyspace)
 	}
 	return rawclient.OpenTxnIn(ctx, cfg.Keyspace, cfg.PD, cfg.Security.files(), false)
 }
