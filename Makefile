@@ -79,11 +79,14 @@ CONCURRENT = ./kv/raftstore ./kv/raftstore/segmentlog ./kv/raftstore/snapfile ./
 	./scheduler/client ./scheduler/election ./scheduler/httpapi ./scheduler/meta ./scheduler/server ./spool ./spool/queue \
 	./watch ./local ./shoaltest ./cmd/shoal/ctl/backup ./cmd/shoal/ctl/bulk ./cmd/shoal/daemon ./cmd/shoal/spoolcmd
 
+# These tests process much data on one goroutine, which the race detector makes twenty times slower.
+SEQUENTIAL = SizeComesFromTheTables|MergesInAnyOrder|CrashAnywhere|TestConvert|AgainstModel|SnapshotOfALargeValue
+
 test-race: export CGO_ENABLED = 1
 test-race: export SHOAL_BIN = $(CURDIR)/bin/race/shoal
 test-race: ## the packages with goroutines, and a cluster under load, with the race detector; needs a C compiler
 	$(COMPILE) -race -o $(SHOAL_BIN) ./cmd/shoal
-	$(TEST) -race -count=1 -tags badger,racetest ./test/race $(CONCURRENT)
+	$(TEST) -race -count=1 -tags badger,racetest -skip '$(SEQUENTIAL)' ./test/race $(CONCURRENT)
 
 test-all: test test-e2e test-sim test-race ## the four tiers above
 

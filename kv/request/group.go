@@ -98,7 +98,8 @@ func (g *Group) Continue(step Step) (p Parted) {
 // Latched reports whether the tasks use latches.
 func (g *Group) Latched() bool { return len(g.Tasks) > 0 && g.Tasks[0].Latched() }
 
-// TakesLong reports whether the next step may take much longer than that of a short command.
+// TakesLong reports whether the next step may take much longer than that of a short command. The shell
+// must not call it while the step is Wait: another goroutine may be waking the task, which changes it.
 func (g *Group) TakesLong() bool { return !g.short || len(g.Tasks) == 1 && g.Tasks[0].findsLocks }
 
 // TakesTurns reports whether the group reads in turns with other long reads (Turns). Such a group has one

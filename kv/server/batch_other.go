@@ -132,7 +132,7 @@ func (st *stream) issueGroups(received, began time.Time) {
 			st.spawn(r.perform)
 			continue
 		}
-		if r.start(); r.TakesLong() || r.Step() != request.Read {
+		if r.start(); r.Step() != request.Read || r.TakesLong() {
 			r.advance(nil)
 			continue
 		}
