@@ -13,50 +13,104 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
+	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
-const (
-	destroyPoll = 50 * time.Millisecond
-	// leadersFirst is how long the store of a follower waits before it asks the leader to delete the range.
-	// Usually that is not needed, because clients send the same request to the leader's store.
-	leadersFirst = time.Second
-	// destroyAgain is the time after which a leader is asked again, if a replica is still behind.
-	destroyAgain = 10 * time.Second
-)
+// destroyPause is the delay before a failed step of destroyRange is repeated.
+const destroyPause = 50 * time.Millisecond
 
-// asked identifies a region, with the version of its range at the time when its leader deleted its part.
-type asked struct{ region, version uint64 }
-
-// destroyRange deletes the data of transactions in a range of encoded keys. It returns when none of the
-// store's replicas has such data left. The deletions go through the regions' logs, so replicas stay equal,
-// and a replica that is behind does not restore the data.
+// destroyRange deletes the data of transactions in a range of encoded keys, and returns when the store's
+// replicas have applied the deletion. The deletions go through the regions' logs, so replicas stay equal, and
+// a replica that is behind does not restore the data.
+//
+// It deletes each part of the range once. Waiting until the range is empty would never end beside a writer,
+// and would delete the writer's later commits again and again.
 func (n *Node) destroyRange(ctx context.Context, in engine.Range) error {
-	began, done := time.Now(), make(map[asked]time.Time)
-	for {
-		left, err := n.replicasWithin(in)
-		if err != nil || len(left) == 0 {
+	var deleted []engine.Range
+	err := n.eachPart(ctx, []engine.Range{in}, func(v *machine.RegionView, part engine.Range) error {
+		err := n.destroyIn(ctx, v, part)
+		if err == nil && !v.IsLeader { // a leader answers after it has applied the deletion
+			deleted = append(deleted, part)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return n.eachPart(ctx, deleted, func(v *machine.RegionView, _ engine.Range) error {
+		// A follower's read waits until it has applied what the leader has committed.
+		snap, err := storage.Snap(ctx, n.kv, storage.Target{
+			RegionID: v.Region.Id, Epoch: v.Region.RegionEpoch, Replica: true,
+		})
+		if err != nil {
 			return err
 		}
-		for _, v := range left {
-			as := asked{v.Region.Id, v.Region.RegionEpoch.GetVersion()}
-			if !v.IsLeader && time.Since(began) < leadersFirst || time.Since(done[as]) < destroyAgain {
+		return snap.Close()
+	})
+}
+
+// eachPart calls do for each replica of this store that has data in the ranges, with its part of them. It
+// repeats a part until do succeeds, with the regions that contain the part by then.
+func (n *Node) eachPart(ctx context.Context, ranges []engine.Range,
+	do func(v *machine.RegionView, part engine.Range) error,
+) error {
+	for {
+		var again []engine.Range
+		var failure error
+		for _, p := range n.partsOf(ranges) {
+			snap := n.dataEngine.NewSnapshot()
+			_, has, err := holdsAny(snap, p.Range)
+			_ = snap.Close() // only read from
+			if err != nil {
+				return err
+			}
+			if !has {
 				continue
 			}
-			switch err = n.destroyIn(ctx, v, in); {
-			case err == nil:
-				done[as] = time.Now()
-			case ctx.Err() != nil:
-				return errors.Annotatef(err, "region %d still has keys of the range", v.Region.Id)
+			if err := do(p.view, p.Range); err != nil {
+				again = append(again, p.Range)
+				failure = errors.Annotatef(err, "region %d still has keys of the range", p.view.Region.Id)
 			}
+		}
+		if ranges = again; failure == nil {
+			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return errors.Annotatef(ctx.Err(), "%d replicas still have keys of the range", len(left))
-		case <-time.After(destroyPoll):
+			return failure
+		case <-time.After(destroyPause):
 		}
 	}
+}
+
+// rangePart is the part of a range that is in one replica.
+type rangePart struct {
+	engine.Range
+	view *machine.RegionView
+}
+
+// partsOf divides ranges among the store's replicas. Those that the store leads come first: clients send the
+// same request to all stores, so the other parts are usually empty when their turn comes.
+func (n *Node) partsOf(ranges []engine.Range) []rangePart {
+	var led, others []rangePart
+	n.store.Views(func(_ uint64, v *machine.RegionView) bool {
+		if !v.Initialized && !v.Expected { // a split has already given an expected peer its data
+			return true
+		}
+		for _, in := range ranges {
+			switch part := overlap(v.Region, in); {
+			case part == nil:
+			case v.IsLeader:
+				led = append(led, rangePart{*part, v})
+			default:
+				others = append(others, rangePart{*part, v})
+			}
+		}
+		return true
+	})
+	return append(led, others...)
 }
 
 // replicasWithin returns the store's replicas that have data in a range.
@@ -106,12 +160,11 @@ func holdsAny(snap engine.Snapshot, in engine.Range) (engine.CF, bool, error) {
 	return 0, false, nil
 }
 
-// destroyIn asks a region's leader to delete its part of a range. After an error the region may have changed.
-func (n *Node) destroyIn(ctx context.Context, v *machine.RegionView, in engine.Range) error {
+// destroyIn asks a region's leader to delete a part of the region. After an error the region may have changed.
+func (n *Node) destroyIn(ctx context.Context, v *machine.RegionView, part engine.Range) error {
 	if v.Leader == nil {
 		return errors.New("it has no leader")
 	}
-	part := overlap(v.Region, in)
 	req := &kvrpcpb.DeleteRangeRequest{
 		Context: &kvrpcpb.Context{RegionId: v.Region.Id, RegionEpoch: v.Region.RegionEpoch, Peer: v.Leader},
 	}

@@ -24,7 +24,8 @@ func WithDestroyer(destroy func(ctx context.Context, in engine.Range) error) Opt
 const destroyPatience = 5 * time.Minute
 
 // UnsafeDestroyRange deletes all versions and locks of [start_key, end_key) from this store, in all regions.
-// Clients send it to every store, for ranges that no transaction uses any more. It can be repeated.
+// Clients send it to every store, for ranges that no transaction uses any more. It can be repeated. What is
+// committed while the call runs may be deleted or not.
 func (s *Server) UnsafeDestroyRange(ctx context.Context, req *kvrpcpb.UnsafeDestroyRangeRequest) (
 	*kvrpcpb.UnsafeDestroyRangeResponse, error,
 ) {
