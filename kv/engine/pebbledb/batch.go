@@ -16,6 +16,7 @@ type batch struct {
 	ranges    bool // it contains range deletes
 	committed bool
 	sampler   sampler
+	deletes   [engine.NumCFs]uint32 // the number of deleted keys
 }
 
 func (b *batch) Put(cf engine.CF, key, value []byte) {
@@ -33,6 +34,7 @@ func (b *batch) Delete(cf engine.CF, key []byte) {
 	copy(op.Key[1:], key)
 	must(op.Finish())
 	b.sampler.add(cf, key, engine.Stored{Deletes: 1})
+	b.deletes[cf]++
 }
 
 func (b *batch) DeleteRange(cf engine.CF, start, end []byte) {
@@ -91,13 +93,20 @@ func (b *batch) Commit(sync bool) error {
 	}
 	if b.ranges {
 		b.db.pin.drop()
+		b.db.reclaim.soon()
+	}
+	for cf, keys := range b.deletes {
+		if keys > 0 {
+			b.db.reclaim.deletes[cf].Add(uint64(keys))
+			b.db.reclaim.soon()
+		}
 	}
 	return b.db.fault.err()
 }
 
 func (b *batch) Reset() {
 	b.b.Reset()
-	b.ranges, b.committed = false, false
+	b.ranges, b.committed, b.deletes = false, false, [engine.NumCFs]uint32{}
 	b.sampler.samples = b.sampler.samples[:0]
 }
 

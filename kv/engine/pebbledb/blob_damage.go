@@ -1,18 +1,13 @@
 package pebbledb
 
 import (
-	"context"
+	"encoding/binary"
 	stderrors "errors"
 	"fmt"
-	"slices"
 	"strings"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/sstable"
-	"github.com/cockroachdb/pebble/v2/sstable/blob"
 	"github.com/cockroachdb/pebble/v2/sstable/block"
-	"github.com/cockroachdb/pebble/v2/sstable/colblk"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -74,16 +69,23 @@ func (b *blobFile) ReadAt(p []byte, at int64) (int, error) {
 	return n, err
 }
 
-// verify checks bytes that end with their checksum.
+// verify checks bytes that end with their checksum, and reports their damage.
 func (b *blobFile) verify(p []byte, at int64) error {
-	if len(p) < block.TrailerLen {
-		return b.damaged(fmt.Sprintf("a block at %d has only %d bytes", at, len(p)))
+	if intact(p) {
+		return nil
 	}
-	handle := block.Handle{Offset: uint64(at), Length: uint64(len(p) - block.TrailerLen)}
-	if err := block.ValidateChecksum(block.ChecksumTypeCRC32c, p, handle); err != nil {
-		return b.damaged(err.Error())
-	}
-	return nil
+	return b.damaged(mismatch(p, at))
+}
+
+// intact reports whether bytes end with their checksum. Pebble's own check searches a damaged block for a
+// flipped bit, which takes seconds.
+func intact(p []byte) bool {
+	kind, sum := len(p)-block.TrailerLen, block.Checksummer{Type: block.ChecksumTypeCRC32c}
+	return kind >= 0 && sum.Checksum(p[:kind], p[kind]) == binary.LittleEndian.Uint32(p[kind+1:])
+}
+
+func mismatch(p []byte, at int64) string {
+	return fmt.Sprintf("checksum mismatch in the %d bytes at %d", len(p), at)
 }
 
 func (b *blobFile) damaged(cause string) error {
@@ -92,60 +94,10 @@ func (b *blobFile) damaged(cause string) error {
 	return err
 }
 
-// rewriteCategory is pebble's name for the blob files that replace others.
-const rewriteCategory vfs.DiskWriteCategory = "pebble-blob-file-rewrite"
-
-// rewriting is pebble's callback before it replaces a blob file.
-func (d *DB) rewriting(info pebble.BlobFileRewriteInfo) {
-	path := d.opts.FS.PathJoin(d.opts.Dir, info.Input.DiskFileNum.String()+blobSuffix)
-	d.disk.rewritten.Store(&path)
-}
-
-// verifyBlob reads a whole blob file. This must happen before pebble rewrites the file: if pebble itself
-// finds the damage, it keeps a reference to the file, and panics when it deletes the file or closes the
-// engine.
-func (d *disk) verifyBlob(path string) (err error) {
-	f, err := d.Open(path)
-	if err != nil {
-		return err
-	}
-	readable, err := sstable.NewSimpleReadable(f)
-	if err != nil {
-		return firstError(err, f.Close())
-	}
-	defer func() { err = firstError(err, readable.Close()) }()
-	ctx := context.Background()
-	reader, err := blob.NewFileReader(ctx, readable, blob.FileReaderOptions{})
-	if err != nil {
-		return err
-	}
-	index, err := reader.ReadIndexBlock(ctx, block.NoReadEnv, nil)
-	if err != nil {
-		return err
-	}
-	defer index.Release()
-	// The second column has the offset of each block, and the end of the last one.
-	const header, offsets = 4, 1
-	var columns colblk.BlockDecoder
-	columns.Init(index.BlockData(), header)
-	blocks := columns.Rows()
-	at := colblk.DecodeColumn(&columns, offsets, blocks+1, colblk.DataTypeUint, colblk.DecodeUnsafeUints)
-	var buf []byte
-	for i := range blocks {
-		size := int(at.At(i+1) - at.At(i))
-		buf = slices.Grow(buf[:0], size)[:size]
-		if _, err := f.ReadAt(buf, int64(at.At(i))); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 func isBlob(path string) bool { return strings.HasSuffix(path, blobSuffix) }
 
 // blobDamaged reports a damaged blob file with the ranges of the tables that refer to it.
 func (d *DB) blobDamaged(err *blobDamage) {
-	d.damage.blobAt.Store(time.Now().UnixNano())
 	if !d.opts.SurviveDamage {
 		d.fault.fail(err)
 		return

@@ -1,9 +1,11 @@
 package pebbledb
 
 import (
-	"time"
+	stderrors "errors"
+	"os"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/kv/engine"
 )
@@ -15,29 +17,29 @@ import (
 const (
 	// separatedFrom is the size from which a value is kept apart from its key.
 	separatedFrom = 4 << 10
-	// maxGarbage is the share of garbage in the blob files above which pebble rewrites them.
-	maxGarbage = 0.2
 	// maxBlobDepth is the number of overlapping blob files that a table may refer to. A compaction that would
 	// exceed it copies the values. That limits the references that pebble keeps in memory, and the number of
 	// files. A lower limit makes scans no faster, because each large value is read on its own anyway.
 	maxBlobDepth = 1000
-	// rewritePause is the time without rewrites after damage was found in a blob file. Pebble would try the same
-	// file again and again.
-	rewritePause = 10 * time.Minute
 )
 
 var _ engine.ValueSeparator = (*DB)(nil)
 
-// SeparateValues keeps large values apart from now on.
-func (d *DB) SeparateValues() { d.separated.Store(separatedFrom) }
+// SeparateValues keeps large values apart from now on, unless the options forbid it.
+func (d *DB) SeparateValues() {
+	if !d.opts.NoBlobFiles {
+		d.separated.Store(separatedFrom)
+	}
+}
 
 // separation is pebble's policy. Pebble asks for it before each compaction.
 func (d *DB) separation() pebble.ValueSeparationPolicy {
 	from := int(d.separated.Load())
+	share, _ := d.garbageLimits()
 	p := pebble.ValueSeparationPolicy{
-		Enabled: from > 0, MinimumSize: max(from, 1), MaxBlobReferenceDepth: maxBlobDepth, TargetGarbageRatio: maxGarbage,
+		Enabled: from > 0, MinimumSize: max(from, 1), MaxBlobReferenceDepth: maxBlobDepth, TargetGarbageRatio: share,
 	}
-	if at := d.damage.blobAt.Load(); at != 0 && time.Now().UnixNano()-at < int64(rewritePause) {
+	if d.rewrites.blocker.Load() != nil {
 		p.TargetGarbageRatio = 1 // never
 	}
 	return p
@@ -46,10 +48,29 @@ func (d *DB) separation() pebble.ValueSeparationPolicy {
 // concurrentCompactions returns how many compactions may run without a backlog, and with one. Two can keep up
 // with the writes of two cores. Pebble rewrites a blob file only if it may start a compaction and no other is
 // due, and does not count garbage in blob files as backlog. With one compaction at a time, that garbage would
-// grow for as long as the writes last.
+// grow for as long as the writes last. On a full disk, a compaction that finds no space must not keep those
+// from running that free some.
 func (d *DB) concurrentCompactions() (usual, most int) {
-	if d.writesBlobs.Load() {
+	if d.writesBlobs.Load() || d.disk.reclaiming.Load() {
 		return 2, 2
 	}
 	return 1, 2
+}
+
+// checkBlobFiles returns an error if a blob file of the manifest is missing. Pebble checks only its tables, and
+// would panic at the first read of that file.
+func (d *DB) checkBlobFiles() error {
+	for file := range d.pdb.DebugCurrentVersion().BlobFiles.All() {
+		path := d.opts.FS.PathJoin(d.opts.Dir, file.Physical.FileNum.String()+blobSuffix)
+		_, err := d.opts.FS.Stat(path)
+		if _, needed := d.pdb.DebugCurrentVersion().BlobFiles.Lookup(file.FileID); err == nil || !needed {
+			continue // pebble may drop deleted tables meanwhile, with their blob files
+		}
+		if stderrors.Is(err, os.ErrNotExist) {
+			return errors.Errorf("%s is missing, and holds values of the engine", path)
+		}
+		return err
+	}
+	d.checked.Store(true)
+	return nil
 }

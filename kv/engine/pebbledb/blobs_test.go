@@ -68,6 +68,7 @@ func TestRewriteFindsDamage(t *testing.T) {
 		}
 		require.NoError(t, b.Commit(true))
 		require.NoError(t, b.Close())
+		d.Settled()
 		return d.told.Load() > 0
 	}, time.Minute, time.Millisecond)
 	got, err := d.get(30)

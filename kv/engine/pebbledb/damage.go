@@ -47,8 +47,6 @@ type damage struct {
 	healed   healed
 	// replaced counts the replacements of damaged ranges, finished or in progress.
 	replaced atomic.Int64
-	// blobAt is the time at which damage was last found in a blob file, in nanoseconds.
-	blobAt atomic.Int64
 }
 
 type damagedTable struct {
@@ -194,6 +192,13 @@ func (d *DB) compacted(info pebble.CompactionInfo) {
 		d.fault.fail(errors.Annotatef(info.Err, "level 0 cannot be compacted: what is damaged was not rebuilt in %s",
 			patience))
 	}
+}
+
+// forgetFailing restarts the time for which compactions of level 0 may fail.
+func (d *damage) forgetFailing() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.failing = time.Time{}
 }
 
 // healed lists the ranges that were cut out of damaged tables, oldest first. An older snapshot shows no data

@@ -4,11 +4,12 @@
 // pebble's own directly (batch.go, snapshot.go, pin.go). Ranges are replaced by tables that contain a
 // tombstone (ingest.go). Failures are caught at the file system, below pebble, where they only poison the
 // engine (disk.go, fault.go). The durable length of every log is noted beside it, so that Open can
-// distinguish a damaged log from one that a crash has cut short (synced.go).
+// distinguish a damaged log from one that a crash has cut short (synced.go). One goroutine frees the space of
+// deleted data (reclaim.go).
 //
 // Open works in this order: it locks the directory, compares the logs and the manifest with the notes,
-// removes the tables of unfinished ingests, lets pebble recover, and checks whether the disk has failed in
-// the meantime.
+// removes the tables of unfinished ingests, lets pebble recover, looks for the blob files, and checks whether
+// the disk has failed in the meantime.
 package pebbledb
 
 import (
@@ -35,9 +36,13 @@ type DB struct {
 	disk  *disk
 	fault *fault
 
-	damage  damage
-	pin     pin
-	rest    rest
+	damage   damage
+	pin      pin
+	rest     rest
+	reclaim  reclaimer
+	rewrites rewrites
+	// checked is set when Open has found all blob files. No compaction begins before that.
+	checked atomic.Bool
 	closed  atomic.Bool
 	stalls  atomic.Uint64
 	ingests atomic.Uint64
@@ -72,9 +77,10 @@ func Open(opts Options) (*DB, error) {
 	synced := &syncedLengths{fs: opts.FS, path: opts.FS.PathJoin(opts.Dir, syncedName)}
 	d.disk = &disk{
 		FS: opts.FS, dir: opts.Dir, fault: d.fault, synced: synced, logger: opts.Logger,
-		makeRoom: opts.MakeRoom, mayCompact: opts.MayCompact, short: shortages{logger: opts.Logger},
-		seldomSynced: opts.SeldomSynced,
+		makeRoom: opts.MakeRoom, mayCompact: opts.MayCompact, mayReclaim: opts.MayReclaim,
+		short: shortages{logger: opts.Logger}, seldomSynced: opts.SeldomSynced,
 	}
+	d.reclaim.wake = make(chan struct{}, 1)
 	d.pin.age, d.rest.after = pinAge, restAfter
 	d.disk.logWritten, d.disk.blobDamaged = d.busy, d.blobDamaged
 	d.popts = opts.pebble(d)
@@ -83,22 +89,25 @@ func Open(opts Options) (*DB, error) {
 	if err == nil {
 		if d.pdb, err = openPebble(opts.Dir, d.popts); err != nil {
 			err = d.blameOptions(err)
+		} else {
+			err = d.checkBlobFiles()
 		}
 	}
 	if err == nil && opts.SurviveDamage {
 		d.replaceHidden()
 	}
 	if fatal := d.fault.err(); fatal != nil { // it caused the other errors
-		if d.pdb != nil {
-			_ = d.pdb.Close()
-		}
 		err = fatal
 	}
 	if err != nil {
+		if d.pdb != nil {
+			_ = d.pdb.Close()
+		}
 		_ = d.release()
 		return nil, errors.Annotatef(err, "open engine %s", opts.Dir)
 	}
 	d.disk.serving.Store(true)
+	d.startReclaimer()
 	return d, nil
 }
 
@@ -254,8 +263,9 @@ func (d *DB) Close() error {
 	if d.closed.Swap(true) {
 		return engine.ErrClosed
 	}
-	d.pin.drop()
 	d.disk.serving.Store(false)
+	d.reclaim.close()
+	d.pin.drop()
 	d.rest.close()
 	err := d.pdb.Close()
 	d.disk.dropSpare()

@@ -1,6 +1,7 @@
 package pebbledb
 
 import (
+	"context"
 	stderrors "errors"
 	"os"
 	"strconv"
@@ -41,8 +42,14 @@ type disk struct {
 	blobDamaged func(*blobDamage)
 	// rewritten is the path of the blob file that pebble is replacing.
 	rewritten atomic.Pointer[string]
-	// makeRoom and mayCompact may be nil; see room.go.
-	makeRoom, mayCompact func() bool
+	// used has the blocks that a rewrite reads, for the last blob file that has blocked rewrites.
+	used atomic.Pointer[usedBlocks]
+	// makeRoom, mayCompact and mayReclaim may be nil; see room.go.
+	makeRoom, mayCompact, mayReclaim func() bool
+	// full is set while the disk is full, reclaiming while tables with much garbage wait for their compaction.
+	full, reclaiming atomic.Bool
+	// onNoRoom ends the reclaimer's compaction.
+	onNoRoom atomic.Pointer[context.CancelCauseFunc]
 	// noRoomAt is when a compaction ended for lack of space, in nanoseconds.
 	noRoomAt atomic.Int64
 	// seldomSynced is set if the log needs no preallocated space.
@@ -76,12 +83,12 @@ func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, er
 	create := func() (vfs.File, error) { return open(name, category) }
 	if d.mine(name) && !d.frozen(name) {
 		if category == rewriteCategory {
-			if err := d.verifyBlob(*d.rewritten.Load()); err != nil {
+			if _, err := d.verifyBlob(*d.rewritten.Load()); err != nil {
 				return nil, err
 			}
 		}
 		if category == compactionCategory || category == rewriteCategory {
-			return buffered(d.createForCompaction(name))
+			return buffered(d.createForCompaction(name, category == rewriteCategory || d.reclaiming.Load()))
 		}
 		if category == flushCategory {
 			return buffered(d.create("create", name, create))
@@ -141,8 +148,11 @@ func syncDir(fs interface {
 // repeat this forever.
 func (d *disk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := d.withDescriptor(func() (vfs.File, error) { return d.FS.Open(name, opts...) })
-	if err != nil && stderrors.Is(err, os.ErrNotExist) && d.frozen(name) {
+	switch missing := stderrors.Is(err, os.ErrNotExist); {
+	case missing && d.frozen(name):
 		time.Sleep(50 * time.Millisecond)
+	case missing && isBlob(name) && d.mine(name):
+		err = (&blobFile{disk: d, path: name}).damaged("it is missing")
 	}
 	if err != nil {
 		return nil, err

@@ -1,6 +1,11 @@
 package pebbledb
 
-import "time"
+import (
+	"context"
+	"time"
+
+	"github.com/shoal-kv/shoal/kv/engine"
+)
 
 // SetL0Patience replaces L0Patience.
 func (d *DB) SetL0Patience(patience time.Duration) {
@@ -19,4 +24,36 @@ func (d *DB) EndCompactionPause() { d.disk.noRoomAt.Store(0) }
 func (d *DB) UsualCompactions() int {
 	usual, _ := d.popts.CompactionConcurrencyRange()
 	return usual
+}
+
+// Settled makes one pass, and reports whether the engine has nothing more to do.
+func (d *DB) Settled() bool {
+	before := d.pdb.DebugCurrentVersion()
+	done := false
+	_ = d.reclaim.call(context.Background(), func(ctx context.Context) error {
+		done = !d.reclaimPass(ctx)
+		return nil
+	})
+	d.reschedule()
+	m := d.pdb.Metrics()
+	waits, _ := d.pdb.GetWaitingCompaction()
+	return done && !waits && m.Compact.NumInProgress+m.Flush.NumInProgress == 0 && m.Table.InitialStatsCollectionComplete &&
+		m.Table.PendingStatsCollectionCount == 0 && before == d.pdb.DebugCurrentVersion()
+}
+
+// Rewrites returns the number of rewrites of blob files, and whether they are blocked.
+func (d *DB) Rewrites() (done uint64, blocked bool) {
+	return d.rewrites.done.Load(), d.rewrites.blocker.Load() != nil
+}
+
+// FlushNow returns when the memtables are flushed.
+func (d *DB) FlushNow() error { return d.pdb.Flush() }
+
+// SuspectAll makes the next ingests heal their ranges, as if a table over all keys were damaged.
+func (d *DB) SuspectAll() {
+	spans := make(map[engine.CF]engine.Range)
+	widen(spans, nil, nil)
+	d.damage.mu.Lock()
+	defer d.damage.mu.Unlock()
+	d.damage.tables[d.opts.Dir] = &damagedTable{spans: spans}
 }

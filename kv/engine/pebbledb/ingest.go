@@ -249,6 +249,7 @@ func (s *staged) Commit(also engine.Batch) error {
 			err = s.heal()
 		}
 		d.pin.drop()
+		d.reclaim.soon()
 		if fatal := d.fault.err(); fatal != nil {
 			return fatal
 		}

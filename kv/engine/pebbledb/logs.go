@@ -41,7 +41,8 @@ func (d *disk) keepLog(name string) bool {
 	d.spare.mu.Lock()
 	defer d.spare.mu.Unlock()
 	info, err := d.FS.Stat(name)
-	if err != nil || !d.serving.Load() || !d.spare.wanted || d.spare.held && info.Size() <= d.spare.length {
+	if err != nil || !d.serving.Load() || !d.spare.wanted || d.full.Load() ||
+		d.spare.held && info.Size() <= d.spare.length {
 		return false
 	}
 	if d.FS.Rename(name, d.FS.PathJoin(d.dir, spareName)) != nil {
@@ -137,6 +138,7 @@ func (d *DB) watchRest() {
 func (d *DB) lookForRest() {
 	if d.restsNow() {
 		d.opts.OnRest(true)
+		d.reclaim.soon()
 		debug.FreeOSMemory() // without further allocations the garbage collector would do it minutes later
 	}
 }

@@ -46,6 +46,8 @@ type Options struct {
 	// MayCompact is called from time to time while a compaction writes. If it returns false, the compaction ends
 	// without an effect, and is repeated later. It must not use the engine. It may be nil.
 	MayCompact func() bool
+	// MayReclaim replaces MayCompact for compactions that free space; see room.go. It may be nil.
+	MayReclaim func() bool
 
 	// BlockCacheBytes limits the cache of table blocks. The default is 128 MiB. The frequently read data must
 	// fit into it.
@@ -69,6 +71,9 @@ type Options struct {
 	ShortLived bool
 	// Compression is the format of table blocks.
 	Compression Compression
+	// NoBlobFiles makes SeparateValues do nothing. Compactions move the values of existing blob files back into
+	// tables.
+	NoBlobFiles bool
 	// UnsafeNoSync acknowledges writes before they are on disk. A crash of the machine then loses acknowledged
 	// writes, and a crash of the process may. It is for tests that do not concern durability.
 	UnsafeNoSync bool
@@ -169,10 +174,12 @@ func (o Options) pebble(d *DB) *pebble.Options {
 		Logger:                      pebbleLog{d},
 		EventListener: &pebble.EventListener{
 			BackgroundError: d.backgroundFailed, DataCorruption: d.tableDamaged,
-			CompactionBegin: d.compacting, CompactionEnd: d.compacted, BlobFileRewriteBegin: d.rewriting,
+			CompactionBegin: d.compacting, CompactionEnd: d.compacted,
+			BlobFileRewriteBegin: d.rewriting, BlobFileRewriteEnd: d.rewritten,
 			FlushEnd: func(info pebble.FlushInfo) {
 				d.flushed(info)
 				d.unflushed.drop(&info)
+				d.reclaim.soon()
 			},
 			BlobFileCreated: func(pebble.BlobFileCreateInfo) { d.writesBlobs.Store(true) },
 			WriteStallBegin: func(info pebble.WriteStallBeginInfo) {
@@ -194,7 +201,7 @@ func (o Options) pebble(d *DB) *pebble.Options {
 		compression = sstable.NoCompression
 	}
 	scheduler := newCompactions()
-	scheduler.held = d.disk.lacksRoomToCompact
+	scheduler.held = func() bool { return !d.checked.Load() || d.disk.lacksRoomToCompact() }
 	po.Experimental.CompactionScheduler = scheduler
 	po.Experimental.ValueSeparationPolicy = d.separation
 	po.Levels[0].BlockSize = tableBlock

@@ -16,6 +16,9 @@ import (
 //
 // A compaction needs as much space as its input, and can be repeated at any time. So it does not use the
 // reserve: it ends without an effect when little space is left, and the next one begins after a pause.
+//
+// But a full disk becomes free only through compactions. So those that free space may use the reserve:
+// rewrites of blob files, and all compactions while tables hold much garbage (reclaim.go).
 
 // maxRoomTries limits the repetitions of one write, because other writes may use the freed space.
 const maxRoomTries = 3
@@ -101,11 +104,21 @@ type compactionFile struct {
 	*diskFile
 	// checked is the length up to which there was space.
 	checked int64
+	// frees is set if the compaction frees space.
+	frees bool
 }
 
-// createForCompaction creates a table. It does not use the reserve.
-func (d *disk) createForCompaction(name string) (vfs.File, error) {
-	f, err := d.withDescriptor(func() (vfs.File, error) { return d.FS.Create(name, compactionCategory) })
+// smallTable is the size up to which a compaction that frees space does not ask for room. The tables of deleted
+// data, and those that refer to blob files, are usually smaller.
+const smallTable = 128 << 10
+
+// createForCompaction creates a table or a blob file. It uses the reserve only if the compaction frees space.
+func (d *disk) createForCompaction(name string, frees bool) (vfs.File, error) {
+	open := d.withDescriptor
+	if frees {
+		open = d.openWithRoom
+	}
+	f, err := open(func() (vfs.File, error) { return d.FS.Create(name, compactionCategory) })
 	if files.IsFull(err) {
 		return nil, d.noRoomToCompact()
 	}
@@ -113,7 +126,7 @@ func (d *disk) createForCompaction(name string) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &compactionFile{diskFile: f.(*diskFile)}, nil
+	return &compactionFile{diskFile: f.(*diskFile), frees: frees}, nil
 }
 
 func (f *compactionFile) Write(p []byte) (int, error) {
@@ -121,13 +134,17 @@ func (f *compactionFile) Write(p []byte) (int, error) {
 	if d.frozen(f.name) {
 		return len(p), nil
 	}
-	if d.mayCompact != nil && f.length+int64(len(p)) > f.checked {
-		if !d.mayCompact() {
+	may, write, end := d.mayCompact, f.File.Write, f.length+int64(len(p))
+	if f.frees {
+		may, write, f.checked = d.mayReclaim, f.writeWithRoom, max(f.checked, smallTable)
+	}
+	if may != nil && end > f.checked {
+		if !may() {
 			return 0, d.noRoomToCompact()
 		}
-		f.checked = f.length + int64(len(p)) + compactionStep
+		f.checked = end + compactionStep
 	}
-	n, err := f.File.Write(p)
+	n, err := write(p)
 	f.length += int64(n)
 	if files.IsFull(err) {
 		return n, d.noRoomToCompact()
@@ -138,6 +155,9 @@ func (f *compactionFile) Write(p []byte) (int, error) {
 // noRoomToCompact returns the error that ends a compaction, and records the time.
 func (d *disk) noRoomToCompact() error {
 	d.noRoomAt.Store(time.Now().UnixNano())
+	if cancel := d.onNoRoom.Load(); cancel != nil {
+		(*cancel)(errNoRoom)
+	}
 	return fmt.Errorf("%w: the disk has no room for it", pebble.ErrCancelledCompaction)
 }
 

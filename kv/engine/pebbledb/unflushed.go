@@ -94,3 +94,15 @@ func (u *unflushed) stored(lower, upper []byte) (sum engine.Stored) {
 	}
 	return sum
 }
+
+// deletedRanges returns the range deletes.
+func (u *unflushed) deletedRanges() (ranges []deletion) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for i := range u.samples {
+		if s := &u.samples[i]; bytes.Compare(s.key, s.end) < 0 {
+			ranges = append(ranges, deletion{span: span{s.key, s.end}})
+		}
+	}
+	return ranges
+}

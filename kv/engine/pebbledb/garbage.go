@@ -1,0 +1,225 @@
+package pebbledb
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"sort"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable"
+)
+
+// This file estimates how much deleted data each table holds; reclaim.go frees it. The estimate comes from the
+// tombstones in the tables, so a restart loses nothing of it.
+
+// table describes one table of the engine.
+type table struct {
+	span
+	id    uint64
+	level int
+	file  string
+	// bytes includes the values in blob files.
+	bytes uint64
+	// oldest and newest are the sequence numbers of its writes.
+	oldest, newest pebble.SeqNum
+	// pairs and deletes are known if counted is set. Pebble counts them in the background.
+	pairs, deletes uint64
+	counted        bool
+	// cut is set if the table refers to blob files, and heal has cut a range out of it.
+	cut bool
+}
+
+// levels are the tables of each level. Below level 0 they are sorted.
+type levels [][]*table
+
+// levels describes the present tables. The version is immutable, so it can be read without pebble's lock.
+func (d *DB) levels() (all levels) {
+	for level, tables := range d.pdb.DebugCurrentVersion().Levels {
+		var list []*table
+		for m := range tables.All() {
+			t := &table{
+				span: span{m.Smallest().UserKey, m.Largest().UserKey}, id: uint64(m.TableNum), level: level,
+				file: m.TableBacking.DiskFileNum.String() + tableSuffix, bytes: m.Size + m.EstimatedReferenceSize(),
+				oldest: m.SmallestSeqNum, newest: m.LargestSeqNum, counted: m.StatsValid(),
+				cut: m.Virtual && len(m.BlobReferences) > 0,
+			}
+			if !m.Largest().IsExclusiveSentinel() {
+				t.upper = after(t.upper)
+			}
+			if t.counted {
+				t.pairs, t.deletes = m.Stats.NumEntries-min(m.Stats.NumEntries, m.Stats.NumDeletions), m.Stats.NumDeletions
+			}
+			list = append(list, t)
+		}
+		all = append(all, list)
+	}
+	return all
+}
+
+// after returns the key that follows key.
+func after(key []byte) []byte { return append(slices.Clip(key), 0) }
+
+// within returns the tables that overlap a span.
+func (l levels) within(s span) (found []*table) {
+	for level, tables := range l {
+		if level > 0 {
+			tables = tables[sort.Search(len(tables), func(i int) bool { return bytes.Compare(tables[i].upper, s.lower) > 0 }):]
+			tables = tables[:sort.Search(len(tables), func(i int) bool { return bytes.Compare(tables[i].lower, s.upper) >= 0 })]
+		}
+		for _, t := range tables {
+			if bytes.Compare(t.lower, s.upper) < 0 && bytes.Compare(s.lower, t.upper) < 0 {
+				found = append(found, t)
+			}
+		}
+	}
+	return found
+}
+
+func (s span) contains(o span) bool {
+	return bytes.Compare(s.lower, o.lower) <= 0 && bytes.Compare(o.upper, s.upper) <= 0
+}
+
+// deletion is a deleted span, or a number of deleted keys somewhere in a span.
+type deletion struct {
+	span
+	keys uint64 // 0 for the whole span
+	// shares has the share of each table's pairs that lies in the span, by the table's id.
+	shares map[uint64]float64
+}
+
+// maxRanges limits the deleted ranges of one table that are estimated one by one.
+const maxRanges = 64
+
+// joined replaces too many deleted ranges by one that covers them. That overestimates the garbage, but so many
+// tombstones are worth a compaction, because they slow down reads.
+func joined(ranges []deletion) []deletion {
+	if len(ranges) <= maxRanges {
+		return ranges
+	}
+	first := slices.MinFunc(ranges, func(a, b deletion) int { return bytes.Compare(a.lower, b.lower) })
+	last := slices.MaxFunc(ranges, func(a, b deletion) int { return bytes.Compare(a.upper, b.upper) })
+	return []deletion{{span: span{first.lower, last.upper}}}
+}
+
+// deletionsOf reads what a table deletes.
+func (d *DB) deletionsOf(t *table) (found []deletion, err error) {
+	path, keys := d.opts.FS.PathJoin(d.opts.Dir, t.file), uint64(0)
+	err = d.withTableReader(path, func(r *sstable.Reader) error {
+		it, err := r.NewRawRangeDelIter(context.Background(), sstable.NoFragmentTransforms, sstable.NoReadEnv)
+		if err != nil || it == nil {
+			return err
+		}
+		defer it.Close()
+		s, err := it.First()
+		for ; s != nil; s, err = it.Next() {
+			if each := (span{bytes.Clone(s.Start), bytes.Clone(s.End)}); t.contains(each) { // unless it is cut out
+				found = append(found, deletion{span: each})
+			}
+			keys += uint64(len(s.Keys))
+		}
+		return err
+	})
+	found, keys = joined(found), t.deletes-min(t.deletes, keys)
+	switch {
+	case err != nil || keys == 0:
+		return found, err
+	case t.lower[0] == t.upper[0]:
+		return append(found, deletion{span: t.span, keys: keys}), nil
+	}
+	// Few tables have several column families. Their deletes must be told apart: otherwise each released lock
+	// would count as a deleted value.
+	ranges := len(found)
+	err = d.withTable(path, sstable.DebugHandlesBlobContext, func(it sstable.Iterator) error { // only keys
+		for kv := it.SeekGE(t.lower, 0); kv != nil && bytes.Compare(kv.K.UserKey, t.upper) < 0; kv = it.Next() {
+			if key := kv.K.UserKey; kv.Kind() == pebble.InternalKeyKindDelete {
+				if len(found) == ranges || found[len(found)-1].lower[0] != key[0] {
+					found = append(found, deletion{span: span{lower: bytes.Clone(key)}})
+				}
+				last := &found[len(found)-1]
+				last.upper, last.keys = append(append(last.upper[:0], key...), 0), last.keys+1
+			}
+		}
+		return it.Error()
+	})
+	return found, err
+}
+
+// garbage is the estimated size of the deleted data in each table.
+type garbage map[*table]uint64
+
+// addGarbage adds what a deletion removes from the tables. The deletion is in a table of this level, and no
+// newer than seq.
+func (d *DB) addGarbage(g garbage, all levels, del *deletion, level int, seq pebble.SeqNum) {
+	tables := slices.DeleteFunc(all.within(del.span), func(t *table) bool { return t.level < level || t.oldest >= seq })
+	shares, pairs := make(map[uint64]float64, len(tables)), 0.0
+	for _, t := range tables {
+		share, known := del.shares[t.id]
+		if !known {
+			share = d.shareInside(del.span, t)
+		}
+		shares[t.id], pairs = share, pairs+share*float64(t.pairs)
+	}
+	del.shares = shares
+	deleted := 1.0
+	if del.keys > 0 {
+		deleted = float64(del.keys) / max(pairs, float64(del.keys))
+	}
+	for _, t := range tables {
+		g[t] = min(t.bytes, g[t]+uint64(deleted*shares[t.id]*float64(t.bytes)))
+	}
+}
+
+// countedKeys is the number of keys up to which shareInside counts them. The table's index is too coarse for
+// fewer, because one block may refer to a hundred megabytes in blob files.
+const countedKeys = 2048
+
+// shareInside returns the share of a table's pairs that lies in a span, or 0 if the table cannot be read.
+func (d *DB) shareInside(s span, t *table) (share float64) {
+	if s.contains(t.span) {
+		return 1
+	}
+	_ = d.withTableReader(d.opts.FS.PathJoin(d.opts.Dir, t.file), func(r *sstable.Reader) error {
+		it, err := r.NewIter(sstable.NoTransforms, nil, s.upper, sstable.DebugHandlesBlobContext) // only keys
+		if err != nil {
+			return err
+		}
+		keys, pairs := 0, 0
+		for kv := it.SeekGE(s.lower, 0); kv != nil && keys < countedKeys; kv = it.Next() {
+			if keys++; kv.Kind() != pebble.InternalKeyKindDelete {
+				pairs++
+			}
+		}
+		if err := it.Close(); err != nil {
+			return err
+		}
+		props, err := r.ReadPropertiesBlock(context.Background(), nil)
+		if err != nil {
+			return err
+		}
+		inside, all := uint64(pairs), props.NumEntries-props.NumDeletions
+		if keys == countedKeys {
+			inside, err = r.EstimateDiskUsage(s.lower, s.upper, sstable.NoReadEnv)
+			all = props.DataSize
+		}
+		share = min(1, float64(inside)/float64(max(1, all)))
+		return err
+	})
+	return share
+}
+
+// worthCompacting returns the tables of which at least a share is garbage, those with the most garbage first.
+// It returns none if all of them together have less than least bytes of it.
+func (g garbage) worthCompacting(share float64, least uint64) (tables []*table) {
+	sum := uint64(0)
+	for t, dead := range g { // order-free: sorted below
+		if dead > 0 && float64(dead) >= share*float64(t.bytes) {
+			tables, sum = append(tables, t), sum+dead
+		}
+	}
+	if sum < least {
+		return nil
+	}
+	sort.Slice(tables, func(i, j int) bool { return g[tables[i]] > g[tables[j]] })
+	return tables
+}
