@@ -12,16 +12,22 @@ import (
 type collector struct {
 	regions []uint64 // not visited yet
 	moved   uint64
+	// seen is the number of the last batch when Collect last looked at the log.
+	seen uint64
 }
 
 // addMoves begins the batch with live data of the oldest segment, up to about budget bytes. It must run
 // before the updates, because it repeats the present content of the index.
 func (l *Log) addMoves(budget int) error {
-	s, c := l.segments, &l.collect
-	if !s.wasteful(l.index.bytes) {
+	if !l.segments.wasteful(l.index.bytes) {
 		return nil
 	}
-	oldest, begun := s.live[0], len(l.batch)
+	return l.moveOldest(budget)
+}
+
+// moveOldest is addMoves, however little the log wastes.
+func (l *Log) moveOldest(budget int) error {
+	c, oldest, begun := &l.collect, l.segments.live[0], len(l.batch)
 	if len(c.regions) == 0 {
 		c.regions = slices.Sorted(maps.Keys(l.index.groups))
 		l.moveRecords(oldest)

@@ -15,7 +15,7 @@
 // Writes, a little each time, without a sync of its own. Because the oldest segment is always freed first, a
 // record that removes others (a compaction, a replaced part of a log, a destroyed region) is never dropped
 // before them. Every batch names the oldest segment that is still needed. A segment is overwritten only after
-// a batch that does not need it is durable.
+// a batch that does not need it is durable. If no Writes follow, Collect writes such batches (idle.go).
 //
 // Recovery finds the newest segment, reads from its last batch which segment is the oldest, and applies all
 // batches between, in order. The log ends at the first incomplete batch. S22: that batch is damaged, and no
@@ -292,10 +292,10 @@ func (l *Log) Metrics() Metrics {
 func (l *Log) measure() {
 	s := l.segments
 	m := s.metrics
-	m.MovedBytes, m.LiveBytes, m.NextBytes = l.collect.moved, uint64(l.index.bytes), uint64(s.target)
+	m.MovedBytes, m.LiveBytes, m.NextBytes = l.collect.moved, uint64(l.index.bytes), uint64(s.nextSize())
 	m.DiskBytes = uint64(total(s.live) + total(s.freed) + total(s.idle))
 	if s.spare != nil {
-		m.DiskBytes += m.NextBytes
+		m.DiskBytes += uint64(s.spare.size)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

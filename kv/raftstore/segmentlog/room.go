@@ -33,6 +33,14 @@ func (s *segments) largest(live int64) int64 {
 // grow chooses the size of the next segment after one was filled.
 func (s *segments) grow(live int64) { s.target = min(2*s.target, s.largest(live)) }
 
+// nextSize returns the size of the next new segment.
+func (s *segments) nextSize() int64 {
+	if s.tight.Load() {
+		return s.opts.SegmentBytes / smallestPart
+	}
+	return s.target
+}
+
 func total(list []*segment) (size int64) {
 	for _, seg := range list {
 		size += seg.size
@@ -42,7 +50,11 @@ func total(list []*segment) (size int64) {
 
 // wasteful reports whether garbage collection must free the oldest segment.
 func (s *segments) wasteful(live int64) bool {
-	return len(s.live) > 1 && total(s.live) > 2*live+3*min(s.target, s.largest(live))
+	size := s.largest(live)
+	if !s.tight.Load() { // on a full disk only Collect, which knows the room, copies more
+		size = min(size, s.target)
+	}
+	return len(s.live) > 1 && total(s.live) > 2*live+3*size
 }
 
 // leastMoved is the number of bytes that garbage collection may add even to a small batch.
@@ -52,7 +64,10 @@ func (s *segments) leastMoved() int { return int(min(64<<10, s.target/4)) }
 func (s *segments) trim(live int64) {
 	size, room := min(s.target, s.largest(live)), max(s.opts.SegmentBytes, live)
 	if s.spare != nil {
-		room -= s.target
+		room -= s.spare.size
+	}
+	if s.tight.Load() {
+		room = 0
 	}
 	s.idle = slices.DeleteFunc(s.idle, func(seg *segment) bool {
 		useless := seg.size < size/2 || seg.size > 2*size || seg.size > room
@@ -68,6 +83,7 @@ func (s *segments) trim(live int64) {
 // spare is a segment that a goroutine prepares.
 type spare struct {
 	done chan prepared
+	size int64
 	// enough is the size that a waiting writer needs; 0 if none waits.
 	enough atomic.Int64
 }
@@ -89,10 +105,10 @@ func (s *segments) prepare() {
 	if s.opts.InCaller || s.spare != nil || len(s.idle) > 0 {
 		return
 	}
-	next, size, withZeros := &spare{done: make(chan prepared, 1)}, s.target, !s.large
+	next, withZeros := &spare{done: make(chan prepared, 1), size: s.nextSize()}, !s.large
 	s.spare = next
 	go func() {
-		seg, err := s.create(size, withZeros, &next.enough)
+		seg, err := s.create(next.size, withZeros, &next.enough)
 		next.done <- prepared{seg, err}
 	}()
 }
@@ -127,7 +143,7 @@ func (s *segments) fresh(n int64) (*segment, error) {
 // for this batch, so that the store can still delete log and data.
 func (s *segments) createWithRoom(n int64) (*segment, error) {
 	least := (n + pageSize - 1) / pageSize * pageSize
-	size := max(least, s.target)
+	size := max(least, s.nextSize())
 	withZeros := size > least && !s.large
 	seg, err := s.create(size, withZeros, &atomic.Int64{})
 	for tries := 0; s.hasRoomNow(err, tries); tries++ {

@@ -43,8 +43,10 @@ type segments struct {
 	freed []*segment // without live data, but named by a durable batch
 	idle  []*segment // can be overwritten
 	spare *spare     // the segment that a goroutine prepares; nil if there is none
-	// target is the size of the next new segment.
+	// target is the size of the next new segment on a disk with room.
 	target int64
+	// tight is set while the disk is full.
+	tight atomic.Bool
 	// batches is the number of batches in the newest segment. large is true if those of the last full one were
 	// large (largeBatch).
 	batches int64
