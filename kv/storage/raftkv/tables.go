@@ -15,6 +15,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/fair"
+	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/storage"
@@ -26,7 +27,7 @@ import (
 // operation. A client may die between writing its tables and ingesting them, so their total size is limited,
 // and unused ones are removed:
 //
-//   - A table is obsolete as soon as its region has a later epoch.
+//   - A table is obsolete as soon as its region has a later epoch, or has left the store.
 //   - A table of the present epoch is removed when it is old, and when all entries that the log had at that
 //     time are applied: one of them may add the table. If a later entry adds it, the table is missing, and a
 //     snapshot replaces the peer's data.
@@ -360,9 +361,21 @@ func (s *Storage) isForgotten(name string) bool {
 	var v *machine.RegionView
 	n, err := parseTableName(name)
 	if err == nil {
+		if s.hasLeft(n.region) {
+			return true
+		}
 		v = s.router.View(n.region)
 	}
 	return s.waiting.isForgotten(name, n, v, s.clock())
+}
+
+// hasLeft reports whether the store no longer has a region's data. The views cannot show that: a region that
+// is being merged counts as gone, but may still have to apply entries.
+func (s *Storage) hasLeft(regionID uint64) bool {
+	snap := s.state.NewSnapshot()
+	defer func() { _ = snap.Close() }() // only read from
+	state, err := snap.Get(engine.Local, keys.ApplyState(regionID))
+	return err == nil && state == nil
 }
 
 // isForgotten reports whether a table can be removed. v is the view of its region.
