@@ -212,7 +212,11 @@ key stay.`,
 				if len(words) == 2 {
 					value = words[1]
 				}
-				return undetermined(ctx, r.put(ctx, words[0], value, seconds))
+				patience := fullDiskPatience
+				if cmd.Flags().Changed("timeout") {
+					patience = k.timeout
+				}
+				return unlessFull(ctx, patience, func(ctx context.Context) error { return r.put(ctx, words[0], value, seconds) })
 			})
 			return k.done(cmd, err)
 		},

@@ -70,8 +70,8 @@ keys, byte by byte, as "kv export" writes them (LC_ALL=C sort does it, too). The
 stores make tables of the rows, which become visible part by part. It is not for
 keys that others write at the same time: with transactions, those that are
 already running do not see the conflict. Every store of the keys' regions must
-be up. If the rows of a region fail for two minutes, or for --timeout, the import
-stops.`,
+be up. If the rows of a region fail for two minutes, on a full disk for 15
+seconds, or for --timeout, the import stops.`,
 		Example: `  shoal ctl kv import all.csv
   shoal ctl kv import all.csv --ingest
   shoal ctl kv import users.ndjson --dry-run
@@ -131,7 +131,7 @@ func (i *imports) run(cmd *cobra.Command, name string) error {
 		err = i.withKV(ctx, func(data records) error {
 			b.limits.txn, b.put = i.connection.txn != nil, data.putAll
 			if i.ingest {
-				return i.load(ctx, &b, cmd.Flags().Changed("timeout"))
+				return i.load(ctx, &b, cmd.Flags().Changed("timeout"), p.waiting)
 			}
 			return b.run(ctx)
 		})

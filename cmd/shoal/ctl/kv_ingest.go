@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/pingcap/errors"
 
@@ -13,12 +14,17 @@ import (
 	"github.com/shoal-kv/shoal/cmd/shoal/ctl/rowfile"
 )
 
+// loadOnFullDisks is how long a load waits for room. A small disk may be full for some seconds while it flushes.
+const loadOnFullDisks = 15 * time.Second
+
 // load writes the rows of an import as tables (package bulk). The default of --timeout is for small requests,
 // so only a timeout that the user has chosen limits the load of a region's rows.
-func (i *imports) load(ctx context.Context, b *batcher, chosen bool) error {
-	opts := bulk.Options{Txn: b.limits.txn, Keyspace: i.keyspace, Progress: b.done}
+func (i *imports) load(ctx context.Context, b *batcher, chosen bool, waiting func(error)) error {
+	opts := bulk.Options{Txn: b.limits.txn, Keyspace: i.keyspace, Progress: b.done, Waiting: waiting}
 	if chosen {
 		opts.Patience = i.timeout
+	} else {
+		opts.FullPatience = loadOnFullDisks
 	}
 	loader, err := bulk.Open(ctx, i.pd, i.files, opts)
 	if err != nil {

@@ -69,6 +69,17 @@ func (p *progress) add(rows int, bytes, at int64) {
 	_ = p.bar.Set64(at) // the terminal may not be writable
 }
 
+// waiting shows why there is no progress.
+func (p *progress) waiting(reason error) {
+	if p.quiet {
+		return
+	}
+	if p.bar != nil {
+		_ = p.bar.Clear() // the terminal may not be writable
+	}
+	fmt.Fprintln(p.w, "waiting:", form.Printable(reason.Error()))
+}
+
 // end removes the bar.
 func (p *progress) end() {
 	if p.bar != nil {

@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
 
 	"github.com/shoal-kv/shoal/cmd/shoal/pdapi"
 	"github.com/shoal-kv/shoal/log"
@@ -72,6 +73,9 @@ func intercept(ctx context.Context, method string, req, reply any, conn *grpc.Cl
 	to, ok := req.(interface{ GetContext() *kvrpcpb.Context })
 	if interceptor == nil || !ok {
 		return invoke(ctx, method, req, reply, conn, opts...)
+	}
+	if err := ctx.Err(); err != nil { // the request is not sent, so it must not count as one without an answer
+		return status.FromContextError(err).Err()
 	}
 	_, err := interceptor.Wrap(func(string, *tikvrpc.Request) (*tikvrpc.Response, error) {
 		err := invoke(ctx, method, req, reply, conn, opts...)

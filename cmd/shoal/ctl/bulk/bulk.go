@@ -58,6 +58,11 @@ type Options struct {
 	Progress func(rows int, bytes int64)
 	// Patience is how long the rows of one region may fail before the load ends. The default is two minutes.
 	Patience time.Duration
+	// FullPatience replaces Patience while a store's disk is full, unless it is 0.
+	FullPatience time.Duration
+	// Waiting is called once for the rows of a region that have failed for some time, with the reason. Like
+	// Progress, it is called by one goroutine at a time, and may be nil.
+	Waiting func(reason error)
 }
 
 // Loader loads rows into one cluster. It is safe for concurrent use.

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/import_sstpb"
 	"github.com/stretchr/testify/require"
 )
@@ -45,4 +46,14 @@ func TestTheLastRefusalIsNamed(t *testing.T) {
 	full := &storeError{store: 3, text: "the disk is full"}
 	require.Equal(t, error(full), withRefusal(full, &refused))
 	require.EqualError(t, withRefusal(gone, &refused), "store 3: the disk is full; now: connection refused")
+}
+
+// Full disks have a patience of their own, if the caller sets one.
+func TestPatienceWithFullDisks(t *testing.T) {
+	full := errors.Annotate(&storeError{region: &errorpb.Error{DiskFull: &errorpb.DiskFull{}}}, "bulk load")
+	l := &Loader{opts: Options{Patience: 120, FullPatience: 15}}
+	require.EqualValues(t, 15, l.patienceWith(full))
+	require.EqualValues(t, 120, l.patienceWith(&storeError{region: &errorpb.Error{}}))
+	l.opts.FullPatience = 0
+	require.EqualValues(t, 120, l.patienceWith(full))
 }

@@ -35,7 +35,7 @@ type place struct {
 func (l *load) write(ctx context.Context, rows []Row) ([]Row, error) {
 	var known place         // from the last error
 	var refused *storeError // the last one
-	delay, since := minDelay, time.Now()
+	delay, since, told := minDelay, time.Now(), false
 	for len(rows) > 0 {
 		at, err := l.locate(ctx, rows[0].Key, known)
 		n := 0
@@ -45,7 +45,7 @@ func (l *load) write(ctx context.Context, rows []Row) ([]Row, error) {
 		}
 		if err == nil {
 			l.visible(rows[:n])
-			rows, known, delay, since, refused = rows[n:], place{}, minDelay, time.Now(), nil
+			rows, known, delay, since, refused, told = rows[n:], place{}, minDelay, time.Now(), nil, false
 			continue
 		}
 		if ctx.Err() != nil {
@@ -55,9 +55,13 @@ func (l *load) write(ctx context.Context, rows []Row) ([]Row, error) {
 			return rows, err
 		}
 		err = withRefusal(err, &refused)
-		if time.Since(since) > l.opts.Patience {
-			return rows, errors.Annotatef(err, "for %s the rows from key %X on could not be written", l.opts.Patience,
+		if patience := l.patienceWith(err); time.Since(since) > patience {
+			return rows, errors.Annotatef(err, "for %s the rows from key %X on could not be written", patience,
 				l.user(rows[0].Key))
+		}
+		if !told && delay >= tellDelay {
+			told = true
+			l.waiting(err)
 		}
 		known = l.learn(at, rows[0].Key, err)
 		select {
@@ -70,6 +74,27 @@ func (l *load) write(ctx context.Context, rows []Row) ([]Row, error) {
 }
 
 const minDelay, maxDelay = 5 * time.Millisecond, 2 * time.Second
+
+// tellDelay is the delay between two attempts from which a failure is reported. Splits and elections end
+// earlier.
+const tellDelay = time.Second
+
+// patienceWith returns how long rows may fail whose last attempt has ended with err.
+func (l *Loader) patienceWith(err error) time.Duration {
+	var answer *storeError
+	if l.opts.FullPatience > 0 && stderrors.As(err, &answer) && answer.region.GetDiskFull() != nil {
+		return l.opts.FullPatience
+	}
+	return l.opts.Patience
+}
+
+func (l *Loader) waiting(reason error) {
+	if l.opts.Waiting != nil {
+		l.progress.Lock()
+		defer l.progress.Unlock()
+		l.opts.Waiting(reason)
+	}
+}
 
 // storeError is a store's answer.
 type storeError struct {

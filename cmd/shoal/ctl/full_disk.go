@@ -1,0 +1,47 @@
+package ctl
+
+import (
+	"context"
+	stderrors "errors"
+	"time"
+
+	"github.com/pingcap/errors"
+	"github.com/tikv/client-go/v2/tikvrpc"
+	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
+)
+
+// fullDiskPatience is how long a put is repeated on full disks. That is enough for the leaders of a full store
+// to move to stores with room. The client library would repeat it until the timeout.
+const fullDiskPatience = time.Second
+
+var errStaysFull = errors.NewNoStackError("the disks stay full")
+
+// unlessFull runs a write, and ends it when the stores have refused it for patience because of full disks. It
+// ends the write right after a refusal, so that no request is in progress.
+func unlessFull(ctx context.Context, patience time.Duration, write func(context.Context) error) error {
+	limited, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var since time.Time // the write has one key, so its requests follow each other
+	watch := interceptor.NewRPCInterceptor("full-disks", func(next interceptor.RPCInterceptorFunc) interceptor.RPCInterceptorFunc {
+		return func(target string, req *tikvrpc.Request) (*tikvrpc.Response, error) {
+			res, err := next(target, req)
+			if err != nil {
+				return res, err
+			}
+			if refused, _ := res.GetRegionError(); refused.GetDiskFull() != nil { // fails only for responses that have none
+				if since.IsZero() {
+					since = time.Now()
+				}
+				if time.Since(since) >= patience {
+					cancel(errStaysFull)
+				}
+			}
+			return res, nil
+		}
+	})
+	err := write(interceptor.WithRPCInterceptor(limited, watch))
+	if err != nil && stderrors.Is(context.Cause(limited), errStaysFull) {
+		return undetermined(limited, errors.Errorf("%s (--timeout waits for free space)", lastRefusal(ctx)))
+	}
+	return undetermined(ctx, err)
+}
