@@ -16,16 +16,16 @@ var diskBugs = []bug{
 		name: "no-snapshots-for-full-stores", pitfall: "full disks", file: "kv/raftstore/diskspace/diskspace.go",
 		old:    `return max(b.Data(), b.above(0)/8)`,
 		broken: `return b.Data()`,
+		also: &bug{
+			file:   "kv/raftstore/diskfull.go",
+			old:    `SetUrgentRoom(b.Urgent())`,
+			broken: `SetUrgentRoom(0)`,
+		},
 	},
 	{
-		name: "snapshots-use-up-the-reserve", pitfall: "full disks", file: "kv/raftstore/snapfile/receive.go",
-		old:    `about.FileSize > r.manager.room.Load()`,
-		broken: `r.manager.room.Load() == 0`,
-		also: &bug{
-			file:   "kv/raftstore/snapfile/snapfile.go",
-			old:    `if left < n {`,
-			broken: `if left == 0 {`,
-		},
+		name: "snapshots-use-up-the-reserve", pitfall: "full disks", file: "kv/raftstore/diskfull.go",
+		old:    `SetRoom(b.Snapshots())`,
+		broken: `SetRoom(b.Snapshots() << 20)`,
 	},
 	{
 		name: "loads-use-up-the-reserve", pitfall: "full disks", file: "kv/storage/raftkv/tables.go",

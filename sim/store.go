@@ -354,7 +354,7 @@ func (s *store) sendSnapshot(to *store, m *raft_serverpb.RaftMessage, b []byte, 
 	deliver := disk.Transfer(s.c.net, s.p, to.p,
 		func() []byte { return disk.ReadSnapshot(s.opened.Snapshots, key) },
 		func(data []byte) bool {
-			ok := to.receiveSnapshot(key, m.Message.Snapshot, data)
+			ok := to.receiveSnapshot(key, m, data)
 			if ok {
 				s.c.result.Counts.Snapshots++
 				to.arrive(start, b, packet)
@@ -371,8 +371,8 @@ func (s *store) sendSnapshot(to *store, m *raft_serverpb.RaftMessage, b []byte, 
 }
 
 // receiveSnapshot reports whether the store now has the complete file.
-func (s *store) receiveSnapshot(key snapfile.Key, about *eraftpb.Snapshot, data []byte) bool {
-	return !s.disk.Refuses && disk.ReceiveSnapshot(s.p, s.c.w.Trace, s.opened.Snapshots, key, about, data)
+func (s *store) receiveSnapshot(key snapfile.Key, m *raft_serverpb.RaftMessage, data []byte) bool {
+	return !s.disk.Refuses && disk.ReceiveSnapshot(s.p, s.c.w.Trace, s.opened.Snapshots, key, m, data)
 }
 
 // beat periodically sends the store's heartbeat to the scheduler.

@@ -25,6 +25,10 @@ type Storage struct {
 	// disk. 0 means none. When only this space is left, the store refuses writes that add data, and serves reads
 	// and deletes. Up to a fifth of it is a file, which a start on a full disk uses up.
 	ReserveSpace Size `toml:"reserve-space"`
+	// SeparateLargeValues keeps values from 4 KiB on in blob files, which halves the cost of writing them. It
+	// uses a feature that pebble calls experimental. With false, the store writes no new blob files, and
+	// compactions move their values back into tables; "shoal ctl store compact" does that at once.
+	SeparateLargeValues bool `toml:"separate-large-values"`
 	// MaxKeySize is the size of the longest accepted key.
 	MaxKeySize Size `toml:"max-key-size"`
 	// EnableTTL lets raw values expire: each is stored with its expiry time. A data directory keeps its first
@@ -60,6 +64,7 @@ func defaultStorage() Storage {
 		MaxKeySize: 8 * KiB,
 
 		ReserveSpace:         GiB,
+		SeparateLargeValues:  true,
 		TTLCheckPollInterval: Duration{12 * time.Hour},
 	}
 }

@@ -22,13 +22,19 @@ import (
 // large as what a fast disk can write in this time.
 const spaceTick = 250 * time.Millisecond
 
+// spaceGlance is that interval while a store accepts data although little space is left. Its clients would
+// otherwise fill a small reserve between two checks.
+const spaceGlance = 25 * time.Millisecond
+
 // spaceWatch reports to the store how full its disk is.
 type spaceWatch struct {
 	usage atomic.Int32 // the disk_usage.DiskUsage that the store received last
 	// flushes is what the engines' flushes will write.
 	flushes atomic.Uint64
-	end     context.CancelFunc
-	done    chan struct{}
+	// urgent is the space for writes that free more than they take.
+	urgent atomic.Uint64
+	end    context.CancelFunc
+	done   chan struct{}
 }
 
 // newReserve returns the reserve of the store's disk. It reserves nothing for engines in memory and for the
@@ -74,31 +80,30 @@ func (n *Node) openWithRoom(ctx context.Context) error {
 // roomWait is the delay between two attempts to start on a full disk.
 const roomWait = 5 * time.Second
 
-// space returns the state of the store's disk and the number of bytes that the store's data uses.
-func (n *Node) space() (s space.State, used uint64, err error) {
-	pending, flushes := uint64(0), uint64(0)
+// space returns the state of the store's disk, and what the store takes of it.
+func (n *Node) space() (s space.State, use space.Use, err error) {
+	use.Limit = uint64(n.config().Raftstore.Capacity)
 	for _, db := range n.pebbles {
 		m := db.Metrics()
-		used += m.TableBytes + m.UnflushedBytes
-		flushes += m.UnflushedBytes
-		pending += m.PendingBytes
+		use.Used += m.TableBytes + m.UnflushedBytes
+		use.Flushes += m.UnflushedBytes
+		use.Pending += m.PendingBytes
 	}
 	if log, ok := n.raftLog.(*segmentlog.Log); ok {
 		m := log.Metrics()
-		used += m.DiskBytes
-		flushes += m.NextBytes
-		pending += m.NextBytes
+		use.Used += m.DiskBytes
+		use.Flushes += m.NextBytes
+		use.Pending += m.NextBytes
 	}
-	n.full.flushes.Store(flushes)
-	limit := uint64(n.config().Raftstore.Capacity)
-	if limit > 0 { // otherwise the disk's free space shows them
-		used += n.waitingTables()
+	n.full.flushes.Store(use.Flushes)
+	if use.Limit > 0 { // otherwise the disk's free space shows them
+		use.Used += n.waitingTables()
 	}
 	for _, more := range n.usage {
-		used += more()
+		use.Used += more()
 	}
-	s, err = n.reserve.Look(used, limit, pending)
-	return s, used, err
+	s, err = n.reserve.Look(use)
+	return s, use, err
 }
 
 // waitingTables returns the size of the tables that are not ingested yet.
@@ -124,24 +129,16 @@ func (n *Node) watchSpace() {
 		ticker := time.NewTicker(spaceTick)
 		defer ticker.Stop()
 		var gauge diskspace.Gauge
-		told, flushed := disk_usage.DiskUsage_Normal, time.Now()
-		for {
-			s, used, err := n.space()
-			n.reserve.Keep(used)
-			if err == nil {
-				usage := gauge.Look(s.Budget)
-				n.store.SetDisk(usage, s.Budget)
-				if usage != told {
-					n.usageChanged(usage, s.Free)
-				}
-				told = usage
-			}
-			if told != disk_usage.DiskUsage_Normal && time.Since(flushed) > flushEvery {
-				flushed = time.Now()
-				n.flush()
+		for look := gauge.Look; ; {
+			var glance <-chan time.Time
+			if n.checkSpace(look) {
+				glance = time.After(spaceGlance)
 			}
 			select {
 			case <-ticker.C:
+				look = gauge.Look
+			case <-glance:
+				look = gauge.Glance
 			case <-ctx.Done():
 				return
 			}
@@ -149,16 +146,20 @@ func (n *Node) watchSpace() {
 	}()
 }
 
-// flushEvery is how often a store with a full disk flushes its memtables. There are few deletes then, so they
-// would stay in memory for long, and they free no space until they are flushed.
-const flushEvery = 10 * time.Second
-
-func (n *Node) flush() {
-	for _, db := range n.pebbles {
-		if err := db.Flush(); err != nil {
-			n.logger.Warn("cannot flush an engine whose disk is full", zap.Error(err))
-		}
+// checkSpace measures the disk, and reports its usage to the store. It reports whether the next check is urgent.
+func (n *Node) checkSpace(look func(diskspace.Budget) disk_usage.DiskUsage) (soon bool) {
+	s, use, err := n.space()
+	if err != nil {
+		return false
 	}
+	n.reserve.Keep(use)
+	usage := look(s.Budget)
+	n.store.SetDisk(usage, s.Budget)
+	n.full.urgent.Store(s.Urgent())
+	if n.full.usage.Swap(int32(usage)) != int32(usage) {
+		n.usageChanged(usage, s.Free)
+	}
+	return usage == disk_usage.DiskUsage_Normal && s.Following() < diskspace.Plenty
 }
 
 func (w *spaceWatch) close() {
@@ -169,7 +170,13 @@ func (w *spaceWatch) close() {
 }
 
 func (n *Node) usageChanged(usage disk_usage.DiskUsage, left uint64) {
-	n.full.usage.Store(int32(usage))
+	full := usage != disk_usage.DiskUsage_Normal
+	for _, db := range n.pebbles {
+		db.SetFull(full)
+	}
+	if log, ok := n.raftLog.(*segmentlog.Log); ok {
+		log.SetFull(full)
+	}
 	free := zap.String("free", units.BytesSize(float64(left)))
 	switch usage {
 	case disk_usage.DiskUsage_Normal:

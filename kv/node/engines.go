@@ -79,6 +79,8 @@ func (n *Node) openPebble(name string, cacheBytes int64, memTable config.Size) (
 		MemTableBytes: int(memTable), MaxMemTables: config.MaxMemTables,
 		OnRest: n.rest, MakeRoom: n.reserve.MakeRoom,
 		MayCompact:   func() bool { return n.reserve.MayCompact(n.full.flushes.Load()) },
+		MayReclaim:   func() bool { return n.reserve.MayReclaim(n.full.flushes.Load()) },
+		NoBlobFiles:  !n.cfg.Storage.SeparateLargeValues,
 		SeldomSynced: name == stateDir, ShortLived: name == logDir,
 		SurviveDamage: name == stateDir, OnDamage: n.damage.tell, // raft needs its whole log
 	})

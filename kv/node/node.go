@@ -136,6 +136,9 @@ type Node struct {
 	endStarting func()
 	// endTables ends the worker that removes unused tables; nil before that worker starts.
 	endTables func()
+	// endLogCollection ends the worker that frees segments of the raft log; nil without that worker.
+	endLogCollection func()
+	compacting       sync.Mutex // held while an administrator compacts the store
 
 	logLevel  *log.Level  // nil when it cannot be changed
 	recentLog *log.Recent // nil when the status server does not show it
@@ -280,6 +283,7 @@ func Start(ctx context.Context, cfg *config.Config, cp ControlPlane, logger *zap
 	n.startReclaim(reg)
 	n.startGC(reg)
 	n.endTables = n.startTableCollection()
+	n.endLogCollection = n.startLogCollection()
 	n.server.CloseTimestamps()
 	n.serve()
 	if n.status != nil {
@@ -299,6 +303,7 @@ func (n *Node) disk() (*raftstore.Disk, error) {
 	if n.snapshots, err = snapfile.New(dir); err != nil {
 		return nil, err
 	}
+	n.snapshots.MakeRoomBy(n.reserve.MakeRoom)
 	if stager, ok := n.dataEngine.(engine.Stager); ok {
 		n.snapshots.StageIn(stager)
 	}
@@ -489,6 +494,9 @@ func (n *Node) Close() {
 		}
 		if n.endTables != nil {
 			n.endTables()
+		}
+		if n.endLogCollection != nil {
+			n.endLogCollection()
 		}
 		if n.memory != nil {
 			n.memory.close()

@@ -87,9 +87,9 @@ func (n *Node) stats(s *pdpb.StoreStats) {
 
 // diskStats adds the disk's figures. The reserve does not count as available space.
 func (n *Node) diskStats(s *pdpb.StoreStats) {
-	state, used, _ := n.space() // a disk that does not answer is reported without figures
-	s.Capacity, s.UsedSize = state.Capacity, used
-	s.Available = min(state.Available, state.Capacity-min(state.Capacity, used))
+	state, use, _ := n.space() // a disk that does not answer is reported without figures
+	s.Capacity, s.UsedSize = state.Capacity, use.Used
+	s.Available = min(state.Available, state.Capacity-min(state.Capacity, use.Used))
 }
 
 // flow adds the read and written amounts to a region's heartbeat.

@@ -54,6 +54,7 @@ func (s *statusServer) handle(n *Node, reg *prometheus.Registry) {
 			return tree
 		},
 		Change: n.changeConfig, Metrics: reg, Region: n.regionStatus, Compare: n.compare, Rebuild: n.rebuild, Merge: n.merge,
+		Compact:     n.compact,
 		Differences: n.store.Differences,
 		Usage:       n.server.Usage,
 		Ready:       func() bool { return true },

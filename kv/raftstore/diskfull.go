@@ -15,10 +15,13 @@ func (r *Router) Full() bool { return r.full.Load() }
 // SetDisk must be called several times a second.
 func (s *Store) SetDisk(u disk_usage.DiskUsage, b diskspace.Budget) {
 	s.opts.Disk.Snapshots.SetRoom(b.Snapshots())
+	s.opts.Disk.Snapshots.SetUrgentRoom(b.Urgent())
 	full := u != disk_usage.DiskUsage_Normal
 	changed := s.Router.full.Swap(full) != full
-	if full || changed { // otherwise no region needs to wake
-		s.all(machine.DiskUsage{Usage: u, Spare: b.Entries() / uint64(s.opts.RaftWorkers)})
+	limited := b.Following() < diskspace.Plenty
+	if was := s.limited.Swap(limited); full || changed || limited || was { // otherwise no worker needs to wake
+		workers := uint64(s.opts.RaftWorkers)
+		s.all(machine.DiskUsage{Usage: u, Spare: b.Entries() / workers, Limited: limited, Room: b.Following() / workers})
 	}
 	if !changed {
 		return

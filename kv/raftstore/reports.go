@@ -125,12 +125,19 @@ func changePeers(wanted ...*pdpb.ChangePeer) machine.ChangePeers {
 	return op
 }
 
+// fullSnapshotAge is the age at which a store with a full disk removes unused snapshots. Received ones take
+// space, and those that are kept for sending retain deleted data.
+const fullSnapshotAge = time.Minute
+
 // sweepSnapshots removes received snapshots that were never installed, and snapshots that were kept for
 // sending, when they are too old.
 func (s *Store) sweepSnapshots() {
 	age := s.settings.Load().SnapshotAge
 	if age == 0 {
 		return
+	}
+	if s.Full() {
+		age = min(age, fullSnapshotAge)
 	}
 	if err := s.opts.Disk.Snapshots.Sweep(time.Now(), age); err != nil {
 		s.opts.Logger.Warn("old snapshots", zap.Error(err))

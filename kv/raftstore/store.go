@@ -115,6 +115,9 @@ type Watch struct {
 // Store is one running store.
 type Store struct {
 	*Router
+	// limited is set while followers count the bytes that they accept (SetDisk).
+	limited atomic.Bool
+
 	opts     Options
 	machines []*machine.RaftMachine
 	store    *machine.StoreMachine
@@ -193,6 +196,7 @@ func Open(opts Options) (*Store, error) {
 		Machine: opts.Machine.Settings, SnapshotBytesPerSec: opts.Limits.SnapshotBytesPerSec,
 		StoreHeartbeatInterval: opts.StoreHeartbeatInterval, SnapshotAge: opts.SnapshotAge,
 	})
+	opts.Disk.Snapshots.SizeBy(opts.Disk.approximateSize)
 	s.writing, s.applying = s.newWatchdog("log writer"), s.newWatchdog("apply worker")
 	var running context.Context
 	running, s.endTasks = context.WithCancel(context.Background())

@@ -6,8 +6,9 @@ import (
 	"io"
 	"time"
 
-	"github.com/pingcap/kvproto/pkg/eraftpb"
+	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/sim/world"
 )
@@ -63,14 +64,14 @@ func ReadSnapshot(snapshots *snapfile.Manager, key snapfile.Key) []byte {
 
 // ReceiveSnapshot reports whether the process now has the complete file. It rejects a damaged one.
 func ReceiveSnapshot(p *world.Process, trace *world.Trace, snapshots *snapfile.Manager, key snapfile.Key,
-	about *eraftpb.Snapshot, data []byte,
+	m *raft_serverpb.RaftMessage, data []byte,
 ) bool {
 	recv, err := snapshots.Receive(key)
 	if err != nil {
 		return errors.Is(err, snapfile.ErrExists) // from an earlier transfer whose message was lost
 	}
 	defer recv.Abort()
-	if recv.Expect(about) != nil {
+	if recv.Expect(m.Message.Snapshot, storemsg.NeedsReserve(m)) != nil {
 		return false
 	}
 	if _, err = io.Copy(recv, bytes.NewReader(data)); err == nil {

@@ -31,6 +31,9 @@ type Setup struct {
 	Members, Client rpc.Files
 	// Tap has proxies before all addresses that members advertise. It may be nil.
 	Tap *Tap
+	// PrepareStore is called with the index and the data directory of each store before its first start, and
+	// returns more flags for this store. It may be nil.
+	PrepareStore func(store int, dir string) []string
 }
 
 // Cluster is a group of schedulers and their stores. Each is a separate process.
@@ -72,9 +75,13 @@ func (s Setup) Start(t testing.TB, bin string) *Cluster {
 	at := FreeAddresses(t, 2*s.Stores)
 	for i := range s.Stores {
 		c.Addrs, c.Status = append(c.Addrs, at[2*i]), append(c.Status, at[2*i+1])
-		c.Stores = append(c.Stores, c.start(fmt.Sprintf("store-%d", i+1), bin, append([]string{
+		name, flags := fmt.Sprintf("store-%d", i+1), s.StoreFlags
+		if s.PrepareStore != nil {
+			flags = append(s.PrepareStore(i, filepath.Join(c.Dir, name)), flags...)
+		}
+		c.Stores = append(c.Stores, c.start(name, bin, append([]string{
 			"store", "--pd", c.PD(), "--addr", at[2*i], "--advertise-addr", c.advertised(StorePorts, at[2*i]), "--status-addr", at[2*i+1],
-		}, s.StoreFlags...)...))
+		}, flags...)...))
 	}
 	c.WaitWhole()
 	return c

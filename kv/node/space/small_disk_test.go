@@ -115,9 +115,9 @@ func TestSmallDiskIsNeverFull(t *testing.T) {
 	require.NoError(t, err)
 	var gauge diskspace.Gauge
 	refuses := func() bool {
-		s, err := r.Look(0, 0, db.Metrics().PendingBytes)
+		s, err := r.Look(space.Use{Pending: db.Metrics().PendingBytes})
 		require.NoError(t, err)
-		r.Keep(uint64(d.capacity))
+		r.Keep(space.Use{Used: uint64(d.capacity)})
 		return gauge.Look(s.Budget) != disk_usage.DiskUsage_Normal
 	}
 	write := func(change func(engine.Batch)) {

@@ -59,23 +59,41 @@ type State struct {
 	diskspace.Budget
 }
 
-// Look returns the disk's state for a store that uses used bytes and may use limit bytes; limit 0 means no
-// limit. Its engines will write pending bytes before they free any.
-func (r *Reserve) Look(used, limit, pending uint64) (State, error) {
+// Use is what a store takes of its disk, in bytes.
+type Use struct {
+	// Used is the size of its data. Limit is its configured capacity; 0 means no limit.
+	Used, Limit uint64
+	// Pending is what its engines will write before they free any space, Flushes the part that cannot wait.
+	Pending, Flushes uint64
+}
+
+// capacity returns how much of a disk's capacity the store may use.
+func (u Use) capacity(ofDisk uint64) uint64 {
+	if u.Limit > 0 {
+		return min(ofDisk, u.Limit)
+	}
+	return ofDisk
+}
+
+// Look returns the disk's state for a store.
+func (r *Reserve) Look(u Use) (State, error) {
 	capacity, free, err := r.disk.Size()
 	if err != nil {
 		return State{}, err
 	}
+	capacity = u.capacity(capacity)
 	held := r.disk.Held()
-	left := free + held
-	if limit > 0 {
-		capacity = min(capacity, limit)
-		within := min(left, less(capacity, used))
-		left, pending = within, less(pending, left-within) // pending writes may also use space beyond the limit
+	left, beyond := free+held, uint64(0)
+	if u.Limit > 0 {
+		beyond = less(left, less(capacity, u.Used))
+		left -= beyond
 	}
 	free = less(left, held)
 	s := State{Capacity: capacity, Free: free, Available: free}
-	s.Budget = diskspace.Budget{Left: left, Pending: pending, Reserve: r.Size(capacity)}
+	s.Budget = diskspace.Budget{
+		Left: left, Beyond: beyond, Reserve: r.Size(capacity),
+		Pending: less(u.Pending, beyond), Flushes: less(u.Flushes, beyond), // they may write beyond the limit
+	}
 	if s.Reserve > 0 {
 		s.Available = s.Data()
 	}
@@ -92,6 +110,13 @@ func placeholder(reserve uint64) uint64 { return diskspace.Budget{Reserve: reser
 func (r *Reserve) MayCompact(flushes uint64) bool {
 	capacity, free, err := r.disk.Size()
 	return err != nil || r.size == 0 || free > flushes+placeholder(r.Size(capacity))
+}
+
+// MayReclaim is MayCompact for compactions that free more than they write. They may use the reserve, except
+// for half of the placeholder: a full disk has no other way to become free.
+func (r *Reserve) MayReclaim(flushes uint64) bool {
+	capacity, free, err := r.disk.Size()
+	return err != nil || r.size == 0 || free+r.disk.Held() > flushes+placeholder(r.Size(capacity))/2
 }
 
 // Begin must be called before a store opens its data. On a full disk it removes the placeholder to make
@@ -141,16 +166,16 @@ func holdFor(used, reserve uint64) uint64 {
 	return min(want, placeholder(reserve))
 }
 
-// Keep gives the placeholder the size that a store with used bytes needs, if that leaves space for data.
-func (r *Reserve) Keep(used uint64) {
+// Keep gives the placeholder the size that a store needs, if that leaves space for data.
+func (r *Reserve) Keep(u Use) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	capacity, free, err := r.disk.Size()
 	if err != nil || r.refused {
 		return
 	}
-	reserve, held := r.Size(capacity), r.disk.Held()
-	want := holdFor(used, reserve)
+	reserve, held := r.Size(u.capacity(capacity)), r.disk.Held()
+	want := holdFor(u.Used, reserve)
 	if want == held || want > held && free+held <= reserve+want || want < held &&
 		held <= min(2*want, placeholder(reserve)) {
 		return

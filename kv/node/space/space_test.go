@@ -57,7 +57,7 @@ func TestUsage(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := New(&fakeDisk{c.capacity * mib, c.data * mib, c.held * mib}, c.reserve*mib, zap.NewNop())
-			s, err := r.Look(c.own*mib, c.limit*mib, 0)
+			s, err := r.Look(Use{Used: c.own * mib, Limit: c.limit * mib})
 			require.NoError(t, err)
 			require.Equal(t, c.usage, new(diskspace.Gauge).Look(s.Budget))
 			require.Equal(t, c.available, s.Available/mib)
@@ -69,7 +69,7 @@ func TestUsage(t *testing.T) {
 func TestPlaceholder(t *testing.T) {
 	d := &fakeDisk{capacity: 20_000 * mib}
 	r := New(d, 1000*mib, zap.NewNop())
-	r.Keep(19_000 * mib)
+	r.Keep(Use{Used: 19_000 * mib})
 	require.Equal(t, uint64(200*mib), d.held)
 	r.Begin()
 	require.Equal(t, uint64(200*mib), d.held, "there is room to start")
@@ -78,13 +78,13 @@ func TestPlaceholder(t *testing.T) {
 	require.True(t, r.MakeRoom())
 	require.Zero(t, d.held)
 	require.True(t, r.MakeRoom(), "of two writes that fail at once the second finds the room of the first")
-	r.Keep(19_000 * mib)
+	r.Keep(Use{Used: 19_000 * mib})
 	require.Zero(t, d.held, "what is left is needed")
 	d.data = 20_000 * mib
 	require.False(t, r.MakeRoom())
 
 	d.data = 18_000 * mib
-	r.Keep(19_000 * mib)
+	r.Keep(Use{Used: 19_000 * mib})
 	require.Equal(t, uint64(200*mib), d.held)
 	d.data = 19_700 * mib
 	r.Begin()
@@ -99,7 +99,7 @@ func TestPlaceholderFollowsTheData(t *testing.T) {
 	for _, c := range []struct{ used, held uint64 }{
 		{0, 16}, {16, 16}, {17, 32}, {16, 32}, {100, 128}, {150, 200}, {5000, 200}, {100, 200}, {50, 64}, {0, 16},
 	} {
-		r.Keep(c.used * mib)
+		r.Keep(Use{Used: c.used * mib})
 		require.Equal(t, c.held, d.held/mib, "with %d MiB", c.used)
 	}
 }
@@ -119,7 +119,7 @@ func TestNoPlaceholderWithoutBlocks(t *testing.T) {
 	d := &sparseDisk{fakeDisk: fakeDisk{capacity: 20_000 * mib}}
 	r := New(d, 1000*mib, zap.NewNop())
 	for range 3 {
-		r.Keep(19_000 * mib)
+		r.Keep(Use{Used: 19_000 * mib})
 	}
 	require.Zero(t, d.held, "it would be no reserve")
 	require.Equal(t, 2, d.holds, "made and removed once")
@@ -153,7 +153,7 @@ func TestPendingWorkNeedsRoom(t *testing.T) {
 		{limit: 5000, own: 1000, pending: 6000, available: 2500},
 	} {
 		r := New(&fakeDisk{capacity: 20_000 * mib, data: 11_000 * mib}, 1000*mib, zap.NewNop())
-		s, err := r.Look(c.own*mib, c.limit*mib, c.pending*mib)
+		s, err := r.Look(Use{Used: c.own * mib, Limit: c.limit * mib, Pending: c.pending * mib})
 		require.NoError(t, err)
 		require.Equal(t, c.available, s.Available/mib, "%+v", c)
 	}
@@ -165,7 +165,7 @@ func TestCompactionsUnderALimit(t *testing.T) {
 	const own, limit, others, input = 3000, 5000, 13_000, 2500
 	for written := uint64(0); written <= input; written += 500 {
 		r := New(&fakeDisk{capacity: 20_000 * mib, data: (others + own + written) * mib}, 1000*mib, zap.NewNop())
-		s, err := r.Look(own*mib, limit*mib, (input-written)*mib)
+		s, err := r.Look(Use{Used: own * mib, Limit: limit * mib, Pending: (input - written) * mib})
 		require.NoError(t, err)
 		require.Equal(t, uint64(1000), s.Available/mib, "%d MiB are written", written)
 	}
@@ -178,4 +178,25 @@ func TestCompactionsLeaveRoom(t *testing.T) {
 	require.True(t, r.MayCompact(199*mib))
 	require.False(t, r.MayCompact(200*mib))
 	require.True(t, New(d, 0, zap.NewNop()).MayCompact(1000*mib), "without a reserve")
+}
+
+// Compactions that free space may use the reserve, also half of the placeholder.
+func TestReclaimingUsesTheReserve(t *testing.T) {
+	r := New(&fakeDisk{capacity: 20_000 * mib, data: 19_800 * mib, held: 200 * mib}, 1000*mib, zap.NewNop())
+	require.False(t, r.MayCompact(0))
+	require.True(t, r.MayReclaim(99*mib))
+	require.False(t, r.MayReclaim(100*mib))
+}
+
+// A store beyond its configured capacity has a placeholder that suits this capacity, and room for urgent writes.
+func TestStoreBeyondItsCapacity(t *testing.T) {
+	d := &fakeDisk{capacity: 20_000 * mib, data: 19_000 * mib}
+	r, use := New(d, 1000*mib, zap.NewNop()), Use{Used: 230 * mib, Limit: 200 * mib, Flushes: 16 * mib}
+	r.Keep(use)
+	require.Equal(t, uint64(4*mib), d.held)
+	s, err := r.Look(use)
+	require.NoError(t, err)
+	require.Equal(t, diskspace.Budget{Beyond: 1000 * mib, Reserve: 20 * mib}, s.Budget)
+	require.Zero(t, s.Snapshots())
+	require.Equal(t, uint64(498*mib), s.Urgent())
 }

@@ -10,13 +10,15 @@
 //	two fifths             Followers accept only deletes, and what their region needs to continue.
 //	a fifth                A placeholder file occupies it. It is removed when a log or a flush finds no space.
 //
-// Snapshots are always accepted if they are small in comparison with the space that is left: after data was
-// deleted, they free more than they use.
+// Snapshots are always accepted if they are small in comparison with the space that is left. Urgent writes
+// may use more, also beyond the store's configured capacity: those that free more than they take, and those
+// without which a region has no quorum. Otherwise a store that has used up its reserve would stay full.
 //
 // Data is accepted again when the reserve and a fifth more have been free for some seconds (Gauge).
 //
-// The store measures its disk several times a second. The data written between two measurements must be less
-// than the distance between two limits.
+// The store measures its disk several times a second, and more often while it accepts data on little space.
+// What its clients write between two measurements must be less than the distance between two limits. A
+// follower that catches up writes much faster, so it counts the bytes that it accepts (Budget.Following).
 package diskspace
 
 import (
@@ -31,6 +33,10 @@ type Budget struct {
 	Left uint64
 	// Pending is the size of what flushes and compactions will write before they free the space of their input.
 	Pending uint64
+	// Flushes is the part of Pending that cannot be postponed: the store stops if it finds no space.
+	Flushes uint64
+	// Beyond is the free space of the disk beyond the store's configured capacity.
+	Beyond uint64
 	// Reserve is the size of the part of the disk that is kept in reserve; 0 means that nothing is rejected.
 	Reserve uint64
 }
@@ -54,9 +60,31 @@ func (b Budget) Data() uint64 { return b.above(b.Pending + b.Reserve) }
 // left, so that small snapshots come first and free space for larger ones.
 func (b Budget) Snapshots() uint64 { return max(b.Data(), b.above(0)/8) }
 
+// Small is the size of a write that counts as taking no space, such as the snapshot of an empty region.
+const Small = 64 << 10
+
+// Urgent returns how much an urgent write may take: half of the space that flushes and the placeholder leave.
+// A Small one may also use that space.
+func (b Budget) Urgent() uint64 {
+	b.Left += b.Beyond
+	return max(b.above(b.Flushes+b.Placeholder()), min(b.Left, 2*Small)) / 2
+}
+
+// Plenty is the space that no store fills between two measurements.
+const Plenty = 512 << 20
+
+// Following returns how much followers may write until the disk is full.
+func (b Budget) Following() uint64 {
+	b.Left += b.Beyond
+	return b.above(b.Flushes + 2*b.Placeholder())
+}
+
 // Entries returns the size of the entries that a follower with a full disk may accept because its region
 // needs them. Each byte is written several times: to the logs of both engines, and to their tables.
-func (b Budget) Entries() uint64 { return b.above(0) / 32 }
+func (b Budget) Entries() uint64 {
+	b.Left += b.Beyond
+	return b.above(b.Flushes) / 32
+}
 
 // roomyLooks is the number of consecutive measurements that must find enough room before a disk is normal
 // again.
@@ -71,14 +99,19 @@ type Gauge struct {
 	roomy int
 }
 
-// Look returns the usage after the next measurement.
+// Look returns the usage after the next regular measurement.
 func (g *Gauge) Look(b Budget) disk_usage.DiskUsage {
 	g.roomy++
+	return g.Glance(b)
+}
+
+// Glance is Look for a measurement between two regular ones. It does not count as time with enough room.
+func (g *Gauge) Glance(b Budget) disk_usage.DiskUsage {
 	if b.above(b.Pending+b.Reserve+b.Placeholder()) == 0 {
 		g.roomy = 0
 	}
 	switch {
-	case b.above(2*b.Placeholder()) == 0:
+	case b.above(b.Flushes+2*b.Placeholder()) == 0:
 		g.usage = disk_usage.DiskUsage_AlreadyFull
 	case b.Data() == 0, g.usage != disk_usage.DiskUsage_Normal && g.roomy < roomyLooks && b.Reserve > 0:
 		g.usage = disk_usage.DiskUsage_AlmostFull

@@ -66,3 +66,31 @@ func TestRoomMustLast(t *testing.T) {
 	require.Equal(t, normal, look(1201, 0))
 	require.Equal(t, normal, look(1001, 0))
 }
+
+// Urgent writes leave space for flushes and for the placeholder, unless they are small. They may use the disk
+// beyond the store's capacity.
+func TestUrgentWrites(t *testing.T) {
+	const mib = 1 << 20
+	for _, c := range []struct{ left, beyond, flushes, urgent, entries uint64 }{
+		{left: 400 * mib, urgent: 100 * mib, entries: 400 * mib / 32},
+		{left: 400 * mib, flushes: 80 * mib, urgent: 60 * mib, entries: 10 * mib},
+		{left: 32 * mib, urgent: Small, entries: mib},
+		{beyond: 3200 * mib, urgent: 1500 * mib, entries: 100 * mib},
+		{},
+	} {
+		b := Budget{Left: c.left, Beyond: c.beyond, Flushes: c.flushes, Reserve: 1000 * mib}
+		require.Equal(t, []uint64{c.urgent, c.entries}, []uint64{b.Urgent(), b.Entries()}, "%+v", c)
+	}
+}
+
+// A follower stops accepting data while the data that it has accepted can still be flushed.
+func TestFlushesNeedRoom(t *testing.T) {
+	b := Budget{Left: 900, Pending: 500, Flushes: 499, Reserve: 1000}
+	require.Equal(t, disk_usage.DiskUsage_AlmostFull, new(Gauge).Look(b))
+	b.Flushes++
+	var g Gauge
+	require.Equal(t, disk_usage.DiskUsage_AlreadyFull, g.Glance(b))
+	for range 2 * roomyLooks {
+		require.Equal(t, disk_usage.DiskUsage_AlmostFull, g.Glance(Budget{Left: 5000, Reserve: 1000}), "no time has passed")
+	}
+}

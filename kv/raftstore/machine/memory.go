@@ -96,7 +96,8 @@ func (m *RaftMachine) admitEntries(p *peer, env *raft_serverpb.RaftMessage) (era
 	msg, log := env.Message, p.node.Raft.RaftLog
 	own := *msg
 	noMemory := m.overBudget() && p.applied.Index < log.Committed()
-	if len(msg.Entries) == 0 || msg.MsgType != eraftpb.MessageType_MsgAppend || !noMemory && len(m.full) == 0 {
+	if len(msg.Entries) == 0 || msg.MsgType != eraftpb.MessageType_MsgAppend ||
+		!noMemory && len(m.full) == 0 && !m.allowance.limited {
 		return own, true
 	}
 	n, last, needed := 0, log.LastIndex(), storemsg.NeedsReserve(env)

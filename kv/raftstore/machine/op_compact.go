@@ -11,11 +11,11 @@ import (
 // Compaction removes the oldest entries of a region's log, on all replicas up to the same index.
 //
 // check    The leader calls compactTarget regularly. Entries that all replicas have, learners included, are
-//          removed when this is worthwhile. Entries that a slow replica lacks are kept while the log is
-//          within the limits of Config.LogGC and the replica answers; after that the replica needs a snapshot
-//          (S15: a slow replica must not make the log grow without limit). They are not kept either if the
-//          replica's store is full and the region has become smaller than the log that the replica lacks:
-//          data was deleted, and the full store rejects the puts before the deletes.
+//          removed when this is worthwhile, and always if one of the region's stores is full. Entries that a
+//          slow replica lacks are kept while the log is within the limits of Config.LogGC and the replica
+//          answers; after that the replica needs a snapshot (S15: a slow replica must not make the log grow
+//          without limit). They are not kept either if the replica's store is full and a snapshot takes less
+//          space there: data was deleted, and the full store rejects the puts before the deletes.
 // propose  A CompactLog entry, with index and term.
 // apply    applier.applyCompactLog writes the new truncated state to the apply state, in the same batch.
 // after    The data engine is synced first. Otherwise a restart after a crash could need entries that are
@@ -28,6 +28,8 @@ type compaction struct {
 	to uint64
 	// last is the entry of the last compaction that this leader proposed.
 	last logstore.EntryID
+	// freed is the number of bytes by which the region has shrunk while a full replica lacked the entry freedAt.
+	freed, freedAt uint64
 }
 
 func (c *compaction) busy(p *peer) bool { return p.isLeader() && c.to > 0 }
@@ -42,7 +44,7 @@ func (m *RaftMachine) compactTarget(p *peer) uint64 {
 	if to <= truncated+1 {
 		return 0
 	}
-	if to-truncated < gc.Threshold && (gc.Bytes == 0 || bytes < gc.Bytes/4) && !shrunk {
+	if to-truncated < gc.Threshold && (gc.Bytes == 0 || bytes < gc.Bytes/4) && !shrunk && !m.onFullDisk(p) {
 		return 0 // only a few small entries
 	}
 	return to
@@ -69,12 +71,37 @@ func (m *RaftMachine) allHave(p *peer) (index uint64, shrunk bool) {
 	return index, shrunk
 }
 
-// smallerThanLog reports whether a replica on a full disk would need less space for the region's data than
-// for the log that it lacks.
+// smallerThanLog reports whether a replica on a full disk must get a snapshot instead of the log that it
+// lacks: the region's data is smaller than that log, or the log deletes more than it adds.
 func (m *RaftMachine) smallerThanLog(p *peer, id, has uint64) bool {
+	if !m.rejectsData(p, id) || !p.size.known {
+		return false
+	}
+	lacks := p.log.bytes.after(has)
+	return p.size.now().bytes < lacks || has < p.compaction.freedAt && p.compaction.freed > lacks
+}
+
+// rejectsData reports whether a replica's store is too full for entries with data.
+func (m *RaftMachine) rejectsData(p *peer, id uint64) bool {
 	q := region.FindPeer(p.region, id)
-	return q != nil && m.full[q.StoreId] == disk_usage.DiskUsage_AlreadyFull && p.size.known &&
-		p.size.now().bytes < p.log.bytes.after(has)
+	return q != nil && m.full[q.StoreId] == disk_usage.DiskUsage_AlreadyFull
+}
+
+// noteShrinking records that a count has found a leader's region smaller by some bytes.
+func (m *RaftMachine) noteShrinking(p *peer, bytes uint64) {
+	c, behind := &p.compaction, false
+	for id, pr := range p.node.Raft.Prs { // order-free: only whether there is one
+		behind = behind || m.rejectsData(p, id) && pr.Match < c.freedAt
+	}
+	if !behind {
+		c.freed, c.freedAt = 0, p.applied.Index
+	}
+	c.freed += bytes
+}
+
+// mustCompact reports whether a leader must stay awake until its next check has freed space on a full disk.
+func (m *RaftMachine) mustCompact(p *peer) bool {
+	return m.cfg.LogGC.Ticks > 0 && m.onFullDisk(p) && m.compactTarget(p) > 0
 }
 
 // lag returns the number of entries that the slowest replica lacks. It ignores replicas whose index the

@@ -244,8 +244,8 @@ func TestLogIsCutForAFullReplicaOfASmallRegion(t *testing.T) {
 		m.full = diskUsages{4: c.usage}
 		require.Equal(t, c.cut, m.compactTarget(p) == p.applied.Index, "%+v", c)
 	}
-	p.node.Raft.Prs[4].PendingSnapshot = p.applied.Index
-	require.Zero(t, m.compactTarget(p), "the log behind a snapshot on its way stays")
+	p.node.Raft.Prs[4].PendingSnapshot = p.applied.Index - 5
+	require.Equal(t, p.applied.Index-5, m.compactTarget(p), "the log behind a snapshot on its way stays")
 }
 
 // The leader does not offer another snapshot at each heartbeat to a full store that has rejected one.

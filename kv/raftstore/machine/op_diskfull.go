@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"slices"
+
 	"github.com/pingcap/kvproto/pkg/disk_usage"
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
@@ -16,9 +18,9 @@ import (
 // reports how full the disk is (Store.SetDisk), and every raft message contains this for the other stores.
 //
 // AlmostFull   The reserve begins. A leader rejects writes that add data, with DiskFullError, and the store
-//              rejects snapshots, except small ones, which free more space than they take (package
-//              diskspace). Reads, deletes, compactions of the log and of the tables, and changes of members
-//              continue, because they free space.
+//              rejects snapshots, except small and urgent ones (package diskspace). Reads, deletes,
+//              compactions of the log and of the tables, and changes of members continue, because they free
+//              space.
 // AlreadyFull  The remaining space is for deletes: a follower also drops appends that add data. Raft sends
 //              them again.
 //
@@ -30,13 +32,42 @@ import (
 // no quorum, the leader rejects writes although its own disk has room, because these writes would use up the
 // space that the full stores need for deletes. But its log may already have such writes, and nothing after
 // them can be committed, not even a new leader's first entry, on which all reads depend. So the leader then
-// marks its appends, and a full follower uses its reserve for them, up to a limit.
+// marks its appends and snapshots, and a full follower uses its reserve for them, up to a limit.
 
 // DiskUsage informs every RaftMachine how full the store's disk is.
 type DiskUsage struct {
 	Usage disk_usage.DiskUsage
 	// Spare is the number of bytes that entries may take from now on although the disk is full.
 	Spare uint64
+	// Limited is set if the disk could fill up before the next DiskUsage. Room is then the space until it is full.
+	Limited bool
+	Room    uint64
+}
+
+// allowance limits the data that followers accept between two measurements of a disk with little space. A
+// follower that catches up would otherwise fill the whole reserve before the store notices.
+type allowance struct {
+	limited bool
+	// bytes is what may still be accepted. The last entry may exceed it, so that entries of any size pass.
+	bytes int64
+}
+
+// copies is how often a byte of an entry is on disk at once: in the raft log, and in the data engine's log and
+// tables.
+const copies = 3
+
+// allow sets the allowance for a disk with this much room. Entries that are not applied yet will take a part.
+func (m *RaftMachine) allow(own DiskUsage) {
+	if m.allowance = (allowance{limited: own.Limited}); !own.Limited {
+		return
+	}
+	room := int64(own.Room)
+	for _, id := range m.order {
+		if p := m.peers[id]; p.applied.Index < p.log.last.Index {
+			room -= copies * int64(p.log.bytes.after(p.applied.Index))
+		}
+	}
+	m.allowance.bytes = max(1, room/(copies+1))
 }
 
 func (DiskUsage) IsMail() {}
@@ -57,6 +88,7 @@ func (d diskUsages) set(store uint64, u disk_usage.DiskUsage) {
 // leaders.
 func (m *RaftMachine) setOwnUsage(own DiskUsage) {
 	m.reserve = own.Spare
+	m.allow(own)
 	if m.full[m.cfg.StoreID] == own.Usage {
 		return
 	}
@@ -87,7 +119,7 @@ func (m *RaftMachine) checkRoom(p *peer, c *entry.Part, allowed disk_usage.DiskU
 			full = append(full, q.StoreId)
 		}
 	}
-	if len(full) == 0 || m.full[m.cfg.StoreID] <= allowed && m.quorumHasRoom(p, allowed) {
+	if len(full) == 0 || m.full[m.cfg.StoreID] <= allowed && m.quorumHasRoom(p, allowed, 0) {
 		return nil
 	}
 	return &region.DiskFullError{RegionID: p.regionID, StoreIDs: full}
@@ -103,14 +135,14 @@ func (m *RaftMachine) rejectWithoutRoom(p *peer, pr *Proposal) bool {
 }
 
 // quorumHasRoom reports whether this peer and the voters that answer, and whose disk usage is at most
-// allowed, are enough to commit, in both halves of a joint configuration.
-func (m *RaftMachine) quorumHasRoom(p *peer, allowed disk_usage.DiskUsage) bool {
+// allowed, are enough to commit, in both halves of a joint configuration. The peer except does not count.
+func (m *RaftMachine) quorumHasRoom(p *peer, allowed disk_usage.DiskUsage, except uint64) bool {
 	cs := rules.ConfStateOf(p.region)
 	for _, voters := range [][]uint64{cs.Voters, cs.VotersOutgoing} {
 		able := 0
 		for _, id := range voters {
 			q := region.FindPeer(p.region, id)
-			if id == p.id || m.full[q.StoreId] <= allowed && m.answers(p, q) {
+			if id == p.id || id != except && m.full[q.StoreId] <= allowed && m.answers(p, q) {
 				able++
 			}
 		}
@@ -121,21 +153,35 @@ func (m *RaftMachine) quorumHasRoom(p *peer, allowed disk_usage.DiskUsage) bool 
 	return true
 }
 
-// needsReserve reports whether a message is an append to a full store without which the region has no quorum.
+// needsReserve reports whether a message has data that a full store would reject, although the region has no
+// quorum without that store.
 func (m *RaftMachine) needsReserve(p *peer, msg *raft_serverpb.RaftMessage) bool {
-	return m.full[msg.ToPeer.StoreId] == disk_usage.DiskUsage_AlreadyFull &&
-		msg.Message.MsgType == eraftpb.MessageType_MsgAppend && len(msg.Message.Entries) > 0 &&
-		!m.quorumHasRoom(p, disk_usage.DiskUsage_AlmostFull)
+	usage, kind := m.full[msg.ToPeer.StoreId], msg.Message.MsgType
+	rejected := usage == disk_usage.DiskUsage_AlreadyFull && kind == eraftpb.MessageType_MsgAppend &&
+		len(msg.Message.Entries) > 0 || usage != disk_usage.DiskUsage_Normal && kind == eraftpb.MessageType_MsgSnapshot
+	return rejected && !m.quorumHasRoom(p, disk_usage.DiskUsage_AlmostFull, msg.ToPeer.Id)
+}
+
+// onFullDisk reports whether one of a region's stores has no room for data.
+func (m *RaftMachine) onFullDisk(p *peer) bool {
+	return len(m.full) > 0 && slices.ContainsFunc(p.region.Peers, func(q *metapb.Peer) bool {
+		return m.full[q.StoreId] != disk_usage.DiskUsage_Normal
+	})
 }
 
 // hasRoomFor reports whether this store has room for a new entry. needed is set if the region has no quorum
 // without this store.
 func (m *RaftMachine) hasRoomFor(e *eraftpb.Entry, needed bool) bool {
-	if m.full[m.cfg.StoreID] != disk_usage.DiskUsage_AlreadyFull || e.EntryType != eraftpb.EntryType_EntryNormal ||
-		!entryAddsData(e.Data) {
+	full := m.full[m.cfg.StoreID] == disk_usage.DiskUsage_AlreadyFull
+	if !full && !m.allowance.limited || e.EntryType != eraftpb.EntryType_EntryNormal || !entryAddsData(e.Data) {
 		return true
 	}
 	size := uint64(len(e.Data))
+	if !full {
+		allowed := m.allowance.bytes > 0
+		m.allowance.bytes -= int64(size)
+		return allowed
+	}
 	if !needed || size > m.reserve {
 		return false
 	}

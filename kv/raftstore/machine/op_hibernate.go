@@ -129,7 +129,7 @@ func (m *RaftMachine) considerHibernation(p *peer, began bool) {
 	switch lead := p.node.Raft.Lead; {
 	case m.cfg.HibernateTicks == 0:
 	case p.isLeader():
-		s.askPeers = began && p.ticks-s.busyAt >= uint64(m.cfg.HibernateTicks)
+		s.askPeers = began && p.ticks-s.busyAt >= uint64(m.cfg.HibernateTicks) && !m.mustCompact(p)
 	case lead != raft.None:
 		silent, patience := p.members.silence(lead, s.busyAt, p.ticks),
 			uint64(max(m.cfg.ElectionTicks/2, m.cfg.HeartbeatTicks+1))

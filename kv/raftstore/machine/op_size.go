@@ -227,7 +227,11 @@ func (m *RaftMachine) handleMeasured(mail Measured) {
 	if w.hasCount && mail.Task.applied.bytes < w.counted.bytes {
 		return // a later measurement took less time
 	}
+	before, deleted := w.now().bytes, mail.Task.applied.deletes != w.counted.deletes
 	w.count(sizes{mail.Size, mail.Count}, mail.Task.applied)
+	if after := w.now().bytes; deleted && after < before {
+		m.noteShrinking(p, before-after)
+	}
 	w.keys = mail.Keys
 	if w.now().differ(p.leading.reportedSize) {
 		p.leading.reportNow = true

@@ -31,7 +31,8 @@ type RaftMachine struct {
 	lazy   lazyApply
 	full   diskUsages
 	// reserve is the unused part of DiskUsage.Spare.
-	reserve uint64
+	reserve   uint64
+	allowance allowance
 	// cluster is the last cluster level that the scheduler has reported (upgrade.go).
 	cluster registration.Cluster
 	// dirty are the peers that this round must process, in the order in which mail reached them.

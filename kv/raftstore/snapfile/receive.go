@@ -2,9 +2,7 @@ package snapfile
 
 import (
 	"github.com/pingcap/errors"
-	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
-	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
 	"github.com/shoal-kv/shoal/kv/engine"
 )
@@ -12,7 +10,7 @@ import (
 // Receive begins to receive a file from another store. It returns ErrExists when a complete one is here,
 // ErrBusy while another Receiver of the same key is open, and ErrNoSpace while the disk is full.
 func (m *Manager) Receive(key Key) (*Receiver, error) {
-	if m.room.Load() == 0 {
+	if m.room.Load() == 0 && m.urgent.Load() == 0 {
 		return nil, ErrNoSpace
 	}
 	name := fileName(key)
@@ -49,26 +47,18 @@ type Receiver struct {
 	file   *unfinished
 	staged engine.Staged
 	ended  bool
-}
-
-// Expect returns ErrNoSpace if the disk has no room for a snapshot. The sender has estimated the size. An
-// earlier build does not, and then the transfer may fail in the middle. The region's owner checks the rest of
-// the description.
-func (r *Receiver) Expect(s *eraftpb.Snapshot) error {
-	var about raft_serverpb.RaftSnapshotData
-	if about.Unmarshal(s.GetData()) == nil && about.FileSize > r.manager.room.Load() {
-		return ErrNoSpace
-	}
-	return nil
+	// urgent is the number of bytes that may still be taken from the room for urgent snapshots.
+	urgent uint64
 }
 
 // Write processes the next bytes. It returns a *CorruptError when the bytes themselves are damaged, and
 // ErrNoSpace when the disk has become too full.
 func (r *Receiver) Write(p []byte) (int, error) {
-	if err := r.manager.take(uint64(len(p))); err != nil {
+	if err := r.take(uint64(len(p))); err != nil {
 		return 0, err
 	}
 	if err := r.in.feed(p); err != nil {
+		r.failed(err)
 		return 0, errors.Annotatef(err, "receive snapshot file %s", r.in.name)
 	}
 	if r.file == nil {
@@ -115,6 +105,7 @@ func (r *Receiver) Commit() (_ Meta, err error) {
 	r.ended = true
 	defer func() {
 		if err != nil {
+			r.failed(err)
 			r.discard()
 			err = errors.Annotatef(err, "receive snapshot file %s", r.in.name)
 		}

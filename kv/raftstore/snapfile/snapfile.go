@@ -52,8 +52,12 @@ type Manager struct {
 	fs     FS
 	stager engine.Stager // nil: received data goes to files
 
-	// room is the number of bytes that may still be received.
-	room   atomic.Uint64
+	// room is the number of bytes that may still be received, and urgent the same for urgent snapshots.
+	room, urgent atomic.Uint64
+	// stored and makeRoom may be nil; see room.go.
+	stored   func(*metapb.Region) (uint64, error)
+	makeRoom func() bool
+
 	mu     sync.Mutex
 	closed bool
 	held   map[Key]*held      // to be sent
@@ -80,23 +84,6 @@ func New(dir FS) (*Manager, error) {
 	m := &Manager{fs: dir, held: make(map[Key]*held), staged: make(map[Key]staged), busy: make(map[string]bool)}
 	m.room.Store(math.MaxUint64)
 	return m, nil
-}
-
-// SetRoom sets the number of bytes of other stores' snapshots for which the disk has room from now on. Beyond
-// that a reception ends with ErrNoSpace.
-func (m *Manager) SetRoom(bytes uint64) { m.room.Store(bytes) }
-
-// take subtracts n bytes from the room.
-func (m *Manager) take(n uint64) error {
-	for {
-		left := m.room.Load()
-		if left < n {
-			return ErrNoSpace
-		}
-		if left == math.MaxUint64 || m.room.CompareAndSwap(left, left-n) {
-			return nil
-		}
-	}
 }
 
 // Delete removes the snapshot received under that key, or releases the one held under it. It is no error if

@@ -566,8 +566,8 @@ func TestSnapshotsNeedRoom(t *testing.T) {
 		require.NoError(t, err)
 		return &eraftpb.Snapshot{Data: encoded}
 	}
-	require.NoError(t, file.Expect(about(uint64(len(data))-1)))
-	require.ErrorIs(t, file.Expect(about(uint64(len(data)))), ErrNoSpace)
+	require.NoError(t, file.Expect(about(uint64(len(data))-1), false))
+	require.ErrorIs(t, file.Expect(about(uint64(len(data))), false), ErrNoSpace)
 	file.Abort()
 	_, err = receivePieces(t, m, testKey, data, 100)
 	require.ErrorIs(t, err, ErrNoSpace)

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 )
 
@@ -275,7 +276,7 @@ func (t *Transport) receiveSnapshot(stream tikvpb.Tikv_SnapshotServer, from send
 		return m, t.refuseSnapshot(err)
 	}
 	defer file.Abort()
-	if err := file.Expect(m.Message.Snapshot); err != nil {
+	if err := file.Expect(m.Message.Snapshot, storemsg.NeedsReserve(m)); err != nil {
 		return m, t.refuseSnapshot(err)
 	}
 	if err := stream.SendHeader(metadata.Pairs(tableFormKey, file.TableForm())); err != nil {

@@ -3,9 +3,9 @@
 // data.
 //
 // Requests can change some settings and the log level, and start a comparison of a region's replicas, the
-// rebuild of one of them, or a merge. Every answer comes from a function or registry in Options, which is
-// called for each request. A path whose source is nil does not exist. The package depends on net/http and the
-// prometheus client.
+// rebuild of one of them, a merge or a compaction. Every answer comes from a function or registry in Options,
+// which is called for each request. A path whose source is nil does not exist. The package depends on
+// net/http and the prometheus client.
 package status
 
 import (
@@ -45,6 +45,8 @@ type Options struct {
 	Compare func(ctx context.Context, regionID uint64) error
 	// Rebuild starts to replace this store's data of a region with the leader's data.
 	Rebuild func(ctx context.Context, regionID uint64) error
+	// Compact frees the space of deleted data, and returns when that is done.
+	Compact func(ctx context.Context) (Compacted, error)
 	// Differences returns the replicas on this store that differed from others, and what has become of them.
 	Differences func() []consistency.Difference
 	// Usage returns what the store's clients have used.
@@ -87,7 +89,7 @@ func NewServer(o Options) *http.Server {
 }
 
 // Handler serves /status, /ready, /config, /metrics, /region/{id} and its actions, /differences, /usage,
-// /recover, /log-level, /debug/log, /debug/stacks and, if enabled, /debug/pprof/.
+// /compact, /recover, /log-level, /debug/log, /debug/stacks and, if enabled, /debug/pprof/.
 func Handler(o Options) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /status", func(http.ResponseWriter, *http.Request) {}) // 200, no body
@@ -118,6 +120,9 @@ func Handler(o Options) http.Handler {
 		mux.HandleFunc("POST /region/{id}/rebuild", func(w http.ResponseWriter, r *http.Request) {
 			act(w, r, func(id uint64) error { return o.Rebuild(r.Context(), id) })
 		})
+	}
+	if o.Compact != nil {
+		mux.HandleFunc("POST /compact", func(w http.ResponseWriter, r *http.Request) { compact(w, r, o.Compact) })
 	}
 	if o.Differences != nil {
 		mux.HandleFunc("GET "+consistency.DifferencesPath,
