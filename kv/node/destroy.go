@@ -160,7 +160,8 @@ func holdsAny(snap engine.Snapshot, in engine.Range) (engine.CF, bool, error) {
 	return 0, false, nil
 }
 
-// destroyIn asks a region's leader to delete a part of the region. After an error the region may have changed.
+// destroyIn asks a region's leader to delete a part of the region. After an error the region may have
+// changed.
 func (n *Node) destroyIn(ctx context.Context, v *machine.RegionView, part engine.Range) error {
 	if v.Leader == nil {
 		return errors.New("it has no leader")

@@ -146,7 +146,8 @@ func (n *Node) watchSpace() {
 	}()
 }
 
-// checkSpace measures the disk, and reports its usage to the store. It reports whether the next check is urgent.
+// checkSpace measures the disk, and reports its usage to the store. It reports whether the next check is
+// urgent.
 func (n *Node) checkSpace(look func(diskspace.Budget) disk_usage.DiskUsage) (soon bool) {
 	s, use, err := n.space()
 	if err != nil {

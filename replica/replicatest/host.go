@@ -304,7 +304,7 @@ func (h *host) sendSnapshot(to *host, m *raft_serverpb.RaftMessage, b []byte) {
 	deliver := disk.Transfer(h.c.net, h.p, to.p,
 		func() []byte { return disk.ReadSnapshot(h.opened.Snapshots, key) },
 		func(data []byte) bool {
-			ok := disk.ReceiveSnapshot(to.p, h.c.w.Trace, to.opened.Snapshots, key, m.Message.Snapshot, data)
+			ok := disk.ReceiveSnapshot(to.p, h.c.w.Trace, to.opened.Snapshots, key, m, data)
 			if ok {
 				to.arrive(b)
 			}

@@ -10,8 +10,8 @@ import (
 	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 )
 
-// fullDiskPatience is how long a put is repeated on full disks. That is enough for the leaders of a full store
-// to move to stores with room. The client library would repeat it until the timeout.
+// fullDiskPatience is how long a put is repeated on full disks. That is enough for the leaders of a full
+// store to move to stores with room. The client library would repeat it until the timeout.
 const fullDiskPatience = time.Second
 
 var errStaysFull = errors.NewNoStackError("the disks stay full")

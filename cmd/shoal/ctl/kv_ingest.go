@@ -14,7 +14,8 @@ import (
 	"github.com/shoal-kv/shoal/cmd/shoal/ctl/rowfile"
 )
 
-// loadOnFullDisks is how long a load waits for room. A small disk may be full for some seconds while it flushes.
+// loadOnFullDisks is how long a load waits for room. A small disk may be full for some seconds while it
+// flushes.
 const loadOnFullDisks = 15 * time.Second
 
 // load writes the rows of an import as tables (package bulk). The default of --timeout is for small requests,

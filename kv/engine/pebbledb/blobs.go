@@ -57,8 +57,8 @@ func (d *DB) concurrentCompactions() (usual, most int) {
 	return 1, 2
 }
 
-// checkBlobFiles returns an error if a blob file of the manifest is missing. Pebble checks only its tables, and
-// would panic at the first read of that file.
+// checkBlobFiles returns an error if a blob file of the manifest is missing. Pebble checks only its tables,
+// and would panic at the first read of that file.
 func (d *DB) checkBlobFiles() error {
 	for file := range d.pdb.DebugCurrentVersion().BlobFiles.All() {
 		path := d.opts.FS.PathJoin(d.opts.Dir, file.Physical.FileNum.String()+blobSuffix)

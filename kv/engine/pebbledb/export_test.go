@@ -37,8 +37,9 @@ func (d *DB) Settled() bool {
 	d.reschedule()
 	m := d.pdb.Metrics()
 	waits, _ := d.pdb.GetWaitingCompaction()
-	return done && !waits && m.Compact.NumInProgress+m.Flush.NumInProgress == 0 && m.Table.InitialStatsCollectionComplete &&
-		m.Table.PendingStatsCollectionCount == 0 && before == d.pdb.DebugCurrentVersion()
+	return done && !waits && m.Compact.NumInProgress+m.Flush.NumInProgress == 0 &&
+		m.Table.InitialStatsCollectionComplete && m.Table.PendingStatsCollectionCount == 0 &&
+		before == d.pdb.DebugCurrentVersion()
 }
 
 // Rewrites returns the number of rewrites of blob files, and whether they are blocked.

@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 )
 
-// This file estimates how much deleted data each table holds; reclaim.go frees it. The estimate comes from the
-// tombstones in the tables, so a restart loses nothing of it.
+// This file estimates how much deleted data each table holds; reclaim.go frees it. The estimate comes from
+// the tombstones in the tables, so a restart loses nothing of it.
 
 // table describes one table of the engine.
 type table struct {
@@ -91,8 +91,8 @@ type deletion struct {
 // maxRanges limits the deleted ranges of one table that are estimated one by one.
 const maxRanges = 64
 
-// joined replaces too many deleted ranges by one that covers them. That overestimates the garbage, but so many
-// tombstones are worth a compaction, because they slow down reads.
+// joined replaces too many deleted ranges by one that covers them. That overestimates the garbage, but so
+// many tombstones are worth a compaction, because they slow down reads.
 func joined(ranges []deletion) []deletion {
 	if len(ranges) <= maxRanges {
 		return ranges

@@ -16,12 +16,13 @@ import (
 )
 
 // Freeing the space of deleted data. Pebble flushes and compacts by the bytes that are written, and a delete
-// writes almost none. So a tombstone over gigabytes would stay in the memtable or at level 0 until enough other
-// data follows, and on a full disk none can follow.
+// writes almost none. So a tombstone over gigabytes would stay in the memtable or at level 0 until enough
+// other data follows, and on a full disk none can follow.
 //
-// Therefore one goroutine makes a pass soon after deletes, ingests and flushes. It estimates the deleted bytes
-// (garbage.go), flushes the memtable if its tombstones free enough, and compacts the tables that hold much
-// garbage. Pebble then removes or rewrites the blob files. The goroutine sleeps when nothing is left to do.
+// Therefore one goroutine makes a pass soon after deletes, ingests and flushes. It estimates the deleted
+// bytes (garbage.go), flushes the memtable if its tombstones free enough, and compacts the tables that hold
+// much garbage. Pebble then removes or rewrites the blob files. The goroutine sleeps when nothing is left to
+// do.
 
 const (
 	// reclaimDelay is the least time between two passes.
@@ -183,8 +184,8 @@ func (d *DB) worthFlushing(all levels) bool {
 	return len(g.worthCompacting(0, least)) > 0 || d.disk.full.Load() && d.pdb.Metrics().WAL.Size >= longLogIfFull
 }
 
-// survey returns the tables that must be compacted. incomplete is set if some tombstones were left out: pebble
-// has not counted them yet, or a snapshot still shows the data that they delete.
+// survey returns the tables that must be compacted. incomplete is set if some tombstones were left out:
+// pebble has not counted them yet, or a snapshot still shows the data that they delete.
 func (d *DB) survey(all levels) (doomed []*table, incomplete bool) {
 	r, g, snapshots := &d.reclaim, garbage{}, d.pdb.Metrics().Snapshots
 	notes := make(map[uint64]*tableNote)
@@ -276,8 +277,8 @@ func (d *DB) rewriteSpan(ctx context.Context, s span) error {
 const compactPoll = 50 * time.Millisecond
 
 // Compact rewrites all tables without their deleted and overwritten data, and then the blob files with
-// garbage. What open snapshots show stays. The engine serves reads and writes meanwhile. If ctx ends, the part
-// that is done stays compacted.
+// garbage. What open snapshots show stays. The engine serves reads and writes meanwhile. If ctx ends, the
+// part that is done stays compacted.
 func (d *DB) Compact(ctx context.Context) error {
 	return d.reclaim.call(ctx, func(ctx context.Context) error {
 		if err := d.usable(); err != nil {

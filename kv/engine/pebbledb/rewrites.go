@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/sstable/colblk"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/pingcap/errors"
 )
 
 // Rewrites of blob files. Pebble always chooses the file with the largest share of garbage, also if the last
@@ -22,8 +23,8 @@ import (
 //
 //   - heal has cut a range out of a table. Pebble counts the values of that range as garbage, but a rewrite
 //     keeps them, because the table's file still lists them. Each pass of reclaim.go compacts such tables.
-//   - The file is damaged. A rewrite reads only the blocks with values that a table refers to. So the file can
-//     be rewritten when the damaged values are rebuilt, overwritten or deleted, and compacted away.
+//   - The file is damaged. A rewrite reads only the blocks with values that a table refers to. So the file
+//     can be rewritten when the damaged values are rebuilt, overwritten or deleted, and compacted away.
 
 // rewriteCategory is pebble's name for the blob files that replace others.
 const rewriteCategory vfs.DiskWriteCategory = "pebble-blob-file-rewrite"
@@ -70,8 +71,8 @@ func (d *DB) rewritten(info pebble.BlobFileRewriteInfo) {
 	d.reclaim.soon()
 }
 
-// unblockRewrites lets rewrites continue if the file that blocks them can be rewritten now. It reports whether
-// they are still blocked.
+// unblockRewrites lets rewrites continue if the file that blocks them can be rewritten now. It reports
+// whether they are still blocked.
 func (d *DB) unblockRewrites(ctx context.Context) (blocked bool) {
 	r := &d.rewrites
 	blocker, healed := r.blocker.Load(), d.damage.replaced.Load()
@@ -104,7 +105,7 @@ type usedBlocks struct {
 }
 
 // errCut means that a table with a range cut out refers to a blob file.
-var errCut = stderrors.New("a cut table refers to the blob file")
+var errCut = errors.NewNoStackError("a cut table refers to the blob file")
 
 // checkUsedBlocks returns nil if the blocks that a rewrite of a blob file reads are intact. If one is not, it
 // compacts the tables that refer to it: their values may be deleted already. Otherwise it reports the damage.
@@ -180,9 +181,9 @@ func (d *DB) referredBlocks(table string, n int) (blocks []blob.BlockID, err err
 }
 
 // verifyBlob reads the blocks of a blob file, except those that are known to be unused, and returns the first
-// that is damaged. It does not report that block, which may be garbage. This must happen before pebble rewrites
-// the file: if pebble itself finds the damage, it keeps a reference to the file, and panics when it deletes the
-// file or closes the engine.
+// that is damaged. It does not report that block, which may be garbage. This must happen before pebble
+// rewrites the file: if pebble itself finds the damage, it keeps a reference to the file, and panics when it
+// deletes the file or closes the engine.
 func (d *disk) verifyBlob(path string) (bad blob.BlockID, err error) {
 	f, err := d.Open(path)
 	if err != nil {

@@ -108,8 +108,8 @@ type compactionFile struct {
 	frees bool
 }
 
-// smallTable is the size up to which a compaction that frees space does not ask for room. The tables of deleted
-// data, and those that refer to blob files, are usually smaller.
+// smallTable is the size up to which a compaction that frees space does not ask for room. The tables of
+// deleted data, and those that refer to blob files, are usually smaller.
 const smallTable = 128 << 10
 
 // createForCompaction creates a table or a blob file. It uses the reserve only if the compaction frees space.

@@ -188,7 +188,8 @@ func TestReclaimingUsesTheReserve(t *testing.T) {
 	require.False(t, r.MayReclaim(100*mib))
 }
 
-// A store beyond its configured capacity has a placeholder that suits this capacity, and room for urgent writes.
+// A store beyond its configured capacity has a placeholder that suits this capacity, and room for urgent
+// writes.
 func TestStoreBeyondItsCapacity(t *testing.T) {
 	d := &fakeDisk{capacity: 20_000 * mib, data: 19_000 * mib}
 	r, use := New(d, 1000*mib, zap.NewNop()), Use{Used: 230 * mib, Limit: 200 * mib, Flushes: 16 * mib}

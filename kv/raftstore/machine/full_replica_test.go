@@ -37,8 +37,8 @@ func TestShortLogIsCutOnAFullDisk(t *testing.T) {
 	}
 }
 
-// A full replica rejects a few puts, and the deletes behind them. It gets a snapshot when the deletes free more
-// than the puts take, although the region is still larger than its log.
+// A full replica rejects a few puts, and the deletes behind them. It gets a snapshot when the deletes free
+// more than the puts take, although the region is still larger than its log.
 func TestFullReplicaLearnsOfDeletes(t *testing.T) {
 	m, p := leading(t, false)
 	m.cfg.LogGC = LogGC{Ticks: 1000, Threshold: 100, Count: 1000, Bytes: 1 << 20}

@@ -39,7 +39,8 @@ type DiskUsage struct {
 	Usage disk_usage.DiskUsage
 	// Spare is the number of bytes that entries may take from now on although the disk is full.
 	Spare uint64
-	// Limited is set if the disk could fill up before the next DiskUsage. Room is then the space until it is full.
+	// Limited is set if the disk could fill up before the next DiskUsage. Room is then the space until it is
+	// full.
 	Limited bool
 	Room    uint64
 }
@@ -52,8 +53,8 @@ type allowance struct {
 	bytes int64
 }
 
-// copies is how often a byte of an entry is on disk at once: in the raft log, and in the data engine's log and
-// tables.
+// copies is how often a byte of an entry is on disk at once: in the raft log, and in the data engine's log
+// and tables.
 const copies = 3
 
 // allow sets the allowance for a disk with this much room. Entries that are not applied yet will take a part.

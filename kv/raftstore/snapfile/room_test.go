@@ -71,7 +71,8 @@ func (fullStager) Stage(map[engine.CF]engine.Range) (engine.Staged, error) {
 	return nil, syscall.ENOSPC
 }
 
-// If only the placeholder is left of the disk, the store gives it up for an urgent snapshot, and for no other.
+// If only the placeholder is left of the disk, the store gives it up for an urgent snapshot, and for no
+// other.
 func TestUrgentSnapshotMakesRoom(t *testing.T) {
 	m, made := newManager(t, NewMemFS()), 0
 	m.StageIn(fullStager{})

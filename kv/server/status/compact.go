@@ -12,8 +12,8 @@ type Compacted struct {
 	After  uint64 `json:"bytes_after"`
 }
 
-// compact answers when the store is compacted, or 409 with the reason. The compaction ends early if the client
-// disconnects.
+// compact answers when the store is compacted, or 409 with the reason. The compaction ends early if the
+// client disconnects.
 func compact(w http.ResponseWriter, r *http.Request, do func(context.Context) (Compacted, error)) {
 	// It may take hours. Without a connection, as in tests, there is no deadline to remove.
 	control := http.NewResponseController(w)
