@@ -151,6 +151,7 @@ func start(c Config, only uint64) (_ *Host, err error) {
 	}
 	h.running.Go(h.supervise)
 	h.running.Go(h.claimAddresses)
+	h.running.Go(h.collectLog)
 	if h.moves > 0 {
 		h.running.Go(h.announce)
 	}
@@ -206,6 +207,15 @@ func (h *Host) openLog(o segmentlog.Options) error {
 		h.raftLog = log
 	}
 	return err
+}
+
+// collectLog frees the segments of the raft log while nothing is written.
+func (h *Host) collectLog() {
+	if log, ok := h.raftLog.(*segmentlog.Log); ok {
+		if err := log.KeepCollecting(nil, h.ctx.Done()); err != nil {
+			h.store.Fail(err)
+		}
+	}
 }
 
 // serve answers other hosts from now on.

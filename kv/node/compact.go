@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"sync"
-	"time"
 
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
@@ -12,10 +11,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/server/status"
 )
 
-// collectLogEvery is the interval at which the store frees the segments of a raft log that is not written to.
-const collectLogEvery = 2 * time.Second
-
-// startLogCollection frees them at this interval, until the returned function is called.
+// startLogCollection frees the segments of an idle raft log, until the returned function is called.
 func (n *Node) startLogCollection() (end func()) {
 	log, ok := n.raftLog.(*segmentlog.Log)
 	if !ok {
@@ -24,18 +20,8 @@ func (n *Node) startLogCollection() (end func()) {
 	stop := make(chan struct{})
 	var running sync.WaitGroup
 	running.Go(func() {
-		ticker := time.NewTicker(collectLogEvery)
-		defer ticker.Stop()
-		for {
-			select {
-			case <-ticker.C:
-			case <-stop:
-				return
-			}
-			if err := log.Collect(n.full.urgent.Load(), stop); err != nil {
-				n.store.Fail(err)
-				return
-			}
+		if err := log.KeepCollecting(n.full.urgent.Load, stop); err != nil {
+			n.store.Fail(err)
 		}
 	})
 	return func() { close(stop); running.Wait() }

@@ -1,6 +1,10 @@
 package segmentlog
 
-import "github.com/pingcap/errors"
+import (
+	"time"
+
+	"github.com/pingcap/errors"
+)
 
 // Garbage collection without writes. Write collects garbage as a part of its batches, so a log that is cut
 // and then left alone would keep its segments, and so would the log of a store that is too full to accept
@@ -12,10 +16,34 @@ const collectBatch = 256 << 10
 // SetFull sets whether the disk is full. The log then creates the smallest segments, and keeps no idle ones.
 func (l *Log) SetFull(full bool) { l.segments.tight.Store(full) }
 
-// Collect frees the segments that the log does not need. The owner calls it regularly. It does nothing if the
-// log was written to since the last call, unless the disk is full. On a full disk it copies live data only if
-// that takes at most room bytes before it frees a segment. It returns early when stop is closed. After an
-// error the log accepts nothing more.
+// collectEvery is the interval at which KeepCollecting calls Collect.
+const collectEvery = 2 * time.Second
+
+// KeepCollecting calls Collect regularly, until stop is closed or the log fails. room is called only while the
+// disk is full.
+func (l *Log) KeepCollecting(room func() uint64, stop <-chan struct{}) error {
+	ticker := time.NewTicker(collectEvery)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+		case <-stop:
+			return nil
+		}
+		left := uint64(0)
+		if l.segments.tight.Load() {
+			left = room()
+		}
+		if err := l.Collect(left, stop); err != nil {
+			return err
+		}
+	}
+}
+
+// Collect frees the segments that the log does not need. It does nothing if the log was written to since the
+// last call, unless the disk is full. On a full disk it copies live data only if that takes at most room
+// bytes before it frees a segment. It returns early when stop is closed. After an error the log accepts
+// nothing more.
 func (l *Log) Collect(room uint64, stop <-chan struct{}) error {
 	for {
 		more, err := l.collectStep(room)
