@@ -479,6 +479,7 @@ func (n *Node) Close() {
 		if n.status != nil {
 			n.status.close()
 		}
+		n.compacting.Lock() // waits for a compaction, which has lost its client, and rejects later ones
 		n.settings.end()
 		if n.ttlGC != nil {
 			n.ttlGC.Close()

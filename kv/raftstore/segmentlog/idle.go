@@ -19,8 +19,8 @@ func (l *Log) SetFull(full bool) { l.segments.tight.Store(full) }
 // collectEvery is the interval at which KeepCollecting calls Collect.
 const collectEvery = 2 * time.Second
 
-// KeepCollecting calls Collect regularly, until stop is closed or the log fails. room is called only while the
-// disk is full.
+// KeepCollecting calls Collect regularly, until stop is closed or the log fails. room is called only while
+// the disk is full.
 func (l *Log) KeepCollecting(room func() uint64, stop <-chan struct{}) error {
 	ticker := time.NewTicker(collectEvery)
 	defer ticker.Stop()
