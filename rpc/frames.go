@@ -236,7 +236,9 @@ func (c *followedConn) end(stream uint32) {
 // count passes the changes on to the limiter. Messages within one frame change nothing. The caller holds mu.
 func (c *followedConn) count() {
 	if n := int64(len(c.streams)); n != c.counted.streams {
-		c.slot.limiter.streams.Add(n - c.counted.streams)
+		if more := max(n, ownStreams) - max(c.counted.streams, ownStreams); more != 0 {
+			c.slot.limiter.streams.Add(more)
+		}
 		c.slot.setStreams(len(c.streams))
 		c.counted.streams = n
 	}

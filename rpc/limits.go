@@ -28,7 +28,8 @@ type Limits struct {
 	// Connections limits the open connections. A further one replaces an idle one, or else one of a host that
 	// has more. Otherwise it is refused.
 	Connections int
-	// Streams limits the gRPC calls and streams in progress. Beyond it, each connection may have ownStreams.
+	// Streams limits the gRPC calls and streams in progress. The first ownStreams of each connection do not
+	// count, so thousands of ordinary clients leave it untouched.
 	Streams int
 	// Bytes limits the gRPC messages that have arrived in part. Beyond it, the connection that has held the most
 	// for the longest time is closed.

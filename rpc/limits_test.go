@@ -77,6 +77,15 @@ func await(t *testing.T, done func() bool) {
 	require.Eventually(t, done, time.Minute, time.Millisecond)
 }
 
+func openStreams(sec Security) (n int64) {
+	sec.limiter.mu.Lock()
+	defer sec.limiter.mu.Unlock()
+	for s := range sec.limiter.slots {
+		n += s.streams.Load()
+	}
+	return n
+}
+
 // openStream returns when the server serves a further stream.
 func openStream(ctx context.Context, conn *grpc.ClientConn) error {
 	s, err := tikvpb.NewTikvClient(conn).BatchCommands(ctx)
@@ -104,7 +113,7 @@ func TestConnectionsAreLimited(t *testing.T) {
 			err := openStream(t.Context(), dial(t, addr, sec))
 			return err != nil && bytes.Contains([]byte(err.Error()), []byte("limit of 3 connections (the-key)"))
 		})
-		require.EqualValues(t, 3, sec.limiter.streams.Load(), "the streams have stayed open")
+		require.EqualValues(t, 3, openStreams(sec), "the streams have stayed open")
 	})
 }
 
@@ -143,14 +152,14 @@ func TestStreamsAreLimited(t *testing.T) {
 		greedy := dial(t, addr, sec)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		for range 20 {
+		for range 20 + ownStreams {
 			require.NoError(t, openStream(ctx, greedy))
 		}
 		require.ErrorContains(t, openStream(ctx, greedy), "limit of 20 calls and streams")
 		_, err := put(t, dial(t, addr, sec), "another client")
 		require.NoError(t, err)
 		cancel()
-		await(t, func() bool { return sec.limiter.streams.Load() == 0 })
+		await(t, func() bool { return openStreams(sec) == 0 })
 		require.NoError(t, openStream(t.Context(), greedy))
 	})
 }
@@ -166,7 +175,7 @@ func TestIncompleteMessagesAreLimited(t *testing.T) {
 		}
 		_, err := put(t, dial(t, addr, sec), string(make([]byte, 10<<20)))
 		require.ErrorContains(t, err, "limit of 1048576 bytes of incomplete messages (the-key)")
-		await(t, func() bool { return sec.limiter.streams.Load() == 1 && sec.limiter.bytes.Load() == 0 })
+		await(t, func() bool { return openStreams(sec) == 1 && sec.limiter.bytes.Load() == 0 })
 	})
 }
 
