@@ -105,6 +105,10 @@ type IterOptions struct {
 	Lower, Upper []byte
 	// KeyOnly promises that the caller does not call Value. The engine then need not read the values.
 	KeyOnly bool
+	// NewerThan, unless 0, allows an iterator of the column family Write to omit the records with a timestamp up
+	// to it. A record's key ends with its timestamp: eight bytes, inverted and big-endian. The engine then need
+	// not read tables and blocks without a newer record. It may still return old records, also deleted ones.
+	NewerThan uint64
 }
 
 // Iterator iterates over a range of one column family. If a move returns false, the iterator has left the

@@ -204,6 +204,7 @@ func (o Options) pebble(d *DB) *pebble.Options {
 	scheduler.held = func() bool { return !d.checked.Load() || d.disk.lacksRoomToCompact() }
 	po.Experimental.CompactionScheduler = scheduler
 	po.Experimental.ValueSeparationPolicy = d.separation
+	po.BlockPropertyCollectors = []func() pebble.BlockPropertyCollector{collectTimestamps}
 	po.Levels[0].BlockSize = tableBlock
 	po.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
 	po.Levels[0].Compression = func() *sstable.CompressionProfile { return compression }

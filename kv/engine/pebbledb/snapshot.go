@@ -52,7 +52,7 @@ func (s *snapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (engine.It
 	if bytes.Compare(lower, upper) > 0 {
 		upper = lower // pebble does not accept inverted bounds
 	}
-	it, err := s.iterate(span{lower, upper})
+	it, err := s.iterate(span{lower, upper}, newerThan(cf, opts.NewerThan)...)
 	if err != nil {
 		return nil, err
 	}
@@ -60,8 +60,8 @@ func (s *snapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (engine.It
 }
 
 // iterate returns an iterator over a span, which it copies.
-func (s *snapshot) iterate(over span) (*pebble.Iterator, error) {
-	it, err := s.snap.NewIter(&pebble.IterOptions{LowerBound: over.lower, UpperBound: over.upper})
+func (s *snapshot) iterate(over span, filters ...pebble.BlockPropertyFilter) (*pebble.Iterator, error) {
+	it, err := s.snap.NewIter(&pebble.IterOptions{LowerBound: over.lower, UpperBound: over.upper, PointKeyFilters: filters})
 	if err != nil {
 		return nil, s.readError(err)
 	}
