@@ -52,6 +52,7 @@ type waitingPair struct {
 }
 
 // maxWaiting limits the waiting pairs of a replica that lags. If there are more, every second one is dropped.
+// The oldest one remains. Otherwise no pair would ever count on a replica that is steadily far behind.
 const maxWaiting = 8
 
 // NewReplicas returns the closed timestamps of a store that has just started. view returns the published view
@@ -137,7 +138,7 @@ func (s *Replicas) follow(r *replica, v *machine.RegionView) {
 func (r *replica) add(p waitingPair) {
 	if len(r.waiting) == maxWaiting {
 		for i := range maxWaiting / 2 {
-			r.waiting[i] = r.waiting[2*i+1]
+			r.waiting[i] = r.waiting[2*i]
 		}
 		r.waiting = r.waiting[:maxWaiting/2]
 	}

@@ -128,6 +128,18 @@ func TestPairsOfAReplicaThatLags(t *testing.T) {
 	require.Greater(t, ts, uint64(190))
 }
 
+// The timestamp of a replica moves although it is always many ticks behind.
+func TestReplicaThatIsSteadilyBehind(t *testing.T) {
+	f, r := newFollower(t), regionOf(7, 5, "", "")
+	const lag = 5 * maxWaiting
+	for i := uint64(lag); i < 10*lag; i++ {
+		f.show(r, 6, i-lag)
+		f.hear(7, 6, Pair{i, 1000 + i, 5})
+	}
+	ts, _ := f.At(f.views[7])
+	require.GreaterOrEqual(t, ts, uint64(1000+8*lag-1))
+}
+
 // Without the scheduler, a store does not know which versions gc may delete. So after a while it serves only
 // snapshots without later entries.
 func TestSilence(t *testing.T) {

@@ -3,6 +3,8 @@ package feed
 import (
 	"bytes"
 	"slices"
+
+	"github.com/shoal-kv/shoal/proto/gap"
 )
 
 // Row is one change of a key: a committed version, or an applied write of a raw key. Several feeds may share
@@ -42,6 +44,8 @@ type Page struct {
 	// Next is where the next page begins. Last is true if there is none.
 	Next Cursor
 	Last bool
+	// Gaps are those of the feed's range after its checkpoint. Only the first page has them.
+	Gaps gap.List
 }
 
 // Feed sends the changes of one region after a checkpoint, each version once and those of a key in order. It
@@ -64,6 +68,8 @@ type Feed struct {
 	// cursor is valid until initialized is set.
 	cursor      Cursor
 	initialized bool
+	// paged is set once the first page is sent.
+	paged bool
 	// seen is the last index of the log whose changes the feed has received.
 	seen uint64
 	// reading is true while a page is requested, and page is that page once it is read. number identifies the
@@ -81,9 +87,10 @@ type Feed struct {
 	out            []Event
 }
 
-// Event is what a feed sends: a row, the end of the existing rows, or a resolved timestamp.
+// Event is what a feed sends: a row, gaps, the end of the existing rows, or a resolved timestamp.
 type Event struct {
 	Row         *Row
+	Gaps        gap.List
 	Initialized bool
 	// Resolved means that every change with a commit timestamp at or below it was sent.
 	Resolved uint64
@@ -159,6 +166,9 @@ func (f *Feed) sendPage() {
 	if p == nil || f.seen < p.Index {
 		return
 	}
+	if len(p.Gaps) > 0 {
+		f.out = append(f.out, Event{Gaps: p.Gaps})
+	}
 	for _, r := range p.Rows {
 		f.send(r)
 	}
@@ -167,7 +177,7 @@ func (f *Feed) sendPage() {
 			f.send(r)
 		}
 	}
-	f.cursor, f.initialized = p.Next, p.Last
+	f.cursor, f.initialized, f.paged = p.Next, p.Last, true
 	f.page, f.reading, f.kept, f.keptBytes = nil, false, nil, 0
 	f.limit = min(2*f.limit, f.most)
 	if p.Last {

@@ -57,6 +57,8 @@ const (
 	silence = 10 * time.Second
 	// heartbeat is the time after which a resolved timestamp is sent again.
 	heartbeat = time.Second
+	// aliveEvery is the interval between two signs of life of a feed that has not sent its existing rows.
+	aliveEvery = 5 * time.Second
 )
 
 // Machine has all feeds of one store.
@@ -80,7 +82,9 @@ type Machine struct {
 	now     time.Duration
 	// closedAt is when the pairs were last read.
 	closedAt time.Duration
-	stats    Stats
+	// room is the memory that is left for the values of all Incomplete of the last Effects.
+	room  int
+	stats Stats
 }
 
 // Effects are the orders of the machine.
@@ -119,6 +123,11 @@ type Request struct {
 	Layout keyspace.Layout
 	// Keyspace is true for a feed of a single keyspace. It ends when the keyspace is disabled.
 	Keyspace bool
+	// Gaps is true if the feed reports the changes that bypass it (package gap). It sends them before its first
+	// row, and ends at a new one, so that the next feed reports that.
+	Gaps bool
+	// Alive is true if the feed sends signs of life until it has sent its existing rows.
+	Alive bool
 }
 
 // observed is a region with feeds.
@@ -131,7 +140,32 @@ type observed struct {
 	// heard is that of the last pair, and heardAt when it arrived.
 	heard   uint64
 	heardAt time.Duration
-	pair    Pair
+	// pair is the newest pair whose index is seen, and ahead are later ones, the oldest first.
+	pair  Pair
+	ahead []Pair
+}
+
+// maxAhead limits the pairs that wait for their index.
+const maxAhead = 16
+
+// addPair adds the latest pair of the region, and advances to the newest one that is reached. A follower that
+// is steadily behind never reaches the latest pair, so earlier ones must remain.
+func (in *observed) addPair(p Pair) {
+	if n := len(in.ahead); p.Timestamp > in.pair.Timestamp && (n == 0 || p.Timestamp > in.ahead[n-1].Timestamp) {
+		if n == maxAhead { // every second one remains, and the oldest is among them
+			for i := range n / 2 {
+				in.ahead[i] = in.ahead[2*i]
+			}
+			in.ahead = in.ahead[:n/2]
+		}
+		in.ahead = append(in.ahead, p)
+	}
+	in.ahead = slices.DeleteFunc(in.ahead, func(p Pair) bool {
+		if p.Index <= in.seen && p.Timestamp > in.pair.Timestamp {
+			in.pair = p
+		}
+		return p.Timestamp <= in.pair.Timestamp
+	})
 }
 
 // registration is a feed of a stream.
@@ -148,9 +182,11 @@ type registration struct {
 	place fair.Place[owner]
 	// started is false while the feed counts as starting.
 	started bool
-	// queued is the size of its rows in the stream's queue, and sentAt when it has sent a resolved timestamp.
-	queued int
-	sentAt time.Duration
+	// queued is the size of its rows in the stream's queue, and sentAt when it has sent a resolved timestamp or
+	// a sign of life. aliveQueued is set while the latter is in the queue.
+	queued      int
+	sentAt      time.Duration
+	aliveQueued bool
 	// announced is the number of its resolved timestamps in the queue.
 	announced int
 }
@@ -176,8 +212,13 @@ func (m *Machine) touch(r *registration) {
 		r.touched = true
 		m.touched = append(m.touched, r)
 	}
-	if r.wantsPage() && !r.waits {
-		r.waits = true
+	if !r.wantsPage() || r.waits {
+		return
+	}
+	// A scan that has begun goes first. If all scans took turns, none would end before all are nearly done.
+	if r.waits = true; r.number > 0 {
+		m.waiting = slices.Insert(m.waiting, 0, r)
+	} else {
 		m.waiting = append(m.waiting, r)
 	}
 }
@@ -233,11 +274,11 @@ func (m *Machine) written(in *observed, o *apply.Observed) error {
 		}
 	}
 	if len(txn) > 0 {
-		rows, err := rowsOf(o.Write, o.Index)
+		rows, deleted, err := rowsOf(o.Write, o.Index)
 		if err != nil {
 			return err
 		}
-		pass(txn, rows)
+		pass(m.endAtGaps(txn, deleted), rows)
 	}
 	if len(raw) == 0 {
 		return nil
@@ -246,15 +287,24 @@ func (m *Machine) written(in *observed, o *apply.Observed) error {
 	if err != nil {
 		return err
 	}
-	raw = slices.DeleteFunc(raw, func(r *registration) bool {
-		lost := slices.ContainsFunc(deleted, func(d engine.Range) bool { return overlaps(r.start, r.end, d) })
+	pass(m.endAtGaps(raw, deleted), rows)
+	return nil
+}
+
+// endAtGaps ends the feeds whose clients must learn that ranges were deleted, and returns the others.
+func (m *Machine) endAtGaps(feeds []*registration, deleted []engine.Range) []*registration {
+	return slices.DeleteFunc(feeds, func(r *registration) bool {
+		lost := (r.Raw || r.Gaps) &&
+			slices.ContainsFunc(deleted, func(d engine.Range) bool { return overlaps(r.start, r.end, d) })
 		if lost {
-			m.end(r, &CongestedError{RegionID: in.id, Reason: "a range was deleted, and its keys are not known"})
+			m.end(r, rangeDeleted(r))
 		}
 		return lost
 	})
-	pass(raw, rows)
-	return nil
+}
+
+func rangeDeleted(r *registration) error {
+	return &CongestedError{RegionID: r.RegionID, Reason: "a range was deleted, and its keys are not known"}
 }
 
 func pass(feeds []*registration, rows []*Row) {
@@ -300,6 +350,7 @@ func (m *Machine) Tick(now time.Duration, news bool, pair func(uint64) (Pair, bo
 		m.order = slices.DeleteFunc(m.order, func(in *observed) bool { return len(in.feeds) == 0 })
 		for _, in := range m.order {
 			m.closeRegion(in, pair, view)
+			m.showLife(in)
 		}
 	}
 	due := m.later
@@ -328,9 +379,10 @@ func (m *Machine) closeRegion(in *observed, pair func(uint64) (Pair, bool), view
 	if fresh {
 		in.heard, in.heardAt = p.Heard, m.now
 	}
-	if ok && p.Version == in.region.RegionEpoch.GetVersion() {
-		in.pair = p
+	if !ok || p.Version != in.region.RegionEpoch.GetVersion() {
+		p = Pair{}
 	}
+	in.addPair(p)
 	if !fresh && m.now-in.heardAt > silence {
 		if v := view(in.id); v == nil || !v.IsLeader {
 			m.endRegion(in, notLeader(in.id, v))
@@ -341,6 +393,17 @@ func (m *Machine) closeRegion(in *observed, pair func(uint64) (Pair, bool), view
 		if in.pair.Timestamp > 0 && (fresh || m.now-r.sentAt >= heartbeat) && r.close(in.pair.Index, in.pair.Timestamp) {
 			r.sentAt = m.now
 			m.touch(r)
+		}
+	}
+}
+
+// showLife sends a sign of life for the feeds that wait for a page, or whose pages have no rows. Otherwise
+// their clients would give up, and register them again behind all others.
+func (m *Machine) showLife(in *observed) {
+	for _, r := range in.feeds {
+		if r.Alive && r.Feed != nil && !r.started && !r.aliveQueued && m.now-r.sentAt >= aliveEvery {
+			r.sentAt, r.aliveQueued = m.now, true
+			m.push(r, item{of: r, alive: true})
 		}
 	}
 }
@@ -366,7 +429,7 @@ func (m *Machine) Effects() Effects {
 	return e
 }
 
-// startPages requests pages for the feeds that have waited longest, if their streams have room.
+// startPages requests pages for the first waiting feeds, if their streams have room.
 func (m *Machine) startPages() {
 	if m.pages >= m.limits.Pages {
 		return
@@ -382,7 +445,7 @@ func (m *Machine) startPages() {
 			number, from, limit := r.nextPage()
 			m.effects.Pages = append(m.effects.Pages, &PageRequest{
 				RegionID: r.RegionID, Version: r.Version, End: r.end, From: from, Checkpoint: r.Checkpoint,
-				Old: r.Old, Raw: r.Raw, Layout: r.Layout, Limit: limit, of: r, number: number,
+				Old: r.Old, Raw: r.Raw, Layout: r.Layout, Gaps: r.Gaps && !r.paged, Limit: limit, of: r, number: number,
 			})
 		default:
 			kept = append(kept, r)
@@ -397,7 +460,7 @@ func (m *Machine) addIncomplete(r *registration) {
 	var in *Incomplete
 	for i := range r.out {
 		row := r.out[i].Row
-		if row == nil || !row.lacksValue() && (!r.Old || row.HasOld) {
+		if row == nil || !row.lacks(r.Old) {
 			continue
 		}
 		if in == nil {
@@ -414,7 +477,10 @@ func (m *Machine) incompleteOf(r *registration) *Incomplete {
 			return in
 		}
 	}
-	in := &Incomplete{RegionID: r.RegionID, Version: r.Version, Old: r.Old}
+	if len(m.effects.Incomplete) == 0 {
+		m.room = m.limits.Memory - m.stats.Bytes
+	}
+	in := &Incomplete{RegionID: r.RegionID, Version: r.Version, Old: r.Old, limit: m.limits.Stream, room: &m.room}
 	m.effects.Incomplete = append(m.effects.Incomplete, in)
 	return in
 }
@@ -424,4 +490,5 @@ func (m *Machine) Failed(in *Incomplete, err error) {
 	if of := m.regions[in.RegionID]; of != nil {
 		m.endRegion(of, err)
 	}
+	in.Rows = nil // the shell may still read the values of other regions
 }

@@ -2,12 +2,15 @@ package feed
 
 import (
 	"bytes"
+	"cmp"
+	"slices"
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/txn/mvcc"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -25,7 +28,9 @@ type PageRequest struct {
 	Old        bool
 	Raw        bool
 	Layout     keyspace.Layout
-	Limit      int
+	// Gaps is true if the page must have the gaps from its beginning on.
+	Gaps  bool
+	Limit int
 
 	of     *registration
 	number uint64
@@ -45,16 +50,22 @@ func ReadPage(snap storage.Snapshot, q *PageRequest, safePoint func() uint64) (*
 	if point := safePoint(); q.Checkpoint < point {
 		return nil, &CheckpointError{Checkpoint: q.Checkpoint, SafePoint: point}
 	}
-	scan, err := mvcc.NewScanner(snap, engine.IterOptions{Lower: q.From.Key, Upper: boundOf(q.End)}, false, false)
+	page := &Page{Index: index}
+	if q.Gaps {
+		gaps, err := apply.ReadGaps(snap, q.RegionID)
+		if err != nil {
+			return nil, err
+		}
+		page.Gaps = gaps.After(q.Checkpoint).Within(q.From.Key, q.End)
+	}
+	records, err := snap.NewIterator(engine.Write,
+		engine.IterOptions{Lower: q.From.Key, Upper: boundOf(q.End), NewerThan: q.Checkpoint})
 	if err != nil {
 		return nil, err
 	}
-	p := pageReader{PageRequest: q, scan: scan, page: &Page{Index: index}}
+	p := pageReader{PageRequest: q, snap: snap, records: records, values: mvcc.NewReader(snap), page: page}
 	err = p.read()
-	if closed := scan.Close(); closed != nil {
-		err = closed // a failed iterator looks like an exhausted one
-	}
-	return p.page, err
+	return page, cmp.Or(records.Close(), p.values.Close(), err) // a failed iterator looks like an exhausted one
 }
 
 // readRawPage reads a page of raw keys.
@@ -111,98 +122,159 @@ func boundOf(end []byte) []byte {
 	return end
 }
 
+// pageReader reads a page of versions.
 type pageReader struct {
 	*PageRequest
-	scan *mvcc.Scanner
-	page *Page
-	size int
+	snap storage.Snapshot
+	// records may omit those up to the checkpoint, so values reads the old values. valid is set while records is
+	// at a record.
+	records engine.Iterator
+	valid   bool
+	values  *mvcc.Reader
+	page    *Page
+	size    int
 }
 
+const (
+	// visited is added to a page's size for each key, so that a page is short even if no key has changed.
+	visited = 32
+	// fewRecords is the number of a key's records for which steps are cheaper than a search.
+	fewRecords = 8
+)
+
 func (p *pageReader) read() error {
-	for p.size < p.Limit {
-		key, _, err := p.scan.Next()
+	var key []byte
+	for p.valid = p.records.SeekGE(nil); p.valid; p.skip(key) {
+		found, _, err := keys.SplitVersion(p.records.Key())
 		if err != nil {
 			return err
 		}
-		if key == nil {
-			p.page.Last = true
+		if key = append(key[:0], found...); p.size >= p.Limit {
+			p.page.Next = Cursor{Key: key}
 			return nil
 		}
-		key = bytes.Clone(key)
 		p.size += len(key) + visited
-		passed, err := p.versions(key)
+		all, err := p.versions(key)
 		if err != nil {
 			return err
 		}
-		if p.page.Next = (Cursor{Key: afterVersions(key)}); !passed {
+		if !all {
 			p.page.Next = Cursor{Key: key, TS: p.page.Rows[len(p.page.Rows)-1].CommitTS}
 			return nil
 		}
 	}
+	p.page.Last = true
 	return nil
 }
 
-// visited is added to a page's size for each key, so that a page is short even if no key has changed.
-const visited = 32
+// skip moves to the first record after those of a key.
+func (p *pageReader) skip(key []byte) {
+	for range fewRecords {
+		if !p.at(key) {
+			return
+		}
+		p.valid = p.records.Next()
+	}
+	if p.at(key) {
+		p.valid = p.records.SeekGE(afterVersions(key))
+	}
+}
+
+// at reports whether the iterator is at a record of a key.
+func (p *pageReader) at(key []byte) bool { return p.valid && bytes.HasPrefix(p.records.Key(), key) }
 
 // afterVersions returns a position after all versions of a key: none follows the one at timestamp 0.
 func afterVersions(key []byte) []byte { return append(keys.Version(key, 0), 0) }
 
 // versions adds the versions of a key that the feed needs, the oldest first. It returns false if the page has
-// no room for the newest ones. At least one fits.
+// no room for the newest ones. At least one fits. The iterator is at the key's newest record.
 func (p *pageReader) versions(key []byte) (all bool, err error) {
 	floor := p.Checkpoint
 	if bytes.Equal(key, p.From.Key) {
 		floor = max(floor, p.From.TS)
 	}
 	var found []*Row // the newest first
-	size, all := 0, true
-	rec, err := p.scan.Newest(key, keys.MaxTimestamp)
-	for ; err == nil && rec != nil && rec.CommitTS > floor; rec, err = p.scan.Older(key) {
-		if rec.Kind != keys.KindPut && rec.Kind != keys.KindDelete {
-			continue
+	for n := 0; p.at(key); n++ {
+		if n == fewRecords {
+			return p.manyVersions(key, floor)
 		}
-		r := &Row{
-			Key: key, StartTS: rec.StartTS, CommitTS: rec.CommitTS, Deleted: rec.Kind == keys.KindDelete,
-			Value: bytes.Clone(rec.Write.Value),
-		}
-		found = append(found, r)
-		for size += r.size(); size > p.Limit && len(found) > 1; found, all = found[1:], false {
-			size -= found[0].size()
-		}
-	}
-	if err != nil || len(found) == 0 {
-		return true, err
-	}
-	return p.add(key, found, all)
-}
-
-// add reads the values of a key's versions, and adds the versions to the page.
-func (p *pageReader) add(key []byte, found []*Row, all bool) (bool, error) {
-	var old []byte
-	if p.Old {
-		before, _, err := p.scan.Get(key, found[len(found)-1].CommitTS-1)
+		r, above, err := rowAt(p.records, floor)
 		if err != nil {
 			return false, err
 		}
-		old = before
+		if !above {
+			break
+		}
+		if r != nil {
+			found = append(found, r)
+		}
+		p.valid = p.records.Next()
 	}
-	for i := len(found) - 1; i >= 0; i-- {
-		r := found[i]
-		if !r.Deleted && r.Value == nil {
-			value, err := p.scan.Value(key, r.StartTS, nil)
-			if err != nil {
-				return false, err
-			}
-			r.Value = value
-		}
-		if p.Old {
-			r.Old, r.HasOld, old = old, true, r.Value
-		}
-		p.page.Rows = append(p.page.Rows, r)
-		if p.size += r.size(); p.size >= p.Limit && i > 0 {
-			return false, nil
+	for _, r := range slices.Backward(found) {
+		if fits, err := p.add(r); !fits {
+			return false, err
 		}
 	}
-	return all, nil
+	return true, nil
+}
+
+// manyVersions is versions for a key with many records. It reads backwards from the oldest one that the feed
+// needs. If each page began at the newest one, the backlog of a hot key would take quadratic time.
+func (p *pageReader) manyVersions(key []byte, floor uint64) (all bool, err error) {
+	it, err := p.snap.NewIterator(engine.Write, engine.IterOptions{Lower: key, Upper: keys.Version(key, floor)})
+	if err != nil {
+		return false, err
+	}
+	all = true
+	for ok := it.SeekLT(nil); ok && all && err == nil; ok = it.Prev() {
+		var r *Row
+		if r, _, err = rowAt(it, floor); r != nil {
+			all, err = p.add(r)
+		}
+	}
+	return all, cmp.Or(it.Close(), err)
+}
+
+// rowAt reports whether an iterator's record is above floor, and returns its row if it is a change.
+func rowAt(it engine.Iterator, floor uint64) (r *Row, above bool, err error) {
+	key, ts, err := keys.SplitVersion(it.Key())
+	if err != nil || ts <= floor {
+		return nil, false, err
+	}
+	w, err := keys.DecodeWrite(it.Value())
+	if err != nil || w.Kind != keys.KindPut && w.Kind != keys.KindDelete {
+		return nil, true, err
+	}
+	return &Row{
+		Key: bytes.Clone(key), StartTS: w.StartTS, CommitTS: ts, Deleted: w.Kind == keys.KindDelete,
+		Value: bytes.Clone(w.Value),
+	}, true, nil
+}
+
+// add reads the values of a version, and adds it to the page. It returns false after an error, or if the page
+// is full and has an earlier version of the key.
+func (p *pageReader) add(r *Row) (fits bool, err error) {
+	var before *Row
+	if n := len(p.page.Rows); n > 0 && bytes.Equal(p.page.Rows[n-1].Key, r.Key) {
+		before = p.page.Rows[n-1]
+	}
+	if before != nil && p.size >= p.Limit {
+		return false, nil
+	}
+	if r.lacksValue() {
+		if r.Value, err = p.values.Value(r.Key, r.StartTS, nil); err != nil {
+			return false, err
+		}
+	}
+	switch r.HasOld = p.Old; {
+	case p.Old && before != nil:
+		r.Old = before.Value
+	case p.Old:
+		if r.Old, _, err = p.values.Get(r.Key, r.CommitTS-1); err != nil {
+			return false, err
+		}
+	}
+	p.page.Rows = append(p.page.Rows, r)
+	p.size += r.size()
+	return true, nil
 }

@@ -17,7 +17,7 @@ import (
 func (m *Machine) Register(now time.Duration, q *Request, v *machine.RegionView, safePoint uint64) {
 	m.now = now
 	if to := m.streams[q.Stream]; to != nil {
-		m.register(&registration{Request: q, to: to, until: now + mergeWait}, v, safePoint)
+		m.register(&registration{Request: q, to: to, until: now + mergeWait, sentAt: now}, v, safePoint)
 	}
 }
 
@@ -155,6 +155,9 @@ func (m *Machine) drop(r *registration) {
 		return
 	}
 	r.ended = true
+	if r.Feed != nil {
+		r.out, r.kept, r.page = nil, nil, nil // the error may wait in the queue for long
+	}
 	if !r.started {
 		m.starting--
 		r.place.Leave()

@@ -11,11 +11,15 @@ import (
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
-// rowsOf returns the changes in the body of an applied write, for a feed of transactions. Only a record of a
-// Put or a Delete is a change: the value of a transaction is written earlier, with its lock, and is not
-// committed until the record is there. gc deletes records that no feed needs.
-func rowsOf(body []byte, index uint64) (rows []*Row, err error) {
+// rowsOf returns the changes in the body of an applied write, for a feed of transactions, and the ranges that
+// the write has deleted. Only a record of a Put or a Delete is a change: the value of a transaction is written
+// earlier, with its lock, and is not committed until the record is there. gc deletes records that no feed
+// needs.
+func rowsOf(body []byte, index uint64) (rows []*Row, deleted []engine.Range, err error) {
 	err = entry.DecodeOps(body, func(op entry.Op, cf engine.CF, key, value []byte) error {
+		if cf == engine.Write && op == entry.DeleteRange {
+			deleted = append(deleted, engine.Range{Start: key, End: value})
+		}
 		if cf != engine.Write || op != entry.Put {
 			return nil
 		}
@@ -28,7 +32,7 @@ func rowsOf(body []byte, index uint64) (rows []*Row, err error) {
 		rows = append(rows, r)
 		return err
 	})
-	return rows, errors.Annotate(err, "changes of a region")
+	return rows, deleted, errors.Annotate(err, "changes of a region")
 }
 
 // rawRowsOf returns the changes in the body of an applied write, for a feed of raw keys, and the ranges that

@@ -10,7 +10,7 @@ type Stats struct {
 	// Late counts the changes at or below a timestamp that was sent as resolved, and Missing those whose values
 	// were destroyed.
 	Late, Missing uint64
-	// Resolved is the least resolved timestamp of all feeds, or 0.
+	// Resolved is the least timestamp up to which a feed has sent everything, or 0.
 	Resolved uint64
 }
 
@@ -20,8 +20,8 @@ func (m *Machine) Stats() Stats {
 	s.Regions, s.Pages, s.Starting = len(m.regions), m.pages, m.starting
 	for _, in := range m.order {
 		for _, r := range in.feeds {
-			if r.Feed != nil && r.resolved > 0 && (s.Resolved == 0 || r.resolved < s.Resolved) {
-				s.Resolved = r.resolved
+			if ts := r.reached(); ts > 0 && (s.Resolved == 0 || ts < s.Resolved) {
+				s.Resolved = ts
 			}
 		}
 	}
@@ -59,12 +59,18 @@ func (m *Machine) Streams() []StreamStats {
 	return list
 }
 
+// reached returns the timestamp up to which a feed has sent everything, or 0.
+func (r *registration) reached() uint64 {
+	if !r.started {
+		return r.Checkpoint
+	}
+	return max(r.Checkpoint, r.resolved)
+}
+
 func (s *StreamStats) add(r *registration) {
-	reached := r.Checkpoint
+	reached := r.reached()
 	if s.Feeds++; !r.started {
 		s.Starting++
-	} else {
-		reached = max(reached, r.resolved)
 	}
 	if reached > 0 && (s.Reached == 0 || reached < s.Reached) {
 		s.Reached, s.Slowest = reached, r.RegionID

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
@@ -20,12 +21,14 @@ type stream struct {
 	stalled bool
 }
 
-// item is an element of a queue: a row, the end of the existing rows, an error, or a resolved timestamp for
-// several feeds.
+// item is an element of a queue: a row, gaps, a sign of life, the end of the existing rows, an error, or a
+// resolved timestamp for several feeds.
 type item struct {
 	of          *registration
 	row         *Row
 	size        int
+	gaps        gap.List
+	alive       bool
 	initialized bool
 	err         error
 	resolved    uint64
@@ -40,10 +43,12 @@ type Message struct {
 	Regions             []uint64
 }
 
-// FeedEvent is an event of one feed. Exactly one of Rows, Initialized and Err is set.
+// FeedEvent is an event of one feed. At most one of Rows, Gaps, Initialized and Err is set. Without any,
+// it is a sign of life.
 type FeedEvent struct {
 	RegionID, RequestID uint64
 	Rows                []*Row
+	Gaps                gap.List
 	// Old is true if the feed needs the rows' old values, and Encoded if their keys are in memcomparable form.
 	Old, Encoded bool
 	Initialized  bool
@@ -129,8 +134,13 @@ func (m *Machine) Deliver(now time.Duration) {
 				m.starting--
 				r.place.Leave()
 				m.push(r, item{of: r, initialized: true})
+			case e.Gaps != nil:
+				m.push(r, item{of: r, gaps: e.Gaps})
 			case e.Row.lacksValue():
 				m.stats.Missing++
+				if r.Gaps { // no resolved timestamp may pass the row before the report of the deletion arrives
+					m.end(r, rangeDeleted(r))
+				}
 			default:
 				m.pushRow(r, e.Row)
 			}
@@ -280,6 +290,7 @@ func (m *Machine) Take(id uint64) (*Message, error) {
 		}
 		size += i.size
 		i.of.queued -= i.size
+		i.of.aliveQueued = i.of.aliveQueued && !i.alive
 	}
 	clear(s.items[:n])
 	if s.items = s.items[n:]; len(s.items) == 0 {
@@ -325,7 +336,7 @@ func (msg *Message) add(i *item) bool {
 	}
 	e := FeedEvent{
 		RegionID: r.RegionID, RequestID: r.RequestID, Old: r.Old, Encoded: !r.Raw || r.Layout == keyspace.V2,
-		Initialized: i.initialized, Err: i.err,
+		Gaps: i.gaps, Initialized: i.initialized, Err: i.err,
 	}
 	if i.row != nil {
 		e.Rows, e.size = []*Row{i.row}, i.size

@@ -238,6 +238,11 @@ func (d *Disk) BuildSnapshot(regionID uint64, pace snapfile.Pace) (*eraftpb.Snap
 		_ = snap.Close()
 		return nil, err
 	}
+	gaps, err := apply.ReadGaps(snap, regionID)
+	if err != nil {
+		_ = snap.Close()
+		return nil, err
+	}
 	key := snapfile.Key{RegionID: regionID, Term: applied.CommitTerm, Index: applied.AppliedIndex}
 	if err := d.Snapshots.Hold(key, state.Region, snap, pace); err != nil {
 		return nil, err
@@ -246,7 +251,7 @@ func (d *Disk) BuildSnapshot(regionID uint64, pace snapfile.Pace) (*eraftpb.Snap
 	if err != nil {
 		return nil, err
 	}
-	return &eraftpb.Snapshot{Data: data, Metadata: &eraftpb.SnapshotMetadata{
+	return &eraftpb.Snapshot{Data: gaps.AppendToSnapshot(data), Metadata: &eraftpb.SnapshotMetadata{
 		Index: key.Index, Term: key.Term, ConfState: rules.ConfStateOf(state.Region),
 	}}, nil
 }

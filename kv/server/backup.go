@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/kv/raftstore/transport"
 	"github.com/shoal-kv/shoal/kv/rawkv"
@@ -20,6 +21,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/storage"
 	rows "github.com/shoal-kv/shoal/kv/txn/backup"
 	"github.com/shoal-kv/shoal/proto/backup"
+	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -195,6 +197,9 @@ func (s *Server) rowsOf(snap storage.Snapshot, req *brpb.BackupRequest) (*rows.R
 	oldest := req.EndVersion
 	if req.StartVersion > 0 {
 		oldest = req.StartVersion
+		if err := checkVersionsRemain(snap, req); err != nil {
+			return nil, err
+		}
 	}
 	if s.rules.SafePoint != nil {
 		// This check must follow the snapshot: every store knows a safe point before the first version below it is
@@ -204,6 +209,18 @@ func (s *Server) rowsOf(snap storage.Snapshot, req *brpb.BackupRequest) (*rows.R
 		}
 	}
 	return rows.At(snap, req.StartKey, req.EndKey, req.StartVersion, req.EndVersion), nil
+}
+
+// checkVersionsRemain returns an error if keys have vanished since the earlier backup without leaving a
+// version. A restore would bring them back. A bulk load leaves versions.
+func checkVersionsRemain(snap storage.Snapshot, req *brpb.BackupRequest) error {
+	gaps, err := apply.ReadGaps(snap, snap.Region().GetId())
+	for _, g := range gaps.After(req.StartVersion).Within(req.StartKey, req.EndKey) {
+		if cause := g.Cause &^ gap.Ingest; cause != 0 {
+			return errors.Errorf("the changes since the earlier backup would lack %s: make a full backup", cause)
+		}
+	}
+	return err
 }
 
 func checkBackup(req *brpb.BackupRequest) error {

@@ -48,6 +48,8 @@ type closer struct {
 	events chan func()
 	leader *closed.Leader
 	held   abandoned
+	// stamping has the regions whose gaps are getting a timestamp (gaps.go).
+	stamping map[uint64]bool
 	// requestedAt is when this store last requested pairs of other leaders (closed_raw.go).
 	requestedAt machine.Instant
 
@@ -71,6 +73,7 @@ func WithClosed(o ClosedOptions) Option {
 			ClosedOptions: o, server: s, events: make(chan func()), leader: closed.NewLeader(s.storeID),
 			replicas: closed.NewReplicas(s.storeID, o.View), watched: make(map[uint64]int),
 			subscribers: make(map[*func()]struct{}), requested: make(map[uint64]machine.Instant),
+			stamping: make(map[uint64]bool),
 		}
 		s.rules.Closed = o.At
 	}
@@ -155,6 +158,9 @@ func (c *closer) tick(ctx context.Context) {
 	pairs, long := c.leader.Tick(&t)
 	held := c.leader.Held()
 	c.show(held, ts)
+	if txn {
+		c.stampLeftovers(ctx, t.Snapshot, t.Led)
+	}
 	c.searchOn(ctx, t.Snapshot, long)
 	c.publish(pairs)
 	c.send(ctx, ts)

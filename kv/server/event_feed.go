@@ -22,6 +22,8 @@ import (
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/access"
+	"github.com/shoal-kv/shoal/proto/errtext"
+	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 )
@@ -72,6 +74,11 @@ func featuresOf(ctx context.Context) (features []string) {
 	return features
 }
 
+// wantsGaps reports whether the client of a stream understands gaps and signs of life.
+func wantsGaps(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, gap.Metadata)) > 0
+}
+
 // EventFeed serves a stream like EventFeedV2, without features.
 func (s changeDataService) EventFeed(to cdcpb.ChangeData_EventFeedServer) error {
 	if s.feeds == nil {
@@ -82,6 +89,11 @@ func (s changeDataService) EventFeed(to cdcpb.ChangeData_EventFeedServer) error 
 
 // serveFeeds ends when the client closes its side, and the feeds with it.
 func (s *Server) serveFeeds(to cdcpb.ChangeData_EventFeedServer) error {
+	if wantsGaps(to.Context()) {
+		if err := to.SetHeader(metadata.Pairs(gap.Metadata, "true")); err != nil {
+			return err
+		}
+	}
 	id, stream := s.feeds.open(addressOf(to.Context()))
 	defer s.feeds.close(id)
 	ctx, cancel := context.WithCancel(to.Context())
@@ -162,10 +174,12 @@ func (s *Server) registerFeed(ctx context.Context, id uint64, req *cdcpb.ChangeD
 	q := &feed.Request{
 		Stream: id, RegionID: req.RegionId, RequestID: req.RequestId, Version: req.RegionEpoch.GetVersion(),
 		Start: req.StartKey, End: req.EndKey, Checkpoint: req.CheckpointTs, Old: req.ExtraOp == kvrpcpb.ExtraOp_ReadOldValue,
-		Keyspace: slices.Contains(featuresOf(ctx), keyspaceFeeds),
+		Keyspace: slices.Contains(featuresOf(ctx), keyspaceFeeds), Gaps: wantsGaps(ctx),
+		// Package watch of every release requests rawFeeds.
+		Alive: slices.Contains(featuresOf(ctx), rawFeeds),
 	}
 	if req.KvApi == cdcpb.ChangeDataRequest_RawKV {
-		q.Raw, q.Old, q.Checkpoint = true, false, 0
+		q.Raw, q.Old, q.Gaps, q.Checkpoint = true, false, false, 0
 		switch {
 		case q.Keyspace:
 			q.Layout = keyspace.V2
@@ -311,7 +325,7 @@ func (s *Server) partOf(q *feed.Request) (*metapb.Region, error) {
 }
 
 // errNoData rejects a feed of a cluster without data, because its first write may be of the other kind.
-var errNoData = &region.ServerIsBusyError{Reason: "the cluster holds nothing yet"}
+var errNoData = &region.ServerIsBusyError{Reason: errtext.HoldsNothing}
 
 // changeData converts a message of the feeds to the protocol's form.
 func changeData(msg *feed.Message) *cdcpb.ChangeDataEvent {
@@ -332,6 +346,12 @@ func changeData(msg *feed.Message) *cdcpb.ChangeDataEvent {
 			pb.Event = &cdcpb.Event_Entries_{Entries: &cdcpb.Event_Entries{
 				Entries: []*cdcpb.Event_Row{{Type: cdcpb.Event_INITIALIZED}},
 			}}
+		case len(e.Rows) == 0: // without gaps, it is a sign of life
+			entries := new(cdcpb.Event_Entries)
+			for _, g := range e.Gaps {
+				entries.Entries = append(entries.Entries, g.Row())
+			}
+			pb.Event = &cdcpb.Event_Entries_{Entries: entries}
 		default:
 			pb.Index = e.Rows[len(e.Rows)-1].Index
 			pb.Event = &cdcpb.Event_Entries_{Entries: &cdcpb.Event_Entries{Entries: feedRows(e)}}

@@ -290,6 +290,9 @@ func (r *groupRun) write() {
 		return
 	}
 	writes, term := r.Writes()
+	if deletesRecords(writes) {
+		outcome = r.server.afterStamp(r.Target.RegionID, outcome)
+	}
 	r.server.storage.Write(ctx, r.Target, term, writes, outcome)
 }
 

@@ -246,7 +246,7 @@ func (i importSST) MultiIngest(ctx context.Context, req *import_sstpb.MultiInges
 	}
 	if err == nil {
 		ended := make(chan error, 1)
-		i.loader.Ingest(ctx, at, tables, func(err error) { ended <- err })
+		i.loader.Ingest(ctx, at, tables, i.afterStamp(at.RegionID, func(err error) { ended <- err }))
 		err = <-ended
 	}
 	var first []byte

@@ -21,6 +21,9 @@ const (
 	TTLNotEnabled = "ttl is not enabled, but get put request with ttl"
 	GCTooEarly    = "GC life time is shorter than transaction duration"
 
+	// HoldsNothing is the reason why a cluster without data refuses a change feed.
+	HoldsNothing = "the cluster holds nothing yet"
+
 	TxnLockNotFound           = "TxnLockNotFound"
 	PessimisticLockNotFound   = "PessimisticLockNotFound"
 	PessimisticLockRolledBack = "PessimisticLockRolledBack"

@@ -2,8 +2,11 @@ package entry
 
 import (
 	"encoding/binary"
+	"strings"
 
 	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/kv/engine"
 )
 
 // Table is a table that an Ingest adds to a region's data. Every replica has it under this name.
@@ -12,6 +15,9 @@ type Table struct {
 	// Keys is the number of its writes, Bytes the size of their keys and values.
 	Keys, Bytes uint64
 }
+
+// HasRecords reports whether the table has commit records. A name contains the column family between dashes.
+func (t Table) HasRecords() bool { return strings.Contains(t.Name, "-"+engine.Write.String()+"-") }
 
 // EncodeIngest returns the body that adds tables.
 func EncodeIngest(tables []Table) []byte {

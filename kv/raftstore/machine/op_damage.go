@@ -7,6 +7,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/rules"
+	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/raft"
 )
@@ -141,11 +142,13 @@ func (m *RaftMachine) renew(p *peer, msg *eraftpb.Message) bool {
 		panic("machine: cannot decode a snapshot that receiveSnapshot has checked: " + err.Error())
 	}
 	merge, _ := rules.MergeStateOf(&data) // receiveSnapshot has checked it, too
+	gaps, _ := gap.OfSnapshot(msg.Snapshot.Data)
 	p.snap.installing, p.snap.at = true, at
 	m.toApply(p, apply.Work{
 		RegionID: p.regionID, PeerID: p.id,
 		Install: &apply.Installation{
 			Region: data.Region, At: at, Merge: merge, Records: data.MergedRecords, Absorbs: p.snap.absorbs, KeepsLog: true,
+			Gaps: gaps,
 		},
 	})
 	m.markDirty(p)

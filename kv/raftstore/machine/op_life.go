@@ -9,6 +9,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/rules"
+	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/raft"
 )
@@ -43,6 +44,8 @@ type Restored struct {
 	// absorbed.
 	Merge   *raft_serverpb.MergeState
 	Records []*raft_serverpb.MergedRecord
+	// Gaps are the changes that have bypassed change feeds.
+	Gaps gap.List
 	// LogBytes is the approximate size of the log on disk.
 	LogBytes uint64
 }

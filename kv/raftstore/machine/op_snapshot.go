@@ -10,6 +10,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/rules"
+	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/raft"
 )
@@ -67,6 +68,9 @@ func (m *RaftMachine) receiveSnapshot(p *peer, msg *raft_serverpb.RaftMessage) {
 	if err == nil {
 		_, err = rules.MergeStateOf(&data)
 	}
+	if err == nil {
+		_, err = gap.OfSnapshot(msg.Message.GetSnapshot().GetData())
+	}
 	if err != nil || data.Region.GetId() != p.regionID || p.snap.installing || p.snap.offered != nil {
 		if !p.snap.uses(at) { // the same snapshot may arrive twice
 			m.dropReceived(p.regionID, at)
@@ -123,11 +127,12 @@ func (m *RaftMachine) installSnapshot(p *peer, rd *raft.Ready) {
 	p.snap.installing, p.snap.number, p.snap.at = true, p.persist.base+rd.Number, snapshotEntryID(&rd.Snapshot)
 	p.snap.after = m.envelopes(p, nil, rd.PersistedMessages)
 	merge, _ := rules.MergeStateOf(&data) // receiveSnapshot has checked it
+	gaps, _ := gap.OfSnapshot(rd.Snapshot.Data)
 	m.toApply(p, apply.Work{
 		RegionID: p.regionID, PeerID: p.id,
 		Install: &apply.Installation{
 			Region: data.Region, At: p.snap.at, Merge: merge, Records: data.MergedRecords,
-			Absorbs: p.snap.absorbs,
+			Absorbs: p.snap.absorbs, Gaps: gaps,
 		},
 	})
 }

@@ -75,6 +75,7 @@ func NewApplyMachine(storeID uint64, s StoreState) *apply.Machine {
 	m := apply.New(storeID, s.Tombstones)
 	for _, r := range s.Regions {
 		m.Restore(r.Region, r.PeerID, r.Apply, r.Merge, r.Records)
+		m.RestoreGaps(r.Region.Id, r.Gaps)
 	}
 	return m
 }

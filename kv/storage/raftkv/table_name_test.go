@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/kv/storage"
 )
 
@@ -15,6 +16,8 @@ func TestTableName(t *testing.T) {
 	r := &metapb.Region{Id: 7, RegionEpoch: &metapb.RegionEpoch{Version: 5, ConfVer: 3}}
 	name := nameOf(r, &storage.Table{CF: engine.Write, ID: []byte{1, 0xff}, Sum: 0xab})
 	require.Equal(t, "7-5-3-01ff-write-000000ab", name)
+	require.True(t, entry.Table{Name: name}.HasRecords())
+	require.False(t, entry.Table{Name: nameOf(r, &storage.Table{CF: engine.Default})}.HasRecords())
 	n, err := parseTableName(name)
 	require.NoError(t, err)
 	require.Equal(t, tableName{7, 5, 3, "01ff-write-000000ab"}, n)

@@ -13,6 +13,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/rules"
+	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/raft/confchange"
 )
@@ -40,6 +41,8 @@ type applier struct {
 	// this store. Then the peer applies nothing more until a snapshot replaces its data (op_ingest.go).
 	ingests     []string
 	lacksTables bool
+	// gaps are the changes that have bypassed change feeds (gaps.go).
+	gaps gap.List
 	// keepsLog is true if compactions have no effect (op_compact.go).
 	keepsLog bool
 	// recover is the recovery in progress (op_recover.go). givesUp is true if the tables of the current entry

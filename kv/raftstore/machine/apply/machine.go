@@ -296,7 +296,7 @@ func (m *Machine) applyEntries(round *Effects, t *Work, batch engine.Batch) (res
 			a.source = nil
 		}
 		if a.results.Split != nil {
-			m.splitOff(a.results.Split, a.records, batch)
+			m.splitOff(a, batch)
 		}
 		if admin || batch.Size() >= maxBatch {
 			return len(t.Entries) - i - 1, true
@@ -325,10 +325,11 @@ func (m *Machine) special(round *Effects, t *Work, batch engine.Batch) {
 		m.absorbByInstall(round, in, batch)
 		a := &applier{
 			region: in.Region, peerID: t.PeerID, storeID: m.storeID, applied: in.At, truncated: in.At,
-			merge: in.Merge, records: in.Records,
+			merge: in.Merge, records: in.Records, gaps: in.Gaps,
 		}
 		m.appliers[t.RegionID] = a
 		a.putRegion(batch)
+		putGaps(batch, t.RegionID, in.Gaps)
 		round.Install, round.Sync = in, true
 		if in.KeepsLog {
 			a.putApplyState(batch)
@@ -368,6 +369,7 @@ func (m *Machine) destroy(round *Effects, t *Work, batch engine.Batch) {
 		a.reportGone(round)
 		delete(m.appliers, t.RegionID)
 		eraseRegion(batch, a.region)
+		a.setGaps(batch, nil)
 	}
 	m.writeTombstone(batch, r, t.PeerID, records, t.Into)
 	round.Sync = true

@@ -1,11 +1,14 @@
 package apply
 
 import (
+	"slices"
+
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/rules"
+	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -106,6 +109,9 @@ func (a *applier) applyIngest(c *entry.Part, batch engine.Batch) error {
 	tables, err := entry.DecodeIngest(c.Body)
 	if err != nil {
 		return err
+	}
+	if slices.ContainsFunc(tables, entry.Table.HasRecords) {
+		a.addGap(batch, gap.Ingest, a.region.StartKey, a.region.EndKey, a.applied.Index+1)
 	}
 	if a.givesUp {
 		a.givesUp, tables = false, nil

@@ -212,6 +212,7 @@ func (a *applier) applyCommitMerge(c *entry.Part, batch engine.Batch) error {
 		} else {
 			next.EndKey = s.region.EndKey
 		}
+		a.setGaps(batch, a.gaps.Add(s.gaps.Inherited()...))
 		a.records = rules.JoinRecords(s.records, a.records, &raft_serverpb.MergedRecord{
 			SourceRegionId: s.region.Id, SourceEpoch: s.region.RegionEpoch, SourcePeers: s.region.Peers, SourceIndex: b.Index,
 			TargetRegionId: next.Id, TargetEpoch: next.RegionEpoch, TargetPeers: next.Peers, Index: a.applied.Index + 1,
@@ -231,6 +232,9 @@ func (m *Machine) absorb(round *Effects, s *applier, into *raft_serverpb.MergeSt
 	m.writeTombstone(batch, s.region, s.peerID, s.records, into)
 	batch.Delete(engine.Local, keys.ApplyState(s.region.Id))
 	batch.Delete(engine.Local, keys.InstallMarker(s.region.Id))
+	if len(s.gaps) > 0 {
+		putGaps(batch, s.region.Id, nil)
+	}
 	round.Sync = true
 	round.Mail = append(round.Mail,
 		Addressed{Store: true, Mail: RegionMerged{Region: into.Target, From: s.region.Id}},

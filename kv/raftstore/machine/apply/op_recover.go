@@ -6,6 +6,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -97,6 +98,7 @@ func (m *Machine) applyRecover(round *Effects, t *Work, batch engine.Batch) {
 	a.reportGone(round) // the leader's promises about later commits do not count any more
 	a.region, a.recover, a.observer = next, nil, 0
 	a.putRegion(batch)
+	a.addGap(batch, gap.Recovery, next.StartKey, next.EndKey, a.applied.Index)
 	a.results.Recovered = next
 	m.markDirty(a)
 	round.Sync = true

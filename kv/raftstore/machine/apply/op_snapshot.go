@@ -6,6 +6,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
+	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -22,6 +23,8 @@ type Installation struct {
 	// this store and have yielded.
 	Records []*raft_serverpb.MergedRecord
 	Absorbs []uint64
+	// Gaps are the changes that have bypassed change feeds.
+	Gaps gap.List
 	// KeepsLog is true if the peer's log continues the snapshot and is kept. Renewed answers such an
 	// installation.
 	KeepsLog bool

@@ -43,7 +43,9 @@ func (a *applier) applySplit(c *entry.Part, batch engine.Batch) error {
 }
 
 // splitOff creates the new regions, except those whose peer on this store is already destroyed.
-func (m *Machine) splitOff(s *SplitDone, records []*raft_serverpb.MergedRecord, batch engine.Batch) {
+func (m *Machine) splitOff(from *applier, batch engine.Batch) {
+	s, gaps := from.results.Split, from.gaps
+	from.setGaps(batch, gaps.Within(from.region.StartKey, from.region.EndKey))
 	for _, r := range s.Parts[:len(s.Parts)-1] {
 		self := region.FindPeerOn(r, m.storeID)
 		if self == nil || m.tombstones[r.Id].PeerID >= self.Id {
@@ -53,7 +55,8 @@ func (m *Machine) splitOff(s *SplitDone, records []*raft_serverpb.MergedRecord, 
 		if old := m.appliers[r.Id]; old != nil {
 			panic(errors.Errorf("region %d: a split creates peer %d, but peer %d already has data", r.Id, self.Id, old.peerID))
 		}
-		m.begin(r, self.Id, records, batch)
+		m.begin(r, self.Id, from.records, batch)
+		m.appliers[r.Id].setGaps(batch, gaps.Within(r.StartKey, r.EndKey).Inherited())
 		s.Begun = append(s.Begun, r)
 	}
 }

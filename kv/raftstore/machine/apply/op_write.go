@@ -7,6 +7,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
+	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -25,6 +26,10 @@ func (a *applier) applyWrite(c *entry.Part, batch engine.Batch) error {
 			a.results.Bytes += uint64(len(key) + len(value))
 			a.results.Keys++
 		case entry.Delete:
+			if index, ts, ok := gap.DecodeStamp(value); ok && cf == engine.Write {
+				a.setGaps(batch, a.gaps.Stamp(index, ts))
+				break
+			}
 			batch.Delete(cf, key)
 			a.results.Deletes++
 		case entry.DeleteRange:
@@ -34,6 +39,9 @@ func (a *applier) applyWrite(c *entry.Part, batch engine.Batch) error {
 			}
 			batch.DeleteRange(cf, key, end)
 			a.results.Deletes += math.MaxUint32
+			if cf == engine.Write {
+				a.addGap(batch, gap.DeleteRange, key, end, a.applied.Index+1)
+			}
 		default:
 			panic(errors.Errorf("region %d peer %d: op %d is not allowed in a plain write", a.region.Id, a.peerID, op))
 		}

@@ -1,0 +1,133 @@
+// Package gap describes changes of transactions' keys that bypass change feeds: bulk loads, deleted ranges,
+// and recoveries after a lost majority. A client that keeps a copy must learn of them, also if it was not
+// connected at the time. So each replica keeps the gaps of its region beside the data, and they follow the
+// data through splits, merges and snapshots.
+//
+// A gap gets its timestamp in a second step:
+//
+//  1. A replica that applies such a change records a gap without a timestamp.
+//  2. The region's leader gets a timestamp, and proposes it for the gaps that it has applied (AppendStamp).
+//
+// So a read at or above the timestamp sees the change, and a feed from there need not report it. A timestamp
+// in the change's own entry would be too early: a backup could get a later one, and read the region before
+// the entry is applied. Until the second step, every new feed reports the gap.
+package gap
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+)
+
+// Cause is a set of reasons for a gap. The numbers are on disk.
+type Cause uint8
+
+// The reasons.
+const (
+	Ingest Cause = 1 << iota
+	DeleteRange
+	Recovery
+)
+
+func (c Cause) String() string {
+	var names []string
+	for i, name := range []string{"a bulk load", "the deletion of a range", "a recovery after a lost majority"} {
+		if c&(1<<i) != 0 {
+			names = append(names, name)
+		}
+	}
+	if names == nil {
+		return "an unknown operation"
+	}
+	return strings.Join(names, " and ")
+}
+
+// Gap is a range in which keys may have changed without an event of a feed.
+type Gap struct {
+	// Start and End are stored keys. An empty End means the end of the key space.
+	Start, End []byte
+	Cause      Cause
+	// Timestamp was issued after the change was applied. While it is 0, Index is the index of the change in the
+	// region's log, or 0 if the change precedes the region's present range.
+	Timestamp, Index uint64
+}
+
+// List has the gaps of a region. No method modifies its receiver.
+type List []Gap
+
+// maxGaps limits a list. Beyond it, the two oldest gaps become one that covers both. So a feed may report a
+// gap that does not concern it, and never omits one.
+const maxGaps = 8
+
+// Add returns the list with further gaps.
+func (l List) Add(more ...Gap) List {
+	all := slices.Concat(l, more)
+	slices.SortStableFunc(all, compareAge)
+	for ; len(all) > maxGaps; all = all[1:] {
+		older, g := all[0], &all[1]
+		if bytes.Compare(older.Start, g.Start) < 0 {
+			g.Start = older.Start
+		}
+		if len(older.End) == 0 || len(g.End) > 0 && bytes.Compare(older.End, g.End) > 0 {
+			g.End = older.End
+		}
+		g.Cause |= older.Cause
+	}
+	return all
+}
+
+// compareAge orders the oldest gap first. Those without a timestamp are the newest.
+func compareAge(a, b Gap) int {
+	return slices.Compare([]uint64{a.Timestamp - 1, a.Index}, []uint64{b.Timestamp - 1, b.Index})
+}
+
+// Within returns the parts of the gaps that lie in [start, end).
+func (l List) Within(start, end []byte) (parts List) {
+	for _, g := range l {
+		if bytes.Compare(g.Start, start) < 0 {
+			g.Start = start
+		}
+		if len(g.End) == 0 || len(end) > 0 && bytes.Compare(end, g.End) < 0 {
+			g.End = end
+		}
+		if len(g.End) == 0 || bytes.Compare(g.Start, g.End) < 0 {
+			parts = append(parts, g)
+		}
+	}
+	return parts
+}
+
+// After returns the gaps that a snapshot at a timestamp may not reflect.
+func (l List) After(ts uint64) List {
+	return slices.DeleteFunc(slices.Clone(l), func(g Gap) bool { return g.Timestamp != 0 && g.Timestamp <= ts })
+}
+
+// Inherited returns the gaps for another region, in whose log their indexes have no meaning.
+func (l List) Inherited() List {
+	l = slices.Clone(l)
+	for i := range l {
+		l[i].Index = 0
+	}
+	return l
+}
+
+// Unstamped reports whether a gap has no timestamp, and returns the greatest index of such gaps.
+func (l List) Unstamped() (index uint64, ok bool) {
+	for _, g := range l {
+		if g.Timestamp == 0 {
+			index, ok = max(index, g.Index), true
+		}
+	}
+	return index, ok
+}
+
+// Stamp returns the list in which the gaps up to an index have a timestamp, unless they had one before.
+func (l List) Stamp(index, ts uint64) List {
+	l = slices.Clone(l)
+	for i := range l {
+		if g := &l[i]; g.Timestamp == 0 && g.Index <= index {
+			g.Timestamp, g.Index = ts, 0
+		}
+	}
+	return l
+}

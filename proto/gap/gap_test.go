@@ -1,0 +1,74 @@
+package gap
+
+import (
+	"testing"
+
+	"github.com/pingcap/kvproto/pkg/metapb"
+	"github.com/pingcap/kvproto/pkg/raft_serverpb"
+	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
+)
+
+// However many gaps a list has joined, it reports each of them to a feed that begins before it.
+func TestNoGapIsOmitted(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		var list, all List
+		for i := range rapid.Uint64Range(1, 40).Draw(t, "gaps") {
+			key := rapid.ByteRange('a', 'y').Draw(t, "key")
+			g := Gap{Start: []byte{key}, End: []byte{key + 1}, Cause: 1 << (i % 3), Index: i + 1}
+			list, all = list.Add(g), append(all, g)
+			if rapid.Bool().Draw(t, "stamp") {
+				index := rapid.Uint64Range(0, i+1).Draw(t, "index")
+				list, all = list.Stamp(index, 100+i), all.Stamp(index, 100+i)
+			}
+		}
+		require.LessOrEqual(t, len(list), maxGaps)
+		for _, g := range all {
+			var causes Cause
+			for _, found := range list.Within(g.Start, g.End).After(g.Timestamp - 1) {
+				causes |= found.Cause
+			}
+			require.NotZero(t, causes&g.Cause, "%+v is not in %+v", g, list)
+		}
+	})
+}
+
+func TestSelection(t *testing.T) {
+	list := List{{Start: []byte("c"), Index: 7}, {End: []byte("b"), Index: 9}}.Stamp(8, 50)
+	require.Equal(t, List{{Start: []byte("c"), End: []byte("d"), Timestamp: 50}}, list.Within([]byte("b"), []byte("d")))
+	require.Len(t, list.After(49), 2)
+	require.Equal(t, list[1:], list.After(50))
+	index, ok := list.Unstamped()
+	require.True(t, ok)
+	require.EqualValues(t, 9, index)
+	require.Empty(t, list.Inherited().Stamp(0, 60).After(60))
+}
+
+// A store that does not know the field reads the rest of a snapshot's description.
+func TestGapsInASnapshot(t *testing.T) {
+	about := raft_serverpb.RaftSnapshotData{Region: &metapb.Region{Id: 3}, FileSize: 5}
+	data, err := about.Marshal()
+	require.NoError(t, err)
+	none, err := OfSnapshot(data)
+	require.NoError(t, err)
+	require.Empty(t, none)
+	list := List{{Start: []byte("a"), Cause: Ingest, Timestamp: 4}, {End: []byte("z"), Cause: Recovery, Index: 8}}
+	data = list.AppendToSnapshot(data)
+	got, err := OfSnapshot(data)
+	require.NoError(t, err)
+	require.Equal(t, list, got)
+	var read raft_serverpb.RaftSnapshotData
+	require.NoError(t, read.Unmarshal(data))
+	require.Equal(t, about, read)
+}
+
+func FuzzOfSnapshot(f *testing.F) {
+	f.Add(List{{Start: []byte("a"), Cause: Ingest, Timestamp: 4}}.AppendToSnapshot(nil))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		if list, err := OfSnapshot(data); err == nil {
+			again, err := Decode(list.Encode())
+			require.NoError(t, err)
+			require.Equal(t, list, again)
+		}
+	})
+}
