@@ -129,3 +129,19 @@ groups:
         annotations:
           summary: 'The client that collects old versions has not called for a day. `shoal ctl gc` names it, and `shoal ctl gc resume` lets the scheduler collect.'
           runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/monitoring.md#what-to-watch
+
+      - alert: ShoalFeedsBehind
+        expr: 'tikv_cdc_min_resolved_ts_lag > 60000'
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A change feed of {{ $labels.instance }} is more than a minute behind. The dashboard names its client, and the lock that holds it back.'
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/changes.md#limits
+
+      - alert: ShoalLogBackupBehind
+        expr: 'max(shoal_log_backup_lag_seconds) > 300'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: '`shoal ctl backup --log` has stopped or is behind. Run it again while the cluster still has the changes.'
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/backup.md#any-moment-after-a-backup

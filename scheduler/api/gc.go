@@ -40,6 +40,10 @@ type GCRun struct {
 // GCWorker is the service name of the garbage collector itself. Its barrier never expires, and is 0 at first.
 const GCWorker = "gc_worker"
 
+// BackupLogBarrier begins the name of the barrier of `shoal ctl backup --log`, which is at the end of the
+// changes that the command has kept.
+const BackupLogBarrier = "watch-backup-"
+
 // Barrier is a service's hold on old versions: until ExpiredAt, in unix seconds, a service needs to read at
 // SafePoint and later.
 type Barrier struct {

@@ -91,17 +91,23 @@ func httpMinResolvedOf(t *term, r *http.Request) (any, error) {
 	return api.MinResolved{IsRealTime: true, Min: at, Interval: all.Interval}, nil
 }
 
+// minResolved returns the stores' resolved timestamps. As in PD, the least one omits stores that lead no
+// region: the last report of a dead store would hold it back.
 func (t *term) minResolved() api.MinResolved {
 	now := t.Now().Now
 	res := api.MinResolved{IsRealTime: true, Min: math.MaxUint64, Interval: "0s", Stores: make(map[uint64]uint64)}
 	t.Read(func(m *machine.Term) {
 		for _, s := range m.Cluster.Stores() {
 			at, ok := m.Resolved(s.ID())
-			if ok {
+			switch up := s.State(now) == cluster.Up; {
+			case !ok:
+				res.IsRealTime = res.IsRealTime && !up
+			case m.Cluster.Tally(s.ID()).Leaders > 0:
+				res.Stores[s.ID()], res.Min = at, min(res.Min, at)
+			case s.Silent(now):
+				res.Stores[s.ID()] = math.MaxUint64
+			default:
 				res.Stores[s.ID()] = at
-				res.Min = min(res.Min, at)
-			} else if s.State(now) == cluster.Up {
-				res.IsRealTime = false
 			}
 		}
 	})

@@ -72,6 +72,10 @@ var stateGauges = []struct {
 		"shoal_gc_client_silence_seconds",
 		"Time since the latest call of the client that deletes old versions; 0 if the scheduler does this.", nil,
 	},
+	{
+		"shoal_log_backup_lag_seconds",
+		"Age of the changes that `shoal ctl backup --log` has kept, also after the command has ended; 0 without one.", nil,
+	},
 	{"pd_cluster_id", "The cluster's ID, rounded to a floating-point number.", nil},
 	{"pd_cluster_metadata", "The cluster's ID as a label. The value is always 0.", []string{"type"}},
 	{"pd_cluster_status", "State of the cluster: numbers of stores and regions, and space, by type.", []string{"type"}},
@@ -239,6 +243,8 @@ func (t leader) showTerm(show show) {
 	show("pd_cluster_tso", float64(now.Wall.Add(ahead).UnixMilli()), "tso")
 	show("pd_cluster_tso_gap_millionseconds", float64(ahead.Milliseconds()), "global")
 	show("shoal_gc_client_silence_seconds", t.CollectorSilence().Seconds())
+	_, lag := t.BackupLogLag()
+	show("shoal_log_backup_lag_seconds", lag.Seconds())
 	show("pd_lease_local_ttl_remaining_seconds", max(0, now.LeaseEnd.Sub(now.Now).Seconds()))
 	for kind, value := range t.clusterStatus() {
 		show("pd_cluster_status", value, kind)

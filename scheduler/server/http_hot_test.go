@@ -84,3 +84,14 @@ func TestResolvedTimestampsAndClaims(t *testing.T) {
 	require.Len(t, shows[object](r, "/gc/safepoint")["service_gc_safe_points"], 1)
 	r.declines("DELETE", "/gc/safepoint/gc_worker", "", 400, "cannot be removed")
 }
+
+// A store without leaders, such as a dead one, does not hold the cluster's resolved timestamp back.
+func TestMinResolvedOmitsStoresWithoutLeaders(t *testing.T) {
+	r, _ := newStill(t) // store 1 leads all regions
+	for id, ts := range map[uint64]uint64{1: 500, 2: 100} {
+		_, err := r.pd.ReportMinResolvedTS(r.ctx,
+			&pdpb.ReportMinResolvedTsRequest{Header: r.header(), StoreId: id, MinResolvedTs: ts})
+		require.NoError(t, err)
+	}
+	require.InDelta(t, 500, shows[object](r, "/min-resolved-ts")["min_resolved_ts"], 0)
+}

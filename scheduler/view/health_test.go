@@ -207,6 +207,23 @@ func TestHealthOfAFailedGC(t *testing.T) {
 	require.Equal(t, api.Well, leader{c}.Health().Level)
 }
 
+// The barrier of `backup --log` stays behind when the command ends or is stuck.
+func TestHealthOfABackupLogThatHasStopped(t *testing.T) {
+	c := schedsim.New(schedsim.Config{}, 3)
+	c.Run(time.Minute, nil)
+	l := leader{c}
+	at := l.Now()
+	for _, name := range []string{"watch-cache", api.BackupLogBarrier + "a"} {
+		require.NoError(t, c.Save(c.Term.SetServiceBarrier(name, 3600, at.Timestamp, at), nil))
+	}
+	require.Equal(t, api.Well, view.Examine(aged{l, 4 * time.Minute}, nil).Level)
+	h := view.Examine(aged{l, 6 * time.Minute}, nil)
+	require.Equal(t, "1 region available; the log of a backup has stopped or is behind", h.Headline)
+	require.Contains(t, h.Findings[0].Do, "drop-barrier watch-backup-a")
+	_, lag := view.View{Leader: aged{l, 6 * time.Minute}}.BackupLogLag()
+	require.Equal(t, 6*time.Minute, lag)
+}
+
 // The health names temporary settings, because an administrator may have forgotten them.
 func TestHealthNamesSettings(t *testing.T) {
 	c := schedsim.New(schedsim.Config{}, 3)

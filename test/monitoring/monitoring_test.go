@@ -150,6 +150,8 @@ var causes = map[string]map[string]float64{
 	"ShoalSchedulerSpace":  {`pd_server_etcd_state{type="noSpace"}`: 1},
 	"ShoalOldVersionsStay": {`tikv_gcworker_autogc_safe_point`: 4e17},
 	"ShoalNobodyCollects":  {`shoal_gc_client_silence_seconds`: 1e5},
+	"ShoalFeedsBehind":     {`tikv_cdc_min_resolved_ts_lag`: 1e5},
+	"ShoalLogBackupBehind": {`shoal_log_backup_lag_seconds`: 1e3},
 }
 
 const guide = "https://github.com/shoal-kv/shoal/blob/main/docs/"
