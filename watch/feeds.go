@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -16,6 +17,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/shoal-kv/shoal/proto/errtext"
+	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 	"github.com/shoal-kv/shoal/scheduler/client"
 	"github.com/shoal-kv/shoal/watch/progress"
@@ -27,6 +30,8 @@ type storeStream struct {
 	stream cdcpb.ChangeData_EventFeedV2Client
 	cancel context.CancelFunc
 	feeds  map[feedKey]*registration
+	// missesGaps is set for a store of an earlier release, until a warning has named it.
+	missesGaps bool
 }
 
 type feedKey struct{ region, request uint64 }
@@ -49,7 +54,7 @@ const (
 	// scanned is the number of regions that are looked up at a time.
 	scanned = 128
 	// silence is the time after which a stream is opened again if one of its feeds sends nothing. Stores send
-	// something each second.
+	// something each second, and every few seconds while a feed reads the existing changes.
 	silence = 30 * time.Second
 )
 
@@ -162,7 +167,7 @@ func (w *Watcher) streamTo(id uint64) (*storeStream, error) {
 	if w.options.Keyspace != "" {
 		features += ",shoal-keyspace"
 	}
-	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(w.ctx, "features", features))
+	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(w.ctx, "features", features, gap.Metadata, "true"))
 	stream, err := cdcpb.NewChangeDataClient(conn).EventFeedV2(ctx)
 	if err != nil {
 		cancel()
@@ -194,6 +199,14 @@ func (w *Watcher) request(to *storeStream, r client.Region) error {
 		w.mu.Unlock()
 		return nil
 	}
+	if f.MayRepeat() {
+		w.mu.Unlock()
+		w.fail(&LimitError{w.options.Memory})
+		return nil
+	}
+	if w.raw { // the feed begins with the present values, and its store may have an earlier resolved timestamp
+		checkpoint = 0
+	}
 	to.feeds[key], f.sent = f, checkpoint
 	start, end := f.Range()
 	req := &cdcpb.ChangeDataRequest{
@@ -218,6 +231,9 @@ func (w *Watcher) request(to *storeStream, r client.Region) error {
 func (w *Watcher) receive(to *storeStream, conn *grpc.ClientConn) {
 	defer func() { _ = conn.Close() }()
 	defer to.cancel()
+	if header, err := to.stream.Header(); err == nil {
+		to.missesGaps = len(header.Get(gap.Metadata)) == 0
+	}
 	for {
 		msg, err := to.stream.Recv()
 		if err == nil {
@@ -255,18 +271,10 @@ func (w *Watcher) handle(to *storeStream, msg *cdcpb.ChangeDataEvent) {
 			delete(to.feeds, key)
 			w.ended(f, failed, now)
 		}
-		for _, row := range e.GetEntries().GetEntries() {
-			w.begun = true
-			if w.raw && !f.reset {
-				w.reset(f)
-			}
-			switch {
-			case row.Type == cdcpb.Event_INITIALIZED:
-				f.initialized = true
-			case !w.raw && row.CommitTs <= f.sent:
-				w.breach(to, f, row.CommitTs)
-			default:
-				w.add(f, row)
+		if entries := e.GetEntries(); entries != nil { // a sign of life has no rows
+			w.begun, w.unsure = true, false
+			for _, row := range entries.Entries {
+				w.row(to, f, row)
 			}
 		}
 	}
@@ -283,6 +291,38 @@ func (w *Watcher) handle(to *storeStream, msg *cdcpb.ChangeDataEvent) {
 		}
 	}
 	signal(w.more)
+}
+
+// row handles a row of a feed.
+func (w *Watcher) row(from *storeStream, f *registration, row *cdcpb.Event_Row) {
+	if w.raw && !f.reset {
+		w.reset(f)
+	}
+	g, isGap := gap.OfRow(row)
+	switch {
+	case isGap:
+		w.addGap(f, &g)
+	case row.Type == cdcpb.Event_INITIALIZED:
+		if f.initialized = true; from.missesGaps && !w.raw {
+			from.missesGaps = false
+			w.options.Warn(fmt.Sprintf("store %d is of an earlier release, so gaps may be missed: it reports no bulk loads and no deletions of ranges",
+				from.id))
+		}
+	case !w.raw && row.CommitTs <= f.sent:
+		w.breach(from, f, row.CommitTs)
+	default:
+		w.add(f, row)
+	}
+}
+
+// addGap queues a gap. It may lie anywhere after the feed's checkpoint, and the deletion of a range has also
+// destroyed the changes between the two.
+func (w *Watcher) addGap(f *registration, g *gap.Gap) {
+	r := Range{w.space.boundary(g.Start), w.space.boundary(g.End)}
+	w.gaps = append(w.gaps, Gap{Range: r, After: f.sent, Cause: g.Cause.String()})
+	w.waiting += len(r.Start) + len(r.End) + 128
+	w.options.Warn(fmt.Sprintf("the changes of the keys from %q on have a gap after timestamp %d: they may lack %s",
+		r.Start, f.sent, g.Cause))
 }
 
 // breach ends the watcher because a feed contradicts what it has sent before. To ignore this could mean that
@@ -312,7 +352,7 @@ func (w *Watcher) add(f *registration, row *cdcpb.Event_Row) {
 		c.Expires = time.Unix(int64(min(row.ExpireTsUnixSecs, math.MaxInt64)), 0)
 	}
 	w.changes = append(w.changes, c)
-	w.waiting += len(c.Key) + len(c.Value) + len(c.Old) + 96
+	w.waiting += c.size()
 }
 
 // ended handles the error of a feed. Its ranges are looked up again, unless no store can serve them.
@@ -333,10 +373,10 @@ func (w *Watcher) ended(f *registration, failed *cdcpb.Error, now time.Time) {
 		final = errors.Errorf("store of cluster %d, not of cluster %d", failed.ClusterIdMismatch.Current, w.pd.ClusterID())
 	case failed.DuplicateRequest != nil:
 		final = errors.Errorf("region %d: the store has this feed already", f.of.Id)
+	case strings.Contains(failed.GetServerIsBusy().GetReason(), errtext.HoldsNothing):
+		w.empty, w.unsure = w.empty || !w.begun, false
 	case failed.ServerIsBusy != nil:
 		w.running.Go(w.checkHold) // perhaps gc has passed the watcher
-	case failed.EpochNotMatch != nil:
-		w.warnOfLoad(f, failed.EpochNotMatch.CurrentRegions)
 	}
 	if final != nil && w.err == nil {
 		w.err = final
@@ -349,7 +389,10 @@ func (w *Watcher) ended(f *registration, failed *cdcpb.Error, now time.Time) {
 
 // watchRaw begins again with the ranges of raw keys, because the cluster has no transactions.
 func (w *Watcher) watchRaw() {
-	w.raw, w.space = true, space{}
+	w.raw, w.space, w.first = true, space{}, 0
+	if w.options.Old {
+		w.options.Warn("the cluster holds raw keys, whose changes have no old values")
+	}
 	start, end := w.space.stored(w.options.Prefix)
 	w.ranges = progress.New(start, end, 0)
 	signal(w.look)
@@ -361,19 +404,6 @@ func (w *Watcher) reset(f *registration) {
 	f.Reset()
 	start, end := f.Range()
 	r := Range{w.space.boundary(start), w.space.boundary(end)}
-	w.changes = slices.DeleteFunc(w.changes, func(c Change) bool {
-		return bytes.Compare(c.Key, r.Start) >= 0 && (len(r.End) == 0 || bytes.Compare(c.Key, r.End) < 0)
-	})
+	w.changes = slices.DeleteFunc(w.changes, func(c Change) bool { return r.Contains(c.Key) })
 	w.resets = append(w.resets, r)
-}
-
-// warnOfLoad warns if a region has another version but the same range. A bulk load may have added versions at
-// old timestamps, and a feed does not send those below its progress.
-func (w *Watcher) warnOfLoad(f *registration, now []*metapb.Region) {
-	if f.initialized && len(now) == 1 && now[0].Id == f.of.Id && bytes.Equal(now[0].StartKey, f.of.StartKey) &&
-		bytes.Equal(now[0].EndKey, f.of.EndKey) {
-		start, _ := f.Range()
-		w.options.Warn(fmt.Sprintf("region %d has changed in place, perhaps by a bulk load: rows with timestamps up to %d are not among the changes of the keys from %q on",
-			f.of.Id, f.sent, w.space.boundary(start)))
-	}
 }

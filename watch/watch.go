@@ -9,10 +9,13 @@
 //
 // Each batch has changes, and a timestamp Resolved: all changes up to it have been returned, so whole
 // transactions. A program that saves this timestamp continues there after a restart (Options.From), and
-// misses nothing. docs/changes.md has the guarantees, examples, and what to do after each error.
+// misses nothing. A program that keeps a copy calls Follow instead, which begins with the present values.
+// docs/changes.md has the guarantees, examples, and what to do after each error.
 package watch
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -43,8 +46,14 @@ type Options struct {
 	Txn bool
 	// From selects the changes above this timestamp. 0 means now. Raw keys have only present values.
 	From uint64
-	// Old adds the value before each change.
+	// Old adds the value before each change of a transaction. Raw keys have no old values.
 	Old bool
+	// Sorted holds the changes of transactions back until Resolved has reached them. Each batch then has whole
+	// transactions, in the order of their commits.
+	Sorted bool
+	// Memory limits what the watcher keeps of the changes above Resolved, in bytes; see LimitError. The default
+	// is 256 MiB.
+	Memory int
 	// Hold is how long the cluster keeps old versions for this watcher after Close, so that it can continue
 	// from its last timestamp. Without it, gc can delete them after its own life-time. After a crash, the
 	// cluster keeps them for at least 10 minutes. While grants are enforced, only an admin may set it, and the
@@ -74,6 +83,22 @@ type Change struct {
 // Range is a range of keys. An empty End means the end of the key space.
 type Range struct{ Start, End []byte }
 
+// Contains reports whether a key is in the range.
+func (r Range) Contains(key []byte) bool {
+	return bytes.Compare(key, r.Start) >= 0 && (len(r.End) == 0 || bytes.Compare(key, r.End) < 0)
+}
+
+// Gap means that keys of transactions in a range may have changed without a Change: by a bulk load, by the
+// deletion of a range, or by a recovery after a lost majority. A copy of these keys must be read again. The
+// same gap may be reported more than once.
+type Gap struct {
+	Range
+	// After is a timestamp up to which the changes of the range are complete.
+	After uint64
+	// Cause names the operation, for people.
+	Cause string
+}
+
 // Batch has the next changes. Those of a key are in order.
 type Batch struct {
 	// Reset is only for raw keys, which have no old versions: the changes of these ranges begin again with all
@@ -84,6 +109,8 @@ type Batch struct {
 	// earlier one. For raw keys it means that all writes were returned that were acknowledged before this
 	// timestamp, and it is 0 while the values of a range in Reset are not complete.
 	Resolved uint64
+	// Gaps are only for transactions. A gap is returned no later than the first Resolved above its After.
+	Gaps []Gap
 }
 
 // TooOldError means that the cluster has deleted versions that the watcher needs. The program must read all
@@ -104,6 +131,19 @@ func (e *TooOldError) Error() string {
 type RefusedError struct{ Reason string }
 
 func (e *RefusedError) Error() string { return e.Reason }
+
+// LimitError means that the changes above Resolved need more than Options.Memory, because a transaction holds
+// Resolved back, or because the watcher is far behind. A watcher with Options.Sorted ends at once. Any other
+// continues, and ends only when a feed begins again, because it could then return changes twice. The program
+// can continue from the last Resolved.
+type LimitError struct{ Limit int }
+
+func (e *LimitError) Error() string {
+	return fmt.Sprintf("the changes above the resolved timestamp need more memory than the limit of %d bytes: an unfinished transaction holds it back, or the watcher is far behind",
+		e.Limit)
+}
+
+const defaultMemory = 256 << 20
 
 // maxWaiting is the size of the changes that wait for Next. Beyond it, the watcher receives nothing more.
 const maxWaiting = 16 << 20
@@ -129,10 +169,17 @@ type Watcher struct {
 	ranges *progress.Ranges
 	stores map[uint64]*storeStream
 	// changes wait for Next, and waiting is their size. returned is the last Resolved.
-	changes  []Change
-	resets   []Range
-	waiting  int
-	returned uint64
+	changes []Change
+	resets  []Range
+	gaps    []Gap
+	sorter  sorter
+	// first is the Resolved of the first batch, until that is returned. It waits while unsure is set: the
+	// cluster may hold raw keys, whose present values must precede any Resolved. empty is set if a store has reported
+	// that the cluster holds nothing yet.
+	first         uint64
+	unsure, empty bool
+	waiting       int
+	returned      uint64
 	// handled is the Resolved of the last batch after which the program has called Next again.
 	handled uint64
 	// resumed is when the watcher last began to receive again, after it had waited for Next.
@@ -142,15 +189,22 @@ type Watcher struct {
 	raw, begun bool
 	// held is set once the scheduler has accepted the barrier.
 	held bool
-	err  error
+	// neededAt is when the timestamp from which the watcher needs versions last moved, to lastNeeded.
+	neededAt   time.Time
+	lastNeeded uint64
+	err        error
 }
 
-// Open begins to watch. schedulers are addresses, host:port. The first batch contains the timestamp
-// from which on the changes are complete.
+// Open begins to watch. schedulers are addresses, host:port. For transactions, the first batch has no
+// changes, and its Resolved is the timestamp after which they begin.
 func Open(ctx context.Context, schedulers []string, o Options) (*Watcher, error) {
 	if o.ID == "" {
 		o.ID = rand.Text()
 	}
+	if o.Memory < 0 {
+		return nil, errors.Errorf("Options.Memory is %d; it must be at least 0", o.Memory)
+	}
+	o.Memory = cmp.Or(o.Memory, defaultMemory)
 	if o.Warn == nil {
 		o.Warn = func(string) {}
 	}
@@ -199,7 +253,8 @@ func (w *Watcher) begin(ctx context.Context) (err error) {
 		}
 	}
 	w.ranges = progress.New(start, end, o.From)
-	return w.hold(ctx, o.From) // before the first feed, or gc might pass it
+	w.ranges.Limit, w.first, w.unsure = o.Memory, o.From, !w.from && !o.Txn
+	return w.hold(ctx, o.From, true) // before the first feed, or gc might pass it
 }
 
 var errFromRaw = errors.NewNoStackError("changes of the past exist only for transactions")
@@ -226,12 +281,26 @@ func (w *Watcher) take() (b Batch, ok bool, err error) {
 	if w.err != nil {
 		return b, false, w.err
 	}
-	b = Batch{Reset: w.resets, Changes: w.changes, Resolved: w.ranges.Least()}
-	if len(b.Changes)+len(b.Reset) == 0 && b.Resolved <= w.returned {
+	if w.first > 0 {
+		if w.unsure {
+			return b, false, nil
+		}
+		w.first, w.returned = 0, w.first
+		return Batch{Resolved: w.returned}, true, nil
+	}
+	b = Batch{Reset: w.resets, Changes: w.changes, Gaps: w.gaps, Resolved: w.ranges.Least()}
+	w.resets, w.changes, w.gaps, w.waiting = nil, nil, nil, 0
+	w.room.Broadcast()
+	if w.options.Sorted && !w.raw {
+		if b.Changes = w.sorter.release(b.Changes, b.Resolved); w.sorter.bytes > w.options.Memory {
+			w.err, w.sorter = &LimitError{w.options.Memory}, sorter{}
+			signal(w.more)
+		}
+	}
+	if len(b.Changes)+len(b.Reset)+len(b.Gaps) == 0 && b.Resolved <= w.returned {
 		return b, false, nil
 	}
-	w.resets, w.changes, w.waiting, w.returned = nil, nil, 0, b.Resolved
-	w.room.Broadcast()
+	w.returned = b.Resolved
 	return b, true, nil
 }
 
@@ -305,7 +374,12 @@ func (w *Watcher) checkHold() {
 	if raw {
 		return
 	}
-	err := w.hold(w.ctx, w.needed())
+	at := w.needed()
+	stuck := w.stuck(at, time.Now())
+	if stuck {
+		w.options.Warn("the watcher has not advanced for a day, and no longer asks the cluster to keep old versions")
+	}
+	err := w.hold(w.ctx, at, !stuck)
 	if _, old := err.(*TooOldError); old {
 		w.fail(err)
 	} else if err != nil && w.ctx.Err() == nil {
@@ -313,15 +387,33 @@ func (w *Watcher) checkHold() {
 	}
 }
 
-// hold makes gc keep all versions above a timestamp, and the newest ones below it. If the client may not do
-// that, gc keeps them for its life-time. This is enough for a watcher that is not far behind.
-func (w *Watcher) hold(ctx context.Context, at uint64) error {
-	least, err := w.pd.SetBarrier(ctx, w.barrier, at, max(w.options.Hold, leastHold))
+// maxStuck is how long a watcher that does not advance renews its barrier. Otherwise a program that hangs
+// would prevent gc in the whole cluster without a limit.
+const maxStuck = 24 * time.Hour
+
+// stuck reports whether the watcher has needed the same timestamp for too long.
+func (w *Watcher) stuck(needed uint64, now time.Time) bool {
 	w.mu.Lock()
-	w.held = w.held || err == nil
+	defer w.mu.Unlock()
+	if needed != w.lastNeeded {
+		w.lastNeeded, w.neededAt = needed, now
+	}
+	return now.Sub(w.neededAt) > maxStuck
+}
+
+// hold makes gc keep all versions above a timestamp, and the newest ones below it. Without barrier, or if the
+// client may not set one, gc keeps them for its life-time. This is enough for a watcher that is not far
+// behind.
+func (w *Watcher) hold(ctx context.Context, at uint64, barrier bool) (err error) {
+	var least uint64
+	if barrier {
+		least, err = w.pd.SetBarrier(ctx, w.barrier, at, max(w.options.Hold, leastHold))
+	}
+	w.mu.Lock()
+	w.held = w.held || barrier && err == nil
 	progress := w.ranges.Least()
 	w.mu.Unlock()
-	if status.Code(err) == codes.PermissionDenied && w.options.Hold == 0 {
+	if !barrier || status.Code(err) == codes.PermissionDenied && w.options.Hold == 0 {
 		at = max(at, progress)
 		least, err = w.pd.TxnSafePoint(ctx)
 	}

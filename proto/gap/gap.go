@@ -11,6 +11,9 @@
 // So a read at or above the timestamp sees the change, and a feed from there need not report it. A timestamp
 // in the change's own entry would be too early: a backup could get a later one, and read the region before
 // the entry is applied. Until the second step, every new feed reports the gap.
+//
+// Gaps need no feature level: an earlier build ignores their keys, their timestamps in the log, and their
+// field in a snapshot. It records none, so clients ask stores whether they report gaps (Metadata).
 package gap
 
 import (

@@ -193,6 +193,9 @@ func TestThePages(t *testing.T) {
 			return
 		}
 		b.runOn(t, l.machines)
+		if b.section == "The first client" { // it leaves the cluster empty, and later pages need raw keys
+			run(t, l.machines[0], "shoal ctl kv put hello world")
+		}
 	})
 	for _, page := range administration {
 		follow(page, l.operate)

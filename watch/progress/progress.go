@@ -11,7 +11,16 @@ import (
 
 // Ranges is the progress of a Watcher: spans that cover the watched keys without gaps, in order. Regions
 // split, merge and move, so progress belongs to keys and never to regions. All keys are in their stored form.
-type Ranges struct{ spans []*Span }
+type Ranges struct {
+	spans []*Span
+	// Limit, unless 0, bounds the memory of the changes that all spans remember, and remembered is their size.
+	// They are many while a lock holds the resolved timestamp back.
+	Limit      int
+	remembered int
+}
+
+// seenCost is the memory of a remembered change besides its key.
+const seenCost = 64
 
 // Span is a range of keys with the same progress.
 type Span struct {
@@ -21,6 +30,8 @@ type Span struct {
 	// seen has the newest change above resolved that was returned, by key. A feed that begins again sends it
 	// again.
 	seen map[string]uint64
+	// forgot is the newest change that was dropped from seen because of the limit.
+	forgot uint64
 	// partial is set while the values of raw keys are not complete after a Reset.
 	partial bool
 	// of is the feed that sends the changes, or nil. The next one may begin at retryAt.
@@ -31,7 +42,10 @@ type Span struct {
 
 // Feed is the feed of a region, or of a part of it, with the spans whose changes it sends. There may be
 // several spans, because the region may have absorbed others.
-type Feed struct{ spans []*Span }
+type Feed struct {
+	of    *Ranges
+	spans []*Span
+}
 
 // New returns the progress of a range, all of whose changes up to a timestamp are known.
 func New(start, end []byte, resolved uint64) *Ranges {
@@ -94,7 +108,7 @@ func (r *Ranges) Assign(f *Feed, start, end []byte) (checkpoint uint64, ok bool)
 		if s.of != nil {
 			continue
 		}
-		s.of = f
+		s.of, f.of = f, r
 		f.spans = append(f.spans, s)
 		if !ok || s.resolved < checkpoint {
 			checkpoint = s.resolved
@@ -137,10 +151,33 @@ func (f *Feed) IsNew(key []byte, ts uint64) bool {
 		if ts <= s.resolved || ts <= s.seen[string(key)] {
 			return false
 		}
-		s.seen[string(key)] = ts
+		f.of.remember(s, key, ts)
 		return true
 	}
 	return false
+}
+
+// remember records a change. At the limit it forgets all others: a running feed does not repeat them.
+func (r *Ranges) remember(s *Span, key []byte, ts uint64) {
+	if r.Limit > 0 && r.remembered > r.Limit {
+		for _, s := range r.spans {
+			for _, at := range s.seen { // order-free: a maximum
+				s.forgot = max(s.forgot, at)
+			}
+			s.seen = make(map[string]uint64)
+		}
+		r.remembered = 0
+	}
+	if s.seen[string(key)] == 0 {
+		r.remembered += len(key) + seenCost
+	}
+	s.seen[string(key)] = ts
+}
+
+// MayRepeat reports whether a new feed may send changes again that IsNew does not recognize, because they
+// were forgotten.
+func (f *Feed) MayRepeat() bool {
+	return slices.ContainsFunc(f.spans, func(s *Span) bool { return s.forgot > s.resolved })
 }
 
 // Resolve means that a feed has sent all changes up to ts.
@@ -153,14 +190,19 @@ func (r *Ranges) Resolve(f *Feed, ts uint64) {
 			continue
 		}
 		s.resolved = ts
-		maps.DeleteFunc(s.seen, func(_ string, at uint64) bool { return at <= ts })
+		maps.DeleteFunc(s.seen, func(key string, at uint64) bool {
+			if at <= ts {
+				r.remembered -= len(key) + seenCost
+			}
+			return at <= ts
+		})
 	}
 	if !joins {
 		return
 	}
 	first := f.spans[0]
 	for _, s := range f.spans[1:] {
-		first.End = s.End
+		first.End, first.forgot = s.End, max(first.forgot, s.forgot)
 		maps.Copy(first.seen, s.seen)
 	}
 	r.spans = slices.DeleteFunc(r.spans, func(s *Span) bool { return s.of == f && s != first })

@@ -103,3 +103,18 @@ func TestPauses(t *testing.T) {
 	require.Equal(t, 2*firstPause, pauses[1])
 	require.Equal(t, lastPause, pauses[7])
 }
+
+// While the resolved timestamp does not move, the remembered changes stay within the limit.
+func TestRememberedChangesHaveALimit(t *testing.T) {
+	r, f := New(nil, nil, 10), new(Feed)
+	r.Limit = 100 * seenCost
+	r.Assign(f, nil, nil)
+	for i := range uint64(1000) {
+		require.True(t, f.IsNew(fmt.Append(nil, i), 11+i))
+		require.LessOrEqual(t, len(r.spans[0].seen), 101)
+	}
+	require.True(t, f.MayRepeat())
+	r.Resolve(f, 1010)
+	require.False(t, f.MayRepeat())
+	require.Zero(t, r.remembered)
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	stderrors "errors"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/tikv/client-go/v2/oracle"
 
 	"github.com/shoal-kv/shoal/cmd/shoal/ctl/backup"
+	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/watch"
 )
 
@@ -32,8 +34,16 @@ func (b *backups) follow(ctx context.Context, cmd *cobra.Command, dir string) er
 	if warnOf(cmd, changes.Torn()); changes.Damage() != nil {
 		warnOf(cmd, changes.Damage().Error())
 	}
+	if changes.Keyspace != "" {
+		cmd.PrintErrln(rawKeysNote)
+	}
+	pd, err := b.api()
+	if err != nil {
+		return err
+	}
 	o := watch.Options{
-		Keyspace: changes.Keyspace, Txn: true, From: changes.End, ID: "backup-" + m.ID, Hold: max(b.keep, leastHold),
+		Keyspace: changes.Keyspace, Txn: true, From: changes.End, Hold: max(b.keep, leastHold),
+		ID:   strings.TrimPrefix(api.BackupLogBarrier, "watch-") + m.ID,
 		Warn: func(text string) { cmd.PrintErrln("warning: " + text) },
 	}
 	o.TLS.CA, o.TLS.Cert, o.TLS.Key = b.files.CA, b.files.Cert, b.files.Key
@@ -44,7 +54,8 @@ func (b *backups) follow(ctx context.Context, cmd *cobra.Command, dir string) er
 		return b.explain(opening, missed(err))
 	}
 	p := newProgress(cmd.ErrOrStderr(), "kept", 0, b.quiet)
-	err = keepChanges(ctx, source, changes, p)
+	p.quiet = p.bar == nil // off a terminal, logState prints the lines
+	err = keepChanges(ctx, source, &logState{backups: b, cmd: cmd, pd: pd, changes: changes, kept: p})
 	p.end()
 	for _, end := range []func() error{source.Close, changes.Close} {
 		if e := end(); err == nil {
@@ -53,6 +64,9 @@ func (b *backups) follow(ctx context.Context, cmd *cobra.Command, dir string) er
 	}
 	if err != nil {
 		return missed(err)
+	}
+	if g := changes.Gap(changes.End); g != nil {
+		warnOf(cmd, gapAdvice(g))
 	}
 	if b.output == asJSON {
 		return b.print(cmd.OutOrStdout(), shownChanges{dir, m.Timestamp, changes.End, p.rows, p.bytes}, nil)
@@ -79,17 +93,38 @@ type shownChanges struct {
 	Bytes     int64  `json:"bytes"`
 }
 
-func keepChanges(ctx context.Context, source *watch.Watcher, changes *backup.Changes, p *progress) error {
+// rawKeysNote is printed by the commands that write or load the changes of a keyspace.
+const rawKeysNote = "note: the changes are those of transactions; raw keys are as of the backup"
+
+// gapAdvice describes a gap in the changes to whoever keeps them.
+func gapAdvice(g *watch.Gap) string {
+	return backup.DescribeGap(g) + "; make another backup, because a restore of a later moment needs --allow-gaps"
+}
+
+// keepChanges writes the changes of a watcher until ctx ends.
+func keepChanges(ctx context.Context, source *watch.Watcher, l *logState) error {
+	changes, p := l.changes, l.kept
 	for {
-		b, err := source.Next(ctx)
-		if stderrors.Is(err, context.Canceled) {
-			return nil // the user ends the command
-		}
-		if err == nil {
-			err = changes.Append(b)
-		}
-		if err != nil {
+		if err := l.report(ctx, time.Now()); err != nil {
 			return err
+		}
+		waiting, cancel := context.WithDeadline(ctx, l.due)
+		b, err := source.Next(waiting)
+		cancel()
+		switch {
+		case ctx.Err() != nil && err != nil:
+			return nil // the user ends the command
+		case stderrors.Is(err, context.DeadlineExceeded) && !time.Now().Before(l.due):
+			continue
+		case err != nil:
+			return err
+		}
+		whole := changes.Gap(math.MaxUint64) == nil
+		if err := changes.Append(b); err != nil {
+			return err
+		}
+		if whole && len(b.Gaps) > 0 {
+			warnOf(l.cmd, gapAdvice(&b.Gaps[0]))
 		}
 		bytes := int64(0)
 		for _, c := range b.Changes {
@@ -113,16 +148,16 @@ func missed(err error) error {
 const latest = "latest"
 
 // parseUntil reads the moment of a restore: a timestamp, a time, or latest.
-func parseUntil(word string, end uint64) (uint64, error) {
+func parseUntil(word string, changes *backup.Changes) (uint64, error) {
 	if word == latest {
-		return end, nil
+		return changes.End, nil
 	}
 	if ts, err := strconv.ParseUint(word, 10, 64); err == nil {
 		return ts, nil
 	}
 	for _, layout := range []string{time.DateTime, time.RFC3339} {
 		if t, err := time.ParseInLocation(layout, word, time.Local); err == nil {
-			return oracle.GoTimeToTS(t), nil
+			return changes.Moment(t), nil
 		}
 	}
 	return 0, errors.Errorf("--until is %q; it must be a time, such as %q, a timestamp, or %s", word, time.DateTime, latest)

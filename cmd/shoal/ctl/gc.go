@@ -40,7 +40,7 @@ clients run it. "gc resume" hands it back to the scheduler.`,
 			return opts.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error { return opts.showGC(ctx, cmd, pd) })
 		},
 	}
-	cmd.AddCommand(gcRunCommand(opts), gcResumeCommand(opts))
+	cmd.AddCommand(gcRunCommand(opts), gcResumeCommand(opts), gcDropBarrierCommand(opts))
 	return cmd
 }
 

@@ -22,6 +22,7 @@ type restores struct {
 	*options
 	until, keyspace string
 	check, quiet    bool
+	allowGaps       bool
 }
 
 func restoreCommand(opts *options) *cobra.Command {
@@ -48,6 +49,10 @@ way for its data into a keyspace.
 --until also loads the changes that "shoal ctl backup --log" has written after the
 last of these backups, up to a time, a timestamp or the latest one. If that is
 interrupted, delete the restored rows before you run the command again.
+The changes lack bulk loads and deleted ranges, so a moment after such a gap is
+refused, unless you give --allow-gaps.
+
+A backup has no grants, placement rules or settings: set them again afterwards.
 
 With --check the command reads the backups, compares the checksums of all their
 files, also of the changes after them, and ends. It needs no cluster.`,
@@ -77,6 +82,7 @@ files, also of the changes after them, and ends. It needs no cluster.`,
 	f := cmd.Flags()
 	f.StringVar(&r.keyspace, "keyspace", "", "load only this `keyspace`")
 	f.StringVar(&r.until, "until", "", "also load the changes after the backup, up to this `time`")
+	f.BoolVar(&r.allowGaps, "allow-gaps", false, "with --until: restore a moment although the changes before it have a gap")
 	f.BoolVar(&r.check, "check", false, "only read the backups, and tell whether they are whole")
 	f.BoolVar(&r.quiet, "quiet", false, "show no progress")
 	cmd.MarkFlagsMutuallyExclusive("check", "until")
@@ -98,7 +104,11 @@ type shownRestore struct {
 }
 
 // changesUntil returns the changes after the last backup, and the timestamp up to which they will be loaded.
-func changesUntil(cmd *cobra.Command, dirs []string, word string) (changes *backup.Changes, until uint64, err error) {
+func (r *restores) changesUntil(cmd *cobra.Command, dirs []string) (changes *backup.Changes, until uint64, err error) {
+	word := r.until
+	if word == "" && r.allowGaps {
+		return nil, 0, errors.New("--allow-gaps is for --until: a backup itself has no gaps")
+	}
 	if word == "" {
 		return nil, 0, nil
 	}
@@ -109,10 +119,22 @@ func changesUntil(cmd *cobra.Command, dirs []string, word string) (changes *back
 		return nil, 0, err
 	}
 	warnOf(cmd, changes.Torn())
-	if until, err = parseUntil(word, changes.End); err != nil {
+	if until, err = parseUntil(word, changes); err != nil {
 		return nil, 0, err
 	}
-	return changes, until, changes.Covers(until)
+	if err := changes.Covers(until); err != nil {
+		return nil, 0, err
+	}
+	if g := changes.Gap(until); g != nil && r.allowGaps {
+		warnOf(cmd, backup.DescribeGap(g))
+	} else if g != nil {
+		return nil, 0, errors.Errorf("%s. Restore a later backup, or the last complete moment with --until %d, "+
+			"or accept an incomplete state with --allow-gaps", backup.DescribeGap(g), g.After)
+	}
+	if warnOf(cmd, changes.Doubted(until)); changes.Keyspace != "" {
+		cmd.PrintErrln(rawKeysNote)
+	}
+	return changes, until, nil
 }
 
 func (r *restores) run(cmd *cobra.Command, dirs []string) error {
@@ -122,7 +144,7 @@ func (r *restores) run(cmd *cobra.Command, dirs []string) error {
 	ctx, stop := r.interruptible(cmd)
 	defer stop()
 	began := time.Now()
-	changes, until, err := changesUntil(cmd, dirs, r.until)
+	changes, until, err := r.changesUntil(cmd, dirs)
 	if err != nil {
 		return err
 	}
@@ -143,6 +165,7 @@ func (r *restores) run(cmd *cobra.Command, dirs []string) error {
 	if err != nil {
 		return r.explain(ctx, advise(err))
 	}
+	cmd.PrintErrln("note: a restore brings no grants, placement rules or settings; " + r.ctl("access") + " shows this cluster's grants")
 	took := time.Since(began)
 	if shown.Seconds = took.Seconds(); r.output == asJSON {
 		return r.print(cmd.OutOrStdout(), shown, nil)
@@ -206,11 +229,13 @@ func (o *options) checkBackup(cmd *cobra.Command, dirs []string, quiet bool) err
 		return err
 	}
 	for _, dir := range dirs {
-		warning, err := backup.CheckChanges(dir)
+		warnings, err := backup.CheckChanges(dir)
 		if err != nil {
 			return err
 		}
-		warnOf(cmd, warning)
+		for _, warning := range warnings {
+			warnOf(cmd, warning)
+		}
 	}
 	if o.output == asJSON {
 		shown := shownRestore{Directories: dirs, Total: total, Seconds: time.Since(began).Seconds()}

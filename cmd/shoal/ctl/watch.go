@@ -1,14 +1,11 @@
 package ctl
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	stderrors "errors"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -27,10 +24,11 @@ type watching struct {
 	from, until string // as given on the command line
 	old, sorted bool
 	txn         bool
+	memory      size
 }
 
 func watchCommand(opts *options) *cobra.Command {
-	w := watching{options: opts}
+	w := watching{options: opts, memory: 256 << 20}
 	cmd := &cobra.Command{
 		Use:   "watch [PREFIX]",
 		Short: "Print the changes of keys as they happen",
@@ -53,7 +51,10 @@ second later.
 
 With -o json each change is one line. A line with "resolved" follows as soon as
 all changes up to this timestamp have appeared: a program that saves it can
-continue from there.`,
+continue from there.
+
+A bulk load and the deletion of a range are not among the changes of transactions.
+The command warns of such a gap, and the next line with "resolved" has it in "gaps".`,
 		Example: `  shoal ctl watch
   shoal ctl watch user/ --old
   shoal ctl watch user/ --from 10m -o json | program
@@ -69,6 +70,7 @@ continue from there.`,
 	f.StringVar(&w.until, "until", "", "`timestamp` up to which changes appear; then the command ends")
 	f.BoolVar(&w.old, "old", false, "print the old value, too")
 	f.BoolVar(&w.sorted, "sorted", false, "print the changes of all keys in the order of their commits")
+	f.Var(&w.memory, "memory", "limit for the changes that are kept until they are resolved, as with --sorted")
 	f.StringVar(&w.keyspace, "keyspace", "", "the `keyspace` of the keys, such as DEFAULT")
 	f.BoolVar(&w.txn, "txn", false, "only transactions, not raw keys; with --keyspace: its transactions")
 	return cmd
@@ -85,7 +87,8 @@ func (w *watching) run(cmd *cobra.Command, args []string) error {
 	ctx, stop := w.interruptible(cmd)
 	defer stop()
 	o := watch.Options{
-		Keyspace: w.keyspace, Txn: w.txn, Old: w.old, Warn: func(text string) { cmd.PrintErrln("warning: " + text) },
+		Keyspace: w.keyspace, Txn: w.txn || w.old || w.sorted, Old: w.old, Sorted: w.sorted, Memory: int(w.memory),
+		Warn: func(text string) { cmd.PrintErrln("warning: " + text) },
 	}
 	o.TLS.CA, o.TLS.Cert, o.TLS.Key = w.files.CA, w.files.Cert, w.files.Key
 	if len(prefix) > 0 {
@@ -105,7 +108,7 @@ func (w *watching) run(cmd *cobra.Command, args []string) error {
 	}
 	source, err := watch.Open(opening, strings.Split(w.pd, ","), o)
 	if err != nil {
-		return w.explain(opening, w.tooOld(err))
+		return w.explain(opening, w.advise(err))
 	}
 	p := changePrinter{watching: w, out: cmd.OutOrStdout(), until: until}
 	err = p.printAll(ctx, source)
@@ -115,7 +118,7 @@ func (w *watching) run(cmd *cobra.Command, args []string) error {
 	if p.resolved > 0 && !p.raw {
 		cmd.PrintErrf("continue with --from %d\n", p.resolved)
 	}
-	return w.tooOld(err)
+	return w.advise(err)
 }
 
 // checkRaw returns an error if a flag for transactions selects changes of a keyspace's raw keys.
@@ -152,8 +155,16 @@ func (w *watching) timestamp(ctx context.Context, name, word string) (uint64, er
 	return oracle.GoTimeToTS(oracle.GetTimeFromTS(now).Add(-ago)), err
 }
 
-// tooOld adds to an error how to continue without the missing changes.
-func (w *watching) tooOld(err error) error {
+// advise adds to an error of the watcher what the user can do.
+func (w *watching) advise(err error) error {
+	var limit *watch.LimitError
+	if stderrors.As(err, &limit) {
+		return errors.Errorf("%v; %s shows such transactions, and --memory raises the limit", err, w.ctl("txn list"))
+	}
+	var refused *watch.RefusedError
+	if stderrors.As(err, &refused) && (w.old || w.sorted) && !w.txn {
+		return errors.Annotate(err, "--old and --sorted are for transactions")
+	}
 	var old *watch.TooOldError
 	if stderrors.As(err, &old) {
 		scan := "kv scan"
@@ -171,8 +182,8 @@ type changePrinter struct {
 	*watching
 	out             io.Writer
 	until, resolved uint64
-	// held are changes that wait for those of earlier transactions.
-	held []watch.Change
+	// gaps are printed with the next resolved timestamp.
+	gaps []jsonGap
 	// printed is the newest change, and news is set if changes were printed since told, the last timestamp that
 	// was printed as resolved.
 	printed, told uint64
@@ -204,18 +215,12 @@ func (p *changePrinter) print(b watch.Batch) error {
 			return err
 		}
 	}
-	changes := b.Changes
-	if p.sorted {
-		changes = append(p.held, changes...)
-		slices.SortStableFunc(changes, func(a, b watch.Change) int {
-			return cmp.Or(cmp.Compare(a.CommitTS, b.CommitTS), bytes.Compare(a.Key, b.Key))
-		})
-		n, _ := slices.BinarySearchFunc(changes, b.Resolved+1, func(c watch.Change, ts uint64) int {
-			return cmp.Compare(c.CommitTS, ts)
-		})
-		changes, p.held = changes[:n:n], slices.Clone(changes[n:])
+	for i := range b.Gaps {
+		if err := p.noteGap(&b.Gaps[i]); err != nil {
+			return err
+		}
 	}
-	for _, c := range changes {
+	for _, c := range b.Changes {
 		if p.until > 0 && c.CommitTS > p.until {
 			continue
 		}
@@ -230,28 +235,51 @@ func (p *changePrinter) print(b watch.Batch) error {
 	return p.printResolved()
 }
 
+// jsonRange is a range of keys, and jsonGap a gap, in -o json.
+type (
+	jsonRange struct {
+		Start *string `json:"start"`
+		End   *string `json:"end"`
+	}
+	jsonGap struct {
+		jsonRange
+		After uint64 `json:"after"`
+		Cause string `json:"cause"`
+	}
+)
+
+func (p *changePrinter) encodeRange(r watch.Range) (shown jsonRange, err error) {
+	if shown.Start, err = p.encode(r.Start); err == nil {
+		shown.End, err = p.encode(r.End)
+	}
+	return shown, err
+}
+
+// noteGap keeps a gap for the next line with a resolved timestamp. A program of an earlier release would not
+// understand a new kind of line.
+func (p *changePrinter) noteGap(g *watch.Gap) error {
+	if p.output != asJSON {
+		return nil // the watcher has warned
+	}
+	keys, err := p.encodeRange(g.Range)
+	p.gaps, p.news = append(p.gaps, jsonGap{keys, g.After, g.Cause}), true
+	return err
+}
+
 // printReset prints the range of raw keys whose present values follow.
 func (p *changePrinter) printReset(r watch.Range) error {
 	p.raw = true
-	start, err := p.encode(r.Start)
-	if err != nil {
-		return err
-	}
-	end, err := p.encode(r.End)
+	keys, err := p.encodeRange(r)
 	if err != nil {
 		return err
 	}
 	if p.output != asJSON {
-		_, err = fmt.Fprintf(p.out, "all present keys from '%s' to '%s':\n", *start, *end)
+		_, err = fmt.Fprintf(p.out, "all present keys from '%s' to '%s':\n", *keys.Start, *keys.End)
 		return err
-	}
-	type jsonRange struct {
-		Start *string `json:"start"`
-		End   *string `json:"end"`
 	}
 	return p.line(struct {
 		Reset jsonRange `json:"reset"`
-	}{jsonRange{start, end}})
+	}{keys})
 }
 
 // jsonChange is a line of -o json.
@@ -320,10 +348,12 @@ func (p *changePrinter) printResolved() error {
 	if p.output != asJSON || p.resolved <= p.told || !due && time.Since(p.toldAt) < resolvedEvery {
 		return nil
 	}
-	p.told, p.toldAt, p.news = p.resolved, time.Now(), false
+	gaps := p.gaps
+	p.told, p.toldAt, p.news, p.gaps = p.resolved, time.Now(), false, nil
 	return p.line(struct {
-		Resolved uint64 `json:"resolved"`
-	}{p.resolved})
+		Resolved uint64    `json:"resolved"`
+		Gaps     []jsonGap `json:"gaps,omitempty"`
+	}{p.resolved, gaps})
 }
 
 func (p *changePrinter) line(v any) error {

@@ -24,4 +24,9 @@ func TestWatchPrintsResolvedUnderSteadyWrites(t *testing.T) {
 	require.Contains(t, printed(20, watch.Change{Key: []byte("a"), CommitTS: 25}), `{"resolved":20}`)
 	require.Contains(t, printed(30), `{"resolved":30}`)
 	require.Empty(t, printed(40), "nothing has changed")
+
+	out.Reset()
+	gap := watch.Gap{Range: watch.Range{Start: []byte("a")}, After: 40, Cause: "a bulk load"}
+	require.NoError(t, p.print(watch.Batch{Gaps: []watch.Gap{gap}, Resolved: 30}))
+	require.JSONEq(t, `{"resolved":50,"gaps":[{"start":"a","end":"","after":40,"cause":"a bulk load"}]}`, printed(50))
 }

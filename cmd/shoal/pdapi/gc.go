@@ -3,6 +3,7 @@ package pdapi
 import (
 	"context"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -27,4 +28,10 @@ func (c *Client) Collect(ctx context.Context, keep time.Duration) (res api.GCRun
 // ResumeCollecting makes the scheduler run gc again, after a client ran it.
 func (c *Client) ResumeCollecting(ctx context.Context) (res api.GCRun, err error) {
 	return res, leading(c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/gc/resume", nil, &res))
+}
+
+// DropBarrier removes the barrier of a service.
+func (c *Client) DropBarrier(ctx context.Context, service string) error {
+	var said string
+	return c.do(ctx, http.MethodDelete, "/gc/safepoint/"+url.PathEscape(service), nil, &said)
 }

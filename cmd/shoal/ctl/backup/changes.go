@@ -55,6 +55,8 @@ type Changes struct {
 	last   place
 	damage *damage
 	torn   *place
+	// gap is the earliest gap, and doubt the earliest time from which on gaps may be missed (changes_gaps.go).
+	gap, doubt *watch.Gap
 }
 
 // OpenChanges finds the changes after the backup in a directory.
@@ -84,7 +86,7 @@ func OpenChanges(dir string) (*Changes, *Manifest, error) {
 
 // read calls each for all records, and sets End.
 func (c *Changes) read(each func(*cdcpb.ChangeDataEvent) error) error {
-	c.End, c.damage, c.torn = c.first, nil, nil
+	c.End, c.damage, c.torn, c.gap, c.doubt = c.first, nil, nil, nil, nil
 	for _, name := range c.names {
 		path := filepath.Join(c.dir, name)
 		after, err := strconv.ParseUint(strings.TrimSuffix(name, changesSuffix), 10, 64)
@@ -97,6 +99,7 @@ func (c *Changes) read(each func(*cdcpb.ChangeDataEvent) error) error {
 		}
 		err = c.readFile(path, func(e *cdcpb.ChangeDataEvent) error {
 			c.End = max(c.End, e.GetResolvedTs().GetTs())
+			c.noteGaps(e)
 			return each(e)
 		})
 		if err != nil {
@@ -124,6 +127,9 @@ func (c *Changes) Append(b watch.Batch) error {
 		}
 	}
 	event := &cdcpb.Event_Entries{}
+	for i := range b.Gaps {
+		event.Entries = append(event.Entries, gapRow(&b.Gaps[i]))
+	}
 	for _, change := range b.Changes {
 		row := &cdcpb.Event_Row{
 			Type: cdcpb.Event_COMMITTED, OpType: cdcpb.Event_Row_PUT, StartTs: change.StartTS,
@@ -152,6 +158,7 @@ func (c *Changes) Append(b watch.Batch) error {
 	}
 	if c.failed = err != nil; err == nil {
 		c.End = max(c.End, b.Resolved)
+		c.noteGaps(e)
 	}
 	return err
 }
@@ -184,6 +191,16 @@ func (c *Changes) Close() error {
 		err = c.Append(watch.Batch{Resolved: c.End})
 	}
 	return cmp.Or(err, c.file.Close())
+}
+
+// Moment returns the timestamp of a time. Commands print times in whole seconds, so the second in which the
+// backup was made means the backup itself.
+func (c *Changes) Moment(t time.Time) uint64 {
+	ts := oracle.GoTimeToTS(t)
+	if ts < c.first && t.Unix() == oracle.GetTimeFromTS(c.first).Unix() {
+		return c.first
+	}
+	return ts
 }
 
 // Covers returns an error if the state at a timestamp cannot be restored.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/golang/snappy"
 	"github.com/pingcap/errors"
@@ -112,14 +113,19 @@ func (c *Changes) Torn() string {
 		c.torn.path, c.torn.at, moment(c.End))
 }
 
-// CheckChanges reads the changes after the backup in a directory, if it has any. The warning is that of Torn.
-func CheckChanges(dir string) (warning string, err error) {
+// CheckChanges reads the changes after the backup in a directory, if it has any. The warnings are about an
+// incomplete last record and about gaps.
+func CheckChanges(dir string) (warnings []string, err error) {
 	if _, err := os.Stat(filepath.Join(dir, changesDir)); os.IsNotExist(err) {
-		return "", nil
+		return nil, nil
 	}
 	c, _, err := OpenChanges(dir)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	return c.Torn(), c.Damage()
+	warnings = []string{c.Torn(), c.Doubted(c.End)}
+	if g := c.Gap(c.End); g != nil {
+		warnings = append(warnings, DescribeGap(g))
+	}
+	return slices.DeleteFunc(warnings, func(text string) bool { return text == "" }), c.Damage()
 }

@@ -3,10 +3,13 @@ package backup
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"io"
 	"sync"
 
 	"github.com/tikv/client-go/v2/rawkv"
+	"github.com/tikv/client-go/v2/tikvrpc"
+	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 	"github.com/tikv/client-go/v2/txnkv"
 	"golang.org/x/sync/errgroup"
 
@@ -100,11 +103,16 @@ func commit(ctx context.Context, client *txnkv.Client, b *batch) error {
 	if err != nil {
 		return err
 	}
+	empty := []byte(rand.Text())
+	txn.SetRPCInterceptor(emptyValues(empty))
 	for i, key := range b.keys {
-		if b.values[i] == nil {
+		switch value := b.values[i]; {
+		case value == nil:
 			err = txn.Delete(key)
-		} else {
-			err = txn.Set(key, b.values[i])
+		case len(value) == 0:
+			err = txn.Set(key, empty)
+		default:
+			err = txn.Set(key, value)
 		}
 		if err != nil {
 			_ = txn.Rollback() // nothing was sent yet
@@ -112,4 +120,21 @@ func commit(ctx context.Context, client *txnkv.Client, b *batch) error {
 		}
 	}
 	return txn.Commit(ctx)
+}
+
+// emptyValues returns an interceptor that sends an empty value in place of a placeholder. Stores commit empty
+// values of other clients, and client-go refuses to buffer one.
+func emptyValues(placeholder []byte) interceptor.RPCInterceptor {
+	return interceptor.NewRPCInterceptor("empty values", func(next interceptor.RPCInterceptorFunc) interceptor.RPCInterceptorFunc {
+		return func(target string, req *tikvrpc.Request) (*tikvrpc.Response, error) {
+			if req.Type == tikvrpc.CmdPrewrite {
+				for _, m := range req.Prewrite().Mutations {
+					if bytes.Equal(m.Value, placeholder) {
+						m.Value = nil
+					}
+				}
+			}
+			return next(target, req)
+		}
+	})
 }

@@ -1,0 +1,82 @@
+package watch
+
+import (
+	"context"
+	stderrors "errors"
+	"time"
+
+	"github.com/pingcap/errors"
+)
+
+// Follow keeps a copy of keys: it calls apply with their present values, and then with whole transactions in
+// the order of their commits, until ctx ends or apply returns an error. It never returns nil.
+//
+// For each batch, apply forgets the keys of the ranges in Reset, and then applies Changes. After a batch whose
+// Resolved is not 0, the copy equals a snapshot at this timestamp. Present values have no timestamps, and
+// their batches have Resolved 0 until they are complete.
+//
+// With Options.From, the program has a copy as of this timestamp, and Follow begins with the changes. If
+// changes are missing, because gc has deleted them or because of a Gap, Follow begins again with a Reset.
+// Raw keys have no transactions: their batches are those of Watcher.Next.
+func Follow(ctx context.Context, schedulers []string, o Options, apply func(Batch) error) error {
+	o.Sorted = true
+	for {
+		w, err := Open(ctx, schedulers, o)
+		var applied error
+		if err == nil {
+			err = w.follow(ctx, func(b Batch) error {
+				applied = apply(b)
+				return applied
+			})
+			_ = w.Close() // it always succeeds
+		}
+		var old *TooOldError
+		if applied != nil || !stderrors.Is(err, errGap) && !stderrors.As(err, &old) {
+			return err
+		}
+		o.From = 0
+		if err := sleep(ctx, followAgain); err != nil {
+			return err
+		}
+	}
+}
+
+// followAgain is the pause before Follow reads the present values again. A bulk load causes many gaps.
+const followAgain = time.Second
+
+var errGap = errors.NewNoStackError("keys have changed without an event")
+
+func (w *Watcher) follow(ctx context.Context, apply func(Batch) error) error {
+	w.mu.Lock()
+	w.unsure = !w.from && !w.begun && !w.empty // also with Options.Txn: present depends on what the cluster holds
+	w.mu.Unlock()
+	for first := true; ; first = false {
+		b, err := w.Next(ctx)
+		if err != nil {
+			return err
+		}
+		if len(b.Gaps) > 0 {
+			return errGap
+		}
+		w.mu.Lock()
+		raw := w.raw
+		w.mu.Unlock()
+		if first && !raw && !w.from {
+			if err := w.present(ctx, b.Resolved, apply); err != nil {
+				return err
+			}
+		}
+		if err := apply(b); err != nil {
+			return err
+		}
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
