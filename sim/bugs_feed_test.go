@@ -12,4 +12,15 @@ var feedBugs = []bug{
 		old:    `	if p == nil || f.seen < p.Index {`,
 		broken: `	if p == nil {`,
 	},
+	{
+		name: "feed-waits-for-the-newest-pair", pitfall: "T-feeds", file: "kv/feed/machine.go",
+		old:    `		in.ahead = append(in.ahead, p)`,
+		broken: `		in.ahead = []Pair{p}`,
+	},
+	{
+		name: "feed-resolves-ahead-of-its-log", pitfall: "T-feeds", file: "kv/feed/machine.go",
+		old:    `p.Index <= in.seen && `,
+		broken: ``,
+		also:   &bug{file: "kv/feed/feed.go", old: ` || index > f.seen`, broken: ``},
+	},
 }

@@ -156,12 +156,14 @@ func (f *feeds) take(id uint64) (got []*feed.Message) {
 	return got
 }
 
-// pair returns the closed timestamp of a region. There is only one, at the end of a run: when no transaction
-// is in progress any more, everything up to the present time is closed at the last applied index.
+// pair returns the latest closed timestamp of a region that the store has heard. At the end of a run no
+// transaction is in progress, and no client ends the locks that are left. Then everything up to the present
+// time is closed at the last applied index.
 func (f *feeds) pair(regionID uint64) (p feed.Pair, ok bool) {
 	x := f.s.c.txns
 	if x.closed == 0 {
-		return p, false
+		heard, n, ok := f.s.front.closer.replicas.Pair(regionID)
+		return feed.Pair{Index: heard.Index, Timestamp: heard.Timestamp, Version: heard.Version, Heard: n}, ok
 	}
 	for _, s := range f.s.c.stores {
 		if r := s.regionOnDisk(regionID); r != nil && r.RegionEpoch.Version >= p.Version {

@@ -138,6 +138,7 @@ func (w *watcher) register() {
 		Checkpoint: checkpoint, Old: true,
 	}
 	if w.pairs != nil {
+		f.sent = 0
 		q.Checkpoint, q.Old, q.Raw, q.Layout = 0, false, true, keyspace.V2
 	}
 	if w.ask(to, func() any {

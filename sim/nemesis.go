@@ -88,6 +88,7 @@ func nemeses() []nemesis {
 		snapshotNemeses(),
 		upgradeNemeses(),
 		rotNemeses(),
+		lateNemeses(),
 	)
 }
 

@@ -24,6 +24,7 @@ import (
 //	stores 5 · replicas 5 · seed 7 · prevote off · lease off · loggc 5 · sleep 5 · stall off
 //	memory 20000 · cache 1000 · ttl on (values can expire) · txn on (the cluster has transactional data)
 //	keyspaces on                the cluster has keyspaces; merge accepts a key in quotes, with Go's escapes
+//	watch on                    a watcher follows the changes of transactions
 //	versions 1                  seconds after which old versions of transactions' keys are deleted
 //	report 2                    ticks between a leader's reports to the schedulers
 //	measure 5                   ticks between two counts of a region's data; without it the size is unknown
@@ -77,6 +78,7 @@ import (
 //		pessimistic (the client has met a pessimistic lock) · caller=R (it reads at R)
 //	secondaries K T on X        asks other keys of an asynchronous commit (locked, committed, rolled-back)
 //	load K V T on X             ingests the value V, as if it had been committed at T
+//	steady K 5s on X            commits K five times a second, for this time
 //	safe-point T                moves the safe point, and waits until all stores know it
 //
 // Faults:
@@ -94,6 +96,7 @@ import (
 //		messages (MsgAppend, *) are lost, or kept until pass; X or Y may be *. With "fitting" after it, only
 //		appends of a leader's own term that the receiver would accept; with "region", only those of the region
 //		that the steps concern
+//	late X 3s                   X receives appends after this delay
 //	release                     kept messages are sent; the rules stay
 //	forget · forget-rules       kept messages are lost, and the rules end · only the rules end
 //	ticks off X · ticks on X · ticks off all · tick X N
@@ -133,6 +136,7 @@ import (
 //	expect regions N · expect regions N on X
 //	expect peer X (with data) · expect no peer X · expect nothing X (no peer of any region)
 //	expect entries X below N    the size of the raft entries that the store keeps in memory, in bytes
+//	expect resolved T on X      the watcher has all changes up to T, and a feed on X
 //	expect disk X roomy|almost|already
 //	expect full load K V T on X a store refuses the load because its disk is full
 type script struct {
@@ -221,6 +225,8 @@ func configure(cfg *Config, words []string) error {
 		cfg.TTL = on
 	case "txn":
 		cfg.Txn = on
+	case "watch":
+		cfg.Watched = on
 	case "keyspaces":
 		cfg.Keyspaces = on
 	case "versions":
@@ -367,6 +373,8 @@ var scriptSteps = map[string]struct {
 	"status":      {5, func(s *script, w []string) error { return s.must("status", w) }},
 	"secondaries": {4, func(s *script, w []string) error { return s.must("secondaries", w) }},
 	"load":        {5, (*script).load},
+	"steady":      {4, (*script).steady},
+	"late":        {2, (*script).makeLate},
 
 	"try":     {4, (*script).tryIt},
 	"await":   {2, (*script).await},

@@ -19,6 +19,8 @@ func (s *script) expect(w []string) error {
 		return s.expectUsage(w[1:])
 	case w[0] == "full" && w[1] == "load" && len(w) == 7:
 		return s.expectFull(s.load(w[2:]))
+	case w[0] == "resolved":
+		return s.expectResolved(w[1:])
 	case w[0] == "entries":
 		return s.expectEntries(w[1:])
 	case w[0] == "nothing":

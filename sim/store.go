@@ -78,6 +78,8 @@ type store struct {
 	// held are the stalled workers. still, if set, suppresses ticks.
 	held  map[raftstore.WorkerKind]bool
 	still bool
+	// late is the delay of the appends that the store receives.
+	late time.Duration
 	// dying is set while the machine fails. The store performs its last steps, but sends nothing.
 	dying bool
 }
@@ -317,7 +319,7 @@ func (s *store) Send(msgs []*raft_serverpb.RaftMessage) {
 			continue
 		}
 		start := s.startNumber()
-		deliver := func() { s.c.net.Send(s.p, to.p, func() { to.arrive(start, b, packet) }) }
+		deliver := s.delayed(to, m, func() { s.c.net.Send(s.p, to.p, func() { to.arrive(start, b, packet) }) })
 		if s.c.filter == nil || m.Message == nil || s.c.filter(s, to, m, deliver) {
 			deliver()
 		}
