@@ -341,6 +341,10 @@ func (c *Cluster) compareReplicas() {
 			if s.appliedIndex(r.id) == r.applied && sum() != want {
 				c.violate("region %d: stores %d and %d hold different data at applied index %d", r.id, r.leader.id, s.id, r.applied)
 			}
+			gaps := func(s *store) string { return string(s.read(s.disk.State, keys.Gaps(r.id))) }
+			if s.appliedIndex(r.id) == r.applied && gaps(s) != gaps(r.leader) {
+				c.violate("region %d: stores %d and %d have different gaps at applied index %d", r.id, r.leader.id, s.id, r.applied)
+			}
 		}
 	}
 }
