@@ -7,9 +7,9 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 )
 
-// A store receives its log steadily late, as behind a busy link, while heartbeats and closed timestamps are in
-// time. So it always knows a closed timestamp whose index it has not reached. Its feeds and stale reads must
-// neither use that one, nor wait for it.
+// A store receives its log steadily late, as behind a busy link, while heartbeats and closed timestamps are
+// in time. So it always knows a closed timestamp whose index it has not reached. Its feeds and stale reads
+// must neither use that one, nor wait for it.
 
 func lateNemeses() []nemesis {
 	return []nemesis{{name: "late", every: 25 * time.Second, draw: drawLate, do: doLate}}

@@ -11,9 +11,9 @@ import (
 // Follow keeps a copy of keys: it calls apply with their present values, and then with whole transactions in
 // the order of their commits, until ctx ends or apply returns an error. It never returns nil.
 //
-// For each batch, apply forgets the keys of the ranges in Reset, and then applies Changes. After a batch whose
-// Resolved is not 0, the copy equals a snapshot at this timestamp. Present values have no timestamps, and
-// their batches have Resolved 0 until they are complete.
+// For each batch, apply forgets the keys of the ranges in Reset, and then applies Changes. After a batch
+// whose Resolved is not 0, the copy equals a snapshot at this timestamp. Present values have no timestamps,
+// and their batches have Resolved 0 until they are complete.
 //
 // With Options.From, the program has a copy as of this timestamp, and Follow begins with the changes. If
 // changes are missing, because gc has deleted them or because of a Gap, Follow begins again with a Reset.

@@ -174,8 +174,8 @@ type Watcher struct {
 	gaps    []Gap
 	sorter  sorter
 	// first is the Resolved of the first batch, until that is returned. It waits while unsure is set: the
-	// cluster may hold raw keys, whose present values must precede any Resolved. empty is set if a store has reported
-	// that the cluster holds nothing yet.
+	// cluster may hold raw keys, whose present values must precede any Resolved. empty is set if a store has
+	// reported that the cluster holds nothing yet.
 	first         uint64
 	unsure, empty bool
 	waiting       int

@@ -194,8 +194,9 @@ func TestOldValuesStayWithinTheLimits(t *testing.T) {
 		r := newRig(t, limit)
 		r.request(Request{Old: true})
 		r.take()
-		require.NoError(t, r.m.Observed(r.now,
-			[]apply.Observed{{RegionID: 1, Observer: r.observers[1], Index: 11, Write: body}, {RegionID: 1, Observer: r.observers[1], Index: 11}}))
+		require.NoError(t, r.m.Observed(r.now, []apply.Observed{
+			{RegionID: 1, Observer: r.observers[1], Index: 11, Write: body}, {RegionID: 1, Observer: r.observers[1], Index: 11},
+		}))
 		in := r.m.Effects().Incomplete[0]
 		require.IsType(t, &CongestedError{}, Complete(snap, in, noSafePoint))
 		read := 0

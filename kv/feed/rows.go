@@ -12,9 +12,9 @@ import (
 )
 
 // rowsOf returns the changes in the body of an applied write, for a feed of transactions, and the ranges that
-// the write has deleted. Only a record of a Put or a Delete is a change: the value of a transaction is written
-// earlier, with its lock, and is not committed until the record is there. gc deletes records that no feed
-// needs.
+// the write has deleted. Only a record of a Put or a Delete is a change: the value of a transaction is
+// written earlier, with its lock, and is not committed until the record is there. gc deletes records that no
+// feed needs.
 func rowsOf(body []byte, index uint64) (rows []*Row, deleted []engine.Range, err error) {
 	err = entry.DecodeOps(body, func(op entry.Op, cf engine.CF, key, value []byte) error {
 		if cf == engine.Write && op == entry.DeleteRange {

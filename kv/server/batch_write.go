@@ -117,7 +117,7 @@ func (w *writeCall) write() {
 		}
 		ctx = w.bounded
 	}
-	w.st.server.storage.Write(ctx, w.from.at, 0, w.batch, w.outcome)
+	w.st.server.write(ctx, w.from.at, 0, w.batch, w.outcome)
 }
 
 // onOutcome runs on a storage's worker. It adds the answers, and the sender sends them.

@@ -290,10 +290,7 @@ func (r *groupRun) write() {
 		return
 	}
 	writes, term := r.Writes()
-	if deletesRecords(writes) {
-		outcome = r.server.afterStamp(r.Target.RegionID, outcome)
-	}
-	r.server.storage.Write(ctx, r.Target, term, writes, outcome)
+	r.server.write(ctx, r.Target, term, writes, outcome)
 }
 
 // countLatched records the wait for latches once for each task.

@@ -26,14 +26,15 @@ const (
 	stampRetry = 10 * time.Millisecond
 )
 
-// deletesRecords reports whether a write causes a gap.
-func deletesRecords(writes []storage.Modify) bool {
-	for i := range writes {
-		if writes[i].Op == storage.DeleteRange && writes[i].CF == engine.Write {
-			return true
+// write is Storage.Write for the requests of clients. After a gap, done waits for its timestamp.
+func (s *Server) write(ctx context.Context, at storage.Target, term uint64, batch []storage.Modify, done func(error)) {
+	for i := range batch {
+		if batch[i].Op == storage.DeleteRange && batch[i].CF == engine.Write {
+			done = s.afterStamp(at.RegionID, done)
+			break
 		}
 	}
-	return false
+	s.storage.Write(ctx, at, term, batch, done)
 }
 
 // afterStamp returns a callback for the outcome of a change that may cause a gap. It passes the outcome to

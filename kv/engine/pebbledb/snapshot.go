@@ -61,7 +61,8 @@ func (s *snapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (engine.It
 
 // iterate returns an iterator over a span, which it copies.
 func (s *snapshot) iterate(over span, filters ...pebble.BlockPropertyFilter) (*pebble.Iterator, error) {
-	it, err := s.snap.NewIter(&pebble.IterOptions{LowerBound: over.lower, UpperBound: over.upper, PointKeyFilters: filters})
+	it, err := s.snap.NewIter(
+		&pebble.IterOptions{LowerBound: over.lower, UpperBound: over.upper, PointKeyFilters: filters})
 	if err != nil {
 		return nil, s.readError(err)
 	}

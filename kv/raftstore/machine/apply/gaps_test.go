@@ -110,7 +110,8 @@ func TestGapsFollowTheirKeys(t *testing.T) {
 		b := newGapBench(t)
 		b.deleteRange(1, engine.Write, "a", "e")
 		r, sent := b.m.appliers[1].region, deleted("f", "g", 0, 70)
-		b.do(Work{RegionID: 1, Install: &Installation{Region: r, At: logstore.EntryID{Index: 20, Term: 6}, Gaps: gap.List{sent}}})
+		at := logstore.EntryID{Index: 20, Term: 6}
+		b.do(Work{RegionID: 1, Install: &Installation{Region: r, At: at, Gaps: gap.List{sent}}})
 		b.has(1, sent)
 		b.do(Work{RegionID: 1, Destroy: r})
 		b.has(1)
