@@ -61,7 +61,7 @@ func TestConnectionsOutliveTheStart(t *testing.T) {
 	require.NoError(t, err)
 	starts, err := datadir.Directory{RaftLog: logstore.New(memdb.New())}.BeginStart(func() uint64 { return 0 })
 	require.NoError(t, err)
-	g := (&Node{listener: listener, starts: starts}).serveStarting()
+	g := (&Node{cfg: config.Default(), listener: listener, starts: starts}).serveStarting()
 	defer g.server.Stop()
 	read := func(conn *grpc.ClientConn) error {
 		_, err := tikvpb.NewTikvClient(conn).RawGet(t.Context(), &kvrpcpb.RawGetRequest{})
