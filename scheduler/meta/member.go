@@ -231,6 +231,9 @@ func Start(ctx context.Context, cfg Config) (*Member, error) {
 func (n *Member) awaitEtcd(ctx context.Context, alone bool) error {
 	again := time.NewTicker(electAloneEvery)
 	defer again.Stop()
+	// etcd compacts the log that it has replayed a moment before its raft learns that the entries are applied.
+	// A campaign in that moment reads these entries, and panics. So it waits one more round after the replay.
+	replayed := false
 	for {
 		select {
 		case <-n.etcd.Server.ReadyNotify():
@@ -241,9 +244,11 @@ func (n *Member) awaitEtcd(ctx context.Context, alone bool) error {
 			return errors.Annotate(ctx.Err(),
 				"etcd is not ready: are enough members of the group up? If more than half of them are lost for good, start one that is left with --force-new-cluster")
 		case <-again.C:
-			if alone && n.etcd.Server.Leader() == 0 {
+			if alone && replayed && n.etcd.Server.Leader() == 0 {
 				n.electAlone(ctx)
 			}
+			applied := n.etcd.Server.AppliedIndex()
+			replayed = applied > 0 && applied >= n.etcd.Server.CommittedIndex()
 		}
 	}
 }
