@@ -80,7 +80,7 @@ CONCURRENT = ./kv/raftstore ./kv/raftstore/segmentlog ./kv/raftstore/snapfile ./
 	./watch ./local ./shoaltest ./cmd/shoal/ctl/backup ./cmd/shoal/ctl/bulk ./cmd/shoal/daemon ./cmd/shoal/spoolcmd
 
 # These tests process much data on one goroutine, which the race detector makes twenty times slower.
-SEQUENTIAL = SizeComesFromTheTables|MergesInAnyOrder|CrashAnywhere|TestConvert|AgainstModel|SnapshotOfALargeValue
+SEQUENTIAL = SizeComesFromTheTables|MergesInAnyOrder|CrashAnywhere|TestConvert|AgainstModel|SnapshotOfALargeValue|RecentIsBounded|OldFilesGo|SmallDiskIsNeverFull
 
 test-race: export CGO_ENABLED = 1
 test-race: export SHOAL_BIN = $(CURDIR)/bin/race/shoal

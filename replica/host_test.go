@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,6 +23,7 @@ type node struct {
 	lists map[uint64]*list
 	// hang, if not nil, blocks the command "hang" until it is closed.
 	hang chan struct{}
+	hung atomic.Bool // the command "hang" has arrived
 }
 
 // hanging is a list whose command "hang" blocks.
@@ -32,6 +34,7 @@ type hanging struct {
 
 func (h hanging) Apply(e replica.Entry) []byte {
 	if string(e.Command) == "hang" {
+		h.n.hung.Store(true)
 		<-h.n.hang
 	}
 	return h.StateMachine.Apply(e)
@@ -147,9 +150,16 @@ func TestHangingMachine(t *testing.T) {
 			close(n.hang)
 		}
 	}
-	short, end := context.WithTimeout(ctx, 100*time.Millisecond)
-	defer end()
-	_, err := nodes[(leader+1)%3].Group(1).Apply(short, []byte("hang"))
+	waiting, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	outcome := make(chan error, 1)
+	go func() {
+		_, err := nodes[(leader+1)%3].Group(1).Apply(waiting, []byte("hang"))
+		outcome <- err
+	}()
+	require.Eventually(t, nodes[leader].hung.Load, time.Minute, time.Millisecond)
+	giveUp()
+	err := <-outcome
 	require.Equal(t, replica.Undetermined, replica.OutcomeOf(err))
 	_, err = nodes[leader].Group(2).Apply(ctx, []byte("other"))
 	require.NoError(t, err)

@@ -69,8 +69,8 @@ func (l *Limits) CheckKey(key []byte) error {
 	return nil
 }
 
-// CheckKey is Limits.CheckKey for the part of a key that its user has chosen: the prefix of a keyspace does not
-// count.
+// CheckKey is Limits.CheckKey for the part of a key that its user has chosen: the prefix of a keyspace does
+// not count.
 func (r *Rules) CheckKey(key []byte) error {
 	if len(key) > r.Limits.MaxKeySize && r.Keyspaces != nil && r.Keyspaces() {
 		key = keyspace.TrimPrefix(key)

@@ -85,6 +85,7 @@ func TestBackupStalls(t *testing.T) {
 			&brpb.BackupRequest{IsRawKv: true, Context: &kvrpcpb.Context{RegionId: 1}}, to, false)
 		require.Equal(t, errBackupStalls, err)
 		time.Sleep(10 * backupStall)
+		synctest.Wait()
 		require.Greater(t, to.sent, 1)
 	})
 }

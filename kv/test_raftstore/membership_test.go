@@ -122,7 +122,7 @@ func TestJointChange3B(t *testing.T) {
 	four, five := c.AllocPeer(4), c.AllocPeer(5)
 	c.MustChangePeers(r.Id, addPeer(four), addPeer(five), addLearner(on(1)), addLearner(on(2)))
 	require.Equal(t, before+8, c.GetRegion(nil).RegionEpoch.ConfVer, "four changes to enter, four roles to leave")
-	require.NotEqual(t, uint64(1), c.LeaderOfRegion(r.Id).GetStoreId(), "a learner does not lead")
+	c.Eventually(func() bool { return c.LeaderOfRegion(r.Id).GetStoreId() > 2 }, "a voter leads")
 	c.MustPut([]byte("k"), []byte("v2"))
 	for store := uint64(1); store <= stores; store++ {
 		c.MustHaveValue(store, "k", "v2")

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,7 +19,9 @@ const tick = 10 * time.Millisecond
 
 // group is a group of members that send their messages by calls. A member that is down is nil.
 type group struct {
-	t       *testing.T
+	t *testing.T
+	// mu guards changes of members, and reads by other goroutines than the test's.
+	mu      sync.Mutex
 	members map[uint64]*member
 }
 
@@ -55,15 +58,21 @@ func inGroup(t *testing.T, test func(t *testing.T, g *group, leader *member)) {
 
 func (g *group) start(id uint64, n *Node, s *MemoryStorage) {
 	m := &member{Node: n, storage: s}
-	g.members[id] = m
+	g.set(id, m)
 	go m.serve(g)
+}
+
+func (g *group) set(id uint64, m *member) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.members[id] = m
 }
 
 func (g *group) stop(id uint64) {
 	if m := g.members[id]; m != nil {
 		m.Stop()
 		synctest.Wait()
-		g.members[id] = nil
+		g.set(id, nil)
 	}
 }
 
@@ -117,7 +126,9 @@ func (m *member) serve(g *group) {
 
 func (g *group) send(from *member, messages []eraftpb.Message) {
 	for _, msg := range messages {
+		g.mu.Lock()
 		to := g.members[msg.To]
+		g.mu.Unlock()
 		if to == nil {
 			from.ReportUnreachable(msg.To)
 		} else {

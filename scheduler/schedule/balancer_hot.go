@@ -200,7 +200,8 @@ func (j *job) moveHot(from *cluster.Store, role cluster.Role, desc string, rate 
 }
 
 // hottest returns the regions that have been hot on a store for long enough, and still have traffic. The
-// averages of a region stay high for many minutes after its load has ended, and a move would then gain nothing.
+// averages of a region stay high for many minutes after its load has ended, and a move would then gain
+// nothing.
 func (j *job) hottest(store uint64, role cluster.Role) []*cluster.Region {
 	var list []*cluster.Region
 	n := j.cl.CountOn(store, role)

@@ -21,8 +21,8 @@ var spaces = []string{
 	"--keyspace DEFAULT", "--keyspace bank", "--keyspace bank --txn", "--keyspace shop", "--keyspace shop --txn", "--txn",
 }
 
-// fillKeyspaces writes raw keys and transactions to several keyspaces, disables one, and enforces grants. Some
-// large values reach blob files, and later ones stay in the logs.
+// fillKeyspaces writes raw keys and transactions to several keyspaces, disables one, and enforces grants.
+// Some large values reach blob files, and later ones stay in the logs.
 func (c *cluster) fillKeyspaces(bin string) {
 	run := c.runner(bin)
 	words := func(format string, args ...any) { run(strings.Fields(fmt.Sprintf(format, args...))...) }

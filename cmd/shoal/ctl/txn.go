@@ -173,7 +173,8 @@ func (o *openTxn) holds(l *txnlock.Lock) {
 	}
 }
 
-// eachLock visits the locks of all transactions that began by a timestamp. within must end where a region does.
+// eachLock visits the locks of all transactions that began by a timestamp. within must end where a region
+// does.
 func eachLock(ctx context.Context, client *txnkv.Client, within keyRange, latest uint64,
 	visit func(*txnlock.Lock),
 ) error {

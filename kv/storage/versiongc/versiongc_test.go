@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,13 +19,19 @@ import (
 // tried again.
 func TestRegionsAreCollectedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		var mu sync.Mutex // the test holds it, except while the time advances
+		mu.Lock()
 		var point uint64
 		var calls []string
 		fails := true
 		regions := []*metapb.Region{{Id: 1, StartKey: []byte("a")}, {Id: 2, StartKey: []byte("m")}}
 		w := Start(Options{
-			SafePoint: func() uint64 { return point },
-			Leading:   func() []*metapb.Region { return regions },
+			SafePoint: func() uint64 {
+				mu.Lock()
+				defer mu.Unlock()
+				return point
+			},
+			Leading: func() []*metapb.Region { return regions },
 			Collect: func(_ context.Context, r *metapb.Region, point uint64, from []byte) (Page, error) {
 				calls = append(calls, fmt.Sprintf("%d %s@%d", r.Id, from, point))
 				if r.Id == 1 && fails {
@@ -38,11 +45,14 @@ func TestRegionsAreCollectedOnce(t *testing.T) {
 			Logger: zap.NewNop(), Metrics: prometheus.NewRegistry(),
 		})
 		defer w.Close()
+		defer mu.Unlock()
 		after := func(want ...string) {
 			t.Helper()
 			calls = nil
+			mu.Unlock()
 			time.Sleep(lookEvery + lookEvery/2)
 			synctest.Wait()
+			mu.Lock()
 			require.Equal(t, want, calls)
 		}
 		after()
