@@ -174,5 +174,5 @@ func (g *Group) leaderTerm(ctx context.Context) (term uint64, err error) {
 	if ctx.Err() != nil {
 		return 0, noLeader(ctx)
 	}
-	return 0, g.cause()
+	return 0, g.Err()
 }

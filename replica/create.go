@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	stderrors "errors"
@@ -80,6 +81,10 @@ func (h *Host) Create(ctx context.Context, group uint64, members []string) (*Gro
 	if g.hasReplica() {
 		return g, nil
 	}
+	if !h.hold() {
+		return nil, cmp.Or(g.Err(), ErrClosed)
+	}
+	defer h.running.Done()
 	c, err := h.expect(group, list, h.self())
 	if err != nil {
 		return nil, notCreated(group, err)

@@ -14,6 +14,16 @@ func (g *Group) Asleep() bool { return g.view().Asleep }
 // Removed reports whether the replica on this host was removed.
 func (g *Group) Removed() bool { return g.removed.Load() }
 
+// End ends the replica as Close does, without waiting for its commands.
+func (g *Group) End() { g.end(ErrClosed) }
+
+// Creates reports whether a call of Create waits for a group.
+func (h *Host) Creates(group uint64) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.pending[group] != nil
+}
+
 // Stored returns the bytes in the data of all groups, and in the host's own keys.
 func (h *Host) Stored(t *testing.T) (n int) {
 	snap := h.data.NewSnapshot()

@@ -320,6 +320,17 @@ func (h *Host) conn(addr string) (*grpc.ClientConn, error) {
 	return c, err
 }
 
+// hold keeps the disk open for a call that ends with the host, until it calls running.Done. It returns false
+// if the host has ended.
+func (h *Host) hold() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.closed {
+		h.running.Add(1)
+	}
+	return !h.closed
+}
+
 // end makes all calls of all groups return, now and later.
 func (h *Host) end(cause error) {
 	h.mu.Lock()

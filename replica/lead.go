@@ -78,7 +78,7 @@ func (g *Group) Lead(ctx context.Context, run func(ctx context.Context, term uin
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return g.cause()
+	return g.Err()
 }
 
 func (g *Group) leadTerm(ctx context.Context, term uint64, run func(context.Context, uint64) error) error {
