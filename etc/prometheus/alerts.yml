@@ -114,6 +114,14 @@ groups:
           summary: 'The etcd of the scheduler {{ $labels.instance }} has used up its quota. See what else writes to it, and run `shoal ctl member defrag`.'
           runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/recovery.md#space-of-the-schedulers-etcd
 
+      - alert: ShoalTimestampsAhead
+        expr: 'max(pd_cluster_tso_gap_millionseconds) > 30000'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Timestamps are more than 30 s ahead of the clock of the leading scheduler. Check the clocks of all schedulers.'
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/monitoring.md#what-to-watch
+
       - alert: ShoalOldVersionsStay
         expr: 'max(pd_cluster_tso) / 1000 - max(tikv_gcworker_autogc_safe_point > 0) / 262144000 > 86400'
         for: 1h

@@ -17,7 +17,7 @@ import (
 func (g *Gate) checkGrants(q *Applicant, n names) (asReader bool, err error) {
 	use := q.use()
 	if n.whole && q.Claims { // it may never reach a region, and would still change the cluster
-		return false, g.judge(q.Rights.CheckWriter())
+		return false, g.judge(q.Rights.CheckWriter(use, q.Key))
 	}
 	if n.forReaders && (n.whole || checkNames(q.Rights, use, n) != nil) {
 		use.Write, asReader = false, q.Rights.Enforced()

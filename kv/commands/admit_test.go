@@ -71,7 +71,8 @@ func TestADisabledKeyspaceIsNotRead(t *testing.T) {
 		require.ErrorContains(t, admit(keyspace.V1, rightsOf("shop"), body), `keyspace "shop" is disabled`, "%T", body)
 		require.NoError(t, admit(keyspace.V1, nil, body), "%T", body)
 	}
-	for _, body := range []request.Request{&kvrpcpb.CommitRequest{Keys: [][]byte{shopKey}}, &kvrpcpb.ResolveLockRequest{}} {
+	commit := &kvrpcpb.CommitRequest{Keys: [][]byte{shopKey}}
+	for _, body := range []request.Request{commit, &kvrpcpb.ResolveLockRequest{}} {
 		require.NoError(t, admit(keyspace.V2, rightsOf("shop"), body), "%T", body)
 	}
 }

@@ -15,6 +15,8 @@ import (
 type grants struct {
 	rules    atomic.Pointer[access.Rules] // nil if nothing is checked
 	refusals access.Refusals
+	// fingerprint is that of the recorded grants, a string.
+	fingerprint atomic.Value
 
 	mu sync.Mutex // guards the record
 	// recorded is the encoded record; empty if the cluster has no grants.
@@ -37,6 +39,7 @@ func (n *Node) loadAccess() error {
 	}
 	n.grants.recorded = encodeAccess(&c)
 	n.grants.rules.Store(c.AccessRules())
+	n.grants.fingerprint.Store(c.Access.Fingerprint())
 	return nil
 }
 
@@ -55,6 +58,7 @@ func (n *Node) hearAccess(c *registration.Cluster) {
 		return
 	}
 	g.recorded = text
+	g.fingerprint.Store(c.Access.Fingerprint())
 }
 
 // openPath is the path of the status server that needs no grant.

@@ -32,6 +32,7 @@ func TestGrantsSurviveARestart(t *testing.T) {
 	n.hear(&told)
 	check := func(n *Node) {
 		t.Helper()
+		require.Equal(t, told.Access.Fingerprint(), n.grants.fingerprint.Load())
 		shop := n.grants.rules.Load().Of("shop")
 		require.NoError(t, shop.CheckKey(access.Use{}, keyspace.Prefix(keyspace.Txn, 1)))
 		require.ErrorContains(t, shop.CheckKey(access.Use{}, keyspace.Prefix(keyspace.Txn, 2)), "keyspace 'bank'")

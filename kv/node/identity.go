@@ -70,6 +70,7 @@ func (n *Node) describe() registration.Store {
 	self.Emptied, self.Full = n.emptying.emptied.Load(), n.emptying.full.Load()
 	self.Members, self.Refusals = n.security.MemberNames(), n.grants.refusals.Recent(time.Now())
 	self.CertificateEnds = n.security.Expiry().Announced(time.Now())
+	self.Grants, _ = n.grants.fingerprint.Load().(string)
 	self.FullIn, _ = n.emptying.fullIn.Load().(string)
 	self.Reserves = n.reserving.reserves.Load()
 	if n.store != nil { // otherwise the store is still registering

@@ -4,11 +4,14 @@ import (
 	"bytes"
 	"context"
 	stderrors "errors"
+	"slices"
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
@@ -44,6 +47,8 @@ func NewFailure(err error, regionID uint64) Failure {
 type Client struct {
 	Mode keyspace.Mode
 	ID   uint32
+	// Rights are those of a client of either version; nil if it may see all keys.
+	Rights *access.Rights
 }
 
 // ClientOf returns the client that sent a Context, with keys of a mode.
@@ -51,13 +56,22 @@ func ClientOf(c *kvrpcpb.Context, mode keyspace.Mode) Client {
 	if c.GetApiVersion() != keyspace.V2 {
 		return Client{}
 	}
-	return Client{mode, c.GetKeyspaceId()}
+	return Client{Mode: mode, ID: c.GetKeyspaceId()}
+}
+
+// mayWrite reports whether the client may write a key of transactions.
+func (c Client) mayWrite(key []byte) bool {
+	use := access.Use{Write: true, V2: c.Mode != 0}
+	return c.Rights == nil || !c.Rights.Enforced() || c.Rights.CheckKey(use, key) == nil
 }
 
 // For returns the failure as a client can read it. A client of API version 2 cannot decode the boundaries of
 // regions outside its keyspace: some take such an answer for a broken connection. So EpochNotMatch lists only
 // the regions with keys of the client.
 func (f Failure) For(c Client) Failure {
+	if f.Region != nil && c.Rights != nil {
+		f.Region = withoutForeignKeys(f.Region, c.Rights)
+	}
 	changed := f.Region.GetEpochNotMatch()
 	if c.Mode == 0 || changed == nil {
 		return f
@@ -72,6 +86,20 @@ func (f Failure) For(c Client) Failure {
 	}
 	f.Region = &pb
 	return f
+}
+
+// withoutForeignKeys returns an error without the boundaries that a client may not see. A request may name
+// any region, whatever its keys are.
+func withoutForeignKeys(e *errorpb.Error, rights *access.Rights) *errorpb.Error {
+	foreign := func(r *metapb.Region) bool { return rights.Shown(r) != r }
+	if changed := e.EpochNotMatch.GetCurrentRegions(); slices.ContainsFunc(changed, foreign) {
+		own := slices.DeleteFunc(slices.Clone(changed), foreign)
+		return &errorpb.Error{Message: "the region has changed", EpochNotMatch: &errorpb.EpochNotMatch{CurrentRegions: own}}
+	}
+	if out := e.KeyNotInRegion; out != nil && foreign(&metapb.Region{StartKey: out.StartKey, EndKey: out.EndKey}) {
+		return &errorpb.Error{Message: "the key is in another region", EpochNotMatch: &errorpb.EpochNotMatch{}}
+	}
+	return e
 }
 
 // AsRegionError returns the failure as a region error, for a response in which clients read no text: it has

@@ -77,6 +77,8 @@ func (n *namedLocks) passLocks(t *Task) {
 			t.command = t.needs.Passes(r.txns)
 		}
 	case len(txns) == 0 || len(txns) > maxResolved || len(t.needs.Keys) == 0:
+	case !t.Client.mayWrite(t.needs.Keys[0]):
+		// With a false list, a client that may only read would hide locks from the scans of others.
 	case version == keys.MaxTimestamp:
 		// The newest data has no version for which the list remains true.
 	default:

@@ -123,6 +123,13 @@ func (a *Access) check(ctx context.Context, method string, _ any) error {
 	return nil
 }
 
+// mayLoseGrant reports whether a change of the grants can forbid a stream that is open. Streams with keys
+// check these themselves.
+func (a *Access) mayLoseGrant(ctx context.Context, method string) bool {
+	rule := methodRules[method]
+	return rule != byKeys && rule != anyone && !a.Security.CallerOf(ctx).Member
+}
+
 // CheckHTTP returns an error unless the sender of a request to the status server is an admin.
 func (a *Access) CheckHTTP(r *http.Request) error {
 	rules := a.rules()
@@ -130,7 +137,7 @@ func (a *Access) CheckHTTP(r *http.Request) error {
 		return nil
 	}
 	if rights := rightsIn(rules, a.Security.HTTPCaller(r)); rights != nil {
-		return a.judge(rights.CheckAdmin("request " + r.URL.Path + " of a store"))
+		return a.judge(rights.CheckAdmin("request the status pages of a store")) // no path: heartbeats carry this
 	}
 	return nil
 }

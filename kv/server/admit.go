@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/kv/commands"
@@ -58,6 +59,7 @@ func (s *Server) prepare(ctx context.Context, r *received, refusal error, alone 
 		t.Refuse(err)
 		return
 	}
+	t.Client.Rights = q.Rights
 	if r.admitted = admitted; admitted.NeedsRegion {
 		later := q // only this copy is on the heap
 		t.CheckRegion = func(region *metapb.Region) error { return s.gate.CheckRegion(&later, region) }
@@ -65,14 +67,25 @@ func (s *Server) prepare(ctx context.Context, r *received, refusal error, alone 
 }
 
 // admitPoint admits a point command.
-func (st *stream) admitPoint(from *caller, c *frame) error {
+func (st *stream) admitPoint(from *callerBatch, c *frame) error {
 	s, q := st.server, applicant(c.method, from.rules.Layout)
 	q.Key, q.Point, q.Claims, q.Leader, q.Misdirected = c.key, true, q.Writes, from.at.RegionID, !s.meant(from.at.StoreID)
 	if rules := s.access.rules(); rules != nil {
 		q.Rights = s.access.rightsFor(rules, st.caller, true)
 	}
 	_, err := s.gate.Admit(st.ctx, &q)
+	if err == nil && from.client.Rights != q.Rights { // calls in progress keep the earlier caller
+		changed := *from.caller
+		changed.client.Rights, from.caller = q.Rights, &changed
+	}
 	return err
+}
+
+// clientOf returns the sender of a request without a task, as its failures need it.
+func (s *Server) clientOf(ctx context.Context, c *kvrpcpb.Context, mode keyspace.Mode) request.Client {
+	client := request.ClientOf(c, mode)
+	client.Rights = s.access.rightsOf(ctx)
+	return client
 }
 
 // admitIn admits a request without a task, which the leader of a region serves.

@@ -216,7 +216,7 @@ func (st *stream) gather(batch *callerBatch, c *frame, id uint64, received time.
 	if batch.refusal != nil {
 		return batch.refusal
 	}
-	if err := st.admitPoint(batch.caller, c); err != nil {
+	if err := st.admitPoint(batch, c); err != nil {
 		return err
 	}
 	if c.method == rawGet {

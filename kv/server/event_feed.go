@@ -142,10 +142,16 @@ var errGrantsChanged = status.Error(codes.Unavailable, "the grants of certificat
 // whileGranted returns the function that sends to a client until the grants change. A stream has a message
 // every second, because resolved timestamps advance.
 func (s *Server) whileGranted(to cdcpb.ChangeData_EventFeedServer) func(*cdcpb.ChangeDataEvent) error {
-	began := s.access.rules()
+	began, client := s.access.rules(), request.Client{Rights: s.access.rightsOf(to.Context())}
 	return func(e *cdcpb.ChangeDataEvent) error {
 		if s.access.rules() != began && s.access.rightsOf(to.Context()) != nil {
 			return errGrantsChanged
+		}
+		for _, event := range e.Events {
+			if failed := event.GetError(); failed.GetEpochNotMatch() != nil {
+				f := request.Failure{Region: &errorpb.Error{EpochNotMatch: failed.EpochNotMatch}}
+				failed.EpochNotMatch = f.For(client).Region.EpochNotMatch
+			}
 		}
 		return to.Send(e)
 	}

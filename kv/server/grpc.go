@@ -87,7 +87,7 @@ func NewGRPC(s *Server, config GRPCConfig) *GRPC {
 			grpc.MaxConcurrentStreams(maxStreams),
 			grpc.WaitForHandlers(true),
 			grpc.ChainUnaryInterceptor(guard.Call, forwarder.Call),
-			grpc.ChainStreamInterceptor(guard.Stream, forwarder.Stream),
+			grpc.ChainStreamInterceptor(guard.Stream(s.access.mayLoseGrant), forwarder.Stream),
 		)...),
 		health: health.NewServer(),
 		config: config,

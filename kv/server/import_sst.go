@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	stderrors "errors"
 	"fmt"
@@ -154,7 +155,10 @@ func (l *ingestion) begin(ctx context.Context, c *kvrpcpb.Context, meta *import_
 	}
 	q := applicant(l.like, c.GetApiVersion())
 	q.Claims, q.Alone, q.Rights = true, true, l.access.rightsOf(ctx)
-	l.meta, l.from = meta, request.ClientOf(c, q.Mode)
+	if q.Version == keyspace.V2 { // a refusal names the keyspace
+		q.Key = keyspace.Prefix(q.Mode, c.GetKeyspaceId()&0xFFFFFF)
+	}
+	l.meta, l.from = meta, l.clientOf(ctx, c, q.Mode)
 	at, err := loadTarget(c, meta)
 	l.rows.Rules = rawkv.RulesFor(&l.Server.rules, c)
 	if err == nil {
@@ -217,7 +221,7 @@ func (l *ingestion) failure(err error) *import_sstpb.Error {
 		return nil
 	}
 	f := request.NewFailure(err, l.meta.GetRegionId()).For(l.from)
-	return &import_sstpb.Error{Message: err.Error(), StoreError: f.Region}
+	return &import_sstpb.Error{Message: cmp.Or(f.Region.GetMessage(), err.Error()), StoreError: f.Region}
 }
 
 // Ingest makes one table visible.
@@ -254,7 +258,7 @@ func (i importSST) MultiIngest(ctx context.Context, req *import_sstpb.MultiInges
 		first = req.Ssts[0].GetRange().GetStart()
 	}
 	mode, _ := keyspace.ModeOf(first)
-	f := request.NewFailure(err, at.RegionID).For(request.ClientOf(req.Context, mode))
+	f := request.NewFailure(err, at.RegionID).For(i.clientOf(ctx, req.Context, mode))
 	return &import_sstpb.IngestResponse{Error: f.AsRegionError()}, nil
 }
 

@@ -46,10 +46,18 @@ func (s *Server) performAsReader(ctx context.Context, r *received) request.Respo
 	case *kvrpcpb.ResolveLockRequest:
 		err = s.resolveAsReader(ctx, r, q)
 	}
-	if t := s.newTask(r); err != nil {
+	if t := s.renew(r); err != nil {
 		t.Refuse(err)
 	}
 	return s.perform(ctx, r)
+}
+
+// renew creates the task of an admitted request again, after a change of the request.
+func (s *Server) renew(r *received) *request.Task {
+	client := r.task.Client
+	t := s.newTask(r)
+	t.Client = client
+	return t
 }
 
 // checkStatusAsReader performs a status request so that it can end only a primary key's lock that has
@@ -64,7 +72,7 @@ func (s *Server) checkStatusAsReader(ctx context.Context, r *received, q *kvrpcp
 	// the lock that it has found, and the store sees whether that lock has expired.
 	q.VerifyIsPrimary, q.ResolvingPessimisticLock, q.ForceSyncCommit = true, true, false
 	status := func() *kvrpcpb.CheckTxnStatusResponse {
-		s.newTask(r)
+		s.renew(r)
 		return s.perform(ctx, r).(*kvrpcpb.CheckTxnStatusResponse)
 	}
 	resp := status()

@@ -52,7 +52,7 @@ func (s *Server) SplitRegion(ctx context.Context, req *kvrpcpb.SplitRegionReques
 		first = req.SplitKeys[0]
 	}
 	mode, _ := keyspace.ModeOf(first)
-	f := request.NewFailure(err, from.at.RegionID).For(request.ClientOf(req.Context, mode))
+	f := request.NewFailure(err, from.at.RegionID).For(s.clientOf(ctx, req.Context, mode))
 	s.metrics.done(splitRegion, 1, time.Since(start), f)
 	resp := &kvrpcpb.SplitRegionResponse{RegionError: f.AsRegionError(), Regions: parts}
 	if len(parts) == 2 {

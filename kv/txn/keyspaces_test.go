@@ -10,18 +10,20 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
 // What a reader has resolved in its keyspace does not hide the lock of a transaction with the same start in
-// another one.
+// another one. The list of a client that may only read hides no lock from others at all.
 func TestResolvedLocksStayInTheirKeyspace(t *testing.T) {
 	x, d := request.NewExecutor(64, 8), newKVData(t)
 	in := func(id uint32) []byte { return keyspace.Prefix(keyspace.Txn, id) }
 	d.given(prewriteOf(10, put(string(in(1))+"k", "1")), prewriteOf(10, put(string(in(2))+"k", "2")))
+	client := request.Client{Mode: keyspace.Txn}
 	do := func(req request.Request) request.Response {
 		task := newTask(d.rules, req)
-		task.Client = request.Client{Mode: keyspace.Txn}
+		task.Client = client
 		require.Equal(t, request.Read, x.Start(task))
 		task.Execute(context.Background(), snapshot{d.db.NewSnapshot(), d.region}, nil, time.Time{})
 		require.Equal(t, request.Answer, x.Executed(task))
@@ -35,6 +37,9 @@ func TestResolvedLocksStayInTheirKeyspace(t *testing.T) {
 	require.Empty(t, scan(1))
 	require.Len(t, scan(2), 1)
 	require.NotNil(t, scan(2)[0].Error.GetLocked())
+	client.Rights = access.Table{Mode: access.Enforced}.Rules(nil).Of("reader")
+	do(&kvrpcpb.GetRequest{Key: append(in(2), 'k'), Version: 20, Context: &kvrpcpb.Context{ResolvedLocks: []uint64{10}}})
+	require.Len(t, scan(2), 1)
 }
 
 // A lock that no timestamp can commit would stop gc.

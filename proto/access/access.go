@@ -12,6 +12,8 @@ package access
 import (
 	"cmp"
 	"encoding/hex"
+	"fmt"
+	"hash/fnv"
 	"slices"
 	"strings"
 	"unicode"
@@ -178,6 +180,15 @@ func (t Table) Opens(certificate, keyspace string) bool {
 	return slices.ContainsFunc(t.Grants, func(g Grant) bool {
 		return g.Certificate == certificate && (g.Right == Admin || g.Keyspace == keyspace)
 	})
+}
+
+// Fingerprint returns a short text that identifies the content of a table, which may be nil.
+func (t *Table) Fingerprint() string {
+	h := fnv.New64a()
+	if t != nil && len(t.Grants) > 0 {
+		_, _ = fmt.Fprintf(h, "%q", *t)
+	}
+	return hex.EncodeToString(h.Sum(nil))
 }
 
 // IsAdmin reports whether a certificate has the right admin.

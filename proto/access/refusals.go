@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -24,8 +25,19 @@ type Refusal struct {
 const (
 	// recent is how long a refusal is reported after the latest request.
 	recent = time.Hour
-	// maxRefusals limits the refusals that a process remembers.
-	maxRefusals = 50
+	// maxRefusals limits the refusals that a process lists, and maxOfOne those of one certificate. Those with
+	// AsMember have a limit of their own, maxOfOne, because they prevent enforcement.
+	maxRefusals, maxOfOne = 50, 10
+	// replaceable is the time without a request after which a refusal gives its place to a new one.
+	replaceable = time.Minute
+	// maxText limits the bytes of each text in a refusal.
+	maxText = 128
+)
+
+// The texts of the refusals that count what is not listed.
+const (
+	others  = "(others)"
+	omitted = "send more requests, which are not shown"
 )
 
 // Refusals remembers what was refused, or would be. It is safe for concurrent use.
@@ -40,22 +52,63 @@ type refusalKind struct{ certificate, may string }
 func (r *Refusals) Note(e *DeniedError, asMember bool, now time.Time) (first bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	kind := refusalKind{e.Certificate, e.May}
+	kind := refusalKind{shortened(e.Certificate), shortened(e.May)}
+	if r.kinds[kind] == nil {
+		r.forget(now)
+		kind = r.place(kind, asMember, now)
+	}
 	of := r.kinds[kind]
 	if of == nil {
-		r.forget(now)
-		if len(r.kinds) >= maxRefusals {
-			return false
-		}
 		if r.kinds == nil {
 			r.kinds = make(map[refusalKind]*Refusal)
 		}
-		of = &Refusal{Certificate: e.Certificate, May: e.May, AsMember: asMember}
+		of = &Refusal{Certificate: kind.certificate, May: kind.may}
 		r.kinds[kind] = of
 	}
+	of.AsMember = of.AsMember || asMember
 	of.Count++
 	of.Last = now.Unix()
 	return of.Count == 1
+}
+
+// place returns the kind under which a new refusal is counted. In a full list it removes the refusal that was
+// seen longest ago, unless that one is recent too.
+func (r *Refusals) place(kind refusalKind, asMember bool, now time.Time) refusalKind {
+	var oldest *Refusal
+	listed, own, limit := 0, 0, maxRefusals
+	if asMember {
+		limit = maxOfOne
+	}
+	for _, of := range r.kinds { // order-free: any of the oldest may go
+		if of.AsMember != asMember || of.Certificate == others {
+			continue
+		}
+		if listed++; of.Certificate == kind.certificate {
+			own++
+		}
+		if oldest == nil || of.Last < oldest.Last {
+			oldest = of
+		}
+	}
+	if own >= maxOfOne {
+		kind.may = omitted
+	}
+	switch {
+	case listed < limit || r.kinds[kind] != nil:
+	case now.Unix()-oldest.Last >= int64(replaceable.Seconds()):
+		delete(r.kinds, refusalKind{oldest.Certificate, oldest.May})
+	default:
+		return refusalKind{others, omitted}
+	}
+	return kind
+}
+
+// shortened returns the beginning of a text. It is a copy, which keeps no long text in memory.
+func shortened(text string) string {
+	if len(text) <= maxText {
+		return text
+	}
+	return strings.ToValidUTF8(text[:maxText], "") + "…"
 }
 
 func (r *Refusals) forget(now time.Time) {
@@ -85,6 +138,7 @@ func Merge(lists ...[]Refusal) (all []Refusal) {
 			continue
 		}
 		all[i].Count += r.Count
+		all[i].AsMember = all[i].AsMember || r.AsMember
 		all[i].Last = max(all[i].Last, r.Last)
 	}
 	slices.SortFunc(all, func(a, b Refusal) int {

@@ -118,10 +118,14 @@ func (r *Rights) Name() string { return r.name }
 // Enforced reports whether a request that no grant allows must be rejected.
 func (r *Rights) Enforced() bool { return r.rules.Enforced }
 
-// CheckWriter returns an error unless the caller may write some keys.
-func (r *Rights) CheckWriter() error {
+// CheckWriter returns an error unless the caller may write some keys. The error names the keyspace of a key,
+// which may be nil.
+func (r *Rights) CheckWriter(u Use, key []byte) error {
 	if r.admin || r.writer {
 		return nil
+	}
+	if key != nil {
+		return r.CheckKey(u, key)
 	}
 	return &DeniedError{r.name, "write any keys"}
 }

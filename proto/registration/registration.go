@@ -67,6 +67,8 @@ type Store struct {
 	// first. Refusals are the requests that no grant allows.
 	Members  []string         `json:"members,omitempty"`
 	Refusals []access.Refusal `json:"refusals,omitempty"`
+	// Grants is the fingerprint of the grants that the store follows.
+	Grants string `json:"grants,omitempty"`
 	// Gone are the holders that this start did not find at their addresses. Unreachable are those whose
 	// addresses it could not reach.
 	Gone        []Holder `json:"gone,omitempty"`
@@ -159,6 +161,29 @@ func Encode[T Store | Cluster | Holder](v T) string {
 		panic(err) // only numbers, booleans and strings, which always encode
 	}
 	return string(b)
+}
+
+// maxStoreHeader is the size in bytes above which a store's description omits what it reports only for
+// administrators. A header that the scheduler refuses would cut the store off, also from revoked grants.
+const maxStoreHeader = 32 << 10
+
+// Header returns the value of StoreHeader.
+func (s Store) Header() string {
+	for _, shorten := range []func(){
+		func() {},
+		func() {
+			s.Refusals = slices.DeleteFunc(slices.Clone(s.Refusals), func(r access.Refusal) bool { return !r.AsMember })
+		},
+		func() { s.Feeds = nil },
+		func() { s.Differences = s.Differences[:min(len(s.Differences), 10)] },
+	} {
+		shorten()
+		if text := Encode(s); len(text) <= maxStoreHeader {
+			return text
+		}
+	}
+	s.Refusals, s.Differences, s.FullIn = nil, nil, ""
+	return Encode(s)
 }
 
 // Decode parses the values of a header. A peer of an earlier release sends none; Decode then returns a zero

@@ -9,6 +9,8 @@ type Access struct {
 	Grants []access.Grant `json:"grants"`
 	// Refused are the requests of the last hour that no grant allows.
 	Refused []access.Refusal `json:"refused"`
+	// Unconfirmed are the IDs of the stores that may still follow earlier grants.
+	Unconfirmed []uint64 `json:"unconfirmed_stores,omitempty"`
 }
 
 // AccessMode is a request to change the mode.

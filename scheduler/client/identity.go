@@ -28,7 +28,7 @@ func (i identity) outgoing(ctx context.Context) context.Context {
 	if i.self == nil {
 		return ctx
 	}
-	return metadata.AppendToOutgoingContext(ctx, registration.StoreHeader, registration.Encode(i.self()))
+	return metadata.AppendToOutgoingContext(ctx, registration.StoreHeader, i.self().Header())
 }
 
 // received calls hear with the answer's metadata. If the call was rejected because another process holds the

@@ -23,16 +23,18 @@ func (a *API) accessRoutes() []route {
 
 func (a *API) httpAccess(t *term, _ *http.Request) (any, error) {
 	var table access.Table
+	var unconfirmed []uint64
+	at := t.Now()
 	refused := [][]access.Refusal{a.cfg.Refusals()}
 	t.Read(func(m *machine.Term) {
-		table = m.Access()
+		table, unconfirmed = m.Access(), m.Unconfirmed(at)
 		for _, s := range m.Cluster.Stores() {
 			refused = append(refused, s.Self.Refusals)
 		}
 	})
 	return api.Access{
 		Mode: table.Mode, Grants: append([]access.Grant{}, table.Grants...),
-		Refused: append([]access.Refusal{}, access.Merge(refused...)...),
+		Refused: append([]access.Refusal{}, access.Merge(refused...)...), Unconfirmed: unconfirmed,
 	}, nil
 }
 

@@ -17,17 +17,22 @@ import (
 // upgradeRoutes concern clusters with builds of several releases (package feature).
 func (a *API) upgradeRoutes() []route {
 	return []route{
-		{"GET", "/cluster", a.onCluster(httpTold)},
+		{"GET", "/cluster", a.onCluster(a.httpTold)},
 		{"GET", "/upgrade", a.onCluster(a.httpUpgrade)},
 		{"POST", "/upgrade/finish", a.onCluster(a.httpFinishUpgrade)},
 	}
 }
 
 // httpTold returns the information that every store receives, such as the kind of data that the cluster
-// holds.
-func httpTold(t *term, _ *http.Request) (any, error) {
+// holds. A client without the right admin gets only that kind and the feature levels, which tools need.
+func (a *API) httpTold(t *term, r *http.Request) (any, error) {
 	var told registration.Cluster
-	t.Read(func(m *machine.Term) { told = m.ClusterLevel() })
+	c := a.cfg.Security.HTTPCaller(r)
+	t.Read(func(m *machine.Term) {
+		if told = m.ClusterLevel(); !c.Member && m.RightsOf(c.Name) != nil {
+			told = registration.Cluster{Known: told.Known, Finished: told.Finished, Data: told.Data}
+		}
+	})
 	return told, nil
 }
 

@@ -22,6 +22,33 @@ func accessOp(table access.Table) Op { return Op{AccessKey, mustJSON(&table)} }
 // Access returns the table of grants.
 func (t *Term) Access() access.Table { return t.access }
 
+// Unconfirmed returns the IDs of the stores that may still follow earlier grants. A store of an earlier
+// release confirms nothing, and is listed only while it is silent.
+func (t *Term) Unconfirmed(at Now) (ids []uint64) {
+	want := t.access.Fingerprint()
+	for _, s := range t.Cluster.Stores() {
+		if has := s.Self.Grants; s.MayComeBack() && has != want && (has != "" || s.Silent(at.Now)) {
+			ids = append(ids, s.ID())
+		}
+	}
+	return ids
+}
+
+// RightsOf returns the rights of a certificate while grants are enforced, or nil if it may do everything.
+func (t *Term) RightsOf(certificate string) *access.Rights {
+	if t.access.Mode != access.Enforced || t.access.IsAdmin(certificate) {
+		return nil
+	}
+	own := access.Table{Mode: access.Enforced}
+	for _, g := range t.access.Grants {
+		if g.Certificate == certificate {
+			own.Grants = append(own.Grants, g)
+		}
+	}
+	c := registration.Cluster{Access: &own, Data: t.data, Keyspaces: t.toldKeyspaces()}
+	return c.AccessRules().Of(certificate)
+}
+
 // Grant gives a right to the owner of a certificate.
 func (t *Term) Grant(g access.Grant) (*Save, error) {
 	named := func(k api.Keyspace) bool { return k.Name == g.Keyspace }

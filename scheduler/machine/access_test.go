@@ -94,3 +94,25 @@ func TestGrantsAreEnforced(t *testing.T) {
 	d.save(t, s, err)
 	require.Equal(t, access.Enforced, d.load(t, now()).ClusterLevel().Access.Mode)
 }
+
+// A store is listed until it has confirmed the present grants.
+func TestStoresConfirmGrants(t *testing.T) {
+	d, m := unused(t)
+	report := func(table access.Table) {
+		self := registration.Store{Level: feature.Latest, Grants: table.Fingerprint()}
+		s, err := m.StoreHeartbeat(1, cluster.StoreStats{}, self, now())
+		require.NoError(t, err)
+		if s != nil {
+			d.save(t, s, err)
+		}
+	}
+	s, err := m.Grant(access.Grant{Certificate: "ann", Right: access.Admin})
+	d.save(t, s, err)
+	report(m.Access())
+	require.Empty(t, m.Unconfirmed(now()))
+	s, err = m.Revoke(access.Revocation{Certificate: "ann"})
+	d.save(t, s, err)
+	require.Equal(t, []uint64{1}, m.Unconfirmed(now()))
+	report(access.Table{})
+	require.Empty(t, m.Unconfirmed(now()))
+}

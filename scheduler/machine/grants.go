@@ -47,6 +47,9 @@ type Timestamps struct {
 	began  time.Time // the term, on the monotonic clock
 }
 
+// ErrLater means that large batches have moved timestamps ahead of the clock, and the request must wait.
+var ErrLater = errors.NewNoStackError("timestamps are ahead of the clock")
+
 // Next allocates count timestamps and returns the last one. The others are directly below it, with the same
 // physical part, which is in milliseconds since the epoch.
 func (ts *Timestamps) Next(count uint32, at Now) (physical, logical int64, save *Save, err error) {
@@ -58,6 +61,8 @@ func (ts *Timestamps) Next(count uint32, at Now) (physical, logical int64, save 
 		return 0, 0, ts.save(g.Save), nil
 	case oracle.TooMany:
 		return 0, 0, nil, ErrTooMany
+	case oracle.Later:
+		return 0, 0, nil, ErrLater
 	}
 	return 0, 0, nil, ErrNotLeader
 }

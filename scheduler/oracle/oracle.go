@@ -30,4 +30,6 @@ const (
 	NotLeader
 	// TooMany means that the count is zero or above the limit of one request.
 	TooMany
+	// Later means that nothing was allocated, because timestamps are too far ahead: ask again in a millisecond.
+	Later
 )

@@ -73,6 +73,24 @@ func TestTimestampLogicalOverflowMovesPhysical(t *testing.T) {
 	require.Equal(t, int64(1), next.Logical)
 }
 
+// A client that requests the largest batches all the time moves timestamps only a little ahead of the clock.
+// It is still served, and small batches never wait.
+func TestLargeBatchesHaveABoundedLead(t *testing.T) {
+	o, served := NewTimestamps(0, 5000, window), 0
+	o.Saved(1 << 40)
+	for ms := range int64(2000) {
+		wall, now := 5000+ms, start.Add(time.Duration(ms)*time.Millisecond)
+		for range 10 {
+			if o.Next(MaxLogical-1, wall, now, lease).Verdict == Granted {
+				served++
+			}
+		}
+		require.Equal(t, Granted, o.Next(smallBatch, wall, now, lease).Verdict)
+		require.LessOrEqual(t, o.Physical()-wall, int64(maxBorrowed+2))
+	}
+	require.Greater(t, served, 500)
+}
+
 // The TTLs of locks are measured in timestamps. So timestamps advance while the clock, which was set back,
 // has not caught up.
 func TestTimestampsGoOnWhenTheClockGoesBack(t *testing.T) {
@@ -141,6 +159,9 @@ func TestTimestampsStrictlyIncrease(t *testing.T) {
 					case 1: // durable, but not reported
 						durable = g.Save
 					}
+					continue
+				}
+				if g.Verdict == Later {
 					continue
 				}
 				require.Equal(r, Granted, g.Verdict)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	stderrors "errors"
+	"fmt"
 	"net/http"
 	"strings"
 	"time"
@@ -88,6 +89,12 @@ func (s *Server) checkCaller(ctx context.Context, method string, req any) error 
 	return nil
 }
 
+// mayLoseGrant reports whether a change of the grants can forbid a stream that is open.
+func (s *Server) mayLoseGrant(ctx context.Context, method string) bool {
+	c := s.security.CallerOf(ctx)
+	return !c.Member && (methodRules[method] != anyone || c.Name == "")
+}
+
 // healthService begins the methods that report whether a scheduler serves.
 const healthService = "/grpc.health.v1.Health/"
 
@@ -100,11 +107,13 @@ func readsSafePoint(req any) bool {
 	return ok && len(r.RangeEnd) == 0 && strings.HasSuffix(string(r.Key), safePointKey)
 }
 
-// openPages are the HTTP requests that need no grant: the state of the members, and where the stores are.
+// openPages are the HTTP requests that need no grant: the state of the members, where the stores are, and
+// the cluster's kind of data.
 var openPages = map[string]bool{
 	"/health": true, "/metrics": true, "/version": true,
 	api.Prefix + "/ping": true, api.Prefix + "/version": true, api.Prefix + "/status": true, api.Prefix + "/health": true,
 	api.Prefix + "/members": true, api.Prefix + "/leader": true, api.Prefix + "/stores": true,
+	api.OwnPrefix + "/cluster": true,
 }
 
 func isOpenPage(r *http.Request) bool {
@@ -124,7 +133,7 @@ func (s *Server) guardPages(h http.Handler) http.Handler {
 		code := http.StatusServiceUnavailable
 		if err == nil && t.Mode != access.Open {
 			code = http.StatusForbidden
-			err = s.judge(t, t.Rules(nil).Of(c.Name).CheckAdmin("send "+r.Method+" "+r.URL.Path))
+			err = s.judge(t, t.Rules(nil).Of(c.Name).CheckAdmin(fmt.Sprintf("send %.10s %.80s", r.Method, r.URL.Path)))
 		}
 		if err != nil {
 			writeRefusal(w, code, err)

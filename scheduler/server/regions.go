@@ -10,6 +10,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 
 	"github.com/shoal-kv/shoal/proto/region"
+	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/wire"
 )
@@ -19,24 +20,22 @@ const maxScan = 1 << 20
 
 // GetRegion returns the region that a client should ask for a key. If there is none, the answer is empty, and
 // the client tries again.
-func (s *service) GetRegion(_ context.Context, req *pdpb.GetRegionRequest) (*pdpb.GetRegionResponse, error) {
-	return s.lookup(req.GetHeader(), func(p *cluster.Cluster) *cluster.Region { return p.FindRegion(req.GetRegionKey()) })
+func (s *service) GetRegion(ctx context.Context, req *pdpb.GetRegionRequest) (*pdpb.GetRegionResponse, error) {
+	return s.lookup(ctx, req.GetHeader(), func(v regionView) *cluster.Region { return v.at(req.GetRegionKey()) })
 }
 
 // GetPrevRegion returns the region before the one that holds a key.
-func (s *service) GetPrevRegion(_ context.Context, req *pdpb.GetRegionRequest) (*pdpb.GetRegionResponse, error) {
-	return s.lookup(req.GetHeader(),
-		func(p *cluster.Cluster) *cluster.Region { return p.FindRegionBefore(req.GetRegionKey()) })
+func (s *service) GetPrevRegion(ctx context.Context, req *pdpb.GetRegionRequest) (*pdpb.GetRegionResponse, error) {
+	return s.lookup(ctx, req.GetHeader(), func(v regionView) *cluster.Region { return v.before(req.GetRegionKey()) })
 }
 
 // GetRegionByID returns a region by its id.
-func (s *service) GetRegionByID(_ context.Context, req *pdpb.GetRegionByIDRequest) (*pdpb.GetRegionResponse, error) {
-	return s.lookup(req.GetHeader(), func(p *cluster.Cluster) *cluster.Region { return p.Region(req.GetRegionId()) })
+func (s *service) GetRegionByID(ctx context.Context, req *pdpb.GetRegionByIDRequest) (*pdpb.GetRegionResponse, error) {
+	return s.lookup(ctx, req.GetHeader(), func(v regionView) *cluster.Region { return v.byID(req.GetRegionId()) })
 }
 
-func (s *service) lookup(h *pdpb.RequestHeader, find func(*cluster.Cluster) *cluster.Region) (*pdpb.GetRegionResponse,
-	error,
-) {
+func (s *service) lookup(ctx context.Context, h *pdpb.RequestHeader, find func(regionView) *cluster.Region,
+) (*pdpb.GetRegionResponse, error) {
 	t, err := s.leads(h)
 	if err != nil {
 		return nil, err
@@ -44,8 +43,9 @@ func (s *service) lookup(h *pdpb.RequestHeader, find func(*cluster.Cluster) *clu
 	if h := t.needsBootstrap(); h != nil {
 		return &pdpb.GetRegionResponse{Header: h}, nil
 	}
+	c := s.security.CallerOf(ctx)
 	t.sequencer.mu.RLock()
-	r := find(t.machine.Cluster)
+	r := find(t.viewOf(c))
 	t.sequencer.mu.RUnlock()
 	if r == nil {
 		return &pdpb.GetRegionResponse{Header: t.header()}, nil
@@ -58,6 +58,7 @@ func (s *service) lookup(h *pdpb.RequestHeader, find func(*cluster.Cluster) *clu
 // QueryRegion serves a stream of lookups, each a batch of ids and keys. The answer has the region id of each
 // key in the order of the request, 0 for none; an unknown id has an empty region.
 func (s *service) QueryRegion(stream pdpb.PD_QueryRegionServer) error {
+	c := s.security.CallerOf(stream.Context())
 	for {
 		req, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -71,7 +72,7 @@ func (s *service) QueryRegion(stream pdpb.PD_QueryRegionServer) error {
 			return err
 		}
 		began := time.Now()
-		res := t.query(req)
+		res := t.query(c, req)
 		t.metrics.LookupsAnswered(began)
 		if err := stream.Send(res); err != nil {
 			return err
@@ -79,7 +80,7 @@ func (s *service) QueryRegion(stream pdpb.PD_QueryRegionServer) error {
 	}
 }
 
-func (t *term) query(req *pdpb.QueryRegionRequest) *pdpb.QueryRegionResponse {
+func (t *term) query(c rpc.Caller, req *pdpb.QueryRegionRequest) *pdpb.QueryRegionResponse {
 	if h := t.needsBootstrap(); h != nil {
 		return &pdpb.QueryRegionResponse{Header: h}
 	}
@@ -108,14 +109,15 @@ func (t *term) query(req *pdpb.QueryRegionRequest) *pdpb.QueryRegionResponse {
 	defer t.metrics.LookedUp(len(req.Keys), len(req.PrevKeys), len(req.Ids), time.Now())
 	t.sequencer.mu.RLock()
 	defer t.sequencer.mu.RUnlock()
+	v := t.viewOf(c)
 	for _, key := range req.Keys {
-		res.KeyIdMap = append(res.KeyIdMap, add(t.machine.Cluster.FindRegion(key)))
+		res.KeyIdMap = append(res.KeyIdMap, add(v.at(key)))
 	}
 	for _, key := range req.PrevKeys {
-		res.PrevKeyIdMap = append(res.PrevKeyIdMap, add(t.machine.Cluster.FindRegionBefore(key)))
+		res.PrevKeyIdMap = append(res.PrevKeyIdMap, add(v.before(key)))
 	}
 	for _, id := range req.Ids {
-		if r := t.machine.Cluster.Region(id); add(r) == 0 && r == nil {
+		if r := v.byID(id); add(r) == 0 && r == nil {
 			res.RegionsById[id] = &pdpb.RegionResponse{}
 		}
 	}
@@ -123,7 +125,7 @@ func (t *term) query(req *pdpb.QueryRegionRequest) *pdpb.QueryRegionResponse {
 }
 
 // ScanRegions returns the regions of a range in key order, in both the old and the new form of the answer.
-func (s *service) ScanRegions(_ context.Context, req *pdpb.ScanRegionsRequest) (*pdpb.ScanRegionsResponse, error) {
+func (s *service) ScanRegions(ctx context.Context, req *pdpb.ScanRegionsRequest) (*pdpb.ScanRegionsResponse, error) {
 	t, err := s.leads(req.GetHeader())
 	if err != nil {
 		return nil, err
@@ -131,8 +133,9 @@ func (s *service) ScanRegions(_ context.Context, req *pdpb.ScanRegionsRequest) (
 	if h := t.needsBootstrap(); h != nil {
 		return &pdpb.ScanRegionsResponse{Header: h}, nil
 	}
+	c := s.security.CallerOf(ctx)
 	t.sequencer.mu.RLock()
-	found := t.machine.Cluster.Scan(req.GetStartKey(), req.GetEndKey(), scanLimit(req.GetLimit()))
+	found := t.viewOf(c).scan(req.GetStartKey(), req.GetEndKey(), scanLimit(req.GetLimit()))
 	t.sequencer.mu.RUnlock()
 	res := &pdpb.ScanRegionsResponse{Header: t.header()}
 	for _, r := range found {
@@ -145,7 +148,7 @@ func (s *service) ScanRegions(_ context.Context, req *pdpb.ScanRegionsRequest) (
 }
 
 // BatchScanRegions returns the regions of several ranges, each region once.
-func (s *service) BatchScanRegions(_ context.Context,
+func (s *service) BatchScanRegions(ctx context.Context,
 	req *pdpb.BatchScanRegionsRequest,
 ) (*pdpb.BatchScanRegionsResponse, error) {
 	t, err := s.leads(req.GetHeader())
@@ -162,8 +165,9 @@ func (s *service) BatchScanRegions(_ context.Context,
 	if err := cluster.CheckRanges(ranges); err != nil {
 		return &pdpb.BatchScanRegionsResponse{Header: t.failed(pdpb.ErrorType_UNKNOWN, err.Error())}, nil
 	}
+	c := s.security.CallerOf(ctx)
 	t.sequencer.mu.RLock()
-	found, whole := t.machine.Cluster.ScanRanges(ranges, scanLimit(req.GetLimit()))
+	found, whole := t.viewOf(c).scanRanges(ranges, scanLimit(req.GetLimit()))
 	t.sequencer.mu.RUnlock()
 	if req.GetContainAllKeyRange() && !whole {
 		return &pdpb.BatchScanRegionsResponse{Header: t.failed(pdpb.ErrorType_REGIONS_NOT_CONTAIN_ALL_KEY_RANGE,

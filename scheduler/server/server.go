@@ -123,7 +123,7 @@ func (s *Server) Start(ctx context.Context) error {
 	member.GuardClients, member.GuardPeers = s.guardPages, s.guardPeers
 	member.GRPC = []grpc.ServerOption{
 		grpc.ChainUnaryInterceptor(s.metrics.TimeCall, guard.Call, s.forwards.Call),
-		grpc.ChainStreamInterceptor(guard.Stream, s.forwards.Stream),
+		grpc.ChainStreamInterceptor(guard.Stream(s.mayLoseGrant), s.forwards.Stream),
 	}
 	member.Quota, member.Lease, member.Watch = s.cfg.QuotaBackendBytes, s.cfg.LeaderLease, s.metrics.Watch()
 	member.MaxConnections, member.AllowedHosts = s.cfg.MaxConnections, s.cfg.AllowedHosts

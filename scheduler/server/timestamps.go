@@ -28,7 +28,7 @@ type timestamps struct {
 // timestamp allocates count timestamps and returns the last one. Errors are gRPC statuses.
 func (t *term) timestamp(count uint32) (*pdpb.Timestamp, error) {
 	ts := new(pdpb.Timestamp)
-	err := t.timestamps.desk.allocate(func(at machine.Now) (save *machine.Save, err error) {
+	next := func(at machine.Now) (save *machine.Save, err error) {
 		ts.Physical, ts.Logical, save, err = t.timestamps.machine.Next(count, at)
 		switch {
 		case save != nil:
@@ -37,7 +37,12 @@ func (t *term) timestamp(count uint32) (*pdpb.Timestamp, error) {
 			t.timestamps.latest.Store(uint64(ts.Physical)*oracle.MaxLogical + uint64(ts.Logical))
 		}
 		return save, err
-	})
+	}
+	err := t.timestamps.desk.allocate(next)
+	for stderrors.Is(err, machine.ErrLater) { // at the latest, the end of the lease ends this
+		time.Sleep(time.Millisecond)
+		err = t.timestamps.desk.allocate(next)
+	}
 	switch {
 	case err == nil:
 		return ts, nil

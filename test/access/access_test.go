@@ -40,6 +40,8 @@ type cluster struct {
 	t    *testing.T
 	bin  string
 	shop rpc.Files
+	// issue returns another certificate.
+	issue func(name string) rpc.Files
 }
 
 // quickHeartbeats returns the flags of stores that learn of changed grants soon.
@@ -58,7 +60,7 @@ func start(t *testing.T, setup process.Setup) *cluster {
 		require.NoError(t, err)
 		return files
 	}
-	c := &cluster{t: t, bin: process.Binary(t), shop: issue("shop")}
+	c := &cluster{t: t, bin: process.Binary(t), shop: issue("shop"), issue: issue}
 	setup.Members, setup.Client = issue("member"), issue("root")
 	c.Cluster = setup.Start(t, c.bin)
 	t.Cleanup(config.UpdateGlobal(func(g *config.Config) { g.Security = c.security() }))
@@ -220,7 +222,7 @@ func (c *cluster) testRequests(ctx context.Context) {
 			Context: region, StartVersion: 1,
 		})
 		require.NoError(c.t, err)
-		require.Contains(c.t, resolved.String(), "permission denied: certificate 'shop' may not write keyspace 'bank'", through)
+		require.Contains(c.t, resolved.String(), "permission denied: certificate 'shop' may not read keyspace 'bank'", through)
 		raft, err := tikvpb.NewTikvClient(conn).BatchRaft(ctx)
 		require.NoError(c.t, err)
 		require.ErrorContains(c.t, raft.RecvMsg(new(tikvpb.BatchRaftMessage)), "belongs to none")
@@ -239,7 +241,7 @@ func (c *cluster) testScheduler(ctx context.Context) {
 	}
 	out, err := c.asShop("top", "--interval", "100ms")
 	require.Error(c.t, err, out)
-	require.Contains(c.t, out, "permission denied: certificate 'shop' may not send GET /shoal/api/v1/cluster")
+	require.Contains(c.t, out, "permission denied: certificate 'shop' may not request the status pages")
 	c.Run("ctl", "top", "--interval", "100ms") // fails the test if the administrator is refused
 	security, err := rpc.NewSecurity(c.shop, zap.NewNop())
 	require.NoError(c.t, err)

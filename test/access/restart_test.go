@@ -17,6 +17,8 @@ import (
 	"github.com/tikv/client-go/v2/rawkv"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/usage"
@@ -115,7 +117,7 @@ func (c *cluster) testStatusPort(shop rpc.Security) {
 	status := "https://" + c.Status[0]
 	code, text := c.page(shop, status+usage.Path)
 	require.Equal(c.t, http.StatusForbidden, code, text)
-	require.Contains(c.t, text, "permission denied: certificate 'shop' may not request /usage")
+	require.Contains(c.t, text, "permission denied: certificate 'shop' may not request the status pages")
 	code, text = c.page(shop, status+"/metrics")
 	require.Equal(c.t, http.StatusOK, code, text)
 	require.True(c.t, c.Get(status+usage.Path, new(usage.Report)), "the administrator gets it")
@@ -123,15 +125,19 @@ func (c *cluster) testStatusPort(shop rpc.Security) {
 
 // testFirstAnswer requires that a store that starts follows the grants from its first answer on.
 func (c *cluster) testFirstAnswer(ctx context.Context, shop rpc.Security) {
-	conn, err := rpc.Dial(c.Addrs[0], shop)
-	require.NoError(c.t, err)
-	defer conn.Close()
 	get := func(key string) string {
-		resp, err := tikvpb.NewTikvClient(conn).RawGet(ctx, &kvrpcpb.RawGetRequest{
-			Context: &kvrpcpb.Context{ApiVersion: keyspace.V2}, Key: append(keyspace.Prefix(keyspace.Raw, 1), key...),
-		}, grpc.WaitForReady(true))
-		require.NoError(c.t, err)
-		return resp.String()
+		for { // a store that is starting answers Unavailable, for as long as the connection lasts
+			conn, err := rpc.Dial(c.Addrs[0], shop)
+			require.NoError(c.t, err)
+			resp, err := tikvpb.NewTikvClient(conn).RawGet(ctx, &kvrpcpb.RawGetRequest{
+				Context: &kvrpcpb.Context{ApiVersion: keyspace.V2}, Key: append(keyspace.Prefix(keyspace.Raw, 1), key...),
+			}, grpc.WaitForReady(true))
+			require.NoError(c.t, conn.Close())
+			if status.Code(err) != codes.Unavailable {
+				require.NoError(c.t, err)
+				return resp.String()
+			}
+		}
 	}
 	require.Contains(c.t, get("other"), "permission denied: certificate 'shop' may not ")
 	require.NotContains(c.t, get("img/1"), "permission denied")

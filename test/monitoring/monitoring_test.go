@@ -148,6 +148,7 @@ var causes = map[string]map[string]float64{
 	"ShoalCertificateExpires": {`shoal_certificate_expiring`: 1},
 
 	"ShoalSchedulerSpace":  {`pd_server_etcd_state{type="noSpace"}`: 1},
+	"ShoalTimestampsAhead": {`pd_cluster_tso_gap_millionseconds`: 1e6},
 	"ShoalOldVersionsStay": {`tikv_gcworker_autogc_safe_point`: 4e17},
 	"ShoalNobodyCollects":  {`shoal_gc_client_silence_seconds`: 1e5},
 	"ShoalFeedsBehind":     {`tikv_cdc_min_resolved_ts_lag`: 1e5},

@@ -3,6 +3,7 @@ package ctl
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
@@ -46,7 +47,13 @@ func (o *options) changeAccess(cmd *cobra.Command,
 		if err != nil {
 			return err
 		}
-		return o.showAccess(cmd, a)
+		err = o.showAccess(cmd, a)
+		if name := cmd.Name(); err == nil && len(a.Unconfirmed) > 0 && (name == "revoke" || name == "list") {
+			cmd.PrintErrf("these stores may still follow earlier grants: %s. Each confirms a change with its second "+
+				"heartbeat, and `shoal ctl access list` names those that have not.\n",
+				strings.Trim(fmt.Sprint(a.Unconfirmed), "[]"))
+		}
+		return err
 	})
 }
 
@@ -173,7 +180,8 @@ func accessRevokeCommand(opts *options) *cobra.Command {
 		Short: "Remove grants of a certificate",
 		Long: `Remove grants of a certificate: all, or those for the keys in the flags.
 
-All stores know the change after their next heartbeat, within about ten seconds.`,
+All stores know the change after their next heartbeat, within about ten seconds.
+This command and "list" name the stores that have not confirmed it.`,
 		Example: `  shoal ctl access revoke shop
   shoal ctl access revoke reports --keyspace shop`,
 		Args: cobra.ExactArgs(1), ValidArgsFunction: opts.complete(certificateNames),

@@ -3,6 +3,7 @@ package ctl
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -42,7 +43,9 @@ func (t *txnRecords) snapshot(ctx context.Context) (*txnsnapshot.KVSnapshot, err
 	case time.Now().After(t.held):
 		least, err := t.client.GetPDClient().UpdateServiceGCSafePoint(ctx, fmt.Sprintf("shoal-ctl-%d", t.at),
 			int64(barrierFor/time.Second), t.at)
-		if err != nil {
+		// Without the right admin the command reads on like any client: stores refuse a snapshot that gc has
+		// passed.
+		if err != nil && !strings.Contains(err.Error(), "permission denied") {
 			return nil, errors.Annotate(err, "the snapshot cannot be kept")
 		}
 		if least > t.at {
