@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -61,7 +62,7 @@ func (c *connection) open(ctx context.Context, o *options, txn bool) error {
 	if o.keyspace != "" {
 		return c.openKeyspace(ctx, o, txn)
 	}
-	space := keySpace{c.data}
+	space := keySpace{cmp.Or(o.kind, c.data)}
 	if space.data == "" {
 		pd, err := o.api()
 		if err != nil {
@@ -107,7 +108,7 @@ func (c *connection) openKeyspace(ctx context.Context, o *options, txn bool) (er
 
 // cluster identifies the cluster, the certificates for it, and the keyspace.
 func (o *options) cluster() string {
-	return strings.Join([]string{o.pd, o.files.CA, o.files.Cert, o.files.Key, o.keyspace}, "\n")
+	return strings.Join([]string{o.pd, o.files.CA, o.files.Cert, o.files.Key, o.keyspace, string(o.kind)}, "\n")
 }
 
 // close closes the client. Errors are ignored, because the command already has its answer.

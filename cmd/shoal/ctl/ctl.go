@@ -27,6 +27,7 @@ import (
 
 	"github.com/shoal-kv/shoal/cmd/shoal/ctl/form"
 	"github.com/shoal-kv/shoal/cmd/shoal/pdapi"
+	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/rpc"
 )
 
@@ -40,6 +41,9 @@ type options struct {
 	connection *connection
 	// keyspace is the keyspace of the command's keys; empty for keys of API version 1.
 	keyspace string
+	// kind is the cluster's kind of data if the command line states it. The scheduler is then not asked, which
+	// PD could not answer.
+	kind registration.Data
 }
 
 // endpointsVariable is an environment variable that replaces --pd.

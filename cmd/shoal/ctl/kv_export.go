@@ -11,6 +11,7 @@ import (
 	"github.com/shoal-kv/shoal/cmd/shoal/ctl/form"
 	"github.com/shoal-kv/shoal/cmd/shoal/ctl/rowfile"
 	"github.com/shoal-kv/shoal/files"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // Export reads a range page by page and writes each page to a file before it requests the next one. The file
@@ -23,6 +24,7 @@ type export struct {
 	encoding           form.Form
 	format             rowfile.Format
 	quiet              bool
+	stated             string // the value of --kind
 }
 
 func (k *kv) exportCommand() *cobra.Command {
@@ -61,6 +63,7 @@ meanwhile may be in the file or not. When keys expire (put --ttl) is not exporte
 	f.StringVar(&e.prefix, "prefix", "", "export the keys that begin with this `key`")
 	f.Var(&e.format, "format", "what FILE is: csv or ndjson; by its name if not given")
 	f.Var(&e.encoding, "encoding", "how keys and values are written in the file: escaped, hex, base64 or text")
+	f.StringVar(&e.stated, "kind", "", "`kind` of data, raw or txn, for a cluster that cannot be asked for it: one of TiKV")
 	f.BoolVar(&e.quiet, "quiet", false, "show no progress")
 	return cmd
 }
@@ -72,6 +75,9 @@ func (e *export) run(cmd *cobra.Command, name string) error {
 	}
 	r, err := e.keyRange()
 	if err != nil {
+		return err
+	}
+	if err := e.stateKind(); err != nil {
 		return err
 	}
 	ctx, stop := e.interruptible(cmd)
@@ -96,6 +102,21 @@ func (e *export) run(cmd *cobra.Command, name string) error {
 	p.summary()
 	if e.output == asJSON && name != "-" {
 		return e.print(cmd.OutOrStdout(), p.outcome(), nil)
+	}
+	return nil
+}
+
+// stateKind applies --kind.
+func (e *export) stateKind() error {
+	switch {
+	case e.stated == "txn":
+		e.kind, e.txn = registration.TxnData, true
+	case e.stated == "raw" && e.txn:
+		return errors.New("--kind raw contradicts --txn")
+	case e.stated == "raw":
+		e.kind = registration.RawData
+	case e.stated != "":
+		return errors.Errorf("--kind is %q; it must be raw or txn", e.stated)
 	}
 	return nil
 }
