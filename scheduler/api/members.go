@@ -32,6 +32,8 @@ type MemberHealth struct {
 	Space *Space `json:"-"`
 	// CertificateEnds is that of the member's Status.
 	CertificateEnds int64 `json:"-"`
+	// ForeignPrefix begins keys that an unrelated program has stored in the member's etcd, if any are known.
+	ForeignPrefix string `json:"-"`
 }
 
 // Defragmented is the space of a scheduler's etcd before and after a defragmentation.

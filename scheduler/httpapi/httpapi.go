@@ -147,7 +147,7 @@ func (a *API) routes() map[string][]route {
 		api.Prefix: slices.Concat(
 			a.ownRoutes(), a.memberRoutes(), a.adminRoutes(), a.recoveryRoutes(), a.clusterRoutes(), a.storeRoutes(),
 			a.regionRoutes(), a.regionCheckRoutes(), a.configRoutes(), a.balancerRoutes(), a.operatorRoutes(),
-			a.ruleRoutes(), a.bundleRoutes(), a.labelRoutes(), a.hotRoutes(),
+			a.ruleRoutes(), a.bundleRoutes(), a.labelRoutes(), a.hotRoutes(), a.checkerRoutes(),
 		),
 		api.KeyspacePrefix: a.keyspaceRoutes(),
 		api.OwnPrefix: slices.Concat(a.explainRoutes(), a.upgradeRoutes(), a.collectRoutes(), a.dataRoutes(),

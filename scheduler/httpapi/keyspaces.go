@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/machine"
 )
@@ -72,6 +73,29 @@ func httpKeyspaceByID(t *term, r *http.Request) (any, error) {
 		return nil, err
 	}
 	return keyspaceWhere(t, strconv.FormatUint(id, 10), func(k api.Keyspace) bool { return uint64(k.ID) == id })
+}
+
+// httpKeyspaceRegions returns at most ?limit= regions of a keyspace: those of its raw keys, and then those of
+// its transactions.
+func httpKeyspaceRegions(t *term, r *http.Request) (any, error) {
+	found, err := httpKeyspaceByID(t, r)
+	if err != nil {
+		return nil, err
+	}
+	limit, err := queryNumber(r, "limit", defaultRegionLimit)
+	if err != nil {
+		return nil, err
+	}
+	if limit <= 0 || limit > maxRegionLimit {
+		limit = maxRegionLimit
+	}
+	var list regionList
+	for _, mode := range []keyspace.Mode{keyspace.Raw, keyspace.Txn} {
+		if start, end := keyspace.Range(mode, found.(api.Keyspace).ID); len(list) < limit {
+			list = append(list, t.Scan(start, end, limit-len(list))...)
+		}
+	}
+	return list, nil
 }
 
 // httpCreateKeyspace creates a keyspace, and returns when clients can use it.

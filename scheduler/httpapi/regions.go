@@ -28,6 +28,7 @@ func (a *API) regionRoutes() []route {
 		{"GET", "/regions/count", a.onCluster(httpRegionCount)},
 		{"GET", "/regions/key", a.onCluster(httpRegionsFrom)},
 		{"GET", "/regions/store/{id}", a.onCluster(httpRegionsOnStore)},
+		{"GET", "/regions/keyspace/id/{id}", a.onCluster(httpKeyspaceRegions)},
 		{"GET", "/regions/sibling/{id}", a.onCluster(withRegion(httpSiblings))},
 		{"GET", "/regions/range-holes", a.onCluster(httpHoles)},
 		{"GET", "/regions/replicated", a.onCluster(httpReplicated)},

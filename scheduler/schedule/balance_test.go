@@ -457,6 +457,9 @@ func TestSmallRegionsAreMerged(t *testing.T) {
 	}
 	c.Run(2*time.Minute, nil)
 	require.Len(t, c.Regions(), 64, "not right after the start")
+	c.Term.Schedule.PauseMerges(c.Now().Add(4 * time.Minute))
+	c.Run(3*time.Minute, nil)
+	require.Len(t, c.Regions(), 64, "not during a pause")
 	require.True(t, c.Run(40*time.Minute, func() bool { return len(c.Regions()) <= 6 }), "%d regions", len(c.Regions()))
 	c.Run(10*time.Minute, nil)
 	requireRest(t, c)

@@ -37,9 +37,19 @@ func (c *Coordinator) checkCut(r *cluster.Region, now time.Time) bool {
 	return true
 }
 
+// PauseMerges stops the merging of small regions until the given time. Like the pause of a balancer, it ends
+// with the term.
+func (c *Coordinator) PauseMerges(until time.Time) { c.mergesPaused = until }
+
+// MergesPausedUntil returns the end of the latest pause of merges.
+func (c *Coordinator) MergesPausedUntil() time.Time { return c.mergesPaused }
+
 // checkMerge merges a very small region with a neighbour, unless one of them was split recently or they have
 // much traffic. So regions that were split because of their load are merged again when the load is gone.
 func (c *Coordinator) checkMerge(r *cluster.Region, now time.Time) {
+	if now.Before(c.mergesPaused) {
+		return
+	}
 	interval := time.Duration(c.cfg.SplitMergeInterval)
 	if c.cfg.MaxMergeRegionSize == 0 || c.cfg.MergeScheduleLimit == 0 || now.Sub(c.born) < interval || !c.Prepared(now) ||
 		c.ctl.Room(operator.MergeRegions) < 2 || c.ctl.Has(r.ID()) || !c.small(r) || !c.mergeable(r, now) {

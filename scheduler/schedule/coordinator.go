@@ -61,6 +61,8 @@ type Coordinator struct {
 	cursor []byte
 	lap    patrolTime
 	born   time.Time
+	// mergesPaused is the end of a pause of merges.
+	mergesPaused time.Time
 	// prepared is true once enough regions have reported.
 	prepared bool
 	// split maps regions to the times of their last known splits.

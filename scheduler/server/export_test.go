@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"net/http"
 )
 
@@ -16,3 +17,6 @@ func (s *Server) Serves(method, path string) bool {
 
 // Service returns the implementation of pdpb.PD.
 func Service() any { return &service{} }
+
+// ForeignPrefix returns what the health learns about the keys of other programs.
+func (s *Server) ForeignPrefix(ctx context.Context) string { return s.askMembers(ctx)[0].ForeignPrefix }

@@ -27,6 +27,19 @@ func (t *term) Health() api.Health {
 	return t.health.Look(t, members)
 }
 
+// askMembers returns the state of all schedulers. They all have the same keys, so only this one looks for
+// those of other programs.
+func (s *Server) askMembers(ctx context.Context) []api.MemberHealth {
+	node := s.node.Load()
+	members := s.api.AskMembers(ctx, node)
+	for i := range members {
+		if members[i].ID == node.Self().ID {
+			members[i].ForeignPrefix, _ = node.ForeignPrefix(ctx) // the next round tries again
+		}
+	}
+	return members
+}
+
 // watchMembers checks whether the other schedulers run, until the leadership is lost.
 func (t *term) watchMembers(ctx context.Context, ask func(context.Context) []api.MemberHealth, lost <-chan struct{}) {
 	ctx, cancel := context.WithCancel(ctx)

@@ -83,7 +83,7 @@ func (s *Server) newAPI() *httpapi.API {
 
 // handlers returns the HTTP handlers by pattern; etcd serves all other paths.
 func (s *Server) handlers() map[string]http.Handler {
-	board, routes := s.api.Redirected(dashboard.New(s.view)), s.api.Redirected(s.api.Mux())
+	board, routes := s.api.Redirected(dashboard.New(s.view)), s.api.Redirected(s.api.Handler())
 	return map[string]http.Handler{
 		"/pd/":               routes,
 		api.OwnPrefix + "/":  routes,

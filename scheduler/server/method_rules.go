@@ -11,8 +11,8 @@ const (
 	// membersOnly is for requests that stores send. With them, anyone could make the scheduler forget where the
 	// data is.
 	membersOnly
-	// anyone is for requests with which clients find regions and get timestamps. The methods for keyspaces check
-	// the caller themselves.
+	// anyone is for requests with which clients find regions and get timestamps. The methods for keyspaces and
+	// ScatterRegion check the caller themselves.
 	anyone
 )
 
@@ -28,7 +28,7 @@ var methodRules = func() map[string]methodRule {
 			"pdpb.PD": `GetMembers GetClusterInfo GetClusterConfig IsBootstrapped IsSnapshotRecovering Tso GetMinTS
 				GetDCLocationInfo GetExternalTimestamp GetRegion GetPrevRegion GetRegionByID QueryRegion ScanRegions
 				BatchScanRegions GetStore GetAllStores GetOperator GetGCState GetAllKeyspacesGCStates GetGCSafePoint
-				GetGCSafePointV2 GetAllGCSafePointV2 WatchGCSafePointV2`,
+				GetGCSafePointV2 GetAllGCSafePointV2 WatchGCSafePointV2 ScatterRegion`,
 			"keyspacepb.Keyspace":              "LoadKeyspace LoadKeyspaceByID GetAllKeyspaces WatchKeyspaces",
 			"meta_storagepb.MetaStorage":       "Get Watch",
 			"resource_manager.ResourceManager": "ListResourceGroups GetResourceGroup AcquireTokenBuckets",
@@ -36,7 +36,7 @@ var methodRules = func() map[string]methodRule {
 			"grpc.health.v1.Health":            "Check List Watch",
 		},
 		adminsOnly: {
-			"pdpb.PD": `AllocID PutClusterConfig ScatterRegion SplitRegions SplitAndScatterRegions LoadGlobalConfig
+			"pdpb.PD": `AllocID PutClusterConfig SplitRegions SplitAndScatterRegions LoadGlobalConfig
 				StoreGlobalConfig WatchGlobalConfig SetExternalTimestamp UpdateGCSafePoint UpdateGCSafePointV2
 				UpdateServiceGCSafePoint UpdateServiceSafePointV2 AdvanceGCSafePoint AdvanceTxnSafePoint SetGCBarrier
 				DeleteGCBarrier SetGlobalGCBarrier DeleteGlobalGCBarrier`,

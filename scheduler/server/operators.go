@@ -17,7 +17,7 @@ import (
 // ScatterRegion spreads regions over the stores, away from others of the same group. The percentage covers
 // the regions that are in their places or on their way. The answer lists the others, for which clients repeat
 // the call.
-func (s *service) ScatterRegion(_ context.Context, req *pdpb.ScatterRegionRequest) (*pdpb.ScatterRegionResponse,
+func (s *service) ScatterRegion(ctx context.Context, req *pdpb.ScatterRegionRequest) (*pdpb.ScatterRegionResponse,
 	error,
 ) {
 	t, err := s.leads(req.GetHeader())
@@ -37,6 +37,9 @@ func (s *service) ScatterRegion(_ context.Context, req *pdpb.ScatterRegionReques
 			return nil, status.Errorf(codes.Unknown, "[PD:region:ErrRegionNotFound]region %d not found", id)
 		}
 		ids = []uint64{id}
+	}
+	if err := s.checkScatter(ctx, t, ids); err != nil {
+		return nil, err
 	}
 	done, failed := t.scatter(ids, req.GetGroup())
 	return &pdpb.ScatterRegionResponse{Header: t.header(), FinishedPercentage: done, FailedRegionsId: failed}, nil

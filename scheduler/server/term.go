@@ -9,7 +9,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/rpc"
-	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/machine"
 	"github.com/shoal-kv/shoal/scheduler/meta"
@@ -67,10 +66,7 @@ func newTerm(ctx context.Context, s *Server, leadership *meta.Leadership) (*term
 	t.running.Go(func() { t.regions.run(leadership.Lost()) })
 	t.running.Go(func() { t.schedule(leadership.Lost()) })
 	t.running.Go(func() { t.runGC(ctx, leadership.Lost()) })
-	t.running.Go(func() {
-		ask := func(ctx context.Context) []api.MemberHealth { return s.api.AskMembers(ctx, s.node.Load()) }
-		t.watchMembers(ctx, ask, leadership.Lost())
-	})
+	t.running.Go(func() { t.watchMembers(ctx, s.askMembers, leadership.Lost()) })
 	t.running.Go(func() { t.keepAhead(s.cfg.TSOSaveInterval/machine.RenewalsPerWindow, leadership.Lost()) })
 	return t, nil
 }

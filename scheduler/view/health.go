@@ -67,6 +67,7 @@ func Examine(l Leader, members []api.MemberHealth) api.Health {
 	e.backupLog(v)
 	e.members(members)
 	e.space(members)
+	e.foreignKeys(members)
 	e.certificates(v.Stores(), members, at.Wall)
 	e.restores(v)
 	e.settings(v)
@@ -304,6 +305,18 @@ func (e *examination) space(all []api.MemberHealth) {
 			"delete what other programs have stored in etcd and do not need, and give its "+
 				"space back: `"+next+"`; or raise quota-backend-bytes of "+strings.Join(full, ", ")+" and start them again",
 			"etcd's quota is used up on %d of %d schedulers, and the writes of other programs to it are refused", n, len(all))
+	}
+}
+
+// foreignKeys adds a finding if an unrelated program stores its data in the schedulers' etcd.
+func (e *examination) foreignKeys(all []api.MemberHealth) {
+	for _, m := range all {
+		if m.ForeignPrefix != "" {
+			e.find(api.Waits, time.Time{}, "shoal ctl member",
+				"give that program an etcd of its own, because no backup of Shoal has these keys; then `etcdctl del --prefix` "+
+					"deletes them", "another program keeps keys in the schedulers' etcd, at %q", m.ForeignPrefix)
+			return
+		}
 	}
 }
 

@@ -64,6 +64,16 @@ func TestHealthOfRepairsThatAreOff(t *testing.T) {
 	require.Equal(t, "shoal ctl config set enable-make-up-replica true", h.Next)
 }
 
+func TestHealthOfWhatOtherProgramsDo(t *testing.T) {
+	c := threeStores()
+	c.Term.Schedule.PauseMerges(c.Now().Add(time.Minute))
+	h := view.Examine(leader{c}, []api.MemberHealth{{Health: true, ForeignPrefix: "/registry/"}})
+	require.Equal(t, api.Waits, h.Level)
+	require.Equal(t,
+		`10 regions available; another program keeps keys in the schedulers' etcd, at "/registry/"; merges are paused`,
+		h.Headline)
+}
+
 func TestHealthOfASingleStore(t *testing.T) {
 	c := schedsim.New(schedsim.Config{}, 1)
 	c.Split(1, 90<<20, func(int) []uint64 { return []uint64{1} })

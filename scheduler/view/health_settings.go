@@ -39,6 +39,7 @@ func (e *examination) settings(v View) {
 	}
 	e.removed(v)
 	e.pauses(v)
+	e.pausedMerges(v)
 	e.limits(v.Config())
 	e.repairs(v.Config().Repair)
 	if v.Config().HaltScheduling {
@@ -92,6 +93,16 @@ func (e *examination) pauses(v View) {
 		}
 		e.find(api.Waits, time.Time{}, "shoal ctl balancer", "let them go on: `shoal ctl balancer resume all`", "%s %s paused",
 			what, one(n, "is", "are"))
+		e.found[len(e.found)-1].Until = end
+	}
+}
+
+func (e *examination) pausedMerges(v View) {
+	var end time.Time
+	v.Read(func(m *machine.Term) { end = m.Schedule.MergesPausedUntil() })
+	if end.After(v.Now().Now) {
+		e.find(api.Waits, time.Time{}, "shoal ctl health",
+			`wait for the end of the bulk load, or post {"delay": 0} to `+api.Prefix+"/checker/merge", "merges are paused")
 		e.found[len(e.found)-1].Until = end
 	}
 }

@@ -5,6 +5,7 @@ package access
 
 import (
 	"context"
+	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -161,6 +162,17 @@ func (c *cluster) testOwn(ctx context.Context, raw *rawkv.Client, txn *txnkv.Cli
 	require.NoError(c.t, err)
 	require.Len(c.t, found, 1)
 	require.NoError(c.t, set(ctx, txn, "a"))
+	parts, err := txn.SplitRegions(ctx, [][]byte{[]byte("m")}, true, nil)
+	require.NoError(c.t, err, "a writer may split its regions, and scatter them")
+	require.Len(c.t, parts, 1)
+	first, err := txn.GetPDClient().GetRegionByID(ctx, parts[0])
+	require.NoError(c.t, err)
+	require.Equal(c.t, []byte("m"), first.Meta.EndKey)
+	var foreign struct{ ID uint64 }
+	shown := c.Run("ctl", "region", "--at", "a", "--keyspace", "bank", "-o", "json")
+	require.NoError(c.t, json.Unmarshal([]byte(shown), &foreign))
+	_, err = txn.GetPDClient().ScatterRegions(ctx, []uint64{foreign.ID})
+	require.ErrorContains(c.t, err, "certificate 'shop' may not write keyspace 'bank'")
 	out, err := c.asShop("kv", "get", "a", "--keyspace", "shop")
 	require.NoError(c.t, err, out)
 }

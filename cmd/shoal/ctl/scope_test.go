@@ -3,6 +3,7 @@ package ctl
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 	tikvkv "github.com/tikv/client-go/v2/kv"
 	"github.com/tikv/client-go/v2/txnkv"
 
+	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/schedule/placement"
 	"github.com/shoal-kv/shoal/shoaltest"
@@ -44,6 +46,18 @@ func TestCommandsInAKeyspace(t *testing.T) {
 		}
 		_, err := runWith("", "kv", "put", longest+"k", "v")
 		require.ErrorContains(t, err, "size: 8193", "a key of API version 1 has no prefix")
+	})
+	t.Run("PD's route for the regions of a keyspace", func(t *testing.T) {
+		res, err := http.Get("http://" + pd + api.Prefix + "/regions/keyspace/id/2")
+		require.NoError(t, err)
+		defer res.Body.Close()
+		var found struct{ Regions []api.Region }
+		require.NoError(t, json.NewDecoder(res.Body).Decode(&found))
+		require.Len(t, found.Regions, 2)
+		for i, mode := range []keyspace.Mode{keyspace.Raw, keyspace.Txn} {
+			start, end := keyspace.Range(mode, 2)
+			require.Equal(t, []api.Key{start, end}, []api.Key{found.Regions[i].StartKey, found.Regions[i].EndKey})
+		}
 	})
 	_, err := runWith("", "region", "scan", "--keyspace", "nosuch")
 	require.ErrorContains(t, err, `keyspace does not exist: "nosuch"`)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -53,6 +54,11 @@ func TestProcessesGrowAndShrink(t *testing.T) {
 	// A store that was stopped before it began has no data.
 	require.Eventually(t, func() bool { _, err := os.Stat(filepath.Join(dir, "store-4")); return err == nil }, time.Minute,
 		5*time.Millisecond)
+	other, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", storePort+r.offset+2))
+	require.NoError(t, err)
+	require.NoError(t, remote.ask(ctx, http.MethodPost, "/stores?count=1", &added))
+	require.Equal(t, "store-5", added.Parts[0].Name, "another program has the port of store-3")
+	require.NoError(t, other.Close())
 	r.stop()
 	require.NotContains(t, r.out.String(), "died")
 
