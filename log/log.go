@@ -16,7 +16,6 @@
 package log
 
 import (
-	stderrors "errors"
 	"fmt"
 	"io"
 	"os"
@@ -108,7 +107,8 @@ func checkWritable(name string) error {
 			if f, err = os.CreateTemp(dir, ".shoal-check-"); err != nil {
 				return err
 			}
-			return stderrors.Join(f.Close(), os.Remove(f.Name()))
+			_ = f.Close() // nothing was written
+			return os.Remove(f.Name())
 		}
 	}
 	if err != nil {

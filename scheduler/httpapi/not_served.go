@@ -8,8 +8,8 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
-// NotServed has the routes of PD's API that Shoal does not serve, with the reasons. A key is the beginning of a
-// path below api.Prefix, after a method if only that one is missing.
+// NotServed has the routes of PD's API that Shoal does not serve, with the reasons. A key is the beginning
+// of a path below api.Prefix, after a method if only that one is missing.
 var NotServed = map[string]string{
 	"/config/pd-server":            "none of its items exists here",
 	"/config/label-property":       "replaced by placement rules long ago",

@@ -9,7 +9,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// familiar are the prefixes of the keys that the scheduler, TiKV's clients, TiDB and their tools keep in etcd.
+// familiar are the prefixes of the keys that the scheduler, TiKV's clients, TiDB and their tools keep in
+// etcd.
 var familiar = []string{
 	"/global/config/", "/keyspaces/", "/pd/", "/tidb/", "/tiflash/", "/tikv/", "/topology/", "resource_group/",
 }
