@@ -54,6 +54,7 @@ func TestRestoreBeyondAGapFails(t *testing.T) {
 	ctl(t, "kv", "put", "--txn", "old", "1")
 	first := backUp(t, beforeLoad)
 	putEmpty(t, client, "empty")
+	require.Empty(t, ctl(t, "kv", "get", "empty", "--raw"))
 	whole := follow(t, beforeLoad, now(t, client)).Until
 
 	_, err := runWith("key,value\nloaded,1\n", "kv", "import", "-", "--format", "csv", "--ingest")

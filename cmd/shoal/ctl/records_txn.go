@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"strings"
@@ -64,10 +65,15 @@ func (t *txnRecords) get(ctx context.Context, key []byte) ([]byte, error) {
 		return nil, err
 	}
 	entry, err := s.Get(ctx, key)
-	if tikverr.IsErrNotFound(err) {
-		return nil, nil
+	if !tikverr.IsErrNotFound(err) {
+		return entry.Value, err
 	}
-	return entry.Value, err
+	// Other clients may write an empty value, which client-go finds only in a scan.
+	found, _, err := t.page(ctx, &pages{keyRange: keyRange{start: key, end: append(bytes.Clone(key), 0)}}, 1)
+	if len(found) > 0 {
+		return []byte{}, err
+	}
+	return nil, err
 }
 
 func (t *txnRecords) page(ctx context.Context, of *pages, rows int) (keys, values [][]byte, err error) {
