@@ -77,11 +77,14 @@ func (c *Changes) Gap(until uint64) *watch.Gap {
 
 // DescribeGap returns a sentence about a gap in the changes.
 func DescribeGap(g *watch.Gap) string {
-	keys := fmt.Sprintf("from %q to %q", g.Start, g.End)
-	if len(g.End) == 0 {
-		keys = fmt.Sprintf("from %q on", g.Start)
+	text := fmt.Sprintf("the changes have a gap after %s: they may lack %s", moment(g.After), g.Cause)
+	switch {
+	case len(g.End) > 0:
+		return fmt.Sprintf("%s in the keys from %q to %q", text, g.Start, g.End)
+	case len(g.Start) > 0:
+		return fmt.Sprintf("%s in the keys from %q on", text, g.Start)
 	}
-	return fmt.Sprintf("the changes have a gap after %s: they may lack %s in the keys %s", moment(g.After), g.Cause, keys)
+	return text
 }
 
 // MissesGaps reports whether a store of an earlier release runs, which records no gaps. Stores that do not
