@@ -91,6 +91,17 @@ func TestLargeBatchesHaveABoundedLead(t *testing.T) {
 	require.Greater(t, served, 500)
 }
 
+// A small batch never waits, so it may begin a new millisecond. A large one must not use up the rest of that.
+func TestSmallBatchesMakeNoRoomForLargeOnes(t *testing.T) {
+	o := NewTimestamps(0, 5000, window)
+	o.Saved(1 << 40)
+	for range 10 * maxBorrowed {
+		require.Equal(t, Granted, o.Next(1, 5000, start, lease).Verdict)
+		o.Next(MaxLogical-2, 5000, start, lease)
+	}
+	require.EqualValues(t, 5000+maxBorrowed, o.Physical())
+}
+
 // The TTLs of locks are measured in timestamps. So timestamps advance while the clock, which was set back,
 // has not caught up.
 func TestTimestampsGoOnWhenTheClockGoesBack(t *testing.T) {

@@ -74,10 +74,10 @@ func (t *Timestamps) Next(count uint32, wall int64, now, leaseEnd time.Time) Tim
 	if wall > physical {
 		physical, logical, since, borrowed = wall, 0, now, 0
 	}
+	if borrowed >= maxBorrowed && count > smallBatch { // also if it fits: the next small batch would borrow for it
+		return TimestampGrant{Verdict: Later}
+	}
 	if logical+int64(count) >= MaxLogical {
-		if borrowed >= maxBorrowed && count > smallBatch {
-			return TimestampGrant{Verdict: Later}
-		}
 		physical, logical, borrowed = physical+1, 0, borrowed+1
 	}
 	if physical >= t.saved {
