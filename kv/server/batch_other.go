@@ -75,7 +75,7 @@ func (st *stream) other(c *frame, id uint64, received time.Time) error {
 	case r.task.Blind():
 		st.callers.key, st.callers.version = commands.FirstKey(req), req.GetContext().GetApiVersion()
 		st.blind(r)
-	case r.admitted.AsReader:
+	case r.admitted.AsReader && !r.task.Refused(): // performAsReader would begin a refused task again
 		st.spawn(func() {
 			st.server.performAsReader(st.ctx, r)
 			st.answer([]*request.Task{&r.task})
