@@ -14,7 +14,7 @@ var (
 	// rowRefusal matches the errors that depend on a row's key or value.
 	rowRefusal = regexp.MustCompile(`max [a-z ]+ exceeded, size: |Key mode mismatched with the request mode`)
 	// denial matches the errors that apply to all rows, until an administrator changes the cluster.
-	denial = regexp.MustCompile(`permission denied: certificate |Api version in request does not match|` +
+	denial = regexp.MustCompile(`permission denied: (a )?certificate |Api version in request does not match|` +
 		`keyspace "[^"]*" is disabled|keyspace does not exist|a cluster holds one kind|does not serve transactions`)
 )
 

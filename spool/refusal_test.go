@@ -54,6 +54,7 @@ func TestClassify(t *testing.T) {
 		{errKeyTooLong, ErrRow},
 		{&request.KeyModeError{Key: []byte("x")}, ErrRow},
 		{errNoGrant, ErrDenied},
+		{&access.DeniedError{May: "use this cluster"}, ErrDenied},
 		{&request.KeyspaceDisabledError{Name: "shop"}, ErrDenied},
 		{&request.APIVersionError{}, ErrDenied},
 		{&request.SafePointError{}, nil},
