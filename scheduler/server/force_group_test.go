@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/shoal-kv/shoal/scheduler/schedulertest"
 	"github.com/shoal-kv/shoal/scheduler/server"
@@ -35,7 +36,8 @@ func TestForceNewCluster(t *testing.T) {
 			cfg = g.configs[i]
 		}
 	}
-	cfg.ForceNewCluster = true
+	core, logs := observer.New(zap.InfoLevel)
+	cfg.ForceNewCluster, cfg.Logger = true, zap.New(core)
 	force := func() (*server.Server, error) {
 		s, err := server.New(cfg)
 		require.NoError(t, err)
@@ -60,6 +62,8 @@ func TestForceNewCluster(t *testing.T) {
 	id, ts := granted(t, s)
 	require.Greater(t, id, oldID+100_000, "the survivor may have missed any number of them")
 	require.Greater(t, ts, oldTS)
+	require.Equal(t, 1, logs.FilterMessageSnippet("the recovery skips the timestamps").Len())
+	require.Zero(t, logs.FilterMessageSnippet("ahead of the clock").Len(), "no clock is wrong")
 
 	all := []*server.Server{s}
 	for _, name := range []string{"new1", "new2"} {

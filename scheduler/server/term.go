@@ -71,6 +71,9 @@ func newTerm(ctx context.Context, s *Server, leadership *meta.Leadership) (*term
 	return t, nil
 }
 
+// recoverySkip is more than a recovery moves timestamps ahead. A larger distance has another cause.
+const recoverySkip = 2 * time.Minute
+
 func (t *term) load(ctx context.Context, recovered bool, cfg machine.Config) error {
 	l := machine.NewLoader(cfg, t.clocks.Monotonic())
 	for _, prefix := range l.Prefixes() {
@@ -85,7 +88,7 @@ func (t *term) load(ctx context.Context, recovered bool, cfg machine.Config) err
 	m, save := l.Term(at)
 	switch ahead := m.Timestamps.Ahead(at.Wall); {
 	case ahead <= 2*cfg.TimestampWindow:
-	case recovered || cfg.Forced:
+	case (recovered || cfg.Forced) && ahead < recoverySkip:
 		t.log.Info("the recovery skips the timestamps that the lost schedulers may have issued; no action is needed",
 			zap.Duration("skipped", ahead))
 	default:

@@ -234,7 +234,7 @@ func TestRowsInADeletedFileAreNotAccepted(t *testing.T) {
 	require.ErrorIs(t, q.Failed(), files.ErrGone)
 }
 
-// Release ec1f7673 writes the state once, and no note with the last accepted row.
+// Release 0.3.0 writes the state once, and no note with the last accepted row.
 func TestNotesOfARelease(t *testing.T) {
 	disk := crashdisk.New(plenty)
 	_, ends := filled(t, disk, 4)

@@ -109,6 +109,8 @@ func TestConfigCheck(t *testing.T) {
 		_, err = run(t, "--config-check", "--config", file(t, text))
 		require.ErrorContains(t, err, want)
 	}
+	_, err = run(t, "--config-check", "--log-file", file(t, "")+"/below a file")
+	require.ErrorContains(t, err, "log.file.filename")
 	_, err = run(t, "--config-check", "--force-new-cluster", "--data-dir", t.TempDir())
 	require.ErrorContains(t, err, "goes on with the data of a scheduler that has run before, and there is none")
 }

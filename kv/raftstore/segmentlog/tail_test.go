@@ -183,7 +183,7 @@ func TestLongGapDuringRecovery(t *testing.T) {
 	}
 }
 
-// The batches of release ec1f7673 have no stamp. A crash may have kept a later one of them, so the log opens.
+// The batches of release 0.3.0 have no stamp. A crash may have kept a later one of them, so the log opens.
 func TestBatchesWithoutAStamp(t *testing.T) {
 	var content []byte
 	for index := uint64(1); index <= 3; index++ {
