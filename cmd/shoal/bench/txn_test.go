@@ -12,6 +12,7 @@ import (
 	tikverr "github.com/tikv/client-go/v2/error"
 	"github.com/tikv/client-go/v2/txnkv"
 
+	"github.com/shoal-kv/shoal/cmd/shoal/pdapi"
 	"github.com/shoal-kv/shoal/cmd/shoal/rawclient"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/shoaltest"
@@ -133,6 +134,28 @@ func TestRawKeysRefuseTransactions(t *testing.T) {
 		_, err := RunTxn(t.Context(), o)
 		require.ErrorContains(t, err, "cannot load the keys")
 		require.ErrorContains(t, err, "raw")
+	}
+}
+
+func TestARunStaysInItsKeyspace(t *testing.T) {
+	pd := shoaltest.Start(t, shoaltest.Stores(1)).PD()
+	scheduler, err := pdapi.New(pd)
+	require.NoError(t, err)
+	_, err = scheduler.CreateKeyspace(t.Context(), "shop")
+	require.NoError(t, err)
+	o := txnOptions(pd)
+	o.Workload, o.Keyspace = Bank, "shop"
+	_, err = RunTxn(t.Context(), o)
+	require.NoError(t, err)
+	for name, hasKeys := range map[string]bool{"shop": true, "DEFAULT": false, "": false} {
+		client, err := rawclient.OpenTxnIn(t.Context(), name, pd, rpc.Files{}, false)
+		require.NoError(t, err)
+		now, err := client.GetTimestamp(t.Context())
+		require.NoError(t, err)
+		keys, err := client.GetSnapshot(now).Iter(nil, nil)
+		require.NoError(t, err)
+		require.Equal(t, hasKeys, keys.Valid(), name)
+		require.NoError(t, client.Close())
 	}
 }
 
