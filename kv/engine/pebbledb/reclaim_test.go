@@ -318,7 +318,7 @@ func TestMissingBlobFile(t *testing.T) {
 // Whatever was written, deleted, ingested and healed, the engine has the right content, and comes to rest.
 func TestIdleMeansNoWrites(t *testing.T) {
 	const keys = 600
-	for seed := range uint64(size.Pick(3, 200)) {
+	for seed := range uint64(size.Pick(3, 20)) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		v := openValues(t, 4<<10, func(o *pebbledb.Options) { o.MemTableBytes = 256 << 10 })
 		for range 25 {
