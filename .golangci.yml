@@ -3,7 +3,7 @@
 version: "2"
 
 run:
-  timeout: 10m
+  timeout: 30m
   tests: true
   build-tags: [badger, e2e, sim, racetest]
 

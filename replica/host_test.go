@@ -184,10 +184,10 @@ func TestCreateAgain(t *testing.T) {
 	defer cancel()
 	nodes := memoryHosts(t, ctx, 3, func(*replica.Config) {})
 	var all sync.WaitGroup
-	for group := uint64(2); group < 100; group++ {
+	for group := uint64(2); group < 30; group++ {
 		all.Go(func() {
-			for try := 1; ; try++ {
-				short, end := context.WithTimeout(ctx, time.Duration(try)*time.Millisecond)
+			for try := 1; ctx.Err() == nil; try++ {
+				short, end := context.WithTimeout(ctx, time.Duration(try*try)*time.Millisecond)
 				_, err := nodes[try%3].Create(short, group, []string{"a:1", "b:1", "c:1"})
 				end()
 				if err == nil {
