@@ -19,8 +19,8 @@ type table struct {
 	id    uint64
 	level int
 	file  string
-	// bytes includes the values in blob files.
-	bytes uint64
+	// bytes includes the values in blob files, and fileBytes does not.
+	bytes, fileBytes uint64
 	// oldest and newest are the sequence numbers of its writes.
 	oldest, newest pebble.SeqNum
 	// pairs and deletes are known if counted is set. Pebble counts them in the background.
@@ -42,7 +42,7 @@ func (d *DB) levels() (all levels) {
 				span: span{m.Smallest().UserKey, m.Largest().UserKey}, id: uint64(m.TableNum), level: level,
 				file: m.TableBacking.DiskFileNum.String() + tableSuffix, bytes: m.Size + m.EstimatedReferenceSize(),
 				oldest: m.SmallestSeqNum, newest: m.LargestSeqNum, counted: m.StatsValid(),
-				cut: m.Virtual && len(m.BlobReferences) > 0,
+				cut: m.Virtual && len(m.BlobReferences) > 0, fileBytes: m.Size,
 			}
 			if !m.Largest().IsExclusiveSentinel() {
 				t.upper = after(t.upper)
@@ -222,4 +222,20 @@ func (g garbage) worthCompacting(share float64, least uint64) (tables []*table) 
 	}
 	sort.Slice(tables, func(i, j int) bool { return g[tables[i]] > g[tables[j]] })
 	return tables
+}
+
+// cheapCompaction is the size of the tables below a table that its compaction may always rewrite.
+const cheapCompaction = 256 << 20
+
+// affordable reports whether the compaction of a table frees at least a share of what it rewrites. Pebble
+// compacts the table's span down to the last level, and the span of a table at a high level may contain most
+// of the engine. The garbage of such a table waits until pebble has moved it into narrower tables.
+func (g garbage) affordable(all levels, t *table, share float64) bool {
+	freed, rewritten := g[t], uint64(0)
+	for _, below := range all.within(t.span) {
+		if below.level > t.level {
+			freed, rewritten = freed+g[below], rewritten+below.fileBytes
+		}
+	}
+	return rewritten <= cheapCompaction || float64(freed) >= share*float64(rewritten)
 }

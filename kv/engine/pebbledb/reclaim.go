@@ -214,11 +214,17 @@ func (d *DB) survey(all levels) (doomed []*table, incomplete bool) {
 		}
 	}
 	r.notes = notes
-	doomed = g.worthCompacting(d.garbageLimits())
-	if doomed == nil { // cut tables are compacted however small they are
-		doomed = slices.DeleteFunc(slices.Concat(all...), func(t *table) bool { return !t.cut })
+	share, least := d.garbageLimits()
+	return slices.DeleteFunc(g.doomed(all, share, least), func(t *table) bool { return notes[t.id].failed }), incomplete
+}
+
+// doomed returns the tables whose garbage is worth their compaction, and the cut ones at any price.
+func (g garbage) doomed(all levels, share float64, least uint64) []*table {
+	tables := g.worthCompacting(share, least)
+	if tables == nil {
+		tables = slices.DeleteFunc(slices.Concat(all...), func(t *table) bool { return !t.cut })
 	}
-	return slices.DeleteFunc(doomed, func(t *table) bool { return notes[t.id].failed }), incomplete
+	return slices.DeleteFunc(tables, func(t *table) bool { return !t.cut && !g.affordable(all, t, share) })
 }
 
 // compactTables compacts each table with all others in its span. One table at a time needs little space.
