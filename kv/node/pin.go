@@ -27,10 +27,11 @@ func (n *Node) pinned() []string {
 		dirs = append(dirs, segmentDir)
 	}
 	for _, dir := range dirs {
-		names = append(names, n.inDataDir(dir))
-		file := filepath.Join(n.inDataDir(dir), lastingFile)
-		if _, err := os.Stat(file); err == nil {
-			names = append(names, file)
+		// An engine of WithEngine may have neither the directory nor the file.
+		for _, name := range []string{n.inDataDir(dir), filepath.Join(n.inDataDir(dir), lastingFile)} {
+			if _, err := os.Stat(name); err == nil {
+				names = append(names, name)
+			}
 		}
 	}
 	return names
