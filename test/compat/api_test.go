@@ -18,6 +18,8 @@ import (
 
 	// The imports make the test run again after a change in one of these packages.
 	_ "github.com/shoal-kv/shoal/kv/engine"
+	_ "github.com/shoal-kv/shoal/kv/engine/memdb"
+	_ "github.com/shoal-kv/shoal/kv/engine/pebbledb"
 	_ "github.com/shoal-kv/shoal/kv/keys"
 	_ "github.com/shoal-kv/shoal/kv/storage"
 	_ "github.com/shoal-kv/shoal/local"
@@ -34,8 +36,8 @@ import (
 
 // promisedPackages are the packages whose exported names other programs may use. The README names them.
 var promisedPackages = []string{
-	"kv/engine", "kv/keys", "kv/storage", "local", "raft", "raft/node", "replica", "replica/replicatest", "shoaltest",
-	"spool", "watch",
+	"kv/engine", "kv/engine/memdb", "kv/engine/pebbledb", "kv/keys", "kv/storage", "local", "raft", "raft/node",
+	"replica", "replica/replicatest", "shoaltest", "spool", "watch",
 }
 
 // optionFunctions matches the functions of other packages that make the values of local.Options.
