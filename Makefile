@@ -59,8 +59,9 @@ clean: ## removes bin/
 GOTEST = go test
 TEST   = $(GOTEST) -vet=off -timeout 20m $(FLAGS)
 
+# Many tests wait for elections, so one package more than there are cores keeps them busy.
 test: ## before each commit: unit tests, and samples of the simulator, the course and a cluster
-	$(TEST) ./...
+	$(TEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) ./...
 
 # The test cache does not know that a test depends on the binary, so these tests always run. .ci/gotest reads RETRY.
 test-e2e test-long: export SHOAL_BIN = $(CURDIR)/bin/shoal

@@ -241,7 +241,7 @@ func (h *Host) answerApply(ctx context.Context, body []byte) ([]byte, error) {
 	case answer.Outcome == machine.Undetermined:
 		return append([]byte{kindUndetermined}, cause.Error()...), nil
 	case retry || g.Err() != nil:
-		return []byte{kindElsewhere}, nil
+		return []byte{kindElsewhere}, nil //nolint:nilerr // the caller tries another host
 	case stderrors.Is(cause, ErrTermChanged):
 		return []byte{kindTermChanged}, nil
 	case stderrors.Is(cause, ErrBusy):

@@ -290,7 +290,7 @@ func (s *Server) admitFeed(ctx context.Context, q *feed.Request) (err error) {
 // timestamps.
 func omitKeyspaces(q *feed.Request, a *commands.Applicant) error {
 	if !a.Rights.Enforced() || a.Rights.CheckKey(access.Use{}, nil) != nil {
-		return nil
+		return nil //nolint:nilerr // admission then checks the unchanged request, and rejects it
 	}
 	start, end := a.Region.StartKey, a.Region.EndKey
 	for _, mode := range []keyspace.Mode{keyspace.Raw, keyspace.Txn} {

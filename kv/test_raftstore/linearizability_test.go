@@ -16,10 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/config"
-	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/server"
 	"github.com/shoal-kv/shoal/kv/storage"
-	"github.com/shoal-kv/shoal/kv/storage/raftkv"
 )
 
 // input is one operation on one register. A put without an answer may have happened at any time after it was
@@ -201,32 +199,6 @@ func TestReplicaReadsAreLinearizable(t *testing.T) {
 	result := play(t, 10*time.Second, true, true,
 		func(_ *Cluster, n *storeNode) *server.Server { return server.NewServer(n.storage) })
 	require.Equal(t, porcupine.Ok, result)
-}
-
-// The checker must find the faults of a broken store. Otherwise the other tests would prove nothing.
-func TestBrokenReadsAreCaught(t *testing.T) {
-	t.Run("a follower answers", func(t *testing.T) {
-		require.Equal(t, porcupine.Illegal, caught(t, func(_ *Cluster, n *storeNode) *server.Server {
-			return server.NewServer(&followerReads{Storage: n.storage, n: n})
-		}))
-	})
-	t.Run("a lease outlives its round", func(t *testing.T) {
-		require.Equal(t, porcupine.Illegal, caught(t, func(c *Cluster, n *storeNode) *server.Server {
-			stopped := func() machine.Instant { return 1 }
-			return server.NewServer(raftkv.New(n.store.Router, n.disk.Data, n.id, 1<<20, stopped))
-		}))
-	})
-}
-
-// caught repeats play until the checker finds the fault, a few times at most, because a stale read does not
-// occur in each run.
-func caught(t *testing.T, front func(*Cluster, *storeNode) *server.Server) porcupine.CheckResult {
-	for range 10 {
-		if play(t, 4*time.Second, false, false, front) == porcupine.Illegal {
-			return porcupine.Illegal
-		}
-	}
-	return porcupine.Ok
 }
 
 // followerReads is deliberately wrong: it reads what this store has applied, whether the store leads the

@@ -214,7 +214,7 @@ func (c *smallStores) takeAllBut(store int, free int64) {
 	for piece := make([]byte, 64<<10); err == nil; _, err = f.Write(piece) {
 		var fs unix.Statfs_t
 		require.NoError(c.t, unix.Statfs(dir, &fs))
-		if int64(fs.Bavail)*int64(fs.Bsize) <= free {
+		if int64(fs.Bavail)*fs.Bsize <= free {
 			return
 		}
 	}

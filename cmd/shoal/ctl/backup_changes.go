@@ -113,7 +113,7 @@ func keepChanges(ctx context.Context, source *watch.Watcher, l *logState) error 
 		cancel()
 		switch {
 		case ctx.Err() != nil && err != nil:
-			return nil // the user ends the command
+			return nil //nolint:nilerr // the user ends the command
 		case stderrors.Is(err, context.DeadlineExceeded) && !time.Now().Before(l.due):
 			continue
 		case err != nil:
