@@ -49,7 +49,7 @@ func displayCommand() *cobra.Command {
 			t := table.NewWriter()
 			t.SetOutputMirror(cmd.OutOrStdout())
 			t.SetStyle(table.StyleLight)
-			t.AppendHeader(table.Row{"process", "store id", "pid", "address", "state"})
+			t.AppendHeader(table.Row{"process", "pid", "address", "state", "store id"})
 			ids, _ := r.parts.storeIDs(ctx) // without a scheduler the column stays empty
 			for _, part := range r.parts.Parts {
 				state := "running"
@@ -60,7 +60,7 @@ func displayCommand() *cobra.Command {
 				if ids[part.Name] != 0 {
 					id = fmt.Sprint(ids[part.Name])
 				}
-				t.AppendRow(table.Row{part.Name, id, part.PID, part.Addr, state})
+				t.AppendRow(table.Row{part.Name, part.PID, part.Addr, state, id})
 			}
 			t.Render()
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s--pd %s, data and logs in %s\n", headline(ctx, &r.parts), r.parts.PD,

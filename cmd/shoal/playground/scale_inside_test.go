@@ -46,7 +46,7 @@ func TestInsideGrowsAndShrinks(t *testing.T) {
 	require.Contains(t, out, "store-3")
 	require.Contains(t, out, dir)
 
-	name := regexp.MustCompile(fmt.Sprintf(`(store-\d) +│ %d +│`, first.Id)).FindStringSubmatch(out)[1]
+	name := regexp.MustCompile(fmt.Sprintf(`(?m)(store-\d) .*│ %d +│$`, first.Id)).FindStringSubmatch(out)[1]
 	_, err = command(t, "scale-in", "--name", "store-9")
 	require.ErrorContains(t, err, "no store has the name store-9")
 
