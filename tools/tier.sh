@@ -13,7 +13,7 @@ shift
 
 # files prints the test files that match a pattern; packages and tests read such a list.
 files() { grep -rlE --include='*_test.go' --exclude-dir={bin,testdata,examples,monitoring} -e "$1" . | sort; }
-packages() { sed 's|/[^/]*$||' | sort -u; }
+packages() { sed 's|/[^/]*$||' | sort -ru; } # the slowest ones, in test/, begin first
 tests() { xargs -r grep -hoE '^func (Test|Fuzz|Example)[A-Za-z0-9_]*' | cut -c6- | grep -vx TestMain | sort -u; }
 
 sized='/shoal/test/size"'

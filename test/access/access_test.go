@@ -165,9 +165,10 @@ func (c *cluster) testOwn(ctx context.Context, raw *rawkv.Client, txn *txnkv.Cli
 	parts, err := txn.SplitRegions(ctx, [][]byte{[]byte("m")}, true, nil)
 	require.NoError(c.t, err, "a writer may split its regions, and scatter them")
 	require.Len(c.t, parts, 1)
-	first, err := txn.GetPDClient().GetRegionByID(ctx, parts[0])
-	require.NoError(c.t, err)
-	require.Equal(c.t, []byte("m"), first.Meta.EndKey)
+	require.Eventually(c.t, func() bool {
+		first, err := txn.GetPDClient().GetRegionByID(ctx, parts[0])
+		return err == nil && first != nil && first.Meta != nil && string(first.Meta.EndKey) == "m"
+	}, 30*time.Second, 100*time.Millisecond, "the scheduler shows the new region to its owner")
 	var foreign struct{ ID uint64 }
 	shown := c.Run("ctl", "region", "--at", "a", "--keyspace", "bank", "-o", "json")
 	require.NoError(c.t, json.Unmarshal([]byte(shown), &foreign))
