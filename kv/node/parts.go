@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/disk_usage"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"google.golang.org/grpc"
@@ -90,6 +91,11 @@ func (n *Node) diskStats(s *pdpb.StoreStats) {
 	state, use, _ := n.space() // a disk that does not answer is reported without figures
 	s.Capacity, s.UsedSize = state.Capacity, use.Used
 	s.Available = min(state.Available, state.Capacity-min(state.Capacity, use.Used))
+	// A store accepts data again only when more than its reserve is free. Until then the scheduler must treat it
+	// as full, or it would leave the leaders there, and their regions would reject all writes.
+	if disk_usage.DiskUsage(n.full.usage.Load()) != disk_usage.DiskUsage_Normal {
+		s.Available = 0
+	}
 }
 
 // flow adds the read and written amounts to a region's heartbeat.
