@@ -139,6 +139,7 @@ func TestGrants(t *testing.T) {
 	}, patience, 100*time.Millisecond, "stores enforce the grants after their next heartbeats")
 
 	c.testOwn(ctx, own, ownTxn)
+	c.testScatter(ctx, ownTxn)
 	c.testForeign(ctx, bank, bankTxn)
 	c.testRequests(ctx)
 	c.testScheduler(ctx)
@@ -162,6 +163,12 @@ func (c *cluster) testOwn(ctx context.Context, raw *rawkv.Client, txn *txnkv.Cli
 	require.NoError(c.t, err)
 	require.Len(c.t, found, 1)
 	require.NoError(c.t, set(ctx, txn, "a"))
+	out, err := c.asShop("kv", "get", "a", "--keyspace", "shop")
+	require.NoError(c.t, err, out)
+}
+
+// testScatter requires that a writer may split and scatter its own regions, and no others.
+func (c *cluster) testScatter(ctx context.Context, txn *txnkv.Client) {
 	parts, err := txn.SplitRegions(ctx, [][]byte{[]byte("m")}, true, nil)
 	require.NoError(c.t, err, "a writer may split its regions, and scatter them")
 	require.Len(c.t, parts, 1)
@@ -174,8 +181,6 @@ func (c *cluster) testOwn(ctx context.Context, raw *rawkv.Client, txn *txnkv.Cli
 	require.NoError(c.t, json.Unmarshal([]byte(shown), &foreign))
 	_, err = txn.GetPDClient().ScatterRegions(ctx, []uint64{foreign.ID})
 	require.ErrorContains(c.t, err, "certificate 'shop' may not write keyspace 'bank'")
-	out, err := c.asShop("kv", "get", "a", "--keyspace", "shop")
-	require.NoError(c.t, err, out)
 }
 
 // testForeign requires that each request for another keyspace fails at once, with the reason.

@@ -9,6 +9,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"regexp"
 	"slices"
@@ -17,6 +18,8 @@ import (
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/pdpb"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -48,7 +51,16 @@ func TestEveryMetricOfTheBoards(t *testing.T) {
 		}
 	}
 	require.Empty(t, shownThough, "shown, though there is a reason not to")
+	pages["log"] = logPage(t)
 	requireOwnExpressions(t, pages)
+}
+
+// logPage returns the metric of a process's log. A cluster inside the test's process does not have it.
+func logPage(t *testing.T) string {
+	registry, answer := prometheus.NewRegistry(), httptest.NewRecorder()
+	registry.MustRegister(logMetric(t))
+	promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(answer, httptest.NewRequest("GET", "/metrics", nil))
+	return answer.Body.String()
 }
 
 // use performs some of every operation that has a metric.

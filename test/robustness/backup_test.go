@@ -188,13 +188,18 @@ func (r *backupRig) refused(args ...string) string {
 	return string(out)
 }
 
-// secureRig starts a store and its scheduler with TLS. All users may read the certificate and run the binary.
+// secureRig starts a store and its scheduler with TLS. All users may read the certificate, and run its
+// copy of the binary.
 func secureRig(t *testing.T, bin string) *backupRig {
 	a, err := authority.Open(t.TempDir())
 	require.NoError(t, err)
 	files, err := a.Issue("one", "127.0.0.1")
 	require.NoError(t, err)
 	require.NoError(t, os.Chmod(files.Key, 0o644))
+	program, err := os.ReadFile(bin)
+	require.NoError(t, err)
+	bin = filepath.Join(t.TempDir(), "shoal")
+	require.NoError(t, os.WriteFile(bin, program, 0o755))
 	for _, dir := range []string{filepath.Dir(files.Key), filepath.Dir(bin), filepath.Dir(filepath.Dir(bin))} {
 		require.NoError(t, os.Chmod(dir, 0o755))
 	}
