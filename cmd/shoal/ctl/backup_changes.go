@@ -44,7 +44,7 @@ func (b *backups) follow(ctx context.Context, cmd *cobra.Command, dir string) er
 	o := watch.Options{
 		Keyspace: changes.Keyspace, Txn: true, From: changes.End, Hold: max(b.keep, leastHold),
 		ID:   strings.TrimPrefix(api.BackupLogBarrier, "watch-") + m.ID,
-		Warn: func(text string) { cmd.PrintErrln("warning: " + text) },
+		Warn: func(text string) { cmd.PrintErrln("warning: " + text) }, Memory: logMemory,
 	}
 	o.TLS.CA, o.TLS.Cert, o.TLS.Key = b.files.CA, b.files.Cert, b.files.Key
 	opening, cancel := context.WithTimeout(ctx, b.timeout)
@@ -75,6 +75,10 @@ func (b *backups) follow(ctx context.Context, cmd *cobra.Command, dir string) er
 		clock(oracle.GetTimeFromTS(changes.End)), changes.End, brief(o.Hold))
 	return err
 }
+
+// logMemory limits what `backup --log` remembers of unresolved changes. With a watcher's default, a long
+// transaction beside a few million changed keys would end the command.
+const logMemory = 4 << 30
 
 // warnOf prints a warning, unless it is empty.
 func warnOf(cmd *cobra.Command, warning string) {
