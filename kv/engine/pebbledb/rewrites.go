@@ -139,7 +139,18 @@ func (d *DB) checkUsedBlocks(ctx context.Context, path string) error {
 // usedBlocksOf reads from the tables which blocks of a blob file they refer to.
 func (d *DB) usedBlocksOf(path string) (*usedBlocks, error) {
 	used := &usedBlocks{path, make(map[blob.BlockID][]span)}
+	// Pebble clears the blob files of a version that no iterator uses any more, and used blocks would then seem
+	// unused. An iterator holds the version that is current both before and after it is opened.
 	version, fs := d.pdb.DebugCurrentVersion(), d.opts.FS
+	holder, err := d.pdb.NewIter(nil)
+	if err != nil {
+		return nil, errors.Trace(err)
+	}
+	if d.pdb.DebugCurrentVersion() != version {
+		_ = holder.Close() // it has read nothing
+		return d.usedBlocksOf(path)
+	}
+	defer holder.Close()
 	for _, level := range version.Levels {
 		for t := range level.All() {
 			for i, ref := range t.BlobReferences {
