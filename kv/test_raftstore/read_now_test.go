@@ -40,9 +40,14 @@ func TestReadsOfManyRegionsShareASnapshot(t *testing.T) {
 	taken, now := func() {}, machine.Instant(1) // at this time, every lease is still valid
 	s := raftkv.New(n.store.Router, &snapping{n.disk.Data, func() { snapshots++; taken() }}, 1, 1<<20,
 		func() machine.Instant { return now })
-	at := func(key string) storage.Target {
-		r := c.GetRegion([]byte(key))
-		return storage.Target{RegionID: r.Id, Epoch: r.RegionEpoch}
+	// at waits for the region with this range: a split is answered before the store shows its regions.
+	at := func(start, end string) (target storage.Target) {
+		c.Eventually(func() bool {
+			r := c.GetRegion([]byte(start))
+			target = storage.Target{RegionID: r.Id, Epoch: r.RegionEpoch}
+			return string(r.StartKey) == start && string(r.EndKey) == end
+		}, "a region from %q to %q", start, end)
+		return target
 	}
 	read := func(targets []storage.Target) (values [3]string) {
 		before := snapshots
@@ -65,7 +70,7 @@ func TestReadsOfManyRegionsShareASnapshot(t *testing.T) {
 	shows := func(values [3]string, targets ...storage.Target) {
 		c.Eventually(func() bool { return read(targets) == values }, "%q", values)
 	}
-	all := []storage.Target{at("a"), at("m"), at("z")}
+	all := []storage.Target{at("", "h"), at("h", "t"), at("t", "")}
 	shows([3]string{"value a", "value m", "value z"}, all...)
 
 	shows([3]string{"value a", "", "value z"}, all[0], storage.Target{RegionID: 999}, all[2])
@@ -80,7 +85,7 @@ func TestReadsOfManyRegionsShareASnapshot(t *testing.T) {
 	require.Empty(t, while(func() { c.split("p") })[1])
 	shows([3]string{"value a", "", "value z"}, all...)
 
-	all[1] = at("m")
+	all[1] = at("h", "p")
 	shows([3]string{"value a", "value m", "value z"}, all...)
 	require.Equal(t, [3]string{}, while(func() { now = 1 << 62 }))
 }

@@ -88,6 +88,7 @@ func TestANeighbourOfAKeyspace(t *testing.T) {
 		members, err := pd.GetMembers(ctx, &pdpb.GetMembersRequest{})
 		require.NoError(t, err)
 		header := &pdpb.RequestHeader{ClusterId: members.Header.ClusterId}
+		//nolint:staticcheck // deprecated, but older clients call it
 		found, err := pd.ScanRegions(ctx, &pdpb.ScanRegionsRequest{Header: header})
 		require.NoError(t, err)
 		for _, r := range found.RegionMetas {
