@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/test/process"
@@ -94,8 +95,10 @@ func TestGrantsForChangesAndBulkLoads(t *testing.T) {
 	require.Contains(t, out, denied+"write keyspace 'shop'")
 	c.Run("ctl", "access", "grant", "shop", "write", "--keyspace", "shop")
 	require.Eventually(t, func() bool { return strings.Contains(put(), "OK") }, patience, 100*time.Millisecond)
-	out, err = c.asShop(load...)
-	require.NoError(t, err, out)
+	require.EventuallyWithT(t, func(t *assert.CollectT) { // a load needs the grant on every store of the region
+		out, err := c.asShop(load...)
+		assert.NoError(t, err, out)
+	}, patience, 100*time.Millisecond)
 	awaitChange(ctx, t, raw, "b", "loaded")
 	out, err = c.asShop(append(load, "--txn")...)
 	require.Error(t, err, out)
