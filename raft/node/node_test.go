@@ -25,11 +25,11 @@ type group struct {
 	members map[uint64]*member
 }
 
-// member is the program around a node. Its fields are for the goroutine of serve, and for tests while all
-// goroutines wait.
+// member is the program around a node.
 type member struct {
 	*Node
 	storage *MemoryStorage
+	mu      sync.Mutex // guards applied and reads
 	// applied is the state machine: the data of all entries.
 	applied []string
 	reads   []raft.ReadState
@@ -151,6 +151,8 @@ func (m *member) persist(t *testing.T, rd *raft.Ready) {
 }
 
 func (m *member) apply(t *testing.T, rd *raft.Ready) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	m.reads = append(m.reads, rd.ReadStates...)
 	if !raft.IsEmptySnap(&rd.Snapshot) {
 		m.applied = []string{string(rd.Snapshot.Data)}
@@ -170,11 +172,21 @@ func (m *member) apply(t *testing.T, rd *raft.Ready) {
 	}
 }
 
+// state returns copies of what the member has applied, and of the answers to its reads.
+func (m *member) state() (applied []string, reads []raft.ReadState) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Clone(m.applied), slices.Clone(m.reads)
+}
+
 func (g *group) awaitApplied(want ...string) {
 	g.t.Helper()
 	g.await("all members apply "+want[len(want)-1], func() bool {
 		for _, m := range g.members {
-			if m != nil && !slices.Equal(m.applied, want) {
+			if m == nil {
+				continue
+			}
+			if applied, _ := m.state(); !slices.Equal(applied, want) {
 				return false
 			}
 		}
@@ -200,9 +212,10 @@ func TestProposals(t *testing.T) {
 		g.awaitApplied("a", "b")
 
 		require.NoError(t, follower.ReadIndex(t.Context(), []byte("read")))
-		g.await("an answer to the read", func() bool { return len(follower.reads) > 0 })
-		require.Equal(t, "read", string(follower.reads[0].RequestCtx))
-		require.Equal(t, leader.Status().Committed, follower.reads[0].Index)
+		var reads []raft.ReadState
+		g.await("an answer to the read", func() bool { _, reads = follower.state(); return len(reads) > 0 })
+		require.Equal(t, "read", string(reads[0].RequestCtx))
+		require.Equal(t, leader.Status().Committed, reads[0].Index)
 	})
 }
 
