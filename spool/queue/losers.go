@@ -167,6 +167,7 @@ func (q *Queue) readLosers() error {
 		return errors.WithStack(err)
 	}
 	defer func() { _ = f.Close() }() // only reads
+	end := at // of the last row; a power cut can leave garbage behind it, which may contain newlines
 	for r := bufio.NewReader(io.NewSectionReader(f, at, size-at)); ; {
 		line, err := r.ReadBytes('\n')
 		if err == io.EOF {
@@ -177,12 +178,16 @@ func (q *Queue) readLosers() error {
 		}
 		at += int64(len(line))
 		var l loser
-		if json.Unmarshal(line, &l) == nil && l.Spool.ID > 0 && l.Spool.ID <= q.last && !q.state.Finished.has(l.Spool.ID) {
+		if json.Unmarshal(line, &l) != nil {
+			continue
+		}
+		end = at
+		if l.Spool.ID > 0 && l.Spool.ID <= q.last && !q.state.Finished.has(l.Spool.ID) {
 			q.state.apply(note{Lost: l.Spool.Reason, Losers: at, Rows: spans{{l.Spool.ID, l.Spool.ID}}}, q.last)
 		}
 	}
-	if at < size {
-		return errors.WithStack(q.fs.Truncate(LosersFile, at))
+	if end < size {
+		return errors.WithStack(q.fs.Truncate(LosersFile, end))
 	}
 	return nil
 }
