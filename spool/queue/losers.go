@@ -167,7 +167,8 @@ func (q *Queue) readLosers() error {
 		return errors.WithStack(err)
 	}
 	defer func() { _ = f.Close() }() // only reads
-	end := at // of the last row; a power cut can leave garbage behind it, which may contain newlines
+	// end is the end of the last row. A power cut can leave garbage behind it, which may contain newlines.
+	end := at
 	for r := bufio.NewReader(io.NewSectionReader(f, at, size-at)); ; {
 		line, err := r.ReadBytes('\n')
 		if err == io.EOF {
