@@ -9,7 +9,7 @@ NAME :=
 RELEASE :=
 
 MODULE  := github.com/shoal-kv/shoal
-VERSION := $(MODULE)/cmd/shoal/version
+VERSION := $(MODULE)/internal/version
 TOOLS   := $(CURDIR)/bin/tools
 
 # Everything but the race detector is pure Go and static.
@@ -21,7 +21,7 @@ export CGO_ENABLED := 0
 COMMON := $(filter-out -tags=% -trimpath -buildvcs=%,$(or $(GOFLAGS),$(shell go env GOFLAGS))) -buildvcs=false -trimpath
 override GOFLAGS := $(COMMON) -tags=badger
 export GOFLAGS
-export GOWORK := $(CURDIR)/badger.work
+export GOWORK := $(CURDIR)/kv/engine/badgerdb/badger.work
 OTHER = GOFLAGS='$(COMMON)' GOWORK=off
 
 git = $(shell git -C $(CURDIR) $(1) 2>/dev/null || echo unknown)
@@ -78,7 +78,7 @@ test-sim: ## simulated clusters with random faults, and two deliberate bugs
 CONCURRENT = ./kv/raftstore ./kv/raftstore/segmentlog ./kv/raftstore/snapfile ./kv/raftstore/transport ./kv/request/... \
 	./kv/storage/... ./kv/server/... ./kv/node/... ./kv/test_raftstore ./kv/engine/memdb ./raft/node ./replica ./rpc ./log \
 	./scheduler/client ./scheduler/election ./scheduler/httpapi ./scheduler/meta ./scheduler/server ./spool ./spool/queue \
-	./watch ./local ./shoaltest ./cmd/shoal/ctl/backup ./cmd/shoal/ctl/bulk ./cmd/shoal/daemon ./cmd/shoal/spoolcmd
+	./watch ./local ./shoaltest ./internal/backup ./internal/bulk ./internal/daemon ./internal/cli/spoolcmd
 
 # These tests process much data on one goroutine, which the race detector makes twenty times slower.
 SEQUENTIAL = SizeComesFromTheTables|MergesInAnyOrder|CrashAnywhere|TestConvert|AgainstModel|SnapshotOfALargeValue|RecentIsBounded|OldFilesGo|SmallDiskIsNeverFull
@@ -129,8 +129,8 @@ format: tools ## formats all Go files
 # The tools have a module of their own, so that their dependencies never change Shoal's.
 tools: $(TOOLS)/installed
 
-$(TOOLS)/installed: tools/go.mod tools/go.sum
-	cd tools && $(OTHER) GOBIN=$(TOOLS) go install tool
+$(TOOLS)/installed: tools/lint/go.mod tools/lint/go.sum
+	cd tools/lint && $(OTHER) GOBIN=$(TOOLS) go install tool
 	touch $@
 
 # A test fails while these pages are not what this would write.

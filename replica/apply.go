@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/shoal-kv/shoal/proto/region"
-	"github.com/shoal-kv/shoal/replica/machine"
+	"github.com/shoal-kv/shoal/replica/internal/machine"
 )
 
 // Apply replicates a command and returns its result. It can be called on any host, which passes the command

@@ -9,7 +9,7 @@ import (
 
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/replica/machine"
+	"github.com/shoal-kv/shoal/replica/internal/machine"
 )
 
 // Snapshot writes the state of this host to w, in the form of StateMachine.Snapshot, when it is as recent as

@@ -10,7 +10,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine"
 	raftmachine "github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/proto/region"
-	"github.com/shoal-kv/shoal/replica/machine"
+	"github.com/shoal-kv/shoal/replica/internal/machine"
 )
 
 // contact is a host and its address.

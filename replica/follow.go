@@ -8,7 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
-	"github.com/shoal-kv/shoal/replica/machine"
+	"github.com/shoal-kv/shoal/replica/internal/machine"
 )
 
 // Each group has a goroutine that applies its commands to the state machine. It receives them from the

@@ -11,7 +11,7 @@ import (
 
 	raftmachine "github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/proto/region"
-	"github.com/shoal-kv/shoal/replica/machine"
+	"github.com/shoal-kv/shoal/replica/internal/machine"
 )
 
 // Group is a replicated state machine, as one host sees it.

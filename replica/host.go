@@ -27,7 +27,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/segmentlog"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/kv/raftstore/transport"
-	"github.com/shoal-kv/shoal/replica/machine"
+	"github.com/shoal-kv/shoal/replica/internal/machine"
 	"github.com/shoal-kv/shoal/rpc"
 )
 

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	raftmachine "github.com/shoal-kv/shoal/kv/raftstore/machine"
-	"github.com/shoal-kv/shoal/replica/machine"
+	"github.com/shoal-kv/shoal/replica/internal/machine"
 )
 
 // Role is what a member of a group does.

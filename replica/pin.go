@@ -5,7 +5,7 @@ import (
 
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/files"
+	"github.com/shoal-kv/shoal/internal/files"
 )
 
 // watchDirectory makes the host fail if its data directory, or a part of it, is gone. The host would

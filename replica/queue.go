@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/proto/region"
-	"github.com/shoal-kv/shoal/replica/machine"
+	"github.com/shoal-kv/shoal/replica/internal/machine"
 )
 
 // queue collects the commands of concurrent callers. Each batch becomes one write of the raftstore, which

@@ -5,7 +5,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/proto/region"
-	"github.com/shoal-kv/shoal/replica/machine"
+	"github.com/shoal-kv/shoal/replica/internal/machine"
 )
 
 // Read calls view when the state of this host is as recent as c demands. No command is applied meanwhile, so

@@ -18,7 +18,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/raftstore/transport"
 	"github.com/shoal-kv/shoal/proto/region"
-	"github.com/shoal-kv/shoal/replica/machine"
+	"github.com/shoal-kv/shoal/replica/internal/machine"
 	"github.com/shoal-kv/shoal/rpc"
 )
 

@@ -9,12 +9,12 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/watchprogress"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/feed"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/sim/world"
-	"github.com/shoal-kv/shoal/watch/progress"
 )
 
 // watcher is a client that follows all changes, as package watch does. At each resolved timestamp it must
@@ -22,7 +22,7 @@ import (
 // cluster.
 type watcher struct {
 	*thread
-	ranges  *progress.Ranges
+	ranges  *watchprogress.Ranges
 	streams map[uint64]*watchedStore
 	// got has the commit timestamps of the received versions, by key.
 	got map[string]map[uint64]*feed.Row
@@ -53,7 +53,7 @@ type watchedStore struct {
 type watchedKey struct{ region, request uint64 }
 
 type watchedRegion struct {
-	progress.Feed
+	watchprogress.Feed
 	sent        uint64
 	initialized bool
 	// reset is set once the copy of raw keys has forgotten the feed's range, whose pairs are sent again.
@@ -70,13 +70,13 @@ const watcherID, rawWatcherID = 232, 233
 func (x *transactions) follow() {
 	x.startWatcher(watcherID, "watcher", func(w *watcher) {
 		from := w.timestamp()
-		w.ranges, w.since = progress.New(nil, nil, from), []beginning{{ts: from}}
+		w.ranges, w.since = watchprogress.New(nil, nil, from), []beginning{{ts: from}}
 		x.watcher = w
 	})
 	if x.c.cfg.Keyspaces {
 		x.startWatcher(rawWatcherID, "raw watcher", func(w *watcher) {
 			start, end := keyspace.ModeRange(keyspace.Raw)
-			w.ranges, w.pairs = progress.New(start, end, 0), make(map[string]string)
+			w.ranges, w.pairs = watchprogress.New(start, end, 0), make(map[string]string)
 			x.rawWatcher = w
 		})
 	}

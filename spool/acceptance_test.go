@@ -7,9 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/spool/machine"
+	"github.com/shoal-kv/shoal/internal/testkit/crashdisk"
+	"github.com/shoal-kv/shoal/spool/internal/machine"
 	"github.com/shoal-kv/shoal/spool/queue"
-	"github.com/shoal-kv/shoal/test/crashdisk"
 )
 
 // A scheduler's clock advances in steps, so an estimate between two steps is above its next timestamps.

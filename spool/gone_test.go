@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/tikv/client-go/v2/txnkv"
 
-	"github.com/shoal-kv/shoal/files"
+	"github.com/shoal-kv/shoal/internal/files"
 )
 
 func TestASpoolWithoutItsDirectoryStops(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/spool/machine"
+	"github.com/shoal-kv/shoal/spool/internal/machine"
 )
 
 // Options configure a spool. Only Dir and Connect are required.

@@ -15,11 +15,11 @@ import (
 	"github.com/stretchr/testify/require"
 	tikverr "github.com/tikv/client-go/v2/error"
 
+	"github.com/shoal-kv/shoal/internal/testkit/crashdisk"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/access"
-	"github.com/shoal-kv/shoal/spool/machine"
+	"github.com/shoal-kv/shoal/spool/internal/machine"
 	"github.com/shoal-kv/shoal/spool/queue"
-	"github.com/shoal-kv/shoal/test/crashdisk"
 )
 
 var (

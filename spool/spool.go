@@ -21,8 +21,8 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 
-	"github.com/shoal-kv/shoal/files"
-	"github.com/shoal-kv/shoal/spool/machine"
+	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/spool/internal/machine"
 	"github.com/shoal-kv/shoal/spool/queue"
 )
 

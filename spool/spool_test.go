@@ -14,8 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/testkit/crashdisk"
 	"github.com/shoal-kv/shoal/spool/queue"
-	"github.com/shoal-kv/shoal/test/crashdisk"
 )
 
 // process is a spool that can be killed.

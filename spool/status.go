@@ -8,9 +8,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/shoal-kv/shoal/spool/machine"
+	"github.com/shoal-kv/shoal/spool/internal/machine"
 	"github.com/shoal-kv/shoal/spool/queue"
 )
+
+// Unreadable is the key in Status.Lost of the rows that the disk has damaged.
+const Unreadable = string(machine.Unreadable)
 
 // Status describes a spool. Kept is the sum of HandedOver, Waiting and all Lost.
 type Status struct {

@@ -29,14 +29,14 @@ compare)
 	other dragonboat
 	compare --rounds 1 --duration 2s -o json --peers shoal,etcd,dragonboat=bin/dragonboat "$@" >bin/raw.json
 	compare --rounds 1 --duration 2s -o json --workload txn "$@" >bin/txn.json
-	go run ./test/benchpage $page docs/benchmarks.svg bin/raw.json bin/txn.json
+	go run ./tools/bench/benchpage $page docs/benchmarks.svg bin/raw.json bin/txn.json
 	;;
 loads)
 	for load in "--keys 1000000" "--value-size 1024" "--value-size 16384 --keys 20000" "--regions 48"; do
 		# shellcheck disable=SC2086 # a load is several arguments
 		compare --clients 64 --rounds 2 --duration 4s -o json $load "$@"
 	done >bin/loads.json
-	go run ./test/benchpage -loads $page bin/loads.json
+	go run ./tools/bench/benchpage -loads $page bin/loads.json
 	;;
 growth)
 	for point in "--clients 256,1,4,16,64,1024" "--clients 256 "{--value-size={1024,16384},--regions={8,48,500}} \
@@ -44,7 +44,7 @@ growth)
 		# shellcheck disable=SC2086 # a point is several arguments
 		compare --peers shoal --rounds 1 -o json $point "$@"
 	done >bin/growth.json
-	go run ./test/benchpage -growth $page bin/growth.json
+	go run ./tools/bench/benchpage -growth $page bin/growth.json
 	;;
 large)
 	echo 'memory-usage-limit = "2GiB"' >bin/large.toml
@@ -59,7 +59,7 @@ pieces)
 	go test -run '^$' -bench . -skip DestroyedRegions -benchmem -benchtime 200ms -count 6 "$@" ./raft ./rpc ./kv/keys \
 		./kv/{server,commands,request,test_raftstore} ./scheduler/cluster ./kv/raftstore/{.,logstore,machine,machine/apply,transport}
 	;;
-logstore) go run ./test/logbench "$@" ;;
+logstore) go run ./tools/bench/logbench "$@" ;;
 replica)
 	other replicabench
 	bin/replicabench "$@"

@@ -17,11 +17,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/shoal-kv/shoal/internal/watchprogress"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 	"github.com/shoal-kv/shoal/scheduler/client"
-	"github.com/shoal-kv/shoal/watch/progress"
 )
 
 // storeStream is the stream to a store with the feeds of all regions that it leads.
@@ -38,7 +38,7 @@ type feedKey struct{ region, request uint64 }
 
 // registration is the feed of a region in a store's stream.
 type registration struct {
-	progress.Feed
+	watchprogress.Feed
 	// of is the region as it was known at the registration.
 	of *metapb.Region
 	// initialized is set once the feed has begun to send new changes.
@@ -394,7 +394,7 @@ func (w *Watcher) watchRaw() {
 		w.options.Warn("the cluster holds raw keys, whose changes have no old values")
 	}
 	start, end := w.space.stored(w.options.Prefix)
-	w.ranges = progress.New(start, end, 0)
+	w.ranges = watchprogress.New(start, end, 0)
 	signal(w.look)
 }
 

@@ -11,10 +11,10 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/watchprogress"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/scheduler/client"
-	"github.com/shoal-kv/shoal/watch/progress"
 )
 
 // rig is a watcher that has begun at timestamp 10, with a store that has one region.
@@ -33,7 +33,7 @@ func newRig(t *testing.T, o Options) *rig {
 	o.Warn = func(text string) { r.warnings = append(r.warnings, text) }
 	r.to = &storeStream{id: 1, stream: r, feeds: make(map[feedKey]*registration)}
 	r.Watcher = &Watcher{
-		options: o, ranges: progress.New(nil, nil, 10), first: 10, unsure: !o.Txn, pd: new(client.Client),
+		options: o, ranges: watchprogress.New(nil, nil, 10), first: 10, unsure: !o.Txn, pd: new(client.Client),
 		stores: map[uint64]*storeStream{1: r.to}, ctx: context.Background(),
 	}
 	r.room, r.ranges.Limit = sync.NewCond(&r.mu), o.Memory

@@ -28,9 +28,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/internal/watchprogress"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/client"
-	"github.com/shoal-kv/shoal/watch/progress"
 )
 
 // Options select the changes. The zero value selects all changes from now on.
@@ -166,7 +166,7 @@ type Watcher struct {
 	// from is true if Options.From was set.
 	from   bool
 	space  space
-	ranges *progress.Ranges
+	ranges *watchprogress.Ranges
 	stores map[uint64]*storeStream
 	// changes wait for Next, and waiting is their size. returned is the last Resolved.
 	changes []Change
@@ -244,7 +244,7 @@ func (w *Watcher) begin(ctx context.Context) (err error) {
 		if w.from {
 			return errFromRaw
 		}
-		w.ranges = progress.New(start, end, 0)
+		w.ranges = watchprogress.New(start, end, 0)
 		return nil
 	}
 	if o.From == 0 {
@@ -252,7 +252,7 @@ func (w *Watcher) begin(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	w.ranges = progress.New(start, end, o.From)
+	w.ranges = watchprogress.New(start, end, o.From)
 	w.ranges.Limit, w.first, w.unsure = o.Memory, o.From, !w.from && !o.Txn
 	return w.hold(ctx, o.From, true) // before the first feed, or gc might pass it
 }

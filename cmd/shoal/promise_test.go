@@ -8,11 +8,11 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/cmd/shoal/schedulercmd"
-	"github.com/shoal-kv/shoal/cmd/shoal/spoolcmd"
+	"github.com/shoal-kv/shoal/internal/cli/schedulercmd"
+	"github.com/shoal-kv/shoal/internal/cli/spoolcmd"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/test/compat/promise"
-	"github.com/shoal-kv/shoal/test/reference"
+	"github.com/shoal-kv/shoal/tools/docgen"
 )
 
 // TestPromisedCommands compares all commands, their aliases and their flags, including hidden ones, with
@@ -51,13 +51,14 @@ func paths(cmd *cobra.Command) (all []string) {
 
 // TestPromisedConfiguration does the same for the keys of configuration files.
 func TestPromisedConfiguration(t *testing.T) {
-	comments, err := reference.ReadComments("../../kv/config", "../../log", "schedulercmd", "spoolcmd")
+	comments, err := docgen.ReadComments("../../kv/config", "../../log",
+		"../../internal/cli/schedulercmd", "../../internal/cli/spoolcmd")
 	require.NoError(t, err)
 	var have []string
 	for part, defaults := range map[string]any{
 		"store": config.Default(), "scheduler": schedulercmd.DefaultConfig(), "spool": spoolcmd.DefaultConfig(),
 	} {
-		sections, err := reference.Sections(defaults, comments)
+		sections, err := docgen.Sections(defaults, comments)
 		require.NoError(t, err)
 		for _, s := range sections {
 			for _, l := range s.Lines {

@@ -7,10 +7,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/cmd/shoal/schedulercmd"
-	"github.com/shoal-kv/shoal/cmd/shoal/spoolcmd"
+	"github.com/shoal-kv/shoal/internal/cli/schedulercmd"
+	"github.com/shoal-kv/shoal/internal/cli/spoolcmd"
 	"github.com/shoal-kv/shoal/kv/config"
-	"github.com/shoal-kv/shoal/test/reference"
+	"github.com/shoal-kv/shoal/tools/docgen"
 )
 
 // `make docs` sets it.
@@ -19,13 +19,14 @@ var rewrite = flag.Bool("rewrite", false, "write the reference pages in docs/")
 // TestReferenceIsCurrent compares the pages in docs/ with newly generated ones.
 func TestReferenceIsCurrent(t *testing.T) {
 	t.Setenv("SHOAL_PD", "") // would change a default on the page
-	comments, err := reference.ReadComments("../../kv/config", "../../log", "schedulercmd", "spoolcmd")
+	comments, err := docgen.ReadComments("../../kv/config", "../../log",
+		"../../internal/cli/schedulercmd", "../../internal/cli/spoolcmd")
 	require.NoError(t, err)
-	configuration, err := reference.Configuration(config.Default(), schedulercmd.DefaultConfig(), spoolcmd.DefaultConfig(),
+	configuration, err := docgen.Configuration(config.Default(), schedulercmd.DefaultConfig(), spoolcmd.DefaultConfig(),
 		comments)
 	require.NoError(t, err)
 	for name, want := range map[string]string{
-		"../../docs/commands.md": reference.Commands(command()), "../../docs/configuration.md": configuration,
+		"../../docs/commands.md": docgen.Commands(command()), "../../docs/configuration.md": configuration,
 	} {
 		if *rewrite {
 			require.NoError(t, os.WriteFile(name, []byte(want), 0o644))

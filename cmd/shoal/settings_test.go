@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	processes "github.com/shoal-kv/shoal/test/process"
+	processes "github.com/shoal-kv/shoal/internal/testkit/process"
 )
 
 // A running store with a configuration file of TiKV applies new settings: a region that was small enough

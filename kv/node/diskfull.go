@@ -9,7 +9,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/disk_usage"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/files"
+	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/node/space"

@@ -14,7 +14,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/files"
+	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/kv/raftstore/datadir"
 	"github.com/shoal-kv/shoal/proto/consistency"
 	"github.com/shoal-kv/shoal/proto/feature"

@@ -11,7 +11,7 @@ import (
 
 	raftmachine "github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/replica"
-	"github.com/shoal-kv/shoal/replica/machine"
+	"github.com/shoal-kv/shoal/replica/internal/machine"
 	"github.com/shoal-kv/shoal/sim/world"
 )
 

@@ -21,7 +21,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/replica"
-	"github.com/shoal-kv/shoal/replica/machine"
+	"github.com/shoal-kv/shoal/replica/internal/machine"
 	"github.com/shoal-kv/shoal/sim/disk"
 	"github.com/shoal-kv/shoal/sim/world"
 )

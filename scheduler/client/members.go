@@ -12,7 +12,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/files"
+	"github.com/shoal-kv/shoal/internal/files"
 )
 
 // Schedulers may be replaced while a store runs for years. Therefore the client asks the leader for the

@@ -3,7 +3,7 @@ package httpapi
 import (
 	"net/http"
 
-	"github.com/shoal-kv/shoal/profiling"
+	"github.com/shoal-kv/shoal/internal/profiling"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 

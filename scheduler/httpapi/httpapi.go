@@ -17,8 +17,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/profiling"
 	"github.com/shoal-kv/shoal/log"
-	"github.com/shoal-kv/shoal/profiling"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/feature"

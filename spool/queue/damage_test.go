@@ -11,11 +11,11 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"github.com/shoal-kv/shoal/files"
-	"github.com/shoal-kv/shoal/files/records"
+	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/internal/files/records"
+	"github.com/shoal-kv/shoal/internal/testkit/crashdisk"
+	"github.com/shoal-kv/shoal/internal/testkit/recordtest"
 	"github.com/shoal-kv/shoal/spool/queue"
-	"github.com/shoal-kv/shoal/test/crashdisk"
-	"github.com/shoal-kv/shoal/test/recordtest"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/shoal-kv/shoal/files"
+	"github.com/shoal-kv/shoal/internal/files"
 )
 
 // FS is the part of a file system that a queue uses, within one directory. Tests replace it by a file system

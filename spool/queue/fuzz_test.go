@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/files/records"
+	"github.com/shoal-kv/shoal/internal/files/records"
 )
 
 // FuzzSegment reads any bytes as a segment. What decodes encodes to a record with the same content.

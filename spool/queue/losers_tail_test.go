@@ -6,8 +6,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/testkit/crashdisk"
 	"github.com/shoal-kv/shoal/spool/queue"
-	"github.com/shoal-kv/shoal/test/crashdisk"
 )
 
 // Garbage that a power cut leaves behind the last loser is cut off, also if it contains newlines.

@@ -7,7 +7,7 @@
 // crash, the last note about a row says what is known about it. Each start of the process begins new files,
 // so nothing is ever written behind the torn end of an old one.
 //
-// Both kinds of files follow the rule of package files/records. The queue continues behind damage, and counts
+// Both kinds of files follow the rule of package internal/files/records. The queue continues behind damage, and counts
 // the rows that it cannot read as lost. Each note, and Close, records the last accepted row, so that rows
 // that are missing at the end are counted, too.
 //
@@ -31,8 +31,8 @@ import (
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/files"
-	"github.com/shoal-kv/shoal/files/records"
+	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/internal/files/records"
 )
 
 // ErrFull refuses rows because the queue has reached its maximum size.

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/shoal-kv/shoal/internal/testkit/crashdisk"
 	"github.com/shoal-kv/shoal/spool/queue"
-	"github.com/shoal-kv/shoal/test/crashdisk"
 )
 
 const plenty = 1 << 40

@@ -5,7 +5,7 @@ import (
 
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/files/records"
+	"github.com/shoal-kv/shoal/internal/files/records"
 )
 
 // Pair is a key with its value.

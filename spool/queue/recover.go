@@ -6,7 +6,7 @@ import (
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/files/records"
+	"github.com/shoal-kv/shoal/internal/files/records"
 )
 
 // Unreadable is the reason of rows that the disk has damaged or lost. They are not in the file of losers.

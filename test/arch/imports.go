@@ -18,14 +18,17 @@ type layer struct {
 const sharedHeight = 1
 
 // tests is the height of packages that exist only for tests: they may import everything.
-const tests = 12
+const tests = 13
 
 // layers lists all layers of the architecture. A package without a layer is a violation: add it here first.
 var layers = []layer{
 	{"proto", sharedHeight},
-	{"files", sharedHeight},
+	{"internal/authority", sharedHeight},
+	{"internal/files", sharedHeight},
+	{"internal/profiling", sharedHeight},
+	{"internal/version", sharedHeight},
+	{"internal/watchprogress", sharedHeight},
 	{"log", sharedHeight},
-	{"profiling", sharedHeight},
 	{"rpc", sharedHeight},
 	{"kv/keys", sharedHeight},
 	{"kv/config", sharedHeight},
@@ -50,7 +53,10 @@ var layers = []layer{
 	{"local", 10},
 	{"spool", 10},
 	{"replica/replicatest", 10},
-	{"cmd", 11},
+	{"internal", 11}, // the command line and its libraries; the plumbing is listed above
+	{"cmd", 12},
+	{"internal/testkit", tests},
+	{"tools", tests},
 	{"kv/test_raftstore", tests},
 	{"shoaltest", tests},
 	{"test", tests},
@@ -84,7 +90,7 @@ var importRules = []importRule{
 		why: "the scheduler does not depend on the packages of a store",
 	},
 	{
-		what: []string{"scheduler/machine", "scheduler/schedule/operator"}, from: []string{"scheduler/api", "cmd/shoal/ctl"},
+		what: []string{"scheduler/machine", "scheduler/schedule/operator"}, from: []string{"scheduler/api", "internal/cli/ctl"},
 		indirect: true,
 		why:      "the public JSON and its clients do not need what decides",
 	},
@@ -93,9 +99,12 @@ var importRules = []importRule{
 		why: "machines decide; files and streams belong to the shells around them",
 	},
 	{
-		what:    []string{"github.com/tikv/client-go", "github.com/tikv/pd/client"},
-		allowed: []string{"cmd/shoal/bench", "cmd/shoal/ctl", "cmd/shoal/rawclient", "cmd/shoal/spoolcmd", "spool"},
-		why:     "the public client is for commands, the spool and tests",
+		what: []string{"github.com/tikv/client-go", "github.com/tikv/pd/client"},
+		allowed: []string{
+			"internal/backup", "internal/bulk", "internal/cli/bench", "internal/cli/ctl", "internal/cli/spoolcmd",
+			"internal/locks", "internal/rawclient", "spool",
+		},
+		why: "the public client is for commands, the spool and tests",
 	},
 	{
 		what: []string{"github.com/cockroachdb/pebble"}, allowed: []string{"kv/engine/pebbledb"},
@@ -107,12 +116,13 @@ var importRules = []importRule{
 		why:     "only the implementation of the engine interface uses badger",
 	},
 	{
-		what: []string{"go.etcd.io"}, allowed: []string{"scheduler/meta", "scheduler/server", "cmd/shoal/bench"},
+		what: []string{"go.etcd.io"}, allowed: []string{"scheduler/meta", "scheduler/server", "internal/cli/bench"},
 		why: "etcd stays behind scheduler/meta and scheduler/server; bench compares with it",
 	},
 	{
-		what: []string{"github.com/pingcap/log"}, allowed: []string{"log", "cmd/shoal"},
-		why: "it has a global logger; package log makes loggers, which are passed to their users",
+		what:    []string{"github.com/pingcap/log"},
+		allowed: []string{"log", "cmd/shoal", "internal/cli", "internal/daemon", "internal/rawclient"},
+		why:     "it has a global logger; package log makes loggers, which are passed to their users",
 	},
 }
 

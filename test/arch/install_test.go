@@ -12,5 +12,5 @@ import (
 func TestModuleCanBeInstalled(t *testing.T) {
 	text, err := os.ReadFile("../../go.mod")
 	require.NoError(t, err)
-	require.NotRegexp(t, `(?m)^\s*(replace|exclude)\b`, string(text), "put such a line into badger.work")
+	require.NotRegexp(t, `(?m)^\s*(replace|exclude)\b`, string(text), "put such a line into kv/engine/badgerdb/badger.work")
 }

@@ -49,7 +49,7 @@ func TestLinks(t *testing.T) {
 			return err
 		}
 		if d.IsDir() {
-			if n := d.Name(); path != root && (strings.HasPrefix(n, ".") || n == "bin" || n == "third_party" || n == "testdata") {
+			if n := d.Name(); path != root && (strings.HasPrefix(n, ".") || n == "bin" || n == "shims" || n == "testdata") {
 				return filepath.SkipDir
 			}
 			return nil

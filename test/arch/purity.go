@@ -24,15 +24,15 @@ var purePackages = []string{
 	"kv/request",
 	"kv/txn",
 	"proto/gc",
-	"replica/machine",
+	"replica/internal/machine",
 	"scheduler/cluster",
 	"scheduler/election",
 	"scheduler/machine",
 	"scheduler/oracle",
 	"scheduler/schedule",
 	"scheduler/wire",
-	"spool/machine",
-	"watch/progress",
+	"spool/internal/machine",
+	"internal/watchprogress",
 }
 
 var impureRooms = []string{"raft/node", "raft/rafttest"}

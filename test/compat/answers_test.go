@@ -19,8 +19,8 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/test/compat/promise"
-	"github.com/shoal-kv/shoal/test/process"
 )
 
 // questions are commands of `shoal ctl` that run with -o json, in this order. The IDs are those in
@@ -279,7 +279,7 @@ func (c *cluster) routes(list string) (routes []string) {
 		paths[fields[0]][fields[2]] = true
 	}
 	for dir, prefixes := range map[string][]string{
-		"../../kv/server/status": {""}, "../../profiling": {""}, "../../scheduler/dashboard": {"", "/dashboard/api/"},
+		"../../kv/server/status": {""}, "../../internal/profiling": {""}, "../../scheduler/dashboard": {"", "/dashboard/api/"},
 		"../../scheduler/server": {""}, "../../scheduler/httpapi": {"", "/pd/api/v1", "/shoal/api/v1"},
 	} {
 		files, err := filepath.Glob(dir + "/*.go")

@@ -11,7 +11,7 @@ import (
 	"github.com/Connor1996/badger/options"
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/files"
+	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/files"
+	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 )

@@ -11,8 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
-	"github.com/shoal-kv/shoal/test/size"
 )
 
 // cuts returns how often a test cuts the power.

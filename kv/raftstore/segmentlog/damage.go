@@ -9,7 +9,7 @@ import (
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/files/records"
+	"github.com/shoal-kv/shoal/internal/files/records"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/shoal-kv/shoal/files"
+	"github.com/shoal-kv/shoal/internal/files"
 )
 
 // directFile is a segment whose writes bypass the kernel's cache. A batch is synced at once and seldom read,

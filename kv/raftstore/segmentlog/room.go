@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/shoal-kv/shoal/files"
+	"github.com/shoal-kv/shoal/internal/files"
 )
 
 // How much of the disk the log uses. The first segments are small, and each one that fills up makes the next

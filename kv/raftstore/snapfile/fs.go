@@ -7,7 +7,7 @@ import (
 
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/files"
+	"github.com/shoal-kv/shoal/internal/files"
 )
 
 // FS is the directory of a Manager. Safe for concurrent use.

@@ -19,8 +19,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/profiling"
 	"github.com/shoal-kv/shoal/log"
-	"github.com/shoal-kv/shoal/profiling"
 	"github.com/shoal-kv/shoal/proto/consistency"
 	"github.com/shoal-kv/shoal/proto/recovery"
 	"github.com/shoal-kv/shoal/proto/registration"

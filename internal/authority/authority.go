@@ -1,0 +1,142 @@
+// Package authority creates certificates for test clusters. It stores its key beside its certificates; a
+// production cluster needs its own authority.
+package authority
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"math/big"
+	"net"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/rpc"
+)
+
+// Validity is the time for which certificates are valid.
+const Validity = 10 * 365 * 24 * time.Hour
+
+// clockSkew is how far the clocks of other machines may be behind.
+const clockSkew = time.Hour
+
+// Authority signs certificates, and stores them in its directory.
+type Authority struct {
+	dir  string
+	cert *x509.Certificate
+	key  *ecdsa.PrivateKey
+}
+
+// Open returns the authority in a directory. If the directory has none, Open creates it.
+func Open(dir string) (*Authority, error) {
+	a := &Authority{dir: dir}
+	if _, err := os.Stat(a.CA()); os.IsNotExist(err) {
+		return a, errors.Annotate(a.create(), "make an authority for certificates")
+	}
+	return a, errors.Annotate(a.load(), "read the authority for certificates")
+}
+
+// CA returns the file with the authority's certificate.
+func (a *Authority) CA() string { return a.path("ca.pem") }
+
+func (a *Authority) path(name string) string { return filepath.Join(a.dir, name) }
+
+func (a *Authority) create() error {
+	if err := files.MakeDir(a.dir, 0o700); err != nil {
+		return err
+	}
+	template := describe("Shoal test authority", time.Now().Add(Validity))
+	template.IsCA, template.BasicConstraintsValid = true, true
+	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
+	a.cert = template
+	return a.sign("ca", template)
+}
+
+// load reads what create has written.
+func (a *Authority) load() error {
+	var der [2][]byte
+	for i, name := range []string{a.CA(), a.path("ca.key")} {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			return errors.WithStack(err)
+		}
+		block, _ := pem.Decode(text)
+		if block == nil {
+			return errors.Errorf("%s is no PEM file", name)
+		}
+		der[i] = block.Bytes
+	}
+	var err error
+	if a.cert, err = x509.ParseCertificate(der[0]); err != nil {
+		return errors.Annotate(err, a.CA())
+	}
+	a.key, err = x509.ParseECPrivateKey(der[1])
+	return errors.Annotate(err, a.path("ca.key"))
+}
+
+// Issue creates a certificate for a server and client with this common name, valid for the hosts, which are
+// names or IP addresses. The names of the files begin with name; existing ones are replaced.
+func (a *Authority) Issue(name string, hosts ...string) (rpc.Files, error) {
+	return a.IssueUntil(time.Now().Add(Validity), name, hosts...)
+}
+
+// IssueUntil is Issue for a certificate that expires at a certain time.
+func (a *Authority) IssueUntil(end time.Time, name string, hosts ...string) (rpc.Files, error) {
+	template := describe(name, end)
+	template.KeyUsage = x509.KeyUsageDigitalSignature
+	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
+	for _, h := range hosts {
+		if ip := net.ParseIP(h); ip != nil {
+			template.IPAddresses = append(template.IPAddresses, ip)
+		} else {
+			template.DNSNames = append(template.DNSNames, h)
+		}
+	}
+	return rpc.Files{CA: a.CA(), Cert: a.path(name + ".pem"), Key: a.path(name + ".key")},
+		errors.Annotatef(a.sign(name, template), "make the certificate %s", name)
+}
+
+func describe(name string, end time.Time) *x509.Certificate {
+	begin := time.Now()
+	if end.Before(begin) {
+		begin = end
+	}
+	return &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotBefore: begin.Add(-clockSkew), NotAfter: end}
+}
+
+// sign writes a certificate with a new key. The first certificate is self-signed.
+func (a *Authority) sign(name string, template *x509.Certificate) error {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return errors.WithStack(err)
+	}
+	if a.key == nil {
+		a.key = key
+	}
+	if template.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127)); err != nil {
+		return errors.WithStack(err)
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, &key.PublicKey, a.key)
+	if err != nil {
+		return errors.WithStack(err)
+	}
+	secret, err := x509.MarshalECPrivateKey(key)
+	if err != nil {
+		return errors.WithStack(err)
+	}
+	if err := a.write(name+".key", "EC PRIVATE KEY", secret); err != nil {
+		return err
+	}
+	return a.write(name+".pem", "CERTIFICATE", der)
+}
+
+func (a *Authority) write(name, kind string, der []byte) error {
+	return files.Write(a.path(name), pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600)
+}

@@ -1,0 +1,484 @@
+package backup
+
+import (
+	"context"
+	stderrors "errors"
+	"io"
+	"math"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/internal/barrier"
+	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/proto/backup"
+	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/scheduler/api"
+)
+
+// A restore stores no state on this machine. The cluster has it: a gc barrier with the backup's name, which
+// is removed at the end of the restore. From this barrier a second run knows that the cluster's rows come
+// from the same restore. It then loads again the parts that differ from the backup, which does no harm.
+
+// RestoreOptions configure a restore.
+type RestoreOptions struct {
+	// Keyspace is the name of the only keyspace that gets rows. If the backup has several keyspaces, these
+	// are the rows of the one with that name. If it is empty, the whole cluster gets the rows of the whole
+	// backup.
+	Keyspace string
+	// Load writes rows to the cluster. If it cannot write any, Puts is used: stores of an earlier release, and
+	// those with another engine, ingest no tables.
+	Load, Puts Load
+	// Step is called when the next step begins.
+	Step func(what string)
+	// Progress is called with the number of rows and bytes of each loaded part, one call at a time.
+	Progress func(rows, bytes uint64)
+}
+
+// restoring is a restore in progress.
+type restoring struct {
+	RestoreOptions
+	*Cluster
+	chain   []*Manifest
+	dirs    []string
+	resumed bool
+	// unused is set if the cluster had no kind of data before the restore.
+	unused bool
+	// ids are the IDs of the cluster's keyspaces by name, and disabled has the names of those that are
+	// disabled.
+	ids      map[string]uint32
+	disabled map[string]bool
+	jobs     []*job
+	// expires is the unix time from which on the first loaded key may have expired.
+	expires int64
+}
+
+// Restore loads a full backup, and the backups with the later changes, into an empty cluster or keyspace. It
+// returns the total of what it has loaded, which is equal to that of the last backup, and the name of the
+// only keyspace that got rows, or nothing.
+func Restore(ctx context.Context, c *Cluster, dirs []string, o RestoreOptions) (total Total, into string, err error) {
+	r := &restoring{RestoreOptions: o, Cluster: c, dirs: dirs, expires: math.MaxInt64}
+	if err := r.open(); err != nil {
+		return total, "", err
+	}
+	name := r.barrier()
+	for _, prepare := range []func(context.Context) error{
+		func(ctx context.Context) error { return r.check(ctx, name) }, r.createKeyspaces, r.settleKind, r.plan,
+	} {
+		if err := prepare(ctx); err != nil {
+			return total, "", err
+		}
+	}
+	at, err := c.client.GetTimestamp(ctx)
+	if err != nil {
+		return total, "", err
+	}
+	whole, found := r.parts(), []backup.Summary(nil)
+	err = barrier.During(ctx, c.client.GetPDClient(), name, at, api.RestoreFor, func(ctx context.Context) (err error) {
+		if err := r.load(ctx); err != nil {
+			return err
+		}
+		r.Step("comparing the checksum of all data")
+		found, err = r.summaries(ctx, whole)
+		return err
+	})
+	if err != nil {
+		return total, "", err
+	}
+	complete := !r.resumed && time.Now().Unix() < r.expires
+	for _, s := range found {
+		total.Sum.Add(s.Lasting)
+		total.Expiring.Add(s.Expiring)
+	}
+	// All rows are loaded, even if a client has written others. A second run must not replace the client's data.
+	if err := c.endHold(ctx, name); err != nil {
+		return total, "", errors.Annotate(err, "all is loaded, but the cluster still remembers the restore: run the command again")
+	}
+	disabled := r.disableKeyspaces(ctx)
+	if err := compare(total, totalOf(whole), complete); err != nil {
+		return total, "", errors.Annotate(err, firstDifference(found, whole, complete))
+	}
+	return total, r.Keyspace, disabled
+}
+
+// Check reads all files of the backups and returns the total that a restore of them would load. It needs no
+// cluster, because the checksums in the files show whether one is damaged.
+func Check(ctx context.Context, dirs []string, o RestoreOptions) (total Total, err error) {
+	r := &restoring{RestoreOptions: o, dirs: dirs}
+	if err := r.open(); err != nil {
+		return total, err
+	}
+	for i, m := range r.chain {
+		r.Step("reading " + dirs[i])
+		for _, cf := range engine.DataCFs {
+			if err := r.read(ctx, newSource(dirs[i], m, m.Files, cf)); err != nil {
+				return total, err
+			}
+		}
+		total = m.Total
+	}
+	return total, nil
+}
+
+// read reads all rows of a source.
+func (r *restoring) read(ctx context.Context, rows *source) error {
+	const step = 1000 // rows between two reports
+	read, bytes := uint64(0), uint64(0)
+	for {
+		row, err := rows.next()
+		if err != nil || read == step {
+			r.Progress(read, bytes)
+			read, bytes = 0, 0
+		}
+		switch {
+		case stderrors.Is(err, io.EOF):
+			return rows.close()
+		case err == nil:
+			err = ctx.Err()
+		}
+		if err != nil {
+			_ = rows.close() // err is the cause
+			return err
+		}
+		read, bytes = read+1, bytes+uint64(len(row.Key)+len(row.Value))
+	}
+}
+
+// open reads the manifests, and checks that each backup continues the one before.
+func (r *restoring) open() error {
+	var total Total
+	for i, dir := range r.dirs {
+		m, err := Open(dir)
+		switch {
+		case err != nil:
+			return err
+		case i == 0 && m.Since > 0:
+			return errors.Errorf("the backup in %s has only the changes since an earlier one: name that one first", dir)
+		case i > 0 && m.Base != r.chain[i-1].ID:
+			return errors.Errorf("the backup in %s does not have the changes since the one in %s", dir, r.dirs[i-1])
+		}
+		if total = m.sum(total); total != m.Total {
+			return errors.Errorf("%s is damaged: its total is not that of its files", filepath.Join(dir, ManifestName))
+		}
+		r.chain = append(r.chain, m)
+	}
+	return r.chooseKeyspace()
+}
+
+// held is the kind of data that the cluster must have.
+func (r *restoring) held() registration.Data {
+	if r.Keyspace != "" {
+		return registration.KeyspaceData
+	}
+	return r.chain[0].Data
+}
+
+// barrier returns the name of the barrier by which the cluster remembers the restore.
+func (r *restoring) barrier() string {
+	name := api.RestoreBarrier + r.chain[0].ID
+	if r.Keyspace != "" {
+		name += intoKeyspace + r.Keyspace
+	}
+	return name
+}
+
+// intoKeyspace precedes the name of the keyspace in the name of a restore's barrier.
+const intoKeyspace = "."
+
+// replaces reports whether a barrier belongs to a restore that this one replaces, because it loads rows into
+// the same keys. A restore of the whole cluster shares keys with every other one.
+func (r *restoring) replaces(barrier string) bool {
+	_, into, _ := strings.Cut(barrier, intoKeyspace)
+	return strings.HasPrefix(barrier, api.RestoreBarrier) && (r.Keyspace == "" || into == "" || into == r.Keyspace)
+}
+
+// check returns an error if the cluster cannot store the data, or has other data.
+func (r *restoring) check(ctx context.Context, name string) error {
+	cluster, err := r.pd.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	if err := r.checkKind(ctx, cluster.Data); err != nil {
+		return err
+	}
+	r.unused = cluster.Data == ""
+	if err := r.findKeyspaces(ctx); err != nil {
+		return err
+	}
+	points, err := r.pd.SafePoints(ctx)
+	if err != nil {
+		return err
+	}
+	r.resumed = slices.ContainsFunc(points.Barriers, func(b api.Barrier) bool {
+		return b.ServiceID == name && b.ExpiredAt > r.pd.Now().Unix()
+	})
+	if r.resumed {
+		r.Step("continuing an interrupted restore")
+		return r.checkEnabled()
+	}
+	if !r.unused {
+		if err := r.checkEmpty(ctx); err != nil {
+			return err
+		}
+	}
+	if err := r.checkEnabled(); err != nil {
+		return err
+	}
+	// Other restores ended before their first row, or their rows were deleted. They must not continue and
+	// overwrite this one.
+	for _, b := range points.Barriers {
+		if r.replaces(b.ServiceID) {
+			if err := r.endHold(ctx, b.ServiceID); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// settleKind determines the kind of data that an unused cluster holds.
+func (r *restoring) settleKind(ctx context.Context) error {
+	if !r.unused {
+		return nil
+	}
+	return errors.Annotatef(r.claim(ctx, r.held()), "the cluster cannot begin to hold %s data", r.held())
+}
+
+// checkKind returns an error if a cluster with this kind of data, or with none yet, cannot store the rows.
+func (r *restoring) checkKind(ctx context.Context, data registration.Data) error {
+	m := r.chain[0]
+	switch {
+	case data == "" || data == r.held():
+	case data == registration.KeyspaceData:
+		return errors.Errorf("the backup has %s data without keyspaces, and the cluster has keyspaces: --keyspace NAME loads it into one",
+			m.Data)
+	case data == registration.TxnData && r.held() == registration.KeyspaceData:
+		return errors.New("the cluster holds transactional data, and has no keyspaces: `shoal ctl data keyspaces` changes that")
+	case r.Keyspace != "":
+		return errors.Errorf("the cluster holds %s data, and can have no keyspaces: restore into another one, or once it is empty, "+
+			"`shoal ctl data forget` lets it change", data)
+	default:
+		return errors.Errorf("the backup has %s data, and the cluster is for %s data: once it is empty, `shoal ctl data forget` lets it change",
+			m.Data, data)
+	}
+	if r.held() == registration.KeyspaceData {
+		return nil // each value can expire, whatever the stores' settings
+	}
+	ttl, err := r.hasTTL(ctx)
+	if err != nil {
+		return err
+	}
+	if m.Total.Expiring.Rows > 0 && !ttl {
+		return errors.Errorf("%d keys of the backup expire: the cluster's stores must be made with storage.enable-ttl = true",
+			m.Total.Expiring.Rows)
+	}
+	if ttl && m.Data == registration.TxnData {
+		return errors.New("the backup has transactional data, which stores with storage.enable-ttl do not serve")
+	}
+	return nil
+}
+
+var errHolds = errors.New("the cluster is not empty: a backup is restored into an empty one only")
+
+// checkEmpty returns an error if there are rows where the restore will load some.
+func (r *restoring) checkEmpty(ctx context.Context) error {
+	holds, spans := errHolds, []span{everything}
+	if r.Keyspace != "" {
+		holds, spans = r.errKeyspaceHolds(), nil
+		if _, exists := r.ids[r.Keyspace]; !exists {
+			return nil
+		}
+		for _, s := range r.targets() {
+			spans = append(spans, keyspaceArea(s).span)
+		}
+	} else if r.held() == registration.KeyspaceData {
+		spans = byMode()
+	}
+	err := r.sum(ctx, spans, func(_ []byte, s backup.Summary) error {
+		if s.Lasting.Rows+s.Expiring.Rows > 0 {
+			return holds
+		}
+		return nil
+	})
+	if stderrors.Is(err, holds) {
+		return holds // without the store that was asked first
+	}
+	return err
+}
+
+func (r *restoring) errKeyspaceHolds() error {
+	return errors.Errorf("keyspace %q is not empty: choose another one, or delete its keys; `shoal ctl kv del --all --keyspace %s` "+
+		"deletes the raw ones, and with --txn those of transactions", r.Keyspace, r.Keyspace)
+}
+
+// sum computes summaries of spans region by region. It calls take with the first key of each part, one call
+// at a time. Each span has raw keys only, or none.
+func (r *restoring) sum(ctx context.Context, spans []span, take func(start []byte, s backup.Summary) error) error {
+	at := uint64(0)
+	if r.held().HasTransactions() {
+		var err error
+		if at, err = r.client.GetTimestamp(ctx); err != nil {
+			return err
+		}
+		all := everything
+		if r.Keyspace != "" {
+			all = transactionsOf(r.ids[r.Keyspace])
+		}
+		if err := r.settle(ctx, all, at); err != nil {
+			return err
+		}
+	}
+	var one sync.Mutex
+	return r.each(ctx, spans, func(ctx context.Context, to *replica) error {
+		to.selects(r.held(), 0, at)
+		s, err := backup.SumUp(ctx, to, &to.request)
+		if err != nil {
+			return err
+		}
+		one.Lock()
+		defer one.Unlock()
+		return take(to.request.StartKey, s)
+	})
+}
+
+// clockSlack is the number of seconds by which the clock of a store may be ahead of this machine's. The
+// store's clock decides whether a key has expired.
+const clockSlack = 60
+
+// noteExpiry returns the source of rows whose TTLs start at began or later, and records when the first one
+// ends.
+func (r *restoring) noteExpiry(rows *source, began time.Time) func() (Row, error) {
+	return func() (Row, error) {
+		row, err := rows.next()
+		if row.TTL > 0 {
+			r.expires = min(r.expires, began.Unix()+int64(min(row.TTL, math.MaxInt32))-clockSlack)
+		}
+		return row, err
+	}
+}
+
+// load loads all rows that the cluster does not have yet.
+func (r *restoring) load(ctx context.Context) error {
+	var full []File // of the first backup; later ones have changes of the same keys
+	for _, j := range r.jobs {
+		if j.m == r.chain[0] {
+			full = append(full, j.files...)
+		}
+	}
+	if err := r.divide(ctx, full); err != nil {
+		return err
+	}
+	loaded := make(map[string]bool)
+	if r.resumed {
+		var err error
+		if loaded, err = r.loaded(ctx, full); err != nil {
+			return err
+		}
+	}
+	dir := ""
+	for _, j := range r.jobs {
+		todo := *j
+		if j.m == r.chain[0] {
+			todo.files = slices.DeleteFunc(slices.Clone(j.files), func(f File) bool { return loaded[f.Name] })
+		}
+		if dir != j.dir {
+			dir = j.dir
+			r.Step("loading " + dir)
+		}
+		if err := r.loadJob(ctx, &todo); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// loadJob loads the rows of a job.
+func (r *restoring) loadJob(ctx context.Context, j *job) error {
+	began := time.Now() // no TTL starts earlier
+	for _, cf := range engine.DataCFs {
+		begun := false
+		write := func(load Load) error {
+			rows := newSource(j.dir, j.m, j.files, cf)
+			if !rows.any() {
+				return rows.close()
+			}
+			err := load(ctx, Part{
+				Data: j.to.data, Keyspace: j.to.keyspace, CF: cf, Source: r.noteExpiry(rows, began),
+				Progress: func(rows, bytes uint64) {
+					begun = true
+					r.Progress(rows, bytes)
+				},
+			})
+			if closed := rows.close(); closed != nil { // the cause
+				err = closed
+			}
+			return err
+		}
+		err := write(r.Load)
+		var damaged *DamagedError
+		if err != nil && !begun && ctx.Err() == nil && !stderrors.As(err, &damaged) {
+			err = write(r.Puts)
+		}
+		switch {
+		case stderrors.As(err, &damaged):
+			return errors.Annotatef(err, "%s is loaded in part, run the command again when the file is replaced by a good copy", j.dir)
+		case err != nil && exceedsLimit(err):
+			return errors.Annotatef(err, "%s is loaded in part, and its other rows are refused until the stores' limit is higher",
+				j.dir)
+		case err != nil:
+			return errors.Annotatef(err, "%s is loaded in part, run the command again to continue", j.dir)
+		}
+	}
+	return nil
+}
+
+// exceedsLimit reports whether a store has refused a row because of its size. The clients return a store's
+// error as text: that of request.LimitError, or of badgerdb.LimitError.
+func exceedsLimit(err error) bool {
+	text := err.Error()
+	return strings.Contains(text, "exceeded, size: ") || strings.Contains(text, "is too large: the limit is ")
+}
+
+// splitsAtOnce is the number of keys at which the scheduler splits regions at a time.
+const splitsAtOnce = 32
+
+// divide creates a region for each file, and spreads the regions over the stores, so that all stores work
+// from the beginning. If it fails, the restore is only slower.
+func (r *restoring) divide(ctx context.Context, files []File) error {
+	var boundaries [][]byte
+	for _, f := range files {
+		if len(f.Start) > 0 && f.Lasting.Rows+f.Expiring.Rows > 0 {
+			boundaries = append(boundaries, f.Start)
+		}
+	}
+	if len(boundaries) == 0 {
+		return nil
+	}
+	r.Step("dividing the key space")
+	for some := range slices.Chunk(boundaries, splitsAtOnce) {
+		ids, err := r.pd.SplitRegions(ctx, some)
+		if err == nil && len(ids) > 0 {
+			_, err = r.pd.ScatterRegions(ctx, ids, "shoal-restore")
+		}
+		if err != nil && ctx.Err() != nil {
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// loaded returns the names of the files for whose key ranges the cluster has the same contents.
+func (r *restoring) loaded(ctx context.Context, all []File) (map[string]bool, error) {
+	r.Step("looking for what is loaded already")
+	all = slices.SortedFunc(slices.Values(all), byStart)
+	there, err := r.summaries(ctx, all)
+	same := make(map[string]bool)
+	for i, f := range all {
+		same[f.Name] = there[i].Lasting == f.Lasting && there[i].Expiring == f.Expiring
+	}
+	return same, err
+}

@@ -1,0 +1,194 @@
+package backup
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/keys"
+	"github.com/shoal-kv/shoal/proto/backup"
+	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/scheduler/api"
+)
+
+const samples = "../../test/compat/testdata/backups/"
+
+// withKeyspaces returns the manifest of a backup of the keyspaces DEFAULT, shop and bank, without files.
+func withKeyspaces() *Manifest {
+	return &Manifest{
+		Format: keyspaceFormat, Data: registration.KeyspaceData, Began: time.Unix(1, 0).UTC(),
+		Keyspaces: []api.Keyspace{
+			{ID: 0, Name: "DEFAULT", State: api.KeyspaceEnabled},
+			{ID: 1, Name: "shop", State: api.KeyspaceEnabled},
+			{ID: 7, Name: "bank", State: api.KeyspaceDisabled},
+		},
+	}
+}
+
+// Each key that a client can write lies in one area of a backup, and this area belongs to the client's space.
+func TestAreas(t *testing.T) {
+	m := withKeyspaces()
+	areas := m.areas()
+	for i, a := range areas[1:] {
+		require.LessOrEqual(t, bytes.Compare(areas[i].end, a.start), 0)
+	}
+	old := space{data: registration.TxnData}
+	raw, txn := space{registration.RawData, "shop", 1}, space{registration.TxnData, "bank", 7}
+	for _, tc := range []struct {
+		space
+		key string
+	}{
+		{old, "a"},
+		{old, "q\xff\xff\xff\xff\xff\xff\xff\xff"},
+		{old, "s"},
+		{old, "w\xff"},
+		{old, "y"},
+		{old, "\xff"},
+		{raw, ""},
+		{raw, "\x00"},
+		{raw, "\xff\xff\xff\xff\xff"},
+		{txn, "a"},
+		{txn, "\xff\xff\xff\xff\xff"},
+	} {
+		var found []space
+		stored := tc.stored([]byte(tc.key))
+		for _, a := range areas {
+			if a.contains(stored) {
+				found = append(found, a.space)
+			}
+		}
+		require.Equal(t, []space{tc.space}, found, "%q", tc.key)
+	}
+	require.Len(t, m.missing(), len(areas))
+	m.Keyspace, m.Keyspaces = "shop", m.Keyspaces[1:2]
+	start, end := keyspace.Range(keyspace.Raw, 1)
+	require.Equal(t, area{raw, span{start, end}}, m.areas()[0])
+	require.Len(t, m.areas(), 2)
+}
+
+// A user's key is the same in each space, and its order too.
+func TestStoredKeys(t *testing.T) {
+	buf := []byte("used before")
+	for _, s := range []space{
+		{data: registration.RawData},
+		{data: registration.TxnData},
+		{registration.RawData, "shop", 1},
+		{registration.TxnData, "shop", keyspace.MaxID},
+	} {
+		var last []byte
+		for i, key := range []string{"", "\x00", "a", "a\x00", "eight by", "eight bytes", "r", "\xff\xff"} {
+			stored := bytes.Clone(s.stored([]byte(key)))
+			got, err := s.user(&buf, stored)
+			require.NoError(t, err)
+			require.Equal(t, key, string(got))
+			require.True(t, i == 0 || bytes.Compare(last, stored) < 0)
+			last = stored
+		}
+	}
+	bank := space{registration.RawData, "bank", 2}
+	_, err := bank.user(&buf, space{registration.RawData, "shop", 1}.stored([]byte("a")))
+	require.ErrorContains(t, err, `does not belong to keyspace "bank"`)
+	_, err = bank.user(&buf, []byte("a"))
+	require.Error(t, err)
+}
+
+func FuzzUserKey(f *testing.F) {
+	shop := space{registration.TxnData, "shop", 1}
+	f.Add(shop.stored([]byte("apples")))
+	f.Fuzz(func(t *testing.T, stored []byte) {
+		var buf []byte
+		if key, err := shop.user(&buf, stored); err == nil {
+			require.True(t, bytes.HasPrefix(stored, shop.stored(key)))
+		}
+	})
+}
+
+// The list of keyspaces determines which files a backup must have, so a wrong one is refused.
+func TestKeyspacesOfManifests(t *testing.T) {
+	whole := func() *Manifest {
+		m := withKeyspaces()
+		for _, a := range m.areas() {
+			m.add(File{Name: string(a.data) + a.keyspace + string(a.start), Start: a.start, End: a.end})
+		}
+		for i := range m.Files {
+			m.Files[i].Name = string(rune('a' + i))
+		}
+		return m
+	}
+	check := func(change func(*Manifest)) error {
+		m := whole()
+		m.Ended = time.Unix(2, 0).UTC()
+		change(m)
+		dir := t.TempDir()
+		require.NoError(t, m.save(dir))
+		read, err := read(dir)
+		if err == nil {
+			require.Equal(t, "shop", read.Files[2].rows.keyspace)
+		}
+		return err
+	}
+	require.NoError(t, check(func(*Manifest) {}))
+	for want, change := range map[string]func(*Manifest){
+		"have the ID 7":                     func(m *Manifest) { m.Keyspaces[1].ID = 7 },
+		"have the ID 16777215":              func(m *Manifest) { m.Keyspaces[2].ID = keyspace.MaxID + 1 },
+		"two keyspaces are named":           func(m *Manifest) { m.Keyspaces[1].Name = "bank" },
+		`it has keyspace "shop" alone`:      func(m *Manifest) { m.Keyspace = "shop" },
+		"it has keyspaces and raw data":     func(m *Manifest) { m.Data = registration.RawData },
+		"belong to none of the keyspaces":   func(m *Manifest) { m.Keyspaces = m.Keyspaces[:2] },
+		"no file has the keys from 720000":  func(m *Manifest) { m.Files = append(m.Files[:2], m.Files[3:]...) },
+		"no file has the keys from 7900000": func(m *Manifest) { m.Files = m.Files[:len(m.Files)-1] },
+	} {
+		require.ErrorContains(t, check(change), want)
+	}
+}
+
+// The rows of a backup without keyspaces have the sums in a keyspace that its stores will compute.
+func TestRowsThatMoveIntoAKeyspace(t *testing.T) {
+	for _, tc := range []struct {
+		backup string
+		mode   keyspace.Mode
+	}{{"raw", keyspace.Raw}, {"transactional", keyspace.Txn}} {
+		const id = 5
+		r := &restoring{
+			dirs: []string{samples + tc.backup}, ids: map[string]uint32{"shop": id},
+			RestoreOptions: RestoreOptions{Step: func(string) {}},
+		}
+		require.NoError(t, r.open())
+		rows := newSource(r.dirs[0], r.chain[0], r.chain[0].Files, engine.Default)
+		var want backup.Sum
+		for row, err := rows.next(); err == nil; row, err = rows.next() {
+			want.AddRow(0, keys.EncodeBytes(nil, append(keyspace.Prefix(tc.mode, id), row.Key...)), row.Value)
+		}
+		require.NotZero(t, want.Rows)
+		r.Keyspace = "shop"
+		require.NoError(t, r.plan(t.Context()))
+		parts := r.parts()
+		require.Equal(t, Total{Sum: want}, totalOf(parts))
+		start, end := keyspace.Range(tc.mode, id)
+		require.Equal(t, span{start, end}, span{parts[0].Start, parts[len(parts)-1].End})
+		require.Equal(t, []space{{r.chain[0].Data, "shop", id}}, r.targets())
+	}
+	r := &restoring{dirs: []string{samples + "raw"}, RestoreOptions: RestoreOptions{Keyspace: "shop"}}
+	require.ErrorContains(t, r.open(), "raw keys in the column family write")
+	r.chain, r.dirs = nil, []string{samples + "transactional", samples + "transactional-later"}
+	require.ErrorContains(t, r.open(), "--keyspace needs one full backup")
+}
+
+// A restore into a keyspace continues only there, and replaces only restores into the same one or into all.
+func TestBarriersOfRestores(t *testing.T) {
+	restore := func(into string) *restoring {
+		return &restoring{chain: []*Manifest{{ID: "0123456789abcdef"}}, RestoreOptions: RestoreOptions{Keyspace: into}}
+	}
+	all, shop, bank := restore(""), restore("shop"), restore("bank")
+	require.Equal(t, "shoal-restore-0123456789abcdef", all.barrier(), "an earlier release may have begun it")
+	require.NotEqual(t, shop.barrier(), bank.barrier())
+	for _, r := range []*restoring{all, shop, bank} {
+		require.True(t, all.replaces(r.barrier()))
+		require.Equal(t, r != bank, shop.replaces(r.barrier()))
+		require.False(t, r.replaces("shoal-backup-0123456789abcdef"))
+	}
+}

@@ -1,0 +1,94 @@
+package ctl
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/errorpb"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/stretchr/testify/require"
+	"github.com/tikv/client-go/v2/oracle"
+	"github.com/tikv/client-go/v2/tikvrpc"
+	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
+
+	"github.com/shoal-kv/shoal/internal/rawclient"
+	"github.com/shoal-kv/shoal/shoaltest"
+)
+
+// After a timeout, the error contains the reason of the last refusal, unless the request has succeeded since.
+func TestATimeoutNamesTheLastRefusal(t *testing.T) {
+	ctx, cancel := context.WithTimeout(rememberRefusals(t.Context()), 0)
+	defer cancel()
+	o := &options{pd: "a:1"}
+	answer := func(region uint64, refused *errorpb.Error) {
+		send := interceptor.GetRPCInterceptorFromCtx(ctx).Wrap(func(string, *tikvrpc.Request) (*tikvrpc.Response, error) {
+			return &tikvrpc.Response{Resp: &kvrpcpb.RawPutResponse{RegionError: refused}}, nil
+		})
+		_, err := send("b:2", tikvrpc.NewRequest(rawclient.Request, &kvrpcpb.RawPutRequest{}, kvrpcpb.Context{RegionId: region}))
+		require.NoError(t, err)
+	}
+	require.ErrorContains(t, o.explain(ctx, context.DeadlineExceeded), "no answer within")
+	answer(7, &errorpb.Error{Message: "region 7: the disk is full on store 1"})
+	require.ErrorContains(t, undetermined(ctx, context.DeadlineExceeded), "nothing was written")
+	answer(8, nil)
+	require.ErrorContains(t, undetermined(ctx, context.DeadlineExceeded), "the write may have happened or not")
+	require.ErrorContains(t, o.explain(ctx, context.DeadlineExceeded), "the last reason: region 7: the disk is full on store 1")
+	answer(7, nil)
+	require.ErrorContains(t, o.explain(ctx, context.DeadlineExceeded), "no answer within")
+	noteRefusal(ctx, errors.New("store 1: not leader")) // a split
+	require.ErrorContains(t, o.explain(ctx, ctx.Err()), "the last reason: store 1: not leader")
+}
+
+// The client for raw keys names refusals, too: here the only store that runs has no leader for the region.
+func TestARawWriteNamesTheRefusal(t *testing.T) {
+	c := shoaltest.Start(t, shoaltest.Stores(3))
+	t.Setenv(endpointsVariable, c.PD())
+	ctl(t, "kv", "put", "k", "v")
+	c.StopStore(1)
+	c.StopStore(2)
+	_, err := runWith("", "kv", "put", "k", "w", "--timeout", "4s") // the store may still lead when it takes this
+	require.ErrorContains(t, err, "the write may have happened or not")
+	for _, command := range []string{"kv get k", "kv put k w"} {
+		_, err := runWith("", append(strings.Fields(command), "--timeout", "1s")...)
+		require.ErrorContains(t, err, "the stores have refused this for 1s; the last reason: region ", command)
+	}
+}
+
+// A lock's age is measured in timestamps, whatever this machine's clock shows. A transaction that was never
+// committed has written nothing.
+func TestALockIsDescribed(t *testing.T) {
+	ctx := rememberRefusals(t.Context())
+	began := time.Date(2099, 1, 1, 0, 0, 0, 0, time.UTC)
+	lock := &kvrpcpb.KeyError{Locked: &kvrpcpb.LockInfo{
+		Key: []byte("k"), PrimaryLock: []byte("p"), LockVersion: oracle.GoTimeToTS(began),
+	}}
+	now := oracle.GoTimeToTS(began.Add(time.Hour))
+	send := func(kind tikvrpc.CmdType, req, res any) {
+		_, err := interceptor.GetRPCInterceptorFromCtx(ctx).Wrap(
+			func(string, *tikvrpc.Request) (*tikvrpc.Response, error) { return &tikvrpc.Response{Resp: res}, nil },
+		)("b:2", tikvrpc.NewRequest(kind, req))
+		require.NoError(t, err)
+	}
+	for _, tc := range []struct {
+		kind     tikvrpc.CmdType
+		req, res any
+	}{
+		{tikvrpc.CmdGet, &kvrpcpb.GetRequest{Version: now}, &kvrpcpb.GetResponse{Error: lock}},
+		{tikvrpc.CmdScan, &kvrpcpb.ScanRequest{Version: now}, &kvrpcpb.ScanResponse{Pairs: []*kvrpcpb.KvPair{{Error: lock}}}},
+		{tikvrpc.CmdPrewrite, &kvrpcpb.PrewriteRequest{StartVersion: now}, &kvrpcpb.PrewriteResponse{
+			Errors: []*kvrpcpb.KeyError{lock},
+		}},
+	} {
+		send(tc.kind, tc.req, tc.res)
+		require.Contains(t, lastRefusal(ctx), "which began 1h ago and has the primary key 'p'")
+	}
+	late := context.DeadlineExceeded
+	ended, cancel := context.WithTimeout(ctx, 0)
+	defer cancel()
+	require.ErrorContains(t, undetermined(ended, late), "nothing was written")
+	send(tikvrpc.CmdCommit, &kvrpcpb.CommitRequest{StartVersion: now}, &kvrpcpb.CommitResponse{})
+	require.ErrorContains(t, undetermined(ended, late), "the write may have happened or not")
+}

@@ -1,0 +1,57 @@
+package rawclient
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	textlog "github.com/pingcap/log"
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/internal/pdapi"
+	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/shoaltest"
+)
+
+// TestTheClientOutlivesItsOpening checks that a client continues to work after the context of Open has ended.
+func TestTheClientOutlivesItsOpening(t *testing.T) {
+	pd := shoaltest.Start(t, shoaltest.Stores(1)).PD()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	client, err := Open(ctx, pd, rpc.Files{}, false)
+	require.NoError(t, err)
+	cancel()
+	require.NoError(t, client.Put(t.Context(), []byte("k"), []byte("v")))
+	require.NoError(t, client.Close())
+
+	_, err = Open(ctx, pd, rpc.Files{}, false)
+	require.ErrorIs(t, err, context.Canceled)
+}
+
+func TestNoCluster(t *testing.T) {
+	answer := `{"count":0,"stores":[]}`
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_,
+			_ = io.WriteString(w, answer)
+	}))
+	_, err := Open(t.Context(), s.URL, rpc.Files{}, false)
+	require.ErrorContains(t, err, "has no stores; start one with `shoal store --pd "+s.URL+"`")
+	s.Close()
+	_, err = Open(t.Context(), s.URL, rpc.Files{}, false)
+	var unreachable *pdapi.UnreachableError
+	require.ErrorAs(t, err, &unreachable)
+	require.ErrorContains(t, err, "is it running")
+	_, err = Open(t.Context(), "here", rpc.Files{}, false)
+	require.ErrorContains(t, err, "must be host:port")
+}
+
+// TestTheClientDoesNotEndTheProcess checks the case in which another cluster answers than before, which the
+// client logs as fatal.
+func TestTheClientDoesNotEndTheProcess(t *testing.T) {
+	for _, verbose := range []bool{false, true} {
+		require.NoError(t, setClientLog(verbose))
+		textlog.L().Fatal("critical error")
+	}
+}

@@ -1,0 +1,159 @@
+package rowfile
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	stderrors "errors"
+	"io"
+	"regexp"
+	"unicode/utf8"
+
+	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/internal/form"
+)
+
+// line is one row. Each line contains everything that is needed to read it, so that files can be cut and
+// joined.
+type line struct {
+	Key      *string `json:"key"`
+	Value    *string `json:"value"`
+	Encoding string  `json:"encoding,omitempty"`
+	// Spool is the reason why a spool did not write the row (package spool/queue). It has no effect.
+	Spool json.RawMessage `json:"spool,omitempty"`
+}
+
+type ndjsonWriter struct {
+	w        *bufio.Writer
+	enc      *json.Encoder
+	encoding form.Form
+}
+
+func newNDJSONWriter(w io.Writer, encoding form.Form) *ndjsonWriter {
+	n := &ndjsonWriter{w: bufio.NewWriter(w), encoding: encoding}
+	n.enc = json.NewEncoder(n.w)
+	n.enc.SetEscapeHTML(false)
+	return n
+}
+
+func (n *ndjsonWriter) Write(row Row) error {
+	key, err := n.encoding.Encode(row.Key)
+	if err != nil {
+		return err
+	}
+	value, err := n.encoding.Encode(row.Value)
+	if err != nil {
+		return err
+	}
+	return errors.Trace(n.enc.Encode(line{Key: &key, Value: &value, Encoding: string(n.encoding)}))
+}
+
+func (n *ndjsonWriter) Flush() error { return errors.Trace(n.w.Flush()) }
+
+type ndjsonReader struct {
+	s           *bufio.Scanner
+	plain       form.Form
+	limit       int
+	row, lineNo int
+	err         error // the reason for the end
+}
+
+func newNDJSONReader(r io.Reader, plain form.Form, limit int) *ndjsonReader {
+	n := &ndjsonReader{s: bufio.NewScanner(files.Text(r)), plain: plain, limit: limit}
+	n.s.Buffer(nil, limit)
+	return n
+}
+
+func (n *ndjsonReader) Line() int { return n.lineNo }
+
+func (n *ndjsonReader) Foreign() int { return 0 } // such a line is an error
+
+func (n *ndjsonReader) Guessed() string { return "" }
+
+func (n *ndjsonReader) Next() (Row, error) {
+	if n.err != nil {
+		return Row{}, n.err
+	}
+	row, err := n.next()
+	if stderrors.Is(err, io.EOF) {
+		n.err = err
+	} else if err != nil {
+		n.err = &RowError{Row: n.row, Line: n.lineNo, Err: err}
+	}
+	return row, n.err
+}
+
+func (n *ndjsonReader) next() (Row, error) {
+	for n.s.Scan() {
+		n.lineNo++
+		if text := bytes.TrimSpace(n.s.Bytes()); len(text) > 0 {
+			n.row++
+			return n.parse(text)
+		}
+	}
+	err := n.s.Err()
+	if err == nil {
+		return Row{}, io.EOF
+	}
+	n.row, n.lineNo = n.row+1, n.lineNo+1
+	if stderrors.Is(err, bufio.ErrTooLong) {
+		err = tooLong(n.limit)
+	}
+	return Row{}, err
+}
+
+func (n *ndjsonReader) parse(text []byte) (row Row, err error) {
+	if !utf8.Valid(text) {
+		return row, errors.New(`it is not UTF-8, as JSON must be; write other bytes with "encoding":"escaped", hex or base64`)
+	}
+	if text[0] == '[' {
+		return row, errors.New("it is a list, and not one object a line; `jq -c '.[]' FILE` writes a list so")
+	}
+	var l line
+	dec := json.NewDecoder(bytes.NewReader(text))
+	dec.DisallowUnknownFields()
+	if err := dec.Decode(&l); err != nil {
+		if wrong := (*json.UnmarshalTypeError)(nil); stderrors.As(err, &wrong) && wrong.Field != "" {
+			return row, errors.Errorf("%q is a JSON %s, and must be a string: write it in quotes", wrong.Field, wrong.Value)
+		}
+		return row, errors.Annotate(err, `it is not {"key":"…","value":"…","encoding":"…"}`)
+	}
+	if _, err := dec.Token(); err != io.EOF {
+		return row, errors.New("something follows the object; one line is one object")
+	}
+	if l.Key == nil || l.Value == nil {
+		return row, errors.New(`"key" or "value" is missing`)
+	}
+	if loneSurrogate(text, *l.Key, *l.Value) {
+		return row, errors.New(`it has half of a \u pair, which is no character`)
+	}
+	f := n.plain
+	if l.Encoding != "" {
+		if err := f.Set(l.Encoding); err != nil {
+			return row, errors.Annotatef(err, "encoding is %q", l.Encoding)
+		}
+	}
+	if row.Key, err = f.Parse(*l.Key); err != nil {
+		return row, errors.Annotate(err, "key")
+	}
+	row.Value, err = f.Parse(*l.Value)
+	return row, errors.Annotate(err, "value")
+}
+
+var meantReplacement = regexp.MustCompile(`(?i)\x{fffd}|\\ufffd`)
+
+// loneSurrogate reports whether a word has replacement characters that the text does not have: encoding/json
+// silently replaces half of a surrogate pair.
+func loneSurrogate(text []byte, words ...string) bool {
+	got := 0
+	for _, w := range words {
+		for _, r := range w {
+			if r == utf8.RuneError {
+				got++
+			}
+		}
+	}
+	return got > 0 && got > len(meantReplacement.FindAllIndex(text, -1))
+}

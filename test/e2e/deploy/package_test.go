@@ -1,0 +1,99 @@
+//go:build e2e
+
+// Package deploy runs the commands that docs/ gives to administrators: it creates the packages, unpacks them,
+// and runs the pages' commands as written. On loopback it runs a part of them. At full size it runs all of
+// them on machines that are network namespaces.
+package deploy
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/internal/version"
+)
+
+// pack creates both packages of the binary in a directory, with the given version.
+func pack(t *testing.T, bin, release, dir string) {
+	cmd := exec.Command("../../../tools/package/pack.sh", runtime.GOARCH, bin, dir)
+	cmd.Env = append(os.Environ(), "SHOAL="+bin, "VERSION="+release)
+	out, err := cmd.CombinedOutput()
+	require.NoError(t, err, string(out))
+}
+
+func archive(release string) string { return "shoal-" + release + "-linux-" + runtime.GOARCH }
+
+func debian(release string) string { return "shoal_" + release + "_" + runtime.GOARCH + ".deb" }
+
+// unpack unpacks both packages below dir, compares them, and returns the directory with usr and etc.
+func unpack(t *testing.T, packages, dir string) string {
+	release := version.Release
+	text, err := os.ReadFile(filepath.Join(packages, archive(release)+".tar.gz"))
+	require.NoError(t, err)
+	files := untar(t, text, archive(release)+"/")
+	require.Contains(t, files, "install.sh")
+	delete(files, "install.sh")
+	delete(files, "postinstall.sh")
+
+	text, err = os.ReadFile(filepath.Join(packages, debian(release)))
+	require.NoError(t, err)
+	members := unar(t, text)
+	require.Equal(t, "2.0\n", string(members["debian-binary"]))
+	control := untar(t, members["control.tar.gz"], "./")
+	require.Equal(t, "/etc/shoal/scheduler.toml\n/etc/shoal/store.toml\n", string(control["conffiles"]))
+	require.Contains(t, string(control["control"]), "\nVersion: "+release+"\n")
+	installed := untar(t, members["data.tar.gz"], "./")
+	require.Len(t, installed, len(files))
+	for name, text := range installed {
+		require.True(t, bytes.Equal(files[name], text), "%s is the same in both packages", name)
+		file := filepath.Join(dir, name)
+		require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o755))
+		require.NoError(t, os.WriteFile(file, text, 0o755))
+	}
+	return dir
+}
+
+// untar returns the files of an archive, named without prefix.
+func untar(t *testing.T, text []byte, prefix string) map[string][]byte {
+	unzipped, err := gzip.NewReader(bytes.NewReader(text))
+	require.NoError(t, err)
+	files := map[string][]byte{}
+	for r := tar.NewReader(unzipped); ; {
+		h, err := r.Next()
+		if err == io.EOF {
+			return files
+		}
+		require.NoError(t, err)
+		require.Zero(t, h.Uid+h.Gid, "%s belongs to root", h.Name)
+		if h.Typeflag == tar.TypeReg {
+			files[strings.TrimPrefix(h.Name, prefix)], err = io.ReadAll(r)
+			require.NoError(t, err)
+		}
+	}
+}
+
+// unar returns the members of an ar archive, which a Debian package is: each has a header of 60 bytes with
+// its name at 0 and its size at 48, and begins at an even offset.
+func unar(t *testing.T, text []byte) map[string][]byte {
+	rest, ok := bytes.CutPrefix(text, []byte("!<arch>\n"))
+	require.True(t, ok)
+	members := map[string][]byte{}
+	for len(rest) > 60 {
+		name := strings.TrimRight(string(rest[:16]), " /")
+		size, err := strconv.Atoi(strings.TrimSpace(string(rest[48:58])))
+		require.NoError(t, err)
+		members[name] = rest[60 : 60+size]
+		rest = rest[min(60+size+size%2, len(rest)):]
+	}
+	return members
+}

@@ -1,0 +1,163 @@
+//go:build e2e
+
+package robustness
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/tikv/client-go/v2/txnkv"
+
+	"github.com/shoal-kv/shoal/internal/cli/bench"
+	"github.com/shoal-kv/shoal/internal/testkit/size"
+	"github.com/shoal-kv/shoal/scheduler/api"
+)
+
+// T5, T10, T11: money is transferred between accounts while stores are killed, and while regions split, merge
+// and move. Every snapshot has the same total, and the only errors that clients see are commits with an
+// unknown outcome.
+func TestBank(t *testing.T) {
+	f := startFleet(t, 1, smallPieces(t, 96<<10))
+	f.join(4)
+	f.quick()
+	f.within(placementLimit(), "every region has three replicas", f.amiss)
+	client, err := txnkv.NewClient(f.urls)
+	require.NoError(t, err)
+	defer client.Close()
+
+	ctx, stop := context.WithCancel(t.Context())
+	var others sync.WaitGroup
+	others.Go(func() { f.killInTurn(ctx, time.Duration(size.Pick(5, 20))*time.Second) })
+	changes := &changes{fleet: f, client: client}
+	others.Go(func() { changes.run(ctx) })
+
+	const ways = 4 // to lock and to commit
+	for way := range ways {
+		o := bench.Txn{
+			Options: bench.Options{
+				PD: f.pd, Clients: 16, Seed: uint64(way), Prefix: accounts,
+				Duration: time.Duration(size.Pick(16, 600)) * time.Second / ways,
+			},
+			Workload: bench.Bank, ValueSize: 300, Keys: 64, Check: true,
+			Pessimistic: way%2 == 1, AsyncCommit: way/2 == 1, OnePC: way/2 == 1,
+		}
+		r, err := bench.RunTxn(t.Context(), o)
+		require.NoError(t, err)
+		require.NoError(t, r.Check.Err(), "%s", strings.Join(r.Check.Listed, "\n"))
+		for kind := range r.Total.ErrorsByKind {
+			require.Equal(t, "undetermined", kind, r.FirstError)
+		}
+		t.Logf("pessimistic %v, async commit and one phase %v: %d transactions, the longest took %v; aborts %v, errors %v; "+
+			"%d snapshots", o.Pessimistic, o.AsyncCommit, r.Total.Operations, time.Duration(r.Total.Max)*time.Microsecond,
+			r.Aborts, r.Total.ErrorsByKind, r.Check.Snapshots)
+		require.Positive(t, r.Total.Operations)
+	}
+	stop()
+	others.Wait()
+	t.Logf("%d splits, %d merges, %d moved replicas", changes.splits, changes.merges, changes.moves)
+	require.Positive(t, min(changes.splits, changes.merges, changes.moves))
+}
+
+// accounts is the prefix of the accounts' keys.
+const accounts = "bank/"
+
+// killInTurn kills one store after the other, and starts it again a little later. The next kill waits until
+// this store serves: without two stores, some regions would have no majority.
+func (f *fleet) killInTurn(ctx context.Context, every time.Duration) {
+	for n := 0; after(ctx, every*3/4); n++ {
+		s := f.stores[n%len(f.stores)]
+		s.kill()
+		after(ctx, every/4)
+		f.spawn(s.process)
+		for !bytes.Contains(f.page("http://"+s.status+"/metrics"), []byte("tikv_raftstore_region_count")) {
+			if !after(ctx, 50*time.Millisecond) {
+				return
+			}
+		}
+	}
+}
+
+// after waits, and reports whether ctx has not ended.
+func after(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+// changes continuously changes the regions of the accounts, and counts the successful changes.
+type changes struct {
+	*fleet
+	client                *txnkv.Client
+	splits, merges, moves int
+	last                  map[uint64]described
+}
+
+func (c *changes) run(ctx context.Context) {
+	r := rand.New(rand.NewPCG(1, 2))
+	for after(ctx, 200*time.Millisecond) {
+		regions := c.look()
+		if len(regions) == 0 {
+			continue
+		}
+		i := r.IntN(len(regions))
+		region, to := regions[i], c.stores[r.IntN(len(c.stores))].id
+		// The scheduler rejects a request that does not fit the present state. Another change follows soon.
+		switch r.IntN(4) {
+		case 0:
+			splitting, cancel := context.WithTimeout(ctx, 2*time.Second)
+			_, _ = c.client.SplitRegions(splitting, [][]byte{fmt.Appendf(nil, "%s%019d", accounts, r.IntN(64))}, false, nil)
+			cancel()
+		case 1:
+			if i > 0 {
+				c.operator(api.OperatorRequest{Name: "merge-region", Source: region.ID, Target: regions[i-1].ID})
+			}
+		case 2:
+			c.operator(api.OperatorRequest{Name: "transfer-leader", Region: region.ID, To: to})
+		case 3:
+			from := region.Peers[r.IntN(len(region.Peers))].StoreID
+			c.operator(api.OperatorRequest{Name: "transfer-peer", Region: region.ID, From: from, To: to})
+		}
+	}
+}
+
+func (c *changes) operator(what api.OperatorRequest) { c.ask(http.MethodPost, "/operators", what, nil) }
+
+// look returns the regions in the order of their keys, and counts their changes.
+func (c *changes) look() []described {
+	regions := c.regionList()
+	if len(regions) == 0 {
+		return nil
+	}
+	slices.SortFunc(regions, func(a, b described) int { return strings.Compare(a.StartKey, b.StartKey) })
+	now := make(map[uint64]described, len(regions))
+	for _, region := range regions {
+		before, known := c.last[region.ID]
+		for _, p := range region.Peers {
+			if known && !slices.ContainsFunc(before.Peers, func(old member) bool { return old.StoreID == p.StoreID }) {
+				c.moves++
+			}
+		}
+		if c.last != nil && !known {
+			c.splits++
+		}
+		now[region.ID] = region
+	}
+	for id := range c.last {
+		if _, there := now[id]; !there {
+			c.merges++
+		}
+	}
+	c.last = now
+	return regions
+}
