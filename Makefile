@@ -166,7 +166,7 @@ package: build ## bin/package: a .deb and a .tar.gz for amd64 and arm64
 		tools/package/pack.sh $$arch bin/linux-$$arch/shoal bin/package || exit; \
 	done
 
-##@ The stages of the course TinyKV (docs/course.md)
+##@ The stages of the course TinyKV (docs/internals/course.md)
 
 # A stage is the end of its tests' names, in whichever tier they are.
 STAGE = go test -vet=off -tags badger,e2e,sim -count=1 -timeout 25m $(FLAGS)
@@ -207,6 +207,6 @@ project4: project4a project4b project4c ## transactions; parts: project4a, 4b, 4
 project4a project4b project4c: project4%:
 	$(STAGE) ./kv/request/... ./kv/txn/... -run '4$(shell echo $* | tr a-z A-Z)$$'
 
-# TinyKV's own test files, with the renames of docs/course.md; FLAGS are for go test, and reach the script in the environment.
+# TinyKV's own test files, with the renames of docs/internals/course.md; FLAGS are for go test, and reach the script in the environment.
 course: ## TinyKV's own test files, from the checkout TINYKV=../tinykv
 	tools/course.sh "$(TINYKV)"

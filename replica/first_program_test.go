@@ -17,7 +17,7 @@ import (
 // The first program of the documentation runs as printed, but for the addresses.
 func TestFirstProgram(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../docs/replica.md")
+	page, err := os.ReadFile("../docs/library/replica.md")
 	require.NoError(t, err)
 	_, program, _ := strings.Cut(string(page), "```go\n")
 	program, _, _ = strings.Cut(program, "```")

@@ -20,7 +20,7 @@ import (
 // idle a moment ago, this wakes the runtime's monitor thread, which then polls every 20 µs. A store that
 // answers thousands of small messages a second spends a tenth of its CPU time on this. But a socket never
 // blocks: the call fails with EAGAIN, and the goroutine waits in the runtime's poller, here as in package
-// net. Deadlines and Close work as usual. docs/decisions/put-cost.md has the figures.
+// net. Deadlines and Close work as usual. docs/internals/decisions/put-cost.md has the figures.
 //
 // The race detector learns from package net that a read follows a write, so builds with it use that package.
 type socket struct {

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the test files of a checkout of TinyKV against this tree: tools/course.sh ../tinykv [flags of go test]. FLAGS may
 # have more flags, which can be quoted as in a shell.
-# For this run only, copies with the renames of docs/course.md replace this tree's own tests.
+# For this run only, copies with the renames of docs/internals/course.md replace this tree's own tests.
 set -euo pipefail
 from=$(cd "${1:?the directory of a checkout of TinyKV}" && pwd)
 shift
@@ -10,7 +10,7 @@ mapfile -t flags < <(xargs -r -n 1 printf '%s\n' <<<"${FLAGS:-}")
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-renames=$(awk -F'`' '/^## /{here = /Renames/} here && /^\| `/{print $2 "\t" $4}' docs/course.md)
+renames=$(awk -F'`' '/^## /{here = /Renames/} here && /^\| `/{print $2 "\t" $4}' docs/internals/course.md)
 replace=() packages=()
 for dir in raft kv/server kv/test_raftstore; do
 	files=("$from/$dir"/*_test.go)

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs a measurement of the manual: make measure NAME=loads FLAGS="--turns 5". Measure on an idle machine.
 #
-#   compare        Shoal beside etcd and Dragonboat: rewrites the first table and the chart of docs/benchmarks.md
+#   compare        Shoal beside etcd and Dragonboat: rewrites the first table and the chart of docs/reference/benchmarks.md
 #   loads          more keys, larger values and many regions, beside etcd: rewrites their table
 #   growth         the cost of an operation by clients, values, regions and keys: rewrites its table
 #   large          10,000,000 keys of 1 KiB with 2 GiB of memory for each store; an hour, and 20 GB of disk
@@ -17,7 +17,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 name=${1:-}
 shift || true
-page=docs/benchmarks.md
+page=docs/reference/benchmarks.md
 
 compare() { bin/shoal bench compare --turns 3 "$@"; }
 # other builds a program that has a module of its own.
@@ -29,7 +29,7 @@ compare)
 	other dragonboat
 	compare --rounds 1 --duration 2s -o json --peers shoal,etcd,dragonboat=bin/dragonboat "$@" >bin/raw.json
 	compare --rounds 1 --duration 2s -o json --workload txn "$@" >bin/txn.json
-	go run ./tools/bench/benchpage $page docs/benchmarks.svg bin/raw.json bin/txn.json
+	go run ./tools/bench/benchpage $page docs/reference/benchmarks.svg bin/raw.json bin/txn.json
 	;;
 loads)
 	for load in "--keys 1000000" "--value-size 1024" "--value-size 16384 --keys 20000" "--regions 48"; do

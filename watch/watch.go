@@ -10,7 +10,7 @@
 // Each batch has changes, and a timestamp Resolved: all changes up to it have been returned, so whole
 // transactions. A program that saves this timestamp continues there after a restart (Options.From), and
 // misses nothing. A program that keeps a copy calls Follow instead, which begins with the present values.
-// docs/changes.md has the guarantees, examples, and what to do after each error.
+// docs/use/changes.md has the guarantees, examples, and what to do after each error.
 package watch
 
 import (

@@ -26,7 +26,7 @@ func TestReferenceIsCurrent(t *testing.T) {
 		comments)
 	require.NoError(t, err)
 	for name, want := range map[string]string{
-		"../../docs/commands.md": docgen.Commands(command()), "../../docs/configuration.md": configuration,
+		"../../docs/reference/commands.md": docgen.Commands(command()), "../../docs/reference/configuration.md": configuration,
 	} {
 		if *rewrite {
 			require.NoError(t, os.WriteFile(name, []byte(want), 0o644))

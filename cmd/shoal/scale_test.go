@@ -70,10 +70,10 @@ func TestTheReadmeOfTransactions(t *testing.T) {
 			require.Contains(t, out, " 0 violations, 0 could not be read")
 		}
 	}
-	require.Contains(t, runExample(t, "docs/transactions.md", 0, c.pd), "\n<nil>\n", "among what the client library logs")
+	require.Contains(t, runExample(t, "docs/use/transactions.md", 0, c.pd), "\n<nil>\n", "among what the client library logs")
 	require.Equal(t, "85\n", must(t, "ctl", "kv", "get", "alice"))
 	require.Equal(t, "15\n", must(t, "ctl", "kv", "get", "bob"))
-	require.Equal(t, 20, strings.Count(runExample(t, "docs/transactions.md", 1, c.pd), "<nil>\n"))
+	require.Equal(t, 20, strings.Count(runExample(t, "docs/use/transactions.md", 1, c.pd), "<nil>\n"))
 	require.Equal(t, "65\n", must(t, "ctl", "kv", "get", "alice"), "each transfer sees the one before it")
 	require.Equal(t, "35\n", must(t, "ctl", "kv", "get", "bob"))
 	c.stop()

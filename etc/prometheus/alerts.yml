@@ -104,7 +104,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The certificate of {{ $labels.instance }}, or its authority, expires soon. Replace the files; no restart is needed.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/tls.md#replace-certificates
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/tls.md#replace-certificates
 
       - alert: ShoalSchedulerSpace
         expr: 'pd_server_etcd_state{type="noSpace"} > 0'
@@ -144,7 +144,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'A change feed of {{ $labels.instance }} is more than a minute behind. The dashboard names its client, and the lock that holds it back.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/changes.md#limits
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/use/changes.md#limits
 
       - alert: ShoalLogBackupBehind
         expr: 'max(shoal_log_backup_lag_seconds) > 300'
@@ -152,4 +152,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '`shoal ctl backup --log` has stopped or is behind. Run it again while the cluster still has the changes.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/backup.md#any-moment-after-a-backup
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/backup.md#any-moment-after-a-backup

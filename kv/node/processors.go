@@ -12,7 +12,7 @@ const processorsVariable = "GOMAXPROCS"
 // that is a store calls it once. One of its threads usually waits for the disk, and keeps its processor until
 // the runtime notices the wait, which takes longer than many such waits last. With a single processor, no
 // read would be served in this time. EnsureProcessors does not override GOMAXPROCS from the environment. The
-// figures are in docs/decisions/processors.md.
+// figures are in docs/internals/decisions/processors.md.
 func EnsureProcessors() (cores int) {
 	cores = runtime.GOMAXPROCS(0)
 	if cores == 1 && os.Getenv(processorsVariable) == "" {

@@ -14,7 +14,7 @@
 // latches and commands: the server gathers many of them into one snapshot or one write, under the same rules
 // (kv/rawkv/values.go).
 //
-// docs/extending.md lists the steps for a new command.
+// docs/internals/extending.md lists the steps for a new command.
 //
 // # Transactions
 //

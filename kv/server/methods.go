@@ -8,7 +8,7 @@ import (
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
-// docs/extending.md#raw-command lists the steps for a new request.
+// docs/internals/extending.md#raw-command lists the steps for a new request.
 //
 // Only the point reads and blind writes that clients send most are decoded by hand and gathered
 // (batch_request.go, batch_read.go, batch_write.go).

@@ -11,7 +11,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/storage"
 )
 
-// These are the ten scenarios of stage 1 of the staged suites (docs/course.md), each on standalone storage
+// These are the ten scenarios of stage 1 of the staged suites (docs/internals/course.md), each on standalone storage
 // with every engine.
 
 func TestRawGet1(t *testing.T) {

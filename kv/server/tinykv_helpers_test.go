@@ -14,7 +14,7 @@ import (
 )
 
 // These are the types and functions that TinyKV's tests of kv/server use by name, implemented with package
-// standalone. docs/course.md describes how to run these tests here.
+// standalone. docs/internals/course.md describes how to run these tests here.
 
 // These are the column families in the form of requests.
 const (

@@ -3,7 +3,7 @@
 // drops and delays messages according to a test's filters. The scheduler is a table of regions. The disks are
 // in memory, and a store that stops may lose what it has not synced.
 //
-// The package uses TinyKV's names, so that TinyKV's own test files run here too (docs/course.md).
+// The package uses TinyKV's names, so that TinyKV's own test files run here too (docs/internals/course.md).
 package test_raftstore
 
 import (

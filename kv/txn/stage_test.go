@@ -9,7 +9,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/request"
 )
 
-// Stages 4B and 4C of the staged suites (docs/course.md): the two phases of a commit, and the end of
+// Stages 4B and 4C of the staged suites (docs/internals/course.md): the two phases of a commit, and the end of
 // transactions whose client has died. Requests are repeated (T2), or late (T3).
 
 // stage performs requests, then another one, and checks its answer and the stored data.

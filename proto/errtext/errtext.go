@@ -1,6 +1,6 @@
 // Package errtext contains the texts by which clients recognize errors that no field of an answer
 // distinguishes. Programs written for TiKV and PD search for these texts, so they never change.
-// docs/errors.md lists them with the reaction of clients to each.
+// docs/use/errors.md lists them with the reaction of clients to each.
 package errtext
 
 // Texts of a scheduler.

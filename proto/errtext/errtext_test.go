@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestThePageHasEveryText compares the constants with the table of docs/errors.md.
+// TestThePageHasEveryText compares the constants with the table of docs/use/errors.md.
 func TestThePageHasEveryText(t *testing.T) {
 	file, err := parser.ParseFile(token.NewFileSet(), "errtext.go", nil, 0)
 	require.NoError(t, err)
@@ -26,7 +26,7 @@ func TestThePageHasEveryText(t *testing.T) {
 		}
 		return true
 	})
-	page, err := os.ReadFile("../../docs/errors.md")
+	page, err := os.ReadFile("../../docs/use/errors.md")
 	require.NoError(t, err)
 	_, section, _ := strings.Cut(string(page), "\n## Texts that clients compare\n")
 	section, _, _ = strings.Cut(section, "\n## ")

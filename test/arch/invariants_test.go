@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// invariant is a section of docs/invariants.md. functions are those that enforce it, each as file and name.
+// invariant is a section of docs/internals/invariants.md. functions are those that enforce it, each as file and name.
 type invariant struct {
 	functions [][2]string
 	tests     []string
@@ -27,7 +27,7 @@ var (
 )
 
 func readInvariants(t *testing.T, root string) map[string]invariant {
-	page, err := os.ReadFile(filepath.Join(root, "docs/invariants.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs/internals/invariants.md"))
 	require.NoError(t, err)
 	all := make(map[string]invariant)
 	for section := range strings.SplitSeq("\n"+string(page), "\n#") {
@@ -61,7 +61,7 @@ func functionsIn(text string) (found [][2]string) {
 	return found
 }
 
-// TestInvariants compares docs/invariants.md with the tree: the page defines each code that a comment cites,
+// TestInvariants compares docs/internals/invariants.md with the tree: the page defines each code that a comment cites,
 // a test names each defined code, and the functions and tests in each section exist.
 func TestInvariants(t *testing.T) {
 	defined := readInvariants(t, "../..")
@@ -72,7 +72,7 @@ func TestInvariants(t *testing.T) {
 		for _, group := range file.Comments {
 			for _, code := range cited.FindAllString(group.Text(), -1) {
 				if _, ok := defined[code]; !ok {
-					t.Errorf("%s cites %s, which docs/invariants.md does not define", name, code)
+					t.Errorf("%s cites %s, which docs/internals/invariants.md does not define", name, code)
 				}
 				named[code] = named[code] || inTest
 			}

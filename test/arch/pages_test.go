@@ -31,7 +31,7 @@ func TestPagesNameWhatExists(t *testing.T) {
 			declared[name], placed[[2]string{file, name}] = true, true
 		}
 	})
-	for _, page := range []string{"docs/architecture.md", "docs/extending.md", "docs/moved.md"} {
+	for _, page := range []string{"docs/internals/architecture.md", "docs/internals/extending.md", "docs/moved.md"} {
 		source, err := os.ReadFile(filepath.Join("../..", page))
 		require.NoError(t, err)
 		text := fenced.ReplaceAllString(string(source), "")

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The tests in this file cover the steps of docs/extending.md that no other test covers: each fails if its
+// The tests in this file cover the steps of docs/internals/extending.md that no other test covers: each fails if its
 // step is missing.
 
 // TestNoCaseIsMissing checks that each kind of an entry's part, each admin operation and each mail of the
@@ -171,10 +171,10 @@ func TestEveryKeyIsRead(t *testing.T) {
 	require.Empty(t, unread, "fields of kv/config that no code reads")
 }
 
-// TestMetricsAreRegistered checks that docs/metrics.md, which lists all registered metrics, has each metric
+// TestMetricsAreRegistered checks that docs/reference/metrics.md, which lists all registered metrics, has each metric
 // that the code of stores names.
 func TestMetricsAreRegistered(t *testing.T) {
-	page, err := os.ReadFile("../../docs/metrics.md")
+	page, err := os.ReadFile("../../docs/reference/metrics.md")
 	require.NoError(t, err)
 	metric := regexp.MustCompile(`^(tikv|shoal)_[a-z0-9_]+$`)
 	seen := 0
@@ -187,7 +187,7 @@ func TestMetricsAreRegistered(t *testing.T) {
 				if value, _ := strconv.Unquote(text.Value); metric.MatchString(value) {
 					seen++
 					if !strings.Contains(string(page), "`"+value+"`") {
-						t.Errorf("%s names the metric %s, which is not in docs/metrics.md: is it registered?", name, value)
+						t.Errorf("%s names the metric %s, which is not in docs/reference/metrics.md: is it registered?", name, value)
 					}
 				}
 			}

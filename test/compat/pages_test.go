@@ -36,7 +36,7 @@ var metricRow = regexp.MustCompile("(?m)^\\| `(\\w+)` \\|")
 // TestPromisedMetricNames also covers the metrics that appear only with their first event, which
 // TestPromisedAnswers cannot see. `make docs` writes the page from the metrics that the code registers.
 func TestPromisedMetricNames(t *testing.T) {
-	own, _, found := strings.Cut(readPage(t, "docs/metrics.md"), "\n## Libraries\n")
+	own, _, found := strings.Cut(readPage(t, "docs/reference/metrics.md"), "\n## Libraries\n")
 	require.True(t, found)
 	var have []string
 	for _, row := range metricRow.FindAllStringSubmatch(own, -1) {

@@ -1,6 +1,6 @@
 //go:build e2e
 
-// Package course tests that files written for TinyKV work here after the renames of docs/course.md.
+// Package course tests that files written for TinyKV work here after the renames of docs/internals/course.md.
 package course
 
 import (

@@ -21,7 +21,7 @@ import (
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
-// defaultRate is the default of --ratelimit: the bytes that each store sends in a second. docs/backup.md
+// defaultRate is the default of --ratelimit: the bytes that each store sends in a second. docs/operate/backup.md
 // shows how it affects clients.
 const defaultRate = size(4 << 20)
 

@@ -34,9 +34,12 @@ func BuildAt(t testing.TB, dir, bin string) {
 	find.Dir = dir
 	module, err := find.Output()
 	require.NoError(t, err)
-	workspace := filepath.Join(filepath.Dir(string(module)), "kv/engine/badgerdb/badger.work")
-	if _, err := os.Stat(workspace); err != nil {
-		workspace = "off" // a release that always contains badger
+	workspace := "off" // the first releases always contain badger
+	for _, place := range []string{"badger.work", "kv/engine/badgerdb/badger.work"} {
+		path := filepath.Join(filepath.Dir(string(module)), place)
+		if _, err := os.Stat(path); err == nil {
+			workspace = path
+		}
 	}
 	cmd := exec.Command("go", "build", "-buildvcs=false", "-trimpath", "-tags=badger", "-o", bin,
 		"github.com/shoal-kv/shoal/cmd/shoal")

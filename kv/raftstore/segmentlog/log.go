@@ -1,4 +1,4 @@
-// Package segmentlog stores the raft log of all groups in files of its own, called segments. docs/logstore.md
+// Package segmentlog stores the raft log of all groups in files of its own, called segments. docs/internals/logstore.md
 // describes the format and the recovery, with figures.
 //
 // The log is a sequence of segments. They are filled with zeros at first, and overwritten once nothing in

@@ -140,7 +140,7 @@ func TestNoDeadlock(t *testing.T) {
 	})
 }
 
-// Stage 4A of the staged suites (docs/course.md).
+// Stage 4A of the staged suites (docs/internals/course.md).
 func TestAcquireLatches4A(t *testing.T) {
 	table := NewTable(1<<16, 10)
 	first, held := acquire(t, table, "a", "b")

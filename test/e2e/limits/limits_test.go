@@ -1,7 +1,7 @@
 //go:build e2e
 
 // Package limits exceeds each limit of the ports of real processes that have little memory: twice, and ten
-// times at full size. docs/limits.md lists the limits.
+// times at full size. docs/operate/limits.md lists the limits.
 package limits
 
 import (

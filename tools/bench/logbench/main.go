@@ -1,7 +1,7 @@
 // Logbench measures the raft log under the load of the log writer: the cost per byte and per entry, the
 // throughput, and the duration of syncs while old log is deleted. It measures both logs of the product,
 // through the interface that the product uses: the one in an engine, and the one in segments.
-// docs/logstore.md has the figures.
+// docs/internals/logstore.md has the figures.
 //
 // Each run is a separate process, so that the kernel's figures for CPU, memory and written bytes belong to
 // this run. A run fills each region's log, runs for some time without measuring, measures, closes the log,
