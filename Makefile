@@ -32,7 +32,10 @@ LDFLAGS = \
 	-X $(VERSION).gitHash=$(call git,rev-parse --verify -q HEAD) \
 	-X $(VERSION).gitBranch=$(BRANCH) \
 	-X '$(VERSION).buildTime=$(BUILT)'
-COMPILE = go build -ldflags "$(LDFLAGS)"
+
+# Compiler and linker live for seconds. With less garbage collection they need a quarter less time.
+QUICK   = -toolexec 'env GOGC=400'
+COMPILE = go build $(QUICK) -ldflags "$(LDFLAGS)"
 
 .PHONY: help build kv scheduler run clean
 
@@ -57,7 +60,7 @@ clean: ## removes bin/
 
 # The gate replaces GOTEST with .ci/gotest. The time-out applies to each package. `make lint` runs go vet.
 GOTEST = go test
-TEST   = $(GOTEST) -vet=off -timeout 20m $(FLAGS)
+TEST   = $(GOTEST) $(QUICK) -vet=off -timeout 20m $(FLAGS)
 
 # Many tests wait for elections, so one package more than there are cores keeps them busy.
 test: ## before each commit: unit tests, and samples of the simulator, the course and a cluster
@@ -120,7 +123,7 @@ measure: ## the measurement NAME of the manual; without NAME, their list
 
 lint: tools ## the linter and go vet, on the code of all tiers
 	GOLANGCI_LINT_CACHE=$(TOOLS)/cache $(TOOLS)/golangci-lint run --allow-parallel-runners ./...
-	go vet -tags badger,e2e,sim,racetest ./...
+	go vet $(QUICK) -tags badger,e2e,sim,racetest ./...
 	cd examples && $(OTHER) go vet ./...
 
 format: tools ## formats all Go files
