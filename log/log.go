@@ -1,5 +1,5 @@
-// Package log creates the structured logger of a process. The process creates it once at its start and passes
-// it on; there is no global logger.
+// Package log (internal) creates the structured logger of a process. The process creates it once at its start
+// and passes it on; there is no global logger.
 //
 // A line has the format that TiKV's tools expect,
 //

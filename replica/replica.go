@@ -8,8 +8,8 @@
 //	g, err := replica.Open("data", addr, members, replica.JSON(new(counter)))
 //	r, err := g.Apply(ctx, []byte("+1"))
 //
-// Start does the same for any number of groups. docs/library/replica.md explains the guarantees, and what is still
-// missing. Package replicatest tests a state machine in a simulated group, with faults.
+// Start does the same for any number of groups. docs/library/replica.md explains the guarantees, and what is
+// still missing. Package replicatest tests a state machine in a simulated group, with faults.
 package replica
 
 import (

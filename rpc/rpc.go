@@ -1,5 +1,5 @@
-// Package rpc is the only package in which Shoal's processes dial and listen, so that transport security,
-// keepalive, flow control and the codec are the same everywhere.
+// Package rpc (internal) is the only package in which Shoal's processes dial and listen, so that transport
+// security, keepalive, flow control and the codec are the same everywhere.
 //
 // Flow-control windows are fixed. They limit the memory that this process uses for a peer that does not read,
 // and grpc's bandwidth estimator costs more than it gains on a fast network. Both sides ping an idle

@@ -1,5 +1,5 @@
-// Package sim runs a whole cluster in one goroutine from one seed: stores, schedulers and clients, with
-// faults of the network, disks and clocks. It tests the product's own code: machines, router, queues and
+// Package sim (internal) runs a whole cluster in one goroutine from one seed: stores, schedulers and clients,
+// with faults of the network, disks and clocks. It tests the product's own code: machines, router, queues and
 // their limits, disk steps, storage and the commands of clients. Only the engine (memdb), the network, the
 // clocks and the schedulers' durable map are modelled.
 //

@@ -28,8 +28,8 @@ import (
 //
 // Each run of the command that follows the changes writes one file. Its name is the timestamp after which it
 // contains all changes: that of the backup, or the end of the file before. A file is a sequence of frames
-// of package internal/files/records. The payload is a cdcpb.ChangeDataEvent, compressed with snappy: changes, and the
-// timestamp up to which the file contains all changes. The changes of a key are in the order of their
+// of package internal/files/records. The payload is a cdcpb.ChangeDataEvent, compressed with snappy: changes,
+// and the timestamp up to which the file contains all changes. The changes of a key are in the order of their
 // commits.
 //
 // A file counts up to its first bad record, and the next file repeats what it lacks. changes_damage.go

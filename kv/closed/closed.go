@@ -1,6 +1,6 @@
-// Package closed computes closed timestamps. At or below a region's closed timestamp, no transaction commits
-// any more. So every replica can serve reads up to there from its own data, without its leader, and without a
-// look at locks. Clients call this timestamp safe_ts; change feeds call it resolved_ts.
+// Package closed (internal) computes closed timestamps. At or below a region's closed timestamp, no
+// transaction commits any more. So every replica can serve reads up to there from its own data, without its
+// leader, and without a look at locks. Clients call this timestamp safe_ts; change feeds call it resolved_ts.
 //
 // A closed timestamp depends on the region's log: a replica has all commits up to Pair.Timestamp when it has
 // applied Pair.Index.

@@ -1,5 +1,5 @@
-// Package commands admits each request, and returns its command. Servers and the simulator call it, so both
-// serve the same requests.
+// Package commands (internal) admits each request, and returns its command. Servers and the simulator call
+// it, so both serve the same requests.
 package commands
 
 import (

@@ -1,5 +1,5 @@
-// Package config defines a store's configuration file: TOML with kebab-case keys, and one small struct for
-// each part of the store.
+// Package config (internal) defines a store's configuration file: TOML with kebab-case keys, and one small
+// struct for each part of the store.
 //
 // The order is always the same. Default returns the default values. Decode reads a file over them, and the
 // command line sets its flags over that. Validate adds the values that follow from others, and then checks

@@ -1,4 +1,4 @@
-// Package fair limits a queue that all clients of a store share.
+// Package fair (internal) limits a queue that all clients of a store share.
 //
 // A queue that refuses everything at its limit lets one team shut out all others. Here, a full queue refuses
 // the owners that have filled it. The others still get a small share each, up to twice the limit in all.

@@ -1,5 +1,5 @@
-// Package feed decides what the change feeds of a store send. A feed is one registration of a client: it
-// sends the changes of a region, or of a part of it, after a checkpoint.
+// Package feed (internal) decides what the change feeds of a store send. A feed is one registration of a
+// client: it sends the changes of a region, or of a part of it, after a checkpoint.
 //
 // Feed (feed.go) is the state of one feed. Machine has all feeds of the store, and the queues of the clients'
 // streams. It starts no goroutine, and reads no clock and no disk. Its shell in package server passes on what

@@ -1,5 +1,5 @@
-// Package ingest converts rows that a client loads in bulk to their stored form. All replicas ingest the same
-// table, so nothing here may depend on a store or its clock.
+// Package ingest (internal) converts rows that a client loads in bulk to their stored form. All replicas
+// ingest the same table, so nothing here may depend on a store or its clock.
 package ingest
 
 import (

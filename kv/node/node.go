@@ -1,5 +1,5 @@
-// Package node assembles a store from engines, raftstore, transport, server and status server, in the order
-// of their dependencies, and closes them in reverse order.
+// Package node (internal) assembles a store from engines, raftstore, transport, server and status server, in
+// the order of their dependencies, and closes them in reverse order.
 //
 //	listen → open the engines → ident (the store's identity) → bootstrap, if the cluster has no region
 //	→ register with the scheduler → move the raft log to segments, if it is not there yet

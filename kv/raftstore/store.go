@@ -1,5 +1,5 @@
-// Package raftstore runs the replicas of all regions on one store. Each region is a raft group. All of them
-// share a few goroutines, one raft log and one sync.
+// Package raftstore (internal) runs the replicas of all regions on one store. Each region is a raft group.
+// All of them share a few goroutines, one raft log and one sync.
 //
 // The machines decide (package machine). This package contains the shells, which own the goroutines:
 //

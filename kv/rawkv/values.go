@@ -1,5 +1,5 @@
-// Package rawkv has the commands for raw keys: each computes the writes and the response of one kind of
-// request (request.Command). Raw keys have no versions and no transactions; the last write wins.
+// Package rawkv (internal) has the commands for raw keys: each computes the writes and the response of one
+// kind of request (request.Command). Raw keys have no versions and no transactions; the last write wins.
 package rawkv
 
 import (

@@ -1,4 +1,4 @@
-// Package request executes clients' requests on a store, from the decoded message to its response:
+// Package request (internal) executes clients' requests on a store, from the decoded message to its response:
 //
 //	latch the keys → take a snapshot → Execute → write in the snapshot's term → release the latches → answer
 //

@@ -1,4 +1,4 @@
-// Package server is a store's gRPC service. It implements tikvpb.Tikv for unmodified TiKV clients.
+// Package server (internal) is a store's gRPC service. It implements tikvpb.Tikv for unmodified TiKV clients.
 //
 // Package request and the commands of packages rawkv and txn perform the requests: they check them, read and
 // write, and create the responses. This package receives the requests and sends the responses, and owns the

@@ -11,8 +11,8 @@ import (
 	"github.com/shoal-kv/shoal/kv/storage"
 )
 
-// These are the ten scenarios of stage 1 of the staged suites (docs/internals/course.md), each on standalone storage
-// with every engine.
+// These are the ten scenarios of stage 1 of the staged suites (docs/internals/course.md), each on standalone
+// storage with every engine.
 
 func TestRawGet1(t *testing.T) {
 	onEveryEngine(t, func(t *testing.T, s storage.Storage) {

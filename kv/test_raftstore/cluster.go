@@ -1,7 +1,7 @@
-// Package test_raftstore runs the staged raftstore suites: a cluster of real stores, with their real workers,
-// in one process. Only the network between the stores, the scheduler and the disks are simulated. The network
-// drops and delays messages according to a test's filters. The scheduler is a table of regions. The disks are
-// in memory, and a store that stops may lose what it has not synced.
+// Package test_raftstore (internal) runs the staged raftstore suites: a cluster of real stores, with their
+// real workers, in one process. Only the network between the stores, the scheduler and the disks are
+// simulated. The network drops and delays messages according to a test's filters. The scheduler is a table of
+// regions. The disks are in memory, and a store that stops may lose what it has not synced.
 //
 // The package uses TinyKV's names, so that TinyKV's own test files run here too (docs/internals/course.md).
 package test_raftstore

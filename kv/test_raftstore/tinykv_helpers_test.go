@@ -22,8 +22,8 @@ import (
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
-// These are the functions that only TinyKV's test files call. docs/internals/course.md describes how to run these files
-// here.
+// These are the functions that only TinyKV's test files call. docs/internals/course.md describes how to run
+// these files here.
 
 // These are the column families, and the index and term at which the log of the first region begins.
 const (

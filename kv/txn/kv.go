@@ -1,5 +1,5 @@
-// Package txn has the commands of transactions: each computes the writes and the response of one kind of
-// request (request.Command), from the versions, locks and records of keys (package mvcc).
+// Package txn (internal) has the commands of transactions: each computes the writes and the response of one
+// kind of request (request.Command), from the versions, locks and records of keys (package mvcc).
 package txn
 
 import (

@@ -9,8 +9,8 @@ import (
 	"github.com/shoal-kv/shoal/kv/request"
 )
 
-// Stages 4B and 4C of the staged suites (docs/internals/course.md): the two phases of a commit, and the end of
-// transactions whose client has died. Requests are repeated (T2), or late (T3).
+// Stages 4B and 4C of the staged suites (docs/internals/course.md): the two phases of a commit, and the end
+// of transactions whose client has died. Requests are repeated (T2), or late (T3).
 
 // stage performs requests, then another one, and checks its answer and the stored data.
 func stage(t *testing.T, given []request.Request, req request.Request, want request.Response, state string) {

@@ -1,4 +1,4 @@
-// Package access defines who may do what in a cluster, and decides it.
+// Package access (internal) defines who may do what in a cluster, and decides it.
 //
 // The scheduler saves a Table of grants, and sends it to all stores. A grant gives a right to the owner of a
 // certificate, who is identified by the common name in it. No grant takes a right away: a caller may do what

@@ -1,5 +1,5 @@
-// Package backup contains the part of backups that stores and `shoal ctl` share: the service that sends the
-// rows of a part of a region, and the sums by which data is compared.
+// Package backup (internal) contains the part of backups that stores and `shoal ctl` share: the service that
+// sends the rows of a part of a region, and the sums by which data is compared.
 //
 // The service has two methods. The request of both is a brpb.BackupRequest, of which these fields are used:
 // context (cluster, region, epoch and peer; with replica_read any replica serves), start_key and end_key

@@ -1,5 +1,5 @@
-// Package consistency defines how the replicas of a region are compared: which of them are right, and what
-// becomes of one that differs. Stores, the scheduler and administrators' commands share it.
+// Package consistency (internal) defines how the replicas of a region are compared: which of them are right,
+// and what becomes of one that differs. Stores, the scheduler and administrators' commands share it.
 package consistency
 
 import (

@@ -1,4 +1,4 @@
-// Package errtext contains the texts by which clients recognize errors that no field of an answer
+// Package errtext (internal) contains the texts by which clients recognize errors that no field of an answer
 // distinguishes. Programs written for TiKV and PD search for these texts, so they never change.
 // docs/use/errors.md lists them with the reaction of clients to each.
 package errtext

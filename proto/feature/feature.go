@@ -1,5 +1,5 @@
-// Package feature controls what stores send to each other and write to their disks while builds of several
-// releases run in one cluster.
+// Package feature (internal) controls what stores send to each other and write to their disks while builds of
+// several releases run in one cluster.
 //
 // A release that adds a kind of log entry, a message or a format adds a level, and lists below the features
 // of this level. A store registers the latest level that its build knows. Every answer of the scheduler

@@ -1,7 +1,7 @@
-// Package gap describes changes of transactions' keys that bypass change feeds: bulk loads, deleted ranges,
-// and recoveries after a lost majority. A client that keeps a copy must learn of them, also if it was not
-// connected at the time. So each replica keeps the gaps of its region beside the data, and they follow the
-// data through splits, merges and snapshots.
+// Package gap (internal) describes changes of transactions' keys that bypass change feeds: bulk loads,
+// deleted ranges, and recoveries after a lost majority. A client that keeps a copy must learn of them, also
+// if it was not connected at the time. So each replica keeps the gaps of its region beside the data, and they
+// follow the data through splits, merges and snapshots.
 //
 // A gap gets its timestamp in a second step:
 //

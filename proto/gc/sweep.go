@@ -1,4 +1,4 @@
-// Package gc ends old transactions, so that gc can delete old versions of keys.
+// Package gc (internal) ends old transactions, so that gc can delete old versions of keys.
 //
 // A Sweep visits all regions, and removes the locks of transactions that began below the txn safe point. It
 // requests each transaction's outcome from the region of the transaction's primary key, and ends a

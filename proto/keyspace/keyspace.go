@@ -1,5 +1,5 @@
-// Package keyspace defines the keys and values of TiKV's API version 2, with which raw keys and transactions
-// share one cluster. A client puts four bytes before each user's key:
+// Package keyspace (internal) defines the keys and values of TiKV's API version 2, with which raw keys and
+// transactions share one cluster. A client puts four bytes before each user's key:
 //
 //	mode  id:3  user's key      mode is 'r' for raw keys, 'x' for transactions; id is big-endian
 //

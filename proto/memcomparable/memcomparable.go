@@ -1,5 +1,5 @@
-// Package memcomparable encodes byte strings so that they keep their order when other bytes follow them.
-// Clients, stores and schedulers use this form for the keys of transactions.
+// Package memcomparable (internal) encodes byte strings so that they keep their order when other bytes follow
+// them. Clients, stores and schedulers use this form for the keys of transactions.
 //
 // The memcomparable form divides a byte string into groups of eight bytes, pads the last group with zeros,
 // and appends a marker to each group: 0xff means that another group follows, any other marker is 0xff minus

@@ -1,8 +1,9 @@
-// Package recovery plans the recovery of regions that have permanently lost a majority of their voters: which
-// replicas survive, which one becomes the only member, and which data may be lost. Stores report their
-// replicas (Replicas), Make computes the plan, and stores execute its orders (Recover; op_recover.go in
-// kv/raftstore/machine). Making a plan changes nothing. An order names the configuration of the region for
-// which it was made. A store rejects it if the configuration has changed, so a plan may be applied again.
+// Package recovery (internal) plans the recovery of regions that have permanently lost a majority of their
+// voters: which replicas survive, which one becomes the only member, and which data may be lost. Stores
+// report their replicas (Replicas), Make computes the plan, and stores execute its orders (Recover;
+// op_recover.go in kv/raftstore/machine). Making a plan changes nothing. An order names the configuration of
+// the region for which it was made. A store rejects it if the configuration has changed, so a plan may be
+// applied again.
 package recovery
 
 import (

@@ -1,5 +1,6 @@
-// Package region contains the rules about regions that all packages share: which keys a region covers, when
-// an epoch is stale, which peers a region has, and the errors for requests that a region could not serve.
+// Package region (internal) contains the rules about regions that all packages share: which keys a region
+// covers, when an epoch is stale, which peers a region has, and the errors for requests that a region could
+// not serve.
 //
 // A region is a key range [StartKey, EndKey) (an empty EndKey means the end of the key space), a set of peers
 // and an epoch. ConfVer increases with every change of its peers, Version with every change of its range.

@@ -1,5 +1,5 @@
-// Package registration defines the information that stores and the scheduler exchange in addition to
-// kvproto's messages. A store describes itself when it registers and with each heartbeat. The answers
+// Package registration (internal) defines the information that stores and the scheduler exchange in addition
+// to kvproto's messages. A store describes itself when it registers and with each heartbeat. The answers
 // describe the cluster, for instance which features it may use.
 //
 // Both are sent as gRPC metadata. A peer of an earlier release sends none and ignores what it receives; its

@@ -1,5 +1,5 @@
-// Package usage records who uses a store: which clients read and write how much, and with which keys. An
-// administrator finds the cause of a cluster's load with it.
+// Package usage (internal) records who uses a store: which clients read and write how much, and with which
+// keys. An administrator finds the cause of a cluster's load with it.
 //
 // Requests must not pay for this. So each client's stream has a Meter, which only adds numbers. Now and then
 // it passes their sum, with the key of one request, to the store's Recorder. The Recorder has a table of

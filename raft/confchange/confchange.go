@@ -1,5 +1,5 @@
-// Package confchange computes the members of a group (Config), and the Config that results from a committed
-// change.
+// Package confchange (internal) computes the members of a group (Config), and the Config that results from a
+// committed change.
 //
 // A change of one node is simple: every majority before it overlaps every majority after it. A change of
 // several nodes uses joint consensus. It enters a configuration in which the old and the new majority must

@@ -1,5 +1,5 @@
-// Package quorum computes majorities: the highest number that a quorum of voters has acknowledged, and
-// whether a candidate has won an election.
+// Package quorum (internal) computes majorities: the highest number that a quorum of voters has acknowledged,
+// and whether a candidate has won an election.
 //
 // A MajorityConfig is one set of voters. A JointConfig is a pair of sets whose majorities must both agree, as
 // joint consensus requires. If its second set is empty, only the first one counts. The package does not know

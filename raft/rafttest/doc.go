@@ -1,4 +1,4 @@
-// Package rafttest runs a group of raft nodes without clock, disk or network, one step at a time.
+// Package rafttest (internal) runs a group of raft nodes without clock, disk or network, one step at a time.
 //
 // A Node is a RawNode with a simulated disk and state machine. A Cluster contains nodes and the messages
 // between them. Nothing happens automatically: a test decides when it takes a node's Ready, when a write

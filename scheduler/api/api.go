@@ -1,6 +1,6 @@
-// Package api declares the JSON of the scheduler's HTTP API, for the server (scheduler/httpapi) and for its
-// clients. The API has the routes and fields of PD's, so that PD's tools work with Shoal. Paths below
-// OwnPrefix are Shoal's own. Where PD's API says scheduler, Shoal says balancer.
+// Package api (internal) declares the JSON of the scheduler's HTTP API, for the server (scheduler/httpapi)
+// and for its clients. The API has the routes and fields of PD's, so that PD's tools work with Shoal. Paths
+// below OwnPrefix are Shoal's own. Where PD's API says scheduler, Shoal says balancer.
 //
 // An error has a status other than 200, and a JSON string with the reason.
 package api

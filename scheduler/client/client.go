@@ -1,5 +1,5 @@
-// Package client is a store's client of the scheduler. It uses plain gRPC, finds the leader of the schedulers
-// whenever it changes, and keeps one stream of region heartbeats open.
+// Package client (internal) is a store's client of the scheduler. It uses plain gRPC, finds the leader of the
+// schedulers whenever it changes, and keeps one stream of region heartbeats open.
 //
 // A call goes to the last known leader. If it fails in a way that another leader could solve (unreachable,
 // not leader, timed out), the client looks for the leader among the endpoints and all members that it has

@@ -1,5 +1,5 @@
-// Package cluster is the scheduler's view of the cluster: its stores, its regions, and the places and leaders
-// of their peers.
+// Package cluster (internal) is the scheduler's view of the cluster: its stores, its regions, and the places
+// and leaders of their peers.
 //
 // The view starts with durable data (cluster, stores, region metas), and heartbeats keep it up to date. For
 // each region heartbeat, CheckRegion determines whether it is new or stale and which regions it replaces.

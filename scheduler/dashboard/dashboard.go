@@ -1,5 +1,5 @@
-// Package dashboard is the scheduler's web page at /dashboard. It shows the stores, the key space as a strip
-// coloured by traffic, the operators, and recent events.
+// Package dashboard (internal) is the scheduler's web page at /dashboard. It shows the stores, the key space
+// as a strip coloured by traffic, the operators, and recent events.
 //
 // Its first line is the headline of the cluster's health, with the next command to type.
 //

@@ -1,6 +1,6 @@
-// Package election computes how long the leader of a scheduler group may rely on its leadership, and when
-// another member may replace a silent leader. scheduler/meta applies the results to etcd, and the simulator
-// applies them to its model of etcd.
+// Package election (internal) computes how long the leader of a scheduler group may rely on its leadership,
+// and when another member may replace a silent leader. scheduler/meta applies the results to etcd, and the
+// simulator applies them to its model of etcd.
 //
 // The leader holds the leader key, which is bound to an etcd lease. It measures the lease by its own clock,
 // from before the request for the lease, and again from before each renewal, which is a read that etcd's

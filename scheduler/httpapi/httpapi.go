@@ -1,5 +1,5 @@
-// Package httpapi serves the scheduler's HTTP API: PD's API below /pd/api/v1, Shoal's own requests below
-// /shoal/api/v1, and /health. Package api declares its JSON.
+// Package httpapi (internal) serves the scheduler's HTTP API: PD's API below /pd/api/v1, Shoal's own requests
+// below /shoal/api/v1, and /health. Package api declares its JSON.
 //
 // The API is a table of routes; each group of requests has its own file. A handler reads the leader's state
 // and returns an answer or an error. The answer is either a value, which is written as JSON indented by two

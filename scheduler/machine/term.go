@@ -1,6 +1,6 @@
-// Package machine makes the decisions of a leading scheduler. A Term processes the heartbeats of stores and
-// the requests of clients. It returns the answers, the orders for stores, and the data that must be durable
-// first.
+// Package machine (internal) makes the decisions of a leading scheduler. A Term processes the heartbeats of
+// stores and the requests of clients. It returns the answers, the orders for stores, and the data that must
+// be durable first.
 //
 // A Term is the state of one leader during its term. A Loader builds it from durable data, and all of it is
 // dropped with the leadership: the next leader loads the data again, and learns the rest from the stores'

@@ -1,5 +1,5 @@
-// Package meta stores the scheduler's durable data. It consists of an embedded etcd, the election of the
-// leading member, and a key-value map whose writes fail once that member no longer leads.
+// Package meta (internal) stores the scheduler's durable data. It consists of an embedded etcd, the election
+// of the leading member, and a key-value map whose writes fail once that member no longer leads.
 //
 // A member has this life cycle:
 //

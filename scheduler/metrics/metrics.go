@@ -1,6 +1,6 @@
-// Package metrics contains the scheduler's metrics. They have the names that PD's dashboards and alerts use;
-// docs/reference/metrics.md lists them, and also those that do not exist here. Events are counted when they happen;
-// states are computed when metrics are collected (states.go).
+// Package metrics (internal) contains the scheduler's metrics. They have the names that PD's dashboards and
+// alerts use; docs/reference/metrics.md lists them, and also those that do not exist here. Events are counted
+// when they happen; states are computed when metrics are collected (states.go).
 package metrics
 
 import (

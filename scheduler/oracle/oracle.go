@@ -1,4 +1,4 @@
-// Package oracle contains the two machines that allocate unique values: timestamps and ids.
+// Package oracle (internal) contains the two machines that allocate unique values: timestamps and ids.
 //
 // Both work in the same way. No value may be allocated twice, but persisting each value would be far too
 // slow. Therefore a machine first requests that a bound is persisted, the end of a window, and then allocates

@@ -1,7 +1,7 @@
-// Package schedsim simulates a cluster for the real scheduler machine: stores and regions are only data, in
-// virtual time. Nothing is stored and there are no votes; a snapshot is a delay, and a leader is a field. It
-// shows the results of the scheduler's decisions for clusters that are far larger than one machine can run:
-// the time until stores are balanced, the number of moves, and the cost of a heartbeat.
+// Package schedsim (internal) simulates a cluster for the real scheduler machine: stores and regions are only
+// data, in virtual time. Nothing is stored and there are no votes; a snapshot is a delay, and a leader is a
+// field. It shows the results of the scheduler's decisions for clusters that are far larger than one machine
+// can run: the time until stores are balanced, the number of moves, and the cost of a heartbeat.
 //
 // Cluster.Run advances virtual time: store and region heartbeats, the scheduler's ticks, and the leaders'
 // reactions to orders. Fall replaces the scheduler by its successor, which knows the durable data and learns

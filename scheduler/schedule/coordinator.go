@@ -1,5 +1,5 @@
-// Package schedule decides about changes of the cluster: which region needs another replica, a better place,
-// another leader, a split or a merge.
+// Package schedule (internal) decides about changes of the cluster: which region needs another replica, a
+// better place, another leader, a split or a merge.
 //
 // A Coordinator examines the cluster in two ways. Checkers examine one region at a time, at each of its
 // heartbeats and in a patrol over all regions: they compare it with the placement rules, and find regions

@@ -1,4 +1,4 @@
-// Package schedulertest starts real schedulers on loopback for tests.
+// Package schedulertest (internal) starts real schedulers on loopback for tests.
 package schedulertest
 
 import (

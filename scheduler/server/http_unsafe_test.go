@@ -6,8 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A recovery accepts only silent stores, which are either named or detected. test/e2e/robustness tests its other
-// steps.
+// A recovery accepts only silent stores, which are either named or detected. test/e2e/robustness tests its
+// other steps.
 func TestRemovalsThatAreRefused(t *testing.T) {
 	const path = "/admin/unsafe/remove-failed-stores"
 	r, _ := newStill(t)

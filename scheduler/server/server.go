@@ -1,5 +1,5 @@
-// Package server is the scheduler's server: the pdpb services and the HTTP API on one port. It uses the
-// machine of scheduler/machine and the durable data of scheduler/meta.
+// Package server (internal) is the scheduler's server: the pdpb services and the HTTP API on one port. It
+// uses the machine of scheduler/machine and the durable data of scheduler/meta.
 //
 // A scheduler has this life cycle:
 //

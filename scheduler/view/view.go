@@ -1,6 +1,6 @@
-// Package view reads the state of the leading scheduler, for its HTTP API, its dashboard and its metrics. A
-// reader holds the leader's lock only while it copies. The copied values are immutable, so that long answers
-// delay no heartbeat.
+// Package view (internal) reads the state of the leading scheduler, for its HTTP API, its dashboard and its
+// metrics. A reader holds the leader's lock only while it copies. The copied values are immutable, so that
+// long answers delay no heartbeat.
 package view
 
 import (

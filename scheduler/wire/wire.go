@@ -1,5 +1,5 @@
-// Package wire converts the messages between stores and the scheduler: between pdpb, and the types of
-// scheduler/cluster and scheduler/schedule/operator. The server and the simulator share it.
+// Package wire (internal) converts the messages between stores and the scheduler: between pdpb, and the types
+// of scheduler/cluster and scheduler/schedule/operator. The server and the simulator share it.
 package wire
 
 import (

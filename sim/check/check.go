@@ -1,6 +1,6 @@
-// Package check checks the invariants of a cluster after every event, and reports the first violation in one
-// sentence. It does not depend on the simulator: it receives what stores decide, send, apply and have on
-// their disks, and compares.
+// Package check (internal) checks the invariants of a cluster after every event, and reports the first
+// violation in one sentence. It does not depend on the simulator: it receives what stores decide, send, apply
+// and have on their disks, and compares.
 //
 //	leaders.go  one leader for each region and term; one vote for each peer and term; terms never decrease,
 //	            even after crashes

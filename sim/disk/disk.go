@@ -1,5 +1,5 @@
-// Package disk simulates a store's disk: what it keeps when the machine dies, how long it takes, how it fails
-// and how full it is.
+// Package disk (internal) simulates a store's disk: what it keeps when the machine dies, how long it takes,
+// how it fails and how full it is.
 package disk
 
 import (

@@ -1,5 +1,5 @@
-// Package history records the requests and results of clients, and checks that a store that performs one
-// operation after the other could have produced them (linearizability).
+// Package history (internal) records the requests and results of clients, and checks that a store that
+// performs one operation after the other could have produced them (linearizability).
 //
 // An Op is one attempt: one request, sent once. When a client repeats a request, this is another Op with
 // another value. So every value is written by exactly one Op, and a read identifies it. An attempt can be

@@ -1,5 +1,5 @@
-// Package isolation records the transactions of clients, and checks that each of them was isolated from all
-// others.
+// Package isolation (internal) records the transactions of clients, and checks that each of them was isolated
+// from all others.
 //
 // A transaction reads what was committed at its start, and its own changes appear atomically, or never. The
 // times of both are timestamps of the scheduler. The client reports what it requested and what it saw. The

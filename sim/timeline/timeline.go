@@ -1,5 +1,5 @@
-// Package timeline shows a run of the simulator as lines of text, or as one self-contained HTML page with a
-// lane for each process, colours for its role and term, arrows for messages and marks for faults.
+// Package timeline (internal) shows a run of the simulator as lines of text, or as one self-contained HTML
+// page with a lane for each process, colours for its role and term, arrows for messages and marks for faults.
 package timeline
 
 import (

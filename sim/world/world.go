@@ -1,6 +1,6 @@
-// Package world is the part of the simulator that does not depend on the database: virtual time, processes
-// with their own clocks that can be killed and suspended, a network that loses, delays and duplicates packets
-// and can be cut, and a trace of all events.
+// Package world (internal) is the part of the simulator that does not depend on the database: virtual time,
+// processes with their own clocks that can be killed and suspended, a network that loses, delays and
+// duplicates packets and can be cut, and a trace of all events.
 //
 // Everything is an event: a function that runs at a point in time. Events run one after the other, ordered by
 // time and then by creation, so a run depends only on its seed. Each user of random numbers has its own

@@ -1,5 +1,5 @@
-// Package queue keeps accepted rows on disk until each of them is either handed over or in the file of
-// losers.
+// Package queue (internal) keeps accepted rows on disk until each of them is either handed over or in the
+// file of losers.
 //
 // Rows are in segments, files that are only appended to. A row is accepted when its segment is synced; rows
 // that arrive during a sync share the next one. What becomes of the rows is in a second kind of file, as
@@ -7,9 +7,9 @@
 // crash, the last note about a row says what is known about it. Each start of the process begins new files,
 // so nothing is ever written behind the torn end of an old one.
 //
-// Both kinds of files follow the rule of package internal/files/records. The queue continues behind damage, and counts
-// the rows that it cannot read as lost. Each note, and Close, records the last accepted row, so that rows
-// that are missing at the end are counted, too.
+// Both kinds of files follow the rule of package internal/files/records. The queue continues behind damage,
+// and counts the rows that it cannot read as lost. Each note, and Close, records the last accepted row, so
+// that rows that are missing at the end are counted, too.
 //
 // The file of losers, losers.ndjson, is for people. A loser is synced there before the note about it, and has
 // its number in its line, so that a crash between the two adds no second line.

@@ -101,8 +101,8 @@ var importRules = []importRule{
 	{
 		what: []string{"github.com/tikv/client-go", "github.com/tikv/pd/client"},
 		allowed: []string{
-			"internal/backup", "internal/bulk", "internal/cli/bench", "internal/cli/ctl", "internal/cli/spoolcmd",
-			"internal/locks", "internal/rawclient", "spool",
+			"internal/backup", "internal/barrier", "internal/bulk", "internal/cli/bench", "internal/cli/ctl",
+			"internal/cli/spoolcmd", "internal/keyinfo", "internal/locks", "internal/rawclient", "spool",
 		},
 		why: "the public client is for commands, the spool and tests",
 	},

@@ -13,7 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// invariant is a section of docs/internals/invariants.md. functions are those that enforce it, each as file and name.
+// invariant is a section of docs/internals/invariants.md. functions are those that enforce it, each as file
+// and name.
 type invariant struct {
 	functions [][2]string
 	tests     []string
@@ -61,8 +62,8 @@ func functionsIn(text string) (found [][2]string) {
 	return found
 }
 
-// TestInvariants compares docs/internals/invariants.md with the tree: the page defines each code that a comment cites,
-// a test names each defined code, and the functions and tests in each section exist.
+// TestInvariants compares docs/internals/invariants.md with the tree: the page defines each code that a
+// comment cites, a test names each defined code, and the functions and tests in each section exist.
 func TestInvariants(t *testing.T) {
 	defined := readInvariants(t, "../..")
 	require.NotEmpty(t, defined)

@@ -1,6 +1,6 @@
-// Package arch checks the rules of the architecture: which package may import which, what deterministic
-// packages may not use, and a few names that are forbidden. It is not part of the product; its tests read the
-// tree and fail with a list of places.
+// Package arch (internal) checks the rules of the architecture: which package may import which, what
+// deterministic packages may not use, and a few names that are forbidden. It is not part of the product; its
+// tests read the tree and fail with a list of places.
 //
 // There are three kinds of rules. Import rules (imports.go) use the import graph from `go list`. Purity
 // (purity.go) and conventions (conventions.go) use the type-checked syntax tree, so that neither an import

@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The tests in this file cover the steps of docs/internals/extending.md that no other test covers: each fails if its
-// step is missing.
+// The tests in this file cover the steps of docs/internals/extending.md that no other test covers: each fails
+// if its step is missing.
 
 // TestNoCaseIsMissing checks that each kind of an entry's part, each admin operation and each mail of the
 // machines has its case. Without it the store would panic, check no epoch, or fill a full disk.
@@ -171,8 +171,8 @@ func TestEveryKeyIsRead(t *testing.T) {
 	require.Empty(t, unread, "fields of kv/config that no code reads")
 }
 
-// TestMetricsAreRegistered checks that docs/reference/metrics.md, which lists all registered metrics, has each metric
-// that the code of stores names.
+// TestMetricsAreRegistered checks that docs/reference/metrics.md, which lists all registered metrics, has
+// each metric that the code of stores names.
 func TestMetricsAreRegistered(t *testing.T) {
 	page, err := os.ReadFile("../../docs/reference/metrics.md")
 	require.NoError(t, err)

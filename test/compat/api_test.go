@@ -34,12 +34,6 @@ import (
 	_ "github.com/shoal-kv/shoal/watch"
 )
 
-// promisedPackages are the packages whose exported names other programs may use. The README names them.
-var promisedPackages = []string{
-	"kv/engine", "kv/engine/memdb", "kv/engine/pebbledb", "kv/keys", "kv/storage", "local", "raft", "raft/node",
-	"replica", "replica/replicatest", "shoaltest", "spool", "watch",
-}
-
 // optionFunctions matches the functions of other packages that make the values of local.Options.
 var optionFunctions = regexp.MustCompile(`^func (kv/node\.With\w+|kv/config\.(Default|NewTestConfig))\(`)
 
@@ -63,7 +57,7 @@ func TestPromisedPackages(t *testing.T) {
 		}
 	}
 	var have []string
-	for _, path := range promisedPackages {
+	for _, path := range arch.Promised {
 		pkg, err := from.Import(arch.Module + "/" + path)
 		require.NoError(t, err)
 		have = append(have, exported(pkg)...)

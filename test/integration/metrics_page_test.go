@@ -30,7 +30,8 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write docs/reference/metrics.md")
 
-// TestMetricsPageIsCurrent compares docs/reference/metrics.md with the metrics that a store and a scheduler register.
+// TestMetricsPageIsCurrent compares docs/reference/metrics.md with the metrics that a store and a scheduler
+// register.
 func TestMetricsPageIsCurrent(t *testing.T) {
 	const file = "../../docs/reference/metrics.md"
 	text := metricsPage(boardNames(t), described(storeRegistry(t)), described(schedulerRegistry(t)),
@@ -99,7 +100,8 @@ func described(c prometheus.Collector) map[string]metric {
 	return all
 }
 
-// metricsPage returns the content of docs/reference/metrics.md. boards are the names that boards and alerts use.
+// metricsPage returns the content of docs/reference/metrics.md. boards are the names that boards and alerts
+// use.
 func metricsPage(boards []string, store, scheduler, libraries map[string]metric) string {
 	var w strings.Builder
 	w.WriteString(`# Metrics

@@ -1,5 +1,6 @@
-// Package docgen generates the reference pages: docs/reference/commands.md from the tree of commands, and
-// docs/reference/configuration.md from the configuration's structs, their defaults and the comments above their fields.
+// Package docgen (internal) generates the reference pages: docs/reference/commands.md from the tree of
+// commands, and docs/reference/configuration.md from the configuration's structs, their defaults and the
+// comments above their fields.
 //
 // `make docs` writes both pages; a test of cmd/shoal fails if one of them is out of date.
 package docgen

@@ -21,8 +21,8 @@ import (
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
-// defaultRate is the default of --ratelimit: the bytes that each store sends in a second. docs/operate/backup.md
-// shows how it affects clients.
+// defaultRate is the default of --ratelimit: the bytes that each store sends in a second.
+// docs/operate/backup.md shows how it affects clients.
 const defaultRate = size(4 << 20)
 
 // leastRate is the lowest limit that --ratelimit accepts. A lower number probably lacks its unit.

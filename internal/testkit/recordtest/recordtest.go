@@ -1,4 +1,5 @@
-// Package recordtest is the property test of all formats that follow the rule of package internal/files/records.
+// Package recordtest is the property test of all formats that follow the rule of package
+// internal/files/records.
 package recordtest
 
 import (

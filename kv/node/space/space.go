@@ -1,8 +1,8 @@
-// Package space measures a store's disk, and keeps the placeholder of its reserve: a file without content
-// that occupies disk blocks. The store removes this file when a write of the engines finds no space, or when
-// it starts on a full disk, and creates it again when there is enough space. If a store has little data, the
-// file is smaller, because a start and a compaction need no more space than the data. Package diskspace
-// decides who may use the reserve.
+// Package space (internal) measures a store's disk, and keeps the placeholder of its reserve: a file without
+// content that occupies disk blocks. The store removes this file when a write of the engines finds no space,
+// or when it starts on a full disk, and creates it again when there is enough space. If a store has little
+// data, the file is smaller, because a start and a compaction need no more space than the data. Package
+// diskspace decides who may use the reserve.
 package space
 
 import (

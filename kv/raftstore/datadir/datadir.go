@@ -1,5 +1,5 @@
-// Package datadir reads and writes the records that describe a store's data directory itself, not its
-// regions.
+// Package datadir (internal) reads and writes the records that describe a store's data directory itself, not
+// its regions.
 //
 //	identity   store and cluster, in the raft log and in the data engine, so that no store runs with another
 //	           one's data

@@ -1,4 +1,4 @@
-// Package diskspace decides what may still be written to a store's disk.
+// Package diskspace (internal) decides what may still be written to a store's disk.
 //
 // A store with a full disk can neither delete nor compact, so it could never free space. Therefore a part of
 // the disk is kept in reserve. The less of the reserve is left, the fewer writes are accepted:

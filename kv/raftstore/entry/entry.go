@@ -1,4 +1,4 @@
-// Package entry defines the byte layout of the payload of a raft entry.
+// Package entry (internal) defines the byte layout of the payload of a raft entry.
 //
 // A payload is a versioned batch: one or more parts that were waiting at the region when the entry was
 // proposed. Each part carries the region's epoch that its proposer saw, and is checked, applied and

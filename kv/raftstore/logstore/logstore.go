@@ -1,5 +1,5 @@
-// Package logstore defines the raft log of a store: the logs of all its groups, and the records of its data
-// directory.
+// Package logstore (internal) defines the raft log of a store: the logs of all its groups, and the records of
+// its data directory.
 //
 // Each round of the raft workers produces a list of Updates, one or more per group. Log.Write turns the whole
 // list into one atomic batch with at most one sync, which serves every region. The order within an Update is

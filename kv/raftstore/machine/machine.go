@@ -1,7 +1,7 @@
-// Package machine makes the decisions of the raftstore. The shells around it (package raftstore) own the
-// goroutines, mailboxes, files and sockets. A machine is single-threaded code. It receives a batch of mail
-// and the time, changes its own state, and returns the resulting actions as a value (Effects). The simulator
-// runs the same machines.
+// Package machine (internal) makes the decisions of the raftstore. The shells around it (package raftstore)
+// own the goroutines, mailboxes, files and sockets. A machine is single-threaded code. It receives a batch of
+// mail and the time, changes its own state, and returns the resulting actions as a value (Effects). The
+// simulator runs the same machines.
 //
 // Three machines make a store:
 //

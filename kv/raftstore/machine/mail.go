@@ -12,8 +12,8 @@ import (
 )
 
 // Mail is a message to a machine, and Addressed is mail from one machine to another of the same store.
-// Package apply declares both, because it sends mail and must not import this package. Step may be dropped.
-// Propose, Read and Admin may be rejected. All other mail must arrive.
+// Package apply (internal) declares both, because it sends mail and must not import this package. Step may be
+// dropped. Propose, Read and Admin may be rejected. All other mail must arrive.
 type (
 	Mail      = apply.Mail
 	Addressed = apply.Addressed

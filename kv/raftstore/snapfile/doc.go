@@ -1,5 +1,5 @@
-// Package snapfile moves region snapshots: the leader holds and sends one, a follower receives and installs
-// it.
+// Package snapfile (internal) moves region snapshots: the leader holds and sends one, a follower receives and
+// installs it.
 //
 // A snapshot goes through these steps:
 //

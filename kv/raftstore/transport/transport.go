@@ -1,5 +1,5 @@
-// Package transport carries raft messages between stores: best effort, without blocking the caller, with
-// limits on all its queues.
+// Package transport (internal) carries raft messages between stores: best effort, without blocking the
+// caller, with limits on all its queues.
 //
 // Messages to a store wait in that store's queue, bounded by count and bytes; messages that do not fit are
 // dropped and counted. One goroutine for each store takes all waiting messages, up to a frame's size, and

@@ -1,4 +1,4 @@
-// Package latch serializes the commands on a store that use the same key.
+// Package latch (internal) serializes the commands on a store that use the same key.
 //
 // A latch is a short mutual exclusion in the store's memory, not the lock of a transaction. A command holds
 // it from before its snapshot until the end of the write that was computed from that snapshot. A latch does

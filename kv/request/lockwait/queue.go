@@ -1,5 +1,5 @@
-// Package lockwait decides which requests wait for a transaction's lock, and which are woken when it is
-// deleted.
+// Package lockwait (internal) decides which requests wait for a transaction's lock, and which are woken when
+// it is deleted.
 //
 // A pessimistic transaction that meets another one's lock waits in the store, in the key's queue (Queue). The
 // first turn is that of the oldest transaction, not of the first to arrive, because the oldest one has done

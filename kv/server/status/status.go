@@ -1,6 +1,6 @@
-// Package status is a store's HTTP server for administrators, dashboards and TiKV's tools. It shows whether
-// the store is running, its configuration, its metrics, and the state of a region. Clients do not use it for
-// data.
+// Package status (internal) is a store's HTTP server for administrators, dashboards and TiKV's tools. It
+// shows whether the store is running, its configuration, its metrics, and the state of a region. Clients do
+// not use it for data.
 //
 // Requests can change some settings and the log level, and start a comparison of a region's replicas, the
 // rebuild of one of them, a merge or a compaction. Every answer comes from a function or registry in Options,

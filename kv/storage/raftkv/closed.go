@@ -14,8 +14,8 @@ import (
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
-// Package closed computes closed timestamps. This file has what it needs from the store: snapshots of the
-// regions that the store leads, and reads of any replica's data.
+// Package closed (internal) computes closed timestamps. This file has what it needs from the store: snapshots
+// of the regions that the store leads, and reads of any replica's data.
 
 // ClosedAt returns the closed timestamp of a replica, 0 if it has none. until, unless 0, is the last index
 // that may be applied in a snapshot that is read at this timestamp.

@@ -1,4 +1,4 @@
-// Package raftkv implements storage.Storage on top of the raftstore.
+// Package raftkv (internal) implements storage.Storage on top of the raftstore.
 //
 // A leader with a lease serves a read on the caller's goroutine: it loads the region's view, takes the
 // engine's snapshot, loads the view again and reads the clock. If the view has no relevant change and the

@@ -1,5 +1,5 @@
-// Package standalone implements storage.Storage on one engine, without raft: the region with id 1 covers all
-// keys, and this process is its only replica and always its leader.
+// Package standalone (internal) implements storage.Storage on one engine, without raft: the region with id 1
+// covers all keys, and this process is its only replica and always its leader.
 //
 // It exists for stage 1 of the suites, for tests of the layers above, and for measuring those layers without
 // consensus. Since the region never changes, it does not check a request's store, peer, epoch and term. It

@@ -1,6 +1,6 @@
-// Package traffic estimates how much is read from and written to each region of a store. The scheduler
-// spreads and shows this load, and the store splits busy regions, whatever their size, so that their load can
-// be spread.
+// Package traffic (internal) estimates how much is read from and written to each region of a store. The
+// scheduler spreads and shows this load, and the store splits busy regions, whatever their size, so that
+// their load can be spread.
 //
 // Requests are sampled at the engine: one of many, chosen at random, represents all of them. A request that
 // is not sampled costs one random number and no lock. The Recorder adds up each sampled request in two

@@ -1,4 +1,4 @@
-// Package ttlgc deletes expired raw values from disk.
+// Package ttlgc (internal) deletes expired raw values from disk.
 //
 // In TTL mode an expired value is invisible at once, because every read checks it against the clock, but it
 // still takes space on disk. A Worker periodically scans the regions that its store leads and deletes expired

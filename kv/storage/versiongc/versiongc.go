@@ -1,4 +1,4 @@
-// Package versiongc deletes old versions of transactions' keys from disk.
+// Package versiongc (internal) deletes old versions of transactions' keys from disk.
 //
 // When the GC safe point has moved, a Worker goes through the regions that its store leads, page by page and
 // at a limited rate, so that clients hardly notice it. The deletions go through the region's log, so all

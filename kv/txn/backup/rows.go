@@ -1,5 +1,5 @@
-// Package backup reads the rows of a part of a region for a backup: raw values, or the values that a
-// transaction would see at a timestamp. It reads them in the order of their keys, with as few searches as
+// Package backup (internal) reads the rows of a part of a region for a backup: raw values, or the values that
+// a transaction would see at a timestamp. It reads them in the order of their keys, with as few searches as
 // possible, and counts them for the summary.
 //
 // For keys of transactions, the caller must resolve the locks up to the timestamp before it takes the

@@ -1,7 +1,7 @@
-// Package mvcc reads and writes the versions of keys in transactions. It follows Percolator: a transaction
-// first locks all its keys (column family lock), and is committed when its primary key has a commit record
-// (column family write). The other keys follow. A value that is too long for its record is in the column
-// family default. Package keys defines the layout of keys and records.
+// Package mvcc (internal) reads and writes the versions of keys in transactions. It follows Percolator: a
+// transaction first locks all its keys (column family lock), and is committed when its primary key has a
+// commit record (column family write). The other keys follow. A value that is too long for its record is in
+// the column family default. Package keys defines the layout of keys and records.
 //
 // A Reader reads a snapshot, and a Txn collects the writes of one command. Neither has side effects. Keys are
 // in their memcomparable form.

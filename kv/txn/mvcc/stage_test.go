@@ -11,7 +11,8 @@ import (
 	"github.com/shoal-kv/shoal/kv/keys"
 )
 
-// Stage 4A of the staged suites (docs/internals/course.md): versions of a key, its lock, and reads at a timestamp.
+// Stage 4A of the staged suites (docs/internals/course.md): versions of a key, its lock, and reads at a
+// timestamp.
 
 func TestEncodeKey4A(t *testing.T) {
 	newer, older, next := keys.Version(key, 9), keys.Version(key, 8), keys.Version(keys.EncodeBytes(nil, []byte("k\x00")),

@@ -1,5 +1,5 @@
-// Package operator executes the scheduler's decisions. An Operator is a list of steps for one region. Each
-// step has an order for the region's leader, and recognizes in a heartbeat whether it is done.
+// Package operator (internal) executes the scheduler's decisions. An Operator is a list of steps for one
+// region. Each step has an order for the region's leader, and recognizes in a heartbeat whether it is done.
 //
 // First a checker or balancer determines the region's new state, and Build creates the steps for it.
 // Controller.Add accepts the operator if the region has not changed since and no limit is reached.

@@ -1,5 +1,5 @@
-// Package placement determines where the replicas of a range of keys belong: the rules, which rules apply to
-// a region, and how well a region's peers fit them.
+// Package placement (internal) determines where the replicas of a range of keys belong: the rules, which
+// rules apply to a region, and how well a region's peers fit them.
 //
 // Rules belong to groups. All rules whose range contains a key are ordered by group index, group id, rule
 // index and rule id. A rule with Override removes the earlier ones of its group, and a group with Override

@@ -1,4 +1,5 @@
-// Package promise keeps lists of what releases have promised. Entries can be added, but never removed.
+// Package promise (internal) keeps lists of what releases have promised. Entries can be added, but never
+// removed.
 //
 // A list is a text file with one entry per line. A test creates the same list from the present code and
 // passes both to Keep. `make promise` adds new entries to the lists; it is part of making a release.

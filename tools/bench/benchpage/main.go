@@ -1,7 +1,8 @@
-// Command benchpage writes the figures of docs/reference/benchmarks.md from results of `shoal bench compare -o json`:
-// those of several stores with a chart; with -loads those of the same stores under other loads; with -growth
-// those of Shoal alone, for which one value after the other is increased. Each file can hold several results,
-// one after the other. `make measure` calls it for the measurements compare, loads and growth.
+// Command benchpage writes the figures of docs/reference/benchmarks.md from results of `shoal bench compare
+// -o json`: those of several stores with a chart; with -loads those of the same stores under other loads;
+// with -growth those of Shoal alone, for which one value after the other is increased. Each file can hold
+// several results, one after the other. `make measure` calls it for the measurements compare, loads and
+// growth.
 package main
 
 import (

@@ -1,5 +1,5 @@
-// Package apply applies committed entries: its machine turns them into engine batches. It shares only work,
-// results and mail with the machines of package machine, which own the peers.
+// Package apply (internal) applies committed entries: its machine turns them into engine batches. It shares
+// only work, results and mail with the machines of package machine, which own the peers.
 //
 // A Machine receives Work and returns Effects: a batch for the engine, answers for callers, and mail that
 // informs the peers of changes. An applier is the state of one region after its last applied entry. Each file

@@ -1,7 +1,7 @@
-// Package rules contains the rules about regions that all machines of a store use: which changes of members,
-// range and merge state are valid and what their result is, which epoch a part of an entry needs, and which
-// merges a region records. All of them are pure functions. The same rule checks a part when it is proposed,
-// and again on every replica when it is applied.
+// Package rules (internal) contains the rules about regions that all machines of a store use: which changes
+// of members, range and merge state are valid and what their result is, which epoch a part of an entry needs,
+// and which merges a region records. All of them are pure functions. The same rule checks a part when it is
+// proposed, and again on every replica when it is applied.
 package rules
 
 import "github.com/pingcap/errors"

@@ -1,4 +1,4 @@
-// Package storemsg contains the messages between stores for which kvproto has no type.
+// Package storemsg (internal) contains the messages between stores for which kvproto has no type.
 //
 // Such a message is a RaftMessage whose ExtraMsg has one of the types below, and whose ExtraCtx is the
 // content. Region, epoch and peers mean the same as in every other message. A build that does not know the

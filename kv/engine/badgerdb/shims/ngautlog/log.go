@@ -1,8 +1,8 @@
 // Package log stands in for github.com/ngaut/log, to which badger writes its messages.
 //
-// badger.work replaces that module by this one, because every opening of a badger sets that one's global level while the
-// goroutines of the badgers that are open read it: a data race that hides others. Here the level is fixed: warnings and
-// errors go to standard error, a line each, and the rest goes nowhere.
+// badger.work replaces that module by this one, because every opening of a badger sets that one's global
+// level while the goroutines of the badgers that are open read it: a data race that hides others. Here the
+// level is fixed: warnings and errors go to standard error, a line each, and the rest goes nowhere.
 package log
 
 import (

@@ -1,8 +1,10 @@
-// Package zstd stands in for github.com/DataDog/zstd, which needs cgo, so that whatever imports it builds without a C compiler.
+// Package zstd stands in for github.com/DataDog/zstd, which needs cgo, so that whatever imports it builds
+// without a C compiler.
 //
-// badger.work replaces that module by this one. Below is the pure-Go compressor of klauspost/compress; above are only the
-// functions that the two engines call: badger's tables (Compress, Decompress), and, in a build with cgo, pebble's (Ctx,
-// CompressBound). The format is the same, so that either side reads what the other wrote; the bytes are not.
+// badger.work replaces that module by this one. Below is the pure-Go compressor of klauspost/compress; above
+// are only the functions that the two engines call: badger's tables (Compress, Decompress), and, in a build
+// with cgo, pebble's (Ctx, CompressBound). The format is the same, so that either side reads what the other
+// wrote; the bytes are not.
 package zstd
 
 import (
@@ -41,8 +43,8 @@ func CompressLevel(dst, src []byte, level int) ([]byte, error) {
 	return e.EncodeAll(src, dst[:0]), nil
 }
 
-// CompressBound is a length that the result of compressing so many bytes never exceeds: every block of 128 KiB may
-// stay as it is behind a header of three bytes, and the frame has a header and a checksum.
+// CompressBound is a length that the result of compressing so many bytes never exceeds: every block of 128
+// KiB may stay as it is behind a header of three bytes, and the frame has a header and a checksum.
 func CompressBound(size int) int {
 	const block, blockHeader, frame = 128 << 10, 3, 64
 	return size + (size/block+1)*blockHeader + frame
