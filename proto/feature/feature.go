@@ -49,7 +49,7 @@ type Feature struct {
 }
 
 // Latest is the level that this build registers. Release 0.1.0 registers none, which counts as level 0.
-const Latest uint32 = 6
+const Latest uint32 = 7
 
 // The features, by level.
 var (
@@ -84,12 +84,21 @@ var (
 	// Access: stores and schedulers check what the owner of a certificate may do (package access). An earlier
 	// build would serve every request, and forward requests without the name of their sender.
 	Access = Feature{Name: "grants for certificates", Level: 6, Closing: true}
+
+	// Safeguards: keyspaces have limits and can be deleted, certificates can be revoked, and callers can have
+	// the right monitor or a token. An earlier build would ignore the limits and revocations, serve a deleted
+	// keyspace, and give its ID to a new one.
+	Safeguards = Feature{Name: "keyspace limits and deletion, revocation, monitor, tokens", Level: 7, Closing: true}
+
+	// Encryption: stores and schedulers encrypt the files and records that contain users' data.
+	Encryption = Feature{Name: "encryption at rest", Level: 7, Closing: true}
 )
 
 // All lists the features since release 0.1.0, by level.
 func All() []Feature {
 	return []Feature{
 		DataLevel, StoreMessages, Transactions, BulkLoad, Segments, Healing, SeparateValues, Keyspaces, Access,
+		Safeguards, Encryption,
 	}
 }
 
