@@ -95,7 +95,7 @@ type served struct {
 func (f *front) admit(t *request.Task, req request.Request) error {
 	_, mode := commands.For(&f.rules, req, time.Time{})
 	_, err := f.gate.Admit(context.Background(), &commands.Applicant{
-		Version: req.GetContext().GetApiVersion(), Mode: mode, Claims: t.Latched() || t.Blind(), Body: req,
+		Version: req.GetContext().GetApiVersion(), Mode: mode, Claims: t.Latched() || t.Blind(), Uses: t.Uses,
 	})
 	return err
 }

@@ -1,9 +1,6 @@
 package commands
 
 import (
-	"slices"
-
-	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/kv/keys"
@@ -14,30 +11,27 @@ import (
 
 // checkGrants returns an error unless the sender may use all keys that a request names. asReader is
 // Admission.AsReader.
-func (g *Gate) checkGrants(q *Applicant, n names) (asReader bool, err error) {
+func (g *Gate) checkGrants(q *Applicant, uses *request.Uses) (asReader bool, err error) {
 	use := q.use()
-	if n.whole && q.Claims { // it may never reach a region, and would still change the cluster
+	if uses.Whole() && q.Claims { // it may never reach a region, and would still change the cluster
 		return false, g.judge(q.Rights.CheckWriter(use, q.Key))
 	}
-	if n.forReaders && (n.whole || checkNames(q.Rights, use, n) != nil) {
+	if uses.ForReaders && (uses.Whole() || checkUses(q.Rights, use, uses) != nil) {
 		use.Write, asReader = false, q.Rights.Enforced()
 	}
-	return asReader, g.judge(checkNames(q.Rights, use, n))
+	return asReader, g.judge(checkUses(q.Rights, use, uses))
 }
 
-func checkNames(rights *access.Rights, use access.Use, n names) error {
-	for _, list := range [...][][]byte{n.keys, n.others} {
+func checkUses(rights *access.Rights, use access.Use, uses *request.Uses) error {
+	for _, list := range [...][][]byte{uses.Keys, uses.Others} {
 		for _, key := range list {
 			if err := rights.CheckKey(use, key); err != nil {
 				return err
 			}
 		}
 	}
-	if n.locks != nil {
-		return rights.CheckRange(use, n.locks.Start, n.locks.End)
-	}
-	use.OmitsKeyspaces = n.reads && !use.V2
-	for _, r := range n.ranges {
+	use.OmitsKeyspaces = uses.OmitsKeyspaces && !use.V2
+	for _, r := range uses.Ranges {
 		if err := rights.CheckRange(use, r.Start, r.End); err != nil {
 			return err
 		}
@@ -68,44 +62,4 @@ func userKey(use access.Use, boundary []byte) []byte {
 		return key
 	}
 	return boundary
-}
-
-// used returns all keys and ranges that a request uses, also those whose mode does not matter. An unknown
-// request may use any key of its region.
-func used(req request.Request) names {
-	n := named(req)
-	switch q := req.(type) {
-	case *kvrpcpb.PrewriteRequest:
-		n.others = append(slices.Clip(q.Secondaries), q.PrimaryLock)
-	case *kvrpcpb.PessimisticLockRequest:
-		n.others = [][]byte{q.PrimaryLock}
-	case *kvrpcpb.CommitRequest:
-		n.others, n.ends = q.Keys, true
-	case *kvrpcpb.BatchRollbackRequest:
-		n.others, n.ends = q.Keys, true
-	case *kvrpcpb.CleanupRequest:
-		n.others, n.ends = [][]byte{q.Key}, true
-	case *kvrpcpb.TxnHeartBeatRequest:
-		n.others, n.ends = [][]byte{q.PrimaryLock}, true
-	case *kvrpcpb.CheckTxnStatusRequest:
-		n.others, n.ends, n.forReaders = [][]byte{q.PrimaryKey}, true, true
-	case *kvrpcpb.CheckSecondaryLocksRequest:
-		n.others, n.ends = q.Keys, true
-	case *kvrpcpb.ResolveLockRequest:
-		n.others, n.whole, n.ends, n.forReaders = q.Keys, len(q.Keys) == 0, true, len(q.TxnInfos) == 0
-	case *kvrpcpb.PessimisticRollbackRequest:
-		n.others, n.whole, n.ends = q.Keys, len(q.Keys) == 0, true
-	case *kvrpcpb.MvccGetByKeyRequest:
-		n.others = [][]byte{q.Key}
-	case *kvrpcpb.ScanLockRequest:
-		n.locks = &request.KeyRange{Start: q.StartKey, End: q.EndKey}
-	case *kvrpcpb.SplitRegionRequest:
-		n.others = slices.DeleteFunc(append([][]byte{q.SplitKey}, q.SplitKeys...), func(key []byte) bool {
-			return len(key) == 0 // not set, or rejected later
-		})
-		n.whole = len(n.others) == 0
-	default:
-		n.whole = len(n.keys)+len(n.ranges) == 0
-	}
-	return n
 }

@@ -54,9 +54,8 @@ type Applicant struct {
 	// Alone is set unless the request counts in the load of a stream, which has its own limit for memory.
 	Alone bool
 
-	// Body is the request that names the keys. Without it, the request uses Key if Point is set, and otherwise
-	// all keys of its region.
-	Body  request.Request
+	// Uses are the keys that the request names. If Point is set, it uses only Key instead, which needs no list.
+	Uses  request.Uses
 	Key   []byte
 	Point bool
 	// Region has the stored range of a request that uses keys which it does not name. It is nil until the range
@@ -90,18 +89,17 @@ func (g *Gate) Admit(ctx context.Context, q *Applicant) (a Admission, err error)
 			return a, err
 		}
 	}
-	n, disabled := names{}, g.disabled()
+	uses, disabled := q.Uses, g.disabled()
 	if q.Point {
-		n.keys = [][]byte{q.Key}
-	} else if q.Rights != nil || len(disabled) > 0 {
-		n = used(q.Body)
+		uses = request.OneKey(q.Key)
 	}
 	if q.Rights != nil {
-		if a.AsReader, err = g.checkGrants(q, n); err != nil {
+		if a.AsReader, err = g.checkGrants(q, &uses); err != nil {
 			return a, err
 		}
 	}
-	if a.NeedsRegion = n.whole && q.Region == nil; n.whole && q.Region != nil {
+	whole := uses.Whole() && (q.Rights != nil || len(disabled) > 0)
+	if a.NeedsRegion = whole && q.Region == nil; whole && q.Region != nil {
 		if err := g.CheckRegion(q, q.Region); err != nil {
 			return a, err
 		}
@@ -113,10 +111,7 @@ func (g *Gate) Admit(ctx context.Context, q *Applicant) (a Admission, err error)
 	if a.Unreserved = q.Version != keyspace.V2 && !g.reserves(q); a.Unreserved {
 		return a, nil
 	}
-	if !q.Point && q.Rights == nil && len(disabled) == 0 {
-		n = named(q.Body)
-	}
-	return a, checkModes(q, n, disabled)
+	return a, checkModes(q, &uses, disabled)
 }
 
 // reserves reports whether a request of API version 1 must leave out the keys of keyspaces. A cluster with
@@ -133,7 +128,7 @@ func (g *Gate) CheckRegion(q *Applicant, r *metapb.Region) error {
 			return err
 		}
 	}
-	if used(q.Body).ends || !q.heedsDisabled() {
+	if q.Uses.Ends || !q.heedsDisabled() {
 		return nil
 	}
 	return checkRangeEnabled(all, g.disabled())
@@ -145,7 +140,7 @@ func (g *Gate) CheckModes(q *Applicant) error {
 	if !g.reserves(q) {
 		return nil
 	}
-	return checkModes(q, named(q.Body), nil)
+	return checkModes(q, &q.Uses, nil)
 }
 
 // checkData returns an error if the request does not match the cluster's kind of data.

@@ -3,6 +3,7 @@ package commands
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
@@ -23,6 +24,66 @@ func rightsOf(name string) *access.Rights {
 
 var shopKey = append(keyspace.Prefix(keyspace.Txn, 1), 'k')
 
+// usesOf returns the keys that a request names; nil stands for a request without a command.
+func usesOf(req request.Request) request.Uses {
+	if req == nil {
+		return request.Uses{}
+	}
+	return NewTask(&request.Rules{Limits: request.Limits{}.WithDefaults()}, req, time.Time{}).Uses
+}
+
+// Each command names its keys, also if its request is invalid.
+func TestWhatRequestsName(t *testing.T) {
+	a, b, c := []byte("a"), []byte("b"), []byte("c")
+	ab, onlyA, onlyC := [][]byte{a, b}, [][]byte{a}, [][]byte{c}
+	mutations, pairs := []*kvrpcpb.Mutation{{Key: a}, {Key: b}}, []*kvrpcpb.KvPair{{Key: a}, {Key: b}}
+	up, down := []request.KeyRange{{Start: a, End: b}}, []request.KeyRange{{Start: a, End: b, Reverse: true}}
+	ends := request.Uses{Keys: onlyA, AnyMode: true, Ends: true}
+	forReaders := request.Uses{Keys: onlyA, AnyMode: true, Ends: true, ForReaders: true}
+	for req, want := range map[request.Request]request.Uses{
+		&kvrpcpb.RawGetRequest{Key: a}:                                                     {Keys: onlyA},
+		&kvrpcpb.RawGetKeyTTLRequest{Key: a}:                                               {Keys: onlyA},
+		&kvrpcpb.RawPutRequest{Key: a, Ttl: 1}:                                             {Keys: onlyA},
+		&kvrpcpb.RawDeleteRequest{Key: a}:                                                  {Keys: onlyA},
+		&kvrpcpb.RawCASRequest{Key: a}:                                                     {Keys: onlyA},
+		&kvrpcpb.RawBatchGetRequest{Keys: ab}:                                              {Keys: ab},
+		&kvrpcpb.RawBatchPutRequest{Pairs: pairs}:                                          {Keys: ab},
+		&kvrpcpb.RawBatchDeleteRequest{Keys: ab}:                                           {Keys: ab},
+		&kvrpcpb.RawScanRequest{StartKey: b, EndKey: a, Reverse: true}:                     {Ranges: down},
+		&kvrpcpb.RawDeleteRangeRequest{StartKey: a, EndKey: b}:                             {Ranges: up},
+		&kvrpcpb.RawChecksumRequest{Ranges: []*kvrpcpb.KeyRange{{StartKey: a, EndKey: b}}}: {Ranges: up},
+		&kvrpcpb.RawBatchScanRequest{Ranges: []*kvrpcpb.KeyRange{{StartKey: a}, {StartKey: b}}}: {
+			Ranges: append(up, request.KeyRange{Start: b}),
+		},
+
+		&kvrpcpb.GetRequest{Key: a}:                         {Keys: onlyA},
+		&kvrpcpb.BatchGetRequest{Keys: ab}:                  {Keys: ab},
+		&kvrpcpb.ScanRequest{StartKey: a, EndKey: b}:        {Ranges: up, OmitsKeyspaces: true},
+		&kvrpcpb.ScanLockRequest{StartKey: a, EndKey: b}:    {Ranges: up, AnyMode: true},
+		&kvrpcpb.DeleteRangeRequest{StartKey: a, EndKey: b}: {Ranges: up},
+		&kvrpcpb.MvccGetByKeyRequest{Key: a}:                {Keys: onlyA, AnyMode: true},
+		&kvrpcpb.MvccGetByStartTsRequest{}:                  {},
+
+		&kvrpcpb.PessimisticLockRequest{Mutations: mutations, PrimaryLock: c}: {Keys: ab, Others: onlyC},
+		&kvrpcpb.PrewriteRequest{Mutations: mutations, PrimaryLock: a, Secondaries: onlyC}: {
+			Keys: ab, Others: [][]byte{c, a},
+		},
+
+		&kvrpcpb.CommitRequest{Keys: onlyA}:              ends,
+		&kvrpcpb.BatchRollbackRequest{Keys: onlyA}:       ends,
+		&kvrpcpb.PessimisticRollbackRequest{Keys: onlyA}: ends,
+		&kvrpcpb.CheckSecondaryLocksRequest{Keys: onlyA}: ends,
+		&kvrpcpb.CleanupRequest{Key: a}:                  ends,
+		&kvrpcpb.TxnHeartBeatRequest{PrimaryLock: a}:     ends,
+		&kvrpcpb.CheckTxnStatusRequest{PrimaryKey: a}:    forReaders,
+		&kvrpcpb.ResolveLockRequest{Keys: onlyA}:         forReaders,
+
+		&kvrpcpb.ResolveLockRequest{TxnInfos: []*kvrpcpb.TxnInfo{{}}}: {AnyMode: true, Ends: true},
+	} {
+		require.Equal(t, want, usesOf(req), "%T", req)
+	}
+}
+
 // Only a client that may write determines the kind of data of an unused cluster.
 func TestOnlyWritersClaimACluster(t *testing.T) {
 	claimed := false
@@ -32,7 +93,7 @@ func TestOnlyWritersClaimACluster(t *testing.T) {
 	}}
 	admit := func(name string, body request.Request) error {
 		_, err := g.Admit(t.Context(), &Applicant{
-			Version: keyspace.V2, Mode: keyspace.Txn, Rights: rightsOf(name), Writes: true, Claims: true, Body: body,
+			Version: keyspace.V2, Mode: keyspace.Txn, Rights: rightsOf(name), Writes: true, Claims: true, Uses: usesOf(body),
 		})
 		return err
 	}
@@ -56,7 +117,7 @@ func TestADisabledKeyspaceIsNotRead(t *testing.T) {
 	region := &metapb.Region{}
 	region.StartKey, region.EndKey = keyspace.Range(keyspace.Txn, 1)
 	admit := func(version keyspace.Layout, rights *access.Rights, body request.Request) error {
-		q := &Applicant{Version: version, Mode: keyspace.Txn, Rights: rights, Body: body}
+		q := &Applicant{Version: version, Mode: keyspace.Txn, Rights: rights, Uses: usesOf(body)}
 		a, err := g.Admit(t.Context(), q)
 		if err == nil && a.NeedsRegion {
 			err = g.CheckRegion(q, region)

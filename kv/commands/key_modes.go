@@ -5,8 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/pingcap/kvproto/pkg/kvrpcpb"
-
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -14,36 +12,45 @@ import (
 
 // checkModes returns an error if a request in a cluster with keyspaces names a key that its API version or
 // its kind excludes, or a key of a disabled keyspace.
-//
-// Requests that end transactions are not checked. A client of version 1 that runs gc resolves the locks of
-// all keyspaces, and would otherwise stop at the first of them. A scan of version 1 may name any range, and
-// omits the keys of keyspaces (request.Rules.Keyspaces), so that programs that list everything continue to
-// work.
-func checkModes(q *Applicant, n names, disabled map[uint32]string) error {
-	for _, key := range n.keys {
+func checkModes(q *Applicant, uses *request.Uses, disabled map[uint32]string) error {
+	if !uses.AnyMode {
+		if err := checkOwnMode(q, uses, disabled); err != nil {
+			return err
+		}
+	}
+	if len(disabled) == 0 || uses.Ends || !q.heedsDisabled() {
+		return nil
+	}
+	for _, list := range [...][][]byte{uses.Keys, uses.Others} {
+		for _, key := range list {
+			if err := checkEnabled(key, disabled); err != nil {
+				return err
+			}
+		}
+	}
+	for _, r := range uses.Ranges {
+		if err := checkRangeEnabled(r, disabled); err != nil && !uses.OmitsKeyspaces {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkOwnMode is checkModes for a request whose keys and ranges must have its own mode.
+func checkOwnMode(q *Applicant, uses *request.Uses, disabled map[uint32]string) error {
+	for _, key := range uses.Keys {
 		if err := checkKeyMode(q.Name, q.Mode, q.Version, key, disabled); err != nil {
 			return err
 		}
 	}
-	for _, r := range n.ranges {
+	for _, r := range uses.Ranges {
 		if q.Version == keyspace.V2 {
 			if err := CheckRangeMode(q.Name, q.Mode, r, disabled); err != nil {
 				return err
 			}
-		} else if !n.reads && keyspace.Overlaps(r.Start, r.End) {
+		} else if !uses.OmitsKeyspaces && keyspace.Overlaps(r.Start, r.End) {
 			return keyModeError(q.Name, r.Start, q.Version)
 		}
-	}
-	if n.ends || !q.heedsDisabled() {
-		return nil
-	}
-	for _, key := range n.others {
-		if err := checkEnabled(key, disabled); err != nil {
-			return err
-		}
-	}
-	if n.locks != nil {
-		return checkRangeEnabled(*n.locks, disabled)
 	}
 	return nil
 }
@@ -104,132 +111,4 @@ func checkEnabled(key []byte, disabled map[uint32]string) error {
 
 func keyModeError(cmd string, key []byte, version keyspace.Layout) error {
 	return &request.KeyModeError{Cmd: cmd, Key: keys.EncodeBytes(nil, key), Version: version}
-}
-
-// names are the keys and ranges that a request names.
-type names struct {
-	// keys and ranges are those whose mode matters. reads is set if the request reads the ranges.
-	keys   [][]byte
-	ranges []request.KeyRange
-	reads  bool
-
-	// The other fields are set only by used. others are the remaining keys, and locks is the range of a scan of
-	// locks. whole is set if the request uses keys of its region that it does not name.
-	others [][]byte
-	locks  *request.KeyRange
-	whole  bool
-	// ends is set if the request ends transactions, which a disabled keyspace allows. forReaders is set if a
-	// reader must send it when it finds a lock.
-	ends, forReaders bool
-}
-
-// named returns the keys and ranges of a request whose mode matters.
-func named(req request.Request) (n names) {
-	switch q := req.(type) {
-	case *kvrpcpb.GetRequest:
-		n.keys = [][]byte{q.Key}
-	case *kvrpcpb.BatchGetRequest:
-		n.keys = q.Keys
-	case *kvrpcpb.ScanRequest:
-		n.ranges, n.reads = []request.KeyRange{ascending(q.StartKey, q.EndKey, q.Reverse)}, true
-	case *kvrpcpb.PrewriteRequest:
-		n.keys = mutated(q.Mutations)
-	case *kvrpcpb.PessimisticLockRequest:
-		n.keys = mutated(q.Mutations)
-	case *kvrpcpb.DeleteRangeRequest:
-		n.ranges = []request.KeyRange{{Start: q.StartKey, End: q.EndKey}}
-	case *kvrpcpb.UnsafeDestroyRangeRequest:
-		n.ranges = []request.KeyRange{{Start: q.StartKey, End: q.EndKey}}
-	default:
-		return rawNames(req)
-	}
-	return n
-}
-
-// rawNames is named for the requests of raw keys.
-func rawNames(req request.Request) (n names) {
-	switch q := req.(type) {
-	case *kvrpcpb.RawGetRequest:
-		n.keys = [][]byte{q.Key}
-	case *kvrpcpb.RawGetKeyTTLRequest:
-		n.keys = [][]byte{q.Key}
-	case *kvrpcpb.RawBatchGetRequest:
-		n.keys = q.Keys
-	case *kvrpcpb.RawPutRequest:
-		n.keys = [][]byte{q.Key}
-	case *kvrpcpb.RawBatchPutRequest:
-		for _, pair := range q.Pairs {
-			n.keys = append(n.keys, pair.GetKey())
-		}
-	case *kvrpcpb.RawDeleteRequest:
-		n.keys = [][]byte{q.Key}
-	case *kvrpcpb.RawBatchDeleteRequest:
-		n.keys = q.Keys
-	case *kvrpcpb.RawCASRequest:
-		n.keys = [][]byte{q.Key}
-	case *kvrpcpb.RawScanRequest:
-		n.ranges = []request.KeyRange{ascending(q.StartKey, q.EndKey, q.Reverse)}
-	case *kvrpcpb.RawBatchScanRequest:
-		n.ranges = batchRanges(q)
-	case *kvrpcpb.RawChecksumRequest:
-		for _, r := range q.Ranges {
-			n.ranges = append(n.ranges, request.KeyRange{Start: r.GetStartKey(), End: r.GetEndKey()})
-		}
-	case *kvrpcpb.RawDeleteRangeRequest:
-		n.ranges = []request.KeyRange{{Start: q.StartKey, End: q.EndKey}}
-	}
-	return n
-}
-
-func ascending(start, end []byte, reverse bool) request.KeyRange {
-	if reverse {
-		start, end = end, start
-	}
-	return request.KeyRange{Start: start, End: end}
-}
-
-// batchRanges returns the ranges of a RawBatchScan. One without an end ends at the start of the next one.
-func batchRanges(q *kvrpcpb.RawBatchScanRequest) (ranges []request.KeyRange) {
-	for i, r := range q.Ranges {
-		end := r.GetEndKey()
-		if len(end) == 0 && i+1 < len(q.Ranges) {
-			end = q.Ranges[i+1].GetStartKey()
-		}
-		ranges = append(ranges, ascending(r.GetStartKey(), end, q.Reverse))
-	}
-	return ranges
-}
-
-// FirstKey returns the first key that a request names, or the start of its first range; nil if it names none.
-func FirstKey(req request.Request) []byte {
-	switch q := req.(type) { // these are frequent or large, and need no list of their keys
-	case *kvrpcpb.GetRequest:
-		return q.Key
-	case *kvrpcpb.RawBatchPutRequest:
-		if len(q.Pairs) > 0 {
-			return q.Pairs[0].GetKey()
-		}
-	}
-	n := used(req)
-	if len(n.keys) == 0 {
-		n.keys = n.others
-	}
-	if n.locks != nil {
-		return n.locks.Start
-	}
-	for _, r := range n.ranges {
-		n.keys = append(n.keys, r.Start)
-	}
-	if len(n.keys) == 0 {
-		return nil
-	}
-	return n.keys[0]
-}
-
-func mutated(mutations []*kvrpcpb.Mutation) [][]byte {
-	list := make([][]byte, 0, len(mutations))
-	for _, m := range mutations {
-		list = append(list, m.GetKey())
-	}
-	return list
 }

@@ -22,7 +22,9 @@ type rawBatchGet struct {
 }
 
 func (c rawBatchGet) Needs() (request.Needs, error) {
-	return request.Needs{Snapshot: true, Point: len(c.req.Keys) <= request.FewKeys}, nil
+	return request.Needs{
+		Uses: request.Uses{Keys: c.req.Keys}, Snapshot: true, Point: len(c.req.Keys) <= request.FewKeys,
+	}, nil
 }
 
 func (c rawBatchGet) Execute(ctx context.Context, snap storage.Snapshot, now time.Time) (request.Result, error) {
@@ -61,7 +63,7 @@ func (rawBatchGet) Fail(f request.Failure) request.Response {
 func rawBatchPut(r Rules, req *kvrpcpb.RawBatchPutRequest, now time.Time) request.Command {
 	batch, err := pairs(r, req, now)
 	return &request.BlindWrite{
-		Batch: batch, Invalid: err, ForCAS: req.ForCas,
+		Uses: request.Uses{Keys: request.KeysOf(req.Pairs)}, Batch: batch, Invalid: err, ForCAS: req.ForCas,
 		Respond: func(f request.Failure) request.Response {
 			return &kvrpcpb.RawBatchPutResponse{RegionError: f.Region, Error: f.Text}
 		},
@@ -110,7 +112,7 @@ func pairTTLs(r Rules, req *kvrpcpb.RawBatchPutRequest) ([]uint64, error) {
 func rawBatchDelete(r Rules, req *kvrpcpb.RawBatchDeleteRequest) request.Command {
 	batch, err := deletes(r, req)
 	return &request.BlindWrite{
-		Batch: batch, Invalid: err, ForCAS: req.ForCas,
+		Uses: request.Uses{Keys: req.Keys}, Batch: batch, Invalid: err, ForCAS: req.ForCas,
 		Respond: func(f request.Failure) request.Response {
 			return &kvrpcpb.RawBatchDeleteResponse{RegionError: f.Region, Error: f.Text}
 		},

@@ -43,6 +43,3 @@ func Command(rules *request.Rules, req request.Request, now time.Time) request.C
 
 // reading is the part that commands without writes share.
 type reading struct{ Rules }
-
-// Needs asks for a snapshot.
-func (reading) Needs() (request.Needs, error) { return request.Needs{Snapshot: true}, nil }

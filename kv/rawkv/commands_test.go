@@ -252,6 +252,7 @@ func TestNeeds(t *testing.T) {
 	} {
 		got, err := Command(plain, tc.req, at(0)).Needs()
 		require.NoError(t, err)
+		got.Uses = request.Uses{} // TestWhatRequestsName in kv/commands checks them
 		require.Equal(t, tc.want, got, "%T %v", tc.req, tc.req)
 		task := newTask(plain, tc.req, at(0))
 		require.Equal(t, len(tc.want.Latches) > 0, task.Latched())

@@ -28,7 +28,7 @@ type rawCompareAndSwap struct {
 // failure.
 func (c rawCompareAndSwap) Needs() (request.Needs, error) {
 	m, err := c.write(time.Time{})
-	return request.Needs{Latches: [][]byte{m.Key}, Snapshot: true, Once: true}, err
+	return request.Needs{Latches: [][]byte{m.Key}, Snapshot: true, Once: true, Uses: request.OneKey(c.req.Key)}, err
 }
 
 // write returns the write for the case that the comparison succeeds.

@@ -18,7 +18,9 @@ type rawGet struct {
 	req *kvrpcpb.RawGetRequest
 }
 
-func (rawGet) Needs() (request.Needs, error) { return request.Needs{Snapshot: true, Short: true}, nil }
+func (c rawGet) Needs() (request.Needs, error) {
+	return request.Needs{Uses: request.OneKey(c.req.Key), Snapshot: true, Short: true}, nil
+}
 
 func (c rawGet) Execute(_ context.Context, snap storage.Snapshot, now time.Time) (request.Result, error) {
 	cf, err := c.ParseCF(c.req.Cf)
@@ -41,8 +43,8 @@ type rawGetKeyTTL struct {
 	req *kvrpcpb.RawGetKeyTTLRequest
 }
 
-func (rawGetKeyTTL) Needs() (request.Needs, error) {
-	return request.Needs{Snapshot: true, Point: true}, nil
+func (c rawGetKeyTTL) Needs() (request.Needs, error) {
+	return request.Needs{Uses: request.OneKey(c.req.Key), Snapshot: true, Point: true}, nil
 }
 
 func (c rawGetKeyTTL) Execute(_ context.Context, snap storage.Snapshot, now time.Time) (request.Result, error) {
@@ -74,7 +76,7 @@ var errTTLUnknown = &request.InvalidError{
 func rawPut(r Rules, req *kvrpcpb.RawPutRequest, now time.Time) request.Command {
 	m, err := Put(r, req.Cf, req.Key, req.Value, req.Ttl, now)
 	return &request.BlindWrite{
-		Batch: []storage.Modify{m}, Point: true, Invalid: err, ForCAS: req.ForCas,
+		Uses: request.OneKey(req.Key), Batch: []storage.Modify{m}, Point: true, Invalid: err, ForCAS: req.ForCas,
 		Respond: func(f request.Failure) request.Response {
 			return &kvrpcpb.RawPutResponse{RegionError: f.Region, Error: f.Text}
 		},
@@ -85,7 +87,7 @@ func rawPut(r Rules, req *kvrpcpb.RawPutRequest, now time.Time) request.Command 
 func rawDelete(r Rules, req *kvrpcpb.RawDeleteRequest) request.Command {
 	m, err := Delete(r, req.Cf, req.Key)
 	return &request.BlindWrite{
-		Batch: []storage.Modify{m}, Point: true, Invalid: err, ForCAS: req.ForCas,
+		Uses: request.OneKey(req.Key), Batch: []storage.Modify{m}, Point: true, Invalid: err, ForCAS: req.ForCas,
 		Respond: func(f request.Failure) request.Response {
 			return &kvrpcpb.RawDeleteResponse{RegionError: f.Region, Error: f.Text}
 		},

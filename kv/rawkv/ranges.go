@@ -28,6 +28,10 @@ type rawScan struct {
 	req *kvrpcpb.RawScanRequest
 }
 
+func (c rawScan) Needs() (request.Needs, error) {
+	return request.Needs{Uses: request.OneRange(c.req.StartKey, c.req.EndKey, c.req.Reverse), Snapshot: true}, nil
+}
+
 func (c rawScan) Execute(ctx context.Context, snap storage.Snapshot, now time.Time) (request.Result, error) {
 	cf, err := c.ParseCF(c.req.Cf)
 	if err == nil {
@@ -75,6 +79,23 @@ type rawBatchScan struct {
 	req *kvrpcpb.RawBatchScanRequest
 }
 
+func (c rawBatchScan) Needs() (request.Needs, error) {
+	needs := request.Needs{Snapshot: true}
+	for i, r := range c.req.Ranges {
+		needs.Ranges = append(needs.Ranges, request.OneRange(r.GetStartKey(), c.end(i), c.req.Reverse).Ranges...)
+	}
+	return needs, nil
+}
+
+// end returns the key at which the scan of a range ends.
+func (c rawBatchScan) end(i int) []byte {
+	end := c.req.Ranges[i].GetEndKey()
+	if len(end) == 0 && i+1 < len(c.req.Ranges) {
+		return c.req.Ranges[i+1].GetStartKey()
+	}
+	return end
+}
+
 func (c rawBatchScan) Execute(ctx context.Context, snap storage.Snapshot, now time.Time) (request.Result, error) {
 	cf, err := c.ParseCF(c.req.Cf)
 	if err == nil {
@@ -86,11 +107,8 @@ func (c rawBatchScan) Execute(ctx context.Context, snap storage.Snapshot, now ti
 	raw, resp, size := At(c.Rules, snap, now), &kvrpcpb.RawBatchScanResponse{}, 0
 	for i, r := range c.req.Ranges {
 		one := &kvrpcpb.RawScanRequest{
-			StartKey: r.GetStartKey(), EndKey: r.GetEndKey(), Limit: c.req.EachLimit, KeyOnly: c.req.KeyOnly,
+			StartKey: r.GetStartKey(), EndKey: c.end(i), Limit: c.req.EachLimit, KeyOnly: c.req.KeyOnly,
 			Reverse: c.req.Reverse,
-		}
-		if len(one.EndKey) == 0 && i+1 < len(c.req.Ranges) {
-			one.EndKey = c.req.Ranges[i+1].GetStartKey()
 		}
 		page, err := scan(ctx, c.Rules, raw, cf, one)
 		for _, pair := range page {
@@ -123,6 +141,14 @@ func (rawBatchScan) Fail(f request.Failure) request.Response {
 type rawChecksum struct {
 	reading
 	req *kvrpcpb.RawChecksumRequest
+}
+
+func (c rawChecksum) Needs() (request.Needs, error) {
+	needs := request.Needs{Snapshot: true}
+	for _, r := range c.req.Ranges {
+		needs.Ranges = append(needs.Ranges, request.KeyRange{Start: r.GetStartKey(), End: r.GetEndKey()})
+	}
+	return needs, nil
 }
 
 func (c rawChecksum) Execute(ctx context.Context, snap storage.Snapshot, now time.Time) (request.Result, error) {
@@ -168,7 +194,10 @@ func rawDeleteRange(r Rules, req *kvrpcpb.RawDeleteRangeRequest) request.Command
 	if !empty {
 		batch = []storage.Modify{{Op: storage.DeleteRange, CF: cf, Key: r.stored(req.StartKey), Value: r.stored(req.EndKey)}}
 	}
-	return &request.BlindWrite{Batch: batch, Invalid: err, Respond: func(f request.Failure) request.Response {
-		return &kvrpcpb.RawDeleteRangeResponse{RegionError: f.Region, Error: f.Text}
-	}}
+	return &request.BlindWrite{
+		Uses: request.OneRange(req.StartKey, req.EndKey, false), Batch: batch, Invalid: err,
+		Respond: func(f request.Failure) request.Response {
+			return &kvrpcpb.RawDeleteRangeResponse{RegionError: f.Region, Error: f.Text}
+		},
+	}
 }

@@ -63,11 +63,11 @@ func (k *knownKeys) order(t *Task, chooses bool) bool {
 			k.committing[string(key)] = t
 		}
 	}
-	if len(k.writers) > 0 {
+	if len(k.writers) > 0 && t.needs.Isolated {
 		for _, key := range t.needs.Keys {
 			t.follow(k.committing[string(key)])
 		}
-		if r := t.needs.Range; r != nil {
+		for _, r := range t.needs.Ranges {
 			for w := range k.writers { // order-free: each writer has its own list
 				if w.Target.RegionID == t.Target.RegionID && r.containsAny(w.needs.Latches) {
 					t.follow(w)

@@ -9,6 +9,7 @@ import (
 
 // BlindWrite is a command whose writes do not depend on the data: they are known when the request arrives.
 type BlindWrite struct {
+	Uses  Uses
 	Batch []storage.Modify
 	// Invalid is the reason why there is no batch, or nil.
 	Invalid error
@@ -26,7 +27,7 @@ func (w *BlindWrite) Needs() (needs Needs, err error) {
 			needs.Latches = append(needs.Latches, w.Batch[i].Key)
 		}
 	}
-	needs.Short = w.Point && !w.ForCAS
+	needs.Uses, needs.Short = w.Uses, w.Point && !w.ForCAS
 	return needs, w.Invalid
 }
 

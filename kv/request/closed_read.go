@@ -53,10 +53,12 @@ func (n *Needs) within(r *metapb.Region) bool {
 			return false
 		}
 	}
-	if n.Range == nil {
-		return len(n.Keys) > 0
+	for _, scanned := range n.Ranges {
+		if !region.ContainsRange(r, encodeBound(scanned.Start), encodeBound(scanned.End)) {
+			return false
+		}
 	}
-	return region.ContainsRange(r, encodeBound(n.Range.Start), encodeBound(n.Range.End))
+	return !n.Whole()
 }
 
 func encodeBound(user []byte) []byte {

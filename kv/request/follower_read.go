@@ -20,7 +20,7 @@ import (
 // data, or of any committed data, need not be known to the leader.
 func (t *Task) limitReplica() {
 	needs := &t.needs
-	if t.Target.Replica && needs.Version < keys.MaxTimestamp && (needs.Range != nil || len(needs.Keys) > 0) {
+	if t.Target.Replica && needs.Version < keys.MaxTimestamp && needs.Isolated && !needs.Whole() {
 		t.Target.Replica, t.follower = false, true
 	}
 }
@@ -35,7 +35,8 @@ func (t *Task) ForLeader() *kvrpcpb.ScanRequest {
 		Context: &kvrpcpb.Context{RegionId: t.Target.RegionID, RegionEpoch: t.Target.Epoch},
 		Version: t.needs.Version,
 	}
-	if r := t.needs.Range; r != nil {
+	if len(t.needs.Ranges) > 0 {
+		r := t.needs.Ranges[0]
 		ask.StartKey, ask.EndKey, ask.Reverse = r.Start, r.End, r.Reverse
 		if r.Reverse {
 			ask.StartKey, ask.EndKey = r.End, r.Start

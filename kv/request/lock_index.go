@@ -54,9 +54,9 @@ const (
 // searchLocks decides whether a task, before it takes its snapshot, must look for locks, and whether it
 // searches for all locks of its region.
 func (k *knownKeys) searchLocks(t *Task) {
-	users := t.needs.Keys
-	if t.Latched() {
-		users = t.needs.Latches
+	users := t.needs.Latches
+	if t.needs.Isolated {
+		users = t.needs.Keys
 	}
 	newest := t.needs.Version == keys.MaxTimestamp && len(users) > 1
 	if len(users) == 0 || newest || t.needs.Version == 0 || t.Target.Replica || !k.notesLocks(t) {

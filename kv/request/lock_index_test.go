@@ -25,7 +25,7 @@ func (c onKey) Needs() (Needs, error) {
 	if c.locks {
 		return Needs{Snapshot: true, Latches: [][]byte{b(c.key)}, Version: 10}, nil
 	}
-	return Needs{Snapshot: true, Keys: [][]byte{b(c.key)}, Version: 100}, nil
+	return Needs{Snapshot: true, Uses: OneKey(b(c.key)), Isolated: true, Version: 100}, nil
 }
 
 func (c onKey) Execute(_ context.Context, snap storage.Snapshot, _ time.Time) (Result, error) {

@@ -49,8 +49,8 @@ const maxResolved = 1024
 func (n *namedLocks) first(scan *Needs, startTS uint64) bool {
 	h := fnv.New64a()
 	_, _ = h.Write(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, startTS), scan.Version))
-	_, _ = h.Write(scan.Range.Start)
-	_, _ = h.Write(scan.Range.End)
+	_, _ = h.Write(scan.Ranges[0].Start)
+	_, _ = h.Write(scan.Ranges[0].End)
 	sum := h.Sum64()
 	slot := &n.errors[sum%uint64(len(n.errors))]
 	if *slot == sum {
@@ -71,9 +71,9 @@ func (n *namedLocks) resolvedAt(version uint64) *resolvedLocks {
 func (n *namedLocks) passLocks(t *Task) {
 	version, txns := t.needs.Version, t.needs.Resolved
 	switch {
+	case !t.needs.Isolated:
 	case t.needs.Passes != nil:
-		r, scanned := n.resolvedAt(version), t.needs.Range
-		if len(r.txns) > 0 && scanned != nil && r.reader == readerOf(t, scanned.Start) {
+		if r := n.resolvedAt(version); len(r.txns) > 0 && r.reader == readerOf(t, t.needs.First()) {
 			t.command = t.needs.Passes(r.txns)
 		}
 	case len(txns) == 0 || len(txns) > maxResolved || len(t.needs.Keys) == 0:

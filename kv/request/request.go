@@ -62,6 +62,8 @@ type Command interface {
 
 // Needs is what a command needs before and after its execution.
 type Needs struct {
+	// Uses are the keys that the request names. A command returns them also with an error.
+	Uses
 	// Latches are the keys that no other latched command may use from the snapshot until the outcome of the
 	// write is known.
 	Latches [][]byte
@@ -90,10 +92,9 @@ type Needs struct {
 	// Since is the least timestamp of the records of the latched keys that the command must know, or 0
 	// (recent_records.go).
 	Since uint64
-	// Keys and Range are the users' keys that a command without latches reads as of Version. It waits for those
-	// writes in progress that it must see.
-	Keys  [][]byte
-	Range *KeyRange
+	// Isolated is set if a command without latches reads its Keys, or its only range, as of Version. It waits
+	// for those writes in progress that it must see.
+	Isolated bool
 	// Resolved are transactions of which the client knows that they cannot commit at or below Version. Passes
 	// returns the command that ignores the locks of such transactions. It may be nil (kv/txn/many_locks.go).
 	Resolved []uint64

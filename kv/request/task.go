@@ -1,6 +1,7 @@
 package request
 
 import (
+	"cmp"
 	"context"
 	stderrors "errors"
 	"fmt"
@@ -24,6 +25,8 @@ type Task struct {
 	// Target is the region of the request, and MaxDuration its time limit; 0 means none.
 	Target      storage.Target
 	MaxDuration time.Duration
+	// Uses are the keys that the request names. They do not change, also if the task is rejected.
+	Uses Uses
 	// Wake continues a task that waited. The shell sets it before Start. It is called once after each Wait,
 	// unless GiveUp ends the wait. It runs within a method of the Executor, and must not call the Executor.
 	Wake func(Step)
@@ -73,10 +76,11 @@ type Task struct {
 // Reset makes t the task of a command. c is the Context of its request.
 func (t *Task) Reset(r *Rules, command Command, c *kvrpcpb.Context) {
 	*t = Task{safePoint: r.SafePoint, command: command, MaxDuration: MaxDuration(c)}
-	if t.Target, t.refusal = TargetOf(c); t.refusal == nil {
-		t.needs, t.refusal = command.Needs()
-	}
-	if t.refusal == nil {
+	var invalid error
+	t.needs, invalid = command.Needs()
+	t.Uses = t.needs.Uses
+	t.Target, t.refusal = TargetOf(c)
+	if t.refusal = cmp.Or(t.refusal, invalid); t.refusal == nil {
 		t.readClosed(r, c)
 	}
 	switch newest := t.needs.Newest; {

@@ -36,7 +36,7 @@ func applicant(of method, version keyspace.Layout) commands.Applicant {
 // applicant describes the request, without its sender.
 func (r *received) applicant() commands.Applicant {
 	q := applicant(r.of, r.req.GetContext().GetApiVersion())
-	q.Body = r.req
+	q.Uses = r.task.Uses
 	return q
 }
 

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/proto/usage"
@@ -73,7 +72,7 @@ func (st *stream) other(c *frame, id uint64, received time.Time) error {
 	}
 	switch {
 	case r.task.Blind():
-		st.callers.key, st.callers.version = commands.FirstKey(req), req.GetContext().GetApiVersion()
+		st.callers.key, st.callers.version = r.task.Uses.First(), req.GetContext().GetApiVersion()
 		st.blind(r)
 	case r.admitted.AsReader && !r.task.Refused(): // performAsReader would begin a refused task again
 		st.spawn(func() {

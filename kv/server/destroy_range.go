@@ -48,7 +48,7 @@ func (s *Server) UnsafeDestroyRange(ctx context.Context, req *kvrpcpb.UnsafeDest
 
 func (s *Server) destroyRange(ctx context.Context, req *kvrpcpb.UnsafeDestroyRangeRequest) error {
 	q := applicant(unsafeDestroyRange, req.Context.GetApiVersion())
-	q.Body, q.Rights = req, s.access.rightsOf(ctx)
+	q.Uses, q.Rights = request.OneRange(req.StartKey, req.EndKey, false), s.access.rightsOf(ctx)
 	if _, err := s.gate.Admit(ctx, &q); err != nil {
 		return err
 	}

@@ -219,7 +219,7 @@ func (r *groupRun) read(ctx context.Context, snap storage.Snapshot, err error) {
 	end, before := func() {}, r.reading
 	r.in(&r.waited)
 	if err == nil && r.TakesTurns() {
-		req := r.Tasks[0].Owner.(*received).req
+		req := r.Tasks[0].Owner.(*received)
 		long := r.server.turns.begin(ctx, r.server.access.ownerOfKeys(r.ctx, req))
 		long.count = func(work time.Duration) { r.server.countWork(r.ctx, req, work) }
 		ctx, end = long, func() {

@@ -159,7 +159,7 @@ func NewServer(s storage.Storage, opts ...Option) *Server {
 	srv.executor = newExecutor(srv.metrics)
 	srv.executor.machine.OwnerOf = func(t *request.Task) string {
 		r := t.Owner.(*received)
-		return srv.access.ownerOfKeys(r.from, r.req)
+		return srv.access.ownerOfKeys(r.from, r)
 	}
 	srv.turns = newTurns(srv.metrics.points)
 	srv.usage = usage.NewRecorder(time.Now())

@@ -11,7 +11,6 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 
-	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/usage"
 )
@@ -88,7 +87,7 @@ func (l *slowLog) line(of method, regionID uint64, by usage.Client, took time.Du
 // request logs a request that went through the executor, with all parts of its time that matter.
 func (l *slowLog) request(r *received, by usage.Client, took time.Duration) {
 	by.Keyspace = usage.NoKeyspace
-	if id, ok := keyspace.IDOf(commands.FirstKey(r.req)); ok && r.req.GetContext().GetApiVersion() == keyspace.V2 {
+	if id, ok := keyspace.IDOf(r.task.Uses.First()); ok && r.req.GetContext().GetApiVersion() == keyspace.V2 {
 		by.Keyspace = id
 	}
 	if !l.allows(by, time.Now()) {

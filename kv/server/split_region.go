@@ -70,7 +70,10 @@ func (s *Server) splitRegion(ctx context.Context, from *caller, req *kvrpcpb.Spl
 	// A split at a raw key determines the cluster's kind of data. Other boundaries are possible in each kind.
 	q := applicant(splitRegion, from.rules.Layout)
 	v2 := q.Version == keyspace.V2
-	q.Body, q.Writes, q.Claims = req, true, req.IsRawKv && !v2
+	named := slices.DeleteFunc(append([][]byte{req.SplitKey}, req.SplitKeys...), func(key []byte) bool {
+		return len(key) == 0 // not set, or rejected later
+	})
+	q.Uses, q.Writes, q.Claims = request.Uses{Keys: named, AnyMode: true}, true, req.IsRawKv && !v2
 	switch {
 	case req.IsRawKv:
 	case v2:

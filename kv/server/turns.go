@@ -13,7 +13,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc/peer"
 
-	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
@@ -172,9 +171,9 @@ func (s *turns) readLatencies() time.Duration {
 
 // ownerOfKeys names the owner whose reads share one turn: the keyspace of the request's first key, or else
 // the client. So a team does not get more turns by starting more programs.
-func (a *Access) ownerOfKeys(ctx context.Context, req request.Request) string {
-	if req.GetContext().GetApiVersion() == keyspace.V2 {
-		if id, ok := keyspace.IDOf(commands.FirstKey(req)); ok {
+func (a *Access) ownerOfKeys(ctx context.Context, r *received) string {
+	if r.req.GetContext().GetApiVersion() == keyspace.V2 {
+		if id, ok := keyspace.IDOf(r.task.Uses.First()); ok {
 			return "keyspace " + strconv.Itoa(int(id))
 		}
 	}

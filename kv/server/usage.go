@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/grpc/peer"
 
-	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/usage"
 )
@@ -34,15 +33,15 @@ func (a *Access) clientOf(ctx context.Context) usage.Client {
 func countTasks(m *usage.Meter, now time.Time, a usage.Amount, tasks []*request.Task) {
 	if m.Add(now, a) {
 		first := tasks[0].Owner.(*received).req
-		m.Pass(now, commands.FirstKey(first), first.GetContext().GetApiVersion())
+		m.Pass(now, tasks[0].Uses.First(), first.GetContext().GetApiVersion())
 	}
 }
 
 // countWork adds the time of a read that still runs to the usage of its client. The store's own reads have
 // none.
-func (s *Server) countWork(ctx context.Context, req request.Request, work time.Duration) {
+func (s *Server) countWork(ctx context.Context, r *received, work time.Duration) {
 	if by := s.access.clientOf(ctx); by != (usage.Client{}) {
-		s.usage.Add(time.Now(), by, usage.Amount{ReadTime: work}, commands.FirstKey(req), req.GetContext().GetApiVersion())
+		s.usage.Add(time.Now(), by, usage.Amount{ReadTime: work}, r.task.Uses.First(), r.req.GetContext().GetApiVersion())
 	}
 }
 
@@ -54,5 +53,5 @@ func (s *Server) countCall(ctx context.Context, r *received, resp request.Respon
 	} else {
 		a.Reads, a.ReadBytes = 1, uint64(resp.Size())
 	}
-	s.usage.Add(time.Now(), s.access.clientOf(ctx), a, commands.FirstKey(r.req), r.req.GetContext().GetApiVersion())
+	s.usage.Add(time.Now(), s.access.clientOf(ctx), a, r.task.Uses.First(), r.req.GetContext().GetApiVersion())
 }

@@ -18,7 +18,7 @@ func Command(r *request.Rules, req request.Request) request.Command {
 	case *kvrpcpb.ScanRequest:
 		return kvScan{reading{r}, q}
 	case *kvrpcpb.PrewriteRequest:
-		return kvPrewrite{writing{r}, q, 0}
+		return kvPrewrite{writing{r}, q, request.KeysOf(q.Mutations), 0}
 	case *kvrpcpb.CommitRequest:
 		return kvCommit{writing{r}, q}
 	case *kvrpcpb.PessimisticLockRequest:
@@ -53,6 +53,3 @@ func Command(r *request.Rules, req request.Request) request.Command {
 
 // reading is the part that commands without writes share.
 type reading struct{ *request.Rules }
-
-// Needs asks for a snapshot.
-func (reading) Needs() (request.Needs, error) { return request.Needs{Snapshot: true}, nil }

@@ -34,6 +34,11 @@ func aborted(format string, args ...any) error {
 	return keyError{&kvrpcpb.KeyError{Abort: fmt.Sprintf(format, args...)}}
 }
 
+// invalid returns the error for a request that is rejected before it reads anything.
+func invalid(format string, args ...any) error {
+	return &request.InvalidError{Reason: fmt.Sprintf(format, args...)}
+}
+
 // splitError separates a key error from failures. closeErr is the error of closing the reader: a failed
 // reader may have missed records, so this error replaces all others.
 func splitError(err, closeErr error) (*kvrpcpb.KeyError, error) {
@@ -53,15 +58,16 @@ func splitError(err, closeErr error) (*kvrpcpb.KeyError, error) {
 // writing is the part that commands share if they write for one transaction.
 type writing struct{ *request.Rules }
 
-// needs asks for a snapshot under the latches of some keys. timestamps are those that the command may write:
-// they must be issued, and no later choice of this store may be at or below them.
-// keys.MaxTimestamp is rejected: such a record would be newer than all later ones, and the key could never
-// change again.
+// needs asks for a snapshot under the latches of some keys, for a command that ends transactions. timestamps
+// are those that the command may write: they must be issued, and no later choice of this store may be at or
+// below them. keys.MaxTimestamp is rejected: such a record would be newer than all later ones, and the key
+// could never change again.
 func (r writing) needs(users [][]byte, timestamps ...uint64) (request.Needs, error) {
 	needs := request.Needs{Latches: users, Snapshot: true, OnFullDisk: true}
+	needs.Uses = request.Uses{Keys: users, AnyMode: true, Ends: true}
 	for _, ts := range timestamps {
 		if ts == keys.MaxTimestamp {
-			return request.Needs{}, &request.InvalidError{Reason: fmt.Sprintf("%d cannot be the timestamp of a transaction", ts)}
+			return needs, invalid("%d cannot be the timestamp of a transaction", ts)
 		}
 		needs.Version = max(needs.Version, ts)
 	}

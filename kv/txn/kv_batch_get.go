@@ -21,7 +21,7 @@ type kvBatchGet struct {
 }
 
 func (c kvBatchGet) Needs() (request.Needs, error) {
-	needs, err := needsAt(c.req.Version, c.req.Context, c.req.Keys, nil)
+	needs, err := needsAt(c.req.Version, c.req.Context, request.Uses{Keys: c.req.Keys})
 	needs.Point, needs.Resolved = len(c.req.Keys) <= request.FewKeys, c.req.Context.GetResolvedLocks()
 	return needs, err
 }

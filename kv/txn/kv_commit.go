@@ -22,11 +22,10 @@ type kvCommit struct {
 }
 
 func (c kvCommit) Needs() (request.Needs, error) {
-	if c.req.CommitVersion <= c.req.StartVersion {
-		return request.Needs{}, &request.InvalidError{Reason: fmt.Sprintf("a transaction that began at %d cannot be committed at %d",
-			c.req.StartVersion, c.req.CommitVersion)}
-	}
 	needs, err := c.needs(c.req.Keys, c.req.CommitVersion)
+	if c.req.CommitVersion <= c.req.StartVersion {
+		err = invalid("a transaction that began at %d cannot be committed at %d", c.req.StartVersion, c.req.CommitVersion)
+	}
 	// A commit timestamp that a store has chosen may be one above the newest timestamp of the scheduler. It must
 	// not raise maxTS: then the next choice would be two above, and a transaction that begins later could miss
 	// that commit.

@@ -21,7 +21,10 @@ func kvDeleteRange(r *request.Rules, req *kvrpcpb.DeleteRangeRequest) request.Co
 			})
 		}
 	}
-	return &request.BlindWrite{Batch: all, Invalid: err, Respond: func(f request.Failure) request.Response {
-		return &kvrpcpb.DeleteRangeResponse{RegionError: f.Region, Error: f.Text}
-	}}
+	return &request.BlindWrite{
+		Uses: request.OneRange(req.StartKey, req.EndKey, false), Batch: all, Invalid: err,
+		Respond: func(f request.Failure) request.Response {
+			return &kvrpcpb.DeleteRangeResponse{RegionError: f.Region, Error: f.Text}
+		},
+	}
 }

@@ -18,7 +18,7 @@ type kvGet struct {
 }
 
 func (c kvGet) Needs() (request.Needs, error) {
-	needs, err := needsAt(c.req.Version, c.req.Context, [][]byte{c.req.Key}, nil)
+	needs, err := needsAt(c.req.Version, c.req.Context, request.OneKey(c.req.Key))
 	needs.Short, needs.Resolved = true, c.req.Context.GetResolvedLocks()
 	return needs, err
 }

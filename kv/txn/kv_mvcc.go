@@ -23,6 +23,10 @@ type mvccGetByKey struct {
 	req *kvrpcpb.MvccGetByKeyRequest
 }
 
+func (c mvccGetByKey) Needs() (request.Needs, error) {
+	return request.Needs{Uses: request.Uses{Keys: [][]byte{c.req.Key}, AnyMode: true}, Snapshot: true}, nil
+}
+
 func (c mvccGetByKey) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {
 	key, err := encodeKey(snap.Region(), c.req.Key)
 	if err != nil {
@@ -42,6 +46,8 @@ type mvccGetByStartTs struct {
 	reading
 	req *kvrpcpb.MvccGetByStartTsRequest
 }
+
+func (mvccGetByStartTs) Needs() (request.Needs, error) { return request.Needs{Snapshot: true}, nil }
 
 func (c mvccGetByStartTs) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {
 	r := snap.Region()

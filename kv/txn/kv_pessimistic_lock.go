@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -37,23 +38,9 @@ func (c kvPessimisticLock) force() bool {
 }
 
 func (c kvPessimisticLock) Needs() (request.Needs, error) {
-	users := make([][]byte, len(c.req.Mutations))
-	for i, m := range c.req.Mutations {
-		if m.GetOp() != kvrpcpb.Op_PessimisticLock {
-			return request.Needs{}, &request.InvalidError{Reason: "a lock request cannot perform " + m.GetOp().String()}
-		}
-		users[i] = m.GetKey()
-	}
-	switch {
-	case c.force() && len(users) != 1:
-		return request.Needs{}, &request.InvalidError{Reason: "a lock request that forces its lock must have one key"}
-	case c.req.LockOnlyIfExists && !c.req.ReturnValues:
-		return request.Needs{}, &request.InvalidError{Reason: "a lock request for existing keys must ask for their values"}
-	}
-	if err := c.checkLocks(users, c.req.PrimaryLock, c.req.MinCommitTs); err != nil {
-		return request.Needs{}, err
-	}
+	users := request.KeysOf(c.req.Mutations)
 	needs, err := c.needs(users, c.req.StartVersion, c.req.ForUpdateTs)
+	needs.Uses = request.Uses{Keys: users, Others: [][]byte{c.req.PrimaryLock}}
 	needs.Short, needs.Newest = true, request.Newest(needs.Newest, c.req.MinCommitTs)
 	if c.force() {
 		needs.Issued = func(newest uint64) request.Command {
@@ -61,7 +48,23 @@ func (c kvPessimisticLock) Needs() (request.Needs, error) {
 			return c
 		}
 	}
-	return needs, err
+	return needs, cmp.Or(c.check(users), err)
+}
+
+// check returns an error for a request that is invalid whatever the keys hold.
+func (c kvPessimisticLock) check(users [][]byte) error {
+	for _, m := range c.req.Mutations {
+		if m.GetOp() != kvrpcpb.Op_PessimisticLock {
+			return invalid("a lock request cannot perform %s", m.GetOp())
+		}
+	}
+	switch {
+	case c.force() && len(users) != 1:
+		return invalid("a lock request that forces its lock must have one key")
+	case c.req.LockOnlyIfExists && !c.req.ReturnValues:
+		return invalid("a lock request for existing keys must ask for their values")
+	}
+	return c.checkLocks(users, c.req.PrimaryLock, c.req.MinCommitTs)
 }
 
 func (c kvPessimisticLock) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {

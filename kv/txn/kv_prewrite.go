@@ -2,6 +2,7 @@ package txn
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	stderrors "errors"
 	"fmt"
@@ -32,41 +33,15 @@ import (
 type kvPrewrite struct {
 	writing
 	req *kvrpcpb.PrewriteRequest
+	// users are the keys of the mutations.
+	users [][]byte
 	// least is the least commit timestamp that the store may choose, or 0 if it may not choose one.
 	least uint64
 }
 
-func (c kvPrewrite) keys() [][]byte {
-	users := make([][]byte, len(c.req.Mutations))
-	for i, m := range c.req.Mutations {
-		users[i] = m.GetKey()
-	}
-	return users
-}
-
 func (c kvPrewrite) Needs() (request.Needs, error) {
-	if n := len(c.req.PessimisticActions); n > 0 && n != len(c.req.Mutations) {
-		return request.Needs{}, &request.InvalidError{Reason: fmt.Sprintf("%d pessimistic actions for %d mutations", n, len(c.req.Mutations))}
-	}
-	if len(c.req.TxnFileChunks) > 0 {
-		return request.Needs{}, &request.InvalidError{Reason: "a transaction cannot be in a file"}
-	}
-	size := 0
-	for _, m := range c.req.Mutations {
-		switch m.GetOp() {
-		case kvrpcpb.Op_Put, kvrpcpb.Op_Insert, kvrpcpb.Op_Del, kvrpcpb.Op_Lock, kvrpcpb.Op_CheckNotExists:
-		default:
-			return request.Needs{}, &request.InvalidError{Reason: fmt.Sprintf("a prewrite cannot perform %s", m.GetOp())}
-		}
-		size += len(m.GetKey()) + len(m.GetValue())
-	}
-	if err := c.Limits.CheckEntry(size); err != nil {
-		return request.Needs{}, err
-	}
-	if err := c.checkLocks(c.keys(), c.req.PrimaryLock, c.req.MinCommitTs); err != nil {
-		return request.Needs{}, err
-	}
-	needs, err := c.needs(c.keys(), c.req.StartVersion, c.req.ForUpdateTs)
+	needs, err := c.needs(c.users, c.req.StartVersion, c.req.ForUpdateTs)
+	needs.Uses = request.Uses{Keys: c.users, Others: append(slices.Clip(c.req.Secondaries), c.req.PrimaryLock)}
 	needs.Since, needs.Short = c.req.StartVersion, true
 	needs.Newest, needs.OnFullDisk = request.Newest(needs.Newest, c.req.MinCommitTs), !putsValue(c.req.Mutations)
 	if c.req.UseAsyncCommit || c.req.TryOnePc {
@@ -75,12 +50,32 @@ func (c kvPrewrite) Needs() (request.Needs, error) {
 			return c
 		}
 	}
-	return needs, err
+	return needs, cmp.Or(c.check(), err)
+}
+
+// check returns an error for a request that is invalid whatever the keys hold.
+func (c kvPrewrite) check() error {
+	if n := len(c.req.PessimisticActions); n > 0 && n != len(c.req.Mutations) {
+		return invalid("%d pessimistic actions for %d mutations", n, len(c.req.Mutations))
+	}
+	if len(c.req.TxnFileChunks) > 0 {
+		return invalid("a transaction cannot be in a file")
+	}
+	size := 0
+	for _, m := range c.req.Mutations {
+		switch m.GetOp() {
+		case kvrpcpb.Op_Put, kvrpcpb.Op_Insert, kvrpcpb.Op_Del, kvrpcpb.Op_Lock, kvrpcpb.Op_CheckNotExists:
+		default:
+			return invalid("a prewrite cannot perform %s", m.GetOp())
+		}
+		size += len(m.GetKey()) + len(m.GetValue())
+	}
+	return cmp.Or(c.Limits.CheckEntry(size), c.checkLocks(c.users, c.req.PrimaryLock, c.req.MinCommitTs))
 }
 
 func putsValue(mutations []*kvrpcpb.Mutation) bool {
 	return slices.ContainsFunc(mutations, func(m *kvrpcpb.Mutation) bool {
-		return m.Op == kvrpcpb.Op_Put || m.Op == kvrpcpb.Op_Insert
+		return m.GetOp() == kvrpcpb.Op_Put || m.GetOp() == kvrpcpb.Op_Insert
 	})
 }
 
@@ -89,7 +84,7 @@ func (c kvPrewrite) Execute(ctx context.Context, snap storage.Snapshot, _ time.T
 	resp := &kvrpcpb.PrewriteResponse{}
 	writes, refused, err := c.write(snap, c.req.StartVersion, func(t *mvcc.Txn) error {
 		p = prewrite{Txn: t, req: c.req, least: c.least}
-		if err := eachKey(ctx, snap, c.keys(), p.lock); err != nil {
+		if err := eachKey(ctx, snap, c.users, p.lock); err != nil {
 			return err
 		}
 		switch {

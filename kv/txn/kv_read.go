@@ -13,12 +13,10 @@ import (
 )
 
 // needsAt returns the needs of a command that reads some keys, or a range of them, as of a version.
-func needsAt(version uint64, c *kvrpcpb.Context, users [][]byte, r *request.KeyRange) (request.Needs, error) {
-	needs := request.Needs{Snapshot: true, Newest: request.Newest(version), Version: version}
+func needsAt(version uint64, c *kvrpcpb.Context, uses request.Uses) (request.Needs, error) {
+	needs := request.Needs{Uses: uses, Snapshot: true, Newest: request.Newest(version), Version: version}
 	needs.Committed = c != nil && c.IsolationLevel != kvrpcpb.IsolationLevel_RCCheckTS
-	if c.GetIsolationLevel() != kvrpcpb.IsolationLevel_RC { // which reads only committed data
-		needs.Keys, needs.Range = users, r
-	}
+	needs.Isolated = c.GetIsolationLevel() != kvrpcpb.IsolationLevel_RC // which reads only committed data
 	return needs, nil
 }
 

@@ -27,9 +27,10 @@ type kvResolveLock struct {
 func (c kvResolveLock) Needs() (request.Needs, error) {
 	needs, err := c.needs(c.req.Keys, c.req.StartVersion)
 	needs.Newest = request.Newest(needs.Newest, c.req.CommitVersion)
+	needs.ForReaders = len(c.req.TxnInfos) == 0
 	for startTS, commitTS := range c.outcomes() { // order-free: the error is the same for each
 		if _, refused := c.needs(nil, commitTS); refused != nil {
-			return request.Needs{}, refused
+			return needs, refused
 		}
 		needs.Newest = request.Newest(needs.Newest, startTS, commitTS)
 	}

@@ -23,12 +23,8 @@ type kvScan struct {
 }
 
 func (c kvScan) Needs() (request.Needs, error) {
-	r := &request.KeyRange{Start: c.req.StartKey, End: c.req.EndKey, Reverse: c.req.Reverse}
-	if c.req.Reverse {
-		r.Start, r.End = r.End, r.Start
-	}
-	needs, err := needsAt(c.req.Version, c.req.Context, nil, r)
-	needs.Passes = c.passing
+	needs, err := needsAt(c.req.Version, c.req.Context, request.OneRange(c.req.StartKey, c.req.EndKey, c.req.Reverse))
+	needs.Passes, needs.OmitsKeyspaces = c.passing, true
 	needs.Point = c.req.Limit == 0 // a follower sends such a scan before each get (request.Task.ForLeader)
 	return needs, err
 }

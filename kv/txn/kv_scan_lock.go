@@ -24,7 +24,9 @@ type kvScanLock struct {
 }
 
 func (c kvScanLock) Needs() (request.Needs, error) {
-	return needsAt(c.req.MaxVersion, nil, nil, &request.KeyRange{Start: c.req.StartKey, End: c.req.EndKey})
+	needs, err := needsAt(c.req.MaxVersion, nil, request.OneRange(c.req.StartKey, c.req.EndKey, false))
+	needs.AnyMode = true
+	return needs, err
 }
 
 func (c kvScanLock) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {
