@@ -21,9 +21,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// process is a scheduler or a store under a service manager, with a configuration file and a notification
+// operated is a scheduler or a store under a service manager, with a configuration file and a notification
 // socket.
-type process struct {
+type operated struct {
 	t    *testing.T
 	cmd  *exec.Cmd
 	news *net.UnixConn
@@ -31,12 +31,12 @@ type process struct {
 	url  string // its HTTP address
 }
 
-func startProcess(t *testing.T, kind, url, settings string) *process {
+func startProcess(t *testing.T, kind, url, settings string) *operated {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "shoal") // a socket's name is limited to about a hundred bytes
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
-	p := &process{t: t, log: filepath.Join(dir, "logs", kind+".log"), url: url}
+	p := &operated{t: t, log: filepath.Join(dir, "logs", kind+".log"), url: url}
 	socket := filepath.Join(dir, "notify")
 	p.news, err = net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
 	require.NoError(t, err)
@@ -61,7 +61,7 @@ func startProcess(t *testing.T, kind, url, settings string) *process {
 }
 
 // hears waits for the next message to the service manager.
-func (p *process) hears(want string) {
+func (p *operated) hears(want string) {
 	p.t.Helper()
 	buf := make([]byte, 256)
 	require.NoError(p.t, p.news.SetReadDeadline(time.Now().Add(time.Minute)))
@@ -70,7 +70,7 @@ func (p *process) hears(want string) {
 	require.Equal(p.t, want, string(buf[:n]))
 }
 
-func (p *process) ask(method, path, body string) (int, string) {
+func (p *operated) ask(method, path, body string) (int, string) {
 	p.t.Helper()
 	req, err := http.NewRequest(method, p.url+path, strings.NewReader(body))
 	require.NoError(p.t, err)
@@ -83,7 +83,7 @@ func (p *process) ask(method, path, body string) (int, string) {
 }
 
 // logged waits until the log contains a text.
-func (p *process) logged(text string) {
+func (p *operated) logged(text string) {
 	p.t.Helper()
 	require.Eventually(p.t, func() bool {
 		content, err := os.ReadFile(p.log)
@@ -92,7 +92,7 @@ func (p *process) logged(text string) {
 }
 
 // operate does what administrators do with a running process, and stops it.
-func (p *process) operate(method, levelPath, level string) {
+func (p *operated) operate(method, levelPath, level string) {
 	t := p.t
 	t.Helper()
 	code, _ := p.ask(method, levelPath, level)
@@ -138,7 +138,7 @@ func TestServicesUnderAServiceManager(t *testing.T) {
 	require.Equal(t, "OK\n", must(t, "ctl", "--pd", at(2379), "kv", "put", "ready", "when it said so"))
 
 	metrics := ""
-	for _, p := range []*process{store, scheduler} {
+	for _, p := range []*operated{store, scheduler} {
 		_, page := p.ask("GET", "/metrics", "")
 		metrics += page
 	}

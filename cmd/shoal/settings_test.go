@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	processes "github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/internal/testkit/process"
 )
 
 // A running store with a configuration file of TiKV applies new settings: a region that was small enough
@@ -21,7 +21,7 @@ func TestSettingsOfARunningStore(t *testing.T) {
 	t.Setenv(asShoal, "1") // for the processes
 	file, err := filepath.Abs("../../kv/config/testdata/tikv.toml")
 	require.NoError(t, err)
-	c := processes.StartCluster(t, os.Args[0], 1, "--config", file)
+	c := process.StartCluster(t, os.Args[0], 1, "--config", file)
 	require.Contains(t, c.Stores[0].Output(), "keys that have no effect here")
 	ctl := func(args ...string) string { return must(t, append([]string{"ctl", "--pd", c.PD()}, args...)...) }
 

@@ -24,7 +24,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/keyinfo"
 	"github.com/shoal-kv/shoal/internal/rawclient"
-	children "github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/shoaltest"
@@ -33,7 +33,7 @@ import (
 
 // spoolProcess is `shoal spool` in a process of its own.
 type spoolProcess struct {
-	*children.Process
+	*process.Process
 	t   testing.TB
 	url string
 	dir string
@@ -41,11 +41,11 @@ type spoolProcess struct {
 
 func startSpool(t testing.TB, pd string, flags ...string) *spoolProcess {
 	t.Helper()
-	dir, addr := t.TempDir(), children.FreeAddresses(t, 1)[0]
+	dir, addr := t.TempDir(), process.FreeAddresses(t, 1)[0]
 	require.NoError(t, os.Setenv(asShoal, "1")) // for the child; TestMain of this process has read it
 	t.Cleanup(func() { _ = os.Unsetenv(asShoal) })
 	s := &spoolProcess{t: t, url: "http://" + addr, dir: dir}
-	s.Process = children.Start(t, filepath.Join(dir, "log"), os.Args[0], append([]string{
+	s.Process = process.Start(t, filepath.Join(dir, "log"), os.Args[0], append([]string{
 		"spool", "--pd", pd, "--addr", addr, "--data-dir", dir, "--retry-max-interval", "1s",
 	}, flags...)...)
 	s.await(func(st spool.Status) bool { return st.Reachable })

@@ -164,7 +164,7 @@ func (c *cluster) answers(bin, files string, questions []string) (answers []stri
 }
 
 func (c *cluster) followerOf(id uint64) string {
-	for _, r := range c.regions() {
+	for _, r := range c.Regions() {
 		for _, p := range r.Peers {
 			if r.ID == id && p.Store != r.Leader.Store {
 				return fmt.Sprint(p.Store)
@@ -241,15 +241,15 @@ var chanceMetrics = []string{"tikv_server_raft_message_dropped_total", "tikv_ser
 
 // metrics returns Shoal's own metrics from all processes, with their types and labels.
 func (c *cluster) metrics() []string {
-	list := c.metricsAt("scheduler", c.pd)
-	for _, address := range c.status {
+	list := c.metricsAt("scheduler", c.PD())
+	for _, address := range c.Status {
 		list = append(list, c.metricsAt("store", address)...)
 	}
 	return list
 }
 
 func (c *cluster) metricsAt(service, address string) (list []string) {
-	page, _ := c.ask(http.MethodGet, "http://"+address+"/metrics", "")
+	page, _ := c.Request(http.MethodGet, "http://"+address+"/metrics", "")
 	families, err := new(expfmt.TextParser).TextToMetricFamilies(bytes.NewReader(page))
 	require.NoError(c.t, err)
 	for name, family := range families {
@@ -295,7 +295,7 @@ func (c *cluster) routes(list string) (routes []string) {
 			}
 		}
 	}
-	for service, address := range map[string]string{"store": c.status[0], "scheduler": c.pd} {
+	for service, address := range map[string]string{"store": c.Status[0], "scheduler": c.PD()} {
 		for path := range paths[service] {
 			for _, method := range c.methods("http://" + address + pathParameter.ReplaceAllString(path, "1")) {
 				if method != http.MethodHead { // GET includes HEAD

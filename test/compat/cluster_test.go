@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"os/exec"
 	"path/filepath"
@@ -29,21 +28,15 @@ import (
 // requestTimeout limits each wait of a test; on an idle machine every wait takes only seconds.
 const requestTimeout = 2 * time.Minute
 
-// cluster is a scheduler and three stores, with data below dir. Each is a separate process and may run its
+// cluster is a scheduler and three stores, in the rig. Each is a separate process and may run its
 // own build.
 type cluster struct {
-	t         *testing.T
-	dir       string
-	pd        string
-	scheduler *process.Process
-	stores    [3]*process.Process
-	addr      [3]string
-	status    [3]string
+	*process.Cluster
+	t *testing.T
 	// certificates has those of "member" for the processes, "root" for the administrator and "shop" for a
 	// client. It is empty without TLS.
 	certificates map[string]rpc.Files
 	security     rpc.Security // of the administrator
-	http         *http.Client
 }
 
 // setup is what a cluster needs at each start, besides its data.
@@ -59,28 +52,18 @@ func start(t *testing.T, bin, dir string) *cluster { return setup{}.start(t, bin
 // start runs a cluster of bin on dir, which may be empty or have another cluster's data. The cluster listens
 // on free ports and registers them, whatever addresses were registered before.
 func (s setup) start(t *testing.T, bin, dir string) *cluster {
-	c := &cluster{t: t, dir: dir}
+	c := &cluster{t: t}
 	if s.tls {
 		c.certificates = issue(t, "member", "root", "shop")
 	}
 	var err error
 	c.security, err = rpc.NewSecurity(c.certificates["root"], zap.NewNop())
 	require.NoError(t, err)
-	c.http = c.security.HTTPClient()
-	run := func(name string, args ...string) *process.Process {
-		args = slices.Concat(args, c.flagsOf("member"), []string{"--data-dir", filepath.Join(dir, name)})
-		return process.Start(t, filepath.Join(t.TempDir(), name+".log"), bin, args...)
-	}
-	at := process.FreeAddresses(t, 8)
-	c.pd = at[0]
-	c.scheduler = run("scheduler", "scheduler", "--client-urls", c.security.URL(at[0]), "--peer-urls", c.security.URL(at[1]))
-	for i := range c.stores {
-		c.addr[i], c.status[i] = at[2+2*i], at[3+2*i]
-		c.stores[i] = run(filepath.Base(c.storeDir(i)), append([]string{
-			"store", "--pd", c.pd, "--addr", c.addr[i], "--status-addr", c.status[i], "--labels", fmt.Sprintf("zone=z%d", i+1),
-		}, s.storeFlags...)...)
-	}
-	c.waitWhole()
+	c.Cluster = process.Setup{
+		Schedulers: 1, Unnamed: true, Stores: 3, Dir: dir, StoreFlags: s.storeFlags,
+		Members: c.certificates["member"], Client: c.certificates["root"],
+		PrepareStore: func(i int, _ string) []string { return []string{"--labels", fmt.Sprintf("zone=z%d", i+1)} },
+	}.Start(t, bin)
 	return c
 }
 
@@ -105,26 +88,11 @@ func (c *cluster) flagsOf(name string) []string {
 	return []string{"--cacert", f.CA, "--cert", f.Cert, "--key", f.Key}
 }
 
-func (c *cluster) storeDir(i int) string { return filepath.Join(c.dir, fmt.Sprintf("store-%d", i+1)) }
-
 // kill ends all processes without warning.
 func (c *cluster) kill() {
-	for _, p := range append(c.stores[:], c.scheduler) {
+	for _, p := range c.Processes() {
 		p.Kill()
 	}
-}
-
-func (c *cluster) waitWhole() {
-	c.t.Helper()
-	c.wait("every region leads, and has three replicas that are well", func() bool {
-		list := c.regions()
-		for _, r := range list {
-			if len(r.Peers) != 3 || r.Leader.Store == 0 || len(r.Pending)+len(r.Down) > 0 {
-				return false
-			}
-		}
-		return len(list) > 0
-	})
 }
 
 func (c *cluster) wait(what string, holds func() bool) {
@@ -132,58 +100,16 @@ func (c *cluster) wait(what string, holds func() bool) {
 	require.Eventually(c.t, holds, requestTimeout, 50*time.Millisecond, what)
 }
 
-type region struct {
-	ID      uint64 `json:"id"`
-	Start   string `json:"start_key"`
-	End     string `json:"end_key"`
-	Peers   []peer `json:"peers"`
-	Leader  peer   `json:"leader"`
-	Down    []any  `json:"down_peers"`
-	Pending []any  `json:"pending_peers"`
-}
-
-type peer struct {
-	ID    uint64 `json:"id"`
-	Store uint64 `json:"store_id"`
-}
-
-// regions returns nothing until the scheduler knows the regions.
-func (c *cluster) regions() []region {
-	var list struct {
-		Regions []region `json:"regions"`
-	}
-	c.get("/regions", &list)
-	return list.Regions
-}
-
 // get reads JSON from the scheduler. It returns false without a valid answer.
 func (c *cluster) get(path string, into any) bool {
-	body, code := c.ask(http.MethodGet, "http://"+c.pd+"/pd/api/v1"+path, "")
+	body, code := c.Request(http.MethodGet, "http://"+c.PD()+"/pd/api/v1"+path, "")
 	return code == http.StatusOK && json.Unmarshal(body, into) == nil
 }
 
 func (c *cluster) post(path, body string) {
 	c.t.Helper()
-	answer, code := c.ask(http.MethodPost, "http://"+c.pd+"/pd/api/v1"+path, body)
+	answer, code := c.Request(http.MethodPost, "http://"+c.PD()+"/pd/api/v1"+path, body)
 	require.Equal(c.t, http.StatusOK, code, "%s %s: %s", path, body, answer)
-}
-
-// ask returns the code 0 if there is no answer.
-func (c *cluster) ask(method, url, body string) ([]byte, int) {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, method, c.security.URL(url), strings.NewReader(body))
-	require.NoError(c.t, err)
-	res, err := c.http.Do(req)
-	if err != nil {
-		return nil, 0
-	}
-	defer res.Body.Close()
-	answer, err := io.ReadAll(res.Body)
-	if err != nil {
-		return nil, 0
-	}
-	return answer, res.StatusCode
 }
 
 // TestMain replaces the logger of the client library by one that writes nothing. The library needs a logger,
@@ -194,7 +120,7 @@ func TestMain(m *testing.M) {
 }
 
 func (c *cluster) client() *rawkv.Client {
-	client, err := rawkv.NewClient(context.Background(), []string{c.pd}, config.DefaultConfig().Security)
+	client, err := rawkv.NewClient(context.Background(), c.Endpoints(), config.DefaultConfig().Security)
 	require.NoError(c.t, err)
 	c.t.Cleanup(func() { _ = client.Close() })
 	return client
@@ -208,7 +134,7 @@ func (c *cluster) ctl(bin string, args ...string) (string, error) {
 // ctlJSON reads the answer to a command of the scheduler's build, which must succeed.
 func (c *cluster) ctlJSON(into any, args ...string) {
 	c.t.Helper()
-	out, err := c.ctl(c.scheduler.Bin, append(args, "-o", "json")...)
+	out, err := c.ctl(c.Scheduler.Bin, append(args, "-o", "json")...)
 	require.NoError(c.t, err)
 	require.NoError(c.t, json.Unmarshal([]byte(out), into), out)
 }
@@ -218,7 +144,7 @@ func (c *cluster) ctlAs(name, bin string, args ...string) (string, error) {
 	var errs strings.Builder
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, bin, slices.Concat([]string{"ctl", "--pd", c.pd}, c.flagsOf(name), args)...)
+	cmd := exec.CommandContext(ctx, bin, slices.Concat([]string{"ctl", "--pd", c.PD()}, c.flagsOf(name), args)...)
 	cmd.Stderr = &errs
 	out, err := cmd.Output()
 	if err != nil {

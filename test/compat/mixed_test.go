@@ -46,14 +46,14 @@ func rollingUpgrade(t *testing.T, r feature.Release) {
 		end  func(*process.Process)
 		to   string
 	}{
-		{"a store is upgraded before the scheduler", c.stores[0], (*process.Process).Stop, today},
-		{"the scheduler is upgraded", c.scheduler, (*process.Process).Stop, today},
-		{"the majority is upgraded", c.stores[1], (*process.Process).Stop, today},
-		{"the scheduler dies and goes back", c.scheduler, (*process.Process).Kill, old},
-		{"a store dies and goes back", c.stores[1], (*process.Process).Kill, old},
-		{"the scheduler is upgraded again", c.scheduler, (*process.Process).Stop, today},
-		{"the store dies again, and the majority is upgraded", c.stores[1], (*process.Process).Kill, today},
-		{"all are upgraded", c.stores[2], (*process.Process).Stop, today},
+		{"a store is upgraded before the scheduler", c.Stores[0], (*process.Process).Stop, today},
+		{"the scheduler is upgraded", c.Scheduler, (*process.Process).Stop, today},
+		{"the majority is upgraded", c.Stores[1], (*process.Process).Stop, today},
+		{"the scheduler dies and goes back", c.Scheduler, (*process.Process).Kill, old},
+		{"a store dies and goes back", c.Stores[1], (*process.Process).Kill, old},
+		{"the scheduler is upgraded again", c.Scheduler, (*process.Process).Stop, today},
+		{"the store dies again, and the majority is upgraded", c.Stores[1], (*process.Process).Kill, today},
+		{"all are upgraded", c.Stores[2], (*process.Process).Stop, today},
 	} {
 		t.Log(step.what)
 		step.end(step.of)
@@ -70,27 +70,27 @@ func rollingUpgrade(t *testing.T, r feature.Release) {
 	}
 	l.waitProgress()
 	l.finish()
-	for _, p := range append(c.stores[:], c.scheduler) {
+	for _, p := range c.Processes() {
 		require.NotContains(t, p.Output(), "panic", p.Log)
 	}
 }
 
 // waitReleases waits until `shoal ctl store` names the release of each store, if the scheduler is upgraded.
 func (c *cluster) waitReleases(r feature.Release, old string) {
-	if c.scheduler.Bin == old {
+	if c.Scheduler.Bin == old {
 		return
 	}
 	want := map[string]string{}
-	for i, s := range c.stores {
-		if want[c.addr[i]] = feature.Version; s.Bin == old {
-			want[c.addr[i]] = r.Name
+	for i, s := range c.Stores {
+		if want[c.Addrs[i]] = feature.Version; s.Bin == old {
+			want[c.Addrs[i]] = r.Name
 		}
 	}
 	c.wait(fmt.Sprint("the stores have the releases ", want), func() bool {
 		var stores []struct {
 			Store struct{ Address, Release string }
 		}
-		out, err := c.ctl(c.scheduler.Bin, "store", "-o", "json")
+		out, err := c.ctl(c.Scheduler.Bin, "store", "-o", "json")
 		if err != nil || json.Unmarshal([]byte(out), &stores) != nil {
 			return false
 		}
@@ -106,16 +106,16 @@ func (c *cluster) waitReleases(r feature.Release, old string) {
 // build runs, the scheduler rejects this and names each such process.
 func (c *cluster) finishUpgrade(r feature.Release, old, today string) {
 	c.t.Helper()
-	if c.scheduler.Bin == old && r.Level > 0 {
+	if c.Scheduler.Bin == old && r.Level > 0 {
 		return // this scheduler knows only its own level, which is finished
 	}
 	missing := []string{}
-	for i, s := range c.stores {
+	for i, s := range c.Stores {
 		if s.Bin == old && r.Level < feature.Latest {
-			missing = append(missing, fmt.Sprintf("at %s knows level %d", c.addr[i], r.Level))
+			missing = append(missing, fmt.Sprintf("at %s knows level %d", c.Addrs[i], r.Level))
 		}
 	}
-	if c.scheduler.Bin == old {
+	if c.Scheduler.Bin == old {
 		missing = []string{"upgrade the schedulers first"}
 	}
 	c.wait(fmt.Sprintf("the upgrade's end waits for %q alone", missing), func() bool {
@@ -134,11 +134,11 @@ func (c *cluster) finishUpgrade(r feature.Release, old, today string) {
 func (c *cluster) refuses(old, today string) {
 	c.t.Helper()
 	advice := fmt.Sprintf("Start the store with a build of level %d or later", feature.Latest)
-	s := c.stores[2]
+	s := c.Stores[2]
 	s.Stop()
 	addr := process.FreeAddresses(c.t, 2)
 	joins := process.Start(c.t, filepath.Join(c.t.TempDir(), "joins.log"), old,
-		"store", "--pd", c.pd, "--addr", addr[0], "--status-addr", addr[1], "--data-dir", c.t.TempDir())
+		"store", "--pd", c.PD(), "--addr", addr[0], "--status-addr", addr[1], "--data-dir", c.t.TempDir())
 	require.Error(c.t, joins.Wait(), "a store of an old build may not join")
 	require.Contains(c.t, joins.Output(), advice)
 
@@ -159,15 +159,15 @@ func (c *cluster) refuses(old, today string) {
 func (c *cluster) waitCaughtUp() {
 	c.t.Helper()
 	c.wait("every store serves", func() bool {
-		for _, at := range c.status {
-			if _, code := c.ask(http.MethodGet, "http://"+at+"/ready", ""); code != http.StatusOK {
+		for _, at := range c.Status {
+			if _, code := c.Request(http.MethodGet, "http://"+at+"/ready", ""); code != http.StatusOK {
 				return false
 			}
 		}
 		return true
 	})
-	c.waitWhole()
-	for _, r := range c.regions() {
+	c.WaitWhole()
+	for _, r := range c.Regions() {
 		goal := slices.Max(c.applied(r.ID))
 		c.wait(fmt.Sprintf("region %d is applied everywhere up to %d", r.ID, goal),
 			func() bool { return slices.Min(c.applied(r.ID)) >= goal })
@@ -176,14 +176,14 @@ func (c *cluster) waitCaughtUp() {
 
 // applied returns the applied index of a region on each store; 0 for a store without the region.
 func (c *cluster) applied(region uint64) []uint64 {
-	list := make([]uint64, len(c.status))
-	for i, at := range c.status {
+	list := make([]uint64, len(c.Status))
+	for i, at := range c.Status {
 		var status struct {
 			Log struct {
 				Applied uint64 `json:"applied"`
 			} `json:"log"`
 		}
-		body, _ := c.ask(http.MethodGet, fmt.Sprintf("http://%s/region/%d", at, region), "")
+		body, _ := c.Request(http.MethodGet, fmt.Sprintf("http://%s/region/%d", at, region), "")
 		_ = json.Unmarshal(body, &status) // without a replica there is no status
 		list[i] = status.Log.Applied
 	}
@@ -195,9 +195,9 @@ func (c *cluster) applied(region uint64) []uint64 {
 func (c *cluster) divide(bin string, l *load, i int) {
 	c.t.Helper()
 	from, to := string(l.key(0, 10*i+10)), string(l.key(0, 10*i+15))
-	before := len(c.regions())
+	before := len(c.Regions())
 	id := func(key string) string {
-		var r region
+		var r process.Region
 		require.True(c.t, c.get("/region/key/"+key, &r))
 		return fmt.Sprint(r.ID)
 	}
@@ -205,8 +205,8 @@ func (c *cluster) divide(bin string, l *load, i int) {
 		c.wait(strings.Join(args, " "), func() bool { _, err := c.ctl(bin, args...); return err == nil })
 	}
 	run("region", "split", id(from), from, to)
-	c.wait("two regions more", func() bool { return len(c.regions()) >= before+2 })
-	c.waitWhole()
+	c.wait("two regions more", func() bool { return len(c.Regions()) >= before+2 })
+	c.WaitWhole()
 	run("region", "merge", id(from), id(to), "--wait")
 }
 

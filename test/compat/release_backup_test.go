@@ -26,7 +26,7 @@ func writeBackup(t *testing.T, r feature.Release, dir string) string {
 	bin := releaseBinary(t, r.Commit)
 	c := start(t, bin, t.TempDir())
 	run, x, backup := c.runner(bin), c.txn(), filepath.Join(dir, "backup")
-	run("region", "split", fmt.Sprint(c.regions()[0].ID), "m", "--txn")
+	run("region", "split", fmt.Sprint(c.Regions()[0].ID), "m", "--txn")
 	c.waitRegions(2)
 	round := func(n int) {
 		x.write(map[string][]byte{
@@ -55,7 +55,7 @@ func (c *cluster) logUntil(bin, backup string, ts uint64) {
 	c.wait("the backup's log has all changes", func() bool {
 		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 		defer cancel()
-		cmd := exec.CommandContext(ctx, bin, "ctl", "--pd", c.pd, "backup", "--log", backup, "-o", "json")
+		cmd := exec.CommandContext(ctx, bin, "ctl", "--pd", c.PD(), "backup", "--log", backup, "-o", "json")
 		cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 		out, _ := cmd.Output() // the error is that of ctx
 		var reached struct{ Until uint64 }

@@ -30,7 +30,7 @@ func (c *cluster) fillKeyspaces(bin string) {
 	for _, name := range []string{"shop", "bank", "closed"} {
 		run("keyspace", "create", name)
 	}
-	c.waitWhole()
+	c.WaitWhole()
 	load := func(space, prefix string, rows, repeat int) {
 		var text strings.Builder
 		for i := range rows {
@@ -47,9 +47,9 @@ func (c *cluster) fillKeyspaces(bin string) {
 	}
 	load("--keyspace shop --txn", "blob/", 4, 200)
 	load("--keyspace shop", "img/", 48, 4000)
-	for i := range c.stores {
+	for i := range c.Stores {
 		c.wait("the store has a blob file", func() bool {
-			blobs, _ := filepath.Glob(filepath.Join(c.storeDir(i), "*", "*.blob"))
+			blobs, _ := filepath.Glob(filepath.Join(c.StoreDir(i), "*", "*.blob"))
 			return len(blobs) > 0
 		})
 	}
@@ -63,7 +63,7 @@ func (c *cluster) fillKeyspaces(bin string) {
 	words("access enforce")
 	c.waitRefused(bin)
 
-	c.stores[2].Kill() // it must catch up after its next start
+	c.Stores[2].Kill() // it must catch up after its next start
 	load("--keyspace shop", "img/", 3, 300)
 	load("--keyspace bank --txn", "b/", 3, 1)
 }
@@ -116,7 +116,7 @@ const century = 100 * 365 * 86400
 
 // useKeyspaces checks that the stores follow the grants and the states of the keyspaces.
 func (c *cluster) useKeyspaces() {
-	bin := c.scheduler.Bin
+	bin := c.Scheduler.Bin
 	c.waitRefused(bin)
 	_, err := c.ctlAs("shop", bin, "kv", "put", "new", "value", "--keyspace", "shop")
 	require.NoError(c.t, err)
@@ -135,7 +135,7 @@ func (c *cluster) useKeyspaces() {
 
 // export lists the keys that flags of `shoal ctl kv` select.
 func (c *cluster) export(flags ...string) string {
-	out, err := c.ctl(c.scheduler.Bin, append([]string{"kv", "export", "-", "--format", "ndjson"}, flags...)...)
+	out, err := c.ctl(c.Scheduler.Bin, append([]string{"kv", "export", "-", "--format", "ndjson"}, flags...)...)
 	require.NoError(c.t, err)
 	return listRows(c.t, out)
 }

@@ -36,14 +36,14 @@ type spoolCounts struct {
 func (c *cluster) startSpool(bin string) spool {
 	s := spool{c: c, addr: process.FreeAddresses(c.t, 1)[0]}
 	s.Process = process.Start(c.t, filepath.Join(c.t.TempDir(), "spool.log"), bin,
-		"spool", "--pd", c.pd, "--addr", s.addr, "--data-dir", filepath.Join(c.dir, "spool"),
+		"spool", "--pd", c.PD(), "--addr", s.addr, "--data-dir", filepath.Join(c.Dir, "spool"),
 		"--max-age", "876000h", "--older", "write", "--write-timeout", "2s", "--retry-max-interval", "1s")
 	c.wait("the spool answers", func() bool { _, ok := s.counts(); return ok })
 	return s
 }
 
 func (s spool) counts() (counts spoolCounts, ok bool) {
-	body, code := s.c.ask(http.MethodGet, "http://"+s.addr+"/status", "")
+	body, code := s.c.Request(http.MethodGet, "http://"+s.addr+"/status", "")
 	return counts, code == http.StatusOK && json.Unmarshal(body, &counts) == nil
 }
 
@@ -53,7 +53,7 @@ func (s spool) keep(pairs ...string) {
 	for i := 0; i < len(pairs); i += 2 {
 		fmt.Fprintf(&rows, "{\"key\": %q, \"value\": %q, \"encoding\": \"escaped\"}\n", pairs[i], pairs[i+1])
 	}
-	answer, code := s.c.ask(http.MethodPost, "http://"+s.addr+"/write?consistency=any", rows.String())
+	answer, code := s.c.Request(http.MethodPost, "http://"+s.addr+"/write?consistency=any", rows.String())
 	require.Equal(s.c.t, http.StatusAccepted, code, "%s", answer)
 }
 
@@ -66,7 +66,7 @@ func (c *cluster) drainSpool(bin string) string {
 		counts, ok = s.counts()
 		return ok && counts.Waiting == 0
 	})
-	losers, err := os.ReadFile(filepath.Join(c.dir, "spool", "losers.ndjson"))
+	losers, err := os.ReadFile(filepath.Join(c.Dir, "spool", "losers.ndjson"))
 	require.NoError(c.t, err)
 	return fmt.Sprintf("kept %d, handed over %d, lost to newer values %d\nlosers\n%srows\n%s",
 		counts.Kept, counts.HandedOver, counts.Lost["newer"], listRows(c.t, string(losers)), c.export())
@@ -81,13 +81,13 @@ func writeSpool(t *testing.T, r feature.Release, dir string) string {
 	run := c.runner(bin)
 	run("kv", "put", "replaced", "old", "--txn")
 	outage := func(name string, more ...string) {
-		c.scheduler.Stop()
+		c.Scheduler.Stop()
 		s := c.startSpool(bin)
 		s.keep(name+"/contested", "older", name+"/twice", "first", name+"/binary", `\x00\xff`)
 		s.keep(append(more, name+"/twice", "second", name+"/large", strings.Repeat(name, 2000))...)
 		s.Kill()
-		c.scheduler.Start()
-		c.waitWhole()
+		c.Scheduler.Start()
+		c.WaitWhole()
 		run("kv", "put", name+"/contested", "newer", "--txn")
 	}
 	outage("ended")

@@ -134,7 +134,7 @@ func (m mode) open(t *testing.T, r feature.Release, bin, dir, want string) {
 	require.Equal(t, want, c.describe()+m.describe(c))
 	c.requireLogs(r.Level >= feature.Segments.Level) // the release could still start on this data
 	c.wait("the upgrade is finished", func() bool { _, err := c.ctl(bin, "upgrade", "finish"); return err == nil })
-	for _, s := range c.stores {
+	for _, s := range c.Stores {
 		s.Stop()
 		s.Start()
 	}
@@ -150,9 +150,9 @@ func (c *cluster) requireLogs(inSegments bool) {
 	if inSegments {
 		used, unused = unused, used
 	}
-	for i := range c.stores {
-		require.DirExists(c.t, filepath.Join(c.storeDir(i), used))
-		require.NoDirExists(c.t, filepath.Join(c.storeDir(i), unused))
+	for i := range c.Stores {
+		require.DirExists(c.t, filepath.Join(c.StoreDir(i), used))
+		require.NoDirExists(c.t, filepath.Join(c.StoreDir(i), unused))
 	}
 }
 
@@ -173,8 +173,8 @@ func (c *cluster) runner(bin string) func(args ...string) {
 }
 
 func (c *cluster) waitRegions(n int) {
-	c.wait(fmt.Sprintf("%d regions", n), func() bool { return len(c.regions()) == n })
-	c.waitWhole()
+	c.wait(fmt.Sprintf("%d regions", n), func() bool { return len(c.Regions()) == n })
+	c.WaitWhole()
 }
 
 // configure changes settings of the scheduler.
@@ -199,7 +199,7 @@ func (c *cluster) holdVersions(safe uint64) {
 // fill writes some data of every kind that a cluster of raw values can store.
 func (c *cluster) fill(bin string) {
 	t, ctx, run := c.t, context.Background(), c.runner(bin)
-	run("region", "split", fmt.Sprint(c.regions()[0].ID), "b", "c", "merged", "orders/5", "z")
+	run("region", "split", fmt.Sprint(c.Regions()[0].ID), "b", "c", "merged", "orders/5", "z")
 	c.waitRegions(6)
 
 	// A rule makes the scheduler split regions at the boundaries of its range. A merge leaves a tombstone on
@@ -209,8 +209,8 @@ func (c *cluster) fill(bin string) {
 		"role": "voter", "count": 3, "location_labels": ["zone"]}`, "orders/", "orders0"))
 	c.waitRegions(8)
 	id := func(start string) string {
-		i := slices.IndexFunc(c.regions(), func(r region) bool { return r.Start == fmt.Sprintf("%X", start) })
-		return fmt.Sprint(c.regions()[i].ID)
+		i := slices.IndexFunc(c.Regions(), func(r process.Region) bool { return r.Start == fmt.Sprintf("%X", start) })
+		return fmt.Sprint(c.Regions()[i].ID)
 	}
 	run("operator", "add", "merge-region", id("merged"), id("c"))
 	c.waitRegions(7)
@@ -236,7 +236,7 @@ func (c *cluster) fill(bin string) {
 	require.NoError(t, client.Put(ctx, []byte("large"), bytes.Repeat([]byte("0123456789abcdef"), 8192)))
 	require.NoError(t, client.Delete(ctx, []byte("b/2")))
 	require.NoError(t, client.DeleteRange(ctx, []byte("orders/3"), []byte("orders/4")))
-	c.stores[2].Kill() // it must catch up after its next start
+	c.Stores[2].Kill() // it must catch up after its next start
 	put(1)
 }
 
@@ -270,11 +270,11 @@ func families() map[string][]rawkv.RawOption {
 // storeAt returns the ID of the store in the i-th directory.
 func (c *cluster) storeAt(i int) uint64 {
 	for _, s := range c.storeList() {
-		if s.Status == c.status[i] {
+		if s.Status == c.Status[i] {
 			return s.ID
 		}
 	}
-	require.FailNow(c.t, "the scheduler does not know a store", "%s among %v", c.status[i], c.storeList())
+	require.FailNow(c.t, "the scheduler does not know a store", "%s among %v", c.Status[i], c.storeList())
 	return 0
 }
 
@@ -303,7 +303,7 @@ func (c *cluster) storeList() (stores []store) {
 }
 
 func (c *cluster) grpc() (pdpb.PDClient, *pdpb.RequestHeader) {
-	conn, err := grpc.NewClient(c.pd, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient(c.PD(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	require.NoError(c.t, err)
 	c.t.Cleanup(func() { _ = conn.Close() })
 	pd := pdpb.NewPDClient(conn)
@@ -316,15 +316,15 @@ func (c *cluster) grpc() (pdpb.PDClient, *pdpb.RequestHeader) {
 func (c *cluster) describe() string {
 	t := c.t
 	var w strings.Builder
-	for _, r := range c.regions() {
+	for _, r := range c.Regions() {
 		fmt.Fprintf(&w, "region %d [%s, %s)", r.ID, r.Start, r.End)
-		slices.SortFunc(r.Peers, func(a, b peer) int { return int(a.Store) - int(b.Store) })
+		slices.SortFunc(r.Peers, func(a, b process.Peer) int { return int(a.Store) - int(b.Store) })
 		for _, p := range r.Peers {
 			fmt.Fprintf(&w, " %d@%d", p.ID, p.Store)
 		}
 		fmt.Fprintln(&w)
 	}
-	for i := range c.stores {
+	for i := range c.Stores {
 		id := c.storeAt(i)
 		for _, s := range c.storeList() {
 			slices.SortFunc(s.Labels, func(a, b label) int { return strings.Compare(a.Key, b.Key) })

@@ -43,7 +43,7 @@ type txnCluster struct {
 }
 
 func (c *cluster) txn() txnCluster {
-	client, err := txnkv.NewClient([]string{c.pd})
+	client, err := txnkv.NewClient(c.Endpoints())
 	require.NoError(c.t, err)
 	c.t.Cleanup(func() { _ = client.Close() })
 	return txnCluster{c, client}
@@ -123,7 +123,7 @@ func (c txnCluster) commit(key string, start uint64) {
 // locks of a client that has died.
 func (c *cluster) fillTxn(bin string) {
 	run := c.runner(bin)
-	run("region", "split", fmt.Sprint(c.regions()[0].ID), "b", "committed/2", "--txn")
+	run("region", "split", fmt.Sprint(c.Regions()[0].ID), "b", "committed/2", "--txn")
 	c.waitRegions(3)
 	c.configure(run)
 	for _, key := range sortedKeys(storeSettings) {
@@ -151,7 +151,7 @@ func (c *cluster) fillTxn(bin string) {
 	}).(*kvrpcpb.BatchRollbackResponse)
 	require.Nil(c.t, back.Error)
 
-	c.stores[2].Kill() // it must catch up after its next start
+	c.Stores[2].Kill() // it must catch up after its next start
 	before := map[string][]byte{}
 	for key := range afterDeath { // order-free: one transaction
 		before[key] = []byte("old")
@@ -180,8 +180,8 @@ func (c txnCluster) die() {
 func (c *cluster) describeTxn() string {
 	var w strings.Builder
 	w.WriteString(c.describeSafePoint())
-	for i, at := range c.status {
-		body, code := c.ask(http.MethodGet, "http://"+at+"/config", "")
+	for i, at := range c.Status {
+		body, code := c.Request(http.MethodGet, "http://"+at+"/config", "")
 		if code == 0 {
 			continue // fillTxn has killed it
 		}

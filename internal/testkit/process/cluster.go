@@ -1,18 +1,15 @@
 package process
 
 import (
-	"context"
-	"encoding/json"
+	"cmp"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
+	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/tikv/client-go/v2/config"
@@ -34,6 +31,10 @@ type Setup struct {
 	// PrepareStore is called with the index and the data directory of each store before its first start, and
 	// returns more flags for this store. It may be nil.
 	PrepareStore func(store int, dir string) []string
+	// Dir contains the data directories, which an earlier cluster may have written. The default is a new one.
+	Dir string
+	// Unnamed starts the only scheduler without a name, with its data in the folder "scheduler".
+	Unnamed bool
 }
 
 // Cluster is a group of schedulers and their stores. Each is a separate process.
@@ -47,6 +48,7 @@ type Cluster struct {
 
 	t        testing.TB
 	setup    Setup
+	logs     string       // the directory of the processes' output
 	security rpc.Security // of the test
 	http     *http.Client
 	pd       []string
@@ -70,22 +72,41 @@ func (s Setup) Start(t testing.TB, bin string) *Cluster {
 	t.Helper()
 	security, err := rpc.NewSecurity(s.Client, zap.NewNop())
 	require.NoError(t, err)
-	c := &Cluster{t: t, Dir: t.TempDir(), setup: s, security: security, http: security.HTTPClient()}
+	c := &Cluster{t: t, logs: t.TempDir(), setup: s, security: security, http: security.HTTPClient()}
+	c.Dir = cmp.Or(s.Dir, c.logs)
 	c.startSchedulers(bin)
-	at := FreeAddresses(t, 2*s.Stores)
-	for i := range s.Stores {
-		c.Addrs, c.Status = append(c.Addrs, at[2*i]), append(c.Status, at[2*i+1])
-		name, flags := fmt.Sprintf("store-%d", i+1), s.StoreFlags
-		if s.PrepareStore != nil {
-			flags = append(s.PrepareStore(i, filepath.Join(c.Dir, name)), flags...)
-		}
-		c.Stores = append(c.Stores, c.start(name, bin, append([]string{
-			"store", "--pd", c.PD(), "--addr", at[2*i], "--advertise-addr", c.advertised(StorePorts, at[2*i]), "--status-addr", at[2*i+1],
-		}, flags...)...))
+	for range s.Stores {
+		c.AddStore()
 	}
-	c.WaitWhole()
+	if s.Stores > 0 {
+		c.WaitWhole()
+	}
 	return c
 }
+
+// AddStore starts one more store, with flags in addition to those of the setup. It does not wait.
+func (c *Cluster) AddStore(flags ...string) *Process {
+	c.t.Helper()
+	i, at := len(c.Stores), FreeAddresses(c.t, 2)
+	c.Addrs, c.Status = append(c.Addrs, at[0]), append(c.Status, at[1])
+	args := []string{
+		"store", "--pd", c.PD(), "--addr", at[0], "--advertise-addr", c.advertised(StorePorts, at[0]), "--status-addr", at[1],
+	}
+	if c.setup.PrepareStore != nil {
+		args = append(args, c.setup.PrepareStore(i, c.StoreDir(i))...)
+	}
+	p := c.start(filepath.Base(c.StoreDir(i)), c.Scheduler.Bin, slices.Concat(args, c.setup.StoreFlags, flags)...)
+	c.Stores = append(c.Stores, p)
+	return p
+}
+
+// StoreDir returns the data directory of a store.
+func (c *Cluster) StoreDir(store int) string {
+	return filepath.Join(c.Dir, fmt.Sprintf("store-%d", store+1))
+}
+
+// Processes returns the stores and the schedulers.
+func (c *Cluster) Processes() []*Process { return slices.Concat(c.Stores, c.Schedulers) }
 
 func (c *Cluster) startSchedulers(bin string) {
 	n, url := c.setup.Schedulers, c.security.URL
@@ -98,11 +119,16 @@ func (c *Cluster) startSchedulers(bin string) {
 		group[i] = names[i] + "=" + peerURLs[i]
 	}
 	for i, name := range names {
-		c.Schedulers = append(c.Schedulers, c.start(name, bin, append([]string{
-			"scheduler", "--name", name,
-			"--client-urls", url(clients[i]), "--advertise-client-urls", url(c.pd[i]),
-			"--peer-urls", url(peers[i]), "--advertise-peer-urls", peerURLs[i], "--initial-cluster", strings.Join(group, ","),
-		}, c.setup.SchedulerFlags...)...))
+		args := []string{
+			"scheduler", "--client-urls", url(clients[i]), "--advertise-client-urls", url(c.pd[i]),
+			"--peer-urls", url(peers[i]), "--advertise-peer-urls", peerURLs[i],
+		}
+		if c.setup.Unnamed {
+			name = "scheduler"
+		} else {
+			args = append(args, "--name", name, "--initial-cluster", strings.Join(group, ","))
+		}
+		c.Schedulers = append(c.Schedulers, c.start(name, bin, append(args, c.setup.SchedulerFlags...)...))
 	}
 	c.Scheduler = c.Schedulers[0]
 }
@@ -121,167 +147,14 @@ func (c *Cluster) start(name, bin string, args ...string) *Process {
 	if f := c.setup.Members; f.Enabled() {
 		args = append(args, "--cacert", f.CA, "--cert", f.Cert, "--key", f.Key)
 	}
-	return Start(c.t, filepath.Join(c.Dir, name+".log"), bin, args...)
+	return Start(c.t, filepath.Join(c.logs, name+".log"), bin, args...)
 }
 
 // PD returns the schedulers' host:port for clients, separated by commas.
 func (c *Cluster) PD() string { return strings.Join(c.pd, ",") }
 
-// WaitWhole waits until each region has a leader, and as many healthy replicas as there are stores, up to
-// three.
-func (c *Cluster) WaitWhole() {
-	c.t.Helper()
-	require.Eventually(c.t, c.whole, time.Minute, 50*time.Millisecond, "every region has its replicas")
-}
-
-func (c *Cluster) whole() bool {
-	regions := c.regions()
-	for _, r := range regions {
-		if len(r.Peers) < min(3, len(c.Stores)) || r.Leader.Store == 0 || len(r.Down)+len(r.Pending) > 0 {
-			return false
-		}
-	}
-	return len(regions) > 0
-}
-
-// region is a region in the schedulers' answer.
-type region struct {
-	ID     uint64 `json:"id"`
-	Peers  []any  `json:"peers"`
-	Leader struct {
-		Store uint64 `json:"store_id"`
-	} `json:"leader"`
-	Down    []any `json:"down_peers"`
-	Pending []any `json:"pending_peers"`
-}
-
-// regions returns all regions, or none while no scheduler answers.
-func (c *Cluster) regions() []region {
-	var list struct {
-		Regions []region `json:"regions"`
-	}
-	c.Ask("/pd/api/v1/regions", &list)
-	return list.Regions
-}
-
-// Split splits the first region at keys.
-func (c *Cluster) Split(keys ...string) {
-	c.t.Helper()
-	regions := c.regions()
-	require.NotEmpty(c.t, regions)
-	c.Run(append([]string{"ctl", "region", "split", strconv.FormatUint(regions[0].ID, 10)}, keys...)...)
-}
-
-// Ask reads a page from the first scheduler that returns it.
-func (c *Cluster) Ask(path string, into any) bool {
-	for _, pd := range c.pd {
-		if c.Get("http://"+pd+path, into) {
-			return true
-		}
-	}
-	return false
-}
-
-// Get reads JSON. It returns false without a valid answer.
-func (c *Cluster) Get(url string, into any) bool {
-	body, ok := c.get(url)
-	return ok && json.Unmarshal(body, into) == nil
-}
-
-// Page returns a page of the first scheduler.
-func (c *Cluster) Page(path string) string {
-	c.t.Helper()
-	body, ok := c.get("http://" + c.pd[0] + path)
-	require.True(c.t, ok, path)
-	return string(body)
-}
-
-func (c *Cluster) get(url string) ([]byte, bool) {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.security.URL(url), nil)
-	require.NoError(c.t, err)
-	resp, err := c.http.Do(req)
-	if err != nil {
-		return nil, false
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	return body, err == nil && resp.StatusCode == http.StatusOK
-}
-
-// regionStatus is a store's report on its replica of a region.
-type regionStatus struct {
-	IsLeader bool `json:"is_leader"`
-	Log      struct {
-		Applied uint64 `json:"applied"`
-	} `json:"log"`
-}
-
-func (c *Cluster) regionOn(store int, region uint64) (s regionStatus, ok bool) {
-	ok = c.Get(fmt.Sprintf("http://%s/region/%d", c.Status[store], region), &s)
-	return s, ok
-}
-
-// Leading returns a store that leads a region, or other if none reports that.
-func (c *Cluster) Leading(other int) int {
-	for _, r := range c.regions() {
-		for i := range c.Stores {
-			if s, ok := c.regionOn(i, r.ID); ok && s.IsLeader {
-				return i
-			}
-		}
-	}
-	return other
-}
-
-// Lead makes a store lead every region.
-func (c *Cluster) Lead(store int) {
-	c.t.Helper()
-	var list struct {
-		Stores []struct {
-			Store struct {
-				ID      uint64 `json:"id"`
-				Address string `json:"address"`
-			} `json:"store"`
-		} `json:"stores"`
-	}
-	require.True(c.t, c.Ask("/pd/api/v1/stores", &list))
-	for _, s := range list.Stores {
-		for _, r := range c.regions() {
-			if s.Store.Address == c.Addrs[store] {
-				c.Run("ctl", "region", "transfer-leader", strconv.FormatUint(r.ID, 10), strconv.FormatUint(s.Store.ID, 10))
-			}
-		}
-	}
-}
-
-// CaughtUp reports whether a store has applied, in all regions, what the others have applied.
-func (c *Cluster) CaughtUp(store int) bool {
-	if !c.whole() {
-		return false
-	}
-	for _, r := range c.regions() {
-		var applied, goal uint64
-		for i := range c.Stores {
-			switch status, ok := c.regionOn(i, r.ID); {
-			case i != store: // this status may be slightly older or newer, so a small difference is allowed
-				goal = max(goal, status.Log.Applied)
-			case !ok:
-				return false
-			default:
-				applied = status.Log.Applied
-			}
-		}
-		if applied+catchingUp < goal {
-			return false
-		}
-	}
-	return true
-}
-
-// catchingUp is how many entries a store may be behind under load.
-const catchingUp = 1000
+// Endpoints is PD as a list.
+func (c *Cluster) Endpoints() []string { return slices.Clone(c.pd) }
 
 // AllSchedulersUp reports whether the leader reaches as many schedulers as there were at the start.
 func (c *Cluster) AllSchedulersUp() bool {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -90,16 +91,33 @@ func (p *Process) Start() {
 	require.NoError(p.t, p.cmd.Start())
 }
 
+// Memory returns the resident memory of the running process, in bytes.
+func (p *Process) Memory() int { return p.memory("VmRSS:") }
+
 // PeakMemory returns the most resident memory that the running process has had, in bytes.
-func (p *Process) PeakMemory() int {
+func (p *Process) PeakMemory() int { return p.memory("VmHWM:") }
+
+func (p *Process) memory(field string) int {
 	p.t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
 	require.NoError(p.t, err)
-	_, line, _ := strings.Cut(string(status), "VmHWM:")
+	_, line, _ := strings.Cut(string(status), field)
 	var kib int
 	_, err = fmt.Sscan(line, &kib)
 	require.NoError(p.t, err, "the process has ended")
 	return kib << 10
+}
+
+// CPU returns the processor time of the running process, in user and kernel mode.
+func (p *Process) CPU() time.Duration {
+	p.t.Helper()
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.cmd.Process.Pid))
+	require.NoError(p.t, err)
+	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:])) // the name may have blanks
+	var user, kernel time.Duration
+	_, err = fmt.Sscan(fields[11]+" "+fields[12], &user, &kernel)
+	require.NoError(p.t, err)
+	return (user + kernel) * 10 * time.Millisecond // a tick of /proc
 }
 
 // Kill ends the process without warning, like a power failure.

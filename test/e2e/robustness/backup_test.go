@@ -20,13 +20,13 @@ import (
 	"github.com/tikv/client-go/v2/rawkv"
 
 	"github.com/shoal-kv/shoal/internal/authority"
-	processes "github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/internal/testkit/size"
 )
 
 // backupRig is a cluster that is backed up with the command line.
 type backupRig struct {
-	*processes.Cluster
+	*process.Cluster
 	t *testing.T
 }
 
@@ -148,9 +148,8 @@ func TestBackup(t *testing.T) {
 	if size.Full() {
 		mib, rate, duration, figures = 2048, 2000, 20*time.Second, true
 	}
-	quietClient()
-	bin, dir := buildBinary(t), t.TempDir()
-	from := &backupRig{processes.StartCluster(t, bin, 3, "--config", smallPieces(t, max(1024, mib*24))), t}
+	bin, dir := process.Binary(t), t.TempDir()
+	from := &backupRig{process.StartCluster(t, bin, 3, "--config", smallPieces(t, max(1024, mib*24))), t}
 	from.fill(mib)
 	var made, fast, restored madeBackup
 	if figures {
@@ -169,7 +168,7 @@ func TestBackup(t *testing.T) {
 	for _, p := range append(from.Stores, from.Scheduler) {
 		p.Kill()
 	}
-	to := &backupRig{processes.StartCluster(t, bin, 5), t}
+	to := &backupRig{process.StartCluster(t, bin, 5), t}
 	to.ctl(&restored, "restore", last, "--quiet")
 	t.Logf("restored in %.1f s, %.0f MiB/s", restored.Seconds, float64(made.Bytes)/(1<<20)/restored.Seconds)
 	require.JSONEq(t, string(made.Total), string(restored.Total))
@@ -203,14 +202,13 @@ func secureRig(t *testing.T, bin string) *backupRig {
 	for _, dir := range []string{filepath.Dir(files.Key), filepath.Dir(bin), filepath.Dir(filepath.Dir(bin))} {
 		require.NoError(t, os.Chmod(dir, 0o755))
 	}
-	return &backupRig{processes.Setup{Schedulers: 1, Stores: 1, Members: files, Client: files}.Start(t, bin), t}
+	return &backupRig{process.Setup{Schedulers: 1, Stores: 1, Members: files, Client: files}.Start(t, bin), t}
 }
 
 // A backup without permission to write, or without enough space, reports this, and leaves nothing that a
 // restore would accept. With enough space it continues where it stopped. All of this is over TLS.
 func TestBackupWithoutPermissionOrSpace(t *testing.T) {
-	quietClient()
-	bin := buildBinary(t)
+	bin := process.Binary(t)
 	from := secureRig(t, bin)
 	from.fill(4)
 	from.Split("user0000000000001000", "user0000000000002000") // the last part is larger than a file may be

@@ -18,6 +18,7 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 
 	"github.com/shoal-kv/shoal/internal/cli/bench"
+	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -30,7 +31,7 @@ func TestBank(t *testing.T) {
 	f.join(4)
 	f.quick()
 	f.within(placementLimit(), "every region has three replicas", f.amiss)
-	client, err := txnkv.NewClient(f.urls)
+	client, err := txnkv.NewClient(f.Endpoints())
 	require.NoError(t, err)
 	defer client.Close()
 
@@ -44,7 +45,7 @@ func TestBank(t *testing.T) {
 	for way := range ways {
 		o := bench.Txn{
 			Options: bench.Options{
-				PD: f.pd, Clients: 16, Seed: uint64(way), Prefix: accounts,
+				PD: f.PD(), Clients: 16, Seed: uint64(way), Prefix: accounts,
 				Duration: time.Duration(size.Pick(16, 600)) * time.Second / ways,
 			},
 			Workload: bench.Bank, ValueSize: 300, Keys: 64, Check: true,
@@ -75,10 +76,10 @@ const accounts = "bank/"
 func (f *fleet) killInTurn(ctx context.Context, every time.Duration) {
 	for n := 0; after(ctx, every*3/4); n++ {
 		s := f.stores[n%len(f.stores)]
-		s.kill()
+		s.Kill()
 		after(ctx, every/4)
-		f.spawn(s.process)
-		for !bytes.Contains(f.page("http://"+s.status+"/metrics"), []byte("tikv_raftstore_region_count")) {
+		s.Start()
+		for !bytes.Contains(f.metrics(n%len(f.stores)), []byte("tikv_raftstore_region_count")) {
 			if !after(ctx, 50*time.Millisecond) {
 				return
 			}
@@ -100,7 +101,7 @@ type changes struct {
 	*fleet
 	client                *txnkv.Client
 	splits, merges, moves int
-	last                  map[uint64]described
+	last                  map[uint64]process.Region
 }
 
 func (c *changes) run(ctx context.Context) {
@@ -125,7 +126,7 @@ func (c *changes) run(ctx context.Context) {
 		case 2:
 			c.operator(api.OperatorRequest{Name: "transfer-leader", Region: region.ID, To: to})
 		case 3:
-			from := region.Peers[r.IntN(len(region.Peers))].StoreID
+			from := region.Peers[r.IntN(len(region.Peers))].Store
 			c.operator(api.OperatorRequest{Name: "transfer-peer", Region: region.ID, From: from, To: to})
 		}
 	}
@@ -134,17 +135,17 @@ func (c *changes) run(ctx context.Context) {
 func (c *changes) operator(what api.OperatorRequest) { c.ask(http.MethodPost, "/operators", what, nil) }
 
 // look returns the regions in the order of their keys, and counts their changes.
-func (c *changes) look() []described {
-	regions := c.regionList()
+func (c *changes) look() []process.Region {
+	regions := c.Regions()
 	if len(regions) == 0 {
 		return nil
 	}
-	slices.SortFunc(regions, func(a, b described) int { return strings.Compare(a.StartKey, b.StartKey) })
-	now := make(map[uint64]described, len(regions))
+	slices.SortFunc(regions, func(a, b process.Region) int { return strings.Compare(a.Start, b.Start) })
+	now := make(map[uint64]process.Region, len(regions))
 	for _, region := range regions {
 		before, known := c.last[region.ID]
 		for _, p := range region.Peers {
-			if known && !slices.ContainsFunc(before.Peers, func(old member) bool { return old.StoreID == p.StoreID }) {
+			if known && !slices.ContainsFunc(before.Peers, func(old process.Peer) bool { return old.Store == p.Store }) {
 				c.moves++
 			}
 		}

@@ -7,34 +7,20 @@ import (
 	"context"
 	"encoding/hex"
 	"encoding/json"
-	"fmt"
-	"io"
-	"maps"
-	"math"
-	"net/http"
-	"os"
-	"os/exec"
 	"slices"
 	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
-	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"github.com/stretchr/testify/require"
-	"github.com/tikv/client-go/v2/config"
-	"github.com/tikv/client-go/v2/oracle"
-	"github.com/tikv/client-go/v2/rawkv"
-	"github.com/tikv/client-go/v2/txnkv"
 	"google.golang.org/grpc"
 
+	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/internal/testkit/size"
-	"github.com/shoal-kv/shoal/proto/memcomparable"
 	"github.com/shoal-kv/shoal/rpc"
-	"github.com/shoal-kv/shoal/watch"
 )
 
 // These tests measure real processes, and fail if a result exceeds its limit. The limits hold on an otherwise
@@ -53,353 +39,25 @@ const (
 	splitStallLimit = 250 * time.Millisecond
 )
 
-// idleLimits are the limits of all processes together, by the number of idle regions with three replicas
-// each. They hold with and without a watcher.
-var idleLimits = map[int]struct {
-	cores float64
-	mib   int
-}{2000: {0.2, 768}, 10_000: {0.6, 1280}}
-
-// benchKey is the n-th key of `shoal bench raw`.
-func benchKey(n int) []byte { return fmt.Appendf(nil, "bench/%012d", n) }
-
-// described is a region in the scheduler's answer.
-type described struct {
-	ID       uint64 `json:"id"`
-	StartKey string `json:"start_key"`
-	EndKey   string `json:"end_key"`
-	Epoch    struct {
-		ConfVer uint64 `json:"conf_ver"`
-		Version uint64 `json:"version"`
-	} `json:"epoch"`
-	Leader member   `json:"leader"`
-	Peers  []member `json:"peers"`
-}
-
-type member struct {
-	ID      uint64 `json:"id"`
-	StoreID uint64 `json:"store_id"`
-}
-
-func (d *described) context(p member) *kvrpcpb.Context {
-	return &kvrpcpb.Context{
-		RegionId: d.ID, RegionEpoch: &metapb.RegionEpoch{ConfVer: d.Epoch.ConfVer, Version: d.Epoch.Version},
-		Peer: &metapb.Peer{Id: p.ID, StoreId: p.StoreID},
-	}
-}
-
-func (d *described) inside(t *testing.T, key []byte) bool { return len(d.among(t, [][]byte{key})) > 0 }
-
-// among returns those of the sorted keys that lie inside the region, without its start key.
-func (d *described) among(t *testing.T, keys [][]byte) [][]byte {
-	start, err := hex.DecodeString(d.StartKey)
-	require.NoError(t, err)
-	end, err := hex.DecodeString(d.EndKey)
-	require.NoError(t, err)
-	from, found := slices.BinarySearchFunc(keys, start, bytes.Compare)
-	if found {
-		from++
-	}
-	to := len(keys)
-	if len(end) > 0 {
-		to, _ = slices.BinarySearchFunc(keys, end, bytes.Compare)
-	}
-	return keys[from:max(from, to)]
-}
-
-func (c *cluster) regionList() []described {
-	var r struct {
-		Regions []described `json:"regions"`
-	}
-	if !c.get("http://"+c.pd+"/pd/api/v1/regions", &r) {
-		return nil
-	}
-	return r.Regions
-}
-
-// addressOf returns a store's address from the scheduler.
-func (c *cluster) addressOf(store uint64) string {
-	var s struct {
-		Store struct {
-			Address string `json:"address"`
-		} `json:"store"`
-	}
-	require.True(c.t, c.get(fmt.Sprintf("http://%s/pd/api/v1/store/%d", c.pd, store), &s))
-	return s.Store.Address
-}
-
-// splitAt splits regions at these sorted keys, and waits until the scheduler knows all regions and their
-// leaders. A request divides a region into equal parts, so that few rounds are enough.
-func (c *cluster) splitAt(keys [][]byte) {
-	const atOnce = 50
-	deadline := time.Now().Add(3 * time.Minute)
-	for time.Now().Before(deadline) {
-		left := 0
-		regions := c.regionList()
-		for _, r := range regions {
-			mine := r.among(c.t, keys)
-			if left += len(mine); len(mine) == 0 || r.Leader.StoreID == 0 {
-				continue
-			}
-			parts := min(len(mine), atOnce)
-			var at [][]byte
-			for i := range parts {
-				at = append(at, mine[(i+1)*len(mine)/(parts+1)])
-			}
-			c.split(&r, at)
-		}
-		if left == 0 && len(regions) > len(keys) {
-			c.waitWhole(len(c.stores))
-			return
-		}
-	}
-	c.t.Fatal("the regions were not split in time")
-}
-
-// split sends one request; the scheduler's next answer shows whether it succeeded.
-func (c *cluster) split(r *described, keys [][]byte) {
-	conn, err := rpc.Dial(c.addressOf(r.Leader.StoreID), rpc.Security{})
-	require.NoError(c.t, err)
-	defer conn.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-	defer cancel()
-	req := &kvrpcpb.SplitRegionRequest{Context: r.context(r.Leader), SplitKeys: keys, IsRawKv: !c.txn}
-	if c.txn { // the store encodes the keys
-		req.SplitKeys = nil
-		for _, k := range keys {
-			user, err := memcomparable.DecodeKey(k)
-			require.NoError(c.t, err)
-			req.SplitKeys = append(req.SplitKeys, user)
-		}
-	}
-	_, _ = tikvpb.NewTikvClient(conn).SplitRegion(ctx, req)
-}
-
-// divide splits this many benchmark keys into n regions.
-func (c *cluster) divide(n, keys int) {
-	var at [][]byte
-	for i := 1; i < n; i++ {
-		key := benchKey(i * keys / n)
-		if c.txn {
-			key = memcomparable.Encode(nil, key)
-		}
-		at = append(at, key)
-	}
-	c.splitAt(at)
-}
-
 // restartStores restarts the stores so that new leaders are elected, on random stores.
 func (c *cluster) restartStores() {
-	for _, p := range c.stores {
-		p.kill()
+	for _, p := range c.Stores {
+		p.Kill()
 	}
-	for _, p := range c.stores {
-		c.spawn(p)
+	for _, p := range c.Stores {
+		p.Start()
 	}
-	for _, r := range c.regionList() {
+	for _, r := range c.Regions() {
 		require.Eventually(c.t, func() bool {
-			for i := range c.stores {
-				if s, ok := c.regionOn(i, r.ID); ok && s.IsLeader {
+			for i := range c.Stores {
+				if s, ok := c.RegionOn(i, r.ID); ok && s.IsLeader {
 					return true
 				}
 			}
 			return false
 		}, time.Minute, 50*time.Millisecond, "region %d has a leader again", r.ID)
 	}
-	c.waitWhole(len(c.stores))
-}
-
-func (c *cluster) processes() []*process { return append(slices.Clone(c.stores), c.scheduler) }
-
-// cpu returns the process's CPU time; rss returns its resident memory in bytes.
-func (p *process) cpu(t *testing.T) time.Duration {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.cmd.Process.Pid))
-	require.NoError(t, err)
-	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
-	var ticks int
-	for _, f := range fields[11:13] {
-		n, err := strconv.Atoi(f)
-		require.NoError(t, err)
-		ticks += n
-	}
-	return time.Duration(ticks) * 10 * time.Millisecond
-}
-
-func (p *process) rss(t *testing.T) int {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", p.cmd.Process.Pid))
-	require.NoError(t, err)
-	pages, err := strconv.Atoi(strings.Fields(string(text))[1])
-	require.NoError(t, err)
-	return pages * os.Getpagesize()
-}
-
-// asleep returns the number of hibernating peers on all stores.
-func (c *cluster) asleep() (n int) {
-	for i := range c.stores {
-		for _, line := range strings.Split(c.metrics(i), "\n") {
-			if value, ok := strings.CutPrefix(line, `tikv_raftstore_region_count{type="asleep"} `); ok {
-				f, err := strconv.ParseFloat(value, 64)
-				require.NoError(c.t, err)
-				n += int(f)
-			}
-		}
-	}
-	return n
-}
-
-func (c *cluster) metrics(i int) string {
-	resp, err := http.Get("http://" + c.status[i] + "/metrics")
-	require.NoError(c.t, err)
-	defer resp.Body.Close()
-	out, err := io.ReadAll(resp.Body)
-	require.NoError(c.t, err)
-	return string(out)
-}
-
-// S21: all idle regions hibernate, cost little, and wake for the next request.
-func TestIdleRegionsHibernate(t *testing.T) {
-	n := size.Pick(8, 2000)
-	c := startCluster(t, buildBinary(t), 3)
-	c.divide(n, 100_000)
-	c.idle(n)
-	client := c.client()
-	for i := range min(n, 50) {
-		key := benchKey(i * 100_000 / n)
-		require.NoError(t, client.Put(context.Background(), key, []byte("awake")))
-		got, err := client.Get(context.Background(), key)
-		require.NoError(t, err)
-		require.Equal(t, "awake", string(got))
-	}
-}
-
-// T21: the closed timestamps of idle regions move, although none of their peers wakes.
-func TestIdleTransactions(t *testing.T) {
-	for _, n := range size.Pick([]int{8}, []int{2000, 10_000}) {
-		t.Run(strconv.Itoa(n), func(t *testing.T) { idleTransactions(t, n) })
-	}
-}
-
-func idleTransactions(t *testing.T, n int) {
-	c := startCluster(t, buildBinary(t), 3)
-	quietClient()
-	client, err := txnkv.NewClient([]string{c.pd})
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = client.Close() })
-	txn, err := client.Begin()
-	require.NoError(t, err)
-	require.NoError(t, txn.Set(benchKey(0), []byte("now the cluster holds transactions")))
-	require.NoError(t, txn.Commit(context.Background()))
-	c.txn = true
-	c.divide(n, 100_000)
-	c.awaitSleep(n)
-	indexes := c.appliedIndexes()
-	c.idle(n)
-	begun := time.Now()
-	now, err := client.GetTimestamp(context.Background())
-	require.NoError(t, err)
-	require.Eventually(t, func() bool { return client.GetMinSafeTS(oracle.GlobalTxnScope) >= now }, time.Minute,
-		50*time.Millisecond, "every replica can be read at this timestamp")
-	t.Logf("every replica of %d idle regions could be read at a new timestamp after %s", n, time.Since(begun))
-	if n == 2000 {
-		require.LessOrEqual(t, time.Since(begun), idleReadLimit)
-	}
-	// The replicas of each region are compared once a day, which wakes it and needs two entries.
-	compared := 1 + n/200
-	require.GreaterOrEqual(t, c.asleep(), 3*(n-compared))
-	after := c.appliedIndexes()
-	maps.DeleteFunc(after, func(id, index uint64) bool { return index == indexes[id] })
-	require.LessOrEqual(t, len(after), compared, "closed timestamps need no entries: %v", after)
-	c.idleFeeds(n, client)
-}
-
-// appliedIndexes returns the applied index of each region on the first store.
-func (c *cluster) appliedIndexes() map[uint64]uint64 {
-	indexes := map[uint64]uint64{}
-	for _, r := range c.regionList() {
-		s, _ := c.regionOn(0, r.ID)
-		require.Positive(c.t, s.Log.Applied, "region %d", r.ID)
-		indexes[r.ID] = s.Log.Applied
-	}
-	return indexes
-}
-
-// idleFeeds checks what a watcher of all regions costs while nothing changes. Then the scheduler does not
-// answer for a while: the resolved timestamp waits, and continues afterwards.
-func (c *cluster) idleFeeds(n int, client *txnkv.Client) {
-	t, ctx := c.t, context.Background()
-	w, err := watch.Open(ctx, []string{c.pd}, watch.Options{})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, w.Close()) }()
-	var resolved uint64
-	follow := func(ctx context.Context, until uint64) {
-		for resolved < until {
-			b, err := w.Next(ctx)
-			if err != nil && ctx.Err() != nil {
-				return
-			}
-			require.NoError(t, err)
-			require.GreaterOrEqual(t, b.Resolved, resolved)
-			resolved = b.Resolved
-		}
-	}
-	reach := func() {
-		now, err := client.GetTimestamp(ctx)
-		require.NoError(t, err)
-		begun := time.Now()
-		follow(ctx, now)
-		t.Logf("the watcher has reached a new timestamp after %s", time.Since(begun))
-	}
-	reach()
-	t.Log("with a change feed of each region:")
-	c.idle(n)
-	reach()
-	require.NoError(t, c.scheduler.cmd.Process.Signal(syscall.SIGSTOP))
-	stopped := time.Now()
-	outage, cancel := context.WithTimeout(ctx, time.Duration(size.Pick(2, 60))*time.Second)
-	defer cancel()
-	follow(outage, math.MaxUint64)
-	require.Less(t, oracle.GetTimeFromTS(resolved).Sub(stopped), time.Second, "only the scheduler issues timestamps")
-	require.NoError(t, c.scheduler.cmd.Process.Signal(syscall.SIGCONT))
-	reach()
-}
-
-// awaitSleep waits until all peers of n regions hibernate.
-func (c *cluster) awaitSleep(n int) {
-	require.Eventually(c.t, func() bool { return c.asleep() == 3*n }, 2*time.Minute, 500*time.Millisecond,
-		"all peers of all regions sleep")
-}
-
-// idle waits until all peers of n regions hibernate, and at full size checks what they cost then.
-func (c *cluster) idle(n int) {
-	c.awaitSleep(n)
-	if !size.Full() {
-		return
-	}
-	t, watch := c.t, time.Minute
-	before := map[*process]time.Duration{}
-	for _, p := range c.processes() {
-		before[p] = p.cpu(t)
-	}
-	<-time.After(watch)
-	var used time.Duration
-	memory := 0
-	for _, p := range c.processes() {
-		spent, rss := p.cpu(t)-before[p], p.rss(t)
-		t.Logf("%-10s %5.2f %% of a core, %4d MiB", p.name, 100*spent.Seconds()/watch.Seconds(), rss>>20)
-		used, memory = used+spent, memory+rss
-	}
-	t.Logf("%d idle regions with 3 replicas each: %.2f %% of a core, %d MiB, all processes together", n,
-		100*used.Seconds()/watch.Seconds(), memory>>20)
-	require.LessOrEqual(t, used.Seconds()/watch.Seconds(), idleLimits[n].cores, "cores")
-	require.LessOrEqual(t, memory>>20, idleLimits[n].mib, "MiB")
-}
-
-func (c *cluster) client() *rawkv.Client {
-	quietClient()
-	client, err := rawkv.NewClient(context.Background(), []string{c.pd}, config.DefaultConfig().Security)
-	require.NoError(c.t, err)
-	c.t.Cleanup(func() { _ = client.Close() })
-	return client
+	c.WaitWhole()
 }
 
 // run is a part of the output of `shoal bench -o json`.
@@ -417,9 +75,8 @@ type run struct {
 }
 
 func (c *cluster) bench(workload string, clients int, d time.Duration) (r run) {
-	out, err := exec.Command(c.bin, "bench", "raw", "--workload", workload, "--clients", strconv.Itoa(clients),
-		"--duration", d.String(), "--warmup", "500ms",
-		"--pd", c.pd, "--quiet", "-o", "json").Output()
+	out, err := c.Command("bench", "raw", "--workload", workload, "--clients", strconv.Itoa(clients),
+		"--duration", d.String(), "--warmup", "500ms", "--quiet", "-o", "json").Output()
 	require.NoError(c.t, err)
 	require.NoError(c.t, json.Unmarshal(out, &r))
 	require.Zero(c.t, r.Total.Errors)
@@ -430,10 +87,10 @@ func (c *cluster) bench(workload string, clients int, d time.Duration) (r run) {
 // of an operation in all servers together, which is hardly affected by other work on the machine.
 func TestManyRegionsThroughput(t *testing.T) {
 	size.OnlyFull(t)
-	counts, bin := []int{1, 10, 100, 1000}, buildBinary(t)
+	counts := []int{1, 10, 100, 1000}
 	var clusters []*cluster
 	for _, n := range counts {
-		c := startCluster(t, bin, 1)
+		c := startCluster(t, 1)
 		c.divide(n, 100_000)
 		clusters = append(clusters, c)
 	}
@@ -467,7 +124,7 @@ func compareCost(t *testing.T, workload string, counts []int, clusters []*cluste
 func TestFailoverTime(t *testing.T) {
 	size.OnlyFull(t)
 	for _, regions := range []int{1, 100} {
-		c := startCluster(t, buildBinary(t), 3)
+		c := startCluster(t, 3)
 		if regions > 1 {
 			c.divide(regions, 100_000)
 			c.restartStores()
@@ -480,7 +137,7 @@ func TestFailoverTime(t *testing.T) {
 			r, leads := c.leaderOf(key)
 			conns := c.connections()
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-			c.stores[leads].kill()
+			c.Stores[leads].Kill()
 			killed := time.Now()
 			done := make(chan error, 1)
 			go func() {
@@ -495,7 +152,7 @@ func TestFailoverTime(t *testing.T) {
 			for _, conn := range conns {
 				_ = conn.Close()
 			}
-			c.spawn(c.stores[leads])
+			c.Stores[leads].Start()
 			c.waitLeads()
 		}
 		for i, took := range [][]time.Duration{asked, served} {
@@ -513,13 +170,13 @@ func TestFailoverTime(t *testing.T) {
 // connections returns a connection to every store, by store id.
 func (c *cluster) connections() map[uint64]*grpc.ClientConn {
 	conns := map[uint64]*grpc.ClientConn{}
-	for _, r := range c.regionList() {
+	for _, r := range c.Regions() {
 		for _, p := range r.Peers {
-			if conns[p.StoreID] == nil {
-				conn, err := rpc.Dial(c.addressOf(p.StoreID), rpc.Security{})
+			if conns[p.Store] == nil {
+				conn, err := rpc.Dial(c.addressOf(p.Store), rpc.Security{})
 				require.NoError(c.t, err)
 				conn.Connect()
-				conns[p.StoreID] = conn
+				conns[p.Store] = conn
 			}
 		}
 	}
@@ -527,12 +184,12 @@ func (c *cluster) connections() map[uint64]*grpc.ClientConn {
 }
 
 // putSomewhere tries the peers one after the other until one accepts the write.
-func (c *cluster) putSomewhere(ctx context.Context, conns map[uint64]*grpc.ClientConn, r described, key []byte) {
+func (c *cluster) putSomewhere(ctx context.Context, conns map[uint64]*grpc.ClientConn, r process.Region, key []byte) {
 	for ctx.Err() == nil {
 		for _, p := range r.Peers {
 			once, cancel := context.WithTimeout(ctx, time.Second)
-			resp, err := tikvpb.NewTikvClient(conns[p.StoreID]).RawPut(once,
-				&kvrpcpb.RawPutRequest{Context: r.context(p), Key: key, Value: []byte("v")})
+			resp, err := tikvpb.NewTikvClient(conns[p.Store]).RawPut(once,
+				&kvrpcpb.RawPutRequest{Context: contextOf(r, p), Key: key, Value: []byte("v")})
 			cancel()
 			if err == nil && resp.RegionError == nil && resp.Error == "" {
 				return
@@ -544,15 +201,15 @@ func (c *cluster) putSomewhere(ctx context.Context, conns map[uint64]*grpc.Clien
 }
 
 // leaderOf returns the region of a key and the store that leads it, according to the stores.
-func (c *cluster) leaderOf(key []byte) (found described, leads int) {
+func (c *cluster) leaderOf(key []byte) (found process.Region, leads int) {
 	require.Eventually(c.t, func() bool {
-		for _, r := range c.regionList() {
-			start, _ := hex.DecodeString(r.StartKey)
-			if !r.inside(c.t, key) && !bytes.Equal(start, key) {
+		for _, r := range c.Regions() {
+			start, _ := hex.DecodeString(r.Start)
+			if len(among(c.t, r, [][]byte{key})) == 0 && !bytes.Equal(start, key) {
 				continue
 			}
-			for i := range c.stores {
-				if s, ok := c.regionOn(i, r.ID); ok && s.IsLeader {
+			for i := range c.Stores {
+				if s, ok := c.RegionOn(i, r.ID); ok && s.IsLeader {
 					found, leads = r, i
 					return true
 				}
@@ -565,9 +222,9 @@ func (c *cluster) leaderOf(key []byte) (found described, leads int) {
 
 // waitLeads waits until every store serves and has caught up in every region.
 func (c *cluster) waitLeads() {
-	for i := range c.stores {
-		for _, r := range c.regionList() {
-			c.waitCaughtUp(i, r.ID)
+	for i := range c.Stores {
+		for _, r := range c.Regions() {
+			c.WaitApplied(i, r.ID)
 		}
 	}
 }
@@ -575,7 +232,7 @@ func (c *cluster) waitLeads() {
 // TestSplitStall measures the longest wait of writers while their region splits.
 func TestSplitStall(t *testing.T) {
 	size.OnlyFull(t)
-	c := startCluster(t, buildBinary(t), 3)
+	c := startCluster(t, 3)
 	client := c.client()
 	syscall.Sync() // the new binary, whose write-back delays the syncs of the stores
 	regions, writers := 21, 16

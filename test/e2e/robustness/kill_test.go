@@ -17,7 +17,7 @@ import (
 	"github.com/tikv/client-go/v2/rawkv"
 
 	"github.com/shoal-kv/shoal/internal/authority"
-	processes "github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/internal/testkit/size"
 )
 
@@ -69,7 +69,7 @@ func (w *worker) verify(t *testing.T, ctx context.Context, client *rawkv.Client,
 // Any store can be killed under load, even the leader's: no client gets an error, and no acknowledged write
 // is lost.
 func TestKillStores(t *testing.T) {
-	killStores(t, processes.Setup{Schedulers: 1, Stores: 3}, size.Pick(4, 20))
+	killStores(t, process.Setup{Schedulers: 1, Stores: 3}, size.Pick(4, 20))
 }
 
 // The same holds with TLS on every port, and no key or value is sent unencrypted between processes.
@@ -78,14 +78,13 @@ func TestKillStoresWithTLS(t *testing.T) {
 	require.NoError(t, err)
 	files, err := a.Issue("one", "127.0.0.1")
 	require.NoError(t, err)
-	tap := processes.NewTap(t, marked)
-	killStores(t, processes.Setup{Schedulers: 3, Stores: 3, Members: files, Client: files, Tap: tap}, size.Pick(2, 20))
+	tap := process.NewTap(t, marked)
+	killStores(t, process.Setup{Schedulers: 3, Stores: 3, Members: files, Client: files, Tap: tap}, size.Pick(2, 20))
 	tap.RequireHidden()
 }
 
-func killStores(t *testing.T, setup processes.Setup, kills int) {
-	quietClient()
-	c := setup.Start(t, buildBinary(t))
+func killStores(t *testing.T, setup process.Setup, kills int) {
+	c := setup.Start(t, process.Binary(t))
 	c.Split(marked + " 32") // now the schedulers also know a key
 	defer config.UpdateGlobal(func(g *config.Config) { g.Security = c.ClientSecurity() })()
 	client, err := rawkv.NewClient(context.Background(), strings.Split(c.PD(), ","), c.ClientSecurity())
@@ -133,7 +132,7 @@ func killStores(t *testing.T, setup processes.Setup, kills int) {
 
 // killOne kills a leader's store every second time, and otherwise the next store in turn. It calls without,
 // and then starts the store again.
-func killOne(t *testing.T, c *processes.Cluster, n int, without func()) {
+func killOne(t *testing.T, c *process.Cluster, n int, without func()) {
 	victim := n % len(c.Stores)
 	if n%2 == 0 {
 		victim = c.Leading(victim)

@@ -32,12 +32,11 @@ func megabytes() int { return size.Pick(8, 64) }
 // The key space splits while clients load it, and they do not notice: there is no error, and every key is
 // readable. Each store is killed in turn under load, and no acknowledged write is lost.
 func TestManyRegions(t *testing.T) {
-	quietClient()
 	file := filepath.Join(t.TempDir(), "small.toml")
 	require.NoError(t, os.WriteFile(file,
 		[]byte("[coprocessor]\nregion-max-size = \"1MiB\"\nregion-split-size = \"700KiB\"\n"), 0o600))
-	c := startCluster(t, buildBinary(t), 3, "--config", file)
-	client, err := rawkv.NewClient(context.Background(), []string{c.pd}, config.DefaultConfig().Security)
+	c := startCluster(t, 3, "--config", file)
+	client, err := rawkv.NewClient(context.Background(), c.Endpoints(), config.DefaultConfig().Security)
 	require.NoError(t, err)
 	defer client.Close()
 
@@ -45,10 +44,10 @@ func TestManyRegions(t *testing.T) {
 	l := &loading{t: t, client: client, each: megabytes() << 20 / loaders / pairSize, pair: pairSize}
 	l.load()
 	least := megabytes() * 5 / 8
-	require.Eventually(t, func() bool { return c.count() >= least }, time.Minute, 100*time.Millisecond,
+	require.Eventually(t, func() bool { return len(c.Regions()) >= least }, time.Minute, 100*time.Millisecond,
 		"%d MB make %d regions", megabytes(), least)
 	l.readAll()
-	t.Logf("%d MB in %d regions after %s, longest request %s", megabytes(), c.count(),
+	t.Logf("%d MB in %d regions after %s, longest request %s", megabytes(), len(c.Regions()),
 		time.Since(begin).Round(time.Millisecond), l.longest())
 
 	var stop atomic.Bool
@@ -61,34 +60,27 @@ func TestManyRegions(t *testing.T) {
 		require.Eventually(t, func() bool { return l.ops.Load() > before+1000 }, time.Minute, 10*time.Millisecond,
 			"the clients get on")
 	}
-	for i := range c.stores {
+	for i := range c.Stores {
 		getOn()
-		c.stores[i].kill()
+		c.Stores[i].Kill()
 		getOn()
-		c.spawn(c.stores[i])
-		c.waitWhole(len(c.stores))
+		c.Stores[i].Start()
+		c.WaitWhole()
 		c.waitServing(i)
 	}
 	stop.Store(true)
 	wg.Wait()
 	l.readAll()
-	t.Logf("%d regions after the kills, longest request %s", c.count(), l.longest())
+	t.Logf("%d regions after the kills, longest request %s", len(c.Regions()), l.longest())
 }
 
 // waitServing waits until a store has all its replicas and they have caught up.
 func (c *cluster) waitServing(i int) {
-	var r regions
-	require.True(c.t, c.get("http://"+c.pd+"/pd/api/v1/regions", &r))
-	for _, one := range r.Regions {
-		c.waitCaughtUp(i, one.ID)
+	regions := c.Regions()
+	require.NotEmpty(c.t, regions)
+	for _, one := range regions {
+		c.WaitApplied(i, one.ID)
 	}
-}
-
-// count returns the number of regions that the scheduler knows.
-func (c *cluster) count() int {
-	var r regions
-	c.get("http://"+c.pd+"/pd/api/v1/regions", &r)
-	return len(r.Regions)
 }
 
 // loading is the clients' data: each client has its own keys. The values have pair bytes and contain a

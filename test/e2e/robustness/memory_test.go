@@ -8,8 +8,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"regexp"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -26,7 +24,7 @@ func TestMemoryLimit(t *testing.T) {
 	const limit, program = 192, 64 // MiB; the program's own pages do not count
 	config := filepath.Join(t.TempDir(), "store.toml")
 	require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, "memory-usage-limit = \"%dMB\"\n", limit), 0o600))
-	c := startCluster(t, buildBinary(t), 1, "--config", config)
+	c := startCluster(t, 1, "--config", config)
 	client, value := c.client(), make([]byte, 256<<10)
 	for i := range value {
 		value[i] = byte(rand.Uint32())
@@ -46,20 +44,7 @@ func TestMemoryLimit(t *testing.T) {
 		})
 	}
 	running.Wait()
-	peak := c.stores[0].peakMemory(t)
+	peak := c.Stores[0].PeakMemory()
 	t.Logf("at most %d MiB were resident", peak>>20)
 	require.Less(t, peak>>20, limit+program)
-}
-
-var peakLine = regexp.MustCompile(`VmHWM:\s+(\d+) kB`)
-
-// peakMemory returns the most memory, in bytes, that was resident at any time.
-func (p *process) peakMemory(t *testing.T) int {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
-	require.NoError(t, err)
-	found := peakLine.FindSubmatch(text)
-	require.Len(t, found, 2)
-	kib, err := strconv.Atoi(string(found[1]))
-	require.NoError(t, err)
-	return kib << 10
 }

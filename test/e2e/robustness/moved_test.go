@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	processes "github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/internal/testkit/size"
 )
 
@@ -20,7 +20,7 @@ import (
 var address = regexp.MustCompile(`127\.\d+\.\d+\.\d+:\d+`)
 
 // machine is a scheduler and a store that move together.
-type machine struct{ scheduler, store *processes.Process }
+type machine struct{ scheduler, store *process.Process }
 
 func (m machine) stop() {
 	m.store.Stop()
@@ -34,7 +34,7 @@ func (m machine) start() {
 
 // addresses returns the addresses on which the machine's processes listen, in the order of their flags.
 func (m machine) addresses() (list []string) {
-	for _, p := range []*processes.Process{m.scheduler, m.store} {
+	for _, p := range []*process.Process{m.scheduler, m.store} {
 		for i, flag := range p.Args[:len(p.Args)-1] {
 			switch flag {
 			case "--client-urls", "--peer-urls", "--addr", "--status-addr":
@@ -49,7 +49,7 @@ func (m machine) addresses() (list []string) {
 // machine. At full size they also move to unused addresses, three times one by one and three times at once.
 // The cluster continues with its data.
 func TestMovedMachines(t *testing.T) {
-	c := processes.StartGroup(t, processes.Binary(t), 3, 3)
+	c := process.StartGroup(t, process.Binary(t), 3, 3)
 	machines := make([]machine, len(c.Stores))
 	for i := range machines {
 		machines[i] = machine{c.Schedulers[i], c.Stores[i]}

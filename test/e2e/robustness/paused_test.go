@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -38,31 +37,30 @@ func pauseFor() time.Duration {
 // their size limit. S15: no region's log grows above the limit for a lagging replica, and after the pause the
 // store needs at most one snapshot per region.
 func TestPausedStore(t *testing.T) {
-	quietClient()
-	c := startCluster(t, buildBinary(t), 3, "--config", smallRegions(t))
-	client, err := rawkv.NewClient(context.Background(), []string{c.pd}, tikvconfig.DefaultConfig().Security)
+	c := startCluster(t, 3, "--config", smallRegions(t))
+	client, err := rawkv.NewClient(context.Background(), c.Endpoints(), tikvconfig.DefaultConfig().Security)
 	require.NoError(t, err)
 	defer client.Close()
 
 	load := startLoad(t, client, 64)
-	require.Eventually(t, func() bool { return len(c.regions()) >= 4 }, 2*time.Minute, 100*time.Millisecond,
+	require.Eventually(t, func() bool { return len(c.Regions()) >= 4 }, 2*time.Minute, 100*time.Millisecond,
 		"regions split")
 	paused, before := 2, c.snapshotsReceived(2)
-	require.NoError(t, c.stores[paused].cmd.Process.Signal(syscall.SIGSTOP))
+	c.Stores[paused].Suspend()
 	longest, largest := uint64(0), uint64(0)
 	for end := time.Now().Add(pauseFor()); time.Now().Before(end) && !t.Failed(); <-time.After(500 * time.Millisecond) {
-		for i := range c.stores {
+		for i := range c.Stores {
 			if i != paused {
 				entries, bytes := c.logs(i)
 				longest, largest = max(longest, entries), max(largest, bytes)
 			}
 		}
 	}
-	require.NoError(t, c.stores[paused].cmd.Process.Signal(syscall.SIGCONT))
+	c.Stores[paused].Resume()
 	ops, slowest := load.stop()
-	regions := c.regions()
-	for id := range regions {
-		c.waitCaughtUp(paused, id)
+	regions := c.Regions()
+	for _, r := range regions {
+		c.WaitApplied(paused, r.ID)
 	}
 	needed := c.snapshotsReceived(paused) - before
 	t.Logf("%d writes in %s, the slowest took %s; %d regions, logs of at most %d entries and %d bytes; %d snapshots healed the store",
@@ -73,8 +71,8 @@ func TestPausedStore(t *testing.T) {
 	require.LessOrEqual(t, largest, uint64(2*pausedLogSize), "bytes of a log")
 	require.LessOrEqual(t, needed, len(regions), "snapshots")
 	require.Eventually(t, func() bool {
-		for _, size := range c.regions() {
-			if size > uint64(pausedMaxSize>>20)+1 { // the scheduler reports MiB
+		for _, r := range c.Regions() {
+			if r.MiB > uint64(pausedMaxSize>>20)+1 { // the scheduler reports MiB
 				return false
 			}
 		}
@@ -134,26 +132,9 @@ func (l *load) stop() (ops int64, slowest time.Duration) {
 	return l.ops.Load(), slowest
 }
 
-// regions returns the sizes in MiB of all regions that the scheduler knows, by id.
-func (c *cluster) regions() map[uint64]uint64 {
-	var answer struct {
-		Regions []struct {
-			ID   uint64 `json:"id"`
-			Size uint64 `json:"approximate_size"`
-		} `json:"regions"`
-	}
-	sizes := make(map[uint64]uint64)
-	if c.get("http://"+c.pd+"/pd/api/v1/regions", &answer) {
-		for _, r := range answer.Regions {
-			sizes[r.ID] = r.Size
-		}
-	}
-	return sizes
-}
-
 // logs returns the longest and the largest log of the regions that a store leads.
 func (c *cluster) logs(i int) (entries, size uint64) {
-	for id := range c.regions() {
+	for _, r := range c.Regions() {
 		var s struct {
 			Log struct {
 				Truncated uint64 `json:"truncated"`
@@ -161,7 +142,7 @@ func (c *cluster) logs(i int) (entries, size uint64) {
 				Bytes     uint64 `json:"bytes"`
 			} `json:"log"`
 		}
-		if c.get(fmt.Sprintf("http://%s/region/%d", c.status[i], id), &s) {
+		if c.Get(fmt.Sprintf("http://%s/region/%d", c.Status[i], r.ID), &s) {
 			entries, size = max(entries, s.Log.Last-s.Log.Truncated), max(size, s.Log.Bytes)
 		}
 	}
@@ -172,7 +153,7 @@ var received = regexp.MustCompile(`(?m)^tikv_server_snapshot_transfer_total\{res
 
 // snapshotsReceived returns the number of snapshots that a store has received since its start.
 func (c *cluster) snapshotsReceived(i int) int {
-	found := received.FindSubmatch(c.page("http://" + c.status[i] + "/metrics"))
+	found := received.FindSubmatch(c.metrics(i))
 	if found == nil {
 		return 0
 	}

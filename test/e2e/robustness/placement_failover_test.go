@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/client"
@@ -31,9 +32,9 @@ func (f *fleet) killLeaders(kills *atomic.Int32, over *atomic.Bool) {
 	for !f.t.Failed() && (!over.Load() || int(kills.Load()) < placementKills()) {
 		<-time.After(pause)
 		if i := f.leader(); i >= 0 {
-			f.schedulers[i].kill()
+			f.Schedulers[i].Kill()
 			<-time.After(time.Second)
-			f.spawn(f.schedulers[i])
+			f.Schedulers[i].Start()
 			kills.Add(1)
 		}
 		for limit := time.Now().Add(placementLimit()); !f.serves() && !f.t.Failed(); <-time.After(100 * time.Millisecond) {
@@ -49,7 +50,7 @@ func (f *fleet) serves() bool {
 	var members []struct {
 		Health bool `json:"health"`
 	}
-	if !f.ask(http.MethodGet, "/health", nil, &members) || len(members) < len(f.schedulers) {
+	if !f.ask(http.MethodGet, "/health", nil, &members) || len(members) < len(f.Schedulers) {
 		return false
 	}
 	for _, m := range members {
@@ -57,8 +58,8 @@ func (f *fleet) serves() bool {
 			return false
 		}
 	}
-	regions := f.placement()
-	return len(regions) > 0 && !slices.ContainsFunc(regions, func(r placed) bool { return r.Leader.StoreID == 0 })
+	regions := f.Regions()
+	return len(regions) > 0 && !slices.ContainsFunc(regions, func(r process.Region) bool { return r.Leader.Store == 0 })
 }
 
 // leader returns the index of the leading scheduler, or -1 while no scheduler knows it.
@@ -69,15 +70,15 @@ func (f *fleet) leader() int {
 	if !f.ask(http.MethodGet, "/leader", nil, &l) || len(l.URLs) == 0 {
 		return -1
 	}
-	return slices.IndexFunc(f.urls, func(u string) bool { return "http://"+u == l.URLs[0] })
+	return slices.IndexFunc(f.Endpoints(), func(u string) bool { return "http://"+u == l.URLs[0] })
 }
 
 // watchGrants continuously requests timestamps and IDs: each must be greater than the previous one. stop ends
 // this and returns their numbers.
 func (f *fleet) watchGrants() (stop func() (stamps, ids int)) {
 	ctx, cancel := context.WithCancel(context.Background())
-	urls := make([]string, len(f.urls))
-	for i, u := range f.urls {
+	urls := make([]string, len(f.Endpoints()))
+	for i, u := range f.Endpoints() {
 		urls[i] = "http://" + u
 	}
 	setup, end := context.WithTimeout(ctx, time.Minute)

@@ -7,7 +7,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -21,25 +20,23 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/tikv/client-go/v2/config"
 	"github.com/tikv/client-go/v2/rawkv"
+
+	"github.com/shoal-kv/shoal/internal/testkit/process"
 )
 
 // fleet is a cluster that changes: schedulers are killed and restarted, and stores join, are drained, or are
 // lost permanently. Requests are sent to any scheduler that answers.
 type fleet struct {
 	*cluster
-	schedulers []*process
-	urls       []string // addresses of the schedulers, host:port
-	stores     []*fleetStore
-	config     string // the stores' configuration file
-	client     *rawkv.Client
-	load       *loading
+	stores []*fleetStore // in the order of Stores
+	client *rawkv.Client
+	load   *loading
 }
 
 type fleetStore struct {
-	*process
-	addr, status string
-	id           uint64
-	dead         bool
+	*process.Process
+	id   uint64
+	dead bool
 }
 
 // smallPieces makes the stores split regions at this many KiB. The stores also report so often that after
@@ -52,88 +49,34 @@ func smallPieces(t *testing.T, kib int) string {
 }
 
 func startFleet(t *testing.T, schedulers int, config string) *fleet {
-	quietClient()
-	f := &fleet{cluster: &cluster{t: t, bin: buildBinary(t), dir: t.TempDir()}, config: config}
-	t.Cleanup(f.stop)
-	ports := freePorts(t, 2*schedulers)
-	var initial []string
-	for i := range schedulers {
-		f.urls = append(f.urls, fmt.Sprintf("127.0.0.1:%d", ports[2*i]))
-		initial = append(initial, fmt.Sprintf("pd%d=http://127.0.0.1:%d", i+1, ports[2*i+1]))
-	}
-	f.pd = f.urls[0]
-	for i := range schedulers {
-		name := fmt.Sprintf("pd%d", i+1)
-		f.schedulers = append(f.schedulers, f.start(name, "scheduler", "--name", name, "--data-dir",
-			filepath.Join(f.dir, name),
-			"--client-urls", "http://"+f.urls[i], "--peer-urls", strings.SplitN(initial[i], "=", 2)[1], "--initial-cluster",
-			strings.Join(initial, ",")))
-	}
-	return f
-}
-
-func (f *fleet) stop() {
-	all := slices.Clone(f.schedulers)
-	for _, s := range f.stores {
-		all = append(all, s.process)
-	}
-	for _, p := range all {
-		if p.cmd.ProcessState == nil {
-			p.kill()
-		}
-	}
-	if f.t.Failed() {
-		for _, p := range all {
-			f.t.Logf("%s: %s", p.name, f.tail(p))
-		}
-	}
+	return &fleet{cluster: &cluster{
+		Cluster: process.StartGroup(t, process.Binary(t), schedulers, 0, "--config", config), t: t,
+	}}
 }
 
 // join starts n more stores, with flags in addition to the necessary ones, and waits until they are Up.
-func (f *fleet) join(n int, flags ...string) []*fleetStore {
-	var fresh []*fleetStore
+func (f *fleet) join(n int, flags ...string) {
 	for range n {
-		ports := freePorts(f.t, 2)
-		name := fmt.Sprintf("store%d", len(f.stores)+1)
-		s := &fleetStore{addr: fmt.Sprintf("127.0.0.1:%d", ports[0]), status: fmt.Sprintf("127.0.0.1:%d", ports[1])}
-		args := append([]string{
-			"store", "--pd", strings.Join(f.urls, ","), "--addr", s.addr, "--status-addr", s.status,
-			"--data-dir", filepath.Join(f.dir, name), "--config", f.config,
-		}, flags...)
-		s.process = f.start(name, args...)
-		f.stores, fresh = append(f.stores, s), append(fresh, s)
+		f.stores = append(f.stores, &fleetStore{Process: f.AddStore(flags...)})
 	}
-	for _, s := range fresh {
-		require.Eventually(f.t, func() bool { s.id = f.idOf(s.addr); return s.id != 0 }, time.Minute, 50*time.Millisecond,
-			"%s registers", s.name)
+	for i := len(f.stores) - n; i < len(f.stores); i++ {
+		s := f.stores[i]
+		require.Eventually(f.t, func() bool { s.id = f.idOf(f.Addrs[i]); return s.id != 0 }, time.Minute,
+			50*time.Millisecond, "store %d registers", i+1)
 	}
-	return fresh
 }
 
 // ask sends a request to one scheduler after the other until one reports success.
 func (f *fleet) ask(method, path string, body, into any) bool {
 	b, err := json.Marshal(body)
 	require.NoError(f.t, err)
-	for _, url := range f.urls {
-		if f.askOne(method, "http://"+url+"/pd/api/v1"+path, b, into) {
+	for _, url := range f.Endpoints() {
+		answer, code := f.Request(method, "http://"+url+"/pd/api/v1"+path, string(b))
+		if code == http.StatusOK && (into == nil || json.Unmarshal(answer, into) == nil) {
 			return true
 		}
 	}
 	return false
-}
-
-func (f *fleet) askOne(method, url string, body []byte, into any) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
-	require.NoError(f.t, err)
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return false
-	}
-	defer resp.Body.Close()
-	answer, err := io.ReadAll(resp.Body)
-	return err == nil && resp.StatusCode == http.StatusOK && (into == nil || json.Unmarshal(answer, into) == nil)
 }
 
 // must repeats ask until it succeeds.
@@ -173,41 +116,19 @@ func (f *fleet) idOf(addr string) uint64 {
 	return 0
 }
 
-// placed is a region in the scheduler's answer.
-type placed struct {
-	ID    uint64 `json:"id"`
-	Peers []struct {
-		ID      uint64 `json:"id"`
-		StoreID uint64 `json:"store_id"`
-		Learner bool   `json:"is_learner"`
-		Role    string `json:"role_name"`
-	} `json:"peers"`
-	Leader  member `json:"leader"`
-	Down    []any  `json:"down_peers"`
-	Pending []any  `json:"pending_peers"`
-}
-
-func (f *fleet) placement() []placed {
-	var r struct {
-		Regions []placed `json:"regions"`
-	}
-	f.ask(http.MethodGet, "/regions", nil, &r)
-	return r.Regions
-}
-
 // amiss describes the first problem. Every region must have three voters and no other peers, each of them
 // healthy and on a running store.
 func (f *fleet) amiss() string {
-	list := f.placement()
+	list := f.Regions()
 	if len(list) == 0 {
 		return "no answer about regions"
 	}
 	for _, r := range list {
-		if len(r.Peers) != 3 || len(r.Pending) > 0 || r.Leader.StoreID == 0 {
+		if len(r.Peers) != 3 || len(r.Pending) > 0 || r.Leader.Store == 0 {
 			return fmt.Sprintf("region %d: %+v", r.ID, r)
 		}
 		for _, p := range r.Peers {
-			if p.Learner || p.Role != "" && p.Role != "Voter" || !f.lives(p.StoreID) {
+			if p.Learner || p.Role != "" && p.Role != "Voter" || !f.lives(p.Store) {
 				return fmt.Sprintf("region %d has peer %+v", r.ID, p)
 			}
 		}
@@ -223,14 +144,14 @@ func (f *fleet) lives(id uint64) bool {
 // or was added twice.
 func (f *fleet) leftover() string {
 	known := make(map[uint64]int)
-	for _, r := range f.placement() {
+	for _, r := range f.Regions() {
 		for _, p := range r.Peers {
-			known[p.StoreID]++
+			known[p.Store]++
 		}
 	}
-	for _, s := range f.stores {
+	for i, s := range f.stores {
 		own := fmt.Sprintf("tikv_raftstore_region_count{type=\"region\"} %d\n", known[s.id])
-		if !s.dead && !bytes.Contains(f.page("http://"+s.status+"/metrics"), []byte(own)) {
+		if !s.dead && !bytes.Contains(f.metrics(i), []byte(own)) {
 			return fmt.Sprintf("store %d has not the %d peers that the scheduler knows", s.id, known[s.id])
 		}
 	}
@@ -288,7 +209,7 @@ const fleetPair = 4096
 // fill loads mib MiB. Then clients use the data until the returned function is called, which reads everything
 // once more.
 func (f *fleet) fill(mib int) (rest func()) {
-	client, err := rawkv.NewClient(context.Background(), f.urls, config.DefaultConfig().Security)
+	client, err := rawkv.NewClient(context.Background(), f.Endpoints(), config.DefaultConfig().Security)
 	require.NoError(f.t, err)
 	f.client = client
 	f.load = &loading{t: f.t, client: client, each: max(1, mib<<20/loaders/fleetPair), pair: fleetPair}

@@ -50,7 +50,7 @@ func filled(t *testing.T, schedulers int) (f *fleet, rest func()) {
 // change changes the cluster: two stores join and get their share; one store is deleted and drained; another
 // one is lost permanently and replaced.
 func (f *fleet) change() {
-	f.t.Logf("%d regions", len(f.placement()))
+	f.t.Logf("%d regions", len(f.Regions()))
 	f.join(2)
 	f.within(placementLimit(), "two more stores hold their share", func() string {
 		if what := f.uneven(0.1); what != "" {
@@ -69,7 +69,7 @@ func (f *fleet) change() {
 		}
 		return fmt.Sprintf("store %d is not buried: %+v", drained.id, f.shown())
 	})
-	drained.kill()
+	drained.Kill()
 	f.lose(f.stores[1])
 	f.within(placementLimit(), "all is even again", func() string { return f.uneven(0.1) })
 	f.within(placementLimit(), "no store holds anything else", f.leftover)
@@ -77,7 +77,7 @@ func (f *fleet) change() {
 
 // lose kills a store permanently, and waits until its replicas are replaced.
 func (f *fleet) lose(s *fleetStore) {
-	s.kill()
+	s.Kill()
 	s.dead = true
 	f.within(placementLimit(), "every region is back at three replicas", f.amiss)
 }
@@ -92,7 +92,7 @@ func TestPlacement(t *testing.T) {
 
 // comeBack starts a replaced store again: it removes its old peers, and gets its share of the regions.
 func (f *fleet) comeBack(s *fleetStore) {
-	f.spawn(s.process)
+	s.Start()
 	s.dead = false
 	f.within(placementLimit(), "a store that comes back after all holds its share again, and nothing else", func() string {
 		for _, wrong := range []func() string{func() string { return f.uneven(0.1) }, f.amiss, f.leftover} {
@@ -127,7 +127,7 @@ func TestPlacementThroughFailovers(t *testing.T) {
 	f.within(placementLimit(), "everything is right when it is over", f.amiss)
 	rest()
 	var peers []uint64
-	for _, r := range f.placement() {
+	for _, r := range f.Regions() {
 		for _, p := range r.Peers {
 			peers = append(peers, p.ID)
 		}
@@ -153,18 +153,18 @@ func TestPlacementByZones(t *testing.T) {
 		}
 		return f.amiss()
 	})
-	t.Logf("%d regions", len(f.placement()))
+	t.Logf("%d regions", len(f.Regions()))
 	before, killed := f.load.ops.Load(), time.Now()
 	for _, s := range f.stores[2:4] {
-		s.kill()
+		s.Kill()
 		s.dead = true
 	}
 	require.Eventually(t, func() bool { return f.load.ops.Load() > before+2000 }, 2*time.Minute, 10*time.Millisecond,
 		"the clients get on without a zone")
 	f.within(time.Minute, "every region is led from another zone", func() string {
-		for _, r := range f.placement() {
-			if !f.lives(r.Leader.StoreID) {
-				return fmt.Sprintf("region %d is led from store %d", r.ID, r.Leader.StoreID)
+		for _, r := range f.Regions() {
+			if !f.lives(r.Leader.Store) {
+				return fmt.Sprintf("region %d is led from store %d", r.ID, r.Leader.Store)
 			}
 		}
 		return ""
@@ -183,11 +183,11 @@ func (f *fleet) crowded() string {
 			living = append(living, f.zone(s.id))
 		}
 	}
-	for _, r := range f.placement() {
+	for _, r := range f.Regions() {
 		var zones []int
 		for _, p := range r.Peers {
-			if f.lives(p.StoreID) && !p.Learner {
-				zones = append(zones, f.zone(p.StoreID))
+			if f.lives(p.Store) && !p.Learner {
+				zones = append(zones, f.zone(p.Store))
 			}
 		}
 		slices.Sort(zones)

@@ -5,11 +5,8 @@ package robustness
 import (
 	"context"
 	"encoding/json"
-	"fmt"
-	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -30,8 +27,8 @@ func TestRecoverFromTheLossOfAMajority(t *testing.T) {
 		_, err := c.ctl("recover", "plan", "--lost-stores", lost, plan)
 		return err == nil
 	}, 2*time.Minute, time.Second)
-	for _, r := range c.regionList() {
-		s, ok := c.regionOn(0, r.ID)
+	for _, r := range c.Regions() {
+		s, ok := c.RegionOn(0, r.ID)
 		require.True(t, ok && !s.IsLeader, "a plan changes nothing")
 	}
 	for range 2 { // a plan may be applied again
@@ -43,16 +40,16 @@ func TestRecoverFromTheLossOfAMajority(t *testing.T) {
 	verify()
 
 	for range 2 {
-		c.addStore()
+		c.AddStore()
 	}
-	c.waitWhole(3)
+	c.WaitWhole()
 	_, err := c.ctl("recover", "apply", plan)
 	require.NoError(t, err, "however late")
-	c.waitWhole(3)
+	c.WaitWhole()
 	verify()
 	out, err := c.ctl("consistency-check", "--all")
 	require.NoError(t, err)
-	require.Equal(t, len(c.regionList()), strings.Count(out, "equal"), out)
+	require.Equal(t, len(c.Regions()), strings.Count(out, "equal"), out)
 }
 
 // The same recovery works through PD's API, with one request. Invalid requests are rejected, a recovery that
@@ -72,8 +69,8 @@ func TestRemoveFailedStores(t *testing.T) {
 	require.Contains(t, c.removal("abort", ""), "Request has been accepted.")
 	require.Eventually(t, func() bool { return strings.Contains(c.removal("show", ""), "Unsafe recovery failed") },
 		time.Minute, 100*time.Millisecond)
-	for _, r := range c.regionList() {
-		s, ok := c.regionOn(0, r.ID)
+	for _, r := range c.Regions() {
+		s, ok := c.RegionOn(0, r.ID)
 		require.True(t, ok && !s.IsLeader, "one that was aborted before its plan changes nothing")
 	}
 
@@ -86,16 +83,16 @@ func TestRemoveFailedStores(t *testing.T) {
 	require.Contains(t, c.removal("abort", ""), "no unsafe recovery is running")
 	verify()
 	for range 2 {
-		c.addStore()
+		c.AddStore()
 	}
-	c.waitWhole(3)
+	c.WaitWhole()
 }
 
 // startLoaded returns a cluster of three stores with 300 keys in three regions. verify reads all keys, and
 // writes one more.
 func startLoaded(t *testing.T) (c *cluster, verify func()) {
 	const n = 300
-	c = startCluster(t, buildBinary(t), 3)
+	c = startCluster(t, 3)
 	c.splitAt([][]byte{benchKey(n / 3), benchKey(2 * n / 3)})
 	client := c.client()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
@@ -118,26 +115,21 @@ func startLoaded(t *testing.T) (c *cluster, verify func()) {
 // removal sends a request about a recovery to PD's route for failed stores, and returns the scheduler's
 // answer.
 func (c *cluster) removal(what, body string) string {
-	method, path := http.MethodPost, "http://"+c.pd+"/pd/api/v1/admin/unsafe/remove-failed-stores"
+	method, path := http.MethodPost, "http://"+c.PD()+"/pd/api/v1/admin/unsafe/remove-failed-stores"
 	if what == "show" {
 		method = http.MethodGet
 	}
 	if what != "" {
 		path += "/" + what
 	}
-	req, err := http.NewRequestWithContext(c.t.Context(), method, path, strings.NewReader(body))
-	require.NoError(c.t, err)
-	res, err := http.DefaultClient.Do(req)
-	require.NoError(c.t, err)
-	defer res.Body.Close()
-	text, err := io.ReadAll(res.Body)
-	require.NoError(c.t, err)
+	text, code := c.Request(method, path, body)
+	require.NotZero(c.t, code, "the scheduler answers")
 	return string(text)
 }
 
 // ctl runs a command like an administrator.
 func (c *cluster) ctl(args ...string) (string, error) {
-	out, err := exec.Command(c.bin, append([]string{"ctl", "--pd", c.pd, "--timeout", "20s"}, args...)...).CombinedOutput()
+	out, err := c.Command(append([]string{"ctl", "--timeout", "20s"}, args...)...).CombinedOutput()
 	return string(out), err
 }
 
@@ -154,26 +146,16 @@ func (c *cluster) loseForGood(which ...int) string {
 	require.NoError(c.t, json.Unmarshal([]byte(out), &stores), out)
 	var ids []string
 	for _, i := range which {
-		c.stores[i].kill()
+		c.Stores[i].Kill()
 		for _, s := range stores {
-			if s.Store.StatusAddress == c.status[i] {
+			if s.Store.StatusAddress == c.Status[i] {
 				ids = append(ids, strconv.FormatUint(s.Store.ID, 10))
 			}
 		}
 	}
 	for _, i := range which {
-		require.NoError(c.t, os.RemoveAll(filepath.Join(c.dir, fmt.Sprintf("kv%d", i))))
+		require.NoError(c.t, os.RemoveAll(c.StoreDir(i)))
 	}
 	require.Len(c.t, ids, len(which))
 	return strings.Join(ids, ",")
-}
-
-// addStore starts one more store, with new addresses.
-func (c *cluster) addStore() {
-	ports := freePorts(c.t, 2)
-	i, status := len(c.stores), fmt.Sprintf("127.0.0.1:%d", ports[1])
-	c.status = append(c.status, status)
-	c.stores = append(c.stores, c.start(fmt.Sprintf("store%d", i), "store", "--pd", c.pd, "--addr",
-		fmt.Sprintf("127.0.0.1:%d", ports[0]),
-		"--status-addr", status, "--data-dir", filepath.Join(c.dir, fmt.Sprintf("kv%d", i))))
 }

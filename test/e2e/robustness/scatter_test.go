@@ -4,7 +4,6 @@ package robustness
 
 import (
 	"net/http"
-	"os/exec"
 	"strconv"
 	"testing"
 
@@ -27,11 +26,11 @@ func TestScatter(t *testing.T) {
 	require.NotEmpty(t, f.uneven(0.25), "nobody moves anything unasked")
 	// The scheduler rejects a region for a short time after its split.
 	f.within(placementLimit(), "every region is on its way", func() string {
-		args := []string{"ctl", "--pd", f.pd, "--timeout", "20s", "region", "scatter", "--group", "all"}
-		for _, r := range f.placement() {
+		args := []string{"ctl", "--timeout", "20s", "region", "scatter", "--group", "all"}
+		for _, r := range f.Regions() {
 			args = append(args, strconv.FormatUint(r.ID, 10))
 		}
-		if out, err := exec.Command(f.bin, args...).CombinedOutput(); err != nil {
+		if out, err := f.Command(args...).CombinedOutput(); err != nil {
 			return string(out)
 		}
 		return ""

@@ -26,8 +26,6 @@ import (
 // this small amount of data does not reach), and losses after a power failure or in a damaged file. When only
 // the process is killed, neither engine loses anything.
 func TestRawSurfaceUnderKills(t *testing.T) {
-	quietClient()
-	bin := buildBinary(t)
 	for _, tc := range []struct {
 		engine string
 		stores int
@@ -39,8 +37,8 @@ func TestRawSurfaceUnderKills(t *testing.T) {
 		{config.EngineBadger, 3, true},
 	} {
 		t.Run(fmt.Sprintf("%s-%d", tc.engine, tc.stores), func(t *testing.T) {
-			c := startCluster(t, bin, tc.stores, "--config", configFile(t, tc.ttl), "--engine", tc.engine)
-			client, err := rawkv.NewClient(context.Background(), []string{c.pd}, tikvconfig.DefaultConfig().Security)
+			c := startCluster(t, tc.stores, "--config", configFile(t, tc.ttl), "--engine", tc.engine)
+			client, err := rawkv.NewClient(context.Background(), c.Endpoints(), tikvconfig.DefaultConfig().Security)
 			require.NoError(t, err)
 			defer client.Close()
 			ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
@@ -58,42 +56,25 @@ func TestRawSurfaceUnderKills(t *testing.T) {
 // drive kills the leader repeatedly. In a cluster of several stores, the killed one stays down for some time.
 func (c *cluster) drive(m *rawmodel.Model) {
 	const steps, cycle, away = 600, 200, 50
-	region, victim := c.region(), 0
+	region, victim := c.Regions()[0].ID, 0
 	for i := range steps {
 		switch i % cycle {
 		case away:
-			victim = c.leader(region, 0)
-			c.stores[victim].kill()
-			if len(c.stores) == 1 {
-				c.spawn(c.stores[victim])
+			victim = c.Leading(0)
+			c.Stores[victim].Kill()
+			if len(c.Stores) == 1 {
+				c.Stores[victim].Start()
 			}
 		case 2 * away:
-			if len(c.stores) > 1 {
-				c.spawn(c.stores[victim])
-				c.waitCaughtUp(victim, region)
+			if len(c.Stores) > 1 {
+				c.Stores[victim].Start()
+				c.WaitApplied(victim, region)
 			}
 		}
 		m.Step(i)
 	}
 	require.Positive(c.t, m.Live())
 	m.CheckAll()
-}
-
-// region returns the ID of the only region.
-func (c *cluster) region() uint64 {
-	var r regions
-	require.True(c.t, c.get("http://"+c.pd+"/pd/api/v1/regions", &r))
-	return r.Regions[0].ID
-}
-
-// leader returns the store that leads a region, or other while there is no leader.
-func (c *cluster) leader(region uint64, other int) int {
-	for i := range c.stores {
-		if s, ok := c.regionOn(i, region); ok && s.IsLeader {
-			return i
-		}
-	}
-	return other
 }
 
 // configFile makes raft faster than usual, and makes stores in TTL mode continuously reclaim expired values.
