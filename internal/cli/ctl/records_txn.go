@@ -168,7 +168,8 @@ func (t *txnRecords) delRange(ctx context.Context, r keyRange) error {
 }
 
 // commit writes changes that must not depend on anything that was read, because it repeats them after a
-// conflict. It returns only when no lock remains, because the process may exit then.
+// conflict. It waits until no lock remains, because the process may exit next, but not beyond the end of ctx:
+// the client tries an unreachable store for minutes, and readers resolve the locks that are left.
 func (t *txnRecords) commit(ctx context.Context, change func(txn *transaction.KVTxn) error) error {
 	for {
 		at, err := t.client.GetTimestamp(ctx)
@@ -188,7 +189,12 @@ func (t *txnRecords) commit(ctx context.Context, change func(txn *transaction.KV
 			return err
 		}
 		err = txn.Commit(ctx)
-		background.Wait()
+		unlocked := make(chan struct{})
+		go func() { background.Wait(); close(unlocked) }()
+		select {
+		case <-unlocked:
+		case <-ctx.Done():
+		}
 		if !tikverr.IsErrWriteConflict(err) || ctx.Err() != nil {
 			return err
 		}
