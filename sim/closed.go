@@ -13,8 +13,8 @@ import (
 	"github.com/shoal-kv/shoal/sim/world"
 )
 
-// closer computes closed timestamps on a store, in the steps of kv/server/closed.go. Other events happen
-// between the steps.
+// closer computes closed timestamps on a store, in the steps of kv/server/closedts/closedts.go. Other events
+// happen between the steps.
 type closer struct {
 	*front
 	leader   *closed.Leader

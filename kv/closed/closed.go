@@ -11,7 +11,7 @@
 //	replicas.go   keeps the pairs of all replicas of a store, leaders and followers
 //
 // The package performs no I/O, except that it reads a snapshot of the data engine. Its shells get the
-// timestamps and send the messages: kv/server/closed.go, and sim/closed.go in the simulator.
+// timestamps and send the messages: kv/server/closedts/closedts.go, and sim/closed.go in the simulator.
 package closed
 
 // Pair promises that after Index of a region's log, no entry adds a version with a commit timestamp at or

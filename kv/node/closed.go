@@ -13,13 +13,13 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/raftstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
-	"github.com/shoal-kv/shoal/kv/server"
+	"github.com/shoal-kv/shoal/kv/server/closedts"
 	"github.com/shoal-kv/shoal/proto/gc"
 )
 
-// closing returns what the server needs for closed timestamps.
-func (n *Node) closing() server.Option {
-	return server.WithClosed(server.ClosedOptions{
+// closedOptions returns what the server needs for closed timestamps.
+func (n *Node) closedOptions() *closedts.Options {
+	return &closedts.Options{
 		View: n.store.View, Led: n.kv.Led, At: n.kv.ClosedAt,
 		Transactions: func() bool { return n.holding().HasTransactions() },
 		Clock:        raftstore.Boottime, Heard: func() machine.Instant { return machine.Instant(n.heard.Load()) },
@@ -27,7 +27,7 @@ func (n *Node) closing() server.Option {
 			return n.cp.ReportMinResolvedTS(ctx, n.ident.StoreId, least)
 		},
 		Ask: n.askStore, AdmitCall: n.transport.AdmitCall, End: n.endExpired,
-	})
+	}
 }
 
 // askStore makes a call to another store, unless a test's filter drops the messages to that store.

@@ -39,9 +39,9 @@ func TestLeadersOfRawDataFetchNoTimestamps(t *testing.T) {
 	db := memdb.New()
 	under := standalone.New(db, standalone.Options{})
 	defer under.Close()
-	n := &Node{raftLog: logstore.New(db), server: server.NewServer(under, server.WithTimestamps(
-		func(context.Context) (uint64, error) { fetched <- struct{}{}; return 1, nil },
-	))}
+	n := &Node{raftLog: logstore.New(db), server: server.NewServer(under, server.Dependencies{
+		Timestamp: func(context.Context) (uint64, error) { fetched <- struct{}{}; return 1, nil },
+	})}
 	v := &machine.RegionView{Region: &metapb.Region{Id: 1, RegionEpoch: &metapb.RegionEpoch{}}, Term: 5}
 	n.leads(v)
 	n.holds(registration.RawData)

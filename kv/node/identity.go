@@ -75,7 +75,7 @@ func (n *Node) describe() registration.Store {
 	self.Reserves = n.reserving.reserves.Load()
 	if n.store != nil { // otherwise the store is still registering
 		self.Differences = consistency.Recent(n.store.Differences(), time.Now())
-		self.Feeds = n.server.FeedClients()
+		self.Feeds = n.feeds.Clients()
 	}
 	return self
 }

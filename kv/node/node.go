@@ -42,6 +42,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/transport"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/server"
+	"github.com/shoal-kv/shoal/kv/server/cdc"
 	"github.com/shoal-kv/shoal/kv/storage/raftkv"
 	"github.com/shoal-kv/shoal/kv/storage/traffic"
 	"github.com/shoal-kv/shoal/kv/storage/ttlgc"
@@ -107,7 +108,7 @@ type Node struct {
 	kv         *raftkv.Storage
 	server     *server.Server
 	grpc       *server.GRPC
-	feeds      *server.Feeds
+	feeds      *cdc.Feeds
 	serving    chan struct{} // closed when the gRPC server has ended
 	status     *statusServer
 	ttlGC      *ttlgc.Worker // nil without TTL mode
@@ -284,7 +285,7 @@ func Start(ctx context.Context, cfg *config.Config, cp ControlPlane, logger *zap
 	n.startGC(reg)
 	n.endTables = n.startTableCollection()
 	n.endLogCollection = n.startLogCollection()
-	n.server.CloseTimestamps()
+	n.server.Closed().Start()
 	n.serve()
 	if n.status != nil {
 		n.status.serve()
@@ -332,7 +333,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 	}
 	n.memory = newMemoryGuard(n.cfg)
 	n.traffic = traffic.NewRecorder(rand.Uint64, time.Now)
-	n.feeds = server.NewFeeds(n.feedLimits(), n.logger)
+	n.feeds = cdc.NewFeeds(n.feedLimits(), n.logger)
 	storeMetrics := raftstore.NewMetrics(reg)
 	n.store, err = raftstore.Open(raftstore.Options{
 		Machine: raftstore.MachineConfig(n.cfg, id, uint64(time.Now().UnixNano())), RaftWorkers: 1,
@@ -358,21 +359,10 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 	n.kv.Measure(raftkv.NewMetrics(reg))
 	n.kv.Record(n.traffic)
 	n.splitByLoad(&n.cfg.Split)
-	n.server = server.NewServer(n.kv, server.WithClusterID(n.ident.ClusterId), server.WithStoreID(id),
-		server.WithRaft(n.transport), server.WithSplitter(n.kv), server.WithLoader(n.kv),
-		server.WithDetector(n.detector, n.dial), server.WithCores(n.cores), server.WithSweeper(n.sweep),
-		server.WithRegistry(reg), server.WithLimits(serverLimits(n.cfg)), n.ttl(), server.WithData(n.serves),
-		server.WithKeyspaces(n.disabledKeyspaces), server.WithReserved(n.reserving.rejects.Load),
-		server.WithAccess(server.Access{Rules: n.grants.rules.Load, Refusals: &n.grants.refusals, Logger: n.logger}),
-		server.WithSlowLog(n.logger, storeMetrics.LogTime),
-		server.WithSafePoint(n.safePoint.Load), server.WithSchedulerClock(n.mustVerify),
-		server.WithNewSafePoint(func() bool { return n.safePoint.isNew(monotonic()) }),
-		server.WithTimestamps(n.timestamp), server.WithLeaders(n.leader, n.connect),
-		server.WithDestroyer(n.destroyRange), server.WithFeeds(n.feeds), server.WithOverload(n.memory.check), n.closing())
+	n.server = server.NewServer(n.kv, n.serverDependencies(reg, storeMetrics))
 	n.server.SetSlow(n.cfg.SlowLogThreshold.Duration)
-	n.kv.ServeClosed(n.server.ClosedAt)
-	n.server.StartFeeds(feedSource{n.store.Router, n.kv})
-	reg.MustRegister(n.server.ClosedMetrics())
+	n.kv.ServeClosed(n.server.Closed().ClosedAt)
+	reg.MustRegister(n.server.Closed())
 	n.store.WhenLeading(n.leads)
 	reg.MustRegister(n.security.Metrics()...)
 	reg.MustRegister(collector{n}, n.feeds)

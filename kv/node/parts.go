@@ -9,6 +9,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/disk_usage"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
+	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
 	"github.com/shoal-kv/shoal/kv/config"
@@ -113,6 +114,23 @@ func interval(f traffic.Flow) *pdpb.TimeInterval {
 	return &pdpb.TimeInterval{
 		StartTimestamp: until - max(1, uint64(f.Until.Sub(f.Since).Round(time.Second).Seconds())),
 		EndTimestamp:   until,
+	}
+}
+
+// serverDependencies connects the server with the other parts of the store.
+func (n *Node) serverDependencies(reg prometheus.Registerer, m *raftstore.Metrics) server.Dependencies {
+	return server.Dependencies{
+		ClusterID: n.ident.ClusterId, StoreID: n.ident.StoreId, Limits: serverLimits(n.cfg), Cores: n.cores,
+		TTL: n.cfg.Storage.EnableTTL, Wall: n.wall,
+		Registry: reg, Logger: n.logger, LogTime: m.LogTime,
+		Access:     server.Access{Rules: n.grants.rules.Load, Refusals: &n.grants.refusals, Logger: n.logger},
+		Overloaded: n.memory.check,
+		Serves:     n.serves, DisabledKeyspaces: n.disabledKeyspaces, Reserved: n.reserving.rejects.Load,
+		Timestamp: n.timestamp, MustVerify: n.mustVerify,
+		SafePoint: n.safePoint.Load, NewSafePoint: func() bool { return n.safePoint.isNew(monotonic()) },
+		Leader: n.leader, Connect: n.connect, Detector: n.detector, Dial: n.dial, Sweep: n.sweep,
+		Raft: n.transport, Splitter: n.kv, Loader: n.kv, DestroyRange: n.destroyRange,
+		Closed: n.closedOptions(), Feeds: n.feeds, FeedSource: feedSource{n.store.Router, n.kv},
 	}
 }
 

@@ -35,10 +35,13 @@ func TestWhoServesAtAnAddress(t *testing.T) {
 	listener, err := rpc.Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	address := listener.Addr().String()
-	g := server.NewGRPC(server.NewServer(otherStore{}, server.WithClusterID(7), server.WithStoreID(1),
-		server.WithData(func(context.Context, registration.Data, bool) (registration.Data, error) {
+	g := server.NewGRPC(server.NewServer(otherStore{}, server.Dependencies{
+		ClusterID: 7,
+		StoreID:   1,
+		Serves: func(context.Context, registration.Data, bool) (registration.Data, error) {
 			return registration.RawData, &OtherDataError{}
-		})),
+		},
+	}),
 		server.GRPCConfig{})
 	served := make(chan error, 1)
 	go func() { served <- g.Serve(listener) }()

@@ -13,7 +13,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/raftstore/segmentlog"
-	"github.com/shoal-kv/shoal/kv/server"
+	"github.com/shoal-kv/shoal/kv/server/closedts"
 	"github.com/shoal-kv/shoal/kv/server/status"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/rpc"
@@ -94,7 +94,7 @@ type regionStatus struct {
 	LeaseMS     int64             `json:"lease_remaining_ms"`
 	Log         machine.LogStatus `json:"log"`
 	// Closed is nil if the region has no closed timestamp.
-	Closed *server.ClosedStatus `json:"closed,omitempty"`
+	Closed *closedts.Status `json:"closed,omitempty"`
 	// Peer is the report of the region's worker; nil if it did not answer in time.
 	Peer *machine.PeerReport `json:"peer,omitempty"`
 }
@@ -109,7 +109,7 @@ func (n *Node) regionStatus(id uint64) (any, bool) {
 		ID: id, Region: v.Region, PeerID: v.PeerID, Leader: v.Leader, Term: v.Term, IsLeader: v.IsLeader,
 		Initialized: v.Initialized,
 		LeaseMS:     max(0, int64(v.LeaseEnd-raftstore.Boottime())/int64(time.Millisecond)), Log: v.Log, Peer: n.inspect(id),
-		Closed: n.server.ClosedStatus(id),
+		Closed: n.server.Closed().Status(id),
 	}, true
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
-	"github.com/shoal-kv/shoal/kv/server"
 	"github.com/shoal-kv/shoal/kv/storage/ttlgc"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -55,15 +54,6 @@ func (n *Node) checkTTLMode(ctx context.Context, cp ControlPlane, id uint64) err
 			!theirs, s.Id, s.Address, theirs, theirs)
 	}
 	return nil
-}
-
-// ttl returns the server option that enables TTL mode, if configured. Without it only values of API version 2
-// can expire.
-func (n *Node) ttl() server.Option {
-	if !n.cfg.Storage.EnableTTL {
-		return server.WithWall(n.wall)
-	}
-	return server.WithTTL(n.wall)
 }
 
 // startReclaim starts the worker that deletes expired values, if its interval is configured.

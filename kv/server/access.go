@@ -25,9 +25,6 @@ type Access struct {
 	Logger   *zap.Logger
 }
 
-// WithAccess makes the server check what the sender of a request may do.
-func WithAccess(a Access) Option { return func(s *Server) { s.access = a } }
-
 // rules returns the present rules, or nil if nothing is checked.
 func (a *Access) rules() *access.Rules {
 	if a.Rules == nil {

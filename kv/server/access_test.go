@@ -31,7 +31,7 @@ import (
 
 // Every method has a rule, so that a new one cannot be called without a decision about its callers.
 func TestEveryMethodHasARule(t *testing.T) {
-	g := NewGRPC(NewServer(newStandalone(t, memdb.New())), GRPCConfig{})
+	g := NewGRPC(NewServer(newStandalone(t, memdb.New()), Dependencies{}), GRPCConfig{})
 	defer g.Stop(t.Context())
 	n := 0
 	for service, info := range g.grpc.GetServiceInfo() {
@@ -66,10 +66,12 @@ func newGuarded(t *testing.T, mode access.Mode, grants ...access.Grant) *Server 
 	table, err = table.In(mode)
 	require.NoError(t, err)
 	rules := table.Rules(nil)
-	return NewServer(newStandalone(t, memdb.New()), WithAccess(Access{
-		Security: security, Rules: func() *access.Rules { return rules }, Refusals: new(access.Refusals),
-		Logger: zap.NewNop(),
-	}))
+	return NewServer(newStandalone(t, memdb.New()), Dependencies{
+		Access: Access{
+			Security: security, Rules: func() *access.Rules { return rules }, Refusals: new(access.Refusals),
+			Logger: zap.NewNop(),
+		},
+	})
 }
 
 // requests returns a request for each command, by the name of its method, with a key in each field for keys.
@@ -178,7 +180,7 @@ func TestGrantsHoldInAStoreInTrouble(t *testing.T) {
 			require.Contains(t, answer, "permission denied: certificate 'nobody' may not", method)
 		}
 		st := &stream{server: s, ctx: t.Context(), caller: rpc.Caller{Name: "nobody"}}
-		err := st.gather(&callerBatch{caller: from}, &frame{method: rawDelete, key: []byte("k")}, 1, s.wall())
+		err := st.gather(&callerBatch{caller: from}, &frame{method: rawDelete, key: []byte("k")}, 1, s.deps.Wall())
 		require.ErrorContains(t, err, "permission denied")
 	}
 	check()
@@ -195,7 +197,7 @@ func TestAnAuditServes(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, answer)
 	}
-	seen := s.access.Refusals.Recent(s.wall())
+	seen := s.access.Refusals.Recent(s.deps.Wall())
 	require.Len(t, seen, 1)
 	require.Equal(t, "shop", seen[0].Certificate)
 	require.Equal(t, "write this cluster's keys", seen[0].May)

@@ -4,14 +4,12 @@ import (
 	"context"
 	"strings"
 
-	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/request"
-	"github.com/shoal-kv/shoal/kv/storage"
+	"github.com/shoal-kv/shoal/kv/server/service"
 	"github.com/shoal-kv/shoal/proto/keyspace"
-	"github.com/shoal-kv/shoal/proto/region"
 )
 
 // This file describes the server and its requests to commands.Gate, which admits them.
@@ -19,7 +17,7 @@ import (
 func (s *Server) newGate() commands.Gate {
 	return commands.Gate{
 		Retired: s.retired, Overloaded: s.overloaded, Judge: s.access.judge, Data: s.checkData, Keyspaces: s.hasKeyspaces,
-		Disabled: s.disabled,
+		Disabled: s.deps.DisabledKeyspaces,
 	}
 }
 
@@ -81,47 +79,13 @@ func (st *stream) admitPoint(from *callerBatch, c *frame) error {
 	return err
 }
 
-// clientOf returns the sender of a request without a task, as its failures need it.
-func (s *Server) clientOf(ctx context.Context, c *kvrpcpb.Context, mode keyspace.Mode) request.Client {
-	client := request.ClientOf(c, mode)
-	client.Rights = s.access.rightsOf(ctx)
-	return client
-}
-
-// admitIn admits a request without a task, which the leader of a region serves.
-func (s *Server) admitIn(ctx context.Context, at storage.Target, q commands.Applicant) error {
-	q.Rights, q.Leader = s.access.rightsOf(ctx), at.RegionID
-	admitted, err := s.gate.Admit(ctx, &q)
-	if err != nil || !admitted.NeedsRegion {
-		return err
-	}
-	r, err := s.regionOf(ctx, at)
-	if err != nil {
-		return err
-	}
-	return s.gate.CheckRegion(&q, r)
-}
-
-// regionOf returns the region that would serve a request.
-func (s *Server) regionOf(ctx context.Context, at storage.Target) (*metapb.Region, error) {
-	snap, err := storage.Snap(ctx, s.storage, at)
-	if err != nil {
-		return nil, err
-	}
-	r := snap.Region()
-	return r, request.Internal(snap.Close(), "closing a snapshot")
-}
-
-// errReserved makes a client repeat its request, which is then rejected for good when it arrives.
-var errReserved = &region.ServerIsBusyError{Reason: "the cluster has begun to reserve the request's keys for keyspaces"}
-
 // checkAgain checks the keys of tasks before their writes. They may have waited, for example for a lock,
 // since before the cluster reserved the keys of keyspaces.
 func (s *Server) checkAgain(tasks []*request.Task) error {
 	for _, t := range tasks {
 		if r := t.Owner.(*received); r.admitted.Unreserved {
 			if q := r.applicant(); s.gate.CheckModes(&q) != nil {
-				return errReserved
+				return service.ErrReserved
 			}
 		}
 	}

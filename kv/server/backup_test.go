@@ -20,13 +20,14 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/kv/raftstore/transport"
 	"github.com/shoal-kv/shoal/kv/request"
+	backups "github.com/shoal-kv/shoal/kv/server/backup"
 	"github.com/shoal-kv/shoal/proto/backup"
 )
 
 // TestReadRows reads raw rows as a file, and compares the summaries of both methods with these rows.
 func TestReadRows(t *testing.T) {
 	db := memdb.New()
-	_, conn := startServer(t, newStandalone(t, db))
+	_, conn := startServer(t, newStandalone(t, db), Dependencies{})
 	batch := db.NewBatch()
 	batch.Put(engine.Default, []byte("a"), []byte("1"))
 	batch.Put(engine.Default, []byte("b"), make([]byte, 3<<20)) // larger than a message
@@ -65,7 +66,7 @@ type slowStream struct {
 func (s *slowStream) Context() context.Context { return s.ctx }
 
 func (s *slowStream) SendMsg(any) error {
-	time.Sleep(backupStall + time.Second)
+	time.Sleep(backups.StallLimit + time.Second)
 	s.sent++
 	return nil
 }
@@ -81,10 +82,10 @@ func TestBackupStalls(t *testing.T) {
 		require.NoError(t, batch.Commit(false))
 		require.NoError(t, batch.Close())
 		to := &slowStream{ctx: t.Context()}
-		_, err := NewServer(newStandalone(t, db)).ReadRows(
+		_, err := NewServer(newStandalone(t, db), Dependencies{}).backups().ReadRows(
 			&brpb.BackupRequest{IsRawKv: true, Context: &kvrpcpb.Context{RegionId: 1}}, to, false)
-		require.Equal(t, errBackupStalls, err)
-		time.Sleep(10 * backupStall)
+		require.Equal(t, backups.ErrStalled, err)
+		time.Sleep(10 * backups.StallLimit)
 		synctest.Wait()
 		require.Greater(t, to.sent, 1)
 	})
@@ -105,7 +106,7 @@ func TestBackupsTakeTurns(t *testing.T) {
 	s := newStandalone(t, memdb.New())
 	mustPut(t, s, engine.Default, "a", "1")
 	for _, c := range []struct{ raw, sum bool }{{true, false}, {true, true}, {false, false}, {false, true}} {
-		srv := NewServer(s)
+		srv := NewServer(s, Dependencies{})
 		leave := crowd(t, srv, "")
 		sent, ended := false, make(chan error, 1)
 		to := hookedStream{ctx: t.Context(), send: func() {
@@ -116,7 +117,7 @@ func TestBackupsTakeTurns(t *testing.T) {
 		}}
 		go func() {
 			req := &brpb.BackupRequest{IsRawKv: c.raw, EndVersion: 1, Context: &kvrpcpb.Context{RegionId: 1}}
-			_, err := srv.ReadRows(req, to, c.sum)
+			_, err := srv.backups().ReadRows(req, to, c.sum)
 			ended <- err
 		}()
 		awaitWaiting(t, srv, 1)
@@ -127,10 +128,12 @@ func TestBackupsTakeTurns(t *testing.T) {
 }
 
 func TestBackupRequestsThatAreRefused(t *testing.T) {
-	safePoint := WithSafePoint(func() uint64 { return 10 })
-	_, conn := startServer(t, newStandalone(t, memdb.New()), safePoint, WithClusterID(7),
-		WithSchedulerClock(func(ts uint64) bool { return ts > 50 }),
-		WithTimestamps(func(context.Context) (uint64, error) { return 60, nil }))
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{
+		SafePoint:  func() uint64 { return 10 },
+		ClusterID:  7,
+		MustVerify: func(ts uint64) bool { return ts > 50 },
+		Timestamp:  func(context.Context) (uint64, error) { return 60, nil },
+	})
 	ctx, cancel := context.WithTimeout(t.Context(), requestTimeout)
 	defer cancel()
 	for _, tc := range []struct {

@@ -36,7 +36,7 @@ func TestGetsOfTransactionsShareASnapshot(t *testing.T) {
 		reads.Add(1)
 		under.Read(ctx, at, done)
 	}
-	_, conn := startServer(t, s)
+	_, conn := startServer(t, s, Dependencies{})
 	c := newBatchClient(t, conn)
 	require.Equal(t, &kvrpcpb.PrewriteResponse{}, c.ask(prewriteCmd("locked", 5))[1].GetPrewrite())
 	commitDirectly(t, under, "a", "old", 10)
@@ -67,7 +67,7 @@ func TestLargeGetsOfTransactions(t *testing.T) {
 		commitDirectly(t, s, key, key+string(make([]byte, flushSize/3)), 10)
 		ask = append(ask, kvGetCmd(clientContext(1), key, 15))
 	}
-	_, conn := startServer(t, s)
+	_, conn := startServer(t, s, Dependencies{})
 	got := newBatchClient(t, conn).ask(ask...)
 	for i := range many {
 		value := got[uint64(i+1)].GetGet().Value
@@ -83,7 +83,9 @@ func TestGetsWaitForAWriteInProgress(t *testing.T) {
 	s.write = func(_ context.Context, at storage.Target, batch []storage.Modify, done func(error)) {
 		held <- func() { under.Write(context.Background(), at, 0, batch, done) }
 	}
-	_, conn := startServer(t, s, WithTimestamps(func(context.Context) (uint64, error) { return 7, nil }))
+	_, conn := startServer(t, s, Dependencies{
+		Timestamp: func(context.Context) (uint64, error) { return 7, nil },
+	})
 	c := newBatchClient(t, conn)
 	commitDirectly(t, under, "b", "there", 10)
 	prewrite := prewriteOf("a", 5)

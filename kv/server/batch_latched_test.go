@@ -36,7 +36,7 @@ func TestShortCommandsShareAWrite(t *testing.T) {
 		writes.Add(1)
 		under.Write(ctx, at, 0, batch, done)
 	}
-	_, conn := startServer(t, s)
+	_, conn := startServer(t, s, Dependencies{})
 	c := newBatchClient(t, conn)
 	c.ask(prewriteCmd("locked", 5)) // the first command in a region searches for locks, alone
 	reads.Store(0)
@@ -59,7 +59,7 @@ func TestShortCommandsShareAWrite(t *testing.T) {
 func TestShortCommandsWithoutAnOutcome(t *testing.T) {
 	s, held := &hooked{Storage: newStandalone(t, memdb.New())}, make(chan func(error), 1)
 	s.write = func(_ context.Context, _ storage.Target, _ []storage.Modify, done func(error)) { held <- done }
-	g, conn := startServer(t, s)
+	g, conn := startServer(t, s, Dependencies{})
 	c, gone := newBatchClient(t, conn), newBatchClient(t, conn)
 	c.ask(kvGetCmd(nil, "a", 5)) // the first command in a region searches for locks, alone
 	hurried := prewriteCmd("a", 10)

@@ -55,7 +55,7 @@ func lateReads(t *testing.T) (s *hooked, asked chan func(), open *atomic.Int32) 
 // wait for them.
 func TestBatchCommandsLateSnapshot(t *testing.T) {
 	s, asked, open := lateReads(t)
-	_, conn := startServer(t, s)
+	_, conn := startServer(t, s, Dependencies{})
 	c := newBatchClient(t, conn)
 	c.send(1, getCmd(nil, "k"), getCmd(nil, "nope"))
 	c.send(3, emptyCmd(9, 0))
@@ -73,7 +73,7 @@ func TestBatchCommandsDeadline(t *testing.T) {
 	s, asked, open := lateReads(t)
 	held := make(chan func(error), 4)
 	s.write = func(_ context.Context, _ storage.Target, _ []storage.Modify, done func(error)) { held <- done }
-	_, conn := startServer(t, s)
+	_, conn := startServer(t, s, Dependencies{})
 	c := newBatchClient(t, conn)
 	hurry := &kvrpcpb.Context{MaxExecutionDurationMs: 1}
 	got := c.ask(getCmd(hurry, "k"), putCmd(hurry, "k", "new"))
@@ -99,7 +99,7 @@ func TestBatchCommandsDeadline(t *testing.T) {
 func TestUnaryDeadline(t *testing.T) {
 	s, asked, open := lateReads(t)
 	s.write = func(context.Context, storage.Target, []storage.Modify, func(error)) {} // accepted, never answered
-	srv := NewServer(s)
+	srv := NewServer(s, Dependencies{})
 	hurry := &kvrpcpb.Context{MaxExecutionDurationMs: 1}
 	get, err := srv.RawGet(context.Background(), &kvrpcpb.RawGetRequest{Context: hurry, Key: []byte("k")})
 	require.NoError(t, err)
@@ -121,7 +121,7 @@ func TestBatchCommandsCancel(t *testing.T) {
 		context.AfterFunc(ctx, func() { close(ended) })
 		held <- done
 	}
-	g, conn := startServer(t, s)
+	g, conn := startServer(t, s, Dependencies{})
 	c := newBatchClient(t, conn)
 	c.send(1, putCmd(nil, "k", "v"), getCmd(nil, "k"))
 	done, read := <-held, <-asked
@@ -145,7 +145,7 @@ func TestBatchCommandsUnreadStaysBounded(t *testing.T) {
 		asked.Add(perMessage)
 		under.Read(ctx, at, done)
 	}
-	_, conn := startServer(t, s, WithLimits(Limits{MaxStreamRequests: limit}))
+	_, conn := startServer(t, s, Dependencies{Limits: Limits{MaxStreamRequests: limit}})
 	c := newBatchClient(t, conn)
 
 	const total = 100 * perMessage
@@ -194,7 +194,9 @@ func TestBatchCommandsRegionThatHangs(t *testing.T) {
 		}
 		under.Read(ctx, storage.Target{}, done)
 	}
-	_, conn := startServer(t, s, WithLimits(Limits{MaxStreamRequests: limit, MaxStreamBytes: 2000}))
+	_, conn := startServer(t, s, Dependencies{
+		Limits: Limits{MaxStreamRequests: limit, MaxStreamBytes: 2000},
+	})
 	c := newBatchClient(t, conn)
 	there, here := &kvrpcpb.Context{RegionId: hangs}, &kvrpcpb.Context{RegionId: 8}
 	refused := func(resp interface{ GetRegionError() *errorpb.Error }) {
@@ -260,7 +262,7 @@ func TestBatchCommandsStorageGivesUp(t *testing.T) {
 	s.write = func(_ context.Context, _ storage.Target, _ []storage.Modify, done func(error)) {
 		done(context.Canceled)
 	}
-	_, conn := startServer(t, s)
+	_, conn := startServer(t, s, Dependencies{})
 	got := newBatchClient(t, conn).ask(
 		getCmd(nil, "k"), scanCmd(nil, "", 10), putCmd(nil, "k", "v"),
 		&streamRequest{Cmd: &tikvpb.BatchCommandsRequest_Request_RawBatchGet{RawBatchGet: &kvrpcpb.RawBatchGetRequest{}}},
@@ -273,7 +275,7 @@ func TestBatchCommandsStorageGivesUp(t *testing.T) {
 
 // Clients that never send the same Context twice are served like all others.
 func TestBatchCommandsManyCallers(t *testing.T) {
-	_, conn := startServer(t, newStandalone(t, memdb.New()))
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{})
 	c := newBatchClient(t, conn)
 	for i := range 2 {
 		var requests []*streamRequest
@@ -297,7 +299,7 @@ func TestBatchCommandsDrain(t *testing.T) {
 	held := make(chan func(error), 1)
 	s := &hooked{Storage: newStandalone(t, memdb.New())}
 	s.write = func(_ context.Context, _ storage.Target, _ []storage.Modify, done func(error)) { held <- done }
-	g, conn := startServer(t, s)
+	g, conn := startServer(t, s, Dependencies{})
 	c, idle := newBatchClient(t, conn), newBatchClient(t, conn)
 	idle.ask(emptyCmd(1, 0))
 	c.send(1, putCmd(nil, "k", "v"))
@@ -322,7 +324,7 @@ func TestBatchCommandsLateStream(t *testing.T) {
 	held := make(chan func(error), 1)
 	s := &hooked{Storage: newStandalone(t, memdb.New())}
 	s.write = func(_ context.Context, _ storage.Target, _ []storage.Modify, done func(error)) { held <- done }
-	g, conn := startServer(t, s)
+	g, conn := startServer(t, s, Dependencies{})
 	c := newBatchClient(t, conn)
 	c.send(1, putCmd(nil, "k", "v"))
 	done := <-held
@@ -351,7 +353,9 @@ func TestBatchCommandsDrainTimeout(t *testing.T) {
 	held := make(chan func(error), 1)
 	s := &hooked{Storage: newStandalone(t, memdb.New())}
 	s.write = func(_ context.Context, _ storage.Target, _ []storage.Modify, done func(error)) { held <- done }
-	g, conn := startServer(t, s, WithLimits(Limits{DrainTimeout: time.Millisecond}))
+	g, conn := startServer(t, s, Dependencies{
+		Limits: Limits{DrainTimeout: time.Millisecond},
+	})
 	c := newBatchClient(t, conn)
 	c.send(1, putCmd(nil, "k", "v"))
 	done := <-held
@@ -372,7 +376,9 @@ func TestBatchCommandsDrainUnread(t *testing.T) {
 		under.Read(ctx, at, done)
 		asked <- struct{}{}
 	}
-	g, conn := startServer(t, s, WithLimits(Limits{DrainTimeout: time.Millisecond}))
+	g, conn := startServer(t, s, Dependencies{
+		Limits: Limits{DrainTimeout: time.Millisecond},
+	})
 	c := newBatchClient(t, conn)
 	c.send(1, getCmd(nil, "big"), getCmd(nil, "big"))
 	c.send(3, scanCmd(nil, "", 1))
@@ -391,7 +397,7 @@ func TestBatchCommandsDrainUnread(t *testing.T) {
 func TestBatchCommandsLargeAnswers(t *testing.T) {
 	s := newStandalone(t, memdb.New())
 	mustPut(t, s, engine.Default, "big", string(make([]byte, 512<<10)))
-	_, conn := startServer(t, s, WithLimits(Limits{MaxStreamRequests: 4}))
+	_, conn := startServer(t, s, Dependencies{Limits: Limits{MaxStreamRequests: 4}})
 	c := newBatchClient(t, conn)
 	requests := make([]*streamRequest, 16)
 	for i := range requests {

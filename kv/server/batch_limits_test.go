@@ -22,7 +22,7 @@ func manyKeysCmd(n int) *streamRequest {
 }
 
 func TestKeysOfARequestAreLimited(t *testing.T) {
-	_, conn := startServer(t, newStandalone(t, memdb.New()))
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{})
 	got := newBatchClient(t, conn).ask(manyKeysCmd(rpc.MaxFields+1), manyKeysCmd(2), manyKeysCmd(rpc.MaxFields-1))
 	final := got[1].GetRawBatchGet().RegionError
 	require.NotNil(t, final.GetRaftEntryTooLarge())
@@ -37,7 +37,7 @@ func TestKeysOfARequestAreLimited(t *testing.T) {
 }
 
 func TestMessagesThatEndAStream(t *testing.T) {
-	s, conn := startServer(t, newStandalone(t, memdb.New()))
+	s, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{})
 	delayed := &streamRequest{
 		Cmd: &tikvpb.BatchCommandsRequest_Request_Empty{Empty: &tikvpb.BatchCommandsEmptyRequest{DelayTime: 3_600_000}},
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
+	"github.com/shoal-kv/shoal/proto/fields"
 	"github.com/shoal-kv/shoal/proto/usage"
 )
 
@@ -44,7 +45,7 @@ func receive(of method) (*received, message) {
 func (st *stream) other(c *frame, id uint64, received time.Time) error {
 	var of method
 	var body []byte
-	err := eachField(c.whole, func(num protowire.Number, typ protowire.Type, field []byte, _ uint64) error {
+	err := fields.Each(c.whole, func(num protowire.Number, typ protowire.Type, field []byte, _ uint64) error {
 		if typ == protowire.BytesType {
 			of, body = methodOf(num), field
 		}
@@ -60,7 +61,7 @@ func (st *stream) other(c *frame, id uint64, received time.Time) error {
 	if err := st.callers.decode(req, body, id); err != nil {
 		return err
 	}
-	if err := st.server.checkCluster(req.GetContext()); err != nil {
+	if err := st.server.host.CheckCluster(req.GetContext()); err != nil {
 		return err
 	}
 	r.from = st.ctx

@@ -7,6 +7,8 @@ import (
 	"github.com/pingcap/errors"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/shoal-kv/shoal/proto/fields"
 )
 
 // batchRequest is the wire form of tikvpb.BatchCommandsRequest. It decodes the most frequent commands by hand
@@ -73,7 +75,7 @@ func (m *batchRequest) Unmarshal(data []byte) error { return m.decode(bytes.Clon
 func (m *batchRequest) decode(own []byte) error {
 	m.Reset()
 	m.size = len(own)
-	err := eachField(own, func(num protowire.Number, typ protowire.Type, field []byte, number uint64) error {
+	err := fields.Each(own, func(num protowire.Number, typ protowire.Type, field []byte, number uint64) error {
 		switch {
 		case len(m.commands) > maxCommands || len(m.ids) > maxCommands:
 			return errManyCommands
@@ -112,7 +114,7 @@ func (m *batchRequest) appendPacked(packed []byte) error {
 // for_cas stay encoded, because they may have to wait.
 func (c *frame) decode() error {
 	var body []byte
-	err := eachField(c.whole, func(num protowire.Number, typ protowire.Type, field []byte, _ uint64) error {
+	err := fields.Each(c.whole, func(num protowire.Number, typ protowire.Type, field []byte, _ uint64) error {
 		if typ != protowire.BytesType {
 			return nil
 		}
@@ -128,7 +130,7 @@ func (c *frame) decode() error {
 		return err
 	}
 	forCAS := false
-	err = eachField(body, func(num protowire.Number, typ protowire.Type, field []byte, number uint64) error {
+	err = fields.Each(body, func(num protowire.Number, typ protowire.Type, field []byte, number uint64) error {
 		switch {
 		case typ == protowire.BytesType:
 			c.setBytes(num, field)
@@ -159,36 +161,4 @@ func (c *frame) setBytes(num protowire.Number, field []byte) {
 	case num == 3 || (num == 4 && c.method == rawPut):
 		c.cf = field
 	}
-}
-
-// eachField calls fn for every field of an encoded message, with the content of a length-delimited field or
-// the number of a varint field.
-func eachField(data []byte, fn func(num protowire.Number, typ protowire.Type, field []byte,
-	number uint64) error,
-) error {
-	for len(data) > 0 {
-		num, typ, n := protowire.ConsumeTag(data)
-		if n < 0 {
-			return protowire.ParseError(n)
-		}
-		data = data[n:]
-		var field []byte
-		var number uint64
-		switch typ {
-		case protowire.BytesType:
-			field, n = protowire.ConsumeBytes(data)
-		case protowire.VarintType:
-			number, n = protowire.ConsumeVarint(data)
-		default:
-			n = protowire.ConsumeFieldValue(num, typ, data)
-		}
-		if n < 0 {
-			return protowire.ParseError(n)
-		}
-		data = data[n:]
-		if err := fn(num, typ, field, number); err != nil {
-			return err
-		}
-	}
-	return nil
 }

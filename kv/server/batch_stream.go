@@ -11,6 +11,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/kv/server/service"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/proto/usage"
 	"github.com/shoal-kv/shoal/rpc"
@@ -75,11 +76,11 @@ const flushSize = 1 << 20
 // stays open until the connections close, and each of its requests is rejected.
 func (s *Server) BatchCommands(conn tikvpb.Tikv_BatchCommandsServer) error {
 	l := s.lifecycle
-	if !l.enter() {
-		return s.serveStream(conn, &region.StoppedError{StoreID: s.storeID}, &l.late, l.closing)
+	if !l.Enter() {
+		return s.serveStream(conn, &region.StoppedError{StoreID: s.host.StoreID}, &l.Late, l.Closing())
 	}
-	defer l.leave()
-	return s.serveStream(conn, forwarded(conn.Context()), &l.work, l.stopping)
+	defer l.Leave()
+	return s.serveStream(conn, forwarded(conn.Context()), &l.Work, l.Stopping())
 }
 
 // serveStream serves a stream, at most until stopping is closed.
@@ -121,7 +122,7 @@ func (st *stream) watch(received, sent <-chan error, stopping <-chan struct{}) e
 			received = nil
 			st.finishUp()
 		case <-stopping:
-			stopping, end = nil, errStopping
+			stopping, end = nil, service.ErrStopping
 			patience = time.After(st.server.limits.DrainTimeout)
 			st.finishUp()
 		case err := <-sent:

@@ -27,7 +27,7 @@ import (
 
 func TestBatchCommandsMixed(t *testing.T) {
 	onEveryEngine(t, func(t *testing.T, s storage.Storage) {
-		_, conn := startServer(t, s)
+		_, conn := startServer(t, s, Dependencies{})
 		c := newBatchClient(t, conn)
 		in := &kvrpcpb.Context{RegionId: 1}
 
@@ -100,7 +100,7 @@ func TestBatchCommandsShareQuestions(t *testing.T) {
 		mu.Unlock()
 		under.Write(ctx, storage.Target{}, 0, batch, done)
 	}
-	_, conn := startServer(t, s)
+	_, conn := startServer(t, s, Dependencies{})
 	var requests []*streamRequest
 	for i := range 30 {
 		in := &kvrpcpb.Context{RegionId: uint64(10 + i%3), Peer: &metapb.Peer{Id: 3, StoreId: 4}}
@@ -125,7 +125,7 @@ func TestBatchCommandsOutOfOrder(t *testing.T) {
 	) {
 		held <- done
 	}}
-	_, conn := startServer(t, s)
+	_, conn := startServer(t, s, Dependencies{})
 	c := newBatchClient(t, conn)
 	c.send(1, putCmd(nil, "k", "v"))
 	done := <-held
@@ -137,7 +137,9 @@ func TestBatchCommandsOutOfOrder(t *testing.T) {
 
 // An error of one command does not affect the others.
 func TestBatchCommandsErrorPerCommand(t *testing.T) {
-	_, conn := startServer(t, newStandalone(t, memdb.New()), WithLimits(Limits{Limits: request.Limits{MaxKeySize: 4}}))
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{
+		Limits: Limits{Limits: request.Limits{MaxKeySize: 4}},
+	})
 	c := newBatchClient(t, conn)
 	badCF := getCmd(nil, "a")
 	badCF.GetRawGet().Cf = "nope"
@@ -173,7 +175,7 @@ func TestBatchCommandsRetryOneByOne(t *testing.T) {
 		}
 		under.Write(ctx, at, 0, batch, done)
 	}
-	_, conn := startServer(t, s)
+	_, conn := startServer(t, s, Dependencies{})
 	got := newBatchClient(t, conn).ask(putCmd(nil, "a", "1"), putCmd(nil, "z1", "1"), deleteCmd(nil, "b"),
 		deleteCmd(nil, "z2"))
 	require.Equal(t, &kvrpcpb.RawPutResponse{}, got[1].GetRawPut())
@@ -185,7 +187,7 @@ func TestBatchCommandsRetryOneByOne(t *testing.T) {
 
 // Every command gets an answer of its own type, even one that is not supported.
 func TestBatchCommandsUnknownAreAnswered(t *testing.T) {
-	_, conn := startServer(t, newStandalone(t, memdb.New()), WithStoreID(5))
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{StoreID: 5})
 	c := newBatchClient(t, conn)
 	wrappers := (&streamRequest{}).XXX_OneofWrappers()
 	var requests []*streamRequest
@@ -216,7 +218,7 @@ func TestBatchCommandsUnknownAreAnswered(t *testing.T) {
 }
 
 func TestBatchCommandsHealthFeedback(t *testing.T) {
-	_, conn := startServer(t, newStandalone(t, memdb.New()), WithStoreID(5))
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{StoreID: 5})
 	c := newBatchClient(t, conn)
 	last := uint64(0)
 	for range 2 {
@@ -234,7 +236,7 @@ func TestBatchCommandsHealthFeedback(t *testing.T) {
 }
 
 func TestBatchCommandsClusterIDMismatch(t *testing.T) {
-	_, conn := startServer(t, newStandalone(t, memdb.New()), WithClusterID(8))
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{ClusterID: 8})
 	require.Nil(t, newBatchClient(t, conn).ask(putCmd(&kvrpcpb.Context{ClusterId: 8}, "a",
 		"1"))[1].GetRawPut().RegionError)
 	foreign := &kvrpcpb.Context{ClusterId: 9}
@@ -256,7 +258,7 @@ func TestBatchCommandsClusterIDMismatch(t *testing.T) {
 }
 
 func TestBatchCommandsBrokenMessage(t *testing.T) {
-	_, conn := startServer(t, newStandalone(t, memdb.New()))
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{})
 	for name, msg := range map[string]*tikvpb.BatchCommandsRequest{
 		"ids are missing":   {Requests: []*streamRequest{getCmd(nil, "a")}},
 		"an id too many":    {Requests: []*streamRequest{getCmd(nil, "a")}, RequestIds: []uint64{1, 2}},
@@ -280,7 +282,7 @@ func TestBatchCommandsHalfClose(t *testing.T) {
 	) {
 		held <- done
 	}}
-	_, conn := startServer(t, s)
+	_, conn := startServer(t, s, Dependencies{})
 	c := newBatchClient(t, conn)
 	c.send(1, putCmd(nil, "k", "v"))
 	require.NoError(t, c.stream.CloseSend())
@@ -292,7 +294,7 @@ func TestBatchCommandsHalfClose(t *testing.T) {
 
 // The service works with any codec that gRPC may use, including gRPC's own.
 func TestBatchCommandsPlainServer(t *testing.T) {
-	srv := NewServer(newStandalone(t, memdb.New()))
+	srv := NewServer(newStandalone(t, memdb.New()), Dependencies{})
 	plain := grpc.NewServer()
 	tikvpb.RegisterTikvServer(plain, srv)
 	g := &GRPC{server: srv, grpc: plain}

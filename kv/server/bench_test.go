@@ -22,6 +22,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/storage/standalone"
+	"github.com/shoal-kv/shoal/proto/fields"
 	"github.com/shoal-kv/shoal/rpc"
 )
 
@@ -82,7 +83,7 @@ func (answerCodec) Marshal(v any) (mem.BufferSlice, error) {
 
 func (answerCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	answers := 0
-	err := eachField(data.Materialize(), func(num protowire.Number, _ protowire.Type, _ []byte, _ uint64) error {
+	err := fields.Each(data.Materialize(), func(num protowire.Number, _ protowire.Type, _ []byte, _ uint64) error {
 		if num == 1 { // BatchCommandsResponse.responses
 			answers++
 		}
@@ -117,7 +118,7 @@ func benchmarkStream(b *testing.B, versions uint64, command func(c *kvrpcpb.Cont
 
 // benchmarkServer counts each command as one operation.
 func benchmarkServer(b *testing.B, s storage.Storage, command func(c *kvrpcpb.Context, key string) *streamRequest) {
-	_, conn := startServer(b, s, WithClusterID(7))
+	_, conn := startServer(b, s, Dependencies{ClusterID: 7})
 	messages := benchMessages(b, command)
 	stream, err := conn.NewStream(context.Background(), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true},
 		"/tikvpb.Tikv/BatchCommands", grpc.ForceCodecV2(answerCodec{}))

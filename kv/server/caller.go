@@ -4,8 +4,6 @@ import (
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/shoal-kv/shoal/kv/rawkv"
 	"github.com/shoal-kv/shoal/kv/request"
@@ -38,19 +36,10 @@ func (s *Server) newCaller(c *kvrpcpb.Context) (*caller, error) {
 	return &caller{
 		at: at, context: c, maxDuration: request.MaxDuration(c), refusal: refusal, rules: rawkv.RulesFor(&s.rules, c),
 		client: request.ClientOf(c, keyspace.Raw),
-	}, s.checkCluster(c)
+	}, s.host.CheckCluster(c)
 }
 
 // failure converts an error for the caller.
 func (c *caller) failure(err error) request.Failure {
 	return request.NewFailure(err, c.at.RegionID).For(c.client)
-}
-
-// checkCluster returns a gRPC status if a request is for another cluster.
-func (s *Server) checkCluster(c *kvrpcpb.Context) error {
-	if theirs := c.GetClusterId(); theirs != 0 && s.clusterID != 0 && theirs != s.clusterID {
-		return status.Errorf(codes.InvalidArgument,
-			"cluster id mismatch: the request is for cluster %d, this is cluster %d", theirs, s.clusterID)
-	}
-	return nil
 }

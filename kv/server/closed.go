@@ -2,319 +2,29 @@ package server
 
 import (
 	"context"
-	"maps"
-	"slices"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
-	"github.com/pingcap/kvproto/pkg/tikvpb"
-	"google.golang.org/grpc"
 
-	"github.com/shoal-kv/shoal/kv/closed"
 	"github.com/shoal-kv/shoal/kv/engine"
-	"github.com/shoal-kv/shoal/kv/keys"
-	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/kv/server/closedts"
 	"github.com/shoal-kv/shoal/kv/storage"
 )
 
-// ClosedOptions are what a store needs for closed timestamps (package closed).
-type ClosedOptions struct {
-	// View returns the published view of a region, and Led a snapshot for the regions that this store leads.
-	View func(regionID uint64) *machine.RegionView
-	Led  func(wants func(*machine.RegionView) bool) (engine.Snapshot, []machine.Led)
-	// At returns the closed timestamp of the replica that serves a target.
-	At func(storage.Target) (ts uint64, leads bool, err error)
-	// Transactions reports whether the cluster holds data of transactions.
-	Transactions func() bool
-	// Clock returns the monotonic time, and Heard the time at which the scheduler last answered.
-	Clock, Heard func() machine.Instant
-	// Report sends the store's least closed timestamp to the scheduler.
-	Report func(ctx context.Context, least uint64) error
-	// Ask calls another store, and AdmitCall checks such a call.
-	Ask       func(ctx context.Context, to uint64, call func(context.Context, ...grpc.CallOption) error) error
-	AdmitCall func(ctx context.Context) error
-	// End ends the expired transactions of a region, and returns their number.
-	End func(ctx context.Context, regionID, now uint64) (int, error)
-}
+// This file connects the server with package closedts.
 
-// closer computes the closed timestamps of a store's regions, and has those of all its replicas.
-type closer struct {
-	ClosedOptions
-	server *Server
-	// events are answers and results for the loop, which alone uses leader.
-	events chan func()
-	leader *closed.Leader
-	held   abandoned
-	// stamping has the regions whose gaps are getting a timestamp (gaps.go).
-	stamping map[uint64]bool
-	// requestedAt is when this store last requested pairs of other leaders (closed_raw.go).
-	requestedAt machine.Instant
+// Closed returns the store's closed timestamps, or nil without Dependencies.Closed.
+func (s *Server) Closed() *closedts.Service { return s.closed }
 
-	mu       sync.Mutex
-	replicas *closed.Replicas
-	// watched has the regions with feeds, and how many each has.
-	watched     map[uint64]int
-	subscribers map[*func()]struct{}
-	// requested has the regions with feeds on other stores, and when these last requested pairs.
-	requested map[uint64]machine.Instant
-	// holders are the locks that hold timestamps back, as of the last tick, and latest its timestamp.
-	holders []closed.Held
-	latest  uint64
-}
-
-// WithClosed makes the server compute closed timestamps, and serve stale reads. Server.CloseTimestamps starts
-// this.
-func WithClosed(o ClosedOptions) Option {
-	return func(s *Server) {
-		s.closed = &closer{
-			ClosedOptions: o, server: s, events: make(chan func()), leader: closed.NewLeader(s.storeID),
-			replicas: closed.NewReplicas(s.storeID, o.View), watched: make(map[uint64]int),
-			subscribers: make(map[*func()]struct{}), requested: make(map[uint64]machine.Instant),
-			stamping: make(map[uint64]bool),
-		}
-		s.rules.Closed = o.At
-	}
-}
-
-// ClosedAt returns the closed timestamp of a replica on this store, as raftkv.ClosedAt describes.
-func (s *Server) ClosedAt(v *machine.RegionView) (ts, until uint64) {
-	c := s.closed
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.replicas.At(v)
-}
-
-// CloseTimestamps moves the closed timestamps until the server stops.
-func (s *Server) CloseTimestamps() { s.lifecycle.startUnlessDrained(s.closed.run) }
-
-func (c *closer) run() {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	tick := time.NewTimer(0)
-	defer tick.Stop()
-	for {
-		select {
-		case <-c.server.lifecycle.stopping:
-			return
-		case event := <-c.events:
-			event()
-		case <-tick.C:
-			tick.Reset(c.interval())
-			c.tick(ctx)
-		}
-	}
-}
-
-func (c *closer) interval() time.Duration {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.watched)+len(c.requested) > 0 {
-		return closed.EveryWatched
-	}
-	return closed.Every
-}
-
-// spawn runs work that may wait, and then calls event in the loop.
-func (c *closer) spawn(ctx context.Context, work func() (event func())) {
-	c.server.lifecycle.startUnlessDrained(func() {
-		if event := work(); event != nil {
-			select {
-			case c.events <- event:
-			case <-ctx.Done():
-			}
-		}
+func (s *Server) newClosed(o closedts.Options) *closedts.Service {
+	s.rules.Closed = o.At
+	return closedts.New(&s.host, o, closedts.Server{
+		Call: s.leaders.call,
+		Close: func(ts uint64) (w map[uint64]uint64) {
+			s.executor.tell(func(x *request.Executor) { w = x.Close(ts) })
+			return w
+		},
 	})
-}
-
-// tick performs the steps that closed/leader.go describes.
-func (c *closer) tick(ctx context.Context) {
-	now, txn := c.Clock(), c.Transactions()
-	c.mu.Lock()
-	c.replicas.Tick(now, c.Heard())
-	maps.DeleteFunc(c.requested, func(_ uint64, at machine.Instant) bool { return now-at > requestLasts })
-	c.mu.Unlock()
-	defer c.ticked()
-	var watched map[uint64]bool
-	if !txn {
-		if watched = c.watchedRaw(ctx, now); len(watched) == 0 {
-			return
-		}
-	}
-	ts, err := c.server.fetchTimestamp(ctx)
-	if err != nil {
-		return
-	}
-	t := closed.Tick{Timestamp: ts, Now: now, Raw: !txn}
-	if txn {
-		c.server.executor.tell(func(x *request.Executor) { t.Writers = x.Close(ts) })
-	}
-	c.leader.Begin()
-	t.Snapshot, t.Led = c.Led(func(v *machine.RegionView) bool {
-		return (txn || watched[v.Region.Id]) && c.leader.Due(v, now)
-	})
-	pairs, long := c.leader.Tick(&t)
-	held := c.leader.Held()
-	c.show(held, ts)
-	if txn {
-		c.stampLeftovers(ctx, t.Snapshot, t.Led)
-	}
-	c.searchOn(ctx, t.Snapshot, long)
-	c.publish(pairs)
-	c.send(ctx, ts)
-	if txn {
-		c.endAbandoned(ctx, held, ts)
-		c.report(ctx)
-	}
-}
-
-// searchOn continues long searches in the background, and then closes the snapshot.
-func (c *closer) searchOn(ctx context.Context, snap engine.Snapshot, long []*closed.Search) {
-	if snap == nil {
-		return
-	}
-	var users atomic.Int64
-	users.Store(int64(len(long)) + 1)
-	leave := func() {
-		if users.Add(-1) == 0 {
-			_ = snap.Close() // an error does not invalidate what was read
-		}
-	}
-	for _, s := range long {
-		c.spawn(ctx, func() func() {
-			defer leave()
-			err := s.Continue(snap)
-			return func() { c.publish(c.leader.Searched(s, err, c.Clock())) }
-		})
-	}
-	leave()
-}
-
-func (c *closer) publish(pairs []closed.Closed) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.replicas.Publish(pairs)
-}
-
-// checkTimeout limits the wait for another store's answer.
-const checkTimeout = time.Second
-
-// send asks the other stores to confirm pairs, and sends them the published ones.
-func (c *closer) send(ctx context.Context, ts uint64) {
-	c.mu.Lock()
-	messages := c.leader.Messages(ts, func(regionID uint64) (closed.Pair, bool) {
-		p, _, ok := c.replicas.Pair(regionID)
-		return p, ok
-	})
-	c.mu.Unlock()
-	for _, m := range messages {
-		c.spawn(ctx, func() func() {
-			resp := c.check(ctx, m)
-			if resp == nil {
-				return nil
-			}
-			return func() { c.publish(c.leader.Answered(m.StoreID, resp)) }
-		})
-	}
-}
-
-// check returns the answer of another store, or nil. A store of an earlier release does not know the request.
-func (c *closer) check(ctx context.Context, m closed.Message) (resp *kvrpcpb.CheckLeaderResponse) {
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
-	defer cancel()
-	conn, err := c.server.leaders.conn(ctx, m.StoreID)
-	if err != nil {
-		return nil
-	}
-	err = c.Ask(ctx, m.StoreID, func(ctx context.Context, opts ...grpc.CallOption) (err error) {
-		resp, err = tikvpb.NewTikvClient(conn).CheckLeader(ctx, m.Request, opts...)
-		return err
-	})
-	if err != nil {
-		if ctx.Err() == nil {
-			c.server.leaders.drop(m.StoreID, conn) // the store may have another address now
-		}
-		return nil
-	}
-	return resp
-}
-
-// report sends the store's least closed timestamp to the scheduler.
-func (c *closer) report(ctx context.Context) {
-	if least := c.least(nil); least > 0 {
-		c.spawn(ctx, func() func() {
-			ctx, cancel := context.WithTimeout(ctx, checkTimeout)
-			defer cancel()
-			_ = c.Report(ctx, least) // the next tick reports again
-			return nil
-		})
-	}
-}
-
-// least returns the least closed timestamp of the replicas that overlap a range of users' keys, or 0.
-func (c *closer) least(r *kvrpcpb.KeyRange) uint64 {
-	bound := func(user []byte) []byte {
-		if len(user) == 0 {
-			return nil
-		}
-		return keys.EncodeBytes(nil, user)
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.replicas.Least(bound(r.GetStartKey()), bound(r.GetEndKey()))
-}
-
-// show updates what administrators see.
-func (c *closer) show(held []closed.Held, ts uint64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.holders, c.latest = held, ts
-}
-
-// ticked calls the subscribers.
-func (c *closer) ticked() {
-	c.mu.Lock()
-	subscribers := slices.Collect(maps.Keys(c.subscribers))
-	c.mu.Unlock()
-	for _, call := range subscribers {
-		(*call)()
-	}
-}
-
-// Pair returns the latest pair of a region, whether it counts already or waits for entries of the log. heard
-// grows with each pair that this store has received, also if the timestamp is the same.
-func (c *closer) Pair(regionID uint64) (p closed.Pair, heard uint64, ok bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.replicas.Pair(regionID)
-}
-
-// Subscribe calls ticked after each tick and after each message with pairs. ticked must not block.
-func (c *closer) Subscribe(ticked func()) (end func()) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.subscribers[&ticked] = struct{}{}
-	return func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		delete(c.subscribers, &ticked)
-	}
-}
-
-// Watch makes the timestamps of this store move more often, and that of the region also in a cluster of raw
-// keys.
-func (c *closer) Watch(regionID uint64) (end func()) {
-	add := func(n int) {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if c.watched[regionID] += n; c.watched[regionID] == 0 {
-			delete(c.watched, regionID)
-		}
-	}
-	add(1)
-	return func() { add(-1) }
 }
 
 // CheckLeader receives the closed timestamps of another store's regions, and confirms that the store still
@@ -322,17 +32,27 @@ func (c *closer) Watch(regionID uint64) (end func()) {
 func (s *Server) CheckLeader(ctx context.Context,
 	req *kvrpcpb.CheckLeaderRequest,
 ) (*kvrpcpb.CheckLeaderResponse, error) {
-	c := s.closed
-	if c == nil {
+	if s.closed == nil {
 		return s.UnimplementedTikvServer.CheckLeader(ctx, req)
 	}
-	if err := c.AdmitCall(ctx); err != nil { // any caller could make replicas return wrong data
-		return nil, err
+	return s.closed.CheckLeader(ctx, req)
+}
+
+// write is Storage.Write for the requests of clients. After a gap, done waits for its timestamp.
+func (s *Server) write(ctx context.Context, at storage.Target, term uint64, batch []storage.Modify, done func(error)) {
+	for i := range batch {
+		if batch[i].Op == storage.DeleteRange && batch[i].CF == engine.Write {
+			done = s.afterStamp(at.RegionID, done)
+			break
+		}
 	}
-	c.mu.Lock()
-	resp := c.replicas.Receive(req)
-	c.noteRequests(req)
-	c.mu.Unlock()
-	c.ticked()
-	return resp, nil
+	s.storage.Write(ctx, at, term, batch, done)
+}
+
+// afterStamp is closedts.Service.AfterStamp, if the server has closed timestamps.
+func (s *Server) afterStamp(regionID uint64, done func(error)) func(error) {
+	if s.closed == nil {
+		return done
+	}
+	return s.closed.AfterStamp(regionID, done)
 }

@@ -15,7 +15,7 @@ import (
 // A transaction cannot lock a key that has a newer version, and waits for a key that another transaction has
 // locked.
 func TestConflictsAreCounted(t *testing.T) {
-	rig, _ := startServer(t, newStandalone(t, memdb.New()))
+	rig, _ := startServer(t, newStandalone(t, memdb.New()), Dependencies{})
 	s, key := rig.server, []byte("k")
 	do := func(r request.Request) request.Response {
 		return ask(context.Background(), s, r)

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/shoal-kv/shoal/kv/request"
@@ -9,12 +10,16 @@ import (
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
-// WithData makes the server serve only requests for the kind of data that the cluster holds. serves returns
-// an error for the others, and the cluster's kind, which is empty as long as it is not final: then the server
-// calls serves again for the next request. Before a write, serves may wait for the scheduler.
-func WithData(serves func(ctx context.Context, kind registration.Data, write bool) (held registration.Data, err error),
-) Option {
-	return func(s *Server) { s.serves = serves }
+// servedData caches the answers of Dependencies.Serves.
+type servedData struct {
+	held        atomic.Pointer[registration.Data] // the kind that is confirmed for the cluster, or nil
+	changes     atomic.Uint64                     // counts the calls of ForgetData
+	claimFailed atomic.Pointer[claimFailure]
+}
+
+func (d *servedData) is(kind registration.Data) bool {
+	held := d.held.Load()
+	return held != nil && *held == kind
 }
 
 // claimTimeout limits the wait for the scheduler in a cluster's first write to a store. During this wait, the
@@ -27,12 +32,12 @@ var errTTLTransaction = &request.InvalidError{Reason: "this store does not serve
 
 // meant reports whether a request is for this store. The storage rejects other requests, so they must not
 // determine the cluster's kind of data.
-func (s *Server) meant(storeID uint64) bool { return storeID == 0 || storeID == s.storeID }
+func (s *Server) meant(storeID uint64) bool { return storeID == 0 || storeID == s.host.StoreID }
 
 // ForgetData makes the server determine again which kind of data it serves.
 func (s *Server) ForgetData() {
-	s.dataChanges.Add(1)
-	s.data.Store(nil)
+	s.data.changes.Add(1)
+	s.data.held.Store(nil)
 }
 
 // AwaitSubmitted waits until the writes are submitted that were checked before the call.
@@ -44,41 +49,40 @@ func (s *Server) AwaitSubmitted() {
 // hasKeyspaces reports whether the cluster is known to have keyspaces, or reserves their keys because it will
 // have them.
 func (s *Server) hasKeyspaces() bool {
-	held := s.data.Load()
-	return held != nil && *held == registration.KeyspaceData || s.reserved()
+	return s.data.is(registration.KeyspaceData) || s.deps.Reserved()
 }
 
 // checkData returns an error for a request for a kind of data that the cluster does not serve, and the kind
 // that the cluster holds, if that is final.
 func (s *Server) checkData(ctx context.Context, kind registration.Data, write bool) (registration.Data, error) {
-	if held := s.data.Load(); held != nil && held.Serves(kind) {
+	if held := s.data.held.Load(); held != nil && held.Serves(kind) {
 		return *held, nil
 	}
 	unversioned := kind == registration.TxnData && s.rules.TTL
-	if s.serves == nil {
+	if s.deps.Serves == nil {
 		if unversioned {
 			return "", errTTLTransaction
 		}
 		return "", nil
 	}
-	if failed := s.claimFailed.Load(); failed != nil && time.Since(failed.at) < claimTimeout {
+	if failed := s.data.claimFailed.Load(); failed != nil && time.Since(failed.at) < claimTimeout {
 		return "", failed.err // the next commands must not each wait for the scheduler
 	}
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
-	changes := s.dataChanges.Load()
-	held, err := s.serves(ctx, kind, write && !unversioned)
+	changes := s.data.changes.Load()
+	held, err := s.deps.Serves(ctx, kind, write && !unversioned)
 	switch {
 	case unversioned && held != registration.KeyspaceData && (err == nil || held != ""):
 		err = errTTLTransaction
 	case err == nil && held != "":
-		if s.data.Store(&held); s.dataChanges.Load() != changes {
-			s.data.Store(nil) // the answer was outdated
+		if s.data.held.Store(&held); s.data.changes.Load() != changes {
+			s.data.held.Store(nil) // the answer was outdated
 		}
 	case err == nil:
 	case ctx.Err() != nil:
 		err = &region.ServerIsBusyError{Reason: "the store does not know yet what data the cluster holds: " + err.Error()}
-		s.claimFailed.Store(&claimFailure{time.Now(), err})
+		s.data.claimFailed.Store(&claimFailure{time.Now(), err})
 	}
 	return held, err
 }

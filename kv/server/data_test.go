@@ -15,13 +15,14 @@ import (
 func TestAChangedKindOfDataIsAskedForAgain(t *testing.T) {
 	asked := 0
 	var during func()
-	s := NewServer(newStandalone(t, memdb.New()),
-		WithData(func(context.Context, registration.Data, bool) (registration.Data, error) {
+	s := NewServer(newStandalone(t, memdb.New()), Dependencies{
+		Serves: func(context.Context, registration.Data, bool) (registration.Data, error) {
 			if asked++; during != nil {
 				during()
 			}
 			return registration.RawData, nil
-		}))
+		},
+	})
 	check := func() int {
 		_, err := s.checkData(t.Context(), registration.RawData, true)
 		require.NoError(t, err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/request/lockwait"
+	"github.com/shoal-kv/shoal/kv/server/service"
 )
 
 // deadlocks finds cycles of transactions that wait for each other's locks. The waits of a cycle may be on
@@ -21,7 +22,7 @@ import (
 // receives it too.
 type deadlocks struct {
 	executor  *executor
-	lifecycle *lifecycle
+	lifecycle *service.Lifecycle
 	// find returns the detector's address, or "" if this store is the detector. Without find, this store is the
 	// detector.
 	find func(context.Context) (string, error)
@@ -44,19 +45,10 @@ type waitNews struct {
 // maxWaitNews is the number of reports that may wait for the detector.
 const maxWaitNews = 4096
 
-// WithDetector sets the functions that find and connect to the store which detects deadlocks for the cluster.
-// The address is empty if this is that store. Without them, the server finds only deadlocks among its own
-// requests.
-func WithDetector(find func(context.Context) (address string, err error),
-	dial func(address string) (*grpc.ClientConn, error),
-) Option {
-	return func(s *Server) { s.deadlocks.find, s.deadlocks.dial = find, dial }
-}
-
-func newDeadlocks(e *executor, l *lifecycle) *deadlocks {
+func newDeadlocks(e *executor, l *service.Lifecycle) *deadlocks {
 	d := &deadlocks{executor: e, lifecycle: l, news: make(chan waitNews, maxWaitNews), began: time.Now()}
 	e.machine.Waits = func(edge lockwait.Edge, begins bool) {
-		d.start.Do(func() { l.startUnlessDrained(d.run) })
+		d.start.Do(func() { l.Go(d.run) })
 		select {
 		case d.news <- waitNews{edge, begins}:
 		default:
@@ -73,7 +65,7 @@ func (d *deadlocks) run() {
 		select {
 		case n := <-d.news:
 			at.tell(n)
-		case <-d.lifecycle.drained:
+		case <-d.lifecycle.Drained():
 			return
 		}
 	}
@@ -151,9 +143,9 @@ func (l *detectorLink) look() {
 	}
 	streaming, stop := context.WithCancel(context.Background())
 	l.cancel = stop
-	l.lifecycle.work.Go(func() { // a detector that hangs must not delay the end of this server
+	l.lifecycle.Work.Go(func() { // a detector that hangs must not delay the end of this server
 		select {
-		case <-l.lifecycle.drained:
+		case <-l.lifecycle.Drained():
 		case <-streaming.Done():
 		}
 		stop()
@@ -165,7 +157,7 @@ func (l *detectorLink) look() {
 		return
 	}
 	l.address, l.stream = address, stream
-	l.lifecycle.work.Go(func() { l.listen(stream) })
+	l.lifecycle.Work.Go(func() { l.listen(stream) })
 }
 
 // listen ends the waits that the detector reports as closing a cycle, until the stream ends.
@@ -203,7 +195,7 @@ type deadlockService struct {
 
 // Detect receives the waits of one store, and answers those that close a cycle.
 func (s *deadlockService) Detect(stream deadlock.Deadlock_DetectServer) error {
-	return s.lifecycle.untilDrained(func() error {
+	return s.lifecycle.UntilDrained(func() error {
 		for {
 			req, err := stream.Recv()
 			if err != nil {

@@ -51,16 +51,18 @@ func ask(ctx context.Context, s *Server, req request.Request) request.Response {
 // it releases its lock, the other one continues. A store whose detector does not answer detects the deadlocks
 // among its own requests.
 func TestDeadlock(t *testing.T) {
-	detector, conn := startServer(t, newStandalone(t, memdb.New()))
+	detector, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{})
 	address := strings.TrimPrefix(conn.Target(), "passthrough:///")
 	find := func(context.Context) (string, error) { return address, nil }
 	dial := func(address string) (*grpc.ClientConn, error) { return rpc.Dial(address, rpc.Security{}) }
-	remote, _ := startServer(t, newStandalone(t, memdb.New()), WithDetector(find, dial))
+	remote, _ := startServer(t, newStandalone(t, memdb.New()), Dependencies{Detector: find, Dial: dial})
 
 	silent := listen(t)
 	defer func() { require.NoError(t, silent.Close()) }()
-	alone, _ := startServer(t, newStandalone(t, memdb.New()),
-		WithDetector(func(context.Context) (string, error) { return silent.Addr().String(), nil }, dial))
+	alone, _ := startServer(t, newStandalone(t, memdb.New()), Dependencies{
+		Detector: func(context.Context) (string, error) { return silent.Addr().String(), nil },
+		Dial:     dial,
+	})
 
 	for name, stores := range map[string][2]*Server{
 		"on the detector": {detector.server, detector.server}, "on another store": {remote.server, remote.server},

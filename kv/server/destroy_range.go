@@ -13,12 +13,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/request"
 )
 
-// WithDestroyer sets the function that deletes all data of transactions in a range of encoded keys from this
-// store. Without it, UnsafeDestroyRange returns Unimplemented.
-func WithDestroyer(destroy func(ctx context.Context, in engine.Range) error) Option {
-	return func(s *Server) { s.destroy = destroy }
-}
-
 // destroyPatience is the time limit for a range if the caller does not set one. It is as long as clients
 // wait.
 const destroyPatience = 5 * time.Minute
@@ -29,12 +23,12 @@ const destroyPatience = 5 * time.Minute
 func (s *Server) UnsafeDestroyRange(ctx context.Context, req *kvrpcpb.UnsafeDestroyRangeRequest) (
 	*kvrpcpb.UnsafeDestroyRangeResponse, error,
 ) {
-	if s.destroy == nil {
+	if s.deps.DestroyRange == nil {
 		return nil, status.Error(codes.Unimplemented,
 			"method UnsafeDestroyRange not implemented: this storage has no regions")
 	}
 	start := time.Now()
-	if err := s.checkCluster(req.Context); err != nil {
+	if err := s.host.CheckCluster(req.Context); err != nil {
 		return nil, err
 	}
 	err := s.destroyRange(ctx, req)
@@ -61,5 +55,5 @@ func (s *Server) destroyRange(ctx context.Context, req *kvrpcpb.UnsafeDestroyRan
 	}
 	ctx, cancel := context.WithTimeout(ctx, destroyPatience)
 	defer cancel()
-	return s.destroy(ctx, in)
+	return s.deps.DestroyRange(ctx, in)
 }

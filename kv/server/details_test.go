@@ -23,7 +23,7 @@ func getOf(c *kvrpcpb.Context, key string) *streamRequest {
 
 // A response contains the parts of its time if the client requests them, or uses a resource group.
 func TestDetails(t *testing.T) {
-	g, conn := startServer(t, newStandalone(t, memdb.New()))
+	g, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{})
 	for ts := uint64(10); ts < 40; ts += 10 {
 		require.Empty(t, ask(t.Context(), g.server, prewriteOf("a", ts)).(*kvrpcpb.PrewriteResponse).Errors)
 		commit := &kvrpcpb.CommitRequest{StartVersion: ts, CommitVersion: ts + 1, Keys: [][]byte{[]byte("a")}}
@@ -46,7 +46,10 @@ func TestDetails(t *testing.T) {
 // The log has the parts of a slow request's time, and the lock for which it waited.
 func TestSlowLog(t *testing.T) {
 	core, lines := observer.New(zap.InfoLevel)
-	s := NewServer(newStandalone(t, memdb.New()), WithSlowLog(zap.New(core), func() time.Duration { return 0 }))
+	s := NewServer(newStandalone(t, memdb.New()), Dependencies{
+		Logger:  zap.New(core),
+		LogTime: func() time.Duration { return 0 },
+	})
 	defer s.Wait()
 	defer s.Drain()
 	require.Nil(t, lockKey(s, 10, "a"))
@@ -81,7 +84,7 @@ func TestSlowRawPut(t *testing.T) {
 	core, lines := observer.New(zap.InfoLevel)
 	var spent atomic.Int64
 	logTime := func() time.Duration { return time.Duration(spent.Add(int64(time.Hour))) }
-	g, conn := startServer(t, newStandalone(t, memdb.New()), WithSlowLog(zap.New(core), logTime))
+	g, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{Logger: zap.New(core), LogTime: logTime})
 	g.server.SetSlow(time.Nanosecond)
 	newBatchClient(t, conn).ask(&streamRequest{Cmd: &tikvpb.BatchCommandsRequest_Request_RawPut{
 		RawPut: &kvrpcpb.RawPutRequest{Key: []byte("a"), Value: []byte("1")},

@@ -223,7 +223,7 @@ func (r *groupRun) read(ctx context.Context, snap storage.Snapshot, err error) {
 		long := r.server.turns.begin(ctx, r.server.access.ownerOfKeys(r.ctx, req))
 		long.count = func(work time.Duration) { r.server.countWork(r.ctx, req, work) }
 		ctx, end = long, func() {
-			long.end()
+			long.End()
 			r.waited, r.reading = r.waited+long.waited, r.reading-long.waited
 			r.counted, before = r.counted+long.counted, before+long.counted
 		}
@@ -307,7 +307,7 @@ func (s *Server) now() time.Time {
 	if !s.rules.TTL && !s.expiring.Load() {
 		return time.Time{}
 	}
-	return s.wall()
+	return s.deps.Wall()
 }
 
 // expect prepares now for a request with a Context.

@@ -17,7 +17,7 @@ func TestWokenTaskIsNotDropped(t *testing.T) {
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
 	for range 100 { // a select with two ready cases may choose either
-		srv := NewServer(newStandalone(t, memdb.New()))
+		srv := NewServer(newStandalone(t, memdb.New()), Dependencies{})
 		run := func() *groupRun {
 			r := newReceived(otherMethod, &kvrpcpb.RawPutRequest{Key: []byte("k"), Value: []byte("v"), ForCas: true})
 			return &groupRun{Group: request.Alone(srv.newTask(r)), server: srv, client: &singleCall{over: make(chan struct{})}}
@@ -35,7 +35,7 @@ func TestWokenTaskIsNotDropped(t *testing.T) {
 
 // Programs that call the server's methods directly, like TinyKV's tests, may pass no context.
 func TestNilContext(t *testing.T) {
-	srv := NewServer(newStandalone(t, memdb.New()))
+	srv := NewServer(newStandalone(t, memdb.New()), Dependencies{})
 	var none context.Context
 	put, err := srv.RawPut(none, &kvrpcpb.RawPutRequest{Key: []byte("k"), Value: []byte("v")})
 	require.NoError(t, err)

@@ -23,14 +23,6 @@ type leaders struct {
 	conns map[uint64]*grpc.ClientConn // by store
 }
 
-// WithLeaders sets the functions that return a region's leader, or nil if it is unknown, and that connect to
-// a store. Without them, followers do not serve transactions' reads.
-func WithLeaders(find func(regionID uint64) *metapb.Peer,
-	connect func(ctx context.Context, storeID uint64) (*grpc.ClientConn, error),
-) Option {
-	return func(s *Server) { s.leaders.find, s.leaders.connect = find, connect }
-}
-
 // announceTimeout limits the wait for a leader that does not answer, or on which writes are in progress.
 const announceTimeout = time.Second
 
@@ -42,7 +34,7 @@ func (s *Server) announce(ctx context.Context, t *request.Task) {
 		return
 	}
 	req.Context.Peer = s.leaders.find(t.Target.RegionID)
-	if leader := req.Context.Peer; leader != nil && leader.StoreId != s.storeID {
+	if leader := req.Context.Peer; leader != nil && leader.StoreId != s.host.StoreID {
 		ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 		defer cancel()
 		t.Announced(s.leaders.scan(ctx, req))
@@ -50,20 +42,27 @@ func (s *Server) announce(ctx context.Context, t *request.Task) {
 }
 
 // scan returns the leader's answer, or nil.
-func (l *leaders) scan(ctx context.Context, req *kvrpcpb.ScanRequest) *kvrpcpb.ScanResponse {
-	storeID := req.Context.Peer.StoreId
-	conn, err := l.conn(ctx, storeID)
+func (l *leaders) scan(ctx context.Context, req *kvrpcpb.ScanRequest) (resp *kvrpcpb.ScanResponse) {
+	err := l.call(ctx, req.Context.Peer.StoreId, func(c tikvpb.TikvClient) (err error) {
+		resp, err = c.KvScan(ctx, req)
+		return err
+	})
 	if err != nil {
-		return nil
-	}
-	resp, err := tikvpb.NewTikvClient(conn).KvScan(ctx, req)
-	if err != nil {
-		if ctx.Err() == nil {
-			l.drop(storeID, conn) // the store may have another address now
-		}
 		return nil
 	}
 	return resp
+}
+
+// call calls use with a connection to a store.
+func (l *leaders) call(ctx context.Context, storeID uint64, use func(tikvpb.TikvClient) error) error {
+	conn, err := l.conn(ctx, storeID)
+	if err != nil {
+		return err
+	}
+	if err = use(tikvpb.NewTikvClient(conn)); err != nil && ctx.Err() == nil {
+		l.drop(storeID, conn) // the store may have another address now
+	}
+	return err
 }
 
 func (l *leaders) conn(ctx context.Context, storeID uint64) (*grpc.ClientConn, error) {

@@ -24,21 +24,23 @@ import (
 func TestFollowerAnnouncesReaders(t *testing.T) {
 	data := newStandalone(t, memdb.New())
 	now := func(context.Context) (uint64, error) { return 50, nil }
-	_, leader := startServer(t, data, WithStoreID(1), WithTimestamps(now))
+	_, leader := startServer(t, data, Dependencies{StoreID: 1, Timestamp: now})
 	var reachable, replica atomic.Bool
 	under := &hooked{Storage: data}
 	under.read = func(ctx context.Context, at storage.Target, done func(storage.Snapshot, error)) {
 		replica.Store(at.Replica)
 		data.Read(ctx, at, done)
 	}
-	_, follower := startServer(t, under, WithStoreID(2), WithLeaders(
-		func(uint64) *metapb.Peer { return &metapb.Peer{Id: 11, StoreId: 1} },
-		func(context.Context, uint64) (*grpc.ClientConn, error) {
+	_, follower := startServer(t, under, Dependencies{
+		StoreID: 2,
+		Leader:  func(uint64) *metapb.Peer { return &metapb.Peer{Id: 11, StoreId: 1} },
+		Connect: func(context.Context, uint64) (*grpc.ClientConn, error) {
 			if !reachable.Load() {
 				return nil, context.DeadlineExceeded
 			}
 			return rpc.Dial(leader.CanonicalTarget()[len("passthrough:///"):], rpc.Security{})
-		}))
+		},
+	})
 	commit := func(start uint64) uint64 {
 		req := prewriteOf("a", start)
 		req.TryOnePc = true
@@ -75,8 +77,9 @@ func TestFollowerAnnouncesReaders(t *testing.T) {
 // leader.
 func TestRefusedReaderAtAFollower(t *testing.T) {
 	refused := errors.New("other data")
-	_, conn := startServer(t, newStandalone(t, memdb.New()),
-		WithData(func(context.Context, registration.Data, bool) (registration.Data, error) { return "", refused }))
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{
+		Serves: func(context.Context, registration.Data, bool) (registration.Data, error) { return "", refused },
+	})
 	got, err := tikvpb.NewTikvClient(conn).KvGet(t.Context(), &kvrpcpb.GetRequest{
 		Context: &kvrpcpb.Context{ReplicaRead: true}, Key: []byte("a"), Version: 100,
 	})

@@ -31,7 +31,9 @@ func TestForwardingAddsNoRights(t *testing.T) {
 	member := security("store")
 	serve := func(mode access.Mode) string {
 		rules := access.Table{Mode: mode}.Rules(nil)
-		s := NewServer(newStandalone(t, memdb.New()), WithAccess(Access{Rules: func() *access.Rules { return rules }}))
+		s := NewServer(newStandalone(t, memdb.New()), Dependencies{
+			Access: Access{Rules: func() *access.Rules { return rules }},
+		})
 		g := NewGRPC(s, GRPCConfig{Security: member, Forwards: func(context.Context, string) bool { return true }})
 		l, err := rpc.Listen("127.0.0.1:0")
 		require.NoError(t, err)

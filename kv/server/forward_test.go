@@ -21,9 +21,9 @@ func forwardTo(addr string) context.Context {
 // A client that cannot reach a store sends its requests to another one, which forwards them: single calls,
 // and streams until either side ends them.
 func TestForwardedRequests(t *testing.T) {
-	_, far := startServer(t, newStandalone(t, memdb.New()))
+	_, far := startServer(t, newStandalone(t, memdb.New()), Dependencies{})
 	addr := far.CanonicalTarget()[len("passthrough:///"):]
-	near := NewGRPC(NewServer(newStandalone(t, memdb.New())), GRPCConfig{
+	near := NewGRPC(NewServer(newStandalone(t, memdb.New()), Dependencies{}), GRPCConfig{
 		Forwards: func(_ context.Context, to string) bool { return to == addr },
 	})
 	conn := serve(t, near)
@@ -51,7 +51,7 @@ func TestForwardedRequests(t *testing.T) {
 // A store does not forward requests to hosts that are not stores of the cluster. The client gets an error,
 // and can try another store.
 func TestForwardsToStoresOnly(t *testing.T) {
-	_, conn := startServer(t, newStandalone(t, memdb.New()))
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{})
 	ctx := forwardTo("10.0.0.1:20160")
 	const want = "no other store of the cluster serves at 10.0.0.1:20160"
 	one, err := tikvpb.NewTikvClient(conn).RawGet(ctx, &kvrpcpb.RawGetRequest{Key: []byte("k")})

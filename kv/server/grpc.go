@@ -93,10 +93,10 @@ func NewGRPC(s *Server, config GRPCConfig) *GRPC {
 		config: config,
 	}
 	tikvpb.RegisterTikvServer(g.grpc, s)
-	import_sstpb.RegisterImportSSTServer(g.grpc, &importSST{Server: s})
+	import_sstpb.RegisterImportSSTServer(g.grpc, s.ingests())
 	deadlock.RegisterDeadlockServer(g.grpc, &deadlockService{deadlocks: s.deadlocks})
-	backup.Register(g.grpc, s)
-	cdcpb.RegisterChangeDataServer(g.grpc, changeDataService{s})
+	backup.Register(g.grpc, s.backups())
+	cdcpb.RegisterChangeDataServer(g.grpc, s.changes)
 	grpc_health_v1.RegisterHealthServer(g.grpc, g.health)
 	return g
 }
@@ -124,7 +124,7 @@ func (g *GRPC) Stop(ctx context.Context) {
 		defer close(graceful)
 		g.grpc.GracefulStop()
 	}()
-	g.server.lifecycle.endLate() // clients cannot open new streams, because the connections are closing
+	g.server.lifecycle.EndLate() // clients cannot open new streams, because the connections are closing
 	select {
 	case <-graceful:
 	case <-ctx.Done():
@@ -132,6 +132,6 @@ func (g *GRPC) Stop(ctx context.Context) {
 	g.grpc.Stop()
 	<-graceful
 	g.server.Wait()
-	g.server.lifecycle.late.Wait()
+	g.server.lifecycle.Late.Wait()
 	g.forwarder.Wait()
 }

@@ -30,7 +30,7 @@ import (
 )
 
 func TestHealthAndStop(t *testing.T) {
-	g := NewGRPC(NewServer(newStandalone(t, memdb.New())), GRPCConfig{StopTimeout: requestTimeout})
+	g := NewGRPC(NewServer(newStandalone(t, memdb.New()), Dependencies{}), GRPCConfig{StopTimeout: requestTimeout})
 	conn := serve(t, g)
 	health := grpc_health_v1.NewHealthClient(conn)
 	resp, err := health.Check(context.Background(), &grpc_health_v1.HealthCheckRequest{})
@@ -52,7 +52,7 @@ func TestHealthAndStop(t *testing.T) {
 
 // Methods that are not supported return Unimplemented.
 func TestUnimplemented(t *testing.T) {
-	_, conn := startServer(t, newStandalone(t, memdb.New()))
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{})
 	client, ctx := tikvpb.NewTikvClient(conn), context.Background()
 	_, err := client.KvGC(ctx, &kvrpcpb.GCRequest{})
 	require.Equal(t, codes.Unimplemented, status.Code(err))
@@ -89,7 +89,7 @@ func (f *fakeRaft) Snapshot(s tikvpb.Tikv_SnapshotServer) error {
 
 func TestRaftServiceIsDelegated(t *testing.T) {
 	f := &fakeRaft{got: make(chan string, 1)}
-	_, conn := startServer(t, newStandalone(t, memdb.New()), WithRaft(f))
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{Raft: f})
 	client, ctx := tikvpb.NewTikvClient(conn), context.Background()
 	raft, err := client.Raft(ctx)
 	require.NoError(t, err)
@@ -128,7 +128,10 @@ func TestRaftStreamsOutliveClientsStreams(t *testing.T) {
 	held := make(chan func(error), 1)
 	s := &hooked{Storage: newStandalone(t, memdb.New())}
 	s.write = func(_ context.Context, _ storage.Target, _ []storage.Modify, done func(error)) { held <- done }
-	g, conn := startServer(t, s, WithRaft(f), WithLimits(Limits{DrainTimeout: requestTimeout}))
+	g, conn := startServer(t, s, Dependencies{
+		Raft:   f,
+		Limits: Limits{DrainTimeout: requestTimeout},
+	})
 	raft, err := tikvpb.NewTikvClient(conn).BatchRaft(context.Background())
 	require.NoError(t, err)
 	hear := func() {
@@ -159,8 +162,9 @@ func TestRaftStreamsOutliveClientsStreams(t *testing.T) {
 // names the limit.
 func TestLargestMessage(t *testing.T) {
 	const commands, entry = 128, 1 << 16
-	_, conn := startServer(t, newStandalone(t, memdb.New()),
-		WithLimits(Limits{Limits: request.Limits{MaxEntrySize: entry}}))
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{
+		Limits: Limits{Limits: request.Limits{MaxEntrySize: entry}},
+	})
 	c, requests := newBatchClient(t, conn), make([]*streamRequest, commands)
 	for i := range requests {
 		requests[i] = putCmd(&kvrpcpb.Context{ResourceGroupTag: make([]byte, 1<<10)}, "k", string(make([]byte, entry-6)))
@@ -176,7 +180,7 @@ func TestLargestMessage(t *testing.T) {
 
 func TestMetrics(t *testing.T) {
 	registry := prometheus.NewRegistry()
-	_, conn := startServer(t, newStandalone(t, memdb.New()), WithRegistry(registry))
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{Registry: registry})
 	c := newBatchClient(t, conn)
 	c.ask(putCmd(nil, "a", "1"), putCmd(nil, "b", "1"), deleteCmd(nil, "b"),
 		putCmd(&kvrpcpb.Context{ApiVersion: kvrpcpb.APIVersion_V1TTL}, "a", "refused"))
@@ -253,6 +257,6 @@ func TestKeepalivePolicy(t *testing.T) {
 		return lost
 	}
 	require.True(t, lost(t, grpc.NewServer()), "the test must be able to fail")
-	g := NewGRPC(NewServer(newStandalone(t, memdb.New())), GRPCConfig{})
+	g := NewGRPC(NewServer(newStandalone(t, memdb.New()), Dependencies{}), GRPCConfig{})
 	require.False(t, lost(t, g.grpc))
 }

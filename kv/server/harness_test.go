@@ -46,8 +46,8 @@ func newStandalone(t testing.TB, e engine.Engine) *standalone.Storage {
 }
 
 // startServer serves s on the loopback address until the test ends.
-func startServer(t testing.TB, s storage.Storage, opts ...Option) (*GRPC, *grpc.ClientConn) {
-	g := NewGRPC(NewServer(s, opts...), GRPCConfig{})
+func startServer(t testing.TB, s storage.Storage, d Dependencies) (*GRPC, *grpc.ClientConn) {
+	g := NewGRPC(NewServer(s, d), GRPCConfig{})
 	return g, serve(t, g)
 }
 

@@ -13,7 +13,7 @@ import (
 
 // An ingest without a table is rejected, and the store continues to work.
 func TestIngestWithoutATable(t *testing.T) {
-	_, conn := startServer(t, newStandalone(t, memdb.New()), WithLoader(struct{ storage.Loader }{}))
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{Loader: struct{ storage.Loader }{}})
 	ctx, cancel := context.WithTimeout(t.Context(), requestTimeout)
 	defer cancel()
 	client := import_sstpb.NewImportSSTClient(conn)

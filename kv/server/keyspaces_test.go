@@ -17,8 +17,8 @@ import (
 
 // holding makes a server serve a cluster that holds data of a kind. If that is empty, the first write
 // determines it.
-func holding(held *registration.Data) Option {
-	return WithData(func(_ context.Context, kind registration.Data, write bool) (registration.Data, error) {
+func holding(held *registration.Data) func(context.Context, registration.Data, bool) (registration.Data, error) {
+	return func(_ context.Context, kind registration.Data, write bool) (registration.Data, error) {
 		if *held == "" && write {
 			*held = kind
 		}
@@ -26,7 +26,7 @@ func holding(held *registration.Data) Option {
 			return *held, errors.New("one kind of data only")
 		}
 		return *held, nil
-	})
+	}
 }
 
 const (
@@ -73,7 +73,7 @@ func TestWhichRequestsAreServed(t *testing.T) {
 			t.Run(string(tc.held)+"/"+q.name, func(t *testing.T) {
 				for _, write := range []bool{false, true} {
 					held := tc.held
-					s := NewServer(newStandalone(t, memdb.New()), holding(&held))
+					s := NewServer(newStandalone(t, memdb.New()), Dependencies{Serves: holding(&held)})
 					err, cmd := point(t, s, q.c, q.key, q.raw, write)
 					switch {
 					case q.want == served:
@@ -120,7 +120,7 @@ func point(t *testing.T, s *Server, c *kvrpcpb.Context, key string, raw, write b
 // Ranges must lie in their mode. Commands that end transactions serve both versions.
 func TestRangesStayInTheirMode(t *testing.T) {
 	held := registration.KeyspaceData
-	s, ctx := NewServer(newStandalone(t, memdb.New()), holding(&held)), context.Background()
+	s, ctx := NewServer(newStandalone(t, memdb.New()), Dependencies{Serves: holding(&held)}), context.Background()
 	v2 := &kvrpcpb.Context{ApiVersion: keyspace.V2}
 	for _, tc := range []struct {
 		start, end string
@@ -170,7 +170,7 @@ func TestRangesStayInTheirMode(t *testing.T) {
 // Scans of version 1 omit the keys of keyspaces.
 func TestKeyspacesBesideVersion1(t *testing.T) {
 	held := registration.KeyspaceData
-	s, ctx := NewServer(newStandalone(t, memdb.New()), holding(&held)), context.Background()
+	s, ctx := NewServer(newStandalone(t, memdb.New()), Dependencies{Serves: holding(&held)}), context.Background()
 	v2 := &kvrpcpb.Context{ApiVersion: keyspace.V2}
 	write := func(c *kvrpcpb.Context, key string, ts uint64) {
 		keys := [][]byte{[]byte(key)}
@@ -215,7 +215,7 @@ func TestKeyspacesBesideVersion1(t *testing.T) {
 func TestTTLInKeyspaces(t *testing.T) {
 	var held registration.Data
 	w, ctx := wallAt(1000), context.Background()
-	s := NewServer(newStandalone(t, memdb.New()), holding(&held), WithWall(w.now))
+	s := NewServer(newStandalone(t, memdb.New()), Dependencies{Serves: holding(&held), Wall: w.now})
 	v2 := &kvrpcpb.Context{ApiVersion: keyspace.V2}
 	for key, ttl := range map[string]uint64{"brief": 10, "lasting": 0} {
 		put, err := s.RawPut(ctx, &kvrpcpb.RawPutRequest{Context: v2, Key: []byte(rawPrefix + key), Value: []byte("v"), Ttl: ttl})
@@ -243,7 +243,10 @@ func TestTTLInKeyspaces(t *testing.T) {
 // them.
 func TestWaitingWritesAreCheckedAgain(t *testing.T) {
 	held, reserved := registration.TxnData, atomic.Bool{}
-	s, ctx := NewServer(newStandalone(t, memdb.New()), holding(&held), WithReserved(reserved.Load)), t.Context()
+	s, ctx := NewServer(newStandalone(t, memdb.New()), Dependencies{
+		Serves:   holding(&held),
+		Reserved: reserved.Load,
+	}), t.Context()
 	defer func() { s.Drain(); s.Wait() }()
 	lock := func(start uint64) *kvrpcpb.PessimisticLockResponse {
 		resp, err := s.KvPessimisticLock(ctx, &kvrpcpb.PessimisticLockRequest{

@@ -37,7 +37,7 @@ func TestTransactionWithUnknownOutcome(t *testing.T) {
 	s.write = func(_ context.Context, _ storage.Target, _ []storage.Modify, done func(error)) {
 		done(region.ErrUndetermined)
 	}
-	_, conn := startServer(t, s)
+	_, conn := startServer(t, s, Dependencies{})
 	got := newBatchClient(t, conn).ask(prewriteCmd("a", 1))
 	require.Nil(t, got[1].Cmd)
 	_, err := tikvpb.NewTikvClient(conn).KvPrewrite(context.Background(), prewriteOf("a", 1))
@@ -61,7 +61,7 @@ func TestWaitingTransactionsLetOthersPass(t *testing.T) {
 		}
 		write()
 	}
-	_, conn := startServer(t, s)
+	_, conn := startServer(t, s, Dependencies{})
 	c := newBatchClient(t, conn)
 	c.send(1, prewriteCmd("a", 1))
 	release := <-held
@@ -80,13 +80,15 @@ func TestWaitingTransactionsLetOthersPass(t *testing.T) {
 // A store whose raw values have an expiry rejects transactions with an error that names the reason, and does
 // not claim the cluster for transactions.
 func TestNoTransactionsBesideTTL(t *testing.T) {
-	_, conn := startServer(t, newStandalone(t, memdb.New()), WithTTL(time.Now),
-		WithData(func(_ context.Context, _ registration.Data, write bool) (registration.Data, error) {
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{
+		TTL: true, Wall: time.Now,
+		Serves: func(_ context.Context, _ registration.Data, write bool) (registration.Data, error) {
 			if write {
 				t.Error("claimed")
 			}
 			return "", nil
-		}))
+		},
+	})
 	got := newBatchClient(t, conn).ask(prewriteCmd("a", 1))
 	require.Contains(t, got[1].GetPrewrite().Errors[0].Abort, "storage.enable-ttl")
 }
@@ -94,7 +96,7 @@ func TestNoTransactionsBesideTTL(t *testing.T) {
 // A region's locks are resolved in many steps, which alternate between reading and writing. They must not use
 // up the stream's places for long reads.
 func TestResolvingARegionLeavesItsPlace(t *testing.T) {
-	_, conn := startServer(t, newStandalone(t, memdb.New()))
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{})
 	c := newBatchClient(t, conn)
 	resolve := &streamRequest{Cmd: &tikvpb.BatchCommandsRequest_Request_ResolveLock{
 		ResolveLock: &kvrpcpb.ResolveLockRequest{Context: prewriteOf("a", 1).Context, StartVersion: 1},
@@ -109,14 +111,15 @@ func TestResolvingARegionLeavesItsPlace(t *testing.T) {
 // determine it.
 func TestTheFirstWriteClaimsTheCluster(t *testing.T) {
 	var asked []bool
-	_, conn := startServer(t, newStandalone(t, memdb.New()),
-		WithData(func(_ context.Context, kind registration.Data, write bool) (held registration.Data, _ error) {
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{
+		Serves: func(_ context.Context, kind registration.Data, write bool) (held registration.Data, _ error) {
 			require.Equal(t, registration.RawData, kind)
 			if asked = append(asked, write); write {
 				held = kind
 			}
 			return held, nil
-		}))
+		},
+	})
 	c := newBatchClient(t, conn)
 	client := tikvpb.NewTikvClient(conn)
 	c.ask(getCmd(nil, "a"))

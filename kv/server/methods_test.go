@@ -45,7 +45,7 @@ func fill(v reflect.Value, last *uint64) {
 
 // Each method has a name and, if it takes latches or writes without reading, is known as one that writes.
 func TestMethodsAreDescribed(t *testing.T) {
-	s := NewServer(newStandalone(t, memdb.New()))
+	s := NewServer(newStandalone(t, memdb.New()), Dependencies{})
 	for of, m := range methods {
 		require.NotEmpty(t, m.name, "method %d", of)
 		if m.request == nil {
@@ -64,7 +64,7 @@ func TestMethodsAreDescribed(t *testing.T) {
 
 // Clients can call each command, and send it in a stream if the protocol has a field for it.
 func TestEveryCommandIsServed(t *testing.T) {
-	s := NewServer(newStandalone(t, memdb.New()))
+	s := NewServer(newStandalone(t, memdb.New()), Dependencies{})
 	commandOf := func(of reflect.Type) (request.Request, bool) {
 		req, ok := reflect.New(of.Elem()).Interface().(request.Request)
 		if !ok {

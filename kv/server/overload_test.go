@@ -19,7 +19,7 @@ func TestLackOfMemory(t *testing.T) {
 	held := make(chan func(error), 2)
 	s := &hooked{Storage: newStandalone(t, memdb.New())}
 	s.write = func(_ context.Context, _ storage.Target, _ []storage.Modify, done func(error)) { held <- done }
-	_, conn := startServer(t, s, WithOverload(lacks.Load))
+	_, conn := startServer(t, s, Dependencies{Overloaded: lacks.Load})
 	c, at := newBatchClient(t, conn), &kvrpcpb.Context{RegionId: 7}
 	lacks.Store(true)
 	c.send(100, putCmd(at, "k", "v"))
@@ -31,7 +31,7 @@ func TestLackOfMemory(t *testing.T) {
 	done(nil)
 	require.Equal(t, &kvrpcpb.RawPutResponse{}, c.receive(1)[100].GetRawPut())
 
-	srv := NewServer(s, WithOverload(lacks.Load))
+	srv := NewServer(s, Dependencies{Overloaded: lacks.Load})
 	get, err := srv.RawGet(context.Background(), &kvrpcpb.RawGetRequest{Context: at, Key: []byte("k")})
 	require.NoError(t, err)
 	require.Contains(t, get.GetRegionError().GetMessage(), "memory-usage-limit")

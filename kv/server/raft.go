@@ -21,24 +21,24 @@ var errNoRaft = status.Error(codes.Unimplemented, "this server has no raft servi
 
 // Raft implements tikvpb.TikvServer.
 func (s *Server) Raft(stream tikvpb.Tikv_RaftServer) error {
-	if s.raft == nil {
+	if s.deps.Raft == nil {
 		return errNoRaft
 	}
-	return s.lifecycle.untilDrained(func() error { return s.raft.Raft(stream) })
+	return s.lifecycle.UntilDrained(func() error { return s.deps.Raft.Raft(stream) })
 }
 
 // BatchRaft implements tikvpb.TikvServer.
 func (s *Server) BatchRaft(stream tikvpb.Tikv_BatchRaftServer) error {
-	if s.raft == nil {
+	if s.deps.Raft == nil {
 		return errNoRaft
 	}
-	return s.lifecycle.untilDrained(func() error { return s.raft.BatchRaft(stream) })
+	return s.lifecycle.UntilDrained(func() error { return s.deps.Raft.BatchRaft(stream) })
 }
 
 // Snapshot implements tikvpb.TikvServer.
 func (s *Server) Snapshot(stream tikvpb.Tikv_SnapshotServer) error {
-	if s.raft == nil {
+	if s.deps.Raft == nil {
 		return errNoRaft
 	}
-	return s.lifecycle.untilDrained(func() error { return s.raft.Snapshot(stream) })
+	return s.lifecycle.UntilDrained(func() error { return s.deps.Raft.Snapshot(stream) })
 }

@@ -26,7 +26,7 @@ func cas(t testing.TB, srv *Server, req *kvrpcpb.RawCASRequest) *kvrpcpb.RawCASR
 
 func TestCompareAndSwap(t *testing.T) {
 	onEveryEngine(t, func(t *testing.T, s storage.Storage) {
-		srv, k := NewServer(s), []byte("k")
+		srv, k := NewServer(s, Dependencies{}), []byte("k")
 		require.Equal(t, &kvrpcpb.RawCASResponse{PreviousNotExist: true},
 			cas(t, srv, &kvrpcpb.RawCASRequest{Key: k, Value: []byte("1")}),
 			"an absent value is not an empty one")
@@ -49,7 +49,7 @@ func TestCompareAndSwap(t *testing.T) {
 
 		require.Contains(t, cas(t, srv, &kvrpcpb.RawCASRequest{Key: k, Ttl: 1}).Error,
 			"ttl is not enabled, but get put request with ttl")
-		outside := cas(t, NewServer(inRegion(s, "x", "")), &kvrpcpb.RawCASRequest{Key: k})
+		outside := cas(t, NewServer(inRegion(s, "x", ""), Dependencies{}), &kvrpcpb.RawCASRequest{Key: k})
 		require.NotNil(t, outside.RegionError.GetKeyNotInRegion())
 	})
 }
@@ -57,7 +57,7 @@ func TestCompareAndSwap(t *testing.T) {
 // A swap with delete deletes the key instead of writing an empty value, and answers like other swaps.
 func TestCompareAndDelete(t *testing.T) {
 	onEveryEngine(t, func(t *testing.T, s storage.Storage) {
-		srv, k := NewServer(s), []byte("k")
+		srv, k := NewServer(s, Dependencies{}), []byte("k")
 		require.True(t, cas(t, srv, &kvrpcpb.RawCASRequest{Key: k, Value: []byte("1"), PreviousNotExist: true}).Succeed)
 		require.Equal(t, &kvrpcpb.RawCASResponse{PreviousValue: []byte("1")},
 			cas(t, srv, &kvrpcpb.RawCASRequest{Key: k, PreviousValue: []byte("2"), Delete: true}))
@@ -75,7 +75,7 @@ func TestCompareAndDelete(t *testing.T) {
 // A hundred clients increment a counter concurrently, and no increment is lost.
 func TestCompareAndSwapCounts(t *testing.T) {
 	s := newStandalone(t, memdb.New())
-	srv := NewServer(s)
+	srv := NewServer(s, Dependencies{})
 	var all sync.WaitGroup
 	for range 100 {
 		all.Go(func() {
@@ -110,7 +110,7 @@ func TestLatchOutlivesItsCaller(t *testing.T) {
 	s.write = func(ctx context.Context, at storage.Target, batch []storage.Modify, done func(error)) {
 		outcomes <- func() { under.Write(context.Background(), at, 0, batch, done) }
 	}
-	srv := NewServer(s)
+	srv := NewServer(s, Dependencies{})
 	g := NewGRPC(srv, GRPCConfig{})
 	conn := serve(t, g)
 	resp := cas(t, srv, &kvrpcpb.RawCASRequest{
@@ -166,7 +166,7 @@ func TestLatchOutlivesItsCaller(t *testing.T) {
 func TestSwapInTheSnapshotsTerm(t *testing.T) {
 	under := newStandalone(t, memdb.New())
 	terms := &termStorage{Storage: under}
-	srv := NewServer(terms)
+	srv := NewServer(terms, Dependencies{})
 	req := &kvrpcpb.RawCASRequest{Key: []byte("k"), Value: []byte("1"), PreviousNotExist: true}
 	for _, outcome := range []error{&region.StaleCommandError{RegionID: 1}, &region.NotLeaderError{RegionID: 1}} {
 		terms.outcome = outcome

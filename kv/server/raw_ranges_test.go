@@ -31,7 +31,7 @@ func TestRawBatchScan(t *testing.T) {
 		for c := 'a'; c <= 'j'; c++ {
 			mustPut(t, s, engine.Default, string(c), "v"+string(c))
 		}
-		srv := NewServer(inRegion(s, "b", "i"))
+		srv := NewServer(inRegion(s, "b", "i"), Dependencies{})
 		for _, tc := range []struct {
 			req  *kvrpcpb.RawBatchScanRequest
 			want string
@@ -70,8 +70,9 @@ func TestRawBatchScanNeverShort(t *testing.T) {
 	for i := range 10 {
 		mustPut(t, s, engine.Default, fmt.Sprint(i), strings.Repeat("v", 200))
 	}
-	srv, ctx := NewServer(inRegion(s, "0", "9"),
-		WithLimits(Limits{Limits: request.Limits{MaxScanRows: 8, MaxResponseSize: 1000}})),
+	srv, ctx := NewServer(inRegion(s, "0", "9"), Dependencies{
+		Limits: Limits{Limits: request.Limits{MaxScanRows: 8, MaxResponseSize: 1000}},
+	}),
 		context.Background()
 	ask := func(req *kvrpcpb.RawBatchScanRequest) *kvrpcpb.RawBatchScanResponse {
 		resp, err := srv.RawBatchScan(ctx, req)
@@ -98,7 +99,7 @@ func TestRawBatchScanNeverShort(t *testing.T) {
 func TestRawBatchScanInStream(t *testing.T) {
 	s := newStandalone(t, memdb.New())
 	mustPut(t, s, engine.Lock, "k", "v")
-	_, conn := startServer(t, s)
+	_, conn := startServer(t, s, Dependencies{})
 	got := newBatchClient(t, conn).ask(&streamRequest{Cmd: &tikvpb.BatchCommandsRequest_Request_RawBatchScan{
 		RawBatchScan: &kvrpcpb.RawBatchScanRequest{Ranges: ranges("", ""), EachLimit: 3, Cf: "lock"},
 	}})
@@ -125,17 +126,17 @@ func TestRawChecksum(t *testing.T) {
 			require.NoError(t, err)
 			return resp
 		}
-		require.Equal(t, want, sum(NewServer(s), ranges("", "")))
-		require.Equal(t, want, sum(NewServer(s), ranges("", "100", "100", "")))
-		left, right := sum(NewServer(inRegion(s, "", "123")), ranges("", "")),
-			sum(NewServer(inRegion(s, "123", "")), ranges("123", ""))
+		require.Equal(t, want, sum(NewServer(s, Dependencies{}), ranges("", "")))
+		require.Equal(t, want, sum(NewServer(s, Dependencies{}), ranges("", "100", "100", "")))
+		left, right := sum(NewServer(inRegion(s, "", "123"), Dependencies{}), ranges("", "")),
+			sum(NewServer(inRegion(s, "123", ""), Dependencies{}), ranges("123", ""))
 		require.Equal(t, want.Checksum, left.Checksum^right.Checksum)
 		require.Equal(t, uint64(123), left.TotalKvs)
 		require.Equal(t, want.TotalBytes, left.TotalBytes+right.TotalBytes)
-		require.Equal(t, &kvrpcpb.RawChecksumResponse{}, sum(NewServer(s), ranges("5", "4")))
-		require.NotNil(t, sum(NewServer(inRegion(s, "123", "")), ranges("", "")).RegionError.KeyNotInRegion)
+		require.Equal(t, &kvrpcpb.RawChecksumResponse{}, sum(NewServer(s, Dependencies{}), ranges("5", "4")))
+		require.NotNil(t, sum(NewServer(inRegion(s, "123", ""), Dependencies{}), ranges("", "")).RegionError.KeyNotInRegion)
 
-		resp, err := NewServer(s).RawChecksum(context.Background(),
+		resp, err := NewServer(s, Dependencies{}).RawChecksum(context.Background(),
 			&kvrpcpb.RawChecksumRequest{Algorithm: 7, Ranges: ranges("", "")})
 		require.NoError(t, err)
 		require.Contains(t, resp.RegionError.Message, "unknown checksum algorithm 7: there is Crc64_Xor")
@@ -145,14 +146,14 @@ func TestRawChecksum(t *testing.T) {
 		) {
 			s.Read(ctx, at, func(snap storage.Snapshot, err error) { done(&brokenSnapshot{Snapshot: snap}, err) })
 		}}
-		resp = sum(NewServer(failing), ranges("", ""))
+		resp = sum(NewServer(failing, Dependencies{}), ranges("", ""))
 		require.Contains(t, resp.RegionError.Message, "bad block")
 		require.Zero(t, resp.TotalKvs, "half a sum is no sum")
 	})
 }
 
 func TestWhatClientsPoll(t *testing.T) {
-	_, conn := startServer(t, newStandalone(t, memdb.New()), WithStoreID(7), WithClusterID(3))
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{StoreID: 7, ClusterID: 3})
 	client, ctx := tikvpb.NewTikvClient(conn), context.Background()
 	safe, err := client.GetStoreSafeTS(ctx, &kvrpcpb.StoreSafeTSRequest{})
 	require.NoError(t, err)

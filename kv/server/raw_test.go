@@ -46,7 +46,7 @@ func TestRawScanRanges(t *testing.T) {
 		}
 		bounds := []string{"", "a", "bb", "c", "e", "ee", "g", "gg", "h", "z"}
 		for _, r := range [][2]string{{"", ""}, {"c", "h"}, {"", "e"}, {"e", ""}} {
-			srv := NewServer(inRegion(s, r[0], r[1]))
+			srv := NewServer(inRegion(s, r[0], r[1]), Dependencies{})
 			for _, start := range bounds {
 				for _, end := range bounds {
 					for limit := range uint32(12) {
@@ -106,7 +106,7 @@ func TestRawScanFullPages(t *testing.T) {
 			batch = append(batch, storage.Modify{Op: storage.Put, Key: fmt.Appendf(nil, "%06d", i), Value: []byte("v")})
 		}
 		require.NoError(t, storage.Apply(context.Background(), s, storage.Target{}, 0, batch))
-		srv := NewServer(s)
+		srv := NewServer(s, Dependencies{})
 		page := scan(t, srv, &kvrpcpb.RawScanRequest{Limit: 10240})
 		require.Len(t, page, 10240)
 		require.Len(t, scan(t, srv, &kvrpcpb.RawScanRequest{StartKey: []byte("010240"), Limit: 10240}), 7)
@@ -121,7 +121,9 @@ func TestRawScanNeverShort(t *testing.T) {
 	for i := range 10 {
 		mustPut(t, s, engine.Default, fmt.Sprint(i), strings.Repeat("v", 200))
 	}
-	srv := NewServer(s, WithLimits(Limits{Limits: request.Limits{MaxScanRows: 8, MaxResponseSize: 1000}}))
+	srv := NewServer(s, Dependencies{
+		Limits: Limits{Limits: request.Limits{MaxScanRows: 8, MaxResponseSize: 1000}},
+	})
 	ctx := context.Background()
 	resp, err := srv.RawScan(ctx, &kvrpcpb.RawScanRequest{Limit: 9})
 	require.NoError(t, err)
@@ -147,11 +149,11 @@ func TestRawScanNeverShort(t *testing.T) {
 	failing := &hooked{Storage: s, read: func(ctx context.Context, at storage.Target, done func(storage.Snapshot, error)) {
 		s.Read(ctx, at, func(snap storage.Snapshot, err error) { done(&brokenSnapshot{Snapshot: snap}, err) })
 	}}
-	resp, err = NewServer(failing).RawScan(ctx, &kvrpcpb.RawScanRequest{Limit: 5})
+	resp, err = NewServer(failing, Dependencies{}).RawScan(ctx, &kvrpcpb.RawScanRequest{Limit: 5})
 	require.NoError(t, err)
 	require.Empty(t, resp.Kvs)
 	require.Contains(t, resp.RegionError.Message, "bad block")
-	one, err := NewServer(failing).RawGet(ctx, &kvrpcpb.RawGetRequest{Key: []byte("1")})
+	one, err := NewServer(failing, Dependencies{}).RawGet(ctx, &kvrpcpb.RawGetRequest{Key: []byte("1")})
 	require.NoError(t, err)
 	require.Contains(t, one.Error, "bad block")
 	require.False(t, one.NotFound)
@@ -188,7 +190,7 @@ func (it *brokenIterator) Close() error {
 func TestRawGetOutsideRegion(t *testing.T) {
 	s := newStandalone(t, memdb.New())
 	mustPut(t, s, engine.Default, "a", "theirs")
-	srv := NewServer(inRegion(s, "b", "c"))
+	srv := NewServer(inRegion(s, "b", "c"), Dependencies{})
 	resp, err := srv.RawGet(context.Background(), &kvrpcpb.RawGetRequest{Key: []byte("a")})
 	require.NoError(t, err)
 	require.Equal(t, "a", string(resp.RegionError.KeyNotInRegion.Key))
@@ -197,7 +199,7 @@ func TestRawGetOutsideRegion(t *testing.T) {
 		&kvrpcpb.RawBatchGetRequest{Keys: [][]byte{[]byte("b"), []byte("a")}})
 	require.NoError(t, err)
 	require.NotNil(t, batch.RegionError.KeyNotInRegion)
-	_, conn := startServer(t, inRegion(s, "b", "c"))
+	_, conn := startServer(t, inRegion(s, "b", "c"), Dependencies{})
 	got := newBatchClient(t, conn).ask(getCmd(nil, "a"), getCmd(nil, "b"))
 	require.NotNil(t, got[1].GetRawGet().RegionError.KeyNotInRegion)
 	require.True(t, got[2].GetRawGet().NotFound)
@@ -206,7 +208,7 @@ func TestRawGetOutsideRegion(t *testing.T) {
 // Column families are independent, for every kind of request.
 func TestColumnFamiliesAreIsolated(t *testing.T) {
 	onEveryEngine(t, func(t *testing.T, s storage.Storage) {
-		srv, ctx := NewServer(s), context.Background()
+		srv, ctx := NewServer(s, Dependencies{}), context.Background()
 		for _, cf := range []string{"", "lock", "write"} {
 			resp, err := srv.RawBatchPut(ctx, &kvrpcpb.RawBatchPutRequest{Cf: cf, Pairs: []*kvrpcpb.KvPair{
 				{Key: []byte("a"), Value: []byte(cf + "1")}, {Key: []byte("b"), Value: []byte(cf + "2")},
@@ -235,7 +237,7 @@ func TestColumnFamiliesAreIsolated(t *testing.T) {
 // The empty key is valid, and it is the first key.
 func TestEmptyKey(t *testing.T) {
 	onEveryEngine(t, func(t *testing.T, s storage.Storage) {
-		srv, ctx := NewServer(s), context.Background()
+		srv, ctx := NewServer(s, Dependencies{}), context.Background()
 		get := func() *kvrpcpb.RawGetResponse {
 			resp, err := srv.RawGet(ctx, &kvrpcpb.RawGetRequest{})
 			require.NoError(t, err)
@@ -277,7 +279,9 @@ func TestEmptyKey(t *testing.T) {
 
 func TestLimitsOnWrites(t *testing.T) {
 	s := newStandalone(t, memdb.New())
-	srv := NewServer(s, WithLimits(Limits{Limits: request.Limits{MaxKeySize: 4, MaxEntrySize: 13}}))
+	srv := NewServer(s, Dependencies{
+		Limits: Limits{Limits: request.Limits{MaxKeySize: 4, MaxEntrySize: 13}},
+	})
 	ctx := context.Background()
 	const keyError = "max key size exceeded, size: 5, limit: 4 (storage.max-key-size)"
 	const entryError = "max entry size exceeded, size: 14, limit: 13 (raftstore.raft-entry-max-size)"

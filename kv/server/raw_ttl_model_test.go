@@ -79,11 +79,7 @@ type ttlModel struct {
 
 func (m *ttlModel) open() {
 	m.storage = standalone.New(m.db, standalone.Options{})
-	mode := WithTTL(m.wall.now)
-	if m.layout == keyspace.V2 {
-		mode = WithWall(m.wall.now)
-	}
-	m.srv = NewServer(m.storage, mode)
+	m.srv = NewServer(m.storage, Dependencies{TTL: m.layout != keyspace.V2, Wall: m.wall.now})
 	m.worker = ttlgc.Start(ttlgc.Options{
 		Storage: m.storage, Leading: func() []*metapb.Region { return []*metapb.Region{{Id: standalone.RegionID}} },
 		Wall: m.wall.now, Layout: func() keyspace.Layout { return m.layout },

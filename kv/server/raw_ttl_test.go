@@ -37,7 +37,7 @@ func ttlOf(t testing.TB, srv *Server, key string) *kvrpcpb.RawGetKeyTTLResponse 
 // expiry.
 func TestTTLIsStoredAsExpiry(t *testing.T) {
 	s, w, ctx := newStandalone(t, memdb.New()), wallAt(1000), context.Background()
-	srv := NewServer(s, WithTTL(w.now))
+	srv := NewServer(s, Dependencies{TTL: true, Wall: w.now})
 	stored := func(key string) []byte { return mustGet(t, s, engine.Default, key) }
 	_, err := srv.RawPut(ctx, &kvrpcpb.RawPutRequest{Key: []byte("a"), Value: []byte("v"), Ttl: 10})
 	require.NoError(t, err)
@@ -63,7 +63,7 @@ func TestTTLIsStoredAsExpiry(t *testing.T) {
 // A request has one ttl for all pairs, or one for each. The deprecated field is used if the newer one is
 // empty.
 func TestBatchPutTTLs(t *testing.T) {
-	srv, ctx := NewServer(newStandalone(t, memdb.New()), WithTTL(wallAt(1000).now)), context.Background()
+	srv, ctx := NewServer(newStandalone(t, memdb.New()), Dependencies{TTL: true, Wall: wallAt(1000).now}), context.Background()
 	pairs := []*kvrpcpb.KvPair{{Key: []byte("a")}, {Key: []byte("b")}, {Key: []byte("c")}}
 	for _, tc := range []struct {
 		req  *kvrpcpb.RawBatchPutRequest
@@ -93,7 +93,7 @@ func TestBatchPutTTLs(t *testing.T) {
 // Without TTL mode a request with a ttl is rejected, and the error names the setting.
 func TestTTLWithoutTheMode(t *testing.T) {
 	s, ctx := newStandalone(t, memdb.New()), context.Background()
-	srv := NewServer(s)
+	srv := NewServer(s, Dependencies{})
 	const want = "ttl is not enabled, but get put request with ttl: values expire only in a cluster whose stores were made with storage.enable-ttl = true"
 	put, err := srv.RawPut(ctx, &kvrpcpb.RawPutRequest{Key: []byte("k"), Ttl: 1})
 	require.NoError(t, err)
@@ -114,7 +114,7 @@ func TestTTLWithoutTheMode(t *testing.T) {
 // A swap treats an expired value as missing. The ttl of its own value starts at the time of the comparison.
 func TestSwapOverExpired(t *testing.T) {
 	s, w := newStandalone(t, memdb.New()), wallAt(1000)
-	srv, k := NewServer(s, WithTTL(w.now)), []byte("k")
+	srv, k := NewServer(s, Dependencies{TTL: true, Wall: w.now}), []byte("k")
 	require.True(t, cas(t, srv, &kvrpcpb.RawCASRequest{
 		Key: k, Value: []byte("1"), PreviousNotExist: true,
 		Ttl: 10,
@@ -134,7 +134,7 @@ func TestSwapOverExpired(t *testing.T) {
 func TestValueOfAnotherMode(t *testing.T) {
 	s, ctx := newStandalone(t, memdb.New()), context.Background()
 	mustPut(t, s, engine.Default, "k", "v")
-	srv := NewServer(s, WithTTL(wallAt(1).now))
+	srv := NewServer(s, Dependencies{TTL: true, Wall: wallAt(1).now})
 	got, err := srv.RawGet(ctx, &kvrpcpb.RawGetRequest{Key: []byte("k")})
 	require.NoError(t, err)
 	require.Contains(t, got.Error, "malformed raw value with an expiry")
@@ -146,7 +146,7 @@ func TestValueOfAnotherMode(t *testing.T) {
 // TTL mode also works in a stream, where puts and gets are handled separately.
 func TestTTLInStream(t *testing.T) {
 	s, w := newStandalone(t, memdb.New()), wallAt(1000)
-	_, conn := startServer(t, s, WithTTL(w.now))
+	_, conn := startServer(t, s, Dependencies{TTL: true, Wall: w.now})
 	client := newBatchClient(t, conn)
 	client.ask(&streamRequest{Cmd: &tikvpb.BatchCommandsRequest_Request_RawPut{RawPut: &kvrpcpb.RawPutRequest{
 		Key:   []byte("a"),

@@ -10,6 +10,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/kv/server/service"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/gc"
 	"github.com/shoal-kv/shoal/proto/region"
@@ -26,12 +27,6 @@ const (
 	// sweepTimeout limits the work for one request.
 	sweepTimeout = 20 * time.Second
 )
-
-// WithSweeper sets the function that sends the requests of a sweep to their regions. Without it, a client
-// needs the right write to resolve locks.
-func WithSweeper(sweep func(context.Context, *gc.Sweep) error) Option {
-	return func(s *Server) { s.sweeper = sweep }
-}
 
 // performAsReader performs a request that was admitted with commands.Admission.AsReader.
 func (s *Server) performAsReader(ctx context.Context, r *received) request.Response {
@@ -106,7 +101,7 @@ func (s *Server) resolveAsReader(ctx context.Context, r *received, q *kvrpcpb.Re
 	if len(named) > 0 {
 		alive, err = s.endTransaction(ctx, q.StartVersion, named)
 	} else {
-		in, failed := s.regionOf(ctx, r.task.Target)
+		in, failed := s.host.RegionOf(ctx, r.task.Target)
 		if failed != nil {
 			return failed
 		}
@@ -118,7 +113,7 @@ func (s *Server) resolveAsReader(ctx context.Context, r *received, q *kvrpcpb.Re
 		if err := s.gate.CheckRegion(&reader, in); err != nil {
 			return err
 		}
-		alive, err = s.endWithin(ctx, q.StartVersion, decodedBoundary(in.StartKey), decodedBoundary(in.EndKey))
+		alive, err = s.endWithin(ctx, q.StartVersion, service.UserBoundary(in.StartKey), service.UserBoundary(in.EndKey))
 	}
 	if err == nil && alive {
 		return &access.DeniedError{Certificate: rights.Name(), May: "end a transaction that is alive"}
@@ -135,7 +130,7 @@ func (s *Server) endTransaction(ctx context.Context, start uint64, named [][]byt
 
 // endWithin resolves a transaction's locks in a range of users' keys, unless the transaction is alive.
 func (s *Server) endWithin(ctx context.Context, start uint64, from, until []byte) (alive bool, err error) {
-	if s.sweeper == nil {
+	if s.deps.Sweep == nil {
 		return false, &request.InvalidError{Reason: "this store resolves locks only for clients with the right write"}
 	}
 	select {
@@ -149,7 +144,7 @@ func (s *Server) endWithin(ctx context.Context, start uint64, from, until []byte
 		return false, err
 	}
 	sweep := gc.NewTransactionSweep(start, now, from, until)
-	if err := s.sweeper(ctx, sweep); err != nil {
+	if err := s.deps.Sweep(ctx, sweep); err != nil {
 		// The cause may name keys and regions that the client must not see.
 		return false, &region.ServerIsBusyError{Reason: "the store cannot end the transaction at present"}
 	}
@@ -158,10 +153,10 @@ func (s *Server) endWithin(ctx context.Context, start uint64, from, until []byte
 
 // present returns a timestamp of the present time.
 func (s *Server) present(ctx context.Context) (uint64, error) {
-	if s.timestamp == nil {
-		return uint64(s.wall().UnixMilli()) << keys.LogicalBits, nil
+	if s.deps.Timestamp == nil {
+		return uint64(s.deps.Wall().UnixMilli()) << keys.LogicalBits, nil
 	}
-	now, err := s.fetchTimestamp(ctx)
+	now, err := s.host.Timestamp(ctx)
 	if err != nil {
 		return 0, &region.ServerIsBusyError{Reason: "the store cannot ask the scheduler for the time: " + err.Error()}
 	}

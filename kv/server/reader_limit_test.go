@@ -29,7 +29,7 @@ func TestRequestsOfAReaderAreLimited(t *testing.T) {
 	s := newGuarded(t, access.Enforced, access.Grant{Certificate: "reader", Right: access.Read})
 	s.limits.MaxStreamRequests = 1
 	swept := make(chan struct{})
-	s.sweeper = func(ctx context.Context, _ *gc.Sweep) error {
+	s.deps.Sweep = func(ctx context.Context, _ *gc.Sweep) error {
 		select {
 		case <-swept:
 		case <-ctx.Done():

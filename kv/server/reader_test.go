@@ -20,9 +20,9 @@ import (
 func TestAReaderEndsOnlyWhatIsOver(t *testing.T) {
 	s := newGuarded(t, access.Enforced, access.Grant{Certificate: "reader", Right: access.Read})
 	at := func(ms uint64) uint64 { return ms << keys.LogicalBits }
-	s.wall = func() time.Time { return time.UnixMilli(10_000) }
+	s.deps.Wall = func() time.Time { return time.UnixMilli(10_000) }
 	root, reader := calledBy(t, "root"), calledBy(t, "reader")
-	s.sweeper = func(_ context.Context, sweep *gc.Sweep) error {
+	s.deps.Sweep = func(_ context.Context, sweep *gc.Sweep) error {
 		for sweep.Next() != nil {
 			r := newReceived(otherMethod, sweep.Next().Body.(request.Request))
 			s.newTask(r)

@@ -100,7 +100,7 @@ func unary[R request.Response](ctx context.Context, s *Server, of method, req re
 	if ctx == nil {
 		ctx = context.Background()
 	}
-	if err := s.checkCluster(req.GetContext()); err != nil {
+	if err := s.host.CheckCluster(req.GetContext()); err != nil {
 		s.metrics.done(of, 1, 0, request.Failure{Text: err.Error()})
 		return resp, err
 	}

@@ -50,7 +50,7 @@ func (s *Server) retired(regionID uint64) error {
 		return nil
 	}
 	leader := s.leaders.find(regionID)
-	if leader != nil && leader.StoreId == s.storeID {
+	if leader != nil && leader.StoreId == s.host.StoreID {
 		return nil
 	}
 	s.retiring.refused.Add(1)

@@ -17,13 +17,16 @@ func TestRetire(t *testing.T) {
 	const here, there = 1, 2
 	moved, kept := &kvrpcpb.Context{RegionId: 7}, (*kvrpcpb.Context)(nil)
 	successor := &metapb.Peer{Id: 70, StoreId: there}
-	g, conn := startServer(t, newStandalone(t, memdb.New()), WithStoreID(here),
-		WithLeaders(func(regionID uint64) *metapb.Peer {
+	g, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{
+		StoreID: here,
+		Leader: func(regionID uint64) *metapb.Peer {
 			if regionID == moved.RegionId {
 				return successor
 			}
 			return &metapb.Peer{Id: 80, StoreId: here}
-		}, nil))
+		},
+		Connect: nil,
+	})
 	c := newBatchClient(t, conn)
 	require.Nil(t, c.ask(putCmd(moved, "k", "v"))[1].GetRawPut().RegionError.GetNotLeader())
 

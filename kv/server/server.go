@@ -13,25 +13,25 @@
 // A method that is not supported returns Unimplemented. If it is a command in a stream, the answer is its own
 // response type with an error, because an error of the stream would make all its commands fail. Only grpc.go
 // creates the gRPC server, so the TLS settings are in one place.
+//
+// The store's other services have packages of their own: cdc, closedts, backup and importsst (services.go).
 package server
 
 import (
-	"context"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
-	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
 	"github.com/shoal-kv/shoal/kv/commands"
-	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/kv/server/cdc"
+	"github.com/shoal-kv/shoal/kv/server/closedts"
+	"github.com/shoal-kv/shoal/kv/server/service"
 	"github.com/shoal-kv/shoal/kv/storage"
-	"github.com/shoal-kv/shoal/proto/gc"
-	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/proto/usage"
 )
 
@@ -39,43 +39,29 @@ import (
 type Server struct {
 	tikvpb.UnimplementedTikvServer
 
-	storage   storage.Storage
-	many      storage.ManyReader // the same storage, or nil
-	limits    Limits
-	clusterID uint64
-	storeID   uint64
-	raft      RaftService
-	splitter  Splitter
-	loader    storage.Loader
-	destroy   func(context.Context, engine.Range) error
-	lifecycle *lifecycle
-	metrics   *metrics
-	slow      slowLog
-	rules     request.Rules
-	executor  *executor
-	turns     *turns
-	access    Access
-	gate      commands.Gate
-	sweeper   func(context.Context, *gc.Sweep) error // nil without a scheduler
-	sweeps    chan struct{}                          // has an element for each running sweep
-	usage     *usage.Recorder
-	deadlocks *deadlocks
-	feeds     *Feeds // nil if the server has no change feeds
-	leaders   leaders
-	closed    *closer // nil without closed timestamps
-	retiring  retirement
-	timestamp func(context.Context) (uint64, error) // nil without a scheduler
-	wall      func() time.Time
-	expiring  atomic.Bool // set once values of API version 2 are in use, which can expire
-	overload  func() bool // nil if the server has no memory limit
-	// serves is nil if the server serves any kind of data. data is the kind that is confirmed for the cluster.
-	serves      func(context.Context, registration.Data, bool) (registration.Data, error)
-	data        atomic.Pointer[registration.Data]
-	dataChanges atomic.Uint64 // counts the calls of ForgetData
-	claimFailed atomic.Pointer[claimFailure]
-	disabled    func() map[uint32]string // the names of disabled keyspaces
-	reserved    func() bool              // see WithReserved
-	submitting  sync.RWMutex             // held for reading while a write is checked and submitted
+	deps       Dependencies // with the defaults filled in
+	host       service.Host // what the other services see of this server
+	storage    storage.Storage
+	many       storage.ManyReader // the same storage, or nil
+	limits     Limits
+	lifecycle  *service.Lifecycle
+	metrics    *metrics
+	slow       slowLog
+	rules      request.Rules
+	executor   *executor
+	turns      *turns
+	access     Access
+	gate       commands.Gate
+	sweeps     chan struct{} // has an element for each running sweep
+	usage      *usage.Recorder
+	deadlocks  *deadlocks
+	changes    *cdc.Service
+	closed     *closedts.Service // nil without closed timestamps
+	leaders    leaders
+	retiring   retirement
+	expiring   atomic.Bool // set once values of API version 2 are in use, which can expire
+	data       servedData
+	submitting sync.RWMutex // held for reading while a write is checked and submitted
 
 	delayed  atomic.Int64  // number of Empty commands that wait
 	feedback atomic.Uint64 // sequence number of the last health feedback
@@ -83,96 +69,48 @@ type Server struct {
 	reads, writes sync.Pool // of *readCall and *writeCall
 }
 
-// Option configures a Server.
-type Option func(*Server)
-
-// WithClusterID makes the server reject requests whose Context names another cluster. With 0, the default, it
-// does not check the cluster.
-func WithClusterID(id uint64) Option { return func(s *Server) { s.clusterID = id } }
-
-// WithStoreID sets the store ID in health feedback.
-func WithStoreID(id uint64) Option { return func(s *Server) { s.storeID = id } }
-
-// WithLimits replaces the default limits. Zero fields keep their defaults.
-func WithLimits(l Limits) Option {
-	return func(s *Server) {
-		s.limits = l.withDefaults()
-		s.rules.Limits = s.limits.Limits
-	}
-}
-
-// WithRaft sets the handler of the streams between stores. Without it they return Unimplemented.
-func WithRaft(r RaftService) Option { return func(s *Server) { s.raft = r } }
-
-// WithTTL enables TTL mode: raw values are stored with an expiry, which is compared with wall. The existing
-// data must have been written in this mode.
-func WithTTL(wall func() time.Time) Option {
-	return func(s *Server) { s.rules.TTL, s.wall = true, wall }
-}
-
-// WithWall sets the clock that is compared with the expiry of values of API version 2. The default is the
-// system's.
-func WithWall(wall func() time.Time) Option { return func(s *Server) { s.wall = wall } }
-
-// WithKeyspaces sets the function that returns the disabled keyspaces, by ID. The server rejects their reads
-// and writes.
-func WithKeyspaces(disabled func() map[uint32]string) Option {
-	return func(s *Server) { s.disabled = disabled }
-}
-
-// WithReserved sets a function that reports whether clients of API version 1 may not write keys that belong
-// to keyspaces. It is called for each request of a transaction.
-func WithReserved(reserved func() bool) Option { return func(s *Server) { s.reserved = reserved } }
-
-// WithOverload sets a function that reports whether the store lacks memory. It is called for nearly every
-// request.
-func WithOverload(lacksMemory func() bool) Option {
-	return func(s *Server) { s.overload = lacksMemory }
-}
-
 // Busy returns the number of requests that were rejected with ServerIsBusy.
 func (s *Server) Busy() uint64 { return s.metrics.busy.Load() }
 
-func (s *Server) overloaded() bool { return s.overload != nil && s.overload() }
-
-// WithRegistry registers the server's metrics. Without it they are counted but not exported. It panics if the
-// registry already has a server's metrics.
-func WithRegistry(r prometheus.Registerer) Option {
-	return func(s *Server) { r.MustRegister(s.metrics, s.turns) }
-}
+func (s *Server) overloaded() bool { return s.deps.Overloaded != nil && s.deps.Overloaded() }
 
 // NewServer returns a server that uses s. The caller closes s after the server has stopped.
-func NewServer(s storage.Storage, opts ...Option) *Server {
+func NewServer(s storage.Storage, d Dependencies) *Server {
+	d = d.withDefaults()
 	srv := &Server{
-		storage:   s,
-		metrics:   newMetrics(),
-		wall:      time.Now,
-		disabled:  func() map[uint32]string { return nil },
-		reserved:  func() bool { return false },
-		lifecycle: newLifecycle(),
-		sweeps:    make(chan struct{}, maxSweeps),
-		slow: slowLog{
-			lines: rate.NewLimiter(slowLines, slowLines), logTime: func() time.Duration { return 0 },
-		},
+		deps: d, storage: s, limits: d.Limits, access: d.Access, metrics: newMetrics(), lifecycle: service.NewLifecycle(),
+		sweeps: make(chan struct{}, maxSweeps), usage: usage.NewRecorder(time.Now()),
+		slow:    slowLog{logger: d.Logger, logTime: d.LogTime, lines: rate.NewLimiter(slowLines, slowLines)},
+		leaders: leaders{find: d.Leader, connect: d.Connect},
 	}
 	srv.many, _ = s.(storage.ManyReader)
+	srv.rules = request.Rules{
+		Limits: d.Limits.Limits, TTL: d.TTL, Keyspaces: srv.hasKeyspaces,
+		SafePoint: d.SafePoint, NewSafePoint: d.NewSafePoint, MustVerify: d.MustVerify,
+	}
+	srv.gate, srv.host = srv.newGate(), srv.newHost()
 	srv.executor = newExecutor(srv.metrics)
 	srv.executor.machine.OwnerOf = func(t *request.Task) string {
 		r := t.Owner.(*received)
 		return srv.access.ownerOfKeys(r.from, r)
 	}
+	if d.Timestamp != nil {
+		srv.executor.machine.Timestamp = srv.fetchTimestamp
+	}
 	srv.turns = newTurns(srv.metrics.points)
-	srv.usage = usage.NewRecorder(time.Now())
+	srv.turns.machine.OneCore = d.Cores == 1
 	srv.deadlocks = newDeadlocks(srv.executor, srv.lifecycle)
-	WithLimits(Limits{})(srv)
+	srv.deadlocks.find, srv.deadlocks.dial, srv.deadlocks.detector.Keyspaces = d.Detector, d.Dial, srv.hasKeyspaces
 	srv.reads.New = func() any { return newReadCall() }
 	srv.writes.New = func() any { return newWriteCall() }
 	srv.feedback.Store(uint64(time.Now().UnixMilli()))
-	srv.rules.Keyspaces, srv.deadlocks.detector.Keyspaces = srv.hasKeyspaces, srv.hasKeyspaces
-	for _, opt := range opts {
-		opt(srv)
+	if d.Closed != nil {
+		srv.closed = srv.newClosed(*d.Closed)
 	}
-	srv.gate = srv.newGate()
+	srv.changes = cdc.New(&srv.host, d.Feeds, d.FeedSource, srv.closed)
+	if d.Registry != nil {
+		d.Registry.MustRegister(srv.metrics, srv.turns)
+	}
 	return srv
 }
 
@@ -182,12 +120,12 @@ func NewServer(s storage.Storage, opts ...Option) *Server {
 // are answered at once, because another store will soon lead their regions.
 func (s *Server) Drain() {
 	s.executor.stop()
-	s.lifecycle.stop()
+	s.lifecycle.Stop()
 }
 
 // Wait is called after Drain. It returns when all streams and their goroutines have ended.
 func (s *Server) Wait() {
-	s.lifecycle.wait()
+	s.lifecycle.Wait()
 	s.leaders.close()
 }
 
@@ -195,5 +133,5 @@ func (s *Server) Wait() {
 // slowness: the score always means "fast".
 func (s *Server) healthFeedback() *kvrpcpb.HealthFeedback {
 	const fastest = 1
-	return &kvrpcpb.HealthFeedback{StoreId: s.storeID, FeedbackSeqNo: s.feedback.Add(1), SlowScore: fastest}
+	return &kvrpcpb.HealthFeedback{StoreId: s.host.StoreID, FeedbackSeqNo: s.feedback.Add(1), SlowScore: fastest}
 }

@@ -17,7 +17,7 @@ import (
 func TestRawGet1(t *testing.T) {
 	onEveryEngine(t, func(t *testing.T, s storage.Storage) {
 		mustPut(t, s, engine.Default, "key", "42")
-		resp, err := NewServer(s).RawGet(context.Background(), &kvrpcpb.RawGetRequest{Key: []byte("key"), Cf: "default"})
+		resp, err := NewServer(s, Dependencies{}).RawGet(context.Background(), &kvrpcpb.RawGetRequest{Key: []byte("key"), Cf: "default"})
 		require.NoError(t, err)
 		require.Equal(t, &kvrpcpb.RawGetResponse{Value: []byte("42")}, resp)
 	})
@@ -25,7 +25,7 @@ func TestRawGet1(t *testing.T) {
 
 func TestRawGetNotFound1(t *testing.T) {
 	onEveryEngine(t, func(t *testing.T, s storage.Storage) {
-		resp, err := NewServer(s).RawGet(context.Background(), &kvrpcpb.RawGetRequest{Key: []byte("key"), Cf: "default"})
+		resp, err := NewServer(s, Dependencies{}).RawGet(context.Background(), &kvrpcpb.RawGetRequest{Key: []byte("key"), Cf: "default"})
 		require.NoError(t, err)
 		require.Equal(t, &kvrpcpb.RawGetResponse{NotFound: true}, resp)
 	})
@@ -33,7 +33,7 @@ func TestRawGetNotFound1(t *testing.T) {
 
 func TestRawPut1(t *testing.T) {
 	onEveryEngine(t, func(t *testing.T, s storage.Storage) {
-		resp, err := NewServer(s).RawPut(context.Background(), &kvrpcpb.RawPutRequest{
+		resp, err := NewServer(s, Dependencies{}).RawPut(context.Background(), &kvrpcpb.RawPutRequest{
 			Key: []byte("key"), Value: []byte("42"),
 			Cf: "default",
 		})
@@ -45,7 +45,7 @@ func TestRawPut1(t *testing.T) {
 
 func TestRawGetAfterRawPut1(t *testing.T) {
 	onEveryEngine(t, func(t *testing.T, s storage.Storage) {
-		srv := NewServer(s)
+		srv := NewServer(s, Dependencies{})
 		// The same key has a separate value in every column family.
 		for _, cf := range engine.DataCFs {
 			for _, value := range []string{"first in " + cf.String(), "last in " + cf.String()} {
@@ -65,7 +65,7 @@ func TestRawGetAfterRawPut1(t *testing.T) {
 
 func TestRawGetAfterRawDelete1(t *testing.T) {
 	onEveryEngine(t, func(t *testing.T, s storage.Storage) {
-		srv := NewServer(s)
+		srv := NewServer(s, Dependencies{})
 		put(t, srv, engine.Default, "key", "42")
 		put(t, srv, engine.Lock, "key", "other")
 		del(t, srv, engine.Default, "key")
@@ -76,7 +76,7 @@ func TestRawGetAfterRawDelete1(t *testing.T) {
 
 func TestRawDelete1(t *testing.T) {
 	onEveryEngine(t, func(t *testing.T, s storage.Storage) {
-		srv := NewServer(s)
+		srv := NewServer(s, Dependencies{})
 		mustPut(t, s, engine.Default, "key", "42")
 		del(t, srv, engine.Default, "key")
 		require.Nil(t, mustGet(t, s, engine.Default, "key"))
@@ -91,13 +91,13 @@ func TestRawScan1(t *testing.T) {
 		}
 		mustPut(t, s, engine.Write, "2a", "not in this family")
 		require.Equal(t, []string{"1=v1", "2=v2", "3=v3"},
-			scan(t, NewServer(s), &kvrpcpb.RawScanRequest{StartKey: []byte("1"), Limit: 3}))
+			scan(t, NewServer(s, Dependencies{}), &kvrpcpb.RawScanRequest{StartKey: []byte("1"), Limit: 3}))
 	})
 }
 
 func TestRawScanAfterRawPut1(t *testing.T) {
 	onEveryEngine(t, func(t *testing.T, s storage.Storage) {
-		srv := NewServer(s)
+		srv := NewServer(s, Dependencies{})
 		for _, kv := range []string{"1", "3"} {
 			mustPut(t, s, engine.Default, kv, "v"+kv)
 		}
@@ -109,7 +109,7 @@ func TestRawScanAfterRawPut1(t *testing.T) {
 
 func TestRawScanAfterRawDelete1(t *testing.T) {
 	onEveryEngine(t, func(t *testing.T, s storage.Storage) {
-		srv := NewServer(s)
+		srv := NewServer(s, Dependencies{})
 		for _, kv := range []string{"1", "2", "3", "4"} {
 			mustPut(t, s, engine.Default, kv, "v"+kv)
 		}
@@ -121,7 +121,7 @@ func TestRawScanAfterRawDelete1(t *testing.T) {
 
 func TestIterWithRawDelete1(t *testing.T) {
 	onEveryEngine(t, func(t *testing.T, s storage.Storage) {
-		srv := NewServer(s)
+		srv := NewServer(s, Dependencies{})
 		for _, kv := range []string{"1", "2", "3", "4"} {
 			mustPut(t, s, engine.Default, kv, "v"+kv)
 		}

@@ -35,12 +35,6 @@ type slowLog struct {
 // gets its first line of a second, so that one client cannot hide the others.
 const slowLines, slowClients = 10, 20
 
-// WithSlowLog makes the server log requests that take at least the threshold of SetSlow. logTime returns the
-// time that the store has spent on writes to its raft log so far.
-func WithSlowLog(logger *zap.Logger, logTime func() time.Duration) Option {
-	return func(s *Server) { s.slow.logger, s.slow.logTime = logger, logTime }
-}
-
 // SetSlow sets the duration from which a request is slow. 0 means that none is.
 func (s *Server) SetSlow(threshold time.Duration) { s.slow.threshold.Store(int64(threshold)) }
 

@@ -25,9 +25,6 @@ type Splitter interface {
 	Split(ctx context.Context, at storage.Target, keys [][]byte) ([]*metapb.Region, error)
 }
 
-// WithSplitter sets the Splitter. Without one, SplitRegion returns Unimplemented.
-func WithSplitter(p Splitter) Option { return func(s *Server) { s.splitter = p } }
-
 // splitPatience is the time limit for a split if the caller does not set one.
 const splitPatience = 20 * time.Second
 
@@ -37,7 +34,7 @@ const splitPatience = 20 * time.Second
 func (s *Server) SplitRegion(ctx context.Context, req *kvrpcpb.SplitRegionRequest) (*kvrpcpb.SplitRegionResponse,
 	error,
 ) {
-	if s.splitter == nil {
+	if s.deps.Splitter == nil {
 		return nil, status.Error(codes.Unimplemented,
 			"method SplitRegion not implemented: this storage has no regions to split")
 	}
@@ -52,7 +49,7 @@ func (s *Server) SplitRegion(ctx context.Context, req *kvrpcpb.SplitRegionReques
 		first = req.SplitKeys[0]
 	}
 	mode, _ := keyspace.ModeOf(first)
-	f := request.NewFailure(err, from.at.RegionID).For(s.clientOf(ctx, req.Context, mode))
+	f := request.NewFailure(err, from.at.RegionID).For(s.host.ClientOf(ctx, req.Context, mode))
 	s.metrics.done(splitRegion, 1, time.Since(start), f)
 	resp := &kvrpcpb.SplitRegionResponse{RegionError: f.AsRegionError(), Regions: parts}
 	if len(parts) == 2 {
@@ -81,7 +78,7 @@ func (s *Server) splitRegion(ctx context.Context, from *caller, req *kvrpcpb.Spl
 	default:
 		q.Mode = 0
 	}
-	if err := s.admitIn(ctx, from.at, q); err != nil {
+	if err := s.host.AdmitIn(ctx, from.at, q); err != nil {
 		return nil, err
 	}
 	at, err := s.splitKeys(req)
@@ -94,7 +91,7 @@ func (s *Server) splitRegion(ctx context.Context, from *caller, req *kvrpcpb.Spl
 	}
 	bounded, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	return s.splitter.Split(bounded, from.at, at)
+	return s.deps.Splitter.Split(bounded, from.at, at)
 }
 
 // splitKeys returns a request's keys in stored form, sorted and without duplicates.

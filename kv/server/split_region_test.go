@@ -33,11 +33,11 @@ func (s *splitter) Split(_ context.Context, at storage.Target, keys [][]byte) ([
 func TestSplitRegion(t *testing.T) {
 	ctx := context.Background()
 	below := newStandalone(t, memdb.New())
-	_, err := NewServer(below).SplitRegion(ctx, &kvrpcpb.SplitRegionRequest{})
+	_, err := NewServer(below, Dependencies{}).SplitRegion(ctx, &kvrpcpb.SplitRegionRequest{})
 	require.Equal(t, codes.Unimplemented, status.Code(err))
 
 	sp := &splitter{}
-	srv := NewServer(below, WithSplitter(sp))
+	srv := NewServer(below, Dependencies{Splitter: sp})
 	req := &kvrpcpb.SplitRegionRequest{
 		Context:   &kvrpcpb.Context{RegionId: 1, RegionEpoch: &metapb.RegionEpoch{Version: 3}},
 		SplitKeys: [][]byte{[]byte("m"), []byte("a"), []byte("m")}, IsRawKv: true,

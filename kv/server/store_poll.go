@@ -16,7 +16,7 @@ func (s *Server) GetStoreSafeTS(_ context.Context,
 	if s.closed == nil || !s.closed.Transactions() {
 		return &kvrpcpb.StoreSafeTSResponse{}, nil
 	}
-	return &kvrpcpb.StoreSafeTSResponse{SafeTs: s.closed.least(req.GetKeyRange())}, nil
+	return &kvrpcpb.StoreSafeTSResponse{SafeTs: s.closed.Least(req.GetKeyRange())}, nil
 }
 
 // GetHealthFeedback returns the same answer as the command of this name in a stream.

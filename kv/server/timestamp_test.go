@@ -17,9 +17,10 @@ func TestTheSchedulersClockJumps(t *testing.T) {
 	const hour = 3600 * 1000 << 18
 	const present = uint64(102 * hour)
 	var asked atomic.Int64
-	s := NewServer(newStandalone(t, memdb.New()),
-		WithSchedulerClock(func(ts uint64) bool { return ts > 100*hour }),
-		WithTimestamps(func(context.Context) (uint64, error) { return present + uint64(asked.Add(1)), nil }))
+	s := NewServer(newStandalone(t, memdb.New()), Dependencies{
+		MustVerify: func(ts uint64) bool { return ts > 100*hour },
+		Timestamp:  func(context.Context) (uint64, error) { return present + uint64(asked.Add(1)), nil },
+	})
 	resp, err := s.KvPrewrite(t.Context(), prewriteOf("a", present))
 	require.NoError(t, err)
 	require.Equal(t, &kvrpcpb.PrewriteResponse{}, resp)

@@ -134,7 +134,9 @@ func (i *dbIterator) Close() {
 // tinykvServer serves requests whose context is nil.
 type tinykvServer struct{ *Server }
 
-func newTinyKVServer(s *StandAloneStorage) tinykvServer { return tinykvServer{NewServer(s.storage)} }
+func newTinyKVServer(s *StandAloneStorage) tinykvServer {
+	return tinykvServer{NewServer(s.storage, Dependencies{})}
+}
 
 func (s tinykvServer) RawGet(_ context.Context, r *kvrpcpb.RawGetRequest) (*kvrpcpb.RawGetResponse, error) {
 	return s.Server.RawGet(context.Background(), r)

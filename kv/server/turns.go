@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"google.golang.org/grpc/peer"
 
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/kv/server/service"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 )
@@ -44,9 +44,6 @@ func newTurns(answered func() uint64) *turns {
 	return &turns{machine: request.NewTurns(runtime.GOMAXPROCS(0)), now: now, answered: answered}
 }
 
-// WithCores sets the number of cores that the store may use.
-func WithCores(n int) Option { return func(s *Server) { s.turns.machine.OneCore = n == 1 } }
-
 // longRead is the context of a read that may take long. It waits at checkpoints while it is the turn of
 // others.
 type longRead struct {
@@ -66,7 +63,7 @@ type longRead struct {
 // countEvery is the work after which a long read calls count.
 const countEvery = 5 * time.Millisecond
 
-// begin begins a read for a client. The caller must call end.
+// begin begins a read for a client. The caller must call End.
 func (s *turns) begin(ctx context.Context, owner string) *longRead {
 	r := &longRead{Context: ctx, turns: s, woken: make(chan struct{}, 1), began: time.Now()}
 	r.state.Wake = func() { r.woken <- struct{}{} }
@@ -76,7 +73,8 @@ func (s *turns) begin(ctx context.Context, owner string) *longRead {
 	return r
 }
 
-func (r *longRead) end() {
+// End gives the read's place to others.
+func (r *longRead) End() {
 	r.turns.mu.Lock()
 	defer r.turns.mu.Unlock()
 	r.turns.machine.End(&r.state, r.turns.now())
@@ -185,16 +183,7 @@ func (a *Access) ownerOf(ctx context.Context) string {
 	if c := a.Security.CallerOf(ctx); c.Name != "" {
 		return "certificate " + c.Name
 	}
-	return addressOf(ctx)
-}
-
-// addressOf returns the address of a client, or "" for the store itself.
-func addressOf(ctx context.Context) string {
-	from, ok := peer.FromContext(ctx)
-	if !ok || from.Addr == nil {
-		return ""
-	}
-	return from.Addr.String()
+	return service.AddressOf(ctx)
 }
 
 var (

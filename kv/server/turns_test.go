@@ -74,7 +74,7 @@ func batchGetCmds(c *kvrpcpb.Context, n int) []*streamRequest {
 // When a keyspace has used its free time, even its smallest pages wait for their turn, on any connection.
 // Those of another keyspace do not.
 func TestSmallPagesOfAKeyspaceTakeTurns(t *testing.T) {
-	srv := NewServer(newStandalone(t, memdb.New()))
+	srv := NewServer(newStandalone(t, memdb.New()), Dependencies{})
 	leave := crowd(t, srv, "keyspace 0")
 	c, v2 := newBatchClient(t, serve(t, NewGRPC(srv, GRPCConfig{}))), &kvrpcpb.Context{ApiVersion: keyspace.V2}
 	raw := scanCmd(v2, rawPrefix, 1)
@@ -98,7 +98,7 @@ func TestPointRequestsPassWaitingScans(t *testing.T) {
 		}
 		under.Read(ctx, at, done)
 	}
-	srv := NewServer(s)
+	srv := NewServer(s, Dependencies{})
 	leave := crowd(t, srv, "keyspace 0")
 	conn, v2 := serve(t, NewGRPC(srv, GRPCConfig{})), &kvrpcpb.Context{ApiVersion: keyspace.V2}
 	c := newBatchClient(t, conn)

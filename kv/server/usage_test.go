@@ -14,7 +14,7 @@ import (
 
 // Whichever way a request takes through the server, it counts once for its client and its keyspace.
 func TestUsage(t *testing.T) {
-	g, conn := startServer(t, newStandalone(t, memdb.New()))
+	g, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{})
 	c := &kvrpcpb.Context{ApiVersion: keyspace.V2}
 	raw := func(key string) string { return string(keyspace.Prefix(keyspace.Raw, 7)) + key }
 	value := string(make([]byte, 1000))

@@ -18,13 +18,13 @@ import (
 func TestBrokenReadsAreCaught(t *testing.T) {
 	t.Run("a follower answers", func(t *testing.T) {
 		require.Equal(t, porcupine.Illegal, caught(t, func(_ *Cluster, n *storeNode) *server.Server {
-			return server.NewServer(&followerReads{Storage: n.storage, n: n})
+			return server.NewServer(&followerReads{Storage: n.storage, n: n}, server.Dependencies{})
 		}))
 	})
 	t.Run("a lease outlives its round", func(t *testing.T) {
 		require.Equal(t, porcupine.Illegal, caught(t, func(c *Cluster, n *storeNode) *server.Server {
 			stopped := func() machine.Instant { return 1 }
-			return server.NewServer(raftkv.New(n.store.Router, n.disk.Data, n.id, 1<<20, stopped))
+			return server.NewServer(raftkv.New(n.store.Router, n.disk.Data, n.id, 1<<20, stopped), server.Dependencies{})
 		}))
 	})
 }

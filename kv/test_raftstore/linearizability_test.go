@@ -190,14 +190,18 @@ func (c *Cluster) trouble(length time.Duration, crash bool) {
 
 func TestLinearizable(t *testing.T) {
 	result := play(t, 10*time.Second, true, false,
-		func(_ *Cluster, n *storeNode) *server.Server { return server.NewServer(n.storage) })
+		func(_ *Cluster, n *storeNode) *server.Server {
+			return server.NewServer(n.storage, server.Dependencies{})
+		})
 	require.Equal(t, porcupine.Ok, result)
 }
 
 // R9: a follower's answer to a read (Context.replica_read) is as recent as the leader's.
 func TestReplicaReadsAreLinearizable(t *testing.T) {
 	result := play(t, 10*time.Second, true, true,
-		func(_ *Cluster, n *storeNode) *server.Server { return server.NewServer(n.storage) })
+		func(_ *Cluster, n *storeNode) *server.Server {
+			return server.NewServer(n.storage, server.Dependencies{})
+		})
 	require.Equal(t, porcupine.Ok, result)
 }
 

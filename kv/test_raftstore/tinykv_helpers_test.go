@@ -134,7 +134,7 @@ func (c *Cluster) CallCommandOnLeader(req *raft_cmdpb.RaftCmdRequest, timeout ti
 		}
 		return resp, nil
 	}
-	srv := server.NewServer(n.storage)
+	srv := server.NewServer(n.storage, server.Dependencies{})
 	for _, r := range req.Requests {
 		got, err := srv.RawGet(ctx, &kvrpcpb.RawGetRequest{Context: at, Cf: r.Get.GetCf(), Key: r.Get.GetKey()})
 		if err != nil {

@@ -66,7 +66,8 @@ func (s *refusing) Write(ctx context.Context, at storage.Target, term uint64, ba
 func start(t *testing.T, refuse func(at storage.Target) error, limits server.Limits, splits ...string) *rawkv.Client {
 	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{Level: zap.NewAtomicLevel()}) // the client's logger is global
 	below := standalone.New(memdb.New(), standalone.Options{})
-	g := server.NewGRPC(server.NewServer(&refusing{below, refuse}, server.WithLimits(limits)), server.GRPCConfig{})
+	srv := server.NewServer(&refusing{below, refuse}, server.Dependencies{Limits: limits})
+	g := server.NewGRPC(srv, server.GRPCConfig{})
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	served := make(chan error, 1)

@@ -8,15 +8,15 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/kv/keys"
-	"github.com/shoal-kv/shoal/kv/server"
+	"github.com/shoal-kv/shoal/kv/server/closedts"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // The store's report names the lock that holds a region's closed timestamp back.
 func TestWhatHoldsATimestamp(t *testing.T) {
-	sent, err := json.Marshal(server.ClosedStatus{
+	sent, err := json.Marshal(closedts.Status{
 		Timestamp: 5, BehindMS: 61_000,
-		HeldBy: &server.ClosedHolder{StoredKey: keys.EncodeBytes(nil, []byte("alice")), StartTS: 6, AgeMS: 62_000},
+		HeldBy: &closedts.Holder{StoredKey: keys.EncodeBytes(nil, []byte("alice")), StartTS: 6, AgeMS: 62_000},
 	})
 	require.NoError(t, err)
 	var got *closedState

@@ -1,4 +1,7 @@
-package server
+// Package importsst (internal) serves clients that ingest sorted tables. A client sends the sorted rows of a
+// region to the stores of all its peers (RawWrite or Write), and then the descriptions of the tables to the
+// leader (MultiIngest). The service's other methods return Unimplemented.
+package importsst
 
 import (
 	"bytes"
@@ -19,56 +22,62 @@ import (
 	"github.com/shoal-kv/shoal/kv/ingest"
 	"github.com/shoal-kv/shoal/kv/rawkv"
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/kv/server/service"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
-// WithLoader sets the storage that ingests tables. Without it, the service ImportSST returns Unimplemented.
-func WithLoader(l storage.Loader) Option { return func(s *Server) { s.loader = l } }
-
-// importSST serves clients that ingest sorted tables. A client sends the sorted rows of a region to the
-// stores of all its peers (RawWrite or Write), and then the descriptions of the tables to the leader
-// (MultiIngest). The service's other methods return Unimplemented.
-type importSST struct {
+// Service implements import_sstpb.ImportSSTServer.
+type Service struct {
 	import_sstpb.UnimplementedImportSSTServer
-	*Server
+	Host *service.Host
+	// Loader is nil if the storage cannot ingest tables.
+	Loader storage.Loader
+	// AfterStamp is closedts.Service.AfterStamp: an ingest causes a gap in change feeds.
+	AfterStamp func(regionID uint64, done func(error)) func(error)
+	// Reserving reports whether the cluster reserves the keys of keyspaces, but does not have keyspaces yet.
+	Reserving func() bool
 }
 
+// Tables are admitted like the requests that write the same kind of rows.
+var (
+	likeRawPut   = commands.Applicant{Name: "raw_batch_put", Mode: keyspace.Raw, Writes: true}
+	likePrewrite = commands.Applicant{Name: "prewrite", Mode: keyspace.Txn, Writes: true}
+)
+
 // SwitchMode succeeds and changes nothing: a store can ingest tables at any time, without a special mode.
-func (importSST) SwitchMode(context.Context, *import_sstpb.SwitchModeRequest) (*import_sstpb.SwitchModeResponse,
+func (*Service) SwitchMode(context.Context, *import_sstpb.SwitchModeRequest) (*import_sstpb.SwitchModeResponse,
 	error,
 ) {
 	return &import_sstpb.SwitchModeResponse{}, nil
 }
 
 // GetMode returns the only mode.
-func (importSST) GetMode(context.Context, *import_sstpb.GetModeRequest) (*import_sstpb.GetModeResponse, error) {
+func (*Service) GetMode(context.Context, *import_sstpb.GetModeRequest) (*import_sstpb.GetModeResponse, error) {
 	return &import_sstpb.GetModeResponse{Mode: import_sstpb.SwitchMode_Normal}, nil
 }
 
 // RawWrite creates a table of raw rows.
-func (i importSST) RawWrite(stream import_sstpb.ImportSST_RawWriteServer) error {
-	return i.receive(stream, rawBatchPut, func(metas []*import_sstpb.SSTMeta, failed *import_sstpb.Error) error {
+func (i *Service) RawWrite(stream import_sstpb.ImportSST_RawWriteServer) error {
+	return i.receive(stream, likeRawPut, func(metas []*import_sstpb.SSTMeta, failed *import_sstpb.Error) error {
 		return stream.SendAndClose(&import_sstpb.RawWriteResponse{Metas: metas, Error: failed})
 	})
 }
 
 // Write creates tables of versions of transactions' keys.
-func (i importSST) Write(stream import_sstpb.ImportSST_WriteServer) error {
-	return i.receive(stream, kvPrewrite, func(metas []*import_sstpb.SSTMeta, failed *import_sstpb.Error) error {
+func (i *Service) Write(stream import_sstpb.ImportSST_WriteServer) error {
+	return i.receive(stream, likePrewrite, func(metas []*import_sstpb.SSTMeta, failed *import_sstpb.Error) error {
 		return stream.SendAndClose(&import_sstpb.WriteResponse{Metas: metas, Error: failed})
 	})
 }
 
-// receive creates tables of a stream's rows, up to the stream's end or the first error, and answers. like is
-// the method that writes the same kind of rows without tables.
-func (i importSST) receive(stream grpc.ServerStream, like method,
+// receive creates tables of a stream's rows, up to the stream's end or the first error, and answers.
+func (i *Service) receive(stream grpc.ServerStream, like commands.Applicant,
 	answer func([]*import_sstpb.SSTMeta, *import_sstpb.Error) error,
 ) error {
-	return i.lifecycle.untilStopping(func() error {
-		l := ingestion{Server: i.Server, like: like}
+	return i.Host.UntilStopping(func() error {
+		l := ingestion{Service: i, like: like}
 		defer l.discard()
 		var err error
 		for err == nil {
@@ -88,9 +97,9 @@ func (i importSST) receive(stream grpc.ServerStream, like method,
 
 // ingestion is one stream of rows for one region, from which tables are built.
 type ingestion struct {
-	*Server
+	*Service
 	rows ingest.Rows
-	like method
+	like commands.Applicant
 	msg  ingestMessage
 	meta *import_sstpb.SSTMeta
 	from request.Client
@@ -110,11 +119,11 @@ func (l *ingestion) take(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if methods[l.like].data == txnData {
+	if l.like.Mode == keyspace.Txn {
 		if err := l.rows.CheckVersions(first); err != nil {
 			return err
 		}
-		if err := l.awaitIssued(ctx, first); err != nil {
+		if err := l.Host.AwaitIssued(ctx, first); err != nil {
 			return err
 		}
 		return l.eachRow(ctx, func(row ingest.Row) error { return l.rows.Version(l.to, row, first) })
@@ -123,7 +132,7 @@ func (l *ingestion) take(ctx context.Context) error {
 		return err
 	}
 	if first > 0 { // a TTL, which starts at ts
-		if err := l.awaitIssued(ctx, ts); err != nil {
+		if err := l.Host.AwaitIssued(ctx, ts); err != nil {
 			return err
 		}
 	}
@@ -132,11 +141,11 @@ func (l *ingestion) take(ctx context.Context) error {
 
 // eachRow calls visit for each row of the last message.
 func (l *ingestion) eachRow(ctx context.Context, visit func(ingest.Row) error) error {
-	q := applicant(l.like, l.rows.Layout)
-	q.Point, q.Rights = true, l.access.rightsOf(ctx)
+	q := l.like
+	q.Version, q.Point, q.Rights = l.rows.Layout, true, l.Host.Rights(ctx)
 	return l.msg.rows(func(row ingest.Row) error {
 		q.Key = row.Key
-		if _, err := l.gate.Admit(ctx, &q); err != nil {
+		if _, err := l.Host.Gate.Admit(ctx, &q); err != nil {
 			return err
 		}
 		return visit(row)
@@ -145,7 +154,7 @@ func (l *ingestion) eachRow(ctx context.Context, visit func(ingest.Row) error) e
 
 func (l *ingestion) begin(ctx context.Context, c *kvrpcpb.Context, meta *import_sstpb.SSTMeta) error {
 	switch {
-	case l.loader == nil:
+	case l.Loader == nil:
 		return &request.InvalidError{Reason: "this storage does not support bulk loads"}
 	case l.meta != nil:
 		return &request.InvalidError{Reason: "a bulk load has one description of its table, at its beginning"}
@@ -153,22 +162,22 @@ func (l *ingestion) begin(ctx context.Context, c *kvrpcpb.Context, meta *import_
 		return &request.InvalidError{Reason: fmt.Sprintf("a table needs a uuid of 1 to %d bytes, not %d", maxLoadID,
 			len(meta.Uuid))}
 	}
-	q := applicant(l.like, c.GetApiVersion())
-	q.Claims, q.Alone, q.Rights = true, true, l.access.rightsOf(ctx)
+	q := l.like
+	q.Version, q.Claims, q.Alone, q.Rights = c.GetApiVersion(), true, true, l.Host.Rights(ctx)
 	if q.Version == keyspace.V2 { // a refusal names the keyspace
 		q.Key = keyspace.Prefix(q.Mode, c.GetKeyspaceId()&0xFFFFFF)
 	}
-	l.meta, l.from = meta, l.clientOf(ctx, c, q.Mode)
+	l.meta, l.from = meta, l.Host.ClientOf(ctx, c, q.Mode)
 	at, err := loadTarget(c, meta)
-	l.rows.Rules = rawkv.RulesFor(&l.Server.rules, c)
+	l.rows.Rules = rawkv.RulesFor(l.Host.Rules, c)
 	if err == nil {
 		l.cf, err = l.rows.ParseCF(meta.CfName)
 	}
 	if err == nil {
-		_, err = l.gate.Admit(ctx, &q) // each row passes it again, with its key
+		_, err = l.Host.Gate.Admit(ctx, &q) // each row passes it again, with its key
 	}
 	if err == nil {
-		l.to, err = l.loader.WriteTables(at, meta.Uuid)
+		l.to, err = l.Loader.WriteTables(at, meta.Uuid)
 	}
 	return err
 }
@@ -225,32 +234,32 @@ func (l *ingestion) failure(err error) *import_sstpb.Error {
 }
 
 // Ingest makes one table visible.
-func (i importSST) Ingest(ctx context.Context, req *import_sstpb.IngestRequest) (*import_sstpb.IngestResponse, error) {
+func (i *Service) Ingest(ctx context.Context, req *import_sstpb.IngestRequest) (*import_sstpb.IngestResponse, error) {
 	return i.MultiIngest(ctx, &import_sstpb.MultiIngestRequest{
 		Context: req.Context, Ssts: []*import_sstpb.SSTMeta{req.Sst},
 	})
 }
 
 // MultiIngest atomically makes the tables of one ingest visible.
-func (i importSST) MultiIngest(ctx context.Context, req *import_sstpb.MultiIngestRequest) (
+func (i *Service) MultiIngest(ctx context.Context, req *import_sstpb.MultiIngestRequest) (
 	*import_sstpb.IngestResponse, error,
 ) {
-	if i.loader == nil {
+	if i.Loader == nil {
 		return nil, status.Error(codes.Unimplemented, "method MultiIngest not implemented: this storage does not support bulk loads")
 	}
-	if err := i.checkCluster(req.Context); err != nil {
+	if err := i.Host.CheckCluster(req.Context); err != nil {
 		return nil, err
 	}
 	at, tables, err := ingestOf(req)
 	if err == nil { // the rows were checked when they arrived, but they may replace others of the region
-		err = i.admitIn(ctx, at, commands.Applicant{Version: req.Context.GetApiVersion(), Writes: true})
+		err = i.Host.AdmitIn(ctx, at, commands.Applicant{Version: req.Context.GetApiVersion(), Writes: true})
 	}
 	if err == nil {
 		err = i.checkReserved(req.Ssts)
 	}
 	if err == nil {
 		ended := make(chan error, 1)
-		i.loader.Ingest(ctx, at, tables, i.afterStamp(at.RegionID, func(err error) { ended <- err }))
+		i.Loader.Ingest(ctx, at, tables, i.AfterStamp(at.RegionID, func(err error) { ended <- err }))
 		err = <-ended
 	}
 	var first []byte
@@ -258,20 +267,20 @@ func (i importSST) MultiIngest(ctx context.Context, req *import_sstpb.MultiInges
 		first = req.Ssts[0].GetRange().GetStart()
 	}
 	mode, _ := keyspace.ModeOf(first)
-	f := request.NewFailure(err, at.RegionID).For(i.clientOf(ctx, req.Context, mode))
+	f := request.NewFailure(err, at.RegionID).For(i.Host.ClientOf(ctx, req.Context, mode))
 	return &import_sstpb.IngestResponse{Error: f.AsRegionError()}, nil
 }
 
 // checkReserved returns an error for tables that may contain keys which the cluster has begun to reserve for
 // keyspaces. When it has keyspaces, no region has such keys beside others, so the client must write new
 // tables.
-func (i importSST) checkReserved(ssts []*import_sstpb.SSTMeta) error {
-	if held := i.data.Load(); !i.reserved() || held != nil && *held == registration.KeyspaceData {
+func (i *Service) checkReserved(ssts []*import_sstpb.SSTMeta) error {
+	if !i.Reserving() {
 		return nil
 	}
 	for _, meta := range ssts {
 		if r := meta.GetRange(); keyspace.Overlaps(r.GetStart(), append(bytes.Clone(r.GetEnd()), 0)) {
-			return errReserved
+			return service.ErrReserved
 		}
 	}
 	return nil

@@ -1,4 +1,4 @@
-package server
+package importsst
 
 import (
 	"github.com/pingcap/kvproto/pkg/import_sstpb"
@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/shoal-kv/shoal/kv/ingest"
+	"github.com/shoal-kv/shoal/proto/fields"
 	"github.com/shoal-kv/shoal/rpc"
 )
 
@@ -41,7 +42,8 @@ const (
 func (m *ingestMessage) Decode(data mem.BufferSlice) error {
 	m.free()
 	m.buf = data.MaterializeToBuffer(mem.DefaultBufferPool())
-	return eachField(m.buf.ReadOnlyData(), func(field protowire.Number, _ protowire.Type, content []byte, _ uint64) error {
+	encoded := m.buf.ReadOnlyData()
+	return fields.Each(encoded, func(field protowire.Number, _ protowire.Type, content []byte, _ uint64) error {
 		switch field {
 		case bulkMeta:
 			m.meta = new(import_sstpb.SSTMeta)
@@ -65,7 +67,7 @@ func (m *ingestMessage) free() {
 
 // times returns the numbers in the batch: ttl and ts, or the commit timestamp.
 func (m *ingestMessage) times() (first, ts uint64, err error) {
-	err = eachField(m.batch, func(field protowire.Number, _ protowire.Type, _ []byte, number uint64) error {
+	err = fields.Each(m.batch, func(field protowire.Number, _ protowire.Type, _ []byte, number uint64) error {
 		switch field {
 		case batchTime:
 			first = number
@@ -79,12 +81,12 @@ func (m *ingestMessage) times() (first, ts uint64, err error) {
 
 // rows calls visit for each row. The row is valid until visit returns.
 func (m *ingestMessage) rows(visit func(ingest.Row) error) error {
-	return eachField(m.batch, func(field protowire.Number, _ protowire.Type, pair []byte, _ uint64) error {
+	return fields.Each(m.batch, func(field protowire.Number, _ protowire.Type, pair []byte, _ uint64) error {
 		if field != batchPairs {
 			return nil
 		}
 		var row ingest.Row
-		err := eachField(pair, func(field protowire.Number, _ protowire.Type, content []byte, number uint64) error {
+		err := fields.Each(pair, func(field protowire.Number, _ protowire.Type, content []byte, number uint64) error {
 			switch field {
 			case pairKey:
 				row.Key = content

@@ -1,4 +1,4 @@
-package server
+package cdc
 
 import (
 	"context"
@@ -13,11 +13,12 @@ import (
 	"github.com/shoal-kv/shoal/kv/feed"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
+	"github.com/shoal-kv/shoal/kv/server/closedts"
 	"github.com/shoal-kv/shoal/kv/storage"
 )
 
-// FeedSource has the regions of a store for its change feeds.
-type FeedSource interface {
+// Source has the regions of a store for its change feeds.
+type Source interface {
 	// Observe begins or ends the reports about a region, which arrive at Feeds.Observed.
 	Observe(regionID uint64, o apply.Observe)
 	// View returns the published view of a region, or nil.
@@ -29,8 +30,8 @@ type FeedSource interface {
 // Feeds is the shell of the feed.Machine: it owns the machine's goroutine, its queue of reports, the readers
 // of pages, and the clients' streams. Create it with NewFeeds.
 type Feeds struct {
-	source FeedSource
-	closed *closer
+	source Source
+	closed *closedts.Service
 	// safePoint returns the txn safe point.
 	safePoint func() uint64
 	// disabled returns the disabled keyspaces, and allowed whether a feed may continue, which depends on them.
@@ -79,7 +80,7 @@ const gatherReports = 5 * time.Millisecond
 // feedTick is the interval at which the machine's timeouts are checked while there are streams.
 const feedTick = 100 * time.Millisecond
 
-// NewFeeds returns the shell of a store's feeds. StartFeeds must follow before the first stream. A quarter of
+// NewFeeds returns the shell of a store's feeds. New must follow before the first stream. A quarter of
 // the memory is for reports that the machine has not received.
 func NewFeeds(limits feed.Limits, logger *zap.Logger) *Feeds {
 	f := &Feeds{
@@ -92,11 +93,7 @@ func NewFeeds(limits feed.Limits, logger *zap.Logger) *Feeds {
 	return f
 }
 
-// StartFeeds starts the server's change feeds. It needs closed timestamps.
-func (s *Server) StartFeeds(source FeedSource) {
-	f := s.feeds
-	f.source, f.closed, f.safePoint = source, s.closed, s.rules.SafePoint
-	f.disabled, f.allowed = s.disabled, s.checkFeedRange
+func (f *Feeds) start() {
 	end := f.closed.Subscribe(func() {
 		f.ticked.Store(true)
 		f.signal()

@@ -1,4 +1,4 @@
-package server
+package closedts
 
 import (
 	"context"
@@ -25,7 +25,7 @@ const (
 type abandoned map[uint64]machine.Instant
 
 // endAbandoned ends the expired transactions of those regions whose timestamps they hold back.
-func (c *closer) endAbandoned(ctx context.Context, held []closed.Held, ts uint64) {
+func (c *Service) endAbandoned(ctx context.Context, held []closed.Held, ts uint64) {
 	now, before := c.Clock(), c.held
 	c.held = make(abandoned)
 	for _, h := range held {
@@ -41,7 +41,7 @@ func (c *closer) endAbandoned(ctx context.Context, held []closed.Held, ts uint64
 	}
 }
 
-func (c *closer) endIn(ctx context.Context, h closed.Held, ts uint64) {
+func (c *Service) endIn(ctx context.Context, h closed.Held, ts uint64) {
 	c.spawn(ctx, func() func() {
 		ctx, cancel := context.WithTimeout(ctx, endTimeout)
 		defer cancel()

@@ -1,4 +1,4 @@
-package server
+package closedts
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 
 // This file gives gaps their timestamps (package gap). The leader does so before it answers the request that
 // has caused a gap. Otherwise a backup that begins after the answer could have an earlier timestamp, and its
-// log would report a gap that the backup contains. If that fails, a later tick of the closer repeats it.
+// log would report a gap that the backup contains. If that fails, a later tick of the Service repeats it.
 
 const (
 	// stampTimeout limits how long an answer waits for the timestamp of its gap.
@@ -26,30 +26,19 @@ const (
 	stampRetry = 10 * time.Millisecond
 )
 
-// write is Storage.Write for the requests of clients. After a gap, done waits for its timestamp.
-func (s *Server) write(ctx context.Context, at storage.Target, term uint64, batch []storage.Modify, done func(error)) {
-	for i := range batch {
-		if batch[i].Op == storage.DeleteRange && batch[i].CF == engine.Write {
-			done = s.afterStamp(at.RegionID, done)
-			break
-		}
-	}
-	s.storage.Write(ctx, at, term, batch, done)
-}
-
-// afterStamp returns a callback for the outcome of a change that may cause a gap. It passes the outcome to
+// AfterStamp returns a callback for the outcome of a change that may cause a gap. It passes the outcome to
 // done when the gap has its timestamp, or stampTimeout has passed. It does not block.
-func (s *Server) afterStamp(regionID uint64, done func(error)) func(error) {
+func (c *Service) AfterStamp(regionID uint64, done func(error)) func(error) {
 	return func(outcome error) {
 		stamp := func() {
 			ctx, cancel := context.WithTimeout(context.Background(), stampTimeout)
 			defer cancel()
-			for s.closed.stamp(ctx, regionID) != nil && ctx.Err() == nil {
+			for c.stamp(ctx, regionID) != nil && ctx.Err() == nil {
 				time.Sleep(stampRetry)
 			}
 			done(nil)
 		}
-		if outcome != nil || s.closed == nil || !s.closed.Transactions() || !s.lifecycle.startUnlessDrained(stamp) {
+		if outcome != nil || !c.Transactions() || !c.host.Go(stamp) {
 			done(outcome)
 		}
 	}
@@ -57,13 +46,13 @@ func (s *Server) afterStamp(regionID uint64, done func(error)) func(error) {
 
 // stamp gives a timestamp to the gaps of a region that have none. It does nothing if this store does not lead
 // the region.
-func (c *closer) stamp(ctx context.Context, regionID uint64) error {
+func (c *Service) stamp(ctx context.Context, regionID uint64) error {
 	v := c.View(regionID)
 	if v == nil || !v.IsLeader {
 		return nil
 	}
 	at := storage.Target{RegionID: regionID, Epoch: v.Region.RegionEpoch}
-	snap, err := storage.Snap(ctx, c.server.storage, at)
+	snap, err := storage.Snap(ctx, c.host.Storage, at)
 	if err != nil {
 		return err
 	}
@@ -73,7 +62,7 @@ func (c *closer) stamp(ctx context.Context, regionID uint64) error {
 	if err != nil || !unstamped {
 		return err
 	}
-	ts, err := c.server.fetchTimestamp(ctx)
+	ts, err := c.host.Timestamp(ctx)
 	if err != nil {
 		return err
 	}
@@ -81,7 +70,7 @@ func (c *closer) stamp(ctx context.Context, regionID uint64) error {
 		Op: storage.Delete, CF: engine.Write, Key: v.Region.StartKey, Value: gap.AppendStamp(nil, index, ts),
 	}
 	written := make(chan error, 1)
-	c.server.storage.Write(ctx, at, 0, []storage.Modify{write}, func(err error) { written <- err })
+	c.host.Storage.Write(ctx, at, 0, []storage.Modify{write}, func(err error) { written <- err })
 	select {
 	case err := <-written:
 		return err
@@ -91,7 +80,7 @@ func (c *closer) stamp(ctx context.Context, regionID uint64) error {
 }
 
 // stampLeftovers stamps the gaps that are left without a timestamp, for example by a leader that has crashed.
-func (c *closer) stampLeftovers(ctx context.Context, snap engine.Snapshot, led []machine.Led) {
+func (c *Service) stampLeftovers(ctx context.Context, snap engine.Snapshot, led []machine.Led) {
 	if snap == nil {
 		return
 	}

@@ -1,4 +1,10 @@
-package server
+// Package cdc (internal) serves change feeds, in the protocol of TiKV's CDC. TiKV sends the value of a change
+// with the prewrite, and later only the commit. This service sends complete rows (COMMITTED), which clients
+// also get from TiKV, for transactions with one phase and for existing rows. So nothing of a transaction is
+// sent before it is committed.
+//
+// Package feed decides what is sent. Feeds is its shell, and Service admits the feeds of clients' streams.
+package cdc
 
 import (
 	"bytes"
@@ -21,6 +27,8 @@ import (
 	"github.com/shoal-kv/shoal/kv/feed"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/kv/server/closedts"
+	"github.com/shoal-kv/shoal/kv/server/service"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/gap"
@@ -28,14 +36,22 @@ import (
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
-// WithFeeds sets the store's change feeds. Without them, the service ChangeData returns Unimplemented.
-func WithFeeds(f *Feeds) Option { return func(s *Server) { s.feeds = f } }
+// Service implements cdcpb.ChangeDataServer.
+type Service struct {
+	host  *service.Host
+	feeds *Feeds
+}
 
-// changeDataService serves change feeds, in the protocol of TiKV's CDC. TiKV sends the value of a change with
-// the prewrite, and later only the commit. This service sends complete rows (COMMITTED), which clients also
-// get from TiKV, for transactions with one phase and for existing rows. So nothing of a transaction is sent
-// before it is committed.
-type changeDataService struct{ *Server }
+// New returns the service, and starts its feeds. Without feeds, its methods return Unimplemented.
+func New(h *service.Host, f *Feeds, source Source, closed *closedts.Service) *Service {
+	s := &Service{h, f}
+	if f != nil {
+		f.source, f.closed, f.safePoint = source, closed, h.Rules.SafePoint
+		f.disabled, f.allowed = h.Gate.Disabled, s.checkFeedRange
+		f.start()
+	}
+	return s
+}
 
 // The features that clients may request.
 const (
@@ -51,7 +67,7 @@ const (
 )
 
 // EventFeedV2 serves a stream with many feeds. The client names the features that it needs in the metadata.
-func (s changeDataService) EventFeedV2(to cdcpb.ChangeData_EventFeedV2Server) error {
+func (s *Service) EventFeedV2(to cdcpb.ChangeData_EventFeedV2Server) error {
 	unknown := slices.DeleteFunc(featuresOf(to.Context()), func(feature string) bool {
 		return feature == streamMultiplexing || feature == rawFeeds || feature == keyspaceFeeds
 	})
@@ -80,21 +96,21 @@ func wantsGaps(ctx context.Context) bool {
 }
 
 // EventFeed serves a stream like EventFeedV2, without features.
-func (s changeDataService) EventFeed(to cdcpb.ChangeData_EventFeedServer) error {
+func (s *Service) EventFeed(to cdcpb.ChangeData_EventFeedServer) error {
 	if s.feeds == nil {
 		return status.Error(codes.Unimplemented, "this store has no change feeds")
 	}
-	return s.lifecycle.untilStopping(func() error { return s.serveFeeds(to) })
+	return s.host.UntilStopping(func() error { return s.serveFeeds(to) })
 }
 
 // serveFeeds ends when the client closes its side, and the feeds with it.
-func (s *Server) serveFeeds(to cdcpb.ChangeData_EventFeedServer) error {
+func (s *Service) serveFeeds(to cdcpb.ChangeData_EventFeedServer) error {
 	if wantsGaps(to.Context()) {
 		if err := to.SetHeader(metadata.Pairs(gap.Metadata, "true")); err != nil {
 			return err
 		}
 	}
-	id, stream := s.feeds.open(addressOf(to.Context()))
+	id, stream := s.feeds.open(service.AddressOf(to.Context()))
 	defer s.feeds.close(id)
 	ctx, cancel := context.WithCancel(to.Context())
 	defer cancel()
@@ -103,8 +119,8 @@ func (s *Server) serveFeeds(to cdcpb.ChangeData_EventFeedServer) error {
 		defer cancel()
 		received <- s.receiveFeedRequests(to, id)
 	}
-	if !s.lifecycle.startUnlessDrained(receive) {
-		return errStopping
+	if !s.host.Go(receive) {
+		return service.ErrStopping
 	}
 	if err := s.sendFeeds(ctx, to, id, stream); err != nil {
 		if stderrors.Is(err, feed.ErrStalled) {
@@ -122,11 +138,11 @@ func (s *Server) serveFeeds(to cdcpb.ChangeData_EventFeedServer) error {
 
 // sendFeeds sends until ctx ends or the stream stalls. The sender has its own goroutine: while the client
 // receives nothing, Send blocks until the handler of the stream returns.
-func (s *Server) sendFeeds(ctx context.Context, to cdcpb.ChangeData_EventFeedServer, id uint64, stream feedStream,
+func (s *Service) sendFeeds(ctx context.Context, to cdcpb.ChangeData_EventFeedServer, id uint64, stream feedStream,
 ) error {
 	sent := make(chan error, 1)
-	if !s.lifecycle.startUnlessDrained(func() { sent <- s.feeds.send(ctx, id, stream.waiting, s.whileGranted(to)) }) {
-		return errStopping
+	if !s.host.Go(func() { sent <- s.feeds.send(ctx, id, stream.waiting, s.whileGranted(to)) }) {
+		return service.ErrStopping
 	}
 	select {
 	case err := <-sent:
@@ -141,10 +157,10 @@ var errGrantsChanged = status.Error(codes.Unavailable, "the grants of certificat
 
 // whileGranted returns the function that sends to a client until the grants change. A stream has a message
 // every second, because resolved timestamps advance.
-func (s *Server) whileGranted(to cdcpb.ChangeData_EventFeedServer) func(*cdcpb.ChangeDataEvent) error {
-	began, client := s.access.rules(), request.Client{Rights: s.access.rightsOf(to.Context())}
+func (s *Service) whileGranted(to cdcpb.ChangeData_EventFeedServer) func(*cdcpb.ChangeDataEvent) error {
+	began, client := s.host.Grants(), request.Client{Rights: s.host.Rights(to.Context())}
 	return func(e *cdcpb.ChangeDataEvent) error {
-		if s.access.rules() != began && s.access.rightsOf(to.Context()) != nil {
+		if s.host.Grants() != began && s.host.Rights(to.Context()) != nil {
 			return errGrantsChanged
 		}
 		for _, event := range e.Events {
@@ -157,7 +173,7 @@ func (s *Server) whileGranted(to cdcpb.ChangeData_EventFeedServer) func(*cdcpb.C
 	}
 }
 
-func (s *Server) receiveFeedRequests(to cdcpb.ChangeData_EventFeedServer, id uint64) error {
+func (s *Service) receiveFeedRequests(to cdcpb.ChangeData_EventFeedServer, id uint64) error {
 	for {
 		req, err := to.Recv()
 		if stderrors.Is(err, io.EOF) {
@@ -176,7 +192,7 @@ func (s *Server) receiveFeedRequests(to cdcpb.ChangeData_EventFeedServer, id uin
 	}
 }
 
-func (s *Server) registerFeed(ctx context.Context, id uint64, req *cdcpb.ChangeDataRequest) {
+func (s *Service) registerFeed(ctx context.Context, id uint64, req *cdcpb.ChangeDataRequest) {
 	q := &feed.Request{
 		Stream: id, RegionID: req.RegionId, RequestID: req.RequestId, Version: req.RegionEpoch.GetVersion(),
 		Start: req.StartKey, End: req.EndKey, Checkpoint: req.CheckpointTs, Old: req.ExtraOp == kvrpcpb.ExtraOp_ReadOldValue,
@@ -189,7 +205,7 @@ func (s *Server) registerFeed(ctx context.Context, id uint64, req *cdcpb.ChangeD
 		switch {
 		case q.Keyspace:
 			q.Layout = keyspace.V2
-		case s.rules.TTL:
+		case s.host.Rules.TTL:
 			q.Layout = keyspace.V1TTL
 		}
 	}
@@ -210,25 +226,18 @@ func (s *Server) registerFeed(ctx context.Context, id uint64, req *cdcpb.ChangeD
 
 // checkFeedRange returns an error if the feed of a keyspace has keys of another kind, or if the keyspace is
 // disabled.
-func (s *Server) checkFeedRange(q *feed.Request) error {
+func (s *Service) checkFeedRange(q *feed.Request) error {
 	if !q.Keyspace {
 		return nil
 	}
-	mode, r := keyspace.Txn, request.KeyRange{Start: decodedBoundary(q.Start), End: decodedBoundary(q.End)}
+	mode, r := keyspace.Txn, request.KeyRange{Start: service.UserBoundary(q.Start), End: service.UserBoundary(q.End)}
 	if q.Raw {
 		mode = keyspace.Raw
 	}
-	if err := commands.CheckRangeMode("event_feed", mode, r, s.disabled()); err != nil {
+	if err := commands.CheckRangeMode("event_feed", mode, r, s.host.Gate.Disabled()); err != nil {
 		return &compatibilityError{err.Error()}
 	}
 	return nil
-}
-
-func decodedBoundary(stored []byte) []byte {
-	if key, err := keys.DecodeKey(stored); err == nil {
-		return key
-	}
-	return stored
 }
 
 // foreignClusterError rejects a request for another cluster, and compatibilityError one that no Shoal serves.
@@ -240,9 +249,9 @@ type (
 func (e *foreignClusterError) Error() string { return "the request is for another cluster" }
 func (e *compatibilityError) Error() string  { return e.reason }
 
-func (s *Server) checkFeed(ctx context.Context, req *cdcpb.ChangeDataRequest, q *feed.Request) error {
-	if id := req.GetHeader().GetClusterId(); id != 0 && s.clusterID != 0 && id != s.clusterID {
-		return &foreignClusterError{current: s.clusterID, requested: id}
+func (s *Service) checkFeed(ctx context.Context, req *cdcpb.ChangeDataRequest, q *feed.Request) error {
+	if id := req.GetHeader().GetClusterId(); id != 0 && s.host.ClusterID != 0 && id != s.host.ClusterID {
+		return &foreignClusterError{current: s.host.ClusterID, requested: id}
 	}
 	switch {
 	case q.Raw && !slices.Contains(featuresOf(ctx), rawFeeds):
@@ -256,15 +265,15 @@ func (s *Server) checkFeed(ctx context.Context, req *cdcpb.ChangeDataRequest, q 
 		}
 		return &compatibilityError{err.Error()}
 	}
-	if s.serves != nil && s.data.Load() == nil {
+	if s.host.HoldsNothing() {
 		return errNoData
 	}
 	return nil
 }
 
 // admitFeed admits the feed of a part of a region.
-func (s *Server) admitFeed(ctx context.Context, q *feed.Request) (err error) {
-	a := commands.Applicant{Name: "event_feed", Mode: keyspace.Txn, Rights: s.access.rightsOf(ctx), Alone: true}
+func (s *Service) admitFeed(ctx context.Context, q *feed.Request) (err error) {
+	a := commands.Applicant{Name: "event_feed", Mode: keyspace.Txn, Rights: s.host.Rights(ctx), Alone: true}
 	if q.Raw {
 		a.Mode = keyspace.Raw
 	}
@@ -275,13 +284,13 @@ func (s *Server) admitFeed(ctx context.Context, q *feed.Request) (err error) {
 		if a.Region, err = s.partOf(q); err != nil {
 			return err
 		}
-		if !q.Keyspace && !q.Raw && s.hasKeyspaces() && !a.Allowed(a.Region) {
+		if !q.Keyspace && !q.Raw && s.host.Gate.Keyspaces() && !a.Allowed(a.Region) {
 			if err := omitKeyspaces(q, &a); err != nil {
 				return err
 			}
 		}
 	}
-	_, err = s.gate.Admit(ctx, &a)
+	_, err = s.host.Gate.Admit(ctx, &a)
 	return err
 }
 
@@ -307,7 +316,7 @@ func omitKeyspaces(q *feed.Request, a *commands.Applicant) error {
 			end = keys.EncodeBytes(nil, lower)
 		}
 	}
-	if keyspace.Overlaps(decodedBoundary(start), decodedBoundary(end)) {
+	if keyspace.Overlaps(service.UserBoundary(start), service.UserBoundary(end)) {
 		return &region.ServerIsBusyError{Reason: "the region is not split at the boundaries of keyspaces yet"}
 	}
 	q.Start, q.End, a.Region = start, end, &metapb.Region{StartKey: start, EndKey: end}
@@ -315,7 +324,7 @@ func omitKeyspaces(q *feed.Request, a *commands.Applicant) error {
 }
 
 // partOf returns the part of its region that a feed requests.
-func (s *Server) partOf(q *feed.Request) (*metapb.Region, error) {
+func (s *Service) partOf(q *feed.Request) (*metapb.Region, error) {
 	part := &metapb.Region{StartKey: q.Start, EndKey: q.End}
 	view := s.feeds.source.View(q.RegionID)
 	if view == nil || view.Region.GetRegionEpoch().GetVersion() != q.Version {
@@ -332,93 +341,3 @@ func (s *Server) partOf(q *feed.Request) (*metapb.Region, error) {
 
 // errNoData rejects a feed of a cluster without data, because its first write may be of the other kind.
 var errNoData = &region.ServerIsBusyError{Reason: errtext.HoldsNothing}
-
-// changeData converts a message of the feeds to the protocol's form.
-func changeData(msg *feed.Message) *cdcpb.ChangeDataEvent {
-	if msg.Resolved > 0 {
-		return &cdcpb.ChangeDataEvent{ResolvedTs: &cdcpb.ResolvedTs{
-			Ts: msg.Resolved, RequestId: msg.RequestID, Regions: msg.Regions,
-		}}
-	}
-	to := &cdcpb.ChangeDataEvent{Events: make([]*cdcpb.Event, len(msg.Events))}
-	for i := range msg.Events {
-		e := &msg.Events[i]
-		pb := &cdcpb.Event{RegionId: e.RegionID, RequestId: e.RequestID}
-		to.Events[i] = pb
-		switch {
-		case e.Err != nil:
-			pb.Event = &cdcpb.Event_Error{Error: feedError(e.Err, e.RegionID)}
-		case e.Initialized:
-			pb.Event = &cdcpb.Event_Entries_{Entries: &cdcpb.Event_Entries{
-				Entries: []*cdcpb.Event_Row{{Type: cdcpb.Event_INITIALIZED}},
-			}}
-		case len(e.Rows) == 0: // without gaps, it is a sign of life
-			entries := new(cdcpb.Event_Entries)
-			for _, g := range e.Gaps {
-				entries.Entries = append(entries.Entries, g.Row())
-			}
-			pb.Event = &cdcpb.Event_Entries_{Entries: entries}
-		default:
-			pb.Index = e.Rows[len(e.Rows)-1].Index
-			pb.Event = &cdcpb.Event_Entries_{Entries: &cdcpb.Event_Entries{Entries: feedRows(e)}}
-		}
-	}
-	return to
-}
-
-func feedRows(e *feed.FeedEvent) []*cdcpb.Event_Row {
-	rows := make([]*cdcpb.Event_Row, len(e.Rows))
-	for i, r := range e.Rows {
-		key := r.Key
-		if e.Encoded {
-			var err error
-			if key, err = keys.DecodeKey(r.Key); err != nil {
-				panic("a key is not in its memcomparable form: " + err.Error())
-			}
-		}
-		pb := &cdcpb.Event_Row{
-			Type: cdcpb.Event_COMMITTED, OpType: cdcpb.Event_Row_PUT, Key: key, Value: r.Value, StartTs: r.StartTS,
-			CommitTs: r.CommitTS, ExpireTsUnixSecs: r.Expires,
-		}
-		if r.Deleted {
-			pb.OpType, pb.Value = cdcpb.Event_Row_DELETE, nil
-		}
-		if e.Old {
-			pb.OldValue = r.Old
-		}
-		rows[i] = pb
-	}
-	return rows
-}
-
-// feedError converts the end of a feed to the error after which clients do the right thing: look up the
-// region, ask another store, or wait. They end their process after a DuplicateRequest, a Compatibility or a
-// ClusterIDMismatch.
-func feedError(err error, regionID uint64) *cdcpb.Error {
-	busy := func() *cdcpb.Error {
-		return &cdcpb.Error{ServerIsBusy: &errorpb.ServerIsBusy{
-			Reason: err.Error(), BackoffMs: uint64(feed.BusyBackoff.Milliseconds()),
-		}}
-	}
-	switch e := err.(type) {
-	case *foreignClusterError:
-		return &cdcpb.Error{ClusterIdMismatch: &cdcpb.ClusterIDMismatch{Current: e.current, Request: e.requested}}
-	case *compatibilityError:
-		return &cdcpb.Error{Compatibility: &cdcpb.Compatibility{RequiredVersion: e.reason}}
-	case *region.NotLeaderError:
-		return &cdcpb.Error{NotLeader: &errorpb.NotLeader{RegionId: e.RegionID, Leader: e.Leader}}
-	case *region.EpochNotMatchError:
-		return &cdcpb.Error{EpochNotMatch: &errorpb.EpochNotMatch{CurrentRegions: e.Current}}
-	case *feed.DuplicateError:
-		return &cdcpb.Error{DuplicateRequest: &cdcpb.DuplicateRequest{RegionId: regionID}}
-	case *feed.CongestedError:
-		return &cdcpb.Error{Congested: &cdcpb.Congested{RegionId: regionID}}
-	case *feed.BusyError, *feed.CheckpointError, *region.ServerIsBusyError:
-		return busy()
-	case *region.DamagedError:
-		return &cdcpb.Error{NotLeader: &errorpb.NotLeader{RegionId: e.RegionID, Leader: e.Leader}}
-	case *region.NotFoundError, *region.NotInitializedError, *region.MergingError, *region.StoppedError:
-		return &cdcpb.Error{RegionNotFound: &errorpb.RegionNotFound{RegionId: regionID}}
-	}
-	return busy()
-}

@@ -1,4 +1,4 @@
-package server
+package closedts
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
@@ -18,18 +18,15 @@ var (
 		"How far the least closed timestamp of the store's followers is behind the scheduler's clock.", nil, nil)
 )
 
-// ClosedMetrics returns the metrics of closed timestamps.
-func (s *Server) ClosedMetrics() prometheus.Collector { return s.closed }
-
 // Describe implements prometheus.Collector.
-func (c *closer) Describe(ch chan<- *prometheus.Desc) {
+func (c *Service) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{leastClosedDesc, closedGapDesc, closedRegionDesc, replicaGapDesc} {
 		ch <- d
 	}
 }
 
 // Collect implements prometheus.Collector.
-func (c *closer) Collect(ch chan<- prometheus.Metric) {
+func (c *Service) Collect(ch chan<- prometheus.Metric) {
 	c.mu.Lock()
 	led, followed, now := c.replicas.Slowest(true), c.replicas.Slowest(false), c.latest
 	c.mu.Unlock()

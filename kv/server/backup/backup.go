@@ -1,4 +1,6 @@
-package server
+// Package backup (internal) serves the rows of a region to backups, as a file or as a checksum
+// (proto/backup). Any replica can serve them.
+package backup
 
 import (
 	"context"
@@ -7,44 +9,63 @@ import (
 
 	"github.com/pingcap/errors"
 	brpb "github.com/pingcap/kvproto/pkg/brpb"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/kv/raftstore/transport"
 	"github.com/shoal-kv/shoal/kv/rawkv"
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/kv/server/service"
 	"github.com/shoal-kv/shoal/kv/storage"
 	rows "github.com/shoal-kv/shoal/kv/txn/backup"
 	"github.com/shoal-kv/shoal/proto/backup"
 	"github.com/shoal-kv/shoal/proto/gap"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
-var _ backup.Server = (*Server)(nil)
+// Service implements backup.Server.
+type Service struct {
+	Host *service.Host
+	// BeginRead begins a long read for the sender of a request.
+	BeginRead func(context.Context) LongRead
+	// Now returns the time that is compared with the expiry of the raw values that a request reads.
+	Now func(*kvrpcpb.Context) time.Time
+}
 
-// backupStall is how long a client may take to receive a message. Then the backup ends, because its snapshot
+// LongRead is a read that takes turns with the other long reads of the store.
+type LongRead interface {
+	// Checkpoint waits while it is the turn of others.
+	Checkpoint() error
+	End()
+}
+
+// StallLimit is how long a client may take to receive a message. Then the backup ends, because its snapshot
 // prevents the engine from freeing space.
-const backupStall = 5 * time.Minute
+const StallLimit = 5 * time.Minute
 
-var errBackupStalls = status.Errorf(codes.DeadlineExceeded, "the client has received nothing for %s", backupStall)
+// ErrStalled ends a backup after StallLimit.
+var ErrStalled = status.Errorf(codes.DeadlineExceeded, "the client has received nothing for %s", StallLimit)
 
 // ReadRows implements backup.Server. It ends at once when the server stops: another replica can serve the
 // request.
-func (s *Server) ReadRows(req *brpb.BackupRequest, to grpc.ServerStream, sum bool) (backup.Summary, error) {
+func (s *Service) ReadRows(req *brpb.BackupRequest, to grpc.ServerStream, sum bool) (backup.Summary, error) {
 	type result struct {
 		backup.Summary
 		error
 	}
 	ended := make(chan result, 1)
-	watchdog := time.NewTimer(backupStall) // not stopped at the end, because read may still reset it then
+	watchdog := time.NewTimer(StallLimit) // not stopped at the end, because read may still reset it then
 	read := func() {
 		summary, err := s.readRows(to.Context(), req, func(part *metapb.Region, r *rows.Rows) error {
-			turn := &backupTurn{turns: s.turns, ctx: to.Context(), owner: s.access.ownerOf(to.Context())}
+			turn := &backupTurn{begin: s.BeginRead, ctx: to.Context()}
 			defer turn.end()
 			if r.Visit = turn.visit; sum {
 				return r.SumUp()
@@ -57,7 +78,7 @@ func (s *Server) ReadRows(req *brpb.BackupRequest, to grpc.ServerStream, sum boo
 			if err != nil {
 				return err
 			}
-			err = transport.SendFile(to, file, func() { watchdog.Reset(backupStall) })
+			err = transport.SendFile(to, file, func() { watchdog.Reset(StallLimit) })
 			if closed := file.Close(); err == nil {
 				err = closed
 			}
@@ -65,16 +86,16 @@ func (s *Server) ReadRows(req *brpb.BackupRequest, to grpc.ServerStream, sum boo
 		})
 		ended <- result{summary, err}
 	}
-	if !s.lifecycle.startUnlessDrained(read) {
-		return backup.Summary{}, errStopping
+	if !s.Host.Go(read) {
+		return backup.Summary{}, service.ErrStopping
 	}
 	select {
 	case r := <-ended:
 		return r.Summary, r.error
-	case <-s.lifecycle.stopping:
-		return backup.Summary{}, errStopping
+	case <-s.Host.Stopping():
+		return backup.Summary{}, service.ErrStopping
 	case <-watchdog.C:
-		return backup.Summary{}, errBackupStalls
+		return backup.Summary{}, ErrStalled
 	}
 }
 
@@ -82,17 +103,16 @@ func (s *Server) ReadRows(req *brpb.BackupRequest, to grpc.ServerStream, sum boo
 // which ends before the backup waits for its rate limit or its client. Otherwise a slow backup would occupy a
 // place that it does not use.
 type backupTurn struct {
-	turns *turns
+	begin func(context.Context) LongRead
 	ctx   context.Context
-	owner string
-	read  *longRead // nil between two blocks
-	keys  int       // visited by read
+	read  LongRead // nil between two blocks
+	keys  int      // visited by read
 }
 
 // visit is called before each key. It waits while it is the turn of others.
 func (b *backupTurn) visit() error {
 	if b.read == nil {
-		b.read, b.keys = b.turns.begin(b.ctx, b.owner), 0
+		b.read, b.keys = b.begin(b.ctx), 0
 	}
 	if b.keys++; b.keys%request.DeadlineStride != 1 {
 		return nil
@@ -103,7 +123,7 @@ func (b *backupTurn) visit() error {
 // end releases the backup's place until its next key.
 func (b *backupTurn) end() {
 	if b.read != nil {
-		b.read.end()
+		b.read.End()
 		b.read = nil
 	}
 }
@@ -130,13 +150,12 @@ func backupPace(ctx context.Context, bytesPerSecond uint64) snapfile.Pace {
 
 // readRows calls use with the requested part of a region and its rows. Its error is a gRPC status,
 // Unavailable if the client should look up the region again.
-func (s *Server) readRows(ctx context.Context, req *brpb.BackupRequest,
+func (s *Service) readRows(ctx context.Context, req *brpb.BackupRequest,
 	use func(part *metapb.Region, r *rows.Rows) error,
 ) (summary backup.Summary, err error) {
-	if err := s.checkCluster(req.GetContext()); err != nil {
+	if err := s.Host.CheckCluster(req.GetContext()); err != nil {
 		return summary, err
 	}
-	s.expect(req.GetContext())
 	at, err := request.TargetOf(req.GetContext())
 	if err == nil {
 		err = checkBackup(req)
@@ -154,20 +173,20 @@ func (s *Server) readRows(ctx context.Context, req *brpb.BackupRequest,
 		}
 		err = status.Error(code, err.Error())
 	}()
-	of := kvScan
+	// It needs the right admin, and reads disabled keyspaces too.
+	q := commands.Applicant{Name: "scan", Version: req.GetContext().GetApiVersion(), Mode: keyspace.Txn}
 	if req.IsRawKv {
-		of = rawScan
+		q.Name, q.Mode = "raw_scan", keyspace.Raw
 	}
-	q := applicant(of, req.GetContext().GetApiVersion()) // it needs the right admin, and reads disabled keyspaces too
-	if _, err := s.gate.Admit(ctx, &q); err != nil {
+	if _, err := s.Host.Gate.Admit(ctx, &q); err != nil {
 		return summary, err
 	}
 	if !req.IsRawKv { // else later commits at or below its timestamp would be missing
-		if err := s.awaitIssued(ctx, req.EndVersion); err != nil {
+		if err := s.Host.AwaitIssued(ctx, req.EndVersion); err != nil {
 			return summary, err
 		}
 	}
-	snap, err := storage.Snap(ctx, s.storage, at)
+	snap, err := storage.Snap(ctx, s.Host.Storage, at)
 	if err != nil {
 		return summary, err
 	}
@@ -187,12 +206,13 @@ func (s *Server) readRows(ctx context.Context, req *brpb.BackupRequest,
 }
 
 // rowsOf returns the requested rows of a snapshot.
-func (s *Server) rowsOf(snap storage.Snapshot, req *brpb.BackupRequest) (*rows.Rows, error) {
+func (s *Service) rowsOf(snap storage.Snapshot, req *brpb.BackupRequest) (*rows.Rows, error) {
 	if !region.ContainsRange(snap.Region(), req.StartKey, req.EndKey) {
 		return nil, &region.KeyNotInRegionError{Key: req.StartKey, Region: snap.Region()}
 	}
 	if req.IsRawKv {
-		return rows.Raw(snap, req.StartKey, req.EndKey, rawkv.RulesFor(&s.rules, req.Context).Layout, s.now()), nil
+		layout := rawkv.RulesFor(s.Host.Rules, req.Context).Layout
+		return rows.Raw(snap, req.StartKey, req.EndKey, layout, s.Now(req.Context)), nil
 	}
 	oldest := req.EndVersion
 	if req.StartVersion > 0 {
@@ -201,10 +221,10 @@ func (s *Server) rowsOf(snap storage.Snapshot, req *brpb.BackupRequest) (*rows.R
 			return nil, err
 		}
 	}
-	if s.rules.SafePoint != nil {
+	if s.Host.Rules.SafePoint != nil {
 		// This check must follow the snapshot: every store knows a safe point before the first version below it is
 		// deleted.
-		if point := s.rules.SafePoint(); oldest < point {
+		if point := s.Host.Rules.SafePoint(); oldest < point {
 			return nil, &request.SafePointError{Version: oldest, SafePoint: point}
 		}
 	}

@@ -1,4 +1,4 @@
-package server
+package closedts
 
 import (
 	"context"
@@ -25,7 +25,7 @@ const (
 
 // watchedRaw returns the regions with feeds on this store or on others. It requests pairs for the feeds of
 // this store.
-func (c *closer) watchedRaw(ctx context.Context, now machine.Instant) map[uint64]bool {
+func (c *Service) watchedRaw(ctx context.Context, now machine.Instant) map[uint64]bool {
 	c.mu.Lock()
 	own, others := slices.Collect(maps.Keys(c.watched)), slices.Collect(maps.Keys(c.requested))
 	c.mu.Unlock()
@@ -41,7 +41,7 @@ func (c *closer) watchedRaw(ctx context.Context, now machine.Instant) map[uint64
 }
 
 // requestPairs requests the pairs of those regions that other stores lead.
-func (c *closer) requestPairs(ctx context.Context, regions []uint64) {
+func (c *Service) requestPairs(ctx context.Context, regions []uint64) {
 	stores := make(map[uint64][]*kvrpcpb.LeaderInfo)
 	for _, id := range regions {
 		if v := c.View(id); v != nil && !v.IsLeader && v.Leader != nil {
@@ -57,7 +57,7 @@ func (c *closer) requestPairs(ctx context.Context, regions []uint64) {
 }
 
 // noteRequests records the regions whose pairs another store requests. The caller holds mu.
-func (c *closer) noteRequests(req *kvrpcpb.CheckLeaderRequest) {
+func (c *Service) noteRequests(req *kvrpcpb.CheckLeaderRequest) {
 	for _, info := range req.Regions {
 		if info.Term == 0 {
 			c.requested[info.RegionId] = c.Clock()

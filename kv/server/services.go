@@ -1,0 +1,41 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+
+	"github.com/shoal-kv/shoal/kv/server/backup"
+	"github.com/shoal-kv/shoal/kv/server/importsst"
+	"github.com/shoal-kv/shoal/kv/server/service"
+	"github.com/shoal-kv/shoal/proto/registration"
+)
+
+// This file describes the server to the services that share its port.
+
+func (s *Server) newHost() service.Host {
+	return service.Host{
+		Lifecycle: s.lifecycle, ClusterID: s.deps.ClusterID, StoreID: s.deps.StoreID, Storage: s.storage, Rules: &s.rules,
+		Gate: &s.gate, Rights: s.access.rightsOf, Grants: s.access.rules, GetTimestamp: s.deps.Timestamp,
+		HoldsNothing: func() bool { return s.deps.Serves != nil && s.data.held.Load() == nil },
+	}
+}
+
+func (s *Server) backups() *backup.Service {
+	return &backup.Service{
+		Host:      &s.host,
+		BeginRead: func(ctx context.Context) backup.LongRead { return s.turns.begin(ctx, s.access.ownerOf(ctx)) },
+		Now: func(c *kvrpcpb.Context) time.Time {
+			s.expect(c)
+			return s.now()
+		},
+	}
+}
+
+func (s *Server) ingests() *importsst.Service {
+	return &importsst.Service{
+		Host: &s.host, Loader: s.deps.Loader, AfterStamp: s.afterStamp,
+		Reserving: func() bool { return s.deps.Reserved() && !s.data.is(registration.KeyspaceData) },
+	}
+}
