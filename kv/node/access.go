@@ -33,7 +33,7 @@ func encodeAccess(c *registration.Cluster) string {
 
 // loadAccess reads the recorded rules before the store serves.
 func (n *Node) loadAccess() error {
-	c, err := n.directory().Access()
+	c, err := n.engines.directory().Access()
 	if err != nil {
 		return err
 	}
@@ -53,12 +53,19 @@ func (n *Node) hearAccess(c *registration.Cluster) {
 		return
 	}
 	g.rules.Store(c.AccessRules())
-	if err := n.directory().SetAccess(text); err != nil {
-		n.fault.report(err)
+	if err := n.engines.directory().SetAccess(text); err != nil {
+		n.engines.fault.report(err)
 		return
 	}
 	g.recorded = text
 	g.fingerprint.Store(c.Access.Fingerprint())
+}
+
+// access returns what the gRPC server and the status server need to check requests.
+func (n *Node) access() server.Access {
+	return server.Access{
+		Security: n.identity.security, Rules: n.grants.rules.Load, Refusals: &n.grants.refusals, Logger: n.logger,
+	}
 }
 
 // openPath is the path of the status server that needs no grant.
@@ -67,7 +74,7 @@ const openPath = "/metrics"
 // adminsOnly rejects the requests of others while grants are enforced: the status server shows keys, and
 // changes regions and settings.
 func (n *Node) adminsOnly(h http.Handler) http.Handler {
-	a := server.Access{Security: n.security, Rules: n.grants.rules.Load, Refusals: &n.grants.refusals, Logger: n.logger}
+	a := n.access()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != openPath {
 			if err := a.CheckHTTP(r); err != nil {

@@ -17,7 +17,7 @@ import (
 func TestGrantsSurviveARestart(t *testing.T) {
 	disk := memdb.New()
 	start := func() *Node {
-		n := &Node{raftLog: logstore.New(disk)}
+		n := &Node{engines: engines{raftLog: logstore.New(disk)}}
 		require.NoError(t, n.begin())
 		return n
 	}

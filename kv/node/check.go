@@ -18,18 +18,15 @@ import (
 // Check returns the error with which a store of this configuration would refuse to start because of the
 // content of its data directory. It writes nothing, and the store may be running.
 func Check(cfg *config.Config, opts ...Option) error {
-	n := &Node{logger: zap.NewNop()}
-	for _, opt := range opts {
-		opt(n)
-	}
-	if err := n.loadSettings(cfg); err != nil {
+	n, err := newNode(cfg, zap.NewNop(), opts)
+	if err != nil {
 		return err
 	}
 	dir, name := cfg.Storage.DataDir, cfg.Storage.Engine
 	if name == config.EngineMem {
 		return nil
 	}
-	if _, err := n.opener(); err != nil {
+	if _, err := n.engines.opener(); err != nil {
 		return err
 	}
 	said, err := readEngine(filepath.Join(dir, engineFile))

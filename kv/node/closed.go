@@ -22,9 +22,10 @@ func (n *Node) closedOptions() *closedts.Options {
 	return &closedts.Options{
 		View: n.store.View, Led: n.kv.Led, At: n.kv.ClosedAt,
 		Transactions: func() bool { return n.holding().HasTransactions() },
-		Clock:        raftstore.Boottime, Heard: func() machine.Instant { return machine.Instant(n.heard.Load()) },
+		Clock:        raftstore.Boottime,
+		Heard:        func() machine.Instant { return machine.Instant(n.scheduler.answeredAt.Load()) },
 		Report: func(ctx context.Context, least uint64) error {
-			return n.cp.ReportMinResolvedTS(ctx, n.ident.StoreId, least)
+			return n.cp.ReportMinResolvedTS(ctx, n.identity.StoreId, least)
 		},
 		Ask: n.askStore, AdmitCall: n.transport.AdmitCall, End: n.endExpired,
 	}
@@ -32,7 +33,7 @@ func (n *Node) closedOptions() *closedts.Options {
 
 // askStore makes a call to another store, unless a test's filter drops the messages to that store.
 func (n *Node) askStore(ctx context.Context, to uint64, call func(context.Context, ...grpc.CallOption) error) error {
-	m := &raft_serverpb.RaftMessage{FromPeer: &metapb.Peer{StoreId: n.ident.StoreId}, ToPeer: &metapb.Peer{StoreId: to}}
+	m := &raft_serverpb.RaftMessage{FromPeer: &metapb.Peer{StoreId: n.identity.StoreId}, ToPeer: &metapb.Peer{StoreId: to}}
 	if n.filter != nil && !n.filter(m) {
 		return errors.Errorf("a filter drops the messages to store %d", to)
 	}

@@ -34,8 +34,8 @@ func (n *Node) holds(kind registration.Data) {
 	if n.holding() == kind {
 		return
 	}
-	if err := n.directory().SetData(kind); err != nil {
-		n.fault.report(err)
+	if err := n.engines.directory().SetData(kind); err != nil {
+		n.engines.fault.report(err)
 		return
 	}
 	n.claims.held.Store(kind)
@@ -47,9 +47,8 @@ func (n *Node) holds(kind registration.Data) {
 func (n *Node) serves(ctx context.Context, kind registration.Data, write bool) (held registration.Data, err error) {
 	n.claims.mu.Lock()
 	defer n.claims.mu.Unlock()
-	// hear stores the scheduler's answer in several steps, and n.cluster last. So until then, n.cluster and the
-	// recorded kind may differ.
-	told := n.cluster.Load()
+	// hear records the kind before it stores the answer, so the two may differ for a moment.
+	told := n.scheduler.cluster.Load()
 	if n.emptying.number.Load() != 0 || told != nil && told.Emptying != 0 {
 		return "", errEmptying
 	}
@@ -85,7 +84,7 @@ var errReserving = &region.ServerIsBusyError{Reason: "this cluster is about to h
 
 // disabledKeyspaces returns the names of the disabled keyspaces, by ID.
 func (n *Node) disabledKeyspaces() map[uint32]string {
-	if off := n.disabled.Load(); off != nil {
+	if off := n.scheduler.disabled.Load(); off != nil {
 		return *off
 	}
 	return nil
@@ -98,7 +97,7 @@ func (n *Node) hearKeyspaces(all []registration.Keyspace) {
 			off[k.ID] = k.Name
 		}
 	}
-	n.disabled.Store(&off)
+	n.scheduler.disabled.Store(&off)
 }
 
 // claimKeyspaces makes an unused cluster one with keyspaces if storage.api-version requests that. The store

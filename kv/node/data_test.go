@@ -18,7 +18,8 @@ import (
 func TestTheKindOfDataUnderAnEarlierScheduler(t *testing.T) {
 	disk := memdb.New()
 	start := func(answer *registration.Cluster) *Node {
-		n := &Node{cfg: config.Default(), raftLog: logstore.New(disk), ident: new(raft_serverpb.StoreIdent)}
+		n := &Node{cfg: config.Default(), engines: engines{raftLog: logstore.New(disk)}}
+		n.identity.StoreIdent = new(raft_serverpb.StoreIdent)
 		n.cfg.Server.AdvertiseAddr = "here:1"
 		n.cp = accepting{n: n, answer: answer}
 		require.NoError(t, n.begin())
@@ -47,11 +48,12 @@ func TestTheKindOfDataUnderAnEarlierScheduler(t *testing.T) {
 
 // After a change of the kind of data, a store serves no requests until it knows the new kind.
 func TestNothingIsServedBetweenTwoKinds(t *testing.T) {
-	n := &Node{cfg: config.Default(), raftLog: logstore.New(memdb.New()), ident: new(raft_serverpb.StoreIdent)}
-	n.cluster.Store(&registration.Cluster{Data: registration.TxnData, Emptying: 7})
+	n := &Node{cfg: config.Default(), engines: engines{raftLog: logstore.New(memdb.New())}}
+	n.identity.StoreIdent = new(raft_serverpb.StoreIdent)
+	n.scheduler.cluster.Store(&registration.Cluster{Data: registration.TxnData, Emptying: 7})
 	_, err := n.serves(t.Context(), registration.RawData, true)
 	require.ErrorIs(t, err, errEmptying)
-	n.cluster.Store(&registration.Cluster{Data: registration.TxnData})
+	n.scheduler.cluster.Store(&registration.Cluster{Data: registration.TxnData})
 	_, err = n.serves(t.Context(), registration.RawData, true)
 	require.ErrorContains(t, err, "holds transactional data")
 }

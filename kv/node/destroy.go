@@ -60,7 +60,7 @@ func (n *Node) eachPart(ctx context.Context, ranges []engine.Range,
 		var again []engine.Range
 		var failure error
 		for _, p := range n.partsOf(ranges) {
-			snap := n.dataEngine.NewSnapshot()
+			snap := n.engines.dataEngine.NewSnapshot()
 			_, has, err := holdsAny(snap, p.Range)
 			_ = snap.Close() // only read from
 			if err != nil {
@@ -115,7 +115,7 @@ func (n *Node) partsOf(ranges []engine.Range) []rangePart {
 
 // replicasWithin returns the store's replicas that have data in a range.
 func (n *Node) replicasWithin(in engine.Range) (list []*machine.RegionView, err error) {
-	snap := n.dataEngine.NewSnapshot()
+	snap := n.engines.dataEngine.NewSnapshot()
 	defer func() { _ = snap.Close() }()
 	n.store.Views(func(_ uint64, v *machine.RegionView) bool {
 		has := false
@@ -199,7 +199,7 @@ func (n *Node) destroyIn(ctx context.Context, v *machine.RegionView, part engine
 func (n *Node) askLeader(ctx context.Context, store uint64, req *kvrpcpb.DeleteRangeRequest) (
 	*kvrpcpb.DeleteRangeResponse, error,
 ) {
-	if store == n.ident.StoreId {
+	if store == n.identity.StoreId {
 		return n.server.KvDeleteRange(ctx, req)
 	}
 	conn, err := n.connect(ctx, store)

@@ -64,7 +64,7 @@ func (n *Node) lookWhetherEmpty() error {
 		e.fullIn.Store(n.whereData(left, err))
 		e.full.Store(number)
 	case empty:
-		if err := n.directory().SetData(""); err != nil {
+		if err := n.engines.directory().SetData(""); err != nil {
 			return err
 		}
 		n.claims.held.Store(registration.Data(""))
@@ -86,7 +86,7 @@ func judge(looks int, applied bool, left []*machine.RegionView, err error) (empt
 // whereData names the column family of the first replica with data.
 func (n *Node) whereData(left []*machine.RegionView, err error) string {
 	if len(left) > 0 {
-		snap := n.dataEngine.NewSnapshot()
+		snap := n.engines.dataEngine.NewSnapshot()
 		defer func() { _ = snap.Close() }()
 		r := left[0].Region
 		var cf engine.CF

@@ -1,20 +1,20 @@
 package node
 
 import (
-	"cmp"
-	"os"
 	"path/filepath"
-	"strings"
+	"sync"
 
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
+	"github.com/shoal-kv/shoal/kv/node/space"
+	"github.com/shoal-kv/shoal/kv/raftstore/datadir"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
+	"github.com/shoal-kv/shoal/kv/raftstore/segmentlog"
 )
 
 // The directories of the two engines, in the data directory; raft_log.go describes when the first one exists.
@@ -26,43 +26,71 @@ const (
 // logCacheBytes is enough for a raft log, which is read at its end.
 const logCacheBytes = 8 << 20
 
-func (n *Node) openEngines() error {
-	cfg := &n.cfg.Storage
-	if cfg.Engine == config.EngineMem && !n.borrowed {
-		n.raftEngine, n.dataEngine = memdb.New(), memdb.New()
-	}
-	if n.raftEngine != nil {
-		n.raftLog = logstore.New(n.raftEngine)
-		return nil
-	}
-	if err := keepEngine(cfg.DataDir, cfg.Engine, n.logger); err != nil {
-		return err
-	}
-	open := engineOpener(n.openPebble)
-	if cfg.Engine != config.EnginePebble {
-		open = n.openOther
-	}
-	raftLog, state := n.cfg.MemTables()
-	var err error
-	if n.dataEngine, err = open(stateDir, int64(cfg.BlockCache.Capacity), state); err != nil {
-		return err
-	}
-	return n.openLog(open, raftLog)
+// engines are the data engine and the raft log of a store.
+type engines struct {
+	cfg    *config.Config // of the start
+	logger *zap.Logger
+	space  *diskSpace
+
+	// The options of the node set these.
+	openers     map[string]Opener
+	logFS       segmentlog.FS      // nil for the operating system's
+	onRest      func(resting bool) // may be nil
+	callerOwned bool               // the engines are those of WithEngines, which the caller closes
+
+	raftLog    logstore.Log
+	raftEngine engine.Engine // contains raftLog; nil if the log is in segments
+	dataEngine engine.Engine
+	pebbles    []namedEngine   // the data engine and raftEngine; empty with another engine library
+	diskBytes  []func() uint64 // for engines of another library
+	damage     damageReports
+	fault      engineFault
+	compacting sync.Mutex // held while an administrator compacts the store
 }
 
-// closeEngines closes the engines that the node opened itself.
-func (n *Node) closeEngines() {
-	if n.borrowed {
+// namedEngine is an engine with the name of its directory.
+type namedEngine struct {
+	name string
+	*pebbledb.DB
+}
+
+func (e *engines) open() error {
+	cfg := &e.cfg.Storage
+	if cfg.Engine == config.EngineMem && !e.callerOwned {
+		e.raftEngine, e.dataEngine = memdb.New(), memdb.New()
+	}
+	if e.raftEngine != nil {
+		e.raftLog = logstore.New(e.raftEngine)
+		return nil
+	}
+	if err := keepEngine(cfg.DataDir, cfg.Engine, e.logger); err != nil {
+		return err
+	}
+	open := engineOpener(e.openPebble)
+	if cfg.Engine != config.EnginePebble {
+		open = e.openOther
+	}
+	raftLog, state := e.cfg.MemTables()
+	var err error
+	if e.dataEngine, err = open(stateDir, int64(cfg.BlockCache.Capacity), state); err != nil {
+		return err
+	}
+	return e.openLog(open, raftLog)
+}
+
+// close closes the engines, unless the caller owns them.
+func (e *engines) close() {
+	if e.callerOwned {
 		return
 	}
-	if err := n.closeLog(); err != nil {
-		n.logger.Error("cannot close the raft log", zap.Error(err))
+	if err := e.closeLog(); err != nil {
+		e.logger.Error("cannot close the raft log", zap.Error(err))
 	}
-	if n.dataEngine == nil {
+	if e.dataEngine == nil {
 		return
 	}
-	if err := n.dataEngine.Close(); err != nil {
-		n.logger.Error("cannot close the data engine", zap.Error(err))
+	if err := e.dataEngine.Close(); err != nil {
+		e.logger.Error("cannot close the data engine", zap.Error(err))
 	}
 }
 
@@ -72,121 +100,113 @@ func hasData(dataDir string) bool { return engineIn(filepath.Join(dataDir, state
 // engineOpener opens the engine in a directory of the data directory.
 type engineOpener func(name string, cacheBytes int64, memTable config.Size) (engine.Engine, error)
 
-func (n *Node) openPebble(name string, cacheBytes int64, memTable config.Size) (engine.Engine, error) {
-	dir := filepath.Join(n.cfg.Storage.DataDir, name)
+func (e *engines) openPebble(name string, cacheBytes int64, memTable config.Size) (engine.Engine, error) {
+	dir := filepath.Join(e.cfg.Storage.DataDir, name)
 	db, err := pebbledb.Open(pebbledb.Options{
-		Dir: dir, BlockCacheBytes: cacheBytes, Logger: n.logger.Named(name), OnFatal: n.fault.report,
+		Dir: dir, BlockCacheBytes: cacheBytes, Logger: e.logger.Named(name), OnFatal: e.fault.report,
 		MemTableBytes: int(memTable), MaxMemTables: config.MaxMemTables,
-		OnRest: n.rest, MakeRoom: n.reserve.MakeRoom,
-		MayCompact:   func() bool { return n.reserve.MayCompact(n.full.flushes.Load()) },
-		MayReclaim:   func() bool { return n.reserve.MayReclaim(n.full.flushes.Load()) },
-		NoBlobFiles:  !n.cfg.Storage.SeparateLargeValues,
+		OnRest: e.onRest, MakeRoom: e.space.reserve.MakeRoom,
+		MayCompact:   func() bool { return e.space.reserve.MayCompact(e.space.flushes.Load()) },
+		MayReclaim:   func() bool { return e.space.reserve.MayReclaim(e.space.flushes.Load()) },
+		NoBlobFiles:  !e.cfg.Storage.SeparateLargeValues,
 		SeldomSynced: name == stateDir, ShortLived: name == logDir,
-		SurviveDamage: name == stateDir, OnDamage: n.damage.tell, // raft needs its whole log
+		SurviveDamage: name == stateDir, OnDamage: e.damage.tell, // raft needs its whole log
 	})
 	if err != nil {
 		return nil, errors.Annotatef(err, "cannot open the %s engine in %s", name, dir)
 	}
-	n.pebbles = append(n.pebbles, namedEngine{name, db})
+	e.pebbles = append(e.pebbles, namedEngine{name, db})
 	return db, nil
 }
 
 // opener returns the function that opens the configured engine, if that is not pebble.
-func (n *Node) opener() (Opener, error) {
-	name := n.cfg.Storage.Engine
-	if n.openers[name] == nil && name != config.EnginePebble {
+func (e *engines) opener() (Opener, error) {
+	name := e.cfg.Storage.Engine
+	if e.openers[name] == nil && name != config.EnginePebble {
 		return nil, errors.Errorf("storage.engine is %q, which this program does not have; "+
 			"the released program has it, and so has what make builds from the source", name)
 	}
-	return n.openers[name], nil
+	return e.openers[name], nil
 }
 
-func (n *Node) openOther(name string, cacheBytes int64, _ config.Size) (engine.Engine, error) {
-	open, err := n.opener()
+func (e *engines) openOther(name string, cacheBytes int64, _ config.Size) (engine.Engine, error) {
+	open, err := e.opener()
 	if err != nil {
 		return nil, err
 	}
-	dir := filepath.Join(n.cfg.Storage.DataDir, name)
-	e, usage, err := open(dir, cacheBytes, n.cfg, n.logger.Named(name), n.fault.report)
+	dir := filepath.Join(e.cfg.Storage.DataDir, name)
+	db, usage, err := open(dir, cacheBytes, e.cfg, e.logger.Named(name), e.fault.report)
 	if err != nil {
 		return nil, errors.Annotatef(err, "cannot open the %s engine in %s", name, dir)
 	}
-	n.usage = append(n.usage, usage)
-	return e, nil
+	e.diskBytes = append(e.diskBytes, usage)
+	return db, nil
 }
 
-// engineFile names the engine that created the data directory. It is missing in directories of the first
-// releases. Later releases could leave it empty when the power failed soon after the first start.
-const engineFile = "ENGINE"
+// directory returns what the store records about itself in its engines.
+func (e *engines) directory() datadir.Directory {
+	return datadir.Directory{RaftLog: e.raftLog, DataEngine: e.dataEngine}
+}
 
-// keepEngine refuses to open a directory with an engine that did not create it. The other engine would find
-// no data, and the store would start as a new one.
-func keepEngine(dataDir, name string, logger *zap.Logger) error {
-	path := filepath.Join(dataDir, engineFile)
-	said, err := readEngine(path)
-	if err != nil {
-		return err
+// pebbleBytes returns the size of the data in the pebble engines, with garbage.
+func (e *engines) pebbleBytes() (size uint64) {
+	for _, db := range e.pebbles {
+		m := db.Metrics()
+		size += m.TableBytes + m.UnflushedBytes
 	}
-	made := creator(dataDir, name, said)
-	if made != said {
-		if said != "" {
-			logger.Warn("the file that names the engine is damaged and will be written again",
-				zap.String("file", path), zap.String("content", said), zap.String("engine", made))
-		}
-		if err = files.MakeDir(dataDir, 0o755); err == nil {
-			err = files.Write(path, []byte(made+"\n"), 0o600)
-		}
-		if err != nil {
-			return errors.Annotate(err, "cannot write down the engine")
-		}
+	return size
+}
+
+// forget drops closed engines, and their failure, before they are opened again.
+func (e *engines) forget() {
+	e.dataEngine, e.pebbles, e.diskBytes = nil, nil, nil
+	e.fault.forget()
+}
+
+// onDisk reports whether the store keeps its data in its data directory.
+func (e *engines) onDisk() bool { return !e.callerOwned && e.cfg.Storage.Engine != config.EngineMem }
+
+// use returns what the engines take of the disk. limit is the store's capacity, or 0 for the whole disk.
+func (e *engines) use(limit uint64) space.Use {
+	use := space.Use{Limit: limit}
+	for _, db := range e.pebbles {
+		m := db.Metrics()
+		use.Used += m.TableBytes + m.UnflushedBytes
+		use.Flushes += m.UnflushedBytes
+		use.Pending += m.PendingBytes
 	}
-	return sameEngine(dataDir, name, made)
-}
-
-// readEngine returns the content of engineFile, "" if there is none.
-func readEngine(path string) (string, error) {
-	text, err := os.ReadFile(path)
-	if err != nil && !os.IsNotExist(err) {
-		return "", errors.Annotate(err, "cannot read which engine this is")
+	if log, ok := e.raftLog.(*segmentlog.Log); ok {
+		m := log.Metrics()
+		use.Used += m.DiskBytes
+		use.Flushes += m.NextBytes
+		use.Pending += m.NextBytes
 	}
-	return strings.TrimSpace(string(text)), nil
-}
-
-// creator returns the name of the engine that created the data, or name if there is no data yet. said is the
-// content of engineFile.
-func creator(dataDir, name, said string) string {
-	if said == name || said == config.EnginePebble || said == config.EngineBadger {
-		return said
+	if limit > 0 { // otherwise the disk's free space shows them
+		use.Used += e.waitingTables()
 	}
-	return cmp.Or(engineOfData(dataDir), name)
-}
-
-func sameEngine(dataDir, name, made string) error {
-	if made == name {
-		return nil
+	for _, more := range e.diskBytes {
+		use.Used += more()
 	}
-	return errors.Errorf("storage.engine is %q, but the data in %s was made with %q: set storage.engine = %q. "+
-		"To change the engine, start another store with a directory of its own, "+
-		"and then take this one out with `shoal ctl store delete`",
-		name, dataDir, made, made)
+	return use
 }
 
-// engineOfData returns the name of the engine that created the data files, or an empty string if there are
-// none.
-func engineOfData(dataDir string) string {
-	return cmp.Or(engineIn(filepath.Join(dataDir, stateDir)), engineIn(filepath.Join(dataDir, logDir)))
-}
-
-// engineIn is engineOfData for the directory of one engine.
-func engineIn(dir string) string {
-	entries, _ := os.ReadDir(dir) // the engine reports what cannot be read
-	for _, e := range entries {
-		switch name := e.Name(); {
-		case strings.HasPrefix(name, "MANIFEST-"), strings.HasPrefix(name, "marker.manifest."):
-			return config.EnginePebble
-		case name == "MANIFEST", strings.HasSuffix(name, ".vlog"):
-			return config.EngineBadger
+// waitingTables returns the size of the tables that are not ingested yet.
+func (e *engines) waitingTables() (size uint64) {
+	if loads, ok := e.dataEngine.(engine.Importer); ok {
+		tables, _ := loads.Tables() // other parts report a disk that fails
+		for _, t := range tables {
+			size += t.Size
 		}
 	}
-	return ""
+	return size
+}
+
+// setFull tells the engines whether the disk is full.
+func (e *engines) setFull(full bool) {
+	for _, db := range e.pebbles {
+		db.SetFull(full)
+	}
+	if log, ok := e.raftLog.(*segmentlog.Log); ok {
+		log.SetFull(full)
+	}
 }

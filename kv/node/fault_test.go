@@ -62,8 +62,10 @@ func TestStoreOutlivesAFullDiskAtTheStart(t *testing.T) {
 		return memdb.New(), func() uint64 { return 0 }, nil
 	}
 	synctest.Test(t, func(t *testing.T) {
-		n := &Node{cfg: &config.Config{}, logger: zap.NewNop()}
-		var err error
+		cfg := config.Default()
+		cfg.Storage.DataDir, cfg.Storage.Engine, cfg.Storage.ReserveSpace = dir, config.EngineBadger, 0
+		n, err := newNode(cfg, zap.NewNop(), []Option{WithEngine(config.EngineBadger, open)})
+		require.NoError(t, err)
 		n.listener, err = rpc.Listen("127.0.0.1:0")
 		require.NoError(t, err)
 		addr := n.listener.Addr().String()
@@ -72,12 +74,10 @@ func TestStoreOutlivesAFullDiskAtTheStart(t *testing.T) {
 			_, err := net.Dial("tcp", addr)
 			assert.ErrorIs(t, err, syscall.ECONNREFUSED, "a client must not wait for the store")
 		}()
-		n.cfg.Storage.DataDir, n.cfg.Storage.Engine = dir, config.EngineBadger
-		WithEngine(config.EngineBadger, open)(n)
 		require.NoError(t, n.openWithRoom(t.Context()))
-		defer n.closeEngines()
+		defer n.engines.close()
 		require.Equal(t, addr, n.listener.Addr().String())
 		require.NoError(t, n.listener.Close(), "it listens again")
-		n.fault.tell(func(err error) { t.Errorf("the store was ended: %v", err) })
+		n.engines.fault.tell(func(err error) { t.Errorf("the store was ended: %v", err) })
 	})
 }

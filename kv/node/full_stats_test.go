@@ -14,15 +14,16 @@ import (
 // The scheduler moves the leaders of a store that has no space available. A store that still rejects writes
 // reports none, although some is free again.
 func TestAStoreThatRejectsWritesReportsNoSpace(t *testing.T) {
-	n := &Node{cfg: config.NewTestConfig(), logger: zap.NewNop()}
-	n.cfg.Storage.DataDir = t.TempDir()
-	n.reserve = n.newReserve()
+	cfg := config.NewTestConfig()
+	cfg.Storage.DataDir = t.TempDir()
+	n, err := newNode(cfg, zap.NewNop(), nil)
+	require.NoError(t, err)
 	var stats pdpb.StoreStats
-	n.diskStats(&stats)
+	n.space.addStats(&stats)
 	require.Positive(t, stats.Available)
 
-	n.full.usage.Store(int32(disk_usage.DiskUsage_AlmostFull))
-	n.diskStats(&stats)
+	n.space.usage.Store(int32(disk_usage.DiskUsage_AlmostFull))
+	n.space.addStats(&stats)
 	require.Positive(t, stats.Capacity)
 	require.Zero(t, stats.Available)
 }

@@ -42,8 +42,8 @@ func (n *Node) hearSafePoint(to uint64) {
 	if to <= n.safePoint.Load() {
 		return
 	}
-	if err := n.directory().SetSafePoint(to); err != nil {
-		n.fault.report(err)
+	if err := n.engines.directory().SetSafePoint(to); err != nil {
+		n.engines.fault.report(err)
 		return
 	}
 	n.safePoint.raised.Store(int64(monotonic()))
@@ -51,7 +51,7 @@ func (n *Node) hearSafePoint(to uint64) {
 }
 
 // mustVerify reports whether the scheduler must be asked about a client's timestamp.
-func (n *Node) mustVerify(ts uint64) bool { return n.schedTime.MustVerify(ts, monotonic) }
+func (n *Node) mustVerify(ts uint64) bool { return n.scheduler.clock.MustVerify(ts, monotonic) }
 
 func monotonic() time.Duration { return time.Duration(raftstore.Boottime()) }
 
@@ -59,7 +59,7 @@ func monotonic() time.Duration { return time.Duration(raftstore.Boottime()) }
 func (n *Node) timestamp(ctx context.Context) (uint64, error) {
 	ts, err := n.cp.GetTimestamp(ctx)
 	if err == nil {
-		n.schedTime.Hear(ts, monotonic())
+		n.scheduler.clock.Hear(ts, monotonic())
 	}
 	return ts, err
 }
@@ -73,15 +73,16 @@ func (n *Node) leads(v *machine.RegionView) {
 
 // startGC starts the worker that deletes old versions.
 func (n *Node) startGC(reg prometheus.Registerer) {
-	n.versionGC = versiongc.Start(versiongc.Options{
+	worker := versiongc.Start(versiongc.Options{
 		SafePoint: func() uint64 {
-			if told := n.cluster.Load(); told != nil {
+			if told := n.scheduler.cluster.Load(); told != nil {
 				return told.GCSafePoint
 			}
 			return 0
 		},
 		Leading: n.leading, Collect: n.gcPage, Logger: n.logger, Metrics: reg,
 	})
+	n.workers.adopt(worker.Close)
 }
 
 func (n *Node) gcPage(ctx context.Context, r *metapb.Region, safePoint uint64, from []byte) (versiongc.Page, error) {

@@ -19,7 +19,7 @@ import (
 // the same transactions as before, because the versions that they would read may be deleted.
 func TestTheSafePointUnderAnEarlierScheduler(t *testing.T) {
 	disk := memdb.New()
-	n := &Node{raftLog: logstore.New(disk)}
+	n := &Node{engines: engines{raftLog: logstore.New(disk)}}
 	require.NoError(t, n.begin())
 	require.Zero(t, n.safePoint.Load())
 	n.hear(&registration.Cluster{TxnSafePoint: 70})
@@ -27,7 +27,7 @@ func TestTheSafePointUnderAnEarlierScheduler(t *testing.T) {
 	n.hear(nil)
 	require.Equal(t, uint64(70), n.safePoint.Load())
 
-	n = &Node{raftLog: logstore.New(disk)}
+	n = &Node{engines: engines{raftLog: logstore.New(disk)}}
 	require.NoError(t, n.begin())
 	n.hear(nil)
 	require.Equal(t, uint64(70), n.safePoint.Load())
@@ -39,7 +39,7 @@ func TestLeadersOfRawDataFetchNoTimestamps(t *testing.T) {
 	db := memdb.New()
 	under := standalone.New(db, standalone.Options{})
 	defer under.Close()
-	n := &Node{raftLog: logstore.New(db), server: server.NewServer(under, server.Dependencies{
+	n := &Node{engines: engines{raftLog: logstore.New(db)}, server: server.NewServer(under, server.Dependencies{
 		Timestamp: func(context.Context) (uint64, error) { fetched <- struct{}{}; return 1, nil },
 	})}
 	v := &machine.RegionView{Region: &metapb.Region{Id: 1, RegionEpoch: &metapb.RegionEpoch{}}, Term: 5}

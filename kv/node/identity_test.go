@@ -36,12 +36,12 @@ func (a accepting) PutStore(context.Context, *metapb.Store) error {
 // of starts, so the directory must keep the number that the later scheduler knows. Otherwise that scheduler
 // could not distinguish the directory from an older copy.
 func TestStartsUnderAnEarlierScheduler(t *testing.T) {
-	n := &Node{cfg: config.Default(), raftLog: logstore.New(memdb.New())}
+	n := &Node{cfg: config.Default(), engines: engines{raftLog: logstore.New(memdb.New())}}
 	start := func(answer *registration.Cluster) uint64 {
 		n.cp = accepting{n: n, answer: answer}
 		require.NoError(t, n.begin())
 		require.NoError(t, n.register(t.Context(), &metapb.Store{Id: 1}))
-		return n.starts.Number()
+		return n.identity.starts.Number()
 	}
 	known := start(new(registration.Cluster))
 	for range 50 {
@@ -73,14 +73,14 @@ func (s twoSilent) PutStore(context.Context, *metapb.Store) error {
 // reached, for instance because a host does not reach its own public address, the store still starts.
 func TestTwoHoldersThatCannotBeReached(t *testing.T) {
 	t.Parallel()
-	n := &Node{cfg: config.Default(), logger: zap.NewNop()}
+	n := &Node{cfg: config.Default(), identity: identity{logger: zap.NewNop()}}
 	var err error
 	n.listener, err = rpc.Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	defer n.listener.Close()
-	n.starts, err = datadir.Directory{RaftLog: logstore.New(memdb.New())}.BeginStart(func() uint64 { return 0 })
+	n.identity.starts, err = datadir.Directory{RaftLog: logstore.New(memdb.New())}.BeginStart(func() uint64 { return 0 })
 	require.NoError(t, err)
-	n.ident = new(raft_serverpb.StoreIdent)
+	n.identity.StoreIdent = new(raft_serverpb.StoreIdent)
 	// An address without a port is never reached.
 	n.cp = twoSilent{n: n, holders: [2]registration.Holder{{ID: 1, Address: "nowhere"}, {ID: 2, Address: "nowhere"}}}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)

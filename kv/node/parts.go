@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
-	"github.com/pingcap/kvproto/pkg/disk_usage"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"github.com/prometheus/client_golang/prometheus"
@@ -40,7 +39,7 @@ func (r resolver) Address(ctx context.Context, storeID uint64) (string, error) {
 func (n *Node) otherStore(ctx context.Context, addr string) bool {
 	stores, err := n.cp.GetAllStores(ctx)
 	return err == nil && slices.ContainsFunc(stores, func(s *metapb.Store) bool {
-		return s.Id != n.ident.StoreId && s.Address == addr
+		return s.Id != n.identity.StoreId && s.Address == addr
 	})
 }
 
@@ -70,33 +69,23 @@ func (n *Node) detector(ctx context.Context) (string, error) {
 		return "", err
 	case leader.GetStoreId() == 0:
 		return "", errors.New("the first region has no leader")
-	case leader.StoreId == n.ident.StoreId:
+	case leader.StoreId == n.identity.StoreId:
 		return "", nil
 	}
 	return resolver{n.cp}.Address(ctx, leader.StoreId)
 }
 
 // dial returns a new connection to another store at an address.
-func (n *Node) dial(addr string) (*grpc.ClientConn, error) { return rpc.Dial(addr, n.security) }
+func (n *Node) dial(addr string) (*grpc.ClientConn, error) {
+	return rpc.Dial(addr, n.identity.security)
+}
 
 // stats adds the disk's and the traffic's figures to a store heartbeat.
 func (n *Node) stats(s *pdpb.StoreStats) {
-	n.diskStats(s)
+	n.space.addStats(s)
 	f := n.traffic.TakeStore()
 	s.BytesRead, s.KeysRead, s.BytesWritten, s.KeysWritten, s.Interval = f.Read.Bytes, f.Read.Keys, f.Written.Bytes,
 		f.Written.Keys, interval(f)
-}
-
-// diskStats adds the disk's figures. The reserve does not count as available space.
-func (n *Node) diskStats(s *pdpb.StoreStats) {
-	state, use, _ := n.space() // a disk that does not answer is reported without figures
-	s.Capacity, s.UsedSize = state.Capacity, use.Used
-	s.Available = min(state.Available, state.Capacity-min(state.Capacity, use.Used))
-	// A store accepts data again only when more than its reserve is free. Until then the scheduler must treat it
-	// as full, or it would leave the leaders there, and their regions would reject all writes.
-	if disk_usage.DiskUsage(n.full.usage.Load()) != disk_usage.DiskUsage_Normal {
-		s.Available = 0
-	}
 }
 
 // flow adds the read and written amounts to a region's heartbeat.
@@ -120,10 +109,10 @@ func interval(f traffic.Flow) *pdpb.TimeInterval {
 // serverDependencies connects the server with the other parts of the store.
 func (n *Node) serverDependencies(reg prometheus.Registerer, m *raftstore.Metrics) server.Dependencies {
 	return server.Dependencies{
-		ClusterID: n.ident.ClusterId, StoreID: n.ident.StoreId, Limits: serverLimits(n.cfg), Cores: n.cores,
+		ClusterID: n.identity.ClusterId, StoreID: n.identity.StoreId, Limits: serverLimits(n.cfg), Cores: n.cores,
 		TTL: n.cfg.Storage.EnableTTL, Wall: n.wall,
 		Registry: reg, Logger: n.logger, LogTime: m.LogTime,
-		Access:     server.Access{Rules: n.grants.rules.Load, Refusals: &n.grants.refusals, Logger: n.logger},
+		Access:     n.access(),
 		Overloaded: n.memory.check,
 		Serves:     n.serves, DisabledKeyspaces: n.disabledKeyspaces, Reserved: n.reserving.rejects.Load,
 		Timestamp: n.timestamp, MustVerify: n.mustVerify,

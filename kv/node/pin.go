@@ -8,7 +8,6 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/internal/files"
-	"github.com/shoal-kv/shoal/kv/config"
 )
 
 // lastingFile is in the directories of pebble and of the segments, and is never replaced. If it is gone,
@@ -16,19 +15,19 @@ import (
 const lastingFile = "SYNCED"
 
 // pinned returns the names whose loss must stop the store.
-func (n *Node) pinned() []string {
-	if n.borrowed || n.cfg.Storage.Engine == config.EngineMem {
+func (e *engines) pinned() []string {
+	if !e.onDisk() {
 		return nil
 	}
-	names, dirs := []string{n.cfg.Storage.DataDir}, []string{stateDir}
-	if n.raftEngine != nil {
+	names, dirs := []string{e.cfg.Storage.DataDir}, []string{stateDir}
+	if e.raftEngine != nil {
 		dirs = append(dirs, logDir)
-	} else if n.logFS == nil {
+	} else if e.logFS == nil {
 		dirs = append(dirs, segmentDir)
 	}
 	for _, dir := range dirs {
 		// An engine of WithEngine may have neither the directory nor the file.
-		for _, name := range []string{n.inDataDir(dir), filepath.Join(n.inDataDir(dir), lastingFile)} {
+		for _, name := range []string{e.inDataDir(dir), filepath.Join(e.inDataDir(dir), lastingFile)} {
 			if _, err := os.Stat(name); err == nil {
 				names = append(names, name)
 			}
@@ -39,9 +38,9 @@ func (n *Node) pinned() []string {
 
 // watchDirectories stops the store if its data directory, or a part of it, is gone. The store would
 // acknowledge writes that no disk keeps.
-func (n *Node) watchDirectories(ctx context.Context, pins *files.Pins) {
+func (e *engines) watchDirectories(ctx context.Context, pins *files.Pins) {
 	defer pins.Close()
 	if err := pins.Watch(ctx); err != nil {
-		n.fault.report(errors.Annotate(err, "the data directory"))
+		e.fault.report(errors.Annotate(err, "the data directory"))
 	}
 }

@@ -13,16 +13,16 @@ import (
 func TestAStoreWithoutItsDirectoryStops(t *testing.T) {
 	dir := t.TempDir()
 	n := started(t, dir, finished)
-	defer n.closeEngines()
+	defer n.engines.close()
 	for _, name := range []string{"", stateDir, segmentDir, "kv/SYNCED", "raft-log/SYNCED"} {
-		require.Contains(t, n.pinned(), filepath.Join(dir, name))
+		require.Contains(t, n.engines.pinned(), filepath.Join(dir, name))
 	}
 	var fatal error
-	n.fault.tell(func(err error) { fatal = err })
-	pins, err := files.Pin(n.pinned()...)
+	n.engines.fault.tell(func(err error) { fatal = err })
+	pins, err := files.Pin(n.engines.pinned()...)
 	require.NoError(t, err)
 	require.NoError(t, os.RemoveAll(filepath.Join(dir, segmentDir)))
-	n.watchDirectories(t.Context(), pins)
+	n.engines.watchDirectories(t.Context(), pins)
 	require.ErrorIs(t, fatal, files.ErrGone)
 	require.ErrorContains(t, fatal, filepath.Join(dir, segmentDir))
 }

@@ -19,7 +19,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/shoal-kv/shoal/kv/server"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/rpc"
 )
@@ -44,7 +43,7 @@ const startTrailer = "shoal-starting"
 
 // look reports whether a registered store still serves at its address. It requests a key from a store id that
 // does not exist: stores of every release answer such a request with an error that has their own id.
-func (n *Node) look(ctx context.Context, h registration.Holder) presence {
+func (id *identity) look(ctx context.Context, h registration.Holder) presence {
 	ctx, cancel := context.WithTimeout(ctx, lookFor)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", h.Address)
@@ -55,14 +54,14 @@ func (n *Node) look(ctx context.Context, h registration.Holder) presence {
 		return unreachable
 	}
 	_ = conn.Close() // the connection only shows that there is a listener
-	client, err := n.dial(h.Address)
+	client, err := rpc.Dial(h.Address, id.security)
 	if err != nil {
 		return unreachable
 	}
 	defer client.Close() // its only call has ended
 	var trailer metadata.MD
 	res, err := tikvpb.NewTikvClient(client).RawGet(ctx, &kvrpcpb.RawGetRequest{
-		Context: &kvrpcpb.Context{ClusterId: n.ident.ClusterId, Peer: &metapb.Peer{StoreId: math.MaxUint64}},
+		Context: &kvrpcpb.Context{ClusterId: id.ClusterId, Peer: &metapb.Peer{StoreId: math.MaxUint64}},
 	}, grpc.Trailer(&trailer))
 	if starting := trailer.Get(startTrailer); len(starting) > 0 {
 		if starting[0] == strconv.FormatUint(h.Start, 10) {
@@ -91,10 +90,10 @@ type startingServer struct {
 	listener *borrowedListener
 }
 
-func (n *Node) serveStarting() *startingServer {
-	opts := rpc.ServerOptions(n.security.Limited(server.PortLimits(n.cfg.Server.MaxConnections, rpc.MaxMessage)))
-	start := strconv.FormatUint(n.starts.Number(), 10)
-	g := &startingServer{ended: make(chan struct{}), listener: &borrowedListener{Listener: n.listener}}
+func (id *identity) serveStarting(l net.Listener, port rpc.Limits) *startingServer {
+	opts := rpc.ServerOptions(id.security.Limited(port))
+	start := strconv.FormatUint(id.starts.Number(), 10)
+	g := &startingServer{ended: make(chan struct{}), listener: &borrowedListener{Listener: l}}
 	g.server = grpc.NewServer(append(opts, grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
 		// If a client only opens a stream and sends nothing, keep the stream open. After an error, the client would
 		// at once open another one.
@@ -118,13 +117,13 @@ func (n *Node) serveStarting() *startingServer {
 const lingering = 100 * time.Millisecond
 
 // leave makes the listener usable again, and ends the server soon, or when the node closes. g may be nil.
-func (g *startingServer) leave(n *Node) {
+func (g *startingServer) leave(id *identity) {
 	if g == nil {
 		return
 	}
 	g.giveBack()
 	lingers := time.AfterFunc(lingering, g.server.Stop)
-	n.endStarting = func() {
+	id.stopStarting = func() {
 		lingers.Stop()
 		g.server.Stop()
 	}

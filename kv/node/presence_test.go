@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/raftstore/datadir"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
@@ -46,8 +45,8 @@ func TestWhoServesAtAnAddress(t *testing.T) {
 	served := make(chan error, 1)
 	go func() { served <- g.Serve(listener) }()
 	look := func(cluster, store uint64) presence {
-		n := &Node{cfg: config.Default(), ident: &raft_serverpb.StoreIdent{ClusterId: cluster}}
-		return n.look(t.Context(), registration.Holder{ID: store, Address: address})
+		id := &identity{StoreIdent: &raft_serverpb.StoreIdent{ClusterId: cluster}}
+		return id.look(t.Context(), registration.Holder{ID: store, Address: address})
 	}
 	require.Equal(t, present, look(7, 1))
 	require.Equal(t, absent, look(7, 2))
@@ -64,7 +63,7 @@ func TestConnectionsOutliveTheStart(t *testing.T) {
 	require.NoError(t, err)
 	starts, err := datadir.Directory{RaftLog: logstore.New(memdb.New())}.BeginStart(func() uint64 { return 0 })
 	require.NoError(t, err)
-	g := (&Node{cfg: config.Default(), listener: listener, starts: starts}).serveStarting()
+	g := (&identity{starts: starts}).serveStarting(listener, server.PortLimits(0, rpc.MaxMessage))
 	defer g.server.Stop()
 	read := func(conn *grpc.ClientConn) error {
 		_, err := tikvpb.NewTikvClient(conn).RawGet(t.Context(), &kvrpcpb.RawGetRequest{})

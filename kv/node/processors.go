@@ -20,6 +20,3 @@ func EnsureProcessors() (cores int) {
 	}
 	return cores
 }
-
-// WithCores sets the number of cores that the process may use, if it differs from GOMAXPROCS.
-func WithCores(n int) Option { return func(node *Node) { node.cores = n } }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 
@@ -10,9 +11,9 @@ import (
 	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
-	"github.com/shoal-kv/shoal/kv/raftstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/segmentlog"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // Every store with pebble begins with its raft log in an engine, in raft/. A start moves the log to segments,
@@ -27,68 +28,69 @@ import (
 const segmentDir = "raft-log"
 
 // segmentOptions returns the options of the log in segments.
-func (n *Node) segmentOptions() segmentlog.Options {
+func (e *engines) segmentOptions() segmentlog.Options {
 	return segmentlog.Options{
-		Dir: n.inDataDir(segmentDir), FS: n.logFS, MakeRoom: n.reserve.MakeRoom,
-		IOUring: n.cfg.Raftstore.IOUring, Logger: n.logger.Named(logDir),
+		Dir: e.inDataDir(segmentDir), FS: e.logFS, MakeRoom: e.space.reserve.MakeRoom,
+		IOUring: e.cfg.Raftstore.IOUring, Logger: e.logger.Named(logDir),
 	}
 }
 
 // openLog opens the raft log, after the data engine, which locks the directory.
-func (n *Node) openLog(open engineOpener, memTable config.Size) error {
-	moved, err := segmentlog.Exists(n.segmentOptions())
+func (e *engines) openLog(open engineOpener, memTable config.Size) error {
+	moved, err := segmentlog.Exists(e.segmentOptions())
 	if err != nil {
 		return err
 	}
 	if moved {
-		return n.openSegments()
+		return e.openSegments()
 	}
-	if n.raftEngine, err = open(logDir, logCacheBytes, memTable); err != nil {
+	if e.raftEngine, err = open(logDir, logCacheBytes, memTable); err != nil {
 		return err
 	}
-	n.raftLog = logstore.New(n.raftEngine)
+	e.raftLog = logstore.New(e.raftEngine)
 	return nil
 }
 
 // openSegments opens the log in segments.
-func (n *Node) openSegments() error {
-	log, err := segmentlog.Open(n.segmentOptions())
+func (e *engines) openSegments() error {
+	log, err := segmentlog.Open(e.segmentOptions())
 	if err != nil {
 		return err
 	}
-	n.raftLog = log
-	id, err := n.directory().StoreID()
-	if err == nil && id == 0 && engineIn(n.inDataDir(logDir)) != "" {
+	e.raftLog = log
+	id, err := e.directory().StoreID()
+	if err == nil && id == 0 && engineIn(e.inDataDir(logDir)) != "" {
 		return errors.Errorf("the raft log in %s belongs to no store, and %s has another one: "+
 			"move the files *.seg and SYNCED out of the first directory, and the store starts with the second",
-			n.inDataDir(segmentDir), n.inDataDir(logDir))
+			e.inDataDir(segmentDir), e.inDataDir(logDir))
 	}
 	return err
 }
 
-func (n *Node) inDataDir(name string) string { return filepath.Join(n.cfg.Storage.DataDir, name) }
+func (e *engines) inDataDir(name string) string { return filepath.Join(e.cfg.Storage.DataDir, name) }
 
 // moveLog moves the raft log to segments, if the cluster may have them, and deletes the old one. The
-// scheduler must have accepted the store, and nothing else may use the log.
-func (n *Node) moveLog(disk *raftstore.Disk) error {
-	if n.borrowed || n.cfg.Storage.Engine != config.EnginePebble {
+// scheduler must have accepted the store with the answer told, and nothing else may use the log. Its users
+// must take raftLog again afterwards.
+func (e *engines) moveLog(told *registration.Cluster) error {
+	if e.callerOwned || e.cfg.Storage.Engine != config.EnginePebble {
 		return nil
 	}
-	if sameDir(n.inDataDir(logDir), n.inDataDir(segmentDir)) { // both logs have a file SYNCED
-		n.logger.Warn("the raft log stays where it is, because its old and its new directory are the same one",
-			zap.String("old", n.inDataDir(logDir)), zap.String("new", n.inDataDir(segmentDir)))
+	if sameDir(e.inDataDir(logDir), e.inDataDir(segmentDir)) { // both logs have a file SYNCED
+		e.logger.Warn("the raft log stays where it is, because its old and its new directory are the same one",
+			zap.String("old", e.inDataDir(logDir)), zap.String("new", e.inDataDir(segmentDir)))
 		return nil
 	}
-	if err := n.copyLog(disk); err != nil || n.raftEngine != nil {
+	if err := e.copyLog(told); err != nil || e.raftEngine != nil {
 		return err
 	}
-	old := n.inDataDir(logDir)
+	old := e.inDataDir(logDir)
 	had := engineIn(old) != ""
 	if err := pebbledb.Destroy(old); err != nil {
-		n.logger.Warn("cannot delete the old raft log: the next start tries again", zap.Error(err))
+		e.logger.Warn("cannot delete the old raft log: the next start tries again", zap.Error(err))
 	} else if _, err := os.Stat(old); err == nil && had {
-		n.logger.Warn("the raft log has moved. Its old directory stays, because it is a mount point or a link, "+
-			"or has other files", zap.String("old", old), zap.String("new", n.inDataDir(segmentDir)))
+		e.logger.Warn("the raft log has moved. Its old directory stays, because it is a mount point or a link, "+
+			"or has other files", zap.String("old", old), zap.String("new", e.inDataDir(segmentDir)))
 	}
 	return nil
 }
@@ -100,45 +102,48 @@ func sameDir(a, b string) bool {
 }
 
 // copyLog copies the raft log to segments, if the cluster may have them, and continues with the copy.
-func (n *Node) copyLog(disk *raftstore.Disk) error {
-	told := n.cluster.Load()
+func (e *engines) copyLog(told *registration.Cluster) error {
 	if told == nil {
 		return nil
 	}
-	opts := n.segmentOptions()
+	opts := e.segmentOptions()
 	opts.MakeRoom = nil // the reserve is for writes that cannot wait
-	moved, err := n.directory().MoveLog(*told, opts)
+	moved, err := e.directory().MoveLog(*told, opts)
 	if files.IsFull(err) {
-		n.logger.Warn("the disk has no room for another copy of the raft log: the store keeps the old one until its next start",
+		e.logger.Warn("the disk has no room for another copy of the raft log: the store keeps the old one until its next start",
 			zap.Error(err))
 		return nil
 	}
 	if err != nil || !moved {
 		return err
 	}
-	if err := n.closeLog(); err != nil {
+	if err := e.closeLog(); err != nil {
 		return err
 	}
-	n.pebbles = n.pebbles[:1] // the data engine
-	if err := n.openSegments(); err != nil {
-		return err
-	}
-	disk.RaftLog = n.raftLog
-	n.starts.MoveTo(n.raftLog)
-	return nil
+	e.pebbles = e.pebbles[:1] // the data engine
+	return e.openSegments()
 }
 
 // closeLog closes the raft log, and its engine if it has one.
-func (n *Node) closeLog() error {
+func (e *engines) closeLog() error {
 	var err error
-	if n.raftLog != nil {
-		err = n.raftLog.Close()
+	if e.raftLog != nil {
+		err = e.raftLog.Close()
 	}
-	if n.raftEngine != nil && !n.borrowed {
-		if e := n.raftEngine.Close(); err == nil {
-			err = e
+	if e.raftEngine != nil && !e.callerOwned {
+		if closed := e.raftEngine.Close(); err == nil {
+			err = closed
 		}
 	}
-	n.raftLog, n.raftEngine = nil, nil
+	e.raftLog, e.raftEngine = nil, nil
 	return errors.Annotate(err, "close the raft log")
+}
+
+// collectLog frees the segments of an idle raft log, until ctx ends.
+func (e *engines) collectLog(ctx context.Context) {
+	if log, ok := e.raftLog.(*segmentlog.Log); ok {
+		if err := log.KeepCollecting(e.space.urgent.Load, ctx.Done()); err != nil {
+			e.fault.report(err)
+		}
+	}
 }

@@ -30,25 +30,25 @@ func (newCluster) ClusterID() uint64                       { return 1 }
 func (newCluster) AllocID(context.Context) (uint64, error) { return 7, nil }
 
 // unopened returns a store with this directory, which has the scheduler's answer.
-func unopened(dir string, told *registration.Cluster) *Node {
+func unopened(t *testing.T, dir string, told *registration.Cluster) *Node {
 	cfg := config.Default()
 	cfg.Storage.DataDir = dir
-	n := &Node{cfg: cfg, logger: zap.NewNop()}
-	n.reserve = n.newReserve()
-	n.cluster.Store(told)
+	n, err := newNode(cfg, zap.NewNop(), nil)
+	require.NoError(t, err)
+	n.scheduler.cluster.Store(told)
 	return n
 }
 
 // started performs the steps of a start that concern the raft log.
 func started(t *testing.T, dir string, told *registration.Cluster) *Node {
-	n := unopened(dir, told)
-	require.NoError(t, n.openEngines())
-	_, err := n.directory().Identity(t.Context(), newCluster{}, kvrpcpb.APIVersion_V1)
+	n := unopened(t, dir, told)
+	require.NoError(t, n.engines.open())
+	_, err := n.engines.directory().Identity(t.Context(), newCluster{}, kvrpcpb.APIVersion_V1)
 	require.NoError(t, err)
 	require.NoError(t, n.begin())
-	disk := &raftstore.Disk{RaftLog: n.raftLog, Data: n.dataEngine}
+	disk := &raftstore.Disk{RaftLog: n.engines.raftLog, Data: n.engines.dataEngine}
 	require.NoError(t, n.moveLog(disk))
-	require.Same(t, n.raftLog, disk.RaftLog)
+	require.Same(t, n.engines.raftLog, disk.RaftLog)
 	return n
 }
 
@@ -57,7 +57,7 @@ func TestRaftLogMovesAfterTheUpgrade(t *testing.T) {
 	dir := t.TempDir()
 	start := func(told *registration.Cluster) *Node { return started(t, dir, told) }
 	inSegments := func(n *Node) bool {
-		_, ok := n.raftLog.(*segmentlog.Log)
+		_, ok := n.engines.raftLog.(*segmentlog.Log)
 		_, err := os.Stat(filepath.Join(dir, logDir))
 		require.Equal(t, ok, os.IsNotExist(err), "there is one log")
 		return ok
@@ -65,18 +65,18 @@ func TestRaftLogMovesAfterTheUpgrade(t *testing.T) {
 	level := feature.Segments.Level
 	before := start(&registration.Cluster{Known: level, Finished: level - 1})
 	require.False(t, inSegments(before))
-	require.NoError(t, before.raftLog.Write([]logstore.Update{{
+	require.NoError(t, before.engines.raftLog.Write([]logstore.Update{{
 		RegionID: 1, Entries: []eraftpb.Entry{{Index: 6, Term: 5}}, State: &raft_serverpb.RaftLocalState{LastIndex: 6},
 	}}))
-	before.closeEngines()
+	before.engines.close()
 
 	after := start(&registration.Cluster{Known: level, Finished: level})
 	require.True(t, inSegments(after))
-	needed, err := after.directory().Level()
+	needed, err := after.engines.directory().Level()
 	require.NoError(t, err)
 	require.Equal(t, level, needed)
-	require.NoError(t, after.starts.RaiseProgress())
-	after.closeEngines()
+	require.NoError(t, after.identity.starts.RaiseProgress())
+	after.engines.close()
 
 	// An earlier build may have left an engine, before it found that it cannot read the data.
 	left, err := pebbledb.Open(pebbledb.Options{Dir: filepath.Join(dir, logDir)})
@@ -84,13 +84,13 @@ func TestRaftLogMovesAfterTheUpgrade(t *testing.T) {
 	require.NoError(t, left.Close())
 	again := start(nil)
 	require.True(t, inSegments(again))
-	entries, err := again.raftLog.Entries(1, 6, 7, 0)
+	entries, err := again.engines.raftLog.Entries(1, 6, 7, 0)
 	require.NoError(t, err)
 	require.Len(t, entries, 1)
 	self := again.describe()
 	require.Len(t, self.Starts, 3)
 	require.EqualValues(t, 1, self.Progress)
-	again.closeEngines()
+	again.engines.close()
 }
 
 var (
@@ -101,20 +101,20 @@ var (
 // withOneEntry creates a store whose raft log is in an engine.
 func withOneEntry(t *testing.T, dir string) {
 	n := started(t, dir, unfinished)
-	require.NoError(t, n.raftLog.Write([]logstore.Update{{
+	require.NoError(t, n.engines.raftLog.Write([]logstore.Update{{
 		RegionID: 1, Entries: []eraftpb.Entry{{Index: 6, Term: 5}}, State: &raft_serverpb.RaftLocalState{LastIndex: 6},
 	}}))
-	n.closeEngines()
+	n.engines.close()
 }
 
 // requireOneEntry starts that store, and reports whether its log is in segments.
 func requireOneEntry(t *testing.T, dir string) (inSegments bool) {
 	n := started(t, dir, finished)
-	defer n.closeEngines()
-	entries, err := n.raftLog.Entries(1, 6, 7, 0)
+	defer n.engines.close()
+	entries, err := n.engines.raftLog.Entries(1, 6, 7, 0)
 	require.NoError(t, err)
 	require.Len(t, entries, 1)
-	return n.raftEngine == nil
+	return n.engines.raftEngine == nil
 }
 
 // The directories of a store may exist before it, be links, and have other files, as mount points do.
@@ -180,11 +180,11 @@ func TestForeignSegmentsDeleteNothing(t *testing.T) {
 		require.NoError(t, foreign.PutRecord(key, append([]byte{datadir.FormatVersion}, ident...)))
 		require.NoError(t, foreign.Close())
 
-		n := unopened(dir, finished)
-		if err = n.openEngines(); err == nil {
-			_, err = n.directory().Identity(t.Context(), newCluster{}, kvrpcpb.APIVersion_V1)
+		n := unopened(t, dir, finished)
+		if err = n.engines.open(); err == nil {
+			_, err = n.engines.directory().Identity(t.Context(), newCluster{}, kvrpcpb.APIVersion_V1)
 		}
-		n.closeEngines()
+		n.engines.close()
 		require.ErrorContains(t, err, refusal)
 		require.NoError(t, os.RemoveAll(filepath.Join(dir, segmentDir)))
 		require.True(t, requireOneEntry(t, dir))

@@ -20,28 +20,29 @@ import (
 // because it is needed when no scheduler is left, and then the store cannot start.
 const recordFile = "CLUSTER"
 
-// record is what the store knows of its cluster. It is saved so that a scheduler group that has lost its data
-// can be restored from it.
-type record struct {
-	mu      sync.Mutex
-	heard   registration.Cluster
-	heardAt int64
-	stores  []*metapb.Store
+// savedCluster is what the store knows of its cluster. It is saved so that a scheduler group that has lost
+// its data can be restored from it.
+type savedCluster struct {
+	mu         sync.Mutex
+	answer     registration.Cluster
+	answeredAt int64
+	stores     []*metapb.Store
 }
 
-func (r *record) hear(c *registration.Cluster) {
+func (r *savedCluster) hear(c *registration.Cluster) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.heard, r.heardAt = *c, time.Now().Unix()
+	r.answer, r.answeredAt = *c, time.Now().Unix()
 }
 
 // clusterRecord returns the present record.
 func (n *Node) clusterRecord() registration.Record {
-	r := &n.record
+	r := &n.saved
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return registration.Record{
-		ClusterID: n.ident.ClusterId, StoreID: n.ident.StoreId, Self: n.describe(), Heard: r.heard, HeardAt: r.heardAt,
+		ClusterID: n.identity.ClusterId, StoreID: n.identity.StoreId,
+		Self: n.describe(), Heard: r.answer, HeardAt: r.answeredAt,
 		Stores: r.stores,
 	}
 }
@@ -54,9 +55,9 @@ func (n *Node) keepRecord(ctx context.Context) {
 	saved := int64(0)
 	for {
 		if stores, err := n.cp.GetAllStores(ctx); err == nil {
-			n.record.mu.Lock()
-			n.record.stores = stores
-			n.record.mu.Unlock()
+			n.saved.mu.Lock()
+			n.saved.stores = stores
+			n.saved.mu.Unlock()
 		}
 		if now := n.clusterRecord(); now.HeardAt != saved && len(now.Stores) > 0 && n.cfg.Storage.Engine != config.EngineMem {
 			if err := saveRecord(n.cfg.Storage.DataDir, now); err != nil {

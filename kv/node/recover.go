@@ -22,7 +22,7 @@ func (r recoverer) Replicas() []recovery.Replica {
 		}
 		if v.Initialized {
 			all = append(all, recovery.Replica{
-				Store: r.n.ident.StoreId, Peer: v.PeerID, Region: v.Region, LastTerm: v.Log.LastTerm, LastIndex: v.Log.Last,
+				Store: r.n.identity.StoreId, Peer: v.PeerID, Region: v.Region, LastTerm: v.Log.LastTerm, LastIndex: v.Log.Last,
 				Committed: v.Log.Committed, Applied: v.Log.Applied, Leads: v.IsLeader,
 			})
 		}

@@ -45,7 +45,7 @@ func (n *Node) hearReserving(c *registration.Cluster) {
 
 // checkReserved performs the next step of the change. It is called at the interval of the store's heartbeats.
 func (n *Node) checkReserved() {
-	r, e, c := &n.reserving, &n.emptying, n.cluster.Load()
+	r, e, c := &n.reserving, &n.emptying, n.scheduler.cluster.Load()
 	if c == nil || c.Reserving == 0 {
 		r.logs = nil
 		return
@@ -111,7 +111,7 @@ func (n *Node) keyOfKeyspace() (found string, leads bool) {
 
 // firstKey describes the first key of a region in a range.
 func (n *Node) firstKey(id uint64, in engine.Range) (string, error) {
-	snap := n.dataEngine.NewSnapshot()
+	snap := n.engines.dataEngine.NewSnapshot()
 	defer func() { _ = snap.Close() }()
 	cf, _, err := holdsAny(snap, in)
 	if err != nil {

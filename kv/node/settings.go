@@ -43,7 +43,7 @@ func (n *Node) loadSettings(given *config.Config) error {
 	s := &n.settings
 	s.given, s.changes = *given, config.Changes{}
 	now := s.given
-	if given.Storage.Engine != config.EngineMem && !n.borrowed {
+	if given.Storage.Engine != config.EngineMem && !n.engines.callerOwned {
 		s.file = filepath.Join(given.Storage.DataDir, settingsFile)
 		next, err := n.readChanges()
 		if err != nil {
@@ -229,8 +229,8 @@ func (n *Node) apply(next, before *config.Config) {
 	if to.slow != from.slow {
 		n.server.SetSlow(to.slow)
 	}
-	if to.cache != from.cache && len(n.pebbles) > 0 {
-		n.pebbles[0].ResizeCache(int64(to.cache)) // the data engine's
+	if to.cache != from.cache && len(n.engines.pebbles) > 0 {
+		n.engines.pebbles[0].ResizeCache(int64(to.cache)) // the data engine's
 		n.memory.limit.Store(memoryLimit(next))
 	}
 }

@@ -33,7 +33,7 @@ func (n *Node) listenStatus() (*statusServer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &statusServer{listener: l, security: n.security.Limited(rpc.SideLimits())}, nil
+	return &statusServer{listener: l, security: n.identity.security.Limited(rpc.SideLimits())}, nil
 }
 
 // handle registers the status server's routes.
@@ -54,7 +54,7 @@ func (s *statusServer) handle(n *Node, reg *prometheus.Registry) {
 			return tree
 		},
 		Change: n.changeConfig, Metrics: reg, Region: n.regionStatus, Compare: n.compare, Rebuild: n.rebuild, Merge: n.merge,
-		Compact:     n.compact,
+		Compact:     n.engines.compact,
 		Differences: n.store.Differences,
 		Usage:       n.server.Usage,
 		Ready:       func() bool { return true },
@@ -178,14 +178,14 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	count := func(d *prometheus.Desc, v uint64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v), labels...)
 	}
-	if log, ok := c.n.raftLog.(*segmentlog.Log); ok {
+	if log, ok := c.n.engines.raftLog.(*segmentlog.Log); ok {
 		m := log.Metrics()
 		gauge(engineSize, m.DiskBytes, logDir, "segments")
 		gauge(engineSyncs, m.Syncs, logDir)
 		count(engineFlow, m.WrittenBytes, logDir, "wal_file_bytes")
 		count(engineEvent, m.Shortages, logDir, "shortage")
 	}
-	for _, db := range c.n.pebbles {
+	for _, db := range c.n.engines.pebbles {
 		name, m := db.name, db.Metrics()
 		gauge(engineSize, m.TableBytes, name, "tables")
 		gauge(engineSize, m.MemTableBytes, name, "memtables")
@@ -209,11 +209,11 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	c.collectRegions(gauge)
 	var stats pdpb.StoreStats
-	c.n.diskStats(&stats)
+	c.n.space.addStats(&stats)
 	gauge(storeSize, stats.Capacity, "capacity")
 	gauge(storeSize, stats.Available, "available")
 	gauge(storeSize, stats.UsedSize, "used")
-	gauge(storeUsage, uint64(c.n.full.usage.Load()))
+	gauge(storeUsage, uint64(c.n.space.usage.Load()))
 	dropped, reads := c.n.store.Dropped()
 	count(channelFull, dropped, "raft")
 	count(unknownKind, c.n.store.Unknown())

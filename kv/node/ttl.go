@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
@@ -16,9 +15,6 @@ import (
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
-
-// WithWall sets the clock that decides which values have expired. The default is the machine's clock.
-func WithWall(wall func() time.Time) Option { return func(n *Node) { n.wall = wall } }
 
 // layout returns the format in which this store keeps raw values.
 func (n *Node) layout() kvrpcpb.APIVersion { return layoutOf(n.cfg.Storage.EnableTTL) }
@@ -62,7 +58,7 @@ func (n *Node) startReclaim(reg prometheus.Registerer) {
 	if interval == 0 {
 		return
 	}
-	n.ttlGC = ttlgc.Start(ttlgc.Options{
+	worker := ttlgc.Start(ttlgc.Options{
 		Storage: n.kv, Leading: n.leading, Wall: n.wall, Interval: interval, Logger: n.logger, Metrics: reg,
 		Layout: func() keyspace.Layout {
 			if n.holding() == registration.KeyspaceData {
@@ -71,6 +67,7 @@ func (n *Node) startReclaim(reg prometheus.Registerer) {
 			return n.layout()
 		},
 	})
+	n.workers.adopt(worker.Close)
 }
 
 // leading lists the regions that this store leads, ordered by id.

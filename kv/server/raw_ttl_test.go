@@ -63,7 +63,7 @@ func TestTTLIsStoredAsExpiry(t *testing.T) {
 // A request has one ttl for all pairs, or one for each. The deprecated field is used if the newer one is
 // empty.
 func TestBatchPutTTLs(t *testing.T) {
-	srv, ctx := NewServer(newStandalone(t, memdb.New()), Dependencies{TTL: true, Wall: wallAt(1000).now}), context.Background()
+	srv, ctx := NewServer(newStandalone(t, memdb.New()), Dependencies{TTL: true, Wall: wallAt(1000).now}), t.Context()
 	pairs := []*kvrpcpb.KvPair{{Key: []byte("a")}, {Key: []byte("b")}, {Key: []byte("c")}}
 	for _, tc := range []struct {
 		req  *kvrpcpb.RawBatchPutRequest
