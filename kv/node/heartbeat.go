@@ -57,6 +57,9 @@ func (n *Node) describe() registration.Store {
 	if n.store != nil { // otherwise the store is still registering
 		self.Differences = consistency.Recent(n.store.Differences(), time.Now())
 		self.Feeds = n.feeds.Clients()
+		if db, ok := n.engines.dataEngine.(interface{ DamagedBlob() string }); ok {
+			self.DamagedBlob = db.DamagedBlob()
+		}
 	}
 	return self
 }

@@ -39,6 +39,10 @@ type Store struct {
 	Release string `json:"release,omitempty"`
 	// CertificateEnds is when the store's certificate expires, in seconds since 1970; 0 unless that is near.
 	CertificateEnds int64 `json:"certificate_ends,omitempty"`
+	// DamagedBlob names a damaged file that keeps the store from freeing deleted large values.
+	DamagedBlob string `json:"damaged_blob,omitempty"`
+	// Encryption describes the encryption of the store's files; nil if it has never encrypted any.
+	Encryption *Encryption `json:"encryption,omitempty"`
 	// TTL is true if the store keeps raw values with their expiry.
 	TTL bool `json:"ttl,omitempty"`
 	// Claims is the kind of data that the store is about to serve, in a registration. It becomes the cluster's

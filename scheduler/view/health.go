@@ -69,6 +69,7 @@ func Examine(l Leader, members []api.MemberHealth) api.Health {
 	e.space(members)
 	e.foreignKeys(members)
 	e.certificates(v.Stores(), members, at.Wall)
+	e.damagedBlobs(v.Stores())
 	e.restores(v)
 	e.settings(v)
 	e.conclude(at)

@@ -82,3 +82,13 @@ func TestHealthOfASingleStore(t *testing.T) {
 	require.Equal(t, 1, h.UnderReplicated)
 	require.Contains(t, h.Findings[0].Do, "`shoal ctl config set max-replicas 1`")
 }
+
+func TestHealthOfADamagedBlobFile(t *testing.T) {
+	c := threeStores()
+	self := c.Term.Cluster.Store(2).Self
+	self.DamagedBlob = "000012.blob"
+	c.Term.Cluster.DescribeStore(2, self)
+	h := leader{c}.Health()
+	require.Equal(t, api.Risk, h.Level)
+	require.Equal(t, "store 2 cannot free deleted large values, because its file 000012.blob is damaged", h.Findings[0].Text)
+}

@@ -57,10 +57,10 @@ func (b *batch) DeleteRange(cf engine.CF, start, end []byte) {
 	must(op.Finish())
 }
 
-// must panics on an error. Only indexed batches can fail to finish an operation, and this package uses none.
+// must panics on an error that pebble returns only for indexed batches, which this package does not use.
 func must(err error) {
 	if err != nil {
-		panic("pebbledb: finishing a batch operation: " + err.Error())
+		panic("pebbledb: " + err.Error())
 	}
 }
 
@@ -87,6 +87,9 @@ func (b *batch) Commit(sync bool) error {
 	}
 	if err := b.b.Commit(b.db.writeOptions(sync)); err != nil {
 		b.db.fault.fail(err)
+	}
+	if keys := b.deletes[engine.Default]; keys > 0 {
+		b.db.reclaim.sample.addBatch(b.b, keys)
 	}
 	if len(b.sampler.samples) > 0 {
 		b.db.unflushed.add(b.sampler.samples, b.b.SeqNum())

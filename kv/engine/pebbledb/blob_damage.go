@@ -111,10 +111,13 @@ func (d *DB) blobDamaged(err *blobDamage) {
 	}
 }
 
-// spansOf returns the first and last keys of the tables that are stored in a file, or refer to it. The
-// version is immutable, so it can be read without pebble's lock.
+// spansOf returns the first and last keys of the tables that are stored in a file, or refer to it.
 func (d *DB) spansOf(file string) (spans []span) {
-	version := d.pdb.DebugCurrentVersion()
+	version, release := holdVersion(d, d.pdb.DebugCurrentVersion)
+	if release == nil {
+		return nil
+	}
+	defer release()
 	for _, level := range version.Levels {
 		for table := range level.All() {
 			uses := table.TableBacking.DiskFileNum.String()+tableSuffix == file

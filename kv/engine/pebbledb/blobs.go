@@ -60,11 +60,13 @@ func (d *DB) concurrentCompactions() (usual, most int) {
 // checkBlobFiles returns an error if a blob file of the manifest is missing. Pebble checks only its tables,
 // and would panic at the first read of that file.
 func (d *DB) checkBlobFiles() error {
-	for file := range d.pdb.DebugCurrentVersion().BlobFiles.All() {
+	version, release := holdVersion(d, d.pdb.DebugCurrentVersion) // so pebble deletes none of its files
+	defer release()
+	for file := range version.BlobFiles.All() {
 		path := d.opts.FS.PathJoin(d.opts.Dir, file.Physical.FileNum.String()+blobSuffix)
 		_, err := d.opts.FS.Stat(path)
-		if _, needed := d.pdb.DebugCurrentVersion().BlobFiles.Lookup(file.FileID); err == nil || !needed {
-			continue // pebble may drop deleted tables meanwhile, with their blob files
+		if err == nil {
+			continue
 		}
 		if stderrors.Is(err, os.ErrNotExist) {
 			return errors.Errorf("%s is missing, and holds values of the engine", path)

@@ -1,6 +1,6 @@
-// Package pebbledb is the engine on pebble, the default for the raft log and the applied state.
+// Package pebbledb is the engine on pebble, the default for the applied state.
 //
-// It adds little to pebble. A column family is one byte in front of every key (key.go). Batches and reads use
+// A column family is one byte in front of every key (key.go). Batches and reads use
 // pebble's own directly (batch.go, snapshot.go, pin.go). Ranges are replaced by tables that contain a
 // tombstone (ingest.go). Failures are caught at the file system, below pebble, where they only poison the
 // engine (disk.go, fault.go). The durable length of every log is noted beside it, so that Open can
@@ -41,6 +41,7 @@ type DB struct {
 	rest     rest
 	reclaim  reclaimer
 	rewrites rewrites
+	versions versionGate
 	// checked is set when Open has found all blob files. No compaction begins before that.
 	checked atomic.Bool
 	closed  atomic.Bool
@@ -265,6 +266,7 @@ func (d *DB) Close() error {
 	}
 	d.disk.serving.Store(false)
 	d.reclaim.close()
+	d.versions.close()
 	d.pin.drop()
 	d.rest.close()
 	err := d.pdb.Close()

@@ -18,7 +18,13 @@ func (d *DB) SetL0Patience(patience time.Duration) {
 func (d *DB) SeparateValuesFrom(size int) { d.separated.Store(int64(size)) }
 
 // EndCompactionPause ends the pause after a compaction that has found no space.
-func (d *DB) EndCompactionPause() { d.disk.noRoomAt.Store(0) }
+func (d *DB) EndCompactionPause() {
+	d.disk.noRoomAt.Store(0)
+	_ = d.reclaim.call(context.Background(), func(context.Context) error {
+		d.reclaim.tooLarge = tooLarge{}
+		return nil
+	})
+}
 
 // UsualCompactions returns how many compactions pebble may run at the same time without a backlog.
 func (d *DB) UsualCompactions() int {

@@ -28,14 +28,18 @@ type table struct {
 	counted        bool
 	// cut is set if the table refers to blob files, and heal has cut a range out of it.
 	cut bool
+	// output estimates what the compaction of its span writes. It is set for doomed tables.
+	output uint64
 }
 
 // levels are the tables of each level. Below level 0 they are sorted.
 type levels [][]*table
 
-// levels describes the present tables. The version is immutable, so it can be read without pebble's lock.
+// levels describes the present tables. Only the reclaimer calls it, which ends before pebble is closed.
 func (d *DB) levels() (all levels) {
-	for level, tables := range d.pdb.DebugCurrentVersion().Levels {
+	version, release := holdVersion(d, d.pdb.DebugCurrentVersion)
+	defer release()
+	for level, tables := range version.Levels {
 		var list []*table
 		for m := range tables.All() {
 			t := &table{
@@ -238,4 +242,12 @@ func (g garbage) affordable(all levels, t *table, share float64) bool {
 		}
 	}
 	return rewritten <= cheapCompaction || float64(freed) >= share*float64(rewritten)
+}
+
+// output estimates how many bytes the compaction of a table's span writes.
+func (g garbage) output(all levels, t *table) (size uint64) {
+	for _, each := range all.within(t.span) {
+		size += uint64(float64(each.fileBytes) * (1 - float64(g[each])/float64(max(1, each.bytes))))
+	}
+	return size
 }

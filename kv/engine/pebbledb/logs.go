@@ -14,8 +14,7 @@ import (
 // The space of logs. A log that was written before is written and synced faster than a new one, so pebble
 // keeps up to five old logs, each of the size of a memtable, for later use. For a store with little data that
 // is many times the data. Therefore the engine keeps only one itself. When almost nothing has been written
-// for some time, the engine rests: it flushes long logs, keeps no old one, and returns the memory of its
-// memtables.
+// for some time, the engine rests: it flushes long logs, and keeps no old one.
 
 // spareName is the file that the next log will use. Pebble ignores it, and Open removes it.
 const spareName = "SPARE"
@@ -98,9 +97,6 @@ type rest struct {
 	// written is the number of bytes in all logs when the timer was set.
 	written uint64
 	after   time.Duration
-	// emptied is set if the memtable was flushed since the last period with many writes. If such a period did
-	// not fill a memtable, the memtable is not flushed, because many small tables would cost many compactions.
-	emptied bool
 	// flushed is closed when the last requested flush is done.
 	flushed <-chan struct{}
 }
@@ -151,14 +147,11 @@ func (d *DB) restsNow() bool {
 	switch {
 	case r.closed || d.fault.err() != nil:
 	case d.disk.log.bytes.Load()-r.written >= restBytes:
-		r.emptied = false
 		d.watchRest()
 	case r.flushed != nil && !isClosed(r.flushed):
 		d.watchRest()
-	case d.manyLogs() || !r.emptied && d.dropSpareMemTable():
-		r.emptied = true
-		d.disk.dropSpare()    // otherwise the next log would be as long
-		d.dropSpareMemTable() // otherwise the next one would use its memory
+	case d.manyLogs():
+		d.disk.dropSpare() // otherwise the next log would be as long
 		var err error
 		if r.flushed, err = d.pdb.AsyncFlush(); err != nil {
 			d.opts.Logger.Warn("cannot flush an engine that rests", zap.String("dir", d.opts.Dir), zap.Error(err))
@@ -168,7 +161,6 @@ func (d *DB) restsNow() bool {
 		r.watching.Store(false)
 		d.disk.wantSpare(false)
 		d.disk.dropSpare()
-		d.dropSpareMemTable()
 		r.restedAt.Store(d.disk.log.bytes.Load())
 		return !r.resting.Swap(true)
 	}

@@ -180,6 +180,7 @@ func (o Options) pebble(d *DB) *pebble.Options {
 			FlushEnd: func(info pebble.FlushInfo) {
 				d.flushed(info)
 				d.unflushed.drop(&info)
+				d.reclaim.sample.drop(&info)
 				d.reclaim.soon()
 			},
 			BlobFileCreated: func(pebble.BlobFileCreateInfo) { d.writesBlobs.Store(true) },

@@ -48,17 +48,41 @@ type reclaimer struct {
 	thorough atomic.Bool
 	// deletes counts the deleted keys since the last flush of a pass.
 	deletes [engine.NumCFs]atomic.Uint64
+	sample  unflushedDeletes
 
 	// Only the goroutine uses the other fields. notes has what is known of tables, by their id.
 	notes map[uint64]*tableNote
 	// surveyed is the duration of the last estimate.
 	surveyed time.Duration
+	tooLarge tooLarge
+}
+
+// tooLarge describes the last compaction that found no room. Each attempt writes until the disk is full, so
+// those of at least this size wait, for longer after each failure.
+type tooLarge struct {
+	output uint64
+	pause  time.Duration
+	until  time.Time
+}
+
+// longestRoomPause limits that wait, because other programs may free space.
+const longestRoomPause = 30 * time.Second
+
+func (l *tooLarge) excludes(t *table) bool { return t.output >= l.output && time.Now().Before(l.until) }
+
+func (l *tooLarge) add(t *table) {
+	if !time.Now().Before(l.until) {
+		l.pause = min(max(2*l.pause, compactionPause), longestRoomPause)
+	}
+	l.output, l.until = t.output, time.Now().Add(l.pause)
 }
 
 // tableNote is what the passes have learned of a table.
 type tableNote struct {
 	deletions []deletion
 	read      bool
+	// large has the size of the large values that the table deletes, by the id of their table; nil if unknown.
+	large map[uint64]uint64
 	// failed is set if the table's compaction has found damage. It is not tried again.
 	failed bool
 }
@@ -181,7 +205,8 @@ func (d *DB) worthFlushing(all levels) bool {
 		d.addGarbage(g, all, &deletions[i], 0, math.MaxUint64)
 	}
 	_, least := d.garbageLimits()
-	return len(g.worthCompacting(0, least)) > 0 || d.disk.full.Load() && d.pdb.Metrics().WAL.Size >= longLogIfFull
+	return len(g.worthCompacting(0, least)) > 0 || d.unflushedLargeGarbage(all) >= least ||
+		d.disk.full.Load() && d.pdb.Metrics().WAL.Size >= longLogIfFull
 }
 
 // survey returns the tables that must be compacted. incomplete is set if some tombstones were left out:
@@ -189,6 +214,7 @@ func (d *DB) worthFlushing(all levels) bool {
 func (d *DB) survey(all levels) (doomed []*table, incomplete bool) {
 	r, g, snapshots := &d.reclaim, garbage{}, d.pdb.Metrics().Snapshots
 	notes := make(map[uint64]*tableNote)
+	var deleters []*table
 	for _, t := range slices.Concat(all...) {
 		note := r.notes[t.id]
 		if note == nil {
@@ -212,8 +238,10 @@ func (d *DB) survey(all levels) (doomed []*table, incomplete bool) {
 		for i := range note.deletions {
 			d.addGarbage(g, all, &note.deletions[i], t.level, t.newest)
 		}
+		deleters = append(deleters, t)
 	}
 	r.notes = notes
+	incomplete = d.addLargeGarbage(g, all, deleters) || incomplete
 	share, least := d.garbageLimits()
 	return slices.DeleteFunc(g.doomed(all, share, least), func(t *table) bool { return notes[t.id].failed }), incomplete
 }
@@ -224,14 +252,21 @@ func (g garbage) doomed(all levels, share float64, least uint64) []*table {
 	if tables == nil {
 		tables = slices.DeleteFunc(slices.Concat(all...), func(t *table) bool { return !t.cut })
 	}
+	for _, t := range tables {
+		t.output = g.output(all, t)
+	}
 	return slices.DeleteFunc(tables, func(t *table) bool { return !t.cut && !g.affordable(all, t, share) })
 }
 
 // compactTables compacts each table with all others in its span. One table at a time needs little space.
 func (d *DB) compactTables(ctx context.Context, tables []*table) {
+	r := &d.reclaim
 	for _, t := range tables {
 		if ctx.Err() != nil {
 			return
+		}
+		if r.tooLarge.excludes(t) {
+			continue
 		}
 		if !slices.ContainsFunc(d.levels().within(t.span), func(o *table) bool { return o.id == t.id }) {
 			continue // it was compacted together with an earlier one
@@ -242,9 +277,13 @@ func (d *DB) compactTables(ctx context.Context, tables []*table) {
 		}
 		switch err := compact(ctx, t.span); {
 		case isDamage(err):
-			d.reclaim.notes[t.id].failed = true
+			r.notes[t.id].failed = true
+		case stderrors.Is(err, errNoRoom): // a smaller one may fit, and make room for this one
+			r.tooLarge.add(t)
 		case err != nil: // the others would fail too; the next pass tries again
 			return
+		default:
+			r.tooLarge = tooLarge{}
 		}
 	}
 }

@@ -232,6 +232,58 @@ func TestFullDiskIsFreed(t *testing.T) {
 	}
 }
 
+// The average value is small here, so only a look at the deleted keys shows that they free much.
+func TestFewLargeValuesAmongManySmallOnesAreFreed(t *testing.T) {
+	for _, noBlobs := range []bool{false, true} {
+		v := openValues(t, 128<<10, func(o *pebbledb.Options) { o.NoBlobFiles = noBlobs })
+		large := func(i int) bool { return i%100 == 50 }
+		v.write(func(b engine.Batch) {
+			for i := range 4000 {
+				if v.model[i] = []byte("small"); large(i) {
+					v.newValue(i)
+				}
+				b.Put(engine.Default, numbered(i), v.model[i])
+			}
+		})
+		require.NoError(t, v.FlushNow())
+		require.Equal(t, 40, v.stored())
+		for i := 50; i < 4000; i += 100 {
+			v.deleteKeys(i, i+1)
+		}
+		v.settle()
+		require.Zero(t, v.stored(), "no blob files: %t", noBlobs)
+	}
+}
+
+// A compaction that does not fit lets a smaller one pass, and is not repeated in each pass.
+func TestSmallCompactionsPassOneThatDoesNotFit(t *testing.T) {
+	var refused atomic.Int64
+	v := openValues(t, 64<<10, func(o *pebbledb.Options) {
+		o.NoBlobFiles, o.MayReclaim = true, func() bool { refused.Add(1); return false }
+	})
+	for _, keys := range [][2]int{{0, 32}, {100, 105}} { // two tables of the last level
+		s, err := v.Stage(map[engine.CF]engine.Range{engine.Default: {Start: numbered(keys[0]), End: numbered(keys[1])}})
+		require.NoError(t, err)
+		for i := keys[0]; i < keys[1]; i++ {
+			require.NoError(t, s.Put(engine.Default, numbered(i), v.newValue(i)))
+		}
+		require.NoError(t, s.Finish())
+		require.NoError(t, s.Commit(nil))
+	}
+	v.SetFull(true)
+	v.replace(8, 16)    // the larger garbage, in a table whose rest does not fit
+	v.replace(100, 105) // the smaller one
+	require.Eventually(t, func() bool { return !v.Settled() && v.stored() <= 34 }, time.Minute, time.Millisecond)
+	require.NotZero(t, refused.Load())
+	v.Settled()
+	before := refused.Load()
+	for range 10 {
+		v.Settled()
+	}
+	require.Less(t, refused.Load()-before, int64(5))
+	v.compare()
+}
+
 // Compact frees overwritten values, and moves the values of blob files into tables if these are turned off.
 func TestCompact(t *testing.T) {
 	v := openValues(t, 64<<10, nil)
@@ -289,8 +341,11 @@ func TestDeadDamageBlocksNoRewrites(t *testing.T) {
 	v.deleteKeys(32, 48)
 	require.Eventually(t, func() bool { _, blocked := v.Rewrites(); return !v.Settled() && blocked },
 		time.Minute, time.Millisecond, "the damaged value is still needed")
+	require.Eventually(t, func() bool { return !v.Settled() && "/db/"+v.DamagedBlob() == files[1] },
+		time.Minute, time.Millisecond)
 	v.replace(20, 21) // the repair
 	v.settle()
+	require.Empty(t, v.DamagedBlob())
 	require.LessOrEqual(t, v.stored(), len(v.model)*5/4)
 	require.Eventually(t, func() bool { return !slices.Contains(v.blobFiles(), files[1]) }, time.Minute, time.Millisecond)
 }

@@ -38,6 +38,8 @@ type rewrites struct {
 	done atomic.Uint64
 	// blocker is the path of the file whose rewrite was useless; nil while rewrites may run.
 	blocker atomic.Pointer[string]
+	// damaged is set while the blocker is known to have a damaged value that a table still refers to.
+	damaged atomic.Bool
 	// tried is the file of the last attempt to unblock, triedAt its time, and healed the number of
 	// replacements before it. Only the reclaimer's goroutine uses them.
 	tried   string
@@ -87,15 +89,26 @@ func (d *DB) unblockRewrites(ctx context.Context) (blocked bool) {
 		err := d.checkUsedBlocks(ctx, path)
 		if isDamage(err) {
 			r.tried, r.triedAt, r.healed = path, time.Now(), healed
+			r.damaged.Store(true)
 		}
 		if err != nil {
 			return true
 		}
 	}
 	r.blocker.Store(nil)
+	r.damaged.Store(false)
 	d.pin.drop()
 	d.reschedule()
 	return false
+}
+
+// DamagedBlob returns the name of the blob file whose damage keeps all blob files from being rewritten, or ""
+// if there is none.
+func (d *DB) DamagedBlob() string {
+	if path := d.rewrites.blocker.Load(); path != nil && d.rewrites.damaged.Load() {
+		return d.opts.FS.PathBase(*path)
+	}
+	return ""
 }
 
 // usedBlocks are the blocks of a blob file to which tables refer, with the spans of these tables.
@@ -139,18 +152,9 @@ func (d *DB) checkUsedBlocks(ctx context.Context, path string) error {
 // usedBlocksOf reads from the tables which blocks of a blob file they refer to.
 func (d *DB) usedBlocksOf(path string) (*usedBlocks, error) {
 	used := &usedBlocks{path, make(map[blob.BlockID][]span)}
-	// Pebble clears the blob files of a version that no iterator uses any more, and used blocks would then seem
-	// unused. An iterator holds the version that is current both before and after it is opened.
-	version, fs := d.pdb.DebugCurrentVersion(), d.opts.FS
-	holder, err := d.pdb.NewIter(nil)
-	if err != nil {
-		return nil, errors.Trace(err)
-	}
-	if d.pdb.DebugCurrentVersion() != version {
-		_ = holder.Close() // it has read nothing
-		return d.usedBlocksOf(path)
-	}
-	defer holder.Close()
+	fs := d.opts.FS
+	version, release := holdVersion(d, d.pdb.DebugCurrentVersion)
+	defer release()
 	for _, level := range version.Levels {
 		for t := range level.All() {
 			for i, ref := range t.BlobReferences {
