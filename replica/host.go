@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
@@ -178,10 +179,10 @@ func (h *Host) dial(addr string) (*grpc.ClientConn, error) {
 func (h *Host) openDisk() (err error) {
 	if h.cfg.InMemory {
 		h.data = memdb.New()
-		if h.snapshots, err = snapfile.New(snapfile.NewMemFS()); err != nil {
+		if h.snapshots, err = snapfile.New(vfs.NewMemFS().Dir("snap")); err != nil {
 			return err
 		}
-		return h.openLog(segmentlog.Options{FS: segmentlog.NewMemFS(), SegmentBytes: 1 << 20})
+		return h.openLog(segmentlog.Options{FS: vfs.NewMemFS(), SegmentBytes: 1 << 20})
 	}
 	data := filepath.Join(h.cfg.Dir, "data")
 	db, err := pebbledb.Open(pebbledb.Options{

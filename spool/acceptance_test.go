@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/crashdisk"
 	"github.com/shoal-kv/shoal/spool/internal/machine"
 	"github.com/shoal-kv/shoal/spool/queue"
 )
@@ -16,7 +15,7 @@ import (
 func TestAKeptRowLosesToAWriteOfTheNextMoment(t *testing.T) {
 	stores := newFakeStores(1)
 	stores.last = machine.Timestamp(time.Now().Add(time.Hour).UnixMilli()) // its physical part stays
-	p := startOn(t, crashdisk.New(1<<40), stores, func(o *Options) {
+	p := startOn(t, newDisk(), stores, func(o *Options) {
 		o.RetryInterval, o.RetryMaxInterval = time.Hour, time.Hour
 	})
 	defer p.Close()
@@ -39,7 +38,7 @@ func TestAKeptRowLosesToAWriteOfTheNextMoment(t *testing.T) {
 
 func TestAWriteIsNewerThanTheRowsThatWereKeptBeforeIt(t *testing.T) {
 	stores := newFakeStores(1)
-	p := startOn(t, crashdisk.New(1<<40), stores, nil)
+	p := startOn(t, newDisk(), stores, nil)
 	defer p.Close()
 	p.connected(t)
 	p.heard(stores.now() + machine.Timestamp(50)) // the estimate is ahead

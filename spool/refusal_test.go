@@ -15,7 +15,6 @@ import (
 	"github.com/stretchr/testify/require"
 	tikverr "github.com/tikv/client-go/v2/error"
 
-	"github.com/shoal-kv/shoal/internal/testkit/crashdisk"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/spool/internal/machine"
@@ -73,7 +72,7 @@ func TestClassify(t *testing.T) {
 func TestARefusedRowIsNotKept(t *testing.T) {
 	stores := newFakeStores(1)
 	stores.refuse = refuseBad
-	p := startOn(t, crashdisk.New(1<<40), stores, nil)
+	p := startOn(t, newDisk(), stores, nil)
 	defer p.Close()
 	p.connected(t)
 	for _, level := range []Level{Any, Quorum} {
@@ -87,7 +86,7 @@ func TestAKeptRowThatIsRefusedDelaysNoOther(t *testing.T) {
 	stores := newFakeStores(1)
 	stores.refuse = refuseBad
 	stores.setDown('0', true)
-	p := startOn(t, crashdisk.New(1<<40), stores, nil)
+	p := startOn(t, newDisk(), stores, nil)
 	var rows []Row
 	for i := range 21 {
 		rows = append(rows, row(fmt.Sprintf("0%02d", i), "good"))
@@ -113,7 +112,7 @@ func TestDeniedRowsWait(t *testing.T) {
 		return errNoGrant
 	}
 	stores.setDown('0', true)
-	p := startOn(t, crashdisk.New(1<<40), stores, nil)
+	p := startOn(t, newDisk(), stores, nil)
 	defer p.Close()
 	p.connected(t)
 	p.keeps(t, row("0", "early"))
@@ -131,7 +130,7 @@ func TestDeniedRowsWait(t *testing.T) {
 }
 
 func TestNothingIsKeptWhileTheConnectionIsDenied(t *testing.T) {
-	s, err := open(Options{MaxSize: 1 << 20}, crashdisk.New(1<<40), func(context.Context) (cluster, error) {
+	s, err := open(Options{MaxSize: 1 << 20}, newDisk(), func(context.Context) (cluster, error) {
 		return nil, classify(errNoGrant)
 	})
 	require.NoError(t, err)
@@ -145,7 +144,7 @@ func TestRowsStayInTheirKeyspace(t *testing.T) {
 	in := func(name string) func(*Options) { return func(o *Options) { o.Keyspace = name } }
 	stores := newFakeStores(1)
 	stores.setDown('0', true)
-	p := startOn(t, crashdisk.New(1<<40), stores, in("shop"))
+	p := startOn(t, newDisk(), stores, in("shop"))
 	p.keeps(t, row("0", "v"))
 	disk := p.kill(rand.New(rand.NewPCG(1, 1)))
 	_, err := open(Options{MaxSize: 1 << 20, Keyspace: "bank"}, disk, nil)
@@ -158,7 +157,7 @@ func TestRowsStayInTheirKeyspace(t *testing.T) {
 }
 
 func TestTheWindowIsLimitedInRows(t *testing.T) {
-	q, err := queue.Open(crashdisk.New(1<<40), 4<<20)
+	q, err := queue.Open(newDisk(), 4<<20)
 	require.NoError(t, err)
 	defer q.Close()
 	require.NoError(t, q.Append(1, queue.Attempt{}, slices.Repeat([]Row{row("0", "v")}, windowRows+5)))
@@ -182,7 +181,7 @@ func TestReplay(t *testing.T) {
 	stores := newFakeStores(1)
 	stores.refuse = refuseBad
 	stores.setDown('0', true)
-	p := startOn(t, crashdisk.New(1<<40), stores, nil)
+	p := startOn(t, newDisk(), stores, nil)
 	defer p.Close()
 	p.connected(t)
 	lose := func(rows ...Row) {

@@ -22,6 +22,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/spool/internal/machine"
 	"github.com/shoal-kv/shoal/spool/queue"
 )
@@ -74,7 +75,7 @@ func Open(o Options) (*Spool, error) {
 	if err != nil {
 		return nil, errors.Annotate(err, "the queue's directory cannot be read")
 	}
-	s, err := open(o, queue.Dir(o.Dir), connect)
+	s, err := open(o, vfs.Dir{FS: vfs.OS{}, Path: o.Dir}, connect)
 	if err != nil {
 		pins.Close()
 		return nil, err
@@ -90,7 +91,7 @@ func Open(o Options) (*Spool, error) {
 }
 
 // open is Open with another file system and another cluster.
-func open(o Options, files queue.FS, connect func(ctx context.Context) (cluster, error)) (*Spool, error) {
+func open(o Options, files vfs.Dir, connect func(ctx context.Context) (cluster, error)) (*Spool, error) {
 	o.complete()
 	q, err := queue.OpenLogged(files, o.MaxSize, o.Logger)
 	if err != nil {

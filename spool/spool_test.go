@@ -14,18 +14,25 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/crashdisk"
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/spool/queue"
 )
+
+func newDisk() vfs.Dir { return vfs.NewMemFS().Dir("spool") }
+
+// crashed returns what a disk has after a power cut.
+func crashed(disk vfs.Dir, rng *rand.Rand) vfs.Dir {
+	return disk.FS.(*vfs.MemFS).AfterCrash(func(n int) int { return rng.IntN(n + 1) }).Dir(disk.Path)
+}
 
 // process is a spool that can be killed.
 type process struct {
 	*Spool
-	disk   *crashdisk.Disk
+	disk   vfs.Dir
 	killed *atomic.Bool
 }
 
-func startOn(t testing.TB, disk *crashdisk.Disk, stores *fakeStores, change func(*Options)) *process {
+func startOn(t testing.TB, disk vfs.Dir, stores *fakeStores, change func(*Options)) *process {
 	t.Helper()
 	o := Defaults()
 	o.MaxSize, o.RetryInterval, o.RetryMaxInterval, o.BatchSize = 1<<20, time.Millisecond, 4*time.Millisecond, 400
@@ -40,9 +47,9 @@ func startOn(t testing.TB, disk *crashdisk.Disk, stores *fakeStores, change func
 }
 
 // kill ends the process as a power cut does, and returns its disk.
-func (p *process) kill(rng *rand.Rand) *crashdisk.Disk {
+func (p *process) kill(rng *rand.Rand) vfs.Dir {
 	p.killed.Store(true)
-	disk := p.disk.Crash(rng)
+	disk := crashed(p.disk, rng)
 	p.Close()
 	return disk
 }
@@ -55,7 +62,7 @@ func (p *process) emptied(t testing.TB) Status {
 }
 
 // losers returns the values in the file of losers.
-func losers(t testing.TB, disk queue.FS) map[string]string {
+func losers(t testing.TB, disk vfs.Dir) map[string]string {
 	t.Helper()
 	reasons := make(map[string]string)
 	f, err := disk.Open(queue.LosersFile)
@@ -90,7 +97,7 @@ func testKills(t *testing.T, seed uint64) {
 	stores.loseAnswer = 30
 	keptAt := make(map[string]uint64) // the time at which a kept row was acknowledged, by value
 	var mu sync.Mutex
-	p := startOn(t, crashdisk.New(1<<40), stores, nil)
+	p := startOn(t, newDisk(), stores, nil)
 	for round := range 10 {
 		var writers sync.WaitGroup
 		for w := range 4 {
@@ -204,7 +211,7 @@ func TestEnds(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			stores := newFakeStores(1)
 			stores.setDown('0', true)
-			p := startOn(t, crashdisk.New(1<<40), stores, test.options)
+			p := startOn(t, newDisk(), stores, test.options)
 			kept, err := p.Write(t.Context(), Any, write("kept"))
 			require.NoError(t, err)
 			require.True(t, kept)
@@ -226,7 +233,7 @@ func TestEnds(t *testing.T) {
 // TestLevels writes while a region is down.
 func TestLevels(t *testing.T) {
 	stores := newFakeStores(1)
-	p := startOn(t, crashdisk.New(1<<40), stores, func(o *Options) { o.MaxSize = 1000 })
+	p := startOn(t, newDisk(), stores, func(o *Options) { o.MaxSize = 1000 })
 	defer p.Close()
 	rows := []Row{{Key: []byte("0"), Value: []byte("old")}, {Key: []byte("0"), Value: []byte("new")}}
 	require.Eventually(t, func() bool { return p.Status().Reachable }, time.Minute, time.Millisecond)

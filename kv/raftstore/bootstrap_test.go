@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/raftstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
@@ -55,7 +56,7 @@ func newDisk() *disk { return &disk{memdb.New(), memdb.New()} }
 func (d *disk) crash(keep func(int) int) { d.log, d.state = d.log.Crash(keep), d.state.Crash(keep) }
 
 func (d *disk) open(t testing.TB) *raftstore.Disk {
-	snaps, err := snapfile.New(snapfile.NewMemFS())
+	snaps, err := snapfile.New(vfs.NewMemFS().Dir("snap"))
 	require.NoError(t, err)
 	return &raftstore.Disk{RaftLog: logstore.New(d.log), Data: d.state, Snapshots: snaps}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/keys"
@@ -57,7 +58,7 @@ type shuffled struct {
 	c          *shuffle
 	id         uint64
 	log, state *memdb.DB
-	dir        *snapfile.MemFS
+	dir        *vfs.MemFS
 	disk       *raftstore.Disk
 	st         *raftstore.Store
 	step       *raftstore.Stepper
@@ -78,7 +79,7 @@ func newSplittingShuffle(t *testing.T, seed uint64, split machine.SplitLimits, s
 		busy: map[string]bool{}, nextID: 1000, counts: map[string]int{},
 	}
 	for id := uint64(1); id <= 3; id++ {
-		s := &shuffled{c: c, id: id, log: memdb.New(), state: memdb.New(), dir: snapfile.NewMemFS()}
+		s := &shuffled{c: c, id: id, log: memdb.New(), state: memdb.New(), dir: vfs.NewMemFS()}
 		c.stores = append(c.stores, s)
 		s.openDisk()
 		for i, start := range starts {
@@ -100,7 +101,7 @@ func newSplittingShuffle(t *testing.T, seed uint64, split machine.SplitLimits, s
 }
 
 func (s *shuffled) openDisk() {
-	snaps, err := snapfile.New(s.dir)
+	snaps, err := snapfile.New(s.dir.Dir("snap"))
 	require.NoError(s.c.t, err)
 	s.disk = &raftstore.Disk{RaftLog: logstore.New(s.log), Data: vague{s.state}, Snapshots: snaps}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/raftstore"
@@ -55,9 +56,9 @@ type testingT interface {
 // Engines is a store's disk, which remains when the store stops: the files of the raft log, the data engine
 // and the snapshot files.
 type Engines struct {
-	Raft  *segmentlog.MemFS
+	Raft  *vfs.MemFS
 	Kv    *memdb.DB
-	files *snapfile.MemFS
+	files *vfs.MemFS
 }
 
 // openLog opens the raft log. Its segments are small, so that short tests fill and delete some.
@@ -84,7 +85,7 @@ func newCluster(t testingT, n int, cfg *config.Config) *Cluster {
 	}
 	c.net = newNetwork(c)
 	for id := uint64(1); id <= uint64(n); id++ {
-		c.engines[id] = &Engines{Raft: segmentlog.NewMemFS(), Kv: memdb.New(), files: snapfile.NewMemFS()}
+		c.engines[id] = &Engines{Raft: vfs.NewMemFS(), Kv: memdb.New(), files: vfs.NewMemFS()}
 	}
 	return c
 }
@@ -122,7 +123,7 @@ func (c *Cluster) Start() {
 // StartServer starts a store with the data on its disk.
 func (c *Cluster) StartServer(id uint64) {
 	d := c.engines[id]
-	snaps, err := snapfile.New(d.files)
+	snaps, err := snapfile.New(d.files.Dir("snap"))
 	require.NoError(c.t, err)
 	n := &storeNode{id: id, disk: &raftstore.Disk{RaftLog: d.openLog(c.t), Data: d.Kv, Snapshots: snaps}}
 	reg := &registry{Scheduler: c.Scheduler, next: id}

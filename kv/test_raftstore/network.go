@@ -130,8 +130,11 @@ func (l *link) copyFile(msg *raft_serverpb.RaftMessage) bool {
 		return false
 	}
 	if l.net.rot.CompareAndSwap(true, false) {
-		l.net.c.engines[msg.ToPeer.StoreId].files.Flip(fmt.Sprintf("snap_rev_%d_%d_%d.snap", key.RegionID, key.Term, key.Index),
-			0.5)
+		files := l.net.c.engines[msg.ToPeer.StoreId].files
+		name := fmt.Sprintf("snap_rev_%d_%d_%d.snap", key.RegionID, key.Term, key.Index)
+		if size, err := files.Dir("snap").Size(name); err == nil {
+			files.Flip("snap/"+name, 8*size/2)
+		}
 	}
 	to.store.Deliver([]*raft_serverpb.RaftMessage{msg})
 	return true

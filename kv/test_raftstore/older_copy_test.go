@@ -6,9 +6,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
-	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 )
 
 // If a store starts with an older copy of its disk, and the scheduler cannot detect that, the region's leader
@@ -49,5 +49,5 @@ func (e *Engines) copied(t *testing.T) *Engines {
 	require.NoError(t, e.Kv.Checkpoint("copy"))
 	data, err := e.Kv.OpenCheckpoint("copy")
 	require.NoError(t, err)
-	return &Engines{Raft: e.Raft.Copy(), Kv: data, files: snapfile.NewMemFS()}
+	return &Engines{Raft: e.Raft.Copy(), Kv: data, files: vfs.NewMemFS()}
 }

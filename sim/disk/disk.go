@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/keys"
@@ -23,7 +24,7 @@ type Disk struct {
 	// Log contains the raft log, or, if that is in segments, a copy of it. State is the data engine.
 	Log, State *memdb.DB
 	segments
-	Dir  *snapfile.MemFS
+	Dir  *vfs.MemFS
 	Rand *rand.Rand
 	faults
 	// StalledUntil is the time at which a hanging disk continues.
@@ -52,7 +53,7 @@ func (d *Disk) Directory() (datadir.Directory, error) {
 // New returns an empty disk. Its name selects its random numbers.
 func New(w *world.World, name string) *Disk {
 	return &Disk{
-		Log: memdb.New(), State: memdb.New(), Dir: snapfile.NewMemFS(), Rand: w.Rand(name + "/disk"),
+		Log: memdb.New(), State: memdb.New(), Dir: vfs.NewMemFS(), Rand: w.Rand(name + "/disk"),
 		segments: newSegments(w.Trace),
 		faults:   faults{Slow: 1, flip: -1},
 		tables:   make(map[string]engine.Range),
@@ -84,7 +85,7 @@ func (d *Disk) Open(p *world.Process, trace *world.Trace) (*raftstore.Disk, erro
 	if d.full {
 		d.obstruct()
 	}
-	snaps, err := snapfile.New(directory{d.Dir, d})
+	snaps, err := snapfile.New(vfs.Dir{FS: snapshotFS{d.Dir, d}, Path: "snap"})
 	if err != nil {
 		return nil, err
 	}

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"syscall"
 
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/engine"
-	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 )
 
 // These are the errors of a failing disk.
@@ -126,59 +126,46 @@ func (d *Disk) Heal() {
 	}
 }
 
-// directory is the snapshots' directory on a disk that can fail.
-type directory struct {
-	snapfile.FS
+// snapshotFS is the file system of the snapshots on a disk that can fail.
+type snapshotFS struct {
+	vfs.FS
 	d *Disk
 }
 
-// Create implements snapfile.FS.
-func (f directory) Create(name string) (snapfile.WriteFile, error) {
+// Open implements vfs.FS.
+func (f snapshotFS) Open(name string) (vfs.File, error) {
 	if err := f.d.files; err != nil {
 		return nil, err
 	}
-	file, err := f.FS.Create(name)
-	return writeFile{file, f.d}, err
+	file, err := f.FS.Open(name)
+	return snapshotFile{file, f.d}, err
 }
 
-// Rename implements snapfile.FS.
-func (f directory) Rename(from, to string) error {
+// Rename implements vfs.FS.
+func (f snapshotFS) Rename(from, to string) error {
 	if err := f.d.files; err != nil {
 		return err
 	}
-	if err := f.FS.Rename(from, to); err != nil {
+	if err := f.FS.Rename(from, to); err != nil || f.d.flip < 0 {
 		return err
 	}
-	if f.d.flip >= 0 && f.d.Dir.Flip(to, f.d.flip) {
+	size, err := vfs.Dir{FS: f.FS}.Size(to)
+	if size > 0 {
+		f.d.Dir.Flip(to, int64(f.d.flip*float64(8*size)))
 		f.d.flip = -1
 		f.d.Flips++
 	}
-	return nil
+	return err
 }
 
-// Sync implements snapfile.FS.
-func (f directory) Sync() error {
-	if err := f.d.files; err != nil {
-		return err
-	}
-	return f.FS.Sync()
-}
-
-type writeFile struct {
-	snapfile.WriteFile
+type snapshotFile struct {
+	vfs.File
 	d *Disk
 }
 
-func (w writeFile) Write(p []byte) (int, error) {
-	if err := w.d.files; err != nil {
+func (f snapshotFile) WriteAt(p []byte, at int64) (int, error) {
+	if err := f.d.files; err != nil {
 		return 0, err
 	}
-	return w.WriteFile.Write(p)
-}
-
-func (w writeFile) Sync() error {
-	if err := w.d.files; err != nil {
-		return err
-	}
-	return w.WriteFile.Sync()
+	return f.File.WriteAt(p, at)
 }

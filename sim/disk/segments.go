@@ -7,6 +7,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 
 	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/raftstore/datadir"
@@ -28,7 +29,7 @@ type segments struct {
 }
 
 func newSegments(trace *world.Trace) segments {
-	return segments{fs: &tracedFS{MemFS: segmentlog.NewMemFS(), trace: trace}}
+	return segments{fs: &tracedFS{MemFS: vfs.NewMemFS(), trace: trace}}
 }
 
 // options make segments so small that they change often.
@@ -147,7 +148,7 @@ func (l *copiedLog) Sync() error {
 
 // tracedFS adds what is written to the trace, byte for byte.
 type tracedFS struct {
-	*segmentlog.MemFS
+	*vfs.MemFS
 	trace *world.Trace
 	batches
 }

@@ -26,14 +26,7 @@ func (d *Disk) Used() (bytes uint64) {
 			bytes += n
 		}
 	}
-	names, _ := d.Dir.List()
-	for _, name := range names {
-		if file, err := d.Dir.Open(name); err == nil {
-			bytes += uint64(file.Size())
-			_ = file.Close()
-		}
-	}
-	return bytes
+	return bytes + d.Dir.Used()
 }
 
 // Budget returns what the store may still write.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/internal/files/records"
-	"github.com/shoal-kv/shoal/internal/testkit/crashdisk"
 	"github.com/shoal-kv/shoal/internal/testkit/recordtest"
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/spool/queue"
 )
 
@@ -25,7 +25,7 @@ const (
 	little = 8000
 )
 
-func contentOf(t *testing.T, disk queue.FS, name string) []byte {
+func contentOf(t *testing.T, disk vfs.Dir, name string) []byte {
 	f, err := disk.Open(name)
 	require.NoError(t, err)
 	content, err := io.ReadAll(f)
@@ -33,7 +33,7 @@ func contentOf(t *testing.T, disk queue.FS, name string) []byte {
 	return content
 }
 
-func replace(t *testing.T, disk queue.FS, name string, content []byte) {
+func replace(t *testing.T, disk vfs.Dir, name string, content []byte) {
 	f, err := disk.Create(name)
 	require.NoError(t, err)
 	_, err = f.Write(append([]byte{}, content...))
@@ -42,7 +42,7 @@ func replace(t *testing.T, disk queue.FS, name string, content []byte) {
 }
 
 // filled returns a queue with one row in each record, and the offsets behind the records.
-func filled(t *testing.T, disk queue.FS, rows int) (q *queue.Queue, ends []int) {
+func filled(t *testing.T, disk vfs.Dir, rows int) (q *queue.Queue, ends []int) {
 	q, err := queue.Open(disk, little)
 	require.NoError(t, err)
 	for n := range rows {
@@ -54,7 +54,7 @@ func filled(t *testing.T, disk queue.FS, rows int) (q *queue.Queue, ends []int) 
 
 // opened opens a queue with these files, and returns its unfinished rows and what it has logged.
 func opened(t *testing.T, files map[string][]byte) (*queue.Queue, []queue.Row, recordtest.Outcome) {
-	disk := crashdisk.New(plenty)
+	disk := newDisk()
 	for name, content := range files {
 		replace(t, disk, name, content)
 	}
@@ -70,7 +70,7 @@ func opened(t *testing.T, files map[string][]byte) (*queue.Queue, []queue.Row, r
 
 // Each row before an intact one is read or counted. After a Close, that holds for all rows.
 func TestRowsFollowTheRuleOfRecords(t *testing.T) {
-	disk := crashdisk.New(plenty)
+	disk := newDisk()
 	q, ends := filled(t, disk, 5)
 	q.Close()
 	notes := contentOf(t, disk, firstNotes)
@@ -93,7 +93,7 @@ func TestRowsFollowTheRuleOfRecords(t *testing.T) {
 }
 
 func TestNotesFollowTheRuleOfRecords(t *testing.T) {
-	disk := crashdisk.New(plenty)
+	disk := newDisk()
 	q, _ := filled(t, disk, 5)
 	states, ends := len(contentOf(t, disk, firstNotes)), []int{}
 	for id := range uint64(4) {
@@ -116,7 +116,7 @@ func TestNotesFollowTheRuleOfRecords(t *testing.T) {
 }
 
 func TestADamagedStateLosesNothing(t *testing.T) {
-	disk := crashdisk.New(plenty)
+	disk := newDisk()
 	q, _ := filled(t, disk, 3)
 	require.NoError(t, q.HandedOver(9, false, []uint64{1, 2, 3}))
 	q, err := queue.Open(disk, little)
@@ -133,7 +133,7 @@ func TestADamagedStateLosesNothing(t *testing.T) {
 
 // The rows of a deleted segment are counted, and do not keep the queue from becoming empty.
 func TestAMissingSegmentIsCounted(t *testing.T) {
-	disk := crashdisk.New(plenty)
+	disk := newDisk()
 	q, _ := filled(t, disk, 30)
 	q.Close()
 	names, err := disk.List()
@@ -144,7 +144,7 @@ func TestAMissingSegmentIsCounted(t *testing.T) {
 			continue
 		}
 		segments++
-		without := disk.Crash(rand.New(rand.NewPCG(1, 1)))
+		without := crashed(disk, rand.New(rand.NewPCG(1, 1)))
 		require.NoError(t, without.Remove(name))
 		q, err := queue.Open(without, little)
 		require.NoError(t, err)
@@ -164,59 +164,29 @@ func TestAMissingSegmentIsCounted(t *testing.T) {
 	require.Greater(t, segments, 2)
 }
 
-// forgetful is a disk that fails to sync files with a suffix, and never writes their bytes by itself
-// afterwards, although reads return them.
-type forgetful struct {
-	*crashdisk.Disk
-	suffix string
-}
-
-type unsynced struct {
-	queue.File
-	err error
-}
-
-func (u unsynced) Sync() error { return u.err }
-
-func (d forgetful) wrap(name string, f queue.File, err error) (queue.File, error) {
-	if strings.HasSuffix(name, d.suffix) {
-		f = unsynced{f, syscall.EIO}
-	}
-	return f, err
-}
-
-func (d forgetful) Create(name string) (queue.File, error) {
-	f, err := d.Disk.Create(name)
-	return d.wrap(name, f, err)
-}
-
-func (d forgetful) Append(name string) (queue.File, error) {
-	f, err := d.Disk.Append(name)
-	return d.wrap(name, f, err)
-}
-
-func (d forgetful) Open(name string) (queue.File, error) {
-	f, err := d.Disk.Open(name)
-	return unsynced{f, nil}, err
-}
-
 // What a restart finds after a failed sync is still there after a power failure.
 func TestAFailedSyncIsNotTrusted(t *testing.T) {
 	for _, suffix := range []string{".rows", queue.LosersFile} {
 		for seed := range uint64(10) {
-			disk := forgetful{crashdisk.New(plenty), suffix}
-			q, err := queue.Open(disk, little)
-			require.NoError(t, err)
-			if err = q.Append(1, queue.Attempt{}, []queue.Pair{pair(1), pair(2)}); err == nil {
+			fs := vfs.NewMemFS()
+			disk := fs.Dir("spool")
+			q, _ := filled(t, disk, 2)
+			fs.FailSyncs(syscall.EIO)
+			var err error
+			want := 2
+			if suffix == queue.LosersFile {
 				err = q.Lose([]queue.Loser{{Row: read(t, q)[0], Reason: "newer"}})
+			} else {
+				err, want = q.Append(1, queue.Attempt{}, []queue.Pair{pair(2)}), 3
 			}
 			require.ErrorIs(t, err, syscall.EIO)
+			fs.Exit()
 			q, err = queue.Open(disk, little)
 			require.NoError(t, err)
 			rows, lost := read(t, q), losers(t, disk)
-			require.Equal(t, 2, len(rows)+len(lost))
+			require.Equal(t, want, len(rows)+len(lost))
 
-			booted := disk.Crash(rand.New(rand.NewPCG(seed, 1)))
+			booted := crashed(disk, rand.New(rand.NewPCG(seed, 1)))
 			q, err = queue.Open(booted, little)
 			require.NoError(t, err)
 			require.Equal(t, rows, read(t, q), suffix)
@@ -226,7 +196,7 @@ func TestAFailedSyncIsNotTrusted(t *testing.T) {
 }
 
 func TestRowsInADeletedFileAreNotAccepted(t *testing.T) {
-	dir := queue.Dir(t.TempDir())
+	dir := vfs.Dir{FS: vfs.OS{}, Path: t.TempDir()}
 	q, _ := filled(t, dir, 1)
 	defer q.Close()
 	require.NoError(t, dir.Remove(firstRows))
@@ -236,7 +206,7 @@ func TestRowsInADeletedFileAreNotAccepted(t *testing.T) {
 
 // Release 0.3.0 writes the state once, and no note with the last accepted row.
 func TestNotesOfARelease(t *testing.T) {
-	disk := crashdisk.New(plenty)
+	disk := newDisk()
 	_, ends := filled(t, disk, 4)
 	var notes []byte
 	for _, note := range []string{

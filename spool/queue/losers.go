@@ -122,14 +122,11 @@ func (q *Queue) Lose(losers []Loser) error {
 
 // appendLines opens the file each time, because an administrator may have moved it away.
 func (q *Queue) appendLines(lines []byte) (size int64, err error) {
-	old, err := q.fs.Size(LosersFile)
-	if err != nil {
-		old = 0 // there is no such file
-	}
 	f, err := q.fs.Append(LosersFile)
 	if err != nil {
 		return 0, errors.WithStack(err)
 	}
+	old := f.End
 	defer func() { _ = f.Close() }() // it is synced, or its end is removed
 	if _, err := f.Write(lines); err != nil {
 		_ = q.fs.Truncate(LosersFile, old) // otherwise the next opening does it

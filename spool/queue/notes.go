@@ -8,6 +8,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/internal/files/records"
 )
 
@@ -151,7 +152,7 @@ func (q *Queue) synced(err error) error {
 // withReserve repeats an action once on a full disk, after it has freed the reserve. The caller holds noting.
 func (q *Queue) withReserve(action func() error) error {
 	err := action()
-	if !isFull(err) || q.fs.Remove(reserveFile) != nil {
+	if !files.IsFull(err) || q.fs.Remove(reserveFile) != nil {
 		return err
 	}
 	q.reserveUsed = true

@@ -25,7 +25,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 
 	"github.com/docker/go-units"
 	"github.com/pingcap/errors"
@@ -33,6 +32,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/internal/files/records"
+	"github.com/shoal-kv/shoal/internal/vfs"
 )
 
 // ErrFull refuses rows because the queue has reached its maximum size.
@@ -64,7 +64,7 @@ func (s segment) name() string { return fmt.Sprintf("%020d", s.first) + rowsSuff
 
 // Queue is an open queue.
 type Queue struct {
-	fs     FS
+	fs     vfs.Dir
 	limit  int64
 	logger *zap.Logger
 
@@ -76,10 +76,10 @@ type Queue struct {
 	state    state
 	failed   error // of a sync; nothing is accepted afterwards
 
-	rows File // the last segment; nil if the next write begins one. Only flush uses it while flushing is true.
+	rows *vfs.Writer // the last segment; nil if the next write begins one. Only flush uses it while flushing is true.
 
-	noting     sync.Mutex // held while a note or losers are written; taken before mu
-	notes      File       // nil if the next note begins a file
+	noting     sync.Mutex  // held while a note or losers are written; taken before mu
+	notes      *vfs.Writer // nil if the next note begins a file
 	notesCount uint64
 	notesSize  int64
 	// reserveUsed is true while the reserve is missing.
@@ -98,10 +98,10 @@ type write struct {
 }
 
 // Open opens the queue in a directory, or creates it. limit is the maximum size of all segments in bytes.
-func Open(files FS, limit int64) (*Queue, error) { return OpenLogged(files, limit, zap.NewNop()) }
+func Open(files vfs.Dir, limit int64) (*Queue, error) { return OpenLogged(files, limit, zap.NewNop()) }
 
 // OpenLogged is Open for a queue that logs the damage and the torn tails that it finds.
-func OpenLogged(files FS, limit int64, logger *zap.Logger) (*Queue, error) {
+func OpenLogged(files vfs.Dir, limit int64, logger *zap.Logger) (*Queue, error) {
 	q := &Queue{fs: files, limit: limit, logger: logger}
 	names, err := files.List()
 	if err != nil {
@@ -273,7 +273,7 @@ func (q *Queue) removeFinished() {
 		if !whole {
 			return
 		}
-		if err := q.fs.Remove(q.segments[0].name()); err != nil && !stderrors.Is(err, fs.ErrNotExist) {
+		if err := q.fs.Remove(q.segments[0].name()); err != nil {
 			return
 		}
 		q.segments = q.segments[1:]
@@ -290,12 +290,13 @@ func (q *Queue) Close() {
 	if q.failed == nil {
 		q.failed = errors.New("the queue is closed")
 	}
-	for _, f := range []*File{&q.notes, &q.reading.file} {
-		if *f != nil {
-			_ = (*f).Close() // everything is synced
-			*f = nil
-		}
+	if q.notes != nil {
+		_ = q.notes.Close() // it is synced
 	}
+	if q.reading.file != nil {
+		_ = q.reading.file.Close() // only read
+	}
+	q.notes, q.reading.file = nil, nil
 	if q.rows != nil && !q.flushing {
 		_ = q.rows.Close()
 		q.rows = nil
@@ -350,8 +351,4 @@ func (q *Queue) Counts() Counts {
 		c.InDoubt += t.Rows.count()
 	}
 	return c
-}
-
-func isFull(err error) bool {
-	return stderrors.Is(err, syscall.ENOSPC) || stderrors.Is(err, syscall.EDQUOT)
 }

@@ -12,11 +12,20 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"github.com/shoal-kv/shoal/internal/testkit/crashdisk"
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/spool/queue"
 )
 
 const plenty = 1 << 40
+
+func newDisk() vfs.Dir { return vfs.NewMemFS().Dir("spool") }
+
+// crashed returns what a disk has after a power cut.
+func crashed(disk vfs.Dir, rng *rand.Rand) vfs.Dir {
+	return disk.FS.(*vfs.MemFS).AfterCrash(func(n int) int { return rng.IntN(n + 1) }).Dir(disk.Path)
+}
+
+func setCapacity(disk vfs.Dir, bytes int64) { disk.FS.(*vfs.MemFS).SetCapacity(bytes) }
 
 func pair(n int) queue.Pair {
 	return queue.Pair{Key: fmt.Appendf(nil, "key-%d", n), Value: bytes.Repeat([]byte{'v'}, 1+n%300)}
@@ -35,7 +44,7 @@ func read(t require.TestingT, q *queue.Queue) (rows []queue.Row) {
 }
 
 // losers returns the numbers in the file of losers.
-func losers(t require.TestingT, d queue.FS) (ids []uint64) {
+func losers(t require.TestingT, d vfs.Dir) (ids []uint64) {
 	f, err := d.Open(queue.LosersFile)
 	if err != nil {
 		return nil
@@ -55,7 +64,7 @@ func losers(t require.TestingT, d queue.FS) (ids []uint64) {
 func TestCrashes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
-		disk := crashdisk.New(plenty)
+		disk := newDisk()
 		q, err := queue.Open(disk, 64<<10) // small segments
 		require.NoError(t, err)
 		accepted, next := make(map[string]bool), 0           // keys; each occurs once
@@ -98,17 +107,17 @@ func TestCrashes(t *testing.T) {
 					open = open[len(some):]
 				}
 			case n == 10:
-				disk.Free.Store(int64(rng.IntN(2)) * plenty)
+				setCapacity(disk, int64(rng.IntN(2))*plenty)
 			default:
-				disk = disk.Crash(rng)
-				disk.Free.Store(plenty)
+				disk = crashed(disk, rng)
+				setCapacity(disk, plenty)
 				q, err = queue.Open(disk, 64<<10)
 				require.NoError(t, err)
 				open = nil
 			}
 		}
-		disk = disk.Crash(rng)
-		disk.Free.Store(plenty)
+		disk = crashed(disk, rng)
+		setCapacity(disk, plenty)
 		q, err = queue.Open(disk, 64<<10)
 		require.NoError(t, err)
 		left := make(map[string]bool)
@@ -137,7 +146,8 @@ func TestCrashes(t *testing.T) {
 // TestTheFullDiskEmpties fills the disk with rows. They can leave nevertheless, and then there is space
 // again.
 func TestTheFullDiskEmpties(t *testing.T) {
-	disk := crashdisk.New(9 << 20) // with the reserve of 8 MiB
+	disk := newDisk()
+	setCapacity(disk, 9<<20) // with the reserve of 8 MiB
 	q, err := queue.Open(disk, plenty)
 	require.NoError(t, err)
 	n := 0
@@ -156,12 +166,12 @@ func TestTheFullDiskEmpties(t *testing.T) {
 	require.NoError(t, q.Lose([]queue.Loser{{Row: rows[0], Reason: "newer"}}))
 	require.NoError(t, q.Try(queue.Attempt{Start: 2}, ids[1:]))
 	require.NoError(t, q.HandedOver(3, false, ids[1:]))
-	require.Greater(t, int64(1<<20), disk.Free.Load(), "the reserve is back")
+	require.Greater(t, disk.FS.(*vfs.MemFS).Used(), uint64(8<<20), "the reserve is back")
 	require.NoError(t, q.Append(4, queue.Attempt{}, []queue.Pair{pair(n)}))
 }
 
 func TestLimit(t *testing.T) {
-	q, err := queue.Open(crashdisk.New(plenty), 10_000)
+	q, err := queue.Open(newDisk(), 10_000)
 	require.NoError(t, err)
 	for err == nil {
 		err = q.Append(1, queue.Attempt{}, []queue.Pair{pair(299)})
@@ -172,14 +182,14 @@ func TestLimit(t *testing.T) {
 
 // TestAttemptsSurvive restarts between the note about a transaction and its commit.
 func TestAttemptsSurvive(t *testing.T) {
-	disk := crashdisk.New(plenty)
+	disk := newDisk()
 	q, err := queue.Open(disk, plenty)
 	require.NoError(t, err)
 	own, later := queue.Attempt{Start: 5, Primary: []byte("a")}, queue.Attempt{Start: 7, Primary: []byte("key-1")}
 	require.NoError(t, q.Append(6, own, []queue.Pair{pair(0), pair(1), pair(2)}))
 	require.NoError(t, q.Try(later, []uint64{2, 3}))
 	require.NoError(t, q.HandedOver(9, false, []uint64{3}))
-	q, err = queue.Open(disk.Crash(rand.New(rand.NewPCG(1, 1))), plenty)
+	q, err = queue.Open(crashed(disk, rand.New(rand.NewPCG(1, 1))), plenty)
 	require.NoError(t, err)
 	rows := read(t, q)
 	require.Len(t, rows, 2)
@@ -194,7 +204,7 @@ func TestAttemptsSurvive(t *testing.T) {
 
 // TestDamage flips a byte in the middle of the queue. The rows behind it can still be handed over.
 func TestDamage(t *testing.T) {
-	dir := queue.Dir(t.TempDir())
+	dir := vfs.Dir{FS: vfs.OS{}, Path: t.TempDir()}
 	q, err := queue.Open(dir, 8000) // a segment ends at 1000 bytes
 	require.NoError(t, err)
 	for n := range 20 {

@@ -2,6 +2,8 @@ package queue
 
 import (
 	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/internal/vfs"
 )
 
 // Row is an unfinished row.
@@ -17,7 +19,7 @@ type Row struct {
 
 // cursor is the place of the next record to read.
 type cursor struct {
-	file  File // of the segment first; nil if it is not open
+	file  vfs.File // of the segment first; nil if it is not open
 	first uint64
 	at    int64
 	next  uint64 // number of the next row
@@ -37,7 +39,7 @@ func (q *Queue) Read() (rows []Row, ok bool, err error) {
 				_ = c.file.Close() // only read
 			}
 			c.first, c.at = s.first, 0
-			if c.file, err = q.fs.Open(s.name()); err != nil {
+			if c.file, err = q.fs.FS.OpenRead(q.fs.Join(s.name())); err != nil { // it may still grow
 				c.file = nil
 				return nil, false, errors.WithStack(err)
 			}

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"io"
 	"slices"
 
 	"github.com/pingcap/errors"
@@ -69,7 +70,7 @@ func (q *Queue) recoverSegment(s *segment) (last uint64, err error) {
 
 // nextRecord returns a segment's first record from an offset on, where the row next is expected, and the
 // offset behind the record. The record is nil if there is none.
-func (q *Queue) nextRecord(f File, s segment, at int64, next uint64) (r *record, end int64, err error) {
+func (q *Queue) nextRecord(f io.ReaderAt, s segment, at int64, next uint64) (r *record, end int64, err error) {
 	for {
 		found, err := rowFrames(next).Next(f, at, s.size)
 		if err != nil {

@@ -27,6 +27,7 @@ var layers = []layer{
 	{"internal/files", sharedHeight},
 	{"internal/profiling", sharedHeight},
 	{"internal/version", sharedHeight},
+	{"internal/vfs", sharedHeight},
 	{"internal/watchprogress", sharedHeight},
 	{"log", sharedHeight},
 	{"rpc", sharedHeight},

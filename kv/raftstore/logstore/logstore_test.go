@@ -10,6 +10,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
@@ -50,7 +51,7 @@ func (d *engineDisk) crash(keep func(n int) int) {
 }
 func (d *engineDisk) failSyncs(err error) { d.db.FailSyncs(err) }
 
-type fileDisk struct{ fs *segmentlog.MemFS }
+type fileDisk struct{ fs *vfs.MemFS }
 
 func (d fileDisk) open(t require.TestingT) logstore.Log {
 	l, err := segmentlog.Open(segmentlog.Options{Dir: "log", FS: d.fs, SegmentBytes: 1 << 17, InCaller: true})
@@ -63,7 +64,7 @@ func (d fileDisk) failSyncs(err error)        { d.fs.FailSyncs(err) }
 // disks are the places for a log, by implementation.
 var disks = map[string]func() disk{
 	"engine":   func() disk { return &engineDisk{memdb.New()} },
-	"segments": func() disk { return fileDisk{segmentlog.NewMemFS()} },
+	"segments": func() disk { return fileDisk{vfs.NewMemFS()} },
 }
 
 // eachLog runs a test with each implementation.

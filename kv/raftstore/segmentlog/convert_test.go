@@ -50,7 +50,11 @@ func (f pebbleFS) SyncDir(name string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
+func (f pebbleFS) OpenRead(string) (File, error) { return nil, errors.ErrUnsupported }
+
 type pebbleFile struct{ vfs.File }
+
+func (f pebbleFile) Truncate(int64) error { return errors.ErrUnsupported }
 
 func (f pebbleFile) Size() (int64, error) {
 	info, err := f.Stat()

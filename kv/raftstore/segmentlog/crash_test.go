@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/internal/testkit/size"
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 )
 
@@ -132,7 +133,7 @@ func TestCrashAnywhere(t *testing.T) {
 	withoutZeros := map[bool]int{}
 	for seed := range uint64(max(1, cuts()/50)) {
 		rng := rand.New(rand.NewPCG(seed, 1))
-		fs, history := NewMemFS(), []model{{}} // at the last sync, and after each later write
+		fs, history := vfs.NewMemFS(), []model{{}} // at the last sync, and after each later write
 		for crash := range 50 {
 			off := &failingFS{FS: fs, in: 20 + rng.IntN(400), as: errPower}
 			opts := small(off)
@@ -185,7 +186,7 @@ func TestCrashAnywhere(t *testing.T) {
 
 // What recovery finds is made durable, because the process that wrote it may have been killed before a sync.
 func TestWhatWasFoundIsDurable(t *testing.T) {
-	fs := NewMemFS()
+	fs := vfs.NewMemFS()
 	killed, err := Open(small(fs))
 	require.NoError(t, err)
 	require.NoError(t, killed.Write(entry(1, true)))
@@ -205,7 +206,7 @@ func TestWhatWasFoundIsDurable(t *testing.T) {
 
 // A failed sync is final: a later one could succeed although the data is lost.
 func TestAFailedSyncStopsTheLog(t *testing.T) {
-	fs := NewMemFS()
+	fs := vfs.NewMemFS()
 	l, err := Open(small(fs))
 	require.NoError(t, err)
 	require.NoError(t, l.Write(entry(1, true)))

@@ -7,6 +7,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 )
 
@@ -19,7 +20,7 @@ func entry(index uint64, sync bool) []logstore.Update {
 }
 
 // damaged returns a copy of the disk with one changed byte in the segment.
-func damaged(t *testing.T, fs *MemFS, seg *segment, at int64) *MemFS {
+func damaged(t *testing.T, fs *vfs.MemFS, seg *segment, at int64) *vfs.MemFS {
 	copied := fs.Copy()
 	f, err := copied.Open("data/log/" + seg.name)
 	require.NoError(t, err)
@@ -35,7 +36,7 @@ func damaged(t *testing.T, fs *MemFS, seg *segment, at int64) *MemFS {
 // S22: the log rejects a flipped byte anywhere in synced data, and names the region, and the index if the
 // byte is part of an entry. In data that was not synced, the log ends at the flipped byte.
 func TestDamage(t *testing.T) {
-	fs := NewMemFS()
+	fs := vfs.NewMemFS()
 	l, err := Open(small(fs))
 	require.NoError(t, err)
 	last := uint64(0)
@@ -87,7 +88,7 @@ func TestDamage(t *testing.T) {
 
 // A lost segment is an error.
 func TestAMissingSegment(t *testing.T) {
-	fs := NewMemFS()
+	fs := vfs.NewMemFS()
 	l, err := Open(small(fs))
 	require.NoError(t, err)
 	for i := uint64(1); len(l.segments.live) < 3; i++ {
@@ -104,7 +105,7 @@ func TestAMissingSegment(t *testing.T) {
 
 // A batch larger than a segment is written, and found again.
 func TestLargeBatch(t *testing.T) {
-	fs := NewMemFS()
+	fs := vfs.NewMemFS()
 	l, err := Open(small(fs))
 	require.NoError(t, err)
 	require.NoError(t, l.Write(entry(1, true)))
@@ -127,7 +128,7 @@ func TestLargeBatch(t *testing.T) {
 
 // Readers see whole batches, also during writes and garbage collection.
 func TestReadsBesideWrites(t *testing.T) {
-	l, err := Open(small(NewMemFS()))
+	l, err := Open(small(vfs.NewMemFS()))
 	require.NoError(t, err)
 	cold := entry(1, true)
 	cold[0].RegionID = 2
@@ -167,7 +168,7 @@ func state(last uint64) *raft_serverpb.RaftLocalState {
 // batch that removed its last live data: the next batch may be torn.
 func TestSegmentsAreNotOverwrittenTooEarly(t *testing.T) {
 	for seed := range 20 {
-		fs := NewMemFS()
+		fs := vfs.NewMemFS()
 		l, err := Open(small(fs))
 		require.NoError(t, err)
 		i := uint64(0)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 )
 
@@ -26,7 +27,7 @@ func FuzzOpen(f *testing.F) {
 		if len(ops) > 200 {
 			return // each of many gaps in a log would need memory
 		}
-		fs := NewMemFS()
+		fs := vfs.NewMemFS()
 		file, err := fs.Open("data/log/000000000001.seg")
 		require.NoError(t, err)
 		batch := append(make([]byte, headerSize), ops...)

@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 )
 
@@ -15,7 +16,7 @@ const idleSegment = 1 << 20
 
 // cutLog returns a log of several segments that was cut, except for the first kept entries of region 2.
 func cutLog(t *testing.T, kept uint64) (*Log, Options) {
-	opts := Options{Dir: "log", FS: NewMemFS(), SegmentBytes: idleSegment}
+	opts := Options{Dir: "log", FS: vfs.NewMemFS(), SegmentBytes: idleSegment}
 	l, err := Open(opts)
 	require.NoError(t, err)
 	require.NoError(t, l.PutRecord([]byte("key"), []byte("value")))

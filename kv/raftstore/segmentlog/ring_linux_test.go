@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 )
@@ -84,7 +86,7 @@ func TestRingFailures(t *testing.T) {
 		f, err := os.OpenFile(name, flag, 0o600)
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, f.Close()) })
-		return osFile{f}
+		return osFile{File: f}
 	}
 	segment := open(filepath.Join(dir, "segment"), os.O_RDWR|os.O_CREATE)
 	note := noteFile{open(filepath.Join(dir, "note"), os.O_RDWR|os.O_CREATE)}
@@ -109,4 +111,22 @@ func TestRingFailures(t *testing.T) {
 		require.NoError(t, err, c.name)
 		require.True(t, done, c.name)
 	}
+}
+
+// If the system call itself fails, the error of the write names its errno. The log says beforehand that it
+// tries io_uring, because a seccomp filter kills the process without a word.
+func TestTheErrnoOfIOUringIsReported(t *testing.T) {
+	core, logs := observer.New(zap.InfoLevel)
+	l, err := Open(Options{Dir: t.TempDir(), SegmentBytes: 4 << 20, IOUring: true, Logger: zap.New(core)})
+	require.NoError(t, err)
+	defer func() { _ = l.Close() }() // it has failed
+	require.Contains(t, logs.All()[0].Message, "set raftstore.io-uring = false")
+	r, ok := l.segments.ring.(*ring)
+	if !ok {
+		t.Skip("this system refuses io_uring")
+	}
+	r.fd = 1 << 30
+	err = l.Write(entry(1, true))
+	require.ErrorIs(t, err, syscall.EBADF)
+	require.ErrorContains(t, err, ".seg: io_uring write: bad file descriptor")
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 )
 
@@ -16,7 +17,7 @@ import (
 // a constant. With the default size of segments, the constant is 72 MiB.
 func TestDiskUse(t *testing.T) {
 	const segment = 1 << 20
-	l, err := Open(Options{Dir: "log", FS: NewMemFS(), SegmentBytes: segment})
+	l, err := Open(Options{Dir: "log", FS: vfs.NewMemFS(), SegmentBytes: segment})
 	require.NoError(t, err)
 	require.NoError(t, l.PutRecord([]byte("key"), []byte("value")))
 	require.LessOrEqual(t, l.Metrics().DiskBytes, uint64(segment/8))
@@ -49,7 +50,7 @@ func TestDiskUse(t *testing.T) {
 
 // smallDisk is a disk with a capacity.
 type smallDisk struct {
-	*MemFS
+	*vfs.MemFS
 	capacity uint64
 }
 
@@ -77,7 +78,7 @@ func (f smallFile) WriteAt(b []byte, at int64) (int, error) {
 // On a full disk, the log asks for space. With a little of it, the store can delete entries, and then
 // continues.
 func TestFullDisk(t *testing.T) {
-	disk := &smallDisk{NewMemFS(), 300 << 10}
+	disk := &smallDisk{vfs.NewMemFS(), 300 << 10}
 	asked := 0
 	opts := small(disk)
 	opts.MakeRoom = func() bool {
@@ -126,7 +127,7 @@ func TestFullDisk(t *testing.T) {
 
 // A segment for which a writer waits is as small as the writer needs, and has room for its batch.
 func TestUnfinishedSegment(t *testing.T) {
-	l, err := Open(Options{Dir: "log", FS: NewMemFS()})
+	l, err := Open(Options{Dir: "log", FS: vfs.NewMemFS()})
 	require.NoError(t, err)
 	for _, c := range []struct{ needed, size int64 }{
 		{0, 8 * zeroPiece}, {1, zeroPiece}, {zeroPiece + 1, 2 * zeroPiece}, {9 * zeroPiece, 8 * zeroPiece},
@@ -146,7 +147,7 @@ func TestUnfinishedSegment(t *testing.T) {
 // Large batches are written once, without zeros before them. Small ones get their zeros again. A power cut
 // loses none of them.
 func TestNoZerosForLargeBatches(t *testing.T) {
-	fs := NewMemFS()
+	fs := vfs.NewMemFS()
 	opts := Options{Dir: "log", FS: fs, SegmentBytes: 4 << 20, InCaller: true}
 	l, err := Open(opts)
 	require.NoError(t, err)

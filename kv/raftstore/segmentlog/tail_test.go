@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/shoal-kv/shoal/internal/testkit/recordtest"
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 )
 
@@ -49,7 +50,7 @@ func lastIndex(l *Log) (last uint64) {
 // S22: the newest segment follows the rule without the note, which a power failure may leave old.
 func TestBatchesFollowTheRuleOfRecords(t *testing.T) {
 	for earlier := range uint64(2) { // segments before it
-		fs := NewMemFS()
+		fs := vfs.NewMemFS()
 		if earlier > 0 {
 			l := mustOpen(t, fs)
 			writeEntry(t, l, 1, nil, true)
@@ -96,7 +97,7 @@ func TestWhatIsNoSignOfDamage(t *testing.T) {
 	forged.begin()
 	seal(forged.batch, header{seq: 1, number: 101, oldest: 1})
 
-	fs := NewMemFS()
+	fs := vfs.NewMemFS()
 	l := mustOpen(t, fs)
 	writeEntry(t, l, 1, nil, true)
 	synced := newest(l).end
@@ -107,7 +108,7 @@ func TestWhatIsNoSignOfDamage(t *testing.T) {
 
 // A log whose files were used before logs no cut after a clean end, wherever in a page it ends.
 func TestACleanEndIsNoCut(t *testing.T) {
-	opts := inCaller(NewMemFS())
+	opts := inCaller(vfs.NewMemFS())
 	core, logs := observer.New(zap.WarnLevel)
 	opts.Logger = zap.New(core)
 	index, recycled := uint64(0), uint64(0)
@@ -131,7 +132,7 @@ func TestACleanEndIsNoCut(t *testing.T) {
 // behind a batch that the disk does not have.
 func TestAFailedSyncIsNotTrusted(t *testing.T) {
 	for failed := uint64(1); failed < 8; failed++ { // also as the first batch of a segment
-		fs := NewMemFS()
+		fs := vfs.NewMemFS()
 		l := mustOpen(t, fs)
 		for i := uint64(1); i < failed; i++ {
 			require.NoError(t, l.Write(entry(i, true)))
@@ -148,7 +149,7 @@ func TestAFailedSyncIsNotTrusted(t *testing.T) {
 
 // The loss of the newest segment is found after a power failure too, and is not blamed on another segment.
 func TestAMissingNewestSegment(t *testing.T) {
-	fs := NewMemFS()
+	fs := vfs.NewMemFS()
 	l := mustOpen(t, fs)
 	for i := uint64(1); len(l.segments.live) < 3; i++ {
 		require.NoError(t, l.Write(entry(i, true)))
@@ -163,7 +164,7 @@ func TestAMissingNewestSegment(t *testing.T) {
 func TestLongGapDuringRecovery(t *testing.T) {
 	const far = 3 << 20
 	for _, indexes := range [][2]uint64{{1, far}, {far, 1}} {
-		fs := NewMemFS()
+		fs := vfs.NewMemFS()
 		l := new(Log)
 		for i, index := range indexes {
 			l.begin()
@@ -192,7 +193,7 @@ func TestBatchesWithoutAStamp(t *testing.T) {
 		seal(l.batch, header{seq: 1, number: index, oldest: 1})
 		content = append(content, l.batch...)
 	}
-	fs, seg := NewMemFS(), &segment{name: "000000000001.seg"}
+	fs, seg := vfs.NewMemFS(), &segment{name: "000000000001.seg"}
 	f, err := fs.Open("data/log/" + seg.name)
 	require.NoError(t, err)
 	_, err = f.WriteAt(content, 0)

@@ -1,6 +1,7 @@
 package snapfile
 
 import (
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -26,7 +27,7 @@ func (c *Checker) Finish() (Meta, error) { return c.in.meta() }
 
 // OpenFile opens a file that a Checker has verified before. It returns a *CorruptError if the file is cut off
 // or of another region; a Source detects damage elsewhere.
-func OpenFile(dir FS, name string, regionID uint64) (*Reader, error) {
+func OpenFile(dir vfs.Dir, name string, regionID uint64) (*Reader, error) {
 	file, err := dir.Open(name)
 	if err != nil {
 		return nil, err

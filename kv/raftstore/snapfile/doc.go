@@ -50,6 +50,5 @@
 // A block's checksum covers its offset, so moved, lost or repeated blocks are detected. The footer has the
 // counts, so a missing end is detected too. All damage is reported as a *CorruptError.
 //
-// The package relies on engine to take and ingest snapshots, and on FS for the directory. FS has an
-// implementation for the operating system, and one in memory whose crashes lose unsynced data.
+// The package relies on engine to take and ingest snapshots, and on vfs for the directory.
 package snapfile

@@ -50,7 +50,7 @@ func TestInstallIsAllOrNothing(t *testing.T) {
 }
 
 func install(t *testing.T, e engine.Engine, file []byte) error {
-	fs := NewMemFS()
+	fs := memDir()
 	m := newManager(t, fs)
 	f, err := fs.Create(fileName(testKey)) // as if it was damaged after it was received
 	require.NoError(t, err)

@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -25,14 +26,14 @@ func (m *Manager) OpenToInstall(key Key) (*Reader, error) {
 // Reader reads one file. Its sources are independent of each other.
 type Reader struct {
 	name   string
-	file   ReadFile
+	file   *vfs.Reader
 	region *metapb.Region
 	footer footer
 }
 
 // openReader reads and checks the parts that are needed to find everything else. It owns the file: Close, or
 // an error, closes it.
-func openReader(name string, key Key, file ReadFile) (_ *Reader, err error) {
+func openReader(name string, key Key, file *vfs.Reader) (_ *Reader, err error) {
 	r := &Reader{name: name, file: file}
 	defer func() {
 		if err != nil {

@@ -55,7 +55,7 @@ func TestUrgentSnapshots(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := newManager(t, NewMemFS())
+			m := newManager(t, memDir())
 			m.SizeBy(func(*metapb.Region) (uint64, error) { return c.stored, nil })
 			m.SetRoom(0)
 			m.SetUrgentRoom(c.room)
@@ -74,7 +74,7 @@ func (fullStager) Stage(map[engine.CF]engine.Range) (engine.Staged, error) {
 // If only the placeholder is left of the disk, the store gives it up for an urgent snapshot, and for no
 // other.
 func TestUrgentSnapshotMakesRoom(t *testing.T) {
-	m, made := newManager(t, NewMemFS()), 0
+	m, made := newManager(t, memDir()), 0
 	m.StageIn(fullStager{})
 	m.MakeRoomBy(func() bool { made++; return true })
 	require.ErrorIs(t, offer(t, m, 200<<10, 200<<10, false), syscall.ENOSPC)

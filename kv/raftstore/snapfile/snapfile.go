@@ -13,6 +13,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -49,7 +50,7 @@ type Item struct {
 // Manager owns the snapshots that a store sends and receives, and the files of one directory. Safe for
 // concurrent use.
 type Manager struct {
-	fs     FS
+	fs     vfs.Dir
 	stager engine.Stager // nil: received data goes to files
 
 	// room is the number of bytes that may still be received, and urgent the same for urgent snapshots.
@@ -66,9 +67,14 @@ type Manager struct {
 	seen   map[Item]time.Time // when Sweep first saw them
 }
 
+// OSDir returns the operating system's directory dir, and creates it if it does not exist.
+func OSDir(dir string) (vfs.Dir, error) {
+	return vfs.Dir{FS: vfs.OS{}, Path: dir}, errors.Trace(vfs.OS{}.MakeDir(dir))
+}
+
 // New returns the manager of the files in dir. It first removes those of an earlier run, because a crash may
 // have left files without their content.
-func New(dir FS) (*Manager, error) {
+func New(dir vfs.Dir) (*Manager, error) {
 	names, err := dir.List()
 	if err != nil {
 		return nil, errors.Annotate(err, "list the snapshot files")
@@ -96,7 +102,7 @@ func (m *Manager) Delete(key Key, received bool) error {
 		s.data.Discard()
 	}
 	name := fileName(key)
-	if err := m.fs.Remove(name); err != nil && !stderrors.Is(err, fs.ErrNotExist) {
+	if err := m.fs.Remove(name); err != nil {
 		return errors.Annotatef(err, "delete snapshot file %s", name)
 	}
 	return nil
@@ -212,7 +218,7 @@ func (m *Manager) List() ([]Item, error) {
 	return items, nil
 }
 
-func (m *Manager) open(name string) (ReadFile, error) {
+func (m *Manager) open(name string) (*vfs.Reader, error) {
 	file, err := m.fs.Open(name)
 	if stderrors.Is(err, fs.ErrNotExist) {
 		return nil, errors.Annotate(ErrNotFound, name)

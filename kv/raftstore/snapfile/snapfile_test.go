@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/proto/region"
@@ -64,7 +65,7 @@ func readAll(t require.TestingT, r *Reader) content {
 	return data
 }
 
-func newManager(t require.TestingT, fs FS) *Manager {
+func newManager(t require.TestingT, fs vfs.Dir) *Manager {
 	m, err := New(fs)
 	require.NoError(t, err)
 	return m
@@ -117,16 +118,18 @@ func receivePieces(t require.TestingT, to *Manager, key Key, b []byte, size int)
 }
 
 func build(t require.TestingT, r *metapb.Region, data content) []byte {
-	m := newManager(t, NewMemFS())
+	m := newManager(t, memDir())
 	hold(t, m, testKey, r, data)
 	b, _ := sent(t, m, testKey)
 	return b
 }
 
-func directories(t *testing.T) map[string]FS {
+func memDir() vfs.Dir { return vfs.NewMemFS().Dir("snap") }
+
+func directories(t *testing.T) map[string]vfs.Dir {
 	dir, err := OSDir(filepath.Join(t.TempDir(), "snap"))
 	require.NoError(t, err)
-	return map[string]FS{"os": dir, "mem": NewMemFS()}
+	return map[string]vfs.Dir{"os": dir, "mem": memDir()}
 }
 
 func TestFromStoreToStore(t *testing.T) {
@@ -137,7 +140,7 @@ func TestFromStoreToStore(t *testing.T) {
 	want := content{engine.Default: {{"b", "1"}, {"b\x00", ""}, {"c", "3"}}, engine.Write: {{"bb", "w"}}}
 	for name, fs := range directories(t) {
 		t.Run(name, func(t *testing.T) {
-			leader, follower := newManager(t, NewMemFS()), newManager(t, fs)
+			leader, follower := newManager(t, memDir()), newManager(t, fs)
 			hold(t, leader, testKey, testRegion("b", "d"), data)
 			meta := send(t, leader, follower, testKey)
 			require.Equal(t, []CFMeta{{engine.Default, 3, 6}, {engine.Lock, 0, 0}, {engine.Write, 1, 3}}, meta.CFs)
@@ -182,7 +185,7 @@ func TestRoundTrip(t *testing.T) {
 				}
 			}
 		}
-		leader, follower := newManager(t, NewMemFS()), newManager(t, NewMemFS())
+		leader, follower := newManager(t, memDir()), newManager(t, memDir())
 		require.NoError(t, leader.Hold(testKey, r, snap, nil))
 		send(t, leader, follower, testKey)
 		reader, err := follower.OpenToInstall(testKey)
@@ -216,7 +219,7 @@ func TestEveryDamageIsFound(t *testing.T) {
 		engine.Write:   {{"w", ""}},
 	})
 	check := func(bad []byte, what string, n int) {
-		follower := newManager(t, NewMemFS())
+		follower := newManager(t, memDir())
 		_, err := receivePieces(t, follower, testKey, bad, []int{1000, 1, 7}[n%3])
 		var corrupt *CorruptError
 		require.ErrorAs(t, err, &corrupt, "%s %d", what, n)
@@ -238,7 +241,7 @@ func TestEveryDamageIsFound(t *testing.T) {
 
 // tryInstall reads all of a received file that has these bytes, without the receiver's verification.
 func tryInstall(b []byte) error {
-	fs := NewMemFS()
+	fs := memDir()
 	m, err := New(fs)
 	if err != nil {
 		return err
@@ -355,7 +358,7 @@ func TestNonsenseIsRefused(t *testing.T) {
 }
 
 func TestHoldRefuses(t *testing.T) {
-	m := newManager(t, NewMemFS())
+	m := newManager(t, memDir())
 	wrong := testRegion("", "")
 	wrong.Id = 8
 	require.ErrorContains(t, m.Hold(testKey, wrong, fill(t, nil), nil), "cannot hold region 8")
@@ -373,7 +376,7 @@ func TestHoldRefuses(t *testing.T) {
 
 func TestOneReceiverPerSnapshot(t *testing.T) {
 	good := build(t, testRegion("", ""), content{engine.Default: {{"a", "1"}}})
-	m := newManager(t, NewMemFS())
+	m := newManager(t, memDir())
 	first, err := m.Receive(testKey)
 	require.NoError(t, err)
 	_, err = m.Receive(testKey)
@@ -426,7 +429,7 @@ func TestNewRemovesWhatIsThere(t *testing.T) {
 }
 
 func TestListIsSorted(t *testing.T) {
-	m := newManager(t, NewMemFS())
+	m := newManager(t, memDir())
 	keys := []Key{{1, 9, 5}, {1, 5, 10}, {1, 6, 10}, {2, 1, 1}, {10, 1, 1}}
 	for i := range keys {
 		key := keys[len(keys)-1-i]
@@ -460,7 +463,6 @@ func TestOSDir(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a", "snap")
 	dir, err := OSDir(path)
 	require.NoError(t, err)
-	require.NoError(t, os.Mkdir(filepath.Join(path, "sub"), 0o755))
 	names, err := dir.List()
 	require.NoError(t, err)
 	require.Empty(t, names)
@@ -480,7 +482,7 @@ func FuzzReader(f *testing.F) {
 		b = repair(b)
 		err := tryInstall(b)
 		// The receiver detects all damage that the installation detects.
-		if _, refused := receivePieces(t, newManager(t, NewMemFS()), testKey, b, 1+len(b)/3); refused == nil {
+		if _, refused := receivePieces(t, newManager(t, memDir()), testKey, b, 1+len(b)/3); refused == nil {
 			require.NoError(t, err)
 		}
 	})
@@ -530,7 +532,7 @@ func TestDeleteAll(t *testing.T) {
 
 // Unused snapshots are deleted when they are old; newer ones stay.
 func TestSweep(t *testing.T) {
-	m := newManager(t, NewMemFS())
+	m := newManager(t, memDir())
 	hold(t, m, testKey, testRegion("b", "d"), nil)
 	at := time.Unix(1000, 0)
 	items := func(at time.Time) (received []bool) {
@@ -555,7 +557,7 @@ func TestSweep(t *testing.T) {
 // A store whose disk is full receives a snapshot that fits into what is left, refuses a larger one at once if
 // its size is known, and ends its reception otherwise.
 func TestSnapshotsNeedRoom(t *testing.T) {
-	m := newManager(t, NewMemFS())
+	m := newManager(t, memDir())
 	r := testRegion("b", "y")
 	data := build(t, r, content{engine.Default: {{"b", strings.Repeat("x", 1000)}}})
 	m.SetRoom(uint64(len(data)) - 1)

@@ -20,7 +20,7 @@ func TestStagedSnapshot(t *testing.T) {
 	dir := t.TempDir()
 	e, err := pebbledb.Open(pebbledb.Options{Dir: dir})
 	require.NoError(t, err)
-	m := newManager(t, NewMemFS())
+	m := newManager(t, memDir())
 	m.StageIn(e)
 	left := func() []string {
 		names, err := filepath.Glob(filepath.Join(dir, "ingest", "*"))
@@ -95,7 +95,7 @@ func TestHeldSnapshot(t *testing.T) {
 	b := e.NewBatch()
 	b.Put(engine.Default, []byte("b"), []byte("1"))
 	require.NoError(t, b.Commit(false))
-	m := newManager(t, NewMemFS())
+	m := newManager(t, memDir())
 	r := testRegion("", "")
 	require.NoError(t, m.Hold(testKey, r, e.NewSnapshot(), nil))
 	b.Reset()

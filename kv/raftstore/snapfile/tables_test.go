@@ -24,7 +24,7 @@ type tableStore struct {
 func openTableStore(t *testing.T) tableStore {
 	e, err := pebbledb.Open(pebbledb.Options{Dir: t.TempDir()})
 	require.NoError(t, err)
-	m := newManager(t, NewMemFS())
+	m := newManager(t, memDir())
 	m.StageIn(e)
 	t.Cleanup(func() {
 		require.NoError(t, m.Close())
@@ -120,7 +120,7 @@ func lanesOf(t *testing.T, file []byte) int {
 
 // Tables are sent only to receivers that accept them, and refused where pairs are expected.
 func TestTablesOnlyWhereTheyAreTaken(t *testing.T) {
-	from, files := openTableStore(t), newManager(t, NewMemFS())
+	from, files := openTableStore(t), newManager(t, memDir())
 	from.fill(t, 5000, nil)
 	pairs, _ := sent(t, from.Manager, testKey)
 	tables, _ := from.tables(t)
@@ -141,7 +141,7 @@ func TestTablesOnlyWhereTheyAreTaken(t *testing.T) {
 	var corrupt *CorruptError
 	require.ErrorAs(t, err, &corrupt)
 
-	other := newManager(t, NewMemFS()) // its engine makes no tables
+	other := newManager(t, memDir()) // its engine makes no tables
 	require.NoError(t, other.Hold(testKey, testRegion("b", "y"), memdb.New().NewSnapshot(), nil))
 	stream, err = other.OpenToSend(testKey)
 	require.NoError(t, err)

@@ -1,13 +1,17 @@
 package snapfile
 
-import "github.com/pingcap/errors"
+import (
+	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/internal/vfs"
+)
 
 // unfinished is a file that is being written and does not have its final name yet. It ends in publish or in
 // discard.
 type unfinished struct {
 	manager *Manager
 	name    string
-	file    WriteFile // nil when closed
+	file    *vfs.Writer // nil when closed
 }
 
 func (m *Manager) create(name string) (*unfinished, error) {

@@ -18,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/rpc"
 )
@@ -110,7 +111,7 @@ type node struct {
 	recorder
 	id     uint64
 	snaps  *snapfile.Manager
-	files  *snapfile.MemFS
+	files  vfs.Dir
 	server *grpc.Server
 	served chan error
 	addr   string
@@ -122,7 +123,7 @@ func (n *node) Snapshot(s tikvpb.Tikv_SnapshotServer) error   { return n.Transpo
 
 // start runs a node at addr, and adds it to the directory.
 func start(t testing.TB, d *directory, id uint64, addr string, change ...func(o *Options)) *node {
-	n := &node{id: id, files: snapfile.NewMemFS()}
+	n := &node{id: id, files: vfs.NewMemFS().Dir("snap")}
 	var err error
 	n.snaps, err = snapfile.New(n.files)
 	require.NoError(t, err)

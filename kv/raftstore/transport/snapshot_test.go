@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
@@ -177,7 +178,7 @@ func TestSnapshotToAStoreThatSaysNothing(t *testing.T) {
 }
 
 func newSnapshots(t *testing.T) *snapfile.Manager {
-	m, err := snapfile.New(snapfile.NewMemFS())
+	m, err := snapfile.New(vfs.NewMemFS().Dir("snap"))
 	require.NoError(t, err)
 	return m
 }

@@ -2,12 +2,6 @@
 
 package segmentlog
 
-import (
-	"os"
-
-	"github.com/pingcap/errors"
-)
-
-func syncData(f *os.File) error { return f.Sync() }
+import "github.com/pingcap/errors"
 
 func openRing() (durableWriter, error) { return nil, errors.New("only Linux has it") }

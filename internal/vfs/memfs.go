@@ -1,12 +1,15 @@
-package segmentlog
+package vfs
 
 import (
 	"io"
+	"io/fs"
 	"maps"
+	"math"
 	"path"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/pingcap/errors"
 )
@@ -22,9 +25,14 @@ type MemFS struct {
 	changes             []nameChange
 	crashes             int
 	failWrite, failSync error
+	// capacity limits the size of all files.
+	capacity int64
 }
 
-const sectorBytes = 512
+const (
+	sectorBytes = 512
+	unlimited   = math.MaxInt64
+)
 
 // nameChange creates a file, or renames or removes a file or directory.
 type nameChange struct {
@@ -64,8 +72,11 @@ type memFile struct {
 
 // NewMemFS returns an empty file system.
 func NewMemFS() *MemFS {
-	return &MemFS{files: make(map[string]*memFile), durable: make(map[string]*memFile)}
+	return &MemFS{files: make(map[string]*memFile), durable: make(map[string]*memFile), capacity: unlimited}
 }
+
+// Dir returns a directory of the file system.
+func (d *MemFS) Dir(path string) Dir { return Dir{FS: d, Path: path} }
 
 var errCrashed = errors.NewNoStackError("the file was opened before a crash")
 
@@ -75,18 +86,34 @@ var errCrashed = errors.NewNoStackError("the file was opened before a crash")
 func (d *MemFS) Crash(keep func(n int) int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if keep == nil {
-		keep = func(int) int { return 0 }
-	}
-	for _, c := range d.changes[:keep(len(d.changes))] {
-		c.applyTo(d.durable)
-	}
-	for _, name := range slices.Sorted(maps.Keys(d.durable)) {
-		d.durable[name] = d.durable[name].crash(keep)
-	}
+	d.durable = d.surviving(keep)
 	d.files, d.changes = maps.Clone(d.durable), nil
 	d.crashes++
 	d.failWrite, d.failSync = nil, nil
+}
+
+// AfterCrash returns what Crash would leave, as another file system. Goroutines that still use this one
+// cannot change the result.
+func (d *MemFS) AfterCrash(keep func(n int) int) *MemFS {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	left := d.surviving(keep)
+	return &MemFS{files: left, durable: maps.Clone(left), capacity: d.capacity}
+}
+
+// surviving returns copies of the files that survive a crash.
+func (d *MemFS) surviving(keep func(n int) int) map[string]*memFile {
+	if keep == nil {
+		keep = func(int) int { return 0 }
+	}
+	left := maps.Clone(d.durable)
+	for _, c := range d.changes[:keep(len(d.changes))] {
+		c.applyTo(left)
+	}
+	for _, name := range slices.Sorted(maps.Keys(left)) {
+		left[name] = left[name].crash(keep)
+	}
+	return left
 }
 
 // Exit is the end of a process whose machine continues: open files fail from now on, and the page cache
@@ -98,7 +125,8 @@ func (d *MemFS) Exit() {
 	d.failWrite, d.failSync = nil, nil
 }
 
-// crash returns the file after a crash that kept none, all, or some of its unsynced sectors.
+// crash returns the file after a crash that kept none, all, or some of its unsynced sectors. An unsynced
+// truncation is lost.
 func (f *memFile) crash(keep func(n int) int) *memFile {
 	after := slices.Clone(f.synced)
 	some := 0
@@ -153,13 +181,24 @@ func (d *MemFS) Flip(name string, bit int64) {
 }
 
 // Used returns the size of all files.
-func (d *MemFS) Used() (bytes uint64) {
+func (d *MemFS) Used() uint64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	return uint64(d.used())
+}
+
+func (d *MemFS) used() (bytes int64) {
 	for _, f := range d.files { // order-free: a sum
-		bytes += uint64(len(f.data))
+		bytes += int64(len(f.data))
 	}
 	return bytes
+}
+
+// SetCapacity limits the size of all files. A write beyond it writes what fits, and fails with ENOSPC.
+func (d *MemFS) SetCapacity(bytes int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.capacity = bytes
 }
 
 // Copy returns another file system with the same files, all of them durable.
@@ -209,6 +248,17 @@ func (d *MemFS) Open(name string) (File, error) {
 		if err := d.change(nameChange{to: name, file: f}); err != nil {
 			return nil, err
 		}
+	}
+	return &memHandle{fs: d, file: f, crashes: d.crashes}, nil
+}
+
+// OpenRead implements FS.
+func (d *MemFS) OpenRead(name string) (File, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	f := d.files[name]
+	if f == nil {
+		return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
 	}
 	return &memHandle{fs: d, file: f, crashes: d.crashes}, nil
 }
@@ -291,12 +341,33 @@ func (h *memHandle) WriteAt(p []byte, at int64) (n int, err error) {
 		if h.fs.failWrite != nil {
 			return h.fs.failWrite
 		}
-		f.data = overwrite(f.data, p, int(at))
-		f.dirty = append(f.dirty, [2]int{int(at), int(at) + len(p)})
-		n = len(p)
+		if n = len(p); h.fs.capacity != unlimited {
+			end := int64(len(f.data)) + max(0, h.fs.capacity-h.fs.used())
+			n = int(min(int64(n), max(0, end-at)))
+		}
+		if n > 0 {
+			f.data = overwrite(f.data, p[:n], int(at))
+			f.dirty = append(f.dirty, [2]int{int(at), int(at) + n})
+		}
+		if n < len(p) {
+			return syscall.ENOSPC
+		}
 		return nil
 	})
 	return n, err
+}
+
+func (h *memHandle) Truncate(size int64) error {
+	return h.do(func(f *memFile) error {
+		if h.fs.failWrite != nil {
+			return h.fs.failWrite
+		}
+		f.data = overwrite(f.data, nil, int(size))[:size]
+		for i, r := range f.dirty {
+			f.dirty[i] = [2]int{min(r[0], int(size)), min(r[1], int(size))}
+		}
+		return nil
+	})
 }
 
 func (h *memHandle) Sync() error {
@@ -308,7 +379,7 @@ func (h *memHandle) Sync() error {
 		for _, r := range f.dirty {
 			f.synced = overwrite(f.synced, f.data[r[0]:r[1]], r[0])
 		}
-		f.dirty = f.dirty[:0]
+		f.synced, f.dirty = f.synced[:min(len(f.synced), len(f.data))], f.dirty[:0]
 		return nil
 	})
 }

@@ -1,4 +1,4 @@
-package segmentlog
+package vfs
 
 import (
 	"os"
