@@ -21,7 +21,7 @@ page=docs/reference/benchmarks.md
 
 compare() { bin/shoal bench compare --turns 3 "$@"; }
 # other builds a program that has a module of its own.
-other() { (cd "test/$1" && GOFLAGS='' GOWORK=off go build -buildvcs=false -trimpath -o "../../bin/$1" .); }
+other() { (cd "tools/bench/$1" && GOFLAGS='' GOWORK=off go build -buildvcs=false -trimpath -o "../../../bin/$1" .); }
 
 case $name in compare | loads | growth | large | soak) make -s build ;; esac
 case $name in
