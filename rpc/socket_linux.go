@@ -16,11 +16,11 @@ import (
 
 // socket is a TCP connection whose system calls bypass Go's scheduler.
 //
-// Package net (internal) announces each read and write to the scheduler as a call that may block. In a
+// Package net announces each read and write to the scheduler as a call that may block. In a
 // process that was idle a moment ago, this wakes the runtime's monitor thread, which then polls every 20 µs.
 // A store that answers thousands of small messages a second spends a tenth of its CPU time on this. But a
 // socket never blocks: the call fails with EAGAIN, and the goroutine waits in the runtime's poller, here as
-// in package net. Deadlines and Close work as usual. docs/internals/decisions/put-cost.md has the figures.
+// in package net. Deadlines and Close work as usual.
 //
 // The race detector learns from package net that a read follows a write, so builds with it use that package.
 type socket struct {

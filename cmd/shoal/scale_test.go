@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -26,24 +25,22 @@ func (c *cluster) stores() []api.Store {
 	return stores
 }
 
-// readmeCommands returns the shell commands of the README that begin with bin/shoal, in their order: first
-// those for the playground with raw keys, then those for the one with transactions.
-func readmeCommands(t *testing.T) (raw, txn []string) {
+// pageCommands returns the commands of pages that begin with bin/shoal, in their order.
+func pageCommands(t *testing.T, pages ...string) (commands []string) {
 	t.Helper()
-	readme, err := os.ReadFile("../../README.md")
-	require.NoError(t, err)
-	var commands []string
-	for _, line := range regexp.MustCompile(`(?m)^bin/shoal (.*)$`).FindAllStringSubmatch(string(readme), -1) {
-		command, _, _ := strings.Cut(line[1], "#")
-		commands = append(commands, strings.TrimSpace(command))
+	for _, page := range pages {
+		text, err := os.ReadFile("../../" + page)
+		require.NoError(t, err)
+		lines := regexp.MustCompile(`(?m)^bin/shoal ([^#\n]*)`).FindAllStringSubmatch(string(text), -1)
+		require.NotEmpty(t, lines, page)
+		for _, line := range lines {
+			commands = append(commands, strings.TrimSpace(line[1]))
+		}
 	}
-	second := slices.Index(commands, "playground --port-offset 100")
-	require.Greater(t, second, 10)
-	require.Greater(t, len(commands), second+3)
-	return commands[:second], commands[second+1:]
+	return commands
 }
 
-// runReadme runs a command of the README, and a benchmark only for a moment.
+// runReadme runs a command of a page, and a benchmark only for a moment.
 func runReadme(t *testing.T, work, command string) string {
 	t.Helper()
 	args := strings.Fields(command)
@@ -62,7 +59,7 @@ func runReadme(t *testing.T, work, command string) string {
 func TestTheReadmeOfTransactions(t *testing.T) {
 	c := startCluster(t, filepath.Join(t.TempDir(), "cluster"))
 	t.Setenv("SHOAL_PD", c.pd)
-	_, commands := readmeCommands(t)
+	commands := pageCommands(t, "docs/use/transactions.md")
 	work := t.TempDir()
 	for _, command := range commands {
 		out := runReadme(t, work, command)
@@ -79,9 +76,9 @@ func TestTheReadmeOfTransactions(t *testing.T) {
 	c.stop()
 }
 
-// TestTheReadme runs the README's commands for raw keys from top to bottom on a playground of real processes.
-// They add stores and remove one. Then the playground starts again in its directory with the remaining
-// stores. No key is lost.
+// TestTheReadme runs the commands of the README and of the pages on raw keys and the scheduler, on a
+// playground of real processes. They add stores and remove one. Then the playground starts again in its
+// directory with the remaining stores. No key is lost.
 func TestTheReadme(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir()) // for the socket, so that no other playground is found
 	dir := filepath.Join(t.TempDir(), "cluster")
@@ -91,7 +88,7 @@ func TestTheReadme(t *testing.T) {
 		must(t, "ctl", "kv", "put", fmt.Sprintf("k%d", i), "v")
 	}
 	work := t.TempDir()
-	commands, _ := readmeCommands(t)
+	commands := pageCommands(t, "README.md", "docs/use/raw.md", "docs/operate/scheduler.md")
 	for _, command := range commands {
 		runReadme(t, work, command)
 	}

@@ -152,4 +152,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '`shoal ctl backup --log` has stopped or is behind. Run it again while the cluster still has the changes.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/backup.md#any-moment-after-a-backup
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/backup.md#point-in-time-recovery

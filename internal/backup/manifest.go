@@ -1,7 +1,7 @@
 // Package backup writes the data of a cluster to a directory, and loads it into another cluster.
 //
 // The directory has a file for each part of the key space, in the format of package snapfile, and the
-// manifest, which lists them. docs/operate/backup.md describes both for users, and every later release reads
+// manifest, which lists them. docs/reference/formats.md describes both, and every later release reads
 // them.
 //
 //	manifest.go  the contents of the directory

@@ -11,8 +11,8 @@ const processorsVariable = "GOMAXPROCS"
 // EnsureProcessors gives Go's scheduler at least two processors, and returns the number of cores. A process
 // that is a store calls it once. One of its threads usually waits for the disk, and keeps its processor until
 // the runtime notices the wait, which takes longer than many such waits last. With a single processor, no
-// read would be served in this time. EnsureProcessors does not override GOMAXPROCS from the environment. The
-// figures are in docs/internals/decisions/processors.md.
+// read would be served in this time. EnsureProcessors does not override GOMAXPROCS from the environment. More
+// processors than cores would cost CPU time (docs/internals/decisions.md).
 func EnsureProcessors() (cores int) {
 	cores = runtime.GOMAXPROCS(0)
 	if cores == 1 && os.Getenv(processorsVariable) == "" {

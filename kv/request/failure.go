@@ -19,7 +19,7 @@ import (
 
 // An error is final or temporary. After a final one, the client returns the text to its user at once. After a
 // temporary one, the client repeats the request. The field that is set in errorpb.Error decides which, not
-// the text; docs/use/errors.md has the table, and docs/internals/decisions/busy-errors.md the reasons.
+// the text; docs/use/errors.md has the table, and docs/internals/decisions.md the reasons.
 // ServerIsBusy is used only for an exceeded deadline, because clients wait for seconds after it.
 
 // Failure is an error in one of the two forms that a response can carry. At most one of them is set.

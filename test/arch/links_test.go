@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -18,11 +19,31 @@ var (
 	// notInAnchors are the characters that GitHub omits when it creates an anchor from a heading.
 	notInAnchors = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
 	fenced       = regexp.MustCompile("(?ms)^```.*?^```$")
-	// citedPage matches a page in a comment of the code, with its section if there is one.
+	// citedPage matches a page in any other file, with its section if there is one.
 	citedPage = regexp.MustCompile(`\bdocs/[\w/-]+\.md(?:#[\w-]+)?`)
 )
 
-// TestLinks follows the links between the pages, and from comments in the code to the pages.
+// releasedLinks are the targets in the alerts, dashboards and units of releases, which users have installed.
+var releasedLinks = map[string]string{
+	"docs/deploy.md":     "",
+	"docs/monitoring.md": "is-it-up what-to-watch",
+	"docs/operating.md":  "memory is-it-up what-to-watch " + recoveryAnchors,
+	"docs/recovery.md":   recoveryAnchors,
+}
+
+const recoveryAnchors = "a-full-disk damaged-data lost-schedulers replicas-that-differ space-of-the-schedulers-etcd"
+
+func TestReleasedLinksStillWork(t *testing.T) {
+	for page, sections := range releasedLinks {
+		found := anchors(t, "../../"+page)
+		for section := range strings.FieldsSeq(sections) {
+			require.True(t, found[section], "%s needs the anchor %s", page, section)
+		}
+	}
+}
+
+// TestLinks follows the links between the pages, and to the pages from all other text files: comments and
+// messages in the code, alerts, units, configurations and scripts.
 func TestLinks(t *testing.T) {
 	root, err := filepath.Abs("../..")
 	require.NoError(t, err)
@@ -49,20 +70,19 @@ func TestLinks(t *testing.T) {
 			return err
 		}
 		if d.IsDir() {
-			if n := d.Name(); path != root && (strings.HasPrefix(n, ".") || n == "bin" || n == "shims" || n == "testdata") {
+			if n := d.Name(); path != root && (n == ".git" || slices.Contains(foreign, n)) {
 				return filepath.SkipDir
 			}
 			return nil
 		}
-		isPage := strings.HasSuffix(path, ".md")
-		if !isPage && !strings.HasSuffix(path, ".go") {
+		if !d.Type().IsRegular() {
 			return nil
 		}
 		text, err := os.ReadFile(path)
 		if err != nil {
 			return err
 		}
-		if !isPage {
+		if !strings.HasSuffix(path, ".md") {
 			for _, cited := range citedPage.FindAllString(string(text), -1) {
 				requireTarget(path, root, cited)
 			}

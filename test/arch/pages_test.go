@@ -16,8 +16,6 @@ var (
 	fileName = regexp.MustCompile(`^[\w*][\w*.-]*(/[\w*.-]*)+$|^[\w*]+\.(go|md|txt)$`)
 	// goName matches a name with capitals and small letters. Its package or its type may stand before it.
 	goName = regexp.MustCompile(`^(?:[a-z]\w*\.)?(\w*(?:[a-z]\w*[A-Z]|[A-Z]\w*[a-z])\w*(?:\.\w+)?)$`)
-	// formerName matches the first column of a table.
-	formerName = regexp.MustCompile(`(?m)^\|[^|]*\|`)
 )
 
 // TestPagesNameWhatExists checks the files, functions and types in the pages about the code. A name must be
@@ -31,13 +29,12 @@ func TestPagesNameWhatExists(t *testing.T) {
 			declared[name], placed[[2]string{file, name}] = true, true
 		}
 	})
-	for _, page := range []string{"docs/internals/architecture.md", "docs/internals/extending.md", "docs/moved.md"} {
+	for _, name := range []string{"architecture", "extending", "simulator"} {
+		page := "docs/internals/" + name + ".md"
 		source, err := os.ReadFile(filepath.Join("../..", page))
 		require.NoError(t, err)
 		text := fenced.ReplaceAllString(string(source), "")
-		if page == "docs/moved.md" {
-			text = formerName.ReplaceAllString(text, "|")
-		}
+
 		for _, f := range functionsIn(text) {
 			if !placed[f] {
 				t.Errorf("%s names %s, which is not in %s", page, f[1], f[0])

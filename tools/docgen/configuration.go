@@ -240,7 +240,7 @@ const configurationHead = `# Configuration
 <!-- written by ` + "`make docs`" +
 	` out of the structs that hold the configuration and the comments on their fields; what is changed here is lost -->
 
-A store, a scheduler and a [spool](spool.md) read a TOML file (` + "`--config FILE`" +
+A store, a scheduler and a [spool](../use/spool.md) read a TOML file (` + "`--config FILE`" +
 	`). Flags override the file, which overrides the defaults. A key that
 is not known is an error that names it, and the one that was probably meant; a value out of bounds is an error that names key, value
 and bound. Nothing starts until all of it is right: ` + "`--config-check`" + ` looks and exits, ` +
@@ -251,7 +251,7 @@ The files of a TiKV store and of a PD server work too. Their keys for parts that
 warning, and have no effect.
 
 The keys with "yes" in the column "online" can be changed while a store runs, with ` + "`shoal ctl store config set KEY VALUE`" + `
-or, as in TiKV, with ` + "`POST /config`" + ` at the status address ([operating](operating.md#change-settings-of-running-stores)).
+or, as in TiKV, with ` + "`POST /config`" + ` at the status address ([operating](../operating.md#change-settings-of-running-stores)).
 Such a change overrides the file and the flags, also after a restart. All other keys take a restart.
 
 A size is written ` + "`\"512B\"`, `\"96MB\"` or `\"8MiB\"`" +

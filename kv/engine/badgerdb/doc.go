@@ -1,6 +1,6 @@
 // Package badgerdb (internal) is the engine on the badger fork that the design names
 // (github.com/Connor1996/badger). It is an alternative, and tests that package engine does not depend on
-// pebble. pebbledb is the better engine, and the default (docs/internals/decisions/engine.md).
+// pebble. pebbledb is the better engine, and the default (docs/internals/decisions.md).
 //
 // A column family is a letter in front of every key (key.go). This also avoids keys that begin with "!",
 // which badger hides from its iterators. A snapshot is a read transaction (snapshot.go), which protects the

@@ -122,8 +122,8 @@ func setDefault[T int | int64](v *T, def T) {
 
 // tableBlock is the size of the pairs in a table's block, before compression. Readers and writers of whole
 // tables, such as snapshots and compactions, have a cost per block
-// (docs/internals/decisions/snapshot-tables.md). A point read that misses the cache reads and decompresses
-// one block.
+// (docs/internals/decisions.md#snapshots-are-tables). A point read that misses the cache reads and
+// decompresses one block.
 const tableBlock = 16 << 10
 
 // diskFormat is the format that the engine writes. Its log distinguishes a torn end from damage, and its

@@ -1,5 +1,5 @@
 // Package segmentlog (internal) stores the raft log of all groups in files of its own, called segments.
-// docs/internals/logstore.md describes the format and the recovery, with figures.
+// docs/reference/formats.md describes the format, and docs/internals/storage.md the recovery.
 //
 // The log is a sequence of segments. They are filled with zeros at first, and overwritten once nothing in
 // them is needed, so that a sync does not have to make a new file length or new extents durable. Only while

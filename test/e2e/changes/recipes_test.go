@@ -25,7 +25,7 @@ import (
 	"github.com/shoal-kv/shoal/watch"
 )
 
-// recipe: changes.md
+// recipe: use/changes.md
 
 type Cache struct {
 	mu       sync.RWMutex
@@ -76,7 +76,7 @@ func (c *Cache) Get(keys ...string) (values map[string][]byte, ok bool) {
 
 // end of recipe
 
-// recipe: transactions.md
+// recipe: use/transactions.md
 
 // readStale returns the value of a key as of five seconds ago.
 func readStale(ctx context.Context, client *txnkv.Client, key []byte) ([]byte, error) {

@@ -64,7 +64,7 @@ func drawPanel(b *strings.Builder, rows []bench.Compared, peers []string) {
 		}
 	}
 	const top, bottom = 44, panelHeight - 22
-	fmt.Fprintf(b, `<text x="%d" y="18" font-weight="bold">%s a second</text>`+"\n", margin, titles[rows[0].Operation])
+	fmt.Fprintf(b, `<text x="%d" y="18" font-weight="bold">%s per second</text>`+"\n", margin, titles[rows[0].Operation])
 	group := (panelWidth - 2*margin) / len(clients)
 	bar := (group - 14) / len(own)
 	for _, r := range rows {

@@ -51,7 +51,7 @@ func pointsOf(results []bench.Comparison) (points []*point) {
 
 func grown(points []*point) string {
 	var b strings.Builder
-	b.WriteString("\n| | puts a second | CPU µs | p99 ms | gets a second | CPU µs | p99 ms | MiB |\n|---|--:|--:|--:|--:|--:|--:|--:|\n")
+	b.WriteString("\n| | puts per second | CPU µs | p99 ms | gets per second | CPU µs | p99 ms | MiB |\n|---|--:|--:|--:|--:|--:|--:|--:|\n")
 	for _, p := range points {
 		fmt.Fprintf(&b, "| %s | %.0f | %.1f | %.1f | %.0f | %.1f | %.1f | %d |\n", p.name(points[0]), p.put.PerSecond, p.put.Servers,
 			p.put.P99/1000, p.get.PerSecond, p.get.Servers, p.get.P99/1000, max(p.put.Memory, p.get.Memory)>>20)

@@ -19,7 +19,7 @@ func loads(args []string) error {
 
 func loadTable(results []bench.Comparison) string {
 	var b strings.Builder
-	b.WriteString("\n| | | store | a second | ratio | p99 ms | longest ms | CPU µs | MiB |\n|---|---|---|--:|--:|--:|--:|--:|--:|\n")
+	b.WriteString("\n| | | store | per second | ratio | p99 ms | longest ms | CPU µs | MiB |\n|---|---|---|--:|--:|--:|--:|--:|--:|\n")
 	for _, r := range results {
 		load := loadName(&r)
 		for _, row := range r.Rows {

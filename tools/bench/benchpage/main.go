@@ -106,7 +106,7 @@ func rewrite(page, command, figures string) error {
 
 func table(rows []bench.Compared) string {
 	var b strings.Builder
-	b.WriteString("\n| | clients | store | a second | least – most | ratio | p50 ms | p99 ms | CPU µs | client | MiB |\n")
+	b.WriteString("\n| | clients | store | per second | min–max | ratio | p50 ms | p99 ms | CPU µs | client | MiB |\n")
 	b.WriteString("|---|--:|---|--:|--:|--:|--:|--:|--:|--:|--:|\n")
 	last := ""
 	for _, operation := range operations(rows) {
@@ -120,7 +120,7 @@ func table(rows []bench.Compared) string {
 			} else {
 				last = at
 			}
-			fmt.Fprintf(&b, "| %s | %s | %s | %.0f | %.0f – %.0f | %.2f | %.2f | %.2f | %.0f | %.0f | %d |\n", operation, clients, r.Peer,
+			fmt.Fprintf(&b, "| %s | %s | %s | %.0f | %.0f–%.0f | %.2f | %.2f | %.2f | %.0f | %.0f | %d |\n", operation, clients, r.Peer,
 				r.PerSecond, r.Least, r.Most, r.Ratio, r.P50/1000, r.P99/1000, r.Servers, r.Client, r.Memory>>20)
 		}
 	}

@@ -26,17 +26,17 @@ func TestPageAndChart(t *testing.T) {
 	text, err := os.ReadFile(page)
 	require.NoError(t, err)
 	require.Equal(t, "before\n"+begin+`
-| | clients | store | a second | least – most | ratio | p50 ms | p99 ms | CPU µs | client | MiB |
+| | clients | store | per second | min–max | ratio | p50 ms | p99 ms | CPU µs | client | MiB |
 |---|--:|---|--:|--:|--:|--:|--:|--:|--:|--:|
-| put | 1 | shoal | 900 | 800 – 1000 | 1.00 | 0.00 | 0.00 | 0 | 0 | 0 |
-| put |  | etcd | 450 | 0 – 0 | 2.00 | 0.00 | 0.00 | 0 | 0 | 0 |
-| txn get | 64 | shoal | 12345 | 0 – 0 | 1.00 | 0.00 | 0.00 | 0 | 0 | 0 |
+| put | 1 | shoal | 900 | 800–1000 | 1.00 | 0.00 | 0.00 | 0 | 0 | 0 |
+| put |  | etcd | 450 | 0–0 | 2.00 | 0.00 | 0.00 | 0 | 0 | 0 |
+| txn get | 64 | shoal | 12345 | 0–0 | 1.00 | 0.00 | 0.00 | 0 | 0 | 0 |
 
 `+end+"after\n", string(text))
 	drawn, err := os.ReadFile(chart)
 	require.NoError(t, err)
 	require.NoError(t, xml.Unmarshal(drawn, new(struct{})))
-	for _, part := range []string{"puts a second", "gets in transactions a second", ">12.3k<", ">64 clients<", ">1 client<"} {
+	for _, part := range []string{"puts per second", "gets in transactions per second", ">12.3k<", ">64 clients<", ">1 client<"} {
 		require.Equal(t, 1, strings.Count(string(drawn), part), part)
 	}
 
@@ -65,7 +65,7 @@ func TestGrowth(t *testing.T) {
 	text, err := os.ReadFile(page)
 	require.NoError(t, err)
 	require.Equal(t, begin+`
-| | puts a second | CPU µs | p99 ms | gets a second | CPU µs | p99 ms | MiB |
+| | puts per second | CPU µs | p99 ms | gets per second | CPU µs | p99 ms | MiB |
 |---|--:|--:|--:|--:|--:|--:|--:|
 | 256 clients, 128 bytes, 1 region, 100,000 keys | 20000 | 30.0 | 9.0 | 80000 | 5.0 | 7.0 | 2 |
 | 1 client | 900 | 0.0 | 0.0 | 6000 | 0.0 | 0.0 | 0 |
@@ -90,7 +90,7 @@ func TestLoads(t *testing.T) {
 	text, err := os.ReadFile(page)
 	require.NoError(t, err)
 	require.Equal(t, begin+`
-| | | store | a second | ratio | p99 ms | longest ms | CPU µs | MiB |
+| | | store | per second | ratio | p99 ms | longest ms | CPU µs | MiB |
 |---|---|---|--:|--:|--:|--:|--:|--:|
 | 20,000 keys of 16,384 bytes | put | shoal | 2900 | 1.00 | 70.0 | 510 | 506 | 0 |
 |  | put | etcd | 1450 | 2.00 | 0.0 | 0 | 0 | 0 |

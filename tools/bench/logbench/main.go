@@ -1,7 +1,11 @@
 // Logbench measures the raft log under the load of the log writer: the cost per byte and per entry, the
 // throughput, and the duration of syncs while old log is deleted. It measures both logs of the product,
 // through the interface that the product uses: the one in an engine, and the one in segments.
-// docs/internals/logstore.md has the figures.
+// docs/internals/decisions.md has the ratio that decided between them.
+//
+// The load resembles the log writer of a busy cluster: each batch has one incompressible entry and the raft
+// state of half of the regions, at most 128, and is synced once. Without direct writes, the kernel counts a
+// whole folio as written even if only a part has changed; -o json also prints the disk's own count.
 //
 // Each run is a separate process, so that the kernel's figures for CPU, memory and written bytes belong to
 // this run. A run fills each region's log, runs for some time without measuring, measures, closes the log,

@@ -11,7 +11,7 @@ import (
 // Tombstone is a store's record of a region whose peer it has destroyed: the peer, the region's epoch and
 // members at that time, the regions that it had absorbed, and the region that absorbed it, if any.
 //
-// Tombstones are never deleted (S7, S8; docs/internals/decisions/tombstones.md). A member that was
+// Tombstones are never deleted (S7, S8; docs/internals/decisions.md). A member that was
 // partitioned away may return at any time, count the votes of destroyed peers, and ask for the state of its
 // region. So a store may have a tombstone for every region that was ever on it. They are rarely read, and
 // therefore stay encoded in memory.
