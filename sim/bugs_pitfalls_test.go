@@ -62,8 +62,8 @@ var pitfallBugs = []bug{
 	// Reads.
 	{
 		name: "replica-reads-what-it-has", pitfall: "R8, R10", file: "kv/raftstore/machine/op_read.go",
-		old:    `	b.id, b.asked = m.nextRead, p.ticks`,
-		broken: "\tb.id, b.asked = m.nextRead, p.ticks\n\tif !p.isLeader() {\n\t\tb.index = max(p.applied.Index, 1)\n\t}",
+		old:    `	b.id, b.lastRequestAt = m.nextRead, p.ticks`,
+		broken: "\tb.id, b.lastRequestAt = m.nextRead, p.ticks\n\tif !p.isLeader() {\n\t\tb.index = max(p.applied.Index, 1)\n\t}",
 	},
 	{
 		name: "read-index-through-a-split", pitfall: "S14", file: "kv/raftstore/machine/op_read.go",

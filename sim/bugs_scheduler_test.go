@@ -39,8 +39,8 @@ var schedulerBugs = []bug{
 	},
 	{
 		name: "rest-without-end", pitfall: "P7", file: "scheduler/schedule/balancer.go",
-		old:    `			w.rest = min(maxRest, w.rest*13/10)`,
-		broken: `			w.rest = w.rest * 13 / 10`,
+		old:    `			w.backoff = min(maxBackoff, w.backoff*13/10)`,
+		broken: `			w.backoff = w.backoff * 13 / 10`,
 	},
 	{
 		name: "operator-waits-for-a-dead-store", pitfall: "P5", file: "scheduler/schedule/operator/controller.go",
@@ -49,7 +49,7 @@ var schedulerBugs = []bug{
 	},
 	{
 		name: "undone-step-done-again", pitfall: "P5, S7", file: "scheduler/schedule/operator/operator.go",
-		old:    `	case slices.Equal(o.seen, o.shapes[o.run.at+1]) && !slices.Equal(is, o.seen):`,
+		old:    `	case slices.Equal(o.reportedMembers, o.shapes[o.run.at+1]) && !slices.Equal(is, o.reportedMembers):`,
 		broken: `	case len(is) == 1<<20:`,
 	},
 	{

@@ -124,13 +124,13 @@ func (e *errand) writeTables(r *cachedRegion, a attempt, load *rows, leader *sto
 // and must change nothing. Sometimes a follower's disk has lost its tables: this follower must not continue
 // without them.
 func (e *errand) ingest(r *cachedRegion, a attempt, leader *store, tables []storage.Table) {
-	at := storage.Target{RegionID: r.Id, PeerID: e.asked.Id, StoreID: e.asked.StoreId, Epoch: r.RegionEpoch}
+	at := storage.Target{RegionID: r.Id, PeerID: e.lastPeer.Id, StoreID: e.lastPeer.StoreId, Epoch: r.RegionEpoch}
 	ask := func(done func(any)) {
 		e.cl.c.call(e.cl.p, leader.p, answerTimeout, func(answer func(any)) {
 			leader.front.ingest(at, tables, func(resp any) { answer(resp.(*loadAnswer).to(e.cl.keys)) })
 		}, done)
 	}
-	if peer := r.Peers[e.cl.rng.IntN(len(r.Peers))]; peer.Id != e.asked.Id && len(r.Peers) > 2 {
+	if peer := r.Peers[e.cl.rng.IntN(len(r.Peers))]; peer.Id != e.lastPeer.Id && len(r.Peers) > 2 {
 		if s := e.cl.c.storeWith(peer.StoreId); s != nil && world.Chance(e.cl.rng, 0.1) {
 			s.disk.LoseTables(tables[0].ID)
 		}

@@ -45,9 +45,9 @@ type errand struct {
 	task     *task
 	deadline world.Time
 	waits    [waitKinds]int
-	// asked is the peer that received the last request.
-	asked *metapb.Peer
-	done  func(ok bool)
+	// lastPeer is the peer that received the last request.
+	lastPeer *metapb.Peer
+	done     func(ok bool)
 }
 
 // wait is a reason to wait. The delay for each reason grows separately.
@@ -136,7 +136,7 @@ func (e *errand) send(r *cachedRegion) {
 	if e.task.replica {
 		peer = r.Peers[e.cl.rng.IntN(len(r.Peers))]
 	}
-	e.asked = peer
+	e.lastPeer = peer
 	s := c.storeWith(peer.StoreId)
 	// The store's disk was lost, and a new store serves at its address. It reports the mismatch, and then real
 	// clients look up the region again.
@@ -251,7 +251,7 @@ func (e *errand) reshape(r *cachedRegion, now []*metapb.Region) {
 		if !e.cl.keys.overlaps(n) {
 			e.cl.c.violate("client %d, which uses the keys of %q, hears of region %d at %q", e.cl.id, e.cl.keys.prefix, n.Id, n.StartKey)
 		}
-		e.cl.cache.put(n, region.FindPeerOn(n, e.asked.StoreId))
+		e.cl.cache.put(n, region.FindPeerOn(n, e.lastPeer.StoreId))
 	}
 	e.step()
 }

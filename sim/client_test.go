@@ -96,7 +96,7 @@ func TestClientsFollowRegionErrors(t *testing.T) {
 		given := false
 		e := &errand{
 			cl: cl, task: cl.get([]byte("a")), deadline: world.Time(clientPatience),
-			done: func(bool) { given = true }, asked: meta.Peers[0],
+			done: func(bool) { given = true }, lastPeer: meta.Peers[0],
 		}
 		e.refused(cl.cache.find([]byte("a")), &tc.failed)
 		r := cl.cache.find([]byte("a"))

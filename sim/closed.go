@@ -37,7 +37,7 @@ func (c *closer) now() machine.Instant { return machine.Instant(c.s.p.Monotonic(
 func (c *closer) begin() {
 	s := c.s
 	s.p.After(closed.Every, c.begin)
-	c.replicas.Tick(c.now(), s.heard)
+	c.replicas.Tick(c.now(), s.schedulerSeenAt)
 	s.c.sched.timestamps(s.p, 1, func(_, ts uint64) {
 		if ts == 0 {
 			return

@@ -24,8 +24,8 @@ type watcher struct {
 	*thread
 	ranges  *watchprogress.Ranges
 	streams map[uint64]*watchedStore
-	// got has the commit timestamps of the received versions, by key.
-	got map[string]map[uint64]*feed.Row
+	// received has the commit timestamps of the received versions, by key.
+	received map[string]map[uint64]*feed.Row
 	// since are the timestamps at which the watcher began with ranges, also again because gc had passed it. It
 	// may lack older versions.
 	since []beginning
@@ -88,7 +88,7 @@ func (x *transactions) startWatcher(id int, name string, begin func(*watcher)) {
 	cl.p.Start()
 	cl.spawn(1<<62, func(t *thread) {
 		w := &watcher{
-			thread: t, streams: make(map[uint64]*watchedStore), got: make(map[string]map[uint64]*feed.Row),
+			thread: t, streams: make(map[uint64]*watchedStore), received: make(map[string]map[uint64]*feed.Row),
 		}
 		begin(w)
 		for {
@@ -274,10 +274,10 @@ func (w *watcher) row(to *watchedStore, f *watchedRegion, row *feed.Row) {
 	if !f.IsNew(row.Key, row.CommitTS) {
 		return
 	}
-	if w.got[key] == nil {
-		w.got[key] = make(map[uint64]*feed.Row)
+	if w.received[key] == nil {
+		w.received[key] = make(map[uint64]*feed.Row)
 	}
-	w.got[key][row.CommitTS] = row
+	w.received[key][row.CommitTS] = row
 }
 
 // beginAgain continues at the present time with the ranges of a feed, because gc has deleted versions that it
@@ -311,7 +311,7 @@ func (w *watcher) check() {
 		if v.ts > resolved {
 			return false
 		}
-		row := w.got[v.key][v.ts]
+		row := w.received[v.key][v.ts]
 		if row == nil && w.knows(v.key, v.ts) {
 			w.cl.c.violate("the watcher has resolved %s, and lacks the version of %s at %s", stamp(resolved), v.key, stamp(v.ts))
 		}

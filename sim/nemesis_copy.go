@@ -64,14 +64,14 @@ const firstCopy = 401
 
 // copied copies the disk of a store that is down or suspended. It returns a rival store on another machine.
 func (s *store) copied() *store {
-	n := len(s.c.others)
+	n := len(s.c.copies)
 	twin := newStore(s.c, s.id)
 	twin.p = s.c.w.NewProcess(firstCopy+n, fmt.Sprintf("%s-copy-%d", storeName(s.id), n+1))
 	twin.level, twin.safePoint = s.level, s.safePoint
 	twin.disk = s.disk.Copy(s.c.w, twin.p.Name)
 	twin.lives, twin.settings, twin.random = s.lives+1<<20, s.settings, s.c.w.Rand(twin.p.Name+"/starts")
 	s.rivalry, twin.rivalry = rival, rival
-	s.c.others = append(s.c.others, twin)
+	s.c.copies = append(s.c.copies, twin)
 	return twin
 }
 
@@ -109,13 +109,13 @@ func (s *store) takePlace() {
 			s.c.checker.Killed(s.id)
 		}
 		s.c.stores[i] = s
-		s.c.others = append(s.c.others, was)
+		s.c.copies = append(s.c.copies, was)
 	}
 }
 
 // at returns the store that has or had this address, or nil.
 func (c *Cluster) at(address string) *store {
-	for _, s := range slices.Concat(c.stores, c.others) {
+	for _, s := range slices.Concat(c.stores, c.copies) {
 		if s.address() == address {
 			return s
 		}

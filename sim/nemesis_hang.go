@@ -33,7 +33,7 @@ func doHang(c *Cluster, s Step) (func(), bool) {
 	hold := func(hold bool) {
 		for _, st := range hit {
 			for _, kind := range hangs[s.How] {
-				st.held[kind] = hold
+				st.stalled[kind] = hold
 			}
 			st.pump()
 		}

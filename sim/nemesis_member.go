@@ -43,7 +43,7 @@ func doRemove(c *Cluster, s Step) (func(), bool) {
 		return nil, false
 	}
 	who := c.pick(v, s)
-	if !c.bears(v.Region, who) {
+	if !c.canLoseVoter(v.Region, who) {
 		return nil, false
 	}
 	at.change(v.Region, pdpb.ChangePeer{ChangeType: eraftpb.ConfChangeType_RemoveNode, Peer: who})
@@ -72,12 +72,12 @@ func doChange(c *Cluster, s Step) (func(), bool) {
 			Peer:       &metapb.Peer{Id: who.Id, StoreId: who.StoreId},
 		})
 	case "demote":
-		if who.Role != metapb.PeerRole_Voter || len(v.Region.Peers) < 2 || !c.bears(v.Region, who) {
+		if who.Role != metapb.PeerRole_Voter || len(v.Region.Peers) < 2 || !c.canLoseVoter(v.Region, who) {
 			return nil, false
 		}
 		at.change(v.Region, pdpb.ChangePeer{ChangeType: eraftpb.ConfChangeType_AddLearnerNode, Peer: asLearner(who)})
 	default:
-		if len(free) == 0 || s.How == "move" && (who.Role != metapb.PeerRole_Voter || !c.bears(v.Region, who)) {
+		if len(free) == 0 || s.How == "move" && (who.Role != metapb.PeerRole_Voter || !c.canLoseVoter(v.Region, who)) {
 			return nil, false
 		}
 		to := free[int(s.Amount*1000)%len(free)]
@@ -108,10 +108,10 @@ func (c *Cluster) storesWithout(r *metapb.Region) (ids []uint64) {
 	return ids
 }
 
-// bears reports whether a region can lose a voter: more than half of the other voters are not permanently
-// lost, and at least two of them if a store was ever lost. The schedulers notice a lost store only after some
-// time, and could add a second voter there in the meantime.
-func (c *Cluster) bears(r *metapb.Region, without *metapb.Peer) bool {
+// canLoseVoter reports whether a region can lose a voter: more than half of the other voters are not
+// permanently lost, and at least two of them if a store was ever lost. The schedulers notice a lost store
+// only after some time, and could add a second voter there in the meantime.
+func (c *Cluster) canLoseVoter(r *metapb.Region, without *metapb.Peer) bool {
 	rest := region.Clone(r)
 	rest.Peers = slices.DeleteFunc(rest.Peers, func(p *metapb.Peer) bool { return p.Id == without.Id })
 	alive, ok := c.outlives(rest, nil)

@@ -98,7 +98,7 @@ func (m *merging) advance() bool {
 	if region.IsJoint(source.Region) || region.IsJoint(target.Region) {
 		// a joint configuration ends soon
 	} else if stray, missing := strays(source.Region, target.Region); stray != nil && missing != 0 {
-		if c.storeWith(missing) != nil && c.bears(source.Region, stray) {
+		if c.storeWith(missing) != nil && c.canLoseVoter(source.Region, stray) {
 			c.movePeer(source, at, stray, missing)
 		}
 	} else {

@@ -40,8 +40,8 @@ type rot struct {
 	healing map[[2]uint64]bool
 }
 
-// rots reports whether values may change in this run. The released build does not repair them, and it is
-// known only for raw values how they are stored.
+// rots reports whether this run may corrupt values silently. It needs raw values, whose stored form the fault
+// knows, and stores that repair replicas, which the released build does not.
 func (c *Config) rots() bool { return c.Faults["rot"] > 0 && c.Faults["upgrade"] == 0 && !c.Txn }
 
 // padding returns the number of additional bytes in each value.
@@ -70,8 +70,8 @@ func doRot(c *Cluster, s Step) (func(), bool) {
 	return nil, false
 }
 
-// rotten describes a changed value that some replicas have and others do not. If all of them have it, they
-// once received it with a snapshot from the same disk, and nothing can show it any more.
+// rotten describes a corrupted value that some replicas have and others do not. A value that all replicas
+// have does not count: they received it in snapshots from the same disk, and no comparison can detect it.
 func (c *Cluster) rotten() string {
 	if c.rot.key == nil {
 		return ""

@@ -126,7 +126,7 @@ func (s *store) opens() error {
 func (s *store) hears(c registration.Cluster) {
 	s.safePoint, s.cluster = max(s.safePoint, c.TxnSafePoint), c
 	if s.p.Up() {
-		s.heard = machine.Instant(s.p.Monotonic())
+		s.schedulerSeenAt = machine.Instant(s.p.Monotonic())
 	}
 	if s.level > 0 && s.p.Up() {
 		s.hearsTime(c.Timestamp)

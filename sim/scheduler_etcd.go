@@ -23,13 +23,12 @@ type etcd struct {
 	data     map[string][]byte
 	leader   leaderKey
 	leases   []etcdLease
-	// lead is the scheduler whose member leads, or nil. moves counts the elections. seen is the last time at
-	// which this member reached a majority. bears is the election timeout, after which another member is
-	// elected.
-	lead  *scheduler
-	moves int
-	seen  world.Time
-	bears time.Duration
+	// lead is the scheduler whose member leads, or nil. moves counts the elections. quorumAt is the last time at
+	// which this member reached a majority; after electionTimeout, another member is elected.
+	lead            *scheduler
+	moves           int
+	quorumAt        world.Time
+	electionTimeout time.Duration
 	// hiccups is the share of slow messages.
 	hiccups float64
 }
@@ -121,9 +120,9 @@ func (e *etcd) tick() {
 	now := e.g.c.w.Now()
 	switch {
 	case e.lead != nil && e.couldLead(e.lead):
-		e.seen = now
+		e.quorumAt = now
 		e.expire()
-	case now-e.seen > world.Time(e.bears):
+	case now-e.quorumAt > world.Time(e.electionTimeout):
 		e.elect()
 	}
 	for _, s := range e.g.members {
@@ -154,8 +153,8 @@ func (e *etcd) elect() {
 	}
 	e.lead = candidates[e.rng.IntN(len(candidates))]
 	e.moves++
-	e.seen = e.g.c.w.Now()
-	e.bears = world.Between(e.rng, etcdElectionTimeout, 2*etcdElectionTimeout)
+	e.quorumAt = e.g.c.w.Now()
+	e.electionTimeout = world.Between(e.rng, etcdElectionTimeout, 2*etcdElectionTimeout)
 	for i := range e.leases {
 		e.leases[i].ends = e.lead.p.Monotonic() + int64(schedulerLease+etcdElectionTimeout)
 	}

@@ -22,9 +22,9 @@ type link struct {
 	// queue holds the newest report of each region while there is no stream.
 	queue []*pdpb.RegionHeartbeatRequest
 	// sent is the number of the last report, and before the number of the last report in the previous stream.
-	// got has, by region, the number of the last report that arrived.
+	// lastArrived has, by region, the number of the last report that arrived.
 	sent, before uint64
-	got          map[uint64]uint64
+	lastArrived  map[uint64]uint64
 }
 
 const (
@@ -69,7 +69,7 @@ func (l *link) open() {
 	l.g.c.call(l.s.p, to.p, attemptBy, func(answer func(any)) {
 		to.serve(answer, func(t *schedulerTerm) {
 			t.streams[l.s.id] = l
-			l.before, l.got = l.sent, make(map[uint64]uint64)
+			l.before, l.lastArrived = l.sent, make(map[uint64]uint64)
 			answer(t)
 		})
 	}, func(res any) {
@@ -151,8 +151,8 @@ func (l *link) carry(t *schedulerTerm, number uint64, hb *pdpb.RegionHeartbeatRe
 	arrived := false
 	l.g.c.net.Send(l.s.p, t.s.p, func() {
 		arrived = true
-		if !t.over && t.streams[l.s.id] == l && number > max(l.before, l.got[hb.Region.Id]) {
-			l.got[hb.Region.Id] = number
+		if !t.over && t.streams[l.s.id] == l && number > max(l.before, l.lastArrived[hb.Region.Id]) {
+			l.lastArrived[hb.Region.Id] = number
 			t.regionHeartbeat(l, hb)
 		}
 	})

@@ -526,7 +526,7 @@ func (s *script) hold(w []string, hold bool) error {
 		return errors.Errorf("there is no worker called %s", w[0])
 	}
 	return s.each(w[1], func(st *store) {
-		st.held[kind] = hold
+		st.stalled[kind] = hold
 		st.pump()
 	})
 }

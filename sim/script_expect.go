@@ -121,7 +121,7 @@ func (s *script) judge([]string) error {
 	for _, st := range s.c.stores {
 		st.p.Resume()
 		st.still = false
-		clear(st.held)
+		clear(st.stalled)
 		st.start()
 		st.pump()
 	}

@@ -95,8 +95,8 @@ type Cluster struct {
 	w      *world.World
 	net    *world.Network
 	stores []*store
-	// others are the stores on copied disks that are not the accepted store with their ID, or were not at first.
-	others []*store
+	// copies are the stores on copied disks that are not the accepted store with their ID, or were not at first.
+	copies []*store
 	sched  *schedulers
 	// clients are those of the current scenario.
 	clients []*client

@@ -55,8 +55,8 @@ type store struct {
 	// the schedulers' last answer.
 	safePoint uint64
 	cluster   registration.Cluster
-	// heard is when the schedulers last answered, on the clock of the present start.
-	heard machine.Instant
+	// schedulerSeenAt is when the schedulers last answered, on the clock of the present start.
+	schedulerSeenAt machine.Instant
 
 	rivalry rivalry
 	random  *rand.Rand // for the numbers of starts
@@ -75,9 +75,9 @@ type store struct {
 	looks uint64
 	// changed is, by region, the index of the last membership change that was passed to the log writer.
 	changed map[uint64]uint64
-	// held are the stalled workers. still, if set, suppresses ticks.
-	held  map[raftstore.WorkerKind]bool
-	still bool
+	// stalled are the stalled workers. still, if set, suppresses ticks.
+	stalled map[raftstore.WorkerKind]bool
+	still   bool
 	// late is the delay of the appends that the store receives.
 	late time.Duration
 	// dying is set while the machine fails. The store performs its last steps, but sends nothing.
@@ -90,7 +90,7 @@ func newStore(c *Cluster, id uint64) *store {
 		c: c, id: id, level: c.cfg.firstLevel(), p: c.w.NewProcess(int(id), name), disk: c.newDisk(name),
 		decoded: make(map[uint64]decodedState),
 		random:  c.w.Rand(name + "/starts"),
-		metrics: raftstore.NewMetrics(figures), figures: figures, held: make(map[raftstore.WorkerKind]bool),
+		metrics: raftstore.NewMetrics(figures), figures: figures, stalled: make(map[raftstore.WorkerKind]bool),
 	}
 }
 
@@ -242,7 +242,7 @@ func (s *store) kill() {
 		s.disk.Fail("state-sync", disk.ErrIO)
 	}
 	for i := range s.busy { // a store that did not start has none
-		if s.step.Waits(i) && world.Chance(s.disk.Rand, 0.5) && !s.held[s.step.Workers()[i]] {
+		if s.step.Waits(i) && world.Chance(s.disk.Rand, 0.5) && !s.stalled[s.step.Workers()[i]] {
 			_ = s.step.Step(i)
 		}
 	}

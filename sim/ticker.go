@@ -68,7 +68,7 @@ func (s *store) stall() (resume func()) {
 
 // stands reports whether a worker is stalled.
 func (s *store) stands(kind raftstore.WorkerKind) bool {
-	return s.held[kind] || kind == raftstore.RaftWorker && s.ticker.stalls > 0
+	return s.stalled[kind] || kind == raftstore.RaftWorker && s.ticker.stalls > 0
 }
 
 func tickerNemeses() []nemesis {

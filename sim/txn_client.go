@@ -75,8 +75,8 @@ type transaction struct {
 	// prewrites is set when the commit has begun.
 	prewrites bool
 	way
-	// over is set when the transaction has ended for its client, and won if its changes are committed.
-	over, won bool
+	// over is set when the transaction has ended for its client, and succeeded if its changes are committed.
+	over, succeeded bool
 }
 
 // change is a transaction's change of a key.

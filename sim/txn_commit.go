@@ -43,7 +43,7 @@ func (x *transaction) commit() {
 
 // committed ends the transaction after its client has learned that it is committed.
 func (x *transaction) committed(at uint64) {
-	x.over, x.won, x.dead = true, true, x.dead || x.abandons
+	x.over, x.succeeded, x.dead = true, true, x.dead || x.abandons
 	x.cl.c.result.Counts.Committed++
 	for _, key := range x.keys {
 		if c := x.changes[key]; useOf(key) == counters && c.op == kvrpcpb.Op_Put {

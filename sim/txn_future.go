@@ -43,8 +43,8 @@ func (x *transaction) fromFuture(key string) {
 	}
 }
 
-// maxBelieved is how far above an answer of the schedulers a timestamp may be that a store accepts: answers
-// are up to a second late, and a fresh timestamp is up to 100 ms newer than all that a store knows.
+// maxBelieved is how far a store may accept timestamps above the schedulers' last answer. Answers are up to a
+// second late, and a fresh timestamp is up to 100 ms newer than all that a store knows.
 const maxBelieved = time.Second + 100*time.Millisecond
 
 // hearsTime processes a timestamp that the schedulers have just sent. From then on the store must not accept

@@ -52,7 +52,7 @@ func (x *transactions) rewrite(t *thread, g *group) bool {
 		w.put(key, t.cl.value())
 	}
 	w.commit()
-	return w.won
+	return w.succeeded
 }
 
 // readAll reads all keys in both directions.

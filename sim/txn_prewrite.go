@@ -17,8 +17,9 @@ type way struct {
 	// async requests an asynchronous commit: the transaction is committed as soon as all its keys are locked.
 	// onePhase requests a commit in one phase, which is possible if one request has all its keys.
 	async, onePhase bool
-	// least and most limit the commit timestamp that the stores choose, and chosen is that timestamp.
-	least, most, chosen uint64
+	// minCommitTS and maxCommitTS limit the commit timestamp that the stores choose, and chosen is that
+	// timestamp.
+	minCommitTS, maxCommitTS, chosen uint64
 	// selfDeciding is set when the transaction may be committed without another request of its client, and
 	// triedOnePhase when one of its requests may have committed it.
 	selfDeciding, triedOnePhase bool
@@ -39,9 +40,9 @@ func (x *transaction) chooseWay() bool {
 		x.sleep(world.Between(x.cl.rng, 0, time.Second))
 	}
 	limit := pick(x.cl.rng, 2*time.Second, 2*time.Second, 10*time.Millisecond)
-	x.most = now + uint64(limit/time.Millisecond)<<18
+	x.maxCommitTS = now + uint64(limit/time.Millisecond)<<18
 	if world.Chance(x.cl.rng, 0.7) {
-		x.least = now + 1
+		x.minCommitTS = now + 1
 	}
 	return now > 0
 }
@@ -86,7 +87,7 @@ func (x *transaction) prewriteRequest(
 ) *kvrpcpb.PrewriteRequest {
 	req := &kvrpcpb.PrewriteRequest{
 		Context: x.limited(ctx), PrimaryLock: []byte(x.primary), StartVersion: x.at, LockTtl: x.lifetime(), TxnSize: size,
-		MinCommitTs: max(x.at+1, x.forUpdate+1, x.least), MaxCommitTs: x.most, ForUpdateTs: x.forUpdate,
+		MinCommitTs: max(x.at+1, x.forUpdate+1, x.minCommitTS), MaxCommitTs: x.maxCommitTS, ForUpdateTs: x.forUpdate,
 		UseAsyncCommit: x.async, TryOnePc: onePhase,
 		AssertionLevel: pick(x.cl.rng, kvrpcpb.AssertionLevel_Off, kvrpcpb.AssertionLevel_Fast,
 			kvrpcpb.AssertionLevel_Strict),
@@ -94,7 +95,7 @@ func (x *transaction) prewriteRequest(
 	x.selfDeciding = x.selfDeciding || x.async || onePhase
 	x.triedOnePhase = x.triedOnePhase || onePhase
 	if x.async && x.forUpdate > 0 {
-		req.LockTtl = max(req.LockTtl, x.most>>18-x.at>>18+1)
+		req.LockTtl = max(req.LockTtl, x.maxCommitTS>>18-x.at>>18+1)
 	}
 	for _, key := range in {
 		if string(key) == x.primary && x.async {

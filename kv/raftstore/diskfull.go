@@ -8,7 +8,7 @@ import (
 )
 
 // Full reports whether the store's disk has no room for more data.
-func (r *Router) Full() bool { return r.full.Load() }
+func (r *Router) Full() bool { return r.diskFull.Load() }
 
 // SetDisk sets how full the store's disk is, and how much may still be written to it. From AlmostFull on, the
 // store accepts no writes that add data (machine/op_diskfull.go). The scheduler learns of a change at once.
@@ -17,7 +17,7 @@ func (s *Store) SetDisk(u disk_usage.DiskUsage, b diskspace.Budget) {
 	s.opts.Disk.Snapshots.SetRoom(b.Snapshots())
 	s.opts.Disk.Snapshots.SetUrgentRoom(b.Urgent())
 	full := u != disk_usage.DiskUsage_Normal
-	changed := s.Router.full.Swap(full) != full
+	changed := s.Router.diskFull.Swap(full) != full
 	limited := b.Following() < diskspace.Plenty
 	if was := s.limited.Swap(limited); full || changed || limited || was { // otherwise no worker needs to wake
 		workers := uint64(s.opts.RaftWorkers)

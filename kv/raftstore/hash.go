@@ -118,7 +118,8 @@ func (p *hashParts) add(key, value []byte) {
 	p.sum += (mark | 1) * xxhash.Sum64(value) // a product, because two keys could have exchanged their values
 }
 
-// join keeps about half of the boundaries.
+// join merges neighbouring parts, so that about half as many remain. A boundary stays if its mark has enough
+// trailing zero bits, so all replicas keep the same boundaries.
 func (p *hashParts) join() {
 	p.bits++
 	kept, sum := 0, uint64(0)

@@ -269,8 +269,8 @@ func (d *Disk) finishSplitPeer(r *machine.Restored) error {
 	return d.RaftLog.Write([]logstore.Update{{RegionID: r.Region.Id, State: r.Raft, Sync: true}})
 }
 
-// continues reports whether the log was already reset to the snapshot's end, and may have grown since. In
-// that case it has no entry at the snapshot's own index.
+// continues reports whether the log already continues the snapshot that ends at the entry at. A log that was
+// reset to the snapshot reaches at least that index, but does not contain the entry itself.
 func (d *Disk) continues(s *raft_serverpb.RaftLocalState, id uint64, at logstore.EntryID) bool {
 	if s.LastIndex < at.Index {
 		return false

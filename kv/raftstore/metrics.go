@@ -27,14 +27,14 @@ type Metrics struct {
 
 // shellMetrics measure the goroutines' work and the calls to the scheduler.
 type shellMetrics struct {
-	process       *prometheus.HistogramVec
-	ready, tick   prometheus.Observer // of process
-	criticals     *prometheus.CounterVec
-	beats, orders *prometheus.CounterVec
-	asked         *prometheus.HistogramVec
-	regionSize    prometheus.Histogram
-	logLag        prometheus.Histogram
-	entryBytes    prometheus.Gauge
+	process        *prometheus.HistogramVec
+	ready, tick    prometheus.Observer // of process
+	criticals      *prometheus.CounterVec
+	beats, orders  *prometheus.CounterVec
+	schedulerCalls *prometheus.HistogramVec
+	regionSize     prometheus.Histogram
+	logLag         prometheus.Histogram
+	entryBytes     prometheus.Gauge
 }
 
 // The reasons for which a store must stop, as labels of criticals.
@@ -59,7 +59,7 @@ func newShellMetrics() shellMetrics {
 			Name: "tikv_pd_heartbeat_message_total",
 			Help: "Region heartbeats sent (send), and orders that the scheduler returned, by kind.",
 		}, []string{"type"}),
-		asked: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		schedulerCalls: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "tikv_pd_request_duration_seconds", Help: "Time that the scheduler takes to answer.", Buckets: seconds,
 		}, []string{"type"}),
 		regionSize: prometheus.NewHistogram(prometheus.HistogramOpts{
@@ -86,7 +86,9 @@ func newShellMetrics() shellMetrics {
 }
 
 func (m *shellMetrics) collectors() []prometheus.Collector {
-	return []prometheus.Collector{m.process, m.criticals, m.beats, m.orders, m.asked, m.regionSize, m.logLag, m.entryBytes}
+	return []prometheus.Collector{
+		m.process, m.criticals, m.beats, m.orders, m.schedulerCalls, m.regionSize, m.logLag, m.entryBytes,
+	}
 }
 
 // handled records how long a raft worker took for a batch of mail.
@@ -107,7 +109,7 @@ func (m *Metrics) lagged(lags []uint64) {
 
 // askedFor records how long the scheduler took to answer.
 func (m *Metrics) askedFor(what string, began time.Time) {
-	m.asked.WithLabelValues(what).Observe(time.Since(began).Seconds())
+	m.schedulerCalls.WithLabelValues(what).Observe(time.Since(began).Seconds())
 }
 
 // NewMetrics registers a store's counters with reg.

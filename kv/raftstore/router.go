@@ -31,10 +31,10 @@ type Router struct {
 	unknownSteps               atomic.Uint64
 	// ended is set when the store has failed. Then View returns nil, and the log writer writes nothing more.
 	ended atomic.Bool
-	// full is set while the disk has no room for more data.
-	full atomic.Bool
+	// diskFull is set while the disk has no room for more data.
+	diskFull atomic.Bool
 	// led may be nil; see WhenLeading.
-	led func(*machine.RegionView)
+	onLeading func(*machine.RegionView)
 }
 
 // regionSlot is a region's place at the router.
@@ -87,11 +87,11 @@ func (r *Router) Views(visit func(regionID uint64, v *machine.RegionView) bool) 
 
 // WhenLeading sets a function that is called when this store can serve a region as its leader, for each term
 // and for each version of the range. The function must be short. Call this before the store starts.
-func (r *Router) WhenLeading(led func(*machine.RegionView)) { r.led = led }
+func (r *Router) WhenLeading(led func(*machine.RegionView)) { r.onLeading = led }
 
-// beginsToLead reports whether this store can serve the region as its leader for the first time in this term
-// and version of the range. By then no earlier leader serves the region any more: it would miss this leader's
-// writes.
+// beginsToLead reports whether v is the first view in which this store can serve the region as its leader, in
+// this term and version of the range. From then on, no earlier leader serves the region: its reads would miss
+// this leader's writes.
 func beginsToLead(before, v *machine.RegionView) bool {
 	return v.Ready && (before == nil || !before.Ready || before.Term != v.Term ||
 		before.Region.GetRegionEpoch().GetVersion() != v.Region.GetRegionEpoch().GetVersion())
@@ -119,8 +119,8 @@ func (r *Router) publish(v *machine.RegionView) {
 	if v.Gone {
 		r.regions.Delete(v.Region.Id)
 	}
-	if r.led != nil && beginsToLead(before, v) {
-		r.led(v)
+	if r.onLeading != nil && beginsToLead(before, v) {
+		r.onLeading(v)
 	}
 }
 

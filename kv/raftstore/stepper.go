@@ -91,7 +91,7 @@ func (p *Stepper) Tick() error {
 	if p.broken {
 		return nil
 	}
-	p.feel()
+	p.startWatchdogs()
 	for _, w := range p.raft {
 		w.handle(true)
 	}
@@ -101,9 +101,9 @@ func (p *Stepper) Tick() error {
 	return p.ended()
 }
 
-// feel starts the watchdog of each worker that has waiting work, even if the owner does not let the worker
-// run.
-func (p *Stepper) feel() {
+// startWatchdogs starts the watchdog of each worker that has waiting work, even if the owner does not let the
+// worker run.
+func (p *Stepper) startWatchdogs() {
 	for worker, at := range p.pulses { // order-free: each by itself
 		if at.at() == 0 && p.workers[worker].waiting() {
 			at.begin(p.s.opts.Clock())

@@ -75,7 +75,7 @@ func (d *Disk) Apply(m *apply.Machine, tasks []apply.Work, batch engine.Batch) (
 	err := d.commit(&round, batch)
 	// If a snapshot cannot be read, only its installation fails. But if it absorbs regions, these have already
 	// yielded, and only a restart can restore them.
-	if round.Install != nil && len(round.Install.Absorbs) == 0 && notToBeHad(err) {
+	if round.Install != nil && len(round.Install.Absorbs) == 0 && isUnreadableSnapshot(err) {
 		return m.InstallFailed(round.Install), rest, nil
 	}
 	if err == nil && round.Hash != nil {
@@ -102,8 +102,9 @@ func undetermined(round apply.Effects) apply.Effects {
 	return round
 }
 
-// notToBeHad reports whether a snapshot's file is damaged or missing. This is not a failure of the engine.
-func notToBeHad(err error) bool {
+// isUnreadableSnapshot reports whether a snapshot's file is damaged or missing. This is not a failure of the
+// engine.
+func isUnreadableSnapshot(err error) bool {
 	var corrupt *snapfile.CorruptError
 	return stderrors.As(err, &corrupt) || stderrors.Is(err, snapfile.ErrNotFound)
 }

@@ -59,8 +59,9 @@ func (d *Disk) eraseUnownedData(snap engine.Snapshot, regions []machine.Restored
 	return errors.Annotate(batch.Commit(true), "erase the data of no region")
 }
 
-// holds reports whether a range has a key. It reads the whole range: if damage stayed under the deletion, no
-// read would find it, and compactions would fail on it.
+// holds reports whether a range has a key. It does not stop at the first key, because the caller deletes the
+// range next, and must learn of every damaged block in it. A range deletion would hide such a block from all
+// reads, so nothing would repair it, while compactions would keep failing on it.
 func holds(snap engine.Snapshot, cf engine.CF, start, end []byte) (bool, error) {
 	it, err := snap.NewIterator(cf, engine.IterOptions{Lower: start, Upper: end})
 	if err != nil {

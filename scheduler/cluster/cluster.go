@@ -52,8 +52,8 @@ type Cluster struct {
 	vacated    []*Region
 	tallies    map[uint64]*Tally
 	storeIndex storeIndex
-	// heard is the number of regions that have reported in this term.
-	heard int
+	// reportedRegions is the number of regions that have reported in this term.
+	reportedRegions int
 	// downAfter is the time of silence after which a store counts as down.
 	downAfter time.Duration
 }

@@ -16,7 +16,7 @@ func (p *Cluster) RegionCount() int { return p.regions.Len() }
 
 // Heard returns the number of regions that have reported in this term; the others are known only from durable
 // data.
-func (p *Cluster) Heard() int { return p.heard }
+func (p *Cluster) Heard() int { return p.reportedRegions }
 
 // RegionOf returns the region that holds key. It returns nil if the key is in a hole, which exists between
 // the reports of the two halves of a split (P4).

@@ -184,9 +184,9 @@ func (p *Cluster) PutRegion(r *Region, change Change) {
 		r.Leader = leader
 	}
 	if r.Leader != nil && (old == nil || old.Leader == nil) {
-		p.heard++
+		p.reportedRegions++
 	} else if r.Leader == nil && old != nil && old.Leader != nil {
-		p.heard--
+		p.reportedRegions--
 	}
 	if old != nil {
 		p.count(old, -1)
@@ -214,7 +214,7 @@ func (p *Cluster) dropRegion(r *Region) {
 	p.regions.Remove(r.ID())
 	p.count(r, -1)
 	if r.Leader != nil {
-		p.heard--
+		p.reportedRegions--
 	}
 }
 

@@ -31,9 +31,10 @@ func (s *Store) holder() registration.Holder {
 	return registration.Holder{ID: s.Meta.Id, Address: s.Meta.Address, Start: s.Self.Start()}
 }
 
-// left reports whether a store no longer serves at its registered address, as far as the new process and the
-// scheduler know.
-func (s *Store) left(newcomer *registration.Store, now time.Time) bool {
+// hasLeftAddress reports whether the registered store no longer serves at its address. The starting process
+// has looked there. Either it found the store gone, or it could not reach it and the scheduler has not heard
+// from it either.
+func (s *Store) hasLeftAddress(newcomer *registration.Store, now time.Time) bool {
 	h := s.holder()
 	return slices.Contains(newcomer.Gone, h) || slices.Contains(newcomer.Unreachable, h) &&
 		s.Silence(now) > DisconnectedAfter
@@ -54,7 +55,7 @@ func (p *Cluster) checkStart(meta *metapb.Store, self *registration.Store, now t
 	case self.Progress < old.Self.Progress:
 		return errors.Errorf("this data directory is an older copy of store %d's, without writes that the store has acknowledged since: it was marked %d times, "+
 			"and the store's %d times. %s", meta.Id, self.Progress, old.Self.Progress, advice)
-	case old.left(self, now):
+	case old.hasLeftAddress(self, now):
 		return nil
 	}
 	return &registration.HeldError{

@@ -185,7 +185,7 @@ func (p *Cluster) CheckStore(meta *metapb.Store, self registration.Store, now ti
 		if other.Meta.Id == meta.Id || other.Meta.State == metapb.StoreState_Tombstone || other.Meta.PhysicallyDestroyed {
 			continue
 		}
-		if other.Meta.Address == meta.Address && !other.left(&self, now) {
+		if other.Meta.Address == meta.Address && !other.hasLeftAddress(&self, now) {
 			cause := errors.Errorf("duplicated store address: %v, already registered by %v", meta, other.Meta)
 			return &registration.HeldError{Holder: other.holder(), Cause: cause}
 		}

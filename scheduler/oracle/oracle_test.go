@@ -86,7 +86,7 @@ func TestLargeBatchesHaveABoundedLead(t *testing.T) {
 			}
 		}
 		require.Equal(t, Granted, o.Next(smallBatch, wall, now, lease).Verdict)
-		require.LessOrEqual(t, o.Physical()-wall, int64(maxBorrowed+2))
+		require.LessOrEqual(t, o.Physical()-wall, int64(maxBatchLead+2))
 	}
 	require.Greater(t, served, 500)
 }
@@ -95,11 +95,11 @@ func TestLargeBatchesHaveABoundedLead(t *testing.T) {
 func TestSmallBatchesMakeNoRoomForLargeOnes(t *testing.T) {
 	o := NewTimestamps(0, 5000, window)
 	o.Saved(1 << 40)
-	for range 10 * maxBorrowed {
+	for range 10 * maxBatchLead {
 		require.Equal(t, Granted, o.Next(1, 5000, start, lease).Verdict)
 		o.Next(MaxLogical-2, 5000, start, lease)
 	}
-	require.EqualValues(t, 5000+maxBorrowed, o.Physical())
+	require.EqualValues(t, 5000+maxBatchLead, o.Physical())
 }
 
 // The TTLs of locks are measured in timestamps. So timestamps advance while the clock, which was set back,

@@ -8,10 +8,10 @@ const (
 	// restartGuard, in milliseconds, is the distance between the persisted bound and a new leader's first
 	// timestamp.
 	restartGuard = 1
-	// maxBorrowed, in milliseconds, is how far large batches may move the physical part ahead of the clock. The
+	// maxBatchLead, in milliseconds, is how far large batches may move the physical part ahead of the clock. The
 	// TTLs of locks and the safe points of gc are measured in timestamps, so without a limit one client could
 	// end the transactions of all others.
-	maxBorrowed = 100
+	maxBatchLead = 100
 	// smallBatch is the greatest count that never waits. No scheduler answers enough such requests in a
 	// millisecond to use up its logical part.
 	smallBatch = 64
@@ -38,8 +38,8 @@ type Timestamps struct {
 	window   int64
 	// since is the monotonic time at which the physical part got its value.
 	since time.Time
-	// borrowed is the part of the lead over the clock that large batches have caused.
-	borrowed int64
+	// batchLead is the part of the lead over the clock that large batches have caused.
+	batchLead int64
 }
 
 // NewTimestamps starts a term's oracle. saved is the persisted bound (0 if there is none) and wall the
@@ -55,7 +55,7 @@ func NewTimestamps(saved, wall int64, window time.Duration) *Timestamps {
 // Next allocates count consecutive timestamps. The physical part follows the wall clock forward. If the clock
 // was set back, the physical part advances at half the speed of now, which is monotonic, until the clock has
 // caught up: the TTLs of locks are measured in timestamps, and must end. If the logical part is used up, Next
-// increases the physical part, but for large batches only up to maxBorrowed.
+// increases the physical part, but for large batches only up to maxBatchLead.
 func (t *Timestamps) Next(count uint32, wall int64, now, leaseEnd time.Time) TimestampGrant {
 	if !now.Before(leaseEnd) {
 		return TimestampGrant{Verdict: NotLeader}
@@ -63,7 +63,7 @@ func (t *Timestamps) Next(count uint32, wall int64, now, leaseEnd time.Time) Tim
 	if count == 0 || count >= MaxLogical {
 		return TimestampGrant{Verdict: TooMany}
 	}
-	physical, logical, since, borrowed := t.physical, t.logical, t.since, t.borrowed
+	physical, logical, since, borrowed := t.physical, t.logical, t.since, t.batchLead
 	if since.IsZero() {
 		since = now
 	}
@@ -74,7 +74,7 @@ func (t *Timestamps) Next(count uint32, wall int64, now, leaseEnd time.Time) Tim
 	if wall > physical {
 		physical, logical, since, borrowed = wall, 0, now, 0
 	}
-	if borrowed >= maxBorrowed && count > smallBatch { // also if it fits: the next small batch would borrow for it
+	if borrowed >= maxBatchLead && count > smallBatch { // also if it fits: the next small batch would borrow for it
 		return TimestampGrant{Verdict: Later}
 	}
 	if logical+int64(count) >= MaxLogical {
@@ -83,7 +83,7 @@ func (t *Timestamps) Next(count uint32, wall int64, now, leaseEnd time.Time) Tim
 	if physical >= t.saved {
 		return TimestampGrant{Verdict: SaveFirst, Save: physical + t.window}
 	}
-	t.physical, t.logical, t.since, t.borrowed = physical, logical+int64(count), since, borrowed
+	t.physical, t.logical, t.since, t.batchLead = physical, logical+int64(count), since, borrowed
 	return TimestampGrant{Verdict: Granted, Physical: t.physical, Logical: t.logical}
 }
 

@@ -55,7 +55,7 @@ func (s BalancerConfig) Check() error {
 	return errors.Errorf("scheduler %q not found", s.Name)
 }
 
-// balancer is a balancer: it examines the stores and creates operators for regions that it chooses.
+// balancer examines the stores, and creates operators for regions that it chooses.
 type balancer interface {
 	// schedule adds the operators that are useful now. It records in the job what it did, or why it did nothing.
 	schedule(j *job)
@@ -74,7 +74,7 @@ type job struct {
 // add starts an operator; it returns false if that is impossible.
 func (j *job) add(op *operator.Operator) bool {
 	if err := j.ctl.Add(j.now, op); err != nil {
-		j.w.why = err.Error()
+		j.w.idleReason = err.Error()
 		return false
 	}
 	j.done++
@@ -82,13 +82,13 @@ func (j *job) add(op *operator.Operator) bool {
 }
 
 // idle records why nothing was done.
-func (j *job) idle(format string, args ...any) { j.w.why = fmt.Sprintf(format, args...) }
+func (j *job) idle(format string, args ...any) { j.w.idleReason = fmt.Sprintf(format, args...) }
 
 const (
-	// minRest and maxRest limit a balancer's pause between two rounds. The pause becomes longer each time there
-	// is nothing to do.
-	minRest = 50 * time.Millisecond
-	maxRest = 5 * time.Second
+	// minBackoff and maxBackoff limit a balancer's pause between two rounds. The pause becomes longer each time
+	// there is nothing to do.
+	minBackoff = 50 * time.Millisecond
+	maxBackoff = 5 * time.Second
 	// tries is the number of regions that are drawn from a store before the next store is tried.
 	tries = 10
 )
@@ -97,13 +97,13 @@ const (
 type worker struct {
 	cfg BalancerConfig
 	do  balancer
-	// next is the time of its next round, rest its last pause.
-	next   time.Time
-	rest   time.Duration
-	paused time.Time
-	why    string
-	looked time.Time
-	made   uint64
+	// next is the time of its next round, backoff its last pause.
+	next          time.Time
+	backoff       time.Duration
+	paused        time.Time
+	idleReason    string
+	lastRound     time.Time
+	operatorCount uint64
 }
 
 // SetBalancer starts, changes or removes a balancer.
@@ -119,7 +119,7 @@ func (c *Coordinator) SetBalancer(cfg BalancerConfig, now time.Time) error {
 	case at >= 0:
 		c.workers[at].cfg, c.workers[at].next = cfg, now
 	default:
-		c.workers = append(c.workers, &worker{cfg: cfg, do: newBalancer(cfg.Name), next: now, rest: minRest})
+		c.workers = append(c.workers, &worker{cfg: cfg, do: newBalancer(cfg.Name), next: now, backoff: minBackoff})
 		slices.SortFunc(c.workers, func(a, b *worker) int { return strings.Compare(a.cfg.Name, b.cfg.Name) })
 	}
 	return nil
@@ -174,8 +174,8 @@ func (c *Coordinator) Balancers() []BalancerState {
 	list := make([]BalancerState, 0, len(c.workers))
 	for _, w := range c.workers {
 		list = append(list, BalancerState{
-			BalancerConfig: w.cfg, Paused: w.paused, Why: w.why, Looked: w.looked,
-			Made: w.made,
+			BalancerConfig: w.cfg, Paused: w.paused, Why: w.idleReason, Looked: w.lastRound,
+			Made: w.operatorCount,
 		})
 	}
 	return list
@@ -188,14 +188,14 @@ func (c *Coordinator) work(now time.Time) {
 			continue
 		}
 		j := &job{Coordinator: c, now: now, w: w}
-		w.why, w.looked = "", now
+		w.idleReason, w.lastRound = "", now
 		w.do.schedule(j)
-		if w.made += uint64(j.done); j.done > 0 {
-			w.rest, w.why = minRest, ""
+		if w.operatorCount += uint64(j.done); j.done > 0 {
+			w.backoff, w.idleReason = minBackoff, ""
 		} else {
-			w.rest = min(maxRest, w.rest*13/10)
+			w.backoff = min(maxBackoff, w.backoff*13/10)
 		}
-		w.next = now.Add(w.rest)
+		w.next = now.Add(w.backoff)
 	}
 }
 

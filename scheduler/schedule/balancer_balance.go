@@ -91,13 +91,13 @@ func (j *job) givesLead(s *cluster.Store) bool {
 	return j.choices.source(j.w.cfg.Name, b, s.ID())
 }
 
-// restAfterSplit is the time after a split in which balance-leader does not move the region. Clients are
+// pauseAfterSplit is the time after a split in which balance-leader does not move the region. Clients are
 // learning of the new regions then, and a request should not wait for a transfer of leadership as well.
-const restAfterSplit = time.Second
+const pauseAfterSplit = time.Second
 
 func (j *job) justSplit(r *cluster.Region) bool {
 	at, split := j.SplitAt(r.ID())
-	return split && j.now.Sub(at) < restAfterSplit
+	return split && j.now.Sub(at) < pauseAfterSplit
 }
 
 func (j *job) leaderFrom(s *cluster.Store) bool {
@@ -201,7 +201,7 @@ func (j *job) balanceOneRegion() bool {
 	switch {
 	case len(stores) < 2:
 		j.idle("there are fewer than two stores")
-	case j.w.why != "":
+	case j.w.idleReason != "":
 	case len(why) == 0:
 		j.idle("the stores are balanced")
 	default:

@@ -16,8 +16,8 @@ const (
 	// difference between the two stores is more than hotGain times the region's traffic.
 	hotShare = 1.15
 	hotGain  = 1.2
-	// hotLooked is the number of a store's hot regions that are examined.
-	hotLooked = 256
+	// hotCandidates is the number of a store's hot regions that are examined.
+	hotCandidates = 256
 )
 
 // HotChoice is a store that was examined for moving hot regions.
@@ -67,7 +67,7 @@ func (h *hotRegion) schedule(j *job) {
 			return
 		}
 	}
-	if j.w.why == "" {
+	if j.w.idleReason == "" {
 		j.idle("no store serves much more than the others, or moving its hot regions would not help")
 	}
 }
@@ -206,10 +206,10 @@ func (j *job) hottest(store uint64, role cluster.Role) []*cluster.Region {
 	var list []*cluster.Region
 	n := j.cl.CountOn(store, role)
 	from := 0
-	if n > hotLooked {
+	if n > hotCandidates {
 		from = j.rng.below(n)
 	}
-	for i := range min(n, hotLooked) {
+	for i := range min(n, hotCandidates) {
 		r := j.cl.RegionOn(store, role, (from+i)%n)
 		heat, latest := r.Flow.WriteHeat, r.Load.BytesWritten+r.Load.KeysWritten
 		if role == cluster.ReadHot {

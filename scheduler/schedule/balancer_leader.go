@@ -14,7 +14,7 @@ func (evictLeader) schedule(j *job) {
 	for _, id := range j.w.cfg.Stores {
 		j.evict(id, "evict-leader")
 	}
-	if j.done == 0 && j.w.why == "" {
+	if j.done == 0 && j.w.idleReason == "" {
 		j.idle("stores %v lead nothing that others could lead", j.w.cfg.Stores)
 	}
 }
@@ -65,7 +65,7 @@ func (grantLeader) schedule(j *job) {
 			}
 		}
 	}
-	if j.done == 0 && j.w.why == "" {
+	if j.done == 0 && j.w.idleReason == "" {
 		j.idle("stores %v lead all that they can", j.w.cfg.Stores)
 	}
 }
@@ -91,7 +91,7 @@ func (e *evictSlow) schedule(j *job) {
 			return
 		}
 		j.evict(e.store, "evict-slow-store")
-		if j.done == 0 && j.w.why == "" {
+		if j.done == 0 && j.w.idleReason == "" {
 			j.idle("store %d is slow, and leads nothing that others could lead", e.store)
 		}
 		return

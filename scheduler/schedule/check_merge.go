@@ -9,10 +9,10 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
 )
 
-// mergedMost limits the size of a merged region, as a multiple of the size that counts as small. It must stay
-// well below the size at which stores split (96 MiB and 960,000 keys, compared with 20 MiB and 200,000 keys).
-// Otherwise regions would be merged and split repeatedly (P7).
-const mergedMost = 4
+// maxMergedFactor limits the size of a merged region, as a multiple of the size that counts as small. It must
+// stay well below the size at which stores split (96 MiB and 960,000 keys, compared with 20 MiB and 200,000
+// keys). Otherwise regions would be merged and split repeatedly (P7).
+const maxMergedFactor = 4
 
 // busyTogether is the traffic per second above which two neighbours are not merged. It must stay well below
 // the load at which stores split a region (split.qps-threshold and split.byte-threshold, 3,000 requests and
@@ -95,8 +95,8 @@ func busy(a, b *cluster.Region) bool {
 // fits reports whether two neighbours may be merged: the same rules apply to both, and the result is far
 // below the size at which regions are split.
 func (c *Coordinator) fits(a, b *cluster.Region) bool {
-	if a.Load.Size+b.Load.Size > mergedMost*uint64(c.cfg.MaxMergeRegionSize)<<20 ||
-		a.Load.Keys+b.Load.Keys > mergedMost*uint64(c.cfg.MaxMergeRegionKeys) {
+	if a.Load.Size+b.Load.Size > maxMergedFactor*uint64(c.cfg.MaxMergeRegionSize)<<20 ||
+		a.Load.Keys+b.Load.Keys > maxMergedFactor*uint64(c.cfg.MaxMergeRegionKeys) {
 		return false
 	}
 	left, right := a, b

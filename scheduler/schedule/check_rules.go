@@ -46,16 +46,16 @@ type ruleCheck struct {
 	r   *cluster.Region
 	now time.Time
 	fit *placement.Fit
-	// told is true if the check only serves an explanation; the counters then stay unchanged.
-	told bool
-	// last is the last choice: the best of the stores that choose has rejected only because peers were stuck
-	// there.
-	last *cluster.Store
+	// explainOnly is true if the check only serves an explanation; the counters then stay unchanged.
+	explainOnly bool
+	// fallback is the best of the stores that choose has rejected only because they recently failed to receive
+	// snapshots.
+	fallback *cluster.Store
 }
 
 func (c *Coordinator) checkRules(r *cluster.Region, now time.Time) *operator.Operator {
 	rules := c.rules.For(r.Meta.StartKey)
-	if c.plainlyWell(r, rules, now) {
+	if c.plainlyHealthy(r, rules, now) {
 		c.reasons.clear(r.ID())
 		return nil
 	}
@@ -85,9 +85,9 @@ func (c *Coordinator) checkRules(r *cluster.Region, now time.Time) *operator.Ope
 	return nil
 }
 
-// plainlyWell is a fast check that nearly always succeeds: the rules require only a number of voters, and the
-// region has them, each on a healthy store.
-func (c *Coordinator) plainlyWell(r *cluster.Region, rules []*placement.Rule, now time.Time) bool {
+// plainlyHealthy is a fast check that nearly always succeeds: the rules require only a number of voters, and
+// the region has them, each on a healthy store.
+func (c *Coordinator) plainlyHealthy(r *cluster.Region, rules []*placement.Rule, now time.Time) bool {
 	if len(rules) != 1 || len(r.Meta.Peers) != rules[0].Count || len(r.Down) > 0 || len(r.Pending) > 0 ||
 		rules[0].Role != placement.Voter ||
 		len(rules[0].LabelConstraints) > 0 || len(rules[0].LocationLabels) > 0 {
@@ -270,14 +270,15 @@ func (k *ruleCheck) stuckLearner() *metapb.Peer {
 	return nil
 }
 
-// replacement returns the store for a peer that a rule requires. A store that has recently not received its
-// snapshots is better than none, but does not justify giving up a peer that waits elsewhere.
+// replacement returns the store for a peer that a rule requires. Without a good store it takes the fallback,
+// unless a learner of the region is already stuck on another store: moving that one to a store with the same
+// problem would gain nothing.
 func (k *ruleCheck) replacement(rf *placement.RuleFit, without *metapb.Peer) (to *cluster.Store, reason string,
 	limited bool,
 ) {
 	to, reason, limited = k.choose(rf, without)
-	if to == nil && k.last != nil && k.stuckLearner() == nil {
-		return k.last, "", limited
+	if to == nil && k.fallback != nil && k.stuckLearner() == nil {
+		return k.fallback, "", limited
 	}
 	return to, reason, limited
 }
@@ -289,7 +290,7 @@ func (k *ruleCheck) choose(rf *placement.RuleFit, without *metapb.Peer) (best *c
 	limited bool,
 ) {
 	others := k.others(rf, without)
-	k.last = nil
+	k.fallback = nil
 	var reasons []string
 	var far, score float64
 	for _, s := range k.cl.Stores() {
@@ -298,11 +299,11 @@ func (k *ruleCheck) choose(rf *placement.RuleFit, without *metapb.Peer) (best *c
 		}
 		if b := k.unfit(rf, s, others); b != Open {
 			reasons = append(reasons, fmt.Sprintf("store %d: %s", s.ID(), saysUnfit(b, rf, s)))
-			if limited = limited || b == AddLimit; !k.told {
+			if limited = limited || b == AddLimit; !k.explainOnly {
 				k.choices.target(ruleChecker, b, s.ID())
 			}
-			if b == SnapshotsStuck && (k.last == nil || k.regionScore(s, 0) < k.regionScore(k.last, 0)) {
-				k.last = s
+			if b == SnapshotsStuck && (k.fallback == nil || k.regionScore(s, 0) < k.regionScore(k.fallback, 0)) {
+				k.fallback = s
 			}
 			continue
 		}

@@ -318,7 +318,7 @@ func (c *Coordinator) Cancel(region uint64, now time.Time) bool {
 	return c.ctl.Cancel(region, "by an operator of the cluster", now)
 }
 
-// store is the access of the placement rules to the stores.
+// store looks up a store for package placement.
 func (c *Coordinator) store(id uint64) *cluster.Store { return c.cl.Store(id) }
 
 // led returns a region that has a leader, or the reason why there is none.

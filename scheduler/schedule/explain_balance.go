@@ -248,12 +248,12 @@ func (c *Coordinator) balancerFinding(b balancerFacts, now time.Time) []api.Find
 	case c.ctl.Room(b.kind) <= 0:
 		f.Text = fmt.Sprintf("As many %s are being moved as may be: %s is %d", b.what, b.item, b.limit)
 		f.Do = fmt.Sprintf("wait, or raise it: `shoal ctl config set %s %d`", b.item, 2*b.limit)
-	case c.workers[i].why == "":
+	case c.workers[i].idleReason == "":
 		return nil
 	default:
-		f.Text, f.Since = fmt.Sprintf("%s did nothing when it last looked: %s", upper(b.name), c.workers[i].why),
-			c.workers[i].looked
-		f.Do = remedy(c.workers[i].why)
+		f.Text, f.Since = fmt.Sprintf("%s did nothing when it last looked: %s", upper(b.name), c.workers[i].idleReason),
+			c.workers[i].lastRound
+		f.Do = remedy(c.workers[i].idleReason)
 	}
 	if b.even {
 		f.Do = ""

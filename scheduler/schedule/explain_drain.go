@@ -30,7 +30,7 @@ func (c *Coordinator) drain(s *cluster.Store, now time.Time) api.Drain {
 		if checked[rules[0]]++; checked[rules[0]] > maxDrainChecks || c.ctl.Has(r.ID()) {
 			continue
 		}
-		k := &ruleCheck{Coordinator: c, r: r, now: now, told: true}
+		k := &ruleCheck{Coordinator: c, r: r, now: now, explainOnly: true}
 		k.fit = placement.FitRegion(c.store, r, rules, k.usable)
 		why, passes := k.stays()
 		if why == "" || region != 0 && (passes && !ends || passes == ends && r.ID() > region) {

@@ -17,7 +17,7 @@ import (
 // ExplainRegion explains the state of a region.
 func (c *Coordinator) ExplainRegion(r *cluster.Region, now time.Time) api.RegionExplanation {
 	e := api.RegionExplanation{Leader: r.LeaderStore(), Findings: []api.Finding{}}
-	k := &ruleCheck{Coordinator: c, r: r, now: now, told: true}
+	k := &ruleCheck{Coordinator: c, r: r, now: now, explainOnly: true}
 	k.fit = placement.FitRegion(c.store, r, c.rules.For(r.Meta.StartKey), k.usable)
 	lost := k.quorumFinding()
 	e.Findings = append(e.Findings, lost...)

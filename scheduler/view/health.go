@@ -79,10 +79,10 @@ func Examine(l Leader, members []api.MemberHealth) api.Health {
 // examination collects findings. Their texts together are the headline.
 type examination struct {
 	api.Health
-	found []found
-	// early is true while stores still have time to report to a new leader of the schedulers. Until then,
-	// nothing shows that their regions are available.
-	early bool
+	findings []found
+	// inGracePeriod is true while stores still have time to report to a new leader of the schedulers. Until
+	// then, nothing shows that their regions are available.
+	inGracePeriod bool
 }
 
 // found is a finding with the command that shows more about it.
@@ -92,23 +92,23 @@ type found struct {
 }
 
 func (e *examination) find(level api.Level, since time.Time, next, do, text string, args ...any) {
-	e.found = append(e.found, found{
+	e.findings = append(e.findings, found{
 		api.Finding{Level: level, Text: fmt.Sprintf(text, args...), Since: since, Do: do}, next,
 	})
 }
 
 // conclude sorts the findings by importance, and writes the headline.
 func (e *examination) conclude(at machine.Now) {
-	slices.SortStableFunc(e.found, func(a, b found) int { return cmp.Compare(a.Level.Rank(), b.Level.Rank()) })
+	slices.SortStableFunc(e.findings, func(a, b found) int { return cmp.Compare(a.Level.Rank(), b.Level.Rank()) })
 	e.Level = api.Well
 	var parts []string
-	if len(e.found) > 0 {
-		e.Level, e.Next = e.found[0].Level, e.found[0].next
+	if len(e.findings) > 0 {
+		e.Level, e.Next = e.findings[0].Level, e.findings[0].next
 	}
-	if e.Level != api.Unavailable && !e.early {
+	if e.Level != api.Unavailable && !e.inGracePeriod {
 		parts = append(parts, fmt.Sprintf("%s available", count(e.Regions, "region")))
 	}
-	for _, f := range e.found {
+	for _, f := range e.findings {
 		if e.Level != api.Unavailable || f.Level != api.Waits { // findings that can wait are then omitted
 			parts = append(parts, f.Text)
 		}
@@ -119,7 +119,7 @@ func (e *examination) conclude(at machine.Now) {
 		}
 		e.Findings = append(e.Findings, f.Finding)
 	}
-	if len(e.found) == 0 {
+	if len(e.findings) == 0 {
 		parts = append(parts, count(e.Stores, "store")+" up")
 	}
 	e.Headline = strings.Join(parts, "; ")
@@ -249,7 +249,7 @@ func (e *examination) stores(all []*cluster.Store, low float64, now time.Time) {
 			filling[s.ID()] = true
 		}
 	}
-	if e.early = awaited > 0; e.early {
+	if e.inGracePeriod = awaited > 0; e.inGracePeriod {
 		e.find(api.Waits, time.Time{}, next, "", "%d of %d stores %s yet to report to the scheduler that leads now",
 			awaited, e.Stores, one(awaited, "has", "have"))
 	}

@@ -93,7 +93,7 @@ func (e *examination) pauses(v View) {
 		}
 		e.find(api.Waits, time.Time{}, "shoal ctl balancer", "let them go on: `shoal ctl balancer resume all`", "%s %s paused",
 			what, one(n, "is", "are"))
-		e.found[len(e.found)-1].Until = end
+		e.findings[len(e.findings)-1].Until = end
 	}
 }
 
@@ -103,11 +103,12 @@ func (e *examination) pausedMerges(v View) {
 	if end.After(v.Now().Now) {
 		e.find(api.Waits, time.Time{}, "shoal ctl health",
 			`wait for the end of the bulk load, or post {"delay": 0} to `+api.Prefix+"/checker/merge", "merges are paused")
-		e.found[len(e.found)-1].Until = end
+		e.findings[len(e.findings)-1].Until = end
 	}
 }
 
-// repairs adds a finding about repairs that are switched off: the loss of a store would go unmended.
+// repairs adds a finding about repairs that are switched off: the replicas of a lost store would not be
+// replaced.
 func (e *examination) repairs(cfg schedule.Repair) {
 	var names []string
 	for name, on := range map[string]bool{ // order-free: sorted below

@@ -29,32 +29,33 @@ const maxGroupWait = 50_000_000 // 50 ms
 
 // crossRegionBatch is the state of these groups on a RaftMachine.
 type crossRegionBatch struct {
-	// number, size and began describe the last group: its number, its number of writes, and its start. left
-	// is the number of its undecided entries. When left is 0, took is the group's duration, ended its end,
-	// and expected the number of writes that should follow.
-	number      uint64
-	size, left  int
-	began, took Instant
-	ended       Instant
-	expected    int
+	// number, size and began describe the last group: its number, its number of writes, and its start.
+	// undecidedEntries counts its entries without an outcome. Once there is none, duration is the time that the
+	// group took, ended its end, and expected the number of writes that should follow.
+	number                 uint64
+	size, undecidedEntries int
+	began, duration        Instant
+	ended                  Instant
+	expected               int
 	// undecided is the number of proposed and undecided writes, in groups or not.
 	undecided int
-	// held are the peers whose writes wait for the next group. open is true while the group is being formed.
-	held []*peer
-	open bool
-	// heard is true if entries from leaders on another store arrived in this round.
-	heard bool
+	// waitingPeers are the peers whose writes wait for the next group. open is true while the group is being
+	// formed.
+	waitingPeers []*peer
+	open         bool
+	// remoteEntries is true if entries from leaders on another store arrived in this round.
+	remoteEntries bool
 }
 
 // waitsForGroup reports whether a peer's writes must wait for the next group, and adds the peer to it.
 func (m *RaftMachine) waitsForGroup(p *peer) bool {
 	g := &m.groups
-	if g.open || g.fewWrites() && len(g.held) == 0 || p.proposals.worthAnEntry() {
+	if g.open || g.fewWrites() && len(g.waitingPeers) == 0 || p.proposals.worthAnEntry() {
 		return false
 	}
-	if !p.proposals.held {
-		p.proposals.held = true
-		g.held = append(g.held, p)
+	if !p.proposals.awaitsGroup {
+		p.proposals.awaitsGroup = true
+		g.waitingPeers = append(g.waitingPeers, p)
 	}
 	return true
 }
@@ -68,40 +69,40 @@ func (g *crossRegionBatch) fewWrites() bool {
 // time.
 func (m *RaftMachine) nextGroup() bool {
 	g := &m.groups
-	if len(g.held) == 0 {
+	if len(g.waitingPeers) == 0 {
 		return false
 	}
 	if due := g.due(); m.now < due {
 		m.wakeAt(due)
 		return false
 	}
-	if g.left > 0 {
-		g.took = m.now - g.began // a lower bound
+	if g.undecidedEntries > 0 {
+		g.duration = m.now - g.began // a lower bound
 	}
 	g.number++
-	g.size, g.left, g.expected, g.began, g.open = 0, 0, 0, m.now, true
-	for _, p := range g.held {
-		p.proposals.held = false
+	g.size, g.undecidedEntries, g.expected, g.began, g.open = 0, 0, 0, m.now, true
+	for _, p := range g.waitingPeers {
+		p.proposals.awaitsGroup = false
 		m.list(p)
 	}
-	clear(g.held)
-	g.held = g.held[:0]
+	clear(g.waitingPeers)
+	g.waitingPeers = g.waitingPeers[:0]
 	return true
 }
 
 // due returns the time at which the next group starts if nothing happens before.
 func (g *crossRegionBatch) due() Instant {
 	from := g.ended
-	if g.left > 0 {
+	if g.undecidedEntries > 0 {
 		from = g.began
-	} else if n := g.waiting(); g.fewWrites() || n >= g.expected || g.heard && 3*n >= g.expected {
+	} else if n := g.waiting(); g.fewWrites() || n >= g.expected || g.remoteEntries && 3*n >= g.expected {
 		return 0
 	}
-	return min(from+2*g.took, g.began+maxGroupWait)
+	return min(from+2*g.duration, g.began+maxGroupWait)
 }
 
 func (g *crossRegionBatch) waiting() (n int) {
-	for _, p := range g.held {
+	for _, p := range g.waitingPeers {
 		n += len(p.proposals.queue)
 	}
 	return n
@@ -114,7 +115,7 @@ func (g *crossRegionBatch) started(n int) uint64 {
 		return 0
 	}
 	g.size += n
-	g.left++
+	g.undecidedEntries++
 	return g.number
 }
 
@@ -124,7 +125,7 @@ func (g *crossRegionBatch) decided(e *pendingEntry, now Instant) {
 	if e.group == 0 || e.group != g.number {
 		return
 	}
-	if g.left--; g.left == 0 {
-		g.took, g.ended, g.expected = now-g.began, now, g.size+g.waiting()
+	if g.undecidedEntries--; g.undecidedEntries == 0 {
+		g.duration, g.ended, g.expected = now-g.began, now, g.size+g.waiting()
 	}
 }

@@ -63,12 +63,12 @@ func crowded(t *testing.T) (*RaftMachine, Effects) {
 	m := manyRegions(t, 2*minConcurrent+1)
 	first := m.Handle(writeTo(from(1, minConcurrent)...), 1000)
 	require.Len(t, first.Write, minConcurrent, "few writes set out at once")
-	m.groups.took = 10
+	m.groups.duration = 10
 	group := m.Handle(writeTo(from(minConcurrent+1, 2*minConcurrent)...), 1001)
 	require.Len(t, group.Write, minConcurrent, "no group is on its way")
 	settle(m, first, 1002)
 	require.Equal(t, minConcurrent, m.groups.undecided)
-	require.Equal(t, minConcurrent, m.groups.left)
+	require.Equal(t, minConcurrent, m.groups.undecidedEntries)
 	next := m.Handle(writeTo(2*minConcurrent+1), 1002)
 	require.Empty(t, next.Write, "the next group gathers while one is on its way")
 	require.Equal(t, Instant(1021), next.Wake, "or takes twice as long as the one before")
@@ -84,7 +84,7 @@ func TestWritesOfManyRegionsSetOutTogether(t *testing.T) {
 	round = m.Handle(writeTo(minConcurrent), 1015)
 	require.Len(t, round.Write, minConcurrent+1, "as many as were expected")
 	require.Zero(t, round.Wake)
-	require.Empty(t, m.groups.held)
+	require.Empty(t, m.groups.waitingPeers)
 }
 
 func TestExpectedWritesAreNotWaitedForForEver(t *testing.T) {
@@ -122,7 +122,7 @@ func TestAGroupSetsOutWithAnotherStores(t *testing.T) {
 	require.Equal(t, 1, entriesCome(1015), "too few wait")
 	require.Empty(t, m.Handle(writeTo(2), 1016).Write, "what came before does not count")
 	require.Equal(t, 3+1, entriesCome(1017))
-	require.Empty(t, m.groups.held)
+	require.Empty(t, m.groups.waitingPeers)
 }
 
 func TestRegionWithoutQuorumDoesNotHoldUpTheOthers(t *testing.T) {
@@ -130,7 +130,7 @@ func TestRegionWithoutQuorumDoesNotHoldUpTheOthers(t *testing.T) {
 	require.Empty(t, m.Handle(persisted(group)[1:], 1013).Write, "one of the group is never decided")
 	require.Empty(t, m.Handle(nil, 1020).Write)
 	require.Len(t, m.Handle(nil, 1021).Write, 1)
-	require.Equal(t, Instant(20), m.groups.took, "it takes that long at least")
+	require.Equal(t, Instant(20), m.groups.duration, "it takes that long at least")
 }
 
 // Abandoned writes no longer count as in progress, and a held peer may have nothing to write when its group
@@ -145,9 +145,9 @@ func TestGroupsForgetWhatIsAbandoned(t *testing.T) {
 	m.effects = nil
 	require.Len(t, round.Reply, minConcurrent+1)
 	require.Zero(t, m.groups.undecided)
-	require.Zero(t, m.groups.left)
+	require.Zero(t, m.groups.undecidedEntries)
 	require.Empty(t, m.Handle(nil, 1100).Write)
-	require.Empty(t, m.groups.held)
+	require.Empty(t, m.groups.waitingPeers)
 }
 
 // A round that uses the arrays of an earlier one begins empty, and keeps nothing of that round in memory.

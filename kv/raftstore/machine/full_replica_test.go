@@ -30,7 +30,7 @@ func TestShortLogIsCutOnAFullDisk(t *testing.T) {
 		{diskUsages{4: almostFull}, p.applied.Index},
 		{diskUsages{1: almostFull}, p.applied.Index},
 	} {
-		m.full = c.full
+		m.fullDisks = c.full
 		require.Equal(t, c.want, m.compactTarget(p), "%v", c.full)
 		m.considerHibernation(p, true)
 		require.Equal(t, c.want == 0, p.hibernation.askPeers, "%v", c.full)
@@ -44,7 +44,7 @@ func TestFullReplicaLearnsOfDeletes(t *testing.T) {
 	m.cfg.LogGC = LogGC{Ticks: 1000, Threshold: 100, Count: 1000, Bytes: 1 << 20}
 	has(m, p, 4, p.applied.Index)
 	grow(t, m, p, 20, 100)
-	m.full = diskUsages{4: alreadyFull}
+	m.fullDisks = diskUsages{4: alreadyFull}
 	p.size = sizeWatch{known: true, measured: sizes{bytes: 100_000}, version: p.region.RegionEpoch.Version}
 	count := func(size uint64) {
 		p.size.applied.deletes++
@@ -60,7 +60,7 @@ func TestFullReplicaLearnsOfDeletes(t *testing.T) {
 	has(m, p, 4, p.applied.Index)
 	reached := p.applied.Index
 	grow(t, m, p, 2, 100)
-	m.full = diskUsages{4: alreadyFull}
+	m.fullDisks = diskUsages{4: alreadyFull}
 	require.Equal(t, reached, m.compactTarget(p), "the replica has the deletes, so it only lacks puts")
 }
 
@@ -69,7 +69,7 @@ func TestSnapshotNeedsTheReserve(t *testing.T) {
 	for _, usage := range []disk_usage.DiskUsage{roomy, almostFull, alreadyFull} {
 		m, p := leading(t, false)
 		has(m, p, 3, p.applied.Index)
-		m.full.set(4, usage)
+		m.fullDisks.set(4, usage)
 		snapshot := &raft_serverpb.RaftMessage{
 			ToPeer: region.FindPeer(p.region, 4), Message: &eraftpb.Message{MsgType: eraftpb.MessageType_MsgSnapshot},
 		}

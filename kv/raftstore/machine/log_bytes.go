@@ -6,9 +6,9 @@ import "github.com/pingcap/kvproto/pkg/eraftpb"
 // numbers for each region, this is enough to find the index at which a log must be cut to fit a limit. The
 // size includes the payloads and the engine's overhead for each entry.
 type logBytes struct {
-	// appended and gone are totals since the start. Their difference is the log's size.
-	appended, gone uint64
-	marks          []byteMark
+	// appended and removed are totals since the start. Their difference is the log's size.
+	appended, removed uint64
+	marks             []byteMark
 }
 
 // byteMark records that the entries up to and including index had this total size when they were appended.
@@ -21,9 +21,9 @@ const (
 	marksPerLog = 64
 )
 
-// foundBytes returns the logBytes of a log with the entries (first, last] and a known total size. It assumes
-// that all entries have the same size.
-func foundBytes(first, last, size uint64) logBytes {
+// restoredBytes returns the logBytes of a log with the entries (first, last] and a known total size. It
+// assumes that all entries have the same size.
+func restoredBytes(first, last, size uint64) logBytes {
 	b := logBytes{appended: size}
 	parts := min(marksPerLog, last-min(first, last))
 	for i := uint64(1); i <= parts; i++ {
@@ -32,7 +32,7 @@ func foundBytes(first, last, size uint64) logBytes {
 	return b
 }
 
-func (b *logBytes) size() uint64 { return b.appended - b.gone }
+func (b *logBytes) size() uint64 { return b.appended - b.removed }
 
 // append counts entries, which replace those at the same indexes.
 func (b *logBytes) append(entries []eraftpb.Entry, last uint64) {
@@ -51,7 +51,7 @@ func (b *logBytes) lastMark() uint64 {
 	if n := len(b.marks); n > 0 {
 		return b.marks[n-1].total
 	}
-	return b.gone
+	return b.removed
 }
 
 // replaceFrom removes the entries from index on, and those between the last mark before index and index,
@@ -67,18 +67,18 @@ func (b *logBytes) replaceFrom(index uint64) {
 func (b *logBytes) cut(index, last uint64) {
 	n := 0
 	for n < len(b.marks) && b.marks[n].index <= index {
-		b.gone = b.marks[n].total
+		b.removed = b.marks[n].total
 		n++
 	}
 	b.marks = append(b.marks[:0], b.marks[n:]...)
 	if index >= last {
-		b.gone = b.appended
+		b.removed = b.appended
 	}
 }
 
 // after returns the approximate size of the entries after index.
 func (b *logBytes) after(index uint64) uint64 {
-	before := b.gone
+	before := b.removed
 	for _, m := range b.marks {
 		if m.index > index {
 			break

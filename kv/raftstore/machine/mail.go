@@ -12,7 +12,7 @@ import (
 )
 
 // Mail is a message to a machine, and Addressed is mail from one machine to another of the same store.
-// Package apply (internal) declares both, because it sends mail and must not import this package. Step may be
+// Package apply declares both, because it sends mail and must not import this package. Step may be
 // dropped. Propose, Read and Admin may be rejected. All other mail must arrive.
 type (
 	Mail      = apply.Mail

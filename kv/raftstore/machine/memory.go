@@ -39,18 +39,18 @@ func (m *RaftMachine) EntryBytes() uint64 { return m.memory.bytes }
 
 // updateMemory updates a peer's part of the budget.
 func (m *RaftMachine) updateMemory(p *peer) {
-	now := p.node.EntryBytes() + p.log.held
+	now := p.node.EntryBytes() + p.log.windowBytes
 	if p.ending {
 		now = 0
-		if p.held.listed { // the list must not keep the peer in memory
-			p.held.listed = false
+		if p.memory.listed { // the list must not keep the peer in memory
+			p.memory.listed = false
 			m.memory.holders = slices.DeleteFunc(m.memory.holders, func(q *peer) bool { return q == p })
 		}
 	}
-	m.memory.bytes += now - p.held.bytes
-	p.held.bytes = now
-	if now > 0 && !p.held.listed {
-		p.held.listed = true
+	m.memory.bytes += now - p.memory.bytes
+	p.memory.bytes = now
+	if now > 0 && !p.memory.listed {
+		p.memory.listed = true
 		m.memory.holders = append(m.memory.holders, p)
 	}
 }
@@ -66,7 +66,7 @@ func (m *RaftMachine) evict() {
 		p := m.memory.holders[0]
 		m.memory.holders[0] = nil
 		m.memory.holders = m.memory.holders[1:]
-		p.held.listed = false
+		p.memory.listed = false
 		p.dropEntries()
 		m.updateMemory(p)
 	}
@@ -97,7 +97,7 @@ func (m *RaftMachine) admitEntries(p *peer, env *raft_serverpb.RaftMessage) (era
 	own := *msg
 	noMemory := m.overBudget() && p.applied.Index < log.Committed()
 	if len(msg.Entries) == 0 || msg.MsgType != eraftpb.MessageType_MsgAppend ||
-		!noMemory && len(m.full) == 0 && !m.allowance.limited {
+		!noMemory && len(m.fullDisks) == 0 && !m.allowance.limited {
 		return own, true
 	}
 	n, last, needed := 0, log.LastIndex(), storemsg.NeedsReserve(env)

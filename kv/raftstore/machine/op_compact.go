@@ -84,7 +84,7 @@ func (m *RaftMachine) smallerThanLog(p *peer, id, has uint64) bool {
 // rejectsData reports whether a replica's store is too full for entries with data.
 func (m *RaftMachine) rejectsData(p *peer, id uint64) bool {
 	q := region.FindPeer(p.region, id)
-	return q != nil && m.full[q.StoreId] == disk_usage.DiskUsage_AlreadyFull
+	return q != nil && m.fullDisks[q.StoreId] == disk_usage.DiskUsage_AlreadyFull
 }
 
 // noteShrinking records that a count has found a leader's region smaller by some bytes.

@@ -215,7 +215,7 @@ func TestLogBytesAreAboutRight(t *testing.T) {
 			require.Less(t, len(b.marks), 2000)
 		}
 	})
-	b := foundBytes(10, 20, 1000)
+	b := restoredBytes(10, 20, 1000)
 	require.Equal(t, uint64(1000), b.size())
 	require.Equal(t, uint64(15), b.cutFor(500))
 	b.cut(15, 20)
@@ -241,7 +241,7 @@ func TestLogIsCutForAFullReplicaOfASmallRegion(t *testing.T) {
 		{alreadyFull, sizeWatch{known: true, measured: sizes{bytes: 100}}, true},
 	} {
 		p.size = c.size
-		m.full = diskUsages{4: c.usage}
+		m.fullDisks = diskUsages{4: c.usage}
 		require.Equal(t, c.cut, m.compactTarget(p) == p.applied.Index, "%+v", c)
 	}
 	p.node.Raft.Prs[4].PendingSnapshot = p.applied.Index - 5
@@ -252,7 +252,7 @@ func TestLogIsCutForAFullReplicaOfASmallRegion(t *testing.T) {
 func TestPauseAfterARefusedSnapshot(t *testing.T) {
 	for _, usage := range []disk_usage.DiskUsage{roomy, almostFull} {
 		m, p := leading(t, false)
-		m.full.set(4, usage)
+		m.fullDisks.set(4, usage)
 		builds := func() bool {
 			p.log.wantSnapshot, p.snap.building = true, false
 			round := m.Handle([]Mail{Tick{}}, 4)

@@ -104,5 +104,5 @@ func TestManyPeersComeAndGo(t *testing.T) {
 	}
 	require.True(t, c.lately(1000, 10*maxHeard, 1))
 	require.True(t, c.lately(10*maxHeard-1, 10*maxHeard, 1))
-	require.LessOrEqual(t, len(c.heard), maxHeard)
+	require.LessOrEqual(t, len(c.lastMessages), maxHeard)
 }

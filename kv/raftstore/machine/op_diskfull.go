@@ -53,8 +53,8 @@ type allowance struct {
 	bytes int64
 }
 
-// copies is how often a byte of an entry is on disk at once: in the raft log, and in the data engine's log
-// and tables.
+// copies is the number of places on disk that an entry's data occupies at once: the raft log, the data
+// engine's log, and its tables.
 const copies = 3
 
 // allow sets the allowance for a disk with this much room. Entries that are not applied yet will take a part.
@@ -90,10 +90,10 @@ func (d diskUsages) set(store uint64, u disk_usage.DiskUsage) {
 func (m *RaftMachine) setOwnUsage(own DiskUsage) {
 	m.reserve = own.Spare
 	m.allow(own)
-	if m.full[m.cfg.StoreID] == own.Usage {
+	if m.fullDisks[m.cfg.StoreID] == own.Usage {
 		return
 	}
-	m.full.set(m.cfg.StoreID, own.Usage)
+	m.fullDisks.set(m.cfg.StoreID, own.Usage)
 	for _, id := range m.order {
 		if p := m.peers[id]; p.hibernation.asleep {
 			m.markDirty(p)
@@ -103,24 +103,24 @@ func (m *RaftMachine) setOwnUsage(own DiskUsage) {
 
 // handleDiskUsage records the disk usage of a message's sender.
 func (m *RaftMachine) handleDiskUsage(msg *raft_serverpb.RaftMessage) {
-	if msg.Message != nil && (msg.DiskUsage != disk_usage.DiskUsage_Normal || len(m.full) > 0) {
-		m.full.set(msg.FromPeer.GetStoreId(), msg.DiskUsage)
+	if msg.Message != nil && (msg.DiskUsage != disk_usage.DiskUsage_Normal || len(m.fullDisks) > 0) {
+		m.fullDisks.set(msg.FromPeer.GetStoreId(), msg.DiskUsage)
 	}
 }
 
 // checkRoom rejects a write that adds data if too few of the region's stores have room for it. allowed is the
 // highest usage of a disk that has room for this write.
 func (m *RaftMachine) checkRoom(p *peer, c *entry.Part, allowed disk_usage.DiskUsage) error {
-	if len(m.full) == 0 || allowed == disk_usage.DiskUsage_AlreadyFull || !addsData(c) {
+	if len(m.fullDisks) == 0 || allowed == disk_usage.DiskUsage_AlreadyFull || !addsData(c) {
 		return nil
 	}
 	var full []uint64
 	for _, q := range p.region.Peers {
-		if q.Role != metapb.PeerRole_Learner && m.full[q.StoreId] > allowed {
+		if q.Role != metapb.PeerRole_Learner && m.fullDisks[q.StoreId] > allowed {
 			full = append(full, q.StoreId)
 		}
 	}
-	if len(full) == 0 || m.full[m.cfg.StoreID] <= allowed && m.quorumHasRoom(p, allowed, 0) {
+	if len(full) == 0 || m.fullDisks[m.cfg.StoreID] <= allowed && m.quorumHasRoom(p, allowed, 0) {
 		return nil
 	}
 	return &region.DiskFullError{RegionID: p.regionID, StoreIDs: full}
@@ -143,7 +143,7 @@ func (m *RaftMachine) quorumHasRoom(p *peer, allowed disk_usage.DiskUsage, excep
 		able := 0
 		for _, id := range voters {
 			q := region.FindPeer(p.region, id)
-			if id == p.id || id != except && m.full[q.StoreId] <= allowed && m.answers(p, q) {
+			if id == p.id || id != except && m.fullDisks[q.StoreId] <= allowed && m.answers(p, q) {
 				able++
 			}
 		}
@@ -157,7 +157,7 @@ func (m *RaftMachine) quorumHasRoom(p *peer, allowed disk_usage.DiskUsage, excep
 // needsReserve reports whether a message has data that a full store would reject, although the region has no
 // quorum without that store.
 func (m *RaftMachine) needsReserve(p *peer, msg *raft_serverpb.RaftMessage) bool {
-	usage, kind := m.full[msg.ToPeer.StoreId], msg.Message.MsgType
+	usage, kind := m.fullDisks[msg.ToPeer.StoreId], msg.Message.MsgType
 	rejected := usage == disk_usage.DiskUsage_AlreadyFull && kind == eraftpb.MessageType_MsgAppend &&
 		len(msg.Message.Entries) > 0 || usage != disk_usage.DiskUsage_Normal && kind == eraftpb.MessageType_MsgSnapshot
 	return rejected && !m.quorumHasRoom(p, disk_usage.DiskUsage_AlmostFull, msg.ToPeer.Id)
@@ -165,15 +165,15 @@ func (m *RaftMachine) needsReserve(p *peer, msg *raft_serverpb.RaftMessage) bool
 
 // onFullDisk reports whether one of a region's stores has no room for data.
 func (m *RaftMachine) onFullDisk(p *peer) bool {
-	return len(m.full) > 0 && slices.ContainsFunc(p.region.Peers, func(q *metapb.Peer) bool {
-		return m.full[q.StoreId] != disk_usage.DiskUsage_Normal
+	return len(m.fullDisks) > 0 && slices.ContainsFunc(p.region.Peers, func(q *metapb.Peer) bool {
+		return m.fullDisks[q.StoreId] != disk_usage.DiskUsage_Normal
 	})
 }
 
 // hasRoomFor reports whether this store has room for a new entry. needed is set if the region has no quorum
 // without this store.
 func (m *RaftMachine) hasRoomFor(e *eraftpb.Entry, needed bool) bool {
-	full := m.full[m.cfg.StoreID] == disk_usage.DiskUsage_AlreadyFull
+	full := m.fullDisks[m.cfg.StoreID] == disk_usage.DiskUsage_AlreadyFull
 	if !full && !m.allowance.limited || e.EntryType != eraftpb.EntryType_EntryNormal || !entryAddsData(e.Data) {
 		return true
 	}

@@ -230,7 +230,7 @@ func TestWritesAllowedOnFullDisks(t *testing.T) {
 		{alreadyFull, almostFull},
 	} {
 		for store := range uint64(3) {
-			g.raft.full = diskUsages{store + 1: c.usage, (store+1)%3 + 1: c.usage}
+			g.raft.fullDisks = diskUsages{store + 1: c.usage, (store+1)%3 + 1: c.usage}
 			err := g.raft.checkRoom(g.raft.peers[1], put, c.allowed)
 			require.Equal(t, c.usage <= c.allowed, err == nil, "%+v: %v", c, err)
 		}
@@ -256,7 +256,7 @@ func TestLeaderNeedsTheReserve(t *testing.T) {
 			g.lead()
 			p := g.raft.peers[1]
 			for i, u := range c.others {
-				g.raft.full.set(uint64(2+i), u)
+				g.raft.fullDisks.set(uint64(2+i), u)
 			}
 			if c.silent {
 				p.ticks += uint64(testConfig(1).ElectionTicks) + 1
@@ -322,7 +322,7 @@ func TestFullDisksRefuseWaitingWrites(t *testing.T) {
 			var waits, comes error
 			g.run(g.put("b", 1, func(err error) { waits = err }))
 			for _, store := range full {
-				g.raft.full.set(store, almostFull)
+				g.raft.fullDisks.set(store, almostFull)
 			}
 			g.run(g.put("c", 1, func(err error) { comes = err }))
 			require.Equal(t, &region.DiskFullError{RegionID: 1, StoreIDs: full}, comes, "at once")

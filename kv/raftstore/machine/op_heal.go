@@ -29,7 +29,7 @@ import (
 // Only the leader that has judged is known to be right. So its order is valid in its term only, and so is the
 // mark: another leader could be wrong itself, and send its own data.
 
-// healing is a peer's state of this operation.
+// healing is a peer's state while a replica that differs is found and rebuilt.
 type healing struct {
 	passive
 	// next is the tick at which a replica that differs from its leader reports this again, and pause the time
@@ -85,8 +85,9 @@ func (m *RaftMachine) reportHealing(p *peer, outcome consistency.Outcome, keys *
 		ReportHealing{RegionID: p.regionID, PeerID: p.id, Outcome: outcome, Keys: keys})
 }
 
-// differs handles a comparison that has shown a difference from the leader's replica. After a comparison in
-// parts the leader decides, so the reports neither begin nor change.
+// differs schedules reports to the leader after a comparison has shown that this replica differs from the
+// leader's. It does nothing if they are scheduled already, or if that was a comparison in parts, after which
+// the leader sends its verdict.
 func (m *RaftMachine) differs(p *peer) {
 	h := &p.heal
 	switch {
@@ -111,8 +112,9 @@ func (m *RaftMachine) heal(p *peer) {
 		h.collecting, h.reports, h.patience = false, nil, 0
 	}
 	if h.next > 0 && p.isLeader() && h.startedIn != p.term() {
-		// The successor of a wrong leader does not wait for the end of its pause. By then a balancer would have
-		// returned the leadership, and the wrong replica would never be rebuilt.
+		// This peer differed from the previous leader, and now leads itself. It starts the comparison at once. If
+		// it waited for its next report, a balancer could return the leadership to the wrong replica first, which
+		// would then never be rebuilt.
 		m.compareInParts(p)
 	}
 	if h.next == 0 || p.ticks < h.next || h.order != nil || p.damage.reason != "" {
@@ -316,7 +318,9 @@ func (m *RaftMachine) endTurn(p *peer) {
 	}
 }
 
-// voidMark ends the mark of a replica that was to be rebuilt by the leader of an earlier term.
+// voidMark cancels the rebuild that the leader of an earlier term has ordered. The new leader may be the
+// wrong replica, so its data must not replace this one's without another comparison (S27: only a leader that
+// agrees with the majority is copied).
 func (m *RaftMachine) voidMark(p *peer) {
 	p.damage.reason, p.damage.term = "", 0
 	m.keepLog(p, false)

@@ -68,11 +68,11 @@ type hibernation struct {
 	sleptReports int
 	// busyAt is the peer's own tick at which it last had work.
 	busyAt uint64
-	// askPeers: a heartbeat round has just begun, and the requests may follow it. asked is the round after
-	// which they were sent, and agreed are the peers that have agreed.
-	askPeers bool
-	asked    uint64
-	agreed   []uint64
+	// askPeers: a heartbeat round has just begun, and the requests may follow it. requestRound is the round
+	// after which they were sent, and agreed are the peers that have agreed.
+	askPeers     bool
+	requestRound uint64
+	agreed       []uint64
 	// request is the leader's request to hibernate, until it is answered.
 	request *raft_serverpb.RaftMessage
 	// callLeader: the leader may be hibernating and must be woken.
@@ -172,8 +172,8 @@ func (m *RaftMachine) requestHibernate(p *peer) {
 		return
 	}
 	s := &p.hibernation
-	s.asked, s.agreed = p.node.HeartbeatRound(), s.agreed[:0]
-	terms := hibernateTerms{p.term(), p.log.last.Index, s.asked, m.cfg.bootID()}
+	s.requestRound, s.agreed = p.node.HeartbeatRound(), s.agreed[:0]
+	terms := hibernateTerms{p.term(), p.log.last.Index, s.requestRound, m.cfg.bootID()}
 	for _, q := range p.region.Peers {
 		if q.Id != p.id && m.alive[q.StoreId] == 0 {
 			return // this peer would not answer
@@ -199,7 +199,7 @@ func (m *RaftMachine) handleHibernate(p *peer, msg *raft_serverpb.RaftMessage) {
 		p.hibernation.request = msg
 		m.list(p)
 	case raft_serverpb.ExtraMessageType_MsgHibernateResponse:
-		if terms, ok := m.sameTerms(p, msg); ok && p.isLeader() && terms.round == p.hibernation.asked {
+		if terms, ok := m.sameTerms(p, msg); ok && p.isLeader() && terms.round == p.hibernation.requestRound {
 			p.hibernation.agree(msg.FromPeer.GetId())
 			m.list(p)
 		}
@@ -239,7 +239,8 @@ func (s *hibernation) agree(id uint64) {
 // hibernateIfAgreed makes a leader hibernate if all others do, and nothing has happened since the request.
 func (m *RaftMachine) hibernateIfAgreed(p *peer) {
 	s := &p.hibernation
-	if s.asleep || s.asked != p.node.HeartbeatRound() || p.ticks-s.busyAt < uint64(m.cfg.HibernateTicks) || !p.isIdle() {
+	if s.asleep || s.requestRound != p.node.HeartbeatRound() ||
+		p.ticks-s.busyAt < uint64(m.cfg.HibernateTicks) || !p.isIdle() {
 		return
 	}
 	for _, q := range p.region.Peers {
@@ -284,7 +285,7 @@ func (m *RaftMachine) wake(p *peer) {
 		m.awake = append(m.awake, p)
 	}
 	p.node.SetTime(uint64(m.now))
-	p.node.SetStall(m.stall.what)
+	p.node.SetStall(m.stall.kind)
 	p.node.Beat()
 	s.callLeader = !p.isLeader()
 }

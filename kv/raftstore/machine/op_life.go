@@ -89,7 +89,7 @@ func (m *RaftMachine) restore(r Restored) (*peer, error) {
 		initial: hs, truncated: truncated, last: last, start: applied, window: r.Tail,
 		conf: *rules.ConfStateOf(r.Region),
 	}
-	p.log.bytes = foundBytes(truncated.Index, last.Index, r.LogBytes)
+	p.log.bytes = restoredBytes(truncated.Index, last.Index, r.LogBytes)
 	p.removed = region.FindPeer(r.Region, r.PeerID) == nil
 	if err := m.start(p, m.heldBefore()); err != nil {
 		return nil, err

@@ -91,8 +91,9 @@ func (m *StoreMachine) retryReservations(round *Effects) {
 	}
 }
 
-// absorbs returns the regions of this store that the snapshot's region has absorbed, directly or through
-// another one, and that no target on this store needs for its log.
+// absorbs returns the regions of this store that a snapshot replaces, because the snapshot's region has
+// absorbed them, directly or through another region. It leaves out a region whose own target may still apply
+// the merge from its log on this store, and needs the region's data for that.
 func (m *StoreMachine) absorbs(c reserveRange) (found []uint64) {
 	for more := true; more; {
 		more = false

@@ -36,9 +36,9 @@ type readBatch struct {
 	reads []*ReadRequest
 	// index is the index that must be applied, or 0 until a quorum has answered.
 	index uint64
-	// asked is the tick of the last request, after which a lost one is repeated, and since the tick of the
-	// first.
-	asked, since uint64
+	// lastRequestAt is the tick of the last request, after which a lost one is repeated, and firstRequestAt the
+	// tick of the first.
+	lastRequestAt, firstRequestAt uint64
 }
 
 // replicaReadTimeouts is the number of election timeouts for which a follower waits for its leader's answer.
@@ -87,7 +87,7 @@ func (m *RaftMachine) requestReadIndex(p *peer) {
 	if len(p.reads.queue) == 0 || p.electing() {
 		return
 	}
-	b := &readBatch{reads: p.reads.queue, since: p.ticks}
+	b := &readBatch{reads: p.reads.queue, firstRequestAt: p.ticks}
 	p.reads.batches, p.reads.queue = append(p.reads.batches, b), nil
 	m.ask(p, b)
 }
@@ -96,7 +96,7 @@ func (m *RaftMachine) requestReadIndex(p *peer) {
 // of an earlier start, or of another peer, must not answer this one (R9).
 func (m *RaftMachine) ask(p *peer, b *readBatch) {
 	m.nextRead++
-	b.id, b.asked = m.nextRead, p.ticks
+	b.id, b.lastRequestAt = m.nextRead, p.ticks
 	ctx := binary.BigEndian.AppendUint64(make([]byte, 0, 24), p.id)
 	ctx = binary.BigEndian.AppendUint64(ctx, m.cfg.Seed)
 	p.node.ReadIndex(binary.BigEndian.AppendUint64(ctx, b.id))
@@ -109,13 +109,13 @@ func (m *RaftMachine) retryReads(p *peer) {
 	for _, b := range p.reads.batches {
 		timeout := uint64(m.cfg.ElectionTicks)
 		switch {
-		case !p.isLeader() && p.ticks-b.since >= replicaReadTimeouts*timeout:
+		case !p.isLeader() && p.ticks-b.firstRequestAt >= replicaReadTimeouts*timeout:
 			m.refuseReads(b.reads, &region.ReadIndexNotReadyError{
 				RegionID: p.regionID,
 				Reason:   "the leader does not answer, or this replica lags",
 			})
 			continue
-		case b.index == 0 && p.ticks-b.asked >= timeout:
+		case b.index == 0 && p.ticks-b.lastRequestAt >= timeout:
 			m.ask(p, b)
 		}
 		kept = append(kept, b)

@@ -98,9 +98,12 @@ func (w *sizeWatch) count(found sizes, counted writes) {
 	w.known, w.hasCount, w.measured, w.counted = true, true, found, counted
 }
 
-// replaced returns the part of the written data by which a region did not grow, or the former value if too
-// little was written for a result. The threshold must be below the default Diff for a region of the default
-// MaxSize, or such a region would never get a result, and be counted after every Diff.
+// replaced returns the share of the written data that overwrote other data, in 1/whole. If 10 MiB were
+// written and the region grew by 4 MiB, the share is 60 %. It returns the former share if too little was
+// written to tell.
+//
+// That threshold must be below the default Diff for a region of the default MaxSize. Otherwise such a region
+// would never get a result, and be counted after every Diff.
 func replaced(former, written, before, after uint64) uint64 {
 	if written <= before/(2*noticeable) {
 		return former

@@ -198,7 +198,7 @@ func (m *RaftMachine) handleSnapshotSent(mail SnapshotSent) {
 	if !mail.OK {
 		// The held snapshot may be the cause, so the next attempt gets a new one.
 		m.dropBuilt(p)
-		if q := region.FindPeer(p.region, mail.ToPeer); q != nil && m.full[q.StoreId] != disk_usage.DiskUsage_Normal {
+		if q := region.FindPeer(p.region, mail.ToPeer); q != nil && m.fullDisks[q.StoreId] != disk_usage.DiskUsage_Normal {
 			p.snap.refusedAt = p.ticks // it may have no room for a long time
 		}
 	}

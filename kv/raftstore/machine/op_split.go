@@ -32,10 +32,10 @@ import (
 
 // splitRequest is a split that waits for its keys or its IDs.
 type splitRequest struct {
-	op    Split
-	epoch *metapb.RegionEpoch
-	asked uint64 // tick
-	done  func(error)
+	op          Split
+	epoch       *metapb.RegionEpoch
+	requestedAt uint64 // tick
+	done        func(error)
 }
 
 func (s *splitRequest) waits() bool     { return s.epoch != nil }
@@ -55,7 +55,7 @@ func (m *RaftMachine) split(p *peer, op Split, done func(error)) error {
 	if len(op.IDs) > 0 {
 		return m.proposeSplit(p, op, done)
 	}
-	request := splitRequest{op: op, epoch: p.region.RegionEpoch, asked: p.ticks, done: done}
+	request := splitRequest{op: op, epoch: p.region.RegionEpoch, requestedAt: p.ticks, done: done}
 	if len(op.Keys) == 0 {
 		p.split = request
 		m.effects.Jobs = append(m.effects.Jobs, MeasureRegion{
@@ -177,7 +177,7 @@ func (s *splitRequest) proceed(m *RaftMachine, p *peer) {
 	case !s.waits():
 	case !p.isLeader():
 		s.abandon(m, p, p.notLeader())
-	case p.ticks-s.asked > patience*uint64(m.cfg.ElectionTicks):
+	case p.ticks-s.requestedAt > patience*uint64(m.cfg.ElectionTicks):
 		s.abandon(m, p, &region.ServerIsBusyError{
 			Reason: "the split was abandoned: its keys or its IDs did not arrive in time",
 		})

@@ -38,8 +38,8 @@ const staleAfter = 10
 // contact is what a peer knows about its own membership and that of others.
 type contact struct {
 	passive
-	// heard is the tick of the last message from a leader, and asked the tick of the last question.
-	heard, asked uint64
+	// leaderSeenAt is the tick of the last message from a leader, and lastQueryAt the tick of the last question.
+	leaderSeenAt, lastQueryAt uint64
 	// confVer is the highest conf_ver in messages from peers for which this peer is a member.
 	confVer uint64
 	// maybeStale is true if another region's peer waits for a part of the range, if the region was absorbed
@@ -58,7 +58,7 @@ func (c *contact) busy(*peer) bool { return len(c.departed) > 0 }
 func (p *peer) noteLeader(msg *raft_serverpb.RaftMessage) {
 	switch msg.Message.GetMsgType() {
 	case eraftpb.MessageType_MsgAppend, eraftpb.MessageType_MsgHeartbeat, eraftpb.MessageType_MsgSnapshot:
-		p.contact.heard, p.contact.maybeStale = p.ticks, false
+		p.contact.leaderSeenAt, p.contact.maybeStale = p.ticks, false
 	}
 	p.contact.confVer = max(p.contact.confVer, msg.RegionEpoch.GetConfVer())
 }
@@ -77,7 +77,7 @@ func (p *peer) confVer() uint64 {
 func (m *RaftMachine) requestStaleCheck(p *peer) {
 	c := &p.contact
 	if p.isLeader() {
-		c.heard = p.ticks
+		c.leaderSeenAt = p.ticks
 		return
 	}
 	wait := uint64(staleAfter * m.cfg.ElectionTicks)
@@ -85,11 +85,11 @@ func (m *RaftMachine) requestStaleCheck(p *peer) {
 		// The peer waits for the others to learn of its removal, or has reason to doubt its membership.
 		wait = uint64(m.cfg.ElectionTicks)
 	}
-	if p.ticks-max(c.heard, c.asked) < wait {
+	if p.ticks-max(c.leaderSeenAt, c.lastQueryAt) < wait {
 		return
 	}
-	c.asked, c.maybeStale = p.ticks, false
-	peers := append(append([]*metapb.Peer(nil), p.region.Peers...), p.members.seen...)
+	c.lastQueryAt, c.maybeStale = p.ticks, false
+	peers := append(append([]*metapb.Peer(nil), p.region.Peers...), p.members.senders...)
 	if c.newerMembers != nil {
 		peers = append(peers, c.newerMembers.Peers...)
 	}
@@ -148,7 +148,7 @@ func (m *RaftMachine) handleStaleCheck(p *peer, msg *raft_serverpb.RaftMessage) 
 	case raft_serverpb.ExtraMessageType_MsgCheckStalePeerResponse:
 		if msg.ToPeer.GetId() == p.id && p.isNewer(msg.RegionEpoch.GetConfVer()) {
 			p.contact.newerMembers = &metapb.Region{Id: p.regionID, RegionEpoch: msg.RegionEpoch, Peers: msg.ExtraMsg.CheckPeers}
-			p.contact.asked, p.contact.maybeStale = 0, true // ask the newer members soon
+			p.contact.lastQueryAt, p.contact.maybeStale = 0, true // ask the newer members soon
 			if p.hibernation.asleep {
 				m.markDirty(p)
 			}
@@ -177,9 +177,9 @@ func (m *RaftMachine) sendStale(p *peer, msg *raft_serverpb.RaftMessage) {
 		m.staleMessage(p, msg.FromPeer, raft_serverpb.ExtraMessageType_MsgCheckStalePeerResponse))
 }
 
-// isNewer reports whether members with this conf_ver are newer than what the peer knows. A peer without data
-// may know the conf_ver of its own removal from the last message of the leader that removed it, but no other
-// member.
+// isNewer reports whether members with this conf_ver are newer than those that the peer knows. For a peer
+// without data, an equal conf_ver counts as newer: it may have learned the number from the last message of
+// the leader that removed it, without learning the members.
 func (p *peer) isNewer(confVer uint64) bool {
 	known := p.confVer()
 	if guided := p.contact.newerMembers.GetRegionEpoch().GetConfVer(); p.contact.newerMembers != nil && guided >= known {

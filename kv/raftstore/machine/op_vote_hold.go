@@ -27,8 +27,9 @@ func (c *Config) VoteHold() Instant {
 // tick may follow at once.
 func (c *Config) FullHold() Instant { return Instant(c.ElectionTicks-1) * c.TickInterval }
 
-// heldBefore returns the time until which a peer must hold its vote if it may not know the leader any more.
-// An earlier start of the store may have held the vote, or a raft node that was replaced.
+// heldBefore returns the time until which a new raft node must not vote. Its predecessor, in an earlier start
+// of the store or before the peer was loaded again, may have promised its vote to a leader whose lease still
+// depends on it. The new node does not know that leader, so it waits for the longest possible hold.
 func (m *RaftMachine) heldBefore() Instant {
 	return max(m.cfg.HeldUntil, m.now+m.cfg.VoteHold())
 }

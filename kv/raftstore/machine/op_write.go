@@ -36,8 +36,8 @@ type proposals struct {
 	// queue contains the writes that are admitted but not proposed, and bytes their size.
 	queue []*Proposal
 	bytes uint64
-	// held is true if the writes in queue wait for the next group (cross_region_batch.go).
-	held bool
+	// awaitsGroup is true if the writes in queue wait for the next group (cross_region_batch.go).
+	awaitsGroup bool
 	// pending are the proposed entries whose callers wait for the outcome.
 	pending []pendingEntry
 	// started are the proposed entries that are not applied yet.
@@ -278,8 +278,9 @@ func (w *proposals) proceed(m *RaftMachine, p *peer) {
 	}
 }
 
-// rejectDated rejects the waiting writes that name a term. The peer has led in that term, and campaigns for
-// another one (S13).
+// rejectDated rejects the waiting writes that are valid only in one term, because the peer now campaigns for
+// a later one. Such a write was computed from a snapshot, and another leader may have changed its keys in
+// between (S13).
 func (m *RaftMachine) rejectDated(p *peer) {
 	w := &p.proposals
 	kept := w.queue[:0]

@@ -40,7 +40,7 @@ type peer struct {
 	heal        healing
 	damage      damage
 	hibernation hibernation
-	held        heldEntries
+	memory      heldEntries
 	members     memberCache
 	ticks       uint64
 	succession  succession
@@ -120,31 +120,31 @@ func (p *peer) leader() *metapb.Peer {
 // memberCache contains peers that have sent messages but are not in the applied region, and the time of each
 // peer's last message.
 type memberCache struct {
-	seen  []*metapb.Peer
-	heard []heard
+	senders      []*metapb.Peer
+	lastMessages []lastMessage
 }
 
-type heard struct{ peerID, tick uint64 }
+type lastMessage struct{ peerID, tick uint64 }
 
 // noteHeard records that a peer has sent a message.
 func (c *memberCache) noteHeard(id, tick uint64) {
-	for i := range c.heard {
-		if c.heard[i].peerID == id {
-			c.heard[i].tick = tick
+	for i := range c.lastMessages {
+		if c.lastMessages[i].peerID == id {
+			c.lastMessages[i].tick = tick
 			return
 		}
 	}
-	if len(c.heard) < maxHeard {
-		c.heard = append(c.heard, heard{id, tick})
+	if len(c.lastMessages) < maxHeard {
+		c.lastMessages = append(c.lastMessages, lastMessage{id, tick})
 		return
 	}
 	oldest := 0 // with so many peers, the oldest one is no longer a member
-	for i := range c.heard {
-		if c.heard[i].tick < c.heard[oldest].tick {
+	for i := range c.lastMessages {
+		if c.lastMessages[i].tick < c.lastMessages[oldest].tick {
 			oldest = i
 		}
 	}
-	c.heard[oldest] = heard{id, tick}
+	c.lastMessages[oldest] = lastMessage{id, tick}
 }
 
 // maxHeard limits the peers whose last message is recorded. No region has that many.
@@ -152,7 +152,7 @@ const maxHeard = 32
 
 // silence returns the number of ticks since a peer was heard from, or since floor if that is later.
 func (c *memberCache) silence(id, floor, now uint64) uint64 {
-	for _, h := range c.heard {
+	for _, h := range c.lastMessages {
 		if h.peerID == id {
 			return now - max(h.tick, floor)
 		}
@@ -162,7 +162,7 @@ func (c *memberCache) silence(id, floor, now uint64) uint64 {
 
 // lately reports whether a peer was heard from within a number of ticks.
 func (c *memberCache) lately(id, now, within uint64) bool {
-	for _, h := range c.heard {
+	for _, h := range c.lastMessages {
 		if h.peerID == id {
 			return now-h.tick <= within
 		}
@@ -179,7 +179,7 @@ func (c *memberCache) find(r *metapb.Region, id uint64) *metapb.Peer {
 	if q := region.FindPeer(r, id); q != nil {
 		return q
 	}
-	for _, q := range c.seen {
+	for _, q := range c.senders {
 		if q.Id == id {
 			return q
 		}
@@ -192,10 +192,10 @@ func (c *memberCache) remember(r *metapb.Region, from *metapb.Peer) {
 	if from == nil || c.find(r, from.Id) != nil {
 		return
 	}
-	if len(c.seen) == enough {
-		c.seen = append(c.seen[:0], c.seen[1:]...)
+	if len(c.senders) == enough {
+		c.senders = append(c.senders[:0], c.senders[1:]...)
 	}
-	c.seen = append(c.seen, from)
+	c.senders = append(c.senders, from)
 }
 
 // envelope adds the receiver's store to a raft message. It returns nil if that store is unknown.

@@ -17,11 +17,11 @@ type peerLog struct {
 	last      logstore.EntryID // the last entry that the log writer has received
 	start     logstore.EntryID // the last applied entry at the peer's start; its term is in the apply state
 	bytes     logBytes
-	// window contains consecutive old entries that were loaded on demand or at the start. held is their
+	// window contains consecutive old entries that were loaded on demand or at the start. windowBytes is their
 	// approximate size in memory.
-	window []eraftpb.Entry
-	held   uint64
-	wanted struct {
+	window      []eraftpb.Entry
+	windowBytes uint64
+	wanted      struct {
 		lo, hi uint64
 		asked  bool
 	}
@@ -118,9 +118,9 @@ const overheadInMemory = 128
 
 // keep replaces the window.
 func (l *peerLog) keep(entries []eraftpb.Entry) {
-	l.window, l.held = entries, 0
+	l.window, l.windowBytes = entries, 0
 	for i := range entries {
-		l.held += uint64(len(entries[i].Data)) + overheadInMemory
+		l.windowBytes += uint64(len(entries[i].Data)) + overheadInMemory
 	}
 }
 

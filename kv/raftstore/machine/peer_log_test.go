@@ -35,5 +35,5 @@ func TestSnapshotForOneDoesNotWaitForAnother(t *testing.T) {
 func TestWindowCountsItsMemory(t *testing.T) {
 	l := new(peerLog)
 	l.keep(make([]eraftpb.Entry, 100))
-	require.GreaterOrEqual(t, l.held, uint64(100*unsafe.Sizeof(eraftpb.Entry{})))
+	require.GreaterOrEqual(t, l.windowBytes, uint64(100*unsafe.Sizeof(eraftpb.Entry{})))
 }

@@ -25,11 +25,11 @@ type RaftMachine struct {
 	// tickedAt is the time of the last tick.
 	tickedAt Instant
 	// alive contains the boot ID of every other store that is known to be alive.
-	alive  map[uint64]uint64
-	stall  stallWatch
-	memory entryMemory
-	lazy   lazyApply
-	full   diskUsages
+	alive     map[uint64]uint64
+	stall     stallWatch
+	memory    entryMemory
+	lazy      lazyApply
+	fullDisks diskUsages
 	// reserve is the unused part of DiskUsage.Spare.
 	reserve   uint64
 	allowance allowance
@@ -56,7 +56,7 @@ type RaftMachine struct {
 
 // NewRaftMachine returns a machine with the peers that were restored from disk.
 func NewRaftMachine(cfg Config, restored []Restored) (*RaftMachine, error) {
-	m := &RaftMachine{cfg: cfg, peers: make(map[uint64]*peer), alive: make(map[uint64]uint64), full: make(diskUsages)}
+	m := &RaftMachine{cfg: cfg, peers: make(map[uint64]*peer), alive: make(map[uint64]uint64), fullDisks: make(diskUsages)}
 	for _, r := range restored {
 		p, err := m.restore(r)
 		if err != nil {
@@ -84,7 +84,7 @@ func (m *RaftMachine) Handle(mail []Mail, now Instant) Effects {
 		m.processAll()
 		m.groups.open = false
 	}
-	m.groups.heard = false
+	m.groups.remoteEntries = false
 	m.applyDue()
 	m.effects = nil
 	return round
@@ -379,7 +379,7 @@ func (m *RaftMachine) step(p *peer, env *raft_serverpb.RaftMessage) {
 		return
 	}
 	p.noteSnapshotRequest(msg)
-	m.groups.heard = m.groups.heard || msg.MsgType == eraftpb.MessageType_MsgAppend && len(msg.Entries) > 0
+	m.groups.remoteEntries = m.groups.remoteEntries || msg.MsgType == eraftpb.MessageType_MsgAppend && len(msg.Entries) > 0
 	p.node.SetTime(uint64(m.now))
 	m.noteTransfer(p, msg)
 	if err := p.node.Step(own); err != nil {

@@ -38,9 +38,10 @@ func (m *RaftMachine) takeReady(p *peer, rd *raft.Ready) {
 	}
 }
 
-// delayRounds delays a new node's answers to heartbeats until the node's first state is durable, although
-// raft considers it durable already (R11: a restarted node must know the term for which it held its vote).
-// The first reads of a region that a split has created wait for these answers.
+// delayRounds makes a new node's answers to heartbeats wait until its first state is durable. Raft would send
+// them at once, because it takes its initial state for durable, but after a split that state is still being
+// written. An answer supports the leader's lease, and a node that crashed then would not know for which term
+// it holds its vote (R11). The first reads of the new region wait for these answers.
 func delayRounds(rd *raft.Ready) {
 	var now []eraftpb.Message
 	for _, msg := range rd.Messages {
@@ -213,7 +214,7 @@ func (m *RaftMachine) envelopes(p *peer, out []*raft_serverpb.RaftMessage,
 	}
 	for i := range msgs {
 		if env := p.envelope(m.cfg.StoreID, &msgs[i]); env != nil {
-			env.DiskUsage = m.full[m.cfg.StoreID]
+			env.DiskUsage = m.fullDisks[m.cfg.StoreID]
 			if m.needsReserve(p, env) {
 				storemsg.SetNeedsReserve(env)
 			}

@@ -13,7 +13,7 @@ import "github.com/shoal-kv/shoal/raft"
 // workers, no worker counts as hanging.
 type stallWatch struct {
 	writing, applying workWatch
-	what              raft.Stall
+	kind              raft.Stall
 }
 
 // workWatch records when a worker began its current piece of work, and the number of ticks since then.
@@ -39,10 +39,10 @@ const leaderless = 3
 // no other peer can win. So it campaigns if there is no leader for some time. As leader it reports the stall
 // again: it sends its entries to another peer, and transfers its leadership.
 func (m *RaftMachine) stallOf(p *peer) raft.Stall {
-	if p.damage.stuck && (p.isLeader() || p.ticks-p.contact.heard < uint64(leaderless*m.cfg.ElectionTicks)) {
-		return max(m.stall.what, raft.StallApply)
+	if p.damage.stuck && (p.isLeader() || p.ticks-p.contact.leaderSeenAt < uint64(leaderless*m.cfg.ElectionTicks)) {
+		return max(m.stall.kind, raft.StallApply)
 	}
-	return m.stall.what
+	return m.stall.kind
 }
 
 // watchWorkers checks the workers at each tick.
@@ -50,12 +50,12 @@ func (m *RaftMachine) watchWorkers(t Tick) {
 	s := &m.stall
 	s.writing.see(t.Writing)
 	s.applying.see(t.Applying)
-	s.what = raft.StallNone
+	s.kind = raft.StallNone
 	switch limit := m.cfg.StallTicks; {
 	case limit == 0:
 	case s.writing.ticks >= limit:
-		s.what = raft.StallWrite
+		s.kind = raft.StallWrite
 	case s.applying.ticks >= limit:
-		s.what = raft.StallApply
+		s.kind = raft.StallApply
 	}
 }

@@ -13,7 +13,7 @@ func TestHangIsOnePieceOfWork(t *testing.T) {
 	m := &RaftMachine{cfg: Config{StallTicks: 3}}
 	see := func(writing, applying Instant) raft.Stall {
 		m.watchWorkers(Tick{Writing: writing, Applying: applying})
-		return m.stall.what
+		return m.stall.kind
 	}
 	for i := range 10 {
 		require.Equal(t, raft.StallNone, see(Instant(i+1), Instant(2*i+1)), "busy workers")

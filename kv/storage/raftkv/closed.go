@@ -14,7 +14,7 @@ import (
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
-// Package closed (internal) computes closed timestamps. This file has what it needs from the store: snapshots
+// Package closed computes closed timestamps. This file has what it needs from the store: snapshots
 // of the regions that the store leads, and reads of any replica's data.
 
 // ClosedAt returns the closed timestamp of a replica, 0 if it has none. until, unless 0, is the last index

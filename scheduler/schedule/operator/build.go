@@ -41,7 +41,7 @@ func Build(r *cluster.Region, targets []Target, opts Options) ([]Step, error) {
 		b.steps = append(b.steps, LeaveJoint{})
 	}
 	var err error
-	if opts.Joint && len(b.promote)+len(b.demote)+b.leaving() > 1 && b.stays() {
+	if opts.Joint && len(b.promote)+len(b.demote)+b.changedVoters() > 1 && b.stays() {
 		err = b.joint()
 	} else {
 		err = b.single()
@@ -62,8 +62,8 @@ type builder struct {
 	// of the voters at the end.
 	add, promote, demote, remove []*metapb.Peer
 	voters                       []uint64
-	// kept are the stores of healthy peers that are voters now and at the end.
-	kept []uint64
+	// stableVoters are the stores of healthy peers that are voters now and at the end.
+	stableVoters []uint64
 }
 
 func (b *builder) compare(targets []Target) error {
@@ -91,7 +91,7 @@ func (b *builder) compare(targets []Target) error {
 		case role == metapb.PeerRole_Learner && votes:
 			b.demote = append(b.demote, p)
 		case role == metapb.PeerRole_Voter && !b.r.IsPending(p.Id) && b.r.DownSeconds(p.Id) == 0:
-			b.kept = append(b.kept, p.StoreId)
+			b.stableVoters = append(b.stableVoters, p.StoreId)
 		}
 	}
 	for _, t := range targets {
@@ -107,8 +107,8 @@ func (b *builder) compare(targets []Target) error {
 	return nil
 }
 
-// settled returns a region's peers as they are after its joint configuration, if it has one, because the
-// first step leaves it.
+// settled returns the peers that the region will have after it leaves its joint configuration. An operator's
+// first step leaves that configuration.
 func settled(r *cluster.Region) []*metapb.Peer {
 	peers := make([]*metapb.Peer, 0, len(r.Meta.Peers))
 	for _, m := range membersOf(r).left() {
@@ -117,8 +117,8 @@ func settled(r *cluster.Region) []*metapb.Peer {
 	return peers
 }
 
-// leaving returns the number of voters that will be removed or added.
-func (b *builder) leaving() int {
+// changedVoters returns the number of voters that will be removed or added.
+func (b *builder) changedVoters() int {
 	n := 0
 	for _, p := range b.remove {
 		if p.Role != metapb.PeerRole_Learner {
@@ -133,14 +133,15 @@ func (b *builder) leaving() int {
 	return n
 }
 
-// stays reports whether the leader, or a peer that can replace it, is a voter before and after the change.
+// stays reports whether a peer that may lead keeps its vote throughout the change: the leader itself, or a
+// healthy voter to which it can transfer the leadership.
 func (b *builder) stays() bool {
-	for _, s := range b.kept {
+	for _, s := range b.stableVoters {
 		if s == b.leader {
 			return true
 		}
 	}
-	return len(b.kept) > 0 && b.opts.Best(b.kept) != 0
+	return len(b.stableVoters) > 0 && b.opts.Best(b.stableVoters) != 0
 }
 
 // joint adds all new peers as learners, changes all voters in one step, and then removes the old peers.
@@ -160,8 +161,8 @@ func (b *builder) joint() error {
 	for _, p := range enter.Demote {
 		if p.StoreId == b.leader {
 			to := b.opts.Lead
-			if to == 0 || !contains(b.kept, to) {
-				to = b.opts.Best(b.kept)
+			if to == 0 || !contains(b.stableVoters, to) {
+				to = b.opts.Best(b.stableVoters)
 			}
 			b.handOver(to)
 		}
@@ -190,7 +191,7 @@ func (b *builder) single() error {
 		}
 		for _, p := range b.promote {
 			b.steps = append(b.steps, Promote{p})
-			b.kept = append(b.kept, p.StoreId)
+			b.stableVoters = append(b.stableVoters, p.StoreId)
 		}
 		b.promote = nil
 		if i < len(b.remove) {
@@ -202,7 +203,7 @@ func (b *builder) single() error {
 	}
 	for _, p := range b.promote {
 		b.steps = append(b.steps, Promote{p})
-		b.kept = append(b.kept, p.StoreId)
+		b.stableVoters = append(b.stableVoters, p.StoreId)
 	}
 	for _, p := range b.demote {
 		if err := b.makeWay(p); err != nil {
@@ -223,7 +224,7 @@ func (b *builder) addOne(p *metapb.Peer) {
 	default:
 		b.steps = append(b.steps, AddPeer{p})
 	}
-	b.kept = append(b.kept, p.StoreId)
+	b.stableVoters = append(b.stableVoters, p.StoreId)
 }
 
 // makeWay adds a transfer of the leadership if the peer that must be removed or demoted leads.
@@ -232,8 +233,8 @@ func (b *builder) makeWay(p *metapb.Peer) error {
 		return nil
 	}
 	to := uint64(0)
-	if len(b.kept) > 0 {
-		to = b.opts.Best(b.kept)
+	if len(b.stableVoters) > 0 {
+		to = b.opts.Best(b.stableVoters)
 	}
 	if to == 0 {
 		return errors.Errorf("region %d: its leader on store %d cannot be removed, because no other peer may lead", b.r.ID(), p.StoreId)

@@ -30,8 +30,8 @@ func NoLimits() Limits {
 }
 
 const (
-	// tellAgain is the interval at which an order is repeated without a heartbeat.
-	tellAgain = 5 * time.Second
+	// resendInterval is the interval at which an order is repeated without a heartbeat.
+	resendInterval = 5 * time.Second
 	// historyLength is the maximum number of ended operators in memory.
 	historyLength = 1000
 )
@@ -81,7 +81,7 @@ func (c *Controller) Add(now time.Time, ops ...*Operator) error {
 	for _, o := range ops {
 		r := c.cl.Region(o.Region)
 		c.charge(o, r, now)
-		o.run.started, o.run.since = now, now
+		o.run.started, o.run.stepStarted = now, now
 		c.byRegion[o.Region] = o
 		c.counts[o.Kind]++
 	}
@@ -112,7 +112,7 @@ func (c *Controller) check(o *Operator, now time.Time) error {
 		for _, u := range uses(o, r) {
 			if !c.quota(u.quotaKey, now).has(u.cost) {
 				c.HeldBack(o.Desc)
-				return errors.Errorf("store %d: its limit of %s is reached", u.store, u.what)
+				return errors.Errorf("store %d: its limit of %s is reached", u.store, u.direction)
 			}
 		}
 	}
@@ -187,10 +187,10 @@ func (c *Controller) Tick(now time.Time) []*Order {
 		case c.dead(o, r, now) != "":
 			o.end(Canceled, c.dead(o, r, now), now)
 			c.drop(o, now)
-		case now.Sub(o.run.since) > c.patience(o.Steps[o.run.at], r):
+		case now.Sub(o.run.stepStarted) > c.patience(o.Steps[o.run.at], r):
 			o.end(Timeout, "no report showed the step done in time", now)
 			c.drop(o, now)
-		case now.Sub(o.run.told) >= tellAgain:
+		case now.Sub(o.run.lastOrderAt) >= resendInterval:
 			if command := o.order(r, now); command != nil {
 				commands = append(commands, command)
 			}

@@ -76,9 +76,9 @@ type Operator struct {
 	epoch *metapb.RegionEpoch
 	// shapes are the region's members before the first step, and after each step.
 	shapes []members
-	// seen and confVer are the members and their version in the latest report.
-	seen    members
-	confVer uint64
+	// reportedMembers and confVer are the members and their version in the latest report.
+	reportedMembers members
+	confVer         uint64
 	// pair is the other half of a merge.
 	pair *Operator
 	run  run
@@ -86,7 +86,7 @@ type Operator struct {
 
 // run is the progress of an operator.
 type run struct {
-	started, since, finished, told time.Time
+	started, stepStarted, finished, lastOrderAt time.Time
 	// at is the index of the current step.
 	at     int
 	status Status
@@ -99,9 +99,9 @@ type run struct {
 func New(desc, brief string, kind Kind, priority Priority, r *cluster.Region, steps ...Step) *Operator {
 	o := &Operator{
 		Desc: desc, Brief: brief, Kind: kind, Priority: priority, Region: r.ID(), Steps: steps,
-		epoch: r.Meta.RegionEpoch, seen: membersOf(r), confVer: r.Meta.RegionEpoch.GetConfVer(),
+		epoch: r.Meta.RegionEpoch, reportedMembers: membersOf(r), confVer: r.Meta.RegionEpoch.GetConfVer(),
 	}
-	o.shapes = append(o.shapes, o.seen)
+	o.shapes = append(o.shapes, o.reportedMembers)
 	for _, s := range steps {
 		o.shapes = append(o.shapes, s.after(o.shapes[len(o.shapes)-1]))
 	}
@@ -125,9 +125,9 @@ func (o *Operator) String() string {
 // region is in a state that no step produces (P5).
 func (o *Operator) judge(r *cluster.Region, now time.Time) {
 	for o.run.at < len(o.Steps) && o.Steps[o.run.at].Done(r) {
-		o.run.took = append(o.run.took, now.Sub(o.run.since))
+		o.run.took = append(o.run.took, now.Sub(o.run.stepStarted))
 		o.run.at++
-		o.run.since, o.run.told = now, time.Time{}
+		o.run.stepStarted, o.run.lastOrderAt = now, time.Time{}
 	}
 	if o.run.at == len(o.Steps) {
 		o.end(Success, "", now)
@@ -138,7 +138,7 @@ func (o *Operator) judge(r *cluster.Region, now time.Time) {
 	switch {
 	case !slices.Equal(is, o.shapes[o.run.at]) && !slices.Equal(is, o.shapes[o.run.at+1]):
 		o.end(Canceled, "the region's peers were changed by somebody else", now)
-	case slices.Equal(o.seen, o.shapes[o.run.at+1]) && !slices.Equal(is, o.seen):
+	case slices.Equal(o.reportedMembers, o.shapes[o.run.at+1]) && !slices.Equal(is, o.reportedMembers):
 		// A peer that was added and removed again left a tombstone on its store: its id cannot be used again (S7).
 		o.end(Canceled, "what the step had done was undone by somebody else", now)
 	case merges && !merge.Passive && r.Meta.RegionEpoch.GetVersion() > o.epoch.GetVersion()+1:
@@ -146,10 +146,10 @@ func (o *Operator) judge(r *cluster.Region, now time.Time) {
 	case merges && !merge.Passive && o.pair != nil && o.pair.ended():
 		// A merged region no longer reports.
 		o.end(Canceled, "the target has changed without taking the region in", now)
-	case confVer != o.confVer && slices.Equal(is, o.seen) && !merges:
+	case confVer != o.confVer && slices.Equal(is, o.reportedMembers) && !merges:
 		o.end(Canceled, "the region's peers were changed, and changed back", now)
 	}
-	o.seen, o.confVer = is, confVer
+	o.reportedMembers, o.confVer = is, confVer
 }
 
 func (o *Operator) end(s Status, why string, now time.Time) {
@@ -170,10 +170,10 @@ func (o *Operator) order(r *cluster.Region, now time.Time) *Order {
 		return nil
 	}
 	c := &Order{
-		Region: o.Region, Epoch: r.Meta.RegionEpoch, Leader: r.Leader, Change: order, First: o.run.told.IsZero(),
+		Region: o.Region, Epoch: r.Meta.RegionEpoch, Leader: r.Leader, Change: order, First: o.run.lastOrderAt.IsZero(),
 		For: o.Desc + " {" + o.Brief + "}: " + o.Steps[o.run.at].String(),
 	}
-	o.run.told = now
+	o.run.lastOrderAt = now
 	return c
 }
 
@@ -199,7 +199,7 @@ func (o *Operator) record() Record {
 	rec := Record{
 		Region: o.Region, Desc: o.Desc, Brief: o.Brief, Kind: o.Kind, Priority: o.Priority,
 		Version: o.epoch.GetVersion(), ConfVer: o.epoch.GetConfVer(), Current: o.run.at, Status: o.run.status, Why: o.run.why,
-		Started: o.run.started, At: o.run.since, Finished: o.run.finished, Took: slices.Clone(o.run.took),
+		Started: o.run.started, At: o.run.stepStarted, Finished: o.run.finished, Took: slices.Clone(o.run.took),
 	}
 	rec.From, rec.To = o.way()
 	for _, s := range o.Steps {

@@ -284,8 +284,8 @@ func TestStoreLimits(t *testing.T) {
 func TestTickRepeatsAndEnds(t *testing.T) {
 	p, c, _ := moved(t, false)
 	require.Len(t, c.Tick(t0), 1)
-	require.Empty(t, c.Tick(t0.Add(tellAgain-1)))
-	again := c.Tick(t0.Add(tellAgain))
+	require.Empty(t, c.Tick(t0.Add(resendInterval-1)))
+	again := c.Tick(t0.Add(resendInterval))
 	require.Len(t, again, 1)
 	require.False(t, again[0].First)
 	late := t0.Add(slowStep + 2*time.Second)

@@ -11,13 +11,13 @@ import (
 // quota is the number of peers that may still be added to or removed from a store. It grows at the store's
 // rate, up to the amount of a quarter of a minute.
 type quota struct {
-	perMinute, left float64
-	at              time.Time
+	perMinute, available float64
+	at                   time.Time
 }
 
 type quotaKey struct {
-	store uint64
-	what  movement
+	store     uint64
+	direction movement
 }
 
 type movement uint8
@@ -57,19 +57,19 @@ func uses(o *Operator, r *cluster.Region) []use {
 
 func (c *Controller) charge(o *Operator, r *cluster.Region, now time.Time) {
 	for _, u := range uses(o, r) {
-		c.quota(u.quotaKey, now).left -= u.cost
+		c.quota(u.quotaKey, now).available -= u.cost
 	}
 }
 
 // quota returns a store's current quota.
 func (c *Controller) quota(k quotaKey, now time.Time) *quota {
 	rate := c.limits.AddPeer
-	if k.what == removing {
+	if k.direction == removing {
 		rate = c.limits.RemovePeer
 	}
 	if s := c.cl.Store(k.store); s != nil {
 		own := s.Tuning.AddPeer
-		if k.what == removing {
+		if k.direction == removing {
 			own = s.Tuning.RemovePeer
 		}
 		if own > 0 {
@@ -78,18 +78,18 @@ func (c *Controller) quota(k quotaKey, now time.Time) *quota {
 	}
 	q := c.quotas[k]
 	if q == nil {
-		q = &quota{left: math.Inf(1)}
+		q = &quota{available: math.Inf(1)}
 		c.quotas[k] = q
 	}
 	q.perMinute = rate
 	if !q.at.IsZero() {
-		q.left += rate * now.Sub(q.at).Minutes()
+		q.available += rate * now.Sub(q.at).Minutes()
 	}
-	q.left, q.at = min(q.left, max(1, rate/4)), now
+	q.available, q.at = min(q.available, max(1, rate/4)), now
 	return q
 }
 
-func (q *quota) has(cost float64) bool { return q.left >= cost }
+func (q *quota) has(cost float64) bool { return q.available >= cost }
 
 // MayAdd reports whether a store's limit allows another peer of a region.
 func (c *Controller) MayAdd(store uint64, r *cluster.Region, now time.Time) bool {

@@ -42,11 +42,11 @@ func (f *Fit) Satisfied() bool {
 // drained) become orphans. An earlier rule gets the best possible peers before the next one: by their number,
 // then by their roles, then by their distance.
 func FitRegion(stores func(uint64) *cluster.Store, r *cluster.Region, rules []*Rule, use func(*metapb.Peer) bool) *Fit {
-	f := &fitting{stores: stores, region: r, rules: rules, taken: make([]bool, len(r.Meta.Peers))}
+	f := &fitting{stores: stores, region: r, rules: rules, assigned: make([]bool, len(r.Meta.Peers))}
 	for i, p := range r.Meta.Peers {
-		f.taken[i] = stores(p.StoreId) == nil || !use(p)
+		f.assigned[i] = stores(p.StoreId) == nil || !use(p)
 	}
-	skipped := append([]bool(nil), f.taken...)
+	skipped := append([]bool(nil), f.assigned...)
 	f.now = make([][]int, len(rules))
 	f.serve(0)
 	fit := &Fit{}
@@ -75,7 +75,7 @@ type fitting struct {
 	stores    func(uint64) *cluster.Store
 	region    *cluster.Region
 	rules     []*Rule
-	taken     []bool
+	assigned  []bool
 	now, best [][]int
 	score     []float64
 }
@@ -87,7 +87,7 @@ func (f *fitting) serve(rule int) {
 	}
 	var suited []int
 	for i, p := range f.region.Meta.Peers {
-		if !f.taken[i] && f.suits(f.rules[rule], p) {
+		if !f.assigned[i] && f.suits(f.rules[rule], p) {
 			suited = append(suited, i)
 		}
 	}
@@ -102,11 +102,11 @@ func (f *fitting) choose(rule int, suited []int, count int) {
 	}
 	for i := range len(suited) - count + 1 {
 		p := suited[i]
-		f.taken[p] = true
+		f.assigned[p] = true
 		f.now[rule] = append(f.now[rule], p)
 		f.choose(rule, suited[i+1:], count-1)
 		f.now[rule] = f.now[rule][:len(f.now[rule])-1]
-		f.taken[p] = false
+		f.assigned[p] = false
 	}
 }
 
@@ -171,8 +171,8 @@ func (f *fitting) measure(rule *Rule, peers []int) RuleFit {
 	return m
 }
 
-// apart leaves out learners that, as voters, would violate the rule's isolation level. Current voters count
-// wherever they are.
+// apart returns the peers without those learners that would violate the rule's isolation level as voters.
+// With the level zone, for example, a learner in a voter's zone is left out. Current voters always stay.
 func (f *fitting) apart(rule *Rule, peers []int) (kept []int) {
 	for _, i := range peers {
 		if f.inRole(rule.Role, f.region.Meta.Peers[i]) || f.region.Meta.Peers[i].Role != metapb.PeerRole_Learner {

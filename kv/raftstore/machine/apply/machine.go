@@ -127,8 +127,8 @@ type Effects struct {
 	Observed []Observed
 }
 
-// tells reports whether there are replies, mail or reports that are valid even if the batch fails.
-func (r *Effects) tells() bool { return len(r.Reply)+len(r.Mail)+len(r.Observed) > 0 }
+// hasOutput reports whether there are replies, mail or reports that are valid even if the batch fails.
+func (r *Effects) hasOutput() bool { return len(r.Reply)+len(r.Mail)+len(r.Observed) > 0 }
 
 // Reply completes a proposal.
 type Reply struct {
@@ -225,7 +225,7 @@ func (m *Machine) Handle(tasks []Work, unsorted engine.Batch) (Effects, []Work) 
 			}
 			continue
 		}
-		if len(m.dirty) > 0 || batch.Size() > 0 || round.tells() {
+		if len(m.dirty) > 0 || batch.Size() > 0 || round.hasOutput() {
 			break // an install or destruction has a batch of its own, so InstallFailed undoes nothing else
 		}
 		if m.lowerAppliedIndex(&round, t, batch) {

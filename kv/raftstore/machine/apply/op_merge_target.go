@@ -73,8 +73,9 @@ func (m *Machine) leftWithout(target *metapb.Region, source uint64) bool {
 		rules.RecordOf(last.MergedRecords, source) == nil && rules.RecallsAllSince(last.MergedRecords, target)
 }
 
-// vanished reports whether another region has absorbed the target, which had not absorbed the source at the
-// expected epoch. The region that absorbed the target has its records.
+// vanished reports whether the target was itself merged away without having absorbed the source. Consider a
+// source A that is frozen for a merge into B, while C absorbs B. C inherits the records of B. If these are
+// complete since the expected epoch and do not name A, B has never absorbed A, and never will.
 func (m *Machine) vanished(target *metapb.Region, source uint64) bool {
 	for _, a := range m.appliers { // order-free: any of them
 		if rules.RecordOf(a.records, target.Id) != nil && rules.RecordOf(a.records, source) == nil &&

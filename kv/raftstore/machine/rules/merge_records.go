@@ -57,9 +57,12 @@ func JoinRecords(source, own []*raft_serverpb.MergedRecord,
 	return append(gaps, all...)
 }
 
-// forgottenBefore returns the version of the latest merge into region id that is missing from the records of
-// both sides of a merge. If a side has the record of a region's own merge, it has all records that came with
-// that region.
+// forgottenBefore returns the version of the latest merge into region id that neither side of a merge
+// remembers.
+//
+// A side knows the history of region id only if it is that region, or has the record of having absorbed it:
+// the records of an absorbed region move along with it. If both sides know the history, the one that has
+// dropped fewer records counts.
 func forgottenBefore(source, own []*raft_serverpb.MergedRecord, last *raft_serverpb.MergedRecord, id uint64) uint64 {
 	version := uint64(math.MaxUint64)
 	if id == last.SourceRegionId || RecordOf(source, id) != nil {

@@ -16,8 +16,8 @@ import (
 // region. So a store may have a tombstone for every region that was ever on it. They are rarely read, and
 // therefore stay encoded in memory.
 type Tombstone struct {
-	PeerID uint64
-	rest   string
+	PeerID       uint64
+	encodedState string
 }
 
 // TombstoneOf returns the tombstone in a region's stored state.
@@ -26,14 +26,14 @@ func TombstoneOf(s *raft_serverpb.RegionLocalState) Tombstone {
 		Region:        &metapb.Region{RegionEpoch: s.Region.GetRegionEpoch(), Peers: s.Region.GetPeers()},
 		MergedRecords: s.MergedRecords, MergeState: s.MergeState,
 	}
-	return Tombstone{PeerID: s.RemovedRecords[0].Id, rest: string(Encode(&rest))}
+	return Tombstone{PeerID: s.RemovedRecords[0].Id, encodedState: string(Encode(&rest))}
 }
 
 // Read returns the region's last epoch and members, the regions that it had absorbed, and the region that
 // absorbed it.
 func (t Tombstone) Read() *raft_serverpb.RegionLocalState {
 	s := new(raft_serverpb.RegionLocalState)
-	if err := s.Unmarshal([]byte(t.rest)); err != nil {
+	if err := s.Unmarshal([]byte(t.encodedState)); err != nil {
 		panic(errors.Annotatef(err, "machine: the tombstone of peer %d", t.PeerID))
 	}
 	return s
