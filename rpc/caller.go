@@ -15,8 +15,8 @@ import (
 
 // Caller is the sender of a request.
 type Caller struct {
-	// Name is the common name in the sender's certificate. It is empty in plain text, for a process that calls
-	// itself, and for a certificate without a common name, which never belongs to a member.
+	// Name is the name in the sender's certificate (names.go). It is empty in plain text, for a process that
+	// calls itself, and for a certificate without a name, which never belongs to a member.
 	Name string
 	// Member is set for the stores and schedulers of the cluster. In plain text callers cannot be distinguished,
 	// so every caller counts as a member.
@@ -70,7 +70,7 @@ func (s Security) NameAt(ctx context.Context, addr string) (string, error) {
 		return "", err
 	}
 	defer conn.Close()
-	return nameOf(conn.(*clientConn).ConnectionState().PeerCertificates), nil
+	return s.nameOf(conn.(*clientConn).ConnectionState().PeerCertificates), nil
 }
 
 // CallerOf returns the sender of a gRPC request, also of a forwarded one.
@@ -79,7 +79,7 @@ func (s Security) CallerOf(ctx context.Context) Caller {
 	if !remote || !s.Enabled() {
 		return Caller{Member: true}
 	}
-	return s.caller(certificateName(from.AuthInfo), metadata.ValueFromIncomingContext(ctx, callerKey))
+	return s.caller(s.certificateName(from.AuthInfo), metadata.ValueFromIncomingContext(ctx, callerKey))
 }
 
 // HTTPCaller returns the sender of an HTTP request, also of a forwarded one.
@@ -89,7 +89,7 @@ func (s Security) HTTPCaller(r *http.Request) Caller {
 	}
 	name := ""
 	if r.TLS != nil {
-		name = nameOf(r.TLS.PeerCertificates)
+		name = s.nameOf(r.TLS.PeerCertificates)
 	}
 	var forwarded []string
 	if named, err := url.QueryUnescape(r.Header.Get(callerHeader)); err == nil && named != "" {
@@ -116,26 +116,30 @@ func (s Security) caller(name string, forwarded []string) Caller {
 // with the context ctx.
 func (s Security) OnBehalf(ctx context.Context) context.Context {
 	if name := s.CallerOf(ctx).forwardedName(); name != "" {
-		return metadata.AppendToOutgoingContext(ctx, callerKey, name)
+		return metadata.AppendToOutgoingContext(ctx, callerKey, name, originKey, s.OriginOf(ctx).forwarded())
+	}
+	if from := s.OriginOf(ctx); from.Address != "" {
+		return metadata.AppendToOutgoingContext(ctx, originKey, from.forwarded())
 	}
 	return ctx
 }
 
 // NameCaller names the sender of a received HTTP request in the request that forwards it.
 func (s Security) NameCaller(received, forwarded *http.Request) {
+	forwarded.Header.Set(originHeader, s.HTTPOrigin(received).forwarded())
 	forwarded.Header.Del(callerHeader)
 	if name := s.HTTPCaller(received).forwardedName(); name != "" {
 		forwarded.Header.Set(callerHeader, url.QueryEscape(name))
 	}
 }
 
-// certificateName returns the common name in the certificate of a connection's other side.
-func certificateName(info credentials.AuthInfo) string {
+// certificateName returns the name in the certificate of a connection's other side.
+func (s Security) certificateName(info credentials.AuthInfo) string {
 	switch i := info.(type) {
 	case authInfo:
 		return i.name
 	case credentials.TLSInfo: // of a request that net/http has received
-		return nameOf(i.State.PeerCertificates)
+		return s.nameOf(i.State.PeerCertificates)
 	}
 	return ""
 }
@@ -158,7 +162,8 @@ func (h handshakes) infoOf(conn net.Conn, arrivals *Arrivals, slot *slot) creden
 	info := h.info()
 	info.arrivals, info.slot = arrivals, slot
 	if secure, ok := conn.(*tls.Conn); ok {
-		info.name = nameOf(secure.ConnectionState().PeerCertificates)
+		state := secure.ConnectionState()
+		info.name, info.chains = h.nameOf(state.PeerCertificates), state.VerifiedChains
 	}
 	return info
 }

@@ -5,6 +5,7 @@ import (
 	"math"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -15,6 +16,9 @@ import (
 // any interceptor runs, on any number of streams. So a port follows the HTTP/2 frames of its connections, and
 // counts the open streams and the bytes of incomplete messages. It changes no byte, and leaves all checks of
 // the protocol to gRPC.
+//
+// Nearly all frames have whole messages of a stream that stays open, and change neither count. They take no
+// lock that reader and writer share.
 
 // preface is the beginning of an HTTP/2 client's bytes.
 const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -73,9 +77,32 @@ type partial struct {
 	head [5]byte
 	have int
 	rest int64
-	// size is the memory of what has arrived, and since is when that began.
-	size  int64
-	since time.Time
+	// size is the memory of what has arrived. Its first piece arrived at since, and its last one at latest.
+	size          int64
+	since, latest time.Time
+}
+
+// burden estimates for how long the message will still hold how much memory, in byte-seconds. At its speed so
+// far, the rest takes age × rest / size. A silent sender is expected to stay silent for as long again.
+//
+// Size times age would select the message that is nearest its end. Slow senders that repeat their messages
+// could then all fail forever.
+func (m *partial) burden(now time.Time) float64 {
+	age, silence := now.Sub(m.since), max(now.Sub(m.latest), time.Millisecond)
+	return float64(m.rest)*age.Seconds() + float64(m.size)*silence.Seconds()
+}
+
+// wholeMessages reports whether data that begins with a message also ends with one.
+func wholeMessages(data []byte) bool {
+	const head = 5
+	for len(data) >= head {
+		size := int64(binary.BigEndian.Uint32(data[1:]))
+		if size > int64(len(data)-head) {
+			return false
+		}
+		data = data[head+size:]
+	}
+	return len(data) == 0
 }
 
 // pieceCost is the memory that gRPC needs for a frame beside its data.
@@ -95,8 +122,8 @@ func (m *partial) add(data []byte) {
 		}
 	}
 	if m.have > 0 {
-		if m.size += pieceCost; m.since.IsZero() {
-			m.since = time.Now()
+		if m.size, m.latest = m.size+pieceCost, time.Now(); m.since.IsZero() {
+			m.since = m.latest
 		}
 	}
 }
@@ -105,16 +132,19 @@ func (m *partial) add(data []byte) {
 type followedConn struct {
 	net.Conn
 	slot *slot
-	// writing keeps the frame with the reason for an eviction out of another write.
+	// in and newest, the ID of the latest stream, belong to the goroutine that reads.
+	in     frameParser
+	newest uint32
+	// writing guards out, and keeps the frame with the reason for an eviction out of another write.
 	writing sync.Mutex
+	out     frameParser
 
 	mu      sync.Mutex
-	in, out frameParser
-	newest  uint32             // stream
 	streams map[uint32]partial // nil after forget
-	bytes   int64              // the sum of their sizes
-	// counted is what the limiter has of this connection.
-	counted struct{ streams, bytes int64 }
+	// counted is the number of streams that the limiter knows of.
+	counted int64
+	// bytes is the size of all incomplete messages. It changes under mu, and only the reader raises it.
+	bytes atomic.Int64
 }
 
 // follow returns the connection that a gRPC server must use instead of conn. s may be nil.
@@ -181,28 +211,21 @@ func (c *followedConn) received(b []byte, err error) error {
 
 // followClient follows bytes from the client, and reports whether the incomplete messages have grown.
 func (c *followedConn) followClient(b []byte) (grew bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for len(b) > 0 && c.streams != nil {
+	for len(b) > 0 {
 		var data []byte
 		var began bool
 		switch b, data, began = c.in.next(b); {
 		case len(data) > 0:
-			if before, open := c.streams[c.in.stream()]; open {
-				m := before
-				if m.add(data); m.have > 0 || before.have > 0 {
-					c.streams[c.in.stream()], c.bytes = m, c.bytes+m.size-before.size
-				}
+			if c.bytes.Load() > 0 || !wholeMessages(data) {
+				grew = c.add(c.in.stream(), data) || grew
 			}
 		case began && c.in.kind() == headersFrame && c.in.stream() > c.newest:
 			c.newest = c.in.stream()
-			c.streams[c.newest] = partial{}
+			c.open(c.newest)
 		case began && c.in.kind() == resetFrame:
 			c.end(c.in.stream())
 		}
 	}
-	grew = c.bytes > c.counted.bytes
-	c.count()
 	return grew
 }
 
@@ -216,35 +239,60 @@ func (c *followedConn) Write(b []byte) (int, error) {
 
 // followServer follows bytes to the client, for the streams that the server ends.
 func (c *followedConn) followServer(b []byte) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	for began := false; len(b) > 0; {
 		b, _, began = c.out.next(b)
 		if began && (c.out.kind() == resetFrame || c.out.kind() == headersFrame && c.out.flags()&endStream != 0) {
 			c.end(c.out.stream())
 		}
 	}
-	c.count()
 }
 
-// end removes a stream. The caller holds mu.
+// open adds a stream.
+func (c *followedConn) open(stream uint32) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.streams != nil {
+		c.streams[stream] = partial{}
+		c.count(0)
+	}
+}
+
+// add follows a stream's data, and reports whether its incomplete message has grown.
+func (c *followedConn) add(stream uint32, data []byte) (grew bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	m, open := c.streams[stream]
+	if !open {
+		return false
+	}
+	before := m.size
+	m.add(data)
+	c.streams[stream] = m
+	c.count(m.size - before)
+	return m.size > before
+}
+
+// end removes a stream.
 func (c *followedConn) end(stream uint32) {
-	c.bytes -= c.streams[stream].size
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	size := c.streams[stream].size
 	delete(c.streams, stream)
+	c.count(-size)
 }
 
-// count passes the changes on to the limiter. Messages within one frame change nothing. The caller holds mu.
-func (c *followedConn) count() {
-	if n := int64(len(c.streams)); n != c.counted.streams {
-		if more := max(n, ownStreams) - max(c.counted.streams, ownStreams); more != 0 {
+// count passes the number of streams, and a change of the bytes, on to the limiter. The caller holds mu.
+func (c *followedConn) count(bytes int64) {
+	if n := int64(len(c.streams)); n != c.counted {
+		if more := max(n, ownStreams) - max(c.counted, ownStreams); more != 0 {
 			c.slot.limiter.streams.Add(more)
 		}
 		c.slot.setStreams(len(c.streams))
-		c.counted.streams = n
+		c.counted = n
 	}
-	if c.bytes != c.counted.bytes {
-		c.slot.limiter.bytes.Add(c.bytes - c.counted.bytes)
-		c.counted.bytes = c.bytes
+	if bytes != 0 {
+		c.bytes.Add(bytes)
+		c.slot.limiter.bytes.Add(bytes)
 	}
 }
 
@@ -255,20 +303,20 @@ func (c *followedConn) forget() {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.streams, c.bytes = nil, 0
-	c.count()
+	c.streams = nil
+	c.count(-c.bytes.Load())
 }
 
-// held returns the sum of size times age of the incomplete messages. c may be nil.
-func (c *followedConn) held(now time.Time) (sum float64) {
-	if c == nil {
+// burden returns the sum of the burdens of the incomplete messages. c may be nil.
+func (c *followedConn) burden(now time.Time) (sum float64) {
+	if c == nil || c.bytes.Load() == 0 {
 		return 0
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, m := range c.streams { // order-free: a sum
 		if m.size > 0 {
-			sum += float64(m.size) * max(now.Sub(m.since), time.Millisecond).Seconds()
+			sum += m.burden(now)
 		}
 	}
 	return sum

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -49,13 +50,27 @@ func (s Security) accept(raw net.Conn, protocols ...string) (conn net.Conn, grpc
 	case !encrypted:
 		return conn, string(begin) == greeting, nil
 	}
-	config := s.current().serverConfig(protocols)
+	own, tracked := s.current(), &trackedConn{Conn: conn, source: s.source, accepted: true}
+	config := own.serverConfig(protocols, func(c tls.ConnectionState) error {
+		tracked.name = own.naming.of(c.PeerCertificates)
+		if err := own.checkName(c); err != nil {
+			return &refusedError{originOf(tracked.name, c.VerifiedChains), "connect under this name", err}
+		}
+		if err := tracked.begin(chainsOf(c), time.Time{}); err != nil {
+			return &refusedError{
+				originOf(tracked.name, c.VerifiedChains), connectRevoked,
+				errors.Annotatef(err, "the client's certificate '%s' is refused", tracked.name),
+			}
+		}
+		return nil
+	})
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		grpcOnly = slices.Contains(hello.SupportedProtos, http2) && !slices.Contains(hello.SupportedProtos, http1)
 		return nil, nil // continue with config
 	}
-	secure := tls.Server(conn, config)
+	secure := tls.Server(tracked, config)
 	if err := secure.Handshake(); err != nil {
+		tracked.forget()
 		return nil, false, s.refuse(raw, err)
 	}
 	return secure, grpcOnly, nil
@@ -119,12 +134,17 @@ func (s Security) refuse(raw net.Conn, err error) error {
 		return io.EOF
 	}
 	var unverified *tls.CertificateVerificationError
+	refused := &refusedError{may: "connect without a valid certificate"}
 	switch {
+	case stderrors.As(err, &refused):
 	case stderrors.As(err, &unverified):
 		err = errors.Annotatef(unverified.Err, "the client's certificate '%s' is refused",
-			nameOf(unverified.UnverifiedCertificates))
+			s.nameOf(unverified.UnverifiedCertificates))
 	case isAlert(err):
 		err = errors.Annotatef(err, "the client refuses this process's certificate '%s'", s.current().name())
+	}
+	if s.Enabled() && !stderrors.Is(err, errFull) && !stderrors.Is(err, syscall.ECONNRESET) {
+		s.reportRefusal(refused.from, raw, refused.may)
 	}
 	if s.source != nil {
 		s.refusals.Do(func() {
@@ -148,11 +168,27 @@ func closeWrite(conn net.Conn) error {
 	return nil
 }
 
-func nameOf(certificates []*x509.Certificate) string {
-	if len(certificates) == 0 {
-		return ""
+// refusedError rejects a client whose certificate is valid.
+type refusedError struct {
+	from Origin
+	// may is what the client may not do.
+	may string
+	error
+}
+
+// OnRefusal sets a function that is called for each client that is refused or disconnected because of its
+// certificate. may is one of a few texts, never the client's. The function must not block.
+func (s Security) OnRefusal(f func(from Origin, may string)) {
+	if s.source != nil {
+		s.onRefusal.Store(&f)
 	}
-	return certificates[0].Subject.CommonName
+}
+
+func (s *source) reportRefusal(from Origin, conn net.Conn, may string) {
+	if f := s.onRefusal.Load(); f != nil {
+		from.Address = conn.RemoteAddr().String()
+		(*f)(from, may)
+	}
 }
 
 // isAlert reports whether the other side has rejected the certificate.
@@ -164,8 +200,20 @@ func isAlert(err error) bool {
 // connect performs a client's handshake. The caller closes raw after an error.
 func (s Security) connect(ctx context.Context, raw net.Conn, host string, protocols ...string) (net.Conn, error) {
 	i := s.current()
-	conn := &clientConn{Conn: tls.Client(raw, i.clientConfig(host, protocols)), identity: i}
-	return conn, conn.explain(conn.HandshakeContext(ctx))
+	tracked := &trackedConn{Conn: raw, source: s.source}
+	config := i.clientConfig(host, protocols, func(c tls.ConnectionState) error {
+		tracked.name = i.naming.of(c.PeerCertificates)
+		if err := tracked.begin(chainsOf(c), i.expiry.End); err != nil {
+			return &HandshakeError{fmt.Sprintf("the server's certificate '%s' is refused", tracked.name), err}
+		}
+		return nil
+	})
+	conn := &clientConn{Conn: tls.Client(tracked, config), identity: i}
+	err := conn.explain(conn.HandshakeContext(ctx))
+	if err != nil {
+		tracked.forget()
+	}
+	return conn, err
 }
 
 // HandshakeError is the reason why two running processes have no connection over TLS: one of them rejects the
@@ -222,9 +270,8 @@ func (c *clientConn) explain(err error) error {
 	case stderrors.As(err, &record):
 		return &HandshakeError{why: "the server speaks plain text, and this side TLS"}
 	case stderrors.As(err, &unverified):
-		return &HandshakeError{
-			fmt.Sprintf("the server's certificate '%s' is refused", nameOf(unverified.UnverifiedCertificates)), unverified.Err,
-		}
+		name := c.identity.naming.of(unverified.UnverifiedCertificates)
+		return &HandshakeError{fmt.Sprintf("the server's certificate '%s' is refused", name), unverified.Err}
 	case err != nil && isAlert(err):
 		return c.refused(err)
 	}
@@ -232,9 +279,8 @@ func (c *clientConn) explain(err error) error {
 }
 
 func (c *clientConn) refused(alert error) *HandshakeError {
-	return &HandshakeError{
-		fmt.Sprintf("the server refuses the certificate '%s' of this side, or does not allow its name", c.identity.name()), alert,
-	}
+	const why = "the server refuses the certificate '%s' of this side, or does not allow its name, or its key is revoked"
+	return &HandshakeError{fmt.Sprintf(why, c.identity.name()), alert}
 }
 
 // refusalKind is the status of a refused connection, in HTTP/1 and as an error code of HTTP/2.
@@ -315,8 +361,9 @@ func (h handshakes) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInf
 type authInfo struct {
 	credentials.CommonAuthInfo
 	kind string
-	// name is the common name in the client's certificate. Only servers set it.
-	name string
+	// name is that of the client's certificate, and chains lead from it to an authority. Only servers set them.
+	name   string
+	chains [][]*x509.Certificate
 	// arrivals are those of an accepted connection, or nil.
 	arrivals *Arrivals
 	// slot is that of an accepted connection, or nil.

@@ -24,9 +24,12 @@ type Files struct {
 	// Cert is this process's certificate, as a server and as a client. The file may also contain the
 	// certificates of intermediate authorities, after it. Key is its private key.
 	Cert, Key string
-	// AllowedNames are the common names that clients' certificates may have. Empty means any name.
+	// NameKinds are the parts of a certificate in which its name is looked for, in order: "uri-san", "dns-san"
+	// and "cn". Empty means "cn".
+	NameKinds []string
+	// AllowedNames are the names that clients' certificates may have. Empty means any name.
 	AllowedNames []string
-	// MemberNames are the common names of the cluster's members in addition to that of Cert. If it is not empty,
+	// MemberNames are the names of the cluster's members in addition to that of Cert. If it is not empty,
 	// only members may send what only members need.
 	MemberNames []string
 }
@@ -37,6 +40,9 @@ func (f Files) Enabled() bool { return f.CA != "" || f.Cert != "" || f.Key != ""
 // Check returns an error if the files cannot be used. It begins with the name of the wrong setting; ca, cert
 // and key are these names.
 func (f Files) Check(ca, cert, key string) error {
+	if err := naming(f.NameKinds).check(); err != nil {
+		return err
+	}
 	if !f.Enabled() && len(f.MemberNames) > 0 {
 		return errors.Errorf("%s is empty, and security.member-names is set: members are known by their certificates", cert)
 	}
@@ -76,9 +82,13 @@ type identity struct {
 	content     content
 	certificate tls.Certificate
 	authorities *x509.CertPool
+	naming      naming
 	allowed     []string
 	members     []string
 	expiry      Expiry
+	// ownName is the name in the certificate. keys are the fingerprints of its key and of its authorities' keys.
+	ownName string
+	keys    []string
 	// warnings limits the warnings about the expiry.
 	warnings rate.Sometimes
 }
@@ -113,9 +123,14 @@ func (f Files) parse(c content) (*identity, error) {
 	if err != nil {
 		return nil, &fileError{certFile, errors.Annotate(err, f.Cert)}
 	}
-	i := &identity{content: c, authorities: x509.NewCertPool(), allowed: f.AllowedNames, members: f.MemberNames}
+	i := &identity{
+		content: c, authorities: x509.NewCertPool(), naming: f.NameKinds, allowed: f.AllowedNames, members: f.MemberNames,
+	}
 	if i.certificate, err = tls.X509KeyPair([]byte(c[certFile]), []byte(c[keyFile])); err != nil {
 		return nil, &fileError{keyFile, errors.Annotatef(err, "%s does not fit %s", f.Key, f.Cert)}
+	}
+	if i.ownName, err = i.naming.parse(chain[0]); err != nil && i.naming.strict() {
+		return nil, &fileError{certFile, errors.Annotate(err, f.Cert)}
 	}
 	if len(f.MemberNames) > 0 && i.name() == "" {
 		return nil, &fileError{certFile, errors.Errorf(
@@ -129,12 +144,13 @@ func (f Files) parse(c content) (*identity, error) {
 	for _, c := range chain[1:] {
 		between.AddCert(c)
 	}
-	_, err = chain[0].Verify(x509.VerifyOptions{
+	verified, err := chain[0].Verify(x509.VerifyOptions{
 		Roots: i.authorities, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
 	})
 	if err != nil && !isExpired(err) {
 		return nil, &fileError{certFile, errors.Annotatef(err, "%s is not signed by an authority in %s", f.Cert, f.CA)}
 	}
+	i.keys = fingerprints(append([][]*x509.Certificate{chain}, verified...))
 	return i, nil
 }
 
@@ -172,7 +188,7 @@ func isExpired(err error) bool {
 
 func (i *identity) leaf() *x509.Certificate { return i.certificate.Leaf }
 
-func (i *identity) name() string { return i.leaf().Subject.CommonName }
+func (i *identity) name() string { return i.ownName }
 
 // isMember reports whether a certificate with this name belongs to a member of the cluster. A certificate
 // without a name does not, even if this process's has none: all such certificates would be members.
@@ -189,7 +205,7 @@ func (i *identity) host() string {
 	case len(leaf.IPAddresses) > 0:
 		return leaf.IPAddresses[0].String()
 	}
-	return i.name()
+	return leaf.Subject.CommonName
 }
 
 func (i *identity) warnIfExpired(logger *zap.Logger) {
@@ -200,26 +216,29 @@ func (i *identity) warnIfExpired(logger *zap.Logger) {
 }
 
 // serverConfig returns the configuration for one connection. Sessions are not resumed: a resumed session
-// would skip the checks, although the certificates may have been replaced since.
-func (i *identity) serverConfig(protocols []string) *tls.Config {
+// would skip the checks, although the certificates may have been replaced or revoked since.
+func (i *identity) serverConfig(protocols []string, verify func(tls.ConnectionState) error) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{i.certificate}, NextProtos: protocols,
-		ClientCAs: i.authorities, ClientAuth: tls.RequireAndVerifyClientCert, VerifyConnection: i.checkName,
+		ClientCAs: i.authorities, ClientAuth: tls.RequireAndVerifyClientCert, VerifyConnection: verify,
 		SessionTicketsDisabled: true,
 	}
 }
 
 // clientConfig returns the configuration for one connection.
-func (i *identity) clientConfig(host string, protocols []string) *tls.Config {
+func (i *identity) clientConfig(host string, protocols []string, verify func(tls.ConnectionState) error) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{i.certificate}, NextProtos: protocols,
-		RootCAs: i.authorities, ServerName: host,
+		RootCAs: i.authorities, ServerName: host, VerifyConnection: verify,
 	}
 }
 
-// checkName rejects clients whose name is not among the allowed ones.
+// checkName rejects clients without a usable name, or whose name is not among the allowed ones.
 func (i *identity) checkName(c tls.ConnectionState) error {
-	name := c.PeerCertificates[0].Subject.CommonName
+	name, err := i.naming.parse(c.PeerCertificates[0])
+	if err != nil && i.naming.strict() {
+		return errors.Annotate(err, "the client's certificate")
+	}
 	if len(i.allowed) > 0 && !slices.Contains(i.allowed, name) {
 		return errors.Errorf("the name %q of the client's certificate is not among the allowed ones (cert-allowed-cn)", name)
 	}

@@ -31,8 +31,8 @@ type Limits struct {
 	// Streams limits the gRPC calls and streams in progress. The first ownStreams of each connection do not
 	// count, so thousands of ordinary clients leave it untouched.
 	Streams int
-	// Bytes limits the gRPC messages that have arrived in part. Beyond it, the connection that has held the most
-	// for the longest time is closed.
+	// Bytes limits the gRPC messages that have arrived in part. Beyond it, the connection is closed that is
+	// expected to hold the most for the longest time.
 	Bytes int64
 	// ConnectionsSetting and BytesSetting name the origin of these limits in errors.
 	ConnectionsSetting, BytesSetting string
@@ -122,10 +122,13 @@ func (s Security) admit(raw net.Conn, protocols ...string) (_ net.Conn, _ *slot,
 	return conn, taken, grpcOnly, nil
 }
 
+// errFull refuses a client for another reason than its certificate.
+var errFull = errors.NewNoStackError("no connection can make room")
+
 // turnAway sends a client the reason why it gets no slot.
 func (s Security) turnAway(raw net.Conn, protocols []string) error {
 	l := s.limiter
-	full := errors.New(l.full())
+	full := errors.Annotate(errFull, l.full())
 	defer l.turnedAway.Add(-1)
 	if l.turnedAway.Add(1) > maxTurnedAway {
 		return full
@@ -197,8 +200,8 @@ func (l *limiter) shed() {
 		var victim *slot
 		most := 0.0
 		for s := range l.slots { // order-free: finds a maximum
-			if held := s.followed.held(now); held > most {
-				victim, most = s, held
+			if burden := s.followed.burden(now); burden > most {
+				victim, most = s, burden
 			}
 		}
 		if victim == nil {
@@ -274,6 +277,8 @@ func slotOf(conn net.Conn) *slot {
 		switch c := conn.(type) {
 		case *tls.Conn:
 			conn = c.NetConn()
+		case *trackedConn:
+			conn = c.Conn
 		case *begunConn:
 			conn = c.Conn
 		case *slottedConn:

@@ -9,7 +9,8 @@
 //
 // Security (security.go) contains the process's certificate, reloads it when its files change, and performs
 // the handshakes of all connections, including those of HTTP and of embedded libraries. When a connection is
-// rejected, both sides learn the reason.
+// rejected, both sides learn the reason. It ends the connections whose certificates expire or are revoked
+// (tracking.go).
 //
 // Limits (limits.go) protect a port from clients that open too many connections or streams, and HTTPServer
 // (web.go) from foreign web pages.

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -15,8 +16,9 @@ import (
 
 // Security protects the connections of a process, in both directions. It is created once and passed to all
 // code that dials or listens; the zero value means plain text. Each connection uses the files as they are
-// when it begins, so they may be replaced while the process runs; existing connections continue. If the new
-// files cannot be used, the previous ones remain in use, and a warning is logged.
+// when it begins, so they may be replaced while the process runs. If the new files cannot be used, the
+// previous ones remain in use, and a warning is logged. A connection continues until the other side's
+// certificate expires or is revoked (tracking.go).
 //
 // Security decides whether a connection is encrypted; the scheme of an address does not.
 type Security struct {
@@ -30,6 +32,9 @@ type source struct {
 	logger *zap.Logger
 	// refusals limits the number of logged rejections.
 	refusals rate.Sometimes
+	// onRefusal is the function of OnRefusal, or nil.
+	onRefusal atomic.Pointer[func(Origin, string)]
+	tracker   tracker
 
 	mu        sync.Mutex
 	latest    *identity // nil for plain text
@@ -102,12 +107,14 @@ func (s *source) current() *identity {
 }
 
 // ClientConfig returns the configuration for a library that dials by itself; nil for plain text. It contains
-// the current files, and does not follow later changes.
+// the current files, and does not follow later changes. Its connections do not end with a revocation.
 func (s Security) ClientConfig() *tls.Config {
 	if !s.Enabled() {
 		return nil
 	}
-	return s.current().clientConfig("", nil)
+	return s.current().clientConfig("", nil, func(c tls.ConnectionState) error {
+		return s.tracker.check(chainsOf(c))
+	})
 }
 
 // Transport returns a transport for HTTP requests to servers of the cluster; their URLs come from URL.

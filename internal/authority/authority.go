@@ -90,8 +90,6 @@ func (a *Authority) Issue(name string, hosts ...string) (rpc.Files, error) {
 // IssueUntil is Issue for a certificate that expires at a certain time.
 func (a *Authority) IssueUntil(end time.Time, name string, hosts ...string) (rpc.Files, error) {
 	template := describe(name, end)
-	template.KeyUsage = x509.KeyUsageDigitalSignature
-	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	for _, h := range hosts {
 		if ip := net.ParseIP(h); ip != nil {
 			template.IPAddresses = append(template.IPAddresses, ip)
@@ -99,6 +97,17 @@ func (a *Authority) IssueUntil(end time.Time, name string, hosts ...string) (rpc
 			template.DNSNames = append(template.DNSNames, h)
 		}
 	}
+	return a.IssueAs(name, template)
+}
+
+// IssueAs creates a certificate with the names of a template, which it completes. The names of the files
+// begin with name.
+func (a *Authority) IssueAs(name string, template *x509.Certificate) (rpc.Files, error) {
+	if template.NotAfter.IsZero() {
+		template.NotBefore, template.NotAfter = time.Now().Add(-clockSkew), time.Now().Add(Validity)
+	}
+	template.KeyUsage = x509.KeyUsageDigitalSignature
+	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	return rpc.Files{CA: a.CA(), Cert: a.path(name + ".pem"), Key: a.path(name + ".key")},
 		errors.Annotatef(a.sign(name, template), "make the certificate %s", name)
 }
