@@ -170,6 +170,7 @@ func newLogger(c Config, w io.Writer, recent *Recent, file io.Closer) (*Logger, 
 	}
 	threshold := zap.NewAtomicLevelAt(level)
 	q := &queue{to: w}
+	recent.queue = q
 	out := zapcore.NewMultiWriteSyncer(zapcore.AddSync(recent), q)
 	terse, err := textlog.NewTextEncoder(&textlog.Config{Format: c.Format, DisableErrorVerbose: true})
 	if err != nil {

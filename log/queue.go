@@ -19,6 +19,8 @@ const (
 	linePause    = time.Second
 	// syncPatience is how long Sync, Reopen and Close wait for the queue.
 	syncPatience = 2 * time.Second
+	// blockedAfter is the duration of one write from which the destination counts as blocked.
+	blockedAfter = 5 * time.Second
 )
 
 // queue writes lines to a destination that may block or fail: a pipe whose reader has stopped, a terminal
@@ -34,7 +36,9 @@ type queue struct {
 	failed func(error)
 
 	dropped  atomic.Uint64
-	reported uint64 // the part of dropped that a notice has named; only drain uses it and failed
+	reported atomic.Uint64 // the part of dropped that a notice has named
+	// writing is the beginning of the write in progress, or nil.
+	writing atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
 	waiting []queued
@@ -131,6 +135,9 @@ func (q *queue) drain() {
 
 // write writes a line, and then reports the lines that were dropped.
 func (q *queue) write(line []byte) {
+	began := time.Now()
+	q.writing.Store(&began)
+	defer q.writing.Store(nil)
 	if _, err := q.to.Write(line); err != nil {
 		if q.dropped.Add(1); q.failed != nil {
 			q.failed(err)
@@ -138,9 +145,15 @@ func (q *queue) write(line []byte) {
 		}
 		return
 	}
-	if dropped := q.dropped.Load(); dropped > q.reported {
-		if _, err := q.to.Write(q.notice(dropped - q.reported)); err == nil {
-			q.reported = dropped
+	if dropped := q.dropped.Load(); dropped > q.reported.Load() {
+		if _, err := q.to.Write(q.notice(dropped - q.reported.Load())); err == nil {
+			q.reported.Store(dropped)
 		}
 	}
+}
+
+// blocked reports whether the destination hangs, or has accepted no line since one was dropped.
+func (q *queue) blocked(now time.Time) bool {
+	began := q.writing.Load()
+	return began != nil && now.Sub(*began) >= blockedAfter || q.dropped.Load() > q.reported.Load()
 }

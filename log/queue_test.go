@@ -50,6 +50,7 @@ func TestABlockedLogStopsNobody(t *testing.T) {
 			require.NoError(t, err)
 		}
 		require.Equal(t, linePatience, time.Since(begun))
+		require.True(t, l.Recent.Blocked())
 		require.ErrorIs(t, l.Close(), errBlocked)
 		registry := prometheus.NewRegistry()
 		registry.MustRegister(l.Metric())
@@ -109,5 +110,25 @@ func TestAFullLogDiskIsNamedOnce(t *testing.T) {
 		full = nil
 		l.Info("kept")
 		require.Regexp(t, `(?s)^[^\n]*\[kept\]\n[^\n]*\[WARN\].*\[dropped=3\]\n$`, to.String())
+	})
+}
+
+func TestALogReportsThatItIsBlocked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		results := make(chan error, 10)
+		l, err := newLogger(Default(), &destination{before: func() error { return <-results }}, new(Recent), nil)
+		require.NoError(t, err)
+		l.Info("hangs")
+		require.False(t, l.Recent.Blocked(), "one slow write")
+		time.Sleep(blockedAfter)
+		require.True(t, l.Recent.Blocked())
+		results <- syscall.ENOSPC
+		synctest.Wait()
+		require.True(t, l.Recent.Blocked(), "until a write succeeds")
+		results <- nil
+		results <- nil // the notice of the dropped line
+		l.Info("passes")
+		synctest.Wait()
+		require.False(t, l.Recent.Blocked())
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"regexp"
 	"sync"
+	"time"
 )
 
 const (
@@ -22,7 +23,13 @@ const (
 type Recent struct {
 	mu   sync.Mutex
 	text []byte // whole lines
+	// queue leads to the log's destination; nil if there is none.
+	queue *queue
 }
+
+// Blocked reports whether the latest lines are only here, because the log's destination hangs or fails. r may
+// be nil.
+func (r *Recent) Blocked() bool { return r != nil && r.queue != nil && r.queue.blocked(time.Now()) }
 
 // Write implements io.Writer. Its argument must consist of whole lines.
 func (r *Recent) Write(lines []byte) (int, error) {
