@@ -212,7 +212,7 @@ func (c *Cluster) start(ctx context.Context, s *store) (err error) {
 	if s.scheduler, err = client.New(ctx, cfg.PD.Endpoints, dial, logger); err != nil {
 		return err
 	}
-	opts := append(slices.Clone(c.opts.NodeOptions),
+	opts := append(slices.Clone(c.opts.NodeOptions), node.WithSecurity(security),
 		node.WithFilter(func(m *raft_serverpb.RaftMessage) bool { return c.passes(m) }))
 	if c.opts.InMemory {
 		s.log, s.data = s.log.Reopen(), s.data.Reopen()

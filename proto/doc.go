@@ -26,6 +26,7 @@
 //	shoal-holder-bin                    who holds the ID or address of a rejected store (proto/registration)
 //	shoal-starting                      the start of a store that has not registered yet (kv/node)
 //	shoal-caller-bin                    the sender of a request that a member forwards (rpc/caller.go)
+//	shoal-origin                        that sender's address and keys, for the audit trail (rpc/origin.go)
 //	shoal-cluster-id, shoal-from-boot,  both ends of a stream between stores (kv/raftstore/transport)
 //	shoal-from-store-id,
 //	shoal-to-store-id

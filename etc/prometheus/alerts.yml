@@ -98,6 +98,14 @@ groups:
           summary: 'The log of {{ $labels.instance }} drops lines. Check the disk of the log file, or the reader of standard error.'
           runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operating.md#logs
 
+      - alert: ShoalAuditFails
+        expr: 'increase(shoal_audit_write_failures_total[1h]) > 0'
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The audit trail of {{ $labels.instance }} cannot be written. Its log has the error and the records.'
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/audit.md#when-the-trail-cannot-be-written
+
       - alert: ShoalCertificateExpires
         expr: 'shoal_certificate_expiring > 0'
         for: 5m

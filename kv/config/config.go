@@ -45,6 +45,7 @@ type Config struct {
 	Split       Split       `toml:"split"`
 	CDC         CDC         `toml:"cdc"`
 	Security    Security    `toml:"security"`
+	Audit       Audit       `toml:"audit"`
 
 	withoutEffect []string
 }
@@ -64,6 +65,7 @@ func Default() *Config {
 		CDC:         defaultCDC(),
 		Security: Security{
 			CertAllowedCN: []string{}, MemberNames: []string{}, AllowedHosts: []string{}, RedactInfoLog: log.ShowData,
+			CertName: []string{"cn"},
 		},
 	}
 }

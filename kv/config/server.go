@@ -163,10 +163,14 @@ type Security struct {
 	CertPath string `toml:"cert-path"`
 	// KeyPath is the file with the key of that certificate (--key).
 	KeyPath string `toml:"key-path"`
-	// CertAllowedCN are the common names that the certificates of clients, schedulers and other stores may have.
+	// CertName lists where the name of a certificate is looked for, in order: uri-san, dns-san, cn. The first
+	// two give names such as uri:spiffe://example.org/shop and dns:shop.example.org. It must be the same for
+	// all stores and schedulers.
+	CertName []string `toml:"cert-name"`
+	// CertAllowedCN are the names that the certificates of clients, schedulers and other stores may have.
 	// Empty means any name.
 	CertAllowedCN []string `toml:"cert-allowed-cn"`
-	// MemberNames are the common names of the certificates of stores and schedulers; the store's own name always
+	// MemberNames are the names of the certificates of stores and schedulers; the store's own name always
 	// counts. If it is not empty, the store accepts what only stores and schedulers send, such as the messages
 	// of raft, from no other name.
 	MemberNames []string `toml:"member-names"`
@@ -183,6 +187,7 @@ type Security struct {
 func (s *Security) Files() rpc.Files {
 	return rpc.Files{
 		CA: s.CAPath, Cert: s.CertPath, Key: s.KeyPath, AllowedNames: s.CertAllowedCN, MemberNames: s.MemberNames,
+		NameKinds: s.CertName,
 	}
 }
 

@@ -1,20 +1,25 @@
 package node
 
 import (
-	"net/http"
 	"sync"
 	"sync/atomic"
 
+	"github.com/shoal-kv/shoal/internal/audit"
+	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/server"
+	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/rpc"
 )
 
-// grants are the rules by which the store decides who may do what. They are also on its own disk, so that a
-// restart never makes the store serve more than before, whatever it can learn from a scheduler.
+// grants are the rules by which the store decides who may do what, and the revoked keys. They are also on its
+// own disk, so that a restart never makes the store serve more than before, whatever it can learn from a
+// scheduler.
 type grants struct {
 	rules    atomic.Pointer[access.Rules] // nil if nothing is checked
 	refusals access.Refusals
+	trail    *audit.Trail
 	// fingerprint is that of the recorded grants, a string.
 	fingerprint atomic.Value
 
@@ -38,7 +43,7 @@ func (n *Node) loadAccess() error {
 		return err
 	}
 	n.grants.recorded = encodeAccess(&c)
-	n.grants.rules.Store(c.AccessRules())
+	n.followAccess(&c)
 	n.grants.fingerprint.Store(c.Access.Fingerprint())
 	return nil
 }
@@ -52,7 +57,7 @@ func (n *Node) hearAccess(c *registration.Cluster) {
 	if text == g.recorded {
 		return
 	}
-	g.rules.Store(c.AccessRules())
+	n.followAccess(c)
 	if err := n.engines.directory().SetAccess(text); err != nil {
 		n.engines.fault.report(err)
 		return
@@ -61,27 +66,52 @@ func (n *Node) hearAccess(c *registration.Cluster) {
 	g.fingerprint.Store(c.Access.Fingerprint())
 }
 
+// followAccess makes the grants and the revoked keys of a record or an answer hold.
+func (n *Node) followAccess(c *registration.Cluster) {
+	n.grants.rules.Store(c.AccessRules())
+	var revoked []string
+	if c.Access != nil {
+		revoked = c.Access.RevokedKeys
+	}
+	n.identity.security.Revoke(revoked)
+}
+
 // access returns what the gRPC server and the status server need to check requests.
 func (n *Node) access() server.Access {
 	return server.Access{
-		Security: n.identity.security, Rules: n.grants.rules.Load, Refusals: &n.grants.refusals, Logger: n.logger,
+		Security: n.identity.security, Rules: n.grants.rules.Load, Refusals: &n.grants.refusals, Trail: n.grants.trail,
+		Logger: n.logger,
 	}
 }
 
-// openPath is the path of the status server that needs no grant.
-const openPath = "/metrics"
+// WithSecurity makes the node share the Security of its connection to the scheduler, so that revoked keys
+// hold for that connection, too.
+func WithSecurity(s rpc.Security) Option { return func(n *Node) { n.identity.security = s } }
 
-// adminsOnly rejects the requests of others while grants are enforced: the status server shows keys, and
-// changes regions and settings.
-func (n *Node) adminsOnly(h http.Handler) http.Handler {
-	a := n.access()
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != openPath {
-			if err := a.CheckHTTP(r); err != nil {
-				http.Error(w, err.Error(), http.StatusForbidden)
-				return
-			}
+// secure reads the certificates, and begins the audit trail.
+func (n *Node) secure() (err error) {
+	if !n.identity.security.Enabled() {
+		if n.identity.security, err = rpc.NewSecurity(n.cfg.Security.Files(), n.logger); err != nil {
+			return err
 		}
-		h.ServeHTTP(w, r)
-	})
+	}
+	o := audit.Options{
+		Required: n.cfg.Audit.Required, Redaction: n.cfg.Security.RedactInfoLog, Security: n.identity.security,
+		Logger: n.logger,
+	}
+	if n.cfg.Storage.Engine != config.EngineMem {
+		o.DataDir = n.cfg.Storage.DataDir
+	}
+	n.grants.trail = audit.New(o)
+	return nil
+}
+
+// safeguards describes how the store is protected.
+func (n *Node) safeguards() *registration.Safeguards {
+	s := n.identity.security
+	return &registration.Safeguards{
+		Keys: s.Keys(), NameKinds: s.NameKinds(), ListsMembers: s.RestrictsMembers(),
+		Redacts: n.cfg.Security.RedactInfoLog == log.HideData, Profiling: n.cfg.Server.EnablePprof,
+		AuditFails: n.grants.trail.Fails(), LogBlocked: n.recentLog.Blocked(),
+	}
 }

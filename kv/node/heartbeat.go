@@ -51,6 +51,7 @@ func (n *Node) describe() registration.Store {
 	self.Emptied, self.Full = n.emptying.emptied.Load(), n.emptying.full.Load()
 	self.Members, self.Refusals = n.identity.security.MemberNames(), n.grants.refusals.Recent(time.Now())
 	self.CertificateEnds = n.identity.security.Expiry().Announced(time.Now())
+	self.Safeguards = n.safeguards()
 	self.Grants, _ = n.grants.fingerprint.Load().(string)
 	self.FullIn, _ = n.emptying.fullIn.Load().(string)
 	self.Reserves = n.reserving.reserves.Load()

@@ -191,6 +191,7 @@ func (n *Node) Close() {
 		if n.status != nil {
 			n.status.close()
 		}
+		n.grants.trail.Close()
 		n.engines.compacting.Lock() // waits for a compaction, which has lost its client, and rejects later ones
 		n.settings.end()
 		n.workers.stop()

@@ -38,7 +38,7 @@ func Start(ctx context.Context, cfg *config.Config, cp ControlPlane, logger *zap
 			n.Close()
 		}
 	}()
-	if n.identity.security, err = rpc.NewSecurity(cfg.Security.Files(), logger); err != nil {
+	if err := n.secure(); err != nil {
 		return nil, err
 	}
 	if n.listener, err = rpc.Listen(cfg.Server.Addr); err != nil {
@@ -246,6 +246,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 	reg.MustRegister(n.server.Closed())
 	n.store.WhenLeading(n.leads)
 	reg.MustRegister(n.identity.security.Metrics()...)
+	reg.MustRegister(n.grants.trail.Metrics()...)
 	reg.MustRegister(collector{n}, n.feeds)
 	if n.status != nil {
 		n.status.handle(n, reg)

@@ -38,6 +38,7 @@ func (n *Node) listenStatus() (*statusServer, error) {
 
 // handle registers the status server's routes.
 func (s *statusServer) handle(n *Node, reg *prometheus.Registry) {
+	access := n.access()
 	s.http = status.NewServer(status.Options{
 		Config: func() any {
 			cfg := *n.config()
@@ -60,10 +61,9 @@ func (s *statusServer) handle(n *Node, reg *prometheus.Registry) {
 		Ready:       func() bool { return true },
 		Record:      n.clusterRecord,
 		Recovery:    recoverer{n}, LogLevel: n.logLevel, Recent: n.recentLog, Profiling: n.cfg.Server.EnablePprof,
-		Hosts:  append([]string{n.cfg.Server.StatusAddr, n.cfg.Server.AdvertiseStatusAddr}, n.cfg.Security.AllowedHosts...),
-		Logger: n.logger,
+		Hosts: append([]string{n.cfg.Server.StatusAddr, n.cfg.Server.AdvertiseStatusAddr}, n.cfg.Security.AllowedHosts...),
+		Trail: access.Trail, Guard: access.GuardHTTP, Logger: n.logger,
 	})
-	s.http.Handler = n.adminsOnly(s.http.Handler)
 }
 
 func (s *statusServer) serve() {

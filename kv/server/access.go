@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/internal/audit"
+	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/rpc"
 )
@@ -22,7 +24,9 @@ type Access struct {
 	Rules func() *access.Rules
 	// Refusals counts the requests that no grant allows.
 	Refusals *access.Refusals
-	Logger   *zap.Logger
+	// Trail records them, too, and the requests that copy, load or delete whole ranges. It may be nil.
+	Trail  *audit.Trail
+	Logger *zap.Logger
 }
 
 // rules returns the present rules, or nil if nothing is checked.
@@ -62,11 +66,17 @@ func (a *Access) judge(err error) error {
 	if rules == nil {
 		return nil // they were removed a moment ago
 	}
-	a.note(denied, false, rules.Enforced)
+	a.denied(rpc.Origin{Caller: rpc.Caller{Name: denied.Certificate}}, denied, rules.Enforced)
 	if !rules.Enforced {
 		return nil
 	}
 	return err
+}
+
+// denied counts and records a request that no grant allows.
+func (a *Access) denied(from rpc.Origin, denied *access.DeniedError, enforced bool) {
+	a.Trail.Refuse(from, denied.May, audit.OutcomeOf(enforced))
+	a.note(denied, false, enforced)
 }
 
 func (a *Access) note(denied *access.DeniedError, asMember, refused bool) {
@@ -98,7 +108,7 @@ func (a *Access) check(ctx context.Context, method string, _ any) error {
 	if rules == nil && !restricted {
 		return nil
 	}
-	rule := methodRules[method]
+	rule := methodRules[method].callers()
 	if rule == byKeys || rule == anyone {
 		return nil
 	}
@@ -107,15 +117,20 @@ func (a *Access) check(ctx context.Context, method string, _ any) error {
 	case c.Member:
 		return nil
 	case rule == membersOnly && (restricted || rules.Enforced):
+		a.Trail.Refuse(a.Security.OriginOf(ctx), "act as a member at "+method, audit.Refused)
 		return rpc.NotMember(c, method)
 	case rule == membersOnly:
+		a.Trail.Refuse(a.Security.OriginOf(ctx), "act as a member at "+method, audit.Served)
 		a.note(&access.DeniedError{Certificate: c.Name, May: "send what only stores and schedulers send"}, true, false)
 		return nil
 	case rules == nil:
 		return nil
 	}
-	if err := a.judge(rules.Of(c.Name).CheckAdmin("call " + method)); err != nil {
-		return status.Error(codes.PermissionDenied, err.Error())
+	var denied *access.DeniedError
+	if stderrors.As(rules.Of(c.Name).CheckAdmin("call "+method), &denied) {
+		if a.denied(a.Security.OriginOf(ctx), denied, rules.Enforced); rules.Enforced {
+			return status.Error(codes.PermissionDenied, denied.Error())
+		}
 	}
 	return nil
 }
@@ -123,18 +138,39 @@ func (a *Access) check(ctx context.Context, method string, _ any) error {
 // mayLoseGrant reports whether a change of the grants can forbid a stream that is open. Streams with keys
 // check these themselves.
 func (a *Access) mayLoseGrant(ctx context.Context, method string) bool {
-	rule := methodRules[method]
+	rule := methodRules[method].callers()
 	return rule != byKeys && rule != anyone && !a.Security.CallerOf(ctx).Member
 }
 
-// CheckHTTP returns an error unless the sender of a request to the status server is an admin.
-func (a *Access) CheckHTTP(r *http.Request) error {
-	rules := a.rules()
-	if rules == nil {
-		return nil
+// GuardHTTP returns a handler that refuses the requests that their senders may not make.
+func (a *Access) GuardHTTP(classes audit.Classes, h http.Handler) http.Handler {
+	return audit.Guard{
+		Classes: classes, Security: a.Security,
+		Rules:  func(context.Context) (*access.Rules, error) { return a.rules(), nil },
+		Denied: a.denied,
+		Refuse: func(w http.ResponseWriter, code int, err error) { http.Error(w, err.Error(), code) },
+	}.Handler(h)
+}
+
+// recordedCalls returns the interceptors that record the methods with the flag routine.
+func (a *Access) recordedCalls() audit.Calls {
+	return audit.Calls{Trail: a.Trail, Class: func(method string, _ any) audit.Class {
+		if methodRules[method]&routine != 0 {
+			return audit.Routine
+		}
+		return ""
+	}}
+}
+
+// recordRangeDeletion records a command that deletes a range. Interceptors cannot, because they do not see
+// the commands of a stream. The command must be rejected after an error.
+func (a *Access) recordRangeDeletion(ctx context.Context, r *received) error {
+	name := "/tikvpb.Tikv/RawDeleteRange"
+	if r.of == kvDeleteRange {
+		name = "/tikvpb.Tikv/KvDeleteRange"
 	}
-	if rights := rightsIn(rules, a.Security.HTTPCaller(r)); rights != nil {
-		return a.judge(rights.CheckAdmin("request the status pages of a store")) // no path: heartbeats carry this
+	if err := a.Trail.Routine(ctx, name, r.req); err != nil {
+		return &request.InvalidError{Reason: status.Convert(err).Message()}
 	}
 	return nil
 }

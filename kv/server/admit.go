@@ -53,6 +53,9 @@ func (s *Server) prepare(ctx context.Context, r *received, refusal error, alone 
 		q.Rights = s.access.rightsFor(rules, s.access.Security.CallerOf(ctx), !sentByMembers[r.of] && !q.Misdirected)
 	}
 	admitted, err := s.gate.Admit(ctx, &q)
+	if err == nil && (r.of == rawDeleteRange || r.of == kvDeleteRange) {
+		err = s.access.recordRangeDeletion(ctx, r)
+	}
 	if err != nil {
 		t.Refuse(err)
 		return

@@ -76,7 +76,7 @@ func NewGRPC(s *Server, config GRPCConfig) *GRPC {
 		config.StopTimeout = 10 * time.Second
 	}
 	s.access.Security = config.Security
-	forwarder, guard := newForwarder(config), rpc.Guard(s.access.check)
+	forwarder, guard, recorded := newForwarder(config), rpc.Guard(s.access.check), s.access.recordedCalls()
 	g := &GRPC{
 		server: s, forwarder: forwarder,
 		grpc: grpc.NewServer(append(
@@ -86,8 +86,8 @@ func NewGRPC(s *Server, config GRPCConfig) *GRPC {
 			grpc.MaxSendMsgSize(math.MaxInt32), // Limits.MaxResponseSize limits it with an error, which keeps the stream
 			grpc.MaxConcurrentStreams(maxStreams),
 			grpc.WaitForHandlers(true),
-			grpc.ChainUnaryInterceptor(guard.Call, forwarder.Call),
-			grpc.ChainStreamInterceptor(guard.Stream(s.access.mayLoseGrant), forwarder.Stream),
+			grpc.ChainUnaryInterceptor(guard.Call, forwarder.Call, recorded.Call),
+			grpc.ChainStreamInterceptor(guard.Stream(s.access.mayLoseGrant), forwarder.Stream, recorded.Stream),
 		)...),
 		health: health.NewServer(),
 		config: config,

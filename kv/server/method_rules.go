@@ -2,7 +2,8 @@ package server
 
 import "strings"
 
-// methodRule determines who may call a gRPC method while grants are enforced.
+// methodRule determines who may call a gRPC method while grants are enforced, and whether the audit trail
+// records its calls.
 type methodRule uint8
 
 const (
@@ -16,6 +17,13 @@ const (
 	// anyone is for requests without keys and without consequences.
 	anyone
 )
+
+// routine is the flag of methods that copy, load or delete whole ranges, or change regions. A caller gets one
+// record a minute. The commands that delete a range are recorded when they are admitted.
+const routine methodRule = 1 << 4
+
+// callers returns the rule without its flag.
+func (r methodRule) callers() methodRule { return r &^ routine }
 
 // methodRules has the rule of each method.
 var methodRules = func() map[string]methodRule {
@@ -31,17 +39,20 @@ var methodRules = func() map[string]methodRule {
 				RawChecksum RawCompareAndSwap RawGetKeyTTL
 				KvGet KvBatchGet KvScan KvPrewrite KvCommit KvPessimisticLock KVPessimisticRollback KvBatchRollback KvCleanup
 				KvTxnHeartBeat KvCheckTxnStatus KvCheckSecondaryLocks KvScanLock KvResolveLock KvDeleteRange
-				MvccGetByKey MvccGetByStartTs UnsafeDestroyRange SplitRegion`,
-			"import_sstpb.ImportSST": "RawWrite Write Ingest MultiIngest",
-			"cdcpb.ChangeData":       "EventFeed EventFeedV2",
+				MvccGetByKey MvccGetByStartTs`,
+			"cdcpb.ChangeData": "EventFeed EventFeedV2",
 		},
+		byKeys | routine: {
+			"tikvpb.Tikv":            "UnsafeDestroyRange SplitRegion",
+			"import_sstpb.ImportSST": "RawWrite Write Ingest MultiIngest",
+		},
+		adminsOnly | routine: {"shoal.Backup": "Read Sum"},
 		anyone: {
 			"tikvpb.Tikv":            "IsAlive GetStoreSafeTS GetHealthFeedback",
 			"import_sstpb.ImportSST": "SwitchMode GetMode",
 			"grpc.health.v1.Health":  "Check List Watch",
 		},
 		adminsOnly: {
-			"shoal.Backup": "Read Sum",
 			// The server does not have these methods yet.
 			"tikvpb.Tikv": `BatchCoprocessor BroadcastTxnStatus CancelDisaggTask CancelMPPTask CheckLockObserver Compact
 				Coprocessor CoprocessorStream DelegateCoprocessor DispatchMPPTask EstablishDisaggTask EstablishMPPConnection

@@ -1,7 +1,7 @@
 // Package access (internal) defines who may do what in a cluster, and decides it.
 //
 // The scheduler saves a Table of grants, and sends it to all stores. A grant gives a right to the owner of a
-// certificate, who is identified by the common name in it. No grant takes a right away: a caller may do what
+// certificate, who is identified by the name in it. No grant takes a right away: a caller may do what
 // one of its grants allows. The cluster's members are not in the table, and may do everything.
 //
 // A grant for transactions covers a whole keyspace, or all keys that belong to none. With less, a client
@@ -25,14 +25,27 @@ import (
 // Right is what a grant allows.
 type Right string
 
-// The rights. Each includes those before it.
+// The rights. Write includes Read, and Admin includes all others.
 const (
+	// Monitor allows seeing the state of the whole cluster, without users' keys. It allows no change.
+	Monitor Right = "monitor"
 	// Read also allows ending transactions whose time is over: a reader that finds their locks must do that.
 	Read  Right = "read"
 	Write Right = "write"
 	// Admin allows everything except what the cluster's members send each other.
 	Admin Right = "admin"
 )
+
+// ForKeys reports whether a grant of the right is for some keys, and not for the whole cluster.
+func (r Right) ForKeys() bool { return r == Read || r == Write }
+
+// rank orders the grants of a certificate. It is -1 for an unknown right.
+func (r Right) rank() int {
+	if r.ForKeys() {
+		return 2
+	}
+	return slices.Index([]Right{Admin, Monitor}, r)
+}
 
 // Mode determines what happens to a request that no grant allows.
 type Mode string
@@ -49,7 +62,7 @@ const (
 
 // Grant gives a right to the owner of a certificate.
 type Grant struct {
-	// Certificate is the common name in the certificate.
+	// Certificate is the name in the certificate.
 	Certificate string `json:"certificate"`
 	Right       Right  `json:"right"`
 	// Keyspace is the name of the keyspace whose keys are granted. Empty means the keys of API version 1, which
@@ -84,10 +97,10 @@ func (g *Grant) Validate() error {
 		strings.ContainsFunc(g.Certificate, unicode.IsControl):
 		return errors.Errorf("%q cannot be the name in a certificate: it must have 1 to %d printable bytes", g.Certificate,
 			maxCertificate)
-	case g.Right != Read && g.Right != Write && g.Right != Admin:
-		return errors.Errorf("%q is no right: there are %s, %s and %s", g.Right, Read, Write, Admin)
-	case g.Right == Admin && (g.Keyspace != "" || len(g.Prefix) > 0):
-		return errors.New("the right admin is for the whole cluster: omit the keyspace and the prefix")
+	case g.Right.rank() < 0:
+		return errors.Errorf("%q is no right: there are %s, %s, %s and %s", g.Right, Read, Write, Monitor, Admin)
+	case !g.Right.ForKeys() && (g.Keyspace != "" || len(g.Prefix) > 0):
+		return errors.Errorf("the right %s is for the whole cluster: omit the keyspace and the prefix", g.Right)
 	case len(g.Prefix) > maxPrefix:
 		return errors.Errorf("the prefix has %d bytes, and must have at most %d", len(g.Prefix), maxPrefix)
 	}
@@ -97,13 +110,7 @@ func (g *Grant) Validate() error {
 // compare orders grants. Of those that are equal, which differ only in the right to read or to write, a table
 // has one.
 func (g Grant) compare(o Grant) int {
-	isAdmin := func(g Grant) int {
-		if g.Right == Admin {
-			return 0
-		}
-		return 1
-	}
-	return cmp.Or(cmp.Compare(g.Certificate, o.Certificate), cmp.Compare(isAdmin(g), isAdmin(o)),
+	return cmp.Or(cmp.Compare(g.Certificate, o.Certificate), cmp.Compare(g.Right.rank(), o.Right.rank()),
 		cmp.Compare(g.Keyspace, o.Keyspace), slices.Compare(g.Prefix, o.Prefix))
 }
 
@@ -112,6 +119,8 @@ type Table struct {
 	Mode Mode `json:"mode,omitempty"`
 	// Grants are sorted.
 	Grants []Grant `json:"grants,omitempty"`
+	// RevokedKeys are the sorted fingerprints of the public keys that may not connect, in any mode.
+	RevokedKeys []string `json:"revoked_keys,omitempty"`
 }
 
 // With returns the table with another grant, which replaces an earlier one for the same keys.
@@ -138,19 +147,22 @@ type Revocation struct {
 	// Keyspace and Prefix select the grants that have them. nil selects all.
 	Keyspace *string `json:"keyspace,omitempty"`
 	Prefix   Prefix  `json:"prefix,omitempty"`
+	// Right selects the grants that have it. Empty selects all.
+	Right Right `json:"right,omitempty"`
 }
 
 // Without returns the table without some grants. It returns an error if there is no such grant, or if no
 // certificate could change the table any more. Without grants, nothing is checked.
 func (t Table) Without(r Revocation) (Table, error) {
 	rest := slices.DeleteFunc(slices.Clone(t.Grants), func(g Grant) bool {
-		return g.Certificate == r.Certificate && (r.Keyspace == nil || g.Right != Admin && *r.Keyspace == g.Keyspace) &&
-			(r.Prefix == nil || slices.Equal(r.Prefix, g.Prefix))
+		return g.Certificate == r.Certificate && (r.Keyspace == nil || g.Right.ForKeys() && *r.Keyspace == g.Keyspace) &&
+			(r.Prefix == nil || slices.Equal(r.Prefix, g.Prefix)) && (r.Right == "" || r.Right == g.Right)
 	})
 	if len(rest) == len(t.Grants) {
 		return t, errors.Errorf("certificate '%s' has no such grant", r.Certificate)
 	}
-	next := Table{Mode: t.Mode, Grants: rest}
+	next := t
+	next.Grants = rest
 	if t.Mode == Enforced && !next.hasAdmin() {
 		return t, errors.New("nobody could change the grants any more: grant admin to another certificate first, or run " +
 			"`shoal ctl access audit`")
@@ -178,14 +190,17 @@ func (t Table) In(mode Mode) (Table, error) {
 // Opens reports whether a certificate has a grant for keys of a keyspace.
 func (t Table) Opens(certificate, keyspace string) bool {
 	return slices.ContainsFunc(t.Grants, func(g Grant) bool {
-		return g.Certificate == certificate && (g.Right == Admin || g.Keyspace == keyspace)
+		return g.Certificate == certificate && (g.Right == Admin || g.Right.ForKeys() && g.Keyspace == keyspace)
 	})
 }
+
+// Empty reports whether the table has neither grants nor revoked keys.
+func (t Table) Empty() bool { return len(t.Grants) == 0 && len(t.RevokedKeys) == 0 }
 
 // Fingerprint returns a short text that identifies the content of a table, which may be nil.
 func (t *Table) Fingerprint() string {
 	h := fnv.New64a()
-	if t != nil && len(t.Grants) > 0 {
+	if t != nil && !t.Empty() {
 		_, _ = fmt.Fprintf(h, "%q", *t)
 	}
 	return hex.EncodeToString(h.Sum(nil))

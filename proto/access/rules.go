@@ -3,6 +3,7 @@ package access
 import (
 	"bytes"
 	"fmt"
+	"slices"
 
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
@@ -31,10 +32,12 @@ type Rights struct {
 	rules *Rules
 	name  string
 	// writer is set if any grant has the right write.
-	admin, writer bool
+	admin, monitor, writer bool
 	// granted has the grants without a prefix, and prefixes the others.
 	granted  map[space]Right
 	prefixes map[space][]Grant
+	// keyspaces are the names in all these grants.
+	keyspaces []string
 }
 
 // Rules returns the rules of a table, or nil if nothing is checked. keyspaces has the names of all keyspaces
@@ -55,10 +58,15 @@ func (t Table) Rules(keyspaces map[uint32]string) *Rules {
 			r.callers[g.Certificate] = of
 		}
 		of.writer = of.writer || g.Right == Write
+		if g.Right.ForKeys() {
+			of.keyspaces = append(of.keyspaces, g.Keyspace)
+		}
 		in, exists := ids[g.Keyspace]
 		switch {
 		case g.Right == Admin:
 			of.admin = true
+		case g.Right == Monitor:
+			of.monitor = true
 		case !exists: // the store has not heard of the keyspace yet
 		case len(g.Prefix) > 0:
 			of.prefixes[in] = append(of.prefixes[in], g)
@@ -136,6 +144,19 @@ func (r *Rights) CheckAdmin(what string) error {
 		return nil
 	}
 	return &DeniedError{r.name, what + ", which needs the right admin"}
+}
+
+// CheckMonitor returns an error unless the caller may see the state of the cluster. what is the request.
+func (r *Rights) CheckMonitor(what string) error {
+	if r.admin || r.monitor {
+		return nil
+	}
+	return &DeniedError{r.name, what + ", which needs the right monitor or admin"}
+}
+
+// Opens reports whether the caller has a grant for keys of a keyspace.
+func (r *Rights) Opens(keyspace string) bool {
+	return r.admin || slices.Contains(r.keyspaces, keyspace)
 }
 
 // CheckKey returns an error unless the caller may use a key. The key is in the form in which clients send it.

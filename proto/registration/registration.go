@@ -73,6 +73,8 @@ type Store struct {
 	Refusals []access.Refusal `json:"refusals,omitempty"`
 	// Grants is the fingerprint of the grants that the store follows.
 	Grants string `json:"grants,omitempty"`
+	// Safeguards is nil from a store of an earlier release.
+	Safeguards *Safeguards `json:"safeguards,omitempty"`
 	// Gone are the holders that this start did not find at their addresses. Unreachable are those whose
 	// addresses it could not reach.
 	Gone        []Holder `json:"gone,omitempty"`
@@ -122,7 +124,7 @@ type Cluster struct {
 	TimeBound uint64 `json:"time_bound,omitempty"`
 	// Keyspaces are those that an administrator has created. Stores reject reads and writes of disabled ones.
 	Keyspaces []Keyspace `json:"keyspaces,omitempty"`
-	// Access has the grants of certificates, if there are any.
+	// Access has the grants of certificates and the revoked keys, if there are any.
 	Access *access.Table `json:"access,omitempty"`
 	// Collector is the process that runs gc: SchedulerCollects, or the address of a client. A scheduler of an
 	// earlier release sends none.

@@ -9,6 +9,8 @@ import (
 	"encoding/hex"
 	"strings"
 	"time"
+
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 const (
@@ -50,6 +52,9 @@ type Status struct {
 	CertificateEnds int64 `json:"certificate_ends,omitempty"`
 	// Space is nil until the scheduler has started.
 	Space *Space `json:"space,omitempty"`
+	// Safeguards and Grants, the fingerprint of the grants that the scheduler follows, are only for members.
+	Safeguards *registration.Safeguards `json:"safeguards,omitempty"`
+	Grants     string                   `json:"grants,omitempty"`
 }
 
 // Space is the space that a scheduler's etcd uses, and its quota, in bytes.

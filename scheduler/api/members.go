@@ -30,8 +30,10 @@ type MemberHealth struct {
 	Health     bool     `json:"health"`
 	// Space is nil if the member does not answer, or has an earlier build. PD's answer has no such field.
 	Space *Space `json:"-"`
-	// CertificateEnds is that of the member's Status.
-	CertificateEnds int64 `json:"-"`
+	// CertificateEnds, Safeguards and Grants are those of the member's Status.
+	CertificateEnds int64                    `json:"-"`
+	Safeguards      *registration.Safeguards `json:"-"`
+	Grants          string                   `json:"-"`
 	// ForeignPrefix begins keys that an unrelated program has stored in the member's etcd, if any are known.
 	ForeignPrefix string `json:"-"`
 }

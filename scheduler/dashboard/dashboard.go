@@ -27,6 +27,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/shoal-kv/shoal/internal/audit"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -115,14 +116,14 @@ type Region struct {
 
 // Handler serves the page and its data. source returns nil on a member that does not lead.
 type Handler struct {
-	mux    *http.ServeMux
+	mux    *audit.Mux
 	source func() Source
 	strips strips
 }
 
 // New returns the handler of Path and everything below it.
 func New(source func() Source) *Handler {
-	h := &Handler{mux: http.NewServeMux(), source: source}
+	h := &Handler{mux: new(audit.Mux), source: source}
 	h.mux.HandleFunc("GET "+Path, servePage)
 	h.mux.HandleFunc("GET "+Path+"/{$}", servePage)
 	h.serve("overview", func(s Source, _ *http.Request) (any, error) {
@@ -133,6 +134,9 @@ func New(source func() Source) *Handler {
 	h.serve("events", listEvents)
 	return h
 }
+
+// Patterns returns those of all routes.
+func (h *Handler) Patterns() []string { return h.mux.Patterns }
 
 // ServeHTTP implements http.Handler.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.ServeHTTP(w, r) }

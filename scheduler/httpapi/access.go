@@ -3,6 +3,7 @@ package httpapi
 import (
 	"fmt"
 	"net/http"
+	"slices"
 
 	"go.uber.org/zap"
 
@@ -32,7 +33,12 @@ func (a *API) httpAccess(t *term, _ *http.Request) (any, error) {
 			refused = append(refused, s.Self.Refusals)
 		}
 	})
+	var schedulers []string
+	if len(table.RevokedKeys) > 0 {
+		schedulers = a.unconfirmedSchedulers(t.group, table.Fingerprint())
+	}
 	return api.Access{
+		RevokedKeys: table.RevokedKeys, UnconfirmedSchedulers: schedulers,
 		Mode: table.Mode, Grants: append([]access.Grant{}, table.Grants...),
 		Refused: append([]access.Refusal{}, access.Merge(refused...)...), Unconfirmed: unconfirmed,
 	}, nil
@@ -74,7 +80,7 @@ func (a *API) httpRevoke(t *term, r *http.Request, q access.Revocation) (any, er
 }
 
 func (a *API) httpAccessMode(t *term, r *http.Request, q api.AccessMode) (any, error) {
-	group := machine.Schedulers{Members: a.cfg.Security.MemberNames()}
+	group := machine.Schedulers{Members: a.cfg.Security.MemberNames(), NameKinds: a.cfg.Security.NameKinds()}
 	for _, m := range t.group.Members() {
 		if q.Mode != access.Enforced || m.ID == t.group.Self().ID || len(m.ClientURLs) == 0 {
 			continue
@@ -84,6 +90,15 @@ func (a *API) httpAccessMode(t *term, r *http.Request, q api.AccessMode) (any, e
 			return nil, &apiError{http.StatusConflict, "the certificate of scheduler " + m.Name + " is not known: " + err.Error()}
 		}
 		group.Others = append(group.Others, name)
+		var kinds []string
+		if status := a.askStatus(r.Context(), m.ClientURLs); status == nil {
+			return nil, &apiError{http.StatusConflict, "scheduler " + m.Name + " does not answer"}
+		} else if status.Safeguards != nil {
+			kinds = status.Safeguards.NameKinds
+		}
+		if !slices.Equal(kinds, group.NameKinds) {
+			group.OtherNameKinds = m.Name
+		}
 	}
 	admin := a.cfg.Security.HTTPCaller(r).Name
 	err := t.change(http.StatusConflict, func(m *machine.Term, at machine.Now) (*machine.Save, error) {

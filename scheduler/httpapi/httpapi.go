@@ -17,11 +17,13 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/audit"
 	"github.com/shoal-kv/shoal/internal/profiling"
 	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/feature"
+	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/machine"
@@ -102,6 +104,14 @@ type Config struct {
 	EnablePprof bool
 	// Refusals returns the recent requests to this member that no grant allows.
 	Refusals func() []access.Refusal
+	// Trail is the member's audit trail.
+	Trail *audit.Trail
+	// Safeguards describes the member's protection, and Confirmed returns the fingerprint of the grants that it
+	// follows. Both may be nil.
+	Safeguards func() *registration.Safeguards
+	Confirmed  func() string
+	// Members returns what the schedulers have reported to this leader a moment ago.
+	Members func() []api.MemberHealth
 	// Security protects the requests to other members.
 	Security rpc.Security
 	Logger   *zap.Logger
@@ -129,8 +139,8 @@ type route struct {
 }
 
 // Mux returns the handler of all requests below api.Prefix and api.OwnPrefix.
-func (a *API) Mux() *http.ServeMux {
-	mux := http.NewServeMux()
+func (a *API) Mux() *audit.Mux {
+	mux := new(audit.Mux)
 	for prefix, routes := range a.routes() { // order-free: routes of different paths
 		for _, r := range routes {
 			mux.HandleFunc(r.method+" "+prefix+r.path, r.serve)
@@ -151,7 +161,7 @@ func (a *API) routes() map[string][]route {
 		),
 		api.KeyspacePrefix: a.keyspaceRoutes(),
 		api.OwnPrefix: slices.Concat(a.explainRoutes(), a.upgradeRoutes(), a.collectRoutes(), a.dataRoutes(),
-			a.accessRoutes(),
+			a.accessRoutes(), a.securityRoutes(),
 			a.debugRoutes(), a.spaceRoutes(), a.addressRoutes()),
 	}
 }
@@ -163,11 +173,16 @@ func (a *API) ownRoutes() []route {
 		{"GET", "/version", func(w http.ResponseWriter, _ *http.Request) {
 			writeJSON(w, http.StatusOK, map[string]string{"version": api.PDVersion})
 		}},
-		{"GET", "/status", func(w http.ResponseWriter, _ *http.Request) {
+		{"GET", "/status", func(w http.ResponseWriter, r *http.Request) {
+			var own api.MemberHealth
+			if a.cfg.Security.HTTPCaller(r).Member {
+				a.ownHealth(&own)
+			}
 			writeJSON(w, http.StatusOK, api.Status{
 				Version: api.PDVersion, Release: a.cfg.Version, GitHash: a.cfg.GitHash, BuildTS: a.cfg.BuildTime,
 				StartTimestamp: a.cfg.Started.Unix(), FeatureLevel: feature.Latest,
 				Space: spaceOf(a.scheduler.Group()), CertificateEnds: a.cfg.Security.Expiry().Announced(time.Now()),
+				Safeguards: own.Safeguards, Grants: own.Grants,
 			})
 		}},
 	}

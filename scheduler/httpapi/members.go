@@ -178,8 +178,10 @@ func (a *API) AskMembers(ctx context.Context, group Group) []api.MemberHealth {
 		case m.ID == group.Self().ID:
 			res[i].Health, res[i].Space = true, spaceOf(group)
 			res[i].CertificateEnds = a.cfg.Security.Expiry().Announced(time.Now())
+			a.ownHealth(&res[i])
 		case status != nil:
 			res[i].Space, res[i].CertificateEnds = status.Space, status.CertificateEnds
+			res[i].Safeguards, res[i].Grants = status.Safeguards, status.Grants
 		}
 	}
 	return res

@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/audit"
 	"github.com/shoal-kv/shoal/internal/profiling"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -22,8 +23,8 @@ const redirectorHeader = "PD-Redirector"
 var localPaths = map[string]bool{
 	api.Prefix + "/ping": true, api.Prefix + "/version": true, api.Prefix + "/status": true,
 	api.Prefix + "/members": true, api.Prefix + "/leader": true, api.Prefix + "/health": true,
-	api.OwnPrefix + defragPath: true,
-	logPath:                    true, dashboard.Path: true, dashboard.Path + "/": true,
+	api.OwnPrefix + defragPath: true, api.OwnPrefix + audit.Path: true,
+	logPath: true, dashboard.Path: true, dashboard.Path + "/": true,
 }
 
 func isLocal(path string) bool {

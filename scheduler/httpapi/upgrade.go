@@ -7,6 +7,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -29,7 +30,8 @@ func (a *API) httpTold(t *term, r *http.Request) (any, error) {
 	var told registration.Cluster
 	c := a.cfg.Security.HTTPCaller(r)
 	t.Read(func(m *machine.Term) {
-		if told = m.ClusterLevel(); !c.Member && m.RightsOf(c.Name) != nil {
+		told = m.ClusterLevel()
+		if grants := m.Access(); !c.Member && grants.Mode == access.Enforced && !grants.IsAdmin(c.Name) {
 			told = registration.Cluster{Known: told.Known, Finished: told.Finished, Data: told.Data}
 		}
 	})

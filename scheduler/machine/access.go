@@ -34,25 +34,22 @@ func (t *Term) Unconfirmed(at Now) (ids []uint64) {
 	return ids
 }
 
-// RightsOf returns the rights of a certificate while grants are enforced, or nil if it may do everything.
-func (t *Term) RightsOf(certificate string) *access.Rights {
-	if t.access.Mode != access.Enforced || t.access.IsAdmin(certificate) {
+// EnforcedRules returns the rules of the grants, or nil unless they are enforced. They change only with a
+// Save.
+func (t *Term) EnforcedRules() *access.Rules {
+	if t.access.Mode != access.Enforced {
 		return nil
 	}
-	own := access.Table{Mode: access.Enforced}
-	for _, g := range t.access.Grants {
-		if g.Certificate == certificate {
-			own.Grants = append(own.Grants, g)
-		}
-	}
-	c := registration.Cluster{Access: &own, Data: t.data, Keyspaces: t.toldKeyspaces()}
-	return c.AccessRules().Of(certificate)
+	c := registration.Cluster{Access: &t.access, Data: t.data, Keyspaces: t.toldKeyspaces()}
+	return c.AccessRules()
 }
 
 // Grant gives a right to the owner of a certificate.
 func (t *Term) Grant(g access.Grant) (*Save, error) {
 	named := func(k api.Keyspace) bool { return k.Name == g.Keyspace }
 	switch {
+	case g.Right == access.Monitor && !feature.Safeguards.On(t.ClusterLevel()):
+		return nil, errors.New("the right monitor needs a finished upgrade to a release that knows it: see `shoal ctl upgrade`")
 	case g.Keyspace != "" && !slices.ContainsFunc(t.Keyspaces(), named):
 		return nil, errors.Errorf("keyspace does not exist: %q", g.Keyspace)
 	case g.Keyspace == "" && len(g.Prefix) > 0 && t.data != "" && t.data != registration.RawData:
@@ -70,6 +67,9 @@ type Schedulers struct {
 	Members []string
 	// Others are the names of the other schedulers.
 	Others []string
+	// NameKinds is the leader's security.cert-name. OtherNameKinds names a scheduler with another one, if any.
+	NameKinds      []string
+	OtherNameKinds string
 }
 
 // SetAccessMode determines what happens to requests that no grant allows. admin is the name in the
@@ -95,6 +95,9 @@ func (t *Term) checkEnforceable(admin string, group Schedulers, at Now) error {
 	case !t.access.IsAdmin(admin):
 		return errors.Errorf("certificate '%s' has no grant for admin, and could not change anything afterwards: use one that has",
 			admin)
+	}
+	if err := t.checkNameKinds(group, at); err != nil {
+		return err
 	}
 	names := append([]string{group.Members[0]}, group.Others...)
 	if slices.Contains(names, "") {
@@ -146,9 +149,9 @@ func (t *Term) changeAccess(next access.Table, err error) (*Save, error) {
 	return &Save{Ops: []Op{accessOp(next)}, take: func(time.Time) { t.access = next }}, nil
 }
 
-// toldAccess returns the table as stores receive it; nil without grants.
+// toldAccess returns the table as stores receive it; nil if it is empty.
 func (t *Term) toldAccess() *access.Table {
-	if len(t.access.Grants) == 0 {
+	if t.access.Empty() {
 		return nil
 	}
 	return &t.access

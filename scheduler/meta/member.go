@@ -94,6 +94,8 @@ type Config struct {
 	// Start returns, so its guard gets its own way to read the member's data.
 	GuardClients func(http.Handler) http.Handler
 	GuardPeers   func(http.Handler, LocalReader) http.Handler
+	// Opened is called when the member's own data can be read, before any port serves. It may be nil.
+	Opened func(LocalReader)
 	// Security protects all connections, those to other members included.
 	Security rpc.Security
 	// MaxConnections limits the connections to the client URLs; rpc.ClientConnections if 0.
@@ -201,6 +203,9 @@ func Start(ctx context.Context, cfg Config) (*Member, error) {
 	}
 	n.connectSecurely()
 	n.client = v3client.New(n.etcd.Server)
+	if cfg.Opened != nil {
+		cfg.Opened(n.readWhileStarting)
+	}
 	n.servePeers()
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.watching.Go(func() { n.followAddresses(n.ctx) })

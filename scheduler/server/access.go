@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	stderrors "errors"
-	"fmt"
 	"net/http"
 	"strings"
 	"time"
@@ -14,9 +13,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/internal/audit"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/rpc"
-	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/scheduler/httpapi"
 	"github.com/shoal-kv/shoal/scheduler/machine"
 	"github.com/shoal-kv/shoal/scheduler/meta"
 )
@@ -43,19 +43,31 @@ func readTable(ctx context.Context, read meta.LocalReader) (t access.Table, err 
 }
 
 // judge counts a request that no grant allows. It returns the error only if the grants are enforced.
-func (s *Server) judge(t access.Table, err error) error {
+func (s *Server) judge(ctx context.Context, t access.Table, err error) error {
 	var denied *access.DeniedError
 	if !stderrors.As(err, &denied) {
 		return err
 	}
-	if s.refusals.Note(denied, false, time.Now()) {
-		s.log.Warn("no grant allows a request", zap.String("certificate", denied.Certificate), zap.String("may not", denied.May),
-			zap.Bool("refused", t.Mode == access.Enforced))
-	}
+	s.denied(s.security.OriginOf(ctx), denied, t.Mode == access.Enforced)
 	if t.Mode != access.Enforced {
 		return nil
 	}
 	return err
+}
+
+// denied counts and records a request that no grant allows.
+func (s *Server) denied(from rpc.Origin, denied *access.DeniedError, enforced bool) {
+	s.trail.Refuse(from, denied.May, audit.OutcomeOf(enforced))
+	if s.refusals.Note(denied, false, time.Now()) {
+		s.log.Warn("no grant allows a request", zap.String("certificate", denied.Certificate), zap.String("may not", denied.May),
+			zap.Bool("refused", enforced))
+	}
+}
+
+// notMember records and refuses a request that only members may send.
+func (s *Server) notMember(from rpc.Origin, what string) error {
+	s.trail.Refuse(from, "act as a member at "+what, audit.Refused)
+	return rpc.NotMember(from.Caller, what)
 }
 
 // checkCaller is the guard of all gRPC requests (methodRules).
@@ -63,27 +75,27 @@ func (s *Server) checkCaller(ctx context.Context, method string, req any) error 
 	if !s.security.Enabled() {
 		return nil
 	}
-	rule, c := methodRules[method], s.security.CallerOf(ctx)
+	rule, c := methodRules[method].callers(), s.security.CallerOf(ctx)
 	open := rule == anyone || readsSafePoint(req)
 	if c.Member || open && (c.Name != "" || strings.HasPrefix(method, healthService)) {
 		return nil
 	}
 	if rule == membersOnly && s.security.RestrictsMembers() {
-		return rpc.NotMember(c, method)
+		return s.notMember(s.security.OriginOf(ctx), method)
 	}
 	t, err := s.table(ctx)
 	if err != nil || t.Mode == access.Open {
 		return err
 	}
 	if rule == membersOnly && t.Mode == access.Enforced {
-		return rpc.NotMember(c, method)
+		return s.notMember(s.security.OriginOf(ctx), method)
 	}
 	if c.Name == "" { // no grant can name it, so its client fails at its start
 		err = &access.DeniedError{May: "use this cluster"}
 	} else {
 		err = t.Rules(nil).Of(c.Name).CheckAdmin("call " + method)
 	}
-	if err := s.judge(t, err); err != nil {
+	if err := s.judge(ctx, t, err); err != nil {
 		return status.Error(codes.PermissionDenied, err.Error())
 	}
 	return nil
@@ -92,7 +104,7 @@ func (s *Server) checkCaller(ctx context.Context, method string, req any) error 
 // mayLoseGrant reports whether a change of the grants can forbid a stream that is open.
 func (s *Server) mayLoseGrant(ctx context.Context, method string) bool {
 	c := s.security.CallerOf(ctx)
-	return !c.Member && (methodRules[method] != anyone || c.Name == "")
+	return !c.Member && (methodRules[method].callers() != anyone || c.Name == "")
 }
 
 // healthService begins the methods that report whether a scheduler serves.
@@ -107,40 +119,15 @@ func readsSafePoint(req any) bool {
 	return ok && len(r.RangeEnd) == 0 && strings.HasSuffix(string(r.Key), safePointKey)
 }
 
-// openPages are the HTTP requests that need no grant: the state of the members, where the stores are, and
-// the cluster's kind of data.
-var openPages = map[string]bool{
-	"/health": true, "/metrics": true, "/version": true,
-	api.Prefix + "/ping": true, api.Prefix + "/version": true, api.Prefix + "/status": true, api.Prefix + "/health": true,
-	api.Prefix + "/members": true, api.Prefix + "/leader": true, api.Prefix + "/stores": true,
-	api.OwnPrefix + "/cluster": true,
-}
-
-func isOpenPage(r *http.Request) bool {
-	return (r.Method == http.MethodGet || r.Method == http.MethodHead) &&
-		(openPages[r.URL.Path] || strings.HasPrefix(r.URL.Path, api.Prefix+"/store/"))
-}
-
-// guardPages rejects HTTP requests of clients that are no admins, while grants are enforced.
+// guardPages rejects the HTTP requests that no grant allows (httpapi.Classes).
 func (s *Server) guardPages(h http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c := s.security.HTTPCaller(r)
-		if c.Member || isOpenPage(r) {
-			h.ServeHTTP(w, r)
-			return
-		}
-		t, err := s.table(r.Context())
-		code := http.StatusServiceUnavailable
-		if err == nil && t.Mode != access.Open {
-			code = http.StatusForbidden
-			err = s.judge(t, t.Rules(nil).Of(c.Name).CheckAdmin(fmt.Sprintf("send %.10s %.80s", r.Method, r.URL.Path)))
-		}
-		if err != nil {
-			writeRefusal(w, code, err)
-			return
-		}
-		h.ServeHTTP(w, r)
-	})
+	return audit.Guard{
+		Classes: httpapi.Classes(), Security: s.security, Denied: s.denied, Refuse: writeRefusal,
+		Rules: func(ctx context.Context) (*access.Rules, error) {
+			t, err := s.table(ctx)
+			return t.Rules(nil), err
+		},
+	}.Handler(h)
 }
 
 // guardPeers rejects what other processes than members send to the port for members, which could write any
@@ -151,7 +138,7 @@ func (s *Server) guardPeers(h http.Handler, read meta.LocalReader) http.Handler 
 		if c := s.security.HTTPCaller(r); !c.Member {
 			t, err := readTable(r.Context(), read)
 			if s.security.RestrictsMembers() || t.Mode == access.Enforced {
-				writeRefusal(w, http.StatusForbidden, rpc.NotMember(c, "this port"))
+				writeRefusal(w, http.StatusForbidden, s.notMember(s.security.HTTPOrigin(r), "this port"))
 				return
 			}
 			if err != nil {
@@ -180,5 +167,5 @@ func (s *Server) checkKeyspace(ctx context.Context, name string) error {
 	if err != nil || t.Mode == access.Open || t.Opens(c.Name, name) {
 		return err
 	}
-	return s.judge(t, &access.DeniedError{Certificate: c.Name, May: "open keyspace '" + name + "'"})
+	return s.judge(ctx, t, &access.DeniedError{Certificate: c.Name, May: "open keyspace '" + name + "'"})
 }

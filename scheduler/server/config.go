@@ -77,6 +77,10 @@ type Config struct {
 	LogLevel *log.Level
 	// RecentLog has the end of the log for the HTTP API; nil if the API does not show it.
 	RecentLog *log.Recent
+	// AuditRequired refuses a change whose record cannot be written to the audit trail. RedactInfoLog determines
+	// how these records show users' keys.
+	AuditRequired bool
+	RedactInfoLog log.Redaction
 	// EnablePprof opens /debug/pprof/ on the client URLs.
 	EnablePprof bool
 	// MaxConnections limits the connections to the client URLs; rpc.ClientConnections if 0.

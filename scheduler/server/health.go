@@ -20,11 +20,20 @@ type health struct {
 }
 
 // Health implements view.Leader.
-func (t *term) Health() api.Health {
-	t.health.mu.Lock()
-	members := t.health.members
-	t.health.mu.Unlock()
-	return t.health.Look(t, members)
+func (t *term) Health() api.Health { return t.health.Look(t, t.health.asked()) }
+
+func (h *health) asked() []api.MemberHealth {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.members
+}
+
+// askedMembers returns the last result of askMembers in the present term, if there is one.
+func (s *Server) askedMembers() []api.MemberHealth {
+	if t := s.term.Load(); t != nil {
+		return t.health.asked()
+	}
+	return nil
 }
 
 // askMembers returns the state of all schedulers. They all have the same keys, so only this one looks for

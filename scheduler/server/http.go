@@ -71,6 +71,7 @@ func (s *Server) newAPI() *httpapi.API {
 		Started:  c.Clocks.Wall(),
 		LogLevel: c.LogLevel, EnablePprof: c.EnablePprof, RecentLog: c.RecentLog, Security: s.security, Logger: s.log,
 		Refusals: func() []access.Refusal { return s.refusals.Recent(time.Now()) },
+		Trail:    s.trail, Safeguards: s.safeguards, Confirmed: s.revoked.confirmed, Members: s.askedMembers,
 		Items: map[string]any{
 			"name": c.Name, "data-dir": c.DataDir, "lease": int(c.LeaderLease.Seconds()),
 			"tso-save-interval": c.TSOSaveInterval.String(),
@@ -83,7 +84,8 @@ func (s *Server) newAPI() *httpapi.API {
 
 // handlers returns the HTTP handlers by pattern; etcd serves all other paths.
 func (s *Server) handlers() map[string]http.Handler {
-	board, routes := s.api.Redirected(dashboard.New(s.view)), s.api.Redirected(s.api.Handler())
+	board := s.api.Redirected(dashboard.New(s.view))
+	routes := s.api.Redirected(s.trail.Handler(httpapi.Classes(), s.api.Handler()))
 	return map[string]http.Handler{
 		"/pd/":               routes,
 		api.OwnPrefix + "/":  routes,

@@ -1,10 +1,23 @@
 package server
 
 import (
+	"regexp"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"github.com/shoal-kv/shoal/internal/audit"
+	"github.com/shoal-kv/shoal/internal/profiling"
+	"github.com/shoal-kv/shoal/log"
+	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/scheduler/dashboard"
+	"github.com/shoal-kv/shoal/scheduler/httpapi"
+	"github.com/shoal-kv/shoal/scheduler/machine"
 )
 
 // Every method of the scheduler's services has a rule, so that a new one cannot be called without a decision
@@ -20,7 +33,62 @@ func TestEveryMethodHasARule(t *testing.T) {
 			n++
 		}
 	}
-	const ofEtcd = 4 // MemberList, and the health checks
+	const ofEtcd = 25 // MemberList, the health checks, and those that the audit trail records
 	require.Len(t, methodRules, n+ofEtcd, "a method was removed")
 	require.Equal(t, adminsOnly, methodRules["/etcdserverpb.KV/Put"])
+	reads := regexp.MustCompile(`/(Get|Is|Load|List|Watch|Scan|BatchScan|Query|Check|MemberList|Report|Sync|Ask|Acquire)` +
+		`|Heartbeat$|/Tso$|/AllocID$|MetaStorage/`)
+	for method, rule := range methodRules {
+		require.True(t, rule != rule.callers() || reads.MatchString(method), "%s needs the flag change or routine", method)
+	}
+}
+
+// Every HTTP route has a class, so that a new one cannot change the cluster without a record.
+func TestEveryRouteHasAClass(t *testing.T) {
+	logger, err := log.New(log.Default())
+	require.NoError(t, err)
+	s, err := New(Config{Name: "a", DataDir: "unused", LogLevel: logger.Level, RecentLog: logger.Recent})
+	require.NoError(t, err)
+	s.api = s.newAPI()
+	patterns := slices.Concat(s.api.Mux().Patterns, dashboard.New(s.view).Patterns(), []string{"GET /version"}) // etcd's
+	for path := range withFrontPage(s.handlers()) {
+		switch path {
+		case "/pd/", api.OwnPrefix + "/", dashboard.Path, dashboard.Path + "/":
+		case profiling.Path:
+			patterns = append(patterns, path)
+		default:
+			patterns = append(patterns, "GET "+path)
+		}
+	}
+	require.Empty(t, httpapi.Classes().Faults(patterns), "see scheduler/httpapi/classes.go")
+}
+
+func TestWritesToTheSchedulersOwnKeysAreChanges(t *testing.T) {
+	put := func(key string) *etcdserverpb.PutRequest { return &etcdserverpb.PutRequest{Key: []byte(key)} }
+	remove := func(key, end string) *etcdserverpb.DeleteRangeRequest {
+		return &etcdserverpb.DeleteRangeRequest{Key: []byte(key), RangeEnd: []byte(end)}
+	}
+	txn := func(key string) *etcdserverpb.TxnRequest {
+		op := &etcdserverpb.RequestOp{Request: &etcdserverpb.RequestOp_RequestPut{RequestPut: put(key)}}
+		return &etcdserverpb.TxnRequest{Failure: []*etcdserverpb.RequestOp{op}}
+	}
+	for req, want := range map[any]audit.Class{
+		put("/pd/1/raft/access"): audit.Change, remove("/", "\x00"): audit.Change, remove("/a", "/q"): audit.Change,
+		txn("/pd/1"): audit.Change, put("/tidb/a"): "", remove("/tidb/", "/tidb0"): "", txn("/tidb/a"): "",
+	} {
+		require.Equal(t, want, classOf("/etcdserverpb.KV/Txn", req), "%v", req)
+	}
+}
+
+// The rules are built once, and again after a save.
+func TestRulesAreCached(t *testing.T) {
+	l := machine.NewLoader(machine.Config{ClusterID: 1}, time.Now())
+	require.NoError(t, l.Take(machine.AccessKey, []byte(`{"mode":"enforced","grants":[{"certificate":"a","right":"read"}]}`)))
+	leader := &term{}
+	leader.machine, _ = l.Term(machine.Now{Now: time.Now(), Wall: time.Now()})
+	rules := leader.enforcedRules()
+	require.NotNil(t, rules)
+	require.Zero(t, testing.AllocsPerRun(10, func() { leader.viewOf(rpc.Caller{Name: "a"}) }))
+	leader.sequencer.saves++
+	require.NotSame(t, rules, leader.enforcedRules())
 }

@@ -17,10 +17,30 @@ type regionView struct {
 
 func (t *term) viewOf(c rpc.Caller) regionView {
 	v := regionView{cluster: t.machine.Cluster}
-	if !c.Member {
-		v.rights = t.machine.RightsOf(c.Name)
+	if c.Member {
+		return v
+	}
+	if rules := t.enforcedRules(); rules != nil && !rules.Of(c.Name).Admin() {
+		v.rights = rules.Of(c.Name)
 	}
 	return v
+}
+
+// cachedRules are the rules of the grants after a number of saves.
+type cachedRules struct {
+	*access.Rules
+	saves uint64
+}
+
+// enforcedRules returns the machine's rules. It builds them once after each save, because that takes time for
+// each grant and keyspace, and every look-up of a region needs them. The caller holds the sequencer's lock.
+func (t *term) enforcedRules() *access.Rules {
+	cached := t.rules.Load()
+	if cached == nil || cached.saves != t.sequencer.saves {
+		cached = &cachedRules{t.machine.EnforcedRules(), t.sequencer.saves}
+		t.rules.Store(cached)
+	}
+	return cached.Rules
 }
 
 func (v regionView) shown(r *cluster.Region) *cluster.Region {

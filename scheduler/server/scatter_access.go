@@ -36,7 +36,7 @@ func (s *Server) checkScatter(ctx context.Context, t *term, ids []uint64) error 
 		return nil
 	}
 	for _, r := range regions {
-		if err := s.judge(*told.Access, mayScatter(rules.Of(c.Name), told.Data, r)); err != nil {
+		if err := s.judge(ctx, *told.Access, mayScatter(rules.Of(c.Name), told.Data, r)); err != nil {
 			return status.Error(codes.PermissionDenied, err.Error())
 		}
 	}

@@ -23,6 +23,8 @@ type sequencer struct {
 	// mu guards the machine and the queue of requests. It is never held during a write.
 	mu    sync.RWMutex
 	order machine.Sequencer
+	// saves counts the saves that have ended, for what is cached of the durable state.
+	saves uint64
 }
 
 // proposal is a call into the machine.
@@ -60,6 +62,9 @@ func (d *sequencer) serve(kind machine.Kind, q proposal) error {
 func (d *sequencer) next(r *machine.Request, q proposal) machine.Step {
 	at := d.lock()
 	defer d.mu.Unlock()
+	if r.Save != nil {
+		d.saves++
+	}
 	step := d.order.Next(r, q, at)
 	for step == machine.Wait {
 		turn := make(chan struct{})

@@ -36,6 +36,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/shoal-kv/shoal/internal/audit"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/httpapi"
@@ -62,6 +63,8 @@ type Server struct {
 	security rpc.Security
 	// refusals are the requests to this scheduler that no grant allows.
 	refusals access.Refusals
+	trail    *audit.Trail // nil before Start
+	revoked  revocations
 }
 
 // New checks the configuration. It starts nothing.
@@ -74,6 +77,7 @@ func New(cfg Config) (*Server, error) {
 	if s.security, err = rpc.NewSecurity(cfg.Security, cfg.Logger); err != nil {
 		return nil, err
 	}
+	s.revoked.security = s.security
 	s.metrics = metrics.New(measured{s})
 	s.forwards = s.newForwarder()
 	return s, nil
@@ -102,11 +106,18 @@ func (s *Server) member() meta.Config {
 
 // Start starts the scheduler. It returns when etcd serves, and fails if ctx ends earlier. The leadership
 // begins a moment later.
-func (s *Server) Start(ctx context.Context) error {
+func (s *Server) Start(ctx context.Context) (err error) {
 	if err := s.metrics.Register(s.cfg.Registry); err != nil {
 		return err
 	}
-	for _, c := range s.security.Metrics() {
+	s.trail = s.newTrail()
+	defer func() {
+		if err != nil {
+			s.revoked.close()
+			s.trail.Close()
+		}
+	}()
+	for _, c := range append(s.security.Metrics(), s.trail.Metrics()...) {
 		if err := s.cfg.Registry.Register(c); err != nil {
 			return errors.WithStack(err)
 		}
@@ -119,11 +130,11 @@ func (s *Server) Start(ctx context.Context) error {
 	member := s.member()
 	member.Recovered = recovered
 	member.Register, member.Handlers = s.registerServices, withFrontPage(s.handlers())
-	guard := rpc.Guard(s.checkCaller)
-	member.GuardClients, member.GuardPeers = s.guardPages, s.guardPeers
+	guard, recorded := rpc.Guard(s.checkCaller), s.recordedCalls()
+	member.GuardClients, member.GuardPeers, member.Opened = s.guardPages, s.guardPeers, s.revoked.follow
 	member.GRPC = []grpc.ServerOption{
-		grpc.ChainUnaryInterceptor(s.metrics.TimeCall, guard.Call, s.forwards.Call),
-		grpc.ChainStreamInterceptor(guard.Stream(s.mayLoseGrant), s.forwards.Stream),
+		grpc.ChainUnaryInterceptor(s.metrics.TimeCall, guard.Call, s.forwards.Call, recorded.Call),
+		grpc.ChainStreamInterceptor(guard.Stream(s.mayLoseGrant), s.forwards.Stream, recorded.Stream),
 	}
 	member.Quota, member.Lease, member.Watch = s.cfg.QuotaBackendBytes, s.cfg.LeaderLease, s.metrics.Watch()
 	member.MaxConnections, member.AllowedHosts = s.cfg.MaxConnections, s.cfg.AllowedHosts
@@ -163,11 +174,13 @@ func (s *Server) Close() {
 	s.handOver()
 	s.stop()
 	s.leading.Wait()
+	s.revoked.close()
 	s.node.Load().Close()
 	s.receivers.Wait()
 	s.forwards.Close()
 	s.forwards.Wait()
 	s.api.Close()
+	s.trail.Close()
 	s.metrics.Unregister(s.cfg.Registry)
 	s.log.Info("scheduler stopped", zap.String("name", s.cfg.Name))
 }

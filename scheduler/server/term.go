@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -36,6 +37,7 @@ type term struct {
 	recovery storeRecovery
 	streams  *streams
 	health   health
+	rules    atomic.Pointer[cachedRules]
 	running  sync.WaitGroup
 }
 

@@ -70,6 +70,7 @@ func Examine(l Leader, members []api.MemberHealth) api.Health {
 	e.foreignKeys(members)
 	e.certificates(v.Stores(), members, at.Wall)
 	e.damagedBlobs(v.Stores())
+	e.logs(processesOf(v.Stores(), members, at.Now))
 	e.restores(v)
 	e.settings(v)
 	e.conclude(at)

@@ -23,6 +23,7 @@ const tests = 13
 // layers lists all layers of the architecture. A package without a layer is a violation: add it here first.
 var layers = []layer{
 	{"proto", sharedHeight},
+	{"internal/audit", sharedHeight},
 	{"internal/authority", sharedHeight},
 	{"internal/files", sharedHeight},
 	{"internal/profiling", sharedHeight},

@@ -13,6 +13,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/pdapi"
 	"github.com/shoal-kv/shoal/proto/access"
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -23,9 +24,10 @@ func accessCommand(opts *options) *cobra.Command {
 		Short: "Determine which client may read or write which keys",
 		Long: `Determine which client may read or write which keys.
 
-A grant names a certificate by its common name (CN), and gives it a right: to read
-or to write the keys of a keyspace, or admin, which allows everything. Grants have
-no effect until "audit" counts, and "enforce" refuses, what they do not allow.`,
+A grant gives the name in a certificate a right: to read or to write the keys of a
+keyspace; monitor, which shows the cluster's state; or admin, which allows everything.
+Grants have no effect until "audit" counts, and "enforce" refuses, what they do not
+allow.`,
 		Example: `  shoal ctl access grant ann admin
   shoal ctl access grant shop write --keyspace shop
   shoal ctl access audit
@@ -34,7 +36,7 @@ no effect until "audit" counts, and "enforce" refuses, what they do not allow.`,
 		Args: onlySubcommands, ValidArgsFunction: cobra.NoFileCompletions, RunE: help,
 	}
 	cmd.AddCommand(accessListCommand(opts), accessGrantCommand(opts), accessRevokeCommand(opts),
-		accessAuditCommand(opts), accessEnforceCommand(opts))
+		accessAuditCommand(opts), accessEnforceCommand(opts), accessRevokeCertCommand(opts))
 	return cmd
 }
 
@@ -47,11 +49,12 @@ func (o *options) changeAccess(cmd *cobra.Command,
 		if err != nil {
 			return err
 		}
-		err = o.showAccess(cmd, a)
-		if name := cmd.Name(); err == nil && len(a.Unconfirmed) > 0 && (name == "revoke" || name == "list") {
-			cmd.PrintErrf("these stores may still follow earlier grants: %s. Each confirms a change with its second "+
-				"heartbeat, and `shoal ctl access list` names those that have not.\n",
-				strings.Trim(fmt.Sprint(a.Unconfirmed), "[]"))
+		if err := o.showAccess(cmd, a); err != nil {
+			return err
+		}
+		if name := cmd.Name(); strings.HasPrefix(name, "revoke") || name == "list" {
+			err = o.showRevokedKeys(cmd, a)
+			warnOfUnconfirmed(cmd, a)
 		}
 		return err
 	})
@@ -94,6 +97,8 @@ func grantedKeys(g access.Grant) string {
 	switch {
 	case g.Right == access.Admin:
 		return "all"
+	case g.Right == access.Monitor:
+		return "none"
 	case g.Keyspace != "":
 		keys = "keyspace " + g.Keyspace
 	}
@@ -140,21 +145,26 @@ func accessGrantCommand(opts *options) *cobra.Command {
 	var keys grantKeys
 	cmd := &cobra.Command{
 		Use:   "grant CERTIFICATE RIGHT",
-		Short: "Give the owner of a certificate a right: read, write or admin",
-		Long: `Give the owner of a certificate a right: read, write or admin.
+		Short: "Give the owner of a certificate a right: read, write, monitor or admin",
+		Long: `Give the owner of a certificate a right: read, write, monitor or admin.
 
-CERTIFICATE is the common name in it. Without --keyspace, the grant is for the keys
-that belong to no keyspace. Raw keys can also be granted by --prefix. Another right
-for the same keys replaces the earlier one.
+CERTIFICATE is the name in it: the common name, unless security.cert-name selects
+another. Without --keyspace, read and write are for the keys that belong to no
+keyspace. Raw keys can also be granted by --prefix. Another right for the same keys
+replaces the earlier one.
+
+Monitor allows the dashboard and the commands that show the cluster's state. It shows
+no users' keys, and stands beside the certificate's other grants.
 
 Read also allows ending other transactions whose time is over, because their locks
 would otherwise stop the reader.`,
 		Example: `  shoal ctl access grant shop write --keyspace shop
   shoal ctl access grant reports read --keyspace shop --prefix sales/
+  shoal ctl access grant ops monitor
   shoal ctl access grant ann admin`,
 		Args: cobra.ExactArgs(2),
 		ValidArgsFunction: opts.complete(certificateNames, words(string(access.Read), string(access.Write),
-			string(access.Admin))),
+			string(access.Monitor), string(access.Admin))),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			prefix, err := keys.parsedPrefix(cmd)
 			if err != nil {
@@ -175,31 +185,41 @@ would otherwise stop the reader.`,
 
 func accessRevokeCommand(opts *options) *cobra.Command {
 	var keys grantKeys
+	var right string
 	cmd := &cobra.Command{
 		Use:   "revoke CERTIFICATE",
 		Short: "Remove grants of a certificate",
-		Long: `Remove grants of a certificate: all, or those for the keys in the flags.
+		Long: `Remove grants of a certificate: all, or those that the flags select.
 
 All stores know the change after their next heartbeat, within about ten seconds.
 This command and "list" name the stores that have not confirmed it.`,
 		Example: `  shoal ctl access revoke shop
-  shoal ctl access revoke reports --keyspace shop`,
+  shoal ctl access revoke reports --keyspace shop
+  shoal ctl access revoke ops --right monitor`,
 		Args: cobra.ExactArgs(1), ValidArgsFunction: opts.complete(certificateNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			prefix, err := keys.parsedPrefix(cmd)
 			if err != nil {
 				return err
 			}
-			r := access.Revocation{Certificate: args[0], Prefix: prefix}
+			r := access.Revocation{Certificate: args[0], Prefix: prefix, Right: access.Right(right)}
 			if cmd.Flags().Changed("keyspace") {
 				r.Keyspace = &keys.keyspace
 			}
 			return opts.changeAccess(cmd, func(ctx context.Context, pd *pdapi.Client) (api.Access, error) {
+				if r.Right != "" { // a scheduler of an earlier release would ignore it, and revoke all rights
+					if cluster, err := pd.Cluster(ctx); err != nil {
+						return api.Access{}, err
+					} else if !feature.Safeguards.On(cluster) {
+						return api.Access{}, errors.New("--right needs a finished upgrade: see " + opts.ctl("upgrade"))
+					}
+				}
 				return pd.Revoke(ctx, r)
 			})
 		},
 	}
 	keys.flags(cmd, "revoke")
+	cmd.Flags().StringVar(&right, "right", "", "revoke only the grants of this `right`")
 	return cmd
 }
 

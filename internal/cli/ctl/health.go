@@ -18,20 +18,28 @@ import (
 )
 
 func healthCommand(opts *options) *cobra.Command {
-	return &cobra.Command{
+	var security bool
+	cmd := &cobra.Command{
 		Use:   "health",
 		Short: "Show in one line whether the cluster is available, and which command helps",
 		Long: `Show in one line whether the cluster is available, and which command helps.
 
 The level is well, waits (a change is delayed), risk (all requests work, but
 replicas, stores, schedulers or disk space are missing) or unavailable. The exit
-code is 1 if the cluster, or a part of it, is unavailable.`,
+code is 1 if the cluster, or a part of it, is unavailable.
+
+With --security it goes through the security checklist for production instead, and
+the exit code is 1 if an item fails.`,
 		Example: `  shoal ctl health
   shoal ctl health -o json
+  shoal ctl health --security
   shoal ctl health > /dev/null && echo all requests can be served`,
 		Args: cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return opts.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error {
+				if security {
+					return opts.securityChecklist(ctx, cmd.OutOrStdout(), pd)
+				}
 				h, err := pd.ClusterHealth(ctx)
 				if err != nil {
 					if h = opts.unled(err); h.Headline == "" {
@@ -48,6 +56,8 @@ code is 1 if the cluster, or a part of it, is unavailable.`,
 			})
 		},
 	}
+	cmd.Flags().BoolVar(&security, "security", false, "check TLS, grants, encryption and the other safeguards")
+	return cmd
 }
 
 // unled returns the health of a cluster that no scheduler leads. The headline is empty if err has another

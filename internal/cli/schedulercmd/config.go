@@ -55,11 +55,12 @@ type Config struct {
 	// files, but at most 20,000, and fewer with little memory.
 	MaxConnections int `toml:"max-connections"`
 	// EnablePprof opens /debug/pprof/ on the client URLs.
-	EnablePprof bool        `toml:"enable-pprof"`
-	Log         log.Config  `toml:"log"`
-	Replication Replication `toml:"replication"`
-	GC          GC          `toml:"gc"`
-	Security    Security    `toml:"security"`
+	EnablePprof bool         `toml:"enable-pprof"`
+	Log         log.Config   `toml:"log"`
+	Replication Replication  `toml:"replication"`
+	GC          GC           `toml:"gc"`
+	Security    Security     `toml:"security"`
+	Audit       config.Audit `toml:"audit"`
 
 	withoutEffect []string
 }
@@ -74,10 +75,14 @@ type Security struct {
 	CertPath string `toml:"cert-path"`
 	// KeyPath is the file with the key of that certificate (--key).
 	KeyPath string `toml:"key-path"`
-	// CertAllowedCN are the common names that the certificates of clients, stores and other schedulers may have.
+	// CertName lists where the name of a certificate is looked for, in order: uri-san, dns-san, cn. The first
+	// two give names such as uri:spiffe://example.org/shop and dns:shop.example.org. It must be the same for
+	// all stores and schedulers.
+	CertName []string `toml:"cert-name"`
+	// CertAllowedCN are the names that the certificates of clients, stores and other schedulers may have.
 	// Empty means any name.
 	CertAllowedCN []string `toml:"cert-allowed-cn"`
-	// MemberNames are the common names of the certificates of stores and schedulers; the scheduler's own name
+	// MemberNames are the names of the certificates of stores and schedulers; the scheduler's own name
 	// always counts. If it is not empty, the scheduler accepts what only stores and schedulers send, such as the
 	// registration of a store, from no other name.
 	MemberNames []string `toml:"member-names"`
@@ -93,6 +98,7 @@ type Security struct {
 func (s *Security) Files() rpc.Files {
 	return rpc.Files{
 		CA: s.CACertPath, Cert: s.CertPath, Key: s.KeyPath, AllowedNames: s.CertAllowedCN, MemberNames: s.MemberNames,
+		NameKinds: s.CertName,
 	}
 }
 
@@ -129,6 +135,7 @@ func DefaultConfig() *Config {
 		GC:                GC{Enable: true, LifeTime: config.Duration{Duration: 10 * time.Minute}},
 		Security: Security{
 			CertAllowedCN: []string{}, MemberNames: []string{}, AllowedHosts: []string{}, RedactInfoLog: log.ShowData,
+			CertName: []string{"cn"},
 		},
 	}
 }
@@ -244,6 +251,8 @@ func (c *Config) Server() server.Config {
 		EnablePprof:     c.EnablePprof,
 		Security:        c.Security.Files(),
 		LeaderLease:     time.Duration(c.Lease) * time.Second,
+
+		AuditRequired: c.Audit.Required, RedactInfoLog: c.Security.RedactInfoLog,
 
 		QuotaBackendBytes: int64(c.QuotaBackendBytes),
 		MaxConnections:    c.MaxConnections, AllowedHosts: c.Security.AllowedHosts,

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	stderrors "errors"
 	"fmt"
 	"io"
 	"maps"
@@ -20,17 +21,26 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
+	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/pdapi"
 	"github.com/shoal-kv/shoal/internal/rowfile"
+	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/spool"
 )
 
 // remote is a running spool.
-type remote struct{ addr, output string }
+type remote struct {
+	addr, output string
+	files        rpc.Files
+	http         *http.Client // nil before the first request
+}
 
 func (r *remote) flags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&r.addr, "addr", defaultAddr, "`host:port` of the spool")
+	cmd.Flags().StringVar(&r.addr, "addr", defaultAddr, "`host:port` of the spool; https://host:port if it has TLS")
+	r.files = pdapi.SecurityFromEnvironment()
+	pdapi.AddSecurityFlags(cmd.Flags(), &r.files)
 	cmd.Flags().StringVarP(&r.output, "output", "o", "table", "how to answer: `format` table or json")
 	if err := cmd.RegisterFlagCompletionFunc("output",
 		cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp)); err != nil {
@@ -38,17 +48,45 @@ func (r *remote) flags(cmd *cobra.Command) {
 	}
 }
 
+// connect creates the client. Only the address selects TLS, because the certificates in the environment may
+// be meant for the cluster.
+func (r *remote) connect() error {
+	var security rpc.Security
+	if strings.HasPrefix(r.addr, "https://") {
+		if !r.files.Enabled() {
+			return errors.New("a spool with TLS needs --cacert, --cert and --key")
+		}
+		if err := r.files.Check("--cacert", "--cert", "--key"); err != nil {
+			return err
+		}
+		var err error
+		if security, err = rpc.NewSecurity(r.files, zap.NewNop()); err != nil {
+			return err
+		}
+	}
+	r.addr, r.http = security.URL(r.addr), security.HTTPClient()
+	return nil
+}
+
 // call sends a request. The result is the answer to a write, or the status.
 func (r *remote) call(ctx context.Context, method, path string, body io.Reader, into any) error {
 	if r.output != "table" && r.output != "json" {
 		return errors.Errorf("--output is %q; it must be table or json", r.output)
 	}
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+r.addr+path, body)
+	if r.http == nil {
+		if err := r.connect(); err != nil {
+			return err
+		}
+	}
+	req, err := http.NewRequestWithContext(ctx, method, r.addr+path, body)
 	if err != nil {
 		return err
 	}
 	req.Header.Set("Accept", "application/json")
-	res, err := http.DefaultClient.Do(req)
+	res, err := r.http.Do(req)
+	if refused := new(rpc.HandshakeError); stderrors.As(err, &refused) {
+		return errors.Annotate(refused, "no secure connection to the spool")
+	}
 	if err != nil {
 		return errors.Annotate(err, "no spool answers; start one with `shoal spool`, or name another --addr")
 	}

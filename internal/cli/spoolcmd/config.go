@@ -17,8 +17,8 @@ import (
 
 // Config is the whole configuration of a spool, in TOML.
 type Config struct {
-	// Addr is the address on which the spool takes rows. There are no users and passwords: every client that
-	// reaches it can write.
+	// Addr is the address on which the spool takes rows. Every client that reaches it can write, unless
+	// security.client-names is set.
 	Addr string `toml:"addr"`
 	// PD are the addresses of the schedulers, separated by commas.
 	PD string `toml:"pd"`
@@ -55,8 +55,7 @@ type HintedHandoff struct {
 	Older string `toml:"older"`
 }
 
-// Security names the PEM files with which the spool connects to a cluster with TLS. Its own address has no
-// TLS.
+// Security names the PEM files with which the spool connects to a cluster with TLS.
 type Security struct {
 	// CACertPath is the file with the certificates of the cluster's authorities (--cacert).
 	CACertPath string `toml:"cacert-path"`
@@ -64,6 +63,11 @@ type Security struct {
 	CertPath string `toml:"cert-path"`
 	// KeyPath is the file with the key of that certificate (--key).
 	KeyPath string `toml:"key-path"`
+	// ClientNames are the names of the certificates that may use the spool. If there are any, its address speaks
+	// TLS with the files above, and refuses the cluster's revoked keys. Empty means plain text for everybody.
+	ClientNames []string `toml:"client-names"`
+	// CertName lists where the name of a certificate is looked for, in order: uri-san, dns-san, cn.
+	CertName []string `toml:"cert-name"`
 	// AllowedHosts are further names by which web browsers may reach the spool. IP addresses,
 	// localhost, the machine's name and the name in addr always work. Programs may use any name.
 	AllowedHosts []string `toml:"allowed-hosts"`
@@ -71,6 +75,16 @@ type Security struct {
 
 func (s *Security) files() rpc.Files {
 	return rpc.Files{CA: s.CACertPath, Cert: s.CertPath, Key: s.KeyPath}
+}
+
+// portFiles returns the files for the spool's own port.
+func (s *Security) portFiles() rpc.Files {
+	if len(s.ClientNames) == 0 {
+		return rpc.Files{}
+	}
+	files := s.files()
+	files.AllowedNames, files.NameKinds = s.ClientNames, s.CertName
+	return files
 }
 
 // defaultAddr is where a spool listens, and where its commands find it.
@@ -98,8 +112,11 @@ func DefaultConfig() *Config {
 			RetryMaxInterval: config.Duration{Duration: d.RetryMaxInterval},
 			BatchSize:        config.Size(d.BatchSize), RetryConcurrency: d.RetryConcurrency, Older: writeOlder,
 		},
-		Log:      log.Default(),
-		Security: Security{CACertPath: secure.CA, CertPath: secure.Cert, KeyPath: secure.Key, AllowedHosts: []string{}},
+		Log: log.Default(),
+		Security: Security{
+			CACertPath: secure.CA, CertPath: secure.Cert, KeyPath: secure.Key, AllowedHosts: []string{},
+			ClientNames: []string{}, CertName: []string{"cn"},
+		},
 	}
 }
 
@@ -185,7 +202,13 @@ func (c *Config) Validate() error {
 			p.Addf("%s is %v; it must be at least 1ms", d.key, d.value)
 		}
 	}
-	p.Add(c.Security.files().Check("security.cacert-path", "security.cert-path", "security.key-path"))
+	files := c.Security.files()
+	if len(c.Security.ClientNames) > 0 {
+		if files = c.Security.portFiles(); !files.Enabled() {
+			p.Addf("security.client-names is set, and security.cert-path is empty: clients are known by their certificates")
+		}
+	}
+	p.Add(files.Check("security.cacert-path", "security.cert-path", "security.key-path"))
 	return p.Err()
 }
 

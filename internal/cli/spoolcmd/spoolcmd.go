@@ -111,11 +111,12 @@ func serve(cfg *Config) error {
 // service is a spool with its server.
 type service struct {
 	*spool.Spool
-	server *http.Server
-	fatal  chan error
+	server   *http.Server
+	fatal    chan error
+	stopPort func()
 }
 
-func start(cfg *Config, logger *zap.Logger, metrics ...prometheus.Collector) (*service, error) {
+func start(cfg *Config, logger *zap.Logger, metrics ...prometheus.Collector) (_ *service, err error) {
 	settings, err := config.Differences(cfg, DefaultConfig())
 	if err != nil {
 		return nil, err
@@ -131,10 +132,15 @@ func start(cfg *Config, logger *zap.Logger, metrics ...prometheus.Collector) (*s
 	}
 	o.Logger, o.Registry = logger, registry
 	o.Connect = func(ctx context.Context) (*txnkv.Client, error) { return connect(ctx, cfg) }
-	plain, err := rpc.NewSecurity(rpc.Files{}, logger) // the spool's own port has no TLS
+	port, stopPort, err := securePort(cfg, logger)
 	if err != nil {
 		return nil, err
 	}
+	defer func() {
+		if err != nil {
+			stopPort()
+		}
+	}()
 	listener, err := net.Listen("tcp", cfg.Addr)
 	if err != nil {
 		return nil, errors.Annotate(err, "cannot listen")
@@ -144,11 +150,11 @@ func start(cfg *Config, logger *zap.Logger, metrics ...prometheus.Collector) (*s
 		_ = listener.Close() // it has no connection yet
 		return nil, err
 	}
-	s := &service{Spool: sp, fatal: make(chan error, 1)}
+	s := &service{Spool: sp, fatal: make(chan error, 1), stopPort: stopPort}
 	s.server = rpc.HTTPServer(handler(sp, registry), rpc.Hosts{
 		Names: append([]string{cfg.Addr}, cfg.Security.AllowedHosts...), Setting: "security.allowed-hosts",
 	})
-	listener = plain.Limited(rpc.Limits{
+	listener = port.Limited(rpc.Limits{
 		Connections: min(rpc.ClientConnections(), mostConnections), ConnectionsSetting: "fewer with a low ulimit -n",
 	}).HTTP(listener)
 	go func() {
@@ -161,7 +167,7 @@ func start(cfg *Config, logger *zap.Logger, metrics ...prometheus.Collector) (*s
 			s.fatal <- err
 		}
 	}()
-	logger.Info("taking rows", zap.String("url", "http://"+listener.Addr().String()+"/write"))
+	logger.Info("taking rows", zap.String("url", port.URL(listener.Addr().String())+"/write"))
 	return s, nil
 }
 
@@ -205,5 +211,6 @@ func (s *service) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeLimit/2)
 	defer cancel()
 	_ = s.server.Shutdown(ctx) // requests that have not ended are cut off
+	s.stopPort()
 	s.Spool.Close()
 }

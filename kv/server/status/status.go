@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/audit"
 	"github.com/shoal-kv/shoal/internal/profiling"
 	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/proto/consistency"
@@ -63,6 +64,9 @@ type Options struct {
 	LogLevel *log.Level
 	// Recent has the last lines of the log.
 	Recent *log.Recent
+	// Trail records the changes, and is served at /audit. Guard refuses what a sender may not request.
+	Trail *audit.Trail
+	Guard func(audit.Classes, http.Handler) http.Handler
 	// Profiling enables /debug/pprof/.
 	Profiling bool
 	// Hosts are the names by which browsers may reach the server (rpc.Hosts).
@@ -83,15 +87,19 @@ func NewServer(o Options) *http.Server {
 	if o.Logger == nil {
 		o.Logger = zap.NewNop()
 	}
-	s := rpc.HTTPServer(Handler(o), rpc.Hosts{Names: o.Hosts, Setting: "security.allowed-hosts"})
+	h := o.Trail.Handler(Classes(), Handler(o))
+	if o.Guard != nil {
+		h = o.Guard(Classes(), h)
+	}
+	s := rpc.HTTPServer(h, rpc.Hosts{Names: o.Hosts, Setting: "security.allowed-hosts"})
 	s.ErrorLog = zap.NewStdLog(o.Logger.Named("status"))
 	return s
 }
 
 // Handler serves /status, /ready, /config, /metrics, /region/{id} and its actions, /differences, /usage,
-// /compact, /recover, /log-level, /debug/log, /debug/stacks and, if enabled, /debug/pprof/.
-func Handler(o Options) http.Handler {
-	mux := http.NewServeMux()
+// /compact, /recover, /log-level, /audit, /debug/log, /debug/stacks and, if enabled, /debug/pprof/.
+func Handler(o Options) *audit.Mux {
+	mux := new(audit.Mux)
 	mux.HandleFunc("GET /status", func(http.ResponseWriter, *http.Request) {}) // 200, no body
 	mux.HandleFunc("GET /ready", func(w http.ResponseWriter, _ *http.Request) {
 		if o.Ready != nil && !o.Ready() {
@@ -149,6 +157,9 @@ func Handler(o Options) http.Handler {
 	}
 	if o.Recent != nil {
 		mux.Handle("GET /debug/log", o.Recent)
+	}
+	if o.Trail != nil {
+		mux.Handle("GET "+audit.Path, o.Trail)
 	}
 	mux.HandleFunc("GET /debug/stacks", profiling.Stacks)
 	mux.Handle(profiling.Path, profiling.Handler(o.Profiling, "server.enable-pprof"))

@@ -38,9 +38,9 @@ const patience = time.Minute
 // clients of the test.
 type cluster struct {
 	*process.Cluster
-	t    *testing.T
-	bin  string
-	shop rpc.Files
+	t          *testing.T
+	bin        string
+	shop, root rpc.Files
 	// issue returns another certificate.
 	issue func(name string) rpc.Files
 }
@@ -62,7 +62,8 @@ func start(t *testing.T, setup process.Setup) *cluster {
 		return files
 	}
 	c := &cluster{t: t, bin: process.Binary(t), shop: issue("shop"), issue: issue}
-	setup.Members, setup.Client = issue("member"), issue("root")
+	c.root = issue("root")
+	setup.Members, setup.Client = issue("member"), c.root
 	c.Cluster = setup.Start(t, c.bin)
 	t.Cleanup(config.UpdateGlobal(func(g *config.Config) { g.Security = c.security() }))
 	return c

@@ -117,7 +117,7 @@ func (c *cluster) testStatusPort(shop rpc.Security) {
 	status := "https://" + c.Status[0]
 	code, text := c.page(shop, status+usage.Path)
 	require.Equal(c.t, http.StatusForbidden, code, text)
-	require.Contains(c.t, text, "permission denied: certificate 'shop' may not request the status pages")
+	require.Contains(c.t, text, "permission denied: certificate 'shop' may not send GET /usage")
 	code, text = c.page(shop, status+"/metrics")
 	require.Equal(c.t, http.StatusOK, code, text)
 	require.True(c.t, c.Get(status+usage.Path, new(usage.Report)), "the administrator gets it")

@@ -1,0 +1,74 @@
+package machine
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/proto/access"
+	"github.com/shoal-kv/shoal/proto/feature"
+	"github.com/shoal-kv/shoal/scheduler/api"
+)
+
+// KeyUser is a process or a request that depends on keys: its own, and those of its authorities.
+type KeyUser struct {
+	Name string
+	Keys []string
+}
+
+// RevokeKey revokes a public key, or undoes that. Without force it refuses a key that a running store or one
+// of users depends on: the administrator, or the whole cluster, would be locked out.
+func (t *Term) RevokeKey(q api.KeyRevocation, users []KeyUser, at Now) (*Save, error) {
+	key, err := access.ParseFingerprint(q.Fingerprint)
+	switch {
+	case err != nil:
+		return nil, err
+	case !feature.Safeguards.On(t.ClusterLevel()):
+		return nil, errors.New("revocations need a finished upgrade to a release that knows them: see `shoal ctl upgrade`")
+	case q.Undo:
+		return t.changeAccess(t.access.WithoutRevoked(key))
+	case q.Force:
+		return t.changeAccess(t.access.WithRevoked(key))
+	}
+	for _, s := range t.Cluster.Stores() {
+		switch name := fmt.Sprintf("store %d", s.ID()); {
+		case s.Silent(at.Now) || !s.MayComeBack():
+		case s.Self.Safeguards == nil:
+			return nil, errors.Errorf("%s has not reported its key yet: try again in ten seconds", name)
+		default:
+			users = append(users, KeyUser{name, s.Self.Safeguards.Keys})
+		}
+	}
+	var locked []string
+	for _, u := range users {
+		if slices.Contains(u.Keys, key) {
+			locked = append(locked, u.Name)
+		}
+	}
+	if len(locked) > 0 {
+		return nil, errors.Errorf("this key is in use, by %s: replace that certificate first, or add --force to cut the "+
+			"connections now", strings.Join(locked, ", "))
+	}
+	return t.changeAccess(t.access.WithRevoked(key))
+}
+
+// checkNameKinds returns an error unless all running processes read the same name from a certificate. A grant
+// would otherwise hold on only some of them.
+func (t *Term) checkNameKinds(group Schedulers, at Now) error {
+	const differs = "security.cert-name of %s differs from that of the scheduler that leads: it must be the same everywhere"
+	if group.OtherNameKinds != "" {
+		return errors.Errorf(differs, "scheduler "+group.OtherNameKinds)
+	}
+	for _, s := range t.Cluster.Stores() {
+		var kinds []string
+		if s.Self.Safeguards != nil {
+			kinds = s.Self.Safeguards.NameKinds
+		}
+		if !s.Silent(at.Now) && len(s.Self.Members) > 0 && !slices.Equal(kinds, group.NameKinds) {
+			return errors.Errorf(differs, fmt.Sprintf("store %d", s.ID()))
+		}
+	}
+	return nil
+}
