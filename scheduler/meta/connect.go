@@ -11,7 +11,7 @@ import (
 // connectSecurely makes etcd connect to other members with this process's Security. Otherwise etcd would read
 // the authority's certificate only at its start, and would not connect to members whose URLs are from the
 // time before TLS was enabled. It has no setting for that, but its HTTP transports accept another one for a
-// scheme.
+// scheme. The connections that etcd has opened before this call stay, and no revocation ends them.
 func (n *Member) connectSecurely() {
 	if !n.cfg.Security.Enabled() {
 		return

@@ -260,7 +260,7 @@ func (c *cluster) testScheduler(ctx context.Context) {
 	}
 	out, err := c.asShop("top", "--interval", "100ms")
 	require.Error(c.t, err, out)
-	require.Contains(c.t, out, "permission denied: certificate 'shop' may not request the status pages")
+	require.Contains(c.t, out, "permission denied: certificate 'shop' may not send GET /usage")
 	c.Run("ctl", "top", "--interval", "100ms") // fails the test if the administrator is refused
 	security, err := rpc.NewSecurity(c.shop, zap.NewNop())
 	require.NoError(c.t, err)
