@@ -161,7 +161,7 @@ func (a *API) routes() map[string][]route {
 		),
 		api.KeyspacePrefix: a.keyspaceRoutes(),
 		api.OwnPrefix: slices.Concat(a.explainRoutes(), a.upgradeRoutes(), a.collectRoutes(), a.dataRoutes(),
-			a.accessRoutes(), a.securityRoutes(),
+			a.accessRoutes(), a.securityRoutes(), a.tokenRoutes(),
 			a.debugRoutes(), a.spaceRoutes(), a.addressRoutes()),
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/oracle"
 	"github.com/shoal-kv/shoal/scheduler/schedule"
@@ -36,6 +37,7 @@ type Loader struct {
 	reserving  dataChange
 	spaces     keyspaces
 	access     access.Table
+	tokens     []api.Token
 	collector  collectorRecords
 	now        time.Time
 	// Outdated has regions that other regions have replaced (regions are saved later than their heartbeats), and
@@ -86,6 +88,8 @@ func (l *Loader) Take(key string, value []byte) (err error) {
 		err = l.reserving.load(value)
 	case key == dataKey:
 		l.data = registration.Data(value)
+	case key == tokensKey:
+		err = json.Unmarshal(value, &l.tokens)
 	case key == AccessKey:
 		err = json.Unmarshal(value, &l.access)
 	case strings.HasPrefix(key, keyspacePrefix):
@@ -135,6 +139,7 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 		emptying:  dataChange{number: l.emptying.number, since: at.Now},
 		reserving: dataChange{number: l.reserving.number, since: at.Now},
 	}
+	t.tokens = l.tokens
 	t.safe.calendar = calendar{at.Wall, at.Now}
 	t.collector = l.collector.client(t.safe.txn)
 	t.gcRun.due = at.Now.Add(max(min(runEvery, l.cfg.GC.LifeTime), l.collector.pause(at)))

@@ -121,6 +121,8 @@ type Term struct {
 	spaces keyspaces
 	// access are the grants: see access.go.
 	access access.Table
+	// tokens are those of the HTTP gateways: see tokens.go.
+	tokens []api.Token
 	// emptying is not zero while the cluster gives up its kind of data: see data_change.go.
 	emptying dataChange
 	// reserving is not zero while a cluster with transactions changes to one with keyspaces: see reserve.go.

@@ -36,7 +36,7 @@ allow.`,
 		Args: onlySubcommands, ValidArgsFunction: cobra.NoFileCompletions, RunE: help,
 	}
 	cmd.AddCommand(accessListCommand(opts), accessGrantCommand(opts), accessRevokeCommand(opts),
-		accessAuditCommand(opts), accessEnforceCommand(opts), accessRevokeCertCommand(opts))
+		accessAuditCommand(opts), accessEnforceCommand(opts), accessRevokeCertCommand(opts), accessTokenCommand(opts))
 	return cmd
 }
 

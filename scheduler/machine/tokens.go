@@ -1,0 +1,67 @@
+package machine
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/proto/access"
+	"github.com/shoal-kv/shoal/proto/feature"
+	"github.com/shoal-kv/shoal/scheduler/api"
+)
+
+// tokensKey holds the bearer tokens of the HTTP gateways. They are not in the table of grants, because the
+// stores do not need them.
+const tokensKey = "raft/tokens"
+
+const maxTokens = 1000 // each gateway reads all of them every few seconds
+
+// Tokens returns the tokens that have not expired, the oldest first.
+func (t *Term) Tokens(at Now) []api.Token {
+	return slices.DeleteFunc(append([]api.Token{}, t.tokens...), func(k api.Token) bool { return k.Expired(at.Wall) })
+}
+
+// CreateToken saves a token. It may be repeated.
+func (t *Term) CreateToken(q api.NewToken, at Now) (api.Token, *Save, error) {
+	if hash, err := hex.DecodeString(q.Hash); err != nil || len(hash) != sha256.Size || q.Hash != strings.ToLower(q.Hash) {
+		return api.Token{}, nil, errors.New("the hash must be the SHA-256 of the secret, as 64 small hexadecimal digits")
+	}
+	if err := (&access.Grant{Certificate: q.Name, Right: access.Read}).Validate(); err != nil {
+		return api.Token{}, nil, err
+	}
+	token := api.Token{ID: q.Hash[:api.TokenIDLen], Hash: q.Hash, Name: q.Name, Created: at.Wall.Unix()}
+	if q.Lifetime > 0 {
+		token.Expires = token.Created + int64(q.Lifetime)
+	}
+	tokens := t.Tokens(at)
+	switch i := slices.IndexFunc(tokens, func(k api.Token) bool { return k.ID == token.ID }); {
+	case !feature.Safeguards.On(t.ClusterLevel()):
+		return token, nil, errors.New("tokens need a finished upgrade to a release that knows them: see `shoal ctl upgrade`")
+	case i >= 0 && tokens[i].Hash == q.Hash && tokens[i].Name == q.Name:
+		return tokens[i], nil, nil
+	case i >= 0:
+		return token, nil, errors.Errorf("there is another token %s: choose another secret", token.ID)
+	case len(tokens) >= maxTokens:
+		return token, nil, errors.Errorf("the cluster has %d tokens, and cannot have more: revoke some", maxTokens)
+	}
+	return token, t.saveTokens(append(tokens, token)), nil
+}
+
+// RevokeToken removes a token, and returns it.
+func (t *Term) RevokeToken(id string, at Now) (api.Token, *Save, error) {
+	tokens := t.Tokens(at)
+	i := slices.IndexFunc(tokens, func(k api.Token) bool { return k.ID == id })
+	if i < 0 {
+		return api.Token{}, nil, errors.New("there is no token with this ID: `shoal ctl access token list` shows all")
+	}
+	revoked := tokens[i]
+	return revoked, t.saveTokens(slices.Delete(tokens, i, i+1)), nil
+}
+
+func (t *Term) saveTokens(next []api.Token) *Save {
+	return &Save{Ops: []Op{{tokensKey, mustJSON(&next)}}, take: func(time.Time) { t.tokens = next }}
+}
