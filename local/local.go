@@ -25,6 +25,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/shoal-kv/shoal/internal/gateway"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/node"
@@ -55,6 +56,10 @@ type Options struct {
 	Logger func(part string) *zap.Logger
 	// NodeOptions apply to every store.
 	NodeOptions []node.Option
+	// HTTP is the host:port of a gateway that serves the keys over HTTP, as `shoal http` does; the port may be
+	// 0. Empty means no gateway. A gateway uses TiKV's client, and sets that library's global logger and
+	// certificates.
+	HTTP string
 }
 
 // Listen holds the addresses on which a store or scheduler listens, host:port each.
@@ -108,6 +113,7 @@ type Cluster struct {
 	schedulers []*server.Server // the running ones; fixed when Start returns
 	mu         sync.Mutex       // guards stores; held while a store starts or stops
 	stores     []*store
+	gateway    *gateway.Gateway // nil without Options.HTTP
 	fatal      chan error
 	closing    chan struct{} // closed when Close begins
 	closeOnce  sync.Once
@@ -135,6 +141,15 @@ func Start(ctx context.Context, opts Options) (_ *Cluster, err error) {
 		if err := c.StartStore(ctx, i); err != nil {
 			return nil, err
 		}
+	}
+	if opts.HTTP != "" {
+		c.gateway, err = gateway.Start(gateway.Options{
+			Addr: opts.HTTP, PD: c.PD(), Files: opts.Config.Security.Files(), Logger: opts.Logger("gateway"),
+		})
+		if err != nil {
+			return nil, errors.Annotate(err, "gateway")
+		}
+		c.watch("gateway", c.gateway.Fatal(), c.closing)
 	}
 	return c, nil
 }
@@ -340,6 +355,14 @@ func (c *Cluster) PD() string {
 	return strings.Join(addrs, ",")
 }
 
+// HTTP returns the URL of the gateway, such as http://127.0.0.1:8379; it is empty without Options.HTTP.
+func (c *Cluster) HTTP() string {
+	if c.gateway == nil {
+		return ""
+	}
+	return c.gateway.URL()
+}
+
 // Addrs returns the addresses of all stores, including stopped ones.
 func (c *Cluster) Addrs() []string {
 	c.mu.Lock()
@@ -367,10 +390,13 @@ func (c *Cluster) WaitWhole(ctx context.Context) error {
 	}
 }
 
-// Close stops the stores, then the schedulers that they report to. Data on disk stays.
+// Close stops the gateway, the stores, and then the schedulers that they report to. Data on disk stays.
 func (c *Cluster) Close() {
 	c.closeOnce.Do(func() {
 		close(c.closing)
+		if c.gateway != nil {
+			c.gateway.Close()
+		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		var stopping sync.WaitGroup

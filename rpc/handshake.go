@@ -68,6 +68,7 @@ func (s Security) accept(raw net.Conn, protocols ...string) (conn net.Conn, grpc
 		grpcOnly = slices.Contains(hello.SupportedProtos, http2) && !slices.Contains(hello.SupportedProtos, http1)
 		return nil, nil // continue with config
 	}
+	s.public.adjust(config)
 	secure := tls.Server(tracked, config)
 	if err := secure.Handshake(); err != nil {
 		tracked.forget()

@@ -24,6 +24,7 @@ import (
 type Security struct {
 	*source
 	limiter *limiter // nil unless Limited has returned it
+	public  *public  // nil unless Public has returned it
 }
 
 // source is a process's latest usable identity.

@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"fmt"
 	"net"
 	"net/http"
 	"net/netip"
@@ -9,6 +8,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/pingcap/errors"
 )
 
 // The limits of all HTTP servers.
@@ -28,32 +29,43 @@ type Hosts struct {
 	Setting string
 }
 
-// HTTPServer returns a server with the limits of all HTTP ports, which rejects what foreign web pages send.
+// Guard returns a function that rejects what foreign web pages send.
 //
 // A page in an administrator's browser can send requests to every port that the browser reaches. Browsers
 // mark requests of another origin, except after DNS rebinding: the page's own name then resolves to this
 // machine, and only the header Host shows it. Over TLS the certificate prevents that. Programs may use any
 // name.
-func HTTPServer(h http.Handler, hosts Hosts) *http.Server {
+func (h Hosts) Guard() func(*http.Request) error {
 	known := map[string]bool{"localhost": true}
 	if own, err := os.Hostname(); err == nil {
 		known[hostName(own)] = true
 	}
-	for _, name := range hosts.Names {
+	for _, name := range h.Names {
 		known[hostName(name)] = true
 	}
-	guarded := func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("X-Content-Type-Options", "nosniff")
+	return func(r *http.Request) error {
 		switch {
 		case fromOtherOrigin(r):
-			http.Error(w, "this port does not serve pages of other sites", http.StatusForbidden)
+			return errors.New("this port does not serve pages of other sites")
 		case r.TLS == nil && fromBrowser(r) && !known[hostName(r.Host)] && !isAddress(hostName(r.Host)):
-			http.Error(w, fmt.Sprintf("this port does not serve browsers under the name %.100q, because a foreign page may "+
-				"own that name: use the IP address, or add the name to %s", hostName(r.Host), hosts.Setting), http.StatusForbidden)
-		default:
-			r.Header.Del("Origin") // a process to which the request is forwarded has another origin
-			h.ServeHTTP(w, r)
+			return errors.Errorf("this port does not serve browsers under the name %.100q, because a foreign page may "+
+				"own that name: use the IP address, or add the name to %s", hostName(r.Host), h.Setting)
 		}
+		return nil
+	}
+}
+
+// HTTPServer returns a server with the limits of all HTTP ports, behind the Guard of hosts.
+func HTTPServer(h http.Handler, hosts Hosts) *http.Server {
+	guard := hosts.Guard()
+	guarded := func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		if err := guard(r); err != nil {
+			http.Error(w, err.Error(), http.StatusForbidden)
+			return
+		}
+		r.Header.Del("Origin") // a process to which the request is forwarded has another origin
+		h.ServeHTTP(w, r)
 	}
 	return &http.Server{
 		Handler: http.HandlerFunc(guarded), ConnState: noteState,

@@ -29,6 +29,9 @@ func Stores(n int) Option { return func(o *local.Options) { o.Stores = n } }
 // OnDisk keeps the stores' data in a directory of the test instead of in memory.
 func OnDisk() Option { return func(o *local.Options) { o.InMemory = false } }
 
+// HTTP adds a gateway that serves the keys over HTTP, at Cluster.HTTP.
+func HTTP() Option { return func(o *local.Options) { o.HTTP = "127.0.0.1:0" } }
+
 // Cluster is a running cluster. Its stores are counted from 0. Its methods end the test when they fail.
 type Cluster struct {
 	t testing.TB
@@ -59,6 +62,10 @@ func Start(t testing.TB, opts ...Option) *Cluster {
 
 // PD returns the scheduler's host:port for clients.
 func (c *Cluster) PD() string { return c.c.PD() }
+
+// HTTP returns the URL of the gateway, to which a test appends a path such as /v1/keys/hello. It is empty
+// without the option HTTP.
+func (c *Cluster) HTTP() string { return c.c.HTTP() }
 
 // Addrs returns the stores' host:port, in order.
 func (c *Cluster) Addrs() []string { return c.c.Addrs() }

@@ -59,6 +59,9 @@ type Options struct {
 	// cluster keeps them for at least 10 minutes. While grants are enforced, only an admin may set it, and the
 	// watcher of another client gets a *TooOldError if it is further behind than the life-time.
 	Hold time.Duration
+	// NoBarrier keeps the watcher from holding back gc, and Hold has no effect. The watcher then gets a
+	// *TooOldError if it is further behind than gc's life-time.
+	NoBarrier bool
 	// ID names the watcher. Two watchers that run at the same time need different IDs. By default it is random.
 	ID string
 	// TLS names the files of certificates, if the cluster uses them.
@@ -406,7 +409,7 @@ func (w *Watcher) stuck(needed uint64, now time.Time) bool {
 // behind.
 func (w *Watcher) hold(ctx context.Context, at uint64, barrier bool) (err error) {
 	var least uint64
-	if barrier {
+	if barrier = barrier && !w.options.NoBarrier; barrier {
 		least, err = w.pd.SetBarrier(ctx, w.barrier, at, max(w.options.Hold, leastHold))
 	}
 	w.mu.Lock()

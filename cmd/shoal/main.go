@@ -12,6 +12,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/cli/bench"
 	"github.com/shoal-kv/shoal/internal/cli/ctl"
+	"github.com/shoal-kv/shoal/internal/cli/httpcmd"
 	"github.com/shoal-kv/shoal/internal/cli/man"
 	"github.com/shoal-kv/shoal/internal/cli/playground"
 	"github.com/shoal-kv/shoal/internal/cli/schedulercmd"
@@ -78,7 +79,7 @@ the cluster and its data. A cluster on several machines is one "shoal scheduler"
 	}
 	root.AddCommand(
 		playground.Command(node.WithEngine(config.EngineBadger, openBadger)), storecmd.Command(startStore, checkStore),
-		schedulercmd.Command(),
+		schedulercmd.Command(), httpcmd.Command(),
 		spoolcmd.Command(), ctl.Command(), bench.Command(), simcmd.Command(), version.Command(), man.GenCommand(),
 	)
 	finish(root)

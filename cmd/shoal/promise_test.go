@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/cli/httpcmd"
 	"github.com/shoal-kv/shoal/internal/cli/schedulercmd"
 	"github.com/shoal-kv/shoal/internal/cli/spoolcmd"
 	"github.com/shoal-kv/shoal/kv/config"
@@ -52,11 +53,12 @@ func paths(cmd *cobra.Command) (all []string) {
 // TestPromisedConfiguration does the same for the keys of configuration files.
 func TestPromisedConfiguration(t *testing.T) {
 	comments, err := docgen.ReadComments("../../kv/config", "../../log",
-		"../../internal/cli/schedulercmd", "../../internal/cli/spoolcmd")
+		"../../internal/cli/schedulercmd", "../../internal/cli/spoolcmd", "../../internal/cli/httpcmd")
 	require.NoError(t, err)
 	var have []string
 	for part, defaults := range map[string]any{
 		"store": config.Default(), "scheduler": schedulercmd.DefaultConfig(), "spool": spoolcmd.DefaultConfig(),
+		"http": httpcmd.DefaultConfig(),
 	} {
 		sections, err := docgen.Sections(defaults, comments)
 		require.NoError(t, err)

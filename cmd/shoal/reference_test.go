@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/cli/httpcmd"
 	"github.com/shoal-kv/shoal/internal/cli/schedulercmd"
 	"github.com/shoal-kv/shoal/internal/cli/spoolcmd"
 	"github.com/shoal-kv/shoal/kv/config"
@@ -20,10 +21,10 @@ var rewrite = flag.Bool("rewrite", false, "write the reference pages in docs/")
 func TestReferenceIsCurrent(t *testing.T) {
 	t.Setenv("SHOAL_PD", "") // would change a default on the page
 	comments, err := docgen.ReadComments("../../kv/config", "../../log",
-		"../../internal/cli/schedulercmd", "../../internal/cli/spoolcmd")
+		"../../internal/cli/schedulercmd", "../../internal/cli/spoolcmd", "../../internal/cli/httpcmd")
 	require.NoError(t, err)
 	configuration, err := docgen.Configuration(config.Default(), schedulercmd.DefaultConfig(), spoolcmd.DefaultConfig(),
-		comments)
+		httpcmd.DefaultConfig(), comments)
 	require.NoError(t, err)
 	for name, want := range map[string]string{
 		"../../docs/reference/commands.md": docgen.Commands(command()), "../../docs/reference/configuration.md": configuration,

@@ -35,7 +35,7 @@ func Open(ctx context.Context, endpoints string, files rpc.Files, verbose bool) 
 
 // OpenIn is Open for the raw keys of a keyspace. Without one, it is Open.
 func OpenIn(ctx context.Context, keyspace, endpoints string, files rpc.Files, verbose bool) (*rawkv.Client, error) {
-	if err := prepare(ctx, endpoints, files, verbose); err != nil {
+	if err := Prepare(ctx, endpoints, files, verbose); err != nil {
 		return nil, err
 	}
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
@@ -91,7 +91,7 @@ func OpenTxn(ctx context.Context, endpoints string, files rpc.Files, verbose boo
 
 // OpenTxnIn is OpenIn for transactions.
 func OpenTxnIn(ctx context.Context, keyspace, endpoints string, files rpc.Files, verbose bool) (*txnkv.Client, error) {
-	if err := prepare(ctx, endpoints, files, verbose); err != nil {
+	if err := Prepare(ctx, endpoints, files, verbose); err != nil {
 		return nil, err
 	}
 	var opts []txnkv.ClientOpt
@@ -102,8 +102,8 @@ func OpenTxnIn(ctx context.Context, keyspace, endpoints string, files rpc.Files,
 	return client, errors.Annotate(err, "cannot connect to the cluster")
 }
 
-// prepare checks that the cluster answers and has stores.
-func prepare(ctx context.Context, endpoints string, files rpc.Files, verbose bool) error {
+// Prepare checks that the cluster answers and has stores, and sets the global configuration of the client.
+func Prepare(ctx context.Context, endpoints string, files rpc.Files, verbose bool) error {
 	pd, err := pdapi.NewSecure(endpoints, files)
 	if err != nil {
 		return err

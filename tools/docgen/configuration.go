@@ -240,7 +240,7 @@ const configurationHead = `# Configuration
 <!-- written by ` + "`make docs`" +
 	` out of the structs that hold the configuration and the comments on their fields; what is changed here is lost -->
 
-A store, a scheduler and a [spool](../use/spool.md) read a TOML file (` + "`--config FILE`" +
+A store, a scheduler, a [gateway](../use/http.md) and a [spool](../use/spool.md) read a TOML file (` + "`--config FILE`" +
 	`). Flags override the file, which overrides the defaults. A key that
 is not known is an error that names it, and the one that was probably meant; a value out of bounds is an error that names key, value
 and bound. Nothing starts until all of it is right: ` + "`--config-check`" + ` looks and exits, ` +
@@ -258,14 +258,14 @@ A size is written ` + "`\"512B\"`, `\"96MB\"` or `\"8MiB\"`" +
 	`, where MB and MiB are the same 2^20 bytes; a duration ` + "`\"100ms\"`, `\"10s\"` or `\"1m30s\"`" + `.
 `
 
-// Configuration returns the page of all keys of a store, a scheduler and a spool, in Markdown.
-func Configuration(store, scheduler, spool any, comments Comments) (string, error) {
+// Configuration returns the page of all keys of a store, a scheduler, a spool and a gateway, in Markdown.
+func Configuration(store, scheduler, spool, gateway any, comments Comments) (string, error) {
 	var w strings.Builder
 	w.WriteString(configurationHead)
 	for _, part := range []struct {
 		title    string
 		defaults any
-	}{{"Store", store}, {"Scheduler", scheduler}, {"Spool", spool}} {
+	}{{"Store", store}, {"Scheduler", scheduler}, {"Spool", spool}, {"Gateway", gateway}} {
 		sections, err := Sections(part.defaults, comments)
 		if err != nil {
 			return "", err

@@ -51,6 +51,8 @@ type Options struct {
 	InProcess bool
 	// TLS encrypts all connections, with certificates that the playground makes.
 	TLS bool
+	// NoHTTP omits the HTTP gateway.
+	NoHTTP bool
 	// ReadyWithin is a timeout in seconds; 0 means no timeout.
 	ReadyWithin int
 	Mode        string
@@ -78,6 +80,8 @@ When every region has all its replicas, a line beginning "ready:" names the addr
 at the end, unless --data-dir or --tag keeps it; with the same directory a later playground goes on where this one stopped.
 The logs and the exact command lines of all processes are in the data directory, so that a process that was killed can be
 started again by hand.
+
+The playground also serves the keys over HTTP, as "shoal http" does.
 
 With --tls each connection needs a certificate, also those of clients. When the cluster is ready, the command prints which.
 
@@ -112,6 +116,7 @@ func (o *Options) register(f *pflag.FlagSet) {
 	f.IntVar(&o.Schedulers, "pd", 1, "`number` of schedulers; 3 go on when one is lost")
 	f.BoolVar(&o.InProcess, "in-process", false, "run everything in this one process, which takes less memory")
 	f.BoolVar(&o.TLS, "tls", false, "encrypt all connections, with certificates that are made in the data directory")
+	f.BoolVar(&o.NoHTTP, "no-http", false, "do not serve the keys over HTTP, at port 8379")
 	f.StringVar(&o.DataDir, "data-dir", "", "`directory` to keep data and logs in (default: a temporary one)")
 	f.StringVar(&o.Tag, "tag", "", "`name` under which data is kept: the same as --data-dir data/NAME")
 	f.StringVar(&o.Engine, "engine", "",
@@ -268,6 +273,8 @@ func (p *playground) watch() error {
 				continue
 			}
 			ready, late = true, nil
+			curl, stopGateway := p.startGateway(pd)
+			defer stopGateway()
 			if p.Ready != nil {
 				p.Ready(pd)
 			}
@@ -276,8 +283,8 @@ func (p *playground) watch() error {
 			if p.files.Enabled() {
 				p.printf("  every client needs a certificate; for the commands below:\n  export %s\n", p.variables())
 			}
-			p.printf("  see  %s/dashboard\n  try  %s kv put hello world\n       %s store\n  stop with Ctrl-C\n", p.url(first),
-				p.ctl(pd), p.ctl(pd))
+			p.printf("  see  %s/dashboard\n  try  %s kv put hello world\n       %s store\n%s  stop with Ctrl-C\n", p.url(first),
+				p.ctl(pd), p.ctl(pd), curl)
 		case <-late:
 			return errors.Errorf("the cluster is not ready after %d s (--db.timeout): %s",
 				p.ReadyWithin, whatIsMissing(ctx, api, p.Stores))

@@ -1,0 +1,207 @@
+package gateway
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
+	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/watch"
+)
+
+const validBody = `{"checks":[{"key":"a","version":null},{"key":"Yg==","value":"","encoding":"base64"}],
+	"ops":[{"op":"put","key":"\ud83d\ude00","value":"\\ud800"},{"op":"add","key":"n","by":"-1"}]}`
+
+func TestBodies(t *testing.T) {
+	r, err := parseBody([]byte(validBody), form.Text)
+	require.NoError(t, err)
+	require.Equal(t, &kvclient.Request{
+		Checks: []kvclient.Check{
+			{Key: []byte("a"), Condition: kvclient.Absent}, {Key: []byte("b"), Condition: kvclient.HasValue, Value: []byte{}},
+		},
+		Ops: []kvclient.Op{
+			{Kind: kvclient.Put, Key: []byte("😀"), Value: []byte(`\ud800`)}, {Kind: kvclient.Add, Key: []byte("n"), By: -1},
+		},
+	}, r)
+	for body, want := range map[string]string{
+		``:                    "{ is missing",
+		`{"ops":[]} {}`:       "something follows",
+		`{"Ops":[]}`:          `no field "Ops"`,
+		`{"ops":[],"ops":[]}`: "ops is repeated",
+		`{"ops":[{"op":"get","key":"a","key":"b"}]}`:            "key is repeated",
+		`{"ops":[{"op":"get","key":"a","value":"b"}]}`:          "ops[0]: the field value does not go",
+		`{"ops":[{"op":"add","key":"a","by":1}]}`:               "by must be a string",
+		`{"ops":[{"op":"put","key":"a"}]}`:                      "value is missing",
+		`{"ops":[{"op":"put","key":["a"]}]}`:                    "key must be a string",
+		`{"ops":[{"op":"set","key":"a"}]}`:                      `op is "set"`,
+		`{"ops":[{"op":"get","key":"\ud800"}]}`:                 "half of a",
+		`{"ops":[{"op":"get","key":"\ude00\ud83d"}]}`:           "half of a",
+		"{\"ops\":[{\"op\":\"get\",\"key\":\"\xff\"}]}":         "not UTF-8",
+		`{"checks":[{"key":"a"}]}`:                              "a check needs",
+		`{"checks":[{"key":"a","version":"1","exists":false}]}`: "exists does not go",
+	} {
+		_, err := parseBody([]byte(body), form.Text)
+		require.ErrorContains(t, err, want, body)
+		require.Equal(t, kvclient.Invalid, kvclient.CodeOf(err))
+	}
+}
+
+// FuzzRequest checks that no input makes a parser panic, and that each row reads back unchanged.
+func FuzzRequest(f *testing.F) {
+	f.Add([]byte(validBody))
+	f.Add([]byte("prefix=%00\"\\&cursor=AAAAAAAAAAAA\n\xff"))
+	f.Fuzz(func(t *testing.T, input []byte) {
+		_, _ = parseBody(input, form.Text)
+		p := parseParams(string(input), findRoute("GET", "scan").params)
+		p.resume(&kvclient.Scan{Range: p.keyRange()}, p.level())
+
+		var text bytes.Buffer
+		rowFormat{encoding: form.Text, value: true}.write(&text, &kvclient.Row{Key: input, Value: []byte("v")})
+		r, err := parseBody([]byte(`{"checks":[`+text.String()+`]}`), form.Hex)
+		require.NoError(t, err)
+		require.Equal(t, string(input), string(r.Checks[0].Key))
+		require.NotContains(t, text.String(), "\n")
+	})
+}
+
+func TestOpenAPIHasEachRouteAndParameter(t *testing.T) {
+	var document struct {
+		Paths map[string]map[string]json.RawMessage
+	}
+	require.NoError(t, json.Unmarshal([]byte(OpenAPI), &document))
+	for _, r := range routes {
+		var operation struct{ Parameters []map[string]string }
+		require.NoError(t, json.Unmarshal(document.Paths["/"+r.name][strings.ToLower(r.method)], &operation), r.name)
+		var names []string
+		for _, p := range operation.Parameters {
+			if name := strings.TrimPrefix(p["$ref"], "#/components/parameters/"); !strings.Contains(name, "-") { // no header
+				names = append(names, name)
+			}
+		}
+		require.ElementsMatch(t, append([]string{"encoding", "timeout"}, r.params...), names, r.name)
+	}
+	for code := range maps.Keys(statuses) {
+		require.Contains(t, OpenAPI, `"`+string(code)+`"`)
+	}
+}
+
+func TestOneCallerGetsHalf(t *testing.T) {
+	for _, half := range []usage{{requests: maxRequests / 2}, {bytes: maxBytes / 2}} {
+		l, one := newLimits(0), usage{requests: min(half.requests, 1), bytes: min(half.bytes, 1)}
+		require.NoError(t, l.take("ann", half))
+		require.Equal(t, kvclient.Busy, kvclient.CodeOf(l.take("ann", one)))
+		require.NoError(t, l.take("bob", half))
+		require.Equal(t, kvclient.Busy, kvclient.CodeOf(l.take("eve", one)))
+		l.release("ann", half)
+		require.NoError(t, l.take("eve", one))
+		require.NotContains(t, l.callers, "ann")
+	}
+}
+
+func TestTokensAndTheAgeOfGrants(t *testing.T) {
+	now := time.Unix(1000, 0)
+	s := newState(api.Gateway{AllowedNames: []string{"ann"}, Tokens: []api.Token{
+		{Hash: api.TokenHash("a"), Name: "ann", Expires: 1001}, {Hash: api.TokenHash("b"), Name: "bob"},
+	}}, now)
+	code := func(at time.Time, header ...string) kvclient.Code {
+		_, err := s.authenticate(&http.Request{Header: http.Header{"Authorization": header}}, at)
+		return kvclient.CodeOf(err)
+	}
+	require.Empty(t, code(now, "bearer a"))
+	require.Equal(t, kvclient.Unauthenticated, code(now.Add(time.Second), "Bearer a"))
+	require.Equal(t, kvclient.Unauthenticated, code(now, "Basic a"))
+	require.Equal(t, kvclient.Unauthenticated, code(now, "Bearer a", "Bearer b"))
+	require.Equal(t, kvclient.Denied, code(now, "Bearer b"), "cert-allowed-cn")
+
+	require.NoError(t, s.usable(true, now.Add(trustFor)))
+	require.Error(t, s.usable(true, now.Add(trustFor+1)))
+	require.NoError(t, s.usable(false, now.Add(time.Hour)))
+	require.Error(t, new(state).usable(false, now))
+}
+
+func testFeed(raw bool) *feed {
+	return &feed{
+		name: feedName{space: space{raw: raw}}, now: view{changed: make(chan struct{})},
+		waiters: map[string][]chan struct{}{},
+	}
+}
+
+func changed(key string, commitTS uint64, size int) watch.Change {
+	return watch.Change{Key: []byte(key), Value: make([]byte, size), CommitTS: commitTS}
+}
+
+func event(f *feed, at uint64) string {
+	v := f.view()
+	changes, end := v.after(at, func([]byte) bool { return true })
+	text := ""
+	for _, c := range changes {
+		text += string(c.Key) + " "
+	}
+	return fmt.Sprint(text, end)
+}
+
+func TestAFeedSendsWholeTimestamps(t *testing.T) {
+	f, woken := testFeed(false), make(chan struct{}, 1)
+	f.subscribe([]byte("d"), woken)
+	batch := watch.Batch{Resolved: 6, Changes: []watch.Change{
+		changed("d", 9, 1), changed("b", 5, 1), changed("c", 6, 1), changed("a", 5, eventBytes),
+	}}
+	require.NoError(t, f.add(&batch, keptBytes))
+	require.Len(t, woken, 1, "a long poll does not wait for the resolved timestamp")
+	require.Equal(t, []string{"a b 5", "c 6", "6", "7"}, []string{event(f, 0), event(f, 5), event(f, 6), event(f, 7)})
+
+	require.NoError(t, f.add(&watch.Batch{Resolved: 10}, eventBytes))
+	require.Equal(t, uint64(5), f.view().floor)
+	require.Len(t, f.view().log, 2, "the log keeps no part of a timestamp")
+	require.Equal(t, "c d 10", event(f, 5))
+
+	err := f.add(&watch.Batch{Resolved: 11, Gaps: []watch.Gap{{}}}, keptBytes)
+	require.Equal(t, kvclient.TooOld, kvclient.CodeOf(err))
+	require.Equal(t, "10", event(f, 10), "no event passes a gap")
+	large := changed("e", 20, 1<<20)
+	err = f.add(&watch.Batch{Resolved: 10, Changes: slices.Repeat([]watch.Change{large}, 64)}, keptBytes)
+	require.Equal(t, kvclient.TooOld, kvclient.CodeOf(err))
+}
+
+func TestARawFeedBeginsAgain(t *testing.T) {
+	f, woken := testFeed(true), make(chan struct{}, 1)
+	f.subscribe([]byte("deleted"), woken)
+	for range 2 {
+		at := f.view().head
+		require.NoError(t, f.add(&watch.Batch{Reset: []watch.Range{{}}, Changes: []watch.Change{changed("a", 0, 1)}}, keptBytes))
+		require.Empty(t, woken)
+		require.NoError(t, f.add(&watch.Batch{Resolved: 5, Changes: []watch.Change{changed("b", 0, 1)}}, keptBytes))
+		require.Len(t, woken, 1, "the key may have been deleted without a change")
+		<-woken
+		require.Greater(t, f.view().floor, at, "each watcher must scan")
+		at = f.view().head
+		require.NoError(t, f.add(&watch.Batch{Resolved: 6, Changes: []watch.Change{changed("c", 0, 1)}}, keptBytes))
+		require.Equal(t, fmt.Sprint("c ", at+1), event(f, at))
+	}
+}
+
+func TestFeedsShareTheirMemory(t *testing.T) {
+	fs := newFeeds(nil)
+	for range 16 {
+		fs.all = append(fs.all, &feed{feedUse: feedUse{users: 1}})
+	}
+	small, large := fs.all[0], fs.all[1]
+	keep, err := fs.account(small)
+	require.NoError(t, err)
+	require.Equal(t, 8<<20, keep)
+	large.pendingBytes = maxFeedBytes + 1
+	_, err = fs.account(large)
+	require.Equal(t, kvclient.Busy, kvclient.CodeOf(err))
+	_, err = fs.account(small)
+	require.NoError(t, err)
+}

@@ -1,0 +1,91 @@
+package kvclient
+
+import (
+	stderrors "errors"
+	"fmt"
+	"regexp"
+
+	"github.com/shoal-kv/shoal/proto/errtext"
+)
+
+// Code is the kind of an error. After each code except Undetermined, the request has changed no key.
+type Code string
+
+// The codes. docs/use/http.md describes them.
+const (
+	Invalid         Code = "invalid"
+	Unsupported     Code = "unsupported"
+	TooLarge        Code = "too_large"
+	Unauthenticated Code = "unauthenticated"
+	Denied          Code = "denied"
+	NotFound        Code = "not_found"
+	Conflict        Code = "conflict"
+	NotInteger      Code = "not_integer"
+	Overflow        Code = "overflow"
+	CheckFailed     Code = "check_failed"
+	TooOld          Code = "too_old"
+	KeyReused       Code = "key_reused"
+	Busy            Code = "busy"
+	Unavailable     Code = "unavailable"
+	Undetermined    Code = "undetermined"
+)
+
+// Error is the type of all errors of this package.
+type Error struct {
+	Code Code
+	Text string
+	// Failed is set for CheckFailed.
+	Failed []Failure
+}
+
+func (e *Error) Error() string { return e.Text }
+
+// Failure is a check that does not hold.
+type Failure struct {
+	// Index is the position of the check in the request.
+	Index int `json:"index"`
+	// Version is the present version of its key; nil if the key is absent.
+	Version *string `json:"version"`
+}
+
+// Errorf returns an error with a code.
+func Errorf(code Code, format string, args ...any) error {
+	return &Error{Code: code, Text: fmt.Sprintf(format, args...)}
+}
+
+// CodeOf returns the code of an error; "" for nil, and Unavailable for an error of another package.
+func CodeOf(err error) Code {
+	if err == nil {
+		return ""
+	}
+	if e, ok := stderrors.AsType[*Error](err); ok {
+		return e.Code
+	}
+	return Unavailable
+}
+
+// finalTexts recognize the stores' final errors, which reach the client only as text.
+var finalTexts = []struct {
+	code Code
+	text *regexp.Regexp
+}{
+	{TooLarge, regexp.MustCompile(`max [a-z ]+ exceeded, size: `)},
+	{TooOld, regexp.MustCompile(errtext.GCTooEarly)},
+	{Invalid, regexp.MustCompile(`Key mode mismatched with the request mode|keyspace does not exist`)},
+	{Denied, regexp.MustCompile(`permission denied: |keyspace \\?"[^"]*" is disabled`)},
+	{Unsupported, regexp.MustCompile(`Api version in request does not match|a cluster holds one kind|` +
+		`does not serve transactions|` + errtext.TTLNotEnabled)},
+}
+
+// classify gives a code to an error of TiKV's client. An unknown error counts as temporary.
+func classify(err error) error {
+	if _, ok := stderrors.AsType[*Error](err); ok || err == nil {
+		return err
+	}
+	for _, final := range finalTexts {
+		if final.text.MatchString(err.Error()) {
+			return Errorf(final.code, "%v", err)
+		}
+	}
+	return Errorf(Unavailable, "%v", err)
+}

@@ -1,0 +1,208 @@
+package kvclient
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"strconv"
+	"time"
+
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	tikverr "github.com/tikv/client-go/v2/error"
+	"github.com/tikv/client-go/v2/kv"
+	"github.com/tikv/client-go/v2/oracle"
+	"github.com/tikv/client-go/v2/tikvrpc"
+	"golang.org/x/sync/errgroup"
+)
+
+// Row is a key with its value.
+type Row struct {
+	// Value is nil if the key is absent.
+	Key, Value []byte
+	// Version is empty if the key is absent. It is comparable only with other versions of the same key.
+	Version string
+}
+
+func (r *Row) size() int { return len(r.Key) + len(r.Value) }
+
+// TxnVersion returns the version of a value that a transaction has committed.
+func TxnVersion(commitTS uint64) string { return strconv.FormatUint(commitTS, 10) }
+
+// RawVersion returns the version of a raw value, which may be nil. Raw keys have no history, so a key that
+// gets an earlier value again also has its earlier version.
+func RawVersion(value []byte) string {
+	if value == nil {
+		return ""
+	}
+	sum := sha256.Sum256(value)
+	return hex.EncodeToString(sum[:16])
+}
+
+// Level selects the state that a read sees. The zero value is a linearizable read.
+type Level struct {
+	// At is the timestamp of a snapshot, or 0.
+	At uint64
+	// Stale lets any replica answer. Without At, the snapshot is the newest one that all stores have, unless it
+	// is older than MaxStale or than NotBefore, which may be 0.
+	Stale     bool
+	MaxStale  time.Duration
+	NotBefore uint64
+}
+
+// Snapshot is the state that reads see. It is the zero value for raw keys, whose reads see the present.
+type Snapshot struct {
+	TS    uint64
+	Stale bool
+	Age   time.Duration
+}
+
+// Snapshot returns the snapshot of a level.
+func (c *Client) Snapshot(ctx context.Context, l Level) (Snapshot, error) {
+	switch {
+	case c.Raw() && l.At != 0:
+		return Snapshot{}, Errorf(Unsupported, "raw keys have no old versions, and cannot be read at a timestamp")
+	case c.Raw():
+		return Snapshot{}, nil
+	case l.At != 0:
+		return Snapshot{TS: l.At, Stale: l.Stale, Age: c.age(ctx, l.At)}, c.CheckPast(ctx, l.At)
+	case l.Stale:
+		ts := c.txn.GetMinSafeTS(oracle.GlobalTxnScope)
+		if age := c.age(ctx, ts); ts > l.NotBefore && (l.MaxStale == 0 || age <= l.MaxStale) {
+			return Snapshot{TS: ts, Stale: true, Age: age}, nil
+		}
+	}
+	ts, err := c.Timestamp(ctx)
+	return Snapshot{TS: ts}, err
+}
+
+// CheckPast returns an error for a timestamp of the future, below which transactions could still commit.
+func (c *Client) CheckPast(ctx context.Context, ts uint64) error {
+	known, err := c.txn.GetOracle().GetLowResolutionTimestamp(ctx, &oracle.Option{TxnScope: oracle.GlobalTxnScope})
+	if err != nil || known < ts {
+		known, err = c.Timestamp(ctx)
+	}
+	if err == nil && known < ts {
+		return Errorf(Invalid, "timestamp %d is in the future: the cluster is at %d", ts, known)
+	}
+	return err
+}
+
+// age uses the scheduler's last timestamp and the time since it arrived. This machine's clock may be wrong.
+func (c *Client) age(ctx context.Context, ts uint64) time.Duration {
+	now, err := c.txn.GetOracle().GetStaleTimestamp(ctx, oracle.GlobalTxnScope, 0)
+	if err != nil { // it has had a timestamp since it was opened
+		return time.Since(oracle.GetTimeFromTS(ts))
+	}
+	return max(0, oracle.GetTimeFromTS(now).Sub(oracle.GetTimeFromTS(ts)))
+}
+
+// steps chooses how many rows a read requests at a time. Their size is unknown, and 1,000 values of 8 MiB
+// would exhaust the memory. So it begins with a few rows, and requests more while they are small.
+type steps struct{ last, largest int }
+
+func (s *steps) saw(r *Row) { s.largest = max(s.largest, r.size()) }
+
+// next returns the size of the next step, for a read that may still return so many rows and bytes.
+func (s *steps) next(rows, bytes int) int {
+	const first, growth, most = 8, 8, 4096
+	s.last = min(max(first, s.last*growth), most, rows, max(bytes, 0)/max(s.largest, 1)+1)
+	return s.last
+}
+
+// Get returns a row for each key.
+func (c *Client) Get(ctx context.Context, s Snapshot, keys ...[]byte) ([]Row, error) {
+	ctx, t := withTrace(ctx)
+	rows, size, step := make([]Row, len(keys)), 0, steps{}
+	for i, key := range keys {
+		rows[i].Key = key
+	}
+	for rest := rows; len(rest) > 0; {
+		part := rest[:step.next(len(rest), MaxBytes-size)]
+		if err := c.fill(ctx, s, part); err != nil {
+			return nil, t.explain(err)
+		}
+		for i := range part {
+			size += part[i].size()
+			step.saw(&part[i])
+		}
+		if rest = rest[len(part):]; size > MaxBytes && len(rows) > 1 {
+			return nil, errReadsTooMuch
+		}
+	}
+	return rows, nil
+}
+
+var errReadsTooMuch = Errorf(TooLarge, "the keys and values that the request reads have more than %d MiB: divide it",
+	MaxBytes>>20)
+
+// fill reads the values and versions of rows.
+func (c *Client) fill(ctx context.Context, s Snapshot, rows []Row) error {
+	if c.Raw() {
+		return each(len(rows), func(i int) error { return c.fillRaw(ctx, &rows[i]) })
+	}
+	snapshot := c.txn.GetSnapshot(s.TS)
+	if s.Stale {
+		snapshot.SetIsStalenessReadOnly(true)
+		snapshot.SetReplicaRead(kv.ReplicaReadMixed)
+	}
+	set := func(r *Row, found kv.ValueEntry) {
+		if len(found.Value) > 0 {
+			r.Value, r.Version = found.Value, TxnVersion(found.CommitTS)
+		}
+	}
+	if len(rows) == 1 { // the stores answer a get sooner than a batch
+		found, err := snapshot.Get(ctx, rows[0].Key, kv.WithReturnCommitTS())
+		if set(&rows[0], found); tikverr.IsErrNotFound(err) {
+			return nil
+		}
+		return err
+	}
+	keys := make([][]byte, len(rows))
+	for i := range rows {
+		keys[i] = rows[i].Key
+	}
+	found, err := snapshot.BatchGet(ctx, keys, kv.WithReturnCommitTS())
+	for i := range rows {
+		set(&rows[i], found[string(rows[i].Key)])
+	}
+	return err
+}
+
+func (c *Client) fillRaw(ctx context.Context, r *Row) error {
+	res, err := call[kvrpcpb.RawGetResponse](ctx, c, r.Key, tikvrpc.CmdRawGet, &kvrpcpb.RawGetRequest{Key: r.Key})
+	if err == nil && !res.NotFound {
+		r.Value = present(res.Value)
+		r.Version = RawVersion(r.Value)
+	}
+	return err
+}
+
+// present returns a value that exists. Protobuf decodes an empty one as nil.
+func present(value []byte) []byte {
+	if value == nil {
+		return []byte{}
+	}
+	return value
+}
+
+// TTL returns the remaining TTL of a raw key in seconds; 0 if it never expires.
+func (c *Client) TTL(ctx context.Context, key []byte) (seconds uint64, exists bool, err error) {
+	ctx, t := withTrace(ctx)
+	res, err := call[kvrpcpb.RawGetKeyTTLResponse](ctx, c, key, tikvrpc.CmdGetKeyTTL,
+		&kvrpcpb.RawGetKeyTTLRequest{Key: key})
+	return res.GetTtl(), !res.GetNotFound(), t.explain(err)
+}
+
+// each calls do with 0 to n-1, concurrently, and returns the first error. TiKV's client combines concurrent
+// requests into one message.
+func each(n int, do func(i int) error) error {
+	if n == 1 {
+		return do(0)
+	}
+	var group errgroup.Group
+	group.SetLimit(128)
+	for i := range n {
+		group.Go(func() error { return do(i) })
+	}
+	return group.Wait()
+}

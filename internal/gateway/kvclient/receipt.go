@@ -1,0 +1,134 @@
+package kvclient
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	stderrors "errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/tikv/client-go/v2/oracle"
+)
+
+// A receipt records the answer to a request with an idempotency key. The request's transaction reads and
+// writes it, so the receipt exists exactly if the request was applied, and two concurrent repetitions have a
+// conflict. A table in the gateway's memory would be lost with the gateway, and unknown to the others.
+
+// ReceiptPrefix begins the keys of all receipts, in each keyspace.
+const ReceiptPrefix = "\xff\xffshoal/"
+
+var receipts = PrefixRange([]byte(ReceiptPrefix))
+
+// IsReceipt reports whether a key of transactions is reserved for receipts.
+func IsReceipt(key []byte) bool { return bytes.HasPrefix(key, receipts.Start) }
+
+// ReceiptKey returns the key of a receipt. It depends on the caller, who must not get another one's answers.
+func ReceiptKey(caller, idempotencyKey string) []byte {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q%q", caller, idempotencyKey))
+	return hex.AppendEncode([]byte(ReceiptPrefix), sum[:16])
+}
+
+// receipt is the value of a receipt's key. The rest of the answer follows from the request, and from the
+// receipt's commit timestamp.
+type receipt struct {
+	// Request is the hash of the checks and operations.
+	Request string `json:"request"`
+	// Start is the start timestamp of the transaction.
+	Start  uint64    `json:"start"`
+	Failed []Failure `json:"failed,omitempty"`
+	// Sums are the results of the adds, by the index of the operation.
+	Sums map[int]string `json:"sums,omitempty"`
+}
+
+func (r *Request) hash() string {
+	h := sha256.New()
+	for _, c := range r.Checks {
+		_, _ = fmt.Fprintf(h, "check %q %d %q %x\n", c.Key, c.Condition, c.Version, sha256.Sum256(c.Value))
+	}
+	for _, op := range r.Ops {
+		_, _ = fmt.Fprintf(h, "%s %q %d %x\n", op.Kind, op.Key, op.By, sha256.Sum256(op.Value))
+	}
+	return hex.EncodeToString(h.Sum(nil)[:16])
+}
+
+// receipt returns the receipt of a request with these results, or with failed checks.
+func (r *Request) receipt(start uint64, rows []Row, refused error) Row {
+	saved := receipt{Request: r.hash(), Start: start, Sums: make(map[int]string)}
+	if e, ok := stderrors.AsType[*Error](refused); ok {
+		saved.Failed = e.Failed
+	}
+	for i, row := range rows {
+		if r.Ops[i].Kind == Add {
+			saved.Sums[i] = string(row.Value)
+		}
+	}
+	value, _ := json.Marshal(saved) // numbers and strings always encode
+	return Row{Key: r.Receipt, Value: value}
+}
+
+var errKeyReused = Errorf(KeyReused, "this Idempotency-Key came with another request before: choose a new one for each write")
+
+// replay returns the answer that a receipt records.
+func (r *Request) replay(found Row) (Result, error) {
+	var saved receipt
+	if json.Unmarshal(found.Value, &saved) != nil || saved.Request != r.hash() {
+		return Result{}, errKeyReused
+	}
+	for _, f := range saved.Failed {
+		if f.Index < 0 || f.Index >= len(r.Checks) { // TiKV's clients can write any value there
+			return Result{}, errKeyReused
+		}
+	}
+	if len(saved.Failed) > 0 {
+		return Result{}, r.checkFailed(saved.Failed)
+	}
+	rows := make([]Row, len(r.Ops))
+	for i, op := range r.Ops {
+		switch rows[i].Key = op.Key; op.Kind {
+		case Put:
+			rows[i].Value, rows[i].Version = op.Value, uncommitted
+		case Add:
+			rows[i].Value, rows[i].Version = []byte(saved.Sums[i]), uncommitted
+		}
+	}
+	commitTS, err := strconv.ParseUint(found.Version, 10, 64)
+	return committed(rows, commitTS), classify(err)
+}
+
+// DeleteReceipts deletes the receipts that are older than keep. It ends early if another gateway does the
+// same.
+func (c *Client) DeleteReceipts(ctx context.Context, keep time.Duration) error {
+	for q, more := (Scan{Range: receipts, Receipts: true}), !c.Raw(); more; {
+		s, err := c.Snapshot(ctx, Level{})
+		if err != nil {
+			return err
+		}
+		var rows, old []Row
+		if rows, more, err = c.Page(ctx, s, q, MaxOps); err != nil {
+			return err
+		}
+		for _, row := range rows {
+			var saved receipt
+			if q.Start = After(row.Key); json.Unmarshal(row.Value, &saved) == nil && saved.Start > 0 &&
+				oracle.GetTimeFromTS(s.TS).Sub(oracle.GetTimeFromTS(saved.Start)) >= keep {
+				old = append(old, Row{Key: row.Key})
+			}
+		}
+		if len(old) == 0 {
+			continue
+		}
+		// The transaction begins at the scan's snapshot, so it cannot delete a newer receipt with the same key.
+		_, err = c.commit(ctx, s.TS, old, nil)
+		if _, conflict := stderrors.AsType[again](err); conflict {
+			break
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,222 @@
+package kvclient
+
+import (
+	"bytes"
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	tikverr "github.com/tikv/client-go/v2/error"
+	"github.com/tikv/client-go/v2/tikv"
+	"github.com/tikv/client-go/v2/tikvrpc"
+)
+
+// Range has the keys from Start up to End, which it excludes. An empty End means no end.
+type Range struct{ Start, End []byte }
+
+// PrefixRange returns the range of the keys that begin with a prefix.
+func PrefixRange(prefix []byte) Range {
+	end := bytes.Clone(prefix)
+	for ; len(end) > 0; end = end[:len(end)-1] {
+		if end[len(end)-1]++; end[len(end)-1] != 0 {
+			break
+		}
+	}
+	return Range{prefix, end}
+}
+
+// After returns the least key that is greater than a key.
+func After(key []byte) []byte { return append(slices.Clip(key), 0) }
+
+// Intersect returns the range of the keys that are in both ranges.
+func (r Range) Intersect(o Range) Range {
+	if bytes.Compare(o.Start, r.Start) > 0 {
+		r.Start = o.Start
+	}
+	if len(r.End) == 0 || len(o.End) > 0 && bytes.Compare(o.End, r.End) < 0 {
+		r.End = o.End
+	}
+	return r
+}
+
+// Empty reports whether the range contains no key.
+func (r Range) Empty() bool { return len(r.End) > 0 && bytes.Compare(r.Start, r.End) >= 0 }
+
+// Scan selects rows.
+type Scan struct {
+	Range
+	Reverse, KeysOnly bool
+	// Versions requests the rows' versions, which cost another read.
+	Versions bool
+	// Receipts includes the keys below ReceiptPrefix.
+	Receipts bool
+}
+
+// pageBytes is the size of keys and values after which a page ends.
+const pageBytes = 4 << 20
+
+// Page returns the first rows of a scan, at most limit. more is false exactly if no other row follows.
+func (c *Client) Page(ctx context.Context, s Snapshot, q Scan, limit int) (rows []Row, more bool, err error) {
+	ctx, t := withTrace(ctx)
+	size, step := 0, steps{}
+	q.KeysOnly = q.KeysOnly && !q.Versions // a version needs the value, which then counts in the page's size
+	next := func() int { return step.next(limit+1-len(rows), pageBytes-size) }
+	err = c.walk(ctx, s, q, next, func(r Row) bool {
+		if more = len(rows) == limit || size >= pageBytes; !more {
+			rows, size = append(rows, r), size+r.size()
+			step.saw(&r)
+		}
+		return !more
+	})
+	switch {
+	case err != nil || !q.Versions || len(rows) == 0:
+	case c.Raw():
+		for i := range rows {
+			rows[i].Version = RawVersion(rows[i].Value)
+		}
+	default: // the stores' scans return no commit timestamps
+		err = c.fill(ctx, s, rows)
+	}
+	return rows, more, t.explain(err)
+}
+
+// Count returns the number of rows of a scan.
+func (c *Client) Count(ctx context.Context, s Snapshot, q Scan) (n int, err error) {
+	ctx, t := withTrace(ctx)
+	step := steps{}
+	q.KeysOnly = true
+	err = c.walk(ctx, s, q, func() int { return step.next(math.MaxInt, pageBytes) }, func(r Row) bool {
+		n++
+		step.saw(&r)
+		return true
+	})
+	if err != nil && n > 0 && ctx.Err() != nil {
+		return 0, Errorf(Unavailable, "the time limit was over after %d keys: raise the timeout, or count smaller ranges", n)
+	}
+	return n, t.explain(err)
+}
+
+// aboveAll replaces the open end of a reverse scan, whose region TiKV's client cannot look up.
+var aboveAll = bytes.Repeat([]byte{0xff}, MaxKey+1)
+
+// walk visits rows until visit returns false. next returns the number of rows for the next request.
+func (c *Client) walk(ctx context.Context, s Snapshot, q Scan, next func() int, visit func(Row) bool) error {
+	if q.Reverse && len(q.End) == 0 {
+		q.End = aboveAll
+	}
+	parts := []Range{q.Range}
+	if !c.Raw() && !q.Receipts {
+		parts = []Range{q.Intersect(Range{End: receipts.Start}), q.Intersect(Range{Start: receipts.End})}
+	}
+	if q.Reverse {
+		slices.Reverse(parts)
+	}
+	for _, q.Range = range parts {
+		for done := q.Empty(); !done; done = done || q.Empty() {
+			var rows []Row
+			var err error
+			if rows, done, err = c.scanRegion(ctx, s, &q, next()); err != nil {
+				return err
+			}
+			for _, r := range rows {
+				if !visit(r) {
+					return nil
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// scanRegion reads up to limit rows of the first region of a scan, and removes what it has read from the
+// scan's range. last is set at the end of the key space. TiKV's iterators are of no use here: they have no
+// context, so a store that hangs would block them for minutes.
+func (c *Client) scanRegion(ctx context.Context, s Snapshot, q *Scan, limit int) (rows []Row, last bool, err error) {
+	from := q.Start
+	if q.Reverse {
+		from = q.End
+	}
+	res, at, err := c.send(ctx, from, q.Reverse, func(at *tikv.KeyLocation) *tikvrpc.Request {
+		return c.scanRequest(s, q, q.Intersect(Range{at.StartKey, at.EndKey}), limit)
+	})
+	if err != nil {
+		return nil, false, err
+	}
+	var pairs []*kvrpcpb.KvPair
+	switch res := res.(type) {
+	case *kvrpcpb.RawScanResponse:
+		pairs = res.Kvs
+	case *kvrpcpb.ScanResponse:
+		if res.GetError().GetLocked() != nil { // a commit in one phase is in progress: the caller asks again
+			return nil, false, sleep(ctx, time.Millisecond)
+		}
+		if pairs = res.Pairs; res.Error != nil {
+			return nil, false, tikverr.ExtractKeyErr(res.Error)
+		}
+	default:
+		return nil, false, errors.Errorf("the store answers a scan with a %T", res)
+	}
+	if rows, err = c.rowsOf(ctx, s, pairs); err != nil {
+		return nil, false, err
+	}
+	switch full := len(pairs) == limit; {
+	case full && q.Reverse:
+		q.End = rows[limit-1].Key
+		last = len(q.End) == 0
+	case full:
+		q.Start = After(rows[limit-1].Key)
+	case q.Reverse:
+		q.End, last = at.StartKey, len(at.StartKey) == 0
+	default:
+		q.Start, last = at.EndKey, len(at.EndKey) == 0
+	}
+	return slices.DeleteFunc(rows, func(r Row) bool { return r.Value == nil }), last, nil
+}
+
+func (c *Client) scanRequest(s Snapshot, q *Scan, r Range, limit int) *tikvrpc.Request {
+	if q.Reverse {
+		r.Start, r.End = r.End, r.Start
+	}
+	if c.Raw() {
+		return tikvrpc.NewRequest(tikvrpc.CmdRawScan, &kvrpcpb.RawScanRequest{
+			StartKey: r.Start, EndKey: r.End, Limit: uint32(limit), KeyOnly: q.KeysOnly, Reverse: q.Reverse,
+		})
+	}
+	req := tikvrpc.NewRequest(tikvrpc.CmdScan, &kvrpcpb.ScanRequest{
+		StartKey: r.Start, EndKey: r.End, Limit: uint32(limit), KeyOnly: q.KeysOnly, Reverse: q.Reverse, Version: s.TS,
+	})
+	if s.Stale {
+		req.EnableStaleWithMixedReplicaRead()
+	}
+	return req
+}
+
+// rowsOf returns a row for each pair. It reads a locked key again with a get, which resolves the lock; the
+// key may then be absent.
+func (c *Client) rowsOf(ctx context.Context, s Snapshot, pairs []*kvrpcpb.KvPair) ([]Row, error) {
+	rows := make([]Row, len(pairs))
+	var locked []int
+	for i, p := range pairs {
+		switch lock := p.GetError().GetLocked(); {
+		case lock != nil:
+			rows[i].Key, locked = lock.Key, append(locked, i)
+		case p.Error != nil:
+			return nil, tikverr.ExtractKeyErr(p.Error)
+		default:
+			rows[i] = Row{Key: p.Key, Value: present(p.Value)}
+		}
+	}
+	return rows, each(len(locked), func(i int) error { return c.fill(ctx, s, rows[locked[i]:][:1]) })
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

@@ -1,0 +1,152 @@
+package kvclient
+
+import (
+	"cmp"
+	"context"
+	stderrors "errors"
+	"sync"
+	"time"
+
+	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/errorpb"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/tikv/client-go/v2/config/retry"
+	"github.com/tikv/client-go/v2/oracle"
+	"github.com/tikv/client-go/v2/tikv"
+	"github.com/tikv/client-go/v2/tikvrpc"
+)
+
+// backoffLimit is the time in ms that a request may spend on pauses. Its context usually ends sooner.
+const backoffLimit = 60_000
+
+// send sends a request to the region of a key, and repeats it after temporary errors. With before, it is the
+// region that contains the keys just before this key.
+func (c *Client) send(ctx context.Context, key []byte, before bool, build func(*tikv.KeyLocation) *tikvrpc.Request,
+) (response any, at *tikv.KeyLocation, err error) {
+	pauses := retry.NewBackofferWithVars(ctx, backoffLimit, nil)
+	sender := tikv.NewRegionRequestSender(c.regions, c.stores, oracle.NoopReadTSValidator{})
+	locate := c.regions.LocateKey
+	if before {
+		locate = c.regions.LocateEndKey
+	}
+	for {
+		if at, err = locate(pauses, key); err != nil {
+			return nil, nil, err
+		}
+		res, _, err := sender.SendReq(pauses, build(at), at.Region, tikv.ReadTimeoutShort)
+		if err != nil {
+			return nil, nil, err
+		}
+		refused, err := res.GetRegionError()
+		if err != nil || refused == nil {
+			return res.Resp, at, err
+		}
+		if err := pauses.Backoff(retry.BoRegionMiss, errors.New(refused.String())); err != nil {
+			return nil, nil, err
+		}
+	}
+}
+
+// call is send for a request about one key, with a response of type R.
+func call[R any](ctx context.Context, c *Client, key []byte, kind tikvrpc.CmdType, body any) (*R, error) {
+	res, _, err := c.send(ctx, key, false, func(*tikv.KeyLocation) *tikvrpc.Request {
+		return tikvrpc.NewRequest(kind, body)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if failed, ok := res.(interface{ GetError() string }); ok && failed.GetError() != "" {
+		return nil, storeError(failed.GetError())
+	}
+	if typed, ok := res.(*R); ok {
+		return typed, nil
+	}
+	return nil, errors.Errorf("the store answers %v with a %T", kind, res)
+}
+
+// storeError is the field error of the response to a raw request.
+type storeError string
+
+func (e storeError) Error() string { return string(e) }
+
+func isStoreError(err error) bool {
+	_, ok := stderrors.AsType[storeError](err)
+	return ok
+}
+
+// trace records what TiKV's client does not report. It repeats requests by itself, and returns only the last
+// error. If it gets no answer to a write, and then a refusal or the end of the context, the write may still
+// have been applied.
+type trace struct {
+	mu sync.Mutex
+	// doubt is set once a request that can take effect has had no definite answer.
+	doubt bool
+	// refusal is the last region error.
+	refusal *errorpb.Error
+}
+
+type traceKey struct{}
+
+func withTrace(ctx context.Context) (context.Context, *trace) {
+	t := new(trace)
+	return context.WithValue(ctx, traceKey{}, t), t
+}
+
+func (t *trace) inDoubt() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.doubt
+}
+
+// explain classifies an error, and adds the reason for which the stores have refused the request.
+func (t *trace) explain(err error) error {
+	if err = classify(err); CodeOf(err) != Unavailable {
+		return err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.refusal == nil {
+		return Errorf(Unavailable, "the cluster has not answered in time (%v): try again; `shoal ctl health` shows its state",
+			err)
+	}
+	return classify(errors.Errorf("the stores have refused the request until its time limit (%s): try again; "+
+		"`shoal ctl health` shows their state", cmp.Or(t.refusal.Message, t.refusal.String())))
+}
+
+// tracked is a connection to the stores that fills the trace in the context of each request.
+type tracked struct{ tikv.Client }
+
+// SendRequest implements tikv.Client.
+func (c tracked) SendRequest(ctx context.Context, addr string, req *tikvrpc.Request, timeout time.Duration,
+) (*tikvrpc.Response, error) {
+	t, ok := ctx.Value(traceKey{}).(*trace)
+	if !ok {
+		return c.Client.SendRequest(ctx, addr, req, timeout)
+	}
+	if err := ctx.Err(); err != nil { // the request is not sent, so it leaves no doubt
+		return nil, err
+	}
+	res, err := c.Client.SendRequest(ctx, addr, req, timeout)
+	var refused *errorpb.Error
+	if err == nil {
+		if refused, _ = res.GetRegionError(); refused == nil { // it fails only for responses that have none
+			return res, nil
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.doubt = t.doubt || takesEffect(req) && (err != nil || refused.StaleCommand != nil)
+	t.refusal = cmp.Or(refused, t.refusal)
+	return res, err
+}
+
+// takesEffect reports whether a request can change what readers see.
+func takesEffect(req *tikvrpc.Request) bool {
+	switch body := req.Req.(type) {
+	case *kvrpcpb.PrewriteRequest:
+		return body.TryOnePc
+	case *kvrpcpb.CommitRequest, *kvrpcpb.RawPutRequest, *kvrpcpb.RawDeleteRequest, *kvrpcpb.RawCASRequest:
+		return true
+	}
+	return false
+}

@@ -1,0 +1,57 @@
+package rpc
+
+import (
+	"crypto/tls"
+	"sync/atomic"
+
+	"github.com/pingcap/errors"
+)
+
+// public is what distinguishes the port of an HTTP gateway from the other ports.
+type public struct {
+	// cert and key are empty if the port shows the process's own certificate. latest is their last valid
+	// content.
+	cert, key string
+	latest    atomic.Pointer[tls.Certificate]
+}
+
+// Public returns a Security for a port whose clients may have no certificate, because they send tokens. The
+// handshake checks only that a client's certificate is signed by an authority: the server must authenticate
+// each request. cert and key may name the files of another certificate for the port, such as one that
+// browsers trust. They may be replaced while the process runs.
+func (s Security) Public(cert, key string) (Security, error) {
+	s.public = &public{cert: cert, key: key}
+	if cert == "" && key == "" {
+		return s, nil
+	}
+	if !s.Enabled() {
+		return s, errors.New("a certificate for the HTTP port needs a cluster with TLS, or it would protect nothing")
+	}
+	return s, errors.Annotate(s.public.load(), "the certificate for the HTTP port")
+}
+
+func (p *public) load() error {
+	certificate, err := tls.LoadX509KeyPair(p.cert, p.key)
+	if err == nil {
+		p.latest.Store(&certificate)
+	}
+	return err
+}
+
+// adjust changes the configuration for a connection. p may be nil.
+func (p *public) adjust(config *tls.Config) {
+	if p == nil {
+		return
+	}
+	config.ClientAuth, config.VerifyConnection = tls.VerifyClientCertIfGiven, nil
+	if p.cert != "" {
+		_ = p.load() // the files may be half replaced; the previous ones then remain in use
+		config.Certificates = []tls.Certificate{*p.latest.Load()}
+	}
+}
+
+// PublicLimits returns the limits of a gateway's port. Each watcher has a connection, and the process needs
+// few other files.
+func PublicLimits() Limits {
+	return Limits{Connections: min(openFiles()/4*3, 16_384), ConnectionsSetting: "fewer with a low ulimit -n"}
+}

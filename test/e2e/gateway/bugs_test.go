@@ -1,0 +1,72 @@
+//go:build e2e
+
+package gateway
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/internal/testkit/size"
+)
+
+// bugs each remove one guarantee from a file of internal/gateway. test must then fail with the symptom.
+var bugs = []struct{ name, file, old, broken, test, symptom string }{
+	{
+		"no-lock-on-checked-keys", "kvclient/commit.go", "c.commit(ctx, s.TS, writes, reads)", "c.commit(ctx, s.TS, writes, nil)",
+		"TestTransactions/write-skew", "winners of round",
+	},
+	{
+		"new-attempt-after-unknown-outcome", "kvclient/commit.go", "case unknown != nil:", "case unknown != nil && false:",
+		"TestTransactions/undetermined", "was rolled back",
+	},
+	{
+		"event-divides-timestamp", "feed.go", "size >= eventBytes && rest[i].position != rest[i-1].position", "size >= eventBytes",
+		"TestTransactions/whole-timestamps", "changes in the event",
+	},
+	{
+		"read-before-joining", "watch.go", "if f == nil || f.view().err != nil {",
+		"if f == nil { v, err := c.readKey(client, kvclient.Level{}, key); if err != nil || changed(&v) { return v, err }; " +
+			"f, _ = c.gateway.feeds.join(c.r.Context(), nameFeed(c.space, key)); f.subscribe(key, woken); " +
+			"_, _ = c.await(woken, time.After(wait)) } else if f.view().err != nil {",
+		"TestTransactions/poll-race", "has missed the write",
+	},
+	{
+		"route-without-grants", "read.go", "c.open(need{scans: &q.Range})", "c.open(need{})",
+		"TestAccess/as-tikv-clients", "GET /count",
+	},
+}
+
+// TestDeliberateBugs builds the binary with each bug, and runs the test that must find it. At the small size
+// it only checks that the bugs still fit the source.
+func TestDeliberateBugs(t *testing.T) {
+	for _, b := range bugs {
+		t.Run(b.name, func(t *testing.T) {
+			file, err := filepath.Abs(filepath.Join("../../../internal/gateway", b.file))
+			require.NoError(t, err)
+			source, err := os.ReadFile(file)
+			require.NoError(t, err)
+			require.Equal(t, 1, strings.Count(string(source), b.old), "the place has changed: mend the bug")
+			size.OnlyFull(t)
+			dir := t.TempDir()
+			broken, overlay, bin := filepath.Join(dir, "broken.go"), filepath.Join(dir, "overlay.json"), filepath.Join(dir, "shoal")
+			require.NoError(t, os.WriteFile(broken, []byte(strings.Replace(string(source), b.old, b.broken, 1)), 0o600))
+			instruction, err := json.Marshal(map[string]any{"Replace": map[string]string{file: broken}})
+			require.NoError(t, err)
+			require.NoError(t, os.WriteFile(overlay, instruction, 0o600))
+			out, err := exec.Command("go", "build", "-overlay", overlay, "-o", bin, "../../../cmd/shoal").CombinedOutput()
+			require.NoError(t, err, string(out))
+
+			test := exec.Command(os.Args[0], "-test.run", "^"+strings.ReplaceAll(b.test, "/", "$/^")+"$")
+			test.Env = append(os.Environ(), "SHOAL_BIN="+bin)
+			out, err = test.CombinedOutput()
+			require.Error(t, err, "the bug is not found")
+			require.Contains(t, string(out), b.symptom)
+		})
+	}
+}

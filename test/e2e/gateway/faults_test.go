@@ -1,0 +1,248 @@
+//go:build e2e
+
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/anishathalye/porcupine"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/internal/testkit/size"
+)
+
+// drill is a load through two gateways.
+type drill struct {
+	t     *testing.T
+	ctx   context.Context
+	doors []api
+	// counters get each increments. done counts the acknowledged ones, and repeated the repetitions.
+	counters, each int
+	done, repeated atomic.Int64
+}
+
+func (d *drill) door() api { return d.doors[rand.N(len(d.doors))] }
+
+func (d *drill) running() bool { return d.ctx.Err() == nil && int(d.done.Load()) < d.counters*d.each }
+
+// until repeats a request as the manual says, until it has a final answer.
+func (d *drill) until(method, path, body string, headers ...string) (got answer) {
+	assert.Eventually(d.t, func() bool {
+		got = d.door().do(method, path, body, headers...)
+		final := !slices.Contains([]int{0, 429, 503, 504}, got.status) && got.Code != "conflict"
+		if !final && method == "POST" {
+			d.repeated.Add(1)
+		}
+		return final || d.ctx.Err() != nil
+	}, 3*patience, often)
+	return got
+}
+
+// TestFaults kills gateways, stores and schedulers, while clients add to counters, use a register, and keep a
+// cache. At full size the gateways are behind nginx, which compresses.
+func TestFaults(t *testing.T) {
+	t.Parallel()
+	c := process.StartGroup(t, process.Binary(t), size.Pick(1, 3), 3)
+	gateways := []server{start(t, c), start(t, c)}
+	ctx, cancel := context.WithCancel(t.Context())
+	d := &drill{t: t, ctx: ctx, counters: size.Pick(4, 25), each: size.Pick(200, 4000)}
+	if d.doors = []api{gateways[0].api(t), gateways[1].api(t)}; size.Full() {
+		d.doors = []api{nginx(t, gateways)}
+	}
+	d.door().put("register", "0")
+	c.Split(fmt.Sprintf("n/%02d", d.counters/2)) // the lower counters and the receipts need two phases
+	for _, g := range gateways {
+		g.api(t).watch("prefix=n/") // reads nothing
+	}
+	from := *d.door().get("/scan?prefix=n/").Timestamp
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	defer cancel()
+	for n := range d.counters {
+		clients.Go(func() { d.count(n) })
+	}
+	clients.Go(d.useRegister)
+	clients.Go(func() { d.keepCache(from) })
+
+	faults := size.Pick(4, 16)
+	for i := range faults {
+		require.Eventually(t, func() bool { return int(d.done.Load()) >= (i+1)*d.counters*d.each/(faults+1) },
+			10*patience, often/10)
+		victim := gateways[i/2%2].Process
+		switch i % 4 {
+		case 1:
+			victim = c.Stores[c.Leading(0)]
+		case 3:
+			victim = c.Schedulers[i/4%len(c.Schedulers)]
+		}
+		victim.Kill()
+		victim.Start()
+	}
+	clients.Wait()
+	t.Logf("%d increments, %d repetitions", d.done.Load(), d.repeated.Load())
+	require.NotZero(t, d.repeated.Load())
+	for n := range d.counters {
+		require.Equal(t, strconv.Itoa(d.each), d.until("GET", fmt.Sprintf("/keys/n/%02d", n), "").body)
+	}
+	testStale(t, c, gateways[0].api(t))
+}
+
+// count adds to a counter with two clients. Each sum must be returned exactly once.
+func (d *drill) count(n int) {
+	var sums sync.Map
+	together(2, func(client int) {
+		for i := client; i < d.each && d.ctx.Err() == nil; i += 2 {
+			got := d.until("POST", "/atomic", fmt.Sprintf(`{"ops":[{"op":"add","key":"n/%02d","by":"1"}]}`, n),
+				"Idempotency-Key", fmt.Sprint(n, "-", i))
+			if d.done.Add(1); assert.Equal(d.t, 200, got.status, got.body) {
+				_, twice := sums.LoadOrStore(*got.Results[0].Value, true)
+				assert.False(d.t, twice, got.body)
+			}
+		}
+	})
+}
+
+// useRegister reads and writes one key without idempotency keys, and checks that the history is linearizable.
+// A write that has failed with another status than 504 must have had no effect.
+func (d *drill) useRegister() {
+	var mu sync.Mutex
+	var history []porcupine.Operation
+	began := time.Now()
+	together(3, func(client int) {
+		for i, last := 0, int64(0); d.running(); <-time.After(often / 4) {
+			if d.done.Load() < last+int64(size.Pick(1, 50)) { // the check of a long history takes too much memory
+				continue
+			}
+			i, last = i+1, d.done.Load()
+			op := porcupine.Operation{ClientId: client, Call: int64(time.Since(began)), Input: ""}
+			var got answer
+			if rand.N(2) == 0 {
+				got = d.door().get("/keys/register")
+			} else {
+				op.Input = fmt.Sprint(client, "-", i)
+				got = d.door().do("PUT", "/keys/register", op.Input.(string))
+			}
+			op.Output, op.Return = got.body, int64(time.Since(began))
+			unknown := op.Input != "" && (got.status == 0 || got.status == 504) && !strings.Contains(got.body, "refused")
+			if unknown {
+				op.Return = math.MaxInt64
+			}
+			mu.Lock()
+			if unknown || got.status/100 == 2 {
+				history = append(history, op)
+			}
+			mu.Unlock()
+		}
+	})
+	// An unknown write whose value nobody has read may as well have had no effect.
+	read := make(map[any]bool)
+	for _, op := range history {
+		read[op.Output] = true
+	}
+	history = slices.DeleteFunc(history, func(op porcupine.Operation) bool {
+		return op.Return == math.MaxInt64 && !read[op.Input]
+	})
+	register := porcupine.Model{Init: func() any { return "0" }, Step: func(state, written, output any) (bool, any) {
+		if written == "" {
+			return output == state, state
+		}
+		return true, written
+	}}
+	assert.Greater(d.t, len(history), 10)
+	assert.Equal(d.t, porcupine.Ok, porcupine.CheckOperationsTimeout(register, history, patience))
+}
+
+// keepCache follows the counters at either gateway. It must get each change once, and equal the snapshot at
+// each event's timestamp.
+func (d *drill) keepCache(from string) {
+	cache, changes := make(map[string]int), 0
+	for ; changes < d.counters*d.each && d.ctx.Err() == nil && !d.t.Failed(); <-time.After(often) {
+		s, refused := d.door().try("prefix=n/", "Accept", "text/event-stream", "Last-Event-ID", from)
+		if s == nil {
+			assert.Zero(d.t, refused.status, refused.body)
+			continue
+		}
+		for events := 0; events < 8 && changes < d.counters*d.each; events++ {
+			e := s.next()
+			if e.Timestamp == nil {
+				assert.Contains(d.t, []string{"", "unavailable"}, e.Code, e.body)
+				break
+			}
+			for _, c := range e.Changes {
+				cache[c.Key]++
+				changes++
+				assert.Equal(d.t, strconv.Itoa(cache[c.Key]), *c.Value, c.Key)
+			}
+			from = s.id
+			snapshot := make(map[string]int)
+			for _, r := range d.until("GET", "/scan?prefix=n/&at="+from, "").Rows {
+				snapshot[r.Key], _ = strconv.Atoi(*r.Value)
+			}
+			assert.Equal(d.t, snapshot, cache, "at %s", from)
+		}
+		s.close()
+	}
+}
+
+// testStale stops two of three stores.
+func testStale(t *testing.T, c *process.Cluster, a api) {
+	a.put("n/stale", "1")
+	age := func(got answer) int {
+		ms, _ := strconv.Atoi(got.header.Get("Shoal-Age-Ms"))
+		return ms
+	}
+	require.Eventually(t, func() bool {
+		got := a.get("/keys/n/stale?stale")
+		return got.status == 200 && got.header.Get("Shoal-Consistency") == "stale"
+	}, patience, often)
+	leader := c.Leading(0)
+	c.Stores[leader].Kill()
+	c.Stores[(leader+1)%3].Kill()
+	first := a.is(a.get("/keys/n/stale?stale&timeout=60s"), 200)
+	require.Eventually(t, func() bool { return a.get("/keys/n/stale?stale&max_stale=1ms&timeout=200ms").status == 503 },
+		patience, often)
+	require.Eventually(t, func() bool {
+		got := a.is(a.get("/scan?prefix=n/stale&stale&timeout=60s"), 200)
+		return len(got.Rows) == 1 && age(got) > age(first)
+	}, patience, often, "the age grows")
+}
+
+// nginx starts a load balancer. It does not repeat the requests of the register, which have no idempotency
+// keys.
+func nginx(t *testing.T, gateways []server) api {
+	bin, err := exec.LookPath("nginx")
+	if err != nil {
+		t.Skip("needs nginx")
+	}
+	dir, addr := t.TempDir(), process.FreeAddresses(t, 1)[0]
+	config := fmt.Sprintf(`daemon off; master_process off; pid nginx.pid; error_log stderr; events {}
+		http {
+			access_log off; gzip on; gzip_types *; gzip_min_length 1;
+			client_body_temp_path b; proxy_temp_path p; fastcgi_temp_path f; uwsgi_temp_path u; scgi_temp_path s;
+			upstream gateways { server %s max_fails=0; server %s max_fails=0; keepalive 64; }
+			server {
+				listen %s;
+				location / { proxy_pass http://gateways; proxy_http_version 1.1; proxy_set_header Connection ""; }
+				location /v1/keys/ { proxy_pass http://gateways; proxy_next_upstream off; }
+			}
+		}`, gateways[0].addr, gateways[1].addr, addr)
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), []byte(config), 0o600))
+	a := server{process.Start(t, filepath.Join(dir, "nginx.log"), bin, "-p", dir, "-c", "nginx.conf", "-e", "stderr"), addr}.api(t)
+	a.awaitHealth()
+	return a
+}
