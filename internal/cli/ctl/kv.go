@@ -96,7 +96,7 @@ escaped text never contains. A -- before it lets a word begin with a dash.`,
 	cmd.PersistentFlags().BoolVar(&k.txn, "txn", false, txnFlagHelp+"; with --keyspace: its transactions")
 	cmd.PersistentFlags().StringVar(&k.keyspace, "keyspace", "", keyspaceFlagHelp)
 	cmd.AddCommand(k.getCommand(), k.putCommand(), k.delCommand(), k.ttlCommand(), k.scanCommand(), k.exportCommand(),
-		k.importCommand())
+		k.importCommand(), k.countCommand(), k.casCommand(), k.addCommand(), k.atomicCommand())
 	return cmd
 }
 

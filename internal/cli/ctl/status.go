@@ -14,7 +14,8 @@ const looksUp = "looks-up"
 
 const lookupStatusHelp = "The exit status is 1 if the key does not exist, and 2 after any other failure."
 
-// missingError means that the cluster has answered that a key does not exist.
+// missingError means that the cluster has answered that a key does not exist, or that a condition on
+// it does not hold.
 type missingError struct{ error }
 
 // ExitStatus returns the status of a process whose command has failed.
