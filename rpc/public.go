@@ -2,7 +2,9 @@ package rpc
 
 import (
 	"crypto/tls"
+	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/pingcap/errors"
 )
@@ -48,6 +50,24 @@ func (p *public) adjust(config *tls.Config) {
 		_ = p.load() // the files may be half replaced; the previous ones then remain in use
 		config.Certificates = []tls.Certificate{*p.latest.Load()}
 	}
+}
+
+// ClientName authenticates a request to a Public port by its connection, which may have been open for long.
+// kinds are the cluster's Files.NameKinds, and revoked the fingerprints of its revoked keys.
+func ClientName(c *tls.ConnectionState, kinds, revoked []string, now time.Time) (string, error) {
+	if c == nil || len(c.VerifiedChains) == 0 {
+		return "", errors.New("there is no certificate")
+	}
+	isRevoked := func(key string) bool { return slices.Contains(revoked, key) }
+	valid := func(c chain) bool { return c.end.After(now) && !slices.ContainsFunc(c.keys, isRevoked) }
+	if !slices.ContainsFunc(chainsOf(*c), valid) {
+		return "", errors.New("the certificate has expired, or its key is revoked")
+	}
+	name, err := naming(kinds).parse(c.PeerCertificates[0])
+	if err == nil && name == "" {
+		err = errors.New("it has no name")
+	}
+	return name, errors.Annotate(err, "the certificate")
 }
 
 // PublicLimits returns the limits of a gateway's port. Each watcher has a connection, and the process needs

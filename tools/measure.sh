@@ -10,6 +10,7 @@
 #   logstore       the raft log in segments beside the one in an engine
 #   replica        package replica beside hashicorp/raft and Dragonboat
 #   snapshot-rate  how fast a region's data moves from disk to disk
+#   http           the HTTP gateway beside etcd's JSON gateway; needs wrk and etcd; FLAGS="SECONDS TURNS KEYS"
 #   spool-rate     writes through a spool, and the same transactions without one
 #
 # FLAGS are passed to the measuring program: `shoal bench compare` for the first four.
@@ -23,7 +24,7 @@ compare() { bin/shoal bench compare --turns 3 "$@"; }
 # other builds a program that has a module of its own.
 other() { (cd "tools/bench/$1" && GOFLAGS='' GOWORK=off go build -buildvcs=false -trimpath -o "../../../bin/$1" .); }
 
-case $name in compare | loads | growth | large | soak) make -s build ;; esac
+case $name in compare | loads | growth | large | soak | http) make -s build ;; esac
 case $name in
 compare)
 	other dragonboat
@@ -59,6 +60,7 @@ pieces)
 	go test -run '^$' -bench . -skip DestroyedRegions -benchmem -benchtime 200ms -count 6 "$@" ./raft ./rpc ./kv/keys \
 		./kv/{server,commands,request,test_raftstore} ./scheduler/cluster ./kv/raftstore/{.,logstore,machine,machine/apply,transport}
 	;;
+http) tools/bench/http.sh "$@" ;;
 logstore) go run ./tools/bench/logbench "$@" ;;
 replica)
 	other replicabench

@@ -161,3 +161,19 @@ groups:
         annotations:
           summary: '`shoal ctl backup --log` has stopped or is behind. Run it again while the cluster still has the changes.'
           runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/backup.md#point-in-time-recovery
+
+      - alert: ShoalGatewayCutOff
+        expr: 'shoal_http_grants_age_seconds > 60'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The HTTP gateway {{ $labels.instance }} cannot read grants and tokens from the schedulers. With TLS it stops serving after five minutes. Its log has the reason.'
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/use/http.md#operation
+
+      - alert: ShoalGatewayFails
+        expr: 'sum by (instance) (rate(shoal_http_requests_total{code=~"5.."}[5m])) > 0.05 * sum by (instance) (rate(shoal_http_requests_total[5m]))'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The HTTP gateway {{ $labels.instance }} answers more than 5 % of its requests with 503 or 504. `shoal ctl health` shows the state of the cluster.'
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/use/http.md#errors-and-limits

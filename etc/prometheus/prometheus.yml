@@ -18,3 +18,8 @@ scrape_configs:
       - targets: ["10.0.0.1:2379", "10.0.0.2:2379", "10.0.0.3:2379"]
     # scheme: https
     # tls_config: {ca_file: ca.pem, cert_file: client.pem, key_file: client.key}
+
+  # If you run HTTP gateways:
+  # - job_name: shoal-http
+  #   static_configs:
+  #     - targets: ["10.0.0.1:8379"]

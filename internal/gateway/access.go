@@ -12,6 +12,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -29,23 +30,12 @@ func (s *state) authenticate(r *http.Request, now time.Time) (name string, err e
 				"the bearer token is unknown, expired or revoked: `shoal ctl access token create` makes a new one")}
 		}
 		name = token.Name
-	} else if name, err = s.certificateName(r, now); err != nil {
+	} else if name, err = rpc.ClientName(r.TLS, s.NameKinds, s.revoked, now); err != nil {
 		return "", kvclient.Errorf(kvclient.Unauthenticated,
 			"send a token (Authorization: Bearer …), or a client certificate with a name: %v", err)
 	}
 	if len(s.AllowedNames) > 0 && !slices.Contains(s.AllowedNames, name) {
 		return "", kvclient.Errorf(kvclient.Denied, "the name %q is not among the allowed ones (cert-allowed-cn)", name)
-	}
-	return name, nil
-}
-
-func (s *state) certificateName(r *http.Request, now time.Time) (string, error) {
-	if len(r.TLS.VerifiedChains) == 0 {
-		return "", stderrors.New("there is no certificate")
-	}
-	name := r.TLS.PeerCertificates[0].Subject.CommonName
-	if name == "" {
-		return "", stderrors.New("the certificate has no name")
 	}
 	return name, nil
 }

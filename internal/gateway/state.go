@@ -30,6 +30,8 @@ type state struct {
 	api.Gateway
 	rules  *access.Rules        // nil if nothing is checked
 	tokens map[string]api.Token // by hash
+	// revoked are the fingerprints of the revoked keys.
+	revoked []string
 	// read is when the last successful reading began; zero before the first. tried is when the last attempt
 	// began, and err is its error.
 	read, tried time.Time
@@ -87,6 +89,9 @@ func (s *states) read(ctx context.Context) {
 
 func newState(told api.Gateway, read time.Time) *state {
 	s := &state{Gateway: told, rules: told.Cluster.AccessRules(), tokens: make(map[string]api.Token), read: read}
+	if table := told.Cluster.Access; table != nil {
+		s.revoked = table.RevokedKeys
+	}
 	for _, t := range told.Tokens {
 		s.tokens[t.Hash] = t
 	}

@@ -51,4 +51,6 @@ type Gateway struct {
 	// AllowedNames are those of the scheduler's cert-allowed-cn, and Members the names of the cluster's members.
 	AllowedNames []string `json:"allowed_names"`
 	Members      []string `json:"members"`
+	// NameKinds is the scheduler's security.cert-name; empty for the default.
+	NameKinds []string `json:"name_kinds"`
 }

@@ -24,6 +24,7 @@ func (a *API) httpGateway(t *term, _ *http.Request) (any, error) {
 	at, security := t.Now(), a.cfg.Security
 	res := api.Gateway{
 		Timestamp: at.Timestamp, AllowedNames: security.Files().AllowedNames, Members: security.MemberNames(),
+		NameKinds: security.NameKinds(),
 	}
 	t.Read(func(m *machine.Term) {
 		res.Cluster, res.Tokens = m.ClusterLevel(), m.Tokens(at)

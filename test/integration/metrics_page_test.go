@@ -19,6 +19,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/shoal-kv/shoal/internal/gateway"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/node"
 	"github.com/shoal-kv/shoal/local"
@@ -35,7 +36,7 @@ var rewrite = flag.Bool("rewrite", false, "write docs/reference/metrics.md")
 func TestMetricsPageIsCurrent(t *testing.T) {
 	const file = "../../docs/reference/metrics.md"
 	text := metricsPage(boardNames(t), described(storeRegistry(t)), described(schedulerRegistry(t)),
-		described(prometheus.DefaultRegisterer.(prometheus.Collector)))
+		described(gatewayRegistry(t)), described(prometheus.DefaultRegisterer.(prometheus.Collector)))
 	if *rewrite {
 		require.NoError(t, os.WriteFile(file, []byte(text), 0o644))
 	}
@@ -71,6 +72,18 @@ func schedulerRegistry(t *testing.T) *prometheus.Registry {
 	return r
 }
 
+// gatewayRegistry returns the registry of a gateway whose scheduler does not exist.
+func gatewayRegistry(t *testing.T) *prometheus.Registry {
+	r := prometheus.NewRegistry()
+	unused, err := rpc.FreeAddresses("127.0.0.1", 1)
+	require.NoError(t, err)
+	g, err := gateway.Start(gateway.Options{Addr: "127.0.0.1:0", PD: unused[0], Registry: r})
+	require.NoError(t, err)
+	t.Cleanup(g.Close)
+	r.MustRegister(logMetric(t))
+	return r
+}
+
 // logMetric returns the metric that each process registers for its log.
 func logMetric(t *testing.T) prometheus.Collector {
 	logger, err := log.New(log.Default())
@@ -102,7 +115,7 @@ func described(c prometheus.Collector) map[string]metric {
 
 // metricsPage returns the content of docs/reference/metrics.md. boards are the names that boards and alerts
 // use.
-func metricsPage(boards []string, store, scheduler, libraries map[string]metric) string {
+func metricsPage(boards []string, store, scheduler, gateways, libraries map[string]metric) string {
 	var w strings.Builder
 	w.WriteString(`# Metrics
 
@@ -124,6 +137,7 @@ there. Some metrics with labels appear only with their first event, and ` + "`ti
 	every := func(string) bool { return true }
 	list("Stores", store, every)
 	list("Schedulers", scheduler, every)
+	list("Gateways", gateways, every)
 	list("Libraries", libraries, func(name string) bool { // other tests of this process may have used PD's client
 		return !strings.HasPrefix(name, "pd_client_") && slices.ContainsFunc(boards, func(b string) bool { return suffix.ReplaceAllString(b, "") == name })
 	})

@@ -23,8 +23,8 @@ import (
 
 const root = "../.."
 
-// cluster is a playground with one scheduler and three stores.
-type cluster struct{ bin, pd string }
+// cluster is a playground with one scheduler, three stores and a gateway.
+type cluster struct{ bin, pd, gateway string }
 
 // binary returns the program that SHOAL_BIN names, or builds it.
 func binary(t *testing.T, dir string) string {
@@ -57,6 +57,9 @@ func startCluster(t *testing.T) *cluster {
 	for ready := false; !ready; c.pd, ready = strings.CutPrefix(lines.Text(), "ready: ") {
 		require.True(t, lines.Scan(), "the playground has ended")
 	}
+	for found := false; !found; _, c.gateway, found = strings.Cut(strings.TrimSuffix(lines.Text(), "/v1/scan"), "curl http://") {
+		require.True(t, lines.Scan() && !strings.Contains(lines.Text(), "Ctrl-C"), "the playground has no gateway")
+	}
 	go func() { _, _ = io.Copy(io.Discard, stdout) }()
 	return c
 }
@@ -65,7 +68,7 @@ func startCluster(t *testing.T) *cluster {
 func freeOffset(t *testing.T) string {
 	for offset := 1000 + os.Getpid()%500*20; offset < 40000; offset += 1013 {
 		free := true
-		for _, port := range []int{2379, 2380, 20160, 20161, 20162, 20180, 20181, 20182} {
+		for _, port := range []int{2379, 2380, 8379, 20160, 20161, 20162, 20180, 20181, 20182} {
 			l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port+offset))
 			if err != nil {
 				free = false
@@ -111,6 +114,7 @@ func (c *cluster) scrape(t *testing.T, jobs jobs) samples {
 	require.NoError(t, json.Unmarshal(page(t, "http://"+c.pd+"/pd/api/v1/stores"), &list))
 	all := make(samples)
 	all.add(t, page(t, "http://"+c.pd+"/metrics"), jobs.scheduler, c.pd)
+	all.add(t, page(t, "http://"+c.gateway+"/metrics"), "shoal-http", c.gateway)
 	for _, s := range list.Stores {
 		all.add(t, page(t, "http://"+s.Store.Status+"/metrics"), jobs.store, s.Store.Status)
 	}

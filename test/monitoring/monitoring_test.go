@@ -154,6 +154,9 @@ var causes = map[string]map[string]float64{
 	"ShoalNobodyCollects":  {`shoal_gc_client_silence_seconds`: 1e5},
 	"ShoalFeedsBehind":     {`tikv_cdc_min_resolved_ts_lag`: 1e5},
 	"ShoalLogBackupBehind": {`shoal_log_backup_lag_seconds`: 1e3},
+
+	"ShoalGatewayCutOff": {`shoal_http_grants_age_seconds`: 1e3},
+	"ShoalGatewayFails":  {`shoal_http_requests_total{code="503"}`: 1e3},
 }
 
 const guide = "https://github.com/shoal-kv/shoal/blob/main/docs/"

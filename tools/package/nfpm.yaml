@@ -17,6 +17,9 @@ contents:
     dst: /usr
     type: tree
   # An upgrade keeps these files if they were changed.
+  - src: etc/shoal/http.toml
+    dst: /etc/shoal/http.toml
+    type: config
   - src: etc/shoal/scheduler.toml
     dst: /etc/shoal/scheduler.toml
     type: config

@@ -50,7 +50,7 @@ func unpack(t *testing.T, packages, dir string) string {
 	members := unar(t, text)
 	require.Equal(t, "2.0\n", string(members["debian-binary"]))
 	control := untar(t, members["control.tar.gz"], "./")
-	require.Equal(t, "/etc/shoal/scheduler.toml\n/etc/shoal/store.toml\n", string(control["conffiles"]))
+	require.Equal(t, "/etc/shoal/http.toml\n/etc/shoal/scheduler.toml\n/etc/shoal/store.toml\n", string(control["conffiles"]))
 	require.Contains(t, string(control["control"]), "\nVersion: "+release+"\n")
 	installed := untar(t, members["data.tar.gz"], "./")
 	require.Len(t, installed, len(files))

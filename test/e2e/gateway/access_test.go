@@ -127,6 +127,14 @@ func TestAccess(t *testing.T) {
 	require.Equal(t, []string{"shared/k=v"}, pairs(second.until(hasChanges).Changes), "the feed belongs to no caller")
 	require.NotContains(t, s.gateway.Output()+s.Scheduler.Output(), secret)
 
+	stolen := s.issue("partial")
+	thief := s.as(stolen, "").below("/v1/keyspaces/shop/raw")
+	watching := thief.watch("prefix=p/")
+	s.Run("ctl", "access", "revoke-cert", stolen.Cert)
+	s.reread()
+	require.Equal(t, "unauthenticated", watching.until(hasError).Code)
+	thief.is(thief.get("/keys/p/k"), 401, "unauthenticated")
+
 	kept := s.as(rpc.Files{}, s.token("reader")).below(shop)
 	s.Scheduler.Kill()
 	anonymous.is(anonymous.below("").get("/health"), 200)
