@@ -111,8 +111,8 @@ var txnBugs = []bug{
 	},
 	{
 		name: "earlier-value-is-committed", pitfall: "G1b", file: "kv/txn/kv.go",
-		old:    "		last[string(key)] = i\n",
-		broken: "		if _, known := last[string(key)]; !known {\n			last[string(key)] = i\n		}\n",
+		old:    `users[i+1:]`,
+		broken: `users[:i]`,
 	},
 	{
 		name: "insertion-replaces-a-value", pitfall: "T2", file: "kv/txn/kv_prewrite.go",

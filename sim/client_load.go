@@ -173,7 +173,9 @@ func (f *front) writeTables(at storage.Target, load *rows, answer func(any)) {
 }
 
 func (f *front) ingest(at storage.Target, tables []storage.Table, answer func(any)) {
+	f.executor.Bypass()
 	f.storage.Ingest(context.Background(), at, tables, func(err error) {
+		f.executor.EndBypass()
 		if err == nil {
 			f.s.c.result.Counts.Ingests++
 		}

@@ -42,6 +42,9 @@ type Config struct {
 	Watched bool
 	// VersionLife is how long old versions of transactions' keys are kept. 0 means no limit.
 	VersionLife time.Duration
+	// TxnCache is a store's memory for locks and newest versions, and LocksInMemory that for pessimistic locks
+	// that do not go through raft, in bytes.
+	TxnCache, LocksInMemory int
 	// Gather is the time for which a store gathers requests into one message of a client. 0 means that each
 	// request is a message.
 	Gather time.Duration
@@ -64,7 +67,7 @@ type Config struct {
 func Default(seed uint64) Config {
 	return Config{
 		Seed: seed, Stores: 5, Clients: 8, Duration: 60 * time.Second, Tick: 100 * time.Millisecond, Replicas: 3,
-		Schedulers: 3, Think: 70 * time.Millisecond, Weather: world.Fair,
+		Schedulers: 3, Think: 70 * time.Millisecond, Weather: world.Fair, TxnCache: 1 << 20,
 		Machine: machine.Config{
 			ElectionTicks: 10, HeartbeatTicks: 2, LeaseDuration: machine.Instant(700 * time.Millisecond), PreVote: true,
 			StallTicks: 10,

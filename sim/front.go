@@ -55,6 +55,8 @@ func newFront(s *store) *front {
 		turns:    request.NewTurns(1),
 	}
 	f.gate = commands.Gate{Data: f.serves, Keyspaces: f.rules.Keyspaces}
+	f.executor.SetCacheSize(s.c.cfg.TxnCache)
+	f.executor.KeepLocksInMemory(s.c.cfg.LocksInMemory)
 	f.storage.ForgetTables(forgottenAfter)
 	now := func() time.Duration { return time.Duration(s.p.Monotonic()) }
 	f.rules.MustVerify = func(ts uint64) bool { return f.clock.MustVerify(ts, now) }
@@ -89,6 +91,8 @@ type served struct {
 	size   int
 	answer func(resp any)
 	over   bool
+	// waited is set once the request has waited for a lock.
+	waited bool
 }
 
 // admit passes a request through the product's gate.
@@ -112,17 +116,27 @@ func (f *front) serves(_ context.Context, kind registration.Data, _ bool) (regis
 // handle serves one request. It calls answer once, unless the store dies before. Requests that arrive within
 // the cluster's gathering time form one message, as if one client had sent them.
 func (f *front) handle(req any, answer func(resp any)) {
-	t := commands.NewTask(&f.rules, req.(request.Request), f.s.p.Wall())
-	if t == nil {
-		panic(fmt.Sprintf("sim: no request of type %T", req))
-	}
+	t, size := f.newTask(req.(request.Request)), 0
 	if err := f.admit(t, req.(request.Request)); err != nil {
 		t.Refuse(err)
 	}
-	owner := &served{answer: answer}
 	if m, ok := req.(interface{ Size() int }); ok {
-		owner.size = m.Size()
+		size = m.Size()
 	}
+	f.serve(t, size, answer)
+}
+
+func (f *front) newTask(req request.Request) *request.Task {
+	t := commands.NewTask(&f.rules, req, f.s.p.Wall())
+	if t == nil {
+		panic(fmt.Sprintf("sim: no request of type %T", req))
+	}
+	return t
+}
+
+// serve adds the task of a request of some size to the message.
+func (f *front) serve(t *request.Task, size int, answer func(resp any)) {
+	owner := &served{answer: answer, size: size}
 	t.Owner = owner
 	t.Wake = func(step request.Step) {
 		owner.over = owner.over || step == request.Answer // a time limit that ends at the same time has no effect
@@ -220,6 +234,7 @@ func (f *front) part(p request.Parted) {
 	for _, t := range p.Answered {
 		owner := t.Owner.(*served)
 		owner.over = true
+		f.checkForced(t.Result.Response)
 		if t.Undetermined && f.s.c.cfg.Txn && t.Client.Mode != keyspace.Raw {
 			owner.answer(nil) // like a broken connection, as in kv/server
 		} else {
@@ -239,6 +254,8 @@ func (f *front) part(p request.Parted) {
 // carryOut performs a group's step, and the following ones.
 func (f *front) carryOut(g *request.Group) {
 	switch g.Step() {
+	case request.Wait:
+		f.checkWait(g.Tasks[0])
 	case request.Read:
 		f.storage.Read(context.Background(), g.Target, func(snap storage.Snapshot, err error) { f.read(g, snap, err) })
 	case request.Write:

@@ -24,6 +24,7 @@ import (
 //	stores 5 · replicas 5 · seed 7 · prevote off · lease off · loggc 5 · sleep 5 · stall off
 //	memory 20000 · cache 1000 · ttl on (values can expire) · txn on (the cluster has transactional data)
 //	keyspaces on                the cluster has keyspaces; merge accepts a key in quotes, with Go's escapes
+//	memorylocks on              leaders keep pessimistic locks only in memory
 //	watch on                    a watcher follows the changes of transactions
 //	versions 1                  seconds after which old versions of transactions' keys are deleted
 //	report 2                    ticks between a leader's reports to the schedulers
@@ -71,7 +72,7 @@ import (
 //		primary=K (if it is not the first key) · async[=K,L] (an asynchronous commit, with the other keys if the
 //		primary one is among them) · 1pc (a commit in one phase) · locked=F (it holds pessimistic locks as of F) ·
 //		absent=K (another key, which must not exist)
-//	lock K T F on X             takes pessimistic locks as of F; after F: primary=K
+//	lock K T F on X             takes pessimistic locks as of F; after F: primary=K · wait · force
 //	commit K T C on X           commits at C what T has locked
 //	rollback K T on X
 //	status K T NOW on X         the outcome of T on primary key K (alive, committed, rolled-back); after NOW:
@@ -225,6 +226,10 @@ func configure(cfg *Config, words []string) error {
 		cfg.TTL = on
 	case "txn":
 		cfg.Txn = on
+	case "memorylocks":
+		if on {
+			cfg.LocksInMemory = 1 << 20
+		}
 	case "watch":
 		cfg.Watched = on
 	case "keyspaces":

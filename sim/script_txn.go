@@ -122,6 +122,12 @@ func (s *script) txnRequest(ctx *kvrpcpb.Context, what string, words []string) (
 			Context: ctx, PrimaryLock: w.primary(), StartVersion: w.stamp(1), ForUpdateTs: w.stamp(2), LockTtl: lockLife,
 			WaitTimeout: -1,
 		}
+		if _, waits := w.option("wait"); waits {
+			q.WaitTimeout = 0
+		}
+		if _, forced := w.option("force"); forced {
+			q.WakeUpMode = kvrpcpb.PessimisticLockWakeUpMode_WakeUpModeForceLock
+		}
 		for _, key := range w.keys {
 			q.Mutations = append(q.Mutations, &kvrpcpb.Mutation{Op: kvrpcpb.Op_PessimisticLock, Key: key})
 		}

@@ -403,7 +403,7 @@ func (s *store) RegionHeartbeat(hb *pdpb.RegionHeartbeatRequest) {
 
 // answer handles an order of the scheduler.
 func (s *store) answer(resp *pdpb.RegionHeartbeatResponse) {
-	s.st.Answer(resp)
+	s.front.obey(resp)
 	s.pump()
 }
 

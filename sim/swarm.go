@@ -53,12 +53,14 @@ func Draw(seed uint64) Config {
 
 // SetTxn chooses between transactions and raw keys, and draws the settings that only one of them has.
 func (c *Config) SetTxn(txn bool) {
-	c.Txn, c.VersionLife, c.TTL, c.Watched = txn, 0, false, false
+	c.Txn, c.VersionLife, c.TTL, c.Watched, c.LocksInMemory = txn, 0, false, false, 0
 	if c.Keyspaces = pick(world.Stream(c.Seed, "swarm/keyspaces"), false, false, true); c.Keyspaces {
 		delete(c.Faults, "upgrade") // the released build has no keyspaces
 	}
 	if txn {
 		c.Watched = pick(world.Stream(c.Seed, "swarm/watcher"), false, false, true)
+		c.TxnCache = pick(world.Stream(c.Seed, "swarm/cache"), 0, 1<<10, 1<<20, 1<<20)
+		c.LocksInMemory = pick(world.Stream(c.Seed, "swarm/locks"), 0, 0, 0, 1<<10, 1<<20, 1<<20)
 		delete(c.Faults, "upgrade") // the released build has no transactions
 		c.VersionLife = pick(world.Stream(c.Seed, "swarm/versions"), 0, 500*time.Millisecond, 2*time.Second, 5*time.Second)
 	} else {
@@ -194,5 +196,8 @@ func (c Config) String() string {
 	fmt.Fprintf(&b, " lost=%s merge=%s varied=%t patience=%s txn=%t versions=%s ttl=%t keyspaces=%t gather=%s enginelog=%t", c.LostAfter, c.MergeAfter,
 		c.Varied,
 		c.SnapshotPatience, c.Txn, c.VersionLife, c.TTL, c.Keyspaces, c.Gather, c.EngineLog)
+	if c.Txn {
+		fmt.Fprintf(&b, " txncache=%d memorylocks=%d", c.TxnCache, c.LocksInMemory)
+	}
 	return b.String()
 }

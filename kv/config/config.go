@@ -47,6 +47,8 @@ type Config struct {
 	Security    Security    `toml:"security"`
 	Audit       Audit       `toml:"audit"`
 
+	PessimisticTxn PessimisticTxn `toml:"pessimistic-txn"`
+
 	withoutEffect []string
 }
 

@@ -78,6 +78,17 @@ func (c *Config) MemTables() (raftLog, state Size) {
 	return max(state/2, MiB), state
 }
 
+// TxnCache returns the memory for the locks and newest versions that leaders keep beside the engine.
+func (c *Config) TxnCache() Size { return min(c.besideCache()/32, 32*MiB) }
+
+// LocksInMemory returns the memory for pessimistic locks that are not written through raft; 0 if all are.
+func (c *Config) LocksInMemory() Size {
+	if !c.PessimisticTxn.InMemory {
+		return 0
+	}
+	return c.TxnCache() / 4
+}
+
 // HighWater returns the memory in use above which the store rejects requests. The memory between it and the
 // limit is for garbage.
 func (c *Config) HighWater() Size { return c.memoryLimit() - min(c.memoryLimit(), c.besideCache()/5) }

@@ -23,9 +23,11 @@ type Replaced string
 const OnlyTiKV Replaced = `
 : abort-on-panic backup backup-stream causal-ts coprocessor-v2 enable-io-snoop gc import in-memory-engine
 : log-backup log-file log-format log-level log-rotation-size log-rotation-timespan memory memory-usage-high-water
-: metric panic-when-unexpected-key-or-data pessimistic-txn quota raft-engine raftdb readpool resolved-ts
+: metric panic-when-unexpected-key-or-data quota raft-engine raftdb readpool resolved-ts
 : resource-control resource-metering rocksdb slow-log-file
 log: enable-timestamp
+pessimistic-txn: enabled in-memory-instance-size-limit in-memory-peer-size-limit pipelined wait-for-lock-timeout
+pessimistic-txn: wake-up-delay-duration
 server: background-thread-count enable-request-batch end-point-batch-row-limit end-point-enable-batch-if-possible
 server: end-point-max-concurrency end-point-memory-quota end-point-perf-level end-point-recursion-limit
 server: end-point-request-max-handle-duration end-point-slow-log-threshold end-point-stream-batch-row-limit

@@ -15,8 +15,14 @@ const mergeWait = 10 * time.Second
 // merge begins a merge on the store that leads the source. It returns nil when the source is prepared.
 func (n *Node) merge(source, target uint64) error {
 	done := make(chan error, 1)
-	n.store.Admin(&machine.AdminRequest{
-		RegionID: source, Op: machine.Merge{Target: &metapb.Region{Id: target}}, Done: func(err error) { done <- err },
+	r := &metapb.Region{Id: source}
+	if v := n.store.View(source); v != nil {
+		r = v.Region
+	}
+	n.server.AfterSavingLocks(r, func() {
+		n.store.Admin(&machine.AdminRequest{
+			RegionID: source, Op: machine.Merge{Target: &metapb.Region{Id: target}}, Done: func(err error) { done <- err },
+		})
 	})
 	select {
 	case err := <-done:

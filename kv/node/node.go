@@ -166,6 +166,7 @@ func (n *Node) Stuck(limit time.Duration) error { return n.store.Stuck(limit) }
 func (n *Node) Leave(limit time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
+	n.server.SaveAllLocks(ctx, n.leading())
 	n.store.Leave(ctx)
 	n.server.Retire(ctx)
 }

@@ -131,6 +131,7 @@ func serverLimits(cfg *config.Config) server.Limits {
 			MaxScanRows: s.MaxScanRows, MaxResponseSize: int(s.MaxResponseSize),
 		},
 		MaxStreamRequests: s.MaxStreamRequests, MaxStreamBytes: int(s.MaxStreamSize),
+		CacheSize: int(cfg.TxnCache()), LocksInMemory: int(cfg.LocksInMemory()),
 		DrainTimeout: s.GracefulShutdownTimeout.Duration,
 	}
 }

@@ -103,7 +103,7 @@ func Start(ctx context.Context, cfg *config.Config, cp ControlPlane, logger *zap
 	if n.status != nil {
 		n.status.serve()
 	}
-	cp.Start(n.store.Answer, n.store.Resend)
+	cp.Start(n.obey, n.store.Resend)
 	logger.Info("the store serves", zap.Uint64("store", n.identity.StoreId), zap.Uint64("cluster", n.identity.ClusterId),
 		zap.String("addr", n.Addr()), zap.String("status-addr", n.StatusAddr()))
 	return n, nil

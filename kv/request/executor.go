@@ -47,6 +47,8 @@ type Executor struct {
 	holding  int
 	stopped  bool
 
+	commitWaits commitWaits
+
 	keys  knownKeys
 	named namedLocks
 	fetches
@@ -72,11 +74,13 @@ const (
 // tasks that wait for latches, and also of those that wait for transactions' locks and for timestamps.
 func NewExecutor(latches, maxWaiting int) *Executor {
 	limit := fair.Limit[string]{Max: maxWaiting}
+	table := latch.NewTable(latches, 2*maxWaiting)
 	return &Executor{
 		latchWaiters: limit, lockWaiters: limit, timestampWaiters: limit,
-		latches: latch.NewTable(latches, 2*maxWaiting), waiting: make(map[*latch.Set]*Task),
+		latches: table, waiting: make(map[*latch.Set]*Task),
 		locks: lockwait.Queue{Max: 2 * maxWaiting}, blocked: make(map[*lockwait.Waiter]*Task),
-		keys: newKnownKeys(latches),
+		commitWaits: commitWaits{byLock: make(map[string][]*commitWait), max: maxWaiting},
+		keys:        newKnownKeys(table),
 		fetches: fetches{
 			unsynced: make(map[uint64]leadership), asked: make(map[uint64]leadership), awaiting: make(map[*Task]struct{}),
 		},
@@ -99,6 +103,7 @@ func (x *Executor) Start(t *Task) Step {
 		return t.answer(&region.StoppedError{StoreID: t.Target.StoreID})
 	}
 	set := x.latches.NewSet(t.needs.Latches...)
+	set.Urgent = t.turn != nil // or a request that has just arrived would take the lock first
 	held, ok := false, true
 	if x.latchWaiters.Crowded(len(x.waiting)) && !x.latches.IsFree(set) {
 		t.place, ok = x.takePlace(t, &x.latchWaiters, len(x.waiting))
@@ -119,6 +124,21 @@ func (x *Executor) Start(t *Task) Step {
 	t.step, t.arrival = Wait, x.arrivals
 	x.waiting[set] = t
 	return Wait
+}
+
+// restart runs a task again that has waited without latches.
+func (x *Executor) restart(t *Task) {
+	if step := x.Start(t); step != Wait {
+		x.wake(t, step)
+	}
+}
+
+// wake continues a task that has waited.
+func (x *Executor) wake(t *Task, step Step) {
+	t.Wake(step)
+	if step == Answer {
+		x.passTurn(t)
+	}
 }
 
 // takePlace returns a task's place in a queue of a size, or false if it must not wait there.
@@ -143,6 +163,9 @@ func (x *Executor) latched(t *Task) Step {
 	t.step = Read
 	if t.needs.Snapshot {
 		x.named.passLocks(t)
+		if t.needs.SavesLocks {
+			x.startSaving(t.Target.RegionID)
+		}
 		if !x.keys.enter(t, x.Timestamp != nil) {
 			t.step = Wait
 		}
@@ -161,12 +184,21 @@ func (x *Executor) Executed(t *Task) Step {
 		x.release(t)
 		return x.awaitTimestamp(t)
 	}
-	if t.err == nil && len(t.Result.Writes) > 0 {
-		t.step = Write
-		return Write
+	if t.err == nil && t.needs.Since > 0 {
+		x.Leads(t.Target.RegionID, t.shown.term, t.shown.version)
 	}
-	if t.err == nil && x.block(t) {
+	switch {
+	case t.err != nil:
+	case len(t.Result.Writes) > 0:
+		t.step = Write
+		if t.inMemory {
+			return x.Written(t, nil)
+		}
+		return Write
+	case x.block(t) || x.awaitCommit(t):
 		return Wait
+	case t.Result.Unissued > 0 && x.Timestamp != nil && x.After != nil:
+		return x.awaitIssued(t)
 	}
 	x.named.nameLock(t)
 	x.release(t)
@@ -180,9 +212,13 @@ func (x *Executor) Written(t *Task, err error) Step {
 	if err == nil {
 		x.keys.applied(t)
 	}
+	changed := err == nil || stderrors.Is(err, region.ErrUndetermined)
+	if changed && x.locks.Len() > 0 { // before the release, so that the waiter whose turn it is gets the latch
+		x.changeLocks(t, err == nil)
+	}
 	x.release(t)
-	if undetermined := stderrors.Is(err, region.ErrUndetermined); x.locks.Len() > 0 && (err == nil || undetermined) {
-		x.changeLocks(t, !undetermined)
+	if changed {
+		x.endCommitWaits(t.Result.Writes)
 	}
 	x.passTurn(t)
 	if t.step != Write {
@@ -197,7 +233,7 @@ func (x *Executor) ended(t *Task, err error) Step {
 	if err != nil || next == nil {
 		return t.answer(err)
 	}
-	t.command = next
+	t.command, t.continued = next, true
 	if t.needs, err = next.Needs(); err != nil {
 		return t.answer(err)
 	}
@@ -215,6 +251,7 @@ func (x *Executor) GiveUp(t *Task, cause error) Step {
 	}
 	x.release(t)
 	x.unblock(t.waiter)
+	x.commitWaits.remove(t.commitWait)
 	delete(x.awaiting, t)
 	x.passTurn(t)
 	return t.answer(cause)
@@ -222,7 +259,8 @@ func (x *Executor) GiveUp(t *Task, cause error) Step {
 
 // Stop answers the waiting tasks, first those that wait for latches, then for locks, then for timestamps,
 // each in the order of arrival. It also rejects new tasks with latches. None of these tasks has written
-// anything, so their clients can repeat them at another store. All other tasks continue.
+// anything, so their clients can repeat them at another store. All other tasks continue, also those
+// that wait for a commit, which takes milliseconds.
 func (x *Executor) Stop() {
 	x.stopped = true
 	waiting := slices.SortedFunc(maps.Values(x.waiting), byArrival)

@@ -10,9 +10,10 @@ import (
 )
 
 // Some tasks need a timestamp that the scheduler issues after their arrival: those with a timestamp that it
-// may not have issued yet (timestamp.go), and transactions in a region that this store has just begun to lead
-// (leadership.go). They wait without latches, and then start again. One request to the scheduler serves all
-// tasks that wait when it is sent.
+// may not have issued yet (timestamp.go), forced locks on a key whose commit timestamp this store has chosen
+// (Result.Unissued), and transactions in a region that this store has just begun to lead (leadership.go).
+// They wait without latches, and then start again. One request to the scheduler serves all tasks that wait
+// when it is sent.
 
 const (
 	// maxUnanswered is how long a task waits for the scheduler's answer.
@@ -52,6 +53,17 @@ func (x *Executor) awaitTimestamp(t *Task) Step {
 	return Wait
 }
 
+// awaitIssued makes a task wait until the scheduler has issued Result.Unissued. It keeps its turn for a lock.
+func (x *Executor) awaitIssued(t *Task) Step {
+	x.release(t)
+	t.unverified = t.Result.Unissued
+	step := x.awaitTimestamp(t)
+	if step == Answer {
+		x.passTurn(t)
+	}
+	return step
+}
+
 // awaitAnswer sends a request to the scheduler on behalf of a waiting task.
 func (x *Executor) awaitAnswer(t *Task) {
 	x.arrivals++
@@ -78,7 +90,7 @@ func (x *Executor) afterWait(t *Task, d time.Duration, f func()) {
 func (x *Executor) endWait(t *Task, step Step) {
 	t.place.Leave()
 	delete(x.awaiting, t)
-	t.Wake(step)
+	x.wake(t, step)
 }
 
 // answerUnsynced rejects a task because the scheduler does not answer. The client repeats the request.
@@ -119,9 +131,7 @@ func (x *Executor) fetched(ts uint64) {
 		default:
 			t.place.Leave()
 			delete(x.awaiting, t)
-			if step := x.Start(t); step != Wait {
-				t.Wake(step)
-			}
+			x.restart(t)
 		}
 	}
 	x.fetch()

@@ -20,6 +20,9 @@ import (
 // data, or of any committed data, need not be known to the leader.
 func (t *Task) limitReplica() {
 	needs := &t.needs
+	if t.Latched() && needs.Version > 0 { // a follower would grant locks that only its own memory has
+		t.Target.Replica = false
+	}
 	if t.Target.Replica && needs.Version < keys.MaxTimestamp && needs.Isolated && !needs.Whole() {
 		t.Target.Replica, t.follower = false, true
 	}

@@ -100,7 +100,7 @@ func (g *Group) Latched() bool { return len(g.Tasks) > 0 && g.Tasks[0].Latched()
 
 // TakesLong reports whether the next step may take much longer than that of a short command. The shell
 // must not call it while the step is Wait: another goroutine may be waking the task, which changes it.
-func (g *Group) TakesLong() bool { return !g.short || len(g.Tasks) == 1 && g.Tasks[0].findsLocks }
+func (g *Group) TakesLong() bool { return !g.short || len(g.Tasks) == 1 && g.Tasks[0].takesLong() }
 
 // TakesTurns reports whether the group reads in turns with other long reads (Turns). Such a group has one
 // task.
@@ -249,11 +249,11 @@ func (g *Group) part() (p Parted) {
 	}
 	g.step = Answer
 	for _, t := range g.Tasks {
-		if t.step == Write || t.step == Read && !t.findsLocks && g.step != Write {
+		if t.step == Write || t.step == Read && !t.takesLong() && g.step != Write {
 			g.step = t.step
 		}
 	}
-	stays := func(t *Task) bool { return t.step == g.step && t.step != Answer && !t.findsLocks }
+	stays := func(t *Task) bool { return t.step == g.step && t.step != Answer && !t.takesLong() }
 	if !slices.ContainsFunc(g.Tasks, func(t *Task) bool { return !stays(t) }) {
 		return p
 	}

@@ -1,28 +1,89 @@
 package request
 
 import (
+	"bytes"
+	"slices"
+
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/storage"
 )
 
 // knownSnapshot is a command's snapshot with what knownKeys knows of the command's keys, so that the command
-// need not search for it.
+// need not search for it. It implements mvcc.Memory.
 type knownSnapshot struct {
 	storage.Snapshot
-	// unlocked is set if no key of the command has a lock that matters (lock_index.go).
+	origin origin
+	// unlocked is set if no key of the command has a stored lock that matters (lock_index.go).
 	unlocked bool
 	// unchanged is set if no key of the command has a record at or above Needs.Since (recent_records.go).
 	unchanged bool
 	// closed is set if the snapshot is read at or below a closed timestamp.
 	closed bool
+	// latched is set if the command's keys cannot change while it runs.
+	latched bool
+	// recalled are entries of the cache (write_cache.go), and held the locks in memory, in the order of their
+	// keys (memory_locks.go).
+	recalled []*cached
+	held     []*memoryLock
 }
 
-// Get returns no lock if unlocked is set.
+// find returns the cached lock or record of a key, or nil.
+func (s *knownSnapshot) find(key []byte, record bool) *cached {
+	for _, e := range s.recalled {
+		if e.commitTS > 0 == record && e.origin == s.origin && bytes.Equal(e.key, key) {
+			return e
+		}
+	}
+	return nil
+}
+
+// Get returns a lock without a search if it is known. The caller must not change it.
 func (s *knownSnapshot) Get(cf engine.CF, key []byte) ([]byte, error) {
-	if s.unlocked && cf == engine.Lock {
-		return nil, nil
+	if cf == engine.Lock {
+		if s.unlocked {
+			return nil, nil
+		}
+		if e := s.find(key, false); e != nil {
+			return e.value, nil
+		}
 	}
 	return s.Snapshot.Get(cf, key)
+}
+
+// NewestRecord implements mvcc.Memory.
+func (s *knownSnapshot) NewestRecord(key []byte) (record []byte, commitTS uint64) {
+	e := s.find(key, true)
+	if e == nil || !s.latched && !s.unlocked && s.find(key, false) == nil {
+		return nil, 0
+	}
+	storage.CountRead(s.Snapshot, key, len(key)+len(e.value))
+	return e.value, e.commitTS
+}
+
+// LockInMemory implements mvcc.Memory.
+func (s *knownSnapshot) LockInMemory(key []byte) (lock *keys.Lock, inherited bool) {
+	at, found := slices.BinarySearchFunc(s.held, key, func(l *memoryLock, key []byte) int {
+		return bytes.Compare(l.key, key)
+	})
+	if !found {
+		return nil, false
+	}
+	l := s.held[at].Lock
+	return &l, s.held[at].origin != s.origin
+}
+
+// KeysLockedInMemory returns the encoded keys of a range that may have a lock in memory, in ascending order.
+// The command must have asked for them (Needs.AllLocks).
+func KeysLockedInMemory(snap storage.Snapshot, in engine.IterOptions) (found [][]byte) {
+	if s, ok := snap.(*knownSnapshot); ok {
+		for _, l := range s.held {
+			if bytes.Compare(l.key, in.Lower) >= 0 && (len(in.Upper) == 0 || bytes.Compare(l.key, in.Upper) < 0) {
+				found = append(found, l.key)
+			}
+		}
+	}
+	return found
 }
 
 // Closed reports whether a snapshot is read at or below a closed timestamp, so that no lock matters.

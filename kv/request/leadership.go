@@ -32,10 +32,11 @@ func leadershipOf(snap storage.Snapshot) leadership {
 const maxSynced = 1 << 16
 
 // Leads reports that this store has begun to lead a region, in a term and with a version of its range. Shells
-// call it only for regions of transactions. Without it, the region's first transaction waits.
+// call it only for regions of transactions. The executor calls it too for each write of a transaction,
+// because the first region of a new cluster has its leader before the cluster has a kind of data.
 func (x *Executor) Leads(regionID, term, version uint64) {
 	now := leadership{term, version}
-	if s := x.keys.synced[regionID]; x.Timestamp != nil && (s == nil || s.leadership != now) {
+	if s := x.keys.synced[regionID]; x.Timestamp != nil && (s == nil || s.term < term || s.version < version) {
 		x.sync(regionID, now)
 	}
 }

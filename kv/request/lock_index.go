@@ -2,7 +2,6 @@ package request
 
 import (
 	"github.com/shoal-kv/shoal/kv/engine"
-	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/storage"
 )
 
@@ -53,13 +52,8 @@ const (
 
 // searchLocks decides whether a task, before it takes its snapshot, must look for locks, and whether it
 // searches for all locks of its region.
-func (k *knownKeys) searchLocks(t *Task) {
-	users := t.needs.Latches
-	if t.needs.Isolated {
-		users = t.needs.Keys
-	}
-	newest := t.needs.Version == keys.MaxTimestamp && len(users) > 1
-	if len(users) == 0 || newest || t.needs.Version == 0 || t.Target.Replica || !k.notesLocks(t) {
+func (k *knownKeys) searchLocks(t *Task, users [][]byte) {
+	if !k.notesLocks(t) {
 		return
 	}
 	r := k.noted[t.Target.RegionID]
@@ -81,6 +75,14 @@ func (k *knownKeys) searchLocks(t *Task) {
 		}
 	}
 	t.unlocked = r
+}
+
+// isNoted reports whether a key is noted. Then the end of its lock has not been applied yet.
+func (x *lockIndex) isNoted(regionID uint64, user []byte) (noted bool) {
+	if r := x.noted[regionID]; r != nil {
+		_, noted = r.keys[string(user)]
+	}
+	return noted
 }
 
 // notesLocks reports whether the index can be used. If the index was off for long enough, notesLocks starts
@@ -127,54 +129,54 @@ func (x *lockIndex) notedIn(regionID uint64, now leadership) *notedLocks {
 }
 
 // note records the keys that a write is going to lock.
-func (x *lockIndex) note(t *Task) {
+func (k *knownKeys) note(t *Task) {
 	for i := range t.Result.Writes {
-		if m := &t.Result.Writes[i]; m.CF == engine.Lock && m.Op == storage.Put && x.noted != nil {
-			x.add(x.notedIn(t.Target.RegionID, t.shown), m.Key)
+		if m := &t.Result.Writes[i]; m.CF == engine.Lock && m.Op == storage.Put && k.noted != nil {
+			k.add(k.notedIn(t.Target.RegionID, t.shown), m.Key)
 		}
 	}
 }
 
-func (x *lockIndex) add(r *notedLocks, encoded []byte) {
-	user, err := keys.DecodeKey(encoded)
-	if err != nil {
+func (k *knownKeys) add(r *notedLocks, encoded []byte) {
+	user, ok := k.userKey(encoded)
+	if !ok {
 		return // no command searches for such a lock
 	}
 	before := len(r.keys)
 	r.keys[string(user)] = struct{}{}
-	if x.size += len(r.keys) - before; x.size > maxNoted {
-		x.restLocks()
+	if k.size += len(r.keys) - before; k.size > maxNoted {
+		k.restLocks()
 	}
 }
 
 // forget removes the keys whose locks an applied write has deleted.
-func (x *lockIndex) forget(t *Task) {
-	r := x.noted[t.Target.RegionID]
+func (k *knownKeys) forget(t *Task) {
+	r := k.noted[t.Target.RegionID]
 	for i := range t.Result.Writes {
 		if m := &t.Result.Writes[i]; r != nil && m.CF == engine.Lock && m.Op == storage.Delete {
-			if user, err := keys.DecodeKey(m.Key); err == nil {
+			if user, ok := k.userKey(m.Key); ok {
 				before := len(r.keys)
 				delete(r.keys, string(user))
-				x.size += len(r.keys) - before
+				k.size += len(r.keys) - before
 			}
 		}
 	}
 }
 
 // learn records what a task has found in its snapshot: a new leadership, or all locks.
-func (x *lockIndex) learn(t *Task) {
+func (k *knownKeys) learn(t *Task) {
 	found := t.foundLocks
 	t.foundLocks = nil
-	if t.notedSince < x.began {
+	if t.notedSince < k.began {
 		found = nil // it lacks the locks that were written while the index was off
 	}
 	changed := t.unlocked != nil && t.unlocked.leadership != t.shown
-	if x.noted == nil || found == nil && !changed {
+	if k.noted == nil || found == nil && !changed {
 		return
 	}
-	r := x.notedIn(t.Target.RegionID, t.shown)
+	r := k.notedIn(t.Target.RegionID, t.shown)
 	for _, key := range found {
-		if x.add(r, key); x.noted == nil {
+		if k.add(r, key); k.noted == nil {
 			return
 		}
 	}

@@ -14,8 +14,8 @@ import (
 )
 
 // A task that meets another transaction's lock may wait for its end. It releases its latches, so that the
-// owner can commit or roll back. Any write that deletes the lock wakes the waiters: the executor finds the
-// deleted and new locks in the writes themselves, so the commands do not have to report them. A lock that
+// owner can commit or roll back. Any write that deletes the lock wakes the first waiter: the executor finds
+// the deleted and new locks in the writes themselves, so the commands do not have to report them. A lock that
 // ends under another leader wakes no task here; the tasks that wait for it are answered when their time limit
 // has passed.
 
@@ -77,6 +77,11 @@ func (t *Task) WaitedFor() (owner uint64, key []byte) {
 	return t.waiter.Owner, t.waiter.Key
 }
 
+// WaitsForLock reports whether a task waits for another transaction's lock, pessimistic or prewritten.
+func (x *Executor) WaitsForLock(t *Task) bool {
+	return x.blocked[t.waiter] != nil || t.commitWait != nil && t.commitWait.task != nil
+}
+
 // LockWaits returns the edges of the waits in this store: which transaction waits for which other one.
 func (x *Executor) LockWaits() []lockwait.Edge { return x.locks.Waits() }
 
@@ -84,9 +89,7 @@ func (x *Executor) LockWaits() []lockwait.Edge { return x.locks.Waits() }
 func (x *Executor) unblock(w *lockwait.Waiter) *Task {
 	t := x.blocked[w]
 	if t != nil {
-		if w.Freed == nil {
-			x.report(w, false)
-		}
+		x.report(w, false)
 		t.place.Leave()
 		delete(x.blocked, w)
 		x.locks.Remove(w)
@@ -94,18 +97,22 @@ func (x *Executor) unblock(w *lockwait.Waiter) *Task {
 	return t
 }
 
-// report reports to the deadlock detector that a wait begins or ends.
+// report reports to the deadlock detector that a wait begins or ends, unless it knows that.
 func (x *Executor) report(w *lockwait.Waiter, begins bool) {
-	if x.Waits != nil && x.blocked[w].Result.Blocked.Deadlock != nil {
+	if x.Waits != nil && w.Reported != begins && x.blocked[w].Result.Blocked.Deadlock != nil {
+		w.Reported = begins
 		x.Waits(w.Edge, begins)
 	}
 }
 
-// timeUp ends a wait at its time limit if the lock was not deleted. A waiter whose lock was deleted will soon
-// have its turn.
+// timeUp ends a wait at its time limit. If the lock is free, the waiter has its turn at once.
 func (x *Executor) timeUp(w *lockwait.Waiter) {
 	w.Late = true
-	if x.blocked[w] != nil && w.Freed == nil {
+	switch {
+	case x.blocked[w] == nil:
+	case w.Freed != nil:
+		x.take(w, *w.Freed)
+	default:
 		t := x.unblock(w)
 		if x.locks.Changed(w.Lock) {
 			hasNewOwner(t.Result.Response)
@@ -145,23 +152,37 @@ func (x *Executor) changeLocks(t *Task, applied bool) {
 	}
 }
 
-// own records the new owner of a lock: the other waiters wait for it from now on.
+// own records the new owner of a lock: all waiters wait for it from now on, also those that had no turn after
+// the last release.
+//
+// The deadlock detector hears of the new waits only if the owner keeps the lock for ReportDelay. Otherwise
+// each commit on a key with a hundred waiters would send it two hundred reports. Owners that change are in no
+// deadlock.
 func (x *Executor) own(m storage.Modify) {
 	l, err := keys.DecodeLock(m.Value)
 	if err != nil {
 		return // no transaction wrote this lock
 	}
-	changed := false
-	for _, w := range x.locks.At(m.Key) {
-		if w.Freed == nil && w.Owner != l.StartTS {
+	lock, owner, changed, reports := m.Key, l.StartTS, false, false
+	for _, w := range x.locks.At(lock) {
+		if w.Freed != nil || w.Owner != owner {
 			x.report(w, false)
-			w.Owner, changed = l.StartTS, true
-			x.report(w, true)
+			w.Owner, w.Freed = owner, nil
+			changed, reports = true, reports || x.blocked[w].Result.Blocked.Deadlock != nil
 		}
 	}
 	if changed {
-		x.locks.Change(m.Key, 1)
-		x.After(lockwait.Recent, func() { x.locks.Change(m.Key, -1) })
+		x.locks.Change(lock, 1)
+		x.After(lockwait.Recent, func() { x.locks.Change(lock, -1) })
+	}
+	if reports {
+		x.After(lockwait.ReportDelay, func() {
+			for _, w := range x.locks.At(lock) {
+				if w.Freed == nil && w.Owner == owner {
+					x.report(w, true)
+				}
+			}
+		})
 	}
 }
 
@@ -192,22 +213,22 @@ func committedAt(writes []storage.Modify, key []byte, owner uint64) uint64 {
 	return 0
 }
 
-// free gives the turn to the first waiter for a lock. The others have their turn later, unless the first one
-// takes the lock.
+// free gives the turn to the first waiter for a lock. T22: only one of them can get the lock, so the others
+// stay. If the lock is still free after TurnDelay, the woken client may never return, and the next waiter has
+// its turn.
 func (x *Executor) free(lock []byte, by lockwait.Release) {
 	first, rest := x.locks.Release(lock, by)
 	if first == nil {
 		return
 	}
-	if len(rest) > 0 {
-		for _, w := range rest {
-			x.report(w, false)
-		}
-		x.After(lockwait.RestDelay, func() {
-			for _, w := range rest {
-				if x.blocked[w] != nil && w.Freed != nil { // else it had its turn earlier
-					x.take(w, *w.Freed)
-				}
+	for _, w := range rest {
+		x.report(w, false)
+	}
+	if line := x.locks.At(lock); len(line) > 0 && !first.Resumes {
+		release := line[0].Freed
+		x.After(lockwait.TurnDelay, func() {
+			if slices.ContainsFunc(x.locks.At(lock), func(w *lockwait.Waiter) bool { return w.Freed == release }) {
+				x.free(lock, by)
 			}
 		})
 	}
@@ -223,12 +244,7 @@ func (x *Executor) take(w *lockwait.Waiter, by lockwait.Release) {
 		return
 	}
 	t.turn = &by
-	if step := x.Start(t); step != Wait {
-		t.Wake(step)
-		if step == Answer {
-			x.passTurn(t)
-		}
-	}
+	x.restart(t)
 }
 
 // passTurn gives a task's turn to the next waiter, if the task had one and has not taken the lock.

@@ -132,7 +132,8 @@ func recordAt(ts uint64, w keys.Write) storage.Modify {
 	return storage.Modify{Op: storage.Put, CF: engine.Write, Key: keys.Version(lockOfK, ts), Value: w.AppendTo(nil)}
 }
 
-// A write that deletes a lock wakes the oldest waiter at once, and the others 20 ms later.
+// T22: a write that deletes a lock wakes the oldest waiter. If its client never returns, the next one
+// follows.
 func TestReleaseWakesTheWaiters(t *testing.T) {
 	for name, tc := range map[string]struct {
 		record storage.Modify
@@ -154,12 +155,84 @@ func TestReleaseWakesTheWaiters(t *testing.T) {
 			require.Empty(t, x.took(), "the owner changes its lock")
 			x.write(tc.record, unlock)
 			require.Equal(t, []string{"3 " + tc.want}, x.took())
-			x.ring(lockwait.RestDelay)
-			require.Equal(t, []string{"5 " + tc.want, "9 " + tc.want}, x.took())
+			x.ring(lockwait.TurnDelay)
+			require.Equal(t, []string{"5 " + tc.want}, x.took())
+			x.ring(lockwait.TurnDelay)
+			require.Equal(t, []string{"9 " + tc.want}, x.took())
 			x.ring(lockwait.MaxWait)
 			require.Empty(t, x.took())
 			require.Equal(t, []string{"9-1 true", "3-1 true", "5-1 true", "5-1 false", "9-1 false", "3-1 false"}, x.edges)
 		})
+	}
+}
+
+// T22: when the lock is taken again, the other waiters wait for its new owner. The deadlock detector hears
+// only of an owner that stays.
+func TestWaitersStayForTheNextOwner(t *testing.T) {
+	x := newWaits(t)
+	for _, txn := range []uint64{3, 5, 7, 9} {
+		x.lock(txn, false)
+	}
+	x.write(unlock)
+	x.write(lockBy(3))
+	x.edges = nil
+	x.ring(lockwait.TurnDelay)
+	require.Equal(t, []string{"3 released {1 0}"}, x.took())
+
+	x.write(unlock)
+	x.write(lockBy(5))
+	require.Equal(t, []string{"5 released {3 0}"}, x.took())
+	require.Empty(t, x.edges)
+	x.ring(lockwait.ReportDelay)
+	require.Equal(t, []string{"7-5 true", "9-5 true"}, x.edges)
+	x.ring(lockwait.MaxWait)
+	require.Equal(t, []string{"7 locked", "9 locked"}, x.took())
+}
+
+// T22: a waiter whose time is up while the lock is free has its turn at once.
+func TestTimeIsUpWhileTheLockIsFree(t *testing.T) {
+	x := newWaits(t)
+	x.lock(3, false)
+	x.lock(5, false)
+	x.lock(7, true)
+	x.write(unlock)
+	x.ring(lockwait.MaxWait)
+	require.Equal(t, []string{"3 released {1 0}", "5 released {1 0}", "7"}, x.took())
+	require.Zero(t, x.locks.Len())
+}
+
+// T22: the waiter whose turn it is gets the latch before a request that arrived during the owner's write.
+func TestTheTurnPassesNewcomers(t *testing.T) {
+	x := newWaits(t)
+	x.lock(3, true)
+	owner, newcomer := x.task("owner", &Result{Writes: []storage.Modify{unlock}}), x.task("newcomer", &Result{})
+	require.Equal(t, []Step{Read, Wait}, []Step{x.Start(owner), x.Start(newcomer)})
+	x.run(owner, Write)
+	x.Written(owner, nil)
+	require.Equal(t, []string{"3"}, x.took())
+}
+
+// T22: a task that needs a timestamp keeps its turn while it waits, and passes it on if none arrives.
+func TestATurnWaitsForATimestamp(t *testing.T) {
+	for _, answers := range []bool{true, false} {
+		x := newWaits(t)
+		var fetched func(uint64)
+		x.Timestamp = func(f func(uint64)) { fetched = f }
+		first := x.lock(3, true)
+		x.lock(5, true)
+		x.alarms[lockwait.MaxWait] = nil // maxUnanswered is as long
+		x.write(unlock)
+		first.command = scripted{&Result{Response: says("conflict"), Unissued: 21}}
+		x.run(first, Wait)
+		require.Equal(t, []string{"3"}, x.took())
+		if answers {
+			fetched(21)
+			require.Equal(t, []string{"3"}, x.took())
+			continue
+		}
+		x.ring(maxUnanswered)
+		require.Len(t, x.woken, 2)
+		require.Equal(t, "5", x.woken[1])
 	}
 }
 
@@ -176,7 +249,8 @@ func TestResumingTakesTheLock(t *testing.T) {
 	x.run(first, Write)
 	require.Equal(t, Answer, x.Written(first, nil))
 	require.Empty(t, x.took())
-	require.Equal(t, []string{"5-1 false", "5-3 true", "7-1 false", "7-3 true"}, x.edges)
+	x.ring(lockwait.ReportDelay)
+	require.Equal(t, []string{"5-1 false", "7-1 false", "5-3 true", "7-3 true"}, x.edges)
 
 	x.write(unlock)
 	require.Equal(t, []string{"5"}, x.took())

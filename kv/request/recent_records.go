@@ -18,22 +18,29 @@ import (
 // recentRecords has the greatest timestamps, by latch slot.
 type recentRecords []uint64
 
-// noteRecords notes the records that a task is going to write.
+// noteRecords notes the records that a task is going to write, and whether they are the newest ones of their
+// keys. A commit need not be: a younger transaction may have been rolled back on the key while it was locked.
 func (k *knownKeys) noteRecords(t *Task) {
 	if t.latches == nil {
 		return
 	}
-	newest := uint64(0)
+	oldest, newest := uint64(keys.MaxTimestamp), uint64(0)
 	for i := range t.Result.Writes {
 		if m := &t.Result.Writes[i]; m.CF == engine.Write && m.Op == storage.Put {
 			_, ts, err := keys.SplitVersion(m.Key)
 			if err != nil {
 				ts = keys.MaxTimestamp
 			}
-			newest = max(newest, ts)
+			oldest, newest = min(oldest, ts), max(newest, ts)
 		}
 	}
+	if t.writesNewest = false; newest == 0 {
+		return
+	}
+	s := k.synced[t.Target.RegionID]
+	t.writesNewest = s != nil && s.leadership == t.shown && s.since < oldest
 	for _, slot := range t.latches.Slots() {
+		t.writesNewest = t.writesNewest && k.recent[slot] < oldest
 		k.recent[slot] = max(k.recent[slot], newest)
 	}
 }

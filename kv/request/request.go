@@ -21,6 +21,7 @@
 //   - A command that waits for another transaction's lock (lock_wait.go): Executor.Executed releases the
 //     latches and queues the task at the lock. When the lock is deleted, the task is answered, or Start runs
 //     it again from the beginning. Commands keep no state between two runs.
+//   - A command that meets a prewritten lock waits for some milliseconds, and runs again (commit_wait.go).
 //   - What a leader knows of its keys (known_keys.go): commands need not search for locks or new records, and
 //     the store can choose a transaction's commit timestamp. A reader waits for the writes that it must see.
 //   - A request with more writes than one raft entry can hold, or whose keys are found by reading: a chain of
@@ -74,6 +75,9 @@ type Needs struct {
 	Short bool
 	// Point is set if the command reads at most FewKeys single keys. It then never waits for a turn.
 	Point bool
+	// AllLocks is set if a command without latches reads locks, so that it must see those that are only in
+	// memory. SavesLocks is set if it is going to write those through raft (memory_locks.go).
+	AllLocks, SavesLocks bool
 	// Once is set if the client must not repeat the command after an unknown outcome. Clients repeat a request
 	// after each region error, so such an outcome is reported as a text, which clients return to their user.
 	Once bool
@@ -120,6 +124,14 @@ type Result struct {
 	Issued uint64
 	// Blocked is set if the command waits for another transaction's lock. Then it writes nothing.
 	Blocked *Blocked
+	// Committing is the user's key of a prewritten lock that will probably end soon, or nil. Response is the
+	// answer if the lock stays.
+	Committing []byte
+	// Unissued is a timestamp that the scheduler must be known to have issued for the command to succeed, or 0
+	// (Needs.Issued). Response is the answer of a store that cannot ask the scheduler.
+	Unissued uint64
+	// OnlyNewLocks is set if all Writes put pessimistic locks on keys that have no lock.
+	OnlyNewLocks bool
 	// ManyLocked has an error for each transaction with many locks on a scan's page (kv/txn/many_locks.go).
 	ManyLocked []*kvrpcpb.KeyError
 	// Next is set if another command continues the request after the writes, with its own latches, snapshot and

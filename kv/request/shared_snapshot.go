@@ -28,6 +28,9 @@ func (s *sharedSnapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (eng
 	return &s.records, nil
 }
 
+// CountRead implements storage.ReadCounter.
+func (s *sharedSnapshot) CountRead(key []byte, size int) { storage.CountRead(s.Snapshot, key, size) }
+
 // Close does nothing: the group closes the snapshot.
 func (s *sharedSnapshot) Close() error { return nil }
 

@@ -62,6 +62,10 @@ type Task struct {
 	// turn to take the lock for which it waited.
 	waiter *lockwait.Waiter
 	turn   *lockwait.Release
+	// commitWait is the task's wait for prewritten locks, if it ever had one.
+	commitWait *commitWait
+	// continued is set once the task runs a further command (Result.Next).
+	continued bool
 
 	// unverified is the task's newest timestamp if the store must ask the scheduler whether it has issued it, or
 	// 0.
@@ -134,6 +138,9 @@ func (t *Task) Blind() bool { return !t.needs.Snapshot && !t.Latched() }
 
 // FindsLocks reports whether the task searches for all locks of its region, which may take long.
 func (t *Task) FindsLocks() bool { return t.findsLocks }
+
+// takesLong reports whether the task must not delay a group, even if its first command is short.
+func (t *Task) takesLong() bool { return t.findsLocks || t.continued }
 
 // Execute carries out the command on a snapshot that was taken after the step Read, and closes the snapshot.
 // err is the error of taking it. now is a time after it was taken. Executor.Executed must follow.

@@ -108,6 +108,12 @@ func (l *callerBatches) decode(req message, body []byte, id uint64) error {
 		context = &q.Context
 	case *kvrpcpb.PrewriteRequest:
 		context = &q.Context
+	case *kvrpcpb.BatchGetRequest:
+		context = &q.Context
+	case *kvrpcpb.PessimisticLockRequest:
+		context = &q.Context
+	case *kvrpcpb.BatchRollbackRequest:
+		context = &q.Context
 	case *kvrpcpb.CommitRequest:
 		context = &q.Context
 	}

@@ -42,7 +42,7 @@ func TestShortCommandsShareAWrite(t *testing.T) {
 	reads.Store(0)
 	writes.Store(0)
 
-	got := c.ask(prewriteCmd("a", 10), prewriteCmd("b", 11), prewriteCmd("locked", 12), commitCmd("locked", 5, 20))
+	got := c.ask(prewriteCmd("a", 10), prewriteCmd("b", 11), prewriteCmd("locked", 4), commitCmd("locked", 5, 20))
 	require.EqualValues(t, 2, reads.Load(), "the commit waits for the prewrite's latch")
 	require.EqualValues(t, 2, writes.Load())
 	require.Equal(t, &kvrpcpb.PrewriteResponse{}, got[1].GetPrewrite())

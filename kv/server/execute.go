@@ -21,7 +21,8 @@ type executor struct {
 }
 
 const (
-	latchSlots   = 4096
+	// With fewer latches, keys that share one would often make each other search the engine (T17, T24).
+	latchSlots   = 1 << 17
 	latchWaiters = 8192
 )
 

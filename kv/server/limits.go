@@ -14,6 +14,11 @@ type Limits struct {
 	MaxStreamRequests int
 	// MaxStreamBytes limits the size of these requests. The default is 64 MiB.
 	MaxStreamBytes int
+	// CacheSize limits the memory for the locks and newest versions of transactions' keys. 0 means none.
+	CacheSize int
+	// LocksInMemory limits the memory for pessimistic locks that are not written through raft. 0 means that all
+	// are.
+	LocksInMemory int
 	// DrainTimeout is how long a stream waits for its last answers when the server stops. The default is 5 s.
 	DrainTimeout time.Duration
 }

@@ -90,6 +90,8 @@ func NewServer(s storage.Storage, d Dependencies) *Server {
 	}
 	srv.gate, srv.host = srv.newGate(), srv.newHost()
 	srv.executor = newExecutor(srv.metrics)
+	srv.executor.machine.SetCacheSize(d.Limits.CacheSize)
+	srv.executor.machine.KeepLocksInMemory(d.Limits.LocksInMemory)
 	srv.executor.machine.OwnerOf = func(t *request.Task) string {
 		r := t.Owner.(*received)
 		return srv.access.ownerOfKeys(r.from, r)

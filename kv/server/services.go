@@ -6,6 +6,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/server/backup"
 	"github.com/shoal-kv/shoal/kv/server/importsst"
 	"github.com/shoal-kv/shoal/kv/server/service"
@@ -33,9 +34,21 @@ func (s *Server) backups() *backup.Service {
 	}
 }
 
+// beginIngest is called before an ingest is proposed, and returns the callback for its outcome. The region's
+// view shows the new version only a moment after the ingest, so until then the executor would take its cached
+// versions for the newest ones.
+func (s *Server) beginIngest(regionID uint64, done func(error)) func(error) {
+	s.executor.tell((*request.Executor).Bypass)
+	stamp := s.afterStamp(regionID, done)
+	return func(outcome error) {
+		s.executor.tell((*request.Executor).EndBypass)
+		stamp(outcome)
+	}
+}
+
 func (s *Server) ingests() *importsst.Service {
 	return &importsst.Service{
-		Host: &s.host, Loader: s.deps.Loader, AfterStamp: s.afterStamp,
+		Host: &s.host, Loader: s.deps.Loader, Begin: s.beginIngest,
 		Reserving: func() bool { return s.deps.Reserved() && !s.data.is(registration.KeyspaceData) },
 	}
 }

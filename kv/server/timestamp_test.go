@@ -21,10 +21,10 @@ func TestTheSchedulersClockJumps(t *testing.T) {
 		MustVerify: func(ts uint64) bool { return ts > 100*hour },
 		Timestamp:  func(context.Context) (uint64, error) { return present + uint64(asked.Add(1)), nil },
 	})
-	resp, err := s.KvPrewrite(t.Context(), prewriteOf("a", present))
+	resp, err := s.KvGet(t.Context(), &kvrpcpb.GetRequest{Key: []byte("a"), Version: present})
 	require.NoError(t, err)
-	require.Equal(t, &kvrpcpb.PrewriteResponse{}, resp)
-	resp, err = s.KvPrewrite(t.Context(), prewriteOf("b", present+hour))
+	require.Equal(t, &kvrpcpb.GetResponse{NotFound: true}, resp)
+	resp, err = s.KvGet(t.Context(), &kvrpcpb.GetRequest{Key: []byte("b"), Version: present + hour})
 	require.NoError(t, err)
 	require.Contains(t, resp.String(), "from the future")
 	require.EqualValues(t, 2, asked.Load())

@@ -49,6 +49,19 @@ type Snapshot interface {
 	Term() uint64
 }
 
+// ReadCounter is a Snapshot that counts its reads, so that busy regions can be split and moved.
+type ReadCounter interface {
+	// CountRead counts the read of a key that the caller has served from its own memory.
+	CountRead(key []byte, size int)
+}
+
+// CountRead calls CountRead if the snapshot is a ReadCounter.
+func CountRead(snap Snapshot, key []byte, size int) {
+	if c, ok := snap.(ReadCounter); ok {
+		c.CountRead(key, size)
+	}
+}
+
 // Modify is one write of a batch.
 type Modify struct {
 	Op  Op

@@ -26,6 +26,8 @@ type leading struct {
 	woken []string
 	// reads is the number of reads of each column family.
 	reads map[engine.CF]int
+	// counted is the number of reads that the executor has served from its memory.
+	counted int
 	// now is the time since the start of the test, and rings are the calls that are due later.
 	now   time.Duration
 	rings map[time.Duration][]func()
@@ -38,6 +40,8 @@ type leaderSnapshot struct {
 }
 
 func (s leaderSnapshot) Term() uint64 { return s.term }
+
+func (s leaderSnapshot) CountRead([]byte, int) { s.counted++ }
 
 func (s leaderSnapshot) Get(cf engine.CF, key []byte) ([]byte, error) {
 	s.reads[cf]++
@@ -68,6 +72,18 @@ func syncedAt(t require.TestingT, ts uint64) *leading {
 // leads reports the store's present term and range to its executor. The requests of these tests name no
 // region.
 func (s *leading) leads() { s.x.Leads(0, s.term, s.region.RegionEpoch.Version) }
+
+// caching returns a store that keeps locks and newest versions beside the engine.
+func (s *leading) caching() *leading {
+	s.x.SetCacheSize(1 << 20)
+	return s
+}
+
+// inMemory returns a store that keeps pessimistic locks only in memory.
+func (s *leading) inMemory() *leading {
+	s.x.KeepLocksInMemory(1 << 20)
+	return s
+}
 
 // timed returns a store whose tasks may wait.
 func (s *leading) timed() *leading {

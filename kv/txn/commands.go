@@ -14,7 +14,7 @@ func Command(r *request.Rules, req request.Request) request.Command {
 	case *kvrpcpb.GetRequest:
 		return kvGet{reading{r}, q}
 	case *kvrpcpb.BatchGetRequest:
-		return kvBatchGet{reading{r}, q}
+		return kvBatchGet{reading{r}, q, false}
 	case *kvrpcpb.ScanRequest:
 		return kvScan{reading{r}, q}
 	case *kvrpcpb.PrewriteRequest:
@@ -43,6 +43,8 @@ func Command(r *request.Rules, req request.Request) request.Command {
 		return kvDeleteRange(r, q)
 	case *GCPageRequest:
 		return kvGC{writing{r}, q}
+	case *SaveLocksRequest:
+		return kvSaveLocks{writing{r}}
 	case *kvrpcpb.MvccGetByKeyRequest:
 		return mvccGetByKey{reading{r}, q}
 	case *kvrpcpb.MvccGetByStartTsRequest:

@@ -3,9 +3,11 @@
 package txn
 
 import (
+	"bytes"
 	"context"
 	stderrors "errors"
 	"fmt"
+	"slices"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
@@ -39,17 +41,23 @@ func invalid(format string, args ...any) error {
 	return &request.InvalidError{Reason: fmt.Sprintf(format, args...)}
 }
 
+// asKeyError returns the key error that err is or wraps.
+func asKeyError(err error) (keyError, bool) {
+	if err == nil { // the usual case needs no allocation
+		return keyError{}, false
+	}
+	var k keyError
+	ok := stderrors.As(err, &k)
+	return k, ok
+}
+
 // splitError separates a key error from failures. closeErr is the error of closing the reader: a failed
 // reader may have missed records, so this error replaces all others.
 func splitError(err, closeErr error) (*kvrpcpb.KeyError, error) {
 	if closeErr != nil {
 		return nil, request.Internal(closeErr, "reading versions")
 	}
-	if err == nil {
-		return nil, nil
-	}
-	var k keyError
-	if stderrors.As(err, &k) {
+	if k, ok := asKeyError(err); ok {
 		return k.KeyError, nil
 	}
 	return nil, err
@@ -125,12 +133,19 @@ func encodeBound(key []byte) []byte {
 // eachKey calls visit for each of the users' keys, with its index and encoded form. If a key is repeated, it
 // visits only the last one: a Txn does not read its own writes.
 func eachKey(ctx context.Context, snap storage.Snapshot, users [][]byte, visit func(i int, key []byte) error) error {
-	last := make(map[string]int, len(users))
-	for i, key := range users {
-		last[string(key)] = i
+	var last map[string]int // few keys are compared with each other instead
+	if len(users) > request.FewKeys {
+		last = make(map[string]int, len(users))
+		for i, key := range users {
+			last[string(key)] = i
+		}
 	}
 	for i, key := range users {
-		if last[string(key)] != i {
+		repeated := last != nil && last[string(key)] != i
+		if last == nil {
+			repeated = slices.ContainsFunc(users[i+1:], func(later []byte) bool { return bytes.Equal(later, key) })
+		}
+		if repeated {
 			continue
 		}
 		if i%request.DeadlineStride == request.DeadlineStride-1 && ctx.Err() != nil {

@@ -5,6 +5,7 @@ import (
 	stderrors "errors"
 	"time"
 
+	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
 	"github.com/shoal-kv/shoal/kv/request"
@@ -18,11 +19,26 @@ import (
 type kvBatchGet struct {
 	reading
 	req *kvrpcpb.BatchGetRequest
+	// large is set once the values have turned out to be too large for a short command.
+	large bool
+}
+
+// maxShortAnswer is the size of values above which a batch get stops, and starts again outside its group.
+const maxShortAnswer = 64 << 10
+
+var errLargeAnswer = errors.New("the answer is too large for a short command")
+
+// short reports whether the command shares its snapshot with others. A read from any replica does not,
+// because how it is served is decided only for a request's first command.
+func (c kvBatchGet) short() bool {
+	return !c.large && len(c.req.Keys) <= request.FewKeys && !c.req.Context.GetStaleRead() &&
+		!c.req.Context.GetReplicaRead()
 }
 
 func (c kvBatchGet) Needs() (request.Needs, error) {
 	needs, err := needsAt(c.req.Version, c.req.Context, request.Uses{Keys: c.req.Keys})
 	needs.Point, needs.Resolved = len(c.req.Keys) <= request.FewKeys, c.req.Context.GetResolvedLocks()
+	needs.Short = c.short()
 	return needs, err
 }
 
@@ -32,14 +48,21 @@ func (c kvBatchGet) Execute(ctx context.Context, snap storage.Snapshot, _ time.T
 		r, snap.Region(), c.req.Version, c.req.Context, c.req.NeedCommitTs, request.Closed(snap),
 	})
 	refused, err := splitError(err, r.Close())
+	if stderrors.Is(err, errLargeAnswer) {
+		return request.Result{Next: kvBatchGet{c.reading, c.req, true}}, nil
+	}
 	if refused != nil {
 		pairs = pairWith(refused)
 	} else if many := manyLocked(pairs); len(many) > 0 {
 		refused = many[0] // client-go repeats the request, and names the transactions for which it need not wait
 	}
-	return request.Result{
+	result := request.Result{
 		Version: c.req.Version, Versions: r.Visited, Response: &kvrpcpb.BatchGetResponse{Pairs: pairs, Error: refused},
-	}, err
+	}
+	for i := 0; i < len(pairs) && result.Committing == nil && c.short(); i++ {
+		result.Committing = committing(pairs[i].Error, c.req.Version)
+	}
+	return result, err
 }
 
 func (c kvBatchGet) read(ctx context.Context, v *view) ([]*kvrpcpb.KvPair, error) {
@@ -49,6 +72,9 @@ func (c kvBatchGet) read(ctx context.Context, v *view) ([]*kvrpcpb.KvPair, error
 			if err := request.Checkpoint(ctx); err != nil {
 				return nil, err
 			}
+		}
+		if page.size > maxShortAnswer && c.short() {
+			return nil, errLargeAnswer
 		}
 		value, commitTS, err := v.get(key)
 		if err = page.add(key, value, commitTS, err); err != nil {
@@ -83,8 +109,7 @@ type kvPairs struct {
 // add appends the result of reading a key: nothing if the key does not exist, and an error if it is locked.
 // It returns any other error, and one if the answer becomes too large.
 func (p *kvPairs) add(key, value []byte, commitTS uint64, err error) error {
-	var k keyError
-	if stderrors.As(err, &k) && k.Locked != nil {
+	if k, ok := asKeyError(err); ok && k.Locked != nil {
 		p.pairs = append(p.pairs, &kvrpcpb.KvPair{Error: k.KeyError, Key: key})
 		p.size += k.Size()
 		return p.limits.CheckPairs(len(p.pairs), p.size)

@@ -15,14 +15,16 @@ import (
 )
 
 // kvBatchRollback rolls a transaction back on some keys. On a key without its lock it also writes a record,
-// which makes a late prewrite fail.
+// which makes a late prewrite fail, unless that fails anyway.
 type kvBatchRollback struct {
 	writing
 	req *kvrpcpb.BatchRollbackRequest
 }
 
 func (c kvBatchRollback) Needs() (request.Needs, error) {
-	return c.needs(c.req.Keys, c.req.StartVersion)
+	needs, err := c.needs(c.req.Keys, c.req.StartVersion)
+	needs.Short = true
+	return needs, err
 }
 
 func (c kvBatchRollback) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {
@@ -47,8 +49,27 @@ func rollBackKey(t *mvcc.Txn, user, key []byte) error {
 		return err
 	case end.CommitTS > 0:
 		return aborted(errtext.Committed+": transaction %d was committed at %d on key %X", t.StartTS, end.CommitTS, user)
+	case l == nil && !end.RolledBack:
+		if overtaken, err := isOvertaken(t, key); err != nil || overtaken {
+			return err
+		}
 	}
 	return rollBack(t, key, l, end, l != nil && bytes.Equal(l.Primary, user))
+}
+
+// isOvertaken reports whether a key has a record that is newer than the transaction's start, or is sure to
+// get one. T3: the transaction then needs no rollback record there, which a later rollback could remove
+// anyway. This is the usual case after a write conflict, and on a hot key these records would be most of the
+// writes.
+//
+// A younger transaction's prewritten lock always ends with a record. A pessimistic lock may end without one.
+func isOvertaken(t *mvcc.Txn, key []byte) (bool, error) {
+	l, err := t.Lock(key)
+	if err != nil || l != nil && l.StartTS > t.StartTS && l.Kind != keys.KindPessimistic {
+		return true, err
+	}
+	newest, err := t.Newest(key, keys.MaxTimestamp)
+	return newest != nil && newest.CommitTS > t.StartTS, err
 }
 
 // ownState returns a transaction's lock on a key, or nil, and its outcome there. A key can have both: a

@@ -24,7 +24,7 @@ type kvCheckTxnStatus struct {
 func (c kvCheckTxnStatus) Needs() (request.Needs, error) {
 	needs, err := c.needs([][]byte{c.req.PrimaryKey}, c.req.LockTs)
 	needs.Newest = request.Newest(c.req.LockTs, c.req.CallerStartTs, c.req.CurrentTs)
-	needs.Version, needs.ForReaders = needs.Newest, true
+	needs.Version, needs.ForReaders, needs.Short = needs.Newest, true, true
 	return needs, err
 }
 

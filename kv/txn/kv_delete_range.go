@@ -11,6 +11,8 @@ import (
 // kvDeleteRange deletes all versions and locks of [start_key, end_key), which must lie in one region. It
 // leaves no records, so it is only for ranges that no transaction uses any more. With notify_only it deletes
 // nothing.
+//
+// It takes a latch, so that every shell reports the end of its write to the executor, whose cache it empties.
 func kvDeleteRange(r *request.Rules, req *kvrpcpb.DeleteRangeRequest) request.Command {
 	empty, err := r.CheckRange(req.StartKey, req.EndKey)
 	var all []storage.Modify
@@ -22,7 +24,7 @@ func kvDeleteRange(r *request.Rules, req *kvrpcpb.DeleteRangeRequest) request.Co
 		}
 	}
 	return &request.BlindWrite{
-		Uses: request.OneRange(req.StartKey, req.EndKey, false), Batch: all, Invalid: err,
+		Uses: request.OneRange(req.StartKey, req.EndKey, false), Batch: all, Invalid: err, ForCAS: true,
 		Respond: func(f request.Failure) request.Response {
 			return &kvrpcpb.DeleteRangeResponse{RegionError: f.Region, Error: f.Text}
 		},

@@ -29,7 +29,10 @@ func (c kvGet) Execute(_ context.Context, snap storage.Snapshot, _ time.Time) (r
 	value, commitTS, err := v.get(c.req.Key)
 	refused, err := splitError(err, r.Close())
 	if refused != nil {
-		return request.Result{Version: c.req.Version, Response: &kvrpcpb.GetResponse{Error: refused}}, nil
+		return request.Result{
+			Version: c.req.Version, Response: &kvrpcpb.GetResponse{Error: refused},
+			Committing: committing(refused, c.req.Version),
+		}, nil
 	}
 	resp := &kvrpcpb.GetResponse{Value: value, NotFound: value == nil, CommitTs: commitTS}
 	return request.Result{Version: c.req.Version, Versions: r.Visited, Response: resp}, err

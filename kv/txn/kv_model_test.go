@@ -71,6 +71,10 @@ type model struct {
 	// answer is ignored.
 	sent []request.Request
 	late bool
+	// issued is the greatest timestamp of any request or answer.
+	issued uint64
+	// other is the executor of a store that has led the region before, or nil.
+	other *request.Executor
 }
 
 var modelKeys = []string{"c", "d"}
@@ -80,7 +84,7 @@ func TestTransactionsAgainstModel(t *testing.T) {
 		"begin": (*model).begin, "prewrite": (*model).prewrite, "commit": (*model).commit, "abort": (*model).abort,
 		"commit secondary": (*model).commitSecondary, "check": (*model).check, "resolve": (*model).resolve,
 		"read": (*model).read, "scan": (*model).scan, "again": (*model).again, "heart beat": (*model).heartBeat,
-		"lock": (*model).lock, "clean up": (*model).cleanUp,
+		"lock": (*model).lock, "clean up": (*model).cleanUp, "other leader": (*model).otherLeader,
 	}
 	often := append(slices.Sorted(maps.Keys(actions)), "begin", "prewrite", "prewrite", "commit", "commit", "check",
 		"again")
@@ -88,6 +92,12 @@ func TestTransactionsAgainstModel(t *testing.T) {
 		rapid.Check(t, func(t *rapid.T) {
 			m := &model{T: t, data: syncedAt(t, 1), txns: make(map[uint64]*modelTxn), seen: make(map[string]uint64)}
 			defer func() { require.NoError(t, m.data.db.Close()) }()
+			if rapid.IntRange(0, 3).Draw(t, "cache") > 0 {
+				m.data.caching()
+			}
+			if rapid.Bool().Draw(t, "locks in memory") {
+				m.data.inMemory()
+			}
 			for range rapid.IntRange(10, 60).Draw(t, "steps") {
 				actions[rapid.SampledFrom(often).Draw(t, "action")](m)
 			}
@@ -101,9 +111,20 @@ func (m *model) send(req request.Request) {
 	m.deliver(req)
 }
 
+// run performs a request.
+func (m *model) run(req request.Request) request.Response {
+	needs, _ := Command(m.data.rules, req).Needs()
+	resp := m.data.run(req)
+	m.issued = max(m.issued, needs.Newest)
+	if p, ok := resp.(*kvrpcpb.PrewriteResponse); ok {
+		m.issued = max(m.issued, p.MinCommitTs, p.OnePcCommitTs)
+	}
+	return resp
+}
+
 // deliver performs a request, perhaps not for the first time, and checks its answer.
 func (m *model) deliver(req request.Request) {
-	switch resp := m.data.run(req).(type) {
+	switch resp := m.run(req).(type) {
 	case *kvrpcpb.PessimisticLockResponse:
 		m.locked(req.(*kvrpcpb.PessimisticLockRequest), resp)
 	case *kvrpcpb.PrewriteResponse:
@@ -122,6 +143,20 @@ func (m *model) deliver(req request.Request) {
 	case *kvrpcpb.ResolveLockResponse:
 		require.Nil(m, resp.Error, "the outcome is known")
 	}
+}
+
+// otherLeader lets another store lead the region. Each store keeps what it had in memory when it led last.
+func (m *model) otherLeader() {
+	if m.other == nil {
+		m.other = request.NewExecutor(64, 64)
+		m.other.Timestamp = m.data.x.Timestamp
+		m.other.SetCacheSize(1 << 20)
+		m.other.KeepLocksInMemory(1 << 20)
+	}
+	m.data.x, m.other = m.other, m.data.x
+	m.data.term++
+	m.data.leads()
+	m.data.answer(max(m.issued, 1))
 }
 
 // again delivers a request that was delivered before.
@@ -404,7 +439,7 @@ func (m *model) checked(req *kvrpcpb.CheckTxnStatusRequest, resp *kvrpcpb.CheckT
 func (m *model) checkSecondaries(x *modelTxn, primary *kvrpcpb.LockInfo) {
 	commitTS := primary.MinCommitTs
 	for _, key := range primary.Secondaries {
-		resp := m.data.run(&kvrpcpb.CheckSecondaryLocksRequest{
+		resp := m.run(&kvrpcpb.CheckSecondaryLocksRequest{
 			StartVersion: x.start, Keys: [][]byte{key},
 		}).(*kvrpcpb.CheckSecondaryLocksResponse)
 		switch {
@@ -477,7 +512,7 @@ func (m *model) reader() (version uint64, c *kvrpcpb.Context) {
 func (m *model) read() {
 	key := rapid.SampledFrom(modelKeys).Draw(m.T, "key")
 	version, c := m.reader()
-	resp := m.data.run(&kvrpcpb.GetRequest{Key: b(key), Version: version, Context: c}).(*kvrpcpb.GetResponse)
+	resp := m.run(&kvrpcpb.GetRequest{Key: b(key), Version: version, Context: c}).(*kvrpcpb.GetResponse)
 	m.saw(key, version, resp.Value, resp.Error)
 }
 
@@ -508,7 +543,7 @@ func (m *model) scanAt(version uint64, c *kvrpcpb.Context, reverse bool) {
 		req.StartKey = b("y")
 	}
 	found := make(map[string]*kvrpcpb.KvPair)
-	for _, pair := range m.data.run(req).(*kvrpcpb.ScanResponse).Pairs {
+	for _, pair := range m.run(req).(*kvrpcpb.ScanResponse).Pairs {
 		found[string(pair.Key)] = pair
 	}
 	for _, key := range modelKeys {
@@ -531,7 +566,7 @@ func (m *model) finish() {
 		}
 		m.deliver(&kvrpcpb.ResolveLockRequest{StartVersion: start, CommitVersion: x.commit})
 	}
-	left := m.data.run(&kvrpcpb.ScanLockRequest{StartKey: b("b"), MaxVersion: lastTS}).(*kvrpcpb.ScanLockResponse)
+	left := m.run(&kvrpcpb.ScanLockRequest{StartKey: b("b"), MaxVersion: lastTS}).(*kvrpcpb.ScanLockResponse)
 	require.Empty(m, left.Locks)
 	for version := range uint64(lastTS + 1) {
 		m.scanAt(version, nil, version%2 == 0)

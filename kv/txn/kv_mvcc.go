@@ -2,6 +2,7 @@ package txn
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"time"
 
@@ -24,7 +25,8 @@ type mvccGetByKey struct {
 }
 
 func (c mvccGetByKey) Needs() (request.Needs, error) {
-	return request.Needs{Uses: request.Uses{Keys: [][]byte{c.req.Key}, AnyMode: true}, Snapshot: true}, nil
+	uses := request.Uses{Keys: [][]byte{c.req.Key}, AnyMode: true}
+	return request.Needs{Uses: uses, Snapshot: true, AllLocks: true}, nil
 }
 
 func (c mvccGetByKey) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {
@@ -47,7 +49,9 @@ type mvccGetByStartTs struct {
 	req *kvrpcpb.MvccGetByStartTsRequest
 }
 
-func (mvccGetByStartTs) Needs() (request.Needs, error) { return request.Needs{Snapshot: true}, nil }
+func (mvccGetByStartTs) Needs() (request.Needs, error) {
+	return request.Needs{Snapshot: true, AllLocks: true}, nil
+}
 
 func (c mvccGetByStartTs) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {
 	r := snap.Region()
@@ -92,7 +96,9 @@ func history(ctx context.Context, r *request.Rules, snap storage.Snapshot, key [
 			return true, err
 		})
 	}
-	l, err := mvcc.NewReader(snap).Lock(key)
+	locks := mvcc.NewReader(snap)
+	l, err := locks.Lock(key)
+	err = cmp.Or(locks.Close(), err)
 	if l != nil {
 		info.Lock = mvccLock(l)
 	}

@@ -29,7 +29,8 @@ type kvPessimisticLock struct {
 	req *kvrpcpb.PessimisticLockRequest
 	// issued is the newest timestamp that the scheduler is known to have issued. A lock is not forced if the key
 	// has a later commit, whose timestamp a store has chosen: the scheduler could issue the same timestamp to
-	// this transaction, and the two records would have the same key.
+	// this transaction, and the two records would have the same key. The store then fetches a timestamp, and
+	// runs the command again.
 	issued uint64
 }
 
@@ -41,6 +42,7 @@ func (c kvPessimisticLock) Needs() (request.Needs, error) {
 	users := request.KeysOf(c.req.Mutations)
 	needs, err := c.needs(users, c.req.StartVersion, c.req.ForUpdateTs)
 	needs.Uses = request.Uses{Keys: users, Others: [][]byte{c.req.PrimaryLock}}
+	needs.Since = c.req.StartVersion
 	needs.Short, needs.Newest = true, request.Newest(needs.Newest, c.req.MinCommitTs)
 	if c.force() {
 		needs.Issued = func(newest uint64) request.Command {
@@ -70,7 +72,7 @@ func (c kvPessimisticLock) check(users [][]byte) error {
 func (c kvPessimisticLock) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {
 	results := make([]*kvrpcpb.PessimisticLockKeyResult, len(c.req.Mutations))
 	var blocked *request.Blocked
-	size := 0
+	size, onlyNew, unissued := 0, true, uint64(0)
 	writes, refused, err := c.write(snap, c.req.StartVersion, func(t *mvcc.Txn) error {
 		for i, m := range c.req.Mutations { // a repeated key gets the same lock twice
 			if err := ctx.Err(); err != nil {
@@ -88,7 +90,9 @@ func (c kvPessimisticLock) Execute(ctx context.Context, snap storage.Snapshot, _
 				blocked = c.wait(m.Key, key, l)
 				return locked(m.Key, l)
 			}
-			if results[i], err = (&pessimisticLock{t, c, m, key, l}).lock(); err != nil {
+			p := pessimisticLock{Txn: t, c: c, m: m, key: key, own: l}
+			results[i], err = p.lock()
+			if onlyNew, unissued = onlyNew && l == nil, p.unissued; err != nil {
 				return err
 			}
 			size += len(results[i].Value)
@@ -102,9 +106,13 @@ func (c kvPessimisticLock) Execute(ctx context.Context, snap storage.Snapshot, _
 		return request.Result{}, err
 	}
 	if refused != nil {
-		return request.Result{Version: c.req.StartVersion, Response: c.refuse(refused), Blocked: blocked}, nil
+		return request.Result{
+			Version: c.req.StartVersion, Response: c.refuse(refused), Blocked: blocked, Unissued: unissued,
+		}, nil
 	}
-	return request.Result{Version: c.req.StartVersion, Writes: writes, Response: c.respond(results)}, nil
+	return request.Result{
+		Version: c.req.StartVersion, Writes: writes, Response: c.respond(results), OnlyNewLocks: onlyNew,
+	}, nil
 }
 
 // respond returns the answer after all keys were locked.
@@ -181,6 +189,8 @@ type pessimisticLock struct {
 	key []byte
 	// own is the lock that the transaction already has, or nil.
 	own *keys.Lock
+	// unissued is the commit timestamp that prevents a forced lock, or 0.
+	unissued uint64
 }
 
 func (p *pessimisticLock) lock() (*kvrpcpb.PessimisticLockKeyResult, error) {
@@ -192,7 +202,7 @@ func (p *pessimisticLock) lock() (*kvrpcpb.PessimisticLockKeyResult, error) {
 	case p.own != nil && p.c.force() && p.own.ForUpdateTS > at: // the first answer was lost
 		at = p.own.ForUpdateTS
 		conflict = p.c.conflict(p.m.Key, 0, at)
-	case p.own == nil:
+	case p.own == nil && !p.Unchanged:
 		var err error
 		if conflict, err = p.checkRecords(); err != nil {
 			return nil, err
@@ -230,7 +240,10 @@ func (p *pessimisticLock) checkRecords() (conflict *kvrpcpb.WriteConflict, err e
 	}
 	if newest.CommitTS > p.c.req.ForUpdateTs {
 		conflict = p.c.conflict(p.m.Key, newest.StartTS, newest.CommitTS)
-		if !p.c.force() || newest.CommitTS > p.c.issued {
+		if p.c.force() && newest.CommitTS > p.c.issued {
+			p.unissued = newest.CommitTS
+		}
+		if !p.c.force() || p.unissued > 0 {
 			return nil, keyError{&kvrpcpb.KeyError{Conflict: conflict}}
 		}
 	}

@@ -27,6 +27,7 @@ type kvPessimisticRollback struct {
 func (c kvPessimisticRollback) Needs() (request.Needs, error) {
 	needs, err := c.needs(c.req.Keys, c.req.StartVersion)
 	needs.Newest = request.Newest(needs.Newest, c.req.ForUpdateTs)
+	needs.AllLocks, needs.Short = len(c.req.Keys) == 0, len(c.req.Keys) > 0
 	return needs, err
 }
 
@@ -68,6 +69,10 @@ func (kvPessimisticRollback) Fail(f request.Failure) request.Response {
 type findPessimisticLocks struct {
 	kvPessimisticRollback
 	from []byte
+}
+
+func (findPessimisticLocks) Needs() (request.Needs, error) {
+	return request.Needs{Snapshot: true, AllLocks: true}, nil
 }
 
 func (c findPessimisticLocks) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {

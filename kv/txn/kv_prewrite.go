@@ -111,6 +111,9 @@ func (c kvPrewrite) Execute(ctx context.Context, snap storage.Snapshot, _ time.T
 		resp.Errors, result.Version = []*kvrpcpb.KeyError{refused}, p.StartTS
 	case len(p.locked) > 0:
 		resp.Errors, result.Version = p.locked, p.StartTS
+		if c.req.ForUpdateTs == 0 && len(p.locked) == 1 && len(c.users) <= request.FewKeys {
+			result.Committing = committing(p.locked[0], p.StartTS)
+		}
 	default:
 		if result.Writes = writes; p.fresh {
 			result.Version = p.StartTS
@@ -192,7 +195,7 @@ func (p *prewrite) lock(i int, key []byte) error {
 	default:
 		err = p.checkLock(i, key, l)
 	}
-	if k := (keyError{}); stderrors.As(err, &k) {
+	if k, ok := asKeyError(err); ok {
 		p.refuse(k)
 		return nil
 	}

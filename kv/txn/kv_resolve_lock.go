@@ -34,8 +34,8 @@ func (c kvResolveLock) Needs() (request.Needs, error) {
 		}
 		needs.Newest = request.Newest(needs.Newest, startTS, commitTS)
 	}
-	if len(c.req.Keys) == 0 {
-		needs.Version = 0 // findLocks only reads
+	if needs.Short = len(c.req.Keys) > 0; !needs.Short {
+		needs.Version, needs.AllLocks = 0, true // findLocks only reads
 	}
 	return needs, err
 }

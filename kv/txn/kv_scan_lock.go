@@ -2,6 +2,7 @@ package txn
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
+	"github.com/shoal-kv/shoal/kv/txn/mvcc"
 )
 
 // kvScanLock returns up to limit locks of [start_key, end_key) whose transactions began at or before
@@ -25,7 +27,7 @@ type kvScanLock struct {
 
 func (c kvScanLock) Needs() (request.Needs, error) {
 	needs, err := needsAt(c.req.MaxVersion, nil, request.OneRange(c.req.StartKey, c.req.EndKey, false))
-	needs.AnyMode = true
+	needs.AnyMode, needs.AllLocks = true, true
 	return needs, err
 }
 
@@ -50,21 +52,47 @@ func (kvScanLock) Fail(f request.Failure) request.Response {
 	return &kvrpcpb.ScanLockResponse{RegionError: f.Region, Error: f.KeyError()}
 }
 
-// eachLock calls visit for the locks in a range of encoded keys, until visit returns false or an error. The
-// users' keys and the locks are copies.
+// eachLock calls visit for the locks in a range of encoded keys, stored or in memory, in the order of their
+// keys, until visit returns false or an error. The users' keys and the locks are copies.
 func eachLock(
 	ctx context.Context, snap storage.Snapshot, opts engine.IterOptions,
 	visit func(key []byte, l *keys.Lock) (more bool, err error),
 ) error {
-	return request.Each(ctx, snap, engine.Lock, opts, false, func(encoded, value []byte) (bool, error) {
+	r, inMemory, more := mvcc.NewReader(snap), request.KeysLockedInMemory(snap, opts), true
+	visitEncoded := func(encoded []byte, l *keys.Lock) error {
 		key, err := keys.DecodeKey(encoded)
-		if err != nil {
-			return false, err
+		if err == nil {
+			more, err = visit(key, l)
 		}
+		return err
+	}
+	// visitMemory visits the locks in memory below a stored one; nil means all.
+	visitMemory := func(stored []byte) error {
+		for more && len(inMemory) > 0 && (stored == nil || bytes.Compare(inMemory[0], stored) <= 0) {
+			key := inMemory[0]
+			inMemory = inMemory[1:]
+			l, err := r.Lock(key)
+			if err == nil && l != nil && !bytes.Equal(key, stored) {
+				err = visitEncoded(key, l)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	err := request.Each(ctx, snap, engine.Lock, opts, false, func(encoded, value []byte) (bool, error) {
 		l, err := keys.DecodeLock(bytes.Clone(value))
-		if err != nil {
-			return false, err
+		if err == nil {
+			err = visitMemory(encoded)
 		}
-		return visit(key, &l)
+		if err == nil && more {
+			err = visitEncoded(encoded, &l)
+		}
+		return more, err
 	})
+	if err == nil {
+		err = visitMemory(nil)
+	}
+	return cmp.Or(r.Close(), err)
 }

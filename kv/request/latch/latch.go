@@ -9,7 +9,7 @@
 // when the command is first in the queue. A command that is first in all its queues holds its latches.
 // Release removes it from all its queues and returns the commands that now hold theirs. All commands go
 // through the slots in the same order, so there is no deadlock. The queues are first in, first out, so no
-// command starves.
+// command starves. Only an urgent set passes others.
 //
 // Table starts no goroutine, never blocks and is not safe for concurrent use. Its owner implements the
 // waiting.
@@ -28,31 +28,48 @@ type Set struct {
 	// the last.
 	reached int
 	held    bool
+	// Urgent puts a set of one key directly behind the holder of its slot. It holds nothing while it waits, so
+	// it causes no deadlock.
+	Urgent bool
+
+	// few backs the slots of a small set, and alone is the queue of each slot for which no other set waits. They
+	// save allocations.
+	few   [4]uint32
+	alone [1]*Set
 }
 
 // NewSet returns the latches of keys, for one call of Acquire. Keys may repeat, and there may be none.
 func (t *Table) NewSet(keys ...[]byte) *Set {
-	slots := make([]uint32, len(keys))
-	for i, key := range keys {
-		slots[i] = uint32(xxhash.Sum64(key) % uint64(len(t.queues)))
+	s := new(Set)
+	s.slots, s.alone[0] = slices.Grow(s.few[:0], len(keys)), s
+	for _, key := range keys {
+		s.slots = append(s.slots, t.Slot(key))
 	}
-	slices.Sort(slots)
-	return &Set{slots: slices.Compact(slots)}
+	slices.Sort(s.slots)
+	s.slots = slices.Compact(s.slots)
+	return s
 }
+
+// Slot returns the number of a key's slot, which is below Len.
+func (t *Table) Slot(key []byte) uint32 { return uint32(xxhash.Sum64(key) % uint64(t.slots)) }
+
+// Len returns the number of slots.
+func (t *Table) Len() int { return t.slots }
 
 // Slots returns the numbers of the slots of s's keys.
 func (s *Set) Slots() []uint32 { return s.slots }
 
 // Table holds a store's latches.
 type Table struct {
-	queues [][]*Set // by slot; the first set in a queue holds the slot
+	slots  int
+	queues map[uint32][]*Set // of the slots in use; the first set in a queue holds the slot
 	// waiting is the number of acquired sets that are not held yet.
 	waiting, maxWaiting int
 }
 
 // NewTable returns a table with a number of slots, for which at most maxWaiting commands may wait.
 func NewTable(slots, maxWaiting int) *Table {
-	return &Table{queues: make([][]*Set, slots), maxWaiting: maxWaiting}
+	return &Table{slots: slots, queues: make(map[uint32][]*Set), maxWaiting: maxWaiting}
 }
 
 // Acquire requests the latches of s's keys. If held is true, s holds them now; otherwise the Release of
@@ -82,9 +99,15 @@ func (t *Table) IsFree(s *Set) bool {
 func (t *Table) advance(s *Set) bool {
 	for s.reached < len(s.slots) {
 		slot := s.slots[s.reached]
-		t.queues[slot] = append(t.queues[slot], s)
 		s.reached++
-		if t.queues[slot][0] != s {
+		switch queue := t.queues[slot]; {
+		case len(queue) == 0:
+			t.queues[slot] = s.alone[:]
+		case s.Urgent && len(s.slots) == 1:
+			t.queues[slot] = slices.Insert(queue, 1, s)
+			return false
+		default:
+			t.queues[slot] = append(queue, s)
 			return false
 		}
 	}
@@ -101,13 +124,14 @@ func (t *Table) Release(s *Set) []*Set {
 	var woken []*Set
 	for _, slot := range s.slots[:s.reached] {
 		queue := t.queues[slot]
+		if len(queue) == 1 {
+			delete(t.queues, slot)
+			continue
+		}
 		wasFirst := queue[0] == s
 		queue = slices.DeleteFunc(queue, func(other *Set) bool { return other == s })
-		if len(queue) == 0 {
-			queue = nil // free the memory of a slot that was busy once
-		}
 		t.queues[slot] = queue
-		if wasFirst && len(queue) > 0 && t.advance(queue[0]) {
+		if wasFirst && t.advance(queue[0]) {
 			t.waiting--
 			woken = append(woken, queue[0])
 		}

@@ -21,9 +21,10 @@ const (
 	// MaxWait is the longest time that a request waits in the store. Then its client gets an error that
 	// describes the lock, and checks whether that lock's transaction is still running.
 	MaxWait = time.Second
-	// RestDelay is how long the other waiters wait after a release that woke the first one. It gives the first
-	// one time to take the lock.
-	RestDelay = 20 * time.Millisecond
+	// TurnDelay is how long a woken waiter has to take a free lock, before the next one is woken.
+	TurnDelay = 20 * time.Millisecond
+	// ReportDelay is how long a new owner must keep a lock before the waits for it are reported.
+	ReportDelay = 10 * time.Millisecond
 	// Recent is how long a change of a lock's owner counts as recent.
 	Recent = 300 * time.Millisecond
 )
@@ -38,7 +39,9 @@ type Waiter struct {
 	Resumes bool
 	// Late is set if the time limit has passed. The request must not wait again.
 	Late bool
-	// Freed is set once the lock was released, for waiters that wait for RestDelay.
+	// Reported is set while the deadlock detector knows the Edge.
+	Reported bool
+	// Freed is set while the lock is released, and another waiter has the turn.
 	Freed   *Release
 	arrival uint64
 }
@@ -124,9 +127,8 @@ func (q *Queue) Remove(w *Waiter) {
 }
 
 // Release removes the first waiter from the queue of a released lock, and returns it. If it resumes, it is
-// going to take the lock, and the others wait for it. Otherwise the others have their turn after RestDelay,
-// unless a later release removes them earlier: they are marked with Freed, and rest are the newly marked
-// ones.
+// going to take the lock, and the others wait for it. Otherwise the others are marked with Freed, and rest
+// are the newly marked ones.
 func (q *Queue) Release(lock []byte, by Release) (first *Waiter, rest []*Waiter) {
 	line := q.At(lock)
 	if len(line) == 0 {

@@ -34,8 +34,9 @@ type Service struct {
 	Host *service.Host
 	// Loader is nil if the storage cannot ingest tables.
 	Loader storage.Loader
-	// AfterStamp is closedts.Service.AfterStamp: an ingest causes a gap in change feeds.
-	AfterStamp func(regionID uint64, done func(error)) func(error)
+	// Begin is called before an ingest is proposed, and returns the callback for its outcome. An ingest changes
+	// keys without their latches, and causes a gap in change feeds (closedts.Service.AfterStamp).
+	Begin func(regionID uint64, done func(error)) func(error)
 	// Reserving reports whether the cluster reserves the keys of keyspaces, but does not have keyspaces yet.
 	Reserving func() bool
 }
@@ -259,7 +260,7 @@ func (i *Service) MultiIngest(ctx context.Context, req *import_sstpb.MultiIngest
 	}
 	if err == nil {
 		ended := make(chan error, 1)
-		i.Loader.Ingest(ctx, at, tables, i.AfterStamp(at.RegionID, func(err error) { ended <- err }))
+		i.Loader.Ingest(ctx, at, tables, i.Begin(at.RegionID, func(err error) { ended <- err }))
 		err = <-ended
 	}
 	var first []byte

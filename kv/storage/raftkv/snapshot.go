@@ -7,6 +7,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/storage/traffic"
 	"github.com/shoal-kv/shoal/proto/region"
 )
@@ -23,10 +24,19 @@ type snapshot struct {
 // Get reads one key, and may sample the read of a user's key.
 func (s *snapshot) Get(cf engine.CF, key []byte) ([]byte, error) {
 	value, err := s.Snapshot.Get(cf, key)
-	if t := s.storage.traffic; cf != engine.Local && t.Chosen() {
-		t.Add(s.region, traffic.Request{Start: key, Keys: 1, Bytes: uint64(len(key) + len(value))})
+	if cf != engine.Local {
+		s.CountRead(key, len(key)+len(value))
 	}
 	return value, s.judge(err)
+}
+
+var _ storage.ReadCounter = (*snapshot)(nil)
+
+// CountRead implements storage.ReadCounter.
+func (s *snapshot) CountRead(key []byte, size int) {
+	if t := s.storage.traffic; t.Chosen() {
+		t.Add(s.region, traffic.Request{Start: key, Keys: 1, Bytes: uint64(size)})
+	}
 }
 
 // NewIterator reads a range, and may sample the read. An iterator without bounds that begins with a search

@@ -23,6 +23,10 @@ import (
 // is closed, so the results of a Reader are valid only after Close has returned nil.
 type Reader struct {
 	snap storage.Snapshot
+	// memory is nil unless the snapshot has one. recalled is the timestamp of the last record if it came from
+	// there, and otherwise 0.
+	memory   Memory
+	recalled uint64
 	// records iterates over the column family write.
 	records engine.Iterator
 	target  []byte // of a search; short is large enough for most keys, which saves an allocation
@@ -36,9 +40,19 @@ type Reader struct {
 	version uint64
 }
 
+// Memory is a snapshot with what the region's leader keeps in memory.
+type Memory interface {
+	// NewestRecord returns the newest record of a key, or nil if that is not known.
+	NewestRecord(key []byte) (record []byte, commitTS uint64)
+	// LockInMemory returns a pessimistic lock that is not stored, or nil. It is inherited if it was taken in
+	// another term or version of the region, so that the key may have changed since.
+	LockInMemory(key []byte) (l *keys.Lock, inherited bool)
+}
+
 // NewReader returns a reader of snap, which the caller closes after the Reader.
 func NewReader(snap storage.Snapshot) *Reader {
 	r := &Reader{snap: snap}
+	r.memory, _ = snap.(Memory)
 	r.target = r.short[:0]
 	return r
 }
@@ -56,11 +70,37 @@ func (r *Reader) Close() error {
 // Lock returns the lock on a key, or nil.
 func (r *Reader) Lock(key []byte) (*keys.Lock, error) {
 	stored, err := r.snap.Get(engine.Lock, key)
-	if err != nil || stored == nil {
+	switch {
+	case err != nil:
 		return nil, errors.Annotate(err, "reading a lock")
+	case stored == nil:
+		return r.lockInMemory(key)
 	}
 	l, err := keys.DecodeLock(stored)
 	return &l, err
+}
+
+// lockInMemory returns the lock of a key that has no stored one. T25: an inherited lock counts only if the
+// key has not changed since the transaction read it, and the transaction has not ended there.
+func (r *Reader) lockInMemory(key []byte) (*keys.Lock, error) {
+	if r.memory == nil {
+		return nil, nil
+	}
+	l, inherited := r.memory.LockInMemory(key)
+	if !inherited {
+		return l, nil
+	}
+	newest, err := r.Newest(key, keys.MaxTimestamp)
+	for err == nil && newest != nil && newest.Kind == keys.KindRollback {
+		newest, err = r.Older(key)
+	}
+	if err != nil || newest != nil && newest.CommitTS > l.ForUpdateTS {
+		return nil, err
+	}
+	if end, err := r.Outcome(key, l.StartTS); err != nil || end.CommitTS > 0 || end.RolledBack {
+		return nil, err
+	}
+	return l, nil
 }
 
 // Record is a commit record and its timestamp.
@@ -72,7 +112,20 @@ type Record struct {
 // Newest returns the newest record of a key with a timestamp of at most ts, or nil. The record is valid until
 // the next search.
 func (r *Reader) Newest(key []byte, ts uint64) (*Record, error) {
-	if r.records == nil {
+	if r.memory != nil {
+		if record, commitTS := r.memory.NewestRecord(key); record != nil && commitTS <= ts {
+			r.recalled = commitTS
+			r.Visited++
+			w, err := keys.DecodeWrite(record)
+			return &Record{Write: w, CommitTS: commitTS}, err
+		}
+	}
+	return r.search(key, ts)
+}
+
+// search is Newest in the engine.
+func (r *Reader) search(key []byte, ts uint64) (*Record, error) {
+	if r.recalled = 0; r.records == nil {
 		it, err := r.snap.NewIterator(engine.Write, engine.IterOptions{})
 		if err != nil {
 			return nil, errors.Annotate(err, "reading commit records")
@@ -93,7 +146,12 @@ func (r *Reader) Newest(key []byte, ts uint64) (*Record, error) {
 }
 
 // Older returns the next older record after the one that Newest or Older returned last for this key, or nil.
-func (r *Reader) Older(key []byte) (*Record, error) { return r.record(key, r.records.Next()) }
+func (r *Reader) Older(key []byte) (*Record, error) {
+	if r.recalled > 0 {
+		return r.search(key, r.recalled-1)
+	}
+	return r.record(key, r.records.Next())
+}
 
 func (r *Reader) record(key []byte, found bool) (*Record, error) {
 	if r.valid = found; !found {

@@ -14,17 +14,29 @@ type Txn struct {
 	// Unchanged is set if no key has a record at or above StartTS.
 	Unchanged bool
 	Writes    []storage.Modify
+	// few backs the Writes of a small command, which saves allocations.
+	few [4]storage.Modify
 }
 
 // NewTxn returns a Txn without writes.
 func NewTxn(r *Reader, startTS uint64) *Txn { return &Txn{Reader: r, StartTS: startTS} }
 
+func (t *Txn) write(m storage.Modify) {
+	if t.Writes == nil {
+		t.Writes = t.few[:0]
+	}
+	t.Writes = append(t.Writes, m)
+}
+
+// recordOverhead is enough room for the numbers of a lock or a record.
+const recordOverhead = 48
+
 func (t *Txn) put(cf engine.CF, key, value []byte) {
-	t.Writes = append(t.Writes, storage.Modify{Op: storage.Put, CF: cf, Key: key, Value: value})
+	t.write(storage.Modify{Op: storage.Put, CF: cf, Key: key, Value: value})
 }
 
 func (t *Txn) delete(cf engine.CF, key []byte) {
-	t.Writes = append(t.Writes, storage.Modify{Op: storage.Delete, CF: cf, Key: key})
+	t.write(storage.Modify{Op: storage.Delete, CF: cf, Key: key})
 }
 
 // PutLock locks a key, or changes its lock. value is the value that the transaction is going to commit. A
@@ -47,7 +59,9 @@ func (t *Txn) putValue(key []byte, l *keys.Lock, value []byte) {
 }
 
 // RewriteLock writes a lock whose value is already stored.
-func (t *Txn) RewriteLock(key []byte, l *keys.Lock) { t.put(engine.Lock, key, l.AppendTo(nil)) }
+func (t *Txn) RewriteLock(key []byte, l *keys.Lock) {
+	t.put(engine.Lock, key, l.AppendTo(make([]byte, 0, recordOverhead+len(l.Primary)+len(l.Value))))
+}
 
 // Unlock deletes a lock and leaves no record.
 func (t *Txn) Unlock(key []byte) { t.delete(engine.Lock, key) }
@@ -81,7 +95,7 @@ func (t *Txn) record(key []byte, l *keys.Lock, commitTS uint64) error {
 		w.OverlappedRollback = there != nil && there.CommitTS == commitTS && there.Kind == keys.KindRollback &&
 			there.Protected
 	}
-	t.put(engine.Write, keys.Version(key, commitTS), w.AppendTo(nil))
+	t.put(engine.Write, keys.Version(key, commitTS), w.AppendTo(make([]byte, 0, recordOverhead/2+len(w.Value))))
 	return nil
 }
 

@@ -1,0 +1,175 @@
+package request
+
+import (
+	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/keys"
+	"github.com/shoal-kv/shoal/kv/storage"
+)
+
+// A commit searches for the lock that this store has just written, and most reads search for the newest
+// version of a key. So a leader keeps the lock and the commit record that it applied last, for one key of
+// each latch. A hit costs no search, a collision costs one, and nothing needs a list of recent uses.
+//
+// T24: an entry is dropped before a write of its column family is proposed under its latch, and is added only
+// when the write is applied. So it equals the engine's data for as long as it is in the cache. A task takes
+// its entries before its snapshot, and uses them only if the snapshot shows the leadership that wrote them.
+//
+// A command with latches keeps its keys from changing. A reader does not, and sees the keys as they were when
+// it took the entries, which is correct for the reason given in lock_index.go. But it must take lock and
+// record from the same moment. Consider a commit that is applied between the entries and the snapshot: the
+// cached record is the previous one, and the snapshot has no lock that would warn the reader.
+//
+// Bulk loads and deleted ranges change keys without their latches, and empty the cache (Executor.Bypass).
+type writeCache struct {
+	// slots is indexed by latch slot. It is nil until the first entry.
+	slots []cacheSlot
+	// size is the memory of the entries in bytes, and limit its maximum. hand is the next slot to evict.
+	size, limit, hand int
+	// bypasses is the number of changes without latches that are in progress, and generation the number of those
+	// that have ended.
+	bypasses   int
+	generation uint64
+}
+
+type cacheSlot struct{ lock, record *cached }
+
+// cached is a stored lock, or the newest record of a key. It is immutable, so tasks read it without the
+// executor.
+type cached struct {
+	origin
+	generation uint64
+	// key is in memcomparable form. commitTS is 0 for a lock.
+	key, value []byte
+	commitTS   uint64
+}
+
+// origin is the leadership under which a lock or a record was written.
+type origin struct {
+	regionID uint64
+	leadership
+}
+
+const (
+	// cachedOverhead is the memory of an entry besides its key and value, and maxCached limits these two.
+	cachedOverhead, maxCached = 128, 1024
+	// maxRecalled is the number of keys up to which a command uses the cache.
+	maxRecalled = FewKeys
+)
+
+func (e *cached) size() int {
+	if e == nil {
+		return 0
+	}
+	return cachedOverhead + len(e.key) + len(e.value)
+}
+
+// SetCacheSize limits the memory for locks and newest versions, in bytes. Without it nothing is cached. Call
+// it before the first task.
+func (x *Executor) SetCacheSize(bytes int) { x.keys.cache.limit = bytes }
+
+// Bypass reports that keys are about to change without their latches. The shell calls EndBypass when the
+// outcome of the change is known, before it answers the client.
+func (x *Executor) Bypass() { x.keys.cache.bypasses++ }
+
+// EndBypass ends a Bypass.
+func (x *Executor) EndBypass() { x.keys.cache.endBypass() }
+
+func (c *writeCache) endBypass() {
+	c.bypasses--
+	c.generation++
+}
+
+// recall gives a task the entries of some of its keys, just before it takes its snapshot.
+func (k *knownKeys) recall(t *Task, users [][]byte) {
+	c := &k.cache
+	if c.slots == nil || c.bypasses > 0 || len(users) > maxRecalled {
+		return
+	}
+	t.recalled = t.fewRecalled[:0]
+	for _, key := range users {
+		slot := &c.slots[k.latches.Slot(key)]
+		for _, e := range [...]*cached{slot.lock, slot.record} {
+			if e != nil && e.generation == c.generation {
+				t.recalled = append(t.recalled, e)
+			}
+		}
+	}
+}
+
+// invalidate drops the entries that a task's writes may change, before they are proposed.
+func (c *writeCache) invalidate(t *Task) {
+	t.generation = c.generation
+	var locks, records bool
+	for i := range t.Result.Writes {
+		m := &t.Result.Writes[i]
+		locks, records = locks || m.CF == engine.Lock, records || m.CF == engine.Write
+		if m.Op == storage.DeleteRange && t.latches != nil && !t.bypasses {
+			t.bypasses = true
+			c.bypasses++
+		}
+	}
+	if c.slots == nil || t.latches == nil {
+		return
+	}
+	for _, slot := range t.latches.Slots() {
+		if locks {
+			c.set(&c.slots[slot].lock, nil)
+		}
+		if records {
+			c.set(&c.slots[slot].record, nil)
+		}
+	}
+}
+
+// fill adds the locks and the newest records of an applied write.
+func (k *knownKeys) fill(t *Task) {
+	c := &k.cache
+	if c.limit == 0 || t.latches == nil || t.needs.Version == 0 { // raw keys may be in any column family
+		return
+	}
+	for i := range t.Result.Writes {
+		m := &t.Result.Writes[i]
+		key, commitTS := t.cacheable(m)
+		if key == nil {
+			continue
+		}
+		user, ok := k.userKey(key)
+		if !ok {
+			continue
+		}
+		if c.slots == nil {
+			c.slots = make([]cacheSlot, k.latches.Len())
+		}
+		slot := &c.slots[k.latches.Slot(user)]
+		at := &slot.lock
+		if commitTS > 0 {
+			at = &slot.record
+		}
+		c.set(at, &cached{t.origin(), t.generation, key, m.Value, commitTS})
+	}
+	for ; c.size > c.limit; c.hand = (c.hand + 1) % len(c.slots) {
+		c.set(&c.slots[c.hand].lock, nil)
+		c.set(&c.slots[c.hand].record, nil)
+	}
+}
+
+// cacheable returns the key and the commit timestamp of a write that the cache keeps, or nil. It keeps no
+// record whose value is stored separately: a later snapshot may lack that value.
+func (t *Task) cacheable(m *storage.Modify) (key []byte, commitTS uint64) {
+	switch {
+	case m.Op != storage.Put || len(m.Key)+len(m.Value) > maxCached:
+	case m.CF == engine.Lock && len(t.needs.Latches) <= maxRecalled:
+		return m.Key, 0
+	case m.CF == engine.Write && t.writesNewest:
+		w, err := keys.DecodeWrite(m.Value)
+		if err == nil && (w.Kind == keys.KindDelete || w.Kind == keys.KindPut && w.Value != nil) {
+			key, commitTS, _ = keys.SplitVersion(m.Key) // the key is nil after an error
+		}
+	}
+	return key, commitTS
+}
+
+func (c *writeCache) set(at **cached, e *cached) {
+	c.size += e.size() - (*at).size()
+	*at = e
+}

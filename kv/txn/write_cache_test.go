@@ -1,0 +1,152 @@
+package txn
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/keys"
+	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/proto/region"
+)
+
+func (s *leading) runAll(reqs ...request.Request) {
+	for _, req := range reqs {
+		s.run(req)
+	}
+}
+
+// searches returns the number of the engine's searches so far.
+func (s *leading) searches() int { return s.reads[engine.Lock] + s.reads[engine.Write] }
+
+// get returns a key's value at a version, and whether the store has searched the engine for it.
+func (s *leading) get(key string, version uint64) (value string, searched bool) {
+	before := s.searches()
+	resp := s.run(getAtVersion(key, version)).(*kvrpcpb.GetResponse)
+	require.Nil(s.t, resp.Error)
+	return string(resp.Value), s.searches() > before
+}
+
+func (s *leading) expect(key string, version uint64, want string, searches bool) {
+	value, searched := s.get(key, version)
+	require.Equal(s.t, want, value)
+	require.Equal(s.t, searches, searched, "whether the engine is searched")
+}
+
+// cachedOld returns a store whose cache has the value "old" of the key c, committed at 20.
+func cachedOld(t *testing.T) *leading {
+	s := synced(t).caching()
+	s.runAll(write(10, 20, "c", "old")...)
+	s.expect("c", 25, "old", false)
+	return s
+}
+
+// T24: the cache serves the newest version, and the engine all others.
+func TestWhatTheCacheServes(t *testing.T) {
+	s := cachedOld(t)
+	require.Equal(t, 1, s.counted, "a read from the cache counts for the region's load")
+	s.expect("c", keys.MaxTimestamp, "old", false)
+	s.expect("c", 19, "", true)
+
+	before := s.searches()
+	s.run(prewriteOf(30, put("c", "new")))
+	s.expect("c", 29, "old", false)
+	require.EqualValues(t, 30, s.run(getAtVersion("c", 31)).(*kvrpcpb.GetResponse).Error.GetLocked().GetLockVersion())
+	s.run(commitOf(30, 40, "c"))
+	require.Equal(t, before, s.searches())
+	s.expect("c", 40, "new", false)
+	s.expect("c", 39, "old", true)
+
+	s.runAll(write(50, 60, "c", "")...)
+	s.expect("c", 60, "", false)
+	long := strings.Repeat("v", keys.MaxShortValue+1)
+	s.runAll(write(70, 80, "c", long)...)
+	s.expect("c", 80, long, true)
+}
+
+// T24: a reader that does not know a key's lock before its snapshot does not use the cached record.
+func TestACommitBetweenCacheAndSnapshot(t *testing.T) {
+	s := cachedOld(t)
+	large := prewriteOf(30, put("c", "new")) // so that its locks are not cached
+	for i := range request.FewKeys {
+		large.Mutations = append(large.Mutations, put(fmt.Sprint("k", i), "v"))
+	}
+	s.run(large)
+	reader := newTask(s.rules, getAtVersion("c", 50))
+	require.Equal(t, request.Read, s.x.Start(reader))
+	s.run(commitOf(30, 40, "c"))
+	s.read(reader, request.Read)
+	require.Equal(t, &kvrpcpb.GetResponse{Value: b("new")}, reader.Result.Response)
+}
+
+// T24: a commit below a younger transaction's rollback is not the key's newest record.
+func TestACommitBelowARollbackIsNotCached(t *testing.T) {
+	s := cachedOld(t)
+	s.run(prewriteOf(30, put("c", "new")))
+	s.run(&kvrpcpb.CheckTxnStatusRequest{PrimaryKey: b("c"), LockTs: 50, RollbackIfNotExist: true})
+	s.run(commitOf(30, 40, "c"))
+	late := s.run(prewriteOf(50, put("c", "late"))).(*kvrpcpb.PrewriteResponse)
+	require.Len(t, late.Errors, 1)
+	require.Equal(t, kvrpcpb.WriteConflict_SelfRolledBack, late.Errors[0].Conflict.GetReason())
+}
+
+// T24: whatever changes a key beside the cache, the next reader sees the change.
+func TestChangesBesideTheCache(t *testing.T) {
+	beside := func(s *leading) { s.given(write(30, 40, "c", "new")) }
+	for name, tc := range map[string]struct {
+		change func(*leading)
+		want   string
+	}{
+		"another leader, or a healed replica": {func(s *leading) { s.term++; beside(s) }, "new"},
+		"merge":                               {func(s *leading) { s.region.RegionEpoch.Version++; beside(s) }, "new"},
+		"bulk load in progress":               {func(s *leading) { s.x.Bypass(); beside(s) }, "new"},
+		"bulk load before its new version":    {func(s *leading) { s.x.Bypass(); beside(s); s.x.EndBypass() }, "new"},
+		"deleted range": {
+			func(s *leading) { s.run(&kvrpcpb.DeleteRangeRequest{StartKey: b("b"), EndKey: b("d")}) }, "",
+		},
+		"write that ends after a deleted range": {func(s *leading) {
+			task, _ := s.begin("", onePCOf(30, "c"))
+			s.apply(task.Result.Writes)
+			s.run(&kvrpcpb.DeleteRangeRequest{StartKey: b("b"), EndKey: b("d")})
+			s.x.Written(task, nil)
+		}, ""},
+		"unknown outcome": {func(s *leading) {
+			task, _ := s.begin("", onePCOf(30, "c"))
+			s.apply(task.Result.Writes)
+			s.x.Written(task, region.ErrUndetermined)
+		}, "v"},
+		"rejected write": {func(s *leading) {
+			task, _ := s.begin("", onePCOf(30, "c"))
+			s.x.Written(task, &region.ServerIsBusyError{})
+		}, "old"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := cachedOld(t)
+			tc.change(s)
+			for range 3 { // the first ones may search for all locks
+				s.expect("c", 50, tc.want, true)
+			}
+		})
+	}
+}
+
+// The cache fills again after a deleted range, and stays within its size.
+func TestTheCacheHasALimit(t *testing.T) {
+	s := synced(t)
+	s.x.SetCacheSize(1000)
+	s.run(&kvrpcpb.DeleteRangeRequest{StartKey: b("b"), EndKey: b("d")})
+	for i := range uint64(40) {
+		s.runAll(write(10+2*i, 11+2*i, fmt.Sprint("k", i), strings.Repeat("v", 100))...)
+	}
+	hits := 0
+	for i := range 40 {
+		if _, searched := s.get(fmt.Sprint("k", i), 100); !searched {
+			hits++
+		}
+	}
+	require.Contains(t, []int{3, 4}, hits, "an entry has 243 bytes")
+}
