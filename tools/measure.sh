@@ -6,6 +6,7 @@
 #   growth         the cost of an operation by clients, values, regions and keys: rewrites its table
 #   large          10,000,000 keys of 1 KiB with 2 GiB of memory for each store; an hour, and 20 GB of disk
 #   soak           twelve runs of five minutes, which show whether a cluster slows down; needs FLAGS="--rate N"
+#   postgresql     transactions beside PostgreSQL, on 10,000 keys and on ten; FLAGS=--help lists its flags
 #   pieces         the Go benchmarks of each step of a request, for benchstat; FLAGS="-bench Router" selects some
 #   logstore       the raft log in segments beside the one in an engine
 #   replica        package replica beside hashicorp/raft and Dragonboat
@@ -24,7 +25,7 @@ compare() { bin/shoal bench compare --turns 3 "$@"; }
 # other builds a program that has a module of its own.
 other() { (cd "tools/bench/$1" && GOFLAGS='' GOWORK=off go build -buildvcs=false -trimpath -o "../../../bin/$1" .); }
 
-case $name in compare | loads | growth | large | soak | http) make -s build ;; esac
+case $name in compare | loads | growth | large | soak | http | postgresql) make -s build ;; esac
 case $name in
 compare)
 	other dragonboat
@@ -56,6 +57,7 @@ soak)
 	[[ $* == *--rate* ]] || { echo 'Add FLAGS="--rate N", with 70 % of the highest rate of 256 clients.' >&2; exit 2; }
 	BENCH=$(for n in $(seq 12); do echo "raw --quiet --clients 256 --seed $n --duration 5m $*;"; done) tools/bench.sh
 	;;
+postgresql) tools/beside-postgresql.sh "$@" ;;
 pieces)
 	go test -run '^$' -bench . -skip DestroyedRegions -benchmem -benchtime 200ms -count 6 "$@" ./raft ./rpc ./kv/keys \
 		./kv/{server,commands,request,test_raftstore} ./scheduler/cluster ./kv/raftstore/{.,logstore,machine,machine/apply,transport}

@@ -95,6 +95,7 @@ Transactions need a cluster without raw keys.` + loops,
 		Example: `  shoal bench txn                                            # money moves between 10,000 accounts
   shoal bench txn --workload bank --keys 64 --clients 16 --check --duration 5m
   shoal bench txn --workload rmw --keys 10 --pessimistic     # waiting instead of conflicts
+  shoal bench txn --workload rmw --keys 10 --pessimistic --fair --one-pc
   shoal bench txn --workload insert --async-commit --one-pc
   shoal bench txn --workload read --clients 256 -o json`,
 		Args: cobra.NoArgs,
@@ -106,14 +107,19 @@ Transactions need a cluster without raw keys.` + loops,
 	f.StringVar((*string)(&o.Workload), "workload", string(Bank), "what transactions `do`: read, insert, rmw or bank")
 	f.IntVar(&o.ValueSize, "value-size", 128, "`bytes` of a value")
 	f.IntVar(&o.Keys, "keys", 10_000, "`number` of keys, chosen at random; insert makes new ones")
-	f.BoolVar(&o.Pessimistic, "pessimistic", false, "lock keys before reading them, and wait for other transactions")
-	f.BoolVar(&o.AsyncCommit, "async-commit", false, "answer as soon as all keys are prewritten")
-	f.BoolVar(&o.OnePC, "one-pc", false, "commit in one phase where all keys are in one region")
+	modeFlags(f, &o.TxnMode)
 	f.BoolVar(&o.Check, "check", false, "verify the total of all keys in one snapshot after another")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return out.run(cmd, args, &o.Options, func(ctx context.Context) (*Result, error) { return RunTxn(ctx, o) })
 	}
 	return cmd
+}
+
+func modeFlags(f *pflag.FlagSet, m *TxnMode) {
+	f.BoolVar(&m.Pessimistic, "pessimistic", false, "lock keys before reading them, and wait for other transactions")
+	f.BoolVar(&m.Fair, "fair", false, "with --pessimistic: fair locking, in which the oldest waiter gets a lock")
+	f.BoolVar(&m.AsyncCommit, "async-commit", false, "answer as soon as all keys are prewritten")
+	f.BoolVar(&m.OnePC, "one-pc", false, "commit in one phase where all keys are in one region")
 }
 
 func ycsbCommand() *cobra.Command {

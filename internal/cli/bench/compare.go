@@ -23,6 +23,8 @@ import (
 // operations of the workload alternate for some rounds, which shows whether a store becomes slower.
 type Compare struct {
 	Workload Workload
+	// TxnMode is for the workloads Bank and ReadModifyWrite.
+	TxnMode
 	// Peers are the names of the stores, or name=command (peer_etcd.go). Ratios refer to the first one.
 	Peers []string
 	// Clients are the numbers of concurrent clients.
@@ -44,7 +46,7 @@ type Compare struct {
 	Progress io.Writer
 }
 
-// The workloads of a comparison.
+// The workloads of a comparison, besides Bank and ReadModifyWrite.
 const (
 	RawKeys Workload = "raw" // puts and linearizable gets of single keys
 	TwoKeys Workload = "txn" // transactions that write two keys, and linearizable gets
@@ -67,8 +69,12 @@ const (
 
 func (o *Compare) validate() error {
 	switch {
-	case o.Workload != RawKeys && o.Workload != TwoKeys:
-		return errors.Errorf("--workload is %q; it must be raw or txn", string(o.Workload))
+	case o.Workload != RawKeys && o.Workload != TwoKeys && !o.countsAmounts():
+		return errors.Errorf("--workload is %q; it must be raw, txn, bank or rmw", string(o.Workload))
+	case !o.countsAmounts() && o.TxnMode != TxnMode{}:
+		return errors.New("--pessimistic, --fair, --async-commit and --one-pc need --workload bank or rmw")
+	case o.countsAmounts() && !slices.Equal(o.Peers, []string{peerShoal}):
+		return errors.Errorf("--workload %s needs --peers shoal; compare builds with --baseline", string(o.Workload))
 	case o.Turns < 1 || o.Turns > maxTurns:
 		return errors.Errorf("--turns is %d; it must be between 1 and %d", o.Turns, maxTurns)
 	case o.Rounds < 1 || o.Rounds > maxTurns:
@@ -89,7 +95,21 @@ func (o *Compare) validate() error {
 			return errors.Errorf("--clients has %d; each number must be between 1 and %d", n, maxComparedClients)
 		}
 	}
+	if o.countsAmounts() {
+		if err := o.txn(Options{Clients: 1, Duration: o.Duration}).validate(); err != nil {
+			return err
+		}
+	}
 	return o.checkFiles()
+}
+
+// countsAmounts reports whether the workload is one of `shoal bench txn`.
+func (o *Compare) countsAmounts() bool { return o.Workload == Bank || o.Workload == ReadModifyWrite }
+
+// txn returns the run of such a workload.
+func (o *Compare) txn(load Options) *Txn {
+	load.Prefix = "bench/"
+	return &Txn{Options: load, Workload: o.Workload, ValueSize: o.ValueSize, Keys: o.Keys, TxnMode: o.TxnMode}
 }
 
 // checkFiles reports wrong names and a wrong configuration before anything is measured.
@@ -120,7 +140,10 @@ func numbers(flag, list string) ([]int, error) {
 
 // operations returns what clients do in one round, in order.
 func (o *Compare) operations() []string {
-	if o.Workload == TwoKeys {
+	switch {
+	case o.countsAmounts():
+		return []string{string(o.Workload)}
+	case o.Workload == TwoKeys:
 		return []string{opTxn, opGet}
 	}
 	return []string{opPut, opGet}
@@ -243,6 +266,9 @@ func sizeOfFiles(dir string) (size int64) {
 
 // load writes every key once.
 func (c *comparison) load(ctx context.Context, cluster peerCluster) error {
+	if c.countsAmounts() {
+		return nil // each of its runs writes the keys first
+	}
 	size := batches{items: c.Keys, bytes: c.ValueSize, clients: batchClients}
 	return inBatches(ctx, size, func(ctx context.Context, first, end int) error {
 		var keys, values [][]byte
@@ -265,11 +291,18 @@ func (c *comparison) measure(ctx context.Context, cluster peerCluster, operation
 	limited, cancel := context.WithTimeout(ctx, c.Warmup+c.Duration+lateBy)
 	defer cancel()
 	o := Options{Clients: clients, Warmup: c.Warmup, Duration: c.Duration, Seed: c.Seed + uint64(len(c.samples))}
-	load := &comparedLoad{comparison: c, peerCluster: cluster, operation: operation, ctx: limited}
-	r := drive(ctx, o, load, cluster.servers())
+	var r *Result
+	var err error
+	if c.countsAmounts() {
+		r, err = runTxn(ctx, *c.txn(o), cluster.(*shoalTxn).txn, cluster.servers())
+	} else {
+		r = drive(ctx, o, &comparedLoad{c, cluster, operation, limited}, cluster.servers())
+	}
 	switch {
 	case ctx.Err() != nil:
 		return nil, errors.WithStack(ctx.Err())
+	case err != nil:
+		return nil, err
 	case r.Total.Operations == 0:
 		return nil, errors.Errorf("no %s succeeded in %v: %s", operation, c.Duration, r.FirstError)
 	}

@@ -20,8 +20,9 @@ cluster and no other program.
 The stores take turns. In a turn each gets a cluster, all keys are written once, and then the operations of the workload alternate
 for some rounds:
 
-  raw  puts, then linearizable gets of single keys
-  txn  transactions that write two keys, then linearizable gets
+  raw        puts, then linearizable gets of single keys
+  txn        transactions that write two keys, then linearizable gets
+  bank, rmw  the workloads of "shoal bench txn", with its flags for locks and commits; only for Shoal and its --baseline
 
 Both stores sync their logs before they acknowledge a write. Shoal's processes are three stores and a scheduler with the default
 configuration; etcd's are three members with etcd's defaults, and clients are connected to their leader. The result has medians
@@ -36,13 +37,15 @@ Ctrl-C ends the run early and prints the result so far. Processes and data of th
   shoal bench compare --clients 256 --turns 1 --rounds 10 --duration 5s     # does one of them become slower?
   shoal bench compare --workload txn --clients 64
   shoal bench compare --peers shoal,etcd,mine="./mine --fast" -o json
-  shoal bench compare --peers shoal --baseline ./another-build-of-shoal`,
+  shoal bench compare --peers shoal --baseline ./another-build-of-shoal
+  shoal bench compare --workload rmw --keys 10 --pessimistic --clients 64 --baseline ./another-build-of-shoal`,
 		Args: cobra.NoArgs,
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
 	out := outputFlags(f)
-	f.StringVar((*string)(&o.Workload), "workload", string(RawKeys), "what clients `do`: raw or txn")
+	f.StringVar((*string)(&o.Workload), "workload", string(RawKeys), "what clients `do`: raw, txn, bank or rmw")
+	modeFlags(f, &o.TxnMode)
 	f.StringVar(&peers, "peers", "shoal,etcd", "`stores` to compare: shoal, etcd or NAME=COMMAND, separated by commas")
 	f.StringVar(&clients, "clients", "1,16,64,256", "`numbers` of concurrent clients")
 	f.IntVar(&o.Turns, "turns", 3, "`number` of fresh clusters for each store and number of clients")
@@ -59,6 +62,9 @@ Ctrl-C ends the run early and prints the result so far. Processes and data of th
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if o.Clients, err = numbers("clients", clients); err != nil {
 			return err
+		}
+		if o.countsAmounts() && !f.Changed("peers") {
+			peers = peerShoal
 		}
 		o.Peers, o.Progress = strings.Split(peers, ","), out.progress(cmd)
 		_, err = show(out, cmd, args, func(ctx context.Context) (*Comparison, error) { return RunCompare(ctx, o) })

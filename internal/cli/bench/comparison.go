@@ -48,6 +48,8 @@ type Compared struct {
 	Memory int64 `json:"servers_memory_bytes"`
 	// Disk is the largest size of all servers' files together, after a round.
 	Disk int64 `json:"servers_disk_bytes"`
+	// Aborts is the number of aborts for one commit, in the workloads bank and rmw.
+	Aborts float64 `json:"aborts_per_commit,omitempty"`
 	// Errors is the sum of all rounds.
 	Errors int64 `json:"errors"`
 	// Calls is the number of gRPC calls per second that this machine can do with the same number of callers.
@@ -113,6 +115,7 @@ func (c *comparison) compared(operation string, clients int, peer string) *Compa
 	row.P99 = medianOf(same, func(s *sample) float64 { return float64(s.Total.P99) })
 	row.Servers = medianOf(same, func(s *sample) float64 { return s.Cost.Servers })
 	row.Client = medianOf(same, func(s *sample) float64 { return s.Cost.Client })
+	row.Aborts = medianOf(same, func(s *sample) float64 { return s.AbortsPerCommit })
 	return row
 }
 
@@ -155,6 +158,11 @@ func (r *Comparison) print(w io.Writer) error {
 			row.Clients, row.Peer, row.PerSecond, row.Least, row.Most, row.Ratio, row.Decay, row.P50/1000, row.P99/1000,
 			float64(row.Max)/1000, row.Servers, row.Client, row.Memory>>20, 100*row.PerSecond/row.Calls, row.Errors,
 			row.Disk>>20)
+	}
+	for _, row := range r.Rows {
+		if row.Aborts > 0 {
+			p.f("%s, %d clients: %.2f aborts per commit\n", row.Peer, row.Clients, row.Aborts)
+		}
 	}
 	p.f("\nratio: operations per second of the first store ÷ this one's; decay: last round ÷ first round\n")
 	p.f("max ms: the longest wait for an answer in all rounds\n")

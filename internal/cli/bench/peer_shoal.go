@@ -57,7 +57,10 @@ const (
 func (o *Compare) boundaries() (all [][]byte) {
 	for n := 1; n < o.Regions; n++ {
 		boundary := comparedKey(n * o.Keys / o.Regions)
-		if o.Workload == TwoKeys {
+		if o.countsAmounts() {
+			boundary = o.txn(Options{}).key(uint64(n * o.Keys / o.Regions))
+		}
+		if o.Workload != RawKeys {
 			boundary = keys.EncodeBytes(nil, boundary)
 		}
 		all = append(all, boundary)
@@ -88,7 +91,7 @@ func (o *Compare) divide(ctx context.Context, pd string) error {
 func (o *Compare) openShoal(ctx context.Context, pd string, cluster *shoalCluster) (peerCluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, openBy)
 	defer cancel()
-	if o.Workload == TwoKeys {
+	if o.Workload != RawKeys {
 		client, err := rawclient.OpenTxn(ctx, pd, rpc.Files{}, false)
 		cluster.client = client
 		return &shoalTxn{cluster, client}, err

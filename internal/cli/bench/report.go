@@ -30,8 +30,10 @@ type Result struct {
 	// Aborts counts by reason how often transactions were restarted, including the warm-up. Their latencies
 	// cover all attempts.
 	Aborts map[string]int64 `json:"aborts,omitempty"`
-	Cost   Cost             `json:"cost"`
-	Check  *Check           `json:"check,omitempty"`
+	// AbortsPerCommit is their sum divided by the commits of the same time.
+	AbortsPerCommit float64 `json:"aborts_per_commit,omitempty"`
+	Cost            Cost    `json:"cost"`
+	Check           *Check  `json:"check,omitempty"`
 }
 
 // Loaded describes the records that were written before the run.
@@ -189,7 +191,7 @@ func (r *Result) printFigures(p *printer) {
 		p.f("not kept up: %d operations were due and never sent; what they had waited at the end counts above\n", n)
 	}
 	if len(r.Aborts) > 0 {
-		p.f("aborts, after which a transaction began again: %s\n", counts(r.Aborts))
+		p.f("aborts, after which a transaction began again: %s; %.2f per commit\n", counts(r.Aborts), r.AbortsPerCommit)
 	}
 	if len(r.Total.ErrorsByKind) > 0 {
 		p.f("errors: %s\nfirst error: %s\n", counts(r.Total.ErrorsByKind), r.FirstError)

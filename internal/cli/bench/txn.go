@@ -1,10 +1,14 @@
 package bench
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	stderrors "errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -14,6 +18,7 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 
 	"github.com/shoal-kv/shoal/internal/rawclient"
+	"github.com/shoal-kv/shoal/proto/errtext"
 )
 
 // The workloads of transactions; Read is the fourth.
@@ -29,15 +34,24 @@ type Txn struct {
 	Workload  Workload
 	ValueSize int
 	Keys      int
-	// Pessimistic transactions lock their keys before they read them, and wait for each other.
-	Pessimistic bool
-	// AsyncCommit and OnePC let the client library commit in fewer steps.
-	AsyncCommit, OnePC bool
+	TxnMode
 	// Check adds up all amounts in one snapshot after another, during the run and at its end.
 	Check bool
 }
 
+// TxnMode is how transactions lock and commit.
+type TxnMode struct {
+	// Pessimistic transactions lock their keys before they read them, and wait for each other. Fair ones lock
+	// one key at a time, and the store hands each lock to the oldest transaction that waits for it.
+	Pessimistic, Fair bool
+	// AsyncCommit and OnePC let the client library commit in fewer steps.
+	AsyncCommit, OnePC bool
+}
+
 func (o *Txn) validate() error {
+	if o.Fair && !o.Pessimistic {
+		return errors.New("--fair needs --pessimistic: only pessimistic transactions wait for locks")
+	}
 	switch o.Workload {
 	case Read, Insert, ReadModifyWrite, Bank:
 	default:
@@ -76,11 +90,15 @@ func runTxn(ctx context.Context, o Txn, client *txnkv.Client, servers *servers) 
 	if o.Workload == Insert {
 		r.Keys = int(b.total.least.Load())
 	}
+	var aborts, commits int64
 	for _, c := range b.clients {
+		commits += c.commits
 		for reason, n := range c.aborts {
 			r.Aborts[reason] += n
+			aborts += n
 		}
 	}
+	r.AbortsPerCommit = float64(aborts) / float64(max(commits, 1))
 	if o.Check {
 		r.Check = audit.end()
 	}
@@ -133,7 +151,7 @@ func (b *txnBench) load(ctx context.Context) error {
 	}, b.Progress)
 }
 
-func (b *txnBench) key(n uint64) []byte { return fmt.Appendf(nil, "%s%019d", b.Prefix, n) }
+func (o *Txn) key(n uint64) []byte { return fmt.Appendf(nil, "%s%019d", o.Prefix, n) }
 
 // amount returns what a key holds.
 func (b *txnBench) amount(key, value []byte) (uint64, error) {
@@ -157,11 +175,13 @@ func (b *txnBench) client(int) actor {
 // txnClient is one client. It restarts a transaction until it commits or fails with a permanent error.
 type txnClient struct {
 	*txnBench
-	draws  *draws
-	keys   []uint64
-	part   uint64 // what a transfer moves, if the key holds so much
-	value  []byte
-	aborts map[string]int64
+	draws *draws
+	keys  []uint64
+	part  uint64 // what a transfer moves, if the key holds so much
+	value []byte
+	// aborts and commits include the warm-up.
+	aborts  map[string]int64
+	commits int64
 }
 
 func (c *txnClient) draw(n uint64) int {
@@ -183,6 +203,9 @@ func (c *txnClient) draw(n uint64) int {
 func (c *txnClient) do(ctx context.Context) error {
 	for {
 		err := c.try(ctx)
+		if err == nil {
+			c.commits++
+		}
 		reason := abortReason(err)
 		if reason == "" {
 			return err
@@ -213,6 +236,8 @@ func abortReason(err error) string {
 		return "deadlock"
 	case stderrors.As(err, &retry): // its locks had expired, so another client removed them
 		return "rolled back"
+	case err != nil && strings.Contains(err.Error(), errtext.PessimisticLockNotFound): // its leader has failed
+		return "lock lost"
 	}
 	return ""
 }
@@ -274,6 +299,8 @@ func (c *txnClient) read(ctx context.Context, txn *txnkv.KVTxn) (amounts []uint6
 	}
 	var values map[string][]byte
 	switch {
+	case c.Fair && c.Workload != Read:
+		values, err = c.lockFairly(ctx, txn, keys)
 	case c.Pessimistic && c.Workload != Read:
 		values, err = c.lock(ctx, txn, keys)
 	case c.Workload != Insert:
@@ -307,6 +334,23 @@ func get(ctx context.Context, txn *txnkv.KVTxn, keys [][]byte) (map[string][]byt
 		values[key] = entry.Value
 	}
 	return values, err
+}
+
+// lockFairly is lock with fair locking, which the client library calls aggressive, and uses only for requests
+// with one key. All transactions lock their keys in ascending order, so there is no deadlock.
+func (c *txnClient) lockFairly(ctx context.Context, txn *txnkv.KVTxn, keys [][]byte) (map[string][]byte, error) {
+	values := make(map[string][]byte, len(keys))
+	for _, key := range slices.SortedFunc(slices.Values(keys), bytes.Compare) {
+		txn.StartAggressiveLocking()
+		locked, err := c.lock(ctx, txn, [][]byte{key})
+		if err != nil {
+			txn.CancelAggressiveLocking(ctx)
+			return nil, err
+		}
+		txn.DoneAggressiveLocking(ctx)
+		maps.Copy(values, locked)
+	}
+	return values, nil
 }
 
 // lock locks keys and returns their values. If one has changed since the timestamp of the request, it asks

@@ -32,7 +32,8 @@ func TestTransactionsAddUp(t *testing.T) {
 		for _, pessimistic := range []bool{false, true} {
 			o := txnOptions(pd)
 			o.Workload, o.Pessimistic, o.AsyncCommit, o.OnePC = w, pessimistic, pessimistic, pessimistic
-			meets := w == ReadModifyWrite || w == Bank // four clients on twenty keys
+			o.Fair = pessimistic && w == Bank
+			meets := w == ReadModifyWrite || w == Bank && !o.Fair // four clients on twenty keys
 			r := untilSeen(t, &o.Options, func() (*Result, error) { return RunTxn(t.Context(), o) },
 				func(r *Result) bool { return r.Of(string(w)) != nil && (!meets || len(r.Aborts) > 0) })
 			require.NoError(t, r.Check.Err(), "%v: %v", w, r.Check.Listed)
@@ -110,6 +111,7 @@ func TestAbortsHaveReasons(t *testing.T) {
 		"write conflict": conflict(kvrpcpb.WriteConflict_Optimistic),
 		"lock conflict":  conflict(kvrpcpb.WriteConflict_PessimisticRetry),
 		"RcCheckTs":      conflict(kvrpcpb.WriteConflict_RcCheckTs),
+		"lock lost":      errors.New("tikv aborts txn: PessimisticLockNotFound: transaction 1 has lost its lock"),
 		"deadlock":       errors.WithStack(&tikverr.ErrDeadlock{}),
 		"rolled back":    errors.WithStack(&tikverr.ErrRetryable{Retryable: "TxnLockNotFound"}),
 	} {

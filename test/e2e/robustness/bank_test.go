@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -26,8 +27,21 @@ import (
 // T5, T10, T11: money is transferred between accounts while stores are killed, and while regions split, merge
 // and move. Every snapshot has the same total, and the only errors that clients see are commits with an
 // unknown outcome.
-func TestBank(t *testing.T) {
-	f := startFleet(t, 1, smallPieces(t, 96<<10))
+func TestBank(t *testing.T) { bank(t, "", 0, 1, 2, 3) }
+
+// T25: the same holds if leaders lose pessimistic locks.
+func TestBankWithLocksInMemory(t *testing.T) {
+	size.OnlyFull(t)
+	bank(t, "[pessimistic-txn]\nin-memory = true\n", 1, 3)
+}
+
+// bank runs the transfers with more configuration for the stores, in some of four ways to lock and to commit.
+func bank(t *testing.T, config string, ways ...int) {
+	file := smallPieces(t, 96<<10)
+	small, err := os.ReadFile(file)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(file, append(small, config...), 0o600))
+	f := startFleet(t, 1, file)
 	f.join(4)
 	f.quick()
 	f.within(placementLimit(), "every region has three replicas", f.amiss)
@@ -41,15 +55,14 @@ func TestBank(t *testing.T) {
 	changes := &changes{fleet: f, client: client}
 	others.Go(func() { changes.run(ctx) })
 
-	const ways = 4 // to lock and to commit
-	for way := range ways {
+	for _, way := range ways {
 		o := bench.Txn{
 			Options: bench.Options{
 				PD: f.PD(), Clients: 16, Seed: uint64(way), Prefix: accounts,
-				Duration: time.Duration(size.Pick(16, 600)) * time.Second / ways,
+				Duration: time.Duration(size.Pick(4, 150)) * time.Second,
 			},
 			Workload: bench.Bank, ValueSize: 300, Keys: 64, Check: true,
-			Pessimistic: way%2 == 1, AsyncCommit: way/2 == 1, OnePC: way/2 == 1,
+			TxnMode: bench.TxnMode{Pessimistic: way%2 == 1, Fair: way == 3, AsyncCommit: way/2 == 1, OnePC: way/2 == 1},
 		}
 		r, err := bench.RunTxn(t.Context(), o)
 		require.NoError(t, err)

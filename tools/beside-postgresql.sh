@@ -1,0 +1,164 @@
+#!/usr/bin/env bash
+# Compares Shoal's transactions with PostgreSQL's: make measure NAME=postgresql FLAGS="--turns 7".
+#
+#   --turns N        runs of each row, which alternate; the table has their medians (default 7)
+#   --seconds N      measured time of a run (default 2)
+#   --clients N      concurrent clients (default 64)
+#   --baseline FILE  another build of shoal, which takes part too
+#   --shoal FILE     the build to measure (default bin/shoal)
+#   --port N         the first of PostgreSQL's three ports; Shoal's ports have the offsets N, N+100 and N+200
+#
+# Both keep three copies on this machine, and a commit is on two disks: PostgreSQL has two synchronous standbys, of
+# which one must answer. Its clients lock the rows that they read, and compute the new values from them, as Shoal's do.
+# It needs PostgreSQL's programs, which it finds with pg_config. As root it runs them as the user postgres.
+set -euo pipefail
+turns=7 seconds=2 clients=64 baseline='' shoal=bin/shoal port=14500
+while [ $# -gt 0 ]; do
+	case $1 in
+	--turns | --seconds | --clients | --baseline | --shoal | --port) declare "${1#--}=${2:?$1 needs a value}" ;;
+	*) sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2 ;;
+	esac
+	shift 2
+done
+bin=$(pg_config --bindir 2>/dev/null) || true
+[ -x "$bin/pgbench" ] || { echo "PostgreSQL is missing: install the package postgresql." >&2; exit 2; }
+shoal=$(realpath -e "$shoal")
+[ -z "$baseline" ] || baseline=$(realpath -e "$baseline")
+
+dir=$(mktemp -d) playgrounds=() as=()
+if [ "$(id -u)" = 0 ]; then
+	chown postgres "$dir"
+	as=(runuser -u postgres --)
+fi
+cd "$dir"
+pg() { "${as[@]}" "$bin/$1" "${@:2}"; }
+sql() { pg psql -XAtq -v ON_ERROR_STOP=1 -h 127.0.0.1 -p "$port" -d postgres -c "$1"; }
+fail() { echo "$1" >&2; exit 1; }
+await() { for _ in $(seq 300); do "$@" && return; sleep 0.2; done; return 1; }
+finish() {
+	for p in "${playgrounds[@]}"; do kill "$p" 2>/dev/null || true; done
+	for n in 2 1 0; do
+		if [ -f "$dir/pg$n/postmaster.pid" ]; then pg pg_ctl -s -D "$dir/pg$n" -m immediate stop || true; fi
+	done
+	wait
+	cd /
+	rm -rf "$dir"
+}
+trap finish EXIT
+trap 'exit 1' INT TERM
+
+start_postgres() { pg pg_ctl -s -w -D "pg$1" -l "$dir/pg$1.log" -o "-p $((port + $1))" start || fail "$(cat "pg$1.log")"; }
+synchronous() { [ "$(sql "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'")" = 2 ]; }
+pg initdb -N -A trust -D pg0 >/dev/null
+cat >>pg0/postgresql.conf <<END
+listen_addresses = '127.0.0.1'
+unix_socket_directories = ''
+max_connections = $((clients + 20))
+shared_buffers = 256MB
+fsync = on
+synchronous_commit = on
+END
+start_postgres 0
+for t in accounts:10000 counters:10; do # a row has about the 128 bytes of the benchmark's values
+	sql "CREATE TABLE ${t%:*} (id int PRIMARY KEY, amount bigint NOT NULL, pad text NOT NULL) WITH (fillfactor = 80);
+		INSERT INTO ${t%:*} SELECT i, 1000, repeat('x', 120) FROM generate_series(1, ${t#*:}) i"
+done
+sql "VACUUM ANALYZE"
+for n in 1 2; do
+	pg pg_basebackup -N -R -c fast -h 127.0.0.1 -p "$port" -D "pg$n"
+	start_postgres $n
+done
+sql "ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (*)'"
+sql "SELECT pg_reload_conf()" >/dev/null
+await synchronous || fail "The two standbys are not synchronous."
+
+cat >bank.sql <<'END'
+\set x random(1, 10000)
+\set y 1 + (:x + random(0, 9998)) % 10000
+\set a least(:x, :y)
+\set b greatest(:x, :y)
+\set part random(1, 100) * (case when :x < :y then 1 else -1 end)
+BEGIN;
+SELECT max(amount) FILTER (WHERE id = :a) AS va, max(amount) FILTER (WHERE id = :b) AS vb
+  FROM (SELECT id, amount FROM accounts WHERE id IN (:a, :b) ORDER BY id FOR UPDATE) locked \gset
+\set va :va - :part
+\set vb :vb + :part
+UPDATE accounts SET amount = CASE WHEN id = :a THEN :va::bigint ELSE :vb::bigint END WHERE id IN (:a, :b);
+COMMIT;
+END
+cat >hot.sql <<'END'
+\set k random(1, 10)
+BEGIN;
+SELECT amount AS v FROM counters WHERE id = :k FOR UPDATE \gset
+\set v :v + 1
+UPDATE counters SET amount = :v WHERE id = :k;
+COMMIT;
+END
+
+declare -A pd
+start_shoal() { # name, binary, flags
+	local offset=$((port + 100 * ${#playgrounds[@]}))
+	"$2" playground --port-offset "$offset" --data-dir "$dir/$1" "${@:3}" >"$1.log" 2>&1 &
+	playgrounds+=($!) pd[$1]=127.0.0.1:$((2379 + offset))
+	await grep -qs '^ready' "$1.log" || fail "$(cat "$1.log")"
+}
+printf '[pessimistic-txn]\nin-memory = true\n' >memory.toml
+start_shoal Shoal "$shoal"
+start_shoal in-memory "$shoal" --kv.config memory.toml
+[ -z "$baseline" ] || start_shoal baseline "$baseline"
+
+# ticks prints the CPU time of PostgreSQL's servers: each postmaster, its ended children, and its living ones.
+ticks() {
+	for n in 0 1 2; do
+		p=$(head -1 "pg$n/postmaster.pid")
+		for q in "$p" $(pgrep -P "$p"); do cat "/proc/$q/stat" 2>/dev/null || true; done
+	done | sed 's/.*) //' | awk '{t += $12 + $13 + $14 + $15} END {print t}'
+}
+# A run adds a line to the file runs: workload, system, rate, p99 in ms, the servers' CPU in µs, and aborts per commit.
+run_postgres() { # workload, script; the CPU time includes making the connections
+	local before n
+	rm -f latency.*
+	before=$(ticks)
+	pg pgbench -n -M prepared -c "$clients" -j 2 -T "$seconds" -f "$2" -l --log-prefix latency \
+		-h 127.0.0.1 -p "$port" postgres >out 2>&1 || fail "$(cat out)"
+	sleep 0.3 # the backends end, and their time goes to the postmaster
+	n=$(cat latency.* | wc -l)
+	printf '%s\tPostgreSQL\t%s\t%s\t%s\t0\n' "$1" "$(awk '/^tps/ {print $3}' out)" \
+		"$(cut -d' ' -f3 latency.* | sort -n | awk -v n="$n" 'NR == int(n * .99) {print $1 / 1000}')" \
+		"$((($(ticks) - before) * 1000000 / $(getconf CLK_TCK) / n))" | tee -a runs >&2
+}
+run_shoal() { # workload, systems, flags
+	for system in $2; do
+		[ -n "${pd[$system]:-}" ] || continue
+		"$shoal" bench txn --pd "${pd[$system]}" -q -o json --clients "$clients" --duration "${seconds}s" --warmup 500ms \
+			--prefix "${1%%,*}/" "${@:3}" >out
+		perl -MJSON::PP -0ne 'BEGIN { @name = splice @ARGV, 0, 2 } $r = decode_json($_); $t = $r->{total};
+			die "$name[0]: $r->{first_error}\n" if $t->{errors};
+			print join("\t", @name, $t->{per_second}, $t->{p99_us} / 1000, $r->{cost}{servers_us_per_op},
+				$r->{aborts_per_commit} // 0), "\n"' "$1" "$system" out | tee -a runs >&2
+	done
+}
+
+for turn in $(seq "$turns"); do
+	echo "turn $turn of $turns" >&2
+	both='Shoal baseline' hot=(--workload rmw --keys 10)
+	[ $((turn % 2)) = 1 ] || both='baseline Shoal'
+	run_postgres bank bank.sql
+	run_shoal bank "$both"
+	run_shoal 'bank, one phase' "$both" --async-commit --one-pc
+	run_shoal 'bank, pessimistic' "$both in-memory" --pessimistic
+	run_postgres 'ten keys' hot.sql
+	run_shoal 'ten keys, pessimistic' "$both" "${hot[@]}" --pessimistic
+	run_shoal 'ten keys, fair, one phase' 'Shoal in-memory' "${hot[@]}" --pessimistic --fair --async-commit --one-pc
+	run_shoal 'ten keys, optimistic' "$both" "${hot[@]}"
+done
+[ "$(sql 'SELECT sum(amount) FROM accounts')" = 10000000 ] || fail "The total of PostgreSQL's bank has changed."
+
+echo "Medians of $turns runs of $seconds s, $clients clients; $(pg postgres --version)"
+echo "| workload | system | per second | ÷ PostgreSQL | p99 ms | servers' CPU µs | aborts per commit |"
+echo '|---|---|--:|--:|--:|--:|--:|'
+perl -F'\t' -lane '$row = "$F[0] | $F[1]"; push @rows, $row unless $runs{$row}; push @{$runs{$row}}, [@F[2 .. 5]];
+	END { for $row (@rows) {
+		@m = map { $i = $_; @s = sort { $a <=> $b } map { $_->[$i] } @{$runs{$row}}; ($s[$#s / 2] + $s[@s / 2]) / 2 } 0 .. 3;
+		$postgres = $m[0] if $row =~ /PostgreSQL/;
+		printf "| %s | %.0f | %.2f | %.1f | %.0f | %.2f |\n", $row, $m[0], $m[0] / $postgres, @m[1 .. 3] } }' runs
