@@ -38,6 +38,9 @@ type Config struct {
 	Txn bool
 	// Keyspaces makes the clients use two keyspaces. With Txn, some of them use raw keys or API version 1.
 	Keyspaces bool
+	// Grants limits each client of a keyspace to its own. Tenant adds a keyspace that has limits, and is deleted
+	// and created again. Both need Keyspaces.
+	Grants, Tenant bool
 	// Watched adds a client that follows all changes of transactions.
 	Watched bool
 	// VersionLife is how long old versions of transactions' keys are kept. 0 means no limit.

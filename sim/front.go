@@ -7,6 +7,7 @@ import (
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
@@ -14,6 +15,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/request/lockwait"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/storage/raftkv"
+	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
@@ -36,6 +38,10 @@ type front struct {
 	closer *closer
 	// message has the gathered requests.
 	message []*request.Task
+	// rights has those of the clients, by keyspace.
+	rights map[uint32]*access.Rights
+	// purged are the keyspaces that are being deleted, and of which the store has no keys.
+	purged []uint32
 }
 
 // allKeys is the limit of the scan with which the judge reads all keys.
@@ -53,12 +59,16 @@ func newFront(s *store) *front {
 		},
 		executor: request.NewExecutor(64, 64),
 		turns:    request.NewTurns(1),
+		rights:   make(map[uint32]*access.Rights),
 	}
-	f.gate = commands.Gate{Data: f.serves, Keyspaces: f.rules.Keyspaces}
 	f.executor.SetCacheSize(s.c.cfg.TxnCache)
 	f.executor.KeepLocksInMemory(s.c.cfg.LocksInMemory)
 	f.storage.ForgetTables(forgottenAfter)
 	now := func() time.Duration { return time.Duration(s.p.Monotonic()) }
+	f.gate = commands.Gate{
+		Limits: &f.rules.Limits, Data: f.serves, Keyspaces: f.rules.Keyspaces, Restrictions: &commands.Restrictions{Now: now},
+	}
+	f.gate.Restrictions.Hear(&s.cluster)
 	f.rules.MustVerify = func(ts uint64) bool { return f.clock.MustVerify(ts, now) }
 	f.executor.After = func(d time.Duration, ring func()) { s.p.After(d, func() { ring(); s.pump() }) }
 	f.executor.Waits, f.detector.Keyspaces = f.detect, f.rules.Keyspaces
@@ -95,13 +105,23 @@ type served struct {
 	waited bool
 }
 
-// admit passes a request through the product's gate.
-func (f *front) admit(t *request.Task, req request.Request) error {
+// admit passes a request through the product's gate. reads must be charged with the size of its response.
+func (f *front) admit(t *request.Task, req request.Request) (reads *commands.Bucket, err error) {
 	_, mode := commands.For(&f.rules, req, time.Time{})
-	_, err := f.gate.Admit(context.Background(), &commands.Applicant{
+	q := &commands.Applicant{
 		Version: req.GetContext().GetApiVersion(), Mode: mode, Claims: t.Latched() || t.Blind(), Uses: t.Uses,
-	})
-	return err
+		Rights: f.rightsOf(req.GetContext()),
+	}
+	q.Writes = q.Claims || t.Uses.Ends
+	admitted, err := f.gate.Admit(context.Background(), q)
+	if x := f.s.c.tenant; x != nil {
+		x.checkAdmission(f.s, req, err)
+	}
+	// All clients may write, so none needs what kv/server/reader.go does in its place.
+	if t.Client.Rights = q.Rights; admitted.NeedsRegion && !admitted.AsReader {
+		t.CheckRegion = func(r *metapb.Region) error { return f.gate.CheckRegion(q, r) }
+	}
+	return admitted.Reads, err
 }
 
 // serves returns an error for a kind of data that a cluster with keyspaces rejects. Scripts send requests of
@@ -117,13 +137,19 @@ func (f *front) serves(_ context.Context, kind registration.Data, _ bool) (regis
 // the cluster's gathering time form one message, as if one client had sent them.
 func (f *front) handle(req any, answer func(resp any)) {
 	t, size := f.newTask(req.(request.Request)), 0
-	if err := f.admit(t, req.(request.Request)); err != nil {
+	reads, err := f.admit(t, req.(request.Request))
+	if err != nil {
 		t.Refuse(err)
 	}
 	if m, ok := req.(interface{ Size() int }); ok {
 		size = m.Size()
 	}
-	f.serve(t, size, answer)
+	f.serve(t, size, func(resp any) {
+		if r, ok := resp.(request.Response); ok && reads != nil {
+			reads.Take(r.Size())
+		}
+		answer(resp)
+	})
 }
 
 func (f *front) newTask(req request.Request) *request.Task {

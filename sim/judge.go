@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"runtime/debug"
 	"sort"
@@ -39,6 +40,12 @@ func (c *Cluster) judge() {
 	c.sched.calm()
 	for _, cl := range c.clients {
 		cl.resting = true
+	}
+	if x := c.tenant; x != nil {
+		x.resting = true
+		if c.w.RunWhile(deadline, func() bool { return x.busy }); x.busy && !c.w.Halted() {
+			c.violate("a keyspace is not deleted %s after healing: %s", recovery, c.lacking())
+		}
 	}
 	c.w.RunWhile(deadline, c.clientsBusy)
 	c.sweep(deadline)
@@ -243,7 +250,7 @@ func (s *store) appliedIndex(regionID uint64) uint64 {
 
 // lacking describes what the cluster lacks to be complete. It returns an empty string if nothing is missing.
 func (c *Cluster) lacking() string {
-	if what := c.hollow(); what != "" {
+	if what := cmp.Or(c.hollow(), c.tenant.leftover()); what != "" {
 		return what
 	}
 	regions := c.regions()

@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/kv/keys"
+	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
@@ -100,7 +101,7 @@ func (c *Cluster) divides(a, b *metapb.Region) bool {
 	if bytes.Compare(a.StartKey, b.StartKey) < 0 {
 		between = b.StartKey
 	}
-	return c.cfg.Keyspaces && keyspace.IsBoundary(between)
+	return c.separates(between)
 }
 
 // checkDivided reports a region that has grown across the boundary of a keyspace. before are the regions that
@@ -108,7 +109,7 @@ func (c *Cluster) divides(a, b *metapb.Region) bool {
 func (c *Cluster) checkDivided(r *metapb.Region, before []*cluster.Region) {
 	for _, old := range before {
 		start := old.Meta.StartKey
-		if c.cfg.Keyspaces && keyspace.IsBoundary(start) && region.Contains(r, start) && !bytes.Equal(start, r.StartKey) {
+		if c.separates(start) && region.Contains(r, start) && !bytes.Equal(start, r.StartKey) {
 			c.violate("region %d was merged across the boundary %X of a keyspace", r.Id, start)
 		}
 	}
@@ -138,6 +139,24 @@ func (c *Cluster) undivided(r *metapb.Region) []byte {
 		}
 	}
 	return nil
+}
+
+// rightsOf returns the rights of a request's sender. In a run with grants, a client of a keyspace may use
+// only that one. Clients of version 1 may do everything, because some of them run gc.
+func (f *front) rightsOf(ctx *kvrpcpb.Context) *access.Rights {
+	if !f.s.c.cfg.Grants || ctx.GetApiVersion() != keyspace.V2 {
+		return nil
+	}
+	id := ctx.KeyspaceId
+	if f.rights[id] == nil {
+		name := keyspace.DefaultName
+		if id != keyspace.Default {
+			name = fmt.Sprint(id)
+		}
+		grants := []access.Grant{{Certificate: name, Right: access.Write, Keyspace: name}}
+		f.rights[id] = access.Table{Mode: access.Enforced, Grants: grants}.Rules(map[uint32]string{id: name}).Of(name)
+	}
+	return f.rights[id]
 }
 
 // checkKeys reports keys in an answer that the client may not see.

@@ -129,10 +129,14 @@ func (x *transaction) tail() {
 	x.scan(span{from, string(x.cl.keys.end)}, 1+x.cl.rng.IntN(9), world.Chance(x.cl.rng, 0.5))
 }
 
-// trespass sends a request for a key of the other API version. A store must reject it.
+// trespass sends a request for a key of the other API version, or, with grants, of another keyspace. A store
+// must reject it.
 func (x *transaction) trespass() {
 	key, version := string(keyspace.Prefix(keyspace.Txn, keyspace.Default)), x.at
-	if x.cl.keys.version == keyspace.V2 {
+	refusal := "Key mode mismatched with the request mode"
+	if k := x.cl.keys; k.version == keyspace.V2 && x.cl.c.cfg.Grants {
+		key, refusal = string(keyspace.Prefix(keyspace.Txn, k.id^1)), "permission denied"
+	} else if k.version == keyspace.V2 {
 		key = lastOfV1
 	}
 	write := world.Chance(x.cl.rng, 0.5)
@@ -147,7 +151,7 @@ func (x *transaction) trespass() {
 			Mutations: []*kvrpcpb.Mutation{{Key: []byte(key), Value: []byte("wrong")}},
 		}
 	}})
-	if answer != nil && !strings.Contains(answer.String(), "Key mode mismatched with the request mode") {
+	if answer != nil && !strings.Contains(answer.String(), refusal) {
 		x.cl.c.violate("client %d of version %s may use the key %q: %s", x.cl.id, x.cl.keys.version, key, answer)
 	}
 }

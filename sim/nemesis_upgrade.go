@@ -125,6 +125,9 @@ func (s *store) opens() error {
 // because the answer may be the permission to start.
 func (s *store) hears(c registration.Cluster) {
 	s.safePoint, s.cluster = max(s.safePoint, c.TxnSafePoint), c
+	if s.front != nil {
+		s.front.gate.Restrictions.Hear(&c)
+	}
 	if s.p.Up() {
 		s.schedulerSeenAt = machine.Instant(s.p.Monotonic())
 	}

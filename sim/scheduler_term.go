@@ -121,6 +121,9 @@ func (t *schedulerTerm) schedule(n int) {
 	}
 	if n%machine.UpkeepEvery == 0 {
 		t.change(t.m.FinishRemovals, func(error) {})
+		if x := t.s.g.c.tenant; x != nil {
+			x.upkeep(t)
+		}
 	}
 	t.s.p.After(machine.TickEvery, func() { t.schedule(n + 1) })
 }

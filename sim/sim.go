@@ -22,6 +22,7 @@
 //	txn.go       clients that use transactions; it lists its other files
 //	keyspaces.go the keys of clients in clusters with keyspaces, and keyspaces_client.go what only these
 //	             clients do
+//	tenant.go    a keyspace with limits that is deleted, and tenant_check.go what must hold for it
 //	feed.go      change feeds, and feed_client.go a client that follows all changes
 //	watch.go     passes the decisions and writes of stores to the checker (package check), with the sums of
 //	             ledger.go
@@ -77,6 +78,8 @@ type Counts struct {
 	DiskFailures, Flips int
 	// Ingests counts the tables of bulk loads that became visible.
 	Ingests int
+	// OverQuota counts the puts that a full keyspace has refused, and DeletedKeyspaces the finished deletions.
+	OverQuota, DeletedKeyspaces int
 	// Faults counts the steps of each nemesis that had an effect.
 	Faults map[string]int `json:",omitempty"`
 }
@@ -103,7 +106,9 @@ type Cluster struct {
 	faults  faults
 	rot     rot
 	// spaces are the sets of keys that the clients use.
-	spaces  []*keySpace
+	spaces []*keySpace
+	// tenant is nil in most runs.
+	tenant  *tenant
 	history *history.History
 	// txns is nil in a cluster with raw data.
 	txns    *transactions
@@ -166,6 +171,9 @@ func (c *Cluster) Boot() {
 	}
 	if c.cfg.Watched {
 		c.txns.follow()
+	}
+	if c.cfg.hasTenant() {
+		c.startTenant()
 	}
 }
 

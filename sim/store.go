@@ -21,6 +21,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
+	"github.com/shoal-kv/shoal/kv/storage/purge"
 	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/sim/disk"
@@ -136,6 +137,9 @@ func (s *store) self() registration.Store {
 	if s.c.cfg.Keyspaces {
 		self.Claims = registration.KeyspaceData
 	}
+	if f := s.front; f != nil {
+		purge.Describe(&self, f.gate.Restrictions.Table().Archived(), f.purged)
+	}
 	if s.starts != nil { // there is no start yet during the set-up
 		s.starts.Describe(&self)
 	}
@@ -177,6 +181,9 @@ func (s *store) start() {
 	s.watchStart()
 	s.startCollection()
 	s.front.collectTables()
+	if s.c.cfg.hasTenant() {
+		s.p.After(purgeEvery, s.front.purgeKeyspaces)
+	}
 	s.startTicker()
 	s.lookAtDisk()
 	s.c.sched.connect(s)

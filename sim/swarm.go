@@ -47,6 +47,8 @@ func Draw(seed uint64) Config {
 	cfg.Gather = pick(world.Stream(seed, "swarm/messages"), 0, 5*time.Millisecond, 50*time.Millisecond)
 	cfg.ReplicaReads = pick(world.Stream(seed, "swarm/reads"), 0, 0.2, 0.7)
 	cfg.EngineLog = pick(world.Stream(seed, "swarm/log"), false, false, true)
+	cfg.Grants = pick(world.Stream(seed, "swarm/grants"), false, true)
+	cfg.Tenant = pick(world.Stream(seed, "swarm/tenant"), false, true, true)
 	cfg.SetTxn(pick(world.Stream(seed, "swarm/data"), false, false, true))
 	return cfg
 }
@@ -198,6 +200,9 @@ func (c Config) String() string {
 		c.SnapshotPatience, c.Txn, c.VersionLife, c.TTL, c.Keyspaces, c.Gather, c.EngineLog)
 	if c.Txn {
 		fmt.Fprintf(&b, " txncache=%d memorylocks=%d", c.TxnCache, c.LocksInMemory)
+	}
+	if c.Keyspaces {
+		fmt.Fprintf(&b, " grants=%t tenant=%t", c.Grants, c.hasTenant())
 	}
 	return b.String()
 }

@@ -25,7 +25,9 @@ func (x *transaction) fromFuture(key string) {
 			return &kvrpcpb.GetRequest{Context: ctx, Key: []byte(key), Version: ts}
 		},
 		func(ctx *kvrpcpb.Context) proto.Message {
-			return &kvrpcpb.ScanLockRequest{Context: ctx, StartKey: []byte(key), Limit: 1, MaxVersion: ts}
+			return &kvrpcpb.ScanLockRequest{
+				Context: ctx, StartKey: []byte(key), EndKey: x.cl.keys.end, Limit: 1, MaxVersion: ts,
+			}
 		},
 		func(ctx *kvrpcpb.Context) proto.Message {
 			return &kvrpcpb.CheckTxnStatusRequest{

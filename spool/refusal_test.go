@@ -55,6 +55,8 @@ func TestClassify(t *testing.T) {
 		{errNoGrant, ErrDenied},
 		{&access.DeniedError{May: "use this cluster"}, ErrDenied},
 		{&request.KeyspaceDisabledError{Name: "shop"}, ErrDenied},
+		{&request.KeyspaceDeletedError{ID: 1}, ErrDenied},
+		{&request.KeyspaceFullError{Name: "shop"}, nil}, // like a full disk: the spool keeps the rows
 		{&request.APIVersionError{}, ErrDenied},
 		{&request.SafePointError{}, nil},
 		{errors.New("open 000012.sst: permission denied"), nil},

@@ -130,6 +130,14 @@ groups:
           summary: 'Timestamps are more than 30 s ahead of the clock of the leading scheduler. Check the clocks of all schedulers.'
           runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/monitoring.md#what-to-watch
 
+      - alert: ShoalKeyspaceFillsUp
+        expr: 'shoal_keyspace_size_bytes / shoal_keyspace_quota_bytes > 0.9'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The keyspace {{ $labels.keyspace }} has used over 90 % of its quota, and refuses writes at 100 %. Delete keys, or run `shoal ctl keyspace limit`.'
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/quotas.md#space
+
       - alert: ShoalOldVersionsStay
         expr: 'max(pd_cluster_tso) / 1000 - max(tikv_gcworker_autogc_safe_point > 0) / 262144000 > 86400'
         for: 1h

@@ -75,12 +75,30 @@ func (r *restoring) createKeyspaces(ctx context.Context) error {
 	return nil
 }
 
-// disableKeyspaces disables the keyspaces that were disabled when they were backed up.
-func (r *restoring) disableKeyspaces(ctx context.Context) error {
+// restoreLimits gives a keyspace the limits that it had, unless it has some in this cluster.
+func (r *restoring) restoreLimits(ctx context.Context, k api.Keyspace) error {
+	var none registration.KeyspaceLimits
+	if k.Limits == none {
+		return nil
+	}
+	present, err := r.pd.Keyspace(ctx, k.Name)
+	if err == nil && present.Limits == none {
+		_, err = r.pd.LimitKeyspace(ctx, k.Name, api.SetLimits(k.Limits))
+	}
+	return errors.Annotatef(err, "all is loaded, but keyspace %q lacks its limits (%+v): `shoal ctl keyspace limit` sets them",
+		k.Name, k.Limits)
+}
+
+// restrictKeyspaces limits and disables the keyspaces as they were when they were backed up. It follows the
+// load, which these restrictions would slow down or reject.
+func (r *restoring) restrictKeyspaces(ctx context.Context) error {
 	if r.held() != registration.KeyspaceData {
 		return nil
 	}
 	for _, k := range r.wanted() {
+		if err := r.restoreLimits(ctx, k); err != nil {
+			return err
+		}
 		if k.State == api.KeyspaceEnabled {
 			continue
 		}

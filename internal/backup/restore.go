@@ -98,11 +98,11 @@ func Restore(ctx context.Context, c *Cluster, dirs []string, o RestoreOptions) (
 	if err := c.endHold(ctx, name); err != nil {
 		return total, "", errors.Annotate(err, "all is loaded, but the cluster still remembers the restore: run the command again")
 	}
-	disabled := r.disableKeyspaces(ctx)
+	restricted := r.restrictKeyspaces(ctx)
 	if err := compare(total, totalOf(whole), complete); err != nil {
 		return total, "", errors.Annotate(err, firstDifference(found, whole, complete))
 	}
-	return total, r.Keyspace, disabled
+	return total, r.Keyspace, restricted
 }
 
 // Check reads all files of the backups and returns the total that a restore of them would load. It needs no

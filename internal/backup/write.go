@@ -205,8 +205,11 @@ func (w *writing) create(ctx context.Context, data registration.Data) error {
 func (w *writing) keyspaces(ctx context.Context) ([]api.Keyspace, error) {
 	all, err := w.pd.Keyspaces(ctx)
 	all = slices.DeleteFunc(all, func(k api.Keyspace) bool {
-		return k.Creating || w.Keyspace != "" && k.Name != w.Keyspace
+		return k.Creating || k.State == api.KeyspaceArchived || w.Keyspace != "" && k.Name != w.Keyspace
 	})
+	for i := range all { // they describe this cluster at this moment
+		all[i].Usage, all[i].Full, all[i].Fragmented = api.KeyspaceUsage{}, false, false
+	}
 	if err == nil && len(all) == 0 {
 		return nil, errors.Errorf("keyspace %q does not exist: `shoal ctl keyspace list` shows all", w.Keyspace)
 	}

@@ -36,10 +36,17 @@ func (c *Client) CreateConfiguredKeyspace(ctx context.Context, k api.NewKeyspace
 	return res, leading(patient.doAt(ctx, http.MethodPost, api.KeyspacePrefix, k, &res))
 }
 
-// SetKeyspaceState enables or disables a keyspace.
+// SetKeyspaceState enables or disables a keyspace, or begins to delete it.
 func (c *Client) SetKeyspaceState(ctx context.Context, name string, to api.KeyspaceState) (
 	res api.Keyspace, err error,
 ) {
 	change := api.ChangeKeyspace{State: string(to)}
 	return res, leading(c.doAt(ctx, http.MethodPut, keyspacePath(name)+"/state", change, &res))
+}
+
+// LimitKeyspace changes limits of a keyspace.
+func (c *Client) LimitKeyspace(ctx context.Context, name string, change api.LimitKeyspace) (
+	res api.Keyspace, err error,
+) {
+	return res, leading(c.doAt(ctx, http.MethodPatch, keyspacePath(name)+"/limits", change, &res))
 }

@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
@@ -16,8 +17,10 @@ import (
 // with a command, the point reads and writes of streams, splits, bulk loads, backups and change feeds. A
 // check in any other place would miss some of them.
 //
-// Its functions describe the store. A nil function checks nothing.
+// Its fields describe the store. A nil field checks nothing.
 type Gate struct {
+	// Limits limit the keys and the rows that a request names.
+	Limits *request.Limits
 	// Retired returns an error if the store is about to stop, and another one leads the region.
 	Retired func(regionID uint64) error
 	// Overloaded reports whether the store lacks memory.
@@ -29,8 +32,8 @@ type Gate struct {
 	Data func(ctx context.Context, kind registration.Data, claim bool) (held registration.Data, err error)
 	// Keyspaces reports whether the cluster has keyspaces, or reserves their keys.
 	Keyspaces func() bool
-	// Disabled returns the names of the disabled keyspaces, by ID.
-	Disabled func() map[uint32]string
+	// Restrictions has the keyspaces that are disabled, deleted or limited.
+	Restrictions *Restrictions
 }
 
 // Applicant is a request as a Gate sees it.
@@ -53,8 +56,14 @@ type Applicant struct {
 	Misdirected bool
 	// Alone is set unless the request counts in the load of a stream, which has its own limit for memory.
 	Alone bool
+	// Splits is set for a split of a region.
+	Splits bool
+	// Staged is set for a row of a bulk load. The rates apply only to the request that makes the rows visible:
+	// all replicas receive the rows, and a load would never end if they took turns in rejecting it.
+	Staged bool
 
 	// Uses are the keys that the request names. If Point is set, it uses only Key instead, which needs no list.
+	// A request that names no keys counts for the keyspace of Key.
 	Uses  request.Uses
 	Key   []byte
 	Point bool
@@ -73,13 +82,16 @@ type Admission struct {
 	// AsReader is set if the request ends transactions, and its sender may lack the right write. Then the store
 	// must not believe what the request says about time and outcomes.
 	AsReader bool
+	// Reads must be charged with the size of the response. It is nil without such a limit.
+	Reads *Bucket
 }
 
 // ErrNoMemory rejects a request while the store lacks memory.
 var ErrNoMemory = &region.ServerIsBusyError{Reason: "the store is near its memory limit (memory-usage-limit)"}
 
 // Admit returns an error unless the store serves a request. The grants precede the kind of data, because that
-// check may change the cluster. A command checks the sizes of its own keys and values (request.Command).
+// check may change the cluster. The sizes of a raft entry and of a response are known only to the command
+// that computes them, and it checks them.
 func (g *Gate) Admit(ctx context.Context, q *Applicant) (a Admission, err error) {
 	if q.Alone && g.Overloaded != nil && g.Overloaded() {
 		return a, ErrNoMemory
@@ -89,16 +101,19 @@ func (g *Gate) Admit(ctx context.Context, q *Applicant) (a Admission, err error)
 			return a, err
 		}
 	}
-	uses, disabled := q.Uses, g.disabled()
+	uses, table := q.Uses, g.Restrictions.Table()
 	if q.Point {
-		uses = request.OneKey(q.Key)
+		uses.Keys = [][]byte{q.Key}
+	}
+	if err := g.checkSizes(q, &uses); err != nil {
+		return a, err
 	}
 	if q.Rights != nil {
 		if a.AsReader, err = g.checkGrants(q, &uses); err != nil {
 			return a, err
 		}
 	}
-	whole := uses.Whole() && (q.Rights != nil || len(disabled) > 0)
+	whole := uses.Whole() && (q.Rights != nil || table != nil)
 	if a.NeedsRegion = whole && q.Region == nil; whole && q.Region != nil {
 		if err := g.CheckRegion(q, q.Region); err != nil {
 			return a, err
@@ -111,7 +126,44 @@ func (g *Gate) Admit(ctx context.Context, q *Applicant) (a Admission, err error)
 	if a.Unreserved = q.Version != keyspace.V2 && !g.reserves(q); a.Unreserved {
 		return a, nil
 	}
-	return a, checkModes(q, &uses, disabled)
+	if err := checkModes(q, &uses, table); err != nil || table == nil {
+		return a, err
+	}
+	a.Reads, err = table.checkLimits(q, &uses) // last, so that a rejected request costs its keyspace nothing
+	return a, err
+}
+
+// checkSizes returns an error for a scan of too many rows, and for a write with a key that is too long, also
+// as its primary key: the locks that name it could never be resolved. Reads and the ends of transactions
+// accept any key, because it may have been written under a higher limit.
+func (g *Gate) checkSizes(q *Applicant, uses *request.Uses) error {
+	if g.Limits == nil {
+		return nil
+	}
+	if !q.Writes || uses.Ends {
+		return g.Limits.CheckRows(uses.Rows)
+	}
+	for _, list := range [...][][]byte{uses.Keys, uses.Others} {
+		for _, key := range list {
+			if err := g.checkKeySize(q, key); err != nil {
+				return err
+			}
+		}
+	}
+	for _, r := range uses.Ranges {
+		if err := cmp.Or(g.checkKeySize(q, r.Start), g.checkKeySize(q, r.End)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkKeySize checks the part of a key that its user has chosen: the prefix of a keyspace does not count.
+func (g *Gate) checkKeySize(q *Applicant, key []byte) error {
+	if len(key) > g.Limits.MaxKeySize && (q.Version == keyspace.V2 || g.reserves(q)) {
+		key = keyspace.TrimPrefix(key)
+	}
+	return g.Limits.CheckKey(key)
 }
 
 // reserves reports whether a request of API version 1 must leave out the keys of keyspaces. A cluster with
@@ -128,10 +180,14 @@ func (g *Gate) CheckRegion(q *Applicant, r *metapb.Region) error {
 			return err
 		}
 	}
-	if q.Uses.Ends || !q.heedsDisabled() {
+	switch table := g.Restrictions.Table(); {
+	case !q.heedsDisabled():
 		return nil
+	case q.Uses.Ends:
+		return table.CheckKept(all.Start)
+	default:
+		return table.checkRange(all)
 	}
-	return checkRangeEnabled(all, g.disabled())
 }
 
 // CheckModes returns an error if a request that was admitted as Unreserved names keys that the cluster has
@@ -159,13 +215,6 @@ func (g *Gate) checkData(ctx context.Context, q *Applicant, claim bool) error {
 		return &request.APIVersionError{Cmd: q.Name, Version: q.Version, Holds: held}
 	}
 	return err
-}
-
-func (g *Gate) disabled() map[uint32]string {
-	if g.Disabled == nil {
-		return nil
-	}
-	return g.Disabled()
 }
 
 func (g *Gate) judge(err error) error {

@@ -43,11 +43,12 @@ func TestWhatRequestsName(t *testing.T) {
 	for req, want := range map[request.Request]request.Uses{
 		&kvrpcpb.RawGetRequest{Key: a}:                                                     {Keys: onlyA},
 		&kvrpcpb.RawGetKeyTTLRequest{Key: a}:                                               {Keys: onlyA},
-		&kvrpcpb.RawPutRequest{Key: a, Ttl: 1}:                                             {Keys: onlyA},
+		&kvrpcpb.RawPutRequest{Key: a, Ttl: 1}:                                             {Keys: onlyA, Adds: 1},
 		&kvrpcpb.RawDeleteRequest{Key: a}:                                                  {Keys: onlyA},
-		&kvrpcpb.RawCASRequest{Key: a}:                                                     {Keys: onlyA},
+		&kvrpcpb.RawCASRequest{Key: a, Value: b}:                                           {Keys: onlyA, Adds: 2},
+		&kvrpcpb.RawCASRequest{Key: a, Delete: true}:                                       {Keys: onlyA},
 		&kvrpcpb.RawBatchGetRequest{Keys: ab}:                                              {Keys: ab},
-		&kvrpcpb.RawBatchPutRequest{Pairs: pairs}:                                          {Keys: ab},
+		&kvrpcpb.RawBatchPutRequest{Pairs: pairs}:                                          {Keys: ab, Adds: 2},
 		&kvrpcpb.RawBatchDeleteRequest{Keys: ab}:                                           {Keys: ab},
 		&kvrpcpb.RawScanRequest{StartKey: b, EndKey: a, Reverse: true}:                     {Ranges: down},
 		&kvrpcpb.RawDeleteRangeRequest{StartKey: a, EndKey: b}:                             {Ranges: up},
@@ -66,7 +67,7 @@ func TestWhatRequestsName(t *testing.T) {
 
 		&kvrpcpb.PessimisticLockRequest{Mutations: mutations, PrimaryLock: c}: {Keys: ab, Others: onlyC},
 		&kvrpcpb.PrewriteRequest{Mutations: mutations, PrimaryLock: a, Secondaries: onlyC}: {
-			Keys: ab, Others: [][]byte{c, a},
+			Keys: ab, Others: [][]byte{c, a}, Adds: 2,
 		},
 
 		&kvrpcpb.CommitRequest{Keys: onlyA}:              ends,
@@ -110,10 +111,7 @@ func TestOnlyWritersClaimACluster(t *testing.T) {
 // A disabled keyspace gives its clients nothing, whichever version they use. Its transactions can still end,
 // and the cluster's own tools still reach it.
 func TestADisabledKeyspaceIsNotRead(t *testing.T) {
-	g := Gate{
-		Keyspaces: func() bool { return true },
-		Disabled:  func() map[uint32]string { return map[uint32]string{1: "shop"} },
-	}
+	g := newLimited(registration.Keyspace{ID: 1, Name: "shop", Disabled: true})
 	region := &metapb.Region{}
 	region.StartKey, region.EndKey = keyspace.Range(keyspace.Txn, 1)
 	admit := func(version keyspace.Layout, rights *access.Rights, body request.Request) error {

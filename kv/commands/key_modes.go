@@ -1,35 +1,34 @@
 package commands
 
 import (
-	"bytes"
-	"maps"
-	"slices"
-
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
 // checkModes returns an error if a request in a cluster with keyspaces names a key that its API version or
-// its kind excludes, or a key of a disabled keyspace.
-func checkModes(q *Applicant, uses *request.Uses, disabled map[uint32]string) error {
+// its kind excludes, or a key of a disabled or deleted keyspace.
+func checkModes(q *Applicant, uses *request.Uses, table *KeyspaceTable) error {
 	if !uses.AnyMode {
-		if err := checkOwnMode(q, uses, disabled); err != nil {
+		if err := checkOwnMode(q, uses, table); err != nil {
 			return err
 		}
 	}
-	if len(disabled) == 0 || uses.Ends || !q.heedsDisabled() {
+	if table == nil || !q.heedsDisabled() {
 		return nil
+	}
+	if uses.Ends {
+		return table.CheckKept(uses.First())
 	}
 	for _, list := range [...][][]byte{uses.Keys, uses.Others} {
 		for _, key := range list {
-			if err := checkEnabled(key, disabled); err != nil {
+			if err := table.checkKey(key); err != nil {
 				return err
 			}
 		}
 	}
 	for _, r := range uses.Ranges {
-		if err := checkRangeEnabled(r, disabled); err != nil && !uses.OmitsKeyspaces {
+		if err := table.checkRange(r); err != nil && !uses.OmitsKeyspaces {
 			return err
 		}
 	}
@@ -37,15 +36,15 @@ func checkModes(q *Applicant, uses *request.Uses, disabled map[uint32]string) er
 }
 
 // checkOwnMode is checkModes for a request whose keys and ranges must have its own mode.
-func checkOwnMode(q *Applicant, uses *request.Uses, disabled map[uint32]string) error {
+func checkOwnMode(q *Applicant, uses *request.Uses, table *KeyspaceTable) error {
 	for _, key := range uses.Keys {
-		if err := checkKeyMode(q.Name, q.Mode, q.Version, key, disabled); err != nil {
+		if err := checkKeyMode(q.Name, q.Mode, q.Version, key, table); err != nil {
 			return err
 		}
 	}
 	for _, r := range uses.Ranges {
 		if q.Version == keyspace.V2 {
-			if err := CheckRangeMode(q.Name, q.Mode, r, disabled); err != nil {
+			if err := CheckRangeMode(q.Name, q.Mode, r, table); err != nil {
 				return err
 			}
 		} else if !uses.OmitsKeyspaces && keyspace.Overlaps(r.Start, r.End) {
@@ -62,7 +61,7 @@ func (q *Applicant) heedsDisabled() bool {
 }
 
 // CheckRangeMode is checkModes for one range of a request of API version 2.
-func CheckRangeMode(cmd string, want keyspace.Mode, r request.KeyRange, disabled map[uint32]string) error {
+func CheckRangeMode(cmd string, want keyspace.Mode, r request.KeyRange, table *KeyspaceTable) error {
 	if !want.Contains(r.Start, r.End) {
 		wrong := r.Start
 		if mode, _ := keyspace.ModeOf(wrong); mode == want {
@@ -70,43 +69,16 @@ func CheckRangeMode(cmd string, want keyspace.Mode, r request.KeyRange, disabled
 		}
 		return keyModeError(cmd, wrong, keyspace.V2)
 	}
-	return checkRangeEnabled(r, disabled)
-}
-
-// checkRangeEnabled returns an error for a range with keys of a disabled keyspace.
-func checkRangeEnabled(r request.KeyRange, disabled map[uint32]string) error {
-	if len(disabled) == 0 {
-		return nil
-	}
-	for _, id := range slices.Sorted(maps.Keys(disabled)) {
-		for _, mode := range []keyspace.Mode{keyspace.Raw, keyspace.Txn} {
-			start, end := keyspace.Prefix(mode, id), keyspace.Prefix(mode, id+1)
-			if bytes.Compare(r.Start, end) < 0 && (len(r.End) == 0 || bytes.Compare(start, r.End) < 0) {
-				return &request.KeyspaceDisabledError{Name: disabled[id]}
-			}
-		}
-	}
-	return nil
+	return table.checkRange(r)
 }
 
 // checkKeyMode is checkModes for one key of a request whose keys have the mode in API version 2.
-func checkKeyMode(cmd string, want keyspace.Mode, version keyspace.Layout, key []byte, disabled map[uint32]string,
+func checkKeyMode(cmd string, want keyspace.Mode, version keyspace.Layout, key []byte, table *KeyspaceTable,
 ) error {
 	if mode, ok := keyspace.ModeOf(key); ok != (version == keyspace.V2) || ok && mode != want {
 		return keyModeError(cmd, key, version)
 	}
-	return checkEnabled(key, disabled)
-}
-
-// checkEnabled returns an error for a key of a disabled keyspace.
-func checkEnabled(key []byte, disabled map[uint32]string) error {
-	if len(disabled) == 0 {
-		return nil
-	}
-	if id, ok := keyspace.IDOf(key); ok && disabled[id] != "" {
-		return &request.KeyspaceDisabledError{Name: disabled[id]}
-	}
-	return nil
+	return table.checkKey(key)
 }
 
 func keyModeError(cmd string, key []byte, version keyspace.Layout) error {

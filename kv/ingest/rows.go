@@ -25,9 +25,6 @@ type Rows struct {
 
 // Raw adds a raw row. With a ttl, ts is a timestamp of the scheduler, and the ttl starts at that time.
 func (b *Rows) Raw(to storage.TableWriter, cf engine.CF, row Row, ttl, ts uint64) error {
-	if err := b.CheckKey(row.Key); err != nil {
-		return err
-	}
 	m := storage.Modify{Op: storage.Put, CF: cf, Key: row.Key, Value: row.Value}
 	switch {
 	case row.Delete:
@@ -58,9 +55,6 @@ func (b *Rows) CheckRawBatch(ttl, ts uint64) error {
 
 // Version adds a version of a transaction's key, as if a transaction had committed it at ts.
 func (b *Rows) Version(to storage.TableWriter, row Row, ts uint64) error {
-	if err := b.CheckKey(row.Key); err != nil {
-		return err
-	}
 	b.key = keys.AppendTimestamp(keys.EncodeBytes(b.key[:0], row.Key), ts)
 	record := keys.Write{Kind: keys.KindPut, StartTS: ts}
 	switch {

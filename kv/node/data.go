@@ -82,24 +82,6 @@ func (n *Node) serves(ctx context.Context, kind registration.Data, write bool) (
 // has keyspaces now.
 var errReserving = &region.ServerIsBusyError{Reason: "this cluster is about to have keyspaces"}
 
-// disabledKeyspaces returns the names of the disabled keyspaces, by ID.
-func (n *Node) disabledKeyspaces() map[uint32]string {
-	if off := n.scheduler.disabled.Load(); off != nil {
-		return *off
-	}
-	return nil
-}
-
-func (n *Node) hearKeyspaces(all []registration.Keyspace) {
-	off := make(map[uint32]string)
-	for _, k := range all {
-		if k.Disabled {
-			off[k.ID] = k.Name
-		}
-	}
-	n.scheduler.disabled.Store(&off)
-}
-
 // claimKeyspaces makes an unused cluster one with keyspaces if storage.api-version requests that. The store
 // also starts if the cluster holds other data: that cannot be changed by a setting of one store.
 func (n *Node) claimKeyspaces(ctx context.Context) {

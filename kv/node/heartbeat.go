@@ -26,8 +26,6 @@ type fromScheduler struct {
 	cluster    atomic.Pointer[registration.Cluster] // the latest answer; nil from an earlier release
 	answeredAt atomic.Int64                         // the time of that answer, as a machine.Instant
 	clock      request.SchedulerClock
-	// disabled has the names of the disabled keyspaces, by ID.
-	disabled atomic.Pointer[map[uint32]string]
 }
 
 // self returns the store's description for the scheduler.
@@ -47,6 +45,7 @@ func (n *Node) describe() registration.Store {
 	self := registration.Store{Level: feature.Latest, Release: feature.Version, TTL: n.cfg.Storage.EnableTTL}
 	self.Claims, _ = n.claims.wanted.Load().(registration.Data)
 	n.identity.describe(&self)
+	n.keyspaces.describe(&self)
 	self.SafePoint = n.safePoint.Load()
 	self.Emptied, self.Full = n.emptying.emptied.Load(), n.emptying.full.Load()
 	self.Members, self.Refusals = n.identity.security.MemberNames(), n.grants.refusals.Recent(time.Now())
@@ -77,7 +76,7 @@ func (n *Node) hear(c *registration.Cluster) {
 	}
 	if c != nil {
 		n.hearEmptying(c.Emptying)
-		n.hearKeyspaces(c.Keyspaces)
+		n.keyspaces.restrictions.Hear(c)
 		n.hearAccess(c)
 		n.hearReserving(c)
 	}

@@ -94,6 +94,7 @@ type Node struct {
 	saved     savedCluster
 	safePoint txnSafePoint
 	grants    grants
+	keyspaces keyspaces
 	claims    claims
 	emptying  emptying
 	reserving reserving

@@ -118,6 +118,7 @@ func newNode(cfg *config.Config, logger *zap.Logger, opts []Option) (*Node, erro
 	if err := n.loadSettings(cfg); err != nil {
 		return nil, err
 	}
+	n.keyspaces.init()
 	e := &n.engines
 	e.cfg, e.logger, e.damage, n.identity.logger = n.cfg, logger, make(damageReports, maxDamaged), logger
 	n.space = newDiskSpace(e, func() uint64 { return uint64(n.config().Raftstore.Capacity) })
@@ -247,7 +248,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 	n.store.WhenLeading(n.leads)
 	reg.MustRegister(n.identity.security.Metrics()...)
 	reg.MustRegister(n.grants.trail.Metrics()...)
-	reg.MustRegister(collector{n}, n.feeds)
+	reg.MustRegister(collector{n}, n.feeds, n.keyspaces.refused)
 	if n.status != nil {
 		n.status.handle(n, reg)
 	}
@@ -264,6 +265,7 @@ func (n *Node) startWorkers(pins *files.Pins, reg prometheus.Registerer) {
 	n.workers.run(n.keepRecord)
 	n.workers.run(n.atHeartbeats)
 	n.workers.run(n.collectTables)
+	n.workers.run(n.purgeKeyspaces)
 	n.workers.run(n.engines.collectLog)
 	n.workers.run(func(ctx context.Context) { n.engines.watchDirectories(ctx, pins) })
 	n.workers.run(func(ctx context.Context) { n.engines.damage.deliver(ctx, n.store) })

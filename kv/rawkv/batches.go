@@ -62,8 +62,12 @@ func (rawBatchGet) Fail(f request.Failure) request.Response {
 // rawBatchPut atomically writes pairs of one region.
 func rawBatchPut(r Rules, req *kvrpcpb.RawBatchPutRequest, now time.Time) request.Command {
 	batch, err := pairs(r, req, now)
+	uses := request.Uses{Keys: request.KeysOf(req.Pairs)}
+	for _, pair := range req.Pairs {
+		uses.Adds += len(pair.GetKey()) + len(pair.GetValue())
+	}
 	return &request.BlindWrite{
-		Uses: request.Uses{Keys: request.KeysOf(req.Pairs)}, Batch: batch, Invalid: err, ForCAS: req.ForCas,
+		Uses: uses, Batch: batch, Invalid: err, ForCAS: req.ForCas,
 		Respond: func(f request.Failure) request.Response {
 			return &kvrpcpb.RawBatchPutResponse{RegionError: f.Region, Error: f.Text}
 		},

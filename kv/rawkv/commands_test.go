@@ -174,7 +174,7 @@ func TestCommands(t *testing.T) {
 func TestRefusals(t *testing.T) {
 	value := strings.Repeat("v", 100)
 	snap := snapshotOf(t, "c", value, "d", value, "e", value)
-	long, large := b("12345"), make([]byte, 20)
+	large := make([]byte, 20)
 	for _, tc := range []struct {
 		req  request.Request
 		want string
@@ -183,20 +183,13 @@ func TestRefusals(t *testing.T) {
 		{&kvrpcpb.RawGetRequest{Cf: "raft"}, `unknown column family "raft"`},
 		{&kvrpcpb.RawGetKeyTTLRequest{Key: b("c")}, "storage.enable-ttl"},
 		{&kvrpcpb.RawBatchGetRequest{Keys: [][]byte{b("c"), b("d"), b("e")}}, "max response size exceeded, size: 303"},
-		{&kvrpcpb.RawScanRequest{StartKey: b("b"), Limit: 6}, "max scan limit exceeded, size: 6, limit: 5"},
 		{&kvrpcpb.RawScanRequest{StartKey: b("b"), Limit: 5}, "ask for fewer than 5 rows"},
 		{&kvrpcpb.RawScanRequest{StartKey: b("a"), Limit: 5}, "not in region"},
-		{&kvrpcpb.RawBatchScanRequest{EachLimit: 6}, "max scan limit exceeded"},
 		{&kvrpcpb.RawChecksumRequest{Algorithm: 7}, "unknown checksum algorithm 7"},
-		{&kvrpcpb.RawPutRequest{Key: long}, "max key size exceeded, size: 5, limit: 4 (storage.max-key-size)"},
 		{&kvrpcpb.RawPutRequest{Key: b("c"), Value: large}, "max entry size exceeded, size: 24"},
 		{&kvrpcpb.RawPutRequest{Key: b("c"), Ttl: 1}, "ttl is not enabled"},
 		{&kvrpcpb.RawBatchPutRequest{Pairs: []*kvrpcpb.KvPair{{Key: b("c")}}, Ttls: []uint64{0, 0}}, "2 ttls, 1 pairs"},
-		{&kvrpcpb.RawDeleteRequest{Key: long}, "max key size"},
-		{&kvrpcpb.RawBatchDeleteRequest{Keys: [][]byte{b("c"), long}}, "max key size"},
 		{&kvrpcpb.RawDeleteRangeRequest{StartKey: b("d"), EndKey: b("c")}, "start key"},
-		{&kvrpcpb.RawDeleteRangeRequest{EndKey: long}, "max key size"},
-		{&kvrpcpb.RawCASRequest{Key: long}, "max key size"},
 		{&kvrpcpb.RawCASRequest{Key: b("z")}, "not in region"},
 	} {
 		c := Command(plain, tc.req, at(0))

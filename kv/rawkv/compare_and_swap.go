@@ -28,7 +28,11 @@ type rawCompareAndSwap struct {
 // failure.
 func (c rawCompareAndSwap) Needs() (request.Needs, error) {
 	m, err := c.write(time.Time{})
-	return request.Needs{Latches: [][]byte{m.Key}, Snapshot: true, Once: true, Uses: request.OneKey(c.req.Key)}, err
+	uses := request.OneKey(c.req.Key)
+	if !c.req.Delete {
+		uses.Adds = len(c.req.Key) + len(c.req.Value)
+	}
+	return request.Needs{Latches: [][]byte{m.Key}, Snapshot: true, Once: true, Uses: uses}, err
 }
 
 // write returns the write for the case that the comparison succeeds.

@@ -76,7 +76,8 @@ var errTTLUnknown = &request.InvalidError{
 func rawPut(r Rules, req *kvrpcpb.RawPutRequest, now time.Time) request.Command {
 	m, err := Put(r, req.Cf, req.Key, req.Value, req.Ttl, now)
 	return &request.BlindWrite{
-		Uses: request.OneKey(req.Key), Batch: []storage.Modify{m}, Point: true, Invalid: err, ForCAS: req.ForCas,
+		Uses:  request.Uses{Keys: [][]byte{req.Key}, Adds: len(req.Key) + len(req.Value)},
+		Batch: []storage.Modify{m}, Point: true, Invalid: err, ForCAS: req.ForCas,
 		Respond: func(f request.Failure) request.Response {
 			return &kvrpcpb.RawPutResponse{RegionError: f.Region, Error: f.Text}
 		},

@@ -29,14 +29,13 @@ type rawScan struct {
 }
 
 func (c rawScan) Needs() (request.Needs, error) {
-	return request.Needs{Uses: request.OneRange(c.req.StartKey, c.req.EndKey, c.req.Reverse), Snapshot: true}, nil
+	uses := request.OneRange(c.req.StartKey, c.req.EndKey, c.req.Reverse)
+	uses.Rows = c.req.Limit
+	return request.Needs{Uses: uses, Snapshot: true}, nil
 }
 
 func (c rawScan) Execute(ctx context.Context, snap storage.Snapshot, now time.Time) (request.Result, error) {
 	cf, err := c.ParseCF(c.req.Cf)
-	if err == nil {
-		err = c.Limits.CheckRows(c.req.Limit)
-	}
 	if err != nil {
 		return request.Result{}, err
 	}
@@ -80,7 +79,7 @@ type rawBatchScan struct {
 }
 
 func (c rawBatchScan) Needs() (request.Needs, error) {
-	needs := request.Needs{Snapshot: true}
+	needs := request.Needs{Uses: request.Uses{Rows: c.req.EachLimit}, Snapshot: true}
 	for i, r := range c.req.Ranges {
 		needs.Ranges = append(needs.Ranges, request.OneRange(r.GetStartKey(), c.end(i), c.req.Reverse).Ranges...)
 	}
@@ -98,9 +97,6 @@ func (c rawBatchScan) end(i int) []byte {
 
 func (c rawBatchScan) Execute(ctx context.Context, snap storage.Snapshot, now time.Time) (request.Result, error) {
 	cf, err := c.ParseCF(c.req.Cf)
-	if err == nil {
-		err = c.Limits.CheckRows(c.req.EachLimit)
-	}
 	if err != nil {
 		return request.Result{}, err
 	}
@@ -188,7 +184,7 @@ func rawDeleteRange(r Rules, req *kvrpcpb.RawDeleteRangeRequest) request.Command
 	cf, err := r.ParseCF(req.Cf)
 	var empty bool
 	if err == nil {
-		empty, err = r.CheckRange(req.StartKey, req.EndKey)
+		empty, err = request.CheckRange(req.StartKey, req.EndKey)
 	}
 	var batch []storage.Modify
 	if !empty {

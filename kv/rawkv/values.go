@@ -84,9 +84,6 @@ func Delete(r Rules, cf string, key []byte) (storage.Modify, error) {
 func change(r Rules, op storage.Op, cfName string, key, value []byte) (storage.Modify, error) {
 	cf, err := r.ParseCF(cfName)
 	if err == nil {
-		err = r.CheckKey(key)
-	}
-	if err == nil {
 		key = r.stored(key)
 		err = r.Limits.CheckEntry(entry.OpSize(len(key), len(value)))
 	}

@@ -37,6 +37,26 @@ func (e *KeyspaceDisabledError) Error() string {
 	return fmt.Sprintf("keyspace %q is disabled: `shoal ctl keyspace enable %s` enables it", e.Name, e.Name)
 }
 
+// KeyspaceDeletedError rejects a request of a client that has opened a keyspace before its deletion. Its text
+// begins like that of the scheduler for an unknown name.
+type KeyspaceDeletedError struct{ ID uint32 }
+
+func (e *KeyspaceDeletedError) Error() string {
+	return fmt.Sprintf("keyspace does not exist: an administrator has deleted the keyspace with the ID %d", e.ID)
+}
+
+// KeyspaceFullError rejects a write that adds data to a keyspace at its quota. It is final. Clients would
+// repeat the region error DiskFull for minutes, and that would not help.
+type KeyspaceFullError struct {
+	Name  string
+	Quota uint64
+}
+
+func (e *KeyspaceFullError) Error() string {
+	return fmt.Sprintf("keyspace %q is full: it has used its quota of %d bytes. Delete keys, or let an administrator raise "+
+		"the quota with `shoal ctl keyspace limit %s --space SIZE`", e.Name, e.Quota, e.Name)
+}
+
 // KeyModeError rejects a request with a key of another mode (keyspace.Mode). Its text begins like TiKV's.
 type KeyModeError struct {
 	Cmd string

@@ -7,7 +7,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/kv/storage"
-	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
 // Limits are the limits for one request. WithDefaults sets the zero fields that have a default.
@@ -69,23 +68,11 @@ func (l *Limits) CheckKey(key []byte) error {
 	return nil
 }
 
-// CheckKey is Limits.CheckKey for the part of a key that its user has chosen: the prefix of a keyspace does
-// not count.
-func (r *Rules) CheckKey(key []byte) error {
-	if len(key) > r.Limits.MaxKeySize && r.Keyspaces != nil && r.Keyspaces() {
-		key = keyspace.TrimPrefix(key)
-	}
-	return r.Limits.CheckKey(key)
-}
-
 // CheckRange returns an error for the bounds of a range that is deleted. An empty start means the first key,
 // and an empty end the region's end.
-func (r *Rules) CheckRange(start, end []byte) (empty bool, err error) {
-	if err = r.CheckKey(start); err == nil {
-		err = r.CheckKey(end)
-	}
-	if err != nil || len(end) == 0 {
-		return false, err
+func CheckRange(start, end []byte) (empty bool, err error) {
+	if len(end) == 0 {
+		return false, nil
 	}
 	order := bytes.Compare(start, end)
 	if order > 0 {

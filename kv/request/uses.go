@@ -11,6 +11,11 @@ type Uses struct {
 	// Others are keys that the command only refers to, such as the primary key of a new lock. They may be in
 	// other regions.
 	Others [][]byte
+	// Adds is the size of the keys and values that the command stores. It is 0 for one that only reads, deletes
+	// or locks, which a full keyspace allows.
+	Adds int
+	// Rows is the greatest number of rows that a scan requests from a range.
+	Rows uint32
 
 	// AnyMode is set if a client of either API version may name the keys of any keyspace. A client of version 1
 	// that runs gc resolves the locks of all keyspaces, and would otherwise stop at the first of them.

@@ -17,7 +17,7 @@ import (
 func (s *Server) newGate() commands.Gate {
 	return commands.Gate{
 		Retired: s.retired, Overloaded: s.overloaded, Judge: s.access.judge, Data: s.checkData, Keyspaces: s.hasKeyspaces,
-		Disabled: s.deps.DisabledKeyspaces,
+		Limits: &s.rules.Limits, Restrictions: s.deps.Restrictions,
 	}
 }
 
@@ -67,19 +67,22 @@ func (s *Server) prepare(ctx context.Context, r *received, refusal error, alone 
 	}
 }
 
-// admitPoint admits a point command.
-func (st *stream) admitPoint(from *callerBatch, c *frame) error {
+// admitPoint admits a point command. reads is commands.Admission.Reads.
+func (st *stream) admitPoint(from *callerBatch, c *frame) (reads *commands.Bucket, err error) {
 	s, q := st.server, applicant(c.method, from.rules.Layout)
 	q.Key, q.Point, q.Claims, q.Leader, q.Misdirected = c.key, true, q.Writes, from.at.RegionID, !s.meant(from.at.StoreID)
 	if rules := s.access.rules(); rules != nil {
 		q.Rights = s.access.rightsFor(rules, st.caller, true)
 	}
-	_, err := s.gate.Admit(st.ctx, &q)
+	if c.method == rawPut {
+		q.Uses.Adds = len(c.key) + len(c.value)
+	}
+	admitted, err := s.gate.Admit(st.ctx, &q)
 	if err == nil && from.client.Rights != q.Rights { // calls in progress keep the earlier caller
 		changed := *from.caller
 		changed.client.Rights, from.caller = q.Rights, &changed
 	}
-	return err
+	return admitted.Reads, err
 }
 
 // checkAgain checks the keys of tasks before their writes. They may have waited, for example for a lock,

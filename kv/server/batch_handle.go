@@ -222,11 +222,12 @@ func (st *stream) gather(batch *callerBatch, c *frame, id uint64, received time.
 	if batch.refusal != nil {
 		return batch.refusal
 	}
-	if err := st.admitPoint(batch, c); err != nil {
+	reads, err := st.admitPoint(batch, c)
+	if err != nil {
 		return err
 	}
 	if c.method == rawGet {
-		return st.gatherRead(batch, c, id)
+		return st.gatherRead(batch, c, id, reads)
 	}
 	if batch.write == nil {
 		st.callers.used = append(st.callers.used, batch)

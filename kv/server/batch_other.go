@@ -180,7 +180,9 @@ func (st *stream) addAnswers(tasks []*request.Task) {
 		before := len(st.answers.responses)
 		_ = st.answers.addResponse(r.id, r.of, resp) // a response is missing only if it cannot be encoded
 		if !methods[r.of].writes {
-			read += len(st.answers.responses) - before
+			size := len(st.answers.responses) - before
+			read += size
+			r.admitted.Reads.Take(size)
 		}
 	}
 	if read > 0 {

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/rawkv"
 	"github.com/shoal-kv/shoal/kv/request"
@@ -21,6 +22,8 @@ type pointRead struct {
 	size int // of the received command
 	cf   engine.CF
 	key  []byte
+	// reads is charged with the value; nil if its keyspace has no such limit.
+	reads *commands.Bucket
 }
 
 // pointResult is the answer to a read: a value, nil if the key does not exist, or the encoded body of a
@@ -35,10 +38,11 @@ func (r *pointRead) in(snap *rawkv.Snapshot) pointResult {
 	if err != nil {
 		return pointResult{id: r.id, failed: encode(r.from.failure(err))}
 	}
+	r.reads.Take(len(value))
 	return pointResult{id: r.id, value: value}
 }
 
-func (st *stream) gatherRead(batch *callerBatch, c *frame, id uint64) error {
+func (st *stream) gatherRead(batch *callerBatch, c *frame, id uint64, reads *commands.Bucket) error {
 	cf, err := request.ParseCF(string(c.cf))
 	if err != nil {
 		return err
@@ -48,7 +52,7 @@ func (st *stream) gatherRead(batch *callerBatch, c *frame, id uint64) error {
 		batch.reads = true
 		l.readers, l.targets = append(l.readers, batch), append(l.targets, batch.at)
 	}
-	l.points = append(l.points, pointRead{from: batch, id: id, size: len(c.whole), cf: cf, key: c.key})
+	l.points = append(l.points, pointRead{from: batch, id: id, size: len(c.whole), cf: cf, key: c.key, reads: reads})
 	return nil
 }
 

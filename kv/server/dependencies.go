@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/server/cdc"
 	"github.com/shoal-kv/shoal/kv/server/closedts"
@@ -47,8 +48,10 @@ type Dependencies struct {
 	// kind, which is empty as long as it is not final: then the server calls Serves again for the next request.
 	// Before a write, Serves may wait for the scheduler. Without it the server serves any kind.
 	Serves func(ctx context.Context, kind registration.Data, write bool) (held registration.Data, err error)
-	// DisabledKeyspaces returns the names of the keyspaces whose reads and writes are rejected, by ID.
-	DisabledKeyspaces func() map[uint32]string
+	// Restrictions has the keyspaces that are disabled, deleted or limited.
+	Restrictions *commands.Restrictions
+	// KeyspaceName returns the name of a keyspace for the log; empty if it is unknown.
+	KeyspaceName func(id uint32) string
 	// Reserved reports whether clients of API version 1 may not write keys that belong to keyspaces. It is
 	// called for each request of a transaction.
 	Reserved func() bool
@@ -99,8 +102,8 @@ func (d Dependencies) withDefaults() Dependencies {
 	if d.LogTime == nil {
 		d.LogTime = func() time.Duration { return 0 }
 	}
-	if d.DisabledKeyspaces == nil {
-		d.DisabledKeyspaces = func() map[uint32]string { return nil }
+	if d.KeyspaceName == nil {
+		d.KeyspaceName = func(uint32) string { return "" }
 	}
 	if d.Reserved == nil {
 		d.Reserved = func() bool { return false }

@@ -15,6 +15,7 @@ import (
 func TestEachClientGetsALineOfTheSlowLog(t *testing.T) {
 	core, logs := observer.New(zap.WarnLevel)
 	l := slowLog{logger: zap.New(core), lines: rate.NewLimiter(0, slowLines)}
+	l.keyspaceName = func(id uint32) string { return map[uint32]string{2: "savings"}[id] }
 	now, shop := time.Now(), usage.Client{Certificate: "shop", Keyspace: 1}
 	for range slowLines {
 		require.True(t, l.allows(shop, now))
@@ -26,7 +27,7 @@ func TestEachClientGetsALineOfTheSlowLog(t *testing.T) {
 	require.True(t, l.allows(bank, now.Add(time.Second)))
 	l.line(rawGet, 7, bank, time.Second)
 	fields := logs.All()[0].ContextMap()
-	require.Equal(t, []any{"bank", uint32(2)}, []any{fields["client"], fields["keyspace-id"]})
+	require.Equal(t, []any{"bank", "savings", uint32(2)}, []any{fields["client"], fields["keyspace"], fields["keyspace-id"]})
 }
 
 func TestALongReadCountsWhileItRuns(t *testing.T) {

@@ -80,7 +80,9 @@ func NewServer(s storage.Storage, d Dependencies) *Server {
 	srv := &Server{
 		deps: d, storage: s, limits: d.Limits, access: d.Access, metrics: newMetrics(), lifecycle: service.NewLifecycle(),
 		sweeps: make(chan struct{}, maxSweeps), usage: usage.NewRecorder(time.Now()),
-		slow:    slowLog{logger: d.Logger, logTime: d.LogTime, lines: rate.NewLimiter(slowLines, slowLines)},
+		slow: slowLog{
+			logger: d.Logger, keyspaceName: d.KeyspaceName, logTime: d.LogTime, lines: rate.NewLimiter(slowLines, slowLines),
+		},
 		leaders: leaders{find: d.Leader, connect: d.Connect},
 	}
 	srv.many, _ = s.(storage.ManyReader)

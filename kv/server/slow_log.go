@@ -18,7 +18,8 @@ import (
 // slowLog writes a line for each slow request, with the parts of its time. A store that cannot keep up makes
 // all requests slow, so the number of lines is limited.
 type slowLog struct {
-	logger *zap.Logger
+	logger       *zap.Logger
+	keyspaceName func(id uint32) string
 	// logTime returns the time that the store has spent on writes to its raft log so far.
 	logTime   func() time.Duration
 	threshold atomic.Int64 // a time.Duration; 0 means that no request is slow
@@ -70,6 +71,9 @@ func (l *slowLog) line(of method, regionID uint64, by usage.Client, took time.Du
 		fields = append(fields, zap.String("client", name))
 	}
 	if by.Keyspace != usage.NoKeyspace {
+		if name := l.keyspaceName(by.Keyspace); name != "" {
+			fields = append(fields, zap.String("keyspace", name))
+		}
 		fields = append(fields, zap.Uint32("keyspace-id", by.Keyspace))
 	}
 	if n := l.dropped.Swap(0); n > 0 {

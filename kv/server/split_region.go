@@ -71,6 +71,7 @@ func (s *Server) splitRegion(ctx context.Context, from *caller, req *kvrpcpb.Spl
 		return len(key) == 0 // not set, or rejected later
 	})
 	q.Uses, q.Writes, q.Claims = request.Uses{Keys: named, AnyMode: true}, true, req.IsRawKv && !v2
+	q.Splits = true
 	switch {
 	case req.IsRawKv:
 	case v2:
@@ -103,9 +104,6 @@ func (s *Server) splitKeys(req *kvrpcpb.SplitRegionRequest) ([][]byte, error) {
 	for i, k := range list {
 		if len(k) == 0 {
 			return nil, &request.InvalidError{Reason: "a region cannot be split at the empty key, where the first one begins"}
-		}
-		if err := s.rules.CheckKey(k); err != nil {
-			return nil, err
 		}
 		if !req.IsRawKv || req.Context.GetApiVersion() == keyspace.V2 {
 			list[i] = keys.EncodeBytes(nil, k)

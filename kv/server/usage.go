@@ -52,6 +52,7 @@ func (s *Server) countCall(ctx context.Context, r *received, resp request.Respon
 		a.Writes, a.WrittenBytes = 1, uint64(r.req.(interface{ Size() int }).Size())
 	} else {
 		a.Reads, a.ReadBytes = 1, uint64(resp.Size())
+		r.admitted.Reads.Take(int(a.ReadBytes))
 	}
 	s.usage.Add(time.Now(), s.access.clientOf(ctx), a, r.task.Uses.First(), r.req.GetContext().GetApiVersion())
 }

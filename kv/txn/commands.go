@@ -40,7 +40,7 @@ func Command(r *request.Rules, req request.Request) request.Command {
 	case *kvrpcpb.ScanLockRequest:
 		return kvScanLock{reading{r}, q}
 	case *kvrpcpb.DeleteRangeRequest:
-		return kvDeleteRange(r, q)
+		return kvDeleteRange(q)
 	case *GCPageRequest:
 		return kvGC{writing{r}, q}
 	case *SaveLocksRequest:

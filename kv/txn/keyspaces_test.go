@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/keys"
@@ -40,6 +41,36 @@ func TestResolvedLocksStayInTheirKeyspace(t *testing.T) {
 	client.Rights = access.Table{Mode: access.Enforced}.Rules(nil).Of("reader")
 	do(&kvrpcpb.GetRequest{Key: append(in(2), 'k'), Version: 20, Context: &kvrpcpb.Context{ResolvedLocks: []uint64{10}}})
 	require.Len(t, scan(2), 1)
+}
+
+// A request without keys ends the transaction of its sender, and not that of another keyspace with the same
+// start: neither in a neighbouring region, nor in a region that is not divided yet.
+func TestResolvingARegionStaysInItsKeyspace(t *testing.T) {
+	inDefault, inNext := string(keyspace.Prefix(keyspace.Txn, 0))+"k", string(keyspace.Prefix(keyspace.Txn, 1))+"k"
+	start, end := keyspace.Range(keyspace.Txn, keyspace.Default)
+	for _, c := range []struct {
+		version    keyspace.Layout
+		start, end []byte
+		left       []string
+	}{
+		{keyspace.V2, start, end, []string{"k", inNext}},
+		{keyspace.V1, start, end, []string{"k", inNext}}, // a client that runs gc
+		{keyspace.V2, nil, end, []string{"k", inNext}},
+		{keyspace.V1, nil, end, []string{inDefault, inNext}},
+	} {
+		d := newKVData(t)
+		rules, whole := *d.rules, d.region
+		rules.Keyspaces, d.rules = func() bool { return true }, &rules
+		d.given(prewriteOf(10, put("k", "1")), prewriteOf(10, put(inDefault, "1")), prewriteOf(10, put(inNext, "1")))
+		d.region = &metapb.Region{Id: whole.Id, RegionEpoch: whole.RegionEpoch, StartKey: c.start, EndKey: c.end}
+		d.given(&kvrpcpb.ResolveLockRequest{Context: &kvrpcpb.Context{ApiVersion: c.version}, StartVersion: 10})
+		d.region = whole
+		var left []string
+		for _, l := range d.do(&kvrpcpb.ScanLockRequest{StartKey: b("b"), MaxVersion: 20}).(*kvrpcpb.ScanLockResponse).Locks {
+			left = append(left, string(l.Key))
+		}
+		require.Equal(t, c.left, left, "%+v", c)
+	}
 }
 
 // A lock that no timestamp can commit would stop gc.

@@ -83,19 +83,10 @@ func (r writing) needs(users [][]byte, timestamps ...uint64) (request.Needs, err
 	return needs, nil
 }
 
-// checkLocks rejects keys that are too long to be locked, also as the primary key: the locks that name it
-// could never be resolved. All other commands accept keys of any length, because a lock may have been written
-// under a higher limit. checkLocks also rejects a minimum commit timestamp that no commit can reach.
-func (r writing) checkLocks(users [][]byte, primary []byte, minCommitTS uint64) error {
-	if _, err := r.needs(nil, minCommitTS); err != nil {
-		return err
-	}
-	for _, key := range users {
-		if err := r.CheckKey(key); err != nil {
-			return err
-		}
-	}
-	return r.CheckKey(primary)
+// checkMinCommit rejects a minimum commit timestamp that no commit can reach.
+func (r writing) checkMinCommit(minCommitTS uint64) error {
+	_, err := r.needs(nil, minCommitTS)
+	return err
 }
 
 // write calls f for the transaction that began at startTS, and returns f's writes. After an error it returns

@@ -13,8 +13,8 @@ import (
 // nothing.
 //
 // It takes a latch, so that every shell reports the end of its write to the executor, whose cache it empties.
-func kvDeleteRange(r *request.Rules, req *kvrpcpb.DeleteRangeRequest) request.Command {
-	empty, err := r.CheckRange(req.StartKey, req.EndKey)
+func kvDeleteRange(req *kvrpcpb.DeleteRangeRequest) request.Command {
+	empty, err := request.CheckRange(req.StartKey, req.EndKey)
 	var all []storage.Modify
 	if !empty && !req.NotifyOnly {
 		for _, cf := range engine.DataCFs {

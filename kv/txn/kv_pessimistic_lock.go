@@ -66,7 +66,7 @@ func (c kvPessimisticLock) check(users [][]byte) error {
 	case c.req.LockOnlyIfExists && !c.req.ReturnValues:
 		return invalid("a lock request for existing keys must ask for their values")
 	}
-	return c.checkLocks(users, c.req.PrimaryLock, c.req.MinCommitTs)
+	return c.checkMinCommit(c.req.MinCommitTs)
 }
 
 func (c kvPessimisticLock) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {

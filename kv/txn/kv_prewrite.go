@@ -42,8 +42,14 @@ type kvPrewrite struct {
 func (c kvPrewrite) Needs() (request.Needs, error) {
 	needs, err := c.needs(c.users, c.req.StartVersion, c.req.ForUpdateTs)
 	needs.Uses = request.Uses{Keys: c.users, Others: append(slices.Clip(c.req.Secondaries), c.req.PrimaryLock)}
+	for _, m := range c.req.Mutations {
+		if putsValue(m) {
+			needs.Adds += len(m.GetKey()) + len(m.GetValue())
+		}
+	}
 	needs.Since, needs.Short = c.req.StartVersion, true
-	needs.Newest, needs.OnFullDisk = request.Newest(needs.Newest, c.req.MinCommitTs), !putsValue(c.req.Mutations)
+	needs.Newest = request.Newest(needs.Newest, c.req.MinCommitTs)
+	needs.OnFullDisk = !slices.ContainsFunc(c.req.Mutations, putsValue)
 	if c.req.UseAsyncCommit || c.req.TryOnePc {
 		needs.Commits = func(least uint64) request.Command {
 			c.least = least
@@ -70,13 +76,11 @@ func (c kvPrewrite) check() error {
 		}
 		size += len(m.GetKey()) + len(m.GetValue())
 	}
-	return cmp.Or(c.Limits.CheckEntry(size), c.checkLocks(c.users, c.req.PrimaryLock, c.req.MinCommitTs))
+	return cmp.Or(c.Limits.CheckEntry(size), c.checkMinCommit(c.req.MinCommitTs))
 }
 
-func putsValue(mutations []*kvrpcpb.Mutation) bool {
-	return slices.ContainsFunc(mutations, func(m *kvrpcpb.Mutation) bool {
-		return m.GetOp() == kvrpcpb.Op_Put || m.GetOp() == kvrpcpb.Op_Insert
-	})
+func putsValue(m *kvrpcpb.Mutation) bool {
+	return m.GetOp() == kvrpcpb.Op_Put || m.GetOp() == kvrpcpb.Op_Insert
 }
 
 func (c kvPrewrite) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {

@@ -287,15 +287,10 @@ func TestInvalidRequests(t *testing.T) {
 	}{
 		{actions, "1 pessimistic actions for 2 mutations"},
 		{prewriteOf(10, &kvrpcpb.Mutation{Op: kvrpcpb.Op_SharedLock}), "cannot perform SharedLock"},
-		{prewriteOf(10, put("long!", "1")), "max key size exceeded, size: 5, limit: 4"},
 		{prewriteOf(10, put("c", "01234567890123456789")), "max entry size exceeded"},
 		{prewriteOf(keys.MaxTimestamp, put("c", "1")), "cannot be the timestamp of a transaction"},
 		{commitOf(10, 10, "c"), "a transaction that began at 10 cannot be committed at 10"},
 		{commitOf(10, keys.MaxTimestamp, "c"), "cannot be the timestamp of a transaction"},
-		{
-			&kvrpcpb.PrewriteRequest{Mutations: prewriteOf(10, put("c", "1")).Mutations, PrimaryLock: b("long!")},
-			"max key size",
-		},
 		{&kvrpcpb.ResolveLockRequest{StartVersion: 10, CommitVersion: keys.MaxTimestamp}, "cannot be the timestamp"},
 		{&kvrpcpb.DeleteRangeRequest{StartKey: b("d"), EndKey: b("c")}, "start key"},
 	} {

@@ -159,8 +159,6 @@ func TestReadLimits(t *testing.T) {
 	const size = "max response size exceeded, size: 303, limit: 300"
 	require.Contains(t, d.refusal(get).Abort, size)
 	require.Contains(t, d.refusal(scan).Abort, size)
-	scan.Limit = 6
-	require.Contains(t, d.refusal(scan).Abort, "max scan limit exceeded")
 	require.NotNil(t, d.do(&kvrpcpb.GetRequest{Key: b("a")}).GetRegionError().KeyNotInRegion)
 	require.NotNil(t, d.do(&kvrpcpb.ScanRequest{StartKey: b("a"), Limit: 1}).GetRegionError().KeyNotInRegion)
 }

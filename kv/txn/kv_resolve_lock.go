@@ -5,12 +5,14 @@ import (
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/txn/mvcc"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
 // kvResolveLock ends transactions whose outcome the client knows: it commits them or rolls them back, on the
@@ -103,7 +105,7 @@ func (c findLocks) Execute(ctx context.Context, snap storage.Snapshot, _ time.Ti
 		return done, nil
 	}
 	err := eachLock(ctx, snap, opts, func(key []byte, l *keys.Lock) (bool, error) {
-		if _, ours := outcomes[l.StartTS]; ours {
+		if _, ours := outcomes[l.StartTS]; ours && c.means(r, key) {
 			next.keys, size = append(next.keys, key), size+len(key)+len(l.Value)+recordSize
 		}
 		return len(next.keys) < resolveKeys && size < c.Limits.MaxEntrySize/resolvePart, nil
@@ -112,6 +114,18 @@ func (c findLocks) Execute(ctx context.Context, snap storage.Snapshot, _ time.Ti
 		done.Next = next
 	}
 	return done, err
+}
+
+// means reports whether the request is about a key of its region. Transactions of two keyspaces may have the
+// same start timestamp, and different outcomes. Usually a region has the keys of only one. But until the
+// scheduler has divided the first region, it has those of DEFAULT and those of API version 1, and then each
+// client means only its own. Elsewhere a client of version 1 means all keys, because it may run gc.
+func (c findLocks) means(r *metapb.Region, key []byte) bool {
+	if c.Keyspaces == nil || !c.Keyspaces() || keyspace.Txn.Contains(r.StartKey, r.EndKey) {
+		return true
+	}
+	_, inKeyspace := keyspace.ModeOf(key)
+	return inKeyspace == (c.req.Context.GetApiVersion() == keyspace.V2)
 }
 
 // resolveLocks resolves the locks on some keys, and then continues with findLocks.

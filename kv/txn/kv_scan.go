@@ -24,7 +24,7 @@ type kvScan struct {
 
 func (c kvScan) Needs() (request.Needs, error) {
 	needs, err := needsAt(c.req.Version, c.req.Context, request.OneRange(c.req.StartKey, c.req.EndKey, c.req.Reverse))
-	needs.Passes, needs.OmitsKeyspaces = c.passing, true
+	needs.Passes, needs.OmitsKeyspaces, needs.Rows = c.passing, true, c.req.Limit
 	needs.Point = c.req.Limit == 0 // a follower sends such a scan before each get (request.Task.ForLeader)
 	return needs, err
 }
@@ -41,10 +41,7 @@ func (c kvScan) passing(txns []uint64) request.Command {
 }
 
 func (c kvScan) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {
-	err := c.Limits.CheckRows(c.req.Limit)
-	if err == nil {
-		err = c.AwaitClients(c.req.Version, snap.Region().GetId())
-	}
+	err := c.AwaitClients(c.req.Version, snap.Region().GetId())
 	if err != nil {
 		return request.Result{}, err
 	}

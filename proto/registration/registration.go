@@ -75,6 +75,10 @@ type Store struct {
 	Grants string `json:"grants,omitempty"`
 	// Safeguards is nil from a store of an earlier release.
 	Safeguards *Safeguards `json:"safeguards,omitempty"`
+	// Archived are the keyspaces that are being deleted, and whose requests the store rejects. Purged are those
+	// of which it has no keys either. A keyspace is in only one of the lists.
+	Archived []uint32 `json:"archived,omitempty"`
+	Purged   []uint32 `json:"purged,omitempty"`
 	// Gone are the holders that this start did not find at their addresses. Unreachable are those whose
 	// addresses it could not reach.
 	Gone        []Holder `json:"gone,omitempty"`
@@ -124,18 +128,13 @@ type Cluster struct {
 	TimeBound uint64 `json:"time_bound,omitempty"`
 	// Keyspaces are those that an administrator has created. Stores reject reads and writes of disabled ones.
 	Keyspaces []Keyspace `json:"keyspaces,omitempty"`
+	// DeletedKeyspaces only grows. Stores read it through Deleted.
+	DeletedKeyspaces KeyspaceIDs `json:"deleted_keyspaces,omitempty"`
 	// Access has the grants of certificates and the revoked keys, if there are any.
 	Access *access.Table `json:"access,omitempty"`
 	// Collector is the process that runs gc: SchedulerCollects, or the address of a client. A scheduler of an
 	// earlier release sends none.
 	Collector string `json:"collector,omitempty"`
-}
-
-// Keyspace is a keyspace as stores know it.
-type Keyspace struct {
-	ID       uint32 `json:"id"`
-	Name     string `json:"name"`
-	Disabled bool   `json:"disabled,omitempty"`
 }
 
 // AccessRules returns the rules by which a store or a scheduler decides about requests, or nil if nothing is

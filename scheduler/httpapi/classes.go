@@ -80,6 +80,7 @@ func keyspaceClasses() audit.Classes {
 		"POST ":                audit.Change,
 		"PUT /{name}/state":    keyspace,
 		"PATCH /{name}/config": keyspace,
+		"PATCH /{name}/limits": keyspace,
 	}
 }
 

@@ -23,12 +23,8 @@ func (a *API) keyspaceRoutes() []route {
 		{"GET", "/id/{id}", a.onCluster(httpKeyspaceByID)},
 		{"PUT", "/{name}/state", a.onCluster(withBody(a.httpChangeKeyspace))},
 		{"PATCH", "/{name}/config", a.onCluster(withBody(a.httpConfigureKeyspace))},
+		{"PATCH", "/{name}/limits", a.onCluster(withBody(a.httpLimitKeyspace))},
 	}
-}
-
-func keyspacesOf(t *term) (list []api.Keyspace) {
-	t.Read(func(m *machine.Term) { list = m.Keyspaces() })
-	return list
 }
 
 // httpKeyspaces returns a page. The token of the next page is the first ID on it.
@@ -42,10 +38,7 @@ func httpKeyspaces(t *term, r *http.Request) (any, error) {
 		return nil, err
 	}
 	res := api.Keyspaces{Keyspaces: []api.Keyspace{}}
-	for _, k := range keyspacesOf(t) {
-		if int(k.ID) < from {
-			continue
-		}
+	for _, k := range t.Keyspaces(func(k api.Keyspace) bool { return int(k.ID) >= from }) {
 		if limit > 0 && len(res.Keyspaces) == limit {
 			res.NextPageToken = strconv.Itoa(int(k.ID))
 			break
@@ -56,9 +49,8 @@ func httpKeyspaces(t *term, r *http.Request) (any, error) {
 }
 
 func keyspaceWhere(t *term, what string, match func(api.Keyspace) bool) (any, error) {
-	all := keyspacesOf(t)
-	if i := slices.IndexFunc(all, match); i >= 0 {
-		return all[i], nil
+	if found := t.Keyspaces(match); len(found) > 0 {
+		return found[0], nil
 	}
 	return nil, &apiError{http.StatusInternalServerError, "keyspace does not exist: " + what}
 }
@@ -145,5 +137,20 @@ func (a *API) httpConfigureKeyspace(t *term, r *http.Request, q api.ConfigureKey
 	}
 	a.audit(r, "a keyspace is configured", zap.String("keyspace", name),
 		zap.Strings("items", slices.Sorted(maps.Keys(q.Config))))
+	return keyspaceNamed(t, name)
+}
+
+func (a *API) httpLimitKeyspace(t *term, r *http.Request, q api.LimitKeyspace) (any, error) {
+	if q == (api.LimitKeyspace{}) {
+		return nil, badRequest("the request names no limit: there are space, requests, read_bandwidth and write_bandwidth")
+	}
+	name := r.PathValue("name")
+	err := t.change(http.StatusBadRequest, func(m *machine.Term, _ machine.Now) (*machine.Save, error) {
+		return m.LimitKeyspace(name, q)
+	})
+	if err != nil {
+		return nil, err
+	}
+	a.audit(r, "limits of a keyspace are set", zap.String("keyspace", name), zap.Any("limits", q))
 	return keyspaceNamed(t, name)
 }

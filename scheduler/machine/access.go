@@ -46,7 +46,7 @@ func (t *Term) EnforcedRules() *access.Rules {
 
 // Grant gives a right to the owner of a certificate.
 func (t *Term) Grant(g access.Grant) (*Save, error) {
-	named := func(k api.Keyspace) bool { return k.Name == g.Keyspace }
+	named := func(k api.Keyspace) bool { return k.Name == g.Keyspace && k.State != api.KeyspaceArchived }
 	switch {
 	case g.Right == access.Monitor && !feature.Safeguards.On(t.ClusterLevel()):
 		return nil, errors.New("the right monitor needs a finished upgrade to a release that knows it: see `shoal ctl upgrade`")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -49,6 +50,8 @@ func (t *Term) ForgetData(at Now) (*Save, error) {
 		return nil, nil
 	case t.reserving.number != 0:
 		return nil, errors.New("the cluster changes to one with keyspaces: try again in a minute")
+	case slices.ContainsFunc(t.Keyspaces(), func(k api.Keyspace) bool { return k.State == api.KeyspaceArchived }):
+		return nil, errors.New("a keyspace is being deleted: try again when `shoal ctl keyspace list` no longer shows it")
 	case t.data == "":
 		return nil, errors.New("the cluster holds no kind of data: its first write decides")
 	case !feature.Transactions.On(t.ClusterLevel()):

@@ -36,6 +36,7 @@ const (
 	OperatorReplaced  EventKind = "operator-replaced"
 	OperatorFailed    EventKind = "operator-failed"
 	SettingsChanged   EventKind = "settings-changed"
+	KeyspaceChanged   EventKind = "keyspace-changed"
 )
 
 // Event is an event in the cluster, for display. No decision depends on events, and the next leader does not

@@ -26,6 +26,8 @@ import (
 //
 // If the second step fails, CreateKeyspace with the same name continues with the same ID. From the first step
 // on, the scheduler also splits regions at the boundaries by itself, and never merges regions across them.
+//
+// keyspace_limits.go has the limits of a keyspace, and keyspace_delete.go its deletion.
 
 const (
 	keyspacePrefix = "raft/keyspaces/"
@@ -39,7 +41,9 @@ var keyspaceName = regexp.MustCompile(`^[-_A-Za-z0-9]{1,20}$`)
 
 // keyspaces are the created keyspaces, and the sorted boundaries of all.
 type keyspaces struct {
+	// byID has the default keyspace only if it has ever had limits.
 	byID       map[uint32]*api.Keyspace
+	deleted    registration.KeyspaceIDs
 	boundaries [][]byte
 }
 
@@ -58,24 +62,51 @@ func (k *keyspaces) load(value []byte) error {
 	return nil
 }
 
+func (k *keyspaces) loadDeleted(value []byte) error {
+	err := json.Unmarshal(value, &k.deleted)
+	k.divide()
+	return err
+}
+
 func (k *keyspaces) put(s *api.Keyspace) {
 	k.byID[s.ID] = s
 	k.divide()
 }
 
-// divide computes the boundaries.
+// nextID returns an ID that no keyspace has ever had. An old client of a deleted keyspace still sends its ID,
+// and would otherwise read and write the keys of the next team.
+func (k *keyspaces) nextID() uint32 {
+	last := keyspace.Default
+	for id := range k.byID { // order-free: the maximum
+		last = max(last, id)
+	}
+	if n := len(k.deleted); n > 0 {
+		last = max(last, k.deleted[n-1].Last)
+	}
+	return last + 1
+}
+
+// divide computes the boundaries. Only those between two deleted keyspaces disappear.
 func (k *keyspaces) divide() {
 	k.boundaries = KeyspaceBoundaries(keyspace.Default)
 	for id := range k.byID { // order-free: they are sorted below
 		k.boundaries = append(k.boundaries, KeyspaceBoundaries(id)...)
+	}
+	for _, run := range k.deleted {
+		for _, m := range []keyspace.Mode{keyspace.Raw, keyspace.Txn} {
+			start, end := run.Range(m)
+			k.boundaries = append(k.boundaries, start, end)
+		}
 	}
 	slices.SortFunc(k.boundaries, bytes.Compare)
 	k.boundaries = slices.CompactFunc(k.boundaries, bytes.Equal)
 }
 
 // list returns all keyspaces by ID, the default one first.
-func (k *keyspaces) list() []api.Keyspace {
-	all := []api.Keyspace{{ID: keyspace.Default, Name: keyspace.DefaultName, State: api.KeyspaceEnabled}}
+func (k *keyspaces) list() (all []api.Keyspace) {
+	if k.byID[keyspace.Default] == nil {
+		all = append(all, api.Keyspace{ID: keyspace.Default, Name: keyspace.DefaultName, State: api.KeyspaceEnabled})
+	}
 	for _, id := range slices.Sorted(maps.Keys(k.byID)) {
 		all = append(all, *k.byID[id])
 	}
@@ -107,8 +138,10 @@ func (t *Term) Keyspaces() []api.Keyspace {
 func (t *Term) toldKeyspaces() (list []registration.Keyspace) {
 	for _, id := range slices.Sorted(maps.Keys(t.spaces.byID)) {
 		s := t.spaces.byID[id]
-		disabled := s.State != api.KeyspaceEnabled && !s.Creating
-		list = append(list, registration.Keyspace{ID: id, Name: s.Name, Disabled: disabled})
+		list = append(list, registration.Keyspace{
+			ID: id, Name: s.Name, Disabled: s.State != api.KeyspaceEnabled && !s.Creating,
+			Archived: s.State == api.KeyspaceArchived, Limits: s.Limits, Full: s.Full, Fragmented: s.Fragmented,
+		})
 	}
 	return list
 }
@@ -131,7 +164,7 @@ func (t *Term) divisions(start, end []byte) [][]byte {
 	return all[from:max(from, to)]
 }
 
-// find returns the created keyspace with a name, or an error.
+// findKeyspace returns the created keyspace with a name, or an error.
 func (t *Term) findKeyspace(name string) (*api.Keyspace, error) {
 	if name == keyspace.DefaultName {
 		return nil, errors.New("cannot modify default keyspace's state or configuration")
@@ -144,12 +177,28 @@ func (t *Term) findKeyspace(name string) (*api.Keyspace, error) {
 	return nil, errors.Errorf("keyspace does not exist: %q", name)
 }
 
+// changeableKeyspace is findKeyspace for a change that a keyspace no longer allows once it is being deleted.
+func (t *Term) changeableKeyspace(name string) (*api.Keyspace, error) {
+	s, err := t.findKeyspace(name)
+	if err == nil && s.State == api.KeyspaceArchived {
+		return nil, errArchived(name)
+	}
+	return s, err
+}
+
+func errArchived(name string) error {
+	return errors.Errorf("keyspace %q is being deleted, which cannot be undone: `shoal ctl keyspace show %s` shows how far that is",
+		name, name)
+}
+
 func (t *Term) saveKeyspace(next api.Keyspace) *Save {
 	return &Save{
-		Ops:  []Op{{keyspaceKey(next.ID), mustJSON(&next)}},
+		Ops:  []Op{keyspaceOp(next)},
 		take: func(time.Time) { t.spaces.put(&next) },
 	}
 }
+
+func keyspaceOp(s api.Keyspace) Op { return Op{keyspaceKey(s.ID), mustJSON(&s)} }
 
 func keyspaceKey(id uint32) string { return fmt.Sprintf("%s%08d", keyspacePrefix, id) }
 
@@ -173,21 +222,19 @@ func (t *Term) CreateKeyspace(q api.NewKeyspace, at Now) (id uint32, _ *Save, er
 	}
 	if s, err := t.findKeyspace(q.Name); err == nil && s.Creating {
 		return s.ID, nil, nil
+	} else if err == nil && s.State == api.KeyspaceArchived {
+		return 0, nil, errArchived(q.Name)
 	} else if err == nil || q.Name == keyspace.DefaultName {
 		return 0, nil, errors.Errorf("keyspace already exists: %q", q.Name)
 	}
-	if len(t.spaces.byID) >= maxKeyspaces {
+	if len(t.spaces.list()) > maxKeyspaces {
 		return 0, nil, errors.Errorf("the cluster has %d keyspaces, and cannot have more", maxKeyspaces)
 	}
 	claim, err := t.claimData(registration.KeyspaceData)
 	if err != nil {
 		return 0, nil, err
 	}
-	id = keyspace.Default + 1
-	for other := range t.spaces.byID { // order-free: the maximum
-		id = max(id, other+1)
-	}
-	if id > keyspace.MaxID {
+	if id = t.spaces.nextID(); id > keyspace.MaxID {
 		return 0, nil, errors.New("the cluster has no more IDs for keyspaces")
 	}
 	save := t.saveKeyspace(api.Keyspace{
@@ -224,14 +271,19 @@ func (t *Term) OpenKeyspace(id uint32, at Now) (*Save, error) {
 	return t.saveKeyspace(next), nil
 }
 
-// SetKeyspaceState enables or disables a keyspace.
+// SetKeyspaceState enables or disables a keyspace, or begins to delete it.
 func (t *Term) SetKeyspaceState(name string, state api.KeyspaceState, at Now) (*Save, error) {
 	s, err := t.findKeyspace(name)
 	switch {
 	case err != nil:
 		return nil, err
-	case state != api.KeyspaceEnabled && state != api.KeyspaceDisabled:
-		return nil, errors.Errorf("a keyspace cannot be %q: there are %s and %s", state, api.KeyspaceEnabled, api.KeyspaceDisabled)
+	case state != api.KeyspaceEnabled && state != api.KeyspaceDisabled && state != api.KeyspaceArchived:
+		return nil, errors.Errorf("a keyspace cannot be set to %q: there are %s, %s and %s", state, api.KeyspaceEnabled,
+			api.KeyspaceDisabled, api.KeyspaceArchived)
+	case s.State == api.KeyspaceArchived && state != s.State:
+		return nil, errArchived(name)
+	case state == api.KeyspaceArchived && state != s.State:
+		return t.archiveKeyspace(s, at)
 	case s.Creating:
 		return nil, errors.Errorf("keyspace %q is still being created: create it again to continue", name)
 	case s.State == state:
@@ -245,7 +297,7 @@ func (t *Term) SetKeyspaceState(name string, state api.KeyspaceState, at Now) (*
 // ConfigureKeyspace changes items of a keyspace's configuration, which only clients read. nil removes an
 // item.
 func (t *Term) ConfigureKeyspace(name string, change map[string]*string) (*Save, error) {
-	s, err := t.findKeyspace(name)
+	s, err := t.changeableKeyspace(name)
 	if err != nil {
 		return nil, err
 	}
@@ -263,14 +315,35 @@ func (t *Term) ConfigureKeyspace(name string, change map[string]*string) (*Save,
 	return t.saveKeyspace(next), nil
 }
 
-// recoveredKeyspaces restores the keyspaces from what a store has recorded.
-func recoveredKeyspaces(heard registration.Cluster) (ops []Op) {
-	for _, k := range heard.Keyspaces {
-		s := api.Keyspace{ID: k.ID, Name: k.Name, State: api.KeyspaceEnabled}
-		if k.Disabled {
+// recoveredKeyspaces restores the keyspaces from the records of stores, the latest last. Two records may seem
+// equally recent. So a keyspace exists if any record has it, and a deletion counts if any record has it: the
+// first error would give an ID out twice, and the second would serve a part of the deleted keys.
+func recoveredKeyspaces(records []registration.Record) (ops []Op) {
+	var deleted registration.KeyspaceIDs
+	byID := make(map[uint32]registration.Keyspace)
+	for _, r := range records {
+		deleted = deleted.With(r.Heard.DeletedKeyspaces...)
+		for _, k := range r.Heard.Keyspaces {
+			if !byID[k.ID].Archived {
+				byID[k.ID] = k
+			}
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(byID)) {
+		k := byID[id]
+		s := api.Keyspace{ID: id, Name: k.Name, State: api.KeyspaceEnabled, Limits: k.Limits, Full: k.Full}
+		switch {
+		case deleted.Has(id): // a later keyspace may have its name
+			continue
+		case k.Archived:
+			s.State = api.KeyspaceArchived
+		case k.Disabled:
 			s.State = api.KeyspaceDisabled
 		}
-		ops = append(ops, Op{keyspaceKey(k.ID), mustJSON(&s)})
+		ops = append(ops, keyspaceOp(s))
+	}
+	if len(deleted) > 0 {
+		ops = append(ops, Op{deletedKey, mustJSON(deleted)})
 	}
 	return ops
 }

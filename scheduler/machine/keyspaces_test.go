@@ -146,8 +146,8 @@ func TestKeyspacesAreRefused(t *testing.T) {
 	require.ErrorContains(t, err, "cannot modify default keyspace's state")
 	_, err = m.SetKeyspaceState("none", api.KeyspaceDisabled, now())
 	require.ErrorContains(t, err, "keyspace does not exist")
-	_, err = m.SetKeyspaceState("shop", "ARCHIVED", now())
-	require.ErrorContains(t, err, "there are ENABLED and DISABLED")
+	_, err = m.SetKeyspaceState("shop", "TOMBSTONE", now())
+	require.ErrorContains(t, err, "there are ENABLED, DISABLED and ARCHIVED")
 
 	_, old := transactional(t)
 	_, _, err = old.CreateKeyspace(api.NewKeyspace{Name: "shop"}, now())

@@ -92,6 +92,8 @@ func (l *Loader) Take(key string, value []byte) (err error) {
 		err = json.Unmarshal(value, &l.tokens)
 	case key == AccessKey:
 		err = json.Unmarshal(value, &l.access)
+	case key == deletedKey:
+		err = l.spaces.loadDeleted(value)
 	case strings.HasPrefix(key, keyspacePrefix):
 		err = l.spaces.load(value)
 	case strings.HasPrefix(key, storePrefix):

@@ -64,7 +64,7 @@ func Recovered(records []registration.Record, wall time.Time) (clusterID uint64,
 		{clientCollectsKey, mustJSON(wall.Unix())}, // leaves clients the time to set their barriers again
 	}
 	ops = append(append(ops, txnPointOps(txnPoint)...), recoveredCollector(latest.Heard, wall)...)
-	ops = append(append(ops, recoveredKeyspaces(latest.Heard)...), recoveredAccess(latest.Heard)...)
+	ops = append(append(ops, recoveredKeyspaces(records)...), recoveredAccess(latest.Heard)...)
 	for _, id := range slices.Sorted(maps.Keys(stores)) {
 		store, self := unmarked(stores[id], selves[id])
 		ops = append(ops, storeOp(store, self), selfOp(id, self))

@@ -24,7 +24,7 @@ const finishedKey = "raft/finished"
 func (t *Term) ClusterLevel() registration.Cluster {
 	c := registration.Cluster{
 		Known: feature.Latest, Finished: t.finished, Data: t.data, Emptying: t.emptying.number, Keyspaces: t.toldKeyspaces(),
-		Access:    t.toldAccess(),
+		Access: t.toldAccess(), DeletedKeyspaces: t.spaces.deleted,
 		Reserving: t.reserving.number, Reserved: t.reserved(),
 	}
 	if t.data.HasTransactions() {

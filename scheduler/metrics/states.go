@@ -76,6 +76,11 @@ var stateGauges = []struct {
 		"shoal_log_backup_lag_seconds",
 		"Age of the changes that `shoal ctl backup --log` has kept, also after the command has ended; 0 without one.", nil,
 	},
+	{"shoal_keyspace_size_bytes", "Estimated size of one replica of a keyspace, with old versions.", []string{"keyspace"}},
+	{"shoal_keyspace_keys", "Estimated number of a keyspace's keys, with old versions.", []string{"keyspace"}},
+	{"shoal_keyspace_regions", "Number of a keyspace's regions.", []string{"keyspace"}},
+	{"shoal_keyspace_quota_bytes", "Limit of a keyspace's size, if it has one.", []string{"keyspace"}},
+	{"shoal_keyspace_full", "1 while a keyspace with a quota refuses writes that add data, else 0.", []string{"keyspace"}},
 	{"pd_cluster_id", "The cluster's ID, rounded to a floating-point number.", nil},
 	{"pd_cluster_metadata", "The cluster's ID as a label. The value is always 0.", []string{"type"}},
 	{"pd_cluster_status", "State of the cluster: numbers of stores and regions, and space, by type.", []string{"type"}},
@@ -215,6 +220,7 @@ func (m *states) Collect(to chan<- prometheus.Metric) {
 	t.showChoices(show)
 	t.showProgress(show)
 	t.showRegions(show)
+	t.showKeyspaces(show)
 }
 
 // showProcess reports the metrics that every member has.

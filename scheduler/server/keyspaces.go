@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -120,7 +121,7 @@ func (s *keyspaces) LoadKeyspaceByID(ctx context.Context, req *keyspacepb.LoadKe
 	return s.open(ctx, req.GetHeader(), func(k *keyspacepb.KeyspaceMeta) bool { return k.Id == req.GetId() })
 }
 
-// UpdateKeyspaceState enables or disables a keyspace.
+// UpdateKeyspaceState enables or disables a keyspace, or begins to delete it.
 func (s *keyspaces) UpdateKeyspaceState(ctx context.Context, req *keyspacepb.UpdateKeyspaceStateRequest) (
 	*keyspacepb.UpdateKeyspaceStateResponse, error,
 ) {
@@ -148,7 +149,7 @@ func (s *keyspaces) UpdateKeyspaceState(ctx context.Context, req *keyspacepb.Upd
 // watchEvery is the interval at which WatchKeyspaces looks for changes.
 const watchEvery = time.Second
 
-// WatchKeyspaces sends all keyspaces, and then those that change.
+// WatchKeyspaces sends all keyspaces, and then those that change. A deleted one is sent as a tombstone.
 func (s *keyspaces) WatchKeyspaces(req *keyspacepb.WatchKeyspacesRequest,
 	stream keyspacepb.Keyspace_WatchKeyspacesServer,
 ) error {
@@ -158,18 +159,19 @@ func (s *keyspaces) WatchKeyspaces(req *keyspacepb.WatchKeyspacesRequest,
 	}
 	tick := time.NewTicker(watchEvery)
 	defer tick.Stop()
-	sent := make(map[uint32]string)
+	sent := make(map[uint32]*keyspacepb.KeyspaceMeta)
 	for first := true; ; first = false {
-		changed := slices.DeleteFunc(s.openTo(stream.Context(), t.keyspaces()), func(k *keyspacepb.KeyspaceMeta) bool {
-			return sent[k.Id] == k.String()
-		})
+		all := t.keyspaces()
+		changed := tombstones(sent, all)
+		for _, k := range s.openTo(stream.Context(), all) {
+			if old := sent[k.Id]; old == nil || old.String() != k.String() {
+				changed, sent[k.Id] = append(changed, k), k
+			}
+		}
 		if first || len(changed) > 0 {
 			if err := stream.Send(&keyspacepb.WatchKeyspacesResponse{Header: t.header(), Keyspaces: changed}); err != nil {
 				return err
 			}
-		}
-		for _, k := range changed {
-			sent[k.Id] = k.String()
 		}
 		select {
 		case <-tick.C:
@@ -179,4 +181,17 @@ func (s *keyspaces) WatchKeyspaces(req *keyspacepb.WatchKeyspacesRequest,
 			return errNotLeader
 		}
 	}
+}
+
+// tombstones removes the keyspaces from sent that no longer exist, and returns their last state.
+func tombstones(sent map[uint32]*keyspacepb.KeyspaceMeta, all []*keyspacepb.KeyspaceMeta) (
+	gone []*keyspacepb.KeyspaceMeta,
+) {
+	for _, id := range slices.Sorted(maps.Keys(sent)) {
+		if !slices.ContainsFunc(all, func(k *keyspacepb.KeyspaceMeta) bool { return k.Id == id }) {
+			gone = append(gone, &keyspacepb.KeyspaceMeta{Id: id, Name: sent[id].Name, State: keyspacepb.KeyspaceState_TOMBSTONE})
+			delete(sent, id)
+		}
+	}
+	return gone
 }

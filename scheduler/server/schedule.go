@@ -31,7 +31,10 @@ func (t *term) schedule(lost <-chan struct{}) {
 			t.metrics.OperatorEnded(op.Record, op.region)
 		}
 		if n%machine.UpkeepEvery == 0 {
-			for _, upkeep := range []proposal{t.machine.FinishRemovals, t.machine.FinishForgetting, t.machine.FinishReserving} {
+			for _, upkeep := range []proposal{
+				t.machine.FinishRemovals, t.machine.FinishForgetting, t.machine.FinishReserving, t.machine.JudgeKeyspaces,
+				t.machine.FinishDeleting,
+			} {
 				if err := t.sequencer.change(upkeep); err != nil {
 					return // every failed write ends the term
 				}

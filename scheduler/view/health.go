@@ -72,6 +72,7 @@ func Examine(l Leader, members []api.MemberHealth) api.Health {
 	e.damagedBlobs(v.Stores())
 	e.logs(processesOf(v.Stores(), members, at.Now))
 	e.restores(v)
+	e.keyspaces(v)
 	e.settings(v)
 	e.conclude(at)
 	return e.Health

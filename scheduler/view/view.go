@@ -101,3 +101,22 @@ func (v View) Regions(start, end []byte, visit func(*cluster.Region)) {
 		}
 	}
 }
+
+// Keyspaces returns the keyspaces for which match returns true, with their usage. match may be nil.
+func (v View) Keyspaces(match func(api.Keyspace) bool) (list []api.Keyspace) {
+	var all []api.Keyspace
+	v.Read(func(m *machine.Term) { all = m.Keyspaces() })
+	at := v.Now()
+	for _, k := range all {
+		if match != nil && !match(k) {
+			continue
+		}
+		v.Read(func(m *machine.Term) {
+			if k.Usage = m.KeyspaceUsage(k.ID); k.State == api.KeyspaceArchived {
+				k.WaitsFor = m.DeletionWaitsFor(k.ID, at)
+			}
+		})
+		list = append(list, k)
+	}
+	return list
+}

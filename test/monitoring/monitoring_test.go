@@ -51,6 +51,8 @@ func readJobs(t *testing.T) (j jobs) {
 // requests.
 func TestMonitoring(t *testing.T) {
 	c, jobs := startCluster(t), readJobs(t)
+	c.run(t, "ctl", "keyspace", "create", "shop")
+	c.run(t, "ctl", "keyspace", "limit", "shop", "--space", "1GiB")
 	c.run(t, "ctl", "kv", "put", "hello", "world", "--txn")
 	c.run(t, "ctl", "gc", "run", "--keep", "1h")
 	work := []string{"bench", "txn", "--clients", "2", "--keys", "50", "--warmup", "0s", "--duration", "1s"}
@@ -150,6 +152,7 @@ var causes = map[string]map[string]float64{
 
 	"ShoalSchedulerSpace":  {`pd_server_etcd_state{type="noSpace"}`: 1},
 	"ShoalTimestampsAhead": {`pd_cluster_tso_gap_millionseconds`: 1e6},
+	"ShoalKeyspaceFillsUp": {`shoal_keyspace_size_bytes`: 1 << 30},
 	"ShoalOldVersionsStay": {`tikv_gcworker_autogc_safe_point`: 4e17},
 	"ShoalNobodyCollects":  {`shoal_gc_client_silence_seconds`: 1e5},
 	"ShoalFeedsBehind":     {`tikv_cdc_min_resolved_ts_lag`: 1e5},

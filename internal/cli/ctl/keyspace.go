@@ -24,6 +24,7 @@ by its name; without a name they use DEFAULT. A cluster that holds data of API
 version 1 has no keyspaces.`,
 		Example: `  shoal ctl keyspace create shop
   shoal ctl keyspace list
+  shoal ctl keyspace limit shop --space 100GiB --requests 5000
   shoal ctl keyspace disable shop
   shoal ctl kv put apples 7 --keyspace shop`,
 		Args: onlySubcommands, ValidArgsFunction: cobra.NoFileCompletions, RunE: help,
@@ -49,13 +50,14 @@ about ten seconds. Transactions that have begun to commit can still end.`,
 			func(pd *pdapi.Client, ctx context.Context, name string) (api.Keyspace, error) {
 				return pd.SetKeyspaceState(ctx, name, api.KeyspaceEnabled)
 			}),
+		keyspaceLimitCommand(opts), keyspaceDeleteCommand(opts),
 	)
 	return cmd
 }
 
 func keyspaceListCommand(opts *options) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "Show all keyspaces", Example: `  shoal ctl keyspace list`,
+		Use: "list", Short: "Show all keyspaces, with their sizes and limits", Example: `  shoal ctl keyspace list`,
 		Args: cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return opts.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error {
@@ -86,24 +88,65 @@ func oneKeyspace(opts *options, verb, short, long string,
 				if err != nil {
 					return err
 				}
-				return opts.print(cmd.OutOrStdout(), k, func(t table.Writer) { keyspaceRows(t, k) })
+				return opts.print(cmd.OutOrStdout(), k, func(t table.Writer) { keyspaceFacts(t, k) })
 			})
 		},
 	}
 }
 
 func keyspaceRows(t table.Writer, list ...api.Keyspace) {
-	head(t, "name", "id>", "state", "since")
+	head(t, "name", "id>", "state", "since", "size>", "keys>", "regions>", "quota", "limits in each store")
 	for _, k := range list {
-		state, since := string(k.State), ""
-		if k.Creating {
-			state = "being created"
-		}
-		if k.StateChangedAt > 0 {
-			since = clock(time.Unix(k.StateChangedAt, 0))
-		}
-		t.AppendRow(table.Row{k.Name, k.ID, state, since})
+		t.AppendRow(table.Row{
+			k.Name, k.ID, keyspaceState(k), keyspaceSince(k), keyspaceSize(k), k.Usage.Keys, k.Usage.Regions, quotaText(k),
+			ratesText(k.Limits),
+		})
 	}
+}
+
+func keyspaceFacts(t table.Writer, k api.Keyspace) {
+	facts(t, "name", k.Name, "id", k.ID, "state", keyspaceState(k), "since", keyspaceSince(k), "waits for", k.WaitsFor,
+		"size", keyspaceSize(k), "keys", k.Usage.Keys, "regions", k.Usage.Regions, "quota", quotaText(k),
+		"limits in each store", ratesText(k.Limits))
+}
+
+func keyspaceState(k api.Keyspace) string {
+	switch {
+	case k.Creating:
+		return "being created"
+	case k.State == api.KeyspaceArchived:
+		return "being deleted"
+	}
+	return string(k.State)
+}
+
+func keyspaceSince(k api.Keyspace) string {
+	if k.StateChangedAt == 0 {
+		return ""
+	}
+	return clock(time.Unix(k.StateChangedAt, 0))
+}
+
+func keyspaceSize(k api.Keyspace) string {
+	size := bytesSize(float64(k.Usage.Size))
+	switch {
+	case k.Usage == api.KeyspaceUsage{}: // a scheduler of an earlier release
+		return ""
+	case k.Usage.Partial:
+		return "at least " + size
+	}
+	return size
+}
+
+func quotaText(k api.Keyspace) string {
+	if k.Limits.Space == 0 {
+		return ""
+	}
+	text := fmt.Sprintf("%.0f%% of %s", k.Usage.Percent(k.Limits.Space), bytesSize(float64(k.Limits.Space)))
+	if k.Full {
+		text += ", full"
+	}
+	return text
 }
 
 // keyspaceNames offers the names of the keyspaces.

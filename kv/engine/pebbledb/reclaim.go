@@ -344,6 +344,25 @@ func (d *DB) Compact(ctx context.Context) error {
 	})
 }
 
+// Reclaim drops the data of a deleted range from the tables, however little it seems to be. The passes judge
+// a table by its number of deleted pairs, so they miss a few large values beside many small ones that remain.
+func (d *DB) Reclaim(ctx context.Context, start, end []byte) error {
+	return d.reclaim.call(ctx, func(ctx context.Context) error {
+		if err := d.usable(); err != nil {
+			return err
+		}
+		d.disk.reclaiming.Store(true)
+		defer d.reclaim.soon() // which ends reclaiming
+		for _, cf := range engine.DataCFs {
+			d.pin.drop()
+			if err := d.compactSpan(ctx, span{appendKey(nil, cf, start), appendEnd(nil, cf, end)}); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
 // pieces divides all keys at the tables of the last level.
 func (l levels) pieces() (list []span) {
 	from := appendKey(nil, 0, nil)

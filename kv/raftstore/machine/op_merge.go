@@ -98,7 +98,7 @@ func (m *RaftMachine) handleMergeBegin(mail apply.MergeBegin) {
 		err = rules.CheckMerge(p.region, mail.Target)
 	}
 	if err == nil && m.cluster.Data == registration.KeyspaceData {
-		err = rules.CheckKeyspaces(p.region, mail.Target)
+		err = rules.CheckKeyspaces(p.region, mail.Target, m.cluster.Deleted())
 	}
 	if err == nil {
 		cmd := entry.Part{

@@ -195,6 +195,10 @@ func (s *Service) readRows(ctx context.Context, req *brpb.BackupRequest,
 			err = closed
 		}
 	}()
+	// After the snapshot: no replica deletes the keys before this store knows of the deletion.
+	if err := s.Host.Gate.Restrictions.Table().CheckKept(req.StartKey); err != nil {
+		return summary, err
+	}
 	r, err := s.rowsOf(snap, req)
 	if err != nil {
 		return summary, err

@@ -2,7 +2,6 @@ package cdc
 
 import (
 	"context"
-	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -10,6 +9,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/cdcpb"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/feed"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
@@ -34,16 +34,16 @@ type Feeds struct {
 	closed *closedts.Service
 	// safePoint returns the txn safe point.
 	safePoint func() uint64
-	// disabled returns the disabled keyspaces, and allowed whether a feed may continue, which depends on them.
-	// reviewed are those for which the feeds were reviewed last; only the machine's goroutine uses it.
-	disabled func() map[uint32]string
-	allowed  func(*feed.Request) error
-	reviewed map[uint32]string
-	logger   *zap.Logger
-	limits   feed.Limits
-	wake     chan struct{}
-	done     chan struct{}
-	running  sync.WaitGroup
+	// allowed reports whether a feed may continue, which depends on the restrictions of keyspaces. reviewed are
+	// those for which the feeds were reviewed last; only the machine's goroutine uses it.
+	restrictions *commands.Restrictions
+	allowed      func(*feed.Request) error
+	reviewed     *commands.KeyspaceTable
+	logger       *zap.Logger
+	limits       feed.Limits
+	wake         chan struct{}
+	done         chan struct{}
+	running      sync.WaitGroup
 	// ticked is set if there are new pairs, and gathering while reports wait for others.
 	ticked, gathering atomic.Bool
 	inputs            feedInputs
@@ -201,8 +201,8 @@ func (f *Feeds) step(now time.Duration, tick bool) {
 	for _, call := range calls {
 		call(f.machine, now)
 	}
-	if off := f.disabled(); !maps.Equal(off, f.reviewed) {
-		f.reviewed = off
+	if table := f.restrictions.Table(); table != f.reviewed {
+		f.reviewed = table
 		f.machine.Review(now, f.allowed)
 	}
 	if news := f.ticked.Swap(false); tick || news {

@@ -59,7 +59,7 @@ const requestTimeout = time.Minute
 func serve(t *testing.T, f *Feeds, source Source) *grpc.ClientConn {
 	h := &service.Host{
 		Lifecycle: service.NewLifecycle(), Rules: &request.Rules{SafePoint: func() uint64 { return 0 }},
-		Gate:   &commands.Gate{Disabled: func() map[uint32]string { return nil }},
+		Gate:   &commands.Gate{},
 		Rights: func(context.Context) *access.Rights { return nil }, Grants: func() *access.Rules { return nil },
 	}
 	g := grpc.NewServer(rpc.ServerOptions(rpc.Security{})...)

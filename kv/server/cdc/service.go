@@ -47,7 +47,7 @@ func New(h *service.Host, f *Feeds, source Source, closed *closedts.Service) *Se
 	s := &Service{h, f}
 	if f != nil {
 		f.source, f.closed, f.safePoint = source, closed, h.Rules.SafePoint
-		f.disabled, f.allowed = h.Gate.Disabled, s.checkFeedRange
+		f.restrictions, f.allowed = h.Gate.Restrictions, s.checkFeedRange
 		f.start()
 	}
 	return s
@@ -234,7 +234,7 @@ func (s *Service) checkFeedRange(q *feed.Request) error {
 	if q.Raw {
 		mode = keyspace.Raw
 	}
-	if err := commands.CheckRangeMode("event_feed", mode, r, s.host.Gate.Disabled()); err != nil {
+	if err := commands.CheckRangeMode("event_feed", mode, r, s.host.Gate.Restrictions.Table()); err != nil {
 		return &compatibilityError{err.Error()}
 	}
 	return nil

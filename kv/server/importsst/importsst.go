@@ -10,6 +10,7 @@ import (
 	stderrors "errors"
 	"fmt"
 	"io"
+	"math"
 
 	"github.com/pingcap/kvproto/pkg/import_sstpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
@@ -43,8 +44,8 @@ type Service struct {
 
 // Tables are admitted like the requests that write the same kind of rows.
 var (
-	likeRawPut   = commands.Applicant{Name: "raw_batch_put", Mode: keyspace.Raw, Writes: true}
-	likePrewrite = commands.Applicant{Name: "prewrite", Mode: keyspace.Txn, Writes: true}
+	likeRawPut   = commands.Applicant{Name: "raw_batch_put", Mode: keyspace.Raw, Writes: true, Staged: true}
+	likePrewrite = commands.Applicant{Name: "prewrite", Mode: keyspace.Txn, Writes: true, Staged: true}
 )
 
 // SwitchMode succeeds and changes nothing: a store can ingest tables at any time, without a special mode.
@@ -145,7 +146,7 @@ func (l *ingestion) eachRow(ctx context.Context, visit func(ingest.Row) error) e
 	q := l.like
 	q.Version, q.Point, q.Rights = l.rows.Layout, true, l.Host.Rights(ctx)
 	return l.msg.rows(func(row ingest.Row) error {
-		q.Key = row.Key
+		q.Key, q.Uses.Adds = row.Key, len(row.Key)+len(row.Value)
 		if _, err := l.Host.Gate.Admit(ctx, &q); err != nil {
 			return err
 		}
@@ -253,7 +254,11 @@ func (i *Service) MultiIngest(ctx context.Context, req *import_sstpb.MultiIngest
 	}
 	at, tables, err := ingestOf(req)
 	if err == nil { // the rows were checked when they arrived, but they may replace others of the region
-		err = i.Host.AdmitIn(ctx, at, commands.Applicant{Version: req.Context.GetApiVersion(), Writes: true})
+		q := commands.Applicant{Version: req.Context.GetApiVersion(), Writes: true, Key: req.Ssts[0].GetRange().GetStart()}
+		for _, t := range tables {
+			q.Uses.Adds += int(min(t.Bytes, math.MaxInt32))
+		}
+		err = i.Host.AdmitIn(ctx, at, q)
 	}
 	if err == nil {
 		err = i.checkReserved(req.Ssts)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // CheckMerge returns an error if the source cannot be merged into the target.
@@ -35,12 +36,12 @@ func CheckMerge(source, target *metapb.Region) error {
 
 // CheckKeyspaces returns an error if a keyspace begins or ends between two adjacent regions. One region with
 // keys of two keyspaces would have one leader for both, and clients of one would see the region's other
-// boundary.
-func CheckKeyspaces(a, b *metapb.Region) error {
+// boundary. Only the regions of two deleted keyspaces may merge.
+func CheckKeyspaces(a, b *metapb.Region, deleted registration.KeyspaceIDs) error {
 	if !bytes.Equal(a.EndKey, b.StartKey) {
 		a, b = b, a
 	}
-	if keyspace.IsBoundary(b.StartKey) {
+	if id, _ := keyspace.IDOf(b.StartKey); keyspace.IsBoundary(b.StartKey) && (!deleted.Has(id) || !deleted.Has(id-1)) {
 		return errors.Errorf("regions %d and %d cannot merge: a keyspace begins or ends between them", a.Id, b.Id)
 	}
 	return nil
