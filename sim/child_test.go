@@ -66,6 +66,8 @@ func runWithData(seed uint64, data string) error {
 		cfg.SetTxn(true)
 	case "keyspaces":
 		cfg.SetKeyspaces()
+	case "kinds":
+		cfg.SetChangesKind()
 	}
 	r := Run(cfg, nil)
 	return r.Err()

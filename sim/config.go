@@ -41,6 +41,8 @@ type Config struct {
 	// Grants limits each client of a keyspace to its own. Tenant adds a keyspace that has limits, and is deleted
 	// and created again. Both need Keyspaces.
 	Grants, Tenant bool
+	// ChangesKind replaces the clients with some that make the cluster change its kind of data.
+	ChangesKind bool
 	// Watched adds a client that follows all changes of transactions.
 	Watched bool
 	// VersionLife is how long old versions of transactions' keys are kept. 0 means no limit.

@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -17,6 +18,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/storage/raftkv"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -36,6 +38,8 @@ type front struct {
 	stopped []func()
 	// closer is nil in a cluster of raw keys.
 	closer *closer
+	// kind is nil unless the cluster changes its kind of data.
+	kind *dataKind
 	// message has the gathered requests.
 	message []*request.Task
 	// rights has those of the clients, by keyspace.
@@ -63,6 +67,10 @@ func newFront(s *store) *front {
 	}
 	f.executor.SetCacheSize(s.c.cfg.TxnCache)
 	f.executor.KeepLocksInMemory(s.c.cfg.LocksInMemory)
+	if s.c.cfg.ChangesKind {
+		f.kind = newDataKind(s)
+		f.rules.Keyspaces = f.kind.Rejects
+	}
 	f.storage.ForgetTables(forgottenAfter)
 	now := func() time.Duration { return time.Duration(s.p.Monotonic()) }
 	f.gate = commands.Gate{
@@ -126,7 +134,10 @@ func (f *front) admit(t *request.Task, req request.Request) (reads *commands.Buc
 
 // serves returns an error for a kind of data that a cluster with keyspaces rejects. Scripts send requests of
 // all kinds to other clusters.
-func (f *front) serves(_ context.Context, kind registration.Data, _ bool) (registration.Data, error) {
+func (f *front) serves(_ context.Context, kind registration.Data, write bool) (registration.Data, error) {
+	if f.kind != nil {
+		return f.kind.serves(kind, write)
+	}
 	if held := registration.KeyspaceData; f.s.c.cfg.Keyspaces && !held.Serves(kind) {
 		return held, errors.Errorf("the cluster does not serve %s data", kind)
 	}
@@ -343,20 +354,31 @@ func (f *front) write(g *request.Group) {
 	rest := g.Cut(int(f.s.c.cfg.Machine.Raft.MaxEntry))
 	writes, term := g.Writes()
 	ended := false
-	f.storage.Write(context.Background(), g.Target, term, writes, func(err error) {
+	written := func(err error) {
 		if ended {
 			f.s.c.violate("store %d ends a write twice (S12)", f.s.id)
 		}
 		ended = true
 		f.part(f.executor.GroupWritten(g, err))
 		f.carryOut(g)
-	})
+	}
+	if slices.ContainsFunc(g.Tasks, f.reservedMeanwhile) {
+		written(&region.ServerIsBusyError{Reason: "the keys are reserved for keyspaces now"})
+	} else {
+		f.storage.Write(context.Background(), g.Target, term, writes, written)
+	}
 	if rest != nil {
 		for _, t := range rest.Tasks {
 			t.Owner.(*served).group = rest
 		}
 		f.write(rest)
 	}
+}
+
+// reservedMeanwhile reports whether a task has keys that the store has begun to reject since its admission.
+func (f *front) reservedMeanwhile(t *request.Task) bool {
+	v1 := t.Client.Mode == 0
+	return f.kind != nil && v1 && f.gate.CheckModes(&commands.Applicant{Mode: keyspace.Txn, Uses: t.Uses}) != nil
 }
 
 // between runs the second half of a swap.

@@ -134,6 +134,9 @@ func (s *store) hears(c registration.Cluster) {
 	if s.level > 0 && s.p.Up() {
 		s.hearsTime(c.Timestamp)
 		s.st.ClusterLevel(c)
+		if k := s.front.kind; k != nil {
+			k.hear(c)
+		}
 		s.pump()
 	}
 }

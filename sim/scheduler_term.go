@@ -124,6 +124,9 @@ func (t *schedulerTerm) schedule(n int) {
 		if x := t.s.g.c.tenant; x != nil {
 			x.upkeep(t)
 		}
+		if t.s.g.c.cfg.ChangesKind {
+			t.advanceKindChange()
+		}
 	}
 	t.s.p.After(machine.TickEvery, func() { t.schedule(n + 1) })
 }

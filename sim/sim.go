@@ -24,6 +24,7 @@
 //	             clients do
 //	tenant.go    a keyspace with limits that is deleted, and tenant_check.go what must hold for it
 //	feed.go      change feeds, and feed_client.go a client that follows all changes
+//	data_kind.go changes of the kind of data, and data_kind_client.go the clients that cause them
 //	watch.go     passes the decisions and writes of stores to the checker (package check), with the sums of
 //	             ledger.go
 //	judge.go     the checks at the end of a run: the cluster is complete, and the history is valid (packages
@@ -80,6 +81,8 @@ type Counts struct {
 	Ingests int
 	// OverQuota counts the puts that a full keyspace has refused, and DeletedKeyspaces the finished deletions.
 	OverQuota, DeletedKeyspaces int
+	// KindChanges counts the changes of the cluster's kind of data.
+	KindChanges int `json:",omitempty"`
 	// Faults counts the steps of each nemesis that had an effect.
 	Faults map[string]int `json:",omitempty"`
 }
@@ -160,6 +163,9 @@ func (c *Cluster) Boot() {
 	for _, s := range c.stores {
 		s.start()
 	}
+	if c.cfg.ChangesKind {
+		return // its clients begin after the set-up
+	}
 	for i := range c.cfg.Clients {
 		c.clients = append(c.clients, newClient(c, i))
 	}
@@ -191,13 +197,22 @@ func Play(cfg Config, steps []Step, sink func(world.Entry)) Result {
 func (c *Cluster) live(steps []Step) {
 	c.Boot()
 	c.setUp()
+	if c.cfg.ChangesKind {
+		c.changeKinds(steps)
+		return
+	}
+	c.endure(steps)
+	healed := c.w.Now()
+	c.judge()
+	c.result.Healed = time.Duration(c.w.Now() - healed)
+}
+
+// endure performs the phase with faults, and heals them.
+func (c *Cluster) endure(steps []Step) {
 	c.net.Weather = c.cfg.Weather
 	c.strike(steps)
 	c.w.RunUntil(c.w.Now() + world.Time(c.cfg.Duration))
 	c.heal()
-	healed := c.w.Now()
-	c.judge()
-	c.result.Healed = time.Duration(c.w.Now() - healed)
 }
 
 // setUp waits until the first region has its replicas, and all of them vote.

@@ -143,6 +143,9 @@ func (s *store) self() registration.Store {
 	if s.starts != nil { // there is no start yet during the set-up
 		s.starts.Describe(&self)
 	}
+	if s.front != nil && s.front.kind != nil {
+		s.front.kind.Describe(&self)
+	}
 	return self
 }
 
@@ -391,6 +394,9 @@ func (s *store) beat() {
 		return
 	}
 	s.c.sched.storeHeartbeat(s, s.step.StoreStats(uint32(s.lives)))
+	if k := s.front.kind; k != nil {
+		k.check()
+	}
 	every := 5 * time.Second
 	if lost := s.c.cfg.LostAfter; lost > 0 {
 		every = min(every, lost/3) // otherwise it would count as lost between two heartbeats

@@ -50,12 +50,19 @@ func Draw(seed uint64) Config {
 	cfg.Grants = pick(world.Stream(seed, "swarm/grants"), false, true)
 	cfg.Tenant = pick(world.Stream(seed, "swarm/tenant"), false, true, true)
 	cfg.SetTxn(pick(world.Stream(seed, "swarm/data"), false, false, true))
+	if seed%kindSeeds == kindSeeds-1 {
+		cfg.SetChangesKind()
+	}
 	return cfg
 }
+
+// kindSeeds is the distance between two seeds whose clusters change their kind of data.
+const kindSeeds = 50
 
 // SetTxn chooses between transactions and raw keys, and draws the settings that only one of them has.
 func (c *Config) SetTxn(txn bool) {
 	c.Txn, c.VersionLife, c.TTL, c.Watched, c.LocksInMemory = txn, 0, false, false, 0
+	c.ChangesKind = false
 	if c.Keyspaces = pick(world.Stream(c.Seed, "swarm/keyspaces"), false, false, true); c.Keyspaces {
 		delete(c.Faults, "upgrade") // the released build has no keyspaces
 	}
@@ -203,6 +210,9 @@ func (c Config) String() string {
 	}
 	if c.Keyspaces {
 		fmt.Fprintf(&b, " grants=%t tenant=%t", c.Grants, c.hasTenant())
+	}
+	if c.ChangesKind {
+		b.WriteString(" changeskind=true")
 	}
 	return b.String()
 }

@@ -8,79 +8,89 @@ import (
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/proto/region"
+	"github.com/shoal-kv/shoal/kv/datakind"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
-// claims ensures that a store serves only the kind of data that its cluster holds. The first write to the
-// cluster determines the kind. So before this store serves its own first write, it registers again and claims
-// the kind of that write. The scheduler's answer names the kind that the cluster holds.
-type claims struct {
-	mu     sync.Mutex // held during a claim
-	wanted atomic.Value
-	// held is the cluster's kind of data, once it is known. It is also on the store's own disk, because a
-	// scheduler of an earlier release, which may lead again during an upgrade, does not know it.
-	held atomic.Value
+// dataKind is the shell of the machine that decides which kind of data the store serves (package datakind).
+type dataKind struct {
+	claiming sync.Mutex // held during a claim, so that each registration carries its own
+	// mu guards the machine. It is held until an Effects.Record is durable, so that no request is served before.
+	mu      sync.Mutex
+	machine *datakind.Machine
+	// held and rejects are copies of the machine's state, for those who must not wait for the disk.
+	held    atomic.Value
+	rejects atomic.Bool
+}
+
+// describe adds the store's claim and reports to its description.
+func (k *dataKind) describe(self *registration.Store) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.machine.Describe(self)
+}
+
+// stepKind passes an input to the machine, and performs its effects, except Drain.
+func (n *Node) stepKind(input func(*datakind.Machine) datakind.Effects) datakind.Effects {
+	k := &n.kind
+	k.mu.Lock()
+	e := input(k.machine)
+	if e.Record {
+		if err := n.engines.directory().SetData(k.machine.Held()); err != nil {
+			n.engines.fault.report(err)
+		}
+	}
+	k.held.Store(k.machine.Held())
+	k.rejects.Store(k.machine.Rejects())
+	k.mu.Unlock()
+	if e.Forget && n.server != nil {
+		n.server.ForgetData()
+	}
+	return e
+}
+
+// useKind is stepKind for the methods of the machine that have no effects.
+func (n *Node) useKind(use func(*datakind.Machine)) {
+	n.stepKind(func(m *datakind.Machine) datakind.Effects {
+		use(m)
+		return datakind.Effects{}
+	})
 }
 
 // holding returns the cluster's kind of data; empty if it is not known.
 func (n *Node) holding() registration.Data {
-	kind, _ := n.claims.held.Load().(registration.Data)
+	kind, _ := n.kind.held.Load().(registration.Data)
 	return kind
 }
 
-// holds durably records the cluster's kind of data, before the store serves any of it.
-func (n *Node) holds(kind registration.Data) {
-	if n.holding() == kind {
-		return
-	}
-	if err := n.engines.directory().SetData(kind); err != nil {
-		n.engines.fault.report(err)
-		return
-	}
-	n.claims.held.Store(kind)
-}
-
-// serves returns an error if the store may not serve requests for this kind of data. held is the kind that
-// the cluster holds, and empty if it can still change. A write claims the kind for a cluster that has none
-// yet. A read finds nothing in such a cluster, and claims nothing.
+// serves is server.Dependencies.Serves. The first write claims its kind for a cluster that has none yet.
 func (n *Node) serves(ctx context.Context, kind registration.Data, write bool) (held registration.Data, err error) {
-	n.claims.mu.Lock()
-	defer n.claims.mu.Unlock()
-	// hear records the kind before it stores the answer, so the two may differ for a moment.
-	told := n.scheduler.cluster.Load()
-	if n.emptying.number.Load() != 0 || told != nil && told.Emptying != 0 {
-		return "", errEmptying
+	n.kind.claiming.Lock()
+	defer n.kind.claiming.Unlock()
+	claim := false
+	n.useKind(func(m *datakind.Machine) { held, claim, err = m.Serves(kind, write) })
+	if !claim {
+		return held, err
 	}
-	if told != nil && told.Reserving != 0 && kind == registration.KeyspaceData {
-		return "", errReserving
+	if err := n.cp.PutStore(ctx, n.self()); err != nil {
+		return "", errors.Annotatef(err, "cannot begin to keep %s data", kind)
 	}
-	holds := n.holding()
-	if told != nil && told.Data == "" && (holds == "" || holds.Serves(kind)) {
-		if !write {
-			return "", nil
-		}
-		n.claims.wanted.Store(kind)
-		if err := n.cp.PutStore(ctx, n.self()); err != nil {
-			return "", errors.Annotatef(err, "cannot begin to keep %s data", kind)
-		}
-		holds = n.holding()
-	}
-	if holds == "" && told != nil {
-		holds = told.Data
-	}
-	if holds == "" {
-		holds = registration.RawData // as in all clusters whose scheduler is of a release without kinds
-	}
-	if !holds.Serves(kind) {
-		return holds, &OtherDataError{Wanted: kind, Holds: holds}
-	}
-	return holds, nil
+	n.useKind(func(m *datakind.Machine) { held, err = m.Claimed(kind) })
+	return held, err
 }
 
-// errReserving makes a client of API version 2 try again, because the store may not know yet that the cluster
-// has keyspaces now.
-var errReserving = &region.ServerIsBusyError{Reason: "this cluster is about to have keyspaces"}
+// checkKind performs the store's next step in a change of the kind of data, if there is one.
+func (n *Node) checkKind() {
+	var c *datakind.Check
+	if n.useKind(func(m *datakind.Machine) { c = m.Check() }); c == nil {
+		return
+	}
+	found := datakind.Survey(c, datakind.Store{Views: n.store.Views, Inspect: n.inspect, Data: n.engines.dataEngine})
+	if n.stepKind(func(m *datakind.Machine) datakind.Effects { return m.Checked(c, found) }).Drain {
+		n.server.AwaitSubmitted()
+		n.useKind(func(m *datakind.Machine) { m.Drained(c) })
+	}
+}
 
 // claimKeyspaces makes an unused cluster one with keyspaces if storage.api-version requests that. The store
 // also starts if the cluster holds other data: that cannot be changed by a setting of one store.
@@ -91,12 +101,4 @@ func (n *Node) claimKeyspaces(ctx context.Context) {
 	if _, err := n.serves(ctx, registration.KeyspaceData, true); err != nil {
 		n.logger.Warn("storage.api-version = 2 has no effect", zap.Error(err))
 	}
-}
-
-// OtherDataError rejects a request for data of a kind that the cluster does not hold.
-type OtherDataError struct{ Wanted, Holds registration.Data }
-
-func (e *OtherDataError) Error() string {
-	return "this cluster holds " + string(e.Holds) + " data, and a cluster holds one kind: use another cluster for " +
-		string(e.Wanted) + " requests"
 }

@@ -45,15 +45,3 @@ func TestTheKindOfDataUnderAnEarlierScheduler(t *testing.T) {
 	require.True(t, serves(fresh, registration.TxnData))
 	require.Equal(t, registration.TxnData, fresh.describe().Claims)
 }
-
-// After a change of the kind of data, a store serves no requests until it knows the new kind.
-func TestNothingIsServedBetweenTwoKinds(t *testing.T) {
-	n := &Node{cfg: config.Default(), engines: engines{raftLog: logstore.New(memdb.New())}}
-	n.identity.StoreIdent = new(raft_serverpb.StoreIdent)
-	n.scheduler.cluster.Store(&registration.Cluster{Data: registration.TxnData, Emptying: 7})
-	_, err := n.serves(t.Context(), registration.RawData, true)
-	require.ErrorIs(t, err, errEmptying)
-	n.scheduler.cluster.Store(&registration.Cluster{Data: registration.TxnData})
-	_, err = n.serves(t.Context(), registration.RawData, true)
-	require.ErrorContains(t, err, "holds transactional data")
-}

@@ -1,15 +1,14 @@
 package node
 
 import (
-	"bytes"
 	"context"
 	"time"
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
-	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 
+	"github.com/shoal-kv/shoal/kv/datakind"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
@@ -61,12 +60,12 @@ func (n *Node) eachPart(ctx context.Context, ranges []engine.Range,
 		var failure error
 		for _, p := range n.partsOf(ranges) {
 			snap := n.engines.dataEngine.NewSnapshot()
-			_, has, err := holdsAny(snap, p.Range)
+			_, key, err := datakind.FirstKey(snap, p.Range)
 			_ = snap.Close() // only read from
 			if err != nil {
 				return err
 			}
-			if !has {
+			if key == nil {
 				continue
 			}
 			if err := do(p.view, p.Range); err != nil {
@@ -100,7 +99,7 @@ func (n *Node) partsOf(ranges []engine.Range) []rangePart {
 			return true
 		}
 		for _, in := range ranges {
-			switch part := overlap(v.Region, in); {
+			switch part := datakind.Overlap(v.Region, in); {
 			case part == nil:
 			case v.IsLeader:
 				led = append(led, rangePart{*part, v})
@@ -111,53 +110,6 @@ func (n *Node) partsOf(ranges []engine.Range) []rangePart {
 		return true
 	})
 	return append(led, others...)
-}
-
-// replicasWithin returns the store's replicas that have data in a range.
-func (n *Node) replicasWithin(in engine.Range) (list []*machine.RegionView, err error) {
-	snap := n.engines.dataEngine.NewSnapshot()
-	defer func() { _ = snap.Close() }()
-	n.store.Views(func(_ uint64, v *machine.RegionView) bool {
-		has := false
-		if part := overlap(v.Region, in); v.Initialized && part != nil {
-			_, has, err = holdsAny(snap, *part)
-		}
-		if has {
-			list = append(list, v)
-		}
-		return err == nil
-	})
-	return list, err
-}
-
-// overlap returns the part of a range that is in a region, or nil.
-func overlap(r *metapb.Region, in engine.Range) *engine.Range {
-	part := engine.Range{Start: r.StartKey, End: r.EndKey}
-	if bytes.Compare(in.Start, part.Start) > 0 {
-		part.Start = in.Start
-	}
-	if len(part.End) == 0 || len(in.End) > 0 && bytes.Compare(in.End, part.End) < 0 {
-		part.End = in.End
-	}
-	if len(part.End) > 0 && bytes.Compare(part.Start, part.End) >= 0 {
-		return nil
-	}
-	return &part
-}
-
-// holdsAny returns the first column family with data in a range.
-func holdsAny(snap engine.Snapshot, in engine.Range) (engine.CF, bool, error) {
-	for _, cf := range engine.DataCFs {
-		it, err := snap.NewIterator(cf, engine.IterOptions{Lower: in.Start, Upper: in.End, KeyOnly: true})
-		if err != nil {
-			return cf, false, err
-		}
-		found := it.SeekGE(nil)
-		if err := it.Close(); err != nil || found {
-			return cf, found, err
-		}
-	}
-	return 0, false, nil
 }
 
 // destroyIn asks a region's leader to delete a part of the region. After an error the region may have

@@ -6,6 +6,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/kv/datakind"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -33,7 +34,7 @@ func TestThePartOfARangeInARegion(t *testing.T) {
 		{"b-", "c-c", ""},
 	} {
 		r := span(c.region)
-		got := overlap(&metapb.Region{StartKey: r.Start, EndKey: r.End}, span(c.in))
+		got := datakind.Overlap(&metapb.Region{StartKey: r.Start, EndKey: r.End}, span(c.in))
 		if c.want == "" {
 			require.Nil(t, got, "%+v", c)
 			continue

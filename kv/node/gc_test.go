@@ -44,9 +44,9 @@ func TestLeadersOfRawDataFetchNoTimestamps(t *testing.T) {
 	})}
 	v := &machine.RegionView{Region: &metapb.Region{Id: 1, RegionEpoch: &metapb.RegionEpoch{}}, Term: 5}
 	n.leads(v)
-	n.holds(registration.RawData)
+	n.kind.held.Store(registration.RawData)
 	n.leads(v)
-	n.holds(registration.TxnData)
+	n.kind.held.Store(registration.TxnData)
 	n.leads(v)
 	<-fetched
 	n.server.Drain()

@@ -11,6 +11,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
 
+	"github.com/shoal-kv/shoal/kv/datakind"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/server"
 	"github.com/shoal-kv/shoal/proto/consistency"
@@ -43,17 +44,14 @@ func (n *Node) self() *metapb.Store {
 // describe returns what the store reports about itself in addition to its metapb.Store.
 func (n *Node) describe() registration.Store {
 	self := registration.Store{Level: feature.Latest, Release: feature.Version, TTL: n.cfg.Storage.EnableTTL}
-	self.Claims, _ = n.claims.wanted.Load().(registration.Data)
+	n.kind.describe(&self)
 	n.identity.describe(&self)
 	n.keyspaces.describe(&self)
 	self.SafePoint = n.safePoint.Load()
-	self.Emptied, self.Full = n.emptying.emptied.Load(), n.emptying.full.Load()
 	self.Members, self.Refusals = n.identity.security.MemberNames(), n.grants.refusals.Recent(time.Now())
 	self.CertificateEnds = n.identity.security.Expiry().Announced(time.Now())
 	self.Safeguards = n.safeguards()
 	self.Grants, _ = n.grants.fingerprint.Load().(string)
-	self.FullIn, _ = n.emptying.fullIn.Load().(string)
-	self.Reserves = n.reserving.reserves.Load()
 	if n.store != nil { // otherwise the store is still registering
 		self.Differences = consistency.Recent(n.store.Differences(), time.Now())
 		self.Feeds = n.feeds.Clients()
@@ -73,22 +71,11 @@ func (n *Node) hear(c *registration.Cluster) {
 		n.hearSafePoint(c.TxnSafePoint) // before the gc worker learns that it may delete versions
 		n.scheduler.clock.Hear(c.Timestamp, monotonic())
 		n.scheduler.answeredAt.Store(int64(monotonic()))
-	}
-	if c != nil {
-		n.hearEmptying(c.Emptying)
 		n.keyspaces.restrictions.Hear(c)
 		n.hearAccess(c)
-		n.hearReserving(c)
 	}
-	changed := false
-	if c != nil && c.Data != "" && c.Emptying == 0 {
-		changed = n.holding() != c.Data
-		n.holds(c.Data)
-	}
+	n.stepKind(func(m *datakind.Machine) datakind.Effects { return m.Hear(c) })
 	n.scheduler.cluster.Store(c)
-	if changed && n.server != nil {
-		n.server.ForgetData()
-	}
 	switch {
 	case n.store == nil:
 	case c == nil:
@@ -119,15 +106,11 @@ func (n *Node) atHeartbeats(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		err := n.identity.starts.RaiseProgress()
-		if err == nil {
-			err = n.lookWhetherEmpty()
-			n.checkReserved()
-		}
-		if err != nil {
+		if err := n.identity.starts.RaiseProgress(); err != nil {
 			n.engines.fault.report(err)
 			return
 		}
+		n.checkKind()
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/kv/config"
+	"github.com/shoal-kv/shoal/kv/datakind"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/raftstore/datadir"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
@@ -81,6 +82,7 @@ func TestTwoHoldersThatCannotBeReached(t *testing.T) {
 	n.identity.starts, err = datadir.Directory{RaftLog: logstore.New(memdb.New())}.BeginStart(func() uint64 { return 0 })
 	require.NoError(t, err)
 	n.identity.StoreIdent = new(raft_serverpb.StoreIdent)
+	n.kind.machine = datakind.New("")
 	// An address without a port is never reached.
 	n.cp = twoSilent{n: n, holders: [2]registration.Holder{{ID: 1, Address: "nowhere"}, {ID: 2, Address: "nowhere"}}}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)

@@ -95,9 +95,7 @@ type Node struct {
 	safePoint txnSafePoint
 	grants    grants
 	keyspaces keyspaces
-	claims    claims
-	emptying  emptying
-	reserving reserving
+	kind      dataKind
 }
 
 // send passes messages to the transport, except those that a test's filter drops.

@@ -114,7 +114,7 @@ func (n *Node) serverDependencies(reg prometheus.Registerer, m *raftstore.Metric
 		Registry: reg, Logger: n.logger, LogTime: m.LogTime,
 		Access:     n.access(),
 		Overloaded: n.memory.check,
-		Serves:     n.serves, Reserved: n.reserving.rejects.Load,
+		Serves:     n.serves, Reserved: n.kind.rejects.Load,
 		Restrictions: &n.keyspaces.restrictions, KeyspaceName: n.keyspaceName,
 		Timestamp: n.timestamp, MustVerify: n.mustVerify,
 		SafePoint: n.safePoint.Load, NewSafePoint: func() bool { return n.safePoint.isNew(monotonic()) },

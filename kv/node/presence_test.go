@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/kv/datakind"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/raftstore/datadir"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
@@ -38,7 +39,7 @@ func TestWhoServesAtAnAddress(t *testing.T) {
 		ClusterID: 7,
 		StoreID:   1,
 		Serves: func(context.Context, registration.Data, bool) (registration.Data, error) {
-			return registration.RawData, &OtherDataError{}
+			return registration.RawData, &datakind.OtherDataError{}
 		},
 	}),
 		server.GRPCConfig{})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/kv/config"
+	"github.com/shoal-kv/shoal/kv/datakind"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/raftstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
@@ -96,6 +97,7 @@ func Start(ctx context.Context, cfg *config.Config, cp ControlPlane, logger *zap
 		return nil, err
 	}
 	n.identity.gone, n.identity.unreachable = nil, nil // heartbeats do not repeat them
+	n.useKind((*datakind.Machine).Start)
 	n.store.Start()
 	n.startWorkers(pins, reg)
 	n.server.Closed().Start()
@@ -164,12 +166,11 @@ func (n *Node) begin() (err error) {
 		return err
 	}
 	kind, err := n.engines.directory().Data()
-	if kind != "" {
-		n.claims.held.Store(kind)
-	}
 	if err != nil {
 		return err
 	}
+	n.kind.machine = datakind.New(kind)
+	n.kind.held.Store(kind)
 	point, err := n.engines.directory().SafePoint()
 	n.safePoint.Store(point)
 	if err != nil {

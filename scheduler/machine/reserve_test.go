@@ -107,7 +107,7 @@ func TestOtherClustersGetKeyspaces(t *testing.T) {
 	require.ErrorContains(t, err, "raw keys of API version 1 cannot")
 }
 
-// rejecting models a store's part in the change to keyspaces (kv/node/reserving.go).
+// rejecting models a store's part in the change to keyspaces (kv/datakind).
 type rejecting struct {
 	self  registration.Store
 	heard registration.Cluster

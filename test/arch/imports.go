@@ -46,6 +46,7 @@ var layers = []layer{
 	{"replica", 4},
 	{"kv/request", 5},
 	{"kv/closed", 5},
+	{"kv/datakind", 5},
 	{"kv/rawkv", 6},
 	{"kv/txn", 6},
 	{"kv/commands", 7},

@@ -17,6 +17,7 @@ var purePackages = []string{
 	"kv/raftstore/machine",
 	"kv/closed",
 	"kv/commands",
+	"kv/datakind",
 	"kv/fair",
 	"kv/feed",
 	"kv/ingest",

@@ -117,7 +117,7 @@ func TestMistakesAreTold(t *testing.T) {
 		"--replay plays one run":                      {"--replay", "x", "--seeds", "1..2"},
 		"--parallel must be at least 1":               {"--parallel", "-1"},
 		"--stores must lie between 1 and 15":          {"--stores", "99"},
-		"--data rows: expected raw, txn or keyspaces": {"--data", "rows"},
+		"--data rows: expected raw, txn, keyspaces or changing": {"--data", "rows"},
 		"no such file":                                {"--replay", "nowhere.json"},
 		"unknown command \"extra\" for \"sim\"":       {"extra"},
 	} {
