@@ -19,13 +19,17 @@ type closer struct {
 	*front
 	leader   *closed.Leader
 	replicas *closed.Replicas
+	demands  *closed.Demands
+	// serving is set while a call of serveDemands is planned or in progress.
+	serving bool
 }
 
 // stepDelay is the longest delay between two steps.
 const stepDelay = 30 * time.Millisecond
 
 func (f *front) startClosing() {
-	c := &closer{f, closed.NewLeader(f.s.id), closed.NewReplicas(f.s.id, f.s.st.View)}
+	c := &closer{front: f, leader: closed.NewLeader(f.s.id), replicas: closed.NewReplicas(f.s.id, f.s.st.View)}
+	c.demands = closed.NewDemands(c.leader, c.replicas)
 	f.closer = c
 	f.storage.ServeClosed(c.replicas.At)
 	f.rules.Closed = f.storage.ClosedAt
@@ -66,11 +70,67 @@ func (c *closer) end(t *closed.Tick) {
 	if t.Snapshot != nil {
 		_ = t.Snapshot.Close() // an error does not invalidate what was read
 	}
+	c.finish(t, pairs)
+}
+
+func (c *closer) finish(t *closed.Tick, pairs []closed.Closed) {
 	c.publish(pairs)
-	for _, m := range c.leader.Messages(t.Timestamp, func(id uint64) (closed.Pair, bool) {
+	c.post(c.leader.Messages(t.Timestamp, func(id uint64) (closed.Pair, bool) {
 		p, _, ok := c.replicas.Pair(id)
 		return p, ok
-	}) {
+	}))
+}
+
+// demand receives the demand of a watcher.
+func (c *closer) demand(regions []uint64, ts uint64) {
+	for _, id := range regions {
+		c.demands.Add(id, ts, c.now())
+	}
+	c.planDemands()
+}
+
+func (c *closer) planDemands() {
+	if at, ok := c.demands.Next(); ok && !c.serving {
+		c.serving = true
+		c.s.p.After(time.Duration(max(0, at-c.now())), c.serveDemands)
+	}
+}
+
+// serveDemands runs an extra tick. It may overlap with a regular one, unlike in a real store.
+func (c *closer) serveDemands() {
+	s, began := c.s, c.now()
+	led, requests := c.demands.Take(began)
+	c.post(requests)
+	done := func() {
+		if c.serving = false; len(led)+len(requests) > 0 {
+			c.demands.Spent(began, c.now())
+		}
+		c.planDemands()
+	}
+	if len(led) == 0 {
+		done()
+		return
+	}
+	s.c.sched.timestamps(s.p, 1, func(_, ts uint64) {
+		if ts == 0 {
+			done()
+			return
+		}
+		t := &closed.Tick{Timestamp: ts, Now: c.now(), Writers: c.executor.Close(ts)}
+		s.p.Soon(world.Between(s.disk.Rand, 0, stepDelay/10), func() {
+			defer done()
+			if t.Snapshot, t.Led = c.storage.LedOf(led); t.Snapshot != nil {
+				pairs := c.leader.TickOnDemand(t)
+				s.c.must(t.Snapshot.Close())
+				s.c.result.Counts.ExtraTicks++
+				c.finish(t, pairs)
+			}
+		})
+	})
+}
+
+func (c *closer) post(messages []closed.Message) {
+	for _, m := range messages {
 		if to := c.s.c.storeWith(m.StoreID); to != nil {
 			c.send(to, m)
 		}
@@ -83,7 +143,7 @@ func (c *closer) send(to *store, m closed.Message) {
 	s.c.call(s.p, to.p, time.Second, func(answer func(any)) {
 		if to.id == m.StoreID && to.front != nil && to.front.closer != nil && to.admits(from, start) {
 			answered = to.startNumber()
-			answer(to.front.closer.replicas.Receive(m.Request))
+			answer(to.front.closer.receive(m.Request))
 		}
 	}, func(resp any) {
 		if answer, ok := resp.(*kvrpcpb.CheckLeaderResponse); ok && s.admits(m.StoreID, answered) {
@@ -92,9 +152,21 @@ func (c *closer) send(to *store, m closed.Message) {
 	})
 }
 
+func (c *closer) receive(req *kvrpcpb.CheckLeaderRequest) *kvrpcpb.CheckLeaderResponse {
+	if c.demands.Receive(req, c.now()) {
+		c.planDemands()
+	}
+	for _, info := range req.Regions {
+		c.s.feeds.moved(info.RegionId)
+	}
+	return c.replicas.Receive(req)
+}
+
 func (c *closer) publish(pairs []closed.Closed) {
 	c.replicas.Publish(pairs)
+	c.post(c.demands.Deliveries(pairs))
 	for _, p := range pairs {
+		c.s.feeds.moved(p.RegionID)
 		if v := c.s.st.View(p.RegionID); v != nil && v.Region.RegionEpoch.GetVersion() == p.Version {
 			c.s.c.txns.promises.close(v.Region, p.Timestamp)
 		}

@@ -81,7 +81,7 @@ func (f *feeds) later(do func()) {
 	f.s.p.After(world.Between(f.rng, 0, maxFeedLag), func() { do(); f.s.pump() })
 }
 
-// step passes the waiting inputs to the machine, like feeds.step in kv/server.
+// step passes the waiting inputs to the machine, like feeds.step in kv/server/cdc.
 func (f *feeds) step() {
 	f.stepping = false
 	reports, calls := f.reports, f.calls
@@ -124,12 +124,26 @@ func (f *feeds) readPage(q *feed.PageRequest) {
 	f.muchLater(func() { f.call(func(now time.Duration) { f.m.PageRead(now, q, page, err) }) })
 }
 
-// tick looks for new pairs as long as the store lives.
+// tick lets time pass as long as the store lives. The pairs at the end of a run are not announced (pair).
 func (f *feeds) tick() {
 	f.s.p.After(feedTick, func() {
-		f.call(func(now time.Duration) { f.m.Tick(now, true, f.pair, f.s.st.View, f.s.safePoint) })
+		f.call(func(now time.Duration) {
+			f.m.Tick(now, f.s.c.txns.closed > 0, f.pair, f.s.st.View, f.s.safePoint)
+		})
 		f.tick()
 	})
+}
+
+// moved means that a region has a new pair. f is nil in a run without a watcher.
+func (f *feeds) moved(regionID uint64) {
+	if f != nil {
+		f.call(func(now time.Duration) { f.m.Moved(now, []uint64{regionID}, f.pair, f.s.st.View) })
+	}
+}
+
+// demand means that the client of a stream waits for a timestamp to be resolved.
+func (f *feeds) demand(stream, ts uint64) {
+	f.call(func(now time.Duration) { f.s.front.closer.demand(f.m.Demand(now, stream, ts), ts) })
 }
 
 // open returns a new stream for a client. The client's last one has ended.

@@ -97,6 +97,7 @@ func (x *transactions) startWatcher(id int, name string, begin func(*watcher)) {
 				w.receive(w.streams[id])
 			}
 			w.check()
+			w.demand()
 			t.sleep(world.Between(cl.rng, 10*time.Millisecond, 200*time.Millisecond))
 		}
 	})
@@ -148,6 +149,22 @@ func (w *watcher) register() {
 		return true
 	}) == nil {
 		w.drop(to)
+	}
+}
+
+// demand asks the stores to resolve the newest change, if that is due.
+func (w *watcher) demand() {
+	ts, _ := w.ranges.Demand(w.now())
+	if ts == 0 {
+		return
+	}
+	for _, id := range slices.Sorted(maps.Keys(w.streams)) {
+		to := w.streams[id]
+		w.cl.c.net.Send(w.cl.p, to.s.p, func() {
+			if to.s.p.Life() == to.life && to.s.feeds != nil {
+				to.s.feeds.demand(to.id, ts)
+			}
+		})
 	}
 }
 

@@ -81,6 +81,8 @@ type Counts struct {
 	Ingests int
 	// OverQuota counts the puts that a full keyspace has refused, and DeletedKeyspaces the finished deletions.
 	OverQuota, DeletedKeyspaces int
+	// ExtraTicks counts the closed timestamps on demand.
+	ExtraTicks int `json:",omitempty"`
 	// KindChanges counts the changes of the cluster's kind of data.
 	KindChanges int `json:",omitempty"`
 	// Faults counts the steps of each nemesis that had an effect.

@@ -10,6 +10,7 @@
 #   pieces         the Go benchmarks of each step of a request, for benchstat; FLAGS="-bench Router" selects some
 #   logstore       the raft log in segments beside the one in an engine
 #   replica        package replica beside hashicorp/raft and Dragonboat
+#   resolved       the time from a commit until a watcher of 50 regions has resolved it
 #   snapshot-rate  how fast a region's data moves from disk to disk
 #   http           the HTTP gateway beside etcd's JSON gateway; needs wrk and etcd; FLAGS="SECONDS TURNS KEYS"
 #   spool-rate     writes through a spool, and the same transactions without one
@@ -67,6 +68,9 @@ logstore) go run ./tools/bench/logbench "$@" ;;
 replica)
 	other replicabench
 	bin/replicabench "$@"
+	;;
+resolved)
+	SHOAL_TEST_SIZE=full go test -tags badger,e2e ./test/e2e/changes -run '^TestResolvedOnDemand$' -count 1 -v "$@"
 	;;
 snapshot-rate) go test ./kv/node -run '^$' -bench SnapshotRate -benchtime 3x "$@" ;;
 spool-rate) go test -tags badger,e2e ./cmd/shoal -run '^$' -bench '^BenchmarkSpool$' -benchtime 1x "$@" ;;

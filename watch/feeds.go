@@ -58,7 +58,7 @@ const (
 	silence = 30 * time.Second
 )
 
-// lookUp registers feeds for the ranges that have none.
+// lookUp registers feeds for the ranges that have none, and sends the demands.
 func (w *Watcher) lookUp() {
 	for w.ctx.Err() == nil {
 		w.mu.Lock()
@@ -75,8 +75,10 @@ func (w *Watcher) lookUp() {
 			continue
 		}
 		pause := silence / 10
-		if !next.IsZero() {
-			pause = min(pause, time.Until(next))
+		for _, at := range []time.Time{next, w.demand()} {
+			if !at.IsZero() {
+				pause = min(pause, time.Until(at))
+			}
 		}
 		select {
 		case <-w.look:
@@ -290,6 +292,9 @@ func (w *Watcher) handle(to *storeStream, msg *cdcpb.ChangeDataEvent) {
 			}
 		}
 	}
+	if w.ranges.Waits() {
+		signal(w.look)
+	}
 	signal(w.more)
 }
 
@@ -303,6 +308,7 @@ func (w *Watcher) row(from *storeStream, f *registration, row *cdcpb.Event_Row) 
 	case isGap:
 		w.addGap(f, &g)
 	case row.Type == cdcpb.Event_INITIALIZED:
+		w.ranges.DemandAgain()
 		if f.initialized = true; from.missesGaps && !w.raw {
 			from.missesGaps = false
 			w.options.Warn(fmt.Sprintf("store %d is of an earlier release, so gaps may be missed: it reports no bulk loads and no deletions of ranges",

@@ -24,9 +24,15 @@ type rig struct {
 	t        *testing.T
 	to       *storeStream
 	warnings []string
+	demands  []uint64
 }
 
-func (*rig) Send(*cdcpb.ChangeDataRequest) error { return nil }
+func (r *rig) Send(req *cdcpb.ChangeDataRequest) error {
+	if req.GetNotifyTxnStatus() != nil {
+		r.demands = append(r.demands, req.CheckpointTs)
+	}
+	return nil
+}
 
 func newRig(t *testing.T, o Options) *rig {
 	r := &rig{t: t}
@@ -161,4 +167,32 @@ func TestWatcherThatDoesNotAdvanceIsStuck(t *testing.T) {
 	require.False(t, w.stuck(10, began.Add(maxStuck)))
 	require.True(t, w.stuck(10, began.Add(maxStuck+time.Minute)))
 	require.False(t, w.stuck(11, began.Add(2*maxStuck)))
+}
+
+// A watcher demands the timestamp of its newest change, one at a time, and nothing while all are resolved.
+func TestUnresolvedChangesAreDemanded(t *testing.T) {
+	r := newRig(t, Options{Txn: true})
+	r.look = make(chan struct{}, 1)
+	expect := func(want ...uint64) {
+		t.Helper()
+		require.Len(t, r.look, len(want), "whether the sender is woken")
+		if r.demands = nil; len(want) > 0 {
+			<-r.look
+		}
+		r.demand()
+		require.Equal(t, want, r.demands)
+	}
+	r.rows(initialized)
+	expect()
+	r.rows(committed("a", 20))
+	expect(20)
+	r.rows(committed("b", 30), committed("c", 25))
+	expect()
+	r.resolve(22)
+	expect(30)
+	ts, _ := r.ranges.Demand(r.demand())
+	require.EqualValues(t, 30, ts, "a demand that is not met is repeated")
+	r.resolve(30)
+	expect()
+	require.Zero(t, r.demand())
 }

@@ -17,6 +17,9 @@ type Ranges struct {
 	// They are many while a lock holds the resolved timestamp back.
 	Limit      int
 	remembered int
+	// newest is the timestamp of the newest change, and demanded that of the last demand, at demandedAt.
+	newest, demanded uint64
+	demandedAt       time.Time
 }
 
 // seenCost is the memory of a remembered change besides its key.
@@ -152,6 +155,7 @@ func (f *Feed) IsNew(key []byte, ts uint64) bool {
 			return false
 		}
 		f.of.remember(s, key, ts)
+		f.of.newest = max(f.of.newest, ts)
 		return true
 	}
 	return false

@@ -8,6 +8,7 @@
 //	leader.go     computes new pairs for the regions that a store leads
 //	locks.go      searches for the locks that limit a timestamp
 //	confirm.go    proves that a leader was not deposed before
+//	demand.go     adds ticks when watchers wait for a timestamp
 //	replicas.go   keeps the pairs of all replicas of a store, leaders and followers
 //
 // The package performs no I/O, except that it reads a snapshot of the data engine. Its shells get the

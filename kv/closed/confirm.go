@@ -59,28 +59,49 @@ type Message struct {
 // Messages returns the requests of this tick, one for each store. published returns the latest published pair
 // of a region. Call it after the pairs of the tick were published.
 func (l *Leader) Messages(ts uint64, published func(regionID uint64) (Pair, bool)) []Message {
-	stores := make(map[uint64]*kvrpcpb.CheckLeaderRequest)
+	out := make(outbox)
 	for _, r := range l.due {
-		info := &kvrpcpb.LeaderInfo{
-			RegionId: r.Region.Id, PeerId: r.PeerID, Term: r.Term, RegionEpoch: r.Region.RegionEpoch,
+		p, ok := published(r.Region.Id)
+		if !ok {
+			p = Pair{}
 		}
-		if p, ok := published(r.Region.Id); ok && p.Version == r.Region.RegionEpoch.GetVersion() {
-			info.ReadState = &kvrpcpb.ReadState{AppliedIndex: p.Index, SafeTs: p.Timestamp}
-		}
-		for _, peer := range r.Region.Peers {
-			if peer.StoreId == l.storeID {
-				continue
-			}
-			req := stores[peer.StoreId]
-			if req == nil {
-				req = &kvrpcpb.CheckLeaderRequest{Ts: ts}
-				stores[peer.StoreId] = req
-			}
+		out.addFollowers(l.storeID, r, p)
+	}
+	messages := out.messages()
+	for _, m := range messages {
+		m.Request.Ts = ts
+	}
+	return messages
+}
+
+// outbox collects one request for each store.
+type outbox map[uint64]*kvrpcpb.CheckLeaderRequest
+
+func (o outbox) to(storeID uint64) *kvrpcpb.CheckLeaderRequest {
+	if o[storeID] == nil {
+		o[storeID] = new(kvrpcpb.CheckLeaderRequest)
+	}
+	return o[storeID]
+}
+
+// addFollowers names a region in the requests to its other peers, with a pair if that is of its present
+// range.
+func (o outbox) addFollowers(self uint64, r *leading, p Pair) {
+	info := &kvrpcpb.LeaderInfo{RegionId: r.Region.Id, PeerId: r.PeerID, Term: r.Term, RegionEpoch: r.Region.RegionEpoch}
+	if p.Timestamp > 0 && p.Version == r.Region.RegionEpoch.GetVersion() {
+		info.ReadState = &kvrpcpb.ReadState{AppliedIndex: p.Index, SafeTs: p.Timestamp}
+	}
+	for _, peer := range r.Region.Peers {
+		if peer.StoreId != self {
+			req := o.to(peer.StoreId)
 			req.Regions = append(req.Regions, info)
 		}
 	}
-	messages := make([]Message, 0, len(stores))
-	for id, req := range stores { // order-free: sorted below
+}
+
+// messages returns the requests, ordered by store.
+func (o outbox) messages() (messages []Message) {
+	for id, req := range o { // order-free: sorted below
 		messages = append(messages, Message{id, req})
 	}
 	slices.SortFunc(messages, func(a, b Message) int { return cmp.Compare(a.StoreID, b.StoreID) })

@@ -97,26 +97,14 @@ func (l *Leader) Due(v *machine.RegionView, now machine.Instant) bool {
 func (l *Leader) Tick(t *Tick) (closed []Closed, long []*Search) {
 	for _, led := range t.Led {
 		r := l.region(led)
-		r.asked = t.Now
 		l.due = append(l.due, r)
-		limit := t.Timestamp
-		if least, writes := t.Writers[led.Region.Id]; writes {
-			limit = min(limit, least)
+		switch s, done := r.search(t); {
+		case done:
+			closed = l.found(closed, s, t.Now)
+		case s != nil:
+			r.searching = true
+			long = append(long, s)
 		}
-		s := &Search{of: r, led: led, limit: limit, tick: t.Timestamp}
-		if !t.Raw {
-			if r.searching {
-				continue
-			}
-			if done, err := s.begin(t.Snapshot); err != nil {
-				continue // the timestamp does not move
-			} else if !done {
-				r.searching = true
-				long = append(long, s)
-				continue
-			}
-		}
-		closed = l.found(closed, s, t.Now)
 	}
 	for id, r := range l.regions { // order-free: each region is judged alone
 		if r.round != l.round {
@@ -124,6 +112,43 @@ func (l *Leader) Tick(t *Tick) (closed []Closed, long []*Search) {
 		}
 	}
 	return closed, long
+}
+
+// TickOnDemand is Tick for some regions, without Begin and Due (demand.go). It leaves long searches to the
+// regular ticks. Afterwards Messages names only the regions that need confirmation.
+func (l *Leader) TickOnDemand(t *Tick) (closed []Closed) {
+	l.due = l.due[:0]
+	for _, led := range t.Led {
+		r := l.region(led)
+		if s, done := r.search(t); done {
+			if closed = l.found(closed, s, t.Now); r.open {
+				l.due = append(l.due, r)
+			}
+		}
+	}
+	return closed
+}
+
+// search begins the search for a region's new pair. It returns nil if the timestamp does not move at this
+// tick.
+func (r *leading) search(t *Tick) (s *Search, done bool) {
+	led, limit := r.Led, t.Timestamp
+	r.asked = t.Now
+	if least, writes := t.Writers[led.Region.Id]; writes {
+		limit = min(limit, least)
+	}
+	s = &Search{of: r, led: led, limit: limit, tick: t.Timestamp}
+	if t.Raw {
+		return s, true
+	}
+	if r.searching {
+		return nil, false
+	}
+	done, err := s.begin(t.Snapshot)
+	if err != nil {
+		return nil, false
+	}
+	return s, done
 }
 
 // region returns what is known of a region in the present term and version.
@@ -204,6 +229,7 @@ func (l *Leader) found(closed []Closed, s *Search, now machine.Instant) []Closed
 	}
 	c := Closed{s.led.Region.Id, s.led.Term, Pair{s.led.Applied, ts, s.led.Region.RegionEpoch.GetVersion()}}
 	if s.led.Leased || r.ask(c, s.tick, s.led.RegionView) {
+		r.open = false // the pair of an earlier question would be older
 		return append(closed, c)
 	}
 	return closed

@@ -2,7 +2,7 @@
 // client: it sends the changes of a region, or of a part of it, after a checkpoint.
 //
 // Feed (feed.go) is the state of one feed. Machine has all feeds of the store, and the queues of the clients'
-// streams. It starts no goroutine, and reads no clock and no disk. Its shell in package server passes on what
+// streams. It starts no goroutine, and reads no clock and no disk. Its shell in package cdc passes on what
 // the apply machine reports about observed regions (apply.Observed), reads pages and values from snapshots
 // with the functions of this package, and sends what Take returns. After each input the shell must
 //
@@ -258,6 +258,10 @@ func (m *Machine) observed(in *observed, o *apply.Observed) error {
 			r.reach(o.Index)
 			m.touch(r)
 		}
+		if len(in.ahead) > 0 { // a pair may have arrived before these reports
+			in.addPair(Pair{})
+			m.resolve(in, false)
+		}
 	}
 	return nil
 }
@@ -339,8 +343,8 @@ func (m *Machine) PageRead(now time.Duration, q *PageRequest, p *Page, err error
 	}
 }
 
-// Tick receives the present pairs and views of the regions. It must be called a few times each second, and
-// with news after each new pair.
+// Tick receives the present pairs and views of the regions. It must be called a few times each second. With
+// news it reads the pairs of all regions, which it otherwise does once per second; Moved reads those of some.
 func (m *Machine) Tick(now time.Duration, news bool, pair func(uint64) (Pair, bool),
 	view func(uint64) *machine.RegionView, safePoint uint64,
 ) {
@@ -389,12 +393,48 @@ func (m *Machine) closeRegion(in *observed, pair func(uint64) (Pair, bool), view
 			return
 		}
 	}
+	m.resolve(in, fresh)
+}
+
+// resolve sends the region's pair to the feeds for which it is new, or that need a sign of life. If the pair
+// is freshly confirmed, all feeds get it.
+func (m *Machine) resolve(in *observed, fresh bool) {
 	for _, r := range in.feeds {
-		if in.pair.Timestamp > 0 && (fresh || m.now-r.sentAt >= heartbeat) && r.close(in.pair.Index, in.pair.Timestamp) {
+		due := fresh || in.pair.Timestamp > r.resolved || m.now-r.sentAt >= heartbeat
+		if in.pair.Timestamp > 0 && due && r.close(in.pair.Index, in.pair.Timestamp) {
 			r.sentAt = m.now
 			m.touch(r)
 		}
 	}
+}
+
+// Moved receives the new pairs of some regions.
+func (m *Machine) Moved(now time.Duration, regions []uint64, pair func(uint64) (Pair, bool),
+	view func(uint64) *machine.RegionView,
+) {
+	m.now = now
+	for _, id := range regions {
+		if in := m.regions[id]; in != nil {
+			m.closeRegion(in, pair, view)
+		}
+	}
+}
+
+// Demand means that the client of a stream waits for a timestamp to be resolved. It returns the regions whose
+// closed timestamps must move for that (closed.Demands).
+func (m *Machine) Demand(now time.Duration, streamID, ts uint64) (regions []uint64) {
+	m.now = now
+	to := m.streams[streamID]
+	waits := func(r *registration) bool { return r.to == to && r.Feed != nil && r.resolved < ts }
+	for _, in := range m.order {
+		if !slices.ContainsFunc(in.feeds, waits) {
+			continue
+		}
+		if m.resolve(in, false); in.pair.Timestamp < ts { // a feed that has just begun may lack the present pair
+			regions = append(regions, in.id)
+		}
+	}
+	return regions
 }
 
 // showLife sends a sign of life for the feeds that wait for a page, or whose pages have no rows. Otherwise

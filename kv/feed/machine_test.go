@@ -440,3 +440,28 @@ func TestMessagesHaveLimits(t *testing.T) {
 	}
 	require.Equal(t, 200, rows)
 }
+
+// A demand names the regions of its stream that are behind. Their new pairs are resolved without a tick, also
+// if a pair arrives before the report of its index.
+func TestDemandedTimestampsAreResolvedAtOnce(t *testing.T) {
+	r := newRig(t)
+	r.register(1, 1)
+	r.register(2, 1)
+	r.tick(time.Second, 20)
+	r.take()
+	r.m.Open(r.now, 2)
+	require.Empty(t, r.m.Demand(r.now, 2, 30), "another stream")
+	require.Empty(t, r.m.Demand(r.now, 1, 20))
+	require.Equal(t, []uint64{1, 2}, r.m.Demand(r.now, 1, 30))
+
+	r.pairs[1], r.pairs[2] = Pair{r.index, 40, 1, 9}, Pair{r.index + 1, 40, 1, 1}
+	r.m.Moved(r.now, []uint64{1, 2, 3}, func(id uint64) (Pair, bool) { return r.pairs[id], true }, r.view)
+	r.settle()
+	require.Equal(t, []*Message{{Resolved: 40, RequestID: 1, Regions: []uint64{1}}}, r.take())
+	require.Equal(t, []uint64{2}, r.m.Demand(r.now, 1, 30))
+	r.write(2, "k", "v", 30)
+	got := r.take()
+	require.Len(t, got, 2)
+	require.Len(t, got[0].Events[0].Rows, 1)
+	require.Equal(t, &Message{Resolved: 40, RequestID: 1, Regions: []uint64{2}}, got[1])
+}

@@ -20,7 +20,7 @@ import (
 // closedOptions returns what the server needs for closed timestamps.
 func (n *Node) closedOptions() *closedts.Options {
 	return &closedts.Options{
-		View: n.store.View, Led: n.kv.Led, At: n.kv.ClosedAt,
+		View: n.store.View, Led: n.kv.Led, LedOf: n.kv.LedOf, At: n.kv.ClosedAt,
 		Transactions: func() bool { return n.holding().HasTransactions() },
 		Clock:        raftstore.Boottime,
 		Heard:        func() machine.Instant { return machine.Instant(n.scheduler.answeredAt.Load()) },

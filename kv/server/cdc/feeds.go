@@ -3,7 +3,6 @@ package cdc
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/cdcpb"
@@ -44,9 +43,8 @@ type Feeds struct {
 	wake         chan struct{}
 	done         chan struct{}
 	running      sync.WaitGroup
-	// ticked is set if there are new pairs, and gathering while reports wait for others.
-	ticked, gathering atomic.Bool
-	inputs            feedInputs
+	gatherer     gatherer
+	inputs       feedInputs
 
 	mu       sync.Mutex // guards the fields below
 	machine  *feed.Machine
@@ -71,11 +69,9 @@ type feedInputs struct {
 	limit int
 	lost  map[uint64]uint64
 	calls []func(m *feed.Machine, now time.Duration)
+	// demands has the newest timestamp for which a client waits, by stream.
+	demands map[uint64]uint64
 }
-
-// gatherReports is how long the first report of an apply round waits for others. Otherwise each round would
-// wake the machine, a sender and the client, which costs more than the rows.
-const gatherReports = 5 * time.Millisecond
 
 // feedTick is the interval at which the machine's timeouts are checked while there are streams.
 const feedTick = 100 * time.Millisecond
@@ -86,26 +82,26 @@ func NewFeeds(limits feed.Limits, logger *zap.Logger) *Feeds {
 	f := &Feeds{
 		logger: logger, limits: limits, wake: make(chan struct{}, 1), done: make(chan struct{}),
 		streams: make(map[uint64]feedStream), watching: make(map[uint64]func()),
-		inputs: feedInputs{limit: limits.Memory / 4, lost: make(map[uint64]uint64)},
+		inputs: feedInputs{limit: limits.Memory / 4, lost: make(map[uint64]uint64), demands: make(map[uint64]uint64)},
 	}
+	f.gatherer.wake = f.signal
 	limits.Memory -= limits.Memory / 4
 	f.machine = feed.New(limits)
 	return f
 }
 
 func (f *Feeds) start() {
-	end := f.closed.Subscribe(func() {
-		f.ticked.Store(true)
-		f.signal()
+	f.closed.Subscribe(func(regions []uint64) {
+		f.call(func(m *feed.Machine, now time.Duration) { m.Moved(now, regions, f.pair, f.source.View) })
 	})
-	f.running.Go(func() {
-		defer end()
-		f.run()
-	})
+	f.running.Go(f.run)
 }
 
 // Close ends the feeds. The streams must have ended.
 func (f *Feeds) Close() {
+	if f.closed != nil {
+		f.closed.Subscribe(nil)
+	}
 	close(f.done)
 	f.running.Wait()
 }
@@ -121,12 +117,7 @@ func (f *Feeds) signal() {
 // is too far behind, it drops the reports about a region, and the region's feeds end.
 func (f *Feeds) Observed(reports []apply.Observed) {
 	f.inputs.add(reports)
-	if f.gathering.CompareAndSwap(false, true) {
-		time.AfterFunc(gatherReports, func() {
-			f.gathering.Store(false)
-			f.signal()
-		})
-	}
+	f.gatherer.reported()
 }
 
 func (in *feedInputs) add(reports []apply.Observed) {
@@ -149,6 +140,26 @@ func (f *Feeds) call(input func(m *feed.Machine, now time.Duration)) {
 	f.inputs.calls = append(f.inputs.calls, input)
 	f.inputs.mu.Unlock()
 	f.signal()
+}
+
+// demand means that the client of a stream waits for a timestamp to be resolved. Demands that the machine has
+// not received yet are merged, so a client cannot fill the queue with them.
+func (f *Feeds) demand(stream, ts uint64) {
+	in := &f.inputs
+	in.mu.Lock()
+	before, queued := in.demands[stream]
+	in.demands[stream] = max(before, ts)
+	in.mu.Unlock()
+	if queued {
+		return
+	}
+	f.call(func(m *feed.Machine, now time.Duration) {
+		in.mu.Lock()
+		ts := in.demands[stream]
+		delete(in.demands, stream)
+		in.mu.Unlock()
+		f.closed.Demand(m.Demand(now, stream, ts), ts)
+	})
 }
 
 func (in *feedInputs) take() (reports []apply.Observed, lost map[uint64]uint64,
@@ -205,8 +216,8 @@ func (f *Feeds) step(now time.Duration, tick bool) {
 		f.reviewed = table
 		f.machine.Review(now, f.allowed)
 	}
-	if news := f.ticked.Swap(false); tick || news {
-		f.machine.Tick(now, news, f.pair, f.source.View, f.safePoint())
+	if tick {
+		f.machine.Tick(now, false, f.pair, f.source.View, f.safePoint())
 	}
 	for again := true; again; again = f.machine.Pending() {
 		f.perform(f.machine.Effects())
@@ -264,7 +275,11 @@ func (f *Feeds) readPage(q *feed.PageRequest) {
 		page, err = feed.ReadPage(snap, q, f.safePoint)
 		return err
 	})
-	f.call(func(m *feed.Machine, now time.Duration) { m.PageRead(now, q, page, err) })
+	f.call(func(m *feed.Machine, now time.Duration) {
+		if m.PageRead(now, q, page, err); err == nil && page.Last { // the next pair of an idle region may be far away
+			m.Moved(now, []uint64{q.RegionID}, f.pair, f.source.View)
+		}
+	})
 }
 
 func (f *Feeds) read(regionID uint64, use func(storage.Snapshot) error) error {

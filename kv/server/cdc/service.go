@@ -183,7 +183,10 @@ func (s *Service) receiveFeedRequests(to cdcpb.ChangeData_EventFeedServer, id ui
 			return err
 		}
 		switch req.Request.(type) {
-		case *cdcpb.ChangeDataRequest_NotifyTxnStatus_: // Closed timestamps do not need it.
+		case *cdcpb.ChangeDataRequest_NotifyTxnStatus_: // TiCDC sends it without a checkpoint
+			if req.CheckpointTs > 0 {
+				s.feeds.demand(id, req.CheckpointTs)
+			}
 		case *cdcpb.ChangeDataRequest_Deregister_:
 			s.feeds.call(func(m *feed.Machine, now time.Duration) { m.Deregister(now, id, req.RequestId, req.RegionId) })
 		default:

@@ -28,6 +28,8 @@ type Options struct {
 	// View returns the published view of a region, and Led a snapshot for the regions that this store leads.
 	View func(regionID uint64) *machine.RegionView
 	Led  func(wants func(*machine.RegionView) bool) (engine.Snapshot, []machine.Led)
+	// LedOf is Led for the regions with these IDs.
+	LedOf func(regions []uint64) (engine.Snapshot, []machine.Led)
 	// At returns the closed timestamp of the replica that serves a target.
 	At func(storage.Target) (ts uint64, leads bool, err error)
 	// Transactions reports whether the cluster holds data of transactions.
@@ -56,12 +58,17 @@ type Service struct {
 	stamping map[uint64]bool
 	// requestedAt is when this store last requested pairs of other leaders (requests.go).
 	requestedAt machine.Instant
+	// demanded wakes the loop after a new demand, and extraTicks counts the ticks for demands (demands.go).
+	demanded   chan struct{}
+	extraTicks atomic.Uint64
 
 	mu       sync.Mutex
 	replicas *closed.Replicas
+	demands  *closed.Demands
 	// watched has the regions with feeds, and how many each has.
-	watched     map[uint64]int
-	subscribers map[*func()]struct{}
+	watched map[uint64]int
+	// moved is the function of Subscribe, or nil.
+	moved func(regions []uint64)
 	// requested has the regions with feeds on other stores, and when these last requested pairs.
 	requested map[uint64]machine.Instant
 	// holders are the locks that hold timestamps back, as of the last tick, and latest its timestamp.
@@ -79,12 +86,14 @@ type Server struct {
 
 // New returns a service whose timestamps begin to move with Start.
 func New(h *service.Host, o Options, s Server) *Service {
-	return &Service{
+	c := &Service{
 		Options: o, host: h, server: s, events: make(chan func()), leader: closed.NewLeader(h.StoreID),
 		replicas: closed.NewReplicas(h.StoreID, o.View), watched: make(map[uint64]int),
-		subscribers: make(map[*func()]struct{}), requested: make(map[uint64]machine.Instant),
+		demanded: make(chan struct{}, 1), requested: make(map[uint64]machine.Instant),
 		stamping: make(map[uint64]bool),
 	}
+	c.demands = closed.NewDemands(c.leader, c.replicas)
+	return c
 }
 
 // ClosedAt returns the closed timestamp of a replica on this store, as raftkv.ClosedAt describes.
@@ -100,8 +109,9 @@ func (c *Service) Start() { c.host.Go(c.run) }
 func (c *Service) run() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	tick := time.NewTimer(0)
+	tick, again := time.NewTimer(0), time.NewTimer(0)
 	defer tick.Stop()
+	defer again.Stop()
 	for {
 		select {
 		case <-c.host.Stopping():
@@ -111,6 +121,10 @@ func (c *Service) run() {
 		case <-tick.C:
 			tick.Reset(c.interval())
 			c.tick(ctx)
+		case <-c.demanded:
+			c.serveDemands(ctx, again)
+		case <-again.C:
+			c.serveDemands(ctx, again)
 		}
 	}
 }
@@ -143,7 +157,6 @@ func (c *Service) tick(ctx context.Context) {
 	c.replicas.Tick(now, c.Heard())
 	maps.DeleteFunc(c.requested, func(_ uint64, at machine.Instant) bool { return now-at > requestLasts })
 	c.mu.Unlock()
-	defer c.ticked()
 	var watched map[uint64]bool
 	if !txn {
 		if watched = c.watchedRaw(ctx, now); len(watched) == 0 {
@@ -169,7 +182,7 @@ func (c *Service) tick(ctx context.Context) {
 		c.stampLeftovers(ctx, t.Snapshot, t.Led)
 	}
 	c.searchOn(ctx, t.Snapshot, long)
-	c.publish(pairs)
+	c.publish(ctx, pairs)
 	c.send(ctx, ts)
 	if txn {
 		c.endAbandoned(ctx, held, ts)
@@ -193,20 +206,44 @@ func (c *Service) searchOn(ctx context.Context, snap engine.Snapshot, long []*cl
 		c.spawn(ctx, func() func() {
 			defer leave()
 			err := s.Continue(snap)
-			return func() { c.publish(c.leader.Searched(s, err, c.Clock())) }
+			return func() { c.publish(ctx, c.leader.Searched(s, err, c.Clock())) }
 		})
 	}
 	leave()
 }
 
-func (c *Service) publish(pairs []closed.Closed) {
+// publish makes new pairs of this store's regions count, and passes them to those who wait for them.
+func (c *Service) publish(ctx context.Context, pairs []closed.Closed) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	c.replicas.Publish(pairs)
+	deliveries := c.demands.Deliveries(pairs)
+	var moved []uint64
+	for _, p := range pairs {
+		moved = append(moved, p.RegionID)
+	}
+	c.announce(moved)
+	c.mu.Unlock()
+	c.post(ctx, deliveries)
 }
 
-// checkTimeout limits the wait for another store's answer.
-const checkTimeout = time.Second
+// announce passes those regions to the subscriber that have feeds. The caller holds mu.
+func (c *Service) announce(regions []uint64) {
+	regions = slices.DeleteFunc(regions, func(id uint64) bool { return c.watched[id] == 0 })
+	if len(regions) > 0 && c.moved != nil {
+		c.moved(regions)
+	}
+}
+
+// Subscribe sets the function that receives the watched regions with new pairs. It must neither block nor
+// call the Service.
+func (c *Service) Subscribe(moved func(regions []uint64)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.moved = moved
+}
+
+// reportTimeout limits the wait for the scheduler's answer to a report.
+const reportTimeout = time.Second
 
 // send asks the other stores to confirm pairs, and sends them the published ones.
 func (c *Service) send(ctx context.Context, ts uint64) {
@@ -216,20 +253,25 @@ func (c *Service) send(ctx context.Context, ts uint64) {
 		return p, ok
 	})
 	c.mu.Unlock()
+	c.post(ctx, messages)
+}
+
+// post sends messages in the background, and passes the answers that can confirm pairs to the loop.
+func (c *Service) post(ctx context.Context, messages []closed.Message) {
 	for _, m := range messages {
 		c.spawn(ctx, func() func() {
 			resp := c.check(ctx, m)
-			if resp == nil {
+			if len(resp.GetRegions()) == 0 || resp.Ts == 0 {
 				return nil
 			}
-			return func() { c.publish(c.leader.Answered(m.StoreID, resp)) }
+			return func() { c.publish(ctx, c.leader.Answered(m.StoreID, resp)) }
 		})
 	}
 }
 
 // check returns the answer of another store, or nil. A store of an earlier release does not know the request.
 func (c *Service) check(ctx context.Context, m closed.Message) (resp *kvrpcpb.CheckLeaderResponse) {
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, closed.AnswerWait)
 	defer cancel()
 	err := c.server.Call(ctx, m.StoreID, func(client tikvpb.TikvClient) error {
 		return c.Ask(ctx, m.StoreID, func(ctx context.Context, opts ...grpc.CallOption) (err error) {
@@ -247,7 +289,7 @@ func (c *Service) check(ctx context.Context, m closed.Message) (resp *kvrpcpb.Ch
 func (c *Service) report(ctx context.Context) {
 	if least := c.Least(nil); least > 0 {
 		c.spawn(ctx, func() func() {
-			ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+			ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 			defer cancel()
 			_ = c.Report(ctx, least) // the next tick reports again
 			return nil
@@ -275,34 +317,12 @@ func (c *Service) show(held []closed.Held, ts uint64) {
 	c.holders, c.latest = held, ts
 }
 
-// ticked calls the subscribers.
-func (c *Service) ticked() {
-	c.mu.Lock()
-	subscribers := slices.Collect(maps.Keys(c.subscribers))
-	c.mu.Unlock()
-	for _, call := range subscribers {
-		(*call)()
-	}
-}
-
 // Pair returns the latest pair of a region, whether it counts already or waits for entries of the log. heard
 // grows with each pair that this store has received, also if the timestamp is the same.
 func (c *Service) Pair(regionID uint64) (p closed.Pair, heard uint64, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.replicas.Pair(regionID)
-}
-
-// Subscribe calls ticked after each tick and after each message with pairs. ticked must not block.
-func (c *Service) Subscribe(ticked func()) (end func()) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.subscribers[&ticked] = struct{}{}
-	return func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		delete(c.subscribers, &ticked)
-	}
 }
 
 // Watch makes the timestamps of this store move more often, and that of the region also in a cluster of raw
@@ -328,9 +348,18 @@ func (c *Service) CheckLeader(ctx context.Context,
 		return nil, err
 	}
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	resp := c.replicas.Receive(req)
 	c.noteRequests(req)
-	c.mu.Unlock()
-	c.ticked()
+	if c.Transactions() && c.demands.Receive(req, c.Clock()) {
+		c.wake()
+	}
+	if len(c.watched) > 0 {
+		var moved []uint64
+		for _, info := range req.Regions {
+			moved = append(moved, info.RegionId)
+		}
+		c.announce(moved)
+	}
 	return resp, nil
 }

@@ -16,11 +16,15 @@ var (
 		"The region that the store leads with the least closed timestamp, or 0.", nil, nil)
 	replicaGapDesc = prometheus.NewDesc("tikv_resolved_ts_min_follower_safe_ts_gap_millis",
 		"How far the least closed timestamp of the store's followers is behind the scheduler's clock.", nil, nil)
+	extraTicksDesc = prometheus.NewDesc("shoal_resolved_ts_extra_ticks_total",
+		"Times that the store has computed closed timestamps ahead of its schedule, because a watcher waited.", nil, nil)
 )
 
 // Describe implements prometheus.Collector.
 func (c *Service) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{leastClosedDesc, closedGapDesc, closedRegionDesc, replicaGapDesc} {
+	for _, d := range []*prometheus.Desc{
+		leastClosedDesc, closedGapDesc, closedRegionDesc, replicaGapDesc, extraTicksDesc,
+	} {
 		ch <- d
 	}
 }
@@ -30,6 +34,7 @@ func (c *Service) Collect(ch chan<- prometheus.Metric) {
 	c.mu.Lock()
 	led, followed, now := c.replicas.Slowest(true), c.replicas.Slowest(false), c.latest
 	c.mu.Unlock()
+	ch <- prometheus.MustNewConstMetric(extraTicksDesc, prometheus.CounterValue, float64(c.extraTicks.Load()))
 	gap := func(ts uint64) float64 {
 		if ts == 0 {
 			return 0

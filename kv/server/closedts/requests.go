@@ -49,17 +49,14 @@ func (c *Service) requestPairs(ctx context.Context, regions []uint64) {
 		}
 	}
 	for id, led := range stores {
-		c.spawn(ctx, func() func() {
-			c.check(ctx, closed.Message{StoreID: id, Request: &kvrpcpb.CheckLeaderRequest{Regions: led}})
-			return nil
-		})
+		c.post(ctx, []closed.Message{{StoreID: id, Request: &kvrpcpb.CheckLeaderRequest{Regions: led}}})
 	}
 }
 
 // noteRequests records the regions whose pairs another store requests. The caller holds mu.
 func (c *Service) noteRequests(req *kvrpcpb.CheckLeaderRequest) {
 	for _, info := range req.Regions {
-		if info.Term == 0 {
+		if info.Term == 0 && req.Ts == 0 { // with a timestamp, it is a demand
 			c.requested[info.RegionId] = c.Clock()
 		}
 	}

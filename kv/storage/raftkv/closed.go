@@ -100,10 +100,27 @@ func (s *Storage) Led(wants func(*machine.RegionView) bool) (engine.Snapshot, []
 		}
 		return true
 	})
+	slices.SortFunc(before, func(a, b *machine.RegionView) int { return cmp.Compare(a.Region.Id, b.Region.Id) })
+	return s.snapshotLed(before)
+}
+
+// LedOf is Led for the regions with these IDs, in their order. Its cost does not depend on the other regions.
+func (s *Storage) LedOf(regions []uint64) (engine.Snapshot, []machine.Led) {
+	var before []*machine.RegionView
+	for _, id := range regions {
+		if v := s.router.View(id); v != nil && v.Ready {
+			before = append(before, v)
+		}
+	}
+	return s.snapshotLed(before)
+}
+
+// snapshotLed takes a snapshot, and returns the regions that the store has led from their views until after
+// it.
+func (s *Storage) snapshotLed(before []*machine.RegionView) (engine.Snapshot, []machine.Led) {
 	if len(before) == 0 {
 		return nil, nil
 	}
-	slices.SortFunc(before, func(a, b *machine.RegionView) int { return cmp.Compare(a.Region.Id, b.Region.Id) })
 	snap := s.state.NewSnapshot()
 	after := make([]*machine.RegionView, len(before))
 	for i, v := range before {

@@ -1,0 +1,70 @@
+package closedts
+
+import (
+	"context"
+	"time"
+
+	"github.com/shoal-kv/shoal/kv/closed"
+)
+
+// This file runs the extra ticks that closed/demand.go describes.
+
+// Demand asks for the closed timestamps of regions to reach ts soon. It does not block.
+func (c *Service) Demand(regions []uint64, ts uint64) {
+	if len(regions) == 0 || !c.Transactions() {
+		return
+	}
+	now := c.Clock()
+	c.mu.Lock()
+	for _, id := range regions {
+		c.demands.Add(id, ts, now)
+	}
+	c.mu.Unlock()
+	c.wake()
+}
+
+func (c *Service) wake() {
+	select {
+	case c.demanded <- struct{}{}:
+	default:
+	}
+}
+
+// serveDemands does what is due, and sets the timer for the next call, if one is needed.
+func (c *Service) serveDemands(ctx context.Context, again *time.Timer) {
+	began := c.Clock()
+	c.mu.Lock()
+	led, requests := c.demands.Take(began)
+	c.mu.Unlock()
+	c.post(ctx, requests)
+	if len(led) > 0 {
+		c.tickOnDemand(ctx, led)
+	}
+	now := c.Clock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(led)+len(requests) > 0 {
+		c.demands.Spent(began, now)
+	}
+	if at, ok := c.demands.Next(); ok {
+		again.Reset(time.Duration(at - now))
+	}
+}
+
+// tickOnDemand performs the steps that closed/leader.go describes, for some regions.
+func (c *Service) tickOnDemand(ctx context.Context, regions []uint64) {
+	c.extraTicks.Add(1)
+	now := c.Clock()
+	ts, err := c.host.Timestamp(ctx)
+	if err != nil {
+		return
+	}
+	t := closed.Tick{Timestamp: ts, Now: now, Writers: c.server.Close(ts)}
+	if t.Snapshot, t.Led = c.LedOf(regions); t.Snapshot == nil {
+		return
+	}
+	pairs := c.leader.TickOnDemand(&t)
+	_ = t.Snapshot.Close() // an error does not invalidate what was read
+	c.publish(ctx, pairs)
+	c.send(ctx, ts)
+}
