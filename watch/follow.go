@@ -3,6 +3,7 @@ package watch
 import (
 	"context"
 	stderrors "errors"
+	"fmt"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -16,22 +17,34 @@ import (
 // and their batches have Resolved 0 until they are complete.
 //
 // With Options.From, the program has a copy as of this timestamp, and Follow begins with the changes. If
-// changes are missing, because gc has deleted them or because of a Gap, Follow begins again with a Reset.
+// changes are missing, because gc has deleted them or because of a Gap, Follow begins again with a Reset. It
+// also does so if the changes that it must sort exceed Options.Memory, as after a long pause: stores send
+// past changes in the order of their keys, so another attempt from the same timestamp would fail again. It
+// returns a *LimitError only if they exceed the limit before Resolved has passed the present values.
 // Raw keys have no transactions: their batches are those of Watcher.Next.
 func Follow(ctx context.Context, schedulers []string, o Options, apply func(Batch) error) error {
 	o.Sorted = true
 	for {
 		w, err := Open(ctx, schedulers, o)
 		var applied error
+		advanced := false
 		if err == nil {
 			err = w.follow(ctx, func(b Batch) error {
+				advanced = advanced || b.Resolved > w.options.From
 				applied = apply(b)
 				return applied
 			})
 			_ = w.Close() // it always succeeds
 		}
 		var old *TooOldError
-		if applied != nil || !stderrors.Is(err, errGap) && !stderrors.As(err, &old) {
+		var limit *LimitError
+		switch {
+		case applied != nil:
+			return err
+		case stderrors.As(err, &limit) && (o.From > 0 || advanced):
+			w.options.Warn(fmt.Sprintf("the changes that wait to be sorted need more than %d bytes: all values are read again",
+				limit.Limit))
+		case !stderrors.Is(err, errGap) && !stderrors.As(err, &old):
 			return err
 		}
 		o.From = 0

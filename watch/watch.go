@@ -138,11 +138,12 @@ func (e *RefusedError) Error() string { return e.Reason }
 // LimitError means that the changes above Resolved need more than Options.Memory, because a transaction holds
 // Resolved back, or because the watcher is far behind. A watcher with Options.Sorted ends at once. Any other
 // continues, and ends only when a feed begins again, because it could then return changes twice. The program
-// can continue from the last Resolved.
+// can continue from the last Resolved once the transaction has ended. A sorted watcher that is far behind
+// needs more memory, or must read all keys again, as Follow does.
 type LimitError struct{ Limit int }
 
 func (e *LimitError) Error() string {
-	return fmt.Sprintf("the changes above the resolved timestamp need more memory than the limit of %d bytes: an unfinished transaction holds it back, or the watcher is far behind",
+	return fmt.Sprintf("the changes above the resolved timestamp need more memory than the limit of %d bytes: an unfinished transaction holds it back, or the watcher is far behind; end that transaction, raise the limit, or read all keys again",
 		e.Limit)
 }
 
