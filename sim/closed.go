@@ -116,6 +116,7 @@ func (c *closer) serveDemands() {
 			done()
 			return
 		}
+		began = c.now()
 		t := &closed.Tick{Timestamp: ts, Now: c.now(), Writers: c.executor.Close(ts)}
 		s.p.Soon(world.Between(s.disk.Rand, 0, stepDelay/10), func() {
 			defer done()

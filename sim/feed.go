@@ -143,7 +143,7 @@ func (f *feeds) moved(regionID uint64) {
 
 // demand means that the client of a stream waits for a timestamp to be resolved.
 func (f *feeds) demand(stream, ts uint64) {
-	f.call(func(now time.Duration) { f.s.front.closer.demand(f.m.Demand(now, stream, ts), ts) })
+	f.call(func(now time.Duration) { f.s.front.closer.demand(f.m.Demand(now, stream, ts, f.s.st.View), ts) })
 }
 
 // open returns a new stream for a client. The client's last one has ended.

@@ -152,10 +152,11 @@ func (w *watcher) register() {
 	}
 }
 
-// demand asks the stores to resolve the newest change, if that is due.
+// demand asks the stores to resolve the newest change, if that is due. With an odd seed, the watcher is of
+// an earlier release and demands nothing, so its feeds stay on followers.
 func (w *watcher) demand() {
 	ts, _ := w.ranges.Demand(w.now())
-	if ts == 0 {
+	if ts == 0 || w.cl.c.cfg.Seed%2 == 1 {
 		return
 	}
 	for _, id := range slices.Sorted(maps.Keys(w.streams)) {

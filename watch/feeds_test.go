@@ -188,6 +188,8 @@ func TestUnresolvedChangesAreDemanded(t *testing.T) {
 	expect(20)
 	r.rows(committed("b", 30), committed("c", 25))
 	expect()
+	r.rows(committed("secondary", 20))
+	expect(20)
 	r.resolve(22)
 	expect(30)
 	ts, _ := r.ranges.Demand(r.demand())

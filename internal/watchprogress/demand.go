@@ -9,26 +9,34 @@ import "time"
 // demandAgain is the time after which a demand that is not met is replaced. Stores give up on it earlier.
 const demandAgain = time.Second
 
-// Waits reports whether a new demand is due, because a change is not resolved and the last demand is met.
+// changed records the timestamp of a new change. One at or below the demanded timestamp means that a lock has
+// ended which held the demand back, like that of a secondary key.
+func (r *Ranges) changed(ts uint64) {
+	r.newest, r.repeat = max(r.newest, ts), r.repeat || ts <= r.demanded
+}
+
+// DemandAgain makes the last demand due again. It is for a feed that has begun after it was sent.
+func (r *Ranges) DemandAgain() { r.repeat = true }
+
+// Waits reports whether the last inputs have made a demand due.
 func (r *Ranges) Waits() bool {
-	if r.newest == r.demanded {
+	if r.newest == r.demanded && !r.repeat {
 		return false
 	}
 	least := r.Least()
-	return r.demanded <= least && least < r.newest
+	return least < r.newest && (r.demanded <= least || r.repeat)
 }
 
 // Demand returns the timestamp to demand now, or 0. Unless again is zero, it must be called again by then.
 func (r *Ranges) Demand(now time.Time) (ts uint64, again time.Time) {
-	least := r.Least()
-	if r.newest <= least {
+	least, repeat := r.Least(), r.repeat
+	switch r.repeat = false; {
+	case r.newest <= least:
 		return 0, time.Time{}
-	}
-	if r.demanded <= least || !now.Before(r.demandedAt.Add(demandAgain)) {
+	case r.demanded <= least || !now.Before(r.demandedAt.Add(demandAgain)):
 		ts, r.demanded, r.demandedAt = r.newest, r.newest, now
+	case repeat:
+		ts = r.demanded
 	}
 	return ts, r.demandedAt.Add(demandAgain)
 }
-
-// DemandAgain makes the next demand due at once. It is for a feed that has begun after the last one was sent.
-func (r *Ranges) DemandAgain() { r.demanded = 0 }

@@ -20,6 +20,8 @@ type Ranges struct {
 	// newest is the timestamp of the newest change, and demanded that of the last demand, at demandedAt.
 	newest, demanded uint64
 	demandedAt       time.Time
+	// repeat is set if that demand has a better chance now.
+	repeat bool
 }
 
 // seenCost is the memory of a remembered change besides its key.
@@ -155,7 +157,7 @@ func (f *Feed) IsNew(key []byte, ts uint64) bool {
 			return false
 		}
 		f.of.remember(s, key, ts)
-		f.of.newest = max(f.of.newest, ts)
+		f.of.changed(ts)
 		return true
 	}
 	return false

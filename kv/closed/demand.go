@@ -126,7 +126,8 @@ func (d *Demands) Take(now machine.Instant) (led []uint64, requests []Message) {
 	return led, out.messages()
 }
 
-// Spent records the work for the result of Take, which began and ended at these times.
+// Spent records the work for the result of Take, which began and ended at these times. The wait for the
+// timestamp does not count: a distant scheduler would make the ticks rare, although they cost no more.
 func (d *Demands) Spent(began, ended machine.Instant) {
 	d.paidAt = max(d.paidAt, began) + min(max(tickShare*(ended-began), leastCharge), mostCharge)
 }

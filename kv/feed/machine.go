@@ -143,6 +143,10 @@ type observed struct {
 	// pair is the newest pair whose index is seen, and ahead are later ones, the oldest first.
 	pair  Pair
 	ahead []Pair
+	// leader is the other store that led the region at the last demand, or 0, and leaderSince the first such
+	// one.
+	leader      uint64
+	leaderSince time.Duration
 }
 
 // maxAhead limits the pairs that wait for their index.
@@ -406,35 +410,6 @@ func (m *Machine) resolve(in *observed, fresh bool) {
 			m.touch(r)
 		}
 	}
-}
-
-// Moved receives the new pairs of some regions.
-func (m *Machine) Moved(now time.Duration, regions []uint64, pair func(uint64) (Pair, bool),
-	view func(uint64) *machine.RegionView,
-) {
-	m.now = now
-	for _, id := range regions {
-		if in := m.regions[id]; in != nil {
-			m.closeRegion(in, pair, view)
-		}
-	}
-}
-
-// Demand means that the client of a stream waits for a timestamp to be resolved. It returns the regions whose
-// closed timestamps must move for that (closed.Demands).
-func (m *Machine) Demand(now time.Duration, streamID, ts uint64) (regions []uint64) {
-	m.now = now
-	to := m.streams[streamID]
-	waits := func(r *registration) bool { return r.to == to && r.Feed != nil && r.resolved < ts }
-	for _, in := range m.order {
-		if !slices.ContainsFunc(in.feeds, waits) {
-			continue
-		}
-		if m.resolve(in, false); in.pair.Timestamp < ts { // a feed that has just begun may lack the present pair
-			regions = append(regions, in.id)
-		}
-	}
-	return regions
 }
 
 // showLife sends a sign of life for the feeds that wait for a page, or whose pages have no rows. Otherwise

@@ -450,18 +450,31 @@ func TestDemandedTimestampsAreResolvedAtOnce(t *testing.T) {
 	r.tick(time.Second, 20)
 	r.take()
 	r.m.Open(r.now, 2)
-	require.Empty(t, r.m.Demand(r.now, 2, 30), "another stream")
-	require.Empty(t, r.m.Demand(r.now, 1, 20))
-	require.Equal(t, []uint64{1, 2}, r.m.Demand(r.now, 1, 30))
+	require.Empty(t, r.m.Demand(r.now, 2, 30, r.view), "another stream")
+	require.Empty(t, r.m.Demand(r.now, 1, 20, r.view))
+	require.Equal(t, []uint64{1, 2}, r.m.Demand(r.now, 1, 30, r.view))
 
 	r.pairs[1], r.pairs[2] = Pair{r.index, 40, 1, 9}, Pair{r.index + 1, 40, 1, 1}
 	r.m.Moved(r.now, []uint64{1, 2, 3}, func(id uint64) (Pair, bool) { return r.pairs[id], true }, r.view)
 	r.settle()
 	require.Equal(t, []*Message{{Resolved: 40, RequestID: 1, Regions: []uint64{1}}}, r.take())
-	require.Equal(t, []uint64{2}, r.m.Demand(r.now, 1, 30))
+	require.Equal(t, []uint64{2}, r.m.Demand(r.now, 1, 30, r.view))
 	r.write(2, "k", "v", 30)
 	got := r.take()
 	require.Len(t, got, 2)
 	require.Len(t, got[0].Events[0].Rows, 1)
 	require.Equal(t, &Message{Resolved: 40, RequestID: 1, Regions: []uint64{2}}, got[1])
+}
+
+// A client that keeps demanding timestamps from a follower is sent to the leader.
+func TestADemandingClientFollowsTheLeader(t *testing.T) {
+	r := newRig(t)
+	r.register(1, 1)
+	r.take()
+	require.Len(t, r.m.Demand(0, 1, 30, r.view), 1)
+	r.follower = true
+	require.Len(t, r.m.Demand(time.Minute, 1, 30, r.view), 1)
+	require.Len(t, r.m.Demand(time.Minute+followLeader, 1, 30, r.view), 1)
+	require.Empty(t, r.m.Demand(time.Minute+followLeader+1, 1, 30, r.view))
+	require.Equal(t, notLeader(1, r.view(1)), r.only().Err)
 }

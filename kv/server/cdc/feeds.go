@@ -158,7 +158,7 @@ func (f *Feeds) demand(stream, ts uint64) {
 		ts := in.demands[stream]
 		delete(in.demands, stream)
 		in.mu.Unlock()
-		f.closed.Demand(m.Demand(now, stream, ts), ts)
+		f.closed.Demand(m.Demand(now, stream, ts, f.source.View), ts)
 	})
 }
 

@@ -38,7 +38,11 @@ func (c *Service) serveDemands(ctx context.Context, again *time.Timer) {
 	c.mu.Unlock()
 	c.post(ctx, requests)
 	if len(led) > 0 {
-		c.tickOnDemand(ctx, led)
+		asked := c.Clock()
+		ts, err := c.host.Timestamp(ctx)
+		if began += c.Clock() - asked; err == nil { // the wait for the scheduler is no work
+			c.tickOnDemand(ctx, led, ts)
+		}
 	}
 	now := c.Clock()
 	c.mu.Lock()
@@ -51,15 +55,10 @@ func (c *Service) serveDemands(ctx context.Context, again *time.Timer) {
 	}
 }
 
-// tickOnDemand performs the steps that closed/leader.go describes, for some regions.
-func (c *Service) tickOnDemand(ctx context.Context, regions []uint64) {
+// tickOnDemand performs the steps that closed/leader.go describes, for some regions. ts is from step 1.
+func (c *Service) tickOnDemand(ctx context.Context, regions []uint64, ts uint64) {
 	c.extraTicks.Add(1)
-	now := c.Clock()
-	ts, err := c.host.Timestamp(ctx)
-	if err != nil {
-		return
-	}
-	t := closed.Tick{Timestamp: ts, Now: now, Writers: c.server.Close(ts)}
+	t := closed.Tick{Timestamp: ts, Now: c.Clock(), Writers: c.server.Close(ts)}
 	if t.Snapshot, t.Led = c.LedOf(regions); t.Snapshot == nil {
 		return
 	}

@@ -78,7 +78,10 @@ func TestResolvedOnDemand(t *testing.T) {
 	for _, r := range c.regions()[1:4] {
 		c.moveLeader(r.Meta, r.Leader.StoreId)
 	}
-	measure("feeds on followers")
+	for moved := time.Now(); size.Full() && time.Since(moved) < 6*time.Second; { // until the feeds have followed
+		c.untilResolved(w)
+	}
+	measure("after leaders have moved")
 
 	regularTick := func() { // an idle region has one every two seconds, long after the last demand has ended
 		for now, resolved := c.now(), uint64(0); resolved < now; {
