@@ -25,7 +25,8 @@ func (m *Machine) Demand(now time.Duration, streamID, ts uint64, view func(uint6
 		if i < 0 {
 			continue
 		}
-		if v := view(in.id); in.followed(v, now) > followLeader && in.feeds[i].started && !in.feeds[i].Raw {
+		v := view(in.id)
+		if in.noteLeader(v, now); now-in.leaderSince > followLeader && in.feeds[i].started && !in.feeds[i].Raw {
 			m.end(in.feeds[i], notLeader(in.id, v))
 		} else if m.resolve(in, false); in.pair.Timestamp < ts { // a feed that has just begun may lack the present pair
 			regions = append(regions, in.id)
@@ -34,8 +35,8 @@ func (m *Machine) Demand(now time.Duration, streamID, ts uint64, view func(uint6
 	return regions
 }
 
-// followed returns for how long the demands have found the region's leader on the same other store.
-func (in *observed) followed(v *machine.RegionView, now time.Duration) time.Duration {
+// noteLeader records since when the same other store leads the region.
+func (in *observed) noteLeader(v *machine.RegionView, now time.Duration) {
 	leader := uint64(0)
 	if v != nil && !v.IsLeader {
 		leader = v.Leader.GetStoreId()
@@ -43,7 +44,6 @@ func (in *observed) followed(v *machine.RegionView, now time.Duration) time.Dura
 	if leader == 0 || leader != in.leader {
 		in.leader, in.leaderSince = leader, now
 	}
-	return now - in.leaderSince
 }
 
 // Moved receives the new pairs of some regions.

@@ -143,8 +143,7 @@ type observed struct {
 	// pair is the newest pair whose index is seen, and ahead are later ones, the oldest first.
 	pair  Pair
 	ahead []Pair
-	// leader is the other store that led the region at the last demand, or 0, and leaderSince the first such
-	// one.
+	// leader is the other store that has led the region since leaderSince, or 0.
 	leader      uint64
 	leaderSince time.Duration
 }
@@ -382,6 +381,8 @@ func (m *Machine) closeRegion(in *observed, pair func(uint64) (Pair, bool), view
 	if in.region == nil {
 		return
 	}
+	v := view(in.id)
+	in.noteLeader(v, m.now)
 	p, ok := pair(in.id)
 	fresh := ok && p.Heard != in.heard
 	if fresh {
@@ -391,11 +392,9 @@ func (m *Machine) closeRegion(in *observed, pair func(uint64) (Pair, bool), view
 		p = Pair{}
 	}
 	in.addPair(p)
-	if !fresh && m.now-in.heardAt > silence {
-		if v := view(in.id); v == nil || !v.IsLeader {
-			m.endRegion(in, notLeader(in.id, v))
-			return
-		}
+	if !fresh && m.now-in.heardAt > silence && (v == nil || !v.IsLeader) {
+		m.endRegion(in, notLeader(in.id, v))
+		return
 	}
 	m.resolve(in, fresh)
 }
