@@ -12,6 +12,15 @@ import (
 // before it is read. And it has more sizes: in grpc's pool a message of 33 KiB uses, and clears, a MiB.
 var buffers mem.BufferPool = new(bufferPool)
 
+// Buffers returns this pool, for the short-lived copies of large messages. A new buffer costs several times
+// as much as filling a used one: the runtime clears it, the kernel maps its pages, and the collector runs
+// sooner.
+func Buffers() mem.BufferPool { return buffers }
+
+// MaxPooled is the size up to which callers should use Buffers. A buffer may have twice the requested size,
+// which the limits of queues do not count.
+const MaxPooled = 1 << 20
+
 // smallestBuffer and largestBuffer are the sizes of pooled buffers, as powers of two.
 const smallestBuffer, largestBuffer = 8, 24
 

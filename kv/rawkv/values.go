@@ -112,11 +112,16 @@ func At(r Rules, snap storage.Snapshot, now time.Time) Snapshot {
 // Get reads a client's key, which must be in the region. value is nil if the key does not exist. expiry is 0
 // if it never expires.
 func (s *Snapshot) Get(cf engine.CF, key []byte) (value []byte, expiry uint64, err error) {
+	return s.GetInto(nil, cf, key)
+}
+
+// GetInto is Get with the value at the beginning of room, if that is possible (storage.GetInto).
+func (s *Snapshot) GetInto(room []byte, cf engine.CF, key []byte) (value []byte, expiry uint64, err error) {
 	key = s.rules.stored(key)
 	if !region.Contains(s.Region(), key) {
 		return nil, 0, &region.KeyNotInRegionError{Key: key, Region: s.Region()}
 	}
-	stored, err := s.Snapshot.Get(cf, key)
+	stored, err := storage.GetInto(s.Snapshot, room, cf, key)
 	if err != nil {
 		return nil, 0, request.Internal(err, "reading a key")
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
+	"google.golang.org/grpc/mem"
 
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/region"
@@ -29,6 +30,8 @@ type call struct {
 	// in its region's load (regionLoad): then roomUntil is the end of this wait.
 	submit    func()
 	roomUntil time.Time
+	// message is the pooled buffer with the keys and values, or nil.
+	message mem.Buffer
 }
 
 func (c *call) add(id uint64, of method, size int) {
@@ -43,6 +46,22 @@ func (c *call) ready(from *caller, received time.Time) {
 	c.ids, c.methods = c.ids[:0], c.methods[:0]
 	if from.maxDuration > 0 {
 		c.deadline = received.Add(from.maxDuration)
+	}
+}
+
+// hold keeps a pooled message, which may be nil, until letGo.
+func (c *call) hold(message mem.Buffer) {
+	if c.message = message; message != nil {
+		message.Ref()
+	}
+}
+
+// letGo is called when nothing uses the call's keys and values any more. If a call is dropped without it, the
+// garbage collector frees the message.
+func (c *call) letGo() {
+	if c.message != nil {
+		c.message.Free()
+		c.message = nil
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -32,6 +33,8 @@ type callerBatches struct {
 	seen   map[string]*callerBatch
 	loads  map[uint64]*regionLoad // by region
 	writes []*writeCall
+	// message is the batchRequest.pooled of the current message.
+	message mem.Buffer
 	// bounded is the context of the latest writes with a deadline, or nil.
 	bounded *sharedDeadline
 	// points are the message's point reads. readers are their callers, and targets the callers' regions.
@@ -168,7 +171,9 @@ func (l *callerBatches) startOver() {
 func (st *stream) handle(msg *batchRequest) error {
 	now := time.Now()
 	received := st.arrivals.Latest(now)
+	defer msg.free()
 	st.callers.startOver()
+	st.callers.message = msg.pooled
 	st.callers.large, st.callers.fields = msg.size > 2*rpc.MaxFields, 0
 	for i := range msg.commands {
 		c, id := &msg.commands[i], msg.ids[i]

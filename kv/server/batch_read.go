@@ -10,6 +10,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/proto/usage"
+	"github.com/shoal-kv/shoal/rpc"
 )
 
 // The point reads of one message share a snapshot. If a region cannot be read at once, its reads become a
@@ -33,8 +34,9 @@ type pointResult struct {
 	value, failed []byte
 }
 
-func (r *pointRead) in(snap *rawkv.Snapshot) pointResult {
-	value, _, err := snap.Get(r.cf, r.key)
+// in performs the read. The value may be at the beginning of room.
+func (r *pointRead) in(snap *rawkv.Snapshot, room []byte) pointResult {
+	value, _, err := snap.GetInto(room, r.cf, r.key)
 	if err != nil {
 		return pointResult{id: r.id, failed: encode(r.from.failure(err))}
 	}
@@ -74,6 +76,7 @@ func (st *stream) issueReads(received, began time.Time) error {
 		}
 		if p.from.read == nil {
 			p.from.read = st.newReadCall(p.from.caller, received)
+			p.from.read.hold(l.message)
 			calls = append(calls, p.from.read)
 		}
 		p.from.read.gets = append(p.from.read.gets, *p)
@@ -97,6 +100,10 @@ func (s *Server) readNow(at []storage.Target) (snaps []storage.Snapshot, end fun
 	return s.many.ReadNow(at)
 }
 
+// valueRoom is the size of the buffer for the values that are not in the answers yet. They move there when
+// half of it is used, so a value up to that size needs no allocation.
+const valueRoom = 128 << 10
+
 // readNow performs the reads of the regions that can be read at once. An error ends the stream.
 func (st *stream) readNow(received, began time.Time) error {
 	l, s := &st.callers, st.server
@@ -108,20 +115,25 @@ func (st *stream) readNow(received, began time.Time) error {
 			batch.snap = rawkv.At(batch.rules, snaps[i], now)
 		}
 	}
-	done, size, blocked := 0, 0, time.Duration(0)
+	values := rpc.Buffers().Get(valueRoom)
+	defer rpc.Buffers().Put(values)
+	done, size, used, blocked := 0, 0, 0, time.Duration(0)
 	for i := range l.points {
 		p := &l.points[i]
 		if p.from.snap.Snapshot == nil {
 			continue
 		}
-		result := p.in(&p.from.snap)
+		result := p.in(&p.from.snap, (*values)[used:])
 		l.results = append(l.results, result)
 		l.usage.ReadBytes += uint64(len(result.value))
-		if size += len(result.value); size < flushSize {
+		if used += len(result.value); used < valueRoom/2 {
 			continue
 		}
-		done, size = done+len(l.results), 0
-		st.answerReads(&l.results)
+		done, size, used = done+len(l.results), size+used, 0
+		if st.answerReads(&l.results); size < flushSize {
+			continue
+		}
+		size = 0
 		full := time.Now()
 		if err := st.flushLarge(); err != nil {
 			return err
@@ -257,7 +269,7 @@ func (r *readCall) serveFrom(first int) error {
 		size, began := 0, time.Now()
 		r.results = r.results[:0]
 		for i := first; i < len(r.gets) && size < flushSize; i++ {
-			result := r.gets[i].in(&snap)
+			result := r.gets[i].in(&snap, nil)
 			r.results = append(r.results, result)
 			size += len(result.value)
 		}
@@ -292,6 +304,7 @@ func (r *readCall) release() {
 		r.snap = nil
 	}
 	clear(r.gets)
+	r.letGo()
 	clear(r.results)
 	r.st.server.reads.Put(r)
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/shoal-kv/shoal/proto/fields"
+	"github.com/shoal-kv/shoal/rpc"
 )
 
 // batchRequest is the wire form of tikvpb.BatchCommandsRequest. It decodes the most frequent commands by hand
@@ -21,6 +22,9 @@ type batchRequest struct {
 	commands []frame
 	ids      []uint64
 	size     int // in bytes
+	// pooled is the copy of a large message, or nil. It returns to its pool after free, and after the calls with
+	// the message's commands have ended. So whoever keeps a key for longer must copy it.
+	pooled mem.Buffer
 }
 
 // frame is one request of a batch.
@@ -66,7 +70,24 @@ func (*batchRequest) MarshalToSizedBuffer([]byte) (int, error) { return 0, errOn
 
 // Decode decodes a message from gRPC's receive buffers. It copies the buffers once, and the decoded message
 // refers to this copy.
-func (m *batchRequest) Decode(data mem.BufferSlice) error { return m.decode(data.Materialize()) }
+func (m *batchRequest) Decode(data mem.BufferSlice) error {
+	if size := data.Len(); size < pooledMessage || size > rpc.MaxPooled {
+		return m.decode(data.Materialize())
+	}
+	m.pooled = data.MaterializeToBuffer(rpc.Buffers())
+	return m.decode(m.pooled.ReadOnlyData())
+}
+
+// pooledMessage is the size from which on a message, or the answers, are in a pooled buffer.
+const pooledMessage = 16 << 10
+
+// free ends the use of the commands.
+func (m *batchRequest) free() {
+	if m.pooled != nil {
+		m.pooled.Free()
+		m.pooled = nil
+	}
+}
 
 // Unmarshal decodes a message. The caller may reuse data afterwards.
 func (m *batchRequest) Unmarshal(data []byte) error { return m.decode(bytes.Clone(data)) }

@@ -5,9 +5,11 @@ import (
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/rpc"
 )
 
 // batchResponse is the wire form of tikvpb.BatchCommandsResponse. Each answer is encoded when it is added, so
@@ -82,12 +84,12 @@ func (m *batchResponse) addResponse(id uint64, of method, resp request.Response)
 	if resp == nil {
 		return m.addMessage(id, &streamResponse{})
 	}
-	ids, responses, size := m.ids, m.responses, resp.Size()
+	ids, before, size := m.ids, len(m.responses), resp.Size()
 	m.open(id, methods[of].field, size)
 	at := len(m.responses)
 	m.responses = append(m.responses, make([]byte, size)...)
 	if _, err := resp.MarshalToSizedBuffer(m.responses[at:]); err != nil {
-		m.ids, m.responses = ids, responses
+		m.ids, m.responses = ids, m.responses[:before]
 		return errors.Annotatef(err, "encode the answer of request %d", id)
 	}
 	return nil
@@ -95,6 +97,8 @@ func (m *batchResponse) addResponse(id uint64, of method, resp request.Response)
 
 // open begins a Response whose only field is a message of size bytes. The caller appends that message.
 func (m *batchResponse) open(id uint64, field protowire.Number, size int) {
+	const slack = 2 << 10 // for the tags, and usually for the IDs
+	m.grow(size + slack)
 	m.ids = append(m.ids, id)
 	m.responses = protowire.AppendTag(m.responses, responsesField, protowire.BytesType)
 	m.responses = protowire.AppendVarint(m.responses, uint64(protowire.SizeTag(field)+protowire.SizeBytes(size)))
@@ -168,7 +172,12 @@ func (m *batchResponse) Marshal() ([]byte, error) {
 // MarshalToSizedBuffer encodes the message at the end of buf, which must have at least Size bytes.
 func (m *batchResponse) MarshalToSizedBuffer(buf []byte) (int, error) {
 	size := m.Size()
-	b := append(buf[len(buf)-size:len(buf)-size], m.responses...)
+	b, err := m.appendIDs(append(buf[len(buf)-size:len(buf)-size], m.responses...))
+	return len(b), err
+}
+
+// appendIDs appends what follows the responses in the encoded message.
+func (m *batchResponse) appendIDs(b []byte) ([]byte, error) {
 	b = protowire.AppendTag(b, responseIDsField, protowire.BytesType)
 	b = protowire.AppendVarint(b, uint64(m.idsSize()))
 	for _, id := range m.ids {
@@ -177,10 +186,44 @@ func (m *batchResponse) MarshalToSizedBuffer(buf []byte) (int, error) {
 	if m.feedback != nil {
 		encoded, err := m.feedback.Marshal()
 		if err != nil {
-			return 0, errors.Annotate(err, "encode the health feedback")
+			return nil, errors.Annotate(err, "encode the health feedback")
 		}
 		b = protowire.AppendTag(b, healthFeedbackField, protowire.BytesType)
 		b = protowire.AppendBytes(b, encoded)
 	}
-	return len(b), nil
+	return b, nil
+}
+
+// toSend returns the message for gRPC. If the answers are large, gRPC gets their buffer instead of a copy. A
+// buffer that is mostly empty stays, because it may wait in gRPC's queue, whose limit counts only its
+// content.
+func (m *batchResponse) toSend() any {
+	if n := len(m.responses); n >= pooledMessage && n >= cap(m.responses)/4 {
+		return lentResponse{m}
+	}
+	return m
+}
+
+// lentResponse is a batchResponse that passes its buffer to gRPC, and continues with another one.
+type lentResponse struct{ *batchResponse }
+
+// Encode implements rpc.Encoder.
+func (m lentResponse) Encode() (mem.BufferSlice, error) {
+	encoded, err := m.appendIDs(m.responses)
+	if err != nil {
+		return nil, err
+	}
+	m.responses = *rpc.Buffers().Get(min(len(encoded), rpc.MaxPooled))
+	m.responses = m.responses[:0]
+	return mem.BufferSlice{mem.NewBuffer(&encoded, rpc.Buffers())}, nil
+}
+
+// grow makes room for n more bytes. Large buffers come from the pool, and return there.
+func (m *batchResponse) grow(n int) {
+	old := m.responses
+	if need := len(old) + n; need > cap(old) && need >= pooledMessage && need <= 2*flushSize {
+		m.responses = append((*rpc.Buffers().Get(need))[:0], old...)
+		outgrown := old
+		rpc.Buffers().Put(&outgrown)
+	}
 }

@@ -218,7 +218,7 @@ func (st *stream) flush() error {
 		st.mu.Unlock()
 
 		n := len(st.sent.ids)
-		err := st.conn.SendMsg(&st.sent)
+		err := st.conn.SendMsg(st.sent.toSend())
 		st.sent.Reset()
 
 		st.mu.Lock()

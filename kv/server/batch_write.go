@@ -80,6 +80,7 @@ func (st *stream) gatherWrite(batch *callerBatch, c *frame, id uint64, received 
 	}
 	if batch.write == nil || batch.write.bytes+len(c.whole) > gatherSize {
 		batch.write = st.newWriteCall(batch.caller, received)
+		batch.write.hold(st.callers.message)
 		st.callers.writes = append(st.callers.writes, batch.write)
 	}
 	batch.write.batch = append(batch.write.batch, m)
@@ -149,6 +150,7 @@ func (w *writeCall) retryOneByOne() {
 			break
 		}
 		one := st.newWriteCall(w.from, w.received)
+		one.hold(w.message)
 		one.batch = append(one.batch, w.batch[i])
 		one.add(id, w.methods[i], w.bytes/len(w.ids))
 		one.issue()
@@ -159,6 +161,7 @@ func (w *writeCall) retryOneByOne() {
 // release keeps the call for another message. The storage no longer uses the batch once the outcome is known.
 func (w *writeCall) release() {
 	clear(w.batch)
+	w.letGo()
 	w.bounded.leave()
 	w.bounded = nil
 	w.st.server.writes.Put(w)

@@ -113,6 +113,21 @@ type unclosed struct{ engine.Snapshot }
 
 func (unclosed) Close() error { return nil }
 
+func (u unclosed) GetInto(room []byte, cf engine.CF, key []byte) ([]byte, error) {
+	return GetInto(u.Snapshot, room, cf, key)
+}
+
+// GetInto is snap.Get for a caller that needs the value only for a moment. If the snapshot has a method
+// GetInto, and the value fits, its copy is at the beginning of room, and nothing is allocated.
+func GetInto(snap engine.Snapshot, room []byte, cf engine.CF, key []byte) ([]byte, error) {
+	if s, ok := snap.(interface {
+		GetInto(room []byte, cf engine.CF, key []byte) ([]byte, error)
+	}); ok {
+		return s.GetInto(room, cf, key)
+	}
+	return snap.Get(cf, key)
+}
+
 // Snap is a blocking Read: it returns the snapshot, or an error when ctx ends first.
 func Snap(ctx context.Context, s Storage, at Target) (Snapshot, error) {
 	return Ask(ctx, s, at).Wait(ctx)

@@ -19,7 +19,10 @@ type snapshot struct {
 }
 
 // Get allocates only its result: it builds the key with the column family's byte in a pooled buffer.
-func (s *snapshot) Get(cf engine.CF, key []byte) ([]byte, error) {
+func (s *snapshot) Get(cf engine.CF, key []byte) ([]byte, error) { return s.GetInto(nil, cf, key) }
+
+// GetInto is Get with the copy at the beginning of room, if it fits (storage.GetInto).
+func (s *snapshot) GetInto(room []byte, cf engine.CF, key []byte) ([]byte, error) {
 	buf := s.db.getBuf()
 	*buf = appendKey((*buf)[:0], cf, key)
 	value, closer, err := s.snap.Get(*buf)
@@ -33,8 +36,14 @@ func (s *snapshot) Get(cf engine.CF, key []byte) ([]byte, error) {
 	case healed != nil:
 		return nil, firstError(healed, closer.Close())
 	}
-	out := make([]byte, len(value))
-	copy(out, value)
+	var out []byte
+	if n := len(value); room != nil && n <= len(room) {
+		out = room[:n:n]
+		copy(out, value)
+	} else {
+		out = make([]byte, len(value))
+		copy(out, value)
+	}
 	if err := closer.Close(); err != nil { // also the error of a value in a damaged blob file
 		return nil, s.readError(err)
 	}

@@ -29,6 +29,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/storage/traffic"
 	"github.com/shoal-kv/shoal/proto/region"
+	"github.com/shoal-kv/shoal/rpc"
 )
 
 // Storage serves the regions of one store.
@@ -155,7 +156,7 @@ func (s *Storage) Write(ctx context.Context, at storage.Target, snapshotTerm uin
 		done(err)
 		return
 	}
-	body := encode(batch)
+	body, done := encode(batch, done)
 	if size := uint64(len(body)); size > s.maxEntry {
 		done(&region.RaftEntryTooLargeError{RegionID: at.RegionID, Size: size, Limit: s.maxEntry})
 		return
@@ -206,16 +207,29 @@ func kindOf(batch []storage.Modify) entry.Kind {
 	panic(fmt.Sprintf("raftkv: %d of %d writes are DeleteExpired: it stands with its like only", expire, len(batch)))
 }
 
-func encode(batch []storage.Modify) []byte {
+// pooledBody is the size from which on a body is in a pooled buffer.
+const pooledBody = 4 << 10
+
+// encode returns the body of a write, and a function that frees it and calls done. The leader copies the body
+// into its entry, so nothing refers to it once the outcome is known.
+func encode(batch []storage.Modify, done func(error)) (body []byte, ended func(error)) {
 	const perOp = 12 // head byte and the two lengths
 	size := 0
 	for i := range batch {
 		size += len(batch[i].Key) + len(batch[i].Value) + perOp
 	}
-	body := make([]byte, 0, size)
+	if size < pooledBody || size > rpc.MaxPooled {
+		body, ended = make([]byte, 0, size), done
+	} else {
+		buffer := rpc.Buffers().Get(size)
+		body, ended = (*buffer)[:0], func(err error) {
+			rpc.Buffers().Put(buffer)
+			done(err)
+		}
+	}
 	for i := range batch {
 		m := &batch[i]
 		body = entry.AppendOp(body, ops[m.Op], m.CF, m.Key, m.Value)
 	}
-	return body
+	return body, ended
 }

@@ -24,6 +24,17 @@ type snapshot struct {
 // Get reads one key, and may sample the read of a user's key.
 func (s *snapshot) Get(cf engine.CF, key []byte) ([]byte, error) {
 	value, err := s.Snapshot.Get(cf, key)
+	return s.got(cf, key, value, err)
+}
+
+// GetInto is Get for storage.GetInto.
+func (s *snapshot) GetInto(room []byte, cf engine.CF, key []byte) ([]byte, error) {
+	value, err := storage.GetInto(s.Snapshot, room, cf, key)
+	return s.got(cf, key, value, err)
+}
+
+// got samples the read of a key, and judges its error.
+func (s *snapshot) got(cf engine.CF, key, value []byte, err error) ([]byte, error) {
 	if cf != engine.Local {
 		s.CountRead(key, len(key)+len(value))
 	}
