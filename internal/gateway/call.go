@@ -301,7 +301,7 @@ var statuses = map[kvclient.Code]int{
 	kvclient.Invalid: 400, kvclient.Unsupported: 400, kvclient.Unauthenticated: 401, kvclient.Denied: 403,
 	kvclient.NotFound: 404, kvclient.Conflict: 409, kvclient.NotInteger: 409, kvclient.Overflow: 409,
 	kvclient.TooOld: 410, kvclient.CheckFailed: 412, kvclient.TooLarge: 413, kvclient.KeyReused: 422,
-	kvclient.Busy: 429, kvclient.Unavailable: 503, kvclient.Undetermined: 504,
+	kvclient.Busy: 429, kvclient.Unavailable: 503, kvclient.Undetermined: 504, kvclient.Full: 507,
 }
 
 // fail answers with an error. In a stream that has begun, it is the last event.

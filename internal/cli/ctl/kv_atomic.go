@@ -13,6 +13,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/cli/ctl/shell"
 	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // The commands of this file run on the code of the HTTP gateway, and have its guarantees and limits.
@@ -33,6 +34,9 @@ func (k *kv) withClient(cmd *cobra.Command, action func(context.Context, *kvclie
 		space, err := keySpaceOf(ctx, pd)
 		if err == nil && k.txn {
 			err = space.becomeTxn()
+		}
+		if cmd.Name() == "atomic" && space.data == registration.RawData {
+			return errors.New("the cluster holds raw keys, which have no transactions: `shoal ctl kv cas` changes one key")
 		}
 		if raw = !space.data.HasTransactions(); err != nil {
 			return k.explain(ctx, err)

@@ -25,6 +25,7 @@ const (
 	CheckFailed     Code = "check_failed"
 	TooOld          Code = "too_old"
 	KeyReused       Code = "key_reused"
+	Full            Code = "full"
 	Busy            Code = "busy"
 	Unavailable     Code = "unavailable"
 	Undetermined    Code = "undetermined"
@@ -64,12 +65,14 @@ func CodeOf(err error) Code {
 	return Unavailable
 }
 
-// finalTexts recognize the stores' final errors, which reach the client only as text.
-var finalTexts = []struct {
+// knownTexts recognize the stores' errors, which reach the client only as text.
+var knownTexts = []struct {
 	code Code
 	text *regexp.Regexp
 }{
 	{TooLarge, regexp.MustCompile(`max [a-z ]+ exceeded, size: `)},
+	{Full, regexp.MustCompile(`keyspace \\?"[^"]*" is full: `)},
+	{Busy, regexp.MustCompile(`keyspace \\?"[^"]*" is above its limit of `)},
 	{TooOld, regexp.MustCompile(errtext.GCTooEarly)},
 	{Invalid, regexp.MustCompile(`Key mode mismatched with the request mode|keyspace does not exist`)},
 	{Denied, regexp.MustCompile(`permission denied: |keyspace \\?"[^"]*" is disabled`)},
@@ -82,9 +85,9 @@ func classify(err error) error {
 	if _, ok := stderrors.AsType[*Error](err); ok || err == nil {
 		return err
 	}
-	for _, final := range finalTexts {
-		if final.text.MatchString(err.Error()) {
-			return Errorf(final.code, "%v", err)
+	for _, known := range knownTexts {
+		if known.text.MatchString(err.Error()) {
+			return Errorf(known.code, "%v", err)
 		}
 	}
 	return Errorf(Unavailable, "%v", err)

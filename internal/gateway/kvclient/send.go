@@ -105,6 +105,9 @@ func (t *trace) explain(err error) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.refusal.GetDiskFull() != nil {
+		return Errorf(Full, "the stores have no space for more data: delete keys, or add a store")
+	}
 	if t.refusal == nil {
 		return Errorf(Unavailable, "the cluster has not answered in time (%v): try again; `shoal ctl health` shows its state",
 			err)

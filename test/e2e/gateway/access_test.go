@@ -89,6 +89,7 @@ func startSecured(t *testing.T) *secured {
 }
 
 func TestAccess(t *testing.T) {
+	t.Parallel()
 	s := startSecured(t)
 	const shop = "/v1/keyspaces/shop/txn"
 	stranger := s.as(s.issue("stranger"), "").below(shop)
@@ -146,6 +147,8 @@ func TestAccess(t *testing.T) {
 
 // testRights compares each route, for certificates and tokens, with what the stores allow to a TiKV client.
 func testRights(t *testing.T, s *secured) {
+	clientGo.Lock()
+	defer clientGo.Unlock()
 	require.Eventually(t, func() bool {
 		return !strings.Contains(s.Run("ctl", "access", "list", "-o", "json"), "unconfirmed")
 	}, patience, 10*often)

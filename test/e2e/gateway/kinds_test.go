@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -29,7 +30,9 @@ type tikv struct {
 	get func(key string) (string, error)
 }
 
-// openTiKV must not be called concurrently: client-go has one global configuration.
+// clientGo is held by each test that opens a client of client-go, which has one global configuration.
+var clientGo sync.Mutex
+
 func openTiKV(t *testing.T, pd, keyspace string, raw bool, files rpc.Files) (tikv, error) {
 	ctx := t.Context()
 	if raw {
@@ -70,9 +73,12 @@ func openTiKV(t *testing.T, pd, keyspace string, raw bool, files rpc.Files) (tik
 
 // TestEachKindOfData runs the same requests on each kind of keys.
 func TestEachKindOfData(t *testing.T) {
+	t.Parallel()
 	each := func(t *testing.T, c *process.Cluster, a api, keyspace string, raw bool) {
 		t.Run(strings.ReplaceAll(a.prefix[1:], "/", "-"), func(t *testing.T) {
 			a.t = t
+			clientGo.Lock()
+			defer clientGo.Unlock()
 			client, err := openTiKV(t, c.PD(), keyspace, raw, rpc.Files{})
 			require.NoError(t, err)
 			sameKeys(a, client)
