@@ -142,6 +142,10 @@ func TestEachKindOfData(t *testing.T) {
 		each(t, c, raw, "shop", true)
 		expiry(raw)
 		a.is(a.below("/v1/keyspaces/DEFAULT/txn").get("/keys/secret"), 404, "not_found")
+		c.Run("ctl", "keyspace", "limit", "DEFAULT", "--write-bandwidth", "1KiB")
+		require.Eventually(t, func() bool {
+			return a.below("/v1/keyspaces/DEFAULT/raw").do("PUT", "/keys/k?timeout=300ms", strings.Repeat("v", 64<<10)).Code == "busy"
+		}, patience, often)
 		s := txn.watch("prefix=quiet")
 		c.Run("ctl", "keyspace", "disable", "shop")
 		require.Eventually(t, func() bool {
