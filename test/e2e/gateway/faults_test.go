@@ -230,7 +230,8 @@ func nginx(t *testing.T, gateways []server) api {
 		t.Skip("needs nginx")
 	}
 	dir, addr := t.TempDir(), process.FreeAddresses(t, 1)[0]
-	config := fmt.Sprintf(`daemon off; master_process off; pid nginx.pid; error_log stderr; events {}
+	// A single process keeps its user, but nginx looks up the one for workers, whose default may not exist.
+	config := fmt.Sprintf(`daemon off; master_process off; user root root; pid nginx.pid; error_log stderr; events {}
 		http {
 			access_log off; gzip on; gzip_types *; gzip_min_length 1;
 			client_body_temp_path b; proxy_temp_path p; fastcgi_temp_path f; uwsgi_temp_path u; scgi_temp_path s;

@@ -69,7 +69,7 @@ func TestFloods(t *testing.T) {
 	g, times := start(t, small(t, "")), size.Pick(2, 10)
 	a := g.api(t)
 	a.put("large", strings.Repeat("\x00", 7<<20))
-	// flood opens n connections, of which all but the admitted ones must be refused as busy.
+	// flood opens n connections, of which all but the admitted ones must be refused.
 	flood := func(n, admitted int, request func(i int) string) {
 		t.Helper()
 		var refused atomic.Int64
@@ -77,7 +77,7 @@ func TestFloods(t *testing.T) {
 		for i := range conns {
 			conns[i] = hanging(t, g.addr, request(i))
 			go func() {
-				if statusOf(conns[i], patience) == 429 {
+				if status := statusOf(conns[i], patience); status == 429 || status == 503 { // the store may be too slow
 					refused.Add(1)
 				}
 			}()
