@@ -28,7 +28,8 @@ load() {
 
 declare -A url
 for kind in raw txn; do
-	bin/shoal playground --port-offset $((offset += 100)) --data-dir "$work/$kind" >"$work/$kind.log" 2>&1 &
+	offset=$((offset + 100))
+	bin/shoal playground --port-offset $offset --data-dir "$work/$kind" >"$work/$kind.log" 2>&1 &
 	started+=($!)
 	await "$work/$kind.log" "curl http"
 	url[$kind]=http://127.0.0.1:$((8379 + offset))
