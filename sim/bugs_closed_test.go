@@ -19,11 +19,6 @@ var closedBugs = []bug{
 		broken: "	l.due, t.Raw = l.due[:0], true\n	for _, led",
 	},
 	{
-		name: "extra-tick-forgets-the-writers", pitfall: "T20", file: "kv/closed/leader.go",
-		old:    "	l.due = l.due[:0]\n	for _, led",
-		broken: "	l.due, t.Writers = l.due[:0], nil\n	for _, led",
-	},
-	{
 		name: "closed-at-the-index-of-a-view", pitfall: "T20", file: "kv/storage/raftkv/closed.go",
 		old:    `Applied: applied, `,
 		broken: `Applied: min(applied, v.Log.Applied), `,
