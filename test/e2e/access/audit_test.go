@@ -132,6 +132,8 @@ func TestAuditTrailAndMonitor(t *testing.T) {
 		require.NotRegexp(t, marked, out, command)
 		require.NotContains(t, out, "permission denied", command)
 	}
+	shown, err := c.ctlAs(c.shop, "keyspace show shop")
+	require.NoError(t, err, "a team sees its own keyspace: %s", shown)
 	require.False(t, slices.ContainsFunc(c.auditLog(), func(r audit.Record) bool { return r.Caller == "ops" }))
 	require.True(t, slices.ContainsFunc(c.auditLog("--refusals"), func(r audit.Record) bool {
 		return r.Caller == "ops" && strings.HasPrefix(r.Action, "send POST /compact") && r.Outcome == audit.Refused
