@@ -40,6 +40,7 @@ var userData = []*regexp.Regexp{
 		`malformed [a-z' ]+) )([0-9A-Fa-f]{2,})()\b`),
 	regexp.MustCompile(`(\[)([0-9A-Fa-f]*, [0-9A-Fa-f]*)(\))`),
 	regexp.MustCompile(`((?:\bkey |_key:)\\")((?:[^\\]|\\\\(?:\\["\\]|[^\\]))*)(\\")`),
+	regexp.MustCompile(`((?:^|[^-\w])replicas-)([\w.]*-[\w.]*)()`), // the rules of `ctl placement replicas`
 }
 
 // redactor hides or marks users' data in each line.

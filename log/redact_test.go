@@ -31,6 +31,7 @@ func logged(t *testing.T, c Config, r Redaction, text string) string {
 
 func TestUsersDataIsHidden(t *testing.T) {
 	for text, want := range map[string]string{
+		"rule pd/replicas-user1-user5 is gone":                         "rule pd/replicas-? is gone",
 		"key 6B is not in region 31 [61, 7A)":                          "key ? is not in region 31 [?)",
 		"region 31 [, 3132) cannot be split at 3132: split keys":       "region 31 [?) cannot be split at ?: split keys",
 		`region 31 begins at the raw key "it's \"a\\x00\" key", which`: `region 31 begins at the raw key \"?\", which`,

@@ -8,6 +8,7 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/encryption"
 	"github.com/shoal-kv/shoal/spool/internal/machine"
 )
 
@@ -20,6 +21,9 @@ type Options struct {
 	Connect func(ctx context.Context) (*txnkv.Client, error)
 	// Keyspace names the keyspace that Connect opens, if any. Open fails while rows wait for another one.
 	Keyspace string
+
+	// Encryption configures the encryption of kept rows and of losers; it is off if zero.
+	Encryption encryption.Config
 
 	// MaxSize is the maximum size of the queue in bytes.
 	MaxSize int64
@@ -45,6 +49,8 @@ type Options struct {
 	WriteOlder bool
 	// fromDefaults distinguishes a WriteOlder that was cleared from one that was never set.
 	fromDefaults bool
+	// keys are the data keys that Open has unlocked; nil without any.
+	keys *encryption.Keys
 
 	Logger   *zap.Logger
 	Registry prometheus.Registerer

@@ -75,7 +75,13 @@ func Open(o Options) (*Spool, error) {
 	if err != nil {
 		return nil, errors.Annotate(err, "the queue's directory cannot be read")
 	}
-	s, err := open(o, vfs.Dir{FS: vfs.OS{}, Path: o.Dir}, connect)
+	var s *Spool
+	if o.keys, err = o.unlock(context.Background()); err == nil && o.keys.Outdated() {
+		_, err = o.keys.Update(time.Now())
+	}
+	if err == nil {
+		s, err = open(o, vfs.Dir{FS: vfs.OS{}, Path: o.Dir}, connect)
+	}
 	if err != nil {
 		pins.Close()
 		return nil, err
@@ -93,7 +99,7 @@ func Open(o Options) (*Spool, error) {
 // open is Open with another file system and another cluster.
 func open(o Options, files vfs.Dir, connect func(ctx context.Context) (cluster, error)) (*Spool, error) {
 	o.complete()
-	q, err := queue.OpenLogged(files, o.MaxSize, o.Logger)
+	q, err := queue.OpenWith(files, o.MaxSize, o.keys, o.Logger)
 	if err != nil {
 		return nil, err
 	}
@@ -116,6 +122,9 @@ func open(o Options, files vfs.Dir, connect func(ctx context.Context) (cluster, 
 	}
 	s.work.Go(s.listen)
 	s.work.Go(s.pump)
+	if o.keys != nil {
+		s.work.Go(s.rotateKeys)
+	}
 	return s, nil
 }
 

@@ -52,7 +52,7 @@ func paths(cmd *cobra.Command) (all []string) {
 
 // TestPromisedConfiguration does the same for the keys of configuration files.
 func TestPromisedConfiguration(t *testing.T) {
-	comments, err := docgen.ReadComments("../../kv/config", "../../log",
+	comments, err := docgen.ReadComments("../../kv/config", "../../log", "../../internal/encryption",
 		"../../internal/cli/schedulercmd", "../../internal/cli/spoolcmd", "../../internal/cli/httpcmd")
 	require.NoError(t, err)
 	var have []string

@@ -20,7 +20,7 @@ var rewrite = flag.Bool("rewrite", false, "write the reference pages in docs/")
 // TestReferenceIsCurrent compares the pages in docs/ with newly generated ones.
 func TestReferenceIsCurrent(t *testing.T) {
 	t.Setenv("SHOAL_PD", "") // would change a default on the page
-	comments, err := docgen.ReadComments("../../kv/config", "../../log",
+	comments, err := docgen.ReadComments("../../kv/config", "../../log", "../../internal/encryption",
 		"../../internal/cli/schedulercmd", "../../internal/cli/spoolcmd", "../../internal/cli/httpcmd")
 	require.NoError(t, err)
 	configuration, err := docgen.Configuration(config.Default(), schedulercmd.DefaultConfig(), spoolcmd.DefaultConfig(),

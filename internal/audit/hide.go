@@ -142,7 +142,7 @@ func hidden(field string, quoted []byte) []byte {
 			return []byte(`"3F3F"`) // valid as base64 too, which may consist of the same digits
 		}
 		return []byte(`"Pz8="`)
-	case bytes.ContainsAny(content, " :"):
+	case bytes.ContainsAny(content, " :"), bytes.Contains(content, []byte("replicas-")): // a text, or a rule's id
 		return log.Hide(protoText.ReplaceAll(quoted, []byte(":?")))
 	}
 	return quoted

@@ -70,7 +70,7 @@ var wildcard = regexp.MustCompile(`\{\w+\}`)
 
 // objectOf returns the path and the query of a request.
 func (t *Trail) objectOf(u *url.URL) string {
-	object, separator, query := u.Path, "?", u.Query()
+	object, separator, query := string(t.o.Redaction.Line([]byte(u.Path))), "?", u.Query()
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		value := query.Get(name)
 		if isSecret(name) {

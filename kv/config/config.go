@@ -20,6 +20,7 @@ import (
 	"github.com/BurntSushi/toml"
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/encryption"
 	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/log"
 )
@@ -67,7 +68,8 @@ func Default() *Config {
 		CDC:         defaultCDC(),
 		Security: Security{
 			CertAllowedCN: []string{}, MemberNames: []string{}, AllowedHosts: []string{}, RedactInfoLog: log.ShowData,
-			CertName: []string{"cn"},
+			CertName:   []string{"cn"},
+			Encryption: encryption.Default(),
 		},
 	}
 }
@@ -122,6 +124,10 @@ func (c *Config) Validate() error {
 	c.Split.validate(p)
 	c.CDC.validate(p)
 	c.Security.validate(p)
+	p.Add(c.Security.Encryption.Validate(c.Storage.DataDir))
+	if c.Security.Encryption.On() && c.Storage.Engine != EnginePebble {
+		p.Addf("security.encryption is on, and storage.engine is %q; only pebble is encrypted", c.Storage.Engine)
+	}
 	return p.Err()
 }
 

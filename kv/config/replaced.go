@@ -79,7 +79,7 @@ coprocessor: split-region-on-table
 cdc: hibernate-regions-compatible incremental-fetch-speed-limit incremental-scan-concurrency-limit
 cdc: incremental-scan-speed-limit incremental-scan-threads incremental-scan-ts-filter-ratio min-ts-interval
 cdc: old-value-cache-memory-quota old-value-cache-size raw-min-ts-outlier-threshold tso-worker-threads
-security: encryption
+security.encryption: enable-file-dictionary-log file-dictionary-rewrite-threshold
 split: detect-times grpc-thread-cpu-overload-threshold-ratio region-cpu-overload-threshold-ratio sample-num
 split: sample-threshold split-balance-score split-contained-score
 split: unified-read-pool-thread-cpu-overload-threshold-ratio
@@ -99,7 +99,6 @@ replication: strictly-match-label
 cdc: hibernate-regions-compatible incremental-fetch-speed-limit incremental-scan-concurrency-limit
 cdc: incremental-scan-speed-limit incremental-scan-threads incremental-scan-ts-filter-ratio min-ts-interval
 cdc: old-value-cache-memory-quota old-value-cache-size raw-min-ts-outlier-threshold tso-worker-threads
-security: encryption
 `
 
 // names returns the full names of the list.
@@ -142,7 +141,7 @@ func Decode(text string, into any, program Replaced) (without []string, err erro
 		return nil, unknownKeys(unknown, known)
 	}
 	slices.Sort(without)
-	return without, refuseEncryption(text)
+	return without, nil
 }
 
 // DecodeOldLog applies the keys with which older files of TiKV and PD configure the log, unless the table
@@ -170,7 +169,13 @@ func DecodeOldLog(text string, c *log.Config, without []string) ([]string, error
 
 // listed returns the name in the list that covers a key: the key's own name, or that of a table around it. It
 // returns "" if there is none. A table that this program has too is not listed as a whole.
+//
+// The table of a master key may have any key, because each key service of TiKV has others. Its type decides.
 func listed(key toml.Key, names map[string]bool, known []Item) string {
+	if len(key) > 3 && key[0] == "security" && key[1] == "encryption" && strings.HasSuffix(key[2], "master-key") &&
+		slices.ContainsFunc(known, func(i Item) bool { return i.Key == key[:3].String()+".type" }) {
+		return key[:4].String()
+	}
 	for n := 1; n <= len(key); n++ {
 		name := strings.Join(key[:n], ".")
 		ours := slices.ContainsFunc(known, func(i Item) bool { return strings.HasPrefix(i.Key, name+".") })
@@ -179,26 +184,6 @@ func listed(key toml.Key, names map[string]bool, known []Item) string {
 		}
 	}
 	return ""
-}
-
-// refuseEncryption returns an error if the text requests encrypted files. If this key were ignored, data that
-// must be encrypted would be readable.
-func refuseEncryption(text string) error {
-	var c struct {
-		Security struct {
-			Encryption struct {
-				Method string `toml:"data-encryption-method"`
-			}
-		}
-	}
-	if _, err := toml.Decode(text, &c); err != nil {
-		return errors.WithStack(err)
-	}
-	if m := c.Security.Encryption.Method; m != "" && m != "plaintext" {
-		return errors.Errorf("security.encryption.data-encryption-method is %q; it must be plaintext: "+
-			"this program does not encrypt its files, so encrypt the disk instead", m)
-	}
-	return nil
 }
 
 // WithoutEffect returns the warning about keys that Decode returned, or "" if there are none.

@@ -21,7 +21,7 @@ func TestFileOfTiKV(t *testing.T) {
 	warning := c.WithoutEffect()
 	for _, key := range []string{
 		"rocksdb,", "readpool,", "server.grpc-concurrency,", "storage.flow-control,", "storage.engine",
-		"storage.block-cache.shared,", "security.encryption,", "memory-usage-high-water,",
+		"storage.block-cache.shared,", "memory-usage-high-water,",
 	} {
 		require.Contains(t, warning, " "+key)
 	}
@@ -33,12 +33,13 @@ func TestFileOfTiKV(t *testing.T) {
 
 func TestOnlyListedKeysAreWithoutEffect(t *testing.T) {
 	for text, want := range map[string]string{
-		"[server]\ngrpc-concurency = 4":                    "unknown keys: server.grpc-concurency",
-		"[rocksdb]\na = 1\n[raftstore]\nprevot = true":     "unknown keys: raftstore.prevot (did you mean raftstore.prevote?)",
-		"[rocksbd]\nmax-open-files = 1":                    "unknown keys: rocksbd",
-		"[security.encryption]\nmaster-key = { a = \"b\"}": "",
-		"[security.encryption]\ndata-encryption-method = \"aes256-ctr\"": `security.encryption.data-encryption-method is ` +
-			`"aes256-ctr"; it must be plaintext: this program does not encrypt its files, so encrypt the disk instead`,
+		"[server]\ngrpc-concurency = 4":                            "unknown keys: server.grpc-concurency",
+		"[rocksdb]\na = 1\n[raftstore]\nprevot = true":             "unknown keys: raftstore.prevot (did you mean raftstore.prevote?)",
+		"[rocksbd]\nmax-open-files = 1":                            "unknown keys: rocksbd",
+		"[security.encryption]\nmaster-key = { a = \"b\"}":         "",
+		"[security.encryption]\nenable-file-dictionary-log = true": "",
+		"[security.encryption]\nmethod = \"aes256-ctr\"": "unknown keys: security.encryption.method " +
+			"(did you mean security.encryption?)",
 	} {
 		err := Default().Decode(text)
 		if want == "" {

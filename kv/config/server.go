@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/shoal-kv/shoal/internal/encryption"
 	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/rpc"
 )
@@ -180,7 +181,8 @@ type Security struct {
 	AllowedHosts []string `toml:"allowed-hosts"`
 	// RedactInfoLog hides users' keys and values in the log: off shows them, on writes ? instead, marker puts
 	// them between ‹ and ›.
-	RedactInfoLog log.Redaction `toml:"redact-info-log"`
+	RedactInfoLog log.Redaction     `toml:"redact-info-log"`
+	Encryption    encryption.Config `toml:"encryption"`
 }
 
 // Files returns the names for package rpc.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	stderrors "errors"
 	"os"
 	"path/filepath"
@@ -34,6 +35,9 @@ func Check(cfg *config.Config, opts ...Option) error {
 		return err
 	}
 	if err := sameEngine(dir, name, creator(dir, name, said)); err != nil {
+		return err
+	}
+	if err := n.engines.unlock(context.Background()); err != nil {
 		return err
 	}
 	return n.checkLayout()

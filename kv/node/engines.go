@@ -43,6 +43,7 @@ type engines struct {
 	dataEngine engine.Engine
 	pebbles    []namedEngine   // the data engine and raftEngine; empty with another engine library
 	diskBytes  []func() uint64 // for engines of another library
+	atRest     atRest
 	damage     damageReports
 	fault      engineFault
 	compacting sync.Mutex // held while an administrator compacts the store
@@ -62,6 +63,9 @@ func (e *engines) open() error {
 	if e.raftEngine != nil {
 		e.raftLog = logstore.New(e.raftEngine)
 		return nil
+	}
+	if err := e.applyEncryption(); err != nil {
+		return err
 	}
 	if err := keepEngine(cfg.DataDir, cfg.Engine, e.logger); err != nil {
 		return err
@@ -102,7 +106,7 @@ type engineOpener func(name string, cacheBytes int64, memTable config.Size) (eng
 
 func (e *engines) openPebble(name string, cacheBytes int64, memTable config.Size) (engine.Engine, error) {
 	dir := filepath.Join(e.cfg.Storage.DataDir, name)
-	db, err := pebbledb.Open(pebbledb.Options{
+	opts := pebbledb.Options{
 		Dir: dir, BlockCacheBytes: cacheBytes, Logger: e.logger.Named(name), OnFatal: e.fault.report,
 		MemTableBytes: int(memTable), MaxMemTables: config.MaxMemTables,
 		OnRest: e.onRest, MakeRoom: e.space.reserve.MakeRoom,
@@ -111,7 +115,11 @@ func (e *engines) openPebble(name string, cacheBytes int64, memTable config.Size
 		NoBlobFiles:  !e.cfg.Storage.SeparateLargeValues,
 		SeldomSynced: name == stateDir, ShortLived: name == logDir,
 		SurviveDamage: name == stateDir, OnDamage: e.damage.tell, // raft needs its whole log
-	})
+	}
+	if fs := e.encryptedFS(name); fs != nil {
+		opts.FS = fs
+	}
+	db, err := pebbledb.Open(opts)
 	if err != nil {
 		return nil, errors.Annotatef(err, "cannot open the %s engine in %s", name, dir)
 	}

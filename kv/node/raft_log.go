@@ -31,7 +31,7 @@ const segmentDir = "raft-log"
 func (e *engines) segmentOptions() segmentlog.Options {
 	return segmentlog.Options{
 		Dir: e.inDataDir(segmentDir), FS: e.logFS, MakeRoom: e.space.reserve.MakeRoom,
-		IOUring: e.cfg.Raftstore.IOUring, Logger: e.logger.Named(logDir),
+		IOUring: e.cfg.Raftstore.IOUring, Keys: e.atRest.keys, Logger: e.logger.Named(logDir),
 	}
 }
 

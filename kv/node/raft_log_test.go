@@ -47,7 +47,7 @@ func started(t *testing.T, dir string, told *registration.Cluster) *Node {
 	require.NoError(t, err)
 	require.NoError(t, n.begin())
 	disk := &raftstore.Disk{RaftLog: n.engines.raftLog, Data: n.engines.dataEngine}
-	require.NoError(t, n.moveLog(disk))
+	require.NoError(t, n.convertFiles(disk))
 	require.Same(t, n.engines.raftLog, disk.RaftLog)
 	return n
 }

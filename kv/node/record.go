@@ -74,6 +74,8 @@ func (n *Node) keepRecord(ctx context.Context) {
 }
 
 func saveRecord(dir string, r registration.Record) error {
+	// The file is not encrypted. These reports may have users' keys, and a recovery needs none of them.
+	r.Self.Differences, r.Self.Feeds, r.Self.Refusals, r.Self.FullIn = nil, nil, nil, ""
 	text, err := json.MarshalIndent(r, "", "  ")
 	if err != nil {
 		return errors.WithStack(err)

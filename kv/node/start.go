@@ -42,6 +42,9 @@ func Start(ctx context.Context, cfg *config.Config, cp ControlPlane, logger *zap
 	if err := n.secure(); err != nil {
 		return nil, err
 	}
+	if err := n.engines.unlock(ctx); err != nil {
+		return nil, err
+	}
 	if n.listener, err = rpc.Listen(cfg.Server.Addr); err != nil {
 		return nil, err
 	}
@@ -83,7 +86,7 @@ func Start(ctx context.Context, cfg *config.Config, cp ControlPlane, logger *zap
 		return nil, err
 	}
 	n.claimKeyspaces(ctx)
-	if err := n.moveLog(disk); err != nil {
+	if err := n.convertFiles(disk); err != nil {
 		return nil, err
 	}
 	if err := n.assemble(disk, cp, reg); err != nil {
@@ -194,9 +197,22 @@ func (n *Node) disk() (*raftstore.Disk, error) {
 	return &raftstore.Disk{RaftLog: n.engines.raftLog, Data: n.engines.dataEngine, Snapshots: n.snapshots}, nil
 }
 
-// moveLog moves the raft log to segments if the cluster may have them, and passes the new log to its users.
-func (n *Node) moveLog(disk *raftstore.Disk) error {
-	if err := n.engines.moveLog(n.scheduler.cluster.Load()); err != nil {
+// convertFiles makes the changes of formats that the scheduler's answer allows: it turns on encryption, and
+// moves the raft log to segments. It passes the new engines to their users.
+func (n *Node) convertFiles(disk *raftstore.Disk) error {
+	told := n.scheduler.cluster.Load()
+	reopened, err := n.engines.beginEncryption(told)
+	if err != nil {
+		return err
+	}
+	if reopened {
+		again, err := n.disk()
+		if err != nil {
+			return err
+		}
+		disk.Data, disk.Snapshots = again.Data, again.Snapshots
+	}
+	if err := n.engines.moveLog(told); err != nil {
 		return err
 	}
 	disk.RaftLog = n.engines.raftLog
@@ -268,6 +284,7 @@ func (n *Node) startWorkers(pins *files.Pins, reg prometheus.Registerer) {
 	n.workers.run(n.collectTables)
 	n.workers.run(n.purgeKeyspaces)
 	n.workers.run(n.engines.collectLog)
+	n.workers.run(n.engines.keepEncrypted)
 	n.workers.run(func(ctx context.Context) { n.engines.watchDirectories(ctx, pins) })
 	n.workers.run(func(ctx context.Context) { n.engines.damage.deliver(ctx, n.store) })
 	n.workers.run(func(ctx context.Context) { n.space.watch(ctx, n.store) })

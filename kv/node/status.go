@@ -165,6 +165,7 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		engineSize, engineCache, engineSyncs, engineStall, engineFlow, engineEvent, level0, regionCount, storeSize,
 		storeUsage, channelFull, unknownKind, noLeader, pending, cores, memoryQuota, memoryUsed, tooBusy,
+		encryptionOn, encryptionBytes,
 	} {
 		ch <- d
 	}
@@ -208,6 +209,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		gauge(pending, uint64(n), name)
 	}
 	c.collectRegions(gauge)
+	c.n.engines.collectEncryption(gauge)
 	var stats pdpb.StoreStats
 	c.n.space.addStats(&stats)
 	gauge(storeSize, stats.Capacity, "capacity")

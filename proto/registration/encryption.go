@@ -9,13 +9,12 @@ type Encryption struct {
 	// KeyCreated is when the current data key was created, in seconds since 1970.
 	KeyCreated int64 `json:"key_created,omitempty"`
 	// Plaintext, Retired and Valid are the sizes of a store's files: without encryption, under data keys that an
-	// earlier master key has protected, and under other data keys. They are 0 until Counted is set.
+	// earlier master key has protected, and under other data keys. They are 0 until Counted is set. A scheduler
+	// sets Counted when all that the group has saved follows its settings.
 	Plaintext uint64 `json:"plaintext_bytes"`
 	Retired   uint64 `json:"retired_bytes"`
 	Valid     uint64 `json:"valid_bytes"`
 	Counted   bool   `json:"counted"`
-	// ShowsData is true if the log may have users' keys: security.redact-info-log is not on.
-	ShowsData bool `json:"log_shows_data,omitempty"`
 	// Residue is true for a scheduler whose directory is older than the encryption, so that etcd's log and free
 	// pages may still have plaintext.
 	Residue bool `json:"plaintext_residue,omitempty"`
@@ -47,4 +46,9 @@ func (e *Encryption) Percent() int {
 	default:
 		return min(99, int(100*float64(all-pending)/float64(all)))
 	}
+}
+
+// SameSettings reports whether another member has the same method and master key. o may be nil.
+func (e *Encryption) SameSettings(o *Encryption) bool {
+	return e.On() == o.On() && (!e.On() || e.Method == o.Method && e.MasterKey == o.MasterKey)
 }

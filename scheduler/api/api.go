@@ -50,6 +50,8 @@ type Status struct {
 	FeatureLevel uint32 `json:"feature_level"`
 	// CertificateEnds is when the scheduler's certificate expires, in seconds since 1970; 0 unless that is near.
 	CertificateEnds int64 `json:"certificate_ends,omitempty"`
+	// Encryption is nil for a scheduler without encryption at rest.
+	Encryption *registration.Encryption `json:"encryption,omitempty"`
 	// Space is nil until the scheduler has started.
 	Space *Space `json:"space,omitempty"`
 	// Safeguards and Grants, the fingerprint of the grants that the scheduler follows, are only for members.

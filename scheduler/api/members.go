@@ -34,6 +34,8 @@ type MemberHealth struct {
 	CertificateEnds int64                    `json:"-"`
 	Safeguards      *registration.Safeguards `json:"-"`
 	Grants          string                   `json:"-"`
+	// Encryption is that of the member's Status.
+	Encryption *registration.Encryption `json:"encryption,omitempty"`
 	// ForeignPrefix begins keys that an unrelated program has stored in the member's etcd, if any are known.
 	ForeignPrefix string `json:"-"`
 }

@@ -1,6 +1,10 @@
 package api
 
-import "github.com/pingcap/kvproto/pkg/metapb"
+import (
+	"github.com/pingcap/kvproto/pkg/metapb"
+
+	"github.com/shoal-kv/shoal/proto/registration"
+)
 
 // Stores is a list of stores.
 type Stores struct {
@@ -35,6 +39,8 @@ type StoreStatus struct {
 	Drained bool `json:"drained,omitempty"`
 	// Granted is true if an administrator has made the store lead all regions that it can.
 	Granted bool `json:"granted,omitempty"`
+	// Encryption is nil for a store without encryption at rest.
+	Encryption *registration.Encryption `json:"encryption,omitempty"`
 	// Times have the form of time.RFC3339Nano, and Uptime that of a time.Duration. They are empty for a store
 	// that has not reported yet.
 	StartTime     string `json:"start_ts,omitempty"`

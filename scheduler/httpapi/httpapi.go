@@ -114,7 +114,9 @@ type Config struct {
 	Members func() []api.MemberHealth
 	// Security protects the requests to other members.
 	Security rpc.Security
-	Logger   *zap.Logger
+	// Encryption describes this member's encryption at rest. It may be nil.
+	Encryption func() *registration.Encryption
+	Logger     *zap.Logger
 }
 
 // API serves the requests.
@@ -183,6 +185,7 @@ func (a *API) ownRoutes() []route {
 				StartTimestamp: a.cfg.Started.Unix(), FeatureLevel: feature.Latest,
 				Space: spaceOf(a.scheduler.Group()), CertificateEnds: a.cfg.Security.Expiry().Announced(time.Now()),
 				Safeguards: own.Safeguards, Grants: own.Grants,
+				Encryption: a.encryption(),
 			})
 		}},
 	}
@@ -255,4 +258,11 @@ func (a *API) Health(w http.ResponseWriter, _ *http.Request) {
 	}
 	w.WriteHeader(http.StatusServiceUnavailable)
 	_, _ = io.WriteString(w, `{"health":"false"}`)
+}
+
+func (a *API) encryption() *registration.Encryption {
+	if a.cfg.Encryption == nil {
+		return nil
+	}
+	return a.cfg.Encryption()
 }

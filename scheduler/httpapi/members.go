@@ -176,12 +176,13 @@ func (a *API) AskMembers(ctx context.Context, group Group) []api.MemberHealth {
 		res[i] = api.MemberHealth{Name: m.Name, ID: m.ID, ClientURLs: m.ClientURLs, Health: status != nil}
 		switch {
 		case m.ID == group.Self().ID:
-			res[i].Health, res[i].Space = true, spaceOf(group)
+			res[i].Health, res[i].Space, res[i].Encryption = true, spaceOf(group), a.encryption()
 			res[i].CertificateEnds = a.cfg.Security.Expiry().Announced(time.Now())
 			a.ownHealth(&res[i])
 		case status != nil:
 			res[i].Space, res[i].CertificateEnds = status.Space, status.CertificateEnds
 			res[i].Safeguards, res[i].Grants = status.Safeguards, status.Grants
+			res[i].Encryption = status.Encryption
 		}
 	}
 	return res

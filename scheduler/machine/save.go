@@ -68,3 +68,11 @@ func mustMarshal(m proto.Message) []byte {
 	}
 	return b
 }
+
+// SealedPrefixes returns the prefixes of the durable keys whose values contain users' keys. With encryption
+// at rest, these values are sealed. None of them may begin with a zero byte.
+func SealedPrefixes() []string { return []string{regionPrefix, schedulePrefix} }
+
+// HiddenPrefix begins the durable keys that contain users' keys themselves: the name of a rule may have its
+// boundaries.
+const HiddenPrefix = rulePrefix

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"context"
 	stderrors "errors"
 	"os"
 	"path/filepath"
@@ -21,7 +22,15 @@ func Check(cfg Config) error {
 			return err
 		}
 	}
-	known, err := membersOnDisk(filepath.Join(cfg.DataDir, "member", "snap", "db"))
+	known, err := membersOnDisk(databaseIn(cfg.DataDir))
+	switch {
+	case cfg.Encryption == nil:
+	case stderrors.Is(err, bolterrors.ErrTimeout):
+		_, err = cfg.Encryption.Unlock(context.Background(), nil, keysPlace, nil) // only reads the master key
+		return err
+	case err == nil:
+		err = checkKeys(context.Background(), &cfg)
+	}
 	switch {
 	case stderrors.Is(err, bolterrors.ErrTimeout): // a running member has locked the file
 		return nil

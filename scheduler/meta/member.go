@@ -34,6 +34,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/url"
+	"os"
 	"strconv"
 	"strings"
 	"sync"
@@ -50,6 +51,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
+	"github.com/shoal-kv/shoal/internal/encryption"
+	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/election"
 )
@@ -98,6 +101,11 @@ type Config struct {
 	Opened func(LocalReader)
 	// Security protects all connections, those to other members included.
 	Security rpc.Security
+	// Encryption seals the values of the keys that begin with one of Sealed (sealing.go); nil means plaintext.
+	Encryption *encryption.Policy
+	Sealed     []string
+	// Hidden is a prefix below one of Sealed, under which the keys are hidden too. It may be empty.
+	Hidden string
 	// MaxConnections limits the connections to the client URLs; rpc.ClientConnections if 0.
 	MaxConnections int
 	// AllowedHosts are further names by which browsers may reach the client URLs without TLS.
@@ -130,12 +138,13 @@ type LeaseWatch struct {
 
 // Member is this process's member of the scheduler group.
 type Member struct {
-	cfg     Config
-	etcd    *embed.Etcd
-	client  *clientv3.Client
-	ports   ports
-	closing atomic.Bool
-	forced  atomic.Bool
+	cfg        Config
+	etcd       *embed.Etcd
+	client     *clientv3.Client
+	ports      ports
+	closing    atomic.Bool
+	forced     atomic.Bool
+	encryption atomic.Pointer[registration.Encryption]
 	// The state of etcd's space (space.go). refused has a value after a rejected write.
 	space               atomic.Pointer[Space]
 	full, defragmenting atomic.Bool
@@ -167,6 +176,13 @@ func Start(ctx context.Context, cfg Config) (*Member, error) {
 	if cfg.Quota == 0 {
 		cfg.Quota = DefaultQuota
 	}
+	if cfg.Encryption == nil {
+		cfg.Encryption = encryption.NewPolicy(encryption.Default())
+	}
+	if err := checkKeys(ctx, &cfg); err != nil {
+		return nil, err
+	}
+	_, noData := os.Stat(databaseIn(cfg.DataDir))
 	n := &Member{
 		cfg: cfg, candidate: election.Candidate{Lease: cfg.Lease}, failed: make(chan error, 1),
 		registered: make(chan struct{}), refused: make(chan struct{}, 1),
@@ -216,7 +232,9 @@ func Start(ctx context.Context, cfg Config) (*Member, error) {
 		n.stopEtcd()
 		return nil, err
 	}
-	err = n.promote(ctx)
+	if err = n.startEncryption(ctx, noData != nil); err == nil {
+		err = n.promote(ctx)
+	}
 	n.awaitRegistration(ctx)
 	n.self = memberOf(n.etcd.Server.Cluster().Member(n.etcd.Server.MemberID()))
 	n.serveClients()
@@ -228,6 +246,7 @@ func Start(ctx context.Context, cfg Config) (*Member, error) {
 		return nil, err
 	}
 	n.watching.Go(n.watchSpace)
+	n.watching.Go(n.watchKeys)
 	n.watching.Go(n.watch)
 	return n, nil
 }

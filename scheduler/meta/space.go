@@ -4,7 +4,6 @@ import (
 	"context"
 	stderrors "errors"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -222,7 +221,7 @@ func (n *Member) endAlarm(ctx context.Context) error {
 
 // defragmentFirst defragments the file before etcd starts, while no client waits for it.
 func (n *Member) defragmentFirst() {
-	file := filepath.Join(n.cfg.DataDir, "member", "snap", "db")
+	file := databaseIn(n.cfg.DataDir)
 	if info, err := os.Stat(file); err != nil || info.Size() < startUnused {
 		return
 	}

@@ -2,6 +2,7 @@ package meta
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -69,7 +70,10 @@ func (n *Member) readApplied(ctx context.Context, key string) ([]byte, error) {
 // Store is the cluster's durable data for one term of leadership. Keys are separated by slashes and relative
 // to the cluster's root. Its methods are safe for concurrent use; concurrent writes may take effect in any
 // order.
-type Store struct{ leadership *Leadership }
+type Store struct {
+	leadership *Leadership
+	sealing
+}
 
 // Write makes all of ops durable atomically, if this term still leads. It has no context, so that no caller
 // can cancel a write that was sent.
@@ -90,6 +94,24 @@ func (s *Store) write(absent string, ops []Op) (bool, error) {
 	if len(ops) > MaxWrite {
 		return false, errors.Errorf("%d operations in one write; at most %d", len(ops), MaxWrite)
 	}
+	if s.keys != nil && slices.ContainsFunc(ops, func(op Op) bool { return l.node.isSealed(op.key) }) {
+		s.writes.RLock()
+		defer s.writes.RUnlock()
+	}
+	then := make([]clientv3.Op, 0, len(ops))
+	for _, op := range ops {
+		if key, value := s.seal(op.key, op.value); op.delete {
+			then = append(then, clientv3.OpDelete(l.node.key(key)))
+		} else {
+			then = append(then, clientv3.OpPut(l.node.key(key), string(value)))
+		}
+	}
+	return s.commit(absent, then)
+}
+
+// commit performs etcd's operations, if this term still leads and the key absent does not exist.
+func (s *Store) commit(absent string, then []clientv3.Op) (bool, error) {
+	l := s.leadership
 	if l.isLost() {
 		return false, ErrNotLeader
 	}
@@ -97,14 +119,6 @@ func (s *Store) write(absent string, ops []Op) (bool, error) {
 	conditions := []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(leader), "=", l.revision)}
 	if absent != "" {
 		conditions = append(conditions, clientv3.Compare(clientv3.CreateRevision(l.node.key(absent)), "=", 0))
-	}
-	then := make([]clientv3.Op, 0, len(ops))
-	for _, op := range ops {
-		if op.delete {
-			then = append(then, clientv3.OpDelete(l.node.key(op.key)))
-		} else {
-			then = append(then, clientv3.OpPut(l.node.key(op.key), string(op.value)))
-		}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), writeBy)
 	defer cancel()
@@ -123,7 +137,7 @@ func (s *Store) write(absent string, ops []Op) (bool, error) {
 	return false, ErrNotLeader
 }
 
-// Load reads one key; it returns nil if the key does not exist.
+// Load reads one key; it returns nil if the key does not exist. Only Scan finds keys below Config.Hidden.
 func (s *Store) Load(ctx context.Context, key string) ([]byte, error) {
 	res, err := s.leadership.node.client.Get(ctx, s.leadership.node.key(key))
 	if err != nil {
@@ -132,12 +146,23 @@ func (s *Store) Load(ctx context.Context, key string) ([]byte, error) {
 	if len(res.Kvs) == 0 {
 		return nil, nil
 	}
-	return res.Kvs[0].Value, nil
+	_, value, err := s.open(key, res.Kvs[0].Value)
+	return value, err
 }
 
 // Scan calls visit for each key that begins with prefix, in key order, page by page. A prefix that begins
-// with a slash is outside of the cluster's root.
+// with a slash is outside of the cluster's root. Keys below Config.Hidden come in any order.
 func (s *Store) Scan(ctx context.Context, prefix string, visit func(key string, value []byte) error) error {
+	return s.scan(ctx, prefix, func(key string, value []byte, _ int64) (err error) {
+		if key, value, err = s.open(key, value); err != nil {
+			return err
+		}
+		return visit(key, value)
+	})
+}
+
+// scan is Scan for the values as they are stored, with the revisions of their last changes.
+func (s *Store) scan(ctx context.Context, prefix string, visit func(key string, value []byte, rev int64) error) error {
 	n := s.leadership.node
 	root, from := n.key(""), n.key(prefix)
 	end := clientv3.GetPrefixRangeEnd(from)
@@ -147,7 +172,7 @@ func (s *Store) Scan(ctx context.Context, prefix string, visit func(key string, 
 			return errors.Annotatef(err, "scan %s", prefix)
 		}
 		for _, kv := range res.Kvs {
-			if err := visit(strings.TrimPrefix(string(kv.Key), root), kv.Value); err != nil {
+			if err := visit(strings.TrimPrefix(string(kv.Key), root), kv.Value, kv.ModRevision); err != nil {
 				return err
 			}
 		}

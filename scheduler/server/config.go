@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/encryption"
 	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/rpc"
@@ -48,6 +49,8 @@ type Config struct {
 	// Security names the certificate files; without them all connections are in plain text. The scheme of the
 	// URLs must match.
 	Security rpc.Files
+	// Encryption configures encryption at rest; it is off if zero.
+	Encryption encryption.Config
 	// ForceNewCluster makes the last survivor of a group continue alone with its data. It acts only once,
 	// however often the scheduler is started with it.
 	ForceNewCluster bool
@@ -116,6 +119,9 @@ func (c Config) check() (Config, error) {
 		return c, errors.Errorf("the leader's lease is %v; it must be a whole number of seconds", c.LeaderLease)
 	case c.TSOSaveInterval != 0 && c.TSOSaveInterval < minTSOSaveInterval:
 		return c, errors.Errorf("the TSO save interval is %v; it must be at least %v", c.TSOSaveInterval, minTSOSaveInterval)
+	}
+	if err := c.Encryption.Validate(c.DataDir); err != nil {
+		return c, err
 	}
 	if len(c.Recover) > 0 {
 		c.InitialCluster = "" // the configuration is that of the lost group, whose other members join this one

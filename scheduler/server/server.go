@@ -37,6 +37,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/shoal-kv/shoal/internal/audit"
+	"github.com/shoal-kv/shoal/internal/encryption"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/httpapi"
@@ -101,6 +102,7 @@ func (s *Server) member() meta.Config {
 		PeerURLs: s.cfg.PeerURLs, AdvertisePeerURLs: s.cfg.AdvertisePeerURLs,
 		InitialCluster: s.cfg.InitialCluster, Join: s.cfg.Join, ForceNewCluster: s.cfg.ForceNewCluster,
 		Security: s.security, Logger: s.log,
+		Encryption: encryption.NewPolicy(s.cfg.Encryption), Sealed: machine.SealedPrefixes(), Hidden: machine.HiddenPrefix,
 	}
 }
 
@@ -224,6 +226,11 @@ func (s *Server) lead(ctx context.Context, node *meta.Member) {
 		if older := new(machine.OlderSchedulerError); stderrors.As(err, &older) {
 			leadership.Resign()
 			s.fail(older)
+			return
+		}
+		if locked := new(encryption.LockedError); stderrors.As(err, &locked) {
+			leadership.Resign()
+			s.fail(locked)
 			return
 		}
 		if err != nil {

@@ -53,6 +53,9 @@ func newTerm(ctx context.Context, s *Server, leadership *meta.Leadership) (*term
 		t: t, saved: t.metrics.SavedBound,
 		waited: t.metrics.Waits("timestamps"),
 	}
+	if err := t.store.Unlock(ctx); err != nil {
+		return nil, err
+	}
 	err := t.load(ctx, len(s.cfg.Recover) > 0, machine.Config{
 		ClusterID: t.clusterID, Name: s.cfg.Name, Replicas: s.cfg.MaxReplicas, TimestampWindow: s.cfg.TSOSaveInterval,
 		Schedule: s.cfg.Schedule, Seed: uint64(s.cfg.Clocks.Wall().UnixNano()),
@@ -60,6 +63,9 @@ func newTerm(ctx context.Context, s *Server, leadership *meta.Leadership) (*term
 	})
 	if err == nil {
 		err = s.node.Load().ForcedDone()
+	}
+	if err == nil {
+		err = t.beginEncryption(ctx, len(s.node.Load().Members()) == 1)
 	}
 	if err != nil {
 		return nil, err
@@ -69,6 +75,7 @@ func newTerm(ctx context.Context, s *Server, leadership *meta.Leadership) (*term
 	t.running.Go(func() { t.schedule(leadership.Lost()) })
 	t.running.Go(func() { t.runGC(ctx, leadership.Lost()) })
 	t.running.Go(func() { t.watchMembers(ctx, s.askMembers, leadership.Lost()) })
+	t.running.Go(func() { t.keepEncrypted(ctx, s.askMembers, leadership.Lost()) })
 	t.running.Go(func() { t.keepAhead(s.cfg.TSOSaveInterval/machine.RenewalsPerWindow, leadership.Lost()) })
 	return t, nil
 }

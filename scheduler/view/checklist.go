@@ -21,6 +21,9 @@ type process struct {
 	// grants is the fingerprint of the grants that it follows, and expires is set if its certificate ends soon.
 	grants  string
 	expires bool
+	// encryption is nil for a process without encryption at rest.
+	encryption  *registration.Encryption
+	isScheduler bool
 }
 
 // processes are the stores and schedulers of a cluster.
@@ -28,10 +31,13 @@ type processes []process
 
 func processesOf(stores []*cluster.Store, members []api.MemberHealth, now time.Time) (all processes) {
 	for _, m := range members {
-		all = append(all, process{m.Safeguards, "scheduler " + m.Name, m.Grants, m.CertificateEnds != 0})
+		all = append(all, process{m.Safeguards, "scheduler " + m.Name, m.Grants, m.CertificateEnds != 0, m.Encryption, true})
 	}
 	for _, s := range stores {
-		p := process{s.Self.Safeguards, fmt.Sprintf("store %d", s.ID()), s.Self.Grants, s.Self.CertificateEnds != 0}
+		p := process{
+			s.Self.Safeguards, fmt.Sprintf("store %d", s.ID()), s.Self.Grants, s.Self.CertificateEnds != 0,
+			s.Self.Encryption, false,
+		}
 		if s.Silent(now) {
 			p.Safeguards = nil
 		}
@@ -124,6 +130,9 @@ func checklist(all processes, told registration.Cluster, table access.Table) api
 		"check the directory audit in the data directory")
 	add("logs", "logs have no users' keys", each("not redacted", func(p process) bool { return !p.Redacts }),
 		`set security.redact-info-log = "on"`)
+	add("encryption", "data is encrypted at rest", each("plaintext", func(p process) bool {
+		return !p.encryption.On() || p.encryption.Percent() < 100 || p.encryption.Residue
+	}), "set [security.encryption], and watch `shoal ctl store encryption`")
 	add("profiles", "profiles are off", each("on", func(p process) bool { return p.Profiling }), "remove enable-pprof")
 	return list
 }

@@ -43,7 +43,7 @@ func TestChecklistNamesWhoFails(t *testing.T) {
 		"reports": "not known: store 3", "tls": "plain text: store 2", "expiry": "ends soon: scheduler s1",
 		"members": "not set: store 2", "names": "unlike scheduler s1: store 2", "confirmed": "",
 		"grants": "every certificate may do everything", "audit": "fails: store 2", "logs": "not redacted: store 2",
-		"profiles": "on: store 2",
+		"profiles": "on: store 2", "encryption": "plaintext: scheduler s1, store 1, store 2",
 	} {
 		require.Equal(t, want, found[name], name)
 	}

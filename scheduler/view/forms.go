@@ -37,9 +37,10 @@ func storeForm(s *cluster.Store, tally cluster.Tally, now time.Time) api.Store {
 		meta.NodeState = metapb.NodeState_Serving // a registered store serves at once, and is never in the state preparing
 	}
 	status := api.StoreStatus{
-		Capacity:  units.BytesSize(float64(s.Stats.Capacity)),
-		Available: units.BytesSize(float64(s.Stats.Available)),
-		UsedSize:  units.BytesSize(float64(s.Stats.UsedSize)),
+		Encryption: s.Self.Encryption,
+		Capacity:   units.BytesSize(float64(s.Stats.Capacity)),
+		Available:  units.BytesSize(float64(s.Stats.Available)),
+		UsedSize:   units.BytesSize(float64(s.Stats.UsedSize)),
 		StoreLeaders: api.StoreLeaders{
 			LeaderCount: tally.Leaders, LeaderWeight: s.Tuning.LeaderWeight, LeaderScore: leaderScore,
 			LeaderSize: Mebibytes(tally.LeaderSize),

@@ -59,7 +59,7 @@ func opened(t *testing.T, files map[string][]byte) (*queue.Queue, []queue.Row, r
 		replace(t, disk, name, content)
 	}
 	core, logs := observer.New(zap.WarnLevel)
-	q, err := queue.OpenLogged(disk, little, zap.New(core))
+	q, err := queue.OpenWith(disk, little, nil, zap.New(core))
 	require.NoError(t, err)
 	rows := read(t, q)
 	return q, rows, recordtest.Outcome{

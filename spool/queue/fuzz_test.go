@@ -17,7 +17,7 @@ func FuzzSegment(f *testing.F) {
 	f.Add(append(bytes.Clone(whole), whole[:len(whole)-1]...))
 	f.Add(records.AppendFrame(nil, func(b []byte) []byte { return append(b, `{"state":{"finished":[[1,2]]}}`...) }))
 	f.Fuzz(func(t *testing.T, in []byte) {
-		found, err := rowFrames(1).Next(bytes.NewReader(in), 0, int64(len(in)))
+		found, err := new(Queue).rowFrames(1).Next(bytes.NewReader(in), 0, int64(len(in)))
 		require.NoError(t, err)
 		content := in // also without a frame around it
 		if found.Record != nil {

@@ -59,6 +59,9 @@ func (l *Loser) line() ([]byte, error) {
 
 // ParseLoser parses a line of the file of losers. The time of acceptance is rounded down to a millisecond.
 func ParseLoser(text []byte) (l Loser, err error) {
+	if IsSealedLoser(text) {
+		return l, errors.New("it is encrypted: `shoal spool losers` prints it in plaintext")
+	}
 	var line loser
 	if err := json.Unmarshal(text, &line); err != nil {
 		return l, errors.Annotate(err, "it is not a line of "+LosersFile)
@@ -96,6 +99,9 @@ func (q *Queue) Lose(losers []Loser) error {
 	ids := make([]uint64, len(losers))
 	for i := range losers {
 		line, err := losers[i].line()
+		if err == nil {
+			line, err = sealLine(q.keys, line)
+		}
 		if err != nil {
 			return err
 		}
@@ -175,6 +181,9 @@ func (q *Queue) readLosers() error {
 			return errors.WithStack(err)
 		}
 		at += int64(len(line))
+		if line, err = OpenLoser(q.keys, line); isUnknownKey(err) {
+			return err
+		}
 		var l loser
 		if json.Unmarshal(line, &l) != nil {
 			continue

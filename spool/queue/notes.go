@@ -17,8 +17,12 @@ const largestNotes = 4 << 20
 
 func notesName(n uint64) string { return fmt.Sprintf("%020d", n) + notesSuffix }
 
-// noteFrames is the format of a file with notes, which has a frame with JSON for each.
-var noteFrames = records.Frames(func(payload []byte, _, _ int64) bool { return bytes.HasPrefix(payload, []byte(`{"`)) })
+// noteFrames returns the format of a file with notes, which has a frame with JSON for each.
+func (q *Queue) noteFrames() records.Format {
+	return records.Frames(func(payload []byte, _, _ int64) bool {
+		return bytes.HasPrefix(payload, []byte(`{"`)) || q.maySeal(payload)
+	})
+}
 
 // readNotes applies the notes of all files, the oldest first, and returns the files' names. There are several
 // if a crash came before the removal of the old one. The new one may then lack its state.
@@ -45,14 +49,18 @@ func (q *Queue) replay(name string) error {
 	}
 	defer func() { _ = f.Close() }() // only reads
 	for at := int64(0); ; {
-		found, err := noteFrames.Next(f, at, size)
+		found, err := q.noteFrames().Next(f, at, size)
 		if err != nil {
 			return errors.WithStack(err)
 		}
 		if q.report(name, at, found); found.Record == nil {
 			return nil
 		}
-		n, err := decodeNote(records.Payload(found.Record))
+		text, err := q.keys.Open(records.Payload(found.Record), notesPurpose)
+		if err != nil {
+			return err
+		}
+		n, err := decodeNote(text)
 		if err != nil {
 			return err
 		}
@@ -75,7 +83,7 @@ func (q *Queue) beginNotes() error {
 		return errors.WithStack(err)
 	}
 	q.notesCount++
-	buf := bytes.Repeat(records.AppendFrame(nil, func(b []byte) []byte { return append(b, whole...) }), 2)
+	buf := bytes.Repeat(q.appendFrame(nil, func(b []byte) []byte { return append(b, whole...) }, notesPurpose), 2)
 	if _, err = f.Write(buf); err == nil {
 		err = f.Sync()
 	}
@@ -128,7 +136,7 @@ func (q *Queue) appendNote(n note) error {
 	if err != nil {
 		return errors.WithStack(err)
 	}
-	buf := records.AppendFrame(nil, func(b []byte) []byte { return append(b, content...) })
+	buf := q.appendFrame(nil, func(b []byte) []byte { return append(b, content...) }, notesPurpose)
 	if _, err := q.notes.Write(buf); err != nil {
 		_ = q.notes.Close() // nothing may follow the damaged end; the next note begins a new file
 		q.notes = nil

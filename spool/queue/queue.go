@@ -30,8 +30,8 @@ import (
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/encryption"
 	"github.com/shoal-kv/shoal/internal/files"
-	"github.com/shoal-kv/shoal/internal/files/records"
 	"github.com/shoal-kv/shoal/internal/vfs"
 )
 
@@ -66,6 +66,7 @@ func (s segment) name() string { return fmt.Sprintf("%020d", s.first) + rowsSuff
 type Queue struct {
 	fs     vfs.Dir
 	limit  int64
+	keys   *encryption.Keys
 	logger *zap.Logger
 
 	mu       sync.Mutex // guards the fields below
@@ -98,11 +99,14 @@ type write struct {
 }
 
 // Open opens the queue in a directory, or creates it. limit is the maximum size of all segments in bytes.
-func Open(files vfs.Dir, limit int64) (*Queue, error) { return OpenLogged(files, limit, zap.NewNop()) }
+func Open(files vfs.Dir, limit int64) (*Queue, error) {
+	return OpenWith(files, limit, nil, zap.NewNop())
+}
 
-// OpenLogged is Open for a queue that logs the damage and the torn tails that it finds.
-func OpenLogged(files vfs.Dir, limit int64, logger *zap.Logger) (*Queue, error) {
-	q := &Queue{fs: files, limit: limit, logger: logger}
+// OpenWith is Open for a queue that encrypts with keys, unless they are nil, and logs the damage and the torn
+// tails that it finds.
+func OpenWith(files vfs.Dir, limit int64, keys *encryption.Keys, logger *zap.Logger) (*Queue, error) {
+	q := &Queue{fs: files, limit: limit, keys: keys, logger: logger}
 	names, err := files.List()
 	if err != nil {
 		return nil, errors.Annotate(err, "the queue's directory cannot be read")
@@ -196,7 +200,7 @@ func (q *Queue) flush() {
 		for _, w := range group {
 			w.first, w.accepted = last+1, max(accepted, w.now)
 			last = w.last()
-			buf = records.AppendFrame(buf, w.encode)
+			buf = q.appendFrame(buf, w.encode, rowsPurpose)
 		}
 		err := q.failed
 		if err == nil {

@@ -29,10 +29,10 @@ func (r *record) last() uint64 { return r.first + uint64(len(r.rows)) - 1 }
 
 // rowFrames returns the format of a segment, which has a frame for each record, at the place where the row
 // with this number is expected. Each row has at least two bytes, which limits the numbers behind damage.
-func rowFrames(next uint64) records.Format {
+func (q *Queue) rowFrames(next uint64) records.Format {
 	return records.Frames(func(payload []byte, _, bad int64) bool {
 		first, _ := binary.Uvarint(payload)
-		return first > next && first-next <= uint64(bad/2)
+		return first > next && first-next <= uint64(bad/2) || q.maySeal(payload)
 	})
 }
 

@@ -72,14 +72,20 @@ func (q *Queue) recoverSegment(s *segment) (last uint64, err error) {
 // offset behind the record. The record is nil if there is none.
 func (q *Queue) nextRecord(f io.ReaderAt, s segment, at int64, next uint64) (r *record, end int64, err error) {
 	for {
-		found, err := rowFrames(next).Next(f, at, s.size)
+		found, err := q.rowFrames(next).Next(f, at, s.size)
 		if err != nil {
 			return nil, 0, errors.WithStack(err)
 		}
 		if q.report(s.name(), at, found); found.Record == nil {
 			return nil, at, nil
 		}
-		if r, err := decodeRecord(records.Payload(found.Record)); err == nil {
+		payload, err := q.keys.Open(records.Payload(found.Record), rowsPurpose)
+		// A missing key is no damage, and no row may count as lost. But behind damage, a row's value may look like
+		// a sealed record.
+		if isUnknownKey(err) && found.Damaged == 0 {
+			return nil, 0, err
+		}
+		if r, err := decodeRecord(payload); err == nil {
 			return r, found.End(), nil
 		}
 		q.report(s.name(), found.At, records.Found{Damaged: int64(len(found.Record))})

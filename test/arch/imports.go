@@ -25,6 +25,7 @@ var layers = []layer{
 	{"proto", sharedHeight},
 	{"internal/audit", sharedHeight},
 	{"internal/authority", sharedHeight},
+	{"internal/encryption", sharedHeight},
 	{"internal/files", sharedHeight},
 	{"internal/form", sharedHeight},
 	{"internal/profiling", sharedHeight},

@@ -272,7 +272,7 @@ func Configuration(store, scheduler, spool, gateway any, comments Comments) (str
 		}
 		fmt.Fprintf(&w, "\n# %s\n", part.title)
 		for _, s := range sections {
-			if part.defaults != store && strings.HasPrefix(s.Name, "log") {
+			if part.defaults != store && (strings.HasPrefix(s.Name, "log") || strings.HasPrefix(s.Name, "security.encryption")) {
 				fmt.Fprintf(&w, "\n## `[%s]`\n\nAs [of a store](#%s).\n", s.Name, strings.ReplaceAll(s.Name, ".", ""))
 				continue
 			}

@@ -38,7 +38,7 @@ func TestCommands(t *testing.T) {
 
 // TestEveryKeyHasAComment checks that the reference cannot be generated without the comments.
 func TestEveryKeyHasAComment(t *testing.T) {
-	comments, err := ReadComments("../../kv/config", "../../log")
+	comments, err := ReadComments("../../kv/config", "../../log", "../../internal/encryption")
 	require.NoError(t, err)
 	sections, err := Sections(config.Default(), comments)
 	require.NoError(t, err)

@@ -46,7 +46,7 @@ Where a command takes a STORE, its id and its address name it.`,
 	cmd.AddCommand(
 		storeListCommand(opts), storeShowCommand(opts), storeDrainCommand(opts), storeResumeCommand(opts),
 		storeConfigCommand(opts), storeDeleteCommand(opts), storeCancelCommand(opts),
-		storeForgetCommand(opts), storeCompactCommand(opts),
+		storeForgetCommand(opts), storeCompactCommand(opts), storeEncryptionCommand(opts),
 		storeLabelCommand(opts), storeWeightCommand(opts), storeLimitCommand(opts),
 	)
 	return cmd

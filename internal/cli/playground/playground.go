@@ -53,6 +53,8 @@ type Options struct {
 	TLS bool
 	// NoHTTP omits the HTTP gateway.
 	NoHTTP bool
+	// Encrypt turns on encryption at rest, with a master key that the playground makes.
+	Encrypt bool
 	// ReadyWithin is a timeout in seconds; 0 means no timeout.
 	ReadyWithin int
 	Mode        string
@@ -64,6 +66,7 @@ type Options struct {
 	Ready func(pd string)
 
 	files       rpc.Files     // the certificates of all parts and of the playground; none for plain text
+	masterKey   string        // the file of that key; empty without Encrypt
 	nodeOptions []node.Option // options for stores in this process only
 }
 
@@ -93,7 +96,7 @@ files of the parts are the playground's own; it ignores these keys in the file.`
   shoal playground --pd 3
   shoal playground --kv 5 --data-dir ./cluster --port-offset 100
   shoal playground --kv 1 --in-process --engine mem
-  shoal playground --tls
+  shoal playground --tls --encrypt
   shoal playground --kv.config store.toml --pd.config scheduler.toml
   shoal playground scale-out --kv 2
   shoal playground scale-in --name store-1`,
@@ -117,6 +120,7 @@ func (o *Options) register(f *pflag.FlagSet) {
 	f.BoolVar(&o.InProcess, "in-process", false, "run everything in this one process, which takes less memory")
 	f.BoolVar(&o.TLS, "tls", false, "encrypt all connections, with certificates that are made in the data directory")
 	f.BoolVar(&o.NoHTTP, "no-http", false, "do not serve the keys over HTTP, at port 8379")
+	f.BoolVar(&o.Encrypt, "encrypt", false, "encrypt all data on disk, with a master key that is made in the data directory")
 	f.StringVar(&o.DataDir, "data-dir", "", "`directory` to keep data and logs in (default: a temporary one)")
 	f.StringVar(&o.Tag, "tag", "", "`name` under which data is kept: the same as --data-dir data/NAME")
 	f.StringVar(&o.Engine, "engine", "",
@@ -177,6 +181,9 @@ func Run(opts *Options, out io.Writer, signals <-chan os.Signal) (err error) {
 		return err
 	}
 	if err := p.makeCertificates(); err != nil {
+		return err
+	}
+	if err := p.makeMasterKey(); err != nil {
 		return err
 	}
 	p.keepStores()

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/shoal-kv/shoal/internal/authority"
+	"github.com/shoal-kv/shoal/internal/encryption"
 )
 
 // makeCertificates makes one certificate for all parts and one for clients, valid for this machine. The
@@ -29,12 +30,15 @@ func (p *playground) makeCertificates() error {
 	return nil
 }
 
-// securityArgs are the flags of each part for the playground's own certificates.
-func (o *Options) securityArgs() []string {
-	if !o.TLS {
-		return nil
+// securityArgs are the flags of each part for the playground's own certificates and master key.
+func (o *Options) securityArgs() (args []string) {
+	if o.TLS {
+		args = []string{"--cacert=" + o.files.CA, "--cert=" + o.files.Cert, "--key=" + o.files.Key}
 	}
-	return []string{"--cacert=" + o.files.CA, "--cert=" + o.files.Cert, "--key=" + o.files.Key}
+	if o.masterKey != "" {
+		args = append(args, "--"+encryption.Flag+"="+o.masterKey)
+	}
+	return args
 }
 
 // variables returns the environment variables that name the client's certificate for other commands.

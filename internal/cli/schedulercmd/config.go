@@ -8,6 +8,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/encryption"
 	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/internal/version"
 	"github.com/shoal-kv/shoal/kv/config"
@@ -91,7 +92,8 @@ type Security struct {
 	AllowedHosts []string `toml:"allowed-hosts"`
 	// RedactInfoLog hides users' keys in the log: off shows them, on writes ? instead, marker puts them between
 	// ‹ and ›.
-	RedactInfoLog log.Redaction `toml:"redact-info-log"`
+	RedactInfoLog log.Redaction     `toml:"redact-info-log"`
+	Encryption    encryption.Config `toml:"encryption"`
 }
 
 // Files returns the names for package rpc.
@@ -135,7 +137,8 @@ func DefaultConfig() *Config {
 		GC:                GC{Enable: true, LifeTime: config.Duration{Duration: 10 * time.Minute}},
 		Security: Security{
 			CertAllowedCN: []string{}, MemberNames: []string{}, AllowedHosts: []string{}, RedactInfoLog: log.ShowData,
-			CertName: []string{"cn"},
+			CertName:   []string{"cn"},
+			Encryption: encryption.Default(),
 		},
 	}
 }
@@ -214,6 +217,7 @@ func (c *Config) Validate() error {
 		p.Addf("memory-usage-limit is %v; it must be at least %v, or 0 for no limit", m, config.MinMemory)
 	}
 	p.Add(c.Security.Files().Check("security.cacert-path", "security.cert-path", "security.key-path"))
+	p.Add(c.Security.Encryption.Validate(c.DataDir))
 	return p.Err()
 }
 
@@ -250,6 +254,7 @@ func (c *Config) Server() server.Config {
 		TSOSaveInterval: c.TSOSaveInterval.Duration,
 		EnablePprof:     c.EnablePprof,
 		Security:        c.Security.Files(),
+		Encryption:      c.Security.Encryption,
 		LeaderLease:     time.Duration(c.Lease) * time.Second,
 
 		AuditRequired: c.Audit.Required, RedactInfoLog: c.Security.RedactInfoLog,

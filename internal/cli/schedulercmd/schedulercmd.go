@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/internal/daemon"
+	"github.com/shoal-kv/shoal/internal/encryption"
 	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/internal/version"
 	"github.com/shoal-kv/shoal/kv/config"
@@ -116,6 +117,7 @@ var overrides = []override{
 	},
 	{"cert", "", "`file` with this scheduler's certificate", func(c *Config) *string { return &c.Security.CertPath }},
 	{"key", "", "`file` with the key of that certificate", func(c *Config) *string { return &c.Security.KeyPath }},
+	{encryption.Flag, "", encryption.FlagUsage, func(c *Config) *string { return &c.Security.Encryption.MasterKey.Path }},
 	{"log-level", "L", "`level`: debug, info, warn, error or fatal", func(c *Config) *string { return &c.Log.Level }},
 	{
 		"log-file", "", "`file` to log to (default: standard error)",
@@ -136,6 +138,7 @@ func (o *options) load(flags *pflag.FlagSet) (*Config, error) {
 			*over.field(cfg) = *over.field(&o.flags)
 		}
 	}
+	cfg.Security.Encryption.UseKeyFile(o.flags.Security.Encryption.MasterKey.Path)
 	return cfg, cfg.Validate()
 }
 

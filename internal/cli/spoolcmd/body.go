@@ -149,8 +149,8 @@ func (b *body) readRows(opts rowfile.Options) (rows []spool.Row, _ *refusal) {
 }
 
 // readLosers parses the body of POST /replay.
-func (b *body) readLosers() (losers []spool.Loser, _ *refusal) {
-	err := eachLoser(b, func(l spool.Loser, _ int64) error {
+func (b *body) readLosers(s *spool.Spool) (losers []spool.Loser, _ *refusal) {
+	err := eachLoser(b, s.ParseLoser, func(l spool.Loser, _ int64) error {
 		losers = append(losers, l)
 		return b.add(l.Row)
 	})
@@ -161,7 +161,7 @@ func (b *body) readLosers() (losers []spool.Loser, _ *refusal) {
 }
 
 // eachLoser calls visit with each row of a file of losers, and with the offset behind its line.
-func eachLoser(r io.Reader, visit func(l spool.Loser, end int64) error) error {
+func eachLoser(r io.Reader, parse func([]byte) (spool.Loser, error), visit func(l spool.Loser, end int64) error) error {
 	lines, end := bufio.NewScanner(r), int64(0)
 	lines.Buffer(nil, largestBody)
 	lines.Split(func(data []byte, atEOF bool) (int, []byte, error) {
@@ -173,7 +173,7 @@ func eachLoser(r io.Reader, visit func(l spool.Loser, end int64) error) error {
 		if len(bytes.TrimSpace(lines.Bytes())) == 0 {
 			continue
 		}
-		l, err := spool.ParseLoser(lines.Bytes())
+		l, err := parse(lines.Bytes())
 		if err == nil {
 			err = visit(l, end)
 		}

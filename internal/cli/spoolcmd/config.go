@@ -7,6 +7,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/spf13/pflag"
 
+	"github.com/shoal-kv/shoal/internal/encryption"
 	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/internal/pdapi"
 	"github.com/shoal-kv/shoal/kv/config"
@@ -70,7 +71,8 @@ type Security struct {
 	CertName []string `toml:"cert-name"`
 	// AllowedHosts are further names by which web browsers may reach the spool. IP addresses,
 	// localhost, the machine's name and the name in addr always work. Programs may use any name.
-	AllowedHosts []string `toml:"allowed-hosts"`
+	AllowedHosts []string          `toml:"allowed-hosts"`
+	Encryption   encryption.Config `toml:"encryption"`
 }
 
 func (s *Security) files() rpc.Files {
@@ -116,6 +118,7 @@ func DefaultConfig() *Config {
 		Security: Security{
 			CACertPath: secure.CA, CertPath: secure.Cert, KeyPath: secure.Key, AllowedHosts: []string{},
 			ClientNames: []string{}, CertName: []string{"cn"},
+			Encryption: encryption.Default(),
 		},
 	}
 }
@@ -141,6 +144,8 @@ func (c *Config) flags(f *pflag.FlagSet) {
 	f.StringVar(&c.Security.CACertPath, "cacert", c.Security.CACertPath, "`file` with the cluster's authority, for a cluster with TLS")
 	f.StringVar(&c.Security.CertPath, "cert", c.Security.CertPath, "`file` with the spool's certificate")
 	f.StringVar(&c.Security.KeyPath, "key", c.Security.KeyPath, "`file` with the key of that certificate")
+	master := &c.Security.Encryption.MasterKey.Path
+	f.StringVar(master, encryption.Flag, *master, encryption.FlagUsage)
 	f.StringVarP(&c.Log.Level, "log-level", "L", c.Log.Level, "`level`: debug, info, warn, error or fatal")
 	f.StringVarP(&c.Log.File.Filename, "log-file", "f", c.Log.File.Filename, "`file` to log to (default: standard error)")
 }
@@ -167,6 +172,9 @@ func load(file string, given *pflag.FlagSet) (*Config, error) {
 	})
 	if err != nil {
 		return nil, err
+	}
+	if given.Changed(encryption.Flag) {
+		c.Security.Encryption.UseKeyFile(c.Security.Encryption.MasterKey.Path)
 	}
 	return c, c.Validate()
 }
@@ -209,6 +217,7 @@ func (c *Config) Validate() error {
 		}
 	}
 	p.Add(files.Check("security.cacert-path", "security.cert-path", "security.key-path"))
+	p.Add(c.Security.Encryption.Validate(c.DataDir))
 	return p.Err()
 }
 
@@ -220,6 +229,6 @@ func (c *Config) options() spool.Options {
 		MaxSize: int64(h.MaxSize), MaxAge: h.MaxAge.Duration,
 		RetryInterval: h.RetryInterval.Duration, RetryMaxInterval: h.RetryMaxInterval.Duration,
 		RetryRateLimit: int64(h.RetryRateLimit), BatchSize: int64(h.BatchSize), RetryConcurrency: h.RetryConcurrency,
-		LoseOlder: h.Older == loseOlder,
+		LoseOlder: h.Older == loseOlder, Encryption: c.Security.Encryption,
 	}
 }

@@ -112,7 +112,7 @@ func countRows[N int | uint64](n N) string {
 }
 
 func replay(s *spool.Spool, w http.ResponseWriter, b *body) {
-	losers, refused := b.readLosers()
+	losers, refused := b.readLosers(s)
 	if refused != nil {
 		refuse(w, b.request, refused.code, refused)
 		return

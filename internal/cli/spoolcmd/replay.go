@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/spool"
+	"github.com/shoal-kv/shoal/spool/queue"
 )
 
 func replayCommand() *cobra.Command {
@@ -89,7 +90,13 @@ func (r *remote) replay(ctx context.Context, name string) (total spool.Replayed,
 // batchBounds checks all lines of a file, and returns the offsets at which its batches begin and end.
 func batchBounds(file io.Reader) ([]int64, error) {
 	bounds, rows := []int64{0}, 0
-	err := eachLoser(file, func(_ spool.Loser, end int64) error {
+	check := func(line []byte) (spool.Loser, error) {
+		if queue.IsSealedLoser(line) { // only the spool has the keys
+			return spool.Loser{}, nil
+		}
+		return spool.ParseLoser(line)
+	}
+	err := eachLoser(file, check, func(_ spool.Loser, end int64) error {
 		if rows == 0 {
 			bounds = append(bounds, end)
 		}

@@ -6,6 +6,7 @@ import (
 	"context"
 	stderrors "errors"
 	"io"
+	"io/fs"
 	"net"
 	"net/http"
 	"path/filepath"
@@ -71,6 +72,12 @@ Flags override the configuration file, which overrides the defaults.`,
 				if err := daemon.CheckLog(cmd.ErrOrStderr(), cfg.Log); err != nil {
 					return err
 				}
+				o := cfg.options()
+				if err := o.CheckKeys(cmd.Context()); stderrors.Is(err, fs.ErrPermission) {
+					cmd.PrintErrln("the data directory is not checked:", err)
+				} else if err != nil {
+					return err
+				}
 				_, err := io.WriteString(cmd.OutOrStdout(), "config check successful\n")
 				return err
 			}
@@ -83,7 +90,7 @@ Flags override the configuration file, which overrides the defaults.`,
 	f.StringVarP(&file, "config", "C", "", "configuration `file` in TOML")
 	f.BoolVar(&check, "config-check", false, "check the configuration and exit")
 	f.BoolVar(&sample, "print-sample-config", false, "print a configuration file with all defaults and exit")
-	cmd.AddCommand(statusCommand(), purgeCommand(), writeCommand(), replayCommand())
+	cmd.AddCommand(statusCommand(), purgeCommand(), writeCommand(), replayCommand(), losersCommand())
 	return cmd
 }
 

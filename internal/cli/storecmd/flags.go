@@ -6,6 +6,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/spf13/pflag"
 
+	"github.com/shoal-kv/shoal/internal/encryption"
 	"github.com/shoal-kv/shoal/kv/config"
 )
 
@@ -60,6 +61,10 @@ var overrides = []override{
 		"key", "", "`file` with the key of that certificate",
 		func(c *config.Config) *string { return &c.Security.KeyPath }, nil,
 	},
+	{encryption.Flag, "", encryption.FlagUsage, nil, func(c *config.Config, path string) error {
+		c.Security.Encryption.UseKeyFile(path)
+		return nil
+	}},
 	{"capacity", "", "`size` that the store reports (default: the disk's)", nil, func(c *config.Config, v string) error {
 		return c.Raftstore.Capacity.UnmarshalText([]byte(v))
 	}},

@@ -1,9 +1,11 @@
 package pebbledb
 
 import (
+	"errors"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -57,8 +59,9 @@ func (d *disk) createLog(name string, category vfs.DiskWriteCategory) (vfs.File,
 	defer d.spare.mu.Unlock()
 	if d.spare.held {
 		d.spare.held = false
-		if f, err := d.FS.ReuseForWrite(d.FS.PathJoin(d.dir, spareName), name, category); err == nil {
-			return f, nil
+		f, err := d.FS.ReuseForWrite(d.FS.PathJoin(d.dir, spareName), name, category)
+		if err == nil || errors.Is(err, syscall.EIO) { // an encrypted log is synced here, and a failed sync is final
+			return f, err
 		}
 	}
 	return d.FS.Create(name, category)

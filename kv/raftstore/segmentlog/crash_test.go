@@ -127,17 +127,21 @@ func (weakRing) close() error { return nil }
 // S22: the power may fail at any time: during a write, between a write and its sync, or during a change of
 // segments. Recovery finds everything that was synced. Of later writes it finds only complete ones, the
 // oldest first.
-func TestCrashAnywhere(t *testing.T) {
+func TestCrashAnywhere(t *testing.T) { crashAnywhere(t, cuts(), func(*Options) {}) }
+
+// crashAnywhere cuts the power that often. adjust may change the options of each start.
+func crashAnywhere(t *testing.T, cuts int, adjust func(*Options)) {
 	var moved, recycled uint64
 	var byRing int
 	withoutZeros := map[bool]int{}
-	for seed := range uint64(max(1, cuts()/50)) {
+	for seed := range uint64(max(1, cuts/50)) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		fs, history := vfs.NewMemFS(), []model{{}} // at the last sync, and after each later write
 		for crash := range 50 {
 			off := &failingFS{FS: fs, in: 20 + rng.IntN(400), as: errPower}
 			opts := small(off)
 			opts.InCaller = rng.IntN(2) == 0
+			adjust(&opts)
 			l, err := Open(opts)
 			require.NoError(t, err, "seed %d, crash %d", seed, crash)
 			i := slices.IndexFunc(history, func(m model) bool { return m.differs(l) == "" })

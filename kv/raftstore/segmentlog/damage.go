@@ -104,6 +104,9 @@ func (seg *segment) damage(at int64) error {
 	if err := seg.readAt(data, at); err != nil {
 		return err
 	}
+	if len(data) >= headerSize {
+		data = seg.crypt(new([]byte), data, at)
+	}
 	region, index := suspect(data)
 	return &logstore.CorruptError{
 		RegionID: region, Index: index,

@@ -26,6 +26,7 @@ import (
 //	reset      removes all entries
 //	destroy    removes all entries and the state
 //	record     length, key, length, value; its region is 0
+//	label      without a region: the label of an encrypted segment, behind its first stamp (encryption.go)
 //
 // The first operation is a stamp: a move of no entries, which release 0.3.0 does not write, and ignores.
 // Its region is the log's salt, and its first index the number of the last batch that was durable by then.
@@ -46,6 +47,7 @@ const (
 	opReset
 	opDestroy
 	opRecord
+	opLabel
 )
 
 var (

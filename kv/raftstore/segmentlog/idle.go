@@ -41,9 +41,9 @@ func (l *Log) KeepCollecting(room func() uint64, stop <-chan struct{}) error {
 }
 
 // Collect frees the segments that the log does not need. It does nothing if the log was written to since the
-// last call, unless the disk is full. On a full disk it copies live data only if that takes at most room
-// bytes before it frees a segment. It returns early when stop is closed. After an error the log accepts
-// nothing more.
+// last call, unless the disk is full or a segment is stale. On a full disk it copies live data only if that
+// takes at most room bytes before it frees a segment. It returns early when stop is closed. After an error
+// the log accepts nothing more.
 func (l *Log) Collect(room uint64, stop <-chan struct{}) error {
 	for {
 		more, err := l.collectStep(room)
@@ -65,10 +65,10 @@ func (l *Log) collectStep(room uint64) (wrote bool, err error) {
 	s, idle := l.segments, l.collect.seen == l.number
 	full := s.tight.Load()
 	defer func() { l.collect.seen = l.number }()
-	if l.fault != nil || len(s.live) == 0 || !idle && !full {
+	if l.fault != nil || len(s.live) == 0 || !idle && !full && !s.stale(s.live[0]) {
 		return false, l.fault
 	}
-	move := s.wasteful(l.index.bytes)
+	move := s.wasteful(l.index.bytes) || s.stale(s.live[0])
 	if full {
 		s.target = s.nextSize() // a large next segment would make the disk full again as soon as it has room
 		s.dropLargeSpare()

@@ -54,6 +54,7 @@ func (s *segments) maxGap(seg *segment) uint64 {
 func (x *index) take(s *segments, seg *segment, at int64, ops []byte) error {
 	o := operations{ops: ops}
 	o.stamp()
+	o.label()
 	base := uint32(at) + headerSize
 	for o.more() {
 		kind, region := o.kind(), o.number()

@@ -38,6 +38,7 @@ import (
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/encryption"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 )
 
@@ -58,6 +59,9 @@ type Options struct {
 	MakeRoom func() bool
 	// Salt, if not 0, replaces the random salt of a new log, so that a simulation writes the same bytes again.
 	Salt uint32
+	// Keys encrypt the log; nil means plaintext. Only the age of the current data key may change while it is
+	// open.
+	Keys *encryption.Keys
 	// Logger may be nil.
 	Logger *zap.Logger
 }
@@ -76,10 +80,11 @@ const maxKeptBatch = 16 << 20
 type Log struct {
 	segments *segments
 
-	writing sync.Mutex // held by Write, PutRecord and Sync
-	batch   []byte
-	begun   int   // size of the batch without updates
-	stamp   stamp // for the next batch
+	writing    sync.Mutex // held by Write, PutRecord and Sync
+	batch      []byte
+	ciphertext []byte // of the batch
+	begun      int    // size of the batch without updates
+	stamp      stamp  // for the next batch
 	// proposed is the size of the last batch's updates, as an estimate for the next one.
 	proposed int
 	number   uint64 // number of the last batch
@@ -211,7 +216,7 @@ func (l *Log) commit(sync bool) error {
 		l.sync()
 	}
 	if cap(l.batch) > maxKeptBatch {
-		l.batch = nil
+		l.batch, l.ciphertext = nil, nil
 	}
 	l.measure()
 	return l.fault
@@ -239,10 +244,13 @@ func (l *Log) encode(updates []logstore.Update) error {
 func (l *Log) append(sync bool) error {
 	s, size := l.segments, int64(len(l.batch))
 	if s.full(size) {
+		stream := l.beginStream()
+		size = int64(len(l.batch))
 		seg, err := s.following(size, l.index.bytes)
 		if err != nil {
 			return err
 		}
+		seg.stream = stream
 		l.mu.Lock()
 		s.live, s.sealed = append(s.live, seg), false
 		l.mu.Unlock()
@@ -250,10 +258,14 @@ func (l *Log) append(sync bool) error {
 	l.number++
 	seg := s.live[len(s.live)-1]
 	h := header{seq: seg.seq, number: l.number, oldest: s.live[0].seq}
-	seal(l.batch, h)
-	at := seg.end
-	l.batch = pad(l.batch, at)
-	if err := s.write(seg, l.batch, size, h, sync); err != nil {
+	at, stored := seg.end, &l.batch
+	if seg.stream != nil {
+		stored = &l.ciphertext
+		seg.crypt(stored, l.batch, at)
+	}
+	seal(*stored, h)
+	*stored = pad(*stored, at)
+	if err := s.write(seg, *stored, size, h, sync); err != nil {
 		return err
 	}
 	l.mu.Lock()

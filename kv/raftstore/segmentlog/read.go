@@ -18,6 +18,9 @@ func readPlace(seg *segment, p place, b []byte) error {
 	if _, err := seg.file.ReadAt(b, int64(p.at)); err != nil {
 		return errors.Annotatef(err, "read %s at %d", seg.name, p.at)
 	}
+	if seg.stream != nil {
+		seg.stream.XOR(b, b, int64(p.at))
+	}
 	if crc32.Checksum(b, castagnoli) != p.checksum {
 		return errors.Annotatef(errChecksum, "read %s at %d", seg.name, p.at)
 	}

@@ -69,6 +69,12 @@ func (l *Log) replay(i int, data []byte, noted uint64) (unsure int64, _ error) {
 		if h.number != l.number+1 && i > 0 { // a segment is synced before the next one begins
 			return 0, s.live[i-1].damage(s.live[i-1].end)
 		}
+		if seg.end == 0 {
+			if err := s.openStream(seg, ops); err != nil {
+				return 0, err
+			}
+		}
+		ops = seg.crypt(&l.batch, data[seg.end:][:h.size()], seg.end)[headerSize:]
 		if err := l.index.take(s, seg, seg.end, ops); err != nil {
 			return 0, errors.Annotatef(err, "%s, batch %d", seg.name, h.number)
 		}

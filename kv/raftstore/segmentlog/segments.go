@@ -11,6 +11,8 @@ import (
 
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
+
+	"github.com/shoal-kv/shoal/internal/encryption"
 )
 
 // segment is one file of the log.
@@ -25,6 +27,8 @@ type segment struct {
 	seq  uint64
 	end  int64
 	life int
+	// stream encrypts that use; nil for plaintext.
+	stream *encryption.Stream
 }
 
 // segments has the files, and the note of the last durable batch.
@@ -241,7 +245,12 @@ func (s *segments) free() {
 // release makes freed segments available after a sync of the newest batch.
 func (s *segments) release(live int64) {
 	for len(s.freed) > 0 && s.freed[0].seq < s.named && s.freed[0].readers.Load() == 0 {
-		s.idle, s.freed = append(s.idle, s.freed[0]), s.freed[1:]
+		if s.stale(s.freed[0]) {
+			s.remove(s.freed[0])
+		} else {
+			s.idle = append(s.idle, s.freed[0])
+		}
+		s.freed = s.freed[1:]
 	}
 	s.trim(live)
 }
