@@ -2,7 +2,6 @@ package encryption
 
 import (
 	"cmp"
-	stderrors "errors"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -91,7 +90,7 @@ func (c *Config) Validate(dataDir string) error {
 		previous = c.PreviousMasterKey.validate(previousSetting, dataDir)
 	}
 	_, period := c.period()
-	return stderrors.Join(method, period, c.MasterKey.validate(masterSetting, dataDir), previous)
+	return cmp.Or(method, period, c.MasterKey.validate(masterSetting, dataDir), previous)
 }
 
 // period parses RotationPeriod, which may begin with a number of days.
