@@ -1,6 +1,6 @@
 //go:build !linux
 
-package backup
+package storage
 
 import "os"
 
