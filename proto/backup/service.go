@@ -43,7 +43,31 @@ type Summary struct {
 	Replaced Sum `json:"replaced,omitzero"`
 	// Time is when the store took its snapshot, in seconds since 1970; 0 if raw values cannot expire.
 	Time uint64 `json:"time,omitempty"`
+	// EmptyValues is set if keys of transactions with an empty value count as rows, and Empty is their number.
+	EmptyValues bool   `json:"empty_values,omitempty"`
+	Empty       uint64 `json:"empty,omitempty"`
+	// Ingested is set if rows may have been ingested after start_version. Their commit timestamp may be below it,
+	// and then they are not among the changes.
+	Ingested bool `json:"ingested,omitempty"`
 }
+
+// emptyValuesKey is the key in the metadata of a request by which WithEmptyValues asks.
+const emptyValuesKey = "shoal-backup-empty-values"
+
+// WithEmptyValues returns a context whose requests also read the keys of transactions that have an empty
+// value. Among changes an empty value means a deletion, so each other value then ends with PutMark. A store of
+// an earlier release ignores the request, which its Summary shows.
+func WithEmptyValues(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, emptyValuesKey, "true")
+}
+
+// WantsEmptyValues reports whether the client of a request has called WithEmptyValues.
+func WantsEmptyValues(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, emptyValuesKey)) > 0
+}
+
+// PutMark is the byte that distinguishes an empty value from a deletion. Sums do not include it.
+const PutMark = 1
 
 // AddRow adds a row. expiry is 0 for one that never expires.
 func (s *Summary) AddRow(cf byte, key, value []byte, expiry uint64) {

@@ -53,15 +53,15 @@ func Decode(b []byte) (l List, err error) {
 // define it, so a store of an earlier release skips it.
 const snapshotField = 1000
 
-// AppendToSnapshot adds the list to an encoded RaftSnapshotData.
+// unsent is the only gap of a snapshot that lacks the field.
+var unsent = Gap{Cause: Unrecorded, Index: math.MaxUint64}
+
+// AppendToSnapshot adds the list to an encoded RaftSnapshotData, also an empty one.
 func (l List) AppendToSnapshot(data []byte) []byte {
-	if len(l) == 0 {
-		return data
-	}
 	return protowire.AppendBytes(protowire.AppendTag(data, snapshotField, protowire.BytesType), l.Encode())
 }
 
-// OfSnapshot returns the gaps in an encoded RaftSnapshotData.
+// OfSnapshot returns the gaps in an encoded RaftSnapshotData, for Replace.
 func OfSnapshot(data []byte) (List, error) {
 	for len(data) > 0 {
 		field, kind, n := protowire.ConsumeField(data)
@@ -75,7 +75,7 @@ func OfSnapshot(data []byte) (List, error) {
 		}
 		data = data[n:]
 	}
-	return nil, nil
+	return List{unsent}, nil
 }
 
 // AppendStamp appends the arguments of List.Stamp. In a region's log they are the value of a Delete of the

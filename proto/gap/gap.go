@@ -13,7 +13,8 @@
 // the entry is applied. Until the second step, every new feed reports the gap.
 //
 // Gaps need no feature level: an earlier build ignores their keys, their timestamps in the log, and their
-// field in a snapshot. It records none, so clients ask stores whether they report gaps (Metadata).
+// field in a snapshot. It records none, so clients ask stores whether they report gaps (Metadata), and a
+// snapshot from it is a gap itself (Unrecorded).
 package gap
 
 import (
@@ -30,11 +31,17 @@ const (
 	Ingest Cause = 1 << iota
 	DeleteRange
 	Recovery
+	// Unrecorded means that the data came from a store of an earlier release, which records no gaps. Probably
+	// there was none.
+	Unrecorded
 )
 
 func (c Cause) String() string {
 	var names []string
-	for i, name := range []string{"a bulk load", "the deletion of a range", "a recovery after a lost majority"} {
+	for i, name := range []string{
+		"a bulk load", "the deletion of a range", "a recovery after a lost majority",
+		"changes that a store of an earlier release has not recorded",
+	} {
 		if c&(1<<i) != 0 {
 			names = append(names, name)
 		}
@@ -58,16 +65,17 @@ type Gap struct {
 // List has the gaps of a region. No method modifies its receiver.
 type List []Gap
 
-// maxGaps limits a list. Beyond it, the two oldest gaps become one that covers both. So a feed may report a
-// gap that does not concern it, and never omits one.
+// maxGaps limits a list. Beyond it, two gaps become one that covers both. So a feed may report a gap that does
+// not concern it, and never omits one.
 const maxGaps = 8
 
 // Add returns the list with further gaps.
 func (l List) Add(more ...Gap) List {
 	all := slices.Concat(l, more)
 	slices.SortStableFunc(all, compareAge)
-	for ; len(all) > maxGaps; all = all[1:] {
-		older, g := all[0], &all[1]
+	for len(all) > maxGaps {
+		from, into := all.joinable()
+		older, g := all[from], &all[into]
 		if bytes.Compare(older.Start, g.Start) < 0 {
 			g.Start = older.Start
 		}
@@ -75,8 +83,29 @@ func (l List) Add(more ...Gap) List {
 			g.End = older.End
 		}
 		g.Cause |= older.Cause
+		all = slices.Delete(all, from, from+1)
 	}
 	return all
+}
+
+// joinable returns the oldest two gaps with the same cause. If an old deletion of a range were joined to a
+// later bulk load, it would seem to follow a backup that has seen it, and `backup --since` would refuse.
+func (l List) joinable() (older, newer int) {
+	for newer := range l {
+		if older := slices.IndexFunc(l[:newer], func(g Gap) bool { return g.Cause == l[newer].Cause }); older >= 0 {
+			return older, newer
+		}
+	}
+	return 0, 1
+}
+
+// Replace returns the gaps of a replica with the range [start, end) after a snapshot at an index, which has
+// brought the gaps sent. If the sender is of an earlier release, the replica keeps those that it knows.
+func (l List) Replace(sent List, start, end []byte, index uint64) List {
+	if len(sent) != 1 || sent[0].Index != unsent.Index {
+		return sent
+	}
+	return l.Within(start, end).Add(Gap{Start: start, End: end, Cause: Unrecorded, Index: index})
 }
 
 // compareAge orders the oldest gap first. Those without a timestamp are the newest.

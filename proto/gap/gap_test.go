@@ -33,6 +33,29 @@ func TestNoGapIsOmitted(t *testing.T) {
 	})
 }
 
+// A backup after a deletion stays a base for --since, however many bulk loads follow.
+func TestOldDeletionKeepsItsTimestamp(t *testing.T) {
+	list := List{{Cause: DeleteRange, Timestamp: 10}}
+	for i := range uint64(3 * maxGaps) {
+		list = list.Add(Gap{Cause: Ingest, Timestamp: 20 + i})
+	}
+	for _, g := range list.After(15) {
+		require.Equal(t, Ingest, g.Cause)
+	}
+	require.Equal(t, DeleteRange, list.After(5)[0].Cause)
+}
+
+func TestSnapshotOfAnEarlierRelease(t *testing.T) {
+	known := List{{Start: []byte("c"), End: []byte("d"), Cause: DeleteRange, Timestamp: 10}}
+	data, err := (&raft_serverpb.RaftSnapshotData{FileSize: 5}).Marshal()
+	require.NoError(t, err)
+	sent, err := OfSnapshot(data)
+	require.NoError(t, err)
+	require.Equal(t, List{known[0], {Start: []byte("a"), End: []byte("z"), Cause: Unrecorded, Index: 30}},
+		known.Replace(sent, []byte("a"), []byte("z"), 30))
+	require.Empty(t, known.Replace(nil, []byte("a"), []byte("z"), 30), "a store of this release has sent all gaps")
+}
+
 func TestSelection(t *testing.T) {
 	list := List{{Start: []byte("c"), Index: 7}, {End: []byte("b"), Index: 9}}.Stamp(8, 50)
 	require.Equal(t, List{{Start: []byte("c"), End: []byte("d"), Timestamp: 50}}, list.Within([]byte("b"), []byte("d")))
@@ -49,7 +72,7 @@ func TestGapsInASnapshot(t *testing.T) {
 	about := raft_serverpb.RaftSnapshotData{Region: &metapb.Region{Id: 3}, FileSize: 5}
 	data, err := about.Marshal()
 	require.NoError(t, err)
-	none, err := OfSnapshot(data)
+	none, err := OfSnapshot(List{}.AppendToSnapshot(data))
 	require.NoError(t, err)
 	require.Empty(t, none)
 	list := List{{Start: []byte("a"), Cause: Ingest, Timestamp: 4}, {End: []byte("z"), Cause: Recovery, Index: 8}}

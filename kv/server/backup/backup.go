@@ -203,6 +203,7 @@ func (s *Service) readRows(ctx context.Context, req *brpb.BackupRequest,
 	if err != nil {
 		return summary, err
 	}
+	r.Summary.EmptyValues = !req.IsRawKv && backup.WantsEmptyValues(ctx)
 	part := region.Clone(snap.Region())
 	part.StartKey, part.EndKey = req.StartKey, req.EndKey
 	err = use(part, r)
@@ -218,12 +219,13 @@ func (s *Service) rowsOf(snap storage.Snapshot, req *brpb.BackupRequest) (*rows.
 		layout := rawkv.RulesFor(s.Host.Rules, req.Context).Layout
 		return rows.Raw(snap, req.StartKey, req.EndKey, layout, s.Now(req.Context)), nil
 	}
-	oldest := req.EndVersion
+	r, oldest := rows.At(snap, req.StartKey, req.EndKey, req.StartVersion, req.EndVersion), req.EndVersion
 	if req.StartVersion > 0 {
-		oldest = req.StartVersion
-		if err := checkVersionsRemain(snap, req); err != nil {
+		var err error
+		if r.Summary.Ingested, err = checkGaps(snap, req); err != nil {
 			return nil, err
 		}
+		oldest = req.StartVersion
 	}
 	if s.Host.Rules.SafePoint != nil {
 		// This check must follow the snapshot: every store knows a safe point before the first version below it is
@@ -232,19 +234,21 @@ func (s *Service) rowsOf(snap storage.Snapshot, req *brpb.BackupRequest) (*rows.
 			return nil, &request.SafePointError{Version: oldest, SafePoint: point}
 		}
 	}
-	return rows.At(snap, req.StartKey, req.EndKey, req.StartVersion, req.EndVersion), nil
+	return r, nil
 }
 
-// checkVersionsRemain returns an error if keys have vanished since the earlier backup without leaving a
-// version. A restore would bring them back. A bulk load leaves versions.
-func checkVersionsRemain(snap storage.Snapshot, req *brpb.BackupRequest) error {
+// checkGaps returns an error if keys have vanished since the earlier backup without leaving a version. A
+// restore would bring them back. It reports whether there are other gaps: a bulk load leaves versions, but
+// perhaps with a timestamp before the earlier backup. The client then compares checksums.
+func checkGaps(snap storage.Snapshot, req *brpb.BackupRequest) (others bool, err error) {
 	gaps, err := apply.ReadGaps(snap, snap.Region().GetId())
-	for _, g := range gaps.After(req.StartVersion).Within(req.StartKey, req.EndKey) {
-		if cause := g.Cause &^ gap.Ingest; cause != 0 {
-			return errors.Errorf("the changes since the earlier backup would lack %s: make a full backup", cause)
+	gaps = gaps.After(req.StartVersion).Within(req.StartKey, req.EndKey)
+	for _, g := range gaps {
+		if cause := g.Cause &^ (gap.Ingest | gap.Unrecorded); cause != 0 {
+			return false, errors.Errorf("the changes since the earlier backup would lack %s: make a full backup", cause)
 		}
 	}
-	return err
+	return len(gaps) > 0, err
 }
 
 func checkBackup(req *brpb.BackupRequest) error {

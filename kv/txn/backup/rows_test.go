@@ -120,6 +120,42 @@ func TestVersions(t *testing.T) {
 	})
 }
 
+// An empty value is a row for a client that asks for it, and a deletion for one of an earlier release.
+func TestEmptyValues(t *testing.T) {
+	db := memdb.New()
+	defer func() { require.NoError(t, db.Close()) }()
+	batch, stored := db.NewBatch(), func(key string) string { return string(keys.EncodeBytes(nil, []byte(key))) }
+	for key, values := range map[string][]string{"emptied": {"a", ""}, "filled": {"", "b"}, "deleted": {"", "-"}} {
+		for i, value := range values {
+			w := keys.Write{Kind: keys.KindPut, StartTS: uint64(i + 1), Value: []byte(value)}
+			if value == "-" {
+				w.Kind, w.Value = keys.KindDelete, nil
+			}
+			batch.Put(engine.Write, keys.Version([]byte(stored(key)), uint64(i+2)), w.AppendTo(nil))
+		}
+	}
+	require.NoError(t, batch.Commit(false))
+	require.NoError(t, batch.Close())
+	snap := db.NewSnapshot()
+	defer func() { require.NoError(t, snap.Close()) }()
+	at := func(since, ts uint64, empty bool) (map[string]string, backup.Summary) {
+		rows := At(inRegion{snap}, nil, nil, since, ts)
+		rows.Summary.EmptyValues = empty
+		return read(t, rows, engine.Default), rows.Summary
+	}
+	rows, base := at(0, 2, true)
+	require.Equal(t, map[string]string{stored("emptied"): "a", stored("filled"): "", stored("deleted"): ""}, rows)
+	require.EqualValues(t, 2, base.Empty)
+	rows, changes := at(2, 3, true)
+	require.Equal(t, map[string]string{stored("emptied"): "\x01", stored("filled"): "b\x01", stored("deleted"): ""}, rows)
+	_, later := at(0, 3, true)
+	base.Lasting.Add(changes.Lasting)
+	base.Lasting.Remove(changes.Replaced)
+	require.Equal(t, later.Lasting, base.Lasting)
+	rows, _ = at(2, 3, false)
+	require.Equal(t, map[string]string{stored("emptied"): "", stored("filled"): "b"}, rows)
+}
+
 func TestRawValuesThatExpired(t *testing.T) {
 	db := memdb.New()
 	defer func() { require.NoError(t, db.Close()) }()

@@ -14,8 +14,8 @@ import (
 
 // At returns the rows of [start, end) that a transaction sees at a timestamp: stored keys without a version,
 // with their values. If since is not 0, it returns only the keys that have changed after since, and a deleted
-// key has an empty value. This is unambiguous, because clients of transactions do not distinguish an empty
-// value from a missing one.
+// key has an empty value. A key whose value is empty counts as deleted, unless the caller sets
+// Summary.EmptyValues before it reads (backup.WithEmptyValues).
 //
 // The txn safe point must not be above at, nor above since: gc may have removed deletions below it.
 func At(snap storage.Snapshot, start, end []byte, since, at uint64) *Rows {
@@ -79,33 +79,47 @@ func (v *versions) Next() bool {
 		if v.value, v.err = v.read(rec); v.err != nil {
 			return false
 		}
-		if v.since > 0 && !v.replaces() {
-			continue
-		}
-		if len(v.value) > 0 {
-			v.summary.Lasting.AddRow(byte(engine.Default), v.key, v.value)
-			return true
-		}
-		if v.since > 0 {
+		exists := v.isRow(rec, v.value)
+		if existed := v.since > 0 && v.replaces(); v.err == nil && (exists || existed) {
+			v.count(exists)
 			return true
 		}
 	}
 	return false
 }
 
-// replaces adds the key's former value to Summary.Replaced, if it had one. It returns false for a key that
-// did not exist before, and does not exist now.
+// isRow reports whether a record with its value is a row, and not the absence of one.
+func (v *versions) isRow(rec *mvcc.Record, value []byte) bool {
+	return len(value) > 0 || v.summary.EmptyValues && rec.Kind == keys.KindPut
+}
+
+// count adds the present key to the summary if it exists, and marks its value among changes.
+func (v *versions) count(exists bool) {
+	if !exists {
+		return
+	}
+	v.summary.Lasting.AddRow(byte(engine.Default), v.key, v.value)
+	if len(v.value) == 0 {
+		v.summary.Empty++
+	}
+	if v.since > 0 && v.summary.EmptyValues {
+		v.kept = append(v.kept, backup.PutMark)
+		v.value = v.kept
+	}
+}
+
+// replaces reports whether the key had a row at since, and adds that to Summary.Replaced. It moves the present
+// value to kept.
 func (v *versions) replaces() bool {
 	v.kept = append(v.kept[:0], v.value...)
 	v.value = v.kept
 	rec, err := v.records.Change(v.key, v.since)
-	if err != nil || rec == nil {
-		v.err = err
-		return len(v.value) > 0
+	if v.err = err; err != nil || rec == nil {
+		return false
 	}
 	before, err := v.read(rec)
-	if v.err = err; len(before) == 0 {
-		return len(v.value) > 0
+	if v.err = err; !v.isRow(rec, before) {
+		return false
 	}
 	v.summary.Replaced.AddRow(byte(engine.Default), v.key, before)
 	return true

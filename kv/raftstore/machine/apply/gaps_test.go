@@ -113,6 +113,11 @@ func TestGapsFollowTheirKeys(t *testing.T) {
 		at := logstore.EntryID{Index: 20, Term: 6}
 		b.do(Work{RegionID: 1, Install: &Installation{Region: r, At: at, Gaps: gap.List{sent}}})
 		b.has(1, sent)
+		earlier, err := gap.OfSnapshot(nil)
+		require.NoError(t, err)
+		at.Index++
+		b.do(Work{RegionID: 1, Install: &Installation{Region: r, At: at, Gaps: earlier}})
+		b.has(1, sent, gap.Gap{Start: r.StartKey, End: r.EndKey, Cause: gap.Unrecorded, Index: at.Index})
 		b.do(Work{RegionID: 1, Destroy: r})
 		b.has(1)
 	})

@@ -18,6 +18,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
+	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/rules"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
@@ -319,17 +320,20 @@ func (m *Machine) special(round *Effects, t *Work, batch engine.Batch) {
 		in := t.Install
 		m.replaced = m.appliers[t.RegionID]
 		m.replaced.reportGone(round)
+		var known gap.List
 		if old := m.appliers[t.RegionID]; old != nil {
 			eraseOutside(batch, old.region, in.Region)
+			known = old.gaps
 		}
 		m.absorbByInstall(round, in, batch)
 		a := &applier{
 			region: in.Region, peerID: t.PeerID, storeID: m.storeID, applied: in.At, truncated: in.At,
-			merge: in.Merge, records: in.Records, gaps: in.Gaps,
+			merge: in.Merge, records: in.Records,
+			gaps: known.Replace(in.Gaps, in.Region.StartKey, in.Region.EndKey, in.At.Index),
 		}
 		m.appliers[t.RegionID] = a
 		a.putRegion(batch)
-		putGaps(batch, t.RegionID, in.Gaps)
+		putGaps(batch, t.RegionID, a.gaps)
 		round.Install, round.Sync = in, true
 		if in.KeepsLog {
 			a.putApplyState(batch)
