@@ -62,6 +62,10 @@ type Options struct {
 	// NoBarrier keeps the watcher from holding back gc, and Hold has no effect. The watcher then gets a
 	// *TooOldError if it is further behind than gc's life-time.
 	NoBarrier bool
+	// ManualAck is for a program that saves batches later than its next call of Next. The cluster then keeps
+	// old versions from the last timestamp of Watcher.Ack on. Without it, each call of Next acknowledges the
+	// batch before.
+	ManualAck bool
 	// ID names the watcher. Two watchers that run at the same time need different IDs. By default it is random.
 	ID string
 	// TLS names the files of certificates, if the cluster uses them.
@@ -184,7 +188,7 @@ type Watcher struct {
 	unsure, empty bool
 	waiting       int
 	returned      uint64
-	// handled is the Resolved of the last batch after which the program has called Next again.
+	// handled is the Resolved of the last batch that the program has acknowledged.
 	handled uint64
 	// resumed is when the watcher last began to receive again, after it had waited for Next.
 	resumed time.Time
@@ -281,7 +285,9 @@ func (w *Watcher) Next(ctx context.Context) (Batch, error) {
 func (w *Watcher) take() (b Batch, ok bool, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.handled = w.returned
+	if !w.options.ManualAck {
+		w.handled = w.returned
+	}
 	if w.err != nil {
 		return b, false, w.err
 	}
@@ -308,6 +314,14 @@ func (w *Watcher) take() (b Batch, ok bool, err error) {
 	return b, true, nil
 }
 
+// Ack records that the program has saved all changes up to a Resolved, and will not continue from an earlier
+// timestamp. It is for Options.ManualAck, and any goroutine may call it.
+func (w *Watcher) Ack(resolved uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.handled = max(w.handled, min(resolved, w.returned))
+}
+
 var errClosed = errors.NewNoStackError("the watcher is closed")
 
 // releaseTimeout limits how long Close waits for the scheduler.
@@ -327,8 +341,8 @@ func (w *Watcher) Close() error {
 	return nil
 }
 
-// needed returns the timestamp from which the program may have to continue. The last batch does not count
-// until the program calls Next again: it may fail to save that batch, and then continues from the one before.
+// needed returns the timestamp from which the program may have to continue. A batch does not count
+// until the program acknowledges it: it may fail to save that batch, and then continues from the one before.
 func (w *Watcher) needed() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
