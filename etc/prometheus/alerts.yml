@@ -162,13 +162,21 @@ groups:
           summary: 'A change feed of {{ $labels.instance }} is more than a minute behind. The dashboard names its client, and the lock that holds it back.'
           runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/use/changes.md#limits
 
-      - alert: ShoalLogBackupBehind
-        expr: 'max(shoal_log_backup_lag_seconds) > 300'
+      - alert: ShoalBackupOld
+        expr: 'max(shoal_backups_overdue) > 0'
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '`shoal ctl backup --log` has stopped or is behind. Run it again while the cluster still has the changes.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/backup.md#point-in-time-recovery
+          summary: 'A schedule has had no good backup for one and a half intervals. `shoal ctl health` names it, and its last error.'
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/backup.md#when-backups-stop
+
+      - alert: ShoalLogBackupBehind
+        expr: 'max(shoal_log_backup_lag_seconds) > 300 or max(shoal_log_backups_with_gap) > 0'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: '`shoal ctl backup --log` has stopped, is behind or has a gap. `shoal ctl health` shows which, and what to do.'
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/backup.md#when-backups-stop
 
       - alert: ShoalGatewayCutOff
         expr: 'shoal_http_grants_age_seconds > 60'

@@ -21,4 +21,7 @@ type Health struct {
 	Stores   int       `json:"stores"`
 	Silent   int       `json:"silent_stores"`
 	Findings []Finding `json:"findings"`
+	// Backups are the destinations of backups, the one with the newest data first. It is nil if the scheduler is
+	// of an earlier release.
+	Backups []Backup `json:"backups,omitzero"`
 }

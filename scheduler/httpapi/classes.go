@@ -64,6 +64,8 @@ func ownClasses() audit.Classes {
 		"POST /data/keyspaces":                audit.ChangeOf(api.OwnPrefix + "/data"),
 		"POST /defrag":                        audit.Change,
 		"POST /gc/run":                        audit.Change,
+		"POST /backups/report":                audit.Routine,
+		"POST /backups/forget":                audit.Change,
 		"POST /gc/resume":                     audit.Change,
 		"POST /members/name/{name}/peer-urls": audit.ChangeOf(api.Prefix + "/members"),
 		"POST /upgrade/finish":                audit.ChangeOf(api.OwnPrefix + "/cluster"),

@@ -163,7 +163,7 @@ func (a *API) routes() map[string][]route {
 		),
 		api.KeyspacePrefix: a.keyspaceRoutes(),
 		api.OwnPrefix: slices.Concat(a.explainRoutes(), a.upgradeRoutes(), a.collectRoutes(), a.dataRoutes(),
-			a.accessRoutes(), a.securityRoutes(), a.tokenRoutes(),
+			a.accessRoutes(), a.securityRoutes(), a.tokenRoutes(), a.backupRoutes(),
 			a.debugRoutes(), a.spaceRoutes(), a.addressRoutes()),
 	}
 }

@@ -39,6 +39,7 @@ type Loader struct {
 	access     access.Table
 	tokens     []api.Token
 	collector  collectorRecords
+	backups    backups
 	now        time.Time
 	// Outdated has regions that other regions have replaced (regions are saved later than their heartbeats), and
 	// settings that are no longer valid.
@@ -57,14 +58,14 @@ func NewLoader(cfg Config, now time.Time) *Loader {
 	return &Loader{
 		cfg: cfg, picture: cluster.New(), safe: newSafePoints(), settings: newSettings(base),
 		data: registration.RawData,
-		now:  now, spaces: newKeyspaces(),
+		now:  now, spaces: newKeyspaces(), backups: make(backups),
 	}
 }
 
 // Prefixes returns the prefixes of the keys that a term needs. Pass all of these keys to Take, in key order,
 // as they are after the leadership is won: later, only the term itself writes them.
 func (l *Loader) Prefixes() []string {
-	return []string{idKey, "gc/", clusterKey, schedulePrefix, timestampKey}
+	return []string{idKey, backupPrefix, "gc/", clusterKey, schedulePrefix, timestampKey}
 }
 
 // Take processes one durable key.
@@ -94,6 +95,8 @@ func (l *Loader) Take(key string, value []byte) (err error) {
 		err = json.Unmarshal(value, &l.access)
 	case key == deletedKey:
 		err = l.spaces.loadDeleted(value)
+	case strings.HasPrefix(key, backupPrefix):
+		err = l.backups.load(value)
 	case strings.HasPrefix(key, keyspacePrefix):
 		err = l.spaces.load(value)
 	case strings.HasPrefix(key, storePrefix):
@@ -137,7 +140,7 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 		Timestamps: ts, Cluster: l.picture, clusterID: l.cfg.ClusterID,
 		ids: oracle.NewIDs(l.ids, idWindow), safe: l.safe, behind: newBehind(), resolved: make(map[uint64]uint64),
 		settings: l.settings, finished: l.finished, data: l.data, told: make(map[uint64]bool), drains: make(drains), now: at,
-		gcConfig: l.cfg.GC, spaces: l.spaces, access: l.access,
+		gcConfig: l.cfg.GC, backups: l.backups, spaces: l.spaces, access: l.access,
 		emptying:  dataChange{number: l.emptying.number, since: at.Now},
 		reserving: dataChange{number: l.reserving.number, since: at.Now},
 	}

@@ -119,6 +119,8 @@ type Term struct {
 	data registration.Data
 	// spaces are the keyspaces: see keyspaces.go.
 	spaces keyspaces
+	// backups are the destinations of backups: see backups.go.
+	backups backups
 	// access are the grants: see access.go.
 	access access.Table
 	// tokens are those of the HTTP gateways: see tokens.go.

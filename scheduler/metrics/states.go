@@ -81,6 +81,18 @@ var stateGauges = []struct {
 	{"shoal_keyspace_regions", "Number of a keyspace's regions.", []string{"keyspace"}},
 	{"shoal_keyspace_quota_bytes", "Limit of a keyspace's size, if it has one.", []string{"keyspace"}},
 	{"shoal_keyspace_full", "1 while a keyspace with a quota refuses writes that add data, else 0.", []string{"keyspace"}},
+	{
+		"shoal_backup_last_success_timestamp_seconds",
+		"Time that the last good backup to a destination shows, in seconds since 1970; 0 without one.",
+		[]string{"destination"},
+	},
+	{
+		"shoal_log_backup_checkpoint_timestamp_seconds",
+		"Time up to which the log of a backup has all changes, in seconds since 1970.",
+		[]string{"destination"},
+	},
+	{"shoal_backups_overdue", "Schedules without a good backup for one and a half intervals.", nil},
+	{"shoal_log_backups_with_gap", "Logs of backups that lack a bulk load, the deletion of a range or a recovery.", nil},
 	{"pd_cluster_id", "The cluster's ID, rounded to a floating-point number.", nil},
 	{"pd_cluster_metadata", "The cluster's ID as a label. The value is always 0.", []string{"type"}},
 	{"pd_cluster_status", "State of the cluster: numbers of stores and regions, and space, by type.", []string{"type"}},
@@ -249,8 +261,7 @@ func (t leader) showTerm(show show) {
 	show("pd_cluster_tso", float64(now.Wall.Add(ahead).UnixMilli()), "tso")
 	show("pd_cluster_tso_gap_millionseconds", float64(ahead.Milliseconds()), "global")
 	show("shoal_gc_client_silence_seconds", t.CollectorSilence().Seconds())
-	_, lag := t.BackupLogLag()
-	show("shoal_log_backup_lag_seconds", lag.Seconds())
+	t.showBackups(show)
 	show("pd_lease_local_ttl_remaining_seconds", max(0, now.LeaseEnd.Sub(now.Now).Seconds()))
 	for kind, value := range t.clusterStatus() {
 		show("pd_cluster_status", value, kind)

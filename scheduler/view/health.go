@@ -64,7 +64,7 @@ func Examine(l Leader, members []api.MemberHealth) api.Health {
 	e.differences(v.Stores(), at)
 	e.collector(v)
 	e.failedGC(v)
-	e.backupLog(v)
+	e.backups(v)
 	e.members(members)
 	e.space(members)
 	e.foreignKeys(members)

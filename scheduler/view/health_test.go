@@ -220,7 +220,7 @@ func TestHealthOfABackupLogThatHasStopped(t *testing.T) {
 	h := view.Examine(aged{l, 6 * time.Minute}, nil)
 	require.Equal(t, "1 region available; the log of a backup has stopped or is behind", h.Headline)
 	require.Contains(t, h.Findings[0].Do, "drop-barrier watch-backup-a")
-	_, lag := view.View{Leader: aged{l, 6 * time.Minute}}.BackupLogLag()
+	lag := view.View{Leader: aged{l, 6 * time.Minute}}.BackupLogLag()
 	require.Equal(t, 6*time.Minute, lag)
 }
 
