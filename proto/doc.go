@@ -32,6 +32,7 @@
 //	shoal-to-store-id
 //	shoal-snapshot-lanes                the form of tables that a snapshot's receiver accepts (the same)
 //	shoal-backup-summary                the sums at the end of a backup's stream (proto/backup)
+//	shoal-backup-empty-values           a backup also reads keys with an empty value (the same)
 //	shoal-gaps                          a change feed reports gaps (proto/gap)
 //
 // A client of change feeds can also request the features shoal-raw and shoal-keyspace (kv/server/cdc).

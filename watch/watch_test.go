@@ -58,3 +58,16 @@ func TestBarrierStaysBeforeTheLastBatch(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 	require.Equal(t, uint64(10), w.needed())
 }
+
+// A program that collects batches in memory needs all versions after the last one that it has saved.
+func TestBarrierMovesWithAck(t *testing.T) {
+	w := &Watcher{options: Options{From: 5, ManualAck: true}, ranges: watchprogress.New(nil, nil, 10)}
+	w.room = sync.NewCond(&w.mu)
+	for range 2 {
+		_, _, err := w.take()
+		require.NoError(t, err)
+	}
+	require.EqualValues(t, 5, w.needed())
+	w.Ack(99)
+	require.EqualValues(t, 10, w.needed(), "not beyond what was returned")
+}

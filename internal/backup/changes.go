@@ -4,269 +4,401 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
+	"maps"
+	"math"
+	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
-	"github.com/golang/snappy"
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/cdcpb"
 	"github.com/tikv/client-go/v2/oracle"
-	"github.com/tikv/client-go/v2/txnkv"
+	"golang.org/x/sync/errgroup"
 
-	"github.com/shoal-kv/shoal/internal/files"
-	"github.com/shoal-kv/shoal/internal/files/records"
+	"github.com/shoal-kv/shoal/internal/backup/storage"
 	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/watch"
 )
 
-// The changes after a backup of transactions are in the directory changes of the backup. With them, a restore
-// rebuilds any moment after the backup.
+// The log of a backup of transactions is in its directory changes. With the log, a restore rebuilds any
+// moment after the backup.
 //
-// Each run of the command that follows the changes writes one file. Its name is the timestamp after which it
-// contains all changes: that of the backup, or the end of the file before. A file is a sequence of frames
-// of package internal/files/records. The payload is a cdcpb.ChangeDataEvent, compressed with snappy: changes,
-// and the timestamp up to which the file contains all changes. The changes of a key are in the order of their
-// commits.
+// Each run of the command that follows the changes writes its own chunks (chunk.go), and begins where the log
+// ends. Runs may overlap: a second command may start, or a paused one may wake up. So a reader takes each
+// interval of commit timestamps from one run only:
 //
-// A file counts up to its first bad record, and the next file repeats what it lacks. changes_damage.go
-// distinguishes damage from the incomplete record that a crash may leave.
+//	run A  from 10, chunks up to 30     gives the commits in (10, 30]
+//	run B  from 20, chunks up to 50     gives the commits in (30, 50]
+//	run C  from 60, chunks up to 70     is damage: a chunk of A or B up to 60 must have existed
+//
+// A run counts up to its first chunk that is missing or bad.
 
-const (
-	changesDir    = "changes"
-	changesSuffix = ".changes"
-)
+const changesDir = "changes"
 
-// Changes are the changes after a backup.
+// Changes are the log of a backup.
 type Changes struct {
-	dir string
-	// Keyspace is the name of the keyspace whose transactions change; empty for API version 1. The files have
-	// the keys that its clients use, so that a restore can write them to any keyspace.
-	Keyspace string
-	// first and End are the timestamps between which all changes are there.
-	first, End uint64
-	names      []string
-	file       *os.File // open for writing; nil until the first Append
-	failed     bool     // an Append has failed, so the file may end with a bad record
-	// last is the last record that was read. damage and torn are nil unless changes are missing behind it.
-	last   place
-	damage *damage
-	torn   *place
-	// gap is the earliest gap, and doubt the earliest time from which on gaps may be missed (changes_gaps.go).
-	gap, doubt *watch.Gap
+	m     *Manifest
+	place *storage.Place
+	files changeFiles
+	// runs have their chunks in the order of the numbers.
+	runs [][]*chunk
+
+	// End is the timestamp up to which all changes are there, as far as the chunks were read.
+	End      uint64
+	segments []segment
+	gaps     []watch.Gap
+	damage   *damage
 }
 
-// OpenChanges finds the changes after the backup in a directory.
-func OpenChanges(dir string) (*Changes, *Manifest, error) {
-	m, err := Open(dir)
-	if err != nil {
-		return nil, nil, err
+// chunk is a listed chunk, with what is known of its content once it is inspected.
+type chunk struct {
+	chunkName
+	object    storage.Object
+	inspected bool
+	bad       error
+	gaps      []watch.Gap
+	keyspaces []api.Keyspace
+}
+
+// segment is the part of a run that has the commits in (after, until].
+type segment struct {
+	after, until uint64
+	chunks       []*chunk
+}
+
+// upTo returns the chunks that have the segment's commits up to a timestamp. Even the first one may have
+// some.
+func (s *segment) upTo(ts uint64) []*chunk {
+	if ts <= s.after {
+		return nil
 	}
-	if m.Data == registration.KeyspaceData && m.Keyspace == "" {
-		return nil, nil, errors.Errorf("the backup in %s has all keyspaces, and changes can only follow a backup of one: make it with --keyspace", dir)
-	}
+	return s.chunks[:1+slices.IndexFunc(s.chunks, func(k *chunk) bool { return k.resolved >= min(ts, s.until) })]
+}
+
+// prefixed reports whether the keys in the log begin with the prefixes of their keyspaces. The log of a
+// backup of one keyspace has the keys that its clients use.
+func (m *Manifest) prefixed() bool { return m.Data == registration.KeyspaceData && m.Keyspace == "" }
+
+// OpenChanges lists the log of a backup, which may be empty. Of the chunks it reads those with gaps, and
+// the last one: a server that is killed may keep a part of it, and a run that began behind it would leave a
+// hole.
+func OpenChanges(ctx context.Context, m *Manifest) (*Changes, error) {
 	if !m.Data.HasTransactions() {
-		return nil, nil, errors.Errorf("the backup in %s has raw keys, whose changes have no timestamps: make another backup instead", dir)
+		return nil, errors.Errorf("the backup in %s has raw keys, whose changes have no timestamps: make another backup instead", m.place)
 	}
-	c := &Changes{dir: filepath.Join(dir, changesDir), first: m.Timestamp, End: m.Timestamp, Keyspace: m.Keyspace}
-	entries, err := os.ReadDir(c.dir)
-	if err != nil && !os.IsNotExist(err) {
-		return nil, nil, err
+	c := &Changes{m: m, place: m.place.Sub(changesDir)}
+	c.files = changeFiles{place: c.place, first: m.Timestamp}
+	listing, err := c.place.Walk(ctx)
+	if err != nil {
+		return nil, err
 	}
-	for _, e := range entries {
-		if strings.HasSuffix(e.Name(), changesSuffix) {
-			c.names = append(c.names, e.Name())
+	var withGaps []*chunk
+	for _, o := range listing {
+		name, isChunk := parseChunkName(o.Name)
+		if !isChunk && !strings.HasSuffix(o.Name, changesSuffix) {
+			continue
+		}
+		if err := c.place.CheckKey(o); err != nil {
+			return nil, err
+		}
+		if !isChunk {
+			c.files.objects = append(c.files.objects, o)
+			continue
+		}
+		k, last := &chunk{chunkName: name, object: o}, len(c.runs)-1
+		if last < 0 || c.runs[last][0].from != k.from || c.runs[last][0].run != k.run {
+			c.runs, last = append(c.runs, nil), last+1
+		}
+		if c.runs[last] = append(c.runs[last], k); k.hasGaps {
+			withGaps = append(withGaps, k)
 		}
 	}
-	return c, m, c.read(func(*cdcpb.ChangeDataEvent) error { return nil })
+	if err := c.files.read(ctx, func([]*cdcpb.Event_Row) error { return nil }); err != nil {
+		return nil, err
+	}
+	for unread := withGaps; ; {
+		if err := c.inspect(ctx, unread); err != nil {
+			return nil, err
+		}
+		needed := c.needed(c.End)
+		if unread = needed[max(0, len(needed)-1):]; len(unread) == 0 || unread[0].inspected {
+			return c, nil
+		}
+	}
 }
 
-// read calls each for all records, and sets End.
-func (c *Changes) read(each func(*cdcpb.ChangeDataEvent) error) error {
-	c.End, c.damage, c.torn, c.gap, c.doubt = c.first, nil, nil, nil, nil
-	for _, name := range c.names {
-		path := filepath.Join(c.dir, name)
-		after, err := strconv.ParseUint(strings.TrimSuffix(name, changesSuffix), 10, 64)
-		if err != nil {
-			return errors.Errorf("%s has no timestamp as its name", path)
+func (c *Changes) chunks() []*chunk { return slices.Concat(c.runs...) }
+
+// usable returns the chunks of a run before the first one that is missing or bad.
+func usable(run []*chunk) []*chunk {
+	for i, k := range run {
+		if k.bad != nil || k.number != uint64(i+1) {
+			return run[:i]
 		}
-		if after > c.End {
-			return errors.Errorf("%s is damaged or incomplete: it ends at %s, and the next file begins at %s", c.before(name),
-				moment(c.End), moment(after))
+	}
+	return run
+}
+
+// plan chooses the segments, and sets End, the gaps and the damage.
+func (c *Changes) plan() {
+	c.End, c.segments, c.gaps = c.files.end, nil, slices.Clone(c.files.gaps)
+	var runs [][]*chunk
+	for _, run := range c.runs {
+		if run = usable(run); len(run) > 0 {
+			runs = append(runs, run)
 		}
-		err = c.readFile(path, func(e *cdcpb.ChangeDataEvent) error {
-			c.End = max(c.End, e.GetResolvedTs().GetTs())
-			c.noteGaps(e)
-			return each(e)
+		for _, k := range run { // a doubt also counts if its run has not advanced
+			c.gaps = append(c.gaps, slices.DeleteFunc(slices.Clone(k.gaps), func(g watch.Gap) bool { return !isDoubt(&g) })...)
+		}
+	}
+	for {
+		next := segment{after: c.End, until: c.End}
+		for _, run := range runs {
+			if last := run[len(run)-1]; last.from <= c.End && last.resolved > next.until {
+				next.until, next.chunks = last.resolved, run
+			}
+		}
+		if next.chunks == nil {
+			break
+		}
+		c.End, c.segments = next.until, append(c.segments, next)
+		for _, k := range next.chunks {
+			for _, g := range k.gaps {
+				g.After = max(g.After, next.after) // the run before has seen that nothing is missing up to there
+				c.gaps = append(c.gaps, g)
+			}
+		}
+	}
+	c.damage = c.findDamage()
+}
+
+// findDamage describes why changes beyond End were written and cannot be read. It returns nil if none were.
+func (c *Changes) findDamage() *damage {
+	var found damage
+	if d := c.files.damage; d != nil && d.until > c.End {
+		found = *d
+	}
+	for _, run := range c.runs {
+		written := run[len(run)-1].resolved
+		if written <= c.End {
+			continue
+		}
+		found.until = max(found.until, written)
+		switch next := run[min(len(usable(run)), len(run)-1)]; {
+		case found.what != "":
+		case next.from > c.End:
+			found.what = fmt.Sprintf("the chunks before %s are missing", c.place.Path(run[0].String()))
+		case next.bad != nil:
+			found.what = next.bad.Error()
+		default:
+			found.what = fmt.Sprintf("the chunk before %s is missing", c.place.Path(next.String()))
+		}
+	}
+	if found.what == "" {
+		return nil
+	}
+	return &found
+}
+
+// Chunks are read in groups of this many, or of this size.
+const chunksAtOnce, bytesAtOnce = 16, 32 << 20
+
+// fetch calls each for chunks, in their order. The content is decoded by read, which returns the error of a
+// bad chunk.
+func (c *Changes) fetch(ctx context.Context, chunks []*chunk,
+	each func(k *chunk, read func() (chunkHeader, []*cdcpb.Event_Row, error)) error,
+) error {
+	for len(chunks) > 0 {
+		n, size := 0, int64(0)
+		for ; n < min(len(chunks), chunksAtOnce) && size < bytesAtOnce; n++ {
+			size += chunks[n].object.Size
+		}
+		data, failed := make([][]byte, n), make([]error, n)
+		group, reading := errgroup.WithContext(ctx)
+		for i, k := range chunks[:n] {
+			group.Go(func() error {
+				if data[i], failed[i] = c.place.Get(reading, k.object.Name); storage.Interrupted(failed[i]) {
+					return failed[i]
+				}
+				return nil
+			})
+		}
+		if err := group.Wait(); err != nil {
+			return err
+		}
+		for i, k := range chunks[:n] {
+			err := each(k, func() (h chunkHeader, rows []*cdcpb.Event_Row, err error) {
+				if err = failed[i]; err == nil {
+					h, rows, err = decodeChunk(data[i])
+				}
+				if err == nil && (h.Name != k.object.Name || h.Backup != c.m.ID) {
+					err = errors.Errorf("it was written as %q for the backup %q", h.Name, h.Backup)
+				}
+				return h, rows, damaged(c.place.Path(k.object.Name), err)
+			})
+			if err != nil {
+				return err
+			}
+		}
+		chunks = chunks[n:]
+	}
+	return nil
+}
+
+// inspect reads chunks, records what they show, and plans again.
+func (c *Changes) inspect(ctx context.Context, chunks []*chunk) error {
+	var keyspaces []api.Keyspace // most chunks have the same ones
+	err := c.fetch(ctx, chunks, func(k *chunk, read func() (chunkHeader, []*cdcpb.Event_Row, error)) error {
+		h, rows, err := read()
+		if !reflect.DeepEqual(keyspaces, h.Keyspaces) {
+			keyspaces = h.Keyspaces
+		}
+		k.inspected, k.bad, k.gaps, k.keyspaces = true, err, appendGaps(nil, rows), keyspaces
+		return nil
+	})
+	c.plan()
+	return err
+}
+
+// needed returns the chunks that a restore of a timestamp reads.
+func (c *Changes) needed(until uint64) (chunks []*chunk) {
+	for i := range c.segments {
+		chunks = append(chunks, c.segments[i].upTo(until)...)
+	}
+	return chunks
+}
+
+// Verify reads all chunks that a restore of a timestamp needs. After a bad one it takes another run, if there
+// is one; otherwise End becomes lower. Its error is only that of a request.
+func (c *Changes) Verify(ctx context.Context, until uint64) error {
+	for {
+		unread := slices.DeleteFunc(c.needed(until), func(k *chunk) bool { return k.inspected })
+		if len(unread) == 0 {
+			return nil
+		}
+		if err := c.inspect(ctx, unread); err != nil {
+			return err
+		}
+	}
+}
+
+// keyspacesAt returns the keyspaces of the backup, and those in the inspected chunks up to a timestamp, each
+// in its last state.
+func (c *Changes) keyspacesAt(until uint64) []api.Keyspace {
+	byID := make(map[uint32]api.Keyspace)
+	add := func(all []api.Keyspace) {
+		for _, k := range all {
+			if _, known := byID[k.ID]; !known || k.State != api.KeyspaceArchived { // its deletion is a gap
+				byID[k.ID] = k
+			}
+		}
+	}
+	add(c.m.Keyspaces)
+	var last *api.Keyspace
+	for _, k := range c.needed(until) {
+		if len(k.keyspaces) > 0 && last != &k.keyspaces[0] {
+			last = &k.keyspaces[0]
+			add(k.keyspaces)
+		}
+	}
+	return slices.SortedFunc(maps.Values(byID), func(a, b api.Keyspace) int { return cmp.Compare(a.ID, b.ID) })
+}
+
+func moment(ts uint64) string { return oracle.GetTimeFromTS(ts).Local().Format(time.DateTime) }
+
+// Moment is the moment that a user wants to restore.
+type Moment struct {
+	// Timestamp is Latest for the end of the log.
+	Timestamp uint64
+	// Second is set if the user has given a time. Commands print times in whole seconds, so the second in which
+	// a backup was made means the backup itself.
+	Second bool
+}
+
+// Latest is the timestamp that selects all changes.
+const Latest = math.MaxUint64
+
+// In returns the timestamp that a moment means for a backup whose changes go from first to end.
+func (m Moment) In(first, end uint64) uint64 {
+	switch {
+	case m.Timestamp == Latest:
+		return end
+	case m.Second && m.Timestamp < first && oracle.GetTimeFromTS(m.Timestamp).Unix() == oracle.GetTimeFromTS(first).Unix():
+		return first
+	}
+	return m.Timestamp
+}
+
+// Reach verifies the log up to a moment, and returns its timestamp if the log covers it.
+func (c *Changes) Reach(ctx context.Context, m Moment) (until uint64, err error) {
+	first := c.m.Timestamp
+	if err := c.Verify(ctx, m.In(first, Latest)); err != nil {
+		return 0, err
+	}
+	until = m.In(first, c.End)
+	if c.damage != nil && (m.Timestamp == Latest || until > c.End) {
+		return 0, c.Damage()
+	}
+	if until < first || until > c.End {
+		return 0, errors.Errorf("%s has the changes from %s to %s, and %s is not between them", c.place, moment(first),
+			moment(c.End), moment(until))
+	}
+	return until, nil
+}
+
+// Damage returns an error if changes after End were written, and cannot be read.
+func (c *Changes) Damage() error {
+	if c.damage == nil {
+		return nil
+	}
+	return errors.Errorf("%s. The log had the changes up to %s, and only those up to %s can be restored, with --until %d. "+
+		"`shoal ctl backup --log` fetches the others again while the cluster has them",
+		c.damage.what, moment(c.damage.until), moment(c.End), c.End)
+}
+
+// Torn returns a warning if the log ends with an incomplete record of an earlier release, and otherwise "".
+func (c *Changes) Torn() string {
+	torn := c.files.torn
+	if torn == nil || c.End > c.files.end {
+		return ""
+	}
+	return fmt.Sprintf("%s ends with an incomplete record at byte %d, as after a crash: the changes end at %s",
+		torn.path, torn.at, moment(c.End))
+}
+
+// each calls take for the changes up to a timestamp, those of a key in the order of their commits.
+func (c *Changes) each(ctx context.Context, until uint64, take func(Row) error) error {
+	between := func(after, until uint64, rows []*cdcpb.Event_Row) error {
+		for _, row := range rows {
+			if row.CommitTs <= after || row.CommitTs > until {
+				continue
+			}
+			if err := take(Row{Key: row.Key, Value: row.Value, Delete: row.OpType == cdcpb.Event_Row_DELETE}); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	files, inFiles := c.files, min(until, c.files.end)
+	if err := files.read(ctx, func(rows []*cdcpb.Event_Row) error { return between(0, inFiles, rows) }); err != nil {
+		return err
+	}
+	if files.end < inFiles {
+		return errors.Errorf("a file in %s has changed since it was opened", c.place)
+	}
+	for _, s := range c.segments {
+		err := c.fetch(ctx, s.upTo(until), func(_ *chunk, read func() (chunkHeader, []*cdcpb.Event_Row, error)) error {
+			_, rows, err := read()
+			if err != nil {
+				return err
+			}
+			return between(s.after, min(s.until, until), rows)
 		})
 		if err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// before returns the path of the file before one, or that of the backup.
-func (c *Changes) before(name string) string {
-	if i := slices.Index(c.names, name); i > 0 {
-		return filepath.Join(c.dir, c.names[i-1])
-	}
-	return filepath.Dir(c.dir)
-}
-
-func moment(ts uint64) string { return oracle.GetTimeFromTS(ts).Local().Format(time.DateTime) }
-
-// Append writes a batch that continues at End, durably.
-func (c *Changes) Append(b watch.Batch) error {
-	if c.file == nil {
-		if err := c.create(); err != nil {
-			return err
-		}
-	}
-	event := &cdcpb.Event_Entries{}
-	for i := range b.Gaps {
-		event.Entries = append(event.Entries, gapRow(&b.Gaps[i]))
-	}
-	for _, change := range b.Changes {
-		row := &cdcpb.Event_Row{
-			Type: cdcpb.Event_COMMITTED, OpType: cdcpb.Event_Row_PUT, StartTs: change.StartTS,
-			CommitTs: change.CommitTS, Key: change.Key, Value: change.Value,
-		}
-		if change.Deleted {
-			row.OpType = cdcpb.Event_Row_DELETE
-		}
-		event.Entries = append(event.Entries, row)
-	}
-	e := &cdcpb.ChangeDataEvent{
-		Events:     []*cdcpb.Event{{Event: &cdcpb.Event_Entries_{Entries: event}}},
-		ResolvedTs: &cdcpb.ResolvedTs{Ts: b.Resolved},
-	}
-	text, err := e.Marshal()
-	if err != nil {
-		return err
-	}
-	payload := snappy.Encode(nil, text)
-	if len(payload) > records.MaxPayload {
-		return errors.Errorf("a batch of changes has %d bytes, and the limit is %d", len(payload), records.MaxPayload)
-	}
-	record := records.AppendFrame(nil, func(b []byte) []byte { return append(b, payload...) })
-	if _, err = c.file.Write(record); err == nil {
-		err = c.file.Sync()
-	}
-	if c.failed = err != nil; err == nil {
-		c.End = max(c.End, b.Resolved)
-		c.noteGaps(e)
-	}
-	return err
-}
-
-// create begins a file. If there is one with the same name, it contains nothing that the new one will lack.
-func (c *Changes) create() (err error) {
-	if err = files.MakeDir(c.dir, 0o700); err != nil {
-		return err
-	}
-	if c.last.path != "" { // the new file continues behind this record, whose sync may have failed
-		if err = files.Rewrite(c.last.path, c.last.at); err != nil {
-			return err
-		}
-	}
-	name := filepath.Join(c.dir, fmt.Sprintf("%020d%s", c.End, changesSuffix))
-	if c.file, err = os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
-		return err
-	}
-	return files.SyncDir(c.dir)
-}
-
-// Close closes the file that is being written. It appends a record without changes first, so that damage of
-// the last changes does not look like a torn tail.
-func (c *Changes) Close() error {
-	if c.file == nil {
-		return nil
-	}
-	var err error
-	if !c.failed {
-		err = c.Append(watch.Batch{Resolved: c.End})
-	}
-	return cmp.Or(err, c.file.Close())
-}
-
-// Moment returns the timestamp of a time. Commands print times in whole seconds, so the second in which the
-// backup was made means the backup itself.
-func (c *Changes) Moment(t time.Time) uint64 {
-	ts := oracle.GoTimeToTS(t)
-	if ts < c.first && t.Unix() == oracle.GetTimeFromTS(c.first).Unix() {
-		return c.first
-	}
-	return ts
-}
-
-// Covers returns an error if the state at a timestamp cannot be restored.
-func (c *Changes) Covers(until uint64) error {
-	if until > c.End && c.damage != nil {
-		return c.Damage()
-	}
-	if until < c.first || until > c.End {
-		return errors.Errorf("%s has the changes from %s to %s, and %s is not between them", c.dir, moment(c.first),
-			moment(c.End), moment(until))
-	}
-	return nil
-}
-
-// Apply writes the changes up to a timestamp to a cluster that has the backup's data. The changes are written
-// in their order, so the last one of each key remains. It returns the number of changes.
-func (c *Changes) Apply(ctx context.Context, client *txnkv.Client, until uint64, progress func(rows, bytes uint64),
-) (applied uint64, err error) {
-	next := new(batch)
-	flush := func() error {
-		if len(next.keys) == 0 {
-			return nil
-		}
-		if err := commitAgain(ctx, client, next); err != nil {
-			return err
-		}
-		applied += uint64(len(next.keys))
-		progress(uint64(len(next.keys)), uint64(next.bytes))
-		next = new(batch)
-		return nil
-	}
-	err = c.read(func(e *cdcpb.ChangeDataEvent) error {
-		for _, event := range e.Events {
-			for _, row := range event.GetEntries().GetEntries() {
-				if row.CommitTs > until {
-					continue
-				}
-				next.add(Row{Key: row.Key, Value: row.Value, Delete: row.OpType == cdcpb.Event_Row_DELETE})
-				if len(next.keys) >= batchRows || next.bytes >= batchBytes {
-					if err := flush(); err != nil {
-						return err
-					}
-				}
-			}
-		}
-		return nil
-	})
-	if err == nil && until > c.End { // a file has changed since it was opened
-		err = c.Covers(until)
-	}
-	if err == nil {
-		err = flush()
-	}
-	return applied, errors.Annotate(err, "the backup is loaded, and its changes in part: delete the restored rows, and restore again")
-}
-
-// commitAgain writes a batch, also after errors for some time: writing it twice does no harm.
-func commitAgain(ctx context.Context, client *txnkv.Client, b *batch) error {
-	begun := time.Now()
-	for {
-		err := commit(ctx, client, b)
-		if err == nil || ctx.Err() != nil || time.Since(begun) > patience {
-			return err
-		}
-		if err := pause(ctx, longestPause); err != nil {
-			return err
-		}
-	}
 }

@@ -1,30 +1,55 @@
 package backup
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
-	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/golang/snappy"
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/cdcpb"
 
+	"github.com/shoal-kv/shoal/internal/backup/storage"
 	"github.com/shoal-kv/shoal/internal/files/records"
+	"github.com/shoal-kv/shoal/watch"
 )
 
-// place is an offset in a file of changes.
-type place struct {
+// Release 0.3.0 appends the changes to files, which this file reads. They are never written any more: chunks
+// continue behind them.
+//
+// The name of a file is the timestamp after which it contains all changes. A file is a sequence of frames of
+// package internal/files/records. The payload is a cdcpb.ChangeDataEvent, compressed with snappy: changes,
+// and the timestamp up to which the file contains all changes. A file counts up to its first bad record, and
+// the next file repeats what it lacks.
+
+const changesSuffix = ".changes"
+
+// changeFiles are the files of changes after a backup.
+type changeFiles struct {
+	place   *storage.Place
+	objects []storage.Object
+	// first and end are the timestamps between which all changes are there.
+	first, end uint64
+	gaps       []watch.Gap
+	// last is the last record that was read. damage and torn are nil unless changes are missing behind it.
+	last   offset
+	damage *damage
+	torn   *offset
+}
+
+// offset is a position in a file of changes.
+type offset struct {
 	path string
 	at   int64
 }
 
-// damage is a bad record with valid ones behind it.
+// damage describes changes that were written, and cannot be read.
 type damage struct {
-	place
-	// until is the timestamp up to which the file had all changes. A later file that reaches it replaces them.
+	what string
+	// until is the timestamp up to which there were all changes. A later run that reaches it replaces them.
 	until uint64
 }
 
@@ -45,27 +70,54 @@ var changeFrames = records.Frames(func(payload []byte, size, _ int64) bool {
 	return first < len(payload) && (payload[first] == events || payload[first] == resolvedTS)
 })
 
-// readFile calls each for the records of a file up to the first bad one.
-func (c *Changes) readFile(path string, each func(*cdcpb.ChangeDataEvent) error) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
+// read calls each for the rows of all records, and sets the other fields.
+func (c *changeFiles) read(ctx context.Context, each func([]*cdcpb.Event_Row) error) error {
+	c.end, c.damage, c.torn, c.gaps = c.first, nil, nil, nil
+	for i, o := range c.objects {
+		path := c.place.Path(o.Name)
+		after, err := strconv.ParseUint(strings.TrimSuffix(o.Name, changesSuffix), 10, 64)
+		if err != nil {
+			return errors.Errorf("%s has no timestamp as its name", path)
+		}
+		if after > c.end {
+			c.damage = &damage{"the file before " + path + " is missing", after}
+			if i > 0 {
+				c.damage.what = c.place.Path(c.objects[i-1].Name) + " is damaged or incomplete"
+			}
+			return nil
+		}
+		f, err := c.place.Open(ctx, o.Name, o.Size)
+		if err != nil {
+			return err
+		}
+		err = c.readRecords(path, f, f.Size(), func(e *cdcpb.ChangeDataEvent) error {
+			c.end = max(c.end, e.GetResolvedTs().GetTs())
+			for _, event := range e.Events {
+				rows := event.GetEntries().GetEntries()
+				c.gaps = appendGaps(c.gaps, rows)
+				if err := each(rows); err != nil {
+					return err
+				}
+			}
+			return ctx.Err()
+		})
+		if _ = f.Close(); err != nil { // it was only read
+			return err
+		}
 	}
-	defer func() { _ = f.Close() }() // it was only read
-	info, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	return c.readRecords(path, f, info.Size(), each)
+	return nil
 }
 
-func (c *Changes) readRecords(path string, f io.ReaderAt, size int64, each func(*cdcpb.ChangeDataEvent) error) error {
+// readRecords calls each for the records of a file up to the first bad one.
+func (c *changeFiles) readRecords(path string, f io.ReaderAt, size int64,
+	each func(*cdcpb.ChangeDataEvent) error,
+) error {
 	c.torn = nil // this file repeats what the one before lacks
 	for at, damaged := int64(0), false; ; {
 		found, err := changeFrames.Next(f, at, size)
 		if err != nil || found.Record == nil {
 			if found.Torn > 0 {
-				c.torn = &place{path, at}
+				c.torn = &offset{path, at}
 			}
 			return err
 		}
@@ -78,54 +130,18 @@ func (c *Changes) readRecords(path string, f io.ReaderAt, size int64, each func(
 			return errors.Annotatef(err, "the record at byte %d of %s has a valid checksum, and cannot be decoded", found.At, path)
 		}
 		if found.Damaged > 0 && !damaged {
-			damaged, c.damage = true, &damage{place: place{path, at}, until: c.End + 1}
+			damaged, c.damage = true, &damage{fmt.Sprintf("%s is damaged at byte %d", path, at), c.end + 1}
 		}
 		if damaged {
 			c.damage.until = max(c.damage.until, e.GetResolvedTs().GetTs())
 		} else if err := each(e); err != nil {
 			return err
 		} else {
-			c.last = place{path, at}
+			c.last = offset{path, at}
 		}
-		if c.damage != nil && c.End >= c.damage.until {
+		if c.damage != nil && c.end >= c.damage.until {
 			c.damage = nil
 		}
 		at = found.End()
 	}
-}
-
-// Damage returns an error if changes after End were written, and cannot be read.
-func (c *Changes) Damage() error {
-	if c.damage == nil {
-		return nil
-	}
-	return errors.Errorf("%s is damaged at byte %d: it had the changes up to %s, and only those up to %s can be restored, "+
-		"with --until %d. `shoal ctl backup --log` fetches the others again while the cluster has them",
-		c.damage.path, c.damage.at, moment(c.damage.until), moment(c.End), c.End)
-}
-
-// Torn returns a warning if the last file ends with bytes that are no record, and otherwise "".
-func (c *Changes) Torn() string {
-	if c.torn == nil {
-		return ""
-	}
-	return fmt.Sprintf("%s ends with an incomplete record at byte %d, as after a crash: the changes end at %s",
-		c.torn.path, c.torn.at, moment(c.End))
-}
-
-// CheckChanges reads the changes after the backup in a directory, if it has any. The warnings are about an
-// incomplete last record and about gaps.
-func CheckChanges(dir string) (warnings []string, err error) {
-	if _, err := os.Stat(filepath.Join(dir, changesDir)); os.IsNotExist(err) {
-		return nil, nil
-	}
-	c, _, err := OpenChanges(dir)
-	if err != nil {
-		return nil, err
-	}
-	warnings = []string{c.Torn(), c.Doubted(c.End)}
-	if g := c.Gap(c.End); g != nil {
-		warnings = append(warnings, DescribeGap(g))
-	}
-	return slices.DeleteFunc(warnings, func(text string) bool { return text == "" }), c.Damage()
 }

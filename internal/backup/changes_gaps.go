@@ -6,6 +6,7 @@ import (
 	stderrors "errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -18,61 +19,81 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/pdapi"
 	"github.com/shoal-kv/shoal/proto/gap"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/watch"
 )
 
-// A record of changes also has the gaps of its batch, as rows of package gap with the cause as the old value.
-// So a gap is durable together with the first resolved timestamp beyond it. A replay skips these rows, also
-// that of an earlier release, because no moment reaches their commit timestamp.
+// A chunk also has the gaps of its batches, as rows of package gap with the cause as the old value. So a gap
+// is durable together with the first resolved timestamp beyond it. A replay skips these rows, because no
+// moment reaches their commit timestamp.
+//
+// A gap without a cause is a doubt: a store of an earlier release, which reports no gaps, has taken part.
 
 // gapRow returns the row of a gap.
 func gapRow(g *watch.Gap) *cdcpb.Event_Row {
 	row := (&gap.Gap{Start: g.Start, End: g.End, Timestamp: g.After}).Row()
-	row.OldValue = []byte(g.Cause)
+	if !isDoubt(g) {
+		row.OldValue = []byte(g.Cause)
+	}
 	return row
 }
 
-// noteGaps remembers the earliest gap, and the earliest doubt, among those of a record.
-func (c *Changes) noteGaps(e *cdcpb.ChangeDataEvent) {
-	for _, event := range e.Events {
-		for _, row := range event.GetEntries().GetEntries() {
-			g, ok := gap.OfRow(row)
-			if !ok {
-				continue
-			}
-			first := &c.gap
-			if len(row.OldValue) == 0 {
-				first = &c.doubt
-			}
-			if *first == nil || g.Timestamp < (*first).After {
-				*first = &watch.Gap{Range: watch.Range{Start: g.Start, End: g.End}, After: g.Timestamp, Cause: string(row.OldValue)}
-			}
+func isDoubt(g *watch.Gap) bool { return g.Cause == "" || g.Cause == gap.Unrecorded.String() }
+
+// appendGaps appends the gaps among rows.
+func appendGaps(gaps []watch.Gap, rows []*cdcpb.Event_Row) []watch.Gap {
+	for _, row := range rows {
+		if g, ok := gap.OfRow(row); ok {
+			gaps = append(gaps, watch.Gap{
+				Range: watch.Range{Start: g.Start, End: g.End}, After: g.Timestamp, Cause: string(row.OldValue),
+			})
 		}
 	}
+	return gaps
 }
 
-// Doubt records that the cluster may not report the gaps from End on. The record is a gap without a cause.
-func (c *Changes) Doubt() error {
-	return c.Append(watch.Batch{Gaps: []watch.Gap{{After: c.End}}, Resolved: c.End})
+// earliest returns the earliest selected gap that the state at a timestamp may lack, or nil.
+func (c *Changes) earliest(until uint64, selects func(*watch.Gap) bool) (first *watch.Gap) {
+	for i := range c.gaps {
+		if g := &c.gaps[i]; g.After < until && selects(g) && (first == nil || g.After < first.After) {
+			first = g
+		}
+	}
+	return first
 }
 
 // Doubted returns a warning if the changes up to a timestamp may have a gap that no store has reported, and
 // otherwise "".
 func (c *Changes) Doubted(until uint64) string {
-	if c.doubt == nil || c.doubt.After >= until {
+	doubt := c.earliest(until, isDoubt)
+	if doubt == nil {
 		return ""
 	}
-	return fmt.Sprintf("a store of an earlier release ran after %s, so gaps may be missed: "+
-		"the changes may lack a bulk load or the deletion of a range", moment(c.doubt.After))
+	return fmt.Sprintf("a store of an earlier release took part after %s, so gaps may be missed: "+
+		"the changes may lack a bulk load or the deletion of a range", moment(doubt.After))
 }
 
-// Gap returns the earliest gap that the state at a timestamp may lack, or nil.
-func (c *Changes) Gap(until uint64) *watch.Gap {
-	if c.gap == nil || c.gap.After >= until {
-		return nil
+// Selection is the part of a backup that a restore loads. The zero value is all of it.
+type Selection struct {
+	// Keyspace selects a keyspace of a backup that has several.
+	Keyspace string
+	Prefix   []byte
+}
+
+// Gap returns the earliest gap that the selected keys may have at a timestamp, or nil.
+func (c *Changes) Gap(until uint64, of Selection) *watch.Gap {
+	prefix := of.Prefix
+	if c.m.prefixed() && of.Keyspace != "" {
+		named := slices.DeleteFunc(c.keyspacesAt(until), func(k api.Keyspace) bool { return k.Name != of.Keyspace })
+		if prefix = nil; len(named) == 1 { // else it is unknown so far, or was deleted and created again
+			prefix = append(keyspace.Prefix(keyspace.Txn, named[0].ID), of.Prefix...)
+		}
 	}
-	return c.gap
+	return c.earliest(until, func(g *watch.Gap) bool {
+		return !isDoubt(g) && withPrefix(prefix).overlaps(span{g.Start, g.End})
+	})
 }
 
 // DescribeGap returns a sentence about a gap in the changes.
@@ -87,9 +108,9 @@ func DescribeGap(g *watch.Gap) string {
 	return text
 }
 
-// MissesGaps reports whether a store of an earlier release runs, which records no gaps. Stores that do not
+// anyMissesGaps reports whether a store of an earlier release runs, which records no gaps. Stores that do not
 // answer do not count.
-func MissesGaps(ctx context.Context, pd *pdapi.Client) (bool, error) {
+func anyMissesGaps(ctx context.Context, pd *pdapi.Client) (bool, error) {
 	stores, err := pd.Stores(ctx)
 	var misses atomic.Bool
 	var group errgroup.Group
@@ -110,7 +131,8 @@ func MissesGaps(ctx context.Context, pd *pdapi.Client) (bool, error) {
 	return misses.Load(), err
 }
 
-// askedAtOnce is the number of stores that MissesGaps asks at a time, and askTimeout limits the wait for one.
+// askedAtOnce is the number of stores that anyMissesGaps asks at a time, and askTimeout limits the wait for
+// one.
 const askedAtOnce, askTimeout = 16, 3 * time.Second
 
 // missesGaps opens a stream without feeds, whose header shows whether the store reports gaps.

@@ -1,74 +1,159 @@
 package backup
 
 import (
-	"bytes"
+	"encoding/binary"
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/pingcap/kvproto/pkg/cdcpb"
 	"github.com/stretchr/testify/require"
+	"github.com/tikv/client-go/v2/oracle"
 
-	"github.com/shoal-kv/shoal/watch"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
-func changed(key string, ts uint64) watch.Change {
-	return watch.Change{Key: []byte(key), Value: []byte("value"), StartTS: ts - 1, CommitTS: ts}
+// testLog is the log of a backup at timestamp 10.
+type testLog struct {
+	t *testing.T
+	m *Manifest
 }
 
-// written returns changes after timestamp 10 up to 30, in two files.
-func written(t *testing.T) *Changes {
-	c := &Changes{dir: filepath.Join(t.TempDir(), changesDir), first: 10, End: 10}
-	require.NoError(t, c.Append(watch.Batch{Changes: []watch.Change{changed("a", 15), changed("b", 25)}, Resolved: 20}))
-	require.NoError(t, c.file.Close()) // as in a crash
-	c.file = nil
-	require.NoError(t, c.Append(watch.Batch{Changes: []watch.Change{changed("b", 25)}, Resolved: 30}))
-	require.NoError(t, c.file.Close())
-	c.names = []string{"00000000000000000010.changes", "00000000000000000020.changes"}
+func newLog(t *testing.T) *testLog {
+	return &testLog{t, &Manifest{ID: "id", Data: registration.TxnData, Timestamp: 10, place: placeOf(t, t.TempDir())}}
+}
+
+// put returns a change whose value is its commit timestamp.
+func put(key string, ts uint64) *cdcpb.Event_Row {
+	return &cdcpb.Event_Row{
+		Type: cdcpb.Event_COMMITTED, OpType: cdcpb.Event_Row_PUT, Key: []byte(key), Value: fmt.Append(nil, ts), CommitTs: ts,
+	}
+}
+
+// write writes a file of the log, and returns its path.
+func (l *testLog) write(name string, data []byte) string {
+	path := l.m.place.Sub(changesDir).Path(name)
+	require.NoError(l.t, os.MkdirAll(filepath.Dir(path), 0o700))
+	require.NoError(l.t, os.WriteFile(path, data, 0o600))
+	return path
+}
+
+func (l *testLog) chunk(run string, from, number, resolved uint64, rows ...*cdcpb.Event_Row) string {
+	name := chunkName{from, run, number, resolved, len(appendGaps(nil, rows)) > 0}.String()
+	data, err := encodeChunk(&chunkHeader{Name: name, Backup: l.m.ID}, rows)
+	require.NoError(l.t, err)
+	return l.write(name, data)
+}
+
+func (l *testLog) open() *Changes {
+	c, err := OpenChanges(l.t.Context(), l.m)
+	require.NoError(l.t, err)
 	return c
 }
 
-// A crash leaves an incomplete record at the end of a file, and the next file continues before it.
-func TestChangesEndAtAnIncompleteRecord(t *testing.T) {
-	c := written(t)
-	rows := func() (n int) {
-		require.NoError(t, c.read(func(e *cdcpb.ChangeDataEvent) error {
-			n += len(e.Events[0].GetEntries().Entries)
-			return nil
-		}))
-		return n
-	}
-	require.Equal(t, 3, rows())
-	require.EqualValues(t, 30, c.End)
-	last := filepath.Join(c.dir, c.names[1])
-	whole, err := os.ReadFile(last)
-	require.NoError(t, err)
-	zeros := append(bytes.Clone(whole[:20]), make([]byte, 80)...)
-	for _, torn := range [][]byte{whole[:len(whole)-1], whole[:5], nil, zeros} {
-		require.NoError(t, os.WriteFile(last, torn, 0o600))
-		require.Equal(t, 2, rows())
-		require.EqualValues(t, 20, c.End)
-	}
-	require.ErrorContains(t, c.Covers(21), "is not between them")
-	require.ErrorContains(t, c.Covers(9), "is not between them")
-	require.NoError(t, c.Covers(20))
+func (l *testLog) reach(ts uint64) error {
+	_, err := l.open().Reach(l.t.Context(), Moment{Timestamp: ts})
+	return err
 }
 
-// If a file is damaged, the changes up to the next one are missing, and no moment after that can be restored.
-func TestDamagedChangesAreReported(t *testing.T) {
-	c := written(t)
-	first := filepath.Join(c.dir, c.names[0])
-	content, err := os.ReadFile(first)
-	require.NoError(t, err)
-	content[12] ^= 1
-	require.NoError(t, os.WriteFile(first, content, 0o600))
-	err = c.read(func(*cdcpb.ChangeDataEvent) error { return nil })
-	require.ErrorContains(t, err, first+" is damaged or incomplete")
+// replay returns the changes up to a timestamp.
+func (l *testLog) replay(c *Changes, until uint64) (changes []string) {
+	until, err := c.Reach(l.t.Context(), Moment{Timestamp: until})
+	require.NoError(l.t, err)
+	require.NoError(l.t, c.each(l.t.Context(), until, func(r Row) error {
+		changes = append(changes, string(r.Key)+string(r.Value))
+		return nil
+	}))
+	return changes
 }
 
-func FuzzReadChanges(f *testing.F) {
-	f.Add([]byte{1, 0, 0, 0, 0, 0, 0, 0, 0})
-	f.Fuzz(func(_ *testing.T, content []byte) {
-		_ = new(Changes).readRecords("", bytes.NewReader(content), int64(len(content)), func(*cdcpb.ChangeDataEvent) error { return nil })
+// Each commit is replayed once, although runs overlap and chunks have commits above their timestamp.
+func TestRunsOverlap(t *testing.T) {
+	l := newLog(t)
+	l.chunk("a", 10, 1, 20, put("k", 15), put("k", 25))
+	l.chunk("a", 10, 2, 30, put("k", 28), put("j", 45))
+	l.chunk("b", 20, 1, 22, put("k", 25), put("k", 28), put("k", 35))
+	l.chunk("b", 20, 2, 50, put("j", 45), put("k", 55))
+	l.chunk("c", 20, 1, 26, put("k", 25)) // a run that was paused
+	require.Equal(t, []string{"k15", "k25", "k28", "k35", "j45"}, l.replay(l.open(), Latest))
+	require.Equal(t, []string{"k15", "k25"}, l.replay(l.open(), 25))
+	require.Empty(t, l.replay(l.open(), 10))
+	require.ErrorContains(t, l.reach(51), "is not between them")
+	require.ErrorContains(t, l.reach(9), "is not between them")
+}
+
+// A bad chunk is never taken for the end of the log. The moments before it can be restored, and a later run
+// that repeats its changes ends the damage.
+func TestDamagedChunks(t *testing.T) {
+	change := func(do func([]byte) []byte) func(*testLog, string) {
+		return func(l *testLog, path string) {
+			data, err := os.ReadFile(path)
+			require.NoError(t, err)
+			require.NoError(t, os.WriteFile(path, do(data), 0o600))
+		}
+	}
+	for _, tc := range []struct {
+		want   string
+		damage func(l *testLog, path string)
+	}{
+		{"its checksum is wrong", change(func(b []byte) []byte { b[len(b)/2] ^= 1; return b })},
+		{"its checksum is wrong", change(func(b []byte) []byte { return b[:len(b)-1] })},
+		{"its checksum is wrong", change(func(b []byte) []byte { return append(b, 0) })},
+		{"the chunk before", func(_ *testLog, path string) { require.NoError(t, os.Remove(path)) }},
+		{"it was written as", func(l *testLog, path string) { require.NoError(t, os.Rename(l.chunk("f", 10, 2, 30), path)) }},
+		{`for the backup "other"`, func(l *testLog, _ string) {
+			(&testLog{t, &Manifest{ID: "other", place: l.m.place}}).chunk("a", 10, 2, 30)
+		}},
+	} {
+		l := newLog(t)
+		l.chunk("a", 10, 1, 20, put("k", 15))
+		path := l.chunk("a", 10, 2, 30, put("k", 25))
+		l.chunk("a", 10, 3, 40, put("k", 35))
+		tc.damage(l, path)
+		require.NoError(t, l.reach(20))
+		for _, ts := range []uint64{21, Latest} {
+			require.ErrorContains(t, l.reach(ts), tc.want)
+			require.ErrorContains(t, l.reach(ts), "--until 20")
+		}
+		l.chunk("b", 20, 1, 39, put("k", 25), put("k", 35))
+		require.ErrorContains(t, l.reach(Latest), "--until 39")
+		l.chunk("b", 20, 2, 40)
+		require.Equal(t, []string{"k15", "k25", "k35"}, l.replay(l.open(), Latest))
+	}
+}
+
+// The next run begins before a last chunk of which the server has kept only a part.
+func TestLastChunkIsRead(t *testing.T) {
+	l := newLog(t)
+	l.chunk("a", 10, 1, 20)
+	require.NoError(t, os.Truncate(l.chunk("a", 10, 2, 30), 10))
+	require.EqualValues(t, 20, l.open().End)
+}
+
+func TestHoleBetweenRuns(t *testing.T) {
+	l := newLog(t)
+	l.chunk("a", 10, 1, 20)
+	l.chunk("b", 30, 1, 40)
+	require.ErrorContains(t, l.reach(Latest), "the chunks before")
+	require.NoError(t, l.reach(20))
+}
+
+// `backup` prints its time in whole seconds.
+func TestPrintedTimeOfABackupIsCovered(t *testing.T) {
+	second := time.Unix(1_700_000_000, 0)
+	first := oracle.GoTimeToTS(second.Add(700*time.Millisecond)) + 3
+	require.Equal(t, first, Moment{oracle.GoTimeToTS(second), true}.In(first, first))
+	require.Less(t, Moment{oracle.GoTimeToTS(second.Add(-time.Second)), true}.In(first, first), first)
+}
+
+func FuzzChunk(f *testing.F) {
+	data, err := encodeChunk(&chunkHeader{Name: "name"}, []*cdcpb.Event_Row{put("k", 1)})
+	require.NoError(f, err)
+	f.Add(data[len(chunkMagic)+4:])
+	f.Fuzz(func(_ *testing.T, packed []byte) {
+		_, _ = parseChunkName(string(packed))
+		_, _, _ = decodeChunk(append(binary.BigEndian.AppendUint32([]byte(chunkMagic), checksum(packed)), packed...))
 	})
 }

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/internal/backup/storage"
 	"github.com/shoal-kv/shoal/internal/pdapi"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -28,11 +29,21 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
+// Address is how clients reach a cluster.
+type Address struct {
+	// PD has the addresses of the schedulers, separated by commas.
+	PD    string
+	Files rpc.Files
+	// Verbose shows the log of the client library.
+	Verbose bool
+}
+
 // Cluster is a running cluster.
 type Cluster struct {
-	pd     *pdapi.Client
-	client *txnkv.Client
-	id     uint64
+	address Address
+	pd      *pdapi.Client
+	client  *txnkv.Client
+	id      uint64
 
 	mu     sync.Mutex
 	conns  map[uint64]*grpc.ClientConn // by store
@@ -41,25 +52,29 @@ type Cluster struct {
 }
 
 // Connect returns the cluster of these clients. The caller closes them.
-func Connect(ctx context.Context, pd *pdapi.Client, client *txnkv.Client) (*Cluster, error) {
+func Connect(ctx context.Context, at Address, pd *pdapi.Client, client *txnkv.Client) (*Cluster, error) {
 	stores, err := pd.Stores(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return &Cluster{
-		pd: pd, client: client, id: client.GetPDClient().GetClusterID(ctx), stores: len(stores),
+		address: at, pd: pd, client: client, id: client.GetPDClient().GetClusterID(ctx), stores: len(stores),
 		conns: make(map[uint64]*grpc.ClientConn), busy: make(map[uint64]int),
 	}, nil
 }
 
-// Check returns an error if the backup in a directory is not of this cluster, or of another kind of data.
-func (c *Cluster) Check(ctx context.Context, dir string, m *Manifest) error {
+// otherDataError means that a backup is of another cluster, or of another kind of data.
+type otherDataError struct{ error }
+
+// check returns an otherDataError unless the cluster can continue a backup.
+func (c *Cluster) check(ctx context.Context, m *Manifest) error {
 	if m.Cluster != c.id {
-		return errors.Errorf("the backup in %s is of cluster %d, and this is cluster %d", dir, m.Cluster, c.id)
+		return otherDataError{errors.Errorf("the backup in %s is of cluster %d, and this is cluster %d", m.place, m.Cluster, c.id)}
 	}
 	now, err := c.pd.Cluster(ctx)
 	if err == nil && now.Data != m.Data {
-		err = errors.Errorf("the backup in %s has %s data, and the cluster now holds %s data: make another backup", dir, m.Data, now.Data)
+		return otherDataError{errors.Errorf("the backup in %s has %s data, and the cluster now holds %s data: make another backup",
+			m.place, m.Data, now.Data)}
 	}
 	return err
 }
@@ -115,14 +130,14 @@ const (
 )
 
 // each calls do for all parts of the spans. Each part lies in one region, and as many calls run at the same
-// time as there are stores. An error of do that is not temporary ends all calls.
-func (c *Cluster) each(ctx context.Context, spans []span, do func(ctx context.Context, at *replica) error) error {
+// time as there are stores, but at most limit. An error of do that is not temporary ends all calls.
+func (c *Cluster) each(ctx context.Context, spans []span, limit int, do func(context.Context, *replica) error) error {
 	boundaries, err := c.boundaries(ctx)
 	if err != nil {
 		return err
 	}
 	group, until := errgroup.WithContext(ctx)
-	group.SetLimit(max(2, c.stores))
+	group.SetLimit(min(max(2, c.stores), limit))
 	for _, s := range spans {
 		for _, part := range divide(s, boundaries) {
 			if until.Err() == nil {
@@ -231,8 +246,9 @@ func (c *Cluster) attempt(ctx context.Context, part span, attempt int, do func(c
 	}
 	if err := do(ctx, at); err != nil {
 		var here *fs.PathError
-		if stderrors.As(err, &here) {
-			return nil, err // a file on this machine failed, not the store
+		var bucket *storage.RequestError
+		if stderrors.As(err, &here) || stderrors.As(err, &bucket) {
+			return nil, err // the place of the backup has failed, not the store
 		}
 		if status.Code(err) == codes.Unavailable {
 			c.drop(peer.StoreID, conn) // the store may have another address now

@@ -42,7 +42,7 @@ func (r *restoring) checkEnabled() error {
 
 // wanted returns the keyspaces that get rows, as they shall be after the restore.
 func (r *restoring) wanted() []api.Keyspace {
-	all := r.chain[0].Keyspaces
+	all := r.keyspaces
 	if r.Keyspace == "" {
 		return all
 	}
@@ -112,8 +112,12 @@ func (r *restoring) restrictKeyspaces(ctx context.Context) error {
 
 // chooseKeyspace checks --keyspace against the backups. A backup of one keyspace is restored into one with
 // the same name, unless the user has chosen another.
-func (r *restoring) chooseKeyspace() error {
+func (r *restoring) chooseKeyspace(ctx context.Context) error {
 	m := r.chain[0]
+	r.keyspaces = m.Keyspaces
+	if r.Changes != nil {
+		r.keyspaces = r.Changes.keyspacesAt(r.Until)
+	}
 	if r.Keyspace == "" {
 		r.Keyspace = m.Keyspace
 		return nil
@@ -122,13 +126,13 @@ func (r *restoring) chooseKeyspace() error {
 		return errors.New("--keyspace needs one full backup: backups with --since can only be restored into an empty cluster")
 	}
 	if m.Data != registration.KeyspaceData {
-		return r.checkFamilies()
+		return r.checkFamilies(ctx)
 	}
 	if m.Keyspace != "" {
 		return nil
 	}
 	names := make(map[string]bool)
-	for _, k := range m.Keyspaces {
+	for _, k := range r.keyspaces {
 		names[k.Name] = true
 	}
 	if !names[r.Keyspace] {
@@ -139,12 +143,12 @@ func (r *restoring) chooseKeyspace() error {
 }
 
 // checkFamilies returns an error if the backup has raw keys that a keyspace cannot have.
-func (r *restoring) checkFamilies() error {
+func (r *restoring) checkFamilies(ctx context.Context) error {
 	for _, cf := range engine.DataCFs {
 		if cf == engine.Default {
 			continue
 		}
-		rows := newSource(r.dirs[0], r.chain[0], r.chain[0].Files, cf)
+		rows := newSource(ctx, r.chain[0], r.chain[0].Files, cf)
 		some := rows.any()
 		if err := rows.close(); err != nil {
 			return err

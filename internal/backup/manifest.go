@@ -1,46 +1,52 @@
-// Package backup writes the data of a cluster to a directory, and loads it into another cluster.
+// Package backup writes the data of a cluster to a directory or an object store, and loads it into another
+// cluster. All data flows through the command, so no store or scheduler holds a credential or a key.
 //
-// The directory has a file for each part of the key space, in the format of package snapfile, and the
-// manifest, which lists them. docs/reference/formats.md describes both, and every later release reads
-// them.
+// A backup has a file for each part of the key space, in the format of package snapfile, and the manifest,
+// which lists them. Every later release reads them; docs/reference/formats.md describes them.
 //
-//	manifest.go  the contents of the directory
-//	spaces.go    raw keys and transactions, with and without keyspaces: which keys belong to whom
-//	cluster.go   the regions: which replica serves which part, and what happens when it cannot
-//	locks.go     transactions: how the data at one timestamp becomes final
-//	write.go     a backup, from the stores to the files
-//	restore.go   a restore, and the comparison at its end
-//	changes.go   the changes after a backup, with which a restore rebuilds any later moment
+// Object stores have no rename, no append and no lock that all of them honour. So safety rests on one rule:
+// no writer overwrites or deletes what another has written. Each start of a command is a run with a random
+// name, which is part of the name of each object that it writes.
+//
+//	manifest.go    the contents of a backup
+//	spaces.go      raw keys and transactions, with and without keyspaces: which keys belong to whom
+//	cluster.go     the regions: which replica serves which part, and what happens when it cannot
+//	locks.go       transactions: how the data at one timestamp becomes final
+//	run.go         how runs avoid doing the same work
+//	write.go       a backup, from the stores to the files
+//	restore.go     a restore, and the comparison at its end
+//	changes.go     the log of changes after a backup, with which a restore rebuilds any later moment
+//	follow.go      writing the log
+//	replay.go      loading the log
+//	prefix.go      a restore of one prefix into a running cluster
+//	settings.go    settings, placement rules and grants
+//	generation.go  the backups of a schedule; retention.go deletes them, and service.go makes them
 package backup
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
-	stderrors "errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/internal/backup/storage"
 	"github.com/shoal-kv/shoal/proto/backup"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
-// ManifestName is the name of the manifest in the directory.
+// ManifestName is the name of the manifest.
 const ManifestName = "backup.json"
 
-// The versions of the manifest and of the files that it lists. Releases without keyspaces read only the
-// first.
-const (
-	format         = 1
-	keyspaceFormat = 2
-)
+// format is the version of the manifest and of the files that it lists. In formats 1 and 2 (with keyspaces)
+// the manifest has no checksum, and also records the progress of an unfinished backup.
+const format = 3
 
 // Manifest describes a backup.
 type Manifest struct {
@@ -60,6 +66,11 @@ type Manifest struct {
 	Timestamp uint64 `json:"timestamp,omitempty"`
 	Since     uint64 `json:"since,omitempty"`
 	Base      string `json:"base,omitempty"`
+	// EmptyValues is set if the backup has all keys of transactions with an empty value. A backup of changes
+	// then marks its values (backup.WithEmptyValues).
+	EmptyValues bool `json:"empty_values,omitempty"`
+	// Scheduled is set for a generation, which retention may delete.
+	Scheduled bool `json:"scheduled,omitempty"`
 	// Began is the time when the first command began, and Ended the time when the last one ended. Ended is zero
 	// while parts are missing.
 	Began time.Time `json:"began"`
@@ -67,6 +78,10 @@ type Manifest struct {
 	// Total describes all data of the cluster after the restore of this backup and those before it.
 	Total Total  `json:"total"`
 	Files []File `json:"files"`
+
+	// place has the backup, and listing is its content when it was opened.
+	place   *storage.Place
+	listing []storage.Object
 }
 
 // Total describes all data of a cluster.
@@ -83,8 +98,11 @@ type File struct {
 	Region uint64  `json:"region"`
 	Start  api.Key `json:"start_key"`
 	End    api.Key `json:"end_key"`
-	// Size is the file's length.
+	// Size is the file's length as it is stored.
 	Size int64 `json:"size"`
+	// OtherFamilies is set if the file has raw keys of another column family than default. Formats 1 and 2 do
+	// not record that.
+	OtherFamilies bool `json:"other_families,omitempty"`
 	backup.Summary
 
 	// rows is the space of the rows in the file. It is set when a manifest is read.
@@ -94,39 +112,71 @@ type File struct {
 // Complete reports whether no part is missing.
 func (m *Manifest) Complete() bool { return !m.Ended.IsZero() }
 
+// Place returns where the backup is.
+func (m *Manifest) Place() *storage.Place { return m.place }
+
 // Open reads the manifest of a complete backup, and checks that all files are there.
-func Open(dir string) (*Manifest, error) {
-	m, err := read(dir)
+func Open(ctx context.Context, place *storage.Place) (*Manifest, error) {
+	listing, err := place.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	m, err := read(ctx, place, listing)
 	switch {
-	case stderrors.Is(err, fs.ErrNotExist):
-		return nil, errors.Errorf("%s is no backup: it has no %s", dir, ManifestName)
 	case err != nil:
 		return nil, err
-	case !m.Complete():
-		return nil, errors.Errorf("the backup in %s is not finished: run `shoal ctl backup` again with it", dir)
+	case m == nil && !slices.ContainsFunc(listing, isRun):
+		return nil, errors.Errorf("%s is no backup: it has no %s", place, ManifestName)
+	case m == nil || !m.Complete():
+		return nil, errors.Errorf("the backup in %s is not finished: run `shoal ctl backup` again with it", place)
 	}
-	for _, f := range m.Files {
-		info, err := os.Stat(filepath.Join(dir, f.Name))
-		if err == nil && info.Size() != f.Size {
-			err = errors.Errorf("the file %s has %d bytes, and was written with %d", filepath.Join(dir, f.Name), info.Size(),
-				f.Size)
-		}
-		if err != nil {
+	for i := range m.Files {
+		if err := m.checkListed(&m.Files[i]); err != nil {
 			return nil, errors.Annotate(err, "the backup is damaged")
 		}
 	}
 	return m, nil
 }
 
-// read reads a manifest. The error is fs.ErrNotExist if there is none.
-func read(dir string) (*Manifest, error) {
-	name := filepath.Join(dir, ManifestName)
-	text, err := os.ReadFile(name)
+// find returns the object with a name in a listing.
+func find(listing []storage.Object, name string) (storage.Object, bool) {
+	at, found := slices.BinarySearchFunc(listing, name, func(o storage.Object, name string) int {
+		return strings.Compare(o.Name, name)
+	})
+	if !found {
+		return storage.Object{}, false
+	}
+	return listing[at], true
+}
+
+// checkListed returns an error unless the listing has a file with its size.
+func (m *Manifest) checkListed(f *File) error {
+	switch o, found := find(m.listing, f.Name); {
+	case !found:
+		return errors.Errorf("the file %s is missing", m.place.Path(f.Name))
+	case m.place.CheckKey(o) != nil:
+		return m.place.CheckKey(o)
+	case o.Size != f.Size:
+		return errors.Errorf("the file %s has %d bytes, and was written with %d", m.place.Path(f.Name), o.Size, f.Size)
+	}
+	return nil
+}
+
+// read reads the manifest in a listing. It returns nil if there is none.
+func read(ctx context.Context, place *storage.Place, listing []storage.Object) (m *Manifest, err error) {
+	o, found := find(listing, ManifestName)
+	if !found {
+		return nil, nil
+	}
+	err = readObject(ctx, place, o, func(text []byte) (err error) {
+		m, err = parse(text)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
-	m, err := parse(text)
-	return m, errors.Annotatef(err, "%s is damaged", name)
+	m.place, m.listing = place, listing
+	return m, nil
 }
 
 // parse decodes and checks a manifest.
@@ -135,36 +185,44 @@ func parse(text []byte) (*Manifest, error) {
 	if err := json.Unmarshal(text, &version); err != nil {
 		return nil, err
 	}
-	if version.Format < 1 || version.Format > keyspaceFormat {
-		return nil, errors.Errorf("its format is %d, and this release reads up to %d", version.Format, keyspaceFormat)
+	if version.Format < 1 || version.Format > format {
+		return nil, errors.Errorf("its format is %d, and this release reads up to %d", version.Format, format)
+	}
+	if err := checkSeal(text, version.Format >= format); err != nil {
+		return nil, err
 	}
 	m := new(Manifest)
 	if err := json.Unmarshal(text, m); err != nil {
 		return nil, err
 	}
+	return m, m.check()
+}
+
+// check returns an error if no backup can have this manifest, and finds the space of each file.
+func (m *Manifest) check() error {
 	if m.Data != registration.RawData && !m.Data.HasTransactions() {
-		return nil, errors.Errorf("it has %q data, which this release does not know", m.Data)
+		return errors.Errorf("it has %q data, which this release does not know", m.Data)
 	}
 	if err := m.checkKeyspaces(); err != nil {
-		return nil, err
+		return err
 	}
 	for i, f := range m.Files {
 		switch {
 		case f.Name != filepath.Base(f.Name) || f.Name == "." || f.Name == ManifestName:
-			return nil, errors.Errorf("%q cannot be the name of a file of the backup", f.Name)
+			return errors.Errorf("%q cannot be the name of a file of the backup", f.Name)
 		case len(f.End) > 0 && bytes.Compare(f.Start, f.End) >= 0:
-			return nil, errors.Errorf("the file %s ends before it begins", f.Name)
+			return errors.Errorf("the file %s ends before it begins", f.Name)
 		case i > 0 && (len(m.Files[i-1].End) == 0 || bytes.Compare(m.Files[i-1].End, f.Start) > 0):
-			return nil, errors.Errorf("the files %s and %s have the same keys", m.Files[i-1].Name, f.Name)
+			return errors.Errorf("the files %s and %s have the same keys", m.Files[i-1].Name, f.Name)
 		}
 	}
 	if err := m.locate(); err != nil {
-		return nil, err
+		return err
 	}
 	if missing := m.missing(); m.Complete() && len(missing) > 0 {
-		return nil, errors.Errorf("no file has the keys from %s on", api.Key(missing[0].start))
+		return errors.Errorf("no file has the keys from %s on", api.Key(missing[0].start))
 	}
-	return m, nil
+	return nil
 }
 
 // add adds a file, in the order of the keys.
@@ -202,15 +260,6 @@ func (m *Manifest) sum(total Total) Total {
 	return total
 }
 
-// save writes the manifest into its directory atomically.
-func (m *Manifest) save(dir string) error {
-	text, err := json.MarshalIndent(m, "", " ")
-	if err != nil {
-		return err
-	}
-	return files.Write(filepath.Join(dir, ManifestName), append(text, '\n'), 0o600)
-}
-
 // span is a part of the key space. An empty end means the end of the key space.
 type span struct{ start, end []byte }
 
@@ -230,3 +279,16 @@ func (s span) meet(end []byte) span {
 	}
 	return s
 }
+
+// withPrefix returns the keys that begin with a prefix.
+func withPrefix(prefix []byte) span {
+	end := bytes.Clone(prefix)
+	for ; len(end) > 0; end = end[:len(end)-1] {
+		if end[len(end)-1]++; end[len(end)-1] != 0 {
+			break
+		}
+	}
+	return span{prefix, end}
+}
+
+func (s span) overlaps(o span) bool { return s.contains(o.start) || o.contains(s.start) }

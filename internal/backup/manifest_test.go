@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/backup/storage"
 	"github.com/shoal-kv/shoal/proto/backup"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
@@ -26,23 +27,61 @@ func sample() *Manifest {
 	return m
 }
 
+func placeOf(t *testing.T, dir string) *storage.Place {
+	p, err := storage.Open(dir, storage.Options{})
+	require.NoError(t, err)
+	return p
+}
+
+func openChain(t *testing.T, dirs ...string) ([]*Manifest, error) {
+	var places []*storage.Place
+	for _, dir := range dirs {
+		places = append(places, placeOf(t, dir))
+	}
+	return OpenChain(t.Context(), places...)
+}
+
+func mustOpen(t *testing.T, dirs ...string) []*Manifest {
+	chain, err := openChain(t, dirs...)
+	require.NoError(t, err)
+	return chain
+}
+
+// A changed bit anywhere in a manifest is noticed, also one that makes its format an earlier one.
+func TestManifestHasAChecksum(t *testing.T) {
+	m := sample()
+	m.Format = format
+	text, err := seal(m)
+	require.NoError(t, err)
+	_, err = parse(text)
+	require.NoError(t, err)
+	for i := range 2 * len(text) {
+		text[i/2] ^= 1 << (i % 2)
+		_, err := parse(text)
+		require.Error(t, err, "%s", text)
+		text[i/2] ^= 1 << (i % 2)
+	}
+}
+
 func TestManifest(t *testing.T) {
 	m := sample()
 	require.Empty(t, m.missing())
 	m.Total, m.Ended = m.sum(Total{Sum: backup.Sum{Rows: 10, Bytes: 10, Checksum: 2}}), time.Unix(2, 0).UTC()
 	require.Equal(t, backup.Sum{Rows: 11, Bytes: 12, Checksum: 1}, m.Total.Sum)
 	dir := t.TempDir()
-	require.NoError(t, m.save(dir))
-	_, err := Open(dir)
-	require.ErrorContains(t, err, "000001.snap: no such file")
+	text, err := seal(m)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(filepath.Join(dir, ManifestName), text, 0o600))
+	_, err = Open(t.Context(), placeOf(t, dir))
+	require.ErrorContains(t, err, "000001.snap is missing")
 	for _, f := range m.Files {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, f.Name), nil, 0o600))
 	}
-	got, err := Open(dir)
+	got, err := Open(t.Context(), placeOf(t, dir))
 	require.NoError(t, err)
 	require.Equal(t, m.Total, got.Total)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "000002.snap"), []byte("longer"), 0o600))
-	_, err = Open(dir)
+	_, err = Open(t.Context(), placeOf(t, dir))
 	require.ErrorContains(t, err, "000002.snap has 6 bytes, and was written with 0")
 }
 
@@ -60,7 +99,8 @@ func TestManifestsThatAreRefused(t *testing.T) {
 	text, err := json.Marshal(sample())
 	require.NoError(t, err)
 	for _, tc := range [][3]string{
-		{`"format":1`, `"format":3`, "its format is 3, and this release reads up to 2"},
+		{`"format":1`, `"format":4`, "its format is 4, and this release reads up to 3"},
+		{`"format":1`, `"format":3`, "its checksum is wrong"},
 		{`"format":1`, `"format":0`, "its format is 0"},
 		{`"data":"transactional"`, `"data":"other"`, "which this release does not know"},
 		{`000001.snap`, `../000001.snap`, "cannot be the name of a file"},
@@ -94,7 +134,7 @@ func FuzzManifest(f *testing.F) {
 		if err != nil {
 			return
 		}
-		again, err := json.Marshal(m)
+		again, err := seal(m)
 		if err != nil {
 			return // a year that JSON does not have
 		}

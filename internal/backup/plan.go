@@ -3,8 +3,6 @@ package backup
 import (
 	"bytes"
 	"context"
-	stderrors "errors"
-	"io"
 	"slices"
 
 	"github.com/shoal-kv/shoal/kv/engine"
@@ -19,9 +17,8 @@ import (
 
 // job is the rows of one backup that belong to one space of the cluster.
 type job struct {
-	dir string
-	m   *Manifest
-	to  space
+	m  *Manifest
+	to space
 	// files have the boundaries and the sums that their rows have in the cluster.
 	files []File
 }
@@ -43,7 +40,9 @@ func (r *restoring) target(from space) space {
 
 // targets returns the spaces of the cluster that get rows.
 func (r *restoring) targets() (all []space) {
-	for _, a := range r.chain[0].areas() {
+	with := *r.chain[0]
+	with.Keyspaces = r.keyspaces
+	for _, a := range with.areas() {
 		if to := r.target(a.space); r.selects(a.space) && !slices.Contains(all, to) {
 			all = append(all, to)
 		}
@@ -53,7 +52,7 @@ func (r *restoring) targets() (all []space) {
 
 // plan divides the files of the backups into jobs.
 func (r *restoring) plan(ctx context.Context) error {
-	for i, m := range r.chain {
+	for _, m := range r.chain {
 		jobs := make(map[space]*job)
 		for _, f := range m.Files {
 			if !r.selects(f.rows) {
@@ -61,20 +60,20 @@ func (r *restoring) plan(ctx context.Context) error {
 			}
 			to := r.target(f.rows)
 			if jobs[to] == nil {
-				jobs[to] = &job{dir: r.dirs[i], m: m, to: to}
+				jobs[to] = &job{m: m, to: to}
 				r.jobs = append(r.jobs, jobs[to])
 			}
 			jobs[to].files = append(jobs[to].files, f)
 		}
 	}
-	read := ""
+	var read *Manifest
 	for _, j := range r.jobs {
 		if sameKeys(j.files[0].rows, j.to) {
 			continue
 		}
-		if read != j.dir {
-			read = j.dir
-			r.Step("reading " + read + ", because the cluster stores its rows with other keys")
+		if read != j.m {
+			read = j.m
+			r.Step("reading " + read.place.String() + ", because the cluster stores its rows with other keys")
 		}
 		if err := j.move(ctx); err != nil {
 			return err
@@ -112,26 +111,17 @@ func (j *job) move(ctx context.Context) error {
 
 // sumUp computes the sums of a file's rows, and returns the key that the first one has in the cluster.
 func (j *job) sumUp(ctx context.Context, f *File) (first []byte, err error) {
-	f.Summary = backup.Summary{Time: f.Time}
-	rows := newSource(j.dir, j.m, []File{*f}, engine.Default)
-	for {
-		row, err := rows.next()
-		if stderrors.Is(err, io.EOF) {
-			return first, rows.close()
-		}
-		if err == nil {
-			err = ctx.Err()
-		}
-		if err != nil {
-			_ = rows.close() // err is the cause
-			return nil, err
-		}
+	moved := backup.Summary{Time: f.Time}
+	err = j.m.readFile(ctx, f, func(row Row) error {
 		key := j.to.stored(row.Key)
 		if first == nil {
 			first = bytes.Clone(key)
 		}
-		f.AddRow(byte(engine.Default), key, row.Value, row.TTL) // only a row that expires has a TTL
-	}
+		moved.AddRow(byte(engine.Default), key, row.Value, row.TTL) // only a row that expires has a TTL
+		return nil
+	})
+	f.Summary = moved
+	return first, err
 }
 
 func byStart(a, b File) int { return bytes.Compare(a.Start, b.Start) }

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/tikv/client-go/v2/rawkv"
 	"github.com/tikv/client-go/v2/tikvrpc"
@@ -95,6 +96,20 @@ func inBatches(ctx context.Context, p Part, write func(context.Context, *batch) 
 		})
 	}
 	return group.Wait()
+}
+
+// commitAgain writes a batch, also after errors for some time: writing it twice does no harm.
+func commitAgain(ctx context.Context, client *txnkv.Client, b *batch) error {
+	begun := time.Now()
+	for {
+		err := commit(ctx, client, b)
+		if err == nil || ctx.Err() != nil || exceedsLimit(err) || time.Since(begun) > patience {
+			return err
+		}
+		if err := pause(ctx, longestPause); err != nil {
+			return err
+		}
+	}
 }
 
 // commit writes a batch in a transaction.

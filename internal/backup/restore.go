@@ -3,9 +3,7 @@ package backup
 import (
 	"context"
 	stderrors "errors"
-	"io"
 	"math"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +11,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/backup/storage"
 	"github.com/shoal-kv/shoal/internal/barrier"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/proto/backup"
@@ -21,8 +20,9 @@ import (
 )
 
 // A restore stores no state on this machine. The cluster has it: a gc barrier with the backup's name, which
-// is removed at the end of the restore. From this barrier a second run knows that the cluster's rows come
-// from the same restore. It then loads again the parts that differ from the backup, which does no harm.
+// is removed at the end of the restore (restore_mark.go). From this barrier a second run knows that the
+// cluster's rows come from the same restore. It then loads again the parts that differ from the backup, or
+// replays the log again, which does no harm.
 
 // RestoreOptions configure a restore.
 type RestoreOptions struct {
@@ -30,6 +30,11 @@ type RestoreOptions struct {
 	// are the rows of the one with that name. If it is empty, the whole cluster gets the rows of the whole
 	// backup.
 	Keyspace string
+	// Changes are replayed up to the timestamp Until, unless they are nil. The caller has verified them.
+	Changes *Changes
+	Until   uint64
+	// Settings determine what is restored beside the rows.
+	Settings SettingsOptions
 	// Load writes rows to the cluster. If it cannot write any, Puts is used: stores of an earlier release, and
 	// those with another engine, ingest no tables.
 	Load, Puts Load
@@ -39,13 +44,24 @@ type RestoreOptions struct {
 	Progress func(rows, bytes uint64)
 }
 
+// Restored is the result of a restore.
+type Restored struct {
+	// Total describes the rows of the backups, and Changes is the number of changes that were replayed.
+	Total   Total
+	Changes uint64
+	// Keyspace is the name of the only keyspace that got rows, or empty.
+	Keyspace string
+}
+
 // restoring is a restore in progress.
 type restoring struct {
 	RestoreOptions
 	*Cluster
-	chain   []*Manifest
-	dirs    []string
-	resumed bool
+	chain []*Manifest
+	// keyspaces are those of the backup, and those that were created before Until.
+	keyspaces []api.Keyspace
+	// interrupted are the marks that an earlier run of this restore has left.
+	interrupted []mark
 	// unused is set if the cluster had no kind of data before the restore.
 	unused bool
 	// ids are the IDs of the cluster's keyspaces by name, and disabled has the names of those that are
@@ -57,28 +73,38 @@ type restoring struct {
 	expires int64
 }
 
-// Restore loads a full backup, and the backups with the later changes, into an empty cluster or keyspace. It
-// returns the total of what it has loaded, which is equal to that of the last backup, and the name of the
-// only keyspace that got rows, or nothing.
-func Restore(ctx context.Context, c *Cluster, dirs []string, o RestoreOptions) (total Total, into string, err error) {
-	r := &restoring{RestoreOptions: o, Cluster: c, dirs: dirs, expires: math.MaxInt64}
-	if err := r.open(); err != nil {
-		return total, "", err
-	}
-	name := r.barrier()
+// Restore loads a result of OpenChain into an empty cluster or keyspace.
+func Restore(ctx context.Context, c *Cluster, chain []*Manifest, o RestoreOptions) (done Restored, err error) {
+	r := &restoring{RestoreOptions: o, Cluster: c, chain: chain, expires: math.MaxInt64}
 	for _, prepare := range []func(context.Context) error{
-		func(ctx context.Context) error { return r.check(ctx, name) }, r.createKeyspaces, r.settleKind, r.plan,
+		r.chooseKeyspace, r.checkCluster, r.checkSettings, r.endOthers, r.createKeyspaces, r.settleKind, r.applySettings,
+		r.plan,
 	} {
 		if err := prepare(ctx); err != nil {
-			return total, "", err
+			return done, err
 		}
 	}
-	at, err := c.client.GetTimestamp(ctx)
-	if err != nil {
-		return total, "", err
+	done = Restored{Total: totalOf(r.parts()), Keyspace: r.Keyspace}
+	if !slices.ContainsFunc(r.interrupted, mark.replays) {
+		if done.Total, err = r.loadAndCompare(ctx); err != nil {
+			return done, err
+		}
 	}
+	if r.Changes != nil {
+		if done.Changes, err = r.replay(ctx); err != nil {
+			return done, err
+		}
+	}
+	if err := r.finish(ctx, r.mark()); err != nil {
+		return done, err
+	}
+	return done, r.restrictKeyspaces(ctx)
+}
+
+// loadAndCompare loads the backups, and returns the total of the cluster's rows if it is theirs.
+func (r *restoring) loadAndCompare(ctx context.Context) (total Total, err error) {
 	whole, found := r.parts(), []backup.Summary(nil)
-	err = barrier.During(ctx, c.client.GetPDClient(), name, at, api.RestoreFor, func(ctx context.Context) (err error) {
+	err = r.during(ctx, r.mark(), func(ctx context.Context) (err error) {
 		if err := r.load(ctx); err != nil {
 			return err
 		}
@@ -87,86 +113,32 @@ func Restore(ctx context.Context, c *Cluster, dirs []string, o RestoreOptions) (
 		return err
 	})
 	if err != nil {
-		return total, "", err
+		return total, err
 	}
-	complete := !r.resumed && time.Now().Unix() < r.expires
+	complete := len(r.interrupted) == 0 && time.Now().Unix() < r.expires
 	for _, s := range found {
 		total.Sum.Add(s.Lasting)
 		total.Expiring.Add(s.Expiring)
 	}
-	// All rows are loaded, even if a client has written others. A second run must not replace the client's data.
-	if err := c.endHold(ctx, name); err != nil {
-		return total, "", errors.Annotate(err, "all is loaded, but the cluster still remembers the restore: run the command again")
+	differs := compare(total, totalOf(whole), complete)
+	if differs == nil {
+		return total, nil
 	}
-	restricted := r.restrictKeyspaces(ctx)
-	if err := compare(total, totalOf(whole), complete); err != nil {
-		return total, "", errors.Annotate(err, firstDifference(found, whole, complete))
-	}
-	return total, r.Keyspace, restricted
-}
-
-// Check reads all files of the backups and returns the total that a restore of them would load. It needs no
-// cluster, because the checksums in the files show whether one is damaged.
-func Check(ctx context.Context, dirs []string, o RestoreOptions) (total Total, err error) {
-	r := &restoring{RestoreOptions: o, dirs: dirs}
-	if err := r.open(); err != nil {
+	// All rows are loaded, and a client has written others. A second run must not replace the client's data.
+	if err := r.finish(ctx, r.mark()); err != nil {
 		return total, err
 	}
-	for i, m := range r.chain {
-		r.Step("reading " + dirs[i])
-		for _, cf := range engine.DataCFs {
-			if err := r.read(ctx, newSource(dirs[i], m, m.Files, cf)); err != nil {
-				return total, err
-			}
-		}
-		total = m.Total
-	}
-	return total, nil
+	_ = r.restrictKeyspaces(ctx) // the difference matters more
+	return total, errors.Annotate(differs, firstDifference(found, whole, complete))
 }
 
-// read reads all rows of a source.
-func (r *restoring) read(ctx context.Context, rows *source) error {
-	const step = 1000 // rows between two reports
-	read, bytes := uint64(0), uint64(0)
-	for {
-		row, err := rows.next()
-		if err != nil || read == step {
-			r.Progress(read, bytes)
-			read, bytes = 0, 0
-		}
-		switch {
-		case stderrors.Is(err, io.EOF):
-			return rows.close()
-		case err == nil:
-			err = ctx.Err()
-		}
-		if err != nil {
-			_ = rows.close() // err is the cause
-			return err
-		}
-		read, bytes = read+1, bytes+uint64(len(row.Key)+len(row.Value))
+// during runs a step of a restore while the cluster has its mark.
+func (c *Cluster) during(ctx context.Context, m mark, do func(context.Context) error) error {
+	at, err := c.client.GetTimestamp(ctx)
+	if err != nil {
+		return err
 	}
-}
-
-// open reads the manifests, and checks that each backup continues the one before.
-func (r *restoring) open() error {
-	var total Total
-	for i, dir := range r.dirs {
-		m, err := Open(dir)
-		switch {
-		case err != nil:
-			return err
-		case i == 0 && m.Since > 0:
-			return errors.Errorf("the backup in %s has only the changes since an earlier one: name that one first", dir)
-		case i > 0 && m.Base != r.chain[i-1].ID:
-			return errors.Errorf("the backup in %s does not have the changes since the one in %s", dir, r.dirs[i-1])
-		}
-		if total = m.sum(total); total != m.Total {
-			return errors.Errorf("%s is damaged: its total is not that of its files", filepath.Join(dir, ManifestName))
-		}
-		r.chain = append(r.chain, m)
-	}
-	return r.chooseKeyspace()
+	return barrier.During(ctx, c.client.GetPDClient(), m.String(), at, api.RestoreFor, do)
 }
 
 // held is the kind of data that the cluster must have.
@@ -177,27 +149,11 @@ func (r *restoring) held() registration.Data {
 	return r.chain[0].Data
 }
 
-// barrier returns the name of the barrier by which the cluster remembers the restore.
-func (r *restoring) barrier() string {
-	name := api.RestoreBarrier + r.chain[0].ID
-	if r.Keyspace != "" {
-		name += intoKeyspace + r.Keyspace
-	}
-	return name
-}
+// mark returns the mark of the restore while it loads the backups.
+func (r *restoring) mark() mark { return mark{backup: r.chain[0].ID, keyspace: r.Keyspace} }
 
-// intoKeyspace precedes the name of the keyspace in the name of a restore's barrier.
-const intoKeyspace = "."
-
-// replaces reports whether a barrier belongs to a restore that this one replaces, because it loads rows into
-// the same keys. A restore of the whole cluster shares keys with every other one.
-func (r *restoring) replaces(barrier string) bool {
-	_, into, _ := strings.Cut(barrier, intoKeyspace)
-	return strings.HasPrefix(barrier, api.RestoreBarrier) && (r.Keyspace == "" || into == "" || into == r.Keyspace)
-}
-
-// check returns an error if the cluster cannot store the data, or has other data.
-func (r *restoring) check(ctx context.Context, name string) error {
+// checkCluster returns an error if the cluster cannot store the data, or has other data.
+func (r *restoring) checkCluster(ctx context.Context) error {
 	cluster, err := r.pd.Cluster(ctx)
 	if err != nil {
 		return err
@@ -209,36 +165,20 @@ func (r *restoring) check(ctx context.Context, name string) error {
 	if err := r.findKeyspaces(ctx); err != nil {
 		return err
 	}
-	points, err := r.pd.SafePoints(ctx)
-	if err != nil {
+	if r.interrupted, err = r.continued(ctx, r.mark(), r.Until); err != nil {
 		return err
 	}
-	r.resumed = slices.ContainsFunc(points.Barriers, func(b api.Barrier) bool {
-		return b.ServiceID == name && b.ExpiredAt > r.pd.Now().Unix()
-	})
-	if r.resumed {
+	if len(r.interrupted) > 0 {
 		r.Step("continuing an interrupted restore")
-		return r.checkEnabled()
-	}
-	if !r.unused {
+	} else if !r.unused {
 		if err := r.checkEmpty(ctx); err != nil {
 			return err
 		}
 	}
-	if err := r.checkEnabled(); err != nil {
-		return err
-	}
-	// Other restores ended before their first row, or their rows were deleted. They must not continue and
-	// overwrite this one.
-	for _, b := range points.Barriers {
-		if r.replaces(b.ServiceID) {
-			if err := r.endHold(ctx, b.ServiceID); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	return r.checkEnabled()
 }
+
+func (r *restoring) endOthers(ctx context.Context) error { return r.endOverlapping(ctx, r.mark()) }
 
 // settleKind determines the kind of data that an unused cluster holds.
 func (r *restoring) settleKind(ctx context.Context) error {
@@ -333,7 +273,7 @@ func (r *restoring) sum(ctx context.Context, spans []span, take func(start []byt
 		}
 	}
 	var one sync.Mutex
-	return r.each(ctx, spans, func(ctx context.Context, to *replica) error {
+	return r.each(backup.WithEmptyValues(ctx), spans, math.MaxInt, func(ctx context.Context, to *replica) error {
 		to.selects(r.held(), 0, at)
 		s, err := backup.SumUp(ctx, to, &to.request)
 		if err != nil {
@@ -373,21 +313,21 @@ func (r *restoring) load(ctx context.Context) error {
 		return err
 	}
 	loaded := make(map[string]bool)
-	if r.resumed {
+	if len(r.interrupted) > 0 {
 		var err error
 		if loaded, err = r.loaded(ctx, full); err != nil {
 			return err
 		}
 	}
-	dir := ""
+	var loading *Manifest
 	for _, j := range r.jobs {
 		todo := *j
 		if j.m == r.chain[0] {
 			todo.files = slices.DeleteFunc(slices.Clone(j.files), func(f File) bool { return loaded[f.Name] })
 		}
-		if dir != j.dir {
-			dir = j.dir
-			r.Step("loading " + dir)
+		if loading != j.m {
+			loading = j.m
+			r.Step("loading " + loading.place.String())
 		}
 		if err := r.loadJob(ctx, &todo); err != nil {
 			return err
@@ -400,10 +340,10 @@ func (r *restoring) load(ctx context.Context) error {
 func (r *restoring) loadJob(ctx context.Context, j *job) error {
 	began := time.Now() // no TTL starts earlier
 	for _, cf := range engine.DataCFs {
+		var rows *source
 		begun := false
 		write := func(load Load) error {
-			rows := newSource(j.dir, j.m, j.files, cf)
-			if !rows.any() {
+			if rows = newSource(ctx, j.m, j.files, cf); !rows.any() {
 				return rows.close()
 			}
 			err := load(ctx, Part{
@@ -420,17 +360,17 @@ func (r *restoring) loadJob(ctx context.Context, j *job) error {
 		}
 		err := write(r.Load)
 		var damaged *DamagedError
-		if err != nil && !begun && ctx.Err() == nil && !stderrors.As(err, &damaged) {
+		if err != nil && !begun && ctx.Err() == nil && !stderrors.As(err, &damaged) && !storage.Interrupted(rows.err) {
 			err = write(r.Puts)
 		}
 		switch {
 		case stderrors.As(err, &damaged):
-			return errors.Annotatef(err, "%s is loaded in part, run the command again when the file is replaced by a good copy", j.dir)
+			return errors.Annotatef(err, "%s is loaded in part, run the command again when the file is replaced by a good copy", j.m.place)
 		case err != nil && exceedsLimit(err):
 			return errors.Annotatef(err, "%s is loaded in part, and its other rows are refused until the stores' limit is higher",
-				j.dir)
+				j.m.place)
 		case err != nil:
-			return errors.Annotatef(err, "%s is loaded in part, run the command again to continue", j.dir)
+			return errors.Annotatef(err, "%s is loaded in part, run the command again to continue", j.m.place)
 		}
 	}
 	return nil

@@ -21,7 +21,10 @@ func TestBackupsThatAreNotRestored(t *testing.T) {
 	full, later := filepath.Join(t.TempDir(), "full"), filepath.Join(t.TempDir(), "later")
 	require.NoError(t, os.CopyFS(full, os.DirFS(samples+"transactional")))
 	require.NoError(t, os.CopyFS(later, os.DirFS(samples+"transactional-later")))
-	open := func(dirs ...string) error { return (&restoring{dirs: dirs}).open() }
+	open := func(dirs ...string) error {
+		_, err := openChain(t, dirs...)
+		return err
+	}
 	require.NoError(t, open(full, later))
 	require.ErrorContains(t, open(later), later+" has only the changes since an earlier one")
 	require.ErrorContains(t, open(full, full), "does not have the changes")
@@ -48,13 +51,11 @@ func TestCheck(t *testing.T) {
 	require.NoError(t, os.CopyFS(full, os.DirFS(samples+"transactional")))
 	require.NoError(t, os.CopyFS(later, os.DirFS(samples+"transactional-later")))
 	read := uint64(0)
-	o := RestoreOptions{Step: func(string) {}, Progress: func(rows, _ uint64) { read += rows }}
-	total, err := Check(t.Context(), []string{full, later}, o)
-	require.NoError(t, err)
-	require.NotZero(t, read)
-	want, err := Open(later)
-	require.NoError(t, err)
-	require.Equal(t, want.Total, total)
+	chain, count := mustOpen(t, full, later), func(rows, _ uint64) { read += rows }
+	for _, m := range chain {
+		require.NoError(t, m.Check(t.Context(), count))
+	}
+	require.Greater(t, read, chain[0].Total.Rows)
 
 	name := filepath.Join(full, "000001.snap")
 	whole, err := os.ReadFile(name)
@@ -63,34 +64,14 @@ func TestCheck(t *testing.T) {
 		damaged := bytes.Clone(whole)
 		damaged[at] ^= 1
 		require.NoError(t, os.WriteFile(name, damaged, 0o600))
-		_, err := Check(t.Context(), []string{full, later}, o)
+		err := chain[0].Check(t.Context(), count)
 		var d *DamagedError
 		require.ErrorAs(t, err, &d, "byte %d", at)
 		require.Equal(t, name, d.File)
 	}
-}
-
-// What a killed command has left is removed, and nothing else.
-func TestFilesThatAreLeft(t *testing.T) {
-	require.Equal(t, 12, numberOf("000012.snap"))
-	require.Equal(t, 1234567, numberOf("1234567.snap"))
-	for _, name := range []string{ManifestName, "12.snap", "000012.snap.old", "notes.txt"} {
-		require.Zero(t, numberOf(name), name)
-	}
-	w := &writing{dir: t.TempDir(), manifest: sample(), Cluster: &Cluster{id: 7}}
-	kept := []string{ManifestName, "000001.snap", "000002.snap", "notes.txt"}
-	for _, name := range append(kept, "000003.snap", "."+ManifestName+".partial-1") {
-		require.NoError(t, os.WriteFile(filepath.Join(w.dir, name), nil, 0o600))
-	}
-	require.NoError(t, w.resume(w.manifest.Data))
-	left, err := os.ReadDir(w.dir)
-	require.NoError(t, err)
-	var names []string
-	for _, f := range left {
-		names = append(names, f.Name())
-	}
-	require.ElementsMatch(t, kept, names)
-	require.Equal(t, 3, w.next)
+	require.NoError(t, os.WriteFile(name, whole, 0o600))
+	chain[0].Files[0].Lasting.Checksum++ // as for a valid file of another backup
+	require.ErrorContains(t, chain[0].Check(t.Context(), count), "which are not those in the manifest")
 }
 
 // A store that refuses a row because of its size refuses it again, so the error names the limit and does not
@@ -100,8 +81,7 @@ func TestRowsAboveALimit(t *testing.T) {
 	load := func(refusal error) error {
 		refuse := func(context.Context, Part) error { return errors.New(refusal.Error()) }
 		options := RestoreOptions{Load: refuse, Puts: refuse, Step: func(string) {}}
-		r := &restoring{dirs: []string{dir}, RestoreOptions: options}
-		require.NoError(t, r.open())
+		r := &restoring{chain: mustOpen(t, dir), RestoreOptions: options}
 		require.NoError(t, r.plan(t.Context()))
 		return r.load(t.Context())
 	}

@@ -2,11 +2,15 @@ package backup
 
 import (
 	"context"
+	stderrors "errors"
 	"io"
-	"path/filepath"
 
+	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/internal/backup/storage"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
+	"github.com/shoal-kv/shoal/proto/backup"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
@@ -36,10 +40,12 @@ type Load func(ctx context.Context, p Part) error
 
 // source reads files one after the other.
 type source struct {
-	dir   string
+	ctx   context.Context
 	m     *Manifest
 	files []File
 	cf    engine.CF
+	// sum gets the rows that were read, unless it is nil.
+	sum *backup.Summary
 
 	first bool // the next row is already read, but not yet returned
 	at    File // the current file
@@ -49,8 +55,65 @@ type source struct {
 	err   error
 }
 
-func newSource(dir string, m *Manifest, files []File, cf engine.CF) *source {
-	return &source{dir: dir, m: m, files: files, cf: cf}
+func newSource(ctx context.Context, m *Manifest, files []File, cf engine.CF) *source {
+	return &source{ctx: ctx, m: m, files: files, cf: cf}
+}
+
+// mayHave reports whether a file may have rows of a column family. Opening it costs requests.
+func (m *Manifest) mayHave(f *File, cf engine.CF) bool {
+	return cf == engine.Default || m.Data == registration.RawData && (f.OtherFamilies || m.Format < format)
+}
+
+// split returns the user's value in a pair of a file, and when it expires. deleted is set for a deletion.
+func (m *Manifest) split(of space, stored []byte) (value []byte, expiry uint64, deleted bool, err error) {
+	switch {
+	case of.data == registration.RawData:
+		value, expiry, err = keyspace.SplitValue(of.layout(m.TTL), stored)
+		return value, expiry, false, err
+	case m.Since == 0:
+		return stored, 0, false, nil
+	case len(stored) > 0 && m.EmptyValues:
+		return stored[:len(stored)-1], 0, false, nil // without backup.PutMark
+	}
+	return stored, 0, len(stored) == 0, nil
+}
+
+// readFile calls each for all rows of a file. Then it compares their sums with the manifest, because a file
+// of another backup has valid checksums too.
+func (m *Manifest) readFile(ctx context.Context, f *File, each func(Row) error) error {
+	var sum backup.Summary
+	for _, cf := range engine.DataCFs {
+		rows := newSource(ctx, m, []File{*f}, cf)
+		rows.sum = &sum
+		if err := rows.all(each); err != nil {
+			return err
+		}
+	}
+	if sum.Lasting != f.Lasting || sum.Expiring != f.Expiring {
+		sum.Lasting.Add(sum.Expiring)
+		return &DamagedError{m.place.Path(f.Name), errors.Errorf("it has %s, which are not those in the manifest", sum.Lasting)}
+	}
+	return nil
+}
+
+// all calls each for the remaining rows, and closes the source.
+func (s *source) all(each func(Row) error) error {
+	for {
+		row, err := s.next()
+		if err == io.EOF {
+			return s.close()
+		}
+		if err == nil {
+			err = s.ctx.Err()
+		}
+		if err == nil {
+			err = each(row)
+		}
+		if err != nil {
+			_ = s.close() // err is the cause
+			return err
+		}
+	}
 }
 
 // any reports whether there is a row, or an error.
@@ -72,14 +135,12 @@ func (s *source) next() (row Row, err error) {
 		s.err = s.named(err)
 		return row, s.err
 	}
-	if s.at.rows.data == registration.TxnData {
-		row.Value = s.pairs.Value()
-		row.Delete = len(row.Value) == 0
-		return row, nil
-	}
-	value, expiry, err := keyspace.SplitValue(s.at.rows.layout(s.m.TTL), s.pairs.Value())
-	if row.Value = value; expiry > 0 {
+	value, expiry, deleted, err := s.m.split(s.at.rows, s.pairs.Value())
+	if row.Value, row.Delete = value, deleted; expiry > 0 {
 		row.TTL = max(expiry, s.at.Time+1) - s.at.Time // both times come from the store that sent the row
+	}
+	if s.sum != nil && !deleted {
+		s.sum.AddRow(byte(s.cf), s.pairs.Key(), value, expiry)
 	}
 	s.err = s.named(err)
 	return row, s.err
@@ -99,18 +160,19 @@ func (s *source) move() bool {
 		if len(s.files) == 0 {
 			return false
 		}
-		s.at, s.files = s.files[0], s.files[1:]
-		s.err = s.enter()
+		if s.at, s.files = s.files[0], s.files[1:]; s.m.mayHave(&s.at, s.cf) {
+			s.err = s.enter()
+		}
 	}
 	return false
 }
 
 func (s *source) enter() error {
-	dir, err := snapfile.OSDir(s.dir)
+	file, err := s.m.place.Open(s.ctx, s.at.Name, s.at.Size)
 	if err != nil {
-		return err
+		return s.named(err)
 	}
-	if s.file, err = snapfile.OpenFile(dir, s.at.Name, s.at.Region); err == nil {
+	if s.file, err = snapfile.OpenFile(file, s.at.Name, s.at.Region); err == nil {
 		s.pairs, err = s.file.Source(s.cf)
 	}
 	return s.named(err)
@@ -128,11 +190,18 @@ func (s *source) leave() error {
 }
 
 // named adds the path of the file to an error.
-func (s *source) named(err error) error {
-	if err == nil {
-		return nil
+func (s *source) named(err error) error { return damaged(s.m.place.Path(s.at.Name), err) }
+
+// damaged returns a *DamagedError for the error of reading a file, unless only a request has failed.
+func damaged(file string, err error) error {
+	var failed *storage.RequestError
+	if stderrors.As(err, &failed) {
+		return failed
 	}
-	return &DamagedError{File: filepath.Join(s.dir, s.at.Name), Err: err}
+	if err == nil || storage.Interrupted(err) {
+		return err
+	}
+	return &DamagedError{File: file, Err: err}
 }
 
 // close closes the current file, and returns the error that ended the reading early, if any.

@@ -20,7 +20,7 @@ const samples = "../../test/compat/testdata/backups/"
 // withKeyspaces returns the manifest of a backup of the keyspaces DEFAULT, shop and bank, without files.
 func withKeyspaces() *Manifest {
 	return &Manifest{
-		Format: keyspaceFormat, Data: registration.KeyspaceData, Began: time.Unix(1, 0).UTC(),
+		Format: 2, Data: registration.KeyspaceData, Began: time.Unix(1, 0).UTC(),
 		Keyspaces: []api.Keyspace{
 			{ID: 0, Name: "DEFAULT", State: api.KeyspaceEnabled},
 			{ID: 1, Name: "shop", State: api.KeyspaceEnabled},
@@ -123,9 +123,9 @@ func TestKeyspacesOfManifests(t *testing.T) {
 		m := whole()
 		m.Ended = time.Unix(2, 0).UTC()
 		change(m)
-		dir := t.TempDir()
-		require.NoError(t, m.save(dir))
-		read, err := read(dir)
+		text, err := seal(m)
+		require.NoError(t, err)
+		read, err := parse(text)
 		if err == nil {
 			require.Equal(t, "shop", read.Files[2].rows.keyspace)
 		}
@@ -154,14 +154,15 @@ func TestRowsThatMoveIntoAKeyspace(t *testing.T) {
 	}{{"raw", keyspace.Raw}, {"transactional", keyspace.Txn}} {
 		const id = 5
 		r := &restoring{
-			dirs: []string{samples + tc.backup}, ids: map[string]uint32{"shop": id},
+			chain: mustOpen(t, samples+tc.backup), ids: map[string]uint32{"shop": id},
 			RestoreOptions: RestoreOptions{Step: func(string) {}},
 		}
-		require.NoError(t, r.open())
-		rows := newSource(r.dirs[0], r.chain[0], r.chain[0].Files, engine.Default)
 		var want backup.Sum
-		for row, err := rows.next(); err == nil; row, err = rows.next() {
-			want.AddRow(0, keys.EncodeBytes(nil, append(keyspace.Prefix(tc.mode, id), row.Key...)), row.Value)
+		for _, cf := range engine.DataCFs {
+			require.NoError(t, newSource(t.Context(), r.chain[0], r.chain[0].Files, cf).all(func(row Row) error {
+				want.AddRow(0, keys.EncodeBytes(nil, append(keyspace.Prefix(tc.mode, id), row.Key...)), row.Value)
+				return nil
+			}))
 		}
 		require.NotZero(t, want.Rows)
 		r.Keyspace = "shop"
@@ -172,23 +173,26 @@ func TestRowsThatMoveIntoAKeyspace(t *testing.T) {
 		require.Equal(t, span{start, end}, span{parts[0].Start, parts[len(parts)-1].End})
 		require.Equal(t, []space{{r.chain[0].Data, "shop", id}}, r.targets())
 	}
-	r := &restoring{dirs: []string{samples + "raw"}, RestoreOptions: RestoreOptions{Keyspace: "shop"}}
-	require.ErrorContains(t, r.open(), "raw keys in the column family write")
-	r.chain, r.dirs = nil, []string{samples + "transactional", samples + "transactional-later"}
-	require.ErrorContains(t, r.open(), "--keyspace needs one full backup")
+	r := &restoring{chain: mustOpen(t, samples+"raw"), RestoreOptions: RestoreOptions{Keyspace: "shop"}}
+	require.ErrorContains(t, r.chooseKeyspace(t.Context()), "raw keys in the column family write")
+	r.chain = mustOpen(t, samples+"transactional", samples+"transactional-later")
+	require.ErrorContains(t, r.chooseKeyspace(t.Context()), "--keyspace needs one full backup")
 }
 
-// A restore into a keyspace continues only there, and replaces only restores into the same one or into all.
-func TestBarriersOfRestores(t *testing.T) {
-	restore := func(into string) *restoring {
-		return &restoring{chain: []*Manifest{{ID: "0123456789abcdef"}}, RestoreOptions: RestoreOptions{Keyspace: into}}
+// A restore ends the interrupted ones that would write the same keys, and no other.
+func TestMarksOfRestores(t *testing.T) {
+	all, shop, bank := mark{backup: "0a"}, mark{backup: "0a", keyspace: "shop", until: 7}, mark{backup: "1b", keyspace: "bank"}
+	prefix := func(to string) mark { return mark{backup: "0a", keyspace: "shop", from: "ff", to: to, until: 9} }
+	require.Equal(t, "shoal-restore-1b.bank", bank.String(), "as in earlier releases")
+	for _, m := range []mark{all, shop, bank, prefix(""), prefix("61")} {
+		parsed, ok := parseMark(m.String())
+		require.True(t, ok)
+		require.Equal(t, m, parsed)
+		require.True(t, all.overlaps(m) && m.overlaps(all) && m.overlaps(m))
 	}
-	all, shop, bank := restore(""), restore("shop"), restore("bank")
-	require.Equal(t, "shoal-restore-0123456789abcdef", all.barrier(), "an earlier release may have begun it")
-	require.NotEqual(t, shop.barrier(), bank.barrier())
-	for _, r := range []*restoring{all, shop, bank} {
-		require.True(t, all.replaces(r.barrier()))
-		require.Equal(t, r != bank, shop.replaces(r.barrier()))
-		require.False(t, r.replaces("shoal-backup-0123456789abcdef"))
-	}
+	require.False(t, shop.overlaps(bank))
+	require.True(t, shop.overlaps(prefix("61")) && prefix("6162").overlaps(prefix("61")))
+	require.False(t, prefix("62").overlaps(prefix("61")))
+	_, ok := parseMark("shoal-backup-0a")
+	require.False(t, ok)
 }

@@ -1,110 +1,169 @@
 package backup
 
 import (
-	"bufio"
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	stderrors "errors"
-	"fmt"
 	"io/fs"
-	"os"
-	"path/filepath"
+	"math"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/pingcap/errors"
-	"golang.org/x/time/rate"
-	"google.golang.org/grpc"
 
+	"github.com/shoal-kv/shoal/internal/backup/storage"
 	"github.com/shoal-kv/shoal/internal/barrier"
-	"github.com/shoal-kv/shoal/internal/files"
-	"github.com/shoal-kv/shoal/kv/engine"
-	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
-	"github.com/shoal-kv/shoal/kv/raftstore/transport"
 	"github.com/shoal-kv/shoal/proto/backup"
-	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
 // Options configure a backup.
 type Options struct {
-	// Since is the directory of an earlier backup, or empty. If it is set, only later changes are written.
-	Since string
+	// Since is the place of an earlier backup, or nil. If it is set, only later changes are written.
+	Since *storage.Place
 	// Keyspace is the name of the only keyspace to back up. If it is empty, the backup has all data.
 	Keyspace string
 	// Rate limits how many bytes a store sends in a second; 0 means no limit.
 	Rate int
 	// Keep is how long old versions are kept after the backup, so that the next one can contain only changes.
 	Keep time.Duration
-	// Begin is called once, with the expected size of all keys and values, which is an estimate. Then Progress
-	// is called with the rows and bytes of each finished part, one call at a time.
+	// Begin is called with the expected size of all keys and values, which is an estimate. Then Progress is
+	// called with the rows and bytes of each finished part, one call at a time.
 	Begin    func(bytes uint64)
 	Progress func(rows, bytes uint64)
+	// Warn receives texts for the user. It may be nil.
+	Warn func(text string)
+	// Host replaces the name of this machine, unless it is empty.
+	Host string
+
+	// generation is the timestamp of a scheduled backup.
+	generation uint64
 }
 
-// writing is a backup in progress.
+// writing is a run of a backup.
 type writing struct {
 	Options
 	*Cluster
-	dir    string
-	base   *Manifest // of Options.Since; nil for a full backup
-	limits sync.Map  // a *rate.Limiter for each store
+	place *storage.Place
+	run   *run
+	base  *Manifest // of Options.Since; nil for a full backup
+	// replaces is set if the place has the unfinished manifest of an earlier release.
+	replaces bool
+	limits   sync.Map // a *rate.Limiter for each store
 
 	mu       sync.Mutex // guards the fields below
 	manifest *Manifest
-	next     int // number of the next file
-	saved    time.Time
+	numbered int // files that were begun
 }
 
 // continueFor is how long an interrupted backup of transactions can be continued: old versions are kept until
 // then.
 const continueFor = time.Hour
 
-// saveEvery is how often the manifest is saved during a backup.
-const saveEvery = 2 * time.Second
+// Write makes a backup in a place, or continues one that was interrupted there. It waits while another run
+// works on it.
+func Write(ctx context.Context, c *Cluster, place *storage.Place, o Options) (*Manifest, error) {
+	if o.Warn == nil {
+		o.Warn = func(string) {}
+	}
+	for {
+		w := &writing{Options: o, Cluster: c, place: place, run: newRun(place, runPrefix, o.Host)}
+		err := w.write(ctx)
+		if stderrors.As(err, new(*rival)) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		return w.manifest, w.keep(ctx)
+	}
+}
 
-// Write makes a backup in a directory, or continues one that was interrupted there.
-func Write(ctx context.Context, c *Cluster, dir string, o Options) (*Manifest, error) {
-	w := &writing{Options: o, Cluster: c, dir: dir, next: 1}
-	if err := w.begin(ctx); err != nil {
-		return nil, err
+func (w *writing) write(ctx context.Context) error {
+	data, err := w.checkOptions(ctx)
+	if err != nil {
+		return err
 	}
-	run := w.run
-	if w.manifest.Data.HasTransactions() {
-		oldest := w.manifest.Timestamp
-		if w.base != nil {
-			oldest = w.manifest.Since
-		}
-		run = func(ctx context.Context) error {
-			pd, name := c.client.GetPDClient(), barrierOf(w.manifest.ID)
-			return barrier.During(ctx, pd, name, oldest, continueFor, func(ctx context.Context) error {
-				if err := c.settle(ctx, w.manifest.transactions(), w.manifest.Timestamp); err != nil {
-					return err
-				}
-				return w.run(ctx)
-			})
-		}
+	listing, err := w.place.List(ctx)
+	if err != nil {
+		return err
 	}
-	switch err := run(ctx); {
+	if _, err := w.unfinished(ctx, listing); err != nil { // before anything is written there
+		return err
+	}
+	defer w.run.end(ctx)
+	announce := true
+	seen, err := w.run.begin(ctx, func(other *rival) {
+		if announce {
+			w.Warn(other.Error() + " in " + w.place.String() + ": waiting until it has ended, or is silent for " + runLasts.String())
+		}
+		announce = false
+	})
+	if err == nil {
+		err = w.begin(ctx, seen.listing, data)
+	}
+	if err != nil {
+		return err
+	}
+	w.noteProgress()
+	if err = w.run.save(ctx); err == nil { // before the first file, so that all runs make the same backup
+		err = w.run.during(ctx, w.noteProgress, w.withVersions)
+	}
+	if w.run.record.Progress = nil; err != nil {
+		w.noteProgress()
+	}
+	switch {
 	case stderrors.Is(err, barrier.ErrGone):
-		return nil, w.gone()
-	case err != nil:
-		return nil, errors.Annotatef(err, "the backup in %s is not finished, run the command again to continue", dir)
+		return w.gone()
+	case stderrors.As(err, new(hopelessError)):
+		return err
 	}
-	var err error
-	if w.manifest.Data.HasTransactions() {
-		err = barrier.Set(ctx, c.client.GetPDClient(), barrierOf(w.manifest.ID), w.manifest.Timestamp, o.Keep) // 0 removes it
-		if o.Keep == 0 {
-			err = nil // the barrier expires by itself
-		}
-		err = errors.Annotatef(err, "the backup in %s is complete, but a later one with --since may not be possible", dir)
+	return errors.Annotatef(err, "the backup in %s is not finished, run the command again to continue", w.place)
+}
+
+// hopelessError means that a backup cannot be finished.
+type hopelessError struct{ error }
+
+// noteProgress copies the manifest to the run's record.
+func (w *writing) noteProgress() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	m := *w.manifest
+	m.Files, m.Ended = slices.Clone(m.Files), time.Time{}
+	w.run.record.Progress = &m
+}
+
+// withVersions writes the backup while gc keeps the versions that it needs.
+func (w *writing) withVersions(ctx context.Context) error {
+	m := w.manifest
+	if !m.Data.HasTransactions() {
+		return w.writeAll(ctx)
 	}
-	return w.manifest, err
+	oldest := m.Timestamp
+	if w.base != nil {
+		oldest = m.Since
+	}
+	return barrier.During(ctx, w.client.GetPDClient(), barrierOf(m.ID), oldest, continueFor,
+		func(ctx context.Context) error {
+			if err := w.settle(ctx, m.transactions(), m.Timestamp); err != nil {
+				return err
+			}
+			return w.writeAll(ctx)
+		})
+}
+
+// keep moves the barrier of a complete backup.
+func (w *writing) keep(ctx context.Context) error {
+	m := w.manifest
+	if !m.Data.HasTransactions() {
+		return nil
+	}
+	err := barrier.Set(ctx, w.client.GetPDClient(), barrierOf(m.ID), m.Timestamp, w.Keep) // 0 removes it
+	if w.Keep == 0 {
+		return nil // the barrier expires by itself
+	}
+	return errors.Annotatef(err, "the backup in %s is complete, but a later one with --since may not be possible", w.place)
 }
 
 // barrierOf returns the name of the barrier that keeps old versions for a backup.
@@ -116,313 +175,236 @@ func (w *writing) gone() error {
 		return errors.Errorf("the changes since the backup in %s are no longer known, because gc has deleted old versions: "+
 			"make a full backup, and give it --keep with the time until the next one", w.Since)
 	}
-	return errors.Errorf("the backup in %s was interrupted for too long: old versions were collected as garbage. Delete it, and start a new backup",
-		w.dir)
+	return hopelessError{errors.Errorf("the backup in %s was interrupted for too long: old versions were collected as garbage. "+
+		"Delete it, and start a new backup", w.place)}
 }
 
-// begin reads the manifest in the directory, or creates a new one.
-func (w *writing) begin(ctx context.Context) (err error) {
-	if w.Since != "" {
-		if w.base, err = Open(w.Since); err != nil {
-			return err
+// checkOptions opens the base, and returns the cluster's kind of data if the options fit it.
+func (w *writing) checkOptions(ctx context.Context) (data registration.Data, err error) {
+	if w.Since != nil {
+		if w.base, err = Open(ctx, w.Since); err != nil {
+			return "", err
 		}
 	}
 	cluster, err := w.pd.Cluster(ctx)
-	if err != nil {
-		return err
-	}
 	switch {
+	case err != nil:
 	case cluster.Data == "":
-		return errors.New("the cluster has never been written to: there is nothing to back up")
+		err = errors.New("the cluster has never been written to: there is nothing to back up")
 	case cluster.Data != registration.KeyspaceData && w.Keyspace != "":
-		return errors.Errorf("the cluster holds %s data, and has no keyspaces: leave --keyspace out", cluster.Data)
-	case cluster.Data == registration.KeyspaceData && w.Keyspace == "" && w.Keep > 0:
-		return errors.New("--keep is for the changes after the backup, and these can only follow a backup of one keyspace: " +
-			"leave it out, or choose one with --keyspace")
-	case w.base != nil && cluster.Data == registration.KeyspaceData:
-		return errors.New("keyspaces have raw keys, and these have no versions that would show changes: back them up without --since")
-	case w.base != nil && cluster.Data != registration.TxnData:
-		return errors.New("raw keys have no versions that would show changes: back them up without --since")
+		err = errors.Errorf("the cluster holds %s data, and has no keyspaces: leave --keyspace out", cluster.Data)
+	case w.base == nil:
+	case cluster.Data == registration.KeyspaceData:
+		err = errors.New("keyspaces have raw keys, and these have no versions that would show changes: back them up without --since")
+	case cluster.Data != registration.TxnData:
+		err = errors.New("raw keys have no versions that would show changes: back them up without --since")
+	case w.base.Scheduled:
+		err = errors.Errorf("the backup in %s is a generation of --every, which retention deletes: it cannot be the base of --since", w.Since)
+	case !w.base.EmptyValues && slices.ContainsFunc(w.base.Files, func(f File) bool { return f.Empty > 0 }):
+		err = errors.Errorf("the backup in %s has only some of the keys with an empty value, because a store of an earlier release "+
+			"took part: make a full backup", w.Since)
+	default:
+		err = w.check(ctx, w.base)
 	}
-	if w.base != nil {
-		if err := w.Check(ctx, w.Since, w.base); err != nil {
-			return err
+	return cluster.Data, err
+}
+
+// lockName is the file that a command of an earlier release locks, and leaves when it is killed.
+const lockName = "backup.lock"
+
+// unfinished returns the manifest of the backup that was begun in a place, or nil if the place is empty.
+func (w *writing) unfinished(ctx context.Context, listing []storage.Object) (*Manifest, error) {
+	saved, err := read(ctx, w.place, listing)
+	if err != nil {
+		return nil, err
+	}
+	if w.replaces = saved != nil; saved != nil && saved.Complete() {
+		return nil, errors.Errorf("%s has a complete backup already: choose another directory", w.place)
+	}
+	m, err := newestProgress(ctx, w.place, listing)
+	if m != nil || err != nil {
+		return m, err
+	}
+	for _, o := range listing {
+		if saved == nil && o.Name != lockName && !slices.ContainsFunc(listing, isRun) {
+			return nil, errors.Errorf("%s has other files in it, such as %s: a backup needs a directory of its own", w.place, o.Name)
 		}
 	}
-	if err := files.MakeDir(w.dir, 0o700); err != nil {
-		return err
-	}
-	w.manifest, err = read(w.dir)
-	if stderrors.Is(err, fs.ErrNotExist) {
-		return w.create(ctx, cluster.Data)
-	}
+	return saved, nil
+}
+
+// begin adopts the files of an earlier run, or creates a new manifest.
+func (w *writing) begin(ctx context.Context, listing []storage.Object, data registration.Data) error {
+	m, err := w.unfinished(ctx, listing)
 	if err != nil {
 		return err
 	}
-	return w.resume(cluster.Data)
-}
-
-// create starts a new backup, which needs an empty directory.
-func (w *writing) create(ctx context.Context, data registration.Data) error {
-	there, err := w.others()
-	if err != nil {
-		return err
+	if m == nil {
+		return w.create(ctx, data)
 	}
-	for _, f := range there {
-		if !isPartial(f.Name()) {
-			return errors.Errorf("%s has other files in it, such as %s: a backup needs a directory of its own", w.dir, f.Name())
-		}
-		if err := os.Remove(filepath.Join(w.dir, f.Name())); err != nil {
-			return err
-		}
-	}
-	id := make([]byte, 8)
-	_, _ = rand.Read(id) // never fails
-	w.manifest = &Manifest{Format: format, ID: hex.EncodeToString(id), Cluster: w.id, Data: data, Began: time.Now().UTC()}
-	if data != registration.KeyspaceData { // each of its values has its own
-		if w.manifest.TTL, err = w.hasTTL(ctx); err != nil {
-			return err
-		}
-	}
-	if data == registration.KeyspaceData {
-		w.manifest.Format, w.manifest.Keyspace = keyspaceFormat, w.Keyspace
-		if w.manifest.Keyspaces, err = w.keyspaces(ctx); err != nil {
-			return err
-		}
-	}
-	if data.HasTransactions() {
-		if w.manifest.Timestamp, err = w.client.GetTimestamp(ctx); err != nil {
-			return err
-		}
-	}
-	if w.base != nil {
-		w.manifest.Since, w.manifest.Base = w.base.Timestamp, w.base.ID
-	}
-	return w.manifest.save(w.dir)
-}
-
-// keyspaces returns the keyspaces to back up.
-func (w *writing) keyspaces(ctx context.Context) ([]api.Keyspace, error) {
-	all, err := w.pd.Keyspaces(ctx)
-	all = slices.DeleteFunc(all, func(k api.Keyspace) bool {
-		return k.Creating || k.State == api.KeyspaceArchived || w.Keyspace != "" && k.Name != w.Keyspace
-	})
-	for i := range all { // they describe this cluster at this moment
-		all[i].Usage, all[i].Full, all[i].Fragmented = api.KeyspaceUsage{}, false, false
-	}
-	if err == nil && len(all) == 0 {
-		return nil, errors.Errorf("keyspace %q does not exist: `shoal ctl keyspace list` shows all", w.Keyspace)
-	}
-	return all, err
-}
-
-// resume continues a backup. Files that the manifest does not list are incomplete.
-func (w *writing) resume(data registration.Data) error {
-	m := w.manifest
 	base := ""
 	if w.base != nil {
 		base = w.base.ID
 	}
 	switch {
-	case m.Complete():
-		return errors.Errorf("%s has a complete backup already: choose another directory", w.dir)
 	case m.Cluster != w.id || m.Data != data:
-		return errors.Errorf("%s has the beginning of a backup of another cluster: choose another directory", w.dir)
+		err = errors.Errorf("%s has the beginning of a backup of another cluster: choose another directory", w.place)
 	case m.Keyspace != w.Keyspace:
-		return errors.Errorf("the backup in %s was begun with another --keyspace: give the same one, or choose another directory", w.dir)
+		err = errors.Errorf("the backup in %s was begun with another --keyspace: give the same one, or choose another directory", w.place)
 	case m.Base != base:
-		return errors.Errorf("the backup in %s was begun with another --since: give the same one, or choose another directory", w.dir)
+		err = errors.Errorf("the backup in %s was begun with another --since: give the same one, or choose another directory", w.place)
 	}
-	there, err := w.others()
 	if err != nil {
-		return err
+		return hopelessError{err}
 	}
-	listed := make(map[string]bool)
-	for _, f := range m.Files {
-		listed[f.Name] = true
-		w.next = max(w.next, numberOf(f.Name)+1)
-	}
-	for _, f := range there {
-		if isPartial(f.Name()) || numberOf(f.Name()) > 0 && !listed[f.Name()] {
-			if err := os.Remove(filepath.Join(w.dir, f.Name())); err != nil {
-				return err
-			}
-		}
-	}
+	m.place, m.listing, w.manifest = w.place, listing, m
+	m.Files = slices.DeleteFunc(m.Files, func(f File) bool { return m.checkListed(&f) != nil })
+	w.numbered = len(m.Files)
 	return nil
 }
 
-// LockName is the name under which the command locks the directory.
-const LockName = "backup"
-
-// others returns the files in the directory, except for the lock file.
-func (w *writing) others() ([]os.DirEntry, error) {
-	all, err := os.ReadDir(w.dir)
-	return slices.DeleteFunc(all, func(e os.DirEntry) bool { return e.Name() == LockName+".lock" }), err
-}
-
-// fileName is the form of the files' names.
-const fileName = "%06d.snap"
-
-// numberOf returns the number in a file's name, or 0 if it has another form.
-func numberOf(name string) int {
-	n, err := strconv.Atoi(strings.TrimSuffix(name, filepath.Ext(name)))
-	if err != nil || fmt.Sprintf(fileName, n) != name {
-		return 0
+// create starts a new backup.
+func (w *writing) create(ctx context.Context, data registration.Data) (err error) {
+	m := &Manifest{
+		Format: format, ID: randomName(), Cluster: w.id, Data: data, Began: time.Now().UTC(), Keyspace: w.Keyspace,
+		EmptyValues: data.HasTransactions(), Scheduled: w.generation > 0, place: w.place,
 	}
-	return n
+	// The timestamp comes first: a keyspace that is created in between has no rows at that time.
+	if data.HasTransactions() {
+		if m.Timestamp = w.generation; m.Timestamp == 0 {
+			m.Timestamp, err = w.client.GetTimestamp(ctx)
+		}
+	}
+	switch {
+	case err != nil:
+	case data == registration.KeyspaceData:
+		m.Keyspaces, err = w.keyspaces(ctx, w.Keyspace)
+	default: // a value of a keyspace shows by itself whether it expires
+		m.TTL, err = w.hasTTL(ctx)
+	}
+	if w.base != nil {
+		m.Since, m.Base, m.EmptyValues = w.base.Timestamp, w.base.ID, w.base.EmptyValues
+	}
+	w.manifest = m
+	return err
 }
 
-// isPartial reports whether a file is an incomplete manifest that a killed command left.
-func isPartial(name string) bool { return strings.HasPrefix(name, "."+ManifestName+".partial-") }
+// allKeyspaces returns the keyspaces without the fields that describe this cluster at this moment.
+func (c *Cluster) allKeyspaces(ctx context.Context) ([]api.Keyspace, error) {
+	all, err := c.pd.Keyspaces(ctx)
+	for i := range all {
+		all[i].Usage, all[i].Full, all[i].Fragmented, all[i].WaitsFor = api.KeyspaceUsage{}, false, false, ""
+	}
+	return all, err
+}
 
-// run writes the missing files, and then completes the manifest.
-func (w *writing) run(ctx context.Context) error {
-	missing := w.manifest.missing()
+// keyspaces returns the keyspace with a name, or all if it is empty.
+func (c *Cluster) keyspaces(ctx context.Context, only string) ([]api.Keyspace, error) {
+	all, err := c.allKeyspaces(ctx)
+	all = slices.DeleteFunc(all, func(k api.Keyspace) bool {
+		return k.Creating || k.State == api.KeyspaceArchived || only != "" && k.Name != only
+	})
+	if err == nil && len(all) == 0 {
+		return nil, errors.Errorf("keyspace %q does not exist: `shoal ctl keyspace list` shows all", only)
+	}
+	return all, err
+}
+
+// remoteFiles limits the files that are written to an object store at a time. Each needs a buffer of 16 MiB.
+const remoteFiles = 8
+
+// writeAll writes the missing files, the settings, and last the manifest.
+func (w *writing) writeAll(ctx context.Context) error {
+	m, missing := w.manifest, w.manifest.missing()
 	size, err := w.sizeOf(ctx, missing)
 	if err != nil {
 		return err
 	}
 	w.Begin(size)
-	err = w.each(ctx, missing, w.part)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if err != nil {
-		_ = w.manifest.save(w.dir) // if this fails, the next run writes some parts again
+	reading, limit := ctx, math.MaxInt
+	if m.EmptyValues {
+		reading = backup.WithEmptyValues(ctx)
+	}
+	if w.place.Remote() {
+		limit = remoteFiles
+	}
+	if err := w.each(reading, missing, limit, w.part); err != nil {
 		return err
 	}
-	var base Total
+	var total Total
 	if w.base != nil {
-		base = w.base.Total
+		total = w.base.Total
 	}
-	w.manifest.Total, w.manifest.Ended = w.manifest.sum(base), time.Now().UTC()
-	return w.manifest.save(w.dir)
+	total = m.sum(total)
+	if err := w.checkIngested(reading, total); err != nil {
+		return err
+	}
+	if err := w.saveSettings(ctx, w.place); err != nil {
+		return errors.Annotate(err, "the cluster's settings cannot be saved")
+	}
+	return w.complete(ctx, total)
 }
 
-// part writes the file with a part of a region.
-func (w *writing) part(ctx context.Context, at *replica) error {
-	w.mu.Lock()
-	name := fmt.Sprintf(fileName, w.next)
-	w.next++
-	w.mu.Unlock()
-	path := filepath.Join(w.dir, name)
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+// checkIngested compares the total of a backup of changes with the cluster, if rows may have been ingested.
+// All rows of a bulk load have the timestamp of its beginning. If the base was made during the load, it lacks
+// the later rows, and these do not look like changes either.
+func (w *writing) checkIngested(ctx context.Context, total Total) error {
+	m := w.manifest
+	if !slices.ContainsFunc(m.Files, func(f File) bool { return f.Ingested }) {
+		return nil
+	}
+	var mu sync.Mutex
+	var found backup.Sum
+	err := w.each(ctx, []span{everything}, math.MaxInt, func(ctx context.Context, at *replica) error {
+		at.selects(m.Data, 0, m.Timestamp)
+		s, err := backup.SumUp(ctx, at, &at.request)
+		mu.Lock()
+		defer mu.Unlock()
+		found.Add(s.Lasting)
+		return err
+	})
+	if err == nil && found != total.Sum {
+		return hopelessError{errors.Errorf("the cluster has %s, and the backups would restore %s: a bulk load ran while this backup "+
+			"or the one in %s was made. Make a full backup", found, total.Sum, w.Since)}
+	}
+	return err
+}
+
+// complete writes the manifest. One that is there already may be this run's own, whose answer was lost, or
+// that of a run which has made the same backup.
+func (w *writing) complete(ctx context.Context, total Total) error {
+	m := *w.manifest
+	m.Total, m.Ended = total, time.Now().UTC()
+	m.EmptyValues = m.EmptyValues && !slices.ContainsFunc(m.Files, func(f File) bool {
+		return f.rows.data == registration.TxnData && !f.EmptyValues
+	})
+	text, err := seal(&m)
 	if err != nil {
 		return err
 	}
-	file, err := w.receive(ctx, at, name, f)
-	if err == nil {
-		err = f.Sync()
-	}
-	if closed := f.Close(); err == nil {
-		err = closed
-	}
+	listing, err := w.place.List(ctx) // the server may ignore the condition of Create
 	if err != nil {
-		_ = os.Remove(path) // if this fails, the next run removes the file
 		return err
 	}
-	return w.done(file)
-}
-
-// receive writes the rows that a replica sends to a file as they arrive, and verifies them.
-func (w *writing) receive(ctx context.Context, at *replica, name string, f *os.File) (file File, err error) {
-	m, req := w.manifest, &at.request
-	at.selects(m.Data, m.Since, m.Timestamp)
-	layout := req.Context.ApiVersion
-	if m.TTL {
-		layout = keyspace.V1TTL
+	there, err := read(ctx, w.place, listing)
+	switch {
+	case err != nil || there != nil && there.Complete():
+	case w.replaces:
+		err = w.place.Put(ctx, ManifestName, text)
+	default:
+		err = w.place.Create(ctx, ManifestName, text)
 	}
-	var came backup.Summary
-	check := snapfile.NewChecker(name, at.region, func(cf engine.CF, key, value []byte) error {
-		value, expiry, err := keyspace.SplitValue(layout, value)
-		if err != nil {
-			return err
-		}
-		if m.Since == 0 || len(value) > 0 { // else it is a deletion
-			came.AddRow(byte(cf), key, value, expiry)
-		}
-		return nil
-	})
-	out := bufio.NewWriterSize(f, writtenAtOnce)
-	if w.Rate > 0 {
-		req.RateLimit = uint64(w.Rate)
-		out = bufio.NewWriterSize(&steadyFile{File: f}, writtenAtOnce)
+	if err == nil || stderrors.Is(err, fs.ErrExist) {
+		there, err = Open(ctx, w.place)
 	}
-	limit := w.limit(at.store)
-	file.Summary, err = backup.Read(ctx, at, req, func(stream grpc.ClientStream) error {
-		return transport.ReceiveFile(stream, func(piece []byte) error {
-			if err := wait(ctx, limit, len(piece)); err != nil {
-				return err
-			}
-			if _, err := check.Write(piece); err != nil {
-				return err
-			}
-			_, err := out.Write(piece)
-			return err
-		})
-	})
 	if err != nil {
-		return file, err
+		return err
 	}
-	meta, err := check.Finish()
-	if err != nil {
-		return file, err
+	if there.ID != m.ID {
+		return hopelessError{errors.Errorf("another command has completed another backup in %s meanwhile", w.place)}
 	}
-	if sent := file.Summary; came.Lasting != sent.Lasting || came.Expiring != sent.Expiring {
-		return file, errors.Errorf("the store has read %s, and %s came", sent.Lasting, came.Lasting)
-	}
-	file.Name, file.Region, file.Start, file.End, file.Size = name, at.region, req.StartKey, req.EndKey, int64(meta.Size)
-	return file, out.Flush()
-}
-
-// writtenAtOnce is the number of bytes that are written to a file at a time.
-const writtenAtOnce = 256 << 10
-
-// steadyFile writes its data to disk continuously. If the kernel kept the whole file in its cache until the
-// end, a store on the same disk would wait for it when it syncs its log.
-type steadyFile struct {
-	*os.File
-	at int64
-}
-
-func (f *steadyFile) Write(p []byte) (int, error) {
-	n, err := f.File.Write(p)
-	writeBack(f.File, f.at, int64(n))
-	f.at += int64(n)
-	return n, err
-}
-
-// limit returns a store's limiter, or nil.
-func (w *writing) limit(store uint64) *rate.Limiter {
-	if w.Rate <= 0 {
-		return nil
-	}
-	l, _ := w.limits.LoadOrStore(store, rate.NewLimiter(rate.Limit(w.Rate), max(w.Rate/10, 1)))
-	return l.(*rate.Limiter)
-}
-
-// wait returns when n more bytes may be received. The stream's flow control then slows the store down too.
-func wait(ctx context.Context, l *rate.Limiter, n int) error {
-	for l != nil && n > 0 {
-		part := min(n, l.Burst())
-		if err := l.WaitN(ctx, part); err != nil {
-			return err
-		}
-		n -= part
-	}
-	return nil
-}
-
-// done adds a finished file to the manifest.
-func (w *writing) done(file File) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.manifest.add(file)
-	w.Progress(file.Lasting.Rows+file.Expiring.Rows, file.Lasting.Bytes+file.Expiring.Bytes)
-	if time.Since(w.saved) < saveEvery {
-		return nil
-	}
-	err := w.manifest.save(w.dir)
-	w.saved = time.Now()
-	return err
+	w.manifest = there
+	return nil
 }

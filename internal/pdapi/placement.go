@@ -44,3 +44,14 @@ func (c *Client) SetRules(ctx context.Context, rules []*placement.Rule) (string,
 func (c *Client) RemoveRule(ctx context.Context, group, id string) (string, error) {
 	return c.tell(ctx, http.MethodDelete, "/config/rule/"+url.PathEscape(group)+"/"+url.PathEscape(id), nil)
 }
+
+// RuleBundles returns all groups of placement rules with their rules.
+func (c *Client) RuleBundles(ctx context.Context) (res []api.RuleBundle, err error) {
+	return res, c.get(ctx, "/config/placement-rule", &res)
+}
+
+// SetRuleBundles replaces all groups and rules.
+func (c *Client) SetRuleBundles(ctx context.Context, bundles []api.RuleBundle) error {
+	_, err := c.tell(ctx, http.MethodPost, "/config/placement-rule", bundles)
+	return err
+}

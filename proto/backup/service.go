@@ -46,8 +46,8 @@ type Summary struct {
 	// EmptyValues is set if keys of transactions with an empty value count as rows, and Empty is their number.
 	EmptyValues bool   `json:"empty_values,omitempty"`
 	Empty       uint64 `json:"empty,omitempty"`
-	// Ingested is set if rows may have been ingested after start_version. Their commit timestamp may be below it,
-	// and then they are not among the changes.
+	// Ingested is set if rows may have been ingested after start_version. Their commit timestamp may be below
+	// it, and then they are not among the changes.
 	Ingested bool `json:"ingested,omitempty"`
 }
 
@@ -55,8 +55,8 @@ type Summary struct {
 const emptyValuesKey = "shoal-backup-empty-values"
 
 // WithEmptyValues returns a context whose requests also read the keys of transactions that have an empty
-// value. Among changes an empty value means a deletion, so each other value then ends with PutMark. A store of
-// an earlier release ignores the request, which its Summary shows.
+// value. Among changes an empty value means a deletion, so each other value then ends with PutMark. A store
+// of an earlier release ignores the request, which its Summary shows.
 func WithEmptyValues(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, emptyValuesKey, "true")
 }

@@ -65,8 +65,8 @@ type Gap struct {
 // List has the gaps of a region. No method modifies its receiver.
 type List []Gap
 
-// maxGaps limits a list. Beyond it, two gaps become one that covers both. So a feed may report a gap that does
-// not concern it, and never omits one.
+// maxGaps limits a list. Beyond it, two gaps become one that covers both. So a feed may report a gap that
+// does not concern it, and never omits one.
 const maxGaps = 8
 
 // Add returns the list with further gaps.

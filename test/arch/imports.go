@@ -125,6 +125,14 @@ var importRules = []importRule{
 		why:     "only the implementation of the engine interface uses badger",
 	},
 	{
+		what: []string{"github.com/minio/minio-go", "filippo.io/age"}, allowed: []string{"internal/backup/storage"},
+		why: "only the command that makes backups knows object stores and their keys",
+	},
+	{
+		what: []string{"github.com/minio/minio-go", "filippo.io/age"}, from: []string{"replica"}, indirect: true,
+		why: "a program with a replicated state machine links nothing for backups",
+	},
+	{
 		what: []string{"go.etcd.io"}, allowed: []string{"scheduler/meta", "scheduler/server", "internal/cli/bench"},
 		why: "etcd stays behind scheduler/meta and scheduler/server; bench compares with it",
 	},

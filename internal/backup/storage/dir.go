@@ -19,12 +19,16 @@ import (
 // directory keeps each object in a file. A file gets its name when it is complete and durable.
 type directory string
 
-func (d directory) path(name string) string { return filepath.Join(string(d), filepath.FromSlash(name)) }
+func (d directory) path(name string) string {
+	return filepath.Join(string(d), filepath.FromSlash(name))
+}
 
 // partial is in the name of a file that is being written, as for files.Replace.
 const partial = ".partial-"
 
-func isPartial(name string) bool { return strings.HasPrefix(name, ".") && strings.Contains(name, partial) }
+func isPartial(name string) bool {
+	return strings.HasPrefix(name, ".") && strings.Contains(name, partial)
+}
 
 func (d directory) put(ctx context.Context, name string, exclusive bool, write func(io.Writer) error) error {
 	if err := ctx.Err(); err != nil {

@@ -58,7 +58,9 @@ func openBucket(u *location, o Options) (*bucket, error) {
 		host, options.Secure, options.BucketLookup = u.endpoint.Host, u.endpoint.Scheme == "https", minio.BucketLookupPath
 	}
 	if u.pathStyle != nil {
-		options.BucketLookup = map[bool]minio.BucketLookupType{true: minio.BucketLookupPath, false: minio.BucketLookupDNS}[*u.pathStyle]
+		if options.BucketLookup = minio.BucketLookupDNS; *u.pathStyle {
+			options.BucketLookup = minio.BucketLookupPath
+		}
 	}
 	if b.client, err = minio.NewCore(host, options); err != nil {
 		return nil, errors.Annotate(err, "the parameter endpoint")

@@ -19,7 +19,8 @@ import (
 )
 
 // RequestError means that the object store has not performed a request. It says nothing about the object,
-// which may be there and whole; a failed write may have been applied. It contains no credential and no header.
+// which may be there and whole; a failed write may have been applied. It contains no credential and no
+// header.
 type RequestError struct {
 	// Request is the operation and the object, and Reason why it has failed.
 	Request, Reason string

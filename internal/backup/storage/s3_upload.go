@@ -150,7 +150,8 @@ func (u *upload) sendPart() (err error) {
 		defer func() { <-u.uploads }()
 		how := minio.PutObjectPartOptions{Md5Base64: digest(data), DisableContentSha256: true}
 		err := u.retry(u.ctx, "write", u.key, func() (bool, error) {
-			got, err := u.client.PutObjectPart(u.ctx, u.name, u.key, u.id, part.PartNumber, bytes.NewReader(data), int64(len(data)), how)
+			got, err := u.client.PutObjectPart(u.ctx, u.name, u.key, u.id, part.PartNumber, bytes.NewReader(data),
+				int64(len(data)), how)
 			part.ETag = got.ETag
 			return false, err
 		})

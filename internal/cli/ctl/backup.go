@@ -3,8 +3,6 @@ package ctl
 import (
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/docker/go-units"
@@ -15,14 +13,13 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/shoal-kv/shoal/internal/backup"
-	"github.com/shoal-kv/shoal/internal/daemon"
+	"github.com/shoal-kv/shoal/internal/backup/storage"
 	"github.com/shoal-kv/shoal/internal/rawclient"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // defaultRate is the default of --ratelimit: the bytes that each store sends in a second.
-// docs/operate/backup.md shows how it affects clients.
 const defaultRate = size(4 << 20)
 
 // leastRate is the lowest limit that --ratelimit accepts. A lower number probably lacks its unit.
@@ -31,111 +28,159 @@ const leastRate = size(64 << 10)
 // backups holds the flags of `ctl backup`.
 type backups struct {
 	*options
-	keyspace string
-	since    string
-	rate     size
-	keep     time.Duration
-	quiet    bool
-	log      bool
+	placeFlags
+	keyspace, since, newKey  string
+	rate                     size
+	keep                     time.Duration
+	every, retain, maxLag    days
+	quiet, log, list, forget bool
 }
 
-func backupCommand(opts *options) *cobra.Command {
-	b := backups{options: opts, rate: defaultRate}
-	cmd := &cobra.Command{
-		Use:   "backup DIR",
-		Short: "Write all data of the cluster to a directory on this machine",
-		Long: `Write all data of the cluster to a directory on this machine, for "shoal ctl restore".
+const backupHelp = `Write all data of the cluster to a directory or an object store, for "shoal ctl restore".
 
 Clients go on as usual. Of transactions, the backup has all that was committed at
 one moment, and nothing later. Raw keys have no common moment: the backup has what
 each region held at some moment while the command ran, with each key's remaining TTL.
+It also has the scheduler's settings, the placement rules and the grants.
 
-DIR is a path, or a URL local:///PATH. Other URLs, such as s3://, are refused.
-An interrupted backup continues when the command runs again with the same DIR.
+URL is a path, local:///PATH, or s3://BUCKET/PREFIX?endpoint=https://HOST:PORT with the
+further parameters region, force-path-style, storage-class, sse, sse-kms-key-id and
+ca-path. Credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a web
+identity token file, or ~/.aws/credentials; with credentials=instance, from the role
+of the machine. An interrupted backup continues when the command runs again.
 
-Of a cluster with keyspaces, the backup has all of them, with their raw keys and
-transactions, or with --keyspace only one.
+--every runs until it is stopped, and makes a full backup in a directory of its own,
+a generation, whenever the last one is that old. With --log, each has the changes after
+it. --retain deletes those that are not needed to go back so far. --list shows what can
+be restored, and "shoal ctl health" the age of the last backup.
+
+--log alone follows the changes after the complete backup at URL until Ctrl-C. With
+them "shoal ctl restore --until" rebuilds any moment after the backup. Begin soon
+after the backup, or give it --keep. Raw keys stay as they are in the backup.
 
 --since makes the backup of transactions smaller: it has only what has changed
 since an earlier one. That needs old versions, which the cluster collects as
 garbage after some minutes. So give the earlier backup --keep, with more than the
-time until the next one.
+time until the next one.`
 
---log follows the changes after the complete backup in DIR, and writes them there
-until Ctrl-C. With them "shoal ctl restore --until" rebuilds any moment after the
-backup. Begin soon after the backup, or give it --keep. With keyspaces, the backup
-must be one of a single keyspace, and the changes are those of its transactions.`,
-		Example: `  shoal ctl backup /backup/monday --keep 25h
+func backupCommand(opts *options) *cobra.Command {
+	b := backups{options: opts, rate: defaultRate, maxLag: days(24 * time.Hour)}
+	cmd := &cobra.Command{
+		Use:   "backup URL",
+		Short: "Write all data of the cluster to a directory or an object store, once or on a schedule",
+		Long:  backupHelp,
+		Example: `  shoal ctl backup s3://backups/shoal --every 24h --retain 7d --log
+  shoal ctl backup s3://backups/shoal --list
+  shoal ctl backup --new-key /etc/shoal/backup.key
+  shoal ctl backup /backup/secret --crypter.key-file /etc/shoal/backup.key
+  shoal ctl backup /backup/monday --keep 25h
   shoal ctl backup /backup/tuesday --since /backup/monday --keep 25h
   shoal ctl backup --log /backup/tuesday
   shoal ctl backup /backup/shop --keyspace shop
-  shoal ctl backup /backup/quick --ratelimit 0
-  shoal ctl backup /backup/today --quiet -o json`,
-		Args: cobra.ExactArgs(1),
+  shoal ctl backup /backup/today --ratelimit 0 --quiet -o json`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("new-key") {
+				return cobra.ExactArgs(0)(cmd, args)
+			}
+			return cobra.ExactArgs(1)(cmd, args)
+		},
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 			return nil, cobra.ShellCompDirectiveFilterDirs
 		},
-		RunE: func(cmd *cobra.Command, args []string) error { return b.run(cmd, args[0]) },
+		RunE: b.run,
 	}
 	f := cmd.Flags()
 	f.StringVar(&b.keyspace, "keyspace", "", "back up only this `keyspace`")
-	f.StringVar(&b.since, "since", "", "`directory` of an earlier backup: write only what has changed since then")
-	f.Lookup("since").Annotations = map[string][]string{"url": {"local"}}
+	f.StringVar(&b.since, "since", "", "`directory` or URL of an earlier backup: write only what has changed since then")
+	f.Lookup("since").Annotations = map[string][]string{"url": {"local", "s3"}}
 	f.Var(&b.rate, "ratelimit", "how much each store sends in a second, packed; 0 for as fast as possible")
 	f.DurationVar(&b.keep, "keep", 0, "keep old versions for so long after the backup, for the next one with --since")
 	f.BoolVar(&b.quiet, "quiet", false, "show no progress")
-	f.BoolVar(&b.log, "log", false, "write the changes after the backup in DIR, until Ctrl-C")
-	cmd.MarkFlagsMutuallyExclusive("log", "since")
-	cmd.MarkFlagsMutuallyExclusive("log", "keyspace")
+	f.BoolVar(&b.log, "log", false, "write the changes after the backup, until Ctrl-C")
+	f.Var(&b.every, "every", "run until stopped, and make a backup this often, such as 24h")
+	f.Var(&b.retain, "retain", "with --every: delete what is not needed to go back this far, such as 7d; by default nothing")
+	f.Var(&b.maxLag, "max-lag", "with --every: give up a log that is this far behind, so that gc continues")
+	f.BoolVar(&b.list, "list", false, "show the moments that can be restored; needs no cluster")
+	f.BoolVar(&b.forget, "forget", false, "make the cluster forget the backups to URL, and end their alerts and barriers")
+	f.StringVar(&b.newKey, "new-key", "", "only write a new key for --crypter.key-file to this `file`")
+	b.placeFlags.flags(cmd)
 	cmd.MarkFlagsMutuallyExclusive("keyspace", "since")
-	cmd.MarkFlagsMutuallyExclusive("log", "ratelimit")
+	cmd.MarkFlagsMutuallyExclusive("every", "keep")
+	for _, other := range []string{"log", "every"} {
+		cmd.MarkFlagsMutuallyExclusive(other, "since", "list", "forget", "new-key")
+	}
 	return cmd
 }
 
-func (b *backups) run(cmd *cobra.Command, place string) error {
-	dir, err := backup.Directory(place)
+// checkFlags returns an error for flags that do not fit together.
+func (b *backups) checkFlags(given func(flag string) bool) error {
+	switch {
+	case b.keep < 0:
+		return errors.Errorf("--keep is %s; it must be at least 0s", b.keep)
+	case given("keyspace") && b.keyspace == "":
+		return errEmptyKeyspace
+	case b.rate > 0 && b.rate < leastRate:
+		return errors.Errorf("--ratelimit is %s in a second; it must be at least %s, or 0 for no limit", &b.rate,
+			config.Size(leastRate))
+	case given("every"):
+		return b.checkSchedule(given)
+	case given("retain") || given("max-lag"):
+		return errors.New("--retain and --max-lag are for a schedule: add --every")
+	case b.log && (given("keyspace") || given("ratelimit")):
+		return errors.New("--log follows a backup that is complete: give --keyspace and --ratelimit to the command that makes it")
+	}
+	return nil
+}
+
+func (b *backups) run(cmd *cobra.Command, args []string) error {
+	if err := b.checkFlags(cmd.Flags().Changed); err != nil {
+		return err
+	}
+	switch {
+	case len(args) == 0:
+		return b.writeKey(cmd)
+	case b.forget:
+		return b.forgetBackups(cmd, args[0])
+	}
+	place, err := b.open(cmd, args[0])
 	if err != nil {
 		return err
 	}
-	if b.since, err = backup.Directory(b.since); err != nil {
-		return errors.Annotate(err, "--since")
+	destination, err := storage.Destination(args[0])
+	if err != nil {
+		return err
 	}
-	if b.keep < 0 {
-		return errors.Errorf("--keep is %s; it must be at least 0s", b.keep)
-	}
-	if cmd.Flags().Changed("keyspace") && b.keyspace == "" {
-		return errEmptyKeyspace
-	}
-	if b.rate > 0 && b.rate < leastRate {
-		return errors.Errorf("--ratelimit is %s in a second; it must be at least %s, or 0 for no limit", &b.rate,
-			config.Size(leastRate))
+	o := backup.Options{Keyspace: b.keyspace, Rate: int(b.rate), Keep: b.keep, Warn: warner(cmd)}
+	if b.since != "" {
+		if o.Since, err = b.open(cmd, b.since); err != nil {
+			return errors.Annotate(err, "--since")
+		}
 	}
 	ctx, stop := b.interruptible(cmd)
 	defer stop()
-	if b.log { // otherwise the lock would create the directory
-		if _, err := backup.Open(dir); err != nil {
-			return err
-		}
+	switch {
+	case b.list:
+		return b.showList(ctx, cmd, place)
+	case b.every > 0:
+		return b.serve(ctx, cmd, place, destination, o)
+	case b.log:
+		return b.follow(ctx, cmd, place, destination)
 	}
-	hold, err := daemon.Hold(dir, backup.LockName, 0o700)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		_ = os.Remove(filepath.Join(dir, backup.LockName+".lock"))
-		_ = hold.Close() // releases the lock
-	}()
-	if b.log {
-		return b.follow(ctx, cmd, dir)
-	}
+	return b.once(ctx, cmd, place, destination, o)
+}
+
+// once makes a single backup.
+func (b *backups) once(ctx context.Context, cmd *cobra.Command, place *storage.Place, destination string,
+	o backup.Options,
+) error {
 	p := newProgress(cmd.ErrOrStderr(), "backed up", 0, true)
+	o.Begin = func(bytes uint64) { p = newProgress(cmd.ErrOrStderr(), "backed up", int64(bytes), b.quiet) }
+	o.Progress = func(rows, bytes uint64) { p.add(int(rows), int64(bytes), p.bytes+int64(bytes)) }
 	var m *backup.Manifest
-	err = b.withCluster(ctx, func(c *backup.Cluster) (err error) {
-		m, err = backup.Write(ctx, c, dir, backup.Options{
-			Keyspace: b.keyspace, Since: b.since, Rate: int(b.rate), Keep: b.keep,
-			Begin:    func(bytes uint64) { p = newProgress(cmd.ErrOrStderr(), "backed up", int64(bytes), b.quiet) },
-			Progress: func(rows, bytes uint64) { p.add(int(rows), int64(bytes), p.bytes+int64(bytes)) },
-		})
+	err := b.withCluster(ctx, func(c *backup.Cluster) (err error) {
+		if m, err = backup.Write(ctx, c, place, o); m != nil {
+			backup.NewReporter(c, destination, m).Send(ctx)
+		}
 		return err
 	})
 	p.end()
@@ -145,7 +190,7 @@ func (b *backups) run(cmd *cobra.Command, place string) error {
 	if b.keep > 0 && m.Data == registration.RawData {
 		cmd.PrintErrln("--keep has no effect: raw data has no old versions")
 	}
-	return b.showBackup(cmd, dir, m, time.Since(p.began))
+	return b.showBackup(cmd, place.String(), m, time.Since(p.began))
 }
 
 // shownBackup is what -o json prints about a backup.
@@ -219,7 +264,7 @@ func (o *options) withCluster(ctx context.Context, action func(c *backup.Cluster
 		return err
 	}
 	defer txn.Close()
-	c, err := backup.Connect(ctx, pd, txn)
+	c, err := backup.Connect(ctx, backup.Address{PD: o.pd, Files: o.files, Verbose: o.verbose}, pd, txn)
 	if err != nil {
 		return err
 	}

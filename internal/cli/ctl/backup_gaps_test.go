@@ -3,16 +3,10 @@ package ctl
 import (
 	"bytes"
 	"fmt"
-	"net"
-	"net/http"
-	"net/http/httptest"
-	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/pingcap/kvproto/pkg/cdcpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
@@ -21,10 +15,8 @@ import (
 	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 	"github.com/tikv/client-go/v2/txnkv"
 	"github.com/tikv/client-go/v2/txnkv/rangetask"
-	"google.golang.org/grpc"
 
 	"github.com/shoal-kv/shoal/internal/backup"
-	"github.com/shoal-kv/shoal/internal/pdapi"
 	"github.com/shoal-kv/shoal/shoaltest"
 )
 
@@ -70,8 +62,7 @@ func TestRestoreBeyondAGapFails(t *testing.T) {
 	for _, dir := range []string{beforeLoad, beforeDeletion, afterBoth} {
 		follow(t, dir, now(t, client))
 	}
-	changes, _, err := backup.OpenChanges(afterBoth)
-	require.NoError(t, err)
+	changes := changesOf(t, afterBoth)
 	require.Empty(t, changes.Doubted(changes.End), "the store reports gaps")
 	require.Contains(t, ctl(t, "gc"), first.ID)
 	require.NotContains(t, ctl(t, "gc", "drop-barrier", "watch-backup-"+first.ID), first.ID)
@@ -92,7 +83,6 @@ func TestRestoreBeyondAGapFails(t *testing.T) {
 		cmd.SetErr(said)
 		cmd.SetArgs(append([]string{"restore", "--keyspace", keyspace}, args...))
 		require.NoError(t, cmd.Execute())
-		require.Contains(t, said.String(), "a restore brings no grants")
 		b := openBankIn(t, keyspace, to)
 		return b.all(t, now(t, b.client))
 	}
@@ -103,6 +93,7 @@ func TestRestoreBeyondAGapFails(t *testing.T) {
 	after := restored("d", afterBoth, "--until", "latest")
 	require.Contains(t, after, "loaded")
 	require.NotContains(t, after, "old")
+	require.Contains(t, after, "empty", "a full backup has empty values")
 }
 
 func TestWatchRefusesFlagsOfTransactionsForRawKeys(t *testing.T) {
@@ -114,45 +105,30 @@ func TestWatchRefusesFlagsOfTransactionsForRawKeys(t *testing.T) {
 	}
 }
 
-// earlierStore ends an empty stream of feeds without the header for gaps.
-type earlierStore struct {
-	cdcpb.UnimplementedChangeDataServer
-}
-
-func (*earlierStore) EventFeed(cdcpb.ChangeData_EventFeedServer) error { return nil }
-
-// Off a terminal, `backup --log` prints a line each minute. It warns of a store of an earlier release once.
+// Off a terminal, `backup --log` prints a line each minute, and warns if the log does not advance.
 func TestBackupLogReportsItsState(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	store := grpc.NewServer()
-	cdcpb.RegisterChangeDataServer(store, new(earlierStore))
-	go func() { _ = store.Serve(listener) }()
-	defer store.Stop()
-	scheduler := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = fmt.Fprintf(w, `{"count": 1, "stores": [{"store": {"id": 1, "address": %q}}]}`, listener.Addr())
-	}))
-	defer scheduler.Close()
-	pd, err := pdapi.New(strings.TrimPrefix(scheduler.URL, "http://"))
-	require.NoError(t, err)
-	dir := t.TempDir()
-	require.NoError(t, os.CopyFS(dir, os.DirFS("../../../test/compat/testdata/backups/transactional")))
-	changes, _, err := backup.OpenChanges(dir)
-	require.NoError(t, err)
-	defer func() { require.NoError(t, changes.Close()) }()
 	cmd, said := new(cobra.Command), new(bytes.Buffer)
 	cmd.SetErr(said)
-	l := logState{
-		backups: &backups{options: &options{timeout: time.Minute}}, cmd: cmd, pd: pd, changes: changes, kept: new(progress),
-	}
+	l := logProgress{backups: &backups{options: new(options)}, cmd: cmd, kept: newProgress(said, "kept", 0, true)}
 	began := time.Now()
-	report := func(after time.Duration) string {
+	show := func(after time.Duration, end uint64) string {
 		said.Reset()
-		require.NoError(t, l.report(t.Context(), began.Add(after)))
+		l.show(backup.LogState{End: end}, began.Add(after))
 		return said.String()
 	}
-	require.Regexp(t, "^the backup has all changes up to .*\nwarning: .* gaps may be missed.*\n$", report(0))
-	require.NotEmpty(t, changes.Doubted(changes.End+1))
-	require.Empty(t, report(time.Second))
-	require.Regexp(t, "^warning: the changes still end at .*\n$", report(logEvery))
+	require.Regexp(t, "^the backup has all changes up to .*\n$", show(0, 1))
+	require.Empty(t, show(time.Second, 2))
+	require.Regexp(t, "^the backup has all changes up to .*\n$", show(logEvery, 2))
+	require.Regexp(t, "^warning: the changes still end at .*\n$", show(time.Second+stuckAfter, 2))
+}
+
+func TestDays(t *testing.T) {
+	for word, want := range map[string]time.Duration{"7d": 7 * oneDay, "1d12h": 36 * time.Hour, "90s": 90 * time.Second} {
+		var d days
+		require.NoError(t, d.Set(word))
+		require.EqualValues(t, want, d)
+	}
+	for _, word := range []string{"", "7", "d", "-1d", "1d-1h", "1.5d", "99999d"} {
+		require.Error(t, new(days).Set(word), word)
+	}
 }

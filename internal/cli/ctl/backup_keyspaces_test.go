@@ -109,8 +109,6 @@ func TestBackupOfKeyspaces(t *testing.T) {
 	require.ErrorContains(t, err, `keyspace "none" does not exist`)
 	_, err = runWith("", "backup", filepath.Join(t.TempDir(), "later"), "--since", all)
 	require.ErrorContains(t, err, "back them up without --since")
-	_, err = runWith("", "backup", filepath.Join(t.TempDir(), "kept"), "--keep", "1h")
-	require.ErrorContains(t, err, "can only follow a backup of one keyspace")
 }
 
 // TestKeyspacesOfEarlierReleases restores the sample that the first release with backups of keyspaces has
@@ -135,7 +133,7 @@ func TestRestoreOfAKeyspaceEndsAnInterruptedOne(t *testing.T) {
 	broken := errors.New("broken")
 	fail := func(context.Context, backup.Part) error { return broken }
 	err := (&options{pd: to, timeout: time.Minute}).withCluster(t.Context(), func(c *backup.Cluster) error {
-		_, _, err := backup.Restore(t.Context(), c, []string{dir}, backup.RestoreOptions{
+		_, err := backup.Restore(t.Context(), c, chainOf(t, dir), backup.RestoreOptions{
 			Step: func(string) {}, Load: fail, Puts: fail,
 		})
 		return err
@@ -191,7 +189,7 @@ func TestFromVersion1IntoAKeyspace(t *testing.T) {
 			require.NoError(t, backup.Puts(to, rpc.Files{}, false)(ctx, p))
 			return broken
 		}
-		_, _, err := backup.Restore(t.Context(), c, []string{dir}, backup.RestoreOptions{
+		_, err := backup.Restore(t.Context(), c, chainOf(t, dir), backup.RestoreOptions{
 			Keyspace: "shop", Step: func(string) {}, Progress: func(uint64, uint64) {}, Load: half, Puts: half,
 		})
 		return err
@@ -225,10 +223,7 @@ func TestRestoreOfAnyMomentOfAKeyspace(t *testing.T) {
 	ctl(t, "kv", "put", "apples", "7", "--keyspace", "shop")
 	b := openBankIn(t, "shop", from)
 	b.open(t)
-	all, dir := filepath.Join(t.TempDir(), "all"), filepath.Join(t.TempDir(), "shop")
-	backUp(t, all)
-	_, err := runWith("", "backup", "--log", all)
-	require.ErrorContains(t, err, "make it with --keyspace")
+	dir := filepath.Join(t.TempDir(), "shop")
 	backUp(t, dir, "--keyspace", "shop")
 	for i := range 20 {
 		require.NoError(t, b.moveOnce(t.Context(), i))

@@ -21,6 +21,7 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 
 	"github.com/shoal-kv/shoal/internal/backup"
+	"github.com/shoal-kv/shoal/internal/backup/storage"
 	"github.com/shoal-kv/shoal/internal/rawclient"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/local"
@@ -136,6 +137,24 @@ func backUp(t *testing.T, args ...string) (s shownBackup) {
 	return s
 }
 
+func placeOf(t *testing.T, name string) *storage.Place {
+	place, err := storage.Open(name, storage.Options{})
+	require.NoError(t, err)
+	return place
+}
+
+func chainOf(t *testing.T, name string) []*backup.Manifest {
+	chain, err := backup.OpenChain(t.Context(), placeOf(t, name))
+	require.NoError(t, err)
+	return chain
+}
+
+func changesOf(t *testing.T, name string) *backup.Changes {
+	changes, err := backup.OpenChanges(t.Context(), chainOf(t, name)[0])
+	require.NoError(t, err)
+	return changes
+}
+
 // TestBackupOfTransactions backs up accounts while clients transfer money between them, and restores them
 // into another number of stores. The sum is right, and each account has its balance at the backup's
 // timestamp.
@@ -207,7 +226,7 @@ func TestBackupOfRawKeys(t *testing.T) {
 	o := &options{pd: from, timeout: time.Minute}
 	ctx, interrupt := context.WithCancel(t.Context())
 	err := o.withCluster(ctx, func(c *backup.Cluster) error {
-		_, err := backup.Write(ctx, c, dir, backup.Options{
+		_, err := backup.Write(ctx, c, placeOf(t, dir), backup.Options{
 			Begin: func(uint64) {}, Progress: func(uint64, uint64) { interrupt() },
 		})
 		return err
@@ -236,7 +255,7 @@ func TestBackupOfRawKeys(t *testing.T) {
 	o = &options{pd: to, timeout: time.Minute}
 	broken := errors.New("broken")
 	err = o.withCluster(t.Context(), func(c *backup.Cluster) error {
-		_, _, err := backup.Restore(t.Context(), c, []string{dir}, backup.RestoreOptions{
+		_, err := backup.Restore(t.Context(), c, chainOf(t, dir), backup.RestoreOptions{
 			Step: func(string) {}, Progress: func(uint64, uint64) {},
 			Load: func(context.Context, backup.Part) error { return errors.New("no tables, please") },
 			Puts: func(ctx context.Context, p backup.Part) error {
@@ -275,7 +294,7 @@ func TestRestoreLeavesClientsAlone(t *testing.T) {
 	o := &options{pd: to, timeout: time.Minute}
 	err = o.withCluster(t.Context(), func(c *backup.Cluster) (err error) {
 		puts := backup.Puts(to, rpc.Files{}, false)
-		_, _, err = backup.Restore(t.Context(), c, []string{dir}, backup.RestoreOptions{
+		_, err = backup.Restore(t.Context(), c, chainOf(t, dir), backup.RestoreOptions{
 			Load: puts, Puts: puts, Progress: func(uint64, uint64) {},
 			Step: func(what string) {
 				if strings.HasPrefix(what, "comparing") {
@@ -361,11 +380,7 @@ func follow(t *testing.T, dir string, upTo uint64) (s shownChanges) {
 	cmd.SetArgs([]string{"backup", "--log", dir, "-o", "json"})
 	done := make(chan error, 1)
 	go func() { done <- cmd.ExecuteContext(ctx) }()
-	require.Eventually(t, func() bool {
-		changes, _, err := backup.OpenChanges(dir)
-		require.NoError(t, err)
-		return changes.End >= upTo
-	}, time.Minute, 20*time.Millisecond)
+	require.Eventually(t, func() bool { return changesOf(t, dir).End >= upTo }, time.Minute, 20*time.Millisecond)
 	stop()
 	require.NoError(t, <-done)
 	require.NoError(t, json.Unmarshal(out.Bytes(), &s))

@@ -26,7 +26,8 @@ func healthCommand(opts *options) *cobra.Command {
 
 The level is well, waits (a change is delayed), risk (all requests work, but
 replicas, stores, schedulers or disk space are missing) or unavailable. The exit
-code is 1 if the cluster, or a part of it, is unavailable.
+code is 1 if the cluster, or a part of it, is unavailable. Further lines have the
+age of the last backup.
 
 With --security it goes through the security checklist for production instead, and
 the exit code is 1 if an item fails.`,
@@ -93,6 +94,7 @@ func (o *options) showHealth(w io.Writer, h api.Health) error {
 	if h.Next != "" {
 		text += "Next: " + o.commands("`"+h.Next+"`") + "\n"
 	}
+	text += backupLines(h.Backups)
 	var a account
 	a.conclude(h.Findings)
 	_, err := io.WriteString(w, text+o.points(h.Findings, h.Now)+o.advice(a.Do))

@@ -3,16 +3,17 @@ package ctl
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/docker/go-units"
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
-	"github.com/tikv/client-go/v2/oracle"
 
 	"github.com/shoal-kv/shoal/internal/backup"
+	"github.com/shoal-kv/shoal/internal/backup/storage"
 	"github.com/shoal-kv/shoal/internal/form"
-	"github.com/shoal-kv/shoal/internal/rawclient"
 )
 
 var errEmptyKeyspace = errors.New("--keyspace is empty: it must be the name of a keyspace, such as DEFAULT")
@@ -20,74 +21,112 @@ var errEmptyKeyspace = errors.New("--keyspace is empty: it must be the name of a
 // restores holds the flags of `ctl restore`.
 type restores struct {
 	*options
-	until, keyspace string
-	check, quiet    bool
-	allowGaps       bool
+	placeFlags
+	until, keyspace              string
+	prefix, toPrefix, toKeyspace string
+	readAs                       form.Form
+	with, without                []string
+	fromCluster                  uint64
+	check, quiet, allowGaps      bool
+	// move is nil without --prefix.
+	move *backup.Move
 }
 
-func restoreCommand(opts *options) *cobra.Command {
-	r := restores{options: opts}
-	cmd := &cobra.Command{
-		Use:   "restore DIR [LATER...]",
-		Short: "Load a backup into an empty cluster or keyspace",
-		Long: `Load a backup of "shoal ctl backup" into an empty cluster, which may have any
+const restoreHelp = `Load a backup of "shoal ctl backup" into an empty cluster, which may have any
 number of stores.
 
-DIR is a full backup. Backups with the changes since then (--since) follow it, in
-their order. At the end the command compares the checksum of all data with the one
-in the last backup. Keep clients away until then.
-
+URL is a full backup. Backups with the changes since then (--since) follow it, in
+their order. The command compares the checksum of all data with the one in the last
+backup. Keep clients away until it has ended. If it is interrupted, run it again.
 A raw key with a TTL is restored with the TTL that remained when it was backed up.
-An interrupted restore continues when the command runs again.
+
+--until also loads the changes that "shoal ctl backup --log" has written, up to a time,
+a timestamp or the latest one. They lack bulk loads and deleted ranges, so a moment
+after such a gap is refused, unless you give --allow-gaps. If URL is that of a schedule
+(--every), the command chooses the generation, and --until is latest by default.
+
+--with applies the saved config, placement rules or grants before the first row.
+Without it, the command prints what differs.
 
 --keyspace loads only one keyspace, and leaves the others alone. The keyspace must
-be empty; if there is none with this name, the command creates it. DIR can be a
+be empty; if there is none with this name, the command creates it. URL can be a
 backup of this keyspace, of one with another name, or of a whole cluster that has
 this keyspace. It can also be a backup of a cluster without keyspaces: this is the
 way for its data into a keyspace.
 
---until also loads the changes that "shoal ctl backup --log" has written after the
-last of these backups, up to a time, a timestamp or the latest one. If that is
-interrupted, delete the restored rows before you run the command again.
-The changes lack bulk loads and deleted ranges, so a moment after such a gap is
-refused, unless you give --allow-gaps.
-
-A backup has no grants, placement rules or settings: set them again afterwards.
+--prefix brings back the keys of transactions with this prefix while the cluster runs,
+under --to-prefix or in --to-keyspace. The target must be empty, and apart from the source.
 
 With --check the command reads the backups, compares the checksums of all their
-files, also of the changes after them, and ends. It needs no cluster.`,
-		Example: `  shoal ctl restore /backup/monday
+files, also of the changes after them, and ends. It needs no cluster.`
+
+func restoreCommand(opts *options) *cobra.Command {
+	r := restores{options: opts, readAs: form.Escaped}
+	cmd := &cobra.Command{
+		Use:   "restore URL [LATER...]",
+		Short: "Load a backup into an empty cluster, keyspace or prefix",
+		Long:  restoreHelp,
+		Example: `  shoal ctl restore s3://backups/shoal --with config,placement,grants
+  shoal ctl restore s3://backups/shoal --until "2026-01-31 14:59:00"
+  shoal ctl restore s3://backups/shoal --until "2026-01-31 14:59:00" --prefix orders/ --to-prefix old/orders/
   shoal ctl restore /backup/monday /backup/tuesday
   shoal ctl restore /backup/monday --keyspace shop
-  shoal ctl restore /backup/monday --until "2026-01-31 14:59:00"
-  shoal ctl restore /backup/monday --until latest
-  shoal ctl restore /backup/monday --quiet -o json
+  shoal ctl restore /backup/monday --until latest --quiet -o json
   shoal ctl restore /backup/monday --check`,
 		Args: cobra.MinimumNArgs(1),
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 			return nil, cobra.ShellCompDirectiveFilterDirs
 		},
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			for i := range args {
-				if args[i], err = backup.Directory(args[i]); err != nil {
-					return err
-				}
-			}
-			if r.check {
-				return opts.checkBackup(cmd, args, r.quiet)
-			}
-			return r.run(cmd, args)
-		},
+		RunE: r.run,
 	}
-	f := cmd.Flags()
+	f, sections := cmd.Flags(), strings.Join(backup.Sections(), ", ")
 	f.StringVar(&r.keyspace, "keyspace", "", "load only this `keyspace`")
 	f.StringVar(&r.until, "until", "", "also load the changes after the backup, up to this `time`")
 	f.BoolVar(&r.allowGaps, "allow-gaps", false, "with --until: restore a moment although the changes before it have a gap")
-	f.BoolVar(&r.check, "check", false, "only read the backups, and tell whether they are whole")
+	f.Uint64Var(&r.fromCluster, "from-cluster", 0, "`ID` of the cluster to restore, if URL has the generations of several")
+	f.StringSliceVar(&r.with, "with", nil, "also restore these `parts`: "+sections)
+	f.StringSliceVar(&r.without, "without", nil, "accept that these `parts` are not restored")
+	f.StringVar(&r.prefix, "prefix", "", "load only the keys of transactions with this `prefix`, into a running cluster")
+	f.StringVar(&r.toPrefix, "to-prefix", "", "with --prefix: the `prefix` that replaces it")
+	f.StringVar(&r.toKeyspace, "to-keyspace", "", "with --prefix: the `keyspace` that gets the keys")
+	f.Var(&r.readAs, "read-as", "how prefixes are written: escaped, hex, base64 or text")
+	f.BoolVar(&r.check, "check", false, "only read the backups, and report whether they are whole")
 	f.BoolVar(&r.quiet, "quiet", false, "show no progress")
-	cmd.MarkFlagsMutuallyExclusive("check", "until")
-	cmd.MarkFlagsMutuallyExclusive("check", "keyspace")
+	r.placeFlags.flags(cmd)
+	for _, other := range []string{"until", "keyspace"} {
+		cmd.MarkFlagsMutuallyExclusive("check", other)
+	}
+	cmd.MarkFlagsMutuallyExclusive("check", "prefix", "with")
 	return cmd
+}
+
+// checkFlags returns an error for flags that do not fit together, and sets move.
+func (r *restores) checkFlags(given func(flag string) bool) (err error) {
+	for _, name := range slices.Concat(r.with, r.without) {
+		if !slices.Contains(backup.Sections(), name) {
+			return errors.Errorf("a backup has no part %q; it has %s", name, strings.Join(backup.Sections(), ", "))
+		}
+		if slices.Contains(r.with, name) && slices.Contains(r.without, name) {
+			return errors.Errorf("both --with and --without name %s", name)
+		}
+	}
+	switch {
+	case given("keyspace") && r.keyspace == "":
+		return errEmptyKeyspace
+	case given("to-keyspace") && r.toKeyspace == "":
+		return errors.New("--to-keyspace is empty: it must be the name of a keyspace")
+	case !given("prefix") && (given("to-prefix") || given("to-keyspace")):
+		return errors.New(`--to-prefix and --to-keyspace are for --prefix; --prefix "" selects all keys`)
+	case !given("prefix"):
+		return nil
+	case !given("to-prefix"):
+		r.toPrefix = r.prefix
+	}
+	prefixes, err := (&forms{in: r.readAs}).parse([]string{r.prefix, r.toPrefix})
+	if err == nil {
+		r.move = &backup.Move{Prefix: prefixes[0], ToPrefix: prefixes[1], ToKeyspace: r.toKeyspace}
+	}
+	return err
 }
 
 // shownRestore is what -o json prints about a restore.
@@ -103,97 +142,81 @@ type shownRestore struct {
 	Seconds float64      `json:"seconds"`
 }
 
-// changesUntil returns the changes after the last backup, and the timestamp up to which they will be loaded.
-func (r *restores) changesUntil(cmd *cobra.Command, dirs []string) (changes *backup.Changes, until uint64, err error) {
-	word := r.until
-	if word == "" && r.allowGaps {
-		return nil, 0, errors.New("--allow-gaps is for --until: a backup itself has no gaps")
+func (r *restores) run(cmd *cobra.Command, args []string) (err error) {
+	if err := r.checkFlags(cmd.Flags().Changed); err != nil {
+		return err
 	}
-	if word == "" {
-		return nil, 0, nil
-	}
-	if changes, _, err = backup.OpenChanges(dirs[len(dirs)-1]); err != nil {
-		return nil, 0, err
-	}
-	if err := changes.Damage(); err != nil && word == latest {
-		return nil, 0, err
-	}
-	warnOf(cmd, changes.Torn())
-	if until, err = parseUntil(word, changes); err != nil {
-		return nil, 0, err
-	}
-	if err := changes.Covers(until); err != nil {
-		return nil, 0, err
-	}
-	if g := changes.Gap(until); g != nil && r.allowGaps {
-		warnOf(cmd, backup.DescribeGap(g))
-	} else if g != nil {
-		return nil, 0, errors.Errorf("%s. Restore a later backup, or the last complete moment with --until %d, "+
-			"or accept an incomplete state with --allow-gaps", backup.DescribeGap(g), g.After)
-	}
-	if warnOf(cmd, changes.Doubted(until)); changes.Keyspace != "" {
-		cmd.PrintErrln(rawKeysNote)
-	}
-	return changes, until, nil
-}
-
-func (r *restores) run(cmd *cobra.Command, dirs []string) error {
-	if cmd.Flags().Changed("keyspace") && r.keyspace == "" {
-		return errEmptyKeyspace
+	places := make([]*storage.Place, len(args))
+	for i, name := range args {
+		if places[i], err = r.open(cmd, name); err != nil {
+			return err
+		}
 	}
 	ctx, stop := r.interruptible(cmd)
 	defer stop()
+	if r.check {
+		return r.checkBackups(ctx, cmd, places)
+	}
+	return r.restore(ctx, cmd, places)
+}
+
+func (r *restores) restore(ctx context.Context, cmd *cobra.Command, places []*storage.Place) error {
 	began := time.Now()
-	changes, until, err := r.changesUntil(cmd, dirs)
+	p := newProgress(cmd.ErrOrStderr(), "loaded", 0, r.quiet)
+	o := restoreSteps(cmd, p, r.quiet)
+	chain, err := r.find(ctx, cmd, places, &o)
 	if err != nil {
+		p.end()
 		return err
 	}
-	p := newProgress(cmd.ErrOrStderr(), "loaded", 0, r.quiet)
-	steps := restoreSteps(cmd, p, r.quiet)
-	shown := shownRestore{Directories: dirs, Until: until}
+	o.Puts = backup.Puts(r.pd, r.files, r.verbose)
+	o.Load, o.Keyspace = backup.Ingest(r.pd, r.files, o.Puts), r.keyspace
+	o.Settings.With, o.Settings.Without = r.with, r.without
+	o.Settings.Note = func(text string) { cmd.PrintErrln("note: " + text) }
+	var done backup.Restored
 	err = r.withCluster(ctx, func(c *backup.Cluster) (err error) {
-		puts := backup.Puts(r.pd, r.files, r.verbose)
-		steps.Load, steps.Puts, steps.Keyspace = backup.Ingest(r.pd, r.files, puts), puts, r.keyspace
-		shown.Total, shown.Keyspace, err = backup.Restore(ctx, c, dirs, steps)
+		if r.move != nil {
+			done, err = backup.RestorePrefix(ctx, c, chain, *r.move, o)
+		} else {
+			done, err = backup.Restore(ctx, c, chain, o)
+		}
 		return err
 	})
-	if err == nil && changes != nil {
-		steps.Step("loading the changes up to " + clock(oracle.GetTimeFromTS(until)))
-		shown.Changes, err = r.apply(ctx, changes, until, shown.Keyspace, steps.Progress)
-	}
-	p.end()
-	if err != nil {
+	if p.end(); err != nil {
 		return r.explain(ctx, advise(err))
 	}
-	cmd.PrintErrln("note: a restore brings no grants, placement rules or settings; " + r.ctl("access") + " shows this cluster's grants")
+	if o.Settings.Saved == nil && r.move == nil {
+		o.Settings.Note("a backup of an earlier release has no grants, placement rules or settings; " + r.ctl("access") +
+			" shows this cluster's grants")
+	}
 	took := time.Since(began)
-	if shown.Seconds = took.Seconds(); r.output == asJSON {
+	shown := shownRestore{
+		Keyspace: done.Keyspace, Total: done.Total, Until: o.Until, Changes: done.Changes,
+		Seconds: took.Seconds(),
+	}
+	for _, m := range chain {
+		shown.Directories = append(shown.Directories, m.Place().String())
+	}
+	if r.output == asJSON {
 		return r.print(cmd.OutOrStdout(), shown, nil)
 	}
-	_, err = fmt.Fprintln(cmd.OutOrStdout(), shown.text(took.Round(10*time.Millisecond)))
+	_, err = fmt.Fprintln(cmd.OutOrStdout(), r.text(&shown, took.Round(10*time.Millisecond)))
 	return err
 }
 
-// apply loads changes into a keyspace, or as keys of API version 1.
-func (r *restores) apply(ctx context.Context, changes *backup.Changes, until uint64, keyspace string,
-	progress func(rows, bytes uint64),
-) (uint64, error) {
-	client, err := rawclient.OpenTxnIn(ctx, keyspace, r.pd, r.files, r.verbose)
-	if err != nil {
-		return 0, err
-	}
-	defer client.Close()
-	return changes.Apply(ctx, client, until, progress)
-}
-
-func (s *shownRestore) text(took time.Duration) string {
+func (r *restores) text(s *shownRestore, took time.Duration) string {
 	rows, sum := rowsOf(s.Total), "the cluster's checksum is that of the backup"
+	if r.move != nil {
+		rows += fmt.Sprintf(" under the prefix %q", r.move.ToPrefix)
+	}
 	if s.Keyspace != "" { // its ID is part of the checksum, and may be another one
 		rows, sum = "keyspace "+s.Keyspace+" with "+rows, "the checksum of its rows is right"
 	}
-	if s.Until > 0 {
-		return fmt.Sprintf("restored the state of %s in %s: %s, and %d later changes",
-			clock(oracle.GetTimeFromTS(s.Until)), took, rows, s.Changes)
+	switch {
+	case s.Until > 0:
+		return fmt.Sprintf("restored the state of %s in %s: %s, and %d later changes", clockOf(s.Until), took, rows, s.Changes)
+	case r.move != nil:
+		return fmt.Sprintf("restored %s in %s", rows, took)
 	}
 	return fmt.Sprintf("restored %s in %s; %s: %s", rows, took, sum, s.Total.Checksum)
 }
@@ -216,31 +239,4 @@ func rowsOf(total backup.Total) string {
 		text += fmt.Sprintf(", and %d that expire", total.Expiring.Rows)
 	}
 	return text
-}
-
-func (o *options) checkBackup(cmd *cobra.Command, dirs []string, quiet bool) error {
-	ctx, stop := o.interruptible(cmd)
-	defer stop()
-	began := time.Now()
-	p := newProgress(cmd.ErrOrStderr(), "read", 0, quiet)
-	total, err := backup.Check(ctx, dirs, restoreSteps(cmd, p, quiet))
-	p.end()
-	if err != nil {
-		return err
-	}
-	for _, dir := range dirs {
-		warnings, err := backup.CheckChanges(dir)
-		if err != nil {
-			return err
-		}
-		for _, warning := range warnings {
-			warnOf(cmd, warning)
-		}
-	}
-	if o.output == asJSON {
-		shown := shownRestore{Directories: dirs, Total: total, Seconds: time.Since(began).Seconds()}
-		return o.print(cmd.OutOrStdout(), shown, nil)
-	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "the backup is whole: a restore loads %s\n", rowsOf(total))
-	return err
 }

@@ -1,7 +1,6 @@
 package snapfile
 
 import (
-	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -25,12 +24,8 @@ func (c *Checker) Write(p []byte) (int, error) {
 // Finish describes the file after its last byte. It returns a *CorruptError if the file is incomplete.
 func (c *Checker) Finish() (Meta, error) { return c.in.meta() }
 
-// OpenFile opens a file that a Checker has verified before. It returns a *CorruptError if the file is cut off
-// or of another region; a Source detects damage elsewhere.
-func OpenFile(dir vfs.Dir, name string, regionID uint64) (*Reader, error) {
-	file, err := dir.Open(name)
-	if err != nil {
-		return nil, err
-	}
+// OpenFile reads a file that a Checker has verified before, and owns it. It returns a *CorruptError if the
+// file is cut off or of another region; a Source detects damage elsewhere.
+func OpenFile(file ReadFile, name string, regionID uint64) (*Reader, error) {
 	return openReader(name, Key{RegionID: regionID}, file)
 }

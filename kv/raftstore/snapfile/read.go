@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"io"
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
-	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -23,17 +23,24 @@ func (m *Manager) OpenToInstall(key Key) (*Reader, error) {
 	return openReader(name, key, file)
 }
 
+// ReadFile is the content of a file, on a disk or in an object store.
+type ReadFile interface {
+	io.ReaderAt
+	io.Closer
+	Size() int64
+}
+
 // Reader reads one file. Its sources are independent of each other.
 type Reader struct {
 	name   string
-	file   *vfs.Reader
+	file   ReadFile
 	region *metapb.Region
 	footer footer
 }
 
 // openReader reads and checks the parts that are needed to find everything else. It owns the file: Close, or
 // an error, closes it.
-func openReader(name string, key Key, file *vfs.Reader) (_ *Reader, err error) {
+func openReader(name string, key Key, file ReadFile) (_ *Reader, err error) {
 	r := &Reader{name: name, file: file}
 	defer func() {
 		if err != nil {

@@ -108,8 +108,8 @@ func (v *versions) count(exists bool) {
 	}
 }
 
-// replaces reports whether the key had a row at since, and adds that to Summary.Replaced. It moves the present
-// value to kept.
+// replaces reports whether the key had a row at since, and adds that to Summary.Replaced. It moves the
+// present value to kept.
 func (v *versions) replaces() bool {
 	v.kept = append(v.kept[:0], v.value...)
 	v.value = v.kept

@@ -18,8 +18,8 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
-	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/rules"
+	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
