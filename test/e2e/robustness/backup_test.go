@@ -128,7 +128,7 @@ func (r *backupRig) withoutAStore(made *madeBackup, dir string) {
 		r.ctl(made, "backup", dir, "--quiet", "--ratelimit", "256KB")
 	}()
 	require.Eventually(r.t, func() bool {
-		begun, _ := filepath.Glob(filepath.Join(dir, "*.snap"))
+		begun, _ := filepath.Glob(filepath.Join(dir, "*.snap*"))
 		return len(begun) >= len(r.Stores)
 	}, time.Minute, 10*time.Millisecond, "each store sends a part")
 	r.Stores[1].Kill()
@@ -194,7 +194,9 @@ func secureRig(t *testing.T, bin string) *backupRig {
 	require.NoError(t, err)
 	files, err := a.Issue("one", "127.0.0.1")
 	require.NoError(t, err)
-	require.NoError(t, os.Chmod(files.Key, 0o644))
+	for _, file := range []string{files.CA, files.Cert, files.Key} {
+		require.NoError(t, os.Chmod(file, 0o644))
+	}
 	program, err := os.ReadFile(bin)
 	require.NoError(t, err)
 	bin = filepath.Join(t.TempDir(), "shoal")
