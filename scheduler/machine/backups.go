@@ -1,9 +1,9 @@
 package machine
 
 import (
+	"encoding/hex"
 	"encoding/json"
 	"maps"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -32,7 +32,9 @@ type BackupRecord struct {
 // backups are the records by destination.
 type backups map[string]BackupRecord
 
-func backupKey(destination string) string { return backupPrefix + url.QueryEscape(destination) }
+func backupKey(destination string) string {
+	return backupPrefix + hex.EncodeToString([]byte(destination))
+}
 
 func (b backups) load(value []byte) error {
 	var r BackupRecord

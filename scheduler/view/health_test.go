@@ -58,7 +58,7 @@ func TestHealthOfLostStores(t *testing.T) {
 	h := look(api.Well, "10 regions available; 3 stores up", "")
 	require.Equal(t, api.Health{
 		Level: api.Well, Headline: h.Headline, Now: c.Now().UTC(), Regions: 10, Stores: 3,
-		Findings: []api.Finding{},
+		Findings: []api.Finding{}, Backups: []api.Backup{},
 	}, h)
 
 	next := fmt.Sprintf("shoal ctl explain region %d", c.Regions()[0].Meta.Id)
