@@ -58,12 +58,24 @@ func (x *tenant) upkeep(t *schedulerTerm) {
 			for _, s := range t.m.Cluster.Stores() {
 				if s.Silent(at.Now) {
 					silent = append(silent, s.ID())
+				} else if !slices.Contains(silent, s.ID()) {
+					x.checkRejects(x.c.storeWith(s.ID()), k.ID)
 				}
 			}
 			x.doomed[k.ID] = silent
 		}
 		return t.m.FinishDeleting(at)
 	}, func(error) {})
+}
+
+// checkRejects reports a running store that would still serve a keyspace whose keys may now be deleted.
+func (x *tenant) checkRejects(s *store, id uint32) {
+	if s == nil || !s.p.Up() || s.front == nil || s.replaced() {
+		return
+	}
+	if s.front.gate.Restrictions.Table().CheckKept(keyspace.Prefix(keyspace.Raw, id)) == nil {
+		x.c.violate("the keys of keyspace %d may be deleted, and store %d does not know of its deletion", id, s.id)
+	}
 }
 
 // checkVerdict reports a scheduler that opens a full keyspace before it knows the sizes of its regions.

@@ -3,7 +3,6 @@ package commands
 import (
 	"bytes"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,7 +19,6 @@ type Restrictions struct {
 	// Refused counts a request that a limit of a keyspace has rejected. It may be nil.
 	Refused func(keyspace string, limit Limit)
 
-	mu    sync.Mutex // held during Hear
 	table atomic.Pointer[KeyspaceTable]
 }
 
@@ -44,8 +42,6 @@ func (r *Restrictions) Table() *KeyspaceTable {
 
 // Hear uses an answer of the scheduler.
 func (r *Restrictions) Hear(c *registration.Cluster) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	next := &KeyspaceTable{deleted: c.Deleted(), closed: make(map[uint32]error), quotas: make(map[uint32]*quota)}
 	for _, k := range c.Keyspaces {
 		if k.Disabled || k.Limits != (registration.KeyspaceLimits{}) {

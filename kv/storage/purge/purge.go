@@ -12,7 +12,7 @@ package purge
 
 import (
 	"bytes"
-	stderrors "errors"
+	"cmp"
 	"slices"
 
 	"github.com/pingcap/kvproto/pkg/disk_usage"
@@ -59,7 +59,7 @@ func Look(data engine.Engine, c *registration.Cluster, leading func() []*metapb.
 			found.Purged = append(found.Purged, k.ID)
 		}
 	}
-	if err := stderrors.Join(s.err, s.snap.Close()); err != nil {
+	if err := cmp.Or(s.err, s.snap.Close()); err != nil {
 		return Found{Left: found.Left, Deletions: found.Deletions}, err
 	}
 	return found, nil
