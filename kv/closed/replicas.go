@@ -257,9 +257,10 @@ func (s *Replicas) forget() {
 	}
 }
 
-// silence protects readers from gc while the store does not hear from the scheduler. Versions may be deleted
-// below a safe point that this store does not know, but not before it has been silent for longer than
-// maxSilence. From then on, a replica serves only a snapshot without any later entry.
+// silence protects stale reads from gc while the store has no contact with the scheduler. Gc eventually stops
+// waiting for such a store, so the store's safe point may be outdated: the leader may delete a version that a
+// read here still needs. After maxSilence, a replica therefore serves stale reads only while it has applied
+// no further entry, because that entry could be such a deletion.
 type silence struct {
 	long bool
 	// applied has the applied indexes of the regions when the silence became long.

@@ -77,8 +77,8 @@ type Feed struct {
 	reading bool
 	number  uint64
 	page    *Page
-	// limit is the size of the next page, and most its maximum.
-	limit, most int
+	// pageSize is the size of the next page. It shrinks after an abandoned page, and grows back.
+	pageSize, maxPageSize int
 	// kept are copies of changes of keys that are not passed: other feeds may already have sent them.
 	kept      []*Row
 	keptBytes int
@@ -101,7 +101,8 @@ type Event struct {
 // smaller page, which takes less time.
 func newFeed(start, end []byte, checkpoint, seen uint64, page int) *Feed {
 	return &Feed{
-		start: start, end: end, checkpoint: checkpoint, cursor: Cursor{Key: start}, seen: seen, limit: page, most: page,
+		start: start, end: end, checkpoint: checkpoint, cursor: Cursor{Key: start}, seen: seen,
+		pageSize: page, maxPageSize: page,
 	}
 }
 
@@ -119,7 +120,7 @@ func (f *Feed) wantsPage() bool { return !f.initialized && !f.reading }
 func (f *Feed) nextPage() (number uint64, from Cursor, limit int) {
 	f.reading = true
 	f.number++
-	return f.number, f.cursor, f.limit
+	return f.number, f.cursor, f.pageSize
 }
 
 // pageRead receives the answer to a request.
@@ -142,7 +143,7 @@ func (f *Feed) change(r *Row) {
 	default:
 		kept := *r
 		f.kept = append(f.kept, &kept)
-		if f.keptBytes += r.size(); f.keptBytes > f.most {
+		if f.keptBytes += r.size(); f.keptBytes > f.maxPageSize {
 			f.startAgain()
 		}
 	}
@@ -151,7 +152,7 @@ func (f *Feed) change(r *Row) {
 // startAgain abandons the page that is being read.
 func (f *Feed) startAgain() {
 	f.kept, f.keptBytes, f.reading = nil, 0, false
-	f.limit = max(f.limit/2, f.most/64)
+	f.pageSize = max(f.pageSize/2, f.maxPageSize/64)
 }
 
 // reach means that the feed has received all changes up to index.
@@ -179,7 +180,7 @@ func (f *Feed) sendPage() {
 	}
 	f.cursor, f.initialized, f.paged = p.Next, p.Last, true
 	f.page, f.reading, f.kept, f.keptBytes = nil, false, nil, 0
-	f.limit = min(2*f.limit, f.most)
+	f.pageSize = min(2*f.pageSize, f.maxPageSize)
 	if p.Last {
 		f.out = append(f.out, Event{Initialized: true})
 	}

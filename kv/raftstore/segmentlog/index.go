@@ -42,10 +42,11 @@ func newIndex() index {
 // overhead is the approximate size of what a batch contains for each live entry or state besides its bytes.
 const overhead = 32
 
-// maxGap limits the number of missing entries within a group, for a batch in this segment. Recovery has such
-// gaps until it has read the moved entries, and a gap may be as long as the group's log. The limit is above
-// the number of entries that all segments so far can have held: a longer gap is malformed, and would only
-// exhaust the memory.
+// maxGap limits the number of missing entries within a group, for a batch in this segment. To reuse its
+// oldest segment, the log copies the live entries forward. So recovery may read entry 900, then the copy of
+// entry 1, and only later the copies of those between. Such a gap may be as long as the group's log. The
+// limit is above the number of entries that all segments so far can have held: a longer gap means corruption,
+// and would only exhaust the memory.
 func (s *segments) maxGap(seg *segment) uint64 {
 	return seg.seq * uint64(max(s.opts.SegmentBytes, 1<<21))
 }
