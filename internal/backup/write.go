@@ -67,6 +67,9 @@ func Write(ctx context.Context, c *Cluster, place *storage.Place, o Options) (*M
 	if o.Warn == nil {
 		o.Warn = func(string) {}
 	}
+	if !place.Encrypts() {
+		c.warnOfPlaintext(ctx, o.Warn)
+	}
 	for {
 		w := &writing{Options: o, Cluster: c, place: place, run: newRun(place, runPrefix, o.Host)}
 		err := w.write(ctx)
@@ -77,6 +80,14 @@ func Write(ctx context.Context, c *Cluster, place *storage.Place, o Options) (*M
 			return nil, err
 		}
 		return w.manifest, w.keep(ctx)
+	}
+}
+
+// warnOfPlaintext warns if stores encrypt the rows that a backup without a key exposes.
+func (c *Cluster) warnOfPlaintext(ctx context.Context, warn func(string)) {
+	stores, _ := c.pd.Stores(ctx) // the backup's next request reports an error
+	if slices.ContainsFunc(stores, func(s api.Store) bool { return s.Status.Encryption.On() }) {
+		warn("the stores encrypt their data, and this backup is plaintext: --crypter.key-file encrypts it")
 	}
 }
 
