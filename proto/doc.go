@@ -34,6 +34,7 @@
 //	shoal-backup-summary                the sums at the end of a backup's stream (proto/backup)
 //	shoal-backup-empty-values           a backup also reads keys with an empty value (the same)
 //	shoal-gaps                          a change feed reports gaps (proto/gap)
+//	shoal-watcher-bin                   identifies a watcher's streams to all stores (proto/registration)
 //
 // A client of change feeds can also request the features shoal-raw and shoal-keyspace (kv/server/cdc).
 // It demands a closed timestamp with a NotifyTxnStatus that has a checkpoint, and its store passes that on

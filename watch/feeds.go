@@ -21,6 +21,7 @@ import (
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
+	wire "github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/client"
 )
 
@@ -169,7 +170,8 @@ func (w *Watcher) streamTo(id uint64) (*storeStream, error) {
 	if w.options.Keyspace != "" {
 		features += ",shoal-keyspace"
 	}
-	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(w.ctx, "features", features, gap.Metadata, "true"))
+	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(w.ctx, "features", features, gap.Metadata, "true",
+		wire.WatcherHeader, w.options.ID))
 	stream, err := cdcpb.NewChangeDataClient(conn).EventFeedV2(ctx)
 	if err != nil {
 		cancel()

@@ -14,6 +14,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/eraftpb"
@@ -88,6 +89,8 @@ type Node struct {
 	workers   workers
 	serving   chan struct{} // closed when the gRPC server has ended
 	closeOnce sync.Once
+	// storeMetrics is set once the server exists.
+	storeMetrics atomic.Pointer[raftstore.Metrics]
 
 	// What the store knows of its cluster.
 	scheduler fromScheduler

@@ -74,7 +74,7 @@ func Start(ctx context.Context, cfg *config.Config, cp ControlPlane, logger *zap
 		return nil, err
 	}
 	self := n.self()
-	cp.Describe(n.describe, n.hear)
+	cp.Describe(n.describeWithActivity, n.hear)
 	if err := raftstore.Bootstrap(ctx, disk, self, cp); err != nil {
 		return nil, errors.Annotate(err, "cannot bootstrap the cluster")
 	}
@@ -259,6 +259,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 	n.kv.Record(n.traffic)
 	n.splitByLoad(&n.cfg.Split)
 	n.server = server.NewServer(n.kv, n.serverDependencies(reg, storeMetrics))
+	n.storeMetrics.Store(storeMetrics)
 	n.server.SetSlow(n.cfg.SlowLogThreshold.Duration)
 	n.kv.ServeClosed(n.server.Closed().ClosedAt)
 	reg.MustRegister(n.server.Closed())

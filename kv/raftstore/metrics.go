@@ -5,9 +5,11 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/proto/consistency"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // Metrics are a store's counters, with TiKV's names.
@@ -114,7 +116,7 @@ func (m *Metrics) askedFor(what string, began time.Time) {
 
 // NewMetrics registers a store's counters with reg.
 func NewMetrics(reg prometheus.Registerer) *Metrics {
-	buckets := prometheus.ExponentialBuckets(0.00001, 2, 20)
+	buckets := prometheus.ExponentialBuckets(registration.SyncBound.Seconds(), 2, registration.Buckets-1)
 	m := &Metrics{
 		raftMail: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "tikv_server_raft_store_msg_total",
@@ -161,6 +163,18 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	reg.MustRegister(m.differences, m.healings, m.damages, m.raftMail, m.logSyncs, m.logEntries, m.appendTime, m.applyTime,
 		m.appliedCmds)
 	return m
+}
+
+// LogWrites returns the durations of all writes to the raft log so far.
+func (m *Metrics) LogWrites() (h registration.Histogram) {
+	var metric dto.Metric
+	_ = m.appendTime.Write(&metric) // a histogram's Write never fails
+	below := uint64(0)
+	for i, b := range metric.Histogram.Bucket {
+		h[i], below = b.GetCumulativeCount()-below, b.GetCumulativeCount()
+	}
+	h[len(h)-1] = metric.Histogram.GetSampleCount() - below
+	return h
 }
 
 func (m *Metrics) logWritten(begin time.Time, tasks []machine.LogWrite) {

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // metrics counts the server's work under the names that TiKV's dashboards query. It implements
@@ -24,6 +25,7 @@ type metrics struct {
 	running   atomic.Int64
 	conflicts conflicts
 	busy      atomic.Uint64 // requests rejected with ServerIsBusy
+	retried   atomic.Uint64 // requests rejected with any region error
 
 	durationDesc, failureDesc, commandDesc *prometheus.Desc
 	writingDescs
@@ -60,6 +62,9 @@ func (m *metrics) done(of method, n int, d time.Duration, f request.Failure) {
 	m.commands[of].Add(uint64(n))
 	if f.Text != "" {
 		m.failures[of].Add(uint64(n))
+	}
+	if f.Region != nil {
+		m.retried.Add(uint64(n))
 	}
 	if f.Region.GetServerIsBusy() != nil {
 		m.busy.Add(uint64(n))
@@ -103,12 +108,12 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	m.conflicts.Collect(ch)
 }
 
-const numBuckets = 20
+const numBuckets = registration.Buckets - 1
 
 // bucketBounds are upper bounds that double from 50 µs to 26 s, as TiKV's dashboards expect.
 var bucketBounds = func() (bounds [numBuckets]time.Duration) {
 	for i := range bounds {
-		bounds[i] = 50 * time.Microsecond << i
+		bounds[i] = registration.RequestBound << i
 	}
 	return bounds
 }()

@@ -47,6 +47,7 @@ type Server struct {
 	lifecycle  *service.Lifecycle
 	metrics    *metrics
 	slow       slowLog
+	busiest    busiestClients
 	rules      request.Rules
 	executor   *executor
 	turns      *turns
@@ -82,6 +83,7 @@ func NewServer(s storage.Storage, d Dependencies) *Server {
 		sweeps: make(chan struct{}, maxSweeps), usage: usage.NewRecorder(time.Now()),
 		slow: slowLog{
 			logger: d.Logger, keyspaceName: d.KeyspaceName, logTime: d.LogTime, lines: rate.NewLimiter(slowLines, slowLines),
+			latest: latestSlow{began: time.Now()},
 		},
 		leaders: leaders{find: d.Leader, connect: d.Connect},
 	}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/proto/usage"
 )
 
@@ -25,6 +26,7 @@ type slowLog struct {
 	threshold atomic.Int64 // a time.Duration; 0 means that no request is slow
 	lines     *rate.Limiter
 	dropped   atomic.Uint64 // slow requests without a line since the last line
+	latest    latestSlow
 
 	mu sync.Mutex
 	// heard are the clients that have had a line since a time.
@@ -63,7 +65,12 @@ func (l *slowLog) allows(by usage.Client, now time.Time) bool {
 	return true
 }
 
-func (l *slowLog) line(of method, regionID uint64, by usage.Client, took time.Duration, fields ...zap.Field) {
+func (l *slowLog) line(of method, regionID uint64, by usage.Client, took time.Duration, cause string,
+	fields ...zap.Field,
+) {
+	l.latest.add(registration.SlowRequest{
+		Client: by, Took: took, Method: methods[of].name, Region: regionID, Cause: cause,
+	})
 	fields = append([]zap.Field{
 		zap.String("type", methods[of].name), zap.Uint64("region-id", regionID), zap.Duration("took", took.Round(time.Microsecond)),
 	}, fields...)
@@ -93,21 +100,26 @@ func (l *slowLog) request(r *received, by usage.Client, took time.Duration) {
 	}
 	s := &r.spent
 	var fields []zap.Field
+	cause := ""
 	for _, part := range []struct {
 		name string
 		took time.Duration
 	}{{"waiting", s.waited}, {"confirming the leader", s.confirmed}, {"reading", s.reading}, {"writing", s.writing}} {
+		if part.took > took/2 {
+			cause = part.name
+		}
 		if part.took > took/100 {
 			fields = append(fields, zap.Duration(part.name, part.took.Round(time.Microsecond)))
 		}
 	}
 	if lock, key := r.task.WaitedFor(); lock != 0 {
+		cause = "waiting for a lock"
 		fields = append(fields, zap.String("waited for", fmt.Sprintf("transaction %d, which had locked key %X", lock, key)))
 	}
 	if source := r.req.GetContext().GetRequestSource(); source != "" && !strings.HasSuffix(source, "unknown") {
 		fields = append(fields, zap.String("source", source))
 	}
-	l.line(r.of, r.task.Target.RegionID, by, took, fields...)
+	l.line(r.of, r.task.Target.RegionID, by, took, cause, fields...)
 }
 
 // call logs raw reads or writes that the storage has performed together.
@@ -119,8 +131,12 @@ func (l *slowLog) call(c *call, by usage.Client, took time.Duration) {
 		return
 	}
 	fields := []zap.Field{zap.Int("requests", len(c.ids))}
+	cause := ""
 	if syncing := l.logTime() - c.logTime; c.logTime > 0 && syncing > took/100 {
 		fields = append(fields, zap.Duration("syncing", min(syncing, took).Round(time.Microsecond)))
+		if syncing > took/2 {
+			cause = "syncing"
+		}
 	}
-	l.line(c.methods[0], c.from.at.RegionID, by, took, fields...)
+	l.line(c.methods[0], c.from.at.RegionID, by, took, cause, fields...)
 }

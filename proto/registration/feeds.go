@@ -3,10 +3,18 @@ package registration
 // MaxFeeds is the number of clients that a store reports.
 const MaxFeeds = 20
 
+// WatcherHeader is the metadata key of Feed.Watcher, which has at most MaxWatcher bytes.
+const (
+	WatcherHeader = "shoal-watcher-bin"
+	MaxWatcher    = 64
+)
+
 // Feed describes a client's stream of changes, and what its timestamp waits for.
 type Feed struct {
 	// Client is the client's address.
 	Client string `json:"client"`
+	// Watcher is the same in the streams of one client to all stores; empty if the client does not send one.
+	Watcher string `json:"watcher,omitempty"`
 	// Regions is the number of regions whose changes the client receives, and Starting the number of those whose
 	// existing changes are still being sent.
 	Regions  int `json:"regions"`

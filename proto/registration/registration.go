@@ -79,6 +79,8 @@ type Store struct {
 	// of which it has no keys either. A keyspace is in only one of the lists.
 	Archived []uint32 `json:"archived,omitempty"`
 	Purged   []uint32 `json:"purged,omitempty"`
+	// Activity is nil until the store serves, and from earlier releases.
+	Activity *Activity `json:"activity,omitempty"`
 	// Gone are the holders that this start did not find at their addresses. Unreachable are those whose
 	// addresses it could not reach.
 	Gone        []Holder `json:"gone,omitempty"`
@@ -180,6 +182,7 @@ func (s Store) Header() string {
 			s.Refusals = slices.DeleteFunc(slices.Clone(s.Refusals), func(r access.Refusal) bool { return !r.AsMember })
 		},
 		func() { s.Feeds = nil },
+		func() { s.Activity = nil },
 		func() { s.Differences = s.Differences[:min(len(s.Differences), 10)] },
 	} {
 		shorten()

@@ -25,6 +25,7 @@ func selfKey(id uint64) string { return fmt.Sprintf("%s%020d", selfPrefix, id) }
 // into a record.
 func described(known, self registration.Store) registration.Store {
 	self.Gone, self.Unreachable, self.Forgotten, self.Claims = nil, nil, 0, ""
+	self.Activity = nil // it belongs to the history, and must not reach etcd
 	self.Starts = self.Starts[max(0, len(self.Starts)-1):]
 	self.TTL = self.TTL || known.TTL
 	self.SafePoint = max(self.SafePoint, known.SafePoint)

@@ -24,6 +24,7 @@ var gone = []registration.Holder{{ID: 2, Address: store(2).Address}}
 func TestWhatAStoreSaysOfItselfOutlivesTheTerm(t *testing.T) {
 	d, m := bootstrapped(t)
 	self := registration.Store{Starts: []uint64{4, 9}, Forgotten: 2, Progress: 3, Level: 1, TTL: true, Gone: gone}
+	self.Activity = &registration.Activity{Failed: 1} // not for etcd
 	s, err := m.PutStore(store(2), self, now())
 	d.save(t, s, err)
 	// Only the last number is saved: after days of failed starts all of them would be too large for a record.

@@ -56,7 +56,7 @@ type Feeds struct {
 // feedStream is a client's stream. waiting wakes its sender, and stalled its handler.
 type feedStream struct {
 	waiting, stalled chan struct{}
-	client           string
+	client, watcher  string
 }
 
 // feedInputs are the queued inputs of the machine.
@@ -295,11 +295,11 @@ func (f *Feeds) read(regionID uint64, use func(storage.Snapshot) error) error {
 }
 
 // open adds the stream of a client.
-func (f *Feeds) open(client string) (id uint64, s feedStream) {
+func (f *Feeds) open(client, watcher string) (id uint64, s feedStream) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.lastID++
-	id, s = f.lastID, feedStream{make(chan struct{}, 1), make(chan struct{}, 1), client}
+	id, s = f.lastID, feedStream{make(chan struct{}, 1), make(chan struct{}, 1), client, watcher}
 	f.streams[id] = s
 	f.call(func(m *feed.Machine, now time.Duration) { m.Open(now, id) })
 	return id, s

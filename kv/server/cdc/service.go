@@ -110,7 +110,7 @@ func (s *Service) serveFeeds(to cdcpb.ChangeData_EventFeedServer) error {
 			return err
 		}
 	}
-	id, stream := s.feeds.open(service.AddressOf(to.Context()))
+	id, stream := s.feeds.open(service.AddressOf(to.Context()), watcherOf(to.Context()))
 	defer s.feeds.close(id)
 	ctx, cancel := context.WithCancel(to.Context())
 	defer cancel()

@@ -1,0 +1,35 @@
+package node
+
+import (
+	"os"
+	"time"
+
+	"github.com/shirou/gopsutil/v4/process"
+
+	"github.com/shoal-kv/shoal/proto/registration"
+)
+
+// describeWithActivity is describe, with the numbers for the scheduler's history once the store serves.
+func (n *Node) describeWithActivity() registration.Store {
+	self := n.describe()
+	if m := n.storeMetrics.Load(); m != nil {
+		a := n.server.Activity()
+		a.Syncs = m.LogWrites()
+		a.CPU, a.Memory = processUsage()
+		self.Activity = &a
+	}
+	return self
+}
+
+// processUsage returns the processor time and the resident memory of this process; 0 where the operating
+// system does not report them.
+func processUsage() (cpu time.Duration, memory uint64) {
+	self := process.Process{Pid: int32(os.Getpid())}
+	if t, err := self.Times(); err == nil {
+		cpu = time.Duration((t.User + t.System) * float64(time.Second))
+	}
+	if m, err := self.MemoryInfo(); err == nil {
+		memory = m.RSS
+	}
+	return cpu, memory
+}

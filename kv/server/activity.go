@@ -1,0 +1,89 @@
+package server
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/proto/usage"
+)
+
+// Activity returns the server's part of what a store reports for the scheduler's history.
+func (s *Server) Activity() registration.Activity {
+	m := s.metrics
+	a := registration.Activity{
+		Retried:   m.retried.Load(),
+		Conflicts: m.conflicts.prewrite.Load() + m.conflicts.lock.Load() + m.conflicts.deadlock.Load(),
+		Clients:   s.busiest.since(s.Usage()),
+	}
+	a.Slow, a.Uptime = s.slow.latest.list()
+	for of := range methods {
+		sum := &a.Reads
+		if methods[of].writes {
+			sum = &a.Writes
+		}
+		for i := range m.durations[of].counts {
+			sum[i] += m.durations[of].counts[i].Load()
+		}
+		a.Failed += m.failures[of].Load()
+	}
+	return a
+}
+
+// busiestClients compares each report of usage with the previous one.
+type busiestClients struct {
+	mu      sync.Mutex
+	seconds float64
+	totals  map[usage.Client]usage.Amount
+}
+
+// since returns the clients with the most load since the previous call, the busiest first.
+func (b *busiestClients) since(r usage.Report) (list []registration.ClientRate) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	seconds := r.Seconds - b.seconds
+	if seconds <= 0 {
+		return nil
+	}
+	totals := make(map[usage.Client]usage.Amount, len(r.Clients))
+	for _, c := range r.Clients {
+		totals[c.Client] = c.Amount
+		if a := c.Since(b.totals[c.Client]); a != (usage.Amount{}) {
+			list = append(list, registration.ClientRate{
+				Client: c.Client, Reads: float64(a.Reads) / seconds, Writes: float64(a.Writes) / seconds,
+				ReadBytes: float64(a.ReadBytes) / seconds, WrittenBytes: float64(a.WrittenBytes) / seconds,
+				Processors: a.Load().Seconds() / seconds,
+			})
+		}
+	}
+	b.seconds, b.totals = r.Seconds, totals
+	slices.SortStableFunc(list, func(a, b registration.ClientRate) int { return cmp.Compare(b.Processors, a.Processors) })
+	return list[:min(len(list), registration.MaxClients)]
+}
+
+// latestSlow keeps the latest slow requests.
+type latestSlow struct {
+	began    time.Time
+	mu       sync.Mutex
+	requests []registration.SlowRequest
+}
+
+func (l *latestSlow) add(r registration.SlowRequest) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.requests) == registration.MaxSlow {
+		l.requests = slices.Delete(l.requests, 0, 1)
+	}
+	r.Ended = time.Since(l.began)
+	l.requests = append(l.requests, r)
+}
+
+// list returns the requests, and the uptime. Every later request ends after this uptime, by which the
+// scheduler recognizes new ones.
+func (l *latestSlow) list() ([]registration.SlowRequest, time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.requests), time.Since(l.began)
+}

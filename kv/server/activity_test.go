@@ -1,0 +1,43 @@
+package server
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pingcap/kvproto/pkg/errorpb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/proto/usage"
+)
+
+func TestActivity(t *testing.T) {
+	s := &Server{metrics: newMetrics(), usage: usage.NewRecorder(time.Now())}
+	s.metrics.done(rawGet, 3, 70*time.Microsecond, request.Failure{})
+	s.metrics.done(kvGet, 2, 100*time.Microsecond, request.Failure{Region: &errorpb.Error{}})
+	s.metrics.done(kvCommit, 1, time.Minute, request.Failure{Text: "failed"})
+	for region := range uint64(registration.MaxSlow + 1) {
+		s.slow.latest.add(registration.SlowRequest{Region: region})
+	}
+	a := s.Activity()
+	require.Equal(t, registration.Histogram{1: 5}, a.Reads)
+	require.Equal(t, registration.Histogram{registration.Buckets - 1: 1}, a.Writes)
+	require.Equal(t, [2]uint64{1, 2}, [2]uint64{a.Failed, a.Retried})
+	require.Len(t, a.Slow, registration.MaxSlow)
+	require.EqualValues(t, 1, a.Slow[0].Region)
+}
+
+func TestBusiestClientsAreThoseSinceTheLastReport(t *testing.T) {
+	var b busiestClients
+	report := func(seconds float64, old, young uint64) []registration.ClientRate {
+		return b.since(usage.Report{Seconds: seconds, Clients: []usage.Total{
+			{Client: usage.Client{Address: "old"}, Amount: usage.Amount{Reads: old}},
+			{Client: usage.Client{Address: "young"}, Amount: usage.Amount{Reads: young}},
+		}})
+	}
+	require.Len(t, report(10, 9000, 0), 1)
+	list := report(20, 9010, 500)
+	require.Equal(t, "young", list[0].Address)
+	require.Equal(t, [2]float64{50, 1}, [2]float64{list[0].Reads, list[1].Reads})
+}
