@@ -1,16 +1,18 @@
-// Package dashboard (internal) is the scheduler's web page at /dashboard. It shows the stores, the key space
-// as a strip coloured by traffic, the operators, and recent events.
+// Package dashboard (internal) is the scheduler's web page at /dashboard. It shows charts of the last 24
+// hours, the stores, the key space coloured by traffic, clients, operators and events.
 //
 // Its first line is the headline of the cluster's health, with the next command to type.
 //
-// The page is one HTML file that contains its style and script (page.html). It loads nothing from other
-// sites. While it is visible, it requests JSON below /dashboard/api every other second:
+// The page is one HTML document that contains its style, scripts and chart library (folder page). It loads
+// nothing from other sites. While it is visible, it requests JSON below /dashboard/api every few seconds:
 //
 //	overview      the cluster, its members and stores, operators in flight and the latest that ended
 //	strip         a range of the key space in at most ?buckets= pieces, and the regions with the most traffic
 //	              in it (strip.go)
 //	region/{id}   all about one region
 //	events        recent events
+//	history       the charts of a time range (charts.go), which recorder.go and package history record
+//	tables        schedulers, keyspaces and the busiest clients
 //
 // The data comes from a Source, which is the leading scheduler's view; every member serves the page itself.
 // The handler reads the regions one page at a time, and aggregates them without holding the lock that guards
@@ -19,7 +21,6 @@
 package dashboard
 
 import (
-	_ "embed"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
@@ -32,6 +33,7 @@ import (
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
+	"github.com/shoal-kv/shoal/scheduler/history"
 	"github.com/shoal-kv/shoal/scheduler/machine"
 	"github.com/shoal-kv/shoal/scheduler/schedule"
 	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
@@ -50,25 +52,22 @@ const (
 	maxBuckets     = 1000
 )
 
-//go:embed page.html
-var page []byte
-
-// policy allows only what the page needs.
-const policy = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'"
-
 // Source is the leading scheduler's view.
 type Source interface {
 	// Health returns the state of the cluster as of a moment ago.
 	Health() api.Health
-	// Overview includes at most history of the ended operators.
-	Overview(history int) Overview
+	// Overview includes at most this number of ended operators.
+	Overview(ended int) Overview
+	Now() machine.Now
+	Tables() Tables
+	History() *history.History
 	// Regions returns the first regions that overlap [start, end), in key order. It returns one page of them,
 	// and none at the end.
 	Regions(start, end []byte) []*cluster.Region
 	// Region returns false if the id is unknown.
 	Region(id uint64) (Region, bool)
-	// Events returns at most limit events, the latest first. All are from the leader's current term, which began
-	// at began.
+	// Events returns at most limit events, the latest first; all if limit is 0. They are from the leader's
+	// current term, which began at began.
 	Events(limit int) (began time.Time, list []machine.Event)
 }
 
@@ -132,6 +131,8 @@ func New(source func() Source) *Handler {
 	h.serve("strip", h.strip)
 	h.serve("region/{id}", region)
 	h.serve("events", listEvents)
+	h.serve("history", charts)
+	h.serve("tables", tables)
 	return h
 }
 
@@ -140,13 +141,6 @@ func (h *Handler) Patterns() []string { return h.mux.Patterns }
 
 // ServeHTTP implements http.Handler.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.ServeHTTP(w, r) }
-
-func servePage(w http.ResponseWriter, _ *http.Request) {
-	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	w.Header().Set("Content-Security-Policy", policy)
-	w.Header().Set("Cache-Control", "no-cache")
-	_, _ = w.Write(page) // the client may have disconnected
-}
 
 // refusal is an error with its HTTP status code.
 type refusal struct {

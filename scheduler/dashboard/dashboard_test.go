@@ -16,6 +16,7 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/dashboard"
+	"github.com/shoal-kv/shoal/scheduler/history"
 	"github.com/shoal-kv/shoal/scheduler/view"
 )
 
@@ -48,7 +49,7 @@ type strip struct {
 		WriteMost                 int `json:"write_most"`
 		BothMost                  int `json:"both_most"`
 		Leaderless, Pending, Down int
-		Unavailable               int
+		Unavailable, Degraded     int
 		Holes                     int
 	}
 	Hottest []struct {
@@ -66,7 +67,9 @@ func TestPageIsSelfContained(t *testing.T) {
 		require.Equal(t, "text/html; charset=utf-8", res.Header.Get("Content-Type"))
 		require.Contains(t, res.Header.Get("Content-Security-Policy"), "default-src 'none'")
 		require.NotRegexp(t, regexp.MustCompile(`(src|href)="[^d]`), body)
-		require.Equal(t, 1, strings.Count(body, "http"), "the name space of the icon's SVG alone")
+		require.Equal(t, 2, strings.Count(body, "http"), "the name space of the icon's SVG, and uPlot's first comment")
+		require.Contains(t, body, "Copyright (c) 2022 Leon Sorokin", "uPlot's licence")
+		require.NotContains(t, body, "/* include")
 		require.Contains(t, body, "http://www.w3.org/2000/svg")
 	}
 	res, _ := get(t, s.URL+"/dashboard/other")
@@ -79,7 +82,7 @@ func TestPageIsSelfContained(t *testing.T) {
 
 func TestNobodyLeads(t *testing.T) {
 	s := serve(t, func() dashboard.Source { return nil })
-	for _, path := range []string{"overview", "strip", "events", "region/1"} {
+	for _, path := range []string{"overview", "strip", "events", "region/1", "history", "tables"} {
 		res, body := get(t, s.URL+dashboard.API+path)
 		require.Equal(t, 503, res.StatusCode)
 		require.Equal(t, "\"not leader\"\n", body)
@@ -194,6 +197,7 @@ func TestStripMarksUnavailableRegions(t *testing.T) {
 	s := serve(t, func() dashboard.Source { return f })
 	for i, b := range shows[strip](t, s.URL+dashboard.API+"strip").Buckets {
 		require.Equal(t, i == 7, b.Unavailable == 1, "region %d", b.Region)
+		require.Equal(t, i == 6, b.Degraded == 1, "region %d", b.Region)
 	}
 }
 
@@ -257,17 +261,39 @@ func TestRegionAndEvents(t *testing.T) {
 	}, events["events"])
 }
 
+// The recorder adds silent stores, the key space, lasting events, and changes of the health to the history.
+func TestRecorder(t *testing.T) {
+	f := newFake(10)
+	f.regions[5].Load.BytesWritten, f.regions[5].Load.Seconds = 6000, 60
+	var r dashboard.Recorder
+	r.Record(f)
+	r.Record(f)
+	f.overview.Wall, f.health = wall.Add(15*time.Second), api.Health{Level: api.Waits, Headline: "all is well"}
+	r.Record(f)
+	c := shows[history.Charts](t, serve(t, func() dashboard.Source { return f }).URL+dashboard.API+"history")
+	require.Equal(t, []history.Lane{{Store: 4, States: "-----xxxxxxx"}}, c.Lanes)
+	require.Equal(t, []uint64{0, 0, 0, 0, 0, 100, 0, 0, 0, 0}, c.Heat.Columns[c.Steps-1].Write)
+	var kinds []string
+	for _, e := range c.Events {
+		kinds = append(kinds, e.Kind)
+	}
+	require.Equal(t, []string{"health-risk", "term-began", "store-down", "health-well"}, kinds)
+}
+
 func TestWrongQuestions(t *testing.T) {
 	f := newFake(10)
 	s := serve(t, func() dashboard.Source { return f })
 	for path, want := range map[string]string{
-		"strip?buckets=1":    `400 "buckets \"1\" must be a number from 2 to 1000"`,
-		"strip?buckets=1001": `400 "buckets \"1001\" must be a number from 2 to 1000"`,
-		"strip?start=xy":     `400 "start \"xy\" must be hexadecimal digits"`,
-		"strip?end=abc":      `400 "end \"abc\" must be hexadecimal digits"`,
-		"events?limit=0":     `400 "limit \"0\" must be a number from 1 to 1000"`,
-		"region/x":           `400 "region \"x\" must be a number"`,
-		"region/99":          `404 "region 99 is not known: it was merged into another, or never was"`,
+		"strip?buckets=1":      `400 "buckets \"1\" must be a number from 2 to 1000"`,
+		"strip?buckets=1001":   `400 "buckets \"1001\" must be a number from 2 to 1000"`,
+		"strip?start=xy":       `400 "start \"xy\" must be hexadecimal digits"`,
+		"strip?end=abc":        `400 "end \"abc\" must be hexadecimal digits"`,
+		"events?limit=0":       `400 "limit \"0\" must be a number from 1 to 1000"`,
+		"history?minutes=1441": `400 "minutes \"1441\" must be a number from 1 to 1440"`,
+		"history?from=5&to=5":  `400 "from 5 must be before to 5"`,
+		"history?store=-1":     `400 "store \"-1\" must be a number below 2^53"`,
+		"region/x":             `400 "region \"x\" must be a number"`,
+		"region/99":            `404 "region 99 is not known: it was merged into another, or never was"`,
 	} {
 		res, body := get(t, s.URL+dashboard.API+path)
 		require.Equal(t, want, res.Status[:4]+strings.TrimSpace(body), path)

@@ -2,6 +2,7 @@ package dashboard_test
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"fmt"
 	"net/http/httptest"
@@ -16,6 +17,7 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/dashboard"
+	"github.com/shoal-kv/shoal/scheduler/history"
 	"github.com/shoal-kv/shoal/scheduler/machine"
 	"github.com/shoal-kv/shoal/scheduler/schedule"
 	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
@@ -36,15 +38,23 @@ type fake struct {
 	regions  []*cluster.Region // by key
 	events   []machine.Event
 	scans    atomic.Int64
+	tables   dashboard.Tables
+	history  history.History
 }
 
-func (f *fake) Overview(history int) dashboard.Overview {
+func (f *fake) Overview(ended int) dashboard.Overview {
 	o := f.overview
-	o.Ended = o.Ended[:min(history, len(o.Ended))]
+	o.Ended = o.Ended[:min(ended, len(o.Ended))]
 	return o
 }
 
 func (f *fake) Health() api.Health { return f.health }
+
+func (f *fake) Now() machine.Now { return machine.Now{Now: f.overview.Now, Wall: f.overview.Wall} }
+
+func (f *fake) Tables() dashboard.Tables { return f.tables }
+
+func (f *fake) History() *history.History { return &f.history }
 
 func (f *fake) Regions(start, end []byte) []*cluster.Region {
 	f.scans.Add(1)
@@ -80,7 +90,7 @@ func (f *fake) Region(id uint64) (dashboard.Region, bool) {
 }
 
 func (f *fake) Events(limit int) (time.Time, []machine.Event) {
-	return wall.Add(-time.Hour), f.events[:min(limit, len(f.events))]
+	return wall.Add(-time.Hour), f.events[:min(cmp.Or(limit, len(f.events)), len(f.events))]
 }
 
 // feedsOfFake returns the change feeds of a store: a lock holds back that of the third one.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/testkit/browser"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/dashboard"
@@ -20,7 +21,7 @@ import (
 const wide = `document.documentElement.scrollWidth > document.documentElement.clientWidth`
 
 func TestPageInABrowser(t *testing.T) {
-	b := newBrowser(t)
+	b := browser.New(t)
 	var leads atomic.Bool
 	leads.Store(true)
 	f := newFake(3000)
@@ -34,43 +35,44 @@ func TestPageInABrowser(t *testing.T) {
 		width  int
 		scheme string
 	}{{1440, "dark"}, {360, "light"}} {
-		b.open(s.URL+"/dashboard", window.width, 800, window.scheme)
-		b.becomes(`document.querySelectorAll("#stores tbody tr").length === 4`)
-		require.Equal(t, false, b.eval(wide), "%d pixels are enough", window.width)
-		require.Equal(t, "live", b.eval(`document.getElementById("live").textContent`))
+		b.Open(s.URL+"/dashboard", window.width, 800, window.scheme)
+		b.Becomes(`document.querySelectorAll("#stores tbody tr").length === 4`)
+		require.Equal(t, false, b.Eval(wide), "%d pixels are enough", window.width)
+		require.Equal(t, "live", b.Eval(`document.getElementById("live").textContent`))
 		require.Equal(t, "3000 regions available; 1 of 4 stores does not report · next: shoal ctl store",
-			b.eval(`document.querySelector("main").firstElementChild.innerText`), "the first line")
-		require.Equal(t, 50.0, b.eval(`document.querySelectorAll("#ended tbody tr").length`))
-		require.Equal(t, 3.0, b.eval(`document.querySelectorAll("#events li").length`))
-		require.Equal(t, 3.0, b.eval(`document.querySelectorAll("#feeds tbody tr").length`))
+			b.Eval(`document.querySelector("main").innerText.split("\n")[0]`), "the first line")
+		require.Equal(t, 50.0, b.Eval(`document.querySelectorAll("#ended tbody tr").length`))
+		require.Equal(t, 3.0, b.Eval(`document.querySelectorAll("#events li").length`))
+		require.Equal(t, 1.0, b.Eval(`document.querySelectorAll("#feeds tbody tr").length`), "one watcher, three streams")
+		require.Contains(t, b.Text("running"), "Move a replica from store 1 to store 2")
 		require.Equal(t, "the transaction that locks order/17 / in region 7, begun 62 s ago",
-			b.eval(`document.querySelector("#feeds tbody").rows[2].cells[4].innerText.replace(/\s*\n\s*/, " / ")`))
-		require.Equal(t, true, b.eval(`document.getElementById("stores").innerText.includes("Down")`))
-		require.Equal(t, true, b.eval(`document.getElementById("ended").innerText.includes("<b>because</b>")`),
+			b.Eval(`document.querySelector("#feeds tbody").rows[0].cells[4].innerText.replace(/\s*\n\s*/, " / ")`))
+		require.Equal(t, true, b.Eval(`document.getElementById("stores").innerText.includes("Down")`))
+		require.Equal(t, true, b.Eval(`document.getElementById("ended").innerText.includes("<b>because</b>")`),
 			"what others wrote is text")
-		require.Equal(t, 8.0, b.eval(`document.querySelectorAll("#hottest tbody tr").length`))
-		require.Equal(t, true, b.eval(`[...document.getElementById("strip").getContext("2d").getImageData(0, 0, 300, 10).data].some(c => c)`), "the strip is painted")
-		b.tryStrip()
-		require.Equal(t, false, b.eval(wide))
+		require.Equal(t, 8.0, b.Eval(`document.querySelectorAll("#hottest tbody tr").length`))
+		require.Equal(t, true, b.Eval(`[...document.getElementById("strip").getContext("2d").getImageData(0, 0, 300, 10).data].some(c => c)`), "the strip is painted")
+		tryStrip(t, b)
+		require.Equal(t, false, b.Eval(wide))
 	}
-	b.quiet()
+	b.Quiet()
 
 	leads.Store(false)
-	b.becomes(`document.getElementById("live").textContent === "cut off" && document.getElementById("alert").innerText.includes("not leader")`)
-	require.Equal(t, "no scheduler leads · next: shoal ctl health", b.eval(`document.getElementById("health").innerText`))
+	b.Becomes(`document.getElementById("live").textContent === "cut off" && document.getElementById("alert").innerText.includes("not leader")`)
+	require.Equal(t, "no scheduler leads · next: shoal ctl health", b.Eval(`document.getElementById("health").innerText`))
 	leads.Store(true)
-	b.becomes(`document.getElementById("live").textContent === "live" && document.getElementById("alert").hidden`)
-	b.eval(`document.getElementById("pause").click()`)
-	require.Equal(t, "paused", b.eval(`document.getElementById("live").textContent`))
+	b.Becomes(`document.getElementById("live").textContent === "live" && document.getElementById("alert").hidden`)
+	b.Eval(`document.getElementById("pause").click()`)
+	require.Equal(t, "paused", b.Eval(`document.getElementById("live").textContent`))
 }
 
 // TestBoundariesAreUsersKeys checks how the page shows a boundary in each kind of cluster. A raw key may look
 // like a transactional one.
 func TestBoundariesAreUsersKeys(t *testing.T) {
-	b := newBrowser(t)
+	b := browser.New(t)
 	f := newFake(10)
-	b.open(serve(t, func() dashboard.Source { return f }).URL+"/dashboard", 1440, 800, "light")
-	b.becomes(`document.querySelectorAll("#stores tbody tr").length === 4`)
+	b.Open(serve(t, func() dashboard.Source { return f }).URL+"/dashboard", 1440, 800, "light")
+	b.Becomes(`document.querySelectorAll("#stores tbody tr").length === 4`)
 	encoded, part := hex.EncodeToString(keys.EncodeBytes(nil, []byte("order/17\\\xff"))), hex.EncodeToString([]byte("order"))
 	for _, tc := range []struct {
 		data       registration.Data
@@ -81,35 +83,43 @@ func TestBoundariesAreUsersKeys(t *testing.T) {
 		{"", `order/17\x5c\xff`, "order"},
 	} {
 		// One call does both: between two calls, the page's next request could set data again.
-		require.Equal(t, tc.key, b.eval(fmt.Sprintf(`data = %q, words(%q)`, tc.data, encoded)), tc.data)
-		require.Equal(t, tc.other, b.eval(fmt.Sprintf(`data = %q, words(%q)`, tc.data, part)), tc.data)
+		require.Equal(t, tc.key, b.Eval(fmt.Sprintf(`data = %q, words(%q)`, tc.data, encoded)), tc.data)
+		require.Equal(t, tc.other, b.Eval(fmt.Sprintf(`data = %q, words(%q)`, tc.data, part)), tc.data)
 	}
-	require.Equal(t, `split at 'order/17\x5c\xff', not 0011223344556677889900`, b.eval(fmt.Sprintf(
+	for key, want := range map[string]string{
+		"r\x00\x00\x01user/1": "shop: user/1", "x\x00\x00\x01": "shop: (first transactional key)",
+		"r\x00\x00\x02": "shop: (end)", "x\x00\x00\x07a": "keyspace 7: a", "table": "table",
+	} {
+		require.Equal(t, want, b.Eval(fmt.Sprintf(`data = "keyspaces", keyspaceNames = new Map([[1, "shop"]]), words("%x")`,
+			keys.EncodeBytes(nil, []byte(key)))))
+	}
+	require.Equal(t, "(hidden)", b.Eval(`words("3F3F")`))
+	require.Equal(t, `split at 'order/17\x5c\xff', not 0011223344556677889900`, b.Eval(fmt.Sprintf(
 		`data = "transactional", told("split at %s, not 0011223344556677889900")`, strings.ToUpper(encoded))))
 }
 
 // tryStrip zooms into the strip and out again, with the keyboard and the mouse, and opens regions.
-func (b *browser) tryStrip() {
+func tryStrip(t *testing.T, b *browser.Browser) {
 	const key = `(name => document.getElementById("strip").dispatchEvent(new KeyboardEvent("keydown", { key: name })))`
 	regions := func(n string) {
-		b.becomes(`document.getElementById("shown").textContent.startsWith("` + n + ` region")`)
+		b.Becomes(`document.getElementById("shown").textContent.startsWith("` + n + ` region")`)
 	}
 	regions("3000")
-	b.eval(key + `("End")`)
-	b.becomes(`document.getElementById("pickedTitle").textContent.includes("region") && document.getElementById("picked").innerText.includes("the last key")`)
-	b.eval(key + `("Home")`)
-	b.eval(key + `("Enter")`)
-	b.becomes(`!document.getElementById("out").hidden && strip.buckets.every(b => b.n === 1)`)
-	b.eval(key + `("ArrowRight")`)
-	b.eval(key + `("ArrowRight")`)
-	b.eval(key + `("ArrowRight")`)
-	b.becomes(`document.getElementById("pickedTitle").textContent === "Region 3" && document.getElementById("picked").innerText.includes("no store may take a replica")`)
-	b.eval(`(c => { const r = c.getBoundingClientRect(); c.dispatchEvent(new MouseEvent("click", { clientX: r.left + 1, clientY: r.top + 5 })); })(document.getElementById("strip"))`)
-	b.becomes(`document.getElementById("pickedTitle").textContent === "Region 1"`)
-	b.eval(key + `("Escape")`)
+	b.Eval(key + `("End")`)
+	b.Becomes(`document.getElementById("pickedTitle").textContent.includes("region") && document.getElementById("picked").innerText.includes("the last key")`)
+	b.Eval(key + `("Home")`)
+	b.Eval(key + `("Enter")`)
+	b.Becomes(`!document.getElementById("out").hidden && strip.buckets.every(b => b.n === 1)`)
+	b.Eval(key + `("ArrowRight")`)
+	b.Eval(key + `("ArrowRight")`)
+	b.Eval(key + `("ArrowRight")`)
+	b.Becomes(`document.getElementById("pickedTitle").textContent === "Region 3" && document.getElementById("picked").innerText.includes("no store may take a replica")`)
+	b.Eval(`(c => { const r = c.getBoundingClientRect(); c.dispatchEvent(new MouseEvent("click", { clientX: r.left + 1, clientY: r.top + 5 })); })(document.getElementById("strip"))`)
+	b.Becomes(`document.getElementById("pickedTitle").textContent === "Region 1"`)
+	b.Eval(key + `("Escape")`)
 	regions("3000")
-	b.eval(`document.querySelector("#running button").click()`)
-	b.becomes(`document.getElementById("pickedTitle").textContent === "Region 3"`)
-	b.eval(`document.querySelector("input[value=size]").click()`)
-	require.Contains(b.t, b.eval(`document.getElementById("most").textContent`), "MiB a region")
+	b.Eval(`document.querySelector("#running button").click()`)
+	b.Becomes(`document.getElementById("pickedTitle").textContent === "Region 3"`)
+	b.Eval(`document.querySelector("input[value=size]").click()`)
+	require.Contains(t, b.Eval(`document.getElementById("most").textContent`), "MiB a region")
 }

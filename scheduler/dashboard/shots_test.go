@@ -6,11 +6,13 @@ import (
 	"flag"
 	"path/filepath"
 	"testing"
+
+	"github.com/shoal-kv/shoal/internal/testkit/browser"
 )
 
 var (
 	dashboardURL = flag.String("dashboard", "", "URL of the running scheduler of which TestScreenshots takes pictures")
-	shotsDir     = flag.String("shots", ".", "directory for the pictures")
+	shotsDir     = flag.String("shots", "", "directory for the pictures of TestScreenshots and TestScenes")
 )
 
 // TestScreenshots saves screenshots of a running scheduler's page, wide and narrow, light and dark.
@@ -19,7 +21,7 @@ func TestScreenshots(t *testing.T) {
 	if url == "" {
 		t.Skip("runs only on request: -dashboard URL")
 	}
-	b := newBrowser(t)
+	b := browser.New(t)
 	for _, window := range []struct {
 		name, scheme string
 		width        int
@@ -27,13 +29,13 @@ func TestScreenshots(t *testing.T) {
 		{"wide-light", "light", 1440},
 		{"wide-dark", "dark", 1440},
 		{"middle-light", "light", 800},
-		{"narrow-light", "light", 360},
-		{"narrow-dark", "dark", 360},
+		{"narrow-light", "light", 400},
+		{"narrow-dark", "dark", 400},
 	} {
-		b.open(url+"/dashboard", window.width, 900, window.scheme)
-		b.becomes(`document.querySelectorAll("#stores tbody tr").length > 0`)
-		b.eval(`go(Math.floor(strip.buckets.length / 2)), new Promise(done => setTimeout(done, 7000))`)
-		b.shoot(filepath.Join(*shotsDir, window.name+".png"))
+		b.Open(url+"/dashboard", window.width, 900, window.scheme)
+		b.Becomes(`document.getElementById("live")?.textContent === "live"`)
+		b.Eval(`go(Math.floor(strip.buckets.length / 2)), showPicked()`)
+		b.Shoot(filepath.Join(*shotsDir, window.name+".png"))
 	}
-	b.quiet()
+	b.Quiet()
 }

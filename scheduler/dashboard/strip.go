@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/metapb"
+
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 )
 
@@ -55,8 +57,14 @@ type bucket struct {
 	Leaderless  int `json:"leaderless,omitempty"`
 	Down        int `json:"down,omitempty"`
 	Pending     int `json:"pending,omitempty"`
+	// Degraded is the number of available regions with a peer on a store that does not report. A hibernating
+	// region does not notice that, so it is not Down.
+	Degraded int `json:"degraded,omitempty"`
 	// Holes is the number of ranges before regions of this bucket for which no region has been reported.
 	Holes int `json:"holes,omitempty"`
+	// latestRead and latestWrite are the traffic in the latest reports of the available regions. Read and Write
+	// are moving averages, which would blur the heat map by minutes.
+	latestRead, latestWrite float32
 }
 
 // regionLoad is a region with its traffic.
@@ -98,6 +106,14 @@ func (f *fold) add(r *cluster.Region) {
 	one := bucketOf(r)
 	if _, voters := r.LostQuorum(f.alive); voters > 0 {
 		one.Unavailable = 1
+	} else {
+		if slices.ContainsFunc(r.Meta.Peers, func(p *metapb.Peer) bool { return !f.alive(p.StoreId) }) {
+			one.Degraded = 1
+		}
+		if l := r.Load; l.Seconds > 0 {
+			one.latestRead = float32(l.BytesRead) / float32(l.Seconds)
+			one.latestWrite = float32(l.BytesWritten) / float32(l.Seconds)
+		}
 	}
 	if f.begun && !bytes.Equal(f.end, r.Meta.StartKey) {
 		one.Holes = 1
@@ -171,8 +187,11 @@ func (b *bucket) take(next *bucket) {
 	b.Unavailable += next.Unavailable
 	b.Leaderless += next.Leaderless
 	b.Down += next.Down
+	b.Degraded += next.Degraded
 	b.Pending += next.Pending
 	b.Holes += next.Holes
+	b.latestRead += next.latestRead
+	b.latestWrite += next.latestWrite
 }
 
 // makeStrip aggregates the regions that overlap [start, end), one page at a time.

@@ -39,7 +39,8 @@ type healthJSON struct {
 	Next        string    `json:"next,omitempty"`
 	Unavailable int       `json:"unavailable"`
 	// Backups is empty if no backup is known.
-	Backups []api.Backup `json:"backups,omitzero"`
+	Backups  []api.Backup  `json:"backups,omitzero"`
+	Findings []api.Finding `json:"findings,omitempty"`
 }
 
 // storeJSON has the store and status of the HTTP API, and the numbers that the page shows beside them.
@@ -108,7 +109,7 @@ func millis(at machine.Now, instant time.Time) int64 { return max(0, at.WallTime
 func overviewOf(health api.Health, o Overview) overviewJSON {
 	at := machine.Now{Now: o.Now, Wall: o.Wall}
 	shown := overviewJSON{
-		Health: healthJSON{health.Level, health.Headline, health.Next, health.Unavailable, health.Backups},
+		Health: healthJSON{health.Level, health.Headline, health.Next, health.Unavailable, health.Backups, health.Findings},
 		At:     o.Wall.UnixMilli(), ClusterID: decimal(o.ClusterID), Leader: o.Leader, Members: o.Members,
 		Version: o.Version, Data: o.Data,
 		Regions: o.Regions, Heard: o.Heard, Halted: o.Halted,

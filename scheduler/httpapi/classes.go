@@ -20,6 +20,8 @@ func Classes() audit.Classes {
 		"GET /dashboard/api/strip":       audit.Monitor,
 		"GET /dashboard/api/region/{id}": audit.Monitor,
 		"GET /dashboard/api/events":      audit.Monitor,
+		"GET /dashboard/api/history":     audit.Monitor,
+		"GET /dashboard/api/tables":      audit.Monitor,
 
 		"/debug/pprof/":           audit.Admin,
 		"/pd/api/v1/debug/pprof/": audit.Admin,

@@ -24,6 +24,7 @@ const (
 	TermBegan         EventKind = "term-began"
 	StoreJoined       EventKind = "store-joined"
 	StoreRestarted    EventKind = "store-restarted"
+	StoreUpgraded     EventKind = "store-upgraded"
 	StoreUp           EventKind = "store-up"
 	StoreDisconnected EventKind = "store-disconnected"
 	StoreDown         EventKind = "store-down"
@@ -39,7 +40,7 @@ const (
 	KeyspaceChanged   EventKind = "keyspace-changed"
 )
 
-// Event is an event in the cluster, for display. No decision depends on events, and the next leader does not
+// Event is an event in the cluster, for display. No decision depends on events, and the next term does not
 // know them.
 type Event struct {
 	// ID increases with each event of a term.
@@ -71,6 +72,7 @@ type events struct {
 type watched struct {
 	state   cluster.State
 	started uint32
+	release string
 }
 
 // Events returns at most limit events, the latest first; all if limit is 0.
@@ -113,7 +115,7 @@ func (t *Term) note(e Event) {
 func (t *Term) beginEvents(leader string) {
 	t.events.began, t.events.since, t.events.stores = t.now.Wall, t.now.Now, make(map[uint64]watched)
 	for _, s := range t.Cluster.Stores() {
-		w := watched{}
+		w := watched{release: s.Release()}
 		if state := s.State(t.now.Now); state >= cluster.Offline {
 			w.state = state
 		}
@@ -143,12 +145,15 @@ func (t *Term) watchStore(s *cluster.Store) {
 	if !known {
 		t.note(Event{Kind: StoreJoined, Store: s.ID(), Text: "joined", Detail: s.Meta.Address})
 	}
-	is := watched{s.State(t.now.Now), s.Stats.StartTime}
+	is := watched{s.State(t.now.Now), s.Stats.StartTime, s.Release()}
 	if is.state == cluster.Disconnected && s.Heard.IsZero() && t.now.Now.Sub(s.Known) < cluster.DisconnectedAfter {
 		is.state = was.state // the store still has time to report
 	}
 	if was.started != 0 && is.started > was.started {
 		t.note(Event{Kind: StoreRestarted, Store: s.ID(), Text: "has restarted"})
+	}
+	if was.release != "" && is.release != "" && is.release != was.release {
+		t.note(Event{Kind: StoreUpgraded, Store: s.ID(), Text: "runs release " + is.release + " instead of " + was.release})
 	}
 	if is.state != was.state && (was.state != 0 || is.state != cluster.Up) {
 		t.noteState(s, was.state, is.state)

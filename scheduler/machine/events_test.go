@@ -70,6 +70,16 @@ func TestEventsTellTheLifeOfAStore(t *testing.T) {
 	}, words)
 }
 
+func TestAnUpgradeIsAnEvent(t *testing.T) {
+	d, m := bootstrapped(t)
+	for _, release := range []string{"0.3.0", "0.4.0"} {
+		save, err := m.StoreHeartbeat(2, cluster.StoreStats{}, registration.Store{Level: 1, Release: release}, now())
+		d.save(t, save, err)
+		m.Tick(now())
+	}
+	require.Contains(t, told(m), "store-upgraded store 2 region 0: runs release 0.4.0 instead of 0.3.0 [] x1")
+}
+
 // A new leader knows the stores. It records an event only for a store that does not report.
 func TestEventsBeginWithTheTerm(t *testing.T) {
 	d, _ := bootstrapped(t)

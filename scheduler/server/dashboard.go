@@ -5,6 +5,7 @@ import (
 
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/dashboard"
+	"github.com/shoal-kv/shoal/scheduler/history"
 	"github.com/shoal-kv/shoal/scheduler/machine"
 	"github.com/shoal-kv/shoal/scheduler/meta"
 	"github.com/shoal-kv/shoal/scheduler/view"
@@ -16,7 +17,8 @@ const regionPage = 4096
 // board gives the dashboard access to a term.
 type board struct {
 	*term
-	node *meta.Member
+	node    *meta.Member
+	history *history.History
 }
 
 // view returns nil unless this member leads.
@@ -25,11 +27,11 @@ func (s *Server) view() dashboard.Source {
 	if t == nil || node == nil {
 		return nil
 	}
-	return board{t, node}
+	return board{t, node, &s.history.History}
 }
 
 // Overview implements dashboard.Source.
-func (b board) Overview(history int) dashboard.Overview {
+func (b board) Overview(ended int) dashboard.Overview {
 	at := b.now()
 	o := dashboard.Overview{
 		Now: at.Now, Wall: at.Wall, ClusterID: b.clusterID, Leader: b.node.Self().Name,
@@ -43,7 +45,7 @@ func (b board) Overview(history int) dashboard.Overview {
 	o.Data = b.machine.ClusterLevel().Data
 	o.Version, o.Regions, o.Heard = cl.Version(), cl.RegionCount(), cl.Heard()
 	o.Halted = sched.Config().HaltScheduling
-	o.Running, o.Ended = sched.Operators().Running(), sched.Operators().History(history)
+	o.Running, o.Ended = sched.Operators().Running(), sched.Operators().History(ended)
 	all := func(*cluster.Store, cluster.State) bool { return true }
 	for _, form := range view.Stores(b.machine, at.Now, all) {
 		o.Stores = append(o.Stores, dashboard.Store{Store: cl.Store(form.Store.Id), Form: form})
@@ -80,4 +82,17 @@ func (b board) Events(limit int) (time.Time, []machine.Event) {
 	b.sequencer.mu.RLock()
 	defer b.sequencer.mu.RUnlock()
 	return b.machine.Began(), b.machine.Events(limit)
+}
+
+// History implements dashboard.Source.
+func (b board) History() *history.History { return b.history }
+
+// Tables implements dashboard.Source.
+func (b board) Tables() (t dashboard.Tables) {
+	v := view.View{Leader: b.term}
+	t.Keyspaces = v.Keyspaces(nil)
+	b.health.mu.Lock()
+	defer b.health.mu.Unlock()
+	t.Schedulers = b.health.members
+	return t
 }

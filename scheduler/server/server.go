@@ -40,6 +40,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/encryption"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/scheduler/history"
 	"github.com/shoal-kv/shoal/scheduler/httpapi"
 	"github.com/shoal-kv/shoal/scheduler/machine"
 	"github.com/shoal-kv/shoal/scheduler/meta"
@@ -66,6 +67,7 @@ type Server struct {
 	refusals access.Refusals
 	trail    *audit.Trail // nil before Start
 	revoked  revocations
+	history  recording
 }
 
 // New checks the configuration. It starts nothing.
@@ -79,6 +81,7 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s.revoked.security = s.security
+	s.history.reports = make(chan history.Report, queuedReports)
 	s.metrics = metrics.New(measured{s})
 	s.forwards = s.newForwarder()
 	return s, nil
@@ -152,6 +155,7 @@ func (s *Server) Start(ctx context.Context) (err error) {
 	running, stop := context.WithCancel(context.Background())
 	s.stop = stop
 	s.leading.Go(func() { s.lead(running, node) })
+	s.leading.Go(func() { s.keepHistory(running) })
 	s.leading.Go(func() {
 		select {
 		case err := <-node.Err():

@@ -14,6 +14,7 @@ import (
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
+	"github.com/shoal-kv/shoal/scheduler/history"
 	"github.com/shoal-kv/shoal/scheduler/machine"
 	"github.com/shoal-kv/shoal/scheduler/wire"
 )
@@ -124,6 +125,9 @@ func (s *service) StoreHeartbeat(ctx context.Context, req *pdpb.StoreHeartbeatRe
 	if err := t.sendCluster(ctx); err != nil {
 		return nil, err
 	}
+	s.history.report(history.Report{
+		At: t.clocks.Wall(), Store: req.Stats.StoreId, Start: self.Start(), Disk: req.Stats.UsedSize, Activity: self.Activity,
+	})
 	t.metrics.StoreHeartbeat(req.Stats.StoreId, began)
 	return &pdpb.StoreHeartbeatResponse{
 		Header:            t.header(),

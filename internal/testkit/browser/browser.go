@@ -1,6 +1,5 @@
-//go:build e2e
-
-package dashboard_test
+// Package browser controls a headless Chromium, for the tests of the dashboard.
+package browser
 
 import (
 	"bufio"
@@ -9,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -18,9 +18,9 @@ import (
 
 const soon, poll = 30 * time.Second, 50 * time.Millisecond
 
-// browser is a headless Chromium with one page. The test controls it over a pair of pipes, in the DevTools
+// Browser is a headless Chromium with one page. The test controls it over a pair of pipes, in the DevTools
 // protocol.
-type browser struct {
+type Browser struct {
 	t       *testing.T
 	to      *os.File
 	session string
@@ -32,6 +32,8 @@ type browser struct {
 	complaints []string
 }
 
+type object = map[string]any
+
 type message struct {
 	ID     int             `json:"id"`
 	Method string          `json:"method"`
@@ -40,8 +42,8 @@ type message struct {
 	Error  json.RawMessage `json:"error"`
 }
 
-// newBrowser starts Chromium, or skips the test on a machine without it.
-func newBrowser(t *testing.T) *browser {
+// New starts Chromium, or skips the test on a machine without it.
+func New(t *testing.T) *Browser {
 	program := ""
 	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
 		if path, err := exec.LookPath(name); err == nil {
@@ -65,7 +67,7 @@ func newBrowser(t *testing.T) *browser {
 	require.NoError(t, cmd.Start())
 	require.NoError(t, fromTest.Close())
 	require.NoError(t, toTest.Close())
-	b := &browser{t: t, to: to, waiting: make(map[int]chan message)}
+	b := &Browser{t: t, to: to, waiting: make(map[int]chan message)}
 	var reading sync.WaitGroup
 	reading.Go(func() { b.read(from) })
 	t.Cleanup(func() {
@@ -88,7 +90,7 @@ func newBrowser(t *testing.T) *browser {
 }
 
 // read processes the browser's messages, each ended by a zero byte, until the browser ends.
-func (b *browser) read(from *os.File) {
+func (b *Browser) read(from *os.File) {
 	r := bufio.NewReader(from)
 	for {
 		line, err := r.ReadBytes(0)
@@ -102,7 +104,7 @@ func (b *browser) read(from *os.File) {
 	}
 }
 
-func (b *browser) take(m message) {
+func (b *Browser) take(m message) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if answer := b.waiting[m.ID]; m.ID != 0 && answer != nil {
@@ -123,7 +125,7 @@ func (b *browser) take(m message) {
 }
 
 // call sends a command and waits for the answer.
-func (b *browser) call(method string, params object) json.RawMessage {
+func (b *Browser) call(method string, params object) json.RawMessage {
 	b.t.Helper()
 	answer := make(chan message, 1)
 	b.mu.Lock()
@@ -151,18 +153,19 @@ func (b *browser) call(method string, params object) json.RawMessage {
 	}
 }
 
-// open shows a page in a window of this size.
-func (b *browser) open(url string, width, height int, scheme string) {
+// Open shows a page in a window of this size.
+func (b *Browser) Open(url string, width, height int, scheme string) {
 	b.call("Emulation.setDeviceMetricsOverride", object{
 		"width": width, "height": height, "deviceScaleFactor": 1,
 		"mobile": false,
 	})
 	b.call("Emulation.setEmulatedMedia", object{"features": []object{{"name": "prefers-color-scheme", "value": scheme}}})
+	b.call("Page.navigate", object{"url": "about:blank"}) // otherwise a change after # would load nothing
 	b.call("Page.navigate", object{"url": url})
 }
 
-// eval returns the awaited value of a JavaScript expression.
-func (b *browser) eval(expression string) any {
+// Eval returns the awaited value of a JavaScript expression.
+func (b *Browser) Eval(expression string) any {
 	b.t.Helper()
 	var res struct {
 		Result           struct{ Value any }
@@ -176,22 +179,29 @@ func (b *browser) eval(expression string) any {
 	return res.Result.Value
 }
 
-// becomes waits until an expression is true.
-func (b *browser) becomes(expression string) {
+// Becomes waits until an expression is true.
+func (b *Browser) Becomes(expression string) {
 	b.t.Helper()
-	require.Eventually(b.t, func() bool { return b.eval("!!("+expression+")") == true }, soon, poll, expression)
+	require.Eventually(b.t, func() bool { return b.Eval("!!("+expression+")") == true }, soon, poll, expression)
 }
 
-// quiet checks that the console is empty.
-func (b *browser) quiet() {
+// Text returns the visible text of the element with this ID, with single spaces.
+func (b *Browser) Text(id string) string {
+	b.t.Helper()
+	text, _ := b.Eval(`document.getElementById("` + id + `").innerText`).(string)
+	return strings.Join(strings.Fields(text), " ")
+}
+
+// Quiet checks that the console is empty.
+func (b *Browser) Quiet() {
 	b.t.Helper()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	require.Empty(b.t, b.complaints)
 }
 
-// shoot saves a screenshot of the whole page.
-func (b *browser) shoot(file string) {
+// Shoot saves a screenshot of the whole page.
+func (b *Browser) Shoot(file string) {
 	var res struct {
 		CSSContentSize object
 		Data           string

@@ -1,0 +1,65 @@
+// Requests to the scheduler, while the page is visible and not paused.
+
+// The history and the tables change more slowly than the rest, and cost more.
+const EVERY = 2000, SLOWLY = 5000, RETRY = 3000, PATIENCE = 10000;
+let timer = 0, busy = false, again = false, paused = false, cutSince = 0, why = "", asked = { at: 0, choice: "" };
+
+async function get(path) {
+  const r = await fetch("/dashboard/api/" + path, { signal: AbortSignal.timeout(PATIENCE) });
+  const body = await r.text(), json = r.headers.get("Content-Type")?.includes("json");
+  if (!r.ok) throw Object.assign(new Error(json ? JSON.parse(body) : body), { status: r.status });
+  return JSON.parse(body);
+}
+// optional is get for a route that a leader of an earlier release lacks, during an upgrade.
+const optional = path => get(path).catch(err => { if (err.status !== 404) throw err; });
+
+async function refresh() {
+  const r = range(), chosen = JSON.stringify(choice), due = chosen !== asked.choice || Date.now() - asked.at > SLOWLY;
+  const [o, s, e, t, h] = await Promise.all([
+    get("overview"), get(`strip?buckets=${buckets()}&start=${r.start}&end=${r.end}`), get("events?limit=100"),
+    due && optional("tables"), due && optional(historyPath()),
+  ]);
+  if (due) asked = { at: Date.now(), choice: chosen };
+  data = o.data;
+  if (t) tables(t, o); // first, because the rest needs the names of keyspaces
+  overview(o); events(e);
+  $("history").hidden = h === undefined || h === false && $("history").hidden;
+  if (h && chosen === JSON.stringify(choice)) { past = h; showHistory(); }
+  if (r === range()) { strip = s; follow(); showStrip(); }
+  await showPicked();
+}
+
+async function poll() {
+  clearTimeout(timer);
+  if (busy) { again = true; return; }
+  busy = true; again = false;
+  try {
+    await refresh();
+    cutSince = 0;
+  } catch (err) {
+    cutSince ||= Date.now();
+    why = err.name === "TimeoutError" ? "no answer in time" : err.name === "TypeError" ? "nothing answers" : err.message;
+    const headline = why.includes("leader") ? "no scheduler leads" : "the scheduler does not answer";
+    health({ level: "unavailable", headline, next: "shoal ctl health" });
+  }
+  busy = false;
+  status();
+  if (again || !paused && !document.hidden) timer = setTimeout(poll, again ? 0 : cutSince ? RETRY : EVERY);
+}
+
+function status() {
+  $("live").className = "dot " + (cutSince ? "bad" : paused ? "warn" : "good");
+  text($("live"), cutSince ? "cut off" : paused ? "paused" : "live");
+  $("alert").hidden = !cutSince;
+  text($("alert"), cutSince ? `Cut off since ${time(cutSince)}: ${why}. What is shown is older. Trying again…` : "");
+  document.body.classList.toggle("cut", !!cutSince);
+}
+
+$("pause").onclick = () => {
+  paused = !paused;
+  $("pause").ariaPressed = paused; text($("pause"), paused ? "Resume" : "Pause");
+  clearTimeout(timer); status();
+  if (!paused) poll();
+};
+document.addEventListener("visibilitychange", () => { clearTimeout(timer); if (!document.hidden && !paused) poll(); });
+poll();

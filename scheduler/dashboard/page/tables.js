@@ -1,0 +1,65 @@
+// The tables of schedulers, keyspaces, backups, clients and slow requests.
+
+const clientCell = c => ({
+  t: c.certificate || c.address || "other clients", sub: c.keyspace === NO_KEYSPACE ? "" : keyspaceName(c.keyspace),
+});
+
+// tables needs the overview for the schedulers and the backups.
+function tables(t, o) {
+  keyspaceNames = new Map((t.keyspaces || []).map(k => [k.id, k.name]));
+  schedulers(o, t.schedulers || []); keyspaces(t.keyspaces || []); backups(o.health.backups || []); clients(t.clients || []);
+}
+
+function schedulers(o, asked) {
+  rows("schedulers", o.members, m => m.name, m => {
+    const answers = asked.find(a => a.name === m.name)?.health;
+    const [t, tone] = m.name === o.leader ? ["Leader", "good"] : answers ? ["Follower", "good"]
+      : answers === false ? ["Does not answer", "bad"] : ["Not asked yet", "soft"];
+    return [m.name || "(never started)", { t, tone: "dot " + tone }, { t: (m.urls || []).join(", "), cls: "wide" }];
+  }, "");
+}
+
+function keyspaces(list) {
+  $("keyspaceCard").hidden = data !== "keyspaces";
+  rows("keyspaces", list, k => k.id, k => {
+    const l = k.limits || {}, u = k.usage || {};
+    const [t, tone] = k.state === "ARCHIVED" ? ["Being deleted", "warn"] : k.state !== "ENABLED" ? ["Disabled", "soft"]
+      : k.full ? ["Full", "bad"] : k.creating ? ["Being created", "soft"] : ["Enabled", "good"];
+    const limits = [l.requests && count(l.requests) + " keys/s", l.read_bandwidth && "reads " + rate(l.read_bandwidth),
+      l.write_bandwidth && "writes " + rate(l.write_bandwidth)];
+    const size = (u.partial ? "at least " : "") + bytes(u.size || 0);
+    return [
+      k.name, { t, tone: "dot " + tone, sub: k.waits_for },
+      l.space ? { t: `${size} of ${bytes(l.space)}`, bar: (u.size || 0) / l.space, full: true } : size,
+      count(u.regions || 0), limits.filter(Boolean).join(" · ") || "none",
+    ];
+  }, "None.");
+}
+
+// LOG_PATIENCE is the lag of a backup's log, in seconds, from which the cluster's health warns.
+const LOG_PATIENCE = 300;
+function backups(list) {
+  rows("backups", list, b => b.destination, b => [
+    { t: b.destination, code: true, sub: b.error, subtone: "bad", cls: "wide" },
+    { t: b.backup_timestamp ? lasted(1000 * b.age_seconds) + " ago" : "none yet", tone: b.overdue ? "bad" : "", cls: "tight",
+      sub: b.interval_seconds ? (b.overdue ? "overdue: " : "") + "every " + lasted(1000 * b.interval_seconds) : "" },
+    !b.log ? "none" : { t: b.backup_timestamp ? lasted(1000 * (b.lag_seconds || 0)) + " behind" : "not begun",
+      tone: b.lag_seconds > LOG_PATIENCE ? "bad" : "", sub: b.gap && "gap: " + b.gap, subtone: "bad" },
+  ], "No backup is known. `shoal ctl backup --help` shows how to make one.");
+}
+
+function clients(list) {
+  const all = list.reduce((n, c) => n + c.processors, 0) || 1;
+  rows("clients", list, c => [c.certificate, c.address, c.keyspace], c => [
+    clientCell(c), { t: Math.round(100 * c.processors / all) + " %", bar: c.processors / all },
+    { t: perSecond(c.reads), sub: rate(c.read_bytes), cls: "tight" },
+    { t: perSecond(c.writes), sub: rate(c.written_bytes), cls: "tight" },
+  ], "No client has sent a request lately.");
+}
+
+function slowRequests(list) {
+  rows("slow", list, r => [r.at, r.store, r.took_seconds], r => [
+    tight(time(r.at)), { t: latency(r.took_seconds), tone: "warn", sub: r.cause, cls: "tight" }, { t: r.method, code: true },
+    { store: r.store, sub: "region " + r.region, cls: "tight" }, clientCell(r),
+  ], "None took longer than the stores' `slow-log-threshold`.");
+}
