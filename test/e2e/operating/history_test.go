@@ -17,18 +17,21 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/encryption"
 	"github.com/shoal-kv/shoal/internal/testkit/browser"
 	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/scheduler/history"
 )
 
-func startWithFastHeartbeats(t *testing.T, stores int) *process.Cluster {
+func startWithFastHeartbeats(t *testing.T, stores int, schedulerFlags ...string) *process.Cluster {
 	file := filepath.Join(t.TempDir(), "store.toml")
 	const settings = "slow-log-threshold = \"500ms\"\n[raftstore]\npd-store-heartbeat-tick-interval = \"200ms\"\n" +
 		"pd-heartbeat-tick-interval = \"2s\"\nraft-election-timeout-ticks = 40\n"
 	require.NoError(t, os.WriteFile(file, []byte(settings), 0o600))
-	return process.StartCluster(t, process.Binary(t), stores, "--config", file)
+	return process.Setup{
+		Schedulers: 1, Stores: stores, StoreFlags: []string{"--config", file}, SchedulerFlags: schedulerFlags,
+	}.Start(t, process.Binary(t))
 }
 
 // waitForCharts returns the history once it satisfies a condition.
@@ -41,10 +44,12 @@ func waitForCharts(t *testing.T, c *process.Cluster, query string, ok func(histo
 	return h
 }
 
-// A store's numbers reach the history, and are there after a restart of the scheduler.
+// A store's numbers reach the history, and are there after a restart of the scheduler, from sealed files.
 func TestHistorySurvivesARestart(t *testing.T) {
 	t.Parallel()
-	c := startWithFastHeartbeats(t, 1)
+	master := filepath.Join(t.TempDir(), "master.key")
+	require.NoError(t, os.WriteFile(master, []byte(strings.Repeat("0123456789abcdef", 4)+"\n"), 0o600))
+	c := startWithFastHeartbeats(t, 1, "--master-key", master)
 	c.Run("bench", "raw", "--rate", "100", "--keys", "100", "--duration", "1s", "--warmup", "0s", "-q")
 	c.Scheduler.Stop()
 	c.Scheduler.Start()
@@ -55,6 +60,14 @@ func TestHistorySurvivesARestart(t *testing.T) {
 		require.Positive(t, slices.Max(h.Series[name]), name)
 	}
 	require.Empty(t, h.Uncounted)
+	files, err := filepath.Glob(filepath.Join(c.Dir, "scheduler-1", "history", "*.chunk"))
+	require.NoError(t, err)
+	require.NotEmpty(t, files)
+	for _, name := range files {
+		content, err := os.ReadFile(name)
+		require.NoError(t, err)
+		require.True(t, encryption.IsSealed(content), name)
+	}
 }
 
 // A store is slowed, and then killed, under load. Whoever opens the page later sees when, which store, and
