@@ -22,6 +22,11 @@ func Check(cfg Config) error {
 			return err
 		}
 	}
+	if len(cfg.Peers) > 0 {
+		if _, err := parsePeers(&cfg); err != nil {
+			return err
+		}
+	}
 	known, err := membersOnDisk(databaseIn(cfg.DataDir))
 	switch {
 	case cfg.Encryption == nil:

@@ -38,10 +38,11 @@ type group struct {
 	running bool // the other members are already running
 }
 
-// findGroup uses the first of these that exists: the data of a member that has run before; the answer to an
-// earlier attempt to join; the group to join; the configured members of a new group.
+// findGroup uses the first of these that exists: the data of a member that has run before; the peers'
+// answers; the answer to an earlier attempt to join; the group to join; the configured members of a new
+// group.
 func findGroup(ctx context.Context, cfg *Config) (group, error) {
-	alone := cfg.Name + "=" + strings.Join(cfg.AdvertisePeerURLs, ","+cfg.Name+"=")
+	alone := aloneIn(cfg)
 	if _, err := os.Stat(filepath.Join(cfg.DataDir, "member", "wal")); err == nil {
 		g := group{initial: alone}
 		if cfg.InitialCluster != "" {
@@ -56,6 +57,9 @@ func findGroup(ctx context.Context, cfg *Config) (group, error) {
 			err = checkName(cfg, known)
 		}
 		return g, err
+	}
+	if len(cfg.Peers) > 0 {
+		return findByPeers(ctx, cfg)
 	}
 	saved, err := os.ReadFile(filepath.Join(cfg.DataDir, joinFile))
 	switch {
@@ -72,6 +76,11 @@ func findGroup(ctx context.Context, cfg *Config) (group, error) {
 		return group{}, err
 	}
 	return group{initial: cfg.InitialCluster, size: sizeOf(cfg.InitialCluster)}, checkFirstStart(ctx, cfg)
+}
+
+// aloneIn returns the initial members of a group that has only this one.
+func aloneIn(cfg *Config) string {
+	return cfg.Name + "=" + strings.Join(cfg.AdvertisePeerURLs, ","+cfg.Name+"=")
 }
 
 // reportWithoutEffect logs which settings for a first start no longer have an effect.

@@ -26,15 +26,13 @@ type listed struct {
 // group lose them. Members that do not answer are ignored, because the members of a new group start in any
 // order.
 func checkFirstStart(ctx context.Context, cfg *Config) error {
-	transport := cfg.Security.Transport()
-	transport.DisableKeepAlives = true
-	client := &http.Client{Transport: transport, Timeout: askMemberBy}
+	client := membersClient(cfg)
 	for pair := range strings.SplitSeq(cfg.InitialCluster, ",") {
 		name, url, _ := strings.Cut(pair, "=")
 		if name == cfg.Name {
 			continue
 		}
-		group, err := listMembers(ctx, client, cfg.Security.URL(url))
+		group, _, err := listMembers(ctx, client, cfg.Security.URL(url))
 		if err != nil {
 			continue
 		}
@@ -45,17 +43,27 @@ func checkFirstStart(ctx context.Context, cfg *Config) error {
 	return nil
 }
 
-func listMembers(ctx context.Context, client *http.Client, url string) (group []listed, err error) {
+func membersClient(cfg *Config) *http.Client {
+	transport := cfg.Security.Transport()
+	transport.DisableKeepAlives = true
+	return &http.Client{Transport: transport, Timeout: askMemberBy}
+}
+
+// listMembers returns the group of the member at a peer URL, or emptyHeader's value if it has no data.
+func listMembers(ctx context.Context, client *http.Client, url string) (group []listed, emptyOf string, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(url, "/")+"/members", nil)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	res, err := client.Do(req)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	defer func() { _ = res.Body.Close() }() // only reads
-	return group, json.NewDecoder(res.Body).Decode(&group)
+	if emptyOf = res.Header.Get(emptyHeader); emptyOf == "" {
+		err = json.NewDecoder(res.Body).Decode(&group)
+	}
+	return group, emptyOf, err
 }
 
 // checkAbsent returns an error if a group runs, unless this member is a member of it that has never run.

@@ -83,6 +83,9 @@ type Config struct {
 	// determines the group; InitialCluster then only adds addresses at which members that have moved may be
 	// found (addresses.go).
 	InitialCluster, Join string
+	// Peers replaces both: it has a peer URL of each member, and a member without data asks them whether to
+	// found a group or to join (peers.go).
+	Peers []string
 	// ForceNewCluster makes a member whose group has lost its majority continue alone, once (force.go).
 	ForceNewCluster bool
 	// Recovered creates a new group with the data of a lost one.

@@ -46,6 +46,9 @@ type Config struct {
 	// directory determines the group: Join is then ignored, and InitialCluster only adds addresses at which
 	// members that have moved may be found.
 	InitialCluster, Join string
+	// Peers replaces both: it has a peer URL of each member. A scheduler without data founds a group only if all
+	// of them answer that they have none either. Otherwise it joins, in place of its former self, or waits.
+	Peers []string
 	// Security names the certificate files; without them all connections are in plain text. The scheme of the
 	// URLs must match.
 	Security rpc.Files
@@ -105,6 +108,8 @@ func (c Config) check() (Config, error) {
 		return c, errors.New("the scheduler has no data directory")
 	case c.Join != "" && c.InitialCluster != "":
 		return c, errors.New("a scheduler either joins a running group or begins one with its initial cluster: give one of them")
+	case len(c.Peers) > 0 && c.Join+c.InitialCluster != "":
+		return c, errors.New("with peers, a scheduler decides itself whether it joins: leave join and initial-cluster out")
 	case c.ForceNewCluster && c.Join != "":
 		return c, errors.New("force-new-cluster makes a scheduler go on alone, and join makes it a member of another group: give one of them")
 	case c.Join != "" && slices.ContainsFunc(strings.Split(c.Join, ","), c.isOwnURL):
@@ -124,7 +129,7 @@ func (c Config) check() (Config, error) {
 		return c, err
 	}
 	if len(c.Recover) > 0 {
-		c.InitialCluster = "" // the configuration is that of the lost group, whose other members join this one
+		c.InitialCluster, c.Peers = "", nil // the configuration is that of the lost group, whose other members join this one
 	}
 	if len(c.AdvertiseClientURLs) == 0 {
 		c.AdvertiseClientURLs = c.ClientURLs

@@ -103,8 +103,8 @@ func (s *Server) member() meta.Config {
 		Name: s.cfg.Name, DataDir: s.cfg.DataDir,
 		ClientURLs: s.cfg.ClientURLs, AdvertiseClientURLs: s.cfg.AdvertiseClientURLs,
 		PeerURLs: s.cfg.PeerURLs, AdvertisePeerURLs: s.cfg.AdvertisePeerURLs,
-		InitialCluster: s.cfg.InitialCluster, Join: s.cfg.Join, ForceNewCluster: s.cfg.ForceNewCluster,
-		Security: s.security, Logger: s.log,
+		InitialCluster: s.cfg.InitialCluster, Join: s.cfg.Join, Peers: s.cfg.Peers,
+		ForceNewCluster: s.cfg.ForceNewCluster, Security: s.security, Logger: s.log,
 		Encryption: encryption.NewPolicy(s.cfg.Encryption), Sealed: machine.SealedPrefixes(), Hidden: machine.HiddenPrefix,
 	}
 }

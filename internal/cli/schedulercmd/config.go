@@ -42,6 +42,11 @@ type Config struct {
 	InitialCluster string `toml:"initial-cluster"`
 	// Join are the client URLs of a running group that this scheduler joins. It has no effect after that.
 	Join string `toml:"join"`
+	// Peers replaces InitialCluster and Join where all schedulers must have the same configuration at every
+	// start, as on Kubernetes. It has the advertised peer URL of each one. A scheduler without data founds a
+	// cluster only if all answer that they have none either; otherwise it joins, in place of its former self, or
+	// waits.
+	Peers string `toml:"peers"`
 	// Lease is the number of seconds for which a leader may lead without renewing its lease.
 	Lease int64 `toml:"lease"`
 	// TSOSaveInterval is the length of time for which timestamps are reserved in advance.
@@ -184,6 +189,7 @@ func (c *Config) Validate() error {
 		{"peer-urls", c.PeerURLs, true, true},
 		{"advertise-peer-urls", orElse(c.AdvertisePeerURLs, c.PeerURLs), false, true},
 		{"join", c.Join, false, false},
+		{"peers", c.Peers, false, false},
 	} {
 		if list.value == "" && !list.needed {
 			continue
@@ -194,6 +200,9 @@ func (c *Config) Validate() error {
 	}
 	if c.Join != "" && c.InitialCluster != "" {
 		p.Addf("join and initial-cluster are both given; a scheduler either joins a running group or begins one")
+	}
+	if c.Peers != "" && c.Join+c.InitialCluster != "" {
+		p.Addf("peers is given with join or initial-cluster; it replaces both")
 	}
 	if c.Lease < 1 || c.Lease > 60 {
 		p.Addf("lease is %d; it must be between 1 and 60 seconds", c.Lease)
@@ -247,7 +256,7 @@ func (c *Config) Server() server.Config {
 		Name: c.Name, DataDir: c.DataDir,
 		ClientURLs: split(c.ClientURLs), AdvertiseClientURLs: split(c.AdvertiseClientURLs),
 		PeerURLs: split(c.PeerURLs), AdvertisePeerURLs: split(c.AdvertisePeerURLs),
-		InitialCluster: c.InitialCluster, Join: c.Join,
+		InitialCluster: c.InitialCluster, Join: c.Join, Peers: split(c.Peers),
 		MaxReplicas: c.Replication.MaxReplicas,
 		GitHash:     version.Hash(), BuildTime: version.Time(),
 		Collecting:      machine.GCConfig{Enable: c.GC.Enable, LifeTime: c.GC.LifeTime.Duration},

@@ -112,6 +112,10 @@ var overrides = []override{
 		func(c *Config) *string { return &c.Join },
 	},
 	{
+		"peers", "", "peer `urls` of all schedulers, which decide among themselves who founds the group and who joins",
+		func(c *Config) *string { return &c.Peers },
+	},
+	{
 		"cacert", "", "`file` with the certificates of the accepted authorities, for TLS",
 		func(c *Config) *string { return &c.Security.CACertPath },
 	},

@@ -70,7 +70,7 @@ var overrides = []override{
 	}},
 	{"pd", "", "`addresses` of schedulers, separated by commas (default 127.0.0.1:2379)", nil, setEndpoints},
 	{"pd-endpoints", "", "the same as --pd (`addresses`)", nil, setEndpoints},
-	{"labels", "", "`key=value,...` that describe where the store is", nil, setLabels},
+	{"labels", "", "`key=value,...` that describe where the store is; a key without a value is omitted", nil, setLabels},
 }
 
 func setEndpoints(c *config.Config, value string) error {
@@ -85,7 +85,9 @@ func setLabels(c *config.Config, value string) error {
 		if !ok {
 			return errors.Errorf("%q is not key=value", pair)
 		}
-		labels[k] = v
+		if v != "" { // a pod's variable is empty if its node has no zone
+			labels[k] = v
+		}
 	}
 	c.Server.Labels = labels
 	return nil

@@ -56,7 +56,7 @@ func TestFlagsOverrideTheFile(t *testing.T) {
 	cfg, _, err := run(t,
 		"-C", file(t, "[server]\naddr = \"a:1\"\nstatus-addr = \"a:2\"\nlabels = { zone = \"z1\" }\n[storage]\ndata-dir = \"/file\"\n[log]\nlevel = \"error\"\n"),
 		"-A", "b:3", "--advertise-status-addr", "c:4", "-s", "/flag", "-L", "debug", "-f", log,
-		"--capacity", "5GB", "--pd", "d:5,http://e:6", "--labels", "zone=z2,host=h1")
+		"--capacity", "5GB", "--pd", "d:5,http://e:6", "--labels", "zone=z2,rack=,host=h1")
 	require.ErrorContains(t, err, "the store cannot start: not today")
 	require.Equal(t, "b:3", cfg.Server.Addr)
 	require.Equal(t, "b:3", cfg.Server.AdvertiseAddr, "follows addr")
