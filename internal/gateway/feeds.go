@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	maxFeeds = 256
+	// maxFeeds limits all feeds, and ownFeeds those in use that one caller has started.
+	maxFeeds, ownFeeds = 320, 256
 	// maxFeedBytes limits the logs and pending changes of all feeds.
 	maxFeedBytes = 256 << 20
 	// feedLingers is how long a feed outlives its last watcher, for the next long poll.
@@ -42,13 +43,14 @@ func nameFeed(in space, prefix []byte) feedName {
 
 // feedUse is the part of a feed that the mu of feeds guards.
 type feedUse struct {
+	starter   string
 	users     int
 	idleSince time.Time
 	bytes     int
 	stop      context.CancelFunc
 }
 
-// feeds opens, shares and closes the feeds. They use the gateway's certificate, and belong to no caller.
+// feeds opens, shares and closes the feeds. They use the gateway's certificate, not a caller's rights.
 type feeds struct {
 	gateway *Gateway
 	mu      sync.Mutex
@@ -58,8 +60,8 @@ type feeds struct {
 func newFeeds(g *Gateway) *feeds { return &feeds{gateway: g} }
 
 // join returns the feed with the present changes. All changes after its return are in it.
-func (fs *feeds) join(ctx context.Context, name feedName) (*feed, error) {
-	f, err := fs.use(name, 0, 0, func(f *feed) bool { return f.until == 0 })
+func (fs *feeds) join(ctx context.Context, caller string, name feedName) (*feed, error) {
+	f, err := fs.use(caller, name, 0, 0, func(f *feed) bool { return f.until == 0 })
 	if err != nil {
 		return nil, err
 	}
@@ -78,33 +80,39 @@ func (fs *feeds) join(ctx context.Context, name feedName) (*feed, error) {
 
 // catchUp returns a feed with the changes of transactions after a timestamp. When a gateway restarts, all its
 // watchers resume at once, and most of them can use the feed of one that is further behind.
-func (fs *feeds) catchUp(name feedName, from, until uint64) (*feed, error) {
-	return fs.use(name, from, until, func(f *feed) bool {
+func (fs *feeds) catchUp(caller string, name feedName, from, until uint64) (*feed, error) {
+	return fs.use(caller, name, from, until, func(f *feed) bool {
 		v := f.view()
 		return f.until != 0 && f.from <= from && (from < v.head || !v.done && from < f.until)
 	})
 }
 
-// use returns a feed that fits, or starts one. The caller must leave it.
-func (fs *feeds) use(name feedName, from, until uint64, fits func(*feed) bool) (*feed, error) {
+// use returns a feed that fits, or starts one. It must be left afterwards.
+func (fs *feeds) use(caller string, name feedName, from, until uint64, fits func(*feed) bool) (*feed, error) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
+	own := 0
 	for _, f := range fs.all {
 		if f.name == name && f.view().err == nil && fits(f) {
 			f.users++
 			return f, nil
 		}
+		if f.starter == caller && f.users > 0 {
+			own++
+		}
 	}
 	if len(fs.all) >= maxFeeds {
 		fs.closeOldest()
 	}
-	if len(fs.all) >= maxFeeds {
-		return nil, busy("%d change feeds; watchers share one if their keys are equal up to the first / or :", maxFeeds)
+	if len(fs.all) >= maxFeeds || own >= ownFeeds {
+		return nil, busy("%d change feeds, or %d for one caller; watchers share one if their keys are equal up to the "+
+			"first / or :", maxFeeds, ownFeeds)
 	}
 	ctx, stop := context.WithCancel(fs.gateway.alive)
 	f := &feed{
-		name: name, from: from, until: until, opened: make(chan struct{}), feedUse: feedUse{users: 1, stop: stop},
-		now: view{floor: from, head: from, changed: make(chan struct{})}, waiters: make(map[string][]chan struct{}),
+		name: name, from: from, until: until, opened: make(chan struct{}),
+		feedUse: feedUse{starter: caller, users: 1, stop: stop},
+		now:     view{floor: from, head: from, changed: make(chan struct{})}, waiters: make(map[string][]chan struct{}),
 	}
 	fs.all = append(fs.all, f)
 	fs.gateway.running.Go(func() { fs.run(ctx, f) })
@@ -219,7 +227,7 @@ func (fs *feeds) fill(ctx context.Context, f *feed, opened func()) error {
 		if err != nil {
 			return err
 		}
-		hide(&b, f.name.space, g.states.current.Load())
+		hide(ctx, &b, f.name.space, g.states)
 		if err := f.add(&b, keep); err != nil {
 			return err
 		}
@@ -232,7 +240,15 @@ func (fs *feeds) fill(ctx context.Context, f *feed, opened func()) error {
 
 // hide removes the receipts from a batch. Directly below /v1 it also removes what concerns keyspaces, which
 // package watch includes, and for which the watchers may have no grant.
-func hide(b *watch.Batch, in space, s *state) {
+func hide(ctx context.Context, b *watch.Batch, in space, states *states) {
+	s := states.current.Load()
+	// The cluster's first keyspace may be newer than the state. Keys that are text never look like its keys.
+	if in.keyspace == "" && s.rules != nil && !s.hasKeyspaces() && slices.ContainsFunc(b.Changes, func(c watch.Change) bool {
+		id, prefixed := keyspace.IDOf(c.Key)
+		return prefixed && id <= math.MaxUint16
+	}) {
+		s = states.fresh(ctx)
+	}
 	foreign := in.keyspace == "" && s.hasKeyspaces()
 	b.Changes = slices.DeleteFunc(b.Changes, func(c watch.Change) bool {
 		_, prefixed := keyspace.ModeOf(c.Key)

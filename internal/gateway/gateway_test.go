@@ -2,19 +2,23 @@ package gateway
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
+	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/watch"
 )
@@ -204,4 +208,54 @@ func TestFeedsShareTheirMemory(t *testing.T) {
 	require.Equal(t, kvclient.Busy, kvclient.CodeOf(err))
 	_, err = fs.account(small)
 	require.NoError(t, err)
+}
+
+func TestOneCallerLeavesWatchersAndFeedsToOthers(t *testing.T) {
+	l := newLimits(0)
+	require.NoError(t, l.take("ann", usage{watchers: ownWatchers}))
+	require.Equal(t, kvclient.Busy, kvclient.CodeOf(l.take("ann", usage{watchers: 1})))
+	require.NoError(t, l.take("bob", usage{watchers: maxWatchers - ownWatchers}))
+	require.Equal(t, kvclient.Busy, kvclient.CodeOf(l.take("eve", usage{watchers: 1})))
+
+	ended, end := context.WithCancel(t.Context())
+	end()
+	scheduler := httptest.NewServer(http.NotFoundHandler())
+	defer scheduler.Close()
+	g := &Gateway{options: Options{PD: scheduler.Listener.Addr().String()}, alive: ended, states: newStates(nil, nil)}
+	defer g.running.Wait()
+	fs := newFeeds(g)
+	for range ownFeeds {
+		fs.all = append(fs.all, &feed{feedUse: feedUse{starter: "ann", users: 1}})
+	}
+	start := func(caller string) kvclient.Code {
+		_, err := fs.catchUp(caller, feedName{prefix: caller}, 1, 2)
+		return kvclient.CodeOf(err)
+	}
+	require.Equal(t, kvclient.Busy, start("ann"))
+	require.Empty(t, start("bob"))
+	fs.leave(fs.all[0])
+	require.Empty(t, start("ann"))
+}
+
+func TestAFeedHidesAKeyspaceThatIsNewerThanTheState(t *testing.T) {
+	s := newStates(nil, nil)
+	old := &state{rules: new(access.Rules), replaced: make(chan struct{})}
+	s.current.Store(old)
+	b := watch.Batch{Changes: []watch.Change{changed("xylophone", 1, 1)}}
+	hide(t.Context(), &b, space{}, s)
+	require.Len(t, b.Changes, 1)
+	require.Empty(t, s.hurry)
+
+	synctest.Test(t, func(t *testing.T) {
+		go func() {
+			<-s.hurry
+			next := &state{tried: time.Now().Add(time.Second)}
+			next.Cluster.Reserved = true
+			s.current.Store(next)
+			close(old.replaced)
+		}()
+		b.Changes = []watch.Change{changed("x\x00\x00\x01secret", 1, 1), changed("a", 1, 1)}
+		hide(t.Context(), &b, space{}, s)
+		require.Equal(t, []watch.Change{changed("a", 1, 1)}, b.Changes)
+	})
 }

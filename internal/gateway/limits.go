@@ -15,8 +15,9 @@ const (
 	// maxBytes limits bodies and answers. The first freeBytes of each call do not count, so that large requests
 	// cannot shut out small ones.
 	maxBytes, freeBytes = 256 << 20, 64 << 10
-	// maxWatchers limits streams and long polls, which do not count as requests.
-	maxWatchers = 10_000
+	// maxWatchers limits streams and long polls, which do not count as requests. One caller gets most of
+	// them, as of the feeds, because it may be a proxy for many browsers.
+	maxWatchers, ownWatchers = 12_000, 10_000
 )
 
 // usage is a share of the limits.
@@ -54,8 +55,8 @@ func (l *limits) take(caller string, u usage) error {
 		return busy("%d requests in progress, or %d for one caller", maxRequests, maxRequests/2)
 	case all.bytes > maxBytes || own.bytes > maxBytes/2:
 		return busy("%d MiB of bodies and answers, or %d MiB for one caller", maxBytes>>20, maxBytes/2>>20)
-	case all.watchers > maxWatchers:
-		return busy("%d watchers", maxWatchers)
+	case all.watchers > maxWatchers || own.watchers > ownWatchers:
+		return busy("%d watchers, or %d for one caller", maxWatchers, ownWatchers)
 	case u.requests+u.watchers > 0 && !l.allow(caller):
 		return busy("%d requests a second for one caller (rate-limit)", l.rate)
 	}

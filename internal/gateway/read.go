@@ -132,18 +132,15 @@ func (c *call) readKey(client *kvclient.Client, level kvclient.Level, key []byte
 	if err != nil || !client.Raw() && kvclient.IsReceipt(key) {
 		return value{}, err
 	}
-	rows, err := client.Get(ctx, s, key)
-	if err != nil {
-		return value{}, err
-	}
-	if rows[0].Value == nil || !c.expires() {
-		return value{Row: rows[0]}, nil
+	row, err := client.GetOne(ctx, s, key)
+	if err != nil || row.Value == nil || !c.expires() {
+		return value{Row: row}, err
 	}
 	ttl, exists, err := client.TTL(ctx, key)
 	if !exists { // it has expired or was deleted since the get
 		return value{}, err
 	}
-	return value{rows[0], ttl}, err
+	return value{row, ttl}, err
 }
 
 // expires reports whether the call's keys can have a TTL.

@@ -80,7 +80,7 @@ func (w *watcher) join() (err error) {
 			return err
 		}
 	}
-	w.live, err = w.gateway.feeds.join(ctx, nameFeed(w.space, w.keys.Start))
+	w.live, err = w.gateway.feeds.join(ctx, w.caller, nameFeed(w.space, w.keys.Start))
 	if err == nil && w.at == 0 && !w.client.Raw() {
 		w.at, err = w.client.Timestamp(ctx)
 	}
@@ -104,7 +104,7 @@ func (w *watcher) next() (changes []change, more <-chan struct{}, err error) {
 		}
 		switch {
 		case w.at < v.floor:
-			if w.past, err = feeds.catchUp(w.live.name, w.at, v.floor); err != nil {
+			if w.past, err = feeds.catchUp(w.caller, w.live.name, w.at, v.floor); err != nil {
 				return nil, nil, err
 			}
 		case w.at < v.head:
@@ -270,7 +270,7 @@ func (c *call) awaitKey(client *kvclient.Client, key []byte, wait time.Duration,
 		// The feed comes first. A change between a read and the beginning of the feed would be missed.
 		if f == nil || f.view().err != nil {
 			ctx, cancel := c.limited()
-			joined, err := c.gateway.feeds.join(ctx, nameFeed(c.space, key))
+			joined, err := c.gateway.feeds.join(ctx, c.caller, nameFeed(c.space, key))
 			if cancel(); err != nil {
 				return value{}, err
 			}

@@ -4,6 +4,7 @@ package kvclient_test
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"testing"
@@ -16,6 +17,8 @@ import (
 	"github.com/tikv/client-go/v2/tikvrpc"
 
 	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
+	"github.com/shoal-kv/shoal/kv/config"
+	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/shoaltest"
 )
 
@@ -110,4 +113,25 @@ func TestASwapWithoutAnAnswerIsUndetermined(t *testing.T) {
 	l.arrives = map[tikvrpc.CmdType]bool{tikvrpc.CmdRawPut: true}
 	_, err = client.Apply(t.Context(), &kvclient.Request{Ops: []kvclient.Op{{Kind: kvclient.Put, Key: []byte("n")}}})
 	require.Equal(t, kvclient.Undetermined, kvclient.CodeOf(err))
+}
+
+func TestAScanTakesSmallerStepsIfAStoreRefusesOne(t *testing.T) {
+	for _, raw := range []bool{false, true} {
+		t.Run(fmt.Sprint("raw=", raw), func(t *testing.T) {
+			client, _ := open(t, shoaltest.Start(t, shoaltest.Stores(1), func(o *local.Options) {
+				o.Config = config.NewTestConfig()
+				o.Config.Server.MaxScanRows = 10
+			}), raw)
+			for i := range 30 {
+				_, err := client.Apply(t.Context(), increment(fmt.Sprint(i)))
+				require.NoError(t, err)
+			}
+			s, err := client.Snapshot(t.Context(), kvclient.Level{})
+			require.NoError(t, err)
+			rows, more, err := client.Page(t.Context(), s, kvclient.Scan{}, 100)
+			require.NoError(t, err)
+			require.Len(t, rows, 30)
+			require.False(t, more)
+		})
+	}
 }

@@ -1,9 +1,11 @@
 package kvclient
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	stderrors "errors"
+	"slices"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -98,36 +100,28 @@ func (c *Client) prepare(ctx context.Context, start uint64, writes []Row, reads 
 	// Clients in other languages cannot resolve the locks of an asynchronous commit.
 	txn.SetEnable1PC(true)
 	txn.SetEnableAsyncCommit(false)
-	// This saves the request for a second timestamp. The commit is still ordered after all that was acknowledged
-	// before the request arrived, because start was allocated after that.
+	// This saves the request for a second timestamp, and keeps the commit linearizable. The store commits above
+	// start, which was allocated after the request arrived, and above each read of these keys that it has
+	// served. It commits at most 1 above an allocated timestamp, so each read that begins after the answer sees
+	// it.
 	txn.SetCausalConsistency(true)
 	txn.SetBackgroundGoroutineLifecycleHooks(transaction.LifecycleHooks{
 		Pre: func() { c.background.Add(1) }, Post: c.background.Done,
 	})
-	primary = writes[0].Key
+	keys := slices.Clone(reads)
 	for _, w := range writes {
 		if w.Value == nil {
 			err = txn.Delete(w.Key)
 		} else {
 			err = txn.Set(w.Key, w.Value)
 		}
-		if primary = least(primary, w.Key); err != nil {
+		if keys = append(keys, w.Key); err != nil {
 			return nil, nil, err
 		}
 	}
-	for _, key := range reads {
-		primary = least(primary, key)
-	}
 	// Only locked keys cause conflicts. Consider two requests that each check that the other's key is absent,
 	// and then write their own: without these locks, both succeed (write skew).
-	return txn, primary, txn.LockKeys(ctx, new(kv.LockCtx), reads...)
-}
-
-func least(a, b []byte) []byte {
-	if string(b) < string(a) {
-		return b
-	}
-	return a
+	return txn, slices.MinFunc(keys, bytes.Compare), txn.LockKeys(ctx, new(kv.LockCtx), reads...)
 }
 
 // outcomeTimeout is the time that a request gets beyond its limit, to find out whether it was committed.

@@ -52,7 +52,8 @@ type Client struct {
 	regions *tikv.RegionCache
 	stores  tikv.Client
 	onRetry func()
-	queue   queue
+	// Stale reads have their own queue, because they must not wait for a region that has no leader.
+	writes, reads, staleReads queue
 	// background has the second phases of commits, and the rollbacks of failed ones.
 	background sync.WaitGroup
 }

@@ -5,6 +5,7 @@ import (
 	stderrors "errors"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -17,38 +18,81 @@ type queue struct {
 
 // line has the requests for one key.
 type line struct {
-	// turn is full while a request has the key. Blocked senders proceed in the order of their arrival.
-	turn     chan struct{}
+	// turns has an element for each request that has a turn. Blocked senders proceed in the order of arrival.
+	turns    chan struct{}
 	requests int // guarded by the queue's mu
+	// small is set if the last read has found a small value.
+	small atomic.Bool
 }
 
-// take waits for a key, and returns the function that releases it.
-func (q *queue) take(ctx context.Context, key string) (release func(), err error) {
+// enter adds a request to the line of a key, in which width requests can have a turn at once. It returns the
+// number of requests in the line, and the function that removes this one.
+func (q *queue) enter(key string, width int) (l *line, requests int, leave func()) {
 	q.mu.Lock()
-	l := q.keys[key]
-	if l == nil {
+	defer q.mu.Unlock()
+	if l = q.keys[key]; l == nil {
 		if q.keys == nil {
 			q.keys = make(map[string]*line)
 		}
-		l = &line{turn: make(chan struct{}, 1)}
+		l = &line{turns: make(chan struct{}, width)}
 		q.keys[key] = l
 	}
 	l.requests++
-	q.mu.Unlock()
-	leave := func() {
+	return l, l.requests, func() {
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		if l.requests--; l.requests == 0 {
 			delete(q.keys, key)
 		}
 	}
+}
+
+func (l *line) await(ctx context.Context) error {
 	select {
-	case l.turn <- struct{}{}:
-		return func() { <-l.turn; leave() }, nil
+	case l.turns <- struct{}{}:
+		return nil
 	case <-ctx.Done():
-		leave()
-		return nil, ctx.Err()
+		return ctx.Err()
 	}
+}
+
+// take waits until a write has a key for itself, and returns the function that releases it.
+func (q *queue) take(ctx context.Context, key string) (release func(), err error) {
+	l, _, leave := q.enter(key, 1)
+	if err := l.await(ctx); err != nil {
+		leave()
+		return nil, err
+	}
+	return func() { <-l.turns; leave() }, nil
+}
+
+const (
+	// readers is the number of reads of a key that need no turn, and the number of turns for the others.
+	readers    = 8
+	smallValue = 64 << 10
+)
+
+// read calls get, which reads a key and returns the size of its value. Many reads of one key take turns,
+// unless the value is known to be small. When a value of 8 MiB changes, its 10,000 long polls would otherwise
+// ask the stores for 80 GiB at once.
+func (q *queue) read(ctx context.Context, key string, get func() (size int, err error)) error {
+	l, requests, leave := q.enter(key, readers)
+	defer leave()
+	if requests > readers && !l.small.Load() {
+		if err := l.await(ctx); err != nil {
+			return err
+		}
+		if l.small.Load() {
+			<-l.turns
+		} else {
+			defer func() { <-l.turns }()
+		}
+	}
+	size, err := get()
+	if err == nil {
+		l.small.Store(size <= smallValue)
+	}
+	return err
 }
 
 var errContention = Errorf(Conflict, "other requests have used the same keys until the time limit, and nothing was written: "+
@@ -67,7 +111,7 @@ const longestPause = 16 * time.Millisecond
 func (c *Client) repeat(ctx context.Context, r *Request, attempt func(context.Context, *Request) (Result, error),
 ) (Result, error) {
 	for _, key := range r.Keys() { // they are sorted, so no cycle of waits can form
-		release, err := c.queue.take(ctx, string(key))
+		release, err := c.writes.take(ctx, string(key))
 		if err != nil {
 			return Result{}, errContention
 		}

@@ -109,6 +109,20 @@ func (s *steps) next(rows, bytes int) int {
 	return s.last
 }
 
+// GetOne returns the row of a key that many callers may read at once.
+func (c *Client) GetOne(ctx context.Context, s Snapshot, key []byte) (Row, error) {
+	ctx, t := withTrace(ctx)
+	q, rows := &c.reads, []Row{{Key: key}}
+	if s.Stale {
+		q = &c.staleReads
+	}
+	err := q.read(ctx, string(key), func() (int, error) {
+		err := c.fill(ctx, s, rows)
+		return len(rows[0].Value), err
+	})
+	return rows[0], t.explain(err)
+}
+
 // Get returns a row for each key.
 func (c *Client) Get(ctx context.Context, s Snapshot, keys ...[]byte) ([]Row, error) {
 	ctx, t := withTrace(ctx)

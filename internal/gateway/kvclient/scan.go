@@ -114,13 +114,18 @@ func (c *Client) walk(ctx context.Context, s Snapshot, q Scan, next func() int, 
 	if q.Reverse {
 		slices.Reverse(parts)
 	}
+	most := math.MaxInt
 	for _, q.Range = range parts {
 		for done := q.Empty(); !done; done = done || q.Empty() {
-			var rows []Row
-			var err error
-			if rows, done, err = c.scanRegion(ctx, s, &q, next()); err != nil {
+			limit := min(next(), most)
+			rows, last, err := c.scanRegion(ctx, s, &q, limit)
+			// A store refuses a step with too many rows, or one that has met much larger values than the last.
+			if CodeOf(classify(err)) == TooLarge && limit > 1 {
+				most = max(limit/4, 1)
+			} else if err != nil {
 				return err
 			}
+			done = last
 			for _, r := range rows {
 				if !visit(r) {
 					return nil

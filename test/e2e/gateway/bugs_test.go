@@ -32,7 +32,7 @@ var bugs = []struct{ name, file, old, broken, test, symptom string }{
 	{
 		"read-before-joining", "watch.go", "if f == nil || f.view().err != nil {",
 		"if f == nil { v, err := c.readKey(client, kvclient.Level{}, key); if err != nil || changed(&v) { return v, err }; " +
-			"f, _ = c.gateway.feeds.join(c.r.Context(), nameFeed(c.space, key)); f.subscribe(key, woken); " +
+			"f, _ = c.gateway.feeds.join(c.r.Context(), c.caller, nameFeed(c.space, key)); f.subscribe(key, woken); " +
 			"_, _ = c.await(woken, time.After(wait)) } else if f.view().err != nil {",
 		"TestTransactions/poll-race", "has missed the write",
 	},
