@@ -6,6 +6,7 @@ import (
 	stderrors "errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -37,10 +38,14 @@ func checkKeys(ctx context.Context, cfg *Config) error {
 	return err
 }
 
+// storedKeysKey matches keysKey in any cluster. Other keys may end like it, because clients choose the names
+// of rules and of safe points.
+var storedKeysKey = regexp.MustCompile(`^/pd/\d+/` + keysKey + `$`)
+
 // keysOnDisk returns the newest value of keysKey in etcd's file, or nil.
 func keysOnDisk(file string) (saved []byte, err error) {
-	if _, err := os.Stat(file); stderrors.Is(err, os.ErrNotExist) {
-		return nil, nil
+	if info, err := os.Stat(file); stderrors.Is(err, os.ErrNotExist) || err == nil && info.Size() == 0 {
+		return nil, nil // a first start may have ended just after it has created the file
 	}
 	db, err := bolt.Open(file, 0o600, &bolt.Options{ReadOnly: true, Timeout: openBy})
 	if err != nil {
@@ -55,8 +60,7 @@ func keysOnDisk(file string) (saved []byte, err error) {
 		c := revisions.Cursor()
 		for revision, value := c.Last(); revision != nil; revision, value = c.Prev() {
 			var kv mvccpb.KeyValue
-			if bytes.Contains(value, suffix) && kv.Unmarshal(value) == nil &&
-				bytes.HasPrefix(kv.Key, []byte("/pd/")) && bytes.HasSuffix(kv.Key, suffix) {
+			if bytes.Contains(value, suffix) && kv.Unmarshal(value) == nil && storedKeysKey.Match(kv.Key) {
 				saved = kv.Value // nil for a deletion
 				break
 			}
