@@ -73,6 +73,12 @@ func (s *segments) stale(seg *segment) bool {
 	return stale
 }
 
+// anyStale reports whether a live segment is stale. It need not be the oldest one: encryption may have been
+// off for a moment.
+func (s *segments) anyStale() bool {
+	return s.opts.Keys.Saved() && slices.ContainsFunc(s.live, s.stale)
+}
+
 // Stale returns the size of the segments that the log must still replace to follow the settings of
 // encryption. It waits for a write in progress.
 func (l *Log) Stale() (sizes encryption.Sizes) {

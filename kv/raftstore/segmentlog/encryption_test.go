@@ -198,6 +198,35 @@ func TestAnIdleLogIsEncrypted(t *testing.T) {
 	}
 }
 
+// Encryption is turned on again before the log has followed its end. The plaintext then lies behind a segment
+// that needs no change.
+func TestPlaintextBehindAnEncryptedSegment(t *testing.T) {
+	fs, vault := vfs.NewMemFS(), new(testkeys.Vault)
+	open := func(master, previous string) *Log {
+		opts := inCaller(fs)
+		opts.Keys = vault.Start(t, master, previous)
+		l, err := Open(opts)
+		require.NoError(t, err)
+		return l
+	}
+	l := open("a", "")
+	require.NoError(t, l.Write(entry(1, true)))
+	require.NoError(t, l.Close())
+	l = open("", "a")
+	require.NoError(t, l.PutRecord([]byte("key"), mark))
+	require.NoError(t, l.Close())
+
+	l = open("a", "")
+	require.NotZero(t, marksIn(t, fs))
+	require.NoError(t, l.Collect(0, nil))
+	require.Zero(t, l.Stale())
+	require.Zero(t, marksIn(t, fs))
+	value, err := l.Record([]byte("key"))
+	require.NoError(t, err)
+	require.Equal(t, mark, value)
+	require.NoError(t, l.Close())
+}
+
 // Damage of an encrypted batch is still found, and names its entry.
 func TestDamageOfAnEncryptedLog(t *testing.T) {
 	fs := vfs.NewMemFS()

@@ -65,10 +65,10 @@ func (l *Log) collectStep(room uint64) (wrote bool, err error) {
 	s, idle := l.segments, l.collect.seen == l.number
 	full := s.tight.Load()
 	defer func() { l.collect.seen = l.number }()
-	if l.fault != nil || len(s.live) == 0 || !idle && !full && !s.stale(s.live[0]) {
+	if l.fault != nil || len(s.live) == 0 || !idle && !full && !s.anyStale() {
 		return false, l.fault
 	}
-	move := s.wasteful(l.index.bytes) || s.stale(s.live[0])
+	move := s.wasteful(l.index.bytes) || s.anyStale()
 	if full {
 		s.target = s.nextSize() // a large next segment would make the disk full again as soon as it has room
 		s.dropLargeSpare()

@@ -54,7 +54,7 @@ func (s *segments) wasteful(live int64) bool {
 	if !s.tight.Load() { // on a full disk only Collect, which knows the room, copies more
 		size = min(size, s.target)
 	}
-	return len(s.live) > 1 && (total(s.live) > 2*live+3*size || s.stale(s.live[0]) && !s.tight.Load())
+	return len(s.live) > 1 && (total(s.live) > 2*live+3*size || s.anyStale() && !s.tight.Load())
 }
 
 // leastMoved is the number of bytes that garbage collection may add even to a small batch.
