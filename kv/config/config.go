@@ -145,7 +145,8 @@ func TOML(v any) (string, error) {
 	return out.String(), nil
 }
 
-// Tree returns a configuration as nested maps under its TOML keys, as the status server shows it.
+// Tree returns a configuration as nested maps under its TOML keys, as the status server shows it. It hides
+// the arguments of commands that print master keys, which may be secrets.
 func Tree(v any) (map[string]any, error) {
 	text, err := TOML(v)
 	if err != nil {
@@ -155,7 +156,20 @@ func Tree(v any) (map[string]any, error) {
 	if _, err := toml.Decode(text, &tree); err != nil {
 		return nil, errors.WithStack(err)
 	}
+	hideArguments(tree)
 	return tree, nil
+}
+
+func hideArguments(tree map[string]any) {
+	for name, value := range tree { // order-free: each table by itself
+		table, _ := value.(map[string]any)
+		if command, _ := table["command"].([]any); strings.HasSuffix(name, "master-key") {
+			for i := 1; i < len(command); i++ {
+				command[i] = "?"
+			}
+		}
+		hideArguments(table)
+	}
 }
 
 // Item is one value under its full key, such as raftstore.prevote.

@@ -99,6 +99,7 @@ replication: strictly-match-label
 cdc: hibernate-regions-compatible incremental-fetch-speed-limit incremental-scan-concurrency-limit
 cdc: incremental-scan-speed-limit incremental-scan-threads incremental-scan-ts-filter-ratio min-ts-interval
 cdc: old-value-cache-memory-quota old-value-cache-size raw-min-ts-outlier-threshold tso-worker-threads
+security.encryption: enable-file-dictionary-log file-dictionary-rewrite-threshold
 `
 
 // names returns the full names of the list.
