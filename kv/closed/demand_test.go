@@ -151,3 +151,18 @@ func TestAnExtraTickDoesLittle(t *testing.T) {
 	r.l.TickOnDemand(&Tick{Timestamp: 1200})
 	require.Len(t, r.l.Held(), 1)
 }
+
+// An idle region gets its regular ticks while a watcher repeats its demand. Only they finish a long search.
+func TestExtraTicksPostponeNoRegularTick(t *testing.T) {
+	r := newDemandRig(t, 1)
+	r.leased = false
+	r.tick(100)
+	require.False(t, r.l.Due(r.view, r.now+second))
+	for range 2 {
+		r.run(second)
+		r.d.Add(7, 900, r.now)
+		r.run(milli)
+	}
+	require.Len(t, r.ticks, 2)
+	require.True(t, r.l.Due(r.view, r.now))
+}

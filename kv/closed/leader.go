@@ -46,9 +46,10 @@ type Leader struct {
 // leading is what a Leader remembers of a region, in one term and with one version of its range.
 type leading struct {
 	machine.Led
-	// round is the last tick in which the store led the region, and asked the time of its last pair.
-	round uint64
-	asked machine.Instant
+	// round is the last tick in which the store led the region, and asked the time of its last pair. ticked is
+	// that of its last regular tick. Extra ticks must not postpone the next one, because they do less.
+	round         uint64
+	asked, ticked machine.Instant
 	// searched is the applied index at the last search for locks, which has found holder, and searching is set
 	// while a search continues in the background.
 	searched  uint64
@@ -90,14 +91,14 @@ func (l *Leader) Due(v *machine.RegionView, now machine.Instant) bool {
 		return true
 	}
 	r.round = l.round
-	return v.HasLease(now) || now-r.asked >= idleEvery
+	return v.HasLease(now) || now-r.ticked >= idleEvery
 }
 
 // Tick returns the new pairs that need no confirmation, and the searches that take longer than a tick.
 func (l *Leader) Tick(t *Tick) (closed []Closed, long []*Search) {
 	for _, led := range t.Led {
 		r := l.region(led)
-		l.due = append(l.due, r)
+		r.ticked, l.due = t.Now, append(l.due, r)
 		switch s, done := r.search(t); {
 		case done:
 			closed = l.found(closed, s, t.Now)

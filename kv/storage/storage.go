@@ -93,8 +93,8 @@ type Storage interface {
 	// Write proposes a batch for one region, atomically, and calls done exactly once: with nil when the batch is
 	// applied here, with region.ErrUndetermined when the outcome is unknown, and with any other error when the
 	// batch was rejected. snapshotTerm is the Term of the snapshot from which the batch was computed, or 0
-	// without one. Keys and values must not change until done is called. A write that still waits when ctx ends
-	// is rejected.
+	// without one. Keys and values must not change until done is called; then the caller may reuse their memory.
+	// A write that still waits when ctx ends is rejected.
 	Write(ctx context.Context, at Target, snapshotTerm uint64, batch []Modify, done func(error))
 }
 
