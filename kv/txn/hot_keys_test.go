@@ -44,6 +44,23 @@ func TestRollbacksThatNeedNoRecord(t *testing.T) {
 	}
 }
 
+// T3: without the record, late requests of a pessimistic transaction can lock the key again. They cannot
+// revive the transaction, and the next client removes their lock.
+func TestLateLockAfterARollbackWithoutRecord(t *testing.T) {
+	d := newKVData(t)
+	d.given(write(5, 15, "c", "v"), lockOf(10, 20, "p"), rollbacks(10, "c", "p"))
+	require.Equal(t, "c:P5@15 p:R10!", d.state())
+
+	d.given(lockOf(10, 20, "c"), lockedPrewrite(10, 20, "c"))
+	require.Equal(t, "c:P10 c:P5@15 p:R10!", d.state())
+	require.NotEmpty(t, d.do(lockOf(10, 20, "p")).(*kvrpcpb.PessimisticLockResponse).Errors)
+	require.NotEmpty(t, d.do(lockedPrewrite(10, 20, "p")).(*kvrpcpb.PrewriteResponse).Errors)
+	require.Equal(t, &kvrpcpb.CheckTxnStatusResponse{}, d.do(status(1)), "rolled back")
+
+	d.given(&kvrpcpb.ResolveLockRequest{StartVersion: 10, Keys: [][]byte{b("c")}})
+	require.Equal(t, "c:P5@15 c:R10 p:R10!", d.state())
+}
+
 // T3: a client that learns of a rollback relies on it, so its record is written beside a newer one too.
 func TestDecisionsAlwaysLeaveARecord(t *testing.T) {
 	for _, decide := range []request.Request{
@@ -127,6 +144,18 @@ func TestWhoDoesNotWaitForACommit(t *testing.T) {
 	s.x.Start(reader)
 	s.run(commitOf(10, 20, "c"))
 	require.Equal(t, request.Answer, s.read(reader, request.Read), "the lock ended before the wait")
+}
+
+// T23: a batch get does not keep large values while it waits.
+func TestALargeAnswerDoesNotWait(t *testing.T) {
+	s := synced(t).timed()
+	s.runAll(write(6, 7, "d", strings.Repeat("v", maxShortAnswer+1))...)
+	s.run(prewriteOf(10, put("c", "v")))
+	task, step := s.begin("", &kvrpcpb.BatchGetRequest{Keys: [][]byte{b("c"), b("d")}, Version: 30})
+	require.Equal(t, request.Answer, step)
+	pairs := task.Result.Response.(*kvrpcpb.BatchGetResponse).Pairs
+	require.EqualValues(t, 10, pairs[0].Error.GetLocked().GetLockVersion())
+	require.Len(t, pairs[1].Value, maxShortAnswer+1)
 }
 
 // T22: a forced lock above a commit in one phase waits until the scheduler has issued that timestamp.

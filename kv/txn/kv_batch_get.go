@@ -59,10 +59,25 @@ func (c kvBatchGet) Execute(ctx context.Context, snap storage.Snapshot, _ time.T
 	result := request.Result{
 		Version: c.req.Version, Versions: r.Visited, Response: &kvrpcpb.BatchGetResponse{Pairs: pairs, Error: refused},
 	}
-	for i := 0; i < len(pairs) && result.Committing == nil && c.short(); i++ {
-		result.Committing = committing(pairs[i].Error, c.req.Version)
+	if c.short() {
+		result.Committing = c.awaited(pairs)
 	}
 	return result, err
+}
+
+// awaited returns the key of the lock for which the command waits, or nil. A large answer is sent at once:
+// no limit counts its memory during a wait, and its values would be read twice.
+func (c kvBatchGet) awaited(pairs []*kvrpcpb.KvPair) (key []byte) {
+	size := 0
+	for _, p := range pairs {
+		if size += len(p.Value); key == nil {
+			key = committing(p.Error, c.req.Version)
+		}
+	}
+	if size > maxShortAnswer {
+		return nil
+	}
+	return key
 }
 
 func (c kvBatchGet) read(ctx context.Context, v *view) ([]*kvrpcpb.KvPair, error) {

@@ -15,7 +15,7 @@ import (
 )
 
 // kvBatchRollback rolls a transaction back on some keys. On a key without its lock it also writes a record,
-// which makes a late prewrite fail, unless that fails anyway.
+// which makes a late prewrite fail, unless the key has a newer one (isOvertaken).
 type kvBatchRollback struct {
 	writing
 	req *kvrpcpb.BatchRollbackRequest
