@@ -31,6 +31,10 @@ import (
 
 const (
 	keyspacePrefix = "raft/keyspaces/"
+	// skippedKey holds the greatest ID that lost schedulers may have given to a keyspace, which is
+	// skippedKeyspaces above the greatest one that survived them.
+	skippedKey       = "raft/skipped_keyspace_ids"
+	skippedKeyspaces = 10_000
 	// maxKeyspaces limits the size of the answers to heartbeats, which contain all keyspaces.
 	maxKeyspaces = 1000
 	// gcManagement is the item of a keyspace's configuration that would give it safe points of its own.
@@ -44,6 +48,7 @@ type keyspaces struct {
 	// byID has the default keyspace only if it has ever had limits.
 	byID       map[uint32]*api.Keyspace
 	deleted    registration.KeyspaceIDs
+	skipped    uint32 // see skippedKey
 	boundaries [][]byte
 }
 
@@ -76,7 +81,7 @@ func (k *keyspaces) put(s *api.Keyspace) {
 // nextID returns an ID that no keyspace has ever had. An old client of a deleted keyspace still sends its ID,
 // and would otherwise read and write the keys of the next team.
 func (k *keyspaces) nextID() uint32 {
-	last := keyspace.Default
+	last := k.skipped
 	for id := range k.byID { // order-free: the maximum
 		last = max(last, id)
 	}
@@ -84,6 +89,13 @@ func (k *keyspaces) nextID() uint32 {
 		last = max(last, k.deleted[n-1].Last)
 	}
 	return last + 1
+}
+
+// skipIDs is for durable data that may lack the latest keyspaces. Their keys are still in the stores, so a
+// new keyspace with such an ID would show them to another team, and its deletion would delete them.
+func (k *keyspaces) skipIDs() Op {
+	k.skipped = k.nextID() - 1 + skippedKeyspaces
+	return Op{skippedKey, mustJSON(k.skipped)}
 }
 
 // divide computes the boundaries. Only those between two deleted keyspaces disappear.
@@ -329,18 +341,23 @@ func recoveredKeyspaces(records []registration.Record) (ops []Op) {
 			}
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(byID)) {
+	known, named := keyspaces{byID: make(map[uint32]*api.Keyspace), deleted: deleted}, make(map[string]bool)
+	for _, id := range slices.Backward(slices.Sorted(maps.Keys(byID))) {
 		k := byID[id]
 		s := api.Keyspace{ID: id, Name: k.Name, State: api.KeyspaceEnabled, Limits: k.Limits, Full: k.Full}
 		switch {
-		case deleted.Has(id): // a later keyspace may have its name
+		case deleted.Has(id), named[k.Name]: // a later keyspace may have the name of a deleted or forgotten one
 			continue
 		case k.Archived:
 			s.State = api.KeyspaceArchived
 		case k.Disabled:
 			s.State = api.KeyspaceDisabled
 		}
-		ops = append(ops, keyspaceOp(s))
+		ops, known.byID[id], named[k.Name] = append(ops, keyspaceOp(s)), &s, true
+	}
+	hasKeyspaces := func(r registration.Record) bool { return r.Heard.Data == registration.KeyspaceData }
+	if slices.ContainsFunc(records, hasKeyspaces) {
+		ops = append(ops, known.skipIDs()) // clients use a new keyspace before the stores have recorded it
 	}
 	if len(deleted) > 0 {
 		ops = append(ops, Op{deletedKey, mustJSON(deleted)})

@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -185,4 +187,33 @@ func TestKeyspacesAreRecovered(t *testing.T) {
 	fresh := durable{}
 	fresh.write(ops)
 	require.Equal(t, "shop", fresh.load(t, now()).Keyspaces()[1].Name)
+}
+
+// Old data of schedulers lacks the latest keyspace, whose keys are still in the stores. No new keyspace gets
+// its ID, also under the next leader.
+func TestTheIDOfAForgottenKeyspaceIsNotReused(t *testing.T) {
+	d, m := unused(t)
+	create(t, d, m, "shop")
+	forced, heard := maps.Clone(d), m.ClusterLevel()
+	create(t, d, m, "bank")
+	forgotten := m.ClusterLevel()
+
+	l := NewLoader(Config{ClusterID: 7, TimestampWindow: time.Second, Forced: true}, now().Now)
+	for _, key := range slices.Sorted(maps.Keys(forced)) {
+		require.NoError(t, l.Take(key, forced[key]))
+	}
+	m, save := l.Term(now())
+	forced.save(t, save, nil)
+	require.EqualValues(t, 2+skippedKeyspaces, m.spaces.nextID())
+	require.EqualValues(t, 2+skippedKeyspaces, forced.load(t, now()).spaces.nextID())
+
+	recovered := durable{}
+	recovered.write(recoveredKeyspaces([]registration.Record{{Heard: heard}}))
+	require.EqualValues(t, 2+skippedKeyspaces, recovered.load(t, now()).spaces.nextID())
+
+	// A store that was away still knows the forgotten keyspace. Its name belongs to the later one.
+	create(t, forced, m, "bank")
+	recovered = durable{}
+	recovered.write(recoveredKeyspaces([]registration.Record{{Heard: forgotten}, {Heard: m.ClusterLevel()}}))
+	require.Equal(t, m.toldKeyspaces(), recovered.load(t, now()).toldKeyspaces())
 }

@@ -93,6 +93,8 @@ func (l *Loader) Take(key string, value []byte) (err error) {
 		err = json.Unmarshal(value, &l.tokens)
 	case key == AccessKey:
 		err = json.Unmarshal(value, &l.access)
+	case key == skippedKey:
+		err = json.Unmarshal(value, &l.spaces.skipped)
 	case key == deletedKey:
 		err = l.spaces.loadDeleted(value)
 	case strings.HasPrefix(key, backupPrefix):
@@ -131,7 +133,11 @@ func (l *Loader) takeRegion(m *metapb.Region) {
 // Term returns the loaded term. It begins with a Save that raises the bounds of ids and timestamps above all
 // values that earlier leaders may have allocated. The term must not serve requests before this Save is Done.
 func (l *Loader) Term(at Now) (*Term, *Save) {
+	all := &Save{}
 	if l.cfg.Forced {
+		if l.data == registration.KeyspaceData {
+			all.Ops = append(all.Ops, l.spaces.skipIDs())
+		}
 		l.ids += forcedIDs
 		l.timestamps = max(l.timestamps, at.Wall.UnixMilli()) + forcedAhead.Milliseconds()
 	}
@@ -155,7 +161,6 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 		l.Outdated = append(l.Outdated, err)
 	}
 	t.beginEvents(l.cfg.Name)
-	all := &Save{}
 	times, _ := ts.Renew(at)
 	ids, _ := t.RenewIDs(at)
 	for _, save := range []*Save{times, ids} {
