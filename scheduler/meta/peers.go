@@ -72,6 +72,9 @@ func findByPeers(ctx context.Context, cfg *Config) (group, error) {
 		running, unknown := askPeers(ctx, cfg, peers)
 		var reason error
 		switch {
+		case len(running) > 0 && hasTwin(ctx, cfg, peers):
+			reason = errors.Errorf("another scheduler with data runs at this one's peer URL %s: stop it, or correct "+
+				"advertise-peer-urls", peers.self)
 		case len(running) > 0:
 			initial, err := rejoin(ctx, cfg, running)
 			if err == nil {
@@ -149,6 +152,13 @@ func askPeers(ctx context.Context, cfg *Config, peers peerList) (running, unknow
 	}
 	slices.Sort(running)
 	return slices.Compact(running), unknown
+}
+
+// hasTwin reports whether a member with data answers at this one's URL, as when a configuration was copied to
+// another host unchanged. rejoin would take that member for this one's former self, and remove it.
+func hasTwin(ctx context.Context, cfg *Config, peers peerList) bool {
+	members, _, _ := listMembers(ctx, membersClient(cfg), peers.self) // a host need not reach its own URL
+	return len(members) > 0
 }
 
 // lastCause omits the addresses in an error, which would make each round log another text.

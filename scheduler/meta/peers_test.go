@@ -98,6 +98,11 @@ func TestPeersFoundOneGroup(t *testing.T) {
 	require.NotEqual(t, former, back.Self().ID)
 	require.Len(t, back.Members(), 3)
 	require.False(t, back.Self().Learner)
+
+	// A copy of a running member's configuration does not replace that member.
+	twin := config(t, &clock{})
+	twin.Name, twin.Peers, twin.AdvertisePeerURLs = cfgs[1].Name, cfgs[1].Peers, cfgs[1].AdvertisePeerURLs
+	begin(t, twin).waits("another scheduler with data runs at this one's peer URL")
 }
 
 // If lists differ, each of two members may have the lowest URL of its own.
