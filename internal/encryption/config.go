@@ -142,3 +142,15 @@ func within(dir, path string) bool {
 	rel, err := filepath.Rel(resolve(dir), resolve(path))
 	return dir != "" && err == nil && filepath.IsLocal(rel)
 }
+
+// Shown returns the settings without the arguments of commands. These may have a token for the key service,
+// and a store shows its settings to callers who must not get the master key.
+func (c *Config) Shown() Config {
+	shown := *c
+	for _, s := range []*KeySource{&shown.MasterKey, &shown.PreviousMasterKey} {
+		if len(s.Command) > 1 {
+			s.Command = []string{s.Command[0], "?"}
+		}
+	}
+	return shown
+}

@@ -199,3 +199,12 @@ func FuzzOpen(f *testing.F) {
 		}
 	})
 }
+
+func TestShownSettingsHaveNoArguments(t *testing.T) {
+	source := encryption.KeySource{Type: "command", Command: []string{"curl", "-H", "X-Token: secret"}}
+	c := encryption.Config{MasterKey: source, PreviousMasterKey: source}
+	shown := c.Shown()
+	require.Equal(t, []string{"curl", "?"}, shown.MasterKey.Command)
+	require.Equal(t, []string{"curl", "?"}, shown.PreviousMasterKey.Command)
+	require.Equal(t, []string{"curl", "-H", "X-Token: secret"}, c.MasterKey.Command)
+}

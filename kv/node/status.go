@@ -48,6 +48,7 @@ func (s *statusServer) handle(n *Node, reg *prometheus.Registry) {
 			if cfg.Storage.APIVersion = 1; n.holding() == registration.KeyspaceData { // clients look which version is served
 				cfg.Storage.APIVersion = 2
 			}
+			cfg.Security.Encryption = cfg.Security.Encryption.Shown()
 			tree, err := config.Tree(&cfg)
 			if err != nil {
 				return err.Error()
