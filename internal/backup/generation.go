@@ -104,11 +104,21 @@ func (i *Interval) Gap(until uint64, of Selection) *watch.Gap {
 	return i.Changes.Gap(until, of)
 }
 
+// written returns the timestamp up to which the log was written. It is beyond Until after damage.
+func (i *Interval) written() uint64 {
+	if i.Changes == nil || i.Changes.damage == nil {
+		return i.Until
+	}
+	return i.Changes.damage.until
+}
+
 // Choice is the generation for a restore.
 type Choice struct {
 	*Interval
-	// Newest is the newest backup of the same cluster. It has the newest settings.
-	Newest *Manifest
+	// Newest are the backups of the same cluster that may have the newest settings.
+	Newest []*Manifest
+	// Warning is set if the latest moment was wanted, and another log has later changes that cannot be restored.
+	Warning string
 }
 
 // Choose returns the newest generation that has a moment, one without a gap if there is any. A generation
@@ -116,17 +126,11 @@ type Choice struct {
 func Choose(ctx context.Context, place *storage.Place, all []Generation, m Moment, of Selection) (Choice, error) {
 	var chosen Choice
 	clusters := make(map[uint64]bool) // that have the moment
-	newest := make(map[uint64]*Generation)
-	past := make(map[uint64]int) // generations that were opened, by cluster
+	past := make(map[uint64]int)      // generations that were opened, by cluster
+	var furthest *Interval
 	for _, g := range slices.Backward(all) {
-		if !g.Restorable() {
-			continue
-		}
-		if newest[g.Cluster] == nil {
-			newest[g.Cluster] = &g
-		}
 		// A log ends soon after the next good generation, so older ones do not have the moment.
-		if m.In(g.Timestamp, Latest) < g.Timestamp || past[g.Cluster] == 2 {
+		if !g.Restorable() || m.In(g.Timestamp, Latest) < g.Timestamp || past[g.Cluster] == 2 {
 			continue
 		}
 		if g.Checked {
@@ -142,6 +146,9 @@ func Choose(ctx context.Context, place *storage.Place, all []Generation, m Momen
 		if clusters[g.Cluster] = true; chosen.Interval == nil || i.better(chosen.Interval, m, of) {
 			chosen.Interval = i
 		}
+		if furthest == nil || i.written() > furthest.written() {
+			furthest = i
+		}
 	}
 	if len(clusters) > 1 {
 		return chosen, errors.Errorf("%s has this moment of the clusters %v: choose one with --from-cluster", place,
@@ -150,14 +157,33 @@ func Choose(ctx context.Context, place *storage.Place, all []Generation, m Momen
 	if chosen.Interval == nil {
 		return chosen, errors.Errorf("no generation in %s has that moment: `shoal ctl backup --list` shows those that can be restored", place)
 	}
-	last := newest[chosen.Backup.Cluster]
-	if chosen.Newest = chosen.Backup; last == nil || last.Timestamp == chosen.From {
-		return chosen, nil
+	if m.Timestamp == Latest && furthest.written() > chosen.written() {
+		chosen.Warning = fmt.Sprintf("the latest whole state is that of %s: %s has changes up to %s, but behind a gap or damage",
+			moment(chosen.Until), furthest.Backup.place, moment(furthest.written()))
 	}
 	var err error
-	chosen.Newest, err = Open(ctx, place.Sub(last.Name()))
-	return chosen, errors.Annotatef(err, "generation %s has the newest grants, and cannot be opened; to restore without them, "+
-		"add the name of a generation to the path", last.Name())
+	chosen.Newest, err = openNewest(ctx, place, all, chosen.Backup.Cluster)
+	return chosen, err
+}
+
+// openNewest opens a cluster's newest generation, and its newest good one. The log of the latter saves the
+// settings until another one is good.
+func openNewest(ctx context.Context, place *storage.Place, all []Generation, cluster uint64,
+) (newest []*Manifest, err error) {
+	for _, g := range slices.Backward(all) {
+		if g.Cluster != cluster || !g.Restorable() || len(newest) > 0 && !g.Checked {
+			continue
+		}
+		m, err := Open(ctx, place.Sub(g.Name()))
+		if err != nil {
+			return nil, errors.Annotatef(err, "generation %s may have the newest grants, and cannot be opened; to restore "+
+				"without them, add the name of a generation to the path", g.Name())
+		}
+		if newest = append(newest, m); g.Checked {
+			break
+		}
+	}
+	return newest, nil
 }
 
 // better reports whether an older generation restores a moment better than a newer one: it reaches further,
@@ -170,8 +196,8 @@ func (i *Interval) better(newer *Interval, m Moment, of Selection) bool {
 		}
 		return until
 	}
-	if m.Timestamp == Latest && reach(i) < i.Until && reach(newer) == newer.Until {
-		return false // it would be refused
+	if m.Timestamp == Latest && i.written() < newer.written() {
+		return false // its end is not the latest moment, and would hide a gap or damage in the newer log
 	}
 	return reach(i) > reach(newer)
 }

@@ -73,7 +73,8 @@ func (r *restores) find(ctx context.Context, cmd *cobra.Command, places []*stora
 		if err != nil {
 			return nil, err
 		}
-		places, others = []*storage.Place{chosen.Backup.Place()}, append(others, chosen.Newest)
+		places, others = []*storage.Place{chosen.Backup.Place()}, chosen.Newest
+		warnOf(cmd, chosen.Warning)
 		replays = chosen.Changes != nil
 	}
 	if r.allowGaps && !replays {
