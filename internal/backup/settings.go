@@ -178,6 +178,8 @@ type transfer struct {
 	*Cluster
 	saved, present *Settings
 	stores         []api.Store
+	// kinds is the cluster's security.cert-name. It is known only if the restore applies grants.
+	kinds []string
 	// If into is not empty, the restore loads only this keyspace, with the rows of the keyspace from, or of API
 	// version 1 if from is empty. The settings of other keyspaces then remain.
 	from, into string
@@ -209,6 +211,11 @@ func (r *restoring) newTransfer(ctx context.Context) (t *transfer, err error) {
 	maps.Copy(t.ids, r.ids)
 	if t.present, err = r.readSettings(ctx); err != nil {
 		return nil, err
+	}
+	if r.address.Files.Cert != "" && slices.Contains(r.Settings.With, grantsSection) {
+		if t.kinds, err = r.nameKinds(ctx); err != nil {
+			return nil, err
+		}
 	}
 	t.stores, err = r.pd.Stores(ctx)
 	return t, err

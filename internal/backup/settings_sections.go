@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
+	stderrors "errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"reflect"
 	"slices"
 	"strings"
@@ -15,8 +18,10 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/pdapi"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/schedule/placement"
@@ -236,9 +241,18 @@ func (t *transfer) grants() (c change) {
 	return c
 }
 
-// caller returns the name in the command's certificate.
-func (c *Cluster) caller() (string, error) {
-	files := c.address.Files
+// nameKinds returns the cluster's security.cert-name, which is empty for the default.
+func (c *Cluster) nameKinds(ctx context.Context) ([]string, error) {
+	g, err := c.pd.Gateway(ctx)
+	if refused := new(pdapi.Error); stderrors.As(err, &refused) && refused.Code == http.StatusNotFound {
+		return nil, nil // an earlier release reads only the common name
+	}
+	return g.NameKinds, err
+}
+
+// caller returns the name that the cluster reads from the command's certificate.
+func (t *transfer) caller() (string, error) {
+	files := t.address.Files
 	if files.Cert == "" {
 		return "", errors.New("grants are for the owners of certificates, and this cluster speaks plain text")
 	}
@@ -246,7 +260,9 @@ func (c *Cluster) caller() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return pair.Leaf.Subject.CommonName, nil
+	own := []*x509.Certificate{pair.Leaf} // the cluster has verified it
+	state := &tls.ConnectionState{PeerCertificates: own, VerifiedChains: [][]*x509.Certificate{own}}
+	return rpc.ClientName(state, t.kinds, nil, time.Now())
 }
 
 // setGrants changes the cluster's table grant by grant. The administrators come first, so that the caller is

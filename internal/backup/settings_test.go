@@ -1,11 +1,14 @@
 package backup
 
 import (
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"testing"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/authority"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -60,4 +63,26 @@ func TestGrantsOfOneKeyspace(t *testing.T) {
 	o := SettingsOptions{Saved: tr.saved, With: []string{grantsSection}}
 	require.NoError(t, o.checkProtection(tr.present, true))
 	require.ErrorContains(t, o.checkProtection(tr.present, false), "shoal ctl access enforce")
+}
+
+// Whether the caller remains an administrator depends on the name that the cluster reads from its
+// certificate.
+func TestCallerHasTheClustersName(t *testing.T) {
+	a, err := authority.Open(t.TempDir())
+	require.NoError(t, err)
+	files, err := a.IssueAs("admin", &x509.Certificate{
+		Subject: pkix.Name{CommonName: "admin"}, DNSNames: []string{"ops.example.com"},
+	})
+	require.NoError(t, err)
+	refusal := func(admin string, kinds ...string) error {
+		saved := access.Table{Mode: access.Enforced, Grants: []access.Grant{{Certificate: admin, Right: access.Admin}}}
+		tr := &transfer{
+			Cluster: &Cluster{address: Address{Files: files}}, kinds: kinds,
+			saved: &Settings{Access: saved}, present: new(Settings),
+		}
+		return tr.grants().refusal
+	}
+	require.NoError(t, refusal("admin"))
+	require.NoError(t, refusal("dns:ops.example.com", "dns-san"))
+	require.ErrorContains(t, refusal("admin", "dns-san"), `do not give admin to "dns:ops.example.com"`)
 }
