@@ -236,25 +236,25 @@ func (f *following) flush(ctx context.Context) error {
 
 // learnKeyspaces reads the keyspaces again if a row belongs to a new one. A restore needs its name.
 func (f *following) learnKeyspaces(ctx context.Context) error {
-	known := func(id uint32) bool {
-		_, found := slices.BinarySearchFunc(f.keyspaces, id,
-			func(k api.Keyspace, id uint32) int { return int(k.ID) - int(id) })
-		return found
-	}
-	for _, row := range f.rows {
+	isNew := func(row *cdcpb.Event_Row) bool {
 		id, prefixed := keyspace.IDOf(row.Key)
-		for began := time.Now(); prefixed && row.Type == cdcpb.Event_COMMITTED && !known(id); {
-			all, err := f.allKeyspaces(ctx)
-			if err == nil {
-				f.keyspaces = all
-				break // a restore names a key without a keyspace
-			}
-			if time.Since(began) > patience || pause(ctx, time.Second) != nil {
-				return errors.Annotate(err, "the keyspaces cannot be read")
-			}
+		_, known := slices.BinarySearchFunc(f.keyspaces, id,
+			func(k api.Keyspace, id uint32) int { return int(k.ID) - int(id) })
+		return prefixed && row.Type == cdcpb.Event_COMMITTED && !known
+	}
+	if !slices.ContainsFunc(f.rows, isNew) {
+		return nil
+	}
+	for began := time.Now(); ; {
+		all, err := f.allKeyspaces(ctx)
+		if err == nil {
+			f.keyspaces = all // one that is still unknown was deleted, which is a gap
+			return nil
+		}
+		if time.Since(began) > patience || pause(ctx, time.Second) != nil {
+			return errors.Annotate(err, "the keyspaces cannot be read")
 		}
 	}
-	return nil
 }
 
 // tend records what the feed does not show. What fails is tried again the next time.
