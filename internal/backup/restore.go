@@ -168,14 +168,36 @@ func (r *restoring) checkCluster(ctx context.Context) error {
 	if r.interrupted, err = r.continued(ctx, r.mark(), r.Until); err != nil {
 		return err
 	}
-	if len(r.interrupted) > 0 {
-		r.Step("continuing an interrupted restore")
-	} else if !r.unused {
-		if err := r.checkEmpty(ctx); err != nil {
+	if slices.ContainsFunc(r.interrupted, mark.replays) {
+		if err := r.checkStillLoaded(ctx); err != nil {
 			return err
 		}
 	}
+	if len(r.interrupted) > 0 {
+		r.Step("continuing an interrupted restore")
+	} else if err := r.checkEmpty(ctx); err != nil {
+		return err
+	}
 	return r.checkEnabled()
+}
+
+// checkStillLoaded is for a restore that was interrupted during its replay, and so loads and compares no
+// backup. If the rows were deleted since then, it begins again.
+func (r *restoring) checkStillLoaded(ctx context.Context) error {
+	empty, err := r.isEmpty(ctx)
+	if err != nil {
+		return err
+	}
+	if empty {
+		r.interrupted = nil
+		return r.endMarks(ctx, r.mark().same)
+	}
+	for _, k := range r.chain[0].Keyspaces {
+		if _, exists := r.ids[k.Name]; !exists && r.Keyspace == "" {
+			return errors.Errorf("keyspace %q was deleted after the restore was interrupted: begin again with an empty cluster", k.Name)
+		}
+	}
+	return nil
 }
 
 func (r *restoring) endOthers(ctx context.Context) error { return r.endOverlapping(ctx, r.mark()) }
@@ -226,12 +248,22 @@ var errHolds = errors.New("the cluster is not empty: a backup is restored into a
 
 // checkEmpty returns an error if there are rows where the restore will load some.
 func (r *restoring) checkEmpty(ctx context.Context) error {
-	holds, spans := errHolds, []span{everything}
+	switch empty, err := r.isEmpty(ctx); {
+	case empty || err != nil:
+		return err
+	case r.Keyspace != "":
+		return r.errKeyspaceHolds()
+	}
+	return errHolds
+}
+
+func (r *restoring) isEmpty(ctx context.Context) (bool, error) {
+	if _, exists := r.ids[r.Keyspace]; r.unused || r.Keyspace != "" && !exists {
+		return true, nil
+	}
+	spans := []span{everything}
 	if r.Keyspace != "" {
-		holds, spans = r.errKeyspaceHolds(), nil
-		if _, exists := r.ids[r.Keyspace]; !exists {
-			return nil
-		}
+		spans = nil
 		for _, s := range r.targets() {
 			spans = append(spans, keyspaceArea(s).span)
 		}
@@ -240,14 +272,14 @@ func (r *restoring) checkEmpty(ctx context.Context) error {
 	}
 	err := r.sum(ctx, spans, func(_ []byte, s backup.Summary) error {
 		if s.Lasting.Rows+s.Expiring.Rows > 0 {
-			return holds
+			return errHolds
 		}
 		return nil
 	})
-	if stderrors.Is(err, holds) {
-		return holds // without the store that was asked first
+	if stderrors.Is(err, errHolds) {
+		return false, nil
 	}
-	return err
+	return err == nil, err
 }
 
 func (r *restoring) errKeyspaceHolds() error {

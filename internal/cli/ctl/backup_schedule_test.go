@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/internal/backup"
+	"github.com/shoal-kv/shoal/internal/barrier"
 	"github.com/shoal-kv/shoal/internal/testkit/s3test"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -166,7 +167,30 @@ func TestRestoreOfAPrefix(t *testing.T) {
 	require.NotContains(t, ctl(t, "gc"), "shoal-restore")
 	follow(t, dir, now(t, b.client))
 
+	said := new(transcript)
+	_, err = said.run(t.Context(), "restore", dir, "--prefix", "odrers/", "--to-prefix", "none/")
+	require.NoError(t, err)
+	require.Contains(t, said.String(), `warning: the backup has no key with the prefix "odrers/"`)
+
 	newCluster(t)
 	ctl(t, "restore", dir, "--until", "latest", "--prefix", "old/", "--to-prefix", "", "--to-keyspace", "shop")
 	require.Equal(t, map[string]string{"2": "old", "3": "new"}, scanned(t, "--keyspace", "shop", "--txn"))
+}
+
+// A replay was interrupted, and then its rows were deleted. The next run must load the backup again.
+func TestInterruptedReplayWhoseRowsAreGone(t *testing.T) {
+	pd, dir := newCluster(t), filepath.Join(t.TempDir(), "backup")
+	client := openBank(t, pd).client
+	ctl(t, "kv", "put", "--txn", "saved", "1")
+	id := backUp(t, dir, "--keep", "1h").ID
+	ctl(t, "kv", "put", "logged", "2")
+	until := now(t, client)
+	follow(t, dir, until)
+	ctl(t, "kv", "del", "saved")
+	ctl(t, "kv", "del", "logged")
+	mark := fmt.Sprint(api.RestoreBarrier, id, "-until-", until)
+	require.NoError(t, barrier.Set(t.Context(), client.GetPDClient(), mark, now(t, client), time.Hour))
+	ctl(t, "restore", dir, "--until", fmt.Sprint(until))
+	require.Equal(t, map[string]string{"saved": "1", "logged": "2"}, scanned(t))
+	require.NotContains(t, ctl(t, "gc"), api.RestoreBarrier)
 }

@@ -189,6 +189,9 @@ func (r *restores) restore(ctx context.Context, cmd *cobra.Command, places []*st
 		o.Settings.Note("a backup of an earlier release has no grants, placement rules or settings; " + r.ctl("access") +
 			" shows this cluster's grants")
 	}
+	if r.move != nil && done.Total.Rows+done.Changes == 0 {
+		warnOf(cmd, fmt.Sprintf("the backup has no key with the prefix %q; for the keys of a keyspace, give --keyspace", r.move.Prefix))
+	}
 	took := time.Since(began)
 	shown := shownRestore{
 		Keyspace: done.Keyspace, Total: done.Total, Until: o.Until, Changes: done.Changes,
