@@ -81,7 +81,8 @@ test-sim: ## simulated clusters with random faults, and two deliberate bugs
 CONCURRENT = ./kv/raftstore ./kv/raftstore/segmentlog ./kv/raftstore/snapfile ./kv/raftstore/transport ./kv/request/... \
 	./kv/storage/... ./kv/server/... ./kv/node/... ./kv/test_raftstore ./kv/engine/memdb ./raft/node ./replica ./rpc ./log \
 	./scheduler/client ./scheduler/election ./scheduler/httpapi ./scheduler/meta ./scheduler/server ./spool ./spool/queue \
-	./watch ./local ./shoaltest ./internal/backup ./internal/bulk ./internal/daemon ./internal/cli/spoolcmd ./internal/gateway
+	./watch ./local ./shoaltest ./internal/backup ./internal/bulk ./internal/daemon ./internal/cli/spoolcmd \
+	./internal/gateway/... ./internal/audit ./internal/encryption ./scheduler/history
 
 # These tests process much data on one goroutine, which the race detector makes twenty times slower.
 SEQUENTIAL = SizeComesFromTheTables|MergesInAnyOrder|CrashAnywhere|TestConvert|AgainstModel|SnapshotOfALargeValue|RecentIsBounded|OldFilesGo|SmallDiskIsNeverFull

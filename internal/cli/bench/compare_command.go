@@ -22,7 +22,7 @@ for some rounds:
 
   raw        puts, then linearizable gets of single keys
   txn        transactions that write two keys, then linearizable gets
-  bank, rmw  the workloads of "shoal bench txn", with its flags for locks and commits; only for Shoal and its --baseline
+  bank, rmw  the workloads of "shoal bench txn", with its flags; only for Shoal and its --baseline
 
 Both stores sync their logs before they acknowledge a write. Shoal's processes are three stores and a scheduler with the default
 configuration; etcd's are three members with etcd's defaults, and clients are connected to their leader. The result has medians

@@ -47,7 +47,7 @@ func tokenCreateCommand(opts *options) *cobra.Command {
 
 The token is shown only once: the cluster keeps its hash. Send it in the header
 "Authorization: Bearer TOKEN".`,
-		Example: `  TOKEN=$(shoal ctl access token create shop --expires 720h)`,
+		Example: `  shoal ctl access token create shop --expires 720h`,
 		Args:    cobra.ExactArgs(1), ValidArgsFunction: opts.complete(certificateNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if cmd.Flags().Changed("expires") && (expires < time.Second || expires/time.Second > math.MaxUint32) {

@@ -60,17 +60,24 @@ func (h *hider) key(key []byte) string {
 }
 
 // sentences hides keys and values in messages.
-func (h *hider) sentences(text []byte) []byte { return h.names(log.Hide(text)) }
+func (h *hider) sentences(text []byte) []byte { return unmark(log.Hide(h.marked(text))) }
 
 // names hides the keys in the names of placement rules.
-func (h *hider) names(text []byte) []byte { return []byte(h.rules.Replace(string(text))) }
+func (h *hider) names(text []byte) []byte { return unmark(h.marked(text)) }
+
+// mark interrupts the pseudonym of a rule, which log.Hide would otherwise take for a name with keys.
+const mark = "\x00rule\x00"
+
+func (h *hider) marked(text []byte) []byte { return []byte(h.rules.Replace(string(text))) }
+
+func unmark(text []byte) []byte { return []byte(strings.ReplaceAll(string(text), mark, "")) }
 
 // ruleNames prepares the replacement of rules' names that contain keys, which begin with prefix.
 func (h *hider) ruleNames(rules []*placement.Rule, prefix string) {
 	var pairs [][2]string
 	for _, r := range rules {
 		if strings.HasPrefix(r.ID, prefix) {
-			pairs = append(pairs, [2]string{r.ID, prefix + h.key(r.StartKey) + "-" + h.key(r.EndKey)})
+			pairs = append(pairs, [2]string{r.ID, prefix + mark + h.key(r.StartKey) + "-" + h.key(r.EndKey)})
 		}
 	}
 	// Longer names first, because a name may begin with another one.
