@@ -36,7 +36,7 @@ func endless(t *testing.T, s side) string {
 
 // listenTo begins to read an endless answer. The channel receives the error that ends it.
 func listenTo(t *testing.T, addr string, transport *http.Transport) <-chan error {
-	res, err := (&http.Client{Transport: transport}).Get("https://" + addr) //nolint:bodyclose // the cleanup does
+	res, err := (&http.Client{Transport: transport}).Get("https://" + addr)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = res.Body.Close() })
 	ended := make(chan error, 1)
@@ -110,7 +110,7 @@ func TestClientsLeaveAServerWithARevokedKey(t *testing.T) {
 	requireEnd(t, ended)
 	_, err := get(t, addr, client)
 	require.ErrorContains(t, err, "the server's certificate 'store' is refused: its key")
-	_, err = (&http.Transport{TLSClientConfig: client.ClientConfig()}).RoundTrip( //nolint:bodyclose // there is none
+	_, err = (&http.Transport{TLSClientConfig: client.ClientConfig()}).RoundTrip(
 		&http.Request{URL: &url.URL{Scheme: "https", Host: addr}, Header: http.Header{}})
 	require.ErrorContains(t, err, "is revoked")
 }

@@ -137,8 +137,8 @@ func (l *logs) follow(ctx context.Context, k *keptLog) error {
 	l.update(k, LogState{End: changes.End, Gap: changes.Gap(Latest, Selection{})})
 	for !l.review() && pause(ctx, firstPause) == nil { // until it is known whether the newest log has passed this one
 	}
-	if ctx.Err() != nil { // a log that is stuck or has been passed gets no new barrier
-		return nil
+	if ctx.Err() != nil {
+		return nil //nolint:nilerr // a log that is stuck or has been passed ends, and gets no new barrier
 	}
 	var begun sync.Once
 	_, err = Follow(ctx, s.Cluster, changes, LogOptions{

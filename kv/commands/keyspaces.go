@@ -90,7 +90,7 @@ func (t *KeyspaceTable) Archived() (ids []uint32) {
 // transaction would seem rolled back, and a backup would seem complete.
 func (t *KeyspaceTable) CheckKept(key []byte) error {
 	err := t.checkKey(key)
-	if _, deleted := err.(*request.KeyspaceDeletedError); deleted { //nolint:errorlint // checkKey wraps nothing
+	if _, deleted := err.(*request.KeyspaceDeletedError); deleted {
 		return err
 	}
 	return nil

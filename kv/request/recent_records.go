@@ -24,7 +24,7 @@ func (k *knownKeys) noteRecords(t *Task) {
 	if t.latches == nil {
 		return
 	}
-	oldest, newest := uint64(keys.MaxTimestamp), uint64(0)
+	oldest, newest := keys.MaxTimestamp, uint64(0)
 	for i := range t.Result.Writes {
 		if m := &t.Result.Writes[i]; m.CF == engine.Write && m.Op == storage.Put {
 			_, ts, err := keys.SplitVersion(m.Key)

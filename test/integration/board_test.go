@@ -67,6 +67,10 @@ func requireOwnExpressions(t *testing.T, pages map[string]string) {
 	}
 	for _, expression := range ownExpressions(t) {
 		for _, s := range selector.FindAllStringSubmatch(expression, -1) {
+			// This cluster has neither keyspaces nor a gateway. test/monitoring fires their alerts.
+			if strings.HasPrefix(s[1], "shoal_keyspace_") || strings.HasPrefix(s[1], "shoal_http_") {
+				continue
+			}
 			require.True(t, shown(s[1], s[2]), "no process shows %s, which is in %s", s[0], expression)
 		}
 	}

@@ -114,10 +114,10 @@ func (p *Process) CPU() time.Duration {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.cmd.Process.Pid))
 	require.NoError(p.t, err)
 	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:])) // the name may have blanks
-	var user, kernel time.Duration
+	var user, kernel int
 	_, err = fmt.Sscan(fields[11]+" "+fields[12], &user, &kernel)
 	require.NoError(p.t, err)
-	return (user + kernel) * 10 * time.Millisecond // a tick of /proc
+	return time.Duration(user+kernel) * 10 * time.Millisecond // a tick of /proc
 }
 
 // Kill ends the process without warning, like a power failure.

@@ -55,7 +55,7 @@ func hanging(t *testing.T, addr, request string) net.Conn {
 // statusOf reads the beginning of an answer; 0 if the connection ends or stays silent.
 func statusOf(conn net.Conn, within time.Duration) int {
 	_ = conn.SetReadDeadline(time.Now().Add(within))
-	res, err := http.ReadResponse(bufio.NewReaderSize(conn, 16), nil) //nolint:bodyclose // the test closes conn
+	res, err := http.ReadResponse(bufio.NewReaderSize(conn, 16), nil)
 	if err != nil {
 		return 0
 	}

@@ -213,7 +213,7 @@ type stream struct {
 // try opens a watch, or returns nil and the refusal. The watch ends after patience.
 func (a api) try(query string, headers ...string) (*stream, answer) {
 	ctx, cancel := context.WithTimeout(a.t.Context(), patience)
-	res, err := a.send(ctx, "GET", "/watch?"+query, nil, headers...) //nolint:bodyclose // close does it
+	res, err := a.send(ctx, "GET", "/watch?"+query, nil, headers...)
 	if err != nil {
 		cancel()
 		return nil, answer{body: err.Error()}
