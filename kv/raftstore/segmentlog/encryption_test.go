@@ -91,7 +91,7 @@ func TestEncryptedCrashAnywhere(t *testing.T) {
 	var vault testkeys.Vault
 	masters := [][2]string{{"", "b"}, {"a", "b"}, {"a", ""}, {"a", ""}, {"b", "a"}, {"b", ""}, {"b", ""}}
 	starts := 0
-	crashAnywhere(t, size.Pick(50, 1000), func(opts *Options) {
+	crashAnywhere(t, size.Pick(200, 1000), func(opts *Options) {
 		now := masters[starts%len(masters)]
 		opts.Keys, starts = vault.Start(t, now[0], now[1]), starts+1
 		below := opts.FS.(*failingFS)
