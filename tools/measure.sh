@@ -43,7 +43,7 @@ loads)
 	;;
 growth)
 	for point in "--clients 256,1,4,16,64,1024" "--clients 256 "{--value-size={1024,16384},--regions={8,48,500}} \
-		"--clients 256 --keys="{10000,1000000,10000000}; do
+		"--clients 256 --keys="{10000,1000000}; do
 		# shellcheck disable=SC2086 # a point is several arguments
 		compare --peers shoal --rounds 1 -o json $point "$@"
 	done >bin/growth.json

@@ -21,6 +21,7 @@ install -D "$binary" usr/bin/shoal
 install -D -m 644 -t usr/lib/systemd/system "$source"/etc/systemd/*.service
 install -D -m 644 -t etc/shoal "$source"/etc/shoal/*.toml
 install -D -m 644 "$source/LICENSE" usr/share/doc/shoal/copyright
+install -m 644 "$source/scheduler/dashboard/page/uplot/LICENSE" usr/share/doc/shoal/copyright.uplot
 "$shoal" gen man --path usr/share/man/man1 >/dev/null
 mkdir -p usr/share/bash-completion/completions usr/share/zsh/vendor-completions usr/share/fish/vendor_completions.d
 "$shoal" completion bash >usr/share/bash-completion/completions/shoal
