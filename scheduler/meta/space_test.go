@@ -42,7 +42,8 @@ func TestTheQuotaIsUsedUp(t *testing.T) {
 
 	require.ErrorIs(t, fill(func(i int) string { return fmt.Sprint("/other/", i) }), rpctypes.ErrNoSpace)
 	require.True(t, n.Space().Full)
-	require.NoError(t, l.Store().Write(meta.Put("a", []byte("2"))))
+	// The file reaches the quota with some free pages, whose removal alone could make room.
+	require.NoError(t, l.Store().Write(meta.Put("a", make([]byte, 2*mib))))
 	require.NoError(t, n.Defragment(t.Context()))
 	require.True(t, n.Space().Full, "all of it is in use")
 	_, err := etcd.Get(t.Context(), "/same")
