@@ -12,7 +12,7 @@ trap 'kill "${started[@]}" 2>/dev/null; wait; rm -rf "$work"' EXIT
 # await LOG TEXT waits until a process has printed the text, so that no request goes to a port of another program.
 await() {
 	for _ in $(seq 600); do
-		grep -q "$2" "$1" && return
+		grep -qs "$2" "$1" && return
 		sleep 0.1
 	done
 	tail "$1" >&2
@@ -44,7 +44,7 @@ for i in 1 2 3; do
 		--initial-cluster "e1=$(client 11),e2=$(client 12),e3=$(client 13)" >"$work/e$i.log" 2>&1 &
 	started+=($!)
 done
-for i in 1 2 3; do await "$work/e$i.log" "serving client traffic"; done
+for i in 1 2 3; do await "$work/e$i.log" "ready to serve client requests"; done
 for i in 1 2 3; do # requests to the leader save etcd a hop
 	if curl -fsS "$(client $i)/metrics" | grep -x 'etcd_server_is_leader 1' >/dev/null; then url[etcd]=$(client $i); fi
 done
