@@ -17,7 +17,7 @@ const (
 	// Monitor needs the right monitor. Users' keys are removed from the answer (hide.go). A route that looks up
 	// a key in its path must not have this class: repeated requests would find the boundaries of regions.
 	Monitor Class = "monitor"
-	// Team is Monitor, and also serves whoever has a grant in the keyspace {name} of the path.
+	// Team is Monitor, and also serves a caller with a grant in the keyspace {name} of the path.
 	Team Class = "team"
 	// Admin needs the right admin, and changes nothing.
 	Admin Class = "admin"

@@ -160,7 +160,7 @@ func (r *restoring) replay(ctx context.Context) (changes uint64, err error) {
 	replaying := r.mark()
 	replaying.until = r.Until
 	err = r.during(ctx, replaying, func(ctx context.Context) error {
-		// Nobody renews the earlier marks, so they would look like those of an interrupted restore.
+		// No run renews the earlier marks, so they would look like those of an interrupted restore.
 		if err := r.endMarks(ctx, func(m mark) bool { return m.same(replaying) && m != replaying }); err != nil {
 			return err
 		}

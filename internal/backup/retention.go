@@ -59,7 +59,7 @@ func expiring(all []Generation, retain time.Duration) (old []Generation) {
 // deletedAtOnce is the number of objects that are deleted at a time.
 const deletedAtOnce = 16
 
-// deleteGeneration deletes the manifest first, so that nobody restores the rest, and the mark last, so that a
+// deleteGeneration deletes the manifest first, so that no restore uses the rest, and the mark last, so that a
 // later run continues after a kill.
 func deleteGeneration(ctx context.Context, place *storage.Place) error {
 	objects, err := place.Walk(ctx)

@@ -132,7 +132,7 @@ func (g *Gateway) Fatal() <-chan error { return g.fatal }
 // Stuck always returns nil: each request has a time limit.
 func (g *Gateway) Stuck(time.Duration) error { return nil }
 
-// tidy releases what nobody has used for some time.
+// tidy releases what has been unused for some time.
 func (g *Gateway) tidy() {
 	for pause(g.alive, 5*time.Second) {
 		g.feeds.closeIdle(time.Now().Add(-feedLingers))

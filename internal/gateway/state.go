@@ -122,7 +122,7 @@ func signal(ch chan<- struct{}) {
 	}
 }
 
-// usable returns an error if the gateway must serve nobody. Without TLS there are no grants that could have
+// usable returns an error if the gateway must not serve. Without TLS there are no grants that could have
 // been revoked.
 func (s *state) usable(secure bool, now time.Time) error {
 	if s.read.IsZero() || secure && now.Sub(s.read) > trustFor {

@@ -87,7 +87,7 @@ func (w *watcher) join() (err error) {
 	return err
 }
 
-// immediately is a channel on which nobody has to wait.
+// immediately is a channel whose receivers never wait.
 var immediately = func() chan struct{} {
 	ch := make(chan struct{})
 	close(ch)
@@ -213,7 +213,7 @@ func (w *watcher) streamRaw() error {
 		if err == nil && (len(changes) > 0 || (last == 0) != (ts == 0) || time.Since(sent) >= heartbeat) {
 			err, sent = w.send(changes, ts, false), time.Now()
 		}
-		if timer.Reset(heartbeat - time.Since(sent)); ts == 0 { // the feed wakes nobody for a resolved timestamp
+		if timer.Reset(heartbeat - time.Since(sent)); ts == 0 { // the feed wakes no watcher for a resolved timestamp
 			timer.Reset(heartbeat / 50)
 		}
 		if len(changes) > 0 {

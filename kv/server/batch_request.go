@@ -23,8 +23,8 @@ type batchRequest struct {
 	ids      []uint64
 	size     int // in bytes
 	// pooled is the copy of a large message, or nil. It returns to its pool after free, and after the calls with
-	// the message's commands have ended. So whoever keeps a frame's key for longer must copy it. Only raw point
-	// commands refer to it: the generated code, which decodes all others, copies their keys and values.
+	// the message's commands have ended. So code that keeps a frame's key for longer must copy it. Only raw
+	// point commands refer to it: the generated code, which decodes all others, copies their keys and values.
 	pooled mem.Buffer
 }
 

@@ -30,7 +30,7 @@ func (s searchedSnapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (en
 	return s.Snapshot.NewIterator(cf, opts)
 }
 
-// T17, T24: on a server that nobody has told that it leads, the transactions of a stream soon search nothing.
+// T17, T24: even if a server is not told that it leads, the transactions of a stream soon search nothing.
 func TestTransactionsOfAStreamSearchNothing(t *testing.T) {
 	under := newStandalone(t, memdb.New())
 	s, searches := &hooked{Storage: under}, new(atomic.Int32)

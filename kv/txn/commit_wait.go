@@ -6,8 +6,8 @@ import (
 	"github.com/shoal-kv/shoal/kv/keys"
 )
 
-// maxCommittingAge is the age of a transaction, in milliseconds, above which nobody waits in the store for
-// its locks. Its client has probably stopped, and each reader would wait without a gain.
+// maxCommittingAge is the age of a transaction, in milliseconds, above which no request waits in the store
+// for its locks. Its client has probably stopped, and each reader would wait without a gain.
 const maxCommittingAge = 1000
 
 // committing returns the key of a lock that will probably end within milliseconds, so that the transaction

@@ -114,7 +114,7 @@ func TestTheWaitForACommitEnds(t *testing.T) {
 	require.EqualValues(t, 25, reader.Result.Response.(*kvrpcpb.BatchGetResponse).Pairs[1].Error.Locked.LockVersion)
 }
 
-// T23: nobody waits for a lock that may stay, or that has already ended.
+// T23: no request waits for a lock that may stay, or that has already ended.
 func TestWhoDoesNotWaitForACommit(t *testing.T) {
 	at := func(ms uint64) uint64 { return ms << keys.LogicalBits }
 	lock := func(change func(*kvrpcpb.PrewriteRequest)) request.Request {

@@ -38,7 +38,7 @@ const (
 	coarsest   = len(tiers) - 1
 	chunkSteps = 30
 	// longestInterval is the longest time between two heartbeats over which their difference is spread. After a
-	// longer silence, nobody knows when the requests happened.
+	// longer silence, the time of the requests is unknown.
 	longestInterval = time.Minute
 	// chunkEvents and chunkSlow limit the events and slow requests of a chunk.
 	chunkEvents, chunkSlow = 200, 10

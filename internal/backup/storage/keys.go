@@ -75,7 +75,7 @@ type KeyError struct{ Reason string }
 func (e *KeyError) Error() string { return e.Reason }
 
 // CheckKey returns a *KeyError for an encrypted object in a place without keys, and for a plaintext object in
-// a place with keys: whoever can write to the bucket could have made the latter.
+// a place with keys: any writer of the bucket could have made the latter.
 func (p *Place) CheckKey(o Object) error {
 	name := p.join(storedName(o.Name, o.Encrypted))
 	switch {

@@ -85,7 +85,7 @@ func noteRawKeys(cmd *cobra.Command, m *backup.Manifest) {
 	}
 }
 
-// gapAdvice describes a gap in the changes to whoever keeps them.
+// gapAdvice describes a gap in the changes to the administrator.
 func gapAdvice(g *watch.Gap) string {
 	return backup.DescribeGap(g) + "; make another backup, because a restore of a later moment needs --allow-gaps"
 }

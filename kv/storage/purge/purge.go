@@ -3,7 +3,7 @@
 //
 // The scheduler could instead send one deletion to each region. But keys can appear after it: a write may
 // have waited for a lock since before the deletion, and a store that was cut off from the scheduler may have
-// served an old client. Nobody would ever delete these. So each leader looks again and again, which costs a
+// served an old client. These would never be deleted. So each leader looks again and again, which costs a
 // few seeks for each run of deleted IDs, and writes nothing while it finds nothing.
 //
 // The writes bypass the executor, so its cache may still show deleted locks. Only gc can reach them, and

@@ -149,7 +149,7 @@ func (d *drill) useRegister() {
 			mu.Unlock()
 		}
 	})
-	// An unknown write whose value nobody has read may as well have had no effect.
+	// An unknown write whose value no client has read may as well have had no effect.
 	read := make(map[any]bool)
 	for _, op := range history {
 		read[op.Output] = true

@@ -70,7 +70,7 @@ func TestHistorySurvivesARestart(t *testing.T) {
 	}
 }
 
-// A store is slowed, and then killed, under load. Whoever opens the page later sees when, which store, and
+// A store is slowed, and then killed, under load. Later, the page shows when, which store, and
 // what clients felt. Before that, the charts agree with the benchmark and with the stores' own histograms.
 func TestDashboardShowsWhatHappened(t *testing.T) {
 	size.OnlyFull(t)
