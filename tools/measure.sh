@@ -4,6 +4,7 @@
 #   compare        Shoal beside etcd and Dragonboat: rewrites the first table and the chart of docs/reference/benchmarks.md
 #   loads          more keys, larger values and many regions, beside etcd: rewrites their table
 #   growth         the cost of an operation by clients, values, regions and keys: rewrites its table
+#   encryption     the servers' CPU time with encryption at rest and without, for 128 bytes and 16 KiB; five minutes
 #   large          10,000,000 keys of 1 KiB with 2 GiB of memory for each store; an hour, and 20 GB of disk
 #   soak           twelve runs of five minutes, which show whether a cluster slows down; needs FLAGS="--rate N"
 #   postgresql     transactions beside PostgreSQL, on 10,000 keys and on ten; FLAGS=--help lists its flags
@@ -15,7 +16,7 @@
 #   http           the HTTP gateway beside etcd's JSON gateway; needs wrk and etcd; FLAGS="SECONDS TURNS KEYS"
 #   spool-rate     writes through a spool, and the same transactions without one
 #
-# FLAGS are passed to the measuring program: `shoal bench compare` for the first four.
+# FLAGS are passed to the measuring program: `shoal bench compare` for the first five.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 name=${1:-}
@@ -26,7 +27,7 @@ compare() { bin/shoal bench compare --turns 3 "$@"; }
 # other builds a program that has a module of its own.
 other() { (cd "tools/bench/$1" && GOFLAGS='' GOWORK=off go build -buildvcs=false -trimpath -o "../../../bin/$1" .); }
 
-case $name in compare | loads | growth | large | soak | http | postgresql) make -s build ;; esac
+case $name in compare | loads | growth | encryption | large | soak | http | postgresql) make -s build ;; esac
 case $name in
 compare)
 	other dragonboat
@@ -48,6 +49,12 @@ growth)
 		compare --peers shoal --rounds 1 -o json $point "$@"
 	done >bin/growth.json
 	go run ./tools/bench/benchpage -growth $page bin/growth.json
+	;;
+encryption)
+	for load in "--value-size 128" "--value-size 16384 --keys 5000"; do
+		# shellcheck disable=SC2086 # a load is several arguments
+		compare --peers shoal,encrypted --clients 64 --turns 7 --rounds 1 --duration 2500ms $load "$@"
+	done
 	;;
 large)
 	echo 'memory-usage-limit = "2GiB"' >bin/large.toml

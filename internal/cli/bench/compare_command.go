@@ -29,8 +29,8 @@ configuration; etcd's are three members with etcd's defaults, and clients are co
 and extremes of all rounds, the CPU time and memory of the servers, and what an empty gRPC call costs here. Compare on a quiet
 machine: clients and servers share it. With the default flags it takes ten minutes.
 
-Another store with etcd's API takes part as NAME=COMMAND. The command starts one member, and gets etcd's flags for names,
-directories, URLs and limits.
+The store "encrypted" is Shoal with encryption at rest. Another store with etcd's API takes part as NAME=COMMAND. The command
+starts one member, and gets etcd's flags for names, directories, URLs and limits.
 
 Ctrl-C ends the run early and prints the result so far. Processes and data of the clusters are removed in any case.`,
 		Example: `  shoal bench compare
@@ -46,7 +46,8 @@ Ctrl-C ends the run early and prints the result so far. Processes and data of th
 	out := outputFlags(f)
 	f.StringVar((*string)(&o.Workload), "workload", string(RawKeys), "what clients `do`: raw, txn, bank or rmw")
 	modeFlags(f, &o.TxnMode)
-	f.StringVar(&peers, "peers", "shoal,etcd", "`stores` to compare: shoal, etcd or NAME=COMMAND, separated by commas")
+	f.StringVar(&peers, "peers", "shoal,etcd",
+		"`stores` to compare: shoal, encrypted, etcd or NAME=COMMAND, separated by commas")
 	f.StringVar(&clients, "clients", "1,16,64,256", "`numbers` of concurrent clients")
 	f.IntVar(&o.Turns, "turns", 3, "`number` of fresh clusters for each store and number of clients")
 	f.IntVar(&o.Rounds, "rounds", 3, "how `often` the operations alternate in a turn")

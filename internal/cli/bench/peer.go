@@ -28,11 +28,12 @@ type peerCluster interface {
 	close()
 }
 
-// The names of the built-in peers; baseline is another build of Shoal.
+// The names of the built-in peers.
 const (
-	peerShoal    = "shoal"
-	peerBaseline = "baseline"
-	peerEtcd     = "etcd"
+	peerShoal     = "shoal"
+	peerEncrypted = "encrypted" // Shoal with encryption at rest
+	peerBaseline  = "baseline"  // another build of Shoal
+	peerEtcd      = "etcd"
 )
 
 // findPeers returns the stores that --peers and --baseline name.
@@ -46,12 +47,12 @@ func (o *Compare) findPeers() ([]*peer, error) {
 				return nil, errors.Annotate(err, "--peers")
 			}
 			peers = append(peers, o.etcdPeer(name, strings.Fields(command)))
-		case name == peerShoal && !external:
+		case (name == peerShoal || name == peerEncrypted) && !external:
 			peers = append(peers, o.shoalPeer(name, ""))
 		case name == peerEtcd && !external:
 			peers = append(peers, o.etcdPeer(name, nil))
 		default:
-			return nil, errors.Errorf("--peers has %q; each must be shoal, etcd or NAME=COMMAND", word)
+			return nil, errors.Errorf("--peers has %q; each must be shoal, encrypted, etcd or NAME=COMMAND", word)
 		}
 	}
 	if o.Baseline != "" {

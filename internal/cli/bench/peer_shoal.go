@@ -26,7 +26,7 @@ func (o *Compare) shoalPeer(name, binary string) *peer {
 		cluster := &shoalCluster{stop: make(chan os.Signal, 2), ended: make(chan struct{})}
 		pd, err := cluster.run(ctx, playground.Options{
 			Stores: 3, Schedulers: 1, Host: "127.0.0.1", DataDir: dir, Binary: binary, StoreConfig: o.StoreConfig,
-			ReadyWithin: int(readyBy.Seconds()),
+			ReadyWithin: int(readyBy.Seconds()), Encrypt: name == peerEncrypted,
 		})
 		if err != nil {
 			return nil, err
