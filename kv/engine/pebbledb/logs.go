@@ -26,6 +26,9 @@ type spareLog struct {
 	mu     sync.Mutex
 	held   bool
 	length int64
+	// reused is the length of the old log in whose space the current log is written, or 0. Pebble knows only
+	// what it has written there.
+	reused int64
 	// wanted is false while the engine rests: pebble may remove a log long after its last write.
 	wanted bool
 }
@@ -57,14 +60,22 @@ func (d *disk) keepLog(name string) bool {
 func (d *disk) createLog(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	d.spare.mu.Lock()
 	defer d.spare.mu.Unlock()
+	d.spare.reused = 0
 	if d.spare.held {
 		d.spare.held = false
 		f, err := d.FS.ReuseForWrite(d.FS.PathJoin(d.dir, spareName), name, category)
 		if err == nil || errors.Is(err, syscall.EIO) { // an encrypted log is synced here, and a failed sync is final
+			d.spare.reused = d.spare.length
 			return f, err
 		}
 	}
 	return d.FS.Create(name, category)
+}
+
+func (d *disk) reusedBytes() int64 {
+	d.spare.mu.Lock()
+	defer d.spare.mu.Unlock()
+	return d.spare.reused
 }
 
 func (d *disk) dropSpare() {
@@ -173,7 +184,7 @@ func (d *DB) restsNow() bool {
 // manyLogs reports whether a flush would free much space of logs.
 func (d *DB) manyLogs() bool {
 	wal := d.pdb.Metrics().WAL
-	return wal.Files > 1 || wal.Size >= longLogs
+	return wal.Files > 1 || wal.Size >= longLogs || d.disk.reusedBytes() >= longLogs
 }
 
 func (r *rest) close() {

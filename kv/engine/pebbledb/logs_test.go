@@ -20,14 +20,20 @@ func TestOldLogsAreNotKept(t *testing.T) {
 	opts := Options{Dir: "/db", FS: fs, MemTableBytes: 16 << 20}
 	db, err := Open(opts)
 	require.NoError(t, err)
-	logs := func() (found []string) {
-		names, err := fs.List("/db")
-		require.NoError(t, err)
+	db.rest.after = time.Hour
+	logs := func() []string {
+		names, _ := fs.List("/db") // without names, no condition below holds
+		slices.Sort(names)
 		return slices.DeleteFunc(names, func(name string) bool {
 			return !strings.HasSuffix(name, ".log") && name != spareName
 		})
 	}
-	written, reused := 0, false
+	length := func(name string) int64 {
+		info, err := fs.Stat("/db/" + name)
+		require.NoError(t, err)
+		return info.Size()
+	}
+	written := 0
 	write := func(n int) {
 		for range n {
 			batch := db.NewBatch()
@@ -37,28 +43,40 @@ func TestOldLogsAreNotKept(t *testing.T) {
 			written++
 		}
 	}
-	for range 20 {
-		before := slices.Contains(logs(), spareName)
-		write(100)
-		after := logs()
-		reused = reused || before && !slices.Contains(after, spareName)
+	// Pebble removes old logs in the background, so flush and rest wait for the files.
+	flush := func() (log, spare int64) {
+		require.NoError(t, db.pdb.Flush())
+		require.Eventually(t, func() bool {
+			names := logs()
+			return len(names) == 2 && names[1] == spareName
+		}, time.Minute, time.Millisecond)
+		return length(logs()[0]), length(spareName)
 	}
-	require.True(t, reused)
-	require.NoError(t, db.pdb.Flush())
-	require.Eventually(t, func() bool { return len(logs()) <= 2 }, time.Minute, time.Millisecond, "%v", logs())
+	rest := func() {
+		db.rest.mu.Lock()
+		db.rest.after = time.Millisecond
+		db.rest.timer.Reset(db.rest.after)
+		db.rest.mu.Unlock()
+		require.Eventually(t, func() bool { return !db.rest.watching.Load() && len(logs()) == 1 }, time.Minute,
+			time.Millisecond)
+		require.Less(t, length(logs()[0]), int64(longLogs))
+		db.rest.mu.Lock()
+		db.rest.after = time.Hour
+		db.rest.mu.Unlock()
+	}
+
+	write(600)
+	log, spare := flush()
+	if log < longLogs {
+		require.GreaterOrEqual(t, spare, int64(longLogs), "the longest log is kept")
+		log, _ = flush()
+		require.Equal(t, spare, log, "the next log uses it")
+	}
+	rest() // with an empty log in the space of a long one
 
 	write(100)
-	db.rest.mu.Lock()
-	db.rest.after = time.Millisecond
-	db.rest.timer.Reset(db.rest.after)
-	db.rest.mu.Unlock()
-	require.Eventually(t, func() bool { return !db.rest.watching.Load() }, time.Minute, time.Millisecond)
-	require.Len(t, logs(), 1)
-	info, err := fs.Stat("/db/" + logs()[0])
-	require.NoError(t, err)
-	require.Less(t, info.Size(), int64(longLogs))
-	write(1)
 	require.True(t, db.rest.watching.Load(), "until it rests again")
+	rest() // with much in its logs
 	require.NoError(t, db.Close())
 
 	f, err := fs.Create("/db/"+spareName, vfs.WriteCategoryUnspecified)

@@ -24,6 +24,7 @@ func TestRestingEngine(t *testing.T) {
 		}
 	}})
 	require.NoError(t, err)
+	db.rest.after = time.Hour
 	write := func(n int) {
 		batch := db.NewBatch()
 		for i := range n {
@@ -47,11 +48,15 @@ func TestRestingEngine(t *testing.T) {
 		db.rest.mu.Unlock()
 		require.Eventually(t, func() bool { return resting.Load() && !db.rest.watching.Load() }, time.Minute,
 			time.Millisecond)
+		db.rest.mu.Lock()
+		db.rest.after = time.Hour
+		db.rest.mu.Unlock()
 	}
 	write(1)
-	flushes := db.Metrics().Flushes
 	rest()
-	require.LessOrEqual(t, reserved(), uint64(2*size), "the one in use, and one that pebble keeps for the next")
+	require.Eventually(t, func() bool { return reserved() <= 2*size }, time.Minute, time.Millisecond,
+		"the one in use, and one that pebble keeps for the next")
+	flushes := db.Metrics().Flushes
 	write(2)
 	require.Eventually(t, func() bool { return loads.Load() > 0 }, time.Minute, time.Millisecond)
 	rest()
