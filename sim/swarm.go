@@ -84,6 +84,12 @@ func (c *Config) SetKeyspaces() {
 	delete(c.Faults, "upgrade") // the released build has no keyspaces
 }
 
+// SetTenant makes the clients use keyspaces, beside one that has limits and is deleted again and again.
+func (c *Config) SetTenant() {
+	c.SetKeyspaces()
+	c.Tenant, c.Watched = true, false
+}
+
 // pick draws one of several values.
 func pick[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))] }
 

@@ -39,6 +39,14 @@ func TestALineASeed(t *testing.T) {
 	require.Contains(t, progress, "3 seeds, 0 with violations")
 }
 
+func TestEverySeedCanHaveATenant(t *testing.T) {
+	f := flags{faults: "all", over: overrides{data: "tenant"}}
+	for seed := range uint64(50) {
+		cfg := f.draw(seed).Config
+		require.True(t, cfg.Keyspaces && cfg.Tenant && !cfg.Watched && !cfg.ChangesKind, "seed %d", seed)
+	}
+}
+
 func TestJSONAndFilesOfOneRun(t *testing.T) {
 	dir := t.TempDir()
 	path := func(name string) string { return filepath.Join(dir, name) }
@@ -112,14 +120,14 @@ func TestShrinkLeavesWhatMatters(t *testing.T) {
 
 func TestMistakesAreTold(t *testing.T) {
 	for want, args := range map[string][]string{
-		"expected a range such as 1..200":                       {"--seeds", "5"},
-		`there is no fault called "rain"`:                       {"--faults", "rain"},
-		"--replay plays one run":                                {"--replay", "x", "--seeds", "1..2"},
-		"--parallel must be at least 1":                         {"--parallel", "-1"},
-		"--stores must lie between 1 and 15":                    {"--stores", "99"},
-		"--data rows: expected raw, txn, keyspaces or changing": {"--data", "rows"},
-		"no such file":                                          {"--replay", "nowhere.json"},
-		"unknown command \"extra\" for \"sim\"":                 {"extra"},
+		"expected a range such as 1..200":                               {"--seeds", "5"},
+		`there is no fault called "rain"`:                               {"--faults", "rain"},
+		"--replay plays one run":                                        {"--replay", "x", "--seeds", "1..2"},
+		"--parallel must be at least 1":                                 {"--parallel", "-1"},
+		"--stores must lie between 1 and 15":                            {"--stores", "99"},
+		"--data rows: expected raw, txn, keyspaces, tenant or changing": {"--data", "rows"},
+		"no such file":                          {"--replay", "nowhere.json"},
+		"unknown command \"extra\" for \"sim\"": {"extra"},
 	} {
 		_, _, err := run(args...)
 		require.ErrorContains(t, err, want)
