@@ -31,14 +31,14 @@ type drill struct {
 	t     *testing.T
 	ctx   context.Context
 	doors []api
-	// counters get each increments. done counts the acknowledged ones, and repeated the repetitions.
-	counters, each int
+	// increments is the counter's final value. done counts the acknowledged ones, and repeated the repetitions.
+	increments     int
 	done, repeated atomic.Int64
 }
 
 func (d *drill) door() api { return d.doors[rand.N(len(d.doors))] }
 
-func (d *drill) running() bool { return d.ctx.Err() == nil && int(d.done.Load()) < d.counters*d.each }
+func (d *drill) running() bool { return d.ctx.Err() == nil && int(d.done.Load()) < d.increments }
 
 // until repeats a request as the manual says, until it has a final answer.
 func (d *drill) until(method, path, body string, headers ...string) (got answer) {
@@ -53,62 +53,78 @@ func (d *drill) until(method, path, body string, headers ...string) (got answer)
 	return got
 }
 
-// TestFaults kills gateways, stores and schedulers, while clients add to counters, use a register, and keep a
-// cache. At full size the gateways are behind nginx, which compresses.
+// TestFaults kills gateways, stores and schedulers, while clients add to one counter, use a register, and
+// keep a cache. At full size the gateways are behind nginx, which compresses.
+//
+// The increments of one key are serial, so the time of a commit determines the time of the drill. Most of
+// them therefore commit in one phase. Then a split separates the counter from the receipts, and the same
+// kills hit commits in two phases.
 func TestFaults(t *testing.T) {
 	t.Parallel()
 	c := process.StartGroup(t, process.Binary(t), size.Pick(1, 3), 3)
 	gateways := []server{start(t, c), start(t, c)}
 	ctx, cancel := context.WithCancel(t.Context())
-	d := &drill{t: t, ctx: ctx, counters: size.Pick(4, 25), each: size.Pick(200, 4000)}
+	onePhase, twoPhases := size.Pick(200, 99_000), size.Pick(160, 1000)
+	d := &drill{t: t, ctx: ctx, increments: onePhase + twoPhases}
 	if d.doors = []api{gateways[0].api(t), gateways[1].api(t)}; size.Full() {
 		d.doors = []api{nginx(t, gateways)}
 	}
-	d.door().put("register", "0")
-	c.Split(fmt.Sprintf("n/%02d", d.counters/2)) // the lower counters and the receipts need two phases
+	from := d.door().put("n/register", "0")
 	for _, g := range gateways {
 		g.api(t).watch("prefix=n/") // reads nothing
 	}
-	from := *d.door().get("/scan?prefix=n/").Timestamp
 	var clients sync.WaitGroup
 	defer clients.Wait()
 	defer cancel()
-	for n := range d.counters {
-		clients.Go(func() { d.count(n) })
-	}
+	clients.Go(d.count)
 	clients.Go(d.useRegister)
 	clients.Go(func() { d.keepCache(from) })
 
-	faults := size.Pick(4, 16)
-	for i := range faults {
-		require.Eventually(t, func() bool { return int(d.done.Load()) >= (i+1)*d.counters*d.each/(faults+1) },
-			10*patience, often/10)
-		victim := gateways[i/2%2].Process
-		switch i % 4 {
-		case 1:
-			victim = c.Stores[c.Leading(0)]
-		case 3:
-			victim = c.Schedulers[i/4%len(c.Schedulers)]
+	began, kills := time.Now(), 0
+	// phase spreads n kills over the increments from first to last, and waits for the last one.
+	phase := func(n, first, last int) {
+		for i := 1; i <= n+1; i++ {
+			due := first + i*(last-first)/(n+1)
+			require.Eventually(t, func() bool { return int(d.done.Load()) >= due || t.Failed() }, 3*patience, often)
+			t.Logf("%v: %d increments, %d kills", time.Since(began).Round(time.Second/10), d.done.Load(), kills)
+			if require.False(t, t.Failed()); i <= n {
+				victim := victim(c, gateways, kills)
+				victim.Kill()
+				victim.Start()
+				kills++
+			}
 		}
-		victim.Kill()
-		victim.Start()
 	}
+	phase(size.Pick(1, 8), 0, onePhase)
+	c.Split("o")
+	phase(size.Pick(3, 8), onePhase, d.increments)
 	clients.Wait()
 	t.Logf("%d increments, %d repetitions", d.done.Load(), d.repeated.Load())
 	require.NotZero(t, d.repeated.Load())
-	for n := range d.counters {
-		require.Equal(t, strconv.Itoa(d.each), d.until("GET", fmt.Sprintf("/keys/n/%02d", n), "").body)
-	}
+	require.Equal(t, strconv.Itoa(d.increments), d.until("GET", "/keys/n/counter", "").body)
 	testStale(t, c, gateways[0].api(t))
 }
 
-// count adds to a counter with two clients. Each sum must be returned exactly once.
-func (d *drill) count(n int) {
+// victim returns the process for a kill: in turns a gateway, the store that leads the counter's region, the
+// other gateway, and a scheduler.
+func victim(c *process.Cluster, gateways []server, kill int) *process.Process {
+	switch kill % 4 {
+	case 1:
+		return c.Stores[c.Leading(0)]
+	case 3:
+		return c.Schedulers[kill/4%len(c.Schedulers)]
+	}
+	return gateways[kill/2%2].Process
+}
+
+// count adds to the counter. Each sum must be returned exactly once.
+func (d *drill) count() {
 	var sums sync.Map
-	together(2, func(client int) {
-		for i := client; i < d.each && d.ctx.Err() == nil; i += 2 {
-			got := d.until("POST", "/atomic", fmt.Sprintf(`{"ops":[{"op":"add","key":"n/%02d","by":"1"}]}`, n),
-				"Idempotency-Key", fmt.Sprint(n, "-", i))
+	var begun atomic.Int64
+	together(16, func(int) {
+		for i := begun.Add(1); int(i) <= d.increments && d.ctx.Err() == nil; i = begun.Add(1) {
+			got := d.until("POST", "/atomic", `{"ops":[{"op":"add","key":"n/counter","by":"1"}]}`,
+				"Idempotency-Key", fmt.Sprint(i))
 			if d.done.Add(1); assert.Equal(d.t, 200, got.status, got.body) {
 				_, twice := sums.LoadOrStore(*got.Results[0].Value, true)
 				assert.False(d.t, twice, got.body)
@@ -124,18 +140,18 @@ func (d *drill) useRegister() {
 	var history []porcupine.Operation
 	began := time.Now()
 	together(3, func(client int) {
-		for i, last := 0, int64(0); d.running(); <-time.After(often / 4) {
-			if d.done.Load() < last+int64(size.Pick(1, 50)) { // the check of a long history takes too much memory
+		for i, last := 0, int64(0); d.running(); <-time.After(size.Pick(often/4, 5*often)) {
+			if d.done.Load() < last+int64(size.Pick(1, 100)) { // the check of a long history takes too much memory
 				continue
 			}
 			i, last = i+1, d.done.Load()
 			op := porcupine.Operation{ClientId: client, Call: int64(time.Since(began)), Input: ""}
 			var got answer
 			if rand.N(2) == 0 {
-				got = d.door().get("/keys/register")
+				got = d.door().get("/keys/n/register")
 			} else {
 				op.Input = fmt.Sprint(client, "-", i)
-				got = d.door().do("PUT", "/keys/register", op.Input.(string))
+				got = d.door().do("PUT", "/keys/n/register", op.Input.(string))
 			}
 			op.Output, op.Return = got.body, int64(time.Since(began))
 			unknown := op.Input != "" && (got.status == 0 || got.status == 504) && !strings.Contains(got.body, "refused")
@@ -167,31 +183,32 @@ func (d *drill) useRegister() {
 	assert.Equal(d.t, porcupine.Ok, porcupine.CheckOperationsTimeout(register, history, patience))
 }
 
-// keepCache follows the counters at either gateway. It must get each change once, and equal the snapshot at
-// each event's timestamp.
+// keepCache follows the counter and the register at either gateway. It must get each increment once, and
+// equal the snapshot at each event's timestamp.
 func (d *drill) keepCache(from string) {
-	cache, changes := make(map[string]int), 0
-	for ; changes < d.counters*d.each && d.ctx.Err() == nil && !d.t.Failed(); <-time.After(often) {
+	cache, sum := map[string]string{"n/register": "0"}, 0
+	for ; sum < d.increments && d.ctx.Err() == nil && !d.t.Failed(); <-time.After(size.Pick(often, time.Second)) {
 		s, refused := d.door().try("prefix=n/", "Accept", "text/event-stream", "Last-Event-ID", from)
 		if s == nil {
 			assert.Zero(d.t, refused.status, refused.body)
 			continue
 		}
-		for events := 0; events < 8 && changes < d.counters*d.each; events++ {
+		for events := 0; events < 8 && sum < d.increments; events++ {
 			e := s.next()
 			if e.Timestamp == nil {
 				assert.Contains(d.t, []string{"", "unavailable"}, e.Code, e.body)
 				break
 			}
 			for _, c := range e.Changes {
-				cache[c.Key]++
-				changes++
-				assert.Equal(d.t, strconv.Itoa(cache[c.Key]), *c.Value, c.Key)
+				if cache[c.Key] = *c.Value; c.Key == "n/counter" {
+					sum++
+					assert.Equal(d.t, strconv.Itoa(sum), *c.Value)
+				}
 			}
 			from = s.id
-			snapshot := make(map[string]int)
+			snapshot := make(map[string]string)
 			for _, r := range d.until("GET", "/scan?prefix=n/&at="+from, "").Rows {
-				snapshot[r.Key], _ = strconv.Atoi(*r.Value)
+				snapshot[r.Key] = *r.Value
 			}
 			assert.Equal(d.t, snapshot, cache, "at %s", from)
 		}
