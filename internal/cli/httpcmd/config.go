@@ -9,10 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pingcap/errors"
 	"github.com/spf13/pflag"
 
-	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/internal/daemon"
 	"github.com/shoal-kv/shoal/internal/gateway"
 	"github.com/shoal-kv/shoal/internal/pdapi"
 	"github.com/shoal-kv/shoal/kv/config"
@@ -95,25 +94,10 @@ func (c *Config) flags(f *pflag.FlagSet) {
 // load reads a file over the defaults, and the given flags over the file.
 func load(file string, given *pflag.FlagSet) (*Config, error) {
 	c := DefaultConfig()
-	if file != "" {
-		text, err := files.ReadText(file)
-		if err != nil {
-			return nil, errors.Annotate(err, "configuration")
-		}
-		if _, err = config.Decode(string(text), c, ""); err != nil {
-			return nil, errors.Annotatef(err, "configuration file %s", file)
-		}
+	if err := daemon.Load(c, file, c.flags, given); err != nil {
+		return nil, err
 	}
-	over := pflag.NewFlagSet("", pflag.ContinueOnError)
-	c.flags(over)
 	p := &config.Problems{}
-	given.Visit(func(f *pflag.Flag) {
-		if list, ok := f.Value.(pflag.SliceValue); ok {
-			p.Add(over.Lookup(f.Name).Value.(pflag.SliceValue).Replace(list.GetSlice()))
-		} else if over.Lookup(f.Name) != nil {
-			p.Add(over.Set(f.Name, f.Value.String()))
-		}
-	})
 	c.validate(p)
 	return c, p.Err()
 }

@@ -6,15 +6,10 @@ import (
 	"io"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/spf13/cobra"
-	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/internal/daemon"
 	"github.com/shoal-kv/shoal/internal/gateway"
-	"github.com/shoal-kv/shoal/internal/version"
-	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/log"
 )
 
@@ -47,11 +42,7 @@ Flags override the configuration file, which overrides the defaults.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if sample {
-				text, err := config.TOML(DefaultConfig())
-				if err == nil {
-					_, err = io.WriteString(cmd.OutOrStdout(), text)
-				}
-				return err
+				return daemon.PrintSample(cmd.OutOrStdout(), DefaultConfig())
 			}
 			cfg, err := load(file, cmd.Flags())
 			if err != nil {
@@ -81,16 +72,11 @@ func serve(cfg *Config) error {
 		return err
 	}
 	defer func() { _ = logger.Close() }() // nothing more will be logged
-	settings, err := config.Differences(cfg, DefaultConfig())
-	if err != nil {
+	if err := daemon.Announce(logger.Logger, "gateway", cfg, DefaultConfig()); err != nil {
 		return err
 	}
-	logger.Info("starting a gateway", zap.String("release", version.Release), zap.String("git-hash", version.Hash()),
-		zap.String("settings", settings))
 	o := cfg.options()
-	o.Logger, o.Registry = logger.Logger, prometheus.NewRegistry()
-	o.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		logger.Metric())
+	o.Logger, o.Registry = logger.Logger, daemon.NewRegistry(logger.Metric())
 	// A request that is cut off at the end may still wait for the outcome of its commit.
 	d := &daemon.Daemon{Name: "gateway", Logger: logger.Logger, CloseLimit: o.Drain + gateway.CloseTimeout + 5*time.Second}
 	if logger.HasFile() {

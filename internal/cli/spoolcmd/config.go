@@ -4,11 +4,10 @@ import (
 	"os"
 	"time"
 
-	"github.com/pingcap/errors"
 	"github.com/spf13/pflag"
 
+	"github.com/shoal-kv/shoal/internal/daemon"
 	"github.com/shoal-kv/shoal/internal/encryption"
-	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/internal/pdapi"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/log"
@@ -153,24 +152,7 @@ func (c *Config) flags(f *pflag.FlagSet) {
 // load reads a file over the defaults, and the given flags over the file.
 func load(file string, given *pflag.FlagSet) (*Config, error) {
 	c := DefaultConfig()
-	if file != "" {
-		text, err := files.ReadText(file)
-		if err != nil {
-			return nil, errors.Annotate(err, "configuration")
-		}
-		if _, err = config.Decode(string(text), c, ""); err != nil {
-			return nil, errors.Annotatef(err, "configuration file %s", file)
-		}
-	}
-	over := pflag.NewFlagSet("", pflag.ContinueOnError)
-	c.flags(over)
-	var err error
-	given.Visit(func(f *pflag.Flag) {
-		if over.Lookup(f.Name) != nil && err == nil {
-			err = over.Set(f.Name, f.Value.String())
-		}
-	})
-	if err != nil {
+	if err := daemon.Load(c, file, c.flags, given); err != nil {
 		return nil, err
 	}
 	if given.Changed(encryption.Flag) {

@@ -15,7 +15,6 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/keyspacepb"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/spf13/cobra"
 	"github.com/tikv/client-go/v2/txnkv"
 	"go.uber.org/zap"
@@ -23,8 +22,6 @@ import (
 	"github.com/shoal-kv/shoal/internal/daemon"
 	"github.com/shoal-kv/shoal/internal/pdapi"
 	"github.com/shoal-kv/shoal/internal/rawclient"
-	"github.com/shoal-kv/shoal/internal/version"
-	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/rpc"
@@ -58,11 +55,7 @@ Flags override the configuration file, which overrides the defaults.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if sample {
-				text, err := config.TOML(DefaultConfig())
-				if err == nil {
-					_, err = io.WriteString(cmd.OutOrStdout(), text)
-				}
-				return err
+				return daemon.PrintSample(cmd.OutOrStdout(), DefaultConfig())
 			}
 			cfg, err := load(file, cmd.Flags())
 			if err != nil {
@@ -124,15 +117,10 @@ type service struct {
 }
 
 func start(cfg *Config, logger *zap.Logger, metrics ...prometheus.Collector) (_ *service, err error) {
-	settings, err := config.Differences(cfg, DefaultConfig())
-	if err != nil {
+	if err := daemon.Announce(logger, "spool", cfg, DefaultConfig()); err != nil {
 		return nil, err
 	}
-	logger.Info("starting a spool", zap.String("release", version.Release), zap.String("git-hash", version.Hash()),
-		zap.String("settings", settings))
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	registry.MustRegister(metrics...)
+	registry := daemon.NewRegistry(metrics...)
 	o := cfg.options()
 	if o.Dir, err = filepath.Abs(o.Dir); err != nil { // the status names the file of losers
 		return nil, errors.WithStack(err)
