@@ -117,24 +117,20 @@ func (c *call) judge(err error) error {
 	return outdated{kvclient.Errorf(kvclient.Denied, "permission denied: %q may not %s", c.name, denied.May)}
 }
 
-// open returns the client for the call's keys, after it has checked the caller's grants. The call keeps the
-// client until it ends. Feeds need call.space, which only open sets.
-func (c *call) open(n need) (*kvclient.Client, error) {
+// open sets the call's client, after it has checked the caller's grants. Feeds need that client too.
+func (c *call) open(n need) error {
 	if c.params.err != nil {
-		return nil, c.params.err
+		return c.params.err
 	}
 	in, err := c.authorize(n)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	ctx, cancel := c.limited()
-	defer cancel()
-	client, release, err := c.gateway.clients.take(ctx, in)
-	if err != nil {
-		return nil, err
-	}
-	c.need, c.space, c.releases = n, in, append(c.releases, release)
-	return client, nil
+	c.gateway.clients.leave(c.client) // that of an earlier attempt
+	c.need = n
+	c.client, err = c.gateway.clients.join(c, func(other *client) bool { return other.space == in },
+		func() *client { return &client{space: in} })
+	return err
 }
 
 // recheck returns an error if a call that waits has lost its right, or if its keys are gone.
@@ -144,7 +140,7 @@ func (c *call) recheck() error {
 		return err
 	}
 	in, err := c.authorize(c.need)
-	if err == nil && in != c.space {
+	if err == nil && in != c.client.space {
 		return kvclient.Errorf(kvclient.Unavailable, "the cluster holds other keys under this path now: begin again")
 	}
 	return err

@@ -2,43 +2,88 @@ package gateway
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	stderrors "errors"
 	"io"
-	"slices"
 	"strconv"
-	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/pingcap/errors"
+	strictjson "sigs.k8s.io/json"
 
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
 )
 
-// The bodies of /atomic and /batch are parsed token by token. json.Unmarshal accepts repeated fields and any
-// case of their names, and replaces invalid text, so it would write other keys than the caller has meant. It
-// would also decode millions of operations before their number could be checked.
-
 const maxBody = 16 << 20
 
+// readBody returns the request's body. It counts the body in the limits before it reads it.
+func (c *call) readBody(limit int) ([]byte, error) {
+	if c.body != nil {
+		return c.body, nil
+	}
+	if encoding := c.r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
+		return nil, kvclient.Errorf(kvclient.Invalid, "the body has a Content-Encoding: send it uncompressed")
+	}
+	var body bytes.Buffer
+	// Each step tries to read one byte more than is expected, and so finds the end. A body of unknown length is
+	// expected to be small, and then twice as large.
+	expected := c.r.ContentLength
+	if expected < 0 {
+		expected = 4 << 10
+	}
+	for ; max(expected, int64(body.Len())) <= int64(limit); expected = int64(min(2*body.Len(), limit)) {
+		c.bodySize = int(expected)
+		if err := c.hold(0); err != nil {
+			return nil, err
+		}
+		step := c.bodySize + 1 - body.Len()
+		body.Grow(step + bytes.MinRead)
+		if _, err := io.CopyN(&body, c.r.Body, int64(step)); err == io.EOF {
+			c.body = body.Bytes()
+			return c.body, nil
+		} else if err != nil {
+			return nil, kvclient.Errorf(kvclient.Invalid, "the body is incomplete: %v", err)
+		}
+	}
+	return nil, kvclient.Errorf(kvclient.TooLarge, "the body has more than the limit of %d MiB", limit>>20)
+}
+
 // parseBody returns the checks and operations in a body. encoding is the default for their keys and values.
-func parseBody(body []byte, encoding form.Form) (*kvclient.Request, error) {
-	p := bodyParser{Decoder: json.NewDecoder(bytes.NewReader(body)), encoding: encoding}
-	p.UseNumber()
-	err := checkText(body)
-	if err == nil {
-		err = p.object([]string{"checks", "ops"}, p.list)
+func parseBody(body []byte, encoding form.Form) (r *kvclient.Request, err error) {
+	var lists struct {
+		Checks list `json:"checks"`
+		Ops    list `json:"ops"`
+	}
+	r = new(kvclient.Request)
+	if err = checkText(body); err == nil {
+		err = decode(body, &lists)
 	}
 	if err == nil {
-		if _, end := p.Token(); end != io.EOF {
-			err = errors.New("something follows the object")
-		}
+		r.Checks, err = parseEach("checks", lists.Checks, encoding, parseCheck)
+	}
+	if err == nil {
+		r.Ops, err = parseEach("ops", lists.Ops, encoding, parseOp)
 	}
 	if err != nil && kvclient.CodeOf(err) != kvclient.TooLarge {
 		err = kvclient.Errorf(kvclient.Invalid, `the body is not {"checks":[…],"ops":[…]}: %.300s`, err)
 	}
-	return &p.request, err
+	return r, err
+}
+
+// decode rejects unknown and repeated fields. encoding/json accepts repeated fields and any case of their
+// names, so it would write other keys than the caller has meant.
+func decode(text []byte, into any) error {
+	strict, err := strictjson.UnmarshalStrict(text, into)
+	if wrong, ok := stderrors.AsType[*json.UnmarshalTypeError](err); ok {
+		return errors.Errorf("%s cannot be a JSON %s; numbers are written in quotes", cmp.Or(wrong.Field, "it"), wrong.Value)
+	}
+	if len(strict) > 0 {
+		return strict[0]
+	}
+	return err
 }
 
 // checkText rejects what encoding/json would replace by U+FFFD.
@@ -67,167 +112,115 @@ func checkText(body []byte) error {
 	}
 }
 
-type bodyParser struct {
-	*json.Decoder
-	encoding form.Form
-	request  kvclient.Request
+// list has the checks or the operations.
+type list []json.RawMessage
+
+// UnmarshalJSON counts the elements first, which takes no memory: a body can have millions of them.
+func (l *list) UnmarshalJSON(text []byte) error {
+	var counted []struct{}
+	if err := json.Unmarshal(text, &counted); err != nil || counted == nil {
+		return errors.New("checks and ops must be lists of objects")
+	}
+	if len(counted) > kvclient.MaxOps {
+		return kvclient.ErrTooManyOps
+	}
+	return json.Unmarshal(text, (*[]json.RawMessage)(l))
 }
 
-func (p *bodyParser) expect(delimiter json.Delim) error {
-	token, err := p.Token()
-	if err == io.EOF || err == nil && token != delimiter {
-		return errors.Errorf("%v is missing at byte %d", delimiter, p.InputOffset())
-	}
-	return err
-}
-
-// object parses an object. field parses the value of each field.
-func (p *bodyParser) object(allowed []string, field func(name string) error) error {
-	if err := p.expect('{'); err != nil {
-		return err
-	}
-	for seen := []string(nil); p.More(); {
-		token, err := p.Token()
-		name, _ := token.(string)
-		switch {
-		case err != nil:
-			return err
-		case !slices.Contains(allowed, name):
-			return errors.Errorf("there is no field %.100q here, only %s", name, strings.Join(allowed, ", "))
-		case slices.Contains(seen, name):
-			return errors.Errorf("the field %s is repeated", name)
-		}
-		if err := field(name); err != nil {
-			return err
-		}
-		seen = append(seen, name)
-	}
-	return p.expect('}')
-}
-
-// list parses the checks or the operations.
-func (p *bodyParser) list(name string) error {
-	allowed, add := []string{"op", "key", "value", "by", "encoding"}, p.addOp
-	if name == "checks" {
-		allowed, add = []string{"key", "version", "value", "exists", "encoding"}, p.addCheck
-	}
-	if err := p.expect('['); err != nil {
-		return err
-	}
-	for i := 0; p.More(); i++ {
-		if len(p.request.Checks)+len(p.request.Ops) == kvclient.MaxOps {
-			return kvclient.ErrTooManyOps
-		}
-		e := element{fields: make(map[string]json.Token), encoding: p.encoding}
-		err := p.object(allowed, func(name string) (err error) {
-			e.fields[name], err = p.Token()
-			if _, nested := e.fields[name].(json.Delim); nested {
-				return errors.Errorf("%s must be a string", name)
-			}
-			return err
-		})
-		if err == nil {
-			add(&e)
-			err = e.finish()
-		}
+func parseEach[T any](name string, l list, encoding form.Form, parse func([]byte, form.Form) (T, error)) ([]T, error) {
+	var all []T
+	for i, text := range l {
+		element, err := parse(text, encoding)
 		if err != nil {
-			return errors.Annotatef(err, "%s[%d]", name, i)
+			return nil, errors.Annotatef(err, "%s[%d]", name, i)
 		}
+		all = append(all, element)
 	}
-	return p.expect(']')
+	return all, nil
 }
 
-// element is a check or an operation. Its methods remove the fields that they read, and record the first
-// error.
+// nullable is a field for which null, as in the row of an absent key, differs from its omission.
+type nullable struct {
+	given bool
+	text  *string
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (n *nullable) UnmarshalJSON(text []byte) error {
+	n.given = true
+	return json.Unmarshal(text, &n.text)
+}
+
+// element has the fields that checks and operations share.
 type element struct {
-	fields   map[string]json.Token
-	encoding form.Form
-	err      error
+	Key      *string   `json:"key"`
+	Value    nullable  `json:"value"`
+	Encoding form.Form `json:"encoding"`
 }
 
-func (e *element) failf(format string, args ...any) {
-	if e.err == nil {
-		e.err = errors.Errorf(format, args...)
+// bytes returns the key, and the value or nil.
+func (e *element) bytes() (key, value []byte, err error) {
+	if err := e.Encoding.Set(string(e.Encoding)); err != nil {
+		return nil, nil, errors.Annotate(err, "encoding")
 	}
-}
-
-func (e *element) has(name string) bool {
-	_, ok := e.fields[name]
-	return ok
-}
-
-// null reads a field if it is null.
-func (e *element) null(name string) bool {
-	is := e.has(name) && e.fields[name] == nil
-	if is {
-		delete(e.fields, name)
+	if e.Key == nil {
+		return nil, nil, errors.New("key is missing")
 	}
-	return is
-}
-
-func (e *element) text(name string) string {
-	text, ok := e.fields[name].(string)
-	if !e.has(name) {
-		e.failf("%s is missing", name)
-	} else if !ok {
-		e.failf("%s must be a string: write it in quotes", name)
+	if key, err = e.Encoding.Parse(*e.Key); err == nil && e.Value.text != nil {
+		value, err = e.Encoding.Parse(*e.Value.text)
 	}
-	delete(e.fields, name)
-	return text
-}
-
-func (e *element) bytes(name string) []byte {
-	if e.has("encoding") {
-		if err := e.encoding.Set(e.text("encoding")); err != nil {
-			e.failf("encoding: %v", err)
-		}
-	}
-	b, err := e.encoding.Parse(e.text(name))
 	if err != nil {
-		e.failf("%s is not in the encoding %s", name, e.encoding)
+		return nil, nil, errors.Errorf("key or value is not in the encoding %s", e.Encoding)
 	}
-	return b
+	return key, value, nil
 }
 
-// finish rejects the fields that were not read: a value in a get may be meant as a check.
-func (e *element) finish() error {
-	for name := range e.fields {
-		e.failf("the field %s does not go with the others", name)
+func parseCheck(text []byte, encoding form.Form) (c kvclient.Check, err error) {
+	e := struct {
+		element
+		Version nullable `json:"version"`
+		Exists  *bool    `json:"exists"`
+	}{element: element{Encoding: encoding}}
+	if err := decode(text, &e); err != nil {
+		return c, err
 	}
-	return e.err
-}
-
-func (p *bodyParser) addCheck(e *element) {
-	c := kvclient.Check{Key: e.bytes("key"), Condition: kvclient.Absent}
-	switch exists, isBool := e.fields["exists"].(bool); {
-	case e.null("version") || e.null("value"): // as in the row of an absent key
-	case e.has("version"):
-		c.Condition, c.Version = kvclient.HasVersion, e.text("version")
-	case e.has("value"):
-		c.Condition, c.Value = kvclient.HasValue, e.bytes("value")
-	case !isBool:
-		e.failf("a check needs a version, a value, or exists with true or false")
+	switch exists := e.Exists != nil; {
+	case e.Version.given && e.Value.given || exists == (e.Version.given || e.Value.given):
+		return c, errors.New("a check needs exactly one of version, value and exists")
+	case e.Version.text != nil:
+		c.Condition, c.Version = kvclient.HasVersion, *e.Version.text
+	case e.Value.text != nil:
+		c.Condition = kvclient.HasValue
+	case exists && *e.Exists:
+		c.Condition = kvclient.Exists
 	default:
-		if delete(e.fields, "exists"); exists {
-			c.Condition = kvclient.Exists
+		c.Condition = kvclient.Absent
+	}
+	c.Key, c.Value, err = e.bytes()
+	return c, err
+}
+
+func parseOp(text []byte, encoding form.Form) (op kvclient.Op, err error) {
+	e := struct {
+		element
+		Op kvclient.Kind `json:"op"`
+		By *string       `json:"by"`
+	}{element: element{Encoding: encoding}}
+	if err := decode(text, &e); err != nil {
+		return op, err
+	}
+	switch op.Kind = e.Op; {
+	case e.Op != kvclient.Get && e.Op != kvclient.Put && e.Op != kvclient.Delete && e.Op != kvclient.Add:
+		return op, errors.Errorf("op is %.100q; it must be get, put, delete or add", e.Op)
+	case (e.Op == kvclient.Put) != (e.Value.text != nil) || e.Value.given && e.Value.text == nil:
+		return op, errors.New("a put needs a value, and no other op has one") // in a get it may be meant as a check
+	case (e.Op == kvclient.Add) != (e.By != nil):
+		return op, errors.New("an add needs by, and no other op has it")
+	case e.Op == kvclient.Add:
+		if op.By, err = strconv.ParseInt(*e.By, 10, 64); err != nil {
+			return op, errors.New("by must be a decimal integer of 64 bits")
 		}
 	}
-	p.request.Checks = append(p.request.Checks, c)
-}
-
-func (p *bodyParser) addOp(e *element) {
-	op := kvclient.Op{Kind: kvclient.Kind(e.text("op")), Key: e.bytes("key")}
-	switch op.Kind {
-	case kvclient.Get, kvclient.Delete:
-	case kvclient.Put:
-		op.Value = e.bytes("value")
-	case kvclient.Add:
-		var err error
-		if op.By, err = strconv.ParseInt(e.text("by"), 10, 64); err != nil {
-			e.failf("by must be a decimal integer of 64 bits")
-		}
-	default:
-		e.failf("op is %.100q; it must be get, put, delete or add", op.Kind)
-	}
-	p.request.Ops = append(p.request.Ops, op)
+	op.Key, op.Value, err = e.bytes()
+	return op, err
 }

@@ -6,9 +6,7 @@ import (
 	"encoding/json"
 	stderrors "errors"
 	"io"
-	"net"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -22,35 +20,26 @@ var OpenAPI string
 
 // route is a kind of request for keys.
 type route struct {
-	method, name string
-	serve        func(*call) error
-	// params are the allowed parameters, beside encoding and timeout.
+	serve func(*call) error
+	// params are the allowed parameters.
 	params []string
 }
 
-// levels are the parameters that select a read level.
-const levels = " consistent stale max_stale at"
+// always are the parameters of all routes, and levels those that select a read level.
+const always, levels = " encoding timeout", " consistent stale max_stale at"
 
-// findRoute returns nil if there is no such route.
-func findRoute(method, name string) *route {
-	if method == http.MethodHead && name == "keys" {
-		method = http.MethodGet
-	}
-	if i := slices.IndexFunc(routes, func(r route) bool { return r.method == method && r.name == name }); i >= 0 {
-		return &routes[i]
-	}
-	return nil
-}
-
-var routes = []route{
-	{"GET", "keys", (*call).getKey, strings.Fields("key wait" + levels)},
-	{"PUT", "keys", (*call).writeKey, strings.Fields("key ttl")},
-	{"DELETE", "keys", (*call).writeKey, strings.Fields("key")},
-	{"GET", "scan", (*call).scan, strings.Fields("prefix start end limit reverse keys_only versions cursor" + levels)},
-	{"GET", "count", (*call).count, strings.Fields("prefix start end" + levels)},
-	{"POST", "atomic", (*call).atomic, nil},
-	{"POST", "batch", (*call).batch, strings.Fields("ttl" + levels)},
-	{"GET", "watch", (*call).watch, strings.Fields("key prefix from wait")},
+// routes has the routes by method and name.
+var routes = map[string]route{
+	"GET keys":    {(*call).getKey, strings.Fields("key wait" + levels + always)},
+	"PUT keys":    {(*call).writeKey, strings.Fields("key ttl" + always)},
+	"DELETE keys": {(*call).writeKey, strings.Fields("key" + always)},
+	"GET scan": {
+		(*call).scan, strings.Fields("prefix start end limit reverse keys_only versions cursor" + levels + always),
+	},
+	"GET count":   {(*call).count, strings.Fields("prefix start end" + levels + always)},
+	"POST atomic": {(*call).atomic, strings.Fields(always)},
+	"POST batch":  {(*call).batch, strings.Fields("ttl" + levels + always)},
+	"GET watch":   {(*call).watch, strings.Fields("key prefix from wait" + always)},
 }
 
 // call is a request in progress.
@@ -60,8 +49,8 @@ type call struct {
 	r       *http.Request
 	state   *state
 
-	// route is nil for a request that is not for keys.
-	route *route
+	// route is a key of routes, or empty for a request that is not for keys.
+	route string
 	// keyspace and mode are empty directly below /v1. pathKey is nil unless the path has a key.
 	keyspace, mode string
 	pathKey        []byte
@@ -74,9 +63,11 @@ type call struct {
 	// name is empty without TLS. caller has usage of the limits.
 	name, caller string
 	usage        usage
-	need         need
-	space        space
-	releases     []func()
+	// need and client are set by open.
+	need   need
+	client *client
+	// cancel ends the last context of limited.
+	cancel context.CancelFunc
 
 	// status is 0 until the answer has begun.
 	status int
@@ -91,7 +82,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Content-Security-Policy", "sandbox")
 	h.Set("Cache-Control", "no-store, no-transform")
 	began := time.Now()
-	c := &call{gateway: g, w: w, r: r, state: g.states.current.Load()}
+	c := &call{gateway: g, w: w, r: r, state: g.states.current.Load(), cancel: func() {}}
 	defer c.end()
 	if err := c.serve(); err != nil {
 		c.fail(err)
@@ -100,12 +91,9 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (c *call) end() {
-	for _, release := range c.releases {
-		release()
-	}
-	if c.usage != (usage{}) {
-		c.gateway.limits.release(c.caller, c.usage)
-	}
+	c.cancel()
+	c.gateway.clients.leave(c.client)
+	_ = c.use(usage{}) // it only releases
 }
 
 func (c *call) serve() error {
@@ -119,7 +107,7 @@ func (c *call) serve() error {
 	case c.r.URL.Path == "/health":
 		return c.health()
 	}
-	if c.parsePath(); c.route != nil && c.state.Cluster.Data == "" { // another client's first write may have decided it
+	if c.parsePath(); c.route != "" && c.state.Cluster.Data == "" { // another client's first write may have decided it
 		c.state = c.gateway.states.fresh(c.r.Context())
 	}
 	err := c.attempt()
@@ -157,8 +145,12 @@ func (c *call) parsePath() {
 	if hasKey {
 		c.pathKey = []byte(key)
 	}
-	if ok && (!hasKey || name == "keys") {
-		c.route = findRoute(c.r.Method, name)
+	route := c.r.Method + " " + name
+	if route == "HEAD keys" {
+		route = "GET keys"
+	}
+	if ok && (!hasKey || name == "keys") && routes[route].serve != nil {
+		c.route = route
 	}
 }
 
@@ -177,18 +169,19 @@ func (c *call) identify() (err error) {
 // attempt serves the call with its present state.
 func (c *call) attempt() error {
 	err := c.identify()
-	if c.route == nil && (err == nil || !c.gateway.options.Files.Enabled()) {
+	if c.route == "" && (err == nil || !c.gateway.options.Files.Enabled()) {
 		return c.other()
 	}
 	if err != nil {
 		return err
 	}
-	c.params = parseParams(c.r.URL.RawQuery, c.route.params)
+	route := routes[c.route]
+	c.params = parseParams(c.r.URL.RawQuery, route.params)
 	c.timeout = c.params.duration("timeout", 10*time.Second, time.Minute)
 	if err := c.enter(); err != nil {
 		return err
 	}
-	return c.route.serve(c)
+	return route.serve(c)
 }
 
 // other serves the requests that are not for keys.
@@ -209,73 +202,14 @@ func (c *call) other() error {
 }
 
 // waits reports whether the call is a stream or a long poll.
-func (c *call) waits() bool { return c.route != nil && c.route.name == "watch" || c.params.has("wait") }
+func (c *call) waits() bool { return c.route == "GET watch" || c.params.has("wait") }
 
-// enter takes the call's share of the limits, unless an earlier attempt has.
-func (c *call) enter() error {
-	if c.usage != (usage{}) {
-		return nil
-	}
-	if c.caller = c.name; c.caller == "" {
-		c.caller, _, _ = net.SplitHostPort(c.r.RemoteAddr) // it is a TCP address
-	}
-	u := usage{requests: 1}
-	if c.waits() {
-		if u = (usage{watchers: 1}); c.gateway.draining.Err() != nil {
-			return errStopping
-		}
-	}
-	err := c.gateway.limits.take(c.caller, u)
-	if err == nil {
-		c.usage = u
-	}
-	return err
-}
-
-// limited returns the context for one request to the cluster.
-func (c *call) limited() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(c.r.Context(), c.timeout)
-}
-
-// readBody returns the request's body. It counts the body in the limits before it reads it.
-func (c *call) readBody(limit int) ([]byte, error) {
-	if c.body != nil {
-		return c.body, nil
-	}
-	tooLarge := func() error {
-		return kvclient.Errorf(kvclient.TooLarge, "the body has more than the limit of %d MiB", limit>>20)
-	}
-	size := c.r.ContentLength
-	if encoding := c.r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
-		return nil, kvclient.Errorf(kvclient.Invalid, "the body has a Content-Encoding: send it uncompressed")
-	}
-	if size > int64(limit) {
-		return nil, tooLarge()
-	}
-	body := []byte{}
-	// A body of unknown length is read in growing steps.
-	for step := freeBytes / 16; int64(len(body)) != size; step = len(body) {
-		if c.bodySize = min(len(body)+step, limit+1); size >= 0 {
-			c.bodySize = int(size)
-		}
-		if err := c.hold(0); err != nil {
-			return nil, err
-		}
-		body = slices.Grow(body, c.bodySize-len(body))
-		for len(body) < c.bodySize && int64(len(body)) != size {
-			n, err := c.r.Body.Read(body[len(body):c.bodySize])
-			if body = body[:len(body)+n]; err == io.EOF {
-				size = int64(len(body))
-			} else if err != nil {
-				return nil, kvclient.Errorf(kvclient.Invalid, "the body is incomplete: %v", err)
-			}
-		}
-		if len(body) > limit {
-			return nil, tooLarge()
-		}
-	}
-	c.body = body
-	return body, nil
+// limited returns a context with the call's time limit, for its next step in the cluster. The context ends
+// with the following step, or with the call.
+func (c *call) limited() (ctx context.Context) {
+	c.cancel()
+	ctx, c.cancel = context.WithTimeout(c.r.Context(), c.timeout)
+	return ctx
 }
 
 const jsonType = "application/json"
@@ -306,14 +240,7 @@ var statuses = map[kvclient.Code]int{
 
 // fail answers with an error. In a stream that has begun, it is the last event.
 func (c *call) fail(err error) {
-	answer := struct {
-		Error  string             `json:"error"`
-		Code   kvclient.Code      `json:"code"`
-		Failed []kvclient.Failure `json:"failed,omitempty"`
-	}{Error: err.Error(), Code: kvclient.CodeOf(err)}
-	if e, ok := stderrors.AsType[*kvclient.Error](err); ok {
-		answer.Failed = e.Failed
-	}
+	answer := kvclient.AsError(err)
 	text, _ := json.Marshal(answer) // strings and numbers always encode
 	temporary := answer.Code == kvclient.Busy || answer.Code == kvclient.Unavailable
 	if c.status == 0 && temporary && c.serverSentEvents() { // a browser never reconnects after an error status

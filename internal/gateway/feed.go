@@ -37,7 +37,7 @@ type change struct {
 	text []byte
 }
 
-func (c *change) size() int { return len(c.Key) + len(c.Value) + len(c.text) + rowCost }
+func (c *change) size() int { return c.Memory() + len(c.text) }
 
 var changeFormat = rowFormat{encoding: form.Text, value: true, version: true}
 
@@ -74,17 +74,17 @@ type view struct {
 }
 
 // after returns the part of the log for the next event of a watcher, and the position at its end. It returns
-// no changes if the watcher selects none of them. Several transactions can have the same commit timestamp, so
+// no changes if none is for the watcher's keys. Several transactions can have the same commit timestamp, so
 // a watcher that continues from the middle of one timestamp would miss the rest.
-func (v *view) after(at uint64, selects func(key []byte) bool) (changes []change, end uint64) {
+func (v *view) after(at uint64, keys kvclient.Range) (changes []change, end uint64) {
 	rest := v.log[sort.Search(len(v.log), func(i int) bool { return v.log[i].position > at }):]
 	size := 0
 	for i := range rest {
 		if size >= eventBytes && rest[i].position != rest[i-1].position {
 			return rest[:i], rest[i-1].position
 		}
-		if selects(rest[i].Key) {
-			size += len(rest[i].Key) + len(rest[i].Value) + rowCost
+		if keys.Contains(rest[i].Key) {
+			size += rest[i].Memory()
 		}
 	}
 	if size == 0 {
@@ -98,9 +98,9 @@ type feed struct {
 	name feedName
 	// until is 0, except in a feed that catches up: it has the changes after from, and ends near until.
 	from, until uint64
-	// opened is closed when the feed has its first position, or has failed.
-	opened chan struct{}
-	feedUse
+	membership
+	// accounted is the feed's memory, guarded by the pool's mu.
+	accounted int
 
 	// Only the feed's goroutine uses these. pending are the changes of transactions above resolved.
 	pending                []change
@@ -111,6 +111,15 @@ type feed struct {
 	// waiters are the long polls for single keys.
 	waiters map[string][]chan struct{}
 }
+
+func newFeed(name feedName, from, until uint64) *feed {
+	return &feed{
+		name: name, from: from, until: until, waiters: make(map[string][]chan struct{}),
+		now: view{floor: from, head: from, changed: make(chan struct{})},
+	}
+}
+
+func (f *feed) failure() error { return f.view().err }
 
 func (f *feed) view() view {
 	f.mu.Lock()
@@ -208,7 +217,7 @@ func (f *feed) add(b *watch.Batch, keep int) error {
 func (f *feed) release(b *watch.Batch, before uint64) (ready []change) {
 	for i := range b.Changes {
 		f.pending = append(f.pending, newChange(&b.Changes[i], false))
-		f.pendingBytes += len(b.Changes[i].Key) + len(b.Changes[i].Value) + rowCost
+		f.pendingBytes += f.pending[len(f.pending)-1].Memory()
 	}
 	if b.Resolved == before {
 		return nil
@@ -219,7 +228,7 @@ func (f *feed) release(b *watch.Batch, before uint64) (ready []change) {
 	n := sort.Search(len(f.pending), func(i int) bool { return f.pending[i].position > b.Resolved })
 	ready, f.pending = f.pending[:n], append([]change(nil), f.pending[n:]...)
 	for i := range ready {
-		f.pendingBytes -= len(ready[i].Key) + len(ready[i].Value) + rowCost
+		f.pendingBytes -= ready[i].Memory()
 	}
 	return ready
 }

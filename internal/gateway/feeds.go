@@ -41,123 +41,29 @@ func nameFeed(in space, prefix []byte) feedName {
 	return feedName{in, string(prefix)}
 }
 
-// feedUse is the part of a feed that the mu of feeds guards.
-type feedUse struct {
-	starter   string
-	users     int
-	idleSince time.Time
-	bytes     int
-	stop      context.CancelFunc
+// feeds has all feeds. They use the gateway's certificate, not a caller's rights.
+type feeds struct{ pool[*feed] }
+
+func newFeeds(g *Gateway) *feeds {
+	full := busy("%d change feeds, or %d for one caller; watchers share one if their keys are equal up to the first / or :",
+		maxFeeds, ownFeeds)
+	return &feeds{pool[*feed]{gateway: g, most: maxFeeds, own: ownFeeds, full: full}}
 }
 
-// feeds opens, shares and closes the feeds. They use the gateway's certificate, not a caller's rights.
-type feeds struct {
-	gateway *Gateway
-	mu      sync.Mutex
-	all     []*feed
-}
-
-func newFeeds(g *Gateway) *feeds { return &feeds{gateway: g} }
-
-// join returns the feed with the present changes. All changes after its return are in it.
-func (fs *feeds) join(ctx context.Context, caller string, name feedName) (*feed, error) {
-	f, err := fs.use(caller, name, 0, 0, func(f *feed) bool { return f.until == 0 })
-	if err != nil {
-		return nil, err
-	}
-	select {
-	case <-f.opened:
-		err = f.view().err
-	case <-ctx.Done():
-		err = kvclient.Errorf(kvclient.Unavailable, "the change feed has not begun in time: try again")
-	}
-	if err != nil {
-		fs.leave(f)
-		return nil, err
-	}
-	return f, nil
+// joinFeed returns the feed with the present changes of a prefix. All changes after its return are in it.
+func (c *call) joinFeed(prefix []byte) (*feed, error) {
+	name := nameFeed(c.client.space, prefix)
+	return c.gateway.feeds.join(c, func(f *feed) bool { return f.name == name && f.until == 0 },
+		func() *feed { return newFeed(name, 0, 0) })
 }
 
 // catchUp returns a feed with the changes of transactions after a timestamp. When a gateway restarts, all its
 // watchers resume at once, and most of them can use the feed of one that is further behind.
 func (fs *feeds) catchUp(caller string, name feedName, from, until uint64) (*feed, error) {
-	return fs.use(caller, name, from, until, func(f *feed) bool {
+	return fs.use(caller, func(f *feed) bool {
 		v := f.view()
-		return f.until != 0 && f.from <= from && (from < v.head || !v.done && from < f.until)
-	})
-}
-
-// use returns a feed that fits, or starts one. It must be left afterwards.
-func (fs *feeds) use(caller string, name feedName, from, until uint64, fits func(*feed) bool) (*feed, error) {
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
-	own := 0
-	for _, f := range fs.all {
-		if f.name == name && f.view().err == nil && fits(f) {
-			f.users++
-			return f, nil
-		}
-		if f.starter == caller && f.users > 0 {
-			own++
-		}
-	}
-	if len(fs.all) >= maxFeeds {
-		fs.closeOldest()
-	}
-	if len(fs.all) >= maxFeeds || own >= ownFeeds {
-		return nil, busy("%d change feeds, or %d for one caller; watchers share one if their keys are equal up to the "+
-			"first / or :", maxFeeds, ownFeeds)
-	}
-	ctx, stop := context.WithCancel(fs.gateway.alive)
-	f := &feed{
-		name: name, from: from, until: until, opened: make(chan struct{}),
-		feedUse: feedUse{starter: caller, users: 1, stop: stop},
-		now:     view{floor: from, head: from, changed: make(chan struct{})}, waiters: make(map[string][]chan struct{}),
-	}
-	fs.all = append(fs.all, f)
-	fs.gateway.running.Go(func() { fs.run(ctx, f) })
-	return f, nil
-}
-
-// leave ends a use of a feed, which may be nil.
-func (fs *feeds) leave(f *feed) {
-	if f == nil {
-		return
-	}
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
-	f.users--
-	f.idleSince = time.Now()
-	fs.close(func(other *feed) bool { return other == f && f.view().err != nil })
-}
-
-// closeIdle closes the feeds that have had no user since a time.
-func (fs *feeds) closeIdle(since time.Time) {
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
-	fs.close(func(f *feed) bool { return f.idleSince.Before(since) })
-}
-
-// closeOldest closes the feed that has been idle for the longest time, if any. The caller holds mu.
-func (fs *feeds) closeOldest() {
-	var oldest *feed
-	for _, f := range fs.all {
-		if f.users == 0 && (oldest == nil || f.idleSince.Before(oldest.idleSince)) {
-			oldest = f
-		}
-	}
-	fs.close(func(f *feed) bool { return f == oldest })
-}
-
-// close closes the selected feeds, unless they have users. The caller holds mu.
-func (fs *feeds) close(selected func(*feed) bool) {
-	fs.all = slices.DeleteFunc(fs.all, func(f *feed) bool {
-		closes := f.users == 0 && selected(f)
-		if closes {
-			f.stop()
-		}
-		return closes
-	})
+		return f.name == name && f.until != 0 && f.from <= from && (from < v.head || !v.done && from < f.until)
+	}, func() *feed { return newFeed(name, from, until) })
 }
 
 // account records the memory of a feed, and returns the size to which it must trim its log. The logs together
@@ -165,10 +71,10 @@ func (fs *feeds) close(selected func(*feed) bool) {
 func (fs *feeds) account(f *feed) (keep int, err error) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	f.bytes = f.logBytes + f.pendingBytes
+	f.accounted = f.logBytes + f.pendingBytes
 	total := func() (sum int) {
 		for _, other := range fs.all {
-			sum += other.bytes
+			sum += other.accounted
 		}
 		return sum
 	}
@@ -176,17 +82,17 @@ func (fs *feeds) account(f *feed) (keep int, err error) {
 		fs.close(func(*feed) bool { return true })
 	}
 	n := max(len(fs.all), 1)
-	if total() > maxFeedBytes && f.bytes > maxFeedBytes/n {
+	if total() > maxFeedBytes && f.accounted > maxFeedBytes/n {
 		return 0, busy("%d MiB for change feeds", maxFeedBytes>>20)
 	}
 	return min(keptBytes, maxFeedBytes/2/n), nil
 }
 
 // run fills a feed until it is done, has failed or is closed.
-func (fs *feeds) run(ctx context.Context, f *feed) {
+func (f *feed) run(ctx context.Context, g *Gateway) {
 	opened := sync.OnceFunc(func() { close(f.opened) })
 	defer opened()
-	err := fs.fill(ctx, f, opened)
+	err := f.fill(ctx, g, opened)
 	_, old := stderrors.AsType[*watch.TooOldError](err)
 	_, behind := stderrors.AsType[*watch.LimitError](err)
 	switch {
@@ -194,13 +100,12 @@ func (fs *feeds) run(ctx context.Context, f *feed) {
 	case old || behind:
 		f.fail(kvclient.Errorf(kvclient.TooOld, "%v", err))
 	default: // also a refusal: the watcher's next request finds the reason in the gateway's state
-		signal(fs.gateway.states.hurry)
+		signal(g.states.hurry)
 		f.fail(err)
 	}
 }
 
-func (fs *feeds) fill(ctx context.Context, f *feed, opened func()) error {
-	g := fs.gateway
+func (f *feed) fill(ctx context.Context, g *Gateway, opened func()) error {
 	// Without NoBarrier, any reader could hold back gc with the gateway's right.
 	o := watch.Options{
 		Prefix: []byte(f.name.prefix), Keyspace: f.name.keyspace, Txn: !f.name.raw, From: f.from, Memory: maxPending,
@@ -231,7 +136,7 @@ func (fs *feeds) fill(ctx context.Context, f *feed, opened func()) error {
 		if err := f.add(&b, keep); err != nil {
 			return err
 		}
-		if keep, err = fs.account(f); err != nil {
+		if keep, err = g.feeds.account(f); err != nil {
 			return err
 		}
 	}

@@ -7,7 +7,7 @@
 // Each request is a call (call.go). It passes the guard against foreign web pages, is authenticated
 // (access.go), and takes its share of the limits (limits.go). Then its route parses it, and calls call.open,
 // which checks the caller's grants and is the only way to the cluster. Package kvclient reads and writes.
-// Watchers of a prefix share a change feed (feed.go).
+// Watchers of a prefix share a change feed (feed.go). Clients and feeds are opened on demand (pool.go).
 package gateway
 
 import (
@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
 	"github.com/shoal-kv/shoal/internal/pdapi"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/rpc"
@@ -57,15 +58,16 @@ type Gateway struct {
 	server   *http.Server
 	guard    func(*http.Request) error
 	states   *states
-	clients  *clients
+	clients  *pool[*client]
 	feeds    *feeds
 	limits   *limits
 	metrics  *metrics
 	refusals access.Refusals
 
-	// draining ends when Close begins, and alive when no request is in progress any more.
-	draining, alive context.Context
-	drain, end      context.CancelFunc
+	// draining ends when Close begins, alive when no request is in progress any more, and patience when
+	// CloseTimeout is over.
+	draining, alive, patience context.Context
+	drain, end, giveUp        context.CancelFunc
 	// calls is held for reading by each request in progress.
 	calls   sync.RWMutex
 	running sync.WaitGroup
@@ -105,7 +107,9 @@ func Start(o Options) (*Gateway, error) {
 	}
 	g.draining, g.drain = context.WithCancel(context.Background())
 	g.alive, g.end = context.WithCancel(context.Background())
-	g.clients, g.feeds = newClients(g), newFeeds(g)
+	g.patience, g.giveUp = context.WithCancel(context.Background())
+	g.clients = &pool[*client]{gateway: g, most: maxClients, own: maxClients, full: busy("%d keyspaces in use", maxClients)}
+	g.feeds = newFeeds(g)
 	g.metrics = newMetrics(g, cmp.Or(o.Registry, prometheus.NewRegistry()))
 	g.server = rpc.HTTPServer(nil, hosts)
 	g.server.Handler = g // it calls the guard itself, because some origins are allowed, and its errors are JSON
@@ -113,7 +117,6 @@ func Start(o Options) (*Gateway, error) {
 	g.server.ErrorLog, _ = zap.NewStdLogAt(o.Logger, zap.WarnLevel) // the level is valid
 	g.running.Go(func() { g.states.follow(g.alive) })
 	g.running.Go(g.tidy)
-	g.running.Go(g.clients.deleteReceipts)
 	g.running.Go(func() {
 		if err := g.server.Serve(security.Limited(rpc.PublicLimits()).HTTP(listener)); err != http.ErrServerClosed {
 			g.fatal <- err
@@ -134,8 +137,9 @@ func (g *Gateway) Stuck(time.Duration) error { return nil }
 
 // tidy releases what has been unused for some time.
 func (g *Gateway) tidy() {
-	for pause(g.alive, 5*time.Second) {
+	for kvclient.Pause(g.alive, 5*time.Second) {
 		g.feeds.closeIdle(time.Now().Add(-feedLingers))
+		g.clients.closeIdle(time.Time{}) // only the failed ones, because the others delete receipts
 		g.limits.forgetIdle()
 	}
 }
@@ -145,26 +149,13 @@ func (g *Gateway) tidy() {
 func (g *Gateway) Close() {
 	g.drain()
 	g.server.SetKeepAlivesEnabled(false)
-	pause(g.alive, g.options.Drain)
-	deadline := time.Now().Add(CloseTimeout)
-	ctx, cancel := context.WithDeadline(context.Background(), deadline)
-	defer cancel()
-	if g.server.Shutdown(ctx) != nil {
+	kvclient.Pause(g.alive, g.options.Drain)
+	defer time.AfterFunc(CloseTimeout, g.giveUp).Stop()
+	if g.server.Shutdown(g.patience) != nil {
 		_ = g.server.Close() // the remaining clients lose their connections, which means an unknown outcome
 	}
 	g.calls.Lock()
 	defer g.calls.Unlock()
 	g.end()
 	g.running.Wait()
-	g.clients.close(deadline)
-}
-
-// pause returns false if ctx ends earlier.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

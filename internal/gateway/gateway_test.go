@@ -5,12 +5,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -38,25 +40,59 @@ func TestBodies(t *testing.T) {
 		},
 	}, r)
 	for body, want := range map[string]string{
-		``:                    "{ is missing",
-		`{"ops":[]} {}`:       "something follows",
-		`{"Ops":[]}`:          `no field "Ops"`,
-		`{"ops":[],"ops":[]}`: "ops is repeated",
-		`{"ops":[{"op":"get","key":"a","key":"b"}]}`:            "key is repeated",
-		`{"ops":[{"op":"get","key":"a","value":"b"}]}`:          "ops[0]: the field value does not go",
-		`{"ops":[{"op":"add","key":"a","by":1}]}`:               "by must be a string",
-		`{"ops":[{"op":"put","key":"a"}]}`:                      "value is missing",
-		`{"ops":[{"op":"put","key":["a"]}]}`:                    "key must be a string",
+		``:                    "unexpected end",
+		`{"ops":[]} {}`:       "after top-level value",
+		`{"Ops":[]}`:          `unknown field "Ops"`,
+		`{"ops":[],"ops":[]}`: `duplicate field "ops"`,
+		`{"checks":null}`:     "must be lists",
+		`{"ops":[null]}`:      `op is ""`,
+		`{"ops":[{"op":"get","key":"a","key":"b"}]}`:            `duplicate field "key"`,
+		`{"ops":[{"op":"get","key":"a","version":"1"}]}`:        `unknown field "version"`,
+		`{"ops":[{"op":"get","key":"a","value":"b"}]}`:          "ops[0]: a put needs a value, and no other",
+		`{"ops":[{"op":"get","key":"a","value":null}]}`:         "no other op has one",
+		`{"ops":[{"op":"put","key":"a"}]}`:                      "a put needs a value",
+		`{"ops":[{"op":"put","key":"a","value":null}]}`:         "a put needs a value",
+		`{"ops":[{"op":"put","key":"a","value":1}]}`:            "value cannot be a JSON number",
+		`{"ops":[{"op":"add","key":"a","by":1}]}`:               "by cannot be a JSON number",
+		`{"ops":[{"op":"add","key":"a"}]}`:                      "an add needs by",
+		`{"ops":[{"op":"delete","key":"a","by":"1"}]}`:          "no other op has it",
+		`{"ops":[{"op":"put","key":["a"]}]}`:                    "key cannot be a JSON array",
+		`{"ops":[{"op":"get"}]}`:                                "key is missing",
+		`{"ops":[{"op":"get","key":"a","encoding":"hex"}]}`:     "not in the encoding hex",
+		`{"ops":[{"op":"get","key":"a","encoding":""}]}`:        "encoding: it must be",
 		`{"ops":[{"op":"set","key":"a"}]}`:                      `op is "set"`,
 		`{"ops":[{"op":"get","key":"\ud800"}]}`:                 "half of a",
 		`{"ops":[{"op":"get","key":"\ude00\ud83d"}]}`:           "half of a",
 		"{\"ops\":[{\"op\":\"get\",\"key\":\"\xff\"}]}":         "not UTF-8",
-		`{"checks":[{"key":"a"}]}`:                              "a check needs",
-		`{"checks":[{"key":"a","version":"1","exists":false}]}`: "exists does not go",
+		`{"checks":[{"key":"a"}]}`:                              "exactly one",
+		`{"checks":[{"key":"a","version":"1","exists":false}]}`: "exactly one",
+		`{"checks":[{"key":"a","version":null,"value":"b"}]}`:   "exactly one",
 	} {
 		_, err := parseBody([]byte(body), form.Text)
 		require.ErrorContains(t, err, want, body)
 		require.Equal(t, kvclient.Invalid, kvclient.CodeOf(err))
+	}
+}
+
+func TestABodyOfAnyLengthHasALimit(t *testing.T) {
+	const limit = 100 << 10
+	read := func(body io.Reader, length int) ([]byte, kvclient.Code) {
+		r := &http.Request{Body: io.NopCloser(body), ContentLength: int64(length)}
+		got, err := (&call{gateway: &Gateway{limits: newLimits(0)}, r: r}).readBody(limit)
+		return got, kvclient.CodeOf(err)
+	}
+	for _, size := range []int{0, 4 << 10, 4<<10 + 1, limit, limit + 1} {
+		for _, length := range []int{size, -1} {
+			sent := bytes.Repeat([]byte("v"), size)
+			got, code := read(bytes.NewReader(sent), length)
+			if size > limit {
+				require.Equal(t, kvclient.TooLarge, code)
+				continue
+			}
+			require.Equal(t, sent, got)
+			_, code = read(io.MultiReader(bytes.NewReader(sent), iotest.ErrReader(io.ErrUnexpectedEOF)), length)
+			require.Equal(t, kvclient.Invalid, code, "a part of a value is never written")
+		}
 	}
 }
 
@@ -66,7 +102,7 @@ func FuzzRequest(f *testing.F) {
 	f.Add([]byte("prefix=%00\"\\&cursor=AAAAAAAAAAAA\n\xff"))
 	f.Fuzz(func(t *testing.T, input []byte) {
 		_, _ = parseBody(input, form.Text)
-		p := parseParams(string(input), findRoute("GET", "scan").params)
+		p := parseParams(string(input), routes["GET scan"].params)
 		p.resume(&kvclient.Scan{Range: p.keyRange()}, p.level())
 
 		var text bytes.Buffer
@@ -83,16 +119,17 @@ func TestOpenAPIHasEachRouteAndParameter(t *testing.T) {
 		Paths map[string]map[string]json.RawMessage
 	}
 	require.NoError(t, json.Unmarshal([]byte(OpenAPI), &document))
-	for _, r := range routes {
+	for route, r := range routes {
+		method, name, _ := strings.Cut(route, " ")
 		var operation struct{ Parameters []map[string]string }
-		require.NoError(t, json.Unmarshal(document.Paths["/"+r.name][strings.ToLower(r.method)], &operation), r.name)
+		require.NoError(t, json.Unmarshal(document.Paths["/"+name][strings.ToLower(method)], &operation), route)
 		var names []string
 		for _, p := range operation.Parameters {
 			if name := strings.TrimPrefix(p["$ref"], "#/components/parameters/"); !strings.Contains(name, "-") { // no header
 				names = append(names, name)
 			}
 		}
-		require.ElementsMatch(t, append([]string{"encoding", "timeout"}, r.params...), names, r.name)
+		require.ElementsMatch(t, r.params, names, route)
 	}
 	for code := range maps.Keys(statuses) {
 		require.Contains(t, OpenAPI, `"`+string(code)+`"`)
@@ -106,9 +143,10 @@ func TestOneCallerGetsHalf(t *testing.T) {
 		require.Equal(t, kvclient.Busy, kvclient.CodeOf(l.take("ann", one)))
 		require.NoError(t, l.take("bob", half))
 		require.Equal(t, kvclient.Busy, kvclient.CodeOf(l.take("eve", one)))
-		l.release("ann", half)
+		require.NoError(t, l.take("ann", usage{}.minus(half)))
 		require.NoError(t, l.take("eve", one))
-		require.NotContains(t, l.callers, "ann")
+		l.forgetIdle()
+		require.ElementsMatch(t, []string{"bob", "eve"}, slices.Collect(maps.Keys(l.callers)))
 	}
 }
 
@@ -133,12 +171,7 @@ func TestTokensAndTheAgeOfGrants(t *testing.T) {
 	require.Error(t, new(state).usable(false, now))
 }
 
-func testFeed(raw bool) *feed {
-	return &feed{
-		name: feedName{space: space{raw: raw}}, now: view{changed: make(chan struct{})},
-		waiters: map[string][]chan struct{}{},
-	}
-}
+func testFeed(raw bool) *feed { return newFeed(feedName{space: space{raw: raw}}, 0, 0) }
 
 func changed(key string, commitTS uint64, size int) watch.Change {
 	return watch.Change{Key: []byte(key), Value: make([]byte, size), CommitTS: commitTS}
@@ -146,7 +179,7 @@ func changed(key string, commitTS uint64, size int) watch.Change {
 
 func event(f *feed, at uint64) string {
 	v := f.view()
-	changes, end := v.after(at, func([]byte) bool { return true })
+	changes, end := v.after(at, kvclient.Range{})
 	text := ""
 	for _, c := range changes {
 		text += string(c.Key) + " "
@@ -197,7 +230,7 @@ func TestARawFeedBeginsAgain(t *testing.T) {
 func TestFeedsShareTheirMemory(t *testing.T) {
 	fs := newFeeds(nil)
 	for range 16 {
-		fs.all = append(fs.all, &feed{feedUse: feedUse{users: 1}})
+		fs.all = append(fs.all, &feed{membership: membership{users: 1}})
 	}
 	small, large := fs.all[0], fs.all[1]
 	keep, err := fs.account(small)
@@ -225,7 +258,7 @@ func TestOneCallerLeavesWatchersAndFeedsToOthers(t *testing.T) {
 	defer g.running.Wait()
 	fs := newFeeds(g)
 	for range ownFeeds {
-		fs.all = append(fs.all, &feed{feedUse: feedUse{starter: "ann", users: 1}})
+		fs.all = append(fs.all, &feed{membership: membership{starter: "ann", users: 1}})
 	}
 	start := func(caller string) kvclient.Code {
 		_, err := fs.catchUp(caller, feedName{prefix: caller}, 1, 2)
@@ -235,6 +268,48 @@ func TestOneCallerLeavesWatchersAndFeedsToOthers(t *testing.T) {
 	require.Empty(t, start("bob"))
 	fs.leave(fs.all[0])
 	require.Empty(t, start("ann"))
+}
+
+// trivial is a member of a pool that is open at once.
+type trivial struct {
+	membership
+	name  string
+	err   error
+	ended bool
+}
+
+func (m *trivial) failure() error { return m.err }
+
+func (m *trivial) run(ctx context.Context, _ *Gateway) {
+	close(m.opened)
+	<-ctx.Done()
+	m.ended = true
+}
+
+func TestAFullPoolClosesItsOldestIdleMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &pool[*trivial]{gateway: &Gateway{alive: t.Context()}, most: 2, own: 3, full: busy("2")}
+		use := func(name string) *trivial {
+			m, _ := p.use("ann", func(m *trivial) bool { return m.name == name }, func() *trivial { return &trivial{name: name} })
+			synctest.Wait()
+			return m
+		}
+		a, b := use("a"), use("b")
+		require.Same(t, a, use("a"))
+		p.leave(a)
+		require.Nil(t, use("c"), "both are in use")
+		p.leave(b)
+		<-time.After(time.Second)
+		p.leave(a)
+		c := use("c")
+		require.Equal(t, []bool{false, true}, []bool{a.ended, b.ended})
+
+		c.err = errStopping
+		require.NotSame(t, c, use("c"), "a member that has failed gets no new user")
+		p.leave(c)
+		synctest.Wait()
+		require.True(t, c.ended)
+	})
 }
 
 func TestAFeedHidesAKeyspaceThatIsNewerThanTheState(t *testing.T) {

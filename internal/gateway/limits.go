@@ -1,7 +1,9 @@
 package gateway
 
 import (
+	"cmp"
 	"maps"
+	"net"
 	"sync"
 
 	"golang.org/x/time/rate"
@@ -27,29 +29,42 @@ func (u usage) plus(o usage) usage {
 	return usage{u.requests + o.requests, u.bytes + o.bytes, u.watchers + o.watchers}
 }
 
+func (u usage) minus(o usage) usage { return u.plus(usage{-o.requests, -o.bytes, -o.watchers}) }
+
 // limits divides the gateway among its callers. A caller is a name, or without TLS an address.
 type limits struct {
 	rate int
 
 	mu      sync.Mutex
 	all     usage
-	callers map[string]usage
-	buckets map[string]*rate.Limiter
+	callers map[string]*account
+}
+
+// account is what one caller uses.
+type account struct {
+	usage
+	bucket *rate.Limiter
 }
 
 func newLimits(perSecond int) *limits {
-	return &limits{rate: perSecond, callers: make(map[string]usage), buckets: make(map[string]*rate.Limiter)}
+	return &limits{rate: perSecond, callers: make(map[string]*account)}
 }
 
 func busy(format string, args ...any) error {
 	return kvclient.Errorf(kvclient.Busy, "this gateway has reached its limit of "+format+": try again later", args...)
 }
 
-// take adds to the usage of a caller, unless that exceeds a limit. It never waits.
+// take adds to the usage of a caller, unless that exceeds a limit. It never waits. A negative usage
+// releases a share, which always succeeds.
 func (l *limits) take(caller string, u usage) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	all, own := l.all.plus(u), l.callers[caller].plus(u)
+	a := l.callers[caller]
+	if a == nil {
+		a = &account{bucket: rate.NewLimiter(rate.Limit(l.rate), l.rate)}
+		l.callers[caller] = a
+	}
+	all, own := l.all.plus(u), a.plus(u)
 	switch {
 	case all.requests > maxRequests || own.requests > maxRequests/2:
 		return busy("%d requests in progress, or %d for one caller", maxRequests, maxRequests/2)
@@ -57,39 +72,20 @@ func (l *limits) take(caller string, u usage) error {
 		return busy("%d MiB of bodies and answers, or %d MiB for one caller", maxBytes>>20, maxBytes/2>>20)
 	case all.watchers > maxWatchers || own.watchers > ownWatchers:
 		return busy("%d watchers, or %d for one caller", maxWatchers, ownWatchers)
-	case u.requests+u.watchers > 0 && !l.allow(caller):
+	case u.requests+u.watchers > 0 && l.rate > 0 && !a.bucket.Allow():
 		return busy("%d requests a second for one caller (rate-limit)", l.rate)
 	}
-	l.all, l.callers[caller] = all, own
+	l.all, a.usage = all, own
 	return nil
 }
 
-// allow counts a request in the caller's rate. The caller of allow holds mu.
-func (l *limits) allow(caller string) bool {
-	if l.rate == 0 {
-		return true
-	}
-	if l.buckets[caller] == nil {
-		l.buckets[caller] = rate.NewLimiter(rate.Limit(l.rate), l.rate)
-	}
-	return l.buckets[caller].Allow()
-}
-
-func (l *limits) release(caller string, u usage) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	u = usage{-u.requests, -u.bytes, -u.watchers}
-	l.all, l.callers[caller] = l.all.plus(u), l.callers[caller].plus(u)
-	if l.callers[caller] == (usage{}) {
-		delete(l.callers, caller)
-	}
-}
-
-// forgetIdle drops the buckets that equal new ones.
+// forgetIdle drops the accounts that equal new ones.
 func (l *limits) forgetIdle() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	maps.DeleteFunc(l.buckets, func(_ string, b *rate.Limiter) bool { return b.Tokens() >= float64(l.rate) })
+	maps.DeleteFunc(l.callers, func(_ string, a *account) bool {
+		return a.usage == usage{} && a.bucket.Tokens() >= float64(l.rate)
+	})
 }
 
 func (l *limits) watchers() int {
@@ -98,27 +94,36 @@ func (l *limits) watchers() int {
 	return l.all.watchers
 }
 
-// hold counts the memory of the call's body and of an answer of this size, in place of an earlier answer.
-func (c *call) hold(answer int) error {
-	more := usage{bytes: max(0, c.bodySize+answer-freeBytes) - c.usage.bytes}
-	if more.bytes == 0 {
+// use replaces the call's share of the limits.
+func (c *call) use(u usage) error {
+	if u == c.usage {
 		return nil
 	}
-	err := c.gateway.limits.take(c.caller, more)
+	err := c.gateway.limits.take(c.caller, u.minus(c.usage))
 	if err == nil {
-		c.usage = c.usage.plus(more)
+		c.usage = u
 	}
 	return err
 }
 
-// holdRows is hold for an answer with rows.
-func (c *call) holdRows(rows ...kvclient.Row) error {
-	size := 0
-	for _, r := range rows {
-		size += len(r.Key) + len(r.Value) + rowCost
+// enter takes the share of a request, or of a watcher. A second attempt of a call takes nothing more.
+func (c *call) enter() error {
+	if c.caller == "" {
+		address, _, _ := net.SplitHostPort(c.r.RemoteAddr) // it is a TCP address
+		c.caller = cmp.Or(c.name, address)
 	}
-	return c.hold(size)
+	switch {
+	case !c.waits():
+		return c.use(usage{requests: 1, bytes: c.usage.bytes})
+	case c.gateway.draining.Err() != nil:
+		return errStopping
+	}
+	return c.use(usage{watchers: 1})
 }
 
-// rowCost is the memory of a row beside its key and value.
-const rowCost = 128
+// hold counts the memory of the call's body and of an answer of this size, in place of an earlier answer.
+func (c *call) hold(answer int) error {
+	u := c.usage
+	u.bytes = max(0, c.bodySize+answer-freeBytes)
+	return c.use(u)
+}

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"net/http"
 	"strconv"
 	"time"
@@ -57,20 +58,18 @@ func newMetrics(g *Gateway, r *prometheus.Registry) *metrics {
 		page:         promhttp.HandlerFor(r, promhttp.HandlerOpts{MaxRequestsInFlight: 4}),
 	}
 	for _, code := range []string{"503", "504"} { // a rate misses the first events of a counter that did not exist
-		for _, r := range routes {
-			m.requests.WithLabelValues(r.method+" "+r.name, code)
+		for route := range routes {
+			m.requests.WithLabelValues(route, code)
 		}
 	}
 	return m
 }
 
 func (m *metrics) observe(c *call, took time.Duration) {
-	route := "other"
-	if c.route != nil {
-		route = c.route.method + " " + c.route.name
-	} else if c.r.URL.Path == "/health" { // it fails at each stop, which is no failure of a request
+	if c.r.URL.Path == "/health" { // it fails at each stop, which is no failure of a request
 		return
 	}
+	route := cmp.Or(c.route, "other")
 	m.requests.WithLabelValues(route, strconv.Itoa(c.status)).Inc()
 	if !c.waits() {
 		m.durations.WithLabelValues(route).Observe(took.Seconds())

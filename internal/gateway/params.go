@@ -31,7 +31,6 @@ func parseParams(query string, allowed []string) params {
 	if p.values, err = url.ParseQuery(query); err != nil {
 		p.invalid("the parameters are malformed: %.100s", err)
 	}
-	allowed = append(slices.Clip(allowed), "encoding", "timeout")
 	for name, values := range p.values {
 		switch {
 		case !slices.Contains(allowed, name):

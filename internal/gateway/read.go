@@ -3,7 +3,7 @@ package gateway
 import (
 	"context"
 	"encoding/base64"
-	"encoding/binary"
+	"encoding/json"
 	"net/http"
 	"slices"
 	"strconv"
@@ -39,20 +39,18 @@ func (c *call) checkKept(ts uint64) error {
 	return nil
 }
 
-// snapshot returns the snapshot for a read, and describes it in the answer's headers. continued is set if the
-// level is that of a cursor.
-func (c *call) snapshot(ctx context.Context, client *kvclient.Client, l kvclient.Level, continued bool,
-) (kvclient.Snapshot, error) {
+// snapshot returns the snapshot for a read, and describes it in the answer's headers.
+func (c *call) snapshot(ctx context.Context, l kvclient.Level) (kvclient.Snapshot, error) {
 	if err := c.checkKept(l.At); err != nil {
 		return kvclient.Snapshot{}, err
 	}
 	l.NotBefore = c.state.Cluster.TxnSafePoint
-	s, err := client.Snapshot(ctx, l)
+	s, err := c.client.Snapshot(ctx, l)
 	if err != nil {
 		return s, err
 	}
 	h, consistency := c.w.Header(), "linearizable"
-	if s.Stale || l.At != 0 && !continued {
+	if s.Stale || c.params.has("at") { // a cursor continues with the level of its first page
 		consistency = "stale"
 	}
 	h.Set("Shoal-Consistency", consistency)
@@ -85,7 +83,7 @@ func (c *call) getKey() error {
 	if c.entityTags("If-Match") != nil {
 		c.params.invalid("If-Match is for PUT and DELETE")
 	}
-	client, err := c.open(need{keys: [][]byte{key}})
+	err := c.open(need{keys: [][]byte{key}})
 	if err != nil {
 		return err
 	}
@@ -94,9 +92,9 @@ func (c *call) getKey() error {
 	}
 	var v value
 	if wait == 0 {
-		v, err = c.readKey(client, level, key)
+		v, err = c.readKey(level, key)
 	} else {
-		v, err = c.awaitKey(client, key, wait, func(v *value) bool {
+		v, err = c.awaitKey(key, wait, func(v *value) bool {
 			return known == nil && v.Value != nil || known != nil && !matches(v)
 		})
 	}
@@ -106,7 +104,7 @@ func (c *call) getKey() error {
 	case v.Value == nil:
 		return kvclient.Errorf(kvclient.NotFound, "there is no key %.100q", key)
 	case !matches(&v):
-		if err := c.holdRows(v.Row); err != nil {
+		if err := c.hold(v.Memory()); err != nil {
 			return err
 		}
 	}
@@ -125,18 +123,17 @@ func (c *call) getKey() error {
 	return nil
 }
 
-func (c *call) readKey(client *kvclient.Client, level kvclient.Level, key []byte) (value, error) {
-	ctx, cancel := c.limited()
-	defer cancel()
-	s, err := c.snapshot(ctx, client, level, false)
-	if err != nil || !client.Raw() && kvclient.IsReceipt(key) {
+func (c *call) readKey(level kvclient.Level, key []byte) (value, error) {
+	ctx := c.limited()
+	s, err := c.snapshot(ctx, level)
+	if err != nil || !c.client.Raw() && kvclient.IsReceipt(key) {
 		return value{}, err
 	}
-	row, err := client.GetOne(ctx, s, key)
+	row, err := c.client.Get(ctx, s, key)
 	if err != nil || row.Value == nil || !c.expires() {
 		return value{Row: row}, err
 	}
-	ttl, exists, err := client.TTL(ctx, key)
+	ttl, exists, err := c.client.TTL(ctx, key)
 	if !exists { // it has expired or was deleted since the get
 		return value{}, err
 	}
@@ -144,7 +141,9 @@ func (c *call) readKey(client *kvclient.Client, level kvclient.Level, key []byte
 }
 
 // expires reports whether the call's keys can have a TTL.
-func (c *call) expires() bool { return c.space.raw && (c.space.keyspace != "" || c.state.TTL) }
+func (c *call) expires() bool {
+	return c.client.Raw() && (c.client.space.keyspace != "" || c.state.TTL)
+}
 
 // entityTags returns the versions in a header, or nil if it is missing. Quotes are optional, and W/ is
 // ignored, because a proxy that compresses answers adds it.
@@ -163,76 +162,56 @@ func (c *call) entityTags(header string) (versions []string) {
 
 // cursor is the position of a scan after a page. It proves nothing: each page is checked like a new scan.
 type cursor struct {
-	ts             uint64
-	stale, reverse bool
-	last           []byte
+	TS      uint64 `json:"t"`
+	Stale   bool   `json:"s,omitempty"`
+	Reverse bool   `json:"r,omitempty"`
+	Last    []byte `json:"k"`
 }
-
-const cursorStale, cursorReverse = 1, 2
 
 func (c cursor) String() string {
-	var flags byte
-	if c.stale {
-		flags |= cursorStale
-	}
-	if c.reverse {
-		flags |= cursorReverse
-	}
-	return base64.RawURLEncoding.EncodeToString(append(binary.BigEndian.AppendUint64([]byte{flags}, c.ts), c.last...))
+	text, _ := json.Marshal(c) // numbers and bytes always encode
+	return base64.RawURLEncoding.EncodeToString(text)
 }
 
-func parseCursor(text string) (cursor, bool) {
-	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
-	if err != nil || len(b) < 9 || b[0] > cursorStale|cursorReverse {
-		return cursor{}, false
-	}
-	return cursor{binary.BigEndian.Uint64(b[1:]), b[0]&cursorStale != 0, b[0]&cursorReverse != 0, b[9:]}, true
-}
-
-// resume narrows a scan to the keys after its cursor, and returns the cursor's level. finished is set if no
-// key can follow.
-func (p *params) resume(q *kvclient.Scan, asked kvclient.Level) (l kvclient.Level, finished bool) {
-	at, ok := parseCursor(p.values.Get("cursor"))
-	switch {
-	case !ok:
+// resume narrows a scan to the keys after its cursor, and returns the cursor's level.
+func (p *params) resume(q *kvclient.Scan, asked kvclient.Level) kvclient.Level {
+	var at cursor
+	switch text, err := base64.RawURLEncoding.DecodeString(p.values.Get("cursor")); {
+	case err != nil || decode(text, &at) != nil || at.Reverse && len(at.Last) == 0:
 		p.invalid("cursor is not that of an earlier page: omit it for the first page")
-	case at.reverse != q.Reverse || asked.At != 0 && asked.At != at.ts:
+	case at.Reverse != q.Reverse || asked.At != 0 && asked.At != at.TS:
 		p.invalid("the cursor is of a scan with another direction or timestamp: repeat its parameters")
 	case q.Reverse:
-		q.Range, finished = q.Intersect(kvclient.Range{End: at.last}), len(at.last) == 0
+		q.Range = q.Intersect(kvclient.Range{End: at.Last})
 	default:
-		q.Range = q.Intersect(kvclient.Range{Start: kvclient.After(at.last)})
+		q.Range = q.Intersect(kvclient.Range{Start: kvclient.After(at.Last)})
 	}
-	return kvclient.Level{At: at.ts, Stale: at.stale}, finished
+	return kvclient.Level{At: at.TS, Stale: at.Stale}
 }
 
 func (c *call) scan() error {
 	p := &c.params
-	asked, level, limit, finished := p.keyRange(), p.level(), usualRows, false
-	q := kvclient.Scan{Range: asked, Reverse: p.flag("reverse"), KeysOnly: p.flag("keys_only"), Versions: p.flag("versions")}
+	asked, level, limit := p.keyRange(), p.level(), usualRows
+	q := kvclient.Scan{
+		Range: asked, Reverse: p.flag("reverse"), KeysOnly: p.flag("keys_only"), Versions: p.flag("versions"), Admit: c.hold,
+	}
 	if p.has("limit") {
 		if limit, _ = strconv.Atoi(p.values.Get("limit")); limit < 1 || limit > maxRows {
 			p.invalid("limit is %.100q; it must be between 1 and %d", p.values.Get("limit"), maxRows)
 		}
 	}
 	if p.has("cursor") {
-		level, finished = p.resume(&q, level)
+		level = p.resume(&q, level)
 	}
-	client, err := c.open(need{scans: &asked})
+	if err := c.open(need{scans: &asked}); err != nil {
+		return err
+	}
+	ctx := c.limited()
+	s, err := c.snapshot(ctx, level)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.limited()
-	defer cancel()
-	s, err := c.snapshot(ctx, client, level, p.has("cursor") && !p.has("at"))
-	var rows []kvclient.Row
-	var more bool
-	if err == nil && !finished {
-		rows, more, err = client.Page(ctx, s, q, limit)
-	}
-	if err == nil {
-		err = c.holdRows(rows...)
-	}
+	rows, more, err := c.client.Page(ctx, s, q, limit)
 	if err != nil {
 		return err
 	}
@@ -249,17 +228,15 @@ func (c *call) scan() error {
 
 func (c *call) count() error {
 	q, level := kvclient.Scan{Range: c.params.keyRange()}, c.params.level()
-	client, err := c.open(need{scans: &q.Range})
+	if err := c.open(need{scans: &q.Range}); err != nil {
+		return err
+	}
+	ctx := c.limited()
+	s, err := c.snapshot(ctx, level)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.limited()
-	defer cancel()
-	s, err := c.snapshot(ctx, client, level, false)
-	if err != nil {
-		return err
-	}
-	n, err := client.Count(ctx, s, q)
+	n, err := c.client.Count(ctx, s, q)
 	if err != nil {
 		return err
 	}

@@ -55,7 +55,7 @@ func newStates(pd *pdapi.Client, log *zap.Logger) *states {
 }
 
 func (s *states) follow(ctx context.Context) {
-	for s.read(ctx); pause(ctx, readAtMost); s.read(ctx) {
+	for s.read(ctx); kvclient.Pause(ctx, readAtMost); s.read(ctx) {
 		every := readEvery
 		if s.current.Load().err != nil {
 			every = time.Second

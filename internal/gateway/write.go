@@ -13,8 +13,8 @@ const maxIdempotencyKey = 255
 // writeKey serves PUT and DELETE.
 func (c *call) writeKey() error {
 	op := kvclient.Op{Kind: kvclient.Delete, Key: c.key()}
-	r := &kvclient.Request{Checks: c.conditions(op.Key), TTL: c.params.ttl(), Receipt: c.receipt()}
-	client, err := c.open(need{write: true, keys: [][]byte{op.Key}})
+	r := &kvclient.Request{Checks: c.conditions(op.Key), TTL: c.params.ttl(), Receipt: c.receipt(), Admit: c.hold}
+	err := c.open(need{write: true, keys: [][]byte{op.Key}})
 	if err != nil {
 		return err
 	}
@@ -25,7 +25,7 @@ func (c *call) writeKey() error {
 		}
 	}
 	r.Ops = []kvclient.Op{op}
-	res, err := c.apply(client, r)
+	res, err := c.apply(r)
 	if err != nil {
 		return err
 	}
@@ -64,15 +64,12 @@ func (c *call) receipt() []byte {
 	return kvclient.ReceiptKey(c.name, keys[0])
 }
 
-func (c *call) apply(client *kvclient.Client, r *kvclient.Request) (kvclient.Result, error) {
-	if r.TTL > 0 && c.space.raw && !c.expires() {
+func (c *call) apply(r *kvclient.Request) (kvclient.Result, error) {
+	if r.TTL > 0 && c.client.Raw() && !c.expires() {
 		return kvclient.Result{}, kvclient.Errorf(kvclient.Unsupported,
 			"a ttl needs raw keys in a keyspace, or stores with storage.enable-ttl")
 	}
-	ctx, cancel := c.limited()
-	defer cancel()
-	r.Admit = c.hold // after the commit it is too late to refuse
-	res, err := client.Apply(ctx, r)
+	res, err := c.client.Apply(c.limited(), r)
 	if kvclient.CodeOf(err) == kvclient.Undetermined {
 		c.gateway.metrics.undetermined.Inc()
 	}
@@ -98,7 +95,7 @@ func (c *call) readRequest() (*kvclient.Request, error) {
 		return nil, err
 	}
 	r, err := parseBody(body, c.params.encoding)
-	r.Receipt, r.TTL = receipt, ttl
+	r.Receipt, r.TTL, r.Admit = receipt, ttl, c.hold
 	return r, err
 }
 
@@ -128,18 +125,18 @@ func (c *call) batch() error {
 
 // perform answers /atomic and /batch. level applies to a request without writes.
 func (c *call) perform(r *kvclient.Request, level kvclient.Level) error {
-	client, err := c.open(need{write: r.Writes(), keys: r.Keys()})
+	err := c.open(need{write: r.Writes(), keys: r.Keys()})
 	if err != nil {
 		return err
 	}
-	if client.Raw() && c.route.name == "atomic" {
+	if c.client.Raw() && c.route == "POST atomic" {
 		return kvclient.Errorf(kvclient.Unsupported, "raw keys have no transactions: use If-Match for one key, or /batch")
 	}
 	var res kvclient.Result
 	if r.Writes() {
-		res, err = c.apply(client, r)
+		res, err = c.apply(r)
 	} else {
-		res, err = c.readAll(client, r, level)
+		res, err = c.readAll(r, level)
 	}
 	if err != nil {
 		return err
@@ -153,16 +150,14 @@ func (c *call) perform(r *kvclient.Request, level kvclient.Level) error {
 	return nil
 }
 
-func (c *call) readAll(client *kvclient.Client, r *kvclient.Request, level kvclient.Level) (kvclient.Result, error) {
-	if err := r.Validate(client.Raw()); err != nil {
+func (c *call) readAll(r *kvclient.Request, level kvclient.Level) (kvclient.Result, error) {
+	if err := r.Validate(c.client.Raw()); err != nil {
 		return kvclient.Result{}, err
 	}
-	ctx, cancel := c.limited()
-	defer cancel()
-	s, err := c.snapshot(ctx, client, level, false)
+	ctx := c.limited()
+	s, err := c.snapshot(ctx, level)
 	if err != nil {
 		return kvclient.Result{}, err
 	}
-	r.Admit = c.hold
-	return client.Read(ctx, s, r)
+	return c.client.Read(ctx, s, r)
 }

@@ -47,7 +47,7 @@ func (k *kv) withClient(cmd *cobra.Command, action func(context.Context, *kvclie
 	if err != nil {
 		return k.explain(ctx, err)
 	}
-	defer c.Close(k.timeout)
+	defer c.Close(ctx)
 	return action(ctx, c)
 }
 

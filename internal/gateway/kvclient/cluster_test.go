@@ -49,7 +49,7 @@ func (l *lossy) SendRequest(ctx context.Context, addr string, req *tikvrpc.Reque
 func open(t *testing.T, c *shoaltest.Cluster, raw bool) (*kvclient.Client, *lossy) {
 	client, err := kvclient.Open(t.Context(), kvclient.Options{PD: c.PD(), Raw: raw})
 	require.NoError(t, err)
-	t.Cleanup(func() { client.Close(time.Minute) })
+	t.Cleanup(func() { client.Close(context.Background()) })
 	l := new(lossy)
 	client.Intercept(func(stores tikv.Client) tikv.Client {
 		l.Client = stores
@@ -132,6 +132,11 @@ func TestAScanTakesSmallerStepsIfAStoreRefusesOne(t *testing.T) {
 			require.NoError(t, err)
 			require.Len(t, rows, 30)
 			require.False(t, more)
+
+			full, admitted := kvclient.Errorf(kvclient.Busy, "no memory"), 0
+			_, _, err = client.Page(t.Context(), s, kvclient.Scan{Admit: func(int) error { admitted++; return full }}, 100)
+			require.Equal(t, full, err)
+			require.Equal(t, 1, admitted, "a scan without memory ends after its first step")
 		})
 	}
 }

@@ -27,7 +27,7 @@ func (c *Client) transact(ctx context.Context, r *Request) (Result, error) {
 	if r.Receipt != nil {
 		reads = append(reads, r.Receipt)
 	}
-	before, err := c.Get(ctx, s, reads...)
+	before, err := c.getAll(ctx, s, reads, r.Admit)
 	if err != nil {
 		return Result{}, err
 	}
@@ -63,9 +63,8 @@ func (c *Client) commit(ctx context.Context, start uint64, writes []Row, reads [
 	if ctx.Err() != nil {
 		return 0, Errorf(Unavailable, "the time limit was over before the commit, and nothing was written: try again")
 	}
-	ctx, cancel := detached(ctx)
+	ctx, t, cancel := beginWrite(ctx)
 	defer cancel()
-	ctx, t := withTrace(ctx)
 	txn, primary, err := c.prepare(ctx, start, writes, reads)
 	if err != nil {
 		return 0, classify(err)

@@ -31,12 +31,12 @@ const (
 	Undetermined    Code = "undetermined"
 )
 
-// Error is the type of all errors of this package.
+// Error is the type of all errors of this package. Its JSON is the gateway's answer.
 type Error struct {
-	Code Code
-	Text string
+	Text string `json:"error"`
+	Code Code   `json:"code"`
 	// Failed is set for CheckFailed.
-	Failed []Failure
+	Failed []Failure `json:"failed,omitempty"`
 }
 
 func (e *Error) Error() string { return e.Text }
@@ -54,15 +54,20 @@ func Errorf(code Code, format string, args ...any) error {
 	return &Error{Code: code, Text: fmt.Sprintf(format, args...)}
 }
 
-// CodeOf returns the code of an error; "" for nil, and Unavailable for an error of another package.
+// AsError returns the Error in an error that is not nil. An error of another package counts as Unavailable.
+func AsError(err error) *Error {
+	if e, ok := stderrors.AsType[*Error](err); ok {
+		return e
+	}
+	return &Error{Code: Unavailable, Text: err.Error()}
+}
+
+// CodeOf returns the code of an error; "" for nil.
 func CodeOf(err error) Code {
 	if err == nil {
 		return ""
 	}
-	if e, ok := stderrors.AsType[*Error](err); ok {
-		return e.Code
-	}
-	return Unavailable
+	return AsError(err).Code
 }
 
 // knownTexts recognize the stores' errors, which reach the client only as text.

@@ -11,7 +11,6 @@ import (
 	"context"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/pingcap/errors"
 	"github.com/tikv/client-go/v2/config"
@@ -50,10 +49,9 @@ type Options struct {
 type Client struct {
 	txn     *txnkv.Client // nil for raw keys
 	regions *tikv.RegionCache
-	stores  tikv.Client
+	stores  *connections
 	onRetry func()
-	// Stale reads have their own queue, because they must not wait for a region that has no leader.
-	writes, reads, staleReads queue
+	writes  queue[string] // by key
 	// background has the second phases of commits, and the rollbacks of failed ones.
 	background sync.WaitGroup
 }
@@ -71,7 +69,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	if c.txn, err = rawclient.OpenTxnIn(ctx, o.Keyspace, o.PD, o.Files, o.Verbose); err != nil {
 		return nil, classify(err)
 	}
-	c.regions, c.stores = c.txn.GetRegionCache(), tracked{c.txn.GetTiKVClient()}
+	c.regions, c.stores = c.txn.GetRegionCache(), &connections{Client: c.txn.GetTiKVClient()}
 	c.txn.SetTiKVClient(c.stores)
 	return c, nil
 }
@@ -94,8 +92,8 @@ func (c *Client) openRaw(ctx context.Context, o Options) error {
 		}
 	}
 	c.regions = tikv.NewRegionCache(pd)
-	c.stores = tracked{
-		tikv.NewRPCClient(tikv.WithSecurity(config.GetGlobalConfig().Security), tikv.WithCodec(pd.GetCodec())),
+	c.stores = &connections{
+		Client: tikv.NewRPCClient(tikv.WithSecurity(config.GetGlobalConfig().Security), tikv.WithCodec(pd.GetCodec())),
 	}
 	return nil
 }
@@ -113,9 +111,9 @@ func (c *Client) Timestamp(ctx context.Context) (uint64, error) {
 	return oracle.ComposeTS(physical, logical), classify(errors.Annotate(err, "the scheduler returns no timestamp"))
 }
 
-// Close waits until the second phases of commits have ended, but no longer than patience: readers resolve the
+// Close waits until the second phases of commits have ended, or until ctx ends: readers resolve the
 // locks that remain. No other call may be in progress.
-func (c *Client) Close(patience time.Duration) {
+func (c *Client) Close(ctx context.Context) {
 	if c.Raw() {
 		c.regions.PDClient().Close()
 		c.regions.Close()
@@ -129,7 +127,7 @@ func (c *Client) Close(patience time.Duration) {
 	}()
 	select {
 	case <-ended:
-	case <-time.After(patience):
+	case <-ctx.Done():
 	}
 	_ = c.txn.Close() // it cancels the remaining second phases
 	<-ended

@@ -1,41 +1,64 @@
 package kvclient
 
 import (
+	"context"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/tikv/client-go/v2/tikv"
+	"github.com/tikv/client-go/v2/tikvrpc"
 )
 
-func TestReadsOfALargeValueTakeTurns(t *testing.T) {
-	const all = 100
-	for size, atMost := range map[int]int{smallValue + 1: 2 * readers, smallValue: all} {
-		synctest.Test(t, func(t *testing.T) {
-			var q queue
-			var reading atomic.Int32
-			answers := make(chan int)
-			for range all {
-				go func() {
-					assert.NoError(t, q.read(t.Context(), "k", func() (int, error) {
-						reading.Add(1)
-						defer reading.Add(-1)
-						return <-answers, nil
-					}))
-				}()
-				synctest.Wait()
+// silent is a connection to stores that never answer.
+type silent struct {
+	tikv.Client
+	waiting atomic.Int32
+}
+
+func (s *silent) SendRequest(ctx context.Context, _ string, _ *tikvrpc.Request, _ time.Duration,
+) (*tikvrpc.Response, error) {
+	s.waiting.Add(1)
+	defer s.waiting.Add(-1)
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+func TestReadsAtAStoreTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stores := new(silent)
+		c := &connections{Client: stores}
+		var cancels []func()
+		// send sends 100 requests, and returns how many of them have reached a store.
+		send := func(store string, kind tikvrpc.CmdType, stale bool) int {
+			before := stores.waiting.Load()
+			ctx, cancel := context.WithCancel(t.Context())
+			cancels = append(cancels, cancel)
+			req := &tikvrpc.Request{Type: kind}
+			req.StaleRead = stale
+			for range 100 {
+				go func() { _, _ = c.SendRequest(ctx, store, req, 0) }()
 			}
-			require.EqualValues(t, 2*readers, reading.Load())
-			for left := all - 1; left >= 0; left-- {
-				answers <- size
-				synctest.Wait()
-				assert.LessOrEqual(t, int(reading.Load()), atMost)
-				if size == smallValue && left < all-2*readers {
-					assert.EqualValues(t, left, reading.Load(), "none waits any more")
-				}
-			}
-			require.Empty(t, q.keys)
-		})
-	}
+			synctest.Wait()
+			return int(stores.waiting.Load() - before)
+		}
+		require.Equal(t, 32, send("a", tikvrpc.CmdGet, false))
+		require.Zero(t, send("a", tikvrpc.CmdGet, false))
+		require.Equal(t, 32, send("b", tikvrpc.CmdGet, false))
+		require.Equal(t, 32, send("a", tikvrpc.CmdGet, true))
+		require.Equal(t, 8, send("a", tikvrpc.CmdScan, false))
+		require.Equal(t, 100, send("a", tikvrpc.CmdRawPut, false))
+
+		before := stores.waiting.Load()
+		cancels[0]()
+		synctest.Wait()
+		require.Equal(t, before, stores.waiting.Load(), "the second hundred have got the turns of the first")
+		for _, cancel := range cancels {
+			cancel()
+		}
+		synctest.Wait()
+		require.Empty(t, c.reads.lines)
+	})
 }

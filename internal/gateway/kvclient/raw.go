@@ -2,6 +2,7 @@ package kvclient
 
 import (
 	"context"
+	stderrors "errors"
 	"sync/atomic"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
@@ -21,9 +22,8 @@ func (c *Client) applyRaw(ctx context.Context, r *Request) (Result, error) {
 	if len(r.Keys()) == 1 {
 		writes = rows[len(rows)-1:]
 	}
-	ctx, cancel := detached(ctx)
+	ctx, t, cancel := beginWrite(ctx)
 	defer cancel()
-	ctx, t := withTrace(ctx)
 	var partial atomic.Bool
 	err = each(len(writes), func(i int) error {
 		err := c.writeRaw(ctx, writes[i], r.TTL)
@@ -60,7 +60,7 @@ func (c *Client) writeRaw(ctx context.Context, w Row, ttl uint64) (err error) {
 // swap makes one attempt to apply a request for one raw key: it reads the value, and replaces it unless it
 // has changed since.
 func (c *Client) swap(ctx context.Context, r *Request) (Result, error) {
-	before, err := c.Get(ctx, Snapshot{}, r.reads()...)
+	before, err := c.getAll(ctx, Snapshot{}, r.reads(), r.Admit)
 	if err != nil {
 		return Result{}, err
 	}
@@ -68,14 +68,14 @@ func (c *Client) swap(ctx context.Context, r *Request) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	ctx, cancel := detached(ctx)
+	ctx, t, cancel := beginWrite(ctx)
 	defer cancel()
-	ctx, t := withTrace(ctx)
 	old, next := before[0], rows[len(rows)-1]
 	res, err := call[kvrpcpb.RawCASResponse](ctx, c, old.Key, tikvrpc.CmdRawCompareAndSwap, &kvrpcpb.RawCASRequest{
 		Key: old.Key, PreviousValue: old.Value, PreviousNotExist: old.Value == nil,
 		Value: next.Value, Delete: next.Value == nil, Ttl: r.TTL,
 	})
+	_, fromStore := stderrors.AsType[storeError](err)
 	switch {
 	case err == nil && res.Succeed:
 		return committed(rows, 0), nil
@@ -83,7 +83,7 @@ func (c *Client) swap(ctx context.Context, r *Request) (Result, error) {
 		return Result{}, unanswered("its repetition has found another value")
 	case err == nil:
 		return Result{}, again{errContention}
-	case t.inDoubt() || isStoreError(err) && CodeOf(classify(err)) == Unavailable: // a store reports its own doubt as text
+	case t.inDoubt() || fromStore && CodeOf(classify(err)) == Unavailable: // a store reports its own doubt as text
 		return Result{}, unanswered(err)
 	}
 	return Result{}, t.explain(err)

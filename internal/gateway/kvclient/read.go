@@ -25,6 +25,22 @@ type Row struct {
 
 func (r *Row) size() int { return len(r.Key) + len(r.Value) }
 
+// Memory returns about the number of bytes that the row occupies.
+func (r *Row) Memory() int { return r.size() + rowCost }
+
+const rowCost = 128
+
+// Admit is called while a request reads, with the memory of its rows so far. Its error ends the request
+// before anything is written. It may be nil.
+type Admit func(bytes int) error
+
+func (a Admit) rows(n, size int) error {
+	if a == nil {
+		return nil
+	}
+	return a(size + n*rowCost)
+}
+
 // TxnVersion returns the version of a value that a transaction has committed.
 func TxnVersion(commitTS uint64) string { return strconv.FormatUint(commitTS, 10) }
 
@@ -100,31 +116,33 @@ func (c *Client) age(ctx context.Context, ts uint64) time.Duration {
 // would exhaust the memory. So it begins with a few rows, and requests more while they are small.
 type steps struct{ last, largest int }
 
-func (s *steps) saw(r *Row) { s.largest = max(s.largest, r.size()) }
+const firstStep, stepGrowth, longestStep = 4, 8, 4096
 
 // next returns the size of the next step, for a read that may still return so many rows and bytes.
 func (s *steps) next(rows, bytes int) int {
-	const first, growth, most = 8, 8, 4096
-	s.last = min(max(first, s.last*growth), most, rows, max(bytes, 0)/max(s.largest, 1)+1)
+	s.last = min(max(firstStep, s.last*stepGrowth), longestStep, rows, max(bytes, 0)/max(s.largest, 1)+1)
 	return s.last
 }
 
-// GetOne returns the row of a key that many callers may read at once.
-func (c *Client) GetOne(ctx context.Context, s Snapshot, key []byte) (Row, error) {
-	ctx, t := withTrace(ctx)
-	q, rows := &c.reads, []Row{{Key: key}}
-	if s.Stale {
-		q = &c.staleReads
+// saw notes the rows of a step, and returns their size.
+func (s *steps) saw(rows []Row) (size int) {
+	for i := range rows {
+		size, s.largest = size+rows[i].size(), max(s.largest, rows[i].size())
 	}
-	err := q.read(ctx, string(key), func() (int, error) {
-		err := c.fill(ctx, s, rows)
-		return len(rows[0].Value), err
-	})
-	return rows[0], t.explain(err)
+	return size
 }
 
-// Get returns a row for each key.
-func (c *Client) Get(ctx context.Context, s Snapshot, keys ...[]byte) ([]Row, error) {
+// Get returns the row of a key.
+func (c *Client) Get(ctx context.Context, s Snapshot, key []byte) (Row, error) {
+	rows, err := c.getAll(ctx, s, [][]byte{key}, nil)
+	if err != nil {
+		return Row{}, err
+	}
+	return rows[0], nil
+}
+
+// getAll returns a row for each key.
+func (c *Client) getAll(ctx context.Context, s Snapshot, keys [][]byte, admit Admit) ([]Row, error) {
 	ctx, t := withTrace(ctx)
 	rows, size, step := make([]Row, len(keys)), 0, steps{}
 	for i, key := range keys {
@@ -135,12 +153,11 @@ func (c *Client) Get(ctx context.Context, s Snapshot, keys ...[]byte) ([]Row, er
 		if err := c.fill(ctx, s, part); err != nil {
 			return nil, t.explain(err)
 		}
-		for i := range part {
-			size += part[i].size()
-			step.saw(&part[i])
-		}
-		if rest = rest[len(part):]; size > MaxBytes && len(rows) > 1 {
+		if size, rest = size+step.saw(part), rest[len(part):]; size > MaxBytes && len(rows) > 1 {
 			return nil, errReadsTooMuch
+		}
+		if err := admit.rows(len(rows), size); err != nil {
+			return nil, err
 		}
 	}
 	return rows, nil

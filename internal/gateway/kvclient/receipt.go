@@ -38,8 +38,9 @@ type receipt struct {
 	// Request is the hash of the checks and operations.
 	Request string `json:"request"`
 	// Start is the start timestamp of the transaction.
-	Start  uint64    `json:"start"`
-	Failed []Failure `json:"failed,omitempty"`
+	Start uint64 `json:"start"`
+	// Refusal is set if a check has failed.
+	Refusal *Error `json:"refusal,omitempty"`
 	// Sums are the results of the adds, by the index of the operation.
 	Sums map[int]string `json:"sums,omitempty"`
 }
@@ -58,8 +59,8 @@ func (r *Request) hash() string {
 // receipt returns the receipt of a request with these results, or with failed checks.
 func (r *Request) receipt(start uint64, rows []Row, refused error) Row {
 	saved := receipt{Request: r.hash(), Start: start, Sums: make(map[int]string)}
-	if e, ok := stderrors.AsType[*Error](refused); ok {
-		saved.Failed = e.Failed
+	if refused != nil {
+		saved.Refusal = AsError(refused)
 	}
 	for i, row := range rows {
 		if r.Ops[i].Kind == Add {
@@ -78,13 +79,9 @@ func (r *Request) replay(found Row) (Result, error) {
 	if json.Unmarshal(found.Value, &saved) != nil || saved.Request != r.hash() {
 		return Result{}, errKeyReused
 	}
-	for _, f := range saved.Failed {
-		if f.Index < 0 || f.Index >= len(r.Checks) { // TiKV's clients can write any value there
-			return Result{}, errKeyReused
-		}
-	}
-	if len(saved.Failed) > 0 {
-		return Result{}, r.checkFailed(saved.Failed)
+	if saved.Refusal != nil {
+		saved.Refusal.Code = CheckFailed // TiKV's clients can write any value there
+		return Result{}, saved.Refusal
 	}
 	rows := make([]Row, len(r.Ops))
 	for i, op := range r.Ops {

@@ -69,9 +69,7 @@ type Request struct {
 	TTL uint64
 	// Receipt is the result of ReceiptKey for a request that must be applied only once, or nil.
 	Receipt []byte
-	// Admit, if not nil, is called with the size of the results before anything is written. Its error ends the
-	// request.
-	Admit func(bytes int) error
+	Admit   Admit
 }
 
 // Result is the result of a request.
@@ -103,7 +101,7 @@ func (c *Client) Apply(ctx context.Context, r *Request) (Result, error) {
 
 // Read performs a valid request without writes in a snapshot.
 func (c *Client) Read(ctx context.Context, s Snapshot, r *Request) (Result, error) {
-	before, err := c.Get(ctx, s, r.reads()...)
+	before, err := c.getAll(ctx, s, r.reads(), r.Admit)
 	if err != nil {
 		return Result{}, err
 	}
@@ -202,10 +200,11 @@ func (r *Request) evaluate(reads []Row) ([]Row, error) {
 	var failed []Failure
 	for i, c := range r.Checks {
 		if row := state[string(c.Key)]; !c.holds(row) {
-			failed = append(failed, Failure{Index: i})
+			f := Failure{Index: i}
 			if row.Value != nil {
-				failed[len(failed)-1].Version = &row.Version
+				f.Version = &row.Version
 			}
+			failed = append(failed, f)
 		}
 	}
 	if len(failed) > 0 {
@@ -233,9 +232,6 @@ func (r *Request) evaluate(reads []Row) ([]Row, error) {
 	}
 	if size > MaxBytes && len(rows) > 1 {
 		return nil, errReadsTooMuch
-	}
-	if r.Admit != nil {
-		return rows, r.Admit(size)
 	}
 	return rows, nil
 }

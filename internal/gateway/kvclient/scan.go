@@ -42,6 +42,11 @@ func (r Range) Intersect(o Range) Range {
 	return r
 }
 
+// Contains reports whether a key is in the range.
+func (r Range) Contains(key []byte) bool {
+	return bytes.Compare(key, r.Start) >= 0 && (len(r.End) == 0 || bytes.Compare(key, r.End) < 0)
+}
+
 // Empty reports whether the range contains no key.
 func (r Range) Empty() bool { return len(r.End) > 0 && bytes.Compare(r.Start, r.End) >= 0 }
 
@@ -53,6 +58,7 @@ type Scan struct {
 	Versions bool
 	// Receipts includes the keys below ReceiptPrefix.
 	Receipts bool
+	Admit    Admit
 }
 
 // pageBytes is the size of keys and values after which a page ends.
@@ -61,15 +67,16 @@ const pageBytes = 4 << 20
 // Page returns the first rows of a scan, at most limit. more is false exactly if no other row follows.
 func (c *Client) Page(ctx context.Context, s Snapshot, q Scan, limit int) (rows []Row, more bool, err error) {
 	ctx, t := withTrace(ctx)
-	size, step := 0, steps{}
+	size := 0
 	q.KeysOnly = q.KeysOnly && !q.Versions // a version needs the value, which then counts in the page's size
-	next := func() int { return step.next(limit+1-len(rows), pageBytes-size) }
-	err = c.walk(ctx, s, q, next, func(r Row) bool {
-		if more = len(rows) == limit || size >= pageBytes; !more {
+	err = c.walk(ctx, s, q, limit+1, func(step []Row) (bool, error) {
+		for _, r := range step {
+			if more = len(rows) == limit || size >= pageBytes; more {
+				break
+			}
 			rows, size = append(rows, r), size+r.size()
-			step.saw(&r)
 		}
-		return !more
+		return more, q.Admit.rows(len(rows), size)
 	})
 	switch {
 	case err != nil || !q.Versions || len(rows) == 0:
@@ -86,12 +93,10 @@ func (c *Client) Page(ctx context.Context, s Snapshot, q Scan, limit int) (rows 
 // Count returns the number of rows of a scan.
 func (c *Client) Count(ctx context.Context, s Snapshot, q Scan) (n int, err error) {
 	ctx, t := withTrace(ctx)
-	step := steps{}
 	q.KeysOnly = true
-	err = c.walk(ctx, s, q, func() int { return step.next(math.MaxInt, pageBytes) }, func(r Row) bool {
-		n++
-		step.saw(&r)
-		return true
+	err = c.walk(ctx, s, q, math.MaxInt, func(step []Row) (bool, error) {
+		n += len(step)
+		return false, nil
 	})
 	if err != nil && n > 0 && ctx.Err() != nil {
 		return 0, Errorf(Unavailable, "the time limit was over after %d keys: raise the timeout, or count smaller ranges", n)
@@ -102,8 +107,9 @@ func (c *Client) Count(ctx context.Context, s Snapshot, q Scan) (n int, err erro
 // aboveAll replaces the open end of a reverse scan, whose region TiKV's client cannot look up.
 var aboveAll = bytes.Repeat([]byte{0xff}, MaxKey+1)
 
-// walk visits rows until visit returns false. next returns the number of rows for the next request.
-func (c *Client) walk(ctx context.Context, s Snapshot, q Scan, next func() int, visit func(Row) bool) error {
+// walk visits the rows of a scan step by step. visit must return enough when it has had the wanted number.
+func (c *Client) walk(ctx context.Context, s Snapshot, q Scan, wanted int, visit func([]Row) (enough bool, err error),
+) error {
 	if q.Reverse && len(q.End) == 0 {
 		q.End = aboveAll
 	}
@@ -114,10 +120,10 @@ func (c *Client) walk(ctx context.Context, s Snapshot, q Scan, next func() int, 
 	if q.Reverse {
 		slices.Reverse(parts)
 	}
-	most := math.MaxInt
+	step, most := steps{}, longestStep
 	for _, q.Range = range parts {
-		for done := q.Empty(); !done; done = done || q.Empty() {
-			limit := min(next(), most)
+		for done := false; !done && !q.Empty(); {
+			limit := step.next(min(wanted, most), pageBytes)
 			rows, last, err := c.scanRegion(ctx, s, &q, limit)
 			// A store refuses a step with too many rows, or one that has met much larger values than the last.
 			if CodeOf(classify(err)) == TooLarge && limit > 1 {
@@ -125,12 +131,11 @@ func (c *Client) walk(ctx context.Context, s Snapshot, q Scan, next func() int, 
 			} else if err != nil {
 				return err
 			}
-			done = last
-			for _, r := range rows {
-				if !visit(r) {
-					return nil
-				}
+			step.saw(rows)
+			if enough, err := visit(rows); enough || err != nil {
+				return err
 			}
+			done, wanted = last, wanted-len(rows)
 		}
 	}
 	return nil
@@ -156,7 +161,8 @@ func (c *Client) scanRegion(ctx context.Context, s Snapshot, q *Scan, limit int)
 		pairs = res.Kvs
 	case *kvrpcpb.ScanResponse:
 		if res.GetError().GetLocked() != nil { // a commit in one phase is in progress: the caller asks again
-			return nil, false, sleep(ctx, time.Millisecond)
+			Pause(ctx, time.Millisecond)
+			return nil, false, ctx.Err()
 		}
 		if pairs = res.Pairs; res.Error != nil {
 			return nil, false, tikverr.ExtractKeyErr(res.Error)
@@ -215,13 +221,4 @@ func (c *Client) rowsOf(ctx context.Context, s Snapshot, pairs []*kvrpcpb.KvPair
 		}
 	}
 	return rows, each(len(locked), func(i int) error { return c.fill(ctx, s, rows[locked[i]:][:1]) })
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -3,7 +3,6 @@ package kvclient
 import (
 	"cmp"
 	"context"
-	stderrors "errors"
 	"sync"
 	"time"
 
@@ -69,11 +68,6 @@ type storeError string
 
 func (e storeError) Error() string { return string(e) }
 
-func isStoreError(err error) bool {
-	_, ok := stderrors.AsType[storeError](err)
-	return ok
-}
-
 // trace records what TiKV's client does not report. It repeats requests by itself, and returns only the last
 // error. If it gets no answer to a write, and then a refusal or the end of the context, the write may still
 // have been applied.
@@ -90,6 +84,18 @@ type traceKey struct{}
 func withTrace(ctx context.Context) (context.Context, *trace) {
 	t := new(trace)
 	return context.WithValue(ctx, traceKey{}, t), t
+}
+
+// beginWrite is withTrace with a context that keeps the deadline of ctx, and that the caller of the request
+// cannot cancel. A write that is cancelled has an unknown outcome, and may leave locks.
+func beginWrite(ctx context.Context) (_ context.Context, _ *trace, cancel func()) {
+	deadline, limited := ctx.Deadline()
+	ctx, t := withTrace(context.WithoutCancel(ctx))
+	if !limited {
+		return ctx, t, func() {}
+	}
+	ctx, cancel = context.WithDeadline(ctx, deadline)
+	return ctx, t, cancel
 }
 
 func (t *trace) inDoubt() bool {
@@ -116,12 +122,38 @@ func (t *trace) explain(err error) error {
 		"`shoal ctl health` shows their state", cmp.Or(t.refusal.Message, t.refusal.String())))
 }
 
-// tracked is a connection to the stores that fills the trace in the context of each request.
-type tracked struct{ tikv.Client }
+// readsAtOnce limits the reads of each kind that wait for one store, because the size of an answer is unknown
+// until it has arrived. When a value of 8 MiB changes, its 10,000 long polls would otherwise ask for 80 GiB
+// at once. Each number allows 32 values, if scans and batches are in their first step.
+var readsAtOnce = map[tikvrpc.CmdType]int{
+	tikvrpc.CmdGet: 32, tikvrpc.CmdRawGet: 32,
+	tikvrpc.CmdBatchGet: 32 / firstStep, tikvrpc.CmdScan: 32 / firstStep, tikvrpc.CmdRawScan: 32 / firstStep,
+}
+
+// readLine names the reads that take turns. A store that hangs must not delay the reads at other stores, and
+// a region without a leader must not delay stale reads.
+type readLine struct {
+	store string
+	kind  tikvrpc.CmdType
+	stale bool
+}
+
+// connections are those to the stores. They apply readsAtOnce, and fill the trace in a request's context.
+type connections struct {
+	tikv.Client
+	reads queue[readLine]
+}
 
 // SendRequest implements tikv.Client.
-func (c tracked) SendRequest(ctx context.Context, addr string, req *tikvrpc.Request, timeout time.Duration,
+func (c *connections) SendRequest(ctx context.Context, addr string, req *tikvrpc.Request, timeout time.Duration,
 ) (*tikvrpc.Response, error) {
+	if width := readsAtOnce[req.Type]; width > 0 {
+		release, err := c.reads.take(ctx, readLine{addr, req.Type, req.StaleRead}, width)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+	}
 	t, ok := ctx.Value(traceKey{}).(*trace)
 	if !ok {
 		return c.Client.SendRequest(ctx, addr, req, timeout)

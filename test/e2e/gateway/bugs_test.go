@@ -30,10 +30,10 @@ var bugs = []struct{ name, file, old, broken, test, symptom string }{
 		"TestTransactions/whole-timestamps", "changes in the event",
 	},
 	{
-		"read-before-joining", "watch.go", "if f == nil || f.view().err != nil {",
-		"if f == nil { v, err := c.readKey(client, kvclient.Level{}, key); if err != nil || changed(&v) { return v, err }; " +
-			"f, _ = c.gateway.feeds.join(c.r.Context(), c.caller, nameFeed(c.space, key)); f.subscribe(key, woken); " +
-			"_, _ = c.await(woken, time.After(wait)) } else if f.view().err != nil {",
+		"read-before-joining", "watch.go", "f, err := c.joinFeed(key)",
+		"if v, err := c.readKey(kvclient.Level{}, key); err != nil || changed(&v) { return v, err }; " +
+			"f, err := c.joinFeed(key); woken := make(chan struct{}, 1); f.subscribe(key, woken); " +
+			"_, _ = c.await(woken, time.After(wait))",
 		"TestTransactions/poll-race", "has missed the write",
 	},
 	{

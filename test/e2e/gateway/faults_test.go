@@ -70,9 +70,7 @@ func TestFaults(t *testing.T) {
 		d.doors = []api{nginx(t, gateways)}
 	}
 	from := d.door().put("n/register", "0")
-	for _, g := range gateways {
-		g.api(t).watch("prefix=n/") // reads nothing
-	}
+	d.door().watch("prefix=n/") // reads nothing
 	var clients sync.WaitGroup
 	defer clients.Wait()
 	defer cancel()
@@ -88,6 +86,9 @@ func TestFaults(t *testing.T) {
 			require.Eventually(t, func() bool { return int(d.done.Load()) >= due || t.Failed() }, 3*patience, often)
 			t.Logf("%v: %d increments, %d kills", time.Since(began).Round(time.Second/10), d.done.Load(), kills)
 			if require.False(t, t.Failed()); i <= n {
+				if silent, _ := d.door().try("prefix=n/"); silent != nil { // a kill may have ended the last one
+					t.Cleanup(silent.close)
+				}
 				victim := victim(c, gateways, kills)
 				victim.Kill()
 				victim.Start()
