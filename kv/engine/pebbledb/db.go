@@ -18,6 +18,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -130,12 +131,27 @@ func (d *DB) prepare() error {
 	if err := d.disk.synced.check(dir); err != nil {
 		return err
 	}
-	for _, left := range []string{d.ingestDir(), fs.PathJoin(dir, spareName)} {
-		if err := fs.RemoveAll(left); err != nil && !stderrors.Is(err, os.ErrNotExist) {
-			return err
+	if err := fs.RemoveAll(fs.PathJoin(dir, spareName)); err != nil && !stderrors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	// This removes an empty directory, or a link: the names behind a link may be those of another engine.
+	_ = fs.Remove(d.ingestDir())
+	return firstError(d.removeMatching(d.ingestDir(), ingestFile), d.removeMatching(d.importDir(), unfinishedCopy))
+}
+
+// removeMatching removes the engine's own files from a directory. The directory may be a mount point, which
+// cannot be removed, and has other files such as lost+found.
+func (d *DB) removeMatching(dir string, own *regexp.Regexp) error {
+	names, err := d.opts.FS.List(dir)
+	if stderrors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	for _, name := range names {
+		if own.MatchString(name) {
+			err = firstError(err, d.opts.FS.Remove(d.opts.FS.PathJoin(dir, name)))
 		}
 	}
-	return nil
+	return err
 }
 
 // release releases the resources that pebble does not own.

@@ -4,8 +4,10 @@ import (
 	"context"
 	stderrors "errors"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
@@ -101,8 +103,20 @@ func (d *DB) keepTable(path, name string) error {
 			return err
 		}
 	}
-	return firstError(fs.Rename(path, d.importPath(name)), syncDir(fs, dir))
+	err := fs.Rename(path, d.importPath(name))
+	if stderrors.Is(err, syscall.EXDEV) { // one of the two directories is a mount point
+		draft := fs.PathJoin(dir, "."+fs.PathBase(path))
+		if err = vfs.Copy(fs, path, draft); err == nil {
+			err = fs.Rename(draft, d.importPath(name))
+		}
+		_, _ = fs.Remove(draft), fs.Remove(path) // Open removes them otherwise
+	}
+	return firstError(err, syncDir(fs, dir))
 }
+
+// unfinishedCopy matches the name under which keepTable copies a table. It has the suffix of a table, by
+// which package encryptedfs knows that it must encrypt the file.
+var unfinishedCopy = regexp.MustCompile(`^\.\d+\.sst$`)
 
 // Tables lists the directory.
 func (d *DB) Tables() (found []engine.TableInfo, err error) {
@@ -114,7 +128,7 @@ func (d *DB) Tables() (found []engine.TableInfo, err error) {
 	for _, file := range files {
 		name, ok := strings.CutSuffix(file, tableSuffix)
 		info, statErr := d.opts.FS.Stat(d.importPath(name))
-		if ok && statErr == nil { // else it was removed meanwhile
+		if ok && statErr == nil && !unfinishedCopy.MatchString(file) { // a table may be removed meanwhile
 			found = append(found, engine.TableInfo{Name: name, Size: uint64(info.Size())})
 		}
 	}

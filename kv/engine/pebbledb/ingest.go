@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"regexp"
 
 	"github.com/cockroachdb/pebble/v2/objstorage"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
@@ -169,7 +170,10 @@ func (s *staged) make() *tables {
 	return s.made
 }
 
-// newIngestPath returns a new path in the directory that Open removes.
+// ingestFile matches the names of newIngestPath.
+var ingestFile = regexp.MustCompile(`^\d+\.sst$`)
+
+// newIngestPath returns the path for a new file that Open removes.
 func (d *DB) newIngestPath() (string, error) {
 	fs := d.opts.FS
 	return fs.PathJoin(d.ingestDir(), fmt.Sprintf("%d.sst", d.ingests.Add(1))), fs.MkdirAll(d.ingestDir(), 0o755)

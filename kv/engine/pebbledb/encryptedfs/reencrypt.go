@@ -18,7 +18,7 @@ import (
 // from an earlier start, and so it no longer changes. Reencrypt therefore copies it, renames the copy over
 // it, and switches its readers to the copy. Pebble notices nothing, and a crash leaves one of the two.
 
-// copyName is the unfinished copy, in the engine's directory.
+// copyName is the unfinished copy. It lies beside its original, because no rename leaves a mount point.
 const copyName = "REENCRYPT.dbtmp"
 
 // subdirectories are the places of the engine's files: its own, those of ingests, and those of bulk loads.
@@ -54,8 +54,10 @@ func (fs *FS) inspect(name string) (found, error) {
 // Reencrypt replaces the stale files, while the engine is open. It returns nil when none is left, durably. It
 // may be called again after an error, but not concurrently.
 func (fs *FS) Reencrypt(ctx context.Context, p Progress) error {
-	if err := fs.FS.Remove(fs.PathJoin(fs.dir, copyName)); err != nil && !stderrors.Is(err, os.ErrNotExist) {
-		return err
+	for _, sub := range subdirectories {
+		if err := fs.FS.Remove(fs.PathJoin(fs.dir, sub, copyName)); err != nil && !stderrors.Is(err, os.ErrNotExist) {
+			return err
+		}
 	}
 	for {
 		stale, err := fs.findStale(ctx)
@@ -154,7 +156,7 @@ func (fs *FS) replace(ctx context.Context, name string, p Progress) error {
 	if _, stale := fs.keys.Classify(from.key); !stale {
 		return nil // the name has passed to a new file, which may still be written
 	}
-	draft := fs.PathJoin(fs.dir, copyName)
+	draft := fs.PathJoin(fs.PathDir(name), copyName)
 	defer func() { _ = fs.FS.Remove(draft) }() // if it remains, the next call removes it
 	if err := fs.copyTo(ctx, draft, from, p); err != nil {
 		return err
