@@ -88,7 +88,7 @@ func (s span) contains(o span) bool {
 type deletion struct {
 	span
 	keys uint64 // 0 for the whole span
-	// shares has the share of each table's pairs that lies in the span, by the table's id.
+	// shares has the share of each table that lies in the span, by the table's id.
 	shares map[uint64]float64
 }
 
@@ -161,6 +161,9 @@ func (d *DB) addGarbage(g garbage, all levels, del *deletion, level int, seq peb
 		share, known := del.shares[t.id]
 		if !known {
 			share = d.shareInside(del.span, t)
+			if del.keys == 0 && share < maxGarbage {
+				share = max(share, d.largeShareInside(del.span, t))
+			}
 		}
 		shares[t.id], pairs = share, pairs+share*float64(t.pairs)
 	}

@@ -15,7 +15,8 @@ import (
 // A tombstone does not say how large its value was, so garbage.go assumes the average size. That misses 50
 // deleted values of a megabyte among a million small ones. Therefore the passes also look up a sample of the
 // deleted keys in the older tables, and add up the large values that they find. They do so only in the column
-// family default, because the others hold short records.
+// family default, because the others hold short records. For a deleted range, they add up the large values
+// in the range.
 
 const (
 	// maxSampledKeys limits a sample.
@@ -172,6 +173,27 @@ func (d *DB) largeValuesIn(t *table, keys []*sampledKey) (found []*sampledKey) {
 		return it.Error()
 	})
 	return found
+}
+
+// largeShareInside returns the share of a table's bytes that the large values in a span have. It reads no
+// blob file, and returns what it can read.
+func (d *DB) largeShareInside(s span, t *table) float64 {
+	if engine.CF(s.lower[0]) != engine.Default {
+		return 0
+	}
+	var separated uint32
+	var sum uint64
+	blobs := sstable.TableBlobContext{BlobHandleFn: notingLength(sstable.DebugHandlesBlobContext.BlobHandleFn, &separated)}
+	_ = d.withTable(d.opts.FS.PathJoin(d.opts.Dir, t.file), blobs, func(it sstable.Iterator) error {
+		for kv := it.SeekGE(s.lower, 0); kv != nil && bytes.Compare(kv.K.UserKey, s.upper) < 0; kv = it.Next() {
+			if size := max(uint64(separated), uint64(kv.V.Len())); size >= separatedFrom {
+				sum += size
+			}
+			separated = 0
+		}
+		return it.Error()
+	})
+	return min(1, float64(sum)/float64(max(1, t.bytes)))
 }
 
 // notingLength wraps the decoder of references to blob files. V is a type that pebble does not export.

@@ -344,8 +344,8 @@ func (d *DB) Compact(ctx context.Context) error {
 	})
 }
 
-// Reclaim drops the data of a deleted range from the tables, however little it seems to be. The passes judge
-// a table by its number of deleted pairs, so they miss a few large values beside many small ones that remain.
+// Reclaim drops the data of a deleted range from the tables, however little it is. The passes leave a table
+// alone if it has little garbage.
 func (d *DB) Reclaim(ctx context.Context, start, end []byte) error {
 	return d.reclaim.call(ctx, func(ctx context.Context) error {
 		if err := d.usable(); err != nil {

@@ -255,6 +255,29 @@ func TestFewLargeValuesAmongManySmallOnesAreFreed(t *testing.T) {
 	}
 }
 
+// A deleted range frees its large values, although most pairs of their table remain.
+func TestARangeOfLargeValuesBesideManySmallOnesIsFreed(t *testing.T) {
+	for _, c := range []struct {
+		noBlobs bool
+		keys    int // that the range has; the engine does not count more than 2048 of them
+	}{{false, 40}, {true, 40}, {false, 2100}} {
+		v := openValues(t, 128<<10, func(o *pebbledb.Options) { o.NoBlobFiles = c.noBlobs })
+		v.write(func(b engine.Batch) {
+			for i := range 10 * c.keys {
+				if v.model[i] = []byte("small"); c.keys-40 <= i && i < c.keys {
+					v.newValue(i)
+				}
+				b.Put(engine.Default, numbered(i), v.model[i])
+			}
+		})
+		require.NoError(t, v.FlushNow())
+		require.GreaterOrEqual(t, v.stored(), 40)
+		v.deleteRange(0, c.keys)
+		v.settle()
+		require.LessOrEqual(t, v.stored(), 1, "%+v", c)
+	}
+}
+
 // A compaction that does not fit lets a smaller one pass, and is not repeated in each pass.
 func TestSmallCompactionsPassOneThatDoesNotFit(t *testing.T) {
 	var refused atomic.Int64
