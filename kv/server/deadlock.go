@@ -8,9 +8,11 @@ import (
 	"github.com/pingcap/kvproto/pkg/deadlock"
 	"google.golang.org/grpc"
 
+	"github.com/shoal-kv/shoal/kv/fair"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/request/lockwait"
 	"github.com/shoal-kv/shoal/kv/server/service"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
 // deadlocks finds cycles of transactions that wait for each other's locks. The waits of a cycle may be on
@@ -29,7 +31,10 @@ type deadlocks struct {
 	dial func(address string) (*grpc.ClientConn, error)
 
 	start sync.Once
-	news  chan waitNews
+	news  chan queuedNews
+	// places counts the reports in news by their keyspaces.
+	placesMu sync.Mutex
+	places   fair.Limit[keyspace.Space]
 
 	mu       sync.Mutex
 	detector lockwait.Detector
@@ -42,19 +47,34 @@ type waitNews struct {
 	begins bool
 }
 
-// maxWaitNews is the number of reports that may wait for the detector.
+// queuedNews is a report that waits for the detector.
+type queuedNews struct {
+	waitNews
+	place fair.Place[keyspace.Space]
+}
+
+// maxWaitNews is the number of reports that may wait for the detector, as a limit of package fair. So the
+// waits of one keyspace do not hide the deadlocks of another.
 const maxWaitNews = 4096
 
 func newDeadlocks(e *executor, l *service.Lifecycle) *deadlocks {
-	d := &deadlocks{executor: e, lifecycle: l, news: make(chan waitNews, maxWaitNews), began: time.Now()}
+	d := &deadlocks{executor: e, lifecycle: l, news: make(chan queuedNews, 2*maxWaitNews), began: time.Now()}
+	d.places.Max = maxWaitNews
 	e.machine.Waits = func(edge lockwait.Edge, begins bool) {
 		d.start.Do(func() { l.Go(d.run) })
-		select {
-		case d.news <- waitNews{edge, begins}:
-		default:
-		}
+		d.offer(waitNews{edge, begins})
 	}
 	return d
+}
+
+// offer queues a report, or drops it. It never waits, because news has room for all places.
+func (d *deadlocks) offer(n waitNews) {
+	space := func() keyspace.Space { return keyspace.SpaceOf(n.Key, d.detector.Keyspaces()) }
+	d.placesMu.Lock()
+	defer d.placesMu.Unlock()
+	if place, ok := d.places.Take(len(d.news), space); ok {
+		d.news <- queuedNews{n, place}
+	}
 }
 
 // run sends the reports to the detector until the server has answered its clients.
@@ -64,7 +84,10 @@ func (d *deadlocks) run() {
 	for {
 		select {
 		case n := <-d.news:
-			at.tell(n)
+			d.placesMu.Lock()
+			n.place.Leave()
+			d.placesMu.Unlock()
+			at.tell(n.waitNews)
 		case <-d.lifecycle.Drained():
 			return
 		}

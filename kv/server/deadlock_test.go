@@ -11,6 +11,8 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/kv/request/lockwait"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/rpc"
 )
 
@@ -97,4 +99,23 @@ func TestDeadlock(t *testing.T) {
 			other.held()
 		})
 	}
+}
+
+// While the detector is slow, the reports of one keyspace leave room for those of the others.
+func TestReportsOfWaitsAreSharedFairly(t *testing.T) {
+	d := newDeadlocks(&executor{machine: new(request.Executor)}, nil)
+	d.detector.Keyspaces = func() bool { return true }
+	report := func(id uint32, n int) int {
+		before := len(d.news)
+		for range n {
+			d.offer(waitNews{lockwait.Edge{Key: keyspace.Prefix(keyspace.Txn, id)}, true})
+		}
+		return len(d.news) - before
+	}
+	require.Equal(t, maxWaitNews, report(1, 3*maxWaitNews))
+	require.Equal(t, 10, report(2, 10))
+	for id := range uint32(maxWaitNews) {
+		report(3+id, 10)
+	}
+	require.Len(t, d.news, 2*maxWaitNews)
 }
