@@ -25,6 +25,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/internal/gateway"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
@@ -126,6 +127,9 @@ type Cluster struct {
 // Start starts a cluster. It returns when all stores and schedulers serve, and fails if ctx ends earlier.
 // WaitWhole waits for the replicas.
 func Start(ctx context.Context, opts Options) (_ *Cluster, err error) {
+	if err := files.CheckPath(opts.Dir); err != nil {
+		return nil, errors.Annotate(err, "local.Options.Dir")
+	}
 	opts.defaults()
 	c := &Cluster{opts: opts, fatal: make(chan error, 1), closing: make(chan struct{})}
 	defer func() {

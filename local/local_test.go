@@ -17,6 +17,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
+	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
 	"github.com/shoal-kv/shoal/kv/node"
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/scheduler/server"
@@ -147,4 +148,16 @@ func TestAFailureIsTold(t *testing.T) {
 	case <-time.After(30 * time.Second):
 		require.Fail(t, "nobody was told")
 	}
+}
+
+// The operating system would take the URL for the relative path s3:/bucket/x.
+func TestLibrariesRefuseAURLAsTheirDirectory(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const url = "s3://bucket/x"
+	_, cluster := local.Start(t.Context(), local.Options{Dir: url})
+	_, db := pebbledb.Open(pebbledb.Options{Dir: url})
+	for _, err := range []error{cluster, db} {
+		require.ErrorContains(t, err, "is a URL")
+	}
+	require.NoDirExists(t, "s3:")
 }

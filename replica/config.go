@@ -11,6 +11,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/rpc"
 )
@@ -96,6 +97,9 @@ func (c *Config) check() error {
 		return errors.New("replica.Config needs Dir, or InMemory for a test")
 	case c.ElectionTimeout != 0 && c.ElectionTimeout < 10*time.Millisecond:
 		return errors.Errorf("replica.Config.ElectionTimeout is %v, but must be at least 10 ms", c.ElectionTimeout)
+	}
+	if err := files.CheckPath(c.Dir); err != nil && !c.InMemory {
+		return errors.Annotate(err, "replica.Config.Dir")
 	}
 	if c.Listen == "" {
 		c.Listen = c.Addr

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/internal/authority"
@@ -108,6 +109,7 @@ func TestConfigIsChecked(t *testing.T) {
 		"New":      {Dir: "x", Addr: "x:1"},
 		"Dir":      {Addr: "x:1", New: create},
 		"Election": {InMemory: true, Addr: "x:1", New: create, ElectionTimeout: 1},
+		"is a URL": {Dir: "s3://bucket/x", Addr: "x:1", New: create},
 		"TLS":      {InMemory: true, Addr: "x:1", New: create, TLS: replica.TLS{CA: "ca.pem"}},
 	} {
 		_, err := replica.Start(c)
@@ -122,6 +124,25 @@ func certificates(t *testing.T) replica.TLS {
 	files, err := ca.Issue("host", "127.0.0.1")
 	require.NoError(t, err)
 	return replica.TLS{CA: files.CA, Cert: files.Cert, Key: files.Key}
+}
+
+func TestAHostAnnouncesTheEndOfItsCertificate(t *testing.T) {
+	ca, err := authority.Open(t.TempDir())
+	require.NoError(t, err)
+	files, err := ca.IssueUntil(time.Now().Add(30*time.Minute), "host")
+	require.NoError(t, err)
+	var logs buffer
+	metrics := prometheus.NewRegistry()
+	h, err := replica.Start(replica.Config{
+		Addr: "a:1", New: new(node).create, Network: replica.MemoryNetwork(), InMemory: true, Metrics: metrics,
+		TLS: replica.TLS{CA: files.CA, Cert: files.Cert, Key: files.Key}, Logger: slog.New(slog.NewTextHandler(&logs, nil)),
+	})
+	require.NoError(t, err)
+	require.NoError(t, h.Close())
+	require.Contains(t, logs.String(), "a certificate of this process expires", "although nobody reads the metrics")
+	n, err := testutil.GatherAndCount(metrics, "shoal_certificate_expiring")
+	require.NoError(t, err)
+	require.Equal(t, 1, n)
 }
 
 // Groups behave the same over TCP, over TLS and in memory.

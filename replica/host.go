@@ -153,6 +153,12 @@ func start(c Config, only uint64) (_ *Host, err error) {
 	h.running.Go(h.supervise)
 	h.running.Go(h.claimAddresses)
 	h.running.Go(h.collectLog)
+	if h.security.Enabled() {
+		if c.Metrics != nil {
+			c.Metrics.MustRegister(h.security.Metrics()...)
+		}
+		h.running.Go(h.announceExpiry)
+	}
 	if h.moves > 0 {
 		h.running.Go(h.announce)
 	}
@@ -216,6 +222,13 @@ func (h *Host) collectLog() {
 		if err := log.KeepCollecting(nil, h.ctx.Done()); err != nil {
 			h.store.Fail(err)
 		}
+	}
+}
+
+// announceExpiry logs a warning while the end of the host's certificate is near.
+func (h *Host) announceExpiry() {
+	for running := true; running; running = sleep(h.ctx, time.Minute) {
+		h.security.Expiry()
 	}
 }
 

@@ -22,3 +22,9 @@ func TestASpoolWithoutItsDirectoryStops(t *testing.T) {
 	require.ErrorIs(t, err, files.ErrGone)
 	require.ErrorContains(t, err, dir)
 }
+
+func TestAURLIsNoDirectory(t *testing.T) {
+	connect := func(context.Context) (*txnkv.Client, error) { return nil, errors.New("down") }
+	_, err := Open(Options{Dir: "s3://bucket/x", Connect: connect})
+	require.ErrorContains(t, err, "is a URL")
+}

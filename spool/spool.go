@@ -64,6 +64,9 @@ func Open(o Options) (*Spool, error) {
 	if o.Dir == "" || o.Connect == nil {
 		return nil, errors.New("a spool needs a directory, and a function that connects to the cluster")
 	}
+	if err := files.CheckPath(o.Dir); err != nil {
+		return nil, errors.Annotate(err, "spool.Options.Dir")
+	}
 	connect := func(ctx context.Context) (cluster, error) {
 		c, err := o.Connect(ctx)
 		if err != nil {

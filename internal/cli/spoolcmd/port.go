@@ -4,7 +4,9 @@ import (
 	"context"
 	"path/filepath"
 	"sync"
+	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/internal/pdapi"
@@ -35,4 +37,27 @@ func securePort(cfg *Config, logger *zap.Logger) (_ rpc.Security, stop func(), _
 	var following sync.WaitGroup
 	following.Go(func() { revoked.Follow(ctx) })
 	return port, func() { cancel(); following.Wait() }, nil
+}
+
+// announceExpiry registers the metrics of the spool's certificate, and logs a warning while its end is near.
+// stop ends the goroutine that does so.
+func announceExpiry(cfg *Config, logger *zap.Logger, registry prometheus.Registerer) (stop func(), _ error) {
+	security, err := rpc.NewSecurity(cfg.Security.files(), logger)
+	if err != nil || !security.Enabled() {
+		return func() {}, err
+	}
+	registry.MustRegister(security.Metrics()...)
+	stopped := make(chan struct{})
+	var announcing sync.WaitGroup
+	announcing.Go(func() {
+		for {
+			security.Expiry()
+			select {
+			case <-time.After(time.Minute):
+			case <-stopped:
+				return
+			}
+		}
+	})
+	return func() { close(stopped); announcing.Wait() }, nil
 }

@@ -111,9 +111,9 @@ func serve(cfg *Config) error {
 // service is a spool with its server.
 type service struct {
 	*spool.Spool
-	server   *http.Server
-	fatal    chan error
-	stopPort func()
+	server *http.Server
+	fatal  chan error
+	stop   func() // ends the goroutines for certificates
 }
 
 func start(cfg *Config, logger *zap.Logger, metrics ...prometheus.Collector) (_ *service, err error) {
@@ -131,11 +131,16 @@ func start(cfg *Config, logger *zap.Logger, metrics ...prometheus.Collector) (_ 
 	if err != nil {
 		return nil, err
 	}
+	stopAnnouncing, err := announceExpiry(cfg, logger, registry)
+	stop := func() { stopAnnouncing(); stopPort() }
 	defer func() {
 		if err != nil {
-			stopPort()
+			stop()
 		}
 	}()
+	if err != nil {
+		return nil, err
+	}
 	listener, err := net.Listen("tcp", cfg.Addr)
 	if err != nil {
 		return nil, errors.Annotate(err, "cannot listen")
@@ -145,7 +150,7 @@ func start(cfg *Config, logger *zap.Logger, metrics ...prometheus.Collector) (_ 
 		_ = listener.Close() // it has no connection yet
 		return nil, err
 	}
-	s := &service{Spool: sp, fatal: make(chan error, 1), stopPort: stopPort}
+	s := &service{Spool: sp, fatal: make(chan error, 1), stop: stop}
 	s.server = rpc.HTTPServer(handler(sp, registry), rpc.Hosts{
 		Names: append([]string{cfg.Addr}, cfg.Security.AllowedHosts...), Setting: "security.allowed-hosts",
 	})
@@ -206,6 +211,6 @@ func (s *service) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeLimit/2)
 	defer cancel()
 	_ = s.server.Shutdown(ctx) // requests that have not ended are cut off
-	s.stopPort()
+	s.stop()
 	s.Spool.Close()
 }

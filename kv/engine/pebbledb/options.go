@@ -10,6 +10,7 @@ import (
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -90,6 +91,9 @@ type Options struct {
 func (o Options) withDefaults() (Options, error) {
 	if o.Dir == "" {
 		return o, errors.New("pebbledb: no directory given")
+	}
+	if err := files.CheckPath(o.Dir); err != nil {
+		return o, errors.Annotate(err, "pebbledb")
 	}
 	if o.BlockCacheBytes < 0 || o.MemTableBytes < 0 || o.MaxMemTables < 0 || o.MaxOpenFiles < 0 || o.LogBytesPerSync < 0 {
 		return o, errors.New("pebbledb: sizes must not be negative")
