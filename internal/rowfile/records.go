@@ -91,8 +91,26 @@ func (c *records) next() ([]string, error) {
 			if at, err = c.take(at, b); err != nil {
 				return nil, err
 			}
+			if at == bare || at == quoted {
+				size += c.takeOrdinary(c.limit - 1 - size)
+			}
 		}
 	}
+}
+
+// takeOrdinary adds the following bytes of a field that have no special meaning, up to room of them, and
+// returns their number. Byte by byte, a spool would need seconds to find that a request is too large.
+func (c *records) takeOrdinary(room int) int {
+	const window = 512 // so that a line of many short fields is not searched again for each
+	run, _ := c.r.Peek(min(c.r.Buffered(), room, window))
+	for _, special := range [...]byte{c.delimiter, '\n', '"', '\r'} {
+		if at := bytes.IndexByte(run, special); at >= 0 {
+			run = run[:at]
+		}
+	}
+	c.buf.Write(run)
+	_, _ = c.r.Discard(len(run)) // the bytes were peeked
+	return len(run)
 }
 
 // plain returns the fields of the next line if it has neither quotes nor CR, as most lines, and nil

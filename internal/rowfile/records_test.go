@@ -2,7 +2,9 @@ package rowfile
 
 import (
 	"encoding/csv"
+	"fmt"
 	"io"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -29,6 +31,22 @@ func TestRecordsKeepEveryByteBetweenQuotes(t *testing.T) {
 	got, err := readRecords(r)
 	require.NoError(t, err)
 	require.Equal(t, [][]string{{"k", "a\r\nb\rc\r\r\n"}, {"", "x\ry"}}, got)
+}
+
+// The reader takes runs of ordinary bytes from its buffer. That changes neither a record nor its limit.
+func TestRunsOfBytesEqualSingleBytes(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	pieces := []string{"a", "bcd", strings.Repeat("e", 600), ",", `,"`, `"`, `""`, "\r", "\n"}
+	for range 2000 {
+		var in string
+		for range rng.IntN(8) {
+			in += pieces[rng.IntN(len(pieces))]
+		}
+		limit := max(1, len(in)+2-rng.IntN(6))
+		want, wantErr := newRecords(iotest.OneByteReader(strings.NewReader(in)), ',', limit).next()
+		got, err := newRecords(strings.NewReader(in), ',', limit).next()
+		require.Equal(t, fmt.Sprintf("%q %v", want, wantErr), fmt.Sprintf("%q %v", got, err), "%q", in)
+	}
 }
 
 // FuzzRecords compares the reader with the standard one. They differ only in CR LF between quotes.
