@@ -1,10 +1,12 @@
 //go:build e2e
 
 // Package limits exceeds each limit of the ports of real processes that have little memory: twice, and ten
-// times at full size. docs/operate/limits.md lists the limits.
+// times at full size. The port must name the limit, and serve another client meanwhile; at full size, both
+// within a second. docs/operate/limits.md lists the limits, and test/e2e/gateway floods the gateway.
 package limits
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"fmt"
@@ -100,14 +102,18 @@ func large(n int) encoded {
 	return append(encoded{head}, slices.Repeat(encoded{make([]byte, mib)}, n)...)
 }
 
-// servesAnother checks that a new client gets an answer.
-func (p port) servesAnother(t *testing.T) {
-	t.Helper()
-	conn := dial(t, p.addr)
-	_, err := grpc_health_v1.NewHealthClient(conn).Check(t.Context(), &grpc_health_v1.HealthCheckRequest{},
-		grpc.WaitForReady(true))
-	require.NoError(t, err)
-	require.NoError(t, conn.Close())
+// another is a client that asks for the port's health.
+func (p port) another(ctx context.Context) error {
+	conn, err := rpc.Dial(p.addr, rpc.Security{}, grpc.WithContextDialer(
+		func(ctx context.Context, addr string) (net.Conn, error) {
+			return otherHost.DialContext(ctx, "tcp", addr)
+		}))
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	_, err = grpc_health_v1.NewHealthClient(conn).Check(ctx, &grpc_health_v1.HealthCheckRequest{})
+	return err
 }
 
 // watch opens a stream that stays open, and returns the port's first answer.
@@ -119,131 +125,201 @@ func watch(ctx context.Context, conn *grpc.ClientConn) error {
 	return err
 }
 
-// each runs n attempts at the same time, and returns all their errors as one text.
-func each(n int, attempt func() error) string {
-	var mu sync.Mutex
-	var all sync.WaitGroup
-	texts := make(map[string]int)
-	for range n {
-		all.Go(func() {
-			err := attempt()
-			mu.Lock()
-			defer mu.Unlock()
-			texts[fmt.Sprint(err)]++
-		})
-	}
-	all.Wait()
-	return fmt.Sprint(texts)
-}
-
 func (p port) exceed(t *testing.T) {
-	send := func(t *testing.T, req encoded) error {
-		conn := dial(t, p.addr)
-		defer conn.Close()
-		return conn.Invoke(t.Context(), p.call, req, p.answer())
-	}
-	t.Run("message", func(t *testing.T) {
-		require.ErrorContains(t, send(t, large(times()*p.message)), fmt.Sprintf("vs. %d)", p.message*mib))
-	})
-	t.Run("keys", func(t *testing.T) {
-		keys := bytes.Repeat([]byte{2<<3 | 2, 0}, times()*rpc.MaxFields)
-		require.ErrorContains(t, send(t, encoded{keys}), "the limit is 500000")
-	})
-	t.Run("incomplete messages", func(t *testing.T) {
-		req := large(p.message - 1)
-		errors := each(times()*p.incomplete/p.message, func() error { return send(t, req) })
-		if size.Full() { // fewer messages may happen to arrive one after the other
-			require.Contains(t, errors, fmt.Sprintf("limit of %d bytes of incomplete messages", p.incomplete*mib))
+	exceed := bystander(p.another).exceed
+	send := func(t *testing.T, req encoded) func() error {
+		return func() error {
+			conn := dial(t, p.addr)
+			defer conn.Close()
+			return conn.Invoke(t.Context(), p.call, req, p.answer())
 		}
-		p.servesAnother(t)
+	}
+	exceed(t, "message", refusal{text: fmt.Sprintf(`vs\. %d\)`, p.message*mib)}, func(t *testing.T, f *flood) {
+		f.try(send(t, large(times()*p.message)))
 	})
-	t.Run("streams", func(t *testing.T) {
+	exceed(t, "keys", refusal{text: "the limit is 500000"}, func(t *testing.T, f *flood) {
+		f.try(send(t, encoded{bytes.Repeat([]byte{2<<3 | 2, 0}, times()*rpc.MaxFields)}))
+	})
+	incomplete := fmt.Sprintf("limit of %d bytes of incomplete messages", p.incomplete*mib)
+	exceed(t, "incomplete messages", refusal{text: incomplete, closes: true, overlap: true}, func(t *testing.T, f *flood) {
+		f.each(times()*p.incomplete/p.message, send(t, large(p.message-1)))
+	})
+	exceed(t, "streams", refusal{text: "limit of 4096 calls and streams"}, func(t *testing.T, f *flood) {
 		const perConnection = 1000 // HTTP/2 makes a client of a store wait beyond 1024
-		var errors string
 		for range times()*rpc.MaxStreams/perConnection + 1 {
 			conn := dial(t, p.addr)
-			errors = each(perConnection, func() error { return watch(t.Context(), conn) })
+			f.each(perConnection, func() error { return watch(t.Context(), conn) })
 		}
-		require.Contains(t, errors, "limit of 4096 calls and streams")
-		p.servesAnother(t)
 	})
-	t.Run("idle connections", func(t *testing.T) {
-		openIdle(t, p.addr, times()*connections, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00")
-		p.servesAnother(t)
-	})
-	t.Run("busy connections", func(t *testing.T) {
-		var errors string
+	exceed(t, "idle connections", refusal{}, func(t *testing.T, _ *flood) {
 		for range times() * connections {
-			conn := dial(t, p.addr)
-			if err := watch(t.Context(), conn); err != nil {
-				errors += err.Error()
-				require.NoError(t, conn.Close())
-			}
+			open(t, p.addr, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00")
 		}
-		require.Contains(t, errors, "limit of 64 connections")
 	})
 }
 
-func openIdle(t *testing.T, addr string, n int, greeting string) {
-	t.Helper()
-	for range n {
-		conn, err := net.Dial("tcp", addr)
-		require.NoError(t, err)
-		t.Cleanup(func() { _ = conn.Close() })
-		_, _ = io.WriteString(conn, greeting) // the port may have closed it
-	}
+// occupy keeps all connections busy. The port needs a moment to notice their end, so this load comes last.
+func (p port) occupy(t *testing.T) {
+	full := refusal{text: "limit of 64 connections", closes: true}
+	bystander(p.another).exceed(t, "busy connections", full, func(t *testing.T, f *flood) {
+		for range times() * connections {
+			f.try(func() error {
+				conn := dial(t, p.addr)
+				err := watch(t.Context(), conn)
+				if err != nil {
+					_ = conn.Close() // it would connect again
+				}
+				return err
+			})
+		}
+	})
 }
 
-// ask returns the status and the text of an answer, or the error.
-func ask(method, url string, body io.Reader, header ...string) string {
-	req, err := http.NewRequest(method, url, body)
+// open returns a connection that has sent some bytes, and stays open until the test ends.
+func open(t *testing.T, addr, sent string) net.Conn {
+	t.Helper()
+	conn, err := net.Dial("tcp", addr)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = conn.Close() })
+	_, _ = io.WriteString(conn, sent) // the port may have closed it
+	return conn
+}
+
+// ask sends a request. Unless it succeeds, the error has the status and the text of the answer.
+func ask(ctx context.Context, from *net.Dialer, method, url string, body io.Reader, header ...string) error {
+	req, err := http.NewRequestWithContext(ctx, method, url, body)
 	if err != nil {
-		return err.Error()
+		return err
 	}
-	req.Close = true
 	for pair := range slices.Chunk(header, 2) {
 		req.Header.Set(pair[0], pair[1])
 	}
-	res, err := http.DefaultClient.Do(req)
+	req.Close = true
+	conn, err := from.DialContext(ctx, "tcp", req.URL.Host)
 	if err != nil {
-		return err.Error()
+		return err
+	}
+	// A port answers before a large request has arrived, and closes the connection. Go's client may then return
+	// the failure of its write instead of the answer.
+	var writing sync.WaitGroup
+	defer writing.Wait()
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	writing.Go(func() { _ = req.Write(conn) })
+	res, err := http.ReadResponse(bufio.NewReader(conn), req)
+	if err != nil {
+		return err
 	}
 	defer res.Body.Close()
-	text, _ := io.ReadAll(io.LimitReader(res.Body, 300))
-	return fmt.Sprintf("%d %s", res.StatusCode, text)
+	if text, _ := io.ReadAll(io.LimitReader(res.Body, 300)); res.StatusCode >= http.StatusMultipleChoices {
+		return fmt.Errorf("%d %s", res.StatusCode, text)
+	}
+	return nil
 }
 
+// request returns an attempt of the host that exceeds the limits.
+func request(t *testing.T, method, url string, body io.Reader, header ...string) func() error {
+	return func() error { return ask(t.Context(), new(net.Dialer), method, url, body, header...) }
+}
+
+// reader is a client that gets a page.
+func reader(url string) bystander {
+	return func(ctx context.Context) error { return ask(ctx, &otherHost, "GET", url, nil) }
+}
+
+// exceedHTTP exceeds the limits that all HTTP ports have. The page at path must be short.
 func exceedHTTP(t *testing.T, addr, path string, limit int) {
 	url := "http://" + addr + path
-	require.Regexp(t, "^403 .*other sites", ask("GET", url, nil, "Origin", "http://foreign.example"))
-	require.Regexp(t, "^431 ", ask("GET", url, nil, "Long", strings.Repeat("x", times()*64<<10)))
-	openIdle(t, addr, times()*limit, "GET /")
-	require.Eventually(t, func() bool { return strings.HasPrefix(ask("GET", url, nil), "200 ") }, time.Minute,
-		10*time.Millisecond)
+	exceed := reader(url).exceed
+	exceed(t, "foreign page", refusal{text: "^403 .*other sites"}, func(t *testing.T, f *flood) {
+		f.try(request(t, "GET", url, nil, "Origin", "http://foreign.example"))
+	})
+	exceed(t, "header", refusal{text: "^431 .*Header Fields Too Large"}, func(t *testing.T, f *flood) {
+		f.try(request(t, "GET", url, nil, "Long", strings.Repeat("x", times()*64<<10)))
+	})
+	exceed(t, "idle connections", refusal{}, func(t *testing.T, _ *flood) {
+		for range times() * limit {
+			open(t, addr, "GET /")
+		}
+	})
+	// A request whose body never arrives stays in progress, and gets no answer.
+	unfinished := "GET " + path + " HTTP/1.1\r\nHost: " + addr + "\r\nContent-Length: 1\r\n\r\n"
+	full := refusal{text: `503 .*limit of \d+ connections`, closes: true}
+	exceed(t, "busy connections", full, func(t *testing.T, f *flood) {
+		for range times() * limit {
+			open(t, addr, unfinished)
+		}
+		for began, named := time.Now(), false; !named && time.Since(began) < patience; {
+			// The port names its limit to only a few refused connections at a time. It may also have room left,
+			// because it evicts connections whose request it has not read yet.
+			var err error
+			f.try(func() error { err = request(t, "GET", url, nil)(); return err })
+			if err == nil {
+				open(t, addr, unfinished)
+			} else if named = strings.HasPrefix(err.Error(), "503 "); !named {
+				<-time.After(10 * time.Millisecond)
+			}
+		}
+	})
+}
+
+// repeated returns a text n times, without a copy.
+func repeated(text string, n int) io.Reader {
+	parts := make([]io.Reader, n)
+	for i := range parts {
+		parts[i] = strings.NewReader(text)
+	}
+	return io.MultiReader(parts...)
+}
+
+func exceedCommands(t *testing.T, store port) {
+	type command = tikvpb.BatchCommandsRequest_Request
+	delayed := &command{
+		Cmd: &tikvpb.BatchCommandsRequest_Request_Empty{Empty: &tikvpb.BatchCommandsEmptyRequest{DelayTime: 600_000}},
+	}
+	long := &command{Cmd: &tikvpb.BatchCommandsRequest_Request_RawGet{RawGet: &kvrpcpb.RawGetRequest{
+		Context: &kvrpcpb.Context{ResourceGroupTag: make([]byte, times()*mib)}, Key: []byte("k"),
+	}}}
+	for _, c := range []struct {
+		limit, text string
+		commands    []*command
+	}{
+		{"number", "more than 16384 commands", slices.Repeat([]*command{delayed}, times()*16384)},
+		{"delayed", "1024 delayed", slices.Repeat([]*command{delayed}, times()*1024)},
+		{"context", "context has more than 1048576 bytes", []*command{long}},
+	} {
+		bystander(store.another).exceed(t, c.limit, refusal{text: c.text}, func(t *testing.T, f *flood) {
+			stream, err := tikvpb.NewTikvClient(dial(t, store.addr)).BatchCommands(t.Context())
+			require.NoError(t, err)
+			f.try(func() error {
+				// If the store has ended the stream, Recv returns the reason.
+				_ = stream.Send(&tikvpb.BatchCommandsRequest{Requests: c.commands, RequestIds: make([]uint64, len(c.commands))})
+				_, err := stream.Recv()
+				return err
+			})
+		})
+	}
 }
 
 func TestPortsOfStoreAndScheduler(t *testing.T) {
 	c := start(t)
 	store := port{c.Addrs[0], "/tikvpb.Tikv/RawBatchGet", func() any { return new(kvrpcpb.RawBatchGetResponse) }, 64, 128}
 	scheduler := port{c.PD(), "/pdpb.PD/SplitRegions", func() any { return new(pdpb.SplitRegionsResponse) }, 16, 64}
+	peers := strings.TrimPrefix(c.Scheduler.Args[slices.Index(c.Scheduler.Args, "--peer-urls")+1], "http://")
 	t.Run("store", store.exceed)
-	t.Run("scheduler", scheduler.exceed)
+	t.Run("commands", func(t *testing.T) { exceedCommands(t, store) })
 	t.Run("status server", func(t *testing.T) { exceedHTTP(t, c.Status[0], "/status", 256) })
-	t.Run("scheduler's pages", func(t *testing.T) { exceedHTTP(t, c.PD(), "/version", connections) })
-	t.Run("commands", func(t *testing.T) {
-		delayed := &tikvpb.BatchCommandsRequest_Request{
-			Cmd: &tikvpb.BatchCommandsRequest_Request_Empty{Empty: &tikvpb.BatchCommandsEmptyRequest{DelayTime: 600_000}},
-		}
-		for want, n := range map[string]int{"more than 16384 commands": times() * 16384, "1024 delayed": times() * 1024} {
-			stream, err := tikvpb.NewTikvClient(dial(t, c.Addrs[0])).BatchCommands(t.Context())
-			require.NoError(t, err)
-			require.NoError(t, stream.Send(&tikvpb.BatchCommandsRequest{
-				Requests: slices.Repeat([]*tikvpb.BatchCommandsRequest_Request{delayed}, n), RequestIds: make([]uint64, n),
-			}))
-			_, err = stream.Recv()
-			require.ErrorContains(t, err, want)
-		}
+	t.Run("scheduler", scheduler.exceed)
+	t.Run("scheduler's pages", func(t *testing.T) {
+		url := "http://" + c.PD() + "/pd/api/v1/config"
+		reader(url).exceed(t, "body", refusal{text: "^413 .*4194304 bytes"}, func(t *testing.T, f *flood) {
+			f.try(request(t, "POST", url, repeated(strings.Repeat(" ", mib), times()*4)))
+		})
+		exceedHTTP(t, c.PD(), "/version", connections)
 	})
+	t.Run("scheduler's peers", func(t *testing.T) { exceedHTTP(t, peers, "/version", 256) })
+	t.Run("occupied store", store.occupy)
+	t.Run("occupied scheduler", scheduler.occupy)
 	staysSmall(t, c.Stores[0])
 	staysSmall(t, c.Scheduler)
 }
@@ -253,33 +329,37 @@ func TestPortOfTheSpool(t *testing.T) {
 	spool := process.Start(t, filepath.Join(dir, "log"), process.Binary(t),
 		"spool", "--addr", addrs[0], "--pd", addrs[1], "--data-dir", dir) // no scheduler listens there
 	url := "http://" + addrs[0]
-	require.Eventually(t, func() bool { return strings.HasPrefix(ask("GET", url+"/status", nil), "200 ") }, time.Minute,
-		10*time.Millisecond)
-	post := func(rows io.Reader) string {
-		return ask("POST", url+"/write?consistency=any&format=csv", io.MultiReader(strings.NewReader("key,value\n"), rows))
-	}
-	repeated := func(text string, n int) io.Reader {
-		parts := make([]io.Reader, n)
-		for i := range parts {
-			parts[i] = strings.NewReader(text)
-		}
-		return io.MultiReader(parts...)
+	write := url + "/write?consistency=any&format=csv"
+	writer := bystander(func(ctx context.Context) error {
+		return ask(ctx, &otherHost, "POST", write, strings.NewReader("key,value\nk,v\n"))
+	})
+	_, err := writer.served(t.Context())
+	require.NoError(t, err)
+	post := func(t *testing.T, rows io.Reader) func() error {
+		return request(t, "POST", write, io.MultiReader(strings.NewReader("key,value\n"), rows))
 	}
 	long := "k," + strings.Repeat("v", mib-3) + "\n"
-	require.Regexp(t, "^413 .*500000 rows", post(repeated(strings.Repeat("k,v\n", 500_000), times())))
-	require.Regexp(t, "^413 .*64 MiB", post(repeated(long, times()*64)))
+	writer.exceed(t, "rows", refusal{text: "^413 .*500000 rows"}, func(t *testing.T, f *flood) {
+		f.try(post(t, repeated(strings.Repeat("k,v\n", 500_000), times())))
+	})
+	writer.exceed(t, "body", refusal{text: "^413 .*64 MiB"}, func(t *testing.T, f *flood) {
+		f.try(post(t, repeated(long, times()*64)))
+	})
 	if size.Full() {
-		require.Contains(t, each(times()*192/60, func() error { return fmt.Errorf("%s", post(repeated(long, 60))) }),
-			"limit of 192 MiB")
+		full := refusal{text: "503 .*limit of 192 MiB", closes: true, overlap: true}
+		writer.exceed(t, "requests in progress", full, func(t *testing.T, f *flood) {
+			f.each(times()*192/60, func() error { return post(t, repeated(long, 60))() })
+		})
 		var most strings.Builder
 		for i := range 500_000 {
 			fmt.Fprintf(&most, "k%07d,1\n", i)
 		}
-		require.Regexp(t, "^202 ", post(strings.NewReader(most.String())))
+		require.NoError(t, post(t, strings.NewReader(most.String()))())
 	}
-	require.Regexp(t, "^403 ", ask("POST", url+"/purge", nil, "Origin", "http://foreign.example"))
-	exceedHTTP(t, addrs[0], "/status", size.Pick(16, 1024))
-	require.Regexp(t, "^202 ", post(strings.NewReader("k,v\n")))
+	require.ErrorContains(t, request(t, "POST", url+"/purge", nil, "Origin", "http://foreign.example")(), "403 ")
+	exceedHTTP(t, addrs[0], "/status", 1024)
+	_, err = writer.served(t.Context())
+	require.NoError(t, err)
 	staysSmall(t, spool)
 }
 
