@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/shoal-kv/shoal/internal/files"
 )
@@ -19,6 +20,8 @@ type file struct {
 	name  string // empty if nothing is written
 	limit int64
 	mu    sync.Mutex
+	// failing is set if the last write has failed.
+	failing atomic.Bool
 }
 
 func (f *file) older(n int) string {

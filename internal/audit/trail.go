@@ -13,7 +13,6 @@ import (
 	"crypto/rand"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -49,7 +48,6 @@ type Trail struct {
 	counted  refusalCounts
 	refused  *prometheus.CounterVec
 	failures prometheus.Counter
-	failing  atomic.Bool
 	reading  sync.Mutex
 
 	stop    chan struct{}
@@ -93,8 +91,10 @@ func (t *Trail) Metrics() []prometheus.Collector {
 	return []prometheus.Collector{t.refused, t.failures}
 }
 
-// Fails reports whether the last write has failed.
-func (t *Trail) Fails() bool { return t != nil && t.failing.Load() }
+// Fails reports whether the last write to one of the two logs has failed.
+func (t *Trail) Fails() bool {
+	return t != nil && (t.changes.failing.Load() || t.refusals.failing.Load())
+}
 
 // write appends records. If that fails, they go to the process's log.
 func (t *Trail) write(to *file, durable bool, records ...Record) error {
@@ -103,7 +103,7 @@ func (t *Trail) write(to *file, durable bool, records ...Record) error {
 		lines = append(lines, r.line()...)
 	}
 	err := to.append(lines, durable)
-	t.failing.Store(err != nil)
+	to.failing.Store(err != nil)
 	if err != nil {
 		t.failures.Inc()
 		t.o.Logger.Error("the audit trail cannot be written", zap.Error(err), zap.ByteString("record", records[0].line()),

@@ -101,6 +101,23 @@ func TestATrailThatCannotBeWritten(t *testing.T) {
 	}
 }
 
+func TestAWrittenRefusalHidesNoFailedChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		trail := newTrail(t, Options{})
+		h := settings(trail, func() {})
+		require.NoError(t, os.MkdirAll(trail.changes.name, 0o700))
+		send(h, "POST", "/a", "{}")
+		trail.Refuse(rpc.Origin{}, "read", Refused)
+		synctest.Wait()
+		require.FileExists(t, trail.refusals.name)
+		require.True(t, trail.Fails())
+
+		require.NoError(t, os.Remove(trail.changes.name))
+		send(h, "POST", "/a", "{}")
+		require.False(t, trail.Fails())
+	})
+}
+
 func TestDamagedLinesAreCounted(t *testing.T) {
 	trail := newTrail(t, Options{})
 	h := settings(trail, func() {})
