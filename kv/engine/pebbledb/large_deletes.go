@@ -61,12 +61,17 @@ func (s *keySample) add(key []byte, seq pebble.SeqNum) {
 type unflushedDeletes struct {
 	mu sync.Mutex // guards the sample, and the weights of its keys
 	keySample
+	flushed pebble.SeqNum // the last write that is in a table
 }
 
-// addBatch samples a committed batch that deletes this number of keys.
+// addBatch samples a committed batch that deletes this number of keys, unless a flush was faster. An empty
+// flush drops no keys, so with such a key in the sample, each pass of an idle engine would flush again.
 func (u *unflushedDeletes) addBatch(b *pebble.Batch, deletes uint32) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	if b.SeqNum() <= u.flushed {
+		return
+	}
 	if u.skipped+uint64(deletes) <= u.gap {
 		u.skipped += uint64(deletes)
 		return
@@ -91,8 +96,9 @@ func (u *unflushedDeletes) drop(info *pebble.FlushInfo) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for i := range info.Output {
-		u.keys = slices.DeleteFunc(u.keys, func(k *sampledKey) bool { return k.seq <= info.Output[i].LargestSeqNum })
+		u.flushed = max(u.flushed, info.Output[i].LargestSeqNum)
 	}
+	u.keys = slices.DeleteFunc(u.keys, func(k *sampledKey) bool { return k.seq <= u.flushed })
 	u.gap = 0
 }
 
