@@ -3,15 +3,17 @@ package meta
 import (
 	"net/http"
 	"reflect"
+	"slices"
 
 	"github.com/pingcap/errors"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp"
 	"go.uber.org/zap"
 )
 
 // connectSecurely makes etcd connect to other members with this process's Security. Otherwise etcd would read
 // the authority's certificate only at its start, and would not connect to members whose URLs are from the
 // time before TLS was enabled. It has no setting for that, but its HTTP transports accept another one for a
-// scheme. The connections that etcd has opened before this call stay, and no revocation ends them.
+// scheme.
 func (n *Member) connectSecurely() {
 	if !n.cfg.Security.Enabled() {
 		return
@@ -27,6 +29,45 @@ func (n *Member) connectSecurely() {
 		n.ports.members = append(n.ports.members, secure)
 		t.RegisterProtocol("http", &encrypting{secure})
 		t.RegisterProtocol("https", &encrypting{secure})
+	}
+	n.reconnect()
+}
+
+// reconnect ends the streams that etcd has opened with its own settings, while it started. It receives raft
+// messages on them, and no revocation would end them.
+//
+// Meanwhile etcd may apply a change of members. It changes its list before its transport, so reading the list
+// again afterwards finds each change that this function has undone.
+func (n *Member) reconnect() {
+	transport, err := fieldOf[rafthttp.Transport](n.etcd.Server, "r", "transport")
+	if err != nil {
+		n.cfg.Logger.Warn("a revocation does not end the first connections to other schedulers", zap.Error(err))
+		return
+	}
+	defer func() {
+		// etcd stops as soon as a member answers that this one was removed, and AddPeer then panics.
+		if r := recover(); r != nil && r != "transport stopped" {
+			panic(r)
+		}
+	}()
+	group := n.etcd.Server.Cluster()
+	for _, member := range group.Members() {
+		id := member.ID
+		if id == n.etcd.Server.MemberID() {
+			continue
+		}
+		for set := []string(nil); ; {
+			m := group.Member(id)
+			if m != nil && slices.Equal(set, m.PeerURLs) {
+				break
+			}
+			transport.RemovePeer(id)
+			if m == nil {
+				break
+			}
+			set = m.PeerURLs
+			transport.AddPeer(id, set)
+		}
 	}
 }
 
