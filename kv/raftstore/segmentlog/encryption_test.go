@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/internal/encryption"
-	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/internal/testkit/testkeys"
 	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
@@ -25,6 +24,10 @@ type keystreams struct {
 	mu      sync.Mutex
 	written map[string][]byte // by label
 	batches int
+}
+
+func newKeystreams(t *testing.T) *keystreams {
+	return &keystreams{t: t, written: make(map[string][]byte)}
 }
 
 // use follows the uses of one segment.
@@ -84,21 +87,29 @@ func (f *recordingFile) WriteAt(b []byte, at int64) (int, error) {
 	return f.File.WriteAt(b, at)
 }
 
+// changingKeys returns the keys of one start after the other. They turn encryption on and off, and change the
+// master key.
+func changingKeys(t *testing.T) func() *encryption.Keys {
+	masters := [][2]string{{"", "b"}, {"a", "b"}, {"a", ""}, {"a", ""}, {"b", "a"}, {"b", ""}, {"b", ""}}
+	vault, starts := new(testkeys.Vault), 0
+	return func() *encryption.Keys {
+		now := masters[starts%len(masters)]
+		starts++
+		return vault.Start(t, now[0], now[1])
+	}
+}
+
 // S22, S28: under power cuts, with and without a ring, nothing synced is lost and no keystream covers two
 // texts. Meanwhile encryption is turned on and off, and the master key changes.
 func TestEncryptedCrashAnywhere(t *testing.T) {
-	seen := &keystreams{t: t, written: make(map[string][]byte)}
-	var vault testkeys.Vault
-	masters := [][2]string{{"", "b"}, {"a", "b"}, {"a", ""}, {"a", ""}, {"b", "a"}, {"b", ""}, {"b", ""}}
-	starts := 0
-	crashAnywhere(t, size.Pick(200, 1000), func(opts *Options) {
-		now := masters[starts%len(masters)]
-		opts.Keys, starts = vault.Start(t, now[0], now[1]), starts+1
+	seen, keys := newKeystreams(t), changingKeys(t)
+	crashAnywhere(t, cuts(), func(opts *Options) {
+		opts.Keys = keys()
 		below := opts.FS.(*failingFS)
 		below.FS = recordingFS{below.FS, seen}
 	})
 	require.Greater(t, seen.batches, 1000)
-	t.Logf("%d starts, %d streams, %d batches", starts, len(seen.written), seen.batches)
+	t.Logf("%d cuts, %d streams, %d batches", cuts(), len(seen.written), seen.batches)
 }
 
 // recordingRing lets the kernel's ring write to the files below a recordingFS.
@@ -112,7 +123,7 @@ func (r recordingRing) writeDurably(segment File, b []byte, at int64, note File,
 
 // S28 holds on a real disk, where direct writes and those of io_uring write a page's beginning again.
 func TestEncryptedSegmentsOnADisk(t *testing.T) {
-	seen := &keystreams{t: t, written: make(map[string][]byte)}
+	seen := newKeystreams(t)
 	keys, dir := new(testkeys.Vault).Start(t, "a", ""), t.TempDir()
 	rng, want := rand.New(rand.NewPCG(1, 1)), model{}
 	for _, withRing := range []bool{true, false, true} {

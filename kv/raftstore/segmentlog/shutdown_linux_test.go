@@ -51,8 +51,9 @@ func shutDown(root *os.File) error {
 	return unix.IoctlSetPointerInt(int(root.Fd()), request, noLogFlush)
 }
 
-// A real file system is shut down while the log writes to it, with io_uring and without. Recovery finds
-// everything that was synced. The test does not lose the disk's own cache.
+// S22, S28: a real file system is shut down while the log writes to it, with the kernel's io_uring and
+// without. Recovery finds everything that was synced, and no keystream covers two texts. Meanwhile encryption
+// is turned on and off, and the master key changes. The test does not lose the disk's own cache.
 func TestShutdownAnywhere(t *testing.T) {
 	size.OnlyFull(t)
 	if os.Geteuid() != 0 || testRing(t) == nil {
@@ -64,10 +65,18 @@ func TestShutdownAnywhere(t *testing.T) {
 	disk.run(*mkfs, "-q", disk.file)
 	t.Cleanup(func() { _ = unix.Unmount(disk.dir, unix.MNT_DETACH) }) // it is still mounted only after a failure
 	rng, history, synced := rand.New(rand.NewPCG(1, 1)), []model{{}}, 0
+	seen, keys, ring := newKeystreams(t), changingKeys(t), &countingRing{}
 	for cut := range cuts() {
 		root := disk.mount()
-		l, err := Open(Options{Dir: filepath.Join(disk.dir, "log"), SegmentBytes: 4 << 20, IOUring: cut%4 > 0})
+		l, err := Open(Options{
+			Dir: filepath.Join(disk.dir, "log"), FS: recordingFS{OS{}, seen}, SegmentBytes: 4 << 20, IOUring: cut%4 > 0,
+			Keys: keys(),
+		})
 		require.NoError(t, err, "cut %d", cut)
+		if cut%4 > 0 {
+			require.NotNil(t, l.segments.ring, "cut %d", cut)
+			ring.durableWriter, l.segments.ring = recordingRing{l.segments.ring}, ring
+		}
 		i := slices.IndexFunc(history, func(m model) bool { return m.differs(l) == "" })
 		require.NotEqual(t, -1, i, "cut %d: a synced write is lost: %s", cut, history[0].differs(l))
 		history = history[i : i+1]
@@ -91,5 +100,8 @@ func TestShutdownAnywhere(t *testing.T) {
 		require.Eventually(t, func() bool { return unix.Unmount(disk.dir, 0) == nil }, waitLimit, waitTick)
 	}
 	require.Greater(t, synced, cuts())
-	t.Logf("%d cuts, %d synced writes", cuts(), synced)
+	require.Greater(t, ring.done, cuts()/4)
+	require.Greater(t, seen.batches, cuts())
+	t.Logf("%d cuts, %d synced writes, %d of them by io_uring; %d streams, %d encrypted batches", cuts(), synced,
+		ring.done, len(seen.written), seen.batches)
 }
