@@ -92,8 +92,22 @@ func (n *Node) purgeKeyspaces(ctx context.Context) {
 			looked = time.Now()
 		}
 		n.purge(ctx, found.Deletions)
+		n.compactLogs(c.Deleted())
 		n.reclaim(ctx, found.Emptied(before))
 		before = found
+	}
+}
+
+// compactLogs truncates the raft logs of deleted keyspaces. Otherwise each of their regions would keep up to
+// a quarter of raft-log-gc-size-limit until it is merged, which takes at least split-merge-interval.
+func (n *Node) compactLogs(deleted registration.KeyspaceIDs) {
+	if len(deleted) == 0 {
+		return
+	}
+	for _, r := range n.leading() {
+		if purge.Inside(deleted, r) {
+			n.store.CompactLog(r.Id)
+		}
 	}
 }
 

@@ -235,6 +235,11 @@ func (r *Router) Admin(a *machine.AdminRequest) {
 	}
 }
 
+// CompactLog asks a leader to remove the entries that all replicas have. The request may be lost.
+func (r *Router) CompactLog(regionID uint64) {
+	r.owner(regionID).tryPut(machine.CompactLog{RegionID: regionID})
+}
+
 // Recover makes a survivor of a lost majority its region's only member. Its Done is called exactly once.
 func (r *Router) Recover(f *apply.RecoverRequest) {
 	if !r.owner(f.RegionID).put(machine.Recover{RecoverRequest: f}) {

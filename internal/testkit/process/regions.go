@@ -45,7 +45,8 @@ func (c *Cluster) Regions() []Region {
 type RegionStatus struct {
 	IsLeader bool `json:"is_leader"`
 	Log      struct {
-		Applied uint64 `json:"applied"`
+		Applied   uint64 `json:"applied"`
+		Truncated uint64 `json:"truncated"`
 	} `json:"log"`
 }
 

@@ -12,8 +12,8 @@ import (
 )
 
 // Mail is a message to a machine, and Addressed is mail from one machine to another of the same store.
-// Package apply declares both, because it sends mail and must not import this package. Step may be
-// dropped. Propose, Read and Admin may be rejected. All other mail must arrive.
+// Package apply declares both, because it sends mail and must not import this package. Step and
+// CompactLog may be dropped. Propose, Read and Admin may be rejected. All other mail must arrive.
 type (
 	Mail      = apply.Mail
 	Addressed = apply.Addressed
@@ -54,6 +54,8 @@ type (
 		RegionID, PeerID uint64
 		Snapshot         *eraftpb.Snapshot
 	}
+	// CompactLog requests the removal of the entries that all replicas have, however few (op_compact.go).
+	CompactLog struct{ RegionID uint64 }
 	// StateSynced means that everything that was applied before the SyncState job is durable.
 	StateSynced struct{ RegionID, PeerID, CompactTo uint64 }
 	// SnapshotSent reports whether a snapshot was sent.
@@ -180,6 +182,7 @@ func (Tick) IsMail()           {}
 func (Persisted) IsMail()      {}
 func (LogRead) IsMail()        {}
 func (SnapshotBuilt) IsMail()  {}
+func (CompactLog) IsMail()     {}
 func (StateSynced) IsMail()    {}
 func (SnapshotSent) IsMail()   {}
 func (Unreachable) IsMail()    {}

@@ -158,6 +158,20 @@ func (m *RaftMachine) compactLog(p *peer) {
 	} // otherwise raft has dropped it, and the next check proposes it again
 }
 
+// handleCompactLog ignores the threshold, which a region that gets no more writes never reaches. It does not
+// wake a region that has nothing to remove, so the mail may be repeated.
+func (m *RaftMachine) handleCompactLog(mail CompactLog) {
+	p := m.peers[mail.RegionID]
+	if p == nil || p.ending || !p.isLeader() || p.merge.frozen() {
+		return
+	}
+	if all, _ := m.allHave(p); all > p.log.truncated.Index+1 {
+		m.markDirty(p)
+		p.compaction.to = max(p.compaction.to, all)
+		m.compactLog(p)
+	}
+}
+
 func (m *RaftMachine) afterCompact(p *peer, at logstore.EntryID) {
 	if at.Index <= p.log.truncated.Index {
 		return

@@ -125,6 +125,28 @@ func TestOneCompactionAtATime(t *testing.T) {
 	require.Equal(t, before+2, p.node.Raft.RaftLog.LastIndex())
 }
 
+// On request, a leader removes even a few entries, but none that a replica lacks, and not the compaction.
+func TestCompactionOnRequest(t *testing.T) {
+	m, p := leading(t, false)
+	m.cfg.LogGC = LogGC{Ticks: 1000, Threshold: 1000}
+	proposes := func() bool {
+		before := p.node.Raft.RaftLog.LastIndex()
+		settle(m, m.Handle([]Mail{CompactLog{RegionID: 1}, CompactLog{RegionID: 99}}, 4), 4)
+		return p.node.Raft.RaftLog.LastIndex() > before
+	}
+	grow(t, m, p, 5, 100)
+	last := p.applied.Index
+	require.False(t, proposes(), "peer 4 lacks the entries")
+	has(m, p, 4, last)
+	require.True(t, proposes())
+	require.Equal(t, last, p.compaction.last.Index-1)
+	has(m, p, 3, last+1)
+	has(m, p, 4, last+1)
+	m.afterCompact(withRound(m, p), logstore.EntryID{Index: last, Term: p.term()})
+	require.False(t, proposes())
+	require.Zero(t, p.compaction.to)
+}
+
 // The reported lag is that of the slowest replica at each check. A replica that the leader has not heard from
 // does not count.
 func TestLagIsSeenAtEachLook(t *testing.T) {

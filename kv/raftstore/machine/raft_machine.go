@@ -157,6 +157,8 @@ func (m *RaftMachine) handle(one Mail) {
 		m.handleLogRead(mail)
 	case SnapshotBuilt:
 		m.handleSnapshotBuilt(mail)
+	case CompactLog:
+		m.handleCompactLog(mail)
 	case StateSynced:
 		m.handleStateSynced(mail)
 	case HashComputed:

@@ -81,6 +81,19 @@ func (f Found) Emptied(before Found) (ids registration.KeyspaceIDs) {
 	return ids
 }
 
+// Inside reports whether a region lies within deleted keyspaces.
+func Inside(deleted registration.KeyspaceIDs, r *metapb.Region) bool {
+	for _, run := range deleted {
+		for _, mode := range modes {
+			start, end := run.Range(mode)
+			if bytes.Compare(r.StartKey, start) >= 0 && len(r.EndKey) > 0 && bytes.Compare(r.EndKey, end) <= 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // Describe adds to a store's description which keyspaces it rejects, and which of these it has purged.
 func Describe(self *registration.Store, archived, purged []uint32) {
 	for _, id := range archived {

@@ -66,3 +66,13 @@ func TestOnlyTheKeysOfDeletedKeyspacesAreDeleted(t *testing.T) {
 	require.Equal(t, Found{Purged: []uint32{2, 3}}, look())
 	require.Equal(t, c.DeletedKeyspaces, look().Emptied(before))
 }
+
+func TestRegionsInsideDeletedKeyspaces(t *testing.T) {
+	deleted := registration.KeyspaceIDs{{First: 2, Last: 3}}
+	at := func(id uint32) []byte { return keys.EncodeBytes(nil, keyspace.Prefix(keyspace.Txn, id)) }
+	require.True(t, Inside(deleted, &metapb.Region{StartKey: at(2), EndKey: at(3)}))
+	require.True(t, Inside(deleted, &metapb.Region{StartKey: at(2), EndKey: at(4)}))
+	require.False(t, Inside(deleted, &metapb.Region{StartKey: at(1), EndKey: at(3)}))
+	require.False(t, Inside(deleted, &metapb.Region{StartKey: at(3), EndKey: at(5)}))
+	require.False(t, Inside(deleted, &metapb.Region{StartKey: at(3)}))
+}

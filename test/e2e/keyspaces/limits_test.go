@@ -3,11 +3,13 @@
 package keyspaces
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"io/fs"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,7 +19,9 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
+	"github.com/tikv/client-go/v2/metrics"
 	"github.com/tikv/client-go/v2/rawkv"
 	"github.com/tikv/client-go/v2/txnkv"
 
@@ -72,14 +76,14 @@ type flooded struct {
 }
 
 // flood sends puts and gets to a keyspace at a fixed rate, without the backoff of a client, while more
-// returns true.
+// returns true. It makes up for the time that it has waited for answers.
 func flood(ctx context.Context, t *testing.T, c *process.Cluster, client *rawkv.Client, id uint32, rate int,
 	more func(*flooded) bool,
 ) *flooded {
 	const messages = 50 // in a second
 	f, value := &flooded{stores: make(map[uint64]bool)}, incompressible(1024)
-	tick := time.NewTicker(time.Second / messages)
-	defer tick.Stop()
+	began := time.Now()
+	due := func() time.Time { return began.Add(time.Duration(f.sent) * time.Second / time.Duration(rate)) }
 	for more(f) {
 		r, err := client.GetPDClient().GetRegion(ctx, []byte("k"))
 		require.NoError(t, err)
@@ -92,7 +96,7 @@ func flood(ctx context.Context, t *testing.T, c *process.Cluster, client *rawkv.
 		to := &kvrpcpb.Context{
 			RegionId: r.Meta.Id, RegionEpoch: r.Meta.RegionEpoch, Peer: r.Leader, ApiVersion: keyspace.V2, KeyspaceId: id,
 		}
-		for moved := false; !moved && more(f); <-tick.C {
+		for moved := false; !moved && more(f); <-time.After(time.Until(due())) {
 			msg := &tikvpb.BatchCommandsRequest{}
 			for range rate / messages {
 				key, q := fmt.Appendf(keyspace.Prefix(keyspace.Raw, id), "k%d", f.sent), &tikvpb.BatchCommandsRequest_Request{}
@@ -118,15 +122,16 @@ func (f *flooded) receive(t *testing.T, stream tikvpb.Tikv_BatchCommandsClient, 
 		require.NoError(t, err)
 		n -= len(msg.Responses)
 		for _, resp := range msg.Responses {
-			switch text := resp.String(); {
-			case strings.Contains(text, "is above its limit of 500 requests a second"):
+			get, put := resp.GetRawGet(), resp.GetRawPut()
+			switch e, text := cmp.Or(get.GetRegionError(), put.GetRegionError()), get.GetError()+put.GetError(); {
+			case strings.Contains(e.GetMessage(), "is above its limit of 500 requests a second"):
 				f.throttled++
 			case strings.Contains(text, "is full"):
 				f.full++
-			case strings.Contains(text, "region_error"):
+			case e != nil:
 				moved = true
 			default:
-				require.NotContains(t, text, "error")
+				require.Empty(t, text)
 				f.served, f.stores[store] = f.served+1, true
 			}
 		}
@@ -153,6 +158,25 @@ func work(ctx context.Context, client *rawkv.Client) (p99 time.Duration, err err
 	return took[len(took)*99/100], nil
 }
 
+// refusals returns how often the clients of this process were told to back off. They retry without an error.
+func refusals(t *testing.T) (sum float64) {
+	registry := prometheus.NewRegistry()
+	require.NoError(t, registry.Register(metrics.TiKVRegionErrorCounter))
+	families, err := registry.Gather()
+	require.NoError(t, err)
+	for _, family := range families {
+		for _, m := range family.Metric {
+			for _, label := range m.Label {
+				switch label.GetValue() {
+				case "proposal_in_merging_mode", "read_index_not_ready", "server_is_busy", "disk_full":
+					sum += m.Counter.GetValue()
+				}
+			}
+		}
+	}
+	return sum
+}
+
 // One team sends ten times its limit and fills its keyspace. The other one is never refused, and at the full
 // size its 99th percentile at most doubles.
 func twoTeams(t *testing.T, c *process.Cluster) {
@@ -163,7 +187,7 @@ func twoTeams(t *testing.T, c *process.Cluster) {
 	c.Run("ctl", "keyspace", "create", "shop")
 	k := keyspaceOf(t, c, "limit", "shop", "--requests", fmt.Sprint(limit), "--space", quota)
 	shop, bank := rawClient(t, c, rawkv.WithKeyspace("shop")), rawClient(t, c, rawkv.WithKeyspace("bank"))
-	quiet, end := context.WithTimeout(ctx, length/5)
+	quiet, end := context.WithTimeout(ctx, length/10)
 	defer end()
 	alone, err := work(quiet, bank)
 	require.NoError(t, err)
@@ -172,7 +196,7 @@ func twoTeams(t *testing.T, c *process.Cluster) {
 	during, stop := context.WithCancel(ctx)
 	defer stop()
 	var beside time.Duration
-	worked, began := make(chan error, 1), time.Now()
+	worked, refusedBefore, began := make(chan error, 1), refusals(t), time.Now()
 	go func() {
 		var err error
 		beside, err = work(during, bank)
@@ -184,14 +208,17 @@ func twoTeams(t *testing.T, c *process.Cluster) {
 	require.NoError(t, <-worked)
 	t.Logf("shop in %v: %+v; p99 of bank: %v alone, %v beside shop", took, *f, alone, beside)
 	require.Positive(t, f.served)
+	require.Positive(t, f.throttled)
 	require.LessOrEqual(t, float64(f.served), limit*(took.Seconds()+1)*float64(len(f.stores)))
 	if size.Full() {
-		require.GreaterOrEqual(t, float64(f.sent), 9*limit*took.Seconds(), "the machine is too slow for this test")
+		require.GreaterOrEqual(t, float64(f.sent), 10*limit*(took.Seconds()-1), "the machine is too slow for this test")
 		require.LessOrEqual(t, beside, 2*alone)
+		require.Equal(t, refusedBefore, refusals(t), "a store was too busy for bank")
 	}
 	refused := ""
 	for _, status := range c.Status {
-		page, _ := c.Request("GET", "http://"+status+"/metrics", "")
+		page, code := c.Request(http.MethodGet, "http://"+status+"/metrics", "")
+		require.Equal(t, http.StatusOK, code)
 		refused += string(page)
 	}
 	require.Contains(t, refused, `shoal_keyspace_refused_total{keyspace="shop",limit="requests"}`)
@@ -242,8 +269,18 @@ func tableBytes(c *process.Cluster, store int) (sum int64) {
 	return sum
 }
 
-// A keyspace is deleted while a store is away and the scheduler is killed. Its space becomes free, and a new
-// keyspace with its name is empty and rejects the old clients.
+// truncated reports whether all stores have removed a region's raft log up to an index.
+func truncated(c *process.Cluster, region, index uint64) bool {
+	for i := range c.Stores {
+		if status, ok := c.RegionOn(i, region); !ok || status.Log.Truncated < index {
+			return false
+		}
+	}
+	return true
+}
+
+// A keyspace is deleted while a store is away and the scheduler is killed. Its space becomes free, in tables
+// and raft logs, and a new keyspace with its name is empty and rejects the old clients.
 func deletion(t *testing.T, c *process.Cluster) {
 	const deleted, values, valueSize = "keyspace does not exist: an administrator has deleted", 100, 128 << 10
 	ctx, old := within(t), keyspaceOf(t, c, "create", "lab")
@@ -261,6 +298,13 @@ func deletion(t *testing.T, c *process.Cluster) {
 		c.Run("ctl", "store", "compact", fmt.Sprint(peer.Store)) // so that the keys are in tables
 	}
 	require.Greater(t, tableBytes(c, 1), int64(values*valueSize/2))
+	region, err := raw.GetPDClient().GetRegion(ctx, []byte("k"))
+	require.NoError(t, err)
+	var written process.RegionStatus
+	require.Eventually(t, func() bool {
+		written, _ = c.RegionOn(1, region.Meta.Id)
+		return written.Log.Applied >= written.Log.Truncated+values
+	}, patience, 100*time.Millisecond, "the raft log has the values")
 	watcher, err := watch.Open(ctx, c.Endpoints(), watch.Options{Keyspace: "lab", Txn: true})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, watcher.Close()) }()
@@ -293,5 +337,7 @@ func deletion(t *testing.T, c *process.Cluster) {
 	require.Equal(t, "bank", get(t, bank, "a"))
 	freed := func() bool { return max(tableBytes(c, 0), tableBytes(c, 1), tableBytes(c, 2)) < values*valueSize/4 }
 	require.Eventually(t, freed, patience, 100*time.Millisecond, "the stores free the space")
+	require.Eventually(t, func() bool { return truncated(c, region.Meta.Id, written.Log.Applied) }, patience,
+		100*time.Millisecond, "the raft logs are truncated")
 	c.Run("ctl", "backup", filepath.Join(t.TempDir(), "backup"))
 }
