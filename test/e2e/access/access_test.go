@@ -42,7 +42,8 @@ type cluster struct {
 	bin        string
 	shop, root rpc.Files
 	// issue returns another certificate.
-	issue func(name string) rpc.Files
+	issue     func(name string) rpc.Files
+	authority *authority.Authority
 }
 
 // quickHeartbeats returns the flags of stores that learn of changed grants soon.
@@ -61,7 +62,7 @@ func start(t *testing.T, setup process.Setup) *cluster {
 		require.NoError(t, err)
 		return files
 	}
-	c := &cluster{t: t, bin: process.Binary(t), shop: issue("shop"), issue: issue}
+	c := &cluster{t: t, bin: process.Binary(t), shop: issue("shop"), issue: issue, authority: a}
 	c.root = issue("root")
 	setup.Members, setup.Client = issue("member"), c.root
 	c.Cluster = setup.Start(t, c.bin)

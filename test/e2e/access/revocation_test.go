@@ -12,16 +12,20 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/shoal-kv/shoal/internal/audit"
 	"github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -62,18 +66,20 @@ func (c *cluster) refuses(addr string, stolen, renewed rpc.Security) {
 	require.ErrorContains(c.t, err, "bad certificate", addr)
 }
 
-// openEverywhere opens a connection or a stream on each port. Each function returns when one has ended.
-func (c *cluster) openEverywhere(ctx context.Context, as rpc.Security, spool string) (waits []func() error) {
-	for _, addr := range append(c.Endpoints(), c.Status[0], spool) {
+// openEverywhere opens a connection or a stream on each port of the cluster, and on other ones. Each function
+// returns when one has ended. Only the servers end them, which those of rpc.Dial would not show.
+func (c *cluster) openEverywhere(ctx context.Context, as rpc.Security, others ...string) (waits []func() error) {
+	for _, addr := range slices.Concat(c.Endpoints(), c.Status, others) {
 		var conn *tls.Conn
 		require.Eventually(c.t, func() bool { conn, _ = request(as, addr); return conn != nil }, patience,
 			20*time.Millisecond)
 		context.AfterFunc(ctx, func() { _ = conn.Close() })
 		waits = append(waits, func() error { _, err := conn.Read(make([]byte, 1)); return err })
 	}
-	store, err := rpc.Dial(c.Addrs[0], as)
+	secure := grpc.WithTransportCredentials(credentials.NewTLS(as.ClientConfig()))
+	store, err := grpc.NewClient(c.Addrs[0], secure)
 	require.NoError(c.t, err)
-	follower, err := rpc.Dial(c.follower(), as)
+	follower, err := grpc.NewClient(c.follower(), secure)
 	require.NoError(c.t, err)
 	c.t.Cleanup(func() { _, _ = store.Close(), follower.Close() })
 	watch, err := grpc_health_v1.NewHealthClient(store).Watch(ctx, &grpc_health_v1.HealthCheckRequest{})
@@ -92,6 +98,22 @@ func (c *cluster) openEverywhere(ctx context.Context, as rpc.Security, spool str
 	require.NoError(c.t, err)
 	return append(waits, func() error { _, err := watch.Recv(); return err },
 		func() error { _, err := tso.Recv(); return err })
+}
+
+// requireEnds waits until connections have ended. None may end before a moment, nor at full size more than 15
+// seconds after it.
+func (c *cluster) requireEnds(ctx context.Context, waits []func() error, from time.Time) {
+	errs, ends := make([]error, len(waits)), make([]time.Time, len(waits))
+	var waiting sync.WaitGroup
+	for i, wait := range waits {
+		waiting.Go(func() { errs[i], ends[i] = wait(), time.Now() })
+	}
+	waiting.Wait()
+	require.NoError(c.t, ctx.Err(), "a connection stays open: %v", errs)
+	for i, err := range errs {
+		require.Error(c.t, err, "connection %d", i)
+		require.WithinRange(c.t, ends[i], from, from.Add(size.Pick(time.Hour, 15*time.Second)), "connection %d", i)
+	}
 }
 
 // A revocation holds without any grant, on every port, and after restarts while no scheduler leads.
@@ -114,13 +136,11 @@ func TestARevokedKeyIsRefusedEverywhere(t *testing.T) {
 		require.Error(t, err)
 		require.Contains(t, string(out), user)
 	}
+	revoked := time.Now()
 	out := c.Run("ctl", "access", "revoke-cert", stolenFiles.Cert)
 	require.Contains(t, out, stolen.Keys()[0])
 	require.Contains(t, out, "these schedulers have not confirmed")
-	for i, wait := range waits {
-		require.Error(t, wait(), i)
-		require.NoError(t, ctx.Err(), "connection %d stays open", i)
-	}
+	c.requireEnds(ctx, waits, revoked)
 	peers := strings.TrimPrefix(c.Scheduler.Args[slices.Index(c.Scheduler.Args, "--peer-urls")+1], "https://")
 	for _, addr := range append(c.Endpoints(), c.Status[0], spoolAddr, peers) {
 		c.refuses(addr, stolen, renewed)
