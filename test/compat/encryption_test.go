@@ -76,7 +76,16 @@ func TestEncryptionOfAnUpgradedCluster(t *testing.T) {
 	require.Empty(t, marked())
 	require.True(t, members[len(members)-1].Residue, "the scheduler's log is older")
 
-	if size.Pick(false, true) {
+	if size.Full() {
+		configure("plaintext", "", "") // so that the earlier release refuses the data, and not the settings
+		c.Stores[0].Stop()
+		before := process.Hashes(t, c.StoreDir(0))
+		c.Stores[0].Bin = old
+		c.Stores[0].Start()
+		require.Error(t, c.Stores[0].Wait())
+		require.Equal(t, before, process.Hashes(t, c.StoreDir(0)))
+		c.Stores[0].Bin = today
+
 		configure("aes256-ctr", "b", "a")
 		restartAll()
 		c.WaitEncrypted("aes256-ctr", members[0].MasterKey)

@@ -11,8 +11,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -106,39 +108,89 @@ func (c *cluster) metric(store int, name string) (lines string) {
 	return lines
 }
 
-// work makes the cluster write users' keys and values to every kind of file.
-func (c *cluster) work() {
-	t := c.t
+// work makes the cluster write users' keys and values to every kind of file, and returns the files that had a
+// mark. At full size it searches all the time, which also finds staged files and those that a kill has torn.
+func (c *cluster) work() (marked []string) {
+	done := make(chan struct{})
+	var searching sync.WaitGroup
+	searching.Go(func() {
+		for ended := false; !ended; {
+			select {
+			case <-done:
+				ended = true
+			case <-time.After(size.Pick(time.Hour, poll)):
+			}
+			marked = slices.Concat(marked, process.Marked(c.t, c.Dir, mark))
+			marked = slices.Compact(slices.Sorted(slices.Values(marked)))
+		}
+	})
+	defer searching.Wait()
+	defer close(done)
 	c.write(100)
+	c.divide()
+	for round := range size.Pick(1, 5) {
+		c.load(round)
+		c.killUnderLoad()
+		c.fillDisks()
+	}
+	c.verify()
+	return // the deferred calls complete marked
+}
+
+// divide makes marked keys the boundaries of regions and rules.
+func (c *cluster) divide() {
 	c.Split(string(key(50)))
 	c.Run("ctl", "placement", "replicas", string(key(20)), string(key(30)), "3")
 	c.Run("ctl", "placement", "replicas", mark+"x", mark+"y", "3")
 	c.Run("ctl", "placement", "remove", "pd", "replicas-"+mark+"x-"+mark+"y")
+	digits := fmt.Sprintf("%X", key(50))
+	require.Eventually(c.t, func() bool {
+		return slices.ContainsFunc(c.Regions(), func(r process.Region) bool { return r.Start == digits })
+	}, patience, poll, "the region is split")
+}
+
+// load ingests a table.
+func (c *cluster) load(round int) {
 	var rows strings.Builder
 	for i := range 1000 {
-		fmt.Fprintf(&rows, "{\"key\":\"%sbulk%05d\",\"value\":\"%s%d\"}\n", mark, i, mark, i)
+		fmt.Fprintf(&rows, "{\"key\":\"%sbulk%05d\",\"value\":\"%s%d\"}\n", mark, 1000*round+i, mark, i)
 	}
-	c.Run("ctl", "kv", "import", "--ingest", file(t, "rows.ndjson", rows.String()))
+	c.Run("ctl", "kv", "import", "--ingest", file(c.t, "rows.ndjson", rows.String()))
+}
 
-	c.Stores[2].Kill() // it misses so much that it needs a snapshot
-	c.write(200)
+// killUnderLoad kills a store amid writes. It misses so many that it needs a snapshot.
+func (c *cluster) killUnderLoad() {
+	c.write(10)
+	var killing sync.WaitGroup
+	killing.Go(c.Stores[2].Kill)
+	c.write(10)
+	killing.Wait()
+	c.write(180)
 	for i := range 2 {
 		c.Stores[i].Stop()
 		c.Stores[i].Start()
 	}
 	c.Stores[2].Start()
 	c.WaitWhole()
-	require.Eventually(t, func() bool { return c.CaughtUp(2) }, patience, poll)
+	received := regexp.MustCompile(`receiv.*} [1-9]`)
+	require.Eventually(c.t, func() bool {
+		return c.CaughtUp(2) && received.MatchString(c.metric(2, "tikv_server_snapshot_transfer_total"))
+	}, patience, poll, "the store has received a snapshot")
+}
 
+// fillDisks makes all stores full for a moment.
+func (c *cluster) fillDisks() {
 	c.Run("ctl", "store", "config", "set", "raftstore.capacity", "1MiB")
-	require.Eventually(t, func() bool { return c.metric(0, "shoal_store_disk_usage") != "shoal_store_disk_usage 0\n" },
-		patience, poll, "the disk is full")
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	full := regexp.MustCompile(`^shoal_store_disk_usage [1-9]`)
+	for i := range c.Stores {
+		require.Eventually(c.t, func() bool { return full.MatchString(c.metric(i, "shoal_store_disk_usage")) },
+			patience, poll, "the disk is full")
+	}
+	ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
 	defer cancel()
-	_ = c.client.Put(ctx, []byte(mark+"refused"), value(0)) // some stores may not know yet
+	_ = c.client.Put(ctx, []byte(mark+"refused"), value(0)) // the leader may not know yet
 	c.Run("ctl", "store", "config", "reset", "raftstore.capacity")
 	c.write(20)
-	c.verify()
 }
 
 // After splits, rules, a bulk load, kills, snapshots and full disks, no file of any process has a user's key
@@ -148,8 +200,7 @@ func TestNoMarkInAnyFile(t *testing.T) {
 	t.Run("plaintext", func(t *testing.T) {
 		t.Parallel()
 		c := start(t, 1, 3)
-		c.work()
-		found := strings.Join(process.Marked(t, c.Dir, mark), "\n") + "\n"
+		found := strings.Join(c.work(), "\n") + "\n"
 		for _, kind := range []string{`\.seg`, `kv/\d+\.log`, `\.sst`, `\.blob`, `MANIFEST-\d+`, `\.wal`, "snap/db"} {
 			require.Regexp(t, kind+"\n", found)
 		}
@@ -157,9 +208,7 @@ func TestNoMarkInAnyFile(t *testing.T) {
 	t.Run("encrypted", func(t *testing.T) {
 		t.Parallel()
 		c := start(t, 1, 3, "--master-key", testkeys.File(t, "a"))
-		c.work()
-		require.Regexp(t, `receiv.*} [1-9]`, c.metric(2, "tikv_server_snapshot_transfer_total"))
-		require.Empty(t, process.Marked(t, c.Dir, mark))
+		require.Empty(t, c.work())
 		for _, m := range c.WaitEncrypted("aes256-ctr", "") {
 			require.False(t, m.Residue)
 		}
