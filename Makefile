@@ -62,7 +62,9 @@ clean: ## removes bin/
 GOTEST = go test
 TEST   = $(GOTEST) $(QUICK) -vet=off -timeout 20m $(FLAGS)
 
-# Many tests wait for elections, so one package more than there are cores keeps them busy.
+# Many tests wait for elections, so one package more than there are cores keeps them busy. Most have a small heap and
+# much garbage, so GOGC saves them time, too.
+test: export GOGC = 400
 test: ## before each commit: unit tests, and samples of the simulator, the course and a cluster
 	$(TEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) ./...
 
@@ -143,7 +145,7 @@ docs: ## writes the reference pages in docs/ from the code
 	go test -count=1 -vet=off -tags badger,e2e ./test/integration -run 'TestMetricsPageIsCurrent$$' -rewrite
 
 sim-corpus: ## records new hashes of the simulator's corpus, after an intended change of behaviour
-	go test -count=1 -vet=off -run '^TestCorpus$$' ./sim -rewrite
+	go test -count=1 -vet=off -tags badger,sim -run '^TestCorpus$$' ./sim -rewrite
 
 ##@ Releases
 

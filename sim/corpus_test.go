@@ -15,8 +15,11 @@ import (
 // developer can decide whether the change is intended.
 var rewrite = flag.Bool("rewrite", false, "write the corpus' hashes as they are now")
 
-// TestCorpus runs selected seeds, and compares the runs with the recorded hashes.
-func TestCorpus(t *testing.T) {
+// The tier sim runs the whole corpus.
+func TestCorpusSample(t *testing.T) { runCorpus(t, 2) }
+
+// runCorpus runs the first seeds of the corpus, and compares the runs with the recorded hashes.
+func runCorpus(t *testing.T, seeds int) {
 	const name = "testdata/corpus.txt"
 	file, err := os.Open(name)
 	require.NoError(t, err)
@@ -28,6 +31,9 @@ func TestCorpus(t *testing.T) {
 	for i, line := range lines {
 		if strings.HasPrefix(line, "#") || line == "" {
 			continue
+		}
+		if seeds--; seeds < 0 {
+			break
 		}
 		var seed, hash uint64
 		_, err := fmt.Sscanf(line, "%d %x", &seed, &hash)

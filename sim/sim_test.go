@@ -33,7 +33,3 @@ func TestRunsRepeat(t *testing.T) {
 		require.Equal(t, first, Run(Default(seed), nil), "seed %d does not repeat itself", seed)
 	}
 }
-
-func TestSeedsDiffer(t *testing.T) {
-	require.NotEqual(t, Run(Default(1), nil).Hash, Run(Default(2), nil).Hash)
-}

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
@@ -511,7 +512,8 @@ func (c *shuffle) agree(key string) bool {
 // a store share a key. In the end every merge is committed or rolled back, on all stores.
 func TestMergesInAnyOrder(t *testing.T) {
 	counts := map[string]int{}
-	for seed := range uint64(60) {
+	seeds := size.Pick(24, 60)
+	for seed := range uint64(seeds) {
 		c := newShuffle(t, seed, "", "c", "d", "f", "g")
 		for range 3 {
 			c.trouble(60)
@@ -523,6 +525,6 @@ func TestMergesInAnyOrder(t *testing.T) {
 		counts["merged"] += 5 + c.counts["split"] - len(c.stores[0].regions())
 	}
 	t.Log(counts)
-	require.Greater(t, counts["merged"], 30)
+	require.Greater(t, counts["merged"], seeds/2)
 	require.Greater(t, counts["prepared"], counts["merged"], "some merges were called off")
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/server"
 	"github.com/shoal-kv/shoal/kv/storage"
@@ -148,11 +149,14 @@ func play(t *testing.T, length time.Duration, crash, replicas bool,
 			h.client(c, id, func(n *storeNode) *server.Server { return front(c, n) }, &stop)
 		}()
 	}
-	c.trouble(length, crash)
+	// On a busy machine, the clients need longer for a history that is worth checking.
+	enough := func() bool { return h.reads.Load() > 100 && (!replicas || h.followers.Load() > 50) }
+	for c.trouble(length, crash); !enough() && time.Since(h.begin) < 2*time.Minute; {
+		c.trouble(length, crash)
+	}
 	stop.Store(true)
 	wg.Wait()
-	require.Greater(t, h.reads.Load(), int64(100), "the clients got to read")
-	require.True(t, !replicas || h.followers.Load() > 50, "followers answered %d", h.followers.Load())
+	require.True(t, enough(), "%d reads, %d of them by followers", h.reads.Load(), h.followers.Load())
 	result, _ := porcupine.CheckOperationsVerbose(registers, h.ops, 2*time.Minute)
 	t.Logf("%d operations, %d reads: %s", len(h.ops), h.reads.Load(), result)
 	return result
@@ -189,7 +193,7 @@ func (c *Cluster) trouble(length time.Duration, crash bool) {
 }
 
 func TestLinearizable(t *testing.T) {
-	result := play(t, 10*time.Second, true, false,
+	result := play(t, size.Pick(3*time.Second, 10*time.Second), true, false,
 		func(_ *Cluster, n *storeNode) *server.Server {
 			return server.NewServer(n.storage, server.Dependencies{})
 		})
@@ -198,7 +202,7 @@ func TestLinearizable(t *testing.T) {
 
 // R9: a follower's answer to a read (Context.replica_read) is as recent as the leader's.
 func TestReplicaReadsAreLinearizable(t *testing.T) {
-	result := play(t, 10*time.Second, true, true,
+	result := play(t, size.Pick(3*time.Second, 10*time.Second), true, true,
 		func(_ *Cluster, n *storeNode) *server.Server {
 			return server.NewServer(n.storage, server.Dependencies{})
 		})

@@ -21,9 +21,7 @@ func TestArchitecture(t *testing.T) {
 	require.NoError(t, err)
 
 	var own []Listed
-	exports := map[string]string{}
 	for _, p := range listed {
-		exports[p.ImportPath] = p.Export
 		if _, ok := inModule(p.ImportPath); ok {
 			own = append(own, p)
 		}
@@ -31,13 +29,13 @@ func TestArchitecture(t *testing.T) {
 	require.NotEmpty(t, own)
 
 	bad := CheckImports(own)
-	pure := 0
+	loader, pure := NewLoader(listed), 0
 	for _, p := range own {
 		if p.Error != nil {
 			t.Errorf("%s: %s", p.ImportPath, p.Error.Err)
 			continue
 		}
-		parsed, err := Parse(p.ImportPath, p.Dir, p.GoFiles, exports)
+		parsed, err := loader.Parse(p.ImportPath, p.Dir, p.GoFiles)
 		if err != nil {
 			t.Errorf("%s: %v", p.ImportPath, err)
 			continue
@@ -149,7 +147,7 @@ func TestPurePackages(t *testing.T) {
 func TestBrokenPackagesAreReported(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "x.go"), []byte("package x\nvar y int = z\n"), 0o600))
-	_, err := Parse("x", dir, []string{"x.go"}, nil)
+	_, err := NewLoader(nil).Parse("x", dir, []string{"x.go"})
 	require.ErrorContains(t, err, "undefined: z")
 }
 
@@ -159,11 +157,7 @@ func requireWanted(t *testing.T, name string, check func(*Package) []Violation) 
 	t.Helper()
 	listed, err := List(".", "std")
 	require.NoError(t, err)
-	exports := map[string]string{}
-	for _, p := range listed {
-		exports[p.ImportPath] = p.Export
-	}
-	p, err := Parse("fixture", "testdata", []string{name}, exports)
+	p, err := NewLoader(listed).Parse("fixture", "testdata", []string{name})
 	require.NoError(t, err)
 
 	got := map[string]string{}

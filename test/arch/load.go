@@ -86,12 +86,33 @@ type Package struct {
 	Info  *types.Info
 }
 
-// Parse reads and type-checks the files of one package. It resolves imports with exports, a map from import
-// path to the file of compiled export data that List found.
-func Parse(path, dir string, files []string, exports map[string]string) (*Package, error) {
+// Loader type-checks packages. It decodes the export data of each import once for all of them, which is
+// most of the work.
+type Loader struct {
+	fset     *token.FileSet
+	importer types.Importer
+}
+
+// NewLoader returns a Loader that resolves imports with the export data of the listed packages.
+func NewLoader(listed []Listed) *Loader {
+	exports := map[string]string{}
+	for _, p := range listed {
+		exports[p.ImportPath] = p.Export
+	}
+	fset := token.NewFileSet()
+	return &Loader{fset, importer.ForCompiler(fset, "gc", func(path string) (io.ReadCloser, error) {
+		if exports[path] == "" {
+			return nil, fmt.Errorf("no export data for %s: does it compile?", path)
+		}
+		return os.Open(exports[path])
+	})}
+}
+
+// Parse reads and type-checks the files of one package.
+func (l *Loader) Parse(path, dir string, files []string) (*Package, error) {
 	p := &Package{
 		Path: path,
-		Fset: token.NewFileSet(),
+		Fset: l.fset,
 		Info: &types.Info{
 			Types:      map[ast.Expr]types.TypeAndValue{},
 			Uses:       map[*ast.Ident]types.Object{},
@@ -107,14 +128,7 @@ func Parse(path, dir string, files []string, exports map[string]string) (*Packag
 		p.Files = append(p.Files, f)
 		p.Name = f.Name.Name
 	}
-	lookup := func(path string) (io.ReadCloser, error) {
-		file, ok := exports[path]
-		if !ok || file == "" {
-			return nil, fmt.Errorf("no export data for %s: does it compile?", path)
-		}
-		return os.Open(file)
-	}
-	conf := types.Config{Importer: importer.ForCompiler(p.Fset, "gc", lookup)}
+	conf := types.Config{Importer: l.importer}
 	if _, err := conf.Check(path, p.Fset, p.Files, p.Info); err != nil {
 		return nil, err
 	}

@@ -10,7 +10,7 @@ import (
 // TestSurfaceIsRefused shows that the rule for libraries finds functions, methods and fields, and ignores
 // what users cannot reach.
 func TestSurfaceIsRefused(t *testing.T) {
-	p, err := Parse(Module+"/replica", "testdata", []string{"surface.go"}, nil)
+	p, err := NewLoader(nil).Parse(Module+"/replica", "testdata", []string{"surface.go"})
 	require.NoError(t, err)
 	var names []string
 	for _, v := range CheckSurface(p) {

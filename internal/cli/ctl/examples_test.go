@@ -93,5 +93,5 @@ func TestLongScriptsDoNotGrow(t *testing.T) {
 		return m.HeapAlloc
 	}
 	before := inUse(10)
-	require.Less(t, inUse(2000), before+2<<20)
+	require.Less(t, inUse(500), before+1<<20)
 }

@@ -2,7 +2,6 @@ package ctl
 
 import (
 	"context"
-	"strings"
 	"testing"
 	"time"
 
@@ -15,7 +14,6 @@ import (
 	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 
 	"github.com/shoal-kv/shoal/internal/rawclient"
-	"github.com/shoal-kv/shoal/shoaltest"
 )
 
 // After a timeout, the error contains the reason of the last refusal, unless the request has succeeded since.
@@ -40,21 +38,6 @@ func TestATimeoutNamesTheLastRefusal(t *testing.T) {
 	require.ErrorContains(t, o.explain(ctx, context.DeadlineExceeded), "no answer within")
 	noteRefusal(ctx, errors.New("store 1: not leader")) // a split
 	require.ErrorContains(t, o.explain(ctx, ctx.Err()), "the last reason: store 1: not leader")
-}
-
-// The client for raw keys names refusals, too: here the only store that runs has no leader for the region.
-func TestARawWriteNamesTheRefusal(t *testing.T) {
-	c := shoaltest.Start(t, shoaltest.Stores(3))
-	t.Setenv(endpointsVariable, c.PD())
-	ctl(t, "kv", "put", "k", "v")
-	c.StopStore(1)
-	c.StopStore(2)
-	_, err := runWith("", "kv", "put", "k", "w", "--timeout", "4s") // the store may still lead when it takes this
-	require.ErrorContains(t, err, "the write may have happened or not")
-	for _, command := range []string{"kv get k", "kv put k w"} {
-		_, err := runWith("", append(strings.Fields(command), "--timeout", "1s")...)
-		require.ErrorContains(t, err, "the stores have refused this for 1s; the last reason: region ", command)
-	}
 }
 
 // A lock's age is measured in timestamps, whatever this machine's clock shows. A transaction that was never

@@ -64,11 +64,6 @@ func (p *place) harness() enginetest.Harness {
 	}
 }
 
-func TestModel(t *testing.T) {
-	p := &place{t: t, options: small, where: map[engine.Engine]badgerdb.Options{}}
-	enginetest.RunModel(t, p.harness())
-}
-
 func TestOptions(t *testing.T) {
 	for name, opts := range map[string]badgerdb.Options{
 		"no directory":      {},

@@ -25,3 +25,8 @@ func TestConformance(t *testing.T) {
 		})
 	}
 }
+
+func TestModel(t *testing.T) {
+	p := &place{t: t, options: small, where: map[engine.Engine]badgerdb.Options{}}
+	enginetest.RunModel(t, p.harness())
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/enginetest"
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
@@ -53,7 +54,7 @@ func TestCrash(t *testing.T) {
 // S22: power cuts happen during operations: at a random call of the file system, in any goroutine, so also
 // during a batch's write, a flush, a compaction, a change of logs, or an ingest.
 func TestCrashAnywhere(t *testing.T) {
-	for seed := range uint64(30) {
+	for seed := range size.Pick[uint64](12, 30) {
 		t.Run(fmt.Sprintf("Seed%d", seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 1))
 			fs := vfs.NewCrashableMem()

@@ -51,28 +51,26 @@ func (p *place) harness() enginetest.Harness {
 	}
 }
 
-func TestConformance(t *testing.T) {
-	for name, options := range map[string]func() pebbledb.Options{
-		"Memory": func() pebbledb.Options { return pebbledb.Options{Dir: "/db", FS: vfs.NewMem()} },
-		// Very frequent flushes of memtables include tables, compactions and log changes in the same tests.
-		"TinyMemTables": func() pebbledb.Options {
-			return pebbledb.Options{Dir: "/db", FS: vfs.NewMem(), MemTableBytes: 16 << 10, Compression: pebbledb.NoCompression}
-		},
+// eachKind runs a suite on engines that keep their data in different ways.
+func eachKind(t *testing.T, suite func(*testing.T, enginetest.Harness)) {
+	for name, p := range map[string]*place{
+		"Memory":        {options: func() pebbledb.Options { return pebbledb.Options{Dir: "/db", FS: vfs.NewMem()} }},
+		"TinyMemTables": {options: tinyMemTables},
+		"ValuesApart":   {options: tinyMemTables, apart: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := &place{t: t, options: options, where: map[engine.Engine]pebbledb.Options{}}
-			enginetest.Run(t, p.harness())
-			enginetest.RunModel(t, p.harness())
-			if name == "TinyMemTables" {
-				p.apart = true
-				t.Run("ValuesApart", func(t *testing.T) {
-					enginetest.Run(t, p.harness())
-					enginetest.RunModel(t, p.harness())
-				})
-			}
+			p.t, p.where = t, map[engine.Engine]pebbledb.Options{}
+			suite(t, p.harness())
 		})
 	}
 }
+
+// tinyMemTables are flushed very often, which includes tables, compactions and log changes in a test.
+func tinyMemTables() pebbledb.Options {
+	return pebbledb.Options{Dir: "/db", FS: vfs.NewMem(), MemTableBytes: 16 << 10, Compression: pebbledb.NoCompression}
+}
+
+func TestConformance(t *testing.T) { eachKind(t, enginetest.Run) }
 
 // The same tests once on the real file system.
 func TestConformanceOnDisk(t *testing.T) {
