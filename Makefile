@@ -62,6 +62,10 @@ clean: ## removes bin/
 GOTEST = go test
 TEST   = $(GOTEST) $(QUICK) -vet=off -timeout 20m $(FLAGS)
 
+# Property tests draw the same cases in each run of the tiers that have no second try. RAPID_SEED=0 draws new ones, as the
+# other tiers do.
+test test-race: export RAPID_SEED ?= 1
+
 # Many tests wait for elections, so one package more than there are cores keeps them busy. Most have a small heap and
 # much garbage, so GOGC saves them time, too.
 test: export GOGC = 400

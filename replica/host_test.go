@@ -2,6 +2,7 @@ package replica_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -230,7 +231,7 @@ func TestCreateWithOtherMembers(t *testing.T) {
 		short, end := context.WithTimeout(ctx, 100*time.Millisecond)
 		_, err := second.Create(short, 1, other)
 		require.Error(t, err)
-		if conflict = short.Err() == nil; conflict {
+		if conflict = short.Err() == nil && !errors.Is(err, context.DeadlineExceeded); conflict {
 			require.ErrorContains(t, err, addrs[2])
 			require.ErrorContains(t, err, "those of "+addrs[1]+" are")
 		}

@@ -100,7 +100,10 @@ func TestGroup(t *testing.T) {
 			rest = append(rest, h)
 			continue
 		}
-		require.Equal(t, replica.Leased, check(h, replica.Leased).Consistency)
+		until(t, ctx, "the leader reads with its lease", func() bool { // it loses the lease, or the lead, in a pause
+			require.NoError(t, h.Transfer(ctx, leader))
+			return check(h, replica.Leased).Consistency == replica.Leased
+		})
 		require.NoError(t, h.Close())
 		_, err := h.Apply(ctx, nil)
 		require.ErrorIs(t, err, replica.ErrClosed)

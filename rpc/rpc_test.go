@@ -69,7 +69,7 @@ func dial(t *testing.T, addr string, sec Security) *grpc.ClientConn {
 }
 
 func put(t *testing.T, conn *grpc.ClientConn, value string) (string, error) {
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	answer, err := tikvpb.NewTikvClient(conn).RawPut(ctx, &kvrpcpb.RawPutRequest{Key: []byte("k"), Value: []byte(value)})
 	return answer.GetError(), err
@@ -98,10 +98,9 @@ func TestMessagesUpToTheLimit(t *testing.T) {
 
 // A connection reaches its server again, even if calls have failed in between.
 func TestReconnect(t *testing.T) {
-	listener, err := Listen("127.0.0.1:0")
+	free, err := FreeAddresses("127.0.0.1", 1)
 	require.NoError(t, err)
-	addr := listener.Addr().String()
-	require.NoError(t, listener.Close())
+	addr := free[0]
 	conn := dial(t, addr, Security{})
 	_, err = put(t, conn, "v")
 	require.Equal(t, codes.Unavailable, status.Code(err))
@@ -109,5 +108,5 @@ func TestReconnect(t *testing.T) {
 	require.Eventually(t, func() bool {
 		_, err := put(t, conn, "v")
 		return err == nil
-	}, 10*time.Second, 10*time.Millisecond)
+	}, time.Minute, 10*time.Millisecond)
 }

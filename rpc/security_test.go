@@ -24,7 +24,7 @@ import (
 	"github.com/shoal-kv/shoal/rpc"
 )
 
-const soon, poll = 10 * time.Second, 5 * time.Millisecond
+const soon, poll = time.Minute, 5 * time.Millisecond
 
 // side is a process with its log.
 type side struct {

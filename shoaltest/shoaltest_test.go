@@ -26,6 +26,10 @@ func TestNothingStaysBehind(t *testing.T) {
 		c.Heal()
 	})
 	http.DefaultTransport.(*http.Transport).CloseIdleConnections()
+	// goleak waits only half a second for goroutines that are ending.
+	for began := time.Now(); goleak.Find(before) != nil && time.Since(began) < time.Minute; {
+		http.DefaultTransport.(*http.Transport).CloseIdleConnections()
+	}
 	goleak.VerifyNone(t, before)
 }
 

@@ -85,7 +85,7 @@ func TestTwoHoldersThatCannotBeReached(t *testing.T) {
 	n.kind.machine = datakind.New("")
 	// An address without a port is never reached.
 	n.cp = twoSilent{n: n, holders: [2]registration.Holder{{ID: 1, Address: "nowhere"}, {ID: 2, Address: "nowhere"}}}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	require.NoError(t, n.register(ctx, new(metapb.Store)))
 }

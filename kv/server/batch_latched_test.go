@@ -63,8 +63,15 @@ func TestShortCommandsWithoutAnOutcome(t *testing.T) {
 	c, gone := newBatchClient(t, conn), newBatchClient(t, conn)
 	c.ask(kvGetCmd(nil, "a", 5)) // the first command in a region searches for locks, alone
 	hurried := prewriteCmd("a", 10)
-	hurried.GetPrewrite().Context = &kvrpcpb.Context{MaxExecutionDurationMs: 1}
-	require.Nil(t, c.ask(hurried)[1].Cmd)
+	for limit := uint64(1); ; limit *= 2 { // a deadline that passes before the write rejects the command
+		hurried.GetPrewrite().Context = &kvrpcpb.Context{MaxExecutionDurationMs: limit}
+		answer := c.ask(hurried)[1]
+		if answer.Cmd == nil {
+			break
+		}
+		require.Equal(t, deadlineMessage, answer.GetPrewrite().GetRegionError().GetMessage())
+		require.Empty(t, held)
+	}
 
 	c.send(1, prewriteCmd("a", 20))
 	c.send(2, emptyCmd(9, 0))

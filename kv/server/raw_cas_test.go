@@ -113,10 +113,14 @@ func TestLatchOutlivesItsCaller(t *testing.T) {
 	srv := NewServer(s, Dependencies{})
 	g := NewGRPC(srv, GRPCConfig{})
 	conn := serve(t, g)
-	resp := cas(t, srv, &kvrpcpb.RawCASRequest{
-		Context: &kvrpcpb.Context{MaxExecutionDurationMs: 20}, Key: []byte("k"),
-		Value: []byte("1"), PreviousNotExist: true,
-	})
+	var resp *kvrpcpb.RawCASResponse
+	for limit := uint64(20); len(outcomes) == 0; limit *= 2 { // the deadline may pass before the write
+		require.Less(t, limit, uint64(requestTimeout.Milliseconds()), "%v", resp)
+		resp = cas(t, srv, &kvrpcpb.RawCASRequest{
+			Context: &kvrpcpb.Context{MaxExecutionDurationMs: limit}, Key: []byte("k"),
+			Value: []byte("1"), PreviousNotExist: true,
+		})
+	}
 	require.Nil(t, resp.RegionError)
 	require.Contains(t, resp.Error, "undetermined")
 

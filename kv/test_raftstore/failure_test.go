@@ -64,8 +64,7 @@ func TestEveryProposalIsAnsweredOnce(t *testing.T) {
 	r := c.GetRegion([]byte("k"))
 	for round := range 3 {
 		var o outcomes
-		leader := c.LeaderOfRegion(r.Id)
-		require.NotNil(t, leader)
+		leader := c.awaitLeader(r.Id)
 		n := c.node(leader.StoreId)
 		n.store.Propose(o.proposal(t, r.Id, "before"))
 		c.Eventually(func() bool { return o.total() == 1 }, "a healthy cluster answers")
@@ -101,7 +100,7 @@ func TestFailedSyncStopsTheStore(t *testing.T) {
 	c.Start()
 	defer c.Shutdown()
 	r := c.GetRegion([]byte("k"))
-	leader := c.LeaderOfRegion(r.Id)
+	leader := c.awaitLeader(r.Id)
 	n := c.node(leader.StoreId)
 	broken := errors.New("input/output error")
 	c.engines[leader.StoreId].Raft.FailSyncs(broken)
@@ -128,7 +127,7 @@ func TestFailedApplyStopsTheStore(t *testing.T) {
 	c.Start()
 	defer c.Shutdown()
 	r := c.GetRegion([]byte("k"))
-	leader := c.LeaderOfRegion(r.Id)
+	leader := c.awaitLeader(r.Id)
 	n := c.node(leader.StoreId)
 	c.engines[leader.StoreId].Kv.FailWrites(errors.New("no space left on device"))
 	var o outcomes
@@ -155,7 +154,7 @@ func TestQueuesAreBounded(t *testing.T) {
 	c.Start()
 	defer c.Shutdown()
 	r := c.GetRegion([]byte("k"))
-	leader := c.LeaderOfRegion(r.Id)
+	leader := c.awaitLeader(r.Id)
 	n := c.node(leader.StoreId)
 	others := []uint64{leader.StoreId%3 + 1, (leader.StoreId+1)%3 + 1}
 
@@ -183,7 +182,7 @@ func TestQueuesAreBounded(t *testing.T) {
 	c.ClearFilters()
 
 	// One follower is partitioned away while the others continue to write.
-	leader = c.LeaderOfRegion(c.GetRegion([]byte("k")).Id)
+	leader = c.awaitLeader(c.GetRegion([]byte("k")).Id)
 	lagging := leader.StoreId%3 + 1
 	c.AddFilter(&PartitionFilter{[]uint64{lagging}, []uint64{lagging%3 + 1, (lagging+1)%3 + 1}})
 	for i := range 300 {

@@ -14,7 +14,7 @@ import (
 // compare starts a consistency check of a region's replicas, and returns the result that each store has, by
 // store.
 func (c *Cluster) compare(region uint64) map[uint64]machine.HashCheck {
-	lead := c.LeaderOfRegion(region)
+	lead := c.awaitLeader(region)
 	done := make(chan error, 1)
 	c.node(lead.StoreId).store.Admin(&machine.AdminRequest{
 		RegionID: region, Op: machine.CheckConsistency{}, Done: func(err error) { done <- err },
@@ -61,7 +61,7 @@ func TestReplicasAreCompared(t *testing.T) {
 			}
 		}
 	}
-	lead := c.LeaderOfRegion(region)
+	lead := c.awaitLeader(region)
 	odd := lead.StoreId%3 + 1
 	batch := c.engines[odd].Kv.NewBatch()
 	batch.Put(engine.Default, []byte("nobody wrote it"), []byte("rotten"))

@@ -22,13 +22,7 @@ func TestLeadersLeaveBeforeTheirStore(t *testing.T) {
 	c.MustPut([]byte("a"), []byte("1"))
 	regions := c.split("h", "p")
 	require.Len(t, regions, 3)
-	leads := func(region uint64) (store uint64) {
-		c.Eventually(func() bool {
-			store = c.LeaderOfRegion(region).GetStoreId()
-			return store != 0
-		}, "region %d has a leader", region)
-		return store
-	}
+	leads := func(region uint64) uint64 { return c.awaitLeader(region).StoreId }
 	for range 2 {
 		store := leads(regions[0].Id)
 		c.node(store).store.Leave(ctx)

@@ -23,7 +23,7 @@ func TestLogStaysWithinItsSizeLimit2C(t *testing.T) {
 	c.Start()
 	defer c.Shutdown()
 	c.MustPut([]byte("a"), []byte("first"))
-	lead := c.LeaderOfRegion(c.GetRegion(nil).Id)
+	lead := c.awaitLeader(c.GetRegion(nil).Id)
 	away := lead.StoreId%3 + 1
 	var snapshots snapshotCounter
 	c.AddFilter(&PartitionFilter{[]uint64{lead.StoreId, away%3 + 1}, []uint64{away}})
@@ -72,7 +72,7 @@ func TestRottenSnapshotIsFetchedAgain2C(t *testing.T) {
 	}
 	require.False(t, c.net.rot.Load())
 	region := c.GetRegion(nil).Id
-	lead := c.LeaderOfRegion(region)
+	lead := c.awaitLeader(region)
 	away := lead.StoreId%3 + 1
 	for round := range 3 {
 		c.AddFilter(&PartitionFilter{[]uint64{lead.StoreId, away%3 + 1}, []uint64{away}})

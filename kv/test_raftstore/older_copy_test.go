@@ -18,7 +18,7 @@ func TestAnOlderCopyIsNoticedByTheLeader(t *testing.T) {
 	c.Start()
 	defer c.Shutdown()
 	r := c.GetRegion([]byte("k"))
-	leader := c.LeaderOfRegion(r.Id).StoreId
+	leader := c.awaitLeader(r.Id).StoreId
 	follower := leader%3 + 1
 	c.StopServer(follower)
 	older := c.engines[follower].copied(t)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/config"
@@ -101,4 +102,14 @@ func (c *Cluster) checkLogsBounded(limit uint64) {
 		}
 		return bounded
 	}, "raft logs hold at most %d applied entries", 2*limit)
+}
+
+// awaitLeader returns a region's leader. On a busy machine, an election can happen at any time.
+func (c *Cluster) awaitLeader(regionID uint64) (leader *metapb.Peer) {
+	c.t.Helper()
+	c.Eventually(func() bool {
+		leader = c.LeaderOfRegion(regionID)
+		return leader != nil
+	}, "region %d has a leader", regionID)
+	return leader
 }

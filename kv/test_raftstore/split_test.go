@@ -91,7 +91,7 @@ func TestOneSplit3B(t *testing.T) {
 	require.Equal(t, first.Id, c.GetRegion([]byte("z")).Id, "the region keeps the last part")
 
 	// A region rejects a key of another region, even if the request has the right epoch.
-	leader := c.LeaderOfRegion(left.Id)
+	leader := c.awaitLeader(left.Id)
 	snapAt := storage.Target{
 		RegionID: left.Id, PeerID: leader.Id, StoreID: leader.StoreId,
 		Epoch: c.node(leader.StoreId).store.View(left.Id).Region.RegionEpoch,

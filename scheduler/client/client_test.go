@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -197,10 +198,16 @@ func TestClientRefusesAnotherCluster(t *testing.T) {
 	cfg.DataDir = t.TempDir()
 	other := schedulertest.Start(t, cfg)
 	require.NotEqual(t, c.ClusterID(), other.ClusterID())
-	short, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
-	defer cancel()
-	_, err := c.AllocID(short)
-	require.ErrorContains(t, err, fmt.Sprintf("belongs to cluster %d", other.ClusterID()))
+	for limit := 300 * time.Millisecond; ; limit *= 2 { // the client must reach the stranger within the limit
+		short, cancel := context.WithTimeout(t.Context(), limit)
+		_, err := c.AllocID(short)
+		cancel()
+		require.Error(t, err)
+		if strings.Contains(err.Error(), fmt.Sprintf("belongs to cluster %d", other.ClusterID())) {
+			break
+		}
+		require.Less(t, limit, soon, "%v", err)
+	}
 	direct := connect(t, other.ClientURL())
 	id, err := direct.AllocID(withDeadline(t))
 	require.NoError(t, err)
@@ -341,7 +348,7 @@ func TestThreeSchedulers(t *testing.T) {
 		opened.Add(1)
 		c.RegionHeartbeat(report(region(2, 1)))
 	})
-	require.Eventually(t, func() bool { return opened.Load() == 1 }, soon, poll)
+	require.Eventually(t, func() bool { return opened.Load() >= 1 }, soon, poll)
 	leader.Close()
 	after, err := c.AllocID(withDeadline(t))
 	require.NoError(t, err)

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
@@ -54,7 +55,7 @@ func etcdLeader(t *testing.T, nodes ...*meta.Member) (leader *meta.Member, other
 
 // One of three members leads. After it has stopped another one leads, and reads what was written.
 func TestThreeMembersFailOver(t *testing.T) {
-	all := startThree(t, func(*meta.Config) {})
+	all := startThree(t, func(cfg *meta.Config) { cfg.Lease = 10 * time.Second })
 	require.Equal(t, all[0].ClusterID(), all[1].ClusterID())
 	require.Equal(t, all[0].ClusterID(), all[2].ClusterID())
 

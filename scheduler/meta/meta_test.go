@@ -127,7 +127,9 @@ func TestStoreWritesLoadsAndScans(t *testing.T) {
 }
 
 func TestWriteIfAbsent(t *testing.T) {
-	n := start(t, config(t, &clock{}))
+	cfg := config(t, &clock{})
+	cfg.Lease = time.Minute
+	n := start(t, cfg)
 	defer n.Close()
 	l := campaign(t, n)
 	defer l.Resign()
@@ -172,7 +174,9 @@ func TestGuardedWriteFailsAfterLossOfLeadership(t *testing.T) {
 // P1: a leader whose lease has expired does not lead, and its writes fail.
 func TestLeadershipEndsWithItsLease(t *testing.T) {
 	mono := &clock{}
-	n := start(t, config(t, mono))
+	cfg := config(t, mono)
+	cfg.Lease = 5 * time.Second // a slow sync must not end it
+	n := start(t, cfg)
 	defer n.Close()
 	l := campaign(t, n)
 	m, ok := n.Leader()

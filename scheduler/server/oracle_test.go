@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -201,10 +203,11 @@ func TestWritesFailAfterLossOfLeadership(t *testing.T) {
 // expire between the two checks.
 func TestTimestampIsDroppedWhenTheLeaseEndsMeanwhile(t *testing.T) {
 	var armed, looks atomic.Int64
+	inRequest := regexp.MustCompile(`\.(Tso|AllocID)\b`) // the loops in the background read the clock, too
 	r := newRig(t, func(cfg *server.Config) {
-		cfg.LeaderLease = time.Hour // so that only requests read the clock
+		cfg.LeaderLease = time.Hour
 		cfg.Clocks.Monotonic = func() time.Time {
-			if armed.Load() > 0 && looks.Add(1) > armed.Load() {
+			if armed.Load() > 0 && inRequest.Match(debug.Stack()) && looks.Add(1) > armed.Load() {
 				return time.Now().Add(2 * time.Hour)
 			}
 			return time.Now()

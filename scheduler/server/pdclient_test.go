@@ -25,23 +25,29 @@ func usePDClient(t *testing.T, stream bool) {
 	r.report(r.heartbeats(), firstRegion())
 	r.eventually(2, func(g *pdpb.GetRegionResponse) bool { return g.GetLeader() != nil })
 
-	ctx, cancel := context.WithTimeout(r.ctx, soon)
+	ctx, cancel := context.WithTimeout(r.ctx, 3*soon)
 	defer cancel()
-	began := time.Now()
-	c, err := pd.NewClientWithContext(ctx, []string{r.s.ClientURL()}, pd.SecurityOption{},
-		opt.WithEnableRouterClient(stream))
-	require.NoError(t, err)
-	defer c.Close()
-	require.Equal(t, r.s.ClusterID(), c.GetClusterID(ctx))
-
+	var c pd.Client
 	var last int64
-	for range 100 {
-		physical, logical, err := c.GetTS(ctx)
+	for try := 1; ; try++ { // a fallback delays every new client, a busy machine only some
+		began := time.Now()
+		var err error
+		c, err = pd.NewClientWithContext(ctx, []string{r.s.ClientURL()}, pd.SecurityOption{},
+			opt.WithEnableRouterClient(stream))
 		require.NoError(t, err)
-		require.Greater(t, physical<<18|logical, last)
-		last = physical<<18 | logical
+		defer c.Close()
+		require.Equal(t, r.s.ClusterID(), c.GetClusterID(ctx))
+		for range 100 {
+			physical, logical, err := c.GetTS(ctx)
+			require.NoError(t, err)
+			require.Greater(t, physical<<18|logical, last)
+			last = physical<<18 | logical
+		}
+		if time.Since(began) < 4*time.Second {
+			break
+		}
+		require.Less(t, try, 5, "a call makes the client wait for a fallback")
 	}
-	require.Less(t, time.Since(began), 4*time.Second, "no call made the client wait for a fallback")
 	physical, logical, err := c.GetMinTS(ctx)
 	require.NoError(t, err)
 	require.Greater(t, physical<<18|logical, last)

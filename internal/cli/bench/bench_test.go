@@ -193,7 +193,7 @@ func TestAnIncompleteCheckIsAnError(t *testing.T) {
 
 func TestARunEndsEarly(t *testing.T) {
 	o := options()
-	o.Duration = time.Hour
+	o.Workload, o.Duration = Write, time.Hour // the other workloads load keys first, which ctx could interrupt
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	r, err := runRaw(ctx, o, newFake(), &servers{})

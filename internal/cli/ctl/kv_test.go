@@ -378,12 +378,9 @@ func oneConnection(t *testing.T, pd string) {
 // nobodyAnswers checks the errors of commands without an answer: each names what is done and what is
 // uncertain.
 func (c kvCluster) nobodyAnswers(t *testing.T) {
-	_, err := runWith("", "kv", "get", "k", "--timeout", "500ms")
-	require.ErrorContains(t, err, "no answer within 500ms; `shoal ctl --pd ")
-	_, err = runWith("", "kv", "put", "k", "v", "--timeout", "500ms")
-	require.ErrorContains(t, err, "the write may have happened or not")
-	_, err = runWith("key,value\nk,v\n", "kv", "import", "-", "--format", "csv", "--timeout", "500ms")
-	require.ErrorContains(t, err, "no row is written, rows 1 to 1 (from line 2 on) may be or not")
-	_, err = runWith("", "kv", "export", "-", "--format", "csv", "--start", "k", "--timeout", "500ms")
-	require.ErrorContains(t, err, "stopped after 0 rows, before key 'k'")
+	timesOut(t, "", "kv get k", "no answer within TIMEOUT; `shoal ctl --pd ")
+	timesOut(t, "", "kv put k v", "the write may have happened or not")
+	timesOut(t, "key,value\nk,v\n", "kv import - --format csv",
+		"no row is written, rows 1 to 1 (from line 2 on) may be or not")
+	timesOut(t, "", "kv export - --format csv --start k", "stopped after 0 rows, before key 'k'")
 }

@@ -1,10 +1,12 @@
 package ctl
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -13,23 +15,23 @@ import (
 // A command that waits for an operator names the operator's step after a timeout. The scheduler has answered,
 // so the error does not mention servers that do not answer.
 func TestAnOperatorTakesLonger(t *testing.T) {
-	added := false
+	var added atomic.Int64
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.Method == http.MethodPost:
-			added = true
+			added.Add(1)
 			_, _ = io.WriteString(w, `"The operator is created."`)
-		case !added:
+		case added.Load() == 0:
 			w.WriteHeader(http.StatusNotFound)
 		default:
-			_, _ = io.WriteString(w, `{"region_id":7,"kind":"admin","status":"STARTED","steps":["a","b"],"current_step":1}`)
+			_, _ = fmt.Fprintf(w, `{"region_id":7,"kind":"admin","status":"STARTED","steps":["a","b"],"current_step":1,
+				"created_at":"2026-01-02T03:04:%02dZ"}`, added.Load())
 		}
 	}))
 	t.Cleanup(s.Close)
-	_, err := run(t, "--pd", s.URL, "operator", "add", "transfer-leader", "7", "2", "--wait", "--timeout", "1s")
-	require.ErrorContains(t, err, "region 7: it was begun, and goes on; ")
-	require.ErrorContains(t, err, "it is at step 2 of 2: the command stopped waiting (--timeout)")
-	require.NotContains(t, err.Error(), "no answer")
+	said := timesOut(t, "", "--pd "+s.URL+" operator add transfer-leader 7 2 --wait",
+		"region 7: it was begun, and goes on; ", "it is at step 2 of 2: the command stopped waiting (--timeout)")
+	require.NotContains(t, said, "no answer")
 }
 
 // The end of an operator is reported also if the scheduler has begun another one on the region since.

@@ -3,7 +3,6 @@
 package ctl
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -21,7 +20,6 @@ func TestARawWriteNamesTheRefusal(t *testing.T) {
 	_, err := runWith("", "kv", "put", "k", "w", "--timeout", "4s") // the store may still lead when it takes this
 	require.ErrorContains(t, err, "the write may have happened or not")
 	for _, command := range []string{"kv get k", "kv put k w"} {
-		_, err := runWith("", append(strings.Fields(command), "--timeout", "1s")...)
-		require.ErrorContains(t, err, "the stores have refused this for 1s; the last reason: region ", command)
+		timesOut(t, "", command, "the stores have refused this for TIMEOUT; the last reason: region ")
 	}
 }

@@ -2,6 +2,8 @@ package ctl
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -74,4 +76,22 @@ func TestALockIsDescribed(t *testing.T) {
 	require.ErrorContains(t, undetermined(ended, late), "nothing was written")
 	send(tikvrpc.CmdCommit, &kvrpcpb.CommitRequest{StartVersion: now}, &kvrpcpb.CommitResponse{})
 	require.ErrorContains(t, undetermined(ended, late), "the write may have happened or not")
+}
+
+// timesOut checks the words of the error with which a command ends at its --timeout; TIMEOUT in them stands
+// for the flag's value. On a busy machine the time can end before the command has come far enough, so it is
+// repeated with more time.
+func timesOut(t *testing.T, in, line string, words ...string) string {
+	t.Helper()
+	for limit := 250 * time.Millisecond; ; limit *= 2 {
+		_, err := runWith(in, append(strings.Fields(line), "--timeout", limit.String())...)
+		require.Error(t, err, line)
+		missing := slices.IndexFunc(words, func(w string) bool {
+			return !strings.Contains(err.Error(), strings.ReplaceAll(w, "TIMEOUT", limit.String()))
+		})
+		if missing < 0 {
+			return err.Error()
+		}
+		require.Less(t, limit, 10*time.Second, "%s: %q is not in %q", line, words[missing], err)
+	}
 }

@@ -43,10 +43,8 @@ func (c txnCluster) locked(t *testing.T) {
 	lock := tikvkv.NewLockCtx(owner.StartTS(), tikvkv.LockAlwaysWait, time.Now())
 	require.NoError(t, owner.LockKeys(t.Context(), lock, []byte("held")))
 	defer func() { require.NoError(t, owner.Rollback()) }()
-	_, err := runWith("", "kv", "put", "held", "v", "--timeout", "1s")
-	require.ErrorContains(t, err, "the stores have refused this for 1s; the last reason: "+
-		fmt.Sprintf("key 'held' is locked by transaction %d, which began ", owner.StartTS()))
-	require.ErrorContains(t, err, "; nothing was written")
+	timesOut(t, "", "kv put held v", "the stores have refused this for TIMEOUT; the last reason: "+
+		fmt.Sprintf("key 'held' is locked by transaction %d, which began ", owner.StartTS()), "; nothing was written")
 }
 
 func (c txnCluster) kv(t *testing.T) {

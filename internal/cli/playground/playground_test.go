@@ -65,10 +65,10 @@ func start(t *testing.T, mode string, change func(*Options)) *running {
 	return r
 }
 
-// freeOffset finds an offset whose ports are free. They are below the ports that systems use for outgoing
-// connections.
+// freeOffset finds an offset whose ports are free. The stores' ports are above those of rpc.FreeAddresses,
+// which other tests take at any time, and below those that systems use for outgoing connections.
 func freeOffset(t *testing.T) int {
-	for offset := 4000 + os.Getpid()%400*20; offset < 12500; offset += 97 {
+	for offset := 11840 + os.Getpid()%10*41; offset < 12560; offset += 41 {
 		o := &Options{Stores: 3, Schedulers: 3, Host: "127.0.0.1", PortOffset: offset}
 		if requireFree(o.plan(t.TempDir())) == nil {
 			return offset

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	waitLimit = 20 * time.Second
+	waitLimit = time.Minute
 	waitTick  = time.Millisecond
 )
 

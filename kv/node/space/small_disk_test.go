@@ -128,7 +128,8 @@ func TestSmallDiskIsNeverFull(t *testing.T) {
 	}
 	rng, value := rand.New(rand.NewPCG(1, 1)), make([]byte, 4000)
 	accepted := 0
-	for range 5000 {
+	// Writes are refused while compactions are behind, which lasts longer on a busy machine.
+	for i, began := 0, time.Now(); i < 5000 || accepted <= 6*mib && time.Since(began) < time.Minute; i++ {
 		if refuses() {
 			require.NoError(t, db.Flush())
 			continue

@@ -172,10 +172,9 @@ func (n *node) halt() {
 
 // unusedAddress returns an address without a listener.
 func unusedAddress(t testing.TB) string {
-	l, err := rpc.Listen("127.0.0.1:0")
+	free, err := rpc.FreeAddresses("127.0.0.1", 1)
 	require.NoError(t, err)
-	defer func() { require.NoError(t, l.Close()) }()
-	return l.Addr().String()
+	return free[0]
 }
 
 func message(from, to, region, index uint64, size int) *raft_serverpb.RaftMessage {

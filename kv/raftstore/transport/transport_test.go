@@ -41,7 +41,7 @@ func TestDelivery(t *testing.T) {
 	require.Equal(t, want3, three.messages())
 	require.Empty(t, one.messages())
 	require.Zero(t, one.lost(2)+one.lost(3))
-	require.Equal(t, 2*rounds*regions, count(one.metrics.sent))
+	eventually(t, func() bool { return count(one.metrics.sent) == 2*rounds*regions }, "counted after they are sent")
 	require.Equal(t, rounds*regions, count(two.metrics.received))
 
 	two.Send(list(message(2, 1, 7, 8, 9))) // the other direction has a stream of its own

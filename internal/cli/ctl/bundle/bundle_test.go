@@ -3,6 +3,7 @@ package bundle
 import (
 	"archive/zip"
 	"bytes"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -71,7 +72,13 @@ func TestStoresWithoutSchedulers(t *testing.T) {
 		"/config": `{"a":1}`, "/metrics": "m 1\n", "/debug/stacks": "goroutine 1\n",
 		"/recover": `[{"store":4,"peer":7,"region":{"id":2,"start_key":"YWI=","end_key":"YWM="}},{"store":4,"peer":8,"region":{"id":3,"start_key":"YWM="}}]`,
 	}
-	content, has, err := write(t, Options{Stores: []string{address}, Timeout: 200 * time.Millisecond})
+	// The timeout ends the wait for the store that hangs, but on a busy machine also for the others.
+	opts := Options{Stores: []string{address}, Timeout: 200 * time.Millisecond}
+	content, has, err := write(t, opts)
+	for opts.Timeout < 10*time.Second && (err != nil || strings.Count(fmt.Sprint(has.Missing), "deadline exceeded") > 1) {
+		opts.Timeout *= 4
+		content, has, err = write(t, opts)
+	}
 	require.NoError(t, err)
 	require.Equal(t, "{\n  \"a\": 1\n}", content["store-4/config.json"])
 	require.NotContains(t, content["store-4/regions.ndjson"], "YW")
