@@ -18,7 +18,7 @@ import (
 )
 
 var (
-	simSeeds = flag.Int("raft.seeds", size.Pick(100, 6000), "number of seeds that TestSimulation plays")
+	simSeeds = flag.Int("raft.seeds", size.Pick(200, 6000), "number of seeds that TestSimulation plays")
 	simFirst = flag.Uint64("raft.seed", 1, "first seed that TestSimulation plays")
 )
 

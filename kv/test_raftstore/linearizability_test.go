@@ -193,7 +193,7 @@ func (c *Cluster) trouble(length time.Duration, crash bool) {
 }
 
 func TestLinearizable(t *testing.T) {
-	result := play(t, size.Pick(3*time.Second, 10*time.Second), true, false,
+	result := play(t, size.Pick(5*time.Second, 10*time.Second), true, false,
 		func(_ *Cluster, n *storeNode) *server.Server {
 			return server.NewServer(n.storage, server.Dependencies{})
 		})
@@ -202,7 +202,7 @@ func TestLinearizable(t *testing.T) {
 
 // R9: a follower's answer to a read (Context.replica_read) is as recent as the leader's.
 func TestReplicaReadsAreLinearizable(t *testing.T) {
-	result := play(t, size.Pick(3*time.Second, 10*time.Second), true, true,
+	result := play(t, size.Pick(5*time.Second, 10*time.Second), true, true,
 		func(_ *Cluster, n *storeNode) *server.Server {
 			return server.NewServer(n.storage, server.Dependencies{})
 		})

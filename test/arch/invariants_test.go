@@ -105,14 +105,20 @@ func TestInvariants(t *testing.T) {
 	}
 }
 
+// syntax holds the files that eachGoFile has parsed, because many tests read all of them.
+var syntax = map[string]*ast.File{}
+
 // eachGoFile calls f for every Go file of the project that a person has written.
 func eachGoFile(t *testing.T, f func(name string, file *ast.File)) {
 	eachFile(t, func(name string, source []byte) {
 		if filepath.Ext(name) != ".go" {
 			return
 		}
-		file, err := parser.ParseFile(token.NewFileSet(), name, source, parser.ParseComments|parser.SkipObjectResolution)
-		require.NoError(t, err)
-		f(name, file)
+		if syntax[name] == nil {
+			file, err := parser.ParseFile(token.NewFileSet(), name, source, parser.ParseComments|parser.SkipObjectResolution)
+			require.NoError(t, err)
+			syntax[name] = file
+		}
+		f(name, syntax[name])
 	})
 }

@@ -1,7 +1,6 @@
 package ctl
 
 import (
-	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -15,17 +14,16 @@ import (
 // A command that waits for an operator names the operator's step after a timeout. The scheduler has answered,
 // so the error does not mention servers that do not answer.
 func TestAnOperatorTakesLonger(t *testing.T) {
-	var added atomic.Int64
+	var added atomic.Bool
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.Method == http.MethodPost:
-			added.Add(1)
+			added.Store(true)
 			_, _ = io.WriteString(w, `"The operator is created."`)
-		case added.Load() == 0:
+		case !added.Load():
 			w.WriteHeader(http.StatusNotFound)
 		default:
-			_, _ = fmt.Fprintf(w, `{"region_id":7,"kind":"admin","status":"STARTED","steps":["a","b"],"current_step":1,
-				"created_at":"2026-01-02T03:04:%02dZ"}`, added.Load())
+			_, _ = io.WriteString(w, `{"region_id":7,"kind":"admin","status":"STARTED","steps":["a","b"],"current_step":1}`)
 		}
 	}))
 	t.Cleanup(s.Close)
