@@ -110,7 +110,16 @@ func Start(o Options) (*Gateway, error) {
 	g.patience, g.giveUp = context.WithCancel(context.Background())
 	g.clients = &pool[*client]{gateway: g, most: maxClients, own: maxClients, full: busy("%d keyspaces in use", maxClients)}
 	g.feeds = newFeeds(g)
-	g.metrics = newMetrics(g, cmp.Or(o.Registry, prometheus.NewRegistry()))
+	registry := cmp.Or(o.Registry, prometheus.NewRegistry())
+	g.metrics = newMetrics(g, registry)
+	if o.Files.Enabled() {
+		registry.MustRegister(security.Metrics()...)
+		g.running.Go(func() {
+			for running := true; running; running = kvclient.Pause(g.alive, time.Minute) {
+				security.Expiry() // warns while the end of the certificate is near
+			}
+		})
+	}
 	g.server = rpc.HTTPServer(nil, hosts)
 	g.server.Handler = g // it calls the guard itself, because some origins are allowed, and its errors are JSON
 	g.server.IdleTimeout, g.server.ReadTimeout = g.server.ReadTimeout, bodyTimeout
