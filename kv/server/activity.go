@@ -10,6 +10,12 @@ import (
 	"github.com/shoal-kv/shoal/proto/usage"
 )
 
+// quickRejection is the time within which a request that ends with a region error counts only as retried.
+// During a transfer of the leadership, the two stores name each other as the leader, and clients go back and
+// forth without a pause: 200 writes a second become thousands of attempts, which would inflate the rate and
+// hide the latency of the real ones. A slower rejection counts as a request, because its client has waited.
+const quickRejection = 100 * time.Millisecond
+
 // Activity returns the server's part of what a store reports for the scheduler's history.
 func (s *Server) Activity() registration.Activity {
 	m := s.metrics
@@ -25,7 +31,8 @@ func (s *Server) Activity() registration.Activity {
 			sum = &a.Writes
 		}
 		for i := range m.durations[of].counts {
-			sum[i] += m.durations[of].counts[i].Load()
+			bounced := m.bounced[of].counts[i].Load() // first, because done adds to it last
+			sum[i] += m.durations[of].counts[i].Load() - bounced
 		}
 		a.Failed += m.failures[of].Load()
 	}

@@ -16,14 +16,16 @@ func TestActivity(t *testing.T) {
 	s := &Server{metrics: newMetrics(), usage: usage.NewRecorder(time.Now())}
 	s.metrics.done(rawGet, 3, 70*time.Microsecond, request.Failure{})
 	s.metrics.done(kvGet, 2, 100*time.Microsecond, request.Failure{Region: &errorpb.Error{}})
+	s.metrics.done(rawPut, 5000, time.Millisecond, request.Failure{Region: &errorpb.Error{}})
+	s.metrics.done(rawPut, 4, time.Second, request.Failure{Region: &errorpb.Error{}})
 	s.metrics.done(kvCommit, 1, time.Minute, request.Failure{Text: "failed"})
 	for region := range uint64(registration.MaxSlow + 1) {
 		s.slow.latest.add(registration.SlowRequest{Region: region})
 	}
 	a := s.Activity()
-	require.Equal(t, registration.Histogram{1: 5}, a.Reads)
-	require.Equal(t, registration.Histogram{registration.Buckets - 1: 1}, a.Writes)
-	require.Equal(t, [2]uint64{1, 2}, [2]uint64{a.Failed, a.Retried})
+	require.Equal(t, registration.Histogram{1: 3}, a.Reads, "quick rejections are no requests")
+	require.Equal(t, registration.Histogram{15: 4, registration.Buckets - 1: 1}, a.Writes, "slow ones are")
+	require.Equal(t, [2]uint64{1, 5006}, [2]uint64{a.Failed, a.Retried})
 	require.Len(t, a.Slow, registration.MaxSlow)
 	require.EqualValues(t, 1, a.Slow[0].Region)
 }

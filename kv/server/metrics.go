@@ -26,6 +26,8 @@ type metrics struct {
 	conflicts conflicts
 	busy      atomic.Uint64 // requests rejected with ServerIsBusy
 	retried   atomic.Uint64 // requests rejected with any region error
+	// bounced has those of them that took at most quickRejection. They are in durations too.
+	bounced [numMethods]histogram
 
 	durationDesc, failureDesc, commandDesc *prometheus.Desc
 	writingDescs
@@ -65,6 +67,9 @@ func (m *metrics) done(of method, n int, d time.Duration, f request.Failure) {
 	}
 	if f.Region != nil {
 		m.retried.Add(uint64(n))
+		if d <= quickRejection {
+			m.bounced[of].observe(d, uint64(n))
+		}
 	}
 	if f.Region.GetServerIsBusy() != nil {
 		m.busy.Add(uint64(n))

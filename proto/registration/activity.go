@@ -11,8 +11,8 @@ import (
 type Activity struct {
 	// Uptime is the time for which the store has counted, on its monotonic clock.
 	Uptime time.Duration `json:"uptime"`
-	// Reads and Writes count requests by their latency, from RequestBound on. Syncs counts the writes of the
-	// raft log, from SyncBound on.
+	// Reads and Writes count requests by their latency, from RequestBound on, except those that were Retried at
+	// once. Syncs counts the writes of the raft log, from SyncBound on.
 	Reads  Histogram `json:"reads"`
 	Writes Histogram `json:"writes"`
 	Syncs  Histogram `json:"syncs"`
