@@ -35,6 +35,9 @@ func (n *Member) Leader() (MemberInfo, bool) {
 //
 // election.Candidate decides what to do with the leader key.
 func (n *Member) Campaign(ctx context.Context) (*Leadership, error) {
+	if err := n.awaitSecondVoter(ctx); err != nil {
+		return nil, err
+	}
 	for {
 		l, err := n.tryCampaign(ctx)
 		if err != nil && ctx.Err() == nil {

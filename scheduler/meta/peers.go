@@ -4,6 +4,8 @@ import (
 	"context"
 	stderrors "errors"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -24,6 +26,12 @@ import (
 // other member answers that it has no data either. All others never found one, so there is no race. They join
 // as soon as a group runs. A member that the group still lists has lost its votes and acknowledged entries
 // with its data, so it first removes its former self, and joins with a new ID.
+//
+// The founder does not lead until a second member votes. Otherwise it could accept stores and writes while
+// the others still answer that they are empty, lose its volume, and found a second cluster.
+
+// foundingFile is in the data directory of a founder until its group has had a second voter.
+const foundingFile = "founding"
 
 // emptyHeader marks the answer of a member without data. Its value is the member's list of peers: with
 // different lists, two members could each have the lowest URL.
@@ -85,7 +93,10 @@ func findByPeers(ctx context.Context, cfg *Config) (group, error) {
 			reason = errors.Errorf("these peers may have the cluster's data, so start them: %s", strings.Join(unknown, "; "))
 		case peers.self == peers.all[0]:
 			cfg.Logger.Info("no scheduler has data, so this one founds a new cluster")
-			return group{initial: aloneIn(cfg), size: 1}, nil
+			if len(peers.all) > 1 {
+				err = saveFile(cfg.DataDir, foundingFile, "")
+			}
+			return group{initial: aloneIn(cfg), size: 1}, err
 		default:
 			reason = errors.Errorf("no scheduler has data, and %s founds the cluster", peers.all[0])
 		}
@@ -99,6 +110,30 @@ func findByPeers(ctx context.Context, cfg *Config) (group, error) {
 		case <-time.After(askPeersEvery):
 		}
 	}
+}
+
+// awaitSecondVoter waits until the group that this member has founded has another voter, or ctx ends. A
+// member that is restarted without Config.Peers may lead alone.
+func (n *Member) awaitSecondVoter(ctx context.Context) error {
+	file := filepath.Join(n.cfg.DataDir, foundingFile)
+	if _, err := os.Stat(file); err != nil {
+		return nil //nolint:nilerr // only a founder has the file
+	}
+	if len(n.cfg.Peers) > 1 {
+		n.cfg.Logger.Info("this scheduler has founded the cluster, and leads when one of its peers has joined")
+	}
+	otherVoter := func(m MemberInfo) bool { return m.ID != n.self.ID && !m.Learner }
+	for len(n.cfg.Peers) > 1 && !slices.ContainsFunc(n.Members(), otherVoter) {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(promoteEvery):
+		}
+	}
+	if err := os.Remove(file); err != nil {
+		n.cfg.Logger.Warn("delete this file, or this scheduler cannot lead alone after a recovery", zap.Error(err))
+	}
+	return nil
 }
 
 // serveEmpty answers on the ports for members that this one has no data, until stop returns.

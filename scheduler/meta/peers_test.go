@@ -5,9 +5,14 @@ package meta_test
 import (
 	"context"
 	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
@@ -103,6 +108,35 @@ func TestPeersFoundOneGroup(t *testing.T) {
 	twin := config(t, &clock{})
 	twin.Name, twin.Peers, twin.AdvertisePeerURLs = cfgs[1].Name, cfgs[1].Peers, cfgs[1].AdvertisePeerURLs
 	begin(t, twin).waits("another scheduler with data runs at this one's peer URL")
+}
+
+// A founder that led alone could lose its volume with the only copy of a cluster that stores have joined.
+func TestFounderLeadsOnlyWithASecondVoter(t *testing.T) {
+	t.Parallel()
+	cfgs := withPeers(t, 2)
+	// The peer answers that it is empty, and then fails before it has joined.
+	l, err := net.Listen("tcp", strings.TrimPrefix(cfgs[1].PeerURLs[0], "http://"))
+	require.NoError(t, err)
+	empty := &httptest.Server{Listener: l, Config: &http.Server{
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Shoal-Empty-Member-Of", cfgs[0].PeerURLs[0]+","+cfgs[1].PeerURLs[0])
+		}),
+	}}
+	empty.Start()
+	founder := begin(t, cfgs[0])
+	founder.runs()
+	empty.Close()
+	founder.stop()
+
+	alone := begin(t, cfgs[0]).runs() // a restart does not end the wait
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	_, err = alone.Campaign(ctx)
+	require.ErrorIs(t, err, context.DeadlineExceeded)
+
+	begin(t, cfgs[1]).runs()
+	campaign(t, alone).Resign()
+	require.NoFileExists(t, filepath.Join(cfgs[0].DataDir, "founding"))
 }
 
 // If lists differ, each of two members may have the lowest URL of its own.

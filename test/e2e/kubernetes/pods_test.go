@@ -94,6 +94,7 @@ func (c *cluster) startInAnyOrder() {
 	for _, p := range pods {
 		c.t.Log("starting", p.name)
 		p.start()
+		<-time.After(2 * time.Second) // otherwise all would begin to look for each other at the same moment
 	}
 }
 
