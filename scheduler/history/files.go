@@ -163,3 +163,35 @@ func (d Dir) Expire(now time.Time) error {
 	}
 	return err
 }
+
+// RemovePlaintext removes the files that are not encrypted. Only a term has the keys to encrypt them, so a
+// scheduler that led before encryption was turned on would otherwise keep users' keys for a day. It must not
+// run during a Save.
+func (d Dir) RemovePlaintext() error {
+	entries, err := os.ReadDir(d.Path)
+	if stderrors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	for _, e := range entries {
+		if _, ok := parseName(e.Name()); !ok {
+			continue
+		}
+		name := filepath.Join(d.Path, e.Name())
+		plain, failure := isPlaintext(name)
+		if plain {
+			failure = os.Remove(name)
+		}
+		err = errors.Join(err, failure)
+	}
+	return err
+}
+
+// isPlaintext reports whether a file begins with the header of gzip.
+func isPlaintext(name string) (bool, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return false, err
+	}
+	_, notGzip := gzip.NewReader(f)
+	return notGzip == nil, f.Close()
+}

@@ -46,8 +46,11 @@ const (
 
 // History is safe for concurrent use. Its zero value is empty.
 type History struct {
-	mu     sync.Mutex
-	chunks map[chunkID]*chunk
+	// querying is held during Charts, outside of mu. A heartbeat then waits for one query, not for all that
+	// wait, so many open pages cannot make the history miss reports.
+	querying sync.Mutex
+	mu       sync.Mutex
+	chunks   map[chunkID]*chunk
 	// latest has each store's latest report.
 	latest map[uint64]Report
 }
@@ -193,7 +196,10 @@ type share struct{ begin, end, length int64 }
 
 // add adds the share of a total's growth to a count. The shares of an interval add up to exactly the growth.
 func (s share) add(count *uint32, total, before uint64) {
-	growth := int64(min(total-min(total, before), math.MaxUint32))
+	if total <= before {
+		return
+	}
+	growth := int64(min(total-before, math.MaxUint32))
 	*count = uint32(min(int64(*count)+growth*s.end/s.length-growth*s.begin/s.length, math.MaxUint32))
 }
 

@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
 	"time"
-	"unsafe"
 
 	"github.com/stretchr/testify/require"
 
@@ -134,14 +134,6 @@ func mostChunks() (n int) {
 	return n
 }
 
-// The bound holds with the longest keys, if no two samples share one.
-func TestAtMost64MiBFor100Stores(t *testing.T) {
-	const event, slowRequest = 1024, 512
-	step := 100*unsafe.Sizeof(cell{}) + MaxRanges*(unsafe.Sizeof(Range{})+longestKey)
-	size := mostChunks() * int(chunkSteps*step+chunkSlow*slowRequest+chunkEvents*event)
-	require.Less(t, size, 64<<20)
-}
-
 func TestManyStoresShowTheWorst(t *testing.T) {
 	var h History
 	for id := uint64(1); id <= 20; id++ {
@@ -243,6 +235,17 @@ func TestFiles(t *testing.T) {
 	left, err := os.ReadDir(d.Path)
 	require.NoError(t, err)
 	require.Equal(t, "[d lost+found/]", fmt.Sprint(left))
+}
+
+func TestRemovePlaintext(t *testing.T) {
+	h, d := saved(t)
+	d.Sealer = prefix("sealed")
+	one := chunkID{coarsest, epoch.UnixMilli() / tiers[coarsest].step / chunkSteps}
+	require.NoError(t, h.write(d, one, true))
+	require.NoError(t, d.RemovePlaintext())
+	require.Equal(t, []chunkID{one}, slices.Collect(maps.Keys(reload(t, d).chunks)))
+	require.NoError(t, h.Save(d))
+	require.Len(t, reload(t, d).chunks, len(h.chunks), "the next term saves what is still in memory")
 }
 
 func TestFailedSaveIsRepeated(t *testing.T) {

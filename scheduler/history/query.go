@@ -73,6 +73,8 @@ const (
 // Charts returns a part of the history, from the finest tier that reaches back to its beginning. The range is
 // cut to the recorded time.
 func (h *History) Charts(now time.Time, q Query) *Charts {
+	h.querying.Lock()
+	defer h.querying.Unlock()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	to := max(0, min(q.To.UnixMilli(), now.Add(-reportedAfter).UnixMilli()))

@@ -83,6 +83,9 @@ func (s *Server) saveHistory(dir history.Dir) {
 	if dir.Sealer != nil {
 		err = errors.Join(err, s.history.Save(dir))
 	}
+	if s.node.Load().Encryption().On() {
+		err = errors.Join(err, dir.RemovePlaintext())
+	}
 	if err != nil {
 		s.log.Warn("the dashboard's history could not be saved; a restart would lose its latest part", zap.Error(err))
 	}

@@ -51,7 +51,13 @@ func TestHistorySurvivesARestart(t *testing.T) {
 	require.NoError(t, os.WriteFile(master, []byte(strings.Repeat("0123456789abcdef", 4)+"\n"), 0o600))
 	c := startWithFastHeartbeats(t, 1, "--master-key", master)
 	c.Run("bench", "raw", "--rate", "100", "--keys", "100", "--duration", "1s", "--warmup", "0s", "-q")
+	// A chunk from before the encryption that no term of this process has read, as on a follower: a gzip header.
+	dir := filepath.Join(c.Dir, "scheduler-1", "history")
+	plaintext := filepath.Join(dir, fmt.Sprintf("2-%d.chunk", time.Now().Unix()/(30*300)-2))
+	require.NoError(t, os.MkdirAll(dir, 0o700))
+	require.NoError(t, os.WriteFile(plaintext, []byte("\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff"), 0o600))
 	c.Scheduler.Stop()
+	require.NoFileExists(t, plaintext)
 	c.Scheduler.Start()
 	h := waitForCharts(t, c, "", func(h history.Charts) bool {
 		return slices.Max(h.Series["reads"]) > 0 && slices.Max(h.Series["writes"]) > 0
@@ -60,7 +66,7 @@ func TestHistorySurvivesARestart(t *testing.T) {
 		require.Positive(t, slices.Max(h.Series[name]), name)
 	}
 	require.Empty(t, h.Uncounted)
-	files, err := filepath.Glob(filepath.Join(c.Dir, "scheduler-1", "history", "*.chunk"))
+	files, err := filepath.Glob(filepath.Join(dir, "*.chunk"))
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
 	for _, name := range files {
@@ -81,6 +87,7 @@ func TestDashboardShowsWhatHappened(t *testing.T) {
 	sick.Start()
 	require.Eventually(t, func() bool { return c.CaughtUp(0) }, patience, poll)
 	c.Lead(0)
+	require.Eventually(t, func() bool { return c.Leading(1) == 0 }, patience, poll, "the store leads")
 	const rate, step = 200, 10 * time.Second
 	process.Start(t, filepath.Join(t.TempDir(), "bench.log"), process.Binary(t), "bench", "raw", "--pd", c.PD(),
 		"--workload", "write", "--rate", fmt.Sprint(rate), "--keys", "1000", "--duration", "5m", "--quiet")
@@ -108,8 +115,8 @@ func TestDashboardShowsWhatHappened(t *testing.T) {
 	c.Scheduler.Start()
 
 	steady := waitForCharts(t, c, fmt.Sprintf("from=%d&to=%d", from.UnixMilli(), from.Add(step).UnixMilli()-1), has(""))
-	t.Logf("%.1f writes per second; p99 %.5f s, by the stores' metrics %.5f s",
-		steady.Series["writes"][0], steady.Series["write_p99"][0], p99)
+	t.Logf("%.1f writes and %.1f retries per second; p99 %.5f s, by the stores' metrics %.5f s",
+		steady.Series["writes"][0], steady.Series["retried"][0], steady.Series["write_p99"][0], p99)
 	require.InEpsilon(t, rate, steady.Series["writes"][0], 0.2)
 	require.InDelta(t, 0, math.Log2(steady.Series["write_p99"][0]/p99), 1, "within one bucket")
 
