@@ -3,8 +3,11 @@
 package dashboard_test
 
 import (
+	"context"
 	"encoding/hex"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -64,6 +67,28 @@ func TestPageInABrowser(t *testing.T) {
 	b.Becomes(`document.getElementById("live").textContent === "live" && document.getElementById("alert").hidden`)
 	b.Eval(`document.getElementById("pause").click()`)
 	require.Equal(t, "paused", b.Eval(`document.getElementById("live").textContent`))
+}
+
+// The diagnosis does not wait for the history, and stays if that fails.
+func TestDiagnosisNeedsNoHistory(t *testing.T) {
+	b, f := browser.New(t), newFake(10)
+	h := dashboard.New(func() dashboard.Source { return f })
+	fail, letFail := context.WithCancel(t.Context())
+	defer letFail()
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != dashboard.API+"history" {
+			h.ServeHTTP(w, r)
+			return
+		}
+		<-fail.Done()
+		http.Error(w, "the proxy gave up", http.StatusBadGateway)
+	}))
+	t.Cleanup(s.Close)
+	b.Open(s.URL+"/dashboard", 1440, 800, "light")
+	b.Becomes(`document.getElementById("health")?.textContent.includes("3000 regions available")`)
+	letFail()
+	b.Becomes(`$("live").textContent === "live" && $("stale").innerText.includes("the proxy gave up")`)
+	require.Contains(t, b.Text("health"), "3000 regions available")
 }
 
 // TestBoundariesAreUsersKeys checks how the page shows a boundary in each kind of cluster. A raw key may look

@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/internal/testkit/browser"
+	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/proto/usage"
@@ -127,24 +129,41 @@ func (s scene) sample(f *fake) {
 	}
 }
 
-// show opens the page of a source, wide and at 400 pixels. With -shots, it saves pictures.
-func show(t *testing.T, b *browser.Browser, name string, f *fake) (url string) {
-	url = serve(t, func() dashboard.Source { return f }).URL + "/dashboard"
+// show opens the page of a source, wide and at 400 pixels. With -shots, it saves pictures. It returns the
+// median of the milliseconds until the page was ready.
+func show(t *testing.T, b *browser.Browser, name string, f *fake) float64 {
+	var times []float64
+	url := serve(t, func() dashboard.Source { return f }).URL + "/dashboard"
 	for _, w := range []struct {
 		width        int
 		scheme, view string
 	}{{400, "light", "cluster"}, {1440, "dark", "stores"}, {1440, "light", "cluster"}} {
 		b.Open(url+"#view="+w.view, w.width, 900, w.scheme)
 		b.Becomes(`document.getElementById("live")?.textContent === "live"`)
-		t.Logf("%s at %d pixels is ready after at most %.0f ms", name, w.width, b.Eval(`performance.now()`))
+		ready := b.Eval(`performance.now()`).(float64)
+		times = append(times, ready)
+		all, scripts, layout := b.Busy()
+		t.Logf("%s at %d pixels is ready after at most %.0f ms; CPU %v (scripts %v, layout %v)",
+			name, w.width, ready, all, scripts, layout)
 		require.Equal(t, false, b.Eval(wide))
 		require.Equal(t, 0.0, b.Eval(`document.images.length`), "keys and names stay text")
 		if *shotsDir != "" {
 			b.Shoot(filepath.Join(*shotsDir, fmt.Sprintf("%s-%d-%s.png", name, w.width, w.scheme)))
 		}
 	}
-	return url
+	slices.Sort(times)
+	return times[len(times)/2]
 }
+
+// heatCells describes three pixels of the sick scene's heat map: the hot spot in the middle of the hour, a
+// row far from it, and the unavailable row at the end.
+const heatCells = `[[180, 48], [180, 7], [355, 5]].map(([step, row]) => {
+	const u = plots.get($("heat")), x = u.valToPos(timeOf(step + .5), "x", true), y = u.valToPos(row + .5, "y", true);
+	const copy = new OffscreenCanvas(1, 1).getContext("2d"); // repeated reads of one canvas cause a warning
+	copy.drawImage(u.ctx.canvas, Math.floor(x), Math.floor(y), 1, 1, 0, 0, 1, 1);
+	const [red, green] = copy.getImageData(0, 0, 1, 1).data;
+	return green > 200 ? "cold" : red > 200 ? "unavailable" : green > 0 && green < 60 ? "hot" : "other";
+})`
 
 func TestScenes(t *testing.T) {
 	b := browser.New(t)
@@ -154,9 +173,14 @@ func TestScenes(t *testing.T) {
 	})
 	require.Contains(t, b.Text("history"), "The charts begin")
 
-	show(t, b, "large", scene{stores: 100, regions: 100_000, sick: true}.fake())
+	if ready := show(t, b, "large", scene{stores: 100, regions: 100_000, sick: true}.fake()); size.Full() {
+		require.Less(t, ready, 1000.0, "milliseconds until the page is ready")
+	}
 	require.Contains(t, b.Text("laneKeys"), "the 8 of 100 stores")
 	require.Contains(t, b.Text("happened"), "Store 2 has been silent")
+	require.Regexp(t, "Heard Store 2 .* Store 20 [^S]*$", b.Text("stores"), "the sick store, and then 19 others")
+	b.Eval(`$("allStores").click()`)
+	b.Becomes(`$("stores").tBodies[0].rows.length === 100`)
 
 	show(t, b, "healthy", scene{stores: 3, regions: 40}.fake())
 	require.Empty(t, b.Text("happened"))
@@ -170,6 +194,7 @@ func TestScenes(t *testing.T) {
 	require.Contains(t, b.Text("schedulers"), "scheduler-1 Does not answer")
 	require.Contains(t, b.Text("keyspaces"), "shop Enabled 20 GiB of 50 GiB")
 	require.Contains(t, b.Text("backups"), markup+" 3 h ago overdue: every 60 min")
+	require.Equal(t, []any{"hot", "cold", "unavailable"}, b.Eval(heatCells))
 	tryCharts(t, b)
 	b.Quiet()
 }

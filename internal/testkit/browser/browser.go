@@ -86,6 +86,7 @@ func New(t *testing.T) *Browser {
 	for _, domain := range []string{"Page", "Runtime", "Log"} {
 		b.call(domain+".enable", nil)
 	}
+	b.call("Performance.enable", object{"timeDomain": "threadTicks"})
 	return b
 }
 
@@ -190,6 +191,23 @@ func (b *Browser) Text(id string) string {
 	b.t.Helper()
 	text, _ := b.Eval(`document.getElementById("` + id + `").innerText`).(string)
 	return strings.Join(strings.Fields(text), " ")
+}
+
+// Busy returns the processor time of the page's main thread since Open, and its parts for scripts and for
+// style and layout. Unlike the time on the clock, they depend little on the machine's other work.
+func (b *Browser) Busy() (all, scripts, layout time.Duration) {
+	var res struct {
+		Metrics []struct {
+			Name  string
+			Value float64
+		}
+	}
+	require.NoError(b.t, json.Unmarshal(b.call("Performance.getMetrics", nil), &res))
+	took := make(map[string]time.Duration)
+	for _, m := range res.Metrics {
+		took[m.Name] = time.Duration(m.Value*1000) * time.Millisecond
+	}
+	return took["TaskDuration"], took["ScriptDuration"], took["RecalcStyleDuration"] + took["LayoutDuration"]
 }
 
 // Quiet checks that the console is empty.

@@ -2,7 +2,10 @@
 
 const $ = id => document.getElementById(id);
 const dark = matchMedia("(prefers-color-scheme: dark)");
-const css = name => getComputedStyle(document.documentElement).getPropertyValue(name).trim();
+// css returns a variable of the style. It keeps the values, because each query would compute the styles of the page.
+const cssValues = { true: {}, false: {} };
+const css = name =>
+  cssValues[dark.matches][name] ??= getComputedStyle(document.documentElement).getPropertyValue(name).trim();
 function el(tag, cls, ...kids) {
   const e = document.createElement(tag);
   if (cls) e.className = cls;
@@ -87,12 +90,13 @@ const RAMPS = {
   dark: [[33, 40, 51], [32, 62, 112], [44, 112, 196], [84, 190, 226], [226, 250, 236]],
 };
 const ramp = () => RAMPS[dark.matches ? "dark" : "light"];
-// colour returns the colour of a value on a logarithmic scale up to top.
-function colour(v, top) {
+// channels returns red, green and blue of a value on a logarithmic scale up to top.
+function channels(v, top) {
   const r = ramp(), x = Math.log1p(v / top * 100) / Math.log1p(100) * (r.length - 1);
   const i = Math.min(r.length - 2, Math.floor(x));
-  return `rgb(${r[i].map((c, k) => Math.round(c + (r[i + 1][k] - c) * (x - i))).join(" ")})`;
+  return r[i].map((c, k) => Math.round(c + (r[i + 1][k] - c) * (x - i)));
 }
+const colour = (v, top) => `rgb(${channels(v, top).join(" ")})`;
 function paintRamps() {
   const stops = ramp().map(c => `rgb(${c.join(" ")})`).join(", ");
   for (const e of document.querySelectorAll(".ramp")) e.style.background = `linear-gradient(to right, ${stops})`;

@@ -1,22 +1,24 @@
 // The heat map: the key space from top to bottom, over time.
 
-// heatRow is the row at which the user points; null if none.
-let heatBy = "both", heatRow = null;
+// heatRow is the row at which the user points; null if none. heatMost is the top of the scale.
+let heatBy = "both", heatRow = null, heatMost = 0;
 const heatOf = (c, row) => (heatBy === "write" ? 0 : c.read[row]) + (heatBy === "read" ? 0 : c.write[row]);
-const heatTop = () =>
-  past.heat.columns.reduce((top, c) => c ? Math.max(top, ...c.read.map((_, row) => heatOf(c, row))) : top, 4096);
 const heatRows = () => past.heat.start.length;
 const HEAT_LABELS = 17;
 
 function showHeat() {
-  text($("heatMost"), rate(heatTop()));
+  heatMost = 4096;
+  for (const c of past.heat.columns) {
+    for (let row = 0; c && row < c.read.length; row++) heatMost = Math.max(heatMost, heatOf(c, row));
+  }
+  text($("heatMost"), rate(heatMost));
   const labelled = () => [...past.heat.start.keys()].filter(row => row % Math.ceil(heatRows() / HEAT_LABELS) === 0);
-  const label = row => {
-    const key = start(past.heat.start[row]), room = narrow() ? 14 : 22;
+  const room = narrow() ? 14 : 22, label = row => {
+    const key = start(past.heat.start[row]);
     return key.length > room ? key.slice(0, room - 1) + "…" : key;
   };
   const height = Math.min(260, 60 + 24 * heatRows());
-  plot($("heat"), height, () => ({
+  plot($("heat"), [height, room], () => ({
     ...rowOptions(heatRows, drawHeat), height,
     axis: { size: narrow() ? 100 : 150, font: "10px ui-monospace, monospace", grid: { show: false },
       splits: () => labelled().map(row => row + .5), values: () => labelled().map(label) },
@@ -24,16 +26,28 @@ function showHeat() {
   }), rowData());
 }
 
+// drawHeat stretches an image with one pixel for each cell. A rectangle for each would be 35,000 calls.
 function drawHeat(u) {
-  const g = u.ctx, x = stepEdges(u), top = heatTop(), bad = css("--bad"), SHADES = 255;
-  const y = Array.from({ length: heatRows() + 1 }, (_, row) => Math.round(u.valToPos(row, "y", true)));
-  const shades = Array.from({ length: SHADES + 1 }, (_, i) => colour((i / SHADES) ** 2, 1));
-  g.save();
-  past.heat.columns.forEach((c, i) => c?.read.forEach((_, row) => {
-    g.fillStyle = c.unavailable?.includes(row) ? bad : shades[Math.round(SHADES * Math.sqrt(heatOf(c, row) / top))];
-    g.fillRect(x[i], y[row], x[i + 1] - x[i], y[row + 1] - y[row]);
-  }));
-  g.restore();
+  const SHADES = 255, rows = heatRows(), { left, top, width, height } = u.bbox;
+  const shades = Array.from({ length: SHADES + 1 }, (_, i) => [...channels((i / SHADES) ** 2, 1), 255]);
+  const image = new ImageData(past.steps, rows), pixels = image.data;
+  past.heat.columns.forEach((c, i) => {
+    for (let row = 0; c && row < rows; row++) {
+      const shade = shades[Math.round(SHADES * Math.sqrt(heatOf(c, row) / heatMost))];
+      for (let k = 0; k < 4; k++) pixels[4 * (row * past.steps + i) + k] = shade[k];
+    }
+  });
+  const cells = new OffscreenCanvas(past.steps, rows);
+  cells.getContext("2d").putImageData(image, 0, 0);
+  u.ctx.save();
+  u.ctx.imageSmoothingEnabled = false;
+  u.ctx.drawImage(cells, left, top, width, height);
+  // With more steps than pixels, the image omits some. An outage must show, however short it was.
+  const x = stepEdges(u), y = row => Math.round(top + row * height / rows);
+  u.ctx.fillStyle = css("--bad");
+  past.heat.columns.forEach((c, i) => c?.unavailable?.forEach(row =>
+    u.ctx.fillRect(x[i], y(row), Math.max(1, x[i + 1] - x[i]), y(row + 1) - y(row))));
+  u.ctx.restore();
 }
 
 // showHeatValues describes the row at the pointer, or else the hottest one.

@@ -51,6 +51,7 @@ function showHistory() {
   $("uncounted").hidden = !old.length;
   text($("uncounted"), `${old.length > 5 ? old.length + " stores" : (one ? "Store " : "Stores ") + old.join(", ")} ran an ` +
     `earlier release, which sends no numbers. Only the disk chart and the heat map include ${one ? "it" : "them"} then.`);
+  measure([$("lanes"), $("heat"), ...CHARTS.map(c => c.box)]);
   showLanes(); CHARTS.forEach(showChart); showHeat(); showValues();
 }
 

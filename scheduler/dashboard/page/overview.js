@@ -60,13 +60,22 @@ function tiles(o, live) {
   });
 }
 
+// The layout of a hundred rows takes longer than all charts, and is repeated at each answer.
+const SHOWN_STORES = 20;
+let showsAllStores = false;
+$("allStores").onclick = () => { showsAllStores = !showsAllStores; poll(); };
+
 function stores(all, live) {
+  $("allStores").hidden = all.length <= SHOWN_STORES;
+  text($("allStores"), showsAllStores ? `Show the first ${SHOWN_STORES}` : `Show all ${all.length}`);
   const most = field => Math.max(1, ...live.map(s => s.status[field]));
   const leaders = most("leader_count"), regions = most("region_count");
-  const rank = s => ({ Up: 1, Tombstone: 2 })[stateOf(s)] || 0; // among a hundred stores, the sick ones are on top
+  // The sick stores are on top.
+  const rank = s => ({ Up: s.trouble?.some(t => !t.includes("snapshots")) ? 1 : 2, Tombstone: 3 })[stateOf(s)] || 0;
   const traffic = r => ({ t: rate(r.bytes), sub: count(r.keys) + " keys/s", cls: "tight" });
   const list = (...parts) => parts.filter(Boolean).join(" · ");
-  rows("stores", all.toSorted((a, b) => rank(a) - rank(b)), s => s.store.id, s => [
+  const shown = all.toSorted((a, b) => rank(a) - rank(b)).slice(0, showsAllStores ? all.length : SHOWN_STORES);
+  rows("stores", shown, s => s.store.id, s => [
     { store: s.store.id, cls: "named",
       sub: list(s.store.address, ...(s.store.labels || []).map(l => l.key + "=" + l.value), s.store.release) },
     { t: stateOf(s), tone: "dot " + (STATE_TONES[stateOf(s)] || ""), sub: (s.trouble || []).join(", "), subtone: "warn" },

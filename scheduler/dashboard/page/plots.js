@@ -6,7 +6,7 @@ const plots = new Map(); // by container
 const timeOf = step => past.from + step * past.step;
 const stepAt = ms => Math.max(0, Math.min(past.steps - 1, Math.floor((ms - past.from) / past.step)));
 const middles = () => Array.from({ length: past.steps }, (_, i) => timeOf(i + .5));
-const narrow = () => innerWidth <= 640;
+const narrowWindow = matchMedia("(max-width: 640px)"), narrow = () => narrowWindow.matches;
 const TICKS = [30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200].map(s => 1000 * s);
 
 function axis(more) {
@@ -16,9 +16,13 @@ function axis(more) {
   };
 }
 
+// measure reads the widths of all containers at once. Between two plots, each query would lay out the page again.
+const widths = new Map();
+function measure(boxes) { for (const box of boxes) widths.set(box, box.clientWidth); }
+
 // plot shows data in a container. It creates the plot again only if shape has changed, on which options may depend.
 function plot(box, shape, options, data) {
-  const width = box.clientWidth;
+  const width = widths.get(box);
   if (!changed(box, [shape, width, dark.matches])) return plots.get(box).setData(data);
   plots.get(box)?.destroy();
   const o = options(), timeAxis = axis({

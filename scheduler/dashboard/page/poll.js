@@ -12,20 +12,27 @@ async function get(path) {
 }
 // optional is get for a route that a leader of an earlier release lacks, during an upgrade.
 const optional = path => get(path).catch(err => { if (err.status !== 404) throw err; });
+const reason = err => ({ TimeoutError: "no answer in time", TypeError: "nothing answers" })[err.name] ?? err.message;
 
 async function refresh() {
   const r = range(), chosen = JSON.stringify(choice), due = chosen !== asked.choice || Date.now() - asked.at > SLOWLY;
-  const [o, s, e, t, h] = await Promise.all([
+  // The history is by far the largest answer. On a slow link, the diagnosis neither waits for it nor fails with it.
+  const charts = due && optional(historyPath()).catch(err => err);
+  const [o, s, e, t] = await Promise.all([
     get("overview"), get(`strip?buckets=${buckets()}&start=${r.start}&end=${r.end}`), get("events?limit=100"),
-    due && optional("tables"), due && optional(historyPath()),
+    due && optional("tables"),
   ]);
   if (due) asked = { at: Date.now(), choice: chosen };
   data = o.data;
   if (t) tables(t, o); // first, because the rest needs the names of keyspaces
   overview(o); events(e);
-  $("history").hidden = h === undefined || h === false && $("history").hidden;
-  if (h && chosen === JSON.stringify(choice)) { past = h; showHistory(); }
   if (r === range()) { strip = s; follow(); showStrip(); }
+  if (due) {
+    const h = await charts, failed = h instanceof Error;
+    $("history").hidden = !h; $("stale").hidden = !failed;
+    if (failed) text($("stale"), `The charts are not current: ${reason(h)}. Trying again…`);
+    else if (h && chosen === JSON.stringify(choice)) { past = h; showHistory(); }
+  }
   await showPicked();
 }
 
@@ -38,7 +45,7 @@ async function poll() {
     cutSince = 0;
   } catch (err) {
     cutSince ||= Date.now();
-    why = err.name === "TimeoutError" ? "no answer in time" : err.name === "TypeError" ? "nothing answers" : err.message;
+    why = reason(err);
     const headline = why.includes("leader") ? "no scheduler leads" : "the scheduler does not answer";
     health({ level: "unavailable", headline, next: "shoal ctl health" });
   }
