@@ -109,6 +109,18 @@ func TestMissingIsNotZero(t *testing.T) {
 	require.Equal(t, []uint64{2}, c.Uncounted)
 }
 
+// A range that is too old, or that not all stores have reported yet, must not get the numbers of another
+// time.
+func TestRangeOutsideOfTheRecordedTime(t *testing.T) {
+	var h History
+	newStore(&h, 1).run(0, 60, 100)
+	for _, c := range []*Charts{charts(&h, 60, 50, 60), charts(&h, 60, 1e9, 2e9), charts(&h, 25*3600, 0, 60)} {
+		require.Zero(t, c.Steps)
+		require.Empty(t, c.Lanes)
+		require.JSONEq(t, `[]`, encoded(t, c.Series["reads"]))
+	}
+}
+
 func TestTiersAndExpiry(t *testing.T) {
 	var h History
 	const end = 30 * 3600

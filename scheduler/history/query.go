@@ -71,7 +71,7 @@ const (
 )
 
 // Charts returns a part of the history, from the finest tier that reaches back to its beginning. The range is
-// cut to the recorded time.
+// cut to the recorded time, and has no steps if it lies outside.
 func (h *History) Charts(now time.Time, q Query) *Charts {
 	h.querying.Lock()
 	defer h.querying.Unlock()
@@ -79,13 +79,13 @@ func (h *History) Charts(now time.Time, q Query) *Charts {
 	defer h.mu.Unlock()
 	to := max(0, min(q.To.UnixMilli(), now.Add(-reportedAfter).UnixMilli()))
 	from := max(q.From.UnixMilli(), min(h.oldest(to), to-(fewestSteps-1)*tiers[0].step))
-	from = max(0, min(to, max(from, now.Add(-Span).UnixMilli())))
+	from = max(0, from, now.Add(-Span).UnixMilli())
 	w := window{History: h}
 	for w.tier < coarsest && from < now.UnixMilli()-tiers[w.tier].span {
 		w.tier++
 	}
 	step := tiers[w.tier].step
-	w.first, w.steps = from/step, int(to/step-from/step+1)
+	w.first, w.steps = from/step, int(max(0, to/step-from/step+1))
 	w.open = (to/step+1)*step > now.Add(-reportedAfter).UnixMilli()
 	c := &Charts{From: w.first * step, Step: step, Steps: w.steps}
 	w.addStores(c, q.Store)
