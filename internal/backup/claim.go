@@ -19,7 +19,7 @@ import (
 // key: before a store executes any write, it sets the cluster's kind of data.
 func (c *Cluster) claim(ctx context.Context, kind registration.Data) error {
 	first := span{nil, []byte{0}}
-	return c.serve(ctx, first, func(ctx context.Context, at *replica) error {
+	return c.serve(ctx, first, func() {}, func(ctx context.Context, at *replica) error {
 		store, to := tikvpb.NewTikvClient(at.ClientConn), at.request.Context
 		to.ReplicaRead = false
 		if kind == registration.KeyspaceData {

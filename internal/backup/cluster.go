@@ -102,6 +102,8 @@ type replica struct {
 	region uint64
 	// request has the context, and the region's share of the keys.
 	request brpb.BackupRequest
+	// leave lets the next part begin. A call that goes on after the store has sent its last row calls it.
+	leave func()
 }
 
 // selects completes the request for rows: raw ones, or those of transactions that have changed after since,
@@ -129,20 +131,28 @@ const (
 	longestPause = 2 * time.Second
 )
 
-// each calls do for all parts of the spans. Each part lies in one region, and as many calls run at the same
-// time as there are stores, but at most limit. An error of do that is not temporary ends all calls.
+// each calls do for all parts of the spans. Each part lies in one region. At most limit calls run at the same
+// time, and as many of them use a store as there are stores. An error of do that is not temporary ends all
+// calls.
 func (c *Cluster) each(ctx context.Context, spans []span, limit int, do func(context.Context, *replica) error) error {
 	boundaries, err := c.boundaries(ctx)
 	if err != nil {
 		return err
 	}
 	group, until := errgroup.WithContext(ctx)
-	group.SetLimit(min(max(2, c.stores), limit))
+	turns := make(chan struct{}, max(2, c.stores))
+	group.SetLimit(limit)
 	for _, s := range spans {
 		for _, part := range divide(s, boundaries) {
-			if until.Err() == nil {
-				group.Go(func() error { return c.serve(until, part, do) })
+			if until.Err() != nil {
+				break
 			}
+			turns <- struct{}{}
+			endTurn := sync.OnceFunc(func() { <-turns })
+			group.Go(func() error {
+				defer endTurn()
+				return c.serve(until, part, endTurn, do)
+			})
 		}
 	}
 	if err := group.Wait(); err != nil {
@@ -186,11 +196,12 @@ func divide(s span, boundaries [][]byte) (parts []span) {
 }
 
 // serve calls do for the regions that now contain a part, one after the other. Regions may have been split or
-// merged since their boundaries were read.
-func (c *Cluster) serve(ctx context.Context, part span, do func(context.Context, *replica) error) error {
+// merged since their boundaries were read. endTurn is called when do leaves its replica.
+func (c *Cluster) serve(ctx context.Context, part span, endTurn func(), do func(context.Context, *replica) error,
+) error {
 	failing, wait := time.Time{}, firstPause
 	for attempt := 0; ; attempt++ {
-		end, err := c.attempt(ctx, part, attempt, do)
+		end, err := c.attempt(ctx, part, attempt, endTurn, do)
 		switch {
 		case err == nil && bytes.Equal(end, part.end):
 			return nil
@@ -216,7 +227,8 @@ func (c *Cluster) serve(ctx context.Context, part span, do func(context.Context,
 
 // attempt calls do for a replica of the region that contains the beginning of a part. It returns the end of
 // the region or of the part, whichever comes first.
-func (c *Cluster) attempt(ctx context.Context, part span, attempt int, do func(context.Context, *replica) error,
+func (c *Cluster) attempt(ctx context.Context, part span, attempt int, endTurn func(),
+	do func(context.Context, *replica) error,
 ) (end []byte, err error) {
 	regions, err := c.pd.RegionsBetween(ctx, part.start, nil, 1)
 	if err != nil {
@@ -225,18 +237,24 @@ func (c *Cluster) attempt(ctx context.Context, part span, attempt int, do func(c
 	if len(regions) == 0 || bytes.Compare(regions[0].StartKey, part.start) > 0 {
 		return nil, status.Error(codes.Unavailable, "the scheduler knows no region with the keys")
 	}
-	r := regions[0]
+	r, last := regions[0], part.end
 	part = part.meet(r.EndKey)
 	peer, err := c.choose(r, attempt)
 	if err != nil {
 		return nil, err
 	}
-	defer c.release(peer.StoreID)
+	release := sync.OnceFunc(func() { c.release(peer.StoreID) })
+	defer release()
 	conn, err := c.conn(ctx, peer.StoreID)
 	if err != nil {
 		return nil, err
 	}
 	at := &replica{ClientConn: conn, store: peer.StoreID, region: r.ID}
+	at.leave = func() {
+		if release(); bytes.Equal(part.end, last) { // else the next region needs the turn
+			endTurn()
+		}
+	}
 	at.request = brpb.BackupRequest{
 		StartKey: part.start, EndKey: part.end,
 		Context: &kvrpcpb.Context{

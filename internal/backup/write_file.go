@@ -27,7 +27,13 @@ func (w *writing) part(ctx context.Context, at *replica) (err error) {
 	w.mu.Unlock()
 	areas := w.manifest.areas()
 	file.rows = areas[slices.IndexFunc(areas, func(a area) bool { return a.has(&file) })].space
-	file.Size, err = w.place.Write(ctx, file.Name, func(out io.Writer) error { return w.receive(ctx, at, &file, out) })
+	file.Size, err = w.place.Write(ctx, file.Name, func(out io.Writer) error {
+		err := w.receive(ctx, at, &file, out)
+		if err == nil && w.place.Remote() {
+			at.leave() // the end of an upload takes several round trips, in which the store would be idle
+		}
+		return err
+	})
 	if err != nil {
 		return err
 	}

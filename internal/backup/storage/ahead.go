@@ -10,7 +10,7 @@ import (
 // So an object is fetched in windows, and those behind the present one are fetched in the background.
 const (
 	windowSize   = 4 << 20
-	windowsAhead = 2
+	windowsAhead = 4
 )
 
 // window is a part of an object. data and err are valid once done is closed.
@@ -55,7 +55,8 @@ func (a *ahead) ReadAt(p []byte, at int64) (n int, err error) {
 }
 
 // moveTo returns a window, and starts to fetch the next ones. The formats have a footer, which is read before
-// the rows. So the last windows are kept, and a read there drops no other.
+// the rows. So the last window is fetched with the first one, the last two are kept, and a read there drops
+// no other.
 func (a *ahead) moveTo(index int64) *window {
 	last := (a.size - 1) / windowSize
 	for i := range a.windows {
@@ -64,17 +65,23 @@ func (a *ahead) moveTo(index int64) *window {
 		}
 	}
 	for i := index; i <= min(index+windowsAhead, last); i++ {
-		if a.windows[i] != nil {
-			continue
-		}
-		w := &window{done: make(chan struct{}), data: make([]byte, min(windowSize, a.size-i*windowSize))}
-		a.windows[i] = w
-		a.fetching.Go(func() {
-			defer close(w.done)
-			w.err = a.fetch(a.ctx, w.data, i*windowSize)
-		})
+		a.start(i)
 	}
+	a.start(last)
 	return a.windows[index]
+}
+
+// start begins to fetch a window, unless it is there.
+func (a *ahead) start(index int64) {
+	if a.windows[index] != nil {
+		return
+	}
+	w := &window{done: make(chan struct{}), data: make([]byte, min(windowSize, a.size-index*windowSize))}
+	a.windows[index] = w
+	a.fetching.Go(func() {
+		defer close(w.done)
+		w.err = a.fetch(a.ctx, w.data, index*windowSize)
+	})
 }
 
 // Close ends the requests.

@@ -158,6 +158,7 @@ func (b *backups) run(cmd *cobra.Command, args []string) error {
 	}
 	ctx, stop := b.interruptible(cmd)
 	defer stop()
+	defer saveMemory()()
 	switch {
 	case b.list:
 		return b.showList(ctx, cmd, place)

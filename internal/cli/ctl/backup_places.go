@@ -2,6 +2,8 @@ package ctl
 
 import (
 	"fmt"
+	"os"
+	"runtime/debug"
 
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
@@ -31,6 +33,19 @@ func (p *placeFlags) open(cmd *cobra.Command, name string) (_ *storage.Place, er
 		return nil, errors.Annotate(err, "--"+keyFileFlag)
 	}
 	return storage.Open(name, o)
+}
+
+// collectAt is the growth of the heap in percent at which a backup or a restore collects garbage. Their buffers
+// take up to 256 MiB, which Go's default would double. Buffers have no pointers, so a collection is cheap.
+const collectAt = 40
+
+// saveMemory applies collectAt, unless the user has set GOGC, until the returned function is called.
+func saveMemory() (end func()) {
+	if os.Getenv("GOGC") != "" {
+		return func() {}
+	}
+	before := debug.SetGCPercent(collectAt)
+	return func() { debug.SetGCPercent(before) }
 }
 
 func (b *backups) writeKey(cmd *cobra.Command) error {

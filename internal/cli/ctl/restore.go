@@ -154,6 +154,7 @@ func (r *restores) run(cmd *cobra.Command, args []string) (err error) {
 	}
 	ctx, stop := r.interruptible(cmd)
 	defer stop()
+	defer saveMemory()()
 	if r.check {
 		return r.checkBackups(ctx, cmd, places)
 	}
