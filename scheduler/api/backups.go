@@ -8,7 +8,7 @@ const (
 
 // BackupReport is what `shoal ctl backup` reports about the backups to one destination.
 type BackupReport struct {
-	// Destination is a path, or a URL without its parameters.
+	// Destination is a path, or a URL with no other parameter than its endpoint.
 	Destination string `json:"destination"`
 	// IntervalSeconds is the time between two backups of a schedule; 0 for a single backup.
 	IntervalSeconds float64 `json:"interval_seconds,omitempty"`

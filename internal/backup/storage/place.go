@@ -106,13 +106,19 @@ func Open(name string, o Options) (*Place, error) {
 }
 
 // Destination returns the name by which the scheduler knows a place: the absolute path of a directory, or the
-// URL without its parameters. It needs no credentials.
+// URL with no other parameter than its endpoint, which cannot contain a secret. Without the endpoint, the
+// backups to one server would hide that those to another have stopped. It needs no credentials.
 func Destination(name string) (string, error) {
-	u, err := parseURL(name)
-	if err != nil || u.bucket != "" {
-		return u.String(), err
+	switch u, err := parseURL(name); {
+	case err != nil:
+		return "", err
+	case u.bucket == "":
+		return filepath.Abs(u.dir)
+	case u.endpoint != nil:
+		return u.String() + "?endpoint=" + u.endpoint.Scheme + "://" + u.endpoint.Host, nil
+	default:
+		return u.String(), nil
 	}
-	return filepath.Abs(u.dir)
 }
 
 // String returns the path, or the URL without its parameters.

@@ -52,3 +52,19 @@ func FuzzURL(f *testing.F) {
 		}
 	})
 }
+
+// The same bucket at two endpoints is two destinations, and each is a name for itself in --forget.
+func TestDestinations(t *testing.T) {
+	for name, want := range map[string]string{
+		"s3://bucket/p/?region=r&endpoint=https://a.test/": "s3://bucket/p?endpoint=https://a.test",
+		"s3://bucket/p?endpoint=http://[::1]:9000":         "s3://bucket/p?endpoint=http://[::1]:9000",
+		"s3://bucket/p?sse=aws:kms&sse-kms-key-id=marked":  "s3://bucket/p",
+		"local:///backup/": "/backup",
+	} {
+		for _, name := range []string{name, want} {
+			got, err := Destination(name)
+			require.NoError(t, err)
+			require.Equal(t, want, got)
+		}
+	}
+}

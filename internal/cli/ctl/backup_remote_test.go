@@ -119,7 +119,7 @@ func TestBackupInAnObjectStore(t *testing.T) {
 	})
 	server.Inject(nil)
 	health := ctl(t, "health", "-o", "json")
-	require.Contains(t, health, `"destination": "s3://backups/a/b"`)
+	require.Contains(t, health, `"destination": "s3://backups/a/b?endpoint=`+server.Endpoint+`"`)
 	for _, name := range server.Names("") {
 		require.True(t, strings.HasSuffix(name, ".age"), name)
 		require.NotContains(t, string(server.Read(name)), "marked")

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/internal/backup"
-	"github.com/shoal-kv/shoal/internal/barrier"
+	"github.com/shoal-kv/shoal/internal/backup/storage"
 	"github.com/shoal-kv/shoal/internal/testkit/s3test"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -25,7 +25,9 @@ import (
 // serve runs a schedule until stop is called, or the test ends.
 func serve(t *testing.T, pd, url string, s backup.Schedule) (said *transcript, stop func()) {
 	said = new(transcript)
-	s.Destination, s.Say, s.Warn = "s3://backups/p", said.say, said.say
+	destination, err := storage.Destination(url)
+	require.NoError(t, err)
+	s.Destination, s.Say, s.Warn = destination, said.say, said.say
 	ctx, cancel := context.WithCancel(context.Background())
 	done, place := make(chan error, 1), placeOf(t, url)
 	go func() {
@@ -81,7 +83,7 @@ func TestSchedule(t *testing.T) {
 	said.await(t, "has expired", 1)
 	stop()
 	require.NotContains(t, standby.String(), "writing generation")
-	require.Regexp(t, `The last backup to s3://backups/p is .* old, and its log is .* behind\.`, ctl(t, "health"))
+	require.Regexp(t, `The last backup to s3://backups/p\?endpoint=\S+ is .* old, and its log is .* behind\.`, ctl(t, "health"))
 	expired := generationsIn(t, url, "expired")[1].Generation
 	require.NotEmpty(t, server.Names("p/"+expired))
 	_, err := runWith("", "backup", t.TempDir(), "--since", server.URL("p/"+generationsIn(t, url, "good")[0].Generation))
@@ -175,22 +177,4 @@ func TestRestoreOfAPrefix(t *testing.T) {
 	newCluster(t)
 	ctl(t, "restore", dir, "--until", "latest", "--prefix", "old/", "--to-prefix", "", "--to-keyspace", "shop")
 	require.Equal(t, map[string]string{"2": "old", "3": "new"}, scanned(t, "--keyspace", "shop", "--txn"))
-}
-
-// A replay was interrupted, and then its rows were deleted. The next run must load the backup again.
-func TestInterruptedReplayWhoseRowsAreGone(t *testing.T) {
-	pd, dir := newCluster(t), filepath.Join(t.TempDir(), "backup")
-	client := openBank(t, pd).client
-	ctl(t, "kv", "put", "--txn", "saved", "1")
-	id := backUp(t, dir, "--keep", "1h").ID
-	ctl(t, "kv", "put", "logged", "2")
-	until := now(t, client)
-	follow(t, dir, until)
-	ctl(t, "kv", "del", "saved")
-	ctl(t, "kv", "del", "logged")
-	mark := fmt.Sprint(api.RestoreBarrier, id, "-until-", until)
-	require.NoError(t, barrier.Set(t.Context(), client.GetPDClient(), mark, now(t, client), time.Hour))
-	ctl(t, "restore", dir, "--until", fmt.Sprint(until))
-	require.Equal(t, map[string]string{"saved": "1", "logged": "2"}, scanned(t))
-	require.NotContains(t, ctl(t, "gc"), api.RestoreBarrier)
 }

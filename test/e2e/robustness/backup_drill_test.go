@@ -123,7 +123,7 @@ func TestBackupDrill(t *testing.T) {
 		return slices.ContainsFunc(list(), func(i drillInterval) bool { return i.Until > recovered })
 	}, 3*time.Minute, 500*time.Millisecond, "backups recover unattended")
 	require.Less(t, service.PeakMemory(), 512<<20)
-	require.Contains(t, from.Run("ctl", "health"), "The last backup to s3://backups/drill is")
+	require.Contains(t, from.Run("ctl", "health"), "The last backup to s3://backups/drill?endpoint=http://"+server.address+" is")
 	stop()
 	destroyed := time.Now()
 	for _, p := range append(from.Processes(), service) {
