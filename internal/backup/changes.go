@@ -284,26 +284,49 @@ func (c *Changes) Verify(ctx context.Context, until uint64) error {
 	}
 }
 
-// keyspacesAt returns the keyspaces of the backup, and those in the inspected chunks up to a timestamp, each
-// in its last state.
-func (c *Changes) keyspacesAt(until uint64) []api.Keyspace {
-	byID := make(map[uint32]api.Keyspace)
-	add := func(all []api.Keyspace) {
-		for _, k := range all {
-			if _, known := byID[k.ID]; !known || k.State != api.KeyspaceArchived { // its deletion is a gap
-				byID[k.ID] = k
-			}
-		}
+// keyspacesAt returns the keyspaces of a timestamp, from the backup and the inspected chunks. A chunk lists
+// those of the time when it was written, which may be much later.
+//
+// A keyspace that was deleted after the backup remains, because its deletion is a gap. It is in deleted
+// instead if another one has taken its name, which must not get its rows, or if it was never seen in use.
+func (c *Changes) keyspacesAt(until uint64) (all []api.Keyspace, deleted map[uint32]bool) {
+	second, byID := oracle.GetTimeFromTS(until).Unix(), make(map[uint32]api.Keyspace)
+	for _, k := range c.m.Keyspaces {
+		byID[k.ID] = k
 	}
-	add(c.m.Keyspaces)
 	var last *api.Keyspace
-	for _, k := range c.needed(until) {
-		if len(k.keyspaces) > 0 && last != &k.keyspaces[0] {
-			last = &k.keyspaces[0]
-			add(k.keyspaces)
+	for _, chunk := range c.needed(until) {
+		if len(chunk.keyspaces) == 0 || last == &chunk.keyspaces[0] {
+			continue
+		}
+		last = &chunk.keyspaces[0]
+		for _, k := range chunk.keyspaces {
+			before, known := byID[k.ID]
+			if known && k.State == api.KeyspaceArchived {
+				continue
+			}
+			if known && k.StateChangedAt > second {
+				k.State = before.State
+			}
+			byID[k.ID] = k
 		}
 	}
-	return slices.SortedFunc(maps.Values(byID), func(a, b api.Keyspace) int { return cmp.Compare(a.ID, b.ID) })
+	deleted, byName := make(map[uint32]bool), make(map[string]api.Keyspace)
+	for _, id := range slices.Sorted(maps.Keys(byID)) { // IDs ascend with time
+		k := byID[id]
+		before, taken := byName[k.Name]
+		if taken && k.CreatedAt > second {
+			continue
+		}
+		if taken {
+			deleted[before.ID] = true
+		}
+		if byName[k.Name] = k; k.State == api.KeyspaceArchived && k.StateChangedAt < second {
+			deleted[id] = true
+			delete(byName, k.Name)
+		}
+	}
+	return slices.SortedFunc(maps.Values(byName), func(a, b api.Keyspace) int { return cmp.Compare(a.ID, b.ID) }), deleted
 }
 
 func moment(ts uint64) string { return oracle.GetTimeFromTS(ts).Local().Format(time.DateTime) }

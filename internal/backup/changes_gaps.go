@@ -86,9 +86,10 @@ type Selection struct {
 func (c *Changes) Gap(until uint64, of Selection) *watch.Gap {
 	prefix := of.Prefix
 	if c.m.prefixed() && of.Keyspace != "" {
-		named := slices.DeleteFunc(c.keyspacesAt(until), func(k api.Keyspace) bool { return k.Name != of.Keyspace })
-		if prefix = nil; len(named) == 1 { // else it is unknown so far, or was deleted and created again
-			prefix = append(keyspace.Prefix(keyspace.Txn, named[0].ID), of.Prefix...)
+		all, _ := c.keyspacesAt(until)
+		at := slices.IndexFunc(all, func(k api.Keyspace) bool { return k.Name == of.Keyspace })
+		if prefix = nil; at >= 0 { // else it is unknown so far
+			prefix = append(keyspace.Prefix(keyspace.Txn, all[at].ID), of.Prefix...)
 		}
 	}
 	return c.earliest(until, func(g *watch.Gap) bool {

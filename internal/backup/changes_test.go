@@ -12,7 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/tikv/client-go/v2/oracle"
 
+	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
 // testLog is the log of a backup at timestamp 10.
@@ -146,6 +148,43 @@ func TestPrintedTimeOfABackupIsCovered(t *testing.T) {
 	first := oracle.GoTimeToTS(second.Add(700*time.Millisecond)) + 3
 	require.Equal(t, first, Moment{oracle.GoTimeToTS(second), true}.In(first, first))
 	require.Less(t, Moment{oracle.GoTimeToTS(second.Add(-time.Second)), true}.In(first, first), first)
+}
+
+// A chunk that was written late lists the keyspaces of a later time than its changes.
+func TestKeyspacesOfAMoment(t *testing.T) {
+	at := func(second int64) uint64 { return oracle.GoTimeToTS(time.Unix(second, 0)) }
+	space := func(id uint32, name string, state api.KeyspaceState, created, changed int64) api.Keyspace {
+		return api.Keyspace{ID: id, Name: name, State: state, CreatedAt: created, StateChangedAt: changed}
+	}
+	row := func(id uint32, second int64) *cdcpb.Event_Row {
+		return put(string(keyspace.Prefix(keyspace.Txn, id))+fmt.Sprint(id), at(second))
+	}
+	l := newLog(t)
+	l.m.Data = registration.KeyspaceData
+	l.m.Keyspaces = []api.Keyspace{space(1, "shop", api.KeyspaceEnabled, 1, 1), space(2, "bank", api.KeyspaceEnabled, 1, 1)}
+	h := chunkHeader{Name: chunkName{10, "a", 1, at(100), false}.String(), Backup: l.m.ID, Keyspaces: []api.Keyspace{
+		space(2, "bank", api.KeyspaceDisabled, 1, 30), space(3, "before", api.KeyspaceArchived, 0, 0),
+		space(4, "brief", api.KeyspaceArchived, 10, 30), space(5, "shop", api.KeyspaceEnabled, 40, 40),
+	}}
+	data, err := encodeChunk(&h, []*cdcpb.Event_Row{row(1, 15), row(4, 15), row(5, 45)})
+	require.NoError(t, err)
+	l.write(h.Name, data)
+	c := l.open()
+	for second, want := range map[int64]string{
+		20: "1 shop ENABLED, 2 bank ENABLED, 4 brief ARCHIVED, shop/1 brief/4 ",
+		50: "2 bank DISABLED, 5 shop ENABLED, shop/5 ",
+	} {
+		got := ""
+		all, _ := c.keyspacesAt(at(second))
+		for _, k := range all {
+			got += fmt.Sprintf("%d %s %s, ", k.ID, k.Name, k.State)
+		}
+		require.NoError(t, c.bySpace(t.Context(), at(second), func(keyspace string, r Row) error {
+			got += keyspace + "/" + string(r.Key) + " "
+			return nil
+		}))
+		require.Equal(t, want, got)
+	}
 }
 
 func FuzzChunk(f *testing.F) {

@@ -76,7 +76,33 @@ func (c *Cluster) check(ctx context.Context, m *Manifest) error {
 		return otherDataError{errors.Errorf("the backup in %s has %s data, and the cluster now holds %s data: make another backup",
 			m.place, m.Data, now.Data)}
 	}
+	if err != nil || m.Keyspace == "" {
+		return err
+	}
+	name, err := c.deletedKeyspace(ctx, m) // a watcher would follow a later keyspace with the same name
+	if name != "" {
+		return otherDataError{errors.Errorf("keyspace %q was deleted after the backup in %s: make another backup", name, m.place)}
+	}
 	return err
+}
+
+// deletedKeyspace returns the name of a keyspace of a backup that the cluster has deleted or is deleting, or
+// "".
+func (c *Cluster) deletedKeyspace(ctx context.Context, m *Manifest) (string, error) {
+	all, err := c.pd.Keyspaces(ctx)
+	if err != nil {
+		return "", err
+	}
+	kept := make(map[uint32]bool)
+	for _, k := range all {
+		kept[k.ID] = k.State != api.KeyspaceArchived
+	}
+	for _, k := range m.Keyspaces {
+		if !kept[k.ID] {
+			return k.Name, nil
+		}
+	}
+	return "", nil
 }
 
 // hasTTL reports whether the stores keep raw values with their expiry.

@@ -166,6 +166,33 @@ func Choose(ctx context.Context, place *storage.Place, all []Generation, m Momen
 	return chosen, err
 }
 
+// Unfinished returns the generation whose interrupted restore has caused an error, if it has a moment. It
+// returns the error itself if that was the restore of no generation.
+func Unfinished(ctx context.Context, place *storage.Place, all []Generation, m Moment, cause *UnfinishedError,
+) (*Interval, error) {
+	for _, g := range slices.Backward(all) {
+		sub := place.Sub(g.Name())
+		found, err := Open(ctx, sub)
+		if storage.Interrupted(err) {
+			return nil, err
+		}
+		if err != nil || found.ID != cause.Backup {
+			continue
+		}
+		i, err := OpenInterval(ctx, sub, g.Timestamp)
+		if err != nil {
+			return nil, err
+		}
+		if at := m.In(i.From, Latest); at < i.From || at > i.Until { // its end is not the latest moment any more
+			return nil, errors.Errorf("an interrupted restore has loaded a part of generation %s, which has the moments from %s to %s: "+
+				"continue it with --until %d, or delete its rows to restore another generation",
+				g.Name(), moment(i.From), moment(i.Until), i.Until)
+		}
+		return i, nil
+	}
+	return nil, cause
+}
+
 // openNewest opens a cluster's newest generation, and its newest good one. The log of the latter saves the
 // settings until another one is good.
 func openNewest(ctx context.Context, place *storage.Place, all []Generation, cluster uint64,

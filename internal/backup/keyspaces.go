@@ -116,7 +116,7 @@ func (r *restoring) chooseKeyspace(ctx context.Context) error {
 	m := r.chain[0]
 	r.keyspaces = m.Keyspaces
 	if r.Changes != nil {
-		r.keyspaces = r.Changes.keyspacesAt(r.Until)
+		r.keyspaces, r.deleted = r.Changes.keyspacesAt(r.Until)
 	}
 	if r.Keyspace == "" {
 		r.Keyspace = m.Keyspace

@@ -55,7 +55,7 @@ func (r *restoring) plan(ctx context.Context) error {
 	for _, m := range r.chain {
 		jobs := make(map[space]*job)
 		for _, f := range m.Files {
-			if !r.selects(f.rows) {
+			if !r.selects(f.rows) || r.deleted[f.rows.id] {
 				continue
 			}
 			to := r.target(f.rows)

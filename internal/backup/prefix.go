@@ -48,7 +48,7 @@ func RestorePrefix(ctx context.Context, c *Cluster, chain []*Manifest, move Move
 	}
 	own := p.mark()
 	err = c.during(ctx, own, func(ctx context.Context) error {
-		if err := c.endMarks(ctx, func(m mark) bool { return m != own && own.overlaps(m) }); err != nil {
+		if err := c.endMarks(ctx, func(m mark) bool { return m.String() != own.String() && own.overlaps(m) }); err != nil {
 			return err
 		}
 		done, err = p.copy(ctx)
@@ -81,7 +81,7 @@ func (p *moving) chooseSpaces(context.Context) error {
 		p.source = p.Keyspace
 	}
 	if p.Changes != nil {
-		p.keyspaces = p.Changes.keyspacesAt(p.Until)
+		p.keyspaces, p.deleted = p.Changes.keyspacesAt(p.Until)
 	}
 	if p.source != "" && !slices.ContainsFunc(p.keyspaces, func(k api.Keyspace) bool { return k.Name == p.source }) {
 		return errors.Errorf("the backup has no keyspace %q", p.source)
@@ -161,7 +161,8 @@ func (p *moving) checkTargetEmpty(ctx context.Context) error {
 	}
 	defer rows.Close()
 	if rows.Valid() {
-		return errors.Errorf("the target is not empty: it has the key %q. Choose another --to-prefix or --to-keyspace", rows.Key())
+		return p.blame(ctx, p.mark(),
+			errors.Errorf("the target is not empty: it has the key %q. Choose another --to-prefix or --to-keyspace", rows.Key()))
 	}
 	return nil
 }
@@ -187,7 +188,7 @@ func (p *moving) prepareTarget(ctx context.Context) error {
 // copy writes the selected rows of the backups, and then the selected changes.
 func (p *moving) copy(ctx context.Context) (done Restored, err error) {
 	done.Keyspace = p.Keyspace
-	_, err = p.inRounds(ctx, p.Progress, func(write func(string, Row) error) error {
+	_, err = p.inRounds(ctx, commitAgain, p.Progress, func(write func(string, Row) error) error {
 		move := func(r Row, rows *uint64) error {
 			rest, selected := bytes.CutPrefix(r.Key, p.Prefix)
 			if !selected {
@@ -227,7 +228,7 @@ func (p *moving) copy(ctx context.Context) (done Restored, err error) {
 
 // mayBeIn reports whether a file may have keys with the prefix.
 func (p *moving) mayBeIn(f *File) bool {
-	if f.rows.data != registration.TxnData || f.rows.keyspace != p.source {
+	if f.rows.data != registration.TxnData || f.rows.keyspace != p.source || p.deleted[f.rows.id] {
 		return false
 	}
 	keys := withPrefix(p.Prefix)

@@ -21,8 +21,8 @@ import (
 
 // A restore stores no state on this machine. The cluster has it: a gc barrier with the backup's name, which
 // is removed at the end of the restore (restore_mark.go). From this barrier a second run knows that the
-// cluster's rows come from the same restore. It then loads again the parts that differ from the backup, or
-// replays the log again, which does no harm.
+// cluster's rows come from the same restore. It undoes what was replayed of the log, loads again the parts
+// that differ from the backup, and compares the checksum, like a first run.
 
 // RestoreOptions configure a restore.
 type RestoreOptions struct {
@@ -58,8 +58,10 @@ type restoring struct {
 	RestoreOptions
 	*Cluster
 	chain []*Manifest
-	// keyspaces are those of the backup, and those that were created before Until.
+	// keyspaces are those of the backup, and those that were created before Until. The rows of the IDs in
+	// deleted are not loaded.
 	keyspaces []api.Keyspace
+	deleted   map[uint32]bool
 	// interrupted are the marks that an earlier run of this restore has left.
 	interrupted []mark
 	// unused is set if the cluster had no kind of data before the restore.
@@ -84,11 +86,12 @@ func Restore(ctx context.Context, c *Cluster, chain []*Manifest, o RestoreOption
 			return done, err
 		}
 	}
-	done = Restored{Total: totalOf(r.parts()), Keyspace: r.Keyspace}
-	if !slices.ContainsFunc(r.interrupted, mark.replays) {
-		if done.Total, err = r.loadAndCompare(ctx); err != nil {
-			return done, err
-		}
+	if err := r.rewind(ctx); err != nil {
+		return done, err
+	}
+	done = Restored{Keyspace: r.Keyspace}
+	if done.Total, err = r.loadAndCompare(ctx); err != nil {
+		return done, err
 	}
 	if r.Changes != nil {
 		if done.Changes, err = r.replay(ctx); err != nil {
@@ -168,36 +171,12 @@ func (r *restoring) checkCluster(ctx context.Context) error {
 	if r.interrupted, err = r.continued(ctx, r.mark(), r.Until); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(r.interrupted, mark.replays) {
-		if err := r.checkStillLoaded(ctx); err != nil {
-			return err
-		}
-	}
 	if len(r.interrupted) > 0 {
 		r.Step("continuing an interrupted restore")
 	} else if err := r.checkEmpty(ctx); err != nil {
 		return err
 	}
 	return r.checkEnabled()
-}
-
-// checkStillLoaded is for a restore that was interrupted during its replay, and so loads and compares no
-// backup. If the rows were deleted since then, it begins again.
-func (r *restoring) checkStillLoaded(ctx context.Context) error {
-	empty, err := r.isEmpty(ctx)
-	if err != nil {
-		return err
-	}
-	if empty {
-		r.interrupted = nil
-		return r.endMarks(ctx, r.mark().same)
-	}
-	for _, k := range r.chain[0].Keyspaces {
-		if _, exists := r.ids[k.Name]; !exists && r.Keyspace == "" {
-			return errors.Errorf("keyspace %q was deleted after the restore was interrupted: begin again with an empty cluster", k.Name)
-		}
-	}
-	return nil
 }
 
 func (r *restoring) endOthers(ctx context.Context) error { return r.endOverlapping(ctx, r.mark()) }
@@ -252,9 +231,9 @@ func (r *restoring) checkEmpty(ctx context.Context) error {
 	case empty || err != nil:
 		return err
 	case r.Keyspace != "":
-		return r.errKeyspaceHolds()
+		return r.blame(ctx, r.mark(), r.errKeyspaceHolds())
 	}
-	return errHolds
+	return r.blame(ctx, r.mark(), errHolds)
 }
 
 func (r *restoring) isEmpty(ctx context.Context) (bool, error) {

@@ -26,6 +26,9 @@ type mark struct {
 	// until is set once the log is being replayed up to this timestamp. Unless from is set, the backup is
 	// loaded.
 	until uint64
+	// at is the barrier's timestamp, if the mark was read from a cluster. For a replay, the cluster had exactly
+	// the rows of the backups at that time.
+	at uint64
 }
 
 func (m mark) String() string {
@@ -57,7 +60,7 @@ func (m mark) replays() bool { return m.until > 0 }
 
 // same reports whether two marks are those of one restore, perhaps at different steps.
 func (m mark) same(o mark) bool {
-	m.until = o.until
+	m.until, m.at = o.until, o.at
 	return m == o
 }
 
@@ -73,6 +76,7 @@ func (c *Cluster) marks(ctx context.Context, selects func(mark) bool) (found []m
 	points, err := c.pd.SafePoints(ctx)
 	for _, b := range points.Barriers {
 		if m, ok := parseMark(b.ServiceID); ok && b.ExpiredAt > c.pd.Now().Unix() && selects(m) {
+			m.at = b.SafePoint
 			found = append(found, m)
 		}
 	}
@@ -90,6 +94,25 @@ func (c *Cluster) continued(ctx context.Context, own mark, until uint64) ([]mark
 		}
 	}
 	return found, err
+}
+
+// UnfinishedError means that the target is not empty, and that the restore of another backup into it was
+// interrupted. That happens if a schedule has made a newer generation since the first run.
+type UnfinishedError struct {
+	error
+	// Backup is the ID of the other backup.
+	Backup string
+}
+
+// blame returns the error for a target that is not empty, as an *UnfinishedError if possible.
+func (c *Cluster) blame(ctx context.Context, own mark, notEmpty error) error {
+	others, _ := c.marks(ctx, func(m mark) bool { // notEmpty is true without them
+		return m.backup != own.backup && m.keyspace == own.keyspace && m.to == own.to && (m.from == "") == (own.from == "")
+	})
+	if len(others) == 0 {
+		return notEmpty
+	}
+	return &UnfinishedError{errors.Annotate(notEmpty, "the restore of another backup was interrupted"), others[0].backup}
 }
 
 // endOverlapping removes the marks of other restores into the same keys. They ended before their first row,

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
+	"google.golang.org/grpc/codes"
 
 	"github.com/shoal-kv/shoal/internal/backup/storage"
 	"github.com/shoal-kv/shoal/internal/barrier"
@@ -129,6 +130,11 @@ func (w *writing) write(ctx context.Context) error {
 		return w.gone()
 	case stderrors.As(err, new(hopelessError)):
 		return err
+	case statusOf(err).Code() == codes.FailedPrecondition && w.manifest.Data == registration.KeyspaceData:
+		if name, _ := w.deletedKeyspace(ctx, w.manifest); name != "" { // else the next run looks again
+			return hopelessError{errors.Errorf("keyspace %q was deleted during the backup in %s, which cannot be finished: "+
+				"delete it, and start a new backup", name, w.place)}
+		}
 	}
 	return errors.Annotatef(err, "the backup in %s is not finished, run the command again to continue", w.place)
 }

@@ -5,12 +5,16 @@ package storage
 import (
 	"bytes"
 	"context"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"math/rand/v2"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -248,4 +252,58 @@ func TestKeys(t *testing.T) {
 	_, err = ReadKeys(file)
 	require.ErrorContains(t, err, "is no key file")
 	require.NotContains(t, err.Error(), "MARKED")
+}
+
+// ca-path makes a private authority trusted, and an upload names the storage class and the server's
+// encryption.
+func TestParametersOfRequests(t *testing.T) {
+	server := s3test.Start(t)
+	plain, err := url.Parse(server.Endpoint)
+	require.NoError(t, err)
+	front := httptest.NewTLSServer(httputil.NewSingleHostReverseProxy(plain))
+	defer front.Close()
+	name := strings.Replace(server.URL("p"), server.Endpoint, front.URL, 1)
+	require.ErrorContains(t, open(t, name, Options{}).Put(t.Context(), "x", []byte("row")), "unknown authority")
+
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	require.NoError(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: front.Certificate().Raw}), 0o600))
+	var sent atomic.Pointer[http.Header]
+	server.Inject(func(r *http.Request) s3test.Fault {
+		if r.Method == http.MethodPut {
+			header := r.Header.Clone()
+			sent.Store(&header)
+		}
+		return s3test.None
+	})
+	name += "&ca-path=" + ca + "&storage-class=STANDARD_IA&sse=aws:kms&sse-kms-key-id=key"
+	require.NoError(t, open(t, name, Options{}).Put(t.Context(), "x", []byte("row")))
+	for header, want := range map[string]string{
+		"X-Amz-Storage-Class": "STANDARD_IA", "X-Amz-Server-Side-Encryption": "aws:kms",
+		"X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id": "key", "Content-Md5": digest([]byte("row")),
+	} {
+		require.Equal(t, want, sent.Load().Get(header))
+	}
+}
+
+// The footer's window is fetched with the first one, no window twice, and only a few are kept.
+func TestReadAhead(t *testing.T) {
+	const windows = 12
+	var fetched [windows]atomic.Int64
+	a := readAhead(t.Context(), windows*windowSize, func(_ context.Context, p []byte, at int64) error {
+		p[0] = byte(at / windowSize)
+		fetched[p[0]].Add(1)
+		return nil
+	})
+	for _, i := range []int64{0, 11, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11} {
+		var got [1]byte
+		_, err := a.ReadAt(got[:], i*windowSize)
+		require.NoError(t, err)
+		require.EqualValues(t, i, got[0])
+		require.Contains(t, a.windows, int64(windows-1))
+		require.LessOrEqual(t, len(a.windows), windowsAhead+3)
+	}
+	require.NoError(t, a.Close())
+	for i := range fetched {
+		require.EqualValues(t, 1, fetched[i].Load(), i)
+	}
 }

@@ -35,8 +35,9 @@ func (p *placeFlags) open(cmd *cobra.Command, name string) (_ *storage.Place, er
 	return storage.Open(name, o)
 }
 
-// collectAt is the growth of the heap in percent at which a backup or a restore collects garbage. Their buffers
-// take up to 256 MiB, which Go's default would double. Buffers have no pointers, so a collection is cheap.
+// collectAt is the growth of the heap in percent at which a backup or a restore collects garbage. Their
+// buffers take up to 256 MiB, which Go's default would double. They have few pointers, so a collection is
+// cheap.
 const collectAt = 40
 
 // saveMemory applies collectAt, unless the user has set GOGC, until the returned function is called.

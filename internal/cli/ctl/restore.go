@@ -2,6 +2,7 @@ package ctl
 
 import (
 	"context"
+	stderrors "errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -30,6 +31,8 @@ type restores struct {
 	check, quiet, allowGaps      bool
 	// move is nil without --prefix.
 	move *backup.Move
+	// unfinished is set if the target has rows of an interrupted restore, perhaps of an earlier generation.
+	unfinished *backup.UnfinishedError
 }
 
 const restoreHelp = `Load a backup of "shoal ctl backup" into an empty cluster, which may have any
@@ -158,7 +161,10 @@ func (r *restores) run(cmd *cobra.Command, args []string) (err error) {
 	if r.check {
 		return r.checkBackups(ctx, cmd, places)
 	}
-	return r.restore(ctx, cmd, places)
+	if err = r.restore(ctx, cmd, places); r.unfinished != nil { // nothing was written
+		err = r.restore(ctx, cmd, places)
+	}
+	return err
 }
 
 func (r *restores) restore(ctx context.Context, cmd *cobra.Command, places []*storage.Place) error {
@@ -184,6 +190,7 @@ func (r *restores) restore(ctx context.Context, cmd *cobra.Command, places []*st
 		return err
 	})
 	if p.end(); err != nil {
+		_ = stderrors.As(err, &r.unfinished) // else it stays as it is
 		return r.explain(ctx, advise(err))
 	}
 	if o.Settings.Saved == nil && r.move == nil {

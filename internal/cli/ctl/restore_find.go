@@ -73,9 +73,16 @@ func (r *restores) find(ctx context.Context, cmd *cobra.Command, places []*stora
 		if err != nil {
 			return nil, err
 		}
+		if r.unfinished != nil {
+			if chosen.Interval, err = backup.Unfinished(ctx, places[0], generations, moment, r.unfinished); err != nil {
+				return nil, err
+			}
+		}
 		places, others = []*storage.Place{chosen.Backup.Place()}, chosen.Newest
 		warnOf(cmd, chosen.Warning)
 		replays = chosen.Changes != nil
+	} else if r.unfinished != nil {
+		return nil, r.unfinished
 	}
 	if r.allowGaps && !replays {
 		return nil, errors.New("--allow-gaps is for --until: a backup itself has no gaps")
