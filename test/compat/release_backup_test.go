@@ -7,9 +7,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -75,4 +77,52 @@ func openBackup(t *testing.T, _ feature.Release, bin, dir, want string) {
 			require.Equal(t, strings.TrimSpace(rows), strings.TrimSpace(listRows(t, string(out))))
 		})
 	}
+}
+
+// Release 0.3.0 begins a backup, and runs out of space. This build completes it, and continues the release's
+// log, whose first record is damaged, without changing that file.
+func TestBackupOfAReleaseContinues(t *testing.T) {
+	t.Parallel()
+	releases := earlierReleases()
+	first := releases[slices.IndexFunc(releases, func(r feature.Release) bool { return r.Name == "0.3.0" })]
+	old, today, backup := releaseBinary(t, first.Commit), process.Binary(t), filepath.Join(t.TempDir(), "backup")
+	c := start(t, old, t.TempDir())
+	x, large := c.txn(), make([]byte, 1<<20)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(large)
+	c.runner(old)("region", "split", fmt.Sprint(c.Regions()[0].ID), "b", "c", "d", "e", "--txn")
+	c.waitRegions(5)
+	x.write(map[string][]byte{"a": {1}, "b": {2}, "c": {3}, "d": {4}, "e": large})
+	out, err := exec.Command("sh", "-c", `ulimit -f 500; exec "$@"`, "sh", old, "ctl", "--pd", c.PD(), "backup", backup).CombinedOutput()
+	require.Error(t, err)
+	require.Contains(t, string(out), "file too large")
+	type listed struct {
+		ID    string
+		Files []struct{ Name string }
+	}
+	manifest := func() (m listed) {
+		text, err := os.ReadFile(filepath.Join(backup, "backup.json"))
+		require.NoError(t, err)
+		require.NoError(t, json.Unmarshal(text, &m))
+		return m
+	}
+	begun := manifest()
+	require.NotEmpty(t, begun.Files, "the last part begins after two others have ended")
+	c.runner(today)("backup", backup, "--keep", "1h")
+	require.Equal(t, begun.ID, manifest().ID)
+	require.Subset(t, manifest().Files, begun.Files)
+
+	x.write(map[string][]byte{"a": nil, "f": {6}})
+	c.logUntil(old, backup, x.timestamp())
+	files, err := filepath.Glob(filepath.Join(backup, "changes", "*.changes"))
+	require.NoError(t, err)
+	damaged, err := os.ReadFile(files[0])
+	require.NoError(t, err)
+	damaged[10] ^= 1
+	require.NoError(t, os.WriteFile(files[0], damaged, 0o600))
+	x.write(map[string][]byte{"g": {7}})
+	c.logUntil(today, backup, x.timestamp())
+	still, err := os.ReadFile(files[0])
+	require.NoError(t, err)
+	require.Equal(t, damaged, still)
+	openBackup(t, first, today, filepath.Dir(backup), "restore --until latest\n"+c.export())
 }

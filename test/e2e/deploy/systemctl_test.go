@@ -22,7 +22,8 @@ import (
 )
 
 // The test's own program replaces systemctl and timedatectl where systemd does not run. systemctl starts the
-// command in ExecStart of a unit, as the unit's user, and waits until the service reports that it is ready.
+// command in ExecStart of a unit, as the unit's user and with its variables. For Type=notify it waits until
+// the service reports that it is ready.
 
 // These are the directories of the units, and of the state of running units, unless the environment sets
 // others.
@@ -227,6 +228,9 @@ func (u unit) supervise() error {
 	if err := os.WriteFile(u.state+".pid", []byte(strconv.Itoa(service.Process.Pid)), 0o644); err != nil {
 		return err
 	}
+	if u.settings["Type"] != "notify" {
+		_, _ = io.WriteString(os.Stdout, "ready\n") // start may have ended
+	}
 	go func() {
 		message := make([]byte, 4096)
 		for {
@@ -244,11 +248,45 @@ func (u unit) supervise() error {
 	return err
 }
 
+// variables returns the one in Environment, and those in EnvironmentFile, which take precedence.
+func (u unit) variables() (map[string]string, error) {
+	lines := strings.Trim(u.settings["Environment"], `"`)
+	if file := u.settings["EnvironmentFile"]; file != "" {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			return nil, err
+		}
+		lines += "\n" + string(text)
+	}
+	variables := make(map[string]string)
+	for line := range strings.SplitSeq(lines, "\n") {
+		if name, value, ok := strings.Cut(line, "="); ok {
+			variables[name] = strings.Trim(value, `"`)
+		}
+	}
+	return variables, nil
+}
+
 // command returns the command in ExecStart, as the unit's user, in the unit's directory.
 func (u unit) command(ctx context.Context, socket string) (*exec.Cmd, error) {
-	words := strings.Fields(u.settings["ExecStart"])
+	variables, err := u.variables()
+	if err != nil {
+		return nil, err
+	}
+	var words []string
+	for word := range strings.FieldsSeq(u.settings["ExecStart"]) {
+		value := os.Expand(word, func(name string) string { return variables[name] })
+		if strings.HasPrefix(word, "${") { // systemd splits only the value of $NAME
+			words = append(words, value)
+		} else {
+			words = append(words, strings.Fields(value)...)
+		}
+	}
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
 	cmd.Env, cmd.Dir = append(os.Environ(), "NOTIFY_SOCKET="+socket), u.settings["WorkingDirectory"]
+	for name, value := range variables {
+		cmd.Env = append(cmd.Env, name+"="+value)
+	}
 	cmd.Stderr = os.Stderr
 	if u.settings["User"] == "" {
 		return cmd, nil
