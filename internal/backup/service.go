@@ -192,11 +192,13 @@ func (s *service) list(ctx context.Context) (err error) {
 		return err
 	}
 	var good []*Manifest
+	opened := 0
 	for _, g := range slices.Backward(s.all) {
 		// The logs of older ones may have been running at a kill. Only ending them removes their barriers.
-		if !g.Complete || !g.Checked || len(good) == mostLogs {
+		if !g.Complete || !g.Checked || opened == mostLogs {
 			continue
 		}
+		opened++
 		s.mu.Lock()
 		s.good = max(s.good, g.Timestamp)
 		s.mu.Unlock()
@@ -213,7 +215,11 @@ func (s *service) list(ctx context.Context) (err error) {
 		if m.Keyspace != s.Keyspace {
 			return misuseError{errors.Errorf("the backups in %s were made with another --keyspace: choose another place", s.place)}
 		}
-		good = append(good, m)
+		if g.Expired.IsZero() {
+			good = append(good, m)
+		} else {
+			s.logs.abandon(ctx, m)
+		}
 	}
 	if s.Log {
 		s.logs.keep(ctx, good)

@@ -74,6 +74,18 @@ func (l *logs) keep(ctx context.Context, good []*Manifest) {
 	}
 }
 
+// abandon removes the barriers that an earlier service may have left for an expired generation. Its log must
+// not start again: retention may delete the generation at once, and the log would then fail, and hold gc
+// back.
+func (l *logs) abandon(ctx context.Context, m *Manifest) {
+	l.mu.Lock()
+	started := slices.ContainsFunc(l.kept, func(k *keptLog) bool { return k.m.ID == m.ID })
+	l.mu.Unlock()
+	if !started { // else review ends it
+		l.release(ctx, barrierOf(m.ID), m.LogBarrier())
+	}
+}
+
 // stopAll ends all logs, and leaves their barriers for the next run.
 func (l *logs) stopAll() {
 	l.mu.Lock()

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -94,8 +95,16 @@ func TestSchedule(t *testing.T) {
 	require.NoError(t, b.moveOnce(t.Context(), 0))
 	server.Advance(25 * time.Hour)
 	s.Every = time.Hour
+	var reopened atomic.Bool
+	server.Inject(func(r *http.Request) s3test.Fault {
+		if strings.Contains(r.URL.Query().Get("prefix"), expired+"/changes/") {
+			reopened.Store(true)
+		}
+		return s3test.None
+	})
 	said, stop = serve(t, pd, url, s)
 	said.await(t, expired+" is deleted", 1)
+	require.False(t, reopened.Load(), "the log of an expired generation does not start again")
 	require.Empty(t, server.Names("p/"+expired))
 	require.Subset(t, server.Names(""), foreign)
 	eventually(t, "the log has the moment, and only the newest one holds back gc", func() bool {
