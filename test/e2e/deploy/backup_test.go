@@ -98,9 +98,9 @@ func (r *backupReader) schedule() {
 	require.Equal(r.t, []string{"old/orders/1", "old/orders/2", "orders/2"}, r.keys(r.from))
 	require.Contains(r.t, run(r.t, r.m, r.on(r.to, "shoal ctl restore --check "+place)), "the backup is whole")
 	run(r.t, r.m, "systemctl stop shoal-backup")
-	require.Contains(r.t, r.from.Run("ctl", "health"), "The last backup to s3://backups/shoal")
+	becomes(r.t, r.m, r.on(r.from, "shoal ctl health"), "The last backup to s3://backups/shoal")
 	run(r.t, r.m, r.on(r.from, `shoal ctl backup "$BACKUP_URL" --forget`))
-	require.Contains(r.t, r.from.Run("ctl", "health"), "No backup is known")
+	becomes(r.t, r.m, r.on(r.from, "shoal ctl health"), "No backup is known")
 }
 
 // singleLog follows the section about point-in-time recovery.

@@ -61,15 +61,17 @@ func (k *killer) run(ctx context.Context, c *process.Cluster, at func(*http.Requ
 	return answer.Bytes(), false
 }
 
-// repeat kills a command at a later request each time, until it succeeds.
+// repeat kills a command at a later request each time, until it succeeds. The steps grow, because a run also
+// reads what the killed ones have left.
 func (k *killer) repeat(c *process.Cluster, args ...string) {
-	for kills, n := 0, int64(1); ; kills, n = kills+1, n+1+k.rng.Int64N(3) {
+	for kills, n := 0, int64(1); ; kills, n = kills+1, n+1+k.rng.Int64N(2)+n/5 {
 		var requests atomic.Int64
 		at := func(*http.Request) bool { return requests.Add(1) == n }
 		if _, killed := k.run(k.t.Context(), c, at, args...); !killed {
 			require.Greater(k.t, kills, 2)
 			return
 		}
+		k.server.Advance(3 * time.Minute) // so that the next run need not read whether this one is alive
 	}
 }
 
