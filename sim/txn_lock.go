@@ -155,11 +155,12 @@ func (x *transaction) keepAlive() {
 			if !x.locks {
 				continue
 			}
-			answer, _, _ := t.send(keyRequest{name: "heartbeat", keys: []string{x.primary}, build: func(
+			primary := x.primary // the transaction may release it while the request is repeated
+			answer, _, _ := t.send(keyRequest{name: "heartbeat", keys: []string{primary}, build: func(
 				ctx *kvrpcpb.Context, _ *metapb.Region, _ [][]byte,
 			) proto.Message {
 				return &kvrpcpb.TxnHeartBeatRequest{
-					Context: ctx, PrimaryLock: []byte(x.primary), StartVersion: x.at, AdviseLockTtl: x.lifetime(),
+					Context: ctx, PrimaryLock: []byte(primary), StartVersion: x.at, AdviseLockTtl: x.lifetime(),
 				}
 			}})
 			if resp, ok := answer.(*kvrpcpb.TxnHeartBeatResponse); ok && resp.Error.GetTxnNotFound() == nil &&
