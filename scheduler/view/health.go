@@ -55,7 +55,7 @@ func Examine(l Leader, members []api.MemberHealth) api.Health {
 	v, at := View{l}, l.Now()
 	e := &examination{Health: api.Health{Now: at.Wall.UTC(), Findings: []api.Finding{}}}
 	if v.Bootstrapped() {
-		e.regions(v, v.Requirements())
+		e.regions(v, v.Requirements(), len(v.Stores()) == 1 && len(members) <= 1)
 		e.stores(v.Stores(), v.Config().LowSpaceRatio, at.Now)
 	} else {
 		e.find(api.Unavailable, time.Time{}, "shoal store --help",
@@ -87,6 +87,8 @@ type examination struct {
 	// inGracePeriod is true while stores still have time to report to a new leader of the schedulers. Until
 	// then, nothing shows that their regions are available.
 	inGracePeriod bool
+	// noRedundancy is true if regions lack replicas because the cluster is a single machine.
+	noRedundancy bool
 }
 
 // found is a finding with the command that shows more about it.
@@ -125,6 +127,9 @@ func (e *examination) conclude(at machine.Now) {
 	}
 	if len(e.findings) == 0 {
 		parts = append(parts, count(e.Stores, "store")+" up")
+	}
+	if e.noRedundancy {
+		parts = append(parts, "no redundancy")
 	}
 	e.Headline = strings.Join(parts, "; ")
 }
@@ -188,7 +193,11 @@ func (s *regionScan) add(v View, q *Requirements, r *cluster.Region) {
 }
 
 // regions reads every region once, in pages, so that heartbeats can be processed in between.
-func (e *examination) regions(v View, q *Requirements) {
+//
+// single is true for a cluster of one store and one scheduler. Its missing replicas are no finding, because
+// the alert would never end. It keeps its max-replicas, so further stores get replicas, and from the second
+// store on, missing ones are a risk.
+func (e *examination) regions(v View, q *Requirements, single bool) {
 	s := regionScan{dead: make(map[uint64]bool), last: &cluster.Region{Meta: &metapb.Region{}}}
 	v.Regions(nil, nil, func(r *cluster.Region) {
 		e.Regions++
@@ -215,11 +224,11 @@ func (e *examination) regions(v View, q *Requirements) {
 		e.find(api.Risk, time.Time{}, next, "`"+next+"` asks the stores of the first one",
 			"%d of %d regions without a known leader", s.unled.n, e.Regions)
 	}
-	if s.short.n > 0 {
+	if e.noRedundancy = single && s.short.n > 0; s.short.n > 0 && !single {
 		next := explain(s.short)
 		do := "`" + next + "` shows why the first one lacks replicas, and `shoal ctl region check under-replicated` lists all"
-		if stores := v.Stores(); len(stores) == 1 {
-			do = "start more stores, or if this cluster keeps its single one: `shoal ctl config set max-replicas 1`"
+		if len(v.Stores()) < v.Config().MaxReplicas {
+			do = fmt.Sprintf("start more stores: max-replicas is %d", v.Config().MaxReplicas)
 		}
 		e.find(api.Risk, time.Time{}, next, do, "%d of %d regions under-replicated", s.short.n, e.Regions)
 	}

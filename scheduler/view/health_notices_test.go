@@ -79,8 +79,33 @@ func TestHealthOfASingleStore(t *testing.T) {
 	c.Split(1, 90<<20, func(int) []uint64 { return []uint64{1} })
 	c.Run(time.Minute, nil)
 	h := leader{c}.Health()
+	require.Equal(t, api.Well, h.Level)
+	require.Equal(t, "1 region available; 1 store up; no redundancy", h.Headline)
+	require.Empty(t, h.Findings)
 	require.Equal(t, 1, h.UnderReplicated)
-	require.Contains(t, h.Findings[0].Do, "`shoal ctl config set max-replicas 1`")
+
+	h = view.Examine(leader{c}, []api.MemberHealth{{Health: true}, {Health: true}, {Health: true}})
+	require.Equal(t, api.Risk, h.Level, "three schedulers are no single machine")
+
+	c.Join(2, nil)
+	c.Run(5*time.Minute, nil)
+	h = leader{c}.Health()
+	require.Equal(t, "1 region available; 1 of 1 regions under-replicated", h.Headline)
+	require.Equal(t, "start more stores: max-replicas is 3", h.Findings[0].Do)
+
+	c.Join(3, nil)
+	c.Run(5*time.Minute, nil)
+	require.Equal(t, "1 region available; 3 stores up", leader{c}.Health().Headline)
+	require.Len(t, c.Regions()[0].Meta.Peers, 3)
+}
+
+func TestHealthOfADownTimeBelowTheHeartbeats(t *testing.T) {
+	c := threeStores()
+	require.NoError(t, c.Save(c.Term.SetConfig(map[string]string{"max-store-down-time": "1s"})))
+	const want = "10 regions available; stores 1, 2, 3 count as down between heartbeats, because max-store-down-time is 1s"
+	require.True(t, c.Run(time.Minute, func() bool { return leader{c}.Health().Headline == want }))
+	require.NoError(t, c.Save(c.Term.SetConfig(map[string]string{"max-store-down-time": "11s"})))
+	require.False(t, c.Run(time.Minute, func() bool { return leader{c}.Health().Level != api.Well }))
 }
 
 func TestHealthOfADamagedBlobFile(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/machine"
 	"github.com/shoal-kv/shoal/scheduler/schedule"
 )
@@ -42,6 +43,7 @@ func (e *examination) settings(v View) {
 	e.pausedMerges(v)
 	e.limits(v.Config())
 	e.repairs(v.Config().Repair)
+	e.downTime(v)
 	if v.Config().HaltScheduling {
 		const next = "shoal ctl config set halt-scheduling false"
 		e.find(api.Waits, time.Time{}, next, "go on with scheduling: `"+next+"`", "scheduling is halted")
@@ -126,6 +128,24 @@ func (e *examination) repairs(cfg schedule.Repair) {
 		next := "shoal ctl config set " + names[0] + " true"
 		e.find(api.Waits, time.Time{}, next, "let the scheduler repair regions again: `"+next+"`", "%s %s off",
 			strings.Join(names, ", "), one(n, "is", "are"))
+	}
+}
+
+// downTime adds a finding if max-store-down-time is shorter than the time between a store's heartbeats. Such
+// a store is Down most of the time, and then gets neither replicas nor leaders. The setting cannot be
+// refused, because it works for stores that report more often.
+func (e *examination) downTime(v View) {
+	now, stores := v.Now().Now, make(map[uint64]bool)
+	for _, s := range v.Stores() {
+		if s.State(now) == cluster.Down && !s.Heard.IsZero() && !s.Silent(now) {
+			stores[s.ID()] = true
+		}
+	}
+	if n := len(stores); n > 0 {
+		const next = "shoal ctl config set max-store-down-time 30m"
+		e.find(api.Waits, time.Time{}, next, "wait longer for stores: `"+next+"`",
+			"%s %s as down between heartbeats, because max-store-down-time is %v", storeList(stores),
+			one(n, "counts", "count"), time.Duration(v.Config().MaxStoreDownTime))
 	}
 }
 
