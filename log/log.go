@@ -145,10 +145,7 @@ func NewRedacted(c Config, r Redaction) (*Logger, error) {
 		return nil, errors.Annotatef(err, "log.file.filename %q", c.File.Filename)
 	}
 	recent.continueFrom(c.File.Filename)
-	file := &lumberjack.Logger{
-		Filename: c.File.Filename, MaxSize: c.File.MaxSize, MaxAge: c.File.MaxDays, MaxBackups: c.File.MaxBackups,
-		LocalTime: true,
-	}
+	file := c.File.rotating()
 	l, err := newLogger(c, r.over(file), recent, file)
 	if err == nil {
 		l.queue.failed = complaint(os.Stderr, c.File.Filename)
@@ -244,4 +241,13 @@ func (l *Logger) Metric() prometheus.Collector {
 		Name: "shoal_log_dropped_lines_total",
 		Help: "Lines of the process's log that were dropped, because their destination blocked or failed.",
 	}, func() float64 { return float64(l.queue.dropped.Load()) })
+}
+
+// rotating returns the writer of the file.
+func (f *File) rotating() *lumberjack.Logger {
+	// More days overflow lumberjack's time.Duration, and it would then delete all old files.
+	const mostDays = 100_000
+	return &lumberjack.Logger{
+		Filename: f.Filename, MaxSize: f.MaxSize, MaxAge: min(f.MaxDays, mostDays), MaxBackups: f.MaxBackups, LocalTime: true,
+	}
 }

@@ -130,6 +130,13 @@ func TestOldFilesGo(t *testing.T) {
 	require.Contains(t, names, c.File.Filename)
 }
 
+func TestEveryMaxDaysIsADuration(t *testing.T) {
+	for days, want := range map[int]int{0: 0, 30: 30, 999_999: 100_000, maxCount: 100_000} {
+		age := time.Duration((&File{MaxDays: days}).rotating().MaxAge) * 24 * time.Hour
+		require.Equal(t, want, int(age.Hours()/24))
+	}
+}
+
 // TestAMovedFileIsLetGoOf renames the open file, as logrotate does, and then calls Reopen.
 func TestAMovedFileIsLetGoOf(t *testing.T) {
 	c := Default()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/pingcap/errors"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/tikv/client-go/v2/txnkv"
 	"go.uber.org/zap"
@@ -66,6 +67,25 @@ func Defaults() Options {
 	}
 }
 
+// check returns an error for the settings with which no kept row would reach the cluster.
+func (o *Options) check() error {
+	for _, setting := range []struct {
+		name  string
+		value int64
+	}{
+		{"MaxSize", o.MaxSize},
+		{"MaxAge", int64(o.MaxAge)},
+		{"BatchSize", o.BatchSize},
+		{"RetryConcurrency", int64(o.RetryConcurrency)},
+		{"WriteTimeout", int64(o.WriteTimeout)},
+	} {
+		if setting.value < 0 {
+			return errors.Errorf("spool.Options.%s is negative; it must be above 0, or 0 for the default", setting.name)
+		}
+	}
+	return nil
+}
+
 // complete replaces missing settings by the defaults.
 func (o *Options) complete() {
 	d := Defaults()
@@ -76,6 +96,9 @@ func (o *Options) complete() {
 	orElse(&o.BatchSize, d.BatchSize)
 	orElse(&o.RetryConcurrency, d.RetryConcurrency)
 	orElse(&o.WriteTimeout, d.WriteTimeout)
+	const century = 100 * 365 * 24 * time.Hour // the end of a much longer pause overflows, and lies in the past
+	o.RetryInterval, o.RetryMaxInterval = min(o.RetryInterval, century), min(o.RetryMaxInterval, century)
+	o.BatchSize = min(o.BatchSize, 1<<40) // fill multiplies it
 	o.LoseOlder = o.LoseOlder || o.fromDefaults && !o.WriteOlder
 	if o.Logger == nil {
 		o.Logger = zap.NewNop()

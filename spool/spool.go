@@ -67,6 +67,9 @@ func Open(o Options) (*Spool, error) {
 	if err := files.CheckPath(o.Dir); err != nil {
 		return nil, errors.Annotate(err, "spool.Options.Dir")
 	}
+	if err := o.check(); err != nil {
+		return nil, err
+	}
 	connect := func(ctx context.Context) (cluster, error) {
 		c, err := o.Connect(ctx)
 		if err != nil {

@@ -39,7 +39,8 @@ type Raftstore struct {
 
 // RaftLimits limits the entries of one region in memory and on the wire.
 type RaftLimits struct {
-	// RaftEntryMaxSize is the largest accepted write.
+	// RaftEntryMaxSize is the largest accepted write. Transactions need three times their longest key, because a
+	// commit writes each key twice.
 	RaftEntryMaxSize Size `toml:"raft-entry-max-size"`
 	// RaftMaxSizePerMsg is the maximum amount of log data in one message to a follower.
 	RaftMaxSizePerMsg Size `toml:"raft-max-size-per-msg"`

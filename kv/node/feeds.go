@@ -1,6 +1,7 @@
 package node
 
 import (
+	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/feed"
 	"github.com/shoal-kv/shoal/kv/raftstore"
 	"github.com/shoal-kv/shoal/kv/storage/raftkv"
@@ -15,7 +16,8 @@ type feedSource struct {
 // feedLimits returns the limits of the store's change feeds.
 func (n *Node) feedLimits() feed.Limits {
 	l := feed.DefaultLimits()
-	l.Memory, l.Pages = int(n.cfg.CDC.SinkMemoryQuota), n.cfg.CDC.IncrementalScanConcurrency
+	l.Memory, l.Pages = int(max(n.cfg.CDC.SinkMemoryQuota, config.MiB)), n.cfg.CDC.IncrementalScanConcurrency
 	l.Stream = min(l.Stream, l.Memory/2)
+	l.Page = min(l.Page, l.Stream/2) // a page that exceeds the memory would end its feed at each attempt
 	return l
 }

@@ -85,7 +85,10 @@ func splitLimits(whole *config.Config, ticks int) machine.SplitLimits {
 }
 
 func hashTicks(cfg *config.Raftstore) uint64 {
-	return uint64(cfg.ConsistencyCheckInterval.Duration / cfg.BaseTickInterval.Duration)
+	if cfg.ConsistencyCheckInterval.Duration == 0 {
+		return 0
+	}
+	return uint64(ticks(cfg, cfg.ConsistencyCheckInterval))
 }
 
 // hashBytesPerSec limits the rate at which replicas are read for comparison, because that is background work.

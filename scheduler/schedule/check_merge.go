@@ -74,7 +74,8 @@ func (c *Coordinator) checkMerge(r *cluster.Region, now time.Time) {
 }
 
 func (c *Coordinator) small(r *cluster.Region) bool {
-	return r.Load.Size <= uint64(c.cfg.MaxMergeRegionSize)<<20 && r.Load.Keys <= uint64(c.cfg.MaxMergeRegionKeys)
+	size, keys := c.cfg.Small()
+	return r.Load.Size <= size && r.Load.Keys <= keys
 }
 
 // mergeable reports whether a region is healthy and has not changed for some time.
@@ -95,8 +96,8 @@ func busy(a, b *cluster.Region) bool {
 // fits reports whether two neighbours may be merged: the same rules apply to both, and the result is far
 // below the size at which regions are split.
 func (c *Coordinator) fits(a, b *cluster.Region) bool {
-	if a.Load.Size+b.Load.Size > maxMergedFactor*uint64(c.cfg.MaxMergeRegionSize)<<20 ||
-		a.Load.Keys+b.Load.Keys > maxMergedFactor*uint64(c.cfg.MaxMergeRegionKeys) {
+	size, keys := c.cfg.Small()
+	if a.Load.Size+b.Load.Size > maxMergedFactor*size || a.Load.Keys+b.Load.Keys > maxMergedFactor*keys {
 		return false
 	}
 	left, right := a, b

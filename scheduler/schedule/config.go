@@ -81,6 +81,13 @@ type Merge struct {
 	EnableOneWayMerge  bool     `json:"enable-one-way-merge"`
 }
 
+// Small returns the bytes and keys up to which a region is merged. Settings beyond every real region are
+// capped, because their products would overflow, and could prevent all merges.
+func (m Merge) Small() (size, keys uint64) {
+	const most = 1 << 40
+	return min(uint64(m.MaxMergeRegionSize), most) << 20, min(uint64(m.MaxMergeRegionKeys), most)
+}
+
 // Replication describes the replicas of all regions, unless placement rules replace this description.
 type Replication struct {
 	MaxReplicas        int    `json:"max-replicas"`

@@ -106,8 +106,8 @@ var RegionChecks = map[string]func(q *Requirements, r *cluster.Region) bool{
 		return r.Load.Size >= largestSize || r.Load.Keys >= largestKeys
 	},
 	"undersized-region": func(q *Requirements, r *cluster.Region) bool {
-		return r.Load.Size <= uint64(q.Config.MaxMergeRegionSize)*Mebibyte &&
-			r.Load.Keys <= uint64(q.Config.MaxMergeRegionKeys)
+		size, keys := q.Config.Small()
+		return r.Load.Size <= size && r.Load.Keys <= keys
 	},
 }
 

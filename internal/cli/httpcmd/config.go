@@ -113,8 +113,8 @@ func (c *Config) validate(p *config.Problems) {
 	if c.RateLimit < 0 {
 		p.Addf("rate-limit is %d; it must be at least 0", c.RateLimit)
 	}
-	if c.Drain.Duration < 0 {
-		p.Addf("drain is %v; it must be at least 0s", c.Drain.Duration)
+	if c.Drain.Duration < 0 || c.Drain.Duration > time.Hour {
+		p.Addf("drain is %v; it must be between 0s and 1h0m0s", c.Drain.Duration)
 	}
 	p.Add(s.files().Check("security.cacert-path", "security.cert-path", "security.key-path"))
 	if s.HTTPCertPath != "" || s.HTTPKeyPath != "" {

@@ -198,7 +198,11 @@ func (c *Config) Validate() error {
 			p.Addf("security.client-names is set, and security.cert-path is empty: clients are known by their certificates")
 		}
 	}
-	p.Add(files.Check("security.cacert-path", "security.cert-path", "security.key-path"))
+	if err := files.Check("security.cacert-path", "security.cert-path", "security.key-path"); err != nil {
+		p.Add(err)
+	} else if _, err := pdapi.NewSecure(c.PD, c.Security.files()); err != nil {
+		p.Addf("pd: %v", err) // the spool would take that for an outage, and keep all rows until they expire
+	}
 	p.Add(c.Security.Encryption.Validate(c.DataDir))
 	return p.Err()
 }
