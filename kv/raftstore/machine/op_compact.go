@@ -129,11 +129,16 @@ func (m *RaftMachine) overLimits(p *peer) uint64 {
 	return to
 }
 
+// compacting reports whether this leader has proposed a compaction that is not applied yet.
+func (p *peer) compacting() bool {
+	return p.compaction.last.Term == p.term() && p.compaction.last.Index > p.applied.Index
+}
+
 func (m *RaftMachine) compactLog(p *peer) {
 	if p.merge.frozen() {
 		return // S16: slow replicas need the log for the merge, and the entry would be rejected
 	}
-	if last := p.compaction.last; last.Term == p.term() && last.Index > p.applied.Index {
+	if p.compacting() {
 		return // another one would make a slow apply worker slower
 	}
 	index := p.compaction.to
@@ -159,10 +164,11 @@ func (m *RaftMachine) compactLog(p *peer) {
 }
 
 // handleCompactLog ignores the threshold, which a region that gets no more writes never reaches. It does not
-// wake a region that has nothing to remove, so the mail may be repeated.
+// wake a region that has nothing to remove, so the mail may be repeated. During a compaction it is dropped:
+// its index would stay in compaction.to after that compaction, and the region would never hibernate.
 func (m *RaftMachine) handleCompactLog(mail CompactLog) {
 	p := m.peers[mail.RegionID]
-	if p == nil || p.ending || !p.isLeader() || p.merge.frozen() {
+	if p == nil || p.ending || !p.isLeader() || p.merge.frozen() || p.compacting() {
 		return
 	}
 	if all, _ := m.allHave(p); all > p.log.truncated.Index+1 {

@@ -140,6 +140,8 @@ func TestCompactionOnRequest(t *testing.T) {
 	has(m, p, 4, last)
 	require.True(t, proposes())
 	require.Equal(t, last, p.compaction.last.Index-1)
+	require.False(t, proposes(), "the compaction is not applied yet")
+	require.False(t, p.compaction.busy(p), "nothing would end that")
 	has(m, p, 3, last+1)
 	has(m, p, 4, last+1)
 	m.afterCompact(withRound(m, p), logstore.EntryID{Index: last, Term: p.term()})
