@@ -109,6 +109,11 @@ func TestAuditTrailAndMonitor(t *testing.T) {
 	require.NoError(t, err)
 	defer raw.Close()
 	require.NoError(t, raw.DeleteRange(t.Context(), []byte(mark+"a"), []byte(mark+"b")))
+	txn, err := c.txn("shop")
+	require.NoError(t, err)
+	defer txn.Close()
+	_, err = txn.DeleteRange(t.Context(), []byte(mark+"a"), []byte(mark+"b"), 1)
+	require.NoError(t, err)
 	require.Eventually(t, func() bool { return c.Command("ctl", "access", "enforce").Run() == nil }, patience,
 		100*time.Millisecond)
 	require.Eventually(t, func() bool {
@@ -172,7 +177,10 @@ func (c *cluster) testClasses(addr string, classes audit.Classes, ops rpc.Files,
 
 // testRecords sends each change, and requires its record.
 func (c *cluster) testRecords(ports map[string]audit.Classes) {
-	admin, want := c.as(c.root), []string{"/tikvpb.Tikv/RawDeleteRange", "/pdpb.PD/Bootstrap"}
+	admin, want := c.as(c.root), []string{
+		"/tikvpb.Tikv/RawDeleteRange", "/tikvpb.Tikv/KvDeleteRange", "/pdpb.PD/Bootstrap", "/pdpb.PD/PutStore",
+	}
+	methods := c.callChangingMethods(admin)
 	for addr, classes := range ports {
 		for _, pattern := range slices.Sorted(maps.Keys(classes)) {
 			if !strings.HasPrefix(pattern, "GET ") && strings.Contains(pattern, " ") {
@@ -185,11 +193,15 @@ func (c *cluster) testRecords(ports map[string]audit.Classes) {
 	last := make(map[string]audit.Record)
 	for _, r := range c.auditLog() {
 		require.NotRegexp(c.t, marked, fmt.Sprint(r))
+		if r.Caller == "root" {
+			methods = slices.DeleteFunc(methods, func(method string) bool { return method == r.Action })
+		}
 		if r.Outcome == audit.Applied || last[r.Action].Outcome != audit.Applied {
 			last[r.Action] = r
 		}
 	}
 	require.Subset(c.t, slices.Collect(maps.Keys(last)), want)
+	require.Empty(c.t, methods, "these calls have no record")
 	setting := last["POST "+api.Prefix+"/config"]
 	require.Contains(c.t, setting.Old, `"max-replicas":3`)
 	require.Contains(c.t, setting.New, `"max-replicas":"1"`)
