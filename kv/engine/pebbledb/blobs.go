@@ -36,6 +36,9 @@ func (d *DB) SeparateValues() {
 func (d *DB) separation() pebble.ValueSeparationPolicy {
 	from := int(d.separated.Load())
 	share, _ := d.garbageLimits()
+	if d.rewrites.erasing.Load() {
+		share = 0
+	}
 	p := pebble.ValueSeparationPolicy{
 		Enabled: from > 0, MinimumSize: max(from, 1), MaxBlobReferenceDepth: maxBlobDepth, TargetGarbageRatio: share,
 	}

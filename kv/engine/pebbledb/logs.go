@@ -31,6 +31,8 @@ type spareLog struct {
 	reused int64
 	// wanted is false while the engine rests: pebble may remove a log long after its last write.
 	wanted bool
+	// newest is the number of the current log. The logs up to retired are not kept.
+	newest, retired uint64
 }
 
 func (d *disk) wantSpare(wanted bool) {
@@ -45,7 +47,8 @@ func (d *disk) keepLog(name string) bool {
 	d.spare.mu.Lock()
 	defer d.spare.mu.Unlock()
 	info, err := d.FS.Stat(name)
-	if err != nil || !d.serving.Load() || !d.spare.wanted || d.full.Load() ||
+	_, num := parseName(d.PathBase(name))
+	if err != nil || !d.serving.Load() || !d.spare.wanted || d.full.Load() || num <= d.spare.retired ||
 		d.spare.held && info.Size() <= d.spare.length {
 		return false
 	}
@@ -61,6 +64,7 @@ func (d *disk) createLog(name string, category vfs.DiskWriteCategory) (vfs.File,
 	d.spare.mu.Lock()
 	defer d.spare.mu.Unlock()
 	d.spare.reused = 0
+	_, d.spare.newest = parseName(d.PathBase(name))
 	if d.spare.held {
 		d.spare.held = false
 		f, err := d.FS.ReuseForWrite(d.FS.PathJoin(d.dir, spareName), name, category)
@@ -81,6 +85,19 @@ func (d *disk) reusedBytes() int64 {
 func (d *disk) dropSpare() {
 	d.spare.mu.Lock()
 	defer d.spare.mu.Unlock()
+	d.removeSpare()
+}
+
+// retireLogs keeps later logs from using the space of the present ones, whose ends would stay in it.
+func (d *disk) retireLogs() {
+	d.spare.mu.Lock()
+	defer d.spare.mu.Unlock()
+	d.spare.retired = d.spare.newest
+	d.removeSpare()
+}
+
+// removeSpare needs spare.mu.
+func (d *disk) removeSpare() {
 	if d.spare.held {
 		d.spare.held = false
 		_ = d.FS.Remove(d.FS.PathJoin(d.dir, spareName)) // the next Open tries again

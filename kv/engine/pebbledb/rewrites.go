@@ -36,6 +36,10 @@ const unblockEvery = time.Minute
 type rewrites struct {
 	// done counts the rewrites that have succeeded.
 	done atomic.Uint64
+	// begun and ended count all rewrites.
+	begun, ended atomic.Uint64
+	// erasing is set while Erase needs every file with garbage rewritten.
+	erasing atomic.Bool
 	// blocker is the path of the file whose rewrite was useless; nil while rewrites may run.
 	blocker atomic.Pointer[string]
 	// damaged is set while the blocker is known to have a damaged value that a table still refers to.
@@ -54,11 +58,13 @@ func (d *DB) blobPath(file pebble.BlobFileInfo) *string {
 
 // rewriting is pebble's callback before it replaces a blob file.
 func (d *DB) rewriting(info pebble.BlobFileRewriteInfo) {
+	d.rewrites.begun.Add(1)
 	d.disk.rewritten.Store(d.blobPath(info.Input))
 }
 
 // rewritten is pebble's callback after that.
 func (d *DB) rewritten(info pebble.BlobFileRewriteInfo) {
+	d.rewrites.ended.Add(1)
 	if info.Err == nil {
 		d.rewrites.done.Add(1)
 	}

@@ -168,6 +168,9 @@ func crashAnywhere(t *testing.T, cuts int, adjust func(*Options)) {
 				if err == nil && rng.IntN(20) == 0 {
 					require.Empty(t, now.differs(l))
 				}
+				if crash%7 == 6 && l.number%16 == 0 {
+					l.Retire()
+				}
 			}
 			require.ErrorIs(t, err, errPower)
 			moved, recycled = moved+l.Metrics().MovedBytes, recycled+l.Metrics().Recycled

@@ -66,17 +66,18 @@ func (seg *segment) crypt(buf *[]byte, batch []byte, at int64) []byte {
 	return *buf
 }
 
-// stale reports whether a segment does not follow the settings of encryption. Its live data must move, even
-// in an idle log, and it is deleted instead of recycled, because its end would stay on the disk.
+// stale reports whether a segment is retired, or does not follow the settings of encryption. Its live data
+// must move, even in an idle log, and it is deleted instead of recycled, because its end would stay on the
+// disk.
 func (s *segments) stale(seg *segment) bool {
 	_, stale := s.opts.Keys.Classify(seg.stream.Key())
-	return stale
+	return stale || seg.seq <= s.retired
 }
 
 // anyStale reports whether a live segment is stale. It need not be the oldest one: encryption may have been
 // off for a moment.
 func (s *segments) anyStale() bool {
-	return s.opts.Keys.Saved() && slices.ContainsFunc(s.live, s.stale)
+	return s.live[0].seq <= s.retired || s.opts.Keys.Saved() && slices.ContainsFunc(s.live, s.stale)
 }
 
 // Stale returns the size of the segments that the log must still replace to follow the settings of

@@ -1,6 +1,7 @@
 package segmentlog
 
 import (
+	"slices"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -91,6 +92,31 @@ func (l *Log) collectStep(room uint64) (wrote bool, err error) {
 	}
 	l.op(opCompact, 0, 0) // changes nothing: a segment is free only after a batch that does not name it
 	return true, l.commit(true)
+}
+
+// Retire makes all present segments stale, so that the entries that are no longer live leave the files.
+// Collect and Write then replace them. A restart forgets the request.
+func (l *Log) Retire() {
+	l.writing.Lock()
+	defer l.writing.Unlock()
+	s := l.segments
+	if l.fault != nil || len(s.live) == 0 {
+		return
+	}
+	s.retired, s.sealed = s.live[len(s.live)-1].seq, true
+	for _, seg := range s.idle {
+		s.remove(seg)
+	}
+	s.idle = nil
+	s.prepare()
+}
+
+// Retiring reports whether a retired segment is left.
+func (l *Log) Retiring() bool {
+	l.writing.Lock()
+	defer l.writing.Unlock()
+	left := slices.Concat(l.segments.freed, l.segments.live)
+	return len(left) > 0 && left[0].seq <= l.segments.retired
 }
 
 // dropLargeSpare gives up a prepared segment that is larger than the next one should be.

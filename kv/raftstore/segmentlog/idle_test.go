@@ -80,3 +80,40 @@ func TestLogShrinksOnAFullDisk(t *testing.T) {
 	require.Equal(t, m.NextBytes, l.Metrics().NextBytes, "the segments grow again only with writes")
 	requireKept(t, l, opts, 5)
 }
+
+// After Retire no file has a removed entry, whether the log is idle or busy. The other entries stay.
+func TestRetiredSegmentsAreReplaced(t *testing.T) {
+	for _, busy := range []bool{false, true} {
+		opts := inCaller(vfs.NewMemFS())
+		l, err := Open(opts)
+		require.NoError(t, err)
+		require.NoError(t, l.PutRecord([]byte("key"), []byte("value")))
+		add := func(region, i uint64, data []byte) {
+			entries := []eraftpb.Entry{{Term: 1, Index: i + 1, Data: data}}
+			require.NoError(t, l.Write([]logstore.Update{{RegionID: region, Entries: entries, Sync: true}}))
+		}
+		const kept = 10
+		for i := range uint64(kept) {
+			add(2, i, bytes.Repeat([]byte{byte(i)}, 4000))
+			add(1, i, bytes.Repeat(mark, 1000))
+		}
+		require.NoError(t, l.Write([]logstore.Update{{RegionID: 1, CompactTo: kept + 1}}))
+		for range 2 {
+			require.NoError(t, l.Collect(0, nil))
+		}
+		require.NotEmpty(t, l.segments.idle)
+		require.NotZero(t, marksIn(t, opts.FS))
+
+		l.Retire()
+		require.True(t, l.Retiring())
+		for i := uint64(0); busy && i < 100; i++ {
+			add(3, i, []byte("later"))
+		}
+		if !busy {
+			require.NoError(t, l.Collect(0, nil))
+		}
+		require.False(t, l.Retiring())
+		require.Zero(t, marksIn(t, opts.FS))
+		requireKept(t, l, opts, kept)
+	}
+}

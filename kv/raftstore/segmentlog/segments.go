@@ -57,6 +57,7 @@ type segments struct {
 	large   bool
 
 	named     uint64 // the oldest segment that the newest batch names
+	retired   uint64 // the newest segment at the last call of Retire
 	metrics   Metrics
 	shortages atomic.Uint64
 }
