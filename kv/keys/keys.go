@@ -10,6 +10,8 @@
 //	0x01 0x05                           the starts of the directory             (raft log)
 //	0x01 0x06                           the kind of data that is served         (raft log)
 //	0x01 0x07                           the txn safe point                      (raft log)
+//	0x01 0x08                           who may do what                         (raft log)
+//	0x01 0x09                           the deleted keyspaces that are erased   (raft log)
 //	0x01 0x02 region 0x01 index         an entry of the region's raft log       (raft engine)
 //	0x01 0x02 region 0x02               RaftLocalState: hard state, last index  (raft engine)
 //	0x01 0x03 region 0x01               RegionLocalState                        (data engine)
@@ -44,6 +46,7 @@ const (
 	dataKindTag  = 0x06
 	safePointTag = 0x07
 	accessTag    = 0x08
+	erasedTag    = 0x09
 
 	raftLogSuffix    = 0x01
 	raftStateSuffix  = 0x02
@@ -86,6 +89,9 @@ func SafePoint() []byte { return []byte{localPrefix, safePointTag} }
 
 // Access is the key of the rules by which the store decides who may do what.
 func Access() []byte { return []byte{localPrefix, accessTag} }
+
+// Erased is the key of the deleted keyspaces whose data the store has removed from its files.
+func Erased() []byte { return []byte{localPrefix, erasedTag} }
 
 // RaftLog is the key of one entry of a region's raft log.
 func RaftLog(region, index uint64) []byte {

@@ -8,6 +8,7 @@
 //	data       raw keys or transactions
 //	safe point the txn safe point, below which versions may be missing
 //	access     who may do what
+//	erased     the deleted keyspaces whose data has left the files
 //	vote hold  how long the store's peers may have promised their votes to leaders; in the data engine
 //
 // The others are in the raft log. Each record is synced before the call that writes it returns.
@@ -15,6 +16,7 @@ package datadir
 
 import (
 	"encoding/binary"
+	"encoding/json"
 
 	"github.com/pingcap/errors"
 
@@ -65,6 +67,24 @@ func (d Directory) Access() (registration.Cluster, error) {
 // SetAccess records that part, encoded; empty without grants.
 func (d Directory) SetAccess(encoded string) error {
 	return errors.Annotate(d.RaftLog.PutRecord(keys.Access(), []byte(encoded)), "the directory's grants")
+}
+
+// Erased returns the deleted keyspaces whose data the store has removed from its files.
+func (d Directory) Erased() (ids registration.KeyspaceIDs, err error) {
+	b, err := d.RaftLog.Record(keys.Erased())
+	if err == nil && len(b) > 0 {
+		err = json.Unmarshal(b, &ids)
+	}
+	return ids, errors.Annotate(err, "the directory's erased keyspaces")
+}
+
+// SetErased records these keyspaces.
+func (d Directory) SetErased(ids registration.KeyspaceIDs) error {
+	b, err := json.Marshal(ids)
+	if err == nil {
+		err = d.RaftLog.PutRecord(keys.Erased(), b)
+	}
+	return errors.Annotate(err, "the directory's erased keyspaces")
 }
 
 // VoteHold returns the longest vote hold that earlier starts may have promised, in nanoseconds, and whether

@@ -81,6 +81,19 @@ func (f Found) Emptied(before Found) (ids registration.KeyspaceIDs) {
 	return ids
 }
 
+// Unerased returns the runs of deleted keyspaces that have no keys and are not erased yet (due), and the part
+// of the recorded erasures that still holds: a run whose keys have appeared again must be erased again.
+func (f Found) Unerased(deleted, recorded registration.KeyspaceIDs) (erased, due registration.KeyspaceIDs) {
+	hasKeys := func(run registration.IDRun) bool { return f.Left.Has(run.First) }
+	erased = slices.DeleteFunc(slices.Clone(recorded), hasKeys)
+	for _, run := range deleted {
+		if !hasKeys(run) && !slices.Contains(erased, run) {
+			due = append(due, run)
+		}
+	}
+	return erased, due
+}
+
 // Inside reports whether a region lies within deleted keyspaces.
 func Inside(deleted registration.KeyspaceIDs, r *metapb.Region) bool {
 	for _, run := range deleted {

@@ -76,3 +76,14 @@ func TestRegionsInsideDeletedKeyspaces(t *testing.T) {
 	require.False(t, Inside(deleted, &metapb.Region{StartKey: at(3), EndKey: at(5)}))
 	require.False(t, Inside(deleted, &metapb.Region{StartKey: at(3)}))
 }
+
+func TestEmptyRunsAreErasedOnce(t *testing.T) {
+	type ids = registration.KeyspaceIDs
+	run := func(first, last uint32) registration.IDRun { return registration.IDRun{First: first, Last: last} }
+	deleted := ids{run(1, 1), run(3, 4), run(6, 6), run(8, 9), run(11, 11)}
+	erased, due := Found{Left: ids{run(8, 9), run(11, 11)}}.Unerased(deleted, ids{run(1, 1), run(3, 3), run(8, 9)})
+	require.Equal(t, ids{run(1, 1), run(3, 3)}, erased)
+	require.Equal(t, ids{run(3, 4), run(6, 6)}, due)
+	_, due = Found{}.Unerased(deleted, erased.With(due...))
+	require.Equal(t, ids{run(8, 9), run(11, 11)}, due)
+}

@@ -279,8 +279,33 @@ func truncated(c *process.Cluster, region, index uint64) bool {
 	return true
 }
 
-// A keyspace is deleted while a store is away and the scheduler is killed. Its space becomes free, in tables
-// and raft logs, and a new keyspace with its name is empty and rejects the old clients.
+// The marks in the data of a keyspace. That of keys follows four bytes, so that their encoding does not
+// divide it.
+const keyMark, smallMark, largeMark = "Zq7xKEYS", "Wp3vSMALL", "Jy5kLARGE"
+
+// marked returns the files of a store that contain a mark. Manifests may have keys, as the manual says.
+func marked(t *testing.T, c *process.Cluster, store int, mark string) []string {
+	return slices.DeleteFunc(process.Marked(t, c.StoreDir(store), mark), func(name string) bool {
+		return mark == keyMark && strings.HasPrefix(name, "kv/MANIFEST-")
+	})
+}
+
+// awaitErasure waits until no file of a store has a mark.
+func awaitErasure(t *testing.T, c *process.Cluster) {
+	deadline := time.Now().Add(2 * patience)
+	for store := range c.Stores {
+		for _, mark := range []string{keyMark, smallMark, largeMark} {
+			for found := marked(t, c, store, mark); len(found) > 0; found = marked(t, c, store, mark) {
+				require.True(t, time.Now().Before(deadline), "store %d has %s in %v", store, mark, found)
+				<-time.After(time.Second)
+			}
+		}
+	}
+}
+
+// A keyspace is deleted while a store is away and the scheduler is killed. Its keys and values leave the
+// files of all stores, its neighbour's stay, and a new keyspace with its name is empty and rejects the old
+// clients.
 func deletion(t *testing.T, c *process.Cluster) {
 	const deleted, values, valueSize = "keyspace does not exist: an administrator has deleted", 100, 128 << 10
 	ctx, old := within(t), keyspaceOf(t, c, "create", "lab")
@@ -289,8 +314,15 @@ func deletion(t *testing.T, c *process.Cluster) {
 	bank := txnClient(t, c, v2, txnkv.WithKeyspace("bank"))
 	set(t, bank, "a", "bank")
 	set(t, txn, "a", "lab")
+	set(t, txn, "keys"+keyMark, smallMark)
+	neighbour, kept := rawClient(t, c, rawkv.WithKeyspace("bank")), make(map[string][]byte)
 	for i := range values {
-		require.NoError(t, raw.Put(ctx, fmt.Appendf(nil, "k%d", i), incompressible(valueSize)))
+		key := fmt.Appendf(nil, "keys%s%d", keyMark, i)
+		require.NoError(t, raw.Put(ctx, key, append([]byte(largeMark), incompressible(valueSize)...)))
+		if name := fmt.Sprint("kept", i); i%10 == 0 { // in the same blob files and segments
+			kept[name] = incompressible(8 << 10)
+			require.NoError(t, neighbour.Put(ctx, []byte(name), kept[name]))
+		}
 	}
 	require.Contains(t, fails(t, c, "ctl", "keyspace", "delete", "lab"), "repeat its name with --confirm")
 	require.Contains(t, fails(t, c, "ctl", "keyspace", "delete", "lab", "--confirm", "lab"), "is enabled")
@@ -305,6 +337,12 @@ func deletion(t *testing.T, c *process.Cluster) {
 		written, _ = c.RegionOn(1, region.Meta.Id)
 		return written.Log.Applied >= written.Log.Truncated+values
 	}, patience, 100*time.Millisecond, "the raft log has the values")
+	require.NoError(t, raw.Put(ctx, []byte("last"+keyMark), []byte(smallMark+largeMark))) // in no table yet
+	for store := range c.Stores {
+		for _, mark := range []string{keyMark, smallMark, largeMark} {
+			require.Eventually(t, func() bool { return len(marked(t, c, store, mark)) > 0 }, patience, 50*time.Millisecond)
+		}
+	}
 	watcher, err := watch.Open(ctx, c.Endpoints(), watch.Options{Keyspace: "lab", Txn: true})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, watcher.Close()) }()
@@ -334,10 +372,16 @@ func deletion(t *testing.T, c *process.Cluster) {
 	require.NoError(t, err)
 	require.Empty(t, keys)
 	require.Empty(t, list(t, txnClient(t, c, v2, txnkv.WithKeyspace("lab"))))
-	require.Equal(t, "bank", get(t, bank, "a"))
 	freed := func() bool { return max(tableBytes(c, 0), tableBytes(c, 1), tableBytes(c, 2)) < values*valueSize/4 }
 	require.Eventually(t, freed, patience, 100*time.Millisecond, "the stores free the space")
 	require.Eventually(t, func() bool { return truncated(c, region.Meta.Id, written.Log.Applied) }, patience,
 		100*time.Millisecond, "the raft logs are truncated")
+	awaitErasure(t, c)
+	for name, want := range kept {
+		value, err := neighbour.Get(within(t), []byte(name))
+		require.NoError(t, err)
+		require.Equal(t, want, value)
+	}
+	require.Equal(t, "bank", get(t, bank, "a"))
 	c.Run("ctl", "backup", filepath.Join(t.TempDir(), "backup"))
 }
