@@ -8,6 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
+
+	"github.com/shoal-kv/shoal/kv/engine"
 )
 
 // This file estimates how much deleted data each table holds; reclaim.go frees it. The estimate comes from
@@ -132,21 +134,35 @@ func (d *DB) deletionsOf(t *table) (found []deletion, err error) {
 		return append(found, deletion{span: t.span, keys: keys}), nil
 	}
 	// Few tables have several column families. Their deletes must be told apart: otherwise each released lock
-	// would count as a deleted value.
-	ranges := len(found)
+	// would count as a deleted value. The small families often have all deletes, and then the rest is not read.
 	err = d.withTable(path, sstable.DebugHandlesBlobContext, func(it sstable.Iterator) error { // only keys
-		for kv := it.SeekGE(t.lower, 0); kv != nil && bytes.Compare(kv.K.UserKey, t.upper) < 0; kv = it.Next() {
-			if key := kv.K.UserKey; kv.Kind() == pebble.InternalKeyKindDelete {
-				if len(found) == ranges || found[len(found)-1].lower[0] != key[0] {
-					found = append(found, deletion{span: span{lower: bytes.Clone(key)}})
-				}
-				last := &found[len(found)-1]
-				last.upper, last.keys = append(append(last.upper[:0], key...), 0), last.keys+1
+		for _, cf := range [engine.NumCFs]engine.CF{engine.Local, engine.Lock, engine.Write, engine.Default} {
+			del := t.deletedKeys(it, cf)
+			if del.keys > 0 {
+				found, keys = append(found, del), keys-min(keys, del.keys)
+			}
+			if it.Error() != nil || keys == 0 {
+				break
 			}
 		}
 		return it.Error()
 	})
 	return found, err
+}
+
+// deletedKeys returns the table's point tombstones in a column family.
+func (t *table) deletedKeys(it sstable.Iterator, cf engine.CF) (del deletion) {
+	from := slices.MaxFunc([][]byte{t.lower, appendKey(nil, cf, nil)}, bytes.Compare)
+	to := slices.MinFunc([][]byte{t.upper, appendEnd(nil, cf, nil)}, bytes.Compare)
+	for kv := it.SeekGE(from, 0); kv != nil && bytes.Compare(kv.K.UserKey, to) < 0; kv = it.Next() {
+		if key := kv.K.UserKey; kv.Kind() == pebble.InternalKeyKindDelete {
+			if del.keys++; del.lower == nil {
+				del.lower = bytes.Clone(key)
+			}
+			del.upper = append(append(del.upper[:0], key...), 0)
+		}
+	}
+	return del
 }
 
 // garbage is the estimated size of the deleted data in each table.
