@@ -196,7 +196,7 @@ func (g *schedulers) requestSplit(from *world.Process, region *metapb.Region, pa
 // storeHeartbeat sends a store's heartbeat, in one attempt of a few seconds, because the next one follows
 // soon.
 func (g *schedulers) storeHeartbeat(s *store, stats *pdpb.StoreStats) {
-	life, self := s.p.Life(), s.self()
+	life, self, sent := s.p.Life(), s.self(), g.c.w.Now()
 	stats.StoreId = s.id
 	g.client(s.p).call(attemptBy, func(t *schedulerTerm, answer func(any)) { t.storeHeartbeat(stats, self, answer) },
 		func(res any) {
@@ -206,7 +206,11 @@ func (g *schedulers) storeHeartbeat(s *store, stats *pdpb.StoreStats) {
 			var replaced *cluster.ReplacedError
 			switch res := res.(type) {
 			case registration.Cluster:
-				s.hears(res)
+				// A real store ends one call before it begins the next, so it never gets answers in the wrong order.
+				if sent >= s.answeredBeat {
+					s.answeredBeat = sent
+					s.hears(res)
+				}
 			case error:
 				switch {
 				case !errors.As(res, &replaced):

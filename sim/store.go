@@ -58,6 +58,8 @@ type store struct {
 	cluster   registration.Cluster
 	// schedulerSeenAt is when the schedulers last answered, on the clock of the present start.
 	schedulerSeenAt machine.Instant
+	// answeredBeat is when the newest heartbeat with an answer was sent.
+	answeredBeat world.Time
 
 	rivalry rivalry
 	random  *rand.Rand // for the numbers of starts
