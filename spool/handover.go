@@ -72,7 +72,7 @@ func (s *Spool) fill() error {
 		s.unwindowed = s.unwindowed[1:]
 		region := s.regionOf(r)
 		s.mu.Lock()
-		s.window[r.ID] = r
+		s.window[r.ID], s.oldest = r, min(s.oldest, r.ID)
 		s.held += sizeOf(r)
 		s.machine.Add(machine.Row{ID: r.ID, Key: xxhash.Sum64(r.Key), Region: region, Size: sizeOf(r)})
 		s.mu.Unlock()

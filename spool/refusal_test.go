@@ -168,6 +168,11 @@ func TestTheWindowIsLimitedInRows(t *testing.T) {
 	require.NoError(t, s.fill())
 	require.Len(t, s.window, windowRows)
 	require.Len(t, s.unwindowed, 5)
+
+	first := s.oldestRow().ID
+	require.Zero(t, testing.AllocsPerRun(100, func() { s.oldestRow() }), "a status searches the window again")
+	delete(s.window, first)
+	require.Equal(t, first+1, s.oldestRow().ID)
 }
 
 func losersText(t testing.TB, p *process) string {

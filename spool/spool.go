@@ -46,6 +46,7 @@ type Spool struct {
 	cluster   cluster // nil until the spool has connected
 	machine   *machine.Machine
 	window    map[uint64]queue.Row // the rows that the machine has
+	oldest    uint64               // no row of window has a lower ID
 	held      int                  // their bytes
 	lastError error                // of the last failure that delays rows
 	denied    error                // of the last attempt to connect, if its cause is ErrDenied

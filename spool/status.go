@@ -67,8 +67,7 @@ func (s *Spool) Status() Status {
 		st.Regions = append(st.Regions, Pause{Region: p.Region, Failures: p.Failures, Next: s.started.Add(p.Until)})
 	}
 	if len(s.window) > 0 && c.Waiting > 0 {
-		oldest := s.window[slices.Min(slices.Collect(maps.Keys(s.window)))]
-		at := time.UnixMilli(machine.Millis(oldest.Accepted))
+		at := time.UnixMilli(machine.Millis(s.oldestRow().Accepted))
 		st.Oldest = &at
 	}
 	if s.lastError != nil && c.Waiting > 0 {
@@ -77,6 +76,15 @@ func (s *Spool) Status() Status {
 		st.Error = s.denied.Error()
 	}
 	return st
+}
+
+// oldestRow returns the first row of the window, which is not empty. Writes wait for mu, which the caller
+// holds, so it searches only after that row has left.
+func (s *Spool) oldestRow() queue.Row {
+	if _, waits := s.window[s.oldest]; !waits {
+		s.oldest = slices.Min(slices.Collect(maps.Keys(s.window)))
+	}
+	return s.window[s.oldest]
 }
 
 // Purge gives up all rows that wait now: they go to the file of losers. Rows that may already be committed
