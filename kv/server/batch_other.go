@@ -26,19 +26,35 @@ import (
 // applies separately to point reads that have their own goroutine.
 const maxLongReads = 16
 
-// receivedGets keeps the memory of transactions' gets that are answered, for later gets.
-var receivedGets = sync.Pool{New: func() any { return newReceived(kvGet, new(kvrpcpb.GetRequest)) }}
+// These pools keep the memory of requests that are answered, for later ones: a task is larger than all else
+// that a short command allocates. Only a get also reuses its message, because writes refer to theirs.
+var (
+	receivedGets   = sync.Pool{New: func() any { return newReceived(kvGet, new(kvrpcpb.GetRequest)) }}
+	receivedOthers = sync.Pool{New: func() any { return newReceived(otherMethod, nil) }}
+)
 
 // receive returns a request into which a command can be decoded.
 func receive(of method) (*received, message) {
 	if of != kvGet {
-		req := methods[of].request()
-		return newReceived(of, req), req
+		r, req := receivedOthers.Get().(*received), methods[of].request()
+		r.of, r.req, r.spent = of, req, spent{}
+		return r, req
 	}
 	r := receivedGets.Get().(*received)
 	get := r.req.(*kvrpcpb.GetRequest)
 	*get = kvrpcpb.GetRequest{Key: get.Key[:0]}
 	return r, get
+}
+
+// recycle frees a request whose answer is encoded, unless another goroutine or a timer may still use it.
+func (r *received) recycle() {
+	switch {
+	case r.moved:
+	case r.of == kvGet:
+		receivedGets.Put(r)
+	default:
+		receivedOthers.Put(r)
+	}
 }
 
 // other adds a command that is not decoded yet to the message's groups. An error ends the stream.
@@ -76,6 +92,7 @@ func (st *stream) other(c *frame, id uint64, received time.Time) error {
 		st.callers.key, st.callers.version = r.task.Uses.First(), req.GetContext().GetApiVersion()
 		st.blind(r)
 	case r.admitted.AsReader && !r.task.Refused(): // performAsReader would begin a refused task again
+		r.moved = true
 		st.spawn(func() {
 			st.server.performAsReader(st.ctx, r)
 			st.answer([]*request.Task{&r.task})
@@ -129,6 +146,7 @@ func (st *stream) issueGroups(received, began time.Time) {
 			spent: spent{until: received},
 		}
 		if g.TakesLong() {
+			r.move()
 			st.spawn(r.perform)
 			continue
 		}
@@ -151,6 +169,9 @@ func (st *stream) answer(tasks []*request.Task) {
 	defer st.mu.Unlock()
 	st.addAnswers(tasks)
 	st.release(tasks)
+	for _, t := range tasks {
+		t.Owner.(*received).recycle()
+	}
 }
 
 // answerLate implements client.
@@ -198,9 +219,6 @@ func (st *stream) release(tasks []*request.Task) {
 		if r.loads {
 			r.loads = false
 			st.unload(r.load, 1, r.size)
-		}
-		if r.of == kvGet && !r.moved { // no other goroutine has the task
-			receivedGets.Put(r)
 		}
 	}
 }

@@ -157,11 +157,16 @@ func (r *groupRun) advance(snap storage.Snapshot) {
 	}
 }
 
-// await continues the group on a goroutine that may wait.
-func (r *groupRun) await() {
+// move notes that the tasks are about to get a goroutine of their own.
+func (r *groupRun) move() {
 	for _, t := range r.Tasks {
 		t.Owner.(*received).moved = true
 	}
+}
+
+// await continues the group on a goroutine that may wait.
+func (r *groupRun) await() {
+	r.move()
 	if r.client.spawn(r.run) {
 		return
 	}

@@ -35,7 +35,7 @@ type received struct {
 	loads bool
 	// admitted is what remains to be checked of the request.
 	admitted commands.Admission
-	// moved is set if more than one goroutine has served the request.
+	// moved is set if the request has had a goroutine of its own, as every request that has waited.
 	moved bool
 }
 
