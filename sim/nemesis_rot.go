@@ -38,6 +38,8 @@ type rot struct {
 	key    []byte
 	// healing are the replicas that are being rebuilt because they differ, by store and region.
 	healing map[[2]uint64]bool
+	// undecided is the last region of which a store has reported that its replicas have no majority.
+	undecided uint64
 }
 
 // rots reports whether this run may corrupt values silently. It needs raw values, whose stored form the fault
@@ -86,6 +88,21 @@ func (c *Cluster) rotten() string {
 	return ""
 }
 
+// tied reports whether half of the replicas have the changed value, and the stores have said so. A leader with
+// that value has then copied it to a new replica before a comparison could end. Only an administrator can
+// decide which half is right.
+func (c *Cluster) tied() bool {
+	if c.rot.undecided == 0 {
+		return false
+	}
+	v, _ := c.leadership(c.rot.key)
+	if v == nil || v.Region.Id != c.rot.undecided {
+		return false
+	}
+	n, of := c.rottenReplicas(v)
+	return 2*n == of
+}
+
 // rottenReplicas returns the number of a region's replicas with the changed value, and of all its replicas.
 func (c *Cluster) rottenReplicas(v *machine.RegionView) (n, of int) {
 	for _, p := range v.Region.Peers {
@@ -102,7 +119,7 @@ func (c *Cluster) stopComparisons(deadline world.Time) {
 	if !c.cfg.rots() {
 		return
 	}
-	for what := c.rotten(); what != "" && !c.w.Halted(); what = c.rotten() {
+	for what := c.rotten(); what != "" && !c.tied() && !c.w.Halted(); what = c.rotten() {
 		if c.w.Now() >= deadline {
 			c.violate("%s after healing %s", recovery, what)
 			return
@@ -123,6 +140,9 @@ func (s *store) watchHealing(r *machine.ReportHealing) {
 	at := [2]uint64{s.id, r.RegionID}
 	healing := s.c.rot.healing[at]
 	s.c.rot.healing[at] = r.Outcome == consistency.Rebuilding
+	if r.Outcome == consistency.NoMajority {
+		s.c.rot.undecided = r.RegionID
+	}
 	v := s.st.View(r.RegionID)
 	if !healing || r.Outcome != consistency.Rebuilt || v == nil || s.c.rot.key == nil ||
 		!region.Contains(v.Region, s.c.rot.key) || !s.disk.Rotten(s.c.rot.key) {
