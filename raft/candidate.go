@@ -84,13 +84,21 @@ func (r *Raft) campaign(token []byte) {
 	r.requestVotes(eraftpb.MessageType_MsgRequestVote, r.Term, token)
 }
 
+// requestVotes asks the voters. Without pre-votes it also asks the learners, although their votes do not
+// count: one of them may have become a voter in entries that this node lacks, and need this node's vote. If
+// it did not hear of the terms that this node raises in vain, its own campaigns could always be some terms
+// late.
 func (r *Raft) requestVotes(t eraftpb.MessageType, term uint64, token []byte) {
 	m := eraftpb.Message{
 		MsgType: t, Term: term, Context: token, Index: r.RaftLog.LastIndex(),
 		LogTerm: r.RaftLog.lastTerm(),
 	}
 	r.attachCommit(&m)
-	for _, id := range r.conf.Voters.Voters() {
+	asked := r.conf.Voters.Voters()
+	if !r.cfg.PreVote {
+		asked = r.conf.Members()
+	}
+	for _, id := range asked {
 		if id != r.id {
 			m.To = id
 			r.send(m)

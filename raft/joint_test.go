@@ -138,7 +138,7 @@ func TestRestoreAnyConfiguration(t *testing.T) {
 			require.NoError(t, s.Append(rd.Entries))
 		}
 		for id := uint64(1); id <= 6; id++ {
-			require.Equal(t, conf.Voters.Contains(id) && conf.Voters.Contains(1), asked[id])
+			require.Equal(t, conf.Contains(id) && conf.Voters.Contains(1), asked[id], "without pre-votes, learners too")
 		}
 
 		follower, _, err := withConf(9, &eraftpb.ConfState{Voters: []uint64{8}}, nil)
@@ -407,4 +407,18 @@ func TestNewPeerIsNotSilent(t *testing.T) {
 		require.NoError(t, rn.Campaign())
 		require.Equal(t, silence == 0, rn.Raft.State == StatePreCandidate)
 	}
+}
+
+// Node 4 has replaced node 3, and node 1 is lost. Node 2 still takes 4 for a learner, and campaigns more often.
+func TestAPromotedLearnerHearsOfAnOutdatedCandidatesTerms(t *testing.T) {
+	outdated := newTestRaft(2, []uint64{1, 2, 3}, 10, 1, NewMemoryStorage())
+	outdated.conf.Learners = outdated.conf.Learners.With(4)
+	promoted := newTestRaft(4, []uint64{1, 2, 4}, 10, 1, NewMemoryStorage())
+	nw := newNetwork(blackHole{}, outdated, blackHole{}, promoted)
+	for range 3 {
+		nw.campaign(2)
+		require.Equal(t, StateCandidate, outdated.State, "a learner's vote does not count")
+	}
+	nw.campaign(4)
+	require.Equal(t, StateLeader, promoted.State)
 }
