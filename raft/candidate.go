@@ -86,7 +86,7 @@ func (r *Raft) campaign(token []byte) {
 
 // requestVotes asks the voters. Without pre-votes it also asks the learners, although their votes do not
 // count: one of them may have become a voter in entries that this node lacks, and need this node's vote. If
-// it did not hear of the terms that this node raises in vain, its own campaigns could always be some terms
+// it did not hear of the terms that this node raises meanwhile, its own campaigns could always be some terms
 // late.
 func (r *Raft) requestVotes(t eraftpb.MessageType, term uint64, token []byte) {
 	m := eraftpb.Message{

@@ -409,7 +409,7 @@ func TestNewPeerIsNotSilent(t *testing.T) {
 	}
 }
 
-// Node 4 has replaced node 3, and node 1 is lost. Node 2 still takes 4 for a learner, and campaigns more often.
+// Node 4 has replaced node 3, and node 1 is lost. Node 2 takes 4 for a learner, and campaigns more often.
 func TestAPromotedLearnerHearsOfAnOutdatedCandidatesTerms(t *testing.T) {
 	outdated := newTestRaft(2, []uint64{1, 2, 3}, 10, 1, NewMemoryStorage())
 	outdated.conf.Learners = outdated.conf.Learners.With(4)

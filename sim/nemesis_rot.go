@@ -88,9 +88,9 @@ func (c *Cluster) rotten() string {
 	return ""
 }
 
-// tied reports whether half of the replicas have the changed value, and the stores have said so. A leader with
-// that value has then copied it to a new replica before a comparison could end. Only an administrator can
-// decide which half is right.
+// tied reports whether half of the replicas have the changed value, and the stores have said so. A leader
+// with that value has then copied it to a new replica before a comparison could end. Only an administrator
+// can decide which half is right.
 func (c *Cluster) tied() bool {
 	if c.rot.undecided == 0 {
 		return false
