@@ -3,7 +3,9 @@
 package keyspaces
 
 import (
+	"cmp"
 	"fmt"
+	"io"
 	"testing"
 	"time"
 
@@ -44,18 +46,22 @@ func inPlaceWithCrashes(t *testing.T, bin string) {
 	}
 
 	c.Stores[0].Kill()
-	command, changed := c.Command("ctl", "data", "keyspaces"), make(chan string, 1)
-	go func() {
-		out, err := command.CombinedOutput()
-		changed <- fmt.Sprint(string(out), err)
-	}()
-	begun := func() bool { return data().Becomes == registration.KeyspaceData }
-	require.Eventually(t, begun, patience, 50*time.Millisecond)
+	command := c.Command("ctl", "data", "keyspaces")
+	output, err := command.StdoutPipe()
+	require.NoError(t, err)
+	command.Stderr = command.Stdout
+	require.NoError(t, command.Start())
+	// The command says what it waits for once it has its first answer. Only then does it survive a new election.
+	_, err = output.Read(make([]byte, 1))
+	require.NoError(t, err)
+	require.Equal(t, registration.KeyspaceData, data().Becomes)
 	first := leadingScheduler(t, c)
 	first.Kill()
 	require.Equal(t, registration.TxnData, data().Kind)
 	c.Stores[0].Start()
-	require.Contains(t, <-changed, "the cluster has keyspaces, which hold raw keys and transactions\n<nil>")
+	rest, err := io.ReadAll(output)
+	require.NoError(t, cmp.Or(err, command.Wait()), "%s", rest)
+	require.Contains(t, string(rest), "the cluster has keyspaces, which hold raw keys and transactions\n")
 	require.Contains(t, c.Run("ctl", "data", "keyspaces"), "the cluster has keyspaces")
 
 	first.Start()
