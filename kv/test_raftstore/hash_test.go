@@ -15,13 +15,17 @@ import (
 // store.
 func (c *Cluster) compare(region uint64) map[uint64]machine.HashCheck {
 	lead := c.awaitLeader(region)
+	earlier := c.inspect(lead.StoreId, region).Check.Asked
 	done := make(chan error, 1)
 	c.node(lead.StoreId).store.Admin(&machine.AdminRequest{
 		RegionID: region, Op: machine.CheckConsistency{}, Done: func(err error) { done <- err },
 	})
 	require.NoError(c.t, <-done)
-	asked := c.inspect(lead.StoreId, region).Check.Asked
-	require.NotZero(c.t, asked)
+	asked := earlier
+	c.Eventually(func() bool { // the apply worker answers before the peer has its results
+		asked = c.inspect(lead.StoreId, region).Check.Asked
+		return asked > earlier
+	}, "the leader has begun the comparison")
 	checks := make(map[uint64]machine.HashCheck)
 	c.Eventually(func() bool {
 		for id := range c.engines {
