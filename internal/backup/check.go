@@ -64,9 +64,10 @@ func (m *Manifest) Check(ctx context.Context, progress func(rows, bytes uint64))
 	return ctx.Err() // some files may not have been read
 }
 
-// CheckChanges reads the whole log of a backup, if it has one. The warnings are about gaps, and about bad
-// chunks or records that no restore needs.
-func (m *Manifest) CheckChanges(ctx context.Context) (warnings []string, err error) {
+// CheckChanges reads the whole log of a backup, if it has one. A gap is an error in the newest log, because
+// the latest moment cannot be restored. The warnings are about gaps in other logs, and about bad chunks or
+// records that no restore needs.
+func (m *Manifest) CheckChanges(ctx context.Context, newest bool) (warnings []string, err error) {
 	if _, found := find(m.listing, changesDir+"/"); !found {
 		return nil, nil
 	}
@@ -82,7 +83,9 @@ func (m *Manifest) CheckChanges(ctx context.Context) (warnings []string, err err
 		return nil, err
 	}
 	warnings = []string{c.Torn(), c.Doubted(c.End)}
-	if g := c.Gap(math.MaxUint64, Selection{}); g != nil {
+	if g := c.Gap(math.MaxUint64, Selection{}); g != nil && newest {
+		return nil, errors.Errorf("%s. Only earlier moments can be restored: make a new full backup", DescribeGap(g))
+	} else if g != nil {
 		warnings = append(warnings, DescribeGap(g))
 	}
 	for _, k := range all {

@@ -57,10 +57,11 @@ func TestRestoreBeyondAGapFails(t *testing.T) {
 	_, err = runWith("", "restore", beforeDeletion, "--until", "latest")
 	require.ErrorContains(t, err, `they may lack the deletion of a range in the keys from "o" to "p"`)
 
-	checked := new(transcript)
-	_, err = checked.run(t.Context(), "restore", beforeLoad, "--check")
-	require.NoError(t, err, "the moments before a gap can be restored")
-	require.Contains(t, checked.String(), "they may lack a bulk load")
+	_, err = runWith("", "restore", beforeLoad, "--check")
+	require.ErrorContains(t, err, "they may lack a bulk load")
+	_, err = runWith("", "restore", beforeDeletion, "--check")
+	require.ErrorContains(t, err, "they may lack the deletion of a range")
+	require.Contains(t, ctl(t, "restore", afterBoth, "--check"), "the backup is whole")
 
 	restored := func(keyspace string, args ...string) map[string]string {
 		cmd, said := Command(), new(bytes.Buffer)

@@ -148,7 +148,7 @@ func (r *restores) checkBackups(ctx context.Context, cmd *cobra.Command, places 
 	var shown shownRestore
 	p := newProgress(cmd.ErrOrStderr(), "read", 0, r.quiet)
 	for i := 0; i < len(chains) && err == nil; i++ {
-		err = checkChain(ctx, cmd, chains[i], restoreSteps(cmd, p, r.quiet), &shown)
+		err = checkChain(ctx, cmd, chains[i], i == len(chains)-1, restoreSteps(cmd, p, r.quiet), &shown)
 	}
 	if p.end(); err != nil {
 		return err
@@ -160,19 +160,20 @@ func (r *restores) checkBackups(ctx context.Context, cmd *cobra.Command, places 
 	return err
 }
 
-func checkChain(ctx context.Context, cmd *cobra.Command, places []*storage.Place, o backup.RestoreOptions,
-	shown *shownRestore,
+// checkChain reads one chain. newest is set unless a later generation follows it.
+func checkChain(ctx context.Context, cmd *cobra.Command, places []*storage.Place, newest bool,
+	o backup.RestoreOptions, shown *shownRestore,
 ) error {
 	chain, err := backup.OpenChain(ctx, places...)
 	if err != nil {
 		return err
 	}
-	for _, m := range chain {
+	for i, m := range chain {
 		o.Step("reading " + m.Place().String())
 		if err := m.Check(ctx, o.Progress); err != nil {
 			return err
 		}
-		warnings, err := m.CheckChanges(ctx)
+		warnings, err := m.CheckChanges(ctx, newest && i == len(chain)-1)
 		if err != nil {
 			return err
 		}
