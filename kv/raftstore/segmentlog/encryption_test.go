@@ -83,8 +83,22 @@ type recordingFile struct {
 }
 
 func (f *recordingFile) WriteAt(b []byte, at int64) (int, error) {
-	f.write(b, at)
+	f.write(f.withoutOldPadding(b, at), at)
 	return f.File.WriteAt(b, at)
+}
+
+// withoutOldPadding cuts off the bytes behind the whole batches if the file has them already. A recovery
+// writes its last page as it has read it, with the remains of a torn batch, and that shows nothing new.
+func (f *recordingFile) withoutOldPadding(b []byte, at int64) []byte {
+	end := int64(0)
+	for h, _, whole := unseal(b); whole; h, _, whole = unseal(b[end:]) {
+		end += h.size()
+	}
+	old := make([]byte, len(b[end:]))
+	if n, _ := f.ReadAt(old, at+end); bytes.Equal(old[:n], b[end:]) {
+		return b[:end]
+	}
+	return b
 }
 
 // changingKeys returns the keys of one start after the other. They turn encryption on and off, and change the
