@@ -139,7 +139,7 @@ func TestAHostAnnouncesTheEndOfItsCertificate(t *testing.T) {
 	})
 	require.NoError(t, err)
 	require.NoError(t, h.Close())
-	require.Contains(t, logs.String(), "a certificate of this process expires", "although nobody reads the metrics")
+	require.Contains(t, logs.String(), "a certificate of this process expires", "also without a scrape of the metrics")
 	n, err := testutil.GatherAndCount(metrics, "shoal_certificate_expiring")
 	require.NoError(t, err)
 	require.Equal(t, 1, n)

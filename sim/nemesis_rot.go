@@ -88,7 +88,7 @@ func (c *Cluster) rotten() string {
 	return ""
 }
 
-// tied reports whether half of the replicas have the changed value, and the stores have said so. A leader
+// tied reports whether half of the replicas have the changed value, and a store has reported that. A leader
 // with that value has then copied it to a new replica before a comparison could end. Only an administrator
 // can decide which half is right.
 func (c *Cluster) tied() bool {

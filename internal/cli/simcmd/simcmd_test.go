@@ -126,8 +126,8 @@ func TestMistakesAreTold(t *testing.T) {
 		"--parallel must be at least 1":                                 {"--parallel", "-1"},
 		"--stores must lie between 1 and 15":                            {"--stores", "99"},
 		"--data rows: expected raw, txn, keyspaces, tenant or changing": {"--data", "rows"},
-		"no such file":                          {"--replay", "nowhere.json"},
-		"unknown command \"extra\" for \"sim\"": {"extra"},
+		"no such file":                                                  {"--replay", "nowhere.json"},
+		"unknown command \"extra\" for \"sim\"":                         {"extra"},
 	} {
 		_, _, err := run(args...)
 		require.ErrorContains(t, err, want)

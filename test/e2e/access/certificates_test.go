@@ -125,15 +125,15 @@ func (c *cluster) testNames() {
 
 // testAFloodOfRefusals requires that refusals with long paths stop no heartbeats, and fill no disk.
 func (c *cluster) testAFloodOfRefusals() {
-	nobody, long := c.as(c.issue("nobody")).HTTPClient(), strings.Repeat("x", 2000)
+	guest, long := c.as(c.issue("guest")).HTTPClient(), strings.Repeat("x", 2000)
 	ports := append(c.Endpoints(), c.Status[0])
 	for i := range size.Pick(600, 100_000) {
-		code, text := c.send(nobody, ports[i%len(ports)], fmt.Sprint("GET /debug/pprof/", i, long), strings.NewReplacer())
+		code, text := c.send(guest, ports[i%len(ports)], fmt.Sprint("GET /debug/pprof/", i, long), strings.NewReplacer())
 		require.Equal(c.t, http.StatusForbidden, code, text)
 	}
 	c.Run("ctl", "access", "grant", "later", "monitor")
 	c.awaitGrants() // the store confirms them in a heartbeat
-	c.awaitRecord(func(r audit.Record) bool { return r.Caller == "nobody" }, "--refusals")
+	c.awaitRecord(func(r audit.Record) bool { return r.Caller == "guest" }, "--refusals")
 	info, err := os.Stat(filepath.Join(c.StoreDir(0), "audit", "refusals.log"))
 	require.NoError(c.t, err)
 	require.Less(c.t, info.Size(), int64(32<<10))

@@ -51,7 +51,8 @@ func inPlaceWithCrashes(t *testing.T, bin string) {
 	require.NoError(t, err)
 	command.Stderr = command.Stdout
 	require.NoError(t, command.Start())
-	// The command says what it waits for once it has its first answer. Only then does it survive a new election.
+	// The command prints what it waits for once it has its first answer. Only then does it survive a new
+	// election.
 	_, err = output.Read(make([]byte, 1))
 	require.NoError(t, err)
 	require.Equal(t, registration.KeyspaceData, data().Becomes)
