@@ -63,8 +63,8 @@ type Group struct {
 	// seen is the last view for which changes was called. Only the region's raft worker uses it.
 	seen *raftmachine.RegionView
 
-	heard leaderContact
-	down  atomic.Pointer[downReport] // nil before this host leads
+	leaderContact leaderContact
+	down          atomic.Pointer[downReport] // nil before this host leads
 }
 
 // retryPause is the time between two attempts while there is no leader.

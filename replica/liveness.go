@@ -43,7 +43,7 @@ func (r receiver) Deliver(all []*raft_serverpb.RaftMessage) {
 		if m.RegionId == 0 { // a host sends these for all its groups
 			r.h.alive.Store(m.GetFromPeer().GetStoreId(), now)
 		} else if g := r.h.groupOf(m.RegionId); g != nil {
-			g.heard.note(m.Message, now)
+			g.leaderContact.note(m.Message, now)
 		}
 	}
 	r.Router.Deliver(all)
@@ -55,7 +55,7 @@ func (g *Group) lastContact(v *raftmachine.RegionView) time.Duration {
 	if v.IsLeader {
 		return 0
 	}
-	at := raftmachine.Instant(g.heard.at.Load())
+	at := raftmachine.Instant(g.leaderContact.at.Load())
 	if v.Asleep {
 		if alive, ok := g.h.alive.Load(v.Leader.GetStoreId()); ok {
 			at = max(at, alive.(raftmachine.Instant))

@@ -36,9 +36,9 @@ type frameParser struct {
 	// that have passed, if it is incomplete.
 	head [9]byte
 	have int
-	// rest is the number of bytes up to the next frame. The last padding of them are no data; padding is -1
+	// missing is the number of bytes up to the next frame. The last padding of them are no data; padding is -1
 	// before the byte with its length.
-	rest, padding int
+	missing, padding int
 }
 
 func (p *frameParser) kind() byte     { return p.head[3] }
@@ -49,47 +49,47 @@ func (p *frameParser) stream() uint32 { return binary.BigEndian.Uint32(p.head[5:
 // and data is what it has consumed of the content of a DATA frame.
 func (p *frameParser) next(b []byte) (rest, data []byte, began bool) {
 	switch {
-	case p.rest == 0:
+	case p.missing == 0:
 		n := copy(p.head[p.have:], b)
 		if p.have += n; p.have < len(p.head) {
 			return nil, nil, false
 		}
-		p.have, p.rest, p.padding = 0, int(binary.BigEndian.Uint32(p.head[:])>>8), 0
+		p.have, p.missing, p.padding = 0, int(binary.BigEndian.Uint32(p.head[:])>>8), 0
 		if p.kind() != dataFrame {
-			p.padding = p.rest
+			p.padding = p.missing
 		} else if p.flags()&padded != 0 {
 			p.padding = -1
 		}
 		return b[n:], nil, true
 	case p.padding < 0:
-		p.rest, p.padding = p.rest-1, int(b[0])
+		p.missing, p.padding = p.missing-1, int(b[0])
 		return b[1:], nil, false
 	}
-	n := min(len(b), p.rest)
-	data = b[:min(n, max(0, p.rest-p.padding))]
-	p.rest -= n
+	n := min(len(b), p.missing)
+	data = b[:min(n, max(0, p.missing-p.padding))]
+	p.missing -= n
 	return b[n:], data, false
 }
 
 // partial is the incomplete message of a stream. Its zero value is the state between messages.
 type partial struct {
 	// head has a flag and the length. have is the number of its bytes that have arrived.
-	head [5]byte
-	have int
-	rest int64
+	head    [5]byte
+	have    int
+	missing int64
 	// size is the memory of what has arrived. Its first piece arrived at since, and its last one at latest.
 	size          int64
 	since, latest time.Time
 }
 
 // burden estimates for how long the message will still hold how much memory, in byte-seconds. At its speed so
-// far, the rest takes age × rest / size. A silent sender is expected to stay silent for as long again.
+// far, the rest takes age × missing / size. A silent sender is expected to stay silent for as long again.
 //
 // Size times age would select the message that is nearest its end. Slow senders that repeat their messages
 // could then all fail forever.
 func (m *partial) burden(now time.Time) float64 {
 	age, silence := now.Sub(m.since), max(now.Sub(m.latest), time.Millisecond)
-	return float64(m.rest)*age.Seconds() + float64(m.size)*silence.Seconds()
+	return float64(m.missing)*age.Seconds() + float64(m.size)*silence.Seconds()
 }
 
 // wholeMessages reports whether data that begins with a message also ends with one.
@@ -113,11 +113,11 @@ func (m *partial) add(data []byte) {
 	for len(data) > 0 {
 		n := copy(m.head[m.have:], data)
 		if m.have += n; n > 0 && m.have == len(m.head) {
-			m.rest = int64(binary.BigEndian.Uint32(m.head[1:]))
+			m.missing = int64(binary.BigEndian.Uint32(m.head[1:]))
 		}
-		content := min(m.rest, int64(len(data)-n))
-		data, m.rest, m.size = data[n+int(content):], m.rest-content, m.size+content
-		if m.have == len(m.head) && m.rest == 0 {
+		content := min(m.missing, int64(len(data)-n))
+		data, m.missing, m.size = data[n+int(content):], m.missing-content, m.size+content
+		if m.have == len(m.head) && m.missing == 0 {
 			*m = partial{}
 		}
 	}
@@ -152,7 +152,7 @@ func (s *slot) follow(conn net.Conn) net.Conn {
 	if s == nil {
 		return conn
 	}
-	c := &followedConn{Conn: conn, slot: s, in: frameParser{rest: len(preface), padding: len(preface)}}
+	c := &followedConn{Conn: conn, slot: s, in: frameParser{missing: len(preface), padding: len(preface)}}
 	s.limiter.mu.Lock()
 	defer s.limiter.mu.Unlock()
 	if _, taken := s.limiter.slots[s]; taken {
@@ -328,7 +328,7 @@ func (c *followedConn) burden(now time.Time) (sum float64) {
 func (c *followedConn) goAway(why string) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
-	if c.out.have == 0 && c.out.rest == 0 {
+	if c.out.have == 0 && c.out.missing == 0 {
 		_, _ = c.Conn.Write(goAway(math.MaxInt32, overloaded, why)) // the client may have disconnected
 	}
 }

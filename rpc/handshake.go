@@ -105,13 +105,13 @@ type readyReader interface {
 // begunReadyConn is a begunConn whose connection is a readyReader.
 type begunReadyConn struct {
 	*begunConn
-	rest readyReader
+	below readyReader
 }
 
 // ReadOnReady implements readyReader.
 func (c begunReadyConn) ReadOnReady(size int, pool mem.BufferPool) (*[]byte, int, error) {
 	if len(c.begin) == 0 {
-		return c.rest.ReadOnReady(size, pool)
+		return c.below.ReadOnReady(size, pool)
 	}
 	buf := pool.Get(size)
 	n, err := c.Read(*buf)

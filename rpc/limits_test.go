@@ -237,7 +237,7 @@ func followed(b []byte, piece int) map[uint32]int64 {
 	}
 	lacking := make(map[uint32]int64)
 	for id, m := range c.streams {
-		lacking[id] = m.rest
+		lacking[id] = m.missing
 	}
 	return lacking
 }

@@ -47,7 +47,7 @@ type feeds struct{ pool[*feed] }
 func newFeeds(g *Gateway) *feeds {
 	full := busy("%d change feeds, or %d for one caller; watchers share one if their keys are equal up to the first / or :",
 		maxFeeds, ownFeeds)
-	return &feeds{pool[*feed]{gateway: g, most: maxFeeds, own: ownFeeds, full: full}}
+	return &feeds{pool[*feed]{gateway: g, most: maxFeeds, own: ownFeeds, errLimit: full}}
 }
 
 // joinFeed returns the feed with the present changes of a prefix. All changes after its return are in it.

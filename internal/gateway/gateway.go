@@ -108,7 +108,7 @@ func Start(o Options) (*Gateway, error) {
 	g.draining, g.drain = context.WithCancel(context.Background())
 	g.alive, g.end = context.WithCancel(context.Background())
 	g.patience, g.giveUp = context.WithCancel(context.Background())
-	g.clients = &pool[*client]{gateway: g, most: maxClients, own: maxClients, full: busy("%d keyspaces in use", maxClients)}
+	g.clients = &pool[*client]{gateway: g, most: maxClients, own: maxClients, errLimit: busy("%d keyspaces in use", maxClients)}
 	g.feeds = newFeeds(g)
 	registry := cmp.Or(o.Registry, prometheus.NewRegistry())
 	g.metrics = newMetrics(g, registry)

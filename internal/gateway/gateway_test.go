@@ -288,7 +288,7 @@ func (m *trivial) run(ctx context.Context, _ *Gateway) {
 
 func TestAFullPoolClosesItsOldestIdleMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pool[*trivial]{gateway: &Gateway{alive: t.Context()}, most: 2, own: 3, full: busy("2")}
+		p := &pool[*trivial]{gateway: &Gateway{alive: t.Context()}, most: 2, own: 3, errLimit: busy("2")}
 		use := func(name string) *trivial {
 			m, _ := p.use("ann", func(m *trivial) bool { return m.name == name }, func() *trivial { return &trivial{name: name} })
 			synctest.Wait()

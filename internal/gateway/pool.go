@@ -13,9 +13,10 @@ import (
 // closes only those that have no user.
 type pool[M member] struct {
 	gateway *Gateway
-	// most limits all members, and own those in use that one caller has started. full is the error beyond them.
+	// most limits all members, and own those in use that one caller has started. errLimit is the error beyond
+	// them.
 	most, own int
-	full      error
+	errLimit  error
 
 	mu  sync.Mutex
 	all []M
@@ -64,7 +65,7 @@ func (p *pool[M]) use(caller string, fits func(M) bool, create func() M) (none M
 		p.close(func(m M) bool { return m == oldest })
 	}
 	if len(p.all) >= p.most || own >= p.own {
-		return none, p.full
+		return none, p.errLimit
 	}
 	m := create()
 	ctx, stop := context.WithCancel(p.gateway.alive)

@@ -42,8 +42,8 @@ type replica struct {
 	region  *metapb.Region
 	counts  Pair
 	waiting []waitingPair
-	// heard is the number of pairs that this replica has received.
-	heard uint64
+	// receivedPairs is the number of pairs that this replica has received.
+	receivedPairs uint64
 }
 
 type waitingPair struct {
@@ -67,7 +67,7 @@ func (s *Replicas) Publish(closed []Closed) {
 		if r, v := s.look(c.RegionID); r != nil && v.Region.RegionEpoch.GetVersion() == c.Version {
 			r.waiting = r.waiting[:0]
 			r.count(c.Pair)
-			r.heard++
+			r.receivedPairs++
 		}
 	}
 	s.changed = true
@@ -88,7 +88,7 @@ func (s *Replicas) Receive(req *kvrpcpb.CheckLeaderRequest) *kvrpcpb.CheckLeader
 		if p := info.ReadState; p != nil {
 			r.add(waitingPair{info.Term, Pair{p.AppliedIndex, p.SafeTs, info.RegionEpoch.GetVersion()}})
 			r.advance(v)
-			r.heard++
+			r.receivedPairs++
 		}
 	}
 	s.changed = true
@@ -182,7 +182,7 @@ func (s *Replicas) Pair(regionID uint64) (p Pair, heard uint64, ok bool) {
 		p = r.waiting[n-1].Pair
 		p.Timestamp = max(p.Timestamp, r.counts.Timestamp)
 	}
-	return p, r.heard, p.Timestamp > 0
+	return p, r.receivedPairs, p.Timestamp > 0
 }
 
 // At returns the closed timestamp of a replica with this view, or 0. until, unless 0, is the last index that

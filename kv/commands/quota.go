@@ -114,10 +114,10 @@ func (k *quota) refuse(limit Limit, err error) error {
 type Bucket struct {
 	rate uint64 // tokens per second
 	now  func() time.Duration
-	// full is the time at which the bucket is full again.
-	full  atomic.Int64
-	limit Limit
-	busy  error
+	// refilledAt is the time at which the bucket is full again.
+	refilledAt atomic.Int64
+	limit      Limit
+	busy       error
 }
 
 const (
@@ -127,7 +127,7 @@ const (
 	longestDebt = time.Hour
 )
 
-func (b *Bucket) empty() bool { return b != nil && time.Duration(b.full.Load())-b.now() >= burst }
+func (b *Bucket) empty() bool { return b != nil && time.Duration(b.refilledAt.Load())-b.now() >= burst }
 
 // Take charges tokens.
 func (b *Bucket) Take(tokens int) {
@@ -139,7 +139,7 @@ func (b *Bucket) Take(tokens int) {
 func (b *Bucket) take(tokens int) {
 	cost := int64(min(float64(tokens)*float64(time.Second)/float64(b.rate), float64(longestDebt)))
 	for now := int64(b.now()); ; {
-		if full := b.full.Load(); b.full.CompareAndSwap(full, max(full, now)+cost) {
+		if full := b.refilledAt.Load(); b.refilledAt.CompareAndSwap(full, max(full, now)+cost) {
 			return
 		}
 	}

@@ -137,9 +137,9 @@ type observed struct {
 	region *metapb.Region
 	seen   uint64
 	feeds  []*registration
-	// heard is that of the last pair, and heardAt when it arrived.
-	heard   uint64
-	heardAt time.Duration
+	// pairNumber is the number of the last pair, and heardAt when it arrived.
+	pairNumber uint64
+	heardAt    time.Duration
 	// pair is the newest pair whose index is seen, and ahead are later ones, the oldest first.
 	pair  Pair
 	ahead []Pair
@@ -384,9 +384,9 @@ func (m *Machine) closeRegion(in *observed, pair func(uint64) (Pair, bool), view
 	v := view(in.id)
 	in.noteLeader(v, m.now)
 	p, ok := pair(in.id)
-	fresh := ok && p.Heard != in.heard
+	fresh := ok && p.Heard != in.pairNumber
 	if fresh {
-		in.heard, in.heardAt = p.Heard, m.now
+		in.pairNumber, in.heardAt = p.Heard, m.now
 	}
 	if !ok || p.Version != in.region.RegionEpoch.GetVersion() {
 		p = Pair{}

@@ -220,10 +220,10 @@ func (w *recordWriter) optional(field uint64, numbers ...uint64) {
 
 // recordReader reads a record's fields. After the first error, all fields are zero, and end returns it.
 type recordReader struct {
-	all, rest []byte
-	bits      uint64
-	want      string
-	reason    string
+	all, unread []byte
+	bits        uint64
+	want        string
+	reason      string
 }
 
 func (r *recordReader) begin(fields uint64, kinds string) Kind {
@@ -232,7 +232,7 @@ func (r *recordReader) begin(fields uint64, kinds string) Kind {
 		return 0
 	}
 	kind := Kind(r.all[1])
-	r.rest = r.all[2:]
+	r.unread = r.all[2:]
 	r.bits = r.number()
 	known := false
 	for i := range kinds {
@@ -248,23 +248,23 @@ func (r *recordReader) begin(fields uint64, kinds string) Kind {
 func (r *recordReader) has(field uint64) bool { return r.reason == "" && r.bits&field != 0 }
 
 func (r *recordReader) number() uint64 {
-	n, size := binary.Uvarint(r.rest)
+	n, size := binary.Uvarint(r.unread)
 	if size <= 0 {
 		r.fail("ends within a number")
 		return 0
 	}
-	r.rest = r.rest[size:]
+	r.unread = r.unread[size:]
 	return n
 }
 
 func (r *recordReader) bytes() []byte {
 	n := r.number()
-	if n > uint64(len(r.rest)) {
+	if n > uint64(len(r.unread)) {
 		r.fail("ends within a byte string")
 		return nil
 	}
-	b := r.rest[:n:n]
-	r.rest = r.rest[n:]
+	b := r.unread[:n:n]
+	r.unread = r.unread[n:]
 	return b
 }
 
@@ -284,13 +284,13 @@ func (r *recordReader) lastChange(field uint64) (c LastChange) {
 
 func (r *recordReader) fail(reason string) {
 	if r.reason == "" {
-		r.reason, r.rest = reason, nil
+		r.reason, r.unread = reason, nil
 	}
 }
 
 func (r *recordReader) end() error {
-	if r.reason == "" && len(r.rest) > 0 {
-		r.reason = fmt.Sprintf("has %d more bytes", len(r.rest))
+	if r.reason == "" && len(r.unread) > 0 {
+		r.reason = fmt.Sprintf("has %d more bytes", len(r.unread))
 	}
 	if r.reason == "" {
 		return nil

@@ -24,8 +24,8 @@ type lockIndex struct {
 	// noted has the keys of each region. It is nil while the index is off, because it had too many keys.
 	noted map[uint64]*notedLocks
 	size  int
-	// rest is the number of commands after which the index starts again.
-	rest int
+	// commandsUntilRestart is the number of commands after which the index starts again.
+	commandsUntilRestart int
 	// began counts the starts of the index. unknown is the number of tasks that held latches at the last start
 	// and still run: the index does not know what they lock, and is not used until they have ended.
 	began   uint64
@@ -89,7 +89,7 @@ func (x *lockIndex) isNoted(regionID uint64, user []byte) (noted bool) {
 // it again.
 func (k *knownKeys) notesLocks(t *Task) bool {
 	if k.noted == nil {
-		if k.rest--; k.rest > 0 {
+		if k.commandsUntilRestart--; k.commandsUntilRestart > 0 {
 			return false
 		}
 		k.noted = make(map[uint64]*notedLocks)
@@ -104,7 +104,7 @@ func (k *knownKeys) notesLocks(t *Task) bool {
 }
 
 // restLocks turns the index off for the next maxNoted commands.
-func (x *lockIndex) restLocks() { *x = lockIndex{rest: maxNoted, began: x.began} }
+func (x *lockIndex) restLocks() { *x = lockIndex{commandsUntilRestart: maxNoted, began: x.began} }
 
 // left is called when a task with latches leaves.
 func (x *lockIndex) left(t *Task) {

@@ -91,7 +91,7 @@ func TestTooManyLocks(t *testing.T) {
 	index.size = maxNoted
 	s.end(s.begin("c"))
 	require.Nil(t, index.noted)
-	index.rest = 3
+	index.commandsUntilRestart = 3
 	unknown := s.begin("d")
 	searched, _ := s.read("a")
 	require.True(t, searched)
@@ -118,7 +118,7 @@ func TestSearchFromBeforeARestIsNotUsed(t *testing.T) {
 
 	index.restLocks()
 	s.end(s.begin("c"))
-	index.rest = 1
+	index.commandsUntilRestart = 1
 	failed := s.start(onKey{key: "a", found: &found})
 	s.x.GiveUp(failed, context.Canceled)
 	require.NotNil(t, index.noted)

@@ -29,9 +29,9 @@ type slowLog struct {
 	latest    latestSlow
 
 	mu sync.Mutex
-	// heard are the clients that have had a line since a time.
-	heard map[usage.Client]bool
-	since time.Time
+	// loggedClients are the clients that have had a line since a time.
+	loggedClients map[usage.Client]bool
+	since         time.Time
 }
 
 // slowLines is the number of slow requests that are logged in a second. Beyond it, each of slowClients still
@@ -52,11 +52,11 @@ func (l *slowLog) allows(by usage.Client, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if now.Sub(l.since) >= time.Second {
-		l.heard, l.since = make(map[usage.Client]bool), now
+		l.loggedClients, l.since = make(map[usage.Client]bool), now
 	}
-	first := !l.heard[by] && len(l.heard) < slowClients
+	first := !l.loggedClients[by] && len(l.loggedClients) < slowClients
 	if first {
-		l.heard[by] = true
+		l.loggedClients[by] = true
 	}
 	if !l.lines.AllowN(now, 1) && !first {
 		l.dropped.Add(1)

@@ -57,7 +57,7 @@ func (kvSaveLocks) Fail(f request.Failure) request.Response {
 
 type saveLocks struct {
 	kvSaveLocks
-	keys, rest [][]byte
+	keys, laterKeys [][]byte
 }
 
 func (c saveLocks) Needs() (request.Needs, error) {
@@ -74,5 +74,5 @@ func (c saveLocks) Execute(ctx context.Context, snap storage.Snapshot, _ time.Ti
 			return err
 		})
 	})
-	return request.Result{Writes: writes, Response: &kvrpcpb.ResolveLockResponse{}, Next: c.next(c.rest)}, err
+	return request.Result{Writes: writes, Response: &kvrpcpb.ResolveLockResponse{}, Next: c.next(c.laterKeys)}, err
 }

@@ -48,8 +48,8 @@ type sum struct {
 	failed, retried, conflicts float64
 	// cpu is in processors; memory and disk are in bytes.
 	cpu, cpuMost, memory, memoryMost, disk float64
-	// counted is the number of stores that have sent their activity, and heard of those that have reported.
-	counted, heard int
+	// counted is the number of stores that have sent their activity, and reported of those with any heartbeat.
+	counted, reported int
 }
 
 // rates is a histogram of events per second.
@@ -58,7 +58,7 @@ type rates [registration.Buckets]float64
 // add adds a store's step, whose counts are those of covered milliseconds.
 func (s *sum) add(c *cell, covered uint32) {
 	if c.Heard {
-		s.heard++
+		s.reported++
 		s.disk += float64(c.Disk)
 	}
 	if c.Covered == 0 {
@@ -139,7 +139,7 @@ const diskMetric = "disk"
 func (m metric) series(steps []sum) Series {
 	s := make(Series, len(steps))
 	for i := range steps {
-		if s[i] = missing; steps[i].counted > 0 || m.name == diskMetric && steps[i].heard > 0 {
+		if s[i] = missing; steps[i].counted > 0 || m.name == diskMetric && steps[i].reported > 0 {
 			s[i] = m.value(&steps[i])
 		}
 	}

@@ -149,10 +149,10 @@ type Member struct {
 	forced     atomic.Bool
 	encryption atomic.Pointer[registration.Encryption]
 	// The state of etcd's space (space.go). refused has a value after a rejected write.
-	space               atomic.Pointer[Space]
-	full, defragmenting atomic.Bool
-	refused             chan struct{}
-	reclaiming          sync.Mutex
+	space                      atomic.Pointer[Space]
+	quotaUsedUp, defragmenting atomic.Bool
+	refused                    chan struct{}
+	reclaiming                 sync.Mutex
 	// unrecorded is true while forceFile does not record the end of a forced start; only ForcedDone uses it.
 	unrecorded bool
 	clusterID  uint64

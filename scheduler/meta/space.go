@@ -73,7 +73,7 @@ func (n *Member) Space() Space {
 	be := n.etcd.Server.Backend()
 	s := Space{
 		Size: be.Size(), InUse: be.SizeInUse(), Quota: n.cfg.Quota,
-		Full: n.full.Load() || len(n.ownAlarms()) > 0,
+		Full: n.quotaUsedUp.Load() || len(n.ownAlarms()) > 0,
 	}
 	n.space.Store(&s)
 	return s
@@ -96,10 +96,10 @@ func (n *Member) refuseWhenFull(ctx context.Context, req any, _ *grpc.UnaryServe
 	switch req.(type) {
 	case *etcdserverpb.PutRequest, *etcdserverpb.TxnRequest, *etcdserverpb.LeaseGrantRequest:
 		quota := storage.NewBackendQuota(zap.NewNop(), n.cfg.Quota, n.etcd.Server.Backend(), "clients")
-		if quota.Cost(req) == 0 || (!n.full.Load() && quota.Available(req)) {
+		if quota.Cost(req) == 0 || (!n.quotaUsedUp.Load() && quota.Available(req)) {
 			break
 		}
-		if n.full.CompareAndSwap(false, true) {
+		if n.quotaUsedUp.CompareAndSwap(false, true) {
 			n.cfg.Logger.Error("etcd's quota is used up: the writes of other programs are refused until there is room again; "+
 				"`shoal ctl health` shows what to do", n.Space().fields()...)
 		}
@@ -214,7 +214,7 @@ func (n *Member) endAlarm(ctx context.Context) error {
 			return errors.Annotate(err, "disarm etcd's alarm")
 		}
 	}
-	n.full.Store(false)
+	n.quotaUsedUp.Store(false)
 	n.cfg.Logger.Info("etcd has room again, and accepts all writes", s.fields()...)
 	return nil
 }

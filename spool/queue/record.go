@@ -58,43 +58,43 @@ func appendBytes(buf, b []byte) []byte {
 
 // decodeRecord is the inverse of encode. The record uses the bytes of b.
 func decodeRecord(b []byte) (*record, error) {
-	d := decoder{rest: b}
+	d := decoder{unread: b}
 	r := &record{first: d.number(), accepted: d.number()}
 	r.tried = Attempt{Start: d.number(), Primary: d.bytes()}
 	n := d.number()
-	if n > uint64(len(d.rest)) { // each row has at least two bytes
+	if n > uint64(len(d.unread)) { // each row has at least two bytes
 		d.bad = true
 	}
 	for ; n > 0 && !d.bad; n-- {
 		r.rows = append(r.rows, Pair{d.bytes(), d.bytes()})
 	}
-	if d.bad || len(d.rest) > 0 || len(r.rows) == 0 || r.first == 0 || r.last() < r.first {
+	if d.bad || len(d.unread) > 0 || len(r.rows) == 0 || r.first == 0 || r.last() < r.first {
 		return nil, errDamaged
 	}
 	return r, nil
 }
 
 type decoder struct {
-	rest []byte
-	bad  bool
+	unread []byte
+	bad    bool
 }
 
 func (d *decoder) number() uint64 {
-	v, n := binary.Uvarint(d.rest)
+	v, n := binary.Uvarint(d.unread)
 	if n <= 0 {
 		d.bad, n = true, 0
 	}
-	d.rest = d.rest[n:]
+	d.unread = d.unread[n:]
 	return v
 }
 
 func (d *decoder) bytes() []byte {
 	n := d.number()
-	if n > uint64(len(d.rest)) {
+	if n > uint64(len(d.unread)) {
 		d.bad = true
 		return nil
 	}
-	b := d.rest[:n:n]
-	d.rest = d.rest[n:]
+	b := d.unread[:n:n]
+	d.unread = d.unread[n:]
 	return b
 }

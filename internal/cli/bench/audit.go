@@ -31,9 +31,9 @@ func (t *total) end(n uint64, err error) {
 // updates, lost transactions, and transactions of which a reader sees only a part.
 type audit struct {
 	*txnBench
-	found Check
-	over  atomic.Bool
-	done  sync.WaitGroup
+	result Check
+	over   atomic.Bool
+	done   sync.WaitGroup
 }
 
 // audit starts to read snapshots in the background.
@@ -52,38 +52,38 @@ func (a *audit) end() *Check {
 	a.over.Store(true)
 	a.done.Wait()
 	a.look()
-	return &a.found
+	return &a.result
 }
 
 // look checks one snapshot. It contains all transactions that committed before its timestamp, and none that
 // begins to commit later.
 func (a *audit) look() {
-	a.found.Snapshots++
+	a.result.Snapshots++
 	least := a.total.least.Load()
 	txn, err := a.store.Begin()
 	most := a.total.most.Load()
 	var sum uint64
 	if err == nil {
-		a.found.Keys, sum, err = a.sum(txn)
+		a.result.Keys, sum, err = a.sum(txn)
 	}
 	switch {
 	case err != nil && !stderrors.Is(err, errWrong):
-		a.found.Unread++
-		a.found.Failure = err.Error()
+		a.result.Unread++
+		a.result.Failure = err.Error()
 	case err != nil:
 		a.wrong("%v", err)
-	case a.Workload != Insert && a.found.Keys != a.Txn.Keys:
-		a.wrong("%d keys are there, %d were written", a.found.Keys, a.Txn.Keys)
+	case a.Workload != Insert && a.result.Keys != a.Txn.Keys:
+		a.wrong("%d keys are there, %d were written", a.result.Keys, a.Txn.Keys)
 	case sum < least || sum > most:
-		a.wrong("the total of %d keys is %d; it must be between %d and %d", a.found.Keys, sum, least, most)
+		a.wrong("the total of %d keys is %d; it must be between %d and %d", a.result.Keys, sum, least, most)
 	}
 }
 
 func (a *audit) wrong(format string, args ...any) {
-	a.found.Wrong++
-	if len(a.found.Listed) < listed {
-		a.found.Listed = append(a.found.Listed,
-			fmt.Sprintf("snapshot %d: "+format, append([]any{a.found.Snapshots}, args...)...))
+	a.result.Wrong++
+	if len(a.result.Listed) < listed {
+		a.result.Listed = append(a.result.Listed,
+			fmt.Sprintf("snapshot %d: "+format, append([]any{a.result.Snapshots}, args...)...))
 	}
 }
 

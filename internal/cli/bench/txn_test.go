@@ -67,11 +67,11 @@ func TestAWrongTotalIsFound(t *testing.T) {
 		require.NoError(t, b.load(t.Context()))
 		a := &audit{txnBench: b}
 		a.look()
-		require.NoError(t, a.found.Err())
+		require.NoError(t, a.result.Err())
 		overwrite(t, client, b, amount)
 		a.look()
-		require.ErrorContains(t, a.found.Err(), "the check failed: 1 violations")
-		require.Contains(t, a.found.Listed[0], "snapshot 2: the total of 20 keys is ")
+		require.ErrorContains(t, a.result.Err(), "the check failed: 1 violations")
+		require.Contains(t, a.result.Listed[0], "snapshot 2: the total of 20 keys is ")
 	}
 }
 

@@ -37,12 +37,12 @@ type DB struct {
 	disk  *disk
 	fault *fault
 
-	damage   damage
-	pin      pin
-	rest     rest
-	reclaim  reclaimer
-	rewrites rewrites
-	versions versionGate
+	damage       damage
+	pin          pin
+	restDetector rest
+	reclaim      reclaimer
+	rewrites     rewrites
+	versions     versionGate
 	// checked is set when Open has found all blob files. No compaction begins before that.
 	checked atomic.Bool
 	closed  atomic.Bool
@@ -83,7 +83,7 @@ func Open(opts Options) (*DB, error) {
 		short: shortages{logger: opts.Logger}, seldomSynced: opts.SeldomSynced,
 	}
 	d.reclaim.wake = make(chan struct{}, 1)
-	d.pin.age, d.rest.after = pinAge, restAfter
+	d.pin.age, d.restDetector.after = pinAge, restAfter
 	d.disk.logWritten, d.disk.blobDamaged = d.busy, d.blobDamaged
 	d.popts = opts.pebble(d)
 	d.cacheBytes.Store(opts.BlockCacheBytes)
@@ -284,7 +284,7 @@ func (d *DB) Close() error {
 	d.reclaim.close()
 	d.versions.close()
 	d.pin.drop()
-	d.rest.close()
+	d.restDetector.close()
 	err := d.pdb.Close()
 	d.disk.dropSpare()
 	err = firstError(err, d.release())

@@ -142,7 +142,7 @@ const (
 
 // busy is called after each write to a log.
 func (d *DB) busy() {
-	r := &d.rest
+	r := &d.restDetector
 	if r.resting.Load() && d.disk.log.bytes.Load()-r.restedAt.Load() >= restBytes &&
 		r.resting.CompareAndSwap(true, false) {
 		d.opts.OnRest(false)
@@ -156,7 +156,7 @@ func (d *DB) busy() {
 }
 
 func (d *DB) watchRest() {
-	if r := &d.rest; !r.closed {
+	if r := &d.restDetector; !r.closed {
 		r.written = d.disk.log.bytes.Load()
 		r.timer = time.AfterFunc(r.after, d.lookForRest)
 	}
@@ -172,7 +172,7 @@ func (d *DB) lookForRest() {
 
 // restsNow returns true once when the engine begins to rest.
 func (d *DB) restsNow() bool {
-	r := &d.rest
+	r := &d.restDetector
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {

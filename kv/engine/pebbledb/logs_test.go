@@ -20,7 +20,7 @@ func TestOldLogsAreNotKept(t *testing.T) {
 	opts := Options{Dir: "/db", FS: fs, MemTableBytes: 16 << 20}
 	db, err := Open(opts)
 	require.NoError(t, err)
-	db.rest.after = time.Hour
+	db.restDetector.after = time.Hour
 	logs := func() []string {
 		names, _ := fs.List("/db") // without names, no condition below holds
 		slices.Sort(names)
@@ -53,16 +53,16 @@ func TestOldLogsAreNotKept(t *testing.T) {
 		return length(logs()[0]), length(spareName)
 	}
 	rest := func() {
-		db.rest.mu.Lock()
-		db.rest.after = time.Millisecond
-		db.rest.timer.Reset(db.rest.after)
-		db.rest.mu.Unlock()
-		require.Eventually(t, func() bool { return !db.rest.watching.Load() && len(logs()) == 1 }, time.Minute,
+		db.restDetector.mu.Lock()
+		db.restDetector.after = time.Millisecond
+		db.restDetector.timer.Reset(db.restDetector.after)
+		db.restDetector.mu.Unlock()
+		require.Eventually(t, func() bool { return !db.restDetector.watching.Load() && len(logs()) == 1 }, time.Minute,
 			time.Millisecond)
 		require.Less(t, length(logs()[0]), int64(longLogs))
-		db.rest.mu.Lock()
-		db.rest.after = time.Hour
-		db.rest.mu.Unlock()
+		db.restDetector.mu.Lock()
+		db.restDetector.after = time.Hour
+		db.restDetector.mu.Unlock()
 	}
 
 	write(600)
@@ -75,7 +75,7 @@ func TestOldLogsAreNotKept(t *testing.T) {
 	rest() // with an empty log in the space of a long one
 
 	write(100)
-	require.True(t, db.rest.watching.Load(), "until it rests again")
+	require.True(t, db.restDetector.watching.Load(), "until it rests again")
 	rest() // with much in its logs
 	require.NoError(t, db.Close())
 

@@ -163,7 +163,7 @@ func (d *DB) reclaimPass(ctx context.Context) (again bool) {
 	r := &d.reclaim
 	full := d.disk.full.Load()
 	// Short-lived data is deleted all the time, and a busy engine soon drops its tables as a whole.
-	if d.usable() != nil || d.opts.ShortLived && !full && !d.rest.resting.Load() {
+	if d.usable() != nil || d.opts.ShortLived && !full && !d.restDetector.resting.Load() {
 		return false
 	}
 	d.pin.drop()

@@ -24,7 +24,7 @@ func TestRestingEngine(t *testing.T) {
 		}
 	}})
 	require.NoError(t, err)
-	db.rest.after = time.Hour
+	db.restDetector.after = time.Hour
 	write := func(n int) {
 		batch := db.NewBatch()
 		for i := range n {
@@ -42,15 +42,15 @@ func TestRestingEngine(t *testing.T) {
 	require.NoError(t, db.pdb.Flush())
 
 	rest := func() {
-		db.rest.mu.Lock()
-		db.rest.after = 20 * time.Millisecond
-		db.rest.timer.Reset(db.rest.after)
-		db.rest.mu.Unlock()
-		require.Eventually(t, func() bool { return resting.Load() && !db.rest.watching.Load() }, time.Minute,
+		db.restDetector.mu.Lock()
+		db.restDetector.after = 20 * time.Millisecond
+		db.restDetector.timer.Reset(db.restDetector.after)
+		db.restDetector.mu.Unlock()
+		require.Eventually(t, func() bool { return resting.Load() && !db.restDetector.watching.Load() }, time.Minute,
 			time.Millisecond)
-		db.rest.mu.Lock()
-		db.rest.after = time.Hour
-		db.rest.mu.Unlock()
+		db.restDetector.mu.Lock()
+		db.restDetector.after = time.Hour
+		db.restDetector.mu.Unlock()
 	}
 	write(1)
 	rest()

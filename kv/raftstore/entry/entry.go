@@ -95,7 +95,7 @@ func Decode(payload []byte, visit func(Part) error) error {
 	if payload[0] != Version {
 		return errors.Annotatef(ErrUnknown, "payload version %d", payload[0])
 	}
-	for d := (decoder{rest: payload[1:]}); len(d.rest) > 0; {
+	for d := (decoder{unread: payload[1:]}); len(d.unread) > 0; {
 		c := Part{Kind: Kind(d.byte())}
 		c.Epoch.Version = d.uvarint()
 		c.Epoch.ConfVer = d.uvarint()
@@ -133,7 +133,7 @@ func AppendOpHead(body []byte, op Op, cf engine.CF, key []byte, n int) []byte {
 
 // DecodeOps calls visit for each write of the body of a Write, in order.
 func DecodeOps(body []byte, visit func(op Op, cf engine.CF, key, value []byte) error) error {
-	for d := (decoder{rest: body}); len(d.rest) > 0; {
+	for d := (decoder{unread: body}); len(d.unread) > 0; {
 		head := d.byte()
 		key := d.bytes()
 		value := d.bytes()
@@ -158,9 +158,9 @@ func EncodeCompactLog(index, term uint64) []byte {
 
 // DecodeCompactLog reads a body of EncodeCompactLog.
 func DecodeCompactLog(body []byte) (index, term uint64, err error) {
-	d := decoder{rest: body}
+	d := decoder{unread: body}
 	index, term = d.uvarint(), d.uvarint()
-	if d.bad || len(d.rest) > 0 {
+	if d.bad || len(d.unread) > 0 {
 		return 0, 0, errors.Annotate(ErrMalformed, "compact log")
 	}
 	return index, term, nil
@@ -196,7 +196,7 @@ func EncodePeerChanges(changes []PeerChange) []byte {
 // DecodePeerChanges reads a body of EncodePeerChanges, with at least one change.
 func DecodePeerChanges(body []byte) ([]PeerChange, error) {
 	var changes []PeerChange
-	for d := (decoder{rest: body}); len(d.rest) > 0; {
+	for d := (decoder{unread: body}); len(d.unread) > 0; {
 		c := PeerChange{Type: eraftpb.ConfChangeType(d.byte()), Peer: new(metapb.Peer)}
 		if enc := d.bytes(); d.bad || c.Peer.Unmarshal(enc) != nil || c.Peer.Id == 0 || c.Peer.StoreId == 0 {
 			return nil, errors.Annotate(ErrMalformed, "peer change without a peer")
@@ -235,8 +235,8 @@ func EncodeSplit(parts []SplitPart) []byte {
 // DecodeSplit reads a body of EncodeSplit.
 func DecodeSplit(body []byte) ([]SplitPart, error) {
 	var parts []SplitPart
-	d := decoder{rest: body}
-	for len(d.rest) > 0 {
+	d := decoder{unread: body}
+	for len(d.unread) > 0 {
 		p := SplitPart{EndKey: d.bytes(), RegionID: d.uvarint()}
 		for n := d.uvarint(); n > 0 && !d.bad; n-- {
 			p.PeerIDs = append(p.PeerIDs, d.uvarint())
@@ -249,41 +249,41 @@ func DecodeSplit(body []byte) ([]SplitPart, error) {
 	return parts, nil
 }
 
-// decoder reads from the front of rest. After a read beyond the end it is bad and returns zeros.
+// decoder reads from the front of unread. After a read beyond the end it is bad and returns zeros.
 type decoder struct {
-	rest []byte
-	bad  bool
+	unread []byte
+	bad    bool
 }
 
-func (d *decoder) fail() { d.bad, d.rest = true, nil }
+func (d *decoder) fail() { d.bad, d.unread = true, nil }
 
 func (d *decoder) byte() byte {
-	if len(d.rest) == 0 {
+	if len(d.unread) == 0 {
 		d.fail()
 		return 0
 	}
-	b := d.rest[0]
-	d.rest = d.rest[1:]
+	b := d.unread[0]
+	d.unread = d.unread[1:]
 	return b
 }
 
 func (d *decoder) uvarint() uint64 {
-	v, n := binary.Uvarint(d.rest)
+	v, n := binary.Uvarint(d.unread)
 	if n <= 0 {
 		d.fail()
 		return 0
 	}
-	d.rest = d.rest[n:]
+	d.unread = d.unread[n:]
 	return v
 }
 
 func (d *decoder) bytes() []byte {
 	n := d.uvarint()
-	if d.bad || n > uint64(len(d.rest)) {
+	if d.bad || n > uint64(len(d.unread)) {
 		d.fail()
 		return nil
 	}
-	b := d.rest[:n:n]
-	d.rest = d.rest[n:]
+	b := d.unread[:n:n]
+	d.unread = d.unread[n:]
 	return b
 }

@@ -33,8 +33,8 @@ func EncodeIngest(tables []Table) []byte {
 // DecodeIngest reads a body of EncodeIngest, with at least one table.
 func DecodeIngest(body []byte) ([]Table, error) {
 	var tables []Table
-	d := decoder{rest: body}
-	for len(d.rest) > 0 {
+	d := decoder{unread: body}
+	for len(d.unread) > 0 {
 		tables = append(tables, Table{Name: string(d.bytes()), Keys: d.uvarint(), Bytes: d.uvarint()})
 	}
 	if d.bad || len(tables) == 0 {

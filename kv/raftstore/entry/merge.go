@@ -41,13 +41,13 @@ func EncodeCommitMerge(b CommitMergeBody) []byte {
 
 // DecodeCommitMerge reads a body of EncodeCommitMerge.
 func DecodeCommitMerge(body []byte) (b CommitMergeBody, err error) {
-	d := decoder{rest: body}
+	d := decoder{unread: body}
 	declined := d.byte()
 	b.Declined, b.Index = declined == 1, d.uvarint()
 	if d.bad || declined > 1 || b.Index == 0 {
 		return b, errors.Annotate(ErrMalformed, "merge")
 	}
-	b.Source, err = decodeRegion(d.rest, "merge")
+	b.Source, err = decodeRegion(d.unread, "merge")
 	return b, err
 }
 
@@ -56,9 +56,9 @@ func EncodeRollbackMerge(index uint64) []byte { return binary.AppendUvarint(nil,
 
 // DecodeRollbackMerge reads a body of EncodeRollbackMerge.
 func DecodeRollbackMerge(body []byte) (index uint64, err error) {
-	d := decoder{rest: body}
+	d := decoder{unread: body}
 	index = d.uvarint()
-	if d.bad || len(d.rest) > 0 || index == 0 {
+	if d.bad || len(d.unread) > 0 || index == 0 {
 		return 0, errors.Annotate(ErrMalformed, "merge rollback")
 	}
 	return index, nil

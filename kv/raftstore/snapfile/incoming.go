@@ -178,7 +178,7 @@ func (in *incoming) acceptPairs(at int64, kind byte, payload []byte) error {
 	if err := p.load(payload, packed); err != nil {
 		return in.corrupt(at, "%s", err)
 	}
-	for len(p.rest) > 0 {
+	for len(p.unread) > 0 {
 		if err := p.next(); err != nil {
 			return in.corrupt(at, "%s", err)
 		}

@@ -16,7 +16,7 @@ import (
 type pairs struct {
 	region     *metapb.Region
 	unpacked   []byte
-	rest       []byte // the unread part of the block
+	unread     []byte // the unread part of the block
 	key, value []byte
 	last       []byte // copy of the last key of the previous block, whose memory may be reused
 	begun      bool   // the block's first pair has been read
@@ -26,7 +26,7 @@ type pairs struct {
 
 // load begins the next block, which must not change until its last pair is read and used.
 func (p *pairs) load(payload []byte, packed bool) error {
-	p.rest, p.begun = payload, false
+	p.unread, p.begun = payload, false
 	if packed {
 		n, err := snappy.DecodedLen(payload)
 		if err != nil {
@@ -38,11 +38,11 @@ func (p *pairs) load(payload []byte, packed bool) error {
 		if n > cap(p.unpacked) {
 			p.unpacked = make([]byte, n)
 		}
-		if p.rest, err = snappy.Decode(p.unpacked[:cap(p.unpacked)], payload); err != nil {
+		if p.unread, err = snappy.Decode(p.unpacked[:cap(p.unpacked)], payload); err != nil {
 			return errors.Annotate(err, "block cannot be unpacked")
 		}
 	}
-	if len(p.rest) == 0 {
+	if len(p.unread) == 0 {
 		return errEmpty
 	}
 	return nil
@@ -56,15 +56,15 @@ var (
 
 // next moves to the block's next pair; the block must not be at its end.
 func (p *pairs) next() error {
-	keyLen, n := binary.Uvarint(p.rest)
+	keyLen, n := binary.Uvarint(p.unread)
 	if n <= 0 {
 		return errMalformed
 	}
-	valueLen, m := binary.Uvarint(p.rest[n:])
+	valueLen, m := binary.Uvarint(p.unread[n:])
 	if m <= 0 {
 		return errMalformed
 	}
-	rest := p.rest[n+m:]
+	rest := p.unread[n+m:]
 	if keyLen > uint64(len(rest)) || valueLen > uint64(len(rest))-keyLen {
 		return errCut
 	}
@@ -72,7 +72,7 @@ func (p *pairs) next() error {
 	if !p.begun {
 		p.begun, before = true, p.last
 	}
-	p.key, p.value, p.rest = rest[:keyLen:keyLen], rest[keyLen:keyLen+valueLen:keyLen+valueLen], rest[keyLen+valueLen:]
+	p.key, p.value, p.unread = rest[:keyLen:keyLen], rest[keyLen:keyLen+valueLen:keyLen+valueLen], rest[keyLen+valueLen:]
 	if p.count > 0 && bytes.Compare(before, p.key) >= 0 {
 		return errors.Errorf("key %X does not come after %X", p.key, before)
 	}

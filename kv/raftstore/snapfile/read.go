@@ -188,7 +188,7 @@ func (s *source) Next() bool {
 		return false
 	}
 	at := s.at
-	if len(s.pairs.rest) == 0 {
+	if len(s.pairs.unread) == 0 {
 		if at == s.section.end {
 			if err := s.pairs.complete(s.section.CFMeta); err != nil {
 				s.err = s.reader.corrupt(at, "%s", err)

@@ -16,8 +16,8 @@ import (
 // agree on: the region's epoch, and the checksum of the content.
 type tableName struct {
 	region, version, confVer uint64
-	// rest is the ingest's id, the column family and the checksum.
-	rest string
+	// suffix is the ingest's id, the column family and the checksum.
+	suffix string
 }
 
 func nameOf(r *metapb.Region, t *storage.Table) string {
@@ -28,7 +28,7 @@ func nameOf(r *metapb.Region, t *storage.Table) string {
 }
 
 func (n tableName) String() string {
-	return fmt.Sprintf("%d-%d-%d-%s", n.region, n.version, n.confVer, n.rest)
+	return fmt.Sprintf("%d-%d-%d-%s", n.region, n.version, n.confVer, n.suffix)
 }
 
 // parseTableName reads the result of String.
@@ -42,6 +42,6 @@ func parseTableName(name string) (n tableName, err error) {
 			return n, errors.Annotatef(err, "table %q", name)
 		}
 	}
-	n.rest = parts[3]
+	n.suffix = parts[3]
 	return n, nil
 }

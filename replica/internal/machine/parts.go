@@ -94,10 +94,10 @@ func (a *Applier) readParts(snap engine.Snapshot, cf engine.CF, parts engine.Ite
 
 // partReader reads a state from the engine.
 type partReader struct {
-	to    *Applier
-	it    engine.Iterator
-	begun bool
-	rest  []byte
+	to     *Applier
+	it     engine.Iterator
+	begun  bool
+	unread []byte
 	// left is the number of bytes that are not read.
 	left uint64
 	// err is the first error. It is kept because the state machine may ignore it.
@@ -110,7 +110,7 @@ func (r *partReader) Read(p []byte) (int, error) {
 	if r.to.interrupted.Load() {
 		r.err = errInterrupted
 	}
-	for len(r.rest) == 0 && r.err == nil {
+	for len(r.unread) == 0 && r.err == nil {
 		if r.left == 0 {
 			return 0, io.EOF
 		}
@@ -121,7 +121,7 @@ func (r *partReader) Read(p []byte) (int, error) {
 			more, r.begun = r.it.SeekGE(nil), true
 		}
 		if more {
-			r.rest = r.it.Value()
+			r.unread = r.it.Value()
 		} else {
 			r.err = errors.Errorf("the last %d bytes are missing", r.left)
 		}
@@ -129,8 +129,8 @@ func (r *partReader) Read(p []byte) (int, error) {
 	if r.err != nil {
 		return 0, r.err
 	}
-	n := copy(p, r.rest)
-	r.rest = r.rest[n:]
+	n := copy(p, r.unread)
+	r.unread = r.unread[n:]
 	r.left -= min(r.left, uint64(n))
 	return n, nil
 }

@@ -48,29 +48,31 @@ func Judge(accepted uint64, e Evidence, older bool) Verdict {
 // Clock estimates the scheduler's time from the last timestamp that it sent. The estimate is never used as
 // the start of a transaction: it may be later than timestamps that the scheduler has yet to send.
 type Clock struct {
-	heard uint64
-	at    time.Duration
+	lastTimestamp uint64
+	at            time.Duration
 }
 
 // Hear records a timestamp that has just arrived. Timestamps may arrive in any order.
 func (c *Clock) Hear(ts uint64, now time.Duration) {
-	if ts > c.heard {
-		c.heard, c.at = ts, now
+	if ts > c.lastTimestamp {
+		c.lastTimestamp, c.at = ts, now
 	}
 }
 
 // Latest returns the highest timestamp that has arrived.
-func (c *Clock) Latest() uint64 { return c.heard }
+func (c *Clock) Latest() uint64 { return c.lastTimestamp }
 
 // Silent returns for how long no timestamp has arrived; ok is false if none ever has.
-func (c *Clock) Silent(now time.Duration) (d time.Duration, ok bool) { return now - c.at, c.heard > 0 }
+func (c *Clock) Silent(now time.Duration) (d time.Duration, ok bool) {
+	return now - c.at, c.lastTimestamp > 0
+}
 
 // Now returns the estimate. Before the first timestamp it is the wall clock, in milliseconds since 1970.
 func (c *Clock) Now(now time.Duration, wall int64) uint64 {
-	if c.heard == 0 {
+	if c.lastTimestamp == 0 {
 		return Timestamp(wall)
 	}
-	return c.heard + Timestamp((now - c.at).Milliseconds())
+	return c.lastTimestamp + Timestamp((now - c.at).Milliseconds())
 }
 
 // logicalBits are the low bits of a timestamp, which distinguish timestamps of the same millisecond.
