@@ -84,7 +84,7 @@ func (m *Manifest) CheckChanges(ctx context.Context, newest bool) (warnings []st
 	}
 	warnings = []string{c.Torn(), c.Doubted(c.End)}
 	if g := c.Gap(math.MaxUint64, Selection{}); g != nil && newest {
-		return nil, errors.Errorf("%s. Only earlier moments can be restored: make a new full backup", DescribeGap(g))
+		return nil, errors.Errorf("%s. A restore of later moments would be incomplete: make a new full backup", DescribeGap(g))
 	} else if g != nil {
 		warnings = append(warnings, DescribeGap(g))
 	}

@@ -38,6 +38,14 @@ func (g *Generation) Name() string { return fmt.Sprintf("%d-%d", g.Cluster, g.Ti
 // Restorable reports whether the generation is complete, and is not about to be deleted.
 func (g *Generation) Restorable() bool { return g.Complete && g.Expired.IsZero() }
 
+// Superseded reports whether a later generation of the same cluster can be restored. A place may also have
+// those of other clusters, which lack this one's rows.
+func (g *Generation) Superseded(all []Generation) bool {
+	return slices.ContainsFunc(all, func(o Generation) bool {
+		return o.Cluster == g.Cluster && o.Timestamp > g.Timestamp && o.Restorable()
+	})
+}
+
 func (g *Generation) good() bool { return g.Restorable() && g.Checked }
 
 // Generations returns the generations of a cluster in a place, the oldest first. With cluster 0 it returns

@@ -84,3 +84,15 @@ func TestSettingsOfTheRunningLogCount(t *testing.T) {
 	}
 	require.Equal(t, []uint64{200, 100}, newest)
 }
+
+func TestOnlyItsOwnClusterSupersedesAGeneration(t *testing.T) {
+	all := []Generation{
+		{Cluster: 1, Timestamp: 10, Complete: true},
+		{Cluster: 1, Timestamp: 20, Complete: true},
+		{Cluster: 1, Timestamp: 30},
+		{Cluster: 2, Timestamp: 40, Complete: true},
+	}
+	require.True(t, all[0].Superseded(all))
+	require.False(t, all[1].Superseded(all), "the later ones are incomplete, or of another cluster")
+	require.False(t, all[3].Superseded(all))
+}

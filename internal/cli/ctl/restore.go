@@ -61,7 +61,8 @@ way for its data into a keyspace.
 under --to-prefix or in --to-keyspace. The target must be empty, and apart from the source.
 
 With --check the command reads the backups, compares the checksums of all their
-files, also of the changes after them, and ends. It needs no cluster.`
+files, also of the changes after them, and ends. It fails at damage, and at a gap in
+the newest changes of a cluster. It needs no cluster.`
 
 func restoreCommand(opts *options) *cobra.Command {
 	r := restores{options: opts, readAs: form.Escaped}

@@ -135,8 +135,10 @@ func (r *restores) checkBackups(ctx context.Context, cmd *cobra.Command, places 
 		return err
 	}
 	var chains [][]*storage.Place
+	superseded := make(map[int]bool)
 	for _, g := range generations {
 		if g.Restorable() {
+			superseded[len(chains)] = g.Superseded(generations)
 			chains = append(chains, []*storage.Place{places[0].Sub(g.Name())})
 		}
 	}
@@ -148,7 +150,7 @@ func (r *restores) checkBackups(ctx context.Context, cmd *cobra.Command, places 
 	var shown shownRestore
 	p := newProgress(cmd.ErrOrStderr(), "read", 0, r.quiet)
 	for i := 0; i < len(chains) && err == nil; i++ {
-		err = checkChain(ctx, cmd, chains[i], i == len(chains)-1, restoreSteps(cmd, p, r.quiet), &shown)
+		err = checkChain(ctx, cmd, chains[i], !superseded[i], restoreSteps(cmd, p, r.quiet), &shown)
 	}
 	if p.end(); err != nil {
 		return err
@@ -160,7 +162,7 @@ func (r *restores) checkBackups(ctx context.Context, cmd *cobra.Command, places 
 	return err
 }
 
-// checkChain reads one chain. newest is set unless a later generation follows it.
+// checkChain reads one chain. newest is set unless its cluster has a later generation.
 func checkChain(ctx context.Context, cmd *cobra.Command, places []*storage.Place, newest bool,
 	o backup.RestoreOptions, shown *shownRestore,
 ) error {
