@@ -123,6 +123,24 @@ func TestBoundariesAreUsersKeys(t *testing.T) {
 		`data = "transactional", told("split at %s, not 0011223344556677889900")`, strings.ToUpper(encoded))))
 }
 
+func TestOperatorsAndTroublesArePlain(t *testing.T) {
+	b, f := browser.New(t), newFake(10)
+	f.regions[6].Meta.Peers[0].StoreId = 4 // stores 4 and 5 are down
+	f.regions[7].Meta.Peers[0].StoreId, f.regions[7].Meta.Peers[1].StoreId = 4, 5
+	b.Open(serve(t, func() dashboard.Source { return f }).URL+"/dashboard", 1440, 800, "light")
+	b.Becomes(`document.getElementById("live")?.textContent === "live" && strip?.buckets?.length === 10`)
+	require.Equal(t, "move a replica from store 1 to store 2", b.Eval(`told("mv peer: store [1] to [2]")`))
+	require.Equal(t, "split at given keys", b.Eval(`told("split: region 7 use policy USEKEY")`))
+
+	band := func(region int) any { // the colour below a region's piece of the strip
+		return b.Eval(fmt.Sprintf(`draw(), g.getImageData(canvas.width * %d.5 / 10, canvas.height - 2, 1, 1).data.join()`, region))
+	}
+	healthy, oneDown, unavailable := band(5), band(6), band(7)
+	require.NotEqual(t, healthy, oneDown)
+	require.NotEqual(t, healthy, unavailable)
+	require.NotEqual(t, oneDown, unavailable)
+}
+
 // tryStrip zooms into the strip and out again, with the keyboard and the mouse, and opens regions.
 func tryStrip(t *testing.T, b *browser.Browser) {
 	const key = `(name => document.getElementById("strip").dispatchEvent(new KeyboardEvent("keydown", { key: name })))`

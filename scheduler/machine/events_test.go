@@ -80,6 +80,13 @@ func TestAnUpgradeIsAnEvent(t *testing.T) {
 	require.Contains(t, told(m), "store-upgraded store 2 region 0: runs release 0.4.0 instead of 0.3.0 [] x1")
 }
 
+func TestAChangedSettingIsAnEvent(t *testing.T) {
+	d, m := bootstrapped(t)
+	save, err := m.SetConfig(map[string]string{"max-replicas": "5"})
+	d.save(t, save, err)
+	require.Contains(t, told(m), "settings-changed store 0 region 0: the configuration was changed [max-replicas = 5] x1")
+}
+
 // A new leader knows the stores. It records an event only for a store that does not report.
 func TestEventsBeginWithTheTerm(t *testing.T) {
 	d, _ := bootstrapped(t)

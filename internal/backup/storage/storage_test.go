@@ -148,6 +148,7 @@ func TestFailures(t *testing.T) {
 	for fault, want := range map[s3test.Fault]string{
 		s3test.Unavailable: "all attempts have failed for 1ns, the last one because the server answers 503",
 		s3test.Denied:      "cannot read s3://backups/p/x: the server answers 403 AccessDenied: the credentials need",
+		s3test.Skewed:      "the clocks of this machine and of the server differ too much",
 		s3test.Stall:       "timeout", s3test.Reset: "all attempts",
 	} {
 		server.Inject(func(*http.Request) s3test.Fault { return fault })

@@ -37,6 +37,8 @@ const (
 	// Unavailable answers 503, and Denied 403. Both quote the request's headers, as some proxies do.
 	Unavailable
 	Denied
+	// Skewed rejects the time in the request's signature.
+	Skewed
 	// Reset closes the connection before the request is performed, and LostAnswer afterwards.
 	Reset
 	LostAnswer
@@ -136,6 +138,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	case Denied:
 		w.WriteHeader(http.StatusForbidden)
 		_, _ = fmt.Fprintf(w, "<Error><Code>AccessDenied</Code><Message>%s</Message></Error>", r.Header.Get("Authorization"))
+	case Skewed:
+		http.Error(w, "<Error><Code>RequestTimeTooSkewed</Code></Error>", http.StatusForbidden)
 	case Stall:
 		<-r.Context().Done()
 		panic(http.ErrAbortHandler)
