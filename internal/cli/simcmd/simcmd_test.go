@@ -120,18 +120,19 @@ func TestShrinkLeavesWhatMatters(t *testing.T) {
 
 func TestMistakesAreTold(t *testing.T) {
 	for want, args := range map[string][]string{
-		"expected a range such as 1..200":                               {"--seeds", "5"},
-		`there is no fault called "rain"`:                               {"--faults", "rain"},
-		"--replay plays one run":                                        {"--replay", "x", "--seeds", "1..2"},
-		"--parallel must be at least 1":                                 {"--parallel", "-1"},
-		"--stores must lie between 1 and 15":                            {"--stores", "99"},
-		"--data rows: expected raw, txn, keyspaces, tenant or changing": {"--data", "rows"},
-		"no such file":                                                  {"--replay", "nowhere.json"},
-		"unknown command \"extra\" for \"sim\"":                         {"extra"},
+		"expected a range such as 1..200":       {"--seeds", "5"},
+		`there is no fault called "rain"`:       {"--faults", "rain"},
+		"--replay plays one run":                {"--replay", "x", "--seeds", "1..2"},
+		"--parallel must be at least 1":         {"--parallel", "-1"},
+		"--stores must lie between 1 and 15":    {"--stores", "99"},
+		"no such file":                          {"--replay", "nowhere.json"},
+		"unknown command \"extra\" for \"sim\"": {"extra"},
 	} {
 		_, _, err := run(args...)
 		require.ErrorContains(t, err, want)
 	}
+	_, _, err := run("--data", "rows")
+	require.ErrorContains(t, err, "--data rows: expected raw, txn, keyspaces, tenant or changing")
 	out, _, err := run("--faults", "help")
 	require.NoError(t, err)
 	require.Contains(t, out, "partition")
