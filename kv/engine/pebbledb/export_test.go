@@ -2,6 +2,7 @@ package pebbledb
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/shoal-kv/shoal/kv/engine"
@@ -37,7 +38,10 @@ func (d *DB) Settled() bool {
 	before := d.pdb.DebugCurrentVersion()
 	done := false
 	_ = d.reclaim.call(context.Background(), func(ctx context.Context) error {
-		done = !d.reclaimPass(ctx)
+		// Pebble drops the tombstones of the last level once it has counted them, and no metric shows a count in
+		// progress.
+		uncounted := func(t *table) bool { return !t.counted }
+		done = !d.reclaimPass(ctx) && !slices.ContainsFunc(slices.Concat(d.levels()...), uncounted)
 		return nil
 	})
 	d.reschedule()
