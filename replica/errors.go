@@ -59,6 +59,10 @@ var (
 	ErrStopped = errors.New("the replica on this host has stopped")
 	// ErrRemoved: this host was removed from the group, and the call needs a member.
 	ErrRemoved = errors.New("this host was removed from the group")
+	// ErrDiverged: Group.Compare has found members with different states.
+	ErrDiverged = errors.New("the replicas have diverged")
+	// ErrNotCompared: Group.Compare has no checksum of a member, whose state may be equal or not.
+	ErrNotCompared = errors.New("a member was not compared")
 )
 
 var errNoNumber = errors.New("replica.Once needs a number from 1 for each command")

@@ -90,7 +90,9 @@ func (g *Group) create(region uint64) {
 			g.fail(errNoMachine)
 			return nil
 		}
-		g.applier.Store(machine.NewApplier(region, g.machine))
+		a := machine.NewApplier(region, g.machine)
+		a.Observer = &g.marks
+		g.applier.Store(a)
 		return nil
 	})
 }

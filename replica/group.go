@@ -65,6 +65,7 @@ type Group struct {
 
 	leaderContact leaderContact
 	down          atomic.Pointer[downReport] // nil before this host leads
+	marks         marks
 }
 
 // retryPause is the time between two attempts while there is no leader.
@@ -74,6 +75,7 @@ func newGroup(h *Host, number uint64) *Group {
 	g := &Group{
 		h: h, number: number, ended: make(chan struct{}), turn: make(chan struct{}, 1), wake: make(chan struct{}, 1),
 	}
+	g.marks.g = g
 	g.health.Store(&health{done: make(chan struct{})})
 	return g
 }

@@ -19,6 +19,10 @@ import (
 // zero, a string that is not UTF-8, and an int in a field of the type any. Give a field that is no part of
 // the state the tag `json:"-"`; a restore sets it to zero. A type with its own UnmarshalJSON or UnmarshalText
 // is compared by its JSON. Two pointers to one value come back as two values.
+//
+// The machine is a ComparableMachine. But Group.Compare cannot compare a value that contains a type with its
+// own UnmarshalJSON or UnmarshalText, unless this is time.Time, a number, a string or bytes. It compares the
+// Go names of fields too, so hosts differ while only some run a program that has renamed one.
 func JSON(value interface{ Apply(Entry) []byte }) StateMachine {
 	v := reflect.ValueOf(value)
 	if v.Kind() != reflect.Pointer || v.IsNil() {
@@ -35,19 +39,28 @@ type jsonMachine struct {
 func (m *jsonMachine) Apply(e Entry) []byte { return m.value.Apply(e) }
 
 func (m *jsonMachine) Snapshot() (func(io.Writer) error, error) {
+	text, _, err := m.roundTrip()
+	if err != nil {
+		return nil, err
+	}
+	return func(w io.Writer) error { _, err := w.Write(text); return err }, nil
+}
+
+// roundTrip returns the value as JSON and the decoded copy, or an error if the copy differs from the value.
+func (m *jsonMachine) roundTrip() ([]byte, reflect.Value, error) {
 	text, err := json.Marshal(m.value)
 	back := reflect.New(m.state.Type())
 	if err == nil {
 		err = json.Unmarshal(text, back.Interface())
 	}
 	if err != nil {
-		return nil, errors.Annotatef(err, "%T has no snapshot", m.value)
+		return nil, back, errors.Annotatef(err, "%T has no snapshot", m.value)
 	}
 	if l := compare(m.state, back.Elem()); l != nil {
-		return nil, errors.Errorf("%T has no snapshot, because JSON does not restore %s%s: %s", m.value,
+		return nil, back, errors.Errorf("%T has no snapshot, because JSON does not restore %s%s: %s", m.value,
 			m.state.Type().Name(), l.path, l.reason)
 	}
-	return func(w io.Writer) error { _, err := w.Write(text); return err }, nil
+	return text, back.Elem(), nil
 }
 
 // Restore decodes into an empty value, because json.Unmarshal adds to the maps that it finds.

@@ -5,6 +5,7 @@ import (
 	"io"
 	"math/big"
 	"net"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -77,4 +78,70 @@ func TestJSONAcceptsWhatItRestores(t *testing.T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	require.NoError(t, snapshotOf(s))
+}
+
+func canonicalOf[T any](v T) (string, error) {
+	write, err := replica.JSON(&holder[T]{v}).(replica.ComparableMachine).CanonicalSnapshot()
+	var text strings.Builder
+	if err == nil {
+		err = write(&text)
+	}
+	return text.String(), err
+}
+
+func TestJSONIsCanonical(t *testing.T) {
+	type state struct {
+		N     int
+		Names []string
+		Set   map[string]bool
+		At    time.Time
+		Next  *uint
+		Any   any
+		IP    net.IP
+		Pair  [2][]int
+		Cache int `json:"-"`
+	}
+	of := func(s state) string {
+		text, err := canonicalOf(s)
+		require.NoError(t, err)
+		return text
+	}
+	// Hosts of different releases compare this text.
+	require.Equal(t, "1:V55:1:N2:-73:Set19:1:a4:true1:b0:1:c0:5:Names11:1:01:x1:10:",
+		of(state{N: -7, Names: []string{"x", ""}, Set: map[string]bool{"c": false, "a": true, "b": false}}))
+
+	at, east := time.Unix(1e9, 1), time.FixedZone("", 3600)
+	require.Equal(t, of(state{At: at.UTC()}), of(state{At: at.In(east)}))
+	require.Equal(t, of(state{}), of(state{Names: []string{}, Set: map[string]bool{}, Cache: 1, At: time.Time{}.In(east)}))
+	require.Equal(t, of(state{}), of(state{Pair: [2][]int{{}, nil}}))
+
+	seen := make(map[string]bool)
+	for _, s := range []state{
+		{},
+		{N: 1},
+		{Names: []string{""}},
+		{Names: []string{"a", "b"}},
+		{Names: []string{"b", "a"}},
+		{Names: []string{"ab"}},
+		{Set: map[string]bool{"": false}},
+		{Set: map[string]bool{"": true}},
+		{At: at},
+		{At: at.Add(1)},
+		{Next: new(uint)},
+		{Next: new(uint(1))},
+		{Any: "1"},
+		{Any: 1.0},
+		{Any: 1.5},
+		{IP: net.IPv6loopback},
+		{Pair: [2][]int{{1}, nil}},
+		{Pair: [2][]int{nil, {1}}},
+	} {
+		require.False(t, seen[of(s)], "%+v", s)
+		seen[of(s)] = true
+	}
+
+	_, err := canonicalOf(big.NewInt(1))
+	require.ErrorContains(t, err, "cannot compare a big.Int")
+	_, err = canonicalOf(struct{ n int }{1})
+	require.ErrorContains(t, err, ".V.n: export it")
 }

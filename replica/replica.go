@@ -53,6 +53,16 @@ type DurableMachine interface {
 	RestoreAt(r io.Reader, index uint64) error
 }
 
+// ComparableMachine is a StateMachine whose replicas Group.Compare can compare. Snapshots cannot be compared,
+// because equal states may have different ones, for example in the order of a map.
+type ComparableMachine interface {
+	StateMachine
+	// CanonicalSnapshot is like Snapshot, but write must write the same bytes for equal states, on every host
+	// and after every Restore. They are only hashed, so they may be a checksum that the machine maintains. If
+	// its snapshots are deterministic, a machine returns Snapshot().
+	CanonicalSnapshot() (write func(io.Writer) error, err error)
+}
+
 // Entry is a committed command.
 type Entry struct {
 	// Index is the number of the command: 1 for the group's first one, and one more for each that follows.

@@ -40,6 +40,7 @@ const (
 	deleteMethod   = "Delete"
 	destroyMethod  = "Destroy"
 	claimMethod    = "Claim"
+	checksumMethod = "Checksum"
 )
 
 // frame is a message of the service. Each method has its own format.
@@ -93,6 +94,7 @@ func (h *Host) register(to *grpc.Server) {
 		locateMethod: h.answerLocate, joinMethod: h.answerJoin,
 		surveyMethod: h.answerSurvey, recoverMethod: h.answerRecover, meetMethod: h.answerMeet,
 		deleteMethod: h.answerDelete, destroyMethod: h.answerDestroy, claimMethod: h.answerClaim,
+		checksumMethod: h.answerChecksum,
 	} {
 		about.Methods = append(about.Methods, grpc.MethodDesc{
 			MethodName: name,

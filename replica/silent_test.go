@@ -91,3 +91,20 @@ func TestForwardedCommandFollowsANewLeader(t *testing.T) {
 	require.Equal(t, replica.Undetermined, replica.OutcomeOf(err))
 	r.expect(all[1], "first", "once")
 }
+
+// One member hangs before the comparison, and one within it. Neither delays the result without end.
+func TestCompareDoesNotWaitForAHang(t *testing.T) {
+	r := newRig(t)
+	r.config.HangTimeout = 3 * time.Second
+	all := r.found("a:1", "b:1", "c:1")
+	r.lead(all[0])
+	entered, release := all[1].block("x")
+	defer release()
+	_, release = all[2].block("CanonicalSnapshot")
+	defer release()
+	r.apply(all[0], "x")
+	<-entered
+	c, err := all[0].Compare(r.ctx)
+	require.ErrorIs(t, err, replica.ErrNotCompared)
+	expectSums(t, c, map[string]string{"a:1": "x", "b:1": "!not ready within 5s", "c:1": "!makes no progress"})
+}

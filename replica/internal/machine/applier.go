@@ -17,6 +17,9 @@ import (
 // data engine. So a slow state machine delays neither the raftstore nor other groups, and needs no queue in
 // memory.
 type Applier struct {
+	// Observer may be nil. It must be set before the first step.
+	Observer Observer
+
 	group uint64
 	// apply applies a command, and applyBatch several ones. The latter is nil for a machine that cannot do this.
 	apply      func(e Entry) []byte
@@ -52,6 +55,15 @@ type Applier struct {
 	places  []Position
 	// results has the memory of the last Progress.
 	results []Result
+}
+
+// Observer learns of the marks in the log; see Mark.
+type Observer interface {
+	// Marked is called when the state machine has exactly the commands before a mark. The last one has this
+	// index. Marked may use the state machine.
+	Marked(mark, index uint64)
+	// Skipped is called before a snapshot replaces the state. Marked is not called for the marks before it.
+	Skipped()
 }
 
 // Progress is the result of one Advance.
@@ -152,6 +164,9 @@ func (a *Applier) Advance(snap engine.Snapshot, limit uint64) (p Progress, err e
 		return p, err
 	}
 	if a.state.At.Before(head.At) {
+		if a.Observer != nil {
+			a.Observer.Skipped()
+		}
 		if err := a.restoreHead(snap, &head); err != nil {
 			return p, err
 		}
@@ -289,6 +304,9 @@ func (a *Applier) applySpecial(snap engine.Snapshot, at Position, c *Command, re
 				s.index, s.data = (*results)[before].Index, (*results)[before].Data
 			}
 			return err
+		}
+		if c.Numbers[0] == noClient && a.Observer != nil {
+			a.Observer.Marked(c.Numbers[1], a.state.Index)
 		}
 		r := Result{At: at, Expired: s == nil || c.Numbers[1] < s.seq || s.index == 0}
 		if !r.Expired {

@@ -47,6 +47,14 @@ type Command struct {
 	Data []byte
 }
 
+// noClient is a number that no registered client has.
+const noClient = 0
+
+// Mark returns a command that only names a place in the log; see Observer. A new Kind would stop the hosts of
+// release 0.3.0. So a mark is a command of a client that is not registered: every release answers it as
+// Expired, gives it no Index, and does not pass it to the state machine.
+func Mark(number uint64) Command { return Command{Kind: Once, Numbers: [3]uint64{noClient, number}} }
+
 // numbers returns how many numbers a kind has.
 func (k Kind) numbers() int {
 	switch k {

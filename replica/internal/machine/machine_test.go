@@ -240,3 +240,41 @@ func TestNextChange(t *testing.T) {
 		}
 	}
 }
+
+// witness records what an Observer sees.
+type witness struct {
+	m    *text
+	seen []string
+}
+
+func (w *witness) Skipped() { w.seen = append(w.seen, "skipped") }
+
+func (w *witness) Marked(mark, index uint64) {
+	w.seen = append(w.seen, fmt.Sprint(mark, index, " ", w.m.String()))
+}
+
+func TestMarks(t *testing.T) {
+	db := memdb.New()
+	start := func() (*Applier, *witness) {
+		w := &witness{m: new(text)}
+		a := NewApplier(1, w.m)
+		a.Observer = w
+		return a, w
+	}
+	a, w := start()
+	commitAll(t, db, 1, Position{1, 1}, 0, []Command{{Data: []byte("a")}, Mark(7), {Data: []byte("b")}})
+	p := advance(t, a, db)
+	require.Equal(t, []string{"7 1 a"}, w.seen, "also among commands that were proposed together")
+	require.True(t, p.Results[1].Expired)
+	require.EqualValues(t, 2, p.Results[2].Index)
+
+	trimmer := NewTrimmer(1)
+	image, err := trimmer.Begin(a, 1, 1)
+	require.NoError(t, err)
+	require.NoError(t, trimmer.Write(image, db))
+	require.NoError(t, trimmer.Applied(new(apply.Effects), db))
+	commitAll(t, db, 1, Position{1, 2}, 0, []Command{Mark(8)})
+	a, w = start()
+	advance(t, a, db)
+	require.Equal(t, []string{"skipped", "8 2 ab"}, w.seen)
+}
