@@ -8,6 +8,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 	"github.com/shoal-kv/shoal/scheduler/client"
@@ -53,14 +54,7 @@ func (s space) stored(prefix []byte) (start, end []byte) {
 }
 
 // prefixRange returns the range of the keys with a prefix.
-func prefixRange(prefix []byte) (start, end []byte) {
-	for end = bytes.Clone(prefix); len(end) > 0; end = end[:len(end)-1] {
-		if end[len(end)-1]++; end[len(end)-1] != 0 {
-			break
-		}
-	}
-	return prefix, end
-}
+func prefixRange(prefix []byte) (start, end []byte) { return prefix, keyrange.PrefixEnd(prefix) }
 
 // boundary returns the program's key at a boundary of a stored range, which is empty at both ends of the
 // space.

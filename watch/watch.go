@@ -14,7 +14,6 @@
 package watch
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -28,6 +27,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/watchprogress"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/client"
@@ -91,9 +91,7 @@ type Change struct {
 type Range struct{ Start, End []byte }
 
 // Contains reports whether a key is in the range.
-func (r Range) Contains(key []byte) bool {
-	return bytes.Compare(key, r.Start) >= 0 && (len(r.End) == 0 || bytes.Compare(key, r.End) < 0)
-}
+func (r Range) Contains(key []byte) bool { return keyrange.Range(r).Contains(key) }
 
 // Gap means that keys of transactions in a range may have changed without a Change: by a bulk load, by the
 // deletion of a range, or by a recovery after a lost majority. A copy of these keys must be read again. The

@@ -36,6 +36,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/internal/backup/storage"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/backup"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -281,14 +282,6 @@ func (s span) meet(end []byte) span {
 }
 
 // withPrefix returns the keys that begin with a prefix.
-func withPrefix(prefix []byte) span {
-	end := bytes.Clone(prefix)
-	for ; len(end) > 0; end = end[:len(end)-1] {
-		if end[len(end)-1]++; end[len(end)-1] != 0 {
-			break
-		}
-	}
-	return span{prefix, end}
-}
+func withPrefix(prefix []byte) span { return span{prefix, keyrange.PrefixEnd(prefix)} }
 
 func (s span) overlaps(o span) bool { return s.contains(o.start) || o.contains(s.start) }

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/rpc"
@@ -45,7 +46,7 @@ type need struct {
 	write bool
 	keys  [][]byte
 	// scans is the range that the request reads, or nil.
-	scans *kvclient.Range
+	scans *keyrange.Range
 }
 
 // check returns an *access.DeniedError unless the grants of a name allow what it needs. It asks package

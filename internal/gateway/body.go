@@ -7,8 +7,6 @@ import (
 	stderrors "errors"
 	"io"
 	"strconv"
-	"unicode/utf16"
-	"unicode/utf8"
 
 	"github.com/pingcap/errors"
 	strictjson "sigs.k8s.io/json"
@@ -58,7 +56,7 @@ func parseBody(body []byte, encoding form.Form) (r *kvclient.Request, err error)
 		Ops    list `json:"ops"`
 	}
 	r = new(kvclient.Request)
-	if err = checkText(body); err == nil {
+	if err = form.CheckJSON(body); err == nil {
 		err = decode(body, &lists)
 	}
 	if err == nil {
@@ -84,32 +82,6 @@ func decode(text []byte, into any) error {
 		return strict[0]
 	}
 	return err
-}
-
-// checkText rejects what encoding/json would replace by U+FFFD.
-func checkText(body []byte) error {
-	if !utf8.Valid(body) {
-		return errors.New(`it is not UTF-8; write other bytes with "encoding":"base64"`)
-	}
-	escaped := func(b []byte) rune { // the code of a \u escape at the beginning, or 0
-		if len(b) < 6 || b[0] != '\\' || b[1] != 'u' {
-			return 0
-		}
-		code, _ := strconv.ParseUint(string(b[2:6]), 16, 16) // the decoder reports other digits
-		return rune(code)
-	}
-	for rest := body; ; rest = rest[min(2, len(rest)):] {
-		i := bytes.IndexByte(rest, '\\')
-		if i < 0 {
-			return nil
-		}
-		if rest = rest[i:]; utf16.IsSurrogate(escaped(rest)) {
-			if utf16.DecodeRune(escaped(rest), escaped(rest[6:])) == utf8.RuneError {
-				return errors.New(`it has half of a \u pair, which is no character`)
-			}
-			rest = rest[6:]
-		}
-	}
 }
 
 // list has the checks or the operations.

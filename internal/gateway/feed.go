@@ -9,6 +9,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/watch"
 )
 
@@ -76,7 +77,7 @@ type view struct {
 // after returns the part of the log for the next event of a watcher, and the position at its end. It returns
 // no changes if none is for the watcher's keys. Several transactions can have the same commit timestamp, so
 // a watcher that continues from the middle of one timestamp would miss the rest.
-func (v *view) after(at uint64, keys kvclient.Range) (changes []change, end uint64) {
+func (v *view) after(at uint64, keys keyrange.Range) (changes []change, end uint64) {
 	rest := v.log[sort.Search(len(v.log), func(i int) bool { return v.log[i].position > at }):]
 	size := 0
 	for i := range rest {

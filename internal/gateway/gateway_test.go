@@ -20,6 +20,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/watch"
@@ -179,7 +180,7 @@ func changed(key string, commitTS uint64, size int) watch.Change {
 
 func event(f *feed, at uint64) string {
 	v := f.view()
-	changes, end := v.after(at, kvclient.Range{})
+	changes, end := v.after(at, keyrange.Range{})
 	text := ""
 	for _, c := range changes {
 		text += string(c.Key) + " "

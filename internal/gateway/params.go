@@ -10,6 +10,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/config"
 )
 
@@ -130,6 +131,6 @@ func (p *params) level() kvclient.Level {
 }
 
 // keyRange returns the keys that prefix, start and end all select.
-func (p *params) keyRange() kvclient.Range {
-	return kvclient.PrefixRange(p.key("prefix")).Intersect(kvclient.Range{Start: p.key("start"), End: p.key("end")})
+func (p *params) keyRange() keyrange.Range {
+	return keyrange.Prefix(p.key("prefix")).Intersect(keyrange.Range{Start: p.key("start"), End: p.key("end")})
 }

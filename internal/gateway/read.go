@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
 // The number of rows of a page.
@@ -182,9 +183,9 @@ func (p *params) resume(q *kvclient.Scan, asked kvclient.Level) kvclient.Level {
 	case at.Reverse != q.Reverse || asked.At != 0 && asked.At != at.TS:
 		p.invalid("the cursor is of a scan with another direction or timestamp: repeat its parameters")
 	case q.Reverse:
-		q.Range = q.Intersect(kvclient.Range{End: at.Last})
+		q.Range = q.Intersect(keyrange.Range{End: at.Last})
 	default:
-		q.Range = q.Intersect(kvclient.Range{Start: kvclient.After(at.Last)})
+		q.Range = q.Intersect(keyrange.Range{Start: keyrange.After(at.Last)})
 	}
 	return kvclient.Level{At: at.TS, Stale: at.Stale}
 }

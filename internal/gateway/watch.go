@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
 // heartbeat is the longest time between two events. Proxies close a connection that is silent.
@@ -17,7 +18,7 @@ const heartbeat = 9 * time.Second
 type watcher struct {
 	*call
 	// keys is the range of the watched key or prefix.
-	keys kvclient.Range
+	keys keyrange.Range
 	// live is the shared feed, and past the one on which the watcher catches up, or nil.
 	live, past *feed
 	// at is the position up to which the watcher has its changes.
@@ -26,11 +27,11 @@ type watcher struct {
 
 func (c *call) watch() error {
 	p := &c.params
-	w := &watcher{call: c, keys: kvclient.PrefixRange(p.key("prefix"))}
+	w := &watcher{call: c, keys: keyrange.Prefix(p.key("prefix"))}
 	n := need{scans: &w.keys}
 	if p.has("key") {
 		key := c.key()
-		w.keys, n = kvclient.Range{Start: key, End: kvclient.After(key)}, need{keys: [][]byte{key}}
+		w.keys, n = keyrange.Range{Start: key, End: keyrange.After(key)}, need{keys: [][]byte{key}}
 	}
 	if p.has("key") && p.has("prefix") {
 		p.invalid("a watch has a key or a prefix, not both")
@@ -198,7 +199,7 @@ func (w *watcher) sendScan() (ts uint64, err error) {
 		}
 		changes := make([]change, len(rows))
 		for i, r := range rows {
-			changes[i].Row, q.Start = r, kvclient.After(r.Key)
+			changes[i].Row, q.Start = r, keyrange.After(r.Key)
 		}
 		if err := w.send(changes, 0, first); err != nil {
 			return 0, err

@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	stderrors "errors"
 	"io"
-	"regexp"
-	"unicode/utf8"
 
 	"github.com/pingcap/errors"
 
@@ -105,8 +103,8 @@ func (n *ndjsonReader) next() (Row, error) {
 }
 
 func (n *ndjsonReader) parse(text []byte) (row Row, err error) {
-	if !utf8.Valid(text) {
-		return row, errors.New(`it is not UTF-8, as JSON must be; write other bytes with "encoding":"escaped", hex or base64`)
+	if err := form.CheckJSON(text); err != nil {
+		return row, err
 	}
 	if text[0] == '[' {
 		return row, errors.New("it is a list, and not one object a line; `jq -c '.[]' FILE` writes a list so")
@@ -126,9 +124,6 @@ func (n *ndjsonReader) parse(text []byte) (row Row, err error) {
 	if l.Key == nil || l.Value == nil {
 		return row, errors.New(`"key" or "value" is missing`)
 	}
-	if loneSurrogate(text, *l.Key, *l.Value) {
-		return row, errors.New(`it has half of a \u pair, which is no character`)
-	}
 	f := n.plain
 	if l.Encoding != "" {
 		if err := f.Set(l.Encoding); err != nil {
@@ -140,20 +135,4 @@ func (n *ndjsonReader) parse(text []byte) (row Row, err error) {
 	}
 	row.Value, err = f.Parse(*l.Value)
 	return row, errors.Annotate(err, "value")
-}
-
-var meantReplacement = regexp.MustCompile(`(?i)\x{fffd}|\\ufffd`)
-
-// loneSurrogate reports whether a word has replacement characters that the text does not have: encoding/json
-// silently replaces half of a surrogate pair.
-func loneSurrogate(text []byte, words ...string) bool {
-	got := 0
-	for _, w := range words {
-		for _, r := range w {
-			if r == utf8.RuneError {
-				got++
-			}
-		}
-	}
-	return got > 0 && got > len(meantReplacement.FindAllIndex(text, -1))
 }

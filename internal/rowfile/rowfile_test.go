@@ -134,6 +134,7 @@ func TestWhatIsWrongIsNamedWithItsPlace(t *testing.T) {
 		{NDJSON, `{"key":"6b","value":"xy","encoding":"hex"}`, 0, `value: "xy" is not hexadecimal`},
 		{NDJSON, "{\"key\":\"\xff\",\"value\":\"\"}", 0, "it is not UTF-8"},
 		{NDJSON, `{"key":"\ud83d","value":""}`, 0, "half of a \\u pair"},
+		{NDJSON, `{"key":"\ud83d","value":"\\ufffd"}`, 0, "half of a \\u pair"},
 		{NDJSON, `{"key":"` + long, 0, "row 1 (line 1): it is longer than 1024 bytes"},
 	} {
 		r := NewReader(strings.NewReader(tc.text), Options{Format: tc.format, Plain: form.Text, Limit: limit})

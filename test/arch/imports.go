@@ -28,6 +28,7 @@ var layers = []layer{
 	{"internal/encryption", sharedHeight},
 	{"internal/files", sharedHeight},
 	{"internal/form", sharedHeight},
+	{"internal/keyrange", sharedHeight},
 	{"internal/profiling", sharedHeight},
 	{"internal/version", sharedHeight},
 	{"internal/vfs", sharedHeight},

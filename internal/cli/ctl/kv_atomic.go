@@ -13,6 +13,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/cli/ctl/shell"
 	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -81,7 +82,7 @@ func (k *kv) countCommand() *cobra.Command {
 				return err
 			}
 			q := kvclient.Scan{Receipts: true} // as `kv scan` shows them
-			q.Range = kvclient.PrefixRange(bounds[0]).Intersect(kvclient.Range{Start: bounds[1], End: bounds[2]})
+			q.Range = keyrange.Prefix(bounds[0]).Intersect(keyrange.Range{Start: bounds[1], End: bounds[2]})
 			return k.withClient(cmd, func(ctx context.Context, c *kvclient.Client) error {
 				s, err := c.Snapshot(ctx, kvclient.Level{})
 				if err != nil {

@@ -3,6 +3,8 @@ package ctl
 import (
 	"bytes"
 	"context"
+
+	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
 // The size of a page. A short page means the end of the range, so a store refuses a page that is too large
@@ -63,16 +65,4 @@ func (p *pages) learn(keys, values [][]byte) {
 type keyRange struct{ start, end []byte }
 
 // prefixRange is the range of all keys that begin with prefix.
-func prefixRange(prefix []byte) keyRange { return keyRange{prefix, prefixEnd(prefix)} }
-
-// prefixEnd returns the first key after all keys that begin with prefix; nil if there is none.
-func prefixEnd(prefix []byte) []byte {
-	end := bytes.Clone(prefix)
-	for i := len(end) - 1; i >= 0; i-- {
-		if end[i] < 0xff {
-			end[i]++
-			return end[:i+1]
-		}
-	}
-	return nil
-}
+func prefixRange(prefix []byte) keyRange { return keyRange{prefix, keyrange.PrefixEnd(prefix)} }

@@ -27,6 +27,6 @@ func TestPagesFollowTheRows(t *testing.T) {
 
 func TestPrefixEnd(t *testing.T) {
 	for prefix, want := range map[string]string{"a": "b", "a\xff": "b", "\x00": "\x01", "\xff\xff": "", "ab": "ac"} {
-		require.Equal(t, want, string(prefixEnd([]byte(prefix))))
+		require.Equal(t, want, string(prefixRange([]byte(prefix)).end))
 	}
 }

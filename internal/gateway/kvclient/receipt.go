@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/tikv/client-go/v2/oracle"
+
+	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
 // A receipt records the answer to a request with an idempotency key. The request's transaction reads and
@@ -21,7 +23,7 @@ import (
 // ReceiptPrefix begins the keys of all receipts, in each keyspace.
 const ReceiptPrefix = "\xff\xffshoal/"
 
-var receipts = PrefixRange([]byte(ReceiptPrefix))
+var receipts = keyrange.Prefix([]byte(ReceiptPrefix))
 
 // IsReceipt reports whether a key of transactions is reserved for receipts.
 func IsReceipt(key []byte) bool { return bytes.HasPrefix(key, receipts.Start) }
@@ -110,7 +112,7 @@ func (c *Client) DeleteReceipts(ctx context.Context, keep time.Duration) error {
 		}
 		for _, row := range rows {
 			var saved receipt
-			if q.Start = After(row.Key); json.Unmarshal(row.Value, &saved) == nil && saved.Start > 0 &&
+			if q.Start = keyrange.After(row.Key); json.Unmarshal(row.Value, &saved) == nil && saved.Start > 0 &&
 				oracle.GetTimeFromTS(s.TS).Sub(oracle.GetTimeFromTS(saved.Start)) >= keep {
 				old = append(old, Row{Key: row.Key})
 			}

@@ -12,47 +12,13 @@ import (
 	tikverr "github.com/tikv/client-go/v2/error"
 	"github.com/tikv/client-go/v2/tikv"
 	"github.com/tikv/client-go/v2/tikvrpc"
+
+	"github.com/shoal-kv/shoal/internal/keyrange"
 )
-
-// Range has the keys from Start up to End, which it excludes. An empty End means no end.
-type Range struct{ Start, End []byte }
-
-// PrefixRange returns the range of the keys that begin with a prefix.
-func PrefixRange(prefix []byte) Range {
-	end := bytes.Clone(prefix)
-	for ; len(end) > 0; end = end[:len(end)-1] {
-		if end[len(end)-1]++; end[len(end)-1] != 0 {
-			break
-		}
-	}
-	return Range{prefix, end}
-}
-
-// After returns the least key that is greater than a key.
-func After(key []byte) []byte { return append(slices.Clip(key), 0) }
-
-// Intersect returns the range of the keys that are in both ranges.
-func (r Range) Intersect(o Range) Range {
-	if bytes.Compare(o.Start, r.Start) > 0 {
-		r.Start = o.Start
-	}
-	if len(r.End) == 0 || len(o.End) > 0 && bytes.Compare(o.End, r.End) < 0 {
-		r.End = o.End
-	}
-	return r
-}
-
-// Contains reports whether a key is in the range.
-func (r Range) Contains(key []byte) bool {
-	return bytes.Compare(key, r.Start) >= 0 && (len(r.End) == 0 || bytes.Compare(key, r.End) < 0)
-}
-
-// Empty reports whether the range contains no key.
-func (r Range) Empty() bool { return len(r.End) > 0 && bytes.Compare(r.Start, r.End) >= 0 }
 
 // Scan selects rows.
 type Scan struct {
-	Range
+	keyrange.Range
 	Reverse, KeysOnly bool
 	// Versions requests the rows' versions, which cost another read.
 	Versions bool
@@ -113,9 +79,9 @@ func (c *Client) walk(ctx context.Context, s Snapshot, q Scan, wanted int, visit
 	if q.Reverse && len(q.End) == 0 {
 		q.End = aboveAll
 	}
-	parts := []Range{q.Range}
+	parts := []keyrange.Range{q.Range}
 	if !c.Raw() && !q.Receipts {
-		parts = []Range{q.Intersect(Range{End: receipts.Start}), q.Intersect(Range{Start: receipts.End})}
+		parts = []keyrange.Range{q.Intersect(keyrange.Range{End: receipts.Start}), q.Intersect(keyrange.Range{Start: receipts.End})}
 	}
 	if q.Reverse {
 		slices.Reverse(parts)
@@ -150,7 +116,7 @@ func (c *Client) scanRegion(ctx context.Context, s Snapshot, q *Scan, limit int)
 		from = q.End
 	}
 	res, at, err := c.send(ctx, from, q.Reverse, func(at *tikv.KeyLocation) *tikvrpc.Request {
-		return c.scanRequest(s, q, q.Intersect(Range{at.StartKey, at.EndKey}), limit)
+		return c.scanRequest(s, q, q.Intersect(keyrange.Range{Start: at.StartKey, End: at.EndKey}), limit)
 	})
 	if err != nil {
 		return nil, false, err
@@ -178,7 +144,7 @@ func (c *Client) scanRegion(ctx context.Context, s Snapshot, q *Scan, limit int)
 		q.End = rows[limit-1].Key
 		last = len(q.End) == 0
 	case full:
-		q.Start = After(rows[limit-1].Key)
+		q.Start = keyrange.After(rows[limit-1].Key)
 	case q.Reverse:
 		q.End, last = at.StartKey, len(at.StartKey) == 0
 	default:
@@ -187,7 +153,7 @@ func (c *Client) scanRegion(ctx context.Context, s Snapshot, q *Scan, limit int)
 	return slices.DeleteFunc(rows, func(r Row) bool { return r.Value == nil }), last, nil
 }
 
-func (c *Client) scanRequest(s Snapshot, q *Scan, r Range, limit int) *tikvrpc.Request {
+func (c *Client) scanRequest(s Snapshot, q *Scan, r keyrange.Range, limit int) *tikvrpc.Request {
 	if q.Reverse {
 		r.Start, r.End = r.End, r.Start
 	}

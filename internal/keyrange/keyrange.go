@@ -1,0 +1,45 @@
+// Package keyrange computes with ranges of keys, in the order of their bytes.
+package keyrange
+
+import (
+	"bytes"
+	"slices"
+)
+
+// Range has the keys from Start up to End, which it excludes. An empty End means no end.
+type Range struct{ Start, End []byte }
+
+// Prefix returns the range of the keys that begin with a prefix.
+func Prefix(prefix []byte) Range { return Range{prefix, PrefixEnd(prefix)} }
+
+// PrefixEnd returns the first key after all keys that begin with a prefix; nil if there is none.
+func PrefixEnd(prefix []byte) []byte {
+	for end := bytes.Clone(prefix); len(end) > 0; end = end[:len(end)-1] {
+		if end[len(end)-1]++; end[len(end)-1] != 0 {
+			return end
+		}
+	}
+	return nil
+}
+
+// After returns the least key that is greater than a key.
+func After(key []byte) []byte { return append(slices.Clip(key), 0) }
+
+// Intersect returns the range of the keys that are in both ranges.
+func (r Range) Intersect(o Range) Range {
+	if bytes.Compare(o.Start, r.Start) > 0 {
+		r.Start = o.Start
+	}
+	if len(r.End) == 0 || len(o.End) > 0 && bytes.Compare(o.End, r.End) < 0 {
+		r.End = o.End
+	}
+	return r
+}
+
+// Contains reports whether a key is in the range.
+func (r Range) Contains(key []byte) bool {
+	return bytes.Compare(key, r.Start) >= 0 && (len(r.End) == 0 || bytes.Compare(key, r.End) < 0)
+}
+
+// Empty reports whether the range contains no key.
+func (r Range) Empty() bool { return len(r.End) > 0 && bytes.Compare(r.Start, r.End) >= 0 }
