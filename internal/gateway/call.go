@@ -37,8 +37,8 @@ var routes = map[string]route{
 		(*call).scan, strings.Fields("prefix start end limit reverse keys_only versions cursor" + levels + always),
 	},
 	"GET count":   {(*call).count, strings.Fields("prefix start end" + levels + always)},
-	"POST atomic": {(*call).atomic, strings.Fields(always)},
-	"POST batch":  {(*call).batch, strings.Fields("ttl" + levels + always)},
+	"POST atomic": {(*call).post, strings.Fields(always)},
+	"POST batch":  {(*call).post, strings.Fields("ttl" + levels + always)},
 	"GET watch":   {(*call).watch, strings.Fields("key prefix from wait" + always)},
 }
 

@@ -32,23 +32,13 @@ func (c *call) key() []byte {
 	return key
 }
 
-// checkKept returns an error for a timestamp that gc has passed. It may be 0.
-func (c *call) checkKept(ts uint64) error {
-	if oldest := c.state.Cluster.TxnSafePoint; ts != 0 && ts < oldest {
-		return kvclient.Errorf(kvclient.TooOld, "gc has passed timestamp %d, and the oldest one is %d: scan again", ts, oldest)
-	}
-	return nil
-}
-
-// snapshot returns the snapshot for a read, and describes it in the answer's headers.
-func (c *call) snapshot(ctx context.Context, l kvclient.Level) (kvclient.Snapshot, error) {
-	if err := c.checkKept(l.At); err != nil {
-		return kvclient.Snapshot{}, err
-	}
-	l.NotBefore = c.state.Cluster.TxnSafePoint
+// snapshot returns the context and the snapshot for a read, and describes it in the answer's headers.
+func (c *call) snapshot(l kvclient.Level) (context.Context, kvclient.Snapshot, error) {
+	l.SafePoint = c.state.Cluster.TxnSafePoint
+	ctx := c.limited()
 	s, err := c.client.Snapshot(ctx, l)
 	if err != nil {
-		return s, err
+		return ctx, s, err
 	}
 	h, consistency := c.w.Header(), "linearizable"
 	if s.Stale || c.params.has("at") { // a cursor continues with the level of its first page
@@ -57,7 +47,7 @@ func (c *call) snapshot(ctx context.Context, l kvclient.Level) (kvclient.Snapsho
 	h.Set("Shoal-Consistency", consistency)
 	h.Set("Shoal-Age-Ms", strconv.FormatInt(s.Age.Milliseconds(), 10))
 	c.setTimestamp(s.TS)
-	return s, nil
+	return ctx, s, nil
 }
 
 func (c *call) setTimestamp(ts uint64) {
@@ -66,13 +56,6 @@ func (c *call) setTimestamp(ts uint64) {
 	} else {
 		h.Set("Shoal-Timestamp", strconv.FormatUint(ts, 10))
 	}
-}
-
-// value is the result of reading one key.
-type value struct {
-	kvclient.Row
-	// ttl is the remaining TTL in seconds; 0 if the value never expires.
-	ttl uint64
 }
 
 func (c *call) getKey() error {
@@ -88,32 +71,27 @@ func (c *call) getKey() error {
 	if err != nil {
 		return err
 	}
-	matches := func(v *value) bool {
-		return v.Value != nil && (slices.Contains(known, v.Version) || slices.Contains(known, "*"))
-	}
-	var v value
+	var v kvclient.Row
 	if wait == 0 {
 		v, err = c.readKey(level, key)
 	} else {
-		v, err = c.awaitKey(key, wait, func(v *value) bool {
-			return known == nil && v.Value != nil || known != nil && !matches(v)
-		})
+		v, err = c.awaitKey(key, wait, known)
 	}
 	switch {
 	case err != nil:
 		return err
 	case v.Value == nil:
 		return kvclient.Errorf(kvclient.NotFound, "there is no key %.100q", key)
-	case !matches(&v):
+	case !known.match(&v):
 		if err := c.hold(v.Memory()); err != nil {
 			return err
 		}
 	}
 	h := c.w.Header()
-	if h.Set("ETag", `"`+v.Version+`"`); v.ttl > 0 {
-		h["Shoal-TTL"] = []string{strconv.FormatUint(v.ttl, 10)}
+	if h.Set("ETag", `"`+v.Version+`"`); v.TTL > 0 {
+		h["Shoal-TTL"] = []string{strconv.FormatUint(v.TTL, 10)}
 	}
-	if matches(&v) {
+	if known.match(&v) {
 		c.begin(http.StatusNotModified, "")
 		return nil
 	}
@@ -124,21 +102,12 @@ func (c *call) getKey() error {
 	return nil
 }
 
-func (c *call) readKey(level kvclient.Level, key []byte) (value, error) {
-	ctx := c.limited()
-	s, err := c.snapshot(ctx, level)
-	if err != nil || !c.client.Raw() && kvclient.IsReceipt(key) {
-		return value{}, err
+func (c *call) readKey(level kvclient.Level, key []byte) (kvclient.Row, error) {
+	ctx, s, err := c.snapshot(level)
+	if err != nil {
+		return kvclient.Row{}, err
 	}
-	row, err := c.client.Get(ctx, s, key)
-	if err != nil || row.Value == nil || !c.expires() {
-		return value{Row: row}, err
-	}
-	ttl, exists, err := c.client.TTL(ctx, key)
-	if !exists { // it has expired or was deleted since the get
-		return value{}, err
-	}
-	return value{row, ttl}, err
+	return c.client.Get(ctx, s, key, c.expires())
 }
 
 // expires reports whether the call's keys can have a TTL.
@@ -146,9 +115,20 @@ func (c *call) expires() bool {
 	return c.client.Raw() && (c.client.space.keyspace != "" || c.state.TTL)
 }
 
+// tags are the versions in a header If-Match or If-None-Match.
+type tags []string
+
+func (t tags) match(r *kvclient.Row) bool {
+	return r.Value != nil && (slices.Contains(t, r.Version) || slices.Contains(t, "*"))
+}
+
+// changed reports whether a row is news for a client that knows these versions. One that knows none waits for
+// the key to exist.
+func (t tags) changed(r *kvclient.Row) bool { return !t.match(r) && (t != nil || r.Value != nil) }
+
 // entityTags returns the versions in a header, or nil if it is missing. Quotes are optional, and W/ is
 // ignored, because a proxy that compresses answers adds it.
-func (c *call) entityTags(header string) (versions []string) {
+func (c *call) entityTags(header string) (versions tags) {
 	for _, line := range c.r.Header[header] {
 		for tag := range strings.SplitSeq(line, ",") {
 			version := strings.Trim(strings.TrimPrefix(strings.TrimSpace(tag), "W/"), `"`)
@@ -207,8 +187,7 @@ func (c *call) scan() error {
 	if err := c.open(need{scans: &asked}); err != nil {
 		return err
 	}
-	ctx := c.limited()
-	s, err := c.snapshot(ctx, level)
+	ctx, s, err := c.snapshot(level)
 	if err != nil {
 		return err
 	}
@@ -232,8 +211,7 @@ func (c *call) count() error {
 	if err := c.open(need{scans: &q.Range}); err != nil {
 		return err
 	}
-	ctx := c.limited()
-	s, err := c.snapshot(ctx, level)
+	ctx, s, err := c.snapshot(level)
 	if err != nil {
 		return err
 	}

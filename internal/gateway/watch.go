@@ -63,17 +63,13 @@ func (c *call) watch() error {
 	return w.stream()
 }
 
-// join joins the shared feed, and determines the first position.
+// join joins the shared feed. Then it checks the watcher's first position, or chooses the present.
 func (w *watcher) join() (err error) {
-	if w.at != 0 {
-		if err := cmp.Or(w.checkKept(w.at), w.client.CheckPast(w.limited(), w.at)); err != nil {
-			return err
-		}
+	if w.live, err = w.joinFeed(w.keys.Start); err != nil {
+		return err
 	}
-	w.live, err = w.joinFeed(w.keys.Start)
-	if err == nil && w.at == 0 && !w.client.Raw() {
-		w.at, err = w.client.Timestamp(w.limited())
-	}
+	s, err := w.client.Snapshot(w.limited(), kvclient.Level{At: w.at, SafePoint: w.state.Cluster.TxnSafePoint})
+	w.at = s.TS
 	return err
 }
 
@@ -209,15 +205,15 @@ func (w *watcher) sendScan() (ts uint64, err error) {
 	return ts, cmp.Or(err, w.hold(0))
 }
 
-// awaitKey reads a key until it has changed, or the time is over.
-func (c *call) awaitKey(key []byte, wait time.Duration, changed func(*value) bool) (value, error) {
+// awaitKey reads a key until it differs from the known versions, or the time is over.
+func (c *call) awaitKey(key []byte, wait time.Duration, known tags) (kvclient.Row, error) {
 	for end := time.Now().Add(wait); ; {
 		// The feed comes first. A change between a read and the beginning of the feed would be missed.
 		f, err := c.joinFeed(key)
 		if err != nil {
-			return value{}, err
+			return kvclient.Row{}, err
 		}
-		v, err := c.followKey(f, key, end, changed)
+		v, err := c.followKey(f, key, end, known)
 		c.gateway.feeds.leave(f)
 		// If the feed has lost changes, a new feed and a new read replace them.
 		if kvclient.CodeOf(err) != kvclient.TooOld || err != f.failure() {
@@ -227,17 +223,17 @@ func (c *call) awaitKey(key []byte, wait time.Duration, changed func(*value) boo
 }
 
 // followKey is awaitKey for as long as one feed lasts.
-func (c *call) followKey(f *feed, key []byte, end time.Time, changed func(*value) bool) (value, error) {
+func (c *call) followKey(f *feed, key []byte, end time.Time, known tags) (kvclient.Row, error) {
 	woken := make(chan struct{}, 1)
 	defer f.subscribe(key, woken)()
 	for {
 		v, err := c.readKey(kvclient.Level{}, key)
 		left := time.Until(end)
-		if err != nil || changed(&v) || left <= 0 {
+		if err != nil || known.changed(&v) || left <= 0 {
 			return v, err
 		}
-		if v.ttl > 0 && v.ttl <= uint64(left/time.Second) { // an expiry is no change in the feed
-			left = time.Duration(v.ttl) * time.Second
+		if v.TTL > 0 && v.TTL <= uint64(left/time.Second) { // an expiry is no change in the feed
+			left = time.Duration(v.TTL) * time.Second
 		}
 		if err = f.failure(); err == nil {
 			_, err = c.await(woken, time.After(left))
@@ -245,7 +241,7 @@ func (c *call) followKey(f *feed, key []byte, end time.Time, changed func(*value
 		if err == errStopping {
 			end = time.Now()
 		} else if err != nil {
-			return value{}, err
+			return kvclient.Row{}, err
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"mime"
 	"net/http"
 
@@ -13,7 +14,7 @@ const maxIdempotencyKey = 255
 // writeKey serves PUT and DELETE.
 func (c *call) writeKey() error {
 	op := kvclient.Op{Kind: kvclient.Delete, Key: c.key()}
-	r := &kvclient.Request{Checks: c.conditions(op.Key), TTL: c.params.ttl(), Receipt: c.receipt(), Admit: c.hold}
+	r := &kvclient.Request{Checks: c.conditions(op.Key), TTL: c.params.ttl(), Receipt: c.receipt()}
 	err := c.open(need{write: true, keys: [][]byte{op.Key}})
 	if err != nil {
 		return err
@@ -25,7 +26,7 @@ func (c *call) writeKey() error {
 		}
 	}
 	r.Ops = []kvclient.Op{op}
-	res, err := c.apply(r)
+	res, err := c.apply(r, kvclient.Level{})
 	if err != nil {
 		return err
 	}
@@ -64,13 +65,24 @@ func (c *call) receipt() []byte {
 	return kvclient.ReceiptKey(c.name, keys[0])
 }
 
-func (c *call) apply(r *kvclient.Request) (kvclient.Result, error) {
-	if r.TTL > 0 && c.client.Raw() && !c.expires() {
-		return kvclient.Result{}, kvclient.Errorf(kvclient.Unsupported,
-			"a ttl needs raw keys in a keyspace, or stores with storage.enable-ttl")
+// apply performs a request. level is for one without writes.
+func (c *call) apply(r *kvclient.Request, level kvclient.Level) (res kvclient.Result, err error) {
+	var ctx context.Context
+	switch {
+	case r.TTL > 0 && c.client.Raw() && !c.expires():
+		err = kvclient.Errorf(kvclient.Unsupported, "a ttl needs raw keys in a keyspace, or stores with storage.enable-ttl")
+	case c.client.Raw() && c.route == "POST atomic":
+		err = kvclient.Errorf(kvclient.Unsupported, "raw keys have no transactions: use If-Match for one key, or /batch")
+	case r.Writes():
+		ctx = c.limited()
+	default:
+		ctx, r.Snapshot, err = c.snapshot(level)
 	}
-	res, err := c.client.Apply(c.limited(), r)
-	if kvclient.CodeOf(err) == kvclient.Undetermined {
+	if err != nil {
+		return res, err
+	}
+	r.Admit = c.hold
+	if res, err = c.client.Apply(ctx, r); kvclient.CodeOf(err) == kvclient.Undetermined {
 		c.gateway.metrics.undetermined.Inc()
 	}
 	c.setTimestamp(res.Timestamp)
@@ -95,24 +107,18 @@ func (c *call) readRequest() (*kvclient.Request, error) {
 		return nil, err
 	}
 	r, err := parseBody(body, c.params.encoding)
-	r.Receipt, r.TTL, r.Admit = receipt, ttl, c.hold
+	r.Receipt, r.TTL = receipt, ttl
 	return r, err
 }
 
-func (c *call) atomic() error {
-	r, err := c.readRequest()
-	if err != nil {
-		return err
-	}
-	return c.perform(r, kvclient.Level{})
-}
-
-func (c *call) batch() error {
+// post serves /atomic and /batch.
+func (c *call) post() error {
 	level := c.params.level()
 	r, err := c.readRequest()
 	switch {
 	case err != nil:
 		return err
+	case c.route == "POST atomic": // it takes every request
 	case len(r.Checks) > 0 || r.Has(kvclient.Add) || r.Has(kvclient.Get) && r.Writes() || len(r.Keys()) < len(r.Ops):
 		c.params.invalid("a batch has only gets, or only puts and deletes, and each key once; /atomic takes all others")
 	case r.Writes() && level != (kvclient.Level{}):
@@ -120,24 +126,10 @@ func (c *call) batch() error {
 	case r.TTL > 0 && !r.Has(kvclient.Put):
 		c.params.invalid("ttl is for a batch with puts")
 	}
-	return c.perform(r, level)
-}
-
-// perform answers /atomic and /batch. level applies to a request without writes.
-func (c *call) perform(r *kvclient.Request, level kvclient.Level) error {
-	err := c.open(need{write: r.Writes(), keys: r.Keys()})
-	if err != nil {
+	if err := c.open(need{write: r.Writes(), keys: r.Keys()}); err != nil {
 		return err
 	}
-	if c.client.Raw() && c.route == "POST atomic" {
-		return kvclient.Errorf(kvclient.Unsupported, "raw keys have no transactions: use If-Match for one key, or /batch")
-	}
-	var res kvclient.Result
-	if r.Writes() {
-		res, err = c.apply(r)
-	} else {
-		res, err = c.readAll(r, level)
-	}
+	res, err := c.apply(r, level)
 	if err != nil {
 		return err
 	}
@@ -148,16 +140,4 @@ func (c *call) perform(r *kvclient.Request, level kvclient.Level) error {
 	})
 	c.write(`,"timestamp":` + jsonTimestamp(res.Timestamp) + "}\n")
 	return nil
-}
-
-func (c *call) readAll(r *kvclient.Request, level kvclient.Level) (kvclient.Result, error) {
-	if err := r.Validate(c.client.Raw()); err != nil {
-		return kvclient.Result{}, err
-	}
-	ctx := c.limited()
-	s, err := c.snapshot(ctx, level)
-	if err != nil {
-		return kvclient.Result{}, err
-	}
-	return c.client.Read(ctx, s, r)
 }

@@ -17,48 +17,8 @@ import (
 	"github.com/tikv/client-go/v2/txnkv/transaction"
 )
 
-// transact makes one attempt to apply a request, as an optimistic transaction with its own reads.
-func (c *Client) transact(ctx context.Context, r *Request) (Result, error) {
-	s, err := c.Snapshot(ctx, Level{})
-	if err != nil {
-		return Result{}, err
-	}
-	reads := r.reads()
-	if r.Receipt != nil {
-		reads = append(reads, r.Receipt)
-	}
-	before, err := c.getAll(ctx, s, reads, r.Admit)
-	if err != nil {
-		return Result{}, err
-	}
-	if r.Receipt != nil && before[len(before)-1].Value != nil {
-		return r.replay(before[len(before)-1])
-	}
-	rows, refused := r.evaluate(before)
-	if refused != nil && (r.Receipt == nil || CodeOf(refused) != CheckFailed) {
-		return Result{}, refused
-	}
-	var writes []Row
-	for i, row := range rows {
-		if r.Ops[i].Kind != Get {
-			writes = append(writes, row)
-		}
-	}
-	if r.Receipt != nil {
-		writes = append(writes, r.receipt(s.TS, rows, refused))
-	}
-	if refused != nil {
-		reads = nil // the refusal is valid in the snapshot, whatever happens later
-	}
-	commitTS, err := c.commit(ctx, s.TS, writes, reads)
-	if err != nil {
-		return Result{}, err
-	}
-	return committed(rows, commitTS), refused
-}
-
-// commit writes rows, in their order, unless one of them or of the keys in reads has changed after start. A
-// row without a value deletes its key.
+// commit writes rows in one transaction, unless one of them or of the keys in reads has changed after start.
+// A row without a value deletes its key.
 func (c *Client) commit(ctx context.Context, start uint64, writes []Row, reads [][]byte) (commitTS uint64, err error) {
 	if ctx.Err() != nil {
 		return 0, Errorf(Unavailable, "the time limit was over before the commit, and nothing was written: try again")
@@ -80,12 +40,12 @@ func (c *Client) commit(ctx context.Context, start uint64, writes []Row, reads [
 		case unknown != nil:
 			return 0, Errorf(Undetermined, "the commit has had no answer, and may be applied now or later (%v)", unknown)
 		case commitTS == 0:
-			return 0, again{Errorf(Unavailable, "the commit has had no answer in time, and was rolled back: try again")}
+			return 0, errRolledBack
 		}
 		return commitTS, nil
 	}
 	if _, expired := stderrors.AsType[*tikverr.ErrRetryable](err); expired || tikverr.IsErrWriteConflict(err) {
-		return 0, again{errContention}
+		return 0, errContention
 	}
 	return info.CommitTS, t.explain(err)
 }

@@ -85,15 +85,20 @@ var knownTexts = []struct {
 		`does not serve transactions|` + errtext.TTLNotEnabled)},
 }
 
-// classify gives a code to an error of TiKV's client. An unknown error counts as temporary.
+// codeOfText returns the code for the text of an error. An unknown error counts as temporary.
+func codeOfText(text string) Code {
+	for _, known := range knownTexts {
+		if known.text.MatchString(text) {
+			return known.code
+		}
+	}
+	return Unavailable
+}
+
+// classify gives a code to an error of TiKV's client. It returns other errors, and nil, unchanged.
 func classify(err error) error {
 	if _, ok := stderrors.AsType[*Error](err); ok || err == nil {
 		return err
 	}
-	for _, known := range knownTexts {
-		if known.text.MatchString(err.Error()) {
-			return Errorf(known.code, "%v", err)
-		}
-	}
-	return Errorf(Unavailable, "%v", err)
+	return Errorf(codeOfText(err.Error()), "%v", err)
 }

@@ -3,8 +3,8 @@
 //
 // It adds to TiKV's client what a server needs that works for others: each call ends with its context, reads
 // have a limited size, and each error says whether the request has changed a key (errors.go). A write is a
-// Request of checks and operations (request.go), which becomes one transaction (commit.go) or, for raw keys,
-// a compare-and-swap (raw.go).
+// Request of checks and operations (request.go), which Apply (apply.go) evaluates and then writes: as one
+// transaction (commit.go) or, for raw keys, as a compare-and-swap (raw.go).
 package kvclient
 
 import (
@@ -120,15 +120,8 @@ func (c *Client) Close(ctx context.Context) {
 		_ = c.stores.Close() // no request is in progress
 		return
 	}
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		c.background.Wait()
-	}()
-	select {
-	case <-ended:
-	case <-ctx.Done():
-	}
-	_ = c.txn.Close() // it cancels the remaining second phases
-	<-ended
+	end := sync.OnceFunc(func() { _ = c.txn.Close() }) // it cancels the remaining second phases
+	defer context.AfterFunc(ctx, end)()
+	c.background.Wait()
+	end()
 }

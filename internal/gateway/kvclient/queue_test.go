@@ -32,29 +32,31 @@ func TestReadsAtAStoreTakeTurns(t *testing.T) {
 		c := &connections{Client: stores}
 		var cancels []func()
 		// send sends 100 requests, and returns how many of them have reached a store.
-		send := func(store string, kind tikvrpc.CmdType, stale bool) int {
+		send := func(store string, region uint64, kind tikvrpc.CmdType, stale bool) int {
 			before := stores.waiting.Load()
 			ctx, cancel := context.WithCancel(t.Context())
 			cancels = append(cancels, cancel)
 			req := &tikvrpc.Request{Type: kind}
-			req.StaleRead = stale
+			req.RegionId, req.StaleRead = region, stale
 			for range 100 {
 				go func() { _, _ = c.SendRequest(ctx, store, req, 0) }()
 			}
 			synctest.Wait()
 			return int(stores.waiting.Load() - before)
 		}
-		require.Equal(t, 32, send("a", tikvrpc.CmdGet, false))
-		require.Zero(t, send("a", tikvrpc.CmdGet, false))
-		require.Equal(t, 32, send("b", tikvrpc.CmdGet, false))
-		require.Equal(t, 32, send("a", tikvrpc.CmdGet, true))
-		require.Equal(t, 8, send("a", tikvrpc.CmdScan, false))
-		require.Equal(t, 100, send("a", tikvrpc.CmdRawPut, false))
+		require.Equal(t, 32, send("a", 1, tikvrpc.CmdGet, false))
+		require.Zero(t, send("a", 1, tikvrpc.CmdGet, false))
+		require.Equal(t, 32, send("b", 1, tikvrpc.CmdGet, false))
+		require.Equal(t, 32, send("a", 1, tikvrpc.CmdGet, true))
+		require.Equal(t, 8, send("a", 1, tikvrpc.CmdScan, false))
+		require.Equal(t, 100, send("a", 1, tikvrpc.CmdRawPut, false))
 
 		before := stores.waiting.Load()
 		cancels[0]()
 		synctest.Wait()
 		require.Equal(t, before, stores.waiting.Load(), "the second hundred have got the turns of the first")
+		require.Equal(t, 16, send("a", 2, tikvrpc.CmdGet, false), "a region that hangs leaves turns to another one")
+		require.Zero(t, send("a", 3, tikvrpc.CmdGet, false), "the store has a limit too")
 		for _, cancel := range cancels {
 			cancel()
 		}

@@ -21,6 +21,8 @@ type Row struct {
 	Key, Value []byte
 	// Version is empty if the key is absent. It is comparable only with other versions of the same key.
 	Version string
+	// TTL is the remaining time of a raw value in seconds, if Get was asked for it; 0 if it never expires.
+	TTL uint64
 }
 
 func (r *Row) size() int { return len(r.Key) + len(r.Value) }
@@ -59,10 +61,11 @@ type Level struct {
 	// At is the timestamp of a snapshot, or 0.
 	At uint64
 	// Stale lets any replica answer. Without At, the snapshot is the newest one that all stores have, unless it
-	// is older than MaxStale or than NotBefore, which may be 0.
-	Stale     bool
-	MaxStale  time.Duration
-	NotBefore uint64
+	// is older than MaxStale, which may be 0, or than SafePoint.
+	Stale    bool
+	MaxStale time.Duration
+	// SafePoint is the oldest timestamp that gc has kept, or 0.
+	SafePoint uint64
 }
 
 // Snapshot is the state that reads see. It is the zero value for raw keys, whose reads see the present.
@@ -79,11 +82,13 @@ func (c *Client) Snapshot(ctx context.Context, l Level) (Snapshot, error) {
 		return Snapshot{}, Errorf(Unsupported, "raw keys have no old versions, and cannot be read at a timestamp")
 	case c.Raw():
 		return Snapshot{}, nil
+	case l.At != 0 && l.At < l.SafePoint:
+		return Snapshot{}, Errorf(TooOld, "gc has passed timestamp %d, and the oldest one is %d: scan again", l.At, l.SafePoint)
 	case l.At != 0:
-		return Snapshot{TS: l.At, Stale: l.Stale, Age: c.age(ctx, l.At)}, c.CheckPast(ctx, l.At)
+		return Snapshot{TS: l.At, Stale: l.Stale, Age: c.age(ctx, l.At)}, c.checkPast(ctx, l.At)
 	case l.Stale:
 		ts := c.txn.GetMinSafeTS(oracle.GlobalTxnScope)
-		if age := c.age(ctx, ts); ts > l.NotBefore && (l.MaxStale == 0 || age <= l.MaxStale) {
+		if age := c.age(ctx, ts); ts > l.SafePoint && (l.MaxStale == 0 || age <= l.MaxStale) {
 			return Snapshot{TS: ts, Stale: true, Age: age}, nil
 		}
 	}
@@ -91,8 +96,8 @@ func (c *Client) Snapshot(ctx context.Context, l Level) (Snapshot, error) {
 	return Snapshot{TS: ts}, err
 }
 
-// CheckPast returns an error for a timestamp of the future, below which transactions could still commit.
-func (c *Client) CheckPast(ctx context.Context, ts uint64) error {
+// checkPast returns an error for a timestamp of the future, below which transactions could still commit.
+func (c *Client) checkPast(ctx context.Context, ts uint64) error {
 	known, err := c.txn.GetOracle().GetLowResolutionTimestamp(ctx, &oracle.Option{TxnScope: oracle.GlobalTxnScope})
 	if err != nil || known < ts {
 		known, err = c.Timestamp(ctx)
@@ -132,18 +137,27 @@ func (s *steps) saw(rows []Row) (size int) {
 	return size
 }
 
-// Get returns the row of a key.
-func (c *Client) Get(ctx context.Context, s Snapshot, key []byte) (Row, error) {
-	rows, err := c.getAll(ctx, s, [][]byte{key}, nil)
-	if err != nil {
-		return Row{}, err
+// Get returns the row of a key; a receipt counts as absent. ttl requests the TTL of a raw value, which costs
+// another read.
+func (c *Client) Get(ctx context.Context, s Snapshot, key []byte, ttl bool) (Row, error) {
+	if !c.Raw() && IsReceipt(key) {
+		return Row{Key: key}, nil
 	}
-	return rows[0], nil
+	rows := []Row{{Key: key}}
+	if err := c.fill(ctx, s, rows); err != nil || rows[0].Value == nil || !ttl {
+		return rows[0], err
+	}
+	ctx, t := withTrace(ctx)
+	res, err := call[kvrpcpb.RawGetKeyTTLResponse](ctx, c, key, tikvrpc.CmdGetKeyTTL,
+		&kvrpcpb.RawGetKeyTTLRequest{Key: key})
+	if rows[0].TTL = res.GetTtl(); res.GetNotFound() { // it has expired or was deleted since the get
+		return Row{Key: key}, nil
+	}
+	return rows[0], t.explain(err)
 }
 
 // getAll returns a row for each key.
 func (c *Client) getAll(ctx context.Context, s Snapshot, keys [][]byte, admit Admit) ([]Row, error) {
-	ctx, t := withTrace(ctx)
 	rows, size, step := make([]Row, len(keys)), 0, steps{}
 	for i, key := range keys {
 		rows[i].Key = key
@@ -151,7 +165,7 @@ func (c *Client) getAll(ctx context.Context, s Snapshot, keys [][]byte, admit Ad
 	for rest := rows; len(rest) > 0; {
 		part := rest[:step.next(len(rest), MaxBytes-size)]
 		if err := c.fill(ctx, s, part); err != nil {
-			return nil, t.explain(err)
+			return nil, err
 		}
 		if size, rest = size+step.saw(part), rest[len(part):]; size > MaxBytes && len(rows) > 1 {
 			return nil, errReadsTooMuch
@@ -168,8 +182,9 @@ var errReadsTooMuch = Errorf(TooLarge, "the keys and values that the request rea
 
 // fill reads the values and versions of rows.
 func (c *Client) fill(ctx context.Context, s Snapshot, rows []Row) error {
+	ctx, t := withTrace(ctx)
 	if c.Raw() {
-		return each(len(rows), func(i int) error { return c.fillRaw(ctx, &rows[i]) })
+		return t.explain(each(len(rows), func(i int) error { return c.fillRaw(ctx, &rows[i]) }))
 	}
 	snapshot := c.txn.GetSnapshot(s.TS)
 	if s.Stale {
@@ -186,7 +201,7 @@ func (c *Client) fill(ctx context.Context, s Snapshot, rows []Row) error {
 		if set(&rows[0], found); tikverr.IsErrNotFound(err) {
 			return nil
 		}
-		return err
+		return t.explain(err)
 	}
 	keys := make([][]byte, len(rows))
 	for i := range rows {
@@ -196,7 +211,7 @@ func (c *Client) fill(ctx context.Context, s Snapshot, rows []Row) error {
 	for i := range rows {
 		set(&rows[i], found[string(rows[i].Key)])
 	}
-	return err
+	return t.explain(err)
 }
 
 func (c *Client) fillRaw(ctx context.Context, r *Row) error {
@@ -214,14 +229,6 @@ func present(value []byte) []byte {
 		return []byte{}
 	}
 	return value
-}
-
-// TTL returns the remaining TTL of a raw key in seconds; 0 if it never expires.
-func (c *Client) TTL(ctx context.Context, key []byte) (seconds uint64, exists bool, err error) {
-	ctx, t := withTrace(ctx)
-	res, err := call[kvrpcpb.RawGetKeyTTLResponse](ctx, c, key, tikvrpc.CmdGetKeyTTL,
-		&kvrpcpb.RawGetKeyTTLRequest{Key: key})
-	return res.GetTtl(), !res.GetNotFound(), t.explain(err)
 }
 
 // each calls do with 0 to n-1, concurrently, and returns the first error. TiKV's client combines concurrent

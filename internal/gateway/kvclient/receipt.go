@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
-	stderrors "errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -121,8 +120,7 @@ func (c *Client) DeleteReceipts(ctx context.Context, keep time.Duration) error {
 			continue
 		}
 		// The transaction begins at the scan's snapshot, so it cannot delete a newer receipt with the same key.
-		_, err = c.commit(ctx, s.TS, old, nil)
-		if _, conflict := stderrors.AsType[again](err); conflict {
+		if _, err = c.commit(ctx, s.TS, old, nil); canRepeat(err) {
 			break
 		}
 		if err != nil {

@@ -2,7 +2,6 @@ package kvclient
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -28,16 +27,19 @@ type Check struct {
 	Value     []byte
 }
 
-func (c *Check) holds(r Row) bool {
-	switch c.Condition {
-	case Absent:
-		return r.Value == nil
-	case HasVersion:
-		return r.Value != nil && r.Version == c.Version
-	case HasValue:
-		return r.Value != nil && bytes.Equal(r.Value, c.Value)
+// violation says why a row fails the check; "" if it holds.
+func (c *Check) violation(r Row) string {
+	switch {
+	case r.Value == nil && c.Condition != Absent:
+		return "is absent"
+	case r.Value != nil && c.Condition == Absent:
+		return "exists"
+	case c.Condition == HasValue && !bytes.Equal(r.Value, c.Value):
+		return "has another value"
+	case c.Condition == HasVersion && r.Version != c.Version:
+		return "has version " + r.Version
 	}
-	return r.Value != nil
+	return ""
 }
 
 // Kind is the kind of an operation.
@@ -69,7 +71,9 @@ type Request struct {
 	TTL uint64
 	// Receipt is the result of ReceiptKey for a request that must be applied only once, or nil.
 	Receipt []byte
-	Admit   Admit
+	// Snapshot is the state that a request without writes reads. The zero value is the present.
+	Snapshot Snapshot
+	Admit    Admit
 }
 
 // Result is the result of a request.
@@ -78,35 +82,6 @@ type Result struct {
 	Rows []Row
 	// Timestamp is that of the commit, or of the snapshot if nothing was written. It is 0 for raw keys.
 	Timestamp uint64
-}
-
-// Apply performs a request. For transactions it is serializable over all keys that it names. A request for
-// raw keys is atomic only if it names one key; with more keys it cannot have checks or adds.
-func (c *Client) Apply(ctx context.Context, r *Request) (Result, error) {
-	if err := r.Validate(c.Raw()); err != nil {
-		return Result{}, err
-	}
-	switch {
-	case !r.Writes():
-		s, err := c.Snapshot(ctx, Level{})
-		if err != nil {
-			return Result{}, err
-		}
-		return c.Read(ctx, s, r)
-	case c.Raw():
-		return c.applyRaw(ctx, r)
-	}
-	return c.repeat(ctx, r, c.transact)
-}
-
-// Read performs a valid request without writes in a snapshot.
-func (c *Client) Read(ctx context.Context, s Snapshot, r *Request) (Result, error) {
-	before, err := c.getAll(ctx, s, r.reads(), r.Admit)
-	if err != nil {
-		return Result{}, err
-	}
-	rows, err := r.evaluate(before)
-	return Result{Rows: rows, Timestamp: s.TS}, err
 }
 
 // Has reports whether the request has an operation of a kind.
@@ -169,7 +144,7 @@ func (r *Request) Validate(raw bool) error {
 		return Errorf(Unsupported, "keys of transactions never expire: omit the ttl")
 	case raw && r.Receipt != nil:
 		return Errorf(Unsupported, "raw keys have no transactions, so an Idempotency-Key cannot protect their writes")
-	case raw && len(keys) > 1 && (len(r.Checks) > 0 || r.Writes() && (len(r.reads()) > 0 || len(keys) < len(r.Ops))):
+	case raw && len(keys) > 1 && (len(r.Checks) > 0 || r.Writes() && len(r.reads()) > 0):
 		return Errorf(Unsupported, "raw keys have no transactions, so a request that reads and writes can name only one key")
 	case r.Receipt != nil && (r.Has(Get) || !r.Writes()):
 		return Errorf(Invalid, "a request with an Idempotency-Key must write, and cannot have gets")
@@ -197,18 +172,8 @@ func (r *Request) evaluate(reads []Row) ([]Row, error) {
 	for _, row := range reads {
 		state[string(row.Key)] = row
 	}
-	var failed []Failure
-	for i, c := range r.Checks {
-		if row := state[string(c.Key)]; !c.holds(row) {
-			f := Failure{Index: i}
-			if row.Value != nil {
-				f.Version = &row.Version
-			}
-			failed = append(failed, f)
-		}
-	}
-	if len(failed) > 0 {
-		return nil, r.checkFailed(failed)
+	if err := r.check(state); err != nil {
+		return nil, err
 	}
 	rows, size := make([]Row, len(r.Ops)), 0
 	for i, op := range r.Ops {
@@ -249,26 +214,43 @@ func add(op Op, value []byte) (sum int64, err error) {
 	return sum, nil
 }
 
-func (r *Request) checkFailed(failed []Failure) error {
-	const named = 3
+// check returns an error that lists the checks that do not hold. Its text explains the first ones.
+func (r *Request) check(state map[string]Row) error {
+	const explained = 3
+	var failed []Failure
 	var reasons []string
-	for _, f := range failed[:min(len(failed), named)] {
-		c, reason := r.Checks[f.Index], "is absent"
-		switch {
-		case f.Version == nil:
-		case c.Condition == HasValue:
-			reason = "has another value"
-		case c.Condition == Absent:
-			reason = "exists"
-		default:
-			reason = "has version " + *f.Version
+	for i, c := range r.Checks {
+		row := state[string(c.Key)]
+		reason := c.violation(row)
+		if reason == "" {
+			continue
 		}
-		reasons = append(reasons, fmt.Sprintf("key %.100q %s", c.Key, reason))
+		f := Failure{Index: i}
+		if row.Value != nil {
+			f.Version = &row.Version
+		}
+		if failed = append(failed, f); len(failed) <= explained {
+			reasons = append(reasons, fmt.Sprintf("key %.100q %s", c.Key, reason))
+		}
 	}
-	if len(failed) > named {
-		reasons = append(reasons, fmt.Sprintf("%d more checks fail", len(failed)-named))
+	if len(failed) == 0 {
+		return nil
+	}
+	if len(failed) > explained {
+		reasons = append(reasons, fmt.Sprintf("%d more checks fail", len(failed)-explained))
 	}
 	return &Error{Code: CheckFailed, Failed: failed, Text: "nothing was written, because " + strings.Join(reasons, ", and ")}
+}
+
+// writes returns those rows of evaluate that must be written: the last change of each key.
+func (r *Request) writes(rows []Row) (last []Row) {
+	seen := make(map[string]bool)
+	for i, row := range slices.Backward(rows) {
+		if r.Ops[i].Kind != Get && !seen[string(row.Key)] {
+			last, seen[string(row.Key)] = append(last, row), true
+		}
+	}
+	return last
 }
 
 // committed returns the result of a request whose writes have taken effect.

@@ -32,7 +32,6 @@ const pageBytes = 4 << 20
 
 // Page returns the first rows of a scan, at most limit. more is false exactly if no other row follows.
 func (c *Client) Page(ctx context.Context, s Snapshot, q Scan, limit int) (rows []Row, more bool, err error) {
-	ctx, t := withTrace(ctx)
 	size := 0
 	q.KeysOnly = q.KeysOnly && !q.Versions // a version needs the value, which then counts in the page's size
 	err = c.walk(ctx, s, q, limit+1, func(step []Row) (bool, error) {
@@ -53,12 +52,11 @@ func (c *Client) Page(ctx context.Context, s Snapshot, q Scan, limit int) (rows 
 	default: // the stores' scans return no commit timestamps
 		err = c.fill(ctx, s, rows)
 	}
-	return rows, more, t.explain(err)
+	return rows, more, err
 }
 
 // Count returns the number of rows of a scan.
 func (c *Client) Count(ctx context.Context, s Snapshot, q Scan) (n int, err error) {
-	ctx, t := withTrace(ctx)
 	q.KeysOnly = true
 	err = c.walk(ctx, s, q, math.MaxInt, func(step []Row) (bool, error) {
 		n += len(step)
@@ -67,7 +65,7 @@ func (c *Client) Count(ctx context.Context, s Snapshot, q Scan) (n int, err erro
 	if err != nil && n > 0 && ctx.Err() != nil {
 		return 0, Errorf(Unavailable, "the time limit was over after %d keys: raise the timeout, or count smaller ranges", n)
 	}
-	return n, t.explain(err)
+	return n, err
 }
 
 // aboveAll replaces the open end of a reverse scan, whose region TiKV's client cannot look up.
@@ -76,12 +74,14 @@ var aboveAll = bytes.Repeat([]byte{0xff}, MaxKey+1)
 // walk visits the rows of a scan step by step. visit must return enough when it has had the wanted number.
 func (c *Client) walk(ctx context.Context, s Snapshot, q Scan, wanted int, visit func([]Row) (enough bool, err error),
 ) error {
+	ctx, t := withTrace(ctx)
 	if q.Reverse && len(q.End) == 0 {
 		q.End = aboveAll
 	}
 	parts := []keyrange.Range{q.Range}
 	if !c.Raw() && !q.Receipts {
-		parts = []keyrange.Range{q.Intersect(keyrange.Range{End: receipts.Start}), q.Intersect(keyrange.Range{Start: receipts.End})}
+		below, above := keyrange.Range{End: receipts.Start}, keyrange.Range{Start: receipts.End}
+		parts = []keyrange.Range{q.Intersect(below), q.Intersect(above)}
 	}
 	if q.Reverse {
 		slices.Reverse(parts)
@@ -92,7 +92,7 @@ func (c *Client) walk(ctx context.Context, s Snapshot, q Scan, wanted int, visit
 			limit := step.next(min(wanted, most), pageBytes)
 			rows, last, err := c.scanRegion(ctx, s, &q, limit)
 			// A store refuses a step with too many rows, or one that has met much larger values than the last.
-			if CodeOf(classify(err)) == TooLarge && limit > 1 {
+			if err = t.explain(err); CodeOf(err) == TooLarge && limit > 1 {
 				most = max(limit/4, 1)
 			} else if err != nil {
 				return err

@@ -3,6 +3,7 @@ package kvclient
 import (
 	"cmp"
 	"context"
+	stderrors "errors"
 	"sync"
 	"time"
 
@@ -55,18 +56,13 @@ func call[R any](ctx context.Context, c *Client, key []byte, kind tikvrpc.CmdTyp
 		return nil, err
 	}
 	if failed, ok := res.(interface{ GetError() string }); ok && failed.GetError() != "" {
-		return nil, storeError(failed.GetError())
+		return nil, errors.New(failed.GetError())
 	}
 	if typed, ok := res.(*R); ok {
 		return typed, nil
 	}
 	return nil, errors.Errorf("the store answers %v with a %T", kind, res)
 }
-
-// storeError is the field error of the response to a raw request.
-type storeError string
-
-func (e storeError) Error() string { return string(e) }
 
 // trace records what TiKV's client does not report. It repeats requests by itself, and returns only the last
 // error. If it gets no answer to a write, and then a refusal or the end of the context, the write may still
@@ -104,10 +100,11 @@ func (t *trace) inDoubt() bool {
 	return t.doubt
 }
 
-// explain classifies an error, and adds the reason for which the stores have refused the request.
+// explain classifies an error of TiKV's client, and adds the reason for which the stores have refused the
+// request.
 func (t *trace) explain(err error) error {
-	if err = classify(err); CodeOf(err) != Unavailable {
-		return err
+	if _, ok := stderrors.AsType[*Error](err); ok || err == nil || codeOfText(err.Error()) != Unavailable {
+		return classify(err)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -122,9 +119,10 @@ func (t *trace) explain(err error) error {
 		"`shoal ctl health` shows their state", cmp.Or(t.refusal.Message, t.refusal.String())))
 }
 
-// readsAtOnce limits the reads of each kind that wait for one store, because the size of an answer is unknown
-// until it has arrived. When a value of 8 MiB changes, its 10,000 long polls would otherwise ask for 80 GiB
-// at once. Each number allows 32 values, if scans and batches are in their first step.
+// readsAtOnce limits the reads of each kind that wait for one region, because the size of an answer is
+// unknown until it has arrived. When a value of 8 MiB changes, its 10,000 long polls would otherwise ask for
+// 80 GiB at once. Each number allows 32 values, if scans and batches are in their first step. Half as many
+// again may wait for all regions of a store, so a region that hangs leaves turns to the others.
 var readsAtOnce = map[tikvrpc.CmdType]int{
 	tikvrpc.CmdGet: 32, tikvrpc.CmdRawGet: 32,
 	tikvrpc.CmdBatchGet: 32 / firstStep, tikvrpc.CmdScan: 32 / firstStep, tikvrpc.CmdRawScan: 32 / firstStep,
@@ -134,8 +132,10 @@ var readsAtOnce = map[tikvrpc.CmdType]int{
 // a region without a leader must not delay stale reads.
 type readLine struct {
 	store string
-	kind  tikvrpc.CmdType
-	stale bool
+	// region is 0 in the line for the whole store.
+	region uint64
+	kind   tikvrpc.CmdType
+	stale  bool
 }
 
 // connections are those to the stores. They apply readsAtOnce, and fill the trace in a request's context.
@@ -148,8 +148,12 @@ type connections struct {
 func (c *connections) SendRequest(ctx context.Context, addr string, req *tikvrpc.Request, timeout time.Duration,
 ) (*tikvrpc.Response, error) {
 	if width := readsAtOnce[req.Type]; width > 0 {
-		release, err := c.reads.take(ctx, readLine{addr, req.Type, req.StaleRead}, width)
+		release, err := c.reads.take(ctx, readLine{addr, req.RegionId, req.Type, req.StaleRead}, width)
 		if err != nil {
+			return nil, err
+		}
+		defer release()
+		if release, err = c.reads.take(ctx, readLine{addr, 0, req.Type, req.StaleRead}, width*3/2); err != nil {
 			return nil, err
 		}
 		defer release()
@@ -162,17 +166,24 @@ func (c *connections) SendRequest(ctx context.Context, addr string, req *tikvrpc
 		return nil, err
 	}
 	res, err := c.Client.SendRequest(ctx, addr, req, timeout)
+	t.note(req, res, err)
+	return res, err
+}
+
+// note records the result of sending a request once.
+func (t *trace) note(req *tikvrpc.Request, res *tikvrpc.Response, err error) {
 	var refused *errorpb.Error
-	if err == nil {
-		if refused, _ = res.GetRegionError(); refused == nil { // it fails only for responses that have none
-			return res, nil
-		}
+	unknown := err != nil
+	if !unknown {
+		refused, _ = res.GetRegionError() // it fails only for responses that have none
+		// A store reports its own doubt about a swap as text, so that no client repeats it.
+		swap, _ := res.Resp.(*kvrpcpb.RawCASResponse)
+		unknown = refused.GetStaleCommand() != nil || swap.GetError() != "" && codeOfText(swap.Error) == Unavailable
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.doubt = t.doubt || takesEffect(req) && (err != nil || refused.StaleCommand != nil)
+	t.doubt = t.doubt || unknown && takesEffect(req)
 	t.refusal = cmp.Or(refused, t.refusal)
-	return res, err
 }
 
 // takesEffect reports whether a request can change what readers see.

@@ -18,7 +18,7 @@ import (
 // bugs each remove one guarantee from a file of internal/gateway. test must then fail with the symptom.
 var bugs = []struct{ name, file, old, broken, test, symptom string }{
 	{
-		"no-lock-on-checked-keys", "kvclient/commit.go", "c.commit(ctx, s.TS, writes, reads)", "c.commit(ctx, s.TS, writes, nil)",
+		"no-lock-on-checked-keys", "kvclient/apply.go", "c.commit(ctx, s.TS, writes, reads)", "c.commit(ctx, s.TS, writes, nil)",
 		"TestTransactions/write-skew", "winners of round",
 	},
 	{
@@ -31,7 +31,7 @@ var bugs = []struct{ name, file, old, broken, test, symptom string }{
 	},
 	{
 		"read-before-joining", "watch.go", "f, err := c.joinFeed(key)",
-		"if v, err := c.readKey(kvclient.Level{}, key); err != nil || changed(&v) { return v, err }; " +
+		"if v, err := c.readKey(kvclient.Level{}, key); err != nil || known.changed(&v) { return v, err }; " +
 			"f, err := c.joinFeed(key); woken := make(chan struct{}, 1); f.subscribe(key, woken); " +
 			"_, _ = c.await(woken, time.After(wait))",
 		"TestTransactions/poll-race", "has missed the write",

@@ -1,0 +1,92 @@
+package kvclient
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+)
+
+var (
+	errContention = Errorf(Conflict,
+		"other requests have used the same keys until the time limit, and nothing was written: try again")
+	errRolledBack = Errorf(Unavailable, "the commit has had no answer in time, and was rolled back: try again")
+)
+
+// canRepeat reports whether an attempt has written nothing and never will, and may succeed if it begins
+// again. Such an error is a request's result only if no time remains.
+func canRepeat(err error) bool { return err == errContention || err == errRolledBack }
+
+// longestPause is short, because other gateways do not pause while they succeed.
+const longestPause = 16 * time.Millisecond
+
+// Apply performs a request. For transactions it is serializable over all keys that it names. A request for
+// raw keys is atomic only if it names one key; with more keys it cannot have checks or adds.
+func (c *Client) Apply(ctx context.Context, r *Request) (Result, error) {
+	if err := r.Validate(c.Raw()); err != nil {
+		return Result{}, err
+	}
+	// Requests that can have a conflict take turns. Otherwise 64 clients that add to one counter would read the
+	// same value, 63 of them would have a conflict, and all of these would begin again.
+	if r.Writes() && (!c.Raw() || len(r.reads()) > 0) {
+		for _, key := range r.Keys() { // they are sorted, so no cycle of waits can form
+			release, err := c.writes.take(ctx, string(key), 1)
+			if err != nil {
+				return Result{}, errContention
+			}
+			defer release()
+		}
+	}
+	for pause := time.Millisecond; ; pause = min(2*pause, longestPause) {
+		res, err := c.attempt(ctx, r)
+		if !canRepeat(err) || !Pause(ctx, rand.N(pause)) {
+			return res, err
+		}
+		c.onRetry()
+	}
+}
+
+// attempt reads the keys on which a request depends, evaluates it, and writes the result unless these keys
+// have changed meanwhile.
+func (c *Client) attempt(ctx context.Context, r *Request) (_ Result, err error) {
+	s := r.Snapshot
+	if s.TS == 0 || r.Writes() {
+		if s, err = c.Snapshot(ctx, Level{}); err != nil {
+			return Result{}, err
+		}
+	}
+	reads := r.reads()
+	if r.Receipt != nil {
+		reads = append(reads, r.Receipt)
+	}
+	before, err := c.getAll(ctx, s, reads, r.Admit)
+	if err != nil {
+		return Result{}, err
+	}
+	if r.Receipt != nil && before[len(before)-1].Value != nil {
+		return r.replay(before[len(before)-1])
+	}
+	rows, refused := r.evaluate(before)
+	switch {
+	case !r.Writes():
+		return Result{Rows: rows, Timestamp: s.TS}, refused
+	case refused != nil && (r.Receipt == nil || CodeOf(refused) != CheckFailed):
+		return Result{}, refused
+	}
+	writes := r.writes(rows)
+	if r.Receipt != nil {
+		writes = append(writes, r.receipt(s.TS, rows, refused))
+	}
+	if refused != nil {
+		reads = nil // the refusal is valid in the snapshot, whatever happens later
+	}
+	var commitTS uint64
+	if c.Raw() {
+		err = c.writeRaw(ctx, writes, before, r.TTL)
+	} else {
+		commitTS, err = c.commit(ctx, s.TS, writes, reads)
+	}
+	if err != nil {
+		return Result{}, err
+	}
+	return committed(rows, commitTS), refused
+}
