@@ -144,21 +144,29 @@ func (s Security) refuse(raw net.Conn, err error) error {
 	case isAlert(err):
 		err = errors.Annotatef(err, "the client refuses this process's certificate '%s'", s.current().name())
 	}
-	if s.Enabled() && !stderrors.Is(err, errFull) && !stderrors.Is(err, syscall.ECONNRESET) {
+	if s.Enabled() && !stderrors.Is(err, syscall.ECONNRESET) {
 		s.reportRefusal(refused.from, raw, refused.may)
 	}
+	s.logRefusal(raw, err)
+	linger(raw, 64<<10)
+	return err
+}
+
+func (s Security) logRefusal(raw net.Conn, err error) {
 	if s.source != nil {
 		s.refusals.Do(func() {
 			s.logger.Warn("a connection was refused", zap.Stringer("from", raw.RemoteAddr()),
 				zap.Stringer("at", raw.LocalAddr()), zap.Error(err))
 		})
 	}
-	// If the connection were closed before everything that the client has sent is read, the client would not
-	// receive the reason.
-	_ = raw.SetDeadline(time.Now().Add(answerTimeout))
-	_ = closeWrite(raw)
-	_, _ = io.CopyN(io.Discard, raw, 64<<10)
-	return err
+}
+
+// linger discards up to n bytes after an answer. If the connection were closed before everything that the
+// client has sent is read, the client might not receive the answer.
+func linger(conn net.Conn, n int64) {
+	_ = conn.SetDeadline(time.Now().Add(answerTimeout))
+	_ = closeWrite(conn)
+	_, _ = io.CopyN(io.Discard, conn, n)
 }
 
 // closeWrite ends the sending half of a connection, if it has one.
@@ -295,18 +303,23 @@ var insecure, overloaded = refusalKind{"400 Bad Request", 12}, refusalKind{"503 
 // answer sends the reason to a client whose connection is refused, in the protocol in which the client has
 // begun.
 func answer(conn net.Conn, begin []byte, kind refusalKind, text string) {
-	_ = conn.SetDeadline(time.Now().Add(answerTimeout))
 	if strings.HasPrefix(string(begin), greeting) {
 		answerHTTP2(conn, len(begin), kind, text)
-		return
+	} else {
+		answerHTTP1(conn, kind.status, text)
 	}
+}
+
+func answerHTTP1(conn net.Conn, status, text string) {
+	_ = conn.SetDeadline(time.Now().Add(answerTimeout))
 	_, _ = fmt.Fprintf(conn, // the client may have disconnected
 		"HTTP/1.0 %s\r\nContent-Type: text/plain\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s\n",
-		kind.status, len(text)+1, text)
+		status, len(text)+1, text)
 }
 
 // answerHTTP2 waits for a request and ends the connection with a GOAWAY frame.
 func answerHTTP2(conn net.Conn, read int, kind refusalKind, text string) {
+	_ = conn.SetDeadline(time.Now().Add(answerTimeout))
 	_, err := conn.Write([]byte{0, 0, 0, settingsFrame, 0, 0, 0, 0, 0})
 	if err == nil {
 		_, err = io.CopyN(io.Discard, conn, int64(len(preface)-read))

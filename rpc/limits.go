@@ -4,14 +4,12 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-	"io"
 	"net"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
@@ -45,8 +43,6 @@ const (
 	ownStreams = 8
 	// candidates is the number of connections among which a full port selects one to close.
 	candidates = 64
-	// maxTurnedAway limits the refused connections that wait for their answer. Further ones get none.
-	maxTurnedAway = 16
 )
 
 // ClientConnections returns the default limit of a process's main port. It leaves half of the file
@@ -79,7 +75,8 @@ type limiter struct {
 	logger   *zap.Logger
 	warnings rate.Sometimes
 
-	streams, bytes, turnedAway atomic.Int64
+	streams, bytes atomic.Int64
+	refused        refusedQueue
 
 	mu    sync.Mutex // taken before that of a followedConn
 	slots map[*slot]struct{}
@@ -120,30 +117,6 @@ func (s Security) admit(raw net.Conn, protocols ...string) (_ net.Conn, _ *slot,
 		return nil, nil, false, err
 	}
 	return conn, taken, grpcOnly, nil
-}
-
-// errFull refuses a client for another reason than its certificate.
-var errFull = errors.NewNoStackError("no connection can make room")
-
-// turnAway sends a client the reason why it gets no slot.
-func (s Security) turnAway(raw net.Conn, protocols []string) error {
-	l := s.limiter
-	full := errors.Annotate(errFull, l.full())
-	defer l.turnedAway.Add(-1)
-	if l.turnedAway.Add(1) > maxTurnedAway {
-		return full
-	}
-	_ = raw.SetDeadline(time.Now().Add(answerTimeout))
-	conn, _, err := s.accept(raw, protocols...)
-	begin := make([]byte, len(greeting))
-	if err == nil {
-		_, err = io.ReadFull(conn, begin)
-	}
-	if err != nil {
-		return full
-	}
-	answer(conn, begin, overloaded, l.full())
-	return s.refuse(raw, full)
 }
 
 func (l *limiter) full() string {
@@ -275,6 +248,8 @@ func (c *slottedConn) CloseWrite() error { return closeWrite(c.Conn) }
 func slotOf(conn net.Conn) *slot {
 	for {
 		switch c := conn.(type) {
+		case http1Conn:
+			conn = c.counted().Conn
 		case *tls.Conn:
 			conn = c.NetConn()
 		case *trackedConn:

@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"io"
 	"net"
-	"net/http"
 	"slices"
 	"testing"
 	"time"
@@ -109,7 +107,7 @@ func TestConnectionsAreLimited(t *testing.T) {
 			conn := dial(t, addr, sec)
 			await(t, func() bool { return openStream(t.Context(), conn) == nil })
 		}
-		await(t, func() bool { // a refusal has no reason while many others wait for theirs
+		await(t, func() bool { // a client that needs a second for its request gets no reason
 			err := openStream(t.Context(), dial(t, addr, sec))
 			return err != nil && bytes.Contains([]byte(err.Error()), []byte("limit of 3 connections (the-key)"))
 		})
@@ -176,40 +174,6 @@ func TestIncompleteMessagesAreLimited(t *testing.T) {
 		_, err := put(t, dial(t, addr, sec), string(make([]byte, 10<<20)))
 		require.ErrorContains(t, err, "limit of 1048576 bytes of incomplete messages (the-key)")
 		await(t, func() bool { return openStreams(sec) == 1 && sec.limiter.bytes.Load() == 0 })
-	})
-}
-
-func TestAFullHTTPPortNamesItsLimit(t *testing.T) {
-	listener, err := Listen("127.0.0.1:0")
-	require.NoError(t, err)
-	entered, leave := make(chan struct{}), make(chan struct{})
-	server := HTTPServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/hold" {
-			entered <- struct{}{}
-			<-leave
-		}
-	}), Hosts{})
-	sec := Security{}.Limited(Limits{Connections: 1, ConnectionsSetting: "the-key"})
-	go func() { _ = server.Serve(sec.HTTP(listener)) }()
-	defer server.Close()
-	send := func(path string) net.Conn {
-		conn, err := net.Dial("tcp", listener.Addr().String())
-		require.NoError(t, err)
-		t.Cleanup(func() { _ = conn.Close() })
-		_, err = io.WriteString(conn, "GET "+path+" HTTP/1.1\r\nHost: a\r\n\r\n")
-		require.NoError(t, err)
-		return conn
-	}
-	send("/hold")
-	<-entered
-	text, err := io.ReadAll(send("/"))
-	require.NoError(t, err)
-	require.Regexp(t, `(?s)^HTTP/1.0 503 .*limit of 1 connections \(the-key\)`, string(text))
-	close(leave)
-	await(t, func() bool { // the first connection is idle now
-		status := make([]byte, len("HTTP/1.1 200"))
-		_, _ = io.ReadFull(send("/"), status)
-		return string(status) == "HTTP/1.1 200"
 	})
 }
 

@@ -88,6 +88,8 @@ func (p *port) handshake(raw net.Conn) {
 	to := p.http
 	if grpcOnly && p.grpc != nil {
 		to = p.grpc
+	} else {
+		conn = limitHeaders(conn)
 	}
 	select {
 	case to.conns <- conn:

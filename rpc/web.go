@@ -112,6 +112,9 @@ func isAddress(host string) bool {
 
 // noteState records whether a connection has a request in progress.
 func noteState(conn net.Conn, state http.ConnState) {
+	if c, ok := conn.(http1Conn); ok {
+		c.counted().awaitHeader(state == http.StateNew || state == http.StateIdle)
+	}
 	if s := slotOf(conn); s != nil && state == http.StateActive {
 		s.setStreams(1)
 	} else if s != nil {

@@ -20,7 +20,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
@@ -185,7 +184,7 @@ func open(t *testing.T, addr, sent string) net.Conn {
 	return conn
 }
 
-// ask sends a request. Unless it succeeds, the error has the status and the text of the answer.
+// ask sends a request, and returns its refusal.
 func ask(ctx context.Context, from *net.Dialer, method, url string, body io.Reader, header ...string) error {
 	req, err := http.NewRequestWithContext(ctx, method, url, body)
 	if err != nil {
@@ -206,7 +205,12 @@ func ask(ctx context.Context, from *net.Dialer, method, url string, body io.Read
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	writing.Go(func() { _ = req.Write(conn) })
-	res, err := http.ReadResponse(bufio.NewReader(conn), req)
+	return refusalOn(conn)
+}
+
+// refusalOn reads an answer. Unless it is a success, the error has its status and its text.
+func refusalOn(conn net.Conn) error {
+	res, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
 		return err
 	}
@@ -234,7 +238,7 @@ func exceedHTTP(t *testing.T, addr, path string, limit int) {
 	exceed(t, "foreign page", refusal{text: "^403 .*other sites"}, func(t *testing.T, f *flood) {
 		f.try(request(t, "GET", url, nil, "Origin", "http://foreign.example"))
 	})
-	exceed(t, "header", refusal{text: "^431 .*Header Fields Too Large"}, func(t *testing.T, f *flood) {
+	exceed(t, "header", refusal{text: "^431 .*limit of 64 KiB"}, func(t *testing.T, f *flood) {
 		f.try(request(t, "GET", url, nil, "Long", strings.Repeat("x", times()*64<<10)))
 	})
 	exceed(t, "idle connections", refusal{}, func(t *testing.T, _ *flood) {
@@ -242,25 +246,25 @@ func exceedHTTP(t *testing.T, addr, path string, limit int) {
 			open(t, addr, "GET /")
 		}
 	})
-	// A request whose body never arrives stays in progress, and gets no answer.
-	unfinished := "GET " + path + " HTTP/1.1\r\nHost: " + addr + "\r\nContent-Length: 1\r\n\r\n"
-	full := refusal{text: `503 .*limit of \d+ connections`, closes: true}
-	exceed(t, "busy connections", full, func(t *testing.T, f *flood) {
+	exceed(t, "busy connections", refusal{text: `^503 .*limit of \d+ connections`}, func(t *testing.T, f *flood) {
 		for range times() * limit {
-			open(t, addr, unfinished)
-		}
-		for began, named := time.Now(), false; !named && time.Since(began) < patience; {
-			// The port names its limit to only a few refused connections at a time. It may also have room left,
-			// because it evicts connections whose request it has not read yet.
-			var err error
-			f.try(func() error { err = request(t, "GET", url, nil)(); return err })
-			if err == nil {
-				open(t, addr, unfinished)
-			} else if named = strings.HasPrefix(err.Error(), "503 "); !named {
-				<-time.After(10 * time.Millisecond)
-			}
+			f.try(func() (err error) {
+				for range 3 { // the other client may evict a connection whose request the port has not read yet
+					if err = keepBusy(t, addr, path); err == nil || strings.HasPrefix(err.Error(), "503 ") {
+						break
+					}
+				}
+				return err
+			})
 		}
 	})
+}
+
+// keepBusy opens a connection with two requests, and returns the refusal of the first. The second stays in
+// progress, because its body never arrives. A refused connection stays open too.
+func keepBusy(t *testing.T, addr, path string) error {
+	get := "GET " + path + " HTTP/1.1\r\nHost: " + addr + "\r\n"
+	return refusalOn(open(t, addr, get+"\r\n"+get+"Content-Length: 1\r\n\r\n"))
 }
 
 // repeated returns a text n times, without a copy.
