@@ -311,14 +311,20 @@ func compareRegions(ctx context.Context, progress io.Writer, pd *pdapi.Client, i
 	return found, nil
 }
 
-// begin asks the leader of a region to start a comparison. The scheduler may not know the current leader yet,
-// so after a refusal begin asks the region's stores for it. If a majority answers and none of them leads,
-// there is an election, and begin asks again.
-func (s statusServers) begin(ctx context.Context, r api.Region) error {
+// begin asks the leader of a region to start a comparison, and returns the least index that the comparison
+// can have. The scheduler may not know the current leader yet, so after a refusal begin asks the region's
+// stores for it. If a majority answers and none of them leads, there is an election, and begin asks again.
+func (s statusServers) begin(ctx context.Context, r api.Region) (least uint64, err error) {
 	at := func(store uint64) error {
-		return s.call(ctx, http.MethodPost, store, fmt.Sprintf("/region/%d/consistency-check", r.ID), nil)
+		var before replica
+		path := fmt.Sprintf("/region/%d", r.ID)
+		if err := s.call(ctx, http.MethodGet, store, path, &before); err != nil {
+			return err
+		}
+		least = before.Peer.Log.Applied + 1
+		return s.call(ctx, http.MethodPost, store, path+"/consistency-check", nil)
 	}
-	err := errors.New("the region has no leader")
+	err = errors.New("the region has no leader")
 	if r.Leader != nil {
 		err = at(r.Leader.StoreID)
 	}
@@ -330,10 +336,10 @@ func (s statusServers) begin(ctx context.Context, r api.Region) error {
 			asked = leader.StoreID
 			err = at(asked)
 		case leader != nil || 2*answers(list) <= len(list) || !pause(ctx, lookAgain):
-			return err
+			return 0, err
 		}
 	}
-	return nil
+	return least, nil
 }
 
 // answers returns the number of replicas whose stores have reported.
@@ -361,8 +367,11 @@ func pause(ctx context.Context, d time.Duration) bool {
 
 // compare starts a comparison. It waits until every replica has its hash, or until the timeout.
 func (s statusServers) compare(ctx context.Context, r api.Region) comparison {
-	c := comparison{RegionID: r.ID}
-	if err := s.begin(ctx, r); err != nil {
+	// The leader answers before its report shows the new comparison. Until then, all replicas report the hashes
+	// of the previous one, which must not be judged.
+	least, err := s.begin(ctx, r)
+	c := comparison{RegionID: r.ID, Index: least}
+	if err != nil {
 		c.Verdict = err.Error()
 		return c
 	}
@@ -430,7 +439,7 @@ func (s statusServers) repair(ctx context.Context, r api.Region, c comparison) s
 	}
 	for {
 		if s.mended(ctx, r, c.Odd) {
-			_ = s.begin(ctx, r) // the other replicas then know that they are like the leader's
+			_, _ = s.begin(ctx, r) // the other replicas then know that they are like the leader's
 			return c.Verdict + "; rebuilt"
 		}
 		if !pause(ctx, lookAgain) {

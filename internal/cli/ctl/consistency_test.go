@@ -66,3 +66,31 @@ func TestAComparisonNamesTheRefusalOfTheLeader(t *testing.T) {
 	c := servers.compare(t.Context(), api.Region{ID: 7, Leader: &peer, Peers: []api.Peer{peer}})
 	require.Equal(t, "store 1: region 7 is merging", c.Verdict)
 }
+
+// The leader answers the request before its report shows the new comparison. Until then the replicas report
+// the previous one, or none.
+func TestAComparisonIgnoresThePreviousOne(t *testing.T) {
+	for _, previous := range []int{0, 5} {
+		var looks atomic.Int32 // since the request
+		looks.Store(-100)
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodPost {
+				looks.Store(0)
+				return
+			}
+			applied, index, hash := 6, previous, "old"
+			if looks.Add(1) > 1 {
+				applied, index, hash = 8, 8, "new"
+			}
+			_, _ = fmt.Fprintf(w, `{"peer":{"log":{"applied":%d},"consistency":{"asked":%d,"index":%[2]d,"hash":%q}}}`,
+				applied, index, hash)
+		}))
+		t.Cleanup(s.Close)
+		servers := statusServers{addresses: map[uint64]string{1: s.Listener.Addr().String()}, http: http.DefaultClient}
+		peer := api.Peer{ID: 11, StoreID: 1}
+		c := servers.compare(t.Context(), api.Region{ID: 7, Leader: &peer, Peers: []api.Peer{peer}})
+		require.Equal(t, "equal", c.Verdict)
+		require.EqualValues(t, 8, c.Index)
+		require.Equal(t, "new", c.Replicas[0].Peer.Consistency.Hash)
+	}
+}
