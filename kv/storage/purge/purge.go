@@ -81,13 +81,16 @@ func (f Found) Emptied(before Found) (ids registration.KeyspaceIDs) {
 	return ids
 }
 
-// Unerased returns the runs of deleted keyspaces that have no keys and are not erased yet (due), and the part
-// of the recorded erasures that still holds: a run whose keys have appeared again must be erased again.
+// Unerased divides the runs of deleted keyspaces that have no keys into those whose recorded erasure still
+// holds, and those that are due. Only a record of exactly the same run counts, and all others are dropped: a
+// run grows with further deletions, and shrinks if a recovered scheduler has forgotten one.
 func (f Found) Unerased(deleted, recorded registration.KeyspaceIDs) (erased, due registration.KeyspaceIDs) {
-	hasKeys := func(run registration.IDRun) bool { return f.Left.Has(run.First) }
-	erased = slices.DeleteFunc(slices.Clone(recorded), hasKeys)
 	for _, run := range deleted {
-		if !hasKeys(run) && !slices.Contains(erased, run) {
+		switch {
+		case f.Left.Has(run.First):
+		case slices.Contains(recorded, run):
+			erased = append(erased, run)
+		default:
 			due = append(due, run)
 		}
 	}

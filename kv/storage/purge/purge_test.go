@@ -82,8 +82,13 @@ func TestEmptyRunsAreErasedOnce(t *testing.T) {
 	run := func(first, last uint32) registration.IDRun { return registration.IDRun{First: first, Last: last} }
 	deleted := ids{run(1, 1), run(3, 4), run(6, 6), run(8, 9), run(11, 11)}
 	erased, due := Found{Left: ids{run(8, 9), run(11, 11)}}.Unerased(deleted, ids{run(1, 1), run(3, 3), run(8, 9)})
-	require.Equal(t, ids{run(1, 1), run(3, 3)}, erased)
+	require.Equal(t, ids{run(1, 1)}, erased)
 	require.Equal(t, ids{run(3, 4), run(6, 6)}, due)
 	_, due = Found{}.Unerased(deleted, erased.With(due...))
 	require.Equal(t, ids{run(8, 9), run(11, 11)}, due)
+
+	deleted = ids{run(1, 2)} // a recovered scheduler has forgotten that 3 is deleted
+	erased, due = Found{}.Unerased(deleted, ids{run(1, 3)})
+	_, due = Found{}.Unerased(deleted, erased.With(due...))
+	require.Empty(t, due)
 }
