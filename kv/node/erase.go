@@ -1,11 +1,13 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	stderrors "errors"
 	"slices"
 	"time"
 
+	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"go.uber.org/zap"
 
@@ -23,9 +25,37 @@ import (
 // Every store does that, since it may have had a replica earlier. It records only what it has finished, so a
 // store that was away or has restarted needs no further step.
 
-// eraseAfter is the number of store heartbeats between two erasures. Deletions in quick succession share one,
-// and after a start the replicas catch up first.
-const eraseAfter = 6
+const (
+	// eraseAfter is the number of store heartbeats between two rounds. Deletions in quick succession share one,
+	// and after a start the replicas catch up first.
+	eraseAfter = 6
+	// blobPatience limits the rewrites of blob files in one round, and blobRoom the space that they take.
+	blobPatience, blobRoom = 3 * time.Minute, 128 << 20
+	// stuckRounds are skipped after one that has reached none of its blob files. Otherwise a neighbour who
+	// overwrites large values could keep the store rewriting all the time.
+	stuckRounds = 60
+)
+
+// erasable is what an erasure needs of pebbledb.DB.
+type erasable interface {
+	Erase(ctx context.Context, ranges []engine.Range) (blobs []uint64, err error)
+	RewriteBlobs(ctx context.Context, blobs []uint64, patience time.Duration, room int64) ([]uint64, error)
+	RemoveOldManifests(ctx context.Context) error
+}
+
+// eraser is the state of a store's erasures between two rounds.
+type eraser struct {
+	db     erasable
+	log    *segmentlog.Log // nil while the raft log is in an engine
+	logger *zap.Logger
+	// ids are the keyspaces of which only blob files are left, and blobs these files.
+	ids   registration.KeyspaceIDs
+	blobs []uint64
+	// skip is the number of rounds until their next rewrite.
+	skip int
+	// manifestsRemoved is set once the manifests of earlier starts are removed.
+	manifestsRemoved bool
+}
 
 // eraseKeyspaces erases deleted keyspaces, until ctx ends.
 func (n *Node) eraseKeyspaces(ctx context.Context) {
@@ -33,47 +63,42 @@ func (n *Node) eraseKeyspaces(ctx context.Context) {
 	if !ok {
 		return
 	}
-	pause := min(eraseAfter*n.cfg.Raftstore.StoreHeartbeatInterval.Duration, time.Minute)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pause):
-		}
-		c := n.scheduler.cluster.Load()
-		if c == nil || len(c.Deleted()) == 0 {
-			continue
-		}
-		if err := n.eraseDue(ctx, db, c); err != nil && ctx.Err() == nil {
-			n.logger.Warn("the files still have data of deleted keyspaces: the store tries again", zap.Error(err))
+	e := &eraser{db: db, logger: n.logger}
+	e.log, _ = n.engines.raftLog.(*segmentlog.Log)
+	for pause(ctx, min(eraseAfter*n.cfg.Raftstore.StoreHeartbeatInterval.Duration, time.Minute)) {
+		if c := n.scheduler.cluster.Load(); c != nil {
+			if err := n.eraseDue(ctx, e, c); err != nil && ctx.Err() == nil {
+				n.logger.Warn("the files still have data of deleted keyspaces: the store tries again", zap.Error(err))
+			}
 		}
 	}
 }
 
-// eraseDue erases the keyspaces of which the store has neither keys nor entries, unless it has done so.
-func (n *Node) eraseDue(ctx context.Context, db *pebbledb.DB, c *registration.Cluster) error {
+// eraseDue is one round. It erases the keyspaces of which the store has neither keys nor entries, unless it
+// has done so.
+func (n *Node) eraseDue(ctx context.Context, e *eraser, c *registration.Cluster) error {
 	dir := n.engines.directory()
 	recorded, err := dir.Erased()
 	if err != nil {
 		return err
 	}
-	found, err := purge.Look(db, c, func() []*metapb.Region { return nil })
+	if len(recorded) > 0 && !e.manifestsRemoved {
+		if err := e.db.RemoveOldManifests(ctx); err != nil {
+			return err
+		}
+		e.manifestsRemoved = true
+	}
+	found, err := purge.Look(n.engines.dataEngine, c, func() []*metapb.Region { return nil })
 	if err != nil {
 		return err
 	}
 	erased, due := found.Unerased(c.Deleted(), recorded)
-	if len(due) > 0 {
-		n.compactLogs(due)
+	n.compactLogs(due)
+	finished, err := e.erase(ctx, slices.DeleteFunc(due, n.hasEntries))
+	if erased = erased.With(finished...); slices.Equal(erased, recorded) {
+		return err
 	}
-	if due = slices.DeleteFunc(due, n.hasEntries); len(due) > 0 {
-		if err := n.erase(ctx, db, due); err != nil {
-			return err
-		}
-	}
-	if erased = erased.With(due...); slices.Equal(erased, recorded) {
-		return nil
-	}
-	return dir.SetErased(erased)
+	return cmp.Or(dir.SetErased(erased), err)
 }
 
 // hasEntries reports whether a raft log of deleted keyspaces has more than its last entry, which is the one
@@ -96,8 +121,39 @@ func (n *Node) hasEntries(run registration.IDRun) bool {
 	})
 }
 
-// erase rewrites the files of the data engine, and then those of the raft log.
-func (n *Node) erase(ctx context.Context, db *pebbledb.DB, ids registration.KeyspaceIDs) error {
+// erase begins or continues the erasure of keyspaces, and returns them if it has finished.
+func (e *eraser) erase(ctx context.Context, ids registration.KeyspaceIDs) (_ registration.KeyspaceIDs, err error) {
+	if !slices.Equal(ids, e.ids) {
+		if err := e.begin(ctx, ids); err != nil {
+			return nil, err
+		}
+	}
+	if e.skip = max(e.skip-1, 0); e.skip > 0 || len(ids) == 0 {
+		return nil, nil
+	}
+	before := len(e.blobs)
+	if e.blobs, err = e.db.RewriteBlobs(ctx, e.blobs, blobPatience, blobRoom); err != nil {
+		return nil, err
+	}
+	if left := len(e.blobs); left > 0 {
+		if left == before {
+			e.skip = stuckRounds
+		}
+		return nil, errors.Errorf("blob files that wait for their rewrite: %d", left)
+	}
+	if e.ids = nil; e.log == nil {
+		e.logger.Warn("deleted keyspaces are erased only in part: the raft log is still in an engine", zap.Any("ids", ids))
+	} else {
+		e.logger.Info("deleted keyspaces are erased", zap.Any("ids", ids))
+	}
+	return ids, nil
+}
+
+// begin drops an unfinished erasure, and rewrites the tables of keyspaces and the logs.
+func (e *eraser) begin(ctx context.Context, ids registration.KeyspaceIDs) (err error) {
+	if e.ids, e.skip = nil, 0; len(ids) == 0 {
+		return nil
+	}
 	var ranges []engine.Range
 	for _, run := range ids {
 		for _, mode := range []keyspace.Mode{keyspace.Raw, keyspace.Txn} {
@@ -105,25 +161,16 @@ func (n *Node) erase(ctx context.Context, db *pebbledb.DB, ids registration.Keys
 			ranges = append(ranges, engine.Range{Start: start, End: end})
 		}
 	}
-	left, err := db.Erase(ctx, ranges)
-	if err != nil {
+	if e.blobs, err = e.db.Erase(ctx, ranges); err != nil {
 		return err
 	}
-	log, inSegments := n.engines.raftLog.(*segmentlog.Log)
-	if inSegments {
-		for log.Retire(); log.Retiring(); { // collectLog replaces the segments
-			select {
-			case <-ctx.Done():
+	if e.log != nil {
+		for e.log.Retire(); e.log.Retiring(); { // collectLog replaces the segments
+			if !pause(ctx, purgeEvery) {
 				return ctx.Err()
-			case <-time.After(purgeEvery):
 			}
 		}
 	}
-	if left > 0 || !inSegments {
-		n.logger.Warn("deleted keyspaces are erased only in part", zap.Any("ids", ids), zap.Int("blob-files-left", left),
-			zap.Bool("raft-log-left", !inSegments))
-	} else {
-		n.logger.Info("deleted keyspaces are erased", zap.Any("ids", ids))
-	}
+	e.ids = ids
 	return nil
 }

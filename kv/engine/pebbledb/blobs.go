@@ -36,7 +36,7 @@ func (d *DB) SeparateValues() {
 func (d *DB) separation() pebble.ValueSeparationPolicy {
 	from := int(d.separated.Load())
 	share, _ := d.garbageLimits()
-	if d.rewrites.erasing.Load() {
+	if d.rewrites.allowance.Load() > 0 {
 		share = 0
 	}
 	p := pebble.ValueSeparationPolicy{

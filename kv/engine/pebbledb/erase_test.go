@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
 )
 
 // holding returns the engine's files that contain a mark.
@@ -59,21 +60,72 @@ func TestErase(t *testing.T) {
 	v.SetFull(false)
 	require.NotEmpty(t, v.holding(large))
 
-	left, err := v.Erase(t.Context(), ranges)
+	blobs, err := v.Erase(t.Context(), ranges)
 	require.NoError(t, err)
-	require.Zero(t, left)
+	require.Empty(t, v.rewrite(blobs, time.Minute, 1<<30))
 	require.Eventually(t, func() bool { // pebble removes files in the background
-		keys := slices.DeleteFunc(v.holding(key[5:]), func(name string) bool { return strings.HasPrefix(name, "MANIFEST") })
-		return len(slices.Concat(keys, v.holding(small), v.holding(large))) == 0
+		return len(slices.Concat(v.holdingKey(key[5:]), v.holding(small), v.holding(large))) == 0
 	}, time.Minute, 10*time.Millisecond)
 	require.Subset(t, v.blobFiles(), intact)
 	v.compare()
+}
 
-	for range 2 {
-		v.reopen()
-		v.fill(200, 201)
+// holdingKey is holding without the manifests.
+func (v *values) holdingKey(mark []byte) []string {
+	return slices.DeleteFunc(v.holding(mark), func(name string) bool { return strings.HasPrefix(name, "MANIFEST") })
+}
+
+func (v *values) rewrite(blobs []uint64, patience time.Duration, room int64) []uint64 {
+	left, err := v.RewriteBlobs(v.t.Context(), blobs, patience, room)
+	require.NoError(v.t, err)
+	return left
+}
+
+// A key that only a tombstone in the memtable contains leaves the tables, and after one restart the
+// manifests.
+func TestEraseTombstonesAndManifests(t *testing.T) {
+	v := openValues(t, 100, func(o *pebbledb.Options) { o.Compression = pebbledb.NoCompression })
+	key := append(numbered(0), "a marked key"...)
+	b := v.NewBatch() // with one column family, so that the other rewrites miss its table
+	b.Delete(engine.Default, key)
+	for i := 1; i < 100; i++ {
+		b.Put(engine.Default, numbered(i), v.newValue(i))
 	}
-	require.Eventually(t, func() bool { return len(v.holding(key[5:])) == 0 }, time.Minute, 10*time.Millisecond,
-		"two starts replace the manifests")
+	require.NoError(t, b.Commit(false))
+	require.NoError(t, b.Close())
+	_, err := v.Erase(t.Context(), []engine.Range{{Start: numbered(0), End: numbered(1)}})
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { return len(v.holdingKey(key[5:])) == 0 }, time.Minute, 10*time.Millisecond)
+	require.NoError(t, v.RemoveOldManifests(t.Context()))
+	require.NotEmpty(t, v.holding(key[5:]), "the current manifest stays")
+
+	v.reopen()
+	require.NoError(t, v.RemoveOldManifests(t.Context()))
+	require.Empty(t, v.holding(key[5:]))
+	v.reopen()
+	v.compare()
+}
+
+// While an iterator keeps the replaced blob files, they count as left, and only a few are copied.
+func TestRewritesPauseForIterators(t *testing.T) {
+	const files, each = 5, 10
+	v := openValues(t, 8<<10, nil)
+	var ranges []engine.Range
+	for i := 0; i < files*each; i += each {
+		v.fill(i, i+each)
+		v.deleteRange(i, i+1)
+		ranges = append(ranges, engine.Range{Start: numbered(i), End: numbered(i + 1)})
+	}
+	blobs, err := v.Erase(t.Context(), ranges)
+	require.NoError(t, err)
+	require.Len(t, blobs, files)
+	it, err := v.BareIterator()
+	require.NoError(t, err)
+	require.Equal(t, blobs, v.rewrite(blobs, 100*time.Millisecond, 1))
+	done, _ := v.Rewrites()
+	require.Less(t, done, uint64(files))
+
+	require.NoError(t, it.Close())
+	require.Empty(t, v.rewrite(blobs, time.Minute, 1<<30))
 	v.compare()
 }

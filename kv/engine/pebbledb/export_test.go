@@ -2,6 +2,7 @@ package pebbledb
 
 import (
 	"context"
+	"io"
 	"slices"
 	"time"
 
@@ -56,6 +57,9 @@ func (d *DB) Settled() bool {
 func (d *DB) Rewrites() (done uint64, blocked bool) {
 	return d.rewrites.done.Load(), d.rewrites.blocker.Load() != nil
 }
+
+// BareIterator opens an iterator without a snapshot, which would keep an idle engine from scheduling.
+func (d *DB) BareIterator() (io.Closer, error) { return d.pdb.NewIter(nil) }
 
 // FlushNow returns when the memtables are flushed.
 func (d *DB) FlushNow() error { return d.pdb.Flush() }

@@ -181,6 +181,7 @@ func (o Options) pebble(d *DB) *pebble.Options {
 			BackgroundError: d.backgroundFailed, DataCorruption: d.tableDamaged,
 			CompactionBegin: d.compacting, CompactionEnd: d.compacted,
 			BlobFileRewriteBegin: d.rewriting, BlobFileRewriteEnd: d.rewritten,
+			ManifestCreated: d.manifestCreated,
 			FlushEnd: func(info pebble.FlushInfo) {
 				d.flushed(info)
 				d.unflushed.drop(&info)

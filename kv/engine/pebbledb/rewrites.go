@@ -38,8 +38,8 @@ type rewrites struct {
 	done atomic.Uint64
 	// begun and ended count all rewrites.
 	begun, ended atomic.Uint64
-	// erasing is set while Erase needs every file with garbage rewritten.
-	erasing atomic.Bool
+	// allowance is the number of bytes that are rewritten however little garbage they have; see RewriteBlobs.
+	allowance atomic.Int64
 	// blocker is the path of the file whose rewrite was useless; nil while rewrites may run.
 	blocker atomic.Pointer[string]
 	// damaged is set while the blocker is known to have a damaged value that a table still refers to.
@@ -65,6 +65,7 @@ func (d *DB) rewriting(info pebble.BlobFileRewriteInfo) {
 // rewritten is pebble's callback after that.
 func (d *DB) rewritten(info pebble.BlobFileRewriteInfo) {
 	d.rewrites.ended.Add(1)
+	d.rewrites.allowance.Add(-int64(info.Input.Size))
 	if info.Err == nil {
 		d.rewrites.done.Add(1)
 	}

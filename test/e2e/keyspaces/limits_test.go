@@ -377,6 +377,10 @@ func deletion(t *testing.T, c *process.Cluster) {
 	require.Eventually(t, func() bool { return truncated(c, region.Meta.Id, written.Log.Applied) }, patience,
 		100*time.Millisecond, "the raft logs are truncated")
 	awaitErasure(t, c)
+	c.Stores[1].Kill()
+	c.Stores[1].Start()
+	require.Eventually(t, func() bool { return len(process.Marked(t, c.StoreDir(1), keyMark)) == 0 }, patience,
+		time.Second, "one restart replaces the manifests")
 	for name, want := range kept {
 		value, err := neighbour.Get(within(t), []byte(name))
 		require.NoError(t, err)
