@@ -7,6 +7,7 @@ SHELL := /bin/bash
 # These come only from the command line. Some systems have such variables in their environment.
 NAME :=
 RELEASE :=
+DEBUG :=
 
 MODULE  := github.com/shoal-kv/shoal
 VERSION := $(MODULE)/internal/version
@@ -18,7 +19,9 @@ export CGO_ENABLED := 0
 # The binary, the tests, go vet and the linter compile with the same flags, so that they share one build cache.
 # The engine badger needs a tag and a workspace file, which package badgerdb explains. The other modules in this tree use
 # neither: OTHER stands before their commands.
-COMMON := $(filter-out -tags=% -trimpath -buildvcs=%,$(or $(GOFLAGS),$(shell go env GOFLAGS))) -buildvcs=false -trimpath
+# DWARF costs compiler and linker time, and only debuggers need it: stack traces and profiles do not. DEBUG=1 keeps it.
+FORCED := -buildvcs=false -trimpath $(if $(DEBUG),,-gcflags=all=-dwarf=false)
+COMMON := $(filter-out -tags=% -buildvcs=% $(FORCED),$(or $(GOFLAGS),$(shell go env GOFLAGS))) $(FORCED)
 override GOFLAGS := $(COMMON) -tags=badger
 export GOFLAGS
 export GOWORK := $(CURDIR)/kv/engine/badgerdb/badger.work
@@ -28,13 +31,13 @@ git = $(shell git -C $(CURDIR) $(1) 2>/dev/null || echo unknown)
 
 BRANCH  = $(call git,symbolic-ref --short -q HEAD)
 BUILT   = $(shell date -u '+%Y-%m-%d %H:%M:%S')
-LDFLAGS = \
+LDFLAGS = $(if $(DEBUG),,-w) \
 	-X $(VERSION).gitHash=$(call git,rev-parse --verify -q HEAD) \
 	-X $(VERSION).gitBranch=$(BRANCH) \
 	-X '$(VERSION).buildTime=$(BUILT)'
 
-# Compiler and linker live for seconds. With less garbage collection they need a quarter less time.
-QUICK   = -toolexec 'env GOGC=400'
+# Compiler and linker live for seconds. Without garbage collection they need a third less time.
+QUICK   = -toolexec 'env GOGC=off GOMEMLIMIT=1GiB'
 COMPILE = go build $(QUICK) -ldflags "$(LDFLAGS)"
 
 .PHONY: help build kv scheduler run clean
@@ -42,7 +45,7 @@ COMPILE = go build $(QUICK) -ldflags "$(LDFLAGS)"
 help: ## this list
 	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z].*:.*## / { printf "  %-13s %s\n", $$1, $$2 }' Makefile
 
-build: ## bin/shoal
+build: ## bin/shoal; DEBUG=1 adds what a debugger needs
 	$(COMPILE) -o bin/shoal ./cmd/shoal
 
 # Store and scheduler are commands of the one binary.

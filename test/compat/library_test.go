@@ -201,8 +201,8 @@ func releaseProgram(t *testing.T, commit string) string {
 }
 
 func buildProgram(t *testing.T, root, bin string) {
-	build := exec.Command("go", "build", "-buildvcs=false", "-trimpath", "-o", bin, "./"+programDir)
-	build.Dir, build.Env = root, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=", "GOWORK=off")
+	build := exec.Command("go", "build", "-o", bin, "./"+programDir)
+	build.Dir, build.Env = root, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+process.BuildFlags, "GOWORK=off")
 	out, err := build.CombinedOutput()
 	require.NoError(t, err, string(out))
 }

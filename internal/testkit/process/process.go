@@ -42,12 +42,14 @@ func BuildAt(t testing.TB, dir, bin string) {
 			workspace = path
 		}
 	}
-	cmd := exec.Command("go", "build", "-buildvcs=false", "-trimpath", "-tags=badger", "-o", bin,
-		"github.com/shoal-kv/shoal/cmd/shoal")
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=", "GOWORK="+workspace)
+	cmd := exec.Command("go", "build", "-tags=badger", "-o", bin, "github.com/shoal-kv/shoal/cmd/shoal")
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+BuildFlags, "GOWORK="+workspace)
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, string(out))
 }
+
+// BuildFlags are those of the Makefile, so that a test's build shares its build cache.
+const BuildFlags = "-buildvcs=false -trimpath -gcflags=all=-dwarf=false"
 
 // FreeAddresses returns loopback addresses on which no process listens.
 func FreeAddresses(t testing.TB, n int) []string {
