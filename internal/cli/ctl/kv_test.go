@@ -1,3 +1,5 @@
+//go:build e2e
+
 package ctl
 
 import (
@@ -50,26 +52,6 @@ func TestKV(t *testing.T) {
 }
 
 type kvCluster struct{ client *rawkv.Client }
-
-// ctl runs a command that must succeed, and returns its output.
-func ctl(t require.TestingT, args ...string) string {
-	out, err := runWith("", args...)
-	require.NoError(t, err, "%q", args)
-	return out
-}
-
-// runWith runs a command with this standard input.
-func runWith(in string, args ...string) (string, error) {
-	cmd := Command()
-	var out bytes.Buffer
-	cmd.SetIn(strings.NewReader(in))
-	cmd.SetOut(&out)
-	cmd.SetErr(&bytes.Buffer{})
-	cmd.SetArgs(args)
-	cmd.SilenceUsage = true
-	err := cmd.Execute()
-	return out.String(), err
-}
 
 func (c kvCluster) forms(t *testing.T) {
 	require.Equal(t, "OK\n", ctl(t, "kv", "put", `a\x00b`, `it's\n`))
