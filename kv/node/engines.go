@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"path/filepath"
 	"sync"
 
@@ -52,7 +53,16 @@ type engines struct {
 // namedEngine is an engine with the name of its directory.
 type namedEngine struct {
 	name string
-	*pebbledb.DB
+	pebbleEngine
+}
+
+// pebbleEngine is what a node needs of a *pebbledb.DB. With that type in a field, the compiler would
+// instantiate Pebble's generic types again in each package that uses a Node.
+type pebbleEngine interface {
+	Compact(context.Context) error
+	Metrics() pebbledb.Metrics
+	ResizeCache(bytes int64)
+	SetFull(full bool)
 }
 
 func (e *engines) open() error {
