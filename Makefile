@@ -69,11 +69,11 @@ TEST   = $(GOTEST) $(QUICK) -vet=off -timeout 20m $(FLAGS)
 # other tiers do.
 test test-race: export RAPID_SEED ?= 1
 
-# Many tests wait for elections, so one package more than there are cores keeps them busy. Most have a small heap and
+# Many tests wait for elections, so three packages more than there are cores keep them busy. Most have a small heap and
 # much garbage, so GOGC saves them time, too.
 test: export GOGC = 400
 test: ## before each commit: unit tests, and samples of the simulator, the course and a cluster
-	$(TEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) ./...
+	$(TEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 3)) ./...
 
 # The test cache does not know that a test depends on the binary, so these tests always run. .ci/gotest reads RETRY.
 test-e2e test-long: export SHOAL_BIN = $(CURDIR)/bin/shoal
