@@ -86,7 +86,7 @@ test-e2e: build ## real processes under faults, earlier releases, the manual's r
 test-sim: ## simulated clusters with random faults, and two deliberate bugs
 	tools/tier.sh sim $(TEST)
 
-# The packages with goroutines that fit into the gate's time. test-long checks all packages.
+# The packages with goroutines that fit into the gate's time. test-long checks the others.
 CONCURRENT = ./kv/raftstore ./kv/raftstore/segmentlog ./kv/raftstore/snapfile ./kv/raftstore/transport ./kv/request/... \
 	./kv/storage/... ./kv/server/... ./kv/node/... ./kv/test_raftstore ./kv/engine/memdb ./raft/node ./replica ./rpc ./log \
 	./scheduler/client ./scheduler/election ./scheduler/httpapi ./scheduler/meta ./scheduler/server ./spool ./spool/queue \
@@ -104,9 +104,10 @@ test-race: ## the packages with goroutines, and a cluster under load, with the r
 
 test-all: test test-e2e test-sim test-race ## the four tiers above
 
-test-long: build ## tests at full size, for many hours; NAME=TestBank selects one, NAME=list lists them
+test-long: $(if $(filter list,$(NAME)),,build) ## tests at full size, for many hours; NAME=TestBank selects one, NAME=list lists them
 	SHOAL_TEST_SIZE=full tools/tier.sh 'long:$(NAME)' $(TEST) -count=1 -p 1 -timeout 0 -v
-	$(if $(NAME),,CGO_ENABLED=1 $(TEST) -race -count=1 -p 1 -timeout 0 -tags badger,e2e ./cmd/... ./kv/... ./replica/... ./scheduler/...)
+	$(if $(NAME),,CGO_ENABLED=1 $(TEST) -race -count=1 -p 1 -timeout 0 -tags badger,e2e \
+		./cmd/... ./internal/... ./kv/... ./replica/... ./scheduler/...)
 	$(if $(NAME),,$(MAKE) fuzz FUZZTIME=1m)
 
 # Inputs that fail are kept in the package's testdata/fuzz, where `go test` runs them from then on.
