@@ -53,8 +53,8 @@ func (d *drill) until(method, path, body string, headers ...string) (got answer)
 	return got
 }
 
-// TestFaults kills gateways, stores and schedulers, while clients add to one counter, use a register, and
-// keep a cache. At full size the gateways are behind nginx, which compresses.
+// TestFaults kills gateways, stores and schedulers, while clients add to one counter, use a register, try to
+// cause write skew, and keep a cache. At full size the gateways are behind nginx, which compresses.
 //
 // The increments of one key are serial, so the time of a commit determines the time of the drill. Most of
 // them therefore commit in one phase. Then a split separates the counter from the receipts, and the same
@@ -76,6 +76,7 @@ func TestFaults(t *testing.T) {
 	defer cancel()
 	clients.Go(d.count)
 	clients.Go(d.useRegister)
+	clients.Go(d.trySkew)
 	clients.Go(func() { d.keepCache(from) })
 
 	began, kills := time.Now(), 0
@@ -182,6 +183,25 @@ func (d *drill) useRegister() {
 	}}
 	assert.Greater(d.t, len(history), 10)
 	assert.Equal(d.t, porcupine.Ok, porcupine.CheckOperationsTimeout(register, history, patience))
+}
+
+// trySkew sends pairs of requests that each check that the other's key is absent, and write their own.
+// Exactly one must win. After the split, the two keys are in different regions.
+func (d *drill) trySkew() {
+	for round, last := 0, int64(0); d.running(); <-time.After(often) {
+		if d.done.Load() < last+int64(size.Pick(1, 100)) { // it must not slow the counter
+			continue
+		}
+		round, last = round+1, d.done.Load()
+		keys, got := []string{fmt.Sprint("m/", round), fmt.Sprint("p/", round)}, make([]int, 2)
+		together(2, func(i int) {
+			got[i] = d.until("POST", "/atomic", fmt.Sprintf(`{"checks":[{"key":%q,"exists":false}],
+				"ops":[{"op":"put","key":%q,"value":"1"}]}`, keys[1-i], keys[i]), "Idempotency-Key", keys[i]).status
+		})
+		if d.ctx.Err() == nil && !assert.ElementsMatch(d.t, []int{200, 412}, got, "winners of round %d", round) {
+			return
+		}
+	}
 }
 
 // keepCache follows the counter and the register at either gateway. It must get each increment once, and

@@ -48,6 +48,7 @@ func TestTransactions(t *testing.T) {
 		{"whole-timestamps", testWholeTimestamps},
 		{"poll-race", testPollRace},
 		{"limits", testLimits},
+		{"header-limits", testHeaderLimits},
 		{"web-pages", testWebPages},
 		{"ctl", testCtl},
 		{"recipes", testRecipes},
@@ -267,6 +268,20 @@ func testLimits(t *testing.T, p pair) {
 		defer s.close()
 		return s.next().Code == "busy" && s.next().status == 0
 	}, patience, often, "an EventSource gets status 200, so that it reconnects")
+}
+
+func testHeaderLimits(t *testing.T, p pair) {
+	const limit, begin, end = 64 << 10, "GET /v1/keys/first HTTP/1.1\r\nHost: 127.0.0.1\r\nLong: ", "\r\n\r\n"
+	request := func(size int) string { return begin + strings.Repeat("h", size-len(begin)-len(end)) + end }
+	addr := strings.TrimPrefix(p.a.root, "http://")
+	require.Equal(t, 200, statusOf(hanging(t, addr, request(limit)), patience))
+	// The last byte is held back, because the port accepts what it gets in the read that reaches the limit.
+	require.Equal(t, 431, statusOf(hanging(t, addr, request(limit + 1)[:limit]), patience))
+
+	p.a.put("h", "v", "Idempotency-Key", strings.Repeat("h", 255))
+	for _, size := range []int{0, 256} {
+		p.a.is(p.a.do("PUT", "/keys/h", "v", "Idempotency-Key", strings.Repeat("h", size)), 400, "invalid")
+	}
 }
 
 func testWebPages(t *testing.T, p pair) {
