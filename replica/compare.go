@@ -29,8 +29,8 @@ type Comparison struct {
 	Index uint64
 	// Replicas has all members, in the order of Status.Members.
 	Replicas []Checksum
-	// Diverged are the addresses of the members whose state differs from that of a majority of the members. If
-	// states differ and none has a majority, it has all members that were compared.
+	// Diverged are the addresses of the members whose state differs from that of a majority of the members. It
+	// is empty if no state has a majority, because nothing shows then which members are wrong.
 	Diverged []string
 }
 
@@ -50,8 +50,8 @@ type Checksum struct {
 // Comparison describes each member.
 //
 // Compare repairs nothing, and a diverged member continues to answer. Remove it with Change, delete its
-// directory and the files of a DurableMachine, and add it again. If no state has a majority, choose one, and
-// pass its Snapshot to Restore while no client writes.
+// directory and the files of a DurableMachine, and add it again. If no state has a majority although all
+// members were compared, choose one, and pass its Snapshot to Restore while no client writes.
 func (g *Group) Compare(ctx context.Context) (Comparison, error) {
 	if _, err := g.Read(ctx, Linearizable, nil); err != nil { // for the present members
 		return Comparison{}, err
@@ -83,7 +83,7 @@ func (g *Group) Compare(ctx context.Context) (Comparison, error) {
 		c.Index, c.Replicas[i].Sum = max(c.Index, a.Index), a.Sum
 	}
 	err := c.decide()
-	if len(c.Diverged) > 0 {
+	if stderrors.Is(err, ErrDiverged) {
 		g.h.logger.Error("replicas have diverged; see Group.Compare", zap.Uint64("group", g.number), zap.Error(err))
 	}
 	return c, err
@@ -91,31 +91,36 @@ func (g *Group) Compare(ctx context.Context) (Comparison, error) {
 
 // decide sets Diverged, and returns the error of Compare.
 func (c *Comparison) decide() (err error) {
-	add := func(more error) {
-		if err != nil {
-			more = fmt.Errorf("%w; %w", err, more)
+	count, most := make(map[string]int), ""
+	for _, r := range c.Replicas {
+		if sum := string(r.Sum); r.Err == nil {
+			if count[sum]++; count[sum] > count[most] {
+				most = sum
+			}
 		}
-		err = more
 	}
-	count := make(map[string]int)
+	switch {
+	case len(count) <= 1:
+	case 2*count[most] <= len(c.Replicas):
+		err = fmt.Errorf("%w at command %d, and no state has a majority", ErrDiverged, c.Index)
+	default:
+		for _, r := range c.Replicas {
+			if r.Err == nil && string(r.Sum) != most {
+				c.Diverged = append(c.Diverged, r.Addr)
+			}
+		}
+		err = fmt.Errorf("%w at command %d: the majority differs from %s", ErrDiverged, c.Index,
+			strings.Join(c.Diverged, " and "))
+	}
 	for _, r := range c.Replicas {
 		if r.Err == nil {
-			count[string(r.Sum)]++
+			continue
 		}
-	}
-	for _, r := range c.Replicas {
-		if r.Err == nil && len(count) > 1 && count[string(r.Sum)] <= len(c.Replicas)/2 {
-			c.Diverged = append(c.Diverged, r.Addr)
+		missing := fmt.Errorf("%w: %s: %w", ErrNotCompared, r.Addr, r.Err)
+		if err != nil {
+			missing = fmt.Errorf("%w; %w", err, missing) // errors.Join would break the line
 		}
-	}
-	if len(c.Diverged) > 0 {
-		add(fmt.Errorf("%w at command %d: no majority has the state of %s", ErrDiverged, c.Index,
-			strings.Join(c.Diverged, " or ")))
-	}
-	for _, r := range c.Replicas {
-		if r.Err != nil {
-			add(fmt.Errorf("%w: %s: %w", ErrNotCompared, r.Addr, r.Err))
-		}
+		err = missing
 	}
 	return err
 }
@@ -156,7 +161,7 @@ func (g *Group) askChecksum(ctx context.Context, addr string, in checksumRequest
 		err = context.Cause(ctx)
 	case status.Code(err) == codes.Unimplemented:
 		err = errors.New("it runs an earlier release than 0.4.0")
-	case status.Code(err) == codes.FailedPrecondition:
+	case status.Code(err) != codes.Unknown:
 		err = errors.New(status.Convert(err).Message())
 	}
 	return checksumAnswer{}, err

@@ -79,7 +79,7 @@ func TestCompareNamesADivergedReplica(t *testing.T) {
 	r.apply(all[0], "z")
 	c, err := all[1].Compare(r.ctx)
 	require.ErrorIs(t, err, replica.ErrDiverged)
-	require.EqualError(t, err, "the replicas have diverged at command 3: no majority has the state of c:1")
+	require.EqualError(t, err, "the replicas have diverged at command 3: the majority differs from c:1")
 	require.Equal(t, []string{"c:1"}, c.Diverged)
 	expectSums(t, c, map[string]string{"a:1": "x y z", "b:1": "x y z", "c:1": "wrong y z"})
 	require.Contains(t, <-logged, err.Error())
@@ -98,7 +98,8 @@ func TestCompareNamesADivergedReplica(t *testing.T) {
 }
 
 func TestCompareWithAMemberDown(t *testing.T) {
-	r := newRig(t)
+	r, logged := newRig(t), make(divergences, 10)
+	r.config.Logger = slog.New(slog.NewTextHandler(logged, nil))
 	all := r.found("a:1", "b:1", "c:1")
 	r.lead(all[0])
 	r.apply(all[0], "x")
@@ -106,6 +107,7 @@ func TestCompareWithAMemberDown(t *testing.T) {
 	c, err := all[0].Compare(r.ctx)
 	require.ErrorIs(t, err, replica.ErrNotCompared)
 	require.ErrorContains(t, err, "a member was not compared: c:1: ")
+	require.NotContains(t, err.Error(), "rpc error")
 	require.NotErrorIs(t, err, replica.ErrDiverged)
 	expectSums(t, c, map[string]string{"a:1": "x", "b:1": "x", "c:1": "!"})
 
@@ -113,7 +115,9 @@ func TestCompareWithAMemberDown(t *testing.T) {
 	c, err = all[0].Compare(r.ctx)
 	require.ErrorIs(t, err, replica.ErrNotCompared)
 	require.ErrorIs(t, err, replica.ErrDiverged)
-	require.ElementsMatch(t, []string{"a:1", "b:1"}, c.Diverged, "nothing shows which one is right")
+	require.ErrorContains(t, err, "diverged at command 1, and no state has a majority; a member was not compared: c:1")
+	require.Empty(t, c.Diverged, "the manual's repair would delete the right state too")
+	require.Len(t, logged, 1)
 }
 
 func TestCompareBesideWrites(t *testing.T) {

@@ -38,7 +38,8 @@ func (g *Group) checksumAt(ctx context.Context, mark uint64, ready func()) (none
 	}
 	w := &markWait{ctx, fail, make(chan checksumAnswer, 1)}
 	err = g.marks.add(mark, w)
-	if g.leave(); err != nil {
+	g.leave()
+	if err != nil {
 		return none, err
 	}
 	defer func() {
@@ -46,7 +47,8 @@ func (g *Group) checksumAt(ctx context.Context, mark uint64, ready func()) (none
 			g.marks.count.Add(-1)
 		}
 	}()
-	for ready(); ; {
+	ready()
+	for {
 		select {
 		case a := <-w.answer:
 			return a, nil
