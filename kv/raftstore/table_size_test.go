@@ -27,7 +27,8 @@ const largePairs = 24_000
 func largeKey(i int) []byte { return fmt.Appendf(nil, "k%06d", i) }
 
 func newLargeRegion(t *testing.T) *largeRegion {
-	r := &largeRegion{t: t, opts: pebbledb.Options{Dir: "db", FS: vfs.NewMem()}}
+	// ShortLived holds compactions back. One that ends between two probes makes them disagree, and the region is read.
+	r := &largeRegion{t: t, opts: pebbledb.Options{Dir: "db", FS: vfs.NewMem(), ShortLived: true}}
 	r.flush()
 	t.Cleanup(func() { require.NoError(t, r.db.Close()) })
 	r.each(0, largePairs, 1, func(b engine.Batch, key []byte) { b.Put(engine.Default, key, make([]byte, 1024)) })
