@@ -27,7 +27,7 @@ const largePairs = 24_000
 func largeKey(i int) []byte { return fmt.Appendf(nil, "k%06d", i) }
 
 func newLargeRegion(t *testing.T) *largeRegion {
-	// ShortLived holds compactions back. One that ends between two probes makes them disagree, and the region is read.
+	// ShortLived holds compactions back. If one ends between two probes, they disagree, and the region is read.
 	r := &largeRegion{t: t, opts: pebbledb.Options{Dir: "db", FS: vfs.NewMem(), ShortLived: true}}
 	r.flush()
 	t.Cleanup(func() { require.NoError(t, r.db.Close()) })

@@ -61,7 +61,7 @@ func TestCrashAnywhere(t *testing.T) {
 			w := enginetest.NewWorkload(rng)
 			for range 3 {
 				cut := &powerCut{fs: fs, workload: w, in: 1 + rng.IntN(400), rng: rand.New(rand.NewPCG(seed, 2))}
-				db, err := pebbledb.Open(small(errorfs.Wrap(fs, cut)))
+				db, err := pebbledb.Open(small(cut.disk()))
 				require.NoError(t, err)
 				if seed%2 == 1 {
 					db.SeparateValuesFrom(1)
@@ -93,6 +93,22 @@ type powerCut struct {
 	in      int
 	after   *vfs.MemFS
 	durable int
+}
+
+// disk returns the file system whose calls lead to the cut.
+func (c *powerCut) disk() vfs.FS { return errorfs.Wrap(lockedLinks{c.fs, &c.mu}, c) }
+
+// lockedLinks keeps links apart from the copy. MemFS.Link takes its two locks in the opposite order of the
+// other methods, so it can deadlock while CrashClone waits.
+type lockedLinks struct {
+	*vfs.MemFS
+	mu *sync.Mutex
+}
+
+func (l lockedLinks) Link(from, to string) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.MemFS.Link(from, to)
 }
 
 func (c *powerCut) MaybeError(op errorfs.Op) error {
@@ -128,7 +144,7 @@ func TestCrashWhileOpening(t *testing.T) {
 			fs = crashed
 		}
 		cut := &powerCut{fs: fs, workload: w, in: (at + 1) / 2, rng: rng}
-		db, err := pebbledb.Open(small(errorfs.Wrap(fs, cut)))
+		db, err := pebbledb.Open(small(cut.disk()))
 		require.NoError(t, err)
 		require.NoError(t, db.Close())
 		if cut.after == nil {

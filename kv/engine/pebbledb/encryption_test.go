@@ -15,7 +15,6 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/internal/encryption"
@@ -105,7 +104,7 @@ func TestEncryptedCrashAnywhere(t *testing.T) {
 			keys := vault.Start(t, now[0], now[1])
 			check.encrypted.Store(keys.Current() != 0)
 			cut := &powerCut{fs: fs, workload: w, in: 1 + rng.IntN(600), rng: rand.New(rand.NewPCG(seed, 2))}
-			files := encryptedfs.New(labelledFS{errorfs.Wrap(fs, cut), check}, "/db", keys)
+			files := encryptedfs.New(labelledFS{cut.disk(), check}, "/db", keys)
 			db, err := pebbledb.Open(small(files))
 			require.NoError(t, err, "seed %d", seed)
 			if seed%2 == 1 {

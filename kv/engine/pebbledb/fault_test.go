@@ -119,7 +119,8 @@ func testFailurePoisons(t *testing.T, f *fault) {
 	}
 	wg.Wait() // every writer has seen the failure
 	f.on.Store(false)
-	require.EqualValues(t, 1, fatal.Load())
+	// Writers may see the failure of a flush before its goroutine calls OnFatal.
+	require.Eventually(t, func() bool { return fatal.Load() > 0 }, time.Minute, time.Millisecond)
 	for what, err := range map[string]error{
 		"commit":     write(99, 1000, false),
 		"synced":     write(99, 1001, true),

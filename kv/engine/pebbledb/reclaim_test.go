@@ -296,8 +296,9 @@ func TestSmallCompactionsPassOneThatDoesNotFit(t *testing.T) {
 	v.SetFull(true)
 	v.replace(8, 16)    // the larger garbage, in a table whose rest does not fit
 	v.replace(100, 105) // the smaller one
-	require.Eventually(t, func() bool { return !v.Settled() && v.stored() <= 34 }, time.Minute, time.Millisecond)
-	require.NotZero(t, refused.Load())
+	// Pebble counts the tombstones in the background, so either compaction may be tried first.
+	require.Eventually(t, func() bool { return !v.Settled() && v.stored() <= 34 && refused.Load() > 0 },
+		time.Minute, time.Millisecond)
 	v.Settled()
 	before := refused.Load()
 	for range 10 {
