@@ -141,6 +141,9 @@ func crashAnywhere(t *testing.T, cuts int, adjust func(*Options)) {
 			off := &failingFS{FS: fs, in: 20 + rng.IntN(400), as: errPower}
 			opts := small(off)
 			opts.InCaller = rng.IntN(2) == 0
+			if crash%25 == 12 {
+				opts.SegmentBytes = 16 << 20 // the batches count as small, so new segments get zeros
+			}
 			adjust(&opts)
 			l, err := Open(opts)
 			require.NoError(t, err, "seed %d, crash %d", seed, crash)
