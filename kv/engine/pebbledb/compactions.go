@@ -1,6 +1,8 @@
 package pebbledb
 
 import (
+	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -149,8 +151,22 @@ func (c *compactions) lookRound() {
 	c.granted.Broadcast()
 }
 
+// canceledCompaction is the text of a panic in pebble's Schedule. Pebble remembers the waiting compaction that
+// it has chosen, even if that is a manual one whose context ends. Schedule then forgets it, panics before any
+// other change, and releases its locks. So the permission can be offered again.
+const canceledCompaction = "did not find manual compaction"
+
 // offer gives the engine a permission if a compaction waits.
-func (c *compactions) offer() bool {
+func (c *compactions) offer() (taken bool) {
+	defer func() {
+		switch cause := recover(); {
+		case cause == nil:
+		case strings.Contains(fmt.Sprint(cause), canceledCompaction):
+			taken = c.offer()
+		default:
+			panic(cause)
+		}
+	}()
 	waiting, _ := c.db.GetWaitingCompaction()
 	return waiting && c.db.Schedule(c)
 }

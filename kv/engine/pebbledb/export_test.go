@@ -28,6 +28,15 @@ func (d *DB) EndCompactionPause() {
 	})
 }
 
+// HoldCompactions sets whether compactions wait instead of beginning.
+func (d *DB) HoldCompactions(hold bool) { d.checked.Store(!hold) }
+
+// CompactionWaits reports whether pebble has chosen a compaction that waits for its permission.
+func (d *DB) CompactionWaits() bool {
+	waits, _ := d.pdb.GetWaitingCompaction()
+	return waits
+}
+
 // UsualCompactions returns how many compactions pebble may run at the same time without a backlog.
 func (d *DB) UsualCompactions() int {
 	usual, _ := d.popts.CompactionConcurrencyRange()
@@ -47,8 +56,7 @@ func (d *DB) Settled() bool {
 	})
 	d.reschedule()
 	m := d.pdb.Metrics()
-	waits, _ := d.pdb.GetWaitingCompaction()
-	return done && !waits && m.Compact.NumInProgress+m.Flush.NumInProgress == 0 &&
+	return done && !d.CompactionWaits() && m.Compact.NumInProgress+m.Flush.NumInProgress == 0 &&
 		m.Table.InitialStatsCollectionComplete && m.Table.PendingStatsCollectionCount == 0 &&
 		before == d.pdb.DebugCurrentVersion()
 }

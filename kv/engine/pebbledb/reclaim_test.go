@@ -329,6 +329,29 @@ func TestCompact(t *testing.T) {
 	require.ErrorIs(t, v.Compact(t.Context()), engine.ErrClosed)
 }
 
+// A compaction may be canceled while it waits for its permission. The engine goes on, and so do later ones.
+func TestCancelAWaitingCompaction(t *testing.T) {
+	v := openValues(t, 64<<10, nil)
+	v.fill(0, 8)
+	require.NoError(t, v.Compact(t.Context()))
+	v.settle()
+
+	v.HoldCompactions(true)
+	ctx, cancel := context.WithCancel(t.Context())
+	result := make(chan error, 1)
+	go func() { result <- v.Compact(ctx) }()
+	require.Eventually(t, v.CompactionWaits, time.Minute, time.Millisecond)
+	cancel()
+	require.ErrorIs(t, <-result, context.Canceled)
+	v.HoldCompactions(false)
+	require.Eventually(t, func() bool { return !v.CompactionWaits() }, time.Minute, time.Millisecond)
+
+	v.deleteKeys(0, 4)
+	require.NoError(t, v.Compact(t.Context()))
+	require.Equal(t, 4, v.stored())
+	v.compare()
+}
+
 // After a range was cut out of a table, pebble alone rewrites the table's blob file without end.
 func TestNoEndlessRewriteAfterHealing(t *testing.T) {
 	for _, restart := range []bool{false, true} {
