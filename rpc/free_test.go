@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"maps"
 	"net"
 	"testing"
 
@@ -13,7 +14,7 @@ func TestFreeAddresses(t *testing.T) {
 	taken, err := net.Listen("tcp", first[0])
 	require.NoError(t, err)
 	defer taken.Close()
-	tried.Add(^uint32(0)) // try the same port again
+	search.tried-- // try the same port again
 	more, err := FreeAddresses("127.0.0.1", 3)
 	require.NoError(t, err)
 	require.Len(t, more, 3)
@@ -22,4 +23,20 @@ func TestFreeAddresses(t *testing.T) {
 
 	_, err = FreeAddresses("192.0.2.1", 1) // reserved for documentation: no machine has it
 	require.ErrorContains(t, err, "there are no free ports")
+}
+
+// Another process gets none of the addresses, although no server listens at them yet.
+func TestFreeAddressesOfTwoProcessesDiffer(t *testing.T) {
+	began := search.tried
+	first, err := FreeAddresses("127.0.0.1", 2*blockPorts)
+	require.NoError(t, err)
+
+	held := search.reserved
+	search.tried, search.reserved = began, map[int]net.PacketConn{} // as in a process that begins at the same port
+	defer func() { maps.Copy(search.reserved, held) }()
+	second, err := FreeAddresses("127.0.0.1", 2*blockPorts)
+	require.NoError(t, err)
+	for _, addr := range second {
+		require.NotContains(t, first, addr)
+	}
 }

@@ -151,9 +151,9 @@ func (c *compactions) lookRound() {
 	c.granted.Broadcast()
 }
 
-// canceledCompaction is the text of a panic in pebble's Schedule. Pebble remembers the waiting compaction that
-// it has chosen, even if that is a manual one whose context ends. Schedule then forgets it, panics before any
-// other change, and releases its locks. So the permission can be offered again.
+// canceledCompaction is the text of a panic in pebble's Schedule. Pebble remembers the waiting compaction
+// that it has chosen, even if that is a manual one whose context ends. Schedule then forgets it, panics
+// before any other change, and releases its locks. So the permission can be offered again.
 const canceledCompaction = "did not find manual compaction"
 
 // offer gives the engine a permission if a compaction waits.
