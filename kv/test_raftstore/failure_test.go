@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/eraftpb"
+	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/config"
@@ -54,6 +56,14 @@ func (o *outcomes) total() int {
 	return o.answers
 }
 
+// noAppends drops the entries that a store sends. Its heartbeats pass, so it commits nothing and still leads,
+// however long the test takes to propose. A partition would depose it after an election timeout.
+type noAppends struct{ store uint64 }
+
+func (f noAppends) Before(msg *raft_serverpb.RaftMessage) bool {
+	return msg.FromPeer.GetStoreId() != f.store || msg.Message.GetMsgType() != eraftpb.MessageType_MsgAppend
+}
+
 // S12, S25: every proposed write is answered exactly once, also if its leader is partitioned away, replaced
 // or stopped. A write that is already in the log is undetermined, not rejected, because the next leader may
 // commit it.
@@ -71,14 +81,15 @@ func TestEveryProposalIsAnsweredOnce(t *testing.T) {
 		require.Equal(t, 1, o.applied)
 
 		others := []uint64{leader.StoreId%3 + 1, (leader.StoreId+1)%3 + 1}
-		c.AddFilter(&PartitionFilter{[]uint64{leader.StoreId}, others})
+		c.AddFilter(noAppends{leader.StoreId})
 		last := n.store.View(r.Id).Log.Last
 		const sent = 200
 		for i := range sent {
 			n.store.Propose(o.proposal(t, r.Id, fmt.Sprint(i)))
 		}
+		c.Eventually(func() bool { return n.store.View(r.Id).Log.Last > last }, "some have reached the log")
+		c.AddFilter(&PartitionFilter{[]uint64{leader.StoreId}, others})
 		if round%2 == 0 {
-			c.Eventually(func() bool { return n.store.View(r.Id).Log.Last > last }, "some have reached the log")
 			c.StopServer(leader.StoreId)
 		}
 		c.Eventually(func() bool { return o.total() == sent+1 }, "the cut-off leader answers all")
@@ -123,9 +134,12 @@ func TestFailedSyncStopsTheStore(t *testing.T) {
 // S22: a store also stops if a write to its data engine fails. The writes in the failed batch are
 // undetermined, and never acknowledged.
 func TestFailedApplyStopsTheStore(t *testing.T) {
-	c := newCluster(t, 3, config.NewTestConfig())
+	// The test's write must be the one that fails. A single store has only one election, and the first put
+	// waits until the empty entry of that election is applied.
+	c := newCluster(t, 1, config.NewTestConfig())
 	c.Start()
 	defer c.Shutdown()
+	c.MustPut([]byte("k"), []byte("before"))
 	r := c.GetRegion([]byte("k"))
 	leader := c.awaitLeader(r.Id)
 	n := c.node(leader.StoreId)
@@ -160,7 +174,7 @@ func TestQueuesAreBounded(t *testing.T) {
 
 	// No write can be committed, so the waiting writes fill the budget, and all further writes are rejected as
 	// busy.
-	c.AddFilter(&PartitionFilter{[]uint64{leader.StoreId}, others})
+	c.AddFilter(noAppends{leader.StoreId})
 	var o outcomes
 	busy := 0
 	for range 20 {
@@ -177,6 +191,7 @@ func TestQueuesAreBounded(t *testing.T) {
 		}
 		n.store.Propose(p)
 	}
+	c.AddFilter(&PartitionFilter{[]uint64{leader.StoreId}, others})
 	c.Eventually(func() bool { return o.total() == 20 }, "all are answered in the end")
 	require.GreaterOrEqual(t, busy, 9)
 	c.ClearFilters()

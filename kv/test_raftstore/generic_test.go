@@ -94,6 +94,9 @@ func (g generic) round(c *Cluster, written []int, length time.Duration) {
 		}()
 	}
 	<-time.After(length)
+	if g.split && g.sample { // on a busy machine, the only round may be too short for a split
+		c.Eventually(func() bool { return len(c.GetRegion(nil).EndKey) > 0 }, "the first region is split")
+	}
 	stop.Store(true)
 	faults.Wait()
 	c.ClearFilters()

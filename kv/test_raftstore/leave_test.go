@@ -22,6 +22,10 @@ func TestLeadersLeaveBeforeTheirStore(t *testing.T) {
 	c.MustPut([]byte("a"), []byte("1"))
 	regions := c.split("h", "p")
 	require.Len(t, regions, 3)
+	// Leave does not wait for a region that its store begins to lead later, so all elections must be over.
+	for _, key := range []string{"a", "h", "p"} {
+		c.MustPut([]byte(key), []byte("1"))
+	}
 	leads := func(region uint64) uint64 { return c.awaitLeader(region).StoreId }
 	for range 2 {
 		store := leads(regions[0].Id)

@@ -185,12 +185,18 @@ func (c *Cluster) Scan(start, end []byte) [][]byte {
 }
 
 // MustTransferLeader transfers the leadership to the region's peer on to's store, whatever id that peer has.
+// It waits until that peer has applied the earlier entries: until then its region may be out of date.
 func (c *Cluster) MustTransferLeader(regionID uint64, to *metapb.Peer) {
 	c.t.Helper()
 	c.Eventually(func() bool {
 		leader := c.LeaderOfRegion(regionID)
 		if leader.GetStoreId() == to.StoreId {
-			return true
+			n := c.node(to.StoreId)
+			if n == nil {
+				return false
+			}
+			v := n.store.View(regionID)
+			return v != nil && v.Ready
 		}
 		if r := c.shape(regionID); r != nil && region.FindPeerOn(r, to.StoreId) != nil {
 			_ = c.admin(regionID, nil, machine.TransferLeader{To: region.FindPeerOn(r, to.StoreId)})

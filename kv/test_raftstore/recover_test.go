@@ -21,7 +21,7 @@ func (c *Cluster) force(store uint64, f apply.RecoverRequest) error {
 	select {
 	case err := <-answer:
 		return err
-	case <-time.After(requestTimeout):
+	case <-time.After(patience):
 		return errors.New("no answer")
 	}
 }

@@ -31,6 +31,9 @@ func TestOnePartition2B(t *testing.T) {
 	c.Eventually(func() bool {
 		return string(c.engineValue(4, []byte("k1"))) == "v1" && string(c.engineValue(5, []byte("k1"))) == "v1"
 	}, "the minority catches up")
+	for _, store := range []uint64{1, 2} { // the next minority: a follower applies a write after its answer
+		c.MustHaveValue(store, "k1", "v1")
+	}
 
 	// The leader is in the minority: the others elect another leader, and the data of the minority does not
 	// change.

@@ -130,8 +130,9 @@ func TestSplitOnRequest(t *testing.T) {
 			keys[i] = []byte(at[i])
 		}
 		c.Eventually(func() bool {
-			last = c.try([]byte(key), func(ctx context.Context, n *storeNode, to storage.Target) (err error) {
-				parts, err = n.storage.Split(ctx, to, keys)
+			last = c.try([]byte(key), func(_ context.Context, n *storeNode, to storage.Target) (err error) {
+				// No time limit: a split that is given up still happens, and the next one differs.
+				parts, err = n.storage.Split(t.Context(), to, keys)
 				return err
 			})
 			var outside *region.KeyNotInRegionError
