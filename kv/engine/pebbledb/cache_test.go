@@ -27,7 +27,9 @@ func TestCacheIsResized(t *testing.T) {
 		require.NoError(t, b.Commit(false))
 		require.NoError(t, b.Close())
 	}
-	require.NoError(t, db.Flush())
+	// A compaction that ends later would remove the blocks of its input from the cache.
+	require.NoError(t, db.FlushNow())
+	require.Eventually(t, db.Settled, waitLimit, waitTick)
 	cached := func() uint64 {
 		for range 3 {
 			s := db.NewSnapshot()

@@ -46,6 +46,7 @@ func TestApproximateSizeIsThatOfTheData(t *testing.T) {
 func TestStoredIncludesTheMemtables(t *testing.T) {
 	db, err := Open(Options{Dir: "db", FS: vfs.NewMem()})
 	require.NoError(t, err)
+	db.HoldCompactions(true) // one that follows the flush would drop the deletes
 	batch := db.NewBatch()
 	for i := range 30_000 {
 		if key := fmt.Appendf(nil, "k%06d", i); i%3 > 0 {
