@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"math/rand"
@@ -14,6 +15,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -105,7 +107,8 @@ func TestSnapshot(t *testing.T) {
 // without such an engine.
 func TestSnapshotOfTables(t *testing.T) {
 	d := new(directory)
-	one, two, three := start(t, d, 1, "127.0.0.1:0"), start(t, d, 2, "127.0.0.1:0"), start(t, d, 3, "127.0.0.1:0")
+	one := start(t, d, 1, "127.0.0.1:0", awaitingHeaders)
+	two, three := start(t, d, 2, "127.0.0.1:0"), start(t, d, 3, "127.0.0.1:0")
 	open := func() *pebbledb.DB {
 		e, err := pebbledb.Open(pebbledb.Options{Dir: t.TempDir()})
 		require.NoError(t, err)
@@ -144,6 +147,30 @@ func TestSnapshotOfTables(t *testing.T) {
 	}
 	require.NoError(t, from.Close())
 	require.NoError(t, to.Close())
+}
+
+// awaitingHeaders makes a sender wait for the receiver's header without a limit. On a busy machine the header
+// can take longer than tableFormWait, and then pairs are sent.
+func awaitingHeaders(o *Options) {
+	wrap := func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string,
+		open grpc.Streamer, opts ...grpc.CallOption,
+	) (grpc.ClientStream, error) {
+		stream, err := open(ctx, desc, conn, method, opts...)
+		return headerAwaiter{stream}, err
+	}
+	o.Dial = func(addr string) (*grpc.ClientConn, error) {
+		return rpc.Dial(addr, rpc.Security{}, grpc.WithChainStreamInterceptor(wrap))
+	}
+}
+
+type headerAwaiter struct{ grpc.ClientStream }
+
+func (s headerAwaiter) SendMsg(m any) error {
+	err := s.ClientStream.SendMsg(m)
+	if err == nil {
+		_, _ = s.Header() // an error is the stream's, and shows at its next use
+	}
+	return err
 }
 
 // A receiver that does not name a table form, such as one of an earlier release, gets pairs.
@@ -341,6 +368,8 @@ func TestSnapshotBreaksWhileItIsMade(t *testing.T) {
 	eventually(t, func() bool { return len(one.sentSnapshots()) == 1 }, "reported")
 	require.Equal(t, []string{"region 7 peer 20 false"}, one.sentSnapshots())
 	eventually(t, func() bool { names, err := two.files.List(); return err == nil && len(names) == 0 }, "cleared away")
+	// The receiver removes the file first, and refuses the same snapshot until its transfer has ended.
+	eventually(t, func() bool { return two.receives.Load() == 0 }, "ended")
 	require.Empty(t, two.messages())
 	build(t, one, 7, chunkSize)
 	one.Send(list(snapshotMessage(1, 2, 7)))
