@@ -70,23 +70,23 @@ func TestAFailedStartIsNotReady(t *testing.T) {
 	require.Error(t, <-outcome)
 }
 
-// moody is a service that the test can make stuck.
+// moody is a service that is stuck after wellFor checks. It does not wait for the test to say so, because
+// further messages could fill the socket's queue, which blocks their sender.
 type moody struct {
 	*service
-	stuck atomic.Bool
 	asked atomic.Int64
-	well  atomic.Int64 // number of calls while not stuck
 }
 
+const wellFor = 3
+
 func (m *moody) Stuck(limit time.Duration) error {
-	m.asked.Add(1)
+	asked := m.asked.Add(1)
 	if limit != 20*time.Millisecond {
 		return errors.Errorf("asked about %v", limit)
 	}
-	if m.stuck.Load() {
+	if asked > wellFor {
 		return errors.New("the log writer hangs")
 	}
-	m.well.Add(1)
 	return nil
 }
 
@@ -97,18 +97,12 @@ func TestTheWatchdogIsFedWhileNothingIsStuck(t *testing.T) {
 	s, d := &moody{service: newService()}, &Daemon{}
 	outcome, _ := run(t, d, func(context.Context) (Service, error) { return s, nil })
 	require.Equal(t, "READY=1", next())
-	for range 3 {
+	for range wellFor {
 		require.Equal(t, "WATCHDOG=1", next())
 	}
-	s.stuck.Store(true)
-	asked := s.asked.Load()
-	require.Eventually(t, func() bool { return s.asked.Load() > asked+5 }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return s.asked.Load() > wellFor+5 }, time.Minute, time.Millisecond)
 	d.signals <- syscall.SIGTERM
-	fed := int64(3)
-	for next() == "WATCHDOG=1" {
-		fed++ // was already sent
-	}
-	require.Equal(t, s.well.Load(), fed, "once for each time that nothing was stuck")
+	require.Equal(t, "STOPPING=1", next(), "fed once for each time that nothing was stuck")
 	close(s.release)
 	require.NoError(t, <-outcome)
 }

@@ -236,13 +236,18 @@ func TestBatchCommandsRegionThatHangs(t *testing.T) {
 		c.send(100, putCmd(there, "k", large))
 		c.send(101, putCmd(there, "k", large))
 		(<-held)(nil)
+		answered := make(chan map[uint64]*streamResponse, 1)
+		go func() {
+			defer close(answered)
+			answered <- c.receive(2)
+		}()
+		var answers map[uint64]*streamResponse
 		select { // either order is possible, because other goroutines may be faster or much slower than this one
 		case done := <-held:
 			done(nil)
-			got = true
-		case <-time.After(time.Second):
+			got, answers = true, <-answered
+		case answers = <-answered:
 		}
-		answers := c.receive(2)
 		require.Equal(t, &kvrpcpb.RawPutResponse{}, answers[100].GetRawPut())
 		require.Equal(t, got, answers[101].GetRawPut().RegionError == nil)
 	}

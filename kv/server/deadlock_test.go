@@ -66,29 +66,34 @@ func TestDeadlock(t *testing.T) {
 		Dial:     dial,
 	})
 
+	start := uint64(0)
 	for name, stores := range map[string][2]*Server{
 		"on the detector": {detector.server, detector.server}, "on another store": {remote.server, remote.server},
 		"on two stores": {detector.server, remote.server}, "without the detector": {alone.server, alone.server},
 	} {
+		// Each case has its own transactions and keys. The detector may still know the waits of the previous case,
+		// whose survivor may hold a lock.
+		start += 100
+		first, second, keyA, keyB := start+10, start+20, "a "+name, "b "+name
 		t.Run(name, func(t *testing.T) {
 			a, b := stores[0], stores[1]
-			require.Nil(t, lockKey(a, 10, "a"))
-			require.Nil(t, lockKey(b, 20, "b"))
+			require.Nil(t, lockKey(a, first, keyA))
+			require.Nil(t, lockKey(b, second, keyB))
 			type end struct {
 				txn  uint64
 				err  *kvrpcpb.KeyError
 				held func()
 			}
 			ends := make(chan end, 2)
-			go func() { ends <- end{10, lockKey(b, 10, "b"), func() { unlockKey(a, 10, "a") }} }()
-			go func() { ends <- end{20, lockKey(a, 20, "a"), func() { unlockKey(b, 20, "b") }} }()
+			go func() { ends <- end{first, lockKey(b, first, keyB), func() { unlockKey(a, first, keyA) }} }()
+			go func() { ends <- end{second, lockKey(a, second, keyA), func() { unlockKey(b, second, keyB) }} }()
 
 			victim := <-ends
-			d := victim.err.GetDeadlock()
+			d, survivor := victim.err.GetDeadlock(), first+second-victim.txn
 			require.NotNil(t, d, "%v", victim.err)
-			require.Equal(t, 30-victim.txn, d.LockTs)
+			require.Equal(t, survivor, d.LockTs)
 			require.Len(t, d.WaitChain, 2)
-			require.Equal(t, []uint64{30 - victim.txn, victim.txn}, []uint64{d.WaitChain[0].Txn, d.WaitChain[1].Txn})
+			require.Equal(t, []uint64{survivor, victim.txn}, []uint64{d.WaitChain[0].Txn, d.WaitChain[1].Txn})
 			require.Equal(t, d.WaitChain[0].KeyHash, d.DeadlockKeyHash)
 			require.Positive(t, a.metrics.conflicts.deadlock.Load()+b.metrics.conflicts.deadlock.Load())
 			victim.held()

@@ -76,7 +76,9 @@ func TestSlowLog(t *testing.T) {
 		ask(context.Background(), s, &kvrpcpb.GetRequest{Key: []byte("b"), Version: 1})
 	}
 	require.Less(t, lines.Len(), 3*slowLines)
-	require.Positive(t, s.slow.dropped.Load())
+	// If the last request gets a line, that line reports the count and resets it.
+	reported := lines.FilterFieldKey("slow requests without a line").Len() > 0
+	require.True(t, reported || s.slow.dropped.Load() > 0, "requests without a line are counted")
 }
 
 // The line of a slow raw put has the time that the store spent on its own log meanwhile.

@@ -248,6 +248,7 @@ func TestWaitingWritesAreCheckedAgain(t *testing.T) {
 		Reserved: reserved.Load,
 	}), t.Context()
 	defer func() { s.Drain(); s.Wait() }()
+	s.executor.machine.After = func(time.Duration, func()) {} // or the wait would end after a second
 	lock := func(start uint64) *kvrpcpb.PessimisticLockResponse {
 		resp, err := s.KvPessimisticLock(ctx, &kvrpcpb.PessimisticLockRequest{
 			Mutations:   []*kvrpcpb.Mutation{{Op: kvrpcpb.Op_PessimisticLock, Key: []byte("x1")}},
