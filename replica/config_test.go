@@ -300,6 +300,7 @@ func TestDurableMachine(t *testing.T) {
 			require.NoError(t, err)
 		}
 	}
+	until(t, ctx, "the group has a snapshot", func() bool { return g.Status().Snapshot > 0 }) // Close ends its writer
 	check := func(g *replica.Group, want int) {
 		_, err := g.Read(ctx, replica.Linearizable, func() { require.Len(t, f.All, want) })
 		require.NoError(t, err)

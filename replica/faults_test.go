@@ -76,9 +76,13 @@ func startCrowd(t *testing.T, ctx context.Context, groups func() []*replica.Grou
 		_, err := all[try%len(all)].Apply(short, []byte(word), options...)
 		return err
 	}
+	var registered sync.WaitGroup
+	defer registered.Wait() // the caller may close the host at which the clients register
 	for client := range 16 {
+		registered.Add(1)
 		c.clients.Go(func() {
 			id, err := groups()[0].RegisterClient(ctx)
+			registered.Done()
 			assert.NoError(t, err)
 			for seq := uint64(1); stopped.Err() == nil; seq++ {
 				word, once := fmt.Sprint(client, ".", seq), replica.Once(id, seq)

@@ -145,7 +145,11 @@ func TestHangingMachine(t *testing.T) {
 		_, err := nodes[0].Create(ctx, group, addrs)
 		require.NoError(t, err)
 	}
-	leader := slices.Index(addrs, nodes[0].Group(1).Status().Leader.Addr)
+	leader := -1
+	until(t, ctx, "the host knows the leader", func() bool { // Create does not wait for the election
+		leader = slices.Index(addrs, nodes[0].Group(1).Status().Leader.Addr)
+		return leader >= 0
+	})
 	for i, n := range nodes {
 		if i != leader {
 			close(n.hang)
@@ -239,8 +243,14 @@ func TestCreateWithOtherMembers(t *testing.T) {
 	}
 	stop()
 	require.Error(t, <-ended) // of the last call: it was stopped, or met the other list
-	_, err := second.Create(ctx, 1, addrs[:2])
-	require.NoError(t, err)
+	// A request of the stopped call may still be served.
+	until(t, ctx, "both hosts forget the lists", func() bool {
+		_, err := second.Create(ctx, 1, addrs[:2])
+		if err != nil {
+			require.ErrorContains(t, err, "its members are")
+		}
+		return err == nil
+	})
 	require.NoError(t, first.Close())
 	require.NoError(t, second.Close())
 }
