@@ -144,7 +144,7 @@ func TestBadHeartbeatsAreRefused(t *testing.T) {
 // A stream ends with the leadership, so that its store looks for the next leader and reports all regions
 // again.
 func TestHeartbeatStreamEndsWithTheTerm(t *testing.T) {
-	r := newRig(t)
+	r := newRig(t, defaultLease)
 	r.bootstrap()
 	beats := r.heartbeats()
 	r.report(beats, firstRegion())
@@ -169,6 +169,9 @@ func TestRegionsAreThereAfterRestart(t *testing.T) {
 	saved := func() bool {
 		res, err := r.etcd().Get(r.ctx, r.regionKey(2))
 		require.NoError(t, err)
+		if len(res.Kvs) == 0 { // the first report displaces region 2, and may be saved alone
+			return false
+		}
 		var m metapb.Region
 		require.NoError(t, m.Unmarshal(res.Kvs[0].Value))
 		return string(m.StartKey) == "m"

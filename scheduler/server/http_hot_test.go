@@ -16,6 +16,9 @@ func TestHotRegionsAreShown(t *testing.T) {
 			q.Interval = &pdpb.TimeInterval{StartTimestamp: 60 * i, EndTimestamp: 60 * (i + 1)}
 		})
 	}
+	// Each report changes the rates. A stream keeps its order, so this one shows that all have arrived.
+	r.report(beats, regionAt(9, "m", "", 2, 5, 1, 2, 3))
+	r.eventually(9, func(g *pdpb.GetRegionResponse) bool { return g.GetRegion().GetRegionEpoch().GetConfVer() == 5 })
 	require.Eventually(t, func() bool {
 		return shows[map[string]map[string]object](r, "/hotspot/regions/write")["as_leader"]["1"]["regions_count"] == 1.0
 	}, soon, poll)

@@ -30,6 +30,11 @@ func TestStoresAreSteered(t *testing.T) {
 	r.does("POST", "/store/1/weight", `{"leader":2,"region":4}`, "The store's weight is updated.")
 	r.does("POST", "/store/1/limit", `{"rate":5,"type":"add-peer"}`, "The store's limit is updated.")
 	r.does("POST", "/stores/limit", `{"rate":30,"type":"remove-peer"}`, "Set store limit successfully.")
+	// An offline store that reports no region becomes a tombstone within a second.
+	_, err := r.pd.StoreHeartbeat(r.ctx, &pdpb.StoreHeartbeatRequest{
+		Header: r.header(), Stats: &pdpb.StoreStats{StoreId: 4, RegionCount: 1},
+	})
+	require.NoError(t, err)
 	r.does("DELETE", "/store/4", "", "The store is set as Offline.")
 	for range 2 {
 		require.Equal(t, []any{object{"key": "zone", "value": "z1"}}, metaOfStore(r, "1")["labels"])

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pingcap/kvproto/pkg/pdpb"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -161,8 +162,7 @@ func TestMetrics(t *testing.T) {
 	r.eventually(2, func(g *pdpb.GetRegionResponse) bool { return g.GetLeader() != nil })
 	_, err := r.tso(3)
 	require.NoError(t, err)
-	_, body := r.get("/metrics")
-	for _, line := range []string{
+	lines := []string{
 		`pd_cluster_status{type="store_up_count"} 1`,
 		`pd_cluster_status{type="region_count"} 1`,
 		`pd_cluster_status{type="leader_count"} 1`,
@@ -170,8 +170,12 @@ func TestMetrics(t *testing.T) {
 		`pd_scheduler_region_heartbeat{status="ok",store="store-1",type="report"} 1`,
 		`pd_tso_events{type="save"} `,
 		`pd_server_handle_tso_batch_size_count 1`,
-	} {
-		require.Contains(t, body, line)
 	}
+	require.EventuallyWithT(t, func(t *assert.CollectT) { // a request is counted after its effect is visible
+		_, body := r.get("/metrics")
+		for _, line := range lines {
+			require.Contains(t, body, line)
+		}
+	}, soon, poll)
 	r.restart() // the next scheduler can use the registry
 }

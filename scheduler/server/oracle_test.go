@@ -106,7 +106,7 @@ func TestTsoConcurrentStreams(t *testing.T) {
 // P1, P2: over restarts and failovers, with clock steps of up to an hour in either direction, timestamps
 // strictly increase and ids are unique and increasing.
 func TestTimestampsAndIDsIncreaseOverRestartsAndClockSteps(t *testing.T) {
-	r := newRig(t)
+	r := newRig(t, defaultLease)
 	rnd := rand.New(rand.NewPCG(1, 2))
 	var lastTS, lastID uint64
 	ask := func() {
@@ -138,7 +138,7 @@ func TestTimestampsAndIDsIncreaseOverRestartsAndClockSteps(t *testing.T) {
 
 // P1: the server answers no request from a term whose lease has expired.
 func TestNothingIsServedAfterTheLeaseEnds(t *testing.T) {
-	r := newRig(t)
+	r := newRig(t, defaultLease)
 	r.bootstrap()
 	stream, err := r.pd.Tso(r.ctx)
 	require.NoError(t, err)
@@ -175,7 +175,8 @@ func TestNothingIsServedAfterTheLeaseEnds(t *testing.T) {
 
 // P1, P2, P10: decisions that a replaced leader makes without knowing of its replacement never take effect.
 func TestWritesFailAfterLossOfLeadership(t *testing.T) {
-	r := newRig(t, func(cfg *server.Config) { cfg.LeaderLease = time.Hour }) // so that it does not notice by itself
+	// Neither a renewal nor a write in the background lets it notice by itself.
+	r := newRig(t, func(cfg *server.Config) { cfg.LeaderLease, cfg.TSOSaveInterval = time.Hour, time.Hour })
 	r.bootstrap()
 	key := fmt.Sprintf("/pd/%d/leader", r.s.ClusterID())
 	etcd := r.etcd()

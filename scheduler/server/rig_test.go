@@ -60,6 +60,7 @@ type rig struct {
 func newRig(t testing.TB, change ...func(*server.Config)) *rig {
 	r := &rig{t: t, ctx: context.Background(), cfg: schedulertest.Config(t)}
 	r.cfg.Clocks.Wall = r.wall.now
+	r.cfg.LeaderLease = time.Minute // a pause of the process or a slow sync must not end the term
 	for _, c := range change {
 		c(&r.cfg)
 	}
@@ -184,6 +185,9 @@ func (r *rig) etcd() *clientv3.Client {
 	r.t.Cleanup(func() { _ = c.Close() })
 	return c
 }
+
+// defaultLease is for tests that call usurp: a leader reads its key only when it renews its lease.
+func defaultLease(cfg *server.Config) { cfg.LeaderLease = 0 }
 
 // usurp puts another name into the leader key, and waits until this scheduler has noticed.
 func (r *rig) usurp() (giveBack func()) {
