@@ -212,6 +212,11 @@ func TestEnds(t *testing.T) {
 			stores := newFakeStores(1)
 			stores.setDown('0', true)
 			p := startOn(t, newDisk(), stores, test.options)
+			if test.want == "purged" {
+				// A purge does not stop a batch that is about to write. After a failed commit, each batch first
+				// waits for the outcome, which needs the region, and then looks for a purge.
+				p.connected(t)
+			}
 			kept, err := p.Write(t.Context(), Any, write("kept"))
 			require.NoError(t, err)
 			require.True(t, kept)

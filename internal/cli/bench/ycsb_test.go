@@ -37,7 +37,11 @@ func TestWorkloadsRun(t *testing.T) {
 		r := untilSeen(t, &o.Options, func() (*Result, error) {
 			f = newFake()
 			return runYCSB(t.Context(), o, f, &servers{})
-		}, func(r *Result) bool { return len(r.Kinds) == len(kinds) })
+		}, func(r *Result) bool {
+			// A kind is also listed if its only operations have ended after the measured time.
+			late := func(k Figures) bool { return k.Operations == 0 && k.Errors == 0 }
+			return len(r.Kinds) == len(kinds) && !slices.ContainsFunc(r.Kinds, late)
+		})
 		require.Zero(t, r.Total.Errors, "%s: %s", workload, r.FirstError)
 		var got []string
 		for _, k := range r.Kinds {
