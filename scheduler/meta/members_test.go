@@ -159,6 +159,8 @@ func TestAMemberWithoutItsData(t *testing.T) {
 	require.ErrorContains(t, err, "member delete name "+lost.Name)
 
 	require.Eventually(t, func() bool { return byName[cfgs[0].Name].Remove(ctx, id) == nil }, soon, poll)
+	require.Eventually(t, func() bool { return len(byName[cfgs[1].Name].Members()) == 2 }, soon, poll,
+		"the start may ask the other member")
 	_, err = meta.Start(ctx, lost)
 	require.ErrorContains(t, err, "the group runs already, without "+lost.Name)
 
