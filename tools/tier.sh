@@ -13,7 +13,8 @@ shift
 
 # files prints the test files that match a pattern; packages and tests read such a list.
 files() { grep -rlE --include='*_test.go' --exclude-dir={bin,testdata,examples,monitoring} -e "$1" . | sort; }
-packages() { sed 's|/[^/]*$||' | sort -ru; } # the slowest ones, in test/, begin first
+# The slowest packages begin first, so that no core is idle at the end: those of the commands, then those in test/.
+packages() { sed -E 's|/[^/]*$||; s#^\./(cmd/shoal|internal/cli/ctl)$#~&#' | LC_ALL=C sort -ru | tr -d '~'; }
 tests() { xargs -r grep -hoE '^func (Test|Fuzz|Example)[A-Za-z0-9_]*' | cut -c6- | grep -vx TestMain | sort -u; }
 
 sized='/shoal/internal/testkit/size"'
