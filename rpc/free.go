@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	stderrors "errors"
 	"net"
 	"os"
@@ -33,7 +34,7 @@ func FreeAddresses(host string, n int) (found []string, err error) {
 	first := os.Getpid() * 97 // a process does not begin with the ports that its predecessor has just used
 	for range freePorts {
 		if len(found) == n {
-			return found, nil
+			break
 		}
 		search.tried++
 		port := firstFree + (first+search.tried)%freePorts
@@ -44,12 +45,15 @@ func FreeAddresses(host string, n int) (found []string, err error) {
 		addr := net.JoinHostPort(host, strconv.Itoa(port))
 		if l, err = net.Listen("tcp", addr); err == nil {
 			found = append(found, addr)
-			err = l.Close()
+			_ = l.Close() // it has accepted nothing
 		} else if !stderrors.Is(err, syscall.EADDRINUSE) {
 			break // the host is wrong, and going on would reserve all blocks
 		}
 	}
-	return nil, errors.Annotate(err, "there are no free ports")
+	if len(found) < n {
+		return nil, errors.Annotate(cmp.Or(err, error(syscall.EADDRINUSE)), "there are no free ports")
+	}
+	return found, nil
 }
 
 // reserve keeps the searches of other processes out of a block, also while its servers do not listen. It
