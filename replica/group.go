@@ -176,7 +176,8 @@ func (g *Group) Status() Status {
 		return s
 	}
 	s.Term, s.Config, s.LastContact = v.Term, v.Region.GetRegionEpoch().GetConfVer(), g.lastContact(v)
-	s.Snapshot, s.Log = g.trimmer.Latest(), g.log(v)
+	s.Snapshot = g.trimmer.Latest()
+	s.Applied, s.Log = g.applied.Load(), g.log(v) // after the snapshot, which must not seem ahead of it
 	for _, p := range v.Region.GetPeers() {
 		m := Member{g.h.address(p.StoreId), roleOf(v.Region, p.StoreId)}
 		s.Members = append(s.Members, m)
