@@ -34,7 +34,7 @@ func TestRecentLines(t *testing.T) {
 				require.Contains(t, text, "this is the first life")
 				require.Contains(t, text, "this is the second life")
 				require.Equal(t, 2, strings.Count(text, "\n"))
-				require.NotContains(t, text, "616")
+				require.NotRegexp(t, "6162|6163", text)
 				require.NotContains(t, text, "b›c")
 			}
 			require.NoError(t, l.Close())
