@@ -50,8 +50,10 @@ func libraryUpgrade(t *testing.T, old, present string) {
 	use := func() {
 		for i, leader := range hosts {
 			leader.call(t, "lead")
+			other := hosts[(i+1)%len(hosts)]
+			other.call(t, "read") // it learns the new term: a restore that spans two terms is rejected
 			want = append(want, "restored")
-			hosts[(i+1)%len(hosts)].call(t, `restore {"All":["`+strings.Join(want, `","`)+`"]}`)
+			other.call(t, `restore {"All":["`+strings.Join(want, `","`)+`"]}`)
 			for _, h := range hosts {
 				want = append(want, fmt.Sprint(len(want)))
 				require.Equal(t, fmt.Sprint(len(want)), h.call(t, "apply "+want[len(want)-1]))
