@@ -88,10 +88,10 @@ func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, er
 			}
 		}
 		if category == compactionCategory || category == rewriteCategory {
-			return buffered(d.createForCompaction(name, category == rewriteCategory || d.reclaiming.Load()))
+			return d.buffered(d.createForCompaction(name, category == rewriteCategory || d.reclaiming.Load()))
 		}
 		if category == flushCategory {
-			return buffered(d.create("create", name, create))
+			return d.buffered(d.create("create", name, create))
 		}
 	}
 	return d.create("create", name, create)

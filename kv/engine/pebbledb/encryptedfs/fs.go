@@ -81,6 +81,14 @@ func (fs *FS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, err
 	return f, err
 }
 
+// HeaderSize returns the number of bytes before the content of a new table.
+func (fs *FS) HeaderSize() int {
+	if fs.keys.Current() == 0 {
+		return 0
+	}
+	return headerSize
+}
+
 // begin writes a new header, if new files are encrypted. After an error the file is closed.
 func (fs *FS) begin(f vfs.File, k kind) (vfs.File, error) {
 	stream := fs.keys.NewStream()
