@@ -110,7 +110,7 @@ func (r *groupRun) run() {
 			r.write()
 			return
 		}
-		if r.asked == (storage.Asked{}) {
+		if growStack(); r.asked == (storage.Asked{}) {
 			r.asked = storage.Ask(ctx, r.server.storage, r.Target)
 		}
 		r.in(&r.waited)
@@ -129,6 +129,19 @@ func (r *groupRun) run() {
 		leave()
 	}
 }
+
+// growStack gives the goroutine the stack that a search in the engine needs. Each request that waits has a
+// new goroutine. Otherwise its stack would double several times deep within the engine, where each copy is
+// expensive: on hot keys, that is a tenth of a store's CPU time.
+//
+//go:noinline
+func growStack() {
+	var frame [10 << 10]byte
+	keep(frame[:])
+}
+
+//go:noinline
+func keep([]byte) {}
 
 // advance is run for a goroutine that must not wait: if a step is not ready, another goroutine continues.
 // snap is a snapshot for the first step, or nil.
