@@ -24,9 +24,9 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
-// T5, T10, T11: money is transferred between accounts while stores are killed, and while regions split, merge
-// and move. Every snapshot has the same total, and the only errors that clients see are commits with an
-// unknown outcome.
+// T5, T10, T11: money is transferred between accounts while stores are killed, while regions split, merge and
+// move, and while bulk loads arrive in them. Every snapshot has the same total, and the only errors that
+// clients see are commits with an unknown outcome.
 func TestBank(t *testing.T) { bank(t, "", 0, 1, 2, 3) }
 
 // T25: the same holds if leaders lose pessimistic locks.
@@ -54,6 +54,8 @@ func bank(t *testing.T, config string, ways ...int) {
 	others.Go(func() { f.killInTurn(ctx, time.Duration(size.Pick(5, 20))*time.Second) })
 	changes := &changes{fleet: f, client: client}
 	others.Go(func() { changes.run(ctx) })
+	var loaded []string
+	others.Go(func() { loaded = f.loadBesideAccounts(ctx) })
 
 	for _, way := range ways {
 		o := bench.Txn{
@@ -77,8 +79,28 @@ func bank(t *testing.T, config string, ways ...int) {
 	}
 	stop()
 	others.Wait()
-	t.Logf("%d splits, %d merges, %d moved replicas", changes.splits, changes.merges, changes.moves)
-	require.Positive(t, min(changes.splits, changes.merges, changes.moves))
+	t.Logf("%d splits, %d merges, %d moved replicas, %d bulk loads", changes.splits, changes.merges, changes.moves,
+		len(loaded))
+	require.Positive(t, min(changes.splits, changes.merges, changes.moves, len(loaded)))
+	txn, err := client.Begin()
+	require.NoError(t, err)
+	for _, key := range loaded {
+		_, err := txn.Get(t.Context(), []byte(key))
+		require.NoError(t, err, key)
+	}
+}
+
+// loadBesideAccounts ingests keys just before and after the accounts, which share their regions. It returns
+// the keys of the loads that have succeeded. A load fails while one of its stores is down.
+func (f *fleet) loadBesideAccounts(ctx context.Context) (loaded []string) {
+	for n := 0; after(ctx, 500*time.Millisecond); n++ {
+		key := fmt.Sprint([]string{"bank-", "bank0"}[n%2], n)
+		load := f.Command("ctl", "kv", "import", "-", "--format", "csv", "--ingest", "--txn", "--timeout", "2s")
+		if load.Stdin = strings.NewReader("key,value\n" + key + ",loaded\n"); load.Run() == nil {
+			loaded = append(loaded, key)
+		}
+	}
+	return loaded
 }
 
 // accounts is the prefix of the accounts' keys.
