@@ -39,4 +39,16 @@ var hotKeyBugs = []bug{
 		name: "inherited-lock-always-counts", pitfall: "T25", file: "kv/txn/mvcc/reader.go",
 		old: `	if !inherited {`, broken: `	if !inherited || l != nil {`,
 	},
+	{
+		name: "handover-ignores-newer-records", pitfall: "T26", file: "kv/request/lock_handover.go",
+		old: ` || !t.writesNewest {`, broken: ` {`,
+	},
+	{
+		name: "handover-leaves-the-key-unlocked", pitfall: "T26", file: "kv/request/known_keys.go",
+		old: "			k.note(t) // the key is locked again\n", broken: "",
+	},
+	{
+		name: "handover-above-an-unissued-commit", pitfall: "T22", file: "kv/txn/kv_pessimistic_lock.go",
+		old: `at > p.c.issued {`, broken: `at > p.c.issued+1 {`,
+	},
 }

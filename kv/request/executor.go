@@ -160,7 +160,7 @@ func (x *Executor) hold(t *Task) Step {
 
 // latched continues a task that holds its latches, or needs none.
 func (x *Executor) latched(t *Task) Step {
-	t.step = Read
+	t.step, t.handover = Read, x.findHeir(t)
 	if t.needs.Snapshot {
 		x.named.passLocks(t)
 		if t.needs.SavesLocks {
@@ -194,6 +194,7 @@ func (x *Executor) Executed(t *Task) Step {
 		if t.inMemory {
 			return x.Written(t, nil)
 		}
+		x.handOver(t)
 		return Write
 	case x.block(t) || x.awaitCommit(t):
 		return Wait
@@ -221,6 +222,7 @@ func (x *Executor) Written(t *Task, err error) Step {
 		x.endCommitWaits(t.Result.Writes)
 	}
 	x.passTurn(t)
+	x.resumeHeir(t, err == nil)
 	if t.step != Write {
 		return Wait // its caller has given up
 	}

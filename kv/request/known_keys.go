@@ -152,7 +152,9 @@ func (k *knownKeys) executed(t *Task) (synced bool) {
 // applied is called when a task's writes have been applied.
 func (k *knownKeys) applied(t *Task) {
 	if !t.inMemory {
-		k.forget(t)
+		if k.forget(t); t.handsOver() {
+			k.note(t) // the key is locked again
+		}
 		k.fill(t)
 		k.replaceInMemory(t)
 	}

@@ -56,11 +56,11 @@ func (x *Executor) block(t *Task) bool {
 		place.Leave()
 		return false
 	}
+	x.blocked[w] = t // before the release: the next holder of the latch may hand the lock over to it
 	x.release(t)
 	t.place = place
 	x.arrivals++
 	t.step, t.arrival, t.waiter = Wait, x.arrivals, w
-	x.blocked[w] = t
 	x.report(w, true)
 	if !again {
 		x.After(b.Limit, func() { x.timeUp(w) })
@@ -142,9 +142,11 @@ func (x *Executor) changeLocks(t *Task, applied bool) {
 			continue
 		}
 		switch {
+		case m.Op == storage.Delete && t.handsOver() && bytes.Equal(m.Key, t.handover.lock): // the heir is next
 		case m.Op == storage.Delete:
-			owner := x.locks.At(m.Key)[0].Owner
-			x.free(m.Key, lockwait.Release{Owner: owner, CommitTS: committedAt(t.Result.Writes, m.Key, owner)})
+			by := lockwait.Release{Owner: x.locks.At(m.Key)[0].Owner}
+			_, by.CommitTS = commitOf(t.Result.Writes, m.Key, by.Owner)
+			x.free(m.Key, by)
 		case m.Op == storage.Put && applied:
 			x.own(m)
 			t.turn = nil
@@ -198,19 +200,19 @@ func hasNewOwner(resp Response) {
 	}
 }
 
-// committedAt returns the timestamp at which a batch commits the owner's change of a key, or 0.
-func committedAt(writes []storage.Modify, key []byte, owner uint64) uint64 {
+// commitOf returns the record with which a batch commits the owner's change of a key, or nil.
+func commitOf(writes []storage.Modify, key []byte, owner uint64) (record []byte, commitTS uint64) {
 	for _, m := range writes {
 		if m.CF != engine.Write || m.Op != storage.Put {
 			continue
 		}
 		if of, ts, err := keys.SplitVersion(m.Key); err == nil && bytes.Equal(of, key) {
 			if w, err := keys.DecodeWrite(m.Value); err == nil && w.StartTS == owner && w.Kind != keys.KindRollback {
-				return ts
+				return m.Value, ts
 			}
 		}
 	}
-	return 0
+	return nil, 0
 }
 
 // free gives the turn to the first waiter for a lock. T22: only one of them can get the lock, so the others

@@ -20,7 +20,8 @@
 //
 //   - A command that waits for another transaction's lock (lock_wait.go): Executor.Executed releases the
 //     latches and queues the task at the lock. When the lock is deleted, the task is answered, or Start runs
-//     it again from the beginning. Commands keep no state between two runs.
+//     it again from the beginning. Commands keep no state between two runs. A commit may also write the lock
+//     of the next waiter (lock_handover.go).
 //   - A command that meets a prewritten lock waits for some milliseconds, and runs again (commit_wait.go).
 //   - What a leader knows of its keys (known_keys.go): commands need not search for locks or new records, and
 //     the store can choose a transaction's commit timestamp. A reader waits for the writes that it must see.

@@ -47,8 +47,9 @@ type Task struct {
 	// later.
 	Undetermined bool
 
-	// safePoint is Rules.SafePoint.
+	// safePoint is Rules.SafePoint, and maxEntry is Limits.MaxEntrySize.
 	safePoint func() uint64
+	maxEntry  int
 
 	command Command
 	needs   Needs
@@ -62,6 +63,8 @@ type Task struct {
 	// turn to take the lock for which it waited.
 	waiter *lockwait.Waiter
 	turn   *lockwait.Release
+	// handover is set if another task waits to take the lock of one of this task's keys.
+	handover *handover
 	// commitWait is the task's wait for prewritten locks, if it ever had one.
 	commitWait *commitWait
 	// continued is set once the task runs a further command (Result.Next).
@@ -79,7 +82,7 @@ type Task struct {
 
 // Reset makes t the task of a command. c is the Context of its request.
 func (t *Task) Reset(r *Rules, command Command, c *kvrpcpb.Context) {
-	*t = Task{safePoint: r.SafePoint, command: command, MaxDuration: MaxDuration(c)}
+	*t = Task{safePoint: r.SafePoint, maxEntry: r.Limits.MaxEntrySize, command: command, MaxDuration: MaxDuration(c)}
 	var invalid error
 	t.needs, invalid = command.Needs()
 	t.Uses = t.needs.Uses
@@ -155,6 +158,9 @@ func (t *Task) Execute(ctx context.Context, snap storage.Snapshot, err error, no
 		}
 		if err == nil {
 			t.Result, err = t.in(ctx, snap, now)
+		}
+		if err == nil && t.handover != nil {
+			t.handover.writes = t.lockForHeir(ctx, snap, now)
 		}
 		if closeErr := snap.Close(); err == nil && closeErr != nil {
 			err = Internal(closeErr, "closing a snapshot")

@@ -205,6 +205,8 @@ func TestCostOfACommit(t *testing.T) {
 		"bank, locks in memory":  {options{keys: 40, perTxn: 2, pessimistic: true, inMemory: true}, 1, 2, 0, 0, 0},
 		"hot keys":               {options{keys: 3, perTxn: 1}, 18, 2.1, 16, 6, 0.1},
 		"hot keys, pessimistic":  {options{keys: 3, perTxn: 1, pessimistic: true}, 18, 3.1, 1, 1.1, 0},
+		"hot keys, fair":         {options{3, 1, true, true, false, false}, 18, 2.1, 2, 0, 0},
+		"hot keys, one phase":    {options{3, 1, true, true, true, false}, 18, 1.1, 2, 0, 0},
 		"hot keys, all together": {options{3, 1, true, true, true, true}, 18, 1, 2, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {

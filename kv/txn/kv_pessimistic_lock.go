@@ -199,9 +199,12 @@ func (p *pessimisticLock) lock() (*kvrpcpb.PessimisticLockKeyResult, error) {
 	switch {
 	case p.own != nil && p.own.Kind != keys.KindPessimistic:
 		return nil, aborted(errtext.LockTypeNotMatch+": transaction %d has already prewritten key %X", p.StartTS, p.m.Key)
-	case p.own != nil && p.c.force() && p.own.ForUpdateTS > at: // the first answer was lost
+	case p.own != nil && p.c.force() && p.own.ForUpdateTS > at: // it was handed over, or the first answer was lost
 		at = p.own.ForUpdateTS
-		conflict = p.c.conflict(p.m.Key, 0, at)
+		if conflict = p.c.conflict(p.m.Key, 0, at); at > p.c.issued {
+			p.unissued = at
+			return nil, keyError{&kvrpcpb.KeyError{Conflict: conflict}}
+		}
 	case p.own == nil && !p.Unchanged:
 		var err error
 		if conflict, err = p.checkRecords(); err != nil {
