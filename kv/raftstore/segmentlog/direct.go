@@ -25,6 +25,8 @@ type directFile struct {
 	// last is the content of the last page that was written, and lastAt its offset; -1 if it is not known.
 	last   [pageSize]byte
 	lastAt int64
+	// placed is the aligned buffer in which the next write already lies, or nil.
+	placed []byte
 }
 
 // directPiece is the size of the largest direct write.
@@ -46,16 +48,37 @@ func openDirect(f osFile) (File, error) {
 	return &directFile{osFile: f, direct: direct, lastAt: -1}, nil
 }
 
+// place returns an empty slice with room for a batch of n bytes at an offset. If the batch is put there, the
+// next write needs no copy. The slice is a part of space, which grows if necessary.
+func (f *directFile) place(space *[]byte, at int64, n int) []byte {
+	head := int(at % pageSize)
+	if need := head + n + pageSize; len(*space) < need {
+		*space = files.AlignedBuffer(2 * need)
+	}
+	f.placed = *space
+	return f.placed[head:head]
+}
+
+// buffer returns the aligned memory through which b is written. The caller calls free afterwards.
+func (f *directFile) buffer(b []byte, at int64) (buf []byte, free func()) {
+	buf, f.placed = f.placed, nil
+	if buf != nil && len(b) > 0 && &buf[at%pageSize] == &b[0] {
+		return buf, func() {} // writePiece copies b onto itself, which costs nothing
+	}
+	pooled := directBuffers.Get().(*[directPiece]byte)
+	return pooled[:], func() { directBuffers.Put(pooled) }
+}
+
 // WriteAt implements File. It may be repeated after an error.
 func (f *directFile) WriteAt(b []byte, at int64) (int, error) {
 	if f.direct == nil || (at+int64(len(b)))%pageSize != 0 {
 		f.lastAt = -1
 		return f.osFile.WriteAt(b, at)
 	}
-	buf := directBuffers.Get().(*[directPiece]byte)
-	defer directBuffers.Put(buf)
+	buf, free := f.buffer(b, at)
+	defer free()
 	for done := 0; done < len(b); {
-		n, err := f.writePiece(buf[:], b[done:], at+int64(done), f.direct.WriteAt)
+		n, err := f.writePiece(buf, b[done:], at+int64(done), f.direct.WriteAt)
 		if stderrors.Is(err, syscall.EINVAL) { // the flag was accepted, but the write was not
 			_ = f.direct.Close() // Sync uses the other descriptor
 			f.direct = nil

@@ -17,6 +17,7 @@ func TestSegmentFileHasWhatWasWritten(t *testing.T) {
 	require.NoError(t, err)
 	source := rand.NewChaCha8([32]byte{})
 	rng, want, end := rand.New(source), make([]byte, 0, 16<<20), 0
+	var space []byte
 	for i := range 120 {
 		switch i % 40 {
 		case 13: // the last page is not known any more
@@ -33,6 +34,10 @@ func TestSegmentFileHasWhatWasWritten(t *testing.T) {
 		batch := make([]byte, n)
 		_, _ = source.Read(batch)
 		batch = pad(batch, int64(end))
+		if direct, ok := f.(*directFile); ok && i%3 == 1 { // as encryption does
+			batch = append(direct.place(&space, int64(end), n), batch...)
+			require.Same(t, &space[end%pageSize], &batch[0])
+		}
 		written, err := f.WriteAt(batch, int64(end))
 		require.NoError(t, err)
 		require.Equal(t, len(batch), written)

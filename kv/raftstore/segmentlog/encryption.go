@@ -50,6 +50,16 @@ func (s *segments) openStream(seg *segment, ops []byte) (err error) {
 	return errors.Annotate(err, seg.name)
 }
 
+// encrypt returns the ciphertext of the batch for the end of a segment. For a direct write, encryption takes
+// the place of the copy into aligned memory.
+func (l *Log) encrypt(seg *segment) *[]byte {
+	if f, ok := seg.file.(*directFile); ok && len(l.batch) > maxDurableWrite {
+		l.ciphertext = f.place(&l.aligned, seg.end, len(l.batch))
+	}
+	seg.crypt(&l.ciphertext, l.batch, seg.end)
+	return &l.ciphertext
+}
+
 // crypt encrypts or decrypts the batch at an offset of the segment. It returns the result in buf, or the
 // batch itself if the segment is not encrypted.
 func (seg *segment) crypt(buf *[]byte, batch []byte, at int64) []byte {

@@ -2,7 +2,9 @@ package segmentlog
 
 import (
 	"bytes"
+	"math"
 	"math/rand/v2"
+	"reflect"
 	"strings"
 	"sync"
 	"testing"
@@ -156,6 +158,34 @@ func TestEncryptedSegmentsOnADisk(t *testing.T) {
 			require.True(t, bytes.Equal(seen.written[string(seg.stream.Label())], stored))
 		}
 		require.NoError(t, l.Close())
+	}
+}
+
+// Large batches are encrypted into the memory of their direct write, and small ones use that memory again.
+func TestLargeEncryptedBatchesOnADisk(t *testing.T) {
+	opts := Options{Dir: t.TempDir(), SegmentBytes: 4 << 20, IOUring: true, Keys: new(testkeys.Vault).Start(t, "a", "")}
+	l, err := Open(opts)
+	require.NoError(t, err)
+	var want []eraftpb.Entry
+	for i, marks := range []uint64{1, 3000, 7, 50_000, 4001, 100, 100_000, 3, 30_000} {
+		index := uint64(i + 1)
+		want = append(want, eraftpb.Entry{Index: index, Term: 1, Data: bytes.Repeat(mark, int(marks))})
+		require.NoError(t, l.Write([]logstore.Update{{
+			RegionID: 1, OldLast: index - 1, State: &raft_serverpb.RaftLocalState{LastIndex: index},
+			Entries: want[i:], Sync: true,
+		}}))
+	}
+	require.NoError(t, l.Close())
+	l, err = Open(opts)
+	require.NoError(t, err)
+	defer l.Close()
+	got, err := l.Entries(1, 1, uint64(len(want))+1, math.MaxUint64)
+	require.NoError(t, err)
+	require.True(t, reflect.DeepEqual(want, got))
+	for _, seg := range l.segments.live {
+		stored := make([]byte, seg.end)
+		require.NoError(t, seg.readAt(stored, 0))
+		require.False(t, bytes.Contains(stored, mark))
 	}
 }
 

@@ -83,6 +83,7 @@ type Log struct {
 	writing    sync.Mutex // held by Write, PutRecord and Sync
 	batch      []byte
 	ciphertext []byte // of the batch
+	aligned    []byte // holds the ciphertext for a direct write
 	begun      int    // size of the batch without updates
 	stamp      stamp  // for the next batch
 	// proposed is the size of the last batch's updates, as an estimate for the next one.
@@ -216,7 +217,7 @@ func (l *Log) commit(sync bool) error {
 		l.sync()
 	}
 	if cap(l.batch) > maxKeptBatch {
-		l.batch, l.ciphertext = nil, nil
+		l.batch, l.ciphertext, l.aligned = nil, nil, nil
 	}
 	l.measure()
 	return l.fault
@@ -260,8 +261,7 @@ func (l *Log) append(sync bool) error {
 	h := header{seq: seg.seq, number: l.number, oldest: s.live[0].seq}
 	at, stored := seg.end, &l.batch
 	if seg.stream != nil {
-		stored = &l.ciphertext
-		seg.crypt(stored, l.batch, at)
+		stored = l.encrypt(seg)
 	}
 	seal(*stored, h)
 	*stored = pad(*stored, at)
