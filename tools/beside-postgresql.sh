@@ -4,6 +4,7 @@
 #   --turns N        runs of each row, which alternate; the table has their medians (default 7)
 #   --seconds N      measured time of a run (default 2)
 #   --clients N      concurrent clients (default 64)
+#   --accounts N     only the plain bank, with so many accounts instead of 10,000, and 1 GiB of memory for each store
 #   --baseline FILE  another build of shoal, which takes part too
 #   --shoal FILE     the build to measure (default bin/shoal)
 #   --port N         the first of PostgreSQL's three ports; Shoal's ports have the offsets N, N+100 and N+200
@@ -12,10 +13,10 @@
 # which one must answer. Its clients lock the rows that they read, and compute the new values from them, as Shoal's do.
 # It needs PostgreSQL's programs, which it finds with pg_config. As root it runs them as the user postgres.
 set -euo pipefail
-turns=7 seconds=2 clients=64 baseline='' shoal=bin/shoal port=14500
+turns=7 seconds=2 clients=64 accounts='' baseline='' shoal=bin/shoal port=14500
 while [ $# -gt 0 ]; do
 	case $1 in
-	--turns | --seconds | --clients | --baseline | --shoal | --port) declare "${1#--}=${2:?$1 needs a value}" ;;
+	--turns | --seconds | --clients | --accounts | --baseline | --shoal | --port) declare "${1#--}=${2:?$1 needs a value}" ;;
 	*) sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2 ;;
 	esac
 	shift 2
@@ -25,6 +26,7 @@ bin=$(pg_config --bindir 2>/dev/null) || true
 shoal=$(realpath -e "$shoal")
 [ -z "$baseline" ] || baseline=$(realpath -e "$baseline")
 
+large=$accounts accounts=${accounts:-10000}
 dir=$(mktemp -d) playgrounds=() as=()
 if [ "$(id -u)" = 0 ]; then
 	chown postgres "$dir"
@@ -59,7 +61,7 @@ fsync = on
 synchronous_commit = on
 END
 start_postgres 0
-for t in accounts:10000 counters:10; do # a row has about the 128 bytes of the benchmark's values
+for t in "accounts:$accounts" counters:10; do # a row has about the 128 bytes of the benchmark's values
 	sql "CREATE TABLE ${t%:*} (id int PRIMARY KEY, amount bigint NOT NULL, pad text NOT NULL) WITH (fillfactor = 80);
 		INSERT INTO ${t%:*} SELECT i, 1000, repeat('x', 120) FROM generate_series(1, ${t#*:}) i"
 done
@@ -73,8 +75,8 @@ sql "SELECT pg_reload_conf()" >/dev/null
 await synchronous || fail "The two standbys are not synchronous."
 
 cat >bank.sql <<'END'
-\set x random(1, 10000)
-\set y 1 + (:x + random(0, 9998)) % 10000
+\set x random(1, :accounts)
+\set y 1 + (:x + random(0, :accounts - 2)) % :accounts
 \set a least(:x, :y)
 \set b greatest(:x, :y)
 \set part random(1, 100) * (case when :x < :y then 1 else -1 end)
@@ -103,9 +105,17 @@ start_shoal() { # name, binary, flags
 	await grep -qs '^ready' "$1.log" || fail "$(cat "$1.log")"
 }
 printf '[pessimistic-txn]\nin-memory = true\n' >memory.toml
-start_shoal Shoal "$shoal"
-start_shoal in-memory "$shoal" --kv.config memory.toml
-[ -z "$baseline" ] || start_shoal baseline "$baseline"
+echo 'memory-usage-limit = "1GiB"' >large.toml
+start_shoal Shoal "$shoal" ${large:+--kv.config large.toml}
+[ -n "$large" ] || start_shoal in-memory "$shoal" --kv.config memory.toml
+[ -z "$baseline" ] || start_shoal baseline "$baseline" ${large:+--kv.config large.toml}
+
+# The keys are written before the first turn, so that no run pays for the flushes and compactions of a load.
+for address in "${pd[@]}"; do
+	"$shoal" bench txn --pd "$address" -q --duration 1s --warmup 0s --prefix bank/ --keys "$accounts" >/dev/null
+	"$shoal" bench txn --pd "$address" -q --duration 1s --warmup 0s --prefix hot/ --keys 10 --workload read >/dev/null
+done
+[ -z "$large" ] || { sql CHECKPOINT && sleep 30; }
 
 # ticks prints the CPU time of PostgreSQL's servers: each postmaster, its ended children, and its living ones.
 ticks() {
@@ -119,7 +129,7 @@ run_postgres() { # workload, script; the CPU time includes making the connection
 	local before n
 	rm -f latency.*
 	before=$(ticks)
-	pg pgbench -n -M prepared -c "$clients" -j 2 -T "$seconds" -f "$2" -l --log-prefix latency \
+	pg pgbench -n -M prepared -c "$clients" -j 2 -T "$seconds" -f "$2" -D "accounts=$accounts" -l --log-prefix latency \
 		-h 127.0.0.1 -p "$port" postgres >out 2>&1 || fail "$(cat out)"
 	sleep 0.3 # the backends end, and their time goes to the postmaster
 	n=$(cat latency.* | wc -l)
@@ -131,7 +141,7 @@ run_shoal() { # workload, systems, flags
 	for system in $2; do
 		[ -n "${pd[$system]:-}" ] || continue
 		"$shoal" bench txn --pd "${pd[$system]}" -q -o json --clients "$clients" --duration "${seconds}s" --warmup 500ms \
-			--prefix "${1%%,*}/" "${@:3}" >out
+			--seed "$RANDOM" --loaded "${@:3}" >out
 		perl -MJSON::PP -0ne 'BEGIN { @name = splice @ARGV, 0, 2 } $r = decode_json($_); $t = $r->{total};
 			die "$name[0]: $r->{first_error}\n" if $t->{errors};
 			print join("\t", @name, $t->{per_second}, $t->{p99_us} / 1000, $r->{cost}{servers_us_per_op},
@@ -141,18 +151,19 @@ run_shoal() { # workload, systems, flags
 
 for turn in $(seq "$turns"); do
 	echo "turn $turn of $turns" >&2
-	both='Shoal baseline' hot=(--workload rmw --keys 10)
+	both='Shoal baseline' bank=(--prefix bank/ --keys "$accounts") hot=(--prefix hot/ --workload rmw --keys 10)
 	[ $((turn % 2)) = 1 ] || both='baseline Shoal'
 	run_postgres bank bank.sql
-	run_shoal bank "$both"
-	run_shoal 'bank, one phase' "$both" --async-commit --one-pc
-	run_shoal 'bank, pessimistic' "$both in-memory" --pessimistic
+	run_shoal bank "$both" "${bank[@]}"
+	[ -z "$large" ] || continue
+	run_shoal 'bank, one phase' "$both" "${bank[@]}" --async-commit --one-pc
+	run_shoal 'bank, pessimistic' "$both in-memory" "${bank[@]}" --pessimistic
 	run_postgres 'ten keys' hot.sql
 	run_shoal 'ten keys, pessimistic' "$both" "${hot[@]}" --pessimistic
 	run_shoal 'ten keys, fair, one phase' 'Shoal in-memory' "${hot[@]}" --pessimistic --fair --async-commit --one-pc
 	run_shoal 'ten keys, optimistic' "$both" "${hot[@]}"
 done
-[ "$(sql 'SELECT sum(amount) FROM accounts')" = 10000000 ] || fail "The total of PostgreSQL's bank has changed."
+[ "$(sql 'SELECT sum(amount) FROM accounts')" = $((accounts * 1000)) ] || fail "The total of PostgreSQL's bank has changed."
 
 echo "Medians of $turns runs of $seconds s, $clients clients; $(pg postgres --version)"
 echo "| workload | system | per second | ÷ PostgreSQL | p99 ms | servers' CPU µs | aborts per commit |"

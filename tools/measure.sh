@@ -7,6 +7,7 @@
 #   encryption     the servers' CPU time with encryption at rest and without, for 128 bytes and 16 KiB; five minutes
 #   large          10,000,000 keys of 1 KiB with 2 GiB of memory for each store; an hour, and 20 GB of disk
 #   soak           twelve runs of five minutes, which show whether a cluster slows down; needs FLAGS="--rate N"
+#   aging          fifteen runs of the bank of one minute each, which show the cost of old versions and of gc
 #   postgresql     transactions beside PostgreSQL, on 10,000 keys and on ten; FLAGS=--help lists its flags
 #   pieces         the Go benchmarks of each step of a request, for benchstat; FLAGS="-bench Router" selects some
 #   logstore       the raft log in segments beside the one in an engine
@@ -27,7 +28,7 @@ compare() { bin/shoal bench compare --turns 3 "$@"; }
 # other builds a program that has a module of its own.
 other() { (cd "tools/bench/$1" && GOFLAGS='' GOWORK=off go build -buildvcs=false -trimpath -o "../../../bin/$1" .); }
 
-case $name in compare | loads | growth | encryption | large | soak | http | postgresql) make -s build ;; esac
+case $name in compare | loads | growth | encryption | large | soak | aging | http | postgresql) make -s build ;; esac
 case $name in
 compare)
 	other dragonboat
@@ -64,6 +65,10 @@ large)
 soak)
 	[[ $* == *--rate* ]] || { echo 'Add FLAGS="--rate N", with 70 % of the highest rate of 256 clients.' >&2; exit 2; }
 	BENCH=$(for n in $(seq 12); do echo "raw --quiet --clients 256 --seed $n --duration 5m $*;"; done) tools/bench.sh
+	;;
+aging)
+	BENCH=$(for n in $(seq 15); do echo "txn --quiet --seed $n --duration 1m $([ "$n" = 1 ] || echo --loaded) $*;"; done) \
+		tools/bench.sh
 	;;
 postgresql) tools/beside-postgresql.sh "$@" ;;
 pieces)

@@ -107,6 +107,7 @@ Transactions need a cluster without raw keys.` + loops,
 	f.StringVar((*string)(&o.Workload), "workload", string(Bank), "what transactions `do`: read, insert, rmw or bank")
 	f.IntVar(&o.ValueSize, "value-size", 128, "`bytes` of a value")
 	f.IntVar(&o.Keys, "keys", 10_000, "`number` of keys, chosen at random; insert makes new ones")
+	f.BoolVar(&o.Loaded, "loaded", false, "an earlier run has written the keys")
 	modeFlags(f, &o.TxnMode)
 	f.BoolVar(&o.Check, "check", false, "verify the total of all keys in one snapshot after another")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

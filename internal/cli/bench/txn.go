@@ -37,6 +37,8 @@ type Txn struct {
 	TxnMode
 	// Check adds up all amounts in one snapshot after another, during the run and at its end.
 	Check bool
+	// Loaded means that an earlier run with the same keys has written them.
+	Loaded bool
 }
 
 // TxnMode is how transactions lock and commit.
@@ -51,6 +53,9 @@ type TxnMode struct {
 func (o *Txn) validate() error {
 	if o.Fair && !o.Pessimistic {
 		return errors.New("--fair needs --pessimistic: only pessimistic transactions wait for locks")
+	}
+	if o.Loaded && o.Check {
+		return errors.New("--check cannot be used with --loaded: it must know the amounts before the run")
 	}
 	switch o.Workload {
 	case Read, Insert, ReadModifyWrite, Bank:
@@ -131,6 +136,9 @@ func (b *txnBench) load(ctx context.Context) error {
 			_, _, err = b.sum(txn) // a cluster of raw keys refuses reads too
 		}
 		return err
+	}
+	if b.Loaded {
+		return nil
 	}
 	b.total.begin(uint64(b.Keys) * opening)
 	b.total.end(uint64(b.Keys)*opening, nil)
