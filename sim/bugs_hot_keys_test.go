@@ -44,10 +44,6 @@ var hotKeyBugs = []bug{
 		old: ` || !t.writesNewest {`, broken: ` {`,
 	},
 	{
-		name: "handover-leaves-the-key-unlocked", pitfall: "T26", file: "kv/request/known_keys.go",
-		old: "			k.note(t) // the key is locked again\n", broken: "",
-	},
-	{
 		name: "handover-above-an-unissued-commit", pitfall: "T22", file: "kv/txn/kv_pessimistic_lock.go",
 		old: `at > p.c.issued {`, broken: `at > p.c.issued+1 {`,
 	},

@@ -217,12 +217,12 @@ func (x *Executor) Written(t *Task, err error) Step {
 	if changed && x.locks.Len() > 0 { // before the release, so that the waiter whose turn it is gets the latch
 		x.changeLocks(t, err == nil)
 	}
+	x.resumeHeir(t, err == nil)
 	x.release(t)
 	if changed {
 		x.endCommitWaits(t.Result.Writes)
 	}
 	x.passTurn(t)
-	x.resumeHeir(t, err == nil)
 	if t.step != Write {
 		return Wait // its caller has given up
 	}
@@ -261,8 +261,9 @@ func (x *Executor) GiveUp(t *Task, cause error) Step {
 
 // Stop answers the waiting tasks, first those that wait for latches, then for locks, then for timestamps,
 // each in the order of arrival. It also rejects new tasks with latches. None of these tasks has written
-// anything, so their clients can repeat them at another store. All other tasks continue, also those
-// that wait for a commit, which takes milliseconds.
+// anything, so their clients can repeat them at another store. All other tasks continue, also those that
+// wait for a commit, which takes milliseconds. An heir is rejected after its commit, and its client's next
+// attempt finds the lock.
 func (x *Executor) Stop() {
 	x.stopped = true
 	waiting := slices.SortedFunc(maps.Values(x.waiting), byArrival)

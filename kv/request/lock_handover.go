@@ -21,7 +21,8 @@ import (
 // any waiter, and finds its own lock like a repeated request.
 //
 // T26: the heir gets the lock that it would get if it ran just after the commit. It is not answered while the
-// entry is in progress, because its client would not know of the lock and would not remove it.
+// entry is in progress, because its client would not know of the lock and would not remove it. If its
+// second run fails, the lock stays for the client's next attempt, like any lock whose answer is lost.
 
 // handover is a task's chance to pass a lock to the next waiter.
 type handover struct {
@@ -29,7 +30,7 @@ type handover struct {
 	// lock is the stored key, and owner the transaction that has locked it.
 	lock  []byte
 	owner uint64
-	// command is the waiter's Needs.Issued. It is nil if the waiter's lock needs no entry.
+	// command is the waiter's Needs.Issued. It is nil if locks are kept in memory, where they need no entry.
 	command func(issued uint64) Command
 	// writes has the waiter's lock. heir is set once they are among the task's writes.
 	writes []storage.Modify
@@ -116,21 +117,21 @@ func (x *Executor) handOver(t *Task) {
 // handsOver reports whether the task's writes include an heir's lock.
 func (t *Task) handsOver() bool { return t.handover != nil && t.handover.heir != nil }
 
-// resumeHeir runs a task's heir again after the task's write has ended. If the write may not have been
-// applied, the heir has an ordinary turn.
+// resumeHeir runs a task's heir again after the task's write has ended. Its turn lets it pass the requests
+// that wait for the latch. If it has the lock, it must not pass that turn on.
 func (x *Executor) resumeHeir(t *Task, applied bool) {
 	if !t.handsOver() {
 		return
 	}
 	h := t.handover
 	by := lockwait.Release{Owner: h.owner}
-	switch waits := h.heir.step == Write; {
-	case waits && !applied:
+	switch {
+	case h.heir.step == Write:
 		h.heir.turn = &by
-		x.restart(h.heir)
-	case waits:
-		x.restart(h.heir)
-	case !applied:
+		if x.restart(h.heir); applied {
+			h.heir.turn = nil
+		}
+	case !applied: // the heir's caller has given up
 		x.free(h.lock, by)
 	}
 }

@@ -26,6 +26,7 @@ type Blocked struct {
 	// Lock is the stored key of the lock.
 	Lock []byte
 	// Limit is the longest time that the task waits, in all its waits together. It is at most lockwait.MaxWait.
+	// An heir also waits for the write that has its lock (lock_handover.go).
 	Limit time.Duration
 	// Resumes is set if the command runs again when its turn comes. Otherwise Released returns its answer.
 	Resumes  bool

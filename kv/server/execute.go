@@ -110,7 +110,7 @@ func (r *groupRun) run() {
 			r.write()
 			return
 		}
-		if growStack(); r.asked == (storage.Asked{}) {
+		if r.asked == (storage.Asked{}) {
 			r.asked = storage.Ask(ctx, r.server.storage, r.Target)
 		}
 		r.in(&r.waited)
@@ -118,6 +118,7 @@ func (r *groupRun) run() {
 		r.in(&r.confirmed)
 		r.asked = storage.Asked{}
 		if r.Latched() || err != nil { // others wait for the latches
+			growStack()
 			r.read(ctx, snap, err)
 			continue
 		}
@@ -125,6 +126,7 @@ func (r *groupRun) run() {
 		if err != nil {
 			_ = snap.Close() // nothing was read from it
 		}
+		growStack()
 		r.read(ctx, snap, err)
 		leave()
 	}
@@ -132,7 +134,7 @@ func (r *groupRun) run() {
 
 // growStack gives the goroutine the stack that a search in the engine needs. Each request that waits has a
 // new goroutine. Otherwise its stack would double several times deep within the engine, where each copy is
-// expensive: on hot keys, that is a tenth of a store's CPU time.
+// expensive.
 //
 //go:noinline
 func growStack() {

@@ -205,6 +205,8 @@ func (p *pessimisticLock) lock() (*kvrpcpb.PessimisticLockKeyResult, error) {
 			p.unissued = at
 			return nil, keyError{&kvrpcpb.KeyError{Conflict: conflict}}
 		}
+	case p.own != nil && p.own.LockedWithConflict && p.own.ForUpdateTS > at: // a read at this timestamp is outdated
+		return nil, keyError{&kvrpcpb.KeyError{Conflict: p.c.conflict(p.m.Key, 0, p.own.ForUpdateTS)}}
 	case p.own == nil && !p.Unchanged:
 		var err error
 		if conflict, err = p.checkRecords(); err != nil {

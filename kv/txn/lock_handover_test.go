@@ -53,6 +53,25 @@ func TestACommitHandsTheLockOver(t *testing.T) {
 	require.Equal(t, "c locked by 15", told(s.run(newcomer)))
 }
 
+// The heir gets the latch before a request that arrived during the commit.
+func TestTheHeirPassesNewcomers(t *testing.T) {
+	s, _, _ := withHeir(t)
+	commit := s.propose(commitOf(10, 20, "c"))
+	s.begin("newcomer", lockOf(30, 30, "c"))
+	s.write(commit)
+	require.Equal(t, []string{"heir"}, s.woken)
+}
+
+// A transaction may not know that it has a forced lock. If it locks the key again as of the older timestamp,
+// without force, it must not read the older value: it would overwrite the commit in between.
+func TestAnUnknownForcedLockHidesNoConflict(t *testing.T) {
+	s, heir, _ := withHeir(t)
+	s.run(commitOf(10, 20, "c"))
+	s.read(heir, request.Read)
+	require.Equal(t, "conflict 0@20 PessimisticRetry", told(s.run(lockOf(15, 15, "c"))))
+	require.Equal(t, `"v" true`, told(s.run(lockOf(15, 21, "c"))))
+}
+
 // T22: after a commit in one phase, the heir is answered only when the scheduler has issued its timestamp.
 // The store asks for one while the write is in progress.
 func TestTheHeirWaitsForATimestamp(t *testing.T) {

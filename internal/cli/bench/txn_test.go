@@ -168,6 +168,7 @@ func TestTxnOptionsAreChecked(t *testing.T) {
 		`--workload is "mixed"; it must be read, insert, rmw or bank`: func(o *Txn) { o.Workload = Mixed },
 		"--value-size is 15":                              func(o *Txn) { o.ValueSize = 15 },
 		"--keys is 1; it must be between 2 and 100000000": func(o *Txn) { o.Keys = 1 },
+		"--check cannot be used with --loaded":            func(o *Txn) { o.Check, o.Loaded = true, true },
 		"--clients is 0":                                  func(o *Txn) { o.Clients = 0 },
 		"the scheduler cannot be reached":                 func(*Txn) {},
 	} {
