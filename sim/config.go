@@ -43,6 +43,8 @@ type Config struct {
 	Grants, Tenant bool
 	// ChangesKind replaces the clients with some that make the cluster change its kind of data.
 	ChangesKind bool
+	// HotKeys makes most transactions wait for the lock of one counter, with fair locking.
+	HotKeys bool
 	// Watched adds a client that follows all changes of transactions.
 	Watched bool
 	// VersionLife is how long old versions of transactions' keys are kept. 0 means no limit.

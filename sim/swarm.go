@@ -62,7 +62,7 @@ const kindSeeds = 50
 // SetTxn chooses between transactions and raw keys, and draws the settings that only one of them has.
 func (c *Config) SetTxn(txn bool) {
 	c.Txn, c.VersionLife, c.TTL, c.Watched, c.LocksInMemory = txn, 0, false, false, 0
-	c.ChangesKind = false
+	c.ChangesKind, c.HotKeys = false, txn && pick(world.Stream(c.Seed, "swarm/hot"), false, false, false, true)
 	if c.Keyspaces = pick(world.Stream(c.Seed, "swarm/keyspaces"), false, false, true); c.Keyspaces {
 		delete(c.Faults, "upgrade") // the released build has no keyspaces
 	}
@@ -212,7 +212,7 @@ func (c Config) String() string {
 		c.Varied,
 		c.SnapshotPatience, c.Txn, c.VersionLife, c.TTL, c.Keyspaces, c.Gather, c.EngineLog)
 	if c.Txn {
-		fmt.Fprintf(&b, " txncache=%d memorylocks=%d", c.TxnCache, c.LocksInMemory)
+		fmt.Fprintf(&b, " txncache=%d memorylocks=%d hotkeys=%t", c.TxnCache, c.LocksInMemory, c.HotKeys)
 	}
 	if c.Keyspaces {
 		fmt.Fprintf(&b, " grants=%t tenant=%t", c.Grants, c.hasTenant())

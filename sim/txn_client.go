@@ -229,6 +229,11 @@ const longThought = 6 * time.Second
 
 // work draws the transaction's operations, and performs them.
 func (x *transaction) work() {
+	if x.cl.c.cfg.HotKeys && world.Chance(x.cl.rng, 0.7) {
+		x.pessimistic = true
+		x.increment(x.cl.keys.groups[slices.Index(uses[:], counters)].keys[0])
+		return
+	}
 	if world.Chance(x.cl.rng, 0.02) {
 		x.large()
 		return
@@ -265,7 +270,7 @@ func (x *transaction) work() {
 	case lists:
 		x.appendTo(g)
 	case counters:
-		x.increment(g)
+		x.increment(g.keys[x.cl.rng.IntN(groupKeys)])
 	default:
 		x.change(g)
 	}
@@ -377,8 +382,8 @@ func (x *transaction) few(g *group) [][]byte {
 }
 
 // increment draws the next number from a counter.
-func (x *transaction) increment(g *group) {
-	key := string(g.keys[x.cl.rng.IntN(groupKeys)])
+func (x *transaction) increment(counter []byte) {
+	key := string(counter)
 	if value := x.know([]string{key})[key]; !x.failed {
 		x.put(key, x.cl.balance(value, 1))
 	}

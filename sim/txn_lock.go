@@ -29,7 +29,7 @@ func (x *transaction) lock(want []string) map[string]string {
 		x.keepAlive()
 	}
 	end := min(x.deadline, x.cl.c.w.Now()+world.Time(lockWait))
-	force := len(want) == 1 && world.Chance(x.cl.rng, 0.3)
+	force := len(want) == 1 && (world.Chance(x.cl.rng, 0.3) || x.cl.c.cfg.HotKeys)
 	for fresh, tries := true, 0; len(want) > 0 && !x.failed; tries++ {
 		if fresh {
 			if at := x.timestamp(); at > 0 {
