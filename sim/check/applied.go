@@ -23,7 +23,9 @@ func (c *Checker) toApply(st *store, t *apply.Work) {
 	if t.Install != nil {
 		rec.torn[st.id] = t.Install.At.Index
 		if p := c.peer(st, rec, t.PeerID); p != nil {
-			p.installs = t.Install.At.Index
+			if p.installs = t.Install.At.Index; t.Install.KeepsLog {
+				rec.lowered[st.id] = max(rec.lowered[st.id], p.given)
+			}
 		}
 	}
 	if len(t.Entries) == 0 {
@@ -115,6 +117,7 @@ func (c *Checker) renewed(st *store, r apply.Renewed) {
 			st.id, rec.id, p.id, r.At.Index, r.At.Term)
 	}
 	p.applied, p.given, p.awaiting, p.damaged = r.At.Index, r.At.Index, nil, false
+	delete(rec.lowered, st.id)
 }
 
 func (c *Checker) applied(st *store, rec *regionRecord, p *peer, to logstore.EntryID) {
@@ -195,7 +198,7 @@ func (r *regionRecord) caughtUp(p *peer, term uint64) bool {
 // stores.
 func (c *Checker) State(id, region, index, sum uint64) {
 	rec := c.region(region)
-	if index < rec.torn[id] {
+	if index < max(rec.torn[id], rec.lowered[id]) {
 		return
 	}
 	delete(rec.torn, id)

@@ -117,6 +117,9 @@ type regionRecord struct {
 	// A crash between the two causes this. Until the store has applied this index again, its data does not match
 	// any index.
 	torn map[uint64]uint64
+	// lowered is, by store, the last index that damaged data may contain while a snapshot is about to replace
+	// it. The applied index is lowered first (lowerAppliedIndex in package apply).
+	lowered map[uint64]uint64
 	// committed is the highest commit index that any peer has shown.
 	committed uint64
 	shapes    map[epoch]*metapb.Region
@@ -280,7 +283,7 @@ func (c *Checker) region(id uint64) *regionRecord {
 	if rec == nil {
 		rec = &regionRecord{
 			id: id, leaders: make(map[uint64]*leadership), votes: make(map[ballot]uint64), promised: make(map[uint64]uint64),
-			torn: make(map[uint64]uint64), shapes: make(map[epoch]*metapb.Region),
+			torn: make(map[uint64]uint64), lowered: make(map[uint64]uint64), shapes: make(map[epoch]*metapb.Region),
 		}
 		c.regions[id] = rec
 	}

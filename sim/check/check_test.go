@@ -1,6 +1,7 @@
 package check
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/pingcap/kvproto/pkg/eraftpb"
@@ -159,6 +160,29 @@ func TestEntriesAreAppliedAgainAfterAFailedInstallation(t *testing.T) {
 	r.Applied(1, &apply.Effects{Mail: []machine.Addressed{{RegionID: regionID, Mail: failed}}}, nil)
 	r.apply(1, entryOf(7, 6, ""))
 	require.Empty(t, r.said)
+}
+
+// Between the lowering of the applied index and the installation, the data is ahead of that index. Afterwards
+// it must match again.
+func TestDataIsAheadOfALoweredIndex(t *testing.T) {
+	r := newRig()
+	r.elect(1, 6, 6)
+	for id := uint64(1); id <= 3; id++ {
+		r.write(id, entryOf(7, 6, ""))
+	}
+	r.ack(2, 1, 6, 7)
+	r.apply(1, entryOf(6, 6, ""), entryOf(7, 6, ""))
+	r.State(2, regionID, 6, 42)
+	in := &apply.Installation{Region: shape(3, "", "", 1, 2, 3), At: logstore.EntryID{Index: 6, Term: 6}, KeepsLog: true}
+	r.Decided(1, &machine.Effects{Apply: []apply.Work{{RegionID: regionID, PeerID: 11, Install: in}}})
+	r.State(1, regionID, 7, 43)
+	r.State(1, regionID, 6, 43)
+	require.Empty(t, r.said)
+
+	renewed := apply.Renewed{RegionID: regionID, PeerID: 11, At: in.At}
+	r.Applied(1, &apply.Effects{Mail: []machine.Addressed{{RegionID: regionID, Mail: renewed}}}, nil)
+	r.State(1, regionID, 6, 43)
+	require.Contains(t, fmt.Sprint(r.said), "hold different data at applied index 6")
 }
 
 // A region that a split has created has no raft state of its own in the log yet, and answers in its first
