@@ -103,7 +103,7 @@ func (x *Executor) Start(t *Task) Step {
 		return t.answer(&region.StoppedError{StoreID: t.Target.StoreID})
 	}
 	set := x.latches.NewSet(t.needs.Latches...)
-	set.Urgent = t.turn != nil // or a request that has just arrived would take the lock first
+	set.Urgent = t.turn != nil || t.inherited // or requests that have just arrived would come first
 	held, ok := false, true
 	if x.latchWaiters.Crowded(len(x.waiting)) && !x.latches.IsFree(set) {
 		t.place, ok = x.takePlace(t, &x.latchWaiters, len(x.waiting))

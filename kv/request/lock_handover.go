@@ -117,8 +117,8 @@ func (x *Executor) handOver(t *Task) {
 // handsOver reports whether the task's writes include an heir's lock.
 func (t *Task) handsOver() bool { return t.handover != nil && t.handover.heir != nil }
 
-// resumeHeir runs a task's heir again after the task's write has ended. Its turn lets it pass the requests
-// that wait for the latch. If it has the lock, it must not pass that turn on.
+// resumeHeir runs a task's heir again after the task's write has ended. If the write may not have been
+// applied, the heir has an ordinary turn.
 func (x *Executor) resumeHeir(t *Task, applied bool) {
 	if !t.handsOver() {
 		return
@@ -127,10 +127,10 @@ func (x *Executor) resumeHeir(t *Task, applied bool) {
 	by := lockwait.Release{Owner: h.owner}
 	switch {
 	case h.heir.step == Write:
-		h.heir.turn = &by
-		if x.restart(h.heir); applied {
-			h.heir.turn = nil
+		if h.heir.inherited = applied; !applied {
+			h.heir.turn = &by
 		}
+		x.restart(h.heir)
 	case !applied: // the heir's caller has given up
 		x.free(h.lock, by)
 	}

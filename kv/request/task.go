@@ -63,8 +63,10 @@ type Task struct {
 	// turn to take the lock for which it waited.
 	waiter *lockwait.Waiter
 	turn   *lockwait.Release
-	// handover is set if another task waits to take the lock of one of this task's keys.
-	handover *handover
+	// handover is set if another task waits to take the lock of one of this task's keys. inherited is set
+	// if this task has got its lock in that way.
+	handover  *handover
+	inherited bool
 	// commitWait is the task's wait for prewritten locks, if it ever had one.
 	commitWait *commitWait
 	// continued is set once the task runs a further command (Result.Next).

@@ -205,8 +205,10 @@ func (p *pessimisticLock) lock() (*kvrpcpb.PessimisticLockKeyResult, error) {
 			p.unissued = at
 			return nil, keyError{&kvrpcpb.KeyError{Conflict: conflict}}
 		}
-	case p.own != nil && p.own.LockedWithConflict && p.own.ForUpdateTS > at: // a read at this timestamp is outdated
-		return nil, keyError{&kvrpcpb.KeyError{Conflict: p.c.conflict(p.m.Key, 0, p.own.ForUpdateTS)}}
+	case p.own != nil && p.own.ForUpdateTS > at:
+		if err := p.checkUnchangedSince(at); err != nil {
+			return nil, err
+		}
 	case p.own == nil && !p.Unchanged:
 		var err error
 		if conflict, err = p.checkRecords(); err != nil {
@@ -234,6 +236,17 @@ func (p *pessimisticLock) lock() (*kvrpcpb.PessimisticLockKeyResult, error) {
 	}
 	p.RewriteLock(p.key, &l)
 	return result, nil
+}
+
+// checkUnchangedSince returns a conflict if the key was changed after at. The transaction has its lock as of
+// a later timestamp, but may never have had that answer. It would then read an older value, and overwrite the
+// change.
+func (p *pessimisticLock) checkUnchangedSince(at uint64) error {
+	change, err := p.Change(p.key, keys.MaxTimestamp)
+	if err != nil || change == nil || change.CommitTS <= at {
+		return err
+	}
+	return keyError{&kvrpcpb.KeyError{Conflict: p.c.conflict(p.m.Key, change.StartTS, change.CommitTS)}}
 }
 
 // checkRecords returns a conflict if the key has changed since the transaction read it. If the lock is not

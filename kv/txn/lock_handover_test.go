@@ -62,14 +62,23 @@ func TestTheHeirPassesNewcomers(t *testing.T) {
 	require.Equal(t, []string{"heir"}, s.woken)
 }
 
-// A transaction may not know that it has a forced lock. If it locks the key again as of the older timestamp,
-// without force, it must not read the older value: it would overwrite the commit in between.
-func TestAnUnknownForcedLockHidesNoConflict(t *testing.T) {
-	s, heir, _ := withHeir(t)
-	s.run(commitOf(10, 20, "c"))
-	s.read(heir, request.Read)
-	require.Equal(t, "conflict 0@20 PessimisticRetry", told(s.run(lockOf(15, 15, "c"))))
-	require.Equal(t, `"v" true`, told(s.run(lockOf(15, 21, "c"))))
+// A transaction may not know that it has a lock, forced or not. If it locks the key again as of an older
+// timestamp, it must not read the older value: it would overwrite the commit in between.
+func TestAnUnknownLockHidesNoConflict(t *testing.T) {
+	for _, forced := range []bool{true, false} {
+		s, heir, _ := withHeir(t)
+		if !forced {
+			s = synced(t)
+			s.run(prewriteOf(10, put("c", "v")))
+		}
+		if s.run(commitOf(10, 20, "c")); forced {
+			s.read(heir, request.Read)
+		} else {
+			s.run(lockOf(15, 30, "c"))
+		}
+		require.Equal(t, "conflict 10@20 PessimisticRetry", told(s.run(lockOf(15, 15, "c"))))
+		require.Equal(t, `"v" true`, told(s.run(lockOf(15, 21, "c"))))
+	}
 }
 
 // T22: after a commit in one phase, the heir is answered only when the scheduler has issued its timestamp.

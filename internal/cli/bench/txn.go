@@ -7,6 +7,7 @@ import (
 	stderrors "errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -138,7 +139,8 @@ func (b *txnBench) load(ctx context.Context) error {
 		return err
 	}
 	if b.Loaded {
-		return nil
+		_, err := b.store.GetSnapshot(math.MaxUint64).Get(ctx, b.key(b.limit-1))
+		return errors.Annotatef(err, "--loaded needs the key %s", b.key(b.limit-1))
 	}
 	b.total.begin(uint64(b.Keys) * opening)
 	b.total.end(uint64(b.Keys)*opening, nil)

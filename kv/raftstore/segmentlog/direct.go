@@ -29,7 +29,7 @@ type directFile struct {
 	placed []byte
 }
 
-// directPiece is the size of the largest direct write.
+// directPiece is the size of the largest direct write through a pooled buffer.
 const directPiece = 512 << 10
 
 var directBuffers = sync.Pool{New: func() any { return (*[directPiece]byte)(files.AlignedBuffer(directPiece)) }}
@@ -72,7 +72,7 @@ func (f *directFile) buffer(b []byte, at int64) (buf []byte, free func()) {
 // WriteAt implements File. It may be repeated after an error.
 func (f *directFile) WriteAt(b []byte, at int64) (int, error) {
 	if f.direct == nil || (at+int64(len(b)))%pageSize != 0 {
-		f.lastAt = -1
+		f.lastAt, f.placed = -1, nil
 		return f.osFile.WriteAt(b, at)
 	}
 	buf, free := f.buffer(b, at)
