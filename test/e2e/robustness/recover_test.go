@@ -74,6 +74,10 @@ func TestRemoveFailedStores(t *testing.T) {
 		require.True(t, ok && !s.IsLeader, "one that was aborted before its plan changes nothing")
 	}
 
+	require.Eventually(t, func() bool { // auto-detect finds only the stores that count as silent by then
+		_, err := c.ctl("recover", "plan", "--lost-stores", lost, filepath.Join(t.TempDir(), "plan.json"))
+		return err == nil
+	}, time.Minute, time.Second)
 	require.Eventually(t, func() bool {
 		return strings.Contains(c.removal("", `{"auto-detect": true}`), "Request has been accepted.")
 	}, time.Minute, time.Second)
