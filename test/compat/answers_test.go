@@ -93,6 +93,7 @@ var questions = []string{
 // txnQuestions run on the data in testdata/0.2.0-txn.txt.
 var txnQuestions = []string{
 	"gc", "txn list", "mvcc account", "backup DIR/backup", "restore DIR/backup --check",
+	"kv add visits", "kv cas visits 1 5", "kv count --prefix visits",
 }
 
 // keyspaceQuestions run on the data in testdata/0.3.0-keyspaces.txt.
@@ -110,6 +111,12 @@ var keyspaceQuestions = []string{
 	"keyspace enable new",
 	"kv ttl expires --keyspace shop",
 	"top --interval 100ms",
+	"upgrade finish",
+	"keyspace limit new --space 1GiB --requests 5000 --read-bandwidth 50MiB --write-bandwidth 10MiB",
+	"access token create shop --expires 1h",
+	"access token list",
+	"store encryption",
+	"audit-log",
 }
 
 // TestPromisedAnswers queries running clusters like a program. It compares the fields of the answers, the

@@ -37,6 +37,20 @@ import (
 // optionFunctions matches the functions of other packages that make the values of local.Options.
 var optionFunctions = regexp.MustCompile(`^func (kv/node\.With\w+|kv/config\.(Default|NewTestConfig))\(`)
 
+// A field of local.Options leads to types of other packages, and their fields to further ones. Each of these
+// packages needs a decision, or one new field would promise all that is behind it.
+var (
+	// settingPackages have types that a program fills in. Their fields are promised.
+	settingPackages = []string{
+		"internal/encryption", "kv/config", "kv/node", "local", "log", "rpc", "scheduler/machine", "scheduler/schedule",
+		"scheduler/server",
+	}
+	// opaquePackages have types that a program only passes on. They keep what the list has, and add nothing.
+	opaquePackages = []string{"proto/access", "proto/consistency", "proto/registration", "proto/usage"}
+)
+
+const packagesList = "promised/packages.txt"
+
 // TestPromisedPackages compares the exported names of the promised packages, with their types, with those of
 // the releases. A renamed type counts as the old one as long as an alias with the old name refers to it.
 func TestPromisedPackages(t *testing.T) {
@@ -63,7 +77,7 @@ func TestPromisedPackages(t *testing.T) {
 		have = append(have, exported(pkg)...)
 	}
 	have = append(have, localOptions(t, from)...)
-	promise.KeepAs(t, "promised/packages.txt", have, func(entry string) string { return renamed(entry, aliases) })
+	promise.KeepAs(t, packagesList, have, func(entry string) string { return renamed(entry, aliases) })
 }
 
 // localOptions returns what a program needs to fill in local.Options: the types of its fields, and the
@@ -81,17 +95,29 @@ func localOptions(t *testing.T, from types.Importer) (list []string) {
 	}
 	reached := map[*types.Named]bool{}
 	reach(load("local").Scope().Lookup("Options").Type(), reached)
+	released := promise.Entries(t, packagesList)
 	for named := range reached { // order-free: the list is a set
-		for _, entry := range typeEntries(typeText(named), named) {
-			if !strings.HasPrefix(entry, "method ") { // the methods serve stores and schedulers
-				list = append(list, entry)
-			}
+		path := shortPath(named.Obj().Pkg())
+		entries := settingEntries(load(path), named)
+		if slices.Contains(opaquePackages, path) {
+			entries = slices.DeleteFunc(entries, func(entry string) bool { return !slices.Contains(released, entry) })
+		} else {
+			require.Contains(t, settingPackages, path,
+				"local.Options leads to %s: hide the field, or decide whether it promises the type", typeText(named))
 		}
-		pkg := load(shortPath(named.Obj().Pkg()))
-		for _, name := range pkg.Scope().Names() {
-			if c, ok := pkg.Scope().Lookup(name).(*types.Const); ok && c.Exported() && types.Identical(c.Type(), named) {
-				list = append(list, fmt.Sprintf("const %s.%s %s", shortPath(pkg), name, typeText(named)))
-			}
+		list = append(list, entries...)
+	}
+	return list
+}
+
+// settingEntries returns a type with its fields and constants. Its methods serve only stores and schedulers.
+func settingEntries(pkg *types.Package, named *types.Named) []string {
+	list := slices.DeleteFunc(typeEntries(typeText(named), named), func(entry string) bool {
+		return strings.HasPrefix(entry, "method ")
+	})
+	for _, name := range pkg.Scope().Names() {
+		if c, ok := pkg.Scope().Lookup(name).(*types.Const); ok && c.Exported() && types.Identical(c.Type(), named) {
+			list = append(list, fmt.Sprintf("const %s.%s %s", shortPath(pkg), name, typeText(named)))
 		}
 	}
 	return list

@@ -22,6 +22,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/authority"
 	"github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/internal/testkit/testkeys"
 	"github.com/shoal-kv/shoal/rpc"
 )
 
@@ -44,6 +45,8 @@ type setup struct {
 	storeFlags []string
 	// tls gives each start certificates of a new authority, so the test data has no key and never expires.
 	tls bool
+	// encrypted gives all processes a master key, which is the same at each start.
+	encrypted bool
 }
 
 // start is setup.start for the default setup.
@@ -59,8 +62,12 @@ func (s setup) start(t *testing.T, bin, dir string) *cluster {
 	var err error
 	c.security, err = rpc.NewSecurity(c.certificates["root"], zap.NewNop())
 	require.NoError(t, err)
+	var flags []string
+	if s.encrypted {
+		flags = []string{"--master-key", testkeys.File(t, "release")}
+	}
 	c.Cluster = process.Setup{
-		Schedulers: 1, Unnamed: true, Stores: 3, Dir: dir, StoreFlags: s.storeFlags,
+		Schedulers: 1, Unnamed: true, Stores: 3, Dir: dir, Flags: flags, StoreFlags: s.storeFlags,
 		Members: c.certificates["member"], Client: c.certificates["root"],
 		PrepareStore: func(i int, _ string) []string { return []string{"--labels", fmt.Sprintf("zone=z%d", i+1)} },
 	}.Start(t, bin)

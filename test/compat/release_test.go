@@ -52,6 +52,10 @@ var fixtures = map[string]fixture{
 		setup: withKeyspaces,
 		fill:  (*cluster).fillKeyspaces, describe: (*cluster).describeKeyspaces, use: (*cluster).useKeyspaces,
 	}.fixture(),
+	"encrypted": mode{
+		setup: withEncryption,
+		fill:  (*cluster).fillEncrypted, describe: (*cluster).describeEncrypted, use: (*cluster).useEncrypted,
+	}.fixture(),
 	"backup":  {writeBackup, openBackup},
 	"spool":   {writeSpool, openSpool},
 	"replica": {writeGroup, openGroup},
@@ -93,7 +97,10 @@ func TestReleasesOpen(t *testing.T) {
 // would overlook an archive.
 func TestEveryReleaseHasData(t *testing.T) {
 	// These releases had fewer kinds of data.
-	kinds := map[string][]string{"0.1.0": {"plain", "ttl"}, "0.2.0": {"plain", "ttl", "txn"}}
+	kinds := map[string][]string{
+		"0.1.0": {"plain", "ttl"}, "0.2.0": {"plain", "ttl", "txn"},
+		"0.3.0": {"plain", "ttl", "txn", "keyspaces", "backup", "spool", "replica"},
+	}
 	var want []string
 	for _, r := range earlierReleases() {
 		if kinds[r.Name] == nil {
