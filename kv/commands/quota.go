@@ -36,13 +36,14 @@ const maxSplitKeys = 1000
 type quota struct {
 	registration.Keyspace
 	requests, reads, writes *Bucket
+	commits                 *commits
 	refused                 func(keyspace string, limit Limit)
 }
 
 // newQuota keeps the buckets of old, which may be nil, whose rates have not changed.
 func (r *Restrictions) newQuota(k registration.Keyspace, old *quota) *quota {
 	if old == nil {
-		old = &quota{}
+		old = &quota{commits: &commits{now: r.Now}}
 	}
 	bucket := func(old *Bucket, limit Limit, rate uint64, unit string) *Bucket {
 		switch {
@@ -57,7 +58,7 @@ func (r *Restrictions) newQuota(k registration.Keyspace, old *quota) *quota {
 		}}
 	}
 	return &quota{
-		Keyspace: k, refused: r.Refused,
+		Keyspace: k, refused: r.Refused, commits: old.commits,
 		requests: bucket(old.requests, LimitRequests, k.Limits.Requests, "requests"),
 		reads:    bucket(old.reads, LimitReadBandwidth, k.Limits.ReadBandwidth, "bytes read"),
 		writes:   bucket(old.writes, LimitWriteBandwidth, k.Limits.WriteBandwidth, "bytes written"),
@@ -91,10 +92,13 @@ func (t *KeyspaceTable) checkLimits(q *Applicant, uses *request.Uses) (reads *Bu
 	} else if !q.Writes {
 		reads = k.reads
 	}
-	for _, b := range [...]*Bucket{k.requests, reads, writes} {
-		if b.empty() {
-			return nil, k.refuse(b.limit, b.busy)
+	if !k.commits.admitted(uses.Prewrite) {
+		for _, b := range [...]*Bucket{k.requests, reads, writes} {
+			if b.empty() {
+				return nil, k.refuse(b.limit, b.refusal(uses.Prewrite))
+			}
 		}
+		k.commits.admit(uses.Prewrite)
 	}
 	k.requests.Take(max(1, len(uses.Keys)+len(uses.Ranges)))
 	writes.Take(uses.Adds)
@@ -117,7 +121,7 @@ type Bucket struct {
 	// refilledAt is the time at which the bucket is full again.
 	refilledAt atomic.Int64
 	limit      Limit
-	busy       error
+	busy       *region.ServerIsBusyError
 }
 
 const (
@@ -127,7 +131,10 @@ const (
 	longestDebt = time.Hour
 )
 
-func (b *Bucket) empty() bool { return b != nil && time.Duration(b.refilledAt.Load())-b.now() >= burst }
+func (b *Bucket) empty() bool { return b != nil && b.debt() >= 0 }
+
+// debt returns the time until the bucket has tokens again. It is negative while the bucket has some.
+func (b *Bucket) debt() time.Duration { return time.Duration(b.refilledAt.Load()) - b.now() - burst }
 
 // Take charges tokens.
 func (b *Bucket) Take(tokens int) {

@@ -2,6 +2,7 @@ package commands
 
 import (
 	"bytes"
+	"slices"
 	"testing"
 	"time"
 
@@ -272,5 +273,33 @@ func BenchmarkAdmit(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+// prewriteOf returns a part of an optimistic commit. It does not have the primary key.
+func prewriteOf(start uint64, keys int) *kvrpcpb.PrewriteRequest {
+	return &kvrpcpb.PrewriteRequest{
+		StartVersion: start, PrimaryLock: append(bytes.Clone(shopKey), 'p'),
+		Mutations: slices.Repeat(mutation(kvrpcpb.Op_Put), keys),
+	}
+}
+
+func TestACommitIsAdmittedAsAWhole(t *testing.T) {
+	for _, l := range []registration.KeyspaceLimits{{Requests: 100}, {WriteBandwidth: 100 * uint64(len(shopKey))}} {
+		g := newLimited(shopWith(l))
+		require.Equal(t, 10, g.admitted(t, 10, prewriteOf(10, 250)))
+
+		final := request.NewFailure(g.admit(t, prewriteOf(11, 1)), 1).Text
+		require.Regexp(t, `keyspace "shop" is above its limit .* for another 24s`, final)
+		whole, pessimistic := prewriteOf(11, 1), prewriteOf(11, 1)
+		whole.PrimaryLock, pessimistic.ForUpdateTs = shopKey, 11
+		require.Zero(t, g.admitted(t, 1, whole)+g.admitted(t, 1, pessimistic), "these can wait")
+
+		g.now += 24 * time.Second
+		require.Zero(t, g.admitted(t, 1, prewriteOf(11, 1)), "the keyspace pays for all keys")
+		g.now += time.Second
+		require.Equal(t, 10, g.admitted(t, 10, prewriteOf(11, 650)))
+		g.now += commitTime
+		require.Zero(t, g.admitted(t, 1, prewriteOf(11, 1)), "an admission ends")
 	}
 }

@@ -17,6 +17,7 @@ func (n *Node) describeWithActivity() registration.Store {
 		a.Syncs = m.LogWrites()
 		a.CPU, a.Memory = processUsage()
 		self.Activity = &a
+		self.ExpiredLockOwner = n.server.ExpiredLockOwner()
 	}
 	return self
 }

@@ -47,6 +47,7 @@ type Executor struct {
 	holding  int
 	stopped  bool
 
+	expired     expiredLocks
 	commitWaits commitWaits
 
 	keys  knownKeys
@@ -79,6 +80,7 @@ func NewExecutor(latches, maxWaiting int) *Executor {
 		latchWaiters: limit, lockWaiters: limit, timestampWaiters: limit,
 		latches: table, waiting: make(map[*latch.Set]*Task),
 		locks: lockwait.Queue{Max: 2 * maxWaiting}, blocked: make(map[*lockwait.Waiter]*Task),
+		expired:     expiredLocks{byID: make(map[lockID]*expiredLock)},
 		commitWaits: commitWaits{byLock: make(map[string][]*commitWait), max: maxWaiting},
 		keys:        newKnownKeys(table),
 		fetches: fetches{
@@ -186,6 +188,9 @@ func (x *Executor) Executed(t *Task) Step {
 	}
 	if t.err == nil && t.needs.Since > 0 {
 		x.Leads(t.Target.RegionID, t.shown.term, t.shown.version)
+	}
+	if t.err == nil && t.Result.Cancels != nil {
+		x.cancelWaits(t.needs.Latches, *t.Result.Cancels)
 	}
 	switch {
 	case t.err != nil:

@@ -46,7 +46,7 @@ func (x *Executor) findHeir(t *Task) *handover {
 	var space [64]byte
 	for _, user := range t.needs.Latches {
 		line := x.locks.At(keys.EncodeBytes(space[:0], user))
-		if len(line) == 0 || !line[0].Resumes {
+		if len(line) == 0 || !line[0].Resumes || x.hasExpired(line[0].Expires) {
 			continue
 		}
 		h := &handover{waiter: line[0], lock: line[0].Lock, owner: line[0].Owner}

@@ -23,8 +23,11 @@ import (
 // lock stays.
 type Blocked struct {
 	lockwait.Edge
-	// Lock is the stored key of the lock.
-	Lock []byte
+	// Lock is the stored key of the lock, and Expires the end of its TTL (LockExpires).
+	Lock    []byte
+	Expires uint64
+	// ForUpdateTS is the for_update_ts of the request that waits.
+	ForUpdateTS uint64
 	// Limit is the longest time that the task waits, in all its waits together. It is at most lockwait.MaxWait.
 	// An heir also waits for the write that has its lock (lock_handover.go).
 	Limit time.Duration
@@ -35,6 +38,9 @@ type Blocked struct {
 	// transaction has no other lock, so no other transaction waits for it.
 	Deadlock func(cycle []lockwait.Edge) Response
 }
+
+// LockRequests names the lock requests of a transaction up to a for_update_ts.
+type LockRequests struct{ Txn, ForUpdateTS uint64 }
 
 // block makes a task wait for another transaction's lock. It returns false if the task must be answered
 // instead.
@@ -47,11 +53,17 @@ func (x *Executor) block(t *Task) bool {
 	if x.stopped || x.After == nil {
 		return false
 	}
+	if x.hasExpired(b.Expires) {
+		answer := x.meetExpired(b)
+		if answer {
+			return false
+		}
+	}
 	w, again := t.waiter, t.waiter != nil
 	if !again {
 		w = &lockwait.Waiter{}
 	}
-	w.Edge, w.Lock, w.Resumes = b.Edge, b.Lock, b.Resumes
+	w.Edge, w.Lock, w.Expires, w.Resumes = b.Edge, b.Lock, b.Expires, b.Resumes
 	place, ok := x.takePlace(t, &x.lockWaiters, len(x.blocked))
 	if !ok || w.Late || !x.locks.Add(w) {
 		place.Leave()
@@ -122,6 +134,30 @@ func (x *Executor) timeUp(w *lockwait.Waiter) {
 	}
 }
 
+// cancelWaits answers the requests for locks that their client has rolled back. If they got the lock later,
+// no client would remove it.
+func (x *Executor) cancelWaits(users [][]byte, of LockRequests) {
+	for _, user := range users {
+		x.endWaits(keys.EncodeBytes(nil, user), of)
+	}
+}
+
+// endWaits answers requests that wait for a lock. A client that still wants the lock asks again at once.
+func (x *Executor) endWaits(lock []byte, of LockRequests) {
+	for {
+		line := x.locks.At(lock)
+		at := slices.IndexFunc(line, func(w *lockwait.Waiter) bool {
+			return w.Txn == of.Txn && x.blocked[w].Result.Blocked.ForUpdateTS <= of.ForUpdateTS
+		})
+		if at < 0 {
+			return
+		}
+		t := x.unblock(line[at])
+		hasNewOwner(t.Result.Response)
+		t.Wake(t.answer(nil))
+	}
+}
+
 // Deadlock ends a wait that closes a cycle. The cycle's last edge is the one that was reported to Waits.
 func (x *Executor) Deadlock(cycle []lockwait.Edge) {
 	victim := cycle[len(cycle)-1]
@@ -144,6 +180,8 @@ func (x *Executor) changeLocks(t *Task, applied bool) {
 		}
 		switch {
 		case m.Op == storage.Delete && t.handsOver() && bytes.Equal(m.Key, t.handover.lock): // the heir is next
+		case m.Op == storage.Delete && x.hasExpired(x.locks.At(m.Key)[0].Expires):
+			x.dropWaiters(m.Key)
 		case m.Op == storage.Delete:
 			by := lockwait.Release{Owner: x.locks.At(m.Key)[0].Owner}
 			_, by.CommitTS = commitOf(t.Result.Writes, m.Key, by.Owner)
@@ -156,7 +194,7 @@ func (x *Executor) changeLocks(t *Task, applied bool) {
 }
 
 // own records the new owner of a lock: all waiters wait for it from now on, also those that had no turn after
-// the last release.
+// the last release. A repeated request of the owner is answered: it would wait for its own transaction.
 //
 // The deadlock detector hears of the new waits only if the owner keeps the lock for ReportDelay. Otherwise
 // each commit on a key with a hundred waiters would send it two hundred reports. Owners that change are in no
@@ -167,7 +205,9 @@ func (x *Executor) own(m storage.Modify) {
 		return // no transaction wrote this lock
 	}
 	lock, owner, changed, reports := m.Key, l.StartTS, false, false
+	x.endWaits(lock, LockRequests{owner, keys.MaxTimestamp})
 	for _, w := range x.locks.At(lock) {
+		w.Expires = LockExpires(&l)
 		if w.Freed != nil || w.Owner != owner {
 			x.report(w, false)
 			w.Owner, w.Freed = owner, nil

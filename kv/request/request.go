@@ -21,7 +21,7 @@
 //   - A command that waits for another transaction's lock (lock_wait.go): Executor.Executed releases the
 //     latches and queues the task at the lock. When the lock is deleted, the task is answered, or Start runs
 //     it again from the beginning. Commands keep no state between two runs. A commit may also write the lock
-//     of the next waiter (lock_handover.go).
+//     of the next waiter (lock_handover.go). Expired locks have their own rules (expired_locks.go).
 //   - A command that meets a prewritten lock waits for some milliseconds, and runs again (commit_wait.go).
 //   - What a leader knows of its keys (known_keys.go): commands need not search for locks or new records, and
 //     the store can choose a transaction's commit timestamp. A reader waits for the writes that it must see.
@@ -125,6 +125,8 @@ type Result struct {
 	Issued uint64
 	// Blocked is set if the command waits for another transaction's lock. Then it writes nothing.
 	Blocked *Blocked
+	// Cancels names requests that must no longer wait for the latched keys, or is nil.
+	Cancels *LockRequests
 	// Committing is the user's key of a prewritten lock that will probably end soon, or nil. Response is the
 	// answer if the lock stays.
 	Committing []byte

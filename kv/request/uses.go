@@ -16,6 +16,8 @@ type Uses struct {
 	Adds int
 	// Rows is the greatest number of rows that a scan requests from a range.
 	Rows uint32
+	// Prewrite is zero for all other requests.
+	Prewrite Prewrite
 
 	// AnyMode is set if a client of either API version may name the keys of any keyspace. A client of version 1
 	// that runs gc resolves the locks of all keyspaces, and would otherwise stop at the first of them.
@@ -26,6 +28,14 @@ type Uses struct {
 	// Ends is set if the command ends transactions, which a disabled keyspace allows. ForReaders is set if a
 	// reader must send it when it finds a lock.
 	Ends, ForReaders bool
+}
+
+// Prewrite is what the rate limits of a keyspace need to know of a prewrite.
+type Prewrite struct {
+	// StartTS identifies the transaction.
+	StartTS uint64
+	// OthersExpire is set if the transaction has further prewrites, and no heartbeat extends their locks.
+	OthersExpire bool
 }
 
 // Whole reports whether the request uses keys of its region that it does not name.

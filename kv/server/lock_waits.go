@@ -25,3 +25,10 @@ func (e *executor) lockWaits() []lockwait.Edge {
 	defer e.mu.Unlock()
 	return e.machine.LockWaits()
 }
+
+// ExpiredLockOwner returns the oldest transaction with an expired lock that keeps blocking others, or 0.
+func (s *Server) ExpiredLockOwner() uint64 {
+	s.executor.mu.Lock()
+	defer s.executor.mu.Unlock()
+	return s.executor.machine.ExpiredLockOwner()
+}

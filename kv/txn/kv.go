@@ -162,7 +162,7 @@ var ops = map[keys.Kind]kvrpcpb.Op{
 // lockInfo describes the lock on a user's key.
 func lockInfo(key []byte, l *keys.Lock) *kvrpcpb.LockInfo {
 	return &kvrpcpb.LockInfo{
-		Key: key, PrimaryLock: l.Primary, LockVersion: l.StartTS, LockTtl: lockTTL(l), TxnSize: l.TxnSize,
+		Key: key, PrimaryLock: l.Primary, LockVersion: l.StartTS, LockTtl: request.LockTTL(l), TxnSize: l.TxnSize,
 		LockType: ops[l.Kind], LockForUpdateTs: l.ForUpdateTS, MinCommitTs: l.MinCommitTS,
 		UseAsyncCommit: l.AsyncCommit, Secondaries: l.Secondaries,
 	}

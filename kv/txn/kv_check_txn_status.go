@@ -89,7 +89,7 @@ func (c kvCheckTxnStatus) locked(
 
 // alive answers with the lock. The TTL is never 0, which clients would take for a rollback.
 func (c kvCheckTxnStatus) alive(l *keys.Lock, resp *kvrpcpb.CheckTxnStatusResponse) {
-	resp.LockTtl, resp.LockInfo = max(lockTTL(l), 1), lockInfo(c.req.PrimaryKey, l)
+	resp.LockTtl, resp.LockInfo = max(request.LockTTL(l), 1), lockInfo(c.req.PrimaryKey, l)
 }
 
 // push prevents a running transaction from committing at or below the version that the caller reads. A reader
@@ -131,16 +131,8 @@ func txnNotFound(startTS uint64, primary []byte) error {
 	return keyError{&kvrpcpb.KeyError{TxnNotFound: &kvrpcpb.TxnNotFound{StartTs: startTS, PrimaryKey: primary}}}
 }
 
-// maxLockTTL is the longest TTL of a lock in milliseconds, a day from the start of its transaction. Running
-// clients extend the TTL, but a request may contain any number. A lock that never expires could never be
-// removed after its client has died, and would prevent gc in the whole cluster.
-const maxLockTTL = uint64(24 * time.Hour / time.Millisecond)
-
-// lockTTL returns a lock's TTL in milliseconds. Earlier releases have stored longer ones.
-func lockTTL(l *keys.Lock) uint64 { return min(l.TTL, maxLockTTL) }
-
 // expired reports whether a lock's TTL had ended at the timestamp now. At keys.MaxTimestamp every lock has
 // expired.
 func expired(l *keys.Lock, now uint64) bool {
-	return now == keys.MaxTimestamp || keys.Physical(l.StartTS)+lockTTL(l) < keys.Physical(now)
+	return now == keys.MaxTimestamp || request.LockExpires(l) < keys.Physical(now)
 }

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"time"
@@ -38,7 +39,12 @@ func (c kvCommit) Execute(ctx context.Context, snap storage.Snapshot, _ time.Tim
 	writes, refused, err := c.write(snap, c.req.StartVersion, func(t *mvcc.Txn) error {
 		return eachKey(ctx, snap, c.req.Keys, func(i int, key []byte) error {
 			l, err := commitKey(t, c.req.Keys[i], key, c.req.CommitVersion)
-			if l != nil && !l.AsyncCommit {
+			switch {
+			case l == nil:
+			case l.Kind == keys.KindPessimistic && bytes.Equal(l.Primary, c.req.Keys[i]):
+				// T27: after a success, the client would report a commit that has written nothing.
+				return checkCommitted(t, c.req.Keys[i], key)
+			case l.Kind != keys.KindPessimistic && !l.AsyncCommit:
 				issued = c.req.CommitVersion // the scheduler issues the timestamps of commits in two phases
 			}
 			return err
@@ -66,19 +72,24 @@ func commitKey(t *mvcc.Txn, user, key []byte, commitTS uint64) (*keys.Lock, erro
 	case err != nil:
 		return nil, err
 	case l == nil || l.StartTS != t.StartTS:
-		end, err := t.Outcome(key, t.StartTS)
-		if err == nil && end.CommitTS == 0 {
-			return nil, keyError{&kvrpcpb.KeyError{Retryable: fmt.Sprintf(
-				errtext.TxnLockNotFound+": transaction %d has no lock on key %X: it was rolled back", t.StartTS, user)}}
-		}
-		return nil, err
+		return nil, checkCommitted(t, user, key)
 	case l.Kind == keys.KindPessimistic: // the request to roll it back was lost
 		t.Unlock(key)
-		return nil, nil
+		return l, nil
 	case commitTS < l.MinCommitTS:
 		return nil, keyError{&kvrpcpb.KeyError{CommitTsExpired: &kvrpcpb.CommitTsExpired{
 			StartTs: t.StartTS, AttemptedCommitTs: commitTS, Key: user, MinCommitTs: l.MinCommitTS,
 		}}}
 	}
 	return l, t.Commit(key, l, commitTS)
+}
+
+// checkCommitted returns an error unless the transaction is committed on a key without its prewritten lock.
+func checkCommitted(t *mvcc.Txn, user, key []byte) error {
+	end, err := t.Outcome(key, t.StartTS)
+	if err == nil && end.CommitTS == 0 {
+		return keyError{&kvrpcpb.KeyError{Retryable: fmt.Sprintf(
+			errtext.TxnLockNotFound+": transaction %d has no lock on key %X: it was rolled back", t.StartTS, user)}}
+	}
+	return err
 }

@@ -264,12 +264,12 @@ func TestEveryLockExpires(t *testing.T) {
 		"stored by an earlier release": {stored}, "stored, with a heartbeat": {stored, heartBeat},
 		"stored, then prewritten": {storedPessimistic, second},
 	} {
-		for _, now := range []uint64{(maxLockTTL + 1) << keys.LogicalBits, keys.MaxTimestamp} {
+		for _, now := range []uint64{(request.MaxLockTTL + 1) << keys.LogicalBits, keys.MaxTimestamp} {
 			d := newKVData(t)
 			d.given(given...)
-			alive := d.do(check(maxLockTTL<<keys.LogicalBits, nil)).(*kvrpcpb.CheckTxnStatusResponse)
-			require.Equal(t, maxLockTTL, alive.LockTtl, name)
-			require.Equal(t, maxLockTTL, alive.LockInfo.LockTtl, name)
+			alive := d.do(check(request.MaxLockTTL<<keys.LogicalBits, nil)).(*kvrpcpb.CheckTxnStatusResponse)
+			require.Equal(t, request.MaxLockTTL, alive.LockTtl, name)
+			require.Equal(t, request.MaxLockTTL, alive.LockInfo.LockTtl, name)
 			ended := d.do(check(now, nil)).(*kvrpcpb.CheckTxnStatusResponse)
 			require.Equal(t, &kvrpcpb.CheckTxnStatusResponse{Action: kvrpcpb.Action_TTLExpireRollback}, ended, name)
 		}

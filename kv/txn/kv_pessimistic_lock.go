@@ -38,11 +38,20 @@ func (c kvPessimisticLock) force() bool {
 	return c.req.WakeUpMode == kvrpcpb.PessimisticLockWakeUpMode_WakeUpModeForceLock
 }
 
+// oldest returns the least timestamp of the records that matter: the transaction's own end, and all that its
+// client has not read. T27: a program may lock with a timestamp that it fetched before the transaction began.
+func (c kvPessimisticLock) oldest() uint64 { return min(c.req.StartVersion, c.req.ForUpdateTs+1) }
+
+// readsAt returns the version that gc must have kept. It is never 0, which would skip that check.
+func (c kvPessimisticLock) readsAt() uint64 {
+	return max(1, min(c.req.StartVersion, c.req.ForUpdateTs))
+}
+
 func (c kvPessimisticLock) Needs() (request.Needs, error) {
 	users := request.KeysOf(c.req.Mutations)
 	needs, err := c.needs(users, c.req.StartVersion, c.req.ForUpdateTs)
 	needs.Uses = request.Uses{Keys: users, Others: [][]byte{c.req.PrimaryLock}}
-	needs.Since = c.req.StartVersion
+	needs.Since = c.oldest()
 	needs.Short, needs.Newest = true, request.Newest(needs.Newest, c.req.MinCommitTs)
 	if c.force() {
 		needs.Issued = func(newest uint64) request.Command {
@@ -107,11 +116,11 @@ func (c kvPessimisticLock) Execute(ctx context.Context, snap storage.Snapshot, _
 	}
 	if refused != nil {
 		return request.Result{
-			Version: c.req.StartVersion, Response: c.refuse(refused), Blocked: blocked, Unissued: unissued,
+			Version: c.readsAt(), Response: c.refuse(refused), Blocked: blocked, Unissued: unissued,
 		}, nil
 	}
 	return request.Result{
-		Version: c.req.StartVersion, Writes: writes, Response: c.respond(results), OnlyNewLocks: onlyNew,
+		Version: c.readsAt(), Writes: writes, Response: c.respond(results), OnlyNewLocks: onlyNew,
 	}, nil
 }
 
@@ -158,7 +167,8 @@ func (c kvPessimisticLock) wait(user, key []byte, l *keys.Lock) *request.Blocked
 		Edge: lockwait.Edge{
 			Txn: c.req.StartVersion, Owner: l.StartTS, Key: user, Tag: c.req.GetContext().GetResourceGroupTag(),
 		},
-		Lock: key, Limit: lockwait.MaxWait, Resumes: c.force(),
+		Lock: key, Expires: request.LockExpires(l), ForUpdateTS: c.req.ForUpdateTs,
+		Limit: lockwait.MaxWait, Resumes: c.force(),
 		Released: func(by lockwait.Release) request.Response {
 			return c.refuse(&kvrpcpb.KeyError{Conflict: c.conflict(user, by.Owner, by.CommitTS)})
 		},
@@ -205,11 +215,10 @@ func (p *pessimisticLock) lock() (*kvrpcpb.PessimisticLockKeyResult, error) {
 			p.unissued = at
 			return nil, keyError{&kvrpcpb.KeyError{Conflict: conflict}}
 		}
-	case p.own != nil && p.own.ForUpdateTS > at:
-		if err := p.checkUnchangedSince(at); err != nil {
-			return nil, err
-		}
-	case p.own == nil && !p.Unchanged:
+	case p.own != nil && p.own.ForUpdateTS <= at:
+		// The key has not changed since the own lock. T27: a lock as of a later timestamp does not show that. The
+		// client may never have had its answer, and would read an older value.
+	case !p.Unchanged:
 		var err error
 		if conflict, err = p.checkRecords(); err != nil {
 			return nil, err
@@ -224,36 +233,25 @@ func (p *pessimisticLock) lock() (*kvrpcpb.PessimisticLockKeyResult, error) {
 	}
 	l := keys.Lock{
 		Kind: keys.KindPessimistic, Primary: p.c.req.PrimaryLock, StartTS: p.StartTS,
-		TTL: min(p.c.req.LockTtl, maxLockTTL), ForUpdateTS: at, MinCommitTS: p.c.req.MinCommitTs,
+		TTL: min(p.c.req.LockTtl, request.MaxLockTTL), ForUpdateTS: at, MinCommitTS: p.c.req.MinCommitTs,
 		LockedWithConflict: conflict != nil,
 	}
 	if own := p.own; own != nil {
 		if own.ForUpdateTS >= at {
 			return result, nil
 		}
-		l.TTL, l.MinCommitTS = max(l.TTL, lockTTL(own)), max(l.MinCommitTS, own.MinCommitTS)
+		l.TTL, l.MinCommitTS = max(l.TTL, request.LockTTL(own)), max(l.MinCommitTS, own.MinCommitTS)
 		l.LockedWithConflict = own.LockedWithConflict
 	}
 	p.RewriteLock(p.key, &l)
 	return result, nil
 }
 
-// checkUnchangedSince returns a conflict if the key was changed after at. The transaction has its lock as of
-// a later timestamp, but may never have had that answer. It would then read an older value, and overwrite the
-// change.
-func (p *pessimisticLock) checkUnchangedSince(at uint64) error {
-	change, err := p.Change(p.key, keys.MaxTimestamp)
-	if err != nil || change == nil || change.CommitTS <= at {
-		return err
-	}
-	return keyError{&kvrpcpb.KeyError{Conflict: p.c.conflict(p.m.Key, change.StartTS, change.CommitTS)}}
-}
-
 // checkRecords returns a conflict if the key has changed since the transaction read it. If the lock is not
 // forced, it returns the conflict as an error.
 func (p *pessimisticLock) checkRecords() (conflict *kvrpcpb.WriteConflict, err error) {
 	newest, err := p.Newest(p.key, keys.MaxTimestamp)
-	if err != nil || newest == nil || newest.CommitTS < p.StartTS {
+	if err != nil || newest == nil || newest.CommitTS < p.c.oldest() {
 		return nil, err
 	}
 	if newest.CommitTS > p.c.req.ForUpdateTs {

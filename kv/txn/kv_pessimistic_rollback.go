@@ -16,7 +16,7 @@ import (
 // kvPessimisticRollback deletes a transaction's pessimistic locks and leaves no record: the transaction
 // continues. It ignores a key that has no such lock, and a lock that was taken again later, with a greater
 // for_update_ts. Without keys it deletes all such locks in the region, in a chain of commands like
-// kvResolveLock.
+// kvResolveLock. It also ends the waits of the transaction's requests for the keys.
 type kvPessimisticRollback struct {
 	writing
 	req *kvrpcpb.PessimisticRollbackRequest
@@ -47,6 +47,7 @@ func (c kvPessimisticRollback) Execute(ctx context.Context, snap storage.Snapsho
 		})
 	})
 	result := request.Result{Writes: writes, Response: &kvrpcpb.PessimisticRollbackResponse{}}
+	result.Cancels = &request.LockRequests{Txn: c.req.StartVersion, ForUpdateTS: c.req.ForUpdateTs}
 	if c.next != nil {
 		result.Next = *c.next
 	}

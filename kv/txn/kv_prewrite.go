@@ -42,6 +42,7 @@ type kvPrewrite struct {
 func (c kvPrewrite) Needs() (request.Needs, error) {
 	needs, err := c.needs(c.users, c.req.StartVersion, c.req.ForUpdateTs)
 	needs.Uses = request.Uses{Keys: c.users, Others: append(slices.Clip(c.req.Secondaries), c.req.PrimaryLock)}
+	needs.Prewrite = request.Prewrite{StartTS: c.req.StartVersion, OthersExpire: c.req.ForUpdateTs == 0 && c.isPart()}
 	for _, m := range c.req.Mutations {
 		if putsValue(m) {
 			needs.Adds += len(m.GetKey()) + len(m.GetValue())
@@ -77,6 +78,12 @@ func (c kvPrewrite) check() error {
 		size += len(m.GetKey()) + len(m.GetValue())
 	}
 	return cmp.Or(c.Limits.CheckEntry(size), c.checkMinCommit(c.req.MinCommitTs))
+}
+
+// isPart reports whether the request shows that its transaction has further prewrites.
+func (c kvPrewrite) isPart() bool {
+	isPrimary := func(key []byte) bool { return bytes.Equal(key, c.req.PrimaryLock) }
+	return len(c.req.Secondaries) >= len(c.users) || !slices.ContainsFunc(c.users, isPrimary)
 }
 
 func putsValue(m *kvrpcpb.Mutation) bool {
@@ -231,8 +238,14 @@ func (p *prewrite) lockNotFound(i int) error {
 // checkLock checks another transaction's lock, or this one's pessimistic lock. No record has changed since
 // the pessimistic lock was taken. But a repeated request may have taken it after the commit: then it was
 // locked with a conflict, because there was a newer version.
+//
+// T27: the own lock replaces the check of the records only if the client relies on it. Consider a lock that
+// was granted after its caller had given up: that client has never seen the value, and may insert the key.
 func (p *prewrite) checkLock(i int, key []byte, l *keys.Lock) error {
 	refused := p.refuseLock(i, l)
+	if refused == nil && p.action(i) != kvrpcpb.PrewriteRequest_DO_PESSIMISTIC_CHECK {
+		return p.checkRecords(i, key)
+	}
 	if refused == nil && !l.LockedWithConflict {
 		return nil
 	}
@@ -267,7 +280,7 @@ func (p *prewrite) refuseLock(i int, l *keys.Lock) error {
 	return nil
 }
 
-// checkRecords checks the records of a key that is not locked.
+// checkRecords checks the records of a key that is not locked, as far as the client knows.
 func (p *prewrite) checkRecords(i int, key []byte) error {
 	var newest *mvcc.Record
 	if !p.Unchanged {
@@ -359,11 +372,11 @@ func (p *prewrite) assert(i int, key []byte, read bool) error {
 func (p *prewrite) add(i int, key []byte, old *keys.Lock) error {
 	m := p.req.Mutations[i]
 	l := &keys.Lock{
-		Kind: keys.KindPut, Primary: p.req.PrimaryLock, StartTS: p.StartTS, TTL: min(p.req.LockTtl, maxLockTTL),
+		Kind: keys.KindPut, Primary: p.req.PrimaryLock, StartTS: p.StartTS, TTL: min(p.req.LockTtl, request.MaxLockTTL),
 		TxnSize: p.req.TxnSize, ForUpdateTS: p.req.ForUpdateTs, MinCommitTS: p.req.MinCommitTs,
 	}
 	if old != nil {
-		l.TTL = max(l.TTL, lockTTL(old))
+		l.TTL = max(l.TTL, request.LockTTL(old))
 		l.ForUpdateTS = max(l.ForUpdateTS, old.ForUpdateTS)
 		l.MinCommitTS = max(l.MinCommitTS, old.MinCommitTS)
 	}

@@ -37,11 +37,11 @@ func (c kvTxnHeartBeat) Execute(_ context.Context, snap storage.Snapshot, _ time
 		if l == nil || l.StartTS != t.StartTS {
 			return txnNotFound(t.StartTS, c.req.PrimaryLock)
 		}
-		if ttl = min(c.req.AdviseLockTtl, maxLockTTL); l.TTL < ttl {
+		if ttl = min(c.req.AdviseLockTtl, request.MaxLockTTL); l.TTL < ttl {
 			l.TTL = ttl
 			t.RewriteLock(key, l)
 		}
-		ttl = lockTTL(l)
+		ttl = request.LockTTL(l)
 		return nil
 	})
 	return request.Result{Writes: writes, Response: &kvrpcpb.TxnHeartBeatResponse{LockTtl: ttl, Error: refused}}, err

@@ -43,6 +43,8 @@ type Store struct {
 	DamagedBlob string `json:"damaged_blob,omitempty"`
 	// Encryption describes the encryption of the store's files; nil if it has never encrypted any.
 	Encryption *Encryption `json:"encryption,omitempty"`
+	// ExpiredLockOwner is the start timestamp of a transaction whose expired lock keeps blocking others, or 0.
+	ExpiredLockOwner uint64 `json:"expired_lock_owner,omitempty"`
 	// TTL is true if the store keeps raw values with their expiry.
 	TTL bool `json:"ttl,omitempty"`
 	// Claims is the kind of data that the store is about to serve, in a registration. It becomes the cluster's

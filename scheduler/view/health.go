@@ -64,6 +64,7 @@ func Examine(l Leader, members []api.MemberHealth) api.Health {
 	e.differences(v.Stores(), at)
 	e.collector(v)
 	e.failedGC(v)
+	e.expiredLocks(v.Stores(), at.Now)
 	e.backups(v)
 	e.members(members)
 	e.space(members)

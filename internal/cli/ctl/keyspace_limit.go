@@ -28,8 +28,11 @@ knows the change within about ten seconds.
 compression. A full keyspace refuses writes that add data, until it is below 95 %.
 
 The rates apply IN EACH STORE: a keyspace whose load is spread over three stores
-gets three times as much. Clients repeat the requests above a rate, so they only
-become slower. Requests that end transactions are never limited.`,
+gets three times as much. Clients repeat the requests above a rate, so they
+become slower. A commit that has begun to write passes as a whole, and the keyspace
+pays off the debt afterwards. While a debt exceeds ten seconds, a commit of several
+requests may fail with an error that names the limit. Requests that end
+transactions are never limited.`,
 		func(pd *pdapi.Client, ctx context.Context, name string) (api.Keyspace, error) {
 			return pd.LimitKeyspace(ctx, name, change)
 		})

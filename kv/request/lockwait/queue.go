@@ -34,6 +34,8 @@ type Waiter struct {
 	Edge
 	// Lock is the stored key of the lock.
 	Lock []byte
+	// Expires is the time at which the TTL of the owner's lock ends, in the milliseconds of timestamps.
+	Expires uint64
 	// Resumes is set if the request continues in the store when its turn comes, and takes the lock there. Any
 	// other request is answered, and its client repeats it.
 	Resumes bool

@@ -1,0 +1,75 @@
+package commands
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/shoal-kv/shoal/kv/request"
+)
+
+// A client divides a large commit into many prewrites. If each of them had to wait for the keyspace's rate,
+// the locks of the first prewrite would expire before the last one passes, and every attempt would be rolled
+// back. So a store admits a commit as a whole: after one prewrite, the others pass too, and the keyspace pays
+// off the debt afterwards.
+//
+// Stores do not know what other stores have admitted. A store whose debt would outlast the locks that a
+// commit may have elsewhere refuses the commit with a final error, which names the limit.
+
+const (
+	// commitTime is how long the prewrites of an admitted commit pass. Without an end, a client could avoid its
+	// rates by using one start timestamp for all writes.
+	commitTime = time.Minute
+	// maxCommits is the number of its latest commits that a keyspace is sure to remember. No commit is added
+	// during a debt, so a large commit is not displaced while it depends on this.
+	maxCommits = 1024
+	// longestCommitWait is the longest debt for which a part of an optimistic commit waits. Stores roll back a
+	// transaction about ten seconds after its locks have expired.
+	longestCommitWait = 10 * time.Second
+)
+
+// commits has the times at which a keyspace's latest commits were admitted, by start timestamp.
+type commits struct {
+	now func() time.Duration
+
+	mu            sync.Mutex
+	newer, former map[uint64]time.Duration
+}
+
+// admitted reports whether a request belongs to a commit that has been admitted.
+func (c *commits) admitted(p request.Prewrite) bool {
+	if p.StartTS == 0 {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	at, ok := c.newer[p.StartTS]
+	if !ok {
+		at, ok = c.former[p.StartTS]
+	}
+	return ok && c.now()-at < commitTime
+}
+
+// admit records the first prewrite of a commit.
+func (c *commits) admit(p request.Prewrite) {
+	if p.StartTS == 0 {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.newer == nil || len(c.newer) >= maxCommits {
+		c.newer, c.former = make(map[uint64]time.Duration), c.newer
+	}
+	c.newer[p.StartTS] = c.now()
+}
+
+// refusal returns the error for a request that finds the bucket empty.
+func (b *Bucket) refusal(p request.Prewrite) error {
+	debt := b.debt()
+	if !p.OthersExpire || debt <= longestCommitWait {
+		return b.busy
+	}
+	return &request.InvalidError{Reason: fmt.Sprintf(
+		"%s for another %s, and the transaction's locks would expire meanwhile: begin it again then, or raise the limit",
+		b.busy.Reason, debt.Round(time.Second))}
+}

@@ -1,0 +1,82 @@
+//go:build e2e
+
+package txn
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/tikv/client-go/v2/kv"
+	"github.com/tikv/client-go/v2/txnkv"
+	"github.com/tikv/client-go/v2/txnkv/transaction"
+
+	"github.com/shoal-kv/shoal/internal/testkit/size"
+	"github.com/shoal-kv/shoal/shoaltest"
+)
+
+// Eight clients with contexts of 500 ms use a key whose holder has died. At full size, the locks have the
+// client's usual TTL, and commits must resume within five seconds of its end.
+func TestImpatientClientsOutliveADeadHolder(t *testing.T) {
+	const clients, commitsEach = 8, 5
+	ttl := size.Pick(2*time.Second, 20*time.Second)
+	usual := atomic.SwapUint64(&transaction.ManagedLockTTL, uint64(ttl.Milliseconds()))
+	defer atomic.StoreUint64(&transaction.ManagedLockTTL, usual)
+	client, ctx := connect(t, shoaltest.Start(t))
+	for _, fair := range []bool{false, true} {
+		key, holder, killed := fmt.Sprint("hot/", fair), begin(t, client), uint32(0)
+		holder.SetPessimistic(true)
+		locks := kv.NewLockCtx(holder.StartTS(), kv.LockAlwaysWait, time.Now())
+		locks.Killed = &killed
+		require.NoError(t, holder.LockKeys(ctx, locks, []byte(key)))
+		atomic.StoreUint32(&killed, 1) // ends its heartbeats
+		died := time.Now()
+
+		var all sync.WaitGroup
+		for range clients {
+			all.Go(func() {
+				for commits := 0; commits < commitsEach && ctx.Err() == nil; {
+					err := writeImpatiently(ctx, client, key, fair)
+					if err == nil {
+						commits++
+					}
+				}
+			})
+		}
+		all.Wait()
+		require.NoError(t, ctx.Err(), "the key stays blocked")
+		t.Logf("fair %t: all clients had committed %s after the holder died", fair, time.Since(died))
+		if size.Full() {
+			require.Less(t, time.Since(died), ttl+5*time.Second)
+		}
+	}
+}
+
+// writeImpatiently changes a key if it gets the lock within 500 ms.
+func writeImpatiently(ctx context.Context, client *txnkv.Client, key string, fair bool) error {
+	txn, err := client.Begin()
+	if err != nil {
+		return err
+	}
+	defer txn.Rollback()
+	txn.SetPessimistic(true)
+	if fair {
+		txn.StartAggressiveLocking()
+	}
+	limited, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+	defer cancel()
+	if _, err := lockKey(limited, client, txn, key, kv.LockAlwaysWait); err != nil {
+		return err
+	}
+	if fair {
+		txn.DoneAggressiveLocking(ctx)
+	}
+	if err := txn.Set([]byte(key), []byte("changed")); err != nil {
+		return err
+	}
+	return txn.Commit(ctx)
+}
