@@ -21,7 +21,7 @@ var hotKeyBugs = []bug{
 	},
 	{
 		name: "lock-request-misses-its-rollback", pitfall: "T17", file: "kv/txn/kv_pessimistic_lock.go",
-		old: `needs.Since = c.req.StartVersion`, broken: `needs.Since = c.req.ForUpdateTs`,
+		old: `needs.Since = c.oldest()`, broken: `needs.Since = c.req.ForUpdateTs`,
 	},
 	{
 		name: "cache-outlives-its-leadership", pitfall: "T24", file: "kv/request/known_snapshot.go",

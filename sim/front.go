@@ -46,6 +46,8 @@ type front struct {
 	rights map[uint32]*access.Rights
 	// purged are the keyspaces that are being deleted, and of which the store has no keys.
 	purged []uint32
+	// named has the locks that answers to lock requests have named.
+	named map[meeting]bool
 }
 
 // allKeys is the limit of the scan with which the judge reads all keys.
@@ -63,6 +65,7 @@ func newFront(s *store) *front {
 		},
 		executor: request.NewExecutor(64, 64),
 		turns:    request.NewTurns(1),
+		named:    make(map[meeting]bool),
 		rights:   make(map[uint32]*access.Rights),
 	}
 	f.executor.SetCacheSize(s.c.cfg.TxnCache)
@@ -271,6 +274,7 @@ func (f *front) part(p request.Parted) {
 	for _, t := range p.Answered {
 		owner := t.Owner.(*served)
 		owner.over = true
+		f.checkLockAnswer(t)
 		f.checkForced(t.Result.Response)
 		if t.Undetermined && f.s.c.cfg.Txn && t.Client.Mode != keyspace.Raw {
 			owner.answer(nil) // like a broken connection, as in kv/server

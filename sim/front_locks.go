@@ -4,6 +4,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
 
+	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/request/lockwait"
 	"github.com/shoal-kv/shoal/kv/txn"
@@ -26,11 +27,39 @@ func (f *front) obey(order *pdpb.RegionHeartbeatResponse) {
 func (f *front) checkWait(t *request.Task) {
 	if owner := t.Owner.(*served); !owner.waited && f.executor.WaitsForLock(t) {
 		owner.waited = true
+		f.checkExpired(t.Result.Blocked)
 		f.s.p.After(lockwait.MaxWait+request.MaxCommitWait, func() {
 			if f.executor.WaitsForLock(t) {
 				f.s.c.violate("store %d lets a request wait for a lock beyond its time limit", f.s.id)
 			}
 		})
+	}
+}
+
+// meeting is a transaction that has met another transaction's lock on a key.
+type meeting struct {
+	txn, owner uint64
+	key        string
+}
+
+// checkExpired checks that a transaction waits for a lock that had expired at its start only after an answer
+// has named that lock (T28). b is nil for the wait for a commit.
+func (f *front) checkExpired(b *request.Blocked) {
+	if b != nil && b.Expires < keys.Physical(b.Txn) && !f.named[meeting{b.Txn, b.Owner, string(b.Key)}] {
+		f.s.c.violate("store %d lets a request wait for the expired lock on %s", f.s.id, b.Key)
+	}
+}
+
+// checkLockAnswer records the lock that an answer names, and checks that the request has not waited for its
+// own transaction (T28).
+func (f *front) checkLockAnswer(t *request.Task) {
+	b := t.Result.Blocked
+	if b == nil {
+		return
+	}
+	f.named[meeting{b.Txn, b.Owner, string(b.Key)}] = true
+	if owner, key := t.WaitedFor(); owner == b.Txn {
+		f.s.c.violate("store %d lets a transaction wait for its own lock on %s", f.s.id, key)
 	}
 }
 

@@ -27,7 +27,8 @@ type bug struct {
 
 func everyBug() []bug {
 	return slices.Concat(bugs, leaseBugs, regionBugs, pitfallBugs, schedulerBugs, hangBugs, memoryBugs, lazyApplyBugs,
-		txnBugs, hotKeyBugs, closedBugs, groupBugs, diskBugs, feedBugs, keyspaceBugs, kindBugs, libraryBugs)
+		txnBugs, hotKeyBugs, carelessBugs, closedBugs, groupBugs, diskBugs, feedBugs, keyspaceBugs, kindBugs,
+		libraryBugs)
 }
 
 // overlay writes the changed files and the overlay file for the go command.

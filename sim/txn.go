@@ -24,6 +24,7 @@ import (
 //	txn_client.go    what the clients do: transfers, appends, changes of any keys, and large transactions
 //	txn_read.go      reads from a snapshot
 //	txn_lock.go      locks before the commit (pessimistic transactions)
+//	txn_careless.go  clients that give up, lose answers, and lock with old timestamps
 //	txn_prewrite.go  the first phase of a commit, and commits without a second one
 //	txn_commit.go    the second phase, and the end of transactions that fail
 //	txn_resolve.go   locks of other transactions
@@ -40,6 +41,8 @@ type transactions struct {
 	// outcomes has the outcomes of transactions that clients have learned from stores: the commit timestamp, or
 	// 0 for a rollback. Real clients rely on the fact that an outcome never changes.
 	outcomes map[txnID]uint64
+	// issued has all timestamps that clients have received.
+	issued []uint64
 	// numbers counts the numbers that were appended to lists.
 	numbers int
 	// taken has the transactions that have drawn a number from a counter, by number. They are identified by
@@ -202,17 +205,19 @@ type thread struct {
 	*world.Program
 	cl       *client
 	deadline world.Time
+	// careless is set while the thread performs a careless transaction.
+	careless bool
 }
 
 // spawn starts a thread. It runs at once until it first waits.
 func (cl *client) spawn(patience time.Duration, body func(*thread)) {
 	deadline := cl.c.w.Now() + world.Time(patience)
-	cl.c.w.Run(func(p *world.Program) { body(&thread{p, cl, deadline}) })
+	cl.c.w.Run(func(p *world.Program) { body(&thread{Program: p, cl: cl, deadline: deadline}) })
 }
 
 // within returns the thread with an earlier deadline.
 func (t *thread) within(d time.Duration) *thread {
-	return &thread{t.Program, t.cl, min(t.deadline, t.cl.c.w.Now()+world.Time(d))}
+	return &thread{Program: t.Program, cl: t.cl, deadline: min(t.deadline, t.cl.c.w.Now()+world.Time(d))}
 }
 
 // sleep returns false if the deadline would pass.
@@ -236,6 +241,9 @@ func (t *thread) timestamp() (ts uint64) {
 	}
 	if ts > 0 {
 		t.cl.stamp, t.cl.stampAt = ts, t.cl.c.w.Now()
+		if all := t.cl.c.txns; all != nil {
+			all.issued = append(all.issued, ts)
+		}
 	}
 	return ts
 }

@@ -70,8 +70,9 @@ type transaction struct {
 	abandons bool
 	// exists records, for each key that the transaction has read or locked, whether it had a value.
 	exists map[string]bool
-	// claimed are the keys that the transaction has tried to lock before its commit.
-	claimed []string
+	// claimed are the keys that the transaction has tried to lock before its commit, and forced those that it
+	// has tried to lock despite a conflict.
+	claimed, forced []string
 	// prewrites is set when the commit has begun.
 	prewrites bool
 	way
@@ -91,6 +92,8 @@ type change struct {
 	locked bool
 	// expect is the for_update_ts that the lock must still have at the commit, or 0.
 	expect uint64
+	// deferred is set if the prewrite must check that the key has not changed since the transaction began.
+	deferred bool
 }
 
 // transact performs a transaction, and then the next one.
@@ -121,10 +124,17 @@ func (cl *client) transact() {
 
 // know reads keys that the transaction is going to change.
 func (x *transaction) know(keys []string) map[string]string {
-	if x.pessimistic {
-		return x.lock(keys)
+	if !x.pessimistic {
+		return x.batchGet(keys)
 	}
-	return x.batchGet(keys)
+	if x.careless && world.Chance(x.cl.rng, 0.4) {
+		x.abandonLock(keys[0])
+		if world.Chance(x.cl.rng, 0.1) {
+			x.fail()
+			return nil
+		}
+	}
+	return x.lock(keys)
 }
 
 // newest reads the newest value of a key without a timestamp, as a program does that sends only this request.
@@ -139,6 +149,10 @@ func (x *transaction) newest(key string) {
 
 // insert writes a key that must not exist. If it exists, it is usually deleted, so that others can insert it.
 func (x *transaction) insert(key string) {
+	if x.careless && x.pessimistic && world.Chance(x.cl.rng, 0.7) {
+		x.insertDeferred(key)
+		return
+	}
 	value := x.know([]string{key})[key]
 	switch {
 	case x.failed:
@@ -229,6 +243,8 @@ const longThought = 6 * time.Second
 
 // work draws the transaction's operations, and performs them.
 func (x *transaction) work() {
+	x.careless = world.Chance(x.cl.rng, carelessShare)
+	x.pessimistic = x.pessimistic || x.careless && world.Chance(x.cl.rng, 0.5)
 	if x.cl.c.cfg.HotKeys && world.Chance(x.cl.rng, 0.7) {
 		x.pessimistic = true
 		x.increment(x.cl.keys.groups[slices.Index(uses[:], counters)].keys[0])

@@ -58,7 +58,7 @@ func (x *transaction) writes() []isolation.Write {
 	writes := make([]isolation.Write, 0, len(x.keys))
 	for _, key := range x.keys {
 		c := x.changes[key]
-		if !c.locked {
+		if !c.locked && !c.deferred {
 			c.since = max(c.since, x.forUpdate)
 		}
 		writes = append(writes, isolation.Write{

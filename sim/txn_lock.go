@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"github.com/gogo/protobuf/proto"
@@ -29,10 +30,10 @@ func (x *transaction) lock(want []string) map[string]string {
 		x.keepAlive()
 	}
 	end := min(x.deadline, x.cl.c.w.Now()+world.Time(lockWait))
-	force := len(want) == 1 && (world.Chance(x.cl.rng, 0.3) || x.cl.c.cfg.HotKeys)
+	force := x.drawForce(want)
 	for fresh, tries := true, 0; len(want) > 0 && !x.failed; tries++ {
 		if fresh {
-			if at := x.timestamp(); at > 0 {
+			if at := x.lockTimestamp(); at > 0 {
 				x.forUpdate = at
 			}
 		}
@@ -132,9 +133,11 @@ func (x *transaction) locked(in []string, resp *kvrpcpb.PessimisticLockResponse,
 			if r.LockedWithConflictTs > 0 {
 				at = r.LockedWithConflictTs
 			}
-			expect = at
 		} else {
 			value = string(resp.Values[i])
+		}
+		if slices.Contains(x.forced, key) { // T27: a forced request may arrive again after the lock is lost
+			expect = at
 		}
 		x.record.Saw(key, value, at)
 		x.exists[key] = value != ""

@@ -125,6 +125,8 @@ func (x *transaction) mutate(req *kvrpcpb.PrewriteRequest, key []byte, c *change
 		action := kvrpcpb.PrewriteRequest_SKIP_PESSIMISTIC_CHECK
 		if c.locked {
 			action = kvrpcpb.PrewriteRequest_DO_PESSIMISTIC_CHECK
+		} else if c.deferred {
+			action = kvrpcpb.PrewriteRequest_DO_CONSTRAINT_CHECK
 		}
 		req.PessimisticActions = append(req.PessimisticActions, action)
 	}

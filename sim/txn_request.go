@@ -7,6 +7,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/region"
+	"github.com/shoal-kv/shoal/sim/world"
 )
 
 // keyRequest is a transaction's request. It is sent to the region of its first key.
@@ -24,13 +25,29 @@ type keyRequest struct {
 // send sends a request until it has an answer, and returns the answer with the keys to which it applies, and
 // the others. The answer is nil if there is none in time. Then a change may be applied, now or later.
 func (t *thread) send(q keyRequest) (answer proto.Message, in, rest []string) {
+	for {
+		answer, in, rest = t.exchange(q)
+		if !t.careless || answer == nil || !world.Chance(t.cl.rng, carelessLosses) {
+			return answer, in, rest
+		}
+		if world.Chance(t.cl.rng, 0.2) { // otherwise the client repeats the request
+			return nil, nil, nil
+		}
+	}
+}
+
+// exchange is send for a client that loses no answer.
+func (t *thread) exchange(q keyRequest) (answer proto.Message, in, rest []string) {
 	k := &task{name: q.name, keys: [][]byte{q.at}}
 	if q.at == nil {
 		k.keys = [][]byte{keys.EncodeBytes(nil, []byte(q.keys[0]))}
 	}
-	if q.reads {
+	switch {
+	case q.reads:
 		t.cl.anywhere(k)
-	} else {
+	case t.careless:
+		k.echoes = carelessEchoes
+	default:
 		k.echoes = t.cl.c.txns.echoes
 	}
 	k.attempt = func(ctx *kvrpcpb.Context, r *metapb.Region) attempt {
