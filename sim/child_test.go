@@ -66,6 +66,8 @@ func runWithData(seed uint64, data string) error {
 		cfg.SetTxn(true)
 	case "keyspaces":
 		cfg.SetKeyspaces()
+	case "careless":
+		cfg.SetCareless()
 	case "kinds":
 		cfg.SetChangesKind()
 	}

@@ -45,6 +45,8 @@ type Config struct {
 	ChangesKind bool
 	// HotKeys makes most transactions wait for the lock of one counter, with fair locking.
 	HotKeys bool
+	// Careless makes most transactions careless (txn_careless.go), and lets them all use the same few keys.
+	Careless bool
 	// Watched adds a client that follows all changes of transactions.
 	Watched bool
 	// VersionLife is how long old versions of transactions' keys are kept. 0 means no limit.

@@ -110,6 +110,8 @@ func (b *bug) data() string {
 	switch {
 	case b.pitfall == "keyspaces":
 		return "keyspaces"
+	case strings.HasPrefix(b.name, "careless-"):
+		return "careless"
 	case b.pitfall == kindPitfall:
 		return "kinds"
 	case strings.ContainsAny(b.pitfall[:1], "TG"):

@@ -90,6 +90,20 @@ func (c *Config) SetTenant() {
 	c.Tenant, c.Watched = true, false
 }
 
+// SetCareless makes careless transactions meet each other often. In an ordinary run, they spend most of their
+// time waiting for a cluster that is busy with its faults. So this run has a small and quick cluster, and
+// fewer faults.
+func (c *Config) SetCareless() {
+	c.SetTxn(true)
+	c.Careless, c.Keyspaces, c.Watched = true, false, false
+	c.Stores, c.Replicas, c.Schedulers, c.Clients = 3, 3, 1, 8
+	c.Think, c.Gather, c.Weather = 10*time.Millisecond, min(c.Gather, 5*time.Millisecond), world.Fair
+	c.Machine.Split, c.Limits = machine.SplitLimits{}, Default(c.Seed).Limits
+	for name := range c.Faults { // order-free: each strength changes by itself
+		c.Faults[name] /= 4
+	}
+}
+
 // pick draws one of several values.
 func pick[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))] }
 
@@ -212,7 +226,8 @@ func (c Config) String() string {
 		c.Varied,
 		c.SnapshotPatience, c.Txn, c.VersionLife, c.TTL, c.Keyspaces, c.Gather, c.EngineLog)
 	if c.Txn {
-		fmt.Fprintf(&b, " txncache=%d memorylocks=%d hotkeys=%t", c.TxnCache, c.LocksInMemory, c.HotKeys)
+		fmt.Fprintf(&b, " txncache=%d memorylocks=%d hotkeys=%t careless=%t", c.TxnCache, c.LocksInMemory, c.HotKeys,
+			c.Careless)
 	}
 	if c.Keyspaces {
 		fmt.Fprintf(&b, " grants=%t tenant=%t", c.Grants, c.hasTenant())

@@ -20,6 +20,16 @@ const (
 	carelessEchoes, carelessLosses = 0.1, 0.1
 )
 
+// drawCareless draws whether the transaction is careless. Most careless transactions lock their keys.
+func (x *transaction) drawCareless() {
+	share := carelessShare
+	if x.cl.c.cfg.Careless {
+		share, x.ttl = 3*carelessShare, x.ttl/5 // or the run would mostly wait for abandoned locks
+	}
+	x.careless = world.Chance(x.cl.rng, share)
+	x.pessimistic = x.pessimistic || x.careless && world.Chance(x.cl.rng, 0.5)
+}
+
 // lockTimestamp returns the for_update_ts of a lock request, or 0 if no scheduler answers. A careless
 // transaction takes any timestamp that a client has received, most often a recent one.
 func (x *transaction) lockTimestamp() uint64 {
@@ -40,11 +50,18 @@ func (x *transaction) abandonLock(key string) {
 		return
 	}
 	x.forUpdate = at
-	force := x.drawForce([]string{key})
 	then := *x // the request keeps its fields while the transaction continues
 	if !x.locks {
 		then.primary = key
 	}
+	if world.Chance(x.cl.rng, 0.3) { // only the answer is lost, so this request cannot arrive late
+		q := then.lockRequest([]string{key}, !then.locks, true)
+		q.once = true
+		answer, _, _ := x.exchange(q)
+		x.failed = x.failed || answer == nil
+		return
+	}
+	force := x.drawForce([]string{key})
 	delay := pick(x.cl.rng, 0, 0, world.Between(x.cl.rng, 0, 200*time.Millisecond))
 	x.cl.spawn(time.Second, func(t *thread) {
 		t.sleep(delay)

@@ -243,8 +243,7 @@ const longThought = 6 * time.Second
 
 // work draws the transaction's operations, and performs them.
 func (x *transaction) work() {
-	x.careless = world.Chance(x.cl.rng, carelessShare)
-	x.pessimistic = x.pessimistic || x.careless && world.Chance(x.cl.rng, 0.5)
+	x.drawCareless()
 	if x.cl.c.cfg.HotKeys && world.Chance(x.cl.rng, 0.7) {
 		x.pessimistic = true
 		x.increment(x.cl.keys.groups[slices.Index(uses[:], counters)].keys[0])
@@ -308,7 +307,7 @@ func (x *transaction) large() {
 func (cl *client) group() *group {
 	n := len(cl.keys.groups)
 	slot := cl.rng.IntN(n)
-	if world.Chance(cl.rng, 0.5) {
+	if world.Chance(cl.rng, 0.5) || cl.c.cfg.Careless {
 		slot = (n/2 + cl.rng.IntN(len(uses))) % n
 	}
 	return cl.keys.groups[slot]

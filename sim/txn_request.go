@@ -16,8 +16,8 @@ type keyRequest struct {
 	keys []string
 	// at is the stored key that selects the region, or nil. If it is set, the request has no keys.
 	at []byte
-	// reads is set if any replica may answer.
-	reads bool
+	// reads is set if any replica may answer, and once if the request never arrives twice.
+	reads, once bool
 	// build returns the message for those of the keys that are in the region.
 	build func(ctx *kvrpcpb.Context, r *metapb.Region, keys [][]byte) proto.Message
 }
@@ -45,6 +45,7 @@ func (t *thread) exchange(q keyRequest) (answer proto.Message, in, rest []string
 	switch {
 	case q.reads:
 		t.cl.anywhere(k)
+	case q.once:
 	case t.careless:
 		k.echoes = carelessEchoes
 	default:

@@ -30,7 +30,7 @@ type flags struct {
 type overrides struct {
 	duration        time.Duration
 	stores, clients int
-	data            string // "raw", "txn", "keyspaces", "tenant", "changing", or "" for what the seed draws
+	data            string // the value of --data, or "" for what the seed draws
 }
 
 // Command returns `shoal sim`.
@@ -62,7 +62,8 @@ One line a seed goes to standard output. The exit code is 1 if a seed failed. Th
 	p.IntVar(&f.over.stores, "stores", 0, "number of stores, instead of what the seed draws")
 	p.IntVar(&f.over.clients, "clients", 0, "number of clients, instead of what the seed draws")
 	p.StringVar(&f.over.data, "data", "",
-		"what clients use: raw (keys), txn (transactions), keyspaces (often both), tenant (beside a keyspace "+
+		"what clients use: raw (keys), txn (transactions), careless (transactions that give up, on few keys), "+
+			"keyspaces (often both), tenant (beside a keyspace "+
 			"that has limits and is deleted) or changing (one kind after another), instead of what the seed draws")
 	p.StringVar(&f.faults, "faults", "all",
 		"which faults the seed may draw: all, none, or `names` separated by commas (\"help\" lists them)")
