@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/tikv/client-go/v2/tikvrpc"
+	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 
 	"github.com/shoal-kv/shoal/internal/rawclient"
 	"github.com/shoal-kv/shoal/rpc"
@@ -26,4 +28,24 @@ func TestTheClientOutlivesItsOpening(t *testing.T) {
 
 	_, err = rawclient.Open(ctx, pd, rpc.Files{}, false)
 	require.ErrorIs(t, err, context.Canceled)
+}
+
+func TestWritesAreAtomicWithSwaps(t *testing.T) {
+	var latched []bool
+	note := func(next interceptor.RPCInterceptorFunc) interceptor.RPCInterceptorFunc {
+		return func(target string, req *tikvrpc.Request) (*tikvrpc.Response, error) {
+			latched = append(latched, req.Req.(interface{ GetForCas() bool }).GetForCas())
+			return next(target, req)
+		}
+	}
+	ctx := interceptor.WithRPCInterceptor(t.Context(), interceptor.NewRPCInterceptor("note", note))
+	client, err := rawclient.Open(ctx, shoaltest.Start(t, shoaltest.Stores(1)).PD(), rpc.Files{}, false)
+	require.NoError(t, err)
+	defer client.Close()
+	keys := [][]byte{[]byte("k")}
+	require.NoError(t, client.Put(ctx, keys[0], keys[0]))
+	require.NoError(t, client.BatchPut(ctx, keys, keys))
+	require.NoError(t, client.BatchDelete(ctx, keys))
+	require.GreaterOrEqual(t, len(latched), 3)
+	require.NotContains(t, latched, false)
 }

@@ -29,6 +29,9 @@ import (
 // With verbose, the client logs to standard error. ctx limits only the opening; the client continues to work
 // after ctx ends. If ctx has an interceptor of client-go, the client calls the interceptors in the contexts
 // of its requests.
+//
+// The client's writes are atomic with compare-and-swaps. A plain write could land between the comparison and
+// the write of another client's swap, and would be lost although it was acknowledged.
 func Open(ctx context.Context, endpoints string, files rpc.Files, verbose bool) (*rawkv.Client, error) {
 	return OpenIn(ctx, "", endpoints, files, verbose)
 }
@@ -59,7 +62,7 @@ func OpenIn(ctx context.Context, keyspace, endpoints string, files rpc.Files, ve
 		end()
 		return nil, errors.Annotate(err, "cannot connect to the cluster")
 	}
-	return client, nil
+	return client.SetAtomicForCAS(true), nil
 }
 
 // Request is the type of all requests of a client for raw keys, for interceptors.

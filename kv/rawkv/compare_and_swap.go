@@ -15,10 +15,10 @@ import (
 // if the key does not exist. With delete it deletes the key instead, and ignores value and ttl. It returns
 // the previous value.
 //
-// On this store, the latch excludes all other compare-and-swaps of the key, and all writes with for_cas, from
-// the snapshot until the write ends. The snapshot's term excludes writes of another leader. A write without
-// for_cas uses no latch, so it can take effect between the comparison and the write of a swap, which then
-// overwrites it.
+// On this store, the latch excludes all other compare-and-swaps of the key, all writes with for_cas, and
+// deletions of ranges, from the snapshot until the write ends. The snapshot's term excludes writes of another
+// leader. A write without for_cas uses no latch, so it can take effect between the comparison and the write
+// of a swap, which then overwrites it.
 type rawCompareAndSwap struct {
 	Rules
 	req *kvrpcpb.RawCASRequest
@@ -32,7 +32,7 @@ func (c rawCompareAndSwap) Needs() (request.Needs, error) {
 	if !c.req.Delete {
 		uses.Adds = len(c.req.Key) + len(c.req.Value)
 	}
-	return request.Needs{Latches: [][]byte{m.Key}, Snapshot: true, Once: true, Uses: uses}, err
+	return request.Needs{Latches: [][]byte{m.Key}, Swaps: true, Snapshot: true, Once: true, Uses: uses}, err
 }
 
 // write returns the write for the case that the comparison succeeds.

@@ -64,6 +64,32 @@ func TestOrderOfSteps(t *testing.T) {
 	require.Equal(t, 1, x.Holding())
 }
 
+// The deletion of a range waits for an earlier swap of one of its keys, and a later swap waits for it.
+func TestARangeIsNotDeletedWithinASwap(t *testing.T) {
+	x, w := request.NewExecutor(1<<16, 8), &woken{}
+	deletion := func() *request.Task {
+		return w.task("deletion", &kvrpcpb.RawDeleteRangeRequest{StartKey: b("b"), EndKey: b("e")})
+	}
+	earlier, first, later := w.task("earlier", swapOf("c")), deletion(), w.task("later", swapOf("d"))
+	require.Equal(t, request.Read, x.Start(earlier))
+	require.Equal(t, request.Wait, x.Start(first))
+	earlier.Execute(context.Background(), snapshotOf(t), nil, at(100))
+	require.Equal(t, request.Write, x.Executed(earlier))
+	require.Empty(t, w.names)
+	require.Equal(t, request.Answer, x.Written(earlier, nil))
+
+	require.Equal(t, request.Wait, x.Start(later))
+	require.Equal(t, request.Read, x.Start(w.task("outside", swapOf("e"))))
+	require.Equal(t, request.Answer, x.Written(first, nil))
+	require.Equal(t, &woken{[]string{"deletion", "later"}, []request.Step{request.Write, request.Read}}, w)
+
+	last := w.task("last", swapOf("c"))
+	require.Equal(t, request.Read, x.Start(last), "swaps share no latch after the deletion")
+	x.GiveUp(later, context.Canceled)
+	x.GiveUp(last, context.Canceled)
+	require.Equal(t, request.Write, x.Start(deletion()), "it does not wait for the swap outside")
+}
+
 // Blind writes and reads use no latch, even while another task holds it.
 func TestCommandsWithoutLatches(t *testing.T) {
 	x, w := request.NewExecutor(1, 0), &woken{}

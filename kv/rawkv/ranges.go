@@ -192,6 +192,7 @@ func rawDeleteRange(r Rules, req *kvrpcpb.RawDeleteRangeRequest) request.Command
 	}
 	return &request.BlindWrite{
 		Uses: request.OneRange(req.StartKey, req.EndKey, false), Batch: batch, Invalid: err,
+		ForCAS: true, DeletesRange: true, // the request has no for_cas with which a client could ask for this
 		Respond: func(f request.Failure) request.Response {
 			return &kvrpcpb.RawDeleteRangeResponse{RegionError: f.Region, Error: f.Text}
 		},

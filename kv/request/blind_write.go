@@ -15,6 +15,8 @@ type BlindWrite struct {
 	Invalid error
 	// ForCAS makes the write atomic with compare-and-swaps of the same keys.
 	ForCAS bool
+	// DeletesRange is Needs.DeletesRange. It requires ForCAS.
+	DeletesRange bool
 	// Point is set if the command writes one key.
 	Point bool
 	// Respond returns the response, which is the same for every success.
@@ -27,7 +29,7 @@ func (w *BlindWrite) Needs() (needs Needs, err error) {
 			needs.Latches = append(needs.Latches, w.Batch[i].Key)
 		}
 	}
-	needs.Uses, needs.Short = w.Uses, w.Point && !w.ForCAS
+	needs.Uses, needs.Short, needs.DeletesRange = w.Uses, w.Point && !w.ForCAS, w.DeletesRange
 	return needs, w.Invalid
 }
 

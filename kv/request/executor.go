@@ -36,6 +36,7 @@ type Executor struct {
 	OwnerOf func(*Task) string
 
 	latches *latch.Table
+	ranges  rangeLatches
 	// The limits of the tasks that wait for latches, for transactions' locks, and for timestamps.
 	latchWaiters, lockWaiters, timestampWaiters fair.Limit[string]
 	// waiting are the tasks that do not hold all their latches yet, by their latches.
@@ -78,7 +79,7 @@ func NewExecutor(latches, maxWaiting int) *Executor {
 	table := latch.NewTable(latches, 2*maxWaiting)
 	return &Executor{
 		latchWaiters: limit, lockWaiters: limit, timestampWaiters: limit,
-		latches: table, waiting: make(map[*latch.Set]*Task),
+		latches: table, ranges: newRangeLatches(), waiting: make(map[*latch.Set]*Task),
 		locks: lockwait.Queue{Max: 2 * maxWaiting}, blocked: make(map[*lockwait.Waiter]*Task),
 		expired:     expiredLocks{byID: make(map[lockID]*expiredLock)},
 		commitWaits: commitWaits{byLock: make(map[string][]*commitWait), max: maxWaiting},
@@ -104,7 +105,7 @@ func (x *Executor) Start(t *Task) Step {
 	case x.stopped:
 		return t.answer(&region.StoppedError{StoreID: t.Target.StoreID})
 	}
-	set := x.latches.NewSet(t.needs.Latches...)
+	set := x.latches.NewSet(x.ranges.keysOf(t)...)
 	set.Urgent = t.turn != nil || t.inherited // or requests that have just arrived would come first
 	held, ok := false, true
 	if x.latchWaiters.Crowded(len(x.waiting)) && !x.latches.IsFree(set) {
@@ -119,6 +120,7 @@ func (x *Executor) Start(t *Task) Step {
 		})
 	}
 	t.latches = set
+	x.ranges.enter(t)
 	if held {
 		return x.hold(t)
 	}
@@ -306,6 +308,7 @@ func (x *Executor) release(t *Task) {
 	}
 	woken := x.latches.Release(t.latches)
 	t.latches = nil
+	x.ranges.leave(t)
 	for _, set := range woken {
 		if next := x.waiting[set]; next != nil { // nil after Stop
 			delete(x.waiting, set)

@@ -69,6 +69,9 @@ type Needs struct {
 	// Latches are the keys that no other latched command may use from the snapshot until the outcome of the
 	// write is known.
 	Latches [][]byte
+	// Swaps is set if the command compares and swaps a raw key, and DeletesRange if it deletes its only range of
+	// raw keys. Such commands have latches, and exclude each other (range_latches.go).
+	Swaps, DeletesRange bool
 	// Snapshot is set if Execute reads.
 	Snapshot bool
 	// Short is set if the command reads and writes little, and ends after one write at most. It may then share a

@@ -96,7 +96,7 @@ func (o *Compare) openShoal(ctx context.Context, pd string, cluster *shoalCluste
 		cluster.client = client
 		return &shoalTxn{cluster, client}, err
 	}
-	client, err := rawclient.Open(ctx, pd, rpc.Files{}, false)
+	client, err := openPlain(ctx, "", pd, rpc.Files{}, false)
 	cluster.client = client
 	return &shoalRaw{cluster, client}, err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/tikv/client-go/v2/rawkv"
 
 	"github.com/shoal-kv/shoal/internal/rawclient"
+	"github.com/shoal-kv/shoal/rpc"
 )
 
 // Workload names the operations of a raw run.
@@ -73,9 +74,19 @@ func RunRaw(ctx context.Context, o Raw) (*Result, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	return connected(ctx, o.Options, rawclient.OpenIn, func(client *rawkv.Client, servers *servers) (*Result, error) {
+	return connected(ctx, o.Options, openPlain, func(client *rawkv.Client, servers *servers) (*Result, error) {
 		return runRaw(ctx, o, client, servers)
 	})
+}
+
+// openPlain opens a client whose writes use no latches. That is the default of TiKV's clients, so it is what
+// a benchmark measures. No client swaps the keys of a benchmark.
+func openPlain(ctx context.Context, keyspace, pd string, files rpc.Files, verbose bool) (*rawkv.Client, error) {
+	client, err := rawclient.OpenIn(ctx, keyspace, pd, files, verbose)
+	if err != nil {
+		return nil, err
+	}
+	return client.SetAtomicForCAS(false), nil
 }
 
 func runRaw(ctx context.Context, o Raw, client kvClient, servers *servers) (*Result, error) {

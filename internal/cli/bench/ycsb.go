@@ -10,8 +10,6 @@ import (
 
 	"github.com/pingcap/errors"
 	"github.com/tikv/client-go/v2/rawkv"
-
-	"github.com/shoal-kv/shoal/internal/rawclient"
 )
 
 // YCSB is a run of one of YCSB's core workloads. A record is one raw key and value. An update writes all
@@ -85,7 +83,7 @@ func RunYCSB(ctx context.Context, o YCSB) (*Result, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	return connected(ctx, o.Options, rawclient.OpenIn, func(client *rawkv.Client, servers *servers) (*Result, error) {
+	return connected(ctx, o.Options, openPlain, func(client *rawkv.Client, servers *servers) (*Result, error) {
 		return runYCSB(ctx, o, client, servers)
 	})
 }

@@ -106,7 +106,7 @@ func (k *kv) countCommand() *cobra.Command {
 }
 
 const rawSwapHelp = `With raw keys, this is atomic only against writers in atomic mode (client-go's
-SetAtomicForCAS, and the HTTP gateway), and the key loses its TTL.`
+SetAtomicForCAS, these commands, and the HTTP gateway), and the key loses its TTL.`
 
 func (k *kv) casCommand() *cobra.Command {
 	var absent bool
