@@ -252,7 +252,7 @@ func TestRawKeysBesideTransactions(t *testing.T) {
 	require.Equal(t, disabled, e.Err)
 }
 
-// A page has all raw keys of its range, whatever the txn safe point is, and none that is marked as deleted.
+// A page has all raw keys of its range, whatever the txn safe point is, and none that is deleted or expired.
 func TestPageOfRawKeys(t *testing.T) {
 	db := memdb.New()
 	defer func() { require.NoError(t, db.Close()) }()
@@ -265,17 +265,23 @@ func TestPageOfRawKeys(t *testing.T) {
 	b.Put(engine.Default, stored("a"), []byte("v\x00"))
 	b.Put(engine.Default, stored("b"), []byte{2})
 	b.Put(engine.Default, stored("c"), []byte{0})
+	b.Put(engine.Default, stored("d"), keyspace.AppendValue(nil, keyspace.V2, []byte("v"), 7))
+	b.Put(engine.Default, stored("e"), keyspace.AppendValue(nil, keyspace.V2, []byte("v"), 8))
 	b.Put(engine.Default, end, []byte("neighbour"))
 	require.NoError(t, b.Commit(false))
 	require.NoError(t, b.Close())
 	snap := view{db.NewSnapshot(), regionOf(1)}
 	defer func() { require.NoError(t, snap.Close()) }()
 	q := &PageRequest{
-		RegionID: 1, Version: 1, From: Cursor{Key: start}, End: end, Raw: true, Layout: keyspace.V2, Limit: 1000,
+		RegionID: 1, Version: 1, From: Cursor{Key: start}, End: end, Raw: true, Layout: keyspace.V2, Limit: 1000, Now: 7,
 	}
 	p, err := ReadPage(snap, q, func() uint64 { return 100 })
 	require.NoError(t, err)
-	require.Equal(t, []*Row{{Key: stored("a"), Value: []byte("v")}, {Key: stored("c"), Value: []byte{}}}, p.Rows)
+	require.Equal(t, []*Row{
+		{Key: stored("a"), Value: []byte("v")},
+		{Key: stored("c"), Value: []byte{}},
+		{Key: stored("e"), Value: []byte("v"), Expires: 8},
+	}, p.Rows)
 	require.True(t, p.Last)
 }
 

@@ -31,6 +31,9 @@ type PageRequest struct {
 	// Gaps is true if the page must have the gaps from its beginning on.
 	Gaps  bool
 	Limit int
+	// Now is the second of the store's clock, which the shell sets. A page omits the raw values that have
+	// expired by then, as a scan does.
+	Now uint64
 
 	of     *registration
 	number uint64
@@ -78,7 +81,8 @@ func readRawPage(snap engine.Snapshot, q *PageRequest, index uint64) (*Page, err
 	more := it.SeekGE(nil)
 	for ; more && size < q.Limit && err == nil; more = it.Next() {
 		r := &Row{Key: bytes.Clone(it.Key())}
-		if err = r.setRaw(q.Layout, bytes.Clone(it.Value())); !r.Deleted {
+		err = r.setRaw(q.Layout, bytes.Clone(it.Value()))
+		if !r.Deleted && !keys.Expired(r.Expires, q.Now) {
 			p.Rows = append(p.Rows, r)
 		}
 		size += r.size()

@@ -33,6 +33,8 @@ type Feeds struct {
 	closed *closedts.Service
 	// safePoint returns the txn safe point.
 	safePoint func() uint64
+	// wall is the clock that decides which raw values have expired.
+	wall func() time.Time
 	// allowed reports whether a feed may continue, which depends on the restrictions of keyspaces. reviewed are
 	// those for which the feeds were reviewed last; only the machine's goroutine uses it.
 	restrictions *commands.Restrictions
@@ -78,9 +80,9 @@ const feedTick = 100 * time.Millisecond
 
 // NewFeeds returns the shell of a store's feeds. New must follow before the first stream. A quarter of
 // the memory is for reports that the machine has not received.
-func NewFeeds(limits feed.Limits, logger *zap.Logger) *Feeds {
+func NewFeeds(limits feed.Limits, wall func() time.Time, logger *zap.Logger) *Feeds {
 	f := &Feeds{
-		logger: logger, limits: limits, wake: make(chan struct{}, 1), done: make(chan struct{}),
+		logger: logger, limits: limits, wall: wall, wake: make(chan struct{}, 1), done: make(chan struct{}),
 		streams: make(map[uint64]feedStream), watching: make(map[uint64]func()),
 		inputs: feedInputs{limit: limits.Memory / 4, lost: make(map[uint64]uint64), demands: make(map[uint64]uint64)},
 	}
@@ -271,6 +273,7 @@ func (f *Feeds) perform(e feed.Effects) {
 
 func (f *Feeds) readPage(q *feed.PageRequest) {
 	var page *feed.Page
+	q.Now = uint64(f.wall().Unix())
 	err := f.read(q.RegionID, func(snap storage.Snapshot) (err error) {
 		page, err = feed.ReadPage(snap, q, f.safePoint)
 		return err
