@@ -44,8 +44,7 @@ func execute(root *cobra.Command) (*cobra.Command, error) {
 	}
 	words, help := cmd.Flags().Args(), cmd.Flags().Lookup("help")
 	if help != nil && help.Changed && len(words) > 0 && cmd.HasSubCommands() {
-		takesID := strings.HasSuffix(cmd.Use, "[ID]") || strings.HasSuffix(cmd.Use, "[STORE]")
-		if takesID && !strings.ContainsAny(words[0], "0123456789") { // neither an id nor an address
+		if takesID(cmd) && !strings.ContainsAny(words[0], "0123456789") { // neither an id nor an address
 			return cmd, requireSubcommand(cmd, words)
 		}
 		return cmd, cmd.ValidateArgs(words)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	stderrors "errors"
 	"fmt"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/shoal-kv/shoal/internal/cli/ctl"
 	"github.com/shoal-kv/shoal/kv/config"
 )
 
@@ -110,7 +112,7 @@ func requireSubcommand(cmd *cobra.Command, args []string) error {
 		}
 	}
 	err := errors.Errorf("%q is not a command of %s, which has %s", args[0], cmd.CommandPath(), strings.Join(names, ", "))
-	if meant := config.Nearest(args[0], names); meant != "" {
+	if meant := cmp.Or(ctl.Meant(cmd, args[0]), config.Nearest(args[0], names)); meant != "" {
 		err = errors.Errorf("%q is not a command of %s; did you mean %q?", args[0], cmd.CommandPath(), meant)
 	}
 	return readOn(cmd, err)
@@ -125,11 +127,16 @@ func orSubcommand(own cobra.PositionalArgs) cobra.PositionalArgs {
 		for _, c := range cmd.Commands() {
 			names = append(names, c.Name())
 		}
-		if len(args) > 0 && config.Nearest(args[0], names) != "" {
+		if len(args) > 0 && (config.Nearest(args[0], names) != "" || takesID(cmd) && ctl.Meant(cmd, args[0]) != "") {
 			return requireSubcommand(cmd, args)
 		}
 		return own(cmd, args)
 	}
+}
+
+// takesID reports whether a command's argument is an ID or an address, and so never a plain word.
+func takesID(cmd *cobra.Command) bool {
+	return strings.HasSuffix(cmd.Use, "[ID]") || strings.HasSuffix(cmd.Use, "[STORE]")
 }
 
 // requireTopic refuses to show the help of an unknown command.
@@ -154,6 +161,9 @@ func explainArgs(check cobra.PositionalArgs) cobra.PositionalArgs {
 
 // flagError suggests the flag that was probably meant.
 func flagError(cmd *cobra.Command, err error) error {
+	if words := cmd.Flags().Args(); len(words) > 0 && cmd.HasSubCommands() && !strings.Contains(cmd.Use, " ") {
+		return requireSubcommand(cmd, words) // the flag may be right for the command that was meant
+	}
 	var unknown *pflag.NotExistError
 	if stderrors.As(err, &unknown) {
 		var names []string

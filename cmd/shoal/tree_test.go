@@ -51,6 +51,18 @@ func TestMistakesOnTheCommandLine(t *testing.T) {
 	require.ErrorContains(t, err, "\nUsage: shoal ctl region ")
 }
 
+func TestWordsOfOtherToolsLeadToTheCommand(t *testing.T) {
+	for typed, meant := range map[string]string{
+		"ctl put a b": "kv put", "ctl put a b --ttl 1s": "kv put", "ctl get a": "kv get", "get a": "kv get",
+		"ctl kv set a b": "kv put", "ctl kv delete a": "kv del", "ctl kv ls": "kv scan", "kv get a": "kv",
+		"ctl status": "health", "status": "health", "ctl member list": "member", "ctl region list": "region",
+		"ctl member remove a": "member delete", "ctl operator list": "operator show",
+	} {
+		_, err := run(strings.Fields(typed)...)
+		require.ErrorContains(t, err, `did you mean "shoal ctl `+meant+`"?`, typed)
+	}
+}
+
 // Help fits into a terminal of 100 columns; only examples may be longer.
 func TestHelpFits(t *testing.T) {
 	root := command()

@@ -54,17 +54,17 @@ func (f Form) Parse(word string) ([]byte, error) {
 	switch f {
 	case Hex:
 		if len(word)%2 != 0 {
-			return nil, errors.Errorf("%q is not hexadecimal: every byte has two digits", word)
+			return nil, errors.Errorf("%q is not hexadecimal: every byte has two digits", Shorten(word))
 		}
 		b, err := hex.DecodeString(word)
 		if err != nil {
-			return nil, errors.Errorf("%q is not hexadecimal: the digits are 0-9 and a-f", word)
+			return nil, errors.Errorf("%q is not hexadecimal: the digits are 0-9 and a-f", Shorten(word))
 		}
 		return b, nil
 	case Base64:
 		b, err := base64.StdEncoding.Strict().DecodeString(word)
 		if err != nil {
-			return nil, errors.Errorf("%q is not base64: %v", word, err)
+			return nil, errors.Errorf("%q is not base64: %v", Shorten(word), err)
 		}
 		return b, nil
 	case Text:
@@ -93,7 +93,8 @@ func (f Form) Encode(b []byte) (string, error) {
 		return f.Show(b), nil
 	}
 	if !utf8.Valid(b) {
-		return "", errors.Errorf("%q is not UTF-8 and cannot be written as text; choose escaped, hex or base64", b)
+		return "", errors.Errorf("%q is not UTF-8 and cannot be written as text; choose escaped, hex or base64",
+			Shorten(string(b)))
 	}
 	return string(b), nil
 }

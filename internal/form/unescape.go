@@ -22,7 +22,8 @@ func unescape(s string) ([]byte, error) {
 		}
 		r, multibyte, tail, err := strconv.UnquoteChar(rest, 0)
 		if err != nil {
-			return nil, errors.Errorf(`%q has an unknown escape at %q: a byte is \xNN, a backslash \\`, s, rest)
+			return nil, errors.Errorf(`%q has an unknown escape at %q: a byte is \xNN, a backslash \\`, Shorten(s),
+				Shorten(rest))
 		}
 		if multibyte {
 			out = append(out, string(r)...)

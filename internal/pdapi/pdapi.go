@@ -92,8 +92,16 @@ type Error struct {
 	Message string
 }
 
-// Error contains the scheduler's own text.
-func (e *Error) Error() string { return fmt.Sprintf("the scheduler answers %d: %s", e.Code, e.Message) }
+// NoStore reports whether the scheduler refuses the request because no store has joined the cluster yet.
+func (e *Error) NoStore() bool { return strings.Contains(e.Message, "not bootstrapped") }
+
+// Error contains the scheduler's own text, except where that imitates PD's advice to start TiKV.
+func (e *Error) Error() string {
+	if e.NoStore() {
+		return "the cluster has no store yet; start one with `shoal store`"
+	}
+	return fmt.Sprintf("the scheduler answers %d: %s", e.Code, e.Message)
+}
 
 func (c *Client) get(ctx context.Context, path string, into any) error {
 	return c.do(ctx, http.MethodGet, path, nil, into)

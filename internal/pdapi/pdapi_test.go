@@ -298,3 +298,10 @@ func TestTheSchedulersClock(t *testing.T) {
 		s.Close()
 	}
 }
+
+func TestAClusterWithoutStoresAdvisesOurCommand(t *testing.T) {
+	c := serve(t, http.StatusInternalServerError, map[string]string{
+		api.Prefix + "/stores": `"[PD:cluster:ErrNotBootstrapped]TiKV cluster not bootstrapped, please start TiKV first"`,
+	})
+	require.EqualError(t, c.get(t.Context(), "/stores", nil), "the cluster has no store yet; start one with `shoal store`")
+}

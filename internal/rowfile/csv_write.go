@@ -31,7 +31,8 @@ func (c *csvWriter) Write(row Row) error {
 			return err
 		}
 		if strings.ContainsRune(word, '\r') { // many CSV readers change all line ends to the same one
-			return errors.Errorf("%q has a carriage return, which CSV does not keep in text; choose escaped, hex or base64", b)
+			return errors.Errorf("%q has a carriage return, which CSV does not keep in text; choose escaped, hex or base64",
+				form.Shorten(string(b)))
 		}
 		if c.encoding == form.Escaped {
 			word = inert(word)

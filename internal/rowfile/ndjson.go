@@ -116,7 +116,7 @@ func (n *ndjsonReader) parse(text []byte) (row Row, err error) {
 		if wrong := (*json.UnmarshalTypeError)(nil); stderrors.As(err, &wrong) && wrong.Field != "" {
 			return row, errors.Errorf("%q is a JSON %s, and must be a string: write it in quotes", wrong.Field, wrong.Value)
 		}
-		return row, errors.Annotate(err, `it is not {"key":"…","value":"…","encoding":"…"}`)
+		return row, errors.Errorf(`it is not {"key":"…","value":"…","encoding":"…"}: %s`, form.Shorten(err.Error()))
 	}
 	if _, err := dec.Token(); err != io.EOF {
 		return row, errors.New("something follows the object; one line is one object")
@@ -127,7 +127,7 @@ func (n *ndjsonReader) parse(text []byte) (row Row, err error) {
 	f := n.plain
 	if l.Encoding != "" {
 		if err := f.Set(l.Encoding); err != nil {
-			return row, errors.Annotatef(err, "encoding is %q", l.Encoding)
+			return row, errors.Annotatef(err, "encoding is %q", form.Shorten(l.Encoding))
 		}
 	}
 	if row.Key, err = f.Parse(*l.Key); err != nil {

@@ -249,3 +249,21 @@ func TestIDsAreKeys(t *testing.T) {
 	require.JSONEq(t, `{"name":"Ann","email":"a@example.org"}`, string(row.Value))
 	require.Equal(t, "ID", r.Guessed())
 }
+
+func TestErrorsQuoteOnlyTheBeginningOfACell(t *testing.T) {
+	for format, files := range map[Format][]string{
+		CSV: {
+			"key,value:hex\na,CELL", "key,value:hex\na,CELL0", "key,value:base64\na,CELL", "key,value:escaped\na,\\qCELL",
+			"key,value,\na,b,CELL", "key,value:CELL\n", "CELL,CELL\n", "id,a,CELL\n1,2,CELL\xff",
+			strings.Repeat("a,", 400) + "a\n",
+		},
+		NDJSON: {`{"key":"a","value":"b","encoding":"CELL"}`, `{"CELL":"a"}`},
+	} {
+		for _, file := range files {
+			text := strings.ReplaceAll(file, "CELL", strings.Repeat("ä", 2250))
+			_, err := NewReader(strings.NewReader(text), Options{Format: format, Plain: form.Text, Limit: 1 << 20}).Read()
+			require.ErrorContains(t, err, "…", file)
+			require.Less(t, len(err.Error()), 800, file)
+		}
+	}
+}

@@ -27,7 +27,7 @@ type column struct {
 
 func (c *column) parse(record []string) ([]byte, error) {
 	b, err := c.form.Parse(record[c.index])
-	return b, errors.Annotate(err, c.name)
+	return b, errors.Annotate(err, form.Shorten(c.name))
 }
 
 // table determines which columns of a CSV are the key and the value.
@@ -72,7 +72,7 @@ func newTable(header []string, opts Options) (*table, error) {
 		t.values = append(t.values, value)
 	}
 	if len(t.values) == 0 {
-		return nil, errors.Errorf("there is no column beside %s that could be the value", t.key.name)
+		return nil, errors.Errorf("there is no column beside %s that could be the value", form.Shorten(t.key.name))
 	}
 	return t, nil
 }
@@ -114,14 +114,14 @@ func (t *table) pair(columns []column) error {
 			continue
 		}
 		if bad {
-			return errors.Annotatef(c.form.Set(encoding), "column %s is in form %q", name, encoding)
+			return errors.Annotatef(c.form.Set(encoding), "column %s is in form %q", name, form.Shorten(encoding))
 		}
 	}
 	if len(columns) != 2 || found != 3 {
 		example := append(columns, column{name: "NAME"})[0]
 		return errors.Errorf("the columns are %s; the first line must be key,value or key:FORM,value:FORM, "+
 			"or --key-column and --value-column must say which columns are meant, such as --key-column %s",
-			list(columns), example.name)
+			list(columns), form.Shorten(example.name))
 	}
 	return nil
 }
@@ -145,10 +145,15 @@ func findColumn(columns []column, name string) (column, error) {
 	}
 }
 
+// list names the first columns for an error. In a file without a header, the names are values of any size.
 func list(columns []column) string {
-	names := make([]string, len(columns))
-	for i, c := range columns {
-		names[i] = c.name
+	const most = 40
+	var names []string
+	for _, c := range columns[:min(len(columns), most)] {
+		names = append(names, form.Shorten(c.name))
+	}
+	if len(columns) > most {
+		names = append(names, "…")
 	}
 	return strings.Join(names, ", ")
 }
@@ -160,7 +165,7 @@ func (t *table) row(record []string) (row Row, err error) {
 	}
 	for _, i := range t.nameless {
 		if record[i] != "" {
-			return row, errors.Errorf("it has %q in column %d, which has no name", record[i], i+1)
+			return row, errors.Errorf("it has %q in column %d, which has no name", form.Shorten(record[i]), i+1)
 		}
 	}
 	if row.Key, err = t.key.parse(record); err != nil {
@@ -191,7 +196,7 @@ func (t *table) object(record []string) ([]byte, error) {
 		}
 		out = append(out, ':')
 		if out, err = appendString(out, string(value)); err != nil {
-			return nil, errors.Annotate(err, col.name)
+			return nil, errors.Annotate(err, form.Shorten(col.name))
 		}
 	}
 	return append(out, '}'), nil
@@ -200,7 +205,7 @@ func (t *table) object(record []string) ([]byte, error) {
 // appendString appends a JSON string.
 func appendString(out []byte, s string) ([]byte, error) {
 	if !utf8.ValidString(s) {
-		return out, errors.Errorf("%q is not UTF-8, as JSON must be; save the file as UTF-8", s)
+		return out, errors.Errorf("%q is not UTF-8, as JSON must be; save the file as UTF-8", form.Shorten(s))
 	}
 	var word bytes.Buffer
 	enc := json.NewEncoder(&word)

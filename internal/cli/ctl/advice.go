@@ -38,8 +38,8 @@ func (o *options) withAdvice(ctx context.Context, err error) error {
 	late := stderrors.Is(err, context.DeadlineExceeded)
 	why := lastRefusal(ctx)
 	switch {
-	case stderrors.As(err, &refused) && strings.Contains(refused.Message, "not bootstrapped"):
-		return errors.Annotatef(err, "the cluster has no store yet; start one with `shoal store --pd %s`", o.pd)
+	case stderrors.As(err, &refused) && refused.NoStore():
+		return errors.Errorf("the cluster has no store yet; start one with `shoal store --pd %s`", o.pd)
 	case stderrors.Is(err, context.Canceled):
 		return errors.Annotate(err, "interrupted")
 	case late && why != "":
@@ -97,7 +97,9 @@ func onlySubcommands(cmd *cobra.Command, args []string) error {
 	}
 	hint := ""
 	cmd.SuggestionsMinimumDistance = 2 // in letters; cobra sets its default only on another path
-	if like := cmd.SuggestionsFor(args[0]); len(like) > 0 {
+	if meant := Meant(cmd, args[0]); meant != "" {
+		hint = fmt.Sprintf("did you mean `%s`? ", meant)
+	} else if like := cmd.SuggestionsFor(args[0]); len(like) > 0 {
 		hint = fmt.Sprintf("did you mean %s? ", strings.Join(like, " or "))
 	}
 	return errors.Errorf("unknown command %q for %q; %s`%s --help` lists all", args[0], cmd.CommandPath(), hint,

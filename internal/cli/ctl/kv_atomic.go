@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/internal/cli/ctl/shell"
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -261,7 +262,7 @@ func (k *kv) parseStep(r *kvclient.Request, words []string) (err error) {
 	case words[0] == "add" && n == 3:
 		by, wrong := strconv.ParseInt(words[2], 10, 64)
 		if wrong != nil {
-			return errors.Errorf("%q is no decimal integer of 64 bits", words[2])
+			return errors.Errorf("%q is no decimal integer of 64 bits", form.Shorten(words[2]))
 		}
 		r.Ops = append(r.Ops, kvclient.Op{Kind: kvclient.Add, Key: data(1), By: by})
 	default:
