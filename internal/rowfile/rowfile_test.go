@@ -261,7 +261,7 @@ func TestErrorsQuoteOnlyTheBeginningOfACell(t *testing.T) {
 	} {
 		for _, file := range files {
 			text := strings.ReplaceAll(file, "CELL", strings.Repeat("ä", 2250))
-			_, err := NewReader(strings.NewReader(text), Options{Format: format, Plain: form.Text, Limit: 1 << 20}).Read()
+			_, err := NewReader(strings.NewReader(text), Options{Format: format, Plain: form.Text, Limit: 1 << 20}).Next()
 			require.ErrorContains(t, err, "…", file)
 			require.Less(t, len(err.Error()), 800, file)
 		}

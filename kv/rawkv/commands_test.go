@@ -239,9 +239,9 @@ func TestNeeds(t *testing.T) {
 		{&kvrpcpb.RawBatchPutRequest{Pairs: pairs}, request.Needs{}},
 		{&kvrpcpb.RawBatchPutRequest{Pairs: pairs, ForCas: true}, request.Needs{Latches: keys}},
 		{&kvrpcpb.RawBatchDeleteRequest{Keys: keys, ForCas: true}, request.Needs{Latches: keys}},
-		{&kvrpcpb.RawDeleteRangeRequest{}, request.Needs{}},
+		{&kvrpcpb.RawDeleteRangeRequest{StartKey: b("c")}, request.Needs{Latches: keys[:1], DeletesRange: true}},
 		{&kvrpcpb.RawGetRequest{Key: b("c")}, request.Needs{Snapshot: true, Short: true}},
-		{&kvrpcpb.RawCASRequest{Key: b("c")}, request.Needs{Latches: keys[:1], Snapshot: true, Once: true}},
+		{&kvrpcpb.RawCASRequest{Key: b("c")}, request.Needs{Latches: keys[:1], Swaps: true, Snapshot: true, Once: true}},
 	} {
 		got, err := Command(plain, tc.req, at(0)).Needs()
 		require.NoError(t, err)

@@ -26,6 +26,7 @@ func TestValuesSurviveTheReuseOfBuffers(t *testing.T) {
 	c, err := rawclient.Open(ctx, shoaltest.Start(t, shoaltest.OnDisk()).PD(), rpc.Files{}, false)
 	require.NoError(t, err)
 	defer func() { _ = c.Close() }()
+	c.SetAtomicForCAS(false) // plain puts have their own path through the buffers
 	sizes := []int{1, 100, 3 << 10, 5 << 10, 15 << 10, 17 << 10, 63 << 10, 65 << 10, 129 << 10}
 	pair := func(client, i int) (key, value []byte) {
 		key = fmt.Appendf(nil, "%02d %02d;", client, i)
