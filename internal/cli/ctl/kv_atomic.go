@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/internal/cli/ctl/shell"
+	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
@@ -82,7 +83,7 @@ func (k *kv) countCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			q := kvclient.Scan{Receipts: true} // as `kv scan` shows them
+			q := kvclient.Scan{Receipts: kvclient.IsReceipt(bounds[0]) || kvclient.IsReceipt(bounds[1])} // as in `kv scan`
 			q.Range = keyrange.Prefix(bounds[0]).Intersect(keyrange.Range{Start: bounds[1], End: bounds[2]})
 			return k.withClient(cmd, func(ctx context.Context, c *kvclient.Client) error {
 				s, err := c.Snapshot(ctx, kvclient.Level{})
@@ -216,7 +217,7 @@ not for raw keys, and makes an unused cluster hold transactions.
 
 // readSteps parses the input of `kv atomic`.
 func (k *kv) readSteps(in io.Reader) (*kvclient.Request, error) {
-	r, lines := new(kvclient.Request), bufio.NewScanner(in)
+	r, lines := new(kvclient.Request), bufio.NewScanner(files.Text(in))
 	lines.Buffer(nil, 4*kvclient.MaxBytes) // an escaped byte has four
 	for n := 1; lines.Scan(); n++ {
 		words, err := shell.Split(lines.Text())

@@ -22,6 +22,8 @@ type pages struct {
 	keyRange
 	reverse  bool
 	keysOnly bool
+	// receipts includes the HTTP gateway's receipts also if the range does not begin among them.
+	receipts bool
 
 	rows int  // in the next page
 	done bool // the range has no more rows

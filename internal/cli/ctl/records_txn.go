@@ -15,6 +15,9 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 	"github.com/tikv/client-go/v2/txnkv/transaction"
 	"github.com/tikv/client-go/v2/txnkv/txnsnapshot"
+
+	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
 // txnRecords accesses the keys of transactions for one command. All reads of the command see one snapshot,
@@ -83,8 +86,8 @@ func (t *txnRecords) page(ctx context.Context, of *pages, rows int) (keys, value
 	}
 	s.SetKeyOnly(of.keysOnly)
 	s.SetScanBatchSize(max(2, rows)) // the client replaces 1 by its default
-	read, r, reverse := make(chan readPage, 1), of.keyRange, of.reverse
-	go func() { read <- readRows(s, r, reverse, rows) }()
+	read, parts, reverse := make(chan readPage, 1), visibleParts(of), of.reverse
+	go func() { read <- readRows(s, parts, reverse, rows) }()
 	select {
 	case p := <-read:
 		return p.keys, p.values, p.err
@@ -98,19 +101,36 @@ type readPage struct {
 	err          error
 }
 
-func readRows(s *txnsnapshot.KVSnapshot, r keyRange, reverse bool, rows int) (p readPage) {
-	iterate := s.Iter
-	if reverse {
-		iterate = s.IterReverse
+// visibleParts returns the ranges that remain to be read, in order. The HTTP gateway's receipts are not the
+// user's data, so a command shows them only if its range begins among them.
+func visibleParts(of *pages) []keyrange.Range {
+	r := keyrange.Range{Start: of.start, End: of.end}
+	if of.reverse {
+		r.Start, r.End = r.End, r.Start
 	}
-	it, err := iterate(r.start, r.end)
-	for ; err == nil && it.Valid(); err = it.Next() {
-		p.keys, p.values = append(p.keys, it.Key()), append(p.values, it.Value())
-		if len(p.keys) == rows {
-			return p // before the client asks for more
+	if of.receipts || kvclient.IsReceipt(of.start) {
+		return []keyrange.Range{r}
+	}
+	return kvclient.WithoutReceipts(r, of.reverse)
+}
+
+func readRows(s *txnsnapshot.KVSnapshot, parts []keyrange.Range, reverse bool, rows int) (p readPage) {
+	for _, r := range parts {
+		iterate, from, to := s.Iter, r.Start, r.End
+		if reverse {
+			iterate, from, to = s.IterReverse, r.End, r.Start
+		}
+		it, err := iterate(from, to)
+		for ; err == nil && it.Valid(); err = it.Next() {
+			p.keys, p.values = append(p.keys, it.Key()), append(p.values, it.Value())
+			if len(p.keys) == rows {
+				return p // before the client asks for more
+			}
+		}
+		if err != nil {
+			return readPage{err: err}
 		}
 	}
-	p.err = err
 	return p
 }
 
@@ -155,7 +175,7 @@ func (t *txnRecords) del(ctx context.Context, keys [][]byte) error {
 
 // delRange deletes page by page, each in a transaction, so that older snapshots keep the keys.
 func (t *txnRecords) delRange(ctx context.Context, r keyRange) error {
-	for p := (pages{records: t, keyRange: r, keysOnly: true}); !p.done; {
+	for p := (pages{records: t, keyRange: r, keysOnly: true, receipts: true}); !p.done; {
 		keys, _, err := p.next(ctx, longestPage)
 		if err != nil {
 			return err

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/tikv/client-go/v2/oracle"
 
+	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
 	"github.com/shoal-kv/shoal/watch"
 )
 
@@ -110,7 +111,7 @@ func (w *watching) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return w.explain(opening, w.advise(err))
 	}
-	p := changePrinter{watching: w, out: cmd.OutOrStdout(), until: until}
+	p := changePrinter{watching: w, out: cmd.OutOrStdout(), until: until, receipts: kvclient.IsReceipt(o.Prefix)}
 	err = p.printAll(ctx, source)
 	if closed := source.Close(); err == nil {
 		err = closed
@@ -191,6 +192,8 @@ type changePrinter struct {
 	news          bool
 	// raw is set once the changes are known to be those of raw keys.
 	raw bool
+	// receipts is set if the prefix asks for the receipts of the HTTP gateway, which are hidden otherwise.
+	receipts bool
 }
 
 func (p *changePrinter) printAll(ctx context.Context, source *watch.Watcher) error {
@@ -221,7 +224,8 @@ func (p *changePrinter) print(b watch.Batch) error {
 		}
 	}
 	for _, c := range b.Changes {
-		if p.until > 0 && c.CommitTS > p.until {
+		hidden := !p.raw && !p.receipts && kvclient.IsReceipt(c.Key)
+		if hidden || p.until > 0 && c.CommitTS > p.until {
 			continue
 		}
 		if err := p.printChange(&c); err != nil {

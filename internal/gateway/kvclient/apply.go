@@ -10,6 +10,8 @@ var (
 	errContention = Errorf(Conflict,
 		"other requests have used the same keys until the time limit, and nothing was written: try again")
 	errRolledBack = Errorf(Unavailable, "the commit has had no answer in time, and was rolled back: try again")
+	errStalled    = Errorf(Unavailable, "the cluster has not served an earlier write of the same key in time, and this "+
+		"request has written nothing: try again; `shoal ctl health` shows the cluster's state")
 )
 
 // canRepeat reports whether an attempt has written nothing and never will, and may succeed if it begins
@@ -25,17 +27,41 @@ func (c *Client) Apply(ctx context.Context, r *Request) (Result, error) {
 	if err := r.Validate(c.Raw()); err != nil {
 		return Result{}, err
 	}
-	// Requests that can have a conflict take turns. Otherwise 64 clients that add to one counter would read the
-	// same value, 63 of them would have a conflict, and all of these would begin again.
+	var contended [][]byte
 	if r.Writes() && (!c.Raw() || len(r.reads()) > 0) {
-		for _, key := range r.Keys() { // they are sorted, so no cycle of waits can form
-			release, err := c.writes.take(ctx, string(key), 1)
-			if err != nil {
-				return Result{}, errContention
-			}
-			defer release()
+		contended = r.Keys()
+	}
+	return c.inTurn(ctx, contended, func() (Result, error) { return c.repeat(ctx, r) })
+}
+
+// inTurn calls apply once no other request of this client uses the keys. Otherwise 64 clients that add to one
+// counter would read the same value, 63 of them would have a conflict, and all of these would begin again.
+// The keys must be sorted, so that no cycle of waits can form.
+//
+// A request that gets no turn has a conflict only if the cluster has served others meanwhile. An outage must
+// not look like contention, because alerts and load balancers do not count that as a failure.
+func (c *Client) inTurn(ctx context.Context, keys [][]byte, apply func() (Result, error)) (Result, error) {
+	for _, key := range keys {
+		release, err := c.writes.take(ctx, string(key), 1)
+		if err == errContention {
+			return Result{}, err
+		}
+		if err != nil {
+			return Result{}, errStalled
+		}
+		defer release()
+	}
+	res, err := apply()
+	if code := CodeOf(err); code != Unavailable && code != Undetermined {
+		for _, key := range keys {
+			c.writes.noteServed(string(key))
 		}
 	}
+	return res, err
+}
+
+// repeat attempts a request until it has a final result, or no time remains.
+func (c *Client) repeat(ctx context.Context, r *Request) (Result, error) {
 	for pause := time.Millisecond; ; pause = min(2*pause, longestPause) {
 		res, err := c.attempt(ctx, r)
 		if !canRepeat(err) || !Pause(ctx, rand.N(pause)) {
@@ -69,7 +95,7 @@ func (c *Client) attempt(ctx context.Context, r *Request) (_ Result, err error) 
 	switch {
 	case !r.Writes():
 		return Result{Rows: rows, Timestamp: s.TS}, refused
-	case refused != nil && (r.Receipt == nil || CodeOf(refused) != CheckFailed):
+	case refused != nil && r.Receipt == nil:
 		return Result{}, refused
 	}
 	writes := r.writes(rows)
@@ -86,7 +112,7 @@ func (c *Client) attempt(ctx context.Context, r *Request) (_ Result, err error) 
 		commitTS, err = c.commit(ctx, s.TS, writes, reads)
 	}
 	if err != nil {
-		return Result{}, err
+		return Result{}, r.blameReceipt(err)
 	}
 	return committed(rows, commitTS), refused
 }

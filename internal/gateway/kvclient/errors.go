@@ -15,6 +15,7 @@ type Code string
 const (
 	Invalid         Code = "invalid"
 	Unsupported     Code = "unsupported"
+	WrongMethod     Code = "wrong_method"
 	TooLarge        Code = "too_large"
 	Unauthenticated Code = "unauthenticated"
 	Denied          Code = "denied"

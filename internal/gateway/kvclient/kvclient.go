@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/tikv/client-go/v2/config"
 	"github.com/tikv/client-go/v2/oracle"
 	"github.com/tikv/client-go/v2/tikv"
@@ -48,6 +49,7 @@ type Options struct {
 // Client is safe for concurrent use.
 type Client struct {
 	txn     *txnkv.Client // nil for raw keys
+	closed  *closedPoller // nil for raw keys
 	regions *tikv.RegionCache
 	stores  *connections
 	onRetry func()
@@ -71,6 +73,8 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	}
 	c.regions, c.stores = c.txn.GetRegionCache(), &connections{Client: c.txn.GetTiKVClient()}
 	c.txn.SetTiKVClient(c.stores)
+	list := func(ctx context.Context) ([]*metapb.Store, error) { return c.regions.PDClient().GetAllStores(ctx) }
+	c.closed = newClosedPoller(list, c.stores)
 	return c, nil
 }
 
@@ -120,6 +124,7 @@ func (c *Client) Close(ctx context.Context) {
 		_ = c.stores.Close() // no request is in progress
 		return
 	}
+	c.closed.close()
 	end := sync.OnceFunc(func() { _ = c.txn.Close() }) // it cancels the remaining second phases
 	defer context.AfterFunc(ctx, end)()
 	c.background.Wait()

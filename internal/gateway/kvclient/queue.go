@@ -14,11 +14,13 @@ type queue[Name comparable] struct {
 
 type line struct {
 	// turns has an element for each request that has a turn. Blocked senders proceed in the order of arrival.
-	turns    chan struct{}
-	requests int // guarded by the queue's mu
+	turns chan struct{}
+	// The queue's mu guards these. served counts the calls of noteServed.
+	requests, served int
 }
 
-// take waits until fewer than width requests have a turn in a line. release ends this request's turn.
+// take waits until fewer than width requests have a turn in a line. release ends this request's turn. If ctx
+// ends first, the error is errContention if noteServed was called meanwhile, and otherwise that of ctx.
 func (q *queue[Name]) take(ctx context.Context, name Name, width int) (release func(), err error) {
 	q.mu.Lock()
 	l := q.lines[name]
@@ -30,6 +32,7 @@ func (q *queue[Name]) take(ctx context.Context, name Name, width int) (release f
 		q.lines[name] = l
 	}
 	l.requests++
+	served := l.served
 	q.mu.Unlock()
 	leave := func() {
 		q.mu.Lock()
@@ -43,8 +46,20 @@ func (q *queue[Name]) take(ctx context.Context, name Name, width int) (release f
 		return func() { <-l.turns; leave() }, nil
 	case <-ctx.Done():
 		leave()
-		return nil, ctx.Err()
 	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if l.served > served {
+		return nil, errContention
+	}
+	return nil, ctx.Err()
+}
+
+// noteServed records that the cluster has served a request that has its turn in a line.
+func (q *queue[Name]) noteServed(name Name) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.lines[name].served++
 }
 
 // Pause waits for a time, and reports whether ctx is still alive afterwards.

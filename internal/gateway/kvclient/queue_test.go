@@ -64,3 +64,24 @@ func TestReadsAtAStoreTakeTurns(t *testing.T) {
 		require.Empty(t, c.reads.lines)
 	})
 }
+
+func TestAnOutageIsNoConflict(t *testing.T) {
+	for earlier, want := range map[error]Code{
+		nil: Conflict, errContention: Conflict, errRolledBack: Unavailable, Errorf(Undetermined, "no answer"): Unavailable,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, keys, answers := new(Client), [][]byte{[]byte("k")}, make(chan error)
+			defer close(answers)
+			apply := func() (Result, error) { return Result{}, <-answers }
+			for range 2 {
+				go c.inTurn(t.Context(), keys, apply)
+			}
+			synctest.Wait()
+			time.AfterFunc(time.Second, func() { answers <- earlier })
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+			defer cancel()
+			_, err := c.inTurn(ctx, keys, apply)
+			require.Equal(t, want, CodeOf(err), "after %v", earlier)
+		})
+	}
+}

@@ -60,8 +60,8 @@ func RawVersion(value []byte) string {
 type Level struct {
 	// At is the timestamp of a snapshot, or 0.
 	At uint64
-	// Stale lets any replica answer. Without At, the snapshot is the newest one that all stores have, unless it
-	// is older than MaxStale, which may be 0, or than SafePoint.
+	// Stale lets any replica answer. Without At, the snapshot is the newest one that all reachable stores have,
+	// unless it is older than MaxStale, which may be 0, or than SafePoint.
 	Stale    bool
 	MaxStale time.Duration
 	// SafePoint is the oldest timestamp that gc has kept, or 0.
@@ -87,8 +87,8 @@ func (c *Client) Snapshot(ctx context.Context, l Level) (Snapshot, error) {
 	case l.At != 0:
 		return Snapshot{TS: l.At, Stale: l.Stale, Age: c.age(ctx, l.At)}, c.checkPast(ctx, l.At)
 	case l.Stale:
-		ts := c.txn.GetMinSafeTS(oracle.GlobalTxnScope)
-		if age := c.age(ctx, ts); ts > l.SafePoint && (l.MaxStale == 0 || age <= l.MaxStale) {
+		ts := c.closed.least(ctx, l.SafePoint)
+		if age := c.age(ctx, ts); ts != 0 && (l.MaxStale == 0 || age <= l.MaxStale) {
 			return Snapshot{TS: ts, Stale: true, Age: age}, nil
 		}
 	}

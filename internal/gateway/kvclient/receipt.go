@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -27,6 +28,16 @@ var receipts = keyrange.Prefix([]byte(ReceiptPrefix))
 // IsReceipt reports whether a key of transactions is reserved for receipts.
 func IsReceipt(key []byte) bool { return bytes.HasPrefix(key, receipts.Start) }
 
+// WithoutReceipts returns the parts of a range that have no receipts, in the order of a scan.
+func WithoutReceipts(r keyrange.Range, reverse bool) []keyrange.Range {
+	below, above := keyrange.Range{End: receipts.Start}, keyrange.Range{Start: receipts.End}
+	parts := []keyrange.Range{r.Intersect(below), r.Intersect(above)}
+	if reverse {
+		slices.Reverse(parts)
+	}
+	return slices.DeleteFunc(parts, keyrange.Range.Empty)
+}
+
 // ReceiptKey returns the key of a receipt. It depends on the caller, who must not get another one's answers.
 func ReceiptKey(caller, idempotencyKey string) []byte {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q%q", caller, idempotencyKey))
@@ -40,7 +51,7 @@ type receipt struct {
 	Request string `json:"request"`
 	// Start is the start timestamp of the transaction.
 	Start uint64 `json:"start"`
-	// Refusal is set if a check has failed.
+	// Refusal is set if a check or an add has failed.
 	Refusal *Error `json:"refusal,omitempty"`
 	// Sums are the results of the adds, by the index of the operation.
 	Sums map[int]string `json:"sums,omitempty"`
@@ -57,7 +68,7 @@ func (r *Request) hash() string {
 	return hex.EncodeToString(h.Sum(nil)[:16])
 }
 
-// receipt returns the receipt of a request with these results, or with failed checks.
+// receipt returns the receipt of a request with these results, or with a refusal.
 func (r *Request) receipt(start uint64, rows []Row, refused error) Row {
 	saved := receipt{Request: r.hash(), Start: start, Sums: make(map[int]string)}
 	if refused != nil {
@@ -72,6 +83,16 @@ func (r *Request) receipt(start uint64, rows []Row, refused error) Row {
 	return Row{Key: r.Receipt, Value: value}
 }
 
+// blameReceipt explains the error of a request that only deletes, if there is no space for its receipt. The
+// caller must decide to do without one: a repetition could then delete a value that was written in between.
+func (r *Request) blameReceipt(err error) error {
+	if CodeOf(err) != Full || r.Receipt == nil || r.Has(Put) || r.Has(Add) {
+		return err
+	}
+	return Errorf(Full, "there is no space for the receipt of the Idempotency-Key: delete without this header; "+
+		"If-Match or a check of the version makes that safe to repeat (%v)", err)
+}
+
 var errKeyReused = Errorf(KeyReused, "this Idempotency-Key came with another request before: choose a new one for each write")
 
 // replay returns the answer that a receipt records.
@@ -81,7 +102,9 @@ func (r *Request) replay(found Row) (Result, error) {
 		return Result{}, errKeyReused
 	}
 	if saved.Refusal != nil {
-		saved.Refusal.Code = CheckFailed // TiKV's clients can write any value there
+		if code := saved.Refusal.Code; code != NotInteger && code != Overflow {
+			saved.Refusal.Code = CheckFailed // TiKV's clients can write any value there
+		}
 		return Result{}, saved.Refusal
 	}
 	rows := make([]Row, len(r.Ops))

@@ -80,11 +80,7 @@ func (c *Client) walk(ctx context.Context, s Snapshot, q Scan, wanted int, visit
 	}
 	parts := []keyrange.Range{q.Range}
 	if !c.Raw() && !q.Receipts {
-		below, above := keyrange.Range{End: receipts.Start}, keyrange.Range{Start: receipts.End}
-		parts = []keyrange.Range{q.Intersect(below), q.Intersect(above)}
-	}
-	if q.Reverse {
-		slices.Reverse(parts)
+		parts = WithoutReceipts(q.Range, q.Reverse)
 	}
 	step, most := steps{}, longestStep
 	for _, q.Range = range parts {

@@ -1,0 +1,107 @@
+package kvclient
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/metapb"
+	"github.com/tikv/client-go/v2/tikv"
+	"github.com/tikv/client-go/v2/tikvrpc"
+)
+
+// pollEvery is the pause between two polls of the closed timestamps. pollTimeout limits each request.
+const pollEvery, pollTimeout = time.Second, time.Second
+
+// closedPoller finds the timestamp of stale reads: the least closed timestamp of the stores that answer.
+//
+// GetMinSafeTS of TiKV's client is 0 until each store has answered once, so a gateway that starts during an
+// outage would have no stale reads. A fixed age fails too, because closed timestamps stop without a majority.
+type closedPoller struct {
+	list   func(context.Context) ([]*metapb.Store, error)
+	client tikv.Client
+
+	// start begins to poll. Most clients never read stale values, and need not poll at all.
+	start   func()
+	stop    context.CancelFunc
+	running sync.WaitGroup
+	// polled is closed after the first poll. answers are the stores' timestamps, in ascending order.
+	polled  chan struct{}
+	answers atomic.Pointer[[]uint64]
+	// stores is the last result of list, which outlasts an outage of the schedulers.
+	stores []*metapb.Store
+}
+
+func newClosedPoller(list func(context.Context) ([]*metapb.Store, error), client tikv.Client) *closedPoller {
+	ctx, stop := context.WithCancel(context.Background())
+	p := &closedPoller{list: list, client: client, stop: stop, polled: make(chan struct{})}
+	p.answers.Store(new([]uint64))
+	p.start = sync.OnceFunc(func() { p.running.Go(func() { p.run(ctx) }) })
+	return p
+}
+
+// least returns the least timestamp above gc's safe point, or 0. A store that is further behind can serve no
+// stale read, and must not prevent those of the others.
+func (p *closedPoller) least(ctx context.Context, safePoint uint64) uint64 {
+	p.start()
+	select {
+	case <-p.polled:
+	case <-ctx.Done():
+	}
+	for _, ts := range *p.answers.Load() {
+		if ts > safePoint {
+			return ts
+		}
+	}
+	return 0
+}
+
+func (p *closedPoller) run(ctx context.Context) {
+	p.poll(ctx)
+	close(p.polled)
+	for Pause(ctx, pollEvery) {
+		p.poll(ctx)
+	}
+}
+
+// poll asks all stores. If none has a timestamp, the earlier answers remain: what is closed stays closed.
+func (p *closedPoller) poll(ctx context.Context) {
+	listing, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	if stores, err := p.list(listing); err == nil {
+		p.stores = stores
+	}
+	answers := make([]uint64, len(p.stores))
+	var asking sync.WaitGroup
+	for i, store := range p.stores {
+		if store.State != metapb.StoreState_Tombstone {
+			asking.Go(func() { answers[i] = p.ask(ctx, store.Address) })
+		}
+	}
+	asking.Wait()
+	slices.Sort(answers)
+	if len(answers) > 0 && slices.Max(answers) > 0 {
+		p.answers.Store(&answers)
+	}
+}
+
+// ask returns a store's closed timestamp for the client's keyspace, or 0.
+func (p *closedPoller) ask(ctx context.Context, address string) uint64 {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	req := tikvrpc.NewRequest(tikvrpc.CmdStoreSafeTS, &kvrpcpb.StoreSafeTSRequest{KeyRange: new(kvrpcpb.KeyRange)})
+	res, err := p.client.SendRequest(ctx, address, req, pollTimeout)
+	if err != nil {
+		return 0
+	}
+	answer, _ := res.Resp.(*kvrpcpb.StoreSafeTSResponse)
+	return answer.GetSafeTs()
+}
+
+func (p *closedPoller) close() {
+	p.stop()
+	p.running.Wait()
+}
