@@ -25,6 +25,10 @@ func (c *call) readBody(limit int) ([]byte, error) {
 	if encoding := c.r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
 		return nil, kvclient.Errorf(kvclient.Invalid, "the body has a Content-Encoding: send it uncompressed")
 	}
+	if c.r.Header["Content-Range"] != nil { // the part would replace the whole value
+		return nil, kvclient.Errorf(kvclient.Invalid, "the body has a Content-Range, and a value cannot be written in parts: "+
+			"send all of it, without this header")
+	}
 	var body bytes.Buffer
 	// Each step tries to read one byte more than is expected, and so finds the end. A body of unknown length is
 	// expected to be small, and then twice as large.
@@ -56,6 +60,7 @@ func parseBody(body []byte, encoding form.Form) (r *kvclient.Request, err error)
 		Ops    list `json:"ops"`
 	}
 	r = new(kvclient.Request)
+	body = bytes.TrimPrefix(body, []byte("\ufeff")) // programs on Windows begin UTF-8 with a byte order mark
 	if err = form.CheckJSON(body); err == nil {
 		err = decode(body, &lists)
 	}
@@ -90,7 +95,7 @@ type list []json.RawMessage
 // UnmarshalJSON counts the elements first, which takes no memory: a body can have millions of them.
 func (l *list) UnmarshalJSON(text []byte) error {
 	var counted []struct{}
-	if err := json.Unmarshal(text, &counted); err != nil || counted == nil {
+	if err := json.Unmarshal(text, &counted); err != nil {
 		return errors.New("checks and ops must be lists of objects")
 	}
 	if len(counted) > kvclient.MaxOps {
@@ -147,6 +152,8 @@ func (e *element) bytes() (key, value []byte, err error) {
 	return key, value, nil
 }
 
+// parseCheck ignores null beside a condition, because many encoders write it for each field that is not set.
+// Without another condition, a version or value of null means that the key is absent.
 func parseCheck(text []byte, encoding form.Form) (c kvclient.Check, err error) {
 	e := struct {
 		element
@@ -156,12 +163,18 @@ func parseCheck(text []byte, encoding form.Form) (c kvclient.Check, err error) {
 	if err := decode(text, &e); err != nil {
 		return c, err
 	}
-	switch exists := e.Exists != nil; {
-	case e.Version.given && e.Value.given || exists == (e.Version.given || e.Value.given):
+	version, value, exists := e.Version.text != nil, e.Value.text != nil, e.Exists != nil
+	if version {
+		c.Version = versionOf(*e.Version.text)
+	}
+	switch {
+	case version && value, exists && (version || value), !exists && !e.Version.given && !e.Value.given:
 		return c, errors.New("a check needs exactly one of version, value and exists")
-	case e.Version.text != nil:
-		c.Condition, c.Version = kvclient.HasVersion, *e.Version.text
-	case e.Value.text != nil:
+	case version && (c.Version == "" || c.Version == "*"): // no key has it, so a loop of retries would never end
+		return c, errors.Errorf("%q is no version: exists checks whether there is a key", c.Version)
+	case version:
+		c.Condition = kvclient.HasVersion
+	case value:
 		c.Condition = kvclient.HasValue
 	case exists && *e.Exists:
 		c.Condition = kvclient.Exists
@@ -184,7 +197,7 @@ func parseOp(text []byte, encoding form.Form) (op kvclient.Op, err error) {
 	switch op.Kind = e.Op; {
 	case e.Op != kvclient.Get && e.Op != kvclient.Put && e.Op != kvclient.Delete && e.Op != kvclient.Add:
 		return op, errors.Errorf("op is %.100q; it must be get, put, delete or add", e.Op)
-	case (e.Op == kvclient.Put) != (e.Value.text != nil) || e.Value.given && e.Value.text == nil:
+	case (e.Op == kvclient.Put) != (e.Value.text != nil):
 		return op, errors.New("a put needs a value, and no other op has one") // in a get it may be meant as a check
 	case (e.Op == kvclient.Add) != (e.By != nil):
 		return op, errors.New("an add needs by, and no other op has it")

@@ -7,6 +7,7 @@ import (
 	stderrors "errors"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,12 +46,14 @@ var routes = map[string]route{
 // call is a request in progress.
 type call struct {
 	gateway *Gateway
-	w       http.ResponseWriter
+	w       *answerWriter
 	r       *http.Request
 	state   *state
 
 	// route is a key of routes, or empty for a request that is not for keys.
 	route string
+	// resource is the name of the route in the path, also if the method is wrong.
+	resource string
 	// keyspace and mode are empty directly below /v1. pathKey is nil unless the path has a key.
 	keyspace, mode string
 	pathKey        []byte
@@ -82,7 +85,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Content-Security-Policy", "sandbox")
 	h.Set("Cache-Control", "no-store, no-transform")
 	began := time.Now()
-	c := &call{gateway: g, w: w, r: r, state: g.states.current.Load(), cancel: func() {}}
+	c := &call{gateway: g, w: &answerWriter{ResponseWriter: w}, r: r, state: g.states.current.Load(), cancel: func() {}}
 	defer c.end()
 	if err := c.serve(); err != nil {
 		c.fail(err)
@@ -145,13 +148,21 @@ func (c *call) parsePath() {
 	if hasKey {
 		c.pathKey = []byte(key)
 	}
-	route := c.r.Method + " " + name
-	if route == "HEAD keys" {
-		route = "GET keys"
+	if ok && (!hasKey || name == "keys") {
+		c.resource, c.route = name, routeOf(c.r.Method, name)
 	}
-	if ok && (!hasKey || name == "keys") && routes[route].serve != nil {
-		c.route = route
+}
+
+// routeOf returns a key of routes, or "" if a resource lacks the method. A watch has no HEAD, because it
+// would never end.
+func routeOf(method, resource string) string {
+	if method == http.MethodHead && resource != "watch" {
+		method = http.MethodGet
 	}
+	if route := method + " " + resource; routes[route].serve != nil {
+		return route
+	}
+	return ""
 }
 
 // identify sets the caller's name.
@@ -184,19 +195,33 @@ func (c *call) attempt() error {
 	return route.serve(c)
 }
 
+// methods returns the methods that the call's path has.
+func (c *call) methods() []string {
+	if c.r.URL.Path == "/openapi.json" || c.r.URL.Path == "/metrics" {
+		return []string{"GET", "HEAD"}
+	}
+	return slices.DeleteFunc([]string{"GET", "HEAD", "PUT", "DELETE", "POST"}, func(method string) bool {
+		return routeOf(method, c.resource) == ""
+	})
+}
+
 // other serves the requests that are not for keys.
 func (c *call) other() error {
-	switch c.r.Method + " " + c.r.URL.Path {
-	case "GET /openapi.json":
-		c.begin(http.StatusOK, jsonType)
-		c.write(OpenAPI)
-	case "GET /metrics":
-		c.extendDeadline()
+	switch methods := c.methods(); {
+	case len(methods) == 0:
+		return kvclient.Errorf(kvclient.Invalid, "there is no route %.10s %.100q: below /v1 are keys/KEY, scan, count, watch, "+
+			"and for POST atomic and batch; /openapi.json describes all", c.r.Method, c.r.URL.Path)
+	case !slices.Contains(methods, c.r.Method):
+		allowed := strings.Join(methods, ", ")
+		c.w.Header().Set("Allow", allowed)
+		return kvclient.Errorf(kvclient.WrongMethod, "%.100q has no method %.10s, only %s", c.r.URL.Path, c.r.Method, allowed)
+	case c.r.URL.Path == "/metrics":
+		c.w.extendDeadline()
 		c.status = http.StatusOK
 		c.gateway.metrics.page.ServeHTTP(c.w, c.r)
 	default:
-		return kvclient.Errorf(kvclient.Invalid, "there is no route %.10s %.100q: below /v1 are keys/KEY, scan, count, watch, "+
-			"and for POST atomic and batch; /openapi.json describes all", c.r.Method, c.r.URL.Path)
+		c.begin(http.StatusOK, jsonType)
+		c.write(OpenAPI)
 	}
 	return nil
 }
@@ -214,16 +239,12 @@ func (c *call) limited() (ctx context.Context) {
 
 const jsonType = "application/json"
 
-func (c *call) extendDeadline() {
-	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Now().Add(writeTimeout)) // else the next write fails
-}
-
 // begin begins the answer.
 func (c *call) begin(status int, contentType string) {
 	if contentType != "" {
 		c.w.Header().Set("Content-Type", contentType)
 	}
-	c.extendDeadline()
+	c.w.extendDeadline()
 	c.status = status
 	c.w.WriteHeader(status)
 }
@@ -236,6 +257,7 @@ var statuses = map[kvclient.Code]int{
 	kvclient.NotFound: 404, kvclient.Conflict: 409, kvclient.NotInteger: 409, kvclient.Overflow: 409,
 	kvclient.TooOld: 410, kvclient.CheckFailed: 412, kvclient.TooLarge: 413, kvclient.KeyReused: 422,
 	kvclient.Busy: 429, kvclient.Unavailable: 503, kvclient.Undetermined: 504, kvclient.Full: 507,
+	kvclient.WrongMethod: 405,
 }
 
 // fail answers with an error. In a stream that has begun, it is the last event.
@@ -247,7 +269,11 @@ func (c *call) fail(err error) {
 		c.beginStream()
 	}
 	if c.status != 0 {
-		_ = c.sendEvent(0, func() { c.write(string(text)) }) // the stream ends anyway
+		id := ""
+		if answer.Code == kvclient.TooOld {
+			id = tooOldID
+		}
+		_ = c.sendEvent(id, func() { c.write(string(text)) }) // the stream ends anyway
 		return
 	}
 	h := c.w.Header()

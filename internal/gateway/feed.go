@@ -16,7 +16,7 @@ import (
 // A feed for each watcher would make the stores send each change 10,000 times. So the watchers of a prefix
 // share one feed, which appends the changes to a log in memory. A watcher is only a position in that log. The
 // feed never waits for a watcher: it drops the oldest changes, and a watcher that is behind them catches up
-// from the stores (feeds.go).
+// from the stores (advance.go).
 //
 // For transactions, a position is a commit timestamp, so it means the same at every gateway. Raw keys have no
 // timestamps, and their feed numbers its changes.
@@ -175,6 +175,7 @@ func (f *feed) notify(changes []watch.Change, all bool) {
 
 // add adds a batch, and keeps about keep bytes of earlier changes.
 func (f *feed) add(b *watch.Batch, keep int) error {
+	f.name.restrict(b)
 	if len(b.Gaps) > 0 {
 		return kvclient.Errorf(kvclient.TooOld, "keys may have changed without an event, by %s: scan again", b.Gaps[0].Cause)
 	}

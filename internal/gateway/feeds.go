@@ -29,16 +29,29 @@ const (
 type feedName struct {
 	space
 	prefix string
+	// single is set if the feed has only the key that equals prefix.
+	single bool
 }
 
 // nameFeed returns the feed for the watchers of a prefix. For transactions it ends after the first / or :, so
-// that the watchers of user/1 and user/2 share it. A feed of raw keys begins with all their values, so it
+// that the watchers of user/1 and user/2 share it. Leading separators count only if no other follows, or all
+// keys that look like paths would share one feed. A feed of raw keys begins with all their values, so it
 // covers no more than is needed.
 func nameFeed(in space, prefix []byte) feedName {
-	if i := bytes.IndexAny(prefix, "/:"); i >= 0 && !in.raw {
-		prefix = prefix[:i+1]
+	const separators = "/:"
+	leading := len(prefix) - len(bytes.TrimLeft(prefix, separators))
+	if end := leading + bytes.IndexAny(prefix[leading:], separators) + 1; end > 0 && !in.raw {
+		prefix = prefix[:end]
 	}
-	return feedName{in, string(prefix)}
+	return feedName{space: in, prefix: string(prefix)}
+}
+
+// restrict removes the longer keys from a batch for a single key. Package watch selects only prefixes.
+func (n feedName) restrict(b *watch.Batch) {
+	if n.single {
+		b.Changes = slices.DeleteFunc(b.Changes, func(c watch.Change) bool { return string(c.Key) != n.prefix })
+		b.Gaps = slices.DeleteFunc(b.Gaps, func(g watch.Gap) bool { return !g.Contains([]byte(n.prefix)) })
+	}
 }
 
 // feeds has all feeds. They use the gateway's certificate, not a caller's rights.
@@ -53,8 +66,17 @@ func newFeeds(g *Gateway) *feeds {
 // joinFeed returns the feed with the present changes of a prefix. All changes after its return are in it.
 func (c *call) joinFeed(prefix []byte) (*feed, error) {
 	name := nameFeed(c.client.space, prefix)
-	return c.gateway.feeds.join(c, func(f *feed) bool { return f.name == name && f.until == 0 },
-		func() *feed { return newFeed(name, 0, 0) })
+	for end := time.Now().Add(c.timeout); ; {
+		f, err := c.gateway.feeds.join(c, func(f *feed) bool { return f.name == name && f.until == 0 },
+			func() *feed { return newFeed(name, 0, 0) })
+		if kvclient.CodeOf(err) != kvclient.TooOld || time.Now().After(end) {
+			return f, err
+		}
+		// The feed has met a gap before the call could use it, and the gap may concern only other keys.
+		if _, err := c.await(nil, time.After(catchUpRetry)); err != nil {
+			return nil, err
+		}
+	}
 }
 
 // catchUp returns a feed with the changes of transactions after a timestamp. When a gateway restarts, all its

@@ -76,7 +76,7 @@ type Gateway struct {
 
 // The limits of connections.
 const (
-	// bodyTimeout limits the time in which a request arrives, and writeTimeout that of each write to a client.
+	// bodyTimeout limits the time in which a request arrives, and writeTimeout each step of an answer.
 	bodyTimeout, writeTimeout = 30 * time.Second, 30 * time.Second
 	// CloseTimeout is the time that requests and second phases get to finish, after Options.Drain.
 	CloseTimeout = 10 * time.Second

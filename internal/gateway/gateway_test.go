@@ -45,12 +45,11 @@ func TestBodies(t *testing.T) {
 		`{"ops":[]} {}`:       "after top-level value",
 		`{"Ops":[]}`:          `unknown field "Ops"`,
 		`{"ops":[],"ops":[]}`: `duplicate field "ops"`,
-		`{"checks":null}`:     "must be lists",
+		`{"checks":{}}`:       "must be lists",
 		`{"ops":[null]}`:      `op is ""`,
 		`{"ops":[{"op":"get","key":"a","key":"b"}]}`:            `duplicate field "key"`,
 		`{"ops":[{"op":"get","key":"a","version":"1"}]}`:        `unknown field "version"`,
 		`{"ops":[{"op":"get","key":"a","value":"b"}]}`:          "ops[0]: a put needs a value, and no other",
-		`{"ops":[{"op":"get","key":"a","value":null}]}`:         "no other op has one",
 		`{"ops":[{"op":"put","key":"a"}]}`:                      "a put needs a value",
 		`{"ops":[{"op":"put","key":"a","value":null}]}`:         "a put needs a value",
 		`{"ops":[{"op":"put","key":"a","value":1}]}`:            "value cannot be a JSON number",
@@ -67,7 +66,10 @@ func TestBodies(t *testing.T) {
 		"{\"ops\":[{\"op\":\"get\",\"key\":\"\xff\"}]}":         "not UTF-8",
 		`{"checks":[{"key":"a"}]}`:                              "exactly one",
 		`{"checks":[{"key":"a","version":"1","exists":false}]}`: "exactly one",
-		`{"checks":[{"key":"a","version":null,"value":"b"}]}`:   "exactly one",
+		`{"checks":[{"key":"a","exists":null}]}`:                "exactly one",
+		`{"checks":[{"key":"a","version":""}]}`:                 "is no version",
+		`{"checks":[{"key":"a","version":"*"}]}`:                "is no version",
+		`{"checks":[{"key":"a","version":"1","value":"b"}]}`:    "exactly one",
 	} {
 		_, err := parseBody([]byte(body), form.Text)
 		require.ErrorContains(t, err, want, body)

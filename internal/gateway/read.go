@@ -126,12 +126,17 @@ func (t tags) match(r *kvclient.Row) bool {
 // the key to exist.
 func (t tags) changed(r *kvclient.Row) bool { return !t.match(r) && (t != nil || r.Value != nil) }
 
-// entityTags returns the versions in a header, or nil if it is missing. Quotes are optional, and W/ is
-// ignored, because a proxy that compresses answers adds it.
+// versionOf returns the version in an ETag. Quotes are optional, and W/ is ignored, because a proxy that
+// compresses answers adds it.
+func versionOf(tag string) string {
+	return strings.Trim(strings.TrimPrefix(strings.TrimSpace(tag), "W/"), `"`)
+}
+
+// entityTags returns the versions in a header, or nil if it is missing.
 func (c *call) entityTags(header string) (versions tags) {
 	for _, line := range c.r.Header[header] {
 		for tag := range strings.SplitSeq(line, ",") {
-			version := strings.Trim(strings.TrimPrefix(strings.TrimSpace(tag), "W/"), `"`)
+			version := versionOf(tag)
 			if version == "" { // perhaps from a variable that is not set; the write must not become unconditional
 				c.params.invalid("%s is empty", header)
 			}

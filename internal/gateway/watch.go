@@ -14,11 +14,19 @@ import (
 // heartbeat is the longest time between two events. Proxies close a connection that is silent.
 const heartbeat = 9 * time.Second
 
+// tooOldID is the ID of a server-sent event with the error too_old. An EventSource reconnects whenever an
+// answer with status 200 ends. From its last timestamp it would get the same error again and again, because
+// the stores report missing changes only after the answer has begun. With this ID it gets status 410 from
+// every gateway, and closes.
+const tooOldID = "too_old"
+
 // watcher is a call of /watch.
 type watcher struct {
 	*call
 	// keys is the range of the watched key or prefix.
 	keys keyrange.Range
+	// narrow is set while the watcher catches up on a feed of only these keys (advance.go).
+	narrow bool
 	// live is the shared feed, and past the one on which the watcher catches up, or nil.
 	live, past *feed
 	// at is the position up to which the watcher has its changes.
@@ -38,7 +46,9 @@ func (c *call) watch() error {
 	}
 	wait := p.duration("wait", 0, maxWait)
 	w.at = p.timestamp("from", p.values.Get("from"), p.has("from"))
-	if last := c.r.Header.Get("Last-Event-ID"); last != "" {
+	if last := c.r.Header.Get("Last-Event-ID"); last == tooOldID {
+		p.fail(kvclient.Errorf(kvclient.TooOld, "this watch has missed changes: scan again, and begin a new watch from there"))
+	} else if last != "" {
 		w.at = p.timestamp("Last-Event-ID", last, true)
 	}
 	if err := c.open(n); err != nil {
@@ -100,29 +110,6 @@ func (c *call) await(ready <-chan struct{}, timer <-chan time.Time) (fired bool,
 	return false, err
 }
 
-// next advances a watcher of transactions, and returns the changes of its next event; none if the time is
-// over first.
-func (w *watcher) next(wait time.Duration) (changes []change, err error) {
-	feeds, timer, over := w.gateway.feeds, time.After(wait), false
-	for err = w.interrupted(); err == nil && len(changes) == 0; {
-		switch v := cmp.Or(w.past, w.live).view(); {
-		case w.at < v.floor:
-			w.past, err = feeds.catchUp(w.caller, w.live.name, w.at, v.floor)
-		case w.at < v.head:
-			changes, w.at = v.after(w.at, w.keys)
-		// The error of a feed that began earlier may concern changes that this watcher does not need.
-		case w.past != nil && (v.done || v.err != nil && w.past.from < w.at):
-			feeds.leave(w.past)
-			w.past = nil
-		case v.err != nil || over:
-			return nil, v.err
-		default:
-			over, err = w.await(v.changed, timer)
-		}
-	}
-	return changes, err
-}
-
 func (w *watcher) stream() error {
 	w.beginStream()
 	err := w.send(nil, w.at, false)
@@ -137,6 +124,8 @@ func (w *watcher) stream() error {
 
 // poll answers with the first event that has changes, or with an empty one when the time is over.
 func (w *watcher) poll(wait time.Duration) error {
+	// A short poll could end each time before a shared feed of past changes fails, and would never advance.
+	w.narrow = wait < heartbeat
 	changes, err := w.next(wait)
 	if err != nil && err != errStopping {
 		return err
@@ -216,7 +205,7 @@ func (c *call) awaitKey(key []byte, wait time.Duration, known tags) (kvclient.Ro
 		v, err := c.followKey(f, key, end, known)
 		c.gateway.feeds.leave(f)
 		// If the feed has lost changes, a new feed and a new read replace them.
-		if kvclient.CodeOf(err) != kvclient.TooOld || err != f.failure() {
+		if !overwhelmed(err) || err != f.failure() {
 			return v, err
 		}
 	}
@@ -261,12 +250,12 @@ func (c *call) beginStream() {
 	c.write("retry: 1000\n")
 }
 
-// sendEvent sends the JSON that write writes, on one line. id may be 0.
-func (c *call) sendEvent(id uint64, write func()) error {
-	c.extendDeadline()
+// sendEvent sends the JSON that write writes, on one line. id may be empty.
+func (c *call) sendEvent(id string, write func()) error {
+	c.w.extendDeadline()
 	if c.serverSentEvents() {
-		if id != 0 {
-			c.write("id: " + strconv.FormatUint(id, 10) + "\n")
+		if id != "" {
+			c.write("id: " + id + "\n")
 		}
 		c.write("data: ")
 		write()
@@ -279,9 +268,9 @@ func (c *call) sendEvent(id uint64, write func()) error {
 }
 
 func (w *watcher) send(changes []change, ts uint64, reset bool) error {
-	id := ts
-	if w.client.Raw() { // a watch of raw keys cannot resume
-		id = 0
+	id := ""
+	if !w.client.Raw() { // a watch of raw keys cannot resume
+		id = strconv.FormatUint(ts, 10)
 	}
 	return w.sendEvent(id, func() { w.writeEvent(changes, ts, reset) })
 }

@@ -258,6 +258,7 @@ func testStale(t *testing.T, c *process.Cluster, a api) {
 		got := a.is(a.get("/scan?prefix=n/stale&stale&timeout=60s"), 200)
 		return len(got.Rows) == 1 && age(got) > age(first)
 	}, patience, often, "the age grows")
+	require.Equal(t, "1", a.is(start(t, c).api(t).get("/keys/n/stale?stale&timeout=60s"), 200).body, "at a new gateway")
 }
 
 // nginx starts a load balancer. It does not repeat the requests of the register, which have no idempotency

@@ -122,7 +122,9 @@ func TestEachKindOfData(t *testing.T) {
 		require.Contains(t, c.Run("ctl", "data"), "raw")
 	})
 	t.Run("keyspaces", func(t *testing.T) {
-		c := small(t, "storage.api-version = 2")
+		c := small(t, `storage.api-version = 2
+			raftstore.pd-heartbeat-tick-interval = "1s"
+			raftstore.split-region-check-tick-interval = "1s"`)
 		a := start(t, c).api(t)
 		c.Run("ctl", "keyspace", "create", "shop")
 		all := a.watch("")
@@ -146,6 +148,10 @@ func TestEachKindOfData(t *testing.T) {
 		require.Eventually(t, func() bool {
 			return a.below("/v1/keyspaces/DEFAULT/raw").do("PUT", "/keys/k?timeout=300ms", strings.Repeat("v", 64<<10)).Code == "busy"
 		}, patience, often)
+		require.Eventually(t, func() bool {
+			return txn.get("/keys/secret?stale").header.Get("Shoal-Consistency") == "stale"
+		}, patience, often)
+		fullKeyspace(c, txn)
 		s := txn.watch("prefix=quiet")
 		c.Run("ctl", "keyspace", "disable", "shop")
 		require.Eventually(t, func() bool {
@@ -154,6 +160,16 @@ func TestEachKindOfData(t *testing.T) {
 		}, patience, often)
 		require.Equal(t, "denied", s.until(hasError).Code)
 	})
+}
+
+// fullKeyspace follows the advice that a delete with an idempotency key gets in a full keyspace.
+func fullKeyspace(c *process.Cluster, a api) {
+	version := a.put("large", strings.Repeat("v", 4<<20))
+	c.Run("ctl", "keyspace", "limit", "shop", "--space", "1MiB")
+	require.Eventually(a.t, func() bool { return a.do("PUT", "/keys/more", "v").Code == "full" }, patience, 5*often)
+	refused := a.is(a.do("DELETE", "/keys/large", "", "Idempotency-Key", "1"), 507, "full")
+	require.Contains(a.t, refused.Error, "Idempotency-Key: delete without this header")
+	a.is(a.do("DELETE", "/keys/large", "", "If-Match", version), 204)
 }
 
 // readme runs the README's three lines, which follow its first put of a raw key.

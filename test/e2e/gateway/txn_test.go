@@ -52,6 +52,7 @@ func TestTransactions(t *testing.T) {
 		{"web-pages", testWebPages},
 		{"ctl", testCtl},
 		{"recipes", testRecipes},
+		{"bulk-load", testBulkLoad},
 		{"stop", testStop},
 		{"undetermined", testUndetermined},
 		{"gc", testGC},
@@ -125,6 +126,26 @@ func testIdempotency(t *testing.T, p pair) {
 	require.Zero(t, p.a.get("/count?start=zz").Count)
 	require.Empty(t, p.a.is(p.a.get("/scan?start=zz&reverse"), 200).Rows)
 	p.a.is(p.a.do("PUT", "/keys/%FF%FFshoal/k", "v"), 400, "invalid")
+
+	p.a.put("zz", "below")
+	p.a.put("%FF%FFz", "above")
+	require.Equal(t, "2\n", p.Run("ctl", "kv", "count", "zz"))
+	for command, want := range map[string]string{
+		"scan zz": "below.*above", `scan \xff\xff\xff --reverse --limit 2`: "above.*below",
+		"export - --format csv --start zz": "below.*above",
+	} {
+		out := p.Run(strings.Fields("ctl kv " + command)...)
+		require.Regexp(t, "(?s)"+want, out)
+		require.NotContains(t, out, "shoal/")
+	}
+	require.Contains(t, p.Run("ctl", "kv", "scan", "--prefix", `\xff\xffshoal/`), "2 keys")
+
+	for code, value := range map[string]string{"not_integer": "x", "overflow": "9223372036854775807"} {
+		p.a.put("i/n", value)
+		p.a.is(p.a.do("POST", "/atomic", add, "Idempotency-Key", code), 409, code)
+		p.a.put("i/n", "1")
+		p.b.is(p.b.do("POST", "/atomic", add, "Idempotency-Key", code), 409, code)
+	}
 }
 
 func testHotKey(t *testing.T, p pair) {
@@ -256,9 +277,13 @@ func testLimits(t *testing.T, p pair) {
 	a.is(a.get("/keys/first?wait=5m"), 200)
 	for _, path := range []string{
 		"/scan?limit=10001", "/scan?limit=0", "/scan?timeout=61s", "/keys/first?wait=301s", "/scan?prefx=a", "/scan?end=a&end=b",
-		"/scan?prefix=%FF", "/scan?cursor=", "/scan?reverse=yes", "/scan?max_stale=1s", "/keys/", "/key/a", "/scan/", "/atomic",
+		"/scan?prefix=%FF", "/scan?cursor=", "/scan?reverse=yes", "/scan?max_stale=1s", "/keys/", "/key/a", "/scan/",
 	} {
 		a.is(a.get(path), 400, "invalid")
+	}
+	a.is(a.get("/atomic"), 405, "wrong_method")
+	for _, path := range []string{"/scan?prefix=none", "/count?prefix=none"} {
+		require.NotEmpty(t, a.is(a.do("HEAD", path, ""), 200).header.Get("Shoal-Timestamp"))
 	}
 
 	limited := start(t, p.Cluster, "--rate-limit", "2").api(t)
@@ -322,7 +347,7 @@ func testCtl(t *testing.T, p pair) {
 	out, status = run("put ctl/x 1\nget\n", "atomic")
 	require.Equal(t, 2, status, out)
 	require.Contains(t, out, "line 2")
-	out, _ = run("if ctl/owner = ann\nif ctl/x absent\n\nput ctl/owner 'b o b'\nadd ctl/n 4\nget ctl/owner\n", "atomic", "-o", "json")
+	out, _ = run("\ufeffif ctl/owner = ann\nif ctl/x absent\n\nput ctl/owner 'b o b'\nadd ctl/n 4\nget ctl/owner\n", "atomic", "-o", "json")
 	require.JSONEq(t, `[{"key":"ctl/n","value":"5","encoding":"escaped"},{"key":"ctl/owner","value":"b o b","encoding":"escaped"}]`, out)
 	require.Equal(t, "2\n", p.Run("ctl", "kv", "count", "--prefix", "ctl/"))
 	require.Equal(t, "b o b", p.a.get("/keys/ctl/owner").body)
@@ -357,8 +382,7 @@ func testRecipes(t *testing.T, p pair) {
 			program := strings.ReplaceAll(string(text), "http://127.0.0.1:8379", p.a.root)
 			require.NoError(t, os.WriteFile(filepath.Join(dir, r.file), []byte(program), 0o600))
 			if language == "js" {
-				run("npm", "install", "--prefix", ".", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund",
-					"--no-update-notifier", "eventsource@3.0.7", "eventsource-parser@3.0.6")
+				installEventSource(t, dir)
 			}
 			before := p.a.get("/scan?limit=1").Timestamp
 			out := run(r.programs[0], r.file)

@@ -1,0 +1,55 @@
+package gateway
+
+import (
+	"io"
+	"net/http"
+	"slices"
+	"time"
+)
+
+// writeStep is the number of bytes that a client must accept within writeTimeout.
+const writeStep = 32 << 10
+
+// answerWriter extends the deadline of an answer while its client reads. One deadline for the whole answer
+// would cut a large value on a slow link, and without any, a client that hangs would keep its memory.
+type answerWriter struct {
+	http.ResponseWriter
+	// written counts the bytes since the deadline was set.
+	written int
+}
+
+func (w *answerWriter) extendDeadline() {
+	w.written = 0
+	// It fails only if the next write fails too.
+	_ = http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(writeTimeout))
+}
+
+// announce precedes a write of a number of bytes.
+func (w *answerWriter) announce(size int) {
+	if w.written+size > writeStep {
+		w.extendDeadline()
+	}
+	w.written += size
+}
+
+// Write implements io.Writer.
+func (w *answerWriter) Write(b []byte) (total int, err error) {
+	for part := range slices.Chunk(b, writeStep) {
+		w.announce(len(part))
+		n, err := w.ResponseWriter.Write(part)
+		total += n
+		if err != nil {
+			return total, err
+		}
+	}
+	return total, nil
+}
+
+// WriteString implements io.StringWriter. Keys and values never pass it, so its texts need no division.
+func (w *answerWriter) WriteString(text string) (int, error) {
+	w.announce(len(text))
+	return io.WriteString(w.ResponseWriter, text)
+}
+
+// Unwrap lets an http.ResponseController flush the answer.
+func (w *answerWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
