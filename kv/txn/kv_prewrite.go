@@ -62,8 +62,8 @@ func (c kvPrewrite) Needs() (request.Needs, error) {
 
 // check returns an error for a request that is invalid whatever the keys hold.
 func (c kvPrewrite) check() error {
-	if n := len(c.req.PessimisticActions); n > 0 && n != len(c.req.Mutations) {
-		return invalid("%d pessimistic actions for %d mutations", n, len(c.req.Mutations))
+	if !actionsFit(c.req.PessimisticActions, len(c.req.Mutations)) {
+		return invalid("%d pessimistic actions for %d mutations", len(c.req.PessimisticActions), len(c.req.Mutations))
 	}
 	if len(c.req.TxnFileChunks) > 0 {
 		return invalid("a transaction cannot be in a file")
@@ -84,6 +84,16 @@ func (c kvPrewrite) check() error {
 func (c kvPrewrite) isPart() bool {
 	isPrimary := func(key []byte) bool { return bytes.Equal(key, c.req.PrimaryLock) }
 	return len(c.req.Secondaries) >= len(c.users) || !slices.ContainsFunc(c.users, isPrimary)
+}
+
+// actionsFit reports whether the pessimistic action of each mutation is known. The clients for Rust and
+// Python divide the mutations among several requests, but send all actions with each. Their actions are
+// equal. If the actions of such a list differed, a mutation could get another one's, and skip its check.
+func actionsFit(actions []kvrpcpb.PrewriteRequest_PessimisticAction, mutations int) bool {
+	if len(actions) > mutations {
+		return slices.Min(actions) == slices.Max(actions)
+	}
+	return len(actions) == 0 || len(actions) == mutations
 }
 
 func putsValue(m *kvrpcpb.Mutation) bool {

@@ -40,6 +40,20 @@ func rollbackOf(start uint64, key string) request.Request {
 	return &kvrpcpb.CleanupRequest{Key: b(key), StartVersion: start}
 }
 
+// The clients for Rust and Python send the actions of the whole transaction with each part of its mutations.
+func TestSurplusPessimisticActions(t *testing.T) {
+	s := lockedInMemory(t)
+	prewrite := func(start uint64, surplus pessimisticAction) string {
+		req := lockedPrewrite(start, start, "p")
+		req.PessimisticActions = append(req.PessimisticActions, surplus)
+		return s.run(req).(*kvrpcpb.PrewriteResponse).String()
+	}
+	require.Contains(t, prewrite(10, kvrpcpb.PrewriteRequest_SKIP_PESSIMISTIC_CHECK), "2 pessimistic actions")
+	require.Contains(t, prewrite(11, kvrpcpb.PrewriteRequest_DO_PESSIMISTIC_CHECK), "has lost its lock")
+	require.Empty(t, prewrite(10, kvrpcpb.PrewriteRequest_DO_PESSIMISTIC_CHECK))
+	require.Equal(t, "p:P10", s.state())
+}
+
 func TestOptimisticPrewrite(t *testing.T) {
 	ok, one := &kvrpcpb.PrewriteResponse{}, []any{write(4, 5, "c", "old")}
 	op := func(op kvrpcpb.Op) *kvrpcpb.PrewriteRequest {
