@@ -148,7 +148,8 @@ func (c *Client) ReportMinResolvedTS(ctx context.Context, storeID, ts uint64) er
 }
 
 // GetRegion returns the region that contains a key, which has its stored form, and the region's leader; nil,
-// nil, nil if the scheduler does not know the region.
+// nil, nil if the scheduler does not know the region. Until the region reports to this scheduler, the leader
+// is a guess. ScanRegions returns only leaders that have reported.
 func (c *Client) GetRegion(ctx context.Context, key []byte) (*metapb.Region, *metapb.Peer, error) {
 	res, err := call(ctx, c, func(ctx context.Context, pd pdpb.PDClient) (*pdpb.GetRegionResponse, error) {
 		return pd.GetRegion(ctx, &pdpb.GetRegionRequest{Header: c.header(), RegionKey: key})
@@ -159,7 +160,7 @@ func (c *Client) GetRegion(ctx context.Context, key []byte) (*metapb.Region, *me
 	return res.GetRegion(), res.GetLeader(), check(res.GetHeader())
 }
 
-// GetRegionByID returns a region and its leader; nil, nil, nil if the scheduler does not know it.
+// GetRegionByID is like GetRegion, for the ID of a region.
 func (c *Client) GetRegionByID(ctx context.Context, id uint64) (*metapb.Region, *metapb.Peer, error) {
 	res, err := call(ctx, c, func(ctx context.Context, pd pdpb.PDClient) (*pdpb.GetRegionResponse, error) {
 		return pd.GetRegionByID(ctx, &pdpb.GetRegionByIDRequest{Header: c.header(), RegionId: id})

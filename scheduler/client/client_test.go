@@ -120,7 +120,7 @@ func TestCalls(t *testing.T) {
 	m, leader, err := c.GetRegionByID(ctx, 2)
 	require.NoError(t, err)
 	require.Equal(t, region(2, 1), m)
-	require.Nil(t, leader)
+	require.Equal(t, m.Peers[0], leader)
 	m, _, err = c.GetRegionByID(ctx, 9)
 	require.NoError(t, err)
 	require.Nil(t, m)
@@ -262,8 +262,8 @@ func TestHeartbeatsResumeUnderTheNextLeader(t *testing.T) {
 		c.RegionHeartbeat(report(region(2, 1)))
 	})
 	known := func() bool {
-		_, leader, err := c.GetRegionByID(withDeadline(t), 2)
-		return err == nil && leader != nil
+		found, err := c.ScanRegions(withDeadline(t), nil, nil, 1)
+		return err == nil && len(found) == 1 && found[0].Leader != nil
 	}
 	require.Eventually(t, known, soon, poll)
 	etcd := etcdOf(t, s)
@@ -354,8 +354,8 @@ func TestThreeSchedulers(t *testing.T) {
 	require.NoError(t, err)
 	require.Greater(t, after, before)
 	require.Eventually(t, func() bool {
-		_, leader, err := c.GetRegionByID(withDeadline(t), 2)
-		return err == nil && leader != nil
+		found, err := c.ScanRegions(withDeadline(t), nil, nil, 1)
+		return err == nil && len(found) == 1 && found[0].Leader != nil
 	}, soon, poll)
 	c.Close()
 	for _, s := range followers {

@@ -80,8 +80,9 @@ func TestFollowers(t *testing.T) {
 		Term: 5,
 	}))
 	require.Eventually(t, func() bool {
-		res, err := g.connect(leader).GetRegionByID(g.ctx, &pdpb.GetRegionByIDRequest{Header: g.header(), RegionId: 2})
-		return err == nil && res.GetLeader() != nil
+		res, err := g.connect(leader).BatchScanRegions(g.ctx,
+			&pdpb.BatchScanRegionsRequest{Header: g.header(), Ranges: []*pdpb.KeyRange{{}}})
+		return err == nil && len(res.Regions) == 1 && res.Regions[0].Leader.GetId() != 0
 	}, soon, poll)
 	require.NoError(t, beats.CloseSend())
 	_, err = beats.Recv()

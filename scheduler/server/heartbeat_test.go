@@ -154,6 +154,9 @@ func TestHeartbeatStreamEndsWithTheTerm(t *testing.T) {
 	requireCode(t, codes.Unavailable, "not leader", err)
 	giveBack()
 	require.Nil(t, r.region(2).GetLeader(), "the new term knows the region, but not yet who leads it")
+	guessed, err := r.pd.GetRegion(r.ctx, &pdpb.GetRegionRequest{Header: r.header()})
+	require.NoError(t, err)
+	require.NotNil(t, guessed.Leader, "the client for Python would cache a region without a leader")
 	r.report(r.heartbeats(), firstRegion())
 	r.eventually(2, func(g *pdpb.GetRegionResponse) bool { return g.GetLeader() != nil })
 }

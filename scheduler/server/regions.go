@@ -34,6 +34,9 @@ func (s *service) GetRegionByID(ctx context.Context, req *pdpb.GetRegionByIDRequ
 	return s.lookup(ctx, req.GetHeader(), func(v regionView) *cluster.Region { return v.byID(req.GetRegionId()) })
 }
 
+// lookup answers with one region, and always names a leader. The client for Python never removes a region
+// without a leader from its cache: its reads there fail, and its commits report success but send nothing. It
+// uses neither scans nor QueryRegion, so these name only leaders that have reported.
 func (s *service) lookup(ctx context.Context, h *pdpb.RequestHeader, find func(regionView) *cluster.Region,
 ) (*pdpb.GetRegionResponse, error) {
 	t, err := s.leads(h)
@@ -45,13 +48,14 @@ func (s *service) lookup(ctx context.Context, h *pdpb.RequestHeader, find func(r
 	}
 	c := s.security.CallerOf(ctx)
 	t.sequencer.mu.RLock()
+	defer t.sequencer.mu.RUnlock()
 	r := find(t.viewOf(c))
-	t.sequencer.mu.RUnlock()
 	if r == nil {
 		return &pdpb.GetRegionResponse{Header: t.header()}, nil
 	}
 	return &pdpb.GetRegionResponse{
-		Header: t.header(), Region: r.Meta, Leader: r.Leader, DownPeers: wire.DownPeers(r), PendingPeers: r.Pending,
+		Header: t.header(), Region: r.Meta, Leader: t.machine.Cluster.LikelyLeader(r),
+		DownPeers: wire.DownPeers(r), PendingPeers: r.Pending,
 	}, nil
 }
 

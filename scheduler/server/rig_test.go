@@ -144,10 +144,20 @@ func (r *rig) report(stream pdpb.PD_RegionHeartbeatClient, region *metapb.Region
 	require.NoError(r.t, stream.Send(req))
 }
 
+// region returns a region as it has reported. GetRegionByID would guess a leader before the first report.
 func (r *rig) region(id uint64) *pdpb.GetRegionResponse {
-	res, err := r.pd.GetRegionByID(r.ctx, &pdpb.GetRegionByIDRequest{Header: r.header(), RegionId: id})
+	ctx, cancel := context.WithCancel(r.ctx)
+	defer cancel()
+	stream, err := r.pd.QueryRegion(ctx)
 	require.NoError(r.t, err)
-	return res
+	require.NoError(r.t, stream.Send(&pdpb.QueryRegionRequest{Header: r.header(), Ids: []uint64{id}}))
+	res, err := stream.Recv()
+	require.NoError(r.t, err)
+	found := res.RegionsById[id]
+	return &pdpb.GetRegionResponse{
+		Header: res.Header, Region: found.GetRegion(), Leader: found.GetLeader(),
+		DownPeers: found.GetDownPeers(), PendingPeers: found.GetPendingPeers(),
+	}
 }
 
 func (r *rig) allocID() uint64 {
