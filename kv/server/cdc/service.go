@@ -212,6 +212,9 @@ func (s *Service) registerFeed(ctx context.Context, id uint64, req *cdcpb.Change
 			q.Layout = keyspace.V1TTL
 		}
 	}
+	if !q.Raw || q.Keyspace {
+		q.Start, q.End = storedBounds(q.Start, q.End)
+	}
 	f := s.feeds
 	if err := s.checkFeed(ctx, req, q); err != nil {
 		f.call(func(m *feed.Machine, now time.Duration) { m.Refuse(now, q, err) })

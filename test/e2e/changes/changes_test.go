@@ -38,6 +38,7 @@ func TestChangeFeeds(t *testing.T) {
 	c.run("hot key during a scan", hotKey)
 	c.run("a new checkpoint", newCheckpoint)
 	c.run("two requests", twoRequests)
+	c.run("bounds of the client for Java", unencodedBounds)
 	c.run("register after a split", registerAfterASplit)
 	c.run("dashboard", dashboard)
 	c.run("refusals", refusals)
@@ -47,6 +48,18 @@ func TestChangeFeeds(t *testing.T) {
 	c.run("leader transfer", transfer)
 	c.run("ctl after a signal", ctlAfterASignal)
 	c.run("restart", restart)
+}
+
+// The client for Java sends its user's keys as the bounds of a feed.
+func unencodedBounds(c *cluster, t *testing.T) {
+	c.split("cus", "cut")
+	s, _, r := c.feed("cus", c.now())
+	f := s.register(r, 2, c.now(), []byte("customers/"), []byte("customers0"))
+	s.receive(func() bool { return f.initialized })
+	last := c.write(map[string]string{"customers": "below", "customers/7": "within", "customers0": "above"})
+	s.receive(func() bool { return f.resolved >= last })
+	require.Len(t, f.rows, 1)
+	s.end()
 }
 
 // Only committed changes are rows, whatever else happens to a key.
