@@ -35,5 +35,8 @@ func ReuseTask(r *request.Rules, t *request.Task, req request.Request, now time.
 	}
 	t.Reset(r, command, req.GetContext())
 	t.Client = request.ClientOf(req.GetContext(), mode)
+	if t.Client.Mode != 0 && t.Client.ID == 0 { // the client for Rust names its keyspace only in its keys
+		t.Client.ID, _ = keyspace.IDOf(t.Uses.First())
+	}
 	return t
 }

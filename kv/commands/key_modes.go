@@ -65,6 +65,9 @@ func CheckRangeMode(cmd string, want keyspace.Mode, r request.KeyRange, table *K
 	if !want.Contains(r.Start, r.End) {
 		wrong := r.Start
 		if mode, _ := keyspace.ModeOf(wrong); mode == want {
+			if len(r.End) == 0 {
+				return &request.KeyModeError{Cmd: cmd, Key: keys.EncodeBytes(nil, r.Start), Version: keyspace.V2, Endless: true}
+			}
 			wrong = r.End
 		}
 		return keyModeError(cmd, wrong, keyspace.V2)

@@ -63,11 +63,16 @@ type KeyModeError struct {
 	Key []byte
 	// Version is that of the request.
 	Version keyspace.Layout
+	// Endless is set if Key is the start of a range that has no end.
+	Endless bool
 }
 
 func (e *KeyModeError) Error() string {
 	remedy := "keys that begin with r or x belong to keyspaces, and need a client with API version 2"
-	if e.Version == keyspace.V2 {
+	switch {
+	case e.Endless:
+		remedy = "the range from this key has no end key: in API version 2, set one, such as the end of the keyspace"
+	case e.Version == keyspace.V2:
 		remedy = "in API version 2, raw keys begin with r, and those of transactions with x"
 	}
 	return fmt.Sprintf("Key mode mismatched with the request mode, cmd: %s, storage: V2, key: %X; %s", e.Cmd, e.Key, remedy)

@@ -115,5 +115,5 @@ func unary[R request.Response](ctx context.Context, s *Server, of method, req re
 	if r.lost() {
 		return resp, status.Error(codes.Unavailable, region.ErrUndetermined.Error())
 	}
-	return resp, nil
+	return resp, s.restate(ctx, req, resp)
 }

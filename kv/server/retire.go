@@ -4,8 +4,6 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
-
-	"github.com/shoal-kv/shoal/proto/region"
 )
 
 // A client may have a request in flight when its stream ends. Then it cannot know whether the request was
@@ -46,13 +44,12 @@ func (s *Server) Retire(ctx context.Context) {
 // retired returns the answer to a request for a region that another store leads, if the server has retired,
 // and otherwise nil. A region for which no other store has taken over the leadership is served until the end.
 func (s *Server) retired(regionID uint64) error {
-	if !s.retiring.begun.Load() || s.leaders.find == nil {
+	if !s.retiring.begun.Load() {
 		return nil
 	}
-	leader := s.leaders.find(regionID)
-	if leader != nil && leader.StoreId == s.host.StoreID {
-		return nil
+	err := s.checkLeader(regionID)
+	if err != nil {
+		s.retiring.refused.Add(1)
 	}
-	s.retiring.refused.Add(1)
-	return &region.NotLeaderError{RegionID: regionID, Leader: leader}
+	return err
 }

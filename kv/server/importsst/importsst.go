@@ -93,7 +93,11 @@ func (i *Service) receive(stream grpc.ServerStream, like commands.Applicant,
 			err = l.take(stream.Context())
 		}
 		metas, err := l.finish(err)
-		return answer(metas, l.failure(err))
+		failed := l.failure(err)
+		if failed != nil && service.Java.Sent(stream.Context()) { // it reads no error in the answer
+			return status.Error(codes.FailedPrecondition, failed.Message)
+		}
+		return answer(metas, failed)
 	})
 }
 
@@ -163,6 +167,12 @@ func (l *ingestion) begin(ctx context.Context, c *kvrpcpb.Context, meta *import_
 	case len(meta.Uuid) == 0 || len(meta.Uuid) > maxLoadID:
 		return &request.InvalidError{Reason: fmt.Sprintf("a table needs a uuid of 1 to %d bytes, not %d", maxLoadID,
 			len(meta.Uuid))}
+	}
+	if c == nil { // the client for Java names its version only in the description
+		c = &kvrpcpb.Context{}
+		if meta.ApiVersion == keyspace.V2 {
+			c.ApiVersion = keyspace.V2
+		}
 	}
 	q := l.like
 	q.Version, q.Claims, q.Alone, q.Rights = c.GetApiVersion(), true, true, l.Host.Rights(ctx)
