@@ -3,9 +3,11 @@
 package authority
 
 import (
+	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
@@ -31,7 +33,7 @@ const clockSkew = time.Hour
 type Authority struct {
 	dir  string
 	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
+	key  crypto.PrivateKey
 }
 
 // Open returns the authority in a directory. If the directory has none, Open creates it.
@@ -59,26 +61,14 @@ func (a *Authority) create() error {
 	return a.sign("ca", template)
 }
 
-// load reads what create has written.
+// load reads what create has written. Earlier releases wrote the key in the format SEC 1.
 func (a *Authority) load() error {
-	var der [2][]byte
-	for i, name := range []string{a.CA(), a.path("ca.key")} {
-		text, err := os.ReadFile(name)
-		if err != nil {
-			return errors.WithStack(err)
-		}
-		block, _ := pem.Decode(text)
-		if block == nil {
-			return errors.Errorf("%s is no PEM file", name)
-		}
-		der[i] = block.Bytes
+	pair, err := tls.LoadX509KeyPair(a.CA(), a.path("ca.key"))
+	if err != nil {
+		return errors.Annotatef(err, "%s and its key", a.CA())
 	}
-	var err error
-	if a.cert, err = x509.ParseCertificate(der[0]); err != nil {
-		return errors.Annotate(err, a.CA())
-	}
-	a.key, err = x509.ParseECPrivateKey(der[1])
-	return errors.Annotate(err, a.path("ca.key"))
+	a.cert, a.key = pair.Leaf, pair.PrivateKey
+	return nil
 }
 
 // Issue creates a certificate for a server and client with this common name, valid for the hosts, which are
@@ -136,11 +126,11 @@ func (a *Authority) sign(name string, template *x509.Certificate) error {
 	if err != nil {
 		return errors.WithStack(err)
 	}
-	secret, err := x509.MarshalECPrivateKey(key)
+	secret, err := x509.MarshalPKCS8PrivateKey(key) // the only format that the client for Java reads
 	if err != nil {
 		return errors.WithStack(err)
 	}
-	if err := a.write(name+".key", "EC PRIVATE KEY", secret); err != nil {
+	if err := a.write(name+".key", "PRIVATE KEY", secret); err != nil {
 		return err
 	}
 	return a.write(name+".pem", "CERTIFICATE", der)
