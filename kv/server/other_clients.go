@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/shoal-kv/shoal/kv/request"
-	"github.com/shoal-kv/shoal/kv/server/service"
 	"github.com/shoal-kv/shoal/proto/region"
+	"github.com/shoal-kv/shoal/rpc"
 )
 
 // restate replaces a final refusal that the caller would take for a success. Only single calls need it,
@@ -19,14 +19,14 @@ func (s *Server) restate(ctx context.Context, req request.Request, resp request.
 	case *kvrpcpb.RawScanResponse:
 		// Python reads only the rows of a scan. Temporary errors must remain in the response, because Rust has the
 		// same library, and repeats a scan only after a region error.
-		if resp.RegionError.GetRaftEntryTooLarge() != nil && service.Rust.Sent(ctx) {
+		if resp.RegionError.GetRaftEntryTooLarge() != nil && rpc.Rust.Sent(ctx) {
 			return status.Error(codes.FailedPrecondition, resp.RegionError.Message)
 		}
 	case *kvrpcpb.RawGetResponse:
 		// Java searches for a leader with a RawGet to each follower, even if it may not read raw keys. It takes the
 		// first store that answers without a region error for the leader. So only the leader states the refusal.
 		c := req.GetContext()
-		if resp.Error != "" && !c.GetReplicaRead() && service.Java.Sent(ctx) {
+		if resp.Error != "" && !c.GetReplicaRead() && rpc.Java.Sent(ctx) {
 			if err := s.checkLeader(c.GetRegionId()); err != nil {
 				resp.Error, resp.RegionError = "", request.NewFailure(err, c.GetRegionId()).Region
 			}

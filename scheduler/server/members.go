@@ -4,13 +4,17 @@ import (
 	"context"
 
 	"github.com/pingcap/kvproto/pkg/pdpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/proto/errtext"
+	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/meta"
 )
 
 // GetMembers returns the members. Every member answers it, whatever cluster id the request has, because
 // clients use it to learn the id and find the leader.
-func (s *service) GetMembers(context.Context, *pdpb.GetMembersRequest) (*pdpb.GetMembersResponse, error) {
+func (s *service) GetMembers(ctx context.Context, _ *pdpb.GetMembersRequest) (*pdpb.GetMembersResponse, error) {
 	node, err := s.running()
 	if err != nil {
 		return nil, err
@@ -21,6 +25,9 @@ func (s *service) GetMembers(context.Context, *pdpb.GetMembersRequest) (*pdpb.Ge
 	}
 	if m, ok := node.Leader(); ok {
 		res.Leader = memberPB(m)
+	} else if rpc.Rust.Sent(ctx) {
+		// The client for Python may keep an answer without a leader, and then panics whenever it reconnects.
+		return nil, status.Error(codes.Unavailable, errtext.NoLeader)
 	}
 	if m, ok := node.EtcdLeader(); ok {
 		res.EtcdLeader = memberPB(m)

@@ -27,6 +27,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
+	"github.com/shoal-kv/shoal/rpc"
 )
 
 // Service implements import_sstpb.ImportSSTServer.
@@ -94,7 +95,7 @@ func (i *Service) receive(stream grpc.ServerStream, like commands.Applicant,
 		}
 		metas, err := l.finish(err)
 		failed := l.failure(err)
-		if failed != nil && service.Java.Sent(stream.Context()) { // it reads no error in the answer
+		if failed != nil && rpc.Java.Sent(stream.Context()) { // it reads no error in the answer
 			return status.Error(codes.FailedPrecondition, failed.Message)
 		}
 		return answer(metas, failed)
