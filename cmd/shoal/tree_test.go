@@ -56,7 +56,7 @@ func TestWordsOfOtherToolsLeadToTheCommand(t *testing.T) {
 		"ctl put a b": "kv put", "ctl put a b --ttl 1s": "kv put", "ctl get a": "kv get", "get a": "kv get",
 		"ctl kv set a b": "kv put", "ctl kv delete a": "kv del", "ctl kv ls": "kv scan", "kv get a": "kv",
 		"ctl status": "health", "status": "health", "ctl member list": "member", "ctl region list": "region",
-		"ctl member remove a": "member delete", "ctl operator list": "operator show",
+		"ctl member remove a": "member delete", "ctl operator list": "operator show", "ctl kv watch a": "watch",
 	} {
 		_, err := run(strings.Fields(typed)...)
 		require.ErrorContains(t, err, `did you mean "shoal ctl `+meant+`"?`, typed)

@@ -43,6 +43,20 @@ func (w *watcher) next(wait time.Duration) (changes []change, err error) {
 	return changes, err
 }
 
+// nextOfPoll is next for a long poll. The wait concerns future changes, so a poll that is still catching up
+// continues until the request's timeout. Otherwise each short poll would end before its feed of past changes
+// fails, and its client would get empty events without end instead of too_old.
+func (w *watcher) nextOfPoll(wait time.Duration) ([]change, error) {
+	const step = 50 * time.Millisecond
+	w.narrow = max(wait, w.timeout) < heartbeat // there may be no time to try a shared feed first
+	for end := time.Now().Add(w.timeout); ; wait = step {
+		changes, err := w.next(wait)
+		if err != nil || len(changes) > 0 || w.at >= w.live.view().floor || time.Now().After(end) {
+			return changes, err
+		}
+	}
+}
+
 // overwhelmed reports whether a feed has failed because of what was written to its keys: more changes than it
 // may keep, or a gap. A feed of fewer keys may then succeed.
 func overwhelmed(err error) bool {

@@ -89,3 +89,21 @@ func TestAGapInItsOwnKeysEndsAWatch(t *testing.T) {
 	_, err := w.next(time.Second)
 	require.Equal(t, kvclient.TooOld, kvclient.CodeOf(err))
 }
+
+func TestAShortPollWaitsForPastChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, offer := watcherAt5()
+		shared := feedName{prefix: "app/"}
+		w.live, w.timeout = offer(shared, 10, 0), 10*time.Second
+		past, own := offer(shared, 5, 10), offer(w.ownFeed(), 5, 10)
+		_, err := w.nextOfPoll(time.Millisecond)
+		require.NoError(t, err, "the timeout ends a poll whose feed is silent")
+		require.Equal(t, 1, past.users, "short polls share a feed, because all of them catch up after a restart")
+
+		meetGap := func(f *feed) { f.fail(f.add(&watch.Batch{Gaps: []watch.Gap{{}}}, keptBytes)) }
+		time.AfterFunc(time.Second, func() { meetGap(past) })
+		time.AfterFunc(2*time.Second, func() { meetGap(own) })
+		_, err = w.nextOfPoll(time.Millisecond)
+		require.Equal(t, kvclient.TooOld, kvclient.CodeOf(err))
+	})
+}

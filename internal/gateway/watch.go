@@ -124,9 +124,7 @@ func (w *watcher) stream() error {
 
 // poll answers with the first event that has changes, or with an empty one when the time is over.
 func (w *watcher) poll(wait time.Duration) error {
-	// A short poll could end each time before a shared feed of past changes fails, and would never advance.
-	w.narrow = wait < heartbeat
-	changes, err := w.next(wait)
+	changes, err := w.nextOfPoll(wait)
 	if err != nil && err != errStopping {
 		return err
 	}

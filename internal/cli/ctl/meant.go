@@ -28,6 +28,9 @@ var synonyms = map[string][]string{
 // if it lacks `ctl` or `kv` before it. Otherwise it returns "". Callers ask it before they look for a similar
 // spelling, which would lead from `kv set` to `kv get`.
 func Meant(group *cobra.Command, word string) string {
+	if group.Name() == "kv" && word == "watch" { // it concerns keys, but is a command of ctl itself
+		group = group.Parent()
+	}
 	for _, name := range append([]string{word}, synonyms[word]...) {
 		if name == itself && runsAlone(group) {
 			return group.CommandPath()

@@ -40,6 +40,8 @@ func testBulkLoad(t *testing.T, p pair) {
 	p.a.put("config/a", "after")
 	shown("after")
 	require.Equal(t, []string{"config/a=after"}, pairs(other.until(hasChanges).Changes))
+	p.a.put("config/binary", "\xff") // its key arrives as base64 too
+	shown("config/binary")
 }
 
 // lastingWatch starts the manual's second recipe in a language, behind a proxy that answers its first watch
