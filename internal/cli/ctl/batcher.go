@@ -10,6 +10,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/rawclient"
 	"github.com/shoal-kv/shoal/internal/rowfile"
 )
 
@@ -97,7 +98,10 @@ func (b *batcher) flush(ctx context.Context) error {
 	}
 	patient, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
-	if err := b.put(patient, b.keys, b.values); err != nil {
+	err := rawclient.InHalves(0, len(b.keys), func(from, to int) error {
+		return b.put(patient, b.keys[from:to], b.values[from:to])
+	})
+	if err != nil {
 		if patient.Err() != nil {
 			err = fmt.Errorf("%w: %w", patient.Err(), err) // the reason for the end, and the error that delayed the write
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/rowfile"
+	"github.com/shoal-kv/shoal/kv/request"
 )
 
 // file returns a CSV of n rows with values of valueBytes bytes.
@@ -63,6 +64,22 @@ func TestBatchesAreBounded(t *testing.T) {
 		require.Equal(t, tc.rows, rows)
 		require.GreaterOrEqual(t, bytes, int64(tc.rows*tc.valueBytes))
 	}
+}
+
+func TestRowsThatFitAloneAreImported(t *testing.T) {
+	var written []byte
+	limit := 2
+	put := func(_ context.Context, keys, _ [][]byte) error {
+		if len(keys) > limit {
+			return &request.LimitError{What: "entry size"}
+		}
+		written = append(written, bytes.Join(keys, nil)...)
+		return nil
+	}
+	require.NoError(t, newBatcher(file(10, 1), put).run(t.Context()))
+	require.Equal(t, "0123456789", string(written))
+	limit = 0
+	require.ErrorContains(t, newBatcher(file(10, 1), put).run(t.Context()), "max entry size exceeded")
 }
 
 // TestAFailedBatchIsNamed checks that the error names the written rows, the uncertain rows, and how to

@@ -25,6 +25,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/pdapi"
+	"github.com/shoal-kv/shoal/internal/rawclient"
 	"github.com/shoal-kv/shoal/internal/rowfile"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/spool"
@@ -395,6 +396,24 @@ func rowsOf(ctx context.Context, r rowfile.Reader) <-chan read {
 	return rows
 }
 
+// post writes lines of NDJSON, in several requests if the stores refuse their size, and counts them.
+func (w *writer) post(ctx context.Context, body []byte, total *sent) error {
+	lines := slices.Collect(bytes.Lines(body))
+	return rawclient.InHalves(0, len(lines), func(from, to int) error {
+		var res result
+		part := bytes.NewReader(slices.Concat(lines[from:to]...))
+		if err := w.call(ctx, http.MethodPost, "/write?consistency="+w.consistency, part, &res); err != nil {
+			return err
+		}
+		if res.Status == "kept" {
+			total.Kept += to - from
+		} else {
+			total.Committed += to - from
+		}
+		return nil
+	})
+}
+
 // send groups rows into requests. It sends a request when it is full, or when no row follows at once.
 func (w *writer) send(ctx context.Context, cmd *cobra.Command, rows <-chan read) (total sent, err error) {
 	var body bytes.Buffer
@@ -403,15 +422,8 @@ func (w *writer) send(ctx context.Context, cmd *cobra.Command, rows <-chan read)
 		if pending == 0 {
 			return nil
 		}
-		var res result
-		path := "/write?consistency=" + w.consistency
-		if err := w.call(ctx, http.MethodPost, path, &body, &res); err != nil {
+		if err := w.post(ctx, body.Bytes(), &total); err != nil {
 			return err
-		}
-		if res.Status == "kept" {
-			total.Kept += pending
-		} else {
-			total.Committed += pending
 		}
 		body.Reset()
 		pending = 0
