@@ -52,9 +52,10 @@ func findCredentials(u *location, region string, transport *http.Transport) (*pr
 	case env("AWS_ACCESS_KEY_ID") != "":
 		return &provider{Provider: new(credentials.EnvAWS), source: "AWS_ACCESS_KEY_ID"}, nil
 	case tokenFile != "":
+		_, endpoint := configuredEndpoint("STS")
 		return &provider{source: "AWS_WEB_IDENTITY_TOKEN_FILE", Provider: &credentials.STSWebIdentity{
 			Client:  &http.Client{Transport: transport, Timeout: credentialsTimeout},
-			RoleARN: env("AWS_ROLE_ARN"), STSEndpoint: cmp.Or(env("AWS_ENDPOINT_URL_STS"), tokenService(region)),
+			RoleARN: env("AWS_ROLE_ARN"), STSEndpoint: cmp.Or(endpoint, tokenService(region)),
 			GetWebIDTokenExpiry: func() (*credentials.WebIdentityToken, error) {
 				token, err := os.ReadFile(tokenFile)
 				return &credentials.WebIdentityToken{Token: strings.TrimSpace(string(token))}, err

@@ -233,6 +233,17 @@ func (p *Place) Delete(ctx context.Context, o Object) error {
 	return p.objects.remove(ctx, p.prefix+storedName(o.Name, o.Encrypted))
 }
 
+// KeepsVersions reports whether the place is in a bucket with versioning, where Delete frees no space. It
+// reports false if the server does not answer that, or the credentials may not ask.
+func (p *Place) KeepsVersions(ctx context.Context) bool {
+	b, remote := p.objects.(*bucket)
+	if !remote {
+		return false
+	}
+	versioning, err := b.client.GetBucketVersioning(ctx, b.name)
+	return err == nil && (versioning.Enabled() || versioning.Suspended())
+}
+
 // Prune deletes the files that killed writers have left in a directory, and all empty directories including
 // the place itself. In an object store a lifecycle rule must abort the uploads of killed writers.
 func (p *Place) Prune() error { return p.objects.prune(p.prefix) }

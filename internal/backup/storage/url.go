@@ -3,6 +3,7 @@ package storage
 import (
 	"maps"
 	"net/url"
+	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -81,7 +82,35 @@ func parseS3(name string) (l location, err error) {
 			return l, err
 		}
 	}
+	if name, value := configuredEndpoint("S3"); l.endpoint == nil && value != "" {
+		if err := l.setEndpoint(name, value); err != nil {
+			return l, err
+		}
+	}
 	return l, l.check()
+}
+
+// configuredEndpoint returns the variable in which AWS's own tools find the endpoint of a service, and its
+// value. To ignore it would send rows or a token to AWS that are meant for another server.
+func configuredEndpoint(service string) (name, value string) {
+	if strings.EqualFold(os.Getenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"), "true") {
+		return "", ""
+	}
+	name = "AWS_ENDPOINT_URL_" + service
+	if os.Getenv(name) == "" {
+		name = "AWS_ENDPOINT_URL"
+	}
+	return name, os.Getenv(name)
+}
+
+func (u *location) setEndpoint(source, value string) error {
+	e, err := url.Parse(value)
+	if err != nil || e.Host == "" || e.Scheme != "http" && e.Scheme != "https" ||
+		strings.TrimSuffix(value, "/") != e.Scheme+"://"+e.Host {
+		return errors.New(source + " must have the form https://HOST:PORT or http://HOST:PORT")
+	}
+	u.endpoint = e
+	return nil
 }
 
 // wordLike matches the name of a parameter that an error may repeat.
@@ -97,12 +126,9 @@ func (u *location) set(parameter string, values []string) error {
 	case parameter == "access-key" || parameter == "secret-access-key" || parameter == "session-token":
 		return errors.Errorf("the URL must not have the parameter %s: %s", parameter, noSecrets)
 	case parameter == "endpoint":
-		e, err := url.Parse(value)
-		if err != nil || e.Host == "" || e.Scheme != "http" && e.Scheme != "https" ||
-			strings.TrimSuffix(value, "/") != e.Scheme+"://"+e.Host {
-			return errors.New("the parameter endpoint must have the form https://HOST:PORT or http://HOST:PORT")
+		if err := u.setEndpoint("the parameter endpoint", value); err != nil {
+			return err
 		}
-		u.endpoint = e
 	case parameter == "force-path-style":
 		force, err := strconv.ParseBool(value)
 		if err != nil {

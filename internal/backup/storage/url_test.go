@@ -55,6 +55,7 @@ func FuzzURL(f *testing.F) {
 
 // The same bucket at two endpoints is two destinations, and each is a name for itself in --forget.
 func TestDestinations(t *testing.T) {
+	t.Setenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "true")
 	for name, want := range map[string]string{
 		"s3://bucket/p/?region=r&endpoint=https://a.test/": "s3://bucket/p?endpoint=https://a.test",
 		"s3://bucket/p?endpoint=http://[::1]:9000":         "s3://bucket/p?endpoint=http://[::1]:9000",
@@ -67,4 +68,25 @@ func TestDestinations(t *testing.T) {
 			require.Equal(t, want, got)
 		}
 	}
+}
+
+func TestEndpointOfTheEnvironment(t *testing.T) {
+	const a, b, c = "http://127.0.0.1:1", "http://127.0.0.1:2", "http://127.0.0.1:3"
+	for _, tc := range []struct{ general, s3, ignore, query, want string }{
+		{a, "", "", "", "?endpoint=" + a},
+		{a, b, "", "", "?endpoint=" + b},
+		{a, b, "", "?endpoint=" + c, "?endpoint=" + c},
+		{a, b, "true", "", ""},
+		{"", "", "", "", ""},
+	} {
+		t.Setenv("AWS_ENDPOINT_URL", tc.general)
+		t.Setenv("AWS_ENDPOINT_URL_S3", tc.s3)
+		t.Setenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", tc.ignore)
+		got, err := Destination("s3://bucket/p" + tc.query)
+		require.NoError(t, err)
+		require.Equal(t, "s3://bucket/p"+tc.want, got)
+	}
+	t.Setenv("AWS_ENDPOINT_URL", "127.0.0.1:1")
+	_, err := Destination("s3://bucket/p")
+	require.ErrorContains(t, err, "AWS_ENDPOINT_URL must have the form")
 }

@@ -65,6 +65,7 @@ func SetCredentials(t testing.TB) {
 		"AWS_SESSION_TOKEN", "AWS_ACCESS_KEY", "AWS_SECRET_KEY", "AWS_PROFILE", "AWS_WEB_IDENTITY_TOKEN_FILE",
 		"AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN",
 		"AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "AWS_REGION", "AWS_DEFAULT_REGION", "AWS_CA_BUNDLE",
+		"AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS",
 	} {
 		t.Setenv(name, "")
 	}
@@ -96,6 +97,12 @@ func (c clock) Since(t time.Time) time.Duration { return c.Now().Sub(t) }
 
 // Advance moves the server's clock.
 func (s *Server) Advance(d time.Duration) { s.ahead.Add(int64(d)) }
+
+// KeepVersions turns the bucket's versioning on.
+func (s *Server) KeepVersions() {
+	on := gofakes3.VersioningConfiguration{Status: gofakes3.VersioningEnabled}
+	require.NoError(s.t, s.backend.SetVersioningConfiguration(Bucket, on))
+}
 
 // URL returns the URL of a prefix.
 func (s *Server) URL(prefix string) string {
