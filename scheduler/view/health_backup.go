@@ -89,6 +89,9 @@ func (e *examination) backups(v View) {
 		const next = "shoal ctl health -o json"
 		do := "look at the log of `shoal ctl backup --every`, and start it if it does not run. " +
 			"If it was ended on purpose: `shoal ctl backup " + b.Destination + " --forget`"
+		if strings.HasPrefix(b.Error, api.BackupRefusal) {
+			e.find(api.Waits, time.Time{}, next, do, "a backup service for %s refuses to start", b.Destination)
+		}
 		if b.Overdue {
 			e.find(api.Waits, now.Add(-seconds(b.AgeSeconds)), next, do, "the backup to %s is overdue", b.Destination)
 		}

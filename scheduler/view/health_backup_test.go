@@ -40,6 +40,10 @@ func TestHealthOfBackups(t *testing.T) {
 	require.Equal(t, good, h.Backups[0].BackupReport)
 	require.EqualValues(t, 360, h.Backups[0].AgeSeconds)
 	require.InDelta(t, 360, view.View{Leader: aged{l, 6 * time.Minute}}.BackupLogLag().Seconds(), 0.01)
+	good.Error = api.BackupRefusal + "another key"
+	report(good)
+	require.Equal(t, "1 region available; a backup service for s3://b refuses to start", after(0).Headline)
+	good.Error = "the bucket is away"
 	good.Gap = "a bulk load"
 	report(good)
 	require.Equal(t, "1 region available; the log of the backup to s3://b lacks a bulk load", after(0).Headline)
