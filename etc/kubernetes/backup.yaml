@@ -29,6 +29,7 @@ spec:
           envFrom:
             - configMapRef: {name: shoal-client}
             - secretRef: {name: shoal-backup}
+          # The service sizes the buffers of its logs by this limit.
           resources:
             requests: {cpu: 250m, memory: 1Gi}
             limits: {memory: 1Gi}

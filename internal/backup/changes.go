@@ -377,8 +377,28 @@ func (c *Changes) Damage() error {
 		return nil
 	}
 	return errors.Errorf("%s. The log had the changes up to %s, and only those up to %s can be restored, with --until %d. "+
-		"`shoal ctl backup --log` fetches the others again while the cluster has them",
-		c.damage.what, moment(c.damage.until), moment(c.End), c.End)
+		"Given %s, `shoal ctl backup --log` fetches the others again while the cluster has them",
+		c.damage.what, moment(c.damage.until), moment(c.End), c.End, c.m.place)
+}
+
+// written returns the timestamp up to which the log was written. It is beyond End after damage.
+func (c *Changes) written() uint64 {
+	if c.damage == nil {
+		return c.End
+	}
+	return c.damage.until
+}
+
+// LeftOut returns the warning for a restore without the backup's log, or "" if there is no log.
+func (m *Manifest) LeftOut(ctx context.Context) string {
+	if _, found := find(m.listing, changesDir+"/"); !found {
+		return ""
+	}
+	end := ""
+	if c, err := OpenChanges(ctx, m); err == nil { // the restore does not depend on the log
+		end = " up to " + moment(c.written())
+	}
+	return fmt.Sprintf("the log in %s has later changes%s, which this restore leaves out: --until latest loads them", m.place, end)
 }
 
 // Torn returns a warning if the log ends with an incomplete record of an earlier release, and otherwise "".

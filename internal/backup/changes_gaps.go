@@ -97,9 +97,15 @@ func (c *Changes) Gap(until uint64, of Selection) *watch.Gap {
 	})
 }
 
-// DescribeGap returns a sentence about a gap in the changes.
+// DescribeGap returns a sentence about a gap in the changes. It has no keys: warnings end in logs, whose
+// readers may have no right to the data.
 func DescribeGap(g *watch.Gap) string {
-	text := fmt.Sprintf("the changes have a gap after %s: they may lack %s", moment(g.After), g.Cause)
+	return fmt.Sprintf("the changes have a gap after %s: they may lack %s", moment(g.After), g.Cause)
+}
+
+// LocateGap is DescribeGap with the keys, for a user who reads the backup.
+func LocateGap(g *watch.Gap) string {
+	text := DescribeGap(g)
 	switch {
 	case len(g.End) > 0:
 		return fmt.Sprintf("%s in the keys from %q to %q", text, g.Start, g.End)

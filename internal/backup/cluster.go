@@ -242,7 +242,7 @@ func (c *Cluster) serve(ctx context.Context, part span, endTurn func(), do func(
 		case failing.IsZero():
 			failing = time.Now()
 		case time.Since(failing) > patience:
-			return errors.Annotatef(err, "no replica has served the keys %s for %s", part, patience)
+			return errors.Annotatef(err, "no replica has served a region for %s", patience)
 		}
 		if err := pause(ctx, wait); err != nil {
 			return err

@@ -1,8 +1,10 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	stderrors "errors"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -10,7 +12,9 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/cdcpb"
 
+	"github.com/shoal-kv/shoal/internal/barrier"
 	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/watch"
@@ -28,9 +32,18 @@ const (
 	tendEvery, tendTimeout = 30 * time.Second, 4 * time.Second
 )
 
-// logMemory limits what a log remembers of unresolved changes. With a watcher's default, a long transaction
-// beside a few million changed keys would end the command.
-const logMemory = 4 << 30
+// logMemory returns how much each of several logs may remember of unresolved changes, in a process that may
+// use this much memory, or 0 if that is unknown. The logs share a half, and a full backup needs the other. A
+// log gets as much as possible: beyond its limit, a feed that begins again during a long transaction ends it.
+func logMemory(process config.Size, logs int) int {
+	const most = 4 * config.GiB
+	return int(min(most, cmp.Or(process, most)/2/config.Size(logs)))
+}
+
+// quoted matches a string in quotes. The warnings of a watcher show users' keys in this form.
+var quoted = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+
+func withoutKeys(warning string) string { return quoted.ReplaceAllString(warning, "…") }
 
 // LogOptions configure a run of a log.
 type LogOptions struct {
@@ -40,6 +53,9 @@ type LogOptions struct {
 	Warn func(text string)
 	// State is called when the log has begun, after each chunk, and at least twice a minute.
 	State func(LogState)
+
+	// others is the number of other logs that the process may keep.
+	others int
 }
 
 // LogState describes what is durable.
@@ -75,6 +91,21 @@ type following struct {
 
 // LogBarrier returns the name of the barrier that keeps old versions for the log of a backup.
 func (m *Manifest) LogBarrier() string { return api.BackupLogBarrier + m.ID }
+
+// VerifyLog reads a whole log, so that Follow begins before a damaged chunk and fetches its changes again.
+// That may take long in an object store, so the log's barrier holds gc back meanwhile.
+func VerifyLog(ctx context.Context, c *Cluster, log *Changes, hold time.Duration) error {
+	if err := c.check(ctx, log.m); err != nil {
+		return err
+	}
+	err := barrier.During(ctx, c.client.GetPDClient(), log.m.LogBarrier(), log.End, hold, func(ctx context.Context) error {
+		return log.Verify(ctx, Latest)
+	})
+	if stderrors.Is(err, barrier.ErrGone) {
+		return &watch.TooOldError{From: log.End}
+	}
+	return err
+}
 
 // Follow writes the changes after the end of a log until ctx ends. Then it writes what it has received, and
 // returns no error. A *watch.TooOldError means that the log can never continue.
@@ -120,7 +151,8 @@ func (f *following) open(ctx context.Context) (err error) {
 		return err
 	}
 	o := watch.Options{
-		Keyspace: m.Keyspace, Txn: true, From: f.log.End, Hold: f.Hold, ManualAck: true, Warn: f.Warn, Memory: logMemory,
+		Keyspace: m.Keyspace, Txn: true, From: f.log.End, Hold: f.Hold, ManualAck: true,
+		Warn: func(text string) { f.Warn(withoutKeys(text)) }, Memory: logMemory(config.MachineShare(), 1+f.others),
 		ID: strings.TrimPrefix(m.LogBarrier(), "watch-"),
 	}
 	o.TLS.CA, o.TLS.Cert, o.TLS.Key = f.address.Files.CA, f.address.Files.Cert, f.address.Files.Key
@@ -270,9 +302,7 @@ func (f *following) tend(ctx context.Context) error {
 		if f.log.m.prefixed() {
 			f.keyspaces = now.Keyspaces
 		}
-		if !now.equal(f.settings) && now.write(ctx, f.log.m.place, now.copyName()) == nil {
-			f.settings = now
-		}
+		f.settings, _ = now.replace(ctx, f.log.m.place, f.settings)
 	}
 	if f.doubted {
 		return nil

@@ -21,10 +21,12 @@
 //	prefix.go      a restore of one prefix into a running cluster
 //	settings.go    settings, placement rules and grants
 //	generation.go  the backups of a schedule; retention.go deletes them, and service.go makes them
+//	choice.go      which generation restores a moment; catalog.go reads what that decision needs
 package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -34,6 +36,7 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
+	"github.com/tikv/client-go/v2/oracle"
 
 	"github.com/shoal-kv/shoal/internal/backup/storage"
 	"github.com/shoal-kv/shoal/internal/keyrange"
@@ -72,6 +75,8 @@ type Manifest struct {
 	EmptyValues bool `json:"empty_values,omitempty"`
 	// Scheduled is set for a generation, which retention may delete.
 	Scheduled bool `json:"scheduled,omitempty"`
+	// Restoring names the keyspaces that were being restored during the backup, which may lack their rows.
+	Restoring []string `json:"restoring,omitempty"`
 	// Began is the time when the first command began, and Ended the time when the last one ended. Ended is zero
 	// while parts are missing.
 	Began time.Time `json:"began"`
@@ -112,6 +117,9 @@ type File struct {
 
 // Complete reports whether no part is missing.
 func (m *Manifest) Complete() bool { return !m.Ended.IsZero() }
+
+// Moment returns the timestamp of the backup's state. For raw keys, that is the beginning of the backup.
+func (m *Manifest) Moment() uint64 { return cmp.Or(m.Timestamp, oracle.GoTimeToTS(m.Began)) }
 
 // Place returns where the backup is.
 func (m *Manifest) Place() *storage.Place { return m.place }

@@ -41,10 +41,8 @@ type moving struct {
 func RestorePrefix(ctx context.Context, c *Cluster, chain []*Manifest, move Move, o RestoreOptions,
 ) (done Restored, err error) {
 	p := &moving{restoring: restoring{RestoreOptions: o, Cluster: c, chain: chain}, Move: move}
-	for _, prepare := range []func(context.Context) error{p.chooseSpaces, p.checkTarget, p.prepareTarget} {
-		if err := prepare(ctx); err != nil {
-			return done, err
-		}
+	if err := inOrder(ctx, p.chooseSpaces, p.checkTarget, p.prepareTarget); err != nil {
+		return done, err
 	}
 	own := p.mark()
 	err = c.during(ctx, own, func(ctx context.Context) error {
@@ -55,7 +53,7 @@ func RestorePrefix(ctx context.Context, c *Cluster, chain []*Manifest, move Move
 		return err
 	})
 	if err != nil {
-		return done, errors.Annotate(err, "the prefix is loaded in part: run the command again to continue")
+		return done, adviseAgain(err, "the prefix is loaded in part")
 	}
 	return done, c.finish(ctx, own)
 }

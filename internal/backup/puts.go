@@ -42,6 +42,17 @@ func (b *batch) add(r Row) {
 	b.bytes += len(r.Key) + len(value)
 }
 
+// inHalves writes the batch, in parts if the stores refuse its size.
+func (b *batch) inHalves(write func(*batch) error) error {
+	return rawclient.InHalves(0, len(b.keys), func(from, to int) error {
+		part := &batch{keys: b.keys[from:to], values: b.values[from:to]}
+		if b.ttls != nil {
+			part.ttls = b.ttls[from:to]
+		}
+		return write(part)
+	})
+}
+
 // Puts loads rows by ordinary writes, which every cluster accepts. It opens a client for each part.
 func Puts(pd string, files rpc.Files, verbose bool) Load {
 	return func(ctx context.Context, p Part) error {
@@ -86,7 +97,7 @@ func inBatches(ctx context.Context, p Part, write func(context.Context, *batch) 
 			break
 		}
 		group.Go(func() error {
-			if err := write(ctx, b); err != nil {
+			if err := b.inHalves(func(part *batch) error { return write(ctx, part) }); err != nil {
 				return err
 			}
 			progress.Lock()
@@ -103,7 +114,7 @@ func commitAgain(ctx context.Context, client *txnkv.Client, b *batch) error {
 	begun := time.Now()
 	for {
 		err := commit(ctx, client, b)
-		if err == nil || ctx.Err() != nil || exceedsLimit(err) || time.Since(begun) > patience {
+		if err == nil || ctx.Err() != nil || rawclient.ExceedsLimit(err) || time.Since(begun) > patience {
 			return err
 		}
 		if err := pause(ctx, longestPause); err != nil {
@@ -118,6 +129,8 @@ func commit(ctx context.Context, client *txnkv.Client, b *batch) error {
 	if err != nil {
 		return err
 	}
+	// A lock is larger than a commit record, so a row that a client has committed in one phase may fit only so.
+	txn.SetEnable1PC(len(b.keys) == 1)
 	empty := []byte(rand.Text())
 	txn.SetRPCInterceptor(emptyValues(empty))
 	for i, key := range b.keys {

@@ -125,7 +125,9 @@ func (w *rounds) start(ctx context.Context) (err error) {
 				b.keys, b.values = append(b.keys, []byte(keys[0])), append(b.values, value)
 				b.bytes += len(keys[0]) + len(value)
 			}
-			w.running.Go(func() error { return w.commit(round, client, b) })
+			w.running.Go(func() error {
+				return b.inHalves(func(part *batch) error { return w.commit(round, client, part) })
+			})
 		}
 	}
 	w.next, w.rows, w.bytes = make(map[string]map[string][]byte), 0, 0
@@ -177,7 +179,7 @@ func (r *restoring) replay(ctx context.Context) (changes uint64, err error) {
 		changes, err = r.writeChanges(ctx, commitAgain, r.Progress)
 		return err
 	})
-	return changes, errors.Annotate(err, "the backup is loaded, and its changes in part: run the command again to continue")
+	return changes, adviseAgain(err, "the backup is loaded, and its changes in part")
 }
 
 // writeChanges passes the selected changes up to Until to commit.
@@ -207,7 +209,7 @@ func (r *restoring) rewind(ctx context.Context) error {
 		_, err := r.writeChanges(ctx, asOf(m.at), func(uint64, uint64) {})
 		return err
 	})
-	return errors.Annotate(err, "the restore is not finished: run the command again to continue")
+	return adviseAgain(err, "the restore is not finished")
 }
 
 // readAtOnce is the number of old values that asOf requests at a time. They may be far larger than the

@@ -1,13 +1,10 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	stderrors "errors"
 	"net/http"
 	"time"
-
-	"github.com/tikv/client-go/v2/oracle"
 
 	"github.com/shoal-kv/shoal/internal/pdapi"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -36,7 +33,7 @@ type Reporter struct {
 // NewReporter returns the reporter of a complete backup.
 func NewReporter(c *Cluster, destination string, m *Manifest) *Reporter {
 	return &Reporter{cluster: c, report: api.BackupReport{
-		Destination: destination, Backup: cmp.Or(m.Timestamp, oracle.GoTimeToTS(m.Began)),
+		Destination: destination, Backup: m.Moment(),
 		Barriers: []string{barrierOf(m.ID), m.LogBarrier()},
 	}}
 }

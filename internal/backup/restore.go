@@ -5,7 +5,6 @@ import (
 	stderrors "errors"
 	"math"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/backup/storage"
 	"github.com/shoal-kv/shoal/internal/barrier"
+	"github.com/shoal-kv/shoal/internal/rawclient"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/proto/backup"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -78,13 +78,8 @@ type restoring struct {
 // Restore loads a result of OpenChain into an empty cluster or keyspace.
 func Restore(ctx context.Context, c *Cluster, chain []*Manifest, o RestoreOptions) (done Restored, err error) {
 	r := &restoring{RestoreOptions: o, Cluster: c, chain: chain, expires: math.MaxInt64}
-	for _, prepare := range []func(context.Context) error{
-		r.chooseKeyspace, r.checkCluster, r.checkSettings, r.endOthers, r.createKeyspaces, r.settleKind, r.applySettings,
-		r.plan,
-	} {
-		if err := prepare(ctx); err != nil {
-			return done, err
-		}
+	if err := inOrder(ctx, r.chooseKeyspace, r.checkCluster, r.checkSettings, r.endOthers, r.prepare); err != nil {
+		return done, err
 	}
 	if err := r.rewind(ctx); err != nil {
 		return done, err
@@ -102,6 +97,30 @@ func Restore(ctx context.Context, c *Cluster, chain []*Manifest, o RestoreOption
 		return done, err
 	}
 	return done, r.restrictKeyspaces(ctx)
+}
+
+// inOrder runs steps until one fails.
+func inOrder(ctx context.Context, steps ...func(context.Context) error) error {
+	for _, step := range steps {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// prepare makes the cluster ready for the rows. The mark comes first: a backup service begins as soon as the
+// cluster has a kind of data, and would save it without rows.
+func (r *restoring) prepare(ctx context.Context) error {
+	err := r.during(ctx, r.mark(), func(ctx context.Context) error {
+		return inOrder(ctx, r.createKeyspaces, r.settleKind, r.applySettings, r.plan)
+	})
+	if err != nil && len(r.interrupted) == 0 { // no row is loaded, so there is nothing to continue
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastWords)
+		defer cancel()
+		_ = r.finish(ctx, r.mark()) // the health reports a mark that remains
+	}
+	return err
 }
 
 // loadAndCompare loads the backups, and returns the total of the cluster's rows if it is theirs.
@@ -377,7 +396,7 @@ func (r *restoring) loadJob(ctx context.Context, j *job) error {
 		switch {
 		case stderrors.As(err, &damaged):
 			return errors.Annotatef(err, "%s is loaded in part, run the command again when the file is replaced by a good copy", j.m.place)
-		case err != nil && exceedsLimit(err):
+		case rawclient.ExceedsLimit(err):
 			return errors.Annotatef(err, "%s is loaded in part, and its other rows are refused until the stores' limit is higher",
 				j.m.place)
 		case err != nil:
@@ -387,11 +406,12 @@ func (r *restoring) loadJob(ctx context.Context, j *job) error {
 	return nil
 }
 
-// exceedsLimit reports whether a store has refused a row because of its size. The clients return a store's
-// error as text: that of request.LimitError, or of badgerdb.LimitError.
-func exceedsLimit(err error) bool {
-	text := err.Error()
-	return strings.Contains(text, "exceeded, size: ") || strings.Contains(text, "is too large: the limit is ")
+// adviseAgain adds to the error of a restore what is loaded, and what lets the restore continue.
+func adviseAgain(err error, loaded string) error {
+	if rawclient.ExceedsLimit(err) {
+		return errors.Annotate(err, loaded+": raise the stores' limit, and run the command again")
+	}
+	return errors.Annotate(err, loaded+": run the command again to continue")
 }
 
 // splitsAtOnce is the number of keys at which the scheduler splits regions at a time.

@@ -3,7 +3,6 @@ package backup
 import (
 	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -24,25 +23,46 @@ const (
 // timestamps returns the difference between two timestamps that are issued this far apart.
 func timestamps(d time.Duration) uint64 { return uint64(max(d.Milliseconds(), 0)) << 18 }
 
-// expiring returns the generations that expire when a new one has become good. all are those of one cluster,
-// the oldest first.
+// oldestNeeded returns the timestamp of the oldest generation that must remain. The catalog is that of one
+// cluster.
 //
 // The window ends at the newest good generation, and not at the present time: when backups stop, nothing
-// expires. The last good generation at or before its beginning remains, because its log has the first moments
-// of the window.
-func expiring(all []Generation, retain time.Duration) (old []Generation) {
-	good := slices.DeleteFunc(slices.Clone(all), func(g Generation) bool { return !g.good() })
+// expires. Whatever a restore chooses for a moment of the window remains. Only generations that can still be
+// opened count, so a damaged generation never replaces an older one.
+func (c *Catalog) oldestNeeded(ctx context.Context, retain time.Duration) (uint64, error) {
+	all, err := c.open(ctx, Moment{Timestamp: Latest})
+	good := where(all, (*Generation).good)
 	if len(good) < leastGood {
-		return nil
+		return 0, err
 	}
-	newest, keep := good[len(good)-1].Timestamp, uint64(0)
-	for _, g := range good {
-		if newest-g.Timestamp >= timestamps(retain) {
-			keep = min(g.Timestamp, good[len(good)-leastGood].Timestamp)
+	newest, keep := good[len(good)-1].Timestamp, good[len(good)-leastGood].Timestamp
+	begin := newest - min(newest, timestamps(retain))
+	if all, err = c.open(ctx, Moment{Timestamp: begin}); err != nil {
+		return 0, err
+	}
+	good = where(all, (*Generation).good)
+	moments := []uint64{begin}
+	for _, g := range good { // the choice returns to an older generation only where a log ends
+		moments = append(moments, max(begin, g.wholeUntil(Latest, Selection{})+1))
+	}
+	for _, ts := range moments {
+		chosen := choose(good, Request{Moment: Moment{Timestamp: ts}}, nil)
+		if chosen.Log == nil {
+			return 0, nil
 		}
+		keep = min(keep, chosen.Log.Timestamp)
+	}
+	return keep, nil
+}
+
+// expiring returns the generations that expire when a new one has become good.
+func (c *Catalog) expiring(ctx context.Context, retain time.Duration) (old []*Generation, err error) {
+	keep, err := c.oldestNeeded(ctx, retain)
+	if err != nil {
+		return nil, err
 	}
 	complete := 0
-	for _, g := range all {
+	for _, g := range c.Generations {
 		if g.Timestamp >= keep || !g.Expired.IsZero() {
 			continue
 		}
@@ -53,7 +73,7 @@ func expiring(all []Generation, retain time.Duration) (old []Generation) {
 			old = append(old, g)
 		}
 	}
-	return old
+	return old, nil
 }
 
 // deletedAtOnce is the number of objects that are deleted at a time.

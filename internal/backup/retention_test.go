@@ -7,48 +7,42 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
-// Backups fail, kills omit marks, and the clock jumps. What a moment of the window needs never expires.
+// Some generations are damaged or unchecked. What a moment of the window needs never expires.
 func TestRetention(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		retain := time.Duration(rapid.IntRange(1, 100).Draw(t, "hours")) * time.Hour
-		var all []Generation
-		now := uint64(leastTimestamp)
-		for range rapid.IntRange(1, 30).Draw(t, "generations") {
-			now += timestamps(time.Duration(rapid.SampledFrom([]int{1, 24, 24, 24, 9000}).Draw(t, "pause")) * time.Hour)
-			state := rapid.IntRange(0, 5).Draw(t, "state")
-			if all = append(all, Generation{Timestamp: now, Complete: state > 0, Checked: state > 1}); state <= 1 {
+		model, all := drawHistories(t, kindsOfData.Draw(t, "data"))
+		for retain := range uint64(12) {
+			old, err := (&Catalog{Generations: all}).expiring(t.Context(), time.Duration(retain)*time.Millisecond)
+			require.NoError(t, err)
+			require.LessOrEqual(t, len(old), mostExpiring)
+			if len(old) == 0 {
 				continue
 			}
-			good := slices.DeleteFunc(slices.Clone(all), func(g Generation) bool { return !g.good() })
-			old, complete := expiring(all, retain), 0
-			for _, g := range old {
-				if g.Complete {
-					complete++
-				}
-				later := slices.IndexFunc(good, func(o Generation) bool { return o.Timestamp > g.Timestamp })
-				require.LessOrEqual(t, good[later].Timestamp, now-timestamps(retain), "a good one covers the window's beginning")
-				require.GreaterOrEqual(t, len(good)-later, leastGood)
-			}
-			require.LessOrEqual(t, complete, mostExpiring)
-			for _, g := range old[:rapid.IntRange(0, len(old)).Draw(t, "marked before a kill")] {
-				all[slices.Index(all, g)].Expired = time.Unix(1, 0)
+			require.Equal(t, all[:len(old)], old)
+			good := where(all[len(old):], (*Generation).good)
+			require.GreaterOrEqual(t, len(good), leastGood)
+			newest := good[len(good)-1].Timestamp / tick
+			require.LessOrEqual(t, good[0].Timestamp/tick+retain, newest, "a good one covers the window's beginning")
+			for at := newest - retain; at < newest+10; at++ {
+				needed := newestWith(model, func(h *history) bool { return !h.unchecked && h.has(at, 'g', 'd') })
+				require.True(t, needed < 0 || needed >= len(old), "tick %d", at)
 			}
 		}
 	})
 }
 
 func TestDailyGenerationsExpireAfterTheWindow(t *testing.T) {
-	var all []Generation
+	c := &Catalog{Generations: []*Generation{{Timestamp: 1}}} // an unfinished one
 	for day := range 20 {
-		all = append(all, Generation{
-			Timestamp: leastTimestamp + timestamps(time.Duration(day)*24*time.Hour),
-			Complete:  true, Checked: true,
-		})
-		for _, g := range expiring(all, 7*24*time.Hour) {
-			all = slices.DeleteFunc(all, func(o Generation) bool { return o == g })
-		}
-		require.Len(t, all, min(day+1, 8))
+		h := history{at: uint64(day+1) * uint64(24*time.Hour/time.Millisecond)}
+		c.Generations = append(c.Generations, h.generation(registration.TxnData))
+		old, err := c.expiring(t.Context(), 7*24*time.Hour)
+		require.NoError(t, err)
+		c.Generations = where(c.Generations, func(g *Generation) bool { return !slices.Contains(old, g) })
+		require.Len(t, c.Generations, min(day+2, 8))
 	}
 }

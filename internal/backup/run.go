@@ -157,9 +157,9 @@ func (r *run) outlives(other *runRecord) bool {
 	return other.PID == r.record.PID || stderrors.Is(p.Signal(syscall.Signal(0)), os.ErrProcessDone)
 }
 
-// begin returns when no other run works. Meanwhile it calls waiting after each look. The caller calls end
-// after an error too.
-func (r *run) begin(ctx context.Context, waiting func(*rival)) (sighting, error) {
+// begin returns when no other run works. Meanwhile it calls waiting after each look, whose error ends
+// the wait. The caller calls end after an error too.
+func (r *run) begin(ctx context.Context, waiting func(*rival) error) (sighting, error) {
 	for wait := time.Second; ; wait = min(2*wait, renewEvery/2) {
 		s, err := r.look(ctx)
 		var other *rival
@@ -169,7 +169,9 @@ func (r *run) begin(ctx context.Context, waiting func(*rival)) (sighting, error)
 		}
 		r.end(ctx)
 		r.record.Ended = false
-		waiting(other)
+		if err := waiting(other); err != nil {
+			return s, err
+		}
 		if err := pause(ctx, wait/2+random.N(wait)); err != nil {
 			return s, err
 		}

@@ -1,12 +1,12 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	stderrors "errors"
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/docker/go-units"
@@ -19,9 +19,10 @@ import (
 
 // The service makes a generation whenever one is due, keeps the log of the newest good one, and deletes old
 // ones. It has no state of its own: the names in the place show what is left to do, so it may be killed at
-// any time. Three kinds of goroutines keep slow work apart:
+// any time. Four kinds of goroutines keep slow work apart:
 //
-//	Serve   full backups, checks and retention, unless another service does them
+//	Serve   full backups, checks and expiry, unless another service does them
+//	repeat  one deletes expired generations, and one saves changed settings (service_upkeep.go)
 //	logs    one for each log, so that a full backup or a failure delays none (service_logs.go)
 //	watch   reports to the scheduler, and gives up logs that are stuck, also while the bucket is away
 
@@ -58,11 +59,19 @@ type service struct {
 	*Cluster
 	place *storage.Place
 	// all are the generations as of the last listing, and unusable has those that this process has given up.
-	all      []Generation
+	all      []*Generation
 	unusable map[uint64]bool
-	// swept is when retention last looked for generations to delete.
-	swept time.Time
-	logs  logs
+	// outdated is the timestamp of the last generation before a restore of all keys. restoring has the
+	// keyspaces that were being restored since the last generation began.
+	outdated  uint64
+	restoring map[string]bool
+	logs      logs
+	// sweepNow and settingsNow wake the jobs of service_upkeep.go.
+	sweepNow, settingsNow chan struct{}
+	// newest is the newest good backup. serverAhead is the time by which the place's clock is ahead, which only
+	// a write shows. Until then 0 is near enough, because an object store refuses a clock that is hours off.
+	newest      atomic.Pointer[Manifest]
+	serverAhead atomic.Int64
 
 	mu sync.Mutex // guards the fields below
 	// good is the timestamp of the newest good generation.
@@ -74,21 +83,31 @@ type service struct {
 }
 
 // Serve runs a schedule until ctx ends. It repeats what fails, and returns an error only if the place belongs
-// to another kind of backups.
+// to another kind of backups, another keyspace or another key.
 func Serve(ctx context.Context, c *Cluster, place *storage.Place, o Schedule) error {
 	s := &service{
 		Schedule: o, Cluster: c, place: place, unusable: make(map[uint64]bool), failures: make(map[string]string),
+		restoring: make(map[string]bool), sweepNow: make(chan struct{}, 1), settingsNow: make(chan struct{}, 1),
 	}
 	s.logs.service = s
 	ctx, cancel := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() { s.watch(ctx) })
-	defer func() {
-		cancel()
-		s.logs.stopAll()
-		watching.Wait()
-		s.report(context.WithoutCancel(ctx))
-	}()
+	watching.Go(func() { s.repeat(ctx, "retention", s.sweepNow, sweepEvery, s.sweep) })
+	watching.Go(func() { s.repeat(ctx, "settings", s.settingsNow, tendEvery, s.settingsKeeper()) })
+	refusal := s.workAgain(ctx)
+	cancel()
+	s.logs.stopAll()
+	watching.Wait()
+	if refusal != nil {
+		s.standby, s.failures = false, map[string]string{"backup": api.BackupRefusal + refusal.Error()}
+	}
+	s.report(context.WithoutCancel(ctx))
+	return refusal
+}
+
+// workAgain repeats work until ctx ends, or until it returns a misuseError.
+func (s *service) workAgain(ctx context.Context) error {
 	for wait := time.Second; ; wait = min(2*wait, longestRetry) {
 		began := time.Now()
 		err := s.work(ctx)
@@ -107,9 +126,6 @@ func Serve(ctx context.Context, c *Cluster, place *storage.Place, o Schedule) er
 	}
 }
 
-// misuseError means that the command line does not fit the place.
-type misuseError struct{ error }
-
 // note records the outcome of an activity, and warns of a new error.
 func (s *service) note(activity string, err error) {
 	s.mu.Lock()
@@ -125,20 +141,14 @@ func (s *service) note(activity string, err error) {
 
 // work waits until no other service works, and then works until something fails.
 func (s *service) work(ctx context.Context) error {
-	if err := s.checkPlace(ctx); err != nil {
+	confirmed, err := checkPlace(ctx, s.place, s.id, s.Keyspace)
+	if err != nil {
 		return err
 	}
+	signal(s.sweepNow) // before the first write, which a full place refuses
 	r := newRun(s.place, fmt.Sprintf("service-%d-", s.id), s.Host)
 	defer r.end(ctx)
-	var first *rival
-	seen, err := r.begin(ctx, func(other *rival) {
-		if first == nil || first.Name != other.Name {
-			first = other
-			s.Say(other.Error() + ": this one is a standby")
-		}
-		// The other may have been killed, and the log must not wait until that is certain.
-		s.standBy(ctx, other.Modified.After(first.Modified) && other.silent < 3*renewEvery/2)
-	})
+	seen, err := s.awaitTurn(ctx, r, confirmed)
 	if err != nil {
 		return err
 	}
@@ -149,11 +159,12 @@ func (s *service) work(ctx context.Context) error {
 	if err := r.save(ctx); err != nil {
 		return err
 	}
-	began := time.Now()
 	return r.during(ctx, func() {}, func(ctx context.Context) error {
 		err := s.list(ctx)
+		s.serverAhead.Store(int64(time.Until(seen.now)))
+		signal(s.sweepNow)
 		for err == nil {
-			if err = s.step(ctx, seen.now.Add(time.Since(began))); err == nil {
+			if err = s.step(ctx); err == nil {
 				err = pause(ctx, serviceTick)
 			}
 		}
@@ -161,13 +172,28 @@ func (s *service) work(ctx context.Context) error {
 	})
 }
 
-// checkPlace returns an error if the place is a single backup.
-func (s *service) checkPlace(ctx context.Context) error {
-	listing, err := s.place.List(ctx)
-	if _, found := find(listing, ManifestName); found || slices.ContainsFunc(listing, isRun) {
-		return misuseError{errors.Errorf("%s is a single backup: --every needs a place for many", s.place)}
+// awaitTurn is a standby until no other service works. Unless the command line is confirmed, the other
+// service's first generation may show that this service is no standby for it.
+func (s *service) awaitTurn(ctx context.Context, r *run, confirmed bool) (sighting, error) {
+	var first *rival
+	seen, err := r.begin(ctx, func(other *rival) (err error) {
+		if !confirmed {
+			if confirmed, err = checkPlace(ctx, s.place, s.id, s.Keyspace); err != nil {
+				return err
+			}
+		}
+		if first == nil || first.Name != other.Name {
+			first = other
+			s.Say(other.Error() + ": this one is a standby")
+		}
+		// The other may have been killed, and the log must not wait until that is certain.
+		s.standBy(ctx, other.Modified.After(first.Modified) && other.silent < 3*renewEvery/2)
+		return nil
+	})
+	if err == nil && first != nil { // the other service may have got a new key meanwhile
+		_, err = checkPlace(ctx, s.place, s.id, s.Keyspace)
 	}
-	return err
+	return seen, err
 }
 
 func (s *service) setStandby(on bool) (changed bool) {
@@ -187,38 +213,44 @@ func (s *service) standBy(ctx context.Context, alive bool) {
 }
 
 // list reads the generations, and starts the logs that they need.
-func (s *service) list(ctx context.Context) (err error) {
-	if s.all, err = Generations(ctx, s.place, s.id); err != nil {
+func (s *service) list(ctx context.Context) error {
+	catalog, err := OpenCatalog(ctx, s.place, s.id)
+	if err != nil {
 		return err
 	}
+	s.all = catalog.Generations
 	var good []*Manifest
 	opened := 0
 	for _, g := range slices.Backward(s.all) {
 		// The logs of older ones may have been running at a kill. Only ending them removes their barriers.
-		if !g.Complete || !g.Checked || opened == mostLogs {
+		if !g.Checked || opened == mostLogs {
 			continue
 		}
 		opened++
-		s.mu.Lock()
-		s.good = max(s.good, g.Timestamp)
-		s.mu.Unlock()
-		m, err := Open(ctx, s.place.Sub(g.Name()))
+		m, err := Open(ctx, g.place)
 		if storage.Interrupted(err) {
 			return err
 		}
-		if err != nil { // for example, it has another key
+		if err != nil {
 			if len(good) == 0 {
-				s.giveUp(&g, err)
+				s.giveUp(g, err)
 			}
 			break
 		}
-		if m.Keyspace != s.Keyspace {
-			return misuseError{errors.Errorf("the backups in %s were made with another --keyspace: choose another place", s.place)}
-		}
+		s.mu.Lock()
+		s.good = max(s.good, g.Timestamp)
+		s.mu.Unlock()
 		if g.Expired.IsZero() {
 			good = append(good, m)
 		} else {
 			s.logs.abandon(ctx, m)
+		}
+	}
+	if len(good) > 0 {
+		s.newest.Store(good[0])
+		signal(s.settingsNow)
+		for _, name := range good[0].Restoring {
+			s.restoring[name] = true
 		}
 	}
 	if s.Log {
@@ -235,28 +267,50 @@ func (s *service) giveUp(g *Generation, why error) {
 	s.unusable[g.Timestamp] = true
 }
 
-// step does the next thing that is due. server is the time of the object store.
-func (s *service) step(ctx context.Context, server time.Time) error {
+// step does the next thing that is due.
+func (s *service) step(ctx context.Context) error {
+	var last Generation
+	if len(s.all) > 0 {
+		last = *s.all[len(s.all)-1]
+	}
+	// Before the timestamp: a restore that ends in between would otherwise be in the generation in part.
+	keyspaceRestored, err := s.watchRestores(ctx)
+	if stderrors.As(err, new(restoringError)) {
+		s.outdated = last.Timestamp
+		s.note("backup", err)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
 	now, err := s.now(ctx)
 	if err != nil {
 		return err
 	}
-	var last Generation
-	if len(s.all) > 0 {
-		last = s.all[len(s.all)-1]
-	}
 	switch usable := last.Timestamp > 0 && !s.unusable[last.Timestamp] && last.Expired.IsZero(); {
 	case usable && !last.Checked:
 		err = s.generate(ctx, last)
-	case s.due(&last, usable, now):
+	case last.Timestamp == s.outdated || s.due(&last, usable, keyspaceRestored, now):
 		err = s.generate(ctx, Generation{Cluster: s.id, Timestamp: now})
-	case time.Since(s.swept) > repairEvery:
-		s.sweep(ctx, server)
 	}
 	if err == nil {
 		s.note("backup", nil)
 	}
 	return err
+}
+
+// watchRestores reports whether the restore of a keyspace has ended that the last generation lacks.
+func (s *service) watchRestores(ctx context.Context) (ended bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, longestRetry)
+	defer cancel()
+	running, err := s.restoresInto(ctx, s.Keyspace)
+	for _, name := range running {
+		s.restoring[name] = true
+	}
+	for name := range s.restoring {
+		ended = ended || !slices.Contains(running, name)
+	}
+	return ended, err
 }
 
 // now returns a new timestamp.
@@ -268,7 +322,7 @@ func (s *service) now(ctx context.Context) (uint64, error) {
 }
 
 // due reports whether a new generation must follow the last one.
-func (s *service) due(last *Generation, usable bool, now uint64) bool {
+func (s *service) due(last *Generation, usable, keyspaceRestored bool, now uint64) bool {
 	age := now - min(now, last.Timestamp)
 	gap, dead := s.logs.trouble(last.Timestamp)
 	// A place that damages each backup would otherwise get one after the other.
@@ -276,7 +330,7 @@ func (s *service) due(last *Generation, usable bool, now uint64) bool {
 	if gap || damaged {
 		return age >= timestamps(min(s.Every, repairEvery))
 	}
-	return age >= timestamps(s.Every) || !usable || dead
+	return age >= timestamps(s.Every) || !usable || dead || keyspaceRestored && age >= timestamps(repairEvery)
 }
 
 // generate completes a generation, reads it back, and lets older ones expire.
@@ -300,15 +354,16 @@ func (s *service) generate(ctx context.Context, g Generation) error {
 	}
 	rows := m.Total.Rows + m.Total.Expiring.Rows
 	s.Say(fmt.Sprintf("generation %s is good: %s as of %s", g.Name(), form.Count(rows, "row"), moment(g.Timestamp)))
-	if err := s.list(ctx); err != nil {
+	clear(s.restoring)
+	if err := s.list(ctx); err != nil || s.Retain == 0 {
 		return err
 	}
-	s.swept = time.Time{}
-	if s.Retain == 0 {
-		return nil
+	expiring, err := (&Catalog{s.place, s.all}).expiring(ctx, s.Retain)
+	if err != nil {
+		return err
 	}
-	for _, old := range expiring(s.all, s.Retain) {
-		if err := s.mark(ctx, &old, expiredMark); err != nil {
+	for _, old := range expiring {
+		if err := s.mark(ctx, old, expiredMark); err != nil {
 			return err
 		}
 		s.Say(fmt.Sprintf("generation %s has expired, and is deleted in %s", old.Name(), linger))
@@ -343,23 +398,4 @@ func (s *service) backUp(ctx context.Context, place *storage.Place, g *Generatio
 		return m, nil
 	}
 	return m, err
-}
-
-// sweep deletes the generations that expired a day ago. A refusal, such as that of an object lock, is only
-// reported.
-func (s *service) sweep(ctx context.Context, server time.Time) {
-	s.swept = time.Now()
-	all, err := Generations(ctx, s.place, s.id)
-	for _, g := range all {
-		if g.Expired.IsZero() || server.Sub(g.Expired) < linger {
-			continue
-		}
-		failed := deleteGeneration(ctx, s.place.Sub(g.Name()))
-		if err = cmp.Or(err, errors.Annotatef(failed, "generation %s cannot be deleted", g.Name())); failed == nil {
-			s.Say("generation " + g.Name() + " is deleted")
-		}
-	}
-	if ctx.Err() == nil {
-		s.note("retention", err)
-	}
 }

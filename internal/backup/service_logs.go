@@ -154,7 +154,7 @@ func (l *logs) follow(ctx context.Context, k *keptLog) error {
 	}
 	var begun sync.Once
 	_, err = Follow(ctx, s.Cluster, changes, LogOptions{
-		Hold: max(s.MaxLag, time.Second), Warn: s.Warn,
+		Hold: max(s.MaxLag, time.Second), Warn: s.Warn, others: mostLogs - 1,
 		State: func(state LogState) {
 			begun.Do(func() { l.release(ctx, barrierOf(m.ID)) })
 			if l.update(k, state); state.End > changes.End {
@@ -251,10 +251,11 @@ func (s *service) isStandby() bool {
 	return s.standby
 }
 
-// watch reviews the logs, and reports to the scheduler.
+// watch reviews the logs, and reports to the scheduler. It begins with a pause: a service that refuses its
+// place at each start must not withdraw that report in between.
 func (s *service) watch(ctx context.Context) {
 	var last api.BackupReport
-	for reported := (time.Time{}); ctx.Err() == nil; _ = pause(ctx, serviceTick) {
+	for reported := (time.Time{}); pause(ctx, serviceTick) == nil; {
 		s.logs.review()
 		r := s.describe()
 		if last.Checkpoint > 0 {

@@ -21,8 +21,9 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
-// Each backup has the cluster's settings in cluster.json, and its log adds cluster-TIMESTAMP.json after each
-// change. A restore takes the newest copy, whatever moment it restores: a revoked grant must not return.
+// Each backup has the cluster's settings in cluster.json, and its log or service adds cluster-TIMESTAMP.json
+// after each change. A restore takes the newest copy, whatever moment it restores: a revoked grant must not
+// return.
 //
 // To save something more, add a field to Settings and an entry to sections. A reader ignores the fields that
 // it does not know, and a field that is missing in an older copy must mean "change nothing".
@@ -117,6 +118,17 @@ func (s *Settings) write(ctx context.Context, place *storage.Place, name string)
 		return s.write(ctx, place, s.copyName())
 	}
 	return nil // the answer was lost
+}
+
+// replace adds s to a backup unless it equals the saved copy, and returns the backup's newest copy.
+func (s *Settings) replace(ctx context.Context, place *storage.Place, saved *Settings) (*Settings, error) {
+	if s.equal(saved) {
+		return saved, nil
+	}
+	if err := s.write(ctx, place, s.copyName()); err != nil {
+		return saved, err
+	}
+	return s, nil
 }
 
 // saveSettings adds the present settings to a backup.

@@ -80,6 +80,9 @@ func Write(ctx context.Context, c *Cluster, place *storage.Place, o Options) (*M
 		if err != nil {
 			return nil, err
 		}
+		if warning := w.manifest.Partial(); warning != "" {
+			o.Warn(warning)
+		}
 		return w.manifest, w.keep(ctx)
 	}
 }
@@ -97,6 +100,9 @@ func (w *writing) write(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if _, err := w.restoresInto(ctx, w.Keyspace); err != nil {
+		return err
+	}
 	listing, err := w.place.List(ctx)
 	if err != nil {
 		return err
@@ -106,14 +112,18 @@ func (w *writing) write(ctx context.Context) error {
 	}
 	defer w.run.end(ctx)
 	announce := true
-	seen, err := w.run.begin(ctx, func(other *rival) {
+	seen, err := w.run.begin(ctx, func(other *rival) error {
 		if announce {
 			w.Warn(other.Error() + " in " + w.place.String() + ": waiting until it has ended, or is silent for " + runLasts.String())
 		}
 		announce = false
+		return nil
 	})
 	if err == nil {
 		err = w.begin(ctx, seen.listing, data)
+	}
+	if err == nil {
+		err = w.noteRestores(ctx)
 	}
 	if err != nil {
 		return err
@@ -354,6 +364,9 @@ func (w *writing) writeAll(ctx context.Context) error {
 	}
 	total = m.sum(total)
 	if err := w.checkIngested(reading, total); err != nil {
+		return err
+	}
+	if err := w.noteRestores(ctx); err != nil { // raw keys are read as of now
 		return err
 	}
 	if err := w.saveSettings(ctx, w.place); err != nil {

@@ -6,8 +6,8 @@ const (
 	MaxBackupBarriers     = 8
 )
 
-// BackupRefusal begins the error of a service that has ended because its command line does not fit the backups
-// at its destination. Unlike other errors, it never ends without an administrator.
+// BackupRefusal begins the error of a service that has ended because its command line does not fit the
+// backups at its destination. Unlike other errors, it never ends without an administrator.
 const BackupRefusal = "the service refuses to start: "
 
 // BackupReport is what `shoal ctl backup` reports about the backups to one destination.

@@ -45,7 +45,8 @@ It also has the scheduler's settings, the placement rules and the grants.
 
 URL is a path, local:///PATH, or s3://BUCKET/PREFIX?endpoint=https://HOST:PORT with the
 further parameters region, force-path-style, storage-class, sse, sse-kms-key-id and
-ca-path. Credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a web
+ca-path. The default endpoint is AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or else AWS.
+Credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a web
 identity token file, or ~/.aws/credentials; with credentials=instance, from the role
 of the machine. An interrupted backup continues when the command runs again.
 

@@ -27,21 +27,22 @@ func (b *backups) follow(ctx context.Context, cmd *cobra.Command, place *storage
 		return err
 	}
 	changes, err := backup.OpenChanges(ctx, m)
-	if err == nil && !place.Remote() { // so that damaged changes are fetched again; a bucket would take too long
-		err = changes.Verify(ctx, backup.Latest)
-	}
 	if err != nil {
 		return err
 	}
-	if warnOf(cmd, changes.Torn()); changes.Damage() != nil {
-		warnOf(cmd, changes.Damage().Error())
-	}
+	warnOf(cmd, changes.Torn())
 	noteRawKeys(cmd, m)
 	l := &logProgress{backups: b, cmd: cmd, kept: newProgress(cmd.ErrOrStderr(), "kept", 0, b.quiet)}
 	l.kept.quiet = l.kept.bar == nil // off a terminal, show prints the lines
 	o := backup.LogOptions{Hold: max(b.keep, leastHold), Warn: warner(cmd)}
 	var end backup.LogState
 	err = b.withCluster(ctx, func(c *backup.Cluster) (err error) {
+		if err := backup.VerifyLog(ctx, c, changes, o.Hold); err != nil {
+			return err
+		}
+		if damage := changes.Damage(); damage != nil {
+			warnOf(cmd, damage.Error())
+		}
 		reporter := backup.NewReporter(c, destination, m)
 		o.State = func(s backup.LogState) {
 			l.show(s, time.Now())

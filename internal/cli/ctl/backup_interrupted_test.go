@@ -91,18 +91,10 @@ func TestInterruptedReplayIsComparedAgain(t *testing.T) {
 func TestRestoreContinuesAfterANewerGeneration(t *testing.T) {
 	pd, url := newCluster(t), t.TempDir()
 	client := openBank(t, pd).client
-	generation := func() string {
-		dir := filepath.Join(t.TempDir(), "backup")
-		backUp(t, dir, "--keep", "1h")
-		m := chainOf(t, dir)[0]
-		named := filepath.Join(url, (&backup.Generation{Cluster: m.Cluster, Timestamp: m.Timestamp}).Name())
-		require.NoError(t, os.Rename(dir, named))
-		return named
-	}
 	ctl(t, "kv", "put", "--txn", "saved", "1")
-	older := generation()
+	older := addGeneration(t, url)
 	ctl(t, "kv", "put", "logged", "2")
-	newer := generation()
+	newer := addGeneration(t, url)
 	until, want := now(t, client), scanned(t)
 	end := follow(t, older, until).Until
 	ctl(t, "kv", "put", "later", "3")
@@ -157,6 +149,9 @@ func TestKeyspaceIsDeletedAndCreatedAgain(t *testing.T) {
 	require.ErrorContains(t, err, `keyspace "shop" was deleted during the backup`)
 	_, err = runWith("", "backup", "--log", one)
 	require.ErrorContains(t, err, `keyspace "shop" was deleted after the backup`)
+	again := t.TempDir() // both errors advise a new backup
+	backUp(t, again, "--keyspace", "shop")
+	runUntil(t, "has all changes", "backup", "--log", again)
 
 	newCluster(t)
 	_, err = runWith("", "restore", all, "--until", "latest")

@@ -30,6 +30,8 @@ type shownInterval struct {
 	// Size is that of the full backup as it is stored.
 	Size  int64  `json:"size,omitempty"`
 	Error string `json:"error,omitempty"`
+	// gapWarning is Gap without the keys.
+	gapWarning string
 }
 
 func (s *shownInterval) fill(i *backup.Interval) {
@@ -38,7 +40,7 @@ func (s *shownInterval) fill(i *backup.Interval) {
 		s.Size += f.Size
 	}
 	if g := i.Gap(i.Until, backup.Selection{}); g != nil {
-		s.Until, s.Gap = g.After, backup.DescribeGap(g)
+		s.Until, s.Gap, s.gapWarning = g.After, backup.LocateGap(g), backup.DescribeGap(g)
 	}
 	if i.Changes != nil && i.Changes.Damage() != nil {
 		s.Error = i.Changes.Damage().Error()
@@ -46,11 +48,8 @@ func (s *shownInterval) fill(i *backup.Interval) {
 }
 
 // intervals describes the generations in a place, or the single backup there.
-func intervals(ctx context.Context, place *storage.Place) (all []shownInterval, err error) {
-	generations, err := backup.Generations(ctx, place, 0)
-	if err != nil {
-		return nil, err
-	}
+func intervals(ctx context.Context, place *storage.Place, generations []*backup.Generation,
+) (all []shownInterval, err error) {
 	if len(generations) == 0 {
 		i, err := backup.OpenInterval(ctx, place, 0)
 		if err != nil {
@@ -60,26 +59,24 @@ func intervals(ctx context.Context, place *storage.Place) (all []shownInterval, 
 		s.fill(i)
 		return []shownInterval{s}, nil
 	}
-	for _, g := range generations {
+	for _, listed := range generations {
+		g := *listed // a copy, so that the manifests and logs of all generations are not in memory together
+		if err := g.Open(ctx); err != nil {
+			return nil, err
+		}
 		s := shownInterval{Generation: g.Name(), State: "complete"}
 		switch {
 		case !g.Expired.IsZero():
 			s.State = "expired"
-		case !g.Complete:
+		case g.Err != nil:
+			s.State, s.Error = "unreadable", g.Err.Error()
+		case !g.Finished():
 			s.State = "unfinished"
 		case g.Checked:
 			s.State = "good"
 		}
-		if g.Restorable() {
-			i, err := backup.OpenInterval(ctx, place.Sub(g.Name()), g.Timestamp)
-			switch {
-			case storage.Interrupted(err):
-				return nil, err
-			case err != nil:
-				s.State, s.Error = "unreadable", err.Error()
-			default:
-				s.fill(i)
-			}
+		if g.Interval != nil {
+			s.fill(g.Interval)
 		}
 		all = append(all, s)
 	}
@@ -88,7 +85,11 @@ func intervals(ctx context.Context, place *storage.Place) (all []shownInterval, 
 
 // showList prints the moments that can be restored. It fails if a generation is damaged, after the list.
 func (b *backups) showList(ctx context.Context, cmd *cobra.Command, place *storage.Place) error {
-	all, err := intervals(ctx, place)
+	catalog, err := backup.OpenCatalog(ctx, place, 0)
+	if err != nil {
+		return err
+	}
+	all, err := intervals(ctx, place, catalog.Generations)
 	if err != nil {
 		return err
 	}
@@ -104,7 +105,7 @@ func (b *backups) showList(ctx context.Context, cmd *cobra.Command, place *stora
 	})
 	damaged, keyspaces := 0, false
 	for _, s := range all {
-		for _, text := range []string{s.Gap, s.Error} {
+		for _, text := range []string{s.gapWarning, s.Error} {
 			if text != "" {
 				warnOf(cmd, fmt.Sprintf("%s: %s", place.Sub(s.Generation), text))
 			}
@@ -113,6 +114,9 @@ func (b *backups) showList(ctx context.Context, cmd *cobra.Command, place *stora
 			damaged++
 		}
 	}
+	if b.output != asJSON {
+		previewLatest(ctx, cmd, catalog)
+	}
 	if keyspaces {
 		cmd.PrintErrln(rawKeysNote)
 	}
@@ -120,4 +124,16 @@ func (b *backups) showList(ctx context.Context, cmd *cobra.Command, place *stora
 		err = errors.Errorf("%s cannot be read completely", form.Count(damaged, "backup"))
 	}
 	return err
+}
+
+// previewLatest prints for each cluster what a restore without --until would do.
+func previewLatest(ctx context.Context, cmd *cobra.Command, catalog *backup.Catalog) {
+	for _, id := range catalog.Clusters() {
+		chosen, err := catalog.Of(id).Preview(ctx, latestRequest())
+		if err != nil {
+			warnOf(cmd, "a restore of the latest moment fails: "+err.Error())
+			continue
+		}
+		cmd.PrintErrln("note: a restore of the latest moment loads " + describeChoice(chosen))
+	}
 }

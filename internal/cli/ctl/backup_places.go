@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/internal/backup/storage"
+	"github.com/shoal-kv/shoal/kv/config"
 )
 
 // placeFlags holds the flag with which `ctl backup` and `ctl restore` open the places of backups.
@@ -40,13 +41,20 @@ func (p *placeFlags) open(cmd *cobra.Command, name string) (_ *storage.Place, er
 // cheap.
 const collectAt = 40
 
-// saveMemory applies collectAt, unless the user has set GOGC, until the returned function is called.
+// saveMemory applies collectAt, and keeps garbage within the memory of the machine or container, until the
+// returned function is called. GOGC and a lower GOMEMLIMIT take precedence.
 func saveMemory() (end func()) {
 	if os.Getenv("GOGC") != "" {
 		return func() {}
 	}
-	before := debug.SetGCPercent(collectAt)
-	return func() { debug.SetGCPercent(before) }
+	percent, limit := debug.SetGCPercent(collectAt), debug.SetMemoryLimit(-1)
+	if share := int64(config.MachineShare()); share > 0 {
+		debug.SetMemoryLimit(min(limit, share))
+	}
+	return func() {
+		debug.SetGCPercent(percent)
+		debug.SetMemoryLimit(limit)
+	}
 }
 
 func (b *backups) writeKey(cmd *cobra.Command) error {

@@ -284,6 +284,7 @@ func TestSinceWithBulkLoadsAndEmptyValues(t *testing.T) {
 	loadRow(t, slow, "second")
 	_, err := runWith("", "backup", filepath.Join(dir, "3"), "--since", later)
 	require.ErrorContains(t, err, "a bulk load ran while")
+	require.EqualValues(t, 4, backUp(t, t.TempDir()).Total.Rows, "the advised full backup has all rows")
 
 	restored := openBank(t, newCluster(t))
 	ctl(t, "restore", base, later)

@@ -252,6 +252,8 @@ func TestBackupOfRawKeys(t *testing.T) {
 
 	require.Equal(t, "the backup is whole: a restore loads 31 rows (", ctl(t, "restore", dir, "--check")[:46])
 
+	newCluster(t)
+	fail(t, "must be made with storage.enable-ttl = true", "restore", dir)
 	to := shoaltest.Start(t, shoaltest.Stores(1), withTTL).PD()
 	t.Setenv(endpointsVariable, to)
 	o = &options{pd: to, timeout: time.Minute}

@@ -47,6 +47,8 @@ A raw key with a TTL is restored with the TTL that remained when it was backed u
 a timestamp or the latest one. They lack bulk loads and deleted ranges, so a moment
 after such a gap is refused, unless you give --allow-gaps. If URL is that of a schedule
 (--every), the command chooses the generation, and --until is latest by default.
+It fails if later data was saved and cannot be read, and names the --until for the older
+state. The path of one generation is a single backup: its log is loaded only with --until.
 
 --with applies the saved config, placement rules or grants before the first row.
 Without it, the command prints what differs.
@@ -144,6 +146,8 @@ type shownRestore struct {
 	Until   uint64       `json:"until,omitempty"`
 	Changes uint64       `json:"changes,omitempty"`
 	Seconds float64      `json:"seconds"`
+	// Moment is the timestamp of the restored state, with or without changes.
+	Moment uint64 `json:"moment,omitempty"`
 }
 
 func (r *restores) run(cmd *cobra.Command, args []string) (err error) {
@@ -192,11 +196,19 @@ func (r *restores) restore(ctx context.Context, cmd *cobra.Command, places []*st
 	})
 	if p.end(); err != nil {
 		_ = stderrors.As(err, &r.unfinished) // else it stays as it is
+		ofSchedule := chain[0].Place() != places[0]
+		if ofSchedule && stderrors.As(err, new(*backup.DamagedError)) {
+			err = fmt.Errorf("%w. To restore an older generation into an empty target, add its name to the path, "+
+				"and give --until latest if it has a log", err)
+		}
 		return r.explain(ctx, advise(err))
 	}
 	if o.Settings.Saved == nil && r.move == nil {
 		o.Settings.Note("a backup of an earlier release has no grants, placement rules or settings; " + r.ctl("access") +
 			" shows this cluster's grants")
+	}
+	if slices.Contains(r.with, "grants") {
+		o.Settings.Note("the grants were saved at " + clockOf(o.Settings.Saved.Timestamp) + ": repeat later revocations")
 	}
 	if r.move != nil && done.Total.Rows+done.Changes == 0 {
 		warnOf(cmd, fmt.Sprintf("the backup has no key with the prefix %q; for the keys of a keyspace, give --keyspace", r.move.Prefix))
@@ -204,7 +216,7 @@ func (r *restores) restore(ctx context.Context, cmd *cobra.Command, places []*st
 	took := time.Since(began)
 	shown := shownRestore{
 		Keyspace: done.Keyspace, Total: done.Total, Until: o.Until, Changes: done.Changes,
-		Seconds: took.Seconds(),
+		Seconds: took.Seconds(), Moment: max(o.Until, chain[len(chain)-1].Moment()),
 	}
 	for _, m := range chain {
 		shown.Directories = append(shown.Directories, m.Place().String())
@@ -228,9 +240,9 @@ func (r *restores) text(s *shownRestore, took time.Duration) string {
 	case s.Until > 0:
 		return fmt.Sprintf("restored the state of %s in %s: %s, and %d later changes", clockOf(s.Until), took, rows, s.Changes)
 	case r.move != nil:
-		return fmt.Sprintf("restored %s in %s", rows, took)
+		return fmt.Sprintf("restored %s as of %s in %s", rows, clockOf(s.Moment), took)
 	}
-	return fmt.Sprintf("restored %s in %s; %s: %s", rows, took, sum, s.Total.Checksum)
+	return fmt.Sprintf("restored %s as of %s in %s; %s: %s", rows, clockOf(s.Moment), took, sum, s.Total.Checksum)
 }
 
 // restoreSteps prints the steps of a restore and its progress.

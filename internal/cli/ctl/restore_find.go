@@ -37,15 +37,20 @@ func parseUntil(word string) (backup.Moment, error) {
 	return backup.Moment{}, errors.Errorf("--until is %q; it must be a time, such as %q, a timestamp, or %s", word, time.DateTime, latest)
 }
 
-// generations returns those of the schedule that the arguments name, or none.
-func (r *restores) generations(ctx context.Context, places []*storage.Place) (all []backup.Generation, err error) {
+// catalog returns the generations of the schedule that the arguments name, or none.
+func (r *restores) catalog(ctx context.Context, places []*storage.Place) (c *backup.Catalog, err error) {
+	c = new(backup.Catalog)
 	if len(places) == 1 {
-		all, err = backup.Generations(ctx, places[0], r.fromCluster)
+		c, err = backup.OpenCatalog(ctx, places[0], r.fromCluster)
 	}
-	if err == nil && len(all) == 0 && r.fromCluster != 0 {
+	if err == nil && len(c.Generations) == 0 && r.fromCluster != 0 {
 		err = errors.Errorf("%s has no generation of cluster %d", places[0], r.fromCluster)
 	}
-	return all, err
+	return c, err
+}
+
+func latestRequest() backup.Request {
+	return backup.Request{Moment: backup.Moment{Timestamp: backup.Latest}}
 }
 
 func (r *restores) selection() backup.Selection {
@@ -62,46 +67,93 @@ func (r *restores) find(ctx context.Context, cmd *cobra.Command, places []*stora
 	if err != nil {
 		return nil, err
 	}
-	generations, err := r.generations(ctx, places)
-	if err != nil {
+	catalog, err := r.catalog(ctx, places)
+	switch {
+	case err != nil:
 		return nil, err
-	}
-	var others []*backup.Manifest
-	replays := r.until != ""
-	if len(generations) > 0 {
-		chosen, err := backup.Choose(ctx, places[0], generations, moment, r.selection())
-		if err != nil {
-			return nil, err
-		}
-		if r.unfinished != nil {
-			if chosen.Interval, err = backup.Unfinished(ctx, places[0], generations, moment, r.unfinished); err != nil {
-				return nil, err
-			}
-		}
-		places, others = []*storage.Place{chosen.Backup.Place()}, chosen.Newest
-		warnOf(cmd, chosen.Warning)
-		replays = chosen.Changes != nil
-	} else if r.unfinished != nil {
+	case len(catalog.Generations) > 0:
+		return r.findGeneration(ctx, cmd, catalog, moment, o)
+	case r.unfinished != nil:
 		return nil, r.unfinished
-	}
-	if r.allowGaps && !replays {
+	case r.allowGaps && r.until == "":
 		return nil, errors.New("--allow-gaps is for --until: a backup itself has no gaps")
 	}
 	chain, err := backup.OpenChain(ctx, places...)
 	if err != nil {
 		return nil, err
 	}
-	if o.Settings.Saved, err = backup.NewestSettings(ctx, append(others, chain...)...); err != nil {
-		if !slices.Contains(r.without, "grants") || len(r.with) > 0 || storage.Interrupted(err) {
-			return nil, errors.Annotate(err, "the saved grants are unknown; --without grants restores only the rows")
-		}
-		warnOf(cmd, err.Error())
+	o.Settings.Saved, err = backup.NewestSettings(ctx, chain...)
+	if err := r.withoutSettings(cmd, err); err != nil {
+		return nil, err
 	}
-	if replays {
-		o.Step("reading the changes of " + places[len(places)-1].String())
-		o.Changes, o.Until, err = r.changesUntil(ctx, cmd, chain[len(chain)-1], moment)
+	last := chain[len(chain)-1]
+	warnOf(cmd, last.Partial())
+	if r.until == "" {
+		warnOf(cmd, last.LeftOut(ctx))
+		return chain, nil
 	}
+	o.Step("reading the changes of " + last.Place().String())
+	o.Changes, o.Until, err = r.changesUntil(ctx, cmd, last, moment)
 	return chain, err
+}
+
+// findGeneration is find for the place of a schedule.
+func (r *restores) findGeneration(ctx context.Context, cmd *cobra.Command, catalog *backup.Catalog,
+	moment backup.Moment, o *backup.RestoreOptions,
+) (_ []*backup.Manifest, err error) {
+	request := backup.Request{Moment: moment, Selection: r.selection(), TxnOnly: r.move != nil, AllowGaps: r.allowGaps}
+	var chosen backup.Choice
+	if r.unfinished == nil {
+		chosen, err = catalog.Choose(ctx, request, o.Step)
+	} else {
+		chosen, err = catalog.Continue(ctx, request, r.unfinished, o.Step)
+	}
+	if err != nil {
+		return nil, err
+	}
+	o.Settings.Saved, err = catalog.Settings(ctx, chosen.Base.Cluster)
+	if err := r.withoutSettings(cmd, err); err != nil {
+		return nil, err
+	}
+	for _, line := range catalog.PassedOver(chosen, request) {
+		cmd.PrintErrln("note: " + line)
+	}
+	warnOf(cmd, chosen.Base.Backup.Partial())
+	o.Step("restoring " + describeChoice(chosen))
+	if changes := chosen.Changes(); changes != nil {
+		o.Changes, o.Until = changes, chosen.Until
+		r.warnOfChanges(cmd, chosen.Base.Backup, changes, chosen.Until)
+	}
+	return backup.OpenChain(ctx, chosen.Base.Backup.Place())
+}
+
+func describeChoice(c backup.Choice) string {
+	text := fmt.Sprintf("the state of %s from generation %s", clockOf(c.Until), c.Base.Name())
+	if c.Log != c.Base {
+		text += ", with the log of " + c.Log.Name()
+	}
+	return text
+}
+
+// withoutSettings returns the error of reading the saved settings, unless the user needs none of them.
+func (r *restores) withoutSettings(cmd *cobra.Command, err error) error {
+	if err == nil || storage.Interrupted(err) {
+		return err
+	}
+	if !slices.Contains(r.without, "grants") || len(r.with) > 0 {
+		return errors.Annotate(err, "the saved grants are unknown; --without grants, in place of any --with, restores only the rows")
+	}
+	warnOf(cmd, err.Error())
+	return nil
+}
+
+// warnOfChanges prints what the changes up to a timestamp may lack.
+func (r *restores) warnOfChanges(cmd *cobra.Command, m *backup.Manifest, changes *backup.Changes, until uint64) {
+	if g := changes.Gap(until, r.selection()); g != nil {
+		warnOf(cmd, backup.DescribeGap(g))
+	}
+	warnOf(cmd, changes.Doubted(until))
+	noteRawKeys(cmd, m)
 }
 
 // changesUntil reads the changes after a backup, and returns the timestamp up to which they will be loaded.
@@ -116,41 +168,31 @@ func (r *restores) changesUntil(ctx context.Context, cmd *cobra.Command, m *back
 	if err != nil {
 		return nil, 0, err
 	}
-	if g := changes.Gap(until, r.selection()); g != nil && r.allowGaps {
-		warnOf(cmd, backup.DescribeGap(g))
-	} else if g != nil {
+	if g := changes.Gap(until, r.selection()); g != nil && !r.allowGaps {
 		return nil, 0, errors.Errorf("%s. Restore a later backup, or the last complete moment with --until %d, "+
-			"or accept an incomplete state with --allow-gaps", backup.DescribeGap(g), g.After)
+			"or accept an incomplete state with --allow-gaps", backup.LocateGap(g), g.After)
 	}
-	warnOf(cmd, changes.Doubted(until))
-	noteRawKeys(cmd, m)
+	r.warnOfChanges(cmd, m, changes, until)
 	return changes, until, nil
 }
 
 // checkBackups reads a chain of backups, or all generations of a schedule, with their logs.
 func (r *restores) checkBackups(ctx context.Context, cmd *cobra.Command, places []*storage.Place) error {
 	began := time.Now()
-	generations, err := r.generations(ctx, places)
+	catalog, err := r.catalog(ctx, places)
 	if err != nil {
 		return err
 	}
-	var chains [][]*storage.Place
-	superseded := make(map[int]bool)
-	for _, g := range generations {
-		if g.Restorable() {
-			superseded[len(chains)] = g.Superseded(generations)
-			chains = append(chains, []*storage.Place{places[0].Sub(g.Name())})
-		}
-	}
-	if len(generations) == 0 {
-		chains = append(chains, places)
-	} else if len(chains) == 0 {
-		return errors.Errorf("%s has no complete generation", places[0])
-	}
 	var shown shownRestore
 	p := newProgress(cmd.ErrOrStderr(), "read", 0, r.quiet)
-	for i := 0; i < len(chains) && err == nil; i++ {
-		err = checkChain(ctx, cmd, chains[i], !superseded[i], restoreSteps(cmd, p, r.quiet), &shown)
+	o, clusters := restoreSteps(cmd, p, r.quiet), catalog.Clusters()
+	if len(catalog.Generations) == 0 {
+		err = checkChain(ctx, cmd, places, true, o, &shown)
+	} else if len(clusters) == 0 {
+		err = errors.Errorf("%s has no complete generation", places[0])
+	}
+	for i := 0; i < len(clusters) && err == nil; i++ {
+		err = checkGenerations(ctx, cmd, places[0], catalog.Of(clusters[i]), o, &shown)
 	}
 	if p.end(); err != nil {
 		return err
@@ -158,11 +200,36 @@ func (r *restores) checkBackups(ctx context.Context, cmd *cobra.Command, places 
 	if shown.Seconds = time.Since(began).Seconds(); r.output == asJSON {
 		return r.print(cmd.OutOrStdout(), shown, nil)
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "the backup is whole: a restore loads %s\n", rowsOf(shown.Total))
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "the backup is whole: a restore loads %s, and gives the state of %s\n",
+		rowsOf(shown.Total), clockOf(shown.Moment))
 	return err
 }
 
-// checkChain reads one chain. newest is set unless its cluster has a later generation.
+// checkGenerations reads the generations of one cluster. It fails whenever a restore of the latest moment
+// would.
+func checkGenerations(ctx context.Context, cmd *cobra.Command, place *storage.Place, catalog *backup.Catalog,
+	o backup.RestoreOptions, shown *shownRestore,
+) error {
+	chosen, err := catalog.Choose(ctx, latestRequest(), o.Step)
+	if err != nil {
+		return err
+	}
+	for _, g := range catalog.Generations {
+		if !g.Finished() {
+			continue
+		}
+		if err := checkChain(ctx, cmd, []*storage.Place{place.Sub(g.Name())}, g == chosen.Log, o, shown); err != nil {
+			return err
+		}
+	}
+	for _, line := range catalog.PassedOver(chosen, latestRequest()) {
+		cmd.PrintErrln("note: " + line)
+	}
+	shown.Total, shown.Moment = chosen.Base.Backup.Total, chosen.Until
+	return nil
+}
+
+// checkChain reads one chain. newest is set if its log has the latest moment of its cluster.
 func checkChain(ctx context.Context, cmd *cobra.Command, places []*storage.Place, newest bool,
 	o backup.RestoreOptions, shown *shownRestore,
 ) error {
@@ -179,10 +246,11 @@ func checkChain(ctx context.Context, cmd *cobra.Command, places []*storage.Place
 		if err != nil {
 			return err
 		}
-		for _, warning := range warnings {
+		for _, warning := range append(warnings, m.Partial()) {
 			warnOf(cmd, warning)
 		}
 		shown.Directories, shown.Total = append(shown.Directories, m.Place().String()), m.Total
+		shown.Moment = m.Moment()
 	}
 	return nil
 }

@@ -201,6 +201,7 @@ func TestRestoreWithGrants(t *testing.T) {
 	out, err := to.Command("ctl", "restore", dir).CombinedOutput()
 	require.Error(t, err)
 	require.Contains(t, string(out), "enforced grants, and this one does not")
+	to.Run("ctl", "restore", dir, "--keyspace", "shop", "--prefix", "none", "--without", "grants")
 	other := issue("other")
 	out, err = to.Command("ctl", "restore", dir, "--with", "grants", "--cert", other.Cert, "--key", other.Key).CombinedOutput()
 	require.Error(t, err)
