@@ -44,6 +44,19 @@ func (o *Options) CheckKeys(ctx context.Context) error {
 	return err
 }
 
+// CheckKeys returns an error unless Open could decrypt with the options next what this spool encrypts. It
+// changes no file. It runs no command for a master key, and then returns an error that says so.
+func (s *Spool) CheckKeys(ctx context.Context, next Options) error {
+	path, current := filepath.Join(s.opts.Dir, keysFile), s.opts.keys.Current()
+	return s.opts.keys.Recheck(next.Encryption, func(p *encryption.Policy) error {
+		keys, err := p.UnlockFile(ctx, path)
+		if err == nil && current != 0 && !keys.Has(current) {
+			return encryption.MissingKeys(path)
+		}
+		return err
+	})
+}
+
 // rotateKeys replaces the data key whenever that is due, until the spool stops.
 func (s *Spool) rotateKeys() {
 	tick := time.NewTicker(encryption.UpdateEvery)

@@ -81,3 +81,11 @@ func (s *store) Close() {
 	s.scheduler.Close()
 	_ = s.held.Close() // nothing was written
 }
+
+// CheckNextStart returns the error with which the store would refuse to start with a configuration.
+func (s *store) CheckNextStart(ctx context.Context, cfg *config.Config) error {
+	return node.CheckNextStart(ctx, s.Node, cfg)
+}
+
+// ReportNextStart passes the result of that check to the cluster's health.
+func (s *store) ReportNextStart(problem string) { node.ReportNextStart(s.Node, problem) }

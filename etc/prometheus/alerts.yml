@@ -106,6 +106,14 @@ groups:
           summary: 'The audit trail of {{ $labels.instance }} cannot be written. Its log has the error and the records.'
           runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/audit.md#when-the-trail-cannot-be-written
 
+      - alert: ShoalNextStartFails
+        expr: 'shoal_next_start_fails > 0'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} could not start again. Keep it running: its log names the file to repair.'
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/encryption.md#the-check-of-the-next-start
+
       - alert: ShoalCertificateExpires
         expr: 'shoal_certificate_expiring > 0'
         for: 5m

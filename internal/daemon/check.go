@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 
+	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/log"
 )
 
@@ -16,5 +17,21 @@ func CheckLog(warnings io.Writer, c log.Config) error {
 	if errors.Is(err, fs.ErrPermission) {
 		_, err = fmt.Fprintln(warnings, "this user cannot write the log file:", err)
 	}
+	return err
+}
+
+// ReportCheck ends --config-check with the result for the data directory and its keys. It names what the
+// check has omitted.
+func ReportCheck(out, warnings io.Writer, result error) error {
+	switch {
+	case errors.Is(result, fs.ErrPermission):
+		fmt.Fprintln(warnings, "the data directory is not checked, nor any master key; repeat this as the service's user:",
+			result)
+	case errors.Is(result, files.ErrNotChecked):
+		fmt.Fprintln(warnings, result)
+	case result != nil:
+		return result
+	}
+	_, err := io.WriteString(out, "config check successful\n")
 	return err
 }

@@ -52,6 +52,8 @@ type Daemon struct {
 	Reload func(Service) error
 	// Watch, if not nil, runs beside the service until its context ends. Its error ends the service.
 	Watch func(context.Context) error
+	// NextStart, if not nil, runs beside the service too.
+	NextStart *NextStart
 
 	// signals, hangups, exit and ofTerminal replace the operating system in tests.
 	signals, hangups chan os.Signal
@@ -87,6 +89,9 @@ func (d *Daemon) Run(start func(ctx context.Context) (Service, error)) error {
 	d.running.Store(&service)
 	d.notify(ready)
 	beside.Go(func() { d.feedWatchdog(running, service) })
+	if d.NextStart != nil {
+		beside.Go(func() { d.NextStart.watch(running, service, d.Logger) })
+	}
 	watched := make(chan error, 1)
 	if d.Watch != nil {
 		beside.Go(func() { watched <- d.Watch(running) })

@@ -59,6 +59,7 @@ func (r *ring) find(id uint64) *dataKey {
 // Keys are the data keys of a directory or of a scheduler group. They are safe for concurrent use. A nil
 // *Keys has no key and encrypts nothing; it must not be updated.
 type Keys struct {
+	policy *Policy
 	// method, period and master are what the configuration asks for.
 	method string
 	period time.Duration

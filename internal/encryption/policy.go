@@ -25,6 +25,8 @@ type Policy struct {
 		key  *masterKey
 		err  error
 	}
+	// recheck is nil unless Recheck has made this policy.
+	recheck *recheck
 }
 
 // NewPolicy returns the policy of a valid configuration.
@@ -35,8 +37,15 @@ const master, previous = 0, 1
 
 var settings = [...]string{master: masterSetting, previous: previousSetting}
 
+func (p *Policy) source(which int) KeySource {
+	return [...]KeySource{master: p.MasterKey, previous: p.PreviousMasterKey}[which]
+}
+
 func (p *Policy) key(ctx context.Context, which int) (*masterKey, error) {
-	s, from := &p.sources[which], [...]KeySource{master: p.MasterKey, previous: p.PreviousMasterKey}[which]
+	s, from := &p.sources[which], p.source(which)
+	if p.recheck != nil && !from.repeatable() {
+		return p.recheck.key(ctx, from, settings[which])
+	}
 	s.once.Do(func() { s.key, s.err = from.load(ctx, settings[which]) })
 	return s.key, s.err
 }
@@ -84,7 +93,7 @@ func (p *Policy) Unlock(ctx context.Context, saved []byte, where string, save fu
 	if err != nil && p.On() {
 		return nil, &LockedError{err}
 	}
-	k := &Keys{method: cmp.Or(p.Method, plaintext), save: save}
+	k := &Keys{policy: p, method: cmp.Or(p.Method, plaintext), save: save}
 	if k.period, err = p.period(); err != nil && p.On() {
 		return nil, &LockedError{err}
 	}

@@ -109,9 +109,10 @@ func (n *Node) secure() (err error) {
 // safeguards describes how the store is protected.
 func (n *Node) safeguards() *registration.Safeguards {
 	s := n.identity.security
+	problem, _ := n.startProblem.Load().(string)
 	return &registration.Safeguards{
 		Keys: s.Keys(), NameKinds: s.NameKinds(), ListsMembers: s.RestrictsMembers(),
 		Redacts: n.cfg.Security.RedactInfoLog == log.HideData, Profiling: n.cfg.Server.EnablePprof,
-		AuditFails: n.grants.trail.Fails(), LogBlocked: n.recentLog.Blocked(),
+		AuditFails: n.grants.trail.Fails(), LogBlocked: n.recentLog.Blocked(), StartProblem: problem,
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/encryption"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/raftstore/datadir"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -19,6 +20,20 @@ import (
 // Check returns the error with which a store of this configuration would refuse to start because of the
 // content of its data directory. It writes nothing, and the store may be running.
 func Check(cfg *config.Config, opts ...Option) error {
+	return checkStart(context.Background(), cfg, encryption.NewPolicy(cfg.Security.Encryption), opts...)
+}
+
+// CheckNextStart is Check within the process of a running store (encryption.Policy.Recheck).
+func CheckNextStart(ctx context.Context, running *Node, cfg *config.Config) error {
+	return running.engines.atRest.keys.Recheck(cfg.Security.Encryption, func(policy *encryption.Policy) error {
+		return checkStart(ctx, cfg, policy, func(n *Node) { n.engines.openers = running.engines.openers })
+	})
+}
+
+// ReportNextStart makes a store's heartbeats say why its next start would fail. An empty problem ends that.
+func ReportNextStart(running *Node, problem string) { running.startProblem.Store(problem) }
+
+func checkStart(ctx context.Context, cfg *config.Config, policy *encryption.Policy, opts ...Option) error {
 	n, err := newNode(cfg, zap.NewNop(), opts)
 	if err != nil {
 		return err
@@ -37,7 +52,7 @@ func Check(cfg *config.Config, opts ...Option) error {
 	if err := sameEngine(dir, name, creator(dir, name, said)); err != nil {
 		return err
 	}
-	if err := n.engines.unlock(context.Background()); err != nil {
+	if err := n.engines.unlock(ctx, policy); err != nil {
 		return err
 	}
 	return n.checkLayout()

@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/encryption"
+	"github.com/shoal-kv/shoal/internal/testkit/testkeys"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
@@ -45,4 +47,24 @@ func TestCheckFindsWhatTheStartRefuses(t *testing.T) {
 	cfg.Coprocessor.RegionSplitSize = 60 * config.MiB
 	require.NoError(t, cfg.Validate())
 	require.ErrorContains(t, Check(cfg), settingsFile+" has the settings that were changed")
+}
+
+func TestARunningStoreChecksItsKeys(t *testing.T) {
+	cfg := config.Default()
+	cfg.Storage.DataDir, cfg.Security.Encryption = t.TempDir(), testkeys.Config(t, "a", "")
+	n, err := newNode(cfg, zap.NewNop(), nil)
+	require.NoError(t, err)
+	require.NoError(t, keepEngine(cfg.Storage.DataDir, config.EnginePebble, zap.NewNop()))
+	require.NoError(t, n.engines.unlock(t.Context(), encryption.NewPolicy(cfg.Security.Encryption)))
+	require.NoError(t, n.engines.applyEncryption())
+	require.NoError(t, CheckNextStart(t.Context(), n, cfg))
+
+	require.NoError(t, os.Rename(testkeys.File(t, "b"), cfg.Security.Encryption.MasterKey.Path))
+	require.ErrorContains(t, CheckNextStart(t.Context(), n, cfg), "needs the master key")
+	cfg.Security.Encryption = testkeys.Config(t, "b", "a")
+	require.NoError(t, CheckNextStart(t.Context(), n, cfg), "a rotation is prepared")
+	require.NoError(t, os.Remove(filepath.Join(cfg.Storage.DataDir, encryption.FileName)))
+	require.ErrorContains(t, CheckNextStart(t.Context(), n, cfg), "data keys are missing")
+	ReportNextStart(n, "no keys")
+	require.Equal(t, "no keys", n.safeguards().StartProblem)
 }

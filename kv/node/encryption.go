@@ -57,16 +57,16 @@ type atRest struct {
 func (e *engines) markPath() string { return filepath.Join(e.inDataDir(stateDir), encryptedMark) }
 
 // unlock opens the data keys. It changes no file.
-func (e *engines) unlock(ctx context.Context) (err error) {
-	settings, a := e.cfg.Security.Encryption, &e.atRest
+func (e *engines) unlock(ctx context.Context, policy *encryption.Policy) (err error) {
+	a := &e.atRest
 	if !e.onDisk() {
-		if settings.On() {
+		if policy.On() {
 			return errors.New("security.encryption is on, and the store cannot encrypt engines that it does not open itself")
 		}
 		return nil
 	}
 	path := e.inDataDir(encryption.FileName)
-	if a.keys, err = encryption.NewPolicy(settings).UnlockFile(ctx, path); err != nil {
+	if a.keys, err = policy.UnlockFile(ctx, path); err != nil {
 		return err
 	}
 	text, err := os.ReadFile(e.markPath())

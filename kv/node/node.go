@@ -91,6 +91,8 @@ type Node struct {
 	closeOnce sync.Once
 	// storeMetrics is set once the server exists.
 	storeMetrics atomic.Pointer[raftstore.Metrics]
+	// startProblem is the string of ReportNextStart.
+	startProblem atomic.Value
 
 	// What the store knows of its cluster.
 	scheduler fromScheduler

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/encryption"
 	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/datakind"
@@ -42,7 +43,7 @@ func Start(ctx context.Context, cfg *config.Config, cp ControlPlane, logger *zap
 	if err := n.secure(); err != nil {
 		return nil, err
 	}
-	if err := n.engines.unlock(ctx); err != nil {
+	if err := n.engines.unlock(ctx, encryption.NewPolicy(n.cfg.Security.Encryption)); err != nil {
 		return nil, err
 	}
 	if n.listener, err = rpc.Listen(cfg.Server.Addr); err != nil {

@@ -17,4 +17,6 @@ type Safeguards struct {
 	AuditFails bool `json:"audit_fails,omitempty"`
 	// LogBlocked is set while the destination of the log hangs or fails.
 	LogBlocked bool `json:"log_blocked,omitempty"`
+	// StartProblem is the reason why the process could not start again.
+	StartProblem string `json:"start_problem,omitempty"`
 }

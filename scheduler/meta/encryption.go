@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/internal/encryption"
+	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -23,6 +24,9 @@ import (
 const (
 	// cleanFile is in the data directory of a member that has joined while cleanKey existed, and has its value.
 	cleanFile = "joined-encrypted"
+	// keysCopyFile has the value of keysKey while the member runs. Only Check reads it, because no other
+	// process can open etcd's file then.
+	keysCopyFile = "data-keys.copy"
 	// lookAtKeysEvery is the interval at which a member reads the state of the encryption from its own data.
 	lookAtKeysEvery = 2 * time.Second
 )
@@ -100,6 +104,8 @@ func (n *Member) lookAtKeys(ctx context.Context, defragmented bool) (defragment 
 	if err != nil {
 		return false, err
 	}
+	n.copyKeys(saved)
+	n.savedKeys.Store(&saved)
 	e := keys.Describe()
 	if e.On() && !keys.Outdated() && string(resealed) == e.MasterKey {
 		joined, _ := os.ReadFile(filepath.Join(n.cfg.DataDir, cleanFile)) // most members have none
@@ -111,10 +117,24 @@ func (n *Member) lookAtKeys(ctx context.Context, defragmented bool) (defragment 
 	return defragment, nil
 }
 
+// copyKeys updates keysCopyFile. If that fails, it leaves no older copy, so Check reports that it has not
+// tried the master key.
+func (n *Member) copyKeys(saved []byte) {
+	path := filepath.Join(n.cfg.DataDir, keysCopyFile)
+	present, err := os.ReadFile(path)
+	if saved != nil && !bytes.Equal(present, saved) {
+		err = files.Write(path, saved, 0o600)
+	}
+	if saved == nil || err != nil {
+		_ = os.Remove(path) // most members have none
+	}
+}
+
 // watchKeys follows the state of the encryption, as long as there is any.
 func (n *Member) watchKeys() {
 	tick := time.NewTicker(lookAtKeysEvery)
 	defer tick.Stop()
+	defer n.copyKeys(nil) // an earlier release would not keep the copy up to date
 	for defragmented, failing := false, false; n.Encryption() != nil; {
 		select {
 		case <-n.ctx.Done():

@@ -148,6 +148,8 @@ type Member struct {
 	closing    atomic.Bool
 	forced     atomic.Bool
 	encryption atomic.Pointer[registration.Encryption]
+	// savedKeys is the latest value of keysKey.
+	savedKeys atomic.Pointer[[]byte]
 	// The state of etcd's space (space.go). refused has a value after a rejected write.
 	space                      atomic.Pointer[Space]
 	quotaUsedUp, defragmenting atomic.Bool

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/scheduler/meta"
 )
 
@@ -86,7 +87,7 @@ func TestANameBelongsToOneMember(t *testing.T) {
 	var cfgs []meta.Config
 	all := startThree(t, func(c *meta.Config) { cfgs = append(cfgs, *c) })
 	for _, cfg := range cfgs {
-		require.NoError(t, meta.Check(cfg))
+		require.ErrorIs(t, meta.Check(cfg), files.ErrNotChecked)
 	}
 	for _, n := range all {
 		require.Eventually(t, func() bool { // members publish their names after they have started

@@ -22,10 +22,11 @@ func (s *Server) newTrail() *audit.Trail {
 
 // safeguards describes how this scheduler is protected.
 func (s *Server) safeguards() *registration.Safeguards {
+	problem, _ := s.startProblem.Load().(string)
 	return &registration.Safeguards{
 		Keys: s.security.Keys(), NameKinds: s.security.NameKinds(), ListsMembers: s.security.RestrictsMembers(),
 		Redacts: s.cfg.RedactInfoLog == log.HideData, Profiling: s.cfg.EnablePprof,
-		AuditFails: s.trail.Fails(), LogBlocked: s.cfg.RecentLog.Blocked(),
+		AuditFails: s.trail.Fails(), LogBlocked: s.cfg.RecentLog.Blocked(), StartProblem: problem,
 	}
 }
 

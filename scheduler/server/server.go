@@ -66,8 +66,11 @@ type Server struct {
 	// refusals are the requests to this scheduler that no grant allows.
 	refusals access.Refusals
 	trail    *audit.Trail // nil before Start
-	revoked  revocations
-	history  recording
+	// startProblem is the string of ReportNextStart.
+	startProblem atomic.Value
+
+	revoked revocations
+	history recording
 }
 
 // New checks the configuration. It starts nothing.
@@ -96,6 +99,18 @@ func Check(cfg Config) error {
 	}
 	return meta.Check(s.member())
 }
+
+// CheckNextStart is Check within the process of a started scheduler.
+func (s *Server) CheckNextStart(ctx context.Context, cfg Config) error {
+	next, err := New(cfg)
+	if err != nil {
+		return err
+	}
+	return s.node.Load().CheckNextStart(ctx, next.member())
+}
+
+// ReportNextStart makes the health say why this scheduler's next start would fail. "" ends that.
+func (s *Server) ReportNextStart(problem string) { s.startProblem.Store(problem) }
 
 // member returns the part of the member's configuration that meta.Check examines.
 func (s *Server) member() meta.Config {

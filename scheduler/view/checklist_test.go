@@ -48,3 +48,12 @@ func TestChecklistNamesWhoFails(t *testing.T) {
 		require.Equal(t, want, found[name], name)
 	}
 }
+
+func TestHealthOfTheNextStart(t *testing.T) {
+	c := threeStores()
+	report(c, 2, &registration.Safeguards{StartProblem: "KEYS is damaged"})
+	h := view.Examine(leader{c}, nil)
+	require.Equal(t, api.Risk, h.Level)
+	require.Equal(t, "the next start of store 2 would fail", h.Findings[0].Text)
+	require.Contains(t, h.Findings[0].Do, "KEYS is damaged")
+}

@@ -73,6 +73,7 @@ func Examine(l Leader, members []api.MemberHealth) api.Health {
 	e.damagedBlobs(v.Stores())
 	all := processesOf(v.Stores(), members, at.Now)
 	e.logs(all)
+	e.nextStarts(all)
 	e.encryption(all)
 	e.restores(v)
 	e.keyspaces(v)

@@ -146,6 +146,7 @@ var causes = map[string]map[string]float64{
 	"ShoalDamagedData":    {`shoal_raftstore_damaged_replicas_total`: 1},
 	"ShoalReplicasDiffer": {`shoal_raftstore_replica_differences_total`: 1},
 	"ShoalAuditFails":     {`shoal_audit_write_failures_total`: 1},
+	"ShoalNextStartFails": {`shoal_next_start_fails`: 1},
 	"ShoalLogDropsLines":  {`shoal_log_dropped_lines_total`: 1},
 
 	"ShoalCertificateExpires": {`shoal_certificate_expiring`: 1},

@@ -49,7 +49,10 @@ Flags override the configuration file, which overrides the defaults.`,
 				return err
 			}
 			if !check {
-				return serve(cfg)
+				return serve(cfg, daemon.NewNextStart(file, func(context.Context, daemon.Service) error {
+					_, err := load(file, cmd.Flags())
+					return err
+				}))
 			}
 			if err = daemon.CheckLog(cmd.ErrOrStderr(), cfg.Log); err == nil {
 				_, err = io.WriteString(cmd.OutOrStdout(), "config check successful\n")
@@ -66,7 +69,7 @@ Flags override the configuration file, which overrides the defaults.`,
 	return cmd
 }
 
-func serve(cfg *Config) error {
+func serve(cfg *Config, next *daemon.NextStart) error {
 	logger, err := log.New(cfg.Log)
 	if err != nil {
 		return err
@@ -76,9 +79,10 @@ func serve(cfg *Config) error {
 		return err
 	}
 	o := cfg.options()
-	o.Logger, o.Registry = logger.Logger, daemon.NewRegistry(logger.Metric())
+	o.Logger, o.Registry = logger.Logger, daemon.NewRegistry(logger.Metric(), next.Metric())
 	// A request that is cut off at the end may still wait for the outcome of its commit.
 	d := &daemon.Daemon{Name: "gateway", Logger: logger.Logger, CloseLimit: o.Drain + gateway.CloseTimeout + 5*time.Second}
+	d.NextStart = next
 	if logger.HasFile() {
 		d.Reopen = logger.Reopen
 	}

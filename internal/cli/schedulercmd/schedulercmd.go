@@ -4,9 +4,7 @@ package schedulercmd
 
 import (
 	"context"
-	stderrors "errors"
 	"io"
-	"io/fs"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -172,13 +170,7 @@ func (o *options) run(cmd *cobra.Command) error {
 		}
 		sc := cfg.Server()
 		sc.ForceNewCluster = o.force
-		if err := server.Check(sc); stderrors.Is(err, fs.ErrPermission) {
-			cmd.PrintErrln("the data directory is not checked:", err)
-		} else if err != nil {
-			return err
-		}
-		_, err := io.WriteString(cmd.OutOrStdout(), "config check successful\n")
-		return err
+		return daemon.ReportCheck(cmd.OutOrStdout(), cmd.ErrOrStderr(), server.Check(sc))
 	}
 	return o.serve(cmd, cfg)
 }
@@ -208,6 +200,13 @@ func (o *options) serve(cmd *cobra.Command, cfg *Config) error {
 	if logger.HasFile() {
 		d.Reopen = logger.Reopen
 	}
+	d.NextStart = daemon.NewNextStart(o.configFile, func(ctx context.Context, running daemon.Service) error {
+		next, err := o.load(cmd.Flags())
+		if err != nil {
+			return err
+		}
+		return running.(service).CheckNextStart(ctx, next.Server())
+	})
 	level := cfg.Log.Level
 	d.Reload = func(daemon.Service) error {
 		read, err := o.load(cmd.Flags())
@@ -234,7 +233,7 @@ func (o *options) serve(cmd *cobra.Command, cfg *Config) error {
 			logger.Warn(warning)
 		}
 		daemon.LimitMemory(uint64(cfg.MemoryUsageLimit), logger.Logger)
-		return o.start(ctx, cfg, logger)
+		return o.start(ctx, cfg, logger, d.NextStart)
 	})
 }
 
@@ -250,13 +249,15 @@ func (s service) Stuck(limit time.Duration) error {
 	return s.Ping(ctx)
 }
 
-func (o *options) start(ctx context.Context, cfg *Config, logger *log.Logger) (daemon.Service, error) {
+func (o *options) start(ctx context.Context, cfg *Config, logger *log.Logger,
+	next *daemon.NextStart,
+) (daemon.Service, error) {
 	sc := cfg.Server()
 	sc.ForceNewCluster, sc.Recover = o.force, o.records
 	sc.Logger, sc.LogLevel, sc.RecentLog = logger.Logger, logger.Level, logger.Recent
 	sc.Version = version.Release
 	sc.Registry = prometheus.NewRegistry()
-	sc.Registry.MustRegister(logger.Metric(), collectors.NewGoCollector(),
+	sc.Registry.MustRegister(logger.Metric(), next.Metric(), collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	s, err := server.New(sc)
 	if err != nil {

@@ -5,8 +5,6 @@ package spoolcmd
 import (
 	"context"
 	stderrors "errors"
-	"io"
-	"io/fs"
 	"net"
 	"net/http"
 	"path/filepath"
@@ -66,15 +64,15 @@ Flags override the configuration file, which overrides the defaults.`,
 					return err
 				}
 				o := cfg.options()
-				if err := o.CheckKeys(cmd.Context()); stderrors.Is(err, fs.ErrPermission) {
-					cmd.PrintErrln("the data directory is not checked:", err)
-				} else if err != nil {
+				return daemon.ReportCheck(cmd.OutOrStdout(), cmd.ErrOrStderr(), o.CheckKeys(cmd.Context()))
+			}
+			return serve(cfg, daemon.NewNextStart(file, func(ctx context.Context, running daemon.Service) error {
+				next, err := load(file, cmd.Flags())
+				if err != nil {
 					return err
 				}
-				_, err := io.WriteString(cmd.OutOrStdout(), "config check successful\n")
-				return err
-			}
-			return serve(cfg)
+				return running.(*service).CheckKeys(ctx, next.options())
+			}))
 		},
 	}
 	f := cmd.Flags()
@@ -90,7 +88,7 @@ Flags override the configuration file, which overrides the defaults.`,
 // closeLimit is the time that requests get to end.
 const closeLimit = 20 * time.Second
 
-func serve(cfg *Config) error {
+func serve(cfg *Config, next *daemon.NextStart) error {
 	logger, err := log.New(cfg.Log)
 	if err != nil {
 		return err
@@ -101,11 +99,13 @@ func serve(cfg *Config) error {
 		return err
 	}
 	defer func() { _ = held.Close() }() // the process ends
-	d := &daemon.Daemon{Name: "spool", Logger: logger.Logger, CloseLimit: closeLimit}
+	d := &daemon.Daemon{Name: "spool", Logger: logger.Logger, CloseLimit: closeLimit, NextStart: next}
 	if logger.HasFile() {
 		d.Reopen = logger.Reopen
 	}
-	return d.Run(func(context.Context) (daemon.Service, error) { return start(cfg, logger.Logger, logger.Metric()) })
+	return d.Run(func(context.Context) (daemon.Service, error) {
+		return start(cfg, logger.Logger, logger.Metric(), next.Metric())
+	})
 }
 
 // service is a spool with its server.

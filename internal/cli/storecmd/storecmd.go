@@ -8,9 +8,7 @@ package storecmd
 import (
 	"context"
 	"encoding/json"
-	stderrors "errors"
 	"io"
-	"io/fs"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -93,13 +91,7 @@ func (o *options) run(cmd *cobra.Command, start Start, check Check) error {
 			return err
 		}
 		cfg.LimitMemory(1)
-		if err := check(cfg); stderrors.Is(err, fs.ErrPermission) {
-			cmd.PrintErrln("the data directory is not checked:", err)
-		} else if err != nil {
-			return err
-		}
-		_, err := io.WriteString(out, "config check successful\n")
-		return err
+		return daemon.ReportCheck(cmd.OutOrStdout(), cmd.ErrOrStderr(), check(cfg))
 	}
 	return o.serve(cmd, cfg, start)
 }
@@ -123,6 +115,22 @@ type reloadable interface {
 	Reload(cfg *config.Config) error
 }
 
+// checkable is a running store that checks whether it could start with a configuration.
+type checkable interface {
+	CheckNextStart(ctx context.Context, cfg *config.Config) error
+}
+
+func (o *options) nextStart(cmd *cobra.Command) *daemon.NextStart {
+	return daemon.NewNextStart(o.configFile, func(ctx context.Context, service daemon.Service) error {
+		next, err := o.load(cmd)
+		if running, ok := service.(checkable); ok && err == nil {
+			next.LimitMemory(1)
+			return running.CheckNextStart(ctx, next)
+		}
+		return err
+	})
+}
+
 func (o *options) serve(cmd *cobra.Command, cfg *config.Config, start Start) error {
 	logger, err := log.NewRedacted(cfg.Log, cfg.Security.RedactInfoLog)
 	if err != nil {
@@ -141,6 +149,8 @@ func (o *options) serve(cmd *cobra.Command, cfg *config.Config, start Start) err
 	if logger.HasFile() {
 		d.Reopen = logger.Reopen
 	}
+	d.NextStart = o.nextStart(cmd)
+	registry.MustRegister(d.NextStart.Metric())
 	limit := cfg.MemoryUsageLimit
 	d.Reload = func(service daemon.Service) error {
 		running, up := service.(reloadable)
