@@ -17,6 +17,10 @@ type Token struct {
 	// Created and Expires are in seconds since 1970. Expires is 0 for a token that never expires.
 	Created int64 `json:"created"`
 	Expires int64 `json:"expires"`
+	// Maker is the name in the certificate that has created the token. MakerKeys are the fingerprints of that
+	// certificate's key and of its authorities' keys. Both are empty if release 0.4.0 has saved the token.
+	Maker     string   `json:"maker,omitempty"`
+	MakerKeys []string `json:"maker_keys,omitempty"`
 }
 
 // TokenIDLen is the number of digits of a hash that identify its token.

@@ -22,7 +22,9 @@ func (a *API) accessRoutes() []route {
 	}
 }
 
-func (a *API) httpAccess(t *term, _ *http.Request) (any, error) {
+func (a *API) httpAccess(t *term, _ *http.Request) (any, error) { return a.describeAccess(t), nil }
+
+func (a *API) describeAccess(t *term) api.Access {
 	var table access.Table
 	var unconfirmed []uint64
 	at := t.Now()
@@ -41,7 +43,7 @@ func (a *API) httpAccess(t *term, _ *http.Request) (any, error) {
 		RevokedKeys: table.RevokedKeys, UnconfirmedSchedulers: schedulers,
 		Mode: table.Mode, Grants: append([]access.Grant{}, table.Grants...),
 		Refused: append([]access.Refusal{}, access.Merge(refused...)...), Unconfirmed: unconfirmed,
-	}, nil
+	}
 }
 
 // prefixField has the form in which the log recognizes a user's key, and can redact it.

@@ -37,14 +37,23 @@ func (a *API) httpRevokeKey(t *term, r *http.Request, q api.KeyRevocation) (any,
 			users = append(users, machine.KeyUser{Name: "scheduler " + m.Name, Keys: m.Safeguards.Keys})
 		}
 	}
+	var ended []api.Token
 	err := t.change(http.StatusConflict, func(m *machine.Term, at machine.Now) (*machine.Save, error) {
+		if key, err := q.Key(); err == nil && !q.Undo {
+			ended, _ = m.TokensOf(key, at)
+		}
 		return m.RevokeKey(q, users, at)
 	})
 	if err != nil {
 		return nil, err
 	}
 	a.audit(r, "the revocation of a key is changed", zap.String("fingerprint", q.Fingerprint), zap.Bool("revoked", !q.Undo))
-	return a.httpAccess(t, r)
+	for _, token := range ended {
+		a.audit(r, "a token is revoked with its maker's key", zap.String("id", token.ID), zap.String("name", token.Name))
+	}
+	res := a.describeAccess(t)
+	res.EndedTokens = ended
+	return res, nil
 }
 
 // unconfirmedSchedulers returns the names of the other schedulers that have not reported a table of grants.

@@ -49,8 +49,9 @@ func (a *API) httpCreateToken(t *term, r *http.Request, q api.NewToken) (any, er
 	if allowed := a.cfg.Security.Files().AllowedNames; len(allowed) > 0 && !slices.Contains(allowed, q.Name) {
 		return nil, badRequest("the name %q is not among the allowed ones (cert-allowed-cn)", q.Name)
 	}
+	from := a.cfg.Security.HTTPOrigin(r)
 	return a.changeToken(t, r, "a token is created", func(m *machine.Term, at machine.Now) (api.Token, *machine.Save, error) {
-		return m.CreateToken(q, at)
+		return m.CreateToken(q, machine.KeyUser{Name: from.Name, Keys: from.Keys}, at)
 	})
 }
 

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -21,7 +21,7 @@ type KeyUser struct {
 // RevokeKey revokes a public key, or undoes that. Without force it refuses a key that a running store or one
 // of users depends on: the administrator, or the whole cluster, would be locked out.
 func (t *Term) RevokeKey(q api.KeyRevocation, users []KeyUser, at Now) (*Save, error) {
-	key, err := access.ParseFingerprint(q.Fingerprint)
+	key, err := q.Key()
 	switch {
 	case err != nil:
 		return nil, err
@@ -30,7 +30,7 @@ func (t *Term) RevokeKey(q api.KeyRevocation, users []KeyUser, at Now) (*Save, e
 	case q.Undo:
 		return t.changeAccess(t.access.WithoutRevoked(key))
 	case q.Force:
-		return t.changeAccess(t.access.WithRevoked(key))
+		return t.revokeWithTokens(key, at)
 	}
 	for _, s := range t.Cluster.Stores() {
 		switch name := fmt.Sprintf("store %d", s.ID()); {
@@ -51,7 +51,23 @@ func (t *Term) RevokeKey(q api.KeyRevocation, users []KeyUser, at Now) (*Save, e
 		return nil, errors.Errorf("this key is in use, by %s: replace that certificate first, or add --force to cut the "+
 			"connections now", strings.Join(locked, ", "))
 	}
-	return t.changeAccess(t.access.WithRevoked(key))
+	return t.revokeWithTokens(key, at)
+}
+
+// revokeWithTokens revokes a key, and atomically removes the tokens that it has created: its thief could
+// otherwise keep any name's grants. They do not return with an undo, because administrators also undo the
+// revocations of stolen keys whose certificates have expired.
+func (t *Term) revokeWithTokens(key string, at Now) (*Save, error) {
+	revocation, err := t.changeAccess(t.access.WithRevoked(key))
+	made, others := t.TokensOf(key, at)
+	if err != nil || len(made) == 0 {
+		return revocation, err
+	}
+	removal := t.saveTokens(others)
+	return &Save{Ops: slices.Concat(revocation.Ops, removal.Ops), take: func(now time.Time) {
+		revocation.Done(now)
+		removal.Done(now)
+	}}, nil
 }
 
 // checkNameKinds returns an error unless all running processes read the same name from a certificate. A grant

@@ -63,3 +63,14 @@ func TestEnforcementNeedsTheSameKindsOfNames(t *testing.T) {
 	require.NoError(t, m.checkNameKinds(Schedulers{NameKinds: kinds}, now()))
 	require.ErrorContains(t, m.checkNameKinds(Schedulers{NameKinds: kinds, OtherNameKinds: "s2"}, now()), "of scheduler s2")
 }
+
+func TestTheHashOfACertificateIsRefused(t *testing.T) {
+	d, m := unused(t)
+	printed := "AB" + strings.Repeat(":0C", 31)
+	_, err := m.RevokeKey(api.KeyRevocation{Fingerprint: printed, Force: true}, nil, now())
+	require.ErrorContains(t, err, "nothing is revoked")
+	s, err := m.RevokeKey(api.KeyRevocation{Fingerprint: strings.ReplaceAll(printed, ":", ""), Force: true}, nil, now())
+	d.save(t, s, err)
+	s, err = m.RevokeKey(api.KeyRevocation{Fingerprint: printed, Undo: true}, nil, now())
+	d.save(t, s, err)
+}

@@ -26,7 +26,7 @@ func (t *Term) Tokens(at Now) []api.Token {
 }
 
 // CreateToken saves a token. It may be repeated.
-func (t *Term) CreateToken(q api.NewToken, at Now) (api.Token, *Save, error) {
+func (t *Term) CreateToken(q api.NewToken, maker KeyUser, at Now) (api.Token, *Save, error) {
 	if hash, err := hex.DecodeString(q.Hash); err != nil || len(hash) != sha256.Size || q.Hash != strings.ToLower(q.Hash) {
 		return api.Token{}, nil, errors.New("the hash must be the SHA-256 of the secret, as 64 small hexadecimal digits")
 	}
@@ -34,6 +34,7 @@ func (t *Term) CreateToken(q api.NewToken, at Now) (api.Token, *Save, error) {
 		return api.Token{}, nil, err
 	}
 	token := api.Token{ID: q.Hash[:api.TokenIDLen], Hash: q.Hash, Name: q.Name, Created: at.Wall.Unix()}
+	token.Maker, token.MakerKeys = maker.Name, maker.Keys
 	if q.Lifetime > 0 {
 		token.Expires = token.Created + int64(q.Lifetime)
 	}
@@ -41,6 +42,9 @@ func (t *Term) CreateToken(q api.NewToken, at Now) (api.Token, *Save, error) {
 	switch i := slices.IndexFunc(tokens, func(k api.Token) bool { return k.ID == token.ID }); {
 	case !feature.Safeguards.On(t.ClusterLevel()):
 		return token, nil, errors.New("tokens need a finished upgrade to a release that knows them: see `shoal ctl upgrade`")
+	case slices.ContainsFunc(maker.Keys, func(key string) bool { return slices.Contains(t.access.RevokedKeys, key) }):
+		// A connection outlasts the revocation of its key by a moment.
+		return token, nil, errors.New("the key of this certificate, or that of its authority, is revoked")
 	case i >= 0 && tokens[i].Hash == q.Hash && tokens[i].Name == q.Name:
 		return tokens[i], nil, nil
 	case i >= 0:
@@ -60,6 +64,18 @@ func (t *Term) RevokeToken(id string, at Now) (api.Token, *Save, error) {
 	}
 	revoked := tokens[i]
 	return revoked, t.saveTokens(slices.Delete(tokens, i, i+1)), nil
+}
+
+// TokensOf divides the tokens into those that end with a key, and the others.
+func (t *Term) TokensOf(key string, at Now) (made, others []api.Token) {
+	for _, k := range t.Tokens(at) {
+		if slices.Contains(k.MakerKeys, key) {
+			made = append(made, k)
+		} else {
+			others = append(others, k)
+		}
+	}
+	return made, others
 }
 
 func (t *Term) saveTokens(next []api.Token) *Save {

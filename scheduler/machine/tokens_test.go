@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -13,11 +14,11 @@ import (
 func TestTokensAreSavedAndExpire(t *testing.T) {
 	d, m := unused(t)
 	at, q := now(), api.NewToken{Name: "shop", Hash: api.TokenHash("secret"), Lifetime: 60}
-	token, s, err := m.CreateToken(q, at)
+	token, s, err := m.CreateToken(q, KeyUser{}, at)
 	d.save(t, s, err)
 	m = d.load(t, at)
 	require.Equal(t, []api.Token{token}, m.Tokens(at))
-	again, s, err := m.CreateToken(q, at)
+	again, s, err := m.CreateToken(q, KeyUser{}, at)
 	require.NoError(t, err)
 	require.Nil(t, s, "a repeated request saves nothing")
 	require.Equal(t, token, again)
@@ -28,7 +29,7 @@ func TestTokensAreSavedAndExpire(t *testing.T) {
 	for want, wrong := range map[string]api.NewToken{
 		"another token": {Name: "ann", Hash: q.Hash}, "SHA-256": {Name: "ann", Hash: "secret"}, "cannot be the name": {Hash: q.Hash},
 	} {
-		_, _, err = m.CreateToken(wrong, at)
+		_, _, err = m.CreateToken(wrong, KeyUser{}, at)
 		require.ErrorContains(t, err, want)
 	}
 	_, s, err = m.RevokeToken(token.ID, at)
@@ -37,6 +38,33 @@ func TestTokensAreSavedAndExpire(t *testing.T) {
 	_, _, err = m.RevokeToken(token.ID, at)
 	require.ErrorContains(t, err, "there is no token")
 	m.finished = feature.Safeguards.Level - 1
-	_, _, err = m.CreateToken(q, at)
+	_, _, err = m.CreateToken(q, KeyUser{}, at)
 	require.ErrorContains(t, err, "finished upgrade")
+}
+
+func TestTokensEndWithTheKeyOfTheirMaker(t *testing.T) {
+	d, m := unused(t)
+	ann, bob, authority := strings.Repeat("a", 64), strings.Repeat("b", 64), strings.Repeat("c", 64)
+	create := func(maker string, keys ...string) (*Save, error) {
+		_, s, err := m.CreateToken(api.NewToken{Name: "ann", Hash: api.TokenHash(maker)}, KeyUser{maker, keys}, now())
+		return s, err
+	}
+	save := func(s *Save, err error) { d.save(t, s, err) }
+	makersAfter := func(q api.KeyRevocation) (makers []string) {
+		q.Force = true
+		save(m.RevokeKey(q, nil, now()))
+		require.Equal(t, m.Tokens(now()), d.load(t, now()).Tokens(now()))
+		for _, k := range m.Tokens(now()) {
+			makers = append(makers, k.Maker)
+		}
+		return makers
+	}
+	save(create("ann", ann, authority))
+	save(create("bob", bob, authority))
+	save(create(""))
+	require.Equal(t, []string{"ann", ""}, makersAfter(api.KeyRevocation{Fingerprint: bob}))
+	_, err := create("bob", bob, authority)
+	require.ErrorContains(t, err, "is revoked")
+	require.Equal(t, []string{"ann", ""}, makersAfter(api.KeyRevocation{Fingerprint: bob, Undo: true}))
+	require.Equal(t, []string{""}, makersAfter(api.KeyRevocation{Fingerprint: authority}))
 }

@@ -97,10 +97,10 @@ func tokenListCommand(opts *options) *cobra.Command {
 					return err
 				}
 				return opts.print(cmd.OutOrStdout(), tokens, func(t table.Writer) {
-					head(t, "id", "name", "created", "expires")
+					head(t, "id", "name", "created", "expires", "made by")
 					for _, k := range tokens {
 						created := time.Unix(k.Created, 0).Format(time.DateTime)
-						t.AppendRow(table.Row{k.ID, form.Printable(k.Name), created, tokenExpiry(k)})
+						t.AppendRow(table.Row{k.ID, form.Printable(k.Name), created, tokenExpiry(k), form.Printable(k.Maker)})
 					}
 					t.SetCaption("%s", form.Count(len(tokens), "token"))
 				})

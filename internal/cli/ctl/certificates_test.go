@@ -63,6 +63,14 @@ func TestAClusterWithCertificates(t *testing.T) {
 			require.Contains(t, fmt.Sprint(fields), change[2])
 		}
 	})
+	t.Run("a token ends with the key of its maker", func(t *testing.T) {
+		bob, err := a.Issue("bob")
+		require.NoError(t, err)
+		asAnn("access token create ann --cert " + bob.Cert + " --key " + bob.Key)
+		require.Contains(t, asAnn("access token list"), "bob")
+		require.Contains(t, asAnn("access revoke-cert --force -o json "+bob.Cert), "ended_tokens")
+		require.Equal(t, "[]", strings.TrimSpace(asAnn("access token list -o json")))
+	})
 	t.Run("watch names a refused certificate first", func(t *testing.T) {
 		other, err := authority.Open(t.TempDir())
 		require.NoError(t, err)

@@ -10,6 +10,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
 
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/pdapi"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/rpc"
@@ -28,6 +29,9 @@ FILE is the certificate. FINGERPRINT is the SHA-256 hash of its public key, as i
 not grants are enforced. The key of an authority revokes all that it has signed. A
 certificate with the same name and another key keeps the name's grants.
 
+The gateway tokens that were created with the key end too, and --undo does not restore
+them. "openssl x509 -fingerprint" prints another hash, which revokes nothing.
+
 Schedulers know the change within a second, stores after their next heartbeat. This
 command and "list" name those that have not confirmed it.`,
 		Example: `  shoal ctl access revoke-cert shop.pem
@@ -38,8 +42,24 @@ command and "list" name those that have not confirmed it.`,
 			if q.Fingerprint, err = fingerprintOf(args[0]); err != nil {
 				return err
 			}
+			if _, err := q.Key(); err != nil { // a scheduler of an earlier release accepts every form
+				return err
+			}
 			return opts.changeAccess(cmd, func(ctx context.Context, pd *pdapi.Client) (api.Access, error) {
-				return pd.RevokeKey(ctx, q)
+				a, err := pd.RevokeKey(ctx, q)
+				if err != nil || q.Undo {
+					return a, err
+				}
+				if q.Fingerprint == args[0] {
+					cmd.PrintErrln("the cluster cannot verify that a key has this hash, and the hash of a whole certificate " +
+						"revokes nothing: if in doubt, give the certificate's file")
+				}
+				left, err := pd.Tokens(ctx)
+				if err != nil { // the caller may have revoked its own key
+					cmd.PrintErrln("the remaining tokens are not checked:", err)
+				}
+				reportTokens(cmd, a.EndedTokens, left)
+				return a, nil
 			})
 		},
 	}
@@ -48,10 +68,23 @@ command and "list" name those that have not confirmed it.`,
 	return cmd
 }
 
+// reportTokens names the tokens that have ended with a key, and those that the key may have created.
+func reportTokens(cmd *cobra.Command, ended, left []api.Token) {
+	for _, k := range ended {
+		cmd.PrintErrf("token %s of '%s' was created with this key, and is revoked too\n", k.ID, form.Printable(k.Name))
+	}
+	for _, k := range left {
+		if len(k.MakerKeys) == 0 {
+			cmd.PrintErrf("token %s of '%s' stays valid, and its maker is not known: `shoal ctl access token revoke %[1]s` "+
+				"ends it\n", k.ID, form.Printable(k.Name))
+		}
+	}
+}
+
 // fingerprintOf returns the fingerprint that an argument names.
 func fingerprintOf(arg string) (string, error) {
-	if key, err := access.ParseFingerprint(arg); err == nil {
-		return key, nil
+	if _, err := access.ParseFingerprint(arg); err == nil {
+		return arg, nil
 	}
 	if _, err := os.Stat(arg); os.IsNotExist(err) {
 		return "", errors.Errorf("%q is neither a file nor a fingerprint of 64 hexadecimal digits", arg)
