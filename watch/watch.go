@@ -421,6 +421,9 @@ func (w *Watcher) stuck(needed uint64, now time.Time) bool {
 // client may not set one, gc keeps them for its life-time. This is enough for a watcher that is not far
 // behind.
 func (w *Watcher) hold(ctx context.Context, at uint64, barrier bool) (err error) {
+	if w.options.Hold == 0 {
+		ctx = rpc.Optional(ctx)
+	}
 	var least uint64
 	if barrier = barrier && !w.options.NoBarrier; barrier {
 		least, err = w.pd.SetBarrier(ctx, w.barrier, at, max(w.options.Hold, leastHold))

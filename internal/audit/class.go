@@ -27,7 +27,7 @@ const (
 	Routine Class = "routine"
 )
 
-// ChangeOf is Change for a route whose record also has the old value. That is what the change replaces in the
+// ChangeOf is Change for a route whose record also has the old and the applied values. They differ in the
 // answer of a GET request to a path, in which wildcards such as {id} are those of the route.
 func ChangeOf(path string) Class { return Change + Class(" "+path) }
 

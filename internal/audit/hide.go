@@ -3,6 +3,7 @@ package audit
 import (
 	"bytes"
 	"encoding/hex"
+	"encoding/json"
 	"net/http"
 	"regexp"
 	"slices"
@@ -158,11 +159,22 @@ func redacted(r log.Redaction, encoded []byte) string {
 		case isSecret(field):
 			return []byte(`"?"`)
 		case isKey(field):
-			return []byte(`"` + redactedKey(r, content) + `"`)
+			return []byte(`"` + redactedKey(r, shortenedJSON(content)) + `"`)
 		}
-		return r.Line(quoted)
+		shown := r.Line(quoted)
+		return []byte(`"` + shortenedJSON(string(shown[1:len(shown)-1])) + `"`)
 	}}
 	return string(x.append(nil, encoded))
+}
+
+// shortenedJSON is shortened for the content of an encoded string. It does not cut within an escape.
+func shortenedJSON(content string) string {
+	var text string
+	if len(content) <= maxField || json.Unmarshal([]byte(`"`+content+`"`), &text) != nil {
+		return content
+	}
+	quoted, _ := json.Marshal(shortened(text)) // a string always encodes
+	return string(quoted[1 : len(quoted)-1])
 }
 
 func redactedKey(r log.Redaction, key string) string {

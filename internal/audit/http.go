@@ -3,6 +3,7 @@ package audit
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"io"
 	"maps"
@@ -47,7 +48,11 @@ func (t *Trail) Handler(classes Classes, h http.Handler) http.Handler {
 // change serves a request between the two lines of its record, unless it returns an error.
 func (t *Trail) change(w http.ResponseWriter, r *http.Request, pattern, state string, h http.Handler) error {
 	record := recordOf(t.o.Security.HTTPOrigin(r), pattern)
-	record.Object, record.New = t.objectOf(r.URL), t.show(peekBody(r))
+	body := peekBody(r)
+	record.Object, record.New = t.objectOf(r.URL), t.show(body)
+	if body == unshownBody || len(record.New) > maxCompound {
+		r = r.WithContext(context.WithValue(r.Context(), decodedKey{}, func(v any) { record.New = t.show(v) }))
+	}
 	if err := t.begin(&record); err != nil {
 		return err
 	}
@@ -59,27 +64,43 @@ func (t *Trail) change(w http.ResponseWriter, r *http.Request, pattern, state st
 	h.ServeHTTP(answer, r)
 	outcome, reason := answer.outcome()
 	if outcome != Rejected && before != nil {
-		old, _ := replaced(before, stateAt(h, r, state))
-		record.Old = t.show(old)
+		after := stateAt(h, r, state)
+		old, _ := replaced(before, after)
+		applied, _ := replaced(after, before)
+		record.Old, record.Applied = t.show(old), t.show(applied)
 	}
 	t.end(&record, outcome, reason)
 	return nil
+}
+
+// unshownBody stands in a record for a body that peekBody cannot decode.
+const unshownBody = "(too long, or no JSON)"
+
+// decodedKey is the key of a func(any) in the context of a request whose body does not fit into its record.
+type decodedKey struct{}
+
+// Decoded reports what a handler has decoded from a request's body. If the body is too long, its record shows
+// this value instead, so that fields which the handler ignores cannot displace the others.
+func Decoded(r *http.Request, v any) {
+	if show, ok := r.Context().Value(decodedKey{}).(func(any)); ok {
+		show(v)
+	}
 }
 
 var wildcard = regexp.MustCompile(`\{\w+\}`)
 
 // objectOf returns the path and the query of a request.
 func (t *Trail) objectOf(u *url.URL) string {
-	object, separator, query := string(t.o.Redaction.Line([]byte(u.Path))), "?", u.Query()
+	object, separator, query := shortened(string(t.o.Redaction.Line([]byte(u.Path)))), "?", u.Query()
 	for _, name := range slices.Sorted(maps.Keys(query)) {
-		value := query.Get(name)
+		value := shortened(query.Get(name))
 		if isSecret(name) {
 			value = "?"
 		} else if isKey(name) {
 			value = redactedKey(t.o.Redaction, value)
 		}
-		object, separator = object+separator+name+"="+value, "&"
-		if len(object) > maxField {
+		object, separator = object+separator+shortened(name)+"="+value, "&"
+		if len(object) > maxCompound {
 			break
 		}
 	}
@@ -112,7 +133,7 @@ func peekBody(r *http.Request) any {
 	var seen bytes.Buffer
 	v, err := decoded(files.Text(io.TeeReader(io.LimitReader(r.Body, longestBody), &seen)))
 	if err != nil && seen.Len() > 0 {
-		v = "(too long, or no JSON)"
+		v = unshownBody
 	}
 	r.Body = struct {
 		io.Reader

@@ -2,6 +2,8 @@ package audit
 
 import (
 	"bufio"
+	"bytes"
+	"cmp"
 	"encoding/json"
 	stderrors "errors"
 	"io"
@@ -58,8 +60,12 @@ type Excerpt struct {
 	Records []Record `json:"records"`
 	// Incomplete is set if the query selects further records, which are older.
 	Incomplete bool `json:"incomplete,omitempty"`
-	// Unreadable is the number of lines that are no records. A crash or a full disk can cut a line off.
+	// Unreadable is the number of lines that are no records, and Torn the number of those that a crash or a
+	// full disk has cut off. Both count only lines that may belong to the time of the query.
 	Unreadable int `json:"unreadable_lines,omitempty"`
+	Torn       int `json:"torn_lines,omitempty"`
+	// Begins is the time of the oldest record, if rotation may have deleted records that the query selects.
+	Begins time.Time `json:"begins,omitzero"`
 }
 
 // Read returns the latest records that a query selects.
@@ -76,9 +82,12 @@ func (t *Trail) Read(q Query) (Excerpt, error) {
 	}
 	defer closeAll(all)
 	c := collector{Query: q, Excerpt: Excerpt{Records: []Record{}}, unended: make(map[string]int)}
-	for _, f := range all {
+	for i, f := range all {
 		if err := c.read(f); err != nil {
 			return Excerpt{}, errors.Annotate(err, f.Name())
+		}
+		if i == 0 && len(all) == fileCount && c.first.After(q.Since) {
+			c.Begins = c.first
 		}
 	}
 	c.keep(maxRecords)
@@ -91,6 +100,8 @@ type collector struct {
 	Excerpt
 	// unended has the indexes of the changes whose second line has not been read.
 	unended map[string]int
+	// first and last are the times of the first and the last record that was read.
+	first, last time.Time
 }
 
 func (c *collector) read(f *os.File) error {
@@ -113,8 +124,13 @@ func (c *collector) read(f *os.File) error {
 func (c *collector) add(line []byte) {
 	var r Record
 	if json.Unmarshal(line, &r) != nil || r.ID == "" {
-		c.Unreadable++
+		c.addDamaged(line)
 		return
+	}
+	c.first, c.last = cmp.Or(c.first, r.Time), r.Time
+	// The second line of a change has the time of the first line, and may be written much later.
+	if second := slices.Contains([]Outcome{Applied, Rejected, Failed}, r.Outcome); !second && r.Time.Before(c.Since) {
+		c.Unreadable, c.Torn = 0, 0 // those lines are even older
 	}
 	if r.Time.Before(c.Since) || !c.Until.IsZero() && !r.Time.Before(c.Until) {
 		return
@@ -129,6 +145,20 @@ func (c *collector) add(line []byte) {
 	}
 	if len(c.Records) == 2*maxRecords {
 		c.keep(maxRecords)
+	}
+}
+
+// addDamaged counts a line that is no record. A torn line is the beginning of a record. After a power cut,
+// zeros may stand for the rest.
+func (c *collector) addDamaged(line []byte) {
+	if !c.Until.IsZero() && !c.last.Before(c.Until) {
+		return
+	}
+	_, err := decoded(bytes.NewReader(bytes.TrimRight(line, "\x00\n")))
+	if stderrors.Is(err, io.ErrUnexpectedEOF) || stderrors.Is(err, io.EOF) {
+		c.Torn++
+	} else {
+		c.Unreadable++
 	}
 }
 

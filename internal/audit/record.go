@@ -44,8 +44,10 @@ type Record struct {
 	Object string `json:"object,omitempty"`
 	// Old has the parts of the state that the change has replaced, and New is the request. Both are JSON, which
 	// may be cut off.
-	Old     string  `json:"old,omitempty"`
-	New     string  `json:"new,omitempty"`
+	Old string `json:"old,omitempty"`
+	New string `json:"new,omitempty"`
+	// Applied has the parts of the state that the change has added or set, in the form of Old.
+	Applied string  `json:"applied,omitempty"`
 	Outcome Outcome `json:"outcome"`
 	// Reason is the error that the caller got.
 	Reason string `json:"reason,omitempty"`
@@ -63,8 +65,9 @@ func recordOf(from rpc.Origin, action string) Record {
 
 // line returns the record as it is written.
 func (r Record) line() []byte {
-	for _, field := range []*string{&r.Action, &r.Object, &r.Old, &r.New, &r.Reason} {
-		*field = shortened(*field)
+	r.Action, r.Reason = shortened(r.Action), shortened(r.Reason)
+	for _, field := range []*string{&r.Object, &r.Old, &r.New, &r.Applied} {
+		*field = cut(*field, maxCompound)
 	}
 	line, err := json.Marshal(r)
 	if err != nil {
@@ -73,15 +76,18 @@ func (r Record) line() []byte {
 	return append(line, '\n')
 }
 
-// maxField limits the bytes of each text in a record.
-const maxField = 256
+// maxField limits the bytes of each text in a record. maxCompound limits a field that consists of several
+// texts, such as JSON. With a single limit, one long text would displace all that follow it.
+const maxField, maxCompound = 256, 4096
 
-func shortened(text string) string {
+func shortened(text string) string { return cut(text, maxField) }
+
+func cut(text string, limit int) string {
 	const more = "…"
-	if text = strings.ToValidUTF8(text, "?"); len(text) <= maxField {
+	if text = strings.ToValidUTF8(text, "?"); len(text) <= limit {
 		return text
 	}
-	return strings.ToValidUTF8(text[:maxField-len(more)], "") + more
+	return strings.ToValidUTF8(text[:limit-len(more)], "") + more
 }
 
 func hostOf(address string) string {

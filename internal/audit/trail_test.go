@@ -70,6 +70,7 @@ func TestAChangeIsRecordedBeforeItIsMade(t *testing.T) {
 		Time: during[0].Time, ID: during[0].ID, Address: "192.0.2.1:1234", Action: "POST /{name}",
 		Object: "/a?end_key=?&force=true", Old: `{"limit":1,"start_key":"?"}`,
 		New: `{"limit":5,"start_key":"?","token":"?"}`, Outcome: Applied,
+		Applied: `{"limit":5,"start_key":"?","token":"?"}`,
 	}
 	require.Equal(t, []Record{want}, records(t, trail, Query{}))
 
@@ -128,7 +129,7 @@ func TestDamagedLinesAreCounted(t *testing.T) {
 	send(h, "POST", "/a", "{}")
 	e, err := trail.Read(Query{})
 	require.NoError(t, err)
-	require.Equal(t, 1, e.Unreadable)
+	require.Equal(t, []int{1, 0}, []int{e.Torn, e.Unreadable})
 	require.Equal(t, []Outcome{Unknown, Applied}, []Outcome{e.Records[0].Outcome, e.Records[1].Outcome})
 	require.Equal(t, http.StatusBadRequest, send(trail, "GET", "/audit?since=yesterday", "").Code)
 }
@@ -142,6 +143,12 @@ func TestOldFilesAreDeleted(t *testing.T) {
 	kept := records(t, trail, Query{})
 	require.Len(t, kept, fileCount)
 	require.Equal(t, "2", kept[0].ID)
+	e, err := trail.Read(Query{})
+	require.NoError(t, err)
+	require.Equal(t, kept[0].Time, e.Begins)
+	e, err = trail.Read(Query{Since: kept[1].Time})
+	require.NoError(t, err)
+	require.Zero(t, e.Begins)
 }
 
 func TestALongExcerptSaysThatItIsIncomplete(t *testing.T) {
@@ -245,5 +252,43 @@ func TestReplaced(t *testing.T) {
 		text, err := json.Marshal(old)
 		require.NoError(t, err)
 		require.Equal(t, tc[2], string(text))
+	}
+}
+
+func TestDamageCountsOnlyForItsTime(t *testing.T) {
+	trail := newTrail(t, Options{})
+	at := func(second int64) time.Time { return time.Unix(second, 0) }
+	require.NoError(t, trail.write(&trail.changes, false, Record{ID: "a", Time: at(10), Outcome: Requested}))
+	require.NoError(t, trail.changes.append([]byte("noise\n"), false))
+	require.NoError(t, trail.write(&trail.changes, false, Record{ID: "b", Time: at(20), Outcome: Requested}))
+	for q, want := range map[Query]int{{Until: at(9)}: 0, {Since: at(12), Until: at(13)}: 1, {Since: at(21)}: 0} {
+		e, err := trail.Read(q)
+		require.NoError(t, err)
+		require.Equal(t, want, e.Unreadable, q)
+	}
+}
+
+func TestIgnoredFieldsDisplaceNothing(t *testing.T) {
+	long := strings.Repeat("0", maxCompound)
+	for name, about := range map[string]string{
+		"a long text": `"` + long + `"`, "a long list": "[" + strings.Repeat("0,", maxCompound) + "0]",
+		"a long body": strings.Repeat(" ", longestBody) + "0",
+	} {
+		trail := newTrail(t, Options{})
+		var grant struct {
+			Name string `json:"name"`
+		}
+		h := trail.Handler(Classes{"POST /a": ChangeOf("/a")}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodPost {
+				require.NoError(t, json.NewDecoder(r.Body).Decode(&grant))
+				Decoded(r, &grant)
+			}
+			require.NoError(t, json.NewEncoder(w).Encode(grant))
+		}))
+		send(h, "POST", "/a?force=true&about="+long, `{"about":`+about+`,"name":"bob"}`)
+		r := records(t, trail, Query{})[0]
+		require.Contains(t, r.New, `"name":"bob"`, name)
+		require.Contains(t, r.Object, "force=true", name)
+		require.Equal(t, `{"name":"bob"}`, r.Applied, name)
 	}
 }

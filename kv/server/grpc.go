@@ -135,3 +135,6 @@ func (g *GRPC) Stop(ctx context.Context) {
 	g.server.lifecycle.Late.Wait()
 	g.forwarder.Wait()
 }
+
+// Services describes all services of the server.
+func (g *GRPC) Services() map[string]grpc.ServiceInfo { return g.grpc.GetServiceInfo() }

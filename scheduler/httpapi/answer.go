@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strconv"
 
+	"github.com/shoal-kv/shoal/internal/audit"
 	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/machine"
@@ -87,6 +88,7 @@ func readJSON(r *http.Request, v any) error {
 	if err != nil {
 		return badRequest("the body is not the JSON that this request takes: %v", err)
 	}
+	audit.Decoded(r, v)
 	return nil
 }
 

@@ -34,7 +34,7 @@ func Classes() audit.Classes {
 
 // ownClasses are those below api.OwnPrefix.
 func ownClasses() audit.Classes {
-	access := audit.ChangeOf(api.OwnPrefix + "/access")
+	access, tokens := audit.ChangeOf(api.OwnPrefix+"/access"), audit.ChangeOf(api.OwnPrefix+"/access/tokens")
 	return audit.Classes{
 		"GET /cluster":      audit.Open,
 		"GET /revoked-keys": audit.Open,
@@ -60,8 +60,8 @@ func ownClasses() audit.Classes {
 		"POST /access/revoke":                 access,
 		"POST /access/mode":                   access,
 		"POST /access/revoke-key":             access,
-		"POST /access/tokens":                 audit.Change,
-		"DELETE /access/tokens/{id}":          audit.Change,
+		"POST /access/tokens":                 tokens,
+		"DELETE /access/tokens/{id}":          tokens,
 		"POST /data/forget":                   audit.ChangeOf(api.OwnPrefix + "/data"),
 		"POST /data/keyspaces":                audit.ChangeOf(api.OwnPrefix + "/data"),
 		"POST /defrag":                        audit.Change,

@@ -148,6 +148,7 @@ type Member struct {
 	closing    atomic.Bool
 	forced     atomic.Bool
 	encryption atomic.Pointer[registration.Encryption]
+	joined     bool
 	// savedKeys is the latest value of keysKey.
 	savedKeys atomic.Pointer[[]byte]
 	// The state of etcd's space (space.go). refused has a value after a rejected write.
@@ -205,6 +206,7 @@ func Start(ctx context.Context, cfg Config) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
+	n.joined = g.running && noData != nil
 	if alone {
 		g.size = 1
 	}
@@ -255,6 +257,9 @@ func Start(ctx context.Context, cfg Config) (*Member, error) {
 	n.watching.Go(n.watch)
 	return n, nil
 }
+
+// Joined reports whether this start has added the member to a running group.
+func (n *Member) Joined() bool { return n.joined }
 
 // awaitEtcd waits until etcd serves.
 func (n *Member) awaitEtcd(ctx context.Context, alone bool) error {

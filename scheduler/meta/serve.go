@@ -207,3 +207,6 @@ func shutDown(s *http.Server, within time.Duration) {
 		_ = s.Close()
 	}
 }
+
+// Services describes all gRPC services of the client port, including etcd's.
+func (n *Member) Services() map[string]grpc.ServiceInfo { return n.ports.grpc.GetServiceInfo() }

@@ -95,11 +95,18 @@ func (s *Server) checkCaller(ctx context.Context, method string, req any) error 
 	} else {
 		err = t.Rules(nil).Of(c.Name).CheckAdmin("call " + method)
 	}
-	if err := s.judge(ctx, t, err); err != nil {
+	if method != setBarrier || !rpc.IsOptional(ctx) {
+		err = s.judge(ctx, t, err)
+	}
+	if err != nil && t.Mode == access.Enforced {
 		return status.Error(codes.PermissionDenied, err.Error())
 	}
 	return nil
 }
+
+// setBarrier is the method that watchers and long reads try, although they do not need it. A record of its
+// refusal would lead an administrator to give each reader the right admin.
+const setBarrier = "/pdpb.PD/UpdateServiceGCSafePoint"
 
 // mayLoseGrant reports whether a change of the grants can forbid a stream that is open.
 func (s *Server) mayLoseGrant(ctx context.Context, method string) bool {

@@ -2,15 +2,21 @@ package server
 
 import (
 	"bytes"
+	"context"
 	"slices"
 
+	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/meta_storagepb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 
 	"github.com/shoal-kv/shoal/internal/audit"
+	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/scheduler/meta"
 )
 
 func (s *Server) newTrail() *audit.Trail {
@@ -18,6 +24,37 @@ func (s *Server) newTrail() *audit.Trail {
 		DataDir: s.cfg.DataDir, Required: s.cfg.AuditRequired, Redaction: s.cfg.RedactInfoLog, Security: s.security,
 		Logger: s.log,
 	})
+}
+
+// startMember starts the member, and records a start that changes the group.
+func (s *Server) startMember(ctx context.Context, cfg meta.Config) (node *meta.Member, err error) {
+	start := func() (err error) {
+		node, err = meta.Start(ctx, cfg)
+		return err
+	}
+	if cfg.Recovered != nil {
+		if err := files.MakeDir(cfg.DataDir, 0o700); err != nil {
+			return nil, errors.WithStack(err)
+		}
+		err = s.trail.Start(audit.Recover, start)
+		return node, err
+	}
+	if err := start(); err != nil {
+		return nil, err
+	}
+	// These settings act only once, so only the start shows whether they have changed anything.
+	done := func() error { return nil }
+	if node.Forced() {
+		err = s.trail.Start(audit.Force, done)
+	} else if node.Joined() {
+		err = s.trail.Start(audit.Join, done)
+	}
+	if err != nil {
+		s.revoked.close() // it reads from the member
+		node.Close()
+		return nil, err
+	}
+	return node, nil
 }
 
 // safeguards describes how this scheduler is protected.
@@ -74,6 +111,16 @@ func writesOwnKeys(req any) bool {
 		return overlaps(r.GetKey(), r.GetRangeEnd())
 	case *meta_storagepb.DeleteRequest:
 		return overlaps(r.GetKey(), r.GetRangeEnd())
+	case *v3lockpb.UnlockRequest: // it deletes any key
+		return overlaps(r.GetKey(), nil)
+	case *v3lockpb.LockRequest:
+		return overlaps([]byte(string(r.GetName())+"/"), nil)
+	case *v3electionpb.CampaignRequest:
+		return overlaps([]byte(string(r.GetName())+"/"), nil)
+	case *v3electionpb.ProclaimRequest:
+		return overlaps(r.GetLeader().GetKey(), nil)
+	case *v3electionpb.ResignRequest:
+		return overlaps(r.GetLeader().GetKey(), nil)
 	case *etcdserverpb.TxnRequest:
 		return slices.ContainsFunc(r.GetSuccess(), inOp) || slices.ContainsFunc(r.GetFailure(), inOp)
 	}

@@ -3,6 +3,13 @@ package server
 import (
 	"context"
 	"net/http"
+	"slices"
+
+	"google.golang.org/grpc"
+
+	"github.com/shoal-kv/shoal/internal/profiling"
+	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/scheduler/dashboard"
 )
 
 // Serves reports whether the HTTP API has a handler for a request.
@@ -20,3 +27,21 @@ func Service() any { return &service{} }
 
 // ForeignPrefix returns what the health learns about the keys of other programs.
 func (s *Server) ForeignPrefix(ctx context.Context) string { return s.askMembers(ctx)[0].ForeignPrefix }
+
+// Services describes the gRPC services of a started scheduler.
+func (s *Server) Services() map[string]grpc.ServiceInfo { return s.node.Load().Services() }
+
+// Routes returns the patterns of all HTTP routes of a started scheduler.
+func (s *Server) Routes() []string {
+	patterns := slices.Concat(s.api.Mux().Patterns, dashboard.New(s.view).Patterns(), []string{"GET /version"}) // etcd's
+	for path := range withFrontPage(s.handlers()) {
+		switch path {
+		case "/pd/", api.OwnPrefix + "/", dashboard.Path, dashboard.Path + "/":
+		case profiling.Path:
+			patterns = append(patterns, path)
+		default:
+			patterns = append(patterns, "GET "+path)
+		}
+	}
+	return patterns
+}

@@ -55,6 +55,7 @@ var methodRules = func() map[string]methodRule {
 				UpdateGCSafePointV2 UpdateServiceGCSafePoint UpdateServiceSafePointV2 AdvanceGCSafePoint AdvanceTxnSafePoint
 				SetGCBarrier DeleteGCBarrier SetGlobalGCBarrier DeleteGlobalGCBarrier`,
 			"etcdserverpb.KV":          "Compact",
+			"etcdserverpb.Lease":       "LeaseRevoke", // it may be the lease of the leader
 			"etcdserverpb.Maintenance": "Alarm Snapshot",
 		},
 		adminsOnly | change: {

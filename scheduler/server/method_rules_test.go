@@ -1,8 +1,6 @@
 package server
 
 import (
-	"regexp"
-	"slices"
 	"testing"
 	"time"
 
@@ -11,12 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/shoal-kv/shoal/internal/audit"
-	"github.com/shoal-kv/shoal/internal/profiling"
-	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/rpc"
-	"github.com/shoal-kv/shoal/scheduler/api"
-	"github.com/shoal-kv/shoal/scheduler/dashboard"
-	"github.com/shoal-kv/shoal/scheduler/httpapi"
 	"github.com/shoal-kv/shoal/scheduler/machine"
 )
 
@@ -33,34 +26,9 @@ func TestEveryMethodHasARule(t *testing.T) {
 			n++
 		}
 	}
-	const ofEtcd = 25 // MemberList, the health checks, and those that the audit trail records
+	const ofEtcd = 26 // MemberList, the health checks, and those that the audit trail records
 	require.Len(t, methodRules, n+ofEtcd, "a method was removed")
 	require.Equal(t, adminsOnly, methodRules["/etcdserverpb.KV/Put"])
-	reads := regexp.MustCompile(`/(Get|Is|Load|List|Watch|Scan|BatchScan|Query|Check|MemberList|Report|Sync|Ask|Acquire)` +
-		`|Heartbeat$|/Tso$|/AllocID$|MetaStorage/`)
-	for method, rule := range methodRules {
-		require.True(t, rule != rule.callers() || reads.MatchString(method), "%s needs the flag change or routine", method)
-	}
-}
-
-// Every HTTP route has a class, so that a new one cannot change the cluster without a record.
-func TestEveryRouteHasAClass(t *testing.T) {
-	logger, err := log.New(log.Default())
-	require.NoError(t, err)
-	s, err := New(Config{Name: "a", DataDir: "unused", LogLevel: logger.Level, RecentLog: logger.Recent})
-	require.NoError(t, err)
-	s.api = s.newAPI()
-	patterns := slices.Concat(s.api.Mux().Patterns, dashboard.New(s.view).Patterns(), []string{"GET /version"}) // etcd's
-	for path := range withFrontPage(s.handlers()) {
-		switch path {
-		case "/pd/", api.OwnPrefix + "/", dashboard.Path, dashboard.Path + "/":
-		case profiling.Path:
-			patterns = append(patterns, path)
-		default:
-			patterns = append(patterns, "GET "+path)
-		}
-	}
-	require.Empty(t, httpapi.Classes().Faults(patterns), "see scheduler/httpapi/classes.go")
 }
 
 func TestWritesToTheSchedulersOwnKeysAreChanges(t *testing.T) {

@@ -159,7 +159,7 @@ func (s *Server) Start(ctx context.Context) (err error) {
 	member.Quota, member.Lease, member.Watch = s.cfg.QuotaBackendBytes, s.cfg.LeaderLease, s.metrics.Watch()
 	member.MaxConnections, member.AllowedHosts = s.cfg.MaxConnections, s.cfg.AllowedHosts
 	member.Wall, member.Monotonic = s.cfg.Clocks.Wall, s.cfg.Clocks.Monotonic
-	node, err := meta.Start(ctx, member)
+	node, err := s.startMember(ctx, member)
 	if err != nil {
 		s.metrics.Unregister(s.cfg.Registry)
 		return err

@@ -30,6 +30,7 @@ func auditLogCommand(opts *options) *cobra.Command {
 
 Each store and scheduler records the changes that it makes. This command merges their
 records. The exit code is 1 if some are missing, for example because a store is down.
+Notes name records that are gone for good, such as those of a replaced scheduler.
 
 The outcome is applied, rejected, failed (a part may be applied), or unknown (the
 change still runs, or its process ended). Programs repeat some requests, such as those
@@ -50,7 +51,13 @@ of backups: their outcome is requested, and a record stands for up to a minute.`
 				if q.Since = pd.Now().Add(-since); until > 0 {
 					q.Until = pd.Now().Add(-until)
 				}
-				return opts.showTrails(cmd, readTrails(ctx, pd, group.Members, q), q.Refusals)
+				all := readTrails(ctx, pd, group.Members, q)
+				changes := all
+				if q.Refusals || until > 0 { // a later removal takes the records of this time with it, too
+					changes = readTrails(ctx, pd, group.Members, audit.Query{Since: q.Since})
+				}
+				all.noteRemovals(changes.Records)
+				return opts.showTrails(cmd, all, q.Refusals)
 			})
 		},
 	}
@@ -66,6 +73,8 @@ type trails struct {
 	Records []trailRecord `json:"records"`
 	// Missing says which records may be missing, and why.
 	Missing []string `json:"missing"`
+	// Notes name the records that are gone for a known reason. No repetition would find them.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // trailRecord is a record with the store or the scheduler that has written it.
@@ -85,8 +94,38 @@ func (all *trails) add(process string, e audit.Excerpt, err error) {
 	if e.Unreadable > 0 {
 		all.Missing = append(all.Missing, fmt.Sprintf("%s has lines that are no records: %d", process, e.Unreadable))
 	}
+	if e.Torn > 0 {
+		all.Notes = append(all.Notes, fmt.Sprintf("%s has %s that a crash or a full disk has cut off; its log has the "+
+			"records that it could not write", process, form.Count(e.Torn, "line")))
+	}
+	if !e.Begins.IsZero() {
+		all.Notes = append(all.Notes, fmt.Sprintf("the trail of %s begins at %s: rotation deletes earlier records", process,
+			e.Begins.Local().Format(time.DateTime)))
+	}
 	for _, r := range e.Records {
 		all.Records = append(all.Records, trailRecord{process, r})
+	}
+}
+
+// noteRemovals adds a note for each change that has taken a process, and so its trail, out of the cluster.
+func (all *trails) noteRemovals(changes []trailRecord) {
+	for _, r := range changes {
+		var what string
+		switch action := r.Action; {
+		case r.Outcome != audit.Applied && r.Outcome != audit.Unknown:
+			continue
+		case action == audit.Recover, action == audit.Force:
+			what = r.Process + " began a new group: the records of the lost schedulers are not shown"
+		case action == audit.Join:
+			what = r.Process + " joined: the records of any scheduler that it replaces are not shown"
+		case strings.HasPrefix(action, "DELETE "+api.Prefix+"/members/"), action == "/etcdserverpb.Cluster/MemberRemove":
+			what = "a scheduler was removed: its records are not shown"
+		case action == "DELETE "+api.Prefix+"/stores/remove-tombstone":
+			what = "the removed stores were forgotten: their records are not shown"
+		default:
+			continue
+		}
+		all.Notes = append(all.Notes, fmt.Sprintf("at %s, %s", r.Time.Local().Format(time.DateTime), what))
 	}
 }
 
@@ -109,8 +148,9 @@ func readTrails(ctx context.Context, pd *pdapi.Client, members []api.Member, q a
 			ask("scheduler "+m.Name, func(e *audit.Excerpt) error { return pd.AuditTrail(ctx, m, q, e) })
 		}
 	}
-	stores, unlisted := pd.Stores(ctx)
+	stores, unlisted := pd.AllStores(ctx)
 	servers := statusServers{addresses: make(map[uint64]string), security: pd.Security(), http: pd.Security().HTTPClient()}
+	listed := len(stores)
 	stores = slices.DeleteFunc(stores, func(s api.Store) bool { return s.Store.State == metapb.StoreState_Tombstone })
 	for _, s := range stores {
 		servers.addresses[s.Store.Id] = s.Store.StatusAddress
@@ -124,6 +164,10 @@ func readTrails(ctx context.Context, pd *pdapi.Client, members []api.Member, q a
 	if unlisted != nil {
 		all.Missing = append(all.Missing, "the stores are not known: "+unlisted.Error())
 	}
+	if removed := listed - len(stores); removed > 0 {
+		all.Notes = append(all.Notes, "the records of "+form.Count(removed, "removed store")+" are not shown")
+	}
+	slices.Sort(all.Notes)
 	slices.Sort(all.Missing)
 	slices.SortStableFunc(all.Records, func(a, b trailRecord) int { return a.Time.Compare(b.Time) })
 	return all
@@ -150,6 +194,11 @@ func (o *options) showTrails(cmd *cobra.Command, all trails, refusals bool) erro
 			t.AppendRow(append(row, r.request()))
 		}
 	})
+	if o.output != asJSON {
+		for _, note := range all.Notes {
+			cmd.PrintErrln("note:", oneLine(note))
+		}
+	}
 	if err == nil && len(all.Missing) > 0 {
 		return errors.Errorf("the audit log is incomplete:\n  %s", form.Printable(strings.Join(all.Missing, "\n  ")))
 	}
@@ -163,7 +212,7 @@ func (r *trailRecord) request() string {
 		first = method + " " + r.Object
 	}
 	lines := broken(oneLine(first))
-	for _, part := range [][2]string{{"new", r.New}, {"old", r.Old}, {"error", r.Reason}} {
+	for _, part := range [][2]string{{"new", r.New}, {"old", r.Old}, {"applied", r.Applied}, {"error", r.Reason}} {
 		if part[1] != "" {
 			lines = append(lines, broken(part[0]+": "+oneLine(part[1]))...)
 		}

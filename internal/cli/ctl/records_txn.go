@@ -18,6 +18,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/rpc"
 )
 
 // txnRecords accesses the keys of transactions for one command. All reads of the command see one snapshot,
@@ -45,7 +46,7 @@ func (t *txnRecords) snapshot(ctx context.Context) (*txnsnapshot.KVSnapshot, err
 		}
 		t.at, t.held = at, time.Now().Add(barrierAfter)
 	case time.Now().After(t.held):
-		least, err := t.client.GetPDClient().UpdateServiceGCSafePoint(ctx, fmt.Sprintf("shoal-ctl-%d", t.at),
+		least, err := t.client.GetPDClient().UpdateServiceGCSafePoint(rpc.Optional(ctx), fmt.Sprintf("shoal-ctl-%d", t.at),
 			int64(barrierFor/time.Second), t.at)
 		// Without the right admin the command reads on like any client: stores refuse a snapshot that gc has
 		// passed.

@@ -177,6 +177,7 @@ func force(w http.ResponseWriter, r *http.Request, to Recovery) {
 		http.Error(w, fmt.Sprintf("the body must be a list of orders: %v", err), http.StatusBadRequest)
 		return
 	}
+	audit.Decoded(r, orders)
 	writeJSON(w, to.Recover(r.Context(), orders))
 }
 

@@ -80,6 +80,12 @@ func TestGrantsForChangesAndBulkLoads(t *testing.T) {
 	c.Run("ctl", "kv", "put", "a", "transaction", "--keyspace", "shop", "--txn")
 	awaitChange(ctx, t, txn, "a", "transaction")
 
+	const barrier = "UpdateServiceGCSafePoint"
+	require.NotContains(t, c.Run("ctl", "access", "list", "-o", "json"), barrier, "these watchers lack no grant")
+	_, err = c.watch(ctx, watch.Options{Keyspace: "shop", Txn: true, ID: "held", Hold: time.Hour})
+	require.ErrorContains(t, err, denied)
+	require.Contains(t, c.Run("ctl", "access", "list", "-o", "json"), barrier)
+
 	_, err = c.watch(ctx, watch.Options{Keyspace: "bank"})
 	require.ErrorContains(t, err, denied+"open keyspace 'bank'")
 	everything, err := c.watch(ctx, watch.Options{})
