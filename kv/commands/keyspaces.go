@@ -85,6 +85,12 @@ func (t *KeyspaceTable) Archived() (ids []uint32) {
 	return ids
 }
 
+// Full reports whether a key, or the stored form of a key, belongs to a keyspace that has used up its quota.
+func (t *KeyspaceTable) Full(key []byte) bool {
+	id, ok := keyspace.IDOf(key)
+	return ok && t != nil && t.quotas[id] != nil && t.quotas[id].Full
+}
+
 // CheckKept returns an error for a key of a keyspace that is deleted, or is being deleted. Any part of its
 // keys may be missing, so even the answers that a disabled keyspace still gives could be wrong: a committed
 // transaction would seem rolled back, and a backup would seem complete.

@@ -58,6 +58,21 @@ func (n *Node) keyspaceName(id uint32) string {
 	return ""
 }
 
+// countFullKeyspaces keeps the sizes of full keyspaces exact until ctx ends, so that deletions open them.
+func (n *Node) countFullKeyspaces(ctx context.Context) {
+	for pause(ctx, n.cfg.Raftstore.StoreHeartbeatInterval.Duration) {
+		table := n.keyspaces.restrictions.Table()
+		if table == nil {
+			continue
+		}
+		for _, r := range n.leading() {
+			if table.Full(r.StartKey) {
+				n.store.CountExactly(r.Id)
+			}
+		}
+	}
+}
+
 const (
 	// purgeEvery is the interval of the looks for keys of deleted keyspaces while one is being deleted.
 	// Otherwise only leftovers can appear, and the interval is leftoversEvery.

@@ -284,6 +284,7 @@ func (n *Node) startWorkers(pins *files.Pins, reg prometheus.Registerer) {
 	n.workers.run(n.keepRecord)
 	n.workers.run(n.atHeartbeats)
 	n.workers.run(n.collectTables)
+	n.workers.run(n.countFullKeyspaces)
 	n.workers.run(n.purgeKeyspaces)
 	n.workers.run(n.eraseKeyspaces)
 	n.workers.run(n.engines.collectLog)

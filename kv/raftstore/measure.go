@@ -20,7 +20,7 @@ func (d *Disk) measure(t machine.MeasureRegion, pace snapfile.Pace) (found machi
 	found.Task = t
 	snap := d.Data.NewSnapshot()
 	defer func() { _ = snap.Close() }()
-	if sizer, ok := d.Data.(engine.Sizer); ok && t.Background {
+	if sizer, ok := d.Data.(engine.Sizer); ok && t.Background && !t.Exact {
 		tables := tableSize{sizer: sizer, snap: snap}
 		size, ok, err := tables.ofRegion(t.Region)
 		found.Failed = pace != nil && pace(tables.cost) != nil

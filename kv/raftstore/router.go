@@ -240,6 +240,11 @@ func (r *Router) CompactLog(regionID uint64) {
 	r.owner(regionID).tryPut(machine.CompactLog{RegionID: regionID})
 }
 
+// CountExactly asks a leader to read its region's size if that may have changed. The request may be lost.
+func (r *Router) CountExactly(regionID uint64) {
+	r.owner(regionID).tryPut(machine.CountExactly{RegionID: regionID})
+}
+
 // Recover makes a survivor of a lost majority its region's only member. Its Done is called exactly once.
 func (r *Router) Recover(f *apply.RecoverRequest) {
 	if !r.owner(f.RegionID).put(machine.Recover{RecoverRequest: f}) {

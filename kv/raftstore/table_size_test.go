@@ -130,3 +130,11 @@ func TestRegionsNearTheirLimitAreRead(t *testing.T) {
 		require.Len(t, found.Keys, splits)
 	}
 }
+
+func TestAnExactCountIgnoresTheTables(t *testing.T) {
+	r := newLargeRegion(t)
+	r.each(12_000, 12_500, 1, func(b engine.Batch, key []byte) { b.Delete(engine.Default, key) })
+	estimate, _ := r.measure(true, 1<<30)
+	estimate.Task.Exact = true
+	require.EqualValues(t, largePairs-500, measure(t, &raftstore.Disk{Data: r.db}, estimate.Task).Count)
+}

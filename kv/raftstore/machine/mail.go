@@ -12,8 +12,8 @@ import (
 )
 
 // Mail is a message to a machine, and Addressed is mail from one machine to another of the same store.
-// Package apply declares both, because it sends mail and must not import this package. Step and
-// CompactLog may be dropped. Propose, Read and Admin may be rejected. All other mail must arrive.
+// Package apply declares both, because it sends mail and must not import this package. Step, CompactLog
+// and CountExactly may be dropped. Propose, Read and Admin may be rejected. All other mail must arrive.
 type (
 	Mail      = apply.Mail
 	Addressed = apply.Addressed
@@ -113,6 +113,8 @@ type (
 		Size, Count uint64
 		Keys        [][]byte
 	}
+	// CountExactly means that clients wait for the region to shrink, because its keyspace is full.
+	CountExactly struct{ RegionID uint64 }
 	// Estimated contains the size that a heartbeat has reported because the leader did not know it.
 	Estimated struct{ RegionID, PeerID, Version, Size, Keys uint64 }
 	// rangeConflict means that a peer of another region waits for a part of this region's range
@@ -195,6 +197,7 @@ func (initSplitPeer) IsMail()  {}
 func (rangeConflict) IsMail()  {}
 func (Measured) IsMail()       {}
 func (SplitIDs) IsMail()       {}
+func (CountExactly) IsMail()   {}
 func (Estimated) IsMail()      {}
 func (regionSplit) IsMail()    {}
 func (storeAlive) IsMail()     {}
@@ -336,12 +339,13 @@ type (
 	SyncState struct{ RegionID, PeerID, CompactTo uint64 }
 	// MeasureRegion finds a region's size and split keys. Measured always answers it. If Half is true, the only
 	// split key is the middle of the region, whatever its size. If Background is true, other work has priority,
-	// and a size far below the limits may come from the properties of the engine's tables.
+	// and a size far below the limits may come from the properties of the engine's tables, unless Exact is true.
 	MeasureRegion struct {
 		RegionID, PeerID uint64
 		Region           *metapb.Region
 		Limits           SplitLimits
 		Half, Background bool
+		Exact            bool
 		// applied is what the peer had applied before the measurement.
 		applied writes
 	}

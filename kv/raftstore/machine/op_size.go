@@ -21,6 +21,10 @@ import (
 // counts the leader derives the size from the written data. A write may replace a pair, which only a read of
 // the disk would show. So the leader assumes that the same part of the written data replaces other data as
 // before the last count.
+//
+// That is too coarse for a full keyspace. Its team may delete thirty large values among a million small ones,
+// which neither the number of deletions nor the properties of the tables show. So the store keeps sending
+// CountExactly for its regions, and the leader reads each of them again after any write.
 
 // sizeWatch is what a peer knows about its region's size.
 type sizeWatch struct {
@@ -38,6 +42,9 @@ type sizeWatch struct {
 	version uint64
 	// countedAt is the machine's tick at which the last count in the background began, or 0.
 	countedAt uint64
+	// exact is set from the first CountExactly on: an estimate would make the keyspace full again as soon as it
+	// has opened. due is set while the next count must not wait until the size is stale.
+	exact, due bool
 	// measuring is true during a measurement that could not wait for the next count.
 	measuring bool
 	// keys are the split keys, until the region is split.
@@ -129,7 +136,7 @@ func distance(a, b uint64) uint64 { return max(a, b) - min(a, b) }
 func (w *sizeWatch) stale(age uint64) bool {
 	const bytesPerTick = 1 << 10
 	later := w.applied.since(w.counted)
-	return !w.hasCount || later != writes{} && (age >= w.measured.bytes/bytesPerTick ||
+	return w.due || !w.hasCount || later != writes{} && (age >= w.measured.bytes/bytesPerTick ||
 		later.bytes > w.measured.bytes/noticeable || later.keys+later.deletes > w.measured.keys/noticeable)
 }
 
@@ -203,7 +210,7 @@ func (m *RaftMachine) retrySplit(p *peer) {
 func (m *RaftMachine) measure(p *peer, background bool) {
 	m.effects.Jobs = append(m.effects.Jobs, MeasureRegion{
 		RegionID: p.regionID, PeerID: p.id, Region: p.region,
-		Limits: m.cfg.Split, Background: background, applied: p.size.applied,
+		Limits: m.cfg.Split, Background: background, Exact: p.size.exact, applied: p.size.applied,
 	})
 }
 
@@ -236,12 +243,21 @@ func (m *RaftMachine) handleMeasured(mail Measured) {
 		m.noteShrinking(p, before-after)
 	}
 	w.keys = mail.Keys
-	if w.now().differ(p.leading.reportedSize) {
+	w.due = w.due && !mail.Task.Exact
+	if reported := p.leading.reportedSize; w.now().differ(reported) || w.exact && w.now() != reported {
 		p.leading.reportNow = true
 	}
 	m.list(p) // without waking it
 	if len(mail.Keys) > 0 {
 		m.splitLarge(p)
+	}
+}
+
+func (m *RaftMachine) handleCountExactly(mail CountExactly) {
+	if p := m.peers[mail.RegionID]; p != nil && p.isLeader() {
+		w := &p.size
+		w.due = w.due || !w.exact || w.applied != w.counted
+		w.exact = true
 	}
 }
 

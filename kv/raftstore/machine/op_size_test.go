@@ -214,3 +214,30 @@ func TestOverwritesNearTheLimit(t *testing.T) {
 		require.Less(t, truth.bytes, limits.MaxSize+limits.SplitSize/2)
 	}
 }
+
+func TestAFullKeyspaceIsCountedAfterOneDeletion(t *testing.T) {
+	const size, keys = 30 << 20, 10_000
+	g := sizedRig(t)
+	g.run(Measured{Task: g.counting(), Size: size, Count: keys})
+	g.run(CountExactly{RegionID: 1})
+	task := g.counting()
+	require.True(t, task.Exact, "the first count may have been an estimate")
+	g.run(Measured{Task: task, Size: size, Count: keys})
+	for range 20 {
+		g.run(CountExactly{RegionID: 1})
+		g.tick()
+	}
+	require.Empty(t, g.measurements(), "an idle region is not read again")
+
+	body := entry.AppendOp(nil, entry.Delete, engine.Default, []byte("ke"), nil)
+	g.run(Propose{&Proposal{RegionID: 1, Done: ignore, Part: entry.Part{
+		Kind: entry.Write, Epoch: entry.Epoch{Version: 1, ConfVer: 1}, Body: body,
+	}}})
+	g.agree()
+	g.run(CountExactly{RegionID: 1})
+	task = g.counting()
+	g.asked = nil
+	g.run(Measured{Task: task, Size: size - 1<<20, Count: keys - 1})
+	_, hb := g.lastReport()
+	require.EqualValues(t, size-1<<20, hb.Size, "even a small difference is reported at once")
+}

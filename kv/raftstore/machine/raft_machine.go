@@ -201,6 +201,8 @@ func (m *RaftMachine) handle(one Mail) {
 		m.handleInitSplitPeer(mail)
 	case Measured:
 		m.handleMeasured(mail)
+	case CountExactly:
+		m.handleCountExactly(mail)
 	case Estimated:
 		m.handleEstimated(mail)
 	case SplitIDs:
