@@ -11,6 +11,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
@@ -43,6 +44,8 @@ type erasable interface {
 	RemoveOldManifests(ctx context.Context) error
 }
 
+var _ erasable = (*pebbledb.DB)(nil)
+
 // eraser is the state of a store's erasures between two rounds.
 type eraser struct {
 	db     erasable
@@ -57,9 +60,16 @@ type eraser struct {
 	manifestsRemoved bool
 }
 
+// cannotErase reports whether the store has files from which it cannot erase anything. The command that
+// deletes a keyspace names such stores.
+func (n *Node) cannotErase() bool {
+	_, ok := n.engines.dataEngine.(erasable)
+	return !ok && n.cfg.Storage.Engine != config.EngineMem
+}
+
 // eraseKeyspaces erases deleted keyspaces, until ctx ends.
 func (n *Node) eraseKeyspaces(ctx context.Context) {
-	db, ok := n.engines.dataEngine.(*pebbledb.DB)
+	db, ok := n.engines.dataEngine.(erasable)
 	if !ok {
 		return
 	}

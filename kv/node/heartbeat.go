@@ -47,6 +47,7 @@ func (n *Node) describe() registration.Store {
 	n.kind.describe(&self)
 	n.identity.describe(&self)
 	n.keyspaces.describe(&self)
+	self.CannotErase = n.cannotErase()
 	self.Encryption = n.engines.describeEncryption()
 	self.SafePoint = n.safePoint.Load()
 	self.Members, self.Refusals = n.identity.security.MemberNames(), n.grants.refusals.Recent(time.Now())

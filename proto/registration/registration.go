@@ -81,6 +81,8 @@ type Store struct {
 	// of which it has no keys either. A keyspace is in only one of the lists.
 	Archived []uint32 `json:"archived,omitempty"`
 	Purged   []uint32 `json:"purged,omitempty"`
+	// CannotErase is true if the store's engine cannot remove the data of deleted keyspaces from its files.
+	CannotErase bool `json:"cannot_erase,omitempty"`
 	// Activity is nil until the store serves, and from earlier releases.
 	Activity *Activity `json:"activity,omitempty"`
 	// Gone are the holders that this start did not find at their addresses. Unreachable are those whose

@@ -25,6 +25,8 @@ type Keyspace struct {
 	// Usage, and WaitsFor of a keyspace that is being deleted, are only in answers.
 	Usage    KeyspaceUsage `json:"usage,omitzero"`
 	WaitsFor string        `json:"waits_for,omitempty"`
+	// NotErasedOn has, while the keyspace is being deleted, the stores whose files may keep its data.
+	NotErasedOn []uint64 `json:"not_erased_on,omitempty"`
 }
 
 // KeyspaceUsage is the sum of the estimates of a keyspace's regions: one replica, with old versions, before

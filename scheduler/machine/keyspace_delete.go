@@ -89,6 +89,16 @@ func (t *Term) DeletionWaitsFor(id uint32, at Now) string {
 	return ""
 }
 
+// StoresWithoutErasure returns the stores that cannot remove a deleted keyspace's data from their files.
+func (t *Term) StoresWithoutErasure() (ids []uint64) {
+	for _, s := range t.Cluster.Stores() {
+		if s.Self.CannotErase && s.MayComeBack() {
+			ids = append(ids, s.ID())
+		}
+	}
+	return ids
+}
+
 // FinishDeleting performs the next step of a deletion, or returns nil. Call it every UpkeepEvery ticks.
 func (t *Term) FinishDeleting(at Now) (*Save, error) {
 	for _, id := range slices.Sorted(maps.Keys(t.spaces.byID)) {

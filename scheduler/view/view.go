@@ -113,7 +113,7 @@ func (v View) Keyspaces(match func(api.Keyspace) bool) (list []api.Keyspace) {
 		}
 		v.Read(func(m *machine.Term) {
 			if k.Usage = m.KeyspaceUsage(k.ID); k.State == api.KeyspaceArchived {
-				k.WaitsFor = m.DeletionWaitsFor(k.ID, at)
+				k.WaitsFor, k.NotErasedOn = m.DeletionWaitsFor(k.ID, at), m.StoresWithoutErasure()
 			}
 		})
 		list = append(list, k)

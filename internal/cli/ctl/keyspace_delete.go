@@ -43,6 +43,10 @@ Backups keep the data.`,
 			if err != nil {
 				return err
 			}
+			for _, id := range k.NotErasedOn {
+				cmd.PrintErrf("store %d deletes the keys, but its engine cannot erase them from its files: only Pebble can. "+
+					"Replace the store if no copy may remain\n", id)
+			}
 			done := "is being deleted"
 			if !noWait {
 				if err := opts.awaitDeletion(cmd, k.ID); err != nil {
