@@ -38,6 +38,8 @@ type quota struct {
 	requests, reads, writes *Bucket
 	commits                 *commits
 	refused                 func(keyspace string, limit Limit)
+	// deletes slows the transactions without values while the keyspace is full (full_deletes.go).
+	deletes *Bucket
 }
 
 // newQuota keeps the buckets of old, which may be nil, whose rates have not changed.
@@ -58,7 +60,7 @@ func (r *Restrictions) newQuota(k registration.Keyspace, old *quota) *quota {
 		}}
 	}
 	return &quota{
-		Keyspace: k, refused: r.Refused, commits: old.commits,
+		Keyspace: k, refused: r.Refused, commits: old.commits, deletes: r.deletesBucket(k, old.deletes),
 		requests: bucket(old.requests, LimitRequests, k.Limits.Requests, "requests"),
 		reads:    bucket(old.reads, LimitReadBandwidth, k.Limits.ReadBandwidth, "bytes read"),
 		writes:   bucket(old.writes, LimitWriteBandwidth, k.Limits.WriteBandwidth, "bytes written"),
@@ -87,9 +89,13 @@ func (t *KeyspaceTable) checkLimits(q *Applicant, uses *request.Uses) (reads *Bu
 		return nil, nil
 	}
 	var writes *Bucket
-	if uses.Adds > 0 {
+	written := uses.Adds
+	switch {
+	case uses.Adds > 0:
 		writes = k.writes
-	} else if !q.Writes {
+	case k.Full && uses.Prewrite.StartTS != 0:
+		writes, written = k.deletes, sizeOfRecords(uses.Keys)
+	case !q.Writes:
 		reads = k.reads
 	}
 	if !k.commits.admitted(uses.Prewrite) {
@@ -101,7 +107,7 @@ func (t *KeyspaceTable) checkLimits(q *Applicant, uses *request.Uses) (reads *Bu
 		k.commits.admit(uses.Prewrite)
 	}
 	k.requests.Take(max(1, len(uses.Keys)+len(uses.Ranges)))
-	writes.Take(uses.Adds)
+	writes.Take(written)
 	return reads, nil
 }
 
