@@ -333,7 +333,7 @@ func (w *Watcher) Close() error {
 	if w.held {
 		ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
 		defer cancel()
-		_, _ = w.pd.SetBarrier(ctx, w.barrier, w.needed(), w.options.Hold) // otherwise the last one expires
+		_, _ = w.setBarrier(ctx, w.needed(), w.options.Hold) // otherwise the last one expires
 	}
 	w.pd.Close()
 	return nil
@@ -421,12 +421,9 @@ func (w *Watcher) stuck(needed uint64, now time.Time) bool {
 // client may not set one, gc keeps them for its life-time. This is enough for a watcher that is not far
 // behind.
 func (w *Watcher) hold(ctx context.Context, at uint64, barrier bool) (err error) {
-	if w.options.Hold == 0 {
-		ctx = rpc.Optional(ctx)
-	}
 	var least uint64
 	if barrier = barrier && !w.options.NoBarrier; barrier {
-		least, err = w.pd.SetBarrier(ctx, w.barrier, at, max(w.options.Hold, leastHold))
+		least, err = w.setBarrier(ctx, at, max(w.options.Hold, leastHold))
 	}
 	w.mu.Lock()
 	w.held = w.held || barrier && err == nil
@@ -440,4 +437,12 @@ func (w *Watcher) hold(ctx context.Context, at uint64, barrier bool) (err error)
 		return &TooOldError{From: at, SafePoint: least}
 	}
 	return errors.Annotate(err, "old versions cannot be kept")
+}
+
+// setBarrier sets or removes the watcher's barrier. Only a watcher with Hold needs the right to do so.
+func (w *Watcher) setBarrier(ctx context.Context, at uint64, ttl time.Duration) (least uint64, err error) {
+	if w.options.Hold == 0 {
+		ctx = rpc.Optional(ctx)
+	}
+	return w.pd.SetBarrier(ctx, w.barrier, at, ttl)
 }

@@ -57,10 +57,14 @@ func TestGrantsForChangesAndBulkLoads(t *testing.T) {
 	defer cancel()
 	for _, command := range []string{
 		"keyspace create shop", "keyspace create bank", "access grant root admin", "access grant shop read --keyspace shop",
-		"access audit", "access enforce",
+		"access audit",
 	} {
 		c.Run(append([]string{"ctl"}, strings.Fields(command)...)...)
 	}
+	audited, err := c.watch(ctx, watch.Options{Keyspace: "shop", Txn: true})
+	require.NoError(t, err)
+	require.NoError(t, audited.Close(), "it got a barrier, and removes it")
+	c.Run("ctl", "access", "enforce")
 	const denied = "permission denied: certificate 'shop' may not "
 	put := func() string {
 		out, _ := c.asShop("kv", "put", "a", "v", "--keyspace", "shop")
