@@ -18,7 +18,8 @@ func TestTheMasterKeyOfARunningSchedulerIsChecked(t *testing.T) {
 	cfg.Encryption = testkeys.Config(t, "a", "")
 	s := schedulertest.Start(t, cfg)
 	require.NoError(t, os.Rename(testkeys.File(t, "b"), cfg.Encryption.MasterKey.Path))
-	require.Eventually(t, func() bool { return s.CheckNextStart(t.Context(), cfg) != nil }, time.Minute, 50*time.Millisecond)
+	require.Eventually(t, func() bool { return s.CheckNextStart(t.Context(), cfg) != nil }, time.Minute,
+		50*time.Millisecond)
 	require.ErrorContains(t, server.Check(cfg), "needs the master key")
 
 	cfg.Encryption = testkeys.Config(t, "b", "a")
