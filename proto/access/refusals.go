@@ -96,11 +96,21 @@ func (r *Refusals) place(kind refusalKind, asMember bool, now time.Time) refusal
 	switch {
 	case listed < limit || r.kinds[kind] != nil:
 	case now.Unix()-oldest.Last >= int64(replaceable.Seconds()):
-		delete(r.kinds, refusalKind{oldest.Certificate, oldest.May})
+		r.omit(oldest)
 	default:
 		return refusalKind{others, omitted}
 	}
 	return kind
+}
+
+// omit removes a refusal from the list, and counts it among the others. The list would seem complete
+// otherwise.
+func (r *Refusals) omit(of *Refusal) {
+	delete(r.kinds, refusalKind{of.Certificate, of.May})
+	kind := refusalKind{others, omitted}
+	rest := cmp.Or(r.kinds[kind], &Refusal{Certificate: others, May: omitted})
+	rest.Count, rest.Last = rest.Count+of.Count, max(rest.Last, of.Last)
+	r.kinds[kind] = rest
 }
 
 // shortened returns the beginning of a text. It is a copy, which keeps no long text in memory.

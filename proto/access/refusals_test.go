@@ -52,3 +52,15 @@ func TestALargeDescriptionIsShortened(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, registration.Store{Level: 3, Refusals: []access.Refusal{member}}, got)
 }
+
+func TestAReplacedRefusalIsStillCounted(t *testing.T) {
+	var r access.Refusals
+	now := time.Unix(1000, 0)
+	for i := range 55 {
+		now = now.Add(2 * time.Second)
+		r.Note(&access.DeniedError{Certificate: fmt.Sprint("app", i), May: "read"}, false, now)
+	}
+	first := r.Recent(now)[0]
+	require.Equal(t, "(others)", first.Certificate)
+	require.EqualValues(t, 5, first.Count)
+}
