@@ -278,8 +278,8 @@ var bugs = []bug{
 	},
 	{
 		name: "leader-key-removed-within-its-lease", pitfall: "P1", file: "scheduler/election/election.go",
-		old:    `return l.Now.Sub(c.since) > c.Lease+c.Lease/driftShare`,
-		broken: `return true`,
+		old:    `return l.Now.Sub(c.since) > lease+lease/driftShare`,
+		broken: `return lease > 0`,
 	},
 	{
 		name: "scheduler-lease-too-long", pitfall: "P1", file: "scheduler/election/election.go",

@@ -48,7 +48,7 @@ const (
 	founderID      = 191
 	clusterID      = 7
 	// schedulerLease and timestampWindow are the product's defaults.
-	schedulerLease  = 3 * time.Second
+	schedulerLease  = election.DefaultLease
 	timestampWindow = 3 * time.Second
 	// founding limits the time for the group's answers before a store exists.
 	founding = 30 * time.Second

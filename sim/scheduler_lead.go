@@ -31,7 +31,7 @@ func (s *scheduler) campaign() {
 	e, key := s.g.etcd, s.key
 	again := func() { s.p.After(campaignEvery, s.campaign) }
 	look := election.Look{
-		Held: key.revision != 0, Revision: key.revision, Own: key.holder == s,
+		Held: key.revision != 0, Revision: key.revision, Own: key.holder == s, Lease: schedulerLease,
 		LeadsEtcd: s.leadsEtcd, Moved: s.looked != s.moves, Now: s.now(),
 	}
 	s.looked = s.moves
@@ -84,7 +84,7 @@ func (t *schedulerTerm) renew() {
 	s, e := t.s, t.s.g.etcd
 	asked, moves := s.now(), s.moves
 	again := func() {
-		if t.holds() {
+		if !election.Abandoned(t.end, s.now()) {
 			s.p.After(renewEvery, t.renew)
 		} else {
 			t.lose("the lease ran out")
@@ -93,7 +93,7 @@ func (t *schedulerTerm) renew() {
 	var r election.Renewal
 	var next func()
 	ask := func(do func() any, learn func(any)) {
-		e.ask(s, 2*renewEvery, do, func(res any) {
+		e.ask(s, schedulerLease/2, do, func(res any) {
 			if res == nil {
 				again()
 				return

@@ -12,9 +12,27 @@
 // deletes the key as soon as the lease behind it must have expired. The old leader's last renewal began
 // before this member's etcd was elected, or before this member saw the key. One lease after both events the
 // lease has expired, if the clocks run at about the same speed.
+//
+// This argument does not depend on why or how soon etcd has elected another leader, so it also holds for a
+// leader that is only paused or cut off. It does depend on the length of the old leader's lease, which the
+// leader key therefore contains.
 package election
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
+
+const (
+	// DefaultLease is most of the time for which the death of a leader stops all transactions. Some clients give
+	// up after 4 s without a timestamp.
+	DefaultLease = 2 * time.Second
+	// earlierLease is the default of the releases whose leader key contains no lease. Such a member waits for its
+	// own lease, so DefaultLease must not be longer.
+	earlierLease = 3 * time.Second
+	// lateRenewal is how long a leader tries to renew a lease that has expired.
+	lateRenewal = time.Second
+)
 
 // driftShare determines the part of a lease that members wait in addition, because clocks differ in speed.
 // With a quarter, one clock may be a tenth too slow and the other a tenth too fast.
@@ -30,6 +48,11 @@ func Extended(end, asked time.Time, lease time.Duration) time.Time {
 	return next
 }
 
+// Abandoned reports whether a leader must end its term, because its lease ended too long ago. A leader issues
+// nothing after the end of its lease, but a late renewal still proves that the leader key has been its own
+// throughout. So a slow sync delays timestamps, and does not make the leader drop its view of the cluster.
+func Abandoned(end, now time.Time) bool { return !now.Before(end.Add(lateRenewal)) }
+
 // Begun returns the end of a first lease that was requested at asked.
 func Begun(asked time.Time, lease time.Duration) time.Time { return asked.Add(lease) }
 
@@ -38,6 +61,8 @@ type Look struct {
 	// Held is true if the key exists; Revision is the revision that created it.
 	Held     bool
 	Revision int64
+	// Lease is the lease of the key's holder; 0 if the holder runs an earlier release.
+	Lease time.Duration
 	// Own is true if the key names this member. Stranger is true if it names a former member.
 	Own, Stranger bool
 	// LeadsEtcd is true if this member's etcd leads its group. Moved is true if the etcd leader has changed
@@ -61,7 +86,7 @@ const (
 
 // Candidate is a member that campaigns. It reads the leader key regularly.
 type Candidate struct {
-	// Lease is how long a leader may lead without renewing its lease.
+	// Lease is this member's own lease. A holder of an earlier release has the same one, or its default.
 	Lease time.Duration
 	// seen is the revision of another member's key, and since is the time from which this member has seen it
 	// while its own etcd led without interruption. seen is 0 if there is no such key.
@@ -98,5 +123,6 @@ func (c *Candidate) outwaited(l Look) bool {
 		c.seen, c.since = l.Revision, l.Now
 		return false
 	}
-	return l.Now.Sub(c.since) > c.Lease+c.Lease/driftShare
+	lease := cmp.Or(l.Lease, max(c.Lease, earlierLease))
+	return l.Now.Sub(c.since) > lease+lease/driftShare
 }

@@ -1,6 +1,7 @@
 package election
 
 import (
+	"cmp"
 	"testing"
 	"time"
 
@@ -71,10 +72,12 @@ func TestNobodyIsDeposedWithinItsLease(t *testing.T) {
 		asked := rapid.Int64Range(0, int64(10*time.Second)).Draw(r, "asked")
 		elected := asked + rapid.Int64Range(0, int64(2*time.Second)).Draw(r, "elected after")
 		at := func(trueTime int64, rate float64) time.Time { return t0.Add(time.Duration(float64(trueTime) * rate)) }
-		end := Extended(t0, at(asked, holder), lease)
-		c := Candidate{Lease: lease}
+		// A holder whose key names no lease has the default of its release.
+		named := time.Duration(rapid.IntRange(0, 10).Draw(r, "lease in the key")) * time.Second
+		end := Extended(t0, at(asked, holder), cmp.Or(named, 3*time.Second))
+		c := Candidate{Lease: DefaultLease}
 		for now := elected; now < int64(time.Minute); now += rapid.Int64Range(1, int64(time.Second)).Draw(r, "next look") {
-			if c.Decide(Look{Held: true, Revision: 5, LeadsEtcd: true, Now: at(now, candidate)}) == Remove {
+			if c.Decide(Look{Held: true, Revision: 5, Lease: named, LeadsEtcd: true, Now: at(now, candidate)}) == Remove {
 				require.False(r, at(now, holder).Before(end), "%s left", end.Sub(at(now, holder)))
 				return
 			}
@@ -111,4 +114,13 @@ func TestRenewalNeedsTheKeyAndTheLeadOfEtcd(t *testing.T) {
 	step, why := (&Renewal{Read: true}).Next()
 	require.Equal(t, Resign, step)
 	require.Equal(t, "the leader key was taken away", why)
+}
+
+// The shorter lease is safe beside earlier releases, and a term survives the same stalls as theirs.
+func TestDefaultLease(t *testing.T) {
+	require.LessOrEqual(t, DefaultLease, earlierLease)
+	end := Begun(t0, DefaultLease)
+	require.False(t, Abandoned(end, t0.Add(earlierLease-1)))
+	require.True(t, Abandoned(end, t0.Add(earlierLease)))
+	require.True(t, Abandoned(time.Time{}, t0), "a lost lease")
 }

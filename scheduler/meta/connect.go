@@ -85,7 +85,7 @@ func memberTransports(server any) ([]*http.Transport, error) {
 	return found, nil
 }
 
-// fieldOf returns the *T in an unexported field of an etcd server.
+// fieldOf returns the *T in an unexported field of an etcd server, or the address of a field of type T.
 func fieldOf[T any](server any, path ...string) (*T, error) {
 	v := reflect.ValueOf(server)
 	for _, name := range path {
@@ -96,6 +96,9 @@ func fieldOf[T any](server any, path ...string) (*T, error) {
 			return nil, errors.Errorf("this version of etcd has no %v", path)
 		}
 		v = v.FieldByName(name)
+	}
+	if v.CanAddr() && v.Type() == reflect.TypeFor[T]() {
+		v = v.Addr()
 	}
 	if v.Kind() == reflect.Interface {
 		v = v.Elem()

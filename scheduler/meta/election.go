@@ -22,6 +22,13 @@ const (
 	electionCallBy = 3 * time.Second
 )
 
+// leaderRecord is the value of the leader key.
+type leaderRecord struct {
+	MemberInfo
+	// Lease is the holder's lease. Releases before 0.5.0 neither write nor read it.
+	Lease time.Duration `json:"lease,omitempty"`
+}
+
 // Leader returns the scheduler group's leader as this member last saw it; false if it knows of none.
 func (n *Member) Leader() (MemberInfo, bool) {
 	if m := n.leader.Load(); m != nil {
@@ -78,16 +85,16 @@ func (n *Member) tryCampaign(ctx context.Context) (*Leadership, error) {
 	var look election.Look
 	var other *MemberInfo
 	if len(res.Kvs) > 0 {
-		var holder MemberInfo
+		var holder leaderRecord
 		if err := json.Unmarshal(res.Kvs[0].Value, &holder); err != nil {
 			return nil, errors.Annotate(err, "decode the leader key")
 		}
 		look = election.Look{
 			Held: true, Revision: res.Kvs[0].CreateRevision, Own: holder.ID == n.self.ID,
-			Stranger: !n.isMember(holder.ID),
+			Stranger: !n.isMember(holder.ID), Lease: holder.Lease,
 		}
 		if !look.Own {
-			other = &holder
+			other = &holder.MemberInfo
 		}
 	}
 	n.leader.Store(other)
@@ -137,7 +144,7 @@ func (n *Member) takeLead(ctx context.Context) (*Leadership, error) {
 	if err != nil {
 		return nil, errors.Annotate(err, "grant a lease")
 	}
-	value, err := json.Marshal(n.self)
+	value, err := json.Marshal(leaderRecord{n.self, n.cfg.Lease})
 	if err != nil {
 		return nil, errors.Trace(err)
 	}

@@ -90,11 +90,11 @@ func (l *Leadership) extend(asked time.Time) {
 	l.end.CompareAndSwap(old, &end) // unless the leadership was lost in the meantime
 }
 
-// renew keeps the lease alive until the leadership is lost. Possible reasons: the lease has expired, the
+// renew keeps the lease alive until the leadership is lost. Possible reasons: the lease stays expired, the
 // leader key was deleted, or another member leads etcd.
 func (l *Leadership) renew() {
-	every := l.node.cfg.Lease / renewalsPerLease
-	tick := time.NewTicker(every)
+	lease := l.node.cfg.Lease
+	tick := time.NewTicker(lease / renewalsPerLease)
 	defer tick.Stop()
 	for {
 		moved := l.node.etcd.Server.LeaderChangedNotify()
@@ -105,7 +105,7 @@ func (l *Leadership) renew() {
 		case <-tick.C:
 		}
 		asked := l.node.cfg.Monotonic()
-		ctx, cancel := context.WithTimeout(context.Background(), 2*every)
+		ctx, cancel := context.WithTimeout(context.Background(), lease/2)
 		err := l.renewOnce(ctx)
 		cancel()
 		if l.node.cfg.Watch.Renewed != nil {
@@ -119,7 +119,7 @@ func (l *Leadership) renew() {
 		default:
 			l.node.cfg.Logger.Warn("the leader's lease was not renewed", zap.Error(err))
 		}
-		if !l.Holds() {
+		if election.Abandoned(l.End(), l.node.cfg.Monotonic()) {
 			l.lose("the lease ran out")
 			return
 		}

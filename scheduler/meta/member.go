@@ -15,9 +15,9 @@
 //  4. If the lease cannot be renewed in time, or a write fails, the Leadership has ended; Campaign
 //     begins again.
 //
-// After the death of a leader, the group has no leader for this long: etcd elects a leader within one to two
-// election timeouts, and this member waits for one more lease before it takes over. A leader that resigns is
-// replaced at once.
+// After the death of a leader, etcd elects another one: within a few ticks if the connections are broken
+// (failover.go), and otherwise within one to two election timeouts. The elected member then waits for the
+// end of the dead leader's lease. A leader that resigns is replaced at once.
 //
 // If a write fails, and not because of the guard, its outcome is undetermined. To keep memory and durable
 // data equal, every failed write ends the leadership, and the next term reads the data again.
@@ -35,6 +35,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -144,6 +145,7 @@ type Member struct {
 	cfg        Config
 	etcd       *embed.Etcd
 	client     *clientv3.Client
+	database   database
 	ports      ports
 	closing    atomic.Bool
 	forced     atomic.Bool
@@ -224,38 +226,58 @@ func Start(ctx context.Context, cfg Config) (*Member, error) {
 		n.ports.close()
 		return nil, errors.Annotate(err, "start etcd")
 	}
-	n.connectSecurely()
-	n.client = v3client.New(n.etcd.Server)
-	if cfg.Opened != nil {
-		cfg.Opened(n.readWhileStarting)
-	}
-	n.servePeers()
-	n.ctx, n.cancel = context.WithCancel(context.Background())
-	n.watching.Go(func() { n.followAddresses(n.ctx) })
-	if err = n.awaitEtcd(ctx, g.size == 1); err != nil {
-		n.cancel()
-		n.watching.Wait()
-		n.etcd.Server.HardStop() // a server that was never ready does not stop gracefully
-		n.stopEtcd()
+	if err := n.begin(ctx, g.size == 1, noData != nil); err != nil {
 		return nil, err
 	}
-	if err = n.startEncryption(ctx, noData != nil); err == nil {
+	return n, nil
+}
+
+// begin makes a member serve whose etcd has just started. isNew means that this start has created the
+// member's data. After an error, the member is stopped.
+func (n *Member) begin(ctx context.Context, alone, isNew bool) (err error) {
+	n.ctx, n.cancel = context.WithCancel(context.Background())
+	if err := n.database.hold(n.etcd.Server); err != nil {
+		n.abort()
+		return err
+	}
+	ctx, endStart := context.WithCancel(ctx)
+	defer endStart()
+	n.watching.Go(func() { n.watch(endStart) })
+	n.connectSecurely()
+	n.client = v3client.New(n.etcd.Server)
+	if n.cfg.Opened != nil {
+		n.cfg.Opened(n.readWhileStarting)
+	}
+	n.servePeers()
+	n.watching.Go(func() { n.followAddresses(n.ctx) })
+	if err = n.awaitEtcd(ctx, alone); err != nil {
+		err = n.whyNotStarted(err)
+		n.abort()
+		return err
+	}
+	if err = n.startEncryption(ctx, isNew); err == nil {
 		err = n.promote(ctx)
 	}
 	n.awaitRegistration(ctx)
-	n.self = memberOf(n.etcd.Server.Cluster().Member(n.etcd.Server.MemberID()))
+	self := n.etcd.Server.Cluster().Member(n.etcd.Server.MemberID())
+	if self == nil {
+		n.Close()
+		return errRemoved
+	}
+	n.self = memberOf(self)
 	n.serveClients()
 	if err == nil {
 		n.clusterID, err = n.initClusterID(ctx)
 	}
 	if err != nil {
+		err = n.whyNotStarted(err)
 		n.Close()
-		return nil, err
+		return err
 	}
 	n.watching.Go(n.watchSpace)
 	n.watching.Go(n.watchKeys)
-	n.watching.Go(n.watch)
-	return n, nil
+	n.watching.Go(n.watchLeader)
+	return nil
 }
 
 // Joined reports whether this start has added the member to a running group.
@@ -289,7 +311,9 @@ func (n *Member) awaitEtcd(ctx context.Context, alone bool) error {
 
 // promote makes a member that has joined a voter, as soon as it has the group's data.
 func (n *Member) promote(ctx context.Context) error {
-	for n.etcd.Server.IsLearner() {
+	// etcd's own IsLearner panics if the member has been removed.
+	isLearner := func(m MemberInfo) bool { return m.Learner && m.ID == uint64(n.etcd.Server.MemberID()) }
+	for slices.ContainsFunc(n.Members(), isLearner) {
 		_, err := n.client.MemberPromote(ctx, uint64(n.etcd.Server.MemberID()))
 		select {
 		case <-ctx.Done():
@@ -308,15 +332,6 @@ func (n *Member) electAlone(ctx context.Context) {
 	err := n.etcd.Server.Process(ctx, raftpb.Message{Type: raftpb.MsgTimeoutNow, From: id, To: id})
 	if err != nil && ctx.Err() == nil {
 		n.cfg.Logger.Warn("etcd does not elect itself at once; it will after its election timeout", zap.Error(err))
-	}
-}
-
-// watch reports an error if etcd stops without a request.
-func (n *Member) watch() {
-	select {
-	case <-n.etcd.Server.StopNotify():
-		n.fail(errors.New("etcd stopped: was this member removed from its group?"))
-	case <-n.ctx.Done():
 	}
 }
 
@@ -460,25 +475,6 @@ func (n *Member) Self() MemberInfo { return n.self }
 
 // Err returns a channel that delivers an error if etcd stops without a request.
 func (n *Member) Err() <-chan error { return n.failed }
-
-// Close stops the member and cancels running calls. Resign a Leadership first.
-func (n *Member) Close() {
-	n.cancel()
-	n.watching.Wait()
-	if err := n.client.Close(); err != nil && !errors.ErrorEqual(err, context.Canceled) {
-		n.cfg.Logger.Warn("closing etcd's client", zap.Error(err))
-	}
-	n.stopEtcd()
-}
-
-// stopEtcd first ends the clients' requests, which need etcd. etcd then transfers its leadership to another
-// member.
-func (n *Member) stopEtcd() {
-	n.closing.Store(true)
-	n.ports.stopClients()
-	n.etcd.Close()
-	n.ports.close()
-}
 
 // key returns a key's full name. Names are relative to the cluster's root, except those that begin with a
 // slash: they are for programs that do not know the root.

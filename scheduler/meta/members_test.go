@@ -59,9 +59,10 @@ func TestTheNextLeaderWaitsForTheLeaseOfTheLast(t *testing.T) {
 	next.Resign()
 }
 
-// A removed member stops and reports the reason.
+// A removed member stops and reports the reason, also when it is started again.
 func TestARemovedMemberStops(t *testing.T) {
-	all := startThree(t, func(*meta.Config) {})
+	cfgs := map[string]meta.Config{}
+	all := startThree(t, func(c *meta.Config) { cfgs[c.Name] = *c })
 	leader, others := etcdLeader(t, all...)
 	ctx, cancel := context.WithTimeout(context.Background(), soon)
 	defer cancel()
@@ -76,9 +77,19 @@ func TestARemovedMemberStops(t *testing.T) {
 		require.Fail(t, "the removed member goes on")
 	}
 	require.Len(t, leader.Members(), 2)
-	for _, n := range all {
-		n.Close()
-	}
+	defer leader.Close()
+	defer others[1].Close()
+
+	removed := others[0]
+	brief, stop := context.WithTimeout(ctx, 200*time.Millisecond)
+	defer stop()
+	_, err := removed.Campaign(brief)
+	require.ErrorIs(t, err, context.DeadlineExceeded, "the member's readers work until it is closed")
+	removed.Close()
+	_, err = removed.ReadLocal(ctx, "a")
+	require.ErrorContains(t, err, "has stopped")
+	_, err = meta.Start(ctx, cfgs[removed.Self().Name])
+	require.ErrorContains(t, err, "removed from its group")
 }
 
 // A member that has run before cannot start with the name of another one. The check of the configuration also

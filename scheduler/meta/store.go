@@ -60,6 +60,11 @@ func (n *Member) readWhileStarting(ctx context.Context, key string) ([]byte, err
 
 // readApplied reads a key by its full name. It needs no other member.
 func (n *Member) readApplied(ctx context.Context, key string) ([]byte, error) {
+	n.database.reading.RLock()
+	defer n.database.reading.RUnlock()
+	if isClosed(n.database.released) {
+		return nil, errClosed
+	}
 	res, err := n.client.Get(ctx, key, clientv3.WithSerializable())
 	if err != nil || len(res.Kvs) == 0 {
 		return nil, errors.Annotatef(err, "read %s", key)

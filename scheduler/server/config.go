@@ -13,13 +13,13 @@ import (
 	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/scheduler/election"
 	"github.com/shoal-kv/shoal/scheduler/machine"
 	"github.com/shoal-kv/shoal/scheduler/schedule"
 )
 
 const (
 	defaultTSOSaveInterval = 3 * time.Second
-	defaultLeaderLease     = 3 * time.Second
 	minTSOSaveInterval     = 100 * time.Millisecond
 )
 
@@ -66,7 +66,7 @@ type Config struct {
 	// Collecting configures gc.
 	Collecting machine.GCConfig
 	// TSOSaveInterval is how far ahead the bound of timestamps is saved. LeaderLease is how long a leader may
-	// lead without renewing its lease, in whole seconds. Both are 3 s if 0.
+	// lead without renewing its lease, in whole seconds. If 0, they are 3 s and 2 s.
 	TSOSaveInterval, LeaderLease time.Duration
 	// QuotaBackendBytes is the size at which the embedded etcd rejects the writes of other programs;
 	// meta.DefaultQuota if 0.
@@ -144,7 +144,7 @@ func (c Config) check() (Config, error) {
 		c.TSOSaveInterval = defaultTSOSaveInterval
 	}
 	if c.LeaderLease == 0 {
-		c.LeaderLease = defaultLeaderLease
+		c.LeaderLease = election.DefaultLease
 	}
 	if c.Version == "" {
 		c.Version = "None"

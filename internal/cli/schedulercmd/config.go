@@ -14,6 +14,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/scheduler/election"
 	"github.com/shoal-kv/shoal/scheduler/machine"
 	"github.com/shoal-kv/shoal/scheduler/meta"
 	"github.com/shoal-kv/shoal/scheduler/server"
@@ -47,7 +48,8 @@ type Config struct {
 	// cluster only if all answer that they have none either; otherwise it joins, in place of its former self, or
 	// waits.
 	Peers string `toml:"peers"`
-	// Lease is the number of seconds for which a leader may lead without renewing its lease.
+	// Lease is the number of seconds for which a leader may lead without renewing its lease. After its
+	// death, the next leader waits for this time and a quarter more.
 	Lease int64 `toml:"lease"`
 	// TSOSaveInterval is the length of time for which timestamps are reserved in advance.
 	TSOSaveInterval config.Duration `toml:"tso-save-interval"`
@@ -133,7 +135,7 @@ func DefaultConfig() *Config {
 		DataDir:         "data/scheduler",
 		ClientURLs:      "http://127.0.0.1:2379",
 		PeerURLs:        "http://127.0.0.1:2380",
-		Lease:           3,
+		Lease:           int64(election.DefaultLease / time.Second),
 		TSOSaveInterval: config.Duration{Duration: 3 * time.Second},
 		Log:             log.Default(),
 

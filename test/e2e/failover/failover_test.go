@@ -51,6 +51,8 @@ type figures struct {
 	wrong             []string
 	served            [clients]atomic.Int64
 	slowest           time.Duration
+	// first is the first client.
+	first *tikv.KVStore
 }
 
 // record checks an answer against all others and against floor, the largest known value at the time of the
@@ -130,7 +132,7 @@ func (f *figures) ask(ctx context.Context, i int, kv *tikv.KVStore, stores *clie
 			}
 		} else {
 			floor := f.floor(&f.lastStamp)
-			ts, err := kv.GetTimestampWithRetry(tikv.NewBackoffer(limited, int(patience.Milliseconds())), oracle.GlobalTxnScope)
+			ts, err := timestamp(limited, kv)
 			if err != nil {
 				f.complain("client %d: timestamp: %v", i, err)
 			} else {
@@ -140,6 +142,10 @@ func (f *figures) ask(ctx context.Context, i int, kv *tikv.KVStore, stores *clie
 		cancel()
 		f.served[i].Add(1)
 	}
+}
+
+func timestamp(ctx context.Context, kv *tikv.KVStore) (uint64, error) {
+	return kv.GetTimestampWithRetry(tikv.NewBackoffer(ctx, int(patience.Milliseconds())), oracle.GlobalTxnScope)
 }
 
 // startClients runs the clients until stop.
@@ -160,6 +166,9 @@ func startClients(t *testing.T, urls []string) (f *figures, stop func()) {
 		stores, err := client.New(setup, urls, dial, zap.NewNop())
 		require.NoError(t, err)
 		end()
+		if i == 0 {
+			f.first = kv
+		}
 		closers = append(closers, func() { stores.Close(); _ = kv.Close() })
 		running.Go(func() { f.ask(ctx, i, kv, stores) })
 	}

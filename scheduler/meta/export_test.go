@@ -1,0 +1,23 @@
+package meta
+
+import (
+	"encoding/json"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// Crash stops the member without a transfer of etcd's leadership.
+func (n *Member) Crash() {
+	_ = n.client.Close()
+	n.abort()
+}
+
+// LeaveKey writes the leader key of a term with this lease. etcd never lets it expire.
+func (n *Member) LeaveKey(t *testing.T, lease time.Duration) {
+	value, err := json.Marshal(leaderRecord{n.self, lease})
+	require.NoError(t, err)
+	_, err = n.client.Put(t.Context(), n.key(leaderKey), string(value))
+	require.NoError(t, err)
+}

@@ -1,0 +1,51 @@
+//go:build e2e
+
+package meta_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/shoal-kv/shoal/scheduler/meta"
+)
+
+// P1: followers give up a leader whose connections are broken, but still wait for the lease that its key
+// names.
+func TestFollowersReplaceALeaderThatHasCrashed(t *testing.T) {
+	core, logs := observer.New(zap.DebugLevel)
+	mono := &clock{}
+	all := startThree(t, func(cfg *meta.Config) { cfg.Logger, cfg.Monotonic = zap.New(core), mono.now })
+	first, others := etcdLeader(t, all...)
+	defer others[0].Close()
+	defer others[1].Close()
+	l := campaign(t, first)
+	end := l.End().Add(time.Second) // meanwhile the followers notice that they are connected
+	require.Eventually(t, func() bool { return l.End().After(end) || !l.Holds() }, soon, poll)
+	l.Resign()
+	first.LeaveKey(t, time.Hour)
+	first.Crash()
+
+	var second *meta.Member
+	require.Eventually(t, func() bool {
+		for _, n := range others {
+			if leader, _ := n.EtcdLeader(); leader.ID == n.Self().ID {
+				second = n
+			}
+		}
+		return second != nil
+	}, soon, poll)
+	require.NotZero(t, logs.FilterMessageSnippet("forgetting leader").Len(), "raft has waited for its timeout")
+	for range 2 {
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		early, _ := second.Campaign(ctx)
+		cancel()
+		require.Nil(t, early)
+		mono.ahead.Add(int64(time.Hour))
+	}
+	campaign(t, second).Resign()
+}
