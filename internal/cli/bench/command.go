@@ -222,6 +222,7 @@ func show[R shown](out *output, cmd *cobra.Command, args []string, run func(cont
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+	context.AfterFunc(ctx, stop) // a second signal ends the process at once
 	if r, err = run(ctx); err != nil {
 		return r, err
 	}
@@ -238,7 +239,7 @@ func (out *output) run(cmd *cobra.Command, args []string, o *Options,
 	run func(context.Context) (*Result, error),
 ) error {
 	o.Progress = out.progress(cmd)
-	r, err := show(out, cmd, args, run)
+	r, err := show(out, cmd, args, func(ctx context.Context) (*Result, error) { return runOrAbandon(ctx, run) })
 	if err != nil {
 		return err
 	}

@@ -41,6 +41,7 @@ type driver struct {
 	from, until atomic.Int64
 	over        chan struct{} // closed when until is set
 	clients     sync.WaitGroup
+	cancels     []context.CancelFunc // each cancels one client's operations
 }
 
 func newDriver(o Options, w workload) *driver {
@@ -51,8 +52,11 @@ func newDriver(o Options, w workload) *driver {
 func (d *driver) start(w workload) {
 	d.began = time.Now()
 	for id := range d.Clients {
+		// A shared context would be a lock that all clients take for each operation.
+		ctx, cancel := context.WithCancel(context.Background())
+		d.cancels = append(d.cancels, cancel)
 		c := w.client(id)
-		d.clients.Go(func() { d.run(id, c) })
+		d.clients.Go(func() { d.run(ctx, id, c) })
 	}
 }
 
@@ -66,7 +70,19 @@ func (d *driver) end() {
 }
 
 // join waits for the operations under way, however long they take, because they are part of the measurement.
-func (d *driver) join() { d.clients.Wait() }
+// Only after the end of ctx does it cancel them.
+func (d *driver) join(ctx context.Context) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		d.clients.Wait()
+	}()
+	finishes(ctx, done, cancelAfter)
+	for _, cancel := range d.cancels {
+		cancel()
+	}
+	<-done
+}
 
 // now returns the time since the run began; it is never 0.
 func (d *driver) now() int64 { return max(1, int64(time.Since(d.began))) }
@@ -87,8 +103,7 @@ func (d *driver) backlog(now time.Duration) int64 {
 	return max(0, int64(math.Ceil(now.Seconds()*d.Rate))-int64(d.begun.Load()))
 }
 
-func (d *driver) run(id int, c actor) {
-	ctx := context.Background() // the end of the run does not cancel operations
+func (d *driver) run(ctx context.Context, id int, c actor) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -152,7 +167,7 @@ func drive(ctx context.Context, o Options, w workload, servers *servers) *Result
 	wait(ctx, o.Duration)
 	d.end()
 	cpu, memory, synced := usage.end(), usage.memory(), syncsSince(syncs, servers.syncs())
-	d.join()
+	d.join(ctx)
 	stop()
 	watcher.Wait()
 	r := newResult(o, time.Duration(d.until.Load()-d.from.Load()), d.record)

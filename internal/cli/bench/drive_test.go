@@ -62,7 +62,7 @@ func driven(o Options, w *target) (*driver, *Result) {
 	d.start(w)
 	time.Sleep(o.Duration)
 	d.end()
-	d.join()
+	d.join(context.Background())
 	return d, newResult(o, o.Duration, d.record)
 }
 
@@ -139,7 +139,7 @@ func TestOnlyWhatBeganInTimeIsMeasured(t *testing.T) {
 		d.measure()
 		time.Sleep(900 * time.Millisecond) // the fifth is
 		d.end()
-		d.join()
+		d.join(context.Background())
 		total, _ := d.record.sum()
 		require.EqualValues(t, 2, total[0].done, "those that ended at 1.2 and at 1.6 seconds")
 		require.EqualValues(t, 2, total[0].latency.TotalCount(), "those that began then")
@@ -160,7 +160,7 @@ func TestEachSecondIsTold(t *testing.T) {
 		d.measure()
 		time.Sleep(3 * time.Second)
 		d.end()
-		d.join()
+		d.join(context.Background())
 		stop()
 		watcher.Wait()
 		lines := strings.Split(strings.TrimSpace(out.String()), "\n")
@@ -182,4 +182,25 @@ func TestABarIsDrawnOnATerminal(t *testing.T) {
 	require.Equal(t, "\r\x1b[Kmeasuring [###############...............]  50%  3s left"+
 		"\r\x1b[Ka line\n"+
 		"\r\x1b[Kmeasuring [##############################] 100%  0s left\r\x1b[K", out.String())
+}
+
+func TestASignalEndsARunThatGetsNoAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		interrupted := func(operation repeat) (*Result, error) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			return runOrAbandon(ctx, func(ctx context.Context) (*Result, error) {
+				w := repeated{"hang", func(int) repeat { return operation }}
+				return drive(ctx, Options{Clients: 2, Duration: time.Hour}, w, &servers{}), nil
+			})
+		}
+		r, err := interrupted(func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() })
+		require.NoError(t, err)
+		require.InDelta(t, 60, r.Seconds, 0.01)
+
+		answer := make(chan error)
+		defer close(answer)
+		_, err = interrupted(func(context.Context) error { return <-answer })
+		require.ErrorContains(t, err, "interrupted: there is no result")
+	})
 }
