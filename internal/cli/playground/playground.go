@@ -285,6 +285,7 @@ func (p *playground) watch() error {
 			if p.Ready != nil {
 				p.Ready(pd)
 			}
+			p.printStoreIDs(ctx)
 			p.printf("ready: %s\n", pd)
 			first, _, _ := strings.Cut(pd, ",")
 			if p.files.Enabled() {
@@ -313,6 +314,22 @@ func (p *playground) printTable() {
 		t.AppendRow(table.Row{s.name, p.members.pid(s), s.addr, status, s.log})
 	}
 	t.Render()
+}
+
+// printStoreIDs prints the ID of each store. A process gets its name before the scheduler allocates the ID,
+// so a user who kills store-1 would otherwise look for the wrong store.
+func (p *playground) printStoreIDs(ctx context.Context) {
+	all := p.describe()
+	ids, _ := all.storeIDs(ctx) // without an answer, the line is omitted
+	var list []string
+	for _, s := range p.specs {
+		if id := ids[s.name]; id != 0 {
+			list = append(list, fmt.Sprintf("%s is store %d", s.name, id))
+		}
+	}
+	if len(list) > 0 {
+		p.printf("in ctl and the dashboard, %s\n", strings.Join(list, ", "))
+	}
 }
 
 func (p *playground) printf(format string, args ...any) { fmt.Fprintf(p.out, format, args...) }
