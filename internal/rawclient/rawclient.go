@@ -5,6 +5,7 @@ package rawclient
 
 import (
 	"context"
+	"os"
 	"strings"
 
 	"github.com/pingcap/errors"
@@ -138,7 +139,19 @@ func setClientLog(verbose bool) error {
 	// an error instead.
 	logger = logger.WithOptions(zap.WithFatalHook(acceptAll{}))
 	textlog.ReplaceGlobals(logger, &textlog.ZapProperties{Core: logger.Core(), Level: zap.NewAtomicLevel()})
-	return nil
+	return silenceEtcdClient()
+}
+
+// etcdLogLevel is the environment variable with the log level of etcd's client.
+const etcdLogLevel = "ETCD_CLIENT_DEBUG"
+
+// silenceEtcdClient silences the client of etcd with which client-go reads the safe point. It would write a
+// line of JSON to standard error for each retry, and client-go has no option for its logger.
+func silenceEtcdClient() error {
+	if os.Getenv(etcdLogLevel) != "" {
+		return nil
+	}
+	return errors.WithStack(os.Setenv(etcdLogLevel, zap.FatalLevel.String()))
 }
 
 // acceptAll continues after a fatal message.

@@ -108,7 +108,7 @@ func (t *term) command(c *operator.Order) (*pdpb.RegionHeartbeatResponse, error)
 	case c == nil:
 		return nil, nil
 	case c.First:
-		t.log.Info("telling a leader", zap.Uint64("region", c.Region), zap.Uint64("store", c.Leader.GetStoreId()),
+		t.log.Debug("an order is sent to a region's leader", zap.Uint64("region", c.Region), zap.Uint64("store", c.Leader.GetStoreId()),
 			zap.String("operator", c.For))
 	}
 	return wire.Order(c, t.clusterID), nil

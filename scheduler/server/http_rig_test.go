@@ -14,10 +14,13 @@ import (
 
 // newStill starts a scheduler that makes no changes by itself, with four stores that are up. It has two
 // regions on stores 1, 2 and 3, led by store 1: region 2 up to key m, and region 9 from there on.
-func newStill(t *testing.T) (*rig, pdpb.PD_RegionHeartbeatClient) {
+func newStill(t *testing.T, change ...func(*server.Config)) (*rig, pdpb.PD_RegionHeartbeatClient) {
 	r := newRig(t, func(c *server.Config) {
 		c.Schedule = schedule.DefaultConfig()
 		c.Schedule.HaltScheduling = true
+		for _, f := range change {
+			f(c)
+		}
 	})
 	r.bootstrap()
 	for id := uint64(1); id <= 4; id++ {

@@ -3,6 +3,8 @@ package server
 import (
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/machine"
 	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
@@ -29,6 +31,7 @@ func (t *term) schedule(lost <-chan struct{}) {
 		t.push(commands)
 		for _, op := range ended {
 			t.metrics.OperatorEnded(op.Record, op.region)
+			t.logEnded(op.Record)
 		}
 		if n%machine.UpkeepEvery == 0 {
 			for _, upkeep := range []proposal{
@@ -41,6 +44,18 @@ func (t *term) schedule(lost <-chan struct{}) {
 			}
 		}
 	}
+}
+
+// logEnded logs an operator that has failed, repaired a region, or followed an administrator. Balancing never
+// ends in a busy cluster, and would bury these lines, so it appears only at the level debug.
+func (t *term) logEnded(op operator.Record) {
+	level := zap.DebugLevel
+	if op.Status == operator.Timeout || op.Status == operator.Canceled || op.Kind == operator.Replica ||
+		op.Kind == operator.Admin {
+		level = zap.InfoLevel
+	}
+	t.log.Log(level, "an operator has ended", zap.Uint64("region", op.Region), zap.String("operator", op.Desc),
+		zap.String("change", op.Brief), zap.Stringer("status", op.Status), zap.String("reason", op.Why))
 }
 
 // endedOperator is an ended operator with its region.
