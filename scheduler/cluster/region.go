@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 
@@ -22,6 +23,8 @@ type Region struct {
 	Load    Load
 	// Flow is computed from successive reports.
 	Flow Flow
+	// probingUntil is nil unless the pending peers have appeared with a new leader (probing.go).
+	probingUntil *time.Time
 }
 
 // DownPeer is a peer that its leader has not heard from for Seconds.

@@ -77,7 +77,7 @@ func (q *Requirements) leaderless(r *cluster.Region) bool {
 func (q *Requirements) underReplicated(r *cluster.Region) bool {
 	living := 0
 	for _, p := range r.Meta.Peers {
-		if q.alive(p.StoreId) && !r.IsPending(p.Id) && r.DownSeconds(p.Id) == 0 {
+		if q.alive(p.StoreId) && !r.LacksData(p, q.at) && r.DownSeconds(p.Id) == 0 {
 			living++
 		}
 	}
