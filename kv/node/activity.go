@@ -14,7 +14,7 @@ func (n *Node) describeWithActivity() registration.Store {
 	self := n.describe()
 	if m := n.storeMetrics.Load(); m != nil {
 		a := n.server.Activity()
-		a.Syncs = m.LogWrites()
+		a.Syncs, a.Traffic = m.LogWrites(), n.traffic.TakeBusiest()
 		a.CPU, a.Memory = processUsage()
 		self.Activity = &a
 		self.ExpiredLockOwner = n.server.ExpiredLockOwner()

@@ -70,20 +70,38 @@ func (b *busiestClients) since(r usage.Report) (list []registration.ClientRate) 
 	return list[:min(len(list), registration.MaxClients)]
 }
 
-// latestSlow keeps the latest slow requests.
+// latestSlow keeps the slowest requests since the last heartbeat. Earlier ones stay while there is room,
+// because that heartbeat may have been lost.
 type latestSlow struct {
 	began    time.Time
 	mu       sync.Mutex
 	requests []registration.SlowRequest
+	// listed is the number of requests at the beginning of the list that a heartbeat has contained.
+	listed int
 }
 
+// add keeps one new request for each client and method, so that one client cannot hide the others.
 func (l *latestSlow) add(r registration.SlowRequest) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.requests) == registration.MaxSlow {
-		l.requests = slices.Delete(l.requests, 0, 1)
-	}
 	r.Ended = time.Since(l.began)
+	fresh := l.requests[l.listed:]
+	rival := slices.IndexFunc(fresh, func(o registration.SlowRequest) bool {
+		return o.Client == r.Client && o.Method == r.Method
+	})
+	if rival < 0 && len(fresh) == registration.MaxSlow {
+		fastest := slices.MinFunc(fresh, func(a, b registration.SlowRequest) int { return cmp.Compare(a.Took, b.Took) })
+		rival = slices.Index(fresh, fastest)
+	}
+	if rival >= 0 {
+		if r.Took > fresh[rival].Took {
+			fresh[rival] = r
+		}
+		return
+	}
+	if len(l.requests) == registration.MaxSlow {
+		l.requests, l.listed = slices.Delete(l.requests, 0, 1), l.listed-1
+	}
 	l.requests = append(l.requests, r)
 }
 
@@ -92,5 +110,6 @@ func (l *latestSlow) add(r registration.SlowRequest) {
 func (l *latestSlow) list() ([]registration.SlowRequest, time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.listed = len(l.requests)
 	return slices.Clone(l.requests), time.Since(l.began)
 }

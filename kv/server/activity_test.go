@@ -1,11 +1,15 @@
 package server
 
 import (
+	"slices"
+	"strconv"
 	"testing"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"golang.org/x/time/rate"
 
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -19,14 +23,11 @@ func TestActivity(t *testing.T) {
 	s.metrics.done(rawPut, 5000, time.Millisecond, request.Failure{Region: &errorpb.Error{}})
 	s.metrics.done(rawPut, 4, time.Second, request.Failure{Region: &errorpb.Error{}})
 	s.metrics.done(kvCommit, 1, time.Minute, request.Failure{Text: "failed"})
-	for region := range uint64(registration.MaxSlow + 1) {
-		s.slow.latest.add(registration.SlowRequest{Region: region})
-	}
+	s.slow.latest.add(registration.SlowRequest{Region: 1})
 	a := s.Activity()
 	require.Equal(t, registration.Histogram{1: 3}, a.Reads, "quick rejections are no requests")
 	require.Equal(t, registration.Histogram{15: 4, registration.Buckets - 1: 1}, a.Writes, "slow ones are")
 	require.Equal(t, [2]uint64{1, 5006}, [2]uint64{a.Failed, a.Retried})
-	require.Len(t, a.Slow, registration.MaxSlow)
 	require.EqualValues(t, 1, a.Slow[0].Region)
 }
 
@@ -42,4 +43,25 @@ func TestBusiestClientsAreThoseSinceTheLastReport(t *testing.T) {
 	list := report(20, 9010, 500)
 	require.Equal(t, "young", list[0].Address)
 	require.Equal(t, [2]float64{50, 1}, [2]float64{list[0].Reads, list[1].Reads})
+}
+
+// Neither the log's limit nor a flood of less slow requests hides the slowest one.
+func TestActivityHasTheSlowestRequest(t *testing.T) {
+	l := slowLog{logger: zap.NewNop(), lines: rate.NewLimiter(0, 0), logTime: func() time.Duration { return 0 }}
+	put := func(client int, took time.Duration) {
+		l.call(&call{from: &caller{}, methods: []method{rawPut}}, usage.Client{Address: strconv.Itoa(client)}, took)
+	}
+	has := func(took time.Duration) bool {
+		list, _ := l.latest.list()
+		require.Len(t, list, registration.MaxSlow)
+		return slices.ContainsFunc(list, func(r registration.SlowRequest) bool { return r.Took == took })
+	}
+	put(0, time.Second)
+	put(0, 12*time.Second)
+	for client := range 100 {
+		put(client, 2*time.Second)
+	}
+	require.True(t, has(12*time.Second))
+	put(0, time.Second)
+	require.True(t, has(time.Second), "reported requests make room")
 }

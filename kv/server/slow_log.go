@@ -65,12 +65,17 @@ func (l *slowLog) allows(by usage.Client, now time.Time) bool {
 	return true
 }
 
+// line records a request for the dashboard, and logs it if the limit of lines allows. After a stall, the
+// slowest request is one of thousands that end together, and rarely gets a line.
 func (l *slowLog) line(of method, regionID uint64, by usage.Client, took time.Duration, cause string,
 	fields ...zap.Field,
 ) {
 	l.latest.add(registration.SlowRequest{
 		Client: by, Took: took, Method: methods[of].name, Region: regionID, Cause: cause,
 	})
+	if !l.allows(by, time.Now()) {
+		return
+	}
 	fields = append([]zap.Field{
 		zap.String("type", methods[of].name), zap.Uint64("region-id", regionID), zap.Duration("took", took.Round(time.Microsecond)),
 	}, fields...)
@@ -94,9 +99,6 @@ func (l *slowLog) request(r *received, by usage.Client, took time.Duration) {
 	by.Keyspace = usage.NoKeyspace
 	if id, ok := keyspace.IDOf(r.task.Uses.First()); ok && r.req.GetContext().GetApiVersion() == keyspace.V2 {
 		by.Keyspace = id
-	}
-	if !l.allows(by, time.Now()) {
-		return
 	}
 	s := &r.spent
 	var fields []zap.Field
@@ -126,9 +128,6 @@ func (l *slowLog) request(r *received, by usage.Client, took time.Duration) {
 func (l *slowLog) call(c *call, by usage.Client, took time.Duration) {
 	if by.Keyspace = usage.NoKeyspace; c.from.client.Mode != 0 {
 		by.Keyspace = c.from.client.ID
-	}
-	if !l.allows(by, time.Now()) {
-		return
 	}
 	fields := []zap.Field{zap.Int("requests", len(c.ids))}
 	cause := ""

@@ -26,14 +26,32 @@ type Activity struct {
 	Memory uint64        `json:"memory,omitempty"`
 	// Clients are the at most MaxClients busiest clients since the previous heartbeat.
 	Clients []ClientRate `json:"clients,omitempty"`
-	// Slow are the latest slow requests, at most MaxSlow.
+	// Slow are the slowest requests since the previous heartbeat, and earlier ones up to MaxSlow.
 	Slow []SlowRequest `json:"slow,omitempty"`
+	// Traffic is nil from releases before 0.5.0.
+	Traffic *Traffic `json:"traffic,omitempty"`
+}
+
+// Traffic is what a store's regions have served since the previous heartbeat.
+type Traffic struct {
+	// Busiest are the at most MaxRegions regions with the most traffic.
+	Busiest []RegionRate `json:"busiest,omitempty"`
+	// Others is the number of bytes per second that no other region exceeds.
+	Others uint64 `json:"others,omitempty"`
+}
+
+// RegionRate is a region's traffic in bytes per second.
+type RegionRate struct {
+	ID    uint64 `json:"id"`
+	Read  uint64 `json:"read,omitempty"`
+	Write uint64 `json:"write,omitempty"`
 }
 
 // The limits of the lists in an Activity.
 const (
 	MaxClients = 10
 	MaxSlow    = 8
+	MaxRegions = 96
 )
 
 // Histogram counts durations in the buckets of the store's metrics. Each bucket's upper bound is twice the

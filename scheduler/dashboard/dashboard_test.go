@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/dashboard"
@@ -278,6 +279,41 @@ func TestRecorder(t *testing.T) {
 		kinds = append(kinds, e.Kind)
 	}
 	require.Equal(t, []string{"health-risk", "term-began", "store-down", "health-well"}, kinds)
+}
+
+// A region reports a burst up to a minute after its end. The heat map follows the stores' heartbeats, except
+// for stores that list no regions, and for regions beyond the end of a list.
+func TestHeatIsDrawnWhenItHappened(t *testing.T) {
+	f := newFake(5)
+	for _, r := range f.regions[:3] { // stores 1, 2 and 3 lead them
+		r.Load.BytesWritten, r.Load.Seconds = 6000, 60
+	}
+	for store, traffic := range map[uint64]*registration.Traffic{
+		1: {}, 2: {Busiest: []registration.RegionRate{{ID: 5, Write: 900}}, Others: 30}, 3: nil,
+	} {
+		f.history.Add(history.Report{At: wall, Store: store, Activity: &registration.Activity{Traffic: traffic}})
+	}
+	new(dashboard.Recorder).Record(f)
+	c := f.history.Charts(wall.Add(time.Minute), history.Query{From: wall.Add(-10 * time.Second), To: wall})
+	require.Equal(t, []uint64{0, 30, 100, 0, 900}, c.Heat.Columns[0].Write)
+}
+
+// An outage is charted from its beginning, although the remaining store counts no failed request.
+func TestAnOutageIsCharted(t *testing.T) {
+	f := newFake(5)
+	began := wall.Add(-30 * time.Second)
+	for up := time.Duration(0); up <= 40*time.Second; up += 10 * time.Second {
+		f.history.Add(history.Report{At: began.Add(up), Store: 1, Activity: &registration.Activity{Uptime: up}})
+	}
+	f.health = api.Health{Level: api.Unavailable, Unavailable: 5, Findings: []api.Finding{
+		{Level: api.Unavailable, Since: wall.Add(-20 * time.Second)},
+	}}
+	new(dashboard.Recorder).Record(f)
+	c := f.history.Charts(wall.Add(time.Minute), history.Query{From: began, To: wall})
+	require.Equal(t, history.Series{5, 5, 5}, c.Series["unavailable"][1:])
+	failed, err := c.Series["failed"].MarshalJSON()
+	require.NoError(t, err)
+	require.JSONEq(t, `[0,null,null,null]`, string(failed))
 }
 
 func TestWrongQuestions(t *testing.T) {

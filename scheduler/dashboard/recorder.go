@@ -14,6 +14,10 @@ import (
 // left out.
 const RecordEvery = 5 * time.Second
 
+// trafficAge is how far a sample of the key space is dated back, because the stores' latest heartbeats
+// describe the past. With a greater age, the charts' last step would sometimes have no sample yet.
+const trafficAge = 7 * time.Second
+
 // Recorder adds to the history what heartbeats of stores do not contain: silent stores, the traffic of the
 // key space, events, and changes of the cluster's health. Its zero value is ready for use.
 type Recorder struct {
@@ -39,14 +43,14 @@ func (r *Recorder) Record(s Source) {
 			h.Silent(store.ID(), o.Wall.Add(-silence), o.Wall)
 		}
 	}
-	if buckets := makeStrip(s, nil, nil, history.MaxRanges).Buckets; len(buckets) > 0 {
+	if buckets := makeStrip(s, h.Traffic(o.Wall), nil, nil, history.MaxRanges).Buckets; len(buckets) > 0 {
 		ranges := make([]history.Range, len(buckets))
 		for i, b := range buckets {
 			ranges[i] = history.Range{
 				Start: string(b.Start), Read: b.latestRead, Write: b.latestWrite, Unavailable: b.Unavailable > 0,
 			}
 		}
-		h.Sample(o.Wall, ranges)
+		h.Sample(o.Wall.Add(-trafficAge), ranges)
 	}
 	began, events := s.Events(0)
 	for _, e := range slices.Backward(events) {
@@ -61,8 +65,22 @@ func (r *Recorder) Record(s Source) {
 		r.term, r.level = began, api.Well
 	}
 	if o.Regions > 0 {
-		r.recordHealth(h, s.Health(), o.Wall.UnixMilli())
+		health := s.Health()
+		r.recordHealth(h, health, o.Wall.UnixMilli())
+		if health.Unavailable > 0 {
+			h.Unavailable(health.Unavailable, unavailableSince(health, o.Wall), o.Wall)
+		}
 	}
+}
+
+// unavailableSince returns the beginning of an outage, or now if that is unknown.
+func unavailableSince(health api.Health, now time.Time) time.Time {
+	for _, f := range health.Findings {
+		if f.Level == api.Unavailable && !f.Since.IsZero() {
+			return f.Since
+		}
+	}
+	return now
 }
 
 // recordHealth notes when the cluster becomes unavailable or at risk, and when that ends.

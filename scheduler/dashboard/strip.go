@@ -11,7 +11,9 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
+	"github.com/shoal-kv/shoal/scheduler/history"
 )
 
 const (
@@ -88,12 +90,13 @@ func (k hexKey) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, k),
 // fold creates a strip from regions in key order, without knowing their number in advance: when all buckets
 // are used, it merges each pair into one.
 type fold struct {
-	alive func(store uint64) bool
-	most  int // an even number
-	width int // regions per bucket
-	strip stripJSON
-	end   []byte
-	begun bool
+	alive   func(store uint64) bool
+	traffic history.Traffic
+	most    int // an even number
+	width   int // regions per bucket
+	strip   stripJSON
+	end     []byte
+	begun   bool
 }
 
 func newFold(alive func(store uint64) bool, most int) *fold {
@@ -110,10 +113,12 @@ func (f *fold) add(r *cluster.Region) {
 		if slices.ContainsFunc(r.Meta.Peers, func(p *metapb.Peer) bool { return !f.alive(p.StoreId) }) {
 			one.Degraded = 1
 		}
+		rate := registration.RegionRate{ID: r.ID()}
 		if l := r.Load; l.Seconds > 0 {
-			one.latestRead = float32(l.BytesRead) / float32(l.Seconds)
-			one.latestWrite = float32(l.BytesWritten) / float32(l.Seconds)
+			rate.Read, rate.Write = l.BytesRead/l.Seconds, l.BytesWritten/l.Seconds
 		}
+		rate = f.traffic.Of(rate, r.LeaderStore())
+		one.latestRead, one.latestWrite = float32(rate.Read), float32(rate.Write)
 	}
 	if f.begun && !bytes.Equal(f.end, r.Meta.StartKey) {
 		one.Holes = 1
@@ -194,9 +199,11 @@ func (b *bucket) take(next *bucket) {
 	b.latestWrite += next.latestWrite
 }
 
-// makeStrip aggregates the regions that overlap [start, end), one page at a time.
-func makeStrip(s Source, start, end []byte, most int) *stripJSON {
+// makeStrip aggregates the regions that overlap [start, end), one page at a time. Only the heat map needs
+// traffic.
+func makeStrip(s Source, traffic history.Traffic, start, end []byte, most int) *stripJSON {
 	f := newFold(living(s.Overview(1)), most)
+	f.traffic = traffic
 	for at := start; ; {
 		list := s.Regions(at, end)
 		for _, r := range list {
@@ -250,7 +257,7 @@ func (c *strips) get(s Source, start, end []byte, most int) *stripJSON {
 	if c.source != s || len(c.kept) >= keptStrips {
 		c.source, c.kept = s, make(map[stripKey]keptStrip)
 	}
-	strip := makeStrip(s, start, end, most)
+	strip := makeStrip(s, history.Traffic{}, start, end, most)
 	done := time.Now()
 	c.kept[key] = keptStrip{strip, done.Add(max(keptFor, keptShare*done.Sub(began)))}
 	return strip

@@ -76,7 +76,12 @@ func (d Dir) read(id chunkID) (*chunk, error) {
 	if err != nil {
 		return nil, err
 	}
-	compressed, err := d.Sealer.Open(sealed, purpose(id))
+	return open(id, sealed, d.Sealer)
+}
+
+// open decrypts and decodes the content of a file.
+func open(id chunkID, sealed []byte, keys Sealer) (*chunk, error) {
+	compressed, err := keys.Open(sealed, purpose(id))
 	if err != nil {
 		return nil, err
 	}

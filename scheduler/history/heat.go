@@ -32,14 +32,21 @@ func (h *History) Sample(at time.Time, ranges []Range) {
 			ranges[i].Start = string([]byte(r.Start[:longestKey])) // a copy, which frees the rest
 		}
 	}
-	unavailable, traffic := weigh(ranges)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for i := range tiers {
 		c, step := h.chunkAt(i, at.UnixMilli())
-		if u, t := weigh(c.Heat[step]); unavailable && !u || unavailable == u && traffic >= t {
-			c.Heat[step], c.dirty = ranges, true
-		}
+		c.sample(step, ranges)
+	}
+}
+
+func (c *chunk) sample(step int, ranges []Range) {
+	if len(ranges) == 0 {
+		return
+	}
+	unavailable, traffic := weigh(ranges)
+	if u, t := weigh(c.Heat[step]); unavailable && !u || unavailable == u && traffic >= t {
+		c.Heat[step], c.dirty = ranges, true
 	}
 }
 

@@ -6,9 +6,9 @@
 // of a p99 of 1 ms and one of 1 s says nothing about the requests of both stores together.
 //
 // The history is in the memory and in files of the scheduler that leads, and never in etcd, where every
-// heartbeat would become a replicated write. So each scheduler has the times in which it led. A chunk of 30
-// steps is the unit of files and of expiry (files.go). Nothing depends on the history: a damaged file is
-// skipped, and a failed write is repeated later.
+// heartbeat would become a replicated write. A new leader adds what the others have recorded (merge.go). A
+// chunk of 30 steps is the unit of files and of expiry (files.go). Nothing depends on the history: a damaged
+// file is skipped, and a failed write is repeated later.
 package history
 
 import (
@@ -68,9 +68,11 @@ func (id chunkID) to() int64   { return chunkID{id.tier, id.index + 1}.from() }
 type chunk struct {
 	Stores map[uint64]*[chunkSteps]cell
 	// Heat has the busiest sample of each step.
-	Heat   [chunkSteps][]Range
-	Slow   []SlowRequest
-	Events []Event
+	Heat [chunkSteps][]Range
+	// Unavailable has the highest number of regions without a majority in each step.
+	Unavailable [chunkSteps]int
+	Slow        []SlowRequest
+	Events      []Event
 	// dirty is set if the file is outdated, and sealed if it is encrypted.
 	dirty, sealed bool
 }
@@ -140,6 +142,17 @@ func (h *History) chunkAt(tier int, at int64) (*chunk, int) {
 	return h.chunks[id], int(step % chunkSteps)
 }
 
+// cellsOf returns a store's cells, which it creates if necessary.
+func (c *chunk) cellsOf(store uint64) *[chunkSteps]cell {
+	if c.Stores == nil {
+		c.Stores = make(map[uint64]*[chunkSteps]cell)
+	}
+	if c.Stores[store] == nil {
+		c.Stores[store] = new([chunkSteps]cell)
+	}
+	return c.Stores[store]
+}
+
 // change calls f for the store's cell of each step that overlaps the time from from to to, in all tiers.
 // begin and end are the overlap, counted from from.
 func (h *History) change(store uint64, from, to int64, f func(c *cell, begin, end int64)) {
@@ -147,13 +160,7 @@ func (h *History) change(store uint64, from, to int64, f func(c *cell, begin, en
 		for at := max(from, 0); at < to; {
 			end := min(to, (at/t.step+1)*t.step)
 			c, step := h.chunkAt(i, at)
-			if c.Stores == nil {
-				c.Stores = make(map[uint64]*[chunkSteps]cell)
-			}
-			if c.Stores[store] == nil {
-				c.Stores[store] = new([chunkSteps]cell)
-			}
-			f(&c.Stores[store][step], at-from, end-from)
+			f(&c.cellsOf(store)[step], at-from, end-from)
 			c.dirty, at = true, end
 		}
 	}
@@ -258,19 +265,47 @@ func (h *History) Silent(store uint64, from, to time.Time) {
 	h.change(store, begin, to.UnixMilli(), func(c *cell, _, _ int64) { c.Silent = true })
 }
 
+// Unavailable records that a number of regions have no majority at the time to, and that the first of them
+// lost it at the time from. The scheduler notices that late, so the steps in between get the number too,
+// unless they have one.
+func (h *History) Unavailable(regions int, from, to time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	end := to.UnixMilli()
+	begin := min(end, max(from.UnixMilli(), end-longestInterval.Milliseconds()))
+	for i, t := range tiers {
+		for n := begin / t.step; n <= end/t.step; n++ {
+			c, step := h.chunkAt(i, n*t.step)
+			if n == end/t.step || c.Unavailable[step] == 0 {
+				c.Unavailable[step], c.dirty = max(c.Unavailable[step], regions), true
+			}
+		}
+	}
+}
+
 // Note records an event, or updates its count. A full chunk drops its oldest event.
 func (h *History) Note(e Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	c, _ := h.chunkAt(coarsest, e.First)
-	switch i := slices.IndexFunc(c.Events, func(old Event) bool { return old.Term == e.Term && old.ID == e.ID }); {
-	case i >= 0:
-		c.Events[i], c.dirty = e, c.dirty || c.Events[i] != e
-	case len(c.Events) < chunkEvents:
-		c.Events, c.dirty = append(c.Events, e), true
-	case e.First > c.Events[0].First:
-		c.Events, c.dirty = append(slices.Delete(c.Events, 0, 1), e), true
+	c.note(e)
+}
+
+func (c *chunk) note(e Event) {
+	if i := slices.IndexFunc(c.Events, func(old Event) bool { return old.Term == e.Term && old.ID == e.ID }); i >= 0 {
+		if c.Events[i] != e && c.Events[i].Count <= e.Count { // another scheduler's copy may be outdated
+			c.Events[i], c.dirty = e, true
+		}
+		return
 	}
+	if len(c.Events) >= chunkEvents {
+		if e.First <= c.Events[0].First {
+			return
+		}
+		c.Events = slices.Delete(c.Events, 0, 1)
+	}
+	c.Events, c.dirty = append(c.Events, e), true
+	slices.SortStableFunc(c.Events, func(a, b Event) int { return cmp.Compare(a.First, b.First) })
 }
 
 // expired reports whether a chunk is too old for its tier, or was recorded by a clock that was far ahead.
@@ -287,8 +322,8 @@ func (h *History) Expire(now time.Time) {
 	maps.DeleteFunc(h.latest, func(_ uint64, r Report) bool { return now.Sub(r.At).Abs() > time.Hour })
 }
 
-// clientsFor is the time for which a store's report of its clients counts as current.
-const clientsFor = 20 * time.Second
+// currentFor is the time for which a store's report of its clients and regions counts as current.
+const currentFor = 20 * time.Second
 
 // Clients returns the at most n busiest clients of all stores' latest heartbeats, the busiest first.
 func (h *History) Clients(now time.Time, n int) []registration.ClientRate {
@@ -296,7 +331,7 @@ func (h *History) Clients(now time.Time, n int) []registration.ClientRate {
 	defer h.mu.Unlock()
 	sums := make(map[usage.Client]registration.ClientRate)
 	for _, r := range h.latest {
-		if r.Activity == nil || now.Sub(r.At) > clientsFor {
+		if r.Activity == nil || now.Sub(r.At) > currentFor {
 			continue
 		}
 		for _, c := range r.Activity.Clients {

@@ -284,3 +284,52 @@ func FuzzDecode(f *testing.F) {
 		}
 	})
 }
+
+func exported(t testing.TB, h *History) []byte {
+	d := Dir{t.TempDir(), prefix("sealed")}
+	require.NoError(t, h.Save(d))
+	var archive bytes.Buffer
+	require.NoError(t, Dir{Path: d.Path}.Export(&archive))
+	return archive.Bytes()
+}
+
+// The leadership moves back and forth. Both schedulers then have all times, and count nothing twice.
+func TestImport(t *testing.T) {
+	first, _ := saved(t)
+	first.Unavailable(2, at(20), at(25))
+	second := new(History)
+	newStore(second, 1).run(400, 600, 100)
+	for _, move := range [][2]*History{{first, second}, {second, first}, {first, second}} {
+		damaged, err := move[1].Import(bytes.NewReader(exported(t, move[0])), prefix("sealed"), at(600))
+		require.NoError(t, err)
+		require.Zero(t, damaged)
+	}
+	for _, now := range []float64{620, 2 * 3600, 20 * 3600} { // one for each tier
+		c := charts(second, now, 0, 599)
+		require.JSONEq(t, encoded(t, charts(first, now, 0, 599)), encoded(t, c))
+		require.InDeltaSlice(t, slices.Repeat(Series{100}, c.Steps), c.Series["reads"], 0.01)
+		require.Len(t, c.Events, 1)
+		require.NotNil(t, c.Heat.Columns[0])
+		require.EqualValues(t, 2, c.Series["unavailable"].peak())
+	}
+
+	archive := exported(t, second)
+	_, err := new(History).Import(bytes.NewReader(archive[:550]), prefix("sealed"), at(600))
+	require.Error(t, err)
+	archive[550] ^= 1
+	h := new(History)
+	damaged, err := h.Import(bytes.NewReader(archive), prefix("sealed"), at(600))
+	require.NoError(t, err)
+	require.Equal(t, 1, damaged)
+	require.Len(t, h.chunks, len(second.chunks)-1)
+}
+
+func FuzzImport(f *testing.F) {
+	h, _ := saved(f)
+	f.Add(exported(f, h))
+	f.Fuzz(func(_ *testing.T, archive []byte) {
+		var h History
+		_, _ = h.Import(bytes.NewReader(archive), prefix("sealed"), at(420))
+		charts(&h, 420, 0, 420)
+	})
+}

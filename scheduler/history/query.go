@@ -89,6 +89,7 @@ func (h *History) Charts(now time.Time, q Query) *Charts {
 	w.open = (to/step+1)*step > now.Add(-reportedAfter).UnixMilli()
 	c := &Charts{From: w.first * step, Step: step, Steps: w.steps}
 	w.addStores(c, q.Store)
+	w.addOutages(c)
 	samples := make([][]Range, w.steps)
 	w.each(func(i int, in *chunk, step int) { samples[i] = in.Heat[step] })
 	c.Heat = heatMap(samples)
@@ -204,6 +205,22 @@ func (w window) addStores(c *Charts, only uint64) {
 	c.Lanes = highest(c.Lanes, func(l Lane) float64 {
 		return float64(w.steps*strings.Count(l.States, string(silent)) + strings.Count(l.States, string(slow)))
 	})
+}
+
+// addOutages adds the series of unavailable regions, which is that of the whole cluster. A request for such a
+// region fails in its client, after a timeout: stores count it as retried, or never see it. So the number of
+// failed requests is unknown then, and must not appear as zero.
+func (w window) addOutages(c *Charts) {
+	unavailable, failed := slices.Repeat(Series{missing}, w.steps), c.Series["failed"]
+	w.each(func(i int, in *chunk, step int) {
+		if in.Unavailable[step] > 0 || len(in.Heat[step]) > 0 {
+			unavailable[i] = float64(in.Unavailable[step])
+		}
+		if unavailable[i] > 0 && failed[i] == 0 {
+			failed[i] = missing
+		}
+	})
+	c.Series["unavailable"] = unavailable
 }
 
 func stateOf(c *cell, s *sum) byte {

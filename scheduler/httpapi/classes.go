@@ -53,6 +53,7 @@ func ownClasses() audit.Classes {
 		"GET /debug/config":  audit.Admin,
 		"GET /debug/log":     audit.Admin,
 		"GET /debug/stacks":  audit.Admin,
+		"GET /history":       audit.Admin, // it has keys
 		"GET /explain/key":   audit.Admin,
 		"GET /upgrade":       audit.Admin, // it has the grants
 

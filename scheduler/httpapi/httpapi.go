@@ -112,6 +112,8 @@ type Config struct {
 	Confirmed  func() string
 	// Members returns what the schedulers have reported to this leader a moment ago.
 	Members func() []api.MemberHealth
+	// ExportHistory writes what this member has of the dashboard's history.
+	ExportHistory func(io.Writer) error
 	// Security protects the requests to other members.
 	Security rpc.Security
 	// Encryption describes this member's encryption at rest. It may be nil.
@@ -164,7 +166,7 @@ func (a *API) routes() map[string][]route {
 		api.KeyspacePrefix: a.keyspaceRoutes(),
 		api.OwnPrefix: slices.Concat(a.explainRoutes(), a.upgradeRoutes(), a.collectRoutes(), a.dataRoutes(),
 			a.accessRoutes(), a.securityRoutes(), a.tokenRoutes(), a.backupRoutes(),
-			a.debugRoutes(), a.spaceRoutes(), a.addressRoutes()),
+			a.debugRoutes(), a.spaceRoutes(), a.addressRoutes(), a.historyRoutes()),
 	}
 }
 

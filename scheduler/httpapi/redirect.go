@@ -23,7 +23,7 @@ const redirectorHeader = "PD-Redirector"
 var localPaths = map[string]bool{
 	api.Prefix + "/ping": true, api.Prefix + "/version": true, api.Prefix + "/status": true,
 	api.Prefix + "/members": true, api.Prefix + "/leader": true, api.Prefix + "/health": true,
-	api.OwnPrefix + defragPath: true, api.OwnPrefix + audit.Path: true,
+	api.OwnPrefix + defragPath: true, api.OwnPrefix + audit.Path: true, api.OwnPrefix + historyPath: true,
 	logPath: true, dashboard.Path: true, dashboard.Path + "/": true,
 }
 

@@ -67,8 +67,8 @@ func (t *term) TimestampsAhead() time.Duration {
 func (s *Server) newAPI() *httpapi.API {
 	c := s.cfg
 	return httpapi.New(httpapi.Config{
-		Encryption: s.describeEncryption,
-		Name:       c.Name, Version: cmp.Or(c.Version, feature.Version), GitHash: c.GitHash, BuildTime: c.BuildTime,
+		Encryption: s.describeEncryption, ExportHistory: s.exportHistory,
+		Name: c.Name, Version: cmp.Or(c.Version, feature.Version), GitHash: c.GitHash, BuildTime: c.BuildTime,
 		Started:  c.Clocks.Wall(),
 		LogLevel: c.LogLevel, EnablePprof: c.EnablePprof, RecentLog: c.RecentLog, Security: s.security, Logger: s.log,
 		Refusals: func() []access.Refusal { return s.refusals.Recent(time.Now()) },

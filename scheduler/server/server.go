@@ -258,6 +258,7 @@ func (s *Server) lead(ctx context.Context, node *meta.Member) {
 			continue
 		}
 		s.term.Store(t)
+		t.running.Go(func() { s.collectHistory(ctx, t) })
 		s.log.Info("this scheduler leads", zap.String("name", s.cfg.Name))
 		select {
 		case <-ctx.Done():

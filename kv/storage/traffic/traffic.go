@@ -66,6 +66,9 @@ type Recorder struct {
 	flows map[uint64]*Flow
 	store Flow
 	swept time.Time
+	// recent has the regions' flows since TakeBusiest was called at recentSince.
+	recent      map[uint64]Flow
+	recentSince time.Time
 	// loads are those of the current window; nil without a Splitter.
 	loads map[uint64]*Load
 }
@@ -73,7 +76,10 @@ type Recorder struct {
 // NewRecorder returns a recorder that gets random numbers from draw, which must be safe for concurrent use.
 func NewRecorder(draw func() uint64, now func() time.Time) *Recorder {
 	at := now()
-	return &Recorder{draw: draw, now: now, flows: make(map[uint64]*Flow), store: Flow{Since: at}, swept: at}
+	return &Recorder{
+		draw: draw, now: now, flows: make(map[uint64]*Flow), store: Flow{Since: at}, swept: at,
+		recent: make(map[uint64]Flow), recentSince: at,
+	}
 }
 
 // Chosen reports whether the caller must add the current request.
@@ -84,6 +90,7 @@ func (r *Recorder) Add(of *metapb.Region, q Request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.store.add(q)
+	r.addRecent(of.Id, q)
 	f := r.flows[of.Id]
 	if f == nil && len(r.flows) < maxFlows {
 		f = &Flow{Since: r.now()}

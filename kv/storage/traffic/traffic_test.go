@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/storage/traffic"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // rig is a recorder with random numbers and a clock that the test controls.
@@ -87,4 +88,19 @@ func TestRecorderIsBounded(t *testing.T) {
 func TestNoRecorderCountsNothing(t *testing.T) {
 	var m *traffic.Recorder
 	require.False(t, m.Chosen())
+}
+
+func TestBusiestRegionsSinceTheLastCall(t *testing.T) {
+	r := newRig()
+	const last = registration.MaxRegions + 2
+	for id := uint64(1); id <= last; id++ {
+		r.add(id, traffic.Request{Write: true, Keys: 1, Bytes: id})
+	}
+	r.now = r.now.Add(32 * time.Second)
+	r.TakeRegion(last)
+	got := r.TakeBusiest()
+	require.Len(t, got.Busiest, registration.MaxRegions)
+	require.Equal(t, registration.RegionRate{ID: last, Write: last}, got.Busiest[0])
+	require.EqualValues(t, 2, got.Others)
+	require.Equal(t, &registration.Traffic{}, r.TakeBusiest())
 }

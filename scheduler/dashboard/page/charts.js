@@ -16,8 +16,8 @@ const CHARTS = [
 ];
 const POWERS_OF_TWO = Array.from({ length: 56 }, (_, i) => 2 ** i);
 for (const c of CHARTS) {
-  Object.assign(c, { heading: el("h3"), legend: el("span"), box: el("div") });
-  $("charts").append(el("figure", "", el("figcaption", "", c.heading, c.legend), c.box));
+  Object.assign(c, { heading: el("span"), alarm: el("span", "bad"), legend: el("span"), box: el("div") });
+  $("charts").append(el("figure", "", el("figcaption", "", el("h3", "", c.heading, c.alarm), c.legend), c.box));
 }
 
 // linesOf returns what a chart shows in the chosen view.
@@ -65,10 +65,12 @@ function showChart(c) {
 }
 
 function showChartValues(c, step) {
-  c.shown.forEach((l, i) => text(c.legend.children[i].lastChild, l.values[step] === null ? "–" : c.unit(l.values[step])));
+  const lost = c.each === "errors" && unavailable()[step], absent = lost ? "unknown" : "–";
+  text(c.alarm, lost ? ` · ${many(lost, "region")} unavailable` : "");
+  c.shown.forEach((l, i) => text(c.legend.children[i].lastChild, l.values[step] === null ? absent : c.unit(l.values[step])));
 }
 
-// The letters of a lane. Its background shows where this scheduler has recorded nothing.
+// The letters of a lane. Its background shows where nothing is recorded.
 const LANE_STATES = {
   u: ["--up", "up"], s: ["--amber", "slow: p99 above 200 ms"], x: ["--bad", "silent"], n: ["--soft", "up, sends no numbers"],
   "-": ["--fill", "not recorded"],
@@ -103,14 +105,21 @@ function drawLanes(u) {
 }
 
 const SHOWN_MARKS = 3;
-// showHappenings lists the events near the cursor. Without a cursor, it lists the latest trouble of each store.
+// showHappenings lists the events near the cursor. Without a cursor, it lists the latest outage and trouble.
 function showHappenings() {
   const near = Math.max(past.step, past.steps * past.step / 100);
-  const parts = cursor === null ? troubles()
+  const parts = cursor === null ? [...outages().slice(-1).map(describeOutage), ...troubles()]
     : markedEvents.filter(e => Math.abs(e.first - cursor) <= near).map(e => eventParts(e, e.first));
   const more = parts.length > SHOWN_MARKS ? [el("span", "soft", `and ${parts.length - SHOWN_MARKS} more`)] : [];
   const list = [...parts.slice(0, SHOWN_MARKS).map(p => el("span", "", ...p)), ...more];
   if (changed($("happened"), list.map(e => e.textContent))) $("happened").replaceChildren(...list);
+}
+
+function describeOutage([first, until]) {
+  const most = Math.max(...unavailable().slice(first, until)), goesOn = until === past.steps && !choice.to;
+  const verb = (goesOn ? ["has been", "have been"] : ["was", "were"])[most === 1 ? 0 : 1];
+  return [el("time", "", time(timeOf(first))),
+    el("span", "bad", `${many(most, "region")} ${verb} unavailable for ${lasted((until - first) * past.step)}`)];
 }
 
 // troubles describes each store's latest silence and its longest slowness, the silences first.

@@ -44,7 +44,7 @@ function showHistory() {
   markedEvents = past.events || [];
   showEvents(); slowRequests(past.slow || []);
   $("plots").hidden = !past.stores; $("nothing").hidden = !!past.stores;
-  text($("nothing"), choice.to || Number(choice.view) ? "This scheduler has recorded nothing for this choice."
+  text($("nothing"), choice.to || Number(choice.view) ? "Nothing is recorded for this choice."
     : "The charts begin half a minute after the first store has joined.");
   if (!past.stores) return text($("moment"), "");
   const old = past.uncounted || [], one = old.length === 1;

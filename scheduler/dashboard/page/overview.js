@@ -5,6 +5,8 @@ const LEVEL_TONES = { unavailable: "bad", risk: "warn", waits: "warn", well: "go
 const SHOWN_FINDINGS = 4;
 let states = new Map(); // of the stores, by id
 const stateOf = s => s.store.state_name;
+// reports is false for a silent store, whose last heartbeat still has the traffic from before its silence.
+const reports = s => !["Disconnected", "Down", "Tombstone"].includes(stateOf(s));
 
 function health(h) {
   const findings = (h.findings || []).filter(f => f.do).slice(0, SHOWN_FINDINGS)
@@ -43,13 +45,16 @@ function tiles(o, live) {
   const kinds = [...new Set(others.map(stateOf))]
     .map(state => `${others.filter(s => stateOf(s) === state).length} ${state.toLowerCase()}`);
   const reported = o.heard < o.regions ? `${count(o.heard)} have reported` : o.regions ? "all have reported" : "none yet";
+  const traffic = (name, kind) => {
+    const total = unit => sum(s => reports(s) ? s[kind][unit] : 0);
+    return [name, rate(total("bytes")), lost ? `fail in ${many(lost, "region")}` : count(total("keys")) + " keys/s", lost && "bad"];
+  };
   [
     ["Stores", `${live.length - others.length} up`, kinds.join(", ") || (live.length ? "all of them" : "none yet"),
       others.length && "warn"],
     ["Regions", count(o.regions), lost ? `${count(lost)} unavailable` : reported, lost ? "bad" : o.heard < o.regions && "warn"],
     ["Data", bytes(sum(s => s.used)), `room for ${bytes(sum(s => s.available))}`],
-    ["Reads", rate(sum(s => s.read.bytes)), count(sum(s => s.read.keys)) + " keys/s"],
-    ["Writes", rate(sum(s => s.write.bytes)), count(sum(s => s.write.keys)) + " keys/s"],
+    traffic("Reads", "read"), traffic("Writes", "write"),
     ["Operators", o.running.length + " in flight", failed ? `${failed} of ${o.ended.length} not done`
       : o.ended.length ? `the last ${o.ended.length} succeeded` : "none has ended yet"],
     backupTile(o.health.backups || []),
@@ -85,7 +90,8 @@ function stores(all, live) {
       s.status.pending_peer_count && s.status.pending_peer_count + " not caught up") },
     { t: bytes(s.used), bar: s.capacity ? 1 - s.available / s.capacity : 0, full: true,
       sub: s.capacity ? `${bytes(s.available)} of ${bytes(s.capacity)} left` : "" },
-    traffic(s.read), traffic(s.write), tight(s.silent < 0 ? "not yet" : lasted(s.silent) + " ago"),
+    ...[s.read, s.write].map(r => reports(s) ? traffic(r) : tight("–")),
+    tight(s.silent < 0 ? "not yet" : lasted(s.silent) + " ago"),
   ], "No store has joined yet.");
 }
 

@@ -35,7 +35,7 @@ function plot(box, shape, options, data) {
     cursor: { y: false, points: { show: !o.draw, size: 6 }, drag: { x: true, y: false, setScale: false, dist: 8 } },
     scales: { x: { range: () => [timeOf(0), timeOf(past.steps)] }, y: o.scale },
     axes: [timeAxis, axis(o.axis)], series: [{}, ...o.series],
-    hooks: { draw: [...(o.draw ? [o.draw] : []), u => drawMarks(u, o.flags)], setSelect: [zoomToSelection] },
+    hooks: { draw: [o.draw || drawOutages, u => drawMarks(u, o.flags)], setSelect: [zoomToSelection] },
   }, data, box);
   plots.set(box, u);
   for (const type of ["pointermove", "pointerdown"]) {
@@ -61,6 +61,21 @@ function moveCursor(to, source) {
     if (u !== source) u.setCursor(to === null ? { left: -10, top: -10 } : { left: u.valToPos(to, "x"), top: 1 }, false);
   }
   showValues();
+}
+
+// unavailable returns the number of unavailable regions in each step. A leader of an earlier release sends none.
+const unavailable = () => past.series.unavailable || [];
+// outages returns the first step and the end of each time in which regions were unavailable.
+const outages = () => [...unavailable().map(n => n ? "x" : "-").join("").matchAll(/x+/g)]
+  .map(run => [run.index, run.index + run[0].length]);
+
+// drawOutages tints these times. The lines alone would look like those of an idle cluster.
+function drawOutages(u) {
+  const x = step => u.valToPos(timeOf(step), "x", true);
+  u.ctx.save();
+  u.ctx.fillStyle = css("--bad"); u.ctx.globalAlpha = .16;
+  for (const [first, until] of outages()) u.ctx.fillRect(x(first), u.bbox.top, Math.max(2, x(until) - x(first)), u.bbox.height);
+  u.ctx.restore();
 }
 
 // drawMarks draws a line at each event that is trouble. With flags, it draws all events, with a flag on top.
