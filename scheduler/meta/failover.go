@@ -20,7 +20,7 @@ import (
 
 // campaignTurn is the time between the campaigns of two followers. If they campaigned together, they would
 // split the vote. It is longer than a tick, so that a living leader's heartbeat precedes the first campaign.
-const campaignTurn = 2 * tick
+const campaignTurn = 3 * tick / 2
 
 // watchLeader starts an election when the connections to etcd's leader break, until the member is closed.
 func (n *Member) watchLeader() {

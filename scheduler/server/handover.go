@@ -6,6 +6,8 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"go.uber.org/zap"
+
+	"github.com/shoal-kv/shoal/scheduler/meta"
 )
 
 // When the leadership moves, clients ask the members for the new leader. After an error, and after an
@@ -25,6 +27,8 @@ const (
 	// of the checks.
 	leaderKnownBy    = time.Second
 	leaderKnownEvery = 2 * time.Millisecond
+	// replacementKnownBy is the interval at which client-go asks for the members, and half of its timeout.
+	replacementKnownBy = 500 * time.Millisecond
 )
 
 // handOver transfers the leadership to another member, so that clients wait for timestamps only during an
@@ -47,6 +51,22 @@ func (s *Server) handOver() {
 // awaitLeader waits for a limited time until this member leads, or knows another leader.
 func (s *Server) awaitLeader(ctx context.Context) {
 	s.await(ctx, func() bool { return s.Leads() || s.successor() != "" })
+}
+
+// awaitReplacement waits for a limited time while the leader key names a member that etcd has deposed. A
+// client that gets this member's name pauses before it asks again, and so finds the next leader late. Naming
+// the next leader in advance is no better: the client for Rust would use up its retries there at once.
+func (s *Server) awaitReplacement(ctx context.Context, node *meta.Member) {
+	if _, known := node.Leader(); !known {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, replacementKnownBy)
+	defer cancel()
+	s.await(ctx, func() bool {
+		leader, _ := node.Leader()
+		elected, known := node.EtcdLeader()
+		return !known || elected.ID == leader.ID
+	})
 }
 
 // await waits for a limited time until known returns true.
