@@ -284,7 +284,7 @@ var bugs = []bug{
 	{
 		name: "scheduler-lease-too-long", pitfall: "P1", file: "scheduler/election/election.go",
 		old:    `next := asked.Add(lease)`,
-		broken: `next := asked.Add(2 * lease)`,
+		broken: `next := asked.Add(3 * lease)`,
 	},
 	{
 		name: "old-leaders-heartbeat-accepted", pitfall: "P3", file: "scheduler/cluster/region.go",

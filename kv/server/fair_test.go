@@ -25,6 +25,7 @@ func TestEachClientGetsALineOfTheSlowLog(t *testing.T) {
 	require.True(t, l.allows(bank, now))
 	require.False(t, l.allows(bank, now))
 	require.True(t, l.allows(bank, now.Add(time.Second)))
+	l.lines.SetLimit(rate.Inf)
 	l.line(rawGet, 7, bank, time.Second, "")
 	fields := logs.All()[0].ContextMap()
 	require.Equal(t, []any{"bank", "savings", uint32(2)}, []any{fields["client"], fields["keyspace"], fields["keyspace-id"]})

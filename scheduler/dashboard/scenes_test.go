@@ -192,7 +192,7 @@ func TestScenes(t *testing.T) {
 	show(t, b, "sick", scene{stores: 5, regions: 300, sick: true}.fake())
 	require.Regexp(t, "Store 2 has been silent for 10 min.*Store 2 was slow for 5 min", b.Text("happened"))
 	require.Contains(t, b.Text("happened"), "3 regions have been unavailable for 10 min")
-	require.Regexp(t, "Errors · 3 regions unavailable .*failed ?unknown", b.Text("charts"))
+	require.Regexp(t, "Errors · outage .*failed ?unknown", b.Text("charts"))
 	require.Contains(t, b.Text("uncounted"), "Store 3 ran an earlier release")
 	require.Contains(t, b.Text("slow"), "syncing raw_put Store 2 region 7 "+markup+" shop")
 	require.Contains(t, b.Text("clients"), markup+" shop 100 % 7.5k/s")

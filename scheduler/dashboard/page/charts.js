@@ -66,7 +66,7 @@ function showChart(c) {
 
 function showChartValues(c, step) {
   const lost = c.each === "errors" && unavailable()[step], absent = lost ? "unknown" : "–";
-  text(c.alarm, lost ? ` · ${many(lost, "region")} unavailable` : "");
+  text(c.alarm, lost ? " · outage" : "");
   c.shown.forEach((l, i) => text(c.legend.children[i].lastChild, l.values[step] === null ? absent : c.unit(l.values[step])));
 }
 

@@ -56,7 +56,9 @@ function showHeatValues(step) {
   if (!c) return text($("heatAt"), "Nothing was recorded at this time.");
   const pointed = heatRow !== null && heatRow < keys.length;
   const row = pointed ? heatRow : [...keys.keys()].reduce((a, b) => heatOf(c, b) > heatOf(c, a) ? b : a);
-  if (!pointed && !heatOf(c, row)) return text($("heatAt"), "No region has reported any traffic.");
+  if (!pointed && !heatOf(c, row)) {
+    return text($("heatAt"), c.unavailable ? "The red keys are unavailable." : "No region has reported any traffic.");
+  }
   $("heatAt").replaceChildren(pointed ? "From " : "Hottest: from ", el("code", "", start(keys[row])), " to ",
     el("code", "", end(keys[row + 1])), ": ",
     c.unavailable?.includes(row) ? "unavailable" : `reads ${rate(c.read[row])}, writes ${rate(c.write[row])}`);
