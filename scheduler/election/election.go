@@ -27,8 +27,8 @@ const (
 	// DefaultLease is most of the time for which the death of a leader stops all transactions. Some clients give
 	// up after 4 s without a timestamp.
 	DefaultLease = 2 * time.Second
-	// earlierLease is the default of the releases whose leader key contains no lease. Such a member waits for its
-	// own lease, so DefaultLease must not be longer.
+	// earlierLease is the default of the releases whose leader key contains no lease. Such a member waits for
+	// its own lease, so DefaultLease must not be longer.
 	earlierLease = 3 * time.Second
 	// lateRenewal is how long a leader tries to renew a lease that has expired.
 	lateRenewal = time.Second
