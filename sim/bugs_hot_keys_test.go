@@ -25,15 +25,15 @@ var hotKeyBugs = []bug{
 	},
 	{
 		name: "cache-outlives-its-leadership", pitfall: "T24", file: "kv/request/known_snapshot.go",
-		old: ` && e.origin == s.origin &&`, broken: ` &&`,
+		old: `return e.origin != now`, broken: `return false`,
 	},
 	{
 		name: "cache-takes-any-commit-for-the-newest", pitfall: "T24", file: "kv/request/recent_records.go",
-		old: "		t.writesNewest = t.writesNewest && k.recent[slot] < oldest\n", broken: "",
+		old: "		t.write.newest = t.write.newest && k.recent[slot] < oldest\n", broken: "",
 	},
 	{
-		name: "cache-keeps-what-a-write-changes", pitfall: "T24", file: "kv/request/known_keys.go",
-		old: "		k.cache.invalidate(t)\n", broken: "",
+		name: "cache-keeps-what-a-write-changes", pitfall: "T24", file: "kv/request/leader_memory.go",
+		old: "	k.cache.drop(t)\n", broken: "",
 	},
 	{
 		name: "inherited-lock-always-counts", pitfall: "T25", file: "kv/txn/mvcc/reader.go",
@@ -41,7 +41,7 @@ var hotKeyBugs = []bug{
 	},
 	{
 		name: "handover-ignores-newer-records", pitfall: "T26", file: "kv/request/lock_handover.go",
-		old: ` || !t.writesNewest {`, broken: ` {`,
+		old: ` || !t.write.newest {`, broken: ` {`,
 	},
 	{
 		name: "handover-above-an-unissued-commit", pitfall: "T22", file: "kv/txn/kv_pessimistic_lock.go",

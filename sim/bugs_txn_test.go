@@ -85,19 +85,19 @@ var txnBugs = []bug{
 		broken: `	_ = version`,
 	},
 	{
-		name: "reader-does-not-wait-for-the-write", pitfall: "T7", file: "kv/request/async_commit.go",
-		old:    `	return t.ahead == 0`,
-		broken: `	return true`,
+		name: "reader-does-not-wait-for-the-write", pitfall: "T7", file: "kv/request/leader_memory.go",
+		old:    `if t.order.ahead > 0 {`,
+		broken: `if false {`,
 	},
 	{
 		name: "new-leader-knows-no-readers", pitfall: "T7", file: "kv/request/async_commit.go",
-		old:    `return t.synced != nil && t.synced.leadership == t.shown`,
+		old:    `return t.order.synced != nil && t.order.synced.leadership == t.read.shown`,
 		broken: `return true`,
 	},
 	{
 		name: "merged-region-knows-no-readers", pitfall: "T7", file: "kv/request/async_commit.go",
-		old:    `return t.synced != nil && t.synced.leadership == t.shown`,
-		broken: `return t.synced != nil && t.synced.term == t.shown.term`,
+		old:    `return t.order.synced != nil && t.order.synced.leadership == t.read.shown`,
+		broken: `return t.order.synced != nil && t.order.synced.term == t.read.shown.term`,
 	},
 	{
 		name: "missing-secondary-key-is-not-refused", pitfall: "T7", file: "kv/txn/kv_check_secondary_locks.go",
@@ -176,8 +176,8 @@ var txnBugs = []bug{
 	},
 	{
 		name: "unverified-timestamps-are-refused-at-once", pitfall: "T14", file: "kv/request/executor.go",
-		old:    "		return x.awaitTimestamp(t)\n	}\n	t.unverified = 0",
-		broken: "		return t.answer(&FutureError{t.unverified, x.issued})\n	}\n	t.unverified = 0",
+		old:    "		return x.awaitTimestamp(t)\n	}\n	t.wait.unverified = 0",
+		broken: "		return t.answer(&FutureError{t.wait.unverified, x.issued})\n	}\n	t.wait.unverified = 0",
 	},
 	{
 		name: "leader-does-not-know-a-reader", pitfall: "T8", file: "kv/request/follower_read.go",
@@ -190,23 +190,23 @@ var txnBugs = []bug{
 		broken: `		l.MinCommitTS > 0,`,
 	},
 	{
-		name: "locks-are-not-noted", pitfall: "T16", file: "kv/request/known_keys.go",
-		old:    "		k.note(t)\n",
+		name: "locks-are-not-noted", pitfall: "T16", file: "kv/request/leader_memory.go",
+		old:    "	k.noteLocks(t)\n",
 		broken: "",
 	},
 	{
-		name: "earlier-leaders-locks-are-not-searched", pitfall: "T16", file: "kv/request/known_keys.go",
-		old:    `		t.foundLocks = allLocks(snap)`,
-		broken: `		t.foundLocks = [][]byte{}`,
+		name: "earlier-leaders-locks-are-not-searched", pitfall: "T16", file: "kv/request/leader_memory.go",
+		old:    `		t.index.foundLocks = allLocks(snap)`,
+		broken: `		t.index.foundLocks = [][]byte{}`,
 	},
 	{
-		name: "lock-is-forgotten-before-its-end", pitfall: "T16", file: "kv/request/known_keys.go",
-		old:    "		k.note(t)\n",
-		broken: "		k.note(t)\n		k.forget(t)\n",
+		name: "lock-is-forgotten-before-its-end", pitfall: "T16", file: "kv/request/leader_memory.go",
+		old:    "	k.noteLocks(t)\n",
+		broken: "	k.noteLocks(t)\n	k.forgetLocks(t)\n",
 	},
 	{
-		name: "new-records-are-not-noted", pitfall: "T17", file: "kv/request/known_keys.go",
-		old:    "		k.noteRecords(t)\n",
+		name: "new-records-are-not-noted", pitfall: "T17", file: "kv/request/leader_memory.go",
+		old:    "	k.noteRecords(t)\n",
 		broken: "",
 	},
 	{

@@ -19,7 +19,7 @@ import (
 // store takes no more snapshots. A store that no longer leads the region takes its next snapshot only after a
 // leader of a later term has committed or discarded the write.
 
-// asyncCommits is the part of knownKeys that chooses commit timestamps.
+// asyncCommits is the part of leaderMemory that chooses commit timestamps.
 type asyncCommits struct {
 	// maxTS is at least the version of every reader that this store has served. Readers of the newest data do
 	// not count: they read what is committed, and a write in progress is not. The scheduler has issued all
@@ -31,15 +31,29 @@ type asyncCommits struct {
 	committing map[string]*Task
 }
 
+// ordering is a task's place among the readers and the writers of asyncCommits.
+type ordering struct {
+	// least is the least commit timestamp that this store may choose, in the leadership synced. It is 0 unless
+	// the task is a writer.
+	least  uint64
+	synced *syncedLeadership
+	// readers are the tasks that wait for the end of this task's write. ahead is the number of writes for which
+	// this task waits.
+	readers []*Task
+	ahead   int
+	// issued is the value of maxTS before the snapshot.
+	issued uint64
+}
+
 // Close makes this store choose only commit timestamps above ts, which the scheduler has issued. For each
 // region with writes in progress that choose one, it returns the greatest timestamp at or below which none of
 // them commits (package closed).
 func (x *Executor) Close(ts uint64) map[uint64]uint64 {
-	k := &x.keys
+	k := &x.memory
 	k.maxTS = max(k.maxTS, ts)
 	writers := make(map[uint64]uint64)
 	for w := range k.writers { // order-free: a minimum
-		id, below := w.Target.RegionID, w.least-1
+		id, below := w.Target.RegionID, w.order.least-1
 		if least, is := writers[id]; !is || below < least {
 			writers[id] = below
 		}
@@ -47,17 +61,16 @@ func (x *Executor) Close(ts uint64) map[uint64]uint64 {
 	return writers
 }
 
-// order orders a task among readers and writers. It returns false if the task must wait for writes in
-// progress.
-func (k *knownKeys) order(t *Task, chooses bool) bool {
+// order orders a task among readers and writers. A reader must then wait for the writes ahead of it.
+func (k *leaderMemory) order(t *Task, chooses bool) {
 	version := t.needs.Version
 	if version == keys.MaxTimestamp {
-		return true
+		return
 	}
 	k.maxTS = max(k.maxTS, version)
-	t.issued = k.maxTS
+	t.order.issued = k.maxTS
 	if t.needs.Commits != nil && chooses {
-		t.least, t.synced = k.maxTS+1, k.synced[t.Target.RegionID]
+		t.order.least, t.order.synced = k.maxTS+1, k.synced[t.Target.RegionID]
 		k.writers[t] = struct{}{}
 		for _, key := range t.needs.Latches {
 			k.committing[string(key)] = t
@@ -75,52 +88,53 @@ func (k *knownKeys) order(t *Task, chooses bool) bool {
 			}
 		}
 	}
-	return t.ahead == 0
 }
 
 // follow makes a reader wait for a write that it may have to see. w may be nil.
 func (t *Task) follow(w *Task) {
-	if w == nil || w.least > t.needs.Version {
+	if w == nil || w.order.least > t.needs.Version {
 		return
 	}
-	if n := len(w.readers); n == 0 || w.readers[n-1] != t { // else w was already found by another key
-		w.readers = append(w.readers, t)
-		t.ahead++
+	if n := len(w.order.readers); n == 0 || w.order.readers[n-1] != t { // else w was already found by another key
+		w.order.readers = append(w.order.readers, t)
+		t.order.ahead++
 	}
 }
 
 // end removes a writer, and returns the readers that waited for no other one.
 func (c *asyncCommits) end(t *Task) (ready []*Task) {
-	if t.least == 0 {
+	if t.order.least == 0 {
 		return nil
 	}
 	delete(c.writers, t)
 	for _, key := range t.needs.Latches {
 		delete(c.committing, string(key))
 	}
-	for _, r := range t.readers {
-		if r.ahead--; r.ahead == 0 && r.step == Wait { // else its caller has given up
+	for _, r := range t.order.readers {
+		r.order.ahead--
+		if r.order.ahead == 0 && r.step == Wait { // else its caller has given up
 			ready = append(ready, r)
 		}
 	}
-	t.least, t.readers = 0, nil
+	t.order.least, t.order.readers = 0, nil
 	return ready
 }
 
-// on returns the command that runs on the snapshot. If this store may choose the commit timestamp, the
-// command gets the least one. It returns nil if the task must wait until the store may choose one
-// (leadership.go).
-func (t *Task) on() Command {
+// boundCommand returns the task's command with the timestamps that the store provides. It returns nil if the
+// task must wait until the store may choose a commit timestamp (leadership.go).
+func (t *Task) boundCommand() Command {
 	switch {
 	case t.needs.Issued != nil:
-		return t.needs.Issued(t.issued)
-	case t.least == 0:
+		return t.needs.Issued(t.order.issued)
+	case t.order.least == 0:
 		return t.command
 	case !t.isSynced():
 		return nil
 	}
-	return t.needs.Commits(t.least)
+	return t.needs.Commits(t.order.least)
 }
 
 // isSynced reports whether the least commit timestamp is above the versions of all readers.
-func (t *Task) isSynced() bool { return t.synced != nil && t.synced.leadership == t.shown }
+func (t *Task) isSynced() bool {
+	return t.order.synced != nil && t.order.synced.leadership == t.read.shown
+}

@@ -41,14 +41,14 @@ type commitWait struct {
 // answered instead.
 func (x *Executor) awaitCommit(t *Task) bool {
 	key, c := t.Result.Committing, &x.commitWaits
-	if key == nil || x.After == nil || x.stopped || c.size >= c.max || t.Target.Replica {
+	if x.After == nil || x.stopped || c.size >= c.max || t.Target.Replica {
 		return false
 	}
 	// A reader has no latch, so the lock may have ended since its snapshot. Then nothing would wake it.
-	if !x.keys.isNoted(t.Target.RegionID, key) {
+	if !x.memory.isNoted(t.Target.RegionID, key) {
 		return false
 	}
-	w := t.commitWait
+	w := t.wait.commit
 	if w == nil {
 		w = new(commitWait)
 		x.After(MaxCommitWait, func() {
@@ -62,7 +62,7 @@ func (x *Executor) awaitCommit(t *Task) bool {
 		return false
 	}
 	x.release(t)
-	t.step, t.commitWait = Wait, w
+	t.step, t.wait.commit = Wait, w
 	w.task, w.lock = t, string(keys.EncodeBytes(nil, key))
 	c.byLock[w.lock] = append(c.byLock[w.lock], w)
 	c.size++

@@ -51,8 +51,8 @@ type Executor struct {
 	expired     expiredLocks
 	commitWaits commitWaits
 
-	keys  knownKeys
-	named namedLocks
+	memory leaderMemory
+	named  namedLocks
 	fetches
 }
 
@@ -83,7 +83,7 @@ func NewExecutor(latches, maxWaiting int) *Executor {
 		locks: lockwait.Queue{Max: 2 * maxWaiting}, blocked: make(map[*lockwait.Waiter]*Task),
 		expired:     expiredLocks{byID: make(map[lockID]*expiredLock)},
 		commitWaits: commitWaits{byLock: make(map[string][]*commitWait), max: maxWaiting},
-		keys:        newKnownKeys(table),
+		memory:      newLeaderMemory(table),
 		fetches: fetches{
 			unsynced: make(map[uint64]leadership), asked: make(map[uint64]leadership), awaiting: make(map[*Task]struct{}),
 		},
@@ -95,10 +95,10 @@ func (x *Executor) Start(t *Task) Step {
 	switch {
 	case t.refusal != nil:
 		return t.answer(t.refusal)
-	case t.unverified > x.issued && x.Timestamp != nil:
+	case t.wait.unverified > x.issued && x.Timestamp != nil:
 		return x.awaitTimestamp(t)
 	}
-	t.unverified = 0
+	t.wait.unverified = 0
 	switch {
 	case !t.Latched():
 		return x.latched(t)
@@ -106,10 +106,10 @@ func (x *Executor) Start(t *Task) Step {
 		return t.answer(&region.StoppedError{StoreID: t.Target.StoreID})
 	}
 	set := x.latches.NewSet(x.ranges.keysOf(t)...)
-	set.Urgent = t.turn != nil || t.inherited // or requests that have just arrived would come first
+	set.Urgent = t.wait.turn != nil || t.wait.inherited // or requests that have just arrived would come first
 	held, ok := false, true
 	if x.latchWaiters.Crowded(len(x.waiting)) && !x.latches.IsFree(set) {
-		t.place, ok = x.takePlace(t, &x.latchWaiters, len(x.waiting))
+		t.wait.place, ok = x.takePlace(t, &x.latchWaiters, len(x.waiting))
 	}
 	if ok {
 		held, ok = x.latches.Acquire(set)
@@ -125,7 +125,7 @@ func (x *Executor) Start(t *Task) Step {
 		return x.hold(t)
 	}
 	x.arrivals++
-	t.step, t.arrival = Wait, x.arrivals
+	t.step, t.wait.arrival = Wait, x.arrivals
 	x.waiting[set] = t
 	return Wait
 }
@@ -157,25 +157,26 @@ func (x *Executor) takePlace(t *Task, in *fair.Limit[string], size int) (fair.Pl
 
 // hold continues a task that has acquired its latches.
 func (x *Executor) hold(t *Task) Step {
-	t.place.Leave()
+	t.wait.place.Leave()
 	x.holding++
 	return x.latched(t)
 }
 
 // latched continues a task that holds its latches, or needs none.
 func (x *Executor) latched(t *Task) Step {
-	t.step, t.handover = Read, x.findHeir(t)
+	t.step, t.write.handover = Read, x.findHeir(t)
 	if t.needs.Snapshot {
 		x.named.passLocks(t)
 		if t.needs.SavesLocks {
 			x.startSaving(t.Target.RegionID)
 		}
-		if !x.keys.enter(t, x.Timestamp != nil) {
+		ready := x.memory.enter(t, x.Timestamp != nil)
+		if !ready {
 			t.step = Wait
 		}
 		return t.step
 	}
-	t.Result, t.err = t.command.Execute(context.Background(), nil, time.Time{})
+	t.Result, t.read.err = t.command.Execute(context.Background(), nil, time.Time{})
 	return x.Executed(t)
 }
 
@@ -184,41 +185,48 @@ func (x *Executor) Executed(t *Task) Step {
 	if t.step != Read {
 		return Wait // its caller has given up
 	}
-	if !x.keys.executed(t) {
+	synced := x.memory.executed(t)
+	if !synced {
 		x.release(t)
 		return x.awaitTimestamp(t)
 	}
-	if t.err == nil && t.needs.Since > 0 {
-		x.Leads(t.Target.RegionID, t.shown.term, t.shown.version)
+	if t.read.err == nil && t.needs.Since > 0 {
+		x.Leads(t.Target.RegionID, t.read.shown.term, t.read.shown.version)
 	}
-	if t.err == nil && t.Result.Cancels != nil {
+	if t.read.err == nil && t.Result.Cancels != nil {
 		x.cancelWaits(t.needs.Latches, *t.Result.Cancels)
 	}
+	waits := false
 	switch {
-	case t.err != nil:
+	case t.read.err != nil:
 	case len(t.Result.Writes) > 0:
 		t.step = Write
-		if t.inMemory {
+		if t.write.inMemory {
 			return x.Written(t, nil)
 		}
 		x.handOver(t)
 		return Write
-	case x.block(t) || x.awaitCommit(t):
-		return Wait
+	case t.Result.Blocked != nil:
+		waits = x.block(t)
+	case t.Result.Committing != nil:
+		waits = x.awaitCommit(t)
 	case t.Result.Unissued > 0 && x.Timestamp != nil && x.After != nil:
 		return x.awaitIssued(t)
+	}
+	if waits {
+		return Wait
 	}
 	x.named.nameLock(t)
 	x.release(t)
 	x.passTurn(t)
-	return x.ended(t, t.err)
+	return x.ended(t, t.read.err)
 }
 
 // Written continues a task after its write has ended: applied, rejected, or undetermined. It releases the
 // latches, and wakes the tasks that waited for the locks that the write deleted.
 func (x *Executor) Written(t *Task, err error) Step {
 	if err == nil {
-		x.keys.applied(t)
+		x.memory.applied(t)
 	}
 	changed := err == nil || stderrors.Is(err, region.ErrUndetermined)
 	if changed && x.locks.Len() > 0 { // before the release, so that the waiter whose turn it is gets the latch
@@ -259,8 +267,8 @@ func (x *Executor) GiveUp(t *Task, cause error) Step {
 		return t.answer(region.ErrUndetermined)
 	}
 	x.release(t)
-	x.unblock(t.waiter)
-	x.commitWaits.remove(t.commitWait)
+	x.unblock(t.wait.lock)
+	x.commitWaits.remove(t.wait.commit)
 	delete(x.awaiting, t)
 	x.passTurn(t)
 	return t.answer(cause)
@@ -279,7 +287,7 @@ func (x *Executor) Stop() {
 	clear(x.waiting)
 	clear(x.awaiting)
 	for _, t := range waiting {
-		x.unblock(t.waiter)
+		x.unblock(t.wait.lock)
 		t.Wake(t.answer(&region.StoppedError{StoreID: t.Target.StoreID}))
 	}
 }
@@ -293,8 +301,8 @@ func (x *Executor) Blocked() int { return len(x.blocked) }
 // release releases a task's latches, or removes the task from their queues. It wakes the tasks that now hold
 // their latches, and the readers that waited for the task's write.
 func (x *Executor) release(t *Task) {
-	t.place.Leave()
-	for _, reader := range x.keys.leave(t) {
+	t.wait.place.Leave()
+	for _, reader := range x.memory.leave(t) {
 		reader.step = Read
 		reader.Wake(Read)
 	}

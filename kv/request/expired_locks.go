@@ -45,7 +45,7 @@ type expiredLock struct {
 }
 
 // hasExpired reports whether the scheduler's clock has passed a time in milliseconds.
-func (x *Executor) hasExpired(expires uint64) bool { return expires < keys.Physical(x.keys.maxTS) }
+func (x *Executor) hasExpired(expires uint64) bool { return expires < keys.Physical(x.memory.maxTS) }
 
 // meetExpired records that a request has met an expired lock, and reports whether to answer it at once.
 //

@@ -17,7 +17,7 @@ func TestFullQueuesOfTheExecutor(t *testing.T) {
 	for name, enter := range map[string]func(*Executor, *Task) Step{
 		"latches": (*Executor).Start,
 		"timestamps": func(x *Executor, task *Task) Step {
-			x.Timestamp, task.unverified = func(func(uint64)) {}, 99
+			x.Timestamp, task.wait.unverified = func(func(uint64)) {}, 99
 			return x.Start(task)
 		},
 		"locks": func(x *Executor, task *Task) Step {

@@ -44,7 +44,7 @@ func (x *Executor) awaitTimestamp(t *Task) Step {
 		return t.answer(&region.StoppedError{StoreID: t.Target.StoreID})
 	}
 	var ok bool
-	if t.place, ok = x.takePlace(t, &x.timestampWaiters, len(x.awaiting)); !ok {
+	if t.wait.place, ok = x.takePlace(t, &x.timestampWaiters, len(x.awaiting)); !ok {
 		return t.answerUnsynced()
 	}
 	t.step = Wait
@@ -56,7 +56,7 @@ func (x *Executor) awaitTimestamp(t *Task) Step {
 // awaitIssued makes a task wait until the scheduler has issued Result.Unissued. It keeps its turn for a lock.
 func (x *Executor) awaitIssued(t *Task) Step {
 	x.release(t)
-	t.unverified = t.Result.Unissued
+	t.wait.unverified = t.Result.Unissued
 	step := x.awaitTimestamp(t)
 	if step == Answer {
 		x.passTurn(t)
@@ -67,28 +67,28 @@ func (x *Executor) awaitIssued(t *Task) Step {
 // awaitAnswer sends a request to the scheduler on behalf of a waiting task.
 func (x *Executor) awaitAnswer(t *Task) {
 	x.arrivals++
-	t.arrival = x.arrivals
+	t.wait.arrival = x.arrivals
 	x.afterWait(t, maxUnanswered, func() { x.endWait(t, t.answerUnsynced()) })
-	if t.unverified > 0 {
+	if t.wait.unverified > 0 {
 		x.unverified = true
 		x.fetch()
 	} else {
-		x.sync(t.Target.RegionID, t.shown)
+		x.sync(t.Target.RegionID, t.read.shown)
 	}
 }
 
 // afterWait calls f after the duration d, unless the task's present wait has ended by then.
 func (x *Executor) afterWait(t *Task, d time.Duration, f func()) {
-	since := t.arrival
+	since := t.wait.arrival
 	x.After(d, func() {
-		if _, waits := x.awaiting[t]; waits && t.arrival == since {
+		if _, waits := x.awaiting[t]; waits && t.wait.arrival == since {
 			f()
 		}
 	})
 }
 
 func (x *Executor) endWait(t *Task, step Step) {
-	t.place.Leave()
+	t.wait.place.Leave()
 	delete(x.awaiting, t)
 	x.wake(t, step)
 }
@@ -122,14 +122,14 @@ func (x *Executor) fetched(ts uint64) {
 	asked := x.asked
 	x.asked, x.fetching = make(map[uint64]leadership), false
 	x.issued = ts
-	x.keys.setSynced(asked, ts)
+	x.memory.setSynced(asked, ts)
 	for _, t := range x.awaitingTasks() {
 		switch _, isSynced := asked[t.Target.RegionID]; {
-		case t.unverified > ts && t.arrival <= x.before:
+		case t.wait.unverified > ts && t.wait.arrival <= x.before:
 			x.waitUntilIssued(t)
-		case t.unverified > ts, t.unverified == 0 && !isSynced: // the next answer decides
+		case t.wait.unverified > ts, t.wait.unverified == 0 && !isSynced: // the next answer decides
 		default:
-			t.place.Leave()
+			t.wait.place.Leave()
 			delete(x.awaiting, t)
 			x.restart(t)
 		}
@@ -139,17 +139,17 @@ func (x *Executor) fetched(ts uint64) {
 
 // waitUntilIssued makes a task wait until the scheduler issues its timestamp, or rejects the task.
 func (x *Executor) waitUntilIssued(t *Task) {
-	ahead, err := CheckAhead(t.unverified, x.issued)
+	ahead, err := CheckAhead(t.wait.unverified, x.issued)
 	if err != nil {
 		x.endWait(t, t.answer(err))
 		return
 	}
 	x.arrivals++
-	t.arrival = x.arrivals
+	t.wait.arrival = x.arrivals
 	x.afterWait(t, ahead, func() { x.awaitAnswer(t) })
 }
 
-func byArrival(a, b *Task) int { return cmp.Compare(a.arrival, b.arrival) }
+func byArrival(a, b *Task) int { return cmp.Compare(a.wait.arrival, b.wait.arrival) }
 
 // awaitingTasks returns the tasks that wait for a timestamp, in the order of their arrival.
 func (x *Executor) awaitingTasks() []*Task {

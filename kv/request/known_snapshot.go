@@ -9,7 +9,34 @@ import (
 	"github.com/shoal-kv/shoal/kv/storage"
 )
 
-// knownSnapshot is a command's snapshot with what knownKeys knows of the command's keys, so that the command
+// recollection is what a task has taken from the leader's memory just before its snapshot. It is immutable
+// data, so the task reads it without the executor.
+type recollection struct {
+	// unlocked is set if no key of the task was locked, in that leadership.
+	unlocked *notedLocks
+	// unchanged is set if no key of the task had a record at or above Needs.Since, in that leadership.
+	unchanged *syncedLeadership
+	// cached are the cache's entries for the task's keys. few is their memory, which saves an allocation.
+	cached []*cached
+	few    [4]*cached
+	// held are the locks in memory that the task may need.
+	held []*memoryLock
+}
+
+// validIn returns a snapshot with the part of the task's recollection that is from the snapshot's leadership.
+// Only locks in memory outlive their leadership, and the command checks those against the records (T25).
+func (t *Task) validIn(snap storage.Snapshot) knownSnapshot {
+	r, now := &t.recalled, t.origin()
+	r.cached = slices.DeleteFunc(r.cached, func(e *cached) bool { return e.origin != now })
+	return knownSnapshot{
+		Snapshot: snap, origin: now, closed: t.Target.Closed > 0, latched: t.Latched(),
+		unlocked:  r.unlocked != nil && r.unlocked.leadership == now.leadership,
+		unchanged: r.unchanged != nil && r.unchanged.leadership == now.leadership,
+		recalled:  r.cached, held: t.heldLocks(),
+	}
+}
+
+// knownSnapshot is a command's snapshot with what the leader knows of the command's keys, so that the command
 // need not search for it. It implements mvcc.Memory.
 type knownSnapshot struct {
 	storage.Snapshot
@@ -31,7 +58,7 @@ type knownSnapshot struct {
 // find returns the cached lock or record of a key, or nil.
 func (s *knownSnapshot) find(key []byte, record bool) *cached {
 	for _, e := range s.recalled {
-		if e.commitTS > 0 == record && e.origin == s.origin && bytes.Equal(e.key, key) {
+		if e.commitTS > 0 == record && bytes.Equal(e.key, key) {
 			return e
 		}
 	}

@@ -36,7 +36,7 @@ const maxSynced = 1 << 16
 // because the first region of a new cluster has its leader before the cluster has a kind of data.
 func (x *Executor) Leads(regionID, term, version uint64) {
 	now := leadership{term, version}
-	if s := x.keys.synced[regionID]; x.Timestamp != nil && (s == nil || s.term < term || s.version < version) {
+	if s := x.memory.synced[regionID]; x.Timestamp != nil && (s == nil || s.term < term || s.version < version) {
 		x.sync(regionID, now)
 	}
 }
@@ -51,7 +51,7 @@ func (x *Executor) sync(regionID uint64, now leadership) {
 }
 
 // setSynced records the timestamp that was fetched for some leaderships.
-func (k *knownKeys) setSynced(asked map[uint64]leadership, ts uint64) {
+func (k *leaderMemory) setSynced(asked map[uint64]leadership, ts uint64) {
 	k.maxTS = max(k.maxTS, ts)
 	if len(k.synced)+len(asked) > maxSynced {
 		clear(k.synced)

@@ -50,7 +50,7 @@ func (x *Executor) findHeir(t *Task) *handover {
 			continue
 		}
 		h := &handover{waiter: line[0], lock: line[0].Lock, owner: line[0].Owner}
-		if x.keys.memory.limit == 0 {
+		if x.memory.locks.limit == 0 {
 			h.command = x.blocked[h.waiter].needs.Issued
 		}
 		return h
@@ -61,7 +61,7 @@ func (x *Executor) findHeir(t *Task) *handover {
 // lockForHeir returns the writes of the heir's command, if the task's own writes commit the key and the
 // command then locks it. In every other case, also after an error, the heir has an ordinary turn.
 func (t *Task) lockForHeir(ctx context.Context, snap storage.Snapshot, now time.Time) []storage.Modify {
-	h, writes := t.handover, t.Result.Writes
+	h, writes := t.write.handover, t.Result.Writes
 	record, commitTS := commitOf(writes, h.lock, h.owner)
 	if h.command == nil || record == nil || !unlocksWithoutValues(writes, h.lock) {
 		return nil
@@ -97,25 +97,25 @@ func unlocksWithoutValues(writes []storage.Modify, lock []byte) (unlocks bool) {
 // If the store has chosen the commit timestamp, the heir will need one from the scheduler. It is fetched
 // while the entry is in progress, also if the lock is not handed over.
 func (x *Executor) handOver(t *Task) {
-	h := t.handover
+	h := t.write.handover
 	if h == nil || x.blocked[h.waiter] == nil {
 		return
 	}
-	if _, commitTS := commitOf(t.Result.Writes, h.lock, h.owner); commitTS > x.keys.maxTS && x.Timestamp != nil {
+	if _, commitTS := commitOf(t.Result.Writes, h.lock, h.owner); commitTS > x.memory.maxTS && x.Timestamp != nil {
 		x.unverified = true
 		x.fetch()
 	}
-	if len(h.writes) == 0 || !t.writesNewest {
+	if len(h.writes) == 0 || !t.write.newest {
 		return
 	}
 	h.heir = x.unblock(h.waiter)
 	h.heir.step = Write // if its caller gives up, the outcome is undetermined
 	t.Result.Writes = append(t.Result.Writes, h.writes...)
-	x.keys.note(t)
+	x.memory.noteLocks(t)
 }
 
 // handsOver reports whether the task's writes include an heir's lock.
-func (t *Task) handsOver() bool { return t.handover != nil && t.handover.heir != nil }
+func (t *Task) handsOver() bool { return t.write.handover != nil && t.write.handover.heir != nil }
 
 // resumeHeir runs a task's heir again after the task's write has ended. If the write may not have been
 // applied, the heir has an ordinary turn.
@@ -123,12 +123,12 @@ func (x *Executor) resumeHeir(t *Task, applied bool) {
 	if !t.handsOver() {
 		return
 	}
-	h := t.handover
+	h := t.write.handover
 	by := lockwait.Release{Owner: h.owner}
 	switch {
 	case h.heir.step == Write:
-		if h.heir.inherited = applied; !applied {
-			h.heir.turn = &by
+		if h.heir.wait.inherited = applied; !applied {
+			h.heir.wait.turn = &by
 		}
 		x.restart(h.heir)
 	case !applied: // the heir's caller has given up

@@ -6,7 +6,7 @@ import (
 )
 
 // The search for a key's lock costs as much as the search for its value, and nearly always finds nothing. So
-// a store notes the keys that may be locked in the regions that its store leads. T16: a command ignores
+// a store notes the keys that may be locked in the regions that it leads. T16: a command ignores
 // locks if none of its keys is noted just before it takes its snapshot. This is correct:
 //
 //   - A command with latches is the only one that changes its keys. So nobody can lock them before its own
@@ -43,6 +43,18 @@ type notedLocks struct {
 	missed   int
 }
 
+// indexing is a task's part in keeping the lockIndex complete.
+type indexing struct {
+	// counted is set while the task counts in leaderMemory.latched.
+	counted bool
+	// findsLocks is set if the task searches for all locks of its region, and foundLocks are their stored keys.
+	findsLocks bool
+	foundLocks [][]byte
+	// notedSince is the start of the index (began) since which the task's locks are noted. The result of its
+	// search for all locks is only valid for that start.
+	notedSince uint64
+}
+
 const (
 	// maxNoted limits the noted keys and regions.
 	maxNoted = 1 << 17
@@ -52,20 +64,23 @@ const (
 
 // searchLocks decides whether a task, before it takes its snapshot, must look for locks, and whether it
 // searches for all locks of its region.
-func (k *knownKeys) searchLocks(t *Task, users [][]byte) {
-	if !k.notesLocks(t) {
+func (k *leaderMemory) searchLocks(t *Task, users [][]byte) {
+	if k.noted == nil {
+		k.restartIndex(t)
+	}
+	if k.noted == nil || k.unknown > 0 {
 		return
 	}
 	r := k.noted[t.Target.RegionID]
 	if r == nil {
 		if k.size >= maxNoted { // for instance requests with many wrong region IDs
-			k.restLocks()
+			k.turnOff()
 			return
 		}
 		r = k.notedIn(t.Target.RegionID, leadership{})
 	}
 	if !r.complete {
-		t.findsLocks, t.notedSince = r.missed%searchEvery == 0, k.began
+		t.index.findsLocks, t.index.notedSince = r.missed%searchEvery == 0, k.began
 		r.missed++
 		return
 	}
@@ -74,7 +89,7 @@ func (k *knownKeys) searchLocks(t *Task, users [][]byte) {
 			return
 		}
 	}
-	t.unlocked = r
+	t.recalled.unlocked = r
 }
 
 // isNoted reports whether a key is noted. Then the end of its lock has not been applied yet.
@@ -85,30 +100,27 @@ func (x *lockIndex) isNoted(regionID uint64, user []byte) (noted bool) {
 	return noted
 }
 
-// notesLocks reports whether the index can be used. If the index was off for long enough, notesLocks starts
-// it again.
-func (k *knownKeys) notesLocks(t *Task) bool {
-	if k.noted == nil {
-		if k.commandsUntilRestart--; k.commandsUntilRestart > 0 {
-			return false
-		}
-		k.noted = make(map[uint64]*notedLocks)
-		k.began++
-		k.unknown = k.latched
-		if t.Latched() { // this task locks nothing before it is noted
-			t.notedSince = k.began
-			k.unknown--
-		}
+// restartIndex counts a command while the index is off, and starts the index again after enough of them.
+func (k *leaderMemory) restartIndex(t *Task) {
+	k.commandsUntilRestart--
+	if k.commandsUntilRestart > 0 {
+		return
 	}
-	return k.unknown == 0
+	k.noted = make(map[uint64]*notedLocks)
+	k.began++
+	k.unknown = k.latched
+	if t.Latched() { // this task locks nothing before it is noted
+		t.index.notedSince = k.began
+		k.unknown--
+	}
 }
 
-// restLocks turns the index off for the next maxNoted commands.
-func (x *lockIndex) restLocks() { *x = lockIndex{commandsUntilRestart: maxNoted, began: x.began} }
+// turnOff turns the index off for the next maxNoted commands.
+func (x *lockIndex) turnOff() { *x = lockIndex{commandsUntilRestart: maxNoted, began: x.began} }
 
 // left is called when a task with latches leaves.
 func (x *lockIndex) left(t *Task) {
-	if x.noted != nil && t.notedSince < x.began {
+	if x.noted != nil && t.index.notedSince < x.began {
 		x.unknown--
 	}
 }
@@ -128,29 +140,30 @@ func (x *lockIndex) notedIn(regionID uint64, now leadership) *notedLocks {
 	return r
 }
 
-// note records the keys that a write is going to lock.
-func (k *knownKeys) note(t *Task) {
+// noteLocks records the keys that a write is going to lock.
+func (k *leaderMemory) noteLocks(t *Task) {
 	for i := range t.Result.Writes {
 		if m := &t.Result.Writes[i]; m.CF == engine.Lock && m.Op == storage.Put && k.noted != nil {
-			k.add(k.notedIn(t.Target.RegionID, t.shown), m.Key)
+			k.add(k.notedIn(t.Target.RegionID, t.read.shown), m.Key)
 		}
 	}
 }
 
-func (k *knownKeys) add(r *notedLocks, encoded []byte) {
+func (k *leaderMemory) add(r *notedLocks, encoded []byte) {
 	user, ok := k.userKey(encoded)
 	if !ok {
 		return // no command searches for such a lock
 	}
 	before := len(r.keys)
 	r.keys[string(user)] = struct{}{}
-	if k.size += len(r.keys) - before; k.size > maxNoted {
-		k.restLocks()
+	k.size += len(r.keys) - before
+	if k.size > maxNoted {
+		k.turnOff()
 	}
 }
 
-// forget removes the keys whose locks an applied write has deleted.
-func (k *knownKeys) forget(t *Task) {
+// forgetLocks removes the keys whose locks an applied write has deleted.
+func (k *leaderMemory) forgetLocks(t *Task) {
 	r := k.noted[t.Target.RegionID]
 	for i := range t.Result.Writes {
 		if m := &t.Result.Writes[i]; r != nil && m.CF == engine.Lock && m.Op == storage.Delete {
@@ -164,23 +177,24 @@ func (k *knownKeys) forget(t *Task) {
 }
 
 // learn records what a task has found in its snapshot: a new leadership, or all locks.
-func (k *knownKeys) learn(t *Task) {
-	found := t.foundLocks
-	t.foundLocks = nil
-	if t.notedSince < k.began {
+func (k *leaderMemory) learn(t *Task) {
+	found := t.index.foundLocks
+	t.index.foundLocks = nil
+	if t.index.notedSince < k.began {
 		found = nil // it lacks the locks that were written while the index was off
 	}
-	changed := t.unlocked != nil && t.unlocked.leadership != t.shown
+	changed := t.recalled.unlocked != nil && t.recalled.unlocked.leadership != t.read.shown
 	if k.noted == nil || found == nil && !changed {
 		return
 	}
-	r := k.notedIn(t.Target.RegionID, t.shown)
+	r := k.notedIn(t.Target.RegionID, t.read.shown)
 	for _, key := range found {
-		if k.add(r, key); k.noted == nil {
+		k.add(r, key)
+		if k.noted == nil {
 			return
 		}
 	}
-	r.complete = r.complete || found != nil && r.leadership == t.shown
+	r.complete = r.complete || found != nil && r.leadership == t.read.shown
 }
 
 // allLocks returns the stored keys of all locks of a region, or nil after an error.

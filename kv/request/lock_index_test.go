@@ -50,7 +50,7 @@ type indexed struct {
 func newIndexed(t *testing.T) *indexed { return &indexed{t, NewExecutor(64, 8), memdb.New()} }
 
 func (s *indexed) start(c onKey) *Task {
-	t := &Task{command: c}
+	t := &Task{plan: plan{command: c}}
 	t.needs, _ = c.Needs()
 	require.Equal(s, Read, s.x.Start(t))
 	return t
@@ -76,7 +76,7 @@ func (s *indexed) end(t *Task) {
 // read reads the lock of a key, and reports whether it had to search for it.
 func (s *indexed) read(key string) (searched, found bool) {
 	t := s.start(onKey{key: key, found: &found})
-	searched = t.unlocked == nil
+	searched = t.recalled.unlocked == nil
 	t.Execute(s.Context(), snapshot{s.db.NewSnapshot()}, nil, time.Time{})
 	require.Equal(s, Answer, s.x.Executed(t))
 	return searched, found
@@ -86,7 +86,7 @@ func (s *indexed) read(key string) (searched, found bool) {
 // does not know have ended, even if there are always other writers.
 func TestTooManyLocks(t *testing.T) {
 	s := newIndexed(t)
-	index := &s.x.keys.lockIndex
+	index := &s.x.memory.lockIndex
 	s.read("c")
 	index.size = maxNoted
 	s.end(s.begin("c"))
@@ -111,12 +111,12 @@ func TestTooManyLocks(t *testing.T) {
 // T16: a search for all locks that began before the index was turned off lacks the locks of that time.
 func TestSearchFromBeforeARestIsNotUsed(t *testing.T) {
 	s := newIndexed(t)
-	index, found := &s.x.keys.lockIndex, false
+	index, found := &s.x.memory.lockIndex, false
 	search := s.start(onKey{key: "c", found: &found})
 	require.True(t, search.FindsLocks())
 	search.Execute(t.Context(), snapshot{s.db.NewSnapshot()}, nil, time.Time{})
 
-	index.restLocks()
+	index.turnOff()
 	s.end(s.begin("c"))
 	index.commandsUntilRestart = 1
 	failed := s.start(onKey{key: "a", found: &found})
@@ -130,10 +130,10 @@ func TestSearchFromBeforeARestIsNotUsed(t *testing.T) {
 // Requests that name regions which are not on this store cannot make the index grow.
 func TestManyRegionsAreNotNoted(t *testing.T) {
 	s := newIndexed(t)
-	index := &s.x.keys.lockIndex
+	index := &s.x.memory.lockIndex
 	index.size = maxNoted - 2
 	for id := range uint64(4) {
-		task := &Task{command: onKey{key: "c"}, Target: storage.Target{RegionID: 100 + id}}
+		task := &Task{plan: plan{command: onKey{key: "c"}}, Target: storage.Target{RegionID: 100 + id}}
 		task.needs, _ = task.command.Needs()
 		s.x.Start(task)
 		require.LessOrEqual(t, index.size, maxNoted)

@@ -46,10 +46,7 @@ type LockRequests struct{ Txn, ForUpdateTS uint64 }
 // instead.
 func (x *Executor) block(t *Task) bool {
 	b := t.Result.Blocked
-	if b == nil {
-		return false
-	}
-	t.turn = nil // another transaction took the lock first
+	t.wait.turn = nil // another transaction took the lock first
 	if x.stopped || x.After == nil {
 		return false
 	}
@@ -59,21 +56,25 @@ func (x *Executor) block(t *Task) bool {
 			return false
 		}
 	}
-	w, again := t.waiter, t.waiter != nil
+	w, again := t.wait.lock, t.wait.lock != nil
 	if !again {
 		w = &lockwait.Waiter{}
 	}
 	w.Edge, w.Lock, w.Expires, w.Resumes = b.Edge, b.Lock, b.Expires, b.Resumes
 	place, ok := x.takePlace(t, &x.lockWaiters, len(x.blocked))
-	if !ok || w.Late || !x.locks.Add(w) {
+	queued := false
+	if ok && !w.Late {
+		queued = x.locks.Add(w)
+	}
+	if !queued {
 		place.Leave()
 		return false
 	}
 	x.blocked[w] = t // before the release: the next holder of the latch may hand the lock over to it
 	x.release(t)
-	t.place = place
+	t.wait.place = place
 	x.arrivals++
-	t.step, t.arrival, t.waiter = Wait, x.arrivals, w
+	t.step, t.wait.arrival, t.wait.lock = Wait, x.arrivals, w
 	x.report(w, true)
 	if !again {
 		x.After(b.Limit, func() { x.timeUp(w) })
@@ -84,15 +85,15 @@ func (x *Executor) block(t *Task) bool {
 // WaitedFor returns the transaction for whose lock the task has waited last, and the locked key. The
 // transaction is 0 if the task has not waited for a lock.
 func (t *Task) WaitedFor() (owner uint64, key []byte) {
-	if t.waiter == nil {
+	if t.wait.lock == nil {
 		return 0, nil
 	}
-	return t.waiter.Owner, t.waiter.Key
+	return t.wait.lock.Owner, t.wait.lock.Key
 }
 
 // WaitsForLock reports whether a task waits for another transaction's lock, pessimistic or prewritten.
 func (x *Executor) WaitsForLock(t *Task) bool {
-	return x.blocked[t.waiter] != nil || t.commitWait != nil && t.commitWait.task != nil
+	return x.blocked[t.wait.lock] != nil || t.wait.commit != nil && t.wait.commit.task != nil
 }
 
 // LockWaits returns the edges of the waits in this store: which transaction waits for which other one.
@@ -103,7 +104,7 @@ func (x *Executor) unblock(w *lockwait.Waiter) *Task {
 	t := x.blocked[w]
 	if t != nil {
 		x.report(w, false)
-		t.place.Leave()
+		t.wait.place.Leave()
 		delete(x.blocked, w)
 		x.locks.Remove(w)
 	}
@@ -179,7 +180,7 @@ func (x *Executor) changeLocks(t *Task, applied bool) {
 			continue
 		}
 		switch {
-		case m.Op == storage.Delete && t.handsOver() && bytes.Equal(m.Key, t.handover.lock): // the heir is next
+		case m.Op == storage.Delete && t.handsOver() && bytes.Equal(m.Key, t.write.handover.lock): // the heir is next
 		case m.Op == storage.Delete && x.hasExpired(x.locks.At(m.Key)[0].Expires):
 			x.dropWaiters(m.Key)
 		case m.Op == storage.Delete:
@@ -188,7 +189,7 @@ func (x *Executor) changeLocks(t *Task, applied bool) {
 			x.free(m.Key, by)
 		case m.Op == storage.Put && applied:
 			x.own(m)
-			t.turn = nil
+			t.wait.turn = nil
 		}
 	}
 }
@@ -286,14 +287,14 @@ func (x *Executor) take(w *lockwait.Waiter, by lockwait.Release) {
 		t.Wake(t.answer(nil))
 		return
 	}
-	t.turn = &by
+	t.wait.turn = &by
 	x.restart(t)
 }
 
 // passTurn gives a task's turn to the next waiter, if the task had one and has not taken the lock.
 func (x *Executor) passTurn(t *Task) {
-	if by := t.turn; by != nil {
-		t.turn = nil
-		x.free(t.waiter.Lock, *by)
+	if by := t.wait.turn; by != nil {
+		t.wait.turn = nil
+		x.free(t.wait.lock.Lock, *by)
 	}
 }

@@ -84,7 +84,7 @@ var lockOfK = keys.EncodeBytes(nil, b("k"))
 
 func (x *waits) task(name string, result *Result) *Task {
 	command := scripted{result}
-	t := &Task{command: command}
+	t := &Task{plan: plan{command: command}}
 	t.needs, _ = command.Needs()
 	t.Wake = func(step Step) {
 		if step == Answer {

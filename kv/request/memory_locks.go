@@ -59,14 +59,14 @@ func (l *memoryLock) size() int { return memoryLockOverhead + 2*len(l.key) + len
 // KeepLocksInMemory lets the executor keep pessimistic locks in memory only, up to a size in bytes. Call it
 // before the first task.
 func (x *Executor) KeepLocksInMemory(bytes int) {
-	x.keys.memory = memoryLocks{byKey: make(map[string]*memoryLock), saving: make(map[uint64]int), limit: bytes}
+	x.memory.locks = memoryLocks{byKey: make(map[string]*memoryLock), saving: make(map[uint64]int), limit: bytes}
 }
 
 // StopLocksInMemory sends all later locks through raft. It returns the encoded keys of the locks that are in
 // memory, in ascending order.
 func (x *Executor) StopLocksInMemory() (locked [][]byte) {
-	x.keys.memory.limit = 0
-	for _, l := range x.keys.memory.byKey { // order-free: they are sorted below
+	x.memory.locks.limit = 0
+	for _, l := range x.memory.locks.byKey { // order-free: they are sorted below
 		locked = append(locked, l.key)
 	}
 	slices.SortFunc(locked, bytes.Compare)
@@ -75,7 +75,7 @@ func (x *Executor) StopLocksInMemory() (locked [][]byte) {
 
 // startSaving sends a region's new locks through raft for some time.
 func (x *Executor) startSaving(regionID uint64) {
-	saving := x.keys.memory.saving
+	saving := x.memory.locks.saving
 	if saving == nil || x.After == nil {
 		return
 	}
@@ -89,18 +89,18 @@ func (x *Executor) startSaving(regionID uint64) {
 
 // show gives a task the locks that it may need, just before it takes its snapshot.
 func (m *memoryLocks) show(t *Task) {
-	t.held = nil
+	t.recalled.held = nil
 	switch {
 	case len(m.byKey) == 0:
 	case t.Latched():
 		for _, key := range t.needs.Latches {
 			if l := m.byKey[string(key)]; l != nil {
-				t.held = append(t.held, l)
+				t.recalled.held = append(t.recalled.held, l)
 			}
 		}
 	case t.needs.AllLocks:
 		for _, l := range m.byKey { // order-free: heldLocks sorts them
-			t.held = append(t.held, l)
+			t.recalled.held = append(t.recalled.held, l)
 		}
 	}
 }
@@ -108,19 +108,19 @@ func (m *memoryLocks) show(t *Task) {
 // heldLocks returns the task's locks in memory, in the order of their keys. It leaves out inherited locks
 // below the txn safe point: gc may have deleted the records that show whether they count.
 func (t *Task) heldLocks() []*memoryLock {
-	if len(t.held) == 0 {
+	if len(t.recalled.held) == 0 {
 		return nil
 	}
-	t.held = slices.DeleteFunc(t.held, func(l *memoryLock) bool {
+	t.recalled.held = slices.DeleteFunc(t.recalled.held, func(l *memoryLock) bool {
 		return l.origin != t.origin() && checkVersion(l.StartTS, t.safePoint) != nil
 	})
-	slices.SortFunc(t.held, func(a, b *memoryLock) int { return bytes.Compare(a.key, b.key) })
-	return t.held
+	slices.SortFunc(t.recalled.held, func(a, b *memoryLock) int { return bytes.Compare(a.key, b.key) })
+	return t.recalled.held
 }
 
 // keepInMemory adds the locks of a task's writes to the table. It returns false if they must go through raft.
-func (k *knownKeys) keepInMemory(t *Task) bool {
-	m := &k.memory
+func (k *leaderMemory) keepInMemory(t *Task) bool {
+	m := &k.locks
 	if !t.Result.OnlyNewLocks || m.limit == 0 || m.saving[t.Target.RegionID] > 0 {
 		return false
 	}
@@ -175,8 +175,8 @@ func (m *memoryLocks) sweep(now uint64) {
 }
 
 // replaceInMemory removes the locks that an applied write has replaced or deleted.
-func (k *knownKeys) replaceInMemory(t *Task) {
-	m := &k.memory
+func (k *leaderMemory) replaceInMemory(t *Task) {
+	m := &k.locks
 	for i := range t.Result.Writes {
 		switch w := &t.Result.Writes[i]; {
 		case len(m.byKey) == 0 || w.CF != engine.Lock:

@@ -20,7 +20,7 @@ type recentRecords []uint64
 
 // noteRecords notes the records that a task is going to write, and whether they are the newest ones of their
 // keys. A commit need not be: a younger transaction may have been rolled back on the key while it was locked.
-func (k *knownKeys) noteRecords(t *Task) {
+func (k *leaderMemory) noteRecords(t *Task) {
 	if t.latches == nil {
 		return
 	}
@@ -34,20 +34,20 @@ func (k *knownKeys) noteRecords(t *Task) {
 			oldest, newest = min(oldest, ts), max(newest, ts)
 		}
 	}
-	if t.writesNewest = false; newest == 0 {
+	if t.write.newest = false; newest == 0 {
 		return
 	}
 	s := k.synced[t.Target.RegionID]
-	t.writesNewest = s != nil && s.leadership == t.shown && s.since < oldest
+	t.write.newest = s != nil && s.leadership == t.read.shown && s.since < oldest
 	for _, slot := range t.latches.Slots() {
-		t.writesNewest = t.writesNewest && k.recent[slot] < oldest
+		t.write.newest = t.write.newest && k.recent[slot] < oldest
 		k.recent[slot] = max(k.recent[slot], newest)
 	}
 }
 
 // searchRecords decides whether a task that holds its latches must search for records.
-func (k *knownKeys) searchRecords(t *Task) {
-	t.unchanged = nil
+func (k *leaderMemory) searchRecords(t *Task) {
+	t.recalled.unchanged = nil
 	if t.latches == nil || t.needs.Since == 0 {
 		return
 	}
@@ -60,5 +60,5 @@ func (k *knownKeys) searchRecords(t *Task) {
 			return
 		}
 	}
-	t.unchanged = s
+	t.recalled.unchanged = s
 }

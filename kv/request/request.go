@@ -23,7 +23,7 @@
 //     it again from the beginning. Commands keep no state between two runs. A commit may also write the lock
 //     of the next waiter (lock_handover.go). Expired locks have their own rules (expired_locks.go).
 //   - A command that meets a prewritten lock waits for some milliseconds, and runs again (commit_wait.go).
-//   - What a leader knows of its keys (known_keys.go): commands need not search for locks or new records, and
+//   - The leader's memory (leader_memory.go): commands need not search for locks or new records, and
 //     the store can choose a transaction's commit timestamp. A reader waits for the writes that it must see.
 //   - A request with more writes than one raft entry can hold, or whose keys are found by reading: a chain of
 //     commands (Result.Next), each with its own latches.

@@ -47,44 +47,77 @@ type Task struct {
 	// later.
 	Undetermined bool
 
+	plan
+	step Step
+	// latches is nil unless the task holds latches, or waits for them.
+	latches *latch.Set
+
+	// Each phase has its own state. A task that waits, or has a further command, passes through them again.
+	wait     waiting      // in a queue
+	order    ordering     // among readers and writers, before the snapshot (async_commit.go)
+	recalled recollection // from the leader's memory, before the snapshot (known_snapshot.go)
+	index    indexing     // what the task contributes to the index of locks (lock_index.go)
+	read     reading      // the step Read
+	write    writing      // the step Write
+}
+
+// plan is what a task is going to do.
+type plan struct {
+	command Command
+	needs   Needs
+	// refusal is the reason why the request cannot be served, or nil.
+	refusal error
+	// continued is set once the task runs a further command (Result.Next).
+	continued bool
+	// follower is set if a follower may serve the task once the leader knows its version.
+	follower bool
 	// safePoint is Rules.SafePoint, and maxEntry is Limits.MaxEntrySize.
 	safePoint func() uint64
 	maxEntry  int
+}
 
-	command Command
-	needs   Needs
-	refusal error // if not nil, the reason why the request cannot be served
-	err     error // of the last execution
-	step    Step
-	latches *latch.Set
-	place   fair.Place[string] // in the queue in which the task waits
-	arrival uint64             // orders the tasks that wait
-	// waiter is the task's place in the queues for locks, if it ever had one. turn is set while it is the task's
-	// turn to take the lock for which it waited.
-	waiter *lockwait.Waiter
-	turn   *lockwait.Release
-	// handover is set if another task waits to take the lock of one of this task's keys. inherited is set
-	// if this task has got its lock in that way.
-	handover  *handover
-	inherited bool
-	// commitWait is the task's wait for prewritten locks, if it ever had one.
-	commitWait *commitWait
-	// continued is set once the task runs a further command (Result.Next).
-	continued bool
-
-	// unverified is the task's newest timestamp if the store must ask the scheduler whether it has issued it, or
-	// 0.
+// waiting is the state of a task that waits for latches, for a timestamp, or for another transaction.
+type waiting struct {
+	// place counts the task in the limit of its queue, and arrival orders the tasks that wait.
+	place   fair.Place[string]
+	arrival uint64
+	// unverified is a timestamp that the scheduler must be known to have issued before the task runs, or 0.
 	unverified uint64
-	// keyUse is what knownKeys records of the task, and known the last snapshot as the command sees it.
-	keyUse
-	known knownSnapshot
-	// follower is set if a follower may serve the task once the leader knows its version.
-	follower bool
+	// lock is the wait of a lock request (lock_wait.go), and commit the wait for a prewritten lock
+	// (commit_wait.go). Both outlast a wait, because their time limits cover all waits of the task.
+	lock   *lockwait.Waiter
+	commit *commitWait
+	// turn is set while it is the task's turn to take the lock. inherited is set if the previous owner's commit
+	// has written the task's lock (lock_handover.go).
+	turn      *lockwait.Release
+	inherited bool
+}
+
+// reading is the last execution of a task's command.
+type reading struct {
+	// shown is the leadership in which the snapshot was taken.
+	shown    leadership
+	snapshot knownSnapshot
+	err      error
+}
+
+// writing describes a task's writes, from their proposal to their outcome.
+type writing struct {
+	// inMemory is set if the writes are locks that stay in memory, so that nothing is proposed.
+	inMemory bool
+	// newest is set if the written records are the newest ones of their keys.
+	newest bool
+	// bypasses is set if the writes delete a range. generation is that of the cache at the proposal.
+	bypasses   bool
+	generation uint64
+	// handover is set if another task waits to take the lock of one of this task's keys.
+	handover *handover
 }
 
 // Reset makes t the task of a command. c is the Context of its request.
 func (t *Task) Reset(r *Rules, command Command, c *kvrpcpb.Context) {
-	*t = Task{safePoint: r.SafePoint, maxEntry: r.Limits.MaxEntrySize, command: command, MaxDuration: MaxDuration(c)}
+	*t = Task{MaxDuration: MaxDuration(c)}
+	t.command, t.safePoint, t.maxEntry = command, r.SafePoint, r.Limits.MaxEntrySize
 	var invalid error
 	t.needs, invalid = command.Needs()
 	t.Uses = t.needs.Uses
@@ -96,7 +129,7 @@ func (t *Task) Reset(r *Rules, command Command, c *kvrpcpb.Context) {
 	case t.refusal != nil:
 		t.needs = Needs{} // it is answered before it needs anything
 	case newest > 0 && r.MustVerify != nil && r.MustVerify(newest):
-		t.unverified = newest
+		t.wait.unverified = newest
 	}
 	if t.needs.OnFullDisk {
 		t.Target.AllowedOn = disk_usage.DiskUsage_AlreadyFull
@@ -142,10 +175,10 @@ func (t *Task) Latched() bool { return len(t.needs.Latches) > 0 }
 func (t *Task) Blind() bool { return !t.needs.Snapshot && !t.Latched() }
 
 // FindsLocks reports whether the task searches for all locks of its region, which may take long.
-func (t *Task) FindsLocks() bool { return t.findsLocks }
+func (t *Task) FindsLocks() bool { return t.index.findsLocks }
 
 // takesLong reports whether the task must not delay a group, even if its first command is short.
-func (t *Task) takesLong() bool { return t.findsLocks || t.continued }
+func (t *Task) takesLong() bool { return t.index.findsLocks || t.continued }
 
 // Execute carries out the command on a snapshot that was taken after the step Read, and closes the snapshot.
 // err is the error of taking it. now is a time after it was taken. Executor.Executed must follow.
@@ -159,10 +192,10 @@ func (t *Task) Execute(ctx context.Context, snap storage.Snapshot, err error, no
 			err = t.checkClosed(snap.Region())
 		}
 		if err == nil {
-			t.Result, err = t.in(ctx, snap, now)
+			t.Result, err = t.runCommand(ctx, snap, now)
 		}
-		if err == nil && t.handover != nil {
-			t.handover.writes = t.lockForHeir(ctx, snap, now)
+		if err == nil && t.write.handover != nil {
+			t.write.handover.writes = t.lockForHeir(ctx, snap, now)
 		}
 		if closeErr := snap.Close(); err == nil && closeErr != nil {
 			err = Internal(closeErr, "closing a snapshot")
@@ -171,7 +204,7 @@ func (t *Task) Execute(ctx context.Context, snap storage.Snapshot, err error, no
 			err = checkVersion(t.Result.Version, t.safePoint)
 		}
 	}
-	t.err = err
+	t.read.err = err
 }
 
 // answer ends the task with its result, or with an error.

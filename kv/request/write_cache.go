@@ -65,14 +65,14 @@ func (e *cached) size() int {
 
 // SetCacheSize limits the memory for locks and newest versions, in bytes. Without it nothing is cached. Call
 // it before the first task.
-func (x *Executor) SetCacheSize(bytes int) { x.keys.cache.limit = bytes }
+func (x *Executor) SetCacheSize(bytes int) { x.memory.cache.limit = bytes }
 
 // Bypass reports that keys are about to change without their latches. The shell calls EndBypass when the
 // outcome of the change is known, before it answers the client.
-func (x *Executor) Bypass() { x.keys.cache.bypasses++ }
+func (x *Executor) Bypass() { x.memory.cache.bypasses++ }
 
 // EndBypass ends a Bypass.
-func (x *Executor) EndBypass() { x.keys.cache.endBypass() }
+func (x *Executor) EndBypass() { x.memory.cache.endBypass() }
 
 func (c *writeCache) endBypass() {
 	c.bypasses--
@@ -80,31 +80,31 @@ func (c *writeCache) endBypass() {
 }
 
 // recall gives a task the entries of some of its keys, just before it takes its snapshot.
-func (k *knownKeys) recall(t *Task, users [][]byte) {
+func (k *leaderMemory) recall(t *Task, users [][]byte) {
 	c := &k.cache
 	if c.slots == nil || c.bypasses > 0 || len(users) > maxRecalled {
 		return
 	}
-	t.recalled = t.fewRecalled[:0]
+	t.recalled.cached = t.recalled.few[:0]
 	for _, key := range users {
 		slot := &c.slots[k.latches.Slot(key)]
 		for _, e := range [...]*cached{slot.lock, slot.record} {
 			if e != nil && e.generation == c.generation {
-				t.recalled = append(t.recalled, e)
+				t.recalled.cached = append(t.recalled.cached, e)
 			}
 		}
 	}
 }
 
-// invalidate drops the entries that a task's writes may change, before they are proposed.
-func (c *writeCache) invalidate(t *Task) {
-	t.generation = c.generation
+// drop removes the entries that a task's writes may change, before they are proposed.
+func (c *writeCache) drop(t *Task) {
+	t.write.generation = c.generation
 	var locks, records bool
 	for i := range t.Result.Writes {
 		m := &t.Result.Writes[i]
 		locks, records = locks || m.CF == engine.Lock, records || m.CF == engine.Write
-		if m.Op == storage.DeleteRange && t.latches != nil && !t.bypasses {
-			t.bypasses = true
+		if m.Op == storage.DeleteRange && t.latches != nil && !t.write.bypasses {
+			t.write.bypasses = true
 			c.bypasses++
 		}
 	}
@@ -122,7 +122,7 @@ func (c *writeCache) invalidate(t *Task) {
 }
 
 // fill adds the locks and the newest records of an applied write.
-func (k *knownKeys) fill(t *Task) {
+func (k *leaderMemory) fill(t *Task) {
 	c := &k.cache
 	if c.limit == 0 || t.latches == nil || t.needs.Version == 0 { // raw keys may be in any column family
 		return
@@ -145,7 +145,7 @@ func (k *knownKeys) fill(t *Task) {
 		if commitTS > 0 {
 			at = &slot.record
 		}
-		c.set(at, &cached{t.origin(), t.generation, key, m.Value, commitTS})
+		c.set(at, &cached{t.origin(), t.write.generation, key, m.Value, commitTS})
 	}
 	for ; c.size > c.limit; c.hand = (c.hand + 1) % len(c.slots) {
 		c.set(&c.slots[c.hand].lock, nil)
@@ -160,7 +160,7 @@ func (t *Task) cacheable(m *storage.Modify) (key []byte, commitTS uint64) {
 	case m.Op != storage.Put || len(m.Key)+len(m.Value) > maxCached:
 	case m.CF == engine.Lock && len(t.needs.Latches) <= maxRecalled:
 		return m.Key, 0
-	case m.CF == engine.Write && t.writesNewest:
+	case m.CF == engine.Write && t.write.newest:
 		w, err := keys.DecodeWrite(m.Value)
 		if err == nil && (w.Kind == keys.KindDelete || w.Kind == keys.KindPut && w.Value != nil) {
 			key, commitTS, _ = keys.SplitVersion(m.Key) // the key is nil after an error
