@@ -130,6 +130,14 @@ var txnBugs = []bug{
 		broken: `p.locks`,
 	},
 	{
+		name: "scan-stops-before-the-lock-of-a-key", pitfall: "G-single", file: "kv/txn/mvcc/scanner.go",
+		old: `s.locks.reach(s.after(recorded))`, broken: `s.locks.reach(recorded)`,
+	},
+	{
+		name: "scan-takes-a-limit-for-the-end", pitfall: "G-single", file: "kv/txn/mvcc/walk.go",
+		old: `case w.AtLimit():`, broken: `case w.AtLimit() && !w.reverse:`,
+	},
+	{
 		name: "lock-hides-an-ingested-value", pitfall: "T18", file: "kv/txn/mvcc/reader.go",
 		old:    `	return last.Versions > 0 && last.Region != 0 && last.Region == r.regionVersion()`,
 		broken: `	return last.Versions > 0`,

@@ -92,10 +92,13 @@ func (s *store) startCollection() {
 	s.c.w.Run(func(p *world.Program) {
 		versiongc.New(versiongc.Options{
 			SafePoint: func() uint64 { return s.cluster.GCSafePoint }, Leading: s.leading,
-			Collect: func(_ context.Context, r *metapb.Region, point uint64, from []byte) (page versiongc.Page, err error) {
+			Collect: func(_ context.Context, r *metapb.Region, pass versiongc.Pass, from []byte) (
+				page versiongc.Page, err error,
+			) {
 				p.Await(func(end func()) {
 					s.front.handle(&txn.GCPageRequest{
-						Context: &kvrpcpb.Context{RegionId: r.Id, RegionEpoch: r.RegionEpoch}, SafePoint: point, From: from,
+						Context:   &kvrpcpb.Context{RegionId: r.Id, RegionEpoch: r.RegionEpoch},
+						SafePoint: pass.SafePoint, Collected: pass.Collected, From: from,
 					}, func(answer any) { page, err = collected(answer); end() })
 				})
 				s.c.result.Counts.Collected += page.Deleted

@@ -112,15 +112,22 @@ type IterOptions struct {
 }
 
 // Iterator iterates over a range of one column family. If a move returns false, the iterator has left the
-// range or has failed; Close returns the error.
+// range, has stopped at its limit, or has failed; Close returns the error.
 type Iterator interface {
 	// SeekGE moves to the first key ≥ key; an empty key means the lower bound.
 	SeekGE(key []byte) bool
 	// SeekLT moves to the last key < key; an empty key means the upper bound.
 	SeekLT(key []byte) bool
-	// Next and Prev move by one key. They are valid only after a move that returned true.
+	// Next and Prev move by one key. They are valid only after a move that returned true, or after one in the
+	// same direction that stopped at the limit.
 	Next() bool
 	Prev() bool
+	// SetLimit says how far the later moves need to search: forward moves for keys < limit, and backward moves for
+	// keys ≥ limit. The engine then need not step over the deleted keys beyond it. Unlike a bound, it is only a
+	// hint: a move may still return the next key beyond it. SetLimit copies the limit; an empty one removes it.
+	SetLimit(limit []byte)
+	// AtLimit reports whether the last move returned false because of the limit. Next or Prev continues that move.
+	AtLimit() bool
 	// Key and Value are valid until the next move. Copy them to keep them.
 	Key() []byte
 	Value() []byte

@@ -85,9 +85,10 @@ func (n *Node) startGC(reg prometheus.Registerer) {
 	n.workers.adopt(worker.Close)
 }
 
-func (n *Node) gcPage(ctx context.Context, r *metapb.Region, safePoint uint64, from []byte) (versiongc.Page, error) {
+func (n *Node) gcPage(ctx context.Context, r *metapb.Region, p versiongc.Pass, from []byte) (versiongc.Page, error) {
 	resp := n.server.GC(ctx, &txn.GCPageRequest{
-		Context: &kvrpcpb.Context{RegionId: r.Id, RegionEpoch: r.RegionEpoch}, SafePoint: safePoint, From: from,
+		Context:   &kvrpcpb.Context{RegionId: r.Id, RegionEpoch: r.RegionEpoch},
+		SafePoint: p.SafePoint, Collected: p.Collected, From: from,
 	})
 	switch {
 	case resp.RegionError != nil:

@@ -15,7 +15,7 @@ type sharedSnapshot struct {
 
 // NewIterator returns the shared iterator, or a separate one for a command that reads less than all records.
 func (s *sharedSnapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (engine.Iterator, error) {
-	if cf != engine.Write || len(opts.Lower) > 0 || len(opts.Upper) > 0 || opts.KeyOnly {
+	if cf != engine.Write || len(opts.Lower) > 0 || len(opts.Upper) > 0 || opts.KeyOnly || opts.NewerThan > 0 {
 		return s.Snapshot.NewIterator(cf, opts)
 	}
 	if s.records.Iterator == nil {
@@ -25,6 +25,7 @@ func (s *sharedSnapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (eng
 		}
 		s.records.Iterator = it
 	}
+	s.records.SetLimit(nil) // that of the previous command
 	return &s.records, nil
 }
 

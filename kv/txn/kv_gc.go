@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -18,6 +19,9 @@ import (
 type GCPageRequest struct {
 	Context   *kvrpcpb.Context
 	SafePoint uint64
+	// Collected is the safe point of an earlier pass over the whole region, or 0. Only keys with a record at or
+	// above it can have new garbage.
+	Collected uint64
 	// From is the encoded key at which the page begins; empty means the region's start.
 	From []byte
 }
@@ -57,13 +61,20 @@ func (c kvGC) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (
 	if len(c.req.From) > 0 {
 		opts.Lower = c.req.From
 	}
+	if c.req.Collected > 0 {
+		opts.NewerThan = c.req.Collected - 1
+	}
 	s, err := mvcc.NewScanner(snap, opts, false, false)
 	if err != nil {
 		return request.Result{}, err
 	}
 	resp := &GCPage{}
-	found, err := c.find(ctx, s, resp)
-	if closeErr := s.Close(); closeErr != nil {
+	versions := &s.Reader
+	if opts.NewerThan > 0 { // the scanner only chooses keys: it omits old records, and may show deleted ones
+		versions = mvcc.NewReader(snap)
+	}
+	found, err := c.find(ctx, s, versions, resp)
+	if closeErr := cmp.Or(s.Close(), versions.Close()); closeErr != nil {
 		return request.Result{}, request.Internal(closeErr, "reading versions")
 	}
 	if err != nil || len(found) == 0 {
@@ -73,7 +84,8 @@ func (c kvGC) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (
 }
 
 // find returns the users' keys with garbage on the page, and sets where the next page begins.
-func (c kvGC) find(ctx context.Context, s *mvcc.Scanner, resp *GCPage) (found [][]byte, err error) {
+func (c kvGC) find(ctx context.Context, s *mvcc.Scanner, versions *mvcc.Reader, resp *GCPage) ([][]byte, error) {
+	var found [][]byte
 	for size := 0; ; resp.Visited++ {
 		key, _, err := s.Next()
 		if err != nil || key == nil {
@@ -88,7 +100,14 @@ func (c kvGC) find(ctx context.Context, s *mvcc.Scanner, resp *GCPage) (found []
 				return nil, err
 			}
 		}
-		garbage := mvcc.NewTxn(&s.Reader, 0)
+		changed, err := c.hasChanged(s, key)
+		if err != nil {
+			return nil, err
+		}
+		if !changed {
+			continue
+		}
+		garbage := mvcc.NewTxn(versions, 0)
 		more, err := garbage.GC(key, c.req.SafePoint, c.records(key))
 		if err != nil {
 			return nil, err
@@ -105,6 +124,15 @@ func (c kvGC) find(ctx context.Context, s *mvcc.Scanner, resp *GCPage) (found []
 			return found, nil
 		}
 	}
+}
+
+// hasChanged reports whether a key may have become garbage since the earlier pass.
+func (c kvGC) hasChanged(s *mvcc.Scanner, key []byte) (bool, error) {
+	if c.req.Collected == 0 {
+		return true, nil
+	}
+	newest, err := s.Newest(key, c.req.SafePoint)
+	return newest != nil && newest.CommitTS >= c.req.Collected, err
 }
 
 // records returns how many records of one key one write may delete, so that it fits into a raft entry.

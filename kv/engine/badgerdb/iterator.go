@@ -55,6 +55,10 @@ func (i *iterator) Prev() bool {
 	return i.inside()
 }
 
+// SetLimit does nothing, because badger cannot stop between deleted keys.
+func (*iterator) SetLimit([]byte) {}
+func (*iterator) AtLimit() bool   { return false }
+
 // ascend moves to the first key ≥ key, or > key.
 func (i *iterator) ascend(key []byte, after bool) bool {
 	if bytes.Compare(i.lower, i.upper) >= 0 {

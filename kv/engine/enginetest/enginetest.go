@@ -51,6 +51,7 @@ func Run(t *testing.T, h Harness) {
 		{"DeleteRange", testDeleteRange},
 		{"IteratorDirections", testIteratorDirections},
 		{"IteratorBounds", testIteratorBounds},
+		{"IteratorLimits", testIteratorLimits},
 		{"IteratorOverManyKeys", testIteratorOverManyKeys},
 		{"IteratorsAcrossWrites", testIteratorsAcrossWrites},
 		{"SnapshotsOutliveDeletes", testSnapshotsOutliveDeletes},

@@ -35,6 +35,10 @@ type iterator struct {
 	run          []pair
 	pos          int
 	backward     bool
+	// The tree has no deleted keys, so a limit saves nothing. The iterator stops at it nevertheless, so that tests
+	// and the simulator notice a wrong limit. While atLimit is set, the pair at pos has not been returned yet.
+	limit   []byte
+	atLimit bool
 }
 
 const runLength = 32
@@ -54,20 +58,36 @@ func (i *iterator) SeekLT(key []byte) bool {
 }
 
 func (i *iterator) Next() bool {
+	if i.atLimit {
+		return i.arrive()
+	}
 	if !i.backward && i.pos+1 < len(i.run) {
 		i.pos++
-		return true
+		return i.arrive()
 	}
 	return i.ascend(i.Key(), true)
 }
 
 func (i *iterator) Prev() bool {
+	if i.atLimit {
+		return i.arrive()
+	}
 	if i.backward && i.pos+1 < len(i.run) {
 		i.pos++
-		return true
+		return i.arrive()
 	}
 	key := i.Key()
 	return len(key) > 0 && i.descend(key) // no key is below the empty one
+}
+
+func (i *iterator) SetLimit(limit []byte) { i.limit = append(i.limit[:0], limit...) }
+func (i *iterator) AtLimit() bool         { return i.atLimit }
+
+// arrive ends a move, and returns its result.
+func (i *iterator) arrive() bool {
+	found := len(i.run) > 0
+	i.atLimit = found && len(i.limit) > 0 && (bytes.Compare(i.Key(), i.limit) < 0) == i.backward
+	return found && !i.atLimit
 }
 
 // ascend reads the run of keys ≥ key, or > key.
@@ -83,7 +103,7 @@ func (i *iterator) ascend(key []byte, after bool) bool {
 		return len(run) < runLength
 	})
 	i.run, i.pos, i.backward = run, 0, false
-	return len(run) > 0
+	return i.arrive()
 }
 
 // descend reads the run of keys < key, largest first. An empty key means the end of the tree.
@@ -104,7 +124,7 @@ func (i *iterator) descend(key []byte) bool {
 		i.tree.DescendLessOrEqual(pair{key: key}, collect)
 	}
 	i.run, i.pos, i.backward = run, 0, true
-	return len(run) > 0
+	return i.arrive()
 }
 
 func (i *iterator) Key() []byte   { return i.run[i.pos].key }

@@ -98,13 +98,19 @@ type iterator struct {
 	it   *pebble.Iterator
 	cf   engine.CF
 	seek []byte
+	// limit is nil without a limit, and otherwise uses the memory of limits, which begins as short.
+	limit, limits []byte
+	short         [48]byte
+	atLimit       bool
 	// value is the present value. Each move reads it, unless keyOnly is set, so that a value that cannot be read
 	// ends the iteration like a key.
 	value   []byte
 	keyOnly bool
 }
 
-func (i *iterator) moved(ok bool) bool {
+func (i *iterator) moved(to pebble.IterValidityState) bool {
+	ok := to == pebble.IterValid
+	i.atLimit = to == pebble.IterAtLimit
 	if !ok || i.keyOnly {
 		return ok
 	}
@@ -113,24 +119,41 @@ func (i *iterator) moved(ok bool) bool {
 	return err == nil
 }
 
+// SeekGE and SeekLT need no case for an empty key: Pebble moves a key outside of the bounds to the bound.
 func (i *iterator) SeekGE(key []byte) bool {
-	if len(key) == 0 {
-		return i.moved(i.it.First())
-	}
 	i.seek = appendKey(i.seek[:0], i.cf, key)
-	return i.moved(i.it.SeekGE(i.seek))
+	return i.moved(i.it.SeekGEWithLimit(i.seek, i.limit))
 }
 
 func (i *iterator) SeekLT(key []byte) bool {
-	if len(key) == 0 {
-		return i.moved(i.it.Last())
-	}
-	i.seek = appendKey(i.seek[:0], i.cf, key)
-	return i.moved(i.it.SeekLT(i.seek))
+	i.seek = appendEnd(i.seek[:0], i.cf, key)
+	return i.moved(i.it.SeekLTWithLimit(i.seek, i.limit))
 }
 
-func (i *iterator) Next() bool { return i.moved(i.it.Next()) }
-func (i *iterator) Prev() bool { return i.moved(i.it.Prev()) }
+func (i *iterator) Next() bool { return i.moved(i.it.NextWithLimit(i.limit)) }
+func (i *iterator) Prev() bool { return i.moved(i.it.PrevWithLimit(i.limit)) }
+
+func (i *iterator) SetLimit(limit []byte) {
+	if len(limit) == 0 {
+		i.limit = nil
+		return
+	}
+	if i.limits == nil {
+		i.limits = i.short[:0]
+	}
+	i.limits = appendKey(i.limits[:0], i.cf, limit)
+	i.limit = i.limits
+}
+
+func (i *iterator) AtLimit() bool { return i.atLimit }
+
+// Work returns the seeks and steps that Pebble has made for this iterator, also over deleted keys. Unlike a
+// duration, these numbers are the same on every machine, so tests can limit them.
+func (i *iterator) Work() (seeks, steps int) {
+	const inner = pebble.InternalIterCall
+	s := i.it.Stats()
+	return s.ForwardSeekCount[inner] + s.ReverseSeekCount[inner], s.ForwardStepCount[inner] + s.ReverseStepCount[inner]
+}
 
 func (i *iterator) Key() []byte   { return i.it.Key()[1:] }
 func (i *iterator) Value() []byte { return i.value }

@@ -5,6 +5,10 @@
 // replicas stay equal. If a region fails, because it lost its leader, was split or is busy, the next pass
 // tries it again.
 //
+// After one full pass over a region, later passes read only the keys that have changed since the previous
+// safe point. A bulk load or a merge adds older records, and changes the region's version, so a full pass
+// follows. So does one after a failure, and in a store that has not led the region in its previous pass.
+//
 // Package kv/txn decides which versions can be deleted, and the scheduler decides when: it names a safe point
 // only after every store has begun to reject readers below it.
 package versiongc
@@ -26,7 +30,32 @@ const (
 	pageTimeout = 10 * time.Second
 	// lookEvery is the interval at which the worker checks whether the safe point has moved.
 	lookEvery = 5 * time.Second
+	// fullPassEvery: one of so many passes over a region reads all keys, by default one a day. It finds the records
+	// that late rollbacks have written below the safe point.
+	fullPassEvery = 144
 )
+
+// Pass is one pass over a region.
+type Pass struct {
+	// SafePoint is the GC safe point. Collected is that of the previous pass, or 0 if this one must read all keys.
+	SafePoint, Collected uint64
+}
+
+// progress describes the last complete pass over a region.
+type progress struct {
+	safePoint, version uint64
+	// partial is the number of passes since the last full one.
+	partial int
+}
+
+// next returns the following pass over a region, and the progress after it.
+func (p progress) next(r *metapb.Region, safePoint uint64) (Pass, progress) {
+	version := r.GetRegionEpoch().GetVersion()
+	if p.safePoint == 0 || p.version != version || p.partial+1 == fullPassEvery {
+		return Pass{SafePoint: safePoint}, progress{safePoint, version, 0}
+	}
+	return Pass{SafePoint: safePoint, Collected: p.safePoint}, progress{safePoint, version, p.partial + 1}
+}
 
 // Page is the result for one part of a region.
 type Page struct {
@@ -43,7 +72,7 @@ type Options struct {
 	// Leading lists the regions that this store leads at present.
 	Leading func() []*metapb.Region
 	// Collect deletes the old versions on one page of a region.
-	Collect func(ctx context.Context, r *metapb.Region, safePoint uint64, from []byte) (Page, error)
+	Collect func(ctx context.Context, r *metapb.Region, pass Pass, from []byte) (Page, error)
 	// Sleep waits, and returns false if ctx has ended. It may be nil.
 	Sleep   func(ctx context.Context, d time.Duration) bool
 	Logger  *zap.Logger
@@ -57,9 +86,8 @@ type Worker struct {
 	deleted            prometheus.Counter
 	cancel             context.CancelFunc
 	done               sync.WaitGroup
-	// collected has, for each region that this store leads, the safe point up to which its old versions are
-	// deleted.
-	collected map[uint64]uint64
+	// collected has the progress of each region that this store leads.
+	collected map[uint64]progress
 }
 
 // Start returns a running worker.
@@ -77,7 +105,7 @@ func New(opts Options) *Worker {
 		opts.Sleep = sleep
 	}
 	w := &Worker{
-		opts: opts, collected: make(map[uint64]uint64),
+		opts: opts, collected: make(map[uint64]progress),
 		safePoint: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "tikv_gcworker_autogc_safe_point", Help: "The safe point of the latest deletion of old versions.",
 		}),
@@ -113,24 +141,27 @@ func (w *Worker) pass(ctx context.Context) {
 		return
 	}
 	before := w.collected
-	w.collected = make(map[uint64]uint64)
+	w.collected = make(map[uint64]progress)
 	w.safePoint.Set(float64(point))
 	w.regions.Set(0)
 	for _, r := range w.opts.Leading() {
-		if before[r.Id] < point {
-			if err := w.region(ctx, r, point); err != nil {
+		done := before[r.Id]
+		if done.safePoint < point {
+			var pass Pass
+			pass, done = done.next(r, point)
+			if err := w.region(ctx, r, pass); err != nil {
 				w.opts.Logger.Debug("old versions of a region stay until the next pass", zap.Uint64("region", r.Id), zap.Error(err))
 				continue
 			}
 		}
-		w.collected[r.Id] = point
+		w.collected[r.Id] = done
 		w.regions.Inc()
 	}
 }
 
-func (w *Worker) region(ctx context.Context, r *metapb.Region, point uint64) error {
+func (w *Worker) region(ctx context.Context, r *metapb.Region, pass Pass) error {
 	for from := r.StartKey; ; {
-		p, err := w.page(ctx, r, point, from)
+		p, err := w.page(ctx, r, pass, from)
 		if err != nil {
 			return err
 		}
@@ -145,10 +176,10 @@ func (w *Worker) region(ctx context.Context, r *metapb.Region, point uint64) err
 	}
 }
 
-func (w *Worker) page(ctx context.Context, r *metapb.Region, point uint64, from []byte) (Page, error) {
+func (w *Worker) page(ctx context.Context, r *metapb.Region, pass Pass, from []byte) (Page, error) {
 	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
-	return w.opts.Collect(ctx, r, point, from)
+	return w.opts.Collect(ctx, r, pass, from)
 }
 
 // sleep returns false if ctx has ended.

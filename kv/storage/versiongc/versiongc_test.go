@@ -32,8 +32,8 @@ func TestRegionsAreCollectedOnce(t *testing.T) {
 				return point
 			},
 			Leading: func() []*metapb.Region { return regions },
-			Collect: func(_ context.Context, r *metapb.Region, point uint64, from []byte) (Page, error) {
-				calls = append(calls, fmt.Sprintf("%d %s@%d", r.Id, from, point))
+			Collect: func(_ context.Context, r *metapb.Region, pass Pass, from []byte) (Page, error) {
+				calls = append(calls, fmt.Sprintf("%d %s@%d", r.Id, from, pass.SafePoint))
 				if r.Id == 1 && fails {
 					return Page{}, errors.New("no leader")
 				}
@@ -71,7 +71,7 @@ func TestRegionsAreCollectedOnce(t *testing.T) {
 func TestRateIsLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pages := 0
-		collect := func(context.Context, *metapb.Region, uint64, []byte) (Page, error) {
+		collect := func(context.Context, *metapb.Region, Pass, []byte) (Page, error) {
 			if pages++; pages == 100 {
 				return Page{}, nil
 			}
@@ -79,7 +79,41 @@ func TestRateIsLimited(t *testing.T) {
 		}
 		w := New(Options{Collect: collect, Metrics: prometheus.NewRegistry()})
 		began := time.Now()
-		require.NoError(t, w.region(context.Background(), &metapb.Region{}, 1))
+		require.NoError(t, w.region(context.Background(), &metapb.Region{}, Pass{SafePoint: 1}))
 		require.InDelta(t, 99.0/50, time.Since(began).Seconds(), 0.001)
 	})
+}
+
+func TestWhichPassesReadAllKeys(t *testing.T) {
+	r := &metapb.Region{Id: 1, RegionEpoch: &metapb.RegionEpoch{Version: 1}}
+	var point uint64
+	var full []uint64
+	const merges, fails, follows = 3, 5, 8
+	w := New(Options{
+		SafePoint: func() uint64 { return point },
+		Leading: func() []*metapb.Region {
+			if point == follows {
+				return nil
+			}
+			return []*metapb.Region{r}
+		},
+		Collect: func(_ context.Context, _ *metapb.Region, pass Pass, _ []byte) (Page, error) {
+			require.Contains(t, []uint64{0, point - 1}, pass.Collected)
+			if pass.Collected == 0 {
+				full = append(full, point)
+			}
+			if point == fails {
+				return Page{}, errors.New("no leader")
+			}
+			return Page{}, nil
+		},
+		Logger: zap.NewNop(), Metrics: prometheus.NewRegistry(),
+	})
+	for point = 1; point < 2*fullPassEvery; point++ {
+		if point == merges {
+			r.RegionEpoch.Version++
+		}
+		w.pass(t.Context())
+	}
+	require.Equal(t, []uint64{1, merges, fails + 1, follows + 1, follows + 1 + fullPassEvery}, full)
 }

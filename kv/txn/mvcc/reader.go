@@ -27,10 +27,15 @@ type Reader struct {
 	// there, and otherwise 0.
 	memory   Memory
 	recalled uint64
-	// records iterates over the column family write.
-	records engine.Iterator
-	target  []byte // of a search; short is large enough for most keys, which saves an allocation
-	short   [64]byte
+	// iterator iterates over the column family write. records is that iterator, or a reverse scan's copy of the
+	// present key's records.
+	iterator engine.Iterator
+	records  cursor
+	// scans is set for a forward scan, which needs the next key. All other searches end with their key's records,
+	// or they would step over every deleted key up to the next living one.
+	scans  bool
+	target []byte // of a search; short is large enough for most keys, which saves an allocation
+	short  [64]byte
 	// valid is set if records is at a record. first is set if a Scanner has just moved it to the first record of
 	// a key.
 	valid, first bool
@@ -38,6 +43,15 @@ type Reader struct {
 	Visited int
 	// version is the version of the snapshot's region, or 0 if it is not known yet.
 	version uint64
+}
+
+// cursor is the part of engine.Iterator with which a Reader reads the records of a key.
+type cursor interface {
+	SetLimit(limit []byte)
+	SeekGE(key []byte) bool
+	Next() bool
+	Key() []byte
+	Value() []byte
 }
 
 // Memory is a snapshot with what the region's leader keeps in memory.
@@ -59,11 +73,11 @@ func NewReader(snap storage.Snapshot) *Reader {
 
 // Close releases the reader, and returns the error that ended a search early, if any.
 func (r *Reader) Close() error {
-	if r.records == nil {
+	if r.iterator == nil {
 		return nil
 	}
-	err := r.records.Close()
-	r.records = nil
+	err := r.iterator.Close()
+	r.iterator, r.records = nil, nil
 	return errors.Annotate(err, "reading commit records")
 }
 
@@ -125,12 +139,13 @@ func (r *Reader) Newest(key []byte, ts uint64) (*Record, error) {
 
 // search is Newest in the engine.
 func (r *Reader) search(key []byte, ts uint64) (*Record, error) {
-	if r.recalled = 0; r.records == nil {
+	r.recalled = 0
+	if r.records == nil {
 		it, err := r.snap.NewIterator(engine.Write, engine.IterOptions{})
 		if err != nil {
 			return nil, errors.Annotate(err, "reading commit records")
 		}
-		r.records = it
+		r.iterator, r.records = it, it
 	}
 	if r.first { // a few steps are cheaper than a search
 		r.first = false
@@ -141,8 +156,17 @@ func (r *Reader) search(key []byte, ts uint64) (*Record, error) {
 			r.valid = r.records.Next()
 		}
 	}
+	if !r.scans {
+		r.records.SetLimit(r.after(key))
+	}
 	r.target = keys.AppendTimestamp(append(slices.Grow(r.target[:0], len(key)+8), key...), ts)
 	return r.record(key, r.records.SeekGE(r.target))
+}
+
+// after returns the least stored key above all records of a key. It is valid until the next search.
+func (r *Reader) after(key []byte) []byte {
+	r.target = append(keys.AppendTimestamp(append(r.target[:0], key...), 0), 0) // no record follows that at 0
+	return r.target
 }
 
 // Older returns the next older record after the one that Newest or Older returned last for this key, or nil.

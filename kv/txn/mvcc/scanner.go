@@ -12,24 +12,33 @@ import (
 
 // Scanner visits the keys of a range that have a commit record or a lock, in ascending or descending order.
 // Between two calls of Next, only the records of the present key may be read.
+//
+// The obvious merge keeps both iterators at their next keys. But nearly all locks are deleted, so the search
+// for the next lock would step over the tombstones of the whole region, although the scan may want ten keys.
+// A Scanner therefore searches for locks only up to the next key with a record.
 type Scanner struct {
 	Reader
-	locks   engine.Iterator // nil if locks are not visited
-	locked  bool            // locks is at a lock
-	reverse bool
-	key     []byte
+	// locks has no iterator if locks are not visited.
+	locks walk
+	// backward is nil for a forward scan.
+	backward *backward
+	key      []byte
 }
 
 // NewScanner returns a scanner of a range, whose bounds are memcomparable keys without a timestamp. Without
 // locks it visits only keys with commit records.
 func NewScanner(snap storage.Snapshot, opts engine.IterOptions, reverse, locks bool) (s *Scanner, err error) {
-	s = &Scanner{Reader: Reader{snap: snap}, reverse: reverse}
-	if s.records, err = snap.NewIterator(engine.Write, opts); err != nil {
+	s = &Scanner{Reader: Reader{snap: snap, scans: !reverse}, locks: walk{reverse: reverse}}
+	if s.iterator, err = snap.NewIterator(engine.Write, opts); err != nil {
 		return nil, errors.Annotate(err, "reading commit records")
 	}
+	s.records = s.iterator
+	if reverse {
+		s.backward = &backward{walk: walk{Iterator: s.iterator, reverse: true}}
+	}
 	if locks {
-		if s.locks, err = snap.NewIterator(engine.Lock, opts); err != nil {
-			_ = s.records.Close()
+		if s.locks.Iterator, err = snap.NewIterator(engine.Lock, opts); err != nil {
+			_ = s.iterator.Close()
 			return nil, errors.Annotate(err, "reading locks")
 		}
 	}
@@ -39,11 +48,11 @@ func NewScanner(snap storage.Snapshot, opts engine.IterOptions, reverse, locks b
 // Close releases the scanner. Like Reader.Close it returns the error that ended a search early, if any.
 func (s *Scanner) Close() error {
 	err := s.Reader.Close()
-	if s.locks != nil {
+	if s.locks.Iterator != nil {
 		if lockErr := s.locks.Close(); err == nil {
 			err = errors.Annotate(lockErr, "reading locks")
 		}
-		s.locks = nil
+		s.locks.Iterator = nil
 	}
 	return err
 }
@@ -51,65 +60,67 @@ func (s *Scanner) Close() error {
 // Next moves to the next key, and returns it with its lock, which may be nil. After the last key, it returns
 // a nil key. The key is valid until the next call.
 func (s *Scanner) Next() (key []byte, l *keys.Lock, err error) {
-	s.leave()
-	var recorded []byte
-	if s.valid {
-		if recorded, _, err = keys.SplitVersion(s.records.Key()); err != nil {
-			return nil, nil, err
-		}
+	if key, err = s.nextRecorded(); err != nil {
+		return nil, nil, err
 	}
-	key = recorded
-	if s.locked && (!s.valid || s.inOrder(s.locks.Key(), recorded)) {
-		key = s.locks.Key()
+	locked := s.findLock(key)
+	if locked {
 		lock, err := keys.DecodeLock(bytes.Clone(s.locks.Value()))
 		if err != nil {
 			return nil, nil, err
 		}
-		l = &lock
+		key, l = s.locks.Key(), &lock
+		s.locks.pass()
 	}
 	if key == nil {
 		return nil, nil, nil
 	}
-	s.first = !s.reverse
 	s.key = append(s.key[:0], key...)
+	if s.backward != nil {
+		s.records = s.backward.recordsOf(s.key)
+	}
+	s.first = s.backward == nil
 	return s.key, l, nil
 }
 
-// inOrder reports whether a scan visits a before b, or whether they are equal.
-func (s *Scanner) inOrder(a, b []byte) bool {
-	order := bytes.Compare(a, b)
-	return order == 0 || (order < 0) != s.reverse
+// nextRecorded moves past the records of the present key, and returns the next key with a record, or nil.
+func (s *Scanner) nextRecorded() ([]byte, error) {
+	switch {
+	case s.backward != nil:
+		s.valid = s.backward.reach(nil)
+	case s.key == nil:
+		s.valid = s.iterator.SeekGE(nil)
+	default:
+		s.skipRecords()
+	}
+	if !s.valid {
+		return nil, nil
+	}
+	key, _, err := keys.SplitVersion(s.iterator.Key())
+	return key, err
 }
 
-// leave moves both iterators past the present key, or, at the start, to the first one.
-func (s *Scanner) leave() {
-	if s.key == nil {
-		s.valid = s.seek(s.records, nil)
-		s.locked = s.locks != nil && s.seek(s.locks, nil)
-		return
-	}
-	unlocked := !s.locked || !bytes.Equal(s.locks.Key(), s.key)
-	if s.reverse {
-		s.locked = s.locked && (unlocked || s.locks.Prev())
-		s.valid = s.seek(s.records, s.key)
-		return
-	}
-	s.locked = s.locked && (unlocked || s.locks.Next())
+// skipRecords moves a forward scan past the records of the present key.
+func (s *Scanner) skipRecords() {
 	for range jumpAfter {
-		if !s.valid || !bytes.HasPrefix(s.records.Key(), s.key) {
+		if !s.valid || !bytes.HasPrefix(s.iterator.Key(), s.key) {
 			return
 		}
-		s.valid = s.records.Next()
+		s.valid = s.iterator.Next()
 	}
-	// No version follows the one at timestamp 0.
-	s.valid = s.seek(s.records, append(keys.Version(s.key, 0), 0))
+	s.valid = s.iterator.SeekGE(s.after(s.key))
 }
 
-// seek moves to the first key of the scan that is not before key. In a reverse scan, that is the last one
-// below key.
-func (s *Scanner) seek(it engine.Iterator, key []byte) bool {
-	if s.reverse {
-		return it.SeekLT(key)
+// findLock moves to the next lock, and reports whether it is on the key recorded or before it. If recorded is
+// nil, any lock counts.
+func (s *Scanner) findLock(recorded []byte) bool {
+	switch {
+	case s.locks.Iterator == nil || s.locks.state == ended:
+		return false
+	case recorded == nil:
+		return s.locks.reach(nil)
+	case s.backward != nil:
+		return s.locks.reach(recorded) && bytes.Compare(s.locks.Key(), recorded) >= 0
 	}
-	return it.SeekGE(key)
+	return s.locks.reach(s.after(recorded)) && bytes.Compare(s.locks.Key(), recorded) <= 0
 }
