@@ -2,7 +2,8 @@
 # Compares Shoal's transactions with PostgreSQL's: make measure NAME=postgresql FLAGS="--turns 7".
 #
 #   --turns N        runs of each row, which alternate; the table has their medians (default 7)
-#   --seconds N      measured time of a run (default 2)
+#   --seconds N      measured time of a run (default 10)
+#   --warmup N       seconds before that, on the same connections, which are not measured (default 2)
 #   --clients N      concurrent clients (default 64)
 #   --accounts N     only the plain bank, with so many accounts instead of 10,000, and 1 GiB of memory for each store
 #   --baseline FILE  another build of shoal, which takes part too
@@ -13,10 +14,10 @@
 # which one must answer. Its clients lock the rows that they read, and compute the new values from them, as Shoal's do.
 # It needs PostgreSQL's programs, which it finds with pg_config. As root it runs them as the user postgres.
 set -euo pipefail
-turns=7 seconds=2 clients=64 accounts='' baseline='' shoal=bin/shoal port=14500
+turns=7 seconds=10 warmup=2 clients=64 accounts='' baseline='' shoal=bin/shoal port=14500
 while [ $# -gt 0 ]; do
 	case $1 in
-	--turns | --seconds | --clients | --accounts | --baseline | --shoal | --port) declare "${1#--}=${2:?$1 needs a value}" ;;
+	--turns | --seconds | --warmup | --clients | --accounts | --baseline | --shoal | --port) declare "${1#--}=${2:?$1 needs a value}" ;;
 	*) sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2 ;;
 	esac
 	shift 2
@@ -131,26 +132,39 @@ done
 ticks() {
 	for n in 0 1 2; do
 		p=$(head -1 "pg$n/postmaster.pid")
-		for q in "$p" $(pgrep -P "$p"); do cat "/proc/$q/stat" 2>/dev/null || true; done
-	done | sed 's/.*) //' | awk '{t += $12 + $13 + $14 + $15} END {print t}'
+		echo "$p"
+		pgrep -P "$p"
+	done | sed 's|.*|/proc/&/stat|' | { xargs cat 2>/dev/null || true; } |
+		sed 's/.*) //' | awk '{t += $12 + $13 + $14 + $15} END {print t}'
 }
 # A run adds a line to the file runs: workload, system, rate, p99 in ms, the servers' CPU in µs, and aborts per commit.
-run_postgres() { # workload, script; the CPU time includes making the connections
-	local before n
+#
+# pgbench has no warm-up, and new connections have cold plans. So it runs for longer, and only the transactions count
+# that end in the measured time. Its log has a transaction's latency in field 3, and its end in fields 5 and 6.
+connected() { [ "$(sql "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'")" -ge "$clients" ]; }
+run_postgres() { # workload, script
+	local pgbench from to used n
 	rm -f latency.*
-	before=$(ticks)
-	pg pgbench -n -M prepared -c "$clients" -j 2 -T "$seconds" -f "$2" -D "accounts=$accounts" -l --log-prefix latency \
-		-h 127.0.0.1 -p "$port" postgres >out 2>&1 || fail "$(cat out)"
-	sleep 0.3 # the backends end, and their time goes to the postmaster
-	n=$(cat latency.* | wc -l)
-	printf '%s\tPostgreSQL\t%s\t%s\t%s\t0\n' "$1" "$(awk '/^tps/ {print $3}' out)" \
-		"$(cut -d' ' -f3 latency.* | sort -n | awk -v n="$n" 'NR == int(n * .99) {print $1 / 1000}')" \
-		"$((($(ticks) - before) * 1000000 / $(getconf CLK_TCK) / n))" | tee -a runs >&2
+	pg pgbench -n -M prepared -c "$clients" -j 2 -T $((warmup + seconds + 4)) -f "$2" -D "accounts=$accounts" \
+		-l --log-prefix latency -h 127.0.0.1 -p "$port" postgres >out 2>&1 &
+	pgbench=$!
+	await connected || fail "$(cat out)"
+	sleep "$warmup"
+	used=$(ticks) from=$(date +%s.%N)
+	sleep "$seconds"
+	used=$(($(ticks) - used)) to=$(date +%s.%N)
+	wait "$pgbench" || fail "$(cat out)"
+	awk -v from="$from" -v to="$to" '{t = $5 + $6 / 1e6} t >= to {later = 1} t >= from && t < to {print $3}
+		END {exit !later}' latency.* | sort -n >measured || fail "pgbench ended too early: the machine is too busy."
+	n=$(wc -l <measured)
+	printf '%s\tPostgreSQL\t%s\t%s\t%s\t0\n' "$1" "$(awk "BEGIN {print $n / ($to - $from)}")" \
+		"$(awk -v n="$n" 'NR == int(n * .99) {print $1 / 1000}' measured)" \
+		"$((used * 1000000 / $(getconf CLK_TCK) / n))" | tee -a runs >&2
 }
 run_shoal() { # workload, systems, flags
 	for system in $2; do
 		[ -n "${pd[$system]:-}" ] || continue
-		"$shoal" bench txn --pd "${pd[$system]}" -q -o json --clients "$clients" --duration "${seconds}s" --warmup 500ms \
+		"$shoal" bench txn --pd "${pd[$system]}" -q -o json --clients "$clients" --duration "${seconds}s" --warmup "${warmup}s" \
 			--seed "$RANDOM" --loaded "${@:3}" >out
 		perl -MJSON::PP -0ne 'BEGIN { @name = splice @ARGV, 0, 2 } $r = decode_json($_); $t = $r->{total};
 			die "$name[0]: $r->{first_error}\n" if $t->{errors};
