@@ -98,14 +98,13 @@ func (t *KeyspaceTable) checkLimits(q *Applicant, uses *request.Uses) (reads *Bu
 	case !q.Writes:
 		reads = k.reads
 	}
-	if !k.commits.admitted(uses.Prewrite) {
-		for _, b := range [...]*Bucket{k.requests, reads, writes} {
-			if b.empty() {
-				return nil, k.refuse(b.limit, b.refusal(uses.Prewrite))
-			}
+	for _, b := range [...]*Bucket{k.requests, reads, writes} {
+		// In this order, a prewrite that sees the debt of its own commit also sees the admission.
+		if b.empty() && !k.commits.admitted(uses.Prewrite) {
+			return nil, k.refuse(b.limit, b.refusal(uses.Prewrite))
 		}
-		k.commits.admit(uses.Prewrite)
 	}
+	k.commits.admit(uses.Prewrite)
 	k.requests.Take(max(1, len(uses.Keys)+len(uses.Ranges)))
 	writes.Take(written)
 	return reads, nil

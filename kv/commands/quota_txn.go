@@ -2,7 +2,7 @@ package commands
 
 import (
 	"fmt"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/shoal-kv/shoal/kv/request"
@@ -20,47 +20,36 @@ const (
 	// commitTime is how long the prewrites of an admitted commit pass. Without an end, a client could avoid its
 	// rates by using one start timestamp for all writes.
 	commitTime = time.Minute
-	// maxCommits is the number of its latest commits that a keyspace is sure to remember. No commit is added
-	// during a debt, so a large commit is not displaced while it depends on this.
-	maxCommits = 1024
+	// commitSlots is the size of a keyspace's table of commits. It is prime, so that both parts of a timestamp
+	// select the slot. No commit is added during a debt, so a commit is not displaced while it depends on its slot.
+	commitSlots = 1021
 	// longestCommitWait is the longest debt for which a part of an optimistic commit waits. Stores roll back a
 	// transaction about ten seconds after its locks have expired.
 	longestCommitWait = 10 * time.Second
 )
 
-// commits has the times at which a keyspace's latest commits were admitted, by start timestamp.
+// commits has the latest commits that a store has admitted in a keyspace.
 type commits struct {
-	now func() time.Duration
+	now   func() time.Duration
+	slots [commitSlots]atomic.Pointer[admittedCommit]
+}
 
-	mu            sync.Mutex
-	newer, former map[uint64]time.Duration
+type admittedCommit struct {
+	startTS uint64
+	at      time.Duration
 }
 
 // admitted reports whether a request belongs to a commit that has been admitted.
 func (c *commits) admitted(p request.Prewrite) bool {
-	if p.StartTS == 0 {
-		return false
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	at, ok := c.newer[p.StartTS]
-	if !ok {
-		at, ok = c.former[p.StartTS]
-	}
-	return ok && c.now()-at < commitTime
+	a := c.slots[p.StartTS%commitSlots].Load()
+	return a != nil && a.startTS == p.StartTS && c.now()-a.at < commitTime
 }
 
-// admit records the first prewrite of a commit.
+// admit records the first prewrite of a commit. It ignores other requests.
 func (c *commits) admit(p request.Prewrite) {
-	if p.StartTS == 0 {
-		return
+	if p.StartTS != 0 && !c.admitted(p) {
+		c.slots[p.StartTS%commitSlots].Store(&admittedCommit{p.StartTS, c.now()})
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.newer == nil || len(c.newer) >= maxCommits {
-		c.newer, c.former = make(map[uint64]time.Duration), c.newer
-	}
-	c.newer[p.StartTS] = c.now()
 }
 
 // refusal returns the error for a request that finds the bucket empty.
