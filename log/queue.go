@@ -139,7 +139,8 @@ func (q *queue) write(line []byte) {
 	q.writing.Store(&began)
 	defer q.writing.Store(nil)
 	if _, err := q.to.Write(line); err != nil {
-		if q.dropped.Add(1); q.failed != nil {
+		q.dropped.Add(1)
+		if q.failed != nil {
 			q.failed(err)
 			q.failed = nil
 		}

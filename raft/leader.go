@@ -49,7 +49,8 @@ func (r *Raft) tickLeader() {
 		r.abortTransfer()
 	}
 	r.leaveJoint()
-	if r.handOverStalled(); r.State != StateLeader {
+	r.handOverStalled()
+	if r.State != StateLeader {
 		return
 	}
 	r.clock.heartbeatElapsed++

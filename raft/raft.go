@@ -221,13 +221,21 @@ func (r *Raft) tick() {
 func (r *Raft) Step(m eraftpb.Message) error {
 	r.syncStorage.beforeStep(&m)
 	defer r.syncStorage.afterStep()
-	switch {
-	case m.MsgType == eraftpb.MessageType_MsgHup:
+	if m.MsgType == eraftpb.MessageType_MsgHup {
 		r.hup()
 		return nil
-	case m.Term > r.Term && !r.handleHigherTerm(m), m.Term != 0 && m.Term < r.Term && !r.handleLowerTerm(m):
+	}
+	proceed := true
+	switch {
+	case m.Term > r.Term:
+		proceed = r.handleHigherTerm(m)
+	case m.Term != 0 && m.Term < r.Term:
+		proceed = r.handleLowerTerm(m)
+	}
+	if !proceed {
 		return nil
-	case m.MsgType == eraftpb.MessageType_MsgRequestVote, m.MsgType == eraftpb.MessageType_MsgRequestPreVote:
+	}
+	if m.MsgType == eraftpb.MessageType_MsgRequestVote || m.MsgType == eraftpb.MessageType_MsgRequestPreVote {
 		r.handleVoteRequest(m)
 		return nil
 	}

@@ -109,7 +109,8 @@ func (r *Raft) handOverStalled() {
 	}
 	if !s.tried {
 		s.tried = true
-		if r.handleTransferLeader(to, r.Prs[to]); r.leadTransferee == to {
+		r.handleTransferLeader(to, r.Prs[to])
+		if r.leadTransferee == to {
 			return
 		}
 	}

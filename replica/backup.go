@@ -132,7 +132,8 @@ func (s sender) Try(c *machine.Command) error {
 			return g.cause()
 		}
 		err := g.guard(func() error { return a.Prepare(g.h.data) })
-		if g.judge(a, err); err != nil {
+		g.judge(a, err)
+		if err != nil {
 			g.wakeUp() // for the next attempt
 			return cmp.Or(refusal, g.Err())
 		}

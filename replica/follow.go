@@ -154,7 +154,8 @@ func (g *Group) advance() (more bool, err error) {
 	g.mu.Lock()
 	g.calls.Advanced(&progress)
 	g.mu.Unlock()
-	if g.judge(a, err); err == nil {
+	g.judge(a, err)
+	if err == nil {
 		g.trim(a)
 	}
 	return progress.More, err

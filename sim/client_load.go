@@ -74,7 +74,8 @@ func (a *loadAnswer) GetRegionError() *errorpb.Error { return a.failed.Region }
 // to returns the answer as kv/server sends it to a client of these keys.
 func (a *loadAnswer) to(k *keySpace) *loadAnswer {
 	c, mode := new(kvrpcpb.Context), keyspace.Raw
-	if k.describe(c); k.txn {
+	k.describe(c)
+	if k.txn {
 		mode = keyspace.Txn
 	}
 	return &loadAnswer{a.tables, a.failed.For(request.ClientOf(c, mode))}

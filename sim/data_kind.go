@@ -67,7 +67,8 @@ func (k *dataKind) serves(kind registration.Data, write bool) (registration.Data
 		return "", errUnregistered
 	}
 	var self registration.Store
-	if k.Describe(&self); err == nil && self.Emptied != 0 && self.Emptied == k.s.cluster.Emptying {
+	k.Describe(&self)
+	if err == nil && self.Emptied != 0 && self.Emptied == k.s.cluster.Emptying {
 		k.s.c.violate("store %d serves %s data after it has reported that it is empty (T15)", k.s.id, kind)
 	}
 	return held, err
@@ -103,7 +104,8 @@ func (k *dataKind) check() {
 		e := k.Checked(c, datakind.Survey(c, datakind.Store{
 			Views: s.st.Views, Inspect: func(id uint64) *machine.PeerReport { return reports[id] }, Data: s.opened.Data,
 		}))
-		if k.record(e); e.Drain { // front.write checks and submits in one event
+		k.record(e)
+		if e.Drain { // front.write checks and submits in one event
 			k.Drained(c)
 		}
 	})
@@ -126,7 +128,8 @@ func (k *dataKind) judge() {
 				continue
 			}
 			_, key, err := datakind.FirstKey(snap, engine.Range{Start: w.stored, End: append(bytes.Clone(w.stored), 0)})
-			if s.c.must(err); key != nil {
+			s.c.must(err)
+			if key != nil {
 				s.c.violate("store %d serves %s data, and region %d has the key %q of %s data (T15)", s.id, held,
 					v.Region.Id, w.key, w.kind)
 			}

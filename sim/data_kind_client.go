@@ -109,7 +109,8 @@ func (c *Cluster) changeKinds(steps []Step) {
 		}
 		return c.result.Counts.Answered == written
 	}
-	if c.w.RunWhile(healed+world.Time(2*recovery), unsettled); unsettled() && !c.w.Halted() {
+	c.w.RunWhile(healed+world.Time(2*recovery), unsettled)
+	if unsettled() && !c.w.Halted() {
 		c.violate("the cluster serves no kind of data %s after healing", 2*recovery)
 	}
 	c.result.Healed = time.Duration(c.w.Now() - healed)

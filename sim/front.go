@@ -205,7 +205,10 @@ func (f *front) issue() {
 		f.limit(g)
 		if g.Tasks[0].ForLeader() != nil {
 			f.announce(g.Tasks[0], func() { f.start(g); f.carryOut(g); f.s.pump() })
-		} else if f.start(g); g.Step() == request.Read && !takesTurns(g) {
+			continue
+		}
+		f.start(g)
+		if g.Step() == request.Read && !takesTurns(g) {
 			readers, targets = append(readers, g), append(targets, g.Target)
 		} else {
 			f.carryOut(g)

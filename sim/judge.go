@@ -43,7 +43,8 @@ func (c *Cluster) judge() {
 	}
 	if x := c.tenant; x != nil {
 		x.resting = true
-		if c.w.RunWhile(deadline, func() bool { return x.busy }); x.busy && !c.w.Halted() {
+		c.w.RunWhile(deadline, func() bool { return x.busy })
+		if x.busy && !c.w.Halted() {
 			c.violate("a keyspace is not deleted %s after healing: %s", recovery, c.lacking())
 		}
 	}

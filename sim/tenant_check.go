@@ -107,7 +107,8 @@ func (x *tenant) leftover() string {
 				})
 				x.c.must(err)
 				found := it.SeekGE(nil)
-				if x.c.must(it.Close()); found {
+				x.c.must(it.Close())
+				if found {
 					return fmt.Sprintf("store %d still has keys of a deleted keyspace in column family %s", s.id, cf)
 				}
 			}

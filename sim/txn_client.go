@@ -275,7 +275,8 @@ func (x *transaction) work() {
 		}
 	}
 	if x.pessimistic && world.Chance(x.cl.rng, 0.1) {
-		if x.changeMind(g); x.failed {
+		x.changeMind(g)
+		if x.failed {
 			return
 		}
 	}

@@ -22,7 +22,8 @@ func (x *transactions) sweep(cl *client, deadline world.Time, end func()) {
 	cl.spawn(time.Duration(deadline-x.c.w.Now()), func(t *thread) {
 		for _, g := range cl.keys.groups {
 			for !x.rewrite(t.within(sweepStep), g) {
-				if t.cleanLocks(math.MaxUint64); !t.sleep(backoff(sweepTries)) {
+				t.cleanLocks(math.MaxUint64)
+				if !t.sleep(backoff(sweepTries)) {
 					return
 				}
 			}

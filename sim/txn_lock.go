@@ -65,7 +65,8 @@ func (x *transaction) changeMind(g *group) {
 	for _, key := range x.few(g) {
 		some = append(some, string(key))
 	}
-	if x.lock(some); x.failed {
+	x.lock(some)
+	if x.failed {
 		return
 	}
 	x.record.Unlocked()

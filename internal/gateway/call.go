@@ -110,7 +110,8 @@ func (c *call) serve() error {
 	case c.r.URL.Path == "/health":
 		return c.health()
 	}
-	if c.parsePath(); c.route != "" && c.state.Cluster.Data == "" { // another client's first write may have decided it
+	c.parsePath()
+	if c.route != "" && c.state.Cluster.Data == "" { // another client's first write may have decided it
 		c.state = c.gateway.states.fresh(c.r.Context())
 	}
 	err := c.attempt()

@@ -39,7 +39,8 @@ func (c *client) run(ctx context.Context, g *Gateway) {
 		PD: g.options.PD, Files: g.options.Files, Keyspace: c.space.keyspace, Raw: c.space.raw,
 		OnRetry: g.metrics.retries.Inc,
 	})
-	if close(c.opened); c.err != nil {
+	close(c.opened)
+	if c.err != nil {
 		return
 	}
 	defer c.Close(g.patience)

@@ -88,7 +88,8 @@ func (c *call) getKey() error {
 		}
 	}
 	h := c.w.Header()
-	if h.Set("ETag", `"`+v.Version+`"`); v.TTL > 0 {
+	h.Set("ETag", `"`+v.Version+`"`)
+	if v.TTL > 0 {
 		h["Shoal-TTL"] = []string{strconv.FormatUint(v.TTL, 10)}
 	}
 	if known.match(&v) {

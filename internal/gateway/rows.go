@@ -30,7 +30,8 @@ func (f rowFormat) write(w io.Writer, r *kvclient.Row) {
 	put(w, `{"key":`)
 	writeString(w, r.Key, encoding)
 	if f.value {
-		if put(w, `,"value":`); r.Value == nil {
+		put(w, `,"value":`)
+		if r.Value == nil {
 			put(w, "null")
 		} else {
 			writeString(w, r.Value, encoding)

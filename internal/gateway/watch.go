@@ -277,13 +277,15 @@ func (w *watcher) send(changes []change, ts uint64, reset bool) error {
 func (w *watcher) writeEvent(changes []change, ts uint64, reset bool) {
 	format, separator := changeFormat, ""
 	format.encoding = w.params.encoding
-	if w.write("{"); w.client.Raw() {
+	w.write("{")
+	if w.client.Raw() {
 		w.write(`"reset":` + strconv.FormatBool(reset) + ",")
 	}
 	w.write(`"changes":[`)
 	for i := range changes {
 		if c := &changes[i]; w.keys.Contains(c.Key) {
-			if w.write(separator); format == changeFormat && c.text != nil {
+			w.write(separator)
+			if format == changeFormat && c.text != nil {
 				_, _ = w.w.Write(c.text) // the flush reports it
 			} else {
 				format.write(w.w, &c.Row)

@@ -26,7 +26,8 @@ func (m *Machine) Demand(now time.Duration, streamID, ts uint64, view func(uint6
 			continue
 		}
 		v := view(in.id)
-		if in.noteLeader(v, now); now-in.leaderSince > followLeader && in.feeds[i].started && !in.feeds[i].Raw {
+		in.noteLeader(v, now)
+		if now-in.leaderSince > followLeader && in.feeds[i].started && !in.feeds[i].Raw {
 			m.end(in.feeds[i], notLeader(in.id, v))
 		} else if m.resolve(in, false); in.pair.Timestamp < ts { // a feed that has just begun may lack the present pair
 			regions = append(regions, in.id)

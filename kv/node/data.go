@@ -82,7 +82,8 @@ func (n *Node) serves(ctx context.Context, kind registration.Data, write bool) (
 // checkKind performs the store's next step in a change of the kind of data, if there is one.
 func (n *Node) checkKind() {
 	var c *datakind.Check
-	if n.useKind(func(m *datakind.Machine) { c = m.Check() }); c == nil {
+	n.useKind(func(m *datakind.Machine) { c = m.Check() })
+	if c == nil {
 		return
 	}
 	found := datakind.Survey(c, datakind.Store{Views: n.store.Views, Inspect: n.inspect, Data: n.engines.dataEngine})

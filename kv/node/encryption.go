@@ -224,14 +224,16 @@ func (e *engines) reencrypt(ctx context.Context) error {
 		}
 	}
 	for left := inLog(); left != (encryption.Sizes{}); left = inLog() {
-		if a.setStale(left); !pause(ctx, time.Second) {
+		a.setStale(left)
+		if !pause(ctx, time.Second) {
 			return ctx.Err()
 		}
 	}
 	if err := e.finishEncryption(); err != nil {
 		return err
 	}
-	if a.setStale(encryption.Sizes{}); found {
+	a.setStale(encryption.Sizes{})
+	if found {
 		e.logger.Info("all files follow the settings of encryption", zap.String("method", a.keys.Describe().Method))
 	}
 	return nil
@@ -291,7 +293,8 @@ func (e *engines) collectEncryption(gauge func(d *prometheus.Desc, v uint64, lab
 	} else if d.On() {
 		on = 1
 	}
-	if gauge(encryptionOn, on); d.Counted {
+	gauge(encryptionOn, on)
+	if d.Counted {
 		gauge(encryptionBytes, d.Plaintext, "plaintext")
 		gauge(encryptionBytes, d.Retired, "retired")
 		gauge(encryptionBytes, d.Valid, "valid")

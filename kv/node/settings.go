@@ -113,7 +113,8 @@ func (n *Node) changeConfig(values map[string]*string) error {
 		if err := config.CheckOnline(key); err != nil {
 			return err
 		}
-		if delete(changes, key); value != nil {
+		delete(changes, key)
+		if value != nil {
 			changes[key] = *value
 		}
 	}

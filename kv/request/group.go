@@ -135,7 +135,8 @@ func (g *Group) Execute(ctx context.Context, snap storage.Snapshot, err error, n
 	}
 	for ; g.executed < len(g.Tasks) && size < limit; g.executed++ {
 		t := g.Tasks[g.executed]
-		if t.Execute(ctx, shared, err, now); t.Result.Response != nil {
+		t.Execute(ctx, shared, err, now)
+		if t.Result.Response != nil {
 			size += t.Result.Response.Size()
 		}
 	}

@@ -128,7 +128,8 @@ func (a *Access) check(ctx context.Context, method string, _ any) error {
 	}
 	var denied *access.DeniedError
 	if stderrors.As(rules.Of(c.Name).CheckAdmin("call "+method), &denied) {
-		if a.denied(a.Security.OriginOf(ctx), denied, rules.Enforced); rules.Enforced {
+		a.denied(a.Security.OriginOf(ctx), denied, rules.Enforced)
+		if rules.Enforced {
 			return status.Error(codes.PermissionDenied, denied.Error())
 		}
 	}

@@ -114,7 +114,8 @@ func (st *stream) startLoad(r *received) bool {
 // blind submits the writes of a blind task, which needs no further event, or answers a rejected one.
 func (st *stream) blind(r *received) {
 	t, step := &r.task, request.Answer
-	if st.server.executor.tell(func(x *request.Executor) { step = x.Start(t) }); step == request.Answer {
+	st.server.executor.tell(func(x *request.Executor) { step = x.Start(t) })
+	if step == request.Answer {
 		st.answer([]*request.Task{t})
 		return
 	}
@@ -150,7 +151,8 @@ func (st *stream) issueGroups(received, began time.Time) {
 			st.spawn(r.perform)
 			continue
 		}
-		if r.start(); r.Step() != request.Read || r.TakesLong() {
+		r.start()
+		if r.Step() != request.Read || r.TakesLong() {
 			r.advance(nil)
 			continue
 		}

@@ -130,7 +130,8 @@ func (st *stream) readNow(received, began time.Time) error {
 			continue
 		}
 		done, size, used = done+len(l.results), size+used, 0
-		if st.answerReads(&l.results); size < flushSize {
+		st.answerReads(&l.results)
+		if size < flushSize {
 			continue
 		}
 		size = 0

@@ -76,7 +76,8 @@ func (s *Server) checkData(ctx context.Context, kind registration.Data, write bo
 	case unversioned && held != registration.KeyspaceData && (err == nil || held != ""):
 		err = errTTLTransaction
 	case err == nil && held != "":
-		if s.data.held.Store(&held); s.data.changes.Load() != changes {
+		s.data.held.Store(&held)
+		if s.data.changes.Load() != changes {
 			s.data.held.Store(nil) // the answer was outdated
 		}
 	case err == nil:

@@ -105,7 +105,8 @@ func unary[R request.Response](ctx context.Context, s *Server, of method, req re
 		return resp, err
 	}
 	r := newReceived(of, req)
-	if s.prepare(ctx, r, forwarded(ctx), true); r.admitted.AsReader {
+	s.prepare(ctx, r, forwarded(ctx), true)
+	if r.admitted.AsReader {
 		resp = s.performAsReader(ctx, r).(R)
 	} else {
 		resp = s.perform(ctx, r).(R)

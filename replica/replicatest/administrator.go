@@ -250,7 +250,8 @@ func (a *administrator) AwaitData(v *raftmachine.RegionView) error {
 
 // Pause implements machine.Leader.
 func (a *administrator) Pause() error {
-	if a.pause(20 * time.Millisecond); a.c.w.Now() >= a.end {
+	a.pause(20 * time.Millisecond)
+	if a.c.w.Now() >= a.end {
 		return errNoAnswer
 	}
 	return nil

@@ -317,7 +317,8 @@ func (t *Term) ConfigureKeyspace(name string, change map[string]*string) (*Save,
 	next.Config = make(map[string]string)
 	maps.Copy(next.Config, s.Config)
 	for item, value := range change { // order-free: each changes its own item
-		if delete(next.Config, item); value != nil {
+		delete(next.Config, item)
+		if value != nil {
 			next.Config[item] = *value
 		}
 	}

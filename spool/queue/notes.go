@@ -53,7 +53,8 @@ func (q *Queue) replay(name string) error {
 		if err != nil {
 			return errors.WithStack(err)
 		}
-		if q.report(name, at, found); found.Record == nil {
+		q.report(name, at, found)
+		if found.Record == nil {
 			return nil
 		}
 		text, err := q.keys.Open(records.Payload(found.Record), notesPurpose)

@@ -76,7 +76,8 @@ func (q *Queue) nextRecord(f io.ReaderAt, s segment, at int64, next uint64) (r *
 		if err != nil {
 			return nil, 0, errors.WithStack(err)
 		}
-		if q.report(s.name(), at, found); found.Record == nil {
+		q.report(s.name(), at, found)
+		if found.Record == nil {
 			return nil, at, nil
 		}
 		payload, err := q.keys.Open(records.Payload(found.Record), rowsPurpose)

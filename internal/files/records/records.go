@@ -102,7 +102,8 @@ func (f Format) read(file io.ReaderAt, head []byte, at, size int64) ([]byte, err
 // readAt fills b. Bytes behind the end of the file are zeros.
 func readAt(file io.ReaderAt, b []byte, at int64) error {
 	n, err := file.ReadAt(b, at)
-	if clear(b[n:]); stderrors.Is(err, io.EOF) {
+	clear(b[n:])
+	if stderrors.Is(err, io.EOF) {
 		return nil
 	}
 	return err

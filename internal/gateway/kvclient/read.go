@@ -198,7 +198,8 @@ func (c *Client) fill(ctx context.Context, s Snapshot, rows []Row) error {
 	}
 	if len(rows) == 1 { // the stores answer a get sooner than a batch
 		found, err := snapshot.Get(ctx, rows[0].Key, kv.WithReturnCommitTS())
-		if set(&rows[0], found); tikverr.IsErrNotFound(err) {
+		set(&rows[0], found)
+		if tikverr.IsErrNotFound(err) {
 			return nil
 		}
 		return t.explain(err)

@@ -46,7 +46,8 @@ func (b *batch) addSource(cf engine.CF, r engine.Range, open func(engine.CF) (en
 	}
 	defer func() { err = firstError(err, src.Close()) }()
 	return r.Each(src, func(key, value []byte) error {
-		if b.Put(cf, key, value); b.size > MaxBatchBytes {
+		b.Put(cf, key, value)
+		if b.size > MaxBatchBytes {
 			return &LimitError{"batch", int64(b.size), MaxBatchBytes}
 		}
 		return nil

@@ -75,7 +75,8 @@ func (d *DB) readBoundaries(s span) error {
 
 func (d *DB) readBoundariesIn(path string, s span) error {
 	return d.withTable(path, sstable.DebugHandlesBlobContext, func(it sstable.Iterator) error { // only keys
-		if it.SeekLT(s.lower, 0); it.Error() == nil {
+		it.SeekLT(s.lower, 0)
+		if it.Error() == nil {
 			it.SeekGE(s.upper, 0)
 		}
 		return it.Error()

@@ -265,7 +265,8 @@ func (m *RaftMachine) judge(p *peer) {
 		if agreed {
 			verdict.Step = storemsg.Rebuild
 		}
-		if m.sendHealing(p, q, verdict); agreed {
+		m.sendHealing(p, q, verdict)
+		if agreed {
 			return
 		}
 	}

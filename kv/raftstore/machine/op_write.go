@@ -76,7 +76,8 @@ func (m *RaftMachine) handlePropose(pr *Proposal) {
 	pr.since = m.now
 	p.proposals.queue = append(p.proposals.queue, pr)
 	p.proposals.bytes += uint64(len(pr.Part.Body))
-	if m.wake(p); !p.isLeader() || !m.mustWait(p) {
+	m.wake(p)
+	if !p.isLeader() || !m.mustWait(p) {
 		m.list(p)
 	}
 }

@@ -116,7 +116,8 @@ func (f *directFile) readHead(head []byte, page int64) error {
 		return nil
 	}
 	n, err := f.ReadAt(head, page)
-	if clear(head[n:]); stderrors.Is(err, io.EOF) {
+	clear(head[n:])
+	if stderrors.Is(err, io.EOF) {
 		return nil
 	}
 	return err

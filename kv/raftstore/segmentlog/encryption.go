@@ -67,7 +67,8 @@ func (seg *segment) crypt(buf *[]byte, batch []byte, at int64) []byte {
 		return batch
 	}
 	o := operations{ops: batch[headerSize:]}
-	if o.stamp(); at == 0 { // in later batches, ciphertext follows the stamp
+	o.stamp()
+	if at == 0 { // in later batches, ciphertext follows the stamp
 		o.label()
 	}
 	clearBytes := headerSize + o.at

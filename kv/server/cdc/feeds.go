@@ -191,7 +191,8 @@ func (f *Feeds) run() {
 			return
 		}
 		f.step(time.Since(began), tick)
-		if f.mu.Lock(); len(f.streams) == 0 {
+		f.mu.Lock()
+		if len(f.streams) == 0 {
 			alarm = nil
 		} else if alarm == nil {
 			alarm = time.After(feedTick)
@@ -279,7 +280,8 @@ func (f *Feeds) readPage(q *feed.PageRequest) {
 		return err
 	})
 	f.call(func(m *feed.Machine, now time.Duration) {
-		if m.PageRead(now, q, page, err); err == nil && page.Last { // the next pair of an idle region may be far away
+		m.PageRead(now, q, page, err)
+		if err == nil && page.Last { // the next pair of an idle region may be far away
 			m.Moved(now, []uint64{q.RegionID}, f.pair, f.source.View)
 		}
 	})

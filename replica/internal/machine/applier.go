@@ -251,7 +251,8 @@ func (a *Applier) flush(results *[]Result) error {
 	defer func() { a.entries, a.places = a.entries[:0], a.places[:0] }()
 	defer clear(a.entries)
 	a.restored = false
-	if a.skipStored(); len(a.entries) == 0 {
+	a.skipStored()
+	if len(a.entries) == 0 {
 		return nil
 	}
 	var all [][]byte
