@@ -29,7 +29,10 @@ func (m *Machine) Demand(now time.Duration, streamID, ts uint64, view func(uint6
 		in.noteLeader(v, now)
 		if now-in.leaderSince > followLeader && in.feeds[i].started && !in.feeds[i].Raw {
 			m.end(in.feeds[i], notLeader(in.id, v))
-		} else if m.resolve(in, false); in.pair.Timestamp < ts { // a feed that has just begun may lack the present pair
+			continue
+		}
+		m.resolve(in, false)
+		if in.pair.Timestamp < ts { // a feed that has just begun may lack the present pair
 			regions = append(regions, in.id)
 		}
 	}
