@@ -43,6 +43,6 @@ func doDamage(c *Cluster, s Step) (func(), bool) {
 	if s.How != "full" {
 		return nil, marked
 	}
-	at.limitDisk(disk_usage.DiskUsage_AlreadyFull, scriptReserve)
+	at.limitDisk(disk_usage.DiskUsage_AlreadyFull, smallReserve)
 	return func() { at.limitDisk(disk_usage.DiskUsage_Normal, 0) }, true
 }

@@ -42,3 +42,6 @@ func (s *store) lookAtDisk() {
 		})
 	}
 }
+
+// smallReserve is the reserve of a disk that a script or a damage makes full, in bytes.
+const smallReserve = 256 << 10

@@ -9,9 +9,6 @@ import (
 	"github.com/shoal-kv/shoal/sim/disk"
 )
 
-// scriptReserve is the reserve of a script's disks, in bytes.
-const scriptReserve = 256 << 10
-
 func usageOf(word string) (disk_usage.DiskUsage, error) {
 	usage, ok := map[string]disk_usage.DiskUsage{
 		"roomy": disk_usage.DiskUsage_Normal, "almost": disk_usage.DiskUsage_AlmostFull,
@@ -29,7 +26,7 @@ func (s *script) setUsage(w []string) error {
 	if err != nil {
 		return err
 	}
-	return s.each(w[0], func(st *store) { st.limitDisk(usage, scriptReserve) })
+	return s.each(w[0], func(st *store) { st.limitDisk(usage, smallReserve) })
 }
 
 func (s *script) failSync(w []string) error {
