@@ -6,7 +6,7 @@ package sim
 var txnBugs = []bug{
 	{
 		name: "swap-without-a-latch", pitfall: "latches", file: "kv/rawkv/compare_and_swap.go",
-		old:    `Needs{Latches: [][]byte{m.Key}, Snapshot: true`,
+		old:    `Needs{Latches: [][]byte{m.Key}, Swaps: true, Snapshot: true`,
 		broken: `Needs{Snapshot: true`,
 	},
 	{

@@ -277,7 +277,8 @@ func (c *Cluster) attempt(ctx context.Context, part span, attempt int, endTurn f
 	}
 	at := &replica{ClientConn: conn, store: peer.StoreID, region: r.ID}
 	at.leave = func() {
-		if release(); bytes.Equal(part.end, last) { // else the next region needs the turn
+		release()
+		if bytes.Equal(part.end, last) { // else the next region needs the turn
 			endTurn()
 		}
 	}

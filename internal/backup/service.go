@@ -130,7 +130,8 @@ func (s *service) workAgain(ctx context.Context) error {
 func (s *service) note(activity string, err error) {
 	s.mu.Lock()
 	before := s.failures[activity]
-	if delete(s.failures, activity); err != nil {
+	delete(s.failures, activity)
+	if err != nil {
 		s.failures[activity] = err.Error()
 	}
 	s.mu.Unlock()
@@ -205,7 +206,8 @@ func (s *service) setStandby(on bool) (changed bool) {
 
 // standBy keeps the log unless the other service is known to be alive.
 func (s *service) standBy(ctx context.Context, alive bool) {
-	if s.setStandby(alive); alive {
+	s.setStandby(alive)
+	if alive {
 		s.logs.stopAll()
 		return
 	}

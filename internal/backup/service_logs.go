@@ -157,7 +157,8 @@ func (l *logs) follow(ctx context.Context, k *keptLog) error {
 		Hold: max(s.MaxLag, time.Second), Warn: s.Warn, others: mostLogs - 1,
 		State: func(state LogState) {
 			begun.Do(func() { l.release(ctx, barrierOf(m.ID)) })
-			if l.update(k, state); state.End > changes.End {
+			l.update(k, state)
+			if state.End > changes.End {
 				s.note("log "+m.ID, nil)
 			}
 		},

@@ -21,7 +21,8 @@ const (
 	// rates by using one start timestamp for all writes.
 	commitTime = time.Minute
 	// commitSlots is the size of a keyspace's table of commits. It is prime, so that both parts of a timestamp
-	// select the slot. No commit is added during a debt, so a commit is not displaced while it depends on its slot.
+	// select the slot. No commit is added during a debt, so a commit is not displaced while it depends on its
+	// slot.
 	commitSlots = 1021
 	// longestCommitWait is the longest debt for which a part of an optimistic commit waits. Stores roll back a
 	// transaction about ten seconds after its locks have expired.

@@ -122,11 +122,13 @@ type Iterator interface {
 	// same direction that stopped at the limit.
 	Next() bool
 	Prev() bool
-	// SetLimit says how far the later moves need to search: forward moves for keys < limit, and backward moves for
-	// keys ≥ limit. The engine then need not step over the deleted keys beyond it. Unlike a bound, it is only a
-	// hint: a move may still return the next key beyond it. SetLimit copies the limit; an empty one removes it.
+	// SetLimit says how far the later moves need to search: forward moves for keys < limit, and backward moves
+	// for keys ≥ limit. The engine then need not step over the deleted keys beyond it. Unlike a bound, it is
+	// only a hint: a move may still return the next key beyond it. SetLimit copies the limit; an empty one
+	// removes it.
 	SetLimit(limit []byte)
-	// AtLimit reports whether the last move returned false because of the limit. Next or Prev continues that move.
+	// AtLimit reports whether the last move returned false because of the limit. Next or Prev continues that
+	// move.
 	AtLimit() bool
 	// Key and Value are valid until the next move. Copy them to keep them.
 	Key() []byte

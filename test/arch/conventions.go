@@ -30,8 +30,8 @@ var refusedFunctions = map[string]struct {
 	"errors":          {[]string{"New", "Join"}, "makes an error without a stack: use github.com/pingcap/errors"},
 }
 
-// CheckConventions reports empty package names, init functions, package-level loggers and calls of
-// refusedFunctions. It skips generated files.
+// CheckConventions reports empty package names, init functions, package-level loggers, calls of
+// refusedFunctions, and calls that hide in the head of an if. It skips generated files.
 func CheckConventions(p *Package) []Violation {
 	var bad []Violation
 	refuse := func(n ast.Node, format string, args ...any) {
@@ -57,6 +57,11 @@ func CheckConventions(p *Package) []Violation {
 			}
 		}
 		ast.Inspect(f, func(n ast.Node) bool {
+			if branch, ok := n.(*ast.IfStmt); ok {
+				if call, ok := branch.Init.(*ast.ExprStmt); ok {
+					refuse(call, "a call hides in the head of an if: give it a line of its own")
+				}
+			}
 			id, ok := n.(*ast.Ident)
 			if !ok {
 				return true

@@ -91,7 +91,8 @@ func (s *servers) begin() *usage {
 	u.looking.Go(func() {
 		for ctx.Err() == nil {
 			wait(ctx, lookEvery)
-			if u.look(); u.someoneMissing() {
+			u.look()
+			if u.someoneMissing() {
 				u.find(false)
 			}
 		}

@@ -51,7 +51,8 @@ func (b *backups) follow(ctx context.Context, cmd *cobra.Command, place *storage
 		end, err = backup.Follow(ctx, c, changes, o)
 		return err
 	})
-	if l.kept.end(); err != nil {
+	l.kept.end()
+	if err != nil {
 		return b.explain(ctx, missed(err))
 	}
 	if end.Gap != nil {

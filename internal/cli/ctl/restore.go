@@ -194,7 +194,8 @@ func (r *restores) restore(ctx context.Context, cmd *cobra.Command, places []*st
 		}
 		return err
 	})
-	if p.end(); err != nil {
+	p.end()
+	if err != nil {
 		_ = stderrors.As(err, &r.unfinished) // else it stays as it is
 		ofSchedule := chain[0].Place() != places[0]
 		if ofSchedule && stderrors.As(err, new(*backup.DamagedError)) {

@@ -194,7 +194,8 @@ func (r *restores) checkBackups(ctx context.Context, cmd *cobra.Command, places 
 	for i := 0; i < len(clusters) && err == nil; i++ {
 		err = checkGenerations(ctx, cmd, places[0], catalog.Of(clusters[i]), o, &shown)
 	}
-	if p.end(); err != nil {
+	p.end()
+	if err != nil {
 		return err
 	}
 	if shown.Seconds = time.Since(began).Seconds(); r.output == asJSON {

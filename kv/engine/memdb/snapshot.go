@@ -35,8 +35,9 @@ type iterator struct {
 	run          []pair
 	pos          int
 	backward     bool
-	// The tree has no deleted keys, so a limit saves nothing. The iterator stops at it nevertheless, so that tests
-	// and the simulator notice a wrong limit. While atLimit is set, the pair at pos has not been returned yet.
+	// The tree has no deleted keys, so a limit saves nothing. The iterator stops at it nevertheless, so that
+	// tests and the simulator notice a wrong limit. While atLimit is set, the pair at pos has not been returned
+	// yet.
 	limit   []byte
 	atLimit bool
 }

@@ -30,14 +30,15 @@ const (
 	pageTimeout = 10 * time.Second
 	// lookEvery is the interval at which the worker checks whether the safe point has moved.
 	lookEvery = 5 * time.Second
-	// fullPassEvery: one of so many passes over a region reads all keys, by default one a day. It finds the records
-	// that late rollbacks have written below the safe point.
+	// fullPassEvery: one of so many passes over a region reads all keys, by default one a day. It finds the
+	// records that late rollbacks have written below the safe point.
 	fullPassEvery = 144
 )
 
 // Pass is one pass over a region.
 type Pass struct {
-	// SafePoint is the GC safe point. Collected is that of the previous pass, or 0 if this one must read all keys.
+	// SafePoint is the GC safe point. Collected is that of the previous pass, or 0 if this one must read all
+	// keys.
 	SafePoint, Collected uint64
 }
 

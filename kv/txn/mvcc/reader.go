@@ -31,8 +31,8 @@ type Reader struct {
 	// present key's records.
 	iterator engine.Iterator
 	records  cursor
-	// scans is set for a forward scan, which needs the next key. All other searches end with their key's records,
-	// or they would step over every deleted key up to the next living one.
+	// scans is set for a forward scan, which needs the next key. All other searches end with their key's
+	// records, or they would step over every deleted key up to the next living one.
 	scans  bool
 	target []byte // of a search; short is large enough for most keys, which saves an allocation
 	short  [64]byte

@@ -27,5 +27,8 @@ func speak() {
 	slog.Info("x") // want "slog.Info is a global logger"
 	named.Info("x")
 	t{}.init()
+	if named.Info("x"); n > 0 { // want "a call hides"
+		return
+	}
 	stdlog.Print(n, errors.Is(errRude, errRude))
 }
