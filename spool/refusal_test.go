@@ -57,6 +57,7 @@ func TestClassify(t *testing.T) {
 		{&request.KeyspaceDisabledError{Name: "shop"}, ErrDenied},
 		{&request.KeyspaceDeletedError{ID: 1}, ErrDenied},
 		{&request.KeyspaceFullError{Name: "shop"}, nil}, // like a full disk: the spool keeps the rows
+		{&request.InvalidError{Reason: `keyspace "shop" is above its limit of 100 requests a second`}, nil},
 		{&request.APIVersionError{}, ErrDenied},
 		{&request.SafePointError{}, nil},
 		{errors.New("open 000012.sst: permission denied"), nil},

@@ -123,8 +123,12 @@ func commitAgain(ctx context.Context, client *txnkv.Client, b *batch) error {
 	}
 }
 
-// commit writes a batch in a transaction.
+// commit writes a batch in a transaction, as soon as the rates of its keyspace allow that.
 func commit(ctx context.Context, client *txnkv.Client, b *batch) error {
+	return rawclient.AtRate(ctx, func(ctx context.Context) error { return commitOnce(ctx, client, b) })
+}
+
+func commitOnce(ctx context.Context, client *txnkv.Client, b *batch) error {
 	txn, err := client.Begin()
 	if err != nil {
 		return err

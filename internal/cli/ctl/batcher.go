@@ -20,7 +20,7 @@ type batcher struct {
 	prefix  []byte // put before every key
 	limits  rowLimits
 	skip    int64         // number of rows to skip
-	timeout time.Duration // for one batch
+	timeout time.Duration // for one attempt to write a batch
 	put     func(ctx context.Context, keys, values [][]byte) error
 	done    func(rows int, bytes int64) // called after each batch
 	state   string                      // past participle for messages: "written"
@@ -96,15 +96,13 @@ func (b *batcher) flush(ctx context.Context) error {
 	if len(b.keys) == 0 {
 		return nil
 	}
-	patient, cancel := context.WithTimeout(ctx, b.timeout)
-	defer cancel()
 	err := rawclient.InHalves(0, len(b.keys), func(from, to int) error {
-		return b.put(patient, b.keys[from:to], b.values[from:to])
+		if !b.limits.txn {
+			return b.attempt(ctx, from, to)
+		}
+		return rawclient.AtRate(ctx, func(ctx context.Context) error { return b.attempt(ctx, from, to) })
 	})
 	if err != nil {
-		if patient.Err() != nil {
-			err = fmt.Errorf("%w: %w", patient.Err(), err) // the reason for the end, and the error that delayed the write
-		}
 		return fmt.Errorf("%w; %s, rows %d to %d (from line %d on) may be or not: run again, with --skip %d to go on from there",
 			err, b.progress(), b.written+1, b.written+int64(len(b.keys)), b.first, b.written)
 	}
@@ -112,6 +110,17 @@ func (b *batcher) flush(ctx context.Context) error {
 	b.done(len(b.keys), b.bytes)
 	b.keys, b.values, b.bytes = b.keys[:0], b.values[:0], 0
 	return nil
+}
+
+// attempt writes a part of the batch within the timeout.
+func (b *batcher) attempt(ctx context.Context, from, to int) error {
+	ctx, cancel := context.WithTimeout(ctx, b.timeout)
+	defer cancel()
+	err := b.put(ctx, b.keys[from:to], b.values[from:to])
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("%w: %w", ctx.Err(), err) // the reason for the end, and the error that delayed the write
+	}
+	return err
 }
 
 // progress describes the rows that are done.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -135,6 +136,21 @@ func TestImportsPatienceIsABatchs(t *testing.T) {
 	err := b.run(t.Context())
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.ErrorContains(t, err, "busy; no row is written, rows 1 to 1 (from line 2 on) may be or not")
+}
+
+func TestAnImportWaitsForADebtBeyondItsTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		paid := time.Now().Add(time.Hour)
+		b := newBatcher(file(3, 1), func(ctx context.Context, _, _ [][]byte) error {
+			if debt := time.Until(paid); debt > 0 {
+				return fmt.Errorf(`keyspace "shop" is above its limit of 1 requests a second for another %s`, debt)
+			}
+			return ctx.Err()
+		})
+		b.limits.txn = true
+		require.NoError(t, b.run(t.Context()))
+		require.EqualValues(t, 3, b.written)
+	})
 }
 
 func TestProgress(t *testing.T) {

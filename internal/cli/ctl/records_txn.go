@@ -18,6 +18,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/gateway/kvclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/rawclient"
 	"github.com/shoal-kv/shoal/rpc"
 )
 
@@ -177,11 +178,15 @@ func (t *txnRecords) del(ctx context.Context, keys [][]byte) error {
 // delRange deletes page by page, each in a transaction, so that older snapshots keep the keys.
 func (t *txnRecords) delRange(ctx context.Context, r keyRange) error {
 	for p := (pages{records: t, keyRange: r, keysOnly: true, receipts: true}); !p.done; {
-		keys, _, err := p.next(ctx, longestPage)
+		var keys [][]byte
+		err := rawclient.AtRate(ctx, func(ctx context.Context) (err error) {
+			keys, _, err = p.next(ctx, longestPage)
+			return err
+		})
 		if err != nil {
 			return err
 		}
-		if err := t.del(ctx, keys); err != nil {
+		if err := rawclient.AtRate(ctx, func(ctx context.Context) error { return t.del(ctx, keys) }); err != nil {
 			return err
 		}
 	}
