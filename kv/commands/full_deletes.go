@@ -11,6 +11,9 @@ import (
 // So deletes could grow a full keyspace as fast as a store writes. They must not be refused, because they are
 // the team's way out, and admission cannot know which keys exist. So they have a rate. Raw deletes add
 // nothing, and have none.
+//
+// The receipt of a delete passes at the same rate. It passes also without a delete, which may be in another
+// region's prewrite.
 const (
 	// secondsPerQuota is the time in which deletes may add the size of the quota. That is a tenth of the quota
 	// within the default life-time of gc.

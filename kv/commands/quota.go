@@ -80,7 +80,7 @@ func (t *KeyspaceTable) checkLimits(q *Applicant, uses *request.Uses) (reads *Bu
 		return nil, nil
 	}
 	switch {
-	case uses.Adds > 0 && k.Full:
+	case uses.Adds > 0 && k.Full && !uses.Prewrite.OnlyReceipt:
 		return nil, k.refuse(LimitSpace, &request.KeyspaceFullError{Name: k.Name, Quota: k.Limits.Space})
 	case q.Splits && (k.Fragmented || len(uses.Keys) > maxSplitKeys):
 		return nil, k.refuse(LimitRegions, &request.InvalidError{Reason: fmt.Sprintf(
@@ -91,10 +91,10 @@ func (t *KeyspaceTable) checkLimits(q *Applicant, uses *request.Uses) (reads *Bu
 	var writes *Bucket
 	written := uses.Adds
 	switch {
+	case k.Full && uses.Prewrite.StartTS != 0:
+		writes, written = k.deletes, sizeOfRecords(uses.Keys)+uses.Adds
 	case uses.Adds > 0:
 		writes = k.writes
-	case k.Full && uses.Prewrite.StartTS != 0:
-		writes, written = k.deletes, sizeOfRecords(uses.Keys)
 	case !q.Writes:
 		reads = k.reads
 	}

@@ -36,6 +36,8 @@ type Prewrite struct {
 	StartTS uint64
 	// OthersExpire is set if the transaction has further prewrites, and no heartbeat extends their locks.
 	OthersExpire bool
+	// OnlyReceipt is set if its only value is a small receipt of the HTTP gateway, which a full keyspace allows.
+	OnlyReceipt bool
 }
 
 // Whole reports whether the request uses keys of its region that it does not name.

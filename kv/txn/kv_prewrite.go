@@ -16,6 +16,8 @@ import (
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/txn/mvcc"
 	"github.com/shoal-kv/shoal/proto/errtext"
+	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/receipt"
 )
 
 // kvPrewrite locks the keys that a transaction changes, with their new values: the first phase of a commit.
@@ -45,6 +47,7 @@ func (c kvPrewrite) Needs() (request.Needs, error) {
 	needs.Prewrite = request.Prewrite{StartTS: c.req.StartVersion, OthersExpire: c.req.ForUpdateTs == 0 && c.isPart()}
 	for _, m := range c.req.Mutations {
 		if putsValue(m) {
+			needs.Prewrite.OnlyReceipt = needs.Adds == 0 && receipt.IsSmall(keyspace.TrimPrefix(m.GetKey()), m.GetValue())
 			needs.Adds += len(m.GetKey()) + len(m.GetValue())
 		}
 	}

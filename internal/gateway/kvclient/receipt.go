@@ -14,6 +14,7 @@ import (
 	"github.com/tikv/client-go/v2/oracle"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	stored "github.com/shoal-kv/shoal/proto/receipt"
 )
 
 // A receipt records the answer to a request with an idempotency key. The request's transaction reads and
@@ -21,7 +22,7 @@ import (
 // conflict. A table in the gateway's memory would be lost with the gateway, and unknown to the others.
 
 // ReceiptPrefix begins the keys of all receipts, in each keyspace.
-const ReceiptPrefix = "\xff\xffshoal/"
+const ReceiptPrefix = stored.Prefix
 
 var receipts = keyrange.Prefix([]byte(ReceiptPrefix))
 
@@ -83,14 +84,15 @@ func (r *Request) receipt(start uint64, rows []Row, refused error) Row {
 	return Row{Key: r.Receipt, Value: value}
 }
 
-// blameReceipt explains the error of a request that only deletes, if there is no space for its receipt. The
+// blameReceipt explains the error of a request that only deletes, if there is no space for its receipt. That
+// happens on full disks, and in a full keyspace if the receipt is large or the store is of release 0.4.0. The
 // caller must decide to do without one: a repetition could then delete a value that was written in between.
 func (r *Request) blameReceipt(err error) error {
 	if CodeOf(err) != Full || r.Receipt == nil || r.Has(Put) || r.Has(Add) {
 		return err
 	}
-	return Errorf(Full, "there is no space for the receipt of the Idempotency-Key: delete without this header; "+
-		"If-Match or a check of the version makes that safe to repeat (%v)", err)
+	return Errorf(Full, "the stores have no space even for the receipt of the Idempotency-Key: delete without this "+
+		"header; If-Match or a check of the version makes that safe to repeat (%v)", err)
 }
 
 var errKeyReused = Errorf(KeyReused, "this Idempotency-Key came with another request before: choose a new one for each write")

@@ -162,14 +162,16 @@ func TestEachKindOfData(t *testing.T) {
 	})
 }
 
-// fullKeyspace follows the advice that a delete with an idempotency key gets in a full keyspace.
+// fullKeyspace deletes with an idempotency key in a full keyspace.
 func fullKeyspace(c *process.Cluster, a api) {
 	version := a.put("large", strings.Repeat("v", 4<<20))
 	c.Run("ctl", "keyspace", "limit", "shop", "--space", "1MiB")
 	require.Eventually(a.t, func() bool { return a.do("PUT", "/keys/more", "v").Code == "full" }, patience, 5*often)
-	refused := a.is(a.do("DELETE", "/keys/large", "", "Idempotency-Key", "1"), 507, "full")
-	require.Contains(a.t, refused.Error, "Idempotency-Key: delete without this header")
-	a.is(a.do("DELETE", "/keys/large", "", "If-Match", version), 204)
+	a.is(a.do("PUT", "/keys/more", "v", "Idempotency-Key", "full put"), 507, "full")
+	for range 2 { // without its receipt, the repetition would fail the check
+		a.is(a.do("DELETE", "/keys/large", "", "If-Match", version, "Idempotency-Key", "full delete"), 204)
+	}
+	a.is(a.get("/keys/large"), 404, "not_found")
 }
 
 // readme runs the README's three lines, which follow its first put of a raw key.
