@@ -25,8 +25,8 @@ func CheckLog(warnings io.Writer, c log.Config) error {
 func ReportCheck(out, warnings io.Writer, result error) error {
 	switch {
 	case errors.Is(result, fs.ErrPermission):
-		fmt.Fprintln(warnings, "the data directory is not checked, nor any master key; repeat this as the service's user:",
-			result)
+		fmt.Fprintln(warnings, "the data directory is not checked, nor any master key. A start as this user would fail; "+
+			"if the service has another user, repeat this as that one:", result)
 	case errors.Is(result, files.ErrNotChecked):
 		fmt.Fprintln(warnings, result)
 	case result != nil:

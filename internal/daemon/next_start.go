@@ -4,6 +4,7 @@ import (
 	"context"
 	stderrors "errors"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -38,6 +39,16 @@ func NewNextStart(file string, check func(context.Context, Service) error) *Next
 		Name: "shoal_next_start_fails",
 		Help: "1 if the process could not start again with its present configuration file, certificates and keys.",
 	})}
+}
+
+// CheckDataDir returns an error if the next start would use another data directory that has nothing in it. That
+// follows from a configuration file that was emptied or replaced, and any key passes the check there.
+func CheckDataDir(running, next string) error {
+	if entries, _ := os.ReadDir(next); next == running || len(entries) > 0 { // a start cannot use an unreadable one
+		return nil
+	}
+	return fmt.Errorf("the data is in %s, but the configuration now names the data directory %s, which has none",
+		running, next)
 }
 
 // Metric returns the metric with the result.

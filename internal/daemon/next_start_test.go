@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"io"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -46,6 +47,15 @@ func TestTheNextStartIsChecked(t *testing.T) {
 		require.Equal(t, []any{"", 0.0, 3}, after(nil))
 		require.Equal(t, []any{"", 0.0, 4}, after(files.ErrNotChecked, files.ErrNotChecked))
 	})
+}
+
+func TestTheNextStartMustFindItsData(t *testing.T) {
+	dir := t.TempDir()
+	require.NoError(t, CheckDataDir(dir, dir))
+	require.ErrorContains(t, CheckDataDir("data", dir), "which has none")
+	require.ErrorContains(t, CheckDataDir("data", filepath.Join(dir, "absent")), "which has none")
+	require.NoError(t, files.Write(filepath.Join(dir, "KEYS"), nil, 0o600))
+	require.NoError(t, CheckDataDir("data", dir), "it may be another name of the same directory")
 }
 
 func TestAnIncompleteCheckSaysSo(t *testing.T) {

@@ -56,4 +56,7 @@ func TestHealthOfTheNextStart(t *testing.T) {
 	require.Equal(t, api.Risk, h.Level)
 	require.Equal(t, "the next start of store 2 would fail", h.Findings[0].Text)
 	require.Contains(t, h.Findings[0].Do, "KEYS is damaged")
+
+	report(c, 1, &registration.Safeguards{StartProblem: "a typing error"})
+	require.Regexp(t, "store 1: a typing error.*store 2: KEYS is damaged", view.Examine(leader{c}, nil).Findings[0].Do)
 }

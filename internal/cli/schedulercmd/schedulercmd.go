@@ -205,6 +205,9 @@ func (o *options) serve(cmd *cobra.Command, cfg *Config) error {
 		if err != nil {
 			return err
 		}
+		if err := daemon.CheckDataDir(cfg.DataDir, next.DataDir); err != nil {
+			return err
+		}
 		return running.(service).CheckNextStart(ctx, next.Server())
 	})
 	level := cfg.Log.Level

@@ -71,6 +71,9 @@ Flags override the configuration file, which overrides the defaults.`,
 				if err != nil {
 					return err
 				}
+				if err := daemon.CheckDataDir(cfg.DataDir, next.DataDir); err != nil {
+					return err
+				}
 				return running.(*service).CheckKeys(ctx, next.options())
 			}))
 		},

@@ -120,9 +120,12 @@ type checkable interface {
 	CheckNextStart(ctx context.Context, cfg *config.Config) error
 }
 
-func (o *options) nextStart(cmd *cobra.Command) *daemon.NextStart {
+func (o *options) nextStart(cmd *cobra.Command, dataDir string) *daemon.NextStart {
 	return daemon.NewNextStart(o.configFile, func(ctx context.Context, service daemon.Service) error {
 		next, err := o.load(cmd)
+		if err == nil {
+			err = daemon.CheckDataDir(dataDir, next.Storage.DataDir)
+		}
 		if running, ok := service.(checkable); ok && err == nil {
 			next.LimitMemory(1)
 			return running.CheckNextStart(ctx, next)
@@ -149,7 +152,7 @@ func (o *options) serve(cmd *cobra.Command, cfg *config.Config, start Start) err
 	if logger.HasFile() {
 		d.Reopen = logger.Reopen
 	}
-	d.NextStart = o.nextStart(cmd)
+	d.NextStart = o.nextStart(cmd, cfg.Storage.DataDir)
 	registry.MustRegister(d.NextStart.Metric())
 	limit := cfg.MemoryUsageLimit
 	d.Reload = func(service daemon.Service) error {
