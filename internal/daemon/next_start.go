@@ -41,8 +41,8 @@ func NewNextStart(file string, check func(context.Context, Service) error) *Next
 	})}
 }
 
-// CheckDataDir returns an error if the next start would use another data directory that has nothing in it. That
-// follows from a configuration file that was emptied or replaced, and any key passes the check there.
+// CheckDataDir returns an error if the next start would use another data directory that has nothing in it.
+// That follows from a configuration file that was emptied or replaced, and any key passes the check there.
 func CheckDataDir(running, next string) error {
 	if entries, _ := os.ReadDir(next); next == running || len(entries) > 0 { // a start cannot use an unreadable one
 		return nil

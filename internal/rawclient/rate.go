@@ -19,7 +19,7 @@ var aboveRate = regexp.MustCompile(`keyspace \\?"[^"]*" is above its limit of (?
 // admit that as a whole, so each attempt could spend the rate on the same part.
 //
 // The pauses add up. A commit that one store refuses may cause a debt in another one, and with equal pauses
-// the two could refuse it in turn for ever.
+// the two could refuse it in turn endlessly.
 func AtRate(ctx context.Context, attempt func(context.Context) error) error {
 	for pause := time.Duration(0); ; {
 		var refused atomic.Bool
