@@ -5,7 +5,7 @@ version: "2"
 run:
   timeout: 30m
   tests: true
-  build-tags: [badger, e2e, sim, racetest]
+  build-tags: [badger, e2e, sim, racetest, clients]
 
 linters:
   default: none

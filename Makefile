@@ -59,7 +59,7 @@ clean: ## removes bin/
 
 ##@ Tests (FLAGS are passed to go test: make test FLAGS=-count=1)
 
-.PHONY: test test-e2e test-sim test-race test-all test-long fuzz
+.PHONY: test test-e2e test-sim test-race test-clients test-all test-long fuzz
 
 # The gate replaces GOTEST with .ci/gotest. The time-out applies to each package. `make lint` runs go vet.
 GOTEST = go test
@@ -76,7 +76,7 @@ test: ## before each commit: unit tests, and samples of the simulator, the cours
 	$(TEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 3)) ./...
 
 # The test cache does not know that a test depends on the binary, so these tests always run. .ci/gotest reads RETRY.
-test-e2e test-long: export SHOAL_BIN = $(CURDIR)/bin/shoal
+test-e2e test-clients test-long: export SHOAL_BIN = $(CURDIR)/bin/shoal
 test-e2e: export RETRY = 1
 test-e2e: build ## real processes under faults, earlier releases, the manual's recipes, a browser
 	tools/tier.sh e2e $(TEST) -count=1 -p 3
@@ -103,6 +103,11 @@ test-race: ## the packages with goroutines, and a cluster under load, with the r
 	$(TEST) -race -count=1 -tags badger,racetest -skip '$(SEQUENTIAL)' ./test/race $(CONCURRENT)
 
 test-all: test test-e2e test-sim test-race ## the four tiers above
+
+CLIENTS = python rust java
+test-clients: build ## TiKV's real clients under faults; needs their toolchains, or CLIENTS=python selects some
+	test/clients/install.sh $(CLIENTS)
+	SHOAL_CLIENTS='$(CLIENTS)' $(TEST) -count=1 -parallel 3 -tags badger,clients ./test/clients
 
 test-long: $(if $(filter list,$(NAME)),,build) ## tests at full size, for many hours; NAME=TestBank selects one, NAME=list lists them
 	SHOAL_TEST_SIZE=full tools/tier.sh 'long:$(NAME)' $(TEST) -count=1 -p 1 -timeout 0 -v
@@ -134,7 +139,7 @@ measure: ## the measurement NAME of the manual; without NAME, their list
 
 lint: tools ## the linter and go vet, on the code of all tiers
 	GOLANGCI_LINT_CACHE=$(TOOLS)/cache $(TOOLS)/golangci-lint run --allow-parallel-runners ./...
-	go vet $(QUICK) -tags badger,e2e,sim,racetest ./...
+	go vet $(QUICK) -tags badger,e2e,sim,racetest,clients ./...
 	cd examples && $(OTHER) go vet ./...
 
 format: tools ## formats all Go files

@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [lint, test, test-e2e, test-sim, test-race]
+        target: [lint, test, test-e2e, test-sim, test-race, test-clients]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -31,7 +31,10 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
       - if: matrix.target == 'test-e2e'
         run: .ci/install
       - run: make tools
-      - run: make ${{ matrix.target }} GOTEST="$PWD/.ci/gotest" FLAGS=-count=1
+      - run: make ${{ matrix.target }} GOTEST="$PWD/.ci/gotest" FLAGS=-count=1 CLIENTS=python

@@ -14,7 +14,7 @@ import (
 )
 
 // tierTags are the build tags of the tiers above `make test`.
-var tierTags = []string{"e2e", "sim", "racetest"}
+var tierTags = []string{"e2e", "sim", "racetest", "clients"}
 
 // TestQuickTestsStartNoProcess keeps `make test` quick, and independent of git and other programs. The
 // modules examples and test/monitoring belong to the tier e2e as a whole.

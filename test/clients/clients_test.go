@@ -1,195 +1,162 @@
-//go:build e2e
+//go:build clients
 
+// Package clients runs TiKV's released clients for Python, Rust and Java against real processes: `make
+// test-clients`. The workloads, faults and checks are the same for all, and each language adds a driver.
 package clients
 
 import (
+	"context"
+	"errors"
 	"fmt"
-	"strings"
+	"os/exec"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/pingcap/kvproto/pkg/kvrpcpb"
-	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/kv/config"
-	"github.com/shoal-kv/shoal/local"
-	"github.com/shoal-kv/shoal/shoaltest"
+	"github.com/shoal-kv/shoal/internal/authority"
+	"github.com/shoal-kv/shoal/internal/testkit/process"
 )
 
-// start starts a cluster whose answers have at most 1 MiB, and connects both clients to it. Its second region
-// begins at m.
-func start(t *testing.T) []*client {
-	t.Helper()
-	c := shoaltest.Start(t, shoaltest.Stores(1), func(o *local.Options) {
-		o.Config = config.NewTestConfig()
-		o.Config.Server.MaxResponseSize = config.MiB
-	})
-	w := connect(t, c.PD(), false)
-	clients := []*client{rust(w), java(w)}
-	_, err := clients[0].write("0", "a")
-	require.NoError(t, err)
-	at, err := w.locate("m")
-	require.NoError(t, err)
-	_, err = at.store.SplitRegion(w.ctx, &kvrpcpb.SplitRegionRequest{Context: at.context, SplitKeys: [][]byte{[]byte("m")}})
-	require.NoError(t, err)
-	// Until both parts have reported, the scheduler returns the undivided region for the keys of the other one.
-	require.Eventually(t, func() bool {
-		left, errLeft := w.locate("a")
-		right, errRight := w.locate("m")
-		return errLeft == nil && errRight == nil && left.end == "m" && string(right.StartKey) == string(w.stored("m"))
-	}, patience, time.Millisecond)
-	return clients
-}
+const (
+	// timeout limits each wait, and pace is the time between the steps of a worker.
+	timeout = 3 * time.Minute
+	pace    = 200 * time.Millisecond
+	// successes is the number of steps that each worker must complete after each fault.
+	successes = 3
+)
 
-// rows returns pairs as key=value.
-func rows(pairs []*kvrpcpb.KvPair) (all []string) {
-	for _, p := range pairs {
-		all = append(all, fmt.Sprintf("%s=%s", p.Key, p.Value))
+func TestClients(t *testing.T) {
+	require.NotEmpty(t, selected(), "make test-clients installs and selects the clients")
+	for _, kind := range []string{raw, txn} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			withoutKeyspaces(t, kind)
+		})
 	}
-	return all
-}
-
-// now returns the result of a scan at the present timestamp.
-func (c *client) now(t *testing.T) []string {
-	t.Helper()
-	version, err := c.timestamp()
-	require.NoError(t, err)
-	found, err := c.scan(version)
-	require.NoError(t, err, c.name)
-	return rows(found)
-}
-
-func TestTransactions(t *testing.T) {
-	for _, c := range start(t) {
-		before, err := c.write("1", "a", "b", "m", "z")
-		require.NoError(t, err, c.name)
-		_, err = c.write("2", "b", "z")
-		require.NoError(t, err, c.name)
-		require.Equal(t, []string{"a=1", "b=2", "m=1", "z=2"}, c.now(t))
-		old, err := c.scan(before)
-		require.NoError(t, err, c.name)
-		require.Equal(t, []string{"a=1", "b=1", "m=1", "z=1"}, rows(old))
-		some, err := c.batchGet(before, "m", "x", "z")
-		require.NoError(t, err, c.name)
-		require.Equal(t, []string{"m=1", "z=1"}, rows(some))
-		value, err := c.get("b", before)
-		require.NoError(t, err, c.name)
-		require.Equal(t, "1", string(value))
-	}
-}
-
-// A dead client's transaction is either committed or not, on all keys, in whichever region they are.
-func TestLocksOfADeadClient(t *testing.T) {
-	for _, c := range start(t) {
-		_, err := c.write("1", "a", "z")
-		require.NoError(t, err)
-		dead := &transaction{ttl: 1, value: "2", keys: []string{"a", "z"}}
-		for _, committed := range []bool{false, true} {
-			_, err = c.lock(dead)
-			require.NoError(t, err)
-			time.Sleep(2 * time.Millisecond) // the lock's TTL
-			if committed {
-				ts, err := c.timestamp()
-				require.NoError(t, err)
-				require.NoError(t, c.commit(dead, ts, "a"))
-				require.Equal(t, []string{"a=2", "z=2"}, c.now(t))
-			} else {
-				require.Equal(t, []string{"a=1", "z=1"}, c.now(t))
-			}
+	var tenants []language
+	for _, l := range selected() {
+		if l.keyspace != "" {
+			tenants = append(tenants, l)
 		}
 	}
-}
-
-// A rejected read is an error for both clients, never an empty result.
-func TestRefusedReads(t *testing.T) {
-	clients := start(t)
-	value := strings.Repeat("v", 600<<10)
-	_, err := clients[0].write(value, "a", "b")
-	require.NoError(t, err)
-	for _, c := range clients {
-		version, err := c.timestamp()
-		require.NoError(t, err)
-		_, err = c.scan(version)
-		require.ErrorContains(t, err, "max response size exceeded", c.name)
-		_, err = c.batchGet(version, "a", "b")
-		require.ErrorContains(t, err, "max response size exceeded", c.name)
-		_, err = c.scan(version * 2)
-		require.ErrorContains(t, err, "from the future", c.name)
+	if len(tenants) > 0 {
+		t.Run("keyspaces with TLS", func(t *testing.T) {
+			t.Parallel()
+			withKeyspaces(t, tenants)
+		})
 	}
 }
 
-// A scan returns all rows, even if there are more than fit into one page of a client, and many of them are
-// locked: then the response also has an error, which neither client reads.
-func TestLongScans(t *testing.T) {
-	clients, keys := start(t), make([]string, 10240+100)
-	for i := range keys {
-		keys[i] = fmt.Sprintf("b%05d", i)
+func withoutKeyspaces(t *testing.T, kind string) {
+	c := startCluster(t, process.Setup{})
+	c.ctl("kv", "put", "first", "1", fmt.Sprint("--txn=", kind == txn))
+	for _, l := range selected() {
+		l.keyspace = ""
+		s := &space{l, c, kind}
+		c.spaces = append(c.spaces, s)
+		checkRefusals(s)
+		if kind == raw {
+			example := exec.CommandContext(t.Context(), l.program("example"))
+			example.Env, example.Stderr = c.Command().Env, t.Output()
+			out, err := example.Output()
+			require.NoError(t, err, l.name)
+			require.Equal(t, "hello\n", string(out), l.name)
+		}
 	}
-	for _, c := range clients {
-		_, err := c.write("1", keys...)
-		require.NoError(t, err, c.name)
-		_, err = c.lock(&transaction{ttl: 1, value: "2", keys: keys[:100]})
-		require.NoError(t, err, c.name)
-		time.Sleep(2 * time.Millisecond) // the locks' TTL
-		require.Len(t, c.now(t), 1+len(keys), c.name)
+	c.run()
+}
+
+func withKeyspaces(t *testing.T, tenants []language) {
+	a, err := authority.Open(t.TempDir())
+	require.NoError(t, err)
+	var setup process.Setup
+	setup.Members, err = a.Issue("cluster", "127.0.0.1")
+	require.NoError(t, err)
+	setup.Client, err = a.Issue("client")
+	require.NoError(t, err)
+	c := startCluster(t, setup)
+	c.ctl("keyspace", "create", "shop")
+	for _, l := range tenants {
+		c.spaces = append(c.spaces, &space{l, c, raw}, &space{l, c, txn})
+	}
+	c.run()
+}
+
+// workload is the work of one client in its space.
+type workload interface {
+	// workers returns functions that may run concurrently. Each call performs one step.
+	workers() []func() error
+	// check compares the stored rows with the acknowledged writes, while no worker runs.
+	check()
+}
+
+// run starts the workloads, leads them through all faults, and checks the data.
+func (c *cluster) run() {
+	for _, s := range c.spaces {
+		s.split(slots) // in the last region, Rust's raw scans begin again at the first key
+		s.split(slots / 2)
+	}
+	for _, s := range c.spaces {
+		if s.kind == raw {
+			c.workloads = append(c.workloads, newRawKeys(s))
+			continue
+		}
+		b := newBank(s)
+		c.workloads = append(c.workloads, b)
+		if s.keyspace == "" { // client-go has one setting of TLS for the whole process
+			checkDeadClient(b)
+		}
+	}
+	for _, f := range faults {
+		c.survive(f)
+	}
+	for _, w := range c.workloads {
+		w.check()
 	}
 }
 
-// client-rust uses the timestamp in an answer as the commit timestamp, even if it is 0, and does not fall
-// back from one phase to two. So the first commits of a region must succeed like the later ones.
-func TestTheFirstCommitsOfARegion(t *testing.T) {
-	c := start(t)[0]
-	began, err := c.timestamp()
-	require.NoError(t, err)
-	async, commitTS, err := c.writeAsync("1", "a", "z")
-	require.NoError(t, err)
-	require.Greater(t, commitTS, began)
-	require.NoError(t, c.commit(async, commitTS, "a", "z"))
-	at, err := c.writeAtOnce("2", "m")
-	require.NoError(t, err)
-	require.Greater(t, at, commitTS)
-	require.Equal(t, []string{"a=1", "m=2", "z=1"}, c.now(t))
-}
-
-// An asynchronous commit is complete when its keys are locked. After the death of another client, neither
-// client can detect this, but they do not undo the commit.
-func TestLocksOfADeadAsynchronousCommit(t *testing.T) {
-	for _, c := range start(t) {
-		dead, commitTS, err := c.writeAsync("1", "a", "z")
-		require.NoError(t, err)
-		time.Sleep(2 * time.Millisecond) // the locks' TTL
-		version, err := c.timestamp()
-		require.NoError(t, err)
-		_, err = c.get("a", version)
-		require.Error(t, err, c.name)
-		require.NoError(t, c.commit(dead, commitTS, "a", "z"))
-		require.Equal(t, []string{"a=1", "z=1"}, c.now(t))
-	}
-}
-
-// Raw reads are rejected with a region error that ends the request in both clients.
-func TestRefusedRawReads(t *testing.T) {
-	c := shoaltest.Start(t, shoaltest.Stores(1), func(o *local.Options) {
-		o.Config = config.NewTestConfig()
-		o.Config.Server.MaxResponseSize = config.MiB
-	})
-	w := connect(t, c.PD(), true)
-	for _, c := range []*client{rust(w), java(w)} {
-		for _, key := range []string{"a", "b"} {
-			put, _, err := send(c, key, tikvpb.TikvClient.RawPut, func(at *place) *kvrpcpb.RawPutRequest {
-				return &kvrpcpb.RawPutRequest{Context: at.context, Key: []byte(key), Value: make([]byte, 600<<10)}
+// survive runs all workers during a fault, until each has succeeded again.
+func (c *cluster) survive(f fault) {
+	c.t.Log(time.Now().Format(time.TimeOnly), f.name)
+	ctx, cancel := context.WithTimeout(c.t.Context(), timeout)
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	var injected atomic.Bool
+	c.noScheduler.Store(f.stopsScheduler)
+	for _, w := range c.workloads {
+		for _, step := range w.workers() {
+			running.Go(func() {
+				if err := repeat(ctx, step, &injected); err != nil {
+					c.t.Errorf("with %s: %v", f.name, err)
+				}
 			})
-			require.NoError(t, err)
-			require.Empty(t, put.Error)
 		}
-		_, _, err := send(c, "", tikvpb.TikvClient.RawScan, func(at *place) *kvrpcpb.RawScanRequest {
-			return &kvrpcpb.RawScanRequest{Context: at.context, Limit: c.page}
-		})
-		require.ErrorContains(t, err, "max response size exceeded", c.name)
-		_, _, err = send(c, "", tikvpb.TikvClient.RawBatchGet, func(at *place) *kvrpcpb.RawBatchGetRequest {
-			return &kvrpcpb.RawBatchGetRequest{Context: at.context, Keys: asBytes([]string{"a", "b"})}
-		})
-		require.ErrorContains(t, err, "max response size exceeded", c.name)
 	}
+	f.inject(c)
+	c.noScheduler.Store(false)
+	injected.Store(true)
+	running.Wait()
+	require.False(c.t, c.t.Failed())
+}
+
+// repeat performs steps until enough of those that began after the fault have succeeded.
+func repeat(ctx context.Context, step func() error, injected *atomic.Bool) error {
+	tick := time.Tick(pace)
+	for left := successes; left > 0; <-tick {
+		counts := injected.Load()
+		err := step()
+		switch {
+		case err != nil && !temporary(err):
+			return err
+		case ctx.Err() != nil:
+			return errors.Join(ctx.Err(), err)
+		case err == nil && counts:
+			left--
+		}
+	}
+	return nil
 }
