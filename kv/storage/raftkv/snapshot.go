@@ -77,6 +77,12 @@ type counted struct {
 	single bool
 	// stands is set while the iterator is at a key, and back if it has moved there from a larger key.
 	stands, back bool
+	limit        []byte
+}
+
+func (c *counted) SetLimit(limit []byte) {
+	c.limit = append(c.limit[:0], limit...)
+	c.Iterator.SetLimit(limit)
 }
 
 func (c *counted) SeekGE(key []byte) bool {
@@ -108,13 +114,21 @@ func (c *counted) report() {
 	switch {
 	case c.single && len(c.read.Start) == 0:
 		return // the first search
-	case c.single || !c.stands:
+	case c.single || !c.stands && !c.AtLimit():
 	case c.back:
-		c.read.Start = c.Key()
+		c.read.Start = c.reached()
 	default:
-		c.read.End = c.Key()
+		c.read.End = c.reached()
 	}
 	c.snap.storage.traffic.Add(c.snap.region, c.read)
+}
+
+// reached returns the key or the limit at which the last move has stopped.
+func (c *counted) reached() []byte {
+	if c.stands {
+		return c.Key()
+	}
+	return c.limit
 }
 
 // Close also reports how much was read.

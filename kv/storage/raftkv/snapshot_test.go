@@ -43,6 +43,16 @@ func TestWhatASampleCovers(t *testing.T) {
 			it.SeekLT(nil)
 			it.Prev()
 		}, []traffic.Sample{{Start: []byte("k8"), End: []byte("l")}}},
+		"page up to a limit": {all, func(it engine.Iterator) {
+			it.SetLimit([]byte("k1"))
+			it.SeekGE(nil)
+			it.Next()
+		}, []traffic.Sample{{Start: []byte("k"), End: []byte("k1")}}},
+		"page from the end down to a limit": {all, func(it engine.Iterator) {
+			it.SetLimit([]byte("k9"))
+			it.SeekLT(nil)
+			it.Prev()
+		}, []traffic.Sample{{Start: []byte("k9"), End: []byte("l")}}},
 		"page without bounds": {engine.IterOptions{}, func(it engine.Iterator) {
 			it.SeekGE(nil)
 			it.SeekGE([]byte("k2")) // past many versions of one key
