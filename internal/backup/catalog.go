@@ -100,8 +100,8 @@ func (c *Catalog) Choose(ctx context.Context, r Request, step func(what string))
 	return chosen, chosen.refusal(all, r)
 }
 
-// chooseVerified reads the chosen log, and the chosen backup unless a service has read it back. After damage
-// it chooses again, so the cluster gets no row of a generation that has failed its check.
+// chooseVerified reads the chosen log, and the chosen backup if there is a reason. After damage it chooses
+// again, so the cluster gets no row of a generation that has failed its check.
 func chooseVerified(ctx context.Context, all []*Generation, r Request, only *Generation, step func(string),
 ) (Choice, error) {
 	for verified := (Choice{}); ; {
@@ -109,8 +109,8 @@ func chooseVerified(ctx context.Context, all []*Generation, r Request, only *Gen
 		if c.Base == nil || c == verified {
 			return c, nil
 		}
-		if !c.Base.Checked && c.Base != verified.Base {
-			step("checking " + c.Base.place.String() + ", which no service has found good")
+		if why := c.whyCheck(all, r, only); why != "" && c.Base != verified.Base {
+			step("checking " + c.Base.place.String() + ", " + why)
 			err := c.Base.Backup.Check(ctx, func(uint64, uint64) {})
 			if storage.Interrupted(err) {
 				return c, err
@@ -126,6 +126,34 @@ func chooseVerified(ctx context.Context, all []*Generation, r Request, only *Gen
 		}
 		verified = c
 	}
+}
+
+// whyCheck returns the reason to read the chosen backup before it is loaded, or "". The logs of generations
+// overlap, so without the second reason the moment that Fallback names would select the damaged backup again.
+func (c *Choice) whyCheck(all []*Generation, r Request, only *Generation) string {
+	others := where(all, func(g *Generation) bool { return g != c.Base })
+	switch {
+	case !c.Base.Checked:
+		return "which no service has found good"
+	case r.Timestamp != Latest && choose(others, r, only).Until >= c.Until:
+		return "because an older generation has this moment too"
+	}
+	return ""
+}
+
+// Fallback returns the advice for a choice whose backup has turned out to be among the damaged ones. It names
+// a moment and not a path, because a generation's own settings lack later revocations.
+func (c *Catalog) Fallback(chosen Choice, r Request, damaged ...*Generation) string {
+	others := where(c.Of(chosen.Base.Cluster).Generations, func(g *Generation) bool {
+		return g.Finished() && g.opened() && !slices.Contains(damaged, g)
+	})
+	r.Moment = Moment{Timestamp: chosen.Until}
+	older := choose(others, r, nil)
+	if older.Base == nil {
+		return "`shoal ctl backup --list` shows whether an older generation is left"
+	}
+	return fmt.Sprintf("To restore the state of %s from generation %s into an empty target, give --until %d",
+		moment(older.Until), older.Base.Name(), older.Until)
 }
 
 // Continue is like Choose for a target that has rows of an interrupted restore: it keeps the full backup of

@@ -1,12 +1,14 @@
 package backup
 
 import (
+	stderrors "errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/backup/storage"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -110,6 +112,9 @@ func (c *Choice) refusal(all []*Generation, r Request) error {
 		laterRawKeys := r.Timestamp == Latest && c.Base != nil && r.mixes(c.Base) && g.Timestamp > c.Base.Timestamp
 		if g.Timestamp > c.wanted || !laterCommits && !laterRawKeys || len(reasons) == mostLogs {
 			continue
+		}
+		if c.Base == nil && len(reasons) == 0 && stderrors.As(g.Err, new(*storage.KeyError)) {
+			return g.Err // the other generations would only repeat it
 		}
 		reasons = append(reasons, fmt.Sprintf("generation %s has data up to %s, but %s", g.Name(), moment(g.written()),
 			g.obstacle(c.wanted, r.Selection)))

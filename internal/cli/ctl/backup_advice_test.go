@@ -112,10 +112,8 @@ func TestAdviceAboutGenerations(t *testing.T) {
 	}
 	fail(t, "has that moment", "restore", place, "--until", "1").obey(place)
 
-	file := chainOf(t, newer)[0].Files[0]
-	require.NoError(t, os.WriteFile(filepath.Join(newer, file.Name), make([]byte, file.Size), 0o600))
-	fail(t, "add its name to the path, and give --until latest", "restore", place, "--allow-gaps")
-	restored(succeed(t, "restore", older, "--until", "latest"))
+	zeroRows(t, newer)
+	restored(fail(t, "into an empty target", "restore", place, "--allow-gaps").until())
 
 	require.NoError(t, os.Remove(filepath.Join(newer, backup.ManifestName)))
 	fail(t, "backup.json is missing", "restore", place, "--check")
@@ -138,6 +136,83 @@ func TestAdviceAboutGenerations(t *testing.T) {
 	require.NoError(t, os.Rename(newer, filepath.Join(place, fmt.Sprint("1-", end))))
 	several := fail(t, "choose one with --from-cluster", "restore", place)
 	restored(several.again("--from-cluster", several.advice(`clusters \[(\d+)`)[0]))
+}
+
+// zeroRows damages a file of a backup, and keeps its size.
+func zeroRows(t *testing.T, dir string) {
+	file := chainOf(t, dir)[0].Files[0]
+	require.NoError(t, os.WriteFile(filepath.Join(dir, file.Name), make([]byte, file.Size), 0o600))
+}
+
+// The older log reaches beyond the newer backup, as the logs of a service do.
+func TestAdviceAboutDamagedRows(t *testing.T) {
+	pd, place := newCluster(t), t.TempDir()
+	client := openBank(t, pd).client
+	ctl(t, "kv", "put", "--txn", "saved", "1")
+	oldest, older, newer := addGeneration(t, place), addGeneration(t, place), addGeneration(t, place)
+	ctl(t, "kv", "put", "in both logs", "2")
+	follow(t, older, now(t, client))
+	want := scanned(t)
+	ctl(t, "config", "set", "leader-schedule-limit", "7")
+	follow(t, newer, now(t, client))
+	ctl(t, "config", "set", "leader-schedule-limit", "4")
+	deleteAll(t)
+
+	zeroRows(t, oldest)
+	fail(t, "The latest moment is not affected", "restore", place, "--check")
+	zeroRows(t, newer)
+	checked := fail(t, newer, "restore", place, "--check")
+	require.Contains(t, checked.text, oldest)
+	loaded := fail(t, "from generation "+filepath.Base(older), "restore", place)
+	require.Equal(t, loaded.advice(`(--until \d+)`), checked.advice(`(--until \d+)`))
+	require.Contains(t, loaded.until(), "leader-schedule-limit", "the settings are those of the newest generation")
+	require.Equal(t, want, scanned(t))
+}
+
+// disturbBackup makes a backup in a new directory, and calls disturb before the first row. It returns the
+// directory and the backup's error.
+func disturbBackup(t *testing.T, pd, keyspace string, disturb func(interrupt func())) (string, error) {
+	dir := t.TempDir()
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	return dir, (&options{pd: pd, timeout: time.Minute}).withCluster(ctx, func(c *backup.Cluster) error {
+		_, err := backup.Write(ctx, c, placeOf(t, dir), backup.Options{
+			Keyspace: keyspace, Begin: func(uint64) { disturb(interrupt) }, Progress: func(uint64, uint64) {},
+		})
+		return err
+	})
+}
+
+// beginBackup returns a directory with an interrupted backup.
+func beginBackup(t *testing.T, pd, keyspace string) string {
+	dir, err := disturbBackup(t, pd, keyspace, func(interrupt func()) { interrupt() })
+	require.ErrorContains(t, err, "run the command again")
+	return dir
+}
+
+func TestAdviceAboutAnUnfinishedBackup(t *testing.T) {
+	const txn = sampleBackups + "transactional"
+	pd := newCluster(t)
+	ctl(t, "kv", "put", "--txn", "a", "1")
+	late := beginBackup(t, pd, "")
+	ctl(t, "gc", "drop-barrier", regexp.MustCompile(`shoal-backup-\w+`).FindString(succeed(t, "gc")))
+	ctl(t, "gc", "run", "--keep", "0s")
+	collected := fail(t, "Delete it, and start a new backup", "backup", late)
+	require.NoError(t, os.RemoveAll(late))
+	collected.again()
+
+	foreign := beginBackup(t, pd, "")
+	pd = newCluster(t)
+	ctl(t, "restore", txn, "--keyspace", "shop")
+	fail(t, "another cluster: choose another directory", "backup", foreign).elsewhere()
+	fail(t, "another --keyspace: give the same one", "backup", beginBackup(t, pd, "shop")).again("--keyspace", "shop")
+
+	ctl(t, "keyspace", "create", "bank")
+	overtaken, err := disturbBackup(t, pd, "bank", func(func()) { interruptLoad(t, pd, txn, "bank") })
+	require.ErrorContains(t, err, "delete the backup, and start a new one after the restore")
+	require.NoError(t, os.RemoveAll(overtaken))
+	ctl(t, "restore", txn, "--keyspace", "bank")
+	backUp(t, overtaken, "--keyspace", "bank")
 }
 
 func TestAdviceAboutADamagedLogInABucket(t *testing.T) {
@@ -225,19 +300,14 @@ func TestAdviceAboutThePlace(t *testing.T) {
 	fail(t, "it is empty, and must name a file", "backup", t.TempDir(), withKey, "").again(withKey, key)
 	fail(t, "a directory of its own", "backup", keys).elsewhere()
 	fail(t, "or 0 for no limit", "backup", single, "--ratelimit", "1").again("--ratelimit", "0")
+	fail(t, "at least 0s", "backup", t.TempDir(), "--keep", "-1s").again("--keep", "0s")
 	fail(t, "choose another directory", "backup", single).elsewhere()
 	fail(t, "--every needs a place for many", "backup", single, "--every", "1h")
 	ctl(t, "backup", single, "--forget")
 
 	fail(t, "is no key file", "backup", t.TempDir(), withKey, filepath.Join(single, backup.ManifestName)).again(withKey, key)
 
-	interrupted := t.TempDir()
-	ctx, interrupt := context.WithCancel(t.Context())
-	err := (&options{pd: pd, timeout: time.Minute}).withCluster(ctx, func(c *backup.Cluster) error {
-		_, err := backup.Write(ctx, c, placeOf(t, interrupted), backup.Options{Begin: func(uint64) { interrupt() }})
-		return err
-	})
-	require.ErrorContains(t, err, "run the command again")
+	interrupted := beginBackup(t, pd, "")
 	fail(t, "another --since: give the same one, or choose another", "backup", interrupted, "--since", single).elsewhere()
 	fail(t, "is not finished", "restore", interrupted, "--check").obey(interrupted).again()
 
@@ -252,7 +322,9 @@ func TestAdviceAboutThePlace(t *testing.T) {
 
 	service := append(fail(t, "add --every", "backup", place, "--retain", "1d").args, "--every", "1s")
 	runUntil(t, "is good", append(service, withKey, key)...)
-	fail(t, "name the file with its key by "+withKey, "restore", place, "--check").again(withKey, key)
+	keyless := fail(t, "name the file with its key by "+withKey, "restore", place, "--check")
+	require.NotContains(t, keyless.text, "has data up to", "a missing key is no damage")
+	keyless.again(withKey, key)
 	fail(t, "name the file with its key by "+withKey, service...)
 	wrong := fail(t, "a key file that also has the key", append(service, withKey, other)...)
 	reported := func() bool {

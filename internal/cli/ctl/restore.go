@@ -33,6 +33,8 @@ type restores struct {
 	move *backup.Move
 	// unfinished is set if the target has rows of an interrupted restore, perhaps of an earlier generation.
 	unfinished *backup.UnfinishedError
+	// fallback is the advice if the rows of the chosen generation are damaged. It is empty for a single backup.
+	fallback string
 }
 
 const restoreHelp = `Load a backup of "shoal ctl backup" into an empty cluster, which may have any
@@ -197,10 +199,8 @@ func (r *restores) restore(ctx context.Context, cmd *cobra.Command, places []*st
 	p.end()
 	if err != nil {
 		_ = stderrors.As(err, &r.unfinished) // else it stays as it is
-		ofSchedule := chain[0].Place() != places[0]
-		if ofSchedule && stderrors.As(err, new(*backup.DamagedError)) {
-			err = fmt.Errorf("%w. To restore an older generation into an empty target, add its name to the path, "+
-				"and give --until latest if it has a log", err)
+		if r.fallback != "" && stderrors.As(err, new(*backup.DamagedError)) {
+			err = fmt.Errorf("%w. %s", err, r.fallback)
 		}
 		return r.explain(ctx, advise(err))
 	}

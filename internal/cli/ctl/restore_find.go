@@ -3,6 +3,7 @@ package ctl
 import (
 	"cmp"
 	"context"
+	stderrors "errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -119,6 +120,7 @@ func (r *restores) findGeneration(ctx context.Context, cmd *cobra.Command, catal
 		cmd.PrintErrln("note: " + line)
 	}
 	warnOf(cmd, chosen.Base.Backup.Partial())
+	r.fallback = catalog.Fallback(chosen, request, chosen.Base)
 	o.Step("restoring " + describeChoice(chosen))
 	if changes := chosen.Changes(); changes != nil {
 		o.Changes, o.Until = changes, chosen.Until
@@ -207,7 +209,7 @@ func (r *restores) checkBackups(ctx context.Context, cmd *cobra.Command, places 
 }
 
 // checkGenerations reads the generations of one cluster. It fails whenever a restore of the latest moment
-// would.
+// would. It continues after damage, because the administrator must learn what can still be restored.
 func checkGenerations(ctx context.Context, cmd *cobra.Command, place *storage.Place, catalog *backup.Catalog,
 	o backup.RestoreOptions, shown *shownRestore,
 ) error {
@@ -215,13 +217,32 @@ func checkGenerations(ctx context.Context, cmd *cobra.Command, place *storage.Pl
 	if err != nil {
 		return err
 	}
+	var failures error
+	var damaged []*backup.Generation
+	latestIsWhole := true
 	for _, g := range catalog.Generations {
 		if !g.Finished() {
 			continue
 		}
-		if err := checkChain(ctx, cmd, []*storage.Place{place.Sub(g.Name())}, g == chosen.Log, o, shown); err != nil {
-			return err
+		err := checkChain(ctx, cmd, []*storage.Place{place.Sub(g.Name())}, g == chosen.Log, o, shown)
+		failures = stderrors.Join(failures, err)
+		if storage.Interrupted(err) {
+			return failures
 		}
+		if stderrors.As(err, new(*backup.DamagedError)) {
+			damaged = append(damaged, g)
+		}
+		if err != nil && (g == chosen.Base || g == chosen.Log) {
+			latestIsWhole = false
+		}
+	}
+	switch {
+	case slices.Contains(damaged, chosen.Base):
+		return fmt.Errorf("%w. %s", failures, catalog.Fallback(chosen, latestRequest(), damaged...))
+	case failures != nil && latestIsWhole:
+		return fmt.Errorf("%w. The latest moment is not affected: a restore loads %s", failures, describeChoice(chosen))
+	case failures != nil:
+		return failures
 	}
 	for _, line := range catalog.PassedOver(chosen, latestRequest()) {
 		cmd.PrintErrln("note: " + line)
