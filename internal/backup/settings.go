@@ -265,7 +265,8 @@ func (o *SettingsOptions) checkProtection(present *Settings, whole bool) error {
 	case o.Saved == nil || o.Saved.Access.Mode != access.Enforced || present.Access.Mode == access.Enforced:
 	case slices.Contains(o.Without, grantsSection):
 	case !whole:
-		return errors.New(exposed + "run `shoal ctl access enforce` first, or accept that with --without grants")
+		return errors.New(exposed + "first run `shoal ctl access grant NAME admin` for your certificate, " +
+			"`shoal ctl access audit` and `shoal ctl access enforce`, or accept that with --without grants")
 	case !slices.Contains(o.With, grantsSection):
 		return errors.New(exposed + "restore them with --with grants, or accept that with --without grants")
 	}

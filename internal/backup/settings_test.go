@@ -62,7 +62,8 @@ func TestGrantsOfOneKeyspace(t *testing.T) {
 	require.Equal(t, access.Table{Mode: access.Audit, Grants: []access.Grant{grant("d", "shop"), grant("a", "copy")}}, tr.wantedGrants())
 	o := SettingsOptions{Saved: tr.saved, With: []string{grantsSection}}
 	require.NoError(t, o.checkProtection(tr.present, true))
-	require.ErrorContains(t, o.checkProtection(tr.present, false), "shoal ctl access enforce")
+	require.Regexp(t, "access grant.*access audit.*access enforce", o.checkProtection(tr.present, false),
+		"the scheduler refuses each step without the one before it")
 }
 
 // Whether the caller remains an administrator depends on the name that the cluster reads from its
