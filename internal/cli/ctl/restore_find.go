@@ -225,7 +225,7 @@ func checkGenerations(ctx context.Context, cmd *cobra.Command, place *storage.Pl
 			continue
 		}
 		err := checkChain(ctx, cmd, []*storage.Place{place.Sub(g.Name())}, g == chosen.Log, o, shown)
-		failures = stderrors.Join(failures, err)
+		failures = errors.Join(failures, err)
 		if storage.Interrupted(err) {
 			return failures
 		}
