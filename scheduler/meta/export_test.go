@@ -21,3 +21,6 @@ func (n *Member) LeaveKey(t *testing.T, lease time.Duration) {
 	_, err = n.client.Put(t.Context(), n.key(leaderKey), string(value))
 	require.NoError(t, err)
 }
+
+// FileIsClosed reports whether etcd has closed its file.
+func (n *Member) FileIsClosed() bool { return isClosed(n.etcd.Server.StopNotify()) }

@@ -81,6 +81,7 @@ func TestARemovedMemberStops(t *testing.T) {
 	defer others[1].Close()
 
 	removed := others[0]
+	require.Never(t, removed.FileIsClosed, 2*time.Second, poll, "a read would panic")
 	brief, stop := context.WithTimeout(ctx, 200*time.Millisecond)
 	defer stop()
 	_, err := removed.Campaign(brief)
