@@ -60,6 +60,7 @@ func (b *Bucket) refusal(p request.Prewrite) error {
 		return b.busy
 	}
 	return &request.InvalidError{Reason: fmt.Sprintf(
-		"%s for another %s, and the transaction's locks would expire meanwhile: begin it again then, or raise the limit",
+		"%s for another %s, and the transaction's locks would expire meanwhile: raise the limit, or begin it again then, "+
+			"and double the pause after each such error",
 		b.busy.Reason, debt.Round(time.Second))}
 }

@@ -34,6 +34,8 @@ type Executor struct {
 	// OwnerOf names the team for which a task waits, so that a full queue refuses only those who have filled it.
 	// If it is nil, all tasks have one owner.
 	OwnerOf func(*Task) string
+	// AskAgainFor is how long no waiter resumes after a lock on its key was abandoned (expired_locks.go).
+	AskAgainFor time.Duration
 
 	latches *latch.Table
 	ranges  rangeLatches
@@ -81,7 +83,8 @@ func NewExecutor(latches, maxWaiting int) *Executor {
 		latchWaiters: limit, lockWaiters: limit, timestampWaiters: limit,
 		latches: table, ranges: newRangeLatches(), waiting: make(map[*latch.Set]*Task),
 		locks: lockwait.Queue{Max: 2 * maxWaiting}, blocked: make(map[*lockwait.Waiter]*Task),
-		expired:     expiredLocks{byID: make(map[lockID]*expiredLock)},
+		expired:     expiredLocks{byID: make(map[lockID]*expiredLock), abandoned: make(map[string]bool)},
+		AskAgainFor: defaultAskAgainFor,
 		commitWaits: commitWaits{byLock: make(map[string][]*commitWait), max: maxWaiting},
 		memory:      newLeaderMemory(table),
 		fetches: fetches{

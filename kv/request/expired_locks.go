@@ -16,12 +16,19 @@ import (
 // T28: a request that meets an expired lock is answered at once, and the end of an expired lock gives no
 // waiter a turn. The store takes the time from the newest timestamp that it knows. A wrong time only changes
 // who waits: the primary key still decides whether the transaction is alive (T5).
+//
+// Clients that have left one lock behind will soon leave the next. So for some time afterwards, the store
+// takes that key's lock for no waiter: the waiter whose turn it is must ask again, which shows that its
+// client is still there. That costs a round trip, in which a new request may pass the waiter.
 
 const (
 	// forgetExpiredAfter is how long the store remembers an expired lock that no request meets.
 	forgetExpiredAfter = 5 * time.Second
 	// reportExpiredAfter is how long requests must meet an expired lock before the store reports it.
 	reportExpiredAfter = 10 * time.Second
+	// defaultAskAgainFor is thirty times the usual TTL, so abandoned locks block a key for a thirtieth of the
+	// time.
+	defaultAskAgainFor = 10 * time.Minute
 )
 
 // expiredLocks are the expired locks that requests have met recently. Executor.locks.Max limits their number,
@@ -29,6 +36,8 @@ const (
 type expiredLocks struct {
 	byID    map[lockID]*expiredLock
 	answers int
+	// abandoned has the stored keys whose waiters must ask again. It has the same limit.
+	abandoned map[string]bool
 }
 
 // lockID is a lock's stored key and the start timestamp of its transaction.
@@ -94,6 +103,15 @@ func (x *Executor) dropWaiters(lock []byte) {
 		x.report(w, false)
 		x.locks.Remove(w)
 		w.Freed = nil
+	}
+}
+
+// noteAbandoned records that the lock on a key has expired, and has ended without a commit.
+func (x *Executor) noteAbandoned(lock []byte) {
+	all, key := x.expired.abandoned, string(lock)
+	if !all[key] && len(all) < x.locks.Max {
+		all[key] = true
+		x.After(x.AskAgainFor, func() { delete(all, key) })
 	}
 }
 

@@ -60,7 +60,8 @@ func (x *Executor) block(t *Task) bool {
 	if !again {
 		w = &lockwait.Waiter{}
 	}
-	w.Edge, w.Lock, w.Expires, w.Resumes = b.Edge, b.Lock, b.Expires, b.Resumes
+	w.Edge, w.Lock, w.Expires = b.Edge, b.Lock, b.Expires
+	w.Resumes = b.Resumes && !x.expired.abandoned[string(b.Lock)]
 	place, ok := x.takePlace(t, &x.lockWaiters, len(x.blocked))
 	queued := false
 	if ok && !w.Late {
@@ -181,16 +182,27 @@ func (x *Executor) changeLocks(t *Task, applied bool) {
 		}
 		switch {
 		case m.Op == storage.Delete && t.handsOver() && bytes.Equal(m.Key, t.write.handover.lock): // the heir is next
-		case m.Op == storage.Delete && x.hasExpired(x.locks.At(m.Key)[0].Expires):
-			x.dropWaiters(m.Key)
 		case m.Op == storage.Delete:
-			by := lockwait.Release{Owner: x.locks.At(m.Key)[0].Owner}
-			_, by.CommitTS = commitOf(t.Result.Writes, m.Key, by.Owner)
-			x.free(m.Key, by)
+			x.unlocked(m.Key, t.Result.Writes)
 		case m.Op == storage.Put && applied:
 			x.own(m)
 			t.wait.turn = nil
 		}
+	}
+}
+
+// unlocked informs the waiters for a lock that writes have deleted it.
+func (x *Executor) unlocked(lock []byte, writes []storage.Modify) {
+	first := x.locks.At(lock)[0]
+	by := lockwait.Release{Owner: first.Owner}
+	_, by.CommitTS = commitOf(writes, lock, by.Owner)
+	if !x.hasExpired(first.Expires) {
+		x.free(lock, by)
+		return
+	}
+	x.dropWaiters(lock)
+	if by.CommitTS == 0 {
+		x.noteAbandoned(lock)
 	}
 }
 
@@ -282,13 +294,17 @@ func (x *Executor) free(lock []byte, by lockwait.Release) {
 // take gives a waiter its turn after the lock was deleted.
 func (x *Executor) take(w *lockwait.Waiter, by lockwait.Release) {
 	t := x.unblock(w)
-	if !w.Resumes {
-		t.Result.Response = t.Result.Blocked.Released(by)
-		t.Wake(t.answer(nil))
+	switch {
+	case w.Resumes:
+		t.wait.turn = &by
+		x.restart(t)
 		return
+	case t.Result.Blocked.Resumes: // it must ask again, but its program expects no conflict
+		hasNewOwner(t.Result.Response)
+	default:
+		t.Result.Response = t.Result.Blocked.Released(by)
 	}
-	t.wait.turn = &by
-	x.restart(t)
+	t.Wake(t.answer(nil))
 }
 
 // passTurn gives a task's turn to the next waiter, if the task had one and has not taken the lock.

@@ -138,3 +138,23 @@ func TestARequestDoesNotWaitForItsOwnTransaction(t *testing.T) {
 	require.Equal(t, []string{"repetition", "heir"}, s.woken)
 	require.Equal(t, []lockwait.Edge{{Txn: 16, Owner: 15, Key: b("c")}}, s.x.LockWaits())
 }
+
+// T28: after an abandoned lock, only a waiter that asks again gets the key.
+func TestWaitersAskAgainAfterAnAbandonedLock(t *testing.T) {
+	s, _, _ := withHeir(t)
+	s.run(&kvrpcpb.CheckTxnStatusRequest{PrimaryKey: b("c"), LockTs: 10, CurrentTs: afterTTL})
+	commitBeforeAWaiter := func(start uint64) *request.Task {
+		s.run(prewriteOf(start, put("c", "v")))
+		waiter := s.waitFairly("waiter", start+1)
+		s.run(commitOf(start, start+2, "c"))
+		return waiter
+	}
+	resp := commitBeforeAWaiter(afterTTL).Result.Response.(*kvrpcpb.PessimisticLockResponse)
+	require.Nil(t, s.lock("c"))
+	require.Equal(t, []string{"waiter"}, s.woken)
+	require.NotZero(t, resp.Errors[0].GetLocked().GetDurationToLastUpdateMs(), "the client repeats the request at once")
+
+	s.pass(s.x.AskAgainFor)
+	commitBeforeAWaiter(afterTTL + 10)
+	require.EqualValues(t, afterTTL+11, s.lock("c").StartTS)
+}

@@ -45,7 +45,8 @@ func (a *ahead) ReadAt(p []byte, at int64) (n int, err error) {
 			return n, io.EOF
 		}
 		w := a.moveTo(at / windowSize)
-		if <-w.done; w.err != nil {
+		<-w.done
+		if w.err != nil {
 			return n, w.err
 		}
 		copied := copy(p[n:], w.data[at%windowSize:])
