@@ -44,7 +44,7 @@ var keyspaceBugs = []bug{
 	},
 	{
 		name: "full-keyspace-refuses-deletes", pitfall: "keyspaces", file: "kv/commands/quota.go",
-		old: `case uses.Adds > 0 && k.Full:`, broken: `case q.Writes && k.Full:`,
+		old: `case uses.Adds > 0 && k.Full `, broken: `case q.Writes && k.Full `,
 	},
 	{
 		name: "new-scheduler-opens-a-full-keyspace", pitfall: "keyspaces", file: "scheduler/machine/keyspace_limits.go",
