@@ -113,7 +113,7 @@ func (s *service) workAgain(ctx context.Context) error {
 		err := s.work(ctx)
 		switch {
 		case ctx.Err() != nil:
-			return nil
+			return nil //nolint:nilerr // the end of ctx is the ordinary way to stop the service
 		case stderrors.As(err, new(misuseError)):
 			return err
 		case !stderrors.As(err, new(*rival)):

@@ -39,7 +39,7 @@ func TestInside(t *testing.T) {
 		clientPort+4+r.offset), pd)
 	for i := range 2 {
 		require.Equal(t, os.Getpid(), r.pid(fmt.Sprintf("store-%d", i+1)))
-		id := r.waitFor(fmt.Sprintf(`store-%d is store (\d+)`, i+1))[1]
+		id := r.waitFor(fmt.Sprintf(`store-%d=(\d+)`, i+1))[1]
 		require.Eventually(t, func() bool {
 			store := get(t, fmt.Sprintf("http://127.0.0.1:%d/pd/api/v1/store/%s", clientPort+r.offset, id))
 			return strings.Contains(store, fmt.Sprintf("127.0.0.1:%d", storePort+i+r.offset))

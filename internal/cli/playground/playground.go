@@ -317,18 +317,19 @@ func (p *playground) printTable() {
 }
 
 // printStoreIDs prints the ID of each store. A process gets its name before the scheduler allocates the ID,
-// so a user who kills store-1 would otherwise look for the wrong store.
+// so a user who kills store-1 would otherwise look for the wrong store. The names are no words of their own
+// here, because scripts find a store's row of the table by that word.
 func (p *playground) printStoreIDs(ctx context.Context) {
 	all := p.describe()
 	ids, _ := all.storeIDs(ctx) // without an answer, the line is omitted
 	var list []string
 	for _, s := range p.specs {
 		if id := ids[s.name]; id != 0 {
-			list = append(list, fmt.Sprintf("%s is store %d", s.name, id))
+			list = append(list, fmt.Sprintf("%s=%d", s.name, id))
 		}
 	}
 	if len(list) > 0 {
-		p.printf("in ctl and the dashboard, %s\n", strings.Join(list, ", "))
+		p.printf("IDs in ctl and the dashboard: %s\n", strings.Join(list, ", "))
 	}
 }
 
