@@ -48,7 +48,7 @@ var (
 // requireOwnExpressions checks that a running cluster has every metric, with every value of a label, that the
 // board and the alerts in etc/ use.
 func requireOwnExpressions(t *testing.T, pages map[string]string) {
-	lines := strings.Split(pages["store"]+pages["scheduler"]+pages["log"], "\n")
+	lines := strings.Split(pages["store"]+pages["scheduler"]+pages["process"], "\n")
 	shown := func(name, labels string) bool {
 		for _, line := range lines {
 			rest, ok := strings.CutPrefix(line, name)

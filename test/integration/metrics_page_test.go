@@ -19,6 +19,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/shoal-kv/shoal/internal/daemon"
 	"github.com/shoal-kv/shoal/internal/gateway"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/node"
@@ -61,14 +62,14 @@ func storeRegistry(t *testing.T) *prometheus.Registry {
 	n, err := node.Start(ctx, cfg, pd, zap.NewNop(), r)
 	require.NoError(t, err)
 	t.Cleanup(n.Close)
-	r.MustRegister(logMetric(t))
+	r.MustRegister(processMetrics(t)...)
 	return r
 }
 
 func schedulerRegistry(t *testing.T) *prometheus.Registry {
 	r := prometheus.NewRegistry()
 	require.NoError(t, metrics.New(nil).Register(r))
-	r.MustRegister(logMetric(t))
+	r.MustRegister(processMetrics(t)...)
 	return r
 }
 
@@ -80,15 +81,15 @@ func gatewayRegistry(t *testing.T) *prometheus.Registry {
 	g, err := gateway.Start(gateway.Options{Addr: "127.0.0.1:0", PD: unused[0], Registry: r})
 	require.NoError(t, err)
 	t.Cleanup(g.Close)
-	r.MustRegister(logMetric(t))
+	r.MustRegister(processMetrics(t)...)
 	return r
 }
 
-// logMetric returns the metric that each process registers for its log.
-func logMetric(t *testing.T) prometheus.Collector {
+// processMetrics returns the metrics that each process registers for its log and its next start.
+func processMetrics(t *testing.T) []prometheus.Collector {
 	logger, err := log.New(log.Default())
 	require.NoError(t, err)
-	return logger.Metric()
+	return []prometheus.Collector{logger.Metric(), daemon.NewNextStart("", nil).Metric()}
 }
 
 // metric is what a registry contains about a metric.

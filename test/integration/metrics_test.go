@@ -51,14 +51,14 @@ func TestEveryMetricOfTheBoards(t *testing.T) {
 		}
 	}
 	require.Empty(t, shownThough, "shown, though there is a reason not to")
-	pages["log"] = logPage(t)
+	pages["process"] = processPage(t)
 	requireOwnExpressions(t, pages)
 }
 
-// logPage returns the metric of a process's log. A cluster inside the test's process does not have it.
-func logPage(t *testing.T) string {
+// processPage returns the metrics of a process, which a cluster inside the test does not have.
+func processPage(t *testing.T) string {
 	registry, answer := prometheus.NewRegistry(), httptest.NewRecorder()
-	registry.MustRegister(logMetric(t))
+	registry.MustRegister(processMetrics(t)...)
 	promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(answer, httptest.NewRequest("GET", "/metrics", nil))
 	return answer.Body.String()
 }
