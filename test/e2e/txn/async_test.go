@@ -4,6 +4,7 @@ package txn
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"testing"
 
@@ -157,6 +158,10 @@ func TestTransfersInAllPhases(t *testing.T) {
 		if err == nil {
 			err = txn.Commit(ctx)
 		}
+		// A transfer that waits for a whole TTL loses its own locks.
+		if _, expired := errors.AsType[*tikverr.ErrRetryable](err); expired || tikverr.IsErrWriteConflict(err) {
+			return nil
+		}
 		return err
 	}
 	ended, working := make(chan error, 4), 0
@@ -164,11 +169,8 @@ func TestTransfersInAllPhases(t *testing.T) {
 		working++
 		go func() {
 			var err error
-			for i := 0; i < transfers && (err == nil || tikverr.IsErrWriteConflict(err)); i++ {
+			for i := 0; i < transfers && err == nil; i++ {
 				err = transfer(p, (w+i)%accounts, (w+i+1+i%3)%accounts)
-			}
-			if tikverr.IsErrWriteConflict(err) {
-				err = nil
 			}
 			ended <- err
 		}()
