@@ -12,8 +12,10 @@ def main() -> None:
     client = RawClient.connect(os.environ.get("SHOAL_PD", "127.0.0.1:2379").split(","))
     client.put(b"greeting/python", b"hello")
     value = client.get(b"greeting/python")
-    print("not found" if value is None else value.decode())
+    print("not found" if value is None else value.decode(), flush=True)
 
 
 if __name__ == "__main__":
     main()
+    # The client's threads can crash the interpreter while it shuts down.
+    os._exit(0)

@@ -64,7 +64,9 @@ var languages = []language{
 			`WriteConflictException`, `TxnNotFoundException`, `txn\.Lock@`),
 		unavailable: anyOf(`not_leader`, `epoch_not_match`, `region_not_found`, `proposal_in_merging_mode`,
 			`UNAVAILABLE: (io exception|Network closed)`, `DEADLINE_EXCEEDED`, `TimeOut Exceeded`, `Request Timeout`, `failed without a cause`,
-			`Region invalid`, `not leader`, `no leader`),
+			`Region invalid`, `not leader`, `no leader`,
+			`request for store \d+ reached store`, // Java does not repeat a request after StoreNotMatch
+		),
 		scansWithoutEnd: true,
 	},
 }
