@@ -77,7 +77,7 @@ test: ## before each commit: unit tests, and samples of the simulator, the cours
 
 # The test cache does not know that a test depends on the binary, so these tests always run. .ci/gotest reads RETRY.
 test-e2e test-clients test-long: export SHOAL_BIN = $(CURDIR)/bin/shoal
-test-e2e: export RETRY = 1
+test-e2e test-clients: export RETRY = 1
 test-e2e: build ## real processes under faults, earlier releases, the manual's recipes, a browser
 	tools/tier.sh e2e $(TEST) -count=1 -p 3
 	cd examples && $(OTHER) $(TEST) -count=1 ./...
