@@ -15,7 +15,7 @@ import (
 // One function, choose, decides what a moment is restored from. A restore, its check, the list and retention
 // all ask it, so none of them can call a state restorable that another one refuses or deletes.
 //
-// The obvious rule, "the newest generation that can be read", restores yesterday as the latest state when
+// The obvious rule, "the newest generation that can be read", restores old data as the latest state when
 // today's generation is damaged. So choose first determines the wanted timestamp from all that was ever
 // written, readable or not, and then looks for a generation that has this timestamp.
 
