@@ -76,7 +76,7 @@ linters:
       # A test may drop an error that it has just provoked.
       - path: _test\.go
         linters: [errcheck, bodyclose]
-      - path: ^cmd/|^internal/(cli|daemon|testkit)/|_test\.go|^test/|^tools/
+      - path: ^cmd/|^cli/|_test\.go|^test/|^tools/
         linters: [forbidigo]
         text: writer
 

@@ -10,7 +10,7 @@ RELEASE :=
 DEBUG :=
 
 MODULE  := github.com/shoal-kv/shoal
-VERSION := $(MODULE)/internal/version
+VERSION := $(MODULE)/cli/version
 TOOLS   := $(CURDIR)/bin/tools
 
 # Everything but the race detector is pure Go and static.
@@ -90,8 +90,8 @@ test-sim: ## simulated clusters with random faults, and two deliberate bugs
 CONCURRENT = ./kv/raftstore ./kv/raftstore/segmentlog ./kv/raftstore/snapfile ./kv/raftstore/transport ./kv/request/... \
 	./kv/storage/... ./kv/server/... ./kv/node/... ./kv/test_raftstore ./kv/engine/memdb ./raft/node ./replica ./rpc ./log \
 	./scheduler/client ./scheduler/election ./scheduler/httpapi ./scheduler/meta ./scheduler/server ./spool ./spool/queue \
-	./watch ./local ./shoaltest ./internal/backup ./internal/bulk ./internal/daemon ./internal/cli/spoolcmd \
-	./internal/gateway/... ./internal/audit ./internal/encryption ./scheduler/history
+	./watch ./local ./shoaltest ./services/backup ./client/bulk ./cli/daemon ./cli/spoolcmd \
+	./services/gateway/... ./audit ./internal/encryption ./scheduler/history
 
 # These tests process much data on one goroutine, which the race detector makes twenty times slower.
 SEQUENTIAL = SizeComesFromTheTables|MergesInAnyOrder|CrashAnywhere|TestConvert|AgainstModel|SnapshotOfALargeValue|RecentIsBounded|OldFilesGo|SmallDiskIsNeverFull
@@ -112,7 +112,7 @@ test-clients: build ## TiKV's real clients under faults; needs their toolchains,
 test-long: $(if $(filter list,$(NAME)),,build) ## tests at full size, for many hours; NAME=TestBank selects one, NAME=list lists them
 	SHOAL_TEST_SIZE=full tools/tier.sh 'long:$(NAME)' $(TEST) -count=1 -p 1 -timeout 0 -v
 	$(if $(NAME),,CGO_ENABLED=1 $(TEST) -race -count=1 -p 1 -timeout 0 -tags badger,e2e \
-		./cmd/... ./internal/... ./kv/... ./replica/... ./scheduler/...)
+		./audit ./cli/... ./client/... ./cmd/... ./internal/... ./kv/... ./replica/... ./scheduler/... ./services/...)
 	$(if $(NAME),,$(MAKE) fuzz FUZZTIME=1m)
 
 # Inputs that fail are kept in the package's testdata/fuzz, where `go test` runs them from then on.

@@ -26,13 +26,13 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/shoal-kv/shoal/internal/files"
-	"github.com/shoal-kv/shoal/internal/gateway"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/node"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/client"
 	"github.com/shoal-kv/shoal/scheduler/server"
+	"github.com/shoal-kv/shoal/services/gateway"
 )
 
 // Options configure a cluster.

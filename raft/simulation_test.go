@@ -10,11 +10,11 @@ import (
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/raft"
 	"github.com/shoal-kv/shoal/raft/confchange"
 	"github.com/shoal-kv/shoal/raft/quorum"
 	"github.com/shoal-kv/shoal/raft/rafttest"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 var (

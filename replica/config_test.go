@@ -17,8 +17,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/authority"
 	"github.com/shoal-kv/shoal/replica"
+	"github.com/shoal-kv/shoal/rpc/authority"
 )
 
 // buffer collects what several goroutines write.

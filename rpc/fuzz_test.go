@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/internal/authority"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/rpc/authority"
 )
 
 // FuzzGreeting sends the beginnings of connections to ports with and without TLS. The port continues to work,

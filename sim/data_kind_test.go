@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/size"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // T15: clusters change their kind of data under faults, and never serve one kind beside the keys of another.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/size"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // A watcher misses nothing while its feeds are left on followers that are behind, beside the seed's other

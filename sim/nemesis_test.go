@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/size"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // effects check that a nemesis had its specific effect on the run, in addition to its steps.

@@ -14,10 +14,10 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/sim/world"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // stage is one of TinyKV's generic scenarios, in virtual time. In each round clients append and scan under

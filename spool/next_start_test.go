@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/testkeys"
+	"github.com/shoal-kv/shoal/test/testkit/testkeys"
 )
 
 func TestARunningSpoolChecksItsKeys(t *testing.T) {

@@ -3,7 +3,7 @@
 #
 #   e2e, sim     the tests in files with this build tag. The tag alone would also run the untagged tests of each
 #                package, which `make test` has already run.
-#   long:        all tests of the packages that have a full size (they import internal/testkit/size)
+#   long:        all tests of the packages that have a full size (they import test/testkit/size)
 #   long:NAME    the test NAME, or NAME/SUBTEST, in these packages
 #   long:list    prints the tests in the files that have a full size
 set -euo pipefail
@@ -14,10 +14,10 @@ shift
 # files prints the test files that match a pattern; packages and tests read such a list.
 files() { grep -rlE --include='*_test.go' --exclude-dir={bin,testdata,examples,monitoring} -e "$1" . | sort; }
 # The slowest packages begin first, so that no core is idle at the end: those of the commands, then those in test/.
-packages() { sed -E 's|/[^/]*$||; s#^\./(cmd/shoal|internal/cli/ctl)$#~&#' | LC_ALL=C sort -ru | tr -d '~'; }
+packages() { sed -E 's|/[^/]*$||; s#^\./(cmd/shoal|cli/ctl)$#~&#' | LC_ALL=C sort -ru | tr -d '~'; }
 tests() { xargs -r grep -hoE '^func (Test|Fuzz|Example)[A-Za-z0-9_]*' | cut -c6- | grep -vx TestMain | sort -u; }
 
-sized='/shoal/internal/testkit/size"'
+sized='/shoal/test/testkit/size"'
 case $tier in
 e2e | sim)
 	tagged=$(files "^//go:build (.* )?$tier( |\$)")

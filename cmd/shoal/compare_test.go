@@ -14,7 +14,7 @@ import (
 	psprocess "github.com/shirou/gopsutil/v4/process"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/cli/bench"
+	"github.com/shoal-kv/shoal/cli/bench"
 )
 
 // requireNothingLeft checks that no process and no file of a comparison with its data in dir remains.

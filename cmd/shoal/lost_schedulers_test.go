@@ -17,7 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/pdapi"
+	"github.com/shoal-kv/shoal/client/pdapi"
 )
 
 // TestTheSchedulerIsLost kills the only scheduler and deletes its directory. A new one starts from the record

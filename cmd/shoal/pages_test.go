@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/cli/ctl/shell"
+	"github.com/shoal-kv/shoal/cli/ctl/shell"
 )
 
 // shoalCommand matches a command in Markdown: between backquotes, or on a line of a block.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/gateway"
-	"github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/services/gateway"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // TestAnEncryptedPlayground writes a mark, which only the files of a playground without --encrypt may

@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/cli/httpcmd"
-	"github.com/shoal-kv/shoal/internal/cli/schedulercmd"
-	"github.com/shoal-kv/shoal/internal/cli/spoolcmd"
+	"github.com/shoal-kv/shoal/cli/httpcmd"
+	"github.com/shoal-kv/shoal/cli/schedulercmd"
+	"github.com/shoal-kv/shoal/cli/spoolcmd"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/test/compat/promise"
 	"github.com/shoal-kv/shoal/tools/docgen"
@@ -53,7 +53,7 @@ func paths(cmd *cobra.Command) (all []string) {
 // TestPromisedConfiguration does the same for the keys of configuration files.
 func TestPromisedConfiguration(t *testing.T) {
 	comments, err := docgen.ReadComments("../../kv/config", "../../log", "../../internal/encryption",
-		"../../internal/cli/schedulercmd", "../../internal/cli/spoolcmd", "../../internal/cli/httpcmd")
+		"../../cli/schedulercmd", "../../cli/spoolcmd", "../../cli/httpcmd")
 	require.NoError(t, err)
 	var have []string
 	for part, defaults := range map[string]any{

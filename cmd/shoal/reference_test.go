@@ -7,9 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/cli/httpcmd"
-	"github.com/shoal-kv/shoal/internal/cli/schedulercmd"
-	"github.com/shoal-kv/shoal/internal/cli/spoolcmd"
+	"github.com/shoal-kv/shoal/cli/httpcmd"
+	"github.com/shoal-kv/shoal/cli/schedulercmd"
+	"github.com/shoal-kv/shoal/cli/spoolcmd"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/tools/docgen"
 )
@@ -21,7 +21,7 @@ var rewrite = flag.Bool("rewrite", false, "write the reference pages in docs/")
 func TestReferenceIsCurrent(t *testing.T) {
 	t.Setenv("SHOAL_PD", "") // would change a default on the page
 	comments, err := docgen.ReadComments("../../kv/config", "../../log", "../../internal/encryption",
-		"../../internal/cli/schedulercmd", "../../internal/cli/spoolcmd", "../../internal/cli/httpcmd")
+		"../../cli/schedulercmd", "../../cli/spoolcmd", "../../cli/httpcmd")
 	require.NoError(t, err)
 	configuration, err := docgen.Configuration(config.Default(), schedulercmd.DefaultConfig(), spoolcmd.DefaultConfig(),
 		httpcmd.DefaultConfig(), comments)

@@ -15,8 +15,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/cli/bench"
-	"github.com/shoal-kv/shoal/internal/pdapi"
+	"github.com/shoal-kv/shoal/cli/bench"
+	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 

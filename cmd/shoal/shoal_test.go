@@ -21,7 +21,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/cli/bench"
+	"github.com/shoal-kv/shoal/cli/bench"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 

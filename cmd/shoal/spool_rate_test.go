@@ -15,7 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/rawclient"
+	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/shoaltest"
 )

@@ -22,13 +22,13 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 	"golang.org/x/time/rate"
 
-	"github.com/shoal-kv/shoal/internal/keyinfo"
-	"github.com/shoal-kv/shoal/internal/rawclient"
-	"github.com/shoal-kv/shoal/internal/testkit/process"
-	"github.com/shoal-kv/shoal/internal/testkit/size"
+	"github.com/shoal-kv/shoal/client/keyinfo"
+	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/shoaltest"
 	"github.com/shoal-kv/shoal/spool"
+	"github.com/shoal-kv/shoal/test/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // spoolProcess is `shoal spool` in a process of its own.

@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
-	"github.com/shoal-kv/shoal/internal/daemon"
-	"github.com/shoal-kv/shoal/internal/version"
+	"github.com/shoal-kv/shoal/cli/daemon"
+	"github.com/shoal-kv/shoal/cli/version"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/node"
 	"github.com/shoal-kv/shoal/log"

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/shoal-kv/shoal/internal/cli/ctl"
+	"github.com/shoal-kv/shoal/cli/ctl"
 	"github.com/shoal-kv/shoal/kv/config"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/internal/encryption"
-	"github.com/shoal-kv/shoal/internal/testkit/testkeys"
+	"github.com/shoal-kv/shoal/test/testkit/testkeys"
 )
 
 func unlock(t *testing.T, c encryption.Config, saved []byte) (*encryption.Keys, error) {

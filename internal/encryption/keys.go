@@ -19,8 +19,6 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
-
-	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 type dataKey struct {
@@ -146,11 +144,11 @@ func (k *Keys) publish(next *state) error {
 }
 
 // Describe returns the configured method and master key, and the age of the current data key; nil for nil.
-func (k *Keys) Describe() *registration.Encryption {
+func (k *Keys) Describe() *Status {
 	if k == nil {
 		return nil
 	}
-	e, s := &registration.Encryption{Method: k.method, MasterKey: k.master.fingerprint}, k.now()
+	e, s := &Status{Method: k.method, MasterKey: k.master.fingerprint}, k.now()
 	if current := s.find(s.Current); current != nil {
 		e.KeyCreated = current.Created
 	}

@@ -11,9 +11,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/internal/encryption"
-	"github.com/shoal-kv/shoal/internal/testkit/testkeys"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/test/testkit/testkeys"
 )
 
 // Check returns the error with which the start would fail because of the data directory, and does not change

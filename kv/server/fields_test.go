@@ -6,7 +6,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 
-	"github.com/shoal-kv/shoal/internal/testkit/wirefields"
+	"github.com/shoal-kv/shoal/test/testkit/wirefields"
 )
 
 // The server handles every field of the requests that it serves.

@@ -10,10 +10,10 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/shoal-kv/shoal/internal/authority"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/rpc/authority"
 )
 
 // A forwarded request has the rights of its sender, also if the sender's certificate has no name. A store

@@ -28,7 +28,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/shoal-kv/shoal/internal/audit"
+	"github.com/shoal-kv/shoal/audit"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"

@@ -13,10 +13,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/internal/audit"
-	"github.com/shoal-kv/shoal/internal/authority"
+	"github.com/shoal-kv/shoal/audit"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/rpc/authority"
 	"github.com/shoal-kv/shoal/scheduler/dashboard"
 	"github.com/shoal-kv/shoal/scheduler/httpapi"
 )

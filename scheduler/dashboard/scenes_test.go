@@ -14,8 +14,6 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/browser"
-	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/proto/usage"
@@ -23,6 +21,8 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/dashboard"
 	"github.com/shoal-kv/shoal/scheduler/history"
+	"github.com/shoal-kv/shoal/test/testkit/browser"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // markup is in keys and names, and must stay text.

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/shoal-kv/shoal/internal/testkit/browser"
+	"github.com/shoal-kv/shoal/test/testkit/browser"
 )
 
 var (

@@ -1,7 +1,7 @@
 package httpapi
 
 import (
-	"github.com/shoal-kv/shoal/internal/audit"
+	"github.com/shoal-kv/shoal/audit"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/internal/audit"
+	"github.com/shoal-kv/shoal/audit"
 	"github.com/shoal-kv/shoal/internal/profiling"
 	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/proto/access"

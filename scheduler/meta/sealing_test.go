@@ -13,8 +13,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/internal/encryption"
-	"github.com/shoal-kv/shoal/internal/testkit/testkeys"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/test/testkit/testkeys"
 )
 
 // Values and hidden names follow each change of the settings. None is lost, or returns after its deletion.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/pdpb"
 
-	"github.com/shoal-kv/shoal/internal/testkit/wirefields"
 	"github.com/shoal-kv/shoal/scheduler/server"
+	"github.com/shoal-kv/shoal/test/testkit/wirefields"
 )
 
 // The server considers every field of the requests that it serves.

@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/internal/files"
-	"github.com/shoal-kv/shoal/internal/testkit/testkeys"
 	"github.com/shoal-kv/shoal/scheduler/schedulertest"
 	"github.com/shoal-kv/shoal/scheduler/server"
+	"github.com/shoal-kv/shoal/test/testkit/testkeys"
 )
 
 func TestTheMasterKeyOfARunningSchedulerIsChecked(t *testing.T) {

@@ -13,9 +13,9 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/internal/files/records"
-	"github.com/shoal-kv/shoal/internal/testkit/recordtest"
 	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/spool/queue"
+	"github.com/shoal-kv/shoal/test/testkit/recordtest"
 )
 
 const (

@@ -8,9 +8,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/internal/encryption"
-	"github.com/shoal-kv/shoal/internal/testkit/testkeys"
 	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/spool/queue"
+	"github.com/shoal-kv/shoal/test/testkit/testkeys"
 )
 
 // used returns a queue with a loser, a row in doubt, and two more rows.

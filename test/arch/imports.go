@@ -23,16 +23,8 @@ const tests = 13
 // layers lists all layers of the architecture. A package without a layer is a violation: add it here first.
 var layers = []layer{
 	{"proto", sharedHeight},
-	{"internal/audit", sharedHeight},
-	{"internal/authority", sharedHeight},
-	{"internal/encryption", sharedHeight},
-	{"internal/files", sharedHeight},
-	{"internal/form", sharedHeight},
-	{"internal/keyrange", sharedHeight},
-	{"internal/profiling", sharedHeight},
-	{"internal/version", sharedHeight},
-	{"internal/vfs", sharedHeight},
-	{"internal/watchprogress", sharedHeight},
+	{"audit", sharedHeight},
+	{"internal", sharedHeight},
 	{"log", sharedHeight},
 	{"rpc", sharedHeight},
 	{"kv/keys", sharedHeight},
@@ -41,9 +33,7 @@ var layers = []layer{
 	{"raft", 2},
 	{"kv/engine", 2},
 	{"scheduler", 2},
-	{"internal/pdapi", 3},
 	{"kv/raftstore", 3},
-	{"internal/rawclient", 4},
 	{"kv/storage", 4},
 	{"replica", 4},
 	{"kv/request", 5},
@@ -54,21 +44,33 @@ var layers = []layer{
 	{"kv/commands", 7},
 	{"kv/ingest", 7},
 	{"kv/feed", 7},
+	{"client", 7},
 	{"kv/server", 8},
 	{"watch", 8},
 	{"sim", 9},
 	{"kv/node", 9},
-	{"internal/gateway", 9},
+	{"services", 9},
 	{"local", 10},
 	{"spool", 10},
 	{"replica/replicatest", 10},
-	{"internal", 11}, // the command line and its libraries; the plumbing is listed above
+	{"cli", 11},
 	{"cmd", 12},
-	{"internal/testkit", tests},
 	{"tools", tests},
 	{"kv/test_raftstore", tests},
 	{"shoaltest", tests},
 	{"test", tests},
+}
+
+// floors lists the top folders from the cellar to the roof. No package imports from a later folder, so the
+// folders alone show a newcomer what depends on what.
+var floors = []string{
+	"internal", "log", "rpc", "proto", "audit", "raft", "scheduler", "kv", "sim", "replica",
+	"client", "watch", "spool", "services", "local", "cli", "cmd",
+}
+
+func floorOf(path string) int {
+	top, _, _ := strings.Cut(path, "/")
+	return slices.Index(floors, top)
 }
 
 // importRule restricts which layers may import a library or one of this module's packages.
@@ -99,7 +101,7 @@ var importRules = []importRule{
 		why: "the scheduler does not depend on the packages of a store",
 	},
 	{
-		what: []string{"scheduler/machine", "scheduler/schedule/operator"}, from: []string{"scheduler/api", "internal/cli/ctl"},
+		what: []string{"scheduler/machine", "scheduler/schedule/operator"}, from: []string{"scheduler/api", "cli/ctl"},
 		indirect: true,
 		why:      "the public JSON and its clients do not need what decides",
 	},
@@ -108,13 +110,9 @@ var importRules = []importRule{
 		why: "machines decide; files and streams belong to the shells around them",
 	},
 	{
-		what: []string{"github.com/tikv/client-go", "github.com/tikv/pd/client"},
-		allowed: []string{
-			"internal/backup", "internal/barrier", "internal/bulk", "internal/cli/bench", "internal/cli/ctl",
-			"internal/cli/spoolcmd", "internal/keyinfo", "internal/locks", "internal/rawclient", "spool",
-			"internal/gateway",
-		},
-		why: "the public client is for commands, the gateway, the spool and tests",
+		what:    []string{"github.com/tikv/client-go", "github.com/tikv/pd/client"},
+		allowed: []string{"client", "services", "spool", "cli/bench", "cli/ctl", "cli/spoolcmd"},
+		why:     "the public client is for commands, the gateway, the spool and tests",
 	},
 	{
 		what: []string{"github.com/cockroachdb/pebble"}, allowed: []string{"kv/engine/pebbledb"},
@@ -126,7 +124,7 @@ var importRules = []importRule{
 		why:     "only the implementation of the engine interface uses badger",
 	},
 	{
-		what: []string{"github.com/minio/minio-go", "filippo.io/age"}, allowed: []string{"internal/backup/storage"},
+		what: []string{"github.com/minio/minio-go", "filippo.io/age"}, allowed: []string{"services/backup/storage"},
 		why: "only the command that makes backups knows object stores and their keys",
 	},
 	{
@@ -134,12 +132,12 @@ var importRules = []importRule{
 		why: "a program with a replicated state machine links nothing for backups",
 	},
 	{
-		what: []string{"go.etcd.io"}, allowed: []string{"scheduler/meta", "scheduler/server", "internal/cli/bench"},
+		what: []string{"go.etcd.io"}, allowed: []string{"scheduler/meta", "scheduler/server", "cli/bench"},
 		why: "etcd stays behind scheduler/meta and scheduler/server; bench compares with it",
 	},
 	{
 		what:    []string{"github.com/pingcap/log"},
-		allowed: []string{"log", "cmd/shoal", "internal/cli", "internal/daemon", "internal/rawclient"},
+		allowed: []string{"log", "cmd/shoal", "cli", "client"},
 		why:     "it has a global logger; package log makes loggers, which are passed to their users",
 	},
 }
@@ -215,6 +213,8 @@ func checkStep(from *layer, imported string) string {
 		return fmt.Sprintf("imports %s: upward, from layer %d to layer %d", imported, from.height, to.height)
 	case to.height == from.height && to.height != sharedHeight:
 		return fmt.Sprintf("imports %s: sideways in layer %d", imported, from.height)
+	case floorOf(path) > floorOf(from.path):
+		return fmt.Sprintf("imports %s: upward, from a lower top folder", imported)
 	}
 	return ""
 }

@@ -138,7 +138,7 @@ func TestEveryKeyIsRead(t *testing.T) {
 	ofKeys := regexp.MustCompile("toml:\"[^\"]")
 	var product []*ast.File
 	eachGoFile(t, func(name string, file *ast.File) {
-		if isTest(name) || !underAny(name, []string{"kv", "cmd", "internal/cli"}) {
+		if isTest(name) || !underAny(name, []string{"kv", "cmd", "cli"}) {
 			return
 		}
 		product = append(product, file)

@@ -29,12 +29,12 @@ func TestQuickTestsStartNoProcess(t *testing.T) {
 
 func TestProcessesInQuickTestsAreFound(t *testing.T) {
 	for source, want := range map[string]bool{
-		`package p; import "os"`:                                      false,
-		`package p; import "os/exec"`:                                 true,
-		`package p; import "` + Module + `/internal/testkit/process"`: true,
-		"//go:build badger\n\npackage p; import `os/exec`":            true,
-		"//go:build !e2e\n\npackage p; import `os/exec`":              true,
-		"//go:build badger && e2e\n\npackage p; import `os/exec`":     false,
+		`package p; import "os"`:                                  false,
+		`package p; import "os/exec"`:                             true,
+		`package p; import "` + Module + `/test/testkit/process"`: true,
+		"//go:build badger\n\npackage p; import `os/exec`":        true,
+		"//go:build !e2e\n\npackage p; import `os/exec`":          true,
+		"//go:build badger && e2e\n\npackage p; import `os/exec`": false,
 	} {
 		file, err := parser.ParseFile(token.NewFileSet(), "", source, parser.ParseComments)
 		require.NoError(t, err)
@@ -51,6 +51,6 @@ func startsProcessesInMakeTest(file *ast.File) bool {
 	}
 	return slices.ContainsFunc(file.Imports, func(spec *ast.ImportSpec) bool {
 		path, _ := strconv.Unquote(spec.Path.Value)
-		return path == "os/exec" || path == Module+"/internal/testkit/process"
+		return path == "os/exec" || path == Module+"/test/testkit/process"
 	})
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // The kinds of keys.

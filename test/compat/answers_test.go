@@ -19,8 +19,8 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/test/compat/promise"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // questions are commands of `shoal ctl` that run with -o json, in this order. The IDs are those in

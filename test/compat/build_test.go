@@ -12,8 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/proto/feature"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // earlierReleases returns the releases before this tree, the oldest first.

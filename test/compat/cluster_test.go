@@ -20,10 +20,10 @@ import (
 	"github.com/tikv/client-go/v2/rawkv"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/internal/authority"
-	"github.com/shoal-kv/shoal/internal/testkit/process"
-	"github.com/shoal-kv/shoal/internal/testkit/testkeys"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/rpc/authority"
+	"github.com/shoal-kv/shoal/test/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/testkeys"
 )
 
 // requestTimeout limits each wait of a test; on an idle machine every wait takes only seconds.

@@ -19,9 +19,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/tikv/client-go/v2/rawkv"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
-	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/proto/feature"
+	"github.com/shoal-kv/shoal/test/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // TestRollingUpgrade upgrades a cluster of the previous release, and at full size one of every release.

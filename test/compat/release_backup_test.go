@@ -18,8 +18,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/proto/feature"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // writeBackup writes a backup of transactions, and a log of later changes in at least two files. The

@@ -13,8 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/proto/feature"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // spool is a process of `shoal spool` with its queue in the directory of a cluster.

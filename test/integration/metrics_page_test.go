@@ -19,8 +19,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"github.com/shoal-kv/shoal/internal/daemon"
-	"github.com/shoal-kv/shoal/internal/gateway"
+	"github.com/shoal-kv/shoal/cli/daemon"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/node"
 	"github.com/shoal-kv/shoal/local"
@@ -28,6 +27,7 @@ import (
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/client"
 	"github.com/shoal-kv/shoal/scheduler/metrics"
+	"github.com/shoal-kv/shoal/services/gateway"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write docs/reference/metrics.md")

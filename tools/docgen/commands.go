@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shoal-kv/shoal/internal/cli/man"
+	"github.com/shoal-kv/shoal/cli/man"
 )
 
 // Commands returns the page of all commands below root, in Markdown.

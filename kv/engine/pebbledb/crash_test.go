@@ -11,10 +11,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/enginetest"
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // small returns options with which logs and tables change often.

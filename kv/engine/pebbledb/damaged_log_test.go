@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // S22: if one byte anywhere in the synced part of the log is flipped, Open returns an error that names the

@@ -18,12 +18,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/internal/encryption"
-	"github.com/shoal-kv/shoal/internal/testkit/size"
-	"github.com/shoal-kv/shoal/internal/testkit/testkeys"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/enginetest"
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb/encryptedfs"
+	"github.com/shoal-kv/shoal/test/testkit/size"
+	"github.com/shoal-kv/shoal/test/testkit/testkeys"
 )
 
 var unpaced = encryptedfs.Progress{

@@ -15,9 +15,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // values is an engine with numbered keys and large values, and what it must contain.

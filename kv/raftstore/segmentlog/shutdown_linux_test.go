@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 var mkfs = flag.String("mkfs", "mkfs.ext4", "command that creates the file system of TestShutdownAnywhere")

@@ -12,9 +12,9 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"github.com/shoal-kv/shoal/internal/testkit/recordtest"
 	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
+	"github.com/shoal-kv/shoal/test/testkit/recordtest"
 )
 
 // inCaller returns options for a small log without a goroutine.

@@ -1,6 +1,6 @@
 package status
 
-import "github.com/shoal-kv/shoal/internal/audit"
+import "github.com/shoal-kv/shoal/audit"
 
 // Classes has the class of each route: who may use it, and whether the audit trail records it. A test fails
 // for a route that is missing.

@@ -19,12 +19,12 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/internal/audit"
-	"github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/audit"
 	"github.com/shoal-kv/shoal/kv/server/status"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/httpapi"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // mark is a user's key. marked finds it as text, in hexadecimal digits and in base64.

@@ -16,8 +16,8 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 	"github.com/shoal-kv/shoal/watch"
 )
 

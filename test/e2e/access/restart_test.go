@@ -20,10 +20,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/usage"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // The certificate "shop" may use only some prefixes of a keyspace. Processes that restart while the

@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/tikv/client-go/v2/txnkv"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/spool"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // The right write in a keyspace is all that a spool needs. Without it, the spool keeps nothing.

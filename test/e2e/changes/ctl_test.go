@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // watchLine is a line of `ctl watch -o json`.

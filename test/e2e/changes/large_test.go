@@ -16,9 +16,9 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/client"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 	"github.com/shoal-kv/shoal/watch"
 )
 

@@ -18,8 +18,8 @@ import (
 	"github.com/coreos/go-semver/semver"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/size"
-	"github.com/shoal-kv/shoal/internal/version"
+	"github.com/shoal-kv/shoal/cli/version"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // lab is a network of machines with the addresses of the pages: 10.0.0.1 and so on. A machine is a process

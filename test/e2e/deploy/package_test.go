@@ -20,7 +20,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/version"
+	"github.com/shoal-kv/shoal/cli/version"
 )
 
 // pack creates both packages of the binary in a directory, with the given version.

@@ -22,9 +22,9 @@ import (
 	"github.com/tikv/client-go/v2/config"
 	"github.com/tikv/client-go/v2/rawkv"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
-	"github.com/shoal-kv/shoal/internal/testkit/size"
-	"github.com/shoal-kv/shoal/internal/testkit/testkeys"
+	"github.com/shoal-kv/shoal/test/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/size"
+	"github.com/shoal-kv/shoal/test/testkit/testkeys"
 )
 
 const (

@@ -13,9 +13,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/authority"
-	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/rpc/authority"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // secured is a cluster with TLS and keyspaces, and its gateway.

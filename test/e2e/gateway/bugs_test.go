@@ -12,10 +12,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/size"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
-// bugs each remove one guarantee from a file of internal/gateway. test must then fail with the symptom.
+// bugs each remove one guarantee from a file of services/gateway. test must then fail with the symptom.
 var bugs = []struct{ name, file, old, broken, test, symptom string }{
 	{
 		"no-lock-on-checked-keys", "kvclient/apply.go", "c.commit(ctx, s.TS, writes, reads)", "c.commit(ctx, s.TS, writes, nil)",
@@ -47,7 +47,7 @@ var bugs = []struct{ name, file, old, broken, test, symptom string }{
 func TestDeliberateBugs(t *testing.T) {
 	for _, b := range bugs {
 		t.Run(b.name, func(t *testing.T) {
-			file, err := filepath.Abs(filepath.Join("../../../internal/gateway", b.file))
+			file, err := filepath.Abs(filepath.Join("../../../services/gateway", b.file))
 			require.NoError(t, err)
 			source, err := os.ReadFile(file)
 			require.NoError(t, err)

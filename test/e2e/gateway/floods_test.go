@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/size"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // TestManyWatchers checks that the watchers of a prefix share one feed, and need little memory.

@@ -19,9 +19,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/rawclient"
-	"github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // tikv is a client-go client of either kind.

@@ -25,8 +25,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/gateway"
-	"github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/services/gateway"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // patience limits each wait for a condition, which is checked at this interval.

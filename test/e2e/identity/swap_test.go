@@ -14,7 +14,7 @@ import (
 	"github.com/tikv/client-go/v2/rawkv"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/internal/pdapi"
+	"github.com/shoal-kv/shoal/client/pdapi"
 )
 
 // Two of three stores restart at the same time, each with the other's address, while clients and the third

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/tikv/client-go/v2/rawkv"
 
-	"github.com/shoal-kv/shoal/internal/cli/ctl"
+	"github.com/shoal-kv/shoal/cli/ctl"
 	"github.com/shoal-kv/shoal/shoaltest"
 )
 

@@ -14,9 +14,9 @@ import (
 	"github.com/tikv/client-go/v2/txnkv/txnutil"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/shoal-kv/shoal/internal/rawclient"
-	"github.com/shoal-kv/shoal/internal/testkit/size"
+	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // What JuiceFS and the filer of SeaweedFS send at most, according to their sources.

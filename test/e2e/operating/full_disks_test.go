@@ -20,8 +20,8 @@ import (
 	"github.com/tikv/client-go/v2/rawkv"
 	"golang.org/x/sys/unix"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
-	"github.com/shoal-kv/shoal/internal/testkit/size"
+	"github.com/shoal-kv/shoal/test/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // ownMounts gives the test's goroutine, and the processes that it starts, a mount namespace of their own. The

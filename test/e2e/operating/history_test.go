@@ -18,10 +18,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/internal/encryption"
-	"github.com/shoal-kv/shoal/internal/testkit/browser"
-	"github.com/shoal-kv/shoal/internal/testkit/process"
-	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/scheduler/history"
+	"github.com/shoal-kv/shoal/test/testkit/browser"
+	"github.com/shoal-kv/shoal/test/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 func startWithFastHeartbeats(t *testing.T, stores int, schedulerFlags ...string) *process.Cluster {

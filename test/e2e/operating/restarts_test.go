@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
-	"github.com/shoal-kv/shoal/internal/testkit/size"
+	"github.com/shoal-kv/shoal/test/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // measured is the part of the benchmark's result that this test reads.

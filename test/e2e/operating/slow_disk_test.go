@@ -13,15 +13,15 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	"github.com/shoal-kv/shoal/internal/cli/storecmd"
-	"github.com/shoal-kv/shoal/internal/daemon"
-	"github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/cli/daemon"
+	"github.com/shoal-kv/shoal/cli/storecmd"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/node"
 	"github.com/shoal-kv/shoal/kv/raftstore/segmentlog"
 	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/client"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // A store's disk becomes slow. The scheduler notices this and transfers the leadership of the store's

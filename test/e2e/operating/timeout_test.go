@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // After a failed commit, the client tries for minutes to roll its locks back. The command must not wait for

@@ -19,12 +19,12 @@ import (
 	"github.com/tikv/client-go/v2/oracle"
 	"github.com/tikv/client-go/v2/txnkv"
 
-	"github.com/shoal-kv/shoal/internal/authority"
-	"github.com/shoal-kv/shoal/internal/rawclient"
-	"github.com/shoal-kv/shoal/internal/testkit/process"
-	"github.com/shoal-kv/shoal/internal/testkit/size"
+	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/rpc/authority"
 	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/test/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 const drillAccounts = 100

@@ -14,7 +14,7 @@ import (
 	"github.com/tikv/client-go/v2/rawkv"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // TestMain silences the client's global logger. The client reads the logger's level when it gives up, so

@@ -18,9 +18,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
-	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/test/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // These tests measure real processes, and fail if a result exceeds its limit. The limits hold on an otherwise

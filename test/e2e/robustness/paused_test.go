@@ -18,8 +18,8 @@ import (
 	tikvconfig "github.com/tikv/client-go/v2/config"
 	"github.com/tikv/client-go/v2/rawkv"
 
-	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/kv/config"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 const (

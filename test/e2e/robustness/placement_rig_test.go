@@ -21,7 +21,7 @@ import (
 	"github.com/tikv/client-go/v2/config"
 	"github.com/tikv/client-go/v2/rawkv"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // fleet is a cluster that changes: schedulers are killed and restarted, and stores join, are drained, or are

@@ -16,9 +16,9 @@ import (
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // benchKey is the n-th key of `shoal bench raw`.

@@ -14,8 +14,8 @@ import (
 	tikvconfig "github.com/tikv/client-go/v2/config"
 	"github.com/tikv/client-go/v2/rawkv"
 
-	"github.com/shoal-kv/shoal/internal/testkit/rawmodel"
 	"github.com/shoal-kv/shoal/kv/config"
+	"github.com/shoal-kv/shoal/test/testkit/rawmodel"
 )
 
 // TestRawSurfaceUnderKills compares the client library's whole raw API with plain maps, while the store that

@@ -15,8 +15,8 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 	"github.com/tikv/client-go/v2/txnkv/transaction"
 
-	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/shoaltest"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // Eight clients with contexts of 500 ms use a key whose holder has died. At full size, the locks have the

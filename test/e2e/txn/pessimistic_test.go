@@ -15,8 +15,8 @@ import (
 	"github.com/tikv/client-go/v2/kv"
 	"github.com/tikv/client-go/v2/txnkv"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
 	"github.com/shoal-kv/shoal/shoaltest"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // lockKey locks a key and returns its value. wait is in milliseconds. After a conflict it reads again, as of

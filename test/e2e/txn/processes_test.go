@@ -23,7 +23,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
 // TestOnProcesses runs scenarios on one cluster of real processes. Each scenario has its own keys.

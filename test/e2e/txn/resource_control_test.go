@@ -15,9 +15,9 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 	"github.com/tikv/pd/client/resource_group/controller"
 
-	"github.com/shoal-kv/shoal/internal/testkit/process"
-	"github.com/shoal-kv/shoal/internal/testkit/size"
 	"github.com/shoal-kv/shoal/shoaltest"
+	"github.com/shoal-kv/shoal/test/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // controlResources makes the clients of this process account for their requests, until the test ends.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/internal/cli/bench"
+	"github.com/shoal-kv/shoal/cli/bench"
 )
 
 // growth reads the names of the page and the results from args. Each other point differs from the first point

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/shoal-kv/shoal/internal/cli/bench"
+	"github.com/shoal-kv/shoal/cli/bench"
 )
 
 // loads reads the names of the page and the results from args. Each result is a load of its own, under which

@@ -1,0 +1,124 @@
+package ctl
+
+import (
+	"context"
+	stderrors "errors"
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+
+	"github.com/pingcap/errors"
+	"github.com/spf13/cobra"
+	tikverr "github.com/tikv/client-go/v2/error"
+
+	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/rpc"
+)
+
+// errUnfinished means that a command stopped waiting, while the scheduler continues the work.
+var errUnfinished = errors.New("the command stopped waiting (--timeout)")
+
+// explain adds advice to an error that occurred within ctx. Only --verbose shows the words of the libraries.
+func (o *options) explain(ctx context.Context, err error) error {
+	if err == nil || stderrors.Is(err, errUnfinished) {
+		return err
+	}
+	if err = o.withAdvice(ctx, err); o.verbose {
+		return err
+	}
+	return plainError{err}
+}
+
+func (o *options) withAdvice(ctx context.Context, err error) error {
+	if cause := ctx.Err(); cause != nil && !stderrors.Is(err, cause) { // some errors do not name their cause
+		err = fmt.Errorf("%w: %w", cause, err)
+	}
+	var refused *pdapi.Error
+	late := stderrors.Is(err, context.DeadlineExceeded)
+	why := lastRefusal(ctx)
+	switch {
+	case stderrors.As(err, &refused) && refused.NoStore():
+		return errors.Errorf("the cluster has no store yet; start one with `shoal store --pd %s`", o.pd)
+	case stderrors.Is(err, context.Canceled):
+		return errors.Annotate(err, "interrupted")
+	case late && why != "":
+		return errors.Annotatef(err, "the stores have refused this for %v; the last reason: %s (--timeout waits longer)", o.timeout, why)
+	case unanswered(err) && why != "":
+		return errors.Annotatef(err, "the stores refuse this: %s", why)
+	case late:
+		return errors.Annotatef(err,
+			"no answer within %v; `shoal ctl --pd %s store` shows which stores are up, --timeout waits longer", o.timeout, o.pd)
+	case unanswered(err):
+		return errors.Annotatef(err,
+			"no store answers for the key; `shoal ctl --pd %s store` shows which stores are up, `region` who leads", o.pd)
+	case refusesTTL.MatchString(err.Error()):
+		return errors.New(
+			"this cluster keeps no time to live; its stores must be made with storage.enable-ttl = true in their configuration")
+	}
+	return err
+}
+
+// refusesTTL matches the answers of a store without TTL mode, in each release.
+var refusesTTL = regexp.MustCompile(`^(ttl is not (supported|enabled)|get ttl on non-ttl store)`)
+
+// unanswered reports whether the client gave up with this error because no server answered.
+func unanswered(err error) bool {
+	return stderrors.Is(err, tikverr.ErrRegionUnavailable) || stderrors.Is(err, tikverr.ErrTiKVServerTimeout) ||
+		stderrors.Is(err, tikverr.ErrTiKVServerBusy)
+}
+
+// undetermined adds to the error of a write whether the write may have taken effect, unless the error is a
+// store's final answer.
+func undetermined(ctx context.Context, err error) error {
+	if err == nil || (ctx.Err() == nil && !unanswered(err) && !tikverr.IsErrorUndetermined(err)) {
+		return err
+	}
+	if wroteNothing(ctx) {
+		return fmt.Errorf("%w; nothing was written", err)
+	}
+	return fmt.Errorf("%w; the write may have happened or not", err)
+}
+
+// unknown replaces the scheduler's error 404 by one that names the command that lists the existing ids.
+func unknown(err error, what string, id uint64) error {
+	var refused *pdapi.Error
+	if stderrors.As(err, &refused) && refused.Code == http.StatusNotFound {
+		return errors.Errorf("there is no %s %d; `shoal ctl %s` lists all", what, id, what)
+	}
+	return err
+}
+
+// onlySubcommands validates the arguments of a command that only groups others. Without arguments, such a
+// command shows its help.
+func onlySubcommands(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	hint := ""
+	cmd.SuggestionsMinimumDistance = 2 // in letters; cobra sets its default only on another path
+	if meant := Meant(cmd, args[0]); meant != "" {
+		hint = fmt.Sprintf("did you mean `%s`? ", meant)
+	} else if like := cmd.SuggestionsFor(args[0]); len(like) > 0 {
+		hint = fmt.Sprintf("did you mean %s? ", strings.Join(like, " or "))
+	}
+	return errors.Errorf("unknown command %q for %q; %s`%s --help` lists all", args[0], cmd.CommandPath(), hint,
+		cmd.CommandPath())
+}
+
+// help prints the command's help.
+func help(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+
+// checkCertificate returns an error if the scheduler and this command refuse each other's certificates. A
+// client of gRPC would try again until its time is over, and name the cause last.
+func (o *options) checkCertificate(ctx context.Context) error {
+	pd, err := o.api()
+	if err != nil {
+		return err
+	}
+	var refused *rpc.HandshakeError
+	if _, err := pd.Members(ctx); stderrors.As(err, &refused) {
+		return err
+	}
+	return nil
+}

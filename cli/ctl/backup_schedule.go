@@ -1,0 +1,152 @@
+package ctl
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pingcap/errors"
+	"github.com/spf13/cobra"
+
+	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/services/backup"
+	"github.com/shoal-kv/shoal/services/backup/storage"
+)
+
+// days is a flag with a duration that may begin with days, such as 7d or 1d12h.
+type days time.Duration
+
+const oneDay = 24 * time.Hour
+
+// String, Set and Type implement pflag.Value.
+func (d *days) String() string {
+	if *d == 0 {
+		return "0" // so that the help shows no default
+	}
+	return brief(time.Duration(*d))
+}
+
+func (d *days) Set(word string) error {
+	count, rest, found := strings.Cut(word, "d")
+	if !found {
+		count, rest = "0", word
+	} else if rest == "" {
+		rest = "0s"
+	}
+	n, badCount := strconv.ParseUint(count, 10, 16)
+	part, err := time.ParseDuration(rest)
+	if badCount != nil || err != nil || part < 0 || part > math.MaxInt64-time.Duration(n)*oneDay {
+		return errors.New("it must be a duration, such as 30m, 24h or 7d")
+	}
+	*d = days(time.Duration(n)*oneDay + part)
+	return nil
+}
+
+func (d *days) Type() string { return "duration" }
+
+// The least values of --every and --max-lag. An idle log advances only once a minute.
+const leastEvery, leastMaxLag = time.Second, 5 * time.Minute
+
+func (b *backups) checkSchedule(given func(flag string) bool) error {
+	switch {
+	case time.Duration(b.every) < leastEvery:
+		return errors.Errorf("--every is %s; it must be at least %s", &b.every, leastEvery)
+	case given("retain") && b.retain == 0:
+		return errors.New("--retain is 0; leave it out to keep all generations")
+	case time.Duration(b.maxLag) < leastMaxLag:
+		return errors.Errorf("--max-lag is %s; it must be at least %s", &b.maxLag, brief(leastMaxLag))
+	}
+	return nil
+}
+
+// serve runs a schedule until the user ends the command. It waits for a cluster that is not there yet.
+func (b *backups) serve(ctx context.Context, cmd *cobra.Command, place *storage.Place, destination string,
+	o backup.Options,
+) error {
+	var one sync.Mutex
+	say := func(text string) {
+		one.Lock()
+		defer one.Unlock()
+		cmd.PrintErrln(clock(time.Now()), text)
+	}
+	s := backup.Schedule{
+		Options: o, Destination: destination, Every: time.Duration(b.every), Retain: time.Duration(b.retain), Log: b.log,
+		MaxLag: time.Duration(b.maxLag), Say: say,
+	}
+	if s.Warn = func(text string) { say("warning: " + text) }; b.quiet {
+		s.Say = func(string) {}
+	}
+	if _, err := b.api(); err != nil { // a wrong address or certificate
+		return err
+	}
+	s.Say(fmt.Sprintf("backing up to %s every %s", place, &b.every))
+	if b.log {
+		s.Say(rawKeysNote)
+	}
+	for connected := false; ; {
+		err := b.withCluster(ctx, func(c *backup.Cluster) error {
+			connected = true
+			return backup.Serve(ctx, c, place, s)
+		})
+		if connected {
+			return b.explain(ctx, err)
+		}
+		if ctx.Err() == nil {
+			s.Warn(b.explain(ctx, err).Error() + "; the service tries again")
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(reconnectPause):
+		}
+	}
+}
+
+const reconnectPause = 5 * time.Second
+
+func (b *backups) forgetBackups(cmd *cobra.Command, name string) error {
+	destination, err := storage.Destination(name)
+	if err != nil {
+		return err
+	}
+	return b.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error {
+		if err := pd.ForgetBackup(ctx, destination); err != nil {
+			return err
+		}
+		if b.output == asJSON {
+			return b.print(cmd.OutOrStdout(), api.ForgetBackup{Destination: destination}, nil)
+		}
+		_, err := fmt.Fprintf(cmd.OutOrStdout(), "the cluster has forgotten the backups to %s; they are not deleted\n", destination)
+		return err
+	})
+}
+
+// backupLines describes each schedule, and the newest single backup, for `ctl health`.
+func backupLines(all []api.Backup) (text string) {
+	if all != nil && len(all) == 0 {
+		return "No backup is known.\n"
+	}
+	age := func(seconds float64) string { return brief(time.Duration(seconds) * time.Second) }
+	for i, b := range all {
+		if i > 0 && b.IntervalSeconds == 0 && !b.Log {
+			continue
+		}
+		line := fmt.Sprintf("The last backup to %s is %s old", b.Destination, age(b.AgeSeconds))
+		if b.Backup == 0 {
+			line = fmt.Sprintf("No backup to %s has succeeded in %s", b.Destination, age(b.AgeSeconds))
+		} else if b.Log {
+			line += fmt.Sprintf(", and its log is %s behind", age(b.LagSeconds))
+		}
+		if b.Error != "" {
+			line += ". It fails: " + b.Error
+		}
+		text += form.Printable(line) + ".\n"
+	}
+	return text
+}

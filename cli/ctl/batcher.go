@@ -1,0 +1,138 @@
+package ctl
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/cli/rowfile"
+	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/internal/form"
+)
+
+// batcher writes the rows of a file in batches.
+type batcher struct {
+	rows    rowfile.Reader
+	prefix  []byte // put before every key
+	limits  rowLimits
+	skip    int64         // number of rows to skip
+	timeout time.Duration // for one attempt to write a batch
+	put     func(ctx context.Context, keys, values [][]byte) error
+	done    func(rows int, bytes int64) // called after each batch
+	state   string                      // past participle for messages: "written"
+
+	keys, values [][]byte // the current batch; its first row is on line first
+	first        int
+	bytes        int64
+	written      int64 // rows of the file that are done, skipped ones included
+}
+
+// run writes all rows. Its error names the rows that are written.
+func (b *batcher) run(ctx context.Context) error {
+	for n := int64(0); ; n++ {
+		row, err := b.next(n)
+		if err != nil {
+			return b.end(ctx, n, err)
+		}
+		if n < b.skip {
+			b.written++
+			continue
+		}
+		if len(b.keys) == 0 {
+			b.first = b.rows.Line()
+		}
+		b.keys, b.values = append(b.keys, row.Key), append(b.values, row.Value)
+		b.bytes += int64(len(row.Key) + len(row.Value))
+		if len(b.keys) >= batchRows || b.bytes >= batchBytes {
+			if err := b.flush(ctx); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// next returns row n of the file, which it checks unless the row is skipped.
+func (b *batcher) next(n int64) (rowfile.Row, error) {
+	row, err := b.rows.Next()
+	if err != nil || n < b.skip {
+		return row, err
+	}
+	if len(row.Key) > 0 { // an empty key stays empty, so that the check refuses it
+		row.Key = slices.Concat(b.prefix, row.Key)
+	}
+	if err = b.limits.check(row); err != nil {
+		err = &rowfile.RowError{Row: int(n + 1), Line: b.rows.Line(), Err: err}
+	}
+	return row, err
+}
+
+// end writes the last batch. The file had n rows and ended with err.
+func (b *batcher) end(ctx context.Context, n int64, err error) error {
+	if flushErr := b.flush(ctx); flushErr != nil {
+		return flushErr
+	}
+	if err != io.EOF {
+		if b.written == 0 {
+			return fmt.Errorf("%w; %s", err, b.progress())
+		}
+		return fmt.Errorf("%w; %s: mend the file and run again, with --skip %d to leave those out", err, b.progress(),
+			b.written)
+	}
+	if err := ctx.Err(); err != nil { // Ctrl-C may have stopped the program that writes the file, too
+		return fmt.Errorf("%w; %s", err, b.progress())
+	}
+	if n < b.skip {
+		return errors.Errorf("the file has %s, and --skip leaves out %d", form.Count(n, "row"), b.skip)
+	}
+	return nil
+}
+
+// flush writes the batch.
+func (b *batcher) flush(ctx context.Context) error {
+	if len(b.keys) == 0 {
+		return nil
+	}
+	err := rawclient.InHalves(0, len(b.keys), func(from, to int) error {
+		if !b.limits.txn {
+			return b.attempt(ctx, from, to)
+		}
+		return rawclient.AtRate(ctx, func(ctx context.Context) error { return b.attempt(ctx, from, to) })
+	})
+	if err != nil {
+		return fmt.Errorf("%w; %s, rows %d to %d (from line %d on) may be or not: run again, with --skip %d to go on from there",
+			err, b.progress(), b.written+1, b.written+int64(len(b.keys)), b.first, b.written)
+	}
+	b.written += int64(len(b.keys))
+	b.done(len(b.keys), b.bytes)
+	b.keys, b.values, b.bytes = b.keys[:0], b.values[:0], 0
+	return nil
+}
+
+// attempt writes a part of the batch within the timeout.
+func (b *batcher) attempt(ctx context.Context, from, to int) error {
+	ctx, cancel := context.WithTimeout(ctx, b.timeout)
+	defer cancel()
+	err := b.put(ctx, b.keys[from:to], b.values[from:to])
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("%w: %w", ctx.Err(), err) // the reason for the end, and the error that delayed the write
+	}
+	return err
+}
+
+// progress describes the rows that are done.
+func (b *batcher) progress() string {
+	switch {
+	case b.written <= b.skip:
+		return "no row is " + b.state
+	case b.skip > 0:
+		return fmt.Sprintf("rows %d to %d are %s", b.skip+1, b.written, b.state)
+	case b.written == 1:
+		return "the first row is " + b.state
+	default:
+		return fmt.Sprintf("the first %d rows are %s", b.written, b.state)
+	}
+}

@@ -1,0 +1,123 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/pingcap/errors"
+	"github.com/tikv/client-go/v2/rawkv"
+	"github.com/tikv/client-go/v2/txnkv"
+
+	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/proto/registration"
+)
+
+// connection is the client of one command, or of all commands of a shell.
+type connection struct {
+	// keep leaves the client open for the next command.
+	keep bool
+
+	// At most one client is open: the one for the cluster's kind of data.
+	raw     *rawkv.Client
+	txn     *txnkv.Client
+	data    registration.Data // empty while the cluster is unused, so that its kind may change
+	cluster string            // what the client was opened with
+	verbose bool
+}
+
+// with runs an action on the cluster's records. cf is a column family of raw keys, or empty.
+func (o *options) with(ctx context.Context, cf string, txn bool, action func(r records) error) error {
+	return o.connected(ctx, txn, func(c *connection) error {
+		switch {
+		case c.txn == nil:
+			return action(rawRecords{c.raw.SetColumnFamily(cf)})
+		case cf != "":
+			return errors.New("--cf is for raw keys, and this cluster holds transactions: " + o.ctl("mvcc KEY") +
+				" shows what is in their column families")
+		}
+		return action(&txnRecords{client: c.txn})
+	})
+}
+
+// connected runs an action with a client. It opens a new client unless the open one still works. With txn, it
+// treats an unused cluster as one with transactions.
+func (o *options) connected(ctx context.Context, txn bool, action func(c *connection) error) error {
+	c := o.connection
+	err := c.open(ctx, o, txn)
+	if err == nil {
+		err = action(c)
+	}
+	if err != nil || !c.keep {
+		c.close() // after an error the next command connects again
+	}
+	return o.explain(ctx, err)
+}
+
+func (c *connection) open(ctx context.Context, o *options, txn bool) error {
+	if c.cluster != o.cluster() || c.verbose != o.verbose {
+		c.close()
+	}
+	c.cluster, c.verbose = o.cluster(), o.verbose
+	if o.keyspace != "" {
+		return c.openKeyspace(ctx, o, txn)
+	}
+	space := keySpace{cmp.Or(o.kind, c.data)}
+	if space.data == "" {
+		pd, err := o.api()
+		if err != nil {
+			return err
+		}
+		if space, err = keySpaceOf(ctx, pd); err != nil {
+			return err
+		}
+	}
+	held := space.data
+	if txn {
+		if err := space.becomeTxn(); err != nil {
+			return err
+		}
+	}
+	txn = space.data.HasTransactions()
+	if txn && c.txn == nil || !txn && c.raw == nil {
+		c.close()
+	}
+	var err error
+	switch {
+	case txn && c.txn == nil:
+		c.txn, err = rawclient.OpenTxn(ctx, o.pd, o.files, o.verbose)
+	case !txn && c.raw == nil:
+		c.raw, err = rawclient.Open(ctx, o.pd, o.files, o.verbose)
+	}
+	c.data = held
+	return err
+}
+
+// openKeyspace opens a client for the raw keys or the transactions of a keyspace.
+func (c *connection) openKeyspace(ctx context.Context, o *options, txn bool) (err error) {
+	switch {
+	case txn && c.txn == nil:
+		c.close()
+		c.txn, err = rawclient.OpenTxnIn(ctx, o.keyspace, o.pd, o.files, o.verbose)
+	case !txn && c.raw == nil:
+		c.close()
+		c.raw, err = rawclient.OpenIn(ctx, o.keyspace, o.pd, o.files, o.verbose)
+	}
+	return err
+}
+
+// cluster identifies the cluster, the certificates for it, and the keyspace.
+func (o *options) cluster() string {
+	return strings.Join([]string{o.pd, o.files.CA, o.files.Cert, o.files.Key, o.keyspace, string(o.kind)}, "\n")
+}
+
+// close closes the client. Errors are ignored, because the command already has its answer.
+func (c *connection) close() {
+	if c.raw != nil {
+		_ = c.raw.Close()
+	}
+	if c.txn != nil {
+		_ = c.txn.Close()
+	}
+	c.raw, c.txn, c.data = nil, nil, ""
+}

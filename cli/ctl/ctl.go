@@ -1,0 +1,182 @@
+// Package ctl (internal) implements `shoal ctl`, which shows and changes a cluster and its data.
+//
+// Commands on data use the public client library, so that ctl sees what clients see. All other commands use
+// the scheduler's HTTP API (act.go), with one or two files per group of commands. Answers are tables
+// (table.go), or JSON with -o json. An error says what to do next (advice.go), and Tab completes commands and
+// arguments (complete.go).
+//
+// The command line and `shoal ctl shell` use the same tree of commands. The command line builds it once, and
+// every command opens its own connection. The shell builds it for every line, and the lines share a
+// connection.
+package ctl
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/pingcap/errors"
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/rpc"
+)
+
+// options are shared by all subcommands.
+type options struct {
+	pd         string
+	files      rpc.Files
+	output     output
+	timeout    time.Duration
+	verbose    bool
+	connection *connection
+	// keyspace is the keyspace of the command's keys; empty for keys of API version 1.
+	keyspace string
+	// kind is the cluster's kind of data if the command line states it. The scheduler is then not asked, which
+	// PD could not answer.
+	kind registration.Data
+}
+
+// endpointsVariable is an environment variable that replaces --pd.
+const endpointsVariable = "SHOAL_PD"
+
+// usualPD is the default address of a scheduler.
+const usualPD = "127.0.0.1:2379"
+
+// Command returns `shoal ctl`.
+func Command() *cobra.Command {
+	defaults := options{
+		pd: os.Getenv(endpointsVariable), files: pdapi.SecurityFromEnvironment(), output: asTable, timeout: 10 * time.Second,
+		connection: &connection{},
+	}
+	if defaults.pd == "" {
+		defaults.pd = usualPD
+	}
+	cmd, opts := tree(defaults)
+	cmd.AddCommand(shellCommand(opts))
+	offerFlagValues(cmd)
+	return cmd
+}
+
+// tree returns all commands except the shell, with their options. The options have the flags' values once a
+// command runs.
+func tree(defaults options) (*cobra.Command, *options) {
+	opts := &defaults
+	cmd := &cobra.Command{
+		Use:   "ctl",
+		Short: "Show and change a cluster and its data",
+		Long: `Show and change a cluster and its data.
+
+All commands find the cluster by the address of its scheduler: --pd, or the
+environment variable ` + endpointsVariable + `, or where "shoal playground" has it by default.`,
+		Example: `  shoal ctl kv put hello world
+  shoal ctl kv scan --prefix he -o json
+  shoal ctl kv export backup.csv
+  shoal ctl health
+  shoal ctl store
+  shoal ctl region --at hello
+  shoal ctl --pd 127.0.0.1:2479 member
+  shoal ctl shell`,
+		Args:              onlySubcommands,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE:              help,
+	}
+	f := cmd.PersistentFlags()
+	f.StringVar(&opts.pd, "pd", opts.pd, "`host:port` of the scheduler; several separated by commas; also by "+
+		endpointsVariable)
+	pdapi.AddSecurityFlags(f, &opts.files)
+	f.VarP(&opts.output, "output", "o", "how to answer: table or json")
+	f.DurationVar(&opts.timeout, "timeout", opts.timeout, "how long to wait for an answer")
+	f.BoolVarP(&opts.verbose, "verbose", "v", opts.verbose, "show what the client library logs")
+	cmd.AddCommand(
+		healthCommand(opts), pingCommand(opts), kvCommand(opts), mvccCommand(opts), txnCommand(opts), storeCommand(opts),
+		regionCommand(opts),
+		operatorCommand(opts), balancerCommand(opts),
+		configCommand(opts), placementCommand(opts),
+		topCommand(opts), hotCommand(opts), explainCommand(opts), memberCommand(opts), consistencyCommand(opts),
+		recoverCommand(opts),
+		upgradeCommand(opts), gcCommand(opts), dataCommand(opts), keyspaceCommand(opts), accessCommand(opts),
+		watchCommand(opts), auditLogCommand(opts),
+		debugCommand(opts), backupCommand(opts), restoreCommand(opts),
+	)
+	return cmd, opts
+}
+
+// api returns a client of the scheduler.
+func (o *options) api() (*pdapi.Client, error) { return pdapi.NewSecure(o.pd, o.files) }
+
+// output is the format of answers.
+type output string
+
+const (
+	asTable output = "table"
+	asJSON  output = "json"
+)
+
+// String, Set and Type implement pflag.Value.
+func (o *output) String() string { return string(*o) }
+
+// Set refuses unknown formats.
+func (o *output) Set(name string) error {
+	if name != string(asTable) && name != string(asJSON) {
+		return errors.New("it must be table or json")
+	}
+	*o = output(name)
+	return nil
+}
+
+// Type is the name of the flag's value in help texts.
+func (o *output) Type() string { return "format" }
+
+// interruptible returns a context that ends at the first Ctrl-C. A second Ctrl-C ends the process as usual,
+// in case the command ignores the context.
+func (o *options) interruptible(cmd *cobra.Command) (context.Context, context.CancelFunc) {
+	ctx := cmd.Context()
+	if ctx == nil {
+		ctx = context.Background()
+	}
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop)
+	return rememberRefusals(ctx), stop
+}
+
+// context also ends after --timeout.
+func (o *options) context(cmd *cobra.Command) (context.Context, context.CancelFunc) {
+	ctx, stop := o.interruptible(cmd)
+	ctx, cancel := context.WithTimeout(ctx, o.timeout)
+	return ctx, func() { cancel(); stop() }
+}
+
+// print writes v as JSON, or as the table that render makes.
+func (o *options) print(w io.Writer, v any, render func(t table.Writer)) error {
+	if o.output == asJSON {
+		enc := json.NewEncoder(w)
+		enc.SetEscapeHTML(false)
+		enc.SetIndent("", "  ")
+		return enc.Encode(v)
+	}
+	t := table.NewWriter()
+	t.SetStyle(table.StyleLight)
+	if file, ok := w.(*os.File); ok && term.IsTerminal(int(file.Fd())) {
+		if width, _, err := term.GetSize(int(file.Fd())); err == nil {
+			t.Style().Box.UnfinishedRow = "…" // marks cut rows on a terminal; JSON and pipes get complete rows
+			t.Style().Size.WidthMax = width
+		}
+	}
+	render(t)
+	text := t.Render()
+	if text == "" {
+		return nil
+	}
+	_, err := fmt.Fprintln(w, form.Printable(text))
+	return err
+}

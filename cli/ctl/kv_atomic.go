@@ -1,0 +1,273 @@
+package ctl
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"github.com/pingcap/errors"
+	"github.com/spf13/cobra"
+
+	"github.com/shoal-kv/shoal/cli/ctl/shell"
+	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/proto/registration"
+)
+
+// The commands of this file run on the code of the HTTP gateway, and have its guarantees and limits.
+
+// withClient runs an action with a client for the keys that the flags select.
+func (k *kv) withClient(cmd *cobra.Command, action func(context.Context, *kvclient.Client) error) error {
+	if k.cf != "" {
+		return errors.New("--cf does not work with this command")
+	}
+	ctx, cancel := k.context(cmd)
+	defer cancel()
+	raw := !k.txn
+	if k.keyspace == "" {
+		pd, err := k.api()
+		if err != nil {
+			return err
+		}
+		space, err := keySpaceOf(ctx, pd)
+		if err == nil && k.txn {
+			err = space.becomeTxn()
+		}
+		if cmd.Name() == "atomic" && space.data == registration.RawData {
+			return errors.New("the cluster holds raw keys, which have no transactions: `shoal ctl kv cas` changes one key")
+		}
+		if raw = !space.data.HasTransactions(); err != nil {
+			return k.explain(ctx, err)
+		}
+	}
+	c, err := kvclient.Open(ctx,
+		kvclient.Options{PD: k.pd, Files: k.files, Keyspace: k.keyspace, Raw: raw, Verbose: k.verbose})
+	if err != nil {
+		return k.explain(ctx, err)
+	}
+	defer c.Close(ctx)
+	return action(ctx, c)
+}
+
+func (k *kv) apply(cmd *cobra.Command, r *kvclient.Request) (res kvclient.Result, err error) {
+	err = k.withClient(cmd, func(ctx context.Context, c *kvclient.Client) error {
+		res, err = c.Apply(ctx, r)
+		return err
+	})
+	if kvclient.CodeOf(err) == kvclient.CheckFailed {
+		err = missingError{err}
+	}
+	return res, err
+}
+
+const checkStatusHelp = "The exit status is 1 if a condition does not hold, and 2 after any other failure."
+
+func (k *kv) countCommand() *cobra.Command {
+	var prefix, end string
+	cmd := &cobra.Command{
+		Use:   "count [START]",
+		Short: "Count the keys from START up to --end, or with --prefix",
+		Long: `Count the keys from START (included) up to --end (not included) that begin with
+--prefix. The count is exact, because the command reads all these keys: raise
+--timeout for many millions.`,
+		Example: `  shoal ctl kv count
+  shoal ctl kv count --prefix user/ --timeout 5m`,
+		Args: cobra.MaximumNArgs(1), ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			bounds, err := k.parse([]string{prefix, strings.Join(args, ""), end})
+			if err != nil {
+				return err
+			}
+			q := kvclient.Scan{Receipts: kvclient.IsReceipt(bounds[0]) || kvclient.IsReceipt(bounds[1])} // as in `kv scan`
+			q.Range = keyrange.Prefix(bounds[0]).Intersect(keyrange.Range{Start: bounds[1], End: bounds[2]})
+			return k.withClient(cmd, func(ctx context.Context, c *kvclient.Client) error {
+				s, err := c.Snapshot(ctx, kvclient.Level{})
+				if err != nil {
+					return err
+				}
+				n, err := c.Count(ctx, s, q)
+				if err != nil {
+					return err
+				}
+				if k.output == asJSON {
+					return k.print(cmd.OutOrStdout(), map[string]int{"count": n}, nil)
+				}
+				_, err = fmt.Fprintln(cmd.OutOrStdout(), n)
+				return err
+			})
+		},
+	}
+	cmd.Flags().StringVar(&end, "end", "", "`key` to stop before")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "count the keys that begin with this `key`")
+	return cmd
+}
+
+const rawSwapHelp = `With raw keys, this is atomic only against writers in atomic mode (client-go's
+SetAtomicForCAS, these commands, and the HTTP gateway), and the key loses its TTL.`
+
+func (k *kv) casCommand() *cobra.Command {
+	var absent bool
+	cmd := &cobra.Command{
+		Use:   "cas KEY [OLD] NEW",
+		Short: "Set the value of a key if it has the value OLD (compare-and-set)",
+		Long: "Set the value of a key if it has the value OLD, or with --absent if it does not exist.\n\n" + rawSwapHelp +
+			"\n\n" + checkStatusHelp,
+		Annotations: map[string]string{looksUp: "true"},
+		Example: `  shoal ctl kv cas leader --absent ann
+  shoal ctl kv cas leader ann bob`,
+		Args: cobra.RangeArgs(2, 3), ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if absent != (len(args) == 2) {
+				return errors.New("name either the value OLD, or --absent")
+			}
+			words, err := k.parse(args)
+			if err != nil {
+				return err
+			}
+			check := kvclient.Check{Key: words[0], Condition: kvclient.Absent}
+			if !absent {
+				check.Condition, check.Value = kvclient.HasValue, words[1]
+			}
+			put := kvclient.Op{Kind: kvclient.Put, Key: words[0], Value: words[len(words)-1]}
+			_, err = k.apply(cmd, &kvclient.Request{Checks: []kvclient.Check{check}, Ops: []kvclient.Op{put}})
+			return k.done(cmd, err)
+		},
+	}
+	cmd.Flags().BoolVar(&absent, "absent", false, "set the value only if the key does not exist")
+	return cmd
+}
+
+func (k *kv) addCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "add KEY [NUMBER]",
+		Short: "Add to a counter, and print the sum",
+		Long: `Add NUMBER, or 1, to the value of a key, and print the sum. The value is a decimal
+integer of 64 bits; a key that does not exist counts as 0.
+
+` + rawSwapHelp,
+		Example: `  shoal ctl kv add visits
+  shoal ctl kv add stock -- -5`,
+		Args: cobra.RangeArgs(1, 2), ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			r := new(kvclient.Request)
+			if err := k.parseStep(r, append([]string{"add"}, append(args, "1")[:2]...)); err != nil {
+				return err
+			}
+			res, err := k.apply(cmd, r)
+			if err != nil {
+				return err
+			}
+			if k.output != asJSON {
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s\n", res.Rows[0].Value)
+				return err
+			}
+			p, err := k.jsonPair(res.Rows[0].Key, res.Rows[0].Value)
+			if err != nil {
+				return err
+			}
+			return k.print(cmd.OutOrStdout(), p, nil)
+		},
+	}
+}
+
+func (k *kv) atomicCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "atomic",
+		Short: "Run the lines of standard input as one transaction",
+		Long: `Run the lines of standard input as one transaction: if all conditions hold, all
+operations take effect together. Words are quoted as in a shell.
+
+  if KEY = VALUE   if KEY exists   if KEY absent
+  get KEY   put KEY VALUE   del KEY   add KEY NUMBER
+
+Conditions see the state before the transaction, and each operation sees the earlier
+ones. The command prints the existing keys of get and add, with their values. It is
+not for raw keys, and makes an unused cluster hold transactions.
+
+` + checkStatusHelp,
+		Annotations: map[string]string{looksUp: "true"},
+		Example: `  printf 'add alice -10\nadd bob 10\n' | shoal ctl kv atomic
+  printf 'if lock absent\nput lock ann\nput owner ann\n' | shoal ctl kv atomic`,
+		Args: cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			r, err := k.readSteps(cmd.InOrStdin())
+			if err != nil {
+				return err
+			}
+			k.txn = true
+			res, err := k.apply(cmd, r)
+			if err != nil || k.output != asJSON && !r.Has(kvclient.Get) && !r.Has(kvclient.Add) {
+				return k.done(cmd, err)
+			}
+			keys, values := [][]byte{}, [][]byte{}
+			for i, row := range res.Rows {
+				if r.Ops[i].Kind != kvclient.Put && row.Value != nil {
+					keys, values = append(keys, row.Key), append(values, row.Value)
+				}
+			}
+			return k.printPairs(cmd.OutOrStdout(), keys, values)
+		},
+	}
+}
+
+// readSteps parses the input of `kv atomic`.
+func (k *kv) readSteps(in io.Reader) (*kvclient.Request, error) {
+	r, lines := new(kvclient.Request), bufio.NewScanner(files.Text(in))
+	lines.Buffer(nil, 4*kvclient.MaxBytes) // an escaped byte has four
+	for n := 1; lines.Scan(); n++ {
+		words, err := shell.Split(lines.Text())
+		if err == nil && len(words) > 0 {
+			err = k.parseStep(r, words)
+		}
+		if err == nil && len(r.Checks)+len(r.Ops) > kvclient.MaxOps {
+			err = kvclient.ErrTooManyOps
+		}
+		if err != nil {
+			return nil, errors.Errorf("line %d: %v; nothing was written", n, err)
+		}
+	}
+	if err := lines.Err(); err != nil {
+		return nil, errors.Annotate(err, "standard input")
+	}
+	return r, r.Validate(false)
+}
+
+// parseStep adds a condition or an operation to a request.
+func (k *kv) parseStep(r *kvclient.Request, words []string) (err error) {
+	data := func(i int) []byte {
+		parsed, wrong := k.parse(words[i : i+1])
+		if wrong != nil {
+			err = wrong
+			return nil
+		}
+		return parsed[0]
+	}
+	switch n := len(words); {
+	case words[0] == "if" && n == 4 && words[2] == "=":
+		r.Checks = append(r.Checks, kvclient.Check{Key: data(1), Condition: kvclient.HasValue, Value: data(3)})
+	case words[0] == "if" && n == 3 && words[2] == "exists":
+		r.Checks = append(r.Checks, kvclient.Check{Key: data(1), Condition: kvclient.Exists})
+	case words[0] == "if" && n == 3 && words[2] == "absent":
+		r.Checks = append(r.Checks, kvclient.Check{Key: data(1), Condition: kvclient.Absent})
+	case words[0] == "get" && n == 2:
+		r.Ops = append(r.Ops, kvclient.Op{Kind: kvclient.Get, Key: data(1)})
+	case words[0] == "del" && n == 2:
+		r.Ops = append(r.Ops, kvclient.Op{Kind: kvclient.Delete, Key: data(1)})
+	case words[0] == "put" && n == 3:
+		r.Ops = append(r.Ops, kvclient.Op{Kind: kvclient.Put, Key: data(1), Value: data(2)})
+	case words[0] == "add" && n == 3:
+		by, wrong := strconv.ParseInt(words[2], 10, 64)
+		if wrong != nil {
+			return errors.Errorf("%q is no decimal integer of 64 bits", form.Shorten(words[2]))
+		}
+		r.Ops = append(r.Ops, kvclient.Op{Kind: kvclient.Add, Key: data(1), By: by})
+	default:
+		return errors.New("it is no condition and no operation: `shoal ctl kv atomic --help` lists them")
+	}
+	return err
+}

@@ -1,0 +1,213 @@
+package ctl
+
+import (
+	"context"
+	"io"
+	"os"
+
+	"github.com/pingcap/errors"
+	"github.com/spf13/cobra"
+
+	"github.com/shoal-kv/shoal/cli/rowfile"
+	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/proto/registration"
+)
+
+// Export reads a range page by page and writes each page to a file before it requests the next one. The file
+// has a temporary name until it is complete.
+
+// export holds the flags of `kv export`.
+type export struct {
+	*kv
+	start, end, prefix string // as given on the command line
+	encoding           form.Form
+	format             rowfile.Format
+	quiet              bool
+	stated             string // the value of --kind
+}
+
+func (k *kv) exportCommand() *cobra.Command {
+	e := export{kv: k, encoding: form.Escaped}
+	cmd := &cobra.Command{
+		Use:   "export FILE",
+		Short: "Write the keys of a range and their values to a CSV or NDJSON file",
+		Long: `Write the keys of a range and their values to a CSV or NDJSON file, in the order
+of the keys.
+
+FILE ends in .csv, .ndjson or .jsonl, or --format names its format; - is standard
+output. The file says in which form its keys and values are (--encoding), so
+that "kv import" reads back exactly the bytes that there were. A file is written
+under another name and renamed when it is complete: FILE is the old one or a
+whole new one.
+
+A spreadsheet runs a cell that begins with =, +, - or @ as a formula. In the form
+escaped such a beginning is written as \x3d and the like, unless the cell is a
+plain number such as -5. Text is written as it is, also what a spreadsheet runs:
+choose it only for data that you trust, or for other programs.
+
+Of transactions the file is a snapshot: all that was committed when the export
+began. Raw keys have no versions: they are read page by page, and what is written
+meanwhile may be in the file or not. When keys expire (put --ttl) is not exported.`,
+		Example: `  shoal ctl kv export all.csv
+  shoal ctl kv export users.ndjson --prefix user/
+  shoal ctl kv export - --format csv --start a --end m | gzip > a-m.csv.gz
+  shoal ctl kv export binary.csv --encoding base64`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: completeRowFile,
+		RunE:              func(cmd *cobra.Command, args []string) error { return e.run(cmd, args[0]) },
+	}
+	f := cmd.Flags()
+	f.StringVar(&e.start, "start", "", "`key` to begin with; the first one if empty")
+	f.StringVar(&e.end, "end", "", "`key` to stop before; after the last one if empty")
+	f.StringVar(&e.prefix, "prefix", "", "export the keys that begin with this `key`")
+	f.Var(&e.format, "format", "what FILE is: csv or ndjson; by its name if not given")
+	f.Var(&e.encoding, "encoding", "how keys and values are written in the file: escaped, hex, base64 or text")
+	f.StringVar(&e.stated, "kind", "", "`kind` of data, raw or txn, for a cluster that cannot be asked for it: one of TiKV")
+	f.BoolVar(&e.quiet, "quiet", false, "show no progress")
+	return cmd
+}
+
+func (e *export) run(cmd *cobra.Command, name string) error {
+	format, err := fileFormat(name, e.format)
+	if err != nil {
+		return err
+	}
+	r, err := e.keyRange()
+	if err != nil {
+		return err
+	}
+	if err := e.stateKind(); err != nil {
+		return err
+	}
+	ctx, stop := e.interruptible(cmd)
+	defer stop()
+	p := newProgress(cmd.ErrOrStderr(), "exported", 0, e.quiet)
+	write := func(w io.Writer) error {
+		rows, err := rowfile.NewWriter(w, format, e.encoding)
+		if err != nil {
+			return err
+		}
+		return e.withKV(ctx, func(data records) error { return e.copy(ctx, data, r, rows, p) })
+	}
+	if name == "-" {
+		err = write(cmd.OutOrStdout())
+	} else {
+		err = replaceFile(name, write)
+	}
+	if err != nil {
+		p.end()
+		return err
+	}
+	p.summary()
+	if e.output == asJSON && name != "-" {
+		return e.print(cmd.OutOrStdout(), p.outcome(), nil)
+	}
+	return nil
+}
+
+// stateKind applies --kind.
+func (e *export) stateKind() error {
+	switch {
+	case e.stated == "txn":
+		e.kind, e.txn = registration.TxnData, true
+	case e.stated == "raw" && e.txn:
+		return errors.New("--kind raw contradicts --txn")
+	case e.stated == "raw":
+		e.kind = registration.RawData
+	case e.stated != "":
+		return errors.Errorf("--kind is %q; it must be raw or txn", e.stated)
+	}
+	return nil
+}
+
+// keyRange parses the range of keys.
+func (e *export) keyRange() (r keyRange, err error) {
+	if e.prefix != "" {
+		if e.start != "" || e.end != "" {
+			return r, errors.New("--prefix sets both ends of the range: omit --start and --end")
+		}
+		prefix, err := e.parseFlag("prefix", e.prefix)
+		return prefixRange(prefix), err
+	}
+	if r.start, err = e.parseFlag("start", e.start); err != nil {
+		return r, err
+	}
+	r.end, err = e.parseFlag("end", e.end)
+	return r, err
+}
+
+// copy writes all rows. Its error names the first key that is missing.
+func (e *export) copy(ctx context.Context, data records, r keyRange, w rowfile.Writer, p *progress) error {
+	from := pages{records: data, keyRange: r}
+	for !from.done {
+		at := from.start
+		keys, values, err := e.page(ctx, &from)
+		if err != nil {
+			return errors.Annotatef(err, "stopped after %s, before key '%s'", form.Count(p.rows, "row"),
+				form.Escaped.Show(at))
+		}
+		size := int64(0)
+		for i, key := range keys {
+			if err := w.Write(rowfile.Row{Key: key, Value: values[i]}); err != nil {
+				return errors.Annotatef(err, "stopped after %s, at key '%s'", form.Count(p.rows+int64(i), "row"),
+					form.Escaped.Show(key))
+			}
+			size += int64(len(key) + len(values[i]))
+		}
+		if err := w.Flush(); err != nil {
+			return errors.Annotatef(err, "stopped after %s", form.Count(p.rows, "row"))
+		}
+		p.add(len(keys), size, p.bytes+size)
+	}
+	return nil
+}
+
+// page reads the next page, with its own timeout. If a page fails, page tries once more with fewer rows,
+// because the page may exceed the largest answer of a store.
+func (e *export) page(ctx context.Context, from *pages) (keys, values [][]byte, err error) {
+	for range 2 {
+		patient, cancel := context.WithTimeout(ctx, e.timeout)
+		keys, values, err = from.next(patient, longestPage)
+		cancel()
+		if err == nil || ctx.Err() != nil {
+			break
+		}
+	}
+	return keys, values, err
+}
+
+// fileFormat determines a file's format from the flag or the name.
+func fileFormat(name string, flag rowfile.Format) (rowfile.Format, error) {
+	if flag != "" {
+		return flag, nil
+	}
+	f, ok := rowfile.FormatOf(name)
+	switch {
+	case ok:
+		return f, nil
+	case name == "-":
+		return "", errors.New("for standard input or output say --format csv or --format ndjson")
+	}
+	return "", errors.Errorf("%s ends in none of .csv, .ndjson and .jsonl; say --format csv or --format ndjson", name)
+}
+
+// replaceFile writes a file under a temporary name beside it, and renames it when it is complete and on disk.
+func replaceFile(name string, write func(w io.Writer) error) error {
+	perm := os.FileMode(0o600)
+	if old, err := os.Stat(name); err == nil {
+		if !old.Mode().IsRegular() {
+			return errors.Errorf("%s is no regular file, and cannot be replaced by one; - writes to standard output", name)
+		}
+		perm = old.Mode().Perm()
+	}
+	begun := false
+	err := files.Replace(name, perm, func(w io.Writer) error {
+		begun = true
+		return write(w)
+	})
+	if !begun {
+		return errors.Annotate(err, "cannot write there")
+	}
+	return errors.Annotatef(err, "%s is as it was", name)
+}

@@ -1,0 +1,258 @@
+package ctl
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"sync/atomic"
+
+	"github.com/pingcap/errors"
+	"github.com/spf13/cobra"
+
+	"github.com/shoal-kv/shoal/cli/rowfile"
+	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/kv/config"
+	"github.com/shoal-kv/shoal/kv/raftstore/entry"
+)
+
+// Import reads a file row by row, checks each row against the limits, and writes the rows in batches, one
+// after the other. At any time, all rows before the current batch are written, those of the batch may be, and
+// later ones are not.
+
+// A batch ends at either limit. The client divides it into one request per region and sends these
+// concurrently.
+const (
+	batchRows  = 1024
+	batchBytes = 1 << 20
+)
+
+// imports holds the flags of `kv import`.
+type imports struct {
+	*kv
+	file          rowfile.Options
+	prefix        string // as given on the command line
+	skip          int64
+	dryRun, quiet bool
+	ingest        bool
+	limits        rowLimits
+}
+
+func (k *kv) importCommand() *cobra.Command {
+	i := imports{kv: k, file: rowfile.Options{Plain: form.Text, Delimiter: rowfile.Comma}, limits: defaultRowLimits()}
+	cmd := &cobra.Command{
+		Use:   "import FILE",
+		Short: "Put the rows of a CSV or NDJSON file",
+		Long: `Put the rows of a CSV or NDJSON file, such as "kv export" writes.
+
+FILE ends in .csv, .ndjson or .jsonl, or --format names its format; - is standard
+input. A CSV begins with key,value; a line of NDJSON is {"key":"…","value":"…"}.
+The file says in which form its keys and values are: in the header as
+key:FORM,value:FORM, in each line of NDJSON as "encoding":"FORM". Where it does
+not, --encoding does; without it, they are text byte for byte. (--read-as is for
+arguments only.)
+
+Any other table will do, too, when it has a column id, or when --key-column names
+the column of the keys. The values are in --value-column; several of them, or all others if none is named,
+become one JSON object of strings, such as {"name":"Ann","email":"ann@example.org"}.
+--prefix puts the same beginning before every key. Of two rows with one key the
+later one stays.
+
+Rows are put in batches, in the file's order. With transactions, each batch is
+one; the whole import is not. At the first row that is wrong or cannot be written
+the import stops, and prints which rows are written and which may be. Putting a row
+again does no harm: run the import again, or go on from there with --skip.
+--dry-run reads and checks the whole file and writes nothing. It asks no cluster:
+give it --txn for one with transactions, which have no empty values.
+
+--ingest is many times as fast, for large files whose rows are sorted by their
+keys, byte by byte, as "kv export" writes them (LC_ALL=C sort does it, too). The
+stores make tables of the rows, which become visible part by part. It is not for
+keys that others write at the same time: with transactions, those that are
+already running do not see the conflict. Every store of the keys' regions must
+be up. If the rows of a region fail for two minutes, on a full disk for 15
+seconds, or for --timeout, the import stops.`,
+		Example: `  shoal ctl kv import all.csv
+  shoal ctl kv import all.csv --ingest
+  shoal ctl kv import users.ndjson --dry-run
+  shoal ctl kv import users.csv --key-column id --prefix user/
+  shoal ctl kv import users.csv --key-column id --value-column name,email
+  gunzip < a-m.csv.gz | shoal ctl kv import - --format csv
+  printf 'key,value\nhello,world\n' | shoal ctl kv import - --format csv`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: completeRowFile,
+		RunE:              func(cmd *cobra.Command, args []string) error { return i.run(cmd, args[0]) },
+	}
+	f := cmd.Flags()
+	f.Var(&i.file.Format, "format", "what FILE is: csv or ndjson; by its name if not given")
+	f.Var(&i.file.Delimiter, "delimiter", "what divides the columns of a CSV: comma, semicolon, tab or pipe")
+	f.StringVar(&i.file.KeyColumn, "key-column", "", "`column` of a CSV that is the key")
+	f.StringSliceVar(&i.file.ValueColumns, "value-column", nil, "`columns` of a CSV that are the value")
+	f.StringVar(&i.prefix, "prefix", "", "put this `key` before the key of every row")
+	f.Var(&i.file.Plain, "encoding",
+		"how keys and values are written where the file does not say: escaped, hex, base64 or text")
+	f.Int64Var(&i.skip, "skip", 0, "leave out this `number` of rows at the beginning")
+	f.BoolVar(&i.dryRun, "dry-run", false, "check the file and write nothing")
+	f.BoolVar(&i.ingest, "ingest", false, "load sorted rows as tables, which is much faster")
+	f.BoolVar(&i.quiet, "quiet", false, "show no progress")
+	f.Var(&i.limits.key, "max-key-size", "longest key: the stores' storage.max-key-size")
+	f.Var(&i.limits.row, "max-row-size", "largest key and value together: the stores' raftstore.raft-entry-max-size")
+	return cmd
+}
+
+func (i *imports) run(cmd *cobra.Command, name string) error {
+	prefix, err := i.check(name)
+	if err != nil {
+		return err
+	}
+	src, size, err := openRows(cmd, name)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = src.Close() }() // only reads
+	ctx, stop := i.interruptible(cmd)
+	defer stop()
+	verb, state := "imported", "written"
+	if i.dryRun {
+		verb, state = "checked", "good"
+	}
+	p := newProgress(cmd.ErrOrStderr(), verb, size, i.quiet)
+	counted := &countedReader{r: src}
+	b := batcher{
+		rows: rowfile.NewReader(counted, i.file), prefix: prefix, limits: i.limits, skip: i.skip, timeout: i.timeout,
+		state: state,
+	}
+	b.done = func(rows int, bytes int64) { p.add(rows, bytes, counted.n.Load()) }
+	if i.dryRun {
+		b.limits.txn = i.txn
+		b.put = func(ctx context.Context, _, _ [][]byte) error { return ctx.Err() }
+		err = b.run(ctx)
+	} else {
+		err = i.withKV(ctx, func(data records) error {
+			b.limits.txn, b.put = i.connection.txn != nil, data.putAll
+			if i.ingest {
+				return i.load(ctx, &b, cmd.Flags().Changed("timeout"), p.waiting)
+			}
+			return b.run(ctx)
+		})
+	}
+	if err != nil {
+		p.end()
+		return err
+	}
+	p.summary()
+	if id := b.rows.Guessed(); id != "" {
+		fmt.Fprintf(cmd.ErrOrStderr(), "the keys are those of column %s, and the other columns are the value; "+
+			"--key-column and --value-column choose others\n", id)
+	}
+	if line := b.rows.Foreign(); line > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "line %d is the first that is not UTF-8; such text is taken byte for byte. "+
+			"If that is not meant, save the file as UTF-8 and import it again\n", line)
+	}
+	if i.output == asJSON {
+		o := p.outcome()
+		o.Skipped, o.DryRun = i.skip, i.dryRun
+		return i.print(cmd.OutOrStdout(), o, nil)
+	}
+	return nil
+}
+
+// check completes the flags about the file and parses the prefix.
+func (i *imports) check(name string) (prefix []byte, err error) {
+	if i.file.Format, err = fileFormat(name, i.file.Format); err != nil {
+		return nil, err
+	}
+	if i.file.Format != rowfile.CSV && (i.file.KeyColumn != "" || len(i.file.ValueColumns) > 0) {
+		return nil, errors.New("--key-column and --value-column are for CSV; " +
+			`a line of NDJSON has its key in "key" and its value in "value"`)
+	}
+	if len(i.file.ValueColumns) > 0 && i.file.KeyColumn == "" {
+		return nil, errors.New("--value-column needs --key-column, the column of the keys")
+	}
+	if i.ingest && i.cf != "" {
+		return nil, errors.New("--ingest writes to the default column family: leave --cf out")
+	}
+	if i.skip < 0 {
+		return nil, errors.Errorf("--skip is %d; it must be at least 0", i.skip)
+	}
+	i.file.Limit = i.limits.fileRow()
+	return i.parseFlag("prefix", i.prefix)
+}
+
+// openRows opens a file and returns its size, if it has one.
+func openRows(cmd *cobra.Command, name string) (io.ReadCloser, int64, error) {
+	if name == "-" {
+		return io.NopCloser(cmd.InOrStdin()), 0, nil
+	}
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, 0, errors.Trace(err)
+	}
+	info, err := f.Stat()
+	if err == nil && info.IsDir() {
+		err = errors.Errorf("%s is a directory", name)
+	}
+	if err != nil {
+		_ = f.Close() // only reads
+		return nil, 0, err
+	}
+	size := int64(0)
+	if info.Mode().IsRegular() {
+		size = info.Size()
+	}
+	return f, size, nil
+}
+
+// countedReader counts the bytes that were read.
+type countedReader struct {
+	r io.Reader
+	n atomic.Int64
+}
+
+func (c *countedReader) Read(p []byte) (int, error) {
+	n, err := c.r.Read(p)
+	c.n.Add(int64(n))
+	return n, err
+}
+
+// rowLimits are the sizes above which stores refuse a row. Transactions also refuse empty values.
+type rowLimits struct {
+	key, row size
+	txn      bool
+}
+
+func defaultRowLimits() rowLimits {
+	c := config.Default()
+	return rowLimits{key: size(c.Storage.MaxKeySize), row: size(c.Raftstore.RaftEntryMaxSize)}
+}
+
+// fileRow is the maximum length of a line with a row within the limits: JSON needs up to six bytes for one,
+// and 64 KiB are enough for the rest of the line.
+func (l rowLimits) fileRow() int { return 6*int(l.row) + 64<<10 }
+
+func (l rowLimits) check(r rowfile.Row) error {
+	n, row := size(len(r.Key)), size(entry.OpSize(len(r.Key), len(r.Value)))
+	switch {
+	case n == 0:
+		return errors.New("the key is empty, perhaps by mistake; only client libraries write one")
+	case l.txn && len(r.Value) == 0:
+		return errEmptyValue
+	case n > l.key:
+		return errors.Errorf("the key has %d bytes; the limit is %d (--max-key-size)", n, l.key)
+	case row > l.row:
+		return errors.Errorf("key and value have %d bytes with their lengths; the limit is %d (--max-row-size)", row, l.row)
+	}
+	return nil
+}
+
+// size is config.Size as a flag.
+type size config.Size
+
+// String, Set and Type implement pflag.Value.
+func (s *size) String() string { return config.Size(*s).String() }
+
+// Set accepts the same texts as the configuration.
+func (s *size) Set(text string) error { return (*config.Size)(s).UnmarshalText([]byte(text)) }
+
+// Type is the name of the flag's value in help texts.
+func (s *size) Type() string { return "size" }

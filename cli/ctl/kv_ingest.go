@@ -1,0 +1,87 @@
+package ctl
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/cli/rowfile"
+	"github.com/shoal-kv/shoal/client/bulk"
+	"github.com/shoal-kv/shoal/internal/form"
+)
+
+// loadOnFullDisks is how long a load waits for room. A small disk may be full for some seconds while it
+// flushes.
+const loadOnFullDisks = 15 * time.Second
+
+// load writes the rows of an import as tables (package bulk). The default of --timeout is for small requests,
+// so only a timeout that the user has chosen limits the load of a region's rows.
+func (i *imports) load(ctx context.Context, b *batcher, chosen bool, waiting func(error)) error {
+	opts := bulk.Options{Txn: b.limits.txn, Keyspace: i.keyspace, Progress: b.done, Waiting: waiting}
+	if chosen {
+		opts.Patience = i.timeout
+	} else {
+		opts.FullPatience = loadOnFullDisks
+	}
+	loader, err := bulk.Open(ctx, i.pd, i.files, opts)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = loader.Close() }() // all rows are written, or there is an earlier error
+	rows := sortedRows{b: b}
+	done, err := loader.Load(ctx, rows.next)
+	if err == nil && rows.read < b.skip {
+		return errors.Errorf("the file has %s, and --skip leaves out %d", form.Count(rows.read, "row"), b.skip)
+	}
+	if err == nil {
+		return nil
+	}
+	b.written = b.skip + done.Before
+	return fmt.Errorf("%w; %s, and later ones may be: run again, with --skip %d to go on from there", err, b.progress(),
+		b.written)
+}
+
+// sortedRows returns the rows of a file in strictly ascending order. Of several rows with the same key it
+// returns the last.
+type sortedRows struct {
+	b    *batcher
+	read int64
+	held *bulk.Row // read, but the next one may have the same key
+	end  error
+}
+
+func (s *sortedRows) next() (bulk.Row, error) {
+	for s.end == nil {
+		row, err := s.b.next(s.read)
+		if err != nil {
+			s.end = err
+			break
+		}
+		if s.read++; s.read <= s.b.skip {
+			continue
+		}
+		before := s.held
+		s.held = &bulk.Row{Key: row.Key, Value: row.Value}
+		if before == nil {
+			continue
+		}
+		switch bytes.Compare(row.Key, before.Key) {
+		case 1:
+			return *before, nil
+		case -1:
+			s.end = &rowfile.RowError{Row: int(s.read), Line: s.b.rows.Line(), Err: errors.New(
+				"its key comes before that of the row above, and --ingest needs rows sorted by their keys; " +
+					"sort the file byte by byte, or leave --ingest out")}
+		}
+	}
+	if s.end == io.EOF && s.held != nil {
+		last := *s.held
+		s.held = nil
+		return last, nil
+	}
+	return bulk.Row{}, s.end
+}

@@ -1,0 +1,97 @@
+package ctl
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/errorpb"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/stretchr/testify/require"
+	"github.com/tikv/client-go/v2/oracle"
+	"github.com/tikv/client-go/v2/tikvrpc"
+	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
+
+	"github.com/shoal-kv/shoal/client/rawclient"
+)
+
+// After a timeout, the error contains the reason of the last refusal, unless the request has succeeded since.
+func TestATimeoutNamesTheLastRefusal(t *testing.T) {
+	ctx, cancel := context.WithTimeout(rememberRefusals(t.Context()), 0)
+	defer cancel()
+	o := &options{pd: "a:1"}
+	answer := func(region uint64, refused *errorpb.Error) {
+		send := interceptor.GetRPCInterceptorFromCtx(ctx).Wrap(func(string, *tikvrpc.Request) (*tikvrpc.Response, error) {
+			return &tikvrpc.Response{Resp: &kvrpcpb.RawPutResponse{RegionError: refused}}, nil
+		})
+		_, err := send("b:2", tikvrpc.NewRequest(rawclient.Request, &kvrpcpb.RawPutRequest{}, kvrpcpb.Context{RegionId: region}))
+		require.NoError(t, err)
+	}
+	require.ErrorContains(t, o.explain(ctx, context.DeadlineExceeded), "no answer within")
+	answer(7, &errorpb.Error{Message: "region 7: the disk is full on store 1"})
+	require.ErrorContains(t, undetermined(ctx, context.DeadlineExceeded), "nothing was written")
+	answer(8, nil)
+	require.ErrorContains(t, undetermined(ctx, context.DeadlineExceeded), "the write may have happened or not")
+	require.ErrorContains(t, o.explain(ctx, context.DeadlineExceeded), "the last reason: region 7: the disk is full on store 1")
+	answer(7, nil)
+	require.ErrorContains(t, o.explain(ctx, context.DeadlineExceeded), "no answer within")
+	noteRefusal(ctx, errors.New("store 1: not leader")) // a split
+	require.ErrorContains(t, o.explain(ctx, ctx.Err()), "the last reason: store 1: not leader")
+}
+
+// A lock's age is measured in timestamps, whatever this machine's clock shows. A transaction that was never
+// committed has written nothing.
+func TestALockIsDescribed(t *testing.T) {
+	ctx := rememberRefusals(t.Context())
+	began := time.Date(2099, 1, 1, 0, 0, 0, 0, time.UTC)
+	lock := &kvrpcpb.KeyError{Locked: &kvrpcpb.LockInfo{
+		Key: []byte("k"), PrimaryLock: []byte("p"), LockVersion: oracle.GoTimeToTS(began),
+	}}
+	now := oracle.GoTimeToTS(began.Add(time.Hour))
+	send := func(kind tikvrpc.CmdType, req, res any) {
+		_, err := interceptor.GetRPCInterceptorFromCtx(ctx).Wrap(
+			func(string, *tikvrpc.Request) (*tikvrpc.Response, error) { return &tikvrpc.Response{Resp: res}, nil },
+		)("b:2", tikvrpc.NewRequest(kind, req))
+		require.NoError(t, err)
+	}
+	for _, tc := range []struct {
+		kind     tikvrpc.CmdType
+		req, res any
+	}{
+		{tikvrpc.CmdGet, &kvrpcpb.GetRequest{Version: now}, &kvrpcpb.GetResponse{Error: lock}},
+		{tikvrpc.CmdScan, &kvrpcpb.ScanRequest{Version: now}, &kvrpcpb.ScanResponse{Pairs: []*kvrpcpb.KvPair{{Error: lock}}}},
+		{tikvrpc.CmdPrewrite, &kvrpcpb.PrewriteRequest{StartVersion: now}, &kvrpcpb.PrewriteResponse{
+			Errors: []*kvrpcpb.KeyError{lock},
+		}},
+	} {
+		send(tc.kind, tc.req, tc.res)
+		require.Contains(t, lastRefusal(ctx), "which began 1h ago and has the primary key 'p'")
+	}
+	late := context.DeadlineExceeded
+	ended, cancel := context.WithTimeout(ctx, 0)
+	defer cancel()
+	require.ErrorContains(t, undetermined(ended, late), "nothing was written")
+	send(tikvrpc.CmdCommit, &kvrpcpb.CommitRequest{StartVersion: now}, &kvrpcpb.CommitResponse{})
+	require.ErrorContains(t, undetermined(ended, late), "the write may have happened or not")
+}
+
+// timesOut checks the words of the error with which a command ends at its --timeout; TIMEOUT in them stands
+// for the flag's value. On a busy machine the time can end before the command has come far enough, so it is
+// repeated with more time.
+func timesOut(t *testing.T, in, line string, words ...string) string {
+	t.Helper()
+	for limit := 250 * time.Millisecond; ; limit *= 2 {
+		_, err := runWith(in, append(strings.Fields(line), "--timeout", limit.String())...)
+		require.Error(t, err, line)
+		missing := slices.IndexFunc(words, func(w string) bool {
+			return !strings.Contains(err.Error(), strings.ReplaceAll(w, "TIMEOUT", limit.String()))
+		})
+		if missing < 0 {
+			return err.Error()
+		}
+		require.Less(t, limit, 10*time.Second, "%s: %q is not in %q", line, words[missing], err)
+	}
+}

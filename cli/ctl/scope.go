@@ -1,0 +1,81 @@
+package ctl
+
+import (
+	"context"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/proto/keyspace"
+)
+
+// scope is --keyspace and --txn of a command that works on the whole cluster, where the keys of a keyspace
+// begin with its prefix. The commands of `shoal ctl kv` open a client of the keyspace instead.
+type scope struct {
+	keyspace string
+	txn      bool
+}
+
+const keyspaceFlagHelp = "the `keyspace` of the keys, such as DEFAULT"
+
+// flags adds the flags of a command for both raw keys and transactions.
+func (s *scope) flags(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&s.keyspace, "keyspace", "", keyspaceFlagHelp)
+	cmd.Flags().BoolVar(&s.txn, "txn", false, "with --keyspace: its transactions, not its raw keys")
+}
+
+// decidingFlags is flags for a command that can determine the kind of data in an unused cluster.
+func (s *scope) decidingFlags(cmd *cobra.Command) {
+	s.flags(cmd)
+	cmd.Flags().Lookup("txn").Usage = txnFlagHelp + "; with --keyspace: its transactions"
+}
+
+// txnFlags adds the flag of a command for transactions.
+func (s *scope) txnFlags(cmd *cobra.Command) {
+	s.txn = true
+	cmd.Flags().StringVar(&s.keyspace, "keyspace", "", keyspaceFlagHelp)
+}
+
+// whole returns all keys of the scope. Its start is their prefix. Without a keyspace, both bounds are empty.
+func (s *scope) whole(ctx context.Context, pd *pdapi.Client) (keyRange, error) {
+	if s.keyspace == "" {
+		return keyRange{}, nil
+	}
+	k, err := pd.Keyspace(ctx, s.keyspace)
+	if err != nil {
+		return keyRange{}, err
+	}
+	mode := keyspace.Raw
+	if s.txn {
+		mode = keyspace.Txn
+	}
+	return keyRange{keyspace.Prefix(mode, k.ID), keyspace.Prefix(mode, k.ID+1)}, nil
+}
+
+// wholeIn is whole for a command that has no client of the scheduler.
+func (s *scope) wholeIn(ctx context.Context, o *options) (keyRange, error) {
+	pd, err := o.api()
+	if err != nil {
+		return keyRange{}, err
+	}
+	return s.whole(ctx, pd)
+}
+
+// keys returns users' keys with the scope's prefix.
+func (s *scope) keys(ctx context.Context, pd *pdapi.Client, keys ...[]byte) (prefixed [][]byte, err error) {
+	all, err := s.whole(ctx, pd)
+	for _, key := range keys {
+		prefixed = append(prefixed, slices.Concat(all.start, key))
+	}
+	return prefixed, err
+}
+
+// span returns a range of users' keys with the scope's prefix. An empty end means the end of the scope.
+func (s *scope) span(ctx context.Context, pd *pdapi.Client, r keyRange) (keyRange, error) {
+	all, err := s.whole(ctx, pd)
+	if len(r.end) > 0 {
+		all.end = slices.Concat(all.start, r.end)
+	}
+	return keyRange{slices.Concat(all.start, r.start), all.end}, err
+}

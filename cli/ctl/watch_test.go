@@ -1,0 +1,34 @@
+package ctl
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/watch"
+)
+
+// Under steady writes, each batch has a change above its resolved timestamp.
+func TestWatchPrintsResolvedUnderSteadyWrites(t *testing.T) {
+	var out bytes.Buffer
+	w := &watching{options: &options{output: asJSON}, forms: forms{out: form.Escaped}}
+	p := changePrinter{watching: w, out: &out}
+	printed := func(resolved uint64, changes ...watch.Change) string {
+		out.Reset()
+		require.NoError(t, p.print(watch.Batch{Changes: changes, Resolved: resolved}))
+		return out.String()
+	}
+	require.Contains(t, printed(10, watch.Change{Key: []byte("a"), CommitTS: 15}), `{"resolved":10}`)
+	require.Contains(t, printed(20, watch.Change{Key: []byte("a"), CommitTS: 25}), `{"resolved":20}`)
+	require.Contains(t, printed(30), `{"resolved":30}`)
+	require.Empty(t, printed(40), "nothing has changed")
+	require.Empty(t, printed(40, watch.Change{Key: kvclient.ReceiptKey("ann", "1"), CommitTS: 45}), "a receipt is hidden")
+
+	out.Reset()
+	gap := watch.Gap{Range: watch.Range{Start: []byte("a")}, After: 40, Cause: "a bulk load"}
+	require.NoError(t, p.print(watch.Batch{Gaps: []watch.Gap{gap}, Resolved: 30}))
+	require.JSONEq(t, `{"resolved":50,"gaps":[{"start":"a","end":"","after":40,"cause":"a bulk load"}]}`, printed(50))
+}

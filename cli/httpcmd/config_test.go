@@ -1,0 +1,29 @@
+//go:build e2e
+
+package httpcmd
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestConfiguration(t *testing.T) {
+	parse := func(args ...string) (*Config, error) {
+		cmd := Command()
+		require.NoError(t, cmd.ParseFlags(args))
+		return load("../../etc/shoal/http.toml", cmd.Flags())
+	}
+	c, err := parse("--addr", "127.0.0.1:1", "--cors-origins", "https://a.example,http://b.example:8080")
+	require.NoError(t, err)
+	require.Equal(t, "127.0.0.1:1", c.Addr)
+	require.Equal(t, []string{"https://a.example", "http://b.example:8080"}, c.Security.CORSOrigins)
+	for flag, want := range map[string]string{
+		"--cors-origins=*": "one site", "--cors-origins=https://a.example/": "one site", "--rate-limit=-1": "rate-limit is -1",
+		"--http-cert=none.pem": "http-cert-path", "--pd=here": "must be host:port",
+		"--drain=-1s": "between 0s and 1h", "--drain=2562047h47m16s": "between 0s and 1h",
+	} {
+		_, err := parse(flag)
+		require.ErrorContains(t, err, want)
+	}
+}

@@ -1,0 +1,40 @@
+package playground
+
+import (
+	"fmt"
+	"path/filepath"
+
+	"github.com/shoal-kv/shoal/log"
+	"github.com/shoal-kv/shoal/services/gateway"
+)
+
+// startGateway starts an HTTP gateway in the playground's own process. It returns a command that tries it,
+// and the function that stops it. The cluster is useful without a gateway, so a failure is only reported.
+func (p *playground) startGateway(pd string) (try string, stop func()) {
+	if p.NoHTTP {
+		return "", func() {}
+	}
+	cfg := log.Default()
+	cfg.File.Filename = filepath.Join(p.dir, "gateway.log")
+	logger, err := log.New(cfg)
+	if err != nil {
+		p.printf("there is no HTTP gateway: %v\n", err)
+		return "", func() {}
+	}
+	g, err := gateway.Start(gateway.Options{Addr: p.at(gateway.Port), PD: pd, Files: p.files, Logger: logger.Logger})
+	if err != nil {
+		p.printf("there is no HTTP gateway: %v; `%s http --pd %s --addr HOST:PORT` starts one at another port\n", err,
+			shortName(p.Binary), pd)
+		_ = logger.Close() // it is empty
+		return "", func() {}
+	}
+	certificate := ""
+	if p.files.Enabled() {
+		certificate = `--cacert "$SHOAL_CACERT" --cert "$SHOAL_CERT" --key "$SHOAL_KEY" `
+	}
+	// The command only reads: a write would make the cluster hold transactions, and refuse raw keys.
+	return fmt.Sprintf("       curl %s%s/v1/scan\n", certificate, g.URL()), func() {
+		g.Close()
+		_ = logger.Close() // nothing more will be logged
+	}
+}

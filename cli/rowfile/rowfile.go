@@ -1,0 +1,142 @@
+// Package rowfile (internal) reads and writes the files of `shoal ctl kv export` and `import`. A row is a key
+// with its value, as CSV or NDJSON.
+//
+// Keys and values are any bytes, so a file names the form in which they are written, and reading it back
+// needs no flag: a CSV's header is key:FORM,value:FORM, and each NDJSON line has an "encoding". Files from
+// other programs may not name a form; the caller then passes it to the reader, and for other tables also the
+// columns to use. Reading is strict: if a row would lose or change data, the reader returns an error with the
+// row and the line.
+//
+// Reader and writer hold one row at a time; the caller sets the maximum size of a row.
+package rowfile
+
+import (
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+
+	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/internal/form"
+)
+
+// Row is one key with its value.
+type Row struct{ Key, Value []byte }
+
+// Format is a file format.
+type Format string
+
+const (
+	// CSV is RFC 4180 with a header.
+	CSV Format = "csv"
+	// NDJSON is one JSON object per line.
+	NDJSON Format = "ndjson"
+)
+
+// Formats are the possible values of a flag that takes a format.
+var Formats = []string{string(CSV), string(NDJSON)}
+
+// Extensions are the endings of file names, without the dot, that FormatOf knows.
+var Extensions = []string{"csv", "ndjson", "jsonl"}
+
+// String implements pflag.Value, as do Set and Type.
+func (f *Format) String() string { return string(*f) }
+
+// Set refuses unknown formats.
+func (f *Format) Set(name string) error {
+	switch Format(name) {
+	case CSV, NDJSON:
+		*f = Format(name)
+		return nil
+	}
+	return errors.New("it must be csv or ndjson")
+}
+
+// Type is the name of the flag's value in help texts.
+func (f *Format) Type() string { return "format" }
+
+// FormatOf returns a file's format by its name; ok is false if the extension is unknown.
+func FormatOf(name string) (f Format, ok bool) {
+	switch strings.ToLower(filepath.Ext(name)) {
+	case ".csv":
+		return CSV, true
+	case ".ndjson", ".jsonl":
+		return NDJSON, true
+	}
+	return "", false
+}
+
+// Writer writes rows. It buffers them until Flush.
+type Writer interface {
+	Write(Row) error
+	Flush() error
+}
+
+// NewWriter begins a file.
+func NewWriter(w io.Writer, f Format, encoding form.Form) (Writer, error) {
+	if f == CSV {
+		return newCSVWriter(w, encoding)
+	}
+	return newNDJSONWriter(w, encoding), nil
+}
+
+// Reader reads rows. Next returns io.EOF after the last row, and a *RowError for a wrong row; after an error
+// there are no more rows. The caller owns the row's bytes. Line is the line on which the last row began,
+// counted from 1. Foreign is the line of the first row that was read byte for byte although it is not UTF-8,
+// and 0 if there is none: the file may be in a code page that the user did not expect. Guessed is the column
+// of a CSV that was taken for the keys although neither the file nor the caller says so; empty if there is
+// none.
+type Reader interface {
+	Next() (Row, error)
+	Line() int
+	Foreign() int
+	Guessed() string
+}
+
+// Options describe what a file does not say itself.
+type Options struct {
+	Format Format
+	// Plain is the form of keys and values if the file names none.
+	Plain form.Form
+	// Limit is the maximum length of a row in the file, in bytes.
+	Limit int
+
+	// The other options are for CSV. Delimiter is Comma if 0.
+	Delimiter Delimiter
+	// KeyColumn and ValueColumns name columns of any table. Several value columns become one JSON object;
+	// without ValueColumns, all columns except the key column do. Without a KeyColumn the table must have the
+	// columns key and value, or a column id, which is then the key.
+	KeyColumn    string
+	ValueColumns []string
+}
+
+// NewReader reads a file, which may be UTF-16 and may begin with a byte-order mark.
+func NewReader(r io.Reader, opts Options) Reader {
+	if opts.Format == CSV {
+		return newCSVReader(r, opts)
+	}
+	return newNDJSONReader(r, opts.Plain, opts.Limit)
+}
+
+// RowError describes what is wrong with a row.
+type RowError struct {
+	// Row counts from 1; 0 is a CSV's header. Line is the line of the file on which the row begins.
+	Row, Line int
+	Err       error
+}
+
+func (e *RowError) Error() string {
+	if e.Row == 0 {
+		return fmt.Sprintf("header (line %d): %v", e.Line, e.Err)
+	}
+	return fmt.Sprintf("row %d (line %d): %v", e.Row, e.Line, e.Err)
+}
+
+// Unwrap returns the cause.
+func (e *RowError) Unwrap() error { return e.Err }
+
+// tooLong is the error for a row above the size limit.
+func tooLong(limit int) error {
+	return errors.Errorf("it is longer than %d bytes, which no key and value within the limits need; a closing quote may be missing", limit)
+}

@@ -1,0 +1,142 @@
+//go:build e2e
+
+package kvclient_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/pingcap/kvproto/pkg/errorpb"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/stretchr/testify/require"
+	"github.com/tikv/client-go/v2/tikv"
+	"github.com/tikv/client-go/v2/tikvrpc"
+
+	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/kv/config"
+	"github.com/shoal-kv/shoal/local"
+	"github.com/shoal-kv/shoal/shoaltest"
+)
+
+// lossy loses the first request of some kinds, or its answer.
+type lossy struct {
+	tikv.Client
+	// arrives has the kinds, and whether the store gets the request.
+	arrives map[tikvrpc.CmdType]bool
+}
+
+func (l *lossy) SendRequest(ctx context.Context, addr string, req *tikvrpc.Request, timeout time.Duration,
+) (*tikvrpc.Response, error) {
+	arrives, lost := l.arrives[req.Type]
+	if !lost {
+		return l.Client.SendRequest(ctx, addr, req, timeout)
+	}
+	delete(l.arrives, req.Type)
+	if arrives {
+		_, _ = l.Client.SendRequest(ctx, addr, req, timeout)
+	}
+	if req.Type == tikvrpc.CmdRawCompareAndSwap { // TiKV's client then sends it again
+		unknown := &errorpb.Error{StaleCommand: &errorpb.StaleCommand{}}
+		return &tikvrpc.Response{Resp: &kvrpcpb.RawCASResponse{RegionError: unknown}}, nil
+	}
+	return nil, context.Canceled // TiKV's client then gives up
+}
+
+func open(t *testing.T, c *shoaltest.Cluster, raw bool) (*kvclient.Client, *lossy) {
+	client, err := kvclient.Open(t.Context(), kvclient.Options{PD: c.PD(), Raw: raw})
+	require.NoError(t, err)
+	t.Cleanup(func() { client.Close(context.Background()) })
+	l := new(lossy)
+	client.Intercept(func(stores tikv.Client) tikv.Client {
+		l.Client = stores
+		return l
+	})
+	return client, l
+}
+
+func increment(key string) *kvclient.Request {
+	return &kvclient.Request{Ops: []kvclient.Op{{Kind: kvclient.Add, Key: []byte(key), By: 1}}}
+}
+
+func read(t *testing.T, client *kvclient.Client, key string) kvclient.Row {
+	res, err := client.Apply(t.Context(), &kvclient.Request{Ops: []kvclient.Op{{Kind: kvclient.Get, Key: []byte(key)}}})
+	require.NoError(t, err)
+	return res.Rows[0]
+}
+
+func TestACommitWithoutAnAnswerIsAppliedOnce(t *testing.T) {
+	c := shoaltest.Start(t, shoaltest.Stores(1), shoaltest.HTTP())
+	client, l := open(t, c, false)
+	for name, arrives := range map[string]bool{"committed": true, "lost": false} {
+		l.arrives = map[tikvrpc.CmdType]bool{tikvrpc.CmdPrewrite: arrives}
+		res, err := client.Apply(t.Context(), increment(name))
+		require.NoError(t, err)
+		require.Empty(t, l.arrives)
+		require.Equal(t, "1", string(res.Rows[0].Value))
+		require.Equal(t, res.Rows[0], read(t, client, name))
+	}
+
+	r := increment("unknown")
+	r.Receipt = kvclient.ReceiptKey("ann", "1")
+	l.arrives = map[tikvrpc.CmdType]bool{tikvrpc.CmdPrewrite: true, tikvrpc.CmdCleanup: false}
+	_, err := client.Apply(t.Context(), r)
+	require.Equal(t, kvclient.Undetermined, kvclient.CodeOf(err))
+	for _, step := range []struct {
+		keep time.Duration
+		sum  string
+	}{{time.Hour, "1"}, {0, "2"}} {
+		require.NoError(t, client.DeleteReceipts(t.Context(), step.keep))
+		res, err := client.Apply(t.Context(), r)
+		require.NoError(t, err)
+		require.Equal(t, step.sum, string(res.Rows[0].Value))
+	}
+
+	res, err := http.Get(c.HTTP() + "/v1/keys/unknown")
+	require.NoError(t, err)
+	defer res.Body.Close()
+	value, err := io.ReadAll(res.Body)
+	require.NoError(t, err)
+	require.Equal(t, "2", string(value))
+}
+
+func TestASwapWithoutAnAnswerIsUndetermined(t *testing.T) {
+	client, l := open(t, shoaltest.Start(t, shoaltest.Stores(1)), true)
+	l.arrives = map[tikvrpc.CmdType]bool{tikvrpc.CmdRawCompareAndSwap: true}
+	_, err := client.Apply(t.Context(), increment("n"))
+	require.Equal(t, kvclient.Undetermined, kvclient.CodeOf(err))
+	require.Equal(t, "1", string(read(t, client, "n").Value))
+
+	l.arrives = map[tikvrpc.CmdType]bool{tikvrpc.CmdRawPut: true}
+	_, err = client.Apply(t.Context(), &kvclient.Request{Ops: []kvclient.Op{{Kind: kvclient.Put, Key: []byte("n")}}})
+	require.Equal(t, kvclient.Undetermined, kvclient.CodeOf(err))
+}
+
+func TestAScanTakesSmallerStepsIfAStoreRefusesOne(t *testing.T) {
+	for _, raw := range []bool{false, true} {
+		t.Run(fmt.Sprint("raw=", raw), func(t *testing.T) {
+			client, _ := open(t, shoaltest.Start(t, shoaltest.Stores(1), func(o *local.Options) {
+				o.Config = config.NewTestConfig()
+				o.Config.Server.MaxScanRows = 10
+			}), raw)
+			for i := range 30 {
+				_, err := client.Apply(t.Context(), increment(fmt.Sprint(i)))
+				require.NoError(t, err)
+			}
+			s, err := client.Snapshot(t.Context(), kvclient.Level{})
+			require.NoError(t, err)
+			rows, more, err := client.Page(t.Context(), s, kvclient.Scan{}, 100)
+			require.NoError(t, err)
+			require.Len(t, rows, 30)
+			require.False(t, more)
+
+			full, admitted := kvclient.Errorf(kvclient.Busy, "no memory"), 0
+			_, _, err = client.Page(t.Context(), s, kvclient.Scan{Admit: func(int) error { admitted++; return full }}, 100)
+			require.Equal(t, full, err)
+			require.Equal(t, 1, admitted, "a scan without memory ends after its first step")
+		})
+	}
+}

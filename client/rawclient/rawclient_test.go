@@ -1,0 +1,53 @@
+package rawclient
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	textlog "github.com/pingcap/log"
+	"github.com/stretchr/testify/require"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
+	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/rpc"
+)
+
+func TestNoCluster(t *testing.T) {
+	answer := `{"count":0,"stores":[]}`
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_,
+			_ = io.WriteString(w, answer)
+	}))
+	_, err := Open(t.Context(), s.URL, rpc.Files{}, false)
+	require.ErrorContains(t, err, "has no stores; start one with `shoal store --pd "+s.URL+"`")
+	s.Close()
+	_, err = Open(t.Context(), s.URL, rpc.Files{}, false)
+	var unreachable *pdapi.UnreachableError
+	require.ErrorAs(t, err, &unreachable)
+	require.ErrorContains(t, err, "is it running")
+	_, err = Open(t.Context(), "here", rpc.Files{}, false)
+	require.ErrorContains(t, err, "must be host:port")
+}
+
+// TestTheClientDoesNotEndTheProcess checks the case in which another cluster answers than before, which the
+// client logs as fatal.
+func TestTheClientDoesNotEndTheProcess(t *testing.T) {
+	for _, verbose := range []bool{false, true} {
+		require.NoError(t, setClientLog(verbose))
+		textlog.L().Fatal("critical error")
+	}
+}
+
+func TestTheClientOfEtcdIsSilent(t *testing.T) {
+	t.Setenv(etcdLogLevel, "")
+	require.NoError(t, setClientLog(false))
+	s := httptest.NewServer(http.NotFoundHandler())
+	defer s.Close()
+	etcd, err := clientv3.New(clientv3.Config{Endpoints: []string{s.URL}}) // without a logger, as in client-go
+	require.NoError(t, err)
+	defer etcd.Close()
+	require.False(t, etcd.GetLogger().Core().Enabled(zap.ErrorLevel))
+}

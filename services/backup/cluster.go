@@ -1,0 +1,393 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	stderrors "errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pingcap/errors"
+	brpb "github.com/pingcap/kvproto/pkg/brpb"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/metapb"
+	"github.com/tikv/client-go/v2/txnkv"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
+	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/services/backup/storage"
+)
+
+// Address is how clients reach a cluster.
+type Address struct {
+	// PD has the addresses of the schedulers, separated by commas.
+	PD    string
+	Files rpc.Files
+	// Verbose shows the log of the client library.
+	Verbose bool
+}
+
+// Cluster is a running cluster.
+type Cluster struct {
+	address Address
+	pd      *pdapi.Client
+	client  *txnkv.Client
+	id      uint64
+
+	mu     sync.Mutex
+	conns  map[uint64]*grpc.ClientConn // by store
+	busy   map[uint64]int              // requests under way, by store
+	stores int
+}
+
+// Connect returns the cluster of these clients. The caller closes them.
+func Connect(ctx context.Context, at Address, pd *pdapi.Client, client *txnkv.Client) (*Cluster, error) {
+	stores, err := pd.Stores(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &Cluster{
+		address: at, pd: pd, client: client, id: client.GetPDClient().GetClusterID(ctx), stores: len(stores),
+		conns: make(map[uint64]*grpc.ClientConn), busy: make(map[uint64]int),
+	}, nil
+}
+
+// otherDataError means that a backup is of another cluster, or of another kind of data.
+type otherDataError struct{ error }
+
+// check returns an otherDataError unless the cluster can continue a backup.
+func (c *Cluster) check(ctx context.Context, m *Manifest) error {
+	if m.Cluster != c.id {
+		return otherDataError{errors.Errorf("the backup in %s is of cluster %d, and this is cluster %d", m.place, m.Cluster, c.id)}
+	}
+	now, err := c.pd.Cluster(ctx)
+	if err == nil && now.Data != m.Data {
+		return otherDataError{errors.Errorf("the backup in %s has %s data, and the cluster now holds %s data: make another backup",
+			m.place, m.Data, now.Data)}
+	}
+	if err != nil || m.Keyspace == "" {
+		return err
+	}
+	name, err := c.deletedKeyspace(ctx, m) // a watcher would follow a later keyspace with the same name
+	if name != "" {
+		return otherDataError{errors.Errorf("keyspace %q was deleted after the backup in %s: make another backup", name, m.place)}
+	}
+	return err
+}
+
+// deletedKeyspace returns the name of a keyspace of a backup that the cluster has deleted or is deleting, or
+// "".
+func (c *Cluster) deletedKeyspace(ctx context.Context, m *Manifest) (string, error) {
+	all, err := c.pd.Keyspaces(ctx)
+	if err != nil {
+		return "", err
+	}
+	kept := make(map[uint32]bool)
+	for _, k := range all {
+		kept[k.ID] = k.State != api.KeyspaceArchived
+	}
+	for _, k := range m.Keyspaces {
+		if !kept[k.ID] {
+			return k.Name, nil
+		}
+	}
+	return "", nil
+}
+
+// hasTTL reports whether the stores keep raw values with their expiry.
+func (c *Cluster) hasTTL(ctx context.Context) (bool, error) {
+	stores, err := c.client.GetPDClient().GetAllStores(ctx)
+	return slices.ContainsFunc(stores, registration.MarkedTTL), err
+}
+
+// Close closes the connections to the stores.
+func (c *Cluster) Close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, conn := range c.conns {
+		_ = conn.Close() // no request is under way
+	}
+	clear(c.conns)
+}
+
+// replica is the replica of a region that serves a request.
+type replica struct {
+	*grpc.ClientConn
+	store  uint64
+	region uint64
+	// request has the context, and the region's share of the keys.
+	request brpb.BackupRequest
+	// leave lets the next part begin. A call that goes on after the store has sent its last row calls it.
+	leave func()
+}
+
+// selects completes the request for rows: raw ones, or those of transactions that have changed after since,
+// as of the timestamp at. held is the cluster's kind of data.
+func (r *replica) selects(held registration.Data, since, at uint64) {
+	q := &r.request
+	mode, _ := keyspace.ModeOf(q.StartKey)
+	switch {
+	case held == registration.RawData:
+		q.IsRawKv = true
+	case held == registration.KeyspaceData && mode == keyspace.Raw:
+		q.IsRawKv, q.Context.ApiVersion = true, keyspace.V2
+	default:
+		q.StartVersion, q.EndVersion = since, at
+	}
+}
+
+// patience is how long the requests for a part may fail before the command gives up, so that a store can
+// restart meanwhile.
+const patience = 2 * time.Minute
+
+// The pause between two attempts.
+const (
+	firstPause   = 50 * time.Millisecond
+	longestPause = 2 * time.Second
+)
+
+// each calls do for all parts of the spans. Each part lies in one region. At most limit calls run at the same
+// time, and as many of them use a store as there are stores. An error of do that is not temporary ends all
+// calls.
+func (c *Cluster) each(ctx context.Context, spans []span, limit int, do func(context.Context, *replica) error) error {
+	boundaries, err := c.boundaries(ctx)
+	if err != nil {
+		return err
+	}
+	group, until := errgroup.WithContext(ctx)
+	turns := make(chan struct{}, max(2, c.stores))
+	group.SetLimit(limit)
+	for _, s := range spans {
+		for _, part := range divide(s, boundaries) {
+			if until.Err() != nil {
+				break
+			}
+			turns <- struct{}{}
+			endTurn := sync.OnceFunc(func() { <-turns })
+			group.Go(func() error {
+				defer endTurn()
+				return c.serve(until, part, endTurn, do)
+			})
+		}
+	}
+	if err := group.Wait(); err != nil {
+		return err
+	}
+	return ctx.Err() // some parts may not have started
+}
+
+// boundaries returns the start keys of all regions except the first, in order.
+func (c *Cluster) boundaries(ctx context.Context) (keys [][]byte, err error) {
+	regions, err := c.pd.Regions(ctx)
+	for _, r := range regions {
+		if len(r.StartKey) > 0 {
+			keys = append(keys, r.StartKey)
+		}
+	}
+	slices.SortFunc(keys, bytes.Compare)
+	return keys, err
+}
+
+// sizeOf estimates the size of the data in spans.
+func (c *Cluster) sizeOf(ctx context.Context, spans []span) (bytes uint64, err error) {
+	regions, err := c.pd.Regions(ctx)
+	for _, r := range regions {
+		if slices.ContainsFunc(spans, func(s span) bool { return s.contains(r.StartKey) }) {
+			bytes += r.Size << 20
+		}
+	}
+	return bytes, err
+}
+
+// divide divides a span at those boundaries that lie in it.
+func divide(s span, boundaries [][]byte) (parts []span) {
+	for _, b := range boundaries {
+		if s.contains(b) && !bytes.Equal(b, s.start) {
+			parts = append(parts, span{s.start, b})
+			s.start = b
+		}
+	}
+	return append(parts, s)
+}
+
+// serve calls do for the regions that now contain a part, one after the other. Regions may have been split or
+// merged since their boundaries were read. endTurn is called when do leaves its replica.
+func (c *Cluster) serve(ctx context.Context, part span, endTurn func(), do func(context.Context, *replica) error,
+) error {
+	failing, wait := time.Time{}, firstPause
+	for attempt := 0; ; attempt++ {
+		end, err := c.attempt(ctx, part, attempt, endTurn, do)
+		switch {
+		case err == nil && bytes.Equal(end, part.end):
+			return nil
+		case err == nil:
+			part.start = end
+			failing, attempt, wait = time.Time{}, -1, firstPause
+			continue
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case !temporary(err):
+			return err
+		case failing.IsZero():
+			failing = time.Now()
+		case time.Since(failing) > patience:
+			return errors.Annotatef(err, "no replica has served a region for %s", patience)
+		}
+		if err := pause(ctx, wait); err != nil {
+			return err
+		}
+		wait = min(2*wait, longestPause)
+	}
+}
+
+// attempt calls do for a replica of the region that contains the beginning of a part. It returns the end of
+// the region or of the part, whichever comes first.
+func (c *Cluster) attempt(ctx context.Context, part span, attempt int, endTurn func(),
+	do func(context.Context, *replica) error,
+) (end []byte, err error) {
+	regions, err := c.pd.RegionsBetween(ctx, part.start, nil, 1)
+	if err != nil {
+		return nil, err
+	}
+	if len(regions) == 0 || bytes.Compare(regions[0].StartKey, part.start) > 0 {
+		return nil, status.Error(codes.Unavailable, "the scheduler knows no region with the keys")
+	}
+	r, last := regions[0], part.end
+	part = part.meet(r.EndKey)
+	peer, err := c.choose(r, attempt)
+	if err != nil {
+		return nil, err
+	}
+	release := sync.OnceFunc(func() { c.release(peer.StoreID) })
+	defer release()
+	conn, err := c.conn(ctx, peer.StoreID)
+	if err != nil {
+		return nil, err
+	}
+	at := &replica{ClientConn: conn, store: peer.StoreID, region: r.ID}
+	at.leave = func() {
+		release()
+		if bytes.Equal(part.end, last) { // else the next region needs the turn
+			endTurn()
+		}
+	}
+	at.request = brpb.BackupRequest{
+		StartKey: part.start, EndKey: part.end,
+		Context: &kvrpcpb.Context{
+			ClusterId: c.id, RegionId: r.ID, Peer: &metapb.Peer{Id: peer.ID, StoreId: peer.StoreID}, ReplicaRead: true,
+			RegionEpoch: &metapb.RegionEpoch{ConfVer: r.Epoch.ConfVer, Version: r.Epoch.Version},
+		},
+	}
+	if err := do(ctx, at); err != nil {
+		var here *fs.PathError
+		var bucket *storage.RequestError
+		if stderrors.As(err, &here) || stderrors.As(err, &bucket) {
+			return nil, err // the place of the backup has failed, not the store
+		}
+		if status.Code(err) == codes.Unavailable {
+			c.drop(peer.StoreID, conn) // the store may have another address now
+		}
+		return nil, errors.Annotatef(err, "store %d", peer.StoreID)
+	}
+	return part.end, nil
+}
+
+// choose returns the replica on the store with the fewest requests. Followers are preferred, because leaders
+// serve the clients; every second attempt goes to the leader.
+func (c *Cluster) choose(r api.Region, attempt int) (api.Peer, error) {
+	if r.Leader == nil || r.Leader.StoreID == 0 {
+		return api.Peer{}, status.Errorf(codes.Unavailable, "region %d has no leader", r.ID)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	chosen := *r.Leader
+	if attempt%2 == 0 {
+		for _, p := range r.Peers {
+			same := func(q api.Peer) bool { return q.ID == p.ID }
+			down := slices.ContainsFunc(r.Down, func(d api.DownPeer) bool { return same(d.Peer) })
+			if p.IsLearner || p.ID == r.Leader.ID || down || slices.ContainsFunc(r.Pending, same) {
+				continue
+			}
+			if chosen.ID == r.Leader.ID || c.busy[p.StoreID] < c.busy[chosen.StoreID] {
+				chosen = p
+			}
+		}
+	}
+	c.busy[chosen.StoreID]++
+	return chosen, nil
+}
+
+func (c *Cluster) release(store uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.busy[store]--
+}
+
+// conn returns a connection to a store.
+func (c *Cluster) conn(ctx context.Context, id uint64) (*grpc.ClientConn, error) {
+	c.mu.Lock()
+	conn := c.conns[id]
+	c.mu.Unlock()
+	if conn != nil {
+		return conn, nil
+	}
+	store, err := c.pd.Store(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	if conn, err = rpc.Dial(store.Store.Address, c.pd.Security()); err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if other := c.conns[id]; other != nil {
+		_ = conn.Close() // it is unused
+		return other, nil
+	}
+	c.conns[id] = conn
+	return conn, nil
+}
+
+// drop closes a connection and forgets it, unless other requests use it.
+func (c *Cluster) drop(id uint64, conn *grpc.ClientConn) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.conns[id] == conn && c.busy[id] <= 1 {
+		delete(c.conns, id)
+		_ = conn.Close() // no other request is under way
+	}
+}
+
+// temporary reports whether another attempt may succeed, perhaps at another replica.
+func temporary(err error) bool {
+	var unreachable *pdapi.UnreachableError
+	var corrupt *snapfile.CorruptError // damaged during the transfer: the content of the files was verified
+	if stderrors.As(err, &unreachable) || stderrors.As(err, &corrupt) {
+		return true
+	}
+	switch statusOf(err).Code() {
+	case codes.Unavailable, codes.ResourceExhausted, codes.DeadlineExceeded, codes.Canceled, codes.Internal:
+		return true
+	}
+	return false
+}
+
+// statusOf returns the status in an error's chain.
+func statusOf(err error) *status.Status {
+	var s interface{ GRPCStatus() *status.Status }
+	if stderrors.As(err, &s) {
+		return s.GRPCStatus()
+	}
+	return status.New(codes.Unknown, fmt.Sprint(err))
+}

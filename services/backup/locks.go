@@ -1,0 +1,64 @@
+package backup
+
+import (
+	"context"
+	"time"
+
+	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/client/barrier"
+	"github.com/shoal-kv/shoal/client/locks"
+	"github.com/shoal-kv/shoal/proto/gc"
+)
+
+// A backup of transactions reads at one timestamp. Stores send only commit records, so the backup first
+// searches all regions for locks of transactions that began at or before that timestamp. Like any read, the
+// search makes the stores choose later commit timestamps. So for each lock that it finds there are two cases:
+// the transaction has committed at or before the timestamp, and its locks become commit records before
+// anything is read; or it can only commit later.
+
+// settle returns when the data at a timestamp can no longer change, and all transactions that committed at or
+// before it have their commit records. It looks at the keys in a range; they are not in memcomparable form.
+func (c *Cluster) settle(ctx context.Context, keys span, at uint64) error {
+	for {
+		now, err := c.client.GetTimestamp(ctx)
+		if err != nil {
+			return err
+		}
+		sweep, undecided := gc.NewReaderSweep(at, now, keys.start, keys.end), false
+		if err := locks.Sweep(ctx, c.client, sweep); err != nil {
+			return errors.Annotate(err, "the locks of transactions cannot be resolved")
+		}
+		if keys.start, keys.end, undecided = sweep.Undecided(); !undecided {
+			return nil
+		}
+		if err := pause(ctx, lockPause); err != nil {
+			return err
+		}
+	}
+}
+
+// lockPause is the pause before the locks of undecided transactions are read again.
+const lockPause = 50 * time.Millisecond
+
+func pause(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(d):
+		return nil
+	}
+}
+
+// endHold removes a barrier.
+func (c *Cluster) endHold(ctx context.Context, name string) error {
+	for began, wait := time.Now(), firstPause; ; wait = min(2*wait, longestPause) {
+		err := barrier.Set(ctx, c.client.GetPDClient(), name, 0, 0)
+		if err == nil || time.Since(began) > patience {
+			return err
+		}
+		if err := pause(ctx, wait); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,172 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/tikv/client-go/v2/rawkv"
+	"github.com/tikv/client-go/v2/tikvrpc"
+	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
+	"github.com/tikv/client-go/v2/txnkv"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/rpc"
+)
+
+// A batch of ordinary writes ends at either limit. Several batches are written at the same time.
+const (
+	batchRows  = 1024
+	batchBytes = 1 << 20
+	batches    = 8
+)
+
+// batch has copies of rows.
+type batch struct {
+	keys, values [][]byte // a nil value deletes the key
+	ttls         []uint64
+	bytes        int
+}
+
+func (b *batch) add(r Row) {
+	value := []byte(nil)
+	if !r.Delete {
+		value = append([]byte{}, r.Value...)
+	}
+	b.keys, b.values, b.ttls = append(b.keys, bytes.Clone(r.Key)), append(b.values, value), append(b.ttls, r.TTL)
+	b.bytes += len(r.Key) + len(value)
+}
+
+// inHalves writes the batch, in parts if the stores refuse its size.
+func (b *batch) inHalves(write func(*batch) error) error {
+	return rawclient.InHalves(0, len(b.keys), func(from, to int) error {
+		part := &batch{keys: b.keys[from:to], values: b.values[from:to]}
+		if b.ttls != nil {
+			part.ttls = b.ttls[from:to]
+		}
+		return write(part)
+	})
+}
+
+// Puts loads rows by ordinary writes, which every cluster accepts. It opens a client for each part.
+func Puts(pd string, files rpc.Files, verbose bool) Load {
+	return func(ctx context.Context, p Part) error {
+		if p.Data == registration.TxnData {
+			client, err := rawclient.OpenTxnIn(ctx, p.Keyspace, pd, files, verbose)
+			if err != nil {
+				return err
+			}
+			defer client.Close()
+			return inBatches(ctx, p, func(ctx context.Context, b *batch) error { return commit(ctx, client, b) })
+		}
+		client, err := rawclient.OpenIn(ctx, p.Keyspace, pd, files, verbose)
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		return inBatches(ctx, p, func(ctx context.Context, b *batch) error {
+			return client.BatchPutWithTTL(ctx, b.keys, b.values, b.ttls, rawkv.SetColumnFamily(p.CF.String()))
+		})
+	}
+}
+
+// inBatches divides rows into batches.
+func inBatches(ctx context.Context, p Part, write func(context.Context, *batch) error) error {
+	var progress sync.Mutex
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(batches)
+	for ended := false; !ended && ctx.Err() == nil; {
+		b := new(batch)
+		for !ended && len(b.keys) < batchRows && b.bytes < batchBytes {
+			row, err := p.Source()
+			if ended = err == io.EOF; ended {
+				break
+			}
+			if err != nil {
+				_ = group.Wait() // the error of reading is the cause
+				return err
+			}
+			b.add(row)
+		}
+		if len(b.keys) == 0 {
+			break
+		}
+		group.Go(func() error {
+			if err := b.inHalves(func(part *batch) error { return write(ctx, part) }); err != nil {
+				return err
+			}
+			progress.Lock()
+			defer progress.Unlock()
+			p.Progress(uint64(len(b.keys)), uint64(b.bytes))
+			return nil
+		})
+	}
+	return group.Wait()
+}
+
+// commitAgain writes a batch, also after errors for some time: writing it twice does no harm.
+func commitAgain(ctx context.Context, client *txnkv.Client, b *batch) error {
+	begun := time.Now()
+	for {
+		err := commit(ctx, client, b)
+		if err == nil || ctx.Err() != nil || rawclient.ExceedsLimit(err) || time.Since(begun) > patience {
+			return err
+		}
+		if err := pause(ctx, longestPause); err != nil {
+			return err
+		}
+	}
+}
+
+// commit writes a batch in a transaction, as soon as the rates of its keyspace allow that.
+func commit(ctx context.Context, client *txnkv.Client, b *batch) error {
+	return rawclient.AtRate(ctx, func(ctx context.Context) error { return commitOnce(ctx, client, b) })
+}
+
+func commitOnce(ctx context.Context, client *txnkv.Client, b *batch) error {
+	txn, err := client.Begin()
+	if err != nil {
+		return err
+	}
+	// A lock is larger than a commit record, so a row that a client has committed in one phase may fit only so.
+	txn.SetEnable1PC(len(b.keys) == 1)
+	empty := []byte(rand.Text())
+	txn.SetRPCInterceptor(emptyValues(empty))
+	for i, key := range b.keys {
+		switch value := b.values[i]; {
+		case value == nil:
+			err = txn.Delete(key)
+		case len(value) == 0:
+			err = txn.Set(key, empty)
+		default:
+			err = txn.Set(key, value)
+		}
+		if err != nil {
+			_ = txn.Rollback() // nothing was sent yet
+			return err
+		}
+	}
+	return txn.Commit(ctx)
+}
+
+// emptyValues returns an interceptor that sends an empty value in place of a placeholder. Stores commit empty
+// values of other clients, and client-go refuses to buffer one.
+func emptyValues(placeholder []byte) interceptor.RPCInterceptor {
+	return interceptor.NewRPCInterceptor("empty values", func(next interceptor.RPCInterceptorFunc) interceptor.RPCInterceptorFunc {
+		return func(target string, req *tikvrpc.Request) (*tikvrpc.Response, error) {
+			if req.Type == tikvrpc.CmdPrewrite {
+				for _, m := range req.Prewrite().Mutations {
+					if bytes.Equal(m.Value, placeholder) {
+						m.Value = nil
+					}
+				}
+			}
+			return next(target, req)
+		}
+	})
+}

@@ -1,0 +1,170 @@
+package gateway
+
+import (
+	stderrors "errors"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/proto/access"
+	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/scheduler/api"
+)
+
+// The gateway's certificate may do everything, and the stores see only that one. So this file is all that
+// stands between a caller and the keys of others.
+
+// authenticate returns the name of a request's sender, in a cluster with TLS. If the request has a token,
+// only the token counts: the certificate may be that of a load balancer.
+func (s *state) authenticate(r *http.Request, now time.Time) (name string, err error) {
+	if header, ok := r.Header["Authorization"]; ok {
+		scheme, secret, _ := strings.Cut(header[0], " ")
+		token, known := s.tokens[api.TokenHash(strings.TrimSpace(secret))]
+		if len(header) > 1 || !strings.EqualFold(scheme, "Bearer") || !known || token.Expired(now) {
+			return "", outdated{kvclient.Errorf(kvclient.Unauthenticated,
+				"the bearer token is unknown, expired or revoked: `shoal ctl access token create` makes a new one")}
+		}
+		name = token.Name
+	} else if name, err = rpc.ClientName(r.TLS, s.NameKinds, s.revoked, now); err != nil {
+		return "", kvclient.Errorf(kvclient.Unauthenticated,
+			"send a token (Authorization: Bearer …), or a client certificate with a name: %v", err)
+	}
+	if len(s.AllowedNames) > 0 && !slices.Contains(s.AllowedNames, name) {
+		return "", kvclient.Errorf(kvclient.Denied, "the name %q is not among the allowed ones (cert-allowed-cn)", name)
+	}
+	return name, nil
+}
+
+// need is what a request does with keys.
+type need struct {
+	write bool
+	keys  [][]byte
+	// scans is the range that the request reads, or nil.
+	scans *keyrange.Range
+}
+
+// check returns an *access.DeniedError unless the grants of a name allow what it needs. It asks package
+// access the same questions as a store does for a TiKV client.
+func (s *state) check(name string, in space, n need) error {
+	if s.rules == nil || slices.Contains(s.Members, name) {
+		return nil
+	}
+	rights := s.rules.Of(name)
+	use := access.Use{Write: n.write, Raw: in.raw, V2: in.keyspace != "", OmitsKeyspaces: in.keyspace == ""}
+	var prefix, end []byte
+	if use.V2 {
+		mode := keyspace.Txn
+		if in.raw {
+			mode = keyspace.Raw
+		}
+		prefix, end = keyspace.Prefix(mode, in.id), keyspace.Prefix(mode, in.id+1)
+	}
+	for _, key := range n.keys {
+		if err := rights.CheckKey(use, slices.Concat(prefix, key)); err != nil {
+			return err
+		}
+	}
+	if n.scans == nil {
+		return nil
+	}
+	if len(n.scans.End) > 0 {
+		end = slices.Concat(prefix, n.scans.End)
+	}
+	return rights.CheckRange(use, slices.Concat(prefix, n.scans.Start), end)
+}
+
+// authorize returns the space of the call's path, if its caller may do there what it needs.
+func (c *call) authorize(n need) (space, error) {
+	s := c.state
+	in, err := s.space(c.keyspace, c.mode)
+	if err != nil {
+		// A caller without a grant must not learn which keyspaces exist.
+		if s.rules != nil && s.rules.Enforced && !slices.Contains(s.Members, c.name) &&
+			!s.Cluster.Access.Opens(c.name, c.keyspace) {
+			return in, c.judge(&access.DeniedError{Certificate: c.name, May: "open this keyspace"})
+		}
+		return in, err
+	}
+	for _, key := range n.keys {
+		if _, prefixed := keyspace.ModeOf(key); prefixed && in.keyspace == "" && s.hasKeyspaces() {
+			return in, kvclient.Errorf(kvclient.Invalid,
+				"in this cluster, keys that begin with r or x belong to keyspaces: use /v1/keyspaces/NAME/txn")
+		}
+	}
+	return in, c.judge(s.check(c.name, in, n))
+}
+
+// judge logs and counts a request that no grant allows. It returns an error only if grants are enforced.
+func (c *call) judge(err error) error {
+	denied, ok := stderrors.AsType[*access.DeniedError](err)
+	if !ok {
+		return err
+	}
+	enforced := c.state.rules.Enforced
+	if c.gateway.refusals.Note(denied, false, time.Now()) {
+		c.gateway.log.Warn("no grant allows a request", zap.String("name", denied.Certificate),
+			zap.String("may not", denied.May), zap.Bool("refused", enforced))
+	}
+	if !enforced {
+		c.gateway.metrics.audited.Inc()
+		return nil
+	}
+	return outdated{kvclient.Errorf(kvclient.Denied, "permission denied: %q may not %s", c.name, denied.May)}
+}
+
+// open sets the call's client, after it has checked the caller's grants. Feeds need that client too.
+func (c *call) open(n need) error {
+	if c.params.err != nil {
+		return c.params.err
+	}
+	in, err := c.authorize(n)
+	if err != nil {
+		return err
+	}
+	c.gateway.clients.leave(c.client) // that of an earlier attempt
+	c.need = n
+	c.client, err = c.gateway.clients.join(c, func(other *client) bool { return other.space == in },
+		func() *client { return &client{space: in} })
+	return err
+}
+
+// recheck returns an error if a call that waits has lost its right, or if its keys are gone.
+func (c *call) recheck() error {
+	c.state = c.gateway.states.current.Load()
+	if err := c.identify(); err != nil {
+		return err
+	}
+	in, err := c.authorize(c.need)
+	if err == nil && in != c.client.space {
+		return kvclient.Errorf(kvclient.Unavailable, "the cluster holds other keys under this path now: begin again")
+	}
+	return err
+}
+
+// checkOrigin rejects what foreign web pages send, and lets the pages of CORSOrigins read the answer.
+func (g *Gateway) checkOrigin(w http.ResponseWriter, r *http.Request) error {
+	origin := r.Header.Get("Origin")
+	if origin == "" || !slices.Contains(g.options.CORSOrigins, origin) {
+		r.Header.Del("Sec-Fetch-Dest") // the guard allows links, and this port has no pages
+		if err := g.guard(r); err != nil {
+			return kvclient.Errorf(kvclient.Denied, "%v; security.cors-origins lists the sites that may use it", err)
+		}
+		return nil
+	}
+	h := w.Header()
+	h.Set("Access-Control-Allow-Origin", origin)
+	h.Set("Access-Control-Expose-Headers", "ETag, Retry-After, Shoal-Age-Ms, Shoal-Consistency, Shoal-Timestamp, Shoal-TTL")
+	if r.Method == http.MethodOptions {
+		h.Set("Access-Control-Allow-Methods", "GET, HEAD, PUT, DELETE, POST")
+		h.Set("Access-Control-Allow-Headers",
+			"Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, Last-Event-ID")
+		h.Set("Access-Control-Max-Age", "600")
+	}
+	return nil
+}

@@ -1,0 +1,211 @@
+package gateway
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	stderrors "errors"
+	"io"
+	"strconv"
+
+	"github.com/pingcap/errors"
+	strictjson "sigs.k8s.io/json"
+
+	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/form"
+)
+
+const maxBody = 16 << 20
+
+// readBody returns the request's body. It counts the body in the limits before it reads it.
+func (c *call) readBody(limit int) ([]byte, error) {
+	if c.body != nil {
+		return c.body, nil
+	}
+	if encoding := c.r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
+		return nil, kvclient.Errorf(kvclient.Invalid, "the body has a Content-Encoding: send it uncompressed")
+	}
+	if c.r.Header["Content-Range"] != nil { // the part would replace the whole value
+		return nil, kvclient.Errorf(kvclient.Invalid, "the body has a Content-Range, and a value cannot be written in parts: "+
+			"send all of it, without this header")
+	}
+	var body bytes.Buffer
+	// Each step tries to read one byte more than is expected, and so finds the end. A body of unknown length is
+	// expected to be small, and then twice as large.
+	expected := c.r.ContentLength
+	if expected < 0 {
+		expected = 4 << 10
+	}
+	for ; max(expected, int64(body.Len())) <= int64(limit); expected = int64(min(2*body.Len(), limit)) {
+		c.bodySize = int(expected)
+		if err := c.hold(0); err != nil {
+			return nil, err
+		}
+		step := c.bodySize + 1 - body.Len()
+		body.Grow(step + bytes.MinRead)
+		if _, err := io.CopyN(&body, c.r.Body, int64(step)); err == io.EOF {
+			c.body = body.Bytes()
+			return c.body, nil
+		} else if err != nil {
+			return nil, kvclient.Errorf(kvclient.Invalid, "the body is incomplete: %v", err)
+		}
+	}
+	return nil, kvclient.Errorf(kvclient.TooLarge, "the body has more than the limit of %d MiB", limit>>20)
+}
+
+// parseBody returns the checks and operations in a body. encoding is the default for their keys and values.
+func parseBody(body []byte, encoding form.Form) (r *kvclient.Request, err error) {
+	var lists struct {
+		Checks list `json:"checks"`
+		Ops    list `json:"ops"`
+	}
+	r = new(kvclient.Request)
+	body = bytes.TrimPrefix(body, []byte("\ufeff")) // programs on Windows begin UTF-8 with a byte order mark
+	if err = form.CheckJSON(body); err == nil {
+		err = decode(body, &lists)
+	}
+	if err == nil {
+		r.Checks, err = parseEach("checks", lists.Checks, encoding, parseCheck)
+	}
+	if err == nil {
+		r.Ops, err = parseEach("ops", lists.Ops, encoding, parseOp)
+	}
+	if err != nil && kvclient.CodeOf(err) != kvclient.TooLarge {
+		err = kvclient.Errorf(kvclient.Invalid, `the body is not {"checks":[…],"ops":[…]}: %.300s`, err)
+	}
+	return r, err
+}
+
+// decode rejects unknown and repeated fields. encoding/json accepts repeated fields and any case of their
+// names, so it would write other keys than the caller has meant.
+func decode(text []byte, into any) error {
+	strict, err := strictjson.UnmarshalStrict(text, into)
+	if wrong, ok := stderrors.AsType[*json.UnmarshalTypeError](err); ok {
+		return errors.Errorf("%s cannot be a JSON %s; numbers are written in quotes", cmp.Or(wrong.Field, "it"), wrong.Value)
+	}
+	if len(strict) > 0 {
+		return strict[0]
+	}
+	return err
+}
+
+// list has the checks or the operations.
+type list []json.RawMessage
+
+// UnmarshalJSON counts the elements first, which takes no memory: a body can have millions of them.
+func (l *list) UnmarshalJSON(text []byte) error {
+	var counted []struct{}
+	if err := json.Unmarshal(text, &counted); err != nil {
+		return errors.New("checks and ops must be lists of objects")
+	}
+	if len(counted) > kvclient.MaxOps {
+		return kvclient.ErrTooManyOps
+	}
+	return json.Unmarshal(text, (*[]json.RawMessage)(l))
+}
+
+func parseEach[T any](name string, l list, encoding form.Form, parse func([]byte, form.Form) (T, error)) ([]T, error) {
+	var all []T
+	for i, text := range l {
+		element, err := parse(text, encoding)
+		if err != nil {
+			return nil, errors.Annotatef(err, "%s[%d]", name, i)
+		}
+		all = append(all, element)
+	}
+	return all, nil
+}
+
+// nullable is a field for which null, as in the row of an absent key, differs from its omission.
+type nullable struct {
+	given bool
+	text  *string
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (n *nullable) UnmarshalJSON(text []byte) error {
+	n.given = true
+	return json.Unmarshal(text, &n.text)
+}
+
+// element has the fields that checks and operations share.
+type element struct {
+	Key      *string   `json:"key"`
+	Value    nullable  `json:"value"`
+	Encoding form.Form `json:"encoding"`
+}
+
+// bytes returns the key, and the value or nil.
+func (e *element) bytes() (key, value []byte, err error) {
+	if err := e.Encoding.Set(string(e.Encoding)); err != nil {
+		return nil, nil, errors.Annotate(err, "encoding")
+	}
+	if e.Key == nil {
+		return nil, nil, errors.New("key is missing")
+	}
+	if key, err = e.Encoding.Parse(*e.Key); err == nil && e.Value.text != nil {
+		value, err = e.Encoding.Parse(*e.Value.text)
+	}
+	if err != nil {
+		return nil, nil, errors.Errorf("key or value is not in the encoding %s", e.Encoding)
+	}
+	return key, value, nil
+}
+
+// parseCheck ignores null beside a condition, because many encoders write it for each field that is not set.
+// Without another condition, a version or value of null means that the key is absent.
+func parseCheck(text []byte, encoding form.Form) (c kvclient.Check, err error) {
+	e := struct {
+		element
+		Version nullable `json:"version"`
+		Exists  *bool    `json:"exists"`
+	}{element: element{Encoding: encoding}}
+	if err := decode(text, &e); err != nil {
+		return c, err
+	}
+	version, value, exists := e.Version.text != nil, e.Value.text != nil, e.Exists != nil
+	if version {
+		c.Version = versionOf(*e.Version.text)
+	}
+	switch {
+	case version && value, exists && (version || value), !exists && !e.Version.given && !e.Value.given:
+		return c, errors.New("a check needs exactly one of version, value and exists")
+	case version && (c.Version == "" || c.Version == "*"): // no key has it, so a loop of retries would never end
+		return c, errors.Errorf("%q is no version: exists checks whether there is a key", c.Version)
+	case version:
+		c.Condition = kvclient.HasVersion
+	case value:
+		c.Condition = kvclient.HasValue
+	case exists && *e.Exists:
+		c.Condition = kvclient.Exists
+	default:
+		c.Condition = kvclient.Absent
+	}
+	c.Key, c.Value, err = e.bytes()
+	return c, err
+}
+
+func parseOp(text []byte, encoding form.Form) (op kvclient.Op, err error) {
+	e := struct {
+		element
+		Op kvclient.Kind `json:"op"`
+		By *string       `json:"by"`
+	}{element: element{Encoding: encoding}}
+	if err := decode(text, &e); err != nil {
+		return op, err
+	}
+	switch op.Kind = e.Op; {
+	case e.Op != kvclient.Get && e.Op != kvclient.Put && e.Op != kvclient.Delete && e.Op != kvclient.Add:
+		return op, errors.Errorf("op is %.100q; it must be get, put, delete or add", e.Op)
+	case (e.Op == kvclient.Put) != (e.Value.text != nil):
+		return op, errors.New("a put needs a value, and no other op has one") // in a get it may be meant as a check
+	case (e.Op == kvclient.Add) != (e.By != nil):
+		return op, errors.New("an add needs by, and no other op has it")
+	case e.Op == kvclient.Add:
+		if op.By, err = strconv.ParseInt(*e.By, 10, 64); err != nil {
+			return op, errors.New("by must be a decimal integer of 64 bits")
+		}
+	}
+	op.Key, op.Value, err = e.bytes()
+	return op, err
+}

@@ -1,0 +1,292 @@
+package gateway
+
+import (
+	"context"
+	_ "embed"
+	"encoding/json"
+	stderrors "errors"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/shoal-kv/shoal/client/kvclient"
+)
+
+// OpenAPI describes the requests and answers.
+//
+//go:embed openapi.json
+var OpenAPI string
+
+// route is a kind of request for keys.
+type route struct {
+	serve func(*call) error
+	// params are the allowed parameters.
+	params []string
+}
+
+// always are the parameters of all routes, and levels those that select a read level.
+const always, levels = " encoding timeout", " consistent stale max_stale at"
+
+// routes has the routes by method and name.
+var routes = map[string]route{
+	"GET keys":    {(*call).getKey, strings.Fields("key wait" + levels + always)},
+	"PUT keys":    {(*call).writeKey, strings.Fields("key ttl" + always)},
+	"DELETE keys": {(*call).writeKey, strings.Fields("key" + always)},
+	"GET scan": {
+		(*call).scan, strings.Fields("prefix start end limit reverse keys_only versions cursor" + levels + always),
+	},
+	"GET count":   {(*call).count, strings.Fields("prefix start end" + levels + always)},
+	"POST atomic": {(*call).post, strings.Fields(always)},
+	"POST batch":  {(*call).post, strings.Fields("ttl" + levels + always)},
+	"GET watch":   {(*call).watch, strings.Fields("key prefix from wait" + always)},
+}
+
+// call is a request in progress.
+type call struct {
+	gateway *Gateway
+	w       *answerWriter
+	r       *http.Request
+	state   *state
+
+	// route is a key of routes, or empty for a request that is not for keys.
+	route string
+	// resource is the name of the route in the path, also if the method is wrong.
+	resource string
+	// keyspace and mode are empty directly below /v1. pathKey is nil unless the path has a key.
+	keyspace, mode string
+	pathKey        []byte
+	params         params
+	timeout        time.Duration
+	// body is nil until it is read. bodySize counts in the limits before that.
+	body     []byte
+	bodySize int
+
+	// name is empty without TLS. caller has usage of the limits.
+	name, caller string
+	usage        usage
+	// need and client are set by open.
+	need   need
+	client *client
+	// cancel ends the last context of limited.
+	cancel context.CancelFunc
+
+	// status is 0 until the answer has begun.
+	status int
+}
+
+// ServeHTTP implements http.Handler.
+func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	g.calls.RLock()
+	defer g.calls.RUnlock()
+	h := w.Header()
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Content-Security-Policy", "sandbox")
+	h.Set("Cache-Control", "no-store, no-transform")
+	began := time.Now()
+	c := &call{gateway: g, w: &answerWriter{ResponseWriter: w}, r: r, state: g.states.current.Load(), cancel: func() {}}
+	defer c.end()
+	if err := c.serve(); err != nil {
+		c.fail(err)
+	}
+	g.metrics.observe(c, time.Since(began))
+}
+
+func (c *call) end() {
+	c.cancel()
+	c.gateway.clients.leave(c.client)
+	_ = c.use(usage{}) // it only releases
+}
+
+func (c *call) serve() error {
+	if err := c.gateway.checkOrigin(c.w, c.r); err != nil {
+		return err
+	}
+	switch {
+	case c.r.Method == http.MethodOptions && c.w.Header().Get("Access-Control-Allow-Origin") != "":
+		c.begin(http.StatusNoContent, "")
+		return nil
+	case c.r.URL.Path == "/health":
+		return c.health()
+	}
+	c.parsePath()
+	if c.route != "" && c.state.Cluster.Data == "" { // another client's first write may have decided it
+		c.state = c.gateway.states.fresh(c.r.Context())
+	}
+	err := c.attempt()
+	// A store refuses a request as unsupported if the cluster's kind of data has just changed.
+	if _, old := stderrors.AsType[outdated](err); (old || kvclient.CodeOf(err) == kvclient.Unsupported) && c.status == 0 {
+		c.state = c.gateway.states.fresh(c.r.Context())
+		err = c.attempt()
+	}
+	return err
+}
+
+func (c *call) health() error {
+	if c.gateway.draining.Err() != nil {
+		return errStopping
+	}
+	if c.state.usable(c.gateway.options.Files.Enabled(), time.Now()) != nil { // the reason is not for strangers
+		return kvclient.Errorf(kvclient.Unavailable, "this gateway cannot read the cluster's state: see its log")
+	}
+	c.begin(http.StatusOK, jsonType)
+	c.write(`{"health":"true"}` + "\n")
+	return nil
+}
+
+var errStopping = kvclient.Errorf(kvclient.Unavailable, "this gateway is stopping: continue at another one")
+
+// parsePath finds the route. It does not use http.ServeMux, which would redirect the key a//b to a/b.
+func (c *call) parsePath() {
+	rest, ok := strings.CutPrefix(c.r.URL.Path, "/v1/")
+	if below, found := strings.CutPrefix(rest, "keyspaces/"); found {
+		c.keyspace, below, _ = strings.Cut(below, "/")
+		c.mode, rest, _ = strings.Cut(below, "/")
+		ok = ok && (c.mode == "txn" || c.mode == "raw")
+	}
+	name, key, hasKey := strings.Cut(rest, "/")
+	if hasKey {
+		c.pathKey = []byte(key)
+	}
+	if ok && (!hasKey || name == "keys") {
+		c.resource, c.route = name, routeOf(c.r.Method, name)
+	}
+}
+
+// routeOf returns a key of routes, or "" if a resource lacks the method. A watch has no HEAD, because it
+// would never end.
+func routeOf(method, resource string) string {
+	if method == http.MethodHead && resource != "watch" {
+		method = http.MethodGet
+	}
+	if route := method + " " + resource; routes[route].serve != nil {
+		return route
+	}
+	return ""
+}
+
+// identify sets the caller's name.
+func (c *call) identify() (err error) {
+	now, secure := time.Now(), c.gateway.options.Files.Enabled()
+	if err := c.state.usable(secure, now); err != nil {
+		return outdated{err}
+	}
+	if secure {
+		c.name, err = c.state.authenticate(c.r, now)
+	}
+	return err
+}
+
+// attempt serves the call with its present state.
+func (c *call) attempt() error {
+	err := c.identify()
+	if c.route == "" && (err == nil || !c.gateway.options.Files.Enabled()) {
+		return c.other()
+	}
+	if err != nil {
+		return err
+	}
+	route := routes[c.route]
+	c.params = parseParams(c.r.URL.RawQuery, route.params)
+	c.timeout = c.params.duration("timeout", 10*time.Second, time.Minute)
+	if err := c.enter(); err != nil {
+		return err
+	}
+	return route.serve(c)
+}
+
+// methods returns the methods that the call's path has.
+func (c *call) methods() []string {
+	if c.r.URL.Path == "/openapi.json" || c.r.URL.Path == "/metrics" {
+		return []string{"GET", "HEAD"}
+	}
+	return slices.DeleteFunc([]string{"GET", "HEAD", "PUT", "DELETE", "POST"}, func(method string) bool {
+		return routeOf(method, c.resource) == ""
+	})
+}
+
+// other serves the requests that are not for keys.
+func (c *call) other() error {
+	switch methods := c.methods(); {
+	case len(methods) == 0:
+		return kvclient.Errorf(kvclient.Invalid, "there is no route %.10s %.100q: below /v1 are keys/KEY, scan, count, watch, "+
+			"and for POST atomic and batch; /openapi.json describes all", c.r.Method, c.r.URL.Path)
+	case !slices.Contains(methods, c.r.Method):
+		allowed := strings.Join(methods, ", ")
+		c.w.Header().Set("Allow", allowed)
+		return kvclient.Errorf(kvclient.WrongMethod, "%.100q has no method %.10s, only %s", c.r.URL.Path, c.r.Method, allowed)
+	case c.r.URL.Path == "/metrics":
+		c.w.extendDeadline()
+		c.status = http.StatusOK
+		c.gateway.metrics.page.ServeHTTP(c.w, c.r)
+	default:
+		c.begin(http.StatusOK, jsonType)
+		c.write(OpenAPI)
+	}
+	return nil
+}
+
+// waits reports whether the call is a stream or a long poll.
+func (c *call) waits() bool { return c.route == "GET watch" || c.params.has("wait") }
+
+// limited returns a context with the call's time limit, for its next step in the cluster. The context ends
+// with the following step, or with the call.
+func (c *call) limited() (ctx context.Context) {
+	c.cancel()
+	ctx, c.cancel = context.WithTimeout(c.r.Context(), c.timeout)
+	return ctx
+}
+
+const jsonType = "application/json"
+
+// begin begins the answer.
+func (c *call) begin(status int, contentType string) {
+	if contentType != "" {
+		c.w.Header().Set("Content-Type", contentType)
+	}
+	c.w.extendDeadline()
+	c.status = status
+	c.w.WriteHeader(status)
+}
+
+// write ignores errors: the client is gone then, and the server ends the request's context.
+func (c *call) write(text string) { _, _ = io.WriteString(c.w, text) }
+
+var statuses = map[kvclient.Code]int{
+	kvclient.Invalid: 400, kvclient.Unsupported: 400, kvclient.Unauthenticated: 401, kvclient.Denied: 403,
+	kvclient.NotFound: 404, kvclient.Conflict: 409, kvclient.NotInteger: 409, kvclient.Overflow: 409,
+	kvclient.TooOld: 410, kvclient.CheckFailed: 412, kvclient.TooLarge: 413, kvclient.KeyReused: 422,
+	kvclient.Busy: 429, kvclient.Unavailable: 503, kvclient.Undetermined: 504, kvclient.Full: 507,
+	kvclient.WrongMethod: 405,
+}
+
+// fail answers with an error. In a stream that has begun, it is the last event.
+func (c *call) fail(err error) {
+	answer := kvclient.AsError(err)
+	text, _ := json.Marshal(answer) // strings and numbers always encode
+	temporary := answer.Code == kvclient.Busy || answer.Code == kvclient.Unavailable
+	if c.status == 0 && temporary && c.serverSentEvents() { // a browser never reconnects after an error status
+		c.beginStream()
+	}
+	if c.status != 0 {
+		id := ""
+		if answer.Code == kvclient.TooOld {
+			id = tooOldID
+		}
+		_ = c.sendEvent(id, func() { c.write(string(text)) }) // the stream ends anyway
+		return
+	}
+	h := c.w.Header()
+	if temporary {
+		h.Set("Retry-After", "1")
+	}
+	if answer.Code == kvclient.Unauthenticated {
+		h.Set("WWW-Authenticate", "Bearer")
+	}
+	if c.body == nil && c.r.ContentLength != 0 && c.r.ProtoMajor == 1 { // else the server waits for the body first
+		h.Set("Connection", "close")
+	}
+	c.begin(statuses[answer.Code], jsonType)
+	c.write(string(text) + "\n")
+}

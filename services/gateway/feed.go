@@ -1,0 +1,257 @@
+package gateway
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"sort"
+	"sync"
+
+	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/watch"
+)
+
+// A feed for each watcher would make the stores send each change 10,000 times. So the watchers of a prefix
+// share one feed, which appends the changes to a log in memory. A watcher is only a position in that log. The
+// feed never waits for a watcher: it drops the oldest changes, and a watcher that is behind them catches up
+// from the stores (advance.go).
+//
+// For transactions, a position is a commit timestamp, so it means the same at every gateway. Raw keys have no
+// timestamps, and their feed numbers its changes.
+
+const (
+	// keptBytes is the size of a log. The changes of the last batch always stay.
+	keptBytes = 16 << 20
+	// maxPending limits the changes above the resolved timestamp.
+	maxPending = 64 << 20
+	// eventBytes is the size after which an event ends, at the next timestamp.
+	eventBytes = 1 << 20
+)
+
+// change is an entry of a log.
+type change struct {
+	position uint64
+	kvclient.Row
+	// text is the row as JSON in the usual encoding, or nil for a large row.
+	text []byte
+}
+
+func (c *change) size() int { return c.Memory() + len(c.text) }
+
+var changeFormat = rowFormat{encoding: form.Text, value: true, version: true}
+
+func newChange(from *watch.Change, raw bool) change {
+	c := change{position: from.CommitTS, Row: kvclient.Row{Key: from.Key}}
+	if !from.Deleted {
+		if c.Value, c.Version = from.Value, kvclient.TxnVersion(from.CommitTS); c.Value == nil {
+			c.Value = []byte{}
+		}
+		if raw {
+			c.Version = kvclient.RawVersion(c.Value)
+		}
+	}
+	if len(c.Key)+len(c.Value) <= freeBytes {
+		var text bytes.Buffer
+		changeFormat.write(&text, &c.Row)
+		c.text = bytes.Clone(text.Bytes())
+	}
+	return c
+}
+
+// view is the state of a feed at one moment. Watchers read it without a lock: entries of a log never change.
+type view struct {
+	// log has all changes after floor, up to head, in order.
+	log         []change
+	floor, head uint64
+	// resolved is watch.Batch.Resolved.
+	resolved uint64
+	// done is set when a feed that catches up has ended, and err when a feed has failed.
+	done bool
+	err  error
+	// changed is closed when there is more to do for a watcher than to note a later resolved timestamp.
+	changed chan struct{}
+}
+
+// after returns the part of the log for the next event of a watcher, and the position at its end. It returns
+// no changes if none is for the watcher's keys. Several transactions can have the same commit timestamp, so
+// a watcher that continues from the middle of one timestamp would miss the rest.
+func (v *view) after(at uint64, keys keyrange.Range) (changes []change, end uint64) {
+	rest := v.log[sort.Search(len(v.log), func(i int) bool { return v.log[i].position > at }):]
+	size := 0
+	for i := range rest {
+		if size >= eventBytes && rest[i].position != rest[i-1].position {
+			return rest[:i], rest[i-1].position
+		}
+		if keys.Contains(rest[i].Key) {
+			size += rest[i].Memory()
+		}
+	}
+	if size == 0 {
+		rest = nil
+	}
+	return rest, max(at, v.head)
+}
+
+// feed has the recent changes of the keys with a prefix.
+type feed struct {
+	name feedName
+	// until is 0, except in a feed that catches up: it has the changes after from, and ends near until.
+	from, until uint64
+	membership
+	// accounted is the feed's memory, guarded by the pool's mu.
+	accounted int
+
+	// Only the feed's goroutine uses these. pending are the changes of transactions above resolved.
+	pending                []change
+	pendingBytes, logBytes int
+
+	mu  sync.Mutex
+	now view
+	// waiters are the long polls for single keys.
+	waiters map[string][]chan struct{}
+}
+
+func newFeed(name feedName, from, until uint64) *feed {
+	return &feed{
+		name: name, from: from, until: until, waiters: make(map[string][]chan struct{}),
+		now: view{floor: from, head: from, changed: make(chan struct{})},
+	}
+}
+
+func (f *feed) failure() error { return f.view().err }
+
+func (f *feed) view() view {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.now
+}
+
+// publish replaces the view. With wake, it wakes the watchers.
+func (f *feed) publish(v view, wake bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if wake {
+		close(v.changed)
+		v.changed = make(chan struct{})
+	}
+	f.now = v
+}
+
+// subscribe signals a channel after each change of a key, and whenever one may have been missed.
+func (f *feed) subscribe(key []byte, ch chan struct{}) (cancel func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.waiters[string(key)] = append(f.waiters[string(key)], ch)
+	return func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		rest := slices.DeleteFunc(f.waiters[string(key)], func(other chan struct{}) bool { return other == ch })
+		if f.waiters[string(key)] = rest; len(rest) == 0 {
+			delete(f.waiters, string(key))
+		}
+	}
+}
+
+// notify signals the subscribers of changed keys, or all subscribers.
+func (f *feed) notify(changes []watch.Change, all bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	wake := func(waiters []chan struct{}) {
+		for _, ch := range waiters {
+			signal(ch)
+		}
+	}
+	for i := range changes {
+		wake(f.waiters[string(changes[i].Key)])
+	}
+	if all {
+		for _, waiters := range f.waiters {
+			wake(waiters)
+		}
+	}
+}
+
+// add adds a batch, and keeps about keep bytes of earlier changes.
+func (f *feed) add(b *watch.Batch, keep int) error {
+	f.name.restrict(b)
+	if len(b.Gaps) > 0 {
+		return kvclient.Errorf(kvclient.TooOld, "keys may have changed without an event, by %s: scan again", b.Gaps[0].Cause)
+	}
+	v := f.view()
+	var ready []change
+	// The batches of raw keys that begin again have present values, which watchers get from their own scans. A
+	// key that is deleted meanwhile has no change at all.
+	restarts := f.name.raw && (len(b.Reset) > 0 || b.Resolved == 0 || v.resolved == 0)
+	switch {
+	case restarts:
+		v.head++
+		v.log, v.floor, f.logBytes = nil, v.head, 0
+	case f.name.raw:
+		for i := range b.Changes {
+			v.head++
+			ready = append(ready, newChange(&b.Changes[i], true))
+			ready[i].position = v.head
+		}
+	default:
+		ready, v.head = f.release(b, v.resolved), b.Resolved
+	}
+	if f.until == 0 {
+		f.trim(&v, keep)
+	}
+	for i := range ready {
+		f.logBytes += ready[i].size()
+	}
+	v.log, v.resolved = append(v.log, ready...), b.Resolved
+	v.done = f.until != 0 && (v.head >= f.until || f.logBytes >= keptBytes)
+	f.publish(v, len(ready) > 0 || restarts && v.resolved > 0 || v.done)
+	f.notify(b.Changes, restarts && v.resolved > 0)
+	if f.pendingBytes > maxPending {
+		return kvclient.Errorf(kvclient.TooOld, "more than %d MiB of changes wait for the resolved timestamp, because the "+
+			"watch is far behind or a transaction is unfinished: scan again", maxPending>>20)
+	}
+	return nil
+}
+
+// release adds the changes of transactions to pending, and returns those up to Resolved in commit order.
+// watch.Options.Sorted would do the same, but hide the other changes from the long polls for single keys.
+func (f *feed) release(b *watch.Batch, before uint64) (ready []change) {
+	for i := range b.Changes {
+		f.pending = append(f.pending, newChange(&b.Changes[i], false))
+		f.pendingBytes += f.pending[len(f.pending)-1].Memory()
+	}
+	if b.Resolved == before {
+		return nil
+	}
+	slices.SortFunc(f.pending, func(a, b change) int {
+		return cmp.Or(cmp.Compare(a.position, b.position), bytes.Compare(a.Key, b.Key))
+	})
+	n := sort.Search(len(f.pending), func(i int) bool { return f.pending[i].position > b.Resolved })
+	ready, f.pending = f.pending[:n], append([]change(nil), f.pending[n:]...)
+	for i := range ready {
+		f.pendingBytes -= ready[i].Memory()
+	}
+	return ready
+}
+
+// trim drops the oldest positions of a log that is too large. It drops a quarter more than it must, because
+// it copies the rest: watchers may still read the old slice.
+func (f *feed) trim(v *view, keep int) {
+	if f.logBytes <= keep {
+		return
+	}
+	n := 0
+	for ; n < len(v.log) && (f.logBytes > keep*3/4 || v.log[n].position == v.floor); n++ {
+		v.floor, f.logBytes = v.log[n].position, f.logBytes-v.log[n].size()
+	}
+	v.log = append([]change(nil), v.log[n:]...)
+}
+
+// fail ends the feed. Watchers still get the changes in its log.
+func (f *feed) fail(err error) {
+	v := f.view()
+	v.err = err
+	f.publish(v, true)
+	f.notify(nil, true)
+}

@@ -1,0 +1,175 @@
+package gateway
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/pingcap/errors"
+	"go.uber.org/zap"
+
+	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/proto/access"
+	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/scheduler/api"
+)
+
+const (
+	// readEvery is how often the gateway reads the cluster's state, and readAtMost how often it does when
+	// requests ask for it.
+	readEvery, readAtMost = 5 * time.Second, 100 * time.Millisecond
+	// trustFor is how long a gateway that reaches no scheduler trusts its grants and tokens.
+	trustFor = 5 * time.Minute
+)
+
+// state is what the gateway knows of the cluster. It is immutable.
+type state struct {
+	api.Gateway
+	rules  *access.Rules        // nil if nothing is checked
+	tokens map[string]api.Token // by hash
+	// revoked are the fingerprints of the revoked keys.
+	revoked []string
+	// read is when the last successful reading began; zero before the first. tried is when the last attempt
+	// began, and err is its error.
+	read, tried time.Time
+	err         error
+	// replaced is closed after the next attempt.
+	replaced chan struct{}
+}
+
+// states reads the state from the schedulers.
+type states struct {
+	pd      *pdapi.Client
+	log     *zap.Logger
+	current atomic.Pointer[state]
+	hurry   chan struct{}
+}
+
+func newStates(pd *pdapi.Client, log *zap.Logger) *states {
+	s := &states{pd: pd, log: log, hurry: make(chan struct{}, 1)}
+	s.current.Store(&state{err: errors.New("no scheduler has answered yet"), replaced: make(chan struct{})})
+	return s
+}
+
+func (s *states) follow(ctx context.Context) {
+	for s.read(ctx); kvclient.Pause(ctx, readAtMost); s.read(ctx) {
+		every := readEvery
+		if s.current.Load().err != nil {
+			every = time.Second
+		}
+		select {
+		case <-s.hurry:
+		case <-time.After(every):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (s *states) read(ctx context.Context) {
+	last, began := s.current.Load(), time.Now()
+	told, err := s.pd.Gateway(ctx)
+	next := *last
+	if err == nil {
+		next = *newState(told, began)
+	}
+	switch {
+	case err != nil && ctx.Err() == nil && (last.err == nil || last.err.Error() != err.Error()):
+		s.log.Warn("the cluster's grants and keyspaces cannot be read", zap.Error(err))
+	case err == nil && last.err != nil:
+		s.log.Info("the cluster's grants and keyspaces are read")
+	}
+	next.tried, next.err, next.replaced = began, err, make(chan struct{})
+	s.current.Store(&next)
+	close(last.replaced)
+}
+
+func newState(told api.Gateway, read time.Time) *state {
+	s := &state{Gateway: told, rules: told.Cluster.AccessRules(), tokens: make(map[string]api.Token), read: read}
+	if table := told.Cluster.Access; table != nil {
+		s.revoked = table.RevokedKeys
+	}
+	for _, t := range told.Tokens {
+		s.tokens[t.Hash] = t
+	}
+	return s
+}
+
+// fresh returns a state that was read after the call, or the current one if the schedulers are slow.
+func (s *states) fresh(ctx context.Context) *state {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	for asked := time.Now(); ; {
+		now := s.current.Load()
+		if now.tried.After(asked) || ctx.Err() != nil {
+			return now
+		}
+		signal(s.hurry)
+		select {
+		case <-now.replaced:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func signal(ch chan<- struct{}) {
+	select {
+	case ch <- struct{}{}:
+	default:
+	}
+}
+
+// usable returns an error if the gateway must not serve. Without TLS there are no grants that could have
+// been revoked.
+func (s *state) usable(secure bool, now time.Time) error {
+	if s.read.IsZero() || secure && now.Sub(s.read) > trustFor {
+		return kvclient.Errorf(kvclient.Unavailable, "this gateway cannot read the cluster's state: %v", s.err)
+	}
+	return nil
+}
+
+// hasKeyspaces reports whether keys that begin with r or x belong to keyspaces.
+func (s *state) hasKeyspaces() bool {
+	return s.Cluster.Data == registration.KeyspaceData || s.Cluster.Reserved
+}
+
+// space is a set of keys with one client: the keys of API version 1, or one mode of a keyspace.
+type space struct {
+	keyspace string
+	// id distinguishes a keyspace from a deleted one with the same name.
+	id  uint32
+	raw bool
+}
+
+// space returns the space that a path names. mode is empty without a keyspace.
+func (s *state) space(name, mode string) (space, error) {
+	data := s.Cluster.Data
+	if mode == "" {
+		return space{raw: data == registration.RawData || data == "" && s.TTL}, nil
+	}
+	found := registration.Keyspace{ID: keyspace.Default, Name: keyspace.DefaultName}
+	named := func(k registration.Keyspace) bool { return k.Name == name }
+	if i := slices.IndexFunc(s.Cluster.Keyspaces, named); i >= 0 {
+		found = s.Cluster.Keyspaces[i]
+	}
+	switch {
+	case data != "" && data != registration.KeyspaceData:
+		return space{}, outdated{kvclient.Errorf(kvclient.Unsupported,
+			"this cluster holds %s data and has no keyspaces: use the paths directly below /v1", data)}
+	case found.Name != name:
+		return space{}, outdated{kvclient.Errorf(kvclient.Invalid,
+			"there is no keyspace %.100q: `shoal ctl keyspace list` shows all", name)}
+	case found.Disabled:
+		return space{}, outdated{kvclient.Errorf(kvclient.Denied, "keyspace %q is disabled", name)}
+	}
+	return space{keyspace: name, id: found.ID, raw: mode == "raw"}, nil
+}
+
+// outdated is an error that a newer state may not cause: the caller may have created a token or a keyspace a
+// moment ago. The request has had no effect, and is tried once more with a fresh state.
+type outdated struct{ error }
+
+func (o outdated) Unwrap() error { return o.error }

@@ -1,0 +1,143 @@
+package gateway
+
+import (
+	"context"
+	"mime"
+	"net/http"
+
+	"github.com/shoal-kv/shoal/client/kvclient"
+)
+
+// maxIdempotencyKey limits the length of the header.
+const maxIdempotencyKey = 255
+
+// writeKey serves PUT and DELETE.
+func (c *call) writeKey() error {
+	op := kvclient.Op{Kind: kvclient.Delete, Key: c.key()}
+	r := &kvclient.Request{Checks: c.conditions(op.Key), TTL: c.params.ttl(), Receipt: c.receipt()}
+	err := c.open(need{write: true, keys: [][]byte{op.Key}})
+	if err != nil {
+		return err
+	}
+	if c.r.Method == http.MethodPut {
+		op.Kind = kvclient.Put
+		if op.Value, err = c.readBody(kvclient.MaxBytes); err != nil {
+			return err
+		}
+	}
+	r.Ops = []kvclient.Op{op}
+	res, err := c.apply(r, kvclient.Level{})
+	if err != nil {
+		return err
+	}
+	if op.Kind == kvclient.Put {
+		c.w.Header().Set("ETag", `"`+res.Rows[0].Version+`"`)
+	}
+	c.begin(http.StatusNoContent, "")
+	return nil
+}
+
+// conditions returns the checks of the headers If-Match and If-None-Match.
+func (c *call) conditions(key []byte) []kvclient.Check {
+	switch match, none := c.entityTags("If-Match"), c.entityTags("If-None-Match"); {
+	case len(match)+len(none) == 0:
+	case len(match)+len(none) > 1 || len(none) == 1 && none[0] != "*":
+		c.params.invalid("a write takes either If-Match with one version or *, or If-None-Match: *")
+	case len(none) == 1:
+		return []kvclient.Check{{Key: key, Condition: kvclient.Absent}}
+	case match[0] == "*":
+		return []kvclient.Check{{Key: key, Condition: kvclient.Exists}}
+	default:
+		return []kvclient.Check{{Key: key, Condition: kvclient.HasVersion, Version: match[0]}}
+	}
+	return nil
+}
+
+// receipt returns the key of the request's receipt, or nil if it has no Idempotency-Key.
+func (c *call) receipt() []byte {
+	keys := c.r.Header["Idempotency-Key"]
+	if keys == nil {
+		return nil
+	}
+	if len(keys) > 1 || keys[0] == "" || len(keys[0]) > maxIdempotencyKey {
+		c.params.invalid("there must be one Idempotency-Key of 1 to %d bytes, such as a UUID", maxIdempotencyKey)
+	}
+	return kvclient.ReceiptKey(c.name, keys[0])
+}
+
+// apply performs a request. level is for one without writes.
+func (c *call) apply(r *kvclient.Request, level kvclient.Level) (res kvclient.Result, err error) {
+	var ctx context.Context
+	switch {
+	case r.TTL > 0 && c.client.Raw() && !c.expires():
+		err = kvclient.Errorf(kvclient.Unsupported, "a ttl needs raw keys in a keyspace, or stores with storage.enable-ttl")
+	case c.client.Raw() && c.route == "POST atomic":
+		err = kvclient.Errorf(kvclient.Unsupported, "raw keys have no transactions: use If-Match for one key, or /batch")
+	case r.Writes():
+		ctx = c.limited()
+	default:
+		ctx, r.Snapshot, err = c.snapshot(level)
+	}
+	if err != nil {
+		return res, err
+	}
+	r.Admit = c.hold
+	if res, err = c.client.Apply(ctx, r); kvclient.CodeOf(err) == kvclient.Undetermined {
+		c.gateway.metrics.undetermined.Inc()
+	}
+	c.setTimestamp(res.Timestamp)
+	return res, err
+}
+
+// readRequest parses the body of a POST.
+func (c *call) readRequest() (*kvclient.Request, error) {
+	// A form of a foreign page cannot have this type.
+	if kind, _, _ := mime.ParseMediaType(c.r.Header.Get("Content-Type")); kind != jsonType {
+		c.params.invalid("a POST needs the header Content-Type: application/json; curl sets it with --json")
+	}
+	if c.r.Header["If-Match"] != nil || c.r.Header["If-None-Match"] != nil {
+		c.params.invalid("If-Match and If-None-Match are for /keys; /atomic has checks")
+	}
+	receipt, ttl := c.receipt(), c.params.ttl()
+	if c.params.err != nil {
+		return nil, c.params.err
+	}
+	body, err := c.readBody(maxBody)
+	if err != nil {
+		return nil, err
+	}
+	r, err := parseBody(body, c.params.encoding)
+	r.Receipt, r.TTL = receipt, ttl
+	return r, err
+}
+
+// post serves /atomic and /batch.
+func (c *call) post() error {
+	level := c.params.level()
+	r, err := c.readRequest()
+	switch {
+	case err != nil:
+		return err
+	case c.route == "POST atomic": // it takes every request
+	case len(r.Checks) > 0 || r.Has(kvclient.Add) || r.Has(kvclient.Get) && r.Writes() || len(r.Keys()) < len(r.Ops):
+		c.params.invalid("a batch has only gets, or only puts and deletes, and each key once; /atomic takes all others")
+	case r.Writes() && level != (kvclient.Level{}):
+		c.params.invalid("stale and at are for a batch of gets")
+	case r.TTL > 0 && !r.Has(kvclient.Put):
+		c.params.invalid("ttl is for a batch with puts")
+	}
+	if err := c.open(need{write: r.Writes(), keys: r.Keys()}); err != nil {
+		return err
+	}
+	res, err := c.apply(r, level)
+	if err != nil {
+		return err
+	}
+	c.begin(http.StatusOK, jsonType)
+	c.write(`{"results":`)
+	writeList(c.w, len(res.Rows), func(i int) {
+		rowFormat{encoding: c.params.encoding, value: r.Ops[i].Kind != kvclient.Put, version: true}.write(c.w, &res.Rows[i])
+	})
+	c.write(`,"timestamp":` + jsonTimestamp(res.Timestamp) + "}\n")
+	return nil
+}
