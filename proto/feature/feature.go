@@ -49,7 +49,7 @@ type Feature struct {
 }
 
 // Latest is the level that this build registers. Release 0.1.0 registers none, which counts as level 0.
-const Latest uint32 = 7
+const Latest uint32 = 8
 
 // The features, by level.
 var (
@@ -92,13 +92,20 @@ var (
 
 	// Encryption: stores and schedulers encrypt the files and records that contain users' data.
 	Encryption = Feature{Name: "encryption at rest", Level: 7, Closing: true}
+
+	// Leases: keys of transactions can expire. An earlier scheduler would never end a lease, and an earlier
+	// gateway would delete the rows of leases.
+	Leases = Feature{Name: "leases", Level: 8, Closing: true}
+
+	// PrefixFilters: the Bloom filter of a table covers a key without its timestamp.
+	PrefixFilters = Feature{Name: "Bloom filters for transactions", Level: 8, Closing: true}
 )
 
 // All lists the features since release 0.1.0, by level.
 func All() []Feature {
 	return []Feature{
 		DataLevel, StoreMessages, Transactions, BulkLoad, Segments, Healing, SeparateValues, Keyspaces, Access,
-		Safeguards, Encryption,
+		Safeguards, Encryption, Leases, PrefixFilters,
 	}
 }
 
