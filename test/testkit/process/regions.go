@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/test/testkit/settle"
 )
 
 // Region is a region in the schedulers' answer. Its keys are hexadecimal.
@@ -56,8 +58,15 @@ func (c *Cluster) RegionOn(store int, region uint64) (s RegionStatus, ok bool) {
 	return s, ok
 }
 
-// WaitWhole waits until each region has a leader, and as many healthy replicas as there are stores, up to
-// three.
+// WaitSettled waits until the cluster has settled (see package settle), with as many replicas of each region
+// as there are stores, up to three.
+func (c *Cluster) WaitSettled() {
+	c.t.Helper()
+	settle.Scheduler(c.Ask).Wait(c.t, min(3, len(c.Stores)))
+}
+
+// WaitWhole waits only until each region has a leader and enough healthy replicas. It is for a cluster that
+// cannot settle, because a load keeps the scheduler busy.
 func (c *Cluster) WaitWhole() {
 	c.t.Helper()
 	require.Eventually(c.t, c.whole, 2*time.Minute, 50*time.Millisecond, "every region has its replicas")
