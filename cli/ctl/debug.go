@@ -49,7 +49,8 @@ func debugZipCommand(opts *options) *cobra.Command {
 It has the configuration, the end of the log, the metrics and the goroutines' stacks
 of each scheduler and store that answers; and the cluster's regions, stores,
 placement rules, operators and health. What cannot be had is named, and the rest is
-written. Without FILE, the name has the time.
+written. Without FILE, the name has the time. With - as FILE, the archive goes to
+standard output.
 
 There are no users' keys and values in it, even without security.redact-info-log,
 and no certificates and private keys. The keys at the boundaries of regions have
@@ -86,7 +87,7 @@ func (z *debugZip) run(cmd *cobra.Command, name string) error {
 	if z.CPU != 0 && (z.CPU < time.Second || z.CPU > longestProfile) {
 		return errors.Errorf("--cpu-profile is %v; it must be between 1s and %v", z.CPU, longestProfile)
 	}
-	if _, err := os.Lstat(name); err == nil && !z.overwrite {
+	if _, err := os.Lstat(name); err == nil && !z.overwrite && name != "-" {
 		return errors.Errorf("%s exists; --overwrite replaces it", name)
 	}
 	var err error
@@ -99,14 +100,21 @@ func (z *debugZip) run(cmd *cobra.Command, name string) error {
 	defer stop()
 	var has bundle.Summary
 	size := counter(0)
-	err = replaceFile(name, func(w io.Writer) (err error) {
+	write := func(w io.Writer) (err error) {
 		has, err = bundle.Write(ctx, io.MultiWriter(w, &size), z.Options)
 		return err
-	})
+	}
+	out := cmd.OutOrStdout()
+	if name == "-" { // `kubectl cp` cannot fetch a file from an image without tar
+		err = write(out)
+		out = cmd.ErrOrStderr()
+	} else {
+		err = replaceFile(name, write)
+	}
 	if err != nil {
 		return z.explain(ctx, err)
 	}
-	return z.report(cmd.OutOrStdout(), name, int64(size), has)
+	return z.report(out, name, int64(size), has)
 }
 
 // report prints what the archive has and lacks.
