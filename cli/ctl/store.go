@@ -45,7 +45,7 @@ Where a command takes a STORE, its id and its address name it.`,
 	}
 	cmd.AddCommand(
 		storeListCommand(opts), storeShowCommand(opts), storeDrainCommand(opts), storeResumeCommand(opts),
-		storeConfigCommand(opts), storeDeleteCommand(opts), storeCancelCommand(opts),
+		storeConfigCommand(opts), storeDeleteCommand(opts), storeCancelCommand(opts), storeCanStopCommand(opts),
 		storeForgetCommand(opts), storeCompactCommand(opts), storeEncryptionCommand(opts),
 		storeLabelCommand(opts), storeWeightCommand(opts), storeLimitCommand(opts),
 	)

@@ -60,6 +60,7 @@ func (n *Node) timestamp(ctx context.Context) (uint64, error) {
 	ts, err := n.cp.GetTimestamp(ctx)
 	if err == nil {
 		n.scheduler.clock.Hear(ts, monotonic())
+		n.store.SchedulerAnswered()
 	}
 	return ts, err
 }

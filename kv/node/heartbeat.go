@@ -48,6 +48,7 @@ func (n *Node) describe() registration.Store {
 	n.identity.describe(&self)
 	n.keyspaces.describe(&self)
 	self.CannotErase = n.cannotErase()
+	self.CatchingUp = n.catchUp.missing() != ""
 	self.Encryption = n.engines.describeEncryption()
 	self.SafePoint = n.safePoint.Load()
 	self.Members, self.Refusals = n.identity.security.MemberNames(), n.grants.refusals.Recent(time.Now())
@@ -125,6 +126,9 @@ type reporting struct {
 // StoreHeartbeat implements raftstore.Scheduler. The store stops if another process has taken over its id.
 func (r reporting) StoreHeartbeat(ctx context.Context, stats *pdpb.StoreStats) error {
 	err := r.ControlPlane.StoreHeartbeat(ctx, stats)
+	if err == nil {
+		r.n.store.SchedulerAnswered()
+	}
 	var held *registration.HeldError
 	if stderrors.As(err, &held) {
 		r.n.server.Drain()

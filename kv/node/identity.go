@@ -44,6 +44,17 @@ type identity struct {
 	stopStarting func()
 }
 
+// identify reads or creates the store's IDs. A store of another cluster does not start. It reports itself to
+// the scheduler first, whose health would otherwise advise to begin an empty cluster.
+func (n *Node) identify(ctx context.Context) (err error) {
+	n.identity.StoreIdent, err = n.engines.directory().Identity(ctx, n.cp, n.layout())
+	var other *datadir.OtherClusterError
+	if stderrors.As(err, &other) {
+		n.cp.Introduce(ctx, registration.Seeker{ClusterID: other.Own, StoreID: other.StoreID})
+	}
+	return err
+}
+
 // describe adds the store's starts, and the holders that it has looked for, to its description.
 func (id *identity) describe(self *registration.Store) {
 	id.starts.Describe(self)
@@ -91,15 +102,13 @@ func (id *identity) register(ctx context.Context, putStore func() error, l net.L
 	}
 }
 
-// adviseOnPredecessor logs what to do about a store that had this store's address and may be lost. The
-// scheduler replaces that store's replicas only after a waiting time, or when an administrator removes the
-// store.
+// adviseOnPredecessor logs what to do about a store that had this store's address and may be lost.
 func (id *identity) adviseOnPredecessor() {
 	for _, h := range slices.Concat(id.gone, id.unreachable) {
 		if h.ID != id.StoreId {
 			id.logger.Warn(fmt.Sprintf("this address was that of store %d, which does not answer there any more. "+
-				"If its data is lost, `shoal ctl store delete %d --force` replaces its replicas now; "+
-				"if not, start it again at another address", h.ID, h.ID))
+				"If this store has joined with an empty directory, the scheduler rebuilds the replicas of store %d now. "+
+				"If their data still exists, start that store again", h.ID, h.ID))
 		}
 	}
 }

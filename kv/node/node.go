@@ -54,6 +54,9 @@ type ControlPlane interface {
 	// Describe sets the function that describes the store in its registrations and heartbeats, and the function
 	// that handles the answers.
 	Describe(self func() registration.Store, hear func(*registration.Cluster))
+	// Introduce names the store in each later search for the leading scheduler. A store of another cluster is
+	// reported to that leader at once.
+	Introduce(ctx context.Context, store registration.Seeker)
 	// Start begins the stream of region heartbeats.
 	Start(onResponse func(*pdpb.RegionHeartbeatResponse), onReconnect func())
 }
@@ -101,6 +104,7 @@ type Node struct {
 	grants    grants
 	keyspaces keyspaces
 	kind      dataKind
+	catchUp   catchUp
 }
 
 // send passes messages to the transport, except those that a test's filter drops.

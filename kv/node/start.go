@@ -23,6 +23,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/server/cdc"
 	"github.com/shoal-kv/shoal/kv/storage/raftkv"
 	"github.com/shoal-kv/shoal/kv/storage/traffic"
+	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/rpc"
 )
 
@@ -59,7 +60,7 @@ func Start(ctx context.Context, cfg *config.Config, cp ControlPlane, logger *zap
 	if err := n.checkTTLMode(ctx, cp, known); err != nil { // before a new store writes its identity
 		return nil, err
 	}
-	if n.identity.StoreIdent, err = n.engines.directory().Identity(ctx, cp, n.layout()); err != nil {
+	if err := n.identify(ctx); err != nil {
 		return nil, err
 	}
 	disk, err := n.disk()
@@ -76,6 +77,7 @@ func Start(ctx context.Context, cfg *config.Config, cp ControlPlane, logger *zap
 	}
 	self := n.self()
 	cp.Describe(n.describeWithActivity, n.hear)
+	cp.Introduce(ctx, registration.Seeker{ClusterID: cp.ClusterID(), StoreID: self.Id, StatusAddress: self.StatusAddress})
 	if err := raftstore.Bootstrap(ctx, disk, self, cp); err != nil {
 		return nil, errors.Annotate(err, "cannot bootstrap the cluster")
 	}
@@ -102,6 +104,7 @@ func Start(ctx context.Context, cfg *config.Config, cp ControlPlane, logger *zap
 	}
 	n.identity.gone, n.identity.unreachable = nil, nil // heartbeats do not repeat them
 	n.useKind((*datakind.Machine).Start)
+	n.store.SchedulerAnswered() // the registration
 	n.store.Start()
 	n.startWorkers(pins, reg)
 	n.server.Closed().Start()
@@ -273,7 +276,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 	}
 	n.grpc = server.NewGRPC(n.server,
 		server.GRPCConfig{
-			Security: n.identity.security, Forwards: n.otherStore,
+			Security: n.identity.security, Forwards: n.otherStore, Missing: n.catchUp.missing,
 			MaxRecvSize: int(n.cfg.Server.MaxMessageSize), MaxConnections: n.cfg.Server.MaxConnections,
 		})
 	return nil
@@ -283,6 +286,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 func (n *Node) startWorkers(pins *files.Pins, reg prometheus.Registerer) {
 	n.workers.run(n.keepRecord)
 	n.workers.run(n.atHeartbeats)
+	n.workers.run(n.awaitCatchUp)
 	n.workers.run(n.collectTables)
 	n.workers.run(n.countFullKeyspaces)
 	n.workers.run(n.purgeKeyspaces)

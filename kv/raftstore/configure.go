@@ -20,5 +20,5 @@ func (s *Store) Configure(to Settings) {
 	s.snapshotThrottle.limit(to.SnapshotBytesPerSec)
 	s.settings.Store(&to)
 	s.all(machine.Configure{Settings: to.Machine})
-	s.requestHeartbeat() // the heartbeat loop then uses the new interval
+	s.RequestHeartbeat() // the heartbeat loop then uses the new interval
 }

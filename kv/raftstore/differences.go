@@ -91,5 +91,5 @@ func (s *Store) reportHealing(r *machine.ReportHealing) {
 		log = s.opts.Logger.Error
 	}
 	log("a replica that differs: "+string(r.Outcome), fields...)
-	s.requestHeartbeat() // the scheduler shows it in the cluster's health
+	s.RequestHeartbeat() // the scheduler shows it in the cluster's health
 }

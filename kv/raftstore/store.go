@@ -139,6 +139,8 @@ type Store struct {
 	slow slowScore
 	// leaving is set once the store transfers all its leaderships to other stores (Leave).
 	leaving atomic.Bool
+	// contact is the Instant of the last answer of a scheduler.
+	contact atomic.Int64
 	// settings are the current settings (configure.go).
 	settings atomic.Pointer[Settings]
 
@@ -304,7 +306,7 @@ func (s *Store) Leave(ctx context.Context) {
 		return
 	}
 	s.leaving.Store(true)
-	s.requestHeartbeat()
+	s.RequestHeartbeat()
 	left := make(chan struct{}, len(s.machines))
 	s.all(machine.Leave{Done: func(error) { left <- struct{}{} }})
 	for range s.machines {
@@ -332,12 +334,12 @@ func (s *Store) Close() {
 // Resend makes the store and every leader on it report to the scheduler. It must be called when the scheduler
 // has a new leader, which uses no store before its first report.
 func (s *Store) Resend() {
-	s.requestHeartbeat()
+	s.RequestHeartbeat()
 	s.all(machine.Resend{})
 }
 
-// requestHeartbeat makes the store report itself now.
-func (s *Store) requestHeartbeat() {
+// RequestHeartbeat makes the store report itself now.
+func (s *Store) RequestHeartbeat() {
 	select {
 	case s.beat <- struct{}{}:
 	default:

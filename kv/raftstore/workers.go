@@ -259,7 +259,7 @@ func (w *storeWorker) step() bool {
 func (w *storeWorker) handle(tick bool) {
 	w.mail = w.s.Router.store.take(w.mail)
 	if tick {
-		w.mail = append(w.mail, machine.Tick{})
+		w.mail = append(w.mail, machine.Tick{Contact: machine.Instant(w.s.contact.Load())})
 	}
 	round := w.s.store.Handle(w.mail, w.s.opts.Clock())
 	w.s.carryOut(&round, &w.out)

@@ -36,6 +36,8 @@ type GRPCConfig struct {
 	Forwards func(ctx context.Context, addr string) bool
 	// StopTimeout is how long Stop waits for requests in progress. The default is 10 s.
 	StopTimeout time.Duration
+	// Missing describes what the store lacks to have caught up, and returns "" once it has. It may be nil.
+	Missing func() string
 }
 
 // maxMessage returns the size of a message with as many write commands of the largest size as clients put
@@ -97,7 +99,7 @@ func NewGRPC(s *Server, config GRPCConfig) *GRPC {
 	deadlock.RegisterDeadlockServer(g.grpc, &deadlockService{deadlocks: s.deadlocks})
 	backup.Register(g.grpc, s.backups())
 	cdcpb.RegisterChangeDataServer(g.grpc, s.changes)
-	grpc_health_v1.RegisterHealthServer(g.grpc, g.health)
+	grpc_health_v1.RegisterHealthServer(g.grpc, healthService{g.health, config.Missing})
 	return g
 }
 

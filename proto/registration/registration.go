@@ -85,6 +85,11 @@ type Store struct {
 	CannotErase bool `json:"cannot_erase,omitempty"`
 	// Activity is nil until the store serves, and from earlier releases.
 	Activity *Activity `json:"activity,omitempty"`
+	// CatchingUp is true from the store's start until it has caught up (caught_up.go).
+	CatchingUp bool `json:"catching_up,omitempty"`
+	// ReplacedBy is the store that has joined with an empty directory at this store's address, or 0. Only the
+	// scheduler sets it, so the next description from the store itself clears it.
+	ReplacedBy uint64 `json:"replaced_by,omitempty"`
 	// Gone are the holders that this start did not find at their addresses. Unreachable are those whose
 	// addresses it could not reach.
 	Gone        []Holder `json:"gone,omitempty"`
@@ -141,6 +146,8 @@ type Cluster struct {
 	// Collector is the process that runs gc: SchedulerCollects, or the address of a client. A scheduler of an
 	// earlier release sends none.
 	Collector string `json:"collector,omitempty"`
+	// CatchUp is set only in the answers to the heartbeats of a store that is catching up.
+	CatchUp *CatchUp `json:"catch_up,omitempty"`
 }
 
 // AccessRules returns the rules by which a store or a scheduler decides about requests, or nil if nothing is
@@ -166,7 +173,7 @@ const (
 )
 
 // Encode returns the value of a header.
-func Encode[T Store | Cluster | Holder](v T) string {
+func Encode[T Store | Cluster | Holder | Seeker](v T) string {
 	b, err := json.Marshal(v)
 	if err != nil {
 		panic(err) // only numbers, booleans and strings, which always encode
@@ -200,7 +207,7 @@ func (s Store) Header() string {
 
 // Decode parses the values of a header. A peer of an earlier release sends none; Decode then returns a zero
 // T.
-func Decode[T Store | Cluster | Holder](values []string) (v T, err error) {
+func Decode[T Store | Cluster | Holder | Seeker](values []string) (v T, err error) {
 	if len(values) == 0 {
 		return v, nil
 	}

@@ -57,6 +57,8 @@ type Status struct {
 	// Safeguards and Grants, the fingerprint of the grants that the scheduler follows, are only for members.
 	Safeguards *registration.Safeguards `json:"safeguards,omitempty"`
 	Grants     string                   `json:"grants,omitempty"`
+	// Sought is true if a store has just asked this scheduler for the leader.
+	Sought bool `json:"sought,omitempty"`
 }
 
 // Space is the space that a scheduler's etcd uses, and its quota, in bytes.

@@ -40,6 +40,13 @@ type GCRun struct {
 // GCWorker is the service name of the garbage collector itself. Its barrier never expires, and is 0 at first.
 const GCWorker = "gc_worker"
 
+// BackupBarrier begins the name of a backup's barrier. While the backup runs, the barrier lasts for BackupFor
+// after each renewal.
+const (
+	BackupBarrier = "shoal-backup-"
+	BackupFor     = time.Hour
+)
+
 // BackupLogBarrier begins the name of the barrier of `shoal ctl backup --log`, which is at the end of the
 // changes that the command has kept.
 const BackupLogBarrier = "watch-backup-"

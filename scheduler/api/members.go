@@ -38,6 +38,8 @@ type MemberHealth struct {
 	Encryption *registration.Encryption `json:"encryption,omitempty"`
 	// ForeignPrefix begins keys that an unrelated program has stored in the member's etcd, if any are known.
 	ForeignPrefix string `json:"-"`
+	// Sought is that of the member's Status. It is false for the member that has asked the others.
+	Sought bool `json:"-"`
 }
 
 // Defragmented is the space of a scheduler's etcd before and after a defragmentation.

@@ -129,3 +129,12 @@ type RecoveryStage struct {
 	Actions map[string][]string `json:"actions,omitempty"`
 	Details []string            `json:"details,omitempty"`
 }
+
+// CanStop reports whether all regions keep a majority that has caught up if some stores stop.
+type CanStop struct {
+	CanStop bool `json:"can_stop"`
+	// Regions is the number of regions that would have no such majority.
+	Regions int `json:"regions_without_majority"`
+	// Missing describes each cause, with the number of its regions.
+	Missing []string `json:"missing"`
+}

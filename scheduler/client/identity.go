@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/pingcap/errors"
 	"google.golang.org/grpc/metadata"
@@ -11,8 +12,9 @@ import (
 
 // identity handles the metadata that accompanies kvproto's messages; the zero value sends and reads none.
 type identity struct {
-	self func() registration.Store
-	hear func(*registration.Cluster)
+	self   func() registration.Store
+	hear   func(*registration.Cluster)
+	seeker atomic.Pointer[registration.Seeker]
 }
 
 // Describe adds the result of self to every later PutStore, Bootstrap and StoreHeartbeat, and calls hear with
@@ -20,11 +22,31 @@ type identity struct {
 // description. Call Describe once, before any of these calls. Both functions must be safe for concurrent use,
 // and must not block.
 func (c *Client) Describe(self func() registration.Store, hear func(*registration.Cluster)) {
-	c.identity = identity{self, hear}
+	c.identity.self, c.identity.hear = self, hear
+}
+
+// Introduce names a store in each later search for the leader. A store of another cluster is reported to the
+// leader at once, because such a store is about to exit.
+func (c *Client) Introduce(ctx context.Context, store registration.Seeker) {
+	c.identity.seeker.Store(&store)
+	if store.ClusterID == c.clusterID {
+		return
+	}
+	if _, leader, err := c.leaderConn(ctx); err == nil {
+		_, _ = c.requestLeader(ctx, leader) // the store's own error matters more than this one
+	}
+}
+
+// seeking returns the context for a request that searches for the leader.
+func (i *identity) seeking(ctx context.Context) context.Context {
+	if store := i.seeker.Load(); store != nil {
+		return metadata.AppendToOutgoingContext(ctx, registration.SeekerHeader, registration.Encode(*store))
+	}
+	return ctx
 }
 
 // outgoing returns the context for a call, with the store's description.
-func (i identity) outgoing(ctx context.Context) context.Context {
+func (i *identity) outgoing(ctx context.Context) context.Context {
 	if i.self == nil {
 		return ctx
 	}
@@ -33,7 +55,7 @@ func (i identity) outgoing(ctx context.Context) context.Context {
 
 // received calls hear with the answer's metadata. If the call was rejected because another process holds the
 // store's id or address, it returns an error with that holder.
-func (i identity) received(answer metadata.MD, refusal error) error {
+func (i *identity) received(answer metadata.MD, refusal error) error {
 	if refusal != nil && len(answer.Get(registration.HolderHeader)) > 0 {
 		holder, err := registration.Decode[registration.Holder](answer.Get(registration.HolderHeader))
 		if err != nil {

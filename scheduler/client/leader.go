@@ -74,7 +74,7 @@ func (c *Client) requestLeader(ctx context.Context, addr string) (string, error)
 	conn.ResetConnectBackoff() // it may have been down for a long time, and may be back now
 	ctx, cancel := context.WithTimeout(ctx, askMemberBy)
 	defer cancel()
-	res, err := pdpb.NewPDClient(conn).GetMembers(ctx, &pdpb.GetMembersRequest{Header: c.header()})
+	res, err := pdpb.NewPDClient(conn).GetMembers(c.identity.seeking(ctx), &pdpb.GetMembersRequest{Header: c.header()})
 	if err != nil {
 		return "", err
 	}

@@ -23,6 +23,8 @@ type Region struct {
 	Load    Load
 	// Flow is computed from successive reports.
 	Flow Flow
+	// Reported is the time of the last heartbeat on the monotonic clock, or zero.
+	Reported time.Time
 	// probingUntil is nil unless the pending peers have appeared with a new leader (probing.go).
 	probingUntil *time.Time
 }

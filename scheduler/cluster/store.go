@@ -132,6 +132,10 @@ func (s *Store) MayComeBack() bool {
 	return s.Meta.State != metapb.StoreState_Tombstone && !s.Meta.PhysicallyDestroyed
 }
 
+// Replaced reports whether an empty store has taken this store's address, and this store has not reported
+// since. It then counts as down without a waiting time.
+func (s *Store) Replaced() bool { return s.Self.ReplacedBy != 0 }
+
 // State returns the store's state at time now. A store is not Up until it has sent a heartbeat in this term,
 // because nothing shows that it is alive.
 func (s *Store) State(now time.Time) State {
@@ -142,7 +146,7 @@ func (s *Store) State(now time.Time) State {
 		return Tombstone
 	}
 	switch silent := s.Silence(now); {
-	case silent > s.downAfter:
+	case silent > s.downAfter || s.Replaced():
 		return Down
 	case silent > DisconnectedAfter || s.Heard.IsZero():
 		return Disconnected
@@ -165,7 +169,7 @@ func (s *Store) LastSign() time.Time {
 // Silent reports whether a store does not report, so that nothing may rely on its replicas. Unlike State, it
 // also recognizes a dead store that is being drained, and it gives every store time to report to a new term.
 func (s *Store) Silent(now time.Time) bool {
-	return s.Meta.State == metapb.StoreState_Tombstone || s.Silence(now) > DisconnectedAfter
+	return s.Meta.State == metapb.StoreState_Tombstone || s.Replaced() || s.Silence(now) > DisconnectedAfter
 }
 
 // CheckStore returns the reason why a store may not register with this description at time now. Possible

@@ -43,6 +43,7 @@ func ownClasses() audit.Classes {
 		"GET /health/security":     audit.Monitor,
 		"GET /explain/region/{id}": audit.Monitor,
 		"GET /explain/balance":     audit.Monitor,
+		"GET /can-stop":            audit.Monitor,
 		"GET /gc":                  audit.Monitor,
 		"GET /data":                audit.Monitor,
 

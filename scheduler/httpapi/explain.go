@@ -16,6 +16,7 @@ func (a *API) explainRoutes() []route {
 		{"GET", "/explain/region/{id}", a.onCluster(httpExplainRegion)},
 		{"GET", "/explain/key", a.onCluster(httpExplainKey)},
 		{"GET", "/explain/balance", a.onCluster(httpExplainBalance)},
+		{"GET", "/can-stop", a.onCluster(httpCanStop)},
 	}
 }
 

@@ -112,6 +112,8 @@ type Config struct {
 	Confirmed  func() string
 	// Members returns what the schedulers have reported to this leader a moment ago.
 	Members func() []api.MemberHealth
+	// Sought reports whether a store has just asked this member for the leader. It may be nil.
+	Sought func() bool
 	// ExportHistory writes what this member has of the dashboard's history.
 	ExportHistory func(io.Writer) error
 	// Security protects the requests to other members.
@@ -187,7 +189,7 @@ func (a *API) ownRoutes() []route {
 				StartTimestamp: a.cfg.Started.Unix(), FeatureLevel: feature.Latest,
 				Space: spaceOf(a.scheduler.Group()), CertificateEnds: a.cfg.Security.Expiry().Announced(time.Now()),
 				Safeguards: own.Safeguards, Grants: own.Grants,
-				Encryption: a.encryption(),
+				Encryption: a.encryption(), Sought: a.cfg.Sought != nil && a.cfg.Sought(),
 			})
 		}},
 	}

@@ -182,7 +182,7 @@ func (a *API) AskMembers(ctx context.Context, group Group) []api.MemberHealth {
 		case status != nil:
 			res[i].Space, res[i].CertificateEnds = status.Space, status.CertificateEnds
 			res[i].Safeguards, res[i].Grants = status.Safeguards, status.Grants
-			res[i].Encryption = status.Encryption
+			res[i].Encryption, res[i].Sought = status.Encryption, status.Sought
 		}
 	}
 	return res

@@ -116,3 +116,24 @@ func (t *Term) ForgetBackup(destination string) (*Save, error) {
 	}
 	return &Save{Ops: []Op{{Key: backupKey(destination)}}, take: func(time.Time) { delete(t.backups, destination) }}, nil
 }
+
+// backupRenewedBy is the time after which a backup that does not renew its barrier counts as interrupted. The
+// command renews it once a minute.
+const backupRenewedBy = 3 * time.Minute
+
+// InterruptedBackups returns the barriers of interrupted backups that keep versions beyond their life time.
+// A complete backup may keep its barrier on purpose, but it has then been reported.
+func (t *Term) InterruptedBackups(at Now) (list []api.Barrier) {
+	records := t.Backups()
+	for _, b := range t.Barriers(at) {
+		complete := slices.ContainsFunc(records, func(r BackupRecord) bool {
+			return r.Backup >= b.SafePoint && slices.Contains(r.Barriers, b.ServiceID)
+		})
+		renewed := t.TTL(b, at) > int64((api.BackupFor-backupRenewedBy)/time.Second)
+		if strings.HasPrefix(b.ServiceID, api.BackupBarrier) && !complete && !renewed &&
+			b.SafePoint+timestamps(t.gcConfig.LifeTime) < at.Timestamp {
+			list = append(list, b)
+		}
+	}
+	return list
+}

@@ -27,6 +27,7 @@ func (t *Term) RegionHeartbeat(r *cluster.Region, at Now) (*operator.Order, erro
 	t.now = at
 	old := t.Cluster.Region(r.ID())
 	shrank := isPart(r, old)
+	r.Reported = at.Now
 	r.NoteProbing(old, at.Now)
 	t.Cluster.PutRegion(r, change)
 	t.behind.changed(r, change)

@@ -44,7 +44,8 @@ const progressSaved = 6
 // sameSelf reports whether b has no new information compared with a, apart from a little progress.
 func sameSelf(a, b registration.Store) bool {
 	return slices.Equal(a.Starts, b.Starts) && a.Level == b.Level && a.Release == b.Release && a.TTL == b.TTL &&
-		a.Progress/progressSaved == b.Progress/progressSaved && maps.Equal(a.Labels, b.Labels)
+		a.Progress/progressSaved == b.Progress/progressSaved && maps.Equal(a.Labels, b.Labels) &&
+		a.ReplacedBy == b.ReplacedBy
 }
 
 // describe saves a store's description of itself; it returns nil if nothing is new.

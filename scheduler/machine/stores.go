@@ -60,7 +60,7 @@ func (t *Term) PutStore(store *metapb.Store, self registration.Store, at Now) (*
 		t.told[store.Id] = true
 		return nil, nil
 	}
-	return &Save{
+	save := &Save{
 		Ops: append(claim, storeOp(store, self), selfOp(store.Id, self)),
 		take: func(now time.Time) {
 			if claim != nil {
@@ -69,7 +69,11 @@ func (t *Term) PutStore(store *metapb.Store, self registration.Store, at Now) (*
 			t.Cluster.PutStore(store, now)
 			t.takeSelf(store.Id, self)
 		},
-	}, nil
+	}
+	if old == nil || old.Replaced() && old.Meta.Address == store.Address {
+		t.replacePredecessors(save, store)
+	}
+	return save, nil
 }
 
 // changeStore applies a change to a store's meta and saves it.
@@ -147,10 +151,10 @@ func (t *Term) LabelStore(id uint64, labels map[string]string, force bool) (*Sav
 	return t.changeStore(meta, func(s *metapb.Store) { s.Labels = next }), nil
 }
 
-// FinishRemovals makes the next drained store a tombstone. No region may have a peer on it, and the store
-// must report this itself in this term, unless it is silent: it may have a region that no leader has reported
-// yet. FinishRemovals returns nil if there is no such store. It also updates the progress of the others
-// (progress.go). Call it every UpkeepEvery ticks.
+// FinishRemovals makes the next drained or replaced store a tombstone. No region may have a peer on it, and
+// the store must report this itself in this term, unless it is silent: it may have a region that no leader
+// has reported yet. FinishRemovals returns nil if there is no such store. It also updates the progress of
+// the others (progress.go). Call it every UpkeepEvery ticks.
 func (t *Term) FinishRemovals(at Now) (*Save, error) {
 	t.drains.look(t.Cluster, at.Now)
 	if !t.Schedule.Prepared(at.Now) {
@@ -158,7 +162,7 @@ func (t *Term) FinishRemovals(at Now) (*Save, error) {
 	}
 	for _, s := range t.Cluster.Stores() {
 		empty := !s.Heard.IsZero() && s.Stats.RegionCount == 0
-		if s.Meta.State == metapb.StoreState_Offline && t.Cluster.Tally(s.ID()).Regions == 0 &&
+		if t.isLeaving(s) && t.Cluster.Tally(s.ID()).Regions == 0 &&
 			(empty || s.Silence(at.Now) > cluster.DisconnectedAfter) {
 			return t.changeStore(s.Meta, func(m *metapb.Store) {
 				m.State, m.NodeState = metapb.StoreState_Tombstone,

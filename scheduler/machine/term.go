@@ -136,6 +136,8 @@ type Term struct {
 	resolved map[uint64]uint64
 	events   events
 	drains   drains
+	// refused are the stores of other clusters that have asked this leader: see seekers.go.
+	refused []RefusedStore
 	// now is the time of the current call.
 	now Now
 }

@@ -141,7 +141,7 @@ func TestLostStoresDoNotCount(t *testing.T) {
 // A scheduler whose build is older than the finished level does not lead.
 func TestAnOlderSchedulerDoesNotLead(t *testing.T) {
 	var older *OlderSchedulerError
-	require.ErrorAs(t, NewLoader(cfg, t0).Take(finishedKey, []byte("8")), &older)
+	require.ErrorAs(t, NewLoader(cfg, t0).Take(finishedKey, []byte("9")), &older)
 	require.ErrorContains(t, older,
 		"this scheduler's build knows feature level 8, and the upgrade of the cluster to level 9 is finished")
 	require.ErrorContains(t, NewLoader(cfg, t0).Take(finishedKey, []byte("two")), "decode raft/finished")

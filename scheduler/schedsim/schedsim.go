@@ -136,8 +136,19 @@ func self() registration.Store { return registration.Store{Level: feature.Latest
 
 // Join adds a store.
 func (c *Cluster) Join(id uint64, labels map[string]string) {
-	s := &Store{Meta: storeMeta(id, labels), Self: self(), Alive: true}
-	c.stores[id] = s
+	c.join(&Store{Meta: storeMeta(id, labels), Self: self(), Alive: true})
+}
+
+// JoinAt starts a store at the address of a killed one. It reports that it is catching up.
+func (c *Cluster) JoinAt(id, killed uint64) {
+	s := &Store{Meta: storeMeta(id, nil), Self: self(), Alive: true}
+	s.Meta.Address, s.Self.CatchingUp = c.stores[killed].Meta.Address, true
+	s.Self.Gone = []registration.Holder{{ID: killed, Address: s.Meta.Address}}
+	c.join(s)
+}
+
+func (c *Cluster) join(s *Store) {
+	c.stores[s.Meta.Id] = s
 	c.save(c.Term.PutStore(s.Meta, s.Self, c.moment()))
 	c.at(0, func() { c.storeBeat(s) })
 }

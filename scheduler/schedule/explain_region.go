@@ -148,6 +148,9 @@ func (k *ruleCheck) silent(p *metapb.Peer, s *cluster.Store, state cluster.State
 	case !k.cfg.EnableRemoveDownReplica:
 		next.Text = fmt.Sprintf("The replica on store %d is not replaced: enable-remove-down-replica is false", p.StoreId)
 		next.Do = "let it be replaced: `shoal ctl config set enable-remove-down-replica true`"
+	case s.Replaced():
+		next.Text = fmt.Sprintf("The replica on store %d is to be replaced: store %d has taken its address", p.StoreId,
+			s.Self.ReplacedBy)
 	case !k.usable(p):
 		next.Text = fmt.Sprintf("The replica on store %d is to be replaced: it has been silent for longer than max-store-down-time (%s)", p.StoreId, patience)
 	case down > 0:

@@ -46,7 +46,7 @@ func (s *service) Bootstrap(ctx context.Context, req *pdpb.BootstrapRequest) (*p
 	default:
 		return nil, status.Error(codes.Unknown, err.Error())
 	}
-	if err := t.sendCluster(ctx); err != nil {
+	if err := t.sendCluster(ctx, 0); err != nil {
 		return nil, err
 	}
 	t.log.Info("cluster bootstrapped", zap.Stringer("store", req.Store), zap.Stringer("region", req.Region))

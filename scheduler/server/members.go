@@ -19,6 +19,7 @@ func (s *service) GetMembers(ctx context.Context, _ *pdpb.GetMembersRequest) (*p
 	if err != nil {
 		return nil, err
 	}
+	s.noteSeeker(ctx, node.ClusterID())
 	s.awaitReplacement(ctx, node)
 	res := &pdpb.GetMembersResponse{Header: &pdpb.ResponseHeader{ClusterId: node.ClusterID()}}
 	for _, m := range node.Members() {

@@ -24,11 +24,13 @@ func described(ctx context.Context) (registration.Store, error) {
 	return self, nil
 }
 
-// sendCluster puts the information for every store into the header of the answer.
-func (t *term) sendCluster(ctx context.Context) error {
+// sendCluster puts the information for every store into the header of the answer. reporter is the store
+// whose heartbeat is answered, or 0.
+func (t *term) sendCluster(ctx context.Context, reporter uint64) error {
 	t.sequencer.mu.RLock()
 	cluster := t.machine.ClusterLevel()
 	cluster.IDBound, cluster.Collector = t.machine.IDBound(), t.machine.CollectedBy()
+	cluster.CatchUp = t.machine.CatchUp(reporter)
 	t.sequencer.mu.RUnlock()
 	t.timestamps.desk.mu.RLock()
 	cluster.Timestamp = t.timestamps.machine.Latest(t.now())

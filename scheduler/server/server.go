@@ -27,6 +27,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/keyspacepb"
@@ -68,6 +69,8 @@ type Server struct {
 	trail    *audit.Trail // nil before Start
 	// startProblem is the string of ReportNextStart.
 	startProblem atomic.Value
+	// soughtAt is the time at which a store of this cluster last asked for the leader.
+	soughtAt atomic.Pointer[time.Time]
 
 	revoked revocations
 	history recording
@@ -259,6 +262,7 @@ func (s *Server) lead(ctx context.Context, node *meta.Member) {
 		}
 		s.term.Store(t)
 		t.running.Go(func() { s.collectHistory(ctx, t) })
+		t.running.Go(func() { s.resignIfUnreached(ctx, t, node) })
 		s.log.Info("this scheduler leads", zap.String("name", s.cfg.Name))
 		select {
 		case <-ctx.Done():

@@ -46,7 +46,7 @@ func (s *service) PutStore(ctx context.Context, req *pdpb.PutStoreRequest) (*pdp
 		h, err := t.refused(err)
 		return &pdpb.PutStoreResponse{Header: h}, err
 	}
-	if err := t.sendCluster(ctx); err != nil {
+	if err := t.sendCluster(ctx, 0); err != nil {
 		return nil, err
 	}
 	return &pdpb.PutStoreResponse{Header: t.header(), ReplicationStatus: &replication_modepb.ReplicationStatus{}}, nil
@@ -122,7 +122,7 @@ func (s *service) StoreHeartbeat(ctx context.Context, req *pdpb.StoreHeartbeatRe
 		h, err := t.refused(err)
 		return &pdpb.StoreHeartbeatResponse{Header: h}, err
 	}
-	if err := t.sendCluster(ctx); err != nil {
+	if err := t.sendCluster(ctx, req.Stats.StoreId); err != nil {
 		return nil, err
 	}
 	s.history.report(history.Report{

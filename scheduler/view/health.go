@@ -54,16 +54,23 @@ func (h *Health) Look(l Leader, members []api.MemberHealth) api.Health {
 func Examine(l Leader, members []api.MemberHealth) api.Health {
 	v, at := View{l}, l.Now()
 	e := &examination{Health: api.Health{Now: at.Wall.UTC(), Findings: []api.Finding{}}}
+	refused := e.refusedStores(v)
 	if v.Bootstrapped() {
+		others := len(e.findings)
 		e.regions(v, v.Requirements(), len(v.Stores()) == 1 && len(members) <= 1)
 		e.stores(v.Stores(), v.Config().LowSpaceRatio, at.Now)
-	} else {
+		if e.Stores > 0 && e.Silent == e.Stores {
+			e.findings = e.findings[:others] // without any report, nothing is known about the regions
+			e.noStoreReports(v.Stores())
+		}
+	} else if !refused {
 		e.find(api.Unavailable, time.Time{}, "shoal store --help",
 			"start the first store: `shoal store --pd HOST:PORT`, with the address of this scheduler", "no store has joined yet")
 	}
 	e.differences(v.Stores(), at)
 	e.collector(v)
 	e.failedGC(v)
+	e.interruptedBackups(v)
 	e.expiredLocks(v.Stores(), at.Now)
 	e.backups(v)
 	e.members(members)
@@ -201,10 +208,13 @@ func (s *regionScan) add(v View, q *Requirements, r *cluster.Region) {
 // store on, missing ones are a risk.
 func (e *examination) regions(v View, q *Requirements, single bool) {
 	s := regionScan{dead: make(map[uint64]bool), last: &cluster.Region{Meta: &metapb.Region{}}}
+	unheard := make(unheardReplicas)
 	v.Regions(nil, nil, func(r *cluster.Region) {
 		e.Regions++
+		unheard.add(q, r)
 		s.add(v, q, r)
 	})
+	e.cutOffStores(v, unheard)
 	e.Unavailable, e.UnderReplicated = s.lost.n, s.short.n
 	explain := func(c regionCounts) string { return fmt.Sprintf("shoal ctl explain region %d", c.first) }
 	if s.lost.n > 0 {
@@ -240,6 +250,7 @@ func (e *examination) regions(v View, q *Requirements, single bool) {
 func (e *examination) stores(all []*cluster.Store, low float64, now time.Time) {
 	const next = "shoal ctl store"
 	missed, full, filling := make(map[uint64]bool), make(map[uint64]bool), make(map[uint64]bool)
+	replaced := make(map[uint64]bool)
 	var since time.Time
 	awaited := 0
 	for _, s := range all {
@@ -250,7 +261,9 @@ func (e *examination) stores(all []*cluster.Store, low float64, now time.Time) {
 		switch {
 		case s.Silent(now):
 			e.Silent++
-			if s.MayComeBack() {
+			if s.Replaced() {
+				replaced[s.ID()] = true
+			} else if s.MayComeBack() {
 				missed[s.ID()] = true
 			}
 			if at := s.LastSign(); since.IsZero() || at.Before(since) {
@@ -272,6 +285,8 @@ func (e *examination) stores(all []*cluster.Store, low float64, now time.Time) {
 		do := ""
 		if len(missed) > 0 {
 			do = "start " + storeList(missed) + " again"
+		} else if len(replaced) > 0 {
+			do = "wait: the replicas of " + storeList(replaced) + " are being rebuilt, because a new store has the same address"
 		}
 		e.find(api.Risk, since, next, do, "%d of %d stores %s not report", n, e.Stores,
 			one(n, "does", "do"))

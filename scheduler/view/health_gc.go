@@ -38,3 +38,15 @@ func (e *examination) failedGC(v View) {
 		e.find(api.Waits, time.Time{}, "shoal ctl gc", run.Error, "gc has failed, so old versions are not deleted")
 	}
 }
+
+// interruptedBackups adds a finding for each interrupted backup that holds gc back.
+func (e *examination) interruptedBackups(v View) {
+	var barriers []api.Barrier
+	at := v.Now()
+	v.Read(func(m *machine.Term) { barriers = m.InterruptedBackups(at) })
+	for _, b := range barriers {
+		e.find(api.Waits, time.Time{}, "shoal ctl gc",
+			"run the same `shoal ctl backup` again, or give it up: `shoal ctl gc drop-barrier "+b.ServiceID+"`",
+			"an interrupted backup holds gc back")
+	}
+}

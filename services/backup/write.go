@@ -60,7 +60,7 @@ type writing struct {
 
 // continueFor is how long an interrupted backup of transactions can be continued: old versions are kept until
 // then.
-const continueFor = time.Hour
+const continueFor = api.BackupFor
 
 // Write makes a backup in a place, or continues one that was interrupted there. It waits while another run
 // works on it.
@@ -194,7 +194,7 @@ func (w *writing) keep(ctx context.Context) error {
 }
 
 // barrierOf returns the name of the barrier that keeps old versions for a backup.
-func barrierOf(id string) string { return "shoal-backup-" + id }
+func barrierOf(id string) string { return api.BackupBarrier + id }
 
 // gone returns the error for missing versions, with advice.
 func (w *writing) gone() error {

@@ -42,8 +42,7 @@ func (d Directory) Identity(ctx context.Context, reg Registry, layout kvrpcpb.AP
 		return nil, errors.Errorf("the data belongs to store %d and the raft log to store %d: two stores' directories were mixed up",
 			inState.StoreId, inLog.StoreId)
 	case inLog != nil && inLog.ClusterId != reg.ClusterID():
-		return nil, errors.Errorf("store %d belongs to cluster %d, but the scheduler leads cluster %d: check --pd and --data-dir",
-			inLog.StoreId, inLog.ClusterId, reg.ClusterID())
+		return nil, &OtherClusterError{StoreID: inLog.StoreId, Own: inLog.ClusterId, Led: reg.ClusterID()}
 	case inLog != nil && inLog.ApiVersion != layout:
 		return nil, &LayoutError{StoreID: inLog.StoreId, Made: inLog.ApiVersion, Asked: layout}
 	case inState != nil:
@@ -83,6 +82,15 @@ const replaceAdvice = "See first whether a disk is not mounted or a directory wa
 	"If the missing part is lost, replace the store: when the regions that `shoal ctl region check down-peer` lists " +
 	"lack no replica but this store's, move the data directory aside (do not delete it) " +
 	"and start with an empty one to join as a new store"
+
+// OtherClusterError means that the scheduler leads another cluster than the one to which a store belongs.
+type OtherClusterError struct{ StoreID, Own, Led uint64 }
+
+func (e *OtherClusterError) Error() string {
+	return fmt.Sprintf("store %d belongs to cluster %d, but the scheduler leads cluster %d: check --pd and --data-dir. "+
+		"If the schedulers have lost their data, keep this directory, and see `shoal scheduler recover --help`",
+		e.StoreID, e.Own, e.Led)
+}
 
 // LayoutError means that a store is configured for another format of raw values than its data has.
 type LayoutError struct {

@@ -182,11 +182,16 @@ func (m *RaftMachine) handOver(p *peer, may func(*metapb.Peer) bool) {
 		return
 	}
 	progress := p.node.GetProgress()
+	better := func(a, b *metapb.Peer) bool {
+		if m.hasBacklog(a) != m.hasBacklog(b) {
+			return m.hasBacklog(b)
+		}
+		return progress[a.Id].Match > progress[b.Id].Match
+	}
 	var best *metapb.Peer
 	for i := range p.region.Peers {
 		q := p.region.Peers[(uint64(i)+p.term())%uint64(len(p.region.Peers))]
-		if q.Id != p.id && m.checkTransferee(p, q.Id) == nil && (may == nil || may(q)) &&
-			(best == nil || progress[q.Id].Match > progress[best.Id].Match) {
+		if q.Id != p.id && m.checkTransferee(p, q.Id) == nil && (may == nil || may(q)) && (best == nil || better(q, best)) {
 			best = q
 		}
 	}

@@ -64,12 +64,18 @@ func (m *RaftMachine) reportChange(p *peer) {
 	})
 }
 
-// pendingPeers returns the peers that need entries which the log no longer has.
+// pendingPeers returns the peers that need entries which the log no longer has. After a report of a
+// down or pending peer, it also returns those that lack many entries: a peer that answers again after an
+// outage cannot replace another one at once.
 func (p *peer) pendingPeers() []*metapb.Peer {
 	progress := p.node.GetProgress()
+	needed := p.log.truncated.Index
+	if p.leading.down+p.leading.pending > 0 && p.applied.Index > maxTransferLag {
+		needed = max(needed, p.applied.Index-maxTransferLag)
+	}
 	var pending []*metapb.Peer
 	for _, q := range p.region.Peers {
-		if pr, ok := progress[q.Id]; ok && q.Id != p.id && pr.Match < p.log.truncated.Index {
+		if pr, ok := progress[q.Id]; ok && q.Id != p.id && pr.Match < needed {
 			pending = append(pending, q)
 		}
 	}

@@ -27,6 +27,8 @@ type reads struct {
 	// queue contains the reads that have not requested an index yet, and batches the others.
 	queue   []*ReadRequest
 	batches []*readBatch
+	// granted is true once the index of some batch has been applied (op_catch_up.go).
+	granted bool
 }
 
 // readBatch contains the reads that share one ReadIndex.
@@ -147,6 +149,7 @@ func (m *RaftMachine) grantReads(p *peer) {
 			kept = append(kept, b)
 			continue
 		}
+		p.reads.granted = true
 		for _, r := range b.reads {
 			m.grant(p, r)
 		}

@@ -28,6 +28,11 @@ func (m *RaftMachine) transferLeader(p *peer, to *metapb.Peer, done func(error))
 		if err := m.checkTransferee(p, to.GetId()); err != nil {
 			return err
 		}
+		// This is no part of checkTransferee, because a slow successor is better than none for a leader that
+		// must leave.
+		if m.hasBacklog(region.FindPeer(p.region, to.Id)) {
+			return errors.Errorf("region %d: peer %d cannot lead yet: its store is installing snapshots", p.regionID, to.Id)
+		}
 		p.node.TransferLeader(to.Id)
 	}
 	m.reply(done, nil)

@@ -26,6 +26,7 @@ type RaftMachine struct {
 	tickedAt Instant
 	// alive contains the boot ID of every other store that is known to be alive.
 	alive     map[uint64]uint64
+	advice    leaderAdvice
 	stall     stallWatch
 	memory    entryMemory
 	lazy      lazyApply
@@ -211,6 +212,10 @@ func (m *RaftMachine) handle(one Mail) {
 		m.handleStoreAlive(mail)
 	case storeSilent:
 		m.handleStoreSilent(mail)
+	case leaderAdvice:
+		m.advice = mail
+	case FindLagging:
+		m.handleFindLagging(mail)
 	case ClusterLevel:
 		m.cluster = mail.Cluster
 	case DiskUsage:
@@ -318,6 +323,7 @@ func (m *RaftMachine) handleTick() {
 	m.wakeAfterPause()
 	m.watchHibernated()
 	m.handOverAll()
+	m.stepDownIfCutOff()
 	m.compareNext()
 	m.countRegions()
 	m.replaceStoredHold()

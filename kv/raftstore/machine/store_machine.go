@@ -31,7 +31,7 @@ type StoreMachine struct {
 	merges         mergeState
 	early          earlyMessages
 	rebuilds       rebuilds
-	// liveness is nil when hibernation is off.
+	// liveness is nil before WatchStores.
 	liveness *liveness
 	// cluster is the last cluster level that the scheduler has reported, and level the last data level that this
 	// machine has requested to write (upgrade.go).
@@ -81,7 +81,7 @@ func NewApplyMachine(storeID uint64, s StoreState) *apply.Machine {
 }
 
 // Handle processes a batch of mail.
-func (m *StoreMachine) Handle(mail []Mail, _ Instant) Effects {
+func (m *StoreMachine) Handle(mail []Mail, now Instant) Effects {
 	var round Effects
 	for _, one := range mail {
 		switch mail := one.(type) {
@@ -123,9 +123,9 @@ func (m *StoreMachine) Handle(mail []Mail, _ Instant) Effects {
 			m.handlePeerDestroyed(mail)
 			m.retryReservations(&round)
 		case Tick:
-			m.handleStoreTick(&round)
+			m.handleStoreTick(&round, mail.Contact, now)
 		case Step:
-			m.handleStoreAliveMessage(&round, mail.Msg)
+			m.handleStoreAliveMessage(&round, mail.Msg, now)
 		case ClusterLevel:
 			m.handleClusterLevel(&round, mail.Cluster)
 		default:

@@ -38,7 +38,39 @@ type Message interface {
 
 // Liveness informs a store that the sender is alive. It belongs to no region, so its region is 0. BootID is
 // never 0.
-type Liveness struct{ BootID uint64 }
+type Liveness struct {
+	BootID uint64
+	// Condition follows the boot ID, where earlier builds ignore it. It is zero from them.
+	Condition
+}
+
+// Condition describes whether a store could do the work of a leader.
+type Condition struct {
+	// ContactAge is the time in nanoseconds since a scheduler last answered the store; 0 if it is unknown.
+	ContactAge int64
+	// Backlog is true if the store has been installing snapshots for some time.
+	Backlog bool
+}
+
+func (c Condition) appendTo(b []byte) []byte {
+	if c == (Condition{}) {
+		return b
+	}
+	b = binary.AppendVarint(b, c.ContactAge)
+	if c.Backlog {
+		return append(b, 1)
+	}
+	return append(b, 0)
+}
+
+// decodeCondition returns the zero Condition if b does not begin with a whole one.
+func decodeCondition(b []byte) Condition {
+	age, n := binary.Varint(b)
+	if n <= 0 || n == len(b) || age < 0 {
+		return Condition{}
+	}
+	return Condition{ContactAge: age, Backlog: b[n]&1 != 0}
+}
 
 // CommitMerge asks the leader of a merge's target to propose this entry. The message has the target's epoch
 // for which the source was prepared.
@@ -46,11 +78,12 @@ type CommitMerge entry.CommitMergeBody
 
 // Put implements Message.
 func (l Liveness) Put(m *raft_serverpb.RaftMessage, c registration.Cluster) {
-	m.ExtraMsg = &raft_serverpb.ExtraMessage{Index: l.BootID}
+	m.ExtraMsg, m.ExtraCtx = &raft_serverpb.ExtraMessage{Index: l.BootID}, nil
 	if feature.StoreMessages.On(c) {
 		m.ExtraMsg = &raft_serverpb.ExtraMessage{Type: TypeLiveness}
 		m.ExtraCtx = binary.AppendUvarint(nil, l.BootID)
 	}
+	m.ExtraCtx = l.appendTo(m.ExtraCtx)
 }
 
 // Put implements Message.
@@ -74,19 +107,19 @@ func Decode(m *raft_serverpb.RaftMessage) (Message, error) {
 	case TypeHealing:
 		return decodeHealing(m.ExtraCtx)
 	case TypeLiveness:
-		bootID, _ := binary.Uvarint(m.ExtraCtx) // 0 if it is malformed
-		return livenessOf(bootID)
+		bootID, n := binary.Uvarint(m.ExtraCtx) // 0 if it is malformed
+		return livenessOf(bootID, m.ExtraCtx[max(0, n):])
 	case raft_serverpb.ExtraMessageType_MsgRegionWakeUp:
 		if m.RegionId == 0 {
-			return livenessOf(m.ExtraMsg.GetIndex())
+			return livenessOf(m.ExtraMsg.GetIndex(), m.ExtraCtx)
 		}
 	}
 	return nil, nil
 }
 
-func livenessOf(bootID uint64) (Message, error) {
+func livenessOf(bootID uint64, condition []byte) (Message, error) {
 	if bootID == 0 {
 		return nil, errors.Annotate(ErrMalformed, "liveness without a boot ID")
 	}
-	return Liveness{bootID}, nil
+	return Liveness{bootID, decodeCondition(condition)}, nil
 }
