@@ -31,7 +31,7 @@ spec:
             - secretRef: {name: shoal-backup}
           # The service sizes the buffers of its logs by this limit.
           resources:
-            requests: {cpu: 250m, memory: 1Gi}
+            requests: {cpu: 100m, memory: 512Mi}
             limits: {memory: 1Gi}
           securityContext:
             allowPrivilegeEscalation: false

@@ -50,6 +50,7 @@ spec:
         - name: http
           image: shoal
           args: [http, "--addr=0.0.0.0:8379"]
+          workingDir: /tmp
           envFrom:
             - configMapRef: {name: shoal-client}
           ports:
@@ -58,7 +59,7 @@ spec:
             httpGet: {path: /health, port: 8379, scheme: HTTPS}
             periodSeconds: 2
           resources:
-            requests: {cpu: 500m, memory: 1Gi}
+            requests: {cpu: 200m, memory: 256Mi}
             limits: {memory: 1Gi}
           securityContext:
             allowPrivilegeEscalation: false
@@ -66,6 +67,10 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: tls, mountPath: /etc/shoal-tls, readOnly: true}
+            # Administrators run `shoal ctl` in this pod, and some commands write files, such as a recovery plan.
+            - {name: tmp, mountPath: /tmp}
       volumes:
         - name: tls
           secret: {secretName: shoal-admin}
+        - name: tmp
+          emptyDir: {sizeLimit: 1Gi}

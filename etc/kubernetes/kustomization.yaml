@@ -1,5 +1,5 @@
 # A cluster with mutual TLS: kubectl apply -k etc/kubernetes
-# docs/operate/kubernetes.md says which secrets it needs, and how to scale, upgrade and repair it.
+# docs/operate/kubernetes.md says which secrets it needs, how to enforce grants, and how to operate it.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: shoal

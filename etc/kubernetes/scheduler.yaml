@@ -89,7 +89,7 @@ spec:
           readinessProbe: {exec: *ping, periodSeconds: 10, timeoutSeconds: 5}
           livenessProbe: {exec: *ping, periodSeconds: 20, timeoutSeconds: 10, failureThreshold: 6}
           resources:
-            requests: {cpu: 500m, memory: 2Gi}
+            requests: {cpu: 250m, memory: 1Gi}
             limits: {memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false

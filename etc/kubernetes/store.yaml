@@ -30,7 +30,7 @@ spec:
   replicas: 3
   # No pod becomes ready alone, so none may wait for another one. Updates still go one at a time.
   podManagementPolicy: Parallel
-  # A ready store serves, but may still be catching up. An update waits so long before it stops the next one.
+  # An update gives clients and leaders this time to return to a store. A drain of nodes ignores it.
   minReadySeconds: 30
   selector:
     matchLabels: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: store}
@@ -89,10 +89,14 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 720
-          readinessProbe: {exec: *ping, periodSeconds: 10, timeoutSeconds: 5}
+          # A drain evicts the next store as soon as this one is ready, so ready must mean that it has all its data.
+          readinessProbe:
+            exec: {command: [/shoal, ctl, ping, --caught-up, "127.0.0.1:20160", --config, /etc/shoal/store.toml]}
+            periodSeconds: 5
+            timeoutSeconds: 5
           livenessProbe: {exec: *ping, periodSeconds: 20, timeoutSeconds: 10, failureThreshold: 6}
           resources:
-            requests: {cpu: "2", memory: 4Gi}
+            requests: {cpu: "1", memory: 4Gi}
             limits: {memory: 4Gi}
           securityContext:
             allowPrivilegeEscalation: false

@@ -4,7 +4,6 @@ package kubernetes
 
 import (
 	"encoding/json"
-	"fmt"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -109,6 +108,9 @@ func TestPods(t *testing.T) {
 	c := &cluster{l, l.replicas("shoal-scheduler"), l.replicas("shoal-store"), l.pod("shoal-http", 0), l.pod("shoal-backup", 0)}
 	c.startInAnyOrder()
 	c.settle("a new cluster is ready")
+	c.must("access", "grant", "admin", "admin")
+	c.must("access", "enforce")
+	c.must("debug", "zip", "/tmp/debug.zip")
 	c.must("config", "set", "location-labels", "zone,host")
 	c.must("kv", "put", "--txn", "hello", "world")
 
@@ -164,15 +166,10 @@ func (c *cluster) scale() {
 }
 
 func (c *cluster) loseAStore() {
-	lost, stores := c.stores[1], c.listStores()
-	old := slices.IndexFunc(stores, func(s listedStore) bool { return strings.HasPrefix(s.Store.Address, lost.name) })
+	lost := c.stores[1]
 	lost.stop(syscall.SIGKILL)
 	require.NoError(c.t, os.RemoveAll(lost.path("data")))
 	lost.start()
-	c.await("the lost store is removed", c.all(), func() bool {
-		_, err := c.ctl("store", "delete", fmt.Sprint(stores[old].Store.ID), "--force")
-		return err == nil
-	})
 	c.settle("an empty store has replaced it")
 	c.requireData()
 }
