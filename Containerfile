@@ -1,4 +1,4 @@
-# The static binary that `make package` builds, and nothing else; docs/deploy.md tells how to run it:
+# The static binary that `make package` builds, and nothing else; docs/operate/install.md tells how to run it:
 #   docker build -t shoal -f Containerfile .
 #   podman build -t shoal --format docker .          # the other format has no health check
 # The binary contains the public root certificates that backups to object stores need.

@@ -149,7 +149,7 @@ func TestServicesUnderAServiceManager(t *testing.T) {
 	require.Contains(t, metrics, fmt.Sprintf("\ngo_sched_gomaxprocs_threads %d\n", max(cores, 2)),
 		"the store's: a thread that waits for the disk keeps one")
 	require.Contains(t, metrics, fmt.Sprintf("\ngo_sched_gomaxprocs_threads %d\n", cores), "the scheduler's")
-	guide, err := os.ReadFile("../../docs/monitoring.md")
+	guide, err := os.ReadFile("../../docs/operate/monitoring.md")
 	require.NoError(t, err)
 	for _, name := range regexp.MustCompile("`((?:tikv|pd|go|process)_[a-z_]+)`").FindAllStringSubmatch(string(guide),
 		-1) {

@@ -8,7 +8,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'Requests fail. `shoal ctl health` names the regions or stores, and what to do.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/monitoring.md#is-it-up
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/monitoring.md#is-it-up
 
       - alert: ShoalAtRisk
         expr: 'max(pd_cluster_health{level="risk"}) > 0'
@@ -16,7 +16,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Another failure could make requests fail. `shoal ctl health` names the stores to start or to replace.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/monitoring.md#is-it-up
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/monitoring.md#is-it-up
 
       - alert: ShoalNoScheduler
         expr: 'absent(pd_cluster_health{level="unavailable"})'
@@ -24,7 +24,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'No scheduler leads: there are no new timestamps and ids. Start the schedulers; more than half of them must run.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/recovery.md#lost-schedulers
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/recovery.md#lost-schedulers
 
       - alert: ShoalProcessDown
         expr: 'up{job=~"shoal-.*"} == 0'
@@ -32,7 +32,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} ({{ $labels.job }}) does not answer. Look at its log, and start it again.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/monitoring.md#is-it-up
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/monitoring.md#is-it-up
 
       - alert: ShoalDiskFull
         expr: 'shoal_store_disk_usage > 0'
@@ -40,7 +40,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The store {{ $labels.instance }} refuses writes, because its disk is full. Delete data, free space, or add stores.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/recovery.md#a-full-disk
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/recovery.md#a-full-disk
 
       - alert: ShoalDiskFillsUp
         expr: 'tikv_store_size_bytes{type="available"} / ignoring (type) tikv_store_size_bytes{type="capacity"} < 0.2'
@@ -48,7 +48,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Less than a fifth of the disk of {{ $labels.instance }} is free. Free space, or add stores.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/recovery.md#a-full-disk
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/recovery.md#a-full-disk
 
       - alert: ShoalMemoryShort
         expr: 'tikv_server_memory_used_bytes / tikv_server_memory_quota_bytes > 0.85'
@@ -56,7 +56,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The store {{ $labels.instance }} is near its limit of memory and will refuse requests. Raise memory-usage-limit, or add stores.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operating.md#memory
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/sizing.md#memory
 
       - alert: ShoalRefusesRequests
         expr: 'rate(tikv_scheduler_too_busy_total[5m]) > 1'
@@ -64,7 +64,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The store {{ $labels.instance }} refuses requests, because too much waits. Look for a slow disk, short memory or a hot region.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operating.md#memory
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/sizing.md#memory
 
       - alert: ShoalSlowDisk
         expr: 'histogram_quantile(0.99, sum by (instance, le) (rate(tikv_raftstore_append_log_duration_seconds_bucket[5m]))) > 0.1'
@@ -72,7 +72,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Writes to the log of {{ $labels.instance }} take over 100 ms. Look for other programs that use its disk, or drain the store and replace the disk.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/monitoring.md#what-to-watch
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/monitoring.md#what-to-watch
 
       - alert: ShoalDamagedData
         expr: 'increase(shoal_raftstore_damaged_replicas_total[1h]) > 0'
@@ -80,7 +80,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The store {{ $labels.instance }} found damaged data and rebuilds it from other stores. Check its disk.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/recovery.md#damaged-data
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/recovery.md#damaged-data
 
       - alert: ShoalReplicasDiffer
         expr: 'increase(shoal_raftstore_replica_differences_total[1h]) > 0'
@@ -88,7 +88,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'A replica on {{ $labels.instance }} differs from its leader''s. `shoal ctl consistency-check --all` says which one is wrong.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/recovery.md#replicas-that-differ
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/recovery.md#replicas-that-differ
 
       - alert: ShoalLogDropsLines
         expr: 'increase(shoal_log_dropped_lines_total[1h]) > 0'
@@ -96,7 +96,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The log of {{ $labels.instance }} drops lines. Check the disk of the log file, or the reader of standard error.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operating.md#logs
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/troubleshooting.md#logs
 
       - alert: ShoalAuditFails
         expr: 'increase(shoal_audit_write_failures_total[1h]) > 0'
@@ -128,7 +128,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The etcd of the scheduler {{ $labels.instance }} has used up its quota. See what else writes to it, and run `shoal ctl member defrag`.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/recovery.md#space-of-the-schedulers-etcd
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/recovery.md#space-of-the-schedulers-etcd
 
       - alert: ShoalTimestampsAhead
         expr: 'max(pd_cluster_tso_gap_millionseconds) > 30000'
@@ -136,7 +136,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Timestamps are more than 30 s ahead of the clock of the leading scheduler. Check the clocks of all schedulers.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/monitoring.md#what-to-watch
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/monitoring.md#what-to-watch
 
       - alert: ShoalKeyspaceFillsUp
         expr: 'shoal_keyspace_size_bytes / shoal_keyspace_quota_bytes > 0.9'
@@ -152,7 +152,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Old versions of a day and more are kept. `shoal ctl gc` says which service or transaction holds them.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/monitoring.md#what-to-watch
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/monitoring.md#what-to-watch
 
       - alert: ShoalNobodyCollects
         expr: 'max(shoal_gc_client_silence_seconds) > 86400'
@@ -160,7 +160,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The client that collects old versions has not called for a day. `shoal ctl gc` names it, and `shoal ctl gc resume` lets the scheduler collect.'
-          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/monitoring.md#what-to-watch
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/monitoring.md#what-to-watch
 
       - alert: ShoalFeedsBehind
         expr: 'tikv_cdc_min_resolved_ts_lag > 60000'

@@ -23,23 +23,47 @@ var (
 	citedPage = regexp.MustCompile(`\bdocs/[\w/-]+\.md(?:#[\w-]+)?`)
 )
 
-// releasedLinks are the targets in the alerts, dashboards and units of releases, which users have installed.
-var releasedLinks = map[string]string{
-	"docs/deploy.md":     "",
-	"docs/monitoring.md": "is-it-up what-to-watch",
-	"docs/operating.md":  "memory is-it-up what-to-watch " + recoveryAnchors,
-	"docs/recovery.md":   recoveryAnchors,
-}
-
-const recoveryAnchors = "a-full-disk damaged-data lost-schedulers replicas-that-differ space-of-the-schedulers-etcd"
-
+// TestReleasedLinksStillWork follows the links in the files that users have installed from a release. An
+// anchor that merely exists is not enough: the reader must arrive at the section about the link's topic.
 func TestReleasedLinksStillWork(t *testing.T) {
-	for page, sections := range releasedLinks {
-		found := anchors(t, "../../"+page)
-		for section := range strings.FieldsSeq(sections) {
-			require.True(t, found[section], "%s needs the anchor %s", page, section)
+	list, err := os.ReadFile("testdata/released-links.txt")
+	require.NoError(t, err)
+	for line := range strings.Lines(string(list)) {
+		if strings.HasPrefix(line, "#") {
+			continue
+		}
+		link, topic, _ := strings.Cut(strings.TrimSpace(line), " ")
+		require.NotEmpty(t, topic, link)
+		if !strings.Contains(textAt(t, "../../"+link), topic) {
+			t.Errorf("%s must lead to a section that mentions %q", link, topic)
 		}
 	}
+}
+
+// textAt returns the page or the section that a link leads to, or "" if the page has no such section. It
+// follows a pointer, which is an anchor with a link directly behind it.
+func textAt(t *testing.T, link string) string {
+	page, anchor, _ := strings.Cut(link, "#")
+	source, err := os.ReadFile(page)
+	require.NoError(t, err)
+	text := fenced.ReplaceAllString(string(source), "")
+	if anchor == "" {
+		return text
+	}
+	if _, pointer, found := strings.Cut(text, `<a id="`+anchor+`"></a>[`); found {
+		return textAt(t, filepath.Join(filepath.Dir(page), pageLink.FindStringSubmatch(pointer)[1]))
+	}
+	for _, heading := range pageHeading.FindAllStringSubmatchIndex(text, -1) {
+		if anchorOf(text[heading[2]:heading[3]]) == anchor {
+			section, _, _ := strings.Cut(text[heading[1]:], "\n## ")
+			return section
+		}
+	}
+	return ""
+}
+
+func anchorOf(heading string) string {
+	return strings.ReplaceAll(notInAnchors.ReplaceAllString(strings.ToLower(heading), ""), " ", "-")
 }
 
 // TestLinks follows the links between the pages, and to the pages from all other text files: comments and
@@ -106,8 +130,7 @@ func anchors(t *testing.T, path string) map[string]bool {
 	text, err := os.ReadFile(path)
 	require.NoError(t, err)
 	for _, h := range pageHeading.FindAllStringSubmatch(fenced.ReplaceAllString(string(text), ""), -1) {
-		plain := notInAnchors.ReplaceAllString(strings.ToLower(h[1]), "")
-		all[strings.ReplaceAll(plain, " ", "-")] = true
+		all[anchorOf(h[1])] = true
 	}
 	for _, a := range pageAnchor.FindAllStringSubmatch(string(text), -1) {
 		all[a[1]] = true

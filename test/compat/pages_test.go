@@ -27,8 +27,8 @@ func TestPagesNameTheReleases(t *testing.T) {
 		require.True(t, regexp.MustCompile(section).MatchString(changelog),
 			"CHANGELOG.md needs a section %s that begins with \"Feature level %d.\"", r.Name, r.Level)
 	}
-	_, install, _ := strings.Cut(readPage(t, "docs/deploy.md"), "apt install ./shoal_")
-	require.True(t, strings.HasPrefix(install, feature.Version+"_"), "docs/deploy.md must install %s", feature.Version)
+	_, install, _ := strings.Cut(readPage(t, "docs/operate/install.md"), "apt install ./shoal_")
+	require.True(t, strings.HasPrefix(install, feature.Version+"_"), "docs/operate/install.md must install %s", feature.Version)
 }
 
 var metricRow = regexp.MustCompile("(?m)^\\| `(\\w+)` \\|")

@@ -218,7 +218,7 @@ func TestRecipeForRawKeys(t *testing.T) {
 func TestFirstClientLeavesNoKindOfData(t *testing.T) {
 	t.Parallel()
 	c := startWith(t, process.Setup{Schedulers: 1, Stores: 1})
-	_, section, _ := strings.Cut(page(t, "deploy.md"), "## The first client\n\n```sh\n")
+	_, section, _ := strings.Cut(page(t, "operate/install.md"), "## The first client\n\n```sh\n")
 	script, _, _ := strings.Cut(section, "```")
 	require.NotEmpty(t, script)
 	for line := range strings.Lines(script) {

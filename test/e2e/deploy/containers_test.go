@@ -39,7 +39,7 @@ events_logger = "file"
 runtime = "/usr/local/sbin/runc"
 `
 
-// TestContainers runs the commands for containers in docs/deploy.md on three machines, with their
+// TestContainers runs the commands of docs/operate/containers.md on three machines, with their
 // configuration from the same page.
 func TestContainers(t *testing.T) {
 	packages := packagesForMachines(t, "podman", "podman-compose", "runc", "iptables")
@@ -55,7 +55,7 @@ func TestContainers(t *testing.T) {
 		require.NoError(t, os.WriteFile(dir+"/own/usr/local/sbin/runc", []byte(runtimeOfTest), 0o755))
 	})
 	var compose block
-	for _, b := range allBlocks(t, "deploy.md") {
+	for _, b := range append(blocks(t, "operate/install.md"), allBlocks(t, "operate/containers.md")...) {
 		b.script = strings.Replace(b.script, "make package\n", "", 1) // it has already been built
 		b.script = strings.Replace(b.script, "docker build", "docker build --format docker", 1)
 		switch {

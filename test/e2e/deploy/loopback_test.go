@@ -104,7 +104,7 @@ func TestDeploying(t *testing.T) {
 		machines := []machine{newLocal(t, root, at), newLocal(t, root, at), newLocal(t, root, at)}
 		followed := []string{"Configure", "Start", "Check"}
 		seen := map[string]bool{}
-		for _, b := range blocks(t, "deploy.md") {
+		for _, b := range blocks(t, "operate/install.md") {
 			if slices.Contains(followed, b.section) {
 				b.runOn(t, machines)
 				seen[b.section] = true
@@ -117,7 +117,7 @@ func TestDeploying(t *testing.T) {
 		run(t, machines[0], "shoal ctl kv put hello world")
 		third := strings.NewReplacer("s5=", "s3=", "10.0.0.15", "10.0.0.13") // no other machine has replaced it here
 		moved := 0
-		for _, b := range blocks(t, "operating.md") {
+		for _, b := range blocks(t, "operate/addresses.md") {
 			if b.section == "Machines with other addresses" {
 				b.script = third.Replace(b.script)
 				if i := slices.Index(b.machines, 5); i >= 0 {

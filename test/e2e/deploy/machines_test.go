@@ -152,7 +152,10 @@ func (l *lab) ip(pid int, args string) {
 }
 
 // administration are the pages whose commands TestThePages runs after those of the guide.
-var administration = []string{"monitoring.md", "operating.md", "recovery.md"}
+var administration = []string{
+	"operate/monitoring.md", "operate/settings.md", "operate/sizing.md", "operate/troubleshooting.md",
+	"operate/addresses.md", "operate/recovery.md",
+}
 
 // TestTroublesHaveCommands checks, without any machine, that each trouble has a command in TestThePages.
 func TestTroublesHaveCommands(t *testing.T) {
@@ -186,16 +189,15 @@ func TestThePages(t *testing.T) {
 			do(b)
 		}
 	}
+	follow("operate/install.md", func(b block) { b.runOn(t, l.machines) })
+	run(t, l.machines[0], "shoal ctl kv put hello world") // the cluster is empty, and later pages need raw keys
 	var last []block
-	follow("deploy.md", func(b block) {
+	follow("operate/machines.md", func(b block) {
 		if b.section == "Remove" {
 			last = append(last, b)
 			return
 		}
 		b.runOn(t, l.machines)
-		if b.section == "The first client" { // it leaves the cluster empty, and later pages need raw keys
-			run(t, l.machines[0], "shoal ctl kv put hello world")
-		}
 	})
 	for _, page := range administration {
 		follow(page, l.operate)

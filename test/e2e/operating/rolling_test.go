@@ -1,6 +1,6 @@
 //go:build e2e
 
-// Package operating performs the procedures of docs/operating.md on a cluster, while unmodified clients send
+// Package operating performs the procedures of docs/operate on a cluster, while unmodified clients send
 // requests. Each store and scheduler is a process.
 package operating
 
