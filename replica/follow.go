@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/replica/internal/machine"
 )
@@ -62,22 +63,22 @@ const (
 // might recover from a panic of Apply, and the replica would continue with half a command.
 func (g *Group) follow(region uint64) {
 	g.create(region)
-	for pause := firstRestorePause; ; {
+	pauses := wait.Backoff{First: firstRestorePause, Longest: lastRestorePause}
+	for {
 		select {
 		case <-g.wake:
 		case <-g.ended:
 			return
 		}
 		if g.catchUp() {
-			pause = firstRestorePause
+			pauses.Reset()
 			continue
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(pauses.Next()):
 		case <-g.ended:
 			return
 		}
-		pause = min(2*pause, lastRestorePause)
 		g.wakeUp()
 	}
 }

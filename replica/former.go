@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/raftstore"
 	raftmachine "github.com/shoal-kv/shoal/kv/raftstore/machine"
@@ -137,7 +138,7 @@ type claim struct {
 
 // claimAddresses calls the addresses of silent members once in each election timeout.
 func (h *Host) claimAddresses() {
-	for pause := h.cfg.electionTimeout(); sleep(h.ctx, pause); {
+	for pause := h.cfg.electionTimeout(); wait.Sleep(h.ctx, pause); {
 		claims := make(map[uint64]claim)
 		for g := range h.Groups() {
 			v := g.view()

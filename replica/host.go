@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/shoal-kv/shoal/internal/vfs"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
@@ -79,9 +80,9 @@ type Host struct {
 
 	// regions has the groups with a replica on this host, by the region's ID.
 	regions sync.Map
+	conns   rpc.Conns[string]
 	mu      sync.Mutex // guards the following fields
 	groups  map[uint64]*Group
-	conns   map[string]*grpc.ClientConn
 	pending map[uint64]*creation
 	// hints are addresses at which there may be hosts that have moved.
 	hints  []string
@@ -112,7 +113,7 @@ func start(c Config, only uint64) (_ *Host, err error) {
 	}
 	h := &Host{
 		cfg: c, only: only, logger: logger, clock: raftstore.Boottime,
-		groups: make(map[uint64]*Group), conns: make(map[string]*grpc.ClientConn), pending: make(map[uint64]*creation),
+		groups: make(map[uint64]*Group), pending: make(map[uint64]*creation),
 	}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	defer func() {
@@ -227,7 +228,7 @@ func (h *Host) collectLog() {
 
 // announceExpiry logs a warning while the end of the host's certificate is near.
 func (h *Host) announceExpiry() {
-	for running := true; running; running = sleep(h.ctx, time.Minute) {
+	for running := true; running; running = wait.Sleep(h.ctx, time.Minute) {
 		h.security.Expiry()
 	}
 }
@@ -319,17 +320,9 @@ func (h *Host) Configure(s Settings) {
 
 // conn returns the connection for commands to the host at addr.
 func (h *Host) conn(addr string) (*grpc.ClientConn, error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if c := h.conns[addr]; c != nil {
-		return c, nil
-	}
-	if h.closed {
+	c, err := h.conns.Get(addr, h.dial)
+	if err == rpc.ErrConnsClosed {
 		return nil, ErrClosed
-	}
-	c, err := h.dial(addr)
-	if err == nil {
-		h.conns[addr] = c
 	}
 	return c, err
 }
@@ -404,9 +397,7 @@ func (h *Host) Close() error {
 		} else if h.listener != nil {
 			_ = h.listener.Close()
 		}
-		for _, c := range h.conns { // order-free: all are closed
-			_ = c.Close()
-		}
+		h.conns.Close()
 		if h.store != nil {
 			h.store.Close()
 		}

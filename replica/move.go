@@ -9,6 +9,8 @@ import (
 	"github.com/pingcap/errors"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 // A host whose directory was started at another address keeps its number. So it is the same member, and the
@@ -77,7 +79,8 @@ func (h *Host) answerMeet(_ context.Context, body []byte) ([]byte, error) {
 func (h *Host) announce() {
 	ctx := h.ctx
 	met, greeted := []uint64{h.number}, []string{h.cfg.Addr}
-	for pause := greetPause; ; pause = min(2*pause, announcePause) {
+	pauses := wait.Backoff{First: greetPause, Longest: announcePause}
+	for {
 		missing := false
 		for _, addr := range h.addresses() {
 			if slices.Contains(greeted, addr) {
@@ -93,7 +96,7 @@ func (h *Host) announce() {
 		if !missing {
 			return
 		}
-		if !sleep(ctx, pause) {
+		if !pauses.Sleep(ctx) {
 			return
 		}
 	}

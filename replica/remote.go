@@ -8,6 +8,8 @@ import (
 	"github.com/pingcap/errors"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 // A host without a replica of a group passes commands to the hosts that have one.
@@ -80,7 +82,7 @@ func (g *Group) whileLeads(ctx context.Context, addr string) (_ context.Context,
 	watched := make(chan struct{})
 	timer := time.AfterFunc(g.h.cfg.electionTimeout(), func() {
 		defer close(watched)
-		for sleep(ctx, watchPause) {
+		for wait.Sleep(ctx, watchPause) {
 			now := g.Status().Leader.Addr
 			if !g.hasReplica() {
 				now = g.findLeader(ctx).Leader
@@ -98,16 +100,6 @@ func (g *Group) whileLeads(ctx context.Context, addr string) (_ context.Context,
 		if !timer.Stop() {
 			<-watched
 		}
-	}
-}
-
-// sleep waits for d, and reports whether ctx has not ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/wait"
 	raftmachine "github.com/shoal-kv/shoal/kv/raftstore/machine"
 )
 
@@ -16,7 +17,7 @@ func (h *Host) supervise() {
 	for {
 		limit := h.settings.Load().HangTimeout
 		pause := min(time.Second, max(limit/3, time.Millisecond))
-		if !sleep(h.ctx, pause) {
+		if !wait.Sleep(h.ctx, pause) {
 			return
 		}
 		before := found

@@ -24,8 +24,8 @@ type Forwarder struct {
 	// Dial returns a connection with the codec of this package.
 	Dial func(addr string) (*grpc.ClientConn, error)
 
+	conns     Conns[string]
 	mu        sync.Mutex
-	conns     map[string]*grpc.ClientConn
 	closed    bool
 	receivers sync.WaitGroup // the goroutines that read clients' streams; they end after the handlers
 }
@@ -41,22 +41,13 @@ func (f *Forwarder) conn(ctx context.Context, method string) (*grpc.ClientConn, 
 
 // Conn returns the connection to another process. All requests share it.
 func (f *Forwarder) Conn(addr string) (*grpc.ClientConn, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.closed {
+	conn, err := f.conns.Get(addr, f.Dial)
+	if err == ErrConnsClosed {
 		return nil, errStopping
 	}
-	if conn := f.conns[addr]; conn != nil {
-		return conn, nil
-	}
-	conn, err := f.Dial(addr)
 	if err != nil {
 		return nil, status.Errorf(codes.Unavailable, "cannot forward to %s: %v", addr, err)
 	}
-	if f.conns == nil {
-		f.conns = make(map[string]*grpc.ClientConn)
-	}
-	f.conns[addr] = conn
 	return conn, nil
 }
 
@@ -65,9 +56,7 @@ func (f *Forwarder) Close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.closed = true
-	for _, conn := range f.conns {
-		_ = conn.Close() // fails only if it is already closed
-	}
+	f.conns.Close()
 }
 
 // Wait returns when all goroutines have ended. Call it after Close and the end of the server.

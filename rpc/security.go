@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
+	"google.golang.org/grpc"
 )
 
 // Security protects the connections of a process, in both directions. It is created once and passed to all
@@ -152,6 +153,31 @@ func (s Security) transport(host string) *http.Transport {
 // DialTLS returns the function that an http.Transport needs to connect through dial.
 func (s Security) DialTLS(dial func(ctx context.Context, network, addr string) (net.Conn, error), host string,
 ) func(ctx context.Context, network, addr string) (net.Conn, error) {
+	return s.dialTLS(dial, host, http1)
+}
+
+// LibraryOptions returns the options for a library that dials gRPC by itself, and would read the files only
+// once. The library must be configured for plain text: the options add TLS below it, with the current files.
+func (s Security) LibraryOptions() []grpc.DialOption {
+	if !s.Enabled() {
+		return nil
+	}
+	dial := s.dialTLS((&net.Dialer{Timeout: connectTimeout}).DialContext, "", http2)
+	return []grpc.DialOption{
+		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return dial(ctx, "tcp", addr) }),
+	}
+}
+
+// Authorities returns the current content of the file with the authorities; "" for plain text.
+func (s Security) Authorities() string {
+	if !s.Enabled() {
+		return ""
+	}
+	return s.current().content[caFile]
+}
+
+func (s Security) dialTLS(dial func(ctx context.Context, network, addr string) (net.Conn, error), host, protocol string,
+) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		raw, err := dial(ctx, network, addr)
 		if err != nil {
@@ -165,7 +191,7 @@ func (s Security) DialTLS(dial func(ctx context.Context, network, addr string) (
 		// request.
 		ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 		defer cancel()
-		conn, err := s.connect(ctx, raw, name, http1)
+		conn, err := s.connect(ctx, raw, name, protocol)
 		if err != nil {
 			_ = raw.Close()
 			return nil, err

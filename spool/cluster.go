@@ -11,7 +11,6 @@ import (
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
-	"github.com/pingcap/kvproto/pkg/pdpb"
 	tikverr "github.com/tikv/client-go/v2/error"
 	"github.com/tikv/client-go/v2/kv"
 	"github.com/tikv/client-go/v2/tikv"
@@ -44,11 +43,18 @@ type cluster interface {
 	outcome(ctx context.Context, a queue.Attempt) (uint64, error)
 	// replicated returns the least timestamp up to which each replica of some keys has everything.
 	replicated(ctx context.Context, keys [][]byte) (uint64, error)
+	// identity returns what the client has reached, as of its opening.
+	identity() identity
+	// replaced reports whether another cluster answers at the schedulers' addresses.
+	replaced(ctx context.Context) bool
 	close()
 }
 
 // client implements cluster with the public client.
-type client struct{ *txnkv.Client }
+type client struct {
+	*txnkv.Client
+	reached identity
+}
 
 func (c client) close() { _ = c.Close() } // nothing is open
 
@@ -101,7 +107,7 @@ func (c client) newest(ctx context.Context, since, at uint64, keys [][]byte) ([]
 	}
 	commits := make([]uint64, len(keys))
 	for i, key := range keys {
-		commits[i] = max(found[string(key)].CommitTS, deleted[string(key)])
+		commits[i] = c.reached.original(max(found[string(key)].CommitTS, deleted[string(key)]))
 	}
 	return commits, nil
 }
@@ -158,18 +164,8 @@ func (c client) deletions(ctx context.Context, since uint64, keys [][]byte) (map
 
 // safePoint does not use PD's client, whose only way to read a safe point needs the right admin.
 func (c client) safePoint(ctx context.Context) (uint64, error) {
-	conn := c.GetPDClient().GetServiceDiscovery().GetServingEndpointClientConn()
-	if conn == nil {
-		return 0, errors.New("the schedulers have no leader")
-	}
-	res, err := pdpb.NewPDClient(conn).GetGCState(ctx, &pdpb.GetGCStateRequest{
-		Header: &pdpb.RequestHeader{ClusterId: c.GetClusterID()}, ExcludeGcBarriers: true,
-	})
-	if refused := res.GetHeader().GetError(); refused != nil {
-		err = errors.New(refused.Message)
-	}
-	state := res.GetGcState()
-	return max(state.GetTxnSafePoint(), state.GetGcSafePoint()), errors.Annotate(err, "reading the safe point of gc")
+	h, err := c.history(ctx, "")
+	return h.SafePoint, errors.Annotate(err, "reading the safe point of gc")
 }
 
 // errUndecided means that a transaction's locks have not expired yet.

@@ -171,3 +171,7 @@ func (f *fakeClient) replicated(_ context.Context, keys [][]byte) (uint64, error
 }
 
 func (f *fakeClient) close() {}
+
+func (*fakeClient) identity() identity { return identity{} }
+
+func (*fakeClient) replaced(context.Context) bool { return false }

@@ -212,13 +212,16 @@ func (h *handover) lose(losers []queue.Loser) error {
 	return nil
 }
 
-// giveUp removes rows that are too old or purged, unless a transaction may have committed them.
+// giveUp removes rows of deleted keyspaces. It also removes rows that are too old or purged, unless a
+// transaction may have committed them.
 func (h *handover) giveUp() error {
 	oldest := machine.Timestamp(machine.Millis(h.now()) - h.opts.MaxAge.Milliseconds())
 	var losers []queue.Loser
 	for _, r := range h.rows {
 		switch {
-		case r.Tried.Start > 0:
+		case h.queue.Orphaned(r.ID):
+			losers = append(losers, queue.Loser{Row: r, Reason: string(machine.Refused), Error: "its keyspace was deleted"})
+		case r.Tried.Start > 0 && !isForeign(h.unreachable()): // another cluster does not know the outcome
 		case h.queue.Purged(r.ID):
 			losers = append(losers, queue.Loser{Row: r, Reason: string(machine.Purged)})
 		case r.Accepted < oldest:

@@ -18,6 +18,7 @@ type Options struct {
 	// Dir is the directory of the queue. It must exist, and only one spool may use it.
 	Dir string
 	// Connect opens a client of the cluster. The spool calls it until it succeeds, and closes the client.
+	// It calls it again while another cluster answers at the addresses, until that has restored the former one.
 	// While its error has the cause ErrDenied, the spool keeps no rows.
 	Connect func(ctx context.Context) (*txnkv.Client, error)
 	// Keyspace names the keyspace that Connect opens, if any. Open fails while rows wait for another one.

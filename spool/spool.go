@@ -35,7 +35,10 @@ type Spool struct {
 	started time.Time
 	rate    *rate.Limiter
 	connect func(ctx context.Context) (cluster, error)
+	clients *connector // nil with another cluster than that of Options.Connect
 
+	// fresh is set until the first attempt to connect has ended, if the queue was empty. Only listen uses it.
+	fresh bool
 	// unwindowed are rows that were read and do not fit into the window yet. Only the pump uses them.
 	unwindowed []queue.Row
 	// replaying is held by a replay's transaction, and shared by those who keep rows (see ErrWaiting).
@@ -49,7 +52,7 @@ type Spool struct {
 	oldest    uint64               // no row of window has a lower ID
 	held      int                  // their bytes
 	lastError error                // of the last failure that delays rows
-	denied    error                // of the last attempt to connect, if its cause is ErrDenied
+	refusal   error                // of the last attempt to connect, if it is ErrDenied or another cluster
 	estimated uint64               // the latest time of acceptance that was an estimate
 	committed uint64
 
@@ -71,13 +74,7 @@ func Open(o Options) (*Spool, error) {
 	if err := o.check(); err != nil {
 		return nil, err
 	}
-	connect := func(ctx context.Context) (cluster, error) {
-		c, err := o.Connect(ctx)
-		if err != nil {
-			return nil, classify(err)
-		}
-		return client{c}, nil
-	}
+	clients := &connector{open: o.Connect}
 	pins, err := files.Pin(o.Dir)
 	if err != nil {
 		return nil, errors.Annotate(err, "the queue's directory cannot be read")
@@ -87,12 +84,13 @@ func Open(o Options) (*Spool, error) {
 		_, err = o.keys.Update(time.Now())
 	}
 	if err == nil {
-		s, err = open(o, vfs.Dir{FS: vfs.OS{}, Path: o.Dir}, connect)
+		s, err = open(o, vfs.Dir{FS: vfs.OS{}, Path: o.Dir}, clients.connect)
 	}
 	if err != nil {
 		pins.Close()
 		return nil, err
 	}
+	s.clients = clients
 	s.work.Go(func() {
 		defer pins.Close()
 		if err := pins.Watch(s.ctx); err != nil {
@@ -117,7 +115,7 @@ func open(o Options, files vfs.Dir, connect func(ctx context.Context) (cluster, 
 	s := &Spool{
 		opts: o, queue: q, started: time.Now(), connect: connect, rate: rate.NewLimiter(rate.Inf, 0),
 		machine: machine.New(o.limits()), window: make(map[uint64]queue.Row),
-		kick: make(chan struct{}, 1), fatal: make(chan error, 1),
+		kick: make(chan struct{}, 1), fatal: make(chan error, 1), fresh: q.Counts().Waiting == 0,
 	}
 	if o.RetryRateLimit > 0 {
 		s.rate = rate.NewLimiter(rate.Limit(o.RetryRateLimit), int(max(o.RetryRateLimit, o.BatchSize)))
@@ -143,6 +141,9 @@ func (s *Spool) Close() {
 	if s.cluster != nil {
 		s.cluster.close()
 	}
+	if s.clients != nil {
+		s.clients.close()
+	}
 }
 
 // Fatal delivers the error after which the spool accepts nothing: the disk did not sync the queue, or
@@ -166,7 +167,7 @@ func (s *Spool) listen() {
 	for {
 		switch err := s.hear(); {
 		case err == nil || s.ctx.Err() != nil:
-		case lasting(err):
+		case lasting(err), isForeign(err):
 			s.delayed(err)
 		default:
 			s.delayed(errors.Annotate(err, "the scheduler does not answer"))
@@ -179,29 +180,22 @@ func (s *Spool) listen() {
 	}
 }
 
-func (s *Spool) hear() error {
-	ctx, cancel := context.WithTimeout(s.ctx, silence)
-	defer cancel()
+func (s *Spool) hear() (err error) {
 	s.mu.Lock()
 	c := s.cluster
 	s.mu.Unlock()
-	if c == nil {
-		opened, err := s.connect(ctx)
-		s.mu.Lock()
-		if s.denied = nil; lasting(err) {
-			s.denied = err
-		} else if err == nil {
-			s.cluster, c = opened, opened
-		}
-		s.mu.Unlock()
-		if err != nil {
+	was := s.reachable()
+	if c == nil || was == nil && c.replaced(s.ctx) {
+		if c, err = s.reconnect(c); err != nil {
 			return err
 		}
 	}
-	was := s.reachable()
-	_, err := s.timestamp(ctx, c)
+	ctx, cancel := context.WithTimeout(s.ctx, silence)
+	defer cancel()
+	_, err = s.timestamp(ctx, c)
 	if err == nil && was == nil {
 		s.mu.Lock()
+		s.refusal = nil
 		s.machine.ResumeAll()
 		s.mu.Unlock()
 		s.wake()
@@ -238,8 +232,8 @@ func (s *Spool) reachable() cluster {
 func (s *Spool) unreachable() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.denied != nil {
-		return s.denied
+	if s.refusal != nil {
+		return s.refusal
 	}
 	return errors.New("the scheduler does not answer")
 }

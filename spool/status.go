@@ -72,8 +72,8 @@ func (s *Spool) Status() Status {
 	}
 	if s.lastError != nil && c.Waiting > 0 {
 		st.Error = s.lastError.Error()
-	} else if s.denied != nil {
-		st.Error = s.denied.Error()
+	} else if s.refusal != nil {
+		st.Error = s.refusal.Error()
 	}
 	return st
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/spool/internal/machine"
 	"github.com/shoal-kv/shoal/spool/queue"
 )
@@ -170,9 +171,7 @@ func (s *Spool) timestampAfterKept(ctx context.Context, c cluster) (uint64, erro
 		if err != nil || ts > estimated || lead > longestLead {
 			return ts, err
 		}
-		select {
-		case <-time.After(lead):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, lead) {
 			return 0, ctx.Err()
 		}
 	}

@@ -14,15 +14,14 @@ import (
 	"github.com/pingcap/kvproto/pkg/cdcpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/internal/watchprogress"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 	wire "github.com/shoal-kv/shoal/proto/registration"
-	"github.com/shoal-kv/shoal/scheduler/client"
 )
 
 // storeStream is the stream to a store with the feeds of all regions that it leads.
@@ -115,6 +114,7 @@ func (w *Watcher) register(start, end []byte) {
 		return
 	}
 	for _, r := range regions {
+		r.Leader = w.leaderOf(r)
 		if r.Leader == nil {
 			w.postpone(r.Meta.StartKey, r.Meta.EndKey, errors.Errorf("region %d has no leader", r.Meta.Id))
 			continue
@@ -127,6 +127,15 @@ func (w *Watcher) register(start, end []byte) {
 			w.postpone(r.Meta.StartKey, r.Meta.EndKey, err)
 		}
 	}
+}
+
+// leaderOf returns the peer at which to register. The scheduler never hears of a leader that is cut off from
+// it, so a leader that a store has named comes first. It gets one attempt, because it may have died since.
+func (w *Watcher) leaderOf(r client.Region) *metapb.Peer {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	defer delete(w.named, r.Meta.Id)
+	return cmp.Or(w.named[r.Meta.Id], r.Leader)
 }
 
 // postpone makes the ranges without a feed in [start, end) wait.
@@ -158,11 +167,7 @@ func (w *Watcher) streamTo(id uint64) (*storeStream, error) {
 	if to != nil {
 		return to, nil
 	}
-	store, err := w.pd.GetStore(w.ctx, id)
-	if err != nil {
-		return nil, err
-	}
-	conn, err := w.dial(store.Address)
+	conn, err := w.cluster.Store(w.ctx, id)
 	if err != nil {
 		return nil, err
 	}
@@ -175,14 +180,13 @@ func (w *Watcher) streamTo(id uint64) (*storeStream, error) {
 	stream, err := cdcpb.NewChangeDataClient(conn).EventFeedV2(ctx)
 	if err != nil {
 		cancel()
-		_ = conn.Close()
 		return nil, errors.Annotatef(err, "store %d", id)
 	}
 	to = &storeStream{id: id, stream: stream, cancel: cancel, feeds: make(map[feedKey]*registration)}
 	w.mu.Lock()
 	w.stores[id] = to
 	w.mu.Unlock()
-	w.running.Go(func() { w.receive(to, conn) })
+	w.running.Go(func() { w.receive(to) })
 	return to, nil
 }
 
@@ -232,8 +236,7 @@ func (w *Watcher) request(to *storeStream, r client.Region) error {
 }
 
 // receive handles the messages of a store until its stream ends. Then the ranges of its feeds get others.
-func (w *Watcher) receive(to *storeStream, conn *grpc.ClientConn) {
-	defer func() { _ = conn.Close() }()
+func (w *Watcher) receive(to *storeStream) {
 	defer to.cancel()
 	if header, err := to.stream.Header(); err == nil {
 		to.missesGaps = len(header.Get(gap.Metadata)) == 0
@@ -377,8 +380,8 @@ func (w *Watcher) ended(f *registration, failed *cdcpb.Error, now time.Time) {
 		if w.from && !w.options.Txn {
 			final = &RefusedError{errFromRaw.Error() + ": " + failed.Compatibility.RequiredVersion}
 		}
-	case failed.ClusterIdMismatch != nil:
-		final = errors.Errorf("store of cluster %d, not of cluster %d", failed.ClusterIdMismatch.Current, w.pd.ClusterID())
+	case failed.NotLeader.GetLeader().GetStoreId() != 0:
+		w.named[f.of.Id] = failed.NotLeader.Leader
 	case failed.DuplicateRequest != nil:
 		final = errors.Errorf("region %d: the store has this feed already", f.of.Id)
 	case strings.Contains(failed.GetServerIsBusy().GetReason(), errtext.HoldsNothing):

@@ -11,10 +11,11 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/internal/watchprogress"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/gap"
-	"github.com/shoal-kv/shoal/scheduler/client"
+	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"
 )
 
 // rig is a watcher that has begun at timestamp 10, with a store that has one region.
@@ -39,8 +40,8 @@ func newRig(t *testing.T, o Options) *rig {
 	o.Warn = func(text string) { r.warnings = append(r.warnings, text) }
 	r.to = &storeStream{id: 1, stream: r, feeds: make(map[feedKey]*registration)}
 	r.Watcher = &Watcher{
-		options: o, ranges: watchprogress.New(nil, nil, 10), first: 10, unsure: !o.Txn, pd: new(client.Client),
-		stores: map[uint64]*storeStream{1: r.to}, ctx: context.Background(),
+		options: o, ranges: watchprogress.New(nil, nil, 10), first: 10, unsure: !o.Txn, pd: new(pdgrpc.Client),
+		stores: map[uint64]*storeStream{1: r.to}, ctx: context.Background(), named: map[uint64]*metapb.Peer{},
 	}
 	r.room, r.ranges.Limit = sync.NewCond(&r.mu), o.Memory
 	r.feed()
@@ -197,4 +198,12 @@ func TestUnresolvedChangesAreDemanded(t *testing.T) {
 	r.resolve(30)
 	expect()
 	require.Zero(t, r.demand())
+}
+
+func TestTheNextFeedGoesToTheLeaderThatAStoreNames(t *testing.T) {
+	r, named := newRig(t, Options{Txn: true}), &metapb.Peer{StoreId: 5}
+	known := client.Region{Meta: &metapb.Region{Id: 2}, Leader: &metapb.Peer{StoreId: 1}}
+	r.end(&cdcpb.Error{NotLeader: &errorpb.NotLeader{Leader: named}})
+	require.Same(t, named, r.leaderOf(known))
+	require.Same(t, known.Leader, r.leaderOf(known))
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 // Follow keeps a copy of keys: it calls apply with their present values, and then with whole transactions in
@@ -35,6 +37,7 @@ func Follow(ctx context.Context, schedulers []string, o Options, apply func(Batc
 				return applied
 			})
 			_ = w.Close() // it always succeeds
+			o.ClusterID = w.cluster.ID()
 		}
 		var old *TooOldError
 		var limit *LimitError
@@ -48,8 +51,8 @@ func Follow(ctx context.Context, schedulers []string, o Options, apply func(Batc
 			return err
 		}
 		o.From = 0
-		if err := sleep(ctx, followAgain); err != nil {
-			return err
+		if !wait.Sleep(ctx, followAgain) {
+			return ctx.Err()
 		}
 	}
 }
@@ -82,14 +85,5 @@ func (w *Watcher) follow(ctx context.Context, apply func(Batch) error) error {
 		if err := apply(b); err != nil {
 			return err
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }

@@ -11,13 +11,13 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
-	"github.com/shoal-kv/shoal/scheduler/client"
+	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"
 )
 
 // This file reads the present values of transactions' keys for Follow. It resolves no locks, which would
@@ -28,8 +28,8 @@ const (
 	// A page has between one and mostRows rows. The number follows their size, so that it has about pageBytes.
 	firstRows, mostRows = 16, 4096
 	pageBytes           = 1 << 20
-	// scanRetry is the pause after a page that has failed, and scanTimeout limits one.
-	scanRetry, scanTimeout = 200 * time.Millisecond, 20 * time.Second
+	// scanTimeout limits the request for a page.
+	scanTimeout = 20 * time.Second
 )
 
 // scan reads a snapshot page by page.
@@ -40,9 +40,6 @@ type scan struct {
 	next, end []byte
 	done      bool
 	rows      uint32
-	// conn is the connection to the store of the last page.
-	store uint64
-	conn  *grpc.ClientConn
 }
 
 // present calls apply with a Reset, and with the values at a timestamp.
@@ -51,7 +48,6 @@ func (w *Watcher) present(ctx context.Context, at uint64, apply func(Batch) erro
 	space, empty := w.space, w.empty
 	w.mu.Unlock()
 	s := &scan{Watcher: w, at: at, rows: firstRows}
-	defer s.disconnect()
 	s.next, s.end = prefixRange(append(bytes.Clone(space.prefix), w.options.Prefix...))
 	if !empty {
 		if err := s.checkSpace(ctx); err != nil {
@@ -62,32 +58,47 @@ func (w *Watcher) present(ctx context.Context, at uint64, apply func(Batch) erro
 	if err := apply(Batch{Reset: []Range{{start, end}}}); err != nil {
 		return err
 	}
-	for failures := 0; !s.done; {
-		changes, err := s.page(ctx, len(space.prefix))
-		if len(changes) > 0 {
-			if err := apply(Batch{Changes: changes}); err != nil {
-				return err
-			}
-		}
-		var refused *RefusedError
-		var old *TooOldError
-		switch {
-		case err == nil:
-			failures = 0
-			continue
-		case stderrors.As(err, &refused) && empty: // the cluster has begun to hold raw keys
+	for !s.done {
+		changes, err := s.nextPage(ctx, len(space.prefix))
+		if empty && stderrors.As(err, new(*RefusedError)) { // the cluster has begun to hold raw keys
 			return errGap
-		case stderrors.As(err, &refused), stderrors.As(err, &old):
-			return err
 		}
-		if failures++; failures == warnAfter {
-			w.options.Warn(fmt.Sprintf("no values of the keys from %q on: %v", s.next[len(space.prefix):], err))
+		if len(changes) > 0 {
+			err = apply(Batch{Changes: changes})
 		}
-		if err := sleep(ctx, scanRetry); err != nil {
+		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// nextPage repeats page until the scan has advanced, or cannot succeed.
+func (s *scan) nextPage(ctx context.Context, prefix int) (changes []Change, err error) {
+	var stored []byte
+	if len(s.next) > 0 {
+		stored = memcomparable.Encode(nil, s.next)
+	}
+	failures := 0
+	err = s.cluster.OnRegion(ctx, stored, func(r client.Region) (err error) {
+		changes, err = s.page(ctx, r, prefix)
+		if len(changes) > 0 { // the next page begins with the key that has failed
+			return nil
+		}
+		return err
+	}, func(err error) error {
+		if stderrors.As(err, new(*RefusedError)) || stderrors.As(err, new(*TooOldError)) {
+			return err
+		}
+		failures++
+		if failures == warnAfter {
+			s.options.Warn(fmt.Sprintf("no values of the keys from %q on: %v", s.next[prefix:], err))
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return s.err
+	})
+	return changes, err
 }
 
 // checkSpace returns an error if the watcher follows the transactions of keyspaces without naming one. A scan
@@ -97,7 +108,7 @@ func (s *scan) checkSpace(ctx context.Context) error {
 		return nil
 	}
 	_, err := s.pd.KeyspaceID(ctx, "DEFAULT")
-	var none *client.Error
+	var none *pdgrpc.Error
 	if err == nil {
 		return &RefusedError{"the cluster has keyspaces: Options.Keyspace must name the one whose values are read"}
 	} else if stderrors.As(err, &none) {
@@ -108,10 +119,10 @@ func (s *scan) checkSpace(ctx context.Context) error {
 
 // page returns the next values. With an error, they are those before it. prefix is the length of the
 // keyspace's prefix.
-func (s *scan) page(ctx context.Context, prefix int) (changes []Change, err error) {
+func (s *scan) page(ctx context.Context, r client.Region, prefix int) (changes []Change, err error) {
 	ctx, cancel := context.WithTimeout(ctx, scanTimeout)
 	defer cancel()
-	resp, regionEnd, err := s.ask(ctx)
+	resp, regionEnd, err := s.ask(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -136,36 +147,31 @@ func (s *scan) page(ctx context.Context, prefix int) (changes []Change, err erro
 }
 
 // ask requests the next page from the leader of its region. It also returns the key at which the region ends.
-func (s *scan) ask(ctx context.Context) (resp *kvrpcpb.ScanResponse, regionEnd []byte, err error) {
-	var stored []byte
-	if len(s.next) > 0 {
-		stored = memcomparable.Encode(nil, s.next)
-	}
-	r, leader, err := s.pd.GetRegion(ctx, stored)
-	if err != nil || leader.GetStoreId() == 0 {
-		return nil, nil, cmp.Or(err, errors.New("the scheduler knows no leader"))
-	}
+func (s *scan) ask(ctx context.Context, at client.Region) (resp *kvrpcpb.ScanResponse, regionEnd []byte, err error) {
+	r, leader := at.Meta, at.Leader
 	if len(r.EndKey) > 0 {
 		if regionEnd, _, err = memcomparable.Decode(nil, r.EndKey); err != nil {
 			return nil, nil, err
 		}
 	}
-	if err := s.connect(ctx, leader.StoreId); err != nil {
+	conn, err := s.cluster.Store(ctx, leader.StoreId)
+	if err != nil {
 		return nil, nil, err
 	}
-	to := &kvrpcpb.Context{RegionId: r.Id, RegionEpoch: r.RegionEpoch, Peer: leader, StaleRead: true}
+	to := &kvrpcpb.Context{
+		ClusterId: s.pd.ClusterID(), RegionId: r.Id, RegionEpoch: r.RegionEpoch, Peer: leader, StaleRead: true,
+	}
 	if id, ok := keyspace.IDOf(s.next); ok && s.options.Keyspace != "" {
 		to.ApiVersion, to.KeyspaceId = keyspace.V2, id
 	}
-	resp, err = tikvpb.NewTikvClient(s.conn).KvScan(ctx,
+	resp, err = tikvpb.NewTikvClient(conn).KvScan(ctx,
 		&kvrpcpb.ScanRequest{Context: to, StartKey: s.next, EndKey: s.end, Limit: s.rows, Version: s.at})
 	switch {
 	case status.Code(err) == codes.PermissionDenied:
 		err = &RefusedError{status.Convert(err).Message()}
 	case err != nil:
-		s.disconnect() // the store may have another address now
 	case resp.RegionError != nil:
-		err = errors.Errorf("region %d: %s", r.Id, resp.RegionError.Message)
+		err = &client.StoreError{Store: leader.StoreId, Text: resp.RegionError.Message, Region: resp.RegionError}
 	case resp.Error != nil:
 		resp.Pairs = []*kvrpcpb.KvPair{{Error: resp.Error}}
 	}
@@ -174,35 +180,15 @@ func (s *scan) ask(ctx context.Context) (resp *kvrpcpb.ScanResponse, regionEnd [
 
 // refused returns the error for a page that a store has refused. The page may only have been too large.
 func (s *scan) refused(ctx context.Context, reason string) error {
-	point, err := s.pd.TxnSafePoint(ctx)
+	h, err := s.pd.History(ctx, "")
 	switch {
 	case err != nil:
 		return err
-	case point > s.at:
-		return &TooOldError{From: s.at, SafePoint: point}
+	case h.SafePoint > s.at:
+		return &TooOldError{From: s.at, SafePoint: h.SafePoint}
 	case s.rows > 1:
 		s.rows = 1
 		return errors.New(reason)
 	}
 	return &RefusedError{reason}
-}
-
-func (s *scan) connect(ctx context.Context, id uint64) error {
-	if s.conn != nil && s.store == id {
-		return nil
-	}
-	s.disconnect()
-	store, err := s.pd.GetStore(ctx, id)
-	if err == nil {
-		s.store = id
-		s.conn, err = s.dial(store.Address)
-	}
-	return err
-}
-
-func (s *scan) disconnect() {
-	if s.conn != nil {
-		_ = s.conn.Close() // no call is in progress
-		s.conn = nil
-	}
 }

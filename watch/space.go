@@ -11,7 +11,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
-	"github.com/shoal-kv/shoal/scheduler/client"
+	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"
 )
 
 // space is the set of keys to which the program's keys belong.
@@ -30,7 +30,7 @@ func (w *Watcher) findSpace(ctx context.Context) (space, error) {
 		return space{encoded: true}, nil
 	}
 	id, err := w.pd.KeyspaceID(ctx, name)
-	var refused *client.Error
+	var refused *pdgrpc.Error
 	if stderrors.As(err, &refused) {
 		return space{}, &RefusedError{fmt.Sprintf("keyspace %q: %s", name, refused.Message)}
 	}

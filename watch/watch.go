@@ -18,19 +18,21 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/pingcap/errors"
-	"go.uber.org/zap"
-	"google.golang.org/grpc"
+	"github.com/pingcap/kvproto/pkg/metapb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/internal/watchprogress"
 	"github.com/shoal-kv/shoal/rpc"
-	"github.com/shoal-kv/shoal/scheduler/client"
+	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"
 )
 
 // Options select the changes. The zero value selects all changes from now on.
@@ -68,6 +70,8 @@ type Options struct {
 	ManualAck bool
 	// ID names the watcher. Two watchers that run at the same time need different IDs. By default it is random.
 	ID string
+	// ClusterID is the only cluster that Open accepts at the addresses. With 0, it accepts any.
+	ClusterID uint64
 	// TLS names the files of certificates, if the cluster uses them.
 	TLS struct{ CA, Cert, Key string }
 	// Warn receives texts for an administrator, such as why a range has no changes at the moment. It must not
@@ -118,8 +122,9 @@ type Batch struct {
 	Gaps []Gap
 }
 
-// TooOldError means that the cluster has deleted versions that the watcher needs. The program must read all
-// keys again, and watch from the timestamp of that read.
+// TooOldError means that the cluster has deleted versions that the watcher needs, or never had them: the
+// cluster was restored, or the keyspace was created again. The program must read all keys again, and watch
+// from the timestamp of that read.
 type TooOldError struct {
 	// From is the timestamp from which changes were wanted, and SafePoint the oldest possible one.
 	From, SafePoint uint64
@@ -157,8 +162,8 @@ const maxWaiting = 16 << 20
 // Watcher returns changes.
 type Watcher struct {
 	options Options
-	pd      *client.Client
-	dial    func(addr string) (*grpc.ClientConn, error)
+	pd      *pdgrpc.Client
+	cluster *client.Cluster
 	ctx     context.Context
 	cancel  context.CancelFunc
 	running sync.WaitGroup
@@ -174,6 +179,8 @@ type Watcher struct {
 	space  space
 	ranges *watchprogress.Ranges
 	stores map[uint64]*storeStream
+	// named has the leaders that stores have named for the next registration, by region.
+	named map[uint64]*metapb.Peer
 	// changes wait for Next, and waiting is their size. returned is the last Resolved.
 	changes []Change
 	resets  []Range
@@ -214,34 +221,35 @@ func Open(ctx context.Context, schedulers []string, o Options) (*Watcher, error)
 	if o.Warn == nil {
 		o.Warn = func(string) {}
 	}
-	security, err := rpc.NewSecurity(rpc.Files{CA: o.TLS.CA, Cert: o.TLS.Cert, Key: o.TLS.Key}, zap.NewNop())
+	cluster, err := client.New(client.Options{
+		PD: strings.Join(pdgrpc.NewAddresses(schedulers).All(), ","), ID: o.ClusterID,
+		Files: rpc.Files{CA: o.TLS.CA, Cert: o.TLS.Cert, Key: o.TLS.Key},
+	})
 	if err != nil {
 		return nil, err
 	}
 	w := &Watcher{
 		options: o, barrier: "watch-" + o.ID, look: make(chan struct{}, 1), more: make(chan struct{}, 1),
-		dial:   func(addr string) (*grpc.ClientConn, error) { return rpc.Dial(addr, security) },
-		stores: make(map[uint64]*storeStream),
+		cluster: cluster, named: make(map[uint64]*metapb.Peer), stores: make(map[uint64]*storeStream),
 	}
 	w.room, w.from = sync.NewCond(&w.mu), o.From > 0
-	w.pd, err = client.New(ctx, schedulers,
-		func(_ context.Context, addr string) (*grpc.ClientConn, error) { return w.dial(addr) }, zap.NewNop())
-	if err != nil {
-		return nil, err
-	}
 	if err := w.begin(ctx); err != nil {
-		w.pd.Close()
+		w.cluster.Close()
 		return nil, err
 	}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	w.running.Go(w.lookUp)
 	w.running.Go(w.renew)
+	w.running.Go(w.followCluster)
 	return w, nil
 }
 
 // begin determines which keys the watcher follows, and from when on.
 func (w *Watcher) begin(ctx context.Context) (err error) {
 	o := &w.options
+	if w.pd, err = w.cluster.Scheduler(ctx); err != nil {
+		return err
+	}
 	if w.space, err = w.findSpace(ctx); err != nil {
 		return err
 	}
@@ -257,6 +265,8 @@ func (w *Watcher) begin(ctx context.Context) (err error) {
 		if o.From, err = w.pd.GetTimestamp(ctx); err != nil {
 			return err
 		}
+	} else if err := w.checkOrigin(ctx); err != nil {
+		return err
 	}
 	w.ranges = watchprogress.New(start, end, o.From)
 	w.ranges.Limit, w.first, w.unsure = o.Memory, o.From, !w.from && !o.Txn
@@ -335,7 +345,7 @@ func (w *Watcher) Close() error {
 		defer cancel()
 		_, _ = w.setBarrier(ctx, w.needed(), w.options.Hold) // otherwise the last one expires
 	}
-	w.pd.Close()
+	w.cluster.Close()
 	return nil
 }
 
@@ -370,14 +380,7 @@ func signal(ch chan struct{}) {
 const renewEvery, leastHold = time.Minute, 10 * time.Minute
 
 func (w *Watcher) renew() {
-	ticker := time.NewTicker(renewEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-w.ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for wait.Sleep(w.ctx, renewEvery) {
 		w.checkHold()
 	}
 }
@@ -431,7 +434,9 @@ func (w *Watcher) hold(ctx context.Context, at uint64, barrier bool) (err error)
 	w.mu.Unlock()
 	if !barrier || status.Code(err) == codes.PermissionDenied && w.options.Hold == 0 {
 		at = max(at, progress)
-		least, err = w.pd.TxnSafePoint(ctx)
+		var h pdgrpc.History
+		h, err = w.pd.History(ctx, "")
+		least = h.SafePoint
 	}
 	if err == nil && least > at {
 		return &TooOldError{From: at, SafePoint: least}

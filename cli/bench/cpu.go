@@ -16,6 +16,7 @@ import (
 	"github.com/shirou/gopsutil/v4/process"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/rpc"
 )
 
@@ -90,7 +91,7 @@ func (s *servers) begin() *usage {
 	u.stop = cancel
 	u.looking.Go(func() {
 		for ctx.Err() == nil {
-			wait(ctx, lookEvery)
+			wait.Sleep(ctx, lookEvery)
 			u.look()
 			if u.someoneMissing() {
 				u.find(false)

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 // workload defines the operations of a run.
@@ -161,10 +163,10 @@ func drive(ctx context.Context, o Options, w workload, servers *servers) *Result
 	if o.Progress != nil {
 		watcher.Go(func() { d.watch(watching, newScreen(o.Progress)) })
 	}
-	wait(ctx, o.Warmup)
+	wait.Sleep(ctx, o.Warmup)
 	usage, syncs := servers.begin(), servers.syncs()
 	d.measure()
-	wait(ctx, o.Duration)
+	wait.Sleep(ctx, o.Duration)
 	d.end()
 	cpu, memory, synced := usage.end(), usage.memory(), syncsSince(syncs, servers.syncs())
 	d.join(ctx)
@@ -173,13 +175,4 @@ func drive(ctx context.Context, o Options, w workload, servers *servers) *Result
 	r := newResult(o, time.Duration(d.until.Load()-d.from.Load()), d.record)
 	r.spent(cpu, memory, synced)
 	return r
-}
-
-func wait(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }

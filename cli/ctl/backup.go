@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/services/backup"
@@ -145,6 +144,7 @@ func (b *backups) run(cmd *cobra.Command, args []string) error {
 	}
 	place, err := b.open(cmd, args[0])
 	if err != nil {
+		b.reportRefusal(cmd, args[0], err)
 		return err
 	}
 	destination, err := storage.Destination(args[0])
@@ -257,16 +257,12 @@ func clock(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05") 
 
 // withCluster connects to the cluster and its scheduler.
 func (o *options) withCluster(ctx context.Context, action func(c *backup.Cluster) error) error {
-	pd, err := o.api()
+	cluster, err := o.reach()
 	if err != nil {
 		return err
 	}
-	txn, err := rawclient.OpenTxn(ctx, o.pd, o.files, o.verbose)
-	if err != nil {
-		return err
-	}
-	defer txn.Close()
-	c, err := backup.Connect(ctx, backup.Address{PD: o.pd, Files: o.files, Verbose: o.verbose}, pd, txn)
+	defer o.leave()
+	c, err := backup.Connect(ctx, cluster)
 	if err != nil {
 		return err
 	}

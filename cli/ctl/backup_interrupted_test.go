@@ -15,7 +15,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/services/backup"
 	"github.com/shoal-kv/shoal/test/testkit/s3test"
 )
@@ -33,7 +32,7 @@ func interruptReplay(t *testing.T, pd, dir string, until uint64) {
 	changes, replaying := changesOf(t, dir), false
 	require.NoError(t, changes.Verify(ctx, until))
 	err := (&options{pd: pd, timeout: time.Minute}).withCluster(ctx, func(c *backup.Cluster) error {
-		puts := backup.Puts(pd, rpc.Files{}, false)
+		puts := c.ByPuts()
 		_, err := backup.Restore(ctx, c, chainOf(t, dir), backup.RestoreOptions{
 			Changes: changes, Until: until, Load: puts, Puts: puts,
 			Settings: backup.SettingsOptions{Note: func(string) {}},

@@ -16,7 +16,6 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/local"
-	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/services/backup"
 	"github.com/shoal-kv/shoal/shoaltest"
 )
@@ -116,7 +115,7 @@ func TestFromVersion1IntoAKeyspace(t *testing.T) {
 				}
 				return source()
 			}
-			require.NoError(t, backup.Puts(to, rpc.Files{}, false)(ctx, p))
+			require.NoError(t, c.ByPuts()(ctx, p))
 			return broken
 		}
 		_, err := backup.Restore(t.Context(), c, chainOf(t, dir), backup.RestoreOptions{

@@ -23,10 +23,10 @@ import (
 	"github.com/shoal-kv/shoal/client/bulk"
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/proto/keyspace"
-	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/schedule/placement"
 	"github.com/shoal-kv/shoal/services/backup"
 	"github.com/shoal-kv/shoal/shoaltest"
+	"github.com/shoal-kv/shoal/test/testkit/connect"
 	"github.com/shoal-kv/shoal/test/testkit/s3test"
 )
 
@@ -267,9 +267,9 @@ func TestSinceWithBulkLoadsAndEmptyValues(t *testing.T) {
 	pd, dir := newCluster(t), t.TempDir()
 	client, base, later := openBank(t, pd).client, filepath.Join(dir, "1"), filepath.Join(dir, "2")
 	open := func() *bulk.Loader {
-		loader, err := bulk.Open(t.Context(), pd, rpc.Files{}, bulk.Options{Txn: true})
+		loader, err := bulk.Open(t.Context(), connect.To(t, pd), bulk.Options{Txn: true})
 		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, loader.Close()) })
+		t.Cleanup(func() { loader.Close() })
 		return loader
 	}
 	ctl(t, "kv", "put", "--txn", "emptied", "1")

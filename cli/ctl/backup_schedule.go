@@ -82,33 +82,26 @@ func (b *backups) serve(ctx context.Context, cmd *cobra.Command, place *storage.
 	if s.Warn = func(text string) { say("warning: " + text) }; b.quiet {
 		s.Say = func(string) {}
 	}
-	if _, err := b.api(); err != nil { // a wrong address or certificate
+	cluster, err := b.reach()
+	if err != nil {
 		return err
 	}
+	defer b.leave()
 	s.Say(fmt.Sprintf("backing up to %s every %s", place, &b.every))
 	if b.log {
 		s.Say(rawKeysNote)
 	}
-	for connected := false; ; {
-		err := b.withCluster(ctx, func(c *backup.Cluster) error {
-			connected = true
-			return backup.Serve(ctx, c, place, s)
-		})
-		if connected {
-			return b.explain(ctx, err)
-		}
-		if ctx.Err() == nil {
-			s.Warn(b.explain(ctx, err).Error() + "; the service tries again")
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(reconnectPause):
-		}
-	}
+	return b.explain(ctx, backup.Attend(ctx, cluster, place, s))
 }
 
-const reconnectPause = 5 * time.Second
+// reportRefusal reports to the scheduler why a schedule cannot start.
+func (b *backups) reportRefusal(cmd *cobra.Command, url string, why error) {
+	if destination, err := storage.Destination(url); err == nil && b.every > 0 {
+		_ = b.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error { // the command fails with why
+			return backup.ReportRefusal(ctx, pd, destination, time.Duration(b.every), why)
+		})
+	}
+}
 
 func (b *backups) forgetBackups(cmd *cobra.Command, name string) error {
 	destination, err := storage.Destination(name)

@@ -271,7 +271,7 @@ func TestBackupOfRawKeys(t *testing.T) {
 					}
 					return source()
 				}
-				require.NoError(t, backup.Puts(to, rpc.Files{}, false)(ctx, p))
+				require.NoError(t, c.ByPuts()(ctx, p))
 				return broken
 			},
 		})
@@ -297,7 +297,7 @@ func TestRestoreLeavesClientsAlone(t *testing.T) {
 	require.ErrorContains(t, err, "run the command again when the file is replaced by a good copy")
 	o := &options{pd: to, timeout: time.Minute}
 	err = o.withCluster(t.Context(), func(c *backup.Cluster) (err error) {
-		puts := backup.Puts(to, rpc.Files{}, false)
+		puts := c.ByPuts()
 		_, err = backup.Restore(t.Context(), c, chainOf(t, dir), backup.RestoreOptions{
 			Load: puts, Puts: puts, Progress: func(uint64, uint64) {},
 			Step: func(what string) {

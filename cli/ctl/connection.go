@@ -60,7 +60,7 @@ func (c *connection) open(ctx context.Context, o *options, txn bool) error {
 	}
 	c.cluster, c.verbose = o.cluster(), o.verbose
 	if o.keyspace != "" {
-		return c.openKeyspace(ctx, o, txn)
+		return c.openClient(ctx, o, txn)
 	}
 	space := keySpace{cmp.Or(o.kind, c.data)}
 	if space.data == "" {
@@ -78,30 +78,22 @@ func (c *connection) open(ctx context.Context, o *options, txn bool) error {
 			return err
 		}
 	}
-	txn = space.data.HasTransactions()
-	if txn && c.txn == nil || !txn && c.raw == nil {
-		c.close()
-	}
-	var err error
-	switch {
-	case txn && c.txn == nil:
-		c.txn, err = rawclient.OpenTxn(ctx, o.pd, o.files, o.verbose)
-	case !txn && c.raw == nil:
-		c.raw, err = rawclient.Open(ctx, o.pd, o.files, o.verbose)
-	}
+	err := c.openClient(ctx, o, space.data.HasTransactions())
 	c.data = held
 	return err
 }
 
-// openKeyspace opens a client for the raw keys or the transactions of a keyspace.
-func (c *connection) openKeyspace(ctx context.Context, o *options, txn bool) (err error) {
+// openClient opens a client for raw keys or for transactions, unless it is open.
+func (c *connection) openClient(ctx context.Context, o *options, txn bool) error {
+	cluster, err := o.reach()
 	switch {
+	case err != nil:
 	case txn && c.txn == nil:
 		c.close()
-		c.txn, err = rawclient.OpenTxnIn(ctx, o.keyspace, o.pd, o.files, o.verbose)
+		c.txn, err = rawclient.Txn(ctx, cluster, o.keyspace)
 	case !txn && c.raw == nil:
 		c.close()
-		c.raw, err = rawclient.OpenIn(ctx, o.keyspace, o.pd, o.files, o.verbose)
+		c.raw, err = rawclient.Raw(ctx, cluster, o.keyspace)
 	}
 	return err
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -335,7 +336,7 @@ func (s statusServers) begin(ctx context.Context, r api.Region) (least uint64, e
 		case leader != nil && leader.StoreID != asked:
 			asked = leader.StoreID
 			err = at(asked)
-		case leader != nil || 2*answers(list) <= len(list) || !pause(ctx, lookAgain):
+		case leader != nil || 2*answers(list) <= len(list) || !wait.Sleep(ctx, lookAgain):
 			return 0, err
 		}
 	}
@@ -354,16 +355,6 @@ func answers(list []replica) (n int) {
 
 // lookAgain is the interval between two requests for the replicas of a region.
 const lookAgain = 50 * time.Millisecond
-
-// pause waits for d. It returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
 
 // compare starts a comparison. It waits until every replica has its hash, or until the timeout.
 func (s statusServers) compare(ctx context.Context, r api.Region) comparison {
@@ -384,7 +375,7 @@ func (s statusServers) compare(ctx context.Context, r api.Region) comparison {
 		if c.judge() || ctx.Err() != nil {
 			return c
 		}
-		pause(ctx, lookAgain)
+		wait.Sleep(ctx, lookAgain)
 	}
 }
 
@@ -442,7 +433,7 @@ func (s statusServers) repair(ctx context.Context, r api.Region, c comparison) s
 			_, _ = s.begin(ctx, r) // the other replicas then know that they are like the leader's
 			return c.Verdict + "; rebuilt"
 		}
-		if !pause(ctx, lookAgain) {
+		if !wait.Sleep(ctx, lookAgain) {
 			return c.Verdict + "; being rebuilt"
 		}
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -39,6 +40,8 @@ type options struct {
 	timeout    time.Duration
 	verbose    bool
 	connection *connection
+	// reached is nil until the command needs the cluster.
+	reached *client.Cluster
 	// keyspace is the keyspace of the command's keys; empty for keys of API version 1.
 	keyspace string
 	// kind is the cluster's kind of data if the command line states it. The scheduler is then not asked, which
@@ -71,6 +74,7 @@ func Command() *cobra.Command {
 // command runs.
 func tree(defaults options) (*cobra.Command, *options) {
 	opts := &defaults
+	opts.reached = nil // a line of the shell may name another cluster
 	cmd := &cobra.Command{
 		Use:   "ctl",
 		Short: "Show and change a cluster and its data",
@@ -111,8 +115,28 @@ environment variable ` + endpointsVariable + `, or where "shoal playground" has 
 	return cmd, opts
 }
 
+// reach returns the command's connection to the cluster. A command that lets it route keys calls leave.
+func (o *options) reach() (_ *client.Cluster, err error) {
+	if o.reached == nil {
+		o.reached, err = client.New(client.Options{PD: o.pd, Files: o.files, Verbose: o.verbose})
+	}
+	return o.reached, err
+}
+
+// leave closes the connection of reach.
+func (o *options) leave() {
+	o.reached.Close()
+	o.reached = nil
+}
+
 // api returns a client of the scheduler.
-func (o *options) api() (*pdapi.Client, error) { return pdapi.NewSecure(o.pd, o.files) }
+func (o *options) api() (*pdapi.Client, error) {
+	cluster, err := o.reach()
+	if err != nil {
+		return nil, err
+	}
+	return cluster.API(), nil
+}
 
 // output is the format of answers.
 type output string

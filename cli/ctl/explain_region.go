@@ -11,6 +11,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -49,7 +50,7 @@ func (o *options) explainRegion(ctx context.Context, w io.Writer, pd *pdapi.Clie
 	}
 	a.Replicas = servers.replicas(ctx, e.Region)
 	for range int(transferTime / lookAgain) { // leadership may have moved between the answers of two stores
-		if leaderOf(a.Replicas) != nil || a.majorityMissing() || !pause(ctx, lookAgain) {
+		if leaderOf(a.Replicas) != nil || a.majorityMissing() || !wait.Sleep(ctx, lookAgain) {
 			break
 		}
 		a.Replicas = servers.replicas(ctx, e.Region)

@@ -45,8 +45,11 @@ func (k *kv) withClient(cmd *cobra.Command, action func(context.Context, *kvclie
 			return k.explain(ctx, err)
 		}
 	}
-	c, err := kvclient.Open(ctx,
-		kvclient.Options{PD: k.pd, Files: k.files, Keyspace: k.keyspace, Raw: raw, Verbose: k.verbose})
+	cluster, err := k.reach()
+	if err != nil {
+		return err
+	}
+	c, err := kvclient.Open(ctx, cluster, kvclient.Options{Keyspace: k.keyspace, Raw: raw})
 	if err != nil {
 		return k.explain(ctx, err)
 	}

@@ -27,11 +27,16 @@ func (i *imports) load(ctx context.Context, b *batcher, chosen bool, waiting fun
 	} else {
 		opts.FullPatience = loadOnFullDisks
 	}
-	loader, err := bulk.Open(ctx, i.pd, i.files, opts)
+	cluster, err := i.reach()
 	if err != nil {
 		return err
 	}
-	defer func() { _ = loader.Close() }() // all rows are written, or there is an earlier error
+	defer i.leave()
+	loader, err := bulk.Open(ctx, cluster, opts)
+	if err != nil {
+		return err
+	}
+	defer loader.Close()
 	rows := sortedRows{b: b}
 	done, err := loader.Load(ctx, rows.next)
 	if err == nil && rows.read < b.skip {

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -246,7 +247,7 @@ func awaitOperator(ctx context.Context, pd *pdapi.Client, region uint64) (api.Op
 		default:
 			step = fmt.Sprintf("it is at step %d of %d", op.Current+1, len(op.Steps))
 		}
-		if !pause(ctx, operatorPoll) {
+		if !wait.Sleep(ctx, operatorPoll) {
 			return op, errors.Annotate(errUnfinished, step)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -86,7 +87,7 @@ func splitRegion(ctx context.Context, pd *pdapi.Client, id uint64, keys [][]byte
 			return nil, reason
 		}
 		noteRefusal(ctx, reason)
-		if !pause(ctx, splitAgain) {
+		if !wait.Sleep(ctx, splitAgain) {
 			return nil, ctx.Err()
 		}
 	}
@@ -129,7 +130,7 @@ func ledRegion(ctx context.Context, pd *pdapi.Client, id uint64) (api.Region, er
 			return r, unknown(err, "region", id)
 		case r.Leader != nil && r.Leader.StoreID != 0:
 			return r, nil
-		case !pause(ctx, splitAgain):
+		case !wait.Sleep(ctx, splitAgain):
 			return r, errors.Errorf("region %d has no leader now", id)
 		}
 	}

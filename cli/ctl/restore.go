@@ -183,12 +183,12 @@ func (r *restores) restore(ctx context.Context, cmd *cobra.Command, places []*st
 		p.end()
 		return err
 	}
-	o.Puts = backup.Puts(r.pd, r.files, r.verbose)
-	o.Load, o.Keyspace = backup.Ingest(r.pd, r.files, o.Puts), r.keyspace
+	o.Keyspace = r.keyspace
 	o.Settings.With, o.Settings.Without = r.with, r.without
 	o.Settings.Note = func(text string) { cmd.PrintErrln("note: " + text) }
 	var done backup.Restored
 	err = r.withCluster(ctx, func(c *backup.Cluster) (err error) {
+		o.Load, o.Puts = c.ByIngest(), c.ByPuts()
 		if r.move != nil {
 			done, err = backup.RestorePrefix(ctx, c, chain, *r.move, o)
 		} else {

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -117,7 +118,7 @@ func (t *top) measure(ctx context.Context, m *usageMeasurement, out io.Writer) e
 	if isFile && term.IsTerminal(int(file.Fd())) && !t.once && t.output == asTable {
 		return t.watch(ctx, m, out)
 	}
-	if !pause(ctx, t.interval) {
+	if !wait.Sleep(ctx, t.interval) {
 		return ctx.Err()
 	}
 	used, err := m.next(ctx)
@@ -131,7 +132,7 @@ func (t *top) measure(ctx context.Context, m *usageMeasurement, out io.Writer) e
 func (t *top) watch(ctx context.Context, m *usageMeasurement, out io.Writer) error {
 	fmt.Fprintf(out, "measuring for %v …", t.interval)
 	defer fmt.Fprintln(out) // after the ^C of the terminal
-	for pause(ctx, t.interval) {
+	for wait.Sleep(ctx, t.interval) {
 		used, err := m.next(ctx)
 		if ctx.Err() != nil {
 			break

@@ -172,7 +172,7 @@ func (w *watching) advise(err error) error {
 		if w.keyspace != "" {
 			scan += " --keyspace " + w.keyspace + " --txn"
 		}
-		return errors.Errorf("changes since %s are not complete any more, because old values are deleted after a while: begin at --from %d or later, and read what you need with %s",
+		return errors.Errorf("changes since %s are not complete any more, because old values are deleted after a while, or the cluster or keyspace is newer: begin at --from %d or later, and read what you need with %s",
 			oracle.GetTimeFromTS(old.From).Format(time.DateTime), old.SafePoint, w.ctl(scan))
 	}
 	return err

@@ -17,14 +17,8 @@ import (
 // Load reads a TOML file over a configuration, and the given flags over the file. The file's name may be
 // empty. register defines the flags that set the configuration's fields.
 func Load(cfg any, file string, register func(*pflag.FlagSet), given *pflag.FlagSet) error {
-	if file != "" {
-		text, err := files.ReadText(file)
-		if err != nil {
-			return errors.Annotate(err, "configuration")
-		}
-		if _, err = config.Decode(string(text), cfg, ""); err != nil {
-			return errors.Annotatef(err, "configuration file %s", file)
-		}
+	if err := LoadFile(cfg, file); err != nil {
+		return err
 	}
 	over := pflag.NewFlagSet("", pflag.ContinueOnError)
 	register(over)
@@ -41,6 +35,23 @@ func Load(cfg any, file string, register func(*pflag.FlagSet), given *pflag.Flag
 		}
 	})
 	return problems.Err()
+}
+
+// LoadFile is Load without flags.
+func LoadFile(cfg any, file string) error {
+	if file == "" {
+		return nil
+	}
+	text, err := files.ReadText(file)
+	if err != nil {
+		return errors.Annotate(err, "configuration")
+	}
+	if own, ok := cfg.(interface{ Decode(text string) error }); ok { // it accepts the keys of TiKV or PD too
+		err = own.Decode(string(text))
+	} else {
+		_, err = config.Decode(string(text), cfg, "")
+	}
+	return errors.Annotatef(err, "configuration file %s", file)
 }
 
 // PrintSample prints a configuration as a file, for --print-sample-config.

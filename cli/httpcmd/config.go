@@ -15,7 +15,6 @@ import (
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/log"
-	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/services/gateway"
 )
 
@@ -36,28 +35,17 @@ type Config struct {
 	Security Security        `toml:"security"`
 }
 
-// Security names the PEM files for a cluster with TLS, and the web pages that may use the gateway.
+// Security names the PEM files for a cluster with TLS, and the web pages that may use the gateway. The
+// gateway's certificate needs the right admin.
 type Security struct {
-	// CACertPath is the file with the certificates of the cluster's authorities (--cacert).
-	CACertPath string `toml:"cacert-path"`
-	// CertPath is the file with the gateway's certificate (--cert), which needs the right admin.
-	CertPath string `toml:"cert-path"`
-	// KeyPath is the file with the key of that certificate (--key).
-	KeyPath string `toml:"key-path"`
+	daemon.Security
 	// HTTPCertPath is the file with another certificate that the gateway shows to its clients (--http-cert),
 	// such as one of a public authority.
 	HTTPCertPath string `toml:"http-cert-path"`
 	// HTTPKeyPath is the file with the key of that certificate (--http-key).
 	HTTPKeyPath string `toml:"http-key-path"`
-	// AllowedHosts are further names by which web browsers may reach a gateway without TLS. IP addresses,
-	// localhost, the machine's name and the name in addr always work. Programs may use any name.
-	AllowedHosts []string `toml:"allowed-hosts"`
 	// CORSOrigins are the sites whose pages may send requests, such as https://shop.example.
 	CORSOrigins []string `toml:"cors-origins"`
-}
-
-func (s *Security) files() rpc.Files {
-	return rpc.Files{CA: s.CACertPath, Cert: s.CertPath, Key: s.KeyPath}
 }
 
 // DefaultConfig is the configuration of a gateway beside a cluster on this machine. As for `shoal ctl`,
@@ -68,7 +56,7 @@ func DefaultConfig() *Config {
 		Addr: fmt.Sprintf("127.0.0.1:%d", gateway.Port), PD: cmp.Or(os.Getenv("SHOAL_PD"), "127.0.0.1:2379"),
 		Drain: config.Duration{Duration: 5 * time.Second}, Log: log.Default(),
 		Security: Security{
-			CACertPath: secure.CA, CertPath: secure.Cert, KeyPath: secure.Key, AllowedHosts: []string{}, CORSOrigins: []string{},
+			Security: daemon.NewSecurity(secure), CORSOrigins: []string{},
 		},
 	}
 }
@@ -80,9 +68,7 @@ func (c *Config) flags(f *pflag.FlagSet) {
 	f.StringVar(&c.PD, "pd", c.PD, "`host:port` of the scheduler; several separated by commas; also by SHOAL_PD")
 	f.IntVar(&c.RateLimit, "rate-limit", c.RateLimit, "`number` of requests a second for each caller; 0 means no limit")
 	f.DurationVar(&c.Drain.Duration, "drain", c.Drain.Duration, "how long to serve after SIGTERM, while /health fails")
-	f.StringVar(&s.CACertPath, "cacert", s.CACertPath, "`file` with the cluster's authority, for a cluster with TLS")
-	f.StringVar(&s.CertPath, "cert", s.CertPath, "`file` with the gateway's certificate")
-	f.StringVar(&s.KeyPath, "key", s.KeyPath, "`file` with the key of that certificate")
+	c.Security.Flags(f, "gateway")
 	f.StringVar(&s.HTTPCertPath, "http-cert", s.HTTPCertPath, "`file` with another certificate to show to clients")
 	f.StringVar(&s.HTTPKeyPath, "http-key", s.HTTPKeyPath, "`file` with the key of --http-cert")
 	f.StringSliceVar(&s.AllowedHosts, "allowed-hosts", s.AllowedHosts, "further `names` by which browsers may reach the gateway")
@@ -116,11 +102,11 @@ func (c *Config) validate(p *config.Problems) {
 	if c.Drain.Duration < 0 || c.Drain.Duration > time.Hour {
 		p.Addf("drain is %v; it must be between 0s and 1h0m0s", c.Drain.Duration)
 	}
-	p.Add(s.files().Check("security.cacert-path", "security.cert-path", "security.key-path"))
+	p.Add(s.Files().Check("security.cacert-path", "security.cert-path", "security.key-path"))
 	if s.HTTPCertPath != "" || s.HTTPKeyPath != "" {
 		if _, err := tls.LoadX509KeyPair(s.HTTPCertPath, s.HTTPKeyPath); err != nil {
 			p.Addf("security.http-cert-path and security.http-key-path must name a certificate and its key: %v", err)
-		} else if !s.files().Enabled() {
+		} else if !s.Files().Enabled() {
 			p.Addf("security.http-cert-path is set, and security.cert-path is not: the port has TLS only if the cluster has")
 		}
 	}
@@ -135,7 +121,7 @@ func (c *Config) validate(p *config.Problems) {
 func (c *Config) options() gateway.Options {
 	s := &c.Security
 	return gateway.Options{
-		Addr: c.Addr, PD: c.PD, Files: s.files(), HTTPCert: s.HTTPCertPath, HTTPKey: s.HTTPKeyPath,
+		Addr: c.Addr, PD: c.PD, Files: s.Files(), HTTPCert: s.HTTPCertPath, HTTPKey: s.HTTPKeyPath,
 		AllowedHosts: s.AllowedHosts, CORSOrigins: s.CORSOrigins, RateLimit: c.RateLimit, Drain: c.Drain.Duration,
 	}
 }

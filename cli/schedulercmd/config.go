@@ -6,11 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pingcap/errors"
-
+	"github.com/shoal-kv/shoal/cli/daemon"
 	"github.com/shoal-kv/shoal/cli/version"
 	"github.com/shoal-kv/shoal/internal/encryption"
-	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/rpc"
@@ -76,13 +74,7 @@ type Config struct {
 // Security names the PEM files for TLS: all three, or none for plain text. With them every URL begins with
 // https://. The files may be replaced while the scheduler runs.
 type Security struct {
-	// CACertPath is the file with the certificates of the authorities that sign the certificates of clients,
-	// stores and schedulers (--cacert).
-	CACertPath string `toml:"cacert-path"`
-	// CertPath is the file with the scheduler's own certificate, for which it is a server and a client (--cert).
-	CertPath string `toml:"cert-path"`
-	// KeyPath is the file with the key of that certificate (--key).
-	KeyPath string `toml:"key-path"`
+	daemon.Security
 	// CertName lists where the name of a certificate is looked for, in order: uri-san, dns-san, cn. The first
 	// two give names such as uri:spiffe://example.org/shop and dns:shop.example.org. It must be the same for
 	// all stores and schedulers.
@@ -94,9 +86,6 @@ type Security struct {
 	// always counts. If it is not empty, the scheduler accepts what only stores and schedulers send, such as the
 	// registration of a store, from no other name.
 	MemberNames []string `toml:"member-names"`
-	// AllowedHosts are further names by which web browsers may reach the scheduler without TLS. IP addresses,
-	// localhost, the machine's name and the names in its own addresses always work. Programs may use any name.
-	AllowedHosts []string `toml:"allowed-hosts"`
 	// RedactInfoLog hides users' keys in the log: off shows them, on writes ? instead, marker puts them between
 	// ‹ and ›.
 	RedactInfoLog log.Redaction     `toml:"redact-info-log"`
@@ -143,24 +132,23 @@ func DefaultConfig() *Config {
 		Replication:       Replication{MaxReplicas: 3},
 		GC:                GC{Enable: true, LifeTime: config.Duration{Duration: 10 * time.Minute}},
 		Security: Security{
-			CertAllowedCN: []string{}, MemberNames: []string{}, AllowedHosts: []string{}, RedactInfoLog: log.ShowData,
-			CertName:   []string{"cn"},
+			CertAllowedCN: []string{}, MemberNames: []string{}, RedactInfoLog: log.ShowData,
+			Security: daemon.NewSecurity(rpc.Files{}), CertName: []string{"cn"},
 			Encryption: encryption.Default(),
 		},
 	}
 }
 
-// Load reads a TOML file over c and refuses keys that neither c nor PD has.
-func (c *Config) Load(file string) error {
-	text, err := files.ReadText(file)
-	if err != nil {
-		return errors.Annotate(err, "configuration")
-	}
-	c.withoutEffect, err = config.Decode(string(text), c, config.OnlyPD)
+// Load reads a TOML file over c.
+func (c *Config) Load(file string) error { return daemon.LoadFile(c, file) }
+
+// Decode reads TOML over c and refuses keys that neither c nor PD has.
+func (c *Config) Decode(text string) (err error) {
+	c.withoutEffect, err = config.Decode(text, c, config.OnlyPD)
 	if err == nil {
-		c.withoutEffect, err = config.DecodeOldLog(string(text), &c.Log, c.withoutEffect)
+		c.withoutEffect, err = config.DecodeOldLog(text, &c.Log, c.withoutEffect)
 	}
-	return errors.Annotatef(err, "configuration file %s", file)
+	return err
 }
 
 // WithoutEffect is the warning about keys of the file that have no effect; empty if there are none.

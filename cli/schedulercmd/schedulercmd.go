@@ -4,7 +4,6 @@ package schedulercmd
 
 import (
 	"context"
-	"io"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -27,7 +26,6 @@ import (
 const closeLimit = 20 * time.Second
 
 type options struct {
-	flags       Config // the values of the flags, in the fields of the same names
 	configFile  string
 	configCheck bool
 	printSample bool
@@ -70,77 +68,35 @@ Flags override the configuration file, which overrides the defaults.`,
 // configuration registers the flags that make the configuration.
 func (o *options) configuration(flags *pflag.FlagSet) {
 	flags.SortFlags = false
-	defaults := DefaultConfig()
-	for _, over := range overrides {
-		flags.StringVarP(over.field(&o.flags), over.name, over.short, "", over.usage)
-		// Only for the help text; the value comes from the configuration.
-		flags.Lookup(over.name).DefValue = *over.field(defaults)
-	}
+	DefaultConfig().flags(flags)
 	flags.StringVarP(&o.configFile, "config", "C", "", "configuration `file` in TOML")
 }
 
-// override is a flag that overrides a value of the configuration file.
-type override struct {
-	name, short, usage string
-	field              func(c *Config) *string
-}
-
-var overrides = []override{
-	{"name", "", "`name` within the scheduler group", func(c *Config) *string { return &c.Name }},
-	{"data-dir", "", "`directory` of the scheduler's data", func(c *Config) *string { return &c.DataDir }},
-	{
-		"client-urls", "", "`urls` to listen on for clients and stores, separated by commas",
-		func(c *Config) *string { return &c.ClientURLs },
-	},
-	{
-		"advertise-client-urls", "", "`urls` at which clients reach this scheduler (default: client-urls)",
-		func(c *Config) *string { return &c.AdvertiseClientURLs },
-	},
-	{"peer-urls", "", "`urls` to listen on for other schedulers", func(c *Config) *string { return &c.PeerURLs }},
-	{
-		"advertise-peer-urls", "", "`urls` at which other schedulers reach this one (default: peer-urls)",
-		func(c *Config) *string { return &c.AdvertisePeerURLs },
-	},
-	{
-		"initial-cluster", "", "members of a new group: `name=peer-url,...`",
-		func(c *Config) *string { return &c.InitialCluster },
-	},
-	{
-		"join", "", "client `urls` of a running group to join; of no matter once joined",
-		func(c *Config) *string { return &c.Join },
-	},
-	{
-		"peers", "", "peer `urls` of all schedulers, which decide among themselves who founds the group and who joins",
-		func(c *Config) *string { return &c.Peers },
-	},
-	{
-		"cacert", "", "`file` with the certificates of the accepted authorities, for TLS",
-		func(c *Config) *string { return &c.Security.CACertPath },
-	},
-	{"cert", "", "`file` with this scheduler's certificate", func(c *Config) *string { return &c.Security.CertPath }},
-	{"key", "", "`file` with the key of that certificate", func(c *Config) *string { return &c.Security.KeyPath }},
-	{encryption.Flag, "", encryption.FlagUsage, func(c *Config) *string { return &c.Security.Encryption.MasterKey.Path }},
-	{"log-level", "L", "`level`: debug, info, warn, error or fatal", func(c *Config) *string { return &c.Log.Level }},
-	{
-		"log-file", "", "`file` to log to (default: standard error)",
-		func(c *Config) *string { return &c.Log.File.Filename },
-	},
+// flags registers a flag for each value that can be given on the command line.
+func (c *Config) flags(f *pflag.FlagSet) {
+	text := func(field *string, name, short, usage string) { f.StringVarP(field, name, short, *field, usage) }
+	text(&c.Name, "name", "", "`name` within the scheduler group")
+	text(&c.DataDir, "data-dir", "", "`directory` of the scheduler's data")
+	text(&c.ClientURLs, "client-urls", "", "`urls` to listen on for clients and stores, separated by commas")
+	text(&c.AdvertiseClientURLs, "advertise-client-urls", "", "`urls` at which clients reach this scheduler (default: client-urls)")
+	text(&c.PeerURLs, "peer-urls", "", "`urls` to listen on for other schedulers")
+	text(&c.AdvertisePeerURLs, "advertise-peer-urls", "", "`urls` at which other schedulers reach this one (default: peer-urls)")
+	text(&c.InitialCluster, "initial-cluster", "", "members of a new group: `name=peer-url,...`")
+	text(&c.Join, "join", "", "client `urls` of a running group to join; of no matter once joined")
+	text(&c.Peers, "peers", "", "peer `urls` of all schedulers, which decide among themselves who founds the group and who joins")
+	c.Security.Flags(f, "scheduler")
+	text(&c.Security.Encryption.MasterKey.Path, encryption.Flag, "", encryption.FlagUsage)
+	text(&c.Log.Level, "log-level", "L", "`level`: debug, info, warn, error or fatal")
+	text(&c.Log.File.Filename, "log-file", "", "`file` to log to (default: standard error)")
 }
 
 // load applies the file over the defaults, and the given flags over the file.
 func (o *options) load(flags *pflag.FlagSet) (*Config, error) {
 	cfg := DefaultConfig()
-	if o.configFile != "" {
-		if err := cfg.Load(o.configFile); err != nil {
-			return nil, err
-		}
+	if err := daemon.Load(cfg, o.configFile, cfg.flags, flags); err != nil {
+		return nil, err
 	}
-	for _, over := range overrides {
-		if flags.Changed(over.name) {
-			*over.field(cfg) = *over.field(&o.flags)
-		}
-	}
-	cfg.Security.Encryption.UseKeyFile(o.flags.Security.Encryption.MasterKey.Path)
+	cfg.Security.Encryption.UseKeyFile(flags.Lookup(encryption.Flag).Value.String())
 	return cfg, cfg.Validate()
 }
 
@@ -150,12 +106,7 @@ func (o *options) run(cmd *cobra.Command) error {
 		return nil
 	}
 	if o.printSample {
-		text, err := config.TOML(DefaultConfig())
-		if err != nil {
-			return err
-		}
-		_, err = io.WriteString(cmd.OutOrStdout(), text)
-		return err
+		return daemon.PrintSample(cmd.OutOrStdout(), DefaultConfig())
 	}
 	cfg, err := o.load(cmd.Flags())
 	if err != nil {

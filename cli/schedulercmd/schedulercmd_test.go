@@ -46,9 +46,6 @@ max-replicas = 5
 level = "warn"
 `)
 	require.NoError(t, flags.Parse([]string{"--name", "from-flag", "--peer-urls", "http://127.0.0.1:3", "-L", "debug"}))
-	for _, o := range overrides {
-		*o.field(&opts.flags) = flags.Lookup(o.name).Value.String()
-	}
 	cfg, err := opts.load(flags)
 	require.NoError(t, err)
 	require.Equal(t, "debug", cfg.Log.Level)

@@ -57,25 +57,13 @@ type HintedHandoff struct {
 
 // Security names the PEM files with which the spool connects to a cluster with TLS.
 type Security struct {
-	// CACertPath is the file with the certificates of the cluster's authorities (--cacert).
-	CACertPath string `toml:"cacert-path"`
-	// CertPath is the file with the spool's certificate (--cert).
-	CertPath string `toml:"cert-path"`
-	// KeyPath is the file with the key of that certificate (--key).
-	KeyPath string `toml:"key-path"`
+	daemon.Security
 	// ClientNames are the names of the certificates that may use the spool. If there are any, its address speaks
 	// TLS with the files above, and refuses the cluster's revoked keys. Empty means plain text for everybody.
 	ClientNames []string `toml:"client-names"`
 	// CertName lists where the name of a certificate is looked for, in order: uri-san, dns-san, cn.
-	CertName []string `toml:"cert-name"`
-	// AllowedHosts are further names by which web browsers may reach the spool. IP addresses,
-	// localhost, the machine's name and the name in addr always work. Programs may use any name.
-	AllowedHosts []string          `toml:"allowed-hosts"`
-	Encryption   encryption.Config `toml:"encryption"`
-}
-
-func (s *Security) files() rpc.Files {
-	return rpc.Files{CA: s.CACertPath, Cert: s.CertPath, Key: s.KeyPath}
+	CertName   []string          `toml:"cert-name"`
+	Encryption encryption.Config `toml:"encryption"`
 }
 
 // portFiles returns the files for the spool's own port.
@@ -83,7 +71,7 @@ func (s *Security) portFiles() rpc.Files {
 	if len(s.ClientNames) == 0 {
 		return rpc.Files{}
 	}
-	files := s.files()
+	files := s.Files()
 	files.AllowedNames, files.NameKinds = s.ClientNames, s.CertName
 	return files
 }
@@ -115,7 +103,7 @@ func DefaultConfig() *Config {
 		},
 		Log: log.Default(),
 		Security: Security{
-			CACertPath: secure.CA, CertPath: secure.Cert, KeyPath: secure.Key, AllowedHosts: []string{},
+			Security:    daemon.NewSecurity(secure),
 			ClientNames: []string{}, CertName: []string{"cn"},
 			Encryption: encryption.Default(),
 		},
@@ -140,9 +128,7 @@ func (c *Config) flags(f *pflag.FlagSet) {
 	f.IntVar(&h.RetryConcurrency, "retry-concurrency", h.RetryConcurrency, "`number` of such transactions at the same time")
 	f.StringVar(&h.Older, "older", h.Older,
 		"what to `do` with a row that waited for longer than gc keeps deletions: write or lose")
-	f.StringVar(&c.Security.CACertPath, "cacert", c.Security.CACertPath, "`file` with the cluster's authority, for a cluster with TLS")
-	f.StringVar(&c.Security.CertPath, "cert", c.Security.CertPath, "`file` with the spool's certificate")
-	f.StringVar(&c.Security.KeyPath, "key", c.Security.KeyPath, "`file` with the key of that certificate")
+	c.Security.Flags(f, "spool")
 	master := &c.Security.Encryption.MasterKey.Path
 	f.StringVar(master, encryption.Flag, *master, encryption.FlagUsage)
 	f.StringVarP(&c.Log.Level, "log-level", "L", c.Log.Level, "`level`: debug, info, warn, error or fatal")
@@ -192,7 +178,7 @@ func (c *Config) Validate() error {
 			p.Addf("%s is %v; it must be at least 1ms", d.key, d.value)
 		}
 	}
-	files := c.Security.files()
+	files := c.Security.Files()
 	if len(c.Security.ClientNames) > 0 {
 		if files = c.Security.portFiles(); !files.Enabled() {
 			p.Addf("security.client-names is set, and security.cert-path is empty: clients are known by their certificates")
@@ -200,7 +186,7 @@ func (c *Config) Validate() error {
 	}
 	if err := files.Check("security.cacert-path", "security.cert-path", "security.key-path"); err != nil {
 		p.Add(err)
-	} else if _, err := pdapi.NewSecure(c.PD, c.Security.files()); err != nil {
+	} else if _, err := pdapi.NewSecure(c.PD, c.Security.Files()); err != nil {
 		p.Addf("pd: %v", err) // the spool would take that for an outage, and keep all rows until they expire
 	}
 	p.Add(c.Security.Encryption.Validate(c.DataDir))

@@ -18,15 +18,11 @@ const revokedFile = "REVOKED"
 
 // securePort returns the protection of the spool's own port, which is none without security.client-names.
 // stop ends the goroutine that follows the cluster's revoked keys.
-func securePort(cfg *Config, logger *zap.Logger) (_ rpc.Security, stop func(), _ error) {
+func securePort(cfg *Config, pd *pdapi.Client, logger *zap.Logger) (_ rpc.Security, stop func(), _ error) {
 	files := cfg.Security.portFiles()
 	port, err := rpc.NewSecurity(files, logger)
 	if err != nil || !port.Enabled() {
 		return port, func() {}, err
-	}
-	pd, err := pdapi.NewSecure(cfg.PD, files)
-	if err != nil {
-		return port, nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	revoked := &pdapi.Revocations{Client: pd, Port: port, File: filepath.Join(cfg.DataDir, revokedFile), Logger: logger}
@@ -42,7 +38,7 @@ func securePort(cfg *Config, logger *zap.Logger) (_ rpc.Security, stop func(), _
 // announceExpiry registers the metrics of the spool's certificate, and logs a warning while its end is near.
 // stop ends the goroutine that does so.
 func announceExpiry(cfg *Config, logger *zap.Logger, registry prometheus.Registerer) (stop func(), _ error) {
-	security, err := rpc.NewSecurity(cfg.Security.files(), logger)
+	security, err := rpc.NewSecurity(cfg.Security.Files(), logger)
 	if err != nil || !security.Enabled() {
 		return func() {}, err
 	}

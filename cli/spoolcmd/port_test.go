@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/shoal-kv/shoal/cli/daemon"
 	"github.com/shoal-kv/shoal/rpc/authority"
 )
 
@@ -21,7 +22,7 @@ func TestASpoolAnnouncesTheEndOfItsCertificate(t *testing.T) {
 	require.NoError(t, err)
 	core, logs := observer.New(zap.WarnLevel)
 	metrics := prometheus.NewRegistry()
-	cfg := &Config{Security: Security{CACertPath: files.CA, CertPath: files.Cert, KeyPath: files.Key}}
+	cfg := &Config{Security: Security{Security: daemon.NewSecurity(files)}}
 	stop, err := announceExpiry(cfg, zap.New(core), metrics)
 	require.NoError(t, err)
 	stop()

@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/cli/daemon"
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/log"
@@ -116,7 +117,7 @@ type service struct {
 	*spool.Spool
 	server *http.Server
 	fatal  chan error
-	stop   func() // ends the goroutines for certificates
+	stop   func() // ends the goroutines for certificates, and the connection to the cluster
 }
 
 func start(cfg *Config, logger *zap.Logger, metrics ...prometheus.Collector) (_ *service, err error) {
@@ -129,13 +130,17 @@ func start(cfg *Config, logger *zap.Logger, metrics ...prometheus.Collector) (_ 
 		return nil, errors.WithStack(err)
 	}
 	o.Logger, o.Registry = logger, registry
-	o.Connect = func(ctx context.Context) (*txnkv.Client, error) { return connect(ctx, cfg) }
-	port, stopPort, err := securePort(cfg, logger)
+	cluster, err := client.New(client.Options{PD: cfg.PD, Files: cfg.Security.Files(), Logger: logger})
+	if err != nil {
+		return nil, err
+	}
+	o.Connect = func(ctx context.Context) (*txnkv.Client, error) { return connect(ctx, cluster, cfg.Keyspace) }
+	port, stopPort, err := securePort(cfg, cluster.API(), logger)
 	if err != nil {
 		return nil, err
 	}
 	stopAnnouncing, err := announceExpiry(cfg, logger, registry)
-	stop := func() { stopAnnouncing(); stopPort() }
+	stop := func() { stopAnnouncing(); stopPort(); cluster.Close() }
 	defer func() {
 		if err != nil {
 			stop()
@@ -175,13 +180,12 @@ func start(cfg *Config, logger *zap.Logger, metrics ...prometheus.Collector) (_ 
 }
 
 // connect refuses a cluster of raw keys, and a keyspace that the spool cannot open.
-func connect(ctx context.Context, cfg *Config) (*txnkv.Client, error) {
-	pd, err := pdapi.NewSecure(cfg.PD, cfg.Security.files())
-	if err != nil {
+func connect(ctx context.Context, c *client.Cluster, keyspace string) (*txnkv.Client, error) {
+	if err := c.Follow(ctx, keyspace); err != nil {
 		return nil, err
 	}
 	// A scheduler of an earlier release shows the kind of data only to an admin. The first write then finds out.
-	cluster, err := pd.Cluster(ctx)
+	cluster, err := c.API().Cluster(ctx)
 	var refused *pdapi.Error
 	if err != nil && (!stderrors.As(err, &refused) || refused.Code != http.StatusForbidden) {
 		return nil, err
@@ -189,20 +193,18 @@ func connect(ctx context.Context, cfg *Config) (*txnkv.Client, error) {
 	if cluster.Data == registration.RawData {
 		return nil, errors.Annotate(spool.ErrDenied, "the cluster holds raw keys, and a spool needs one that holds transactions")
 	}
-	client, err := rawclient.OpenTxn(ctx, cfg.PD, cfg.Security.files(), false)
-	if err != nil || cfg.Keyspace == "" {
-		return client, err
+	txn, err := rawclient.Txn(ctx, c, keyspace)
+	if keyspace == "" {
+		return txn, err
 	}
-	// client-go leaves its connections open if it cannot load the keyspace, and the spool tries every second.
-	meta, err := client.GetPDClient().LoadKeyspace(ctx, cfg.Keyspace)
-	_ = client.Close() // it has no transaction
 	if err != nil {
-		return nil, errors.Annotatef(err, "keyspace %q", cfg.Keyspace)
+		return nil, errors.Annotatef(err, "keyspace %q", keyspace)
 	}
-	if meta.GetState() != keyspacepb.KeyspaceState_ENABLED {
-		return nil, errors.Annotatef(spool.ErrDenied, "keyspace %q is disabled", cfg.Keyspace)
+	if rawclient.KeyspaceOf(txn).GetState() != keyspacepb.KeyspaceState_ENABLED {
+		_ = txn.Close() // it has no transaction
+		return nil, errors.Annotatef(spool.ErrDenied, "keyspace %q is disabled", keyspace)
 	}
-	return rawclient.OpenTxnIn(ctx, cfg.Keyspace, cfg.PD, cfg.Security.files(), false)
+	return txn, nil
 }
 
 func (s *service) Fatal() <-chan error { return s.fatal }
@@ -214,6 +216,6 @@ func (s *service) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeLimit/2)
 	defer cancel()
 	_ = s.server.Shutdown(ctx) // requests that have not ended are cut off
-	s.stop()
 	s.Spool.Close()
+	s.stop()
 }

@@ -13,8 +13,8 @@ import (
 
 	"github.com/pingcap/errors"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/cli/daemon"
@@ -57,7 +57,7 @@ Flags override the configuration file, which overrides the defaults; see --print
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	registerOverrides(flags)
+	register(flags, config.Default())
 	flags.StringVarP(&opts.configFile, "config", "C", "", "configuration `file` in TOML")
 	flags.BoolVar(&opts.configCheck, "config-check", false, "check the configuration and exit")
 	flags.StringVar(&opts.configInfo, "config-info", "",
@@ -74,7 +74,7 @@ func (o *options) run(cmd *cobra.Command, start Start, check Check) error {
 		version.Print(out)
 		return nil
 	case o.printSample:
-		return printSample(out)
+		return daemon.PrintSample(out, config.Default())
 	}
 	cfg, err := o.load(cmd)
 	if err != nil {
@@ -99,12 +99,7 @@ func (o *options) run(cmd *cobra.Command, start Start, check Check) error {
 // load reads the configuration from defaults, file and flags.
 func (o *options) load(cmd *cobra.Command) (*config.Config, error) {
 	cfg := config.Default()
-	if o.configFile != "" {
-		if err := cfg.Load(o.configFile); err != nil {
-			return nil, err
-		}
-	}
-	if err := applyOverrides(cmd.Flags(), cfg); err != nil {
+	if err := daemon.Load(cfg, o.configFile, func(f *pflag.FlagSet) { register(f, cfg) }, cmd.Flags()); err != nil {
 		return nil, err
 	}
 	return cfg, cfg.Validate()
@@ -144,9 +139,7 @@ func (o *options) serve(cmd *cobra.Command, cfg *config.Config, start Start) err
 	if err != nil {
 		return err
 	}
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	registry.MustRegister(logger.Metric())
+	registry := daemon.NewRegistry(logger.Metric())
 	d := &daemon.Daemon{Name: "store", Logger: logger.Logger, CloseLimit: cfg.Server.GracefulShutdownTimeout.Duration*3/2 +
 		beyondGrace}
 	if logger.HasFile() {
@@ -179,15 +172,6 @@ func (o *options) serve(cmd *cobra.Command, cfg *config.Config, start Start) err
 		daemon.LimitMemory(uint64(cfg.MemoryUsageLimit), logger.Logger)
 		return start(ctx, cfg, logger, registry)
 	})
-}
-
-func printSample(out io.Writer) error {
-	text, err := config.Default().TOML()
-	if err != nil {
-		return err
-	}
-	_, err = io.WriteString(out, text)
-	return err
 }
 
 // info is the format in which TiKV's tools print a configuration.

@@ -86,8 +86,8 @@ func TestBadInputIsNamed(t *testing.T) {
 	}{
 		{[]string{"-C", "/nowhere.toml"}, "/nowhere.toml"},
 		{[]string{"-C", file(t, "[raftstore]\nprevot = true")}, "unknown keys: raftstore.prevot"},
-		{[]string{"--capacity", "much"}, `--capacity: "much" is not a size`},
-		{[]string{"--labels", "zone"}, `--labels: "zone" is not key=value`},
+		{[]string{"--capacity", "much"}, `"--capacity" flag: "much" is not a size`},
+		{[]string{"--labels", "zone"}, `"--labels" flag: "zone" is not key=value`},
 		{[]string{"--addr", "nowhere"}, `server.addr is "nowhere"`},
 		{[]string{"--log-level", "loud"}, `level "loud"`},
 		{[]string{"--config-info", "xml"}, `--config-info is "xml"`},

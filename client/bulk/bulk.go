@@ -8,24 +8,23 @@ package bulk
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	stderrors "errors"
 	"fmt"
 	"io"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/pingcap/errors"
-	"github.com/pingcap/kvproto/pkg/metapb"
+	"github.com/tikv/client-go/v2/tikv"
 	pd "github.com/tikv/pd/client"
-	"go.uber.org/zap"
-	"google.golang.org/grpc"
 
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/barrier"
+	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/keyspace"
-	"github.com/shoal-kv/shoal/rpc"
 )
 
 // Row is one key to write.
@@ -69,7 +68,7 @@ type Options struct {
 type Loader struct {
 	opts     Options
 	pd       pd.Client
-	security rpc.Security
+	cluster  *client.Cluster
 	now      uint64    // a timestamp of the scheduler
 	opened   time.Time // when it was issued
 	partSize int
@@ -77,26 +76,15 @@ type Loader struct {
 	prefix   []byte
 	keyspace uint32
 
-	mu     sync.Mutex
-	stores map[uint64]*grpc.ClientConn
-
 	progress sync.Mutex
 }
 
-// Open connects to the cluster of the schedulers at host:port,…, over TLS if there are certificate files.
-func Open(ctx context.Context, endpoints string, files rpc.Files, opts Options) (*Loader, error) {
-	security, err := rpc.NewSecurity(files, zap.NewNop())
-	if err != nil {
+// Open prepares loads into a cluster.
+func Open(ctx context.Context, c *client.Cluster, opts Options) (_ *Loader, err error) {
+	opts.Patience = cmp.Or(opts.Patience, 2*time.Minute)
+	l := &Loader{opts: opts, cluster: c, partSize: partBytes}
+	if l.pd, err = rawclient.PD(ctx, c, tikv.ModeRaw, ""); err != nil {
 		return nil, err
-	}
-	if opts.Patience == 0 {
-		opts.Patience = 2 * time.Minute
-	}
-	l := &Loader{opts: opts, security: security, stores: make(map[uint64]*grpc.ClientConn), partSize: partBytes}
-	l.pd, err = pd.NewClientWithContext(context.WithoutCancel(ctx), strings.Split(endpoints, ","),
-		pd.SecurityOption{CAPath: files.CA, CertPath: files.Cert, KeyPath: files.Key})
-	if err != nil {
-		return nil, errors.Annotate(err, "cannot connect to the schedulers")
 	}
 	physical, logical, err := l.pd.GetTS(ctx)
 	err = errors.Annotate(err, "the schedulers give no timestamp")
@@ -104,7 +92,7 @@ func Open(ctx context.Context, endpoints string, files rpc.Files, opts Options) 
 		err = l.findKeyspace(ctx)
 	}
 	if err != nil {
-		_ = l.Close() // nothing was written
+		l.Close()
 		return nil, err
 	}
 	l.now, l.opened = uint64(physical)<<18+uint64(logical), time.Now()
@@ -134,18 +122,8 @@ func (l *Loader) findKeyspace(ctx context.Context) error {
 // user returns the user's part of a key.
 func (l *Loader) user(key []byte) []byte { return key[min(len(l.prefix), len(key)):] }
 
-// Close closes the connections.
-func (l *Loader) Close() (err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, conn := range l.stores {
-		if closeErr := conn.Close(); err == nil {
-			err = closeErr
-		}
-	}
-	l.pd.Close()
-	return err
-}
+// Close ends the loader. The cluster stays open.
+func (l *Loader) Close() { l.pd.Close() }
 
 // Result describes what a load has written.
 type Result struct {
@@ -307,22 +285,4 @@ func (l *Loader) boundary(key []byte) []byte {
 		return keys.EncodeBytes(nil, key)
 	}
 	return key
-}
-
-// store returns the connection to a store.
-func (l *Loader) store(ctx context.Context, p *metapb.Peer) (*grpc.ClientConn, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if conn := l.stores[p.StoreId]; conn != nil {
-		return conn, nil
-	}
-	about, err := l.pd.GetStore(ctx, p.StoreId)
-	if err != nil {
-		return nil, errors.Annotatef(err, "store %d", p.StoreId)
-	}
-	conn, err := rpc.Dial(about.GetAddress(), l.security)
-	if err == nil {
-		l.stores[p.StoreId] = conn
-	}
-	return conn, err
 }

@@ -20,16 +20,16 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
-	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/shoaltest"
+	"github.com/shoal-kv/shoal/test/testkit/connect"
 )
 
 func open(t *testing.T, c *shoaltest.Cluster, opts Options) *Loader {
-	l, err := Open(context.Background(), c.PD(), rpc.Files{}, opts)
+	l, err := Open(context.Background(), connect.To(t, c.PD()), opts)
 	require.NoError(t, err)
 	l.partSize = 64 << 10
-	t.Cleanup(func() { require.NoError(t, l.Close()) })
+	t.Cleanup(func() { l.Close() })
 	return l
 }
 
@@ -250,6 +250,6 @@ func TestLoadIntoAKeyspace(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, value(n-1), entry.Value)
 
-	_, err = Open(ctx, c.PD(), rpc.Files{}, Options{Keyspace: "none"})
+	_, err = Open(ctx, connect.To(t, c.PD()), Options{Keyspace: "none"})
 	require.ErrorContains(t, err, "keyspace does not exist")
 }

@@ -7,6 +7,8 @@ import (
 	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/import_sstpb"
 	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/client"
 )
 
 // A message has the rows that expire at the same time. It takes no more memory than its content: if every row
@@ -40,20 +42,20 @@ func TestMessage(t *testing.T) {
 // The error of a load that has timed out contains the last refusal of a store, even if no store answers any
 // more.
 func TestTheLastRefusalIsNamed(t *testing.T) {
-	var refused *storeError
+	var refused *client.StoreError
 	gone := errors.New("connection refused")
 	require.Equal(t, gone, withRefusal(gone, &refused))
-	full := &storeError{store: 3, text: "the disk is full"}
+	full := &client.StoreError{Store: 3, Text: "the disk is full"}
 	require.Equal(t, error(full), withRefusal(full, &refused))
 	require.EqualError(t, withRefusal(gone, &refused), "store 3: the disk is full; now: connection refused")
 }
 
 // Full disks have a patience of their own, if the caller sets one.
 func TestPatienceWithFullDisks(t *testing.T) {
-	full := errors.Annotate(&storeError{region: &errorpb.Error{DiskFull: &errorpb.DiskFull{}}}, "bulk load")
+	full := errors.Annotate(&client.StoreError{Region: &errorpb.Error{DiskFull: &errorpb.DiskFull{}}}, "bulk load")
 	l := &Loader{opts: Options{Patience: 120, FullPatience: 15}}
 	require.EqualValues(t, 15, l.patienceWith(full))
-	require.EqualValues(t, 120, l.patienceWith(&storeError{region: &errorpb.Error{}}))
+	require.EqualValues(t, 120, l.patienceWith(&client.StoreError{Region: &errorpb.Error{}}))
 	l.opts.FullPatience = 0
 	require.EqualValues(t, 120, l.patienceWith(full))
 }

@@ -5,13 +5,11 @@ import (
 	"context"
 	"crypto/rand"
 	stderrors "errors"
-	"fmt"
 	"io"
 	"sort"
 	"time"
 
 	"github.com/pingcap/errors"
-	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/import_sstpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
@@ -20,69 +18,55 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/proto/keyspace"
-	"github.com/shoal-kv/shoal/proto/region"
 )
-
-// place is a region with the peer that should lead it.
-type place struct {
-	region *metapb.Region
-	leader *metapb.Peer
-}
 
 // write writes rows region by region, until each region has them. After an error it returns the rows that may
 // not be visible.
 func (l *load) write(ctx context.Context, rows []Row) ([]Row, error) {
-	var known place         // from the last error
-	var refused *storeError // the last one
-	delay, since, told := minDelay, time.Now(), false
 	for len(rows) > 0 {
-		at, err := l.locate(ctx, rows[0].Key, known)
 		n := 0
-		if err == nil {
-			n = l.inside(at.region, rows)
-			err = l.fill(ctx, at, rows[:n])
-		}
-		if err == nil {
-			l.visible(rows[:n])
-			rows, known, delay, since, refused, told = rows[n:], place{}, minDelay, time.Now(), nil, false
-			continue
-		}
-		if ctx.Err() != nil {
-			return rows, context.Cause(ctx)
-		}
-		if !passes(err) {
+		err := l.cluster.OnRegion(ctx, l.boundary(rows[0].Key), func(at client.Region) error {
+			n = l.inside(at.Meta, rows)
+			return l.fill(ctx, at, rows[:n])
+		}, l.giveUp(rows[0].Key))
+		if err != nil {
 			return rows, err
 		}
-		err = withRefusal(err, &refused)
-		if patience := l.patienceWith(err); time.Since(since) > patience {
-			return rows, errors.Annotatef(err, "for %s the rows from key %X on could not be written", patience,
-				l.user(rows[0].Key))
-		}
-		if !told && delay >= tellDelay {
-			told = true
-			l.waiting(err)
-		}
-		known = l.learn(at, rows[0].Key, err)
-		select {
-		case <-time.After(delay):
-		case <-ctx.Done():
-		}
-		delay = min(2*delay, maxDelay)
+		l.visible(rows[:n])
+		rows = rows[n:]
 	}
 	return nil, nil
 }
 
-const minDelay, maxDelay = 5 * time.Millisecond, 2 * time.Second
+// giveUp returns the function that judges the failures of the rows from a key on.
+func (l *load) giveUp(key []byte) func(error) error {
+	var refused *client.StoreError // the last one
+	since, failures := time.Now(), 0
+	return func(err error) error {
+		if !passes(err) {
+			return err
+		}
+		err = withRefusal(err, &refused)
+		if patience := l.patienceWith(err); time.Since(since) > patience {
+			return errors.Annotatef(err, "for %s the rows from key %X on could not be written", patience, l.user(key))
+		}
+		failures++
+		if failures == tellAfter {
+			l.waiting(err)
+		}
+		return nil
+	}
+}
 
-// tellDelay is the delay between two attempts from which a failure is reported. Splits and elections end
-// earlier.
-const tellDelay = time.Second
+// tellAfter is the number of failures in a row that is reported. Splits and elections end earlier.
+const tellAfter = 8
 
 // patienceWith returns how long rows may fail whose last attempt has ended with err.
 func (l *Loader) patienceWith(err error) time.Duration {
-	var answer *storeError
-	if l.opts.FullPatience > 0 && stderrors.As(err, &answer) && answer.region.GetDiskFull() != nil {
+	var answer *client.StoreError
+	if l.opts.FullPatience > 0 && stderrors.As(err, &answer) && answer.Region.GetDiskFull() != nil {
 		return l.opts.FullPatience
 	}
 	return l.opts.Patience
@@ -96,18 +80,9 @@ func (l *Loader) waiting(reason error) {
 	}
 }
 
-// storeError is a store's answer.
-type storeError struct {
-	store  uint64
-	text   string
-	region *errorpb.Error // set if the request may succeed later, or elsewhere
-}
-
-func (e *storeError) Error() string { return fmt.Sprintf("store %d: %s", e.store, e.text) }
-
 // withRefusal adds a store's last refusal to an error that is not a refusal itself. If a store no longer
 // answers, its earlier refusal may show the reason.
-func withRefusal(err error, last **storeError) error {
+func withRefusal(err error, last **client.StoreError) error {
 	if stderrors.As(err, last) || *last == nil {
 		return err
 	}
@@ -116,51 +91,15 @@ func withRefusal(err error, last **storeError) error {
 
 // passes reports whether a later attempt with the same rows may succeed.
 func passes(err error) bool {
-	var answer *storeError
+	var answer *client.StoreError
 	if stderrors.As(err, &answer) {
-		return answer.region != nil && answer.region.RaftEntryTooLarge == nil
+		return answer.Region != nil && answer.Region.RaftEntryTooLarge == nil
 	}
 	switch status.Code(errors.Cause(err)) {
 	case codes.Unimplemented, codes.InvalidArgument, codes.Unauthenticated, codes.PermissionDenied:
 		return false
 	}
 	return true // a store or a scheduler that does not answer
-}
-
-// learn returns the place for the next attempt, if the error names it. The scheduler may not know this place
-// yet.
-func (l *load) learn(at place, key []byte, err error) (next place) {
-	var answer *storeError
-	if !stderrors.As(err, &answer) {
-		return place{}
-	}
-	if leader := answer.region.GetNotLeader().GetLeader(); leader != nil {
-		return place{at.region, leader}
-	}
-	for _, r := range answer.region.GetEpochNotMatch().GetCurrentRegions() {
-		if region.Contains(r, l.boundary(key)) && !region.IsEpochStale(r.RegionEpoch, at.region.RegionEpoch) {
-			return place{r, region.FindPeerOn(r, at.leader.GetStoreId())}
-		}
-	}
-	return place{}
-}
-
-// locate finds a key's region. known is preferred to an older answer of the scheduler.
-func (l *load) locate(ctx context.Context, key []byte, known place) (place, error) {
-	if known.region != nil && known.leader != nil {
-		return known, nil
-	}
-	r, err := l.pd.GetRegion(ctx, l.boundary(key))
-	if err != nil {
-		return place{}, errors.Annotate(err, "the scheduler")
-	}
-	if r == nil || r.Meta == nil || len(r.Meta.Peers) == 0 {
-		return place{}, errors.Errorf("the scheduler knows no region for key %X yet", l.user(key))
-	}
-	if r.Leader.GetId() == 0 {
-		r.Leader = r.Meta.Peers[0]
-	}
-	return place{r.Meta, r.Leader}, nil
 }
 
 // inside returns the number of leading rows that lie in the region.
@@ -172,7 +111,7 @@ func (l *load) inside(r *metapb.Region, rows []Row) int {
 }
 
 // fill writes rows to all peers of their region, and makes them visible.
-func (l *load) fill(ctx context.Context, at place, rows []Row) error {
+func (l *load) fill(ctx context.Context, at client.Region, rows []Row) error {
 	ctx, cancel := context.WithTimeout(ctx, l.opts.Patience)
 	defer cancel()
 	id := make([]byte, 16)
@@ -181,21 +120,21 @@ func (l *load) fill(ctx context.Context, at place, rows []Row) error {
 	if err != nil {
 		return err
 	}
-	conn, err := l.store(ctx, at.leader)
+	conn, err := l.cluster.Store(ctx, at.Leader.StoreId)
 	if err != nil {
 		return err
 	}
 	resp, err := import_sstpb.NewImportSSTClient(conn).MultiIngest(ctx, &import_sstpb.MultiIngestRequest{
-		Context: l.context(at, at.leader), Ssts: tables,
+		Context: l.context(at, at.Leader), Ssts: tables,
 	})
 	if err == nil && resp.Error != nil {
-		err = &storeError{at.leader.StoreId, resp.Error.Message, resp.Error}
+		err = &client.StoreError{Store: at.Leader.StoreId, Text: resp.Error.Message, Region: resp.Error}
 	}
 	return errors.Annotate(err, "bulk load")
 }
 
-func (l *Loader) context(at place, to *metapb.Peer) *kvrpcpb.Context {
-	c := &kvrpcpb.Context{RegionId: at.region.Id, RegionEpoch: at.region.RegionEpoch, Peer: to}
+func (l *Loader) context(at client.Region, to *metapb.Peer) *kvrpcpb.Context {
+	c := &kvrpcpb.Context{ClusterId: l.cluster.ID(), RegionId: at.Meta.Id, RegionEpoch: at.Meta.RegionEpoch, Peer: to}
 	if len(l.prefix) > 0 {
 		c.ApiVersion, c.KeyspaceId = keyspace.V2, l.keyspace
 	}
@@ -204,11 +143,13 @@ func (l *Loader) context(at place, to *metapb.Peer) *kvrpcpb.Context {
 
 // send sends the rows to all peers at the same time, and returns the descriptions of their tables, which are
 // equal.
-func (l *load) send(ctx context.Context, at place, id []byte, rows []Row) (tables []*import_sstpb.SSTMeta, err error) {
+func (l *load) send(ctx context.Context, at client.Region, id []byte, rows []Row) (
+	tables []*import_sstpb.SSTMeta, err error,
+) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the streams that are left after an error
 	var streams []*stream
-	for _, peer := range at.region.Peers {
+	for _, peer := range at.Meta.Peers {
 		s, err := l.open(ctx, at, peer, id)
 		if err != nil {
 			return nil, err
@@ -252,14 +193,14 @@ type stream struct {
 	txn   bool
 }
 
-func (l *load) open(ctx context.Context, at place, peer *metapb.Peer, id []byte) (*stream, error) {
-	conn, err := l.store(ctx, peer)
+func (l *load) open(ctx context.Context, at client.Region, peer *metapb.Peer, id []byte) (*stream, error) {
+	conn, err := l.cluster.Store(ctx, peer.StoreId)
 	if err != nil {
 		return nil, err
 	}
 	meta := &import_sstpb.SSTMeta{
-		Uuid: id, RegionId: at.region.Id, RegionEpoch: at.region.RegionEpoch,
-		Range: &import_sstpb.Range{Start: at.region.StartKey, End: at.region.EndKey},
+		Uuid: id, RegionId: at.Meta.Id, RegionEpoch: at.Meta.RegionEpoch,
+		Range: &import_sstpb.Range{Start: at.Meta.StartKey, End: at.Meta.EndKey},
 	}
 	s := &stream{store: peer.StoreId, txn: l.opts.Txn}
 	client := import_sstpb.NewImportSSTClient(conn)
@@ -312,7 +253,7 @@ func (s *stream) answer() ([]*import_sstpb.SSTMeta, error) {
 		return nil, errors.Annotatef(err, "store %d", s.store)
 	}
 	if e := resp.GetError(); e != nil {
-		return nil, &storeError{s.store, e.Message, e.StoreError}
+		return nil, &client.StoreError{Store: s.store, Text: e.Message, Region: e.StoreError}
 	}
 	return resp.GetMetas(), nil
 }
@@ -322,25 +263,26 @@ func (s *stream) answer() ([]*import_sstpb.SSTMeta, error) {
 func (l *load) split(ctx context.Context, key []byte) {
 	ctx, cancel := context.WithTimeout(ctx, splitPatience)
 	defer cancel()
-	var known place
-	for range 5 {
-		at, err := l.locate(ctx, key, known)
-		if err != nil || bytes.Equal(at.region.StartKey, l.boundary(key)) {
-			return
-		}
-		conn, err := l.store(ctx, at.leader)
-		if err != nil {
-			return
+	attempts := 0
+	_ = l.cluster.OnRegion(ctx, l.boundary(key), func(at client.Region) error {
+		attempts++
+		conn, err := l.cluster.Store(ctx, at.Leader.StoreId)
+		if err != nil || bytes.Equal(at.Meta.StartKey, l.boundary(key)) {
+			return err
 		}
 		resp, err := tikvpb.NewTikvClient(conn).SplitRegion(ctx, &kvrpcpb.SplitRegionRequest{
-			Context: l.context(at, at.leader), SplitKeys: [][]byte{key}, IsRawKv: !l.opts.Txn,
+			Context: l.context(at, at.Leader), SplitKeys: [][]byte{key}, IsRawKv: !l.opts.Txn,
 		})
 		if err != nil || resp.RegionError == nil {
-			return
+			return err
 		}
-		known = l.learn(at, key, &storeError{at.leader.StoreId, resp.RegionError.Message, resp.RegionError})
-		time.Sleep(minDelay)
-	}
+		return &client.StoreError{Store: at.Leader.StoreId, Text: resp.RegionError.Message, Region: resp.RegionError}
+	}, func(err error) error {
+		if attempts < 5 && stderrors.As(err, new(*client.StoreError)) {
+			return nil
+		}
+		return err
+	})
 }
 
 const splitPatience = 10 * time.Second

@@ -4,6 +4,8 @@ import (
 	"context"
 	"math/rand/v2"
 	"time"
+
+	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 var (
@@ -62,9 +64,10 @@ func (c *Client) inTurn(ctx context.Context, keys [][]byte, apply func() (Result
 
 // repeat attempts a request until it has a final result, or no time remains.
 func (c *Client) repeat(ctx context.Context, r *Request) (Result, error) {
-	for pause := time.Millisecond; ; pause = min(2*pause, longestPause) {
+	pauses := wait.Backoff{First: time.Millisecond, Longest: longestPause}
+	for {
 		res, err := c.attempt(ctx, r)
-		if !canRepeat(err) || !Pause(ctx, rand.N(pause)) {
+		if !canRepeat(err) || !wait.Sleep(ctx, rand.N(pauses.Next())) {
 			return res, err
 		}
 		c.onRetry()

@@ -11,6 +11,8 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/tikv/client-go/v2/tikv"
 	"github.com/tikv/client-go/v2/tikvrpc"
+
+	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 // pollEvery is the pause between two polls of the closed timestamps. pollTimeout limits each request.
@@ -62,7 +64,7 @@ func (p *closedPoller) least(ctx context.Context, safePoint uint64) uint64 {
 func (p *closedPoller) run(ctx context.Context) {
 	p.poll(ctx)
 	close(p.polled)
-	for Pause(ctx, pollEvery) {
+	for wait.Sleep(ctx, pollEvery) {
 		p.poll(ctx)
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/shoaltest"
+	"github.com/shoal-kv/shoal/test/testkit/connect"
 )
 
 // lossy loses the first request of some kinds, or its answer.
@@ -47,7 +48,7 @@ func (l *lossy) SendRequest(ctx context.Context, addr string, req *tikvrpc.Reque
 }
 
 func open(t *testing.T, c *shoaltest.Cluster, raw bool) (*kvclient.Client, *lossy) {
-	client, err := kvclient.Open(t.Context(), kvclient.Options{PD: c.PD(), Raw: raw})
+	client, err := kvclient.Open(t.Context(), connect.To(t, c.PD()), kvclient.Options{Raw: raw})
 	require.NoError(t, err)
 	t.Cleanup(func() { client.Close(context.Background()) })
 	l := new(lossy)

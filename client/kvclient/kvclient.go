@@ -9,18 +9,16 @@ package kvclient
 
 import (
 	"context"
-	"strings"
 	"sync"
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/metapb"
-	"github.com/tikv/client-go/v2/config"
 	"github.com/tikv/client-go/v2/oracle"
 	"github.com/tikv/client-go/v2/tikv"
 	"github.com/tikv/client-go/v2/txnkv"
 
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/rawclient"
-	"github.com/shoal-kv/shoal/rpc"
 )
 
 // The limits of a request.
@@ -32,16 +30,11 @@ const (
 	MaxOps = 1000
 )
 
-// Options select a cluster and its keys.
+// Options select the keys of a cluster.
 type Options struct {
-	// PD are the schedulers' addresses, separated by commas.
-	PD    string
-	Files rpc.Files
 	// Keyspace is empty for the keys of API version 1.
 	Keyspace string
 	Raw      bool
-	// Verbose makes TiKV's client log to standard error.
-	Verbose bool
 	// OnRetry is called before a write begins again. It may be nil.
 	OnRetry func()
 }
@@ -58,17 +51,17 @@ type Client struct {
 	background sync.WaitGroup
 }
 
-// Open connects to a cluster. ctx limits only the first request to the scheduler.
-func Open(ctx context.Context, o Options) (*Client, error) {
+// Open connects to a cluster. ctx limits only the opening.
+func Open(ctx context.Context, cluster *client.Cluster, o Options) (*Client, error) {
 	c := &Client{onRetry: o.OnRetry}
 	if c.onRetry == nil {
 		c.onRetry = func() {}
 	}
 	if o.Raw {
-		return c, c.openRaw(ctx, o)
+		return c, c.openRaw(ctx, cluster, o)
 	}
 	var err error
-	if c.txn, err = rawclient.OpenTxnIn(ctx, o.Keyspace, o.PD, o.Files, o.Verbose); err != nil {
+	if c.txn, err = rawclient.Txn(ctx, cluster, o.Keyspace); err != nil {
 		return nil, classify(err)
 	}
 	c.regions, c.stores = c.txn.GetRegionCache(), &connections{Client: c.txn.GetTiKVClient()}
@@ -80,25 +73,12 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 
 // openRaw assembles the parts of package rawkv. That package's own client cannot delete or set a TTL with a
 // compare-and-swap, and does not report whether it has sent a request twice.
-func (c *Client) openRaw(ctx context.Context, o Options) error {
-	if err := rawclient.Prepare(ctx, o.PD, o.Files, o.Verbose); err != nil {
+func (c *Client) openRaw(ctx context.Context, cluster *client.Cluster, o Options) error {
+	pd, err := rawclient.PD(ctx, cluster, tikv.ModeRaw, o.Keyspace)
+	if err != nil {
 		return classify(err)
 	}
-	plain, err := tikv.NewPDClient(strings.Split(o.PD, ","))
-	if err != nil {
-		return classify(errors.Annotate(err, "cannot connect to the cluster"))
-	}
-	pd := tikv.NewCodecPDClient(tikv.ModeRaw, plain)
-	if o.Keyspace != "" {
-		if pd, err = tikv.NewCodecPDClientWithKeyspace(tikv.ModeRaw, plain, o.Keyspace); err != nil {
-			plain.Close()
-			return classify(err)
-		}
-	}
-	c.regions = tikv.NewRegionCache(pd)
-	c.stores = &connections{
-		Client: tikv.NewRPCClient(tikv.WithSecurity(config.GetGlobalConfig().Security), tikv.WithCodec(pd.GetCodec())),
-	}
+	c.regions, c.stores = tikv.NewRegionCache(pd), &connections{Client: rawclient.Stores(cluster, pd)}
 	return nil
 }
 

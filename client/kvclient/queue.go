@@ -3,7 +3,6 @@ package kvclient
 import (
 	"context"
 	"sync"
-	"time"
 )
 
 // queue lets requests take turns, with one line for each name.
@@ -60,13 +59,4 @@ func (q *queue[Name]) noteServed(name Name) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.lines[name].served++
-}
-
-// Pause waits for a time, and reports whether ctx is still alive afterwards.
-func Pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

@@ -64,7 +64,7 @@ type Level struct {
 	// unless it is older than MaxStale, which may be 0, or than SafePoint.
 	Stale    bool
 	MaxStale time.Duration
-	// SafePoint is the oldest timestamp that gc has kept, or 0.
+	// SafePoint is the oldest timestamp at which the keys can be read, or 0.
 	SafePoint uint64
 }
 
@@ -83,7 +83,8 @@ func (c *Client) Snapshot(ctx context.Context, l Level) (Snapshot, error) {
 	case c.Raw():
 		return Snapshot{}, nil
 	case l.At != 0 && l.At < l.SafePoint:
-		return Snapshot{}, Errorf(TooOld, "gc has passed timestamp %d, and the oldest one is %d: scan again", l.At, l.SafePoint)
+		return Snapshot{}, Errorf(TooOld,
+			"timestamp %d precedes a gc, a restore or the keyspace, and the oldest one is %d: scan again", l.At, l.SafePoint)
 	case l.At != 0:
 		return Snapshot{TS: l.At, Stale: l.Stale, Age: c.age(ctx, l.At)}, c.checkPast(ctx, l.At)
 	case l.Stale:

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv/client-go/v2/tikvrpc"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 // Scan selects rows.
@@ -123,7 +124,7 @@ func (c *Client) scanRegion(ctx context.Context, s Snapshot, q *Scan, limit int)
 		pairs = res.Kvs
 	case *kvrpcpb.ScanResponse:
 		if res.GetError().GetLocked() != nil { // a commit in one phase is in progress: the caller asks again
-			Pause(ctx, time.Millisecond)
+			wait.Sleep(ctx, time.Millisecond)
 			return nil, false, ctx.Err()
 		}
 		if pairs = res.Pairs; res.Error != nil {

@@ -17,3 +17,8 @@ func (c *Client) ForgetBackup(ctx context.Context, destination string) error {
 	body := api.ForgetBackup{Destination: destination}
 	return leading(c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/backups/forget", body, new(string)))
 }
+
+// RecordRestore records that a restore has finished. Repeating it does no harm.
+func (c *Client) RecordRestore(ctx context.Context, r api.Restored) error {
+	return c.doAt(ctx, http.MethodPost, api.OwnPrefix+"/backups/restored", r, nil)
+}

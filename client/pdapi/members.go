@@ -1,6 +1,7 @@
 package pdapi
 
 import (
+	"cmp"
 	"context"
 	stderrors "errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -17,9 +19,12 @@ import (
 const leaderPoll = 100 * time.Millisecond
 
 // Members returns the group.
-func (c *Client) Members(ctx context.Context) (api.Members, error) {
-	var res api.Members
-	return res, c.get(ctx, "/members", &res)
+func (c *Client) Members(ctx context.Context) (res api.Members, err error) {
+	err = c.get(ctx, "/members", &res)
+	for _, m := range res.Members { // followers, and schedulers of earlier releases, list them in no header
+		c.addresses.Learn(res.Header.ClusterID, m.ClientURLs, false)
+	}
+	return res, err
 }
 
 // Leader returns the leader of the group.
@@ -101,25 +106,26 @@ func (c *Client) RemoveMemberID(ctx context.Context, id uint64) (string, error) 
 	return c.removeMember(ctx, fmt.Sprintf("/members/id/%d", id), func(m api.Member) bool { return m.ID == id })
 }
 
-// removeMember repeats the request while there is no leader, or the members do not agree on one. In these
-// cases no member has handled the request.
+// removeMember repeats the request while there is no leader, or the members do not agree on one. It also does
+// so after a lost answer, which is usual if the removed member has forwarded the request.
 func (c *Client) removeMember(ctx context.Context, path string, this func(m api.Member) bool) (string, error) {
-	poll := time.NewTicker(leaderPoll)
-	defer poll.Stop()
-	for {
+	for doubt := error(nil); ; {
 		var said string
 		err := c.relieve(ctx, this)
 		if err == nil {
 			said, err = c.tell(ctx, http.MethodDelete, path, nil)
 		}
-		var refused *Error
-		if !stderrors.As(err, &refused) || refused.Code != http.StatusServiceUnavailable {
-			return said, err
+		refused, answered := stderrors.AsType[*Error](err)
+		switch {
+		case stderrors.Is(err, ErrUndetermined):
+			doubt = err
+		case err == nil, doubt != nil && answered && refused.Code == http.StatusNotFound:
+			return said, nil
+		case !answered || refused.Code != http.StatusServiceUnavailable:
+			return "", cmp.Or(doubt, err)
 		}
-		select {
-		case <-ctx.Done():
-			return "", err
-		case <-poll.C:
+		if !wait.Sleep(ctx, leaderPoll) {
+			return "", cmp.Or(doubt, err)
 		}
 	}
 }

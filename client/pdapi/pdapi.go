@@ -11,6 +11,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
+	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"
 )
 
 const (
@@ -28,9 +30,11 @@ const (
 
 // Client sends requests to any of a list of schedulers.
 type Client struct {
-	endpoints []string
-	http      http.Client
-	security  rpc.Security
+	addresses *pdgrpc.Addresses
+	// scheme begins the URLs of all schedulers.
+	scheme   string
+	http     http.Client
+	security rpc.Security
 	// ahead is how far the scheduler's clock was ahead of this machine's at its latest answer.
 	ahead *atomic.Int64
 }
@@ -67,6 +71,7 @@ func NewSecure(endpoints string, files rpc.Files) (*Client, error) {
 	}
 	c := &Client{http: *security.HTTPClient(), security: security, ahead: new(atomic.Int64)}
 	c.http.Timeout = answerBy
+	var hosts []string
 	for e := range strings.SplitSeq(endpoints, ",") {
 		switch {
 		case !strings.Contains(e, "://"):
@@ -78,9 +83,20 @@ func NewSecure(endpoints string, files rpc.Files) (*Client, error) {
 		if err != nil || u.Port() == "" {
 			return nil, errors.Errorf("%q is not a scheduler's address; it must be host:port", e)
 		}
-		c.endpoints = append(c.endpoints, u.Scheme+"://"+u.Host)
+		c.scheme, hosts = u.Scheme+"://", append(hosts, u.Host)
 	}
+	c.addresses = pdgrpc.NewAddresses(hosts)
 	return c, nil
+}
+
+// Addresses returns what the client knows of the schedulers. It learns the members from their answers.
+func (c *Client) Addresses() *pdgrpc.Addresses { return c.addresses }
+
+// Close closes the idle connections.
+func (c *Client) Close() {
+	if c.security.Enabled() { // those in plain text belong to the whole process
+		c.http.CloseIdleConnections()
+	}
 }
 
 // Security returns the client's certificates, which the other servers of the cluster accept too.
@@ -118,7 +134,7 @@ func (c *Client) tell(ctx context.Context, method, path string, body any) (strin
 // UnreachableError means that none of the schedulers could be reached.
 type UnreachableError struct {
 	Endpoints []string
-	Err       error // from the last one
+	Err       error // the most useful one
 }
 
 func (e *UnreachableError) Error() string {
@@ -142,35 +158,12 @@ func speaksFirst(err error) bool {
 	return strings.Contains(text, "malformed HTTP") || strings.Contains(text, "readLoopPeekFailLocked: %!w(<nil>)")
 }
 
-// Unwrap returns the error from the last scheduler.
+// Unwrap returns the most useful error.
 func (e *UnreachableError) Unwrap() error { return e.Err }
 
 // do sends a request to a path of PD's API.
 func (c *Client) do(ctx context.Context, method, path string, body, into any) error {
 	return c.doAt(ctx, method, api.Prefix+path, body, into)
-}
-
-// doAt tries each endpoint until one answers. An error status is an answer too, except for "not here".
-func (c *Client) doAt(ctx context.Context, method, path string, body, into any) error {
-	var text []byte
-	var err error
-	if body != nil {
-		if text, err = json.Marshal(body); err != nil {
-			return errors.WithStack(err)
-		}
-	}
-	for _, e := range c.endpoints {
-		err = c.ask(ctx, method, e+path, text, into)
-		var refused *Error
-		if err == nil || (stderrors.As(err, &refused) && refused.Code != http.StatusServiceUnavailable) {
-			return err
-		}
-	}
-	var unreachable *url.Error
-	if stderrors.As(err, &unreachable) {
-		return &UnreachableError{c.endpoints, unreachable.Err}
-	}
-	return err
 }
 
 func (c *Client) ask(ctx context.Context, method, address string, text []byte, into any) error {
@@ -181,11 +174,22 @@ func (c *Client) ask(ctx context.Context, method, address string, text []byte, i
 	if text != nil {
 		req.Header.Set("Content-Type", "application/json")
 	}
+	pinned := c.addresses.Pinned()
+	if pinned != 0 {
+		req.Header.Set(api.ClusterHeader, strconv.FormatUint(pinned, 10))
+	}
 	res, err := c.http.Do(req)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = res.Body.Close() }() // only reads
+	defer func() { _ = res.Body.Close() }()                                    // only reads
+	cluster, _ := strconv.ParseUint(res.Header.Get(api.ClusterHeader), 10, 64) // an earlier release sends none
+	if res.StatusCode == http.StatusMisdirectedRequest {
+		return &OtherClusterError{Own: pinned, Other: cluster}
+	}
+	if members := res.Header.Values(api.SchedulersHeader); len(members) > 0 {
+		c.addresses.Learn(cluster, members, true)
+	}
 	c.hearClock(res.Header)
 	body, err := io.ReadAll(io.LimitReader(res.Body, answerLimit))
 	if err != nil {
@@ -198,7 +202,7 @@ func (c *Client) ask(ctx context.Context, method, address string, text []byte, i
 		}
 		return &Error{Code: res.StatusCode, Message: message}
 	}
-	if len(bytes.TrimSpace(body)) == 0 && method != http.MethodGet {
+	if into == nil || len(bytes.TrimSpace(body)) == 0 && method != http.MethodGet {
 		return nil // the answer has no message
 	}
 	return errors.Annotatef(json.Unmarshal(body, into), "%s answers what is not a scheduler's JSON", address)

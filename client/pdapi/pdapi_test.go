@@ -178,6 +178,9 @@ func TestTheGroup(t *testing.T) {
 		"DELETE /pd/api/v1/members/id/1":        `"removed 1"`,
 	}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == api.Prefix+"/ping" {
+			return
+		}
 		body, ok := answers[r.Method+" "+r.URL.RequestURI()]
 		if !ok {
 			t.Errorf("nobody expected %s %s", r.Method, r.URL.RequestURI())

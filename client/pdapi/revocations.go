@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -51,14 +52,7 @@ func (r *Revocations) Load(ctx context.Context) error {
 
 // Follow applies the changes of the keys until ctx ends. While no scheduler answers, the known keys hold.
 func (r *Revocations) Follow(ctx context.Context) {
-	tick := time.NewTicker(revocationsEvery)
-	defer tick.Stop()
-	for failed := false; ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for failed := false; wait.Sleep(ctx, revocationsEvery); {
 		err := r.refresh(ctx)
 		if err != nil && !failed && ctx.Err() == nil {
 			r.Logger.Warn("the revoked keys cannot be updated", zap.Error(err))

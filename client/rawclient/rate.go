@@ -9,6 +9,8 @@ import (
 
 	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
+
+	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 // aboveRate matches a store's refusal because of a keyspace's rate. A final one names the keyspace's debt.
@@ -34,9 +36,7 @@ func AtRate(ctx context.Context, attempt func(context.Context) error) error {
 			return err
 		}
 		pause += max(debt, time.Second)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, pause) {
 			return fmt.Errorf("%w: %w", ctx.Err(), err)
 		}
 	}

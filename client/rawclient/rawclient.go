@@ -1,18 +1,19 @@
-// Package rawclient (internal) opens the public clients for commands: Open for raw keys, OpenTxn for
+// Package rawclient (internal) opens TiKV's clients on a client.Cluster: Raw for raw keys, and Txn for
 // transactions. It first checks quickly whether the cluster answers, so that an error appears at once and not
 // after the client's long timeout. It also silences the client's global logger.
 package rawclient
 
 import (
 	"context"
-	"os"
-	"strings"
+	"fmt"
 
 	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/keyspacepb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	textlog "github.com/pingcap/log"
 	"github.com/tikv/client-go/v2/config"
 	"github.com/tikv/client-go/v2/rawkv"
+	"github.com/tikv/client-go/v2/tikv"
 	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 	"github.com/tikv/client-go/v2/txnkv"
@@ -21,49 +22,93 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
-	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/rpc"
 )
 
-// Open connects to the cluster of the schedulers at host:port,…, over TLS if there are certificate files.
-// With verbose, the client logs to standard error. ctx limits only the opening; the client continues to work
-// after ctx ends. If ctx has an interceptor of client-go, the client calls the interceptors in the contexts
-// of its requests.
+// Raw opens a client for the raw keys of a keyspace, or for those of API version 1 if the name is empty. ctx
+// limits only the opening. If ctx has an interceptor of client-go, the client calls the interceptors in the
+// contexts of its requests.
 //
 // The client's writes are atomic with compare-and-swaps. A plain write could land between the comparison and
 // the write of another client's swap, and would be lost although it was acknowledged.
-func Open(ctx context.Context, endpoints string, files rpc.Files, verbose bool) (*rawkv.Client, error) {
-	return OpenIn(ctx, "", endpoints, files, verbose)
-}
-
-// OpenIn is Open for the raw keys of a keyspace. Without one, it is Open.
-func OpenIn(ctx context.Context, keyspace, endpoints string, files rpc.Files, verbose bool) (*rawkv.Client, error) {
-	if err := Prepare(ctx, endpoints, files, verbose); err != nil {
-		return nil, err
-	}
-	life, end := context.WithCancel(context.WithoutCancel(ctx))
-	opened := context.AfterFunc(ctx, end)
+func Raw(ctx context.Context, c *client.Cluster, keyspace string) (raw *rawkv.Client, err error) {
 	if interceptor.GetRPCInterceptorFromCtx(ctx) != nil { // requests in batches have no context
 		config.UpdateGlobal(func(c *config.Config) { c.TiKVClient.MaxBatchSize = 0 })
 	}
 	opts := []rawkv.ClientOpt{
-		rawkv.WithSecurity(config.GetGlobalConfig().Security),
-		rawkv.WithGRPCDialOptions(grpc.WithChainUnaryInterceptor(intercept)),
+		rawkv.WithPDOptions(pdOptions(c)...),
+		rawkv.WithGRPCDialOptions(append(c.Security().LibraryOptions(), grpc.WithChainUnaryInterceptor(intercept))...),
 	}
 	if keyspace != "" {
 		opts = append(opts, rawkv.WithAPIVersion(kvrpcpb.APIVersion_V2), rawkv.WithKeyspace(keyspace))
 	}
-	client, err := rawkv.NewClientWithOpts(life, strings.Split(endpoints, ","), opts...)
-	if err == nil && !opened() {
-		_ = client.Close() // the caller has given up
-		err = context.Cause(ctx)
-	}
+	err = open(ctx, c, func(life context.Context, addrs []string) (uint64, func(), error) {
+		if raw, err = rawkv.NewClientWithOpts(life, addrs, opts...); err != nil {
+			return 0, nil, err
+		}
+		return raw.ClusterID(), func() { _ = raw.Close() }, nil
+	})
 	if err != nil {
-		end()
+		return nil, err
+	}
+	return raw.SetAtomicForCAS(true), nil
+}
+
+// Txn is Raw for transactions.
+func Txn(ctx context.Context, c *client.Cluster, keyspace string) (*txnkv.Client, error) {
+	pd, err := PD(ctx, c, tikv.ModeTxn, keyspace)
+	if err != nil {
+		return nil, err
+	}
+	stores := Stores(c, pd)
+	store, err := tikv.NewKVStore(fmt.Sprint("tikv-", c.ID()), pd, safePoints{tikv.NewMockSafePointKV(), pd}, stores)
+	if err != nil {
+		pd.Close()
+		_ = stores.Close() // it is unused
 		return nil, errors.Annotate(err, "cannot connect to the cluster")
 	}
-	return client.SetAtomicForCAS(true), nil
+	return &txnkv.Client{KVStore: store}, nil
+}
+
+// KeyspaceOf returns a client's keyspace as of its opening, or nil.
+func KeyspaceOf(txn *txnkv.Client) *keyspacepb.KeyspaceMeta {
+	if coded, ok := txn.GetPDClient().(*tikv.CodecPDClient); ok {
+		return coded.GetCodec().GetKeyspaceMeta()
+	}
+	return nil
+}
+
+// Open is OpenIn without a keyspace.
+func Open(ctx context.Context, endpoints string, files rpc.Files, verbose bool) (*rawkv.Client, error) {
+	return OpenIn(ctx, "", endpoints, files, verbose)
+}
+
+// OpenIn is Raw for a benchmark or a test, which needs nothing else of the cluster.
+func OpenIn(ctx context.Context, keyspace, endpoints string, files rpc.Files, verbose bool) (*rawkv.Client, error) {
+	return alone(ctx, Raw, keyspace, client.Options{PD: endpoints, Files: files, Verbose: verbose})
+}
+
+// OpenTxn is Open for transactions.
+func OpenTxn(ctx context.Context, endpoints string, files rpc.Files, verbose bool) (*txnkv.Client, error) {
+	return OpenTxnIn(ctx, "", endpoints, files, verbose)
+}
+
+// OpenTxnIn is OpenIn for transactions.
+func OpenTxnIn(ctx context.Context, keyspace, endpoints string, files rpc.Files, verbose bool) (*txnkv.Client, error) {
+	return alone(ctx, Txn, keyspace, client.Options{PD: endpoints, Files: files, Verbose: verbose})
+}
+
+func alone[T any](ctx context.Context, open func(context.Context, *client.Cluster, string) (*T, error),
+	keyspace string, o client.Options,
+) (*T, error) {
+	c, err := client.New(o)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close() // TiKV's clients have their own connections
+	return open(ctx, c, keyspace)
 }
 
 // Request is the type of all requests of a client for raw keys, for interceptors.
@@ -88,43 +133,6 @@ func intercept(ctx context.Context, method string, req, reply any, conn *grpc.Cl
 	return err
 }
 
-// OpenTxn is Open for transactions.
-func OpenTxn(ctx context.Context, endpoints string, files rpc.Files, verbose bool) (*txnkv.Client, error) {
-	return OpenTxnIn(ctx, "", endpoints, files, verbose)
-}
-
-// OpenTxnIn is OpenIn for transactions.
-func OpenTxnIn(ctx context.Context, keyspace, endpoints string, files rpc.Files, verbose bool) (*txnkv.Client, error) {
-	if err := Prepare(ctx, endpoints, files, verbose); err != nil {
-		return nil, err
-	}
-	var opts []txnkv.ClientOpt
-	if keyspace != "" {
-		opts = append(opts, txnkv.WithAPIVersion(kvrpcpb.APIVersion_V2), txnkv.WithKeyspace(keyspace))
-	}
-	client, err := txnkv.NewClient(strings.Split(endpoints, ","), opts...)
-	return client, errors.Annotate(err, "cannot connect to the cluster")
-}
-
-// Prepare checks that the cluster answers and has stores, and sets the global configuration of the client.
-func Prepare(ctx context.Context, endpoints string, files rpc.Files, verbose bool) error {
-	pd, err := pdapi.NewSecure(endpoints, files)
-	if err != nil {
-		return err
-	}
-	stores, err := pd.Stores(ctx)
-	if err != nil {
-		return err
-	}
-	if len(stores) == 0 {
-		return errors.Errorf("the scheduler at %s has no stores; start one with `shoal store --pd %s`", endpoints,
-			endpoints)
-	}
-	// Parts of the client read its global configuration.
-	config.UpdateGlobal(func(c *config.Config) { c.Security = config.NewSecurity(files.CA, files.Cert, files.Key, nil) })
-	return setClientLog(verbose)
-}
-
 // setClientLog silences the client's global logger, or replaces it by one of package log.
 func setClientLog(verbose bool) error {
 	logger := zap.NewNop()
@@ -139,19 +147,7 @@ func setClientLog(verbose bool) error {
 	// an error instead.
 	logger = logger.WithOptions(zap.WithFatalHook(acceptAll{}))
 	textlog.ReplaceGlobals(logger, &textlog.ZapProperties{Core: logger.Core(), Level: zap.NewAtomicLevel()})
-	return silenceEtcdClient()
-}
-
-// etcdLogLevel is the environment variable with the log level of etcd's client.
-const etcdLogLevel = "ETCD_CLIENT_DEBUG"
-
-// silenceEtcdClient silences the client of etcd with which client-go reads the safe point. It would write a
-// line of JSON to standard error for each retry, and client-go has no option for its logger.
-func silenceEtcdClient() error {
-	if os.Getenv(etcdLogLevel) != "" {
-		return nil
-	}
-	return errors.WithStack(os.Setenv(etcdLogLevel, zap.FatalLevel.String()))
+	return nil
 }
 
 // acceptAll continues after a fatal message.

@@ -8,8 +8,6 @@ import (
 
 	textlog "github.com/pingcap/log"
 	"github.com/stretchr/testify/require"
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/rpc"
@@ -39,15 +37,4 @@ func TestTheClientDoesNotEndTheProcess(t *testing.T) {
 		require.NoError(t, setClientLog(verbose))
 		textlog.L().Fatal("critical error")
 	}
-}
-
-func TestTheClientOfEtcdIsSilent(t *testing.T) {
-	t.Setenv(etcdLogLevel, "")
-	require.NoError(t, setClientLog(false))
-	s := httptest.NewServer(http.NotFoundHandler())
-	defer s.Close()
-	etcd, err := clientv3.New(clientv3.Config{Endpoints: []string{s.URL}}) // without a logger, as in client-go
-	require.NoError(t, err)
-	defer etcd.Close()
-	require.False(t, etcd.GetLogger().Core().Enabled(zap.ErrorLevel))
 }

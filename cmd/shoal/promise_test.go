@@ -53,7 +53,7 @@ func paths(cmd *cobra.Command) (all []string) {
 // TestPromisedConfiguration does the same for the keys of configuration files.
 func TestPromisedConfiguration(t *testing.T) {
 	comments, err := docgen.ReadComments("../../kv/config", "../../log", "../../internal/encryption",
-		"../../cli/schedulercmd", "../../cli/spoolcmd", "../../cli/httpcmd")
+		"../../cli/schedulercmd", "../../cli/spoolcmd", "../../cli/httpcmd", "../../cli/daemon")
 	require.NoError(t, err)
 	var have []string
 	for part, defaults := range map[string]any{

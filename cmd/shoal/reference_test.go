@@ -21,7 +21,7 @@ var rewrite = flag.Bool("rewrite", false, "write the reference pages in docs/")
 func TestReferenceIsCurrent(t *testing.T) {
 	t.Setenv("SHOAL_PD", "") // would change a default on the page
 	comments, err := docgen.ReadComments("../../kv/config", "../../log", "../../internal/encryption",
-		"../../cli/schedulercmd", "../../cli/spoolcmd", "../../cli/httpcmd")
+		"../../cli/schedulercmd", "../../cli/spoolcmd", "../../cli/httpcmd", "../../cli/daemon")
 	require.NoError(t, err)
 	configuration, err := docgen.Configuration(config.Default(), schedulercmd.DefaultConfig(), spoolcmd.DefaultConfig(),
 		httpcmd.DefaultConfig(), comments)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/encryption"
 	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb/encryptedfs"
 	"github.com/shoal-kv/shoal/kv/raftstore/segmentlog"
 	"github.com/shoal-kv/shoal/proto/feature"
@@ -167,19 +168,9 @@ func (e *engines) keepEncrypted(ctx context.Context) {
 		if a.setProblem(err) {
 			e.logger.Warn("encryption cannot continue: the store keeps its present keys and files, and tries again", zap.Error(err))
 		}
-		if !pause(ctx, encryption.UpdateEvery) {
+		if !wait.Sleep(ctx, encryption.UpdateEvery) {
 			return
 		}
-	}
-}
-
-// pause reports whether the time has passed before ctx has ended.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 
@@ -225,7 +216,7 @@ func (e *engines) reencrypt(ctx context.Context) error {
 	}
 	for left := inLog(); left != (encryption.Sizes{}); left = inLog() {
 		a.setStale(left)
-		if !pause(ctx, time.Second) {
+		if !wait.Sleep(ctx, time.Second) {
 			return ctx.Err()
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
@@ -75,7 +76,7 @@ func (n *Node) eraseKeyspaces(ctx context.Context) {
 	}
 	e := &eraser{db: db, logger: n.logger}
 	e.log, _ = n.engines.raftLog.(*segmentlog.Log)
-	for pause(ctx, min(eraseAfter*n.cfg.Raftstore.StoreHeartbeatInterval.Duration, time.Minute)) {
+	for wait.Sleep(ctx, min(eraseAfter*n.cfg.Raftstore.StoreHeartbeatInterval.Duration, time.Minute)) {
 		if c := n.scheduler.cluster.Load(); c != nil {
 			if err := n.eraseDue(ctx, e, c); err != nil && ctx.Err() == nil {
 				n.logger.Warn("the files still have data of deleted keyspaces: the store tries again", zap.Error(err))
@@ -176,7 +177,7 @@ func (e *eraser) begin(ctx context.Context, ids registration.KeyspaceIDs) (err e
 	}
 	if e.log != nil {
 		for e.log.Retire(); e.log.Retiring(); { // collectLog replaces the segments
-			if !pause(ctx, purgeEvery) {
+			if !wait.Sleep(ctx, purgeEvery) {
 				return ctx.Err()
 			}
 		}

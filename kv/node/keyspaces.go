@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/storage/purge"
@@ -60,7 +61,7 @@ func (n *Node) keyspaceName(id uint32) string {
 
 // countFullKeyspaces keeps the sizes of full keyspaces exact until ctx ends, so that deletions open them.
 func (n *Node) countFullKeyspaces(ctx context.Context) {
-	for pause(ctx, n.cfg.Raftstore.StoreHeartbeatInterval.Duration) {
+	for wait.Sleep(ctx, n.cfg.Raftstore.StoreHeartbeatInterval.Duration) {
 		table := n.keyspaces.restrictions.Table()
 		if table == nil {
 			continue

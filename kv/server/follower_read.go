@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
@@ -11,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/rpc"
 )
 
 // leaders sends requests to the leaders of regions, before this store serves certain reads as a follower. The
@@ -19,8 +19,7 @@ type leaders struct {
 	find    func(regionID uint64) *metapb.Peer
 	connect func(ctx context.Context, storeID uint64) (*grpc.ClientConn, error)
 
-	mu    sync.Mutex
-	conns map[uint64]*grpc.ClientConn // by store
+	conns rpc.Conns[uint64] // by store
 }
 
 // announceTimeout limits the wait for a leader that does not answer, or on which writes are in progress.
@@ -55,55 +54,15 @@ func (l *leaders) scan(ctx context.Context, req *kvrpcpb.ScanRequest) (resp *kvr
 
 // call calls use with a connection to a store.
 func (l *leaders) call(ctx context.Context, storeID uint64, use func(tikvpb.TikvClient) error) error {
-	conn, err := l.conn(ctx, storeID)
+	conn, err := l.conns.Get(storeID, func(id uint64) (*grpc.ClientConn, error) { return l.connect(ctx, id) })
 	if err != nil {
 		return err
 	}
 	if err = use(tikvpb.NewTikvClient(conn)); err != nil && ctx.Err() == nil {
-		l.drop(storeID, conn) // the store may have another address now
+		l.conns.Drop(storeID, conn) // the store may have another address now
 	}
 	return err
 }
 
-func (l *leaders) conn(ctx context.Context, storeID uint64) (*grpc.ClientConn, error) {
-	l.mu.Lock()
-	conn := l.conns[storeID]
-	l.mu.Unlock()
-	if conn != nil {
-		return conn, nil
-	}
-	fresh, err := l.connect(ctx, storeID)
-	if err != nil {
-		return nil, err
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if conn := l.conns[storeID]; conn != nil { // another request has already connected
-		_ = fresh.Close()
-		return conn, nil
-	}
-	if l.conns == nil {
-		l.conns = make(map[uint64]*grpc.ClientConn)
-	}
-	l.conns[storeID] = fresh
-	return fresh, nil
-}
-
-func (l *leaders) drop(storeID uint64, conn *grpc.ClientConn) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.conns[storeID] == conn {
-		delete(l.conns, storeID)
-		_ = conn.Close()
-	}
-}
-
 // close closes the connections. It is called when no request needs them any more.
-func (l *leaders) close() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, conn := range l.conns {
-		_ = conn.Close()
-	}
-	l.conns = nil
-}
+func (l *leaders) close() { l.conns.Close() }

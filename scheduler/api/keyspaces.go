@@ -16,6 +16,8 @@ type Keyspace struct {
 	Config         map[string]string `json:"config"`
 	// Creating is true until regions begin at all boundaries of the keyspace. Clients cannot open it before.
 	Creating bool `json:"creating,omitempty"`
+	// Origin is set if the keyspace was restored alone, or may have the name of a deleted one.
+	Origin Origin `json:"origin,omitzero"`
 
 	Limits registration.KeyspaceLimits `json:"limits,omitzero"`
 	// Full is true while the keyspace has used up its quota. Fragmented is true while a keyspace with limits has

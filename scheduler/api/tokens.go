@@ -57,4 +57,6 @@ type Gateway struct {
 	Members      []string `json:"members"`
 	// NameKinds is the scheduler's security.cert-name; empty for the default.
 	NameKinds []string `json:"name_kinds"`
+	// Since has Origin.Since by the names of keyspaces, and that of the cluster under "". It omits zeros.
+	Since map[string]uint64 `json:"since,omitempty"`
 }

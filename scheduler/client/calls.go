@@ -213,17 +213,6 @@ func (c *Client) KeyspaceID(ctx context.Context, name string) (uint32, error) {
 	return res.GetKeyspace().GetId(), check(res.GetHeader())
 }
 
-// TxnSafePoint returns the oldest timestamp at which gc keeps the data readable.
-func (c *Client) TxnSafePoint(ctx context.Context) (uint64, error) {
-	res, err := call(ctx, c, func(ctx context.Context, pd pdpb.PDClient) (*pdpb.GetGCStateResponse, error) {
-		return pd.GetGCState(ctx, &pdpb.GetGCStateRequest{Header: c.header(), ExcludeGcBarriers: true})
-	})
-	if err != nil {
-		return 0, err
-	}
-	return res.GetGcState().GetTxnSafePoint(), check(res.GetHeader())
-}
-
 // SetBarrier makes gc keep the versions that a reader at a timestamp or later needs, until ttl has passed,
 // and returns the least barrier of all services. If that is above at, gc may already have deleted such
 // versions.

@@ -16,7 +16,6 @@ package client
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -28,7 +27,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/errtext"
+	"github.com/shoal-kv/shoal/rpc"
 )
 
 const (
@@ -64,17 +65,15 @@ type Client struct {
 	log       *zap.Logger
 	dial      Dial
 	clusterID uint64
+	members   *Addresses
+	conns     rpc.Conns[string]
 
-	mu        sync.Mutex // guards the fields below; not held during calls
-	members   []string   // host:port of the members, the configured ones first
-	conns     map[string]*grpc.ClientConn
-	leader    string // "" while unknown
-	finding   sync.Mutex
-	heartbeat *heartbeats
-	splits    chan func(context.Context)
-	identity  identity
-	// configured are the endpoints that New received.
-	configured   []string
+	mu           sync.Mutex // guards the fields below; not held during calls
+	leader       string     // "" while unknown
+	finding      sync.Mutex
+	heartbeat    *heartbeats
+	splits       chan func(context.Context)
+	identity     identity
 	memory       memory
 	refreshEvery time.Duration
 
@@ -89,7 +88,7 @@ func New(ctx context.Context, endpoints []string, dial func(ctx context.Context,
 	logger *zap.Logger, opts ...Option,
 ) (*Client, error) {
 	c := &Client{
-		log: logger, dial: dial, conns: make(map[string]*grpc.ClientConn), heartbeat: newHeartbeats(),
+		log: logger, dial: dial, members: NewAddresses(endpoints), heartbeat: newHeartbeats(),
 		splits:       make(chan func(context.Context), maxSplitsQueued),
 		refreshEvery: membersEvery,
 	}
@@ -97,28 +96,24 @@ func New(ctx context.Context, endpoints []string, dial func(ctx context.Context,
 		o(c)
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	for _, e := range endpoints {
-		if addr := address(e); addr != "" {
-			c.configured = append(c.configured, addr)
-		}
-	}
-	if len(c.configured) == 0 {
+	if len(c.members.All()) == 0 {
 		return nil, errors.New("no scheduler endpoint is given")
 	}
-	c.members = slices.Concat(c.configured, c.memory.load(logger))
-	waited := time.Duration(0)
-	for wait := minBackoff; ; wait = min(2*wait, maxBackoff) {
+	c.members.Learn(c.clusterID, c.memory.load(logger), false)
+	told := time.Now()
+	pauses := wait.Backoff{First: minBackoff, Longest: maxBackoff}
+	for {
 		_, err := c.findLeader(ctx)
 		if err == nil {
 			c.running.Go(c.followMembers)
 			return c, nil
 		}
-		if before := waited; before/tellWaiting < (before+wait)/tellWaiting {
+		if time.Since(told) > tellWaiting {
+			told = time.Now()
 			logger.Warn("waiting for a scheduler: is it running, and at these addresses?",
 				zap.Strings("pd.endpoints", endpoints), zap.Error(err))
 		}
-		waited += wait
-		if !sleep(ctx, wait) {
+		if !pauses.Sleep(ctx) {
 			c.Close()
 			return nil, errors.Annotatef(err, "no scheduler leads at %s", strings.Join(endpoints, ", "))
 		}
@@ -132,14 +127,7 @@ func (c *Client) ClusterID() uint64 { return c.clusterID }
 func (c *Client) Close() {
 	c.cancel()
 	c.running.Wait()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for addr, conn := range c.conns {
-		if err := conn.Close(); err != nil {
-			c.log.Warn("closing a connection to the scheduler", zap.String("addr", addr), zap.Error(err))
-		}
-	}
-	c.conns = nil
+	c.conns.Close()
 }
 
 func (c *Client) header() *pdpb.RequestHeader { return &pdpb.RequestHeader{ClusterId: c.clusterID} }
@@ -155,7 +143,8 @@ func call[T any](ctx context.Context, c *Client, do func(context.Context, pdpb.P
 func callOn[T any](ctx context.Context, c *Client, do func(context.Context, *grpc.ClientConn) (T, error)) (T, error) {
 	var none T
 	var why error
-	for wait := minBackoff; ; wait = min(2*wait, maxBackoff) {
+	pauses := wait.Backoff{First: minBackoff, Longest: maxBackoff}
+	for {
 		conn, addr, err := c.leaderConn(ctx)
 		if err == nil {
 			attempt, cancel := context.WithTimeout(ctx, attemptBy)
@@ -173,7 +162,7 @@ func callOn[T any](ctx context.Context, c *Client, do func(context.Context, *grp
 		if why == nil || ctx.Err() == nil { // if ctx ended the attempt, the previous error explains more
 			why = err
 		}
-		if c.ctx.Err() != nil || !sleep(ctx, wait) {
+		if c.ctx.Err() != nil || !pauses.Sleep(ctx) {
 			return none, why
 		}
 	}
@@ -208,14 +197,4 @@ func check(h *pdpb.ResponseHeader) error {
 		return fmt.Errorf("%w: %s", ErrStoreTombstone, e.Message)
 	}
 	return &Error{Type: e.Type, Message: e.Message}
-}
-
-// sleep waits; it returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

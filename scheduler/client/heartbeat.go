@@ -7,6 +7,8 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"go.uber.org/zap"
+
+	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 // maxQueued is the maximum number of heartbeats that wait for the stream. Above it, the client drops
@@ -73,7 +75,7 @@ func (c *Client) RegionHeartbeat(req *pdpb.RegionHeartbeatRequest) {
 func (c *Client) Start(onResponse func(*pdpb.RegionHeartbeatResponse), onReconnect func()) {
 	c.running.Go(c.serveSplits)
 	c.running.Go(func() {
-		wait := minBackoff
+		pauses := wait.Backoff{First: minBackoff, Longest: maxBackoff}
 		for c.ctx.Err() == nil {
 			began := time.Now()
 			err := c.stream(onResponse, onReconnect)
@@ -82,10 +84,9 @@ func (c *Client) Start(onResponse func(*pdpb.RegionHeartbeatResponse), onReconne
 			}
 			c.log.Info("the heartbeat stream to the scheduler broke; opening it again", zap.Error(err))
 			if time.Since(began) > maxBackoff {
-				wait = minBackoff
+				pauses.Reset()
 			}
-			sleep(c.ctx, wait)
-			wait = min(2*wait, maxBackoff)
+			pauses.Sleep(c.ctx)
 		}
 	})
 }

@@ -2,13 +2,14 @@ package client
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // leaderConn returns a connection to the last known leader, or finds the leader first.
@@ -33,6 +34,7 @@ func (c *Client) forgetLeader(addr string) {
 	defer c.mu.Unlock()
 	if c.leader == addr {
 		c.leader = ""
+		c.members.Failed(addr)
 	}
 }
 
@@ -41,18 +43,23 @@ func (c *Client) findLeader(ctx context.Context) (string, error) {
 	c.finding.Lock()
 	defer c.finding.Unlock()
 	c.mu.Lock()
-	found, members := c.leader, slices.Clone(c.members)
+	found, members := c.leader, c.members.All()
 	c.mu.Unlock()
 	if found != "" {
 		return found, nil
 	}
-	err := errors.New("no member names a leader")
+	var err error
 	for _, addr := range members {
 		leader, askErr := c.requestLeader(ctx, addr)
 		if askErr != nil {
-			err = errors.Annotatef(askErr, "ask %s", addr)
+			c.members.Failed(addr)
+			// A scheduler's own answer explains more than the silence of another one.
+			if code := status.Code(askErr); err == nil || code != codes.Unavailable && code != codes.DeadlineExceeded {
+				err = errors.Annotatef(askErr, "ask %s", addr)
+			}
 			continue
 		}
+		err = errors.New("no member names a leader")
 		if leader != "" {
 			c.mu.Lock()
 			c.leader = leader
@@ -89,13 +96,7 @@ func (c *Client) requestLeader(ctx context.Context, addr string) (string, error)
 			zap.Uint64("its-cluster-id", id), zap.Uint64("cluster-id", c.clusterID))
 		return "", errors.Errorf("it belongs to cluster %d, not to %d", id, c.clusterID)
 	}
-	c.mu.Lock()
-	for _, a := range clientAddresses(res) {
-		if !slices.Contains(c.members, a) {
-			c.members = append(c.members, a)
-		}
-	}
-	c.mu.Unlock()
+	c.members.Learn(id, clientAddresses(res), false)
 	for _, url := range res.GetLeader().GetClientUrls() {
 		if a := address(url); a != "" {
 			return a, nil
@@ -105,20 +106,8 @@ func (c *Client) requestLeader(ctx context.Context, addr string) (string, error)
 }
 
 func (c *Client) conn(addr string) (*grpc.ClientConn, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.ctx.Err() != nil {
-		return nil, errors.New("the scheduler's client is closed")
-	}
-	if conn := c.conns[addr]; conn != nil {
-		return conn, nil
-	}
-	conn, err := c.dial(c.ctx, addr)
-	if err != nil {
-		return nil, errors.Annotatef(err, "dial %s", addr)
-	}
-	c.conns[addr] = conn
-	return conn, nil
+	conn, err := c.conns.Get(addr, func(addr string) (*grpc.ClientConn, error) { return c.dial(c.ctx, addr) })
+	return conn, errors.Annotatef(err, "dial %s", addr)
 }
 
 // address reduces a URL to host:port.

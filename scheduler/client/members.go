@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 // Schedulers may be replaced while a store runs for years. Therefore the client asks the leader for the
@@ -30,6 +31,9 @@ func Remember(file string) Option { return func(c *Client) { c.memory.file = fil
 
 // RefreshEvery sets the interval at which the client asks the leader for the members; the default is 10 s.
 func RefreshEvery(d time.Duration) Option { return func(c *Client) { c.refreshEvery = d } }
+
+// Share makes the client use addresses that other clients use too, instead of the endpoints of New.
+func Share(a *Addresses) Option { return func(c *Client) { c.members, c.clusterID = a, a.Pinned() } }
 
 // memory is the file of Remember.
 type memory struct {
@@ -68,7 +72,7 @@ func (m *memory) save(members []string, log *zap.Logger) {
 
 // followMembers keeps the list of members up to date until Close.
 func (c *Client) followMembers() {
-	for sleep(c.ctx, c.refreshEvery) {
+	for wait.Sleep(c.ctx, c.refreshEvery) {
 		if err := c.refreshMembers(c.ctx); err != nil && c.ctx.Err() == nil {
 			c.log.Info("the schedulers' addresses were not refreshed", zap.Error(err))
 		}
@@ -94,14 +98,7 @@ func (c *Client) refreshMembers(ctx context.Context) error {
 		c.forgetLeader(addr) // the member was removed, or another one has its address now
 		return nil
 	}
-	c.mu.Lock()
-	c.members = slices.Clone(c.configured)
-	for _, a := range listed {
-		if !slices.Contains(c.members, a) {
-			c.members = append(c.members, a)
-		}
-	}
-	c.mu.Unlock()
+	c.members.Learn(c.clusterID, listed, true)
 	c.memory.save(listed, c.log)
 	return nil
 }
@@ -109,11 +106,7 @@ func (c *Client) refreshMembers(ctx context.Context) error {
 // clientAddresses returns host:port of the members in an answer.
 func clientAddresses(res *pdpb.GetMembersResponse) (list []string) {
 	for _, m := range res.GetMembers() {
-		for _, url := range m.GetClientUrls() {
-			if a := address(url); a != "" && !slices.Contains(list, a) {
-				list = append(list, a)
-			}
-		}
+		list = appendNew(list, m.GetClientUrls())
 	}
 	slices.Sort(list)
 	return list

@@ -12,7 +12,13 @@ func (a *API) backupRoutes() []route {
 	return []route{
 		{"POST", "/backups/report", a.onCluster(withBody(httpReportBackup))},
 		{"POST", "/backups/forget", a.onCluster(withBody(httpForgetBackup))},
+		{"POST", "/backups/restored", a.onCluster(withBody(httpRestored))},
 	}
+}
+
+func httpRestored(t *term, _ *http.Request, r api.Restored) (any, error) {
+	record := func(m *machine.Term, at machine.Now) (*machine.Save, error) { return m.RecordRestore(r, at) }
+	return "The restore is recorded.", t.change(http.StatusBadRequest, record)
 }
 
 func httpReportBackup(t *term, _ *http.Request, report api.BackupReport) (any, error) {

@@ -70,6 +70,7 @@ func ownClasses() audit.Classes {
 		"POST /gc/run":                        audit.Change,
 		"POST /backups/report":                audit.Routine,
 		"POST /backups/forget":                audit.Change,
+		"POST /backups/restored":              audit.Change,
 		"POST /gc/resume":                     audit.Change,
 		"POST /members/name/{name}/peer-urls": audit.ChangeOf(api.Prefix + "/members"),
 		"POST /upgrade/finish":                audit.ChangeOf(api.OwnPrefix + "/cluster"),

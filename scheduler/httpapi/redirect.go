@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"net/url"
+	"strconv"
 	"strings"
 
 	"go.uber.org/zap"
@@ -36,6 +37,13 @@ func isLocal(path string) bool {
 func (a *API) Redirected(here http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		group := a.scheduler.Group()
+		if group != nil && group.ClusterID() != 0 {
+			own := a.introduce(w.Header(), group)
+			if wanted := r.Header.Get(api.ClusterHeader); wanted != "" && wanted != own {
+				writeJSON(w, http.StatusMisdirectedRequest, "this scheduler belongs to cluster "+own)
+				return
+			}
+		}
 		if isLocal(r.URL.Path) || group == nil || a.scheduler.Leader() != nil {
 			here.ServeHTTP(w, r)
 			return
@@ -56,6 +64,18 @@ func (a *API) Redirected(here http.Handler) http.Handler {
 		}
 		a.redirect(leader.Name, to).ServeHTTP(w, r)
 	})
+}
+
+// introduce adds the cluster's ID to an answer and returns it. The leader also lists the schedulers.
+func (a *API) introduce(h http.Header, group Group) (cluster string) {
+	cluster = strconv.FormatUint(group.ClusterID(), 10)
+	h.Set(api.ClusterHeader, cluster)
+	if a.scheduler.Leader() != nil {
+		for _, m := range group.Members() {
+			h[api.SchedulersHeader] = append(h[api.SchedulersHeader], m.ClientURLs...)
+		}
+	}
+	return cluster
 }
 
 func (a *API) redirect(leader string, to *url.URL) http.Handler {

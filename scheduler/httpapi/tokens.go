@@ -24,10 +24,15 @@ func (a *API) httpGateway(t *term, _ *http.Request) (any, error) {
 	at, security := t.Now(), a.cfg.Security
 	res := api.Gateway{
 		Timestamp: at.Timestamp, AllowedNames: security.Files().AllowedNames, Members: security.MemberNames(),
-		NameKinds: security.NameKinds(),
+		NameKinds: security.NameKinds(), Since: make(map[string]uint64),
 	}
 	t.Read(func(m *machine.Term) {
 		res.Cluster, res.Tokens = m.ClusterLevel(), m.Tokens(at)
+		for _, k := range append([]api.Keyspace{{Origin: m.Origin("")}}, m.Keyspaces()...) {
+			if k.Origin.Since > 0 {
+				res.Since[k.Name] = k.Origin.Since
+			}
+		}
 		for _, s := range m.Cluster.Stores() {
 			res.TTL = res.TTL || s.MayComeBack() && s.Self.TTL
 		}

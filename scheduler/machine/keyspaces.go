@@ -251,7 +251,7 @@ func (t *Term) CreateKeyspace(q api.NewKeyspace, at Now) (id uint32, _ *Save, er
 	}
 	save := t.saveKeyspace(api.Keyspace{
 		ID: id, Name: q.Name, State: api.KeyspaceDisabled, Config: q.Config, Creating: true,
-		CreatedAt: at.Wall.Unix(), StateChangedAt: at.Wall.Unix(),
+		CreatedAt: at.Wall.Unix(), StateChangedAt: at.Wall.Unix(), Origin: t.spaces.newOrigin(at),
 	})
 	if claim == nil {
 		return id, save, nil

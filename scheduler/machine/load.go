@@ -40,6 +40,7 @@ type Loader struct {
 	tokens     []api.Token
 	collector  collectorRecords
 	backups    backups
+	origin     api.Origin
 	now        time.Time
 	// Outdated has regions that other regions have replaced (regions are saved later than their heartbeats), and
 	// settings that are no longer valid.
@@ -89,6 +90,8 @@ func (l *Loader) Take(key string, value []byte) (err error) {
 		err = l.reserving.load(value)
 	case key == dataKey:
 		l.data = registration.Data(value)
+	case key == originKey:
+		err = json.Unmarshal(value, &l.origin)
 	case key == tokensKey:
 		err = json.Unmarshal(value, &l.tokens)
 	case key == AccessKey:
@@ -150,7 +153,7 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 		emptying:  dataChange{number: l.emptying.number, since: at.Now},
 		reserving: dataChange{number: l.reserving.number, since: at.Now},
 	}
-	t.tokens = l.tokens
+	t.tokens, t.origin = l.tokens, l.origin
 	t.safe.calendar = calendar{at.Wall, at.Now}
 	t.collector = l.collector.client(t.safe.txn)
 	t.gcRun.due = at.Now.Add(max(min(runEvery, l.cfg.GC.LifeTime), l.collector.pause(at)))

@@ -121,6 +121,7 @@ type Term struct {
 	spaces keyspaces
 	// backups are the destinations of backups: see backups.go.
 	backups backups
+	origin  api.Origin
 	// access are the grants: see access.go.
 	access access.Table
 	// tokens are those of the HTTP gateways: see tokens.go.

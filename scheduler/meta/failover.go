@@ -2,12 +2,13 @@ package meta
 
 import (
 	"slices"
-	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/types"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp"
 	"go.etcd.io/raft/v3"
 	"go.uber.org/zap"
+
+	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 // etcd replaces a leader after one to two election timeouts of silence. A shorter timeout would also depose
@@ -34,7 +35,7 @@ func (n *Member) watchLeader() {
 		return
 	}
 	var connected types.ID // the leader, if this member was connected to it at the previous tick
-	for n.sleep(tick) {
+	for wait.Sleep(n.ctx, tick) {
 		switch leader := n.etcd.Server.Leader(); {
 		case !transport.ActiveSince(leader).IsZero():
 			connected = leader
@@ -58,22 +59,12 @@ func (n *Member) replaceLeader(node raft.Node, lost uint64) {
 	}
 	n.cfg.Logger.Info("the connection to the leading scheduler is broken; this member is ready to elect another one")
 	_ = node.ForgetLeader(n.ctx) // like Campaign, it fails only when the member stops
-	for turn := 0; turn < int(electionTimeout/campaignTurn) && n.sleep(campaignTurn); turn++ {
+	for turn := 0; turn < int(electionTimeout/campaignTurn) && wait.Sleep(n.ctx, campaignTurn); turn++ {
 		if now := node.Status(); now.Lead != raft.None || now.Term != before.Term {
 			return
 		}
 		if voters[turn%len(voters)].ID == n.self.ID {
 			_ = node.Campaign(n.ctx)
 		}
-	}
-}
-
-// sleep waits for a time, and reports whether the member still runs.
-func (n *Member) sleep(d time.Duration) bool {
-	select {
-	case <-n.ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }

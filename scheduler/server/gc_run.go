@@ -9,8 +9,8 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"go.uber.org/zap"
-	"google.golang.org/grpc"
 
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/gc"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -106,8 +106,8 @@ func (t *term) moveSafePoints(ctx context.Context, f func(*machine.Term, machine
 // endOldLocks removes the locks of the transactions that began below a timestamp. It returns the number of
 // these transactions.
 func (t *term) endOldLocks(ctx context.Context, point uint64) (int, error) {
-	s, stores := gc.NewSweep(point), &storeConns{t.security, map[string]*grpc.ClientConn{}}
-	defer stores.close()
+	s, stores := gc.NewSweep(point), new(rpc.Conns[string])
+	defer stores.Close()
 	done, progress := 0, time.Now()
 	for s.Next() != nil {
 		resp, region, err := t.askLeader(ctx, s.Next(), stores)
@@ -125,10 +125,8 @@ func (t *term) endOldLocks(ctx context.Context, point uint64) (int, error) {
 			return s.Ended(), err
 		}
 		t.gcWaits(err)
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, sweepRetry) {
 			return s.Ended(), ctx.Err()
-		case <-time.After(sweepRetry):
 		}
 		s.Again()
 	}
@@ -145,7 +143,9 @@ func (t *term) gcWaits(why error) {
 
 // askLeader sends a request to the leader of the region with its key, as far as the scheduler knows it. After
 // an error the region may have another leader or range.
-func (t *term) askLeader(ctx context.Context, q *gc.Request, stores *storeConns) (gc.Response, *metapb.Region, error) {
+func (t *term) askLeader(ctx context.Context, q *gc.Request, stores *rpc.Conns[string]) (
+	gc.Response, *metapb.Region, error,
+) {
 	var region *metapb.Region
 	var leader *metapb.Peer
 	address := ""
@@ -160,7 +160,7 @@ func (t *term) askLeader(ctx context.Context, q *gc.Request, stores *storeConns)
 	if address == "" {
 		return nil, nil, errors.Errorf("no leader is known for the region with the key %X", q.Key)
 	}
-	conn, err := stores.dial(address)
+	conn, err := stores.Get(address, t.security.Dial)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -175,27 +175,4 @@ func (t *term) askLeader(ctx context.Context, q *gc.Request, stores *storeConns)
 		return nil, nil, errors.Errorf("store %d, region %d: %s", leader.StoreId, region.Id, refusal.Message)
 	}
 	return resp, region, nil
-}
-
-// storeConns are connections to stores.
-type storeConns struct {
-	security  rpc.Security
-	byAddress map[string]*grpc.ClientConn
-}
-
-func (c *storeConns) dial(address string) (*grpc.ClientConn, error) {
-	if conn := c.byAddress[address]; conn != nil {
-		return conn, nil
-	}
-	conn, err := rpc.Dial(address, c.security)
-	if err == nil {
-		c.byAddress[address] = conn
-	}
-	return conn, err
-}
-
-func (c *storeConns) close() {
-	for _, conn := range c.byAddress { // order-free: closes all
-		_ = conn.Close() // no call is in progress
-	}
 }

@@ -2,9 +2,12 @@ package server
 
 import (
 	"context"
+	"encoding/json"
 	"math"
 
 	"github.com/pingcap/kvproto/pkg/pdpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/machine"
@@ -39,10 +42,14 @@ func (s *service) changeGC(h *pdpb.RequestHeader, q func(*machine.Term, machine.
 }
 
 // GetGCState returns both safe points, and the barriers that hold them back.
-func (s *service) GetGCState(_ context.Context, req *pdpb.GetGCStateRequest) (*pdpb.GetGCStateResponse, error) {
+func (s *service) GetGCState(ctx context.Context, req *pdpb.GetGCStateRequest) (*pdpb.GetGCStateResponse, error) {
 	state := &pdpb.GCState{KeyspaceScope: wholeCluster}
 	h, err := s.changeGC(req.GetHeader(), func(m *machine.Term, at machine.Now) (*machine.Save, error) {
 		state.TxnSafePoint, state.GcSafePoint = m.TxnSafePoint(), m.SafePoint()
+		if keyspace := metadata.ValueFromIncomingContext(ctx, api.OriginMetadata); len(keyspace) > 0 {
+			origin, _ := json.Marshal(m.Origin(keyspace[0]))                            // numbers always encode
+			_ = grpc.SetHeader(ctx, metadata.Pairs(api.OriginMetadata, string(origin))) // the caller may have left
+		}
 		if !req.GetExcludeGcBarriers() {
 			for _, c := range m.Barriers(at) {
 				state.GcBarriers = append(state.GcBarriers, barrier(c, m.TTL(c, at)))

@@ -11,6 +11,7 @@ import (
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/scheduler/dashboard"
 	"github.com/shoal-kv/shoal/scheduler/history"
 	"github.com/shoal-kv/shoal/scheduler/meta"
@@ -143,10 +144,8 @@ func (s *Server) awaitHistory(ctx context.Context, t *term, id uint64) {
 			return
 		}
 		s.log.Debug("the dashboard lacks a scheduler's history", zap.String("name", members[i].Name), zap.Error(err))
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, dashboard.RecordEvery) {
 			return
-		case <-time.After(dashboard.RecordEvery):
 		}
 	}
 }

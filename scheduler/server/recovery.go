@@ -14,6 +14,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/recovery"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
@@ -165,18 +166,9 @@ func (u *storeRecovery) run(ctx context.Context, lost []uint64) (hopeless []uint
 		}
 		u.mu.Unlock()
 		u.recoverRegions(ctx, plan)
-		if err := u.pause(ctx); err != nil {
-			return nil, err
+		if !wait.Sleep(ctx, collectEvery) {
+			return nil, context.Cause(ctx)
 		}
-	}
-}
-
-func (u *storeRecovery) pause(ctx context.Context) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(collectEvery):
-		return nil
 	}
 }
 
@@ -209,8 +201,8 @@ func (u *storeRecovery) collect(ctx context.Context, lost []uint64) ([]recovery.
 				"Stores that have reported to PD: " + numbers(answered), "Stores that have not reported to PD: " + numbers(missing),
 			}, why...),
 		})
-		if err := u.pause(ctx); err != nil {
-			return nil, errors.Annotatef(err, "stores %s have not reported", numbers(missing))
+		if !wait.Sleep(ctx, collectEvery) {
+			return nil, errors.Annotatef(context.Cause(ctx), "stores %s have not reported", numbers(missing))
 		}
 	}
 }

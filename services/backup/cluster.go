@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	stderrors "errors"
 	"fmt"
@@ -20,46 +21,40 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
-	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/services/backup/storage"
 )
 
-// Address is how clients reach a cluster.
-type Address struct {
-	// PD has the addresses of the schedulers, separated by commas.
-	PD    string
-	Files rpc.Files
-	// Verbose shows the log of the client library.
-	Verbose bool
-}
-
 // Cluster is a running cluster.
 type Cluster struct {
-	address Address
-	pd      *pdapi.Client
-	client  *txnkv.Client
-	id      uint64
+	conn   *client.Cluster
+	pd     *pdapi.Client
+	client *txnkv.Client
+	id     uint64
 
 	mu     sync.Mutex
-	conns  map[uint64]*grpc.ClientConn // by store
-	busy   map[uint64]int              // requests under way, by store
+	busy   map[uint64]int // requests under way, by store
 	stores int
 }
 
-// Connect returns the cluster of these clients. The caller closes them.
-func Connect(ctx context.Context, at Address, pd *pdapi.Client, client *txnkv.Client) (*Cluster, error) {
-	stores, err := pd.Stores(ctx)
+// Connect opens the clients that backups and restores need.
+func Connect(ctx context.Context, conn *client.Cluster) (*Cluster, error) {
+	stores, err := conn.API().Stores(ctx)
+	if err != nil {
+		return nil, err
+	}
+	txn, err := rawclient.Txn(ctx, conn, "")
 	if err != nil {
 		return nil, err
 	}
 	return &Cluster{
-		address: at, pd: pd, client: client, id: client.GetPDClient().GetClusterID(ctx), stores: len(stores),
-		conns: make(map[uint64]*grpc.ClientConn), busy: make(map[uint64]int),
+		conn: conn, pd: conn.API(), client: txn, id: conn.ID(), stores: len(stores), busy: map[uint64]int{},
 	}, nil
 }
 
@@ -111,15 +106,8 @@ func (c *Cluster) hasTTL(ctx context.Context) (bool, error) {
 	return slices.ContainsFunc(stores, registration.MarkedTTL), err
 }
 
-// Close closes the connections to the stores.
-func (c *Cluster) Close() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, conn := range c.conns {
-		_ = conn.Close() // no request is under way
-	}
-	clear(c.conns)
-}
+// Close closes the clients of Connect.
+func (c *Cluster) Close() { _ = c.client.Close() } // no request is under way
 
 // replica is the replica of a region that serves a request.
 type replica struct {
@@ -225,57 +213,42 @@ func divide(s span, boundaries [][]byte) (parts []span) {
 // merged since their boundaries were read. endTurn is called when do leaves its replica.
 func (c *Cluster) serve(ctx context.Context, part span, endTurn func(), do func(context.Context, *replica) error,
 ) error {
-	failing, wait := time.Time{}, firstPause
-	for attempt := 0; ; attempt++ {
-		end, err := c.attempt(ctx, part, attempt, endTurn, do)
-		switch {
-		case err == nil && bytes.Equal(end, part.end):
+	for {
+		var end []byte
+		attempts, failing := 0, time.Time{}
+		err := c.conn.OnRegion(ctx, part.start, func(r client.Region) error {
+			end = part.meet(r.Meta.EndKey).end
+			return c.attempt(ctx, r.Meta, c.choose(r, attempts), part, endTurn, do)
+		}, func(err error) error {
+			attempts, failing = attempts+1, cmp.Or(failing, time.Now())
+			switch {
+			case !temporary(err):
+				return err
+			case time.Since(failing) > patience:
+				return errors.Annotatef(err, "no replica has served a region for %s", patience)
+			}
 			return nil
-		case err == nil:
-			part.start = end
-			failing, attempt, wait = time.Time{}, -1, firstPause
-			continue
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case !temporary(err):
-			return err
-		case failing.IsZero():
-			failing = time.Now()
-		case time.Since(failing) > patience:
-			return errors.Annotatef(err, "no replica has served a region for %s", patience)
-		}
-		if err := pause(ctx, wait); err != nil {
+		})
+		if err != nil || bytes.Equal(end, part.end) {
 			return err
 		}
-		wait = min(2*wait, longestPause)
+		part.start = end
 	}
 }
 
-// attempt calls do for a replica of the region that contains the beginning of a part. It returns the end of
-// the region or of the part, whichever comes first.
-func (c *Cluster) attempt(ctx context.Context, part span, attempt int, endTurn func(),
+// attempt calls do for a chosen replica, with its region's share of a part.
+func (c *Cluster) attempt(ctx context.Context, r *metapb.Region, peer *metapb.Peer, part span, endTurn func(),
 	do func(context.Context, *replica) error,
-) (end []byte, err error) {
-	regions, err := c.pd.RegionsBetween(ctx, part.start, nil, 1)
-	if err != nil {
-		return nil, err
-	}
-	if len(regions) == 0 || bytes.Compare(regions[0].StartKey, part.start) > 0 {
-		return nil, status.Error(codes.Unavailable, "the scheduler knows no region with the keys")
-	}
-	r, last := regions[0], part.end
+) error {
+	last := part.end
 	part = part.meet(r.EndKey)
-	peer, err := c.choose(r, attempt)
-	if err != nil {
-		return nil, err
-	}
-	release := sync.OnceFunc(func() { c.release(peer.StoreID) })
+	release := sync.OnceFunc(func() { c.release(peer.StoreId) })
 	defer release()
-	conn, err := c.conn(ctx, peer.StoreID)
+	conn, err := c.conn.Store(ctx, peer.StoreId)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	at := &replica{ClientConn: conn, store: peer.StoreID, region: r.ID}
+	at := &replica{ClientConn: conn, store: peer.StoreId, region: r.Id}
 	at.leave = func() {
 		release()
 		if bytes.Equal(part.end, last) { // else the next region needs the turn
@@ -284,48 +257,35 @@ func (c *Cluster) attempt(ctx context.Context, part span, attempt int, endTurn f
 	}
 	at.request = brpb.BackupRequest{
 		StartKey: part.start, EndKey: part.end,
-		Context: &kvrpcpb.Context{
-			ClusterId: c.id, RegionId: r.ID, Peer: &metapb.Peer{Id: peer.ID, StoreId: peer.StoreID}, ReplicaRead: true,
-			RegionEpoch: &metapb.RegionEpoch{ConfVer: r.Epoch.ConfVer, Version: r.Epoch.Version},
-		},
+		Context: &kvrpcpb.Context{ClusterId: c.id, RegionId: r.Id, RegionEpoch: r.RegionEpoch, Peer: peer, ReplicaRead: true},
 	}
-	if err := do(ctx, at); err != nil {
-		var here *fs.PathError
-		var bucket *storage.RequestError
-		if stderrors.As(err, &here) || stderrors.As(err, &bucket) {
-			return nil, err // the place of the backup has failed, not the store
-		}
-		if status.Code(err) == codes.Unavailable {
-			c.drop(peer.StoreID, conn) // the store may have another address now
-		}
-		return nil, errors.Annotatef(err, "store %d", peer.StoreID)
+	err = do(ctx, at)
+	if stderrors.As(err, new(*fs.PathError)) || stderrors.As(err, new(*storage.RequestError)) {
+		return err // the place of the backup has failed, not the store
 	}
-	return part.end, nil
+	return errors.Annotatef(err, "store %d", peer.StoreId)
 }
 
 // choose returns the replica on the store with the fewest requests. Followers are preferred, because leaders
 // serve the clients; every second attempt goes to the leader.
-func (c *Cluster) choose(r api.Region, attempt int) (api.Peer, error) {
-	if r.Leader == nil || r.Leader.StoreID == 0 {
-		return api.Peer{}, status.Errorf(codes.Unavailable, "region %d has no leader", r.ID)
-	}
+func (c *Cluster) choose(r client.Region, attempt int) *metapb.Peer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	chosen := *r.Leader
+	chosen := r.Leader
 	if attempt%2 == 0 {
-		for _, p := range r.Peers {
-			same := func(q api.Peer) bool { return q.ID == p.ID }
-			down := slices.ContainsFunc(r.Down, func(d api.DownPeer) bool { return same(d.Peer) })
-			if p.IsLearner || p.ID == r.Leader.ID || down || slices.ContainsFunc(r.Pending, same) {
+		for _, p := range r.Meta.Peers {
+			same := func(q *metapb.Peer) bool { return q.GetId() == p.Id }
+			behind := slices.ContainsFunc(r.Down, same) || slices.ContainsFunc(r.Pending, same)
+			if p.Role == metapb.PeerRole_Learner || same(r.Leader) || behind {
 				continue
 			}
-			if chosen.ID == r.Leader.ID || c.busy[p.StoreID] < c.busy[chosen.StoreID] {
+			if chosen == r.Leader || c.busy[p.StoreId] < c.busy[chosen.StoreId] {
 				chosen = p
 			}
 		}
 	}
-	c.busy[chosen.StoreID]++
-	return chosen, nil
+	c.busy[chosen.StoreId]++
+	return chosen
 }
 
 func (c *Cluster) release(store uint64) {
@@ -334,46 +294,10 @@ func (c *Cluster) release(store uint64) {
 	c.busy[store]--
 }
 
-// conn returns a connection to a store.
-func (c *Cluster) conn(ctx context.Context, id uint64) (*grpc.ClientConn, error) {
-	c.mu.Lock()
-	conn := c.conns[id]
-	c.mu.Unlock()
-	if conn != nil {
-		return conn, nil
-	}
-	store, err := c.pd.Store(ctx, id)
-	if err != nil {
-		return nil, err
-	}
-	if conn, err = rpc.Dial(store.Store.Address, c.pd.Security()); err != nil {
-		return nil, err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if other := c.conns[id]; other != nil {
-		_ = conn.Close() // it is unused
-		return other, nil
-	}
-	c.conns[id] = conn
-	return conn, nil
-}
-
-// drop closes a connection and forgets it, unless other requests use it.
-func (c *Cluster) drop(id uint64, conn *grpc.ClientConn) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.conns[id] == conn && c.busy[id] <= 1 {
-		delete(c.conns, id)
-		_ = conn.Close() // no other request is under way
-	}
-}
-
 // temporary reports whether another attempt may succeed, perhaps at another replica.
 func temporary(err error) bool {
-	var unreachable *pdapi.UnreachableError
 	var corrupt *snapfile.CorruptError // damaged during the transfer: the content of the files was verified
-	if stderrors.As(err, &unreachable) || stderrors.As(err, &corrupt) {
+	if stderrors.Is(err, client.ErrNoRoute) || stderrors.As(err, &corrupt) {
 		return true
 	}
 	switch statusOf(err).Code() {

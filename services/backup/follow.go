@@ -14,6 +14,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/barrier"
 	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -155,10 +156,11 @@ func (f *following) open(ctx context.Context) (err error) {
 		Warn: func(text string) { f.Warn(withoutKeys(text)) }, Memory: logMemory(config.MachineShare(), 1+f.others),
 		ID: strings.TrimPrefix(m.LogBarrier(), "watch-"),
 	}
-	o.TLS.CA, o.TLS.Cert, o.TLS.Key = f.address.Files.CA, f.address.Files.Cert, f.address.Files.Key
+	files := f.conn.Options().Files
+	o.ClusterID, o.TLS.CA, o.TLS.Cert, o.TLS.Key = f.id, files.CA, files.Cert, files.Key
 	opening, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	f.watcher, err = watch.Open(opening, strings.Split(f.address.PD, ","), o)
+	f.watcher, err = watch.Open(opening, f.conn.Addresses(), o)
 	return err
 }
 
@@ -283,7 +285,7 @@ func (f *following) learnKeyspaces(ctx context.Context) error {
 			f.keyspaces = all // one that is still unknown was deleted, which is a gap
 			return nil
 		}
-		if time.Since(began) > patience || pause(ctx, time.Second) != nil {
+		if time.Since(began) > patience || !wait.Sleep(ctx, time.Second) {
 			return errors.Annotate(err, "the keyspaces cannot be read")
 		}
 	}

@@ -6,17 +6,16 @@ import (
 	"github.com/shoal-kv/shoal/client/bulk"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/proto/registration"
-	"github.com/shoal-kv/shoal/rpc"
 )
 
-// Ingest loads rows as tables, which stores ingest without a log entry for each row. It passes rows of all
-// column families except the default one to puts.
-func Ingest(pd string, files rpc.Files, puts Load) Load {
+// ByIngest loads rows as tables, which stores ingest without a log entry for each row. It passes rows of all
+// column families except the default one to ByPuts.
+func (c *Cluster) ByIngest() Load {
 	return func(ctx context.Context, p Part) error {
 		if p.CF != engine.Default {
-			return puts(ctx, p)
+			return c.ByPuts()(ctx, p)
 		}
-		loader, err := bulk.Open(ctx, pd, files, bulk.Options{
+		loader, err := bulk.Open(ctx, c.conn, bulk.Options{
 			Txn: p.Data == registration.TxnData, Keyspace: p.Keyspace,
 			Progress: func(rows int, bytes int64) { p.Progress(uint64(rows), uint64(bytes)) },
 		})
@@ -27,9 +26,7 @@ func Ingest(pd string, files rpc.Files, puts Load) Load {
 			row, err := p.Source()
 			return bulk.Row{Key: row.Key, Value: row.Value, Delete: row.Delete, TTL: row.TTL}, err
 		})
-		if closed := loader.Close(); err == nil {
-			err = closed
-		}
+		loader.Close()
 		return err
 	}
 }

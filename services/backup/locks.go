@@ -2,12 +2,16 @@ package backup
 
 import (
 	"context"
+	stderrors "errors"
+	"net/http"
 	"time"
 
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/client/barrier"
 	"github.com/shoal-kv/shoal/client/locks"
+	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/gc"
 )
 
@@ -32,8 +36,8 @@ func (c *Cluster) settle(ctx context.Context, keys span, at uint64) error {
 		if keys.start, keys.end, undecided = sweep.Undecided(); !undecided {
 			return nil
 		}
-		if err := pause(ctx, lockPause); err != nil {
-			return err
+		if !wait.Sleep(ctx, lockPause) {
+			return ctx.Err()
 		}
 	}
 }
@@ -41,24 +45,22 @@ func (c *Cluster) settle(ctx context.Context, keys span, at uint64) error {
 // lockPause is the pause before the locks of undecided transactions are read again.
 const lockPause = 50 * time.Millisecond
 
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
-}
-
 // endHold removes a barrier.
 func (c *Cluster) endHold(ctx context.Context, name string) error {
-	for began, wait := time.Now(), firstPause; ; wait = min(2*wait, longestPause) {
-		err := barrier.Set(ctx, c.client.GetPDClient(), name, 0, 0)
-		if err == nil || time.Since(began) > patience {
+	return insist(ctx, func() error { return barrier.Set(ctx, c.client.GetPDClient(), name, 0, 0) })
+}
+
+// insist repeats an idempotent request to the scheduler, so that an election does not fail it.
+func insist(ctx context.Context, request func() error) error {
+	pauses := wait.Backoff{First: firstPause, Longest: longestPause}
+	for began := time.Now(); ; {
+		err := request()
+		refused, answered := stderrors.AsType[*pdapi.Error](err)
+		if err == nil || answered && refused.Code < http.StatusInternalServerError || time.Since(began) > patience {
 			return err
 		}
-		if err := pause(ctx, wait); err != nil {
-			return err
+		if !pauses.Sleep(ctx) {
+			return ctx.Err()
 		}
 	}
 }

@@ -142,7 +142,7 @@ func (p *moving) checkTarget(ctx context.Context) error {
 }
 
 func (p *moving) checkTargetEmpty(ctx context.Context) error {
-	client, err := rawclient.OpenTxnIn(ctx, p.Keyspace, p.address.PD, p.address.Files, p.address.Verbose)
+	client, err := rawclient.Txn(ctx, p.conn, p.Keyspace)
 	if err != nil {
 		return err
 	}

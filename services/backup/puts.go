@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/registration"
-	"github.com/shoal-kv/shoal/rpc"
 )
 
 // A batch of ordinary writes ends at either limit. Several batches are written at the same time.
@@ -53,18 +53,18 @@ func (b *batch) inHalves(write func(*batch) error) error {
 	})
 }
 
-// Puts loads rows by ordinary writes, which every cluster accepts. It opens a client for each part.
-func Puts(pd string, files rpc.Files, verbose bool) Load {
+// ByPuts loads rows by ordinary writes, which every cluster accepts. It opens a client for each part.
+func (c *Cluster) ByPuts() Load {
 	return func(ctx context.Context, p Part) error {
 		if p.Data == registration.TxnData {
-			client, err := rawclient.OpenTxnIn(ctx, p.Keyspace, pd, files, verbose)
+			client, err := rawclient.Txn(ctx, c.conn, p.Keyspace)
 			if err != nil {
 				return err
 			}
 			defer client.Close()
 			return inBatches(ctx, p, func(ctx context.Context, b *batch) error { return commit(ctx, client, b) })
 		}
-		client, err := rawclient.OpenIn(ctx, p.Keyspace, pd, files, verbose)
+		client, err := rawclient.Raw(ctx, c.conn, p.Keyspace)
 		if err != nil {
 			return err
 		}
@@ -117,8 +117,8 @@ func commitAgain(ctx context.Context, client *txnkv.Client, b *batch) error {
 		if err == nil || ctx.Err() != nil || rawclient.ExceedsLimit(err) || time.Since(begun) > patience {
 			return err
 		}
-		if err := pause(ctx, longestPause); err != nil {
-			return err
+		if !wait.Sleep(ctx, longestPause) {
+			return ctx.Err()
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/barrier"
 	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -27,7 +28,7 @@ type committer func(context.Context, *txnkv.Client, *batch) error
 
 // rounds writes rows by ordinary transactions.
 type rounds struct {
-	address  Address
+	conn     *client.Cluster
 	commit   committer
 	progress func(rows, bytes uint64)
 	clients  map[string]*txnkv.Client
@@ -48,7 +49,7 @@ func (c *Cluster) inRounds(ctx context.Context, commit committer, progress func(
 ) (uint64, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	w := &rounds{
-		address: c.address, commit: commit, progress: progress, clients: make(map[string]*txnkv.Client),
+		conn: c.conn, commit: commit, progress: progress, clients: make(map[string]*txnkv.Client),
 		next: make(map[string]map[string][]byte), running: new(errgroup.Group), done: func() {},
 	}
 	err := produce(func(keyspace string, r Row) error { return w.add(ctx, keyspace, r) })
@@ -113,7 +114,7 @@ func (w *rounds) start(ctx context.Context) (err error) {
 	for keyspace, values := range w.next {
 		client := w.clients[keyspace]
 		if client == nil {
-			if client, err = rawclient.OpenTxnIn(ctx, keyspace, w.address.PD, w.address.Files, w.address.Verbose); err != nil {
+			if client, err = rawclient.Txn(ctx, w.conn, keyspace); err != nil {
 				return err
 			}
 			w.clients[keyspace] = client

@@ -54,3 +54,10 @@ func (r *Reporter) Log(ctx context.Context, state LogState) {
 		r.Send(ctx)
 	}
 }
+
+// ReportRefusal records that a service cannot start. Without any report, no alert would miss its backups.
+func ReportRefusal(ctx context.Context, pd *pdapi.Client, destination string, every time.Duration, why error) error {
+	return pd.ReportBackup(ctx, api.BackupReport{
+		Destination: destination, IntervalSeconds: every.Seconds(), Error: api.BackupRefusal + why.Error(),
+	})
+}

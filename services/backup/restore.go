@@ -96,7 +96,7 @@ func Restore(ctx context.Context, c *Cluster, chain []*Manifest, o RestoreOption
 	if err := r.finish(ctx, r.mark()); err != nil {
 		return done, err
 	}
-	return done, r.restrictKeyspaces(ctx)
+	return done, inOrder(ctx, r.restrictKeyspaces, r.record)
 }
 
 // inOrder runs steps until one fails.

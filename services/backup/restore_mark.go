@@ -3,7 +3,9 @@ package backup
 import (
 	"cmp"
 	"context"
+	stderrors "errors"
 	"fmt"
+	"net/http"
 	"regexp"
 	"slices"
 	"strconv"
@@ -11,6 +13,8 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -140,4 +144,25 @@ func (c *Cluster) endMarks(ctx context.Context, selects func(mark) bool) error {
 		}
 	}
 	return nil
+}
+
+// record lets the services of the backup's cluster follow this cluster. It comes after finish, because they
+// write at once, and a second run of the restore would overwrite their rows. The default keyspace has no
+// record of its own.
+func (r *restoring) record(ctx context.Context) (err error) {
+	last := r.chain[len(r.chain)-1]
+	if last.Cluster == r.id || r.Keyspace == keyspace.DefaultName {
+		return nil
+	}
+	done := api.Restored{Keyspace: r.Keyspace, Origin: api.Origin{Cluster: last.Cluster, AsOf: last.Moment()}}
+	if r.Changes != nil {
+		done.AsOf = r.Until
+	}
+	if done.Since, err = r.client.GetTimestamp(ctx); err == nil {
+		err = insist(ctx, func() error { return r.pd.RecordRestore(ctx, done) })
+	}
+	if refused, ok := stderrors.AsType[*pdapi.Error](err); ok && refused.Code == http.StatusNotFound {
+		return nil // the scheduler is of an earlier release
+	}
+	return errors.Annotate(err, "all is restored, but the cluster has not recorded it: restart the services of the former cluster")
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/services/backup/storage"
 )
 
@@ -160,7 +161,8 @@ func (r *run) outlives(other *runRecord) bool {
 // begin returns when no other run works. Meanwhile it calls waiting after each look, whose error ends
 // the wait. The caller calls end after an error too.
 func (r *run) begin(ctx context.Context, waiting func(*rival) error) (sighting, error) {
-	for wait := time.Second; ; wait = min(2*wait, renewEvery/2) {
+	pauses := wait.Backoff{First: time.Second, Longest: renewEvery / 2}
+	for {
 		s, err := r.look(ctx)
 		var other *rival
 		if !stderrors.As(err, &other) {
@@ -172,8 +174,9 @@ func (r *run) begin(ctx context.Context, waiting func(*rival) error) (sighting, 
 		if err := waiting(other); err != nil {
 			return s, err
 		}
-		if err := pause(ctx, wait/2+random.N(wait)); err != nil {
-			return s, err
+		pause := pauses.Next()
+		if !wait.Sleep(ctx, pause/2+random.N(pause)) {
+			return s, ctx.Err()
 		}
 	}
 }
@@ -183,7 +186,7 @@ func (r *run) during(ctx context.Context, renew func(), do func(context.Context)
 	ctx, cancel := context.WithCancelCause(ctx)
 	var renewing sync.WaitGroup
 	renewing.Go(func() {
-		for pause(ctx, renewEvery) == nil {
+		for wait.Sleep(ctx, renewEvery) {
 			renew()
 			if _, err := r.look(ctx); err != nil {
 				cancel(err)

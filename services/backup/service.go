@@ -13,6 +13,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/services/backup/storage"
 )
@@ -38,6 +39,8 @@ type Schedule struct {
 	// Log is set if each generation gets a log. One that is MaxLag behind is given up.
 	Log    bool
 	MaxLag time.Duration
+	// LookEvery is how often the service checks that the newest generation is still there; 0 means a minute.
+	LookEvery time.Duration
 	// Say receives a line for each event.
 	Say func(text string)
 }
@@ -61,8 +64,11 @@ type service struct {
 	// all are the generations as of the last listing, and unusable has those that this process has given up.
 	all      []*Generation
 	unusable map[uint64]bool
-	// outdated is the timestamp of the last generation before a restore of all keys. restoring has the
-	// keyspaces that were being restored since the last generation began.
+	// relied is the newest good generation, and looked is when the service last found it complete.
+	relied *Generation
+	looked time.Time
+	// outdated is the timestamp of the last generation before a restore of all keys, or before a loss. restoring
+	// has the keyspaces that were being restored since the last generation began.
 	outdated  uint64
 	restoring map[string]bool
 	logs      logs
@@ -108,7 +114,8 @@ func Serve(ctx context.Context, c *Cluster, place *storage.Place, o Schedule) er
 
 // workAgain repeats work until ctx ends, or until it returns a misuseError.
 func (s *service) workAgain(ctx context.Context) error {
-	for wait := time.Second; ; wait = min(2*wait, longestRetry) {
+	pauses := wait.Backoff{First: time.Second, Longest: longestRetry}
+	for {
 		began := time.Now()
 		err := s.work(ctx)
 		switch {
@@ -120,9 +127,9 @@ func (s *service) workAgain(ctx context.Context) error {
 			s.note("backup", err)
 		}
 		if time.Since(began) > 2*longestRetry {
-			wait = time.Second
+			pauses.Reset()
 		}
-		_ = pause(ctx, wait) // work notices the end of ctx
+		pauses.Sleep(ctx) // work notices the end of ctx
 	}
 }
 
@@ -166,7 +173,8 @@ func (s *service) work(ctx context.Context) error {
 		signal(s.sweepNow)
 		for err == nil {
 			if err = s.step(ctx); err == nil {
-				err = pause(ctx, serviceTick)
+				wait.Sleep(ctx, serviceTick)
+				err = ctx.Err()
 			}
 		}
 		return err
@@ -220,7 +228,7 @@ func (s *service) list(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.all = catalog.Generations
+	s.all, s.looked = catalog.Generations, time.Time{}
 	var good []*Manifest
 	opened := 0
 	for _, g := range slices.Backward(s.all) {
@@ -243,6 +251,10 @@ func (s *service) list(ctx context.Context) error {
 		s.good = max(s.good, g.Timestamp)
 		s.mu.Unlock()
 		if g.Expired.IsZero() {
+			if s.relied == nil || g.Timestamp > s.relied.Timestamp {
+				s.relied = g
+				s.note("place", nil)
+			}
 			good = append(good, m)
 		} else {
 			s.logs.abandon(ctx, m)
@@ -274,6 +286,9 @@ func (s *service) step(ctx context.Context) error {
 	var last Generation
 	if len(s.all) > 0 {
 		last = *s.all[len(s.all)-1]
+	}
+	if err := s.lookAtPlace(ctx, last.Timestamp); err != nil {
+		return err
 	}
 	// Before the timestamp: a restore that ends in between would otherwise be in the generation in part.
 	keyspaceRestored, err := s.watchRestores(ctx)
@@ -355,6 +370,8 @@ func (s *service) generate(ctx context.Context, g Generation) error {
 		return err
 	}
 	rows := m.Total.Rows + m.Total.Expiring.Rows
+	s.relied = &Generation{Cluster: g.Cluster, Timestamp: g.Timestamp, place: place}
+	s.note("place", nil)
 	s.Say(fmt.Sprintf("generation %s is good: %s as of %s", g.Name(), form.Count(rows, "row"), moment(g.Timestamp)))
 	clear(s.restoring)
 	if err := s.list(ctx); err != nil || s.Retain == 0 {

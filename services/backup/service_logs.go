@@ -15,6 +15,7 @@ import (
 	"github.com/tikv/client-go/v2/oracle"
 
 	"github.com/shoal-kv/shoal/client/barrier"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/watch"
 )
@@ -104,7 +105,8 @@ func (l *logs) stopAll() {
 // run keeps a log until it is stopped.
 func (l *logs) run(ctx context.Context, k *keptLog) {
 	s, activity := l.service, "log "+k.m.ID
-	for wait := time.Second; ctx.Err() == nil; wait = min(2*wait, remoteChunkEvery) {
+	pauses := wait.Backoff{First: time.Second, Longest: remoteChunkEvery}
+	for ctx.Err() == nil {
 		err := l.follow(ctx, k)
 		switch {
 		case ctx.Err() != nil:
@@ -114,7 +116,7 @@ func (l *logs) run(ctx context.Context, k *keptLog) {
 			l.mu.Unlock()
 		default:
 			s.note(activity, errors.Annotatef(err, "the log in %s", k.m.place))
-			_ = pause(ctx, wait) // the loop notices the end of ctx
+			pauses.Sleep(ctx) // the loop notices the end of ctx
 		}
 	}
 	s.note(activity, nil)
@@ -147,7 +149,7 @@ func (l *logs) follow(ctx context.Context, k *keptLog) error {
 		s.Warn(err.Error())
 	}
 	l.update(k, LogState{End: changes.End, Gap: changes.Gap(Latest, Selection{})})
-	for !l.review() && pause(ctx, firstPause) == nil { // until it is known whether the newest log has passed this one
+	for !l.review() && wait.Sleep(ctx, firstPause) { // until it is known whether the newest log has passed this one
 	}
 	if ctx.Err() != nil {
 		return nil //nolint:nilerr // a log that is stuck or has been passed ends, and gets no new barrier
@@ -256,7 +258,7 @@ func (s *service) isStandby() bool {
 // place at each start must not withdraw that report in between.
 func (s *service) watch(ctx context.Context) {
 	var last api.BackupReport
-	for reported := (time.Time{}); pause(ctx, serviceTick) == nil; {
+	for reported := (time.Time{}); wait.Sleep(ctx, serviceTick); {
 		s.logs.review()
 		r := s.describe()
 		if last.Checkpoint > 0 {

@@ -1,10 +1,12 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	stderrors "errors"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pingcap/errors"
 
@@ -74,4 +76,21 @@ func checkKeys(ctx context.Context, generation *storage.Place, listing []storage
 		}
 	}
 	return misuse
+}
+
+// lookAtPlace makes a new generation due if the newest good one has lost an object. Otherwise nobody would
+// notice an emptied bucket until the next backup. last is the timestamp of the last listed generation.
+func (s *service) lookAtPlace(ctx context.Context, last uint64) error {
+	g := s.relied
+	if g == nil || s.unusable[g.Timestamp] || time.Since(s.looked) < cmp.Or(s.LookEvery, time.Minute) {
+		return nil
+	}
+	s.looked = time.Now()
+	_, err := Open(ctx, g.place)
+	if err == nil || storage.Interrupted(err) {
+		return err
+	}
+	s.unusable[g.Timestamp], s.outdated = true, last
+	s.note("place", errors.Annotatef(err, "generation %s can no longer be restored", g.Name()))
+	return nil
 }

@@ -224,7 +224,7 @@ func (r *restoring) newTransfer(ctx context.Context) (t *transfer, err error) {
 	if t.present, err = r.readSettings(ctx); err != nil {
 		return nil, err
 	}
-	if r.address.Files.Cert != "" && slices.Contains(r.Settings.With, grantsSection) {
+	if r.conn.Options().Files.Cert != "" && slices.Contains(r.Settings.With, grantsSection) {
 		if t.kinds, err = r.nameKinds(ctx); err != nil {
 			return nil, err
 		}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/rpc"
@@ -252,7 +253,7 @@ func (c *Cluster) nameKinds(ctx context.Context) ([]string, error) {
 
 // caller returns the name that the cluster reads from the command's certificate.
 func (t *transfer) caller() (string, error) {
-	files := t.address.Files
+	files := t.conn.Options().Files
 	if files.Cert == "" {
 		return "", errors.New("grants are for the owners of certificates, and this cluster speaks plain text")
 	}
@@ -304,7 +305,8 @@ func (c *Cluster) setGrants(ctx context.Context, present, wanted access.Table) (
 		if time.Since(began) > patience {
 			return errors.Errorf("the stores %v have not confirmed the grants", now.Unconfirmed)
 		}
-		if err = pause(ctx, 4*firstPause); err == nil {
+		wait.Sleep(ctx, 4*firstPause)
+		if err = ctx.Err(); err == nil {
 			now, err = c.pd.Access(ctx)
 		}
 	}
@@ -318,7 +320,7 @@ const reportedWithin = 30 * time.Second
 func (c *Cluster) setMode(ctx context.Context, mode access.Mode) error {
 	for began := time.Now(); ; {
 		_, err := c.pd.SetAccessMode(ctx, mode)
-		if err == nil || time.Since(began) > reportedWithin || pause(ctx, time.Second) != nil {
+		if err == nil || time.Since(began) > reportedWithin || !wait.Sleep(ctx, time.Second) {
 			return err
 		}
 	}

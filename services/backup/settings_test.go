@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -75,10 +76,12 @@ func TestCallerHasTheClustersName(t *testing.T) {
 		Subject: pkix.Name{CommonName: "admin"}, DNSNames: []string{"ops.example.com"},
 	})
 	require.NoError(t, err)
+	conn, err := client.New(client.Options{PD: "127.0.0.1:1", Files: files})
+	require.NoError(t, err)
 	refusal := func(admin string, kinds ...string) error {
 		saved := access.Table{Mode: access.Enforced, Grants: []access.Grant{{Certificate: admin, Right: access.Admin}}}
 		tr := &transfer{
-			Cluster: &Cluster{address: Address{Files: files}}, kinds: kinds,
+			Cluster: &Cluster{conn: conn}, kinds: kinds,
 			saved: &Settings{Access: saved}, present: new(Settings),
 		}
 		return tr.grants().refusal

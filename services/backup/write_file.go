@@ -61,7 +61,7 @@ func (w *writing) receive(ctx context.Context, at *replica, file *File, out io.W
 	limit := w.limit(at.store)
 	file.Summary, err = backup.Read(ctx, at, &at.request, func(stream grpc.ClientStream) error {
 		return transport.ReceiveFile(stream, func(piece []byte) error {
-			if err := wait(ctx, limit, len(piece)); err != nil {
+			if err := throttle(ctx, limit, len(piece)); err != nil {
 				return err
 			}
 			if _, err := check.Write(piece); err != nil {
@@ -95,8 +95,9 @@ func (w *writing) limit(store uint64) *rate.Limiter {
 	return l.(*rate.Limiter)
 }
 
-// wait returns when n more bytes may be received. The stream's flow control then slows the store down too.
-func wait(ctx context.Context, l *rate.Limiter, n int) error {
+// throttle returns when n more bytes may be received. The stream's flow control then slows the store down
+// too.
+func throttle(ctx context.Context, l *rate.Limiter, n int) error {
 	for l != nil && n > 0 {
 		part := min(n, l.Burst())
 		if err := l.WaitN(ctx, part); err != nil {

@@ -129,8 +129,8 @@ func (c *call) open(n need) error {
 	}
 	c.gateway.clients.leave(c.client) // that of an earlier attempt
 	c.need = n
-	c.client, err = c.gateway.clients.join(c, func(other *client) bool { return other.space == in },
-		func() *client { return &client{space: in} })
+	c.client, err = c.gateway.clients.join(c, func(other *spaceClient) bool { return other.space == in },
+		func() *spaceClient { return &spaceClient{space: in} })
 	return err
 }
 

@@ -26,7 +26,7 @@ func TestWhichWatchersShareAFeed(t *testing.T) {
 func watcherAt5() (w *watcher, offer func(name feedName, from, until uint64) *feed) {
 	key := []byte("app/a")
 	w = &watcher{call: testCall(nil, "GET", "/v1/watch?key=app/a"), at: 5}
-	w.keys, w.client, w.gateway.feeds.own = keyrange.Range{Start: key, End: keyrange.After(key)}, new(client), 0
+	w.keys, w.client, w.gateway.feeds.own = keyrange.Range{Start: key, End: keyrange.After(key)}, new(spaceClient), 0
 	return w, func(name feedName, from, until uint64) *feed {
 		f := newFeed(name, from, until)
 		f.opened, f.stop = make(chan struct{}), func() {}

@@ -68,7 +68,7 @@ type call struct {
 	usage        usage
 	// need and client are set by open.
 	need   need
-	client *client
+	client *spaceClient
 	// cancel ends the last context of limited.
 	cancel context.CancelFunc
 
@@ -121,18 +121,6 @@ func (c *call) serve() error {
 		err = c.attempt()
 	}
 	return err
-}
-
-func (c *call) health() error {
-	if c.gateway.draining.Err() != nil {
-		return errStopping
-	}
-	if c.state.usable(c.gateway.options.Files.Enabled(), time.Now()) != nil { // the reason is not for strangers
-		return kvclient.Errorf(kvclient.Unavailable, "this gateway cannot read the cluster's state: see its log")
-	}
-	c.begin(http.StatusOK, jsonType)
-	c.write(`{"health":"true"}` + "\n")
-	return nil
 }
 
 var errStopping = kvclient.Errorf(kvclient.Unavailable, "this gateway is stopping: continue at another one")

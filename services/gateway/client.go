@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 const (
@@ -16,8 +17,8 @@ const (
 	keepReceipts = time.Hour
 )
 
-// client is the client for one space.
-type client struct {
+// spaceClient is the client for one space.
+type spaceClient struct {
 	membership
 	space space
 	// Client or err is set when opened is closed.
@@ -25,7 +26,7 @@ type client struct {
 	err error
 }
 
-func (c *client) failure() error {
+func (c *spaceClient) failure() error {
 	if !isClosed(c.opened) {
 		return nil
 	}
@@ -34,17 +35,16 @@ func (c *client) failure() error {
 
 // run connects, and then deletes the old receipts of the space from time to time. The pauses are random, so
 // that gateways that have started together do not all delete the same receipts.
-func (c *client) run(ctx context.Context, g *Gateway) {
-	c.Client, c.err = kvclient.Open(ctx, kvclient.Options{
-		PD: g.options.PD, Files: g.options.Files, Keyspace: c.space.keyspace, Raw: c.space.raw,
-		OnRetry: g.metrics.retries.Inc,
+func (c *spaceClient) run(ctx context.Context, g *Gateway) {
+	c.Client, c.err = kvclient.Open(ctx, g.cluster, kvclient.Options{
+		Keyspace: c.space.keyspace, Raw: c.space.raw, OnRetry: g.metrics.retries.Inc,
 	})
 	close(c.opened)
 	if c.err != nil {
 		return
 	}
 	defer c.Close(g.patience)
-	for kvclient.Pause(ctx, keepReceipts/12+rand.N(keepReceipts/6)) {
+	for wait.Sleep(ctx, keepReceipts/12+rand.N(keepReceipts/6)) {
 		limited, cancel := context.WithTimeout(ctx, keepReceipts/6)
 		if err := c.DeleteReceipts(limited, keepReceipts); err != nil && ctx.Err() == nil {
 			g.log.Warn("old receipts were not deleted", zap.String("keyspace", c.space.keyspace), zap.Error(err))

@@ -6,7 +6,6 @@ import (
 	stderrors "errors"
 	"math"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -134,7 +133,8 @@ func (f *feed) fill(ctx context.Context, g *Gateway, opened func()) error {
 		NoBarrier: true, Warn: func(text string) { g.log.Warn("a change feed is disturbed", zap.String("reason", text)) },
 	}
 	o.TLS.CA, o.TLS.Cert, o.TLS.Key = g.options.Files.CA, g.options.Files.Cert, g.options.Files.Key
-	w, err := watch.Open(ctx, strings.Split(g.options.PD, ","), o)
+	o.ClusterID = f.name.cluster
+	w, err := watch.Open(ctx, g.cluster.Addresses(), o)
 	if err != nil {
 		return err
 	}

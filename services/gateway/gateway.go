@@ -16,14 +16,15 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pingcap/errors"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/client/kvclient"
-	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/client"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/rpc"
 )
@@ -57,12 +58,15 @@ type Gateway struct {
 	url      string
 	server   *http.Server
 	guard    func(*http.Request) error
+	cluster  *client.Cluster
 	states   *states
-	clients  *pool[*client]
+	clients  *pool[*spaceClient]
 	feeds    *feeds
 	limits   *limits
 	metrics  *metrics
 	refusals access.Refusals
+	// cutOff is set while the gateway reaches no store, although stores run (health.go).
+	cutOff atomic.Bool
 
 	// draining ends when Close begins, alive when no request is in progress any more, and patience when
 	// CloseTimeout is over.
@@ -85,7 +89,7 @@ const (
 // Start listens and serves. It does not wait for the cluster: /health fails until a scheduler has answered.
 func Start(o Options) (*Gateway, error) {
 	o.Logger = cmp.Or(o.Logger, zap.NewNop())
-	pd, err := pdapi.NewSecure(o.PD, o.Files)
+	cluster, err := client.New(client.Options{PD: o.PD, Files: o.Files, Logger: o.Logger})
 	if err != nil {
 		return nil, err
 	}
@@ -103,19 +107,21 @@ func Start(o Options) (*Gateway, error) {
 	hosts := rpc.Hosts{Names: append([]string{o.Addr}, o.AllowedHosts...), Setting: "security.allowed-hosts"}
 	g := &Gateway{
 		options: o, log: o.Logger, url: security.URL(listener.Addr().String()), guard: hosts.Guard(),
-		states: newStates(pd, o.Logger), limits: newLimits(o.RateLimit), fatal: make(chan error, 1),
+		cluster: cluster, states: newStates(cluster, o.Logger), limits: newLimits(o.RateLimit), fatal: make(chan error, 1),
 	}
 	g.draining, g.drain = context.WithCancel(context.Background())
 	g.alive, g.end = context.WithCancel(context.Background())
 	g.patience, g.giveUp = context.WithCancel(context.Background())
-	g.clients = &pool[*client]{gateway: g, most: maxClients, own: maxClients, errLimit: busy("%d keyspaces in use", maxClients)}
+	g.clients = &pool[*spaceClient]{
+		gateway: g, most: maxClients, own: maxClients, errLimit: busy("%d keyspaces in use", maxClients),
+	}
 	g.feeds = newFeeds(g)
 	registry := cmp.Or(o.Registry, prometheus.NewRegistry())
 	g.metrics = newMetrics(g, registry)
 	if o.Files.Enabled() {
 		registry.MustRegister(security.Metrics()...)
 		g.running.Go(func() {
-			for running := true; running; running = kvclient.Pause(g.alive, time.Minute) {
+			for running := true; running; running = wait.Sleep(g.alive, time.Minute) {
 				security.Expiry() // warns while the end of the certificate is near
 			}
 		})
@@ -126,6 +132,7 @@ func Start(o Options) (*Gateway, error) {
 	g.server.ErrorLog, _ = zap.NewStdLogAt(o.Logger, zap.WarnLevel) // the level is valid
 	g.running.Go(func() { g.states.follow(g.alive) })
 	g.running.Go(g.tidy)
+	g.running.Go(g.probeStores)
 	g.running.Go(func() {
 		if err := g.server.Serve(security.Limited(rpc.PublicLimits()).HTTP(listener)); err != http.ErrServerClosed {
 			g.fatal <- err
@@ -146,9 +153,10 @@ func (g *Gateway) Stuck(time.Duration) error { return nil }
 
 // tidy releases what has been unused for some time.
 func (g *Gateway) tidy() {
-	for kvclient.Pause(g.alive, 5*time.Second) {
+	for wait.Sleep(g.alive, 5*time.Second) {
 		g.feeds.closeIdle(time.Now().Add(-feedLingers))
-		g.clients.closeIdle(time.Time{}) // only the failed ones, because the others delete receipts
+		// Idle clients of this cluster stay open, because they delete receipts.
+		g.clients.closeUnused(func(c *spaceClient) bool { return c.space.cluster != g.cluster.ID() })
 		g.limits.forgetIdle()
 	}
 }
@@ -158,7 +166,7 @@ func (g *Gateway) tidy() {
 func (g *Gateway) Close() {
 	g.drain()
 	g.server.SetKeepAlivesEnabled(false)
-	kvclient.Pause(g.alive, g.options.Drain)
+	wait.Sleep(g.alive, g.options.Drain)
 	defer time.AfterFunc(CloseTimeout, g.giveUp).Stop()
 	if g.server.Shutdown(g.patience) != nil {
 		_ = g.server.Close() // the remaining clients lose their connections, which means an unknown outcome
@@ -167,4 +175,5 @@ func (g *Gateway) Close() {
 	defer g.calls.Unlock()
 	g.end()
 	g.running.Wait()
+	g.cluster.Close()
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/test/testkit/connect"
 	"github.com/shoal-kv/shoal/watch"
 )
 
@@ -257,7 +258,7 @@ func TestOneCallerLeavesWatchersAndFeedsToOthers(t *testing.T) {
 	end()
 	scheduler := httptest.NewServer(http.NotFoundHandler())
 	defer scheduler.Close()
-	g := &Gateway{options: Options{PD: scheduler.Listener.Addr().String()}, alive: ended, states: newStates(nil, nil)}
+	g := &Gateway{cluster: connect.To(t, scheduler.URL), alive: ended, states: newStates(nil, nil)}
 	defer g.running.Wait()
 	fs := newFeeds(g)
 	for range ownFeeds {

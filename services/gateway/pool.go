@@ -113,9 +113,14 @@ func (p *pool[M]) leave(m M) {
 
 // closeIdle closes the members that have had no user since a time, and those that have failed.
 func (p *pool[M]) closeIdle(since time.Time) {
+	p.closeUnused(func(m M) bool { return m.inPool().idleSince.Before(since) })
+}
+
+// closeUnused closes the selected members and those that have failed, unless they have users.
+func (p *pool[M]) closeUnused(selected func(M) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.close(func(m M) bool { return m.inPool().idleSince.Before(since) || m.failure() != nil })
+	p.close(func(m M) bool { return selected(m) || m.failure() != nil })
 }
 
 // close closes the selected members, unless they have users. The caller holds mu.

@@ -34,7 +34,7 @@ func (c *call) key() []byte {
 
 // snapshot returns the context and the snapshot for a read, and describes it in the answer's headers.
 func (c *call) snapshot(l kvclient.Level) (context.Context, kvclient.Snapshot, error) {
-	l.SafePoint = c.state.Cluster.TxnSafePoint
+	l.SafePoint = c.state.oldest(c.keyspace)
 	ctx := c.limited()
 	s, err := c.client.Snapshot(ctx, l)
 	if err != nil {

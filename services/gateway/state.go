@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	stderrors "errors"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -9,8 +10,9 @@ import (
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/kvclient"
-	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -28,6 +30,9 @@ const (
 // state is what the gateway knows of the cluster. It is immutable.
 type state struct {
 	api.Gateway
+	// id is that of the cluster. other is set once another cluster has answered, until a reading succeeds.
+	id     uint64
+	other  *client.OtherClusterError
 	rules  *access.Rules        // nil if nothing is checked
 	tokens map[string]api.Token // by hash
 	// revoked are the fingerprints of the revoked keys.
@@ -42,20 +47,20 @@ type state struct {
 
 // states reads the state from the schedulers.
 type states struct {
-	pd      *pdapi.Client
+	cluster *client.Cluster
 	log     *zap.Logger
 	current atomic.Pointer[state]
 	hurry   chan struct{}
 }
 
-func newStates(pd *pdapi.Client, log *zap.Logger) *states {
-	s := &states{pd: pd, log: log, hurry: make(chan struct{}, 1)}
+func newStates(cluster *client.Cluster, log *zap.Logger) *states {
+	s := &states{cluster: cluster, log: log, hurry: make(chan struct{}, 1)}
 	s.current.Store(&state{err: errors.New("no scheduler has answered yet"), replaced: make(chan struct{})})
 	return s
 }
 
 func (s *states) follow(ctx context.Context) {
-	for s.read(ctx); kvclient.Pause(ctx, readAtMost); s.read(ctx) {
+	for s.read(ctx); wait.Sleep(ctx, readAtMost); s.read(ctx) {
 		every := readEvery
 		if s.current.Load().err != nil {
 			every = time.Second
@@ -71,10 +76,17 @@ func (s *states) follow(ctx context.Context) {
 
 func (s *states) read(ctx context.Context) {
 	last, began := s.current.Load(), time.Now()
-	told, err := s.pd.Gateway(ctx)
+	var told api.Gateway
+	err := s.cluster.Follow(ctx, "")
+	if err == nil {
+		told, err = s.cluster.API().Gateway(ctx)
+	}
 	next := *last
 	if err == nil {
 		next = *newState(told, began)
+		next.id = s.cluster.ID()
+	} else if other, ok := stderrors.AsType[*client.OtherClusterError](err); ok {
+		next.other = other
 	}
 	switch {
 	case err != nil && ctx.Err() == nil && (last.err == nil || last.err.Error() != err.Error()):
@@ -125,10 +137,19 @@ func signal(ch chan<- struct{}) {
 // usable returns an error if the gateway must not serve. Without TLS there are no grants that could have
 // been revoked.
 func (s *state) usable(secure bool, now time.Time) error {
+	if s.other != nil {
+		return kvclient.Errorf(kvclient.Unavailable, "%v: finish `shoal ctl restore`, or restart this gateway to serve "+
+			"the other cluster as it is", s.other)
+	}
 	if s.read.IsZero() || secure && now.Sub(s.read) > trustFor {
 		return kvclient.Errorf(kvclient.Unavailable, "this gateway cannot read the cluster's state: %v", s.err)
 	}
 	return nil
+}
+
+// oldest returns the oldest timestamp at which the keys of a keyspace, which may be empty, can be read.
+func (s *state) oldest(keyspace string) uint64 {
+	return max(s.Cluster.TxnSafePoint, s.Since[""], s.Since[keyspace])
 }
 
 // hasKeyspaces reports whether keys that begin with r or x belong to keyspaces.
@@ -138,6 +159,7 @@ func (s *state) hasKeyspaces() bool {
 
 // space is a set of keys with one client: the keys of API version 1, or one mode of a keyspace.
 type space struct {
+	cluster  uint64
 	keyspace string
 	// id distinguishes a keyspace from a deleted one with the same name.
 	id  uint32
@@ -148,7 +170,7 @@ type space struct {
 func (s *state) space(name, mode string) (space, error) {
 	data := s.Cluster.Data
 	if mode == "" {
-		return space{raw: data == registration.RawData || data == "" && s.TTL}, nil
+		return space{cluster: s.id, raw: data == registration.RawData || data == "" && s.TTL}, nil
 	}
 	found := registration.Keyspace{ID: keyspace.Default, Name: keyspace.DefaultName}
 	named := func(k registration.Keyspace) bool { return k.Name == name }
@@ -165,7 +187,7 @@ func (s *state) space(name, mode string) (space, error) {
 	case found.Disabled:
 		return space{}, outdated{kvclient.Errorf(kvclient.Denied, "keyspace %q is disabled", name)}
 	}
-	return space{keyspace: name, id: found.ID, raw: mode == "raw"}, nil
+	return space{cluster: s.id, keyspace: name, id: found.ID, raw: mode == "raw"}, nil
 }
 
 // outdated is an error that a newer state may not cause: the caller may have created a token or a keyspace a

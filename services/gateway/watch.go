@@ -78,7 +78,7 @@ func (w *watcher) join() (err error) {
 	if w.live, err = w.joinFeed(w.keys.Start); err != nil {
 		return err
 	}
-	s, err := w.client.Snapshot(w.limited(), kvclient.Level{At: w.at, SafePoint: w.state.Cluster.TxnSafePoint})
+	s, err := w.client.Snapshot(w.limited(), kvclient.Level{At: w.at, SafePoint: w.state.oldest(w.keyspace)})
 	w.at = s.TS
 	return err
 }

@@ -23,6 +23,9 @@ type state struct {
 	Purged uint64 `json:"purged"`
 	// Keyspace is the keyspace for which the unfinished rows were accepted.
 	Keyspace string `json:"keyspace,omitempty"`
+	// Target identifies that keyspace and its cluster. Orphaned is the last row whose keyspace was deleted.
+	Target   Target `json:"target,omitzero"`
+	Orphaned uint64 `json:"orphaned,omitempty"`
 	// Losers is the size of the file of losers behind the last loser that is finished.
 	Losers int64 `json:"losers"`
 	// HandedOver and Lost count rows. Together they are all that are finished.
@@ -54,6 +57,9 @@ type note struct {
 	Purged uint64 `json:"purged,omitempty"`
 	// Keyspace is the keyspace of all further rows.
 	Keyspace *string `json:"keyspace,omitempty"`
+	// Target is that of all unfinished rows after Orphaned.
+	Target   *Target `json:"target,omitempty"`
+	Orphaned uint64  `json:"orphaned,omitempty"`
 }
 
 func decodeNote(b []byte) (n note, err error) {
@@ -93,7 +99,10 @@ func (s *state) apply(n note, last uint64) {
 		}
 	}
 	if n.Keyspace != nil {
-		s.Keyspace = *n.Keyspace
+		s.Keyspace, s.Target = *n.Keyspace, Target{}
+	}
+	if n.Target != nil {
+		s.Target, s.Orphaned = *n.Target, max(s.Orphaned, n.Orphaned)
 	}
 	if len(n.Rows) == 0 {
 		return

@@ -132,8 +132,8 @@ var importRules = []importRule{
 		why: "a program with a replicated state machine links nothing for backups",
 	},
 	{
-		what: []string{"go.etcd.io"}, allowed: []string{"scheduler/meta", "scheduler/server", "cli/bench"},
-		why: "etcd stays behind scheduler/meta and scheduler/server; bench compares with it",
+		what: []string{"go.etcd.io"}, allowed: []string{"scheduler/meta", "scheduler/server", "cli/bench", "client/rawclient"},
+		why: "etcd stays behind scheduler/meta and scheduler/server; bench compares with it, and TiKV's client reads a key",
 	},
 	{
 		what:    []string{"github.com/pingcap/log"},

@@ -11,6 +11,8 @@ import (
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+
+	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 const (
@@ -43,14 +45,15 @@ func newRemote(t *Transport, storeID uint64) *remote {
 
 func (r *remote) run() {
 	t := r.transport
-	pause, reported := minPause, false
+	pauses, reported := wait.Backoff{First: minPause, Longest: maxPause}, false
 	for r.waitForMessages() {
 		opened, err := r.session(t.ctx)
 		if t.ctx.Err() != nil {
 			return
 		}
 		if !opened.IsZero() && time.Since(opened) > settled {
-			pause, reported = minPause, false
+			pauses.Reset()
+			reported = false
 		}
 		t.metrics.dropped.WithLabelValues(reasonUnreachable).Add(float64(r.queue.clear()))
 		t.metrics.countUnreachable(r.storeID)
@@ -59,12 +62,9 @@ func (r *remote) run() {
 			t.log.Warn("lost the raft stream to a store, trying again", zap.Uint64("store-id", r.storeID), zap.Error(err))
 			reported = true
 		}
-		select {
-		case <-time.After(pause):
-		case <-t.ctx.Done():
+		if !pauses.Sleep(t.ctx) {
 			return
 		}
-		pause = min(2*pause, maxPause)
 	}
 }
 

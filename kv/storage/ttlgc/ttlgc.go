@@ -29,6 +29,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/storage"
@@ -163,8 +164,8 @@ func (w *Worker) region(ctx context.Context, r *metapb.Region, layout keyspace.L
 			}
 			found := tally{p.rows, len(p.expired)}
 			w.seen.rows, w.seen.expired = w.seen.rows+found.rows, w.seen.expired+found.expired
-			if err := sleep(ctx, rest(found, time.Since(begin))); err != nil {
-				return err
+			if !wait.Sleep(ctx, rest(found, time.Since(begin))) {
+				return ctx.Err()
 			}
 			if p.next == nil {
 				break
@@ -197,17 +198,6 @@ func rest(found tally, took time.Duration) time.Duration {
 		wait = min(wait, took)
 	}
 	return max(0, wait)
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // page is a part of one region and column family.

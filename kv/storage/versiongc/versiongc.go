@@ -21,6 +21,8 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
+
+	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 const (
@@ -103,7 +105,7 @@ func Start(opts Options) *Worker {
 // New returns a worker whose caller calls Run.
 func New(opts Options) *Worker {
 	if opts.Sleep == nil {
-		opts.Sleep = sleep
+		opts.Sleep = wait.Sleep
 	}
 	w := &Worker{
 		opts: opts, collected: make(map[uint64]progress),
@@ -181,15 +183,4 @@ func (w *Worker) page(ctx context.Context, r *metapb.Region, pass Pass, from []b
 	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
 	return w.opts.Collect(ctx, r, pass, from)
-}
-
-// sleep returns false if ctx has ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(max(0, d))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

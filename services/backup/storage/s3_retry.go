@@ -16,6 +16,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 // RequestError means that the object store has not performed a request. It says nothing about the object,
@@ -50,7 +51,8 @@ const warnEvery = 30 * time.Second
 func (b *bucket) retry(ctx context.Context, verb, name string, request func() (progress bool, err error)) error {
 	path := "s3://" + b.name + "/" + name
 	renewed := false
-	for since, wait := time.Now(), firstPause; ; wait = min(2*wait, longestPause) {
+	pauses := wait.Backoff{First: firstPause, Longest: longestPause}
+	for since := time.Now(); ; {
 		progress, err := request()
 		answer := answerOf(err)
 		switch {
@@ -67,7 +69,8 @@ func (b *bucket) retry(ctx context.Context, verb, name string, request func() (p
 			b.creds.Expire()
 			continue
 		case progress:
-			since, wait = time.Now(), firstPause
+			since = time.Now()
+			pauses.Reset()
 		}
 		failed := &RequestError{verb + " " + path, b.reason(err), minio.ErrorResponse{StatusCode: answer.StatusCode, Code: answer.Code}}
 		if !temporary(err) {
@@ -77,13 +80,12 @@ func (b *bucket) retry(ctx context.Context, verb, name string, request func() (p
 			failed.Reason = fmt.Sprintf("all attempts have failed for %s, the last one because %s", b.Patience, failed.Reason)
 			return failed
 		}
-		if wait > time.Second {
+		pause := pauses.Next()
+		if pause > time.Second {
 			b.warn(failed)
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, pause/2+rand.N(pause/2)) {
 			return ctx.Err()
-		case <-time.After(wait/2 + rand.N(wait/2)):
 		}
 	}
 }

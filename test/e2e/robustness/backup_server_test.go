@@ -23,7 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/client/bulk"
-	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/test/testkit/connect"
 	"github.com/shoal-kv/shoal/test/testkit/process"
 	"github.com/shoal-kv/shoal/test/testkit/s3test"
 	"github.com/shoal-kv/shoal/test/testkit/size"
@@ -110,7 +110,7 @@ func slowLink(t *testing.T, to string, roundTrip time.Duration) string {
 // ingest loads rows of 532 bytes that compress to a half. Unlike fill it leaves no compactions behind, which
 // would slow down the first backup.
 func (r *backupRig) ingest(mib int) {
-	loader, err := bulk.Open(r.t.Context(), r.PD(), rpc.Files{}, bulk.Options{})
+	loader, err := bulk.Open(r.t.Context(), connect.To(r.t, r.PD()), bulk.Options{})
 	require.NoError(r.t, err)
 	rng, row, n := rand.NewChaCha8([32]byte{}), bulk.Row{Value: make([]byte, 512)}, 0
 	_, err = loader.Load(r.t.Context(), func() (bulk.Row, error) {
