@@ -20,12 +20,11 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
-// advised matches a command in a message.
-var advised = regexp.MustCompile("`shoal (ctl store delete \\d+ --force)`")
+// rebuilt matches the old store's ID in the log of the store that has taken its address.
+var rebuilt = regexp.MustCompile(`rebuilds the replicas of store (\d+)`)
 
-// TestADiskIsLost kills one store of three and deletes its directory. It then follows the messages with the
-// commands in them: it starts the store again, and gives up the old store. Afterwards every region has three
-// replicas again, and no data is lost.
+// TestADiskIsLost kills one store of three, deletes its directory, and starts it again as the message
+// advises. Afterwards every region has three replicas again, the old store is removed, and no data is lost.
 func TestADiskIsLost(t *testing.T) {
 	c := startCluster(t, filepath.Join(t.TempDir(), "cluster"))
 	t.Setenv("SHOAL_PD", c.pd) // commands in messages leave out the scheduler's address
@@ -54,32 +53,19 @@ func TestADiskIsLost(t *testing.T) {
 		_ = store.Process.Kill()
 		_ = store.Wait()
 	})
-	var command []string
+	var old []string
 	require.Eventually(t, func() bool {
 		text, _ := os.ReadFile(log)
-		command = advised.FindStringSubmatch(string(text))
-		return command != nil
-	}, time.Minute, 50*time.Millisecond, "the store that takes the lost one's address says what to do")
-	giveUp(t, strings.Fields(command[1]))
+		old = rebuilt.FindStringSubmatch(string(text))
+		return old != nil
+	}, time.Minute, 50*time.Millisecond, "the store that takes the lost one's address names it")
 
 	require.Eventually(t, func() bool { return whole(t, pd) }, 2*time.Minute, 200*time.Millisecond,
 		"all regions have three replicas on stores that are up")
+	must(t, "ctl", "store", "delete", old[1], "--force") // needless, but scripts do it
 	for i := range keys {
 		require.Equal(t, fmt.Sprint("value-", i, "\n"), must(t, "ctl", "kv", "get", fmt.Sprint("key-", i)))
 	}
-}
-
-// giveUp runs the command that gives up a store. The command refuses, and names the remaining time, until the
-// store has been silent for long enough.
-func giveUp(t *testing.T, command []string) {
-	t.Helper()
-	require.Eventually(t, func() bool {
-		out, err := shoal(command...).CombinedOutput()
-		if err != nil {
-			require.Contains(t, string(out), "counts as gone after 20s without a report")
-		}
-		return err == nil
-	}, time.Minute, time.Second)
 }
 
 // whole reports whether each region has three caught-up replicas on stores that are up, and the lost store is

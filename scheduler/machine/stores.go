@@ -104,6 +104,9 @@ func (t *Term) liveStore(id uint64) (*metapb.Store, error) {
 // destroyed means that its machine is permanently lost. DeleteStore returns nil if the store is already being
 // drained.
 func (t *Term) DeleteStore(id uint64, destroyed bool) (*Save, error) {
+	if s := t.Cluster.Store(id); s != nil && s.Replaced() && s.Meta.State == metapb.StoreState_Tombstone {
+		return nil, nil // a script that removes a lost store must not fail because the scheduler was faster
+	}
 	meta, err := t.liveStore(id)
 	if err != nil {
 		return nil, err

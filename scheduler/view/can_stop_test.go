@@ -59,6 +59,7 @@ func TestAnEmptyStoreReplacesItsPredecessor(t *testing.T) {
 	c.Kill(3)
 	c.JoinAt(4, 3)
 	c.Fall() // the next leader knows it too
+	require.Contains(t, leader{c}.Health().Findings[1].Do, "the replicas of store 3 are being rebuilt")
 	require.Contains(t, c.Term.CatchUp(4).Missing, "store 3 had this address before, and 10 of its replicas")
 	require.Contains(t, whyNotStop(c, 1), "store 3 was replaced")
 	require.True(t, c.Run(2*time.Minute, func() bool { return c.Term.CatchUp(4).Missing == "" }))

@@ -285,7 +285,7 @@ func (e *examination) stores(all []*cluster.Store, low float64, now time.Time) {
 		do := ""
 		if len(missed) > 0 {
 			do = "start " + storeList(missed) + " again"
-		} else if len(replaced) > 0 {
+		} else if len(replaced) > 0 && e.Unavailable == 0 { // without a majority, nothing is rebuilt
 			do = "wait: the replicas of " + storeList(replaced) + " are being rebuilt, because a new store has the same address"
 		}
 		e.find(api.Risk, since, next, do, "%d of %d stores %s not report", n, e.Stores,

@@ -109,6 +109,7 @@ func TestPods(t *testing.T) {
 	c.startInAnyOrder()
 	c.settle("a new cluster is ready")
 	c.must("access", "grant", "admin", "admin")
+	c.must("access", "audit")
 	c.must("access", "enforce")
 	c.must("debug", "zip", "/tmp/debug.zip")
 	c.must("config", "set", "location-labels", "zone,host")

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -26,14 +27,37 @@ func awaitOutput(t *testing.T, c *process.Cluster, want string, args ...string) 
 	}, patience, 10*poll, "%s prints %q", args, want)
 }
 
+const loadedRegions = 4
+
+// pauses measures the longest time between two writes of one region.
+type pauses struct {
+	mu      sync.Mutex
+	last    [loadedRegions]time.Time
+	longest time.Duration
+}
+
+func (p *pauses) note(region int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.last[region].IsZero() {
+		p.longest = max(p.longest, time.Since(p.last[region]))
+	}
+	p.last[region] = time.Now()
+}
+
 // A drain of nodes with local disks stops a store, starts it with an empty directory, and takes the next one
 // as soon as the readiness probe succeeds. Nothing is lost, and no request fails. At full size all stores are
-// replaced twice, and no request waits for longer than the longest election timeout.
+// replaced twice, and no region's writes pause for longer than the longest election timeout.
 func TestDrain(t *testing.T) {
 	c := process.StartCluster(t, process.Binary(t), 3)
+	var writes pauses
 	transaction := transactions(t, c)
 	// Each client keeps to one key, so that each request checks the write before it.
-	l := newLoad(t, func(ctx context.Context, id, n int) error { return transaction(ctx, id, n*keys) })
+	l := newLoad(t, func(ctx context.Context, id, n int) error {
+		region := id % loadedRegions // clients send in turn, so each region gets its writes evenly
+		defer writes.note(region)
+		return transaction(ctx, region*clients/loadedRegions+id/loadedRegions, n*keys)
+	})
 	c.Run("ctl", "kv", "put", "--txn", "untouched", "since the start")
 	c.Run("ctl", "region", "split", fmt.Sprint(c.Regions()[0].ID), "16", "32", "48", "u")
 	c.Run("ctl", "store", "can-stop", c.Addrs[0], "--wait")
@@ -58,9 +82,11 @@ func TestDrain(t *testing.T) {
 	c.Stores[next].Start()
 	awaitOutput(t, c, "has caught up", "ping", "--caught-up", c.Addrs[next])
 	l.getsOn(clients)
-	l.end(size.Pick(calm, 2*time.Second))
+	l.end(calm)
+	t.Logf("the longest pause of a region's writes was %v", writes.longest)
 	require.Contains(t, c.Run("ctl", "kv", "get", "untouched"), "since the start")
 	if size.Full() {
+		require.Less(t, writes.longest, 2*time.Second)
 		awaitOutput(t, c, "3 stores up", "health") // the replaced stores have been removed
 	}
 }
