@@ -21,8 +21,9 @@ type Status struct {
 	// Problem is why the last rotation or rewrite has failed.
 	Problem string `json:"problem,omitempty"`
 }
+
 // On reports whether new data is encrypted. e may be nil.
-func (e *Status) On() bool { return e != nil && e.Method != "plaintext" }
+func (e *Status) On() bool { return e != nil && e.Method != plaintext }
 
 // Pending returns the size of the files that the store must still rewrite.
 func (e *Status) Pending() uint64 {

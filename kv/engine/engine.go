@@ -109,6 +109,10 @@ type IterOptions struct {
 	// to it. A record's key ends with its timestamp: eight bytes, inverted and big-endian. The engine then need
 	// not read tables and blocks without a newer record. It may still return old records, also deleted ones.
 	NewerThan uint64
+	// KeyByKey promises that the caller reads the records of single keys in the column family Write: it calls
+	// SeekGE with a memcomparable key and a timestamp, and then Next. The iterator may end after the last record
+	// of that key. The engine then need not read tables without the key. It must not be combined with bounds.
+	KeyByKey bool
 }
 
 // Iterator iterates over a range of one column family. If a move returns false, the iterator has left the

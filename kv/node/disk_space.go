@@ -99,6 +99,9 @@ func (d *diskSpace) check(store *raftstore.Store, judge func(diskspace.Budget) d
 		return false
 	}
 	d.reserve.Keep(use)
+	for _, db := range d.engines.pebbles {
+		db.SetRoomy(s.Available > max(use.Used, diskspace.Plenty))
+	}
 	usage := judge(s.Budget)
 	store.SetDisk(usage, s.Budget)
 	d.urgent.Store(s.Urgent())

@@ -63,6 +63,7 @@ type pebbleEngine interface {
 	Metrics() pebbledb.Metrics
 	ResizeCache(bytes int64)
 	SetFull(full bool)
+	SetRoomy(roomy bool)
 }
 
 func (e *engines) open() error {

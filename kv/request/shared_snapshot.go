@@ -13,9 +13,9 @@ type sharedSnapshot struct {
 	records sharedIterator
 }
 
-// NewIterator returns the shared iterator, or a separate one for a command that reads less than all records.
+// NewIterator returns the shared iterator, or a separate one for a command that does not read key by key.
 func (s *sharedSnapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (engine.Iterator, error) {
-	if cf != engine.Write || len(opts.Lower) > 0 || len(opts.Upper) > 0 || opts.KeyOnly || opts.NewerThan > 0 {
+	if !opts.KeyByKey || opts.KeyOnly || opts.NewerThan > 0 {
 		return s.Snapshot.NewIterator(cf, opts)
 	}
 	if s.records.Iterator == nil {

@@ -63,13 +63,31 @@ func Decode(dst, encoded []byte) (b, rest []byte, err error) {
 	}
 }
 
+// PrefixLen returns the length of the memcomparable form with which b begins, or 0 if there is none.
+func PrefixLen(b []byte) int {
+	for at := groupSize; at < len(b); at += groupSize + 1 {
+		if b[at] == marker {
+			continue
+		}
+		pad := int(marker - b[at])
+		if pad > groupSize || slices.Max(b[at-pad:at]) != 0 {
+			return 0
+		}
+		return at + 1
+	}
+	return 0
+}
+
 func malformed(encoded []byte, reason string) error {
 	return &DecodeError{Want: "memcomparable bytes", Got: encoded, Reason: reason}
 }
 
 // DecodeKey decodes a memcomparable form that ends with the bytes. The error is a *DecodeError.
-func DecodeKey(encoded []byte) ([]byte, error) {
-	key, rest, err := Decode(nil, encoded)
+func DecodeKey(encoded []byte) ([]byte, error) { return AppendKey(nil, encoded) }
+
+// AppendKey is DecodeKey, but appends the string to dst.
+func AppendKey(dst, encoded []byte) ([]byte, error) {
+	key, rest, err := Decode(dst, encoded)
 	if err == nil && len(rest) > 0 {
 		return nil, malformed(encoded, fmt.Sprintf("has %d more bytes", len(rest)))
 	}

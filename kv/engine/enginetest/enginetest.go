@@ -52,6 +52,7 @@ func Run(t *testing.T, h Harness) {
 		{"IteratorDirections", testIteratorDirections},
 		{"IteratorBounds", testIteratorBounds},
 		{"IteratorLimits", testIteratorLimits},
+		{"KeyByKey", testKeyByKey},
 		{"IteratorOverManyKeys", testIteratorOverManyKeys},
 		{"IteratorsAcrossWrites", testIteratorsAcrossWrites},
 		{"SnapshotsOutliveDeletes", testSnapshotsOutliveDeletes},

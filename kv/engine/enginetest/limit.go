@@ -1,6 +1,7 @@
 package enginetest
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/keys"
 )
 
 // An iterator whose limit advances key by key returns each key once, and as soon as the limit allows it.
@@ -51,5 +53,27 @@ func testIteratorLimits(t *testing.T, f *fixture) {
 	for _, key := range slices.Concat(all, slices.Sorted(slices.Values(all))) { // a seek after any stop
 		it.SetLimit([]byte(key + "\x00"))
 		require.Equal(t, living[key], it.SeekGE([]byte(key)) && string(it.Key()) == key, key)
+	}
+}
+
+// An iterator with KeyByKey returns all records of a key from a timestamp on, after any earlier seek.
+func testKeyByKey(t *testing.T, f *fixture) {
+	key := func(i int) []byte { return keys.EncodeBytes(nil, bytes.Repeat([]byte("k"), i)) }
+	for i := range 20 {
+		for ts := range uint64(i % 5) {
+			put(t, f.e, engine.Write, string(keys.Version(key(i), 1+ts)), "v")
+		}
+	}
+	s := f.e.NewSnapshot()
+	it, err := s.NewIterator(engine.Write, engine.IterOptions{KeyByKey: true})
+	require.NoError(t, err)
+	defer closeAll(t, it, s)
+	for turn := range 40 {
+		i, found := turn/2*7%20, 0
+		it.SetLimit(keys.Version(key(i), 0))
+		for ok := it.SeekGE(keys.Version(key(i), 3)); ok && bytes.HasPrefix(it.Key(), key(i)); ok = it.Next() {
+			found++
+		}
+		require.Equal(t, min(3, i%5), found, i)
 	}
 }

@@ -21,6 +21,9 @@ const (
 	// exceed it copies the values. That limits the references that pebble keeps in memory, and the number of
 	// files. A lower limit makes scans no faster, because each large value is read on its own anyway.
 	maxBlobDepth = 1000
+	// maxBlobGarbage replaces maxGarbage for blob files while the engine is written to and the disk has room. A
+	// rewrite then copies one byte for each byte that it frees, instead of four.
+	maxBlobGarbage = 0.5
 )
 
 var _ engine.ValueSeparator = (*DB)(nil)
@@ -32,10 +35,16 @@ func (d *DB) SeparateValues() {
 	}
 }
 
+// SetRoomy sets whether the disk has room for as much garbage as data.
+func (d *DB) SetRoomy(roomy bool) { d.reclaim.roomy.Store(roomy) }
+
 // separation is pebble's policy. Pebble asks for it before each compaction.
 func (d *DB) separation() pebble.ValueSeparationPolicy {
 	from := int(d.separated.Load())
 	share, _ := d.garbageLimits()
+	if share == maxGarbage && d.reclaim.roomy.Load() && !d.restDetector.resting.Load() {
+		share = maxBlobGarbage
+	}
 	if d.rewrites.allowance.Load() > 0 {
 		share = 0
 	}

@@ -34,6 +34,9 @@ func (s *staged) heal() error {
 		spans = append(spans, s.families[i].span())
 	}
 	for _, each := range spans {
+		if hasSuffix(each.lower) || hasSuffix(each.upper) { // a raw key that looks like a record: pebble cannot cut there
+			return s.rewrite()
+		}
 		if err := d.readBoundaries(each); err != nil {
 			d.opts.Logger.Warn("damage at the boundary of a range: it is hidden, not cut out", zap.Error(err))
 			return s.rewrite()
@@ -114,7 +117,7 @@ func (d *DB) withTableReader(path string, read func(*sstable.Reader) error) (err
 	return read(table)
 }
 
-// maxRewrite limits the memory that rewrite uses. It is several times the largest region.
+// maxRewrite limits the memory that rewrite uses. It exceeds the largest region of the default settings.
 const maxRewrite = 1 << 30
 
 // rewrite writes the content of the tables as one batch. It needs memory, and writes everything twice.

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/errors"
@@ -124,11 +123,10 @@ func setDefault[T int | int64](v *T, def T) {
 	}
 }
 
-// tableBlock is the size of the pairs in a table's block, before compression. Readers and writers of whole
-// tables, such as snapshots and compactions, have a cost per block
-// (docs/internals/decisions.md#snapshots-are-tables). A point read that misses the cache reads and
-// decompresses one block.
-const tableBlock = 16 << 10
+// The size of the pairs in a table's block, before compression. A point read that misses the cache reads and
+// decompresses one block, so flushes and compactions write small ones. The tables of snapshots have larger
+// blocks, because a transfer has a cost for each (docs/internals/decisions.md#snapshots-are-tables).
+const tableBlock, snapshotBlock = 4 << 10, 16 << 10
 
 // diskFormat is the format that the engine writes. Its log distinguishes a torn end from damage, and its
 // tables have a footer with a checksum. The format is pinned: opening a directory raises it to this format,
@@ -212,8 +210,8 @@ func (o Options) pebble(d *DB) *pebble.Options {
 	po.Experimental.CompactionScheduler = scheduler
 	po.Experimental.ValueSeparationPolicy = d.separation
 	po.BlockPropertyCollectors = []func() pebble.BlockPropertyCollector{collectTimestamps}
-	po.Levels[0].BlockSize = tableBlock
-	po.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
+	po.Levels[0].BlockSize, po.Levels[0].IndexBlockSize = tableBlock, 64<<10 // most tables need one index block
+	setFilters(po)
 	po.Levels[0].Compression = func() *sstable.CompressionProfile { return compression }
 	po.EnsureDefaults()
 	return po

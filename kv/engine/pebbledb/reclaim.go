@@ -49,6 +49,9 @@ type reclaimer struct {
 	// deletes counts the deleted keys since the last flush of a pass.
 	deletes [engine.NumCFs]atomic.Uint64
 	sample  unflushedDeletes
+	dead    deadSteps
+	// roomy is set while the disk has room for much garbage.
+	roomy atomic.Bool
 
 	// Only the goroutine uses the other fields. notes has what is known of tables, by their id.
 	notes map[uint64]*tableNote
@@ -169,8 +172,8 @@ func (d *DB) reclaimPass(ctx context.Context) (again bool) {
 	d.pin.drop()
 	if full {
 		d.disk.dropSpare()
-		d.reschedule()
 	}
+	d.reschedule() // the limit for garbage in blob files may have fallen
 	began, all := time.Now(), d.levels()
 	flush := d.worthFlushing(all)
 	doomed, incomplete := d.survey(all)
@@ -186,7 +189,8 @@ func (d *DB) reclaimPass(ctx context.Context) (again bool) {
 	}
 	d.compactTables(ctx, doomed)
 	blocked := d.unblockRewrites(ctx)
-	return full || flush || incomplete || blocked || len(doomed) > 0
+	scanned := !full && d.compactForScans(ctx)
+	return full || scanned || flush || incomplete || blocked || len(doomed) > 0
 }
 
 // reschedule makes pebble look for a compaction, which it does when its oldest snapshot is closed.
@@ -312,6 +316,7 @@ func (d *DB) compactSpan(ctx context.Context, s span) error {
 // compacts that level only together with one above it. So rewriteSpan first deletes the span's range keys, a
 // kind of key that the engine never writes.
 func (d *DB) rewriteSpan(ctx context.Context, s span) error {
+	s = s.wholePrefixes()
 	if err := d.pdb.RangeKeyDelete(s.lower, s.upper, pebble.NoSync); err != nil {
 		return err
 	}

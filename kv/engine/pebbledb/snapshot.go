@@ -65,7 +65,12 @@ func (s *snapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (engine.It
 	if err != nil {
 		return nil, err
 	}
-	return &iterator{snap: s, it: it, cf: cf, keyOnly: opts.KeyOnly}, nil
+	i := &iterator{snap: s, it: it, cf: cf, keyOnly: opts.KeyOnly, keyByKey: opts.KeyByKey}
+	if !opts.KeyByKey {
+		both := bytes.Clone(*buf)
+		i.bounds = span{both[:n:n], both[n:]}
+	}
+	return i, nil
 }
 
 // iterate returns an iterator over a span, which it copies.
@@ -106,6 +111,10 @@ type iterator struct {
 	// ends the iteration like a key.
 	value   []byte
 	keyOnly bool
+	// An iterator that reads key by key ends with the prefix of its seek, and so needs no limit. Any other one
+	// keeps its bounds for countDeadSteps.
+	keyByKey bool
+	bounds   span
 }
 
 func (i *iterator) moved(to pebble.IterValidityState) bool {
@@ -122,7 +131,10 @@ func (i *iterator) moved(to pebble.IterValidityState) bool {
 // SeekGE and SeekLT need no case for an empty key: Pebble moves a key outside of the bounds to the bound.
 func (i *iterator) SeekGE(key []byte) bool {
 	i.seek = appendKey(i.seek[:0], i.cf, key)
-	return i.moved(i.it.SeekGEWithLimit(i.seek, i.limit))
+	if !i.keyByKey {
+		return i.moved(i.it.SeekGEWithLimit(i.seek, i.limit))
+	}
+	return i.it.SeekPrefixGE(i.seek) && i.moved(pebble.IterValid)
 }
 
 func (i *iterator) SeekLT(key []byte) bool {
@@ -134,7 +146,7 @@ func (i *iterator) Next() bool { return i.moved(i.it.NextWithLimit(i.limit)) }
 func (i *iterator) Prev() bool { return i.moved(i.it.PrevWithLimit(i.limit)) }
 
 func (i *iterator) SetLimit(limit []byte) {
-	if len(limit) == 0 {
+	if len(limit) == 0 || i.keyByKey {
 		i.limit = nil
 		return
 	}
@@ -166,4 +178,9 @@ func (i *iterator) ValueLen() int {
 	return value.Len()
 }
 
-func (i *iterator) Close() error { return i.snap.readError(i.it.Close()) }
+func (i *iterator) Close() error {
+	if !i.keyByKey {
+		i.countDeadSteps()
+	}
+	return i.snap.readError(i.it.Close())
+}

@@ -46,7 +46,9 @@ func (t *tables) begin() error {
 	if err != nil {
 		return err
 	}
-	t.table, t.size = sstable.NewWriter(file, t.db.popts.MakeWriterOptions(0, t.db.pdb.TableFormat())), 0
+	opts := t.db.popts.MakeWriterOptions(0, t.db.pdb.TableFormat())
+	opts.BlockSize = snapshotBlock
+	t.table, t.size = sstable.NewWriter(file, opts), 0
 	return nil
 }
 

@@ -41,6 +41,8 @@ type Reader struct {
 	valid, first bool
 	// Visited is the number of commit records that the reader has read.
 	Visited int
+	// spare is the memory of the next records, which a long scan allocates in chunks.
+	spare []Record
 	// version is the version of the snapshot's region, or 0 if it is not known yet.
 	version uint64
 }
@@ -141,7 +143,7 @@ func (r *Reader) Newest(key []byte, ts uint64) (*Record, error) {
 func (r *Reader) search(key []byte, ts uint64) (*Record, error) {
 	r.recalled = 0
 	if r.records == nil {
-		it, err := r.snap.NewIterator(engine.Write, engine.IterOptions{})
+		it, err := r.snap.NewIterator(engine.Write, engine.IterOptions{KeyByKey: true})
 		if err != nil {
 			return nil, errors.Annotate(err, "reading commit records")
 		}
@@ -187,7 +189,12 @@ func (r *Reader) record(key []byte, found bool) (*Record, error) {
 	}
 	r.Visited++
 	w, err := keys.DecodeWrite(r.records.Value())
-	return &Record{Write: w, CommitTS: ts}, err
+	if len(r.spare) == 0 {
+		r.spare = make([]Record, min(1+r.Visited/2, 64))
+	}
+	rec := &r.spare[0]
+	*rec, r.spare = Record{Write: w, CommitTS: ts}, r.spare[1:]
+	return rec, err
 }
 
 // jumpAfter is the number of records from which on a search is cheaper than stepping over them.
