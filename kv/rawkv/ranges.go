@@ -1,7 +1,6 @@
 package rawkv
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"hash/crc64"
@@ -56,19 +55,19 @@ func scan(ctx context.Context, r Rules, snap Snapshot, cf engine.CF, req *kvrpcp
 		return nil, err
 	}
 	opts.KeyOnly = req.KeyOnly
-	size := 0
+	size, page := 0, request.Pairs{}
 	err = snap.each(ctx, cf, opts, req.Reverse, func(key, value []byte) (bool, error) {
 		size += len(key) + len(value)
-		if err := r.Limits.CheckPairs(len(pairs)+1, size); err != nil {
+		if err := r.Limits.CheckPairs(len(page.List)+1, size); err != nil {
 			return false, fmt.Errorf("%w: ask for fewer than %d rows", err, req.Limit)
 		}
-		pairs = append(pairs, &kvrpcpb.KvPair{Key: bytes.Clone(key), Value: bytes.Clone(value)})
-		return len(pairs) < int(req.Limit), nil
+		page.Add(page.Clone(key), page.Clone(value))
+		return len(page.List) < int(req.Limit), nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	return pairs, nil
+	return page.List, nil
 }
 
 // rawBatchScan scans each range like rawScan, with each_limit as the limit, and all of them on one snapshot.

@@ -96,7 +96,7 @@ func (c kvBatchGet) read(ctx context.Context, v *view) ([]*kvrpcpb.KvPair, error
 			return nil, err
 		}
 	}
-	return page.pairs, nil
+	return page.List, nil
 }
 
 func (kvBatchGet) Fail(f request.Failure) request.Response {
@@ -116,8 +116,8 @@ func pairWith(refused *kvrpcpb.KeyError) []*kvrpcpb.KvPair {
 
 // kvPairs collects the pairs of one answer.
 type kvPairs struct {
+	request.Pairs
 	limits *request.Limits
-	pairs  []*kvrpcpb.KvPair
 	size   int
 }
 
@@ -125,14 +125,14 @@ type kvPairs struct {
 // It returns any other error, and one if the answer becomes too large.
 func (p *kvPairs) add(key, value []byte, commitTS uint64, err error) error {
 	if k, ok := asKeyError(err); ok && k.Locked != nil {
-		p.pairs = append(p.pairs, &kvrpcpb.KvPair{Error: k.KeyError, Key: key})
+		p.Add(key, nil).Error = k.KeyError
 		p.size += k.Size()
-		return p.limits.CheckPairs(len(p.pairs), p.size)
+		return p.limits.CheckPairs(len(p.List), p.size)
 	}
 	if err != nil || value == nil {
 		return err
 	}
-	p.pairs = append(p.pairs, &kvrpcpb.KvPair{Key: key, Value: value, CommitTs: commitTS})
+	p.Add(key, value).CommitTs = commitTS
 	p.size += len(key) + len(value)
-	return p.limits.CheckPairs(len(p.pairs), p.size)
+	return p.limits.CheckPairs(len(p.List), p.size)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/txn/mvcc"
 	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/memcomparable"
 )
 
 // kvScan returns up to limit pairs as of a version. Ranges and order are those of a rawScan, and it never
@@ -69,7 +70,8 @@ func (c kvScan) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time)
 func (c kvScan) scan(ctx context.Context, s *mvcc.Scanner, v *view) ([]*kvrpcpb.KvPair, error) {
 	page := kvPairs{limits: &c.Limits}
 	omits := c.req.Context.GetApiVersion() != keyspace.V2 && c.Keyspaces != nil && c.Keyspaces()
-	for visited, found := 0, uint32(0); len(page.pairs) < int(c.req.Limit); visited++ {
+	var key []byte // reused, because most keys of an old range are deleted
+	for visited, found := 0, uint32(0); len(page.List) < int(c.req.Limit); visited++ {
 		if visited%request.DeadlineStride == request.DeadlineStride-1 {
 			if err := request.Checkpoint(ctx); err != nil {
 				return nil, err
@@ -77,30 +79,36 @@ func (c kvScan) scan(ctx context.Context, s *mvcc.Scanner, v *view) ([]*kvrpcpb.
 		}
 		encoded, l, err := s.Next()
 		if err != nil || encoded == nil {
-			return page.pairs, err
+			return page.List, err
 		}
 		if _, ok := keyspace.ModeOf(encoded); ok && omits {
 			continue
 		}
-		key, err := keys.DecodeKey(encoded)
+		key, err = memcomparable.AppendKey(key[:0], encoded)
 		if err != nil {
 			return nil, err
 		}
-		value, err := c.read(v, key, encoded, l)
-		if err == nil && value != nil {
+		value, err := c.read(v, &page.Pairs, key, encoded, l)
+		if err == nil && value == nil {
+			continue
+		}
+		if err == nil {
 			if found++; c.req.SampleStep > 0 && (found-1)%c.req.SampleStep != 0 {
 				continue
 			}
 		}
-		if err = page.add(key, value, 0, err); err != nil {
+		if err = page.add(page.Clone(key), value, 0, err); err != nil {
 			return nil, err
 		}
 	}
-	return page.pairs, nil
+	return page.List, nil
 }
 
 // read returns a key's value, or nil. With key_only, the value is empty.
-func (c kvScan) read(v *view, key, encoded []byte, l *keys.Lock) ([]byte, error) {
+func (c kvScan) read(v *view, page *request.Pairs, key, encoded []byte, l *keys.Lock) ([]byte, error) {
+	if l != nil {
+		key = page.Clone(key) // the error of a locked key keeps it
+	}
 	if done, value, err := v.pass(key, encoded, l); done || err != nil {
 		return value, err
 	}
@@ -111,7 +119,10 @@ func (c kvScan) read(v *view, key, encoded []byte, l *keys.Lock) ([]byte, error)
 	if c.req.KeyOnly {
 		return []byte{}, nil
 	}
-	return v.Value(encoded, rec.StartTS, rec.Write.Value)
+	if rec.Write.Value != nil {
+		return page.Clone(rec.Write.Value), nil
+	}
+	return v.Value(encoded, rec.StartTS, nil)
 }
 
 func (kvScan) Fail(f request.Failure) request.Response {

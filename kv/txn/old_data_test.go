@@ -254,6 +254,8 @@ func TestReadsOfOldDataAgainstModel(t *testing.T) {
 			model[i].renew(d, i, rng)
 			if db, ok := d.db.(*pebbledb.DB); ok && round%300 == 299 {
 				require.NoError(t, db.Compact(t.Context()))
+			} else if ok && round%50 == 0 { // only tables above the last level use their filters
+				require.NoError(t, db.Flush())
 			}
 			from, version, limit := rng.IntN(len(model)), 1+rng.Uint64N(29), 1+rng.IntN(20)
 			to := from + 1 + rng.IntN(len(model)-from)
@@ -274,4 +276,10 @@ func TestReadsOfOldDataAgainstModel(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestAScanDoesNotAllocateForEachRow(t *testing.T) {
+	const n = 1000
+	d, scan := aged(t, n), &kvrpcpb.ScanRequest{StartKey: nth(n), Limit: n, Version: 20}
+	require.Less(t, testing.AllocsPerRun(5, func() { d.do(scan) }), n/4.0)
 }
