@@ -266,3 +266,13 @@ func TestLoadFromAnyEditor(t *testing.T) {
 	require.NoError(t, c.Load(file))
 	require.Equal(t, EngineMem, c.Storage.Engine)
 }
+
+// A file that sets only the maximum, below the default size of the parts, stays valid.
+func TestPartsFollowASmallerMaximum(t *testing.T) {
+	c := Default()
+	require.NoError(t, c.Decode("[coprocessor]\nregion-max-size = '144MB'\nregion-max-keys = 1440000"))
+	require.NoError(t, c.Validate())
+	size, keys := c.Coprocessor.Parts()
+	require.Equal(t, 96*MiB, size)
+	require.EqualValues(t, 960_000, keys)
+}

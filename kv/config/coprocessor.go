@@ -2,13 +2,15 @@ package config
 
 // Coprocessor limits the size of regions. TiKV has these keys under this name.
 type Coprocessor struct {
-	// RegionMaxSize is the size from which on a region is split.
+	// RegionMaxSize is the size from which on a region is split. Old versions of keys count half.
 	RegionMaxSize Size `toml:"region-max-size"`
-	// RegionSplitSize is the approximate size of the parts; at most RegionMaxSize.
+	// RegionSplitSize is the approximate size of the parts; at most RegionMaxSize. The default falls to two
+	// thirds of a smaller RegionMaxSize.
 	RegionSplitSize Size `toml:"region-split-size"`
 	// RegionMaxKeys is the number of keys from which on a region is split.
 	RegionMaxKeys uint64 `toml:"region-max-keys"`
-	// RegionSplitKeys is the approximate number of keys in each part; at most RegionMaxKeys.
+	// RegionSplitKeys is the approximate number of keys in each part; at most RegionMaxKeys. The default falls
+	// to two thirds of a smaller RegionMaxKeys.
 	RegionSplitKeys uint64 `toml:"region-split-keys"`
 	// BatchSplitLimit is the maximum number of new regions that one split makes.
 	BatchSplitLimit int `toml:"batch-split-limit"`
@@ -16,16 +18,29 @@ type Coprocessor struct {
 
 func defaultCoprocessor() Coprocessor {
 	return Coprocessor{
-		RegionMaxSize: 144 * MiB, RegionSplitSize: 96 * MiB, RegionMaxKeys: 1_440_000, RegionSplitKeys: 960_000,
+		RegionMaxSize: 384 * MiB, RegionSplitSize: 256 * MiB, RegionMaxKeys: 3_840_000, RegionSplitKeys: 2_560_000,
 		BatchSplitLimit: 10,
 	}
 }
 
+// Parts returns the size and the number of keys of the parts into which a region is split.
+func (c *Coprocessor) Parts() (size Size, keys uint64) {
+	size, keys = c.RegionSplitSize, c.RegionSplitKeys
+	if size == defaultCoprocessor().RegionSplitSize {
+		size = min(size, 2*c.RegionMaxSize/3)
+	}
+	if keys == defaultCoprocessor().RegionSplitKeys {
+		keys = min(keys, 2*c.RegionMaxKeys/3)
+	}
+	return size, keys
+}
+
 func (c *Coprocessor) validate(p *Problems) {
+	size, keys := c.Parts()
 	between(p, "coprocessor.region-max-size", c.RegionMaxSize, 64, 64*GiB)
-	between(p, "coprocessor.region-split-size", c.RegionSplitSize, 32, c.RegionMaxSize)
+	between(p, "coprocessor.region-split-size", size, 32, c.RegionMaxSize)
 	between(p, "coprocessor.region-max-keys", c.RegionMaxKeys, 2, 1<<40)
-	between(p, "coprocessor.region-split-keys", c.RegionSplitKeys, 1, c.RegionMaxKeys)
+	between(p, "coprocessor.region-split-keys", keys, 1, c.RegionMaxKeys)
 	between(p, "coprocessor.batch-split-limit", c.BatchSplitLimit, 1, 1000)
 }
 

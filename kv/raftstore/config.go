@@ -74,12 +74,13 @@ func ticks(cfg *config.Raftstore, d config.Duration) int {
 
 func splitLimits(whole *config.Config, ticks int) machine.SplitLimits {
 	c, diff := &whole.Coprocessor, uint64(whole.Raftstore.RegionSplitCheckDiff)
+	size, keys := c.Parts()
 	if diff == 0 {
-		diff = uint64(c.RegionSplitSize) / 16
+		diff = uint64(size) / 16
 	}
 	return machine.SplitLimits{
-		MaxSize: uint64(c.RegionMaxSize), SplitSize: uint64(c.RegionSplitSize), MaxKeys: c.RegionMaxKeys,
-		SplitKeys: c.RegionSplitKeys,
+		MaxSize: uint64(c.RegionMaxSize), SplitSize: uint64(size), MaxKeys: c.RegionMaxKeys,
+		SplitKeys: keys,
 		Diff:      diff, Batch: c.BatchSplitLimit, CheckTicks: ticks,
 	}
 }

@@ -37,7 +37,9 @@ func (d *Disk) measure(t machine.MeasureRegion, pace snapfile.Pace) (found machi
 	if t.Half {
 		found.Size, found.Count, found.Keys = scan.middle(t.Region)
 	} else {
-		found.Size, found.Count, found.Keys = scan.parts(t.Region, &t.Limits)
+		all, counted, at := scan.parts(t.Region, &t.Limits)
+		found.Size, found.Count, found.Keys = all.bytes, all.keys, at
+		found.ExemptSize, found.ExemptCount = all.bytes-counted.bytes, all.keys-counted.keys
 	}
 	found.Failed = scan.refused
 	return found, scan.close()
@@ -80,6 +82,9 @@ type regionScan struct {
 	pace    snapfile.Pace
 	unpaid  int
 	refused bool
+	// lastKey is the previous key of each column family without its timestamp, and old counts old versions.
+	lastKey [len(engine.DataCFs)][]byte
+	old     [len(engine.DataCFs)]int
 }
 
 func newRegionScan(snap engine.Snapshot, r *metapb.Region) (*regionScan, error) {
@@ -139,9 +144,26 @@ func (s *regionScan) close() (err error) {
 	return err
 }
 
+// counts reports whether the present pair counts towards a split. Only every second old version does. A small
+// set of busy keys would otherwise be split for versions that gc deletes minutes later, and a transaction
+// across two regions costs much more than within one. But snapshots carry old versions too, so they cannot be
+// free.
+func (s *regionScan) counts() bool {
+	key := keys.SplitKey(s.key())
+	if len(key) == len(s.key()) {
+		return true
+	}
+	if !bytes.Equal(key, s.lastKey[s.at]) {
+		s.lastKey[s.at] = append(s.lastKey[s.at][:0], key...)
+		return true
+	}
+	s.old[s.at]++
+	return s.old[s.at]%2 == 0
+}
+
 // parts divides the region into parts of the configured size, and returns no keys if the region is not too
 // large. A small last part stays with the one before it.
-func (s *regionScan) parts(r *metapb.Region, l *machine.SplitLimits) (size, count uint64, at [][]byte) {
+func (s *regionScan) parts(r *metapb.Region, l *machine.SplitLimits) (all, counted regionSize, at [][]byte) {
 	var part, partKeys uint64
 	start := r.StartKey
 	for ; s.more(); s.next() {
@@ -156,16 +178,19 @@ func (s *regionScan) parts(r *metapb.Region, l *machine.SplitLimits) (size, coun
 			}
 		}
 		n := s.size()
-		size, part = size+n, part+n
-		count, partKeys = count+1, partKeys+1
+		all = regionSize{all.bytes + n, all.keys + 1}
+		if counts := s.counts(); counts {
+			counted = regionSize{counted.bytes + n, counted.keys + 1}
+			part, partKeys = part+n, partKeys+1
+		}
 	}
-	if size < l.MaxSize && count < l.MaxKeys {
-		return size, count, nil
+	if counted.bytes < l.MaxSize && counted.keys < l.MaxKeys {
+		return all, counted, nil
 	}
 	if n := len(at); n > 1 && !s.more() && part < l.MaxSize-l.SplitSize && partKeys < max(1, l.MaxKeys-l.SplitKeys) {
 		at = at[:n-1]
 	}
-	return size, count, at
+	return all, counted, at
 }
 
 // middle finds a key with about half of the region's data before it, in one pass. It collects evenly spread

@@ -202,3 +202,17 @@ func TestCountsKeepTheirPace(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, mail.(machine.Measured).Failed)
 }
+
+func TestOldVersionsCountHalfTowardsASplit(t *testing.T) {
+	limits := machine.SplitLimits{MaxSize: 3000, SplitSize: 2000, MaxKeys: 1000, SplitKeys: 900, Batch: 3}
+	open := newDisk().open(t)
+	for versions := uint64(1); versions <= 11; versions++ {
+		for _, key := range numbered(0, 5) {
+			fill(t, open, engine.Write, keys.Version(keys.EncodeBytes(nil, key), versions))
+		}
+		found := measure(t, open, machine.MeasureRegion{Region: &metapb.Region{}, Limits: limits})
+		require.Equal(t, 500*versions, found.Size, "quotas and balancers get the whole size")
+		require.InDelta(t, 250*(versions-1), found.ExemptSize, 50)
+		require.Equal(t, versions == 11, len(found.Keys) > 0, versions)
+	}
+}

@@ -22,8 +22,10 @@ import (
 const (
 	// GCEvery is the interval at which AdvanceGC is called.
 	GCEvery = time.Second
-	// runEvery is the interval between two runs. A shorter GCConfig.LifeTime replaces it.
-	runEvery = 10 * time.Minute
+	// runEvery is the interval between two runs, and firstRunAfter the time before a term's first run. A shorter
+	// GCConfig.LifeTime replaces them. A scan steps over the keys that were deleted within the life time and
+	// this interval together.
+	runEvery, firstRunAfter = 3 * time.Minute, 10 * time.Minute
 	// leaveToClients is the time after a recovery of lost schedulers in which the scheduler begins no run by
 	// itself: clients must set their barriers again first, and it is unknown whether one of them runs gc.
 	leaveToClients = time.Hour

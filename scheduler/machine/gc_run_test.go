@@ -64,11 +64,11 @@ func TestTheStepsOfACollection(t *testing.T) {
 	d.save(t, m.EndGC(7, nil), nil)
 	require.Equal(t, [2]uint64{point, point}, points(t, d, m))
 	require.Equal(t, GCRun{
-		Step: api.Collected, Target: point, Point: point, Ended: 7, due: later(10 * time.Minute).Now,
+		Step: api.Collected, Target: point, Point: point, Ended: 7, due: later(8 * time.Minute).Now,
 	}, m.GCRun())
 
-	require.Equal(t, api.Collected, collect(later(9*time.Minute)))
-	at = later(10 * time.Minute)
+	require.Equal(t, api.Collected, collect(later(7*time.Minute)))
+	at = later(8 * time.Minute)
 	require.Equal(t, api.TellStores, collect(at))
 	hear(t, m, math.MaxUint64, at)
 	require.Equal(t, api.ResolveLocks, collect(at))

@@ -156,7 +156,7 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 	t.tokens, t.origin = l.tokens, l.origin
 	t.safe.calendar = calendar{at.Wall, at.Now}
 	t.collector = l.collector.client(t.safe.txn)
-	t.gcRun.due = at.Now.Add(max(min(runEvery, l.cfg.GC.LifeTime), l.collector.pause(at)))
+	t.gcRun.due = at.Now.Add(max(min(firstRunAfter, l.cfg.GC.LifeTime), l.collector.pause(at)))
 	if err := t.begin(&l.cfg, at.Now); err != nil {
 		l.Outdated = append(l.Outdated, err)
 	}

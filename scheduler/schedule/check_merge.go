@@ -10,8 +10,8 @@ import (
 )
 
 // maxMergedFactor limits the size of a merged region, as a multiple of the size that counts as small. It must
-// stay well below the size at which stores split (96 MiB and 960,000 keys, compared with 20 MiB and 200,000
-// keys). Otherwise regions would be merged and split repeatedly (P7).
+// stay well below the size at which stores split (256 MiB and 2,560,000 keys, compared with 20 MiB and
+// 200,000 keys). Otherwise regions would be merged and split repeatedly (P7).
 const maxMergedFactor = 4
 
 // busyTogether is the traffic per second above which two neighbours are not merged. It must stay well below

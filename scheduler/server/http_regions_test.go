@@ -30,7 +30,7 @@ func newZoo(t *testing.T) *rig {
 	r, beats := newStill(t)
 	r.report(beats, regionAt(2, "", "b", 3, 4, 1, 2, 3)) // 1 MiB, 100 keys
 	r.report(beats, regionAt(20, "b", "c", 3, 4, 1, 2), func(q *pdpb.RegionHeartbeatRequest) {
-		q.ApproximateSize, q.ApproximateKeys, q.BytesWritten = 200<<20, 5000, 10<<20
+		q.ApproximateSize, q.ApproximateKeys, q.BytesWritten = 400<<20, 5000, 10<<20
 	})
 	r.report(beats, regionAt(21, "c", "d", 5, 4, 1, 2, 3, 4), func(q *pdpb.RegionHeartbeatRequest) {
 		q.ApproximateSize, q.ApproximateKeys, q.BytesRead = 50<<20, 9000, 20<<20
@@ -43,7 +43,7 @@ func newZoo(t *testing.T) *rig {
 		q.PendingPeers = []*metapb.Peer{q.Region.Peers[2]}
 	})
 	r.report(beats, regionAt(23, "f", "m", 3, 4, 3, 2, 1), func(q *pdpb.RegionHeartbeatRequest) { // after a hole
-		q.ApproximateSize, q.ApproximateKeys = 60<<20, 1_500_000
+		q.ApproximateSize, q.ApproximateKeys = 60<<20, 4_000_000
 	})
 	r.eventually(23, func(g *pdpb.GetRegionResponse) bool { return g.GetLeader() != nil })
 	r.does("DELETE", "/store/4", "", "The store is set as Offline.")

@@ -17,8 +17,8 @@ const Mebibyte = 1 << 20
 
 const (
 	// largestSize and largestKeys are the default limits above which stores split a region.
-	largestSize = 144 * Mebibyte
-	largestKeys = 1_440_000
+	largestSize = 384 * Mebibyte
+	largestKeys = 3_840_000
 	// emptySize is the maximum size of a region that counts as empty.
 	emptySize = Mebibyte
 	// reportBy is the time in which every leader reports its regions to a new term.

@@ -112,7 +112,9 @@ type (
 		Task        MeasureRegion
 		Failed      bool
 		Size, Count uint64
-		Keys        [][]byte
+		// ExemptSize and ExemptCount are the part that does not count towards a split.
+		ExemptSize, ExemptCount uint64
+		Keys                    [][]byte
 	}
 	// CountExactly means that clients wait for the region to shrink, because its keyspace is full.
 	CountExactly struct{ RegionID uint64 }

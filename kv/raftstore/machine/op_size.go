@@ -35,6 +35,8 @@ type sizeWatch struct {
 	// the first estimate.
 	measured        sizes
 	known, hasCount bool
+	// exempt is the part of measured that does not count towards a split: half of the old versions.
+	exempt sizes
 	// replacing is the part of the written data, in 1/whole, that replaced other data between the last two
 	// counts.
 	replacing sizes
@@ -150,8 +152,9 @@ func (w *sizeWatch) urgent(l *SplitLimits) bool {
 		return false
 	}
 	now, most := w.now(), w.atMost()
-	return !w.known || now.bytes >= l.MaxSize || now.keys >= l.MaxKeys ||
-		most.bytes >= l.MaxSize+l.SplitSize/2 || most.keys >= l.MaxKeys+l.SplitKeys/2 ||
+	limit := sizes{l.MaxSize + w.exempt.bytes, l.MaxKeys + w.exempt.keys}
+	return !w.known || now.bytes >= limit.bytes || now.keys >= limit.keys ||
+		most.bytes >= limit.bytes+l.SplitSize/2 || most.keys >= limit.keys+l.SplitKeys/2 ||
 		now.bytes > 2*w.measured.bytes || now.keys > 2*w.measured.keys
 }
 
@@ -242,7 +245,7 @@ func (m *RaftMachine) handleMeasured(mail Measured) {
 	if after := w.now().bytes; deleted && after < before {
 		m.noteShrinking(p, before-after)
 	}
-	w.keys = mail.Keys
+	w.keys, w.exempt = mail.Keys, sizes{mail.ExemptSize, mail.ExemptCount}
 	w.due = w.due && !mail.Task.Exact
 	if reported := p.leading.reportedSize; w.now().differ(reported) || w.exact && w.now() != reported {
 		p.leading.reportNow = true
