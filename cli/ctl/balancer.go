@@ -27,6 +27,7 @@ func balancerMeanings() map[string]string {
 		api.HotRegion:     "spreads what is read and written much",
 		api.EvictLeader:   "lets a store lead nothing; needs STORE",
 		api.GrantLeader:   "lets a store lead all that it can; needs STORE",
+		api.GatherLeader:  "keeps leaders together until their store is short of CPU",
 		api.EvictSlow:     "lets a store that became slow lead nothing",
 		api.ShuffleLeader: "moves leaders at random, for tests",
 		api.ShuffleRegion: "moves peers at random, for tests",

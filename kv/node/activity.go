@@ -1,7 +1,10 @@
 package node
 
 import (
+	"cmp"
 	"os"
+	"runtime"
+	"sync"
 	"time"
 
 	"github.com/shirou/gopsutil/v4/process"
@@ -33,4 +36,27 @@ func processUsage() (cpu time.Duration, memory uint64) {
 		memory = m.RSS
 	}
 	return cpu, memory
+}
+
+// cpuMeter measures the process's share of its cores, over at least cpuWindow: a single compaction must not
+// make a store seem short of CPU.
+type cpuMeter struct {
+	mu    sync.Mutex
+	since time.Time
+	used  time.Duration
+	last  uint64
+}
+
+const cpuWindow = 15 * time.Second
+
+// percent returns the share in the last complete window. 0 cores means GOMAXPROCS.
+func (m *cpuMeter) percent(cores int) uint64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if window := time.Since(m.since); window >= cpuWindow {
+		used, _ := processUsage()
+		m.last = uint64(100*max(0, used-m.used)/window) / uint64(cmp.Or(cores, runtime.GOMAXPROCS(0)))
+		m.since, m.used = time.Now(), used
+	}
+	return m.last
 }

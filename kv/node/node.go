@@ -82,6 +82,7 @@ type Node struct {
 	status    *statusServer
 	memory    *memoryGuard
 	traffic   *traffic.Recorder
+	cpu       cpuMeter
 	feeds     *cdc.Feeds
 	store     *raftstore.Store
 	transport *transport.Transport

@@ -83,6 +83,7 @@ func (n *Node) dial(addr string) (*grpc.ClientConn, error) {
 // stats adds the disk's and the traffic's figures to a store heartbeat.
 func (n *Node) stats(s *pdpb.StoreStats) {
 	n.space.addStats(s)
+	s.CpuUsages = []*pdpb.RecordPair{{Key: "all cores", Value: n.cpu.percent(n.cores)}}
 	f := n.traffic.TakeStore()
 	s.BytesRead, s.KeysRead, s.BytesWritten, s.KeysWritten, s.Interval = f.Read.Bytes, f.Read.Keys, f.Written.Bytes,
 		f.Written.Keys, interval(f)

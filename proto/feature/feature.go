@@ -97,15 +97,15 @@ var (
 	// gateway would delete the rows of leases.
 	Leases = Feature{Name: "leases", Level: 8, Closing: true}
 
-	// PrefixFilters: the Bloom filter of a table covers a key without its timestamp.
-	PrefixFilters = Feature{Name: "Bloom filters for transactions", Level: 8, Closing: true}
+	// GatheredLeaders: the scheduler may save the balancer gather-leader, which an earlier one cannot load.
+	GatheredLeaders = Feature{Name: "leaders that stay together", Level: 8, Closing: true}
 )
 
 // All lists the features since release 0.1.0, by level.
 func All() []Feature {
 	return []Feature{
 		DataLevel, StoreMessages, Transactions, BulkLoad, Segments, Healing, SeparateValues, Keyspaces, Access,
-		Safeguards, Encryption, Leases, PrefixFilters,
+		Safeguards, Encryption, Leases, GatheredLeaders,
 	}
 }
 

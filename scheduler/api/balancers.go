@@ -14,6 +14,9 @@ const (
 	ShuffleRegion = "shuffle-region-scheduler"
 )
 
+// GatherLeader is a balancer that PD does not have.
+const GatherLeader = "gather-leader-scheduler"
+
 // DefaultBalancers returns the balancers that run by default.
 func DefaultBalancers() []string {
 	return []string{BalanceLeader, BalanceRegion, HotRegion, EvictSlow}
@@ -23,7 +26,7 @@ func DefaultBalancers() []string {
 func Balancers() []string {
 	return []string{
 		BalanceLeader, BalanceRegion, HotRegion, EvictLeader, GrantLeader, EvictSlow, ShuffleLeader,
-		ShuffleRegion,
+		ShuffleRegion, GatherLeader,
 	}
 }
 

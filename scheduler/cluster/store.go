@@ -54,6 +54,8 @@ type StoreStats struct {
 	IsStopping bool
 	// SlowScore goes from 1 for a healthy store to 100 for a very slow one; 0 if the store does not report it.
 	SlowScore uint64
+	// CPU is the percentage of its cores that the store uses; 0 if it does not report it.
+	CPU uint64
 	// Read and Write are the store's own counts of its traffic.
 	Read, Write Rate
 }

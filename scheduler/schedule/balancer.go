@@ -44,7 +44,8 @@ func (s BalancerConfig) Check() error {
 		return errors.Errorf("batch is %d; it must lie between 1 and %d", s.Batch, MaxBatch)
 	}
 	switch s.Name {
-	case api.BalanceLeader, api.BalanceRegion, api.HotRegion, api.EvictSlow, api.ShuffleLeader, api.ShuffleRegion:
+	case api.BalanceLeader, api.BalanceRegion, api.HotRegion, api.EvictSlow, api.ShuffleLeader, api.ShuffleRegion,
+		api.GatherLeader:
 		return nil
 	case api.EvictLeader, api.GrantLeader:
 		if len(s.Stores) == 0 && !s.Removed {
@@ -137,6 +138,8 @@ func newBalancer(name string) balancer {
 		return evictLeader{}
 	case api.GrantLeader:
 		return grantLeader{}
+	case api.GatherLeader:
+		return &gatherLeader{}
 	case api.EvictSlow:
 		return &evictSlow{}
 	case api.ShuffleLeader:

@@ -47,6 +47,10 @@ func (balanceLeader) schedule(j *job) {
 			j.evict(s.ID(), "balance-leader")
 		}
 	}
+	if j.gathers(j.now) {
+		j.idle("gather-leader keeps the leaders together")
+		return
+	}
 	for range room {
 		if !j.balanceOneLeader() {
 			return

@@ -114,7 +114,7 @@ func gain(from, to, rate int64) int64 {
 
 func (j *job) coolReads() {
 	from, hot := j.hottestStore(j.readFlow, ReadSource, ReadEven)
-	if !hot {
+	if !hot || j.gathers(j.now) {
 		return
 	}
 	var region *cluster.Region

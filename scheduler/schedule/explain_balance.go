@@ -85,7 +85,7 @@ func (c *Coordinator) kindCounts() (list []api.KindCount) {
 // difference.
 func (c *Coordinator) leaderGap(now time.Time) ([]api.Finding, bool) {
 	stores := ranked(c.alive(), func(s *cluster.Store) float64 { return c.leaderScore(s, 0) })
-	if len(stores) < 2 {
+	if len(stores) < 2 || c.gathers(now) {
 		return nil, true
 	}
 	from, to := stores[0], stores[len(stores)-1]
@@ -212,6 +212,9 @@ func (c *Coordinator) schedulerFindings(now time.Time, leadersEven, regionsEven 
 				}
 				list = append(list, f)
 			}
+		case api.GatherLeader:
+			list = append(list, api.Finding{Level: api.Note, Text: fmt.Sprintf(
+				"Leaders stay together unless a store is short of CPU (%s)", api.GatherLeader)})
 		case api.GrantLeader:
 			list = append(list, api.Finding{Level: api.Note, Text: fmt.Sprintf("Stores %v are to lead all that they can (%s)",
 				w.cfg.Stores, api.GrantLeader)})

@@ -20,6 +20,9 @@ func (c *Coordinator) CheckLoadSplit(meta *metapb.Region, now time.Time) error {
 	if rate == 0 {
 		return errors.Errorf("region %d has not reported its load yet", r.ID())
 	}
+	if c.gathers(now) {
+		return errors.New("gather-leader keeps the leaders together, because no store is short of CPU")
+	}
 	room := false
 	for _, s := range c.alive() {
 		if s.ID() == r.LeaderStore() || c.mayLead(s, now) != Open {

@@ -87,9 +87,18 @@ func Stats(s *pdpb.StoreStats) cluster.StoreStats {
 		SendingSnapshots: s.SendingSnapCount, ReceivingSnapshots: s.ReceivingSnapCount,
 		ApplyingSnapshots: s.ApplyingSnapCount,
 		IsBusy:            s.IsBusy, SlowScore: s.SlowScore, IsStopping: s.IsStopping,
+		CPU:   cpuShare(s.CpuUsages),
 		Read:  rate(s.BytesRead, s.KeysRead, s.Interval),
 		Write: rate(s.BytesWritten, s.KeysWritten, s.Interval),
 	}
+}
+
+// cpuShare returns the only figure that Shoal's stores report: the percentage of all their cores.
+func cpuShare(usages []*pdpb.RecordPair) uint64 {
+	if len(usages) != 1 {
+		return 0
+	}
+	return usages[0].GetValue()
 }
 
 func rate(bytes, keys uint64, over *pdpb.TimeInterval) cluster.Rate {
@@ -106,7 +115,7 @@ func StoreStats(s cluster.StoreStats) *pdpb.StoreStats {
 		Capacity: s.Capacity, Available: s.Available, UsedSize: s.UsedSize,
 		RegionCount: s.RegionCount, StartTime: s.StartTime,
 		SendingSnapCount: s.SendingSnapshots, ReceivingSnapCount: s.ReceivingSnapshots,
-		ApplyingSnapCount: s.ApplyingSnapshots,
-		IsBusy:            s.IsBusy, SlowScore: s.SlowScore, IsStopping: s.IsStopping,
+		ApplyingSnapCount: s.ApplyingSnapshots, CpuUsages: []*pdpb.RecordPair{{Value: s.CPU}},
+		IsBusy: s.IsBusy, SlowScore: s.SlowScore, IsStopping: s.IsStopping,
 	}
 }
