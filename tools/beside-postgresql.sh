@@ -5,7 +5,8 @@
 #   --seconds N      measured time of a run (default 10)
 #   --warmup N       seconds before that, on the same connections, which are not measured (default 2)
 #   --clients N      concurrent clients (default 64)
-#   --accounts N     only the plain bank, with so many accounts instead of 10,000, and 1 GiB of memory for each store
+#   --accounts N     only the plain bank and scans, with so many accounts instead of 10,000, and 1 GiB of memory for each store
+#   --only PATTERN   only the rows whose names match this regular expression
 #   --baseline FILE  another build of shoal, which takes part too
 #   --shoal FILE     the build to measure (default bin/shoal)
 #   --port N         the first of PostgreSQL's three ports; Shoal's ports have the offsets N, N+100 and N+200
@@ -14,10 +15,10 @@
 # which one must answer. Its clients lock the rows that they read, and compute the new values from them, as Shoal's do.
 # It needs PostgreSQL's programs, which it finds with pg_config. As root it runs them as the user postgres.
 set -euo pipefail
-turns=7 seconds=10 warmup=2 clients=64 accounts='' baseline='' shoal=bin/shoal port=14500
+turns=7 seconds=10 warmup=2 clients=64 accounts='' only=. baseline='' shoal=bin/shoal port=14500
 while [ $# -gt 0 ]; do
 	case $1 in
-	--turns | --seconds | --warmup | --clients | --accounts | --baseline | --shoal | --port) declare "${1#--}=${2:?$1 needs a value}" ;;
+	--turns | --seconds | --warmup | --clients | --accounts | --only | --baseline | --shoal | --port) declare "${1#--}=${2:?$1 needs a value}" ;;
 	*) sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2 ;;
 	esac
 	shift 2
@@ -89,6 +90,10 @@ SELECT max(amount) FILTER (WHERE id = :a) AS va, max(amount) FILTER (WHERE id = 
 UPDATE accounts SET amount = CASE WHEN id = :a THEN :va::bigint ELSE :vb::bigint END WHERE id IN (:a, :b);
 COMMIT;
 END
+cat >scan.sql <<'END'
+\set k random(1, :accounts)
+SELECT * FROM accounts WHERE id >= :k ORDER BY id LIMIT 10;
+END
 cat >hot.sql <<'END'
 \set k random(1, 10)
 BEGIN;
@@ -144,6 +149,7 @@ ticks() {
 connected() { [ "$(sql "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'")" -ge "$clients" ]; }
 run_postgres() { # workload, script
 	local pgbench from to used n
+	[[ $1 =~ $only ]] || return 0
 	rm -f latency.*
 	pg pgbench -n -M prepared -c "$clients" -j 2 -T $((warmup + seconds + 4)) -f "$2" -D "accounts=$accounts" \
 		-l --log-prefix latency -h 127.0.0.1 -p "$port" postgres >out 2>&1 &
@@ -162,6 +168,7 @@ run_postgres() { # workload, script
 		"$((used * 1000000 / $(getconf CLK_TCK) / n))" | tee -a runs >&2
 }
 run_shoal() { # workload, systems, flags
+	[[ $1 =~ $only ]] || return 0
 	for system in $2; do
 		[ -n "${pd[$system]:-}" ] || continue
 		"$shoal" bench txn --pd "${pd[$system]}" -q -o json --clients "$clients" --duration "${seconds}s" --warmup "${warmup}s" \
@@ -179,9 +186,11 @@ for turn in $(seq "$turns"); do
 	[ $((turn % 2)) = 1 ] || both='baseline Shoal'
 	run_postgres bank bank.sql
 	run_shoal bank "$both" "${bank[@]}"
+	[ -n "$large" ] || run_shoal 'bank, one phase' "$both" "${bank[@]}" --async-commit --one-pc
+	[ -n "$large" ] || run_shoal 'bank, pessimistic' "$both in-memory" "${bank[@]}" --pessimistic
+	run_postgres 'scan of ten accounts' scan.sql
+	run_shoal 'scan of ten accounts' "$both" "${bank[@]}" --workload scan
 	[ -z "$large" ] || continue
-	run_shoal 'bank, one phase' "$both" "${bank[@]}" --async-commit --one-pc
-	run_shoal 'bank, pessimistic' "$both in-memory" "${bank[@]}" --pessimistic
 	run_postgres 'ten keys' hot.sql
 	run_shoal 'ten keys, pessimistic' "$both" "${hot[@]}" --pessimistic
 	run_shoal 'ten keys, fair, one phase' 'Shoal in-memory' "${hot[@]}" --pessimistic --fair --async-commit --one-pc

@@ -8,6 +8,7 @@
 #   large          10,000,000 keys of 1 KiB with 2 GiB of memory for each store; an hour, and 20 GB of disk
 #   soak           twelve runs of five minutes, which show whether a cluster slows down; needs FLAGS="--rate N"
 #   aging          fifteen runs of the bank of one minute each, which show the cost of old versions and of gc
+#   scale          this build beside an earlier one, on large and old data; without FLAGS, it lists its parts
 #   postgresql     transactions beside PostgreSQL, on 10,000 keys and on ten; FLAGS=--help lists its flags
 #   pieces         the Go benchmarks of each step of a request, for benchstat; FLAGS="-bench Router" selects some
 #   logstore       the raft log in segments beside the one in an engine
@@ -24,22 +25,22 @@ name=${1:-}
 shift || true
 page=docs/reference/benchmarks.md
 
-compare() { bin/shoal bench compare --turns 3 "$@"; }
+compare() { bin/shoal bench compare --turns 5 --rounds 1 --duration 10s --warmup 2s "$@"; }
 # other builds a program that has a module of its own.
 other() { (cd "tools/bench/$1" && GOFLAGS='' GOWORK=off go build -buildvcs=false -trimpath -o "../../../bin/$1" .); }
 
-case $name in compare | loads | growth | encryption | large | soak | aging | http | postgresql) make -s build ;; esac
+case $name in compare | loads | growth | encryption | large | soak | aging | scale | http | postgresql) make -s build ;; esac
 case $name in
 compare)
 	other dragonboat
-	compare --rounds 1 --duration 2s -o json --peers shoal,etcd,dragonboat=bin/dragonboat "$@" >bin/raw.json
-	compare --rounds 1 --duration 2s -o json --workload txn "$@" >bin/txn.json
+	compare -o json --peers shoal,etcd,dragonboat=bin/dragonboat "$@" >bin/raw.json
+	compare -o json --workload txn "$@" >bin/txn.json
 	go run ./tools/bench/benchpage $page docs/reference/benchmarks.svg bin/raw.json bin/txn.json
 	;;
 loads)
 	for load in "--keys 1000000" "--value-size 1024" "--value-size 16384 --keys 20000" "--regions 48"; do
 		# shellcheck disable=SC2086 # a load is several arguments
-		compare --clients 64 --rounds 2 --duration 4s -o json $load "$@"
+		compare --clients 64 -o json $load "$@"
 	done >bin/loads.json
 	go run ./tools/bench/benchpage -loads $page bin/loads.json
 	;;
@@ -47,7 +48,7 @@ growth)
 	for point in "--clients 256,1,4,16,64,1024" "--clients 256 "{--value-size={1024,16384},--regions={8,48,500}} \
 		"--clients 256 --keys="{10000,1000000}; do
 		# shellcheck disable=SC2086 # a point is several arguments
-		compare --peers shoal --rounds 1 -o json $point "$@"
+		compare --peers shoal -o json $point "$@"
 	done >bin/growth.json
 	go run ./tools/bench/benchpage -growth $page bin/growth.json
 	;;
@@ -70,6 +71,7 @@ aging)
 	BENCH=$(for n in $(seq 15); do echo "txn --quiet --seed $n --duration 1m $([ "$n" = 1 ] || echo --loaded) $*;"; done) \
 		tools/bench.sh
 	;;
+scale) tools/bench/scale.sh "$@" ;;
 postgresql) tools/beside-postgresql.sh "$@" ;;
 pieces)
 	go test -run '^$' -bench . -skip DestroyedRegions -benchmem -benchtime 200ms -count 6 "$@" ./raft ./rpc ./kv/keys \

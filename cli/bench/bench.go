@@ -77,9 +77,14 @@ func (o *Options) validate() error {
 
 // kvClient is the part of the client library that a run of raw keys needs.
 type kvClient interface {
+	recordClient
+	BatchGet(ctx context.Context, keys [][]byte, options ...rawkv.RawOption) ([][]byte, error)
+}
+
+// recordClient is what YCSB needs.
+type recordClient interface {
 	Get(ctx context.Context, key []byte, options ...rawkv.RawOption) ([]byte, error)
 	Put(ctx context.Context, key, value []byte, options ...rawkv.RawOption) error
-	BatchGet(ctx context.Context, keys [][]byte, options ...rawkv.RawOption) ([][]byte, error)
 	BatchPut(ctx context.Context, keys, values [][]byte, options ...rawkv.RawOption) error
 	Scan(ctx context.Context, start, end []byte, limit int, options ...rawkv.RawOption) (keys, values [][]byte, err error)
 }

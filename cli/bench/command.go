@@ -80,10 +80,16 @@ func txnCommand() *cobra.Command {
 		Short: "Measure transactions",
 		Long: `Measure transactions of one kind, on keys that are all equally likely:
 
-  read    gets a key
-  insert  adds a new key
-  rmw     reads a key, and writes it with one more in it
-  bank    moves money between two accounts
+  read     gets a key
+  insert   adds a new key
+  rmw      reads a key, and writes it with one more in it
+  bank     moves money between two accounts
+  absent   gets a key that the load has written and then deleted
+  scan     reads --rows keys in their order
+  reverse  reads --rows keys backward
+  queue    appends a key to the client's own queue, scans its first --rows keys, and deletes the first key
+
+The last four show what old data costs. Run one of them, then "shoal ctl gc run --keep 1s", and then the same with --loaded.
 
 A transaction that another one has aborted begins again, as a program would. Its latency covers all tries, and the aborts are
 counted by reason. A commit whose outcome is unknown is the error "undetermined".
@@ -97,6 +103,7 @@ Transactions need a cluster without raw keys.` + loops,
   shoal bench txn --workload rmw --keys 10 --pessimistic     # waiting instead of conflicts
   shoal bench txn --workload rmw --keys 10 --pessimistic --fair --one-pc
   shoal bench txn --workload insert --async-commit --one-pc
+  shoal bench txn --workload reverse --rows 100 --overwrites 5
   shoal bench txn --workload read --clients 256 -o json`,
 		Args: cobra.NoArgs,
 	}
@@ -104,7 +111,9 @@ Transactions need a cluster without raw keys.` + loops,
 	f.SortFlags = false
 	out := outputFlags(f)
 	commonFlags(f, &o.Options, "bench/")
-	f.StringVar((*string)(&o.Workload), "workload", string(Bank), "what transactions `do`: read, insert, rmw or bank")
+	f.StringVar((*string)(&o.Workload), "workload", string(Bank), "what transactions `do`: read, insert, rmw, bank, absent, scan, reverse or queue")
+	f.IntVar(&o.Rows, "rows", 10, "`number` of keys that a scan reads")
+	f.IntVar(&o.Overwrites, "overwrites", 0, "how `often` the load writes each key again, which leaves old versions")
 	f.IntVar(&o.ValueSize, "value-size", 128, "`bytes` of a value")
 	f.IntVar(&o.Keys, "keys", 10_000, "`number` of keys, chosen at random; insert makes new ones")
 	f.BoolVar(&o.Loaded, "loaded", false, "an earlier run has written the keys")

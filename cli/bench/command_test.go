@@ -40,7 +40,7 @@ func TestTheCommandThatDoesItAgain(t *testing.T) {
 	require.Contains(t, line, " --workload read")
 	cmd, args = parsed(t, "txn", "--one-pc")
 	line = again(cmd, args)
-	require.Contains(t, line, "--workload bank --value-size 128 --keys 10000 --one-pc")
+	require.Contains(t, line, "--workload bank --rows 10 --overwrites 0 --value-size 128 --keys 10000 --one-pc")
 }
 
 func TestBadCommandsAreNamed(t *testing.T) {

@@ -69,8 +69,10 @@ const (
 
 func (o *Compare) validate() error {
 	switch {
-	case o.Workload != RawKeys && o.Workload != TwoKeys && !o.countsAmounts():
-		return errors.Errorf("--workload is %q; it must be raw, txn, bank or rmw", string(o.Workload))
+	case !o.raw() && o.Workload != TwoKeys && o.Workload != OldData && !o.countsAmounts():
+		return errors.Errorf("--workload is %q; it must be raw, txn, old, ycsb, bank or rmw", string(o.Workload))
+	case o.Workload == CoreYCSB && o.Regions != 1:
+		return errors.New("--regions cannot be used with --workload ycsb")
 	case !o.countsAmounts() && o.TxnMode != TxnMode{}:
 		return errors.New("--pessimistic, --fair, --async-commit and --one-pc need --workload bank or rmw")
 	case o.countsAmounts() && !slices.Equal(o.Peers, []string{peerShoal}):
@@ -102,6 +104,9 @@ func (o *Compare) validate() error {
 	}
 	return o.checkFiles()
 }
+
+// raw reports whether Shoal serves the workload with raw keys.
+func (o *Compare) raw() bool { return o.Workload == RawKeys || o.Workload == CoreYCSB }
 
 // countsAmounts reports whether the workload is one of `shoal bench txn`.
 func (o *Compare) countsAmounts() bool { return o.Workload == Bank || o.Workload == ReadModifyWrite }
@@ -143,6 +148,10 @@ func (o *Compare) operations() []string {
 	switch {
 	case o.countsAmounts():
 		return []string{string(o.Workload)}
+	case o.Workload == CoreYCSB:
+		return []string{"a", "b", "c", "e"}
+	case o.Workload == OldData:
+		return []string{opAbsent, opScan}
 	case o.Workload == TwoKeys:
 		return []string{opTxn, opGet}
 	}
@@ -264,17 +273,35 @@ func sizeOfFiles(dir string) (size int64) {
 	return size
 }
 
-// load writes every key once.
+// load writes the keys that the workload expects.
 func (c *comparison) load(ctx context.Context, cluster peerCluster) error {
-	if c.countsAmounts() {
+	switch {
+	case c.countsAmounts():
 		return nil // each of its runs writes the keys first
+	case c.Workload == CoreYCSB:
+		return c.ycsb(cluster, "a", Options{Clients: batchClients}).load(ctx)
+	case c.Workload != OldData:
+		return writeFirst(ctx, cluster, c.Keys, c.ValueSize)
 	}
-	size := batches{items: c.Keys, bytes: c.ValueSize, clients: batchClients}
+	for range oldVersions {
+		if err := writeFirst(ctx, cluster, c.Keys, c.ValueSize); err != nil {
+			return err
+		}
+	}
+	return writeFirst(ctx, cluster, c.Keys/2, 0)
+}
+
+// writeFirst writes the first count keys. With a valueSize of 0, it deletes them.
+func writeFirst(ctx context.Context, cluster peerCluster, count, valueSize int) error {
+	size := batches{items: count, bytes: max(1, valueSize), clients: batchClients}
 	return inBatches(ctx, size, func(ctx context.Context, first, end int) error {
 		var keys, values [][]byte
 		for n := first; n < end; n++ {
-			value := make([]byte, c.ValueSize)
-			stamp(value, n, 0)
+			var value []byte
+			if valueSize > 0 {
+				value = make([]byte, valueSize)
+				stamp(value, n, 0)
+			}
 			keys, values = append(keys, comparedKey(n)), append(values, value)
 		}
 		return cluster.write(ctx, keys, values)
@@ -293,9 +320,12 @@ func (c *comparison) measure(ctx context.Context, cluster peerCluster, operation
 	o := Options{Clients: clients, Warmup: c.Warmup, Duration: c.Duration, Seed: c.Seed + uint64(len(c.samples))}
 	var r *Result
 	var err error
-	if c.countsAmounts() {
+	switch {
+	case c.countsAmounts():
 		r, err = runTxn(ctx, *c.txn(o), cluster.(*shoalTxn).txn, cluster.servers())
-	} else {
+	case c.Workload == CoreYCSB:
+		r = drive(ctx, o, c.ycsb(cluster, operation, o), cluster.servers())
+	default:
 		r = drive(ctx, o, &comparedLoad{c, cluster, operation, limited}, cluster.servers())
 	}
 	switch {
@@ -365,6 +395,9 @@ func (c *comparedClient) draw(n uint64) int {
 }
 
 func (c *comparedClient) do(context.Context) error {
+	if c.Workload == OldData {
+		return c.readOld()
+	}
 	if c.operation != opGet {
 		for i, number := range c.numbers {
 			stamp(c.values[i], number, 0)

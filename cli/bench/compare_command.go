@@ -22,6 +22,8 @@ for some rounds:
 
   raw        puts, then linearizable gets of single keys
   txn        transactions that write two keys, then linearizable gets
+  old        gets of deleted keys, then scans of ten keys that have three versions each; in transactions
+  ycsb       YCSB's workloads A, B, C and E, on raw keys
   bank, rmw  the workloads of "shoal bench txn", with its flags; only for Shoal and its --baseline
 
 Both stores sync their logs before they acknowledge a write. Shoal's processes are three stores and a scheduler with the default
@@ -44,7 +46,7 @@ Ctrl-C ends the run early and prints the result so far. Processes and data of th
 	f := cmd.Flags()
 	f.SortFlags = false
 	out := outputFlags(f)
-	f.StringVar((*string)(&o.Workload), "workload", string(RawKeys), "what clients `do`: raw, txn, bank or rmw")
+	f.StringVar((*string)(&o.Workload), "workload", string(RawKeys), "what clients `do`: raw, txn, old, ycsb, bank or rmw")
 	modeFlags(f, &o.TxnMode)
 	f.StringVar(&peers, "peers", "shoal,etcd",
 		"`stores` to compare: shoal, encrypted, etcd or NAME=COMMAND, separated by commas")

@@ -50,6 +50,14 @@ func (m *memory) read(_ context.Context, key []byte) ([]byte, error) {
 	return m.data[string(key)], m.fail
 }
 
+func (m *memory) scan(ctx context.Context, start, _ []byte, _ int) (keys, values [][]byte, err error) {
+	value, err := m.read(ctx, start)
+	if value == nil {
+		return nil, nil, err
+	}
+	return [][]byte{start}, [][]byte{value}, err
+}
+
 func (m *memory) servers() *servers { return &servers{} }
 func (m *memory) close()            { m.closed = true }
 
@@ -173,23 +181,23 @@ put  clients                ops/s    least     most  ratio  decay   p50 ms   p99
 
 func TestBadComparisonsAreRefusedAtOnce(t *testing.T) {
 	for want, args := range map[string][]string{
-		`--clients is "1,x"; it must be numbers separated by commas`:   {"--clients", "1,x"},
-		"--clients has 20000; each number must be between 1 and 10000": {"--clients", "1,20000"},
-		"--turns is 0; it must be between 1 and 1000":                  {"--turns", "0"},
-		"--rounds is -1; it must be between 1 and 1000":                {"--rounds", "-1"},
-		"--duration is 0s; it must be more than nothing":               {"--duration", "0"},
-		"--warmup is -1s; it must not be negative":                     {"--warmup", "-1s"},
-		"--value-size is 8; it must be between 16 and 1048576":         {"--value-size", "8"},
-		"--keys is 1; it must be between 2 and 100000000":              {"--keys", "1"},
-		"--regions is 51; it must be between 1 and 50":                 {"--keys", "50", "--regions", "51"},
-		`--workload is "write"; it must be raw, txn, bank or rmw`:      {"--workload", "write"},
-		"--one-pc need --workload bank or rmw":                         {"--pessimistic"},
-		"--workload bank needs --peers shoal":                          {"--workload", "bank", "--peers", "shoal,etcd"},
-		"--fair needs --pessimistic":                                   {"--workload", "rmw", "--fair"},
-		`--peers has "redis"; each must be shoal, encrypted, etcd or`:  {"--peers", "redis"},
-		`--peers has "x="; each must be shoal, encrypted, etcd or`:     {"--peers", "x="},
-		`--peers has two stores with the name "etcd"`:                  {"--peers", "etcd,etcd"},
-		"--dir: stat /nowhere: no such file or directory":              {"--dir", "/nowhere"},
+		`--clients is "1,x"; it must be numbers separated by commas`:         {"--clients", "1,x"},
+		"--clients has 20000; each number must be between 1 and 10000":       {"--clients", "1,20000"},
+		"--turns is 0; it must be between 1 and 1000":                        {"--turns", "0"},
+		"--rounds is -1; it must be between 1 and 1000":                      {"--rounds", "-1"},
+		"--duration is 0s; it must be more than nothing":                     {"--duration", "0"},
+		"--warmup is -1s; it must not be negative":                           {"--warmup", "-1s"},
+		"--value-size is 8; it must be between 16 and 1048576":               {"--value-size", "8"},
+		"--keys is 1; it must be between 2 and 100000000":                    {"--keys", "1"},
+		"--regions is 51; it must be between 1 and 50":                       {"--keys", "50", "--regions", "51"},
+		`--workload is "write"; it must be raw, txn, old, ycsb, bank or rmw`: {"--workload", "write"},
+		"--one-pc need --workload bank or rmw":                               {"--pessimistic"},
+		"--workload bank needs --peers shoal":                                {"--workload", "bank", "--peers", "shoal,etcd"},
+		"--fair needs --pessimistic":                                         {"--workload", "rmw", "--fair"},
+		`--peers has "redis"; each must be shoal, encrypted, etcd or`:        {"--peers", "redis"},
+		`--peers has "x="; each must be shoal, encrypted, etcd or`:           {"--peers", "x="},
+		`--peers has two stores with the name "etcd"`:                        {"--peers", "etcd,etcd"},
+		"--dir: stat /nowhere: no such file or directory":                    {"--dir", "/nowhere"},
 		"--kv.config: ": {"--kv.config", "/nowhere"},
 		"--baseline: stat /nowhere: no such file or directory":                {"--baseline", "/nowhere"},
 		`--peers: exec: "/nowhere": stat /nowhere: no such file or directory`: {"--peers", "mine=/nowhere --fast"},
@@ -233,4 +241,21 @@ func TestLimitsOfThisMachine(t *testing.T) {
 		_, err := RunLimits(t.Context(), o)
 		require.EqualError(t, err, want)
 	}
+}
+
+// The operations fail unless they find what the load should have left: deleted keys, and living ones.
+func TestComparisonsWithScans(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, workload := range []Workload{OldData, CoreYCSB} {
+			o := compared()
+			o.Workload, o.Turns, o.Rounds, o.Clients = workload, 1, 1, []int{2}
+			require.NoError(t, o.validate())
+			c := inMemory(t, o, func(string, *memory) {})
+			require.NoError(t, c.run(t.Context()))
+			require.Len(t, c.samples, 2*len(o.operations()))
+			for _, s := range c.samples {
+				require.Zero(t, s.Total.Errors, "%s: %s", s.operation, s.FirstError)
+			}
+		}
+	})
 }

@@ -59,6 +59,8 @@ type CPU struct {
 	Stores    time.Duration `json:"stores_ns"`
 	Scheduler time.Duration `json:"scheduler_ns"`
 	Client    time.Duration `json:"client_ns"`
+	// Busiest is the time of the store that has used the most.
+	Busiest time.Duration `json:"busiest_store_ns"`
 	// Gone counts server processes that ended during the run. The time that they used after the last sample is
 	// missing.
 	Gone int `json:"gone,omitempty"`
@@ -112,6 +114,7 @@ func (u *usage) end() CPU {
 			c.Scheduler += s.last - s.first
 		} else {
 			c.Stores += s.last - s.first
+			c.Busiest = max(c.Busiest, s.last-s.first)
 		}
 		if s.gone {
 			c.Gone++

@@ -18,10 +18,13 @@ type peer struct {
 
 // peerCluster is a running cluster, as its clients see it. All methods but close are safe for concurrent use.
 type peerCluster interface {
-	// write writes all keys. In the workload of transactions, they become visible atomically.
+	// write writes all keys. In the workload of transactions, they become visible atomically, and a
+	// nil value deletes its key.
 	write(ctx context.Context, keys, values [][]byte) error
 	// read returns the newest value of a key; it is empty if there is none.
 	read(ctx context.Context, key []byte) ([]byte, error)
+	// scan returns the first pairs of [start, end).
+	scan(ctx context.Context, start, end []byte, limit int) (keys, values [][]byte, err error)
 	// servers returns the addresses of the processes whose CPU time and memory count.
 	servers() *servers
 	// close kills all processes, because their data is no longer needed.

@@ -169,13 +169,16 @@ func (c *etcdCluster) client() *clientv3.Client {
 }
 
 func (c *etcdCluster) write(ctx context.Context, keys, values [][]byte) error {
-	if len(keys) == 1 {
+	if len(keys) == 1 && values[0] != nil {
 		_, err := c.client().Put(ctx, string(keys[0]), string(values[0]))
 		return err
 	}
 	puts := make([]clientv3.Op, len(keys))
 	for i, key := range keys {
 		puts[i] = clientv3.OpPut(string(key), string(values[i]))
+		if values[i] == nil {
+			puts[i] = clientv3.OpDelete(string(key))
+		}
 	}
 	_, err := c.client().Txn(ctx).Then(puts...).Commit()
 	return err
@@ -187,6 +190,17 @@ func (c *etcdCluster) read(ctx context.Context, key []byte) ([]byte, error) {
 		return nil, err
 	}
 	return r.Kvs[0].Value, nil
+}
+
+func (c *etcdCluster) scan(ctx context.Context, start, end []byte, limit int) (keys, values [][]byte, err error) {
+	r, err := c.client().Get(ctx, string(start), clientv3.WithRange(string(end)), clientv3.WithLimit(int64(limit)))
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, pair := range r.Kvs {
+		keys, values = append(keys, pair.Key), append(values, pair.Value)
+	}
+	return keys, values, nil
 }
 
 func (c *etcdCluster) servers() *servers { return c.at }

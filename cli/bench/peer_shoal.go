@@ -60,7 +60,7 @@ func (o *Compare) boundaries() (all [][]byte) {
 		if o.countsAmounts() {
 			boundary = o.txn(Options{}).key(uint64(n * o.Keys / o.Regions))
 		}
-		if o.Workload != RawKeys {
+		if !o.raw() {
 			boundary = keys.EncodeBytes(nil, boundary)
 		}
 		all = append(all, boundary)
@@ -91,7 +91,7 @@ func (o *Compare) divide(ctx context.Context, pd string) error {
 func (o *Compare) openShoal(ctx context.Context, pd string, cluster *shoalCluster) (peerCluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, openBy)
 	defer cancel()
-	if o.Workload != RawKeys {
+	if !o.raw() {
 		client, err := rawclient.OpenTxn(ctx, pd, rpc.Files{}, false)
 		cluster.client = client
 		return &shoalTxn{cluster, client}, err
@@ -164,6 +164,10 @@ func (s *shoalRaw) write(ctx context.Context, keys, values [][]byte) error {
 
 func (s *shoalRaw) read(ctx context.Context, key []byte) ([]byte, error) { return s.raw.Get(ctx, key) }
 
+func (s *shoalRaw) scan(ctx context.Context, start, end []byte, limit int) (keys, values [][]byte, err error) {
+	return s.raw.Scan(ctx, start, end, limit)
+}
+
 // shoalTxn serves the workload of transactions. They commit in one phase where that is possible, as etcd's
 // do.
 type shoalTxn struct {
@@ -180,7 +184,12 @@ func (s *shoalTxn) write(ctx context.Context, keys, values [][]byte) error {
 		txn.SetEnableAsyncCommit(true)
 		txn.SetEnable1PC(true)
 		for i, key := range keys {
-			if err := txn.Set(key, values[i]); err != nil {
+			if values[i] == nil {
+				err = txn.Delete(key)
+			} else {
+				err = txn.Set(key, values[i])
+			}
+			if err != nil {
 				return err
 			}
 		}
@@ -197,4 +206,12 @@ func (s *shoalTxn) read(ctx context.Context, key []byte) ([]byte, error) {
 	}
 	found, err := get(ctx, txn, [][]byte{key})
 	return found[string(key)], err
+}
+
+func (s *shoalTxn) scan(_ context.Context, start, end []byte, limit int) (keys, values [][]byte, err error) {
+	txn, err := s.txn.Begin()
+	if err != nil {
+		return nil, nil, err
+	}
+	return scanTxn(txn, start, end, limit, false)
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/shoal-kv/shoal/proto/errtext"
 )
 
-// The workloads of transactions; Read is the fourth.
+// The workloads of transactions; Read is one too, and aging.go has more.
 const (
 	Insert          Workload = "insert" // adds a new key
 	ReadModifyWrite Workload = "rmw"    // adds one to the amount of a key
@@ -35,6 +35,8 @@ type Txn struct {
 	Workload  Workload
 	ValueSize int
 	Keys      int
+	// Rows is the number of keys that a scan reads, and Overwrites how often the load writes each key again.
+	Rows, Overwrites int
 	TxnMode
 	// Check adds up all amounts in one snapshot after another, during the run and at its end.
 	Check bool
@@ -60,8 +62,19 @@ func (o *Txn) validate() error {
 	}
 	switch o.Workload {
 	case Read, Insert, ReadModifyWrite, Bank:
+	case Absent, Scan, Reverse, Queue:
+		if o.Check || o.Pessimistic {
+			return errors.New("--check and --pessimistic need --workload read, insert, rmw or bank")
+		}
+		if o.Rows < 1 || o.Rows > maxScan {
+			return errors.Errorf("--rows is %d; it must be between 1 and %d", o.Rows, maxScan)
+		}
 	default:
-		return errors.Errorf("--workload is %q; it must be read, insert, rmw or bank", string(o.Workload))
+		return errors.Errorf("--workload is %q; it must be read, insert, rmw, bank, absent, scan, reverse or queue",
+			string(o.Workload))
+	}
+	if o.Overwrites < 0 {
+		return errors.Errorf("--overwrites is %d; it must not be negative", o.Overwrites)
 	}
 	if err := checkValueSize(o.ValueSize); err != nil {
 		return err
@@ -124,7 +137,7 @@ type txnBench struct {
 // opening is the amount of each key before the run.
 const opening = 1000
 
-// load writes every key once. Inserts use new keys in each run, because their prefix contains a timestamp.
+// load writes the keys. Inserts use new keys in each run, because their prefix contains a timestamp.
 func (b *txnBench) load(ctx context.Context) error {
 	if b.Workload == Insert {
 		now, err := b.store.GetTimestamp(ctx)
@@ -138,12 +151,28 @@ func (b *txnBench) load(ctx context.Context) error {
 		}
 		return err
 	}
+	if b.Workload == Queue || b.Workload == Absent && b.Loaded {
+		return nil
+	}
 	if b.Loaded {
 		_, err := b.store.GetSnapshot(math.MaxUint64).Get(ctx, b.key(b.limit-1))
 		return errors.Annotatef(err, "--loaded needs the key %s", b.key(b.limit-1))
 	}
 	b.total.begin(uint64(b.Keys) * opening)
 	b.total.end(uint64(b.Keys)*opening, nil)
+	for range 1 + b.Overwrites {
+		if err := b.changeAll(ctx, (*txnkv.KVTxn).Set); err != nil {
+			return err
+		}
+	}
+	if b.Workload != Absent {
+		return nil
+	}
+	return b.changeAll(ctx, func(txn *txnkv.KVTxn, key, _ []byte) error { return txn.Delete(key) })
+}
+
+// changeAll calls change for each key with its opening value, and commits the changes in batches.
+func (b *txnBench) changeAll(ctx context.Context, change func(txn *txnkv.KVTxn, key, value []byte) error) error {
 	size := batches{items: b.Keys, bytes: b.ValueSize, clients: b.Clients}
 	return inBatches(ctx, size, func(ctx context.Context, first, end int) error {
 		txn, err := b.store.Begin()
@@ -153,7 +182,7 @@ func (b *txnBench) load(ctx context.Context) error {
 		value := make([]byte, b.ValueSize)
 		for key := uint64(first); key < uint64(end); key++ {
 			stamp(value, int(key), opening)
-			if err := txn.Set(b.key(key), value); err != nil {
+			if err := change(txn, b.key(key), value); err != nil {
 				return err
 			}
 		}
@@ -176,8 +205,10 @@ func (b *txnBench) amount(key, value []byte) (uint64, error) {
 
 func (b *txnBench) kinds() []string { return []string{string(b.Workload)} }
 
-func (b *txnBench) client(int) actor {
-	c := &txnClient{txnBench: b, draws: newDraws(b.Seed), value: make([]byte, b.ValueSize), aborts: map[string]int64{}}
+func (b *txnBench) client(id int) actor {
+	c := &txnClient{
+		txnBench: b, id: id, draws: newDraws(b.Seed), value: make([]byte, b.ValueSize), aborts: map[string]int64{},
+	}
 	b.clients = append(b.clients, c)
 	return c
 }
@@ -185,6 +216,7 @@ func (b *txnBench) client(int) actor {
 // txnClient is one client. It restarts a transaction until it commits or fails with a permanent error.
 type txnClient struct {
 	*txnBench
+	id    int
 	draws *draws
 	keys  []uint64
 	part  uint64 // what a transfer moves, if the key holds so much
@@ -276,6 +308,9 @@ func (c *txnClient) try(ctx context.Context) error {
 }
 
 func (c *txnClient) change(ctx context.Context, txn *txnkv.KVTxn) error {
+	if c.ages() {
+		return c.age(ctx, txn)
+	}
 	amounts, err := c.read(ctx, txn)
 	if err != nil {
 		return err

@@ -165,7 +165,7 @@ func TestARunStaysInItsKeyspace(t *testing.T) {
 
 func TestTxnOptionsAreChecked(t *testing.T) {
 	for want, change := range map[string]func(*Txn){
-		`--workload is "mixed"; it must be read, insert, rmw or bank`: func(o *Txn) { o.Workload = Mixed },
+		`--workload is "mixed"; it must be read, insert, rmw, bank, absent`: func(o *Txn) { o.Workload = Mixed },
 		"--value-size is 15":                              func(o *Txn) { o.ValueSize = 15 },
 		"--keys is 1; it must be between 2 and 100000000": func(o *Txn) { o.Keys = 1 },
 		"--check cannot be used with --loaded":            func(o *Txn) { o.Check, o.Loaded = true, true },

@@ -88,7 +88,7 @@ func RunYCSB(ctx context.Context, o YCSB) (*Result, error) {
 	})
 }
 
-func runYCSB(ctx context.Context, o YCSB, client kvClient, servers *servers) (*Result, error) {
+func runYCSB(ctx context.Context, o YCSB, client recordClient, servers *servers) (*Result, error) {
 	b := newYCSB(o, client)
 	r := &Result{}
 	var loaded *Loaded
@@ -110,7 +110,7 @@ func runYCSB(ctx context.Context, o YCSB, client kvClient, servers *servers) (*R
 // ycsbBench is one run.
 type ycsbBench struct {
 	YCSB
-	store    kvClient
+	store    recordClient
 	mix      mix
 	shown    []int // the kinds of operation in the workload
 	popular  *scrambled
@@ -119,7 +119,7 @@ type ycsbBench struct {
 	end      []byte // after the last key
 }
 
-func newYCSB(o YCSB, store kvClient) *ycsbBench {
+func newYCSB(o YCSB, store recordClient) *ycsbBench {
 	b := &ycsbBench{
 		YCSB: o, store: store, mix: mixes()[o.Workload], inserted: newInserted(uint64(o.Records)),
 		end: []byte(o.Prefix + "user~"),

@@ -2,7 +2,7 @@
 # Measures the HTTP gateway beside the JSON gateway of three etcd members, in turns: http.sh [SECONDS [TURNS [KEYS]]].
 # It prints the median requests per second of each, and their ratio beside the target. A failed request ends it.
 set -euo pipefail
-seconds=${1:-5} turns=${2:-3} keys=${3:-100000}
+seconds=${1:-10} turns=${2:-5} keys=${3:-100000}
 here=$(dirname "${BASH_SOURCE[0]}") work=$(mktemp -d) offset=$((1000 + RANDOM % 30 * 300)) started=()
 for program in wrk etcd curl; do
 	command -v $program >/dev/null || { echo "This measurement needs $program." >&2; exit 2; }
@@ -55,6 +55,7 @@ for _ in $(seq "$turns"); do
 		for run in {etcd,raw,txn}-{get,put} {etcd,txn}-cas txn-add; do
 			kind=${run%-*} workload=$run
 			[ "$kind" = etcd ] || workload=shoal-${run#*-}
+			wrk -t 1 -c $clients -d 2s -s "$here/http.lua" "${url[$kind]}" -- "${workload/cas/put}" "$keys" >/dev/null # a warm-up
 			read -r _ rate failed < <(wrk -t 1 -c $clients -d "${seconds}s" --timeout 15s -s "$here/http.lua" "${url[$kind]}" \
 				-- "$workload" "$keys" | grep '^result')
 			[ "$failed" = 0 ] || { echo "$run with $clients connections: $failed requests have failed" >&2; exit 1; }

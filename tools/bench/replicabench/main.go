@@ -52,8 +52,8 @@ func run() error {
 	names := flag.String("libraries", "replica,raft-wal,raft-boltdb,dragonboat", "libraries to compare")
 	clients := flag.String("clients", "1,16,64,256", "numbers of clients; 0 measures idle groups")
 	flag.IntVar(&s.groups, "groups", 1, "number of groups, among which the clients are distributed")
-	flag.IntVar(&s.rounds, "rounds", 3, "measurements of each library, in turns; the table has the medians")
-	flag.DurationVar(&s.duration, "duration", 2*time.Second, "duration of a measurement")
+	flag.IntVar(&s.rounds, "rounds", 5, "measurements of each library, in turns; the table has the medians")
+	flag.DurationVar(&s.duration, "duration", 10*time.Second, "duration of a measurement")
 	flag.StringVar(&s.dir, "dir", "", "directory on the disk to measure; default: that for temporary files")
 	flag.StringVar(&s.profiles, "profiles", "", "directory for the CPU profiles of all members")
 	flag.Parse()
@@ -92,7 +92,10 @@ func (s *settings) measure() error {
 				if s.profiles != "" {
 					o.Profile = filepath.Join(s.profiles, fmt.Sprintf("%s-%d-%d", library, s.groups, clients))
 				}
-				r, err := c.load(o)
+				r, err := c.load(order{Clients: clients, Duration: s.duration / 5}) // a warm-up
+				if err == nil {
+					r, err = c.load(o)
+				}
 				if err != nil {
 					c.close()
 					return fmt.Errorf("%s with %d clients: %w", library, clients, err)
