@@ -13,6 +13,7 @@ import (
 // and must replay a seed exactly. This includes the packages below them, except those in impureRooms.
 var purePackages = []string{
 	"raft",
+	"client/lease",
 	"kv/keys",
 	"kv/raftstore/machine",
 	"kv/closed",

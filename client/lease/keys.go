@@ -1,0 +1,244 @@
+package lease
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/shoal-kv/shoal/internal/keyrange"
+)
+
+// Put is the write of a key that expires. It has either a lease or a TTL.
+type Put struct {
+	Key, Value []byte
+	Lease      ID
+	TTL        time.Duration
+}
+
+// Reads returns the keys that Check, Holds and Bind read for a put, for Preload.
+func (p Put) Reads() [][]byte {
+	if p.Lease == 0 {
+		return [][]byte{bindingKey(nameOf(p.Key))}
+	}
+	return [][]byte{bindingKey(nameOf(p.Key)), RowKey(p.Lease), CountKey(p.Lease)}
+}
+
+// Check returns an error unless all these leases can get keys.
+func (t *Txn) Check(ctx context.Context, ids ...ID) error {
+	keys := make([][]byte, len(ids))
+	for i, id := range ids {
+		keys[i] = RowKey(id)
+	}
+	rows, err := t.get(ctx, keys...)
+	for _, row := range rows {
+		err = cmp.Or(err, t.parseLease(row).checkUsable())
+	}
+	return err
+}
+
+// Bind returns the rows that let puts of different keys expire. Their leases must have passed Check. The
+// caller commits the rows together with the puts, so that each key has the same version as its binding.
+func (t *Txn) Bind(ctx context.Context, puts []Put) ([]Row, error) {
+	if err := t.announce(ctx); err != nil {
+		return nil, err
+	}
+	keys, byLease := make([][]byte, len(puts)), make(map[ID][]Put)
+	for i, p := range puts {
+		keys[i] = bindingKey(nameOf(p.Key))
+		if p.Lease != 0 {
+			byLease[p.Lease] = append(byLease[p.Lease], p)
+		}
+	}
+	ids := slices.Sorted(maps.Keys(byLease))
+	for _, id := range ids {
+		keys = append(keys, CountKey(id))
+	}
+	rows, err := t.get(ctx, keys...)
+	if err != nil {
+		return nil, err
+	}
+	kept := make(map[ID]int) // the puts whose keys their lease has counted before
+	for i, p := range puts {
+		if old := parseBinding(rows[i]); old != nil {
+			t.delete(old.entry())
+			if old.Lease == p.Lease {
+				kept[p.Lease]++
+			}
+		}
+	}
+	for i, id := range ids {
+		var count uint32
+		decode(rows[len(puts)+i].Value, &count) // a lease without keys has no such row
+		if err := t.setCount(ctx, id, int(count)+len(byLease[id])-kept[id], byLease[id]); err != nil {
+			return nil, err
+		}
+	}
+	for _, p := range puts {
+		t.bind(p)
+	}
+	return t.rows(), nil
+}
+
+func (t *Txn) bind(p Put) {
+	b := binding{key: p.Key, bindingValue: bindingValue{Lease: p.Lease, Value: [digestSize]byte(Digest(p.Value))}}
+	if p.Lease == 0 {
+		b.Deadline = t.deadline(p.TTL)
+	}
+	t.put(bindingKey(nameOf(p.Key)), append(encode(b.bindingValue), p.Key...))
+	t.put(b.entry(), nil)
+}
+
+// setCount writes the number of a lease's keys after some puts, also if it has not changed. The removal of
+// the lease deletes that row, so a put cannot commit unseen beside it, and leave a key that never expires.
+//
+// Plain deletes and puts do not lower the number. So at the limit, the keys are counted again.
+func (t *Txn) setCount(ctx context.Context, id ID, count int, puts []Put) error {
+	if count > MaxKeys {
+		members, err := t.members(ctx, id)
+		if err != nil {
+			return err
+		}
+		keys := make(map[string]bool)
+		for _, p := range puts {
+			keys[string(p.Key)] = true
+		}
+		for _, m := range members {
+			if m.bound {
+				keys[string(m.binding.key)] = true
+			} else {
+				t.forget(m)
+			}
+		}
+		if count = len(keys); count > MaxKeys {
+			return ErrTooManyKeys
+		}
+	}
+	t.put(CountKey(id), encode(uint32(count)))
+	return nil
+}
+
+// member is the entry of a key.
+type member struct {
+	entry []byte
+	// binding is nil if none belongs to the entry. bound is set if the key still has the write that was bound.
+	binding *binding
+	bound   bool
+}
+
+func (t *Txn) members(ctx context.Context, id ID) ([]member, error) {
+	entries, _, err := t.scan(ctx, keyrange.Prefix(memberKey(id, "")), MaxKeys)
+	if err != nil {
+		return nil, err
+	}
+	return t.resolve(ctx, entries)
+}
+
+// resolve reads the bindings and the keys of entries.
+func (t *Txn) resolve(ctx context.Context, entries []Row) ([]member, error) {
+	members, names := make([]member, len(entries)), make([][]byte, len(entries))
+	for i, e := range entries {
+		members[i].entry, names[i] = e.Key, bindingKey(nameIn(e.Key))
+	}
+	rows, err := t.get(ctx, names...)
+	if err != nil {
+		return nil, err
+	}
+	var keys [][]byte
+	var owners []*member
+	for i, row := range rows {
+		if b := parseBinding(row); b != nil && bytes.Equal(b.entry(), members[i].entry) {
+			members[i].binding = b
+			keys, owners = append(keys, b.key), append(owners, &members[i])
+		}
+	}
+	if rows, err = t.store.Digests(ctx, t.start, keys); err != nil {
+		return nil, err
+	}
+	t.noteVersions(rows)
+	for i, m := range owners {
+		m.bound = t.binds(m.binding, rows[i].Version, rows[i].Value)
+	}
+	return members, nil
+}
+
+// binds reports whether a key with this version and digest still has the write that was bound.
+//
+// A restore may give a key and its binding different versions. It may also give the same version to a binding
+// and to a later, permanent value. So among restored rows, only the digest decides.
+func (t *Txn) binds(b *binding, version uint64, digest []byte) bool {
+	sameWrite := version == b.row.Version || t.restored(b.row) && version <= t.mark.Restored
+	return sameWrite && bytes.Equal(digest, b.Value[:])
+}
+
+// expire deletes the rows of members, and those of their keys that are still bound.
+func (t *Txn) expire(members []member) {
+	for _, m := range members {
+		t.forget(m)
+		if m.bound {
+			t.delete(m.binding.key)
+		}
+	}
+}
+
+func (t *Txn) forget(m member) {
+	t.delete(m.entry)
+	if m.binding != nil {
+		t.delete(m.binding.row.Key)
+	}
+}
+
+// Show returns a lease with its keys, in order.
+func (t *Txn) Show(ctx context.Context, id ID) (_ Info, keys [][]byte, err error) {
+	l, err := t.lease(ctx, id)
+	if err != nil {
+		return Info{}, nil, err
+	}
+	if l == nil || l.Ended {
+		return Info{}, nil, ErrEnded
+	}
+	members, err := t.members(ctx, id)
+	for _, m := range members {
+		if m.bound {
+			keys = append(keys, m.binding.key)
+		}
+	}
+	slices.SortFunc(keys, bytes.Compare)
+	return t.info(l), keys, err
+}
+
+// bindingOf returns the binding of a user's row in the transaction's snapshot; nil if the row is permanent.
+func (t *Txn) bindingOf(ctx context.Context, row Row) (*binding, error) {
+	rows, err := t.get(ctx, bindingKey(nameOf(row.Key)))
+	if err != nil {
+		return nil, err
+	}
+	if b := parseBinding(rows[0]); b != nil && row.Value != nil && t.binds(b, row.Version, Digest(row.Value)) {
+		return b, nil
+	}
+	return nil, nil
+}
+
+// Holds reports whether a user's row is bound to a lease.
+func (t *Txn) Holds(ctx context.Context, id ID, row Row) (bool, error) {
+	b, err := t.bindingOf(ctx, row)
+	return b != nil && b.Lease == id, err
+}
+
+// Remaining returns the time until a user's row expires, unless it is permanent.
+func (t *Txn) Remaining(ctx context.Context, row Row) (_ time.Duration, expires bool, err error) {
+	b, err := t.bindingOf(ctx, row)
+	if b == nil {
+		return 0, false, err
+	}
+	if b.Lease == 0 {
+		return between(t.start, b.Deadline), true, nil
+	}
+	l, err := t.lease(ctx, b.Lease)
+	if l == nil {
+		return 0, false, err
+	}
+	return t.info(l).Remaining, true, nil
+}
