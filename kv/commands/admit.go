@@ -44,6 +44,8 @@ type Applicant struct {
 	// version 1. It is 0 for a request that every kind of data allows.
 	Version keyspace.Layout
 	Mode    keyspace.Mode
+	// Source is the purpose that the sender states (quota_leases.go).
+	Source string
 	// Rights are those of the sender; nil if it may do everything.
 	Rights *access.Rights
 	// Writes is set if the request needs the right write. Claims is set if it determines the kind of data of an

@@ -40,12 +40,13 @@ type quota struct {
 	refused                 func(keyspace string, limit Limit)
 	// deletes slows the transactions without values while the keyspace is full (full_deletes.go).
 	deletes *Bucket
+	leases  allowances
 }
 
 // newQuota keeps the buckets of old, which may be nil, whose rates have not changed.
 func (r *Restrictions) newQuota(k registration.Keyspace, old *quota) *quota {
 	if old == nil {
-		old = &quota{commits: &commits{now: r.Now}}
+		old = &quota{commits: &commits{now: r.Now}, leases: r.newAllowances()}
 	}
 	bucket := func(old *Bucket, limit Limit, rate uint64, unit string) *Bucket {
 		switch {
@@ -60,7 +61,7 @@ func (r *Restrictions) newQuota(k registration.Keyspace, old *quota) *quota {
 		}}
 	}
 	return &quota{
-		Keyspace: k, refused: r.Refused, commits: old.commits, deletes: r.deletesBucket(k, old.deletes),
+		Keyspace: k, refused: r.Refused, commits: old.commits, deletes: r.deletesBucket(k, old.deletes), leases: old.leases,
 		requests: bucket(old.requests, LimitRequests, k.Limits.Requests, "requests"),
 		reads:    bucket(old.reads, LimitReadBandwidth, k.Limits.ReadBandwidth, "bytes read"),
 		writes:   bucket(old.writes, LimitWriteBandwidth, k.Limits.WriteBandwidth, "bytes written"),
@@ -79,8 +80,11 @@ func (t *KeyspaceTable) checkLimits(q *Applicant, uses *request.Uses) (reads *Bu
 	if k == nil || !ok || q.Version != keyspace.V2 || uses.Ends {
 		return nil, nil
 	}
-	switch {
-	case uses.Adds > 0 && k.Full && !uses.Prewrite.OnlyReceipt:
+	switch allowance := k.leases.of(q, uses); {
+	case allowance != nil && !allowance.empty():
+		allowance.Take(max(sizeOfRecords(uses.Keys), recordOverhead) + uses.Adds)
+		return allowance, nil
+	case uses.Adds > 0 && k.Full && !uses.Prewrite.OnlyReceipt && allowance == nil:
 		return nil, k.refuse(LimitSpace, &request.KeyspaceFullError{Name: k.Name, Quota: k.Limits.Space})
 	case q.Splits && (k.Fragmented || len(uses.Keys) > maxSplitKeys):
 		return nil, k.refuse(LimitRegions, &request.InvalidError{Reason: fmt.Sprintf(

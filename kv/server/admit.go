@@ -34,7 +34,7 @@ func applicant(of method, version keyspace.Layout) commands.Applicant {
 // applicant describes the request, without its sender.
 func (r *received) applicant() commands.Applicant {
 	q := applicant(r.of, r.req.GetContext().GetApiVersion())
-	q.Uses = r.task.Uses
+	q.Uses, q.Source = r.task.Uses, r.req.GetContext().GetRequestSource()
 	return q
 }
 
