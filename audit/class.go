@@ -25,6 +25,9 @@ const (
 	Change Class = "change"
 	// Routine needs the right admin. Programs repeat its requests, so a caller gets one record a minute.
 	Routine Class = "routine"
+	// TeamRoutine is Routine, and also serves a caller with a grant in the keyspace {name} of the path, or
+	// without a name for the keys of API version 1.
+	TeamRoutine Class = "team-routine"
 )
 
 // ChangeOf is Change for a route whose record also has the old and the applied values. They differ in the
@@ -83,7 +86,7 @@ func (cs Classes) Faults(patterns []string) (faults []string) {
 		switch {
 		case !slices.Contains(patterns, pattern):
 			faults = append(faults, pattern+" has a class, but is no route")
-		case hasMethod && method != http.MethodGet && class != Change && class != Routine:
+		case hasMethod && method != http.MethodGet && class != Change && class != Routine && class != TeamRoutine:
 			faults = append(faults, pattern+" needs the class Change or Routine")
 		}
 	}

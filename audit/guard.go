@@ -57,6 +57,8 @@ func (g Guard) Handler(h http.Handler) http.Handler {
 func check(rights *access.Rights, r *http.Request, pattern string, class Class) error {
 	what := "send " + pattern
 	switch {
+	case class == TeamRoutine && rights.Opens(r.PathValue("name")):
+		return nil
 	case class != Monitor && class != Team:
 		return rights.CheckAdmin(what)
 	case namesKey(r.URL.Query()):

@@ -31,7 +31,7 @@ func (t *Trail) Handler(classes Classes, h http.Handler) http.Handler {
 		switch class, state := c.split(); class {
 		case Change:
 			err = t.change(w, r, pattern, state, h)
-		case Routine:
+		case Routine, TeamRoutine:
 			err = t.routine(t.o.Security.HTTPOrigin(r), pattern, func(record *Record) { record.Object = t.objectOf(r.URL) })
 			if err == nil {
 				h.ServeHTTP(w, r)

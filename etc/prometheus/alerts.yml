@@ -170,6 +170,14 @@ groups:
           summary: 'A change feed of {{ $labels.instance }} is more than a minute behind. The dashboard names its client, and the lock that holds it back.'
           runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/use/changes.md#limits
 
+      - alert: ShoalLeasesOverdue
+        expr: 'max(shoal_leases_overdue_seconds) > 60'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Leases or keys with a TTL do not expire in time, so dead programs may keep their locks. `shoal ctl health` names the keyspace.'
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/use/leases.md#when-leases-are-overdue
+
       - alert: ShoalBackupOld
         expr: 'max(shoal_backups_overdue) > 0'
         for: 1m

@@ -24,4 +24,5 @@ type Health struct {
 	// Backups are the destinations of backups, the one with the newest data first. It is nil if the scheduler is
 	// of an earlier release.
 	Backups []Backup `json:"backups,omitzero"`
+	Leases  Leases   `json:"leases,omitzero"`
 }

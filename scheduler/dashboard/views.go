@@ -27,6 +27,7 @@ type overviewJSON struct {
 	Heard   int               `json:"heard"`
 	Halted  bool              `json:"halted"`
 	Stores  []storeJSON       `json:"stores"`
+	Leases  int               `json:"leases,omitempty"`
 	Feeds   []feedJSON        `json:"feeds"`
 	Running []operatorJSON    `json:"running"`
 	Ended   []operatorJSON    `json:"ended"`
@@ -111,7 +112,7 @@ func overviewOf(health api.Health, o Overview) overviewJSON {
 	shown := overviewJSON{
 		Health: healthJSON{health.Level, health.Headline, health.Next, health.Unavailable, health.Backups, health.Findings},
 		At:     o.Wall.UnixMilli(), ClusterID: decimal(o.ClusterID), Leader: o.Leader, Members: o.Members,
-		Version: o.Version, Data: o.Data,
+		Version: o.Version, Data: o.Data, Leases: health.Leases.Count,
 		Regions: o.Regions, Heard: o.Heard, Halted: o.Halted,
 		Stores: []storeJSON{}, Feeds: feedsOf(&o), Running: operatorsOf(at, o.Running), Ended: operatorsOf(at, o.Ended),
 	}

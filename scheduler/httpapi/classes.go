@@ -72,6 +72,10 @@ func ownClasses() audit.Classes {
 		"POST /backups/forget":                audit.Change,
 		"POST /backups/restored":              audit.Change,
 		"POST /gc/resume":                     audit.Change,
+		"POST /leases/use":                    audit.TeamRoutine,
+		"POST /leases/use/{name}":             audit.TeamRoutine,
+		"POST /leases/suspend":                audit.Change,
+		"POST /leases/resume":                 audit.Change,
 		"POST /members/name/{name}/peer-urls": audit.ChangeOf(api.Prefix + "/members"),
 		"POST /upgrade/finish":                audit.ChangeOf(api.OwnPrefix + "/cluster"),
 	}

@@ -31,6 +31,8 @@ func (s simulated) Now() machine.Now           { return machine.Now{Now: s.c.Now
 func (s simulated) Health() api.Health         { return api.Health{} }
 func (s simulated) Recovery() Recovery         { return s }
 
+func (s simulated) RaiseTimestamps(uint64) error { return nil }
+
 func (s simulated) BootstrapTime(context.Context) (time.Time, error) { return time.Unix(1, 0), nil }
 
 func (s simulated) Act(f func(*machine.Term, machine.Now) error) error { return f(s.c.Term, s.Now()) }

@@ -46,6 +46,8 @@ type Leader interface {
 	// BootstrapTime returns the zero time if the cluster is not bootstrapped.
 	BootstrapTime(ctx context.Context) (time.Time, error)
 	Recovery() Recovery
+	// RaiseTimestamps makes all later timestamps exceed this one.
+	RaiseTimestamps(above uint64) error
 }
 
 // Changer changes the leader's state.
@@ -168,7 +170,7 @@ func (a *API) routes() map[string][]route {
 		api.KeyspacePrefix: a.keyspaceRoutes(),
 		api.OwnPrefix: slices.Concat(a.explainRoutes(), a.upgradeRoutes(), a.collectRoutes(), a.dataRoutes(),
 			a.accessRoutes(), a.securityRoutes(), a.tokenRoutes(), a.backupRoutes(),
-			a.debugRoutes(), a.spaceRoutes(), a.addressRoutes(), a.historyRoutes()),
+			a.debugRoutes(), a.spaceRoutes(), a.addressRoutes(), a.historyRoutes(), a.leaseRoutes()),
 	}
 }
 

@@ -76,6 +76,21 @@ func (ts *Timestamps) Renew(at Now) (*Save, error) {
 	return nil, nil
 }
 
+// maxRaise limits Raise. Timestamps never go back, so a wrong number would do lasting harm.
+const maxRaise = 366 * 24 * time.Hour
+
+// Raise makes all later timestamps exceed a timestamp. Like an allocation, it must be repeated after a Save.
+func (ts *Timestamps) Raise(above uint64, at Now) (*Save, error) {
+	physical := int64(above/oracle.MaxLogical) + 1
+	if physical > max(at.Wall.UnixMilli(), ts.oracle.Physical())+maxRaise.Milliseconds() {
+		return nil, errors.Errorf("timestamp %d is more than a year ahead of the cluster: correct the schedulers' clocks", above)
+	}
+	if bound := ts.oracle.Raise(physical, at.Now); bound > 0 {
+		return ts.save(bound), nil
+	}
+	return nil, nil
+}
+
 // Ahead returns by how much timestamps are ahead of the wall clock. They advance at half the speed until the
 // clock has caught up.
 func (ts *Timestamps) Ahead(wall time.Time) time.Duration {

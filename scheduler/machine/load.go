@@ -41,6 +41,7 @@ type Loader struct {
 	collector  collectorRecords
 	backups    backups
 	origin     api.Origin
+	leases     leaseMarks
 	now        time.Time
 	// Outdated has regions that other regions have replaced (regions are saved later than their heartbeats), and
 	// settings that are no longer valid.
@@ -94,6 +95,8 @@ func (l *Loader) Take(key string, value []byte) (err error) {
 		err = json.Unmarshal(value, &l.origin)
 	case key == tokensKey:
 		err = json.Unmarshal(value, &l.tokens)
+	case key == leasesKey:
+		err = json.Unmarshal(value, &l.leases)
 	case key == AccessKey:
 		err = json.Unmarshal(value, &l.access)
 	case key == skippedKey:
@@ -141,6 +144,9 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 		if l.data == registration.KeyspaceData {
 			all.Ops = append(all.Ops, l.spaces.skipIDs())
 		}
+		if l.leases.Lost = l.data.HasTransactions(); l.leases.Lost {
+			all.Ops = append(all.Ops, l.leases.op())
+		}
 		l.ids += forcedIDs
 		l.timestamps = max(l.timestamps, at.Wall.UnixMilli()) + forcedAhead.Milliseconds()
 	}
@@ -154,6 +160,7 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 		reserving: dataChange{number: l.reserving.number, since: at.Now},
 	}
 	t.tokens, t.origin = l.tokens, l.origin
+	t.leases = newLeases(l.leases, ts.Latest(at))
 	t.safe.calendar = calendar{at.Wall, at.Now}
 	t.collector = l.collector.client(t.safe.txn)
 	t.gcRun.due = at.Now.Add(max(min(firstRunAfter, l.cfg.GC.LifeTime), l.collector.pause(at)))

@@ -60,6 +60,7 @@ func Recovered(records []registration.Record, wall time.Time) (clusterID uint64,
 		{timestampKey, bigEndian(ms + uint64(forcedAhead.Milliseconds()))},
 		finishedOp(finished),
 		dataOp(latest.Heard.Data),
+		leaseMarks{Lost: true}.op(),
 		{gcKey, mustJSON(gcPoint)},
 		{clientCollectsKey, mustJSON(wall.Unix())}, // leaves clients the time to set their barriers again
 	}

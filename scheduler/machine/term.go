@@ -122,6 +122,8 @@ type Term struct {
 	// backups are the destinations of backups: see backups.go.
 	backups backups
 	origin  api.Origin
+	// leases has the marks of the keyspaces with leases: see leases.go.
+	leases leases
 	// access are the grants: see access.go.
 	access access.Table
 	// tokens are those of the HTTP gateways: see tokens.go.

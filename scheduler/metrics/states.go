@@ -91,6 +91,8 @@ var stateGauges = []struct {
 		"Time up to which the log of a backup has all changes, in seconds since 1970.",
 		[]string{"destination"},
 	},
+	{"shoal_leases", "Leases of clients in all keyspaces, without the keys that have a TTL of their own.", nil},
+	{"shoal_leases_overdue_seconds", "How far the expiry of leases and of transactions' keys is behind.", nil},
 	{"shoal_backups_overdue", "Schedules without a good backup for one and a half intervals.", nil},
 	{"shoal_log_backups_with_gap", "Logs of backups that lack a bulk load, the deletion of a range or a recovery.", nil},
 	{"pd_cluster_id", "The cluster's ID, rounded to a floating-point number.", nil},
@@ -262,6 +264,7 @@ func (t leader) showTerm(show show) {
 	show("pd_cluster_tso_gap_millionseconds", float64(ahead.Milliseconds()), "global")
 	show("shoal_gc_client_silence_seconds", t.CollectorSilence().Seconds())
 	t.showBackups(show)
+	t.showLeases(show)
 	show("pd_lease_local_ttl_remaining_seconds", max(0, now.LeaseEnd.Sub(now.Now).Seconds()))
 	for kind, value := range t.clusterStatus() {
 		show("pd_cluster_status", value, kind)

@@ -97,6 +97,18 @@ func (t *Timestamps) Renew(wall int64) int64 {
 	return at + t.window
 }
 
+// Raise lets the physical part jump ahead, unless it is there already. If the result is not 0, nothing has
+// changed, and that bound must be persisted first.
+func (t *Timestamps) Raise(physical int64, now time.Time) int64 {
+	if physical >= t.saved {
+		return physical + t.window
+	}
+	if physical > t.physical {
+		t.physical, t.logical, t.since = physical, 0, now
+	}
+	return 0
+}
+
 // Saved reports that the bound is durable. Bounds may be reported late and in any order.
 func (t *Timestamps) Saved(bound int64) { t.saved = max(t.saved, bound) }
 

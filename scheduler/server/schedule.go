@@ -36,7 +36,7 @@ func (t *term) schedule(lost <-chan struct{}) {
 		if n%machine.UpkeepEvery == 0 {
 			for _, upkeep := range []proposal{
 				t.machine.FinishRemovals, t.machine.FinishForgetting, t.machine.FinishReserving, t.machine.JudgeKeyspaces,
-				t.machine.FinishDeleting,
+				t.machine.FinishDeleting, t.machine.TendLeases,
 			} {
 				if err := t.sequencer.change(upkeep); err != nil {
 					return // every failed write ends the term

@@ -83,6 +83,7 @@ func Examine(l Leader, members []api.MemberHealth) api.Health {
 	e.nextStarts(all)
 	e.encryption(all)
 	e.restores(v)
+	e.leases(v)
 	e.keyspaces(v)
 	e.settings(v)
 	e.conclude(at)

@@ -157,6 +157,7 @@ var causes = map[string]map[string]float64{
 	"ShoalOldVersionsStay": {`tikv_gcworker_autogc_safe_point`: 4e17},
 	"ShoalNobodyCollects":  {`shoal_gc_client_silence_seconds`: 1e5},
 	"ShoalFeedsBehind":     {`tikv_cdc_min_resolved_ts_lag`: 1e5},
+	"ShoalLeasesOverdue":   {`shoal_leases_overdue_seconds`: 61},
 	"ShoalBackupOld":       {`shoal_backups_overdue`: 1},
 	"ShoalLogBackupBehind": {`shoal_log_backup_lag_seconds`: 1e3},
 
