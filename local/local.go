@@ -119,6 +119,8 @@ type Cluster struct {
 	closing    chan struct{} // closed when Close begins
 	closeOnce  sync.Once
 	watchers   sync.WaitGroup
+	// stopSweepers has a function for the sweeper of leases beside each scheduler.
+	stopSweepers []func()
 
 	netMu sync.RWMutex
 	side  map[uint64]int // the group of each store id; nil without a partition
@@ -400,6 +402,9 @@ func (c *Cluster) Close() {
 		close(c.closing)
 		if c.gateway != nil {
 			c.gateway.Close()
+		}
+		for _, stop := range c.stopSweepers {
+			stop()
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()

@@ -10,8 +10,10 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/server"
+	"github.com/shoal-kv/shoal/services/sweeper"
 )
 
 // startSchedulers starts all schedulers concurrently, because the members of a new group wait for each other.
@@ -39,6 +41,8 @@ func (c *Cluster) startSchedulers(ctx context.Context) error {
 	for i, s := range started {
 		if s != nil {
 			c.schedulers = append(c.schedulers, s)
+			reach := client.Options{Files: configs[i].Security, Logger: configs[i].Logger, Embedded: true}
+			c.stopSweepers = append(c.stopSweepers, sweeper.Start(s, reach))
 			c.watch(configs[i].Name, s.Err(), c.closing)
 		}
 	}

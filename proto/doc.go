@@ -39,5 +39,6 @@
 // A client of change feeds can also request the features shoal-raw and shoal-keyspace (kv/server/cdc).
 // It demands a closed timestamp with a NotifyTxnStatus that has a checkpoint, and its store passes that on
 // with a CheckLeader without terms (kv/closed/demand.go).
+// The requests for leases name themselves in Context.RequestSource (proto/receipt).
 // Package proto/feature decides which formats a cluster of mixed releases may use.
 package proto

@@ -14,12 +14,14 @@ import (
 
 	"github.com/shoal-kv/shoal/cli/daemon"
 	"github.com/shoal-kv/shoal/cli/version"
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/internal/encryption"
 	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/server"
+	"github.com/shoal-kv/shoal/services/sweeper"
 )
 
 // closeLimit is the time that etcd gets to stop.
@@ -191,8 +193,17 @@ func (o *options) serve(cmd *cobra.Command, cfg *Config) error {
 	})
 }
 
-// service adapts a scheduler to package daemon.
-type service struct{ *server.Server }
+// service adapts a scheduler and the sweeper of leases to package daemon.
+type service struct {
+	*server.Server
+	stopSweeper func()
+}
+
+// Close stops the sweeper first, because its last commits need timestamps.
+func (s service) Close() {
+	s.stopSweeper()
+	s.Server.Close()
+}
 
 func (s service) Fatal() <-chan error { return s.Err() }
 
@@ -220,5 +231,5 @@ func (o *options) start(ctx context.Context, cfg *Config, logger *log.Logger,
 	if err := s.Start(ctx); err != nil {
 		return nil, err
 	}
-	return service{s}, nil
+	return service{s, sweeper.Start(s, client.Options{Files: sc.Security, Logger: sc.Logger})}, nil
 }

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/shoal-kv/shoal/client/lease"
 	"github.com/shoal-kv/shoal/internal/wait"
 )
 
@@ -33,12 +34,16 @@ func (c *Client) Apply(ctx context.Context, r *Request) (Result, error) {
 	if r.Writes() && (!c.Raw() || len(r.reads()) > 0) {
 		contended = r.Keys()
 	}
-	return c.inTurn(ctx, contended, func() (Result, error) { return c.repeat(ctx, r) })
+	for _, id := range r.leaseIDs() {
+		contended = append(contended, lease.CountKey(id))
+	}
+	attempt := func() (Result, error) { return c.attempt(ctx, r) }
+	return c.inTurn(ctx, contended, func() (Result, error) { return c.repeat(ctx, attempt) })
 }
 
 // inTurn calls apply once no other request of this client uses the keys. Otherwise 64 clients that add to one
 // counter would read the same value, 63 of them would have a conflict, and all of these would begin again.
-// The keys must be sorted, so that no cycle of waits can form.
+// All callers order their keys alike, so that no cycle of waits can form.
 //
 // A request that gets no turn has a conflict only if the cluster has served others meanwhile. An outage must
 // not look like contention, because alerts and load balancers do not count that as a failure.
@@ -63,10 +68,10 @@ func (c *Client) inTurn(ctx context.Context, keys [][]byte, apply func() (Result
 }
 
 // repeat attempts a request until it has a final result, or no time remains.
-func (c *Client) repeat(ctx context.Context, r *Request) (Result, error) {
+func (c *Client) repeat(ctx context.Context, attempt func() (Result, error)) (Result, error) {
 	pauses := wait.Backoff{First: time.Millisecond, Longest: longestPause}
 	for {
-		res, err := c.attempt(ctx, r)
+		res, err := attempt()
 		if !canRepeat(err) || !wait.Sleep(ctx, rand.N(pauses.Next())) {
 			return res, err
 		}
@@ -87,12 +92,20 @@ func (c *Client) attempt(ctx context.Context, r *Request) (_ Result, err error) 
 	if r.Receipt != nil {
 		reads = append(reads, r.Receipt)
 	}
-	before, err := c.getAll(ctx, s, reads, r.Admit)
+	leasing := c.beginLeasing(r, s.TS)
+	found, err := c.getAll(ctx, s, append(reads, leasing.reads()...), r.Admit)
 	if err != nil {
 		return Result{}, err
 	}
+	before := found[:len(reads)]
 	if r.Receipt != nil && before[len(before)-1].Value != nil {
 		return r.replay(before[len(before)-1])
+	}
+	switch held, err := leasing.check(ctx, before, found[len(reads):]); {
+	case err != nil:
+		return Result{}, err
+	case held:
+		return c.confirmLock(ctx, s.TS, r, before[0])
 	}
 	rows, refused := r.evaluate(before)
 	switch {
@@ -101,7 +114,10 @@ func (c *Client) attempt(ctx context.Context, r *Request) (_ Result, err error) 
 	case refused != nil && r.Receipt == nil:
 		return Result{}, refused
 	}
-	writes := r.writes(rows)
+	writes, err := leasing.bind(ctx, r.writes(rows))
+	if err != nil {
+		return Result{}, err
+	}
 	if r.Receipt != nil {
 		writes = append(writes, r.receipt(s.TS, rows, refused))
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/proto/errtext"
 )
 
@@ -48,6 +49,9 @@ type Failure struct {
 	Index int `json:"index"`
 	// Version is the present version of its key; nil if the key is absent.
 	Version *string `json:"version"`
+	// Value is its present value in the form Encoding, if Request.ShowValues asks for it and it is small.
+	Value    string    `json:"value,omitempty"`
+	Encoding form.Form `json:"encoding,omitempty"`
 }
 
 // Errorf returns an error with a code.

@@ -4,7 +4,8 @@
 // It adds to TiKV's client what a server needs that works for others: each call ends with its context, reads
 // have a limited size, and each error says whether the request has changed a key (errors.go). A write is a
 // Request of checks and operations (request.go), which Apply (apply.go) evaluates and then writes: as one
-// transaction (commit.go) or, for raw keys, as a compare-and-swap (raw.go).
+// transaction (commit.go) or, for raw keys, as a compare-and-swap (raw.go). Package lease lets the keys of
+// transactions expire (leases.go, lease_puts.go).
 package kvclient
 
 import (
@@ -43,6 +44,7 @@ type Options struct {
 type Client struct {
 	txn     *txnkv.Client // nil for raw keys
 	closed  *closedPoller // nil for raw keys
+	leases  *leaseStore   // nil for raw keys
 	regions *tikv.RegionCache
 	stores  *connections
 	onRetry func()
@@ -67,6 +69,7 @@ func Open(ctx context.Context, cluster *client.Cluster, o Options) (*Client, err
 	c.regions, c.stores = c.txn.GetRegionCache(), &connections{Client: c.txn.GetTiKVClient()}
 	c.txn.SetTiKVClient(c.stores)
 	list := func(ctx context.Context) ([]*metapb.Store, error) { return c.regions.PDClient().GetAllStores(ctx) }
+	c.leases = &leaseStore{client: c, pd: cluster.API(), keyspace: o.Keyspace}
 	c.closed = newClosedPoller(list, c.stores)
 	return c, nil
 }

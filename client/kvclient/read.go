@@ -21,7 +21,7 @@ type Row struct {
 	Key, Value []byte
 	// Version is empty if the key is absent. It is comparable only with other versions of the same key.
 	Version string
-	// TTL is the remaining time of a raw value in seconds, if Get was asked for it; 0 if it never expires.
+	// TTL is the remaining time of the value in seconds, if Get was asked for it; 0 if it never expires.
 	TTL uint64
 }
 
@@ -138,7 +138,7 @@ func (s *steps) saw(rows []Row) (size int) {
 	return size
 }
 
-// Get returns the row of a key; a receipt counts as absent. ttl requests the TTL of a raw value, which costs
+// Get returns the row of a key; a receipt counts as absent. ttl requests the TTL of the value, which costs
 // another read.
 func (c *Client) Get(ctx context.Context, s Snapshot, key []byte, ttl bool) (Row, error) {
 	if !c.Raw() && IsReceipt(key) {
@@ -146,6 +146,11 @@ func (c *Client) Get(ctx context.Context, s Snapshot, key []byte, ttl bool) (Row
 	}
 	rows := []Row{{Key: key}}
 	if err := c.fill(ctx, s, rows); err != nil || rows[0].Value == nil || !ttl {
+		return rows[0], err
+	}
+	if !c.Raw() {
+		var err error
+		rows[0].TTL, err = c.remainingTTL(ctx, s, rows[0])
 		return rows[0], err
 	}
 	ctx, t := withTrace(ctx)

@@ -2,6 +2,7 @@ package kvclient
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -26,7 +27,7 @@ const ReceiptPrefix = stored.Prefix
 
 var receipts = keyrange.Prefix([]byte(ReceiptPrefix))
 
-// IsReceipt reports whether a key of transactions is reserved for receipts.
+// IsReceipt reports whether a key of transactions is reserved for receipts and leases.
 func IsReceipt(key []byte) bool { return bytes.HasPrefix(key, receipts.Start) }
 
 // WithoutReceipts returns the parts of a range that have no receipts, in the order of a scan.
@@ -56,15 +57,23 @@ type receipt struct {
 	Refusal *Error `json:"refusal,omitempty"`
 	// Sums are the results of the adds, by the index of the operation.
 	Sums map[int]string `json:"sums,omitempty"`
+	// Held is the version of a lock that the request's lease had taken before.
+	Held string `json:"held,omitempty"`
 }
 
 func (r *Request) hash() string {
 	h := sha256.New()
 	for _, c := range r.Checks {
 		_, _ = fmt.Fprintf(h, "check %q %d %q %x\n", c.Key, c.Condition, c.Version, sha256.Sum256(c.Value))
+		if c.Condition == Between {
+			_, _ = fmt.Fprintf(h, "between %d %d\n", c.AtLeast, c.AtMost)
+		}
 	}
 	for _, op := range r.Ops {
 		_, _ = fmt.Fprintf(h, "%s %q %d %x\n", op.Kind, op.Key, op.By, sha256.Sum256(op.Value))
+		if r.expires(op) { // other requests have the same hash as in gateways of earlier releases
+			_, _ = fmt.Fprintf(h, "expires %v %d\n", op.Lease, r.ttlOf(op))
+		}
 	}
 	return hex.EncodeToString(h.Sum(nil)[:16])
 }
@@ -79,8 +88,17 @@ func (r *Request) receipt(start uint64, rows []Row, refused error) Row {
 		if r.Ops[i].Kind == Add {
 			saved.Sums[i] = string(row.Value)
 		}
+		if r.Locking != 0 && row.Version != uncommitted {
+			saved.Held = row.Version
+		}
 	}
 	value, _ := json.Marshal(saved) // numbers and strings always encode
+	if refused != nil && !r.Has(Put) && !r.Has(Add) && !stored.IsSmall(r.Receipt, value) {
+		for i, f := range saved.Refusal.Failed { // a full keyspace must accept the receipt of a delete
+			saved.Refusal.Failed[i] = Failure{Index: f.Index, Version: f.Version}
+		}
+		value, _ = json.Marshal(saved)
+	}
 	return Row{Key: r.Receipt, Value: value}
 }
 
@@ -113,7 +131,7 @@ func (r *Request) replay(found Row) (Result, error) {
 	for i, op := range r.Ops {
 		switch rows[i].Key = op.Key; op.Kind {
 		case Put:
-			rows[i].Value, rows[i].Version = op.Value, uncommitted
+			rows[i].Value, rows[i].Version = op.Value, cmp.Or(saved.Held, uncommitted)
 		case Add:
 			rows[i].Value, rows[i].Version = []byte(saved.Sums[i]), uncommitted
 		}
@@ -125,7 +143,8 @@ func (r *Request) replay(found Row) (Result, error) {
 // DeleteReceipts deletes the receipts that are older than keep. It ends early if another gateway does the
 // same.
 func (c *Client) DeleteReceipts(ctx context.Context, keep time.Duration) error {
-	for q, more := (Scan{Range: receipts, Receipts: true}), !c.Raw(); more; {
+	beforeLeases := keyrange.Range{Start: receipts.Start, End: []byte(stored.LeasePrefix)}
+	for q, more := (Scan{Range: beforeLeases, Receipts: true}), !c.Raw(); more; {
 		s, err := c.Snapshot(ctx, Level{})
 		if err != nil {
 			return err

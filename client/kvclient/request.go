@@ -6,6 +6,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
+
+	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/form"
 )
 
 // Condition is what a check compares.
@@ -17,19 +21,24 @@ const (
 	Absent
 	HasVersion
 	HasValue
+	// Between holds for a decimal int64 from AtLeast to AtMost. An absent key counts as 0, as it does for Add.
+	Between
 )
 
 // Check is a condition on the state of a key before a request.
 type Check struct {
-	Key       []byte
-	Condition Condition
-	Version   string
-	Value     []byte
+	Key             []byte
+	Condition       Condition
+	Version         string
+	Value           []byte
+	AtLeast, AtMost int64
 }
 
 // violation says why a row fails the check; "" if it holds.
 func (c *Check) violation(r Row) string {
 	switch {
+	case c.Condition == Between:
+		return c.outOfBounds(r)
 	case r.Value == nil && c.Condition != Absent:
 		return "is absent"
 	case r.Value != nil && c.Condition == Absent:
@@ -38,6 +47,18 @@ func (c *Check) violation(r Row) string {
 		return "has another value"
 	case c.Condition == HasVersion && r.Version != c.Version:
 		return "has version " + r.Version
+	}
+	return ""
+}
+
+func (c *Check) outOfBounds(r Row) string {
+	switch n, err := add(Op{}, r.Value); {
+	case err != nil:
+		return "is no decimal integer of 64 bits"
+	case n < c.AtLeast:
+		return fmt.Sprintf("is %d, which is below %d", n, c.AtLeast)
+	case n > c.AtMost:
+		return fmt.Sprintf("is %d, which is above %d", n, c.AtMost)
 	}
 	return ""
 }
@@ -61,14 +82,21 @@ type Op struct {
 	Key, Value []byte
 	// By is the summand of an add.
 	By int64
+	// A put of a transaction may have a Lease, or a TTL in seconds that replaces that of the request.
+	Lease lease.ID
+	TTL   uint64
 }
 
 // Request performs its operations if all its checks hold.
 type Request struct {
 	Checks []Check
 	Ops    []Op
-	// TTL is the time in seconds after which the raw values of the request expire; 0 means never.
+	// TTL is the time in seconds after which the puts of the request expire; 0 means never.
 	TTL uint64
+	// Locking is 0 unless the request takes a lock.
+	Locking Locking
+	// ShowValues is the form in which failed checks return the present values; empty if they do not.
+	ShowValues form.Form
 	// Receipt is the result of ReceiptKey for a request that must be applied only once, or nil.
 	Receipt []byte
 	// Snapshot is the state that a request without writes reads. The zero value is the present.
@@ -124,13 +152,17 @@ func (r *Request) Validate(raw bool) error {
 		if size += len(op.Key) + len(op.Value); !raw && op.Kind == Put && len(op.Value) == 0 {
 			return Errorf(Invalid, "the value is empty, and transactions have no empty values: delete the key instead")
 		}
+		if err := r.checkExpiry(op, raw); err != nil {
+			return err
+		}
 	}
 	for _, key := range keys {
 		if err := CheckKey(key); err != nil {
 			return err
 		}
 		if !raw && IsReceipt(key) {
-			return Errorf(Invalid, "keys that begin with %q are reserved for the receipts of idempotency keys", ReceiptPrefix)
+			return Errorf(Invalid, "keys that begin with %q are reserved for the receipts of idempotency keys and for leases",
+				ReceiptPrefix)
 		}
 	}
 	switch {
@@ -140,8 +172,6 @@ func (r *Request) Validate(raw bool) error {
 		return ErrTooManyOps
 	case size > MaxBytes:
 		return Errorf(TooLarge, "the keys and values of the request have %d bytes, and the limit is %d MiB", size, MaxBytes>>20)
-	case !raw && r.TTL > 0:
-		return Errorf(Unsupported, "keys of transactions never expire: omit the ttl")
 	case raw && r.Receipt != nil:
 		return Errorf(Unsupported, "raw keys have no transactions, so an Idempotency-Key cannot protect their writes")
 	case raw && len(keys) > 1 && (len(r.Checks) > 0 || r.Writes() && len(r.reads()) > 0):
@@ -214,11 +244,22 @@ func add(op Op, value []byte) (sum int64, err error) {
 	return sum, nil
 }
 
+// maxShown limits the values that the failed checks of a request return together. Its receipt has them too.
+const maxShown = 64 << 10
+
+func (f *Failure) show(value []byte, encoding form.Form) {
+	if f.Encoding = encoding; !utf8.Valid(value) {
+		f.Encoding = form.Base64
+	}
+	f.Value, _ = f.Encoding.Encode(value) // only text that is not UTF-8 fails
+}
+
 // check returns an error that lists the checks that do not hold. Its text explains the first ones.
 func (r *Request) check(state map[string]Row) error {
 	const explained = 3
 	var failed []Failure
 	var reasons []string
+	room := maxShown
 	for i, c := range r.Checks {
 		row := state[string(c.Key)]
 		reason := c.violation(row)
@@ -228,6 +269,10 @@ func (r *Request) check(state map[string]Row) error {
 		f := Failure{Index: i}
 		if row.Value != nil {
 			f.Version = &row.Version
+		}
+		if row.Value != nil && r.ShowValues != "" && len(row.Value) <= room {
+			room -= len(row.Value)
+			f.show(row.Value, r.ShowValues)
 		}
 		if failed = append(failed, f); len(failed) <= explained {
 			reasons = append(reasons, fmt.Sprintf("key %.100q %s", c.Key, reason))

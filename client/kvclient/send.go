@@ -147,6 +147,9 @@ type connections struct {
 // SendRequest implements tikv.Client.
 func (c *connections) SendRequest(ctx context.Context, addr string, req *tikvrpc.Request, timeout time.Duration,
 ) (*tikvrpc.Response, error) {
+	if source, ok := ctx.Value(sourceKey{}).(string); ok {
+		req.RequestSource = source
+	}
 	if width := readsAtOnce[req.Type]; width > 0 {
 		release, err := c.reads.take(ctx, readLine{addr, req.RegionId, req.Type, req.StaleRead}, width)
 		if err != nil {

@@ -17,10 +17,12 @@ import (
 type simulation struct {
 	*world
 	sweepers []*process
+	// restores is set if restores are among the faults.
+	restores bool
 	// clientsEnd is when the clients stop.
 	clientsEnd time.Duration
 	holders    map[ID]*holder
-	// promises describe each value that a client has tried to write. All values differ.
+	// promises describe each value that a client has tried to write. Only a plain put repeats a value.
 	promises map[string]promise
 	// token is that of the last fenced write.
 	token  uint64
@@ -164,8 +166,15 @@ func (s *simulation) overwrite() {
 	if ttl := MinTTL * time.Duration(s.rand.IntN(3)); ttl > 0 {
 		value := s.value(promise{until: s.now + ttl})
 		_ = s.put(s.begin(), Put{Key: key, Value: value, TTL: ttl})
-	} else if !s.mark.Restoring {
-		s.write(Row{Key: key, Value: s.value(promise{})})
+		return
+	}
+	value := s.at(string(key), s.ts).Value
+	if value == nil || s.restores { // a restore cannot tell two writes of one value apart
+		value = s.value(promise{})
+	}
+	if !s.mark.Restoring {
+		s.promises[string(value)] = promise{}
+		s.write(Row{Key: key, Value: value})
 	}
 }
 
@@ -230,12 +239,15 @@ func (s *simulation) run() {
 			}
 		})
 	}
-	faults := []func(){s.outage, s.outage, s.failOver, s.failOver, s.backUpAndRestore, func() {
+	faults := []func(){s.outage, s.outage, s.failOver, s.failOver, func() {
 		down := string(s.someKey())
 		s.fails = func(key string, _ bool) bool { return key == down }
 		s.pass(s.upTo(10 * time.Second))
 		s.fails = nothingFails
 	}}
+	if s.restores {
+		faults = append(faults, s.backUpAndRestore, s.backUpAndRestore)
+	}
 	for s.now < s.clientsEnd {
 		s.pass(s.upTo(12 * time.Second))
 		faults[s.rand.IntN(len(faults))]()
@@ -253,7 +265,7 @@ func (s *simulation) run() {
 func simulate(t *testing.T, seed int, events map[string]int) *world {
 	s := &simulation{
 		world: newWorld(t, uint64(seed)), clientsEnd: time.Minute, holders: make(map[ID]*holder),
-		promises: make(map[string]promise), events: events,
+		promises: make(map[string]promise), events: events, restores: seed%2 == 0,
 	}
 	s.run()
 	return s.world

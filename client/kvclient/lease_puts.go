@@ -1,0 +1,133 @@
+package kvclient
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/shoal-kv/shoal/client/lease"
+)
+
+// Locking marks a request as an attempt to take a lock. Such a request checks that a key is absent, and puts it
+// with a lease. If that lease holds the key already, the request succeeds and leaves the key unchanged, so that
+// it can be repeated after an unknown outcome.
+type Locking int
+
+// The attempts of a caller that waits for a lock. Only the last one leaves a receipt if its check fails.
+const (
+	// Yield fails also if the key is absent, because other callers have waited longer.
+	Yield Locking = iota + 1
+	Try
+	LastTry
+)
+
+// ErrTaken is the result of Yield and Try if the caller must continue to wait.
+var ErrTaken = Errorf(CheckFailed, "the lock is taken")
+
+// ttlOf returns the TTL of an operation in seconds, or 0.
+func (r *Request) ttlOf(op Op) uint64 {
+	if op.Kind != Put || op.Lease != 0 {
+		return op.TTL
+	}
+	return cmp.Or(op.TTL, r.TTL)
+}
+
+func (r *Request) expires(op Op) bool { return op.Lease != 0 || r.ttlOf(op) != 0 }
+
+// checkExpiry returns an error for a lease or a TTL that an operation cannot have.
+func (r *Request) checkExpiry(op Op, raw bool) error {
+	switch {
+	case !r.expires(op):
+	case op.Kind != Put || op.Lease != 0 && op.TTL+r.TTL != 0:
+		return Errorf(Invalid, "a put can have either a lease or a ttl, and no other operation has one")
+	case raw && op.Lease != 0:
+		return errRawLeases
+	case raw && op.TTL != 0:
+		return Errorf(Unsupported, "raw keys of one request have the same ttl: give it as a parameter")
+	case !raw && op.Lease == 0:
+		if err := lease.CheckTTL(time.Duration(r.ttlOf(op)) * time.Second); err != nil {
+			return Errorf(Invalid, "%v", err)
+		}
+	}
+	return nil
+}
+
+// leaseIDs returns the leases that the request names, in order.
+func (r *Request) leaseIDs() (ids []lease.ID) {
+	for _, op := range r.Ops {
+		if op.Lease != 0 {
+			ids = append(ids, op.Lease)
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}
+
+// leasing is the part of an attempt that lets keys expire. It is nil for a request without a lease or a TTL,
+// and then does nothing.
+type leasing struct {
+	request *Request
+	txn     *lease.Txn
+	// puts are those that expire, and that no later operation of the request overwrites.
+	puts []lease.Put
+}
+
+func (c *Client) beginLeasing(r *Request, start uint64) *leasing {
+	if c.Raw() || !slices.ContainsFunc(r.Ops, r.expires) {
+		return nil
+	}
+	l, written := &leasing{request: r, txn: lease.Begin(c.leases, start)}, make(map[string]bool)
+	for _, op := range slices.Backward(r.Ops) {
+		if r.expires(op) && !written[string(op.Key)] {
+			ttl := time.Duration(r.ttlOf(op)) * time.Second
+			l.puts = append(l.puts, lease.Put{Key: op.Key, Value: op.Value, Lease: op.Lease, TTL: ttl})
+		}
+		if op.Kind != Get {
+			written[string(op.Key)] = true
+		}
+	}
+	return l
+}
+
+// reads returns rows that the attempt reads together with its own keys, which saves round trips.
+func (l *leasing) reads() [][]byte {
+	if l == nil || len(l.puts) != 1 {
+		return nil
+	}
+	return l.puts[0].Reads()
+}
+
+// check returns an error if a lease of the request has ended. own are the rows of the request's reads, and
+// extra those of l.reads. held reports whether the request is for a lock that its lease holds already.
+func (l *leasing) check(ctx context.Context, own, extra []Row) (held bool, err error) {
+	if l == nil {
+		return false, nil
+	}
+	l.txn.Preload(leaseRows(extra...))
+	if err = l.txn.Check(ctx, l.request.leaseIDs()...); err == nil && l.request.Locking != 0 {
+		held, err = l.txn.Holds(ctx, l.puts[0].Lease, leaseRows(own[0])[0])
+	}
+	if how := l.request.Locking; err == nil && !held && (how == Yield || how == Try && own[0].Value != nil) {
+		return false, ErrTaken
+	}
+	return held, leaseError(err)
+}
+
+// bind adds the rows of the leases to the attempt's writes.
+func (l *leasing) bind(ctx context.Context, writes []Row) ([]Row, error) {
+	if l == nil || len(writes) == 0 {
+		return writes, nil
+	}
+	rows, err := l.txn.Bind(ctx, l.puts)
+	return appendWrites(writes, rows), leaseError(err)
+}
+
+// confirmLock answers a request for a lock that its lease holds already.
+func (c *Client) confirmLock(ctx context.Context, start uint64, r *Request, lock Row) (res Result, err error) {
+	res = Result{Rows: []Row{lock}, Timestamp: start}
+	if r.Receipt != nil {
+		res.Timestamp, err = c.commit(ctx, start, []Row{r.receipt(start, res.Rows, nil)}, nil)
+	}
+	return res, err
+}

@@ -1,0 +1,166 @@
+package kvclient
+
+import (
+	"context"
+	stderrors "errors"
+	"net/http"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/keyrange"
+)
+
+// leaseStore implements lease.Store.
+type leaseStore struct {
+	client   *Client
+	pd       *pdapi.Client
+	keyspace string
+	// mark is the scheduler's last answer, or nil. asking lets one request renew it for all.
+	mark   atomic.Pointer[answeredMark]
+	asking queue[struct{}]
+}
+
+type answeredMark struct {
+	lease.Mark
+	// after is a timestamp from before the request.
+	after uint64
+}
+
+// LeaseStore returns the keys of a client for transactions, for a sweeper.
+func (c *Client) LeaseStore() lease.Store { return c.leases }
+
+// A sweeper's step has no time limit, because it may have to read gigabytes of values. Its single requests have
+// these. A scan may have to pass many deleted versions.
+const sweepTimeout, sweepScanTimeout = 5 * time.Second, time.Minute
+
+func withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	if _, limited := ctx.Deadline(); limited {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, d)
+}
+
+type sourceKey struct{}
+
+// WithSource returns a context whose requests name a source of package receipt.
+func WithSource(ctx context.Context, source string) context.Context {
+	return context.WithValue(ctx, sourceKey{}, source)
+}
+
+func leaseRows(rows ...Row) []lease.Row {
+	converted := make([]lease.Row, len(rows))
+	for i, r := range rows {
+		version, _ := strconv.ParseUint(r.Version, 10, 64) // 0 for an absent key
+		converted[i] = lease.Row{Key: r.Key, Value: r.Value, Version: version}
+	}
+	return converted
+}
+
+func appendWrites(writes []Row, more []lease.Row) []Row {
+	for _, r := range more {
+		writes = append(writes, Row{Key: r.Key, Value: r.Value})
+	}
+	return writes
+}
+
+// Timestamp implements lease.Store.
+func (s *leaseStore) Timestamp(ctx context.Context) (uint64, error) {
+	ctx, cancel := withDefaultTimeout(ctx, sweepTimeout)
+	defer cancel()
+	return s.client.Timestamp(ctx)
+}
+
+// Get implements lease.Store. Only a foreign client writes a row that is much longer than a key, and such rows
+// must not exhaust the memory of a scheduler.
+func (s *leaseStore) Get(ctx context.Context, ts uint64, keys [][]byte) ([]lease.Row, error) {
+	return s.read(ctx, ts, keys, func(value []byte) []byte {
+		if len(value) > 2*MaxKey {
+			return []byte{}
+		}
+		return value
+	})
+}
+
+// Digests implements lease.Store.
+func (s *leaseStore) Digests(ctx context.Context, ts uint64, keys [][]byte) ([]lease.Row, error) {
+	return s.read(ctx, ts, keys, lease.Digest)
+}
+
+// read reads keys in steps, and keeps only what reduce returns for each value.
+func (s *leaseStore) read(ctx context.Context, ts uint64, keys [][]byte, reduce func([]byte) []byte,
+) ([]lease.Row, error) {
+	rows, step, most := make([]Row, len(keys)), steps{}, len(keys)
+	for i, key := range keys {
+		rows[i].Key = key
+	}
+	for rest := rows; len(rest) > 0; {
+		part := rest[:step.next(min(len(rest), most), MaxBytes)]
+		limited, cancel := withDefaultTimeout(ctx, sweepTimeout)
+		err := s.client.fill(limited, Snapshot{TS: ts}, part)
+		cancel()
+		if CodeOf(err) == TooLarge && len(part) > 1 { // the values are much larger than those of the last step
+			most = max(len(part)/4, 1)
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		step.saw(part)
+		for i := range part {
+			if part[i].Value != nil {
+				part[i].Value = reduce(part[i].Value)
+			}
+		}
+		rest = rest[len(part):]
+	}
+	return leaseRows(rows...), nil
+}
+
+// Scan implements lease.Store.
+func (s *leaseStore) Scan(ctx context.Context, ts uint64, r keyrange.Range, limit int) ([]lease.Row, bool, error) {
+	ctx, cancel := withDefaultTimeout(ctx, sweepScanTimeout)
+	defer cancel()
+	rows, more, err := s.client.Page(ctx, Snapshot{TS: ts}, Scan{Range: r, Versions: true, Receipts: true}, limit)
+	return leaseRows(rows...), more, err
+}
+
+// Commit implements lease.Store.
+func (s *leaseStore) Commit(ctx context.Context, start uint64, writes []lease.Row) error {
+	ctx, cancel := withDefaultTimeout(ctx, sweepTimeout)
+	defer cancel()
+	_, err := s.client.commit(ctx, start, appendWrites(nil, writes), nil)
+	if err == errContention {
+		return lease.ErrConflict
+	}
+	return err
+}
+
+// Mark implements lease.Store. It keeps no answer from during a restore, which may end at any moment.
+func (s *leaseStore) Mark(ctx context.Context, since, now uint64) (lease.Mark, error) {
+	if m := s.mark.Load(); m != nil && m.after >= since {
+		return m.Mark, nil
+	}
+	ctx, cancel := withDefaultTimeout(ctx, sweepTimeout)
+	defer cancel()
+	release, err := s.asking.take(ctx, struct{}{}, 1)
+	if err != nil {
+		return lease.Mark{}, Errorf(Unavailable, "the scheduler has not answered in time: try again")
+	}
+	defer release()
+	if m := s.mark.Load(); m != nil && m.after >= since {
+		return m.Mark, nil
+	}
+	use, err := s.pd.UseLeases(ctx, s.keyspace)
+	if refused, ok := stderrors.AsType[*pdapi.Error](err); ok &&
+		(refused.Code == http.StatusBadRequest || refused.Code == http.StatusNotFound) {
+		return lease.Mark{}, Errorf(Unsupported, "%v", err)
+	}
+	m := lease.Mark{Restoring: use.Restoring, Restored: use.Restored, Leases: use.Leases}
+	if err == nil && !m.Restoring {
+		s.mark.Store(&answeredMark{m, now})
+	}
+	return m, classify(err)
+}

@@ -1,0 +1,107 @@
+package kvclient
+
+import (
+	"context"
+	"math"
+	"math/rand/v2"
+	"time"
+
+	"github.com/shoal-kv/shoal/client/lease"
+	stored "github.com/shoal-kv/shoal/proto/receipt"
+)
+
+var errRawLeases = Errorf(Unsupported, "leases are for the keys of transactions, and these keys are raw")
+
+// leaseError gives a code to an error of package lease.
+func leaseError(err error) error {
+	switch err {
+	case lease.ErrConflict:
+		return errContention
+	case lease.ErrEnded, lease.ErrRestored:
+		return Errorf(NotFound, "%v", err)
+	case lease.ErrTooManyKeys:
+		return Errorf(TooLarge, "%v", err)
+	case lease.ErrTooManyLeases:
+		return Errorf(Busy, "%v", err)
+	}
+	return classify(err)
+}
+
+// onLeases runs an operation of package lease until it has a final result. It takes turns with this client's
+// other requests for the contended keys.
+func (c *Client) onLeases(ctx context.Context, do func(*lease.Txn) error, contended ...[]byte) error {
+	if c.Raw() {
+		return errRawLeases
+	}
+	_, err := c.inTurn(ctx, contended, func() (Result, error) {
+		return c.repeat(ctx, func() (Result, error) {
+			start, err := c.Timestamp(ctx)
+			if err == nil {
+				err = do(lease.Begin(c.leases, start))
+			}
+			return Result{}, leaseError(err)
+		})
+	})
+	return err
+}
+
+// Grant makes a lease.
+func (c *Client) Grant(ctx context.Context, ttl time.Duration) (info lease.Info, err error) {
+	if err := lease.CheckTTL(ttl); err != nil {
+		return info, Errorf(Invalid, "%v", err)
+	}
+	err = c.onLeases(ctx, func(t *lease.Txn) (err error) {
+		info, err = t.Grant(ctx, 1+rand.N[lease.ID](math.MaxUint64), ttl)
+		return err
+	})
+	return info, err
+}
+
+// Renew starts the TTL of a lease again. The error is NotFound if the lease has ended.
+func (c *Client) Renew(ctx context.Context, id lease.ID) (info lease.Info, err error) {
+	ctx = WithSource(ctx, stored.Renewal)
+	err = c.onLeases(ctx, func(t *lease.Txn) (err error) {
+		info, err = t.Renew(ctx, id)
+		return err
+	}, lease.RowKey(id))
+	return info, err
+}
+
+// Revoke ends a lease, and deletes its keys.
+func (c *Client) Revoke(ctx context.Context, id lease.ID) error {
+	ctx = WithSource(ctx, stored.Expiry)
+	if err := c.onLeases(ctx, func(t *lease.Txn) error { return t.Revoke(ctx, id) }, lease.RowKey(id)); err != nil {
+		return err
+	}
+	if err := c.onLeases(ctx, func(t *lease.Txn) error { return t.Remove(ctx, id) }); err != nil {
+		return Errorf(Undetermined, "the lease has ended, and the cluster deletes its keys as soon as it can (%v)", err)
+	}
+	return nil
+}
+
+// Lease returns a lease with its keys.
+func (c *Client) Lease(ctx context.Context, id lease.ID) (info lease.Info, keys [][]byte, err error) {
+	err = c.onLeases(ctx, func(t *lease.Txn) (err error) {
+		info, keys, err = t.Show(ctx, id)
+		return err
+	})
+	return info, keys, err
+}
+
+// Leases returns a page of leases, as lease.Txn.List does.
+func (c *Client) Leases(ctx context.Context, after lease.ID, limit int) (page []lease.Info, next lease.ID, err error) {
+	err = c.onLeases(ctx, func(t *lease.Txn) (err error) {
+		page, next, err = t.List(ctx, after, limit)
+		return err
+	})
+	return page, next, err
+}
+
+// remainingTTL returns Row.TTL for a row of a transaction. It is at least 1 until the key is deleted.
+func (c *Client) remainingTTL(ctx context.Context, s Snapshot, row Row) (uint64, error) {
+	remaining, expires, err := lease.Begin(c.leases, s.TS).Remaining(ctx, leaseRows(row)[0])
+	if !expires {
+		return 0, leaseError(err)
+	}
+	return uint64(max(1, remaining.Round(time.Second)/time.Second)), nil
+}
