@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	stderrors "errors"
 	"io"
+	"math"
 	"strconv"
 
 	"github.com/pingcap/errors"
@@ -16,6 +17,9 @@ import (
 )
 
 const maxBody = 16 << 20
+
+// byteOrderMark is what programs on Windows begin UTF-8 with.
+const byteOrderMark = "\ufeff"
 
 // readBody returns the request's body. It counts the body in the limits before it reads it.
 func (c *call) readBody(limit int) ([]byte, error) {
@@ -60,7 +64,7 @@ func parseBody(body []byte, encoding form.Form) (r *kvclient.Request, err error)
 		Ops    list `json:"ops"`
 	}
 	r = new(kvclient.Request)
-	body = bytes.TrimPrefix(body, []byte("\ufeff")) // programs on Windows begin UTF-8 with a byte order mark
+	body = bytes.TrimPrefix(body, []byte(byteOrderMark))
 	if err = form.CheckJSON(body); err == nil {
 		err = decode(body, &lists)
 	}
@@ -152,11 +156,32 @@ func (e *element) bytes() (key, value []byte, err error) {
 	return key, value, nil
 }
 
+// bounds has the fields of a check of an integer.
+type bounds struct {
+	AtLeast *string `json:"at_least"`
+	AtMost  *string `json:"at_most"`
+}
+
+func (b bounds) parse() (least, most int64, err error) {
+	least, most = math.MinInt64, math.MaxInt64
+	if b.AtLeast != nil {
+		least, err = strconv.ParseInt(*b.AtLeast, 10, 64)
+	}
+	if b.AtMost != nil && err == nil {
+		most, err = strconv.ParseInt(*b.AtMost, 10, 64)
+	}
+	if err != nil || least > most {
+		return 0, 0, errors.New("at_least and at_most must be decimal integers of 64 bits, and at_least must not be greater")
+	}
+	return least, most, nil
+}
+
 // parseCheck ignores null beside a condition, because many encoders write it for each field that is not set.
 // Without another condition, a version or value of null means that the key is absent.
 func parseCheck(text []byte, encoding form.Form) (c kvclient.Check, err error) {
 	e := struct {
 		element
+		bounds
 		Version nullable `json:"version"`
 		Exists  *bool    `json:"exists"`
 	}{element: element{Encoding: encoding}}
@@ -167,9 +192,14 @@ func parseCheck(text []byte, encoding form.Form) (c kvclient.Check, err error) {
 	if version {
 		c.Version = versionOf(*e.Version.text)
 	}
-	switch {
-	case version && value, exists && (version || value), !exists && !e.Version.given && !e.Value.given:
-		return c, errors.New("a check needs exactly one of version, value and exists")
+	switch bounded := e.AtLeast != nil || e.AtMost != nil; {
+	case bounded && !version && !value && !exists:
+		c.Condition = kvclient.Between
+		if c.AtLeast, c.AtMost, err = e.parse(); err != nil {
+			return c, err
+		}
+	case bounded, version && value, exists && (version || value), !exists && !e.Version.given && !e.Value.given:
+		return c, errors.New("a check needs exactly one of version, value and exists, or else at_least or at_most")
 	case version && (c.Version == "" || c.Version == "*"): // no key has it, so a loop of retries would never end
 		return c, errors.Errorf("%q is no version: exists checks whether there is a key", c.Version)
 	case version:
@@ -188,6 +218,7 @@ func parseCheck(text []byte, encoding form.Form) (c kvclient.Check, err error) {
 func parseOp(text []byte, encoding form.Form) (op kvclient.Op, err error) {
 	e := struct {
 		element
+		expiry
 		Op kvclient.Kind `json:"op"`
 		By *string       `json:"by"`
 	}{element: element{Encoding: encoding}}
@@ -205,6 +236,9 @@ func parseOp(text []byte, encoding form.Form) (op kvclient.Op, err error) {
 		if op.By, err = strconv.ParseInt(*e.By, 10, 64); err != nil {
 			return op, errors.New("by must be a decimal integer of 64 bits")
 		}
+	}
+	if op.Lease, op.TTL, err = e.parse(); err != nil {
+		return op, err
 	}
 	op.Key, op.Value, err = e.bytes()
 	return op, err

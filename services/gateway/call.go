@@ -31,8 +31,8 @@ const always, levels = " encoding timeout", " consistent stale max_stale at"
 
 // routes has the routes by method and name.
 var routes = map[string]route{
-	"GET keys":    {(*call).getKey, strings.Fields("key wait" + levels + always)},
-	"PUT keys":    {(*call).writeKey, strings.Fields("key ttl" + always)},
+	"GET keys":    {(*call).getKey, strings.Fields("key wait ttl" + levels + always)},
+	"PUT keys":    {(*call).writeKey, strings.Fields("key ttl lease wait" + always)},
 	"DELETE keys": {(*call).writeKey, strings.Fields("key" + always)},
 	"GET scan": {
 		(*call).scan, strings.Fields("prefix start end limit reverse keys_only versions cursor" + levels + always),
@@ -41,6 +41,12 @@ var routes = map[string]route{
 	"POST atomic": {(*call).post, strings.Fields(always)},
 	"POST batch":  {(*call).post, strings.Fields("ttl" + levels + always)},
 	"GET watch":   {(*call).watch, strings.Fields("key prefix from wait" + always)},
+
+	"POST leases":            {(*call).grantLease, strings.Fields(always)},
+	"GET leases":             {(*call).listLeases, strings.Fields("limit cursor" + always)},
+	"GET leases/{id}":        {(*call).showLease, strings.Fields(always)},
+	"DELETE leases/{id}":     {(*call).revokeLease, strings.Fields(always)},
+	"POST leases/{id}/renew": {(*call).renewLease, strings.Fields(always)},
 }
 
 // call is a request in progress.
@@ -54,7 +60,7 @@ type call struct {
 	route string
 	// resource is the name of the route in the path, also if the method is wrong.
 	resource string
-	// keyspace and mode are empty directly below /v1. pathKey is nil unless the path has a key.
+	// keyspace and mode are empty directly below /v1. pathKey is nil unless the path has a key or a lease.
 	keyspace, mode string
 	pathKey        []byte
 	params         params
@@ -134,10 +140,14 @@ func (c *call) parsePath() {
 		ok = ok && (c.mode == "txn" || c.mode == "raw")
 	}
 	name, key, hasKey := strings.Cut(rest, "/")
+	named := name == "keys" || name == "leases"
+	if hasKey && name == "leases" {
+		name, key = leaseResource(key)
+	}
 	if hasKey {
 		c.pathKey = []byte(key)
 	}
-	if ok && (!hasKey || name == "keys") {
+	if ok && (!hasKey || named) {
 		c.resource, c.route = name, routeOf(c.r.Method, name)
 	}
 }
@@ -199,7 +209,7 @@ func (c *call) other() error {
 	switch methods := c.methods(); {
 	case len(methods) == 0:
 		return kvclient.Errorf(kvclient.Invalid, "there is no route %.10s %.100q: below /v1 are keys/KEY, scan, count, watch, "+
-			"and for POST atomic and batch; /openapi.json describes all", c.r.Method, c.r.URL.Path)
+			"leases, and for POST atomic and batch; /openapi.json describes all", c.r.Method, c.r.URL.Path)
 	case !slices.Contains(methods, c.r.Method):
 		allowed := strings.Join(methods, ", ")
 		c.w.Header().Set("Allow", allowed)

@@ -21,6 +21,7 @@ const (
 type spaceClient struct {
 	membership
 	space space
+	locks lockLines
 	// Client or err is set when opened is closed.
 	*kvclient.Client
 	err error

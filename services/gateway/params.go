@@ -106,6 +106,18 @@ func (p *params) ttl() uint64 {
 	return uint64(d / time.Second)
 }
 
+// limit returns the number of rows of a page.
+func (p *params) limit() int {
+	if !p.has("limit") {
+		return usualRows
+	}
+	limit, _ := strconv.Atoi(p.values.Get("limit"))
+	if limit < 1 || limit > maxRows {
+		p.invalid("limit is %.100q; it must be between 1 and %d", p.values.Get("limit"), maxRows)
+	}
+	return limit
+}
+
 // timestamp parses a parameter or a header; it returns 0 if that is not present.
 func (p *params) timestamp(name, text string, present bool) uint64 {
 	ts, err := strconv.ParseUint(text, 10, 64)

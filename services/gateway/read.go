@@ -61,6 +61,7 @@ func (c *call) setTimestamp(ts uint64) {
 func (c *call) getKey() error {
 	key, level, wait := c.key(), c.params.level(), c.params.duration("wait", 0, maxWait)
 	known := c.entityTags("If-None-Match")
+	c.params.flag("ttl") // open reports a wrong value
 	if wait > 0 && level != (kvclient.Level{}) {
 		c.params.invalid("wait contradicts stale and at")
 	}
@@ -108,10 +109,10 @@ func (c *call) readKey(level kvclient.Level, key []byte) (kvclient.Row, error) {
 	if err != nil {
 		return kvclient.Row{}, err
 	}
-	return c.client.Get(ctx, s, key, c.expires())
+	return c.client.Get(ctx, s, key, c.expires() || !c.client.Raw() && c.params.flag("ttl"))
 }
 
-// expires reports whether the call's keys can have a TTL.
+// expires reports whether the call's keys are raw keys that can have a TTL.
 func (c *call) expires() bool {
 	return c.client.Raw() && (c.client.space.keyspace != "" || c.state.TTL)
 }
@@ -178,14 +179,9 @@ func (p *params) resume(q *kvclient.Scan, asked kvclient.Level) kvclient.Level {
 
 func (c *call) scan() error {
 	p := &c.params
-	asked, level, limit := p.keyRange(), p.level(), usualRows
+	asked, level, limit := p.keyRange(), p.level(), p.limit()
 	q := kvclient.Scan{
 		Range: asked, Reverse: p.flag("reverse"), KeysOnly: p.flag("keys_only"), Versions: p.flag("versions"), Admit: c.hold,
-	}
-	if p.has("limit") {
-		if limit, _ = strconv.Atoi(p.values.Get("limit")); limit < 1 || limit > maxRows {
-			p.invalid("limit is %.100q; it must be between 1 and %d", p.values.Get("limit"), maxRows)
-		}
 	}
 	if p.has("cursor") {
 		level = p.resume(&q, level)

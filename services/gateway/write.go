@@ -15,6 +15,8 @@ const maxIdempotencyKey = 255
 func (c *call) writeKey() error {
 	op := kvclient.Op{Kind: kvclient.Delete, Key: c.key()}
 	r := &kvclient.Request{Checks: c.conditions(op.Key), TTL: c.params.ttl(), Receipt: c.receipt()}
+	op.Lease = c.params.leaseID(c.params.values.Get("lease"), c.params.has("lease"))
+	wait := c.params.duration("wait", 0, maxWait)
 	err := c.open(need{write: true, keys: [][]byte{op.Key}})
 	if err != nil {
 		return err
@@ -26,7 +28,12 @@ func (c *call) writeKey() error {
 		}
 	}
 	r.Ops = []kvclient.Op{op}
-	res, err := c.apply(r, kvclient.Level{})
+	var res kvclient.Result
+	if wait > 0 {
+		res, err = c.lock(r, wait)
+	} else {
+		res, err = c.apply(r, kvclient.Level{})
+	}
 	if err != nil {
 		return err
 	}
@@ -82,19 +89,29 @@ func (c *call) apply(r *kvclient.Request, level kvclient.Level) (res kvclient.Re
 		return res, err
 	}
 	r.Admit = c.hold
-	if res, err = c.client.Apply(ctx, r); kvclient.CodeOf(err) == kvclient.Undetermined {
+	res, err = c.client.Apply(ctx, r)
+	c.setTimestamp(res.Timestamp)
+	return res, c.countUndetermined(err)
+}
+
+// countUndetermined returns its argument.
+func (c *call) countUndetermined(err error) error {
+	if kvclient.CodeOf(err) == kvclient.Undetermined {
 		c.gateway.metrics.undetermined.Inc()
 	}
-	c.setTimestamp(res.Timestamp)
-	return res, err
+	return err
+}
+
+// requireJSON demands a type of body that a form of a foreign page cannot have.
+func (c *call) requireJSON() {
+	if kind, _, _ := mime.ParseMediaType(c.r.Header.Get("Content-Type")); kind != jsonType {
+		c.params.invalid("a POST needs the header Content-Type: application/json; curl sets it with --json")
+	}
 }
 
 // readRequest parses the body of a POST.
 func (c *call) readRequest() (*kvclient.Request, error) {
-	// A form of a foreign page cannot have this type.
-	if kind, _, _ := mime.ParseMediaType(c.r.Header.Get("Content-Type")); kind != jsonType {
-		c.params.invalid("a POST needs the header Content-Type: application/json; curl sets it with --json")
-	}
+	c.requireJSON()
 	if c.r.Header["If-Match"] != nil || c.r.Header["If-None-Match"] != nil {
 		c.params.invalid("If-Match and If-None-Match are for /keys; /atomic has checks")
 	}
@@ -107,7 +124,7 @@ func (c *call) readRequest() (*kvclient.Request, error) {
 		return nil, err
 	}
 	r, err := parseBody(body, c.params.encoding)
-	r.Receipt, r.TTL = receipt, ttl
+	r.Receipt, r.TTL, r.ShowValues = receipt, ttl, c.params.encoding
 	return r, err
 }
 

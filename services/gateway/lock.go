@@ -1,0 +1,132 @@
+package gateway
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/shoal-kv/shoal/client/kvclient"
+)
+
+// A put that waits for a lock tries again whenever the key's change feed shows a change. The waiters of one
+// gateway form a line, and only the first one tries. Otherwise each release would cause as many transactions as
+// there are waiters, and a caller that has just released the lock would overtake them all.
+
+const (
+	// maxWaiters limits the line of one key. Waiters also count as watchers.
+	maxWaiters = 1000
+	// maxLockValue limits what a waiter keeps in memory.
+	maxLockValue = 8 << 10
+)
+
+// lockLines has the waiters by key, in the order of their arrival. The channel of the first one is closed.
+type lockLines struct {
+	mu    sync.Mutex
+	byKey map[string][]chan struct{}
+}
+
+// join returns a channel that is closed when the caller is the first in the line.
+func (l *lockLines) join(key string) (turn chan struct{}, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.byKey[key]) >= maxWaiters {
+		return nil, busy("%d waiters for one lock", maxWaiters)
+	}
+	if l.byKey == nil {
+		l.byKey = make(map[string][]chan struct{})
+	}
+	turn = make(chan struct{})
+	if l.byKey[key] = append(l.byKey[key], turn); len(l.byKey[key]) == 1 {
+		close(turn)
+	}
+	return turn, nil
+}
+
+func (l *lockLines) leave(key string, turn chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	i := slices.Index(l.byKey[key], turn)
+	l.byKey[key] = slices.Delete(l.byKey[key], i, i+1)
+	if rest := l.byKey[key]; len(rest) == 0 {
+		delete(l.byKey, key)
+	} else if i == 0 {
+		close(rest[0])
+	}
+}
+
+// locker is a call that waits for a lock.
+type locker struct {
+	*call
+	request *kvclient.Request
+	key     []byte
+	// over fires when the time to wait is over.
+	over <-chan time.Time
+}
+
+// lock applies a put as soon as its key is absent.
+func (c *call) lock(r *kvclient.Request, wait time.Duration) (res kvclient.Result, err error) {
+	switch put := r.Ops[0]; {
+	case put.Lease == 0 || len(r.Checks) != 1 || r.Checks[0].Condition != kvclient.Absent:
+		return res, kvclient.Errorf(kvclient.Invalid, "a put with wait takes a lock, and needs a lease and If-None-Match: *")
+	case len(put.Value) > maxLockValue:
+		return res, kvclient.Errorf(kvclient.TooLarge, "the value of a lock has at most %d KiB", maxLockValue>>10)
+	}
+	l := locker{call: c, request: r, key: r.Ops[0].Key, over: time.After(wait)}
+	turn, err := c.client.locks.join(string(l.key))
+	if err != nil {
+		return res, err
+	}
+	defer c.client.locks.leave(string(l.key), turn)
+	first := kvclient.Yield
+	if isClosed(turn) {
+		first = kvclient.Try // a lock that is free needs no feed
+	}
+	if res, err = l.try(first); err != kvclient.ErrTaken {
+		return res, err
+	}
+	if over, err := c.await(turn, l.over); over || err != nil {
+		return l.giveUp(err)
+	}
+	for {
+		f, err := c.joinFeed(l.key)
+		if err != nil {
+			return res, err
+		}
+		res, err = l.follow(f)
+		c.gateway.feeds.leave(f)
+		if !overwhelmed(err) || err != f.failure() { // else a new feed and a new attempt replace the lost changes
+			return res, err
+		}
+	}
+}
+
+func (l *locker) try(how kvclient.Locking) (kvclient.Result, error) {
+	l.request.Locking = how
+	return l.apply(l.request, kvclient.Level{})
+}
+
+// giveUp ends a wait that was interrupted with an error, or whose time is over.
+func (l *locker) giveUp(err error) (kvclient.Result, error) {
+	if err != nil {
+		return kvclient.Result{}, err
+	}
+	return l.try(kvclient.LastTry)
+}
+
+// follow tries after each change of the key, for as long as a feed lasts.
+func (l *locker) follow(f *feed) (kvclient.Result, error) {
+	woken := make(chan struct{}, 1)
+	defer f.subscribe(l.key, woken)()
+	for {
+		res, err := l.try(kvclient.Try)
+		if err != kvclient.ErrTaken {
+			return res, err
+		}
+		if err := f.failure(); err != nil {
+			return res, err
+		}
+		if over, err := l.await(woken, l.over); over || err != nil {
+			return l.giveUp(err)
+		}
+	}
+}
