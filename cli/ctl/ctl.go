@@ -109,7 +109,7 @@ environment variable ` + endpointsVariable + `, or where "shoal playground" has 
 		topCommand(opts), hotCommand(opts), explainCommand(opts), memberCommand(opts), consistencyCommand(opts),
 		recoverCommand(opts),
 		upgradeCommand(opts), gcCommand(opts), dataCommand(opts), keyspaceCommand(opts), accessCommand(opts),
-		watchCommand(opts), auditLogCommand(opts),
+		watchCommand(opts), auditLogCommand(opts), leaseCommand(opts), lockCommand(opts),
 		debugCommand(opts), backupCommand(opts), restoreCommand(opts),
 	)
 	return cmd, opts

@@ -184,9 +184,9 @@ func (k *kv) putCommand() *cobra.Command {
 		Long: `Set the value of a key. If VALUE is -, standard input is the value, byte for
 byte; a value that is one dash is written '\x2d'.
 
-With --ttl the key expires after that time. Without --keyspace, the stores must be
-made for that, with storage.enable-ttl in their configuration. A put without --ttl makes the
-key stay.`,
+With --ttl the key expires after that time, and a put without --ttl makes it permanent.
+Raw keys outside of keyspaces need stores with storage.enable-ttl for that. An unused
+cluster without this setting begins to hold transactions.`,
 		Example: `  shoal ctl kv put hello world
   shoal ctl kv put 'a\x00b' 'line\n'
   shoal ctl kv put picture.png - < picture.png
@@ -205,20 +205,16 @@ key stay.`,
 				}
 				words = args[:1]
 			}
-			err = k.do(cmd, words, func(ctx context.Context, r records, words [][]byte) error {
-				if len(words[0]) == 0 {
-					return errors.New("an empty key, perhaps from a variable that is not set; only client libraries write one")
-				}
-				if len(words) == 2 {
-					value = words[1]
-				}
-				patience := fullDiskPatience
-				if cmd.Flags().Changed("timeout") {
-					patience = k.timeout
-				}
-				return unlessFull(ctx, patience, func(ctx context.Context) error { return r.put(ctx, words[0], value, seconds) })
-			})
-			return k.done(cmd, err)
+			parsed, err := k.parse(words)
+			switch {
+			case err != nil:
+				return err
+			case len(parsed[0]) == 0:
+				return errors.New("an empty key, perhaps from a variable that is not set; only client libraries write one")
+			case len(parsed) == 2:
+				value = parsed[1]
+			}
+			return k.done(cmd, k.put(cmd, parsed[0], value, seconds))
 		},
 	}
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "`time` after which the key expires, in whole seconds: 90s, 30m, 24h")
@@ -310,18 +306,16 @@ func (k *kv) ttlCommand() *cobra.Command {
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var key []byte
-			var ttl *uint64
-			err := k.do(cmd, args, func(ctx context.Context, r records, words [][]byte) (err error) {
-				key = words[0]
-				ttl, err = r.ttl(ctx, key)
+			keys, err := k.parse(args)
+			if err != nil {
 				return err
-			})
+			}
+			ttl, err := k.remainingTTL(cmd, keys[0])
 			if err != nil {
 				return err
 			}
 			if ttl == nil {
-				return k.missing(key)
+				return k.missing(keys[0])
 			}
 			if k.output == asJSON {
 				return k.print(cmd.OutOrStdout(), struct {

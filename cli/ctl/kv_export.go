@@ -48,7 +48,8 @@ choose it only for data that you trust, or for other programs.
 
 Of transactions the file is a snapshot: all that was committed when the export
 began. Raw keys have no versions: they are read page by page, and what is written
-meanwhile may be in the file or not. When keys expire (put --ttl) is not exported.`,
+meanwhile may be in the file or not. Leases and TTLs are not exported, so all keys
+are permanent after an import.`,
 		Example: `  shoal ctl kv export all.csv
   shoal ctl kv export users.ndjson --prefix user/
   shoal ctl kv export - --format csv --start a --end m | gzip > a-m.csv.gz
@@ -88,7 +89,10 @@ func (e *export) run(cmd *cobra.Command, name string) error {
 		if err != nil {
 			return err
 		}
-		return e.withKV(ctx, func(data records) error { return e.copy(ctx, data, r, rows, p) })
+		return e.withKV(ctx, func(data records) error {
+			e.warnOfLeases(ctx, cmd, data)
+			return e.copy(ctx, data, r, rows, p)
+		})
 	}
 	if name == "-" {
 		err = write(cmd.OutOrStdout())

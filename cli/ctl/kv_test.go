@@ -272,6 +272,7 @@ func (c kvCluster) standardStreams(t *testing.T) {
 }
 
 func (c kvCluster) noTTL(t *testing.T) {
+	ctl(t, "kv", "put", "raw", "v")
 	_, err := runWith("", "kv", "put", "session", "token", "--ttl", "30m")
 	require.ErrorContains(t, err, "storage.enable-ttl = true")
 }

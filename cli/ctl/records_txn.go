@@ -137,7 +137,8 @@ func readRows(s *txnsnapshot.KVSnapshot, parts []keyrange.Range, reverse bool, r
 }
 
 var (
-	errNoTTL      = errors.New("keys of transactions never expire")
+	// errNoTTL follows a choice of chooseKindForTTL that is outdated.
+	errNoTTL      = errors.New("the cluster has just begun to hold transactions: run the command again")
 	errEmptyValue = errors.New("the value is empty, which transactions do not have: \"kv del\" removes a key")
 )
 

@@ -63,6 +63,7 @@ way for its data into a keyspace.
 
 --prefix brings back the keys of transactions with this prefix while the cluster runs,
 under --to-prefix or in --to-keyspace. The target must be empty, and apart from the source.
+Keys that had a lease or a TTL become permanent.
 
 With --check the command reads the backups, compares the checksums of all their
 files, also of the changes after them, and ends. It fails at damage, and at a gap in
@@ -213,6 +214,9 @@ func (r *restores) restore(ctx context.Context, cmd *cobra.Command, places []*st
 	}
 	if r.move != nil && done.Total.Rows+done.Changes == 0 {
 		warnOf(cmd, fmt.Sprintf("the backup has no key with the prefix %q; for the keys of a keyspace, give --keyspace", r.move.Prefix))
+	}
+	if r.move != nil && !r.quiet {
+		cmd.PrintErrln("The restored keys are permanent, also those that had a lease or a TTL.")
 	}
 	took := time.Since(began)
 	shown := shownRestore{

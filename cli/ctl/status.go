@@ -18,8 +18,17 @@ const lookupStatusHelp = "The exit status is 1 if the key does not exist, and 2 
 // it does not hold.
 type missingError struct{ error }
 
+// statusError is an error with an exit status of its own.
+type statusError struct {
+	error
+	status int
+}
+
 // ExitStatus returns the status of a process whose command has failed.
 func ExitStatus(cmd *cobra.Command, err error) int {
+	if own, ok := stderrors.AsType[statusError](err); ok {
+		return own.status
+	}
 	if cmd != nil && cmd.Annotations[looksUp] != "" && !stderrors.As(err, new(missingError)) {
 		return 2
 	}

@@ -62,8 +62,7 @@ func (c txnCluster) kv(t *testing.T) {
 		want string
 	}{
 		{[]string{"get", key}, "there is no key '" + key + "'"},
-		{[]string{"put", "k", "v", "--ttl", "30m"}, "never expire"},
-		{[]string{"ttl", "k"}, "never expire"},
+		{[]string{"put", "k", "v", "--ttl", "1s"}, "from 2s to a year"},
 		{[]string{"get", "k", "--cf", "lock"}, "--cf is for raw keys"},
 		{[]string{"put", "k", ""}, "the value is empty"},
 		{[]string{"put", strings.Repeat("k", 9000), "v"}, "max key size exceeded"},

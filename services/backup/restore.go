@@ -113,7 +113,7 @@ func inOrder(ctx context.Context, steps ...func(context.Context) error) error {
 // cluster has a kind of data, and would save it without rows.
 func (r *restoring) prepare(ctx context.Context) error {
 	err := r.during(ctx, r.mark(), func(ctx context.Context) error {
-		return inOrder(ctx, r.createKeyspaces, r.settleKind, r.applySettings, r.plan)
+		return inOrder(ctx, r.createKeyspaces, r.settleKind, r.applySettings, r.plan, r.suspendLeases)
 	})
 	if err != nil && len(r.interrupted) == 0 { // no row is loaded, so there is nothing to continue
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastWords)

@@ -127,6 +127,7 @@ func (c *Cluster) endOverlapping(ctx context.Context, own mark) error {
 
 // finish removes the marks of a restore, so that no further run overwrites what clients write from now on.
 func (c *Cluster) finish(ctx context.Context, own mark) error {
+	defer c.resumeLeases(ctx)
 	return errors.Annotate(c.endMarks(ctx, own.same),
 		"all is loaded, but the cluster still remembers the restore: run the command again")
 }
