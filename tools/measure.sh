@@ -16,6 +16,7 @@
 #   resolved       the time from a commit until a watcher of 50 regions has resolved it
 #   snapshot-rate  how fast a region's data moves from disk to disk
 #   http           the HTTP gateway beside etcd's JSON gateway; needs wrk and etcd; FLAGS="SECONDS TURNS KEYS"
+#   leases         grants, renewals and handovers of a lock beside etcd; needs etcd; FLAGS="-living N" keeps N leases alive
 #   spool-rate     writes through a spool, and the same transactions without one
 #
 # FLAGS are passed to the measuring program: `shoal bench compare` for the first five.
@@ -29,7 +30,7 @@ compare() { bin/shoal bench compare --turns 5 --rounds 1 --duration 10s --warmup
 # other builds a program that has a module of its own.
 other() { (cd "tools/bench/$1" && GOFLAGS='' GOWORK=off go build -buildvcs=false -trimpath -o "../../../bin/$1" .); }
 
-case $name in compare | loads | growth | encryption | large | soak | aging | scale | http | postgresql) make -s build ;; esac
+case $name in compare | loads | growth | encryption | large | soak | aging | scale | http | leases | postgresql) make -s build ;; esac
 case $name in
 compare)
 	other dragonboat
@@ -78,6 +79,7 @@ pieces)
 		./kv/{server,commands,request,test_raftstore} ./scheduler/cluster ./kv/raftstore/{.,logstore,machine,machine/apply,transport}
 	;;
 http) tools/bench/http.sh "$@" ;;
+leases) tools/bench/leases.sh "$@" ;;
 logstore) go run ./tools/bench/logbench "$@" ;;
 replica)
 	other replicabench

@@ -3,21 +3,10 @@
 # It prints the median requests per second of each, and their ratio beside the target. A failed request ends it.
 set -euo pipefail
 seconds=${1:-10} turns=${2:-5} keys=${3:-100000}
-here=$(dirname "${BASH_SOURCE[0]}") work=$(mktemp -d) offset=$((1000 + RANDOM % 30 * 300)) started=()
-for program in wrk etcd curl; do
-	command -v $program >/dev/null || { echo "This measurement needs $program." >&2; exit 2; }
-done
-trap 'kill "${started[@]}" 2>/dev/null; wait; rm -rf "$work"' EXIT
-
-# await LOG TEXT waits until a process has printed the text, so that no request goes to a port of another program.
-await() {
-	for _ in $(seq 600); do
-		grep -qs "$2" "$1" && return
-		sleep 0.1
-	done
-	tail "$1" >&2
-	exit 1
-}
+here=$(dirname "${BASH_SOURCE[0]}")
+# shellcheck source=tools/bench/gateways.sh
+source "$here/gateways.sh"
+needs wrk etcd curl
 
 # load URL FIELD FORMAT writes all keys, 1,000 in each request.
 load() {
@@ -26,28 +15,12 @@ load() {
 	done
 }
 
-declare -A url
 for kind in raw txn; do
-	offset=$((offset + 100))
-	bin/shoal playground --port-offset $offset --data-dir "$work/$kind" >"$work/$kind.log" 2>&1 &
-	started+=($!)
-	await "$work/$kind.log" "curl http"
-	url[$kind]=http://127.0.0.1:$((8379 + offset))
+	start_shoal $kind
 	[ $kind = txn ] || bin/shoal ctl --pd 127.0.0.1:$((2379 + offset)) kv put raw keys >/dev/null
 	load "${url[$kind]}/v1/batch" ops "{\"op\":\"put\",\"key\":\"%06g\",\"value\":\"$(printf 'v%.0s' {1..128})\"}"
 done
-client() { echo "http://127.0.0.1:$((2400 + offset + $1))"; }
-for i in 1 2 3; do
-	etcd --name "e$i" --data-dir "$work/e$i" --max-txn-ops 1000 --listen-client-urls "$(client "$i")" \
-		--advertise-client-urls "$(client "$i")" --listen-peer-urls "$(client "1$i")" \
-		--initial-advertise-peer-urls "$(client "1$i")" \
-		--initial-cluster "e1=$(client 11),e2=$(client 12),e3=$(client 13)" >"$work/e$i.log" 2>&1 &
-	started+=($!)
-done
-for i in 1 2 3; do await "$work/e$i.log" "ready to serve client requests"; done
-for i in 1 2 3; do # requests to the leader save etcd a hop
-	if curl -fsS "$(client $i)/metrics" | grep -x 'etcd_server_is_leader 1' >/dev/null; then url[etcd]=$(client $i); fi
-done
+start_etcd
 load "${url[etcd]}/v3/kv/txn" success "{\"requestPut\":{\"key\":\"%08g\",\"value\":\"$(printf 'dnZ2%.0s' {1..42})dnY=\"}}"
 
 for _ in $(seq "$turns"); do

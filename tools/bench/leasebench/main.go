@@ -1,0 +1,119 @@
+// Command leasebench measures leases and locks over HTTP, in Shoal and through etcd's JSON gateway, in turns.
+// tools/bench/leases.sh starts both clusters and runs it.
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/pingcap/errors"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/shoal-kv/shoal/internal/wait"
+)
+
+func main() {
+	own, other := flag.String("shoal", "", "URL of Shoal's gateway"), flag.String("etcd", "", "URL of etcd's leader")
+	length, turns := flag.Duration("time", 3*time.Second, "length of a run"), flag.Int("turns", 3, "runs of each kind")
+	living := flag.Int("living", 0, "compare nothing, and keep this many leases of Shoal alive for a minute")
+	flag.Parse()
+	var err error
+	if *living > 0 {
+		err = keepAlive(shoal(*own), *living)
+	} else {
+		err = compare([]system{shoal(*own), etcd(*other)}, *length, *turns)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+// workload is one operation of a client that has a lease.
+type workload func(s system, lease string) error
+
+// compare prints median rates. The grants come last, because their leases remain.
+func compare(systems []system, length time.Duration, turns int) error {
+	fmt.Printf("%-10s %8s %9s %9s %6s\n", "", "clients", "Shoal 1/s", "etcd 1/s", "ratio")
+	for _, w := range []struct {
+		name string
+		do   workload
+	}{{"renewals", system.renew}, {"handovers", system.lockAndUnlock}, {"grants", func(s system, _ string) error {
+		_, err := s.grant(time.Hour)
+		return err
+	}}} {
+		for _, clients := range []int{1, 64} {
+			var rates [2][]float64
+			for i := range 2 * turns {
+				rate, err := measure(systems[i%2], w.do, clients, length)
+				if err != nil {
+					return errors.Annotate(err, w.name)
+				}
+				rates[i%2] = append(rates[i%2], rate)
+				slices.Sort(rates[i%2])
+			}
+			a, b := rates[0][turns/2], rates[1][turns/2]
+			fmt.Printf("%-10s %8d %9.0f %9.0f %6.2f\n", w.name, clients, a, b, a/b)
+		}
+	}
+	return nil
+}
+
+// maxOperations ends a run early, so that the grants of three turns stay below the limit of a keyspace.
+const maxOperations = 15_000
+
+func measure(s system, do workload, clients int, length time.Duration) (rate float64, err error) {
+	leases := make([]string, clients)
+	for i := range leases {
+		if leases[i], err = s.grant(time.Hour); err != nil {
+			return 0, err
+		}
+	}
+	var done atomic.Int64
+	var group errgroup.Group
+	began := time.Now()
+	for _, lease := range leases {
+		group.Go(func() (err error) {
+			for err == nil && time.Since(began) < length && done.Load() < maxOperations {
+				err = do(s, lease)
+				done.Add(1)
+			}
+			return err
+		})
+	}
+	err = group.Wait()
+	return float64(done.Load()) / time.Since(began).Seconds(), err
+}
+
+// keepAlive renews leases with a TTL of 30 s every 10 s, or as often as the cluster allows. It fails if a lease
+// ends.
+func keepAlive(s system, n int) error {
+	const clients, rounds, every = 128, 7, 10 * time.Second
+	leases, began := make([]string, n), time.Now()
+	group, ctx := errgroup.WithContext(context.Background())
+	for client := range clients {
+		group.Go(func() (err error) {
+			for round := range rounds {
+				for i := client; i < n && err == nil && ctx.Err() == nil; i += clients {
+					wait.Sleep(ctx, every*time.Duration(round*n+i)/time.Duration(n)-time.Since(began))
+					if round == 0 {
+						leases[i], err = s.grant(3 * every)
+					} else {
+						err = s.renew(leases[i])
+					}
+				}
+			}
+			return err
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return err
+	}
+	fmt.Printf("%d leases have lived, with a renewal every %.1f s\n", n, time.Since(began).Seconds()/rounds)
+	return nil
+}
