@@ -103,6 +103,7 @@ func TestAccess(t *testing.T) {
 	require.Equal(t, "denied", open.until(hasError).Code)
 
 	t.Run("as-tikv-clients", func(t *testing.T) { testRights(t, s) })
+	t.Run("leases", func(t *testing.T) { testLeaseGrants(t, s) })
 
 	anonymous, admin := s.as(rpc.Files{}, ""), s.issue("ann")
 	for _, a := range []api{anonymous, s.as(admin, "wrong"), s.as(s.issue(""), "")} {

@@ -99,7 +99,6 @@ func TestEachKindOfData(t *testing.T) {
 		require.Contains(t, c.Run("ctl", "data"), "transactional")
 		c.Split("p/03", "p/07")
 		each(t, c, a, "", false)
-		a.is(a.do("PUT", "/keys/k?ttl=5s", "v"), 400, "unsupported")
 		a.is(a.below("/v1/keyspaces/DEFAULT/txn").get("/keys/k"), 400, "unsupported")
 	})
 	t.Run("raw", func(t *testing.T) {

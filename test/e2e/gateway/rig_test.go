@@ -110,6 +110,10 @@ type answer struct {
 		Index   int
 		Version *string
 	}
+
+	ID     string
+	Keys   []row
+	Leases []struct{ ID string }
 }
 
 func (a api) send(ctx context.Context, method, path string, body io.Reader, headers ...string) (*http.Response, error) {
@@ -312,6 +316,8 @@ func (d *openAPI) at(path ...string) any {
 	return node
 }
 
+var leaseInPath = regexp.MustCompile(`^/leases/[^/]*`)
+
 var serverPrefix = regexp.MustCompile(`^/v1(/keyspaces/[^/]*/(txn|raw))?`)
 
 // schema returns the schema of an answer, or nil if it has none. It fails if the document lacks the answer.
@@ -320,6 +326,7 @@ func (d *openAPI) schema(res *http.Response, kind string) (*jsonschema.Schema, e
 	if strings.HasPrefix(route, "/keys/") {
 		route = "/keys/{key}"
 	}
+	route = leaseInPath.ReplaceAllString(route, "/leases/{id}")
 	path := []string{"paths", route, strings.ToLower(res.Request.Method), "responses", status}
 	if res.Request.Method == "OPTIONS" && res.StatusCode == 204 {
 		return nil, nil

@@ -75,7 +75,8 @@ func testAtomic(t *testing.T, p pair) {
 	const write = `{"op":"put","key":"a/4","value":"x"}`
 	refused := a.is(a.do("POST", "/atomic", `{"checks":[{"key":"a/1","exists":true},{"key":"a/1","value":"5"},
 		{"key":"a/2","exists":true}],"ops":[`+write+`]}`), 412, "check_failed")
-	require.Contains(t, refused.body, `"failed":[{"index":1,"version":"`+*got.Timestamp+`"},{"index":2,"version":null}]`)
+	require.Contains(t, refused.body,
+		`"failed":[{"index":1,"version":"`+*got.Timestamp+`","value":"-2","encoding":"text"},{"index":2,"version":null}]`)
 	a.is(a.do("POST", "/atomic", `{"ops":[`+write+`,{"op":"add","key":"a/3","by":"1"}]}`), 409, "overflow")
 	a.is(a.do("POST", "/atomic", `{"ops":[`+write+`,{"op":"add","key":"a/4","by":"1"}]}`), 409, "not_integer")
 	a.is(a.do("PUT", "/keys/a/4", ""), 400, "invalid")
