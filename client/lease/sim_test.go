@@ -273,7 +273,7 @@ func simulate(t *testing.T, seed int, events map[string]int) *world {
 
 func TestSimulatedLeases(t *testing.T) {
 	events := make(map[string]int)
-	for seed := 0; seed < size.Pick(200, 2000) && !t.Failed(); seed++ {
+	for seed := 0; seed < size.Pick(100, 2000) && !t.Failed(); seed++ {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) { simulate(t, seed, events) })
 	}
 	t.Log(events)

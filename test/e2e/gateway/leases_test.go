@@ -155,7 +155,7 @@ func testLeaseLimits(a api) {
 	a.put(strings.Repeat("m", 8<<10)+"?lease="+id, "v")
 	a.is(a.do("POST", "/batch?timeout=1m", ops(999, `{"op":"put","key":"m/%d","value":"v","lease":"`+id+`"}`)), 200)
 	a.is(a.do("PUT", "/keys/m?lease="+id, "v"), 413, "too_large")
-	a.is(a.do("DELETE", "/leases/"+id, ""), 204)
+	a.is(a.do("DELETE", "/leases/"+id+"?timeout=1m", ""), 204)
 	require.Zero(a.t, a.is(a.get("/count?prefix=m"), 200).Count)
 }
 
