@@ -72,7 +72,8 @@ type shownLease struct {
 
 func leaseJSON(l lease.Info) shownLease {
 	return shownLease{
-		ID: l.ID.String(), TTLSeconds: int64(l.TTL / time.Second), RemainingMs: l.Remaining.Milliseconds(), Restored: l.Restored,
+		ID: l.ID.String(), TTLSeconds: int64(l.TTL / time.Second), RemainingMs: l.Remaining.Milliseconds(),
+		Restored: l.Restored,
 	}
 }
 

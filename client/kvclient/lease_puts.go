@@ -9,9 +9,9 @@ import (
 	"github.com/shoal-kv/shoal/client/lease"
 )
 
-// Locking marks a request as an attempt to take a lock. Such a request checks that a key is absent, and puts it
-// with a lease. If that lease holds the key already, the request succeeds and leaves the key unchanged, so that
-// it can be repeated after an unknown outcome.
+// Locking marks a request as an attempt to take a lock. Such a request checks that a key is absent, and puts
+// it with a lease. If that lease holds the key already, the request succeeds and leaves the key unchanged, so
+// that it can be repeated after an unknown outcome.
 type Locking int
 
 // The attempts of a caller that waits for a lock. Only the last one leaves a receipt if its check fails.

@@ -32,8 +32,8 @@ type answeredMark struct {
 // LeaseStore returns the keys of a client for transactions, for a sweeper.
 func (c *Client) LeaseStore() lease.Store { return c.leases }
 
-// A sweeper's step has no time limit, because it may have to read gigabytes of values. Its single requests have
-// these. A scan may have to pass many deleted versions.
+// A sweeper's step has no time limit, because it may have to read gigabytes of values. Its single requests
+// have these. A scan may have to pass many deleted versions.
 const sweepTimeout, sweepScanTimeout = 5 * time.Second, time.Minute
 
 func withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
@@ -73,8 +73,8 @@ func (s *leaseStore) Timestamp(ctx context.Context) (uint64, error) {
 	return s.client.Timestamp(ctx)
 }
 
-// Get implements lease.Store. Only a foreign client writes a row that is much longer than a key, and such rows
-// must not exhaust the memory of a scheduler.
+// Get implements lease.Store. Only a foreign client writes a row that is much longer than a key, and such
+// rows must not exhaust the memory of a scheduler.
 func (s *leaseStore) Get(ctx context.Context, ts uint64, keys [][]byte) ([]lease.Row, error) {
 	return s.read(ctx, ts, keys, func(value []byte) []byte {
 		if len(value) > 2*MaxKey {

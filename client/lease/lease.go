@@ -5,12 +5,13 @@
 // no header: a separate row binds one version of the key to a lease or to a deadline (keys.go). A plain put
 // does not know that row, and makes the key permanent merely by giving it another version.
 //
-// The passing of a deadline ends nothing. A lease ends when a sweeper (sweeper.go) or a revocation writes that
-// into its row. A renewal writes the same row, so exactly one of them wins. A second transaction then deletes
-// the keys. With a single transaction, a key in an unavailable region would look like an outage of all leases.
+// The passing of a deadline ends nothing. A lease ends when a sweeper (sweeper.go) or a revocation writes
+// that into its row. A renewal writes the same row, so exactly one of them wins. A second transaction then
+// deletes the keys. With a single transaction, a key in an unavailable region would look like an outage of
+// all leases.
 //
-// The package is deterministic: time and data come from a Store. Package kvclient implements it for a cluster,
-// and the tests for a simulated one.
+// The package is deterministic: time and data come from a Store. Package kvclient implements it for a
+// cluster, and the tests for a simulated one.
 package lease
 
 import (
@@ -101,7 +102,8 @@ func (t *Txn) Grant(ctx context.Context, id ID, ttl time.Duration) (Info, error)
 // timestamp omits.
 func (t *Txn) deadline(ttl time.Duration) uint64 { return t.start + span(ttl+time.Millisecond) }
 
-// Renew starts the TTL of a lease again. It leaves the index to the sweeper, which moves many entries at once.
+// Renew starts the TTL of a lease again. It leaves the index to the sweeper, which moves many entries at
+// once.
 func (t *Txn) Renew(ctx context.Context, id ID) (Info, error) {
 	l, err := t.lease(ctx, id)
 	if err := cmp.Or(err, l.checkUsable()); err != nil {

@@ -187,8 +187,8 @@ func TestRestoredLeasesEndAndTTLsKeepTheirDeadlines(t *testing.T) {
 	}
 }
 
-// FuzzForeignRows overwrites a row of one lease, as any of TiKV's clients can, and adds one. Another lease must
-// still expire.
+// FuzzForeignRows overwrites a row of one lease, as any of TiKV's clients can, and adds one. Another lease
+// must still expire.
 func FuzzForeignRows(f *testing.F) {
 	for i := range uint8(5) {
 		f.Add(i, "living/0000000000000001x", []byte{i})

@@ -7,8 +7,8 @@ import (
 )
 
 // Nothing may change a row that a restore has loaded until the restore has compared its checksum, and a
-// restored lease must never be renewed. Only the scheduler knows of restores. To ask it for each renewal would
-// be slow, and a cached answer would miss a restore that has just begun.
+// restored lease must never be renewed. Only the scheduler knows of restores. To ask it for each renewal
+// would be slow, and a cached answer would miss a restore that has just begun.
 //
 // So the rows show when to ask. A row is usually committed within milliseconds of its stamp. A restore keeps
 // the stamp, and gives the row a version that is at least restoreGap later. A transaction that reads such a

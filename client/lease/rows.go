@@ -31,8 +31,8 @@ const (
 	digits    = 16
 )
 
-// Index is a list of entries in the order of time. Each has its own sweeper, so that a lock never waits behind
-// many expiring keys.
+// Index is a list of entries in the order of time. Each has its own sweeper, so that a lock never waits
+// behind many expiring keys.
 type Index string
 
 // The indexes.

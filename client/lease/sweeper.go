@@ -20,8 +20,8 @@ const (
 )
 
 // The front of an index is full of deleted versions until gc removes them, so a sweeper reads from a cursor.
-// But a slow transaction can commit an entry behind the cursor. So the cursor often goes back by more than the
-// time limit of a request, and seldom to the beginning, for the entries of a process that was paused.
+// But a slow transaction can commit an entry behind the cursor. So the cursor often goes back by more than
+// the time limit of a request, and seldom to the beginning, for the entries of a process that was paused.
 const (
 	cursorLag             = 2 * time.Second
 	rewindEvery, rewindBy = 5 * time.Second, 75 * time.Second

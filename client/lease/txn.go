@@ -51,8 +51,8 @@ type Txn struct {
 	preloaded []Row
 }
 
-// Begin begins a transaction. A TTL counts from start, so start must have been allocated after the request for
-// the operation arrived.
+// Begin begins a transaction. A TTL counts from start, so start must have been allocated after the request
+// for the operation arrived.
 func Begin(s Store, start uint64) *Txn {
 	return &Txn{store: s, start: start, read: make(map[string]uint64), writes: make(map[string][]byte)}
 }
@@ -119,8 +119,8 @@ const shortRetries = 8
 // commitDeletions commits a transaction that deletes users' keys. After a conflict, it only confirms that no
 // version has changed, and commits at a newer timestamp.
 //
-// Consider a holder that no longer renews, but sends one fenced write after another. Each of them locks the key
-// of its lock. An expiry that began again with all its reads would always be overtaken by the next one.
+// Consider a holder that no longer renews, but sends one fenced write after another. Each of them locks the
+// key of its lock. An expiry that began again with all its reads would always be overtaken by the next one.
 func (t *Txn) commitDeletions(ctx context.Context) error {
 	err := t.commit(ctx)
 	for i := 0; i < shortRetries && stderrors.Is(err, ErrConflict); i++ {

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// A holder cannot renew during an outage, so afterwards its lease gets a grace period. The sweeper takes for an
-// outage each time in which it has not seen the cluster work: the time before its start, a step that fails,
-// and a long time between two steps.
+// A holder cannot renew during an outage, so afterwards its lease gets a grace period. The sweeper takes for
+// an outage each time in which it has not seen the cluster work: the time before its start, a step that
+// fails, and a long time between two steps.
 
 const (
 	// outageAfter is the time between two timestamps of a sweeper that counts as an outage.
@@ -38,9 +38,9 @@ func (o *outages) observe(ts uint64) {
 
 func (l *lease) grace() uint64 { return span(min(l.TTL, maxGrace)) }
 
-// probeAt is when the sweeper writes the row of a lease that has not been renewed, to find out whether that is
-// possible. It would otherwise miss an outage that concerns only writes, or only this row's region, and that
-// ends just before the deadline.
+// probeAt is when the sweeper writes the row of a lease that has not been renewed, to find out whether that
+// is possible. It would otherwise miss an outage that concerns only writes, or only this row's region, and
+// that ends just before the deadline.
 func (l *lease) probeAt() uint64 { return l.Deadline - l.grace()/3 }
 
 func (l *lease) nextVisit(now uint64) uint64 {

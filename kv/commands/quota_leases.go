@@ -9,10 +9,10 @@ import (
 	"github.com/shoal-kv/shoal/proto/receipt"
 )
 
-// A keyspace that is full or throttled must still renew and end its leases, or a batch job would cost its team
-// all locks. So these requests have allowances beside the keyspace's limits, and count for the limits only
-// beyond them. An expiry reads and deletes users' keys, so only its source distinguishes it. Any client can
-// name that source, and therefore the allowances are small, and store nothing but small rows of leases.
+// A keyspace that is full or throttled must still renew and end its leases, or a batch job would cost its
+// team all locks. So these requests have allowances beside the keyspace's limits, and count for the limits
+// only beyond them. An expiry reads and deletes users' keys, so only its source distinguishes it. Any client
+// can name that source, and therefore the allowances are small, and store nothing but small rows of leases.
 
 // allowanceRate is in bytes a second. It is enough for about 500 renewals.
 const allowanceRate = 128 << 10

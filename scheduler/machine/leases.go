@@ -74,8 +74,8 @@ func (t *Term) leaseSpaces() map[string]api.Keyspace {
 	return spaces
 }
 
-// currentMarks returns the marks as they should be saved: without those of deleted and of empty keyspaces, and
-// with the end of each restore whose barrier is gone, also if an administrator has given it up.
+// currentMarks returns the marks as they should be saved: without those of deleted and of empty keyspaces,
+// and with the end of each restore whose barrier is gone, also if an administrator has given it up.
 func (t *Term) currentMarks(spaces map[string]api.Keyspace, at Now) map[string]api.LeaseMark {
 	marks := make(map[string]api.LeaseMark)
 	for name, k := range spaces { // order-free: each has its own mark

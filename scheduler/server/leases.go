@@ -5,8 +5,8 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/machine"
 )
 
-// ReportLeases records the reports of the sweeper that runs beside this scheduler, and returns the marks of the
-// keyspaces that it must sweep. There are none unless this scheduler leads.
+// ReportLeases records the reports of the sweeper that runs beside this scheduler, and returns the marks of
+// the keyspaces that it must sweep. There are none unless this scheduler leads.
 func (s *Server) ReportLeases(reports map[api.LeaseMark]api.LeaseReport) (marks []api.LeaseMark) {
 	if t := s.term.Load(); t != nil {
 		_ = t.Act(func(m *machine.Term, at machine.Now) error { // it fails only if the leadership is lost

@@ -11,9 +11,9 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
-// suspendLeases precedes the first row of a restore. No lease expires or is renewed until the restore's mark is
-// gone, because that would change the checksum. The cluster's timestamps rise above those of the backup, so
-// that no key gets a lower version than it had: versions are fencing tokens.
+// suspendLeases precedes the first row of a restore. No lease expires or is renewed until the restore's mark
+// is gone, because that would change the checksum. The cluster's timestamps rise above those of the backup,
+// so that no key gets a lower version than it had: versions are fencing tokens.
 func (r *restoring) suspendLeases(ctx context.Context) error {
 	q := api.SuspendLeases{Above: lease.RestoreAbove(max(r.chain[len(r.chain)-1].Timestamp, r.Until))}
 	for _, s := range r.targets() {

@@ -146,7 +146,8 @@ func (c *call) showLease() error {
 	c.begin(http.StatusOK, jsonType)
 	c.writeLease(l)
 	c.write(`,"keys":`)
-	writeList(c.w, len(keys), func(i int) { rowFormat{encoding: c.params.encoding}.write(c.w, &kvclient.Row{Key: keys[i]}) })
+	format := rowFormat{encoding: c.params.encoding}
+	writeList(c.w, len(keys), func(i int) { format.write(c.w, &kvclient.Row{Key: keys[i]}) })
 	c.write("}\n")
 	return nil
 }

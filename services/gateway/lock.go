@@ -9,8 +9,8 @@ import (
 )
 
 // A put that waits for a lock tries again whenever the key's change feed shows a change. The waiters of one
-// gateway form a line, and only the first one tries. Otherwise each release would cause as many transactions as
-// there are waiters, and a caller that has just released the lock would overtake them all.
+// gateway form a line, and only the first one tries. Otherwise each release would cause as many transactions
+// as there are waiters, and a caller that has just released the lock would overtake them all.
 
 const (
 	// maxWaiters limits the line of one key. Waiters also count as watchers.

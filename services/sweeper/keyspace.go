@@ -61,8 +61,8 @@ func (k *keyspace) report() api.LeaseReport {
 	return r
 }
 
-// fail records an error. The report has only its code, because its text may contain users' keys, and everybody
-// with the right monitor sees the health.
+// fail records an error. The report has only its code, because its text may contain users' keys, and
+// everybody with the right monitor sees the health.
 func (k *keyspace) fail(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return

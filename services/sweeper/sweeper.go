@@ -1,8 +1,8 @@
 // Package sweeper (internal) ends the leases of a cluster, and deletes the keys whose TTL is over. It is the
 // shell around the sweepers of package client/lease.
 //
-// It is a client like a gateway, but it runs in the process of each scheduler, so that no cluster lacks it. It
-// works while that scheduler leads, and only in the keyspaces that have a mark there.
+// It is a client like a gateway, but it runs in the process of each scheduler, so that no cluster lacks it.
+// It works while that scheduler leads, and only in the keyspaces that have a mark there.
 package sweeper
 
 import (
@@ -51,8 +51,8 @@ func Start(s Scheduler, o client.Options) (stop func()) {
 // keyspaces are those that are being swept.
 type keyspaces struct {
 	options client.Options
-	// byMark belongs to the goroutine of Start. A restore changes the mark, so its keyspace begins again with new
-	// cursors.
+	// byMark belongs to the goroutine of Start. A restore changes the mark, so its keyspace begins again with
+	// new cursors.
 	byMark   map[api.LeaseMark]*keyspace
 	starting chan struct{}
 	running  sync.WaitGroup

@@ -21,6 +21,16 @@ import (
 	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
+func TestLeaseDrills(t *testing.T) {
+	if !size.Full() {
+		t.Parallel()
+	}
+	sideBySide(t, map[string]func(*testing.T){
+		"contenders": testLocksUnderFaults, "outage": testLeasesSurviveAnOutage,
+		"many-leases": testManyLeases, "many-keys": testManyKeysExpireAtOnce,
+	})
+}
+
 // contest has contenders for one lock. Its holder reads a counter, and then writes the next number. Only the
 // fencing token keeps a holder that was paused in between from overwriting later numbers.
 type contest struct {
@@ -71,8 +81,7 @@ func (c *contest) contend() {
 	c.done.Add(1)
 }
 
-func TestLocksUnderFaults(t *testing.T) {
-	t.Parallel()
+func testLocksUnderFaults(t *testing.T) {
 	cluster := process.StartGroup(t, process.Binary(t), size.Pick(1, 3), size.Pick(1, 3))
 	gateways := []server{start(t, cluster), start(t, cluster)}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -117,9 +126,8 @@ func TestLocksUnderFaults(t *testing.T) {
 	require.True(t, slices.IsSorted(tokens), "a token has fallen")
 }
 
-// TestLeasesSurviveAnOutage stops all stores for three TTLs, or at the small size for one.
-func TestLeasesSurviveAnOutage(t *testing.T) {
-	t.Parallel()
+// testLeasesSurviveAnOutage stops all stores for three TTLs, or at the small size for one.
+func testLeasesSurviveAnOutage(t *testing.T) {
 	c, ttl := process.StartCluster(t, process.Binary(t), size.Pick(1, 3)), size.Pick(5*time.Second, 10*time.Second)
 	a := start(t, c).api(t)
 	d, holders := &drill{t: t, ctx: t.Context(), doors: []api{a}}, size.Pick(3, 50)

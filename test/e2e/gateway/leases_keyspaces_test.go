@@ -19,6 +19,14 @@ import (
 	scheduler "github.com/shoal-kv/shoal/scheduler/api"
 )
 
+func TestLeasesWithOtherFeatures(t *testing.T) {
+	t.Parallel()
+	sideBySide(t, map[string]func(*testing.T){
+		"quotas": testLeasesInAFullAndThrottledKeyspace, "restore": testLeasesAcrossARestore,
+		"unfinished-restore": testNothingExpiresDuringARestore,
+	})
+}
+
 func inKeyspace(name string) string { return "/v1/keyspaces/" + name + "/txn" }
 
 // testLeaseGrants runs with TLS and enforced grants.
@@ -48,8 +56,7 @@ func testLeaseGrants(t *testing.T, s *secured) {
 	writer.awaitStatus("/keys/expires", 404)
 }
 
-func TestLeasesInAFullAndThrottledKeyspace(t *testing.T) {
-	t.Parallel()
+func testLeasesInAFullAndThrottledKeyspace(t *testing.T) {
 	c := small(t, "raftstore.pd-heartbeat-tick-interval = \"300ms\"\nraftstore.split-region-check-tick-interval = \"300ms\"\n")
 	c.Run("ctl", "keyspace", "create", "shop")
 	a := start(t, c).api(t).below(inKeyspace("shop"))
@@ -71,13 +78,13 @@ func TestLeasesInAFullAndThrottledKeyspace(t *testing.T) {
 	require.Equal(t, []string{"leased"}, pairs(events.until(hasChanges).Changes))
 }
 
-// TestLeasesAcrossARestore restores a cluster whose timestamps are an hour ahead into a new one.
-func TestLeasesAcrossARestore(t *testing.T) {
-	t.Parallel()
+// testLeasesAcrossARestore restores a cluster whose timestamps are an hour ahead into a new one.
+func testLeasesAcrossARestore(t *testing.T) {
 	from, to, dir := small(t, ""), small(t, ""), filepath.Join(t.TempDir(), "backup")
 	pd, err := pdapi.New(from.PD())
 	require.NoError(t, err)
-	require.NoError(t, pd.SuspendLeases(t.Context(), scheduler.SuspendLeases{Above: oracle.GoTimeToTS(time.Now().Add(time.Hour))}))
+	ahead := oracle.GoTimeToTS(time.Now().Add(time.Hour))
+	require.NoError(t, pd.SuspendLeases(t.Context(), scheduler.SuspendLeases{Above: ahead}))
 	a := start(t, from).api(t)
 	id := a.grant("1h")
 	token := a.is(a.lock("lock", id, "1m"), 204).token()
@@ -103,9 +110,8 @@ func TestLeasesAcrossARestore(t *testing.T) {
 	require.Equal(t, "0\n", to.Run("ctl", "kv", "count", "--keyspace", "copy", "--txn", "--prefix", `\xff\xffshoal/`))
 }
 
-// TestNothingExpiresDuringARestore sets the barrier of a restore again, and keeps it beyond a TTL.
-func TestNothingExpiresDuringARestore(t *testing.T) {
-	t.Parallel()
+// testNothingExpiresDuringARestore sets the barrier of a restore again, and keeps it beyond a TTL.
+func testNothingExpiresDuringARestore(t *testing.T) {
 	c, dir := small(t, ""), filepath.Join(t.TempDir(), "backup")
 	c.Run("ctl", "keyspace", "create", "shop")
 	a := start(t, c).api(t).below(inKeyspace("shop"))

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/test/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 func (a api) grant(ttl string) string {
@@ -39,10 +40,14 @@ func (a api) awaitStatus(path string, status int) {
 }
 
 // sideBySide runs subtests that mostly wait for a TTL. t.Parallel would run only as many as there are cores.
+// At full size they take turns, because some of them measure.
 func sideBySide(t *testing.T, tests map[string]func(*testing.T)) {
 	var running sync.WaitGroup
 	for name, test := range tests {
 		running.Go(func() { t.Run(name, test) })
+		if size.Full() {
+			running.Wait()
+		}
 	}
 	running.Wait()
 }

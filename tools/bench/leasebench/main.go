@@ -90,8 +90,8 @@ func measure(s system, do workload, clients int, length time.Duration) (rate flo
 	return float64(done.Load()) / time.Since(began).Seconds(), err
 }
 
-// keepAlive renews leases with a TTL of 30 s every 10 s, or as often as the cluster allows. It fails if a lease
-// ends.
+// keepAlive renews leases with a TTL of 30 s every 10 s, or as often as the cluster allows. It fails if a
+// lease ends.
 func keepAlive(s system, n int) error {
 	const clients, rounds, every = 128, 7, 10 * time.Second
 	leases, began := make([]string, n), time.Now()
@@ -100,7 +100,7 @@ func keepAlive(s system, n int) error {
 		group.Go(func() (err error) {
 			for round := range rounds {
 				for i := client; i < n && err == nil && ctx.Err() == nil; i += clients {
-					wait.Sleep(ctx, every*time.Duration(round*n+i)/time.Duration(n)-time.Since(began))
+					wait.Sleep(ctx, time.Duration(round*n+i)*every/time.Duration(n)-time.Since(began))
 					if round == 0 {
 						leases[i], err = s.grant(3 * every)
 					} else {
