@@ -118,7 +118,7 @@ func TestDeploying(t *testing.T) {
 		third := strings.NewReplacer("s5=", "s3=", "10.0.0.15", "10.0.0.13") // no other machine has replaced it here
 		moved := 0
 		for _, b := range blocks(t, "operate/addresses.md") {
-			if b.section == "Machines with other addresses" {
+			if b.section == "All machines at once" {
 				b.script = third.Replace(b.script)
 				if i := slices.Index(b.machines, 5); i >= 0 {
 					b.machines[i] = 3
