@@ -218,6 +218,18 @@ func (l *logs) giveUp(k *keptLog, why string) {
 	l.service.Warn(fmt.Sprintf("the log in %s is given up, and gc continues: %s", k.m.place, why))
 }
 
+// lose ends the log of a generation that cannot be restored. A restore would otherwise take its chunks for
+// the newest data.
+func (l *logs) lose(generation uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, k := range l.kept {
+		if k.m.Timestamp == generation && !k.ended {
+			l.giveUp(k, "its backup is incomplete")
+		}
+	}
+}
+
 // trouble reports whether the log of a generation has a gap, and whether it was given up.
 func (l *logs) trouble(generation uint64) (gap, dead bool) {
 	l.mu.Lock()

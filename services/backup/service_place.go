@@ -91,6 +91,7 @@ func (s *service) lookAtPlace(ctx context.Context, last uint64) error {
 		return err
 	}
 	s.unusable[g.Timestamp], s.outdated = true, last
+	s.logs.lose(g.Timestamp)
 	s.note("place", errors.Annotatef(err, "generation %s can no longer be restored", g.Name()))
 	return nil
 }
