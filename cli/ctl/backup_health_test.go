@@ -3,9 +3,9 @@
 package ctl
 
 import (
-	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,13 +26,15 @@ func TestTheServiceNoticesThatItHasNoBackup(t *testing.T) {
 	said.await(t, "can no longer be restored", 1)
 	said.await(t, " is good", 2)
 	stop()
-	ctl(t, "restore", place, "--check")
-	require.NotContains(t, ctl(t, "health"), "can no longer")
+	manifests, err = filepath.Glob(filepath.Join(place, "*", backup.ManifestName))
+	require.NoError(t, err)
+	require.Len(t, manifests, 1)
+	ctl(t, "restore", filepath.Dir(manifests[0]), "--check")
 
-	cmd := Command()
-	cmd.SetErr(io.Discard)
-	cmd.SetOut(io.Discard)
-	cmd.SetArgs([]string{"backup", t.TempDir(), "--every", "1d", "--crypter.key-file", filepath.Join(place, "missing")})
-	require.Error(t, cmd.Execute())
-	require.Contains(t, ctl(t, "health"), "refuses to start: --crypter.key-file")
+	_, err = runWith("", "backup", t.TempDir(), "--every", "1d", "--crypter.key-file", filepath.Join(place, "missing"))
+	require.ErrorContains(t, err, "--crypter.key-file")
+	eventually(t, "the health has the refusal, and no longer the loss", func() bool {
+		health := ctl(t, "health")
+		return strings.Contains(health, "refuses to start: --crypter.key-file") && !strings.Contains(health, "can no longer")
+	})
 }

@@ -127,7 +127,8 @@ func TestGrants(t *testing.T) {
 	require.NoError(t, bank.Put(ctx, []byte("a"), []byte("money")))
 	require.NoError(t, set(ctx, bankTxn, "a"))
 	require.Eventually(t, func() bool {
-		return strings.Contains(c.Run("ctl", "access", "list"), "write keyspace 'bank'")
+		err := bank.Put(ctx, []byte("a"), []byte("money")) // the store may not have known the mode at the first put
+		return err == nil && strings.Contains(c.Run("ctl", "access", "list"), "write keyspace 'bank'")
 	}, patience, time.Second, "the audit shows what would be refused")
 
 	out, err := c.asShop("access", "enforce")
