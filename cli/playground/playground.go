@@ -291,13 +291,24 @@ func (p *playground) watch() error {
 			if p.files.Enabled() {
 				p.printf("  every client needs a certificate; for the commands below:\n  export %s\n", p.variables())
 			}
-			p.printf("  see  %s/dashboard\n  try  %s kv put hello world\n       %s store\n%s  stop with Ctrl-C\n", p.url(first),
-				p.ctl(pd), p.ctl(pd), curl)
+			p.printf("  see  %s/dashboard\n  try  %s kv put hello world%s\n       %s store\n%s  stop with Ctrl-C\n",
+				p.url(first), p.ctl(pd), putFlags(ctx, api), p.ctl(pd), curl)
 		case <-late:
 			return errors.Errorf("the cluster is not ready after %d s (--db.timeout): %s",
 				p.ReadyWithin, whatIsMissing(ctx, api, p.Stores))
 		}
 	}
+}
+
+// putFlags returns the flags of the put that the playground suggests. Without --txn, that put would make an
+// unused cluster hold raw keys, and the cluster would refuse most recipes of the manual.
+func putFlags(ctx context.Context, pd *pdapi.Client) string {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if data, err := pd.Data(ctx); err == nil && data.Kind != "" {
+		return ""
+	}
+	return " --txn"
 }
 
 // printTable prints the stores and schedulers.

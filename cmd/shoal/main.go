@@ -62,7 +62,7 @@ func command() *cobra.Command {
 Start with "shoal playground", which runs a whole cluster on this machine until Ctrl-C. In another terminal "shoal ctl" looks at
 the cluster and its data. A cluster on several machines is one "shoal scheduler", or three, and a "shoal store" on each.`,
 		Example: `  shoal playground
-  shoal ctl kv put hello world
+  shoal ctl kv put hello world --txn
   shoal ctl kv get hello
   shoal ctl store`,
 		SilenceUsage:  true,

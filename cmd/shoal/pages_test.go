@@ -16,7 +16,7 @@ var shoalCommand = regexp.MustCompile("(?m)(?:`|^|\\| )(shoal [a-z][^`|\n]*)")
 
 // TestPagesHaveRealCommands parses the commands on pages that nothing executes.
 func TestPagesHaveRealCommands(t *testing.T) {
-	for _, page := range []string{"coming-from", "spool", "keyspaces", "http"} {
+	for _, page := range []string{"coming-from", "from-etcd", "bulk-loads", "spool", "keyspaces", "http"} {
 		text, err := os.ReadFile("../../docs/use/" + page + ".md")
 		require.NoError(t, err)
 		found := shoalCommand.FindAllStringSubmatch(string(text), -1)

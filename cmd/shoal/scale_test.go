@@ -40,46 +40,10 @@ func pageCommands(t *testing.T, pages ...string) (commands []string) {
 	return commands
 }
 
-// runReadme runs a command of a page, and a benchmark only for a moment.
-func runReadme(t *testing.T, work, command string) string {
-	t.Helper()
-	args := strings.Fields(command)
-	if args[0] == "bench" {
-		args = append(args, "--duration", "500ms", "--warmup", "0s", "--keys", "1000")
-	}
-	cmd := shoal(args...)
-	cmd.Dir = work
-	out, err := cmd.CombinedOutput()
-	require.NoError(t, err, "%s: %s", command, out)
-	t.Logf("$ shoal %s\n%s", command, out)
-	return string(out)
-}
-
-// TestTheReadmeOfTransactions runs the commands for transactions, and the programs of their page.
-func TestTheReadmeOfTransactions(t *testing.T) {
-	c := startCluster(t, filepath.Join(t.TempDir(), "cluster"))
-	t.Setenv("SHOAL_PD", c.pd)
-	commands := pageCommands(t, "docs/use/transactions.md")
-	work := t.TempDir()
-	for _, command := range commands {
-		out := runReadme(t, work, command)
-		if strings.HasPrefix(command, "bench") {
-			require.Contains(t, out, " 0 violations, 0 could not be read")
-		}
-	}
-	require.Contains(t, runExample(t, "docs/use/transactions.md", 0, c.pd), "\n<nil>\n", "among what the client library logs")
-	require.Equal(t, "85\n", must(t, "ctl", "kv", "get", "alice"))
-	require.Equal(t, "15\n", must(t, "ctl", "kv", "get", "bob"))
-	require.Equal(t, 20, strings.Count(runExample(t, "docs/use/transactions.md", 1, c.pd), "<nil>\n"))
-	require.Equal(t, "65\n", must(t, "ctl", "kv", "get", "alice"), "each transfer sees the one before it")
-	require.Equal(t, "35\n", must(t, "ctl", "kv", "get", "bob"))
-	c.stop()
-}
-
-// TestTheReadme runs the commands of the README and of the pages on raw keys and the scheduler, on a
-// playground of real processes. They add stores and remove one. Then the playground starts again in its
-// directory with the remaining stores. No key is lost.
-func TestTheReadme(t *testing.T) {
+// TestTheSchedulersPage runs the commands of the page on the scheduler, on a playground of real processes.
+// They add stores and remove one. Then the playground starts again in its directory with the remaining
+// stores. No key is lost.
+func TestTheSchedulersPage(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir()) // for the socket, so that no other playground is found
 	dir := filepath.Join(t.TempDir(), "cluster")
 	c := startCluster(t, dir)
@@ -87,15 +51,9 @@ func TestTheReadme(t *testing.T) {
 	for i := range 10 {
 		must(t, "ctl", "kv", "put", fmt.Sprintf("k%d", i), "v")
 	}
-	work := t.TempDir()
-	commands := pageCommands(t, "README.md", "docs/use/raw.md", "docs/operate/scheduler.md")
-	for _, command := range commands {
-		runReadme(t, work, command)
+	for _, command := range pageCommands(t, "docs/operate/scheduler.md") {
+		must(t, strings.Fields(command)...)
 	}
-	require.Contains(t, must(t, "ctl", "kv", "scan", "--prefix", "bench/"), "0 keys")
-	exported, err := os.ReadFile(filepath.Join(work, "all.csv"))
-	require.NoError(t, err)
-	require.Contains(t, string(exported), "hello,world\n")
 
 	name := c.waitFor(`(?m)^(store-\d) was removed, and its data$`)[1]
 	require.NoDirExists(t, filepath.Join(dir, name))

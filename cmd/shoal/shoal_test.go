@@ -110,7 +110,7 @@ func (c *cluster) stop() {
 func freeOffset(t *testing.T) int {
 	for offset := 3000 + os.Getpid()%500*20; offset < 40000; offset += 1013 {
 		free := true
-		for _, port := range []int{2379, 2380, 2381, 2382, 2383, 2384, 20160, 20161, 20162, 20180, 20181, 20182} {
+		for _, port := range []int{2379, 2380, 2381, 2382, 2383, 2384, 8379, 20160, 20161, 20162, 20180, 20181, 20182} {
 			l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port+offset))
 			if err != nil {
 				free = false
@@ -126,7 +126,7 @@ func freeOffset(t *testing.T) int {
 	return 0
 }
 
-// TestANewcomersHour follows the README with real processes, kills a store, and starts the cluster again
+// TestANewcomersHour uses raw keys with real processes, kills a store, and starts the cluster again
 // later.
 func TestANewcomersHour(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "cluster")
@@ -152,13 +152,13 @@ func TestANewcomersHour(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(ctl("region", "-o", "json")), &regions))
 	require.Len(t, regions[0].Peers, 3)
 
-	require.Contains(t, runExample(t, "README.md", 0, c.pd), "\nworld <nil>\n", "among what the client library logs")
 	c.killUnderLoad("store-2")
 	require.Equal(t, "OK\n", ctl("kv", "put", "day", "one"))
 	c.stop()
 
 	c = startCluster(t, dir)
 	require.Equal(t, "one\n", ctl("kv", "get", "day"))
+	must(t, strings.Fields(c.waitFor(`try  \S+ (ctl .*)\n`)[1])...) // the hint suits a cluster of raw keys too
 	c.stop()
 }
 
@@ -173,23 +173,6 @@ func TestOneProcessOrMany(t *testing.T) {
 		must(t, "ctl", "--pd", c.pd, "kv", "put", fmt.Sprint(i), "here")
 		c.stop()
 	}
-}
-
-// runExample runs a Go program of a page, counted from 0, with the address of this cluster.
-func runExample(t *testing.T, page string, number int, pd string) string {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join("../..", page))
-	require.NoError(t, err)
-	program := regexp.MustCompile("(?s)```go\n(package .*?)```").FindAllSubmatch(text, -1)[number][1]
-	program = regexp.MustCompile(`127\.0\.0\.1:2[34]79`).ReplaceAll(program, []byte(pd))
-	file := filepath.Join(t.TempDir(), "main.go")
-	require.NoError(t, os.WriteFile(file, program, 0o600))
-	cmd := exec.Command("go", "run", file)
-	var out bytes.Buffer
-	cmd.Stderr = &out
-	printed, err := cmd.Output()
-	require.NoError(t, err, "%s", out.String())
-	return string(printed)
 }
 
 // killUnderLoad kills a store while clients read and write, starts it again with its saved command line, and

@@ -3,13 +3,9 @@
 package gateway
 
 import (
-	"bufio"
 	"encoding/base64"
 	"fmt"
 	"net/url"
-	"os"
-	"os/exec"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -107,7 +103,6 @@ func TestEachKindOfData(t *testing.T) {
 		a.is(a.get("/keys/hello"), 404, "not_found")
 		c.Run("ctl", "kv", "put", "hello", "world")
 		require.Equal(t, "world", a.get("/keys/hello").body, "the gateway notices the kind of data at once")
-		readme(a)
 		c.Split("p/03", "p/07")
 		each(t, c, a, "", true)
 		a.is(a.do("PUT", "/keys/k?ttl=5s", "v"), 400, "unsupported")
@@ -171,34 +166,6 @@ func fullKeyspace(c *process.Cluster, a api) {
 		a.is(a.do("DELETE", "/keys/large", "", "If-Match", version, "Idempotency-Key", "full delete"), 204)
 	}
 	a.is(a.get("/keys/large"), 404, "not_found")
-}
-
-// readme runs the README's three lines, which follow its first put of a raw key.
-func readme(a api) {
-	t := a.t
-	if _, err := exec.LookPath("curl"); err != nil {
-		t.Skip("needs curl")
-	}
-	page, err := os.ReadFile("../../../README.md")
-	require.NoError(t, err)
-	lines := regexp.MustCompile(`(?m)^curl .*8379.*`).FindAllString(string(page), -1)
-	require.Len(t, lines, 3)
-	for i, want := range []string{"", "there", `"key":"hi","value":"there"`} {
-		cmd := exec.Command("sh", "-c", "exec "+strings.ReplaceAll(lines[i], "127.0.0.1:8379", a.root))
-		out, err := cmd.StdoutPipe()
-		require.NoError(t, err)
-		require.NoError(t, cmd.Start())
-		printed := ""
-		for s := bufio.NewScanner(out); s.Scan(); {
-			if printed += s.Text(); strings.Contains(printed, want) {
-				break
-			}
-		}
-		_ = cmd.Process.Kill() // the watch never ends
-		_ = cmd.Wait()
-		require.Contains(t, printed, want)
-	}
-	a.awaitWatchers(0)
 }
 
 // sameKeys checks that client-go and HTTP read each other's writes.

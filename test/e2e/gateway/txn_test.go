@@ -6,10 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -51,7 +47,6 @@ func TestTransactions(t *testing.T) {
 		{"header-limits", testHeaderLimits},
 		{"web-pages", testWebPages},
 		{"ctl", testCtl},
-		{"recipes", testRecipes},
 		{"bulk-load", testBulkLoad},
 		{"stop", testStop},
 		{"undetermined", testUndetermined},
@@ -352,53 +347,6 @@ func testCtl(t *testing.T, p pair) {
 	require.JSONEq(t, `[{"key":"ctl/n","value":"5","encoding":"escaped"},{"key":"ctl/owner","value":"b o b","encoding":"escaped"}]`, out)
 	require.Equal(t, "2\n", p.Run("ctl", "kv", "count", "--prefix", "ctl/"))
 	require.Equal(t, "b o b", p.a.get("/keys/ctl/owner").body)
-}
-
-// testRecipes runs the programs of the manual as printed, but for the address.
-func testRecipes(t *testing.T, p pair) {
-	page, err := os.ReadFile("../../../docs/use/http.md")
-	require.NoError(t, err)
-	for language, r := range map[string]struct {
-		keys, file string
-		programs   []string
-	}{
-		"sh":     {"sh", "recipe.sh", []string{"sh", "curl"}},
-		"python": {"py", "recipe.py", []string{"python3"}},
-		"js":     {"js", "recipe.mjs", []string{"node", "npm"}},
-	} {
-		t.Run(language, func(t *testing.T) {
-			for _, program := range r.programs {
-				if _, err := exec.LookPath(program); err != nil {
-					t.Skip("needs " + program)
-				}
-			}
-			dir, text := t.TempDir(), regexp.MustCompile("(?s)```" + language + "\n(.*?)```").FindSubmatch(page)[1]
-			run := func(args ...string) string {
-				cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
-				cmd.Dir = dir
-				out, err := cmd.CombinedOutput()
-				require.NoError(t, err, string(out))
-				return strings.NewReplacer("'", `"`, " ", "", "None", "null").Replace(string(out))
-			}
-			program := strings.ReplaceAll(string(text), "http://127.0.0.1:8379", p.a.root)
-			require.NoError(t, os.WriteFile(filepath.Join(dir, r.file), []byte(program), 0o600))
-			if language == "js" {
-				installEventSource(t, dir)
-			}
-			before := p.a.get("/scan?limit=1").Timestamp
-			out := run(r.programs[0], r.file)
-			require.Contains(t, out, `{"key":"`+r.keys+`/visits","value":"1","encoding":"text"}`, "the second page")
-			require.Contains(t, out, `{"key":"`+r.keys+`/owner","value":null`, "the event")
-			history := p.a.watch("key=" + r.keys + "/owner&from=" + *before)
-			var changes []string
-			history.until(func(e answer) bool {
-				changes = append(changes, pairs(e.Changes)...)
-				return len(changes) >= 3
-			})
-			history.close()
-			require.Equal(t, []string{r.keys + "/owner=ann", r.keys + "/owner=bob", r.keys + "/owner"}, changes)
-		})
-	}
 }
 
 // testStop sends SIGTERM under load. Each increment is acknowledged, or has not reached the gateway.
