@@ -1,16 +1,18 @@
-//go:build e2e
-
 package test_raftstore
 
 import (
+	"context"
 	"testing"
 	"time"
 
 	"github.com/anishathalye/porcupine"
+	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/server"
+	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/storage/raftkv"
 )
 
@@ -39,3 +41,24 @@ func caught(t *testing.T, front func(*Cluster, *storeNode) *server.Server) porcu
 	}
 	return porcupine.Ok
 }
+
+// followerReads is deliberately wrong: it reads what this store has applied, whether the store leads the
+// region or not.
+type followerReads struct {
+	storage.Storage
+	n *storeNode
+}
+
+func (f *followerReads) Read(_ context.Context, at storage.Target, done func(storage.Snapshot, error)) {
+	v := f.n.store.View(at.RegionID)
+	done(&anySnapshot{Snapshot: f.n.disk.Data.NewSnapshot(), view: v}, nil)
+}
+
+// anySnapshot is an engine's snapshot that is used as a region's snapshot without any check.
+type anySnapshot struct {
+	engine.Snapshot
+	view *machine.RegionView
+}
+
+func (s *anySnapshot) Region() *metapb.Region { return s.view.Region }
+func (s *anySnapshot) Term() uint64           { return s.view.Term }

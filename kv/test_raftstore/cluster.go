@@ -3,6 +3,9 @@
 // simulated. The network drops and delays messages according to a test's filters. The scheduler is a table of
 // regions. The disks are in memory, and a store that stops may lose what it has not synced.
 //
+// The tests run their clusters in bubbles of testing/synctest. Time advances there only while all goroutines
+// wait, so an election takes no real time, and a busy machine causes none.
+//
 // The package uses TinyKV's names, so that TinyKV's own test files run here too (docs/internals/course.md).
 package test_raftstore
 
@@ -25,6 +28,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/raftstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/datadir"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/raftstore/segmentlog"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/kv/storage/raftkv"
@@ -37,6 +41,7 @@ type Cluster struct {
 	cfg       *config.Config
 	Scheduler *Scheduler
 	net       *network
+	created   time.Time
 	// count is the number of stores.
 	count int
 	// engines holds each store's disk by the store's id.
@@ -81,7 +86,7 @@ func newCluster(t testingT, n int, cfg *config.Config) *Cluster {
 	cfg.DivideMemory()
 	c := &Cluster{
 		t: t, cfg: cfg, Scheduler: newScheduler(n), count: n, engines: make(map[uint64]*Engines),
-		nodes: make(map[uint64]*storeNode), rng: rand.New(rand.NewPCG(1, uint64(n))),
+		nodes: make(map[uint64]*storeNode), rng: rand.New(rand.NewPCG(1, uint64(n))), created: time.Now(),
 	}
 	c.net = newNetwork(c)
 	for id := uint64(1); id <= uint64(n); id++ {
@@ -136,16 +141,20 @@ func (c *Cluster) StartServer(id uint64) {
 		Limits: raftstore.NewLimits(&c.cfg.Raftstore.Queues),
 		Tick:   c.cfg.Raftstore.BaseTickInterval.Duration, StoreHeartbeatInterval: time.Minute,
 		Stats: func(*pdpb.StoreStats) {},
-		Disk:  n.disk, Transport: &link{net: c.net, from: id}, Scheduler: c.Scheduler, Clock: raftstore.Boottime,
+		Disk:  n.disk, Transport: &link{net: c.net, from: id}, Scheduler: c.Scheduler, Clock: c.clock,
 		Logger: zap.NewNop(), Metrics: raftstore.NewMetrics(prometheus.NewRegistry()),
 	})
 	require.NoError(c.t, err)
-	n.storage = raftkv.New(n.store.Router, d.Kv, id, uint64(c.cfg.Raftstore.RaftEntryMaxSize), raftstore.Boottime)
+	n.storage = raftkv.New(n.store.Router, d.Kv, id, uint64(c.cfg.Raftstore.RaftEntryMaxSize), c.clock)
 	n.store.Start()
 	c.mu.Lock()
 	c.nodes[id] = n
 	c.mu.Unlock()
 }
+
+// clock is the clock of the stores' leases. Unlike raftstore.Boottime, it follows the virtual time of a
+// bubble. It does not begin at 0, which means "never".
+func (c *Cluster) clock() machine.Instant { return machine.Instant(time.Hour + time.Since(c.created)) }
 
 // nextSeed returns a new seed for each start of a store, because the seed distinguishes the starts.
 func (c *Cluster) nextSeed() uint64 {
@@ -188,14 +197,14 @@ func (c *Cluster) node(id uint64) *storeNode {
 	return c.nodes[id]
 }
 
-// patience is how long Eventually waits for a condition. It is long enough for a machine under load.
+// waitTimeout is how long Eventually waits for a condition.
 const (
-	patience     = 30 * time.Second
+	waitTimeout  = 30 * time.Second
 	pollInterval = 10 * time.Millisecond
 )
 
-// Eventually waits until cond returns true, and fails the test after patience.
+// Eventually waits until cond returns true, and fails the test after waitTimeout.
 func (c *Cluster) Eventually(cond func() bool, what string, args ...any) {
 	c.t.Helper()
-	require.Eventually(c.t, cond, patience, pollInterval, fmt.Sprintf(what, args...))
+	require.Eventually(c.t, cond, waitTimeout, pollInterval, fmt.Sprintf(what, args...))
 }

@@ -3,7 +3,6 @@ package test_raftstore
 import (
 	"math/rand/v2"
 	"sync/atomic"
-	"time"
 
 	"github.com/shoal-kv/shoal/proto/region"
 )
@@ -21,6 +20,6 @@ func (c *Cluster) changePeersAtRandom(stop *atomic.Bool) {
 				_ = c.change(r, removePeer(p))
 			}
 		}
-		<-time.After(time.Duration(rng.Int64N(int64(200 * time.Millisecond))))
+		pause(rng, 8)
 	}
 }

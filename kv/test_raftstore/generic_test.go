@@ -7,12 +7,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
 	"github.com/shoal-kv/shoal/kv/config"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -25,18 +27,24 @@ type generic struct {
 	unreliable, crash, partitions bool
 	maxRaftLog                    uint64
 	confChange, split             bool
-	// sample makes one round of a second instead of three rounds of two seconds.
-	sample bool
 }
 
 const stores = 5
 
+// step is the unit of all pauses of clients and faults. Requests take no virtual time, so they overlap with
+// each other, with ticks and with faults only if they begin at the same instant.
+const step = 20 * time.Millisecond // one tick
+
+// pause waits for a random number of steps below n. A client that never waited would stop the virtual time.
+func pause(rng *rand.Rand, n int) { time.Sleep(time.Duration(rng.IntN(n)) * step) }
+
 func (g generic) run(t *testing.T) {
 	t.Parallel()
-	rounds, length := 3, 2*time.Second
-	if g.sample {
-		rounds, length = 1, time.Second
-	}
+	synctest.Test(t, g.play)
+}
+
+func (g generic) play(t *testing.T) {
+	rounds, length := 3, size.Pick(2*time.Second, 20*time.Second)
 	cfg := config.NewTestConfig()
 	if g.maxRaftLog > 0 {
 		cfg.Raftstore.RaftLogGcCountLimit, cfg.Raftstore.RaftLogGcThreshold = g.maxRaftLog, g.maxRaftLog/2
@@ -73,30 +81,15 @@ func (g generic) round(c *Cluster, written []int, length time.Duration) {
 		c.AddFilter(&DropFilter{})
 	}
 	for cli := range written {
-		clients.Add(1)
-		go func() {
-			defer clients.Done()
-			written[cli] = c.appendOrScan(cli, written[cli], &stop)
-		}()
+		clients.Go(func() { written[cli] = g.appendOrScan(c, cli, written[cli], &stop) })
 	}
 	if g.partitions {
-		faults.Add(1)
-		go func() {
-			defer faults.Done()
-			g.repartition(c, &stop)
-		}()
+		faults.Go(func() { g.repartition(c, &stop) })
 	}
 	if g.confChange {
-		faults.Add(1)
-		go func() {
-			defer faults.Done()
-			c.changePeersAtRandom(&stop)
-		}()
+		faults.Go(func() { c.changePeersAtRandom(&stop) })
 	}
-	<-time.After(length)
-	if g.split && g.sample { // on a busy machine, the only round may be too short for a split
-		c.Eventually(func() bool { return len(c.GetRegion(nil).EndKey) > 0 }, "the first region is split")
-	}
+	time.Sleep(length)
 	stop.Store(true)
 	faults.Wait()
 	c.ClearFilters()
@@ -113,10 +106,11 @@ func (g generic) round(c *Cluster, written []int, length time.Duration) {
 
 // appendOrScan is one client. It repeatedly writes its next key, or scans its range and compares the result
 // with its writes.
-func (c *Cluster) appendOrScan(cli, n int, stop *atomic.Bool) int {
+func (g generic) appendOrScan(c *Cluster, cli, n int, stop *atomic.Bool) int {
 	rng := rand.New(rand.NewPCG(uint64(cli), uint64(n)))
 	for !stop.Load() {
-		if rng.IntN(1000) < 500 {
+		pause(rng, 2+g.clients/3)
+		if rng.IntN(2) == 0 {
 			c.MustPut(clientKey(cli, n), clientValue(cli, n))
 			n++
 			continue
@@ -156,28 +150,11 @@ func (g generic) repartition(c *Cluster, stop *atomic.Bool) {
 			c.AddFilter(&DropFilter{})
 		}
 		election := time.Duration(c.cfg.Raftstore.ElectionTimeoutTicks) * c.cfg.Raftstore.BaseTickInterval.Duration
-		<-time.After(election + time.Duration(rng.Int64N(int64(election))))
+		time.Sleep(election)
+		pause(rng, int(election/step))
 	}
 }
 
 func clientKey(cli, i int) []byte   { return fmt.Appendf(nil, "%02d%08d", cli, i) }
 func clientEnd(cli int) []byte      { return fmt.Appendf(nil, "%02d:", cli) }
 func clientValue(cli, i int) []byte { return fmt.Appendf(nil, "x %d %d y", cli, i) }
-
-// These samples of the stages are part of `make test`. stages_test.go has all scenarios.
-
-func TestSampleOfPartitions2B(t *testing.T) {
-	generic{clients: 5, unreliable: true, crash: true, partitions: true, sample: true}.run(t)
-}
-
-func TestSampleOfSnapshots2C(t *testing.T) {
-	generic{clients: 5, unreliable: true, crash: true, maxRaftLog: 100, sample: true}.run(t)
-}
-
-func TestSampleOfConfChanges3B(t *testing.T) {
-	generic{clients: 5, crash: true, confChange: true, sample: true}.run(t)
-}
-
-func TestSampleOfSplits3B(t *testing.T) {
-	generic{clients: 5, crash: true, split: true, sample: true}.run(t)
-}

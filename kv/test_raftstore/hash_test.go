@@ -3,6 +3,7 @@ package test_raftstore
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -51,35 +52,37 @@ func (c *Cluster) inspect(store, region uint64) *machine.PeerReport {
 // Replicas with equal data have equal hashes, also while clients write. If the data of one replica was
 // changed directly in its engine, the check finds the difference, on a follower and on the leader.
 func TestReplicasAreCompared(t *testing.T) {
-	cfg := config.NewTestConfig()
-	cfg.Raftstore.ConsistencyAutoRepair = false
-	c := newCluster(t, 3, cfg)
-	c.Start()
-	defer c.Shutdown()
-	region := c.GetRegion(nil).Id
-	for i := range 200 {
-		c.MustPut(fmt.Appendf(nil, "k%d", i%37), fmt.Appendf(nil, "v%d", i))
-		if i%60 == 0 {
-			for id, check := range c.compare(region) {
-				require.False(t, check.Differs, "store %d: %+v", id, check)
+	synctest.Test(t, func(t *testing.T) {
+		cfg := config.NewTestConfig()
+		cfg.Raftstore.ConsistencyAutoRepair = false
+		c := newCluster(t, 3, cfg)
+		c.Start()
+		defer c.Shutdown()
+		region := c.GetRegion(nil).Id
+		for i := range 200 {
+			c.MustPut(fmt.Appendf(nil, "k%d", i%37), fmt.Appendf(nil, "v%d", i))
+			if i%60 == 0 {
+				for id, check := range c.compare(region) {
+					require.False(t, check.Differs, "store %d: %+v", id, check)
+				}
 			}
 		}
-	}
-	lead := c.awaitLeader(region)
-	odd := lead.StoreId%3 + 1
-	batch := c.engines[odd].Kv.NewBatch()
-	batch.Put(engine.Default, []byte("nobody wrote it"), []byte("rotten"))
-	require.NoError(t, batch.Commit(true))
-	require.NoError(t, batch.Close())
-	for id, check := range c.compare(region) {
-		require.Equal(t, id == odd, check.Differs, "store %d: %+v", id, check)
-	}
-	for _, p := range c.GetRegion(nil).Peers {
-		if p.StoreId == odd {
-			c.MustTransferLeader(region, p)
+		lead := c.awaitLeader(region)
+		odd := lead.StoreId%3 + 1
+		batch := c.engines[odd].Kv.NewBatch()
+		batch.Put(engine.Default, []byte("nobody wrote it"), []byte("rotten"))
+		require.NoError(t, batch.Commit(true))
+		require.NoError(t, batch.Close())
+		for id, check := range c.compare(region) {
+			require.Equal(t, id == odd, check.Differs, "store %d: %+v", id, check)
 		}
-	}
-	for id, check := range c.compare(region) {
-		require.Equal(t, id != odd, check.Differs, "store %d: %+v", id, check)
-	}
+		for _, p := range c.GetRegion(nil).Peers {
+			if p.StoreId == odd {
+				c.MustTransferLeader(region, p)
+			}
+		}
+		for id, check := range c.compare(region) {
+			require.Equal(t, id != odd, check.Differs, "store %d: %+v", id, check)
+		}
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -17,7 +18,6 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/server"
-	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
@@ -54,24 +54,26 @@ var registers = porcupine.Model{
 // history collects the operations of clients and their results. The clients call the tikvpb service, make one
 // attempt for each operation, and treat an operation without an answer as one that may have happened.
 type history struct {
-	mu    sync.Mutex
-	ops   []porcupine.Operation
-	begin time.Time
-	reads atomic.Int64
+	mu  sync.Mutex
+	ops []porcupine.Operation
+	// events numbers calls and returns. Their virtual times are often equal, and the checker would then accept
+	// any order of them.
+	events atomic.Int64
+	reads  atomic.Int64
 	// replicas: half of the operations are reads that any replica may serve. followers counts the reads that a
 	// follower served.
 	replicas  bool
 	followers atomic.Int64
 }
 
-func (h *history) add(client int, call time.Duration, in input, out string, answered bool) {
-	end := int64(time.Since(h.begin))
+func (h *history) add(client int, call int64, in input, out string, answered bool) {
+	end := h.events.Add(1)
 	if !answered {
 		end = math.MaxInt64
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.ops = append(h.ops, porcupine.Operation{ClientId: client, Input: in, Call: int64(call), Output: out, Return: end})
+	h.ops = append(h.ops, porcupine.Operation{ClientId: client, Input: in, Call: call, Output: out, Return: end})
 }
 
 // neverHappened reports whether a region error guarantees that the request was not performed.
@@ -86,7 +88,11 @@ const lineKeys = 3
 // to any store.
 func (h *history) client(c *Cluster, id int, front func(*storeNode) *server.Server, stop *atomic.Bool) {
 	rng := rand.New(rand.NewPCG(uint64(id), 99))
+	servers := make(map[*storeNode]*server.Server)
 	for n := 0; !stop.Load(); n++ {
+		if rng.IntN(5) == 0 {
+			time.Sleep(step)
+		}
 		to := c.node(uint64(1 + rng.IntN(len(c.engines))))
 		if to == nil {
 			continue
@@ -95,12 +101,15 @@ func (h *history) client(c *Cluster, id int, front func(*storeNode) *server.Serv
 		view := to.store.View(r.Id)
 		replica := h.replicas && rng.IntN(2) == 0
 		if view == nil || !view.IsLeader && !replica && rng.IntN(20) > 0 {
-			<-time.After(time.Millisecond / 2)
 			continue
 		}
 		in := input{put: !replica && rng.IntN(2) == 0, key: rng.IntN(lineKeys), value: fmt.Sprintf("%d-%d", id, n)}
 		kctx := &kvrpcpb.Context{RegionId: r.Id, RegionEpoch: view.Region.RegionEpoch, ReplicaRead: replica}
-		if h.attempt(id, front(to), kctx, in) && !view.IsLeader {
+		if servers[to] == nil {
+			servers[to] = front(to)
+		}
+		read := h.attempt(id, servers[to], kctx, in)
+		if read && !view.IsLeader {
 			h.followers.Add(1)
 		}
 	}
@@ -110,7 +119,7 @@ func (h *history) attempt(id int, srv *server.Server, kctx *kvrpcpb.Context, in 
 	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 	defer cancel()
 	key := fmt.Appendf(nil, "reg%d", in.key)
-	call := time.Since(h.begin)
+	call := h.events.Add(1)
 	if in.put {
 		resp, err := srv.RawPut(ctx, &kvrpcpb.RawPutRequest{Context: kctx, Key: key, Value: []byte(in.value)})
 		switch {
@@ -136,27 +145,24 @@ func (h *history) attempt(id int, srv *server.Server, kctx *kvrpcpb.Context, in 
 func play(t *testing.T, length time.Duration, crash, replicas bool,
 	front func(*Cluster, *storeNode) *server.Server,
 ) porcupine.CheckResult {
-	c := newCluster(t, 3, config.NewTestConfig())
-	c.Start()
-	defer c.Shutdown()
-	h := &history{begin: time.Now(), replicas: replicas}
-	var stop atomic.Bool
-	var wg sync.WaitGroup
-	for id := range 6 {
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
-			h.client(c, id, func(n *storeNode) *server.Server { return front(c, n) }, &stop)
-		}()
-	}
-	// On a busy machine, the clients need longer for a history that is worth checking.
-	enough := func() bool { return h.reads.Load() > 100 && (!replicas || h.followers.Load() > 50) }
-	for c.trouble(length, crash); !enough() && time.Since(h.begin) < 2*time.Minute; {
+	h := &history{replicas: replicas}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, config.NewTestConfig())
+		c.Start()
+		defer c.Shutdown()
+		var stop atomic.Bool
+		var wg sync.WaitGroup
+		for id := range 6 {
+			wg.Go(func() { h.client(c, id, func(n *storeNode) *server.Server { return front(c, n) }, &stop) })
+		}
 		c.trouble(length, crash)
+		stop.Store(true)
+		wg.Wait()
+	})
+	require.Greater(t, h.reads.Load(), int64(100))
+	if replicas {
+		require.Greater(t, h.followers.Load(), int64(50))
 	}
-	stop.Store(true)
-	wg.Wait()
-	require.True(t, enough(), "%d reads, %d of them by followers", h.reads.Load(), h.followers.Load())
 	result, _ := porcupine.CheckOperationsVerbose(registers, h.ops, 2*time.Minute)
 	t.Logf("%d operations, %d reads: %s", len(h.ops), h.reads.Load(), result)
 	return result
@@ -176,7 +182,7 @@ func (c *Cluster) trouble(length time.Duration, crash bool) {
 			others := []uint64{leader.StoreId%3 + 1, (leader.StoreId+1)%3 + 1}
 			c.AddFilter(&PartitionFilter{[]uint64{leader.StoreId}, others})
 		}
-		<-time.After(election * 3)
+		time.Sleep(election * 3)
 		close(thaw)
 		c.ClearFilters()
 		if rng.IntN(2) == 0 {
@@ -184,16 +190,16 @@ func (c *Cluster) trouble(length time.Duration, crash bool) {
 		}
 		if id := uint64(1 + rng.IntN(3)); crash && rng.IntN(3) == 0 {
 			c.StopServer(id)
-			<-time.After(election / 2)
+			time.Sleep(election / 2)
 			c.StartServer(id)
 		}
-		<-time.After(election * 3)
+		time.Sleep(election * 3)
 	}
 	c.ClearFilters()
 }
 
 func TestLinearizable(t *testing.T) {
-	result := play(t, size.Pick(5*time.Second, 10*time.Second), true, false,
+	result := play(t, size.Pick(10*time.Second, time.Minute), true, false,
 		func(_ *Cluster, n *storeNode) *server.Server {
 			return server.NewServer(n.storage, server.Dependencies{})
 		})
@@ -202,21 +208,9 @@ func TestLinearizable(t *testing.T) {
 
 // R9: a follower's answer to a read (Context.replica_read) is as recent as the leader's.
 func TestReplicaReadsAreLinearizable(t *testing.T) {
-	result := play(t, size.Pick(5*time.Second, 10*time.Second), true, true,
+	result := play(t, size.Pick(10*time.Second, time.Minute), true, true,
 		func(_ *Cluster, n *storeNode) *server.Server {
 			return server.NewServer(n.storage, server.Dependencies{})
 		})
 	require.Equal(t, porcupine.Ok, result)
-}
-
-// followerReads is deliberately wrong: it reads what this store has applied, whether the store leads the
-// region or not.
-type followerReads struct {
-	storage.Storage
-	n *storeNode
-}
-
-func (f *followerReads) Read(_ context.Context, at storage.Target, done func(storage.Snapshot, error)) {
-	v := f.n.store.View(at.RegionID)
-	done(&anySnapshot{Snapshot: f.n.disk.Data.NewSnapshot(), view: v}, nil)
 }

@@ -3,6 +3,7 @@ package test_raftstore
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
@@ -14,72 +15,76 @@ import (
 )
 
 func TestOnePartition2B(t *testing.T) {
-	c := newCluster(t, stores, config.NewTestConfig())
-	c.Start()
-	defer c.Shutdown()
-	r := c.GetRegion([]byte("k"))
-	peer := func(store uint64) { c.MustTransferLeader(r.Id, region.FindPeerOn(r, store)) }
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, stores, config.NewTestConfig())
+		c.Start()
+		defer c.Shutdown()
+		r := c.GetRegion([]byte("k"))
+		peer := func(store uint64) { c.MustTransferLeader(r.Id, region.FindPeerOn(r, store)) }
 
-	// The leader is in the majority: writes continue, and do not reach the engines of the minority.
-	peer(1)
-	c.AddFilter(&PartitionFilter{[]uint64{1, 2, 3}, []uint64{4, 5}})
-	c.MustPut([]byte("k1"), []byte("v1"))
-	c.MustGet([]byte("k1"), []byte("v1"))
-	require.Nil(t, c.engineValue(4, []byte("k1")))
-	require.Nil(t, c.engineValue(5, []byte("k1")))
-	c.ClearFilters()
-	c.Eventually(func() bool {
-		return string(c.engineValue(4, []byte("k1"))) == "v1" && string(c.engineValue(5, []byte("k1"))) == "v1"
-	}, "the minority catches up")
-	for _, store := range []uint64{1, 2} { // the next minority: a follower applies a write after its answer
-		c.MustHaveValue(store, "k1", "v1")
-	}
+		// The leader is in the majority: writes continue, and do not reach the engines of the minority.
+		peer(1)
+		c.AddFilter(&PartitionFilter{[]uint64{1, 2, 3}, []uint64{4, 5}})
+		c.MustPut([]byte("k1"), []byte("v1"))
+		c.MustGet([]byte("k1"), []byte("v1"))
+		require.Nil(t, c.engineValue(4, []byte("k1")))
+		require.Nil(t, c.engineValue(5, []byte("k1")))
+		c.ClearFilters()
+		c.Eventually(func() bool {
+			return string(c.engineValue(4, []byte("k1"))) == "v1" && string(c.engineValue(5, []byte("k1"))) == "v1"
+		}, "the minority catches up")
+		for _, store := range []uint64{1, 2} { // the next minority: a follower applies a write after its answer
+			c.MustHaveValue(store, "k1", "v1")
+		}
 
-	// The leader is in the minority: the others elect another leader, and the data of the minority does not
-	// change.
-	peer(1)
-	c.AddFilter(&PartitionFilter{[]uint64{1, 2}, []uint64{3, 4, 5}})
-	c.Eventually(func() bool {
-		l := c.LeaderOfRegion(r.Id)
-		return l != nil && l.StoreId >= 3
-	}, "the majority has a leader")
-	c.MustPut([]byte("k1"), []byte("changed"))
-	require.Equal(t, "v1", string(c.engineValue(1, []byte("k1"))))
-	require.Equal(t, "v1", string(c.engineValue(2, []byte("k1"))))
-	c.ClearFilters()
-	c.Eventually(func() bool {
-		return string(c.engineValue(1, []byte("k1"))) == "changed" && string(c.engineValue(2, []byte("k1"))) == "changed"
-	}, "the old leader follows")
+		// The leader is in the minority: the others elect another leader, and the data of the minority does not
+		// change.
+		peer(1)
+		c.AddFilter(&PartitionFilter{[]uint64{1, 2}, []uint64{3, 4, 5}})
+		c.Eventually(func() bool {
+			l := c.LeaderOfRegion(r.Id)
+			return l != nil && l.StoreId >= 3
+		}, "the majority has a leader")
+		c.MustPut([]byte("k1"), []byte("changed"))
+		require.Equal(t, "v1", string(c.engineValue(1, []byte("k1"))))
+		require.Equal(t, "v1", string(c.engineValue(2, []byte("k1"))))
+		c.ClearFilters()
+		c.Eventually(func() bool {
+			return string(c.engineValue(1, []byte("k1"))) == "changed" && string(c.engineValue(2, []byte("k1"))) == "changed"
+		}, "the old leader follows")
+	})
 }
 
 // S15: logs are truncated. If a store could not be reached for so long that the log no longer has the entries
 // that it needs, it catches up with a snapshot.
 func TestOneSnapshot2C(t *testing.T) {
-	cfg := config.NewTestConfig()
-	cfg.Raftstore.RaftLogGcCountLimit, cfg.Raftstore.RaftLogGcThreshold = 10, 5
-	c := newCluster(t, 3, cfg)
-	c.Start()
-	defer c.Shutdown()
+	synctest.Test(t, func(t *testing.T) {
+		cfg := config.NewTestConfig()
+		cfg.Raftstore.RaftLogGcCountLimit, cfg.Raftstore.RaftLogGcThreshold = 10, 5
+		c := newCluster(t, 3, cfg)
+		c.Start()
+		defer c.Shutdown()
 
-	c.MustPutCF(engine.Lock, []byte("k1"), []byte("v1"))
-	c.MustPutCF(engine.Lock, []byte("k2"), []byte("v2"))
-	r := c.GetRegion([]byte("k1"))
-	c.MustTransferLeader(r.Id, region.FindPeerOn(r, 2))
-	c.AddFilter(&PartitionFilter{[]uint64{1}, []uint64{2, 3}})
-	for i := range 60 {
-		c.MustPut(fmt.Appendf(nil, "key%03d", i), []byte("v"))
-	}
-	c.MustDelete([]byte("key000"))
-	c.checkCut(r.Id, 2, 40)
-	require.Nil(t, c.engineValue(1, []byte("key030")))
-	c.ClearFilters()
-	c.Eventually(func() bool { return c.engineValue(1, []byte("key059")) != nil }, "store 1 catches up")
-	c.Eventually(func() bool { return c.engineValue(1, []byte("key000")) == nil }, "also with what was deleted")
+		c.MustPutCF(engine.Lock, []byte("k1"), []byte("v1"))
+		c.MustPutCF(engine.Lock, []byte("k2"), []byte("v2"))
+		r := c.GetRegion([]byte("k1"))
+		c.MustTransferLeader(r.Id, region.FindPeerOn(r, 2))
+		c.AddFilter(&PartitionFilter{[]uint64{1}, []uint64{2, 3}})
+		for i := range 60 {
+			c.MustPut(fmt.Appendf(nil, "key%03d", i), []byte("v"))
+		}
+		c.MustDelete([]byte("key000"))
+		c.checkCut(r.Id, 2, 40)
+		require.Nil(t, c.engineValue(1, []byte("key030")))
+		c.ClearFilters()
+		c.Eventually(func() bool { return c.engineValue(1, []byte("key059")) != nil }, "store 1 catches up")
+		c.Eventually(func() bool { return c.engineValue(1, []byte("key000")) == nil }, "also with what was deleted")
 
-	c.StopServer(1)
-	c.StartServer(1)
-	c.Eventually(func() bool { return c.engineValue(1, []byte("key059")) != nil }, "a restart keeps it")
-	c.checkLogsBounded(10)
+		c.StopServer(1)
+		c.StartServer(1)
+		c.Eventually(func() bool { return c.engineValue(1, []byte("key059")) != nil }, "a restart keeps it")
+		c.checkLogsBounded(10)
+	})
 }
 
 // checkCut waits until a store has truncated its log of the region up to index.

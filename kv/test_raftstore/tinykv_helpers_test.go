@@ -88,7 +88,7 @@ func MustGetEqual(e *Engines, key, value []byte) { MustGetCfEqual(e, CfDefault, 
 func MustGetNone(e *Engines, key []byte) { MustGetCfNone(e, CfDefault, key) }
 
 func mustHold(e *Engines, cf engine.CF, key []byte, right func(value []byte) bool, what string) {
-	require.Eventually(panics{}, func() bool { return right(e.value(panics{}, cf, key)) }, patience, pollInterval,
+	require.Eventually(panics{}, func() bool { return right(e.value(panics{}, cf, key)) }, waitTimeout, pollInterval,
 		"the engine holds %s under %q in %v", what, key, cf)
 }
 
