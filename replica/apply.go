@@ -175,10 +175,10 @@ func (g *Group) RegisterClient(ctx context.Context) (client uint64, err error) {
 
 // propose applies a command if this host leads the group, and rejects it otherwise.
 func (g *Group) propose(ctx context.Context, c *call) machine.Answer {
-	w := waiters.Get().(*waiter)
+	w := g.h.waiters.Get().(*waiter)
 	flush, err := g.admit(ctx, c, w.done)
 	if err != nil {
-		waiters.Put(w)
+		g.h.waiters.Put(w)
 		return machine.Answer{Outcome: machine.Rejected, Err: err}
 	}
 	if flush {
@@ -187,7 +187,7 @@ func (g *Group) propose(ctx context.Context, c *call) machine.Answer {
 	}
 	select {
 	case a := <-w.answer: // also when the group ends
-		waiters.Put(w)
+		g.h.waiters.Put(w)
 		return a
 	case <-ctx.Done():
 		return machine.Answer{Outcome: machine.Undetermined, Err: ctx.Err()}
@@ -200,10 +200,10 @@ type waiter struct {
 	done   func(machine.Answer)
 }
 
-var waiters = sync.Pool{New: func() any {
+func newWaiter() any {
 	answer := make(chan machine.Answer, 1)
 	return &waiter{answer, func(a machine.Answer) { answer <- a }}
-}}
+}
 
 // admit adds a command to those that are proposed next. Without an error, done is called exactly once. It
 // must be short. With flush, the caller must call g.flush.

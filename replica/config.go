@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/internal/memnet"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/rpc"
 )
@@ -74,6 +75,9 @@ type Network interface {
 	Listen(addr string) (net.Listener, error)
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
+
+// MemoryNetwork returns a network for the hosts of a test. Addresses can be any names.
+func MemoryNetwork() Network { return new(memnet.Network) }
 
 func (s *Settings) fill() {
 	s.SnapshotBytes = cmp.Or(s.SnapshotBytes, 4<<20)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -39,7 +40,7 @@ func (b *buffer) String() string {
 	return b.b.String()
 }
 
-// memoryHosts starts hosts without files and sockets, and creates group 1 on them.
+// memoryHosts starts hosts in a bubble, without files and sockets, and creates group 1 on them.
 func memoryHosts(t *testing.T, ctx context.Context, n int, change func(*replica.Config)) (all []*node) {
 	network, addrs := replica.MemoryNetwork(), []string(nil)
 	for i := range n {
@@ -47,7 +48,7 @@ func memoryHosts(t *testing.T, ctx context.Context, n int, change func(*replica.
 		c := replica.Config{Addr: string(rune('a'+i)) + ":1", New: one.create, Network: network, InMemory: true}
 		change(&c)
 		var err error
-		one.Host, err = replica.Start(c)
+		one.Host, err = replica.StartInBubble(c)
 		require.NoError(t, err)
 		all, addrs = append(all, one), append(addrs, c.Addr)
 	}
@@ -58,48 +59,49 @@ func memoryHosts(t *testing.T, ctx context.Context, n int, change func(*replica.
 
 // A group works without files and sockets. Its logs, metrics and trace go where the caller wants.
 func TestInMemory(t *testing.T) {
-	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	var logs, trace buffer
-	metrics := prometheus.NewRegistry()
-	nodes := memoryHosts(t, ctx, 3, func(c *replica.Config) {
-		c.ElectionTimeout = 200 * time.Millisecond
-		if c.Addr == "a:1" {
-			c.Logger, c.Metrics, c.Trace = slog.New(slog.NewTextHandler(&logs, nil)), metrics, &trace
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var logs, trace buffer
+		metrics := prometheus.NewRegistry()
+		nodes := memoryHosts(t, ctx, 3, func(c *replica.Config) {
+			c.ElectionTimeout = 200 * time.Millisecond
+			if c.Addr == "a:1" {
+				c.Logger, c.Metrics, c.Trace = slog.New(slog.NewTextHandler(&logs, nil)), metrics, &trace
+			}
+		})
+		for _, n := range nodes {
+			_, err := n.Group(1).Apply(ctx, []byte("x"))
+			require.NoError(t, err)
 		}
-	})
-	for _, n := range nodes {
-		_, err := n.Group(1).Apply(ctx, []byte("x"))
+		require.Len(t, nodes[2].read(t, ctx, 1), 3)
+		nodes[0].Configure(replica.Settings{MaxWaitingBytes: 10})
+		require.NoError(t, nodes[2].Group(1).Transfer(ctx, "a:1"))
+		_, err := nodes[0].Group(1).Apply(ctx, []byte("more than 10 bytes"))
+		require.ErrorIs(t, err, replica.ErrBusy)
+		require.Equal(t, replica.Rejected, replica.OutcomeOf(err))
+		families, err := metrics.Gather()
 		require.NoError(t, err)
-	}
-	require.Len(t, nodes[2].read(t, ctx, 1), 3)
-	nodes[0].Configure(replica.Settings{MaxWaitingBytes: 10})
-	require.NoError(t, nodes[2].Group(1).Transfer(ctx, "a:1"))
-	_, err := nodes[0].Group(1).Apply(ctx, []byte("more than 10 bytes"))
-	require.ErrorIs(t, err, replica.ErrBusy)
-	require.Equal(t, replica.Rejected, replica.OutcomeOf(err))
-	families, err := metrics.Gather()
-	require.NoError(t, err)
-	require.NotEmpty(t, families)
-	events := make(map[string]int)
-	for line := range strings.Lines(trace.String()) {
-		var one struct {
-			Event string
-			Group uint64
+		require.NotEmpty(t, families)
+		events := make(map[string]int)
+		for line := range strings.Lines(trace.String()) {
+			var one struct {
+				Event string
+				Group uint64
+			}
+			require.NoError(t, json.Unmarshal([]byte(line), &one), "%s", line)
+			events[one.Event]++
 		}
-		require.NoError(t, json.Unmarshal([]byte(line), &one), "%s", line)
-		events[one.Event]++
-	}
-	for _, event := range []string{"state", "send", "write", "apply"} {
-		require.NotZero(t, events[event], "%v", events)
-	}
-	require.NoError(t, nodes[1].Close())
-	require.NoError(t, nodes[2].Close())
-	for !strings.Contains(logs.String(), "level=WARN") { // it has lost the others
-		time.Sleep(time.Millisecond)
-	}
-	require.NoError(t, nodes[0].Close())
+		for _, event := range []string{"state", "send", "write", "apply"} {
+			require.NotZero(t, events[event], "%v", events)
+		}
+		require.NoError(t, nodes[1].Close())
+		require.NoError(t, nodes[2].Close())
+		for !strings.Contains(logs.String(), "level=WARN") { // it has lost the others
+			time.Sleep(time.Millisecond)
+		}
+		require.NoError(t, nodes[0].Close())
+	})
 }
 
 func TestConfigIsChecked(t *testing.T) {

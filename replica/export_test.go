@@ -2,11 +2,19 @@ package replica
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 )
+
+// StartInBubble is like Start, with a clock that follows the virtual time of testing/synctest.
+func StartInBubble(c Config) (*Host, error) {
+	booted := time.Now().Add(-time.Hour)
+	return start(c, 0, func() machine.Instant { return machine.Instant(time.Since(booted)) })
+}
 
 // Asleep reports whether the replica on this host hibernates.
 func (g *Group) Asleep() bool { return g.view().Asleep }

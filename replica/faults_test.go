@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -70,6 +71,7 @@ func startCrowd(t *testing.T, ctx context.Context, groups func() []*replica.Grou
 	stopped, stop := context.WithCancel(ctx)
 	c := &crowd{stop: stop, outcomes: make(map[replica.Outcome][]string)}
 	apply := func(word string, try int, options ...replica.Option) error {
+		time.Sleep(10 * time.Millisecond) // a client that never waited would stop the virtual time
 		all := groups()
 		short, end := context.WithTimeout(ctx, 500*time.Millisecond)
 		defer end()
@@ -139,78 +141,80 @@ func (c *crowd) check(t *testing.T, list []string) {
 // The leader is cut off again and again. Each command has the outcome that its client was told, and all hosts
 // have the same list.
 func TestCuts(t *testing.T) {
-	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	var network *cuttable
-	nodes := memoryHosts(t, ctx, 3, func(c *replica.Config) {
-		if network == nil {
-			network = &cuttable{Network: c.Network, conns: make(map[net.Conn][2]string)}
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var network *cuttable
+		nodes := memoryHosts(t, ctx, 3, func(c *replica.Config) {
+			if network == nil {
+				network = &cuttable{Network: c.Network, conns: make(map[net.Conn][2]string)}
+			}
+			c.Network, c.ElectionTimeout = from{network, c.Addr}, 100*time.Millisecond
+		})
+		var groups []*replica.Group
+		for _, n := range nodes {
+			groups = append(groups, n.Group(1))
 		}
-		c.Network, c.ElectionTimeout = from{network, c.Addr}, 100*time.Millisecond
-	})
-	var groups []*replica.Group
-	for _, n := range nodes {
-		groups = append(groups, n.Group(1))
-	}
-	clients := startCrowd(t, ctx, func() []*replica.Group { return groups })
-	for i := range 6 {
+		clients := startCrowd(t, ctx, func() []*replica.Group { return groups })
+		for i := range 6 {
+			clients.await(t, ctx, 50)
+			network.cut(groups[i%3].Status().Leader.Addr)
+		}
 		clients.await(t, ctx, 50)
-		network.cut(groups[i%3].Status().Leader.Addr)
-	}
-	clients.await(t, ctx, 50)
-	network.cut("")
-	clients.stop()
-	clients.clients.Wait()
-	for _, n := range nodes {
-		clients.check(t, n.read(t, ctx, 1))
-	}
-	for _, n := range nodes {
-		require.NoError(t, n.Close())
-	}
+		network.cut("")
+		clients.stop()
+		clients.clients.Wait()
+		for _, n := range nodes {
+			clients.check(t, n.read(t, ctx, 1))
+		}
+		for _, n := range nodes {
+			require.NoError(t, n.Close())
+		}
+	})
 }
 
 // Each host is replaced by a new one while clients apply commands.
 func TestReplaceAllHosts(t *testing.T) {
-	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	var config replica.Config
-	nodes := memoryHosts(t, ctx, 3, func(c *replica.Config) {
-		c.ElectionTimeout = 100 * time.Millisecond
-		config = *c
-	})
-	var mu sync.Mutex
-	current := func() (all []*replica.Group) {
-		mu.Lock()
-		defer mu.Unlock()
-		for _, n := range nodes {
-			all = append(all, n.Group(1))
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var config replica.Config
+		nodes := memoryHosts(t, ctx, 3, func(c *replica.Config) {
+			c.ElectionTimeout = 100 * time.Millisecond
+			config = *c
+		})
+		var mu sync.Mutex
+		current := func() (all []*replica.Group) {
+			mu.Lock()
+			defer mu.Unlock()
+			for _, n := range nodes {
+				all = append(all, n.Group(1))
+			}
+			return all
 		}
-		return all
-	}
-	clients := startCrowd(t, ctx, current)
-	for i := range 3 {
-		old, next := nodes[0], &node{lists: make(map[uint64]*list)}
-		config.Addr, config.Listen, config.New = fmt.Sprint("new", i, ":1"), "", next.create
-		var err error
-		next.Host, err = replica.Start(config)
-		require.NoError(t, err)
-		_, err = nodes[1].Group(1).Change(ctx, 0, replica.Member{Addr: config.Addr},
-			replica.Member{Addr: old.Group(1).Status().Self.Addr, Role: replica.Gone})
-		require.NoError(t, err)
-		mu.Lock()
-		nodes = append(nodes[1:], next)
-		mu.Unlock()
-		require.NoError(t, old.Close())
-		clients.await(t, ctx, 50)
-	}
-	clients.stop()
-	clients.clients.Wait()
-	for _, n := range nodes {
-		clients.check(t, n.read(t, ctx, 1))
-	}
-	for _, n := range nodes {
-		require.NoError(t, n.Close())
-	}
+		clients := startCrowd(t, ctx, current)
+		for i := range 3 {
+			old, next := nodes[0], &node{lists: make(map[uint64]*list)}
+			config.Addr, config.Listen, config.New = fmt.Sprint("new", i, ":1"), "", next.create
+			var err error
+			next.Host, err = replica.StartInBubble(config)
+			require.NoError(t, err)
+			_, err = nodes[1].Group(1).Change(ctx, 0, replica.Member{Addr: config.Addr},
+				replica.Member{Addr: old.Group(1).Status().Self.Addr, Role: replica.Gone})
+			require.NoError(t, err)
+			mu.Lock()
+			nodes = append(nodes[1:], next)
+			mu.Unlock()
+			require.NoError(t, old.Close())
+			clients.await(t, ctx, 50)
+		}
+		clients.stop()
+		clients.clients.Wait()
+		for _, n := range nodes {
+			clients.check(t, n.read(t, ctx, 1))
+		}
+		for _, n := range nodes {
+			require.NoError(t, n.Close())
+		}
+	})
 }

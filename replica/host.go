@@ -72,6 +72,9 @@ type Host struct {
 	book      book
 	// alive is when each other host has sent its last sign of life, by its number.
 	alive sync.Map
+	// waiters has unused values of *waiter. Hosts do not share them, because a channel that was made in a bubble
+	// of testing/synctest must not leave it.
+	waiters sync.Pool
 	// running are the goroutines that end with the host.
 	running sync.WaitGroup
 	// ctx ends with the host.
@@ -100,10 +103,10 @@ const leaveTime = 2 * time.Second
 
 // Start starts a host with all groups that its directory has.
 func Start(c Config) (*Host, error) {
-	return start(c, 0)
+	return start(c, 0, raftstore.Boottime)
 }
 
-func start(c Config, only uint64) (_ *Host, err error) {
+func start(c Config, only uint64, clock func() raftmachine.Instant) (_ *Host, err error) {
 	if err := c.check(); err != nil {
 		return nil, err
 	}
@@ -112,7 +115,7 @@ func start(c Config, only uint64) (_ *Host, err error) {
 		return nil, err
 	}
 	h := &Host{
-		cfg: c, only: only, logger: logger, clock: raftstore.Boottime,
+		cfg: c, only: only, logger: logger, clock: clock,
 		groups: make(map[uint64]*Group), pending: make(map[uint64]*creation),
 	}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
@@ -121,6 +124,7 @@ func start(c Config, only uint64) (_ *Host, err error) {
 			_ = h.Close()
 		}
 	}()
+	h.waiters.New = newWaiter
 	h.settings.Store(&h.cfg.Settings)
 	if c.Trace != nil {
 		h.trace = &tracer{h: h, to: c.Trace}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -184,33 +185,34 @@ func TestHangingMachine(t *testing.T) {
 
 // Callers that give up and try again, on any host, get one group.
 func TestCreateAgain(t *testing.T) {
-	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	nodes := memoryHosts(t, ctx, 3, func(*replica.Config) {})
-	var all sync.WaitGroup
-	for group := uint64(2); group < 30; group++ {
-		all.Go(func() {
-			for try := 1; ctx.Err() == nil; try++ {
-				short, end := context.WithTimeout(ctx, time.Duration(try*try)*time.Millisecond)
-				_, err := nodes[try%3].Create(short, group, []string{"a:1", "b:1", "c:1"})
-				end()
-				if err == nil {
-					break
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		nodes := memoryHosts(t, ctx, 3, func(*replica.Config) {})
+		var all sync.WaitGroup
+		for group := uint64(2); group < 30; group++ {
+			all.Go(func() {
+				for try := 1; ctx.Err() == nil; try++ {
+					short, end := context.WithTimeout(ctx, time.Duration(try*try)*time.Millisecond)
+					_, err := nodes[try%3].Create(short, group, []string{"a:1", "b:1", "c:1"})
+					end()
+					if err == nil {
+						break
+					}
+					assert.ErrorIs(t, err, context.DeadlineExceeded)
 				}
-				assert.ErrorIs(t, err, context.DeadlineExceeded)
-			}
-			for _, n := range nodes {
-				_, err := n.Group(group).Apply(ctx, []byte("x"))
-				assert.NoError(t, err)
-			}
-			assert.Len(t, nodes[0].read(t, ctx, group), 3)
-		})
-	}
-	all.Wait()
-	for _, n := range nodes {
-		require.NoError(t, n.Close())
-	}
+				for _, n := range nodes {
+					_, err := n.Group(group).Apply(ctx, []byte("x"))
+					assert.NoError(t, err)
+				}
+				assert.Len(t, nodes[0].read(t, ctx, group), 3)
+			})
+		}
+		all.Wait()
+		for _, n := range nodes {
+			require.NoError(t, n.Close())
+		}
+	})
 }
 
 // Lists that differ are refused by naming both.

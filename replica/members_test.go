@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -116,29 +117,30 @@ func TestLead(t *testing.T) {
 
 // Of two changes that expect the same members, one is made.
 func TestConcurrentChanges(t *testing.T) {
-	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	nodes := memoryHosts(t, ctx, 3, func(*replica.Config) {})
-	_, err := nodes[0].Group(1).Read(ctx, replica.Linearizable, nil)
-	require.NoError(t, err)
-	now := nodes[0].Group(1).Status()
-	errs := make(chan error)
-	for _, m := range now.Members {
-		if m != now.Leader {
-			go func() {
-				_, err := nodes[0].Group(1).Change(ctx, now.Config, replica.Member{Addr: m.Addr, Role: replica.Learner})
-				errs <- err
-			}()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		nodes := memoryHosts(t, ctx, 3, func(*replica.Config) {})
+		_, err := nodes[0].Group(1).Read(ctx, replica.Linearizable, nil)
+		require.NoError(t, err)
+		now := nodes[0].Group(1).Status()
+		errs := make(chan error)
+		for _, m := range now.Members {
+			if m != now.Leader {
+				go func() {
+					_, err := nodes[0].Group(1).Change(ctx, now.Config, replica.Member{Addr: m.Addr, Role: replica.Learner})
+					errs <- err
+				}()
+			}
 		}
-	}
-	first, second := <-errs, <-errs
-	if first == nil {
-		first, second = second, first
-	}
-	require.ErrorIs(t, first, replica.ErrConfigChanged)
-	require.NoError(t, second)
-	for _, n := range nodes {
-		require.NoError(t, n.Close())
-	}
+		first, second := <-errs, <-errs
+		if first == nil {
+			first, second = second, first
+		}
+		require.ErrorIs(t, first, replica.ErrConfigChanged)
+		require.NoError(t, second)
+		for _, n := range nodes {
+			require.NoError(t, n.Close())
+		}
+	})
 }

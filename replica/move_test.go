@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -75,28 +76,29 @@ func TestCopiedDirectory(t *testing.T) {
 
 // A member that the leader knows from another group can be reached by all members.
 func TestMemberOfAnotherGroup(t *testing.T) {
-	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	network, nodes := replica.MemoryNetwork(), make(map[string]*node)
-	for _, addr := range []string{"a:1", "b:1", "c:1"} {
-		n := &node{lists: make(map[uint64]*list)}
-		var err error
-		n.Host, err = replica.Start(replica.Config{Addr: addr, New: n.create, Network: network, InMemory: true})
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		network, nodes := replica.MemoryNetwork(), make(map[string]*node)
+		for _, addr := range []string{"a:1", "b:1", "c:1"} {
+			n := &node{lists: make(map[uint64]*list)}
+			var err error
+			n.Host, err = replica.StartInBubble(replica.Config{Addr: addr, New: n.create, Network: network, InMemory: true})
+			require.NoError(t, err)
+			nodes[addr] = n
+		}
+		_, err := nodes["a:1"].Create(ctx, 1, []string{"a:1", "c:1"})
 		require.NoError(t, err)
-		nodes[addr] = n
-	}
-	_, err := nodes["a:1"].Create(ctx, 1, []string{"a:1", "c:1"})
-	require.NoError(t, err)
-	_, err = nodes["a:1"].Create(ctx, 2, []string{"a:1", "b:1"})
-	require.NoError(t, err)
-	require.NoError(t, nodes["a:1"].Group(2).Transfer(ctx, "a:1"))
-	require.NoError(t, nodes["c:1"].Group(2).Join(ctx, "a:1"))
-	require.NoError(t, nodes["a:1"].Group(2).Transfer(ctx, "b:1"))
-	_, err = nodes["b:1"].Group(2).Apply(ctx, []byte("x"))
-	require.NoError(t, err)
-	require.Equal(t, []string{"x"}, nodes["c:1"].read(t, ctx, 2))
-	for _, n := range nodes {
-		require.NoError(t, n.Close())
-	}
+		_, err = nodes["a:1"].Create(ctx, 2, []string{"a:1", "b:1"})
+		require.NoError(t, err)
+		require.NoError(t, nodes["a:1"].Group(2).Transfer(ctx, "a:1"))
+		require.NoError(t, nodes["c:1"].Group(2).Join(ctx, "a:1"))
+		require.NoError(t, nodes["a:1"].Group(2).Transfer(ctx, "b:1"))
+		_, err = nodes["b:1"].Group(2).Apply(ctx, []byte("x"))
+		require.NoError(t, err)
+		require.Equal(t, []string{"x"}, nodes["c:1"].read(t, ctx, 2))
+		for _, n := range nodes {
+			require.NoError(t, n.Close())
+		}
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -137,36 +138,43 @@ func TestGo(t *testing.T) {
 // Close ends each command of Go once, also if its context ends at the same time. Then no function runs any
 // more, unless Go is called again.
 func TestGoAndClose(t *testing.T) {
-	t.Parallel()
-	for i := range 20 {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		g := memoryHosts(t, ctx, 1, func(*replica.Config) {})[0].Group(1)
-		_, err := g.Apply(ctx, nil)
-		require.NoError(t, err)
-		var begun, ended atomic.Int64
-		var stopped atomic.Bool
-		var callers sync.WaitGroup
-		for range 4 {
-			callers.Go(func() {
-				for !stopped.Load() {
-					begun.Add(1)
-					g.Go(ctx, []byte("x"), func(replica.Result, error) { ended.Add(1) })
+	synctest.Test(t, func(t *testing.T) {
+		for i := range 20 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			g := memoryHosts(t, ctx, 1, func(*replica.Config) {})[0].Group(1)
+			_, err := g.Apply(ctx, nil)
+			require.NoError(t, err)
+			var begun, ended atomic.Int64
+			var stopped atomic.Bool
+			enough := make(chan struct{}) // the callers never wait, so the virtual time does not advance for a poll
+			end := func(replica.Result, error) {
+				if n := ended.Add(1); n == 100 {
+					close(enough)
 				}
-			})
-		}
-		until(t, ctx, "some commands are applied", func() bool { return ended.Load() > 100 })
-		stop := func() {
-			stopped.Store(true)
-			callers.Wait()
-		}
-		if i%2 == 0 {
+			}
+			var callers sync.WaitGroup
+			for range 4 {
+				callers.Go(func() {
+					for n := 0; n < 1000 && !stopped.Load(); n++ { // Close may need time, so they end by themselves
+						begun.Add(1)
+						g.Go(ctx, []byte("x"), end)
+					}
+				})
+			}
+			<-enough
+			stop := func() {
+				stopped.Store(true)
+				callers.Wait()
+			}
+			if i%2 == 0 {
+				stop()
+			}
+			go cancel()
+			require.NoError(t, g.Close())
 			stop()
+			require.Equal(t, begun.Load(), ended.Load())
 		}
-		go cancel()
-		require.NoError(t, g.Close())
-		stop()
-		require.Equal(t, begun.Load(), ended.Load())
-	}
+	})
 }
 
 // A follower rejects local commands, and a new host has a leader after it has joined.

@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/kv/raftstore"
 )
 
 // theGroup is the number of the group that Open opens.
@@ -25,7 +27,8 @@ func Open(dir, addr string, members []string, m StateMachine) (*Group, error) {
 		return nil, errors.Errorf("the members of a new group must include this host: %s is not in [%s]", addr,
 			listed(memberList(members)))
 	}
-	h, err := start(Config{Dir: dir, Addr: addr, New: func(uint64) StateMachine { return m }}, theGroup)
+	c := Config{Dir: dir, Addr: addr, New: func(uint64) StateMachine { return m }}
+	h, err := start(c, theGroup, raftstore.Boottime)
 	if err != nil {
 		return nil, err
 	}

@@ -81,7 +81,7 @@ func (m *hooked) Restore(r io.Reader) error {
 	return m.StateMachine.Restore(r)
 }
 
-// rig has hosts in one process, and closes them at the end of the test.
+// rig has hosts in a bubble of testing/synctest, and closes them at the end of the test.
 type rig struct {
 	t      *testing.T
 	ctx    context.Context
@@ -98,7 +98,6 @@ type member struct {
 }
 
 func newRig(t *testing.T) *rig {
-	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	return &rig{t: t, ctx: ctx, config: replica.Config{
@@ -114,7 +113,7 @@ func (r *rig) start(addr string) member {
 	if r.network != nil {
 		c.Network = r.network(addr)
 	}
-	h, err := replica.Start(c)
+	h, err := replica.StartInBubble(c)
 	require.NoError(r.t, err)
 	r.t.Cleanup(func() { _ = h.Close() })
 	return member{h.Group(1), m, addr}

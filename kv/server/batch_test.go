@@ -118,13 +118,7 @@ func TestBatchCommandsShareQuestions(t *testing.T) {
 
 // A slow command does not delay the commands behind it.
 func TestBatchCommandsOutOfOrder(t *testing.T) {
-	under := newStandalone(t, memdb.New())
-	held := make(chan func(error), 1)
-	s := &hooked{Storage: under, write: func(_ context.Context, _ storage.Target, _ []storage.Modify,
-		done func(error),
-	) {
-		held <- done
-	}}
+	s, held := heldWrites(t)
 	_, conn := startServer(t, s, Dependencies{})
 	c := newBatchClient(t, conn)
 	c.send(1, putCmd(nil, "k", "v"))
@@ -275,13 +269,7 @@ func TestBatchCommandsBrokenMessage(t *testing.T) {
 // When the client closes its side of the stream, the server answers what it has received and then ends the
 // stream without an error.
 func TestBatchCommandsHalfClose(t *testing.T) {
-	under := newStandalone(t, memdb.New())
-	held := make(chan func(error), 1)
-	s := &hooked{Storage: under, write: func(_ context.Context, _ storage.Target, _ []storage.Modify,
-		done func(error),
-	) {
-		held <- done
-	}}
+	s, held := heldWrites(t)
 	_, conn := startServer(t, s, Dependencies{})
 	c := newBatchClient(t, conn)
 	c.send(1, putCmd(nil, "k", "v"))

@@ -7,27 +7,17 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"github.com/stretchr/testify/require"
-	"go.uber.org/zap"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/rpc"
-	"github.com/shoal-kv/shoal/rpc/authority"
 )
 
 // A forwarded request has the rights of its sender, also if the sender's certificate has no name. A store
 // forwards nothing that it would refuse itself.
 func TestForwardingAddsNoRights(t *testing.T) {
-	a, err := authority.Open(t.TempDir())
-	require.NoError(t, err)
-	security := func(name string) rpc.Security {
-		files, err := a.Issue(name, "127.0.0.1")
-		require.NoError(t, err)
-		s, err := rpc.NewSecurity(files, zap.NewNop())
-		require.NoError(t, err)
-		return s
-	}
+	security := newAuthority(t)
 	member := security("store")
 	serve := func(mode access.Mode) string {
 		rules := access.Table{Mode: mode}.Rules(nil)

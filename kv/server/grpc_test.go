@@ -26,7 +26,6 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/request"
-	"github.com/shoal-kv/shoal/kv/storage"
 )
 
 func TestHealthAndStop(t *testing.T) {
@@ -125,9 +124,7 @@ func (f *endlessRaft) BatchRaft(s tikvpb.Tikv_BatchRaftServer) error {
 // A stopping server receives messages of other stores until its clients are answered, and no longer.
 func TestRaftStreamsOutliveClientsStreams(t *testing.T) {
 	f := &endlessRaft{fakeRaft: fakeRaft{got: make(chan string, 1)}, ended: make(chan error, 1)}
-	held := make(chan func(error), 1)
-	s := &hooked{Storage: newStandalone(t, memdb.New())}
-	s.write = func(_ context.Context, _ storage.Target, _ []storage.Modify, done func(error)) { held <- done }
+	s, held := heldWrites(t)
 	g, conn := startServer(t, s, Dependencies{
 		Raft:   f,
 		Limits: Limits{DrainTimeout: requestTimeout},

@@ -10,14 +10,17 @@ import (
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
+	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/shoal-kv/shoal/internal/memnet"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/storage/standalone"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/rpc/authority"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -51,11 +54,20 @@ func startServer(t testing.TB, s storage.Storage, d Dependencies) (*GRPC, *grpc.
 	return g, serve(t, g)
 }
 
-func serve(t testing.TB, g *GRPC) *grpc.ClientConn {
-	listener := listen(t)
+// startInBubble is like startServer, over a network in memory.
+func startInBubble(t testing.TB, s storage.Storage, d Dependencies) (*GRPC, *grpc.ClientConn) {
+	g, network := NewGRPC(NewServer(s, d), GRPCConfig{}), new(memnet.Network)
+	listener, err := network.Listen("store:0")
+	require.NoError(t, err)
+	return g, serveAt(t, g, listener, grpc.WithContextDialer(network.Dial))
+}
+
+func serve(t testing.TB, g *GRPC) *grpc.ClientConn { return serveAt(t, g, listen(t)) }
+
+func serveAt(t testing.TB, g *GRPC, listener net.Listener, opts ...grpc.DialOption) *grpc.ClientConn {
 	served := make(chan error, 1)
 	go func() { served <- g.Serve(listener) }()
-	conn, err := rpc.Dial(listener.Addr().String(), rpc.Security{})
+	conn, err := rpc.Dial(listener.Addr().String(), rpc.Security{}, opts...)
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		require.NoError(t, conn.Close())
@@ -185,4 +197,24 @@ func mustGet(t testing.TB, s storage.Storage, cf engine.CF, key string) []byte {
 	value, err := snap.Get(cf, []byte(key))
 	require.NoError(t, err)
 	return value
+}
+
+// heldWrites returns a storage whose writes wait for the test: each sends the function that ends it to held.
+func heldWrites(t *testing.T) (s *hooked, held chan func(error)) {
+	s, held = &hooked{Storage: newStandalone(t, memdb.New())}, make(chan func(error), 1)
+	s.write = func(_ context.Context, _ storage.Target, _ []storage.Modify, done func(error)) { held <- done }
+	return s, held
+}
+
+// newAuthority returns a function that issues certificates of one new authority.
+func newAuthority(t *testing.T) func(name string) rpc.Security {
+	a, err := authority.Open(t.TempDir())
+	require.NoError(t, err)
+	return func(name string) rpc.Security {
+		files, err := a.Issue(name, "127.0.0.1")
+		require.NoError(t, err)
+		s, err := rpc.NewSecurity(files, zap.NewNop())
+		require.NoError(t, err)
+		return s
+	}
 }

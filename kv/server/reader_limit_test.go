@@ -7,25 +7,15 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"github.com/stretchr/testify/require"
-	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/gc"
 	"github.com/shoal-kv/shoal/rpc"
-	"github.com/shoal-kv/shoal/rpc/authority"
 )
 
 // Each request that the store performs for a reader has a goroutine, so the limits of a stream apply to it.
 func TestRequestsOfAReaderAreLimited(t *testing.T) {
-	a, err := authority.Open(t.TempDir())
-	require.NoError(t, err)
-	security := func(name string) rpc.Security {
-		files, err := a.Issue(name, "127.0.0.1")
-		require.NoError(t, err)
-		s, err := rpc.NewSecurity(files, zap.NewNop())
-		require.NoError(t, err)
-		return s
-	}
+	security := newAuthority(t)
 	s := newGuarded(t, access.Enforced, access.Grant{Certificate: "reader", Right: access.Read})
 	s.limits.MaxStreamRequests = 1
 	swept := make(chan struct{})

@@ -22,7 +22,7 @@ func BenchmarkExchange(b *testing.B) {
 		msgs[i] = message(1, 2, uint64(i+1), 1, 150)
 	}
 	b.Run("grpc", func(b *testing.B) {
-		d, answered := new(directory), make(chan struct{}, 1)
+		d, answered := &directory{tcp: true}, make(chan struct{}, 1)
 		one := start(b, d, 1, "127.0.0.1:0")
 		two := start(b, d, 2, "127.0.0.1:0")
 		back := []*raft_serverpb.RaftMessage{message(2, 1, 1, 1, 10)}

@@ -18,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 
+	"github.com/shoal-kv/shoal/internal/memnet"
 	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/rpc"
@@ -27,11 +28,29 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const clusterID = 42
 
-// directory is the Resolver of all nodes of a test.
+// directory is the Resolver and the network of all nodes of a test.
 type directory struct {
+	// tcp selects sockets instead of memory, for tests outside of a bubble and for benchmarks.
+	tcp    bool
+	memory memnet.Network
+
 	mu        sync.Mutex
 	addresses map[uint64]string
 	asked     int
+}
+
+func (d *directory) listen(addr string) (net.Listener, error) {
+	if d.tcp {
+		return rpc.Listen(addr)
+	}
+	return d.memory.Listen(addr)
+}
+
+func (d *directory) dial(addr string) (*grpc.ClientConn, error) {
+	if d.tcp {
+		return rpc.Dial(addr, rpc.Security{})
+	}
+	return rpc.Dial(addr, rpc.Security{}, grpc.WithContextDialer(d.memory.Dial))
 }
 
 func (d *directory) set(store uint64, address string) {
@@ -129,7 +148,7 @@ func start(t testing.TB, d *directory, id uint64, addr string, change ...func(o 
 	require.NoError(t, err)
 	opts := Options{
 		StoreID: id, ClusterID: clusterID, Resolver: d, Snapshots: n.snaps, Handler: n,
-		Dial:    func(addr string) (*grpc.ClientConn, error) { return rpc.Dial(addr, rpc.Security{}) },
+		Dial:    d.dial,
 		Metrics: prometheus.NewRegistry(),
 	}
 	for _, c := range change {
@@ -137,26 +156,32 @@ func start(t testing.TB, d *directory, id uint64, addr string, change ...func(o 
 	}
 	n.Transport, err = New(opts)
 	require.NoError(t, err)
-	n.addr, n.server, n.served = serve(t, n, addr)
+	n.addr, n.server, n.served = d.serve(t, n, addr)
 	d.set(id, n.addr)
 	t.Cleanup(n.halt)
 	return n
 }
 
 // serve runs a server until it is stopped.
-func serve(t testing.TB, service tikvpb.TikvServer, addr string) (string, *grpc.Server, chan error) {
-	var listener net.Listener
-	require.Eventually(t, func() (ok bool) { // a port that was just released may take a moment
-		var err error
-		listener, err = rpc.Listen(addr)
-		return err == nil
-	}, 10*time.Second, 10*time.Millisecond)
+func (d *directory) serve(t testing.TB, service tikvpb.TikvServer, addr string) (string, *grpc.Server, chan error) {
+	listener, err := d.listen(addr)
+	require.NoError(t, err)
 	opts := rpc.ServerOptions(rpc.Security{})
 	server := grpc.NewServer(append(opts, grpc.WaitForHandlers(true))...)
 	tikvpb.RegisterTikvServer(server, service)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
 	return listener.Addr().String(), server, served
+}
+
+// serveOther runs another service than a node until the test ends, and returns its address.
+func (d *directory) serveOther(t testing.TB, service tikvpb.TikvServer) string {
+	addr, server, served := d.serve(t, service, "127.0.0.1:0")
+	t.Cleanup(func() {
+		server.Stop()
+		require.NoError(t, <-served)
+	})
+	return addr
 }
 
 // halt stops the node as a store does: the streams end first, so that the server can stop gracefully.
@@ -170,12 +195,8 @@ func (n *node) halt() {
 	n.server = nil
 }
 
-// unusedAddress returns an address without a listener.
-func unusedAddress(t testing.TB) string {
-	free, err := rpc.FreeAddresses("127.0.0.1", 1)
-	require.NoError(t, err)
-	return free[0]
-}
+// unusedAddress has no listener in memory.
+const unusedAddress = "unused:1"
 
 func message(from, to, region, index uint64, size int) *raft_serverpb.RaftMessage {
 	data := make([]byte, size)

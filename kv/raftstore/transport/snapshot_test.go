@@ -7,6 +7,7 @@ import (
 	"math/rand"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -72,41 +73,43 @@ func content(t *testing.T, n *node, region uint64) ([]byte, snapfile.Meta) {
 }
 
 func TestSnapshot(t *testing.T) {
-	d := new(directory)
-	one, two := start(t, d, 1, "127.0.0.1:0"), start(t, d, 2, "127.0.0.1:0")
-	for i, size := range []int{0, 1000, 5*chunkSize + 12345} {
-		region := uint64(7 + i)
-		build(t, one, region, size)
-		_, built := content(t, one, region)
-		inPlace := make(chan error, 1)
-		two.recorder.mu.Lock()
-		two.onDeliver = func(msgs []*raft_serverpb.RaftMessage) { // the file is there before the message
-			r, err := two.snaps.OpenToInstall(snapshotKey(msgs[0]))
-			if err == nil {
-				err = r.Close()
+	synctest.Test(t, func(t *testing.T) {
+		d := new(directory)
+		one, two := start(t, d, 1, "127.0.0.1:0"), start(t, d, 2, "127.0.0.1:0")
+		for i, size := range []int{0, 1000, 5*chunkSize + 12345} {
+			region := uint64(7 + i)
+			build(t, one, region, size)
+			_, built := content(t, one, region)
+			inPlace := make(chan error, 1)
+			two.recorder.mu.Lock()
+			two.onDeliver = func(msgs []*raft_serverpb.RaftMessage) { // the file is there before the message
+				r, err := two.snaps.OpenToInstall(snapshotKey(msgs[0]))
+				if err == nil {
+					err = r.Close()
+				}
+				inPlace <- err
 			}
-			inPlace <- err
+			two.recorder.mu.Unlock()
+			m := snapshotMessage(1, 2, region)
+			one.Send(list(m))
+			require.NoError(t, <-inPlace)
+			eventually(t, func() bool { return len(one.sentSnapshots()) == i+1 }, "reported")
+			require.Equal(t, fmt.Sprintf("region %d peer 20 true", region), one.sentSnapshots()[i])
+			require.Equal(t, m, two.messages()[i])
+			r, err := two.snaps.OpenToInstall(snapshotKey(m))
+			require.NoError(t, err)
+			require.Equal(t, built, r.Meta())
+			require.NoError(t, r.Close())
 		}
-		two.recorder.mu.Unlock()
-		m := snapshotMessage(1, 2, region)
-		one.Send(list(m))
-		require.NoError(t, <-inPlace)
-		eventually(t, func() bool { return len(one.sentSnapshots()) == i+1 }, "reported")
-		require.Equal(t, fmt.Sprintf("region %d peer 20 true", region), one.sentSnapshots()[i])
-		require.Equal(t, m, two.messages()[i])
-		r, err := two.snaps.OpenToInstall(snapshotKey(m))
-		require.NoError(t, err)
-		require.Equal(t, built, r.Meta())
-		require.NoError(t, r.Close())
-	}
-	require.Equal(t, 3, count(two.metrics.snapshots.WithLabelValues("receive", "ok")))
-	require.Zero(t, one.lost(2))
+		require.Equal(t, 3, count(two.metrics.snapshots.WithLabelValues("receive", "ok")))
+		require.Zero(t, one.lost(2))
+	})
 }
 
 // Stores whose engines make and ingest tables send each other tables. The same store sends pairs to a store
 // without such an engine.
 func TestSnapshotOfTables(t *testing.T) {
-	d := new(directory)
+	d := &directory{tcp: true}
 	one := start(t, d, 1, "127.0.0.1:0", awaitingHeaders)
 	two, three := start(t, d, 2, "127.0.0.1:0"), start(t, d, 3, "127.0.0.1:0")
 	open := func() *pebbledb.DB {
@@ -175,14 +178,10 @@ func (s headerAwaiter) SendMsg(m any) error {
 
 // A receiver that does not name a table form, such as one of an earlier release, gets pairs.
 func TestSnapshotToAStoreThatSaysNothing(t *testing.T) {
-	d := new(directory)
+	d := &directory{tcp: true}
 	one := start(t, d, 1, "127.0.0.1:0")
 	silent := &silentServer{got: newSnapshots(t)}
-	addr, server, served := serve(t, silent, "127.0.0.1:0")
-	t.Cleanup(func() {
-		server.Stop()
-		require.NoError(t, <-served)
-	})
+	addr := d.serveOther(t, silent)
 	d.set(2, addr)
 	e, err := pebbledb.Open(pebbledb.Options{Dir: t.TempDir()})
 	require.NoError(t, err)
@@ -273,58 +272,64 @@ func (c countingStaged) PutTable(cf engine.CF, lane int, part []byte, end bool) 
 
 // A value may be larger than a message.
 func TestSnapshotOfALargeValue(t *testing.T) {
-	d := new(directory)
-	one, two := start(t, d, 1, "127.0.0.1:0"), start(t, d, 2, "127.0.0.1:0")
-	db := memdb.New()
-	b := db.NewBatch()
-	value := make([]byte, rpc.MaxMessage-100<<10)
-	rand.New(rand.NewSource(1)).Read(value)
-	b.Put(engine.Default, []byte("k"), make([]byte, 50_000))
-	b.Put(engine.Default, []byte("l"), value)
-	require.NoError(t, b.Commit(true))
-	require.NoError(t, one.snaps.Hold(snapfile.Key{RegionID: 7, Term: 6, Index: 100}, &metapb.Region{Id: 7},
-		db.NewSnapshot(), nil))
-	one.Send(list(snapshotMessage(1, 2, 7)))
-	eventually(t, func() bool { return len(one.sentSnapshots()) == 1 }, "reported")
-	require.Equal(t, []string{"region 7 peer 20 true"}, one.sentSnapshots())
-	require.Len(t, two.messages(), 1)
+	synctest.Test(t, func(t *testing.T) {
+		d := new(directory)
+		one, two := start(t, d, 1, "127.0.0.1:0"), start(t, d, 2, "127.0.0.1:0")
+		db := memdb.New()
+		b := db.NewBatch()
+		value := make([]byte, rpc.MaxMessage-100<<10)
+		rand.New(rand.NewSource(1)).Read(value)
+		b.Put(engine.Default, []byte("k"), make([]byte, 50_000))
+		b.Put(engine.Default, []byte("l"), value)
+		require.NoError(t, b.Commit(true))
+		require.NoError(t, one.snaps.Hold(snapfile.Key{RegionID: 7, Term: 6, Index: 100}, &metapb.Region{Id: 7},
+			db.NewSnapshot(), nil))
+		one.Send(list(snapshotMessage(1, 2, 7)))
+		eventually(t, func() bool { return len(one.sentSnapshots()) == 1 }, "reported")
+		require.Equal(t, []string{"region 7 peer 20 true"}, one.sentSnapshots())
+		require.Len(t, two.messages(), 1)
+	})
 }
 
 // The second time the file is already there: nothing is transferred, and the message arrives again.
 func TestSnapshotThatIsHereAlready(t *testing.T) {
-	d := new(directory)
-	one, two := start(t, d, 1, "127.0.0.1:0"), start(t, d, 2, "127.0.0.1:0")
-	build(t, one, 7, 20*chunkSize)
-	for i := 1; i <= 3; i++ {
-		one.Send(list(snapshotMessage(1, 2, 7)))
-		eventually(t, func() bool { return len(one.sentSnapshots()) == i }, "reported")
-		require.Len(t, two.messages(), i)
-	}
-	require.Equal(t, []string{"region 7 peer 20 true", "region 7 peer 20 true", "region 7 peer 20 true"},
-		one.sentSnapshots())
+	synctest.Test(t, func(t *testing.T) {
+		d := new(directory)
+		one, two := start(t, d, 1, "127.0.0.1:0"), start(t, d, 2, "127.0.0.1:0")
+		build(t, one, 7, 20*chunkSize)
+		for i := 1; i <= 3; i++ {
+			one.Send(list(snapshotMessage(1, 2, 7)))
+			eventually(t, func() bool { return len(one.sentSnapshots()) == i }, "reported")
+			require.Len(t, two.messages(), i)
+		}
+		require.Equal(t, []string{"region 7 peer 20 true", "region 7 peer 20 true", "region 7 peer 20 true"},
+			one.sentSnapshots())
+	})
 }
 
 // S22: a snapshot that was damaged or cut short during its transfer is refused as soon as that is detected,
 // and leaves nothing behind.
 func TestDamagedSnapshot(t *testing.T) {
-	d := new(directory)
-	one, two := start(t, d, 1, "127.0.0.1:0"), start(t, d, 2, "127.0.0.1:0")
-	build(t, one, 7, 3*chunkSize)
-	good, _ := content(t, one, 7)
-	damaged := append([]byte(nil), good...)
-	damaged[2*chunkSize] ^= 1
-	for i, bytes := range [][]byte{damaged, good[:len(good)-1], good[:chunkSize], nil} {
-		err := sendBytes(t, one, two, snapshotMessage(1, 2, 7), bytes)
-		require.Equal(t, codes.DataLoss, status.Code(err), "%v", err)
-		require.ErrorContains(t, err, "corrupt at byte")
-		require.Equal(t, i+1, two.refused(reasonCorrupt))
-		names, err := two.files.List()
-		require.NoError(t, err)
-		require.Empty(t, names)
-	}
-	require.Empty(t, two.messages())
-	one.Send(list(snapshotMessage(1, 2, 7)))
-	eventually(t, func() bool { return len(two.messages()) == 1 }, "a good one")
+	synctest.Test(t, func(t *testing.T) {
+		d := new(directory)
+		one, two := start(t, d, 1, "127.0.0.1:0"), start(t, d, 2, "127.0.0.1:0")
+		build(t, one, 7, 3*chunkSize)
+		good, _ := content(t, one, 7)
+		damaged := append([]byte(nil), good...)
+		damaged[2*chunkSize] ^= 1
+		for i, bytes := range [][]byte{damaged, good[:len(good)-1], good[:chunkSize], nil} {
+			err := sendBytes(t, one, two, snapshotMessage(1, 2, 7), bytes)
+			require.Equal(t, codes.DataLoss, status.Code(err), "%v", err)
+			require.ErrorContains(t, err, "corrupt at byte")
+			require.Equal(t, i+1, two.refused(reasonCorrupt))
+			names, err := two.files.List()
+			require.NoError(t, err)
+			require.Empty(t, names)
+		}
+		require.Empty(t, two.messages())
+		one.Send(list(snapshotMessage(1, 2, 7)))
+		eventually(t, func() bool { return len(two.messages()) == 1 }, "a good one")
+	})
 }
 
 // sendBytes sends these bytes as a sender's snapshot.
@@ -349,31 +354,33 @@ func sendBytes(t *testing.T, from, to *node, m *raft_serverpb.RaftMessage, b []b
 // When the sender's engine fails during a transfer, or the region is removed, the stream breaks: the receiver
 // drops its data, and both sides report the failure.
 func TestSnapshotBreaksWhileItIsMade(t *testing.T) {
-	d := new(directory)
-	one, two := start(t, d, 1, "127.0.0.1:0"), start(t, d, 2, "127.0.0.1:0")
-	left := 40 * blockSize
-	reached := make(chan struct{})
-	buildPaced(t, one, 7, 100*blockSize, func(n int) error {
-		if left -= n; left > 0 {
-			return nil
-		}
-		if left+n > 0 {
-			eventually(t, func() bool { names, err := two.files.List(); return err == nil && len(names) == 1 }, "begun")
-			close(reached)
-		}
-		return errors.New("the region is gone")
+	synctest.Test(t, func(t *testing.T) {
+		d := new(directory)
+		one, two := start(t, d, 1, "127.0.0.1:0"), start(t, d, 2, "127.0.0.1:0")
+		left := 40 * blockSize
+		reached := make(chan struct{})
+		buildPaced(t, one, 7, 100*blockSize, func(n int) error {
+			if left -= n; left > 0 {
+				return nil
+			}
+			if left+n > 0 {
+				eventually(t, func() bool { names, err := two.files.List(); return err == nil && len(names) == 1 }, "begun")
+				close(reached)
+			}
+			return errors.New("the region is gone")
+		})
+		one.Send(list(snapshotMessage(1, 2, 7)))
+		<-reached
+		eventually(t, func() bool { return len(one.sentSnapshots()) == 1 }, "reported")
+		require.Equal(t, []string{"region 7 peer 20 false"}, one.sentSnapshots())
+		eventually(t, func() bool { names, err := two.files.List(); return err == nil && len(names) == 0 }, "cleared away")
+		// The receiver removes the file first, and refuses the same snapshot until its transfer has ended.
+		eventually(t, func() bool { return two.receives.Load() == 0 }, "ended")
+		require.Empty(t, two.messages())
+		build(t, one, 7, chunkSize)
+		one.Send(list(snapshotMessage(1, 2, 7)))
+		eventually(t, func() bool { return len(two.messages()) == 1 }, "a new attempt")
 	})
-	one.Send(list(snapshotMessage(1, 2, 7)))
-	<-reached
-	eventually(t, func() bool { return len(one.sentSnapshots()) == 1 }, "reported")
-	require.Equal(t, []string{"region 7 peer 20 false"}, one.sentSnapshots())
-	eventually(t, func() bool { names, err := two.files.List(); return err == nil && len(names) == 0 }, "cleared away")
-	// The receiver removes the file first, and refuses the same snapshot until its transfer has ended.
-	eventually(t, func() bool { return two.receives.Load() == 0 }, "ended")
-	require.Empty(t, two.messages())
-	build(t, one, 7, chunkSize)
-	one.Send(list(snapshotMessage(1, 2, 7)))
-	eventually(t, func() bool { return len(two.messages()) == 1 }, "a new attempt")
 }
 
 // blockSize is the approximate size of a snapshot's block.
@@ -381,20 +388,22 @@ const blockSize = 64 << 10
 
 // A receiver whose disk becomes full during a transfer reports that; the sender's snapshot stays valid.
 func TestReceiverIsFull(t *testing.T) {
-	d := new(directory)
-	one, two := start(t, d, 1, "127.0.0.1:0"), start(t, d, 2, "127.0.0.1:0")
-	build(t, one, 7, 5*chunkSize)
-	full := &fullDisk{left: 100}
-	two.snaps.StageIn(full)
-	one.Send(list(snapshotMessage(1, 2, 7)))
-	eventually(t, func() bool { return len(one.sentSnapshots()) == 1 }, "reported")
-	require.Equal(t, []string{"region 7 peer 20 false"}, one.sentSnapshots())
-	require.Equal(t, 1, full.discarded)
-	require.Zero(t, two.refused(reasonCorrupt)) // the data was not corrupt
-	require.Empty(t, two.messages())
-	full.left = 1 << 20
-	one.Send(list(snapshotMessage(1, 2, 7)))
-	eventually(t, func() bool { return len(two.messages()) == 1 }, "there is room again")
+	synctest.Test(t, func(t *testing.T) {
+		d := new(directory)
+		one, two := start(t, d, 1, "127.0.0.1:0"), start(t, d, 2, "127.0.0.1:0")
+		build(t, one, 7, 5*chunkSize)
+		full := &fullDisk{left: 100}
+		two.snaps.StageIn(full)
+		one.Send(list(snapshotMessage(1, 2, 7)))
+		eventually(t, func() bool { return len(one.sentSnapshots()) == 1 }, "reported")
+		require.Equal(t, []string{"region 7 peer 20 false"}, one.sentSnapshots())
+		require.Equal(t, 1, full.discarded)
+		require.Zero(t, two.refused(reasonCorrupt)) // the data was not corrupt
+		require.Empty(t, two.messages())
+		full.left = 1 << 20
+		one.Send(list(snapshotMessage(1, 2, 7)))
+		eventually(t, func() bool { return len(two.messages()) == 1 }, "there is room again")
+	})
 }
 
 // fullDisk accepts a number of pairs, and then fails.
@@ -414,131 +423,129 @@ func (f *fullDisk) Commit(engine.Batch) error { return nil }
 func (f *fullDisk) Discard()                  { f.discarded++ }
 
 func TestSnapshotThatCannotBeSent(t *testing.T) {
-	d := new(directory)
-	one := start(t, d, 1, "127.0.0.1:0", func(o *Options) { o.Limits.SnapshotStall = 100 * time.Millisecond })
-	two := start(t, d, 2, "127.0.0.1:0")
-	stuck := &stuckServer{resume: make(chan struct{}), accepted: make(chan struct{}, 2)}
-	addr, server, served := serve(t, stuck, "127.0.0.1:0")
-	t.Cleanup(func() {
-		server.Stop()
-		require.NoError(t, <-served)
+	synctest.Test(t, func(t *testing.T) {
+		d := new(directory)
+		one := start(t, d, 1, "127.0.0.1:0", func(o *Options) { o.Limits.SnapshotStall = 100 * time.Millisecond })
+		two := start(t, d, 2, "127.0.0.1:0")
+		stuck := &stuckServer{resume: make(chan struct{}), accepted: make(chan struct{}, 2)}
+		addr := d.serveOther(t, stuck)
+		d.set(3, addr)
+		d.set(4, unusedAddress)
+		d.set(5, two.addr)
+		build(t, one, 7, 20*chunkSize)
+		build(t, one, 9, 1000)
+		for i, m := range list(
+			snapshotMessage(1, 2, 8), // no such snapshot
+			snapshotMessage(1, 3, 7), // does not read
+			snapshotMessage(1, 3, 9), // does not answer
+			snapshotMessage(1, 4, 7), // does not listen
+			snapshotMessage(1, 5, 7), // another store listens
+			snapshotMessage(1, 6, 7), // unknown
+			// Invalid.
+			&raft_serverpb.RaftMessage{RegionId: 7, Message: &eraftpb.Message{MsgType: eraftpb.MessageType_MsgSnapshot}},
+		) {
+			one.Send(list(m))
+			eventually(t, func() bool { return len(one.sentSnapshots()) == i+1 }, "reported")
+			require.Equal(t, fmt.Sprintf("region %d peer %d false", m.RegionId, m.ToPeer.GetId()), one.sentSnapshots()[i])
+		}
+		require.Empty(t, two.messages())
 	})
-	d.set(3, addr)
-	d.set(4, unusedAddress(t))
-	d.set(5, two.addr)
-	build(t, one, 7, 20*chunkSize)
-	build(t, one, 9, 1000)
-	for i, m := range list(
-		snapshotMessage(1, 2, 8), // no such snapshot
-		snapshotMessage(1, 3, 7), // does not read
-		snapshotMessage(1, 3, 9), // does not answer
-		snapshotMessage(1, 4, 7), // does not listen
-		snapshotMessage(1, 5, 7), // another store listens
-		snapshotMessage(1, 6, 7), // unknown
-		// Invalid.
-		&raft_serverpb.RaftMessage{RegionId: 7, Message: &eraftpb.Message{MsgType: eraftpb.MessageType_MsgSnapshot}},
-	) {
-		one.Send(list(m))
-		eventually(t, func() bool { return len(one.sentSnapshots()) == i+1 }, "reported")
-		require.Equal(t, fmt.Sprintf("region %d peer %d false", m.RegionId, m.ToPeer.GetId()), one.sentSnapshots()[i])
-	}
-	require.Empty(t, two.messages())
 }
 
 // Running and waiting transfers are bounded, on both sides; each is reported once.
 func TestSnapshotsAreBounded(t *testing.T) {
-	d := new(directory)
-	one := start(t, d, 1, "127.0.0.1:0", func(o *Options) { o.Limits.SnapshotSends, o.Limits.SnapshotQueue = 1, 2 })
-	stuck := &stuckServer{resume: make(chan struct{}), accepted: make(chan struct{}, 10)}
-	addr, server, served := serve(t, stuck, "127.0.0.1:0")
-	t.Cleanup(func() {
-		server.Stop()
-		require.NoError(t, <-served)
-	})
-	d.set(3, addr)
-	build(t, one, 7, 1000)
-	one.Send(list(snapshotMessage(1, 3, 7)))
-	<-stuck.accepted // one is running
-	for range 5 {
+	synctest.Test(t, func(t *testing.T) {
+		d := new(directory)
+		one := start(t, d, 1, "127.0.0.1:0", func(o *Options) { o.Limits.SnapshotSends, o.Limits.SnapshotQueue = 1, 2 })
+		stuck := &stuckServer{resume: make(chan struct{}), accepted: make(chan struct{}, 10)}
+		addr := d.serveOther(t, stuck)
+		d.set(3, addr)
+		build(t, one, 7, 1000)
 		one.Send(list(snapshotMessage(1, 3, 7)))
-	}
-	require.Len(t, one.sentSnapshots(), 3) // two wait, the others are refused at once
-	require.Equal(t, 3, one.dropped(reasonQueueFull))
-	close(stuck.resume)
-	eventually(t, func() bool { return len(one.sentSnapshots()) == 6 }, "all are reported")
-	require.NotContains(t, one.sentSnapshots(), "region 7 peer 30 true")
+		<-stuck.accepted // one is running
+		for range 5 {
+			one.Send(list(snapshotMessage(1, 3, 7)))
+		}
+		require.Len(t, one.sentSnapshots(), 3) // two wait, the others are refused at once
+		require.Equal(t, 3, one.dropped(reasonQueueFull))
+		close(stuck.resume)
+		eventually(t, func() bool { return len(one.sentSnapshots()) == 6 }, "all are reported")
+		require.NotContains(t, one.sentSnapshots(), "region 7 peer 30 true")
+	})
 }
 
 func TestSnapshotReceivesAreBounded(t *testing.T) {
-	d := new(directory)
-	one := start(t, d, 1, "127.0.0.1:0")
-	two := start(t, d, 2, "127.0.0.1:0", func(o *Options) { o.Limits.SnapshotReceives = 1 })
-	build(t, one, 7, 1000)
-	two.receives.Add(1)
-	one.Send(list(snapshotMessage(1, 2, 7)))
-	eventually(t, func() bool { return len(one.sentSnapshots()) == 1 }, "reported")
-	require.Equal(t, []string{"region 7 peer 20 false"}, one.sentSnapshots())
-	require.Equal(t, 1, two.refused(reasonBusy))
-	two.receives.Add(-1)
-	// For example from another leader.
-	other, err := two.snaps.Receive(snapfile.Key{RegionID: 7, Term: 6, Index: 100})
-	require.NoError(t, err)
-	one.Send(list(snapshotMessage(1, 2, 7)))
-	eventually(t, func() bool { return len(one.sentSnapshots()) == 2 }, "reported")
-	other.Abort()
-	one.Send(list(snapshotMessage(1, 2, 7)))
-	eventually(t, func() bool { return len(one.sentSnapshots()) == 3 }, "reported")
-	require.Equal(t, []string{"region 7 peer 20 false", "region 7 peer 20 false", "region 7 peer 20 true"},
-		one.sentSnapshots())
+	synctest.Test(t, func(t *testing.T) {
+		d := new(directory)
+		one := start(t, d, 1, "127.0.0.1:0")
+		two := start(t, d, 2, "127.0.0.1:0", func(o *Options) { o.Limits.SnapshotReceives = 1 })
+		build(t, one, 7, 1000)
+		two.receives.Add(1)
+		one.Send(list(snapshotMessage(1, 2, 7)))
+		eventually(t, func() bool { return len(one.sentSnapshots()) == 1 }, "reported")
+		require.Equal(t, []string{"region 7 peer 20 false"}, one.sentSnapshots())
+		require.Equal(t, 1, two.refused(reasonBusy))
+		two.receives.Add(-1)
+		// For example from another leader.
+		other, err := two.snaps.Receive(snapfile.Key{RegionID: 7, Term: 6, Index: 100})
+		require.NoError(t, err)
+		one.Send(list(snapshotMessage(1, 2, 7)))
+		eventually(t, func() bool { return len(one.sentSnapshots()) == 2 }, "reported")
+		other.Abort()
+		one.Send(list(snapshotMessage(1, 2, 7)))
+		eventually(t, func() bool { return len(one.sentSnapshots()) == 3 }, "reported")
+		require.Equal(t, []string{"region 7 peer 20 false", "region 7 peer 20 false", "region 7 peer 20 true"},
+			one.sentSnapshots())
+	})
 }
 
 // A sender that disconnects in the middle leaves nothing behind. A failure of the receiver's own disk is not
 // reported as the sender's fault.
 func TestSnapshotInterrupted(t *testing.T) {
-	d := new(directory)
-	one, two := start(t, d, 1, "127.0.0.1:0"), start(t, d, 2, "127.0.0.1:0")
-	build(t, one, 7, 30*chunkSize)
-	one.Send(list(snapshotMessage(1, 2, 7)))
-	eventually(t, func() bool {
-		names, err := two.files.List()
-		return err == nil && len(names) == 1
-	}, "begun")
-	one.Close()
-	eventually(t, func() bool {
-		names, err := two.files.List()
-		return err == nil && (len(names) == 0 || names[0] == "snap_rev_7_6_100.snap") // it may have been fast
-	}, "cleared away")
+	synctest.Test(t, func(t *testing.T) {
+		d := new(directory)
+		one, two := start(t, d, 1, "127.0.0.1:0"), start(t, d, 2, "127.0.0.1:0")
+		build(t, one, 7, 30*chunkSize)
+		one.Send(list(snapshotMessage(1, 2, 7)))
+		eventually(t, func() bool {
+			names, err := two.files.List()
+			return err == nil && len(names) == 1
+		}, "begun")
+		one.Close()
+		eventually(t, func() bool {
+			names, err := two.files.List()
+			return err == nil && (len(names) == 0 || names[0] == "snap_rev_7_6_100.snap") // it may have been fast
+		}, "cleared away")
+	})
 }
 
 // New limits hold at once, on both sides, for transfers that wait already.
 func TestSnapshotLimitsChange(t *testing.T) {
-	d := new(directory)
-	one := start(t, d, 1, "127.0.0.1:0", func(o *Options) { o.Limits.SnapshotSends = 1 })
-	two := start(t, d, 2, "127.0.0.1:0", func(o *Options) { o.Limits.SnapshotReceives = 1 })
-	stuck := &stuckServer{resume: make(chan struct{}), accepted: make(chan struct{}, 10)}
-	addr, server, served := serve(t, stuck, "127.0.0.1:0")
-	t.Cleanup(func() {
-		server.Stop()
-		require.NoError(t, <-served)
-	})
-	d.set(3, addr)
-	build(t, one, 7, 1000)
-	one.Send(list(snapshotMessage(1, 3, 7)))
-	<-stuck.accepted
-	two.receives.Add(1)
-	one.Send(list(snapshotMessage(1, 2, 7)))
-	require.Empty(t, one.sentSnapshots(), "it waits for the other one")
-	one.LimitSnapshots(SnapshotLimits{Sends: 2})
-	eventually(t, func() bool { return len(one.sentSnapshots()) == 1 }, "the second worker sends it")
-	require.Equal(t, 1, two.refused(reasonBusy))
+	synctest.Test(t, func(t *testing.T) {
+		d := new(directory)
+		one := start(t, d, 1, "127.0.0.1:0", func(o *Options) { o.Limits.SnapshotSends = 1 })
+		two := start(t, d, 2, "127.0.0.1:0", func(o *Options) { o.Limits.SnapshotReceives = 1 })
+		stuck := &stuckServer{resume: make(chan struct{}), accepted: make(chan struct{}, 10)}
+		addr := d.serveOther(t, stuck)
+		d.set(3, addr)
+		build(t, one, 7, 1000)
+		one.Send(list(snapshotMessage(1, 3, 7)))
+		<-stuck.accepted
+		two.receives.Add(1)
+		one.Send(list(snapshotMessage(1, 2, 7)))
+		require.Empty(t, one.sentSnapshots(), "it waits for the other one")
+		one.LimitSnapshots(SnapshotLimits{Sends: 2})
+		eventually(t, func() bool { return len(one.sentSnapshots()) == 1 }, "the second worker sends it")
+		require.Equal(t, 1, two.refused(reasonBusy))
 
-	two.LimitSnapshots(SnapshotLimits{Sends: 1, Receives: 2, BytesPerSec: 1 << 20})
-	one.Send(list(snapshotMessage(1, 2, 7)))
-	eventually(t, func() bool { return len(one.sentSnapshots()) == 2 }, "reported")
-	require.Equal(t, []string{"region 7 peer 20 false", "region 7 peer 20 true"}, one.sentSnapshots())
-	one.LimitSnapshots(SnapshotLimits{Sends: 1})
-	close(stuck.resume)
-	eventually(t, func() bool { return len(one.sentSnapshots()) == 3 }, "a transfer in progress goes on")
-	one.Send(list(snapshotMessage(1, 2, 7)))
-	eventually(t, func() bool { return len(one.sentSnapshots()) == 4 }, "the worker that is left goes on")
+		two.LimitSnapshots(SnapshotLimits{Sends: 1, Receives: 2, BytesPerSec: 1 << 20})
+		one.Send(list(snapshotMessage(1, 2, 7)))
+		eventually(t, func() bool { return len(one.sentSnapshots()) == 2 }, "reported")
+		require.Equal(t, []string{"region 7 peer 20 false", "region 7 peer 20 true"}, one.sentSnapshots())
+		one.LimitSnapshots(SnapshotLimits{Sends: 1})
+		close(stuck.resume)
+		eventually(t, func() bool { return len(one.sentSnapshots()) == 3 }, "a transfer in progress goes on")
+		one.Send(list(snapshotMessage(1, 2, 7)))
+		eventually(t, func() bool { return len(one.sentSnapshots()) == 4 }, "the worker that is left goes on")
+	})
 }
