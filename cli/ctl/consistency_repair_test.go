@@ -25,6 +25,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/proto/consistency"
+	"github.com/shoal-kv/shoal/test/testkit/settle"
 )
 
 // One replica differs from the others, and its checksums are valid, so no read detects the damage. The
@@ -47,7 +48,7 @@ func TestAnOddReplicaIsFoundAndRepaired(t *testing.T) {
 	}})
 	require.NoError(t, err)
 	defer c.Close()
-	require.NoError(t, c.WaitWhole(ctx))
+	settle.At(c.PD()).Wait(t, 3)
 	values := fill(t, ctx, c)
 	pd, err := pdapi.New(c.PD())
 	require.NoError(t, err)

@@ -27,6 +27,7 @@ import (
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/test/testkit/settle"
 )
 
 // One byte of a table of one store is flipped. A reader of that replica gets the right value or is sent to
@@ -76,7 +77,7 @@ func startDamaged(t *testing.T, ctx context.Context) (*local.Cluster, *replicaRe
 	c, err := local.Start(ctx, local.Options{Dir: dir, Logger: func(string) *zap.Logger { return zap.New(core) }})
 	require.NoError(t, err)
 	t.Cleanup(c.Close)
-	require.NoError(t, c.WaitWhole(ctx))
+	settle.At(c.PD()).Wait(t, 3)
 	values := fill(t, ctx, c)
 	require.NoError(t, c.StopStore(0))
 	require.NoError(t, c.StartStore(ctx, 0)) // moves the data from the engine's log into a table

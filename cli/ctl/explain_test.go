@@ -19,6 +19,7 @@ import (
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/test/testkit/settle"
 )
 
 // troubled returns a cluster for tests that cause problems.
@@ -31,7 +32,7 @@ func troubled(t *testing.T, stores int) rig {
 	c, err := local.Start(ctx, opts)
 	require.NoError(t, err)
 	t.Cleanup(c.Close)
-	require.NoError(t, c.WaitWhole(ctx))
+	settle.At(c.PD()).Wait(t, min(3, stores))
 	return rig{t, c}
 }
 

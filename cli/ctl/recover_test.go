@@ -16,6 +16,7 @@ import (
 
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/test/testkit/settle"
 )
 
 // Two of three stores are lost permanently, and an administrator recovers the data. Making the plan changes
@@ -24,7 +25,7 @@ func TestRecoverTheLossOfTwoStoresOfThree(t *testing.T) {
 	c, err := local.Start(t.Context(), local.Options{InMemory: true, Dir: t.TempDir()})
 	require.NoError(t, err)
 	defer c.Close()
-	require.NoError(t, c.WaitWhole(t.Context()))
+	settle.At(c.PD()).Wait(t, 3)
 	ctl := func(args ...string) (string, error) {
 		return run(t, append([]string{"--pd", c.PD(), "--timeout", "30s"}, args...)...)
 	}

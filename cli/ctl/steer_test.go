@@ -20,6 +20,7 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/schedule"
 	"github.com/shoal-kv/shoal/scheduler/schedule/placement"
+	"github.com/shoal-kv/shoal/test/testkit/settle"
 )
 
 // commandTimeout limits each step of these tests on a busy machine.
@@ -40,7 +41,7 @@ func newRig(t *testing.T) rig {
 	c, err := local.Start(ctx, opts)
 	require.NoError(t, err)
 	t.Cleanup(c.Close)
-	require.NoError(t, c.WaitWhole(ctx))
+	settle.At(c.PD()).Wait(t, 3)
 	return rig{t, c}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/test/testkit/settle"
 )
 
 // TestTheSchedulerIsLost kills the only scheduler and deletes its directory. A new one starts from the record
@@ -50,8 +51,7 @@ func TestTheSchedulerIsLost(t *testing.T) {
 	recovered := recoverWhenSilent(t, recovery)
 	require.Eventually(t, func() bool {
 		recovered()
-		regions, err := pd.Regions(t.Context())
-		return err == nil && len(regions) == 1 && len(regions[0].Peers) == 3
+		return settle.At(c.pd).Problem(3) == ""
 	}, time.Minute, 200*time.Millisecond, "the stores report to the new scheduler")
 	require.Equal(t, "1\n", must(t, "ctl", "kv", "get", "a"))
 	must(t, "ctl", "kv", "put", "z", "2")

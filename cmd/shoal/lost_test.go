@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -17,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
-	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/test/testkit/settle"
 )
 
 // rebuilt matches the old store's ID in the log of the store that has taken its address.
@@ -60,31 +59,13 @@ func TestADiskIsLost(t *testing.T) {
 		return old != nil
 	}, time.Minute, 50*time.Millisecond, "the store that takes the lost one's address names it")
 
-	require.Eventually(t, func() bool { return whole(t, pd) }, 2*time.Minute, 200*time.Millisecond,
-		"all regions have three replicas on stores that are up")
+	require.Eventually(t, func() bool {
+		stores, err := pd.Stores(t.Context())
+		return err == nil && len(stores) == 3
+	}, 2*time.Minute, 200*time.Millisecond, "the lost store is a tombstone")
+	settle.At(c.pd).Wait(t, 3)
 	must(t, "ctl", "store", "delete", old[1], "--force") // needless, but scripts do it
 	for i := range keys {
 		require.Equal(t, fmt.Sprint("value-", i, "\n"), must(t, "ctl", "kv", "get", fmt.Sprint("key-", i)))
 	}
-}
-
-// whole reports whether each region has three caught-up replicas on stores that are up, and the lost store is
-// a tombstone.
-func whole(t *testing.T, pd *pdapi.Client) bool {
-	stores, err := pd.Stores(t.Context())
-	if err != nil || len(stores) != 3 {
-		return false
-	}
-	up := make(map[uint64]bool)
-	for _, s := range stores {
-		up[s.Store.Id] = s.Store.StateName == api.Up
-	}
-	regions, err := pd.Regions(t.Context())
-	for _, r := range regions {
-		lost := slices.ContainsFunc(r.Peers, func(p api.Peer) bool { return !up[p.StoreID] })
-		if lost || len(r.Peers) != 3 || len(r.Pending) > 0 || len(r.Down) > 0 {
-			return false
-		}
-	}
-	return err == nil && len(regions) > 1
 }

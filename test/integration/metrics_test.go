@@ -25,6 +25,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/shoal-kv/shoal/shoaltest"
+	"github.com/shoal-kv/shoal/test/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/settle"
 )
 
 // TestEveryMetricOfTheBoards checks all metric names that TiKV's dashboards and alerts use: a real store or
@@ -75,7 +77,7 @@ func use(t *testing.T, c *shoaltest.Cluster) {
 	require.NoError(t, err)
 	_, _, err = cli.SetAtomicForCAS(true).CompareAndSwap(ctx, []byte("cas"), nil, []byte("1"))
 	require.NoError(t, err)
-	id, peers, leader := wholeRegion(t, c)
+	id, peers, leader := settledRegion(t, c)
 	free := uint64(1)
 	for slices.Contains(peers, free) || !hasStore(t, c, free) {
 		free++
@@ -101,7 +103,7 @@ func use(t *testing.T, c *shoaltest.Cluster) {
 // this state.
 func drainForGood(t *testing.T, c *shoaltest.Cluster) {
 	require.Equal(t, http.StatusOK, post(t, c, "/config", `{"schedule.halt-scheduling":"true"}`))
-	_, stores, _ := wholeRegion(t, c)
+	_, stores, _ := settledRegion(t, c)
 	req, err := http.NewRequest(http.MethodDelete, fmt.Sprintf("http://%s/pd/api/v1/store/%d", c.PD(), stores[0]), nil)
 	require.NoError(t, err)
 	res, err := http.DefaultClient.Do(req)
@@ -138,46 +140,26 @@ func post(t *testing.T, c *shoaltest.Cluster, path, body string) int {
 	return res.StatusCode
 }
 
-// operate requests an operator until the scheduler accepts it, and waits until the region has none.
+// operate requests an operator until the scheduler accepts it, and waits until the cluster has settled.
 func operate(t *testing.T, c *shoaltest.Cluster, body string) {
 	t.Helper()
 	require.Eventually(t, func() bool {
 		return post(t, c, "/operators", body) == http.StatusOK
 	}, time.Minute, 50*time.Millisecond, body)
-	require.Eventually(t, func() bool {
-		return strings.TrimSpace(page(t, c.PD()+"/pd/api/v1/operators")) == "[]"
-	}, time.Minute, 20*time.Millisecond, body)
+	settle.At(c.PD()).Wait(t, 3)
 }
 
-// wholeRegion waits until the region has three healthy voters.
-func wholeRegion(t *testing.T, c *shoaltest.Cluster) (id uint64, stores []uint64, leader uint64) {
-	var list struct {
-		Regions []struct {
-			ID    uint64 `json:"id"`
-			Peers []struct {
-				Store uint64 `json:"store_id"`
-				Role  string `json:"role_name"`
-			} `json:"peers"`
-			Leader struct {
-				Store uint64 `json:"store_id"`
-			} `json:"leader"`
-			Pending []any `json:"pending_peers"`
-		} `json:"regions"`
+// settledRegion waits until the cluster has settled, and returns its first region.
+func settledRegion(t *testing.T, c *shoaltest.Cluster) (id uint64, stores []uint64, leader uint64) {
+	ask := settle.At(c.PD())
+	ask.Wait(t, 3)
+	var list struct{ Regions []process.Region }
+	require.True(t, ask("/pd/api/v1/regions", &list))
+	r := list.Regions[0]
+	for _, p := range r.Peers {
+		stores = append(stores, p.Store)
 	}
-	require.Eventually(t, func() bool {
-		list.Regions = nil
-		require.NoError(t, json.Unmarshal([]byte(page(t, c.PD()+"/pd/api/v1/regions")), &list))
-		r := list.Regions[0]
-		stores = nil
-		for _, p := range r.Peers {
-			if p.Role == "Voter" {
-				stores = append(stores, p.Store)
-			}
-		}
-		id, leader = r.ID, r.Leader.Store
-		return len(stores) == 3 && len(r.Peers) == 3 && len(r.Pending) == 0
-	}, time.Minute, 50*time.Millisecond)
-	return id, stores, leader
+	return r.ID, stores, r.Leader.Store
 }
 
 func hasStore(t *testing.T, c *shoaltest.Cluster, id uint64) bool {

@@ -149,7 +149,7 @@ func TestGrants(t *testing.T) {
 
 	c.Stores[0].Kill()
 	c.Stores[0].Start()
-	c.WaitWhole()
+	c.WaitSettled()
 	c.testOwn(ctx, own, ownTxn)
 	c.testForeign(ctx, bank, bankTxn)
 

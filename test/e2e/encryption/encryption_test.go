@@ -171,7 +171,7 @@ func (c *cluster) killUnderLoad() {
 		c.Stores[i].Start()
 	}
 	c.Stores[2].Start()
-	c.WaitWhole()
+	c.WaitSettled()
 	received := regexp.MustCompile(`receiv.*} [1-9]`)
 	require.Eventually(c.t, func() bool {
 		return c.CaughtUp(2) && received.MatchString(c.metric(2, "tikv_server_snapshot_transfer_total"))
@@ -222,7 +222,7 @@ func TestNoMarkInAnyFile(t *testing.T) {
 		c.Scheduler.Kill()
 		refusesWrongKeys(t, c.Scheduler, filepath.Join(c.Dir, "scheduler-1"), "")
 		c.Scheduler.Start()
-		c.WaitWhole()
+		c.WaitSettled()
 		c.verify()
 		require.Empty(t, process.Marked(t, c.Dir, mark))
 		digits, err := os.ReadFile(testkeys.File(t, "a"))

@@ -141,7 +141,7 @@ func TestAccess(t *testing.T) {
 	s.Scheduler.Kill()
 	anonymous.is(anonymous.below("").get("/health"), 200)
 	s.Scheduler.Start()
-	s.WaitWhole()
+	s.WaitSettled()
 	s.reread()
 	require.Eventually(t, func() bool { return kept.get("/keys/mine").status == 200 }, patience, often, "tokens are durable")
 }

@@ -4,6 +4,7 @@ package identity
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -14,7 +15,7 @@ import (
 	"github.com/tikv/client-go/v2/rawkv"
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/test/testkit/settle"
 )
 
 // Two of three stores restart at the same time, each with the other's address, while clients and the third
@@ -29,7 +30,7 @@ func TestTwoOfThreeStoresSwapAddressesAtOnce(t *testing.T) {
 		n, stop := r.mustStart(dirs[i], anyAddr)
 		addrs[i], ids[i], stops[i] = n.Addr(), n.ID(), stop
 	}
-	r.waitReplicas(3)
+	settle.At(strings.TrimPrefix(r.url, "http://")).Wait(t, 3)
 	// The client uses a global logger.
 	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{Level: zap.NewAtomicLevel()})
 	client, err := rawkv.NewClient(t.Context(), []string{r.url}, tikvconfig.DefaultConfig().Security)
@@ -66,20 +67,4 @@ func TestTwoOfThreeStoresSwapAddressesAtOnce(t *testing.T) {
 	value, err := client.Get(ctx, []byte("before"))
 	require.NoError(t, err)
 	require.Equal(t, "1", string(value))
-}
-
-// waitReplicas waits until each region has n caught-up replicas.
-func (r *rig) waitReplicas(n int) {
-	r.t.Helper()
-	api, err := pdapi.New(r.url)
-	require.NoError(r.t, err)
-	require.Eventually(r.t, func() bool {
-		regions, err := api.Regions(r.t.Context())
-		for _, region := range regions {
-			if len(region.Peers) != n || len(region.Pending) > 0 {
-				return false
-			}
-		}
-		return err == nil && len(regions) > 0
-	}, time.Minute, 50*time.Millisecond, "%d replicas", n)
 }

@@ -58,7 +58,7 @@ func TestMovedMachines(t *testing.T) {
 	check := func() {
 		t.Helper()
 		require.Eventually(t, c.AllSchedulersUp, 2*time.Minute, 100*time.Millisecond)
-		c.WaitWhole()
+		c.WaitSettled()
 		for i := range written {
 			require.Equal(t, fmt.Sprintln(i), c.Run("ctl", "kv", "get", fmt.Sprint("key", i)))
 		}

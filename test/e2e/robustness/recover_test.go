@@ -42,10 +42,10 @@ func TestRecoverFromTheLossOfAMajority(t *testing.T) {
 	for range 2 {
 		c.AddStore()
 	}
-	c.WaitWhole()
+	c.WaitSettled()
 	_, err := c.ctl("recover", "apply", plan)
 	require.NoError(t, err, "however late")
-	c.WaitWhole()
+	c.WaitSettled()
 	verify()
 	out, err := c.ctl("consistency-check", "--all")
 	require.NoError(t, err)
@@ -89,7 +89,7 @@ func TestRemoveFailedStores(t *testing.T) {
 	for range 2 {
 		c.AddStore()
 	}
-	c.WaitWhole()
+	c.WaitSettled()
 }
 
 // startLoaded returns a cluster of three stores with 300 keys in three regions. verify reads all keys, and

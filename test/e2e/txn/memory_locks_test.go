@@ -47,12 +47,12 @@ func TestLocksInMemory(t *testing.T) {
 	require.NoError(t, second.Commit(ctx))
 	require.ErrorContains(t, first.Commit(ctx), "PessimisticLockNotFound")
 	leader.Start()
-	c.WaitWhole()
+	c.WaitSettled()
 
 	survives("stop", func(leader int) {
 		c.Stores[leader].Stop()
 		c.Stores[leader].Start()
-		c.WaitWhole()
+		c.WaitSettled()
 	})
 	survives("transfer", func(leader int) { c.Lead((leader + 1) % 3) })
 }

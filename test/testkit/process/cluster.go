@@ -55,7 +55,7 @@ type Cluster struct {
 }
 
 // StartCluster starts a scheduler and stores with their data below a directory of the test, and waits until
-// each region has a leader and all its replicas. flags are for the stores.
+// the cluster has settled. flags are for the stores.
 func StartCluster(t testing.TB, bin string, stores int, flags ...string) *Cluster {
 	t.Helper()
 	return StartGroup(t, bin, 1, stores, flags...)
@@ -78,7 +78,11 @@ func (s Setup) Start(t testing.TB, bin string) *Cluster {
 	for range s.Stores {
 		c.AddStore()
 	}
-	if s.Stores > 0 {
+	switch {
+	case s.Stores == 0:
+	case s.Dir == "":
+		c.WaitSettled()
+	default: // the data may have placement rules
 		c.WaitWhole()
 	}
 	return c

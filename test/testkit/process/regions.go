@@ -66,7 +66,7 @@ func (c *Cluster) WaitSettled() {
 }
 
 // WaitWhole waits only until each region has a leader and enough healthy replicas. It is for a cluster that
-// cannot settle, because a load keeps the scheduler busy.
+// may never settle: one whose load keeps the balancers busy, or whose rules ask for other replicas.
 func (c *Cluster) WaitWhole() {
 	c.t.Helper()
 	require.Eventually(c.t, c.whole, 2*time.Minute, 50*time.Millisecond, "every region has its replicas")
