@@ -13,6 +13,7 @@ import (
 // TestExplainLostStores stops one store of three, then another. The region first has too few replicas, then
 // is unavailable. Both stores come back.
 func TestExplainLostStores(t *testing.T) {
+	t.Parallel()
 	r := troubled(t, 3)
 	region := r.region("a").ID
 	r.explains("key a", fmt.Sprintf("Region %d, from (first) to (last), is well", region), "No action is needed.")

@@ -105,6 +105,7 @@ func (r rig) unavailable(region uint64) {
 // TestExplainRules has a rule that no store can satisfy until one gets a label, and regions that may not
 // merge.
 func TestExplainRules(t *testing.T) {
+	t.Parallel()
 	r := troubled(t, 4)
 	region := r.region("a")
 	spare := r.free(region)
@@ -128,6 +129,7 @@ func TestExplainRules(t *testing.T) {
 // limited to zero, or while the other stores may not lead. The test removes each obstacle, and the leaders
 // spread.
 func TestExplainBalance(t *testing.T) {
+	t.Parallel()
 	r := troubled(t, 3)
 	r.does("balancer pause all 10m")
 	r.does(fmt.Sprintf("region split %d b c d e f g h", r.region("a").ID))
@@ -176,6 +178,7 @@ func TestExplainBalance(t *testing.T) {
 // TestExplainDamage marks a replica as damaged while it is cut off from the others, so that it cannot be
 // rebuilt until the network is whole again.
 func TestExplainDamage(t *testing.T) {
+	t.Parallel()
 	r := troubled(t, 3)
 	region := r.region("a")
 	cut := slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { return r.storeID(i) == follower(region) })

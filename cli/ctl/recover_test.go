@@ -22,6 +22,7 @@ import (
 // Two of three stores are lost permanently, and an administrator recovers the data. Making the plan changes
 // nothing, applying it twice is safe, every acknowledged write is there, and new writes succeed.
 func TestRecoverTheLossOfTwoStoresOfThree(t *testing.T) {
+	t.Parallel()
 	c, err := local.Start(t.Context(), local.Options{InMemory: true, Dir: t.TempDir()})
 	require.NoError(t, err)
 	defer c.Close()

@@ -79,6 +79,7 @@ func (g *movable) registered() {
 
 // A member that starts at another address registers it. Its initial cluster may have the old ones.
 func TestAMemberMoves(t *testing.T) {
+	t.Parallel()
 	g := newMovable(t)
 	defer g.close()
 	g.nodes[1].Close()
@@ -90,6 +91,7 @@ func TestAMemberMoves(t *testing.T) {
 // All members start at other addresses: two have exchanged theirs, and the third one's is new. They find each
 // other, with their previous data. The names of members that were replaced add no member.
 func TestAllMembersMove(t *testing.T) {
+	t.Parallel()
 	g := newMovable(t)
 	l := campaign(t, g.nodes[slices.IndexFunc(g.nodes, leadsEtcd)])
 	require.NoError(t, l.Store().Write(meta.Put("a", []byte("1"))))
@@ -116,6 +118,7 @@ func leadsEtcd(n *meta.Member) bool {
 
 // A single member that has moved accepts a second member.
 func TestASingleMemberMovesAndIsJoined(t *testing.T) {
+	t.Parallel()
 	first := config(t, &clock{})
 	start(t, first).Close()
 	peer := []string{schedulertest.FreeURL(t)}

@@ -21,6 +21,7 @@ import (
 // It does not wait for etcd's lease, which is longer. The lease is longer than this test, so only the moved
 // clock can end the wait.
 func TestTheNextLeaderWaitsForTheLeaseOfTheLast(t *testing.T) {
+	t.Parallel()
 	const lease = time.Minute
 	mono := &clock{}
 	all := startThree(t, func(cfg *meta.Config) { cfg.Lease, cfg.Monotonic = lease, mono.now })
@@ -61,6 +62,7 @@ func TestTheNextLeaderWaitsForTheLeaseOfTheLast(t *testing.T) {
 
 // A removed member stops and reports the reason, also when it is started again.
 func TestARemovedMemberStops(t *testing.T) {
+	t.Parallel()
 	cfgs := map[string]meta.Config{}
 	all := startThree(t, func(c *meta.Config) { cfgs[c.Name] = *c })
 	leader, others := etcdLeader(t, all...)
@@ -96,6 +98,7 @@ func TestARemovedMemberStops(t *testing.T) {
 // A member that has run before cannot start with the name of another one. The check of the configuration also
 // reports this, and accepts members that are running.
 func TestANameBelongsToOneMember(t *testing.T) {
+	t.Parallel()
 	var cfgs []meta.Config
 	all := startThree(t, func(c *meta.Config) { cfgs = append(cfgs, *c) })
 	for _, cfg := range cfgs {
@@ -126,6 +129,7 @@ func TestANameBelongsToOneMember(t *testing.T) {
 // A single member uses the election timeout of a group from its start. So when two others have joined, it
 // remains the leader while both are silent for a second.
 func TestAMemberThatBeganAloneBearsAPause(t *testing.T) {
+	t.Parallel()
 	first := config(t, &clock{})
 	first.Lease, first.Logger = 10*time.Second, zap.NewNop()
 	nodes := []*meta.Member{start(t, first)}
@@ -152,6 +156,7 @@ func TestAMemberThatBeganAloneBearsAPause(t *testing.T) {
 // A member that has lost its data is rejected under its old identity, and also after its removal. It comes
 // back by joining.
 func TestAMemberWithoutItsData(t *testing.T) {
+	t.Parallel()
 	var cfgs []meta.Config
 	all := startThree(t, func(c *meta.Config) { cfgs = append(cfgs, *c) })
 	byName := map[string]*meta.Member{}

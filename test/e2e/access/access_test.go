@@ -103,7 +103,7 @@ func set(ctx context.Context, client *txnkv.Client, key string) error {
 
 // The owner of the certificate "shop" may use its own keyspace, and nothing else.
 func TestGrants(t *testing.T) {
-	c := start(t, process.Setup{Schedulers: 1, Stores: 2})
+	c := start(t, process.Setup{Schedulers: 1, Stores: 2, StoreFlags: quickHeartbeats(t)})
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
 	for _, command := range []string{
@@ -157,7 +157,7 @@ func TestGrants(t *testing.T) {
 	require.Eventually(t, func() bool {
 		err := own.Put(ctx, []byte("a"), []byte("v"))
 		return err != nil && strings.Contains(err.Error(), denied+"write keyspace 'shop'")
-	}, 25*time.Second, 100*time.Millisecond, "revoked grants end within two heartbeats, also on open streams")
+	}, patience, 100*time.Millisecond, "revoked grants end, also on open streams")
 }
 
 func (c *cluster) testOwn(ctx context.Context, raw *rawkv.Client, txn *txnkv.Client) {

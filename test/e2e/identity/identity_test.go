@@ -72,6 +72,7 @@ func (r *rig) copyOf(dir string) string {
 // Of two copies of a directory, the one that starts first is the store. The cluster rejects the other one,
 // whether the first still serves or not.
 func TestACopiedDirectoryStaysOut(t *testing.T) {
+	t.Parallel()
 	r, dir := newRig(t), t.TempDir()
 	_, stop := r.mustStart(dir, anyAddr)
 	stop()
@@ -89,6 +90,7 @@ func TestACopiedDirectoryStaysOut(t *testing.T) {
 // A backup that replaces the latest directory lacks the votes and entries that the store has acknowledged
 // since. One log line reports this and says what to do.
 func TestAnOlderCopyPutBackIsTold(t *testing.T) {
+	t.Parallel()
 	r, dir := newRig(t), t.TempDir()
 	n, stop := r.mustStart(dir, anyAddr)
 	stop()
@@ -105,6 +107,7 @@ func TestAnOlderCopyPutBackIsTold(t *testing.T) {
 
 // Two stores restart with each other's address, one after the other.
 func TestStoresSwapAddresses(t *testing.T) {
+	t.Parallel()
 	r, dirs := newRig(t), [2]string{t.TempDir(), t.TempDir()}
 	a, stopA := r.mustStart(dirs[0], anyAddr)
 	b, stopB := r.mustStart(dirs[1], anyAddr)

@@ -22,6 +22,7 @@ import (
 // store know the old ones. Their data is served as before. The third store is stopped, so that a majority
 // needs both.
 func TestTwoOfThreeStoresSwapAddressesAtOnce(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	dirs, addrs, stops := make([]string, 3), make([]string, 3), make([]func(), 3)
 	ids := make([]uint64, 3)

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/test/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // TestMain silences the client's global logger. The client reads the logger's level when it gives up, so
@@ -22,6 +23,14 @@ import (
 func TestMain(m *testing.M) {
 	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{Level: zap.NewAtomicLevel()})
 	m.Run()
+}
+
+// mostlyWaits runs a test beside others. It is for tests that spend their time waiting for a store to count
+// as lost, or for regions to move. At full size they need the whole machine.
+func mostlyWaits(t *testing.T) {
+	if !size.Full() {
+		t.Parallel()
+	}
 }
 
 // cluster adds the operations of these tests to the rig.

@@ -30,6 +30,7 @@ var idleLimits = map[int]struct {
 
 // S21: all idle regions hibernate, cost little, and wake for the next request.
 func TestIdleRegionsHibernate(t *testing.T) {
+	mostlyWaits(t)
 	n := size.Pick(8, 2000)
 	c := startCluster(t, 3)
 	c.divide(n, 100_000)
@@ -46,6 +47,7 @@ func TestIdleRegionsHibernate(t *testing.T) {
 
 // T21: the closed timestamps of idle regions move, although none of their peers wakes.
 func TestIdleTransactions(t *testing.T) {
+	mostlyWaits(t)
 	for _, n := range size.Pick([]int{8}, []int{2000, 10_000}) {
 		t.Run(strconv.Itoa(n), func(t *testing.T) { idleTransactions(t, n) })
 	}

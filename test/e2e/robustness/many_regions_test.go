@@ -92,6 +92,9 @@ type loading struct {
 	pair   int
 	ops    atomic.Int64
 	slow   atomic.Int64
+	// pause is how long a client of overwrite waits before each request. Without it, the clients occupy all
+	// cores, also while the test only waits for a timeout.
+	pause time.Duration
 	// versions are the last acknowledged versions, by client and key.
 	versions [loaders][]int
 }
@@ -150,6 +153,7 @@ func (l *loading) load() {
 func (l *loading) overwrite(id int, stop *atomic.Bool) {
 	rng := rand.New(rand.NewPCG(uint64(id), 1))
 	for !stop.Load() && !l.t.Failed() {
+		<-time.After(l.pause)
 		i := rng.IntN(l.each)
 		if rng.IntN(2) == 0 {
 			l.verify(id, i)

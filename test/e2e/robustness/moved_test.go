@@ -49,6 +49,7 @@ func (m machine) addresses() (list []string) {
 // machine. At full size they also move to unused addresses, three times one by one and three times at once.
 // The cluster continues with its data.
 func TestMovedMachines(t *testing.T) {
+	mostlyWaits(t)
 	c := process.StartGroup(t, process.Binary(t), 3, 3)
 	machines := make([]machine, len(c.Stores))
 	for i := range machines {

@@ -22,6 +22,7 @@ import (
 	"github.com/tikv/client-go/v2/rawkv"
 
 	"github.com/shoal-kv/shoal/test/testkit/process"
+	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // fleet is a cluster that changes: schedulers are killed and restarted, and stores join, are drained, or are
@@ -213,6 +214,7 @@ func (f *fleet) fill(mib int) (rest func()) {
 	require.NoError(f.t, err)
 	f.client = client
 	f.load = &loading{t: f.t, client: client, each: max(1, mib<<20/loaders/fleetPair), pair: fleetPair}
+	f.load.pause = size.Pick(25*time.Millisecond, 0)
 	begin := time.Now()
 	f.inBatches("load", func(ctx context.Context, id int, keys [][]byte, from int) error {
 		f.load.versions[id] = append(f.load.versions[id], make([]int, len(keys))...)

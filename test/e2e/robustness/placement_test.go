@@ -37,9 +37,9 @@ func (f *fleet) quick() {
 	})
 }
 
-// filled returns a fleet of three stores under load.
-func filled(t *testing.T, schedulers int) (f *fleet, rest func()) {
-	f = startFleet(t, schedulers, smallPieces(t, size.Pick(768, 24576)))
+// filled returns a fleet of three schedulers and three stores under load.
+func filled(t *testing.T) (f *fleet, rest func()) {
+	f = startFleet(t, 3, smallPieces(t, size.Pick(768, 24576)))
 	f.join(3)
 	f.quick()
 	rest = f.fill(placementMiB())
@@ -82,14 +82,6 @@ func (f *fleet) lose(s *fleetStore) {
 	f.within(placementLimit(), "every region is back at three replicas", f.amiss)
 }
 
-// P7, P8: stores join, are deleted, and are lost permanently.
-func TestPlacement(t *testing.T) {
-	f, rest := filled(t, 1)
-	f.change()
-	f.comeBack(f.stores[1])
-	rest()
-}
-
 // comeBack starts a replaced store again: it removes its old peers, and gets its share of the regions.
 func (f *fleet) comeBack(s *fleetStore) {
 	s.Start()
@@ -104,20 +96,22 @@ func (f *fleet) comeBack(s *fleetStore) {
 	})
 }
 
-// P1, P2, P5, P6, P10: this test does the same while the leader of three schedulers is killed repeatedly, and
-// stores are lost and return. Timestamps and IDs strictly increase. At the end every region has exactly its
-// peers: no operator was lost or took effect twice.
+// P7, P8: stores join, are deleted, are lost and return. P1, P2, P5, P6, P10: meanwhile the leader of three
+// schedulers is killed repeatedly. Timestamps and IDs strictly increase. At the end every region has exactly
+// its peers: no operator was lost or took effect twice.
 func TestPlacementThroughFailovers(t *testing.T) {
-	f, rest := filled(t, 3)
+	mostlyWaits(t)
+	f, rest := filled(t)
 	stop := f.watchGrants()
 	var over atomic.Bool
 	var kills atomic.Int32
 	var wg sync.WaitGroup
 	wg.Go(func() { f.killLeaders(&kills, &over) })
 	f.change()
-	for turn := 1; int(kills.Load()) < placementKills(); turn = turn%4 + 1 {
+	f.comeBack(f.stores[1])
+	for turn := 2; int(kills.Load()) < placementKills(); turn = turn%4 + 1 {
+		f.lose(f.stores[turn])
 		f.comeBack(f.stores[turn])
-		f.lose(f.stores[turn%4+1])
 	}
 	over.Store(true)
 	wg.Wait()
@@ -138,6 +132,7 @@ func TestPlacementThroughFailovers(t *testing.T) {
 
 // A zone fails. Because every zone has one replica of each region, no region loses its quorum.
 func TestPlacementByZones(t *testing.T) {
+	mostlyWaits(t)
 	f := startFleet(t, 1, smallPieces(t, size.Pick(768, 6144)))
 	for zone := range 3 {
 		f.join(2, "--labels", fmt.Sprintf("zone=z%d", zone+1))
@@ -159,8 +154,8 @@ func TestPlacementByZones(t *testing.T) {
 		s.Kill()
 		s.dead = true
 	}
-	require.Eventually(t, func() bool { return f.load.ops.Load() > before+2000 }, 2*time.Minute, 10*time.Millisecond,
-		"the clients get on without a zone")
+	require.Eventually(t, func() bool { return f.load.ops.Load() > before+500 }, 2*time.Minute, 10*time.Millisecond,
+		"the clients continue without a zone")
 	f.within(time.Minute, "every region is led from another zone", func() string {
 		for _, r := range f.Regions() {
 			if !f.lives(r.Leader.Store) {

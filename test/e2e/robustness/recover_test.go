@@ -20,6 +20,7 @@ import (
 // administrator applies a plan. Then all data of the remaining store is available, applying the plan again
 // changes nothing, and with two new stores all replicas are restored.
 func TestRecoverFromTheLossOfAMajority(t *testing.T) {
+	mostlyWaits(t)
 	c, verify := startLoaded(t)
 	lost := c.loseForGood(1, 2)
 	plan := filepath.Join(t.TempDir(), "plan.json")
@@ -55,6 +56,7 @@ func TestRecoverFromTheLossOfAMajority(t *testing.T) {
 // The same recovery works through PD's API, with one request. Invalid requests are rejected, a recovery that
 // waits for a missing store can be aborted, and a recovery of both lost stores succeeds.
 func TestRemoveFailedStores(t *testing.T) {
+	mostlyWaits(t)
 	c, verify := startLoaded(t)
 	require.Contains(t, c.removal("show", ""), "No on-going recovery.")
 	lost := c.loseForGood(1, 2)

@@ -13,6 +13,7 @@ import (
 // A scatter distributes a group of regions, and their leaders, over all stores, without the help of the
 // balancers.
 func TestScatter(t *testing.T) {
+	mostlyWaits(t)
 	f := startFleet(t, 1, smallPieces(t, 768))
 	f.join(3)
 	f.quick()
