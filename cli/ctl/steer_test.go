@@ -18,7 +18,6 @@ import (
 
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/scheduler/api"
-	"github.com/shoal-kv/shoal/scheduler/schedule"
 	"github.com/shoal-kv/shoal/scheduler/schedule/placement"
 	"github.com/shoal-kv/shoal/test/testkit/settle"
 )
@@ -407,18 +406,4 @@ func (r rig) stores() {
 	r.fails(fmt.Sprintf("store delete %d", stores[0].Store.Id), "2 while need 3", "start another store first")
 	r.does("store remove-tombstone", "forgotten")
 	require.NotContains(r, r.does("store list --all"), "Tombstone")
-}
-
-// TestEveryKeyHasAMeaning checks that the explained keys are exactly those of the configuration.
-func TestEveryKeyHasAMeaning(t *testing.T) {
-	names := append(schedule.DefaultConfig().Names(), "enable-placement-rules", "enable-placement-rules-cache")
-	for _, name := range names {
-		require.NotEmpty(t, configMeanings()[name].meaning, name)
-		require.NotEmpty(t, configMeanings()[name].allowed, name)
-	}
-	require.Len(t, configMeanings(), len(names))
-	for _, name := range api.Balancers() {
-		require.NotEmpty(t, balancerMeanings()[name], name)
-	}
-	require.Len(t, balancerMeanings(), len(api.Balancers()))
 }

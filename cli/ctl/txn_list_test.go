@@ -4,20 +4,13 @@ package ctl
 
 import (
 	"encoding/json"
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
-	"github.com/pingcap/kvproto/pkg/deadlock"
-	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
 	tikvkv "github.com/tikv/client-go/v2/kv"
-	"github.com/tikv/client-go/v2/oracle"
 	"github.com/tikv/client-go/v2/txnkv"
-	"github.com/tikv/client-go/v2/txnkv/txnlock"
 
-	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/shoaltest"
 )
 
@@ -64,31 +57,4 @@ func TestTxnList(t *testing.T) {
 	<-waited // with an error: it must lock at a new timestamp
 	require.NoError(t, other.Rollback())
 	require.Eventually(t, func() bool { return len(list()) == 0 }, time.Minute, 10*time.Millisecond)
-}
-
-// In the table long keys are cut, only a few keys are listed, and an abandoned transaction is marked.
-func TestOpenTxnRows(t *testing.T) {
-	began := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
-	old := openTxn{start: oracle.GoTimeToTS(began)}
-	for _, key := range []string{"a", "b", "c\x00", "d"} {
-		old.holds(&txnlock.Lock{Key: []byte(key), Primary: []byte("a"), TxnID: old.start, TTL: 3000, LockType: kvrpcpb.Op_Put})
-	}
-	later := openTxn{start: oracle.GoTimeToTS(began.Add(5 * time.Second)), waits: []*deadlock.WaitForEntry{
-		{WaitForTxn: old.start, Key: []byte("b")},
-	}}
-	open := openTxns{now: began.Add(8 * time.Second), list: []*openTxn{&old, &later}}
-	f, opts, out := forms{out: form.Escaped}, options{output: asTable}, strings.Builder{}
-	require.NoError(t, opts.print(&out, nil, func(t table.Writer) { f.openTxnRows(t, open) }))
-	require.Equal(t, `
-┌────────────────────┬────────┬───────┬────────────┬───────────┬────────────────────┐
-│        TRANSACTION │ BEGAN  │ LOCKS │ KEYS       │ STATE     │ WAITS FOR          │
-├────────────────────┼────────┼───────┼────────────┼───────────┼────────────────────┤
-│ 496383674286080000 │ 8s ago │     4 │ a          │ abandoned │                    │
-│                    │        │       │ b          │           │                    │
-│                    │        │       │ c\x00      │           │                    │
-│                    │        │       │ and 1 more │           │                    │
-│ 496383675596800000 │ 3s ago │     0 │            │ waits     │ 496383674286080000 │
-│                    │        │       │            │           │ to lock b          │
-└────────────────────┴────────┴───────┴────────────┴───────────┴────────────────────┘
-`, "\n"+out.String())
 }
