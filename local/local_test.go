@@ -13,7 +13,6 @@ import (
 
 	"github.com/pingcap/errors"
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/kv/config"
@@ -23,17 +22,10 @@ import (
 	"github.com/shoal-kv/shoal/kv/node"
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/scheduler/server"
+	"github.com/shoal-kv/shoal/test/testkit/leaks"
 )
 
-func TestMain(m *testing.M) {
-	// etcd closes the connections between group members only after their timeout, some seconds later.
-	goleak.VerifyTestMain(m,
-		goleak.IgnoreAnyFunction("net/http.(*persistConn).readLoop"),
-		goleak.IgnoreAnyFunction("net/http.(*persistConn).writeLoop"),
-		goleak.IgnoreAnyFunction("net/http.(*connReader).backgroundRead"),
-		goleak.IgnoreAnyFunction("net/http.(*conn).serve"),
-	)
-}
+func TestMain(m *testing.M) { leaks.Main(m) }
 
 func start(t *testing.T, opts local.Options) *local.Cluster {
 	t.Helper()

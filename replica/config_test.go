@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,25 +19,8 @@ import (
 
 	"github.com/shoal-kv/shoal/replica"
 	"github.com/shoal-kv/shoal/rpc/authority"
+	"github.com/shoal-kv/shoal/test/testkit/capture"
 )
-
-// buffer collects what several goroutines write.
-type buffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (b *buffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.Write(p)
-}
-
-func (b *buffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.String()
-}
 
 // memoryHosts starts hosts in a bubble, without files and sockets, and creates group 1 on them.
 func memoryHosts(t *testing.T, ctx context.Context, n int, change func(*replica.Config)) (all []*node) {
@@ -62,7 +44,7 @@ func TestInMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		var logs, trace buffer
+		var logs, trace capture.Buffer
 		metrics := prometheus.NewRegistry()
 		nodes := memoryHosts(t, ctx, 3, func(c *replica.Config) {
 			c.ElectionTimeout = 200 * time.Millisecond
@@ -133,7 +115,7 @@ func TestAHostAnnouncesTheEndOfItsCertificate(t *testing.T) {
 	require.NoError(t, err)
 	files, err := ca.IssueUntil(time.Now().Add(30*time.Minute), "host")
 	require.NoError(t, err)
-	var logs buffer
+	var logs capture.Buffer
 	metrics := prometheus.NewRegistry()
 	h, err := replica.Start(replica.Config{
 		Addr: "a:1", New: new(node).create, Network: replica.MemoryNetwork(), InMemory: true, Metrics: metrics,

@@ -3,7 +3,6 @@
 package ctl
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -25,6 +23,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/proto/consistency"
+	"github.com/shoal-kv/shoal/test/testkit/capture"
 	"github.com/shoal-kv/shoal/test/testkit/settle"
 )
 
@@ -39,7 +38,7 @@ func TestAnOddReplicaIsFoundAndRepaired(t *testing.T) {
 	cfg := config.NewTestConfig()
 	cfg.Raftstore.ConsistencyCheckInterval = config.Duration{Duration: time.Second}
 	cfg.Raftstore.ConsistencyAutoRepair = false
-	var logged lockedBuffer
+	var logged capture.Buffer
 	c, err := local.Start(ctx, local.Options{Dir: dir, Config: cfg, Logger: func(part string) *zap.Logger {
 		if part != local.StoreName(0) {
 			return zap.NewNop()
@@ -145,24 +144,4 @@ func overwrite(t *testing.T, dir, key, value string) {
 	require.NoError(t, b.Commit(true))
 	require.NoError(t, b.Close())
 	require.NoError(t, db.Close())
-}
-
-// lockedBuffer is a log that can be written and read concurrently.
-type lockedBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (*lockedBuffer) Sync() error { return nil }
-
-func (b *lockedBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
 }

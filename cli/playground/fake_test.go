@@ -11,9 +11,8 @@ import (
 	"syscall"
 	"testing"
 
-	"go.uber.org/goleak"
-
 	"github.com/shoal-kv/shoal/cli/daemon"
+	"github.com/shoal-kv/shoal/test/testkit/leaks"
 )
 
 // The test binary also runs as the children: with this variable set it behaves like `shoal scheduler` or
@@ -24,15 +23,7 @@ func TestMain(m *testing.M) {
 	if mode := os.Getenv(fakeEnv); mode != "" {
 		os.Exit(fake(mode, os.Args[1:]))
 	}
-	// etcd closes the connections between group members only after their timeout, some seconds later.
-	goleak.VerifyTestMain(m,
-		goleak.IgnoreAnyFunction("net/http.(*persistConn).readLoop"),
-		goleak.IgnoreAnyFunction("net/http.(*persistConn).writeLoop"),
-		goleak.IgnoreAnyFunction("net/http.(*connReader).backgroundRead"),
-		goleak.IgnoreAnyFunction("net/http.(*conn).serve"),
-		// A rotated log file keeps one goroutine until the process ends.
-		goleak.IgnoreAnyFunction("gopkg.in/natefinch/lumberjack%2ev2.(*Logger).millRun"),
-	)
+	leaks.Main(m)
 }
 
 // fake runs in one of these modes: "good" serves; "broken-scheduler" has a scheduler that ends at once;

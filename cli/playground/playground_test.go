@@ -1,7 +1,6 @@
 package playground
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"net"
@@ -10,7 +9,6 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -19,30 +17,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/test/testkit/capture"
 )
-
-// output holds the playground's output and can be read while the playground runs.
-type output struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (o *output) Write(p []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.buf.Write(p)
-}
-
-func (o *output) String() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.buf.String()
-}
 
 // running is a playground with fake children.
 type running struct {
 	t       *testing.T
-	out     *output
+	out     *capture.Buffer
 	signals chan os.Signal
 	outcome chan error
 	offset  int
@@ -54,7 +35,7 @@ func start(t *testing.T, mode string, change func(*Options)) *running {
 	self, err := os.Executable()
 	require.NoError(t, err)
 	r := &running{
-		t: t, out: &output{}, signals: make(chan os.Signal, 2), outcome: make(chan error, 1),
+		t: t, out: &capture.Buffer{}, signals: make(chan os.Signal, 2), outcome: make(chan error, 1),
 		offset: freeOffset(t),
 	}
 	opts := &Options{Stores: 2, Schedulers: 1, Host: "127.0.0.1", PortOffset: r.offset, Binary: self}
@@ -263,7 +244,7 @@ func TestOptionsAreChecked(t *testing.T) {
 		opts := &Options{Stores: 3, Schedulers: 1, Host: "127.0.0.1"}
 		require.NoError(t, opts.validate())
 		change(opts)
-		require.ErrorContains(t, Run(opts, &output{}, nil), want)
+		require.ErrorContains(t, Run(opts, &capture.Buffer{}, nil), want)
 	}
 }
 

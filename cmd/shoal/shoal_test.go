@@ -13,7 +13,6 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -23,6 +22,7 @@ import (
 
 	"github.com/shoal-kv/shoal/cli/bench"
 	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/test/testkit/capture"
 )
 
 // With this variable set, the test binary runs as shoal, and so do the processes that its playground starts.
@@ -55,21 +55,10 @@ type cluster struct {
 	t    *testing.T
 	cmd  *exec.Cmd
 	pd   string
-	mu   sync.Mutex
-	text bytes.Buffer
+	text capture.Buffer
 }
 
-func (c *cluster) Write(p []byte) (int, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.text.Write(p)
-}
-
-func (c *cluster) printed() string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.text.String()
-}
+func (c *cluster) printed() string { return c.text.String() }
 
 func (c *cluster) waitFor(pattern string) []string {
 	c.t.Helper()
@@ -82,7 +71,7 @@ func startCluster(t *testing.T, dir string, flags ...string) *cluster {
 	t.Helper()
 	args := append([]string{"playground", "--data-dir", dir, "--port-offset", strconv.Itoa(freeOffset(t))}, flags...)
 	c := &cluster{t: t, cmd: shoal(args...)}
-	c.cmd.Stdout, c.cmd.Stderr = c, c
+	c.cmd.Stdout, c.cmd.Stderr = &c.text, &c.text
 	require.NoError(t, c.cmd.Start())
 	t.Cleanup(func() {
 		if c.cmd.ProcessState == nil { // the test failed earlier; the children end with their parent

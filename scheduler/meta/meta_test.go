@@ -9,26 +9,17 @@ import (
 
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/goleak"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest"
 
 	"github.com/shoal-kv/shoal/scheduler/meta"
 	"github.com/shoal-kv/shoal/scheduler/schedulertest"
+	"github.com/shoal-kv/shoal/test/testkit/leaks"
 )
 
 const soon, poll = 20 * time.Second, 5 * time.Millisecond
 
-// TestMain fails if a test leaves a goroutine. It ignores those of idle HTTP connections, which the members
-// of a group keep open between each other.
-func TestMain(m *testing.M) {
-	goleak.VerifyTestMain(m,
-		goleak.IgnoreAnyFunction("net/http.(*persistConn).readLoop"),
-		goleak.IgnoreAnyFunction("net/http.(*persistConn).writeLoop"),
-		goleak.IgnoreAnyFunction("net/http.(*connReader).backgroundRead"),
-		goleak.IgnoreAnyFunction("net/http.(*conn).serve"),
-	)
-}
+func TestMain(m *testing.M) { leaks.Main(m) }
 
 // clock is a monotonic clock that a test can move forward.
 type clock struct{ ahead atomic.Int64 }
