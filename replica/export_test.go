@@ -10,10 +10,24 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 )
 
-// StartInBubble is like Start, with a clock that follows the virtual time of testing/synctest.
+// virtualClock follows the time of a bubble of testing/synctest.
+func virtualClock() machine.Instant { return machine.Instant(time.Now().UnixNano()) }
+
+// sharedNetwork connects the hosts in bubbles that have no network of their own.
+var sharedNetwork = MemoryNetwork()
+
+// StartInBubble is like Start, in virtual time and without sockets.
 func StartInBubble(c Config) (*Host, error) {
-	booted := time.Now().Add(-time.Hour)
-	return start(c, 0, func() machine.Instant { return machine.Instant(time.Since(booted)) })
+	if c.Network == nil {
+		c.Network = sharedNetwork
+	}
+	return start(c, 0, virtualClock)
+}
+
+// OpenInBubble is like Open, in virtual time and without sockets.
+func OpenInBubble(dir, addr string, members []string, m StateMachine) (*Group, error) {
+	c := Config{Dir: dir, Addr: addr, Network: sharedNetwork, New: func(uint64) StateMachine { return m }}
+	return open(c, members, virtualClock)
 }
 
 // Asleep reports whether the replica on this host hibernates.

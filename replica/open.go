@@ -7,6 +7,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/kv/raftstore"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 )
 
 // theGroup is the number of the group that Open opens.
@@ -23,12 +24,16 @@ const theGroup = 1
 // m must be in its first state: Open restores the last one. Hosts accept all connections without a password,
 // so their addresses must not be reachable for others.
 func Open(dir, addr string, members []string, m StateMachine) (*Group, error) {
-	if len(members) > 0 && !slices.Contains(members, addr) {
-		return nil, errors.Errorf("the members of a new group must include this host: %s is not in [%s]", addr,
+	c := Config{Dir: dir, Addr: addr, New: func(uint64) StateMachine { return m }}
+	return open(c, members, raftstore.Boottime)
+}
+
+func open(c Config, members []string, clock func() machine.Instant) (*Group, error) {
+	if len(members) > 0 && !slices.Contains(members, c.Addr) {
+		return nil, errors.Errorf("the members of a new group must include this host: %s is not in [%s]", c.Addr,
 			listed(memberList(members)))
 	}
-	c := Config{Dir: dir, Addr: addr, New: func(uint64) StateMachine { return m }}
-	h, err := start(c, theGroup, raftstore.Boottime)
+	h, err := start(c, theGroup, clock)
 	if err != nil {
 		return nil, err
 	}

@@ -30,7 +30,7 @@ const clusterID = 42
 
 // directory is the Resolver and the network of all nodes of a test.
 type directory struct {
-	// tcp selects sockets instead of memory, for tests outside of a bubble and for benchmarks.
+	// tcp selects sockets instead of memory, for benchmarks.
 	tcp    bool
 	memory memnet.Network
 

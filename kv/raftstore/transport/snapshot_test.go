@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"math/rand"
@@ -16,7 +15,6 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -109,98 +107,78 @@ func TestSnapshot(t *testing.T) {
 // Stores whose engines make and ingest tables send each other tables. The same store sends pairs to a store
 // without such an engine.
 func TestSnapshotOfTables(t *testing.T) {
-	d := &directory{tcp: true}
-	one := start(t, d, 1, "127.0.0.1:0", awaitingHeaders)
-	two, three := start(t, d, 2, "127.0.0.1:0"), start(t, d, 3, "127.0.0.1:0")
-	open := func() *pebbledb.DB {
-		e, err := pebbledb.Open(pebbledb.Options{Dir: t.TempDir()})
+	synctest.Test(t, func(t *testing.T) {
+		d := new(directory)
+		one := start(t, d, 1, "127.0.0.1:0")
+		two, three := start(t, d, 2, "127.0.0.1:0"), start(t, d, 3, "127.0.0.1:0")
+		open := func() *pebbledb.DB {
+			e, err := pebbledb.Open(pebbledb.Options{Dir: t.TempDir()})
+			require.NoError(t, err)
+			return e
+		}
+		from, to := open(), &countingStager{DB: open()}
+		two.snaps.StageIn(to)
+		b, random := from.NewBatch(), rand.New(rand.NewSource(1))
+		value := make([]byte, 10_000)
+		for i := range 500 {
+			random.Read(value)
+			b.Put(engine.Default, fmt.Appendf(nil, "key-%08d", i), value)
+		}
+		require.NoError(t, b.Commit(true))
+		require.NoError(t, b.Close())
+		region := &metapb.Region{Id: 7}
+		key := snapfile.Key{RegionID: 7, Term: 6, Index: 100}
+		require.NoError(t, one.snaps.Hold(key, region, from.NewSnapshot(), nil))
+		one.Send(list(snapshotMessage(1, 2, 7), snapshotMessage(1, 3, 7)))
+		eventually(t, func() bool { return len(one.sentSnapshots()) == 2 }, "reported")
+		require.ElementsMatch(t, []string{"region 7 peer 20 true", "region 7 peer 30 true"}, one.sentSnapshots())
+		require.Positive(t, to.tables)
+		require.Zero(t, to.pairs)
+		require.NoError(t, two.snaps.Install(key, region, to.DB, nil))
+		r, err := three.snaps.OpenToInstall(key)
 		require.NoError(t, err)
-		return e
-	}
-	from, to := open(), &countingStager{DB: open()}
-	two.snaps.StageIn(to)
-	b, random := from.NewBatch(), rand.New(rand.NewSource(1))
-	value := make([]byte, 10_000)
-	for i := range 500 {
-		random.Read(value)
-		b.Put(engine.Default, fmt.Appendf(nil, "key-%08d", i), value)
-	}
-	require.NoError(t, b.Commit(true))
-	require.NoError(t, b.Close())
-	region := &metapb.Region{Id: 7}
-	key := snapfile.Key{RegionID: 7, Term: 6, Index: 100}
-	require.NoError(t, one.snaps.Hold(key, region, from.NewSnapshot(), nil))
-	one.Send(list(snapshotMessage(1, 2, 7), snapshotMessage(1, 3, 7)))
-	eventually(t, func() bool { return len(one.sentSnapshots()) == 2 }, "reported")
-	require.ElementsMatch(t, []string{"region 7 peer 20 true", "region 7 peer 30 true"}, one.sentSnapshots())
-	require.Positive(t, to.tables)
-	require.Zero(t, to.pairs)
-	require.NoError(t, two.snaps.Install(key, region, to.DB, nil))
-	r, err := three.snaps.OpenToInstall(key)
-	require.NoError(t, err)
-	require.Equal(t, uint64(500), r.Meta().CFs[0].Pairs)
-	require.NoError(t, r.Close())
-	want, _ := content(t, one, 7)
-	require.NoError(t, two.snaps.Hold(key, region, to.NewSnapshot(), nil))
-	got, _ := content(t, two, 7)
-	require.Equal(t, want, got)
-	for _, n := range []*node{one, two, three} {
-		n.halt()
-		require.NoError(t, n.snaps.Close())
-	}
-	require.NoError(t, from.Close())
-	require.NoError(t, to.Close())
-}
-
-// awaitingHeaders makes a sender wait for the receiver's header without a limit. On a busy machine the header
-// can take longer than tableFormWait, and then pairs are sent.
-func awaitingHeaders(o *Options) {
-	wrap := func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string,
-		open grpc.Streamer, opts ...grpc.CallOption,
-	) (grpc.ClientStream, error) {
-		stream, err := open(ctx, desc, conn, method, opts...)
-		return headerAwaiter{stream}, err
-	}
-	o.Dial = func(addr string) (*grpc.ClientConn, error) {
-		return rpc.Dial(addr, rpc.Security{}, grpc.WithChainStreamInterceptor(wrap))
-	}
-}
-
-type headerAwaiter struct{ grpc.ClientStream }
-
-func (s headerAwaiter) SendMsg(m any) error {
-	err := s.ClientStream.SendMsg(m)
-	if err == nil {
-		_, _ = s.Header() // an error is the stream's, and shows at its next use
-	}
-	return err
+		require.Equal(t, uint64(500), r.Meta().CFs[0].Pairs)
+		require.NoError(t, r.Close())
+		want, _ := content(t, one, 7)
+		require.NoError(t, two.snaps.Hold(key, region, to.NewSnapshot(), nil))
+		got, _ := content(t, two, 7)
+		require.Equal(t, want, got)
+		for _, n := range []*node{one, two, three} {
+			n.halt()
+			require.NoError(t, n.snaps.Close())
+		}
+		require.NoError(t, from.Close())
+		require.NoError(t, to.Close())
+	})
 }
 
 // A receiver that does not name a table form, such as one of an earlier release, gets pairs.
 func TestSnapshotToAStoreThatSaysNothing(t *testing.T) {
-	d := &directory{tcp: true}
-	one := start(t, d, 1, "127.0.0.1:0")
-	silent := &silentServer{got: newSnapshots(t)}
-	addr := d.serveOther(t, silent)
-	d.set(2, addr)
-	e, err := pebbledb.Open(pebbledb.Options{Dir: t.TempDir()})
-	require.NoError(t, err)
-	b := e.NewBatch()
-	b.Put(engine.Default, []byte("k"), []byte("v"))
-	require.NoError(t, b.Commit(true))
-	require.NoError(t, b.Close())
-	key := snapfile.Key{RegionID: 7, Term: 6, Index: 100}
-	require.NoError(t, one.snaps.Hold(key, &metapb.Region{Id: 7}, e.NewSnapshot(), nil))
-	one.Send(list(snapshotMessage(1, 2, 7)))
-	eventually(t, func() bool { return len(one.sentSnapshots()) == 1 }, "reported")
-	require.Equal(t, []string{"region 7 peer 20 true"}, one.sentSnapshots())
-	r, err := silent.got.OpenToInstall(key)
-	require.NoError(t, err)
-	require.Equal(t, uint64(1), r.Meta().CFs[0].Pairs)
-	require.NoError(t, r.Close())
-	one.halt()
-	require.NoError(t, one.snaps.Close())
-	require.NoError(t, e.Close())
+	synctest.Test(t, func(t *testing.T) {
+		d := new(directory)
+		one := start(t, d, 1, "127.0.0.1:0")
+		silent := &silentServer{got: newSnapshots(t)}
+		addr := d.serveOther(t, silent)
+		d.set(2, addr)
+		e, err := pebbledb.Open(pebbledb.Options{Dir: t.TempDir()})
+		require.NoError(t, err)
+		b := e.NewBatch()
+		b.Put(engine.Default, []byte("k"), []byte("v"))
+		require.NoError(t, b.Commit(true))
+		require.NoError(t, b.Close())
+		key := snapfile.Key{RegionID: 7, Term: 6, Index: 100}
+		require.NoError(t, one.snaps.Hold(key, &metapb.Region{Id: 7}, e.NewSnapshot(), nil))
+		one.Send(list(snapshotMessage(1, 2, 7)))
+		eventually(t, func() bool { return len(one.sentSnapshots()) == 1 }, "reported")
+		require.Equal(t, []string{"region 7 peer 20 true"}, one.sentSnapshots())
+		r, err := silent.got.OpenToInstall(key)
+		require.NoError(t, err)
+		require.Equal(t, uint64(1), r.Meta().CFs[0].Pairs)
+		require.NoError(t, r.Close())
+		one.halt()
+		require.NoError(t, one.snaps.Close())
+		require.NoError(t, e.Close())
+	})
 }
 
 func newSnapshots(t *testing.T) *snapfile.Manager {
