@@ -225,7 +225,7 @@ var regionBugs = []bug{
 	},
 	// The log.
 	{
-		name: "log-cut-at-another-term", pitfall: "S15", file: "kv/raftstore/machine/apply/op_compact.go",
+		name: "log-compacted-at-another-term", pitfall: "S15", file: "kv/raftstore/machine/apply/op_compact.go",
 		old:    `		a.truncated = logstore.EntryID{Index: index, Term: term}`,
 		broken: `		a.truncated = logstore.EntryID{Index: index, Term: max(term, a.applied.Term)}`,
 	},

@@ -179,7 +179,7 @@ var bugs = []bug{
 		broken: `if pr.Term != 0 && pr.Term > p.term() {`,
 	},
 	{
-		name: "log-cut-before-the-state-is-synced", pitfall: "S15", file: "kv/raftstore/machine/op_compact.go",
+		name: "log-compacted-before-the-state-is-synced", pitfall: "S15", file: "kv/raftstore/machine/op_compact.go",
 		old:    `m.effects.Jobs = append(m.effects.Jobs, SyncState{RegionID: p.regionID, PeerID: p.id, CompactTo: at.Index + 1})`,
 		broken: `m.handleStateSynced(StateSynced{RegionID: p.regionID, PeerID: p.id, CompactTo: at.Index + 1})`,
 	},

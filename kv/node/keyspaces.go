@@ -114,7 +114,7 @@ func (n *Node) purgeKeyspaces(ctx context.Context) {
 	}
 }
 
-// compactLogs truncates the raft logs of deleted keyspaces. Otherwise each of their regions would keep up to
+// compactLogs compacts the raft logs of deleted keyspaces. Otherwise each of their regions would keep up to
 // a quarter of raft-log-gc-size-limit until it is merged, which takes at least split-merge-interval.
 func (n *Node) compactLogs(deleted registration.KeyspaceIDs) {
 	if len(deleted) == 0 {

@@ -165,7 +165,7 @@ func TestFailedApplyStopsTheStore(t *testing.T) {
 }
 
 // S23: writes that exceed the budget for waiting writes are rejected as busy, so that clients repeat them
-// later. A follower that cannot be reached does not make the log grow without limit: the leader truncates the
+// later. A follower that cannot be reached does not make the log grow without limit: the leader compacts the
 // log up to its limit.
 func TestQueuesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

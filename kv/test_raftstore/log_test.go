@@ -34,7 +34,7 @@ func TestLogStaysWithinItsSizeLimit2C(t *testing.T) {
 		for i := range 300 {
 			c.MustPut(fmt.Appendf(nil, "k%03d", i), value)
 			if i%50 == 0 {
-				c.Eventually(func() bool { return logBytes() <= limit }, "the log is cut below its limit")
+				c.Eventually(func() bool { return logBytes() <= limit }, "the log is compacted below its limit")
 			}
 		}
 		v := c.node(lead.StoreId).store.View(region)
@@ -85,7 +85,7 @@ func TestRottenSnapshotIsFetchedAgain2C(t *testing.T) {
 			}
 			c.Eventually(func() bool {
 				return c.inspect(lead.StoreId, region).Log.Truncated > c.inspect(away, region).Log.Last
-			}, "the log is cut")
+			}, "the log is compacted")
 			c.net.rot.Store(true)
 			c.ClearFilters()
 			c.Eventually(func() bool { return string(c.engineValue(away, []byte("k119"))) == fmt.Sprintf("round %d", round) },

@@ -55,7 +55,7 @@ func TestOnePartition2B(t *testing.T) {
 	})
 }
 
-// S15: logs are truncated. If a store could not be reached for so long that the log no longer has the entries
+// S15: logs are compacted. If a store could not be reached for so long that the log no longer has the entries
 // that it needs, it catches up with a snapshot.
 func TestOneSnapshot2C(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -74,7 +74,7 @@ func TestOneSnapshot2C(t *testing.T) {
 			c.MustPut(fmt.Appendf(nil, "key%03d", i), []byte("v"))
 		}
 		c.MustDelete([]byte("key000"))
-		c.checkCut(r.Id, 2, 40)
+		c.checkCompacted(r.Id, 2, 40)
 		require.Nil(t, c.engineValue(1, []byte("key030")))
 		c.ClearFilters()
 		c.Eventually(func() bool { return c.engineValue(1, []byte("key059")) != nil }, "store 1 catches up")
@@ -87,12 +87,12 @@ func TestOneSnapshot2C(t *testing.T) {
 	})
 }
 
-// checkCut waits until a store has truncated its log of the region up to index.
-func (c *Cluster) checkCut(regionID, storeID, index uint64) {
+// checkCompacted waits until a store has compacted its log of the region up to index.
+func (c *Cluster) checkCompacted(regionID, storeID, index uint64) {
 	c.Eventually(func() bool {
 		v := c.node(storeID).store.View(regionID)
 		return v != nil && v.Log.Truncated >= index
-	}, "the log of store %d is cut", storeID)
+	}, "the log of store %d is compacted", storeID)
 }
 
 // checkLogsBounded checks that no replica keeps more applied entries than twice the limit.

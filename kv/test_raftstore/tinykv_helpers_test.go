@@ -47,7 +47,7 @@ func (panics) FailNow()                          { panic("the cluster failed") }
 func (panics) Helper()                           {}
 
 // NewTestCluster returns a cluster of n stores that are not started. An error in the cluster causes a panic.
-// It lowers RaftLogGcThreshold if RaftLogGcCountLimit is small, so that the log is truncated soon.
+// It lowers RaftLogGcThreshold if RaftLogGcCountLimit is small, so that the log is compacted soon.
 func NewTestCluster(n int, cfg *config.Config) *Cluster {
 	own := *cfg
 	log := &own.Raftstore.LogGC

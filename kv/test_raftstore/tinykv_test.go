@@ -54,7 +54,7 @@ func TestTinyKVCluster(t *testing.T) {
 		c.Eventually(func() bool {
 			state, err := GetApplyState(c.engines[1].Kv, 1)
 			return err == nil && state.AppliedIndex-state.TruncatedState.Index <= 20
-		}, "the log is cut")
+		}, "the log is compacted")
 	})
 }
 

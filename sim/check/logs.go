@@ -31,7 +31,7 @@ func (l *peerLog) term(index uint64) uint64 {
 // put sets the term of an entry and removes all later ones.
 func (l *peerLog) put(index, term uint64) { l.terms = append(l.terms[:index-l.base.Index-1], term) }
 
-func (l *peerLog) cut(index uint64) {
+func (l *peerLog) compact(index uint64) {
 	if index > l.base.Index && index <= l.last() {
 		at := logstore.EntryID{Index: index, Term: l.term(index)}
 		l.terms, l.base = l.terms[index-l.base.Index:], at
@@ -80,7 +80,7 @@ func (c *Checker) wrote(st *store, t *machine.LogWrite) {
 		c.wroteEntry(st, rec, p, &t.Entries[i])
 	}
 	if t.CompactTo > 0 {
-		p.log.cut(t.CompactTo - 1)
+		p.log.compact(t.CompactTo - 1)
 	}
 	if hs := t.State.GetHardState(); hs != nil {
 		rec.committed = max(rec.committed, hs.Commit)

@@ -3,7 +3,7 @@ package machine
 import "github.com/pingcap/kvproto/pkg/eraftpb"
 
 // logBytes is the size of a log in bytes, and its approximate distribution over the indexes. With only a few
-// numbers for each region, this is enough to find the index at which a log must be cut to fit a limit. The
+// numbers for each region, this is enough to find the index at which a log must be compacted to fit a limit. The
 // size includes the payloads and the engine's overhead for each entry.
 type logBytes struct {
 	// appended and removed are totals since the start. Their difference is the log's size.
@@ -63,8 +63,8 @@ func (b *logBytes) replaceFrom(index uint64) {
 	b.appended = b.lastMark()
 }
 
-// cut removes everything up to and including index; last is the log's last index.
-func (b *logBytes) cut(index, last uint64) {
+// compact removes everything up to and including index; last is the log's last index.
+func (b *logBytes) compact(index, last uint64) {
 	n := 0
 	for n < len(b.marks) && b.marks[n].index <= index {
 		b.removed = b.marks[n].total
@@ -88,9 +88,9 @@ func (b *logBytes) after(index uint64) uint64 {
 	return b.appended - before
 }
 
-// cutFor returns the first marked index after which at most keep bytes remain, or 0 if the log is already
+// indexToKeep returns the first marked index after which at most keep bytes remain, or 0 if the log is already
 // that small.
-func (b *logBytes) cutFor(keep uint64) uint64 {
+func (b *logBytes) indexToKeep(keep uint64) uint64 {
 	if b.size() <= keep {
 		return 0
 	}

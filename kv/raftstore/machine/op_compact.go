@@ -8,7 +8,9 @@ import (
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
-// Compaction removes the oldest entries of a region's log, on all replicas up to the same index.
+// Compaction removes the oldest entries of a region's log, on all replicas up to the same index. As in
+// TiKV's apply state, the last removed entry is called the truncated one. To truncate a log means something
+// else: to remove its newest entries, because they conflict with the leader's.
 //
 // check    The leader calls compactTarget regularly. Entries that all replicas have, learners included, are
 //          removed when this is worthwhile, and always if one of the region's stores is full. Entries that a
@@ -124,7 +126,7 @@ func (m *RaftMachine) overLimits(p *peer) uint64 {
 		to = p.applied.Index - gc.Count/2
 	}
 	if gc.Bytes > 0 && p.log.bytes.size() > gc.Bytes {
-		to = max(to, min(p.applied.Index, p.log.bytes.cutFor(gc.Bytes/2)))
+		to = max(to, min(p.applied.Index, p.log.bytes.indexToKeep(gc.Bytes/2)))
 	}
 	return to
 }
@@ -182,7 +184,7 @@ func (m *RaftMachine) afterCompact(p *peer, at logstore.EntryID) {
 	if at.Index <= p.log.truncated.Index {
 		return
 	}
-	p.log.cut(at)
+	p.log.compact(at)
 	m.effects.Jobs = append(m.effects.Jobs, SyncState{RegionID: p.regionID, PeerID: p.id, CompactTo: at.Index + 1})
 }
 

@@ -223,11 +223,11 @@ func TestLogBytesAreAboutRight(t *testing.T) {
 				b.append(entries, last)
 			case 2:
 				to := first + uint64(rapid.IntRange(0, len(sizes)).Draw(t, "cut"))
-				b.cut(to-1, last)
+				b.compact(to-1, last)
 				sizes, first = sizes[to-first:], to
 			case 3:
 				want := rapid.Uint64Range(0, 1<<14).Draw(t, "keep")
-				if to := b.cutFor(want); to > 0 {
+				if to := b.indexToKeep(want); to > 0 {
 					require.Less(t, to, first+uint64(len(sizes)))
 				}
 			}
@@ -241,23 +241,23 @@ func TestLogBytesAreAboutRight(t *testing.T) {
 	})
 	b := restoredBytes(10, 20, 1000)
 	require.Equal(t, uint64(1000), b.size())
-	require.Equal(t, uint64(15), b.cutFor(500))
-	b.cut(15, 20)
+	require.Equal(t, uint64(15), b.indexToKeep(500))
+	b.compact(15, 20)
 	require.Equal(t, uint64(500), b.size())
 }
 
 // A full replica rejects data, and therefore also the deletes after it. When these have made the region
 // smaller than the log that the replica lacks, the leader compacts the log, and the replica receives a small
 // snapshot.
-func TestLogIsCutForAFullReplicaOfASmallRegion(t *testing.T) {
+func TestLogIsCompactedForAFullReplicaOfASmallRegion(t *testing.T) {
 	m, p := leading(t, false)
 	m.cfg.LogGC = LogGC{Ticks: 1, Threshold: 100, Count: 1000, Bytes: 1 << 20}
 	has(m, p, 4, p.applied.Index)
 	grow(t, m, p, 20, 100)
 	for _, c := range []struct {
-		usage disk_usage.DiskUsage
-		size  sizeWatch
-		cut   bool
+		usage    disk_usage.DiskUsage
+		size     sizeWatch
+		compacts bool
 	}{
 		{alreadyFull, sizeWatch{}, false},
 		{alreadyFull, sizeWatch{known: true, measured: sizes{bytes: 6000}}, false},
@@ -266,7 +266,7 @@ func TestLogIsCutForAFullReplicaOfASmallRegion(t *testing.T) {
 	} {
 		p.size = c.size
 		m.fullDisks = diskUsages{4: c.usage}
-		require.Equal(t, c.cut, m.compactTarget(p) == p.applied.Index, "%+v", c)
+		require.Equal(t, c.compacts, m.compactTarget(p) == p.applied.Index, "%+v", c)
 	}
 	p.node.Raft.Prs[4].PendingSnapshot = p.applied.Index - 5
 	require.Equal(t, p.applied.Index-5, m.compactTarget(p), "the log behind a snapshot on its way stays")

@@ -34,7 +34,7 @@ func TestNewLimitsHoldForRegionsAtRest(t *testing.T) {
 }
 
 // The next check of the log uses the new limits.
-func TestNewLimitsCutTheLog(t *testing.T) {
+func TestNewLimitsCompactTheLog(t *testing.T) {
 	m, p := leading(t, false)
 	settings := m.cfg.Settings
 	settings.LogGC = LogGC{Ticks: 1, Threshold: 10, Count: 1000}

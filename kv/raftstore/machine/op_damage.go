@@ -117,7 +117,7 @@ func (m *RaftMachine) keepLog(p *peer, keep bool) {
 		return
 	}
 	p.damage.keepsLog = keep
-	order := apply.CutLog
+	order := apply.CompactLog
 	if keep {
 		order = apply.KeepLog
 	}

@@ -26,7 +26,7 @@ func fromLeader(m *eraftpb.Message) *raft_serverpb.RaftMessage {
 // R4, S2: as soon as raft has accepted a snapshot, its commit index is the snapshot's. The log on disk is
 // still the old one, which may differ. If the stored commit index were higher than the applied index, a crash
 // would commit entries that had no majority. Here the old log is compacted in that time.
-func TestCutBehindASnapshotOnItsWayKeepsTheCommit(t *testing.T) {
+func TestCompactionBehindASnapshotOnItsWayKeepsTheCommit(t *testing.T) {
 	for _, together := range []bool{false, true} {
 		g := newRig(t, threeRegion())
 		var entries []*eraftpb.Entry
@@ -49,14 +49,14 @@ func TestCutBehindASnapshotOnItsWayKeepsTheCommit(t *testing.T) {
 			MsgType:  eraftpb.MessageType_MsgSnapshot,
 			Snapshot: snapshot,
 		})}}, g.now)
-		granted, cut := rangeReserved{RegionID: 1, Granted: true},
+		granted, compacted := rangeReserved{RegionID: 1, Granted: true},
 			StateSynced{RegionID: 1, PeerID: 11, CompactTo: logstore.InitIndex + 2}
 		var writes []LogWrite
 		if together {
-			writes = g.raft.Handle([]Mail{granted, cut}, g.now).Write
+			writes = g.raft.Handle([]Mail{granted, compacted}, g.now).Write
 		} else {
 			g.raft.Handle([]Mail{granted}, g.now)
-			writes = g.raft.Handle([]Mail{cut}, g.now).Write
+			writes = g.raft.Handle([]Mail{compacted}, g.now).Write
 		}
 		require.True(t, g.raft.peers[1].snap.installing)
 		require.Len(t, writes, 1)
@@ -74,7 +74,7 @@ func TestCutBehindASnapshotOnItsWayKeepsTheCommit(t *testing.T) {
 
 // R2: the stored commit index does not decrease while a snapshot is being installed: a change of peers in the
 // log may rely on it.
-func TestCutBehindASnapshotTakesNoCommitBack(t *testing.T) {
+func TestCompactionBehindASnapshotTakesNoCommitBack(t *testing.T) {
 	g := newRig(t, threeRegion())
 	g.slow = true // nothing is applied
 	g.run(Step{fromLeader(&eraftpb.Message{

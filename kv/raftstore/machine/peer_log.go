@@ -137,10 +137,10 @@ func (l *peerLog) appended(entries []eraftpb.Entry) {
 	}
 }
 
-// cut removes the entries up to and including at.
-func (l *peerLog) cut(at logstore.EntryID) {
+// compact removes the entries up to and including at.
+func (l *peerLog) compact(at logstore.EntryID) {
 	l.truncated = at
-	l.bytes.cut(at.Index, l.last.Index)
+	l.bytes.compact(at.Index, l.last.Index)
 	if len(l.window) > 0 && l.window[0].Index <= at.Index {
 		l.keep(nil)
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/pingcap/errors"
 )
 
-// Garbage collection without writes. Write collects garbage as a part of its batches, so a log that is cut
+// Garbage collection without writes. Write collects garbage as a part of its batches, so a log that is compacted
 // and then left alone would keep its segments, and so would the log of a store that is too full to accept
 // writes.
 

@@ -49,7 +49,7 @@ func requireKept(t *testing.T, l *Log, opts Options, kept uint64) {
 	require.NoError(t, l.Close())
 }
 
-// A log that is cut and then left alone frees its segments, and then writes no more.
+// A log that is compacted and then left alone frees its segments, and then writes no more.
 func TestIdleLogFreesSegments(t *testing.T) {
 	l, opts := cutLog(t, 20)
 	before := l.Metrics()

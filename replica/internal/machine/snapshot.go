@@ -21,7 +21,7 @@ import (
 //	Applied makes the snapshot the latest one, and deletes the commands that it contains, in one batch.
 //
 // No sync is needed: a crash keeps a prefix of the batches, so a head never survives without its parts. And
-// the raftstore syncs the engine before it cuts the raft log.
+// the raftstore syncs the engine before it compacts the raft log.
 //
 // The raftstore may replace the region's data by a received snapshot at any time, and with them the parts. So
 // Applied runs on the goroutine that does this, after each batch of the apply worker, and drops a snapshot

@@ -60,7 +60,7 @@ type cluster struct {
 	keys   int // written so far
 }
 
-// start starts a cluster that redacts its logs, and whose stores soon cut their raft logs.
+// start starts a cluster that redacts its logs, and whose stores soon compact their raft logs.
 func start(t *testing.T, schedulers, stores int, flags ...string) *cluster {
 	const redact = "[security]\nredact-info-log = true\n"
 	store := file(t, "store.toml", redact+`[storage]

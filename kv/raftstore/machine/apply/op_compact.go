@@ -14,8 +14,8 @@ type LogOrder uint8
 const (
 	// KeepLog means that compactions have no effect.
 	KeepLog LogOrder = iota + 1
-	// CutLog means that compactions have an effect, as usual.
-	CutLog
+	// CompactLog means that compactions have an effect, as usual.
+	CompactLog
 )
 
 // orderLog handles the LogOrder of t, and reports whether t has one.
