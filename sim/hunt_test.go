@@ -25,7 +25,7 @@ var sample = []string{"old-term-commit", "ack-before-sync"}
 const huntSeeds = 200
 
 // TestSensitivity builds the product once for every bug, and runs the scripts and the seeds to detect it.
-// Each bug is a subtest.
+// Each bug is a subtest. All of them need hours; `make test-long NAME='TestSensitivity/[a-c].*'` runs a part.
 func TestSensitivity(t *testing.T) {
 	var table bytes.Buffer
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
@@ -66,7 +66,7 @@ func hunt(t *testing.T, b bug) (by, what string) {
 	}
 	dir := t.TempDir()
 	binary := filepath.Join(dir, "sim.test")
-	build := exec.Command("go", "test", "-c", "-overlay", b.overlay(t, dir), "-o", binary, ".")
+	build := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", b.overlay(t, dir), "-o", binary, ".")
 	out, err := build.CombinedOutput()
 	if err != nil {
 		t.Errorf("%s does not build:\n%s", b.name, out)

@@ -15,29 +15,34 @@ import (
 	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
-// bugs each remove one guarantee from a file of services/gateway. test must then fail with the symptom.
+// bugs each remove one guarantee from a file of the gateway. test must then fail with the symptom.
 var bugs = []struct{ name, file, old, broken, test, symptom string }{
 	{
-		"no-lock-on-checked-keys", "kvclient/apply.go", "c.commit(ctx, s.TS, writes, reads)", "c.commit(ctx, s.TS, writes, nil)",
+		"no-lock-on-checked-keys", "client/kvclient/apply.go",
+		"c.commit(ctx, s.TS, writes, reads)", "c.commit(ctx, s.TS, writes, nil)",
 		"TestTransactions/write-skew", "winners of round",
 	},
 	{
-		"new-attempt-after-unknown-outcome", "kvclient/commit.go", "case unknown != nil:", "case unknown != nil && false:",
+		"new-attempt-after-unknown-outcome", "client/kvclient/commit.go",
+		"case unknown != nil:", "case unknown != nil && false:",
 		"TestTransactions/undetermined", "was rolled back",
 	},
 	{
-		"event-divides-timestamp", "feed.go", "size >= eventBytes && rest[i].position != rest[i-1].position", "size >= eventBytes",
+		"event-divides-timestamp", "services/gateway/feed.go",
+		"size >= eventBytes && rest[i].position != rest[i-1].position", "size >= eventBytes",
 		"TestTransactions/whole-timestamps", "changes in the event",
 	},
 	{
-		"read-before-joining", "watch.go", "f, err := c.joinFeed(key)",
+		"read-before-joining", "services/gateway/watch.go",
+		"f, err := c.joinFeed(key)",
 		"if v, err := c.readKey(kvclient.Level{}, key); err != nil || known.changed(&v) { return v, err }; " +
 			"f, err := c.joinFeed(key); woken := make(chan struct{}, 1); f.subscribe(key, woken); " +
 			"_, _ = c.await(woken, time.After(wait))",
 		"TestTransactions/poll-race", "has missed the write",
 	},
 	{
-		"route-without-grants", "read.go", "c.open(need{scans: &q.Range})", "c.open(need{})",
+		"route-without-grants", "services/gateway/read.go",
+		"c.open(need{scans: &q.Range})", "c.open(need{})",
 		"TestAccess/as-tikv-clients", "GET /count",
 	},
 }
@@ -47,7 +52,7 @@ var bugs = []struct{ name, file, old, broken, test, symptom string }{
 func TestDeliberateBugs(t *testing.T) {
 	for _, b := range bugs {
 		t.Run(b.name, func(t *testing.T) {
-			file, err := filepath.Abs(filepath.Join("../../../services/gateway", b.file))
+			file, err := filepath.Abs(filepath.Join("../../..", b.file))
 			require.NoError(t, err)
 			source, err := os.ReadFile(file)
 			require.NoError(t, err)
