@@ -72,14 +72,15 @@ test test-race: export RAPID_SEED ?= 1
 # Many tests wait for elections, so three packages more than there are cores keep them busy. Most have a small heap and
 # much garbage, so GOGC saves them time, too.
 test: export GOGC = 400
-test: ## before each commit: unit tests, and samples of the simulator, the course and a cluster
+test: ## before each commit: unit tests, the course, and samples of the simulator and a cluster
 	$(TEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 3)) ./...
 
+# These tests wait for timeouts much of their time, so four packages share the cores.
 # The test cache does not know that a test depends on the binary, so these tests always run. .ci/gotest reads RETRY.
 test-e2e test-clients test-long: export SHOAL_BIN = $(CURDIR)/bin/shoal
 test-e2e test-clients: export RETRY = 1
 test-e2e: build ## real processes under faults, earlier releases, the manual's recipes, a browser
-	tools/tier.sh e2e $(TEST) -count=1 -p 3
+	tools/tier.sh e2e $(TEST) -count=1 -p 4
 	cd examples && $(OTHER) $(TEST) -count=1 ./...
 	cd test/monitoring && $(OTHER) $(TEST) -count=1 ./...
 
@@ -95,12 +96,14 @@ CONCURRENT = ./kv/raftstore ./kv/raftstore/segmentlog ./kv/raftstore/snapfile ./
 
 # These tests process much data on one goroutine, which the race detector makes twenty times slower.
 SEQUENTIAL = SizeComesFromTheTables|MergesInAnyOrder|CrashAnywhere|TestConvert|AgainstModel|SnapshotOfALargeValue|RecentIsBounded|OldFilesGo|SmallDiskIsNeverFull
+# These scenarios of kv/test_raftstore have only some of the faults of the last scenario of their stage.
+PARTIAL = (Basic|Clients?|Concurrent|Unreliable|Recover|PersistPartition)(2B|2C|3B)
 
 test-race: export CGO_ENABLED = 1
 test-race: export SHOAL_BIN = $(CURDIR)/bin/race/shoal
 test-race: ## the packages with goroutines, and a cluster under load, with the race detector; needs a C compiler
 	$(COMPILE) -race -o $(SHOAL_BIN) ./cmd/shoal
-	$(TEST) -race -count=1 -tags badger,racetest -skip '$(SEQUENTIAL)' ./test/race $(CONCURRENT)
+	$(TEST) -race -count=1 -tags badger,racetest -skip '$(SEQUENTIAL)|$(PARTIAL)' ./test/race $(CONCURRENT)
 
 test-all: test test-e2e test-sim test-race ## the four tiers above
 
