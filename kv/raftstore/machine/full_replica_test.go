@@ -14,7 +14,8 @@ import (
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
-// A few entries are worth a compaction if one of the region's stores is full, and the leader stays awake for it.
+// A few entries are worth a compaction if one of the region's stores is full, and the leader stays awake for
+// it.
 func TestShortLogIsCompactedOnAFullDisk(t *testing.T) {
 	m, p := leading(t, false)
 	m.cfg.LogGC, m.cfg.HibernateTicks = LogGC{Ticks: 1000, Threshold: 100, Count: 1000, Bytes: 1 << 20}, 1

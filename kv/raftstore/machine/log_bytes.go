@@ -3,8 +3,8 @@ package machine
 import "github.com/pingcap/kvproto/pkg/eraftpb"
 
 // logBytes is the size of a log in bytes, and its approximate distribution over the indexes. With only a few
-// numbers for each region, this is enough to find the index at which a log must be compacted to fit a limit. The
-// size includes the payloads and the engine's overhead for each entry.
+// numbers for each region, this is enough to find the index at which a log must be compacted to fit a limit.
+// The size includes the payloads and the engine's overhead for each entry.
 type logBytes struct {
 	// appended and removed are totals since the start. Their difference is the log's size.
 	appended, removed uint64
@@ -88,8 +88,8 @@ func (b *logBytes) after(index uint64) uint64 {
 	return b.appended - before
 }
 
-// indexToKeep returns the first marked index after which at most keep bytes remain, or 0 if the log is already
-// that small.
+// indexToKeep returns the first marked index after which at most keep bytes remain, or 0 if the log is
+// already that small.
 func (b *logBytes) indexToKeep(keep uint64) uint64 {
 	if b.size() <= keep {
 		return 0

@@ -7,9 +7,9 @@ import (
 	"github.com/pingcap/errors"
 )
 
-// Garbage collection without writes. Write collects garbage as a part of its batches, so a log that is compacted
-// and then left alone would keep its segments, and so would the log of a store that is too full to accept
-// writes.
+// Garbage collection without writes. Write collects garbage as a part of its batches, so a log that is
+// compacted and then left alone would keep its segments, and so would the log of a store that is too full to
+// accept writes.
 
 // collectBatch is the number of bytes that Collect moves in one batch. A Write waits for at most one.
 const collectBatch = 256 << 10
