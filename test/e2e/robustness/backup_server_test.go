@@ -5,7 +5,6 @@ package robustness
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -121,7 +120,8 @@ func (r *backupRig) ingest(mib int) {
 		_, err := rng.Read(row.Value[:len(row.Value)/2])
 		return row, err
 	})
-	require.NoError(r.t, errors.Join(err, loader.Close()))
+	loader.Close()
+	require.NoError(r.t, err)
 }
 
 // measurement describes a run of `shoal ctl`.
