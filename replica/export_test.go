@@ -10,7 +10,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 )
 
-// virtualClock follows the time of a bubble of testing/synctest.
+// virtualClock follows the time of a bubble of testing/synctest, and real time outside of one.
 func virtualClock() machine.Instant { return machine.Instant(time.Now().UnixNano()) }
 
 // sharedNetwork connects the hosts in bubbles that have no network of their own.

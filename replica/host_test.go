@@ -186,35 +186,35 @@ func TestHangingMachine(t *testing.T) {
 }
 
 // Callers that give up and try again, on any host, get one group.
+// This test needs real time, in which a deadline can end in the middle of a request.
 func TestCreateAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		nodes := memoryHosts(t, ctx, 3, func(*replica.Config) {})
-		var all sync.WaitGroup
-		for group := uint64(2); group < 30; group++ {
-			all.Go(func() {
-				for try := 1; ctx.Err() == nil; try++ {
-					short, end := context.WithTimeout(ctx, time.Duration(try*try)*time.Millisecond)
-					_, err := nodes[try%3].Create(short, group, []string{"a:1", "b:1", "c:1"})
-					end()
-					if err == nil {
-						break
-					}
-					assert.ErrorIs(t, err, context.DeadlineExceeded)
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	nodes := memoryHosts(t, ctx, 3, func(*replica.Config) {})
+	var all sync.WaitGroup
+	for group := uint64(2); group < 30; group++ {
+		all.Go(func() {
+			for try := 1; ctx.Err() == nil; try++ {
+				short, end := context.WithTimeout(ctx, time.Duration(try*try)*time.Millisecond)
+				_, err := nodes[try%3].Create(short, group, []string{"a:1", "b:1", "c:1"})
+				end()
+				if err == nil {
+					break
 				}
-				for _, n := range nodes {
-					_, err := n.Group(group).Apply(ctx, []byte("x"))
-					assert.NoError(t, err)
-				}
-				assert.Len(t, nodes[0].read(t, ctx, group), 3)
-			})
-		}
-		all.Wait()
-		for _, n := range nodes {
-			require.NoError(t, n.Close())
-		}
-	})
+				assert.ErrorIs(t, err, context.DeadlineExceeded)
+			}
+			for _, n := range nodes {
+				_, err := n.Group(group).Apply(ctx, []byte("x"))
+				assert.NoError(t, err)
+			}
+			assert.Len(t, nodes[0].read(t, ctx, group), 3)
+		})
+	}
+	all.Wait()
+	for _, n := range nodes {
+		require.NoError(t, n.Close())
+	}
 }
 
 // Lists that differ are refused by naming both.
@@ -232,10 +232,11 @@ func TestCreateWithOtherMembers(t *testing.T) {
 			var err error
 			for waiting.Err() == nil { // the other list may come first
 				_, err = first.Create(waiting, 1, addrs)
+				time.Sleep(time.Millisecond)
 			}
 			ended <- err
 		}()
-		for conflict := false; !conflict; {
+		for conflict := false; !conflict; time.Sleep(10 * time.Millisecond) {
 			short, end := context.WithTimeout(ctx, 100*time.Millisecond)
 			_, err := second.Create(short, 1, other)
 			require.Error(t, err)

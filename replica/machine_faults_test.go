@@ -40,30 +40,29 @@ func TestPanicEndsTheReplica(t *testing.T) {
 	}
 }
 
+// The readers never pause, so this test needs real time.
 func TestReadersApplyNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
-		m := r.found("a:1")[0]
-		m.on(func(string) error {
-			assert.NotContains(t, string(debug.Stack()), "(*Group).Read")
-			return nil
-		})
-		r.apply(m, "first") // no election can end later: the readers never wait, which stops the virtual time
-		writing, stop := context.WithCancel(r.ctx)
-		var readers sync.WaitGroup
-		for _, level := range []replica.Consistency{replica.Linearizable, replica.Leased, replica.Stale} {
-			readers.Go(func() {
-				for writing.Err() == nil {
-					_, _ = m.Read(writing, level, nil)
-				}
-			})
-		}
-		for range 100 {
-			r.apply(m, "x")
-		}
-		stop()
-		readers.Wait()
+	t.Parallel()
+	r := newRig(t)
+	m := r.found("a:1")[0]
+	m.on(func(string) error {
+		assert.NotContains(t, string(debug.Stack()), "(*Group).Read")
+		return nil
 	})
+	writing, stop := context.WithCancel(r.ctx)
+	var readers sync.WaitGroup
+	for _, level := range []replica.Consistency{replica.Linearizable, replica.Leased, replica.Stale} {
+		readers.Go(func() {
+			for writing.Err() == nil {
+				_, _ = m.Read(writing, level, nil)
+			}
+		})
+	}
+	for range 100 {
+		r.apply(m, "x")
+	}
+	stop()
+	readers.Wait()
 }
 
 func TestCallsEndWithTheirContext(t *testing.T) {

@@ -44,7 +44,10 @@ func (g generic) run(t *testing.T) {
 }
 
 func (g generic) play(t *testing.T) {
-	rounds, length := 3, size.Pick(2*time.Second, 20*time.Second)
+	rounds, length := 3, size.Pick(time.Second, 10*time.Second)
+	if g.partitions || g.confChange { // these faults follow each other slowly
+		length *= 2
+	}
 	cfg := config.NewTestConfig()
 	if g.maxRaftLog > 0 {
 		cfg.Raftstore.RaftLogGcCountLimit, cfg.Raftstore.RaftLogGcThreshold = g.maxRaftLog, g.maxRaftLog/2

@@ -107,9 +107,9 @@ func (c *Cluster) send(r *Region, p *metapb.Peer) {
 	c.at(s.free.Sub(c.now), func() { c.arrive(r, p) })
 }
 
-// CutLog truncates a leader's log before the part that the region's peer on a store needs, so that the peer
+// CompactLog removes entries of a leader's log that the region's peer on a store needs, so that the peer
 // waits for a snapshot.
-func (c *Cluster) CutLog(id, store uint64) {
+func (c *Cluster) CompactLog(id, store uint64) {
 	r := c.regions[id]
 	if p := region.FindPeerOn(r.Meta, store); p != nil && !r.isPending(p.Id) {
 		c.send(r, p)

@@ -83,7 +83,7 @@ func TestStuckVoterIsReplaced(t *testing.T) {
 		id := c.Regions()[0].Meta.Id
 		c.Run(time.Minute, nil)
 		c.Store(3).RefusesSnapshots = true
-		c.CutLog(id, 3)
+		c.CompactLog(id, 3)
 		if dead {
 			c.Kill(3)
 		}
