@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -62,13 +63,21 @@ func testManyLeases(t *testing.T) {
 	a, leases, every := g.api(t), size.Pick(50, 5000), size.Pick(time.Second, 10*time.Second)
 	var holders sync.WaitGroup
 	t.Cleanup(holders.Wait)
+	// All holders are one caller, and after a hiccup they would exceed its limit of requests in progress.
+	slots, sent := make(chan struct{}, 48), new(atomic.Int64)
+	send := func(method, path, body string) answer {
+		slots <- struct{}{}
+		defer func() { <-slots }()
+		sent.Add(1)
+		return a.do(method, path, body)
+	}
 	for i := range leases {
 		holders.Go(func() {
 			wait.Sleep(t.Context(), every*time.Duration(i)/time.Duration(leases))
-			id := a.do("POST", "/leases", `{"ttl":"30s"}`).ID
-			a.do("PUT", fmt.Sprint("/keys/alive/", i, "?lease=", id), "v")
+			id := send("POST", "/leases", `{"ttl":"30s"}`).ID
+			send("PUT", fmt.Sprint("/keys/alive/", i, "?lease=", id), "v")
 			for wait.Sleep(t.Context(), every) {
-				a.renew(id)
+				send("POST", "/leases/"+id+"/renew", "")
 			}
 		})
 	}
@@ -80,15 +89,17 @@ func testManyLeases(t *testing.T) {
 	}
 	var expiries, releases, costs []time.Duration
 	for range size.Pick(1, 5) {
-		before := cpu()
+		before, sentBefore := cpu(), sent.Load()
 		for end := time.Now().Add(size.Pick(time.Second, 3*time.Minute)); time.Now().Before(end); {
 			expiry, release := handover(a, "locks/a")
 			expiries, releases = append(expiries, expiry), append(releases, release)
 		}
-		costs = append(costs, cpu()-before)
+		requests := max(sent.Load()-sentBefore, 1)
+		costs = append(costs, (cpu()-before)/time.Duration(requests))
+		t.Logf("%d requests of holders, with %v of the servers' CPU time for each", requests, costs[len(costs)-1])
 	}
-	t.Logf("CPU time of the cluster and the gateway in each period: %v", costs)
-	require.Equal(t, leases, a.get("/count?prefix=alive/").Count)
+	assert.Eventually(t, func() bool { return a.get("/count?prefix=alive/").Count == leases }, patience, 10*often,
+		"leases have ended")
 	checkDelays(t, "after the deadline", expiries, time.Second, 2*time.Second)
 	checkDelays(t, "after a release", releases, 50*time.Millisecond, time.Second)
 	if size.Full() { // gc begins during the first period
