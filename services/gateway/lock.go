@@ -17,6 +17,9 @@ const (
 	maxWaiters = 1000
 	// maxLockValue limits what a waiter keeps in memory.
 	maxLockValue = 8 << 10
+	// retryEvery is how often the first waiter tries although its feed shows no change. A feed can lag, and it
+	// shows a deletion whose transaction has died after its commit only when a reader has finished that commit.
+	retryEvery = 2 * time.Second
 )
 
 // lockLines has the waiters by key, in the order of their arrival. The channel of the first one is closed.
@@ -117,7 +120,9 @@ func (l *locker) giveUp(err error) (kvclient.Result, error) {
 func (l *locker) follow(f *feed) (kvclient.Result, error) {
 	woken := make(chan struct{}, 1)
 	defer f.subscribe(l.key, woken)()
-	for {
+	retry := time.AfterFunc(retryEvery, func() { signal(woken) })
+	defer retry.Stop()
+	for ; ; retry.Reset(retryEvery) {
 		res, err := l.try(kvclient.Try)
 		if err != kvclient.ErrTaken {
 			return res, err
