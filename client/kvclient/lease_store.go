@@ -43,6 +43,10 @@ func withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, 
 	return context.WithTimeout(ctx, d)
 }
 
+// smallRows returns the steps for rows of leases, which begin large. The requests of a sweeper follow each
+// other, so on busy stores their number decides whether it keeps up with the renewals.
+func smallRows() steps { return steps{last: MaxOps / stepGrowth} }
+
 type sourceKey struct{}
 
 // WithSource returns a context whose requests name a source of package receipt.
@@ -76,7 +80,7 @@ func (s *leaseStore) Timestamp(ctx context.Context) (uint64, error) {
 // Get implements lease.Store. Only a foreign client writes a row that is much longer than a key, and such
 // rows must not exhaust the memory of a scheduler.
 func (s *leaseStore) Get(ctx context.Context, ts uint64, keys [][]byte) ([]lease.Row, error) {
-	return s.read(ctx, ts, keys, func(value []byte) []byte {
+	return s.read(ctx, ts, keys, smallRows(), func(value []byte) []byte {
 		if len(value) > 2*MaxKey {
 			return []byte{}
 		}
@@ -86,13 +90,13 @@ func (s *leaseStore) Get(ctx context.Context, ts uint64, keys [][]byte) ([]lease
 
 // Digests implements lease.Store.
 func (s *leaseStore) Digests(ctx context.Context, ts uint64, keys [][]byte) ([]lease.Row, error) {
-	return s.read(ctx, ts, keys, lease.Digest)
+	return s.read(ctx, ts, keys, steps{}, lease.Digest)
 }
 
 // read reads keys in steps, and keeps only what reduce returns for each value.
-func (s *leaseStore) read(ctx context.Context, ts uint64, keys [][]byte, reduce func([]byte) []byte,
+func (s *leaseStore) read(ctx context.Context, ts uint64, keys [][]byte, step steps, reduce func([]byte) []byte,
 ) ([]lease.Row, error) {
-	rows, step, most := make([]Row, len(keys)), steps{}, len(keys)
+	rows, most := make([]Row, len(keys)), len(keys)
 	for i, key := range keys {
 		rows[i].Key = key
 	}
@@ -123,7 +127,8 @@ func (s *leaseStore) read(ctx context.Context, ts uint64, keys [][]byte, reduce 
 func (s *leaseStore) Scan(ctx context.Context, ts uint64, r keyrange.Range, limit int) ([]lease.Row, bool, error) {
 	ctx, cancel := withDefaultTimeout(ctx, sweepScanTimeout)
 	defer cancel()
-	rows, more, err := s.client.Page(ctx, Snapshot{TS: ts}, Scan{Range: r, Versions: true, Receipts: true}, limit)
+	q := Scan{Range: r, Versions: true, Receipts: true, steps: smallRows()}
+	rows, more, err := s.client.Page(ctx, Snapshot{TS: ts}, q, limit)
 	return leaseRows(rows...), more, err
 }
 

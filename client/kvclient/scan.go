@@ -26,6 +26,8 @@ type Scan struct {
 	// Receipts includes the keys below ReceiptPrefix.
 	Receipts bool
 	Admit    Admit
+	// steps is zero unless the rows are known to be small.
+	steps steps
 }
 
 // pageBytes is the size of keys and values after which a page ends.
@@ -83,7 +85,7 @@ func (c *Client) walk(ctx context.Context, s Snapshot, q Scan, wanted int, visit
 	if !c.Raw() && !q.Receipts {
 		parts = WithoutReceipts(q.Range, q.Reverse)
 	}
-	step, most := steps{}, longestStep
+	step, most := q.steps, longestStep
 	for _, q.Range = range parts {
 		for done := false; !done && !q.Empty(); {
 			limit := step.next(min(wanted, most), pageBytes)
