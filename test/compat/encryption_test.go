@@ -23,7 +23,7 @@ func TestEncryptionOfAnUpgradedCluster(t *testing.T) {
 	var old string
 	for _, r := range earlierReleases() {
 		if r.Level == feature.Encryption.Level-1 {
-			old = releaseBinary(t, r.Commit)
+			old = process.ReleaseBinary(t, r.Commit)
 		}
 	}
 	const mark = "Zq7xMARK"

@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/test/testkit/process"
 	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
@@ -24,7 +25,7 @@ const modulePath = "github.com/shoal-kv/shoal"
 // a test that uses package shoaltest. Both work without a C compiler.
 func TestInstallFromGit(t *testing.T) {
 	size.OnlyFull(t) // it compiles Shoal twice; examples is the small test of a module that depends on it
-	needCommit(t, "HEAD")
+	process.NeedCommit(t, "HEAD")
 	g := publish(t)
 	bin := t.TempDir()
 	g.run(bin, "install", modulePath+"/cmd/shoal@"+g.commit)

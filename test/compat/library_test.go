@@ -195,7 +195,7 @@ func presentProgram(t *testing.T) string {
 func releaseProgram(t *testing.T, commit string) string {
 	source, err := os.ReadFile(filepath.Join("../..", programDir, "main.go"))
 	require.NoError(t, err)
-	return cachedBuild(t, commit, fmt.Sprintf("replica-%x", sha256.Sum256(source)), func(root, bin string) {
+	return process.CachedBuild(t, commit, fmt.Sprintf("replica-%x", sha256.Sum256(source)), func(root, bin string) {
 		require.NoError(t, os.MkdirAll(filepath.Join(root, programDir), 0o755))
 		require.NoError(t, os.WriteFile(filepath.Join(root, programDir, "main.go"), source, 0o644))
 		buildProgram(t, root, bin)

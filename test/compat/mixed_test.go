@@ -37,7 +37,7 @@ func TestRollingUpgrade(t *testing.T) {
 // Clients notice nothing. An upgrade to a higher level can be finished only after the last process is
 // replaced; then the cluster rejects the release's build.
 func rollingUpgrade(t *testing.T, r feature.Release) {
-	old, today := releaseBinary(t, r.Commit), process.Binary(t)
+	old, today := process.ReleaseBinary(t, r.Commit), process.Binary(t)
 	c := start(t, old, t.TempDir())
 	l := startLoad(t, c.client())
 	for i, step := range []struct {

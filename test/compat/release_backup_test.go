@@ -25,7 +25,7 @@ import (
 // writeBackup writes a backup of transactions, and a log of later changes in at least two files. The
 // description has a paragraph for each of three restores: its flags, and the rows that the cluster had then.
 func writeBackup(t *testing.T, r feature.Release, dir string) string {
-	bin := releaseBinary(t, r.Commit)
+	bin := process.ReleaseBinary(t, r.Commit)
 	c := start(t, bin, t.TempDir())
 	run, x, backup := c.runner(bin), c.txn(), filepath.Join(dir, "backup")
 	run("region", "split", fmt.Sprint(c.Regions()[0].ID), "m", "--txn")
@@ -85,7 +85,7 @@ func TestBackupOfAReleaseContinues(t *testing.T) {
 	t.Parallel()
 	releases := earlierReleases()
 	first := releases[slices.IndexFunc(releases, func(r feature.Release) bool { return r.Name == "0.3.0" })]
-	old, today, backup := releaseBinary(t, first.Commit), process.Binary(t), filepath.Join(t.TempDir(), "backup")
+	old, today, backup := process.ReleaseBinary(t, first.Commit), process.Binary(t), filepath.Join(t.TempDir(), "backup")
 	c := start(t, old, t.TempDir())
 	x, large := c.txn(), make([]byte, 1<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(large)

@@ -76,7 +76,7 @@ func (c *cluster) drainSpool(bin string) string {
 // first one have ended, and those of the second one wait. In each, one row meets a newer value. The
 // description is what the release itself makes of a copy of the data.
 func writeSpool(t *testing.T, r feature.Release, dir string) string {
-	bin := releaseBinary(t, r.Commit)
+	bin := process.ReleaseBinary(t, r.Commit)
 	c := start(t, bin, dir)
 	run := c.runner(bin)
 	run("kv", "put", "replaced", "old", "--txn")

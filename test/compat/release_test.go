@@ -128,7 +128,7 @@ type mode struct {
 func (m mode) fixture() fixture { return fixture{m.write, m.open} }
 
 func (m mode) write(t *testing.T, r feature.Release, dir string) string {
-	bin := releaseBinary(t, r.Commit)
+	bin := process.ReleaseBinary(t, r.Commit)
 	c := m.setup.start(t, bin, dir)
 	defer c.kill() // a restart must replay the logs
 	m.fill(c, bin)

@@ -93,6 +93,15 @@ func (p *Process) Start() {
 	require.NoError(p.t, p.cmd.Start())
 }
 
+// ID returns the ID of the process since its last start.
+func (p *Process) ID() int { return p.cmd.Process.Pid }
+
+// Running reports whether the process has not ended. A suspended process counts as running.
+func (p *Process) Running() bool {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.ID()))
+	return p.cmd.ProcessState == nil && err == nil && !bytes.Contains(status, []byte("State:\tZ"))
+}
+
 // Memory returns the resident memory of the running process, in bytes.
 func (p *Process) Memory() int { return p.memory("VmRSS:") }
 
