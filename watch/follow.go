@@ -37,7 +37,8 @@ func Follow(ctx context.Context, schedulers []string, o Options, apply func(Batc
 				return applied
 			})
 			_ = w.Close() // it always succeeds
-			o.ClusterID = w.cluster.ID()
+			// The schedulers that the caller has named may all have been replaced since.
+			schedulers, o.ClusterID = w.cluster.Addresses(), w.cluster.ID()
 		}
 		var old *TooOldError
 		var limit *LimitError

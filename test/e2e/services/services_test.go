@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -109,11 +110,36 @@ func (s *site) refusesAsTooOld(ts string) {
 	require.Contains(s.t, string(out), "not complete any more")
 }
 
+// follow starts watch.Follow with the first scheduler. Its result waits until the copy has a key.
+func (s *site) follow() (awaitKey func(string)) {
+	o := watch.Options{Keyspace: "shop", Txn: true}
+	o.TLS.CA, o.TLS.Cert, o.TLS.Key = s.files.CA, s.files.Cert, s.files.Key
+	var keys sync.Map
+	var following sync.WaitGroup
+	s.t.Cleanup(following.Wait)
+	following.Go(func() {
+		s.t.Log(watch.Follow(s.t.Context(), s.Endpoints()[:1], o, func(b watch.Batch) error {
+			for _, c := range b.Changes {
+				keys.Store(string(c.Key), true)
+			}
+			return nil
+		}))
+	})
+	return func(key string) {
+		require.Eventually(s.t, func() bool {
+			_, found := keys.Load(key)
+			return found
+		}, time.Minute, 50*time.Millisecond, "the copy lacks %q", key)
+	}
+}
+
 func TestANewAuthorityAndALostScheduler(t *testing.T) {
 	s, next := start(t, 3), issue(t)
 	txn, err := rawclient.OpenTxn(t.Context(), s.Endpoints()[0], s.files, false)
 	require.NoError(t, err)
 	defer txn.Close()
+	awaitKey := s.follow()
+	awaitKey("a")
 	for _, p := range s.Processes() {
 		p.Kill()
 	}
@@ -129,6 +155,11 @@ func TestANewAuthorityAndALostScheduler(t *testing.T) {
 		_, err := txn.GetSafePointKV().Get(tikv.GcSavedSafePoint)
 		return err == nil
 	}, time.Minute, 50*time.Millisecond, "a client that cannot read the safe point soon refuses all reads")
+
+	rows := filepath.Join(t.TempDir(), "rows.csv")
+	require.NoError(t, os.WriteFile(rows, []byte("key,value\nloaded,1\n"), 0o600))
+	s.Run("ctl", "kv", "import", rows, "--ingest", "--keyspace", "shop", "--txn")
+	awaitKey("loaded") // after this gap, Follow opens another watcher
 
 	before := s.now()
 	s.Run("ctl", "keyspace", "disable", "shop")
