@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/pingcap/kvproto/pkg/pdpb"
 	"google.golang.org/grpc"
 
 	"github.com/shoal-kv/shoal/internal/profiling"
@@ -24,6 +25,9 @@ func (s *Server) Serves(method, path string) bool {
 
 // Service returns the implementation of pdpb.PD.
 func Service() any { return &service{} }
+
+// PD returns the handlers of a started scheduler.
+func (s *Server) PD() pdpb.PDServer { return &service{Server: s} }
 
 // ForeignPrefix returns what the health learns about the keys of other programs.
 func (s *Server) ForeignPrefix(ctx context.Context) string { return s.askMembers(ctx)[0].ForeignPrefix }

@@ -48,8 +48,7 @@ func (s *service) UpdateGCSafePoint(ctx context.Context,
 		return m.RaiseSafePoint(req.GetSafePoint(), at), nil
 	})
 	if err != nil {
-		_, err = t.refused(err)
-		return nil, err
+		return nil, unavailable(err)
 	}
 	return &pdpb.UpdateGCSafePointResponse{Header: t.header(), NewSafePoint: t.safePoint()}, nil
 }
@@ -76,8 +75,7 @@ func (s *service) UpdateServiceGCSafePoint(ctx context.Context,
 		return m.SetServiceBarrier(id, req.GetTTL(), req.GetSafePoint(), at), nil
 	})
 	if err != nil {
-		_, err = t.refused(err)
-		return nil, err
+		return nil, unavailable(err)
 	}
 	res := &pdpb.UpdateServiceGCSafePointResponse{Header: t.header()}
 	t.Read(func(m *machine.Term) {

@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"testing"
@@ -10,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // More barriers expire together than the number of changes that etcd allows in one write by default,
@@ -34,6 +37,20 @@ func TestServiceSafePointsThatEndTogether(t *testing.T) {
 		claim("backup-7", uint64(60+i))
 	}
 	require.Equal(t, "gc_worker", string(claim("backup-8", 70).ServiceId))
+}
+
+// A handler that returns neither a response nor an error makes gRPC encode nil, and the scheduler panics.
+func TestSafePointsWhoseCallerHasLeft(t *testing.T) {
+	r := newRig(t)
+	r.bootstrap()
+	left, cancel := context.WithCancel(r.ctx)
+	cancel()
+	_, err := r.s.PD().UpdateServiceGCSafePoint(left, &pdpb.UpdateServiceGCSafePointRequest{
+		Header: r.header(), ServiceId: []byte("backup"), TTL: 10, SafePoint: 50,
+	})
+	require.Equal(t, codes.Unavailable, status.Code(err))
+	_, err = r.s.PD().UpdateGCSafePoint(left, &pdpb.UpdateGCSafePointRequest{Header: r.header(), SafePoint: 50})
+	require.Equal(t, codes.Unavailable, status.Code(err))
 }
 
 // Clients of two generations see the same state: through the calls for two safe points, through those for

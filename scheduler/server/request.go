@@ -54,15 +54,21 @@ func (t *term) needsBootstrap() *pdpb.ResponseHeader {
 	return t.failed(pdpb.ErrorType_NOT_BOOTSTRAPPED, machine.ErrNotBootstrapped.Error())
 }
 
+// unavailable converts an error into a status after which clients look for the leader, and try again.
+func unavailable(err error) error {
+	if err == machine.ErrNotLeader {
+		return errNotLeader
+	}
+	return status.Error(codes.Unavailable, err.Error())
+}
+
 // refused converts the machine's error into one to which clients react. This is a header with the reason or,
 // if the leadership is lost, a status that makes the client look for the next leader.
 func (t *term) refused(err error) (*pdpb.ResponseHeader, error) {
 	var buried *cluster.TombstoneError
 	switch {
-	case err == machine.ErrNotLeader:
-		return nil, errNotLeader
 	case endsTerm(err):
-		return nil, status.Error(codes.Unavailable, err.Error())
+		return nil, unavailable(err)
 	case err == machine.ErrNotBootstrapped:
 		return t.failed(pdpb.ErrorType_NOT_BOOTSTRAPPED, err.Error()), nil
 	case err == machine.ErrAlreadyBootstrapped:

@@ -54,8 +54,7 @@ func (t *term) timestamp(count uint32) (*pdpb.Timestamp, error) {
 			"[PD:tso:ErrGenerateTimestamp]generate timestamp failed, tso count %d is above the limit of %d",
 			count, oracle.MaxLogical-1)
 	}
-	_, err = t.refused(err)
-	return nil, err
+	return nil, unavailable(err)
 }
 
 // Tso serves one stream of requests for timestamps. It ends soon after the leadership, so that clients look
