@@ -2,6 +2,7 @@ package meta
 
 import (
 	"sync/atomic"
+	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
@@ -12,12 +13,17 @@ import (
 // debug.
 type quietCore struct {
 	zapcore.Core
+	// sampled drops repetitions. A slow etcd warns of each request, and would load its slow disk even more.
+	sampled zapcore.Core
 	closing *atomic.Bool
 }
 
+// Above level debug, one message appears at most repeats times in each repeatsWithin.
+const repeats, repeatsWithin = 5, 10 * time.Second
+
 func quiet(log *zap.Logger, closing *atomic.Bool) *zap.Logger {
 	return log.Named("etcd").WithOptions(zap.WrapCore(func(c zapcore.Core) zapcore.Core {
-		return &quietCore{Core: c, closing: closing}
+		return &quietCore{Core: c, sampled: zapcore.NewSamplerWithOptions(c, repeatsWithin, repeats, 0), closing: closing}
 	}))
 }
 
@@ -31,7 +37,7 @@ func (q *quietCore) Enabled(level zapcore.Level) bool {
 
 // With implements zapcore.Core.
 func (q *quietCore) With(fields []zapcore.Field) zapcore.Core {
-	return &quietCore{Core: q.Core.With(fields), closing: q.closing}
+	return &quietCore{Core: q.Core.With(fields), sampled: q.sampled.With(fields), closing: q.closing}
 }
 
 // Check implements zapcore.Core.
@@ -39,7 +45,10 @@ func (q *quietCore) Check(e zapcore.Entry, checked *zapcore.CheckedEntry) *zapco
 	if !q.Enabled(e.Level) || (e.Level < zapcore.DPanicLevel && (q.closing.Load() || isRoutine(e.Message))) {
 		return checked
 	}
-	return q.Core.Check(e, checked)
+	if q.Core.Enabled(zapcore.DebugLevel) {
+		return q.Core.Check(e, checked)
+	}
+	return q.sampled.Check(e, checked)
 }
 
 // isRoutine matches warnings about our intended use of etcd, about a storage version that etcd reads before

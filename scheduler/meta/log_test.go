@@ -3,6 +3,7 @@ package meta
 import (
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
@@ -34,4 +35,19 @@ func TestEtcdIsHeardAsFarAsItMatters(t *testing.T) {
 		}
 		require.Equal(t, want, got)
 	}
+}
+
+func TestASlowEtcdDoesNotFloodTheLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for level, want := range map[zapcore.Level]int{zapcore.DebugLevel: 100, zapcore.InfoLevel: repeats} {
+			core, heard := observer.New(level)
+			l := quiet(zap.New(core), new(atomic.Bool))
+			for i := range 100 {
+				l.With(zap.Int("request", i)).Warn("slow")
+			}
+			l.Warn("another")
+			require.Equal(t, want, heard.FilterMessage("slow").Len())
+			require.Equal(t, 1, heard.FilterMessage("another").Len())
+		}
+	})
 }
