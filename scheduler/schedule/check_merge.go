@@ -5,6 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
 )
@@ -112,6 +115,14 @@ func (c *Coordinator) fits(a, b *cluster.Region) bool {
 func (c *Coordinator) Merge(from, to *cluster.Region, kind operator.Kind, priority operator.Priority,
 	now time.Time,
 ) error {
+	// A store that is cut off only from the schedulers has healthy replicas. A new peer there would cancel the
+	// merge, and would be removed and added again without end.
+	for _, p := range to.Meta.Peers {
+		s := c.cl.Store(p.StoreId)
+		if s != nil && s.Silent(now) && region.FindPeerOn(from.Meta, p.StoreId) == nil {
+			return errors.Errorf("region %d would have to move to store %d, which does not report", from.ID(), p.StoreId)
+		}
+	}
 	steps, err := operator.Build(from, present(to), c.options())
 	if err != nil {
 		return err

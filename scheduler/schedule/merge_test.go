@@ -39,6 +39,17 @@ func TestSmallRegionsAreMerged(t *testing.T) {
 	}
 }
 
+func TestAMergeMovesNoReplicaToASilentStore(t *testing.T) {
+	cfg := configured(func(c *schedule.Config) { c.RegionScheduleLimit, c.LeaderScheduleLimit = 0, 0 })
+	c := schedsim.New(schedsim.Config{Schedule: cfg}, 4)
+	c.Split(2, mebibyte, func(i int) []uint64 { return []uint64{1, 2, 3 + uint64(i)} })
+	c.Run(2*time.Minute, nil)
+	regions := c.Term.Cluster.Scan(nil, nil, 0)
+	merge := func(at time.Time) error { return c.Term.Schedule.MergeRegions(regions[0].ID(), regions[1].ID(), at) }
+	require.ErrorContains(t, merge(c.Now().Add(time.Minute)), "store 4, which does not report")
+	require.NoError(t, merge(c.Now()))
+}
+
 // T19: regions that begin between the versions of a transactional key are merged with those before them, even
 // if they are large.
 func TestRegionsThatCutKeysAreMerged(t *testing.T) {
