@@ -91,6 +91,15 @@ func (c *Cluster) changeTo(id uint64) {
 // CheckEvery is how often a service checks which cluster answers.
 const CheckEvery = 3 * time.Second
 
+// FollowMembers learns the schedulers' addresses until ctx ends. A service needs it if it uses only TiKV's
+// clients for a long time: they keep what they learn to themselves, so the next client would be opened at
+// schedulers that have been replaced.
+func (c *Cluster) FollowMembers(ctx context.Context) {
+	for wait.Sleep(ctx, CheckEvery) {
+		_, _ = c.api.Members(ctx) // the service's own requests report an outage
+	}
+}
+
 // While runs do. If another cluster answers meanwhile, it cancels do, and returns an *OtherClusterError.
 func (c *Cluster) While(ctx context.Context, do func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -140,7 +141,10 @@ func start(cfg *Config, logger *zap.Logger, metrics ...prometheus.Collector) (_ 
 		return nil, err
 	}
 	stopAnnouncing, err := announceExpiry(cfg, logger, registry)
-	stop := func() { stopAnnouncing(); stopPort(); cluster.Close() }
+	life, end := context.WithCancel(context.Background())
+	var following sync.WaitGroup
+	following.Go(func() { cluster.FollowMembers(life) })
+	stop := func() { end(); following.Wait(); stopAnnouncing(); stopPort(); cluster.Close() }
 	defer func() {
 		if err != nil {
 			stop()
