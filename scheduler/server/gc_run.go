@@ -94,6 +94,9 @@ func (t *term) moveSafePoints(ctx context.Context, f func(*machine.Term, machine
 		records[key] = value
 		return nil
 	})
+	if err == nil {
+		err = ctx.Err() // a caller that has left may have sent a newer change since
+	}
 	if err != nil {
 		return err
 	}
