@@ -149,14 +149,14 @@ func (c *cluster) leader() *member {
 	return c.schedulers[i]
 }
 
-// awaitStore waits until the scheduler lists one store at a member's address, whose status meets a condition.
-func (c *cluster) awaitStore(m *member, what string, condition func(api.StoreStatus) bool) {
+// awaitStore waits until the scheduler lists one store at a member's address, which meets a condition.
+func (c *cluster) awaitStore(m *member, what string, condition func(api.Store) bool) {
 	c.t.Helper()
 	c.await(what, func() error {
 		var all api.Stores
 		c.ask(api.Prefix+"/stores", &all)
 		found := slices.DeleteFunc(all.Stores, func(s api.Store) bool { return s.Store.Address != m.addr() })
-		return unless(len(found) == 1 && condition(found[0].Status), "the stores at %s are %v", m.addr(), found)
+		return unless(len(found) == 1 && condition(found[0]), "the stores at %s are %v", m.addr(), found)
 	})
 }
 

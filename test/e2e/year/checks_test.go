@@ -76,7 +76,7 @@ func (y *year) awaitBackup(ts uint64) {
 	})
 }
 
-// requireRestorable restores the earliest moment that the backups offer into another cluster, and compares it.
+// requireRestorable restores the earliest moment of the backups into another cluster, and compares it.
 func (y *year) requireRestorable() {
 	y.bank.close()
 	y.cache.close()

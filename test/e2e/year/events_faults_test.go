@@ -66,12 +66,13 @@ func (y *year) cutSchedulerFromStores() {
 	y.network.heal()
 }
 
-// longCutFromSchedulers lasts until the store has lost its replicas, and has a full backup meanwhile.
+// longCutFromSchedulers lasts until the store counts as down, and has a full backup meanwhile. The store
+// keeps its replicas, because they answer their leaders.
 func (y *year) longCutFromSchedulers() {
 	m := y.pick(y.stores)
 	y.network.sever(m, y.schedulers...)
 	y.endure(silentStore)
-	y.giveUp(m, y.backUpOnce)
+	y.whileDown(m, y.backUpOnce)
 	y.network.heal()
 }
 
@@ -81,15 +82,18 @@ func (y *year) longAbsence() {
 	y.createTenant("gone")
 	y.kill(m)
 	y.endure(silentStore)
-	y.giveUp(m, func() { y.deleteTenant("gone") })
+	y.whileDown(m, func() {
+		y.deleteTenant("gone")
+		y.awaitStore(m, "the replacement of replicas", func(s api.Store) bool { return s.Status.RegionCount == 0 })
+	})
 	y.start(m)
 }
 
-// giveUp makes the scheduler replace the replicas of a silent store.
-func (y *year) giveUp(m *member, meanwhile func()) {
+// whileDown calls a function while a silent store has exceeded max-store-down-time.
+func (y *year) whileDown(m *member, meanwhile func()) {
 	y.ctl("config", "set", "max-store-down-time", "30s")
+	y.awaitStore(m, "the store to count as down", func(s api.Store) bool { return s.Store.StateName == "Down" })
 	meanwhile()
-	y.awaitStore(m, "the replacement of replicas", func(s api.StoreStatus) bool { return s.RegionCount == 0 })
 	y.ctl("config", "set", "max-store-down-time", "30m")
 }
 
@@ -132,7 +136,7 @@ func (y *year) lostDisk() {
 	y.destroy(m)
 	y.start(m)
 	y.awaitCtl("ping", "--caught-up", m.addr())
-	y.awaitStore(m, "the removal of the former store", func(api.StoreStatus) bool { return true })
+	y.awaitStore(m, "the removal of the former store", func(api.Store) bool { return true })
 }
 
 // blackout kills all processes, and starts them in the worst order: the schedulers come last.

@@ -45,7 +45,7 @@ func (y *year) awaitTime(end time.Time) {
 func (y *year) growByAStore() {
 	m := y.addStore()
 	y.start(m)
-	y.awaitStore(m, "replicas on the new store", func(s api.StoreStatus) bool { return s.RegionCount > 0 })
+	y.awaitStore(m, "replicas on the new store", func(s api.Store) bool { return s.Status.RegionCount > 0 })
 }
 
 func (y *year) removeStore() {

@@ -16,7 +16,7 @@ import (
 
 const leaseTTL = 3 * time.Second
 
-// fencedCounter is the load of leases. Contenders take one lock in turn, and add to a counter under its token.
+// fencedCounter is the load of leases. Contenders take one lock in turn, and count under its token.
 type fencedCounter struct {
 	*web
 	mu sync.Mutex

@@ -170,7 +170,9 @@ func socketOf(conn net.Conn) (string, error) {
 		_                uint32
 		Cookie           int64
 	}{Family: unix.AF_INET, Protocol: unix.IPPROTO_TCP, Cookie: -1}
-	request.Header = unix.NlMsghdr{Len: uint32(binary.Size(request)), Type: unix.SOCK_DIAG_BY_FAMILY, Flags: unix.NLM_F_REQUEST}
+	request.Header = unix.NlMsghdr{
+		Len: uint32(binary.Size(request)), Type: unix.SOCK_DIAG_BY_FAMILY, Flags: unix.NLM_F_REQUEST,
+	}
 	binary.BigEndian.PutUint16(request.FromPort[:], uint16(from.Port))
 	binary.BigEndian.PutUint16(request.ToPort[:], uint16(to.Port))
 	copy(request.From[:], from.IP.To4())

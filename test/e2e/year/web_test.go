@@ -77,7 +77,9 @@ func newWeb(c *cluster, cs *clients) *web {
 	roots.AppendCertsFromPEM(c.secrets.read(c.secrets.signer.CA(), c.secrets.spare.CA()))
 	w := &web{
 		clients: cs, url: c.gateway.url + "/v1/keyspaces/web/txn", certified: c.secrets.httpClient("program"),
-		anonymous: &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, MaxIdleConnsPerHost: 8}},
+		anonymous: &http.Client{Transport: &http.Transport{
+			TLSClientConfig: &tls.Config{RootCAs: roots}, MaxIdleConnsPerHost: 8,
+		}},
 	}
 	w.createToken(c)
 	return w
