@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	tikverr "github.com/tikv/client-go/v2/error"
 	"github.com/tikv/client-go/v2/kv"
 	"github.com/tikv/client-go/v2/txnkv"
+	"github.com/tikv/client-go/v2/txnkv/transaction"
 
 	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/watch"
@@ -45,6 +47,8 @@ func countKey(protocol string) []byte         { return []byte("count/" + protoco
 func ledgerKey(protocol string, n int) []byte { return fmt.Appendf(nil, "ledger/%s/%06d", protocol, n) }
 
 func (y *year) startBank() {
+	// After a conflict, TiKV's client can leave a pessimistic lock behind. Its usual TTL equals longestWait.
+	atomic.StoreUint64(&transaction.ManagedLockTTL, 5000)
 	b := &bank{t: y.t}
 	y.bank = b
 	b.open(y.cluster)
