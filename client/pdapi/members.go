@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -113,7 +114,7 @@ func (c *Client) removeMember(ctx context.Context, path string, this func(m api.
 		var said string
 		err := c.relieve(ctx, this)
 		if err == nil {
-			said, err = c.tell(ctx, http.MethodDelete, path, nil)
+			said, err = c.requestRemoval(ctx, path)
 		}
 		refused, answered := stderrors.AsType[*Error](err)
 		switch {
@@ -126,6 +127,22 @@ func (c *Client) removeMember(ctx context.Context, path string, this func(m api.
 		}
 		if !wait.Sleep(ctx, leaderPoll) {
 			return "", cmp.Or(doubt, err)
+		}
+	}
+}
+
+// countedWithin is a little more than the time for which a member must have been connected before etcd counts
+// it for the majority that a removal leaves.
+const countedWithin = 6 * time.Second
+
+// requestRemoval repeats a removal that etcd may refuse only because another member has just started.
+func (c *Client) requestRemoval(ctx context.Context, path string) (string, error) {
+	for began := time.Now(); ; {
+		said, err := c.tell(ctx, http.MethodDelete, path, nil)
+		refused, answered := stderrors.AsType[*Error](err)
+		early := answered && strings.Contains(refused.Message, "unhealthy cluster") && time.Since(began) < countedWithin
+		if !early || !wait.Sleep(ctx, 250*time.Millisecond) {
+			return said, err
 		}
 	}
 }
