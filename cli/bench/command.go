@@ -87,7 +87,7 @@ func txnCommand() *cobra.Command {
   absent   gets a key that the load has written and then deleted
   scan     reads --rows keys in their order
   reverse  reads --rows keys backward
-  queue    appends a key to the client's own queue, scans its first --rows keys, and deletes the first key
+  queue    scans the first --rows keys of the client's queue, deletes one, and appends one
 
 The last four show what old data costs. Run one of them, then "shoal ctl gc run --keep 1s", and then the same with --loaded.
 

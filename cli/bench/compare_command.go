@@ -22,7 +22,7 @@ for some rounds:
 
   raw        puts, then linearizable gets of single keys
   txn        transactions that write two keys, then linearizable gets
-  old        gets of deleted keys, then scans of ten keys that have three versions each; in transactions
+  old        transactions that get deleted keys, then scans of ten keys with three versions
   ycsb       YCSB's workloads A, B, C and E, on raw keys
   bank, rmw  the workloads of "shoal bench txn", with its flags; only for Shoal and its --baseline
 

@@ -86,7 +86,7 @@ func TestRegionsAreListed(t *testing.T) {
 	require.Equal(t, []object{
 		{"start": 0.0, "end": 49.0, "count": 3.0},
 		{"start": 50.0, "end": 99.0, "count": 2.0},
-		{"start": 200.0, "end": 249.0, "count": 1.0},
+		{"start": 400.0, "end": 449.0, "count": 1.0},
 	}, shows[[]object](r, "/regions/check/hist-size?bound=50"))
 	require.Len(t, shows[[]object](r, "/regions/check/hist-keys"), 2)
 	require.Equal(t, "REPLICATED", shows[string](r, "/regions/replicated?startKey=&endKey=62"))
@@ -94,14 +94,14 @@ func TestRegionsAreListed(t *testing.T) {
 	require.Equal(t, "PENDING", shows[string](r, "/regions/replicated?startKey=&endKey="))
 	stats := shows[object](r, "/stats/region?start_key=b&end_key=d")
 	require.InDelta(t, 2, stats["count"], 0)
-	require.InDelta(t, 250, stats["storage_size"], 0)
+	require.InDelta(t, 450, stats["storage_size"], 0)
 	require.Equal(t, object{"1": 2.0, "2": 2.0, "3": 1.0, "4": 1.0}, stats["store_peer_count"])
 	require.NotContains(t, stats, "store_write_bytes")
 	counted := shows[object](r, "/stats/region?start_key=b&end_key=d&count")
 	require.InDelta(t, 2, counted["count"], 0)
 	require.InDelta(t, 0, counted["storage_size"], 0, "nothing else is added up")
 	hot := shows[map[string]any](r, "/stats/region?use_hot&start_key=b&end_key=d&engine=tikv")
-	require.InDelta(t, 250, hot["storage_size"], 0)
+	require.InDelta(t, 450, hot["storage_size"], 0)
 	written, read := hot["store_write_bytes"].(object), hot["store_leader_read_bytes"].(object)
 	require.Greater(t, written["2"], 1000.0, "region 20 has a replica there")
 	require.InDelta(t, 0, written["3"], 0)

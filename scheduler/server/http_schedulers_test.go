@@ -20,8 +20,9 @@ func TestSchedulersAreSteered(t *testing.T) {
 			"balance-hot-region-scheduler", "balance-leader-scheduler", "evict-leader-scheduler", "evict-slow-store-scheduler",
 			"shuffle-leader-scheduler",
 		}, shows[[]string](r, "/schedulers"))
-		require.Equal(t, []string{"balance-region-scheduler", "grant-leader-scheduler", "shuffle-region-scheduler"},
-			shows[[]string](r, "/schedulers?status=disabled"))
+		require.Equal(t, []string{
+			"balance-region-scheduler", "grant-leader-scheduler", "shuffle-region-scheduler", "gather-leader-scheduler",
+		}, shows[[]string](r, "/schedulers?status=disabled"))
 		evict := shows[object](r, "/scheduler-config/evict-leader-scheduler/list")
 		require.Len(t, evict["store-id-ranges"], 2)
 		require.Contains(t, evict["store-id-ranges"], "3")

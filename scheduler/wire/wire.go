@@ -111,11 +111,15 @@ func rate(bytes, keys uint64, over *pdpb.TimeInterval) cluster.Rate {
 
 // StoreStats is the inverse of Stats.
 func StoreStats(s cluster.StoreStats) *pdpb.StoreStats {
+	var cpu []*pdpb.RecordPair
+	if s.CPU > 0 {
+		cpu = []*pdpb.RecordPair{{Value: s.CPU}}
+	}
 	return &pdpb.StoreStats{
 		Capacity: s.Capacity, Available: s.Available, UsedSize: s.UsedSize,
 		RegionCount: s.RegionCount, StartTime: s.StartTime,
 		SendingSnapCount: s.SendingSnapshots, ReceivingSnapCount: s.ReceivingSnapshots,
-		ApplyingSnapCount: s.ApplyingSnapshots, CpuUsages: []*pdpb.RecordPair{{Value: s.CPU}},
+		ApplyingSnapCount: s.ApplyingSnapshots, CpuUsages: cpu,
 		IsBusy: s.IsBusy, SlowScore: s.SlowScore, IsStopping: s.IsStopping,
 	}
 }
