@@ -251,7 +251,7 @@ The files of a TiKV store and of a PD server work too. Their keys for parts that
 warning, and have no effect.
 
 The keys with "yes" in the column "online" can be changed while a store runs, with ` + "`shoal ctl store config set KEY VALUE`" + `
-or, as in TiKV, with ` + "`POST /config`" + ` at the status address ([operating](../operating.md#change-settings-of-running-stores)).
+or, as in TiKV, with ` + "`POST /config`" + ` at the status address ([settings](../operate/settings.md)).
 Such a change overrides the file and the flags, also after a restart. All other keys take a restart.
 
 A size is written ` + "`\"512B\"`, `\"96MB\"` or `\"8MiB\"`" +
