@@ -190,6 +190,12 @@ func (s *state) space(name, mode string) (space, error) {
 	return space{cluster: s.id, keyspace: name, id: found.ID, raw: mode == "raw"}, nil
 }
 
+// has reports whether a space still exists: it belongs to this cluster, and its keyspace was not deleted.
+func (s *state) has(sp space) bool {
+	same := func(k registration.Keyspace) bool { return k.ID == sp.id }
+	return sp.cluster == s.id && (sp.id == keyspace.Default || slices.ContainsFunc(s.Cluster.Keyspaces, same))
+}
+
 // outdated is an error that a newer state may not cause: the caller may have created a token or a keyspace a
 // moment ago. The request has had no effect, and is tried once more with a fresh state.
 type outdated struct{ error }
