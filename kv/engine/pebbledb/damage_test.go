@@ -231,6 +231,11 @@ func testDamageIsSurvived(t *testing.T, d *damagedDB) {
 	}
 	require.True(t, engine.IsCorruption(it.Close()))
 	require.LessOrEqual(t, seen, d.lo)
+	it, err = s.NewIterator(engine.Default, engine.IterOptions{})
+	require.NoError(t, err)
+	require.False(t, it.SeekGE(d.key(d.lo)))
+	it.SeekGE(d.key(0))
+	require.True(t, engine.IsCorruption(it.Close()), "a later seek must not make the damaged key seem absent")
 	_, err = s.(engine.Packer).Pack(engine.Default, engine.Range{}, pebbledb.Lanes(func(_ int, _ []byte, end bool) error {
 		require.False(t, end, "what was read is not all: a table of it must not end")
 		return nil

@@ -115,6 +115,8 @@ type iterator struct {
 	// keeps its bounds for countDeadSteps.
 	keyByKey bool
 	bounds   span
+	// err is the error of a move before the last seek.
+	err error
 }
 
 func (i *iterator) moved(to pebble.IterValidityState) bool {
@@ -128,8 +130,17 @@ func (i *iterator) moved(to pebble.IterValidityState) bool {
 	return err == nil
 }
 
+// keepError must precede each seek, at which Pebble forgets its error. A failed search looks like an absent
+// key until Close returns the error, so a batch would otherwise report a damaged key as absent.
+func (i *iterator) keepError() {
+	if i.err == nil {
+		i.err = i.it.Error()
+	}
+}
+
 // SeekGE and SeekLT need no case for an empty key: Pebble moves a key outside of the bounds to the bound.
 func (i *iterator) SeekGE(key []byte) bool {
+	i.keepError()
 	i.seek = appendKey(i.seek[:0], i.cf, key)
 	if !i.keyByKey {
 		return i.moved(i.it.SeekGEWithLimit(i.seek, i.limit))
@@ -138,6 +149,7 @@ func (i *iterator) SeekGE(key []byte) bool {
 }
 
 func (i *iterator) SeekLT(key []byte) bool {
+	i.keepError()
 	i.seek = appendEnd(i.seek[:0], i.cf, key)
 	return i.moved(i.it.SeekLTWithLimit(i.seek, i.limit))
 }
@@ -182,5 +194,5 @@ func (i *iterator) Close() error {
 	if !i.keyByKey {
 		i.countDeadSteps()
 	}
-	return i.snap.readError(i.it.Close())
+	return i.snap.readError(firstError(i.err, i.it.Close()))
 }
