@@ -20,7 +20,11 @@ func isolate(child *exec.Cmd) (restore func()) {
 	child.SysProcAttr = &syscall.SysProcAttr{
 		Setpgid: true, Pdeathsig: unix.SIGKILL, Foreground: foreground, Ctty: unix.Stdin,
 	}
+	// The command inherits this. Ctrl-Z would stop either the renewals or the command, and the other would go
+	// on.
+	signal.Ignore(unix.SIGTSTP)
 	return func() {
+		signal.Reset(unix.SIGTSTP)
 		if foreground {
 			signal.Ignore(unix.SIGTTOU) // it would stop this process, which is in the background now
 			defer signal.Reset(unix.SIGTTOU)
