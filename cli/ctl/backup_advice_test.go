@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/services/backup"
@@ -280,7 +281,11 @@ func TestAdviceAboutTheTarget(t *testing.T) {
 	fail(t, "without --since", "backup", t.TempDir(), "--since", own).withoutLastFlag()
 	ctl(t, "keyspace", "create", "bank")
 	ctl(t, "keyspace", "disable", "bank")
-	fail(t, "is disabled", "restore", raw, "--keyspace", "bank").obey().again()
+	enabled := fail(t, "is disabled", "restore", raw, "--keyspace", "bank").obey()
+	require.EventuallyWithT(t, func(c *assert.CollectT) { // the stores learn of it with their next heartbeat
+		_, err := new(transcript).run(t.Context(), enabled.args...)
+		require.NoError(c, err)
+	}, time.Minute, 200*time.Millisecond)
 
 	interruptLoad(t, pd, txn, "bank")
 	fail(t, "a restore has not ended", "backup", t.TempDir(), "--keyspace", "bank").obey().again()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -81,7 +82,11 @@ func testMistakes(t *testing.T, c *cluster) {
 		out, err := c.ctl(tc.files, "store")
 		require.Error(t, err, out)
 		require.Contains(t, out, tc.client)
-		said(t, tc.scheduler, c.Schedulers...)
+		logged := func(p *process.Process) bool { return strings.Contains(p.Output(), tc.scheduler) }
+		require.Eventually(t, func() bool {
+			_, _ = c.ctl(tc.files, "store") // after the first ten refusals, a process logs only one in a second
+			return slices.ContainsFunc(c.Schedulers, logged)
+		}, patience, 50*time.Millisecond, "no scheduler says %q", tc.scheduler)
 	}
 
 	said(t, "This port speaks TLS", plain)
