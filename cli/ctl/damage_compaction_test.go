@@ -21,7 +21,7 @@ func TestDamageThatACompactionMeets(t *testing.T) {
 	// The logs of all starts, because a counter is lost with its process.
 	found := func() bool { return at.logs.FilterMessageSnippet("a replica is damaged").Len() > 0 }
 	require.NoError(t, c.StartStore(ctx, 0))
-	for i := 0; i < 20 && !found(); i++ { // each start makes one more table, until there are enough for a compaction
+	for i := 0; i < 100 && !found(); i++ { // each start that has received a put makes one more table to compact
 		_, err := run(t, "--pd", c.PD(), "--timeout", "20s", "kv", "put", fmt.Sprintf("key%03dx", i), "v")
 		require.NoError(t, err)
 		require.NoError(t, c.StopStore(0))

@@ -45,9 +45,9 @@ func (t *Txn) Bind(ctx context.Context, puts []Put) ([]Row, error) {
 	if err := t.announce(ctx); err != nil {
 		return nil, err
 	}
-	keys, byLease := make([][]byte, len(puts)), make(map[ID][]Put)
-	for i, p := range puts {
-		keys[i] = bindingKey(nameOf(p.Key))
+	keys, byLease := make([][]byte, 0, len(puts)), make(map[ID][]Put)
+	for _, p := range puts {
+		keys = append(keys, bindingKey(nameOf(p.Key)))
 		if p.Lease != 0 {
 			byLease[p.Lease] = append(byLease[p.Lease], p)
 		}
