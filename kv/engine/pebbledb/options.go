@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/errors"
@@ -211,7 +212,7 @@ func (o Options) pebble(d *DB) *pebble.Options {
 	po.Experimental.ValueSeparationPolicy = d.separation
 	po.BlockPropertyCollectors = []func() pebble.BlockPropertyCollector{collectTimestamps}
 	po.Levels[0].BlockSize, po.Levels[0].IndexBlockSize = tableBlock, 64<<10 // most tables need one index block
-	setFilters(po)
+	po.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
 	po.Levels[0].Compression = func() *sstable.CompressionProfile { return compression }
 	po.EnsureDefaults()
 	return po

@@ -111,8 +111,7 @@ type iterator struct {
 	// ends the iteration like a key.
 	value   []byte
 	keyOnly bool
-	// An iterator that reads key by key ends with the prefix of its seek, and so needs no limit. Any other one
-	// keeps its bounds for countDeadSteps.
+	// Unless an iterator reads key by key, it is a scan, and keeps its bounds for countDeadSteps.
 	keyByKey bool
 	bounds   span
 	// err is the error of a move before the last seek.
@@ -142,10 +141,7 @@ func (i *iterator) keepError() {
 func (i *iterator) SeekGE(key []byte) bool {
 	i.keepError()
 	i.seek = appendKey(i.seek[:0], i.cf, key)
-	if !i.keyByKey {
-		return i.moved(i.it.SeekGEWithLimit(i.seek, i.limit))
-	}
-	return i.it.SeekPrefixGE(i.seek) && i.moved(pebble.IterValid)
+	return i.moved(i.it.SeekGEWithLimit(i.seek, i.limit))
 }
 
 func (i *iterator) SeekLT(key []byte) bool {
@@ -158,7 +154,7 @@ func (i *iterator) Next() bool { return i.moved(i.it.NextWithLimit(i.limit)) }
 func (i *iterator) Prev() bool { return i.moved(i.it.PrevWithLimit(i.limit)) }
 
 func (i *iterator) SetLimit(limit []byte) {
-	if len(limit) == 0 || i.keyByKey {
+	if len(limit) == 0 {
 		i.limit = nil
 		return
 	}
