@@ -120,13 +120,14 @@ func (c *Coordinator) SetBalancer(cfg BalancerConfig, now time.Time) error {
 	case at >= 0:
 		c.workers[at].cfg, c.workers[at].next = cfg, now
 	default:
-		c.workers = append(c.workers, &worker{cfg: cfg, do: newBalancer(cfg.Name), next: now, backoff: minBackoff})
+		do := c.newBalancer(cfg.Name, now)
+		c.workers = append(c.workers, &worker{cfg: cfg, do: do, next: now, backoff: minBackoff})
 		slices.SortFunc(c.workers, func(a, b *worker) int { return strings.Compare(a.cfg.Name, b.cfg.Name) })
 	}
 	return nil
 }
 
-func newBalancer(name string) balancer {
+func (c *Coordinator) newBalancer(name string, now time.Time) balancer {
 	switch name {
 	case api.BalanceLeader:
 		return balanceLeader{}
@@ -139,7 +140,7 @@ func newBalancer(name string) balancer {
 	case api.GrantLeader:
 		return grantLeader{}
 	case api.GatherLeader:
-		return &gatherLeader{}
+		return c.newGatherLeader(now)
 	case api.EvictSlow:
 		return &evictSlow{}
 	case api.ShuffleLeader:

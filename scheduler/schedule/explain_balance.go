@@ -213,8 +213,10 @@ func (c *Coordinator) schedulerFindings(now time.Time, leadersEven, regionsEven 
 				list = append(list, f)
 			}
 		case api.GatherLeader:
-			list = append(list, api.Finding{Level: api.Note, Text: fmt.Sprintf(
-				"Leaders stay together unless a store is short of CPU (%s)", api.GatherLeader)})
+			if c.gathers(now) {
+				list = append(list, api.Finding{Level: api.Note, Text: fmt.Sprintf(
+					"Leaders stay together unless a store is short of CPU (%s)", api.GatherLeader)})
+			}
 		case api.GrantLeader:
 			list = append(list, api.Finding{Level: api.Note, Text: fmt.Sprintf("Stores %v are to lead all that they can (%s)",
 				w.cfg.Stores, api.GrantLeader)})
