@@ -82,7 +82,7 @@ func tree(defaults options) (*cobra.Command, *options) {
 
 All commands find the cluster by the address of its scheduler: --pd, or the
 environment variable ` + endpointsVariable + `, or where "shoal playground" has it by default.`,
-		Example: `  shoal ctl kv put hello world
+		Example: `  shoal ctl kv put hello world --txn
   shoal ctl kv scan --prefix he -o json
   shoal ctl kv export backup.csv
   shoal ctl health

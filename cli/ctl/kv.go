@@ -80,10 +80,9 @@ Keys and values are any bytes. In arguments and in answers they are written as
 --read-as chooses for arguments, --show-as for answers. What an answer shows can
 be pasted into the next command; in a shell it goes between single quotes, which
 escaped text never contains. A -- before it lets a word begin with a dash.`,
-		Example: `  shoal ctl kv put hello world
+		Example: `  shoal ctl kv put hello world --txn
   shoal ctl kv get hello
   shoal ctl kv scan --prefix he
-  shoal ctl kv put alice 90 --txn
   shoal ctl kv put alice 90 --keyspace DEFAULT
   shoal ctl kv put 'a\x00b' 'line\n'
   shoal ctl kv get --read-as hex --show-as hex 610062`,
@@ -187,7 +186,7 @@ byte; a value that is one dash is written '\x2d'.
 With --ttl the key expires after that time, and a put without --ttl makes it permanent.
 Raw keys outside of keyspaces need stores with storage.enable-ttl for that. An unused
 cluster without this setting begins to hold transactions.`,
-		Example: `  shoal ctl kv put hello world
+		Example: `  shoal ctl kv put hello world --txn
   shoal ctl kv put 'a\x00b' 'line\n'
   shoal ctl kv put picture.png - < picture.png
   shoal ctl kv put session token --ttl 30m`,
