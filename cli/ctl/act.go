@@ -12,6 +12,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
 // Code shared by all commands that read from the scheduler or change its state.
@@ -64,13 +65,29 @@ func (o *options) askStore(cmd *cobra.Command, args []string, action func(ctx co
 		if err != nil {
 			return err
 		}
-		for _, s := range stores {
-			if s.Store.Address == args[0] {
-				return action(ctx, pd, s.Store.Id)
-			}
+		// A lost store shares its address with its successor for a while. A deletion of the wrong store would
+		// succeed, and leave replicas on the machine. With --force, the scheduler refuses a store that runs.
+		ids := storesAt(stores, args[0])
+		force, _ := cmd.Flags().GetBool("force") // false for a command without this flag
+		switch {
+		case len(ids) == 0:
+			return errors.Errorf("no store has the address %s; %s shows their addresses", args[0], o.ctl("store"))
+		case len(ids) > 1 && !force:
+			return errors.Errorf("the stores %v share the address %s: name the store by its ID; %s shows which store is up",
+				ids, args[0], o.ctl("store"))
 		}
-		return errors.Errorf("no store has the address %s; %s shows their addresses", args[0], o.ctl("store"))
+		return action(ctx, pd, ids[0])
 	})
+}
+
+// storesAt returns the IDs of the stores that are registered at an address.
+func storesAt(stores []api.Store, address string) (ids []uint64) {
+	for i := range stores {
+		if stores[i].Store.Address == address {
+			ids = append(ids, stores[i].Store.Id)
+		}
+	}
+	return ids
 }
 
 // asking calls action with a client of the scheduler, and adds advice to its error.

@@ -85,7 +85,8 @@ func (o *options) awaitCanStop(cmd *cobra.Command, names []string, res api.CanSt
 	return res, nil
 }
 
-// canStop checks once. An address stands for all stores that are registered at it.
+// canStop checks once. A name stands for all stores at its address. Consider a script that has kept the ID
+// from before a disk was replaced: no region needs that store, but the script stops its successor.
 func (o *options) canStop(cmd *cobra.Command, names []string) (res api.CanStop, err error) {
 	err = o.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error {
 		stores, err := pd.AllStores(ctx)
@@ -94,15 +95,13 @@ func (o *options) canStop(cmd *cobra.Command, names []string) (res api.CanStop, 
 		}
 		var stopping []uint64
 		for _, name := range names {
-			before := len(stopping)
-			for _, s := range stores {
-				if name == s.Store.Address || name == strconv.FormatUint(s.Store.Id, 10) {
-					stopping = append(stopping, s.Store.Id)
-				}
-			}
-			if len(stopping) == before {
+			i := slices.IndexFunc(stores, func(s api.Store) bool {
+				return name == s.Store.Address || name == strconv.FormatUint(s.Store.Id, 10)
+			})
+			if i < 0 {
 				return errors.Errorf("no store has the ID or address %q; %s lists them", name, o.ctl("store"))
 			}
+			stopping = append(stopping, storesAt(stores, stores[i].Store.Address)...)
 		}
 		res, err = pd.CanStop(ctx, stopping, unreachableStores(ctx, stores, pd.Security()))
 		var refused *pdapi.Error

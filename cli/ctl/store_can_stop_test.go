@@ -1,0 +1,44 @@
+package ctl
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"path"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// replacedStore starts a scheduler whose store 2 has replaced store 1, and cannot be spared. It returns the
+// address of the scheduler, which is also that of both stores.
+func replacedStore(t *testing.T) string {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch path.Base(r.URL.Path) {
+		case "stores":
+			fmt.Fprintf(w, `{"stores":[{"store":{"id":1,"address":%q}},{"store":{"id":2,"address":%[1]q}}]}`, r.Host)
+		case "can-stop":
+			fmt.Fprintf(w, `{"can_stop":%t}`, !slices.Contains(r.URL.Query()["store"], "2"))
+		default:
+			http.Error(w, r.URL.Path, http.StatusBadRequest)
+		}
+	}))
+	t.Cleanup(s.Close)
+	return s.Listener.Addr().String()
+}
+
+func TestCanStopChecksTheSuccessorOfAReplacedStore(t *testing.T) {
+	_, err := runWith("", "--pd", replacedStore(t), "store", "can-stop", "1")
+	require.ErrorContains(t, err, "cannot stop now")
+}
+
+func TestAnAddressOfTwoStoresIsAmbiguous(t *testing.T) {
+	at := replacedStore(t)
+	for _, verb := range []string{"delete", "drain"} {
+		_, err := runWith("", "--pd", at, "store", verb, at)
+		require.ErrorContains(t, err, "the stores [1 2] share the address")
+	}
+	_, err := runWith("", "--pd", at, "store", "delete", at, "--force")
+	require.ErrorContains(t, err, "/store/1", "the request is for the lost store")
+}
