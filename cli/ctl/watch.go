@@ -116,10 +116,19 @@ func (w *watching) run(cmd *cobra.Command, args []string) error {
 	if closed := source.Close(); err == nil {
 		err = closed
 	}
-	if p.resolved > 0 && !p.raw {
+	return p.end(cmd, err)
+}
+
+// end explains how another run continues after the watcher has ended with err, which may be nil.
+func (p *changePrinter) end(cmd *cobra.Command, err error) error {
+	tooOld := stderrors.As(err, new(*watch.TooOldError))
+	if tooOld && p.raw {
+		return errors.New("the cluster was restored from a backup: run the command again to get all present keys")
+	}
+	if p.resolved > 0 && !p.raw && !tooOld {
 		cmd.PrintErrf("continue with --from %d\n", p.resolved)
 	}
-	return w.advise(err)
+	return p.advise(err)
 }
 
 // checkRaw returns an error if a flag for transactions selects changes of a keyspace's raw keys.

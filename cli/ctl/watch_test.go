@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
@@ -31,4 +32,17 @@ func TestWatchPrintsResolvedUnderSteadyWrites(t *testing.T) {
 	gap := watch.Gap{Range: watch.Range{Start: []byte("a")}, After: 40, Cause: "a bulk load"}
 	require.NoError(t, p.print(watch.Batch{Gaps: []watch.Gap{gap}, Resolved: 30}))
 	require.JSONEq(t, `{"resolved":50,"gaps":[{"start":"a","end":"","after":40,"cause":"a bulk load"}]}`, printed(50))
+}
+
+func TestWatchAdvisesOnlyWhatWorksAfterARestore(t *testing.T) {
+	var out bytes.Buffer
+	cmd, old := &cobra.Command{}, &watch.TooOldError{From: 10, SafePoint: 20}
+	cmd.SetErr(&out)
+	p := changePrinter{watching: &watching{options: &options{}}, resolved: 10}
+	require.ErrorContains(t, p.end(cmd, old), "--from 20")
+	require.Empty(t, out.String(), "the cluster refuses --from 10")
+	require.NoError(t, p.end(cmd, nil))
+	require.Equal(t, "continue with --from 10\n", out.String())
+	p.raw = true
+	require.ErrorContains(t, p.end(cmd, old), "run the command again", "raw keys have no --from")
 }
