@@ -136,7 +136,7 @@ func TestAdviceAboutGenerations(t *testing.T) {
 	restored(unknown.again(unknown.advice(`(--without \w+)`)...))
 	require.NoError(t, os.Rename(newer, filepath.Join(place, fmt.Sprint("1-", end))))
 	several := fail(t, "choose one with --from-cluster", "restore", place)
-	restored(several.again("--from-cluster", several.advice(`clusters \[(\d+)`)[0]))
+	restored(several.again("--from-cluster", several.advice(`(\d+) gives the state of \d{4}-`)[0]))
 }
 
 // zeroRows damages a file of a backup, and keeps its size.

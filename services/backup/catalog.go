@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/pingcap/errors"
 
@@ -57,6 +58,7 @@ func (c *Catalog) open(ctx context.Context, m Moment) ([]*Generation, error) {
 // candidates returns the opened generations of the only cluster that has written a moment to the place.
 func (c *Catalog) candidates(ctx context.Context, m Moment) (found []*Generation, err error) {
 	var clusters []uint64
+	var states []string
 	for _, id := range c.Clusters() {
 		all, err := c.Of(id).open(ctx, m)
 		if err != nil {
@@ -65,6 +67,7 @@ func (c *Catalog) candidates(ctx context.Context, m Moment) (found []*Generation
 		ts := m.timestampIn(all)
 		if slices.ContainsFunc(all, func(g *Generation) bool { return g.Timestamp <= ts && ts <= g.written() }) {
 			found, clusters = all, append(clusters, id)
+			states = append(states, fmt.Sprintf("%d gives the state of %s", id, moment(ts)))
 		}
 	}
 	switch len(clusters) {
@@ -73,7 +76,8 @@ func (c *Catalog) candidates(ctx context.Context, m Moment) (found []*Generation
 	case 1:
 		return found, nil
 	}
-	return nil, errors.Errorf("%s has this moment of the clusters %v: choose one with --from-cluster", c.place, clusters)
+	return nil, errors.Errorf("%s has this moment of the clusters %v: choose one with --from-cluster (%s)",
+		c.place, clusters, strings.Join(states, "; "))
 }
 
 // Preview is like Choose, but reads no rows, so it misses damage inside of files.
