@@ -93,10 +93,19 @@ func Restore(ctx context.Context, c *Cluster, chain []*Manifest, o RestoreOption
 			return done, err
 		}
 	}
+	// A waiting backup service begins as soon as the mark is gone. If the cluster's history began after that
+	// backup's timestamp, its log would be refused as too old.
+	since, err := r.client.GetTimestamp(ctx)
+	if err != nil {
+		return done, adviseAgain(err, "all is loaded")
+	}
 	if err := r.finish(ctx, r.mark()); err != nil {
 		return done, err
 	}
-	return done, inOrder(ctx, r.restrictKeyspaces, r.record)
+	if err := r.restrictKeyspaces(ctx); err != nil {
+		return done, err
+	}
+	return done, r.record(ctx, since)
 }
 
 // inOrder runs steps until one fails.

@@ -149,19 +149,17 @@ func (c *Cluster) endMarks(ctx context.Context, selects func(mark) bool) error {
 
 // record lets the services of the backup's cluster follow this cluster. It comes after finish, because they
 // write at once, and a second run of the restore would overwrite their rows. The default keyspace has no
-// record of its own.
-func (r *restoring) record(ctx context.Context) (err error) {
+// record of its own. since is a timestamp from after the last restored row.
+func (r *restoring) record(ctx context.Context, since uint64) error {
 	last := r.chain[len(r.chain)-1]
 	if last.Cluster == r.id || r.Keyspace == keyspace.DefaultName {
 		return nil
 	}
-	done := api.Restored{Keyspace: r.Keyspace, Origin: api.Origin{Cluster: last.Cluster, AsOf: last.Moment()}}
+	done := api.Restored{Keyspace: r.Keyspace, Origin: api.Origin{Cluster: last.Cluster, AsOf: last.Moment(), Since: since}}
 	if r.Changes != nil {
 		done.AsOf = r.Until
 	}
-	if done.Since, err = r.client.GetTimestamp(ctx); err == nil {
-		err = insist(ctx, func() error { return r.pd.RecordRestore(ctx, done) })
-	}
+	err := insist(ctx, func() error { return r.pd.RecordRestore(ctx, done) })
 	if refused, ok := stderrors.AsType[*pdapi.Error](err); ok && refused.Code == http.StatusNotFound {
 		return nil // the scheduler is of an earlier release
 	}
