@@ -307,7 +307,8 @@ func (e *examination) stores(all []*cluster.Store, low float64, now time.Time) {
 	}
 }
 
-// members adds a finding about schedulers that do not answer.
+// members adds a finding about schedulers that do not answer, or about a group of two. An unfinished
+// replacement leaves such a group, which stops if either scheduler fails.
 func (e *examination) members(all []api.MemberHealth) {
 	const next = "shoal ctl member"
 	var absent []string
@@ -320,6 +321,9 @@ func (e *examination) members(all []api.MemberHealth) {
 		e.find(api.Risk, time.Time{}, next,
 			"start "+strings.Join(absent, ", ")+", or remove it from the group: `shoal ctl member delete`",
 			"%d of %d schedulers %s not answer", n, len(all), one(n, "does", "do"))
+	} else if len(all) == 2 {
+		e.find(api.Risk, time.Time{}, next, "add a third scheduler: `shoal scheduler --join URL`",
+			"the group of 2 schedulers stops if either fails")
 	}
 }
 

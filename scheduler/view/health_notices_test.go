@@ -19,7 +19,7 @@ func TestHealthOfCertificates(t *testing.T) {
 		self := c.Term.Cluster.Store(2).Self
 		self.CertificateEnds = c.Now().Add(store).Unix()
 		c.Term.Cluster.DescribeStore(2, self)
-		members := []api.MemberHealth{{Name: "s1", Health: true}, {Name: "s2", Health: true}}
+		members := []api.MemberHealth{{Name: "s1", Health: true}, {Name: "s2", Health: true}, {Name: "s3", Health: true}}
 		if scheduler != 0 {
 			members[1].CertificateEnds = c.Now().Add(scheduler).Unix()
 		}
@@ -116,4 +116,10 @@ func TestHealthOfADamagedBlobFile(t *testing.T) {
 	h := leader{c}.Health()
 	require.Equal(t, api.Risk, h.Level)
 	require.Equal(t, "store 2 cannot free deleted large values, because its file 000012.blob is damaged", h.Findings[0].Text)
+}
+
+func TestTwoSchedulersAreARisk(t *testing.T) {
+	h := view.Examine(leader{threeStores()}, []api.MemberHealth{{Health: true}, {Health: true}})
+	require.Equal(t, api.Risk, h.Level)
+	require.Contains(t, h.Findings[0].Do, "add a third scheduler")
 }
