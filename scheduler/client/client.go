@@ -67,6 +67,8 @@ type Client struct {
 	clusterID uint64
 	members   *Addresses
 	conns     rpc.Conns[string]
+	// strangers has the other cluster that was last logged for an address. Searches repeat many times a second.
+	strangers sync.Map
 
 	mu           sync.Mutex // guards the fields below; not held during calls
 	leader       string     // "" while unknown

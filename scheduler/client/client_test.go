@@ -15,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest"
+	"go.uber.org/zap/zaptest/observer"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
@@ -184,7 +185,10 @@ func TestClientFindsTheSchedulerAgain(t *testing.T) {
 func TestClientRefusesAnotherCluster(t *testing.T) {
 	cfg := schedulertest.Config(t)
 	s := schedulertest.Run(t, cfg)
-	c := connect(t, s.ClientURL())
+	core, logged := observer.New(zap.ErrorLevel)
+	c, err := client.New(withDeadline(t), []string{s.ClientURL()}, dial, zap.New(core))
+	require.NoError(t, err)
+	t.Cleanup(c.Close)
 	s.Close()
 	cfg.DataDir = t.TempDir()
 	other := schedulertest.Start(t, cfg)
@@ -199,6 +203,7 @@ func TestClientRefusesAnotherCluster(t *testing.T) {
 		}
 		require.Less(t, limit, soon, "%v", err)
 	}
+	require.Equal(t, 1, logged.FilterMessageSnippet("another cluster").Len(), "the attempts do not flood the log")
 	direct := connect(t, other.ClientURL())
 	id, err := direct.AllocID(withDeadline(t))
 	require.NoError(t, err)

@@ -92,8 +92,11 @@ func (c *Client) requestLeader(ctx context.Context, addr string) (string, error)
 	case c.clusterID == 0:
 		c.clusterID = id // safe: the caller holds finding, and New has not returned yet
 	case c.clusterID != id:
-		c.log.Error("an endpoint belongs to another cluster", zap.String("addr", addr),
-			zap.Uint64("its-cluster-id", id), zap.Uint64("cluster-id", c.clusterID))
+		logged, _ := c.strangers.Swap(addr, id)
+		if logged != id {
+			c.log.Error("an endpoint belongs to another cluster", zap.String("addr", addr),
+				zap.Uint64("its-cluster-id", id), zap.Uint64("cluster-id", c.clusterID))
+		}
 		return "", errors.Errorf("it belongs to cluster %d, not to %d", id, c.clusterID)
 	}
 	c.members.Learn(id, clientAddresses(res), false)
