@@ -155,7 +155,8 @@ func (r *restoring) record(ctx context.Context, since uint64) error {
 	if last.Cluster == r.id || r.Keyspace == keyspace.DefaultName {
 		return nil
 	}
-	done := api.Restored{Keyspace: r.Keyspace, Origin: api.Origin{Cluster: last.Cluster, AsOf: last.Moment(), Since: since}}
+	origin := api.Origin{Cluster: last.Cluster, AsOf: last.Moment(), Since: since}
+	done := api.Restored{Keyspace: r.Keyspace, Origin: origin}
 	if r.Changes != nil {
 		done.AsOf = r.Until
 	}
