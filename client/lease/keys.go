@@ -128,8 +128,13 @@ type member struct {
 	bound   bool
 }
 
-func (t *Txn) members(ctx context.Context, id ID) ([]member, error) {
+func (t *Txn) memberEntries(ctx context.Context, id ID) ([]Row, error) {
 	entries, _, err := t.scan(ctx, keyrange.Prefix(memberKey(id, "")), MaxKeys)
+	return entries, err
+}
+
+func (t *Txn) members(ctx context.Context, id ID) ([]member, error) {
+	entries, err := t.memberEntries(ctx, id)
 	if err != nil {
 		return nil, err
 	}

@@ -39,7 +39,8 @@ const (
 var (
 	ErrEnded = errors.NewNoStackError("the lease has ended, or has never existed in this keyspace: make a new one")
 	// ErrRestored tells a holder that its keys may have older values, and that its fencing tokens are void.
-	ErrRestored  = errors.NewNoStackError("the lease was restored from a backup, and is about to end: make a new one")
+	ErrRestored = errors.NewNoStackError(
+		"the lease was restored from a backup, and cannot be used: revoke it to free its locks, and make a new one")
 	ErrRestoring = errors.NewNoStackError("leases are suspended until a restore has ended: `shoal ctl health` shows it")
 	// ErrConflict means that another transaction has used the same rows, and the operation can begin again.
 	ErrConflict    = errors.NewNoStackError("another transaction has used the same keys")
@@ -136,30 +137,42 @@ func (t *Txn) end(l *lease) {
 
 // Remove deletes the keys and the rows of a lease, if it has ended.
 func (t *Txn) Remove(ctx context.Context, id ID) error {
-	l, err := t.lease(ctx, id)
-	if err == nil {
-		err = t.remove(ctx, l)
-	}
-	if err != nil {
+	if _, err := t.remove(ctx, id); err != nil {
 		return err
 	}
 	return t.commitDeletions(ctx)
 }
 
-func (t *Txn) remove(ctx context.Context, l *lease) error {
-	if l == nil || !l.Ended {
-		return nil
+// remove is Remove for the first of some leases, without the commit. It stops after about maxBatch keys, and
+// returns the number of leases that are done.
+func (t *Txn) remove(ctx context.Context, ids ...ID) (done int, err error) {
+	var keys [][]byte
+	for _, id := range ids {
+		keys = append(keys, RowKey(id), CountKey(id)) // the count also lets commitDeletions notice a new key
 	}
-	if _, err := t.get(ctx, CountKey(l.id)); err != nil { // so that commitDeletions notices a new key
-		return err
-	}
-	members, err := t.members(ctx, l.id)
+	rows, err := t.get(ctx, keys...)
 	if err != nil {
-		return err
+		return 0, err
 	}
+	var entries []Row
+	for ; done < len(ids) && len(t.writes)+len(entries) < maxBatch; done++ {
+		l, count := t.parseLease(rows[2*done]), rows[2*done+1]
+		if l == nil || !l.Ended {
+			continue
+		}
+		t.delete(RowKey(l.id), CountKey(l.id), Ended.entry(l.Deadline, l.id.String()))
+		if count.Value == nil { // the lease has never had a key
+			continue
+		}
+		own, err := t.memberEntries(ctx, l.id)
+		if err != nil {
+			return 0, err
+		}
+		entries = append(entries, own...)
+	}
+	members, err := t.resolve(ctx, entries)
 	t.expire(members)
-	t.delete(RowKey(l.id), CountKey(l.id), Ended.entry(l.Deadline, l.id.String()))
-	return nil
+	return done, err
 }
 
 // List returns the leases with IDs above after, in order. next is the argument for the following page, or 0.

@@ -43,6 +43,8 @@ type Sweeper struct {
 	// skipped is the first entry that has failed since then, or nil.
 	skipped []byte
 	outages outages
+	// yielding is set for the step after a conflict of visits; see visit.
+	yielding bool
 }
 
 // NewSweeper returns a sweeper. wall is the clock of the scheduler that leads.
@@ -83,8 +85,12 @@ func (s *Sweeper) step(ctx context.Context) (p Progress, err error) {
 	if len(entries) > 0 {
 		p.Entries, err = s.process(ctx, t, entries, now)
 	}
+	conflict := stderrors.Is(err, ErrConflict)
+	s.yielding = conflict && s.index == Living && !s.yielding
 	switch {
-	case stderrors.Is(err, ErrConflict):
+	case s.yielding:
+		p.Entries = 0
+	case conflict:
 		s.narrow(entries)
 		p.Entries = 0
 	case err != nil && s.index == Living: // an outage, which ends only when these entries succeed
@@ -159,22 +165,18 @@ func (s *Sweeper) process(ctx context.Context, t *Txn, entries []Row, now uint64
 		t.expire(members)
 		return len(entries), t.commitDeletions(ctx)
 	}
-	keys := make([][]byte, len(entries))
-	for i, e := range entries {
-		keys[i] = RowKey(idIn(e.Key))
+	if s.index == Living {
+		return len(entries), s.visitAll(ctx, t, entries, now)
 	}
-	leases, err := t.get(ctx, keys...)
-	if err != nil {
+	ids := make([]ID, len(entries))
+	for i, e := range entries {
+		ids[i] = idIn(e.Key)
+	}
+	if done, err = t.remove(ctx, ids...); err != nil {
 		return 0, err
 	}
-	if s.index == Living {
-		return len(entries), s.visitAll(ctx, t, entries, leases, now)
-	}
-	for ; done < len(entries) && len(t.writes) < maxBatch; done++ {
-		t.delete(entries[done].Key)
-		if err := t.remove(ctx, t.parseLease(leases[done])); err != nil {
-			return 0, err
-		}
+	for _, e := range entries[:done] {
+		t.delete(e.Key)
 	}
 	return done, t.commitDeletions(ctx)
 }

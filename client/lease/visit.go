@@ -51,7 +51,15 @@ func (l *lease) nextVisit(now uint64) uint64 {
 }
 
 // visitAll ends the leases of some entries, or moves their entries ahead.
-func (s *Sweeper) visitAll(ctx context.Context, t *Txn, entries, leases []Row, now uint64) error {
+func (s *Sweeper) visitAll(ctx context.Context, t *Txn, entries []Row, now uint64) error {
+	keys := make([][]byte, len(entries))
+	for i, e := range entries {
+		keys[i] = RowKey(idIn(e.Key))
+	}
+	leases, err := t.get(ctx, keys...)
+	if err != nil {
+		return err
+	}
 	ts, err := s.store.Timestamp(ctx) // the reads may have waited for the end of an outage
 	if err != nil {
 		return err
@@ -67,9 +75,16 @@ func (s *Sweeper) visitAll(ctx context.Context, t *Txn, entries, leases []Row, n
 }
 
 // visit leaves the row of a punctual holder alone, so that it has no conflict with the renewals.
+//
+// On saturated stores many holders are late, and nearly each batch would lose to one of their renewals. Small
+// batches would not keep up, and the lease of a dead holder would wait behind all others. So the step after a
+// conflict yields: it postpones its probes, and writes only the rows whose deadlines have passed.
 func (s *Sweeper) visit(t *Txn, l *lease, now uint64) {
 	graceEnds := s.outages.ended + l.grace()
 	switch {
+	case s.yielding && now >= l.probeAt() && now < l.Deadline:
+		t.put(Living.entry(now+(l.Deadline-now)/2, l.id.String()), nil)
+		return
 	case l.Deadline < graceEnds && l.Graces < maxGraces && !l.restored && now >= l.probeAt():
 		l.Deadline, l.Graces = graceEnds, l.Graces+1
 		t.save(l)

@@ -33,6 +33,9 @@ type world struct {
 	// fails reports whether a request for a key fails. lossy lets some commits be late, or lose their answers.
 	fails func(key string, write bool) bool
 	lossy bool
+	// latency is added to each of the requests.
+	latency  time.Duration
+	requests int
 	// observe is called before a commit takes effect.
 	observe func(writes []Row)
 
@@ -111,7 +114,10 @@ func (w *world) pass(d time.Duration) {
 
 func (w *world) upTo(d time.Duration) time.Duration { return time.Duration(w.rand.Int64N(int64(d))) }
 
-func (w *world) travel() { w.pass(time.Millisecond + w.upTo(4*time.Millisecond)) }
+func (w *world) travel() {
+	w.requests++
+	w.pass(w.latency + time.Millisecond + w.upTo(4*time.Millisecond))
+}
 
 func (w *world) wall() time.Time { return time.Unix(1_800_000_000, 0).Add(w.now) }
 
