@@ -24,6 +24,8 @@ type batcher struct {
 	put     func(ctx context.Context, keys, values [][]byte) error
 	done    func(rows int, bytes int64) // called after each batch
 	state   string                      // past participle for messages: "written"
+	// dryRun omits the advice to skip the good rows, because an import that followed it would lack them.
+	dryRun bool
 
 	keys, values [][]byte // the current batch; its first row is on line first
 	first        int
@@ -76,7 +78,7 @@ func (b *batcher) end(ctx context.Context, n int64, err error) error {
 		return flushErr
 	}
 	if err != io.EOF {
-		if b.written == 0 {
+		if b.written == 0 || b.dryRun {
 			return fmt.Errorf("%w; %s", err, b.progress())
 		}
 		return fmt.Errorf("%w; %s: mend the file and run again, with --skip %d to leave those out", err, b.progress(),
@@ -102,6 +104,9 @@ func (b *batcher) flush(ctx context.Context) error {
 		}
 		return rawclient.AtRate(ctx, func(ctx context.Context) error { return b.attempt(ctx, from, to) })
 	})
+	if err != nil && b.dryRun {
+		return fmt.Errorf("%w; %s", err, b.progress())
+	}
 	if err != nil {
 		return fmt.Errorf("%w; %s, rows %d to %d (from line %d on) may be or not: run again, with --skip %d to go on from there",
 			err, b.progress(), b.written+1, b.written+int64(len(b.keys)), b.first, b.written)

@@ -175,3 +175,15 @@ func TestProgress(t *testing.T) {
 	p.summary()
 	require.Empty(t, out.String())
 }
+
+func TestADryRunDoesNotAdviseToSkipRows(t *testing.T) {
+	for _, interrupted := range []error{nil, context.Canceled} {
+		rows := rowfile.NewReader(strings.NewReader("key,value\na,1\n,2\n"),
+			rowfile.Options{Format: rowfile.CSV, Plain: form.Text, Limit: 1 << 20})
+		b := newBatcher(rows, func(context.Context, [][]byte, [][]byte) error { return interrupted })
+		b.dryRun = true
+		err := b.run(t.Context())
+		require.Error(t, err)
+		require.NotContains(t, err.Error(), "--skip")
+	}
+}

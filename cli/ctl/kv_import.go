@@ -120,7 +120,7 @@ func (i *imports) run(cmd *cobra.Command, name string) error {
 	counted := &countedReader{r: src}
 	b := batcher{
 		rows: rowfile.NewReader(counted, i.file), prefix: prefix, limits: i.limits, skip: i.skip, timeout: i.timeout,
-		state: state,
+		state: state, dryRun: i.dryRun,
 	}
 	b.done = func(rows int, bytes int64) { p.add(rows, bytes, counted.n.Load()) }
 	if i.dryRun {
