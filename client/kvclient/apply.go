@@ -31,7 +31,8 @@ func (c *Client) Apply(ctx context.Context, r *Request) (Result, error) {
 		return Result{}, err
 	}
 	var contended [][]byte
-	if r.Writes() && (!c.Raw() || len(r.reads()) > 0) {
+	// A caller that joins the line for a lock only reads its key, and must not delay the handover.
+	if r.Writes() && r.Locking != Yield && (!c.Raw() || len(r.reads()) > 0) {
 		contended = r.Keys()
 	}
 	for _, id := range r.leaseIDs() {

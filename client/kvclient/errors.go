@@ -4,6 +4,7 @@ import (
 	stderrors "errors"
 	"fmt"
 	"regexp"
+	"strings"
 
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/proto/errtext"
@@ -105,5 +106,5 @@ func classify(err error) error {
 	if _, ok := stderrors.AsType[*Error](err); ok || err == nil {
 		return err
 	}
-	return Errorf(codeOfText(err.Error()), "%v", err)
+	return Errorf(codeOfText(err.Error()), "%s", strings.TrimPrefix(err.Error(), "tikv aborts txn: "))
 }

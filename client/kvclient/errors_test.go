@@ -23,6 +23,6 @@ func TestTheStoresErrorsAreRecognized(t *testing.T) {
 		&access.DeniedError{}:                        Denied,
 		errors.New("another one"):                    Unavailable,
 	} {
-		require.Equal(t, want, CodeOf(classify(errors.Errorf("tikv aborts txn: %v", err))), err.Error())
+		require.Equal(t, Errorf(want, "%v", err), classify(errors.Errorf("tikv aborts txn: %v", err)))
 	}
 }

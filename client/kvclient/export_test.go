@@ -2,7 +2,16 @@
 
 package kvclient
 
-import "github.com/tikv/client-go/v2/tikv"
+import (
+	"context"
+
+	"github.com/tikv/client-go/v2/tikv"
+)
+
+// TakeTurn acts like a write of a key that is in progress.
+func (c *Client) TakeTurn(ctx context.Context, key string) (release func(), err error) {
+	return c.writes.take(ctx, key, 1)
+}
 
 // Intercept puts a test between the client and the stores.
 func (c *Client) Intercept(wrap func(tikv.Client) tikv.Client) {

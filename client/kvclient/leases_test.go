@@ -76,3 +76,20 @@ func TestALockExpiresWhileItsHolderWrites(t *testing.T) {
 	}
 	writers.Wait()
 }
+
+func TestANewWaiterTakesNoTurnWithTheWritesOfItsLock(t *testing.T) {
+	client, _ := open(t, shoaltest.Start(t, shoaltest.Stores(1)), false)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	granted, err := client.Grant(ctx, time.Hour)
+	require.NoError(t, err)
+	release, err := client.TakeTurn(ctx, "lock")
+	require.NoError(t, err)
+	defer release()
+	_, err = client.Apply(ctx, &kvclient.Request{
+		Checks:  []kvclient.Check{{Key: []byte("lock"), Condition: kvclient.Absent}},
+		Ops:     []kvclient.Op{{Kind: kvclient.Put, Key: []byte("lock"), Value: []byte("v"), Lease: granted.ID}},
+		Locking: kvclient.Yield,
+	})
+	require.Equal(t, kvclient.ErrTaken, err)
+}
