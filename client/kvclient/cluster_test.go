@@ -91,6 +91,9 @@ func TestACommitWithoutAnAnswerIsAppliedOnce(t *testing.T) {
 		sum  string
 	}{{time.Hour, "1"}, {0, "2"}} {
 		require.NoError(t, client.DeleteReceipts(t.Context(), step.keep))
+		found, err := client.HasReceipts(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, step.keep > 0, found)
 		res, err := client.Apply(t.Context(), r)
 		require.NoError(t, err)
 		require.Equal(t, step.sum, string(res.Rows[0].Value))

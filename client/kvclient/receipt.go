@@ -140,11 +140,23 @@ func (r *Request) replay(found Row) (Result, error) {
 	return committed(rows, commitTS), classify(err)
 }
 
+// allReceipts selects the receipts, without the rows of leases behind them.
+var allReceipts = Scan{Range: keyrange.Range{Start: receipts.Start, End: []byte(stored.LeasePrefix)}, Receipts: true}
+
+// HasReceipts reports whether the keyspace of a transactional client has any receipt.
+func (c *Client) HasReceipts(ctx context.Context) (bool, error) {
+	s, err := c.Snapshot(ctx, Level{})
+	if err != nil {
+		return false, err
+	}
+	rows, more, err := c.Page(ctx, s, allReceipts, 1)
+	return len(rows) > 0 || more, err
+}
+
 // DeleteReceipts deletes the receipts that are older than keep. It ends early if another gateway does the
 // same.
 func (c *Client) DeleteReceipts(ctx context.Context, keep time.Duration) error {
-	beforeLeases := keyrange.Range{Start: receipts.Start, End: []byte(stored.LeasePrefix)}
-	for q, more := (Scan{Range: beforeLeases, Receipts: true}), !c.Raw(); more; {
+	for q, more := allReceipts, !c.Raw(); more; {
 		s, err := c.Snapshot(ctx, Level{})
 		if err != nil {
 			return err

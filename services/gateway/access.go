@@ -131,6 +131,9 @@ func (c *call) open(n need) error {
 	c.need = n
 	c.client, err = c.gateway.clients.join(c, func(other *spaceClient) bool { return other.space == in },
 		func() *spaceClient { return &spaceClient{space: in} })
+	if err == nil && c.r.Header["Idempotency-Key"] != nil {
+		c.client.writesReceipts.Store(true)
+	}
 	return err
 }
 

@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -15,6 +16,8 @@ const (
 	maxClients = 64
 	// keepReceipts is how long a repetition with the same idempotency key gets the first answer.
 	keepReceipts = time.Hour
+	// clientLingers is how long a client outlives its last call. Each has four connections to every store.
+	clientLingers = time.Minute
 )
 
 // spaceClient is the client for one space.
@@ -25,6 +28,29 @@ type spaceClient struct {
 	// Client or err is set when opened is closed.
 	*kvclient.Client
 	err error
+	// foundNoReceipts is set once the client has seen its space without receipts, and writesReceipts by the
+	// first call that may add one.
+	foundNoReceipts, writesReceipts atomic.Bool
+}
+
+// needless reports whether a client without users can be closed. It stays if it has receipts to delete,
+// which no other gateway may know of. The caller holds the pool's mu.
+func (c *spaceClient) needless(now time.Time) bool {
+	return now.Sub(c.idleSince) >= clientLingers && c.foundNoReceipts.Load() && !c.writesReceipts.Load()
+}
+
+// lookForReceipts repeats its search until it has an answer. It skips raw keys, so that their client stays:
+// an open one works without schedulers, whereas a new one needs them.
+func (c *spaceClient) lookForReceipts(ctx context.Context) {
+	for !c.space.raw && wait.Sleep(ctx, clientLingers/2) {
+		limited, cancel := context.WithTimeout(ctx, clientLingers/2)
+		found, err := c.HasReceipts(limited)
+		cancel()
+		if err == nil {
+			c.foundNoReceipts.Store(!found)
+			return
+		}
+	}
 }
 
 func (c *spaceClient) failure() error {
@@ -45,6 +71,7 @@ func (c *spaceClient) run(ctx context.Context, g *Gateway) {
 		return
 	}
 	defer c.Close(g.patience)
+	c.lookForReceipts(ctx)
 	for wait.Sleep(ctx, keepReceipts/12+rand.N(keepReceipts/6)) {
 		limited, cancel := context.WithTimeout(ctx, keepReceipts/6)
 		if err := c.DeleteReceipts(limited, keepReceipts); err != nil && ctx.Err() == nil {

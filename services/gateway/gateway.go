@@ -155,9 +155,8 @@ func (g *Gateway) Stuck(time.Duration) error { return nil }
 func (g *Gateway) tidy() {
 	for wait.Sleep(g.alive, 5*time.Second) {
 		g.feeds.closeIdle(time.Now().Add(-feedLingers))
-		// Idle clients stay open as long as their keys exist, because they delete receipts.
 		now := g.states.current.Load()
-		g.clients.closeUnused(func(c *spaceClient) bool { return !now.has(c.space) })
+		g.clients.closeUnused(func(c *spaceClient) bool { return !now.has(c.space) || c.needless(time.Now()) })
 		g.limits.forgetIdle()
 	}
 }
