@@ -3,22 +3,22 @@ package daemon
 import (
 	"io"
 
-	"github.com/pingcap/errors"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/cli/version"
-	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/kv/config"
 )
 
 // Load reads a TOML file over a configuration, and the given flags over the file. The file's name may be
 // empty. register defines the flags that set the configuration's fields.
 func Load(cfg any, file string, register func(*pflag.FlagSet), given *pflag.FlagSet) error {
-	if err := LoadFile(cfg, file); err != nil {
-		return err
+	if file != "" {
+		if err := config.Load(cfg, file); err != nil {
+			return err
+		}
 	}
 	over := pflag.NewFlagSet("", pflag.ContinueOnError)
 	register(over)
@@ -35,23 +35,6 @@ func Load(cfg any, file string, register func(*pflag.FlagSet), given *pflag.Flag
 		}
 	})
 	return problems.Err()
-}
-
-// LoadFile is Load without flags.
-func LoadFile(cfg any, file string) error {
-	if file == "" {
-		return nil
-	}
-	text, err := files.ReadText(file)
-	if err != nil {
-		return errors.Annotate(err, "configuration")
-	}
-	if own, ok := cfg.(interface{ Decode(text string) error }); ok { // it accepts the keys of TiKV or PD too
-		err = own.Decode(string(text))
-	} else {
-		_, err = config.Decode(string(text), cfg, "")
-	}
-	return errors.Annotatef(err, "configuration file %s", file)
 }
 
 // PrintSample prints a configuration as a file, for --print-sample-config.

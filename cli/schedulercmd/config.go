@@ -140,7 +140,7 @@ func DefaultConfig() *Config {
 }
 
 // Load reads a TOML file over c.
-func (c *Config) Load(file string) error { return daemon.LoadFile(c, file) }
+func (c *Config) Load(file string) error { return config.Load(c, file) }
 
 // Decode reads TOML over c and refuses keys that neither c nor PD has.
 func (c *Config) Decode(text string) (err error) {

@@ -84,12 +84,20 @@ func NewTestConfig() *Config {
 }
 
 // Load reads a TOML file over c. What the file does not mention keeps its value.
-func (c *Config) Load(file string) error {
+func (c *Config) Load(file string) error { return Load(c, file) }
+
+// Load reads a TOML file over the configuration of any process.
+func Load(cfg any, file string) error {
 	text, err := files.ReadText(file)
 	if err != nil {
 		return errors.Annotate(err, "configuration")
 	}
-	return errors.Annotatef(c.Decode(string(text)), "configuration file %s", file)
+	if own, ok := cfg.(interface{ Decode(text string) error }); ok { // it accepts the keys of TiKV or PD too
+		err = own.Decode(string(text))
+	} else {
+		_, err = Decode(string(text), cfg, "")
+	}
+	return errors.Annotatef(err, "configuration file %s", file)
 }
 
 // Decode reads TOML over c, and refuses keys that neither c nor TiKV has.

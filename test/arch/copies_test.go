@@ -23,7 +23,7 @@ var singles = []struct {
 	},
 	{`\b(?:wait|pause|delay|backoff) = min\(2 ?\*`, "pause = min(2*pause, most)", nil, "wait.Backoff"},
 	{`map\[\w+\]\*grpc\.ClientConn`, "map[string]*grpc.ClientConn", []string{"rpc/conns.go"}, "rpc.Conns"},
-	{`"configuration file %s"`, `"configuration file %s"`, []string{"cli/daemon", "kv/config"}, "daemon.Load"},
+	{`"configuration file %s"`, `"configuration file %s"`, []string{"kv/config/config.go"}, "config.Load"},
 	{`toml:"allowed-hosts"`, `toml:"allowed-hosts"`, []string{"cli/daemon", "kv/config"}, "daemon.Security"},
 	{
 		`= (?:txnkv|rawkv|pd|tikv)\.New(?:PD)?Client`, "c, err := txnkv.NewClient(pd)",
