@@ -55,6 +55,7 @@ type Spool struct {
 	refusal   error                // of the last attempt to connect, if it is ErrDenied or another cluster
 	estimated uint64               // the latest time of acceptance that was an estimate
 	committed uint64
+	warnings  warnings
 
 	kick  chan struct{} // asks the pump to look again
 	fatal chan error
@@ -248,10 +249,10 @@ func (s *Spool) now() uint64 {
 // delayed records why rows have to wait.
 func (s *Spool) delayed(err error) {
 	s.mu.Lock()
-	again := s.lastError != nil && s.lastError.Error() == err.Error()
+	isNew := s.warnings.admit(err.Error(), s.since())
 	s.lastError = err
 	s.mu.Unlock()
-	if !again {
+	if isNew {
 		s.opts.Logger.Warn("rows have to wait", zap.Error(err))
 	}
 	if failed := s.queue.Failed(); failed != nil && s.ctx.Err() == nil {
