@@ -243,7 +243,8 @@ func (r *restores) text(s *shownRestore, took time.Duration) string {
 	}
 	switch {
 	case s.Until > 0:
-		return fmt.Sprintf("restored the state of %s in %s: %s, and %d later changes", clockOf(s.Until), took, rows, s.Changes)
+		return fmt.Sprintf("restored the state of %s in %s: %s, and %s", clockOf(s.Until), took, rows,
+			form.Count(s.Changes, "later change"))
 	case r.move != nil:
 		return fmt.Sprintf("restored %s as of %s in %s", rows, clockOf(s.Moment), took)
 	}

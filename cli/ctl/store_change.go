@@ -39,12 +39,11 @@ with an empty data directory.`,
 			err := opts.changeStore(cmd, args, func(ctx context.Context, pd *pdapi.Client, id uint64) (string, string, error) {
 				store = id
 				said, err := pd.DeleteStore(ctx, id, force)
-				hint := opts.ctl("store cancel-delete "+args[0]) + " takes it back"
+				state := "is being drained; " + opts.ctl("store cancel-delete "+args[0]) + " takes it back"
 				if force {
-					hint = "it cannot come back, and its replicas are replaced on stores that have none of them"
+					state = "is given up: it cannot come back, and its replicas are replaced on stores that have none of them"
 				}
-				ours := fmt.Sprintf("store %d is being drained; %s, %s shows how far it is",
-					id, hint, opts.ctl("store"))
+				ours := fmt.Sprintf("store %d %s; %s shows how far it is", id, state, opts.ctl("store"))
 				if err == nil && !force && !wait {
 					ours = strings.TrimSuffix(ours+"\n"+opts.commands(pd.WhyNotDrained(ctx, id)), "\n")
 				}

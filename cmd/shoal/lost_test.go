@@ -64,7 +64,7 @@ func TestADiskIsLost(t *testing.T) {
 		return err == nil && len(stores) == 3
 	}, 2*time.Minute, 200*time.Millisecond, "the lost store is a tombstone")
 	settle.At(c.pd).Wait(t, 3)
-	must(t, "ctl", "store", "delete", old[1], "--force") // needless, but scripts do it
+	require.Contains(t, must(t, "ctl", "store", "delete", old[1], "--force"), "is given up") // needless, but scripts do it
 	for i := range keys {
 		require.Equal(t, fmt.Sprint("value-", i, "\n"), must(t, "ctl", "kv", "get", fmt.Sprint("key-", i)))
 	}
