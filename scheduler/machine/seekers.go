@@ -74,7 +74,7 @@ func (t *Term) Unreached(at Now) bool {
 type Resignation struct{ since time.Time }
 
 // Successor returns the member that should lead instead, or 0. others are the other schedulers while the term
-// is Unreached, and none otherwise. Call it about once per second.
+// is Unreached, and none otherwise. Call it at least once per second.
 func (r *Resignation) Successor(others []api.MemberHealth, now time.Time) uint64 {
 	i := slices.IndexFunc(others, func(m api.MemberHealth) bool { return m.Sought })
 	switch {

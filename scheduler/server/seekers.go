@@ -37,10 +37,14 @@ func (s *Server) sought() bool {
 	return at != nil && s.cfg.Clocks.Monotonic().Sub(*at) < machine.SoughtFor
 }
 
+// checkReachEvery is short because a resignation is late by up to twice this time. Stores look for another
+// leader only every five seconds, so one second more can cost their clients five.
+const checkReachEvery = 250 * time.Millisecond
+
 // resignIfUnreached transfers the leadership if the stores reach only another scheduler. It returns when the
 // leadership is lost.
 func (s *Server) resignIfUnreached(ctx context.Context, t *term, node *meta.Member) {
-	tick := time.NewTicker(time.Second)
+	tick := time.NewTicker(checkReachEvery)
 	defer tick.Stop()
 	var resignation machine.Resignation
 	for {
