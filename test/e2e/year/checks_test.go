@@ -157,15 +157,33 @@ func (y *year) usageOf(m *member) usage {
 	return u
 }
 
+// gatewayLingers is a little more than the time for which a gateway keeps the client and the feeds of a
+// keyspace after their last use. They are a reason for growth only until then.
+const gatewayLingers = 75 * time.Second
+
+// growth returns an error if a process uses more than it may.
+func (y *year) growth(m *member, u usage) error {
+	for what, first := range y.baseline[m.kind] {
+		if u[what] > 2*first+allowance[what] {
+			return fmt.Errorf("%s has grown from %d to %d %s", m.name, first, u[what], what)
+		}
+	}
+	return nil
+}
+
 // checkResources runs after each event, because a later restart would hide a leak.
 func (y *year) checkResources() {
 	most := make(map[string]usage)
 	for _, m := range slices.Concat(y.members(), y.services()) {
 		u := y.usageOf(m)
-		for what, n := range u {
-			if first, ok := y.baseline[m.kind][what]; ok && n > 2*first+allowance[what] {
-				y.t.Errorf("%s has grown from %d to %d %s", m.name, first, n, what)
+		if m == y.gateway && y.growth(m, u) != nil {
+			y.t.Logf("%v; waiting for it to close idle clients", y.growth(m, u))
+			for end := time.Now().Add(gatewayLingers); y.growth(m, u) != nil && time.Now().Before(end); u = y.usageOf(m) {
+				y.awaitProgress()
 			}
+		}
+		assert.NoError(y.t, y.growth(m, u))
+		for what, n := range u {
 			u[what] = max(n, most[m.kind][what])
 		}
 		most[m.kind] = u
