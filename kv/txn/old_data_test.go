@@ -254,7 +254,7 @@ func TestReadsOfOldDataAgainstModel(t *testing.T) {
 			model[i].renew(d, i, rng)
 			if db, ok := d.db.(*pebbledb.DB); ok && round%300 == 299 {
 				require.NoError(t, db.Compact(t.Context()))
-			} else if ok && round%50 == 0 {
+			} else if ok && round%50 == 0 { // only tables above the last level use their filters
 				require.NoError(t, db.Flush())
 			}
 			from, version, limit := rng.IntN(len(model)), 1+rng.Uint64N(29), 1+rng.IntN(20)

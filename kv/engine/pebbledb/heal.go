@@ -34,6 +34,9 @@ func (s *staged) heal() error {
 		spans = append(spans, s.families[i].span())
 	}
 	for _, each := range spans {
+		if hasSuffix(each.lower) || hasSuffix(each.upper) { // a raw key that looks like a record: pebble cannot cut there
+			return s.rewrite()
+		}
 		if err := d.readBoundaries(each); err != nil {
 			d.opts.Logger.Warn("damage at the boundary of a range: it is hidden, not cut out", zap.Error(err))
 			return s.rewrite()

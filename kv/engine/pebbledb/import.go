@@ -47,7 +47,7 @@ func (d *DB) NewTable(cf engine.CF) (engine.Table, error) {
 	}
 	out := objstorageprovider.NewFileWritable(newTableFile(file))
 	return &newTable{
-		db: d, cf: cf, path: path, w: sstable.NewWriter(out, d.popts.MakeWriterOptions(0, d.pdb.TableFormat())),
+		db: d, cf: cf, path: path, w: sstable.NewWriter(out, d.writerOptions()),
 	}, nil
 }
 

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/errors"
@@ -212,7 +211,7 @@ func (o Options) pebble(d *DB) *pebble.Options {
 	po.Experimental.ValueSeparationPolicy = d.separation
 	po.BlockPropertyCollectors = []func() pebble.BlockPropertyCollector{collectTimestamps}
 	po.Levels[0].BlockSize, po.Levels[0].IndexBlockSize = tableBlock, 64<<10 // most tables need one index block
-	po.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
+	setFilters(po)
 	po.Levels[0].Compression = func() *sstable.CompressionProfile { return compression }
 	po.EnsureDefaults()
 	return po

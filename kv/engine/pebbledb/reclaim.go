@@ -316,6 +316,7 @@ func (d *DB) compactSpan(ctx context.Context, s span) error {
 // compacts that level only together with one above it. So rewriteSpan first deletes the span's range keys, a
 // kind of key that the engine never writes.
 func (d *DB) rewriteSpan(ctx context.Context, s span) error {
+	s = s.wholePrefixes()
 	if err := d.pdb.RangeKeyDelete(s.lower, s.upper, pebble.NoSync); err != nil {
 		return err
 	}

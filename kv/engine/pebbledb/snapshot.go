@@ -111,7 +111,8 @@ type iterator struct {
 	// ends the iteration like a key.
 	value   []byte
 	keyOnly bool
-	// Unless an iterator reads key by key, it is a scan, and keeps its bounds for countDeadSteps.
+	// An iterator that reads key by key ends with the prefix of its seek, and so needs no limit. Any other one
+	// keeps its bounds for countDeadSteps.
 	keyByKey bool
 	bounds   span
 	// err is the error of a move before the last seek.
@@ -141,7 +142,10 @@ func (i *iterator) keepError() {
 func (i *iterator) SeekGE(key []byte) bool {
 	i.keepError()
 	i.seek = appendKey(i.seek[:0], i.cf, key)
-	return i.moved(i.it.SeekGEWithLimit(i.seek, i.limit))
+	if !i.keyByKey {
+		return i.moved(i.it.SeekGEWithLimit(i.seek, i.limit))
+	}
+	return i.it.SeekPrefixGE(i.seek) && i.moved(pebble.IterValid)
 }
 
 func (i *iterator) SeekLT(key []byte) bool {
@@ -154,7 +158,7 @@ func (i *iterator) Next() bool { return i.moved(i.it.NextWithLimit(i.limit)) }
 func (i *iterator) Prev() bool { return i.moved(i.it.PrevWithLimit(i.limit)) }
 
 func (i *iterator) SetLimit(limit []byte) {
-	if len(limit) == 0 {
+	if len(limit) == 0 || i.keyByKey {
 		i.limit = nil
 		return
 	}

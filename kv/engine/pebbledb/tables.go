@@ -46,7 +46,7 @@ func (t *tables) begin() error {
 	if err != nil {
 		return err
 	}
-	opts := t.db.popts.MakeWriterOptions(0, t.db.pdb.TableFormat())
+	opts := t.db.writerOptions()
 	opts.BlockSize = snapshotBlock
 	t.table, t.size = sstable.NewWriter(file, opts), 0
 	return nil
