@@ -99,6 +99,8 @@ type examination struct {
 	inGracePeriod bool
 	// noRedundancy is true if regions lack replicas because the cluster is a single machine.
 	noRedundancy bool
+	// noRoom is true if some region refuses writes, because too few of its running stores have room.
+	noRoom bool
 }
 
 // found is a finding with the command that shows more about it.
@@ -214,6 +216,7 @@ func (e *examination) regions(v View, q *Requirements, single bool) {
 		e.Regions++
 		unheard.add(q, r)
 		s.add(v, q, r)
+		e.noRoom = e.noRoom || q.lacksRoom(r)
 	})
 	e.cutOffStores(v, unheard)
 	e.Unavailable, e.UnderReplicated = s.lost.n, s.short.n
@@ -245,6 +248,12 @@ func (e *examination) regions(v View, q *Requirements, single bool) {
 		}
 		e.find(api.Risk, time.Time{}, next, do, "%d of %d regions under-replicated", s.short.n, e.Regions)
 	}
+}
+
+// lacksRoom reports whether a region has a majority only together with full stores.
+func (q *Requirements) lacksRoom(r *cluster.Region) bool {
+	_, voters := r.LostQuorum(func(id uint64) bool { return q.alive(id) && !q.store(id).Full() })
+	return voters > 0 && q.available(r)
 }
 
 // stores adds findings about stores that are silent or full.
@@ -295,7 +304,7 @@ func (e *examination) stores(all []*cluster.Store, low float64, now time.Time) {
 	const room = ": free space on the disk, or start another store"
 	if n := len(full); n > 0 {
 		level := api.Risk
-		if n == e.Stores-e.Silent-awaited {
+		if e.noRoom || n == e.Stores-e.Silent-awaited {
 			level = api.Unavailable
 		}
 		e.find(level, time.Time{}, next, storeList(full)+room, "%d of %d stores %s full and %s writes", n, e.Stores,

@@ -119,9 +119,10 @@ func TestHealthOfTheRest(t *testing.T) {
 	c.Store(1).Stats.Available = 0
 	c.Run(time.Minute, nil)
 	require.Equal(t, "10 regions available; 1 of 3 stores is full and refuses writes", headline())
-	for id := uint64(2); id <= 3; id++ {
-		c.Store(id).Stats = c.Store(1).Stats
-	}
+	c.Store(2).Stats = c.Store(1).Stats
+	c.Run(time.Minute, nil)
+	require.Equal(t, "2 of 3 stores are full and refuse writes", headline())
+	c.Store(3).Stats = c.Store(1).Stats
 	c.Run(time.Minute, nil)
 	require.Equal(t, "3 of 3 stores are full and refuse writes", headline())
 	for id := uint64(1); id <= 3; id++ {
