@@ -94,7 +94,7 @@ var (
 	Encryption = Feature{Name: "encryption at rest", Level: 7, Closing: true}
 
 	// Leases: keys of transactions can expire. An earlier scheduler would never end a lease, and an earlier
-	// gateway would delete the rows of leases.
+	// gateway would overwrite a key without taking it out of its lease.
 	Leases = Feature{Name: "leases", Level: 8, Closing: true}
 
 	// GatheredLeaders: the scheduler may save the balancer gather-leader, which an earlier one cannot load.
