@@ -42,13 +42,14 @@ type Options struct {
 
 // Client is safe for concurrent use.
 type Client struct {
-	txn     *txnkv.Client // nil for raw keys
-	closed  *closedPoller // nil for raw keys
-	leases  *leaseStore   // nil for raw keys
-	regions *tikv.RegionCache
-	stores  *connections
-	onRetry func()
-	writes  queue[string] // by key
+	txn      *txnkv.Client // nil for raw keys
+	closed   *closedPoller // nil for raw keys
+	leases   *leaseStore   // nil for raw keys
+	regions  *tikv.RegionCache
+	stores   *connections
+	onRetry  func()
+	writes   queue[string] // by key
+	renewals renewals
 	// background has the second phases of commits, and the rollbacks of failed ones.
 	background sync.WaitGroup
 }

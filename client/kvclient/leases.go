@@ -60,6 +60,10 @@ func (c *Client) Grant(ctx context.Context, ttl time.Duration) (info lease.Info,
 // Renew starts the TTL of a lease again. The error is NotFound if the lease has ended.
 func (c *Client) Renew(ctx context.Context, id lease.ID) (info lease.Info, err error) {
 	ctx = WithSource(ctx, stored.Renewal)
+	info, renewed := c.renewals.together(ctx, id, c.renewAll)
+	if renewed {
+		return info, nil
+	}
 	err = c.onLeases(ctx, func(t *lease.Txn) (err error) {
 		info, err = t.Renew(ctx, id)
 		return err

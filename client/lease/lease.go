@@ -18,6 +18,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -110,9 +111,36 @@ func (t *Txn) Renew(ctx context.Context, id ID) (Info, error) {
 	if err := cmp.Or(err, l.checkUsable()); err != nil {
 		return Info{}, err
 	}
+	return t.renew(l), t.commit(ctx)
+}
+
+// RenewAll renews several leases in one transaction. It skips those that Renew would refuse, and returns the
+// others. After an error it returns none.
+func (t *Txn) RenewAll(ctx context.Context, ids []ID) (map[ID]Info, error) {
+	var keys [][]byte
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
+		keys = append(keys, RowKey(id))
+	}
+	rows, err := t.get(ctx, keys...)
+	if err != nil {
+		return nil, err
+	}
+	renewed := make(map[ID]Info)
+	for _, row := range rows {
+		if l := t.parseLease(row); l.checkUsable() == nil {
+			renewed[l.id] = t.renew(l)
+		}
+	}
+	if err := t.commit(ctx); err != nil {
+		return nil, err
+	}
+	return renewed, nil
+}
+
+func (t *Txn) renew(l *lease) Info {
 	l.Deadline, l.Graces = t.deadline(l.TTL), 0
 	t.save(l)
-	return t.info(l), t.commit(ctx)
+	return t.info(l)
 }
 
 // Revoke ends a lease. Its keys remain until Remove or the sweeper deletes them.

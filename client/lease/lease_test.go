@@ -205,3 +205,20 @@ func FuzzForeignRows(f *testing.F) {
 		require.False(t, w.has("b"))
 	})
 }
+
+func TestAJoinedRenewalSkipsLeasesThatHaveEnded(t *testing.T) {
+	w, _ := swept(t)
+	w.grant(1, ttl, "a")
+	w.grant(2, ttl, "b")
+	w.grant(3, 2*ttl, "c")
+	w.pass(ttl / 2)
+	require.NoError(t, w.begin().Revoke(t.Context(), 2))
+	renewed, err := w.begin().RenewAll(t.Context(), []ID{3, 2, 1, 4, 1})
+	require.NoError(t, err)
+	require.Equal(t, map[ID]Info{
+		1: {ID: 1, TTL: ttl, Remaining: ttl}, 3: {ID: 3, TTL: 2 * ttl, Remaining: 2 * ttl},
+	}, renewed)
+	w.requireExpiry("a", ttl)
+	require.False(t, w.has("b"))
+	w.requireExpiry("c", ttl-soon)
+}

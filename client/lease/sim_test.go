@@ -124,7 +124,7 @@ func (s *simulation) hold() {
 			token = s.lead(id, token)
 		default:
 			sent := s.now
-			if _, err := s.begin().Renew(ctx, id); err == nil {
+			if err := s.renew(id); err == nil {
 				h.safe, h.graceful, h.disturbed = sent+h.ttl, 0, 0
 			} else if err == ErrRestored {
 				s.events["restored lease"]++
@@ -135,6 +135,15 @@ func (s *simulation) hold() {
 	if h.revoking = s.rand.IntN(3) == 0; h.revoking && s.begin().Revoke(ctx, id) == nil {
 		_ = s.begin().Remove(ctx, id)
 	}
+}
+
+// renew does what a gateway does: it tries a joined renewal, and then a single one.
+func (s *simulation) renew(id ID) error {
+	if renewed, _ := s.begin().RenewAll(s.t.Context(), []ID{id}); len(renewed) > 0 {
+		return nil
+	}
+	_, err := s.begin().Renew(s.t.Context(), id)
+	return err
 }
 
 func (s *simulation) putWith(begin func() *Txn, id ID, key []byte) error {
