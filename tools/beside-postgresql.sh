@@ -25,7 +25,7 @@ while [ $# -gt 0 ]; do
 done
 bin=$(pg_config --bindir 2>/dev/null) || true
 [ -x "$bin/pgbench" ] || { echo "PostgreSQL is missing: install the package postgresql." >&2; exit 2; }
-shoal=$(realpath -e "$shoal")
+shoal=$(realpath -e "$shoal") tools=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
 [ -z "$baseline" ] || baseline=$(realpath -e "$baseline")
 
 large=$accounts accounts=${accounts:-10000}
@@ -116,17 +116,12 @@ start_shoal Shoal "$shoal" ${large:+--kv.config large.toml}
 [ -n "$large" ] || start_shoal in-memory "$shoal" --kv.config memory.toml
 [ -z "$baseline" ] || start_shoal baseline "$baseline" ${large:+--kv.config large.toml}
 
-# rows prints the accounts as `shoal bench txn` writes them: number, amount, and half of the value incompressible.
-rows() {
-	perl -e 'print "key:text,value:hex\n"; open R, "<", "/dev/urandom";
-		for (0 .. $ARGV[0] - 1) { read R, $r, 48; printf "bank/%019d,%s\n", $_, unpack "H*", pack "Q>Q>a112", $_, 1000, $r }' "$accounts"
-}
 # The keys are written before the first turn, so that no run pays for the flushes and compactions of a load.
 for address in "${pd[@]}"; do
 	load=("$shoal" bench txn --pd "$address" -q --duration 1s --warmup 0s)
 	"${load[@]}" --prefix hot/ --keys 10 --workload read >/dev/null
 	if [ -n "$large" ]; then
-		rows | "$shoal" ctl kv import - --format csv --ingest --pd "$address" >&2
+		"$tools/bench/accounts.sh" "$accounts" | "$shoal" ctl kv import - --format csv --ingest --pd "$address" >&2
 	else
 		"${load[@]}" --prefix bank/ --keys "$accounts" >/dev/null
 	fi

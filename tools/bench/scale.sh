@@ -17,7 +17,7 @@ set -euo pipefail
 shoal=$(realpath -e "${SHOAL_BIN:-bin/shoal}") runs=${RUNS:-5} duration=${DURATION:-10s} port=${PORT_OFFSET:-7200}
 declare -A binary=([baseline]=$(realpath -e "$1") [shoal]=$shoal) offset=([baseline]=$port [shoal]=$((port + 100)))
 shift
-dir=$(mktemp -d) builds=() playgrounds=()
+here=$(realpath "$(dirname "${BASH_SOURCE[0]}")") dir=$(mktemp -d) builds=() playgrounds=()
 cd "$dir"
 trap 'stop; rm -rf "$dir"' EXIT
 trap 'exit 1' INT TERM
@@ -147,9 +147,12 @@ part_old() {
 }
 
 part_large() {
-	local accounts=(txn --keys 5000000)
+	local accounts=(txn --prefix bank/ --keys 5000000)
 	renew
-	load "${accounts[@]}" --workload read
+	load txn --keys 10 # which makes the clusters hold transactions
+	"$here/accounts.sh" 5000000 >accounts.csv
+	each "$shoal" ctl kv import accounts.csv --ingest --quiet
+	rm accounts.csv
 	each collect
 	repeat collect
 	ratio 'a pass of gc over unchanged keys, in ms' 1
