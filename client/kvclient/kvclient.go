@@ -111,6 +111,7 @@ func (c *Client) Close(ctx context.Context) {
 	c.closed.close()
 	end := sync.OnceFunc(func() { _ = c.txn.Close() }) // it cancels the remaining second phases
 	defer context.AfterFunc(ctx, end)()
+	c.renewals.running.Wait()
 	c.background.Wait()
 	end()
 }

@@ -20,8 +20,9 @@ const (
 )
 
 type renewals struct {
-	turn queue[struct{}]
-	mu   sync.Mutex
+	turn    queue[struct{}]
+	running sync.WaitGroup
+	mu      sync.Mutex
 	// open is the group that the next renewal joins, or nil.
 	open *renewalGroup
 }
@@ -33,20 +34,36 @@ type renewalGroup struct {
 	done    chan struct{}
 }
 
-// renewFunc renews leases in a transaction that begins during the call, and returns those that it has renewed.
+// renewFunc renews leases in a transaction that begins during the call, and returns the renewed ones.
 type renewFunc func(context.Context, []lease.ID) map[lease.ID]lease.Info
 
-// together tries to renew a lease in a group. The group's first caller does the work.
+// together tries to renew a lease in a group, unless the caller has too little time for two attempts.
 func (r *renewals) together(ctx context.Context, id lease.ID, renew renewFunc) (info lease.Info, ok bool) {
+	if deadline, limited := ctx.Deadline(); limited && time.Until(deadline) < lease.MinTTL {
+		return info, false
+	}
+	short, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
 	g, first := r.join(id)
 	if first {
-		r.run(ctx, g, renew)
+		end, err := r.begin(short, g)
+		if err != nil {
+			return info, false
+		}
+		if len(g.ids) == 1 { // nothing is shared, so a second attempt would be no faster
+			defer end()
+			info, ok = renew(ctx, g.ids)[id]
+			return info, ok
+		}
+		r.running.Go(func() { // a commit in doubt outlasts its context
+			defer end()
+			g.renewed = renew(short, g.ids)
+		})
 	}
 	select {
 	case <-g.done:
 		info, ok = g.renewed[id]
-	case <-time.After(joinTimeout):
-	case <-ctx.Done():
+	case <-short.Done():
 	}
 	return info, ok
 }
@@ -61,23 +78,20 @@ func (r *renewals) join(id lease.ID) (g *renewalGroup, first bool) {
 	return r.open, first
 }
 
-// run closes the group before its transaction begins. The TTL counts from that beginning, so the lease of a
-// later member could expire early.
-func (r *renewals) run(ctx context.Context, g *renewalGroup, renew renewFunc) {
-	defer close(g.done)
-	short, cancel := context.WithTimeout(ctx, joinTimeout)
-	defer cancel()
-	release, err := r.turn.take(short, struct{}{}, 1)
+// begin waits for a group's turn, and then admits no more members. The TTL counts from the beginning of the
+// transaction, so the lease of a later member could expire early.
+func (r *renewals) begin(ctx context.Context, g *renewalGroup) (end func(), err error) {
+	release, err := r.turn.take(ctx, struct{}{}, 1)
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	if r.open == g {
 		r.open = nil
 	}
-	r.mu.Unlock()
 	if err != nil {
-		return
+		close(g.done)
+		return nil, err
 	}
-	defer release()
-	g.renewed = renew(short, g.ids)
+	return func() { release(); close(g.done) }, nil
 }
 
 // renewAll is a renewFunc. It drops errors, because each lease's own attempt reports them.

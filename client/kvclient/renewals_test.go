@@ -55,3 +55,17 @@ func TestAHangingRenewalDelaysOthersOnlyBriefly(t *testing.T) {
 		require.Equal(t, joinTimeout, time.Since(began))
 	})
 }
+
+func TestASlowRenewalAloneIsNotRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, ok := new(renewals).together(t.Context(), 1, func(ctx context.Context, _ []lease.ID) map[lease.ID]lease.Info {
+			select {
+			case <-time.After(2 * joinTimeout):
+				return map[lease.ID]lease.Info{1: {}}
+			case <-ctx.Done():
+				return nil
+			}
+		})
+		require.True(t, ok)
+	})
+}
