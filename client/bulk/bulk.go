@@ -3,7 +3,7 @@
 // the tables' names go through the raft log.
 //
 // The rows are divided into parts (part.go). Each part is sent to its region, and sent again after temporary
-// errors (place.go). Several parts are written at the same time. Other keys in the range do not change.
+// errors (place.go). Meanwhile the next part is read. Other keys in the range do not change.
 package bulk
 
 import (
@@ -163,7 +163,7 @@ func (l *Loader) Load(ctx context.Context, rows Source) (result Result, err erro
 func (l *Loader) load(ctx context.Context, rows Source) (Result, error) {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	run := load{Loader: l, stop: stop, free: make(chan struct{}, partsAtOnce)}
+	run := load{Loader: l, stop: stop, free: make(chan struct{}, 1)}
 	err := run.read(ctx, rows)
 	if err != nil {
 		run.failed(run.reading, run.started, err)
@@ -175,8 +175,10 @@ func (l *Loader) load(ctx context.Context, rows Source) (Result, error) {
 	return run.result, err
 }
 
-// partsAtOnce is the number of parts that are written at the same time, while another one is read.
-const partsAtOnce = 2
+// partsInRegion gives the regions of a load about the default region-split-size. A region for each part would
+// let parts be written at the same time. But regions of that size are never merged, so all later requests
+// would pay for four times as many.
+const partsInRegion = 4
 
 // load is one call of Load.
 type load struct {
@@ -187,6 +189,8 @@ type load struct {
 	// reading is the first key of the part that is being read, and started is the number of rows before it.
 	reading []byte
 	started int64
+	// begun is the number of parts that were started.
+	begun int
 
 	mu     sync.Mutex
 	result Result
@@ -227,8 +231,8 @@ func (l *load) read(ctx context.Context, rows Source) error {
 	}
 }
 
-// start writes a part in the background, once fewer than partsAtOnce others are being written. next is the
-// first key of the following part, for which it creates a region.
+// start writes a part in the background, after the previous one: an ingest changes the region's epoch, and so
+// makes all other tables for that region useless. next is the first key of the following part, or nil.
 func (l *load) start(ctx context.Context, p *part, next []byte) error {
 	if len(p.rows) == 0 {
 		return nil
@@ -238,7 +242,8 @@ func (l *load) start(ctx context.Context, p *part, next []byte) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	if next != nil {
+	l.begun++
+	if next != nil && l.begun%partsInRegion == 0 {
 		l.split(ctx, next)
 	}
 	end := l.started + int64(len(p.rows))
