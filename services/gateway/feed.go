@@ -109,13 +109,18 @@ type feed struct {
 
 	mu  sync.Mutex
 	now view
-	// waiters are the long polls for single keys.
-	waiters map[string][]chan struct{}
+	// waiters are the long polls for single keys, and the puts that wait for locks.
+	waiters map[string][]subscriber
+}
+
+type subscriber struct {
+	woken         chan struct{}
+	onlyDeletions bool
 }
 
 func newFeed(name feedName, from, until uint64) *feed {
 	return &feed{
-		name: name, from: from, until: until, waiters: make(map[string][]chan struct{}),
+		name: name, from: from, until: until, waiters: make(map[string][]subscriber),
 		now: view{floor: from, head: from, changed: make(chan struct{})},
 	}
 }
@@ -139,15 +144,15 @@ func (f *feed) publish(v view, wake bool) {
 	f.now = v
 }
 
-// subscribe signals a channel after each change of a key, and whenever one may have been missed.
-func (f *feed) subscribe(key []byte, ch chan struct{}) (cancel func()) {
+// subscribe signals a subscriber after each change of a key, and whenever one may have been missed.
+func (f *feed) subscribe(key []byte, s subscriber) (cancel func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.waiters[string(key)] = append(f.waiters[string(key)], ch)
+	f.waiters[string(key)] = append(f.waiters[string(key)], s)
 	return func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		rest := slices.DeleteFunc(f.waiters[string(key)], func(other chan struct{}) bool { return other == ch })
+		rest := slices.DeleteFunc(f.waiters[string(key)], func(other subscriber) bool { return other == s })
 		if f.waiters[string(key)] = rest; len(rest) == 0 {
 			delete(f.waiters, string(key))
 		}
@@ -158,17 +163,19 @@ func (f *feed) subscribe(key []byte, ch chan struct{}) (cancel func()) {
 func (f *feed) notify(changes []watch.Change, all bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	wake := func(waiters []chan struct{}) {
-		for _, ch := range waiters {
-			signal(ch)
+	wake := func(waiters []subscriber, mayBeDeleted bool) {
+		for _, s := range waiters {
+			if mayBeDeleted || !s.onlyDeletions {
+				signal(s.woken)
+			}
 		}
 	}
 	for i := range changes {
-		wake(f.waiters[string(changes[i].Key)])
+		wake(f.waiters[string(changes[i].Key)], changes[i].Deleted)
 	}
 	if all {
 		for _, waiters := range f.waiters {
-			wake(waiters)
+			wake(waiters, true)
 		}
 	}
 }

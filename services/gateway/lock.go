@@ -8,7 +8,7 @@ import (
 	"github.com/shoal-kv/shoal/client/kvclient"
 )
 
-// A put that waits for a lock tries again whenever the key's change feed shows a change. The waiters of one
+// A put that waits for a lock tries again whenever the key's change feed shows a deletion. The waiters of one
 // gateway form a line, and only the first one tries. Otherwise each release would cause as many transactions
 // as there are waiters, and a caller that has just released the lock would overtake them all.
 
@@ -20,6 +20,10 @@ const (
 	// retryEvery is how often the first waiter tries although its feed shows no change. A feed can lag, and it
 	// shows a deletion whose transaction has died after its commit only when a reader has finished that commit.
 	retryEvery = 2 * time.Second
+	// firstRetry is the time after which a waiter that has begun to follow the feed tries in any case, because
+	// the key may have been deleted just before. An immediate attempt would nearly always find that the previous
+	// waiter holds the lock, and would delay its release.
+	firstRetry = 10 * time.Millisecond
 )
 
 // lockLines has the waiters by key, in the order of their arrival. The channel of the first one is closed.
@@ -116,22 +120,23 @@ func (l *locker) giveUp(err error) (kvclient.Result, error) {
 	return l.try(kvclient.LastTry)
 }
 
-// follow tries after each change of the key, for as long as a feed lasts.
+// follow tries after each deletion of the key, for as long as a feed lasts.
 func (l *locker) follow(f *feed) (kvclient.Result, error) {
 	woken := make(chan struct{}, 1)
-	defer f.subscribe(l.key, woken)()
-	retry := time.AfterFunc(retryEvery, func() { signal(woken) })
+	defer f.subscribe(l.key, subscriber{woken: woken, onlyDeletions: true})()
+	retry := time.AfterFunc(firstRetry, func() { signal(woken) })
 	defer retry.Stop()
 	for ; ; retry.Reset(retryEvery) {
+		over, err := l.await(woken, l.over)
+		if over || err != nil {
+			return l.giveUp(err)
+		}
 		res, err := l.try(kvclient.Try)
 		if err != kvclient.ErrTaken {
 			return res, err
 		}
 		if err := f.failure(); err != nil {
 			return res, err
-		}
-		if over, err := l.await(woken, l.over); over || err != nil {
-			return l.giveUp(err)
 		}
 	}
 }

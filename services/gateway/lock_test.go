@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/watch"
 )
 
 func TestTheWaitersForALockTakeTurns(t *testing.T) {
@@ -24,4 +26,16 @@ func TestTheWaitersForALockTakeTurns(t *testing.T) {
 		lines.leave("k", turn)
 	}
 	require.Empty(t, lines.byKey)
+}
+
+func TestOnlyADeletionWakesTheWaiterForALock(t *testing.T) {
+	f, key, woken := newFeed(feedName{}, 0, 0), []byte("lock"), make(chan struct{}, 1)
+	f.subscribe(key, subscriber{woken: woken, onlyDeletions: true})
+	f.notify([]watch.Change{{Key: key, Value: []byte("holder")}}, false)
+	require.Empty(t, woken)
+	f.notify([]watch.Change{{Key: key, Deleted: true}}, false)
+	require.Len(t, woken, 1)
+	<-woken
+	f.fail(errStopping)
+	require.Len(t, woken, 1, "a feed that has failed may have missed a deletion")
 }
