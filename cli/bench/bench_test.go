@@ -264,7 +264,8 @@ func TestServersAreFoundByTheirPorts(t *testing.T) {
 		require.True(t, ok, addr)
 		require.EqualValues(t, os.Getpid(), pid)
 	}
-	u := (&servers{stores: addrs}).begin()
+	u := (&servers{stores: addrs}).locate()
+	u.begin()
 	for began := ownTime(); ownTime()-began < 50*time.Millisecond; { // use some CPU time
 	}
 	c := u.end()
@@ -272,8 +273,23 @@ func TestServersAreFoundByTheirPorts(t *testing.T) {
 	require.GreaterOrEqual(t, c.Client, 50*time.Millisecond)
 	require.Positive(t, c.Stores)
 
-	elsewhere := (&servers{stores: []string{"192.0.2.1:20160"}}).begin()
+	elsewhere := (&servers{stores: []string{"192.0.2.1:20160"}}).locate()
+	elsewhere.begin()
 	require.False(t, elsewhere.end().Known)
+}
+
+// The clients continue to work while the stores' metrics are read, but those operations are not counted.
+func TestCPUTimeBeginsAfterTheMetricsAreRead(t *testing.T) {
+	const spent = 300 * time.Millisecond
+	compute := sync.OnceFunc(func() {
+		for began := ownTime(); ownTime()-began < spent; {
+		}
+	})
+	page := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { compute() }))
+	defer page.Close()
+	noClients := Options{Duration: time.Millisecond}
+	r := drive(t.Context(), noClients, new(ycsbBench), &servers{status: []string{page.Listener.Addr().String()}})
+	require.Less(t, r.Cost.CPU.Client, spent)
 }
 
 func TestSyncsAreCounted(t *testing.T) {

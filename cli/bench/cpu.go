@@ -86,29 +86,40 @@ type spent struct {
 
 const lookEvery = time.Second
 
-func (s *servers) begin() *usage {
-	u := &usage{servers: s, client: ownTime(), seen: map[int32]*spent{}}
-	u.known = u.find(true)
-	ctx, cancel := context.WithCancel(context.Background())
-	u.stop = cancel
-	u.looking.Go(func() {
-		for ctx.Err() == nil {
-			wait.Sleep(ctx, lookEvery)
-			u.look()
-			if u.someoneMissing() {
-				u.find(false)
-			}
-		}
-	})
+// locate finds the servers' processes, which can take seconds on a busy machine.
+func (s *servers) locate() *usage {
+	u := &usage{servers: s, seen: map[int32]*spent{}}
+	u.known = u.find()
 	return u
 }
 
+// begin takes the first sample. Nothing slow may happen between it and the beginning of the measured time,
+// or the CPU time would include that of operations which are not counted.
+func (u *usage) begin() {
+	u.look()
+	for _, s := range u.seen {
+		s.first = s.last
+	}
+	u.client = ownTime()
+	ctx, cancel := context.WithCancel(context.Background())
+	u.stop = cancel
+	u.looking.Go(func() {
+		for wait.Sleep(ctx, lookEvery) {
+			u.look()
+			if u.someoneMissing() {
+				u.find()
+			}
+		}
+	})
+}
+
 func (u *usage) end() CPU {
+	c := CPU{Client: ownTime() - u.client}
 	u.stop()
 	u.looking.Wait()
-	known := u.find(false)
 	u.look()
-	c := CPU{Known: u.known && known, Client: ownTime() - u.client}
+	known := u.find()
+	c.Known = u.known && known
 	for _, s := range u.seen {
 		if s.scheduler {
 			c.Scheduler += s.last - s.first
@@ -125,7 +136,7 @@ func (u *usage) end() CPU {
 
 // find finds the processes that listen on the addresses. A process that was not there at the beginning has
 // done all its work during the run. find reports whether it found every address.
-func (u *usage) find(atBegin bool) bool {
+func (u *usage) find() bool {
 	if len(u.servers.schedulers)+len(u.servers.stores) == 0 {
 		return true // saves the search, which takes long on a busy machine
 	}
@@ -145,8 +156,8 @@ func (u *usage) find(atBegin bool) bool {
 				continue
 			}
 			s := &spent{scheduler: scheduler}
-			if t, err := processTime(pid); err == nil && atBegin {
-				s.first, s.last = t, t
+			if t, err := processTime(pid); err == nil {
+				s.last = t
 			}
 			u.seen[pid] = s
 		}

@@ -156,7 +156,7 @@ func (d *driver) measured(at time.Duration) bool {
 // drive runs a loaded workload: first the warm-up, then the measured part. If ctx ends, it stops early and
 // returns the measurements so far.
 func drive(ctx context.Context, o Options, w workload, servers *servers) *Result {
-	d := newDriver(o, w)
+	d, usage := newDriver(o, w), servers.locate()
 	d.start(w)
 	watching, stop := context.WithCancel(context.Background())
 	var watcher sync.WaitGroup
@@ -164,7 +164,8 @@ func drive(ctx context.Context, o Options, w workload, servers *servers) *Result
 		watcher.Go(func() { d.watch(watching, newScreen(o.Progress)) })
 	}
 	wait.Sleep(ctx, o.Warmup)
-	usage, syncs := servers.begin(), servers.syncs()
+	syncs := servers.syncs()
+	usage.begin()
 	d.measure()
 	wait.Sleep(ctx, o.Duration)
 	d.end()
