@@ -34,7 +34,7 @@ const (
 	lookEvery = 5 * time.Second
 	// fullPassEvery: one of so many passes over a region reads all keys, by default one a day. It finds the
 	// records that late rollbacks have written below the safe point.
-	fullPassEvery = 144
+	fullPassEvery = 480
 )
 
 // Pass is one pass over a region.
