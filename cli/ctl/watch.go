@@ -123,7 +123,8 @@ func (w *watching) run(cmd *cobra.Command, args []string) error {
 func (p *changePrinter) end(cmd *cobra.Command, err error) error {
 	tooOld := stderrors.As(err, new(*watch.TooOldError))
 	if tooOld && p.raw {
-		return errors.New("the cluster was restored from a backup: run the command again to get all present keys")
+		return errors.New("the cluster was restored from a backup, or the keyspace was created again: " +
+			"run the command again to get all present keys")
 	}
 	if p.resolved > 0 && !p.raw && !tooOld {
 		cmd.PrintErrf("continue with --from %d\n", p.resolved)
