@@ -84,7 +84,7 @@ row() {
 
 # collect runs gc, waits until the stores are idle again, and prints their CPU time in ms, less that of idling.
 collect() {
-	local from before after ticks=0
+	local from before after took ticks=0 began=$SECONDS
 	from=$(cpu_ms)
 	"$shoal" ctl gc run --keep 1s --timeout 10m >/dev/null
 	after=$from
@@ -92,7 +92,9 @@ collect() {
 		sleep 5
 		before=$after after=$(cpu_ms)
 	done
-	echo $((after - from - (ticks - 1) * (after - before)))
+	took=$((SECONDS - began))
+	sleep 20
+	echo $((after - from - took * ($(cpu_ms) - after) / 20))
 }
 
 ids() { "$shoal" ctl "$1" -o json | perl -0ne 'print "$1\n" while /"id": *(\d+)/g'; }
@@ -142,6 +144,9 @@ part_old() {
 	load "${absent[@]}"
 	load "${scan[@]}" --workload read --overwrites 2
 	reads 'before gc'
+	each "$shoal" ctl gc run --keep 1s --timeout 10m
+	sleep 75 # most keys are tombstones then, and few of these are compacted
+	row 'absent key, near the end of gc' "${absent[@]}" --loaded
 	each collect
 	reads 'after gc'
 }
