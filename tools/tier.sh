@@ -3,7 +3,7 @@
 #
 #   e2e, sim     the tests in files with this build tag. The tag alone would also run the untagged tests of each
 #                package, which `make test` has already run.
-#   long:        all tests of the packages that have a full size (they import test/testkit/size)
+#   long:        all tests of the packages that have a full size (they import test/testkit/size or bugs)
 #   long:NAME    the test NAME, or NAME/SUBTEST, in these packages
 #   long:list    prints the tests in the files that have a full size
 set -euo pipefail
@@ -17,7 +17,7 @@ files() { grep -rlE --include='*_test.go' --exclude-dir={bin,testdata,examples,m
 packages() { sed -E 's|/[^/]*$||; s#^\./(cmd/shoal|cli/ctl)$#~&#' | LC_ALL=C sort -ru | tr -d '~'; }
 tests() { xargs -r grep -hoE '^func (Test|Fuzz|Example)[A-Za-z0-9_]*' | cut -c6- | grep -vx TestMain | sort -u; }
 
-sized='/shoal/test/testkit/size"'
+sized='/shoal/test/testkit/(size|bugs)"'
 case $tier in
 e2e | sim)
 	tagged=$(files "^//go:build (.* )?$tier( |\$)")

@@ -1,0 +1,30 @@
+//go:build sim
+
+package txn
+
+import (
+	"testing"
+
+	"github.com/shoal-kv/shoal/test/testkit/bugs"
+)
+
+func TestDeliberateBugsInOldData(t *testing.T) {
+	bugs.Catch(t, "TestReadsOfOldDataAgainstModel", bugs.Bug{
+		Name: "search-ends-before-its-key", File: "mvcc/reader.go",
+		Old:    "r.records.SetLimit(r.after(key))",
+		Broken: "r.records.SetLimit(key)",
+	}, bugs.Bug{
+		Name: "reverse-scan-forgets-new-versions", File: "mvcc/backward.go",
+		Old:    "b.seeks = jumpAfter",
+		Broken: "b.lend(key); return &b.copied",
+	}, bugs.Bug{
+		Name: "rows-share-a-key", File: "kv_scan.go",
+		Old:    "page.add(page.Clone(key),",
+		Broken: "page.add(key,",
+	})
+	bugs.Catch(t, "TestGCSkipsUnchangedKeys", bugs.Bug{
+		Name: "gc-sees-only-new-versions", File: "kv_gc.go",
+		Old:    "versions = mvcc.NewReader(snap)",
+		Broken: "_ = versions",
+	})
+}
