@@ -3,7 +3,7 @@
 // the tables' names go through the raft log.
 //
 // The rows are divided into parts (part.go). Each part is sent to its region, and sent again after temporary
-// errors (place.go). Meanwhile the next part is read. Other keys in the range do not change.
+// errors (place.go). Parts of different regions are written at the same time. Other keys do not change.
 package bulk
 
 import (
@@ -53,6 +53,9 @@ type Options struct {
 	Keyspace string
 	// CommitTS is the timestamp of transactions' rows that have none. If it is 0, Open requests a new one.
 	CommitTS uint64
+	// SmallRegions creates a region for each part, so that the parts need not wait for each other. Regions of
+	// that size are not merged, so later requests pay for the quicker load.
+	SmallRegions bool
 	// Progress is called when more rows are visible, by one goroutine at a time. It may be nil.
 	Progress func(rows int, bytes int64)
 	// Patience is how long the rows of one region may fail before the load ends. The default is two minutes.
@@ -163,7 +166,7 @@ func (l *Loader) Load(ctx context.Context, rows Source) (result Result, err erro
 func (l *Loader) load(ctx context.Context, rows Source) (Result, error) {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	run := load{Loader: l, stop: stop, free: make(chan struct{}, 1)}
+	run := load{Loader: l, stop: stop, free: make(chan struct{}, partsAtOnce)}
 	err := run.read(ctx, rows)
 	if err != nil {
 		run.failed(run.reading, run.started, err)
@@ -175,10 +178,12 @@ func (l *Loader) load(ctx context.Context, rows Source) (Result, error) {
 	return run.result, err
 }
 
-// partsInRegion gives the regions of a load about the default region-split-size. A region for each part would
-// let parts be written at the same time. But regions of that size are never merged, so all later requests
-// would pay for four times as many.
-const partsInRegion = 4
+const (
+	// partsAtOnce limits the parts that are written at the same time, while another one is read.
+	partsAtOnce = 2
+	// partsInRegion gives the regions of a load about the default region-split-size.
+	partsInRegion = 4
+)
 
 // load is one call of Load.
 type load struct {
@@ -189,8 +194,8 @@ type load struct {
 	// reading is the first key of the part that is being read, and started is the number of rows before it.
 	reading []byte
 	started int64
-	// begun is the number of parts that were started.
-	begun int
+	// inRegion is the number of parts that were started since the last split.
+	inRegion int
 
 	mu     sync.Mutex
 	result Result
@@ -231,19 +236,23 @@ func (l *load) read(ctx context.Context, rows Source) error {
 	}
 }
 
-// start writes a part in the background, after the previous one: an ingest changes the region's epoch, and so
-// makes all other tables for that region useless. next is the first key of the following part, or nil.
+// start writes a part in the background, once fewer than partsAtOnce others are being written. next is the
+// first key of the following part, or nil.
 func (l *load) start(ctx context.Context, p *part, next []byte) error {
 	if len(p.rows) == 0 {
 		return nil
+	}
+	if l.inRegion > 0 {
+		l.parts.Wait() // an ingest changes the region's epoch, which makes all other tables for it useless
 	}
 	select {
 	case l.free <- struct{}{}:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	l.begun++
-	if next != nil && l.begun%partsInRegion == 0 {
+	l.inRegion++
+	if next != nil && (l.opts.SmallRegions || l.inRegion == partsInRegion) {
+		l.inRegion = 0
 		l.split(ctx, next)
 	}
 	end := l.started + int64(len(p.rows))
