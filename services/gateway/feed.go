@@ -144,7 +144,8 @@ func (f *feed) publish(v view, wake bool) {
 	f.now = v
 }
 
-// subscribe signals a subscriber after each change of a key, and whenever one may have been missed.
+// subscribe signals a subscriber after each change of a key that it wants, and whenever one may have been
+// missed.
 func (f *feed) subscribe(key []byte, s subscriber) (cancel func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/client/lease"
 )
 
 // A put that waits for a lock tries again whenever the key's change feed shows a deletion. The waiters of one
@@ -17,7 +18,7 @@ const (
 	maxWaiters = 1000
 	// maxLockValue limits what a waiter keeps in memory.
 	maxLockValue = 8 << 10
-	// retryEvery is how often the first waiter tries although its feed shows no change. A feed can lag, and it
+	// retryEvery is how often the first waiter tries although its feed is silent. A feed can lag, and it
 	// shows a deletion whose transaction has died after its commit only when a reader has finished that commit.
 	retryEvery = 2 * time.Second
 	// firstRetry is the time after which a waiter that has begun to follow the feed tries in any case, because
@@ -26,38 +27,48 @@ const (
 	firstRetry = 10 * time.Millisecond
 )
 
-// lockLines has the waiters by key, in the order of their arrival. The channel of the first one is closed.
+// lockLines has the waiters by key, in the order of their arrival.
 type lockLines struct {
 	mu    sync.Mutex
-	byKey map[string][]chan struct{}
+	byKey map[string][]lockWaiter
 }
 
-// join returns a channel that is closed when the caller is the first in the line.
-func (l *lockLines) join(key string) (turn chan struct{}, err error) {
+type lockWaiter struct {
+	lease lease.ID
+	// turn is closed when the waiter may try.
+	turn chan struct{}
+}
+
+// join appends a waiter to the line of a key.
+func (l *lockLines) join(key string, id lease.ID) (lockWaiter, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.byKey[key]) >= maxWaiters {
-		return nil, busy("%d waiters for one lock", maxWaiters)
+		return lockWaiter{}, busy("%d waiters for one lock", maxWaiters)
 	}
 	if l.byKey == nil {
-		l.byKey = make(map[string][]chan struct{})
+		l.byKey = make(map[string][]lockWaiter)
 	}
-	turn = make(chan struct{})
-	if l.byKey[key] = append(l.byKey[key], turn); len(l.byKey[key]) == 1 {
-		close(turn)
+	w := lockWaiter{id, make(chan struct{})}
+	if l.byKey[key] = append(l.byKey[key], w); len(l.byKey[key]) == 1 {
+		close(w.turn)
 	}
-	return turn, nil
+	return w, nil
 }
 
-func (l *lockLines) leave(key string, turn chan struct{}) {
+// leave removes a waiter, and lets the first one try. If the waiter has got the lock, the others with its
+// lease try too: a client that has repeated its request must not wait for a lock that it holds.
+func (l *lockLines) leave(key string, w lockWaiter, holds bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	i := slices.Index(l.byKey[key], turn)
-	l.byKey[key] = slices.Delete(l.byKey[key], i, i+1)
-	if rest := l.byKey[key]; len(rest) == 0 {
+	rest := slices.DeleteFunc(l.byKey[key], func(other lockWaiter) bool { return other == w })
+	if l.byKey[key] = rest; len(rest) == 0 {
 		delete(l.byKey, key)
-	} else if i == 0 {
-		close(rest[0])
+	}
+	for i, other := range rest {
+		if (i == 0 || holds && other.lease == w.lease) && !isClosed(other.turn) {
+			close(other.turn)
+		}
 	}
 }
 
@@ -79,19 +90,19 @@ func (c *call) lock(r *kvclient.Request, wait time.Duration) (res kvclient.Resul
 		return res, kvclient.Errorf(kvclient.TooLarge, "the value of a lock has at most %d KiB", maxLockValue>>10)
 	}
 	l := locker{call: c, request: r, key: r.Ops[0].Key, over: time.After(wait)}
-	turn, err := c.client.locks.join(string(l.key))
+	w, err := c.client.locks.join(string(l.key), r.Ops[0].Lease)
 	if err != nil {
 		return res, err
 	}
-	defer c.client.locks.leave(string(l.key), turn)
+	defer func() { c.client.locks.leave(string(l.key), w, err == nil) }()
 	first := kvclient.Yield
-	if isClosed(turn) {
+	if isClosed(w.turn) {
 		first = kvclient.Try // a lock that is free needs no feed
 	}
 	if res, err = l.try(first); err != kvclient.ErrTaken {
 		return res, err
 	}
-	if over, err := c.await(turn, l.over); over || err != nil {
+	if over, err := c.await(w.turn, l.over); over || err != nil {
 		return l.giveUp(err)
 	}
 	for {
