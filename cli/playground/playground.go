@@ -272,7 +272,7 @@ func (p *playground) watch() error {
 			case !ready && !c.store:
 				return errors.Errorf("the %s did not come up", c.name)
 			case p.isOver():
-				return errors.New("no store is left")
+				return errors.New("no store is left, so the whole playground has stopped: start the playground again")
 			}
 		case what := <-missing:
 			if what != "" {

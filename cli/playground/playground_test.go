@@ -137,7 +137,7 @@ func TestADeathIsReported(t *testing.T) {
 	require.NoError(t, syscall.Kill(r.pid("store-1"), syscall.SIGKILL))
 	r.waitFor(`store-1 \(pid \d+\) died: signal: killed; the end of \S+/store-1.log:\n  \| fake store begins\nstart it again with: env GOMEMLIMIT=\d+\S* \S+ store`)
 	require.NoError(t, syscall.Kill(r.pid("store-2"), syscall.SIGKILL))
-	require.EqualError(t, <-r.outcome, "no store is left")
+	require.EqualError(t, <-r.outcome, "no store is left, so the whole playground has stopped: start the playground again")
 }
 
 func TestASchedulerThatDoesNotComeUp(t *testing.T) {
