@@ -156,7 +156,8 @@ part_large() {
 	renew
 	load txn --keys 10 # which makes the clusters hold transactions
 	"$here/accounts.sh" 5000000 >accounts.csv
-	each "$shoal" ctl kv import accounts.csv --ingest --quiet
+	ingest() { "${binary[$build]}" ctl kv import accounts.csv --ingest --quiet; } # the client chooses the regions
+	each ingest
 	rm accounts.csv
 	each collect
 	repeat collect
