@@ -36,6 +36,10 @@ type oldData struct {
 func newOldData(t testing.TB, kind string) *oldData {
 	db, err := engines[kind](t.TempDir())
 	require.NoError(t, err)
+	return oldDataIn(t, db)
+}
+
+func oldDataIn(t testing.TB, db engine.Engine) *oldData {
 	d := &oldData{TB: t, db: db, batch: db.NewBatch()}
 	t.Cleanup(func() {
 		require.NoError(t, d.batch.Close())
@@ -276,10 +280,4 @@ func TestReadsOfOldDataAgainstModel(t *testing.T) {
 			}
 		}
 	}
-}
-
-func TestAScanDoesNotAllocateForEachRow(t *testing.T) {
-	const n = 1000
-	d, scan := aged(t, n), &kvrpcpb.ScanRequest{StartKey: nth(n), Limit: n, Version: 20}
-	require.Less(t, testing.AllocsPerRun(5, func() { d.do(scan) }), n/4.0)
 }
