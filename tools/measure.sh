@@ -2,7 +2,7 @@
 # Runs a measurement of the manual: make measure NAME=loads FLAGS="--turns 5". Measure on an idle machine.
 #
 #   compare        Shoal beside etcd and Dragonboat: rewrites the first table and the chart of docs/reference/benchmarks.md
-#   loads          more keys, larger values and many regions, beside etcd: rewrites their table
+#   loads          more keys, larger values and many regions, beside etcd
 #   growth         the cost of an operation by clients, values, regions and keys: rewrites its table
 #   encryption     the servers' CPU time with encryption at rest and without, for 128 bytes and 16 KiB; five minutes
 #   large          10,000,000 keys of 1 KiB with 2 GiB of memory for each store; an hour, and 20 GB of disk
@@ -41,9 +41,8 @@ compare)
 loads)
 	for load in "--keys 1000000" "--value-size 1024" "--value-size 16384 --keys 20000" "--regions 48"; do
 		# shellcheck disable=SC2086 # a load is several arguments
-		compare --clients 64 -o json $load "$@"
-	done >bin/loads.json
-	go run ./tools/bench/benchpage -loads $page bin/loads.json
+		compare --clients 64 $load "$@"
+	done
 	;;
 growth)
 	for point in "--clients 256,1,4,16,64,1024" "--clients 256 "{--value-size={1024,16384},--regions={8,48,500}} \

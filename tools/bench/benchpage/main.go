@@ -1,8 +1,7 @@
 // Command benchpage writes the figures of docs/reference/benchmarks.md from results of `shoal bench compare
-// -o json`: those of several stores with a chart; with -loads those of the same stores under other loads;
-// with -growth those of Shoal alone, for which one value after the other is increased. Each file can hold
-// several results, one after the other. `make measure` calls it for the measurements compare, loads and
-// growth.
+// -o json`: those of several stores with a chart; or with -growth those of Shoal alone, for which one value
+// after the other is increased. Each file can hold several results, one after the other. `make measure` calls
+// it for the measurements compare and growth.
 package main
 
 import (
@@ -23,13 +22,8 @@ import (
 func main() {
 	usage, run := "PAGE.md CHART.svg RESULT.json…", comparison
 	args := os.Args[1:]
-	if len(args) > 0 {
-		switch args[0] {
-		case "-growth":
-			usage, run, args = "-growth PAGE.md RESULT.json…", growth, args[1:]
-		case "-loads":
-			usage, run, args = "-loads PAGE.md RESULT.json…", loads, args[1:]
-		}
+	if len(args) > 0 && args[0] == "-growth" {
+		usage, run, args = "-growth PAGE.md RESULT.json…", growth, args[1:]
 	}
 	if len(args) < strings.Count(usage, ".") {
 		fmt.Fprintln(os.Stderr, "Usage: benchpage", usage)

@@ -73,28 +73,3 @@ func TestGrowth(t *testing.T) {
 
 `+end, string(text))
 }
-
-// Each result has a name of its own, which stands in its first row.
-func TestLoads(t *testing.T) {
-	dir := t.TempDir()
-	page, file := filepath.Join(dir, "page.md"), filepath.Join(dir, "result.json")
-	begin, end := "<!-- figures: written by `make measure NAME=loads` -->\n", "<!-- end of figures -->\n"
-	require.NoError(t, os.WriteFile(page, []byte(begin+end), 0o600))
-	require.NoError(t, os.WriteFile(file, []byte(`
-{"value_size": 16384, "regions": 1, "keys": 20000, "rows": [
-  {"operation": "put", "peer": "shoal", "per_second": 2900, "ratio": 1, "p99_us": 70000, "max_us": 510400, "servers_us_per_op": 506},
-  {"operation": "put", "peer": "etcd", "per_second": 1450, "ratio": 2}]}
-{"value_size": 128, "regions": 48, "keys": 100000, "rows": [
-  {"operation": "get", "peer": "shoal", "per_second": 27000, "ratio": 1, "servers_memory_bytes": 2097152}]}`), 0o600))
-	require.NoError(t, loads([]string{page, file}))
-	text, err := os.ReadFile(page)
-	require.NoError(t, err)
-	require.Equal(t, begin+`
-| | | store | per second | ratio | p99 ms | longest ms | CPU µs | MiB |
-|---|---|---|--:|--:|--:|--:|--:|--:|
-| 20,000 keys of 16,384 bytes | put | shoal | 2900 | 1.00 | 70.0 | 510 | 506 | 0 |
-|  | put | etcd | 1450 | 2.00 | 0.0 | 0 | 0 | 0 |
-| 100,000 keys of 128 bytes in 48 regions | get | shoal | 27000 | 1.00 | 0.0 | 0 | 0 | 2 |
-
-`+end, string(text))
-}
