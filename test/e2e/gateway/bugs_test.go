@@ -36,7 +36,7 @@ var bugs = []struct{ name, file, old, broken, test, symptom string }{
 		"read-before-joining", "services/gateway/watch.go",
 		"f, err := c.joinFeed(key)",
 		"if v, err := c.readKey(kvclient.Level{}, key); err != nil || known.changed(&v) { return v, err }; " +
-			"f, err := c.joinFeed(key); woken := make(chan struct{}, 1); f.subscribe(key, woken); " +
+			"f, err := c.joinFeed(key); woken := make(chan struct{}, 1); f.subscribe(key, subscriber{woken: woken}); " +
 			"_, _ = c.await(woken, time.After(wait))",
 		"TestTransactions/poll-race", "has missed the write",
 	},
