@@ -3,8 +3,6 @@ package server
 import (
 	"context"
 	"runtime"
-	runtimemetrics "runtime/metrics"
-	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -23,20 +21,16 @@ type turns struct {
 	mu      sync.Mutex
 	machine *request.Turns
 	now     func() time.Duration
-	// watching is set while a timer calls adapt. points is the number of point requests at its last call, and
-	// latencies are the counts of the scheduling latencies.
+	// watching is set while a timer calls watch. points is the number of point requests at its last call.
 	watching  bool
 	points    uint64
-	latencies []uint64
+	latencies recentLatencies // only for watch, which never runs twice at the same time
 	waits     atomic.Uint64
 	answered  func() uint64 // the number of point requests so far
 }
 
 // watchEvery is the interval at which the scheduling latencies are read while a long read runs.
 const watchEvery = 100 * time.Millisecond
-
-// schedLatencies is how long goroutines that could run have waited for a processor.
-const schedLatencies = "/sched/latencies:seconds"
 
 func newTurns(answered func() uint64) *turns {
 	began := time.Now()
@@ -124,47 +118,15 @@ func (r *longRead) pause() {
 
 // watch adapts the number of places to the load, and runs again while there are long reads.
 func (s *turns) watch() {
-	late := s.readLatencies()
+	s.latencies.update(allLatencies())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	answered := s.answered()
-	s.machine.Adapt(runtime.GOMAXPROCS(0), answered != s.points, late, s.now())
+	s.machine.Adapt(runtime.GOMAXPROCS(0), answered != s.points, s.latencies.p99(), s.now())
 	s.points = answered
 	if s.watching = s.machine.Running() > 0; s.watching {
 		time.AfterFunc(watchEvery, s.watch)
 	}
-}
-
-// allLatencies returns the scheduling latencies since the start of the process.
-func allLatencies() *runtimemetrics.Float64Histogram {
-	sample := []runtimemetrics.Sample{{Name: schedLatencies}}
-	runtimemetrics.Read(sample)
-	if sample[0].Value.Kind() != runtimemetrics.KindFloat64Histogram {
-		return &runtimemetrics.Float64Histogram{}
-	}
-	return sample[0].Value.Float64Histogram()
-}
-
-// readLatencies returns the scheduling latency that 99 % of the goroutines have not exceeded since the last
-// call. Only watch calls it, which never runs twice at the same time.
-func (s *turns) readLatencies() time.Duration {
-	h := allLatencies()
-	fresh, all := slices.Clone(h.Counts), uint64(0)
-	for i := range fresh {
-		if i < len(s.latencies) {
-			fresh[i] -= s.latencies[i]
-		}
-		all += fresh[i]
-	}
-	s.latencies = append(s.latencies[:0], h.Counts...)
-	above := all / 100
-	for i := len(fresh) - 1; i >= 0; i-- {
-		if fresh[i] > above {
-			return time.Duration(h.Buckets[i] * float64(time.Second))
-		}
-		above -= fresh[i]
-	}
-	return 0
 }
 
 // ownerOfKeys names the owner whose reads share one turn: the keyspace of the request's first key, or else
@@ -216,22 +178,4 @@ func (s *turns) Collect(ch chan<- prometheus.Metric) {
 	}
 	ch <- prometheus.MustNewConstMetric(longWaitsDesc, prometheus.CounterValue, float64(s.waits.Load()))
 	ch <- processorWaits(allLatencies())
-}
-
-// processorWaits converts the scheduling latencies to a metric. The collector of Prometheus' library has no
-// bound between 1 and 10 ms. The sum is a lower limit, because the runtime only counts.
-func processorWaits(h *runtimemetrics.Float64Histogram) prometheus.Metric {
-	count, sum, buckets := uint64(0), 0.0, make(map[float64]uint64)
-	// The bounds are powers of two in nanoseconds, like some of the runtime's: from 16 µs to 1 s.
-	for bound, i := time.Duration(1<<14), 0; bound <= 1<<30; bound *= 2 {
-		for ; i < len(h.Counts) && h.Buckets[i] < bound.Seconds(); i++ {
-			count += h.Counts[i]
-		}
-		buckets[bound.Seconds()] = count
-	}
-	count = 0
-	for i, n := range h.Counts {
-		count, sum = count+n, sum+float64(n)*max(0, h.Buckets[i])
-	}
-	return prometheus.MustNewConstHistogram(processorWaitDesc, count, sum, buckets)
 }
