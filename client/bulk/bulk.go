@@ -3,7 +3,7 @@
 // the tables' names go through the raft log.
 //
 // The rows are divided into parts (part.go). Each part is sent to its region, and sent again after temporary
-// errors (place.go). Parts of different regions are written at the same time. Other keys do not change.
+// errors (place.go). Several parts are written at the same time. Other keys in the range do not change.
 package bulk
 
 import (
@@ -53,9 +53,6 @@ type Options struct {
 	Keyspace string
 	// CommitTS is the timestamp of transactions' rows that have none. If it is 0, Open requests a new one.
 	CommitTS uint64
-	// SmallRegions creates a region for each part, so that the parts need not wait for each other. Regions of
-	// that size are not merged, so later requests pay for the quicker load.
-	SmallRegions bool
 	// Progress is called when more rows are visible, by one goroutine at a time. It may be nil.
 	Progress func(rows int, bytes int64)
 	// Patience is how long the rows of one region may fail before the load ends. The default is two minutes.
@@ -178,12 +175,8 @@ func (l *Loader) load(ctx context.Context, rows Source) (Result, error) {
 	return run.result, err
 }
 
-const (
-	// partsAtOnce limits the parts that are written at the same time, while another one is read.
-	partsAtOnce = 2
-	// partsInRegion gives the regions of a load about the default region-split-size.
-	partsInRegion = 4
-)
+// partsAtOnce is the number of parts that are written at the same time, while another one is read.
+const partsAtOnce = 2
 
 // load is one call of Load.
 type load struct {
@@ -194,8 +187,6 @@ type load struct {
 	// reading is the first key of the part that is being read, and started is the number of rows before it.
 	reading []byte
 	started int64
-	// inRegion is the number of parts that were started since the last split.
-	inRegion int
 
 	mu     sync.Mutex
 	result Result
@@ -237,22 +228,17 @@ func (l *load) read(ctx context.Context, rows Source) error {
 }
 
 // start writes a part in the background, once fewer than partsAtOnce others are being written. next is the
-// first key of the following part, or nil.
+// first key of the following part, for which it creates a region.
 func (l *load) start(ctx context.Context, p *part, next []byte) error {
 	if len(p.rows) == 0 {
 		return nil
-	}
-	if l.inRegion > 0 {
-		l.parts.Wait() // an ingest changes the region's epoch, which makes all other tables for it useless
 	}
 	select {
 	case l.free <- struct{}{}:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	l.inRegion++
-	if next != nil && (l.opts.SmallRegions || l.inRegion == partsInRegion) {
-		l.inRegion = 0
+	if next != nil {
 		l.split(ctx, next)
 	}
 	end := l.started + int64(len(p.rows))

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/tikv/client-go/v2/config"
 	tikverr "github.com/tikv/client-go/v2/error"
@@ -167,21 +166,6 @@ func TestALoadBelowLocks(t *testing.T) {
 	got, err := txn.Get(ctx, key(0))
 	require.NoError(t, err)
 	require.Equal(t, "loaded", string(got.Value))
-}
-
-func TestSeveralPartsShareARegion(t *testing.T) {
-	c := shoaltest.Start(t, shoaltest.Stores(1))
-	l := open(t, c, Options{})
-	l.partSize = 1 // one row
-	const n = 3 * partsInRegion
-	_, err := l.Load(t.Context(), numbered(n, func(i int) Row { return Row{Key: key(i), Value: value(i)} }))
-	require.NoError(t, err)
-	require.EventuallyWithT(t, func(ct *assert.CollectT) {
-		r, err := l.pd.GetRegion(t.Context(), key(partsInRegion+1))
-		require.NoError(ct, err)
-		require.NotNil(ct, r)
-		require.Equal(ct, [][]byte{key(partsInRegion), key(2 * partsInRegion)}, [][]byte{r.Meta.StartKey, r.Meta.EndKey})
-	}, time.Minute, 10*time.Millisecond)
 }
 
 // Wrong rows end the load at once, with an error that names the reason and the place.

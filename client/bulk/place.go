@@ -258,8 +258,8 @@ func (s *stream) answer() ([]*import_sstpb.SSTMeta, error) {
 	return resp.GetMetas(), nil
 }
 
-// split creates a region that begins at a key. If it fails, the load is only slower: the store splits the
-// region when it is too large, and the part that is being written then must be sent again.
+// split creates a region that begins at a key. Without it, the parts on both sides of the key would be
+// written one after the other. If it fails, the load is only slower.
 func (l *load) split(ctx context.Context, key []byte) {
 	ctx, cancel := context.WithTimeout(ctx, splitPatience)
 	defer cancel()

@@ -17,8 +17,7 @@ func (c *Cluster) ByIngest() Load {
 		}
 		loader, err := bulk.Open(ctx, c.conn, bulk.Options{
 			Txn: p.Data == registration.TxnData, Keyspace: p.Keyspace,
-			SmallRegions: true, // the cluster is unusable until the restore ends
-			Progress:     func(rows int, bytes int64) { p.Progress(uint64(rows), uint64(bytes)) },
+			Progress: func(rows int, bytes int64) { p.Progress(uint64(rows), uint64(bytes)) },
 		})
 		if err != nil {
 			return err
