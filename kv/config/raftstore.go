@@ -56,9 +56,9 @@ type RaftLimits struct {
 
 // LogGC configures the compaction of a region's log.
 type LogGC struct {
-	// RaftLogGcTickInterval is the interval at which a leader checks whether its log can be cut.
+	// RaftLogGcTickInterval is the interval at which a leader checks whether its log can be compacted.
 	RaftLogGcTickInterval Duration `toml:"raft-log-gc-tick-interval"`
-	// RaftLogGcThreshold is the number of entries, present on every replica, that are worth a cut.
+	// RaftLogGcThreshold is the number of entries, present on every replica, that are worth compacting.
 	RaftLogGcThreshold uint64 `toml:"raft-log-gc-threshold"`
 	// RaftLogGcCountLimit is the maximum number of entries that are kept for a lagging replica. A replica that
 	// needs older ones receives a snapshot.
