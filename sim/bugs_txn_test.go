@@ -7,7 +7,7 @@ var txnBugs = []bug{
 	{
 		name: "swap-without-a-latch", pitfall: "latches", file: "kv/rawkv/compare_and_swap.go",
 		old:    `Needs{Latches: [][]byte{m.Key}, Swaps: true, Snapshot: true`,
-		broken: `Needs{Snapshot: true`,
+		broken: `Needs{Latches: [][]byte{m.Key}[:0], Snapshot: true`,
 	},
 	{
 		name: "latch-released-before-the-write-ends", pitfall: "latches", file: "kv/request/executor.go",

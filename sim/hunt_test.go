@@ -4,14 +4,18 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
+	"encoding/json"
 	"fmt"
+	"maps"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
-	"text/tabwriter"
 
 	"github.com/stretchr/testify/require"
 
@@ -24,33 +28,66 @@ var sample = []string{"old-term-commit", "ack-before-sync"}
 // huntSeeds is the number of random runs for each bug, after the scripts.
 const huntSeeds = 200
 
-// TestSensitivity builds the product once for every bug, and runs the scripts and the seeds to detect it.
-// Each bug is a subtest. All of them need hours; `make test-long NAME='TestSensitivity/[a-c].*'` runs a part.
+// TestSensitivity runs the scripts and the seeds with every bug, and logs what has detected it. Each bug is a
+// subtest.
 func TestSensitivity(t *testing.T) {
-	var table bytes.Buffer
-	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "bug\tpitfall\tcaught by\twhat was seen")
-	caught, hunted := 0, 0
+	files, switched := withSwitches(t, everyBug())
+	shared := buildWith(t, files)
+	if size.Full() {
+		out, err := exec.Command(shared.simulator, huntChild, "3", "").CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		require.Regexp(t, played, string(out), "the shared build fails without a bug")
+	}
+	var caught, hunted atomic.Int64
+	t.Cleanup(func() {
+		require.Positive(t, hunted.Load(), "no bug has this name")
+		t.Logf("%d of %d deliberate bugs caught", caught.Load(), hunted.Load())
+		require.GreaterOrEqual(t, caught.Load()*100, hunted.Load()*95, "too much passes unseen")
+	})
 	for _, b := range everyBug() {
 		if !size.Full() && !slices.Contains(sample, b.name) {
 			continue
 		}
 		t.Run(b.name, func(t *testing.T) {
-			hunted++
-			by, what := hunt(t, b)
-			if by != "" {
-				caught++
-			} else {
-				by = "NOT CAUGHT"
+			t.Parallel()
+			hunted.Add(1)
+			broken := shared
+			if !switched[b.name] {
+				broken = buildWith(t, b.apply(t))
 			}
-			t.Logf("%s: %.100s", by, what)
-			fmt.Fprintf(w, "%s\t%s\t%s\t%.100s\n", b.name, b.pitfall, by, what)
+			by, what := broken.hunt(t, b)
+			if by != "" {
+				caught.Add(1)
+			}
+			t.Logf("%s (%s): %s: %.100s", b.name, b.pitfall, cmp.Or(by, "NOT CAUGHT"), what)
 		})
 	}
-	require.Positive(t, hunted, "no bug has this name")
-	require.NoError(t, w.Flush())
-	t.Logf("%d of %d deliberate bugs caught\n%s", caught, hunted, table.String())
-	require.GreaterOrEqual(t, caught*100, hunted*95, "too much passes unseen")
+}
+
+// brokenBuild has the paths of an overlay for the go command, and of this package's tests built with it.
+type brokenBuild struct{ overlay, simulator string }
+
+func buildWith(t *testing.T, files sources) brokenBuild {
+	dir, replace := t.TempDir(), map[string]string{}
+	for i, path := range slices.Sorted(maps.Keys(files)) {
+		replace[path] = filepath.Join(dir, fmt.Sprint(i, "-", filepath.Base(path)))
+		require.NoError(t, os.WriteFile(replace[path], []byte(files[path]), 0o600))
+	}
+	instruction, err := json.Marshal(map[string]any{"Replace": replace})
+	require.NoError(t, err)
+	b := brokenBuild{filepath.Join(dir, "overlay.json"), filepath.Join(dir, "sim.test")}
+	require.NoError(t, os.WriteFile(b.overlay, instruction, 0o600))
+	out, err := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", b.overlay, "-o", b.simulator,
+		".").CombinedOutput()
+	require.NoError(t, err, "a deliberate bug does not compile:\n%s", out)
+	return b
+}
+
+// run runs a command with the bug switched on, and returns its output.
+func (b *bug) run(command string, args ...string) ([]byte, error) {
+	cmd := exec.Command(command, args...)
+	cmd.Env = append(os.Environ(), bugVariable+"="+b.name)
+	return cmd.CombinedOutput()
 }
 
 var (
@@ -58,22 +95,12 @@ var (
 	played  = regexp.MustCompile(`(?m)^PLAYED .*$`)
 )
 
-// hunt builds the product with the bug, and runs the scripts and seeds. by is empty if the bug was not
-// detected.
-func hunt(t *testing.T, b bug) (by, what string) {
+// hunt runs the scripts and seeds with a bug of this build. by is empty if the bug was not detected.
+func (build brokenBuild) hunt(t *testing.T, b bug) (by, what string) {
 	if b.pitfall == libraryPitfall {
-		return huntInLibrary(t, b)
+		return build.huntInLibrary(t, b)
 	}
-	dir := t.TempDir()
-	binary := filepath.Join(dir, "sim.test")
-	build := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", b.overlay(t, dir), "-o", binary, ".")
-	out, err := build.CombinedOutput()
-	if err != nil {
-		t.Errorf("%s does not build:\n%s", b.name, out)
-		return "", "does not build"
-	}
-	run := exec.Command(binary, huntChild, fmt.Sprint(huntSeeds), b.data())
-	out, err = run.CombinedOutput()
+	out, err := b.run(build.simulator, huntChild, fmt.Sprint(huntSeeds), b.data())
 	if m := verdict.FindStringSubmatch(string(out)); m != nil {
 		var seed uint64
 		if _, err := fmt.Sscanf(m[1], "seed %d", &seed); err == nil {
@@ -94,9 +121,9 @@ func hunt(t *testing.T, b bug) (by, what string) {
 var libraryVerdict = regexp.MustCompile(`VERDICT (seed \d+): (.*)`)
 
 // huntInLibrary is hunt for a bug of package replica.
-func huntInLibrary(t *testing.T, b bug) (by, what string) {
-	out, err := exec.Command("go", "test", "-vet=off", "-overlay", b.overlay(t, t.TempDir()),
-		"-run", "^TestRunsAreWorthTheirName$", "../replica/replicatest").CombinedOutput()
+func (build brokenBuild) huntInLibrary(t *testing.T, b bug) (by, what string) {
+	out, err := b.run("go", "test", "-count=1", "-vet=off", "-overlay", build.overlay,
+		"-run", "^TestRunsAreWorthTheirName$", "../replica/replicatest")
 	if m := libraryVerdict.FindSubmatch(out); m != nil {
 		return "replicatest, " + string(m[1]), string(m[2])
 	}

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"encoding/json"
 	"os"
 	"path/filepath"
 	"slices"
@@ -31,28 +30,30 @@ func everyBug() []bug {
 		libraryBugs)
 }
 
-// overlay writes the changed files and the overlay file for the go command.
-func (b *bug) overlay(t *testing.T, dir string) string {
-	replace := map[string]string{}
+// sources has the texts of changed files, by their absolute paths.
+type sources map[string]string
+
+// read returns the text of a file, whether it is changed or not.
+func (s sources) read(t *testing.T, path string) string {
+	if text, changed := s[path]; changed {
+		return text
+	}
+	text, err := os.ReadFile(path)
+	require.NoError(t, err)
+	return string(text)
+}
+
+// apply returns the files that the bug changes.
+func (b *bug) apply(t *testing.T) sources {
+	changed := sources{}
 	for c := b; c != nil; c = c.also {
 		path, err := filepath.Abs(filepath.Join("..", c.file))
 		require.NoError(t, err)
-		from := path
-		if earlier, ok := replace[path]; ok {
-			from = earlier
-		}
-		source, err := os.ReadFile(from)
-		require.NoError(t, err)
-		require.Equal(t, 1, strings.Count(string(source), c.old), "%s: the place in %s has changed: mend the bug", b.name,
-			c.file)
-		replace[path] = filepath.Join(dir, filepath.Base(c.file))
-		require.NoError(t, os.WriteFile(replace[path], []byte(strings.Replace(string(source), c.old, c.broken, 1)), 0o600))
+		source := changed.read(t, path)
+		require.Equal(t, 1, strings.Count(source, c.old), "%s: the place in %s has changed: mend the bug", b.name, c.file)
+		changed[path] = strings.Replace(source, c.old, c.broken, 1)
 	}
-	instruction, err := json.Marshal(map[string]any{"Replace": replace})
-	require.NoError(t, err)
-	overlay := filepath.Join(dir, "overlay.json")
-	require.NoError(t, os.WriteFile(overlay, instruction, 0o600))
-	return overlay
+	return changed
 }
 
 // TestBugsFit checks that every bug can still be applied to the source.
@@ -61,7 +62,7 @@ func TestBugsFit(t *testing.T) {
 	for _, b := range everyBug() {
 		require.False(t, seen[b.name], b.name)
 		seen[b.name] = true
-		b.overlay(t, t.TempDir())
+		b.apply(t)
 	}
 }
 
