@@ -42,7 +42,8 @@ runtime = "/usr/local/sbin/runc"
 // TestContainers runs the commands of docs/operate/containers.md on three machines, with their
 // configuration from the same page.
 func TestContainers(t *testing.T) {
-	packages := packagesForMachines(t, "podman", "podman-compose", "runc", "iptables")
+	// Without aardvark-dns, the containers of compose.yaml cannot find each other.
+	packages := packagesForMachines(t, "podman", "podman-compose", "runc", "iptables", "/usr/lib/podman/aardvark-dns")
 	here, err := filepath.Abs("../../..")
 	require.NoError(t, err)
 	l := newLab(t, 3, packages, func(dir string) {
