@@ -22,8 +22,15 @@ func TestDamageThatACompactionMeets(t *testing.T) {
 	found := func() bool { return at.logs.FilterMessageSnippet("a replica is damaged").Len() > 0 }
 	require.NoError(t, c.StartStore(ctx, 0))
 	for i := 0; i < 100 && !found(); i++ { // each start that has received a put makes one more table to compact
-		_, err := run(t, "--pd", c.PD(), "--timeout", "20s", "kv", "put", fmt.Sprintf("key%03dx", i), "v")
+		key := fmt.Sprintf("key%03dx", i)
+		_, err := run(t, "--pd", c.PD(), "--timeout", "20s", "kv", "put", key, "v")
 		require.NoError(t, err)
+		// The other two replicas suffice for the put. Its key is read from the memtable, which hides the damage.
+		fresh := *at
+		fresh.values = map[string]string{key: "v"}
+		fresh.connect()
+		require.Eventually(t, func() bool { right, _ := fresh.read(); return right == 1 || found() }, time.Minute,
+			10*time.Millisecond, "the store has the put")
 		require.NoError(t, c.StopStore(0))
 		require.NoError(t, c.StartStore(ctx, 0))
 	}
