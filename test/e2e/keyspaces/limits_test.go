@@ -242,6 +242,8 @@ func aFullKeyspace(t *testing.T, c *process.Cluster, shop *rawkv.Client) {
 	c.Run("ctl", "backup", backup, "--keyspace", "shop")
 	c.Run("ctl", "restore", backup, "--keyspace", "copy")
 	require.Equal(t, keyspaceOf(t, c, "show", "shop").Limits, keyspaceOf(t, c, "show", "copy").Limits)
+	// The test of deletion expects nearly empty stores.
+	require.NoError(t, rawClient(t, c, rawkv.WithKeyspace("copy")).DeleteRange(ctx, nil, nil))
 
 	for _, p := range c.Processes() {
 		p.Kill()
