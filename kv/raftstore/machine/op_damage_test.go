@@ -270,3 +270,18 @@ func TestASnapshotForADamagedFollower(t *testing.T) {
 	}
 	require.Equal(t, 1, built)
 }
+
+// R15: a peer takes no Ready during an install, so a new term or vote is not written. If a compaction wrote
+// it without a sync, the reloaded peer would take it for durable, and could vote twice after a crash.
+func TestACompactionDuringAnInstallWritesNoNewTerm(t *testing.T) {
+	g, leader, log := damagedFollower(t, 3)
+	g.run(leader(snapshotOf(t, threeRegion(), &log[2])))
+	heartbeat := &eraftpb.Message{MsgType: eraftpb.MessageType_MsgHeartbeat}
+	later := leader(heartbeat)
+	heartbeat.Term = 8
+	g.run(later)
+	require.EqualValues(t, 8, g.raft.peers[1].term())
+	g.run(StateSynced{RegionID: 1, PeerID: 11, CompactTo: logstore.InitIndex + 1})
+	require.True(t, g.reload(log))
+	require.EqualValues(t, 7, g.raft.peers[1].term(), "the last term that was synced")
+}

@@ -123,7 +123,7 @@ func (m *RaftMachine) start(p *peer, held Instant) error {
 		MaxUncommittedEntriesSize: l.MaxUncommitted,
 		MaxInflightMsgs:           l.MaxInflightMsgs, MaxInflightBytes: l.MaxInflightBytes, MaxCachedBytes: l.MaxCached,
 	})
-	p.node = node
+	p.node, p.persist.term, p.persist.vote = node, p.log.initial.Term, p.log.initial.Vote
 	return errors.Annotatef(err, "region %d peer %d", p.regionID, p.id)
 }
 

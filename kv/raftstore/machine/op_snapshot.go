@@ -145,7 +145,7 @@ func (m *RaftMachine) resetLog(p *peer, res *apply.Results) {
 	p.merge.state, p.merge.since = res.Merge.State, 0
 	p.log.reset(res.Applied)
 	task := LogWrite{PeerID: p.id, Number: p.snap.number, After: p.snap.after}
-	task.RegionID, task.Reset, task.Sync, task.State = p.regionID, true, true, p.localState()
+	task.RegionID, task.Reset, task.Sync, task.State = p.regionID, true, true, p.stateToSync()
 	p.snap.after, p.persist.given = nil, p.snap.number
 	m.effects.Write = append(m.effects.Write, task)
 	m.effects.Mail = append(m.effects.Mail,

@@ -56,11 +56,15 @@ type peer struct {
 	observer uint64
 }
 
-// persistence contains the number of the last write that the log writer has received, the number of the last
-// durable one, and the last commit index that was written. The current raft node counts its writes from base
-// on. A peer whose region was created by a split gets a new node, while writes of the old node may still be
-// in progress.
-type persistence struct{ given, done, base, commit uint64 }
+// persistence is the progress of a peer's writes to the raft log.
+type persistence struct {
+	// given is the number of the last write that the log writer has received, and done that of the last durable
+	// one. The current raft node counts its writes from base on: a peer whose region was created by a split gets
+	// a new node, while writes of the old node may still be in progress.
+	given, done, base uint64
+	// term, vote and commit are the last hard state that the log writer has received.
+	term, vote, commit uint64
+}
 
 func (p *peer) term() uint64      { return p.node.Raft.Term }
 func (p *peer) isLeader() bool    { return p.node.Raft.State == raft.StateLeader }

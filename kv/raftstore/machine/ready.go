@@ -75,20 +75,28 @@ func (m *RaftMachine) write(p *peer, rd *raft.Ready) {
 		p.log.appended(rd.Entries)
 		task.Entries = rd.Entries
 		if !raft.IsEmptyHardState(rd.HardState) {
-			task.State = p.localState()
+			task.State = p.stateToSync()
 		}
 	}
 	p.persist.given = task.Number
 	m.effects.Write = append(m.effects.Write, task)
 }
 
-// localState returns the raft state that is written with the entries. Its commit index must belong to the
-// same log. While an accepted snapshot is not installed, raft's commit index may be higher and refer to no
-// entry of the old log. Then only the applied entries, and those already written as committed, are known to
-// be committed. The commit index never decreases: a membership change relies on the commit of the change
-// before it (R2).
+// stateToSync is localState with raft's present term and vote. Only a write with a sync may change these
+// (R15), because a reloaded peer takes whatever it reads for durable.
+func (p *peer) stateToSync() *raft_serverpb.RaftLocalState {
+	hs := p.node.Raft.HardState()
+	p.persist.term, p.persist.vote = hs.Term, hs.Vote
+	return p.localState()
+}
+
+// localState returns the raft state for a write to the log. Its commit index must belong to the same log.
+// While an accepted snapshot is not installed, raft's commit index may be higher and refer to no entry of the
+// old log. Then only the applied entries, and those already written as committed, are known to be committed.
+// The commit index never decreases: a membership change relies on the commit of the change before it (R2).
 func (p *peer) localState() *raft_serverpb.RaftLocalState {
 	hs := p.node.Raft.HardState()
+	hs.Term, hs.Vote = p.persist.term, p.persist.vote
 	hs.Commit = min(hs.Commit, p.log.last.Index)
 	if p.snap.reserved || p.snap.installing {
 		hs.Commit = max(min(hs.Commit, p.applied.Index), p.persist.commit)
