@@ -45,7 +45,7 @@ var schedulerBugs = []bug{
 	{
 		name: "operator-waits-for-a-dead-store", pitfall: "P5", file: "scheduler/schedule/operator/controller.go",
 		old:    `		case c.dead(o, r, now) != "":`,
-		broken: `		case c.dead(o, nil, now) == "never":`,
+		broken: `		case c.dead(o, r, now) == "never":`,
 	},
 	{
 		name: "undone-step-done-again", pitfall: "P5, S7", file: "scheduler/schedule/operator/operator.go",

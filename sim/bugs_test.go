@@ -5,8 +5,8 @@ var bugs = []bug{
 	// Elections.
 	{
 		name: "vote-not-written", pitfall: "R15", file: "kv/raftstore/machine/ready.go",
-		old:    `	hs := p.node.Raft.HardState()`,
-		broken: "\ths := p.node.Raft.HardState()\n\ths.Vote = 0",
+		old:    `p.persist.vote = hs.Term, hs.Vote`,
+		broken: `p.persist.vote = hs.Term, 0`,
 	},
 	{
 		name: "term-and-vote-not-synced", pitfall: "R15", file: "raft/ready.go",
