@@ -50,7 +50,7 @@ func (r *recentLatencies) update(all *runtimemetrics.Float64Histogram) {
 	r.all, r.total = all, max(added, leastSamples)
 }
 
-// p99 returns the latency that 99 % of the goroutines have not exceeded.
+// p99 returns the lower bound of the bucket with the 99th percentile.
 func (r *recentLatencies) p99() time.Duration {
 	above := r.total / 100
 	for i := len(r.weights) - 1; i > 0; i-- {

@@ -194,6 +194,6 @@ func (m *RaftMachine) handleStateSynced(mail StateSynced) {
 		return
 	}
 	m.effects.Write = append(m.effects.Write, LogWrite{
-		Update: logstore.Update{RegionID: p.regionID, CompactTo: mail.CompactTo, State: p.localState()}, PeerID: p.id,
+		Update: logstore.Update{RegionID: p.regionID, CompactTo: mail.CompactTo, State: p.writtenState()}, PeerID: p.id,
 	})
 }

@@ -285,3 +285,26 @@ func TestACompactionDuringAnInstallWritesNoNewTerm(t *testing.T) {
 	require.True(t, g.reload(log))
 	require.EqualValues(t, 7, g.raft.peers[1].term(), "the last term that was synced")
 }
+
+// A new leader's entries replace others in raft's memory, and an install begins before they are written. A
+// compaction in between must not write their commit index, or the reloaded peer would apply the old entries.
+func TestACompactionCommitsNoReplacedEntry(t *testing.T) {
+	g, leader, log := damagedFollower(t, 2)
+	nextLeader := func(m *eraftpb.Message) Mail {
+		mail := leader(m)
+		m.Term = 8
+		return mail
+	}
+	g.run(nextLeader(&eraftpb.Message{MsgType: eraftpb.MessageType_MsgHeartbeat}))
+	offered := g.raft.Handle([]Mail{nextLeader(snapshotOf(t, threeRegion(), &log[1]))}, g.now)
+	reserved := g.store.Handle([]Mail{offered.Mail[0].Mail}, g.now)
+	other := writeEntry("other", 1)
+	other.Index, other.Term = log[2].Index, 8
+	g.run(nextLeader(&eraftpb.Message{
+		MsgType: eraftpb.MessageType_MsgAppend, Index: log[1].Index, LogTerm: 7, Commit: other.Index,
+		Entries: []*eraftpb.Entry{&other},
+	}), StateSynced{RegionID: 1, PeerID: 11, CompactTo: logstore.InitIndex + 1}, reserved.Mail[0].Mail)
+	require.True(t, g.reload(log))
+	g.run(Tick{})
+	require.False(t, g.has("c"), "an entry that was never committed is applied")
+}

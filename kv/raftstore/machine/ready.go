@@ -82,26 +82,27 @@ func (m *RaftMachine) write(p *peer, rd *raft.Ready) {
 	m.effects.Write = append(m.effects.Write, task)
 }
 
-// stateToSync is localState with raft's present term and vote. Only a write with a sync may change these
-// (R15), because a reloaded peer takes whatever it reads for durable.
+// stateToSync returns raft's present state, for a write that has all new entries and is synced. While an
+// accepted snapshot is not installed, raft's commit index may refer to no entry of the old log, and is left
+// out.
 func (p *peer) stateToSync() *raft_serverpb.RaftLocalState {
 	hs := p.node.Raft.HardState()
 	p.persist.term, p.persist.vote = hs.Term, hs.Vote
-	return p.localState()
+	if !p.snap.reserved && !p.snap.installing {
+		p.persist.commit = min(hs.Commit, p.log.last.Index)
+	}
+	return p.writtenState()
 }
 
-// localState returns the raft state for a write to the log. Its commit index must belong to the same log.
-// While an accepted snapshot is not installed, raft's commit index may be higher and refer to no entry of the
-// old log. Then only the applied entries, and those already written as committed, are known to be committed.
-// The commit index never decreases: a membership change relies on the commit of the change before it (R2).
-func (p *peer) localState() *raft_serverpb.RaftLocalState {
-	hs := p.node.Raft.HardState()
-	hs.Term, hs.Vote = p.persist.term, p.persist.vote
-	hs.Commit = min(hs.Commit, p.log.last.Index)
-	if p.snap.reserved || p.snap.installing {
-		hs.Commit = max(min(hs.Commit, p.applied.Index), p.persist.commit)
-	}
-	p.persist.commit = hs.Commit
+// writtenState returns the state that belongs to the written log. A write between two Readys must use this
+// one, because an install may keep the next Ready from being taken. A reloaded peer would then take an
+// unsynced vote for durable (R15), or apply entries that raft had replaced only in memory.
+//
+// Applied entries are committed. The commit index never decreases: a membership change relies on the commit
+// of the change before it (R2).
+func (p *peer) writtenState() *raft_serverpb.RaftLocalState {
+	p.persist.commit = max(p.persist.commit, min(p.applied.Index, p.log.last.Index))
+	hs := eraftpb.HardState{Term: p.persist.term, Vote: p.persist.vote, Commit: p.persist.commit}
 	return &raft_serverpb.RaftLocalState{HardState: &hs, LastIndex: p.log.last.Index}
 }
 
