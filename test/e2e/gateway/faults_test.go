@@ -40,6 +40,14 @@ func (d *drill) door() api { return d.doors[rand.N(len(d.doors))] }
 
 func (d *drill) running() bool { return d.ctx.Err() == nil && int(d.done.Load()) < d.increments }
 
+// await waits until n increments are acknowledged. The counter may be slow, but it must not stand still.
+func (d *drill) await(n int) {
+	for done := d.done.Load(); int(done) < n && !d.t.Failed(); done = d.done.Load() {
+		require.Eventually(d.t, func() bool { return d.done.Load() > done || d.t.Failed() }, 3*patience, often,
+			"the counter stays at %d", done)
+	}
+}
+
 // until repeats a request as the manual says, until it has a final answer.
 func (d *drill) until(method, path, body string, headers ...string) (got answer) {
 	assert.Eventually(d.t, func() bool {
@@ -83,8 +91,7 @@ func TestFaults(t *testing.T) {
 	// phase spreads n kills over the increments from first to last, and waits for the last one.
 	phase := func(n, first, last int) {
 		for i := 1; i <= n+1; i++ {
-			due := first + i*(last-first)/(n+1)
-			require.Eventually(t, func() bool { return int(d.done.Load()) >= due || t.Failed() }, 3*patience, often)
+			d.await(first + i*(last-first)/(n+1))
 			t.Logf("%v: %d increments, %d kills", time.Since(began).Round(time.Second/10), d.done.Load(), kills)
 			if require.False(t, t.Failed()); i <= n {
 				if silent, _ := d.door().try("prefix=n/"); silent != nil { // a kill may have ended the last one
