@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
+	"github.com/shoal-kv/shoal/proto/recovery"
 )
 
 // virtualClock follows the time of a bubble of testing/synctest, and real time outside of one.
@@ -38,6 +40,11 @@ func (g *Group) Removed() bool { return g.removed.Load() }
 
 // End ends the replica as Close does, without waiting for its commands.
 func (g *Group) End() { g.end(ErrClosed) }
+
+// OrderRecovery sends this host the order that Recover sends to a region's survivor.
+func (h *Host) OrderRecovery(ctx context.Context, region uint64) error {
+	return h.ask(ctx, h.cfg.Addr, recoverMethod, recovery.Order{Store: h.number, Region: region}, &struct{}{})
+}
 
 // Creates reports whether a call of Create waits for a group.
 func (h *Host) Creates(group uint64) bool {

@@ -37,8 +37,9 @@ func roleOf(r *metapb.Region, number uint64) Role { return Role(machine.RoleOf(r
 // error. So Gone for a former member changes nothing, but for an address that no member ever had it is an
 // error.
 //
-// expect, unless 0, is the Status.Config that the caller knows. If the members have changed since, nothing
-// happens, and the error is ErrConfigChanged.
+// expect, unless 0, is the Status.Config that the caller knows. If the members have changed since, the error
+// is ErrConfigChanged. Then the call has changed nothing, unless a leader failed or its answer was lost
+// during the call: in that case the new members may be the call's own work, complete or not.
 //
 // A new host must wait in Open, without a list of members. It gets a vote when it has the group's data. A
 // host that was added again with an empty directory replaces its former self.

@@ -3,6 +3,7 @@ package replica_test
 import (
 	"context"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"testing"
@@ -144,5 +145,32 @@ func TestConcurrentChanges(t *testing.T) {
 		for _, n := range nodes {
 			require.NoError(t, n.Close())
 		}
+	})
+}
+
+// The member that was asked is cut off between adding the new host and promoting it.
+func TestJoinOutlivesTheAskedMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		network := &cuttable{Network: r.config.Network, conns: make(map[net.Conn][2]string)}
+		r.network = func(addr string) replica.Network { return from{network, addr} }
+		all, d := r.found("a:1", "b:1", "c:1"), r.start("d:1")
+		r.lead(all[0])
+		joined := make(chan error, 1)
+		go func() { joined <- d.Join(r.ctx, "a:1") }()
+		r.until("the new host is a member", func() bool { return len(d.Status().Members) == 4 })
+		network.cut("a:1")
+
+		require.NoError(t, <-joined)
+		r.expect(d)
+		require.Contains(t, d.Status().Members, replica.Member{Addr: "d:1", Role: replica.Voter})
+	})
+}
+
+// A group can go between the survey of a recovery and its order.
+func TestRecoveryOfAGroupThatHasGone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		require.ErrorContains(t, r.start("a:1").Host().OrderRecovery(r.ctx, 7), "no longer has the group")
 	})
 }

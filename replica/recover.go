@@ -127,6 +127,10 @@ func (h *Host) answerRecover(ctx context.Context, body []byte) ([]byte, error) {
 	if o.Store != h.number {
 		return nil, status.Error(codes.FailedPrecondition, "the request is for another host")
 	}
+	g := h.groupOf(o.Region)
+	if g == nil {
+		return nil, status.Error(codes.FailedPrecondition, "the host no longer has the group")
+	}
 	for {
 		done := make(chan error, 1)
 		h.store.Recover(&apply.RecoverRequest{
@@ -135,9 +139,9 @@ func (h *Host) answerRecover(ctx context.Context, body []byte) ([]byte, error) {
 		select {
 		case err := <-done:
 			if err == nil {
-				return []byte("{}"), h.groupOf(o.Region).awaitConfig(ctx, o.Next)
+				return []byte("{}"), g.awaitConfig(ctx, o.Next)
 			}
-			if paused := h.groupOf(o.Region).pause(ctx); paused != nil { // such as a leader that was heard recently
+			if paused := g.pause(ctx); paused != nil { // such as a leader that was heard recently
 				return nil, err
 			}
 		case <-ctx.Done():

@@ -109,8 +109,12 @@ type joinRequest struct {
 }
 
 // Join asks the member at addr to add this host to the group as a voter, and returns when this is done. It
-// does nothing if this host is a member.
+// does nothing if this host is a member, in any role. After an error this host may be a learner, which Change
+// promotes.
 func (g *Group) Join(ctx context.Context, addr string) error {
+	if g.hasReplica() {
+		return nil
+	}
 	for !g.hasReplica() {
 		var done struct{}
 		err := g.h.ask(ctx, addr, joinMethod, joinRequest{g.number, g.h.cfg.Addr}, &done)
@@ -124,7 +128,9 @@ func (g *Group) Join(ctx context.Context, addr string) error {
 			return err
 		}
 	}
-	return nil
+	// The member has stopped answering after it added this host, and perhaps before it promoted it.
+	_, err := g.Change(ctx, 0, Member{Addr: g.h.cfg.Addr})
+	return err
 }
 
 // answerJoin adds another host to a group.
