@@ -85,9 +85,9 @@ func (r *Raft) campaign(token []byte) {
 }
 
 // requestVotes asks the voters. Without pre-votes it also asks the learners, although their votes do not
-// count: one of them may have become a voter in entries that this node lacks, and need this node's vote. If
-// it did not hear of the terms that this node raises meanwhile, its own campaigns could always be some terms
-// late.
+// count: one of them may have become a voter in entries that this node lacks, and need this node's vote. This
+// node raises its term with each campaign. If the new voter did not learn these terms, it could always
+// campaign in a lower term, and this node would reject each request.
 func (r *Raft) requestVotes(t eraftpb.MessageType, term uint64, token []byte) {
 	m := eraftpb.Message{
 		MsgType: t, Term: term, Context: token, Index: r.RaftLog.LastIndex(),

@@ -17,8 +17,9 @@ import (
 // For this reason the leader rejects the next change until it has announced the commit of the last one.
 // removal.go explains why the announcement has to wait.
 //
-// A node that lags one change behind may be unable to win for that reason. It learns the commit index from
-// vote messages: the answers to its own requests, and the requests of others (adoptCommit).
+// A node that lags one change behind asks the old members for votes, and so may be unable to win. It learns
+// the commit index from vote messages: the answers to its own requests, and the requests of others
+// (adoptCommit).
 
 // isConfChange reports whether an entry is a membership change, of either version.
 func isConfChange(e eraftpb.Entry) bool { return e.EntryType != eraftpb.EntryType_EntryNormal }

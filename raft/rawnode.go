@@ -174,8 +174,9 @@ func (rn *RawNode) Step(m eraftpb.Message) error {
 // leader. The leader drops proposals until the transfer succeeds or an election timeout has passed. A
 // transfer to the leader itself cancels the current one.
 //
-// The leader ignores the request while a membership change is pending, or if the transferee reports a stall
-// or could not remain leader: a learner, or a voter that the joint configuration removes.
+// The leader starts no transfer while a membership change is pending, or if the transferee reports a stall or
+// could not remain leader: a learner, or a voter that the joint configuration removes. Such a request still
+// cancels a current transfer to another member.
 func (rn *RawNode) TransferLeader(transferee uint64) {
 	rn.step(eraftpb.Message{MsgType: eraftpb.MessageType_MsgTransferLeader, From: transferee})
 }

@@ -45,8 +45,8 @@ type selfRemoval struct {
 }
 
 // dismissed reports whether this node was removed and the remaining members know it. It is not enough that
-// this node has applied its removal. A leader may be the only one that knows of its own, and a restarted node
-// may have learned of it only from its own disk.
+// this node has applied its removal. A leader may be the only one that knows of its own removal, and a
+// restarted node may have learned of its removal only from its own disk.
 func (r *Raft) dismissed() bool {
 	return r.selfRemoved.removedAt > 0 && r.selfRemoved.announced >= r.selfRemoved.removedAt
 }

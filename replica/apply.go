@@ -23,7 +23,8 @@ func (g *Group) Apply(ctx context.Context, command []byte, options ...Option) (R
 }
 
 func (g *Group) apply(ctx context.Context, c *call) (Result, error) {
-	// failed is the best outcome of a failure. It is Undetermined once a leader that has gone had the command.
+	// failed is the outcome to report if no attempt succeeds. It becomes Undetermined once the command was sent
+	// to a leader that stopped answering, because that attempt may have been applied.
 	failed := Rejected
 	for {
 		answer := g.propose(ctx, c)
@@ -88,7 +89,8 @@ func (g *Group) Go(ctx context.Context, command []byte, done func(Result, error)
 	}
 }
 
-// untilDone returns a function that calls finish, unless ctx has ended before. Then finish is called at once.
+// untilDone wraps finish so that it is called exactly once: with the answer, or with Undetermined as soon as
+// ctx ends, whichever comes first.
 func (g *Group) untilDone(ctx context.Context, finish func(machine.Answer)) func(machine.Answer) {
 	if !g.queue.enter() {
 		return finish // it is called with the reason why the group has ended
@@ -131,7 +133,8 @@ func newCall(command []byte, options []Option) (call, error) {
 	return c, nil
 }
 
-// with sets options. It has its own copy, because the options make it escape to the heap.
+// with sets options. It works on a copy of the call, because the options make the call escape to the heap. So
+// a call without options needs no allocation.
 func (c call) with(options []Option) call {
 	for _, o := range options {
 		o.set(&c)
@@ -225,7 +228,7 @@ func (g *Group) admit(ctx context.Context, c *call, done func(machine.Answer)) (
 	}
 	v, err := machine.Leads(g.h.store, id)
 	if err == nil && (v.Term < c.term || g.stuck.Load() || g.h.leaving.Load()) {
-		err = &region.NotLeaderError{} // another host leads, which this one does not know yet, or must lead
+		err = &region.NotLeaderError{} // this host's term is outdated, or it is giving up its leadership
 	}
 	if err != nil {
 		return false, err

@@ -46,8 +46,8 @@ func (g *Group) freeze(ctx context.Context, c Consistency) (func(io.Writer) erro
 	return write, s, nil
 }
 
-// delegate passes the caller's turn to a goroutine that calls f. So the caller can return when ctx ends,
-// although the state machine hangs.
+// delegate calls f in a goroutine, which takes over Group.turn from the caller and releases it after f. So
+// the caller can return when ctx ends, although the state machine hangs.
 func (g *Group) delegate(ctx context.Context, f func() error) error {
 	done := make(chan error, 1)
 	g.running.Go(func() {
@@ -88,9 +88,9 @@ const (
 	discardTime = 5 * time.Second
 )
 
-// Restore replaces the state on all members by one that Snapshot has written, or that has the same form. Like
-// a command, this happens between two others, but it has no Index. After an error, OutcomeOf returns whether
-// it may still take effect.
+// Restore replaces the state on all members by one that Snapshot has written, or that has the same form. All
+// members replace their state between the same two commands, but the restore has no Index of its own. After
+// an error, OutcomeOf returns whether it may still take effect.
 //
 // The state machine of this host restores r first as a trial, and then its former state again. So if r fails,
 // or the state machine refuses it, Restore is rejected and changes nothing. This host applies no commands

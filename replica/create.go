@@ -32,14 +32,15 @@ import (
 // be two groups. Their regions have different IDs, so they never mix, and a host that is in both lists keeps
 // the first one.
 //
-// A directory that was wiped has another number. So it is no member, and cannot take part in the group with
-// the votes forgotten. former.go keeps a former member from founding the group a second time.
+// A directory that was wiped has another number. So it is no member, and cannot take part in the group after
+// it has forgotten its votes. former.go keeps a former member from founding the group a second time.
 
 // creation is a group that a call of Create on this host waits for.
 type creation struct {
 	members []string
 	calls   int
-	// turn contains a value while no call asks the other members.
+	// turn is a lock that lets only one call at a time greet the other members. It contains a value while it is
+	// free.
 	turn chan struct{}
 }
 
@@ -182,7 +183,7 @@ func (h *Host) askShort(ctx context.Context, addr, method string, request, answe
 	return h.ask(ctx, addr, method, request, answer)
 }
 
-// Create answers another host's createRequest, if this host is the founder.
+// answerCreate answers another host's createRequest, if this host is the founder.
 func (h *Host) answerCreate(ctx context.Context, body []byte) ([]byte, error) {
 	var in createRequest
 	if err := json.Unmarshal(body, &in); err != nil {
@@ -260,7 +261,8 @@ func (h *Host) found(ctx context.Context, group uint64, c *creation) ([]contact,
 	if err := h.begin(&first, true); err != nil {
 		return nil, err
 	}
-	// Even if the caller gives up: the next one would create another group.
+	// Wait for the replica even if the caller gives up. Otherwise the next call would find no replica, and would
+	// create a second group.
 	return known, g.awaitReplica(context.WithoutCancel(ctx))
 }
 

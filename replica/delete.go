@@ -17,8 +17,8 @@ import (
 )
 
 // Deletion of a group. First all members but the leader are removed, as by Change. Then the leader destroys
-// its own replica, which is the decision: no host can continue the group any more. The raftstore keeps a
-// tombstone, so a member that was cut off learns of its removal when it asks.
+// its own replica, which makes the deletion final: no host can continue the group any more. The raftstore
+// keeps a tombstone, so a member that was cut off learns of its removal when it asks.
 
 // Delete deletes the group on all hosts, with its state, snapshots and log. A majority of the members must
 // answer. The others delete their replicas when they are back. After an error, Delete can be repeated on a
@@ -136,7 +136,8 @@ func (h *Host) answerDelete(ctx context.Context, body []byte) ([]byte, error) {
 // destruction asks a host to destroy its replica of a deleted group.
 type destruction struct {
 	Region uint64 `json:"region"`
-	// Config is later than all changes of members. Peer was the last member, on the host with the number Host.
+	// Config is a conf version above that of the group's last membership change. Peer was the last member, on
+	// the host with the number Host.
 	Config uint64 `json:"config"`
 	Peer   uint64 `json:"peer"`
 	Host   uint64 `json:"host"`

@@ -59,8 +59,8 @@ const (
 	lastRestorePause  = 10 * time.Second
 )
 
-// follow applies committed commands until the group ends. No other goroutine applies commands: a reader's
-// might recover from a panic of Apply, and the replica would continue with half a command.
+// follow applies committed commands until the group ends. No other goroutine applies commands: a goroutine
+// that calls Read might recover from a panic of Apply, and the replica would continue with half a command.
 func (g *Group) follow(region uint64) {
 	g.create(region)
 	pauses := wait.Backoff{First: firstRestorePause, Longest: lastRestorePause}
@@ -83,7 +83,8 @@ func (g *Group) follow(region uint64) {
 	}
 }
 
-// create creates the state machine, and gives up the first turn.
+// create creates the state machine, and then releases Group.turn, which is taken from the group's creation
+// on.
 func (g *Group) create(region uint64) {
 	defer g.leave()
 	_ = g.guard(func() error {
@@ -112,8 +113,8 @@ func (g *Group) catchUp() bool {
 	return true
 }
 
-// enter waits for the turn to use the state machine. It fails when ctx or the group ends, or when the replica
-// stops if stopped is from Done.
+// enter waits for the turn to use the state machine. It fails when ctx or the group ends. stopped is nil or
+// the channel from Done; with that channel, enter also fails when the replica stops.
 func (g *Group) enter(ctx context.Context, stopped <-chan struct{}) error {
 	select {
 	case <-g.turn:
@@ -173,7 +174,7 @@ func (g *Group) applyNext(a *machine.Applier) (machine.Progress, error) {
 	if complete && !g.behind {
 		return a.Follow(writes, index)
 	}
-	if !observed && !g.removed.Load() { // a refusal leads here again
+	if !observed && !g.removed.Load() { // if the request is rejected, a later call repeats it
 		g.observe()
 	}
 	snap := g.h.data.NewSnapshot()

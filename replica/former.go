@@ -24,8 +24,9 @@ import (
 // would acknowledge commands beside the first one.
 //
 //   - A host that was removed has a tombstone. It founds the group again only if the first one was deleted.
-//   - A host that was wiped knows nothing, and founds a group. But the other members still count its former
-//     directory. They call each member's address that is silent, and a second group there stops.
+//   - A host that was wiped knows nothing, and founds a group. But its former directory is still a member of
+//     the first group. The other members regularly call the address of each silent member (claimAddresses),
+//     and a host that runs a second group there stops its replica.
 
 // former describes a replica that a host no longer has.
 type former struct {

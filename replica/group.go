@@ -21,7 +21,8 @@ type Group struct {
 	// region is the ID of the group's region, or 0 before this host has a replica. trimmer does not change after
 	// it is set.
 	region atomic.Uint64
-	// removed is set while this host is no member any more, and dismissed until it is invited again.
+	// removed and dismissed are both set when this host's replica is removed. dismissed is cleared when a member
+	// invites the host again, and removed when the host has the group's data again.
 	removed, dismissed atomic.Bool
 	applier            atomic.Pointer[machine.Applier] // nil until Config.New has returned
 	trimmer            *machine.Trimmer
@@ -39,11 +40,12 @@ type Group struct {
 
 	feedMu sync.Mutex // guards feed; held briefly
 	feed   machine.Feed
-	// behind is set while the state machine lacks commands that the feed does not have. It belongs to the turn.
+	// behind is set while the state machine lacks commands that the feed does not have. Only the goroutine that
+	// holds turn uses it.
 	behind bool
 
-	// turn contains a value while no goroutine uses applier and the state machine. Unlike a mutex, a caller can
-	// stop waiting for it.
+	// turn is the lock for applier and the state machine: enter takes it, and leave releases it. It contains a
+	// value while it is free. Unlike a mutex, a caller can stop waiting for it.
 	turn    chan struct{}
 	turns   atomic.Uint64 // how often it was taken
 	machine StateMachine
@@ -60,7 +62,7 @@ type Group struct {
 
 	// changes informs those who wait for another leader, term or member.
 	changes signal
-	// seen is the last view for which changes was called. Only the region's raft worker uses it.
+	// seen is the last view for which changes was notified. Only the region's raft worker uses it.
 	seen *raftmachine.RegionView
 
 	leaderContact leaderContact

@@ -331,8 +331,8 @@ func (h *Host) conn(addr string) (*grpc.ClientConn, error) {
 	return c, err
 }
 
-// hold keeps the disk open for a call that ends with the host, until it calls running.Done. It returns false
-// if the host has ended.
+// hold keeps the disk open until the caller calls running.Done, which it must do when the host ends at the
+// latest. hold returns false if the host has ended.
 func (h *Host) hold() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -353,8 +353,8 @@ func (h *Host) end(cause error) {
 	}
 }
 
-// leave hands over the host's leaderships, and waits until the commands are decided that it has proposed
-// itself. Otherwise their callers, also those on other hosts, would not know the outcome.
+// leave hands over the host's leaderships, and waits for the outcomes of the commands that this host has
+// proposed. Otherwise their callers, also those on other hosts, would not know the outcome.
 func (h *Host) leave() {
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTime)
 	defer cancel()

@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// publishPause is longer than the raftstore takes to publish a change after it has announced it.
+	// publishPause is how long Watch waits after a notification before it reads the status: noteView sends the
+	// notification just before the raftstore publishes the new view.
 	publishPause = time.Millisecond
 	// watchPause is how often Watch looks for changes that it has missed.
 	watchPause = 200 * time.Millisecond

@@ -50,7 +50,8 @@ func (r receiver) Deliver(all []*raft_serverpb.RaftMessage) {
 }
 
 // lastContact returns the time since the leader was heard. While the group hibernates, its leader is silent,
-// but its host would wake this one before a change.
+// and the liveness messages of the leader's host count instead: that host would wake this replica before any
+// change.
 func (g *Group) lastContact(v *raftmachine.RegionView) time.Duration {
 	if v.IsLeader {
 		return 0

@@ -29,7 +29,8 @@ type markWait struct {
 	answer chan checksumAnswer
 }
 
-// checksumAt returns the checksum of this host's state at a mark, which may be proposed when ready is called.
+// checksumAt returns the checksum of this host's state at a mark. It calls ready once it waits for the mark.
+// The mark must not be proposed before that.
 func (g *Group) checksumAt(ctx context.Context, mark uint64, ready func()) (none checksumAnswer, err error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)

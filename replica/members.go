@@ -42,7 +42,7 @@ func roleOf(r *metapb.Region, number uint64) Role { return Role(machine.RoleOf(r
 // during the call: in that case the new members may be the call's own work, complete or not.
 //
 // A new host must wait in Open, without a list of members. It gets a vote when it has the group's data. A
-// host that was added again with an empty directory replaces its former self.
+// host that was added again with an empty directory replaces the member that had its address.
 func (g *Group) Change(ctx context.Context, expect uint64, members ...Member) (config uint64, err error) {
 	if members, err = checkMembers(members); err != nil {
 		return 0, err
@@ -157,8 +157,8 @@ func (g *Group) checkKnown(v *raftmachine.RegionView, addr string) error {
 	return errors.Errorf("%s cannot be removed, because it never was a member. The members are %s", addr, listed(all))
 }
 
-// wanted finds the hosts at the members' addresses. It writes these to the group's data, because the other
-// members may not know them.
+// wanted finds the hosts at the members' addresses. It writes the addresses to the group's data, because the
+// other members may not know them.
 func (g *Group) wanted(ctx context.Context, v *raftmachine.RegionView, members []Member) (
 	all []machine.Wanted, err error,
 ) {

@@ -8,8 +8,8 @@ import (
 	"github.com/shoal-kv/shoal/internal/files"
 )
 
-// watchDirectory makes the host fail if its data directory, or a part of it, is gone. The host would
-// acknowledge commands that no disk keeps.
+// watchDirectory makes the host fail if its data directory, or a part of it, is gone. Otherwise the host
+// would acknowledge commands that no disk keeps.
 func (h *Host) watchDirectory() error {
 	if h.cfg.InMemory {
 		return nil

@@ -10,14 +10,15 @@ import (
 )
 
 // queue collects the commands of concurrent callers. Each batch becomes one write of the raftstore, which
-// makes a command several times cheaper. There is no timer: a caller that finds the queue empty proposes it,
-// and the next batch collects meanwhile.
+// makes a command several times cheaper. There is no timer: a caller that finds no flush in progress proposes
+// the first batch, and the next batch collects meanwhile.
 type queue struct {
 	mu      sync.Mutex
 	batches []*batch
 	// flushing is set while a goroutine proposes batches, or is about to.
 	flushing bool
-	// closed is set before the group waits for users, which are that goroutine and those of contexts in Go.
+	// closed is set before close waits for users, and then no user is added. users counts the goroutine that
+	// proposes batches, and the work registered with enter, such as the callback for a context of Group.Go.
 	closed bool
 	users  sync.WaitGroup
 	// usual is about the largest number of commands in the last batches.

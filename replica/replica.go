@@ -92,7 +92,8 @@ const (
 	// majority of the members.
 	Linearizable Consistency = iota
 	// Leased reads see the same. But the leader answers without messages while it has a lease. That relies on
-	// clocks that run at almost the same speed, whatever time they show. All other reads are Linearizable.
+	// clocks that run at almost the same speed, whatever time they show. On a host without a lease, such a read
+	// is Linearizable.
 	Leased
 	// Stale reads see the state of this host, which may be old. They need no leader.
 	Stale
@@ -137,7 +138,7 @@ type Status struct {
 	// its latest snapshot. Both are 0 without a command.
 	Applied, Snapshot uint64
 	Log               RaftLog
-	// Consistency is what a read has reached. In other cases it is Stale.
+	// Consistency is the level at which Read or Snapshot was served. In every other Status it is Stale.
 	Consistency Consistency
 	// Err is Group.Err: nil while the replica on this host works.
 	Err error

@@ -150,7 +150,8 @@ func (g *Group) forward(ctx context.Context, to place, c *call) machine.Answer {
 	}
 	ctx, release := g.whileLeads(ctx, to.Leader)
 	defer release()
-	// Unlike Invoke, this separates the errors before the command is sent, such as when the leader closes.
+	// An error of NewStream, such as when the leader closes, proves that the command was not sent, so it can be
+	// repeated. An error of Invoke would not prove that.
 	stream, err := conn.NewStream(ctx, new(grpc.StreamDesc), "/"+serviceName+"/"+applyMethod)
 	if err != nil {
 		return elsewhere

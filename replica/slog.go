@@ -11,7 +11,8 @@ import (
 	"github.com/shoal-kv/shoal/log"
 )
 
-// newLogger returns the logger of the code beneath, which writes to the user's one.
+// newLogger returns the zap logger for the host and its raftstore. It writes to the user's logger if there is
+// one.
 func newLogger(to *slog.Logger) (*zap.Logger, error) {
 	if to != nil {
 		return zap.New(&slogCore{to: to.Handler()}), nil

@@ -106,8 +106,8 @@ func prepareFirst(ctx context.Context, disk *Disk, storeID uint64, reg Registry)
 }
 
 // WriteFirstRegion writes a new region: first its raft state, then, in one batch, its region state and apply
-// state, and with noted also the prepare key. A crash between the two writes leaves a raft state without a
-// region, which is harmless.
+// state, and, if noted is true, also the prepare key. A crash between the two writes leaves a raft state
+// without a region, which is harmless.
 func WriteFirstRegion(disk *Disk, first *metapb.Region, noted bool) error {
 	state := &raft_serverpb.RaftLocalState{
 		HardState: &eraftpb.HardState{Term: logstore.InitTerm, Commit: logstore.InitIndex}, LastIndex: logstore.InitIndex,

@@ -22,7 +22,8 @@ type differences struct {
 // maxDifferences limits the list. The log has all of them.
 const maxDifferences = 200
 
-// note records what has become of a replica, and returns false if that is not new.
+// note records the outcome for a replica that differs, and reports whether it has added a difference or
+// changed the outcome of an open one.
 func (d *differences) note(store uint64, r *machine.ReportHealing, now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -52,7 +53,7 @@ func (d *differences) note(store uint64, r *machine.ReportHealing, now time.Time
 }
 
 // Differences returns the replicas on this store that differed from others since the store's start, the
-// oldest first. A difference ends with its replica.
+// oldest first. An open difference whose replica is no longer on this store has the outcome Removed.
 func (s *Store) Differences() []consistency.Difference {
 	s.differences.mu.Lock()
 	list := slices.Clone(s.differences.list)

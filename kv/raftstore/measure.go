@@ -13,9 +13,9 @@ import (
 
 // measure finds a region's size and, if it is too large, its split keys. A measurement in the background
 // takes the size from the properties of the engine's tables if it can (table_size.go). Otherwise it reads the
-// region's keys and the lengths of its values, but only as many as one split can divide. The remaining data
-// stays in the last part, which is measured after the split. If pace returns an error, the measurement ends
-// without a result.
+// region's keys and the lengths of its values, but stops after Limits.Batch split keys, the most that one
+// split uses. The remaining data stays in the last part, which is measured after the split. If pace returns
+// an error, the measurement ends without a result.
 func (d *Disk) measure(t machine.MeasureRegion, pace snapfile.Pace) (found machine.Measured, err error) {
 	found.Task = t
 	snap := d.Data.NewSnapshot()
@@ -144,10 +144,10 @@ func (s *regionScan) close() (err error) {
 	return err
 }
 
-// counts reports whether the present pair counts towards a split. Only every second old version does. A small
-// set of busy keys would otherwise be split for versions that gc deletes minutes later, and a transaction
-// across two regions costs much more than within one. But snapshots carry old versions too, so they cannot be
-// free.
+// counts reports whether the present pair counts towards a split. The newest version of a key always counts,
+// but only every second older version does. A small set of busy keys would otherwise be split for versions
+// that gc deletes minutes later, and a transaction across two regions costs much more than within one. But
+// snapshots carry old versions too, so these must count in part.
 func (s *regionScan) counts() bool {
 	key := keys.SplitKey(s.key())
 	if len(key) == len(s.key()) {

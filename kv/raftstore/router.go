@@ -33,11 +33,11 @@ type Router struct {
 	ended atomic.Bool
 	// diskFull is set while the disk has no room for more data.
 	diskFull atomic.Bool
-	// led may be nil; see WhenLeading.
+	// onLeading may be nil; see WhenLeading.
 	onLeading func(*machine.RegionView)
 }
 
-// regionSlot is a region's place at the router.
+// regionSlot is the router's state for one region.
 type regionSlot struct {
 	view atomic.Pointer[machine.RegionView]
 	// writes is the size of the region's unanswered proposals in bytes.

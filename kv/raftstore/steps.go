@@ -73,8 +73,8 @@ func (d *Disk) Apply(m *apply.Machine, tasks []apply.Work, batch engine.Batch) (
 		return undetermined(round), rest, round.Err
 	}
 	err := d.commit(&round, batch)
-	// If a snapshot cannot be read, only its installation fails. But if it absorbs regions, these have already
-	// yielded, and only a restart can restore them.
+	// If a snapshot cannot be read, only its installation fails. But if it absorbs regions, their peers have
+	// already stopped to make way for it, and only a restart can restore them.
 	if round.Install != nil && len(round.Install.Absorbs) == 0 && isUnreadableSnapshot(err) {
 		return m.InstallFailed(round.Install), rest, nil
 	}
@@ -199,8 +199,9 @@ func (d *Disk) RunJob(task machine.Job, pace snapfile.Pace) (machine.Mail, error
 	panic(errors.Errorf("raftstore: unknown job %T", task))
 }
 
-// raiseLevel records the level that the data needs, and then begins to write what needs it. The machine
-// requests this after each start.
+// raiseLevel records in the data directory the feature level that a build needs to read the data. Only then
+// does it let the engine store values separately, if the level includes that format. The machine requests
+// this after each start.
 func (d *Disk) raiseLevel(level uint32) error {
 	dir := datadir.Directory{DataEngine: d.Data}
 	if err := dir.RaiseLevel(level); err != nil {

@@ -12,14 +12,15 @@ import (
 // tableSize derives the size of a region from the properties of the engine's tables, so that a store need not
 // read all its data whenever leaders change or a part of it is overwritten.
 //
-// The properties alone would mislead in two ways. They include overwritten and deleted pairs. And a table at
-// the region's boundary is shared by its compressed size, which is wrong if the neighbor's data compresses
-// differently. So both ends of the region are read as probes, and the share of the stored data that is live
-// in them is assumed for the whole region. If the probes disagree, or much is deleted, there is no result.
+// The properties alone would mislead in two ways. They include overwritten and deleted pairs. And a table
+// that crosses the region's boundary is divided between the regions in proportion to their compressed bytes,
+// which is wrong if the neighbor's data compresses differently. So both ends of the region are read as
+// probes, and the share of the stored data that is live in them is assumed for the whole region. If the
+// probes disagree, or much is deleted, there is no result.
 type tableSize struct {
 	sizer engine.Sizer
 	snap  engine.Snapshot
-	// cost is what the probes have read, in the unit of a pace.
+	// cost is what the probes have read, in bytes plus pairCost for each pair. The caller throttles by it.
 	cost int
 }
 
@@ -76,7 +77,8 @@ func (t *tableSize) ofRange(cf engine.CF, r engine.Range) (size regionSize, ok b
 	return size, bytesAgree && keysAgree, nil
 }
 
-// liveShare returns the mean of two probes' live shares, and whether it can be assumed between them.
+// liveShare returns the mean of two probes' live shares, and reports whether the mean may be assumed for the
+// data between the probes.
 func liveShare(liveA, storedA, liveB, storedB uint64) (share float64, ok bool) {
 	a, b := float64(liveA)/float64(max(1, storedA)), float64(liveB)/float64(max(1, storedB))
 	low, high := min(a, b), max(a, b)

@@ -39,8 +39,8 @@ func (s *Store) enqueueWrites(tasks []machine.LogWrite) {
 	s.logQueue.put(tasks...)
 }
 
-// enqueueApply passes work to the apply worker. If the data engine has failed, it answers their callers at
-// once.
+// enqueueApply passes work to the apply worker. If the data engine has failed, it answers the callers that
+// wait for this work at once.
 func (s *Store) enqueueApply(tasks []apply.Work) {
 	if !s.applyQueue.put(tasks...) {
 		abandonTasks(tasks)

@@ -7,8 +7,8 @@ import (
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
-// APIVersionError rejects a request of an API version that the cluster does not serve. Clients show its text
-// to their users, who search for its beginning: it is that of TiKV.
+// APIVersionError rejects a request of an API version that the cluster does not serve. Its text begins like
+// TiKV's, because clients show the text to their users, who search for these words.
 type APIVersionError struct {
 	Cmd string
 	// Version is that of the request, and Holds the cluster's kind of data.

@@ -16,7 +16,8 @@ import (
 //	stale reads              from this replica        ordinary read        DataIsNotReady
 //	reads from replicas      from this replica        ordinary read        as in follower_read.go
 //
-// A leader never answers DataIsNotReady, so that stale reads succeed although no timestamp moves.
+// A leader never answers DataIsNotReady, so that stale reads succeed even while the closed timestamp does not
+// advance.
 
 // readClosed decides how a task is served whose client allows reads from any replica.
 func (t *Task) readClosed(r *Rules, c *kvrpcpb.Context) {

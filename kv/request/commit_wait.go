@@ -10,13 +10,14 @@ import (
 )
 
 // A prewritten lock usually ends within a few milliseconds. A client that is told about it asks for the
-// transaction's status, which pushes the lock with another write through raft, or sleeps for much longer than
-// the lock lasts. So a command that meets such a lock first waits here for its end, and then runs again.
+// transaction's status, which raises the lock's min_commit_ts with another write through raft, or sleeps for
+// much longer than the lock lasts. So a command that meets such a lock first waits here for its end, and then
+// runs again.
 //
 // T23: the wait only delays an answer. The command holds no latch while it waits, runs again from the
-// beginning, and gets its first answer when the time limit has passed. Unlike the waiters of lock_wait.go,
-// these tasks take no turns and are not reported to the deadlock detector: a reader holds no lock, and a
-// prewrite waits only for older transactions.
+// beginning, and is answered with the lock that it has met if the time limit passes first. Unlike the waiters
+// of lock_wait.go, these tasks take no turns and are not reported to the deadlock detector: a reader holds no
+// lock, and a prewrite waits only for older transactions.
 
 // MaxCommitWait is the longest time that a request waits for prewritten locks, in all its waits together.
 const MaxCommitWait = 20 * time.Millisecond

@@ -26,13 +26,13 @@ type Executor struct {
 	// Waits reports that a transaction begins or stops waiting for another one. It must not call the executor:
 	// if the wait closes a cycle, the receiver calls Deadlock later.
 	Waits func(e lockwait.Edge, begins bool)
-	// Timestamp asks the scheduler for a timestamp, and later calls fetched, like ring, with the answer, or with
-	// 0 if the scheduler does not answer. If Timestamp is nil, every transaction commits in two phases, and no
-	// timestamp is verified.
+	// Timestamp asks the scheduler for a timestamp, and later calls fetched with the answer, or with 0 if the
+	// scheduler does not answer. It never calls fetched at the same time as a method of the executor. If
+	// Timestamp is nil, every transaction commits in two phases, and no timestamp is verified.
 	Timestamp func(fetched func(ts uint64))
 
-	// OwnerOf names the team for which a task waits, so that a full queue refuses only those who have filled it.
-	// If it is nil, all tasks have one owner.
+	// OwnerOf returns the owner whose share of a queue a waiting task uses (package fair), so that a full queue
+	// rejects only the owners that have filled it. If it is nil, all tasks have one owner.
 	OwnerOf func(*Task) string
 	// AskAgainFor is how long no waiter resumes after a lock on its key was abandoned (expired_locks.go).
 	AskAgainFor time.Duration

@@ -96,8 +96,9 @@ func (x *Executor) ageExpired(id lockID, l *expiredLock) {
 }
 
 // dropWaiters empties the queue of an expired lock that has ended. The waiters are answered at their time
-// limit, and the clients that are still there repeat their requests. An earlier answer would bring clients
-// back just before their deadlines, and one of them would get the lock as it leaves.
+// limit, and the clients that are still there repeat their requests. After an earlier answer, clients would
+// repeat their requests just before their deadlines. One of them would get the lock, time out, and abandon
+// the lock again.
 func (x *Executor) dropWaiters(lock []byte) {
 	for _, w := range slices.Clone(x.locks.At(lock)) {
 		x.report(w, false)

@@ -16,8 +16,8 @@ import (
 //
 // If the shell does not send this scan, only the leader serves such readers.
 
-// limitReplica lets only the leader serve a task until it knows the task's version. Readers of the newest
-// data, or of any committed data, need not be known to the leader.
+// limitReplica lets only the leader serve a task until the leader knows the task's version. Readers of the
+// newest data, or of any committed data, need not be known to the leader.
 func (t *Task) limitReplica() {
 	needs := &t.needs
 	if t.Latched() && needs.Version > 0 { // a follower would grant locks that only its own memory has

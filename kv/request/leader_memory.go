@@ -89,7 +89,8 @@ func (k *leaderMemory) enter(t *Task, chooses bool) (ready bool) {
 	return true
 }
 
-// knownUsers returns the keys of which the task may use what the store knows before the snapshot.
+// knownUsers returns the user keys that the task may look up in the lock index and the write cache before it
+// takes its snapshot.
 func (t *Task) knownUsers() [][]byte {
 	users := t.needs.Latches
 	if t.needs.Isolated {

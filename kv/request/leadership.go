@@ -7,7 +7,8 @@ import (
 // Earlier leaders on other stores have served readers too. The scheduler issued the versions of these readers
 // before the leader changed, because an old leader serves no reads after another one is elected, or after a
 // split or merge. So a timestamp that is fetched later is above all these versions. T7: a store chooses no
-// commit timestamp in a region before it has fetched one for the region's present term and range.
+// commit timestamp in a region before it has fetched a timestamp from the scheduler for the region's present
+// term and range.
 //
 // The store therefore fetches a timestamp as soon as it leads a region (Executor.Leads), one for all regions
 // that need one. A transaction that arrives earlier waits for it (fetch_timestamp.go). An answer without a
@@ -32,8 +33,9 @@ func leadershipOf(snap storage.Snapshot) leadership {
 const maxSynced = 1 << 16
 
 // Leads reports that this store has begun to lead a region, in a term and with a version of its range. Shells
-// call it only for regions of transactions. The executor calls it too for each write of a transaction,
-// because the first region of a new cluster has its leader before the cluster has a kind of data.
+// call it only for regions of transactions. The executor also calls it for each command with Needs.Since,
+// because the first region of a new cluster elects its leader before it is known whether the cluster holds
+// raw or transactional data.
 func (x *Executor) Leads(regionID, term, version uint64) {
 	now := leadership{term, version}
 	if s := x.memory.synced[regionID]; x.Timestamp != nil && (s == nil || s.term < term || s.version < version) {

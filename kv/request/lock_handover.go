@@ -91,8 +91,9 @@ func unlocksWithoutValues(writes []storage.Modify, lock []byte) (unlocks bool) {
 	return unlocks
 }
 
-// handOver adds the heir's lock to the writes that a task is about to propose. The heir has taken the commit
-// record for the newest one, so this must be known: a newer record could be the heir's own rollback.
+// handOver adds the heir's lock to the writes that a task is about to propose. The heir's command has assumed
+// that the commit record is the key's newest record. The lock is handed over only if the store knows that
+// this is true: a newer record could be the heir's own rollback.
 //
 // If the store has chosen the commit timestamp, the heir will need one from the scheduler. It is fetched
 // while the entry is in progress, also if the lock is not handed over.

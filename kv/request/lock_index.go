@@ -37,8 +37,8 @@ type lockIndex struct {
 type notedLocks struct {
 	leadership
 	keys map[string]struct{}
-	// complete is set if the locks of earlier leaderships are among the keys. missed counts the commands until
-	// then.
+	// complete is set if the locks of earlier leaderships are among the keys. missed counts the commands that
+	// could not use the index because it was not complete.
 	complete bool
 	missed   int
 }
@@ -58,7 +58,8 @@ type indexing struct {
 const (
 	// maxNoted limits the noted keys and regions.
 	maxNoted = 1 << 17
-	// searchEvery: one of so many commands searches for all locks, because an earlier search may have failed.
+	// While a region's index is not complete, one command in searchEvery searches for all locks of the region.
+	// The search is repeated because an earlier one may have failed.
 	searchEvery = 64
 )
 

@@ -29,7 +29,8 @@ type Blocked struct {
 	// ForUpdateTS is the for_update_ts of the request that waits.
 	ForUpdateTS uint64
 	// Limit is the longest time that the task waits, in all its waits together. It is at most lockwait.MaxWait.
-	// An heir also waits for the write that has its lock (lock_handover.go).
+	// If the owner's commit also writes this task's lock, the task waits for that write even beyond the limit
+	// (lock_handover.go).
 	Limit time.Duration
 	// Resumes is set if the command runs again when its turn comes. Otherwise Released returns its answer.
 	Resumes  bool
@@ -112,7 +113,7 @@ func (x *Executor) unblock(w *lockwait.Waiter) *Task {
 	return t
 }
 
-// report reports to the deadlock detector that a wait begins or ends, unless it knows that.
+// report reports to the deadlock detector that a wait begins or ends, unless that was already reported.
 func (x *Executor) report(w *lockwait.Waiter, begins bool) {
 	if x.Waits != nil && w.Reported != begins && x.blocked[w].Result.Blocked.Deadlock != nil {
 		w.Reported = begins
@@ -210,8 +211,8 @@ func (x *Executor) unlocked(lock []byte, writes []storage.Modify) {
 // the last release. A repeated request of the owner is answered: it would wait for its own transaction.
 //
 // The deadlock detector hears of the new waits only if the owner keeps the lock for ReportDelay. Otherwise
-// each commit on a key with a hundred waiters would send it two hundred reports. Owners that change are in no
-// deadlock.
+// each commit on a key with a hundred waiters would send it two hundred reports. An owner that releases the
+// lock so soon is not part of a deadlock.
 func (x *Executor) own(m storage.Modify) {
 	l, err := keys.DecodeLock(m.Value)
 	if err != nil {
@@ -299,7 +300,7 @@ func (x *Executor) take(w *lockwait.Waiter, by lockwait.Release) {
 		t.wait.turn = &by
 		x.restart(t)
 		return
-	case t.Result.Blocked.Resumes: // it must ask again, but its program expects no conflict
+	case t.Result.Blocked.Resumes: // the client must ask again, but expects no write conflict
 		hasNewOwner(t.Result.Response)
 	default:
 		t.Result.Response = t.Result.Blocked.Released(by)

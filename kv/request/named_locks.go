@@ -80,7 +80,8 @@ func (n *namedLocks) passLocks(t *Task) {
 	case !t.Client.mayWrite(t.needs.Keys[0]):
 		// With a false list, a client that may only read would hide locks from the scans of others.
 	case version == keys.MaxTimestamp:
-		// The newest data has no version for which the list remains true.
+		// A read of the newest data has no fixed version: the listed transactions may commit before the next such
+		// read.
 	default:
 		if r, by := n.resolvedAt(version), readerOf(t, t.needs.Keys[0]); r.reader != by || len(r.txns) < len(txns) {
 			*r = resolvedLocks{by, slices.Clone(txns)}

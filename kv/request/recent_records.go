@@ -10,7 +10,8 @@ import (
 // commit, or its own commit or rollback. There are almost never any, and the search for them costs more than
 // the rest of the prewrite. So a store notes the greatest timestamp of the records that were written under
 // each latch. T17: a command needs no search if its transaction began after that timestamp, and after the
-// scheduler issued one for the present leadership, which is above the records of all earlier leaders.
+// timestamp that this store fetched for its present leadership (leadership.go). No record of an earlier
+// leader is above the fetched timestamp.
 //
 // Only a command that holds the latch of a key writes the key's records. So none can be written between this
 // check and the command's own write.

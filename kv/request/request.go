@@ -91,14 +91,14 @@ type Needs struct {
 	// would keep old versions for the unfinished transaction. So it may use the last space of a disk.
 	OnFullDisk bool
 
-	// Newest is the greatest timestamp of the request that the scheduler must have issued, or 0 (newest in
+	// Newest is the greatest timestamp of the request that the scheduler must have issued, or 0 (func Newest in
 	// timestamp.go). Version is the timestamp as of which the command reads, or the greatest that it writes.
 	// From then on, the store chooses only commit timestamps above it (async_commit.go).
 	Newest, Version uint64
 	// Committed is set if the command reads only what was committed at or below Version (closed_read.go).
 	Committed bool
-	// Since is the least timestamp of the records of the latched keys that the command must know, or 0
-	// (recent_records.go).
+	// Since, unless 0, means that the command must see all records of its latched keys at or above this
+	// timestamp (recent_records.go).
 	Since uint64
 	// Isolated is set if a command without latches reads its Keys, or its only range, as of Version. It waits
 	// for those writes in progress that it must see.
@@ -107,8 +107,8 @@ type Needs struct {
 	// returns the command that ignores the locks of such transactions. It may be nil (kv/txn/many_locks.go).
 	Resolved []uint64
 	Passes   func(txns []uint64) Command
-	// Commits returns the command for a store that may choose the transaction's commit timestamp, which must be
-	// at least least. It is nil for a transaction that commits in two phases. Such a command has latches.
+	// Commits returns the command for a store that may choose the transaction's commit timestamp, not below the
+	// argument least. It is nil for a transaction that commits in two phases. Such a command has latches.
 	Commits func(least uint64) Command
 	// Issued returns the command for a store that knows that the scheduler has issued all timestamps up to
 	// newest. It may be nil.

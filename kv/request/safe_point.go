@@ -8,8 +8,8 @@ import (
 )
 
 // SafePointError rejects reads and locks of a transaction that is too old: versions that it should see may
-// have been deleted, and so may records that decide about it. Requests that end a transaction are never
-// rejected.
+// have been deleted, and so may the records that show whether it has committed or conflicts. Requests that
+// end a transaction are never rejected.
 type SafePointError struct{ Version, SafePoint uint64 }
 
 // Error begins with the text of client-go's ErrGCTooEarly, by which programs and administrators recognize the

@@ -84,7 +84,8 @@ type waiting struct {
 	// unverified is a timestamp that the scheduler must be known to have issued before the task runs, or 0.
 	unverified uint64
 	// lock is the wait of a lock request (lock_wait.go), and commit the wait for a prewritten lock
-	// (commit_wait.go). Both outlast a wait, because their time limits cover all waits of the task.
+	// (commit_wait.go). Both stay set after a wait has ended, because their time limits cover all waits of the
+	// task.
 	lock   *lockwait.Waiter
 	commit *commitWait
 	// turn is set while it is the task's turn to take the lock. inherited is set if the previous owner's commit

@@ -36,7 +36,8 @@ const (
 type SchedulerClock struct{ estimate atomic.Pointer[estimate] }
 
 type estimate struct {
-	// answers are those of the last minute that are higher than all later ones, at least one.
+	// answers has the latest answer, preceded by each answer of the last minute that is further ahead than all
+	// later answers. So answers[0] gives the estimate.
 	answers []schedulerAnswer
 	// accepted is the timestamp up to which requests are accepted without reading the clock, which costs as much
 	// as a read.

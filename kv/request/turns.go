@@ -16,8 +16,8 @@ import (
 //     The read gives its place up after slice if others wait.
 //  3. Each owner has a queue, and the owners take turns, however many reads each of them has.
 //  4. One place is still too many if the store has one core, or if other processes use its cores. While point
-//     requests arrive at such a store, its reads pause after each slice, and longer while goroutines are
-//     late.
+//     requests arrive at such a store, its reads pause after each slice, and longer while Go's scheduling
+//     latency is high.
 //
 // Turns is a machine like the Executor: it does not block, it is not safe for concurrent use, and the clock
 // is an argument. The shell asks it before a read's first key, because a page may end before its first
@@ -38,7 +38,8 @@ type Turns struct {
 
 type readOwner struct {
 	name string
-	// used is the time that the owner's reads have used since the time since.
+	// since is the start of the present period of freeEvery. used is the time that the owner's reads have run in
+	// this period.
 	used, since time.Duration
 	reads       int
 	queue       []*LongRead
@@ -50,7 +51,7 @@ type LongRead struct {
 	Wake func()
 
 	owner *readOwner
-	// seen is the time up to which the read's work is counted, and until the end of its turn.
+	// seen is the time up to which the read's work is counted. The field until is the end of its turn.
 	seen, until    time.Duration
 	placed, queued bool
 }
@@ -63,7 +64,7 @@ const (
 	Continue Turn = iota
 	// WaitTurn: wait until Wake is called.
 	WaitTurn
-	// RefuseRead: too many reads wait, and more than its share are those of the same owner.
+	// RefuseRead: too many reads wait, and this read's owner has used up its share of the queue.
 	RefuseRead
 )
 
@@ -74,7 +75,7 @@ const (
 	// Pauses grow by pauseStep, and shrink ten times slower, because one calm interval may be an accident.
 	// longestPause leaves long reads a quarter of a core, so none starves.
 	pauseStep, longestPause = time.Millisecond, 3 * time.Millisecond
-	// manyOwners is the number of owners from which on those without reads are forgotten.
+	// manyOwners is the size of the map of owners at which Begin deletes the owners that have no reads.
 	manyOwners = 256
 	// lateAbove and lateBelow are scheduling latencies above which long reads get less time, and below which
 	// they get more.
@@ -162,8 +163,8 @@ func (x *Turns) End(r *LongRead, now time.Duration) {
 }
 
 // Adapt changes the number of places, and the pauses. processors are those of the store, and points is true
-// if point requests have arrived since the last call. late is how long goroutines that could run have
-// recently waited for a processor, for nearly all of them.
+// if point requests have arrived since the last call. late is the 99th percentile of the time that runnable
+// goroutines have recently waited for a processor.
 func (x *Turns) Adapt(processors int, points bool, late, now time.Duration) {
 	most, shortest := processors-1, time.Duration(0)
 	if x.OneCore && points {

@@ -8,7 +8,8 @@ import (
 
 // A commit searches for the lock that this store has just written, and most reads search for the newest
 // version of a key. So a leader keeps the lock and the commit record that it applied last, for one key of
-// each latch. A hit costs no search, a collision costs one, and nothing needs a list of recent uses.
+// each latch. Keys with the same latch slot replace each other's entries, so the cache needs no LRU list. A
+// command that misses the cache searches the engine.
 //
 // T24: an entry is dropped before a write of its column family is proposed under its latch, and is added only
 // when the write is applied. So it equals the engine's data for as long as it is in the cache. A task takes

@@ -4,7 +4,7 @@
 // regions. The disks are in memory, and a store that stops may lose what it has not synced.
 //
 // The tests run their clusters in bubbles of testing/synctest. Time advances there only while all goroutines
-// wait, so an election takes no real time, and a busy machine causes none.
+// wait, so an election takes no real time, and a busy machine causes no election.
 //
 // The package uses TinyKV's names, so that TinyKV's own test files run here too (docs/internals/course.md).
 package test_raftstore

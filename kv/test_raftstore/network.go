@@ -170,8 +170,9 @@ func (f *PartitionFilter) Before(msg *raft_serverpb.RaftMessage) bool {
 	return !apart(f.s1, f.s2) && !apart(f.s2, f.s1)
 }
 
-// FreezeFilter blocks a store's raft worker at the next message that it sends, until thaw is closed, as if
-// the process was paused. Reads on this store continue with the last published view.
+// FreezeFilter blocks each worker of a store at the next message that it sends, until thaw is closed, as if
+// the process was paused, and then drops that message. Reads on this store continue with the last published
+// view.
 type FreezeFilter struct {
 	store uint64
 	thaw  <-chan struct{}

@@ -33,7 +33,7 @@ func TestOnePartition2B(t *testing.T) {
 		c.Eventually(func() bool {
 			return string(c.engineValue(4, []byte("k1"))) == "v1" && string(c.engineValue(5, []byte("k1"))) == "v1"
 		}, "the minority catches up")
-		for _, store := range []uint64{1, 2} { // the next minority: a follower applies a write after its answer
+		for _, store := range []uint64{1, 2} { // they must have applied the write before the next partition
 			c.MustHaveValue(store, "k1", "v1")
 		}
 
@@ -112,7 +112,7 @@ func (c *Cluster) checkLogsBounded(limit uint64) {
 	}, "raft logs hold at most %d applied entries", 2*limit)
 }
 
-// awaitLeader returns a region's leader. On a busy machine, an election can happen at any time.
+// awaitLeader returns a region's leader. It waits while the region has none, as during an election.
 func (c *Cluster) awaitLeader(regionID uint64) (leader *metapb.Peer) {
 	c.t.Helper()
 	c.Eventually(func() bool {

@@ -137,7 +137,7 @@ func TestSplitOnRequest(t *testing.T) {
 			}
 			c.Eventually(func() bool {
 				last = c.try([]byte(key), func(_ context.Context, n *storeNode, to storage.Target) (err error) {
-					// No time limit: a split that is given up still happens, and the next one differs.
+					// No time limit: a split that times out still happens, so the next attempt would return other parts.
 					parts, err = n.storage.Split(t.Context(), to, keys)
 					return err
 				})

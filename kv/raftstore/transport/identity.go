@@ -53,8 +53,8 @@ func (t *Transport) Ask(ctx context.Context, to uint64, call func(context.Contex
 	return t.checkStart(sender{to, start})
 }
 
-// AdmitCall returns the reason why a single call is rejected that another store has made with Ask. Otherwise
-// the answer identifies this process.
+// AdmitCall checks a call that another store has made with Ask, and returns an error if the call must be
+// rejected. Otherwise it adds the number of this store's start to the response's header, which Ask checks.
 func (t *Transport) AdmitCall(ctx context.Context) error {
 	if _, err := t.admit(ctx); err != nil {
 		return err

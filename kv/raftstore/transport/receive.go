@@ -78,7 +78,8 @@ func (t *Transport) deliver(msgs []*raft_serverpb.RaftMessage, from sender) erro
 }
 
 // untilClose runs the body of a stream's handler and returns its error, or returns an error as soon as the
-// transport closes. In that case grpc ends the stream and so the body, for which Close waits.
+// transport closes. In that case grpc ends the stream, which makes the body return. Close waits until the
+// body has returned.
 func (t *Transport) untilClose(body func() error) error {
 	closing := status.Errorf(codes.Unavailable, "store %d is stopping", t.opts.StoreID)
 	t.mu.Lock()

@@ -80,8 +80,8 @@ func (r *remote) waitForMessages() bool {
 	return true
 }
 
-// session connects to the store and sends queued messages until the stream ends. It returns when the stream
-// was opened, if it was, and why it ended.
+// session connects to the store and sends queued messages until the stream ends. It returns the time at which
+// the stream was opened (zero if it never was), and the error that ended the session.
 func (r *remote) session(ctx context.Context) (opened time.Time, err error) {
 	conn, err := r.dial(ctx)
 	if err != nil {
