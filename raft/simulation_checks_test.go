@@ -68,6 +68,13 @@ func (s *simulation) checkApplied(n *rafttest.Node, e eraftpb.Entry) {
 	}
 }
 
+// checkRenewed checks that the log which a node has kept continues its new state.
+func (s *simulation) checkRenewed(n *rafttest.Node) {
+	if term, err := n.Raft.RaftLog.Term(n.Machine.Index); err != nil || term != n.Machine.Term {
+		s.fail("node %d has the state %+v, but its log has term %d there (%v)", n.ID(), n.Machine, term, err)
+	}
+}
+
 // mayGo reports whether a node was removed and its owner would destroy it.
 func (s *simulation) mayGo(n *rafttest.Node) bool {
 	return s.final && n.Dismissed() && !s.addedAgain(n, n.Machine.Index)

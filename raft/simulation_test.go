@@ -212,6 +212,7 @@ func (s *simulation) deliverAny() {
 		done, err := to.Renew(m.Snapshot)
 		require.NoError(s.t, err, "seed %d", s.seed)
 		if done {
+			s.checkRenewed(to)
 			s.renewals++
 			delete(s.requested, m.To)
 		}

@@ -24,6 +24,9 @@ import (
 // The new node returns the entries after the snapshot again. For the node this is a normal restart, so it
 // keeps all its promises. Until then, the owner must keep the log from the requested index on.
 //
+// The log continues the snapshot only if the storage durably has the snapshot's index with the snapshot's
+// term. The commit index does not prove that: the write that replaces an older entry there may be pending.
+//
 // If the snapshot reaches the end of the log, the log has nothing to keep. Then the node itself replaces its
 // log with the snapshot, as if it had lacked the entries.
 

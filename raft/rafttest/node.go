@@ -79,6 +79,9 @@ func (n *Node) Renew(snap *eraftpb.Snapshot) (bool, error) {
 	if last, err := n.Disk.LastIndex(); err != nil || index > last {
 		return false, err
 	}
+	if term, err := n.Disk.MemoryStorage.Term(index); err != nil || term != snap.Metadata.Term {
+		return false, err // the write that replaces this entry is not durable yet
+	}
 	n.Disk.checkpoint, n.Disk.Cold = machineOf(snap), 0
 	n.Crash()
 	return true, n.Restart()
