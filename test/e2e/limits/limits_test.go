@@ -350,7 +350,7 @@ func TestPortOfTheSpool(t *testing.T) {
 		f.try(post(t, repeated(long, times()*64)))
 	})
 	if size.Full() {
-		full := refusal{text: "503 .*limit of 192 MiB", closes: true, overlap: true}
+		full := refusal{text: "503 .*limit of 192 MiB", closes: true, overlap: true, upload: promptly}
 		writer.exceed(t, "requests in progress", full, func(t *testing.T, f *flood) {
 			f.each(times()*192/60, func() error { return post(t, repeated(long, 60))() })
 		})

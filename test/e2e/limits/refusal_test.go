@@ -84,6 +84,8 @@ type refusal struct {
 	// overlap is set if the attempts exceed the limit only together. Few of them may happen to arrive one after
 	// the other. Only the first refusal must be prompt: it brings the others back within the limit for a while.
 	overlap bool
+	// upload is the time allowed for sending the data that the port must read before the limit is reached.
+	upload time.Duration
 }
 
 // exceed runs a load as a subtest, while the bystander makes requests. Its last request begins after
@@ -121,7 +123,7 @@ func (c bystander) exceed(t *testing.T, limit string, want refusal, load func(*t
 		t.Logf("%d refusals, after %v; another client waited at most %v", len(f.times), refused, longest)
 		want.check(t, f.refusals)
 		if size.Full() {
-			require.Less(t, refused, promptly, "the time until a refusal")
+			require.Less(t, refused, want.upload+promptly, "the time until a refusal")
 			require.Less(t, longest, promptly, "the longest wait of another client")
 		}
 	})
