@@ -40,7 +40,7 @@ func (d *drill) door() api { return d.doors[rand.N(len(d.doors))] }
 
 func (d *drill) running() bool { return d.ctx.Err() == nil && int(d.done.Load()) < d.increments }
 
-// await waits until n increments are acknowledged. The counter may be slow, but it must not stand still.
+// await waits until n increments are acknowledged. The counter may be slow, but it must advance.
 func (d *drill) await(n int) {
 	for done := d.done.Load(); int(done) < n && !d.t.Failed(); done = d.done.Load() {
 		require.Eventually(d.t, func() bool { return d.done.Load() > done || d.t.Failed() }, 3*patience, often,
