@@ -28,7 +28,8 @@ import (
 // range has changed. No event reports that in time. So each fact names the leadership in which it was
 // learned, a task recalls facts before its snapshot, and validIn drops those whose leadership is not the
 // snapshot's. Third, keys change without their latches, in a bulk load or the deletion of a range: the cache
-// is off meanwhile, and empty afterwards (Executor.Bypass).
+// is off meanwhile, and empty afterwards (Executor.Bypass). Only the purge of a deleted keyspace leaves the
+// cache as it is, because no client can reach these keys again (kv/storage/purge).
 
 // leaderMemory is what a store knows of the keys in the regions that it leads. The executor reports four
 // events of each task: enter, executed, applied and leave.
@@ -90,7 +91,8 @@ func (k *leaderMemory) enter(t *Task, chooses bool) (ready bool) {
 }
 
 // knownUsers returns the user keys that the task may look up in the lock index and the write cache before it
-// takes its snapshot.
+// takes its snapshot. A task that a follower may serve has none: the leader's writes pass no follower's
+// executor, so its memory would miss them within one term.
 func (t *Task) knownUsers() [][]byte {
 	users := t.needs.Latches
 	if t.needs.Isolated {

@@ -112,7 +112,7 @@ func (x *Executor) handOver(t *Task) {
 	h.heir = x.unblock(h.waiter)
 	h.heir.step = Write // if its caller gives up, the outcome is undetermined
 	t.Result.Writes = append(t.Result.Writes, h.writes...)
-	x.memory.noteLocks(t)
+	x.memory.noteLocks(t) // like every proposed lock (T16), although the owner's lock has the same key
 }
 
 // handsOver reports whether the task's writes include an heir's lock.

@@ -2,6 +2,7 @@ package txn
 
 import (
 	"testing"
+	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
@@ -86,4 +87,34 @@ func TestLocksAreNotedWhileTheirWritesLast(t *testing.T) {
 	require.True(t, searches())
 	s.run(commitOf(10, 120, "c"))
 	require.False(t, searches())
+}
+
+// T16: a follower does not learn of the leader's locks, so its readers always search for them.
+func TestAFollowerSearchesForLocks(t *testing.T) {
+	s := newLeading(t)
+	get := func() *kvrpcpb.GetResponse {
+		task := newTask(s.rules, &kvrpcpb.GetRequest{Context: &kvrpcpb.Context{ReplicaRead: true}, Key: b("c"), Version: 100})
+		task.Announced(&kvrpcpb.ScanResponse{})
+		require.Equal(t, request.Answer, s.read(task, s.x.Start(task)))
+		return task.Result.Response.(*kvrpcpb.GetResponse)
+	}
+	require.True(t, get().NotFound)
+	s.given(prewriteOf(10, put("c", "v"))) // by the leader, in the same term
+	require.EqualValues(t, 10, get().Error.GetLocked().GetLockVersion())
+}
+
+// T16: a slow search for all locks does not complete the index of a later term.
+func TestSearchOfAnEarlierTermIsNotUsed(t *testing.T) {
+	s := newLeading(t)
+	search := newTask(s.rules, getAtVersion("c", 100))
+	require.Equal(t, request.Read, s.x.Start(search))
+	require.True(t, search.FindsLocks())
+	search.Execute(t.Context(), s.snapshot(), nil, time.Time{})
+
+	s.given(prewriteOf(10, put("d", "v"))) // by the leader in between
+	s.term += 2
+	s.run(prewriteOf(20, put("e", "v"))) // the index learns the new term
+	require.Equal(t, request.Answer, s.x.Executed(search))
+	_, resp := s.looks(getAtVersion("d", 100))
+	require.EqualValues(t, 10, resp.(*kvrpcpb.GetResponse).Error.GetLocked().GetLockVersion())
 }
