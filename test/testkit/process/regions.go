@@ -2,6 +2,8 @@ package process
 
 import (
 	"fmt"
+	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -59,10 +61,23 @@ func (c *Cluster) RegionOn(store int, region uint64) (s RegionStatus, ok bool) {
 }
 
 // WaitSettled waits until the cluster has settled (see package settle), with as many replicas of each region
-// as there are stores, up to three.
+// as there are stores, up to three. It first waits until each running store serves, because the scheduler
+// does not notice a quick restart.
 func (c *Cluster) WaitSettled() {
 	c.t.Helper()
+	for i, store := range c.Stores {
+		require.Eventually(c.t, func() bool { return !store.Running() || c.serves(store) },
+			2*time.Minute, 50*time.Millisecond, "%s serves", c.StoreDir(i))
+	}
 	settle.Scheduler(c.Ask).Wait(c.t, min(3, len(c.Stores)))
+}
+
+// serves reports whether a store has finished its start. Its status port answers only then, though perhaps
+// with a refusal of the test's certificate.
+func (c *Cluster) serves(store *Process) bool {
+	status := store.Args[slices.Index(store.Args, "--status-addr")+1] // a test may have moved the store
+	_, code := c.Request(http.MethodGet, "http://"+status+"/ready", "")
+	return code != 0
 }
 
 // WaitWhole waits only until each region has a leader and enough healthy replicas. It is for a cluster that

@@ -1,5 +1,5 @@
 // Package settle (internal) waits until a cluster has settled: each region has a leader and all its replicas,
-// the replicas are voters that have caught up on stores that are up, and the scheduler runs no operator.
+// the replicas are voters on stores that are up, none needs a snapshot, and the scheduler runs no operator.
 //
 // A weaker condition makes a test fail on a busy machine. Consider a new cluster whose region has three
 // peers. If the third one is still a learner, the region loses its majority when the test kills a store. If
