@@ -203,8 +203,13 @@ const (
 	pollInterval = 10 * time.Millisecond
 )
 
-// Eventually waits until cond returns true, and fails the test after waitTimeout.
+// Eventually waits until cond returns true, and fails the test after waitTimeout. It calls cond on the
+// caller's goroutine: one that still waits when its bubble ends would crash all tests of the package.
 func (c *Cluster) Eventually(cond func() bool, what string, args ...any) {
 	c.t.Helper()
-	require.Eventually(c.t, cond, waitTimeout, pollInterval, fmt.Sprintf(what, args...))
+	for deadline := time.Now().Add(waitTimeout); !cond(); <-time.After(pollInterval) {
+		if time.Now().After(deadline) {
+			require.FailNow(c.t, "not within "+waitTimeout.String(), fmt.Sprintf(what, args...))
+		}
+	}
 }
