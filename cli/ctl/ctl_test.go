@@ -195,6 +195,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		{[]string{"store", "--pd", "here"}, "must be host:port"},
 		{[]string{"kv", "scan", "--limit", "0"}, "--limit is 0"},
 		{[]string{"kv", "scan", "--reverse"}, "--reverse needs START"},
+		{[]string{"kv", "scan", "--reverse", "--prefix", `\xff`}, "no key follows this prefix"},
 		{[]string{"kv", "scan", "--prefix", "a", "b"}, "--prefix sets both ends"},
 		{[]string{"kv", "scan", "--end", `\q`}, `--end (--read-as is escaped): "\\q" has an unknown escape`},
 		{[]string{"kv", "export", "f"}, "say --format csv or --format ndjson"},

@@ -27,7 +27,7 @@ func (k *kv) scanCommand() *cobra.Command {
 them, from the first and up to the last key.
 
 With --reverse the order is from the greatest key below START down to --end
-(included).`,
+(included), or from the last key with --prefix down to the first.`,
 		Example: `  shoal ctl kv scan
   shoal ctl kv scan --prefix he -o json
   shoal ctl kv scan a --end m --limit 1000 --keys-only
@@ -84,14 +84,13 @@ func (s *scan) keyRange(args []string) (r keyRange, err error) {
 	switch {
 	case s.limit < 1:
 		return r, errors.Errorf("--limit is %d; it must be at least 1", s.limit)
-	case s.reverse && len(args) == 0:
+	case s.reverse && len(args) == 0 && s.prefix == "":
 		return r, errors.New("--reverse needs START, the key to begin below; all keys but a few lie below '\\xff\\xff'")
-	case s.prefix != "" && (len(args) > 0 || s.end != "" || s.reverse):
-		return r, errors.New("--prefix sets both ends of the range: omit START, --end and --reverse")
+	case s.prefix != "" && (len(args) > 0 || s.end != ""):
+		return r, errors.New("--prefix sets both ends of the range: omit START and --end")
 	}
 	if s.prefix != "" {
-		prefix, err := s.parseFlag("prefix", s.prefix)
-		return prefixRange(prefix), err
+		return s.rangeOfPrefix()
 	}
 	if len(args) > 0 {
 		words, err := s.parse(args)
@@ -102,4 +101,17 @@ func (s *scan) keyRange(args []string) (r keyRange, err error) {
 	}
 	r.end, err = s.parseFlag("end", s.end)
 	return r, err
+}
+
+// rangeOfPrefix returns the range of --prefix, in the direction of the scan.
+func (s *scan) rangeOfPrefix() (keyRange, error) {
+	prefix, err := s.parseFlag("prefix", s.prefix)
+	r := prefixRange(prefix)
+	if err != nil || !s.reverse {
+		return r, err
+	}
+	if len(r.end) == 0 {
+		return r, errors.New("no key follows this prefix, so --reverse cannot begin below one: give START and --end")
+	}
+	return keyRange{start: r.end, end: r.start}, nil
 }

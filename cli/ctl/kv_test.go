@@ -121,6 +121,9 @@ func (c kvCluster) scan(t *testing.T) {
 	require.Len(t, back, 2)
 	require.Equal(t, "scan/00009", back[0].Key)
 	require.Equal(t, "v", *back[0].Value)
+	back = scanned("--prefix", "scan/0001", "--reverse")
+	require.Len(t, back, 10)
+	require.Equal(t, []string{"scan/00019", "scan/00010"}, []string{back[0].Key, back[9].Key})
 	require.Contains(t, ctl(t, "kv", "scan", "scan/00010", "--end", "scan/00011"), "│ scan/00010 │ v     │\n")
 
 	small := len(keys)
