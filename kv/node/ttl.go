@@ -60,6 +60,7 @@ func (n *Node) startReclaim(reg prometheus.Registerer) {
 	}
 	worker := ttlgc.Start(ttlgc.Options{
 		Storage: n.kv, Leading: n.leading, Wall: n.wall, Interval: interval, Logger: n.logger, Metrics: reg,
+		Full: func(r *metapb.Region) bool { return n.keyspaces.restrictions.Table().Full(r.StartKey) },
 		Layout: func() keyspace.Layout {
 			if n.holding() == registration.KeyspaceData {
 				return keyspace.V2

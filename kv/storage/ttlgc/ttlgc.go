@@ -22,6 +22,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"math"
 	"sync"
 	"time"
 
@@ -61,6 +62,8 @@ type Options struct {
 	Storage storage.Storage
 	// Leading lists the regions that this store leads at present.
 	Leading func() []*metapb.Region
+	// Full, if not nil, reports whether a region belongs to a keyspace that has used up its quota (full.go).
+	Full func(*metapb.Region) bool
 	// Layout returns the layout of the cluster's raw values. In V1 they never expire, and a pass does nothing.
 	Layout func() keyspace.Layout
 	// Wall is the clock that decides which values have expired.
@@ -79,6 +82,8 @@ type Worker struct {
 	done    sync.WaitGroup
 	// seen counts what the present pass has read.
 	seen tally
+	// due has, for each region of a full keyspace, the second from which another scan is useful.
+	due map[uint64]uint64
 }
 
 // tally counts the rows, and the expired ones among them.
@@ -108,9 +113,14 @@ func (w *Worker) Close() {
 func (w *Worker) run(ctx context.Context) {
 	timer := time.NewTimer(min(w.opts.Interval, soon))
 	defer timer.Stop()
+	quotas := time.NewTicker(soon)
+	defer quotas.Stop()
 	for {
 		select {
 		case <-timer.C:
+		case <-quotas.C:
+			w.relieveFull(ctx)
+			continue
 		case <-ctx.Done():
 			return
 		}
@@ -135,10 +145,9 @@ func (w *Worker) Pass(ctx context.Context) (left int) {
 		if ctx.Err() != nil {
 			return left
 		}
-		if err := w.region(ctx, r, layout); err != nil {
+		if _, err := w.region(ctx, r, layout); err != nil {
 			left++
-			w.metrics.actions.WithLabelValues("error").Inc()
-			w.opts.Logger.Debug("expired keys of a region stay until the next pass", zap.Uint64("region", r.Id), zap.Error(err))
+			w.failed(r, err)
 			continue
 		}
 		w.metrics.regions.Inc()
@@ -146,12 +155,21 @@ func (w *Worker) Pass(ctx context.Context) (left int) {
 	return left
 }
 
-func (w *Worker) region(ctx context.Context, r *metapb.Region, layout keyspace.Layout) error {
+func (w *Worker) failed(r *metapb.Region, err error) {
+	w.metrics.actions.WithLabelValues("error").Inc()
+	w.opts.Logger.Debug("expired keys of a region stay until the next pass", zap.Uint64("region", r.Id), zap.Error(err))
+}
+
+func (w *Worker) now() uint64 { return uint64(max(0, w.opts.Wall().Unix())) }
+
+// region deletes the expired values of a region, and returns the second at which the next value expires.
+func (w *Worker) region(ctx context.Context, r *metapb.Region, layout keyspace.Layout) (nextExpiry uint64, _ error) {
+	nextExpiry = math.MaxUint64
 	at := storage.Target{RegionID: r.Id, Epoch: r.RegionEpoch}
 	part, cfs := engine.IterOptions{Lower: r.StartKey, Upper: r.EndKey}, engine.DataCFs[:]
 	if layout == keyspace.V2 { // all other keys are those of transactions
 		if part = rawPart(r); part.Lower == nil {
-			return nil
+			return nextExpiry, nil
 		}
 		cfs = []engine.CF{engine.Default}
 	}
@@ -160,12 +178,13 @@ func (w *Worker) region(ctx context.Context, r *metapb.Region, layout keyspace.L
 			begin := time.Now()
 			p, err := w.page(ctx, at, cf, engine.IterOptions{Lower: from, Upper: part.Upper}, layout)
 			if err != nil {
-				return err
+				return 0, err
 			}
+			nextExpiry = min(nextExpiry, p.nextExpiry)
 			found := tally{p.rows, len(p.expired)}
 			w.seen.rows, w.seen.expired = w.seen.rows+found.rows, w.seen.expired+found.expired
 			if !wait.Sleep(ctx, rest(found, time.Since(begin))) {
-				return ctx.Err()
+				return 0, ctx.Err()
 			}
 			if p.next == nil {
 				break
@@ -173,7 +192,7 @@ func (w *Worker) region(ctx context.Context, r *metapb.Region, layout keyspace.L
 			from = p.next
 		}
 	}
-	return nil
+	return nextExpiry, nil
 }
 
 // rawPart returns the part of a region with raw keys of API version 2. Lower is nil if there is none.
@@ -207,6 +226,8 @@ type page struct {
 	keyBytes int
 	bytes    int
 	next     []byte // where the next page begins; nil if there is none
+	// nextExpiry is the least expiry of the values that stay.
+	nextExpiry uint64
 }
 
 // page reads one page from a snapshot and deletes its expired values.
@@ -260,7 +281,8 @@ func (w *Worker) delete(ctx context.Context, at storage.Target, term uint64, exp
 func (w *Worker) read(snap storage.Snapshot, cf engine.CF, part engine.IterOptions, layout keyspace.Layout,
 	p *page,
 ) (err error) {
-	now := uint64(max(0, w.opts.Wall().Unix()))
+	now := w.now()
+	p.nextExpiry = math.MaxUint64
 	bound := keys.AppendBound(nil, now)
 	if layout == keyspace.V2 {
 		bound = keys.AppendBoundV2(nil, now)
@@ -294,6 +316,8 @@ func (w *Worker) read(snap storage.Snapshot, cf engine.CF, part engine.IterOptio
 			})
 			p.keyBytes += len(key)
 			p.bytes += len(key) + len(stored)
+		} else if expiry != 0 {
+			p.nextExpiry = min(p.nextExpiry, expiry)
 		}
 	}
 	return nil

@@ -51,6 +51,7 @@ type bed struct {
 	t       *testing.T
 	storage *hooked
 	now     atomic.Int64
+	full    atomic.Bool
 	regions atomic.Pointer[[]*metapb.Region]
 	worker  *Worker
 	metrics *prometheus.Registry
@@ -65,6 +66,7 @@ func newBed(t *testing.T, interval time.Duration) *bed {
 	b.worker = Start(Options{
 		Storage: b.storage, Leading: func() []*metapb.Region { return *b.regions.Load() },
 		Wall:     func() time.Time { return time.Unix(b.now.Load(), 0) },
+		Full:     func(*metapb.Region) bool { return b.full.Load() },
 		Layout:   func() keyspace.Layout { return keyspace.V1TTL },
 		Interval: interval, Logger: zap.NewNop(), Metrics: b.metrics,
 	})
@@ -277,4 +279,30 @@ func TestBacklogIsFollowed(t *testing.T) {
 	require.False(t, tally{rows: 10, expired: 10}.wantsAnother(), "a few wait for the interval's end")
 	require.False(t, tally{rows: 1_000_000, expired: 100_000}.wantsAnother())
 	require.True(t, tally{rows: 1_000_000, expired: 250_000}.wantsAnother())
+}
+
+// Expired values do not keep a keyspace full until the next pass, and its regions are not read again while
+// none of their values has expired.
+func TestAFullKeyspaceDoesNotWaitForThePass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBed(t, 12*time.Hour)
+		storedAt := func(now int64) []string {
+			b.now.Store(now)
+			<-time.After(soon + time.Second)
+			return b.stored(engine.Default)
+		}
+		b.write(put(engine.Default, "a", 1100), put(engine.Default, "b", 1300), put(engine.Default, "c", 0))
+		require.Len(t, storedAt(1000), 3)
+		require.Len(t, storedAt(1100), 3)
+		b.full.Store(true)
+		require.Equal(t, []string{"b", "c"}, storedAt(1100))
+
+		witness := put(engine.Default, "witness", 10) // any scan deletes it
+		b.write(witness)
+		require.Contains(t, storedAt(1299), "witness")
+		require.Equal(t, []string{"c"}, storedAt(1300))
+		b.write(witness)
+		require.Contains(t, storedAt(1299+rescanSeconds), "witness")
+		require.Equal(t, []string{"c"}, storedAt(1300+rescanSeconds))
+	})
 }
