@@ -16,13 +16,18 @@ import (
 //
 // So scans count their dead steps: those over deleted and overwritten pairs. A span is compacted when its
 // dead steps have cost about as much as its compaction will. A span that nobody reads again is thus never
-// compacted, and a useless compaction at most doubles the cost.
+// compacted, and a useless compaction about doubles the cost.
+//
+// The flush also writes the recent changes of all other keys, and their tables then join the compaction. That
+// part is unknown in advance, so each compaction is expected to write as much as the last one.
 
 const (
 	// leastDeadSteps is the number of dead steps from which a scan counts.
 	leastDeadSteps = 128
 	// The cost of a compaction in steps: a fixed part, mostly for the flush, and a part for each pair.
 	compactionSteps, stepsPerPair = 1 << 20, 8
+	// bytesPerStep is the number of bytes that a compaction writes for the cost of one step.
+	bytesPerStep = 8
 	// maxDeadSpans limits the spans that are remembered.
 	maxDeadSpans = 64
 )
@@ -31,6 +36,8 @@ const (
 type deadSteps struct {
 	mu    sync.Mutex
 	spans []deadSpan
+	// written is the number of bytes that the last compaction wrote. Only the reclaimer's goroutine uses it.
+	written uint64
 }
 
 type deadSpan struct {
@@ -70,7 +77,7 @@ func (s *deadSteps) takeDue(all levels) (span, bool) {
 		for _, t := range all.within(each.span) {
 			cost += stepsPerPair * (t.pairs + t.deletes)
 		}
-		if each.steps >= cost {
+		if each.steps >= max(cost, s.written/bytesPerStep) {
 			s.spans = slices.Delete(s.spans, i, i+1)
 			return each.span, true
 		}
@@ -117,6 +124,8 @@ func (d *DB) compactForScans(ctx context.Context) bool {
 		return false
 	}
 	d.pin.drop()
+	before := d.tableBytesWritten()
+	defer func() { d.reclaim.dead.written = d.tableBytesWritten() - before }()
 	// Pebble moves a table that overlaps no other one down with its tombstones. So these must be flushed before
 	// rewriteSpan adds a second table.
 	flushed, err := d.pdb.AsyncFlush()
@@ -129,4 +138,13 @@ func (d *DB) compactForScans(ctx context.Context) bool {
 	case <-ctx.Done():
 	}
 	return true
+}
+
+// tableBytesWritten returns the size of all tables that flushes and compactions have written.
+func (d *DB) tableBytesWritten() (sum uint64) {
+	m := d.pdb.Metrics()
+	for i := range m.Levels {
+		sum += m.Levels[i].TableBytesFlushed + m.Levels[i].TableBytesCompacted
+	}
+	return sum
 }

@@ -45,6 +45,17 @@ func TestScansOfAQueueCauseItsCompaction(t *testing.T) {
 	}
 	pass()
 	require.Zero(t, scan())
+	require.Positive(t, d.reclaim.dead.written)
+}
+
+// A small queue beside much other data must not rewrite that data as often as it would rewrite its own.
+func TestAnExpensiveCompactionDelaysTheNext(t *testing.T) {
+	s := deadSteps{written: 3 * compactionSteps * bytesPerStep}
+	for _, want := range []bool{false, false, true} {
+		s.add(deadSpan{span{[]byte("q"), []byte("r")}, compactionSteps})
+		_, due := s.takeDue(nil)
+		require.Equal(t, want, due)
+	}
 }
 
 func TestDeadSpansAreBounded(t *testing.T) {
