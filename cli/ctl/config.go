@@ -240,5 +240,6 @@ func (o *options) unknownKey(name string, items []shownItem) error {
 	if len(like) > 0 {
 		hint = "did you mean " + strings.Join(like, " or ") + "? "
 	}
-	return errors.Errorf("the configuration has no key %s; %s%s lists all", name, hint, o.ctl("config show"))
+	return errors.Errorf("the configuration has no key %s; %s%s lists all that this command can set. "+
+		"A key of a configuration file must be changed in that file", name, hint, o.ctl("config show"))
 }

@@ -106,7 +106,7 @@ type GC struct {
 	// only clients run it, because they may keep more versions: see `shoal ctl gc`.
 	Enable bool `toml:"enable"`
 	// LifeTime is the least time for which old versions stay readable. Transactions that run for longer are
-	// ended.
+	// ended. It must be at least one minute.
 	LifeTime config.Duration `toml:"life-time"`
 }
 
