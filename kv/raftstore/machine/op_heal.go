@@ -200,7 +200,7 @@ func (m *RaftMachine) hashInParts(p *peer, index uint64) {
 		m.reportHash(p, storemsg.Healing{Damaged: true})
 		return
 	}
-	m.toApply(p, apply.Work{RegionID: p.regionID, PeerID: p.id, HashParts: true})
+	m.toApply(p, apply.Work{RegionID: p.regionID, PeerID: p.id, HashParts: index})
 }
 
 // reportHash reports this replica's hash of the comparison in parts to the leader.

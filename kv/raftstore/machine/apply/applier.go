@@ -53,8 +53,8 @@ type applier struct {
 	hash bool
 	// observer receives reports of the region's writes; 0 means none (op_observe.go).
 	observer uint64
-	// hashParts: the next hash consists of parts.
-	hashParts bool
+	// partsAt is the index of the entry whose hash consists of parts.
+	partsAt uint64
 }
 
 // IsPlainWrite reports whether an entry may share a batch with others, because it has only writes or no

@@ -52,8 +52,9 @@ type Work struct {
 	Log LogOrder
 	// Observe begins or ends reports of the region's writes (op_observe.go).
 	Observe *Observe
-	// HashParts makes the next hash of the region consist of parts (op_hash.go).
-	HashParts bool
+	// HashParts is the index of an entry whose hash must consist of parts (op_hash.go). That need not be the
+	// next hash, because the entry of an earlier check may still wait to be applied.
+	HashParts uint64
 	// Create is a new region (op_create.go). This request comes from the store's owner.
 	Create *metapb.Region
 }

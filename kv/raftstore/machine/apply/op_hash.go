@@ -32,18 +32,17 @@ func (a *applier) takeHash(round *Effects) {
 		a.hash = false
 		a.results.HashAt = a.applied.Index
 		round.Hash = &ComputeHash{
-			RegionID: a.region.Id, PeerID: a.peerID, Region: a.region, At: a.applied, Parts: a.hashParts,
+			RegionID: a.region.Id, PeerID: a.peerID, Region: a.region, At: a.applied, Parts: a.partsAt == a.applied.Index,
 		}
-		a.hashParts = false
 	}
 }
 
 // orderParts handles the HashParts of t, and reports whether it is set.
 func (m *Machine) orderParts(t *Work) bool {
-	if a := m.appliers[t.RegionID]; t.HashParts && a != nil && a.peerID == t.PeerID {
-		a.hashParts = true
+	if a := m.appliers[t.RegionID]; t.HashParts > 0 && a != nil && a.peerID == t.PeerID {
+		a.partsAt = t.HashParts
 	}
-	return t.HashParts
+	return t.HashParts > 0
 }
 
 func (a *applier) applyVerifyHash(c *entry.Part) error {

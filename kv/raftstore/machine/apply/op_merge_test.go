@@ -120,7 +120,7 @@ func (b *mergeBench) task(t Work) {
 		}
 		b.last.Mail = append(b.last.Mail, round.Mail...)
 		b.last.Observed = append(b.last.Observed, round.Observed...)
-		b.last.Sync = round.Sync
+		b.last.Sync, b.last.Hash = round.Sync, round.Hash
 	}
 }
 
