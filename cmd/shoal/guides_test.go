@@ -73,6 +73,7 @@ func newTerminal(t *testing.T, c *cluster) *terminal {
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 	t.Setenv(asShoal, "1")
 	t.Setenv("SHOAL_PD", c.pd)
+	t.Setenv("CGO_ENABLED", "0") // as for the binary, or `go run` compiles all dependencies again
 	process.Start(t, filepath.Join(dir, "spool.log"), self, "spool", "--addr", spool, "--data-dir", t.TempDir())
 	module, err := os.Getwd()
 	require.NoError(t, err)
