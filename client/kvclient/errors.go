@@ -76,6 +76,11 @@ func CodeOf(err error) Code {
 	return AsError(err).Code
 }
 
+var disabledText = regexp.MustCompile(`keyspace \\?"[^"]*" is disabled`)
+
+// IsDisabled reports whether an error that is not nil is a store's refusal of a disabled keyspace.
+func IsDisabled(err error) bool { return disabledText.MatchString(err.Error()) }
+
 // knownTexts recognize the stores' errors, which reach the client only as text.
 var knownTexts = []struct {
 	code Code
@@ -86,7 +91,8 @@ var knownTexts = []struct {
 	{Busy, regexp.MustCompile(`keyspace \\?"[^"]*" is above its limit of `)},
 	{TooOld, regexp.MustCompile(errtext.GCTooEarly)},
 	{Invalid, regexp.MustCompile(`Key mode mismatched with the request mode|keyspace does not exist`)},
-	{Denied, regexp.MustCompile(`permission denied: |keyspace \\?"[^"]*" is disabled`)},
+	{Denied, regexp.MustCompile(`permission denied: `)},
+	{Denied, disabledText},
 	{Unsupported, regexp.MustCompile(`Api version in request does not match|a cluster holds one kind|` +
 		`does not serve transactions|` + errtext.TTLNotEnabled)},
 }

@@ -120,7 +120,10 @@ func (f *feed) run(ctx context.Context, g *Gateway) {
 	case err == nil:
 	case old || behind:
 		f.fail(kvclient.Errorf(kvclient.TooOld, "%v", err))
-	default: // also a refusal: the watcher's next request finds the reason in the gateway's state
+	case kvclient.IsDisabled(err):
+		signal(g.states.hurry)
+		f.fail(kvclient.Errorf(kvclient.Denied, "%v", err))
+	default: // also other refusals: the watcher's next request finds the reason in the gateway's state
 		signal(g.states.hurry)
 		f.fail(err)
 	}

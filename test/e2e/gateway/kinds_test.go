@@ -148,11 +148,11 @@ func TestEachKindOfData(t *testing.T) {
 		fullKeyspace(c, txn)
 		s := txn.watch("prefix=quiet")
 		c.Run("ctl", "keyspace", "disable", "shop")
+		require.Equal(t, "denied", s.until(hasError).Code, "also if the store learns of it before the gateway")
 		require.Eventually(t, func() bool {
 			a.below("/v1/keyspaces/none/txn").get("/count") // makes the gateway read the keyspaces again
 			return txn.get("/keys/secret").Code == "denied"
 		}, patience, often)
-		require.Equal(t, "denied", s.until(hasError).Code)
 	})
 }
 
