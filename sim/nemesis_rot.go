@@ -7,6 +7,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/raftstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/proto/consistency"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
@@ -36,7 +37,9 @@ const (
 type rot struct {
 	spoilt disk.Rot
 	key    []byte
-	// healing are the replicas that are being rebuilt because they differ, by store and region.
+	// compared are the regions whose leaders have started a comparison in parts since the value changed.
+	compared map[uint64]bool
+	// healing are the replicas that are being rebuilt because of such a comparison, by store and region.
 	healing map[[2]uint64]bool
 	// undecided is the last region of which a store has reported that its replicas have no majority.
 	undecided uint64
@@ -64,12 +67,26 @@ func doRot(c *Cluster, s Step) (func(), bool) {
 		return nil, false
 	}
 	for _, key := range c.storedKeys(v.Region) {
-		if !c.cfg.swapped(key) && at.disk.Rot(key) {
-			c.rot.key = key
+		if c.cfg.swapped(key) {
+			continue
+		}
+		if changed := at.changeValue(key); changed {
 			return nil, true
 		}
 	}
 	return nil, false
+}
+
+// changeValue changes the value of a key on the store's disk, and reports whether it has. Earlier comparisons
+// cannot have seen this change, so the rebuilds that follow from them may copy it, as any snapshot may.
+func (s *store) changeValue(key []byte) bool {
+	changed := s.disk.Rot(key)
+	if changed {
+		s.c.rot.key = key
+		clear(s.c.rot.compared)
+		clear(s.c.rot.healing)
+	}
+	return changed
 }
 
 // rotten describes a corrupted value that some replicas have and others do not. A value that all replicas
@@ -135,11 +152,24 @@ func (c *Cluster) stopComparisons(deadline world.Time) {
 	}
 }
 
-// watchHealing checks that a replica is not rebuilt from one that is wrong itself.
+// watchComparisons records the comparisons in parts that a store's messages start.
+func (s *store) watchComparisons(r *machine.Effects) {
+	if s.c.rot.key == nil {
+		return
+	}
+	for _, m := range r.Send {
+		own, _ := storemsg.Decode(m)
+		if h, ok := own.(storemsg.Healing); ok && h.Step == storemsg.HashInParts {
+			s.c.rot.compared[m.RegionId] = true
+		}
+	}
+}
+
+// watchHealing checks that a replica is not rebuilt from one that was wrong itself when they were compared.
 func (s *store) watchHealing(r *machine.ReportHealing) {
 	at := [2]uint64{s.id, r.RegionID}
 	healing := s.c.rot.healing[at]
-	s.c.rot.healing[at] = r.Outcome == consistency.Rebuilding
+	s.c.rot.healing[at] = r.Outcome == consistency.Rebuilding && s.c.rot.compared[r.RegionID]
 	if r.Outcome == consistency.NoMajority {
 		s.c.rot.undecided = r.RegionID
 	}

@@ -12,7 +12,7 @@ func (s *script) damage(w []string) error {
 // spoil changes the value of a key on the disk of one store.
 func (s *script) spoil(w []string) error {
 	return s.each(w[0], func(st *store) {
-		if s.c.rot.key = []byte(w[1]); !st.disk.Rot(s.c.rot.key) {
+		if changed := st.changeValue([]byte(w[1])); !changed {
 			s.c.violate("store %d has no value with padding at %s", st.id, w[1])
 		}
 	})

@@ -142,7 +142,7 @@ func New(cfg Config, sink func(world.Entry)) *Cluster {
 	c.checker = check.New(func(what string) { c.violate("%s", what) })
 	c.history = history.New(func() time.Duration { return time.Duration(c.w.Now()) })
 	c.result.Counts.Faults = make(map[string]int)
-	c.rot.healing = make(map[[2]uint64]bool)
+	c.rot.compared, c.rot.healing = make(map[uint64]bool), make(map[[2]uint64]bool)
 	if cfg.Txn {
 		c.txns = newTransactions(c)
 	}

@@ -28,6 +28,7 @@ func (s *store) watchRound(r *machine.Effects) {
 	}
 	s.c.checker.Decided(s.id, r)
 	s.watchLevel(r)
+	s.watchComparisons(r)
 	for i := range r.Write {
 		for _, e := range r.Write[i].Entries {
 			if e.EntryType != eraftpb.EntryType_EntryNormal {
