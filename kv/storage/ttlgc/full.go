@@ -20,6 +20,8 @@ func (w *Worker) relieveFull(ctx context.Context) {
 	if w.opts.Full == nil || layout == keyspace.V1 {
 		return
 	}
+	// These scans must not decide when the next pass begins.
+	defer func(ofPass tally) { w.seen = ofPass }(w.seen)
 	due := make(map[uint64]uint64)
 	for _, r := range w.opts.Leading() {
 		if !w.opts.Full(r) || ctx.Err() != nil {

@@ -84,6 +84,8 @@ type Worker struct {
 	seen tally
 	// due has, for each region of a full keyspace, the second from which another scan is useful.
 	due map[uint64]uint64
+	// quotas ticks when the regions of full keyspaces are to be checked.
+	quotas *time.Ticker
 }
 
 // tally counts the rows, and the expired ones among them.
@@ -98,7 +100,7 @@ func (t tally) wantsAnother() bool { return t.isBacklog() && t.expired >= rowsPe
 // Start returns a running worker.
 func Start(opts Options) *Worker {
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &Worker{opts: opts, metrics: newMetrics(opts.Metrics), cancel: cancel}
+	w := &Worker{opts: opts, metrics: newMetrics(opts.Metrics), cancel: cancel, quotas: time.NewTicker(soon)}
 	w.metrics.interval.Set(float64(opts.Interval.Milliseconds()))
 	w.done.Go(func() { w.run(ctx) })
 	return w
@@ -113,12 +115,11 @@ func (w *Worker) Close() {
 func (w *Worker) run(ctx context.Context) {
 	timer := time.NewTimer(min(w.opts.Interval, soon))
 	defer timer.Stop()
-	quotas := time.NewTicker(soon)
-	defer quotas.Stop()
+	defer w.quotas.Stop()
 	for {
 		select {
 		case <-timer.C:
-		case <-quotas.C:
+		case <-w.quotas.C:
 			w.relieveFull(ctx)
 			continue
 		case <-ctx.Done():
@@ -142,8 +143,12 @@ func (w *Worker) Pass(ctx context.Context) (left int) {
 		return 0
 	}
 	for _, r := range w.opts.Leading() {
-		if ctx.Err() != nil {
+		select {
+		case <-ctx.Done():
 			return left
+		case <-w.quotas.C: // a pass over a large store takes hours
+			w.relieveFull(ctx)
+		default:
 		}
 		if _, err := w.region(ctx, r, layout); err != nil {
 			left++

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -304,5 +305,29 @@ func TestAFullKeyspaceDoesNotWaitForThePass(t *testing.T) {
 		b.write(witness)
 		require.Contains(t, storedAt(1299+rescanSeconds), "witness")
 		require.Equal(t, []string{"c"}, storedAt(1300+rescanSeconds))
+	})
+}
+
+func TestAFullKeyspaceDoesNotWaitForTheEndOfAPass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBed(t, 12*time.Hour)
+		// The pass scans the same region 100 times, and each deletion takes five seconds.
+		b.lead(slices.Repeat([]uint64{standalone.RegionID}, 100)...)
+		b.write(put(engine.Default, "a", 10))
+		var deletions atomic.Int64
+		b.storage.onWrite(func(_ []storage.Modify, _ func(), done func(error)) {
+			deletions.Add(1)
+			time.AfterFunc(5*time.Second, func() { done(nil) })
+		})
+		outsideThePass := func() int64 { // one deletion of the pass is always under way
+			return deletions.Load() - 1 - int64(b.metric("tikv_ttl_checker_processed_regions"))
+		}
+		<-time.After(soon + 12*time.Second)
+		require.Zero(t, outsideThePass())
+
+		b.lead(standalone.RegionID)
+		b.full.Store(true)
+		<-time.After(2 * soon)
+		require.EqualValues(t, 1, outsideThePass())
 	})
 }
