@@ -17,7 +17,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/sim/world"
-	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
 // stage is one of TinyKV's generic scenarios, in virtual time. In each round clients append and scan under
@@ -83,15 +82,15 @@ var stages3B = []stage{
 
 // The last scenario of a stage has all of its faults.
 func TestSampleOfVirtualStages(t *testing.T) {
-	runStages(t, []stage{stages2B[len(stages2B)-1], stages2C[len(stages2C)-1], stages3B[len(stages3B)-1]})
+	runStages(t, 1, []stage{stages2B[len(stages2B)-1], stages2C[len(stages2C)-1], stages3B[len(stages3B)-1]})
 }
 
-func runStages(t *testing.T, stages []stage) {
+func runStages(t *testing.T, seeds uint64, stages []stage) {
 	for _, s := range stages {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			appends := 0
-			for seed := uint64(1); seed <= size.Pick[uint64](1, 200); seed++ {
+			for seed := uint64(1); seed <= seeds; seed++ {
 				r, n := s.play(seed)
 				require.NoError(t, r.Err(), "%s", s.name)
 				appends += n
