@@ -31,6 +31,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/server/cdc"
 	"github.com/shoal-kv/shoal/kv/storage/raftkv"
 	"github.com/shoal-kv/shoal/kv/storage/traffic"
+	"github.com/shoal-kv/shoal/kv/storage/ttlgc"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -95,6 +96,8 @@ type Node struct {
 	closeOnce sync.Once
 	// storeMetrics is set once the server exists.
 	storeMetrics atomic.Pointer[raftstore.Metrics]
+	// ttlWorker is set once the worker that deletes expired values runs.
+	ttlWorker atomic.Pointer[ttlgc.Worker]
 	// startProblem is the string of ReportNextStart.
 	startProblem atomic.Value
 

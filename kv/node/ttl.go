@@ -10,6 +10,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/storage/ttlgc"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -68,7 +69,15 @@ func (n *Node) startReclaim(reg prometheus.Registerer) {
 			return n.layout()
 		},
 	})
+	n.ttlWorker.Store(worker)
 	n.workers.adopt(worker.Close)
+}
+
+// hintExpired tells that worker where a scan has met many expired values.
+func (n *Node) hintExpired(r *metapb.Region, cf engine.CF, within engine.Range) {
+	if worker := n.ttlWorker.Load(); worker != nil {
+		worker.Hint(r, cf, within)
+	}
 }
 
 // leading lists the regions that this store leads, ordered by id.

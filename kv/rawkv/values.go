@@ -155,12 +155,15 @@ func (s *Snapshot) each(
 	keyOnly, expires := opts.KeyOnly, s.rules.expires()
 	opts.KeyOnly = keyOnly && !expires
 	var user []byte
-	return request.Each(ctx, s.Snapshot, cf, opts, reverse, func(key, value []byte) (bool, error) {
+	var skips skipped
+	err := request.Each(ctx, s.Snapshot, cf, opts, reverse, func(key, value []byte) (bool, error) {
 		var err error
 		if expires {
 			if value, _, err = s.see(value); value == nil || err != nil {
+				skips.add(key)
 				return true, err
 			}
+			skips.live++
 		}
 		if keyOnly {
 			value = nil
@@ -173,4 +176,8 @@ func (s *Snapshot) each(
 		}
 		return visit(key, value)
 	})
+	if skips.costly() && s.rules.OnExpired != nil { // also after an error: the scan may have run out of time
+		s.rules.OnExpired(s.Region(), cf, skips.keys())
+	}
+	return err
 }

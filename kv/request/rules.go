@@ -1,12 +1,20 @@
 package request
 
-import "github.com/shoal-kv/shoal/kv/storage"
+import (
+	"github.com/pingcap/kvproto/pkg/metapb"
+
+	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/storage"
+)
 
 // Rules are the settings that determine how a store handles requests.
 type Rules struct {
 	Limits Limits
 	// TTL is set if raw values are stored with an expiry. The existing data must have been written in this mode.
 	TTL bool
+	// OnExpired receives a range of stored keys in which a scan has stepped over many expired raw values. It
+	// must not block. It may be nil.
+	OnExpired func(*metapb.Region, engine.CF, engine.Range)
 	// Keyspaces reports whether the cluster has keyspaces. Then scans of API version 1 omit the keys of
 	// keyspaces. It may be nil.
 	Keyspaces func() bool

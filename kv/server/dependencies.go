@@ -32,6 +32,8 @@ type Dependencies struct {
 	TTL bool
 	// Wall is the clock that is compared with the expiry of raw values. The default is the system's.
 	Wall func() time.Time
+	// OnExpired receives the ranges in which expired values slow scans down. It must not block.
+	OnExpired func(*metapb.Region, engine.CF, engine.Range)
 
 	// Registry exports the server's metrics. Without it they are only counted.
 	Registry prometheus.Registerer

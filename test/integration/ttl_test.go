@@ -26,17 +26,30 @@ import (
 
 // Expired values are removed from the disk: they do not return even if the clock is set back.
 func TestExpiredValuesAreReclaimed(t *testing.T) {
+	// Scans give the worker hints only if most values have expired. With few lasting values, that is still so
+	// after the test's clock has interrupted the worker.
+	t.Run("by a pass", func(t *testing.T) { testReclaim(t, 20*time.Millisecond, 1500) })
+	t.Run("after a scan", func(t *testing.T) { testReclaim(t, time.Hour, 100) })
+}
+
+// testReclaim writes 2,000 values, of which some last, and waits until the others are deleted.
+func testReclaim(t *testing.T, interval time.Duration, lasting int) {
 	const begin, ttl = 1_800_000_000, 10
 	second := &atomic.Int64{}
 	second.Store(begin)
-	c := shoaltest.Start(t, withTTL(config.EnginePebble, second))
+	c := shoaltest.Start(t, withTTL(config.EnginePebble, second), func(o *local.Options) {
+		o.Config.Storage.TTLCheckPollInterval.Duration = interval
+	})
 	cli, ctx := connect(t, c), context.Background()
 	var keys, values [][]byte
 	var ttls []uint64
 	for i := range 2000 {
 		keys = append(keys, fmt.Appendf(nil, "%04d", i))
 		values = append(values, []byte("v"))
-		ttls = append(ttls, uint64(i%2*ttl))
+		ttls = append(ttls, ttl)
+		if i < lasting {
+			ttls[i] = 0
+		}
 	}
 	require.NoError(t, cli.BatchPutWithTTL(ctx, keys, values, ttls))
 	count := func() int {
@@ -46,12 +59,13 @@ func TestExpiredValuesAreReclaimed(t *testing.T) {
 	}
 	require.Equal(t, 2000, count())
 	second.Store(begin + ttl)
-	require.Equal(t, 1000, count(), "gone for every reader, at once")
+	require.Equal(t, lasting, count(), "gone for every reader, at once")
 	require.Eventually(t, func() bool {
 		second.Store(begin)
-		defer second.Store(begin + ttl)
-		return count() == 1000
-	}, time.Minute, 20*time.Millisecond)
+		stored := count()
+		second.Store(begin + ttl)
+		return count() == stored
+	}, 45*time.Second, 20*time.Millisecond) // a store's first pass begins after a minute at the latest
 }
 
 // Values expire and are written again continuously, by plain puts, while the worker reclaims expired values:

@@ -3,6 +3,7 @@ package ttlgc
 import (
 	"context"
 
+	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
@@ -20,8 +21,6 @@ func (w *Worker) relieveFull(ctx context.Context) {
 	if w.opts.Full == nil || layout == keyspace.V1 {
 		return
 	}
-	// These scans must not decide when the next pass begins.
-	defer func(ofPass tally) { w.seen = ofPass }(w.seen)
 	due := make(map[uint64]uint64)
 	for _, r := range w.opts.Leading() {
 		if !w.opts.Full(r) || ctx.Err() != nil {
@@ -31,8 +30,8 @@ func (w *Worker) relieveFull(ctx context.Context) {
 		if w.now() < due[r.Id] {
 			continue
 		}
-		if nextExpiry, err := w.region(ctx, r, layout); err == nil {
-			due[r.Id] = min(nextExpiry, w.now()+rescanSeconds)
+		if s, err := w.region(ctx, r, layout, engine.DataCFs[:]...); err == nil {
+			due[r.Id] = min(s.nextExpiry, w.now()+rescanSeconds)
 		} else {
 			w.failed(r, err)
 		}

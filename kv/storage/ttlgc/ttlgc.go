@@ -86,10 +86,13 @@ type Worker struct {
 	due map[uint64]uint64
 	// quotas ticks when the regions of full keyspaces are to be checked.
 	quotas *time.Ticker
+	hints  chan hint
 }
 
 // tally counts the rows, and the expired ones among them.
 type tally struct{ rows, expired int }
+
+func (t tally) plus(u tally) tally { return tally{t.rows + u.rows, t.expired + u.expired} }
 
 // isBacklog reports whether a large share of the rows has expired.
 func (t tally) isBacklog() bool { return t.expired > 0 && t.expired*much >= t.rows }
@@ -100,9 +103,13 @@ func (t tally) wantsAnother() bool { return t.isBacklog() && t.expired >= rowsPe
 // Start returns a running worker.
 func Start(opts Options) *Worker {
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &Worker{opts: opts, metrics: newMetrics(opts.Metrics), cancel: cancel, quotas: time.NewTicker(soon)}
+	w := &Worker{
+		opts: opts, metrics: newMetrics(opts.Metrics), cancel: cancel,
+		quotas: time.NewTicker(soon), hints: make(chan hint, 1),
+	}
 	w.metrics.interval.Set(float64(opts.Interval.Milliseconds()))
 	w.done.Go(func() { w.run(ctx) })
+	w.done.Go(func() { w.followHints(ctx) })
 	return w
 }
 
@@ -150,7 +157,9 @@ func (w *Worker) Pass(ctx context.Context) (left int) {
 			w.relieveFull(ctx)
 		default:
 		}
-		if _, err := w.region(ctx, r, layout); err != nil {
+		s, err := w.region(ctx, r, layout, engine.DataCFs[:]...)
+		w.seen = w.seen.plus(s.seen)
+		if err != nil {
 			left++
 			w.failed(r, err)
 			continue
@@ -167,14 +176,23 @@ func (w *Worker) failed(r *metapb.Region, err error) {
 
 func (w *Worker) now() uint64 { return uint64(max(0, w.opts.Wall().Unix())) }
 
-// region deletes the expired values of a region, and returns the second at which the next value expires.
-func (w *Worker) region(ctx context.Context, r *metapb.Region, layout keyspace.Layout) (nextExpiry uint64, _ error) {
-	nextExpiry = math.MaxUint64
+// scanned is what the worker has found in a region.
+type scanned struct {
+	seen tally
+	// nextExpiry is the second at which the next value expires.
+	nextExpiry uint64
+}
+
+// region deletes the expired values in some column families of a region.
+func (w *Worker) region(ctx context.Context, r *metapb.Region, layout keyspace.Layout,
+	cfs ...engine.CF,
+) (scanned, error) {
+	s := scanned{nextExpiry: math.MaxUint64}
 	at := storage.Target{RegionID: r.Id, Epoch: r.RegionEpoch}
-	part, cfs := engine.IterOptions{Lower: r.StartKey, Upper: r.EndKey}, engine.DataCFs[:]
+	part := engine.IterOptions{Lower: r.StartKey, Upper: r.EndKey}
 	if layout == keyspace.V2 { // all other keys are those of transactions
 		if part = rawPart(r); part.Lower == nil {
-			return nextExpiry, nil
+			return s, nil
 		}
 		cfs = []engine.CF{engine.Default}
 	}
@@ -183,13 +201,13 @@ func (w *Worker) region(ctx context.Context, r *metapb.Region, layout keyspace.L
 			begin := time.Now()
 			p, err := w.page(ctx, at, cf, engine.IterOptions{Lower: from, Upper: part.Upper}, layout)
 			if err != nil {
-				return 0, err
+				return s, err
 			}
-			nextExpiry = min(nextExpiry, p.nextExpiry)
+			s.nextExpiry = min(s.nextExpiry, p.nextExpiry)
 			found := tally{p.rows, len(p.expired)}
-			w.seen.rows, w.seen.expired = w.seen.rows+found.rows, w.seen.expired+found.expired
+			s.seen = s.seen.plus(found)
 			if !wait.Sleep(ctx, rest(found, time.Since(begin))) {
-				return 0, ctx.Err()
+				return s, ctx.Err()
 			}
 			if p.next == nil {
 				break
@@ -197,7 +215,7 @@ func (w *Worker) region(ctx context.Context, r *metapb.Region, layout keyspace.L
 			from = p.next
 		}
 	}
-	return nextExpiry, nil
+	return s, nil
 }
 
 // rawPart returns the part of a region with raw keys of API version 2. Lower is nil if there is none.

@@ -331,3 +331,19 @@ func TestAFullKeyspaceDoesNotWaitForTheEndOfAPass(t *testing.T) {
 		require.EqualValues(t, 1, outsideThePass())
 	})
 }
+
+func TestAHintDeletesOnlyTheExpiredValuesOfItsRange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBed(t, 12*time.Hour)
+		b.write(put(engine.Lock, "a", 10), put(engine.Lock, "b", 10), put(engine.Lock, "c", 1001),
+			put(engine.Lock, "d", 10), put(engine.Lock, "e", 10), put(engine.Default, "b", 10))
+		begin := time.Now()
+		for range 100 {
+			b.worker.Hint(&metapb.Region{Id: standalone.RegionID}, engine.Lock, engine.Range{Start: []byte("b"), End: []byte("e")})
+		}
+		require.Zero(t, time.Since(begin), "a scan never waits for the worker")
+		<-time.After(time.Second)
+		require.Equal(t, []string{"a", "c", "e"}, b.stored(engine.Lock))
+		require.Equal(t, []string{"b"}, b.stored(engine.Default))
+	})
+}
