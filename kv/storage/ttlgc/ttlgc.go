@@ -86,6 +86,8 @@ type Worker struct {
 	due map[uint64]uint64
 	// quotas ticks when the regions of full keyspaces are to be checked.
 	quotas *time.Ticker
+	// hinted has the IDs of the regions whose hints wait or are being followed.
+	hinted sync.Map
 	hints  chan hint
 }
 
@@ -105,7 +107,7 @@ func Start(opts Options) *Worker {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &Worker{
 		opts: opts, metrics: newMetrics(opts.Metrics), cancel: cancel,
-		quotas: time.NewTicker(soon), hints: make(chan hint, 1),
+		quotas: time.NewTicker(soon), hints: make(chan hint, maxHints),
 	}
 	w.metrics.interval.Set(float64(opts.Interval.Milliseconds()))
 	w.done.Go(func() { w.run(ctx) })

@@ -337,13 +337,36 @@ func TestAHintDeletesOnlyTheExpiredValuesOfItsRange(t *testing.T) {
 		b := newBed(t, 12*time.Hour)
 		b.write(put(engine.Lock, "a", 10), put(engine.Lock, "b", 10), put(engine.Lock, "c", 1001),
 			put(engine.Lock, "d", 10), put(engine.Lock, "e", 10), put(engine.Default, "b", 10))
-		begin := time.Now()
-		for range 100 {
-			b.worker.Hint(&metapb.Region{Id: standalone.RegionID}, engine.Lock, engine.Range{Start: []byte("b"), End: []byte("e")})
-		}
-		require.Zero(t, time.Since(begin), "a scan never waits for the worker")
+		b.worker.Hint(&metapb.Region{Id: standalone.RegionID}, engine.Lock, engine.Range{Start: []byte("b"), End: []byte("e")})
 		<-time.After(time.Second)
 		require.Equal(t, []string{"a", "c", "e"}, b.stored(engine.Lock))
 		require.Equal(t, []string{"b"}, b.stored(engine.Default))
+	})
+}
+
+func TestEachRegionHasOneHint(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBed(t, 12*time.Hour)
+		b.write(put(engine.Default, "a", 10))
+		b.storage.onWrite(func(_ []storage.Modify, _ func(), done func(error)) {
+			time.AfterFunc(time.Second, func() { done(nil) })
+		})
+		scan := func(id uint64) { b.worker.Hint(&metapb.Region{Id: id}, engine.Default, engine.Range{}) }
+		const absent = standalone.RegionID + 1 // the hints of this region and all further ones fail
+		for range 2 * maxHints {
+			scan(standalone.RegionID)
+		}
+		synctest.Wait()
+		for i := range uint64(maxHints + 1) {
+			scan(absent + i)
+		}
+		<-time.After(5 * time.Second)
+		require.EqualValues(t, 1, b.metric("tikv_ttl_checker_actions", "delete"))
+		require.EqualValues(t, maxHints, b.metric("tikv_ttl_checker_actions", "error"))
+
+		scan(absent)            // was followed
+		scan(absent + maxHints) // was dropped
+		synctest.Wait()
+		require.EqualValues(t, maxHints+2, b.metric("tikv_ttl_checker_actions", "error"))
 	})
 }
