@@ -80,8 +80,6 @@ type Worker struct {
 	metrics *metrics
 	cancel  context.CancelFunc
 	done    sync.WaitGroup
-	// seen counts what the present pass has read.
-	seen tally
 	// due has, for each region of a full keyspace, the second from which another scan is useful.
 	due map[uint64]uint64
 	// quotas ticks when the regions of full keyspaces are to be checked.
@@ -136,7 +134,7 @@ func (w *Worker) run(ctx context.Context) {
 		}
 		begin := time.Now()
 		pause := w.opts.Interval
-		if left := w.Pass(ctx); left > 0 || w.seen.wantsAnother() {
+		if left, seen := w.pass(ctx); left > 0 || seen.wantsAnother() {
 			pause = min(pause, soon)
 		}
 		timer.Reset(max(0, pause-time.Since(begin)))
@@ -145,22 +143,26 @@ func (w *Worker) run(ctx context.Context) {
 
 // Pass scans all regions once, now, and returns the number of regions that it could not finish.
 func (w *Worker) Pass(ctx context.Context) (left int) {
+	left, _ = w.pass(ctx)
+	return left
+}
+
+func (w *Worker) pass(ctx context.Context) (left int, seen tally) {
 	w.metrics.regions.Set(0)
-	w.seen = tally{}
 	layout := w.opts.Layout()
 	if layout == keyspace.V1 {
-		return 0
+		return 0, seen
 	}
 	for _, r := range w.opts.Leading() {
 		select {
 		case <-ctx.Done():
-			return left
+			return left, seen
 		case <-w.quotas.C: // a pass over a large store takes hours
 			w.relieveFull(ctx)
 		default:
 		}
 		s, err := w.region(ctx, r, layout, engine.DataCFs[:]...)
-		w.seen = w.seen.plus(s.seen)
+		seen = seen.plus(s.seen)
 		if err != nil {
 			left++
 			w.failed(r, err)
@@ -168,7 +170,7 @@ func (w *Worker) Pass(ctx context.Context) (left int) {
 		}
 		w.metrics.regions.Inc()
 	}
-	return left
+	return left, seen
 }
 
 func (w *Worker) failed(r *metapb.Region, err error) {
