@@ -40,6 +40,7 @@ func inPlaceWithCrashes(t *testing.T, bin string) {
 	c := process.StartGroup(t, bin, 3, 3, quickHeartbeats(t)...)
 	set(t, txnClient(t, c), "a", "1")
 	run := transfer(t, c)
+	waitForTransfers(t, c)
 	data := func() (d api.Data) {
 		require.Eventually(t, func() bool { return c.Ask(api.OwnPrefix+"/data", &d) }, patience, 100*time.Millisecond)
 		return d
@@ -71,5 +72,6 @@ func inPlaceWithCrashes(t *testing.T, bin string) {
 	c.Stores[1].Start()
 	require.Equal(t, api.Data{Kind: registration.KeyspaceData}, data())
 	require.Equal(t, "1", get(t, txnClient(t, c), "a"))
+	waitForTransfers(t, c)
 	run.check(t)
 }

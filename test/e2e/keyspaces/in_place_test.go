@@ -85,6 +85,28 @@ func transfer(t *testing.T, c cluster) transfers {
 	return run
 }
 
+// waitForTransfers waits until the accounts have changed more often than there are clients, so that at least
+// one transfer has ended.
+func waitForTransfers(t *testing.T, c cluster) {
+	client, last, changes := txnClient(t, c), "", 0
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		txn, err := client.Begin()
+		require.NoError(t, err)
+		it, err := txn.GetSnapshot().Iter([]byte("t/"), []byte("t0"))
+		require.NoError(t, err)
+		defer it.Close()
+		var accounts []byte
+		for it.Valid() {
+			accounts = append(accounts, it.Value()...)
+			require.NoError(t, it.Next())
+		}
+		if string(accounts) != last {
+			last, changes = string(accounts), changes+1
+		}
+		require.GreaterOrEqual(t, changes, 10)
+	}, patience, 20*time.Millisecond)
+}
+
 // check ends the run. The sum was right at any time.
 func (run transfers) check(t *testing.T) *bench.Result {
 	run.end()
