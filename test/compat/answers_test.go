@@ -86,6 +86,7 @@ var questions = []string{
 	"balancer show",
 	"member defrag",
 	"ping",
+	"store can-stop 1",
 	"upgrade",
 	"debug zip DIR/debug.zip",
 }
@@ -119,6 +120,14 @@ var keyspaceQuestions = []string{
 	"audit-log",
 }
 
+// leaseQuestions run on the data in testdata/0.5.0-leases.txt. LEASE is the lease that has keys.
+var leaseQuestions = []string{
+	"lease list --keyspace shop",
+	"lease show LEASE --keyspace shop",
+	"kv ttl session/expires --keyspace shop --txn",
+	"lease revoke LEASE --keyspace shop",
+}
+
 // TestPromisedAnswers queries running clusters like a program. It compares the fields of the answers, the
 // routes of both HTTP servers and the names of metrics with those of the releases.
 func TestPromisedAnswers(t *testing.T) {
@@ -130,8 +139,10 @@ func TestPromisedAnswers(t *testing.T) {
 		return s.start(t, bin, dir)
 	}
 	plain, txn, keyspaces := open(setup{}, "0.1.0-plain"), open(setup{}, "0.2.0-txn"), open(withKeyspaces, "0.3.0-keyspaces")
-	answers := slices.Concat(plain.answers(bin, files, questions), txn.answers(bin, files, txnQuestions),
-		keyspaces.answers(bin, files, keyspaceQuestions))
+	leases := open(withLeases, "0.5.0-leases")
+	answers := slices.Concat(plain.answers(bin, questions, "DIR", files), txn.answers(bin, txnQuestions, "DIR", files),
+		keyspaces.answers(bin, keyspaceQuestions, "DIR", files),
+		leases.answers(bin, leaseQuestions, "LEASE", leases.heldLease()))
 	spool := txn.startSpool(bin)
 	promise.Keep(t, "promised/answers.txt", append(answers, spool.answers()...))
 	promise.Keep(t, "promised/metrics.txt", plain.complete("promised/metrics.txt", "", func() []string {
@@ -152,13 +163,13 @@ func (s spool) answers() (answers []string) {
 	return answers
 }
 
-// answers returns the fields of the answers to questions.
-func (c *cluster) answers(bin, files string, questions []string) (answers []string) {
+// answers returns the fields of the answers to questions, in which value replaces placeholder.
+func (c *cluster) answers(bin string, questions []string, placeholder, value string) (answers []string) {
 	for _, question := range questions {
 		var err error
 		fields := c.complete("promised/answers.txt", "ctl "+question+": ", func() []string {
 			var out string
-			args := strings.Fields(strings.NewReplacer("DIR", files, "FOLLOWER", c.followerOf(14)).Replace(question))
+			args := strings.Fields(strings.NewReplacer(placeholder, value, "FOLLOWER", c.followerOf(14)).Replace(question))
 			if out, err = c.ctl(bin, append(args, "-o", "json")...); err != nil {
 				return nil
 			}

@@ -56,6 +56,10 @@ var fixtures = map[string]fixture{
 		setup: withEncryption,
 		fill:  (*cluster).fillEncrypted, describe: (*cluster).describeEncrypted, use: (*cluster).useEncrypted,
 	}.fixture(),
+	"leases": mode{
+		setup: withLeases,
+		fill:  (*cluster).fillLeases, describe: (*cluster).describeLeases, use: (*cluster).useLeases,
+	}.fixture(),
 	"backup":  {writeBackup, openBackup},
 	"spool":   {writeSpool, openSpool},
 	"replica": {writeGroup, openGroup},
@@ -100,6 +104,7 @@ func TestEveryReleaseHasData(t *testing.T) {
 	kinds := map[string][]string{
 		"0.1.0": {"plain", "ttl"}, "0.2.0": {"plain", "ttl", "txn"},
 		"0.3.0": {"plain", "ttl", "txn", "keyspaces", "backup", "spool", "replica"},
+		"0.4.0": {"plain", "ttl", "txn", "keyspaces", "backup", "spool", "replica", "encrypted"},
 	}
 	var want []string
 	for _, r := range earlierReleases() {
