@@ -125,7 +125,7 @@ func newCall(command []byte, options []Option) (call, error) {
 		c = c.with(options)
 	}
 	switch {
-	case len(command) > MaxCommand:
+	case len(command)+len(c.Extensions) > MaxCommand:
 		return c, &Error{Rejected, ErrTooLarge}
 	case c.Kind == machine.Once && c.Numbers[1] == 0:
 		return c, &Error{Rejected, errNoNumber}
@@ -149,6 +149,13 @@ func InTerm(term uint64) Option { return Option{func(c *call) { c.term = term }}
 // Local makes Apply reject the command with ErrNoLeader unless this host leads, instead of waiting for a
 // leader or passing the command on.
 func Local() Option { return Option{func(c *call) { c.local = true }} }
+
+// WithExtensions passes bytes beside the command to the state machine, as Entry.Extensions: for example the ID
+// of a trace. They count for MaxCommand. Until all members can read them, the command is rejected with
+// ErrUnsupported.
+func WithExtensions(extensions []byte) Option {
+	return Option{func(c *call) { c.Extensions = extensions }}
+}
 
 // Once makes a command safe to repeat after an error, also by another process. client is from
 // Group.RegisterClient. seq numbers the client's commands from 1. A command with the same number as the
@@ -178,6 +185,9 @@ func (g *Group) RegisterClient(ctx context.Context) (client uint64, err error) {
 
 // propose applies a command if this host leads the group, and rejects it otherwise.
 func (g *Group) propose(ctx context.Context, c *call) machine.Answer {
+	if c.Extended() {
+		g.askOutdated(ctx)
+	}
 	w := g.h.waiters.Get().(*waiter)
 	flush, err := g.admit(ctx, c, w.done)
 	if err != nil {
@@ -230,6 +240,9 @@ func (g *Group) admit(ctx context.Context, c *call, done func(machine.Answer)) (
 	if err == nil && (v.Term < c.term || g.stuck.Load() || g.h.leaving.Load()) {
 		err = &region.NotLeaderError{} // this host's term is outdated, or it is giving up its leadership
 	}
+	if err == nil && c.Extended() {
+		err = g.h.checkExtended(v.Region)
+	}
 	if err != nil {
 		return false, err
 	}
@@ -239,7 +252,7 @@ func (g *Group) admit(ctx context.Context, c *call, done func(machine.Answer)) (
 		})
 		return false, nil
 	}
-	size := int64(len(c.Data) + commandCost)
+	size := costOf(&c.Command)
 	if g.waiting.Add(size) > int64(g.h.settings.Load().MaxWaitingBytes) {
 		g.waiting.Add(-size)
 		return false, ErrBusy

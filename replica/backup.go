@@ -95,12 +95,32 @@ const (
 // The state machine of this host restores r first as a trial, and then its former state again. So if r fails,
 // or the state machine refuses it, Restore is rejected and changes nothing. This host applies no commands
 // during the trial.
-func (g *Group) Restore(ctx context.Context, r io.Reader) error {
+//
+// Entry.Index continues with this group's own count, which begins at 1 in a new group. If the state contains
+// indexes, use RestoreAbove.
+func (g *Group) Restore(ctx context.Context, r io.Reader) error { return g.RestoreAbove(ctx, r, 0) }
+
+// maxLeastIndex leaves room for the commands after a RestoreAbove.
+const maxLeastIndex = 1 << 62
+
+// RestoreAbove is like Restore, and gives all later commands an Index above index. Pass the index of the last
+// command in the state, such as Status.Applied from Snapshot. A state machine that ignores the commands up to
+// the index in its state, or uses indexes as versions, needs this when the state comes from another group.
+//
+// Unless index is 0, all members must support it; see ErrUnsupported.
+func (g *Group) RestoreAbove(ctx context.Context, r io.Reader, index uint64) error {
+	if index > maxLeastIndex {
+		return &Error{Rejected, errors.Errorf("the index is %d, but must be at most 2^62", index)}
+	}
 	term, err := g.leaderTerm(ctx)
+	if err == nil && index > 0 { // the leader checks this too, but only after the upload
+		g.askOutdated(ctx)
+		err = g.h.checkExtended(g.view().Region)
+	}
 	if err != nil {
 		return &Error{Rejected, err}
 	}
-	if outcome, err := machine.Replace(sender{g, ctx}, r, term, newNumber(), uploadSize); err != nil {
+	if outcome, err := machine.Replace(sender{g, ctx}, r, index, term, newNumber(), uploadSize); err != nil {
 		return &Error{Outcome(outcome), err}
 	}
 	return nil

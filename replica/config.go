@@ -24,6 +24,9 @@ type Config struct {
 	// Addr is where the other hosts reach this one, and identifies it as a Member. If it is another one than at
 	// the last start with Dir, the host announces it to the others.
 	Addr string
+	// Name labels the host in Status and in events, on all members. It need not be unique, and may change at a
+	// restart. It has at most 256 bytes.
+	Name string
 	// Listen is where the host listens, if this is not Addr: for example ":7000" behind an address translation.
 	Listen string
 	// New returns a state machine in its first state, for the host's replica of a group. It is called when the
@@ -93,12 +96,17 @@ func (c *Config) electionTimeout() time.Duration { return cmp.Or(c.ElectionTimeo
 // ticks is the number of raft's ticks in an election timeout.
 const ticks = 10
 
+// maxName limits Config.Name.
+const maxName = 256
+
 func (c *Config) check() error {
 	switch {
 	case c.Addr == "" || c.New == nil:
 		return errors.New("replica.Config needs Addr and New")
 	case c.Dir == "" && !c.InMemory:
 		return errors.New("replica.Config needs Dir, or InMemory for a test")
+	case len(c.Name) > maxName:
+		return errors.Errorf("replica.Config.Name has %d bytes, but may have at most %d", len(c.Name), maxName)
 	case c.ElectionTimeout != 0 && c.ElectionTimeout < 10*time.Millisecond:
 		return errors.Errorf("replica.Config.ElectionTimeout is %v, but must be at least 10 ms", c.ElectionTimeout)
 	}

@@ -282,6 +282,7 @@ func (h *Host) begin(r *beginRequest, lead bool) error {
 		peers = append(peers, &metapb.Peer{Id: uint64(i + 1), StoreId: m.Number})
 		machine.WriteAddress(batch, r.Region, m.Number, m.Addr)
 	}
+	machine.MarkUnverified(batch, r.Region)
 	if err := batch.Commit(false); err != nil { // the region's first state is written after it, with a sync
 		return err
 	}

@@ -42,7 +42,7 @@ var (
 	ErrNoLeader = errors.New("the group has no leader: does a majority of its hosts run?")
 	// ErrBusy: too many commands wait. Try again later.
 	ErrBusy = errors.New("too many commands are waiting")
-	// ErrTooLarge: the command exceeds MaxCommand.
+	// ErrTooLarge: the command, with its extensions, exceeds MaxCommand.
 	ErrTooLarge = errors.New("the command is larger than replica.MaxCommand")
 	// ErrTermChanged: another term has begun than the one of InTerm.
 	ErrTermChanged = errors.New("another leader may have been elected since")
@@ -59,6 +59,9 @@ var (
 	ErrStopped = errors.New("the replica on this host has stopped")
 	// ErrRemoved: this host was removed from the group, and the call needs a member.
 	ErrRemoved = errors.New("this host was removed from the group")
+	// ErrUnsupported: WithExtensions and Group.RestoreAbove need a later release than 0.5.0 on all members, and
+	// a member has an earlier one, or has never answered the leader's host.
+	ErrUnsupported = errors.New("not all members are known to support this command")
 	// ErrDiverged: Group.Compare has found members with different states.
 	ErrDiverged = errors.New("the replicas have diverged")
 	// ErrNotCompared: Group.Compare has no checksum of a member, whose state may be equal or not.

@@ -61,8 +61,8 @@ const (
 
 // follow applies committed commands until the group ends. No other goroutine applies commands: a goroutine
 // that calls Read might recover from a panic of Apply, and the replica would continue with half a command.
-func (g *Group) follow(region uint64) {
-	g.create(region)
+func (g *Group) follow(region uint64, horizon machine.Horizon) {
+	g.create(region, horizon)
 	pauses := wait.Backoff{First: firstRestorePause, Longest: lastRestorePause}
 	for {
 		select {
@@ -85,7 +85,7 @@ func (g *Group) follow(region uint64) {
 
 // create creates the state machine, and then releases Group.turn, which is taken from the group's creation
 // on.
-func (g *Group) create(region uint64) {
+func (g *Group) create(region uint64, horizon machine.Horizon) {
 	defer g.leave()
 	_ = g.guard(func() error {
 		if g.machine = g.h.cfg.New(g.number); g.machine == nil {
@@ -93,7 +93,7 @@ func (g *Group) create(region uint64) {
 			return nil
 		}
 		a := machine.NewApplier(region, g.machine)
-		a.Observer = &g.marks
+		a.Observer, a.Horizon = &g.marks, horizon
 		g.applier.Store(a)
 		return nil
 	})

@@ -62,8 +62,8 @@ type Group struct {
 
 	// changes informs those who wait for another leader, term or member.
 	changes signal
-	// seen is the last view for which changes was notified. Only the region's raft worker uses it.
-	seen *raftmachine.RegionView
+	// seen is the last view for which changes was notified. Only the region's raft worker changes it.
+	seen atomic.Pointer[raftmachine.RegionView]
 
 	leaderContact leaderContact
 	down          atomic.Pointer[downReport] // nil before this host leads
@@ -98,9 +98,14 @@ func (g *Group) begin(region uint64) {
 	if err := g.trimmer.Load(g.h.data); err != nil {
 		g.h.store.Fail(err)
 	}
+	log, err := g.h.raftLog.State(region)
+	if err != nil {
+		g.h.store.Fail(err)
+	}
+	horizon := machine.Horizon{Term: log.GetHardState().GetTerm(), Index: log.GetLastIndex()}
 	g.region.Store(region)
 	g.wake <- struct{}{} // the state since the last snapshot is restored at once
-	g.running.Go(func() { g.follow(region) })
+	g.running.Go(func() { g.follow(region, horizon) })
 	g.changes.notify()
 }
 
@@ -130,12 +135,13 @@ func (g *Group) awaitReplica(ctx context.Context) error {
 
 // noteView runs on the raft worker.
 func (g *Group) noteView(v *raftmachine.RegionView) {
-	old := g.seen
+	old := g.seen.Load()
 	if old != nil && old.Region == v.Region && old.Term == v.Term && old.Leader.GetId() == v.Leader.GetId() &&
 		old.Ready == v.Ready && old.Initialized == v.Initialized && old.Gone == v.Gone {
 		return
 	}
-	g.seen = v
+	g.seen.Store(v)
+	g.h.noteMembers(v.Region)
 	if v.Gone {
 		g.removed.Store(true)
 		g.dismissed.Store(true)

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	stderrors "errors"
 	"iter"
@@ -70,6 +71,7 @@ type Host struct {
 	transport *transport.Transport
 	grpc      *grpc.Server
 	book      book
+	profiles  profiles
 	// alive is when each other host has sent its last sign of life, by its number.
 	alive sync.Map
 	// waiters has unused values of *waiter. Hosts do not share them, because a channel that was made in a bubble
@@ -125,6 +127,7 @@ func start(c Config, only uint64, clock func() raftmachine.Instant) (_ *Host, er
 		}
 	}()
 	h.waiters.New = newWaiter
+	h.profiles.wake = make(chan struct{}, 1)
 	h.settings.Store(&h.cfg.Settings)
 	if c.Trace != nil {
 		h.trace = &tracer{h: h, to: c.Trace}
@@ -138,7 +141,7 @@ func start(c Config, only uint64, clock func() raftmachine.Instant) (_ *Host, er
 	if err = h.openDisk(); err != nil {
 		return nil, err
 	}
-	if err = h.book.load(h.data); err != nil {
+	if err = cmp.Or(h.book.load(h.data), h.loadProfiles()); err != nil {
 		return nil, errors.Annotate(err, c.Dir)
 	}
 	id, err := identify(h.raftLog, h.data, c.Addr)
@@ -157,6 +160,7 @@ func start(c Config, only uint64, clock func() raftmachine.Instant) (_ *Host, er
 	}
 	h.running.Go(h.supervise)
 	h.running.Go(h.claimAddresses)
+	h.running.Go(h.exchangeProfiles)
 	h.running.Go(h.collectLog)
 	if h.security.Enabled() {
 		if c.Metrics != nil {
@@ -311,6 +315,14 @@ func (h *Host) attach(r *metapb.Region) {
 		g = h.groupLocked(number)
 	}
 	g.begin(r.Id)
+}
+
+// expectReplica is called before a snapshot creates a replica. Its installation syncs the mark.
+func (h *Host) expectReplica(region uint64) error {
+	batch := h.data.NewBatch()
+	defer func() { _ = batch.Close() }()
+	machine.MarkUnverified(batch, region)
+	return batch.Commit(false)
 }
 
 // Configure replaces the settings of a running host.

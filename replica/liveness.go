@@ -44,6 +44,11 @@ func (r receiver) Deliver(all []*raft_serverpb.RaftMessage) {
 			r.h.alive.Store(m.GetFromPeer().GetStoreId(), now)
 		} else if g := r.h.groupOf(m.RegionId); g != nil {
 			g.leaderContact.note(m.Message, now)
+		} else if m.Message.GetMsgType() == eraftpb.MessageType_MsgSnapshot {
+			if err := r.h.expectReplica(m.RegionId); err != nil {
+				r.h.store.Fail(err)
+				return
+			}
 		}
 	}
 	r.Router.Deliver(all)

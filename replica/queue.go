@@ -44,6 +44,9 @@ const (
 	commandCost = 256
 )
 
+// costOf returns what a command counts for Settings.MaxWaitingBytes.
+func costOf(c *machine.Command) int64 { return int64(len(c.Data) + len(c.Extensions) + commandCost) }
+
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // add adds a command for this term, unless the queue is closed. With flush, the caller must call Group.flush.
@@ -59,21 +62,26 @@ func (q *queue) add(term uint64, c *machine.Command, done func(machine.Answer)) 
 	}
 	alone := c.Kind == machine.Restore // machine.Feed relies on this
 	if b == nil || alone || b.alone || b.term != term || len(b.commands) == batchCommands ||
-		len(*b.data)+len(c.Data) > batchBytes {
+		len(*b.data)+len(c.Data)+len(c.Extensions) > batchBytes {
 		b = &batch{
 			term: term, alone: alone, commands: make([]machine.Command, 0, q.usual),
 			done: make([]func(machine.Answer), 0, q.usual), data: buffers.Get().(*[]byte),
 		}
 		q.batches = append(q.batches, b)
 	}
-	*b.data = append(*b.data, c.Data...)
-	copied := machine.Command{Kind: c.Kind, Numbers: c.Numbers, Data: (*b.data)[len(*b.data)-len(c.Data):]}
+	copied := machine.Command{Kind: c.Kind, Numbers: c.Numbers, Data: b.keep(c.Data), Extensions: b.keep(c.Extensions)}
 	b.commands, b.done = append(b.commands, copied), append(b.done, done)
 	if flush = !q.flushing; flush {
 		q.flushing = true
 		q.users.Add(1)
 	}
 	return flush, true
+}
+
+// keep returns a copy in the batch's memory.
+func (b *batch) keep(p []byte) []byte {
+	*b.data = append(*b.data, p...)
+	return (*b.data)[len(*b.data)-len(p):]
 }
 
 // enter makes close wait until the caller calls users.Done. It returns false if the queue is closed.
@@ -129,7 +137,7 @@ func (g *Group) flush() {
 
 func (g *Group) proposeBatch(b *batch) {
 	done := func(i int, a machine.Answer) {
-		g.waiting.Add(-int64(len(b.commands[i].Data) + commandCost))
+		g.waiting.Add(-costOf(&b.commands[i]))
 		b.done[i](a)
 	}
 	v, err := g.leads()

@@ -43,6 +43,10 @@ type BatchMachine interface {
 // DurableMachine is a StateMachine that stores its state itself, in files of its own. So a start need not
 // restore a large snapshot. The group still has snapshots, for other members and in case that the machine has
 // lost data.
+//
+// An index counts only within one group. So if a host gets a new replica and the machine has already stored
+// commands, or if it has stored more than the host has ever had, the group's snapshot replaces that state. If
+// the group has no snapshot, the replica stops with ErrStopped, and the files stay as they are.
 type DurableMachine interface {
 	StateMachine
 	// Applied returns the Index of the last command whose effects the stored state has, or 0. Each command must
@@ -65,13 +69,16 @@ type ComparableMachine interface {
 
 // Entry is a committed command.
 type Entry struct {
-	// Index is the number of the command: 1 for the group's first one, and one more for each that follows.
+	// Index is the number of the command: 1 for the group's first one, and one more for each that follows. Only
+	// Group.RestoreAbove skips numbers.
 	Index uint64
 	// Term is the term of the leader that proposed the command. It never decreases.
 	Term uint64
 	// Time is when the command was proposed, by the leader's clock. It never decreases.
 	Time    time.Time
 	Command []byte
+	// Extensions are the bytes of the option WithExtensions, or nil. Apply may keep them, but not change them.
+	Extensions []byte
 }
 
 // Result is the answer to a command.

@@ -41,6 +41,7 @@ const (
 	destroyMethod  = "Destroy"
 	claimMethod    = "Claim"
 	checksumMethod = "Checksum"
+	profileMethod  = "Profile"
 )
 
 // frame is a message of the service. Each method has its own format.
@@ -94,7 +95,7 @@ func (h *Host) register(to *grpc.Server) {
 		locateMethod: h.answerLocate, joinMethod: h.answerJoin,
 		surveyMethod: h.answerSurvey, recoverMethod: h.answerRecover, meetMethod: h.answerMeet,
 		deleteMethod: h.answerDelete, destroyMethod: h.answerDestroy, claimMethod: h.answerClaim,
-		checksumMethod: h.answerChecksum,
+		checksumMethod: h.answerChecksum, profileMethod: h.answerProfile,
 	} {
 		about.Methods = append(about.Methods, grpc.MethodDesc{
 			MethodName: name,
@@ -129,6 +130,7 @@ const (
 	kindTermChanged  = 6
 	kindRepeated     = 7 // like kindApplied
 	kindExpired      = 8
+	kindUnsupported  = 9 // then the addresses of the members
 )
 
 const (
@@ -165,10 +167,18 @@ func (g *Group) forward(ctx context.Context, to place, c *call) machine.Answer {
 	if err == nil && len(reply) == 0 {
 		err = errors.New("an empty answer")
 	}
+	if c.Extended() && status.Code(err) == codes.InvalidArgument { // it cannot decode the command
+		return machine.Answer{Outcome: machine.Rejected, Err: unsupportedError(to.Leader)}
+	}
 	if err != nil {
 		err = cmp.Or(context.Cause(ctx), err)
 		return machine.Answer{Outcome: machine.Undetermined, Err: errors.Annotatef(err, "the leader at %s", to.Leader)}
 	}
+	return decodeAnswer(reply)
+}
+
+// decodeAnswer reads the leader's answer to a forwarded command, which is not empty.
+func decodeAnswer(reply []byte) machine.Answer {
 	rest := reply[1:]
 	switch {
 	case (reply[0] == kindApplied || reply[0] == kindRepeated) && len(rest) >= indexSize:
@@ -178,7 +188,9 @@ func (g *Group) forward(ctx context.Context, to place, c *call) machine.Answer {
 	case reply[0] == kindExpired:
 		return machine.Answer{Result: machine.Result{Expired: true}}
 	case reply[0] == kindElsewhere:
-		return elsewhere
+		return machine.Answer{Outcome: machine.Rejected, Err: &region.NotLeaderError{}}
+	case reply[0] == kindUnsupported:
+		return machine.Answer{Outcome: machine.Rejected, Err: unsupportedError(rest)}
 	case reply[0] == kindBusy:
 		return machine.Answer{Outcome: machine.Rejected, Err: ErrBusy}
 	case reply[0] == kindTermChanged:
@@ -240,7 +252,10 @@ func (h *Host) answerApply(ctx context.Context, body []byte) ([]byte, error) {
 		return append(binary.BigEndian.AppendUint64([]byte{kind}, answer.Index), answer.Data...), nil
 	}
 	cause, retry := translate(answer.Err)
+	var outdated unsupportedError
 	switch {
+	case stderrors.As(cause, &outdated):
+		return append([]byte{kindUnsupported}, outdated...), nil
 	case answer.Outcome == machine.Undetermined:
 		return append([]byte{kindUndetermined}, cause.Error()...), nil
 	case retry || g.Err() != nil:

@@ -88,7 +88,7 @@ func (a *administrator) restore(kind int) {
 		file = io.MultiReader(bytes.NewReader([]byte(wrongFile)), file)
 	}
 	term, size := a.on.store.View(group).Term, int64(len(a.state)/uploadParts+8)
-	outcome, err := machine.Replace(a, file, term, a.rand.Uint64()>>1, size)
+	outcome, err := machine.Replace(a, file, 0, term, a.rand.Uint64()>>1, size)
 	switch {
 	case kind < rightFile && outcome != machine.Rejected:
 		c.fail("A Restore of a wrong file was not rejected")

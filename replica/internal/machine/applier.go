@@ -17,8 +17,9 @@ import (
 // data engine. So a slow state machine delays neither the raftstore nor other groups, and needs no queue in
 // memory.
 type Applier struct {
-	// Observer may be nil. It must be set before the first step.
+	// Observer and Horizon are optional. They must be set before the first step.
 	Observer Observer
+	Horizon  Horizon
 
 	group uint64
 	// apply applies a command, and applyBatch several ones. The latter is nil for a machine that cannot do this.
@@ -30,6 +31,7 @@ type Applier struct {
 	// start.
 	durable durableMachine
 	stored  uint64
+	trust   trust
 	started bool
 	// state describes the state of m.
 	state    Head
@@ -140,25 +142,12 @@ func (a *Applier) Partial() bool { return !a.started || a.partial }
 // Reached reports whether the state machine has a whole state with all commands up to a position.
 func (a *Applier) Reached(at Position) bool { return !a.Partial() && !a.state.At.Before(at) }
 
-// start asks a DurableMachine what it has stored.
-func (a *Applier) start() (err error) {
-	if a.durable != nil && !a.started {
-		if a.stored, err = a.durable.Applied(); err != nil {
-			return errors.Annotate(err, "the state machine does not know what it has applied")
-		}
-	}
-	a.started = true
-	return nil
-}
-
 // Advance applies the commands in the data of snap that are not applied yet, but not many more than limit
-// bytes of them. After an error it may be called again only if Partial reports true.
+// bytes of them. Prepare must have succeeded. After an error both may be called again only if Partial reports
+// true.
 func (a *Applier) Advance(snap engine.Snapshot, limit uint64) (p Progress, err error) {
 	p.Results = a.reuse()
 	defer func() { a.results = p.Results }()
-	if err := a.start(); err != nil {
-		return p, err
-	}
 	head, err := headOf(snap, a.group)
 	if err != nil {
 		return p, err
@@ -176,8 +165,11 @@ func (a *Applier) Advance(snap engine.Snapshot, limit uint64) (p Progress, err e
 		return p, err
 	}
 	s, err := appliedState(snap, a.group)
+	if err != nil {
+		return p, err
+	}
 	p.Index, p.Term = s.AppliedIndex, s.CommitTerm
-	return p, err
+	return p, a.checkReached(p.Index)
 }
 
 func (a *Applier) applyFrom(snap engine.Snapshot, limit uint64, results *[]Result) (more bool, err error) {
@@ -216,7 +208,7 @@ func (a *Applier) applyValue(snap engine.Snapshot, at Position, value []byte, re
 	err := decode(value, func(c *Command, now int64) error {
 		a.state.Time = max(a.state.Time, now)
 		if c.Kind == Plain {
-			a.add(at, c.Data)
+			a.add(at, c)
 			return nil
 		}
 		return a.applySpecial(snap, at, c, results)
@@ -225,10 +217,10 @@ func (a *Applier) applyValue(snap engine.Snapshot, at Position, value []byte, re
 }
 
 // add adds a command to those that flush applies.
-func (a *Applier) add(at Position, command []byte) {
+func (a *Applier) add(at Position, c *Command) {
 	a.entries = append(a.entries, Entry{
 		Index: a.state.Index + uint64(len(a.entries)) + 1, Term: at.Term, Time: time.Unix(0, a.state.Time).UTC(),
-		Command: command,
+		Command: c.Data, Extensions: c.Extensions,
 	})
 	a.places = append(a.places, at)
 }
@@ -251,9 +243,8 @@ func (a *Applier) flush(results *[]Result) error {
 	defer func() { a.entries, a.places = a.entries[:0], a.places[:0] }()
 	defer clear(a.entries)
 	a.restored = false
-	a.skipStored()
-	if len(a.entries) == 0 {
-		return nil
+	if err := a.skipStored(); err != nil || len(a.entries) == 0 {
+		return err
 	}
 	var all [][]byte
 	if a.applyBatch != nil {
@@ -280,13 +271,17 @@ func (a *Applier) flush(results *[]Result) error {
 
 // skipStored removes the commands whose effects a DurableMachine has since before the start. No call waits
 // for their results.
-func (a *Applier) skipStored() {
+func (a *Applier) skipStored() error {
 	n := 0
 	for n < len(a.entries) && a.entries[n].Index <= a.stored {
+		if err := a.checkSkip(a.places[n]); err != nil {
+			return err
+		}
 		a.state.At, a.state.Index = a.places[n], a.entries[n].Index
 		n++
 	}
 	a.entries, a.places = a.entries[n:], a.places[n:]
+	return nil
 }
 
 // applySpecial applies a command of another kind than Plain.
@@ -297,7 +292,7 @@ func (a *Applier) applySpecial(snap engine.Snapshot, at Position, c *Command, re
 	if c.Kind == Once {
 		s := a.sessions.of(c.Numbers[0])
 		if s != nil && c.Numbers[1] > s.seq {
-			a.add(at, c.Data)
+			a.add(at, c)
 			before := len(*results)
 			err := a.flush(results)
 			s.seq, s.index, s.data = c.Numbers[1], 0, nil
@@ -319,7 +314,7 @@ func (a *Applier) applySpecial(snap engine.Snapshot, at Position, c *Command, re
 	}
 	if c.Kind == Register {
 		a.sessions.register(c.Numbers[0], c.Numbers[1])
-	} else if err := a.restoreUploaded(snap, c); err != nil {
+	} else if err := a.restoreUploaded(snap, at, c); err != nil {
 		return err
 	}
 	*results = append(*results, Result{At: at, Index: a.state.Index})

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/pingcap/errors"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -14,7 +15,13 @@ import (
 //	Register  client limit          adds a client, and no command follows
 //	Restore   term upload size      replaces the state by uploaded parts, and no command follows
 //	together                        several commands, each with its size and its kind
-const special = 1 << 63
+//
+// If the kind has the bit extended, the size of the command's extensions and the extensions follow its
+// numbers. Releases up to 0.5.0 stop at such a command.
+const (
+	special  = 1 << 63
+	extended = 1 << 7
+)
 
 // Kind is a kind of command that the applier handles itself.
 type Kind byte
@@ -43,8 +50,8 @@ type Command struct {
 	Kind Kind
 	// Numbers are those of the kind.
 	Numbers [3]uint64
-	// Data are the user's bytes.
-	Data []byte
+	// Data are the user's bytes, and so are the Extensions of a command that the state machine receives.
+	Data, Extensions []byte
 }
 
 // noClient is a number that no registered client has.
@@ -67,12 +74,24 @@ func (k Kind) numbers() int {
 }
 
 // size returns the length of what AppendTo appends.
-func (c *Command) size() int { return 1 + c.Kind.numbers()*wordSize + len(c.Data) }
+func (c *Command) size() int {
+	n := 1 + c.Kind.numbers()*wordSize + len(c.Data)
+	if c.Extended() {
+		n += protowire.SizeBytes(len(c.Extensions))
+	}
+	return n
+}
+
+// Extended reports whether the command has extensions, which not every release can read.
+func (c *Command) Extended() bool { return len(c.Extensions) > 0 }
+
+// bare reports whether the command is stored without a kind.
+func (c *Command) bare() bool { return c.Kind == Plain && !c.Extended() }
 
 // encodedSize returns the length of what appendAll appends.
 func encodedSize(all []Command) (n int) {
 	switch {
-	case len(all) == 1 && all[0].Kind == Plain:
+	case len(all) == 1 && all[0].bare():
 		return wordSize + len(all[0].Data)
 	case len(all) == 1:
 		return wordSize + all[0].size()
@@ -86,7 +105,7 @@ func encodedSize(all []Command) (n int) {
 // appendAll appends the value of commands that were proposed together.
 func appendAll(b []byte, all []Command, now int64) []byte {
 	if len(all) == 1 {
-		if c := &all[0]; c.Kind != Plain {
+		if c := &all[0]; !c.bare() {
 			return c.AppendTo(appendWords(b, uint64(now)|special))
 		}
 		return append(appendWords(b, uint64(now)), all[0].Data...)
@@ -101,13 +120,19 @@ func appendAll(b []byte, all []Command, now int64) []byte {
 
 // AppendTo appends the command without its time, for another host.
 func (c *Command) AppendTo(b []byte) []byte {
-	return append(appendWords(append(b, byte(c.Kind)), c.Numbers[:c.Kind.numbers()]...), c.Data...)
+	numbers := c.Numbers[:c.Kind.numbers()]
+	if !c.Extended() {
+		return append(appendWords(append(b, byte(c.Kind)), numbers...), c.Data...)
+	}
+	b = appendWords(append(b, byte(c.Kind)|extended), numbers...)
+	return append(protowire.AppendBytes(b, c.Extensions), c.Data...)
 }
 
 // DecodeCommand reads what AppendTo has written.
 func DecodeCommand(b []byte) (c Command, err error) {
+	hasExtensions := false
 	if len(b) > 0 {
-		c.Kind, b = Kind(b[0]), b[1:]
+		c.Kind, hasExtensions, b = Kind(b[0]&^extended), b[0]&extended != 0, b[1:]
 	}
 	n := c.Kind.numbers()
 	if c.Kind > Discard || c.Kind == together || len(b) < n*wordSize {
@@ -115,6 +140,13 @@ func DecodeCommand(b []byte) (c Command, err error) {
 	}
 	for i := range n {
 		c.Numbers[i], b = binary.BigEndian.Uint64(b), b[wordSize:]
+	}
+	if hasExtensions {
+		extensions, size := protowire.ConsumeBytes(b)
+		if len(extensions) == 0 {
+			return c, errors.New("a command lacks its extensions")
+		}
+		c.Extensions, b = slices.Clip(extensions), b[size:]
 	}
 	c.Data = b
 	return c, nil

@@ -19,8 +19,10 @@ func TestCommandsAreEncoded(t *testing.T) {
 		{Kind: Register, Numbers: [3]uint64{8, 100}, Data: []byte{}},
 		{Kind: Restore, Numbers: [3]uint64{6, 1, 2}, Data: []byte{}},
 		{Data: []byte{}},
+		{Data: []byte("plain"), Extensions: []byte("trace")},
+		{Kind: Once, Numbers: [3]uint64{7, 2}, Data: []byte{}, Extensions: []byte("trace")},
 	}
-	for _, part := range [][]Command{all, all[:1], all[1:2], all[4:]} {
+	for _, part := range [][]Command{all, all[:1], all[1:2], all[4:5], all[5:6], all[6:]} {
 		require.Len(t, appendAll(nil, part, 5), encodedSize(part))
 		var back []Command
 		require.NoError(t, decode(appendAll(nil, part, 5), func(c *Command, now int64) error {

@@ -104,10 +104,14 @@ func (a *Applier) Follow(writes []Write, index uint64) (p Progress, err error) {
 	if !p.More {
 		p.Index = index
 	}
-	return p, a.flush(&p.Results)
+	if err := a.flush(&p.Results); err != nil {
+		return p, err
+	}
+	return p, a.checkReached(p.Index)
 }
 
 // restores reports whether a value is a command that needs uploaded parts.
 func restores(value []byte) bool {
-	return len(value) > wordSize && binary.BigEndian.Uint64(value)&special != 0 && Kind(value[wordSize]) == Restore
+	return len(value) > wordSize && binary.BigEndian.Uint64(value)&special != 0 &&
+		Kind(value[wordSize]&^extended) == Restore
 }

@@ -38,18 +38,20 @@ type (
 
 // Entry is replica.Entry.
 type Entry struct {
-	Index   uint64
-	Term    uint64
-	Time    time.Time
-	Command []byte
+	Index      uint64
+	Term       uint64
+	Time       time.Time
+	Command    []byte
+	Extensions []byte
 }
 
 type entryType interface {
 	~struct {
-		Index   uint64
-		Term    uint64
-		Time    time.Time
-		Command []byte
+		Index      uint64
+		Term       uint64
+		Time       time.Time
+		Command    []byte
+		Extensions []byte
 	}
 }
 

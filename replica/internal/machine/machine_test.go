@@ -59,6 +59,7 @@ func commitAll(t *testing.T, db engine.Engine, group uint64, at Position, now in
 }
 
 func advance(t *testing.T, a *Applier, db engine.Engine) Progress {
+	require.NoError(t, a.Prepare(db))
 	snap := db.NewSnapshot()
 	defer func() { _ = snap.Close() }()
 	p, err := a.Advance(snap, 1<<20)

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"encoding/binary"
 	"io"
 
 	"github.com/pingcap/errors"
@@ -20,6 +21,7 @@ import (
 // on which the command fails applies nothing until it succeeds.
 //
 // A Restore has a position, but no Index: replicas of all releases must give the commands the same numbers.
+// Its extensions, if it has any, are a word: the least Index of the restored state.
 
 // upload identifies the parts of a state.
 type upload struct{ term, number uint64 }
@@ -43,10 +45,13 @@ type Sender interface {
 	Discard(c *Command)
 }
 
-// Replace replaces the state of all replicas by the content of r. number is random, and size is that of the
-// parts.
-func Replace(via Sender, r io.Reader, term, number uint64, size int64) (Outcome, error) {
+// Replace replaces the state of all replicas by the content of r. Later commands have an Index above least.
+// number is random, and size is that of the parts.
+func Replace(via Sender, r io.Reader, least, term, number uint64, size int64) (Outcome, error) {
 	outcome, restore := Rejected, Command{Kind: Restore, Numbers: [3]uint64{term, number}}
+	if least > 0 {
+		restore.Extensions = words(least)
+	}
 	var err error
 	if restore.Numbers[2], err = sendParts(via, r, uploadOf(&restore), size); err == nil {
 		err = via.Try(&restore)
@@ -81,21 +86,34 @@ func sendParts(via Sender, r io.Reader, u upload, size int64) (sent uint64, err 
 }
 
 // restoreUploaded applies a Restore. The clients stay registered.
-func (a *Applier) restoreUploaded(snap engine.Snapshot, c *Command) error {
-	if a.state.Index >= a.stored { // otherwise the stored state is a later one
+func (a *Applier) restoreUploaded(snap engine.Snapshot, at Position, c *Command) error {
+	index := a.indexAfter(c)
+	if index < a.stored { // the stored state is a later one
+		if err := a.checkSkip(at); err != nil {
+			return err
+		}
+	} else {
 		a.partial = true
 		if err := a.readUpload(snap, c); err != nil {
 			return errors.Annotate(err, "the state machine cannot restore the uploaded state")
 		}
 		a.partial = false
 	}
-	a.restored, a.used = true, append(a.used, uploadOf(c))
+	a.state.Index, a.restored, a.used = index, true, append(a.used, uploadOf(c))
 	return nil
+}
+
+// indexAfter returns the Index of the state after a Restore.
+func (a *Applier) indexAfter(c *Command) uint64 {
+	if len(c.Extensions) != wordSize {
+		return a.state.Index
+	}
+	return max(a.state.Index, binary.BigEndian.Uint64(c.Extensions))
 }
 
 func (a *Applier) readUpload(snap engine.Snapshot, c *Command) error {
 	return a.readParts(snap, engine.Default, uploadOf(c).parts(a.group), c.Numbers[2], func(r io.Reader) error {
-		return a.replaceState(r, a.state.Index)
+		return a.replaceState(r, a.indexAfter(c))
 	})
 }
 
@@ -149,15 +167,23 @@ func (a *Applier) save(e engine.Engine) error {
 	return note(Head{Index: max(a.state.Index, a.stored), Host: 1, Size: w.size})
 }
 
-// Prepare returns the state machine to the state before a trial, also if a crash has interrupted the trial.
-// It must succeed before each Advance or Follow, and usually does nothing.
+// Prepare starts the state machine, or returns it to the state before a trial. It must succeed before each
+// Advance or Follow, and usually does nothing.
 func (a *Applier) Prepare(e engine.Engine) error {
-	if a.prepared {
-		return nil
+	if !a.started {
+		if err := a.start(e); err != nil {
+			return err
+		}
+		a.started = true
 	}
-	if err := a.start(); err != nil {
+	if err := a.verify(e); err != nil || a.prepared {
 		return err
 	}
+	return a.undoTrial(e)
+}
+
+// undoTrial restores the state before a trial, also if a crash has interrupted the trial.
+func (a *Applier) undoTrial(e engine.Engine) error {
 	snap := e.NewSnapshot()
 	defer func() { _ = snap.Close() }()
 	b, err := snap.Get(engine.Local, savedKey(a.group))
@@ -168,7 +194,7 @@ func (a *Applier) Prepare(e engine.Engine) error {
 	if err != nil {
 		return err
 	}
-	if a.tried || a.durable != nil && saved.Host != 0 {
+	if a.trust == trusted && (a.tried || a.durable != nil && saved.Host != 0) {
 		a.partial = true
 		parts := engine.IterOptions{Lower: savedKey(a.group, 0), Upper: savedKey(a.group + 1)}
 		back := func(r io.Reader) error { return a.replaceState(r, saved.Index) }

@@ -99,7 +99,7 @@ func (g *alone) Discard(c *Command) {
 func (g *alone) apply(command string) { _, _ = g.Send(&Command{Data: []byte(command)}, 0) }
 
 func (g *alone) restore(state string) {
-	_, err := Replace(g, strings.NewReader(state), g.at.Term, g.at.Number, 4)
+	_, err := Replace(g, strings.NewReader(state), 0, g.at.Term, g.at.Number, 4)
 	require.NoError(g.t, err)
 }
 
@@ -186,7 +186,7 @@ func TestFailedRestoreHasNoEffect(t *testing.T) {
 		m := new(picky)
 		g := newAlone(t, m)
 		g.apply("a")
-		outcome, err := Replace(g, r, 6, 1, 4)
+		outcome, err := Replace(g, r, 0, 6, 1, 4)
 		require.ErrorContains(t, err, cause)
 		require.Equal(t, Rejected, outcome)
 		g.apply("b")
@@ -279,4 +279,40 @@ func TestReadingAStateIsProgress(t *testing.T) {
 	}
 	g.restore("the backup")
 	require.Positive(t, last)
+}
+
+// A machine cannot have stored a command or a Restore of a term that began after the start.
+func TestDurableMachineCannotBeAheadOfItsHost(t *testing.T) {
+	for _, c := range []Command{{Data: []byte("new")}, {Kind: Restore}} {
+		db := memdb.New()
+		a := NewApplier(1, &durable{index: 9})
+		a.Horizon = Horizon{Term: 6, Index: 100}
+		commit(t, db, 1, Position{6, 1}, 1, "old")
+		advance(t, a, db)
+		commitAll(t, db, 1, Position{7, 1}, 1, []Command{c})
+		snap := db.NewSnapshot()
+		_, err := a.Advance(snap, 1<<20)
+		require.ErrorContains(t, err, "has never had")
+		require.NoError(t, snap.Close())
+		require.True(t, a.Partial())
+		require.ErrorContains(t, a.Prepare(db), "former group")
+		require.ErrorContains(t, NewApplier(1, &durable{index: 9}).Prepare(db), "former group", "after a restart")
+	}
+}
+
+// A durable machine that has stored the state of a Restore with a least index, or a later one, ends with the
+// same state as one that has not.
+func TestLeastIndexSurvivesAStart(t *testing.T) {
+	m := new(durable)
+	g := newAlone(t, m)
+	g.apply("old")
+	_, err := Replace(g, strings.NewReader("backup"), 50, 6, 1, 4)
+	require.NoError(t, err)
+	require.EqualValues(t, 50, m.index)
+	g.apply("+new")
+	for _, m := range []*durable{m, {index: 1}, {index: 50}} {
+		g.start(m)
+		require.Equal(t, "backup+new", m.String())
+		require.EqualValues(t, 51, m.index)
+	}
 }

@@ -37,6 +37,8 @@ type Trimmer struct {
 	// spent are the uploads that the next snapshot replaces. Begin uses it while current is nil, and Applied
 	// otherwise.
 	spent []upload
+	// began is set by the first snapshot since the start. Only Begin uses it.
+	began bool
 }
 
 // NewTrimmer returns the Trimmer of a replica.
@@ -69,9 +71,12 @@ type Image struct {
 }
 
 // Begin returns a snapshot that must be written, or nil if none is due: the commands since the last one must
-// take at least as many bytes as that snapshot, and as least, or contain a Restore.
+// take at least as many bytes as that snapshot, and as least, or contain a Restore. The first snapshot of a
+// DurableMachine is due after its first command, so that it can replace the old files of a new member.
 func (t *Trimmer) Begin(a *Applier, host, least uint64) (*Image, error) {
-	if t.current.Load() != nil || a.added < max(least, t.size.Load()) && len(a.used) == 0 {
+	first := a.durable != nil && !t.began && a.state.Index > 0 && t.Latest() == 0
+	due := first || a.added >= max(least, t.size.Load()) || len(a.used) > 0
+	if t.current.Load() != nil || !due {
 		return nil, nil
 	}
 	if a.Partial() || a.state.Index < a.stored { // the state machine does not have the state of a.state
@@ -79,6 +84,7 @@ func (t *Trimmer) Begin(a *Applier, host, least uint64) (*Image, error) {
 	}
 	// Also after an error: the next attempt waits for as many commands.
 	t.spent, a.added, a.used = append(t.spent, a.used...), 0, nil
+	t.began = true
 	write, err := a.snapshot()
 	if err != nil {
 		return nil, err
