@@ -81,8 +81,18 @@ var txnBugs = []bug{
 	},
 	{
 		name: "reader-is-not-remembered", pitfall: "T7", file: "kv/request/async_commit.go",
-		old:    `	k.maxTS = max(k.maxTS, version)`,
+		old:    `	k.reads.note(t, version)`,
 		broken: `	_ = version`,
+	},
+	{
+		name: "readers-version-is-taken-for-issued", pitfall: "T29", file: "kv/request/async_commit.go",
+		old:    "	if o.unproven() {\n		o.ahead++\n	}\n",
+		broken: "	o.least = o.wanted\n",
+	},
+	{
+		name: "earlier-answer-proves-a-version", pitfall: "T29", file: "kv/request/fetch_timestamp.go",
+		old:    `o.wanted > x.issued+1 && t.wait.arrival > x.before {`,
+		broken: `false {`,
 	},
 	{
 		name: "reader-does-not-wait-for-the-write", pitfall: "T7", file: "kv/request/leader_memory.go",

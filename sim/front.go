@@ -69,6 +69,7 @@ func newFront(s *store) *front {
 		rights:   make(map[uint32]*access.Rights),
 	}
 	f.executor.AskAgainFor = time.Second // locks are abandoned so often that none would be handed over
+	f.executor.MaxLead = request.MaxLead
 	f.executor.SetCacheSize(s.c.cfg.TxnCache)
 	f.executor.KeepLocksInMemory(s.c.cfg.LocksInMemory)
 	if s.c.cfg.ChangesKind {

@@ -43,6 +43,8 @@ type transactions struct {
 	outcomes map[txnID]uint64
 	// issued has all timestamps that clients have received.
 	issued []uint64
+	// ahead has the start timestamps that are from wrong clocks.
+	ahead map[uint64]bool
 	// numbers counts the numbers that were appended to lists.
 	numbers int
 	// taken has the transactions that have drawn a number from a counter, by number. They are identified by
@@ -76,7 +78,7 @@ type txnID struct {
 func newTransactions(c *Cluster) *transactions {
 	return &transactions{
 		c: c, history: isolation.New(), outcomes: make(map[txnID]uint64), taken: make(map[taking]uint64), echoes: 0.02,
-		committed: make(map[version]bool), overlapped: make(map[version]bool),
+		committed: make(map[version]bool), overlapped: make(map[version]bool), ahead: make(map[uint64]bool),
 		promises: promises{seen: make(map[string]struct{})},
 	}
 }
@@ -153,6 +155,9 @@ func (x *transactions) record(refusals map[string]bool, key, value []byte) {
 		refusals[string(key)] = true
 	}
 	x.wrote(version{string(user), w.StartTS, ts}, &w)
+	if w.Kind != keys.KindRollback {
+		x.checkIssued(version{string(user), w.StartTS, ts})
+	}
 	if (w.Kind == keys.KindPut || w.Kind == keys.KindDelete) && !isLoaded(string(user)) {
 		if closed := x.commit(key, encoded, ts); closed > 0 {
 			x.c.violate("%s changes at %s, after %s was closed", user, stamp(ts), stamp(closed))

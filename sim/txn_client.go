@@ -260,8 +260,11 @@ func (x *transaction) work() {
 	if world.Chance(x.cl.rng, 0.1) {
 		x.readPast(g)
 	}
-	if world.Chance(x.cl.rng, 0.02) {
+	if world.Chance(x.cl.rng, 0.05) {
 		x.fromFuture(string(g.keys[0]))
+	}
+	if g.use() == registers && world.Chance(x.cl.rng, 0.05) {
+		x.writeFromFuture(string(g.keys[0]))
 	}
 	if world.Chance(x.cl.rng, 0.02) {
 		x.loadBelowLocks(g)

@@ -7,19 +7,64 @@ import (
 	"github.com/gogo/protobuf/proto"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
+
+	"github.com/shoal-kv/shoal/sim/isolation"
 )
 
-// Some programs take timestamps from their own clock, which is ahead. T14: if a store accepted such a
-// timestamp, it would choose commit timestamps above it, and later readers would miss the commits.
+// Some programs take timestamps from their own clock, which is ahead. A store rejects a timestamp that is far
+// ahead (T14), and accepts one that is a little ahead. Neither may harm another client (T29).
 
-// A wrong clock is ahead of every timestamp that a store may accept, even if the store has not heard from the
-// schedulers for minutes.
-const minLead, maxLead = 5 * time.Minute, 10 * time.Hour
+const (
+	// The lead of a wrong clock is drawn on a logarithmic scale, so that many leads are just inside what stores
+	// tolerate.
+	minLead, maxLead = time.Millisecond, 10 * time.Hour
+	// rejectedLead is ahead of every timestamp that a store may accept, even if the store has not heard from the
+	// schedulers for minutes.
+	rejectedLead = 5 * time.Minute
+)
 
-// fromFuture sends a request with a timestamp that no scheduler has issued. A store must reject it.
+// wrongClock returns a timestamp that no scheduler has issued, and how far it is ahead. Its logical part is
+// one that no scheduler reaches, so it identifies its transaction.
+func (t *thread) wrongClock(most time.Duration) (ts uint64, lead time.Duration) {
+	lead = time.Duration((&draft{rng: t.cl.rng}).amount(float64(minLead), float64(most)))
+	t.cl.values++
+	logical := 1<<17 | uint64(t.cl.id&15)<<13 | uint64(t.cl.values)<<1&(1<<13-1)
+	return (t.cl.c.newestNamed()>>18+uint64(lead.Milliseconds()))<<18 | logical, lead
+}
+
+// writeFromFuture commits a value in one phase, in a transaction that begins by a clock that is a little ahead.
+// Its record is newer than the timestamps of others for a while, and they must still not overwrite it unseen.
+func (t *thread) writeFromFuture(key string) {
+	start, _ := t.wrongClock(time.Second)
+	record, value := t.cl.c.txns.history.Begin(t.cl.id), t.cl.value()
+	t.cl.c.txns.ahead[start] = true
+	record.Started(start)
+	record.Ahead()
+	record.Writes([]isolation.Write{{Key: key, Value: value, Since: start}})
+	answer, _, _ := t.send(keyRequest{name: "commit from the future", keys: []string{key}, build: func(
+		ctx *kvrpcpb.Context, _ *metapb.Region, in [][]byte,
+	) proto.Message {
+		return &kvrpcpb.PrewriteRequest{
+			Context: ctx, Mutations: []*kvrpcpb.Mutation{{Key: in[0], Value: []byte(value)}}, PrimaryLock: in[0],
+			StartVersion: start, TryOnePc: true,
+		}
+	}})
+	if resp, _ := answer.(*kvrpcpb.PrewriteResponse); resp.GetOnePcCommitTs() > 0 {
+		record.Committed(resp.OnePcCommitTs)
+	}
+}
+
+// checkIssued checks the commit timestamp of a record that a store writes (T29).
+func (x *transactions) checkIssued(v version) {
+	if issued := x.c.newestNamed(); v.ts > issued+1 && !x.ahead[v.start] {
+		x.c.violate("%s is committed at %s, and the schedulers are at %s: later readers miss it", v.key, stamp(v.ts),
+			stamp(issued))
+	}
+}
+
+// fromFuture reads with a timestamp that no scheduler has issued.
 func (x *transaction) fromFuture(key string) {
-	lead := time.Duration((&draft{rng: x.cl.rng}).amount(float64(minLead), float64(maxLead)))
-	ts := x.cl.c.newestNamed() + uint64(lead.Milliseconds())<<18
+	ts, lead := x.wrongClock(maxLead)
 	ask := pick(x.cl.rng,
 		func(ctx *kvrpcpb.Context) proto.Message {
 			return &kvrpcpb.GetRequest{Context: ctx, Key: []byte(key), Version: ts}
@@ -39,7 +84,8 @@ func (x *transaction) fromFuture(key string) {
 	) proto.Message {
 		return ask(ctx)
 	}})
-	if answer != nil && !strings.Contains(answer.String(), "is from the future") && ts > x.cl.c.newestNamed() {
+	believed := answer != nil && !strings.Contains(answer.String(), "is from the future")
+	if believed && lead >= rejectedLead && ts > x.cl.c.newestNamed() {
 		x.cl.c.violate("client %d: a store believes the timestamp %s, and the schedulers are at %s: %s", x.cl.id, stamp(ts),
 			stamp(x.cl.c.newestNamed()), answer)
 	}

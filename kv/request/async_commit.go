@@ -9,10 +9,17 @@ import (
 // written.
 //
 // T7: the timestamp must be above the version of every reader that did not see the transaction. Therefore a
-// reader first raises maxTS to its version. Then it waits for the writes in progress that may be committed at
-// or below its version, and takes its snapshot after them. A writer atomically reads maxTS + 1, its least
-// timestamp, and registers its keys, before it takes its own snapshot. So either the reader comes first, and
-// the writer's timestamp is above its version, or the reader sees the writer's locks or records.
+// reader first records its version for its keys (read_versions.go). Then it waits for the writes in progress
+// that may be committed at or below its version, and takes its snapshot after them. A writer atomically looks
+// up the versions of its keys' readers and registers the keys, before it takes its own snapshot. So either
+// the reader comes first, and the writer's timestamp is above its version, or the reader sees the writer's
+// locks or records.
+//
+// T29: the timestamp must also be at most one above a timestamp that the scheduler has issued, or the next
+// reader gets a lower one and misses an acknowledged write. A reader's version proves nothing, because the
+// reader may have taken it from a clock that is ahead. So a writer that would commit above a version which
+// the store does not know to be issued first waits for a timestamp (awaitProof in fetch_timestamp.go). It
+// keeps its latches and its registration, or further readers would raise its timestamp again and again.
 //
 // Once the outcome of a write is reported as unknown, no reader waits for the write any longer. No reader can
 // miss it: the outcome is unknown only if the store has stopped, or no longer leads the region. A stopped
@@ -21,10 +28,10 @@ import (
 
 // asyncCommits is the part of leaderMemory that chooses commit timestamps.
 type asyncCommits struct {
-	// maxTS is at least the version of every reader that this store has served. Readers of the newest data do
-	// not count: they read what is committed, and a write in progress is not. The scheduler has issued all
-	// timestamps up to maxTS.
+	// maxTS is the greatest version of any request. It is the store's idea of the present time, and may be a
+	// little ahead of the scheduler.
 	maxTS uint64
+	reads readVersions
 	// writers are the tasks that may commit at a timestamp that this store chooses. committing maps the users'
 	// keys that they write to these tasks.
 	writers    map[*Task]struct{}
@@ -34,14 +41,15 @@ type asyncCommits struct {
 // ordering is a task's place among the readers and the writers of asyncCommits.
 type ordering struct {
 	// least is the least commit timestamp that this store may choose, in the leadership synced. It is 0 unless
-	// the task is a writer.
-	least  uint64
-	synced *syncedLeadership
-	// readers are the tasks that wait for the end of this task's write. ahead is the number of writes for which
-	// this task waits.
+	// the task is a writer. wanted is above the versions of all earlier readers. It exceeds least while the
+	// writer waits to learn which of these versions the scheduler has issued.
+	least, wanted uint64
+	synced        *syncedLeadership
+	// readers are the tasks that wait for the end of this task's write. ahead is the number of writes and
+	// timestamps for which this task waits.
 	readers []*Task
 	ahead   int
-	// issued is the value of maxTS before the snapshot.
+	// issued is the greatest timestamp that was known to be issued before the snapshot.
 	issued uint64
 }
 
@@ -50,7 +58,7 @@ type ordering struct {
 // them commits (package closed).
 func (x *Executor) Close(ts uint64) map[uint64]uint64 {
 	k := &x.memory
-	k.maxTS = max(k.maxTS, ts)
+	k.maxTS, x.issued = max(k.maxTS, ts), max(x.issued, ts)
 	writers := make(map[uint64]uint64)
 	for w := range k.writers { // order-free: a minimum
 		id, below := w.Target.RegionID, w.order.least-1
@@ -61,38 +69,71 @@ func (x *Executor) Close(ts uint64) map[uint64]uint64 {
 	return writers
 }
 
-// order orders a task among readers and writers. A reader must then wait for the writes ahead of it.
-func (k *leaderMemory) order(t *Task, chooses bool) {
+// order orders a task among readers and writers. The task must then wait for what is ahead of it. issued is
+// the greatest timestamp that the scheduler is known to have issued. chooses is set if this store can ask the
+// scheduler, and so may choose commit timestamps.
+func (k *leaderMemory) order(t *Task, issued uint64, chooses bool) {
 	version := t.needs.Version
 	if version == keys.MaxTimestamp {
 		return
 	}
 	k.maxTS = max(k.maxTS, version)
-	t.order.issued = k.maxTS
-	if t.needs.Commits != nil && chooses {
-		t.order.least, t.order.synced = k.maxTS+1, k.synced[t.Target.RegionID]
-		k.writers[t] = struct{}{}
-		for _, key := range t.needs.Latches {
-			k.committing[string(key)] = t
-		}
+	if t.order.issued = issued; !chooses {
+		t.order.issued = k.maxTS
 	}
+	sees := version
+	if t.needs.Commits != nil && chooses {
+		k.register(t, issued)
+	}
+	if t.order.least > 0 && t.needs.Isolated {
+		// T30: a writer that validates its reads is a reader at its commit timestamp. Later writers may get the
+		// same timestamp, because the next one may not be issued yet. They then see this writer when they validate.
+		version, sees = t.order.wanted-1, t.order.wanted
+	}
+	k.reads.note(t, version)
 	if len(k.writers) > 0 && t.needs.Isolated {
-		for _, key := range t.needs.Keys {
-			t.follow(k.committing[string(key)])
-		}
-		for _, r := range t.needs.Ranges {
-			for w := range k.writers { // order-free: each writer has its own list
-				if w.Target.RegionID == t.Target.RegionID && r.containsAny(w.needs.Latches) {
-					t.follow(w)
-				}
+		k.followWriters(t, sees)
+	}
+}
+
+// register makes a task a writer.
+func (k *leaderMemory) register(t *Task, issued uint64) {
+	o := &t.order
+	o.least = max(issued+1, t.needs.Version+1, t.needs.Newest)
+	o.wanted = max(o.least, k.reads.newest(t)+1)
+	if t.needs.Overwrites {
+		o.wanted = max(o.wanted, k.recent.newest(t)+1)
+	}
+	if o.unproven() {
+		o.ahead++
+	}
+	o.synced = k.synced[t.Target.RegionID]
+	k.writers[t] = struct{}{}
+	for _, key := range t.needs.Latches {
+		k.committing[string(key)] = t
+	}
+}
+
+// unproven reports whether a writer needs a timestamp from the scheduler before it may choose its own.
+func (o *ordering) unproven() bool { return o.least < o.wanted }
+
+// followWriters makes a reader wait for the writes of its keys that may be committed at or below a timestamp.
+func (k *leaderMemory) followWriters(t *Task, ts uint64) {
+	for _, key := range t.needs.Keys {
+		t.follow(k.committing[string(key)], ts)
+	}
+	for _, r := range t.needs.Ranges {
+		for w := range k.writers { // order-free: each writer has its own list
+			if w.Target.RegionID == t.Target.RegionID && r.containsAny(w.needs.Latches) {
+				t.follow(w, ts)
 			}
 		}
 	}
 }
 
 // follow makes a reader wait for a write that it may have to see. w may be nil.
-func (t *Task) follow(w *Task) {
-	if w == nil || w.order.least > t.needs.Version {
+func (t *Task) follow(w *Task, ts uint64) {
+	if w == nil || w == t || w.order.least > ts {
 		return
 	}
 	if n := len(w.order.readers); n == 0 || w.order.readers[n-1] != t { // else w was already found by another key
@@ -116,7 +157,7 @@ func (c *asyncCommits) end(t *Task) (ready []*Task) {
 			ready = append(ready, r)
 		}
 	}
-	t.order.least, t.order.readers = 0, nil
+	t.order.least, t.order.wanted, t.order.readers = 0, 0, nil
 	return ready
 }
 

@@ -31,6 +31,10 @@ type Executor struct {
 	// Timestamp is nil, every transaction commits in two phases, and no timestamp is verified.
 	Timestamp func(fetched func(ts uint64))
 
+	// MaxLead is how far the timestamp of a record may be ahead of the scheduler, because its writer has a wrong
+	// clock. Shells that accept such timestamps (Rules.MustVerify) set it to the constant MaxLead.
+	MaxLead time.Duration
+
 	// OwnerOf returns the owner whose share of a queue a waiting task uses (package fair), so that a full queue
 	// rejects only the owners that have filled it. If it is nil, all tasks have one owner.
 	OwnerOf func(*Task) string
@@ -173,9 +177,12 @@ func (x *Executor) latched(t *Task) Step {
 		if t.needs.SavesLocks {
 			x.startSaving(t.Target.RegionID)
 		}
-		ready := x.memory.enter(t, x.Timestamp != nil)
+		ready := x.memory.enter(t, x.issued, x.Timestamp != nil)
 		if !ready {
 			t.step = Wait
+		}
+		if t.order.unproven() {
+			x.awaitProof(t)
 		}
 		return t.step
 	}
@@ -293,6 +300,11 @@ func (x *Executor) Stop() {
 		x.unblock(t.wait.lock)
 		t.Wake(t.answer(&region.StoppedError{StoreID: t.Target.StoreID}))
 	}
+	for _, t := range waiting {
+		if t.order.unproven() { // it holds its latches, and readers may wait for it
+			x.release(t)
+		}
+	}
 }
 
 // Holding returns the number of tasks that hold latches.
@@ -306,13 +318,12 @@ func (x *Executor) Blocked() int { return len(x.blocked) }
 func (x *Executor) release(t *Task) {
 	t.wait.place.Leave()
 	for _, reader := range x.memory.leave(t) {
-		reader.step = Read
-		reader.Wake(Read)
+		reader.wakeToRead()
 	}
 	if t.latches == nil {
 		return
 	}
-	if t.step == Wait {
+	if x.waiting[t.latches] != nil {
 		delete(x.waiting, t.latches)
 	} else {
 		x.holding--
@@ -323,7 +334,15 @@ func (x *Executor) release(t *Task) {
 	for _, set := range woken {
 		if next := x.waiting[set]; next != nil { // nil after Stop
 			delete(x.waiting, set)
-			next.Wake(x.hold(next))
+			if step := x.hold(next); step != Wait {
+				next.Wake(step)
+			}
 		}
 	}
+}
+
+// wakeToRead continues a task for which nothing is ahead any more.
+func (t *Task) wakeToRead() {
+	t.step = Read
+	t.Wake(Read)
 }

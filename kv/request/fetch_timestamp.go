@@ -12,8 +12,10 @@ import (
 // Some tasks need a timestamp that the scheduler issues after their arrival: those with a timestamp that it
 // may not have issued yet (timestamp.go), forced locks on a key whose commit timestamp this store has chosen
 // (Result.Unissued), and transactions in a region that this store has just begun to lead (leadership.go).
-// They wait without latches, and then start again. One request to the scheduler serves all tasks that wait
-// when it is sent.
+// They wait without latches, and then start again. Only a writer that needs a proof of its readers' versions
+// keeps its latches (async_commit.go).
+//
+// One request to the scheduler serves all tasks that wait when it is sent.
 
 const (
 	// maxUnanswered is how long a task waits for the scheduler's answer.
@@ -24,7 +26,7 @@ const (
 
 // fetches is the part of an Executor that asks the scheduler for timestamps.
 type fetches struct {
-	// issued is the last fetched timestamp, which is also the greatest.
+	// issued is the greatest timestamp that the store has fetched or closed.
 	issued uint64
 	// fetching is set while a request is in progress. Its answer is valid for the tasks whose arrival number is
 	// at most before. unverified is set if a later task has a timestamp that must be verified.
@@ -64,6 +66,38 @@ func (x *Executor) awaitIssued(t *Task) Step {
 	return step
 }
 
+// awaitProof makes a registered writer wait until the store knows which versions of its keys' readers the
+// scheduler has issued.
+func (x *Executor) awaitProof(t *Task) {
+	x.awaiting[t] = struct{}{}
+	x.arrivals++
+	t.wait.arrival = x.arrivals
+	x.afterWait(t, maxUnanswered, func() {
+		x.release(t)
+		x.endWait(t, t.answerUnsynced())
+	})
+	x.unverified = true
+	x.fetch()
+}
+
+// prove chooses a waiting writer's commit timestamp if the scheduler's last answer decides it.
+//
+// If the request was sent after the writer registered, the answer is above the version of each earlier reader
+// that took its version from the scheduler. Higher versions are from wrong clocks. The writer does not wait
+// for them, so such a reader delays nobody, and only its own snapshot may change.
+func (x *Executor) prove(t *Task) {
+	o := &t.order
+	if o.wanted > x.issued+1 && t.wait.arrival > x.before {
+		return
+	}
+	o.wanted = max(o.least, min(o.wanted, x.issued+1))
+	o.least = o.wanted
+	delete(x.awaiting, t)
+	if o.ahead--; o.ahead == 0 {
+		t.wakeToRead()
+	}
+}
+
 // awaitAnswer sends a request to the scheduler on behalf of a waiting task.
 func (x *Executor) awaitAnswer(t *Task) {
 	x.arrivals++
@@ -79,6 +113,9 @@ func (x *Executor) awaitAnswer(t *Task) {
 
 // afterWait calls f after the duration d, unless the task's present wait has ended by then.
 func (x *Executor) afterWait(t *Task, d time.Duration, f func()) {
+	if x.After == nil {
+		return
+	}
 	since := t.wait.arrival
 	x.After(d, func() {
 		if _, waits := x.awaiting[t]; waits && t.wait.arrival == since {
@@ -121,10 +158,12 @@ func (x *Executor) fetched(ts uint64) {
 	}
 	asked := x.asked
 	x.asked, x.fetching = make(map[uint64]leadership), false
-	x.issued = ts
-	x.memory.setSynced(asked, ts)
+	x.issued = max(x.issued, ts)
+	x.memory.setSynced(asked, ts, x.MaxLead)
 	for _, t := range x.awaitingTasks() {
 		switch _, isSynced := asked[t.Target.RegionID]; {
+		case t.order.unproven():
+			x.prove(t)
 		case t.wait.unverified > ts && t.wait.arrival <= x.before:
 			x.waitUntilIssued(t)
 		case t.wait.unverified > ts, t.wait.unverified == 0 && !isSynced: // the next answer decides

@@ -29,7 +29,7 @@ func (t *Task) validIn(snap storage.Snapshot) knownSnapshot {
 	r, now := &t.recalled, t.origin()
 	r.cached = slices.DeleteFunc(r.cached, func(e *cached) bool { return e.origin != now })
 	return knownSnapshot{
-		Snapshot: snap, origin: now, closed: t.Target.Closed > 0, latched: t.Latched(),
+		Snapshot: snap, origin: now, closed: t.Target.Closed > 0, latched: t.Latched() && !t.needs.Isolated,
 		unlocked:  r.unlocked != nil && r.unlocked.leadership == now.leadership,
 		unchanged: r.unchanged != nil && r.unchanged.leadership == now.leadership,
 		recalled:  r.cached, held: t.heldLocks(),

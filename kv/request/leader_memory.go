@@ -34,8 +34,8 @@ import (
 // leaderMemory is what a store knows of the keys in the regions that it leads. The executor reports four
 // events of each task: enter, executed, applied and leave.
 type leaderMemory struct {
-	// synced has, by region, the term and range for which maxTS is above the versions of all earlier leaders'
-	// readers.
+	// synced has, by region, the term and range for which the store has fetched a timestamp above the versions of
+	// all earlier leaders' readers.
 	synced map[uint64]*syncedLeadership
 	asyncCommits
 	lockIndex
@@ -54,10 +54,12 @@ func (t *Task) origin() origin { return origin{t.Target.RegionID, t.read.shown} 
 
 func newLeaderMemory(latches *latch.Table) leaderMemory {
 	return leaderMemory{
-		synced:       make(map[uint64]*syncedLeadership),
-		asyncCommits: asyncCommits{writers: make(map[*Task]struct{}), committing: make(map[string]*Task)},
-		recent:       make(recentRecords, latches.Len()),
-		latches:      latches,
+		synced: make(map[uint64]*syncedLeadership),
+		asyncCommits: asyncCommits{
+			reads: newReadVersions(latches), writers: make(map[*Task]struct{}), committing: make(map[string]*Task),
+		},
+		recent:  make(recentRecords, latches.Len()),
+		latches: latches,
 	}
 }
 
@@ -68,10 +70,10 @@ func (k *leaderMemory) userKey(encoded []byte) (user []byte, ok bool) {
 	return user, err == nil && len(rest) == 0
 }
 
-// enter is called just before a task takes its snapshot. It returns false if the task must wait for writes in
-// progress; then leave returns the task when the last of these writes has ended. chooses is set if this store
-// may choose commit timestamps.
-func (k *leaderMemory) enter(t *Task, chooses bool) (ready bool) {
+// enter is called just before a task takes its snapshot. It returns false if the task must wait for a
+// timestamp or for writes in progress; leave returns the task when the last of these writes has ended. issued
+// and chooses are those of order.
+func (k *leaderMemory) enter(t *Task, issued uint64, chooses bool) (ready bool) {
 	t.recalled.unlocked, t.index.findsLocks, t.recalled.cached = nil, false, nil
 	if t.Latched() {
 		t.index.counted, t.index.notedSince = true, k.began
@@ -79,7 +81,7 @@ func (k *leaderMemory) enter(t *Task, chooses bool) (ready bool) {
 	}
 	k.searchRecords(t)
 	k.locks.show(t)
-	k.order(t, chooses)
+	k.order(t, issued, chooses)
 	if t.order.ahead > 0 {
 		return false
 	}
@@ -112,7 +114,6 @@ func (k *leaderMemory) executed(t *Task) (synced bool) {
 	if t.read.err == nil && t.order.least > 0 && !t.isSynced() {
 		return false
 	}
-	k.maxTS = max(k.maxTS, t.Result.Issued)
 	t.write.inMemory = false
 	if t.read.err == nil && len(t.Result.Writes) > 0 {
 		t.write.inMemory = k.keepInMemory(t)

@@ -1,6 +1,9 @@
 package request
 
 import (
+	"time"
+
+	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/storage"
 )
 
@@ -18,8 +21,8 @@ import (
 // leadership is the period in which one store leads a region and the region's range does not change.
 type leadership struct{ term, version uint64 }
 
-// syncedLeadership is a leadership with the timestamp that the scheduler issued for it. All records of
-// earlier leaders are at or below it.
+// syncedLeadership is a leadership for which the scheduler has issued a timestamp. All records of earlier
+// leaders are at or below since.
 type syncedLeadership struct {
 	leadership
 	since uint64
@@ -52,13 +55,13 @@ func (x *Executor) sync(regionID uint64, now leadership) {
 	}
 }
 
-// setSynced records the timestamp that was fetched for some leaderships.
-func (k *leaderMemory) setSynced(asked map[uint64]leadership, ts uint64) {
+// setSynced records the timestamp that was fetched for some leaderships. lead is Executor.MaxLead.
+func (k *leaderMemory) setSynced(asked map[uint64]leadership, ts uint64, lead time.Duration) {
 	k.maxTS = max(k.maxTS, ts)
 	if len(k.synced)+len(asked) > maxSynced {
 		clear(k.synced)
 	}
 	for regionID, l := range asked { // order-free: each region has its own entry
-		k.synced[regionID] = &syncedLeadership{l, ts}
+		k.synced[regionID] = &syncedLeadership{l, ts + uint64(lead.Milliseconds())<<keys.LogicalBits}
 	}
 }

@@ -95,14 +95,14 @@ func unlocksWithoutValues(writes []storage.Modify, lock []byte) (unlocks bool) {
 // that the commit record is the key's newest record. The lock is handed over only if the store knows that
 // this is true: a newer record could be the heir's own rollback.
 //
-// If the store has chosen the commit timestamp, the heir will need one from the scheduler. It is fetched
+// The heir needs a proof that the scheduler has issued the commit timestamp (T22). A timestamp is fetched
 // while the entry is in progress, also if the lock is not handed over.
 func (x *Executor) handOver(t *Task) {
 	h := t.write.handover
 	if h == nil || x.blocked[h.waiter] == nil {
 		return
 	}
-	if _, commitTS := commitOf(t.Result.Writes, h.lock, h.owner); commitTS > x.memory.maxTS && x.Timestamp != nil {
+	if _, commitTS := commitOf(t.Result.Writes, h.lock, h.owner); commitTS > x.issued && x.Timestamp != nil {
 		x.unverified = true
 		x.fetch()
 	}

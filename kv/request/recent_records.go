@@ -10,14 +10,17 @@ import (
 // commit, or its own commit or rollback. There are almost never any, and the search for them costs more than
 // the rest of the prewrite. So a store notes the greatest timestamp of the records that were written under
 // each latch. T17: a command needs no search if its transaction began after that timestamp, and after the
-// timestamp that this store fetched for its present leadership (leadership.go). No record of an earlier
-// leader is above the fetched timestamp.
+// timestamp that this store fetched for its present leadership (leadership.go), plus Executor.MaxLead. No
+// record of an earlier leader is above that, not even one of a writer whose clock is ahead.
 //
 // Only a command that holds the latch of a key writes the key's records. So none can be written between this
 // check and the command's own write.
 
 // recentRecords has the greatest timestamps, by latch slot.
 type recentRecords []uint64
+
+// newest returns the greatest timestamp of the records that this store has written under a task's latches.
+func (r recentRecords) newest(t *Task) uint64 { return greatestAt(r, t) }
 
 // noteRecords notes the records that a task is going to write, and whether they are the newest ones of their
 // keys. A commit need not be: a younger transaction may have been rolled back on the key while it was locked.
@@ -56,10 +59,7 @@ func (k *leaderMemory) searchRecords(t *Task) {
 	if s == nil || t.needs.Since <= s.since {
 		return
 	}
-	for _, slot := range t.latches.Slots() {
-		if k.recent[slot] >= t.needs.Since {
-			return
-		}
+	if k.recent.newest(t) < t.needs.Since {
+		t.recalled.unchanged = s
 	}
-	t.recalled.unchanged = s
 }

@@ -93,16 +93,18 @@ type Needs struct {
 
 	// Newest is the greatest timestamp of the request that the scheduler must have issued, or 0 (func Newest in
 	// timestamp.go). Version is the timestamp as of which the command reads, or the greatest that it writes.
-	// From then on, the store chooses only commit timestamps above it (async_commit.go).
+	// From then on, the store chooses only commit timestamps above it for these keys (async_commit.go).
 	Newest, Version uint64
 	// Committed is set if the command reads only what was committed at or below Version (closed_read.go).
 	Committed bool
 	// Since, unless 0, means that the command must see all records of its latched keys at or above this
 	// timestamp (recent_records.go).
 	Since uint64
-	// Isolated is set if a command without latches reads its Keys, or its only range, as of Version. It waits
-	// for those writes in progress that it must see.
+	// Isolated is set if a command reads Keys or Ranges without their latches, as of Version or, with Commits, as
+	// of its commit timestamp. It waits for those writes in progress that it must see.
 	Isolated bool
+	// Overwrites is set if a command with Commits may commit above records that are newer than its Version.
+	Overwrites bool
 	// Resolved are transactions of which the client knows that they cannot commit at or below Version. Passes
 	// returns the command that ignores the locks of such transactions. It may be nil (kv/txn/many_locks.go).
 	Resolved []uint64
@@ -124,8 +126,6 @@ type Result struct {
 	Version uint64
 	// Versions is the number of commit records that a read of single keys has visited.
 	Versions int
-	// Issued is a timestamp that the scheduler has issued, or 0.
-	Issued uint64
 	// Blocked is set if the command waits for another transaction's lock. Then it writes nothing.
 	Blocked *Blocked
 	// Cancels names requests that must no longer wait for the latched keys, or is nil.

@@ -9,12 +9,16 @@ import (
 	"github.com/shoal-kv/shoal/kv/keys"
 )
 
-// The scheduler issues all timestamps. A request with a timestamp that it has not issued yet harms others:
-// the store chooses commit timestamps above those of its readers, and later readers, whose timestamps are
-// lower, then miss what is committed. A record in the far future would be newer than all later ones, and its
+// The scheduler issues all timestamps. A record in the far future would be newer than all later ones, and its
 // key could never change again. So a store verifies each timestamp that is well above its estimate of the
 // scheduler's clock: it asks the scheduler, waits if the timestamp will be issued soon, and otherwise rejects
 // the request (fetch_timestamp.go).
+//
+// A timestamp that is only a little ahead passes, so no code may assume that an accepted timestamp was
+// issued. The choice of commit timestamps (T29), forced locks (T22) and the search for records (T17) do not.
+
+// MaxLead is above the lead of every timestamp that a store accepts: maxUnverified and maxLate together.
+const MaxLead = 2 * time.Second
 
 const (
 	// maxUnverified is how far above the estimate a timestamp may be. A fresh timestamp is newer than all that

@@ -23,7 +23,9 @@ import (
 // chooses no commit timestamp at or below it.
 func TestFollowerAnnouncesReaders(t *testing.T) {
 	data := newStandalone(t, memdb.New())
-	now := func(context.Context) (uint64, error) { return 50, nil }
+	var issued atomic.Uint64
+	issued.Store(50)
+	now := func(context.Context) (uint64, error) { return issued.Load(), nil }
 	_, leader := startServer(t, data, Dependencies{StoreID: 1, Timestamp: now})
 	var reachable, replica atomic.Bool
 	under := &hooked{Storage: data}
@@ -70,7 +72,8 @@ func TestFollowerAnnouncesReaders(t *testing.T) {
 	reachable.Store(true)
 	require.True(t, read(100))
 	require.True(t, read(keys.MaxTimestamp))
-	require.Greater(t, commit(90), uint64(100))
+	issued.Store(200)
+	require.Equal(t, uint64(101), commit(90))
 }
 
 // A reader that a follower rejects, because the cluster has another kind of data, is not announced to the

@@ -103,6 +103,9 @@ func NewServer(s storage.Storage, d Dependencies) *Server {
 	if d.Timestamp != nil {
 		srv.executor.machine.Timestamp = srv.fetchTimestamp
 	}
+	if d.MustVerify != nil {
+		srv.executor.machine.MaxLead = request.MaxLead
+	}
 	srv.turns = newTurns(srv.metrics.points)
 	srv.turns.machine.OneCore = d.Cores == 1
 	srv.deadlocks = newDeadlocks(srv.executor, srv.lifecycle)

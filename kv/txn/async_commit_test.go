@@ -22,6 +22,8 @@ type leading struct {
 	term uint64
 	// asked are the requests to the scheduler.
 	asked []func(uint64)
+	// named is the greatest timestamp in a request so far.
+	named uint64
 	// woken are the names of the tasks that have been woken.
 	woken []string
 	// reads is the number of reads of each column family.
@@ -120,6 +122,10 @@ func (s *leading) answer(ts uint64) {
 // begin starts a request, and stops before its write.
 func (s *leading) begin(name string, req request.Request) (*request.Task, request.Step) {
 	task := newTask(s.rules, req)
+	if command := Command(s.rules, req); command != nil {
+		needs, _ := command.Needs()
+		s.named = max(s.named, needs.Newest)
+	}
 	task.Wake = func(request.Step) { s.woken = append(s.woken, name) }
 	return task, s.read(task, s.x.Start(task))
 }
@@ -137,6 +143,16 @@ func (s *leading) read(task *request.Task, step request.Step) request.Step {
 	return step
 }
 
+// proven answers the request to the scheduler for which a writer waits, and performs its step Read.
+func (s *leading) proven(writer *request.Task, step request.Step, ts uint64) request.Step {
+	require.Equal(s.t, request.Wait, step)
+	before := len(s.woken)
+	s.answer(ts)
+	require.Len(s.t, s.woken, before+1)
+	s.woken = s.woken[:before]
+	return s.read(writer, request.Read)
+}
+
 // write ends a write as applied.
 func (s *leading) write(task *request.Task) request.Response {
 	s.apply(task.Result.Writes)
@@ -144,8 +160,20 @@ func (s *leading) write(task *request.Task) request.Response {
 	return task.Result.Response
 }
 
-func (s *leading) run(req request.Request) request.Response {
+// ready is begin with a scheduler that answers a writer at once, and has issued all timestamps of requests.
+func (s *leading) ready(req request.Request) (*request.Task, request.Step) {
 	task, step := s.begin("", req)
+	if step == request.Wait && len(s.asked) > 0 {
+		step = s.proven(task, step, s.named)
+	}
+	return task, step
+}
+
+// issued makes the store know that the scheduler has issued a timestamp.
+func (s *leading) issued(ts uint64) { s.x.Close(ts) }
+
+func (s *leading) run(req request.Request) request.Response {
+	task, step := s.ready(req)
 	for step != request.Answer {
 		require.Equal(s.t, request.Write, step)
 		s.apply(task.Result.Writes)
@@ -197,7 +225,12 @@ func TestReaderMeetsWriterAtEveryStep(t *testing.T) {
 			req := asyncOf(10, "c")
 			req.TryOnePc = onePC
 			writer := newTask(s.rules, req)
-			require.Equal(t, request.Read, s.x.Start(writer))
+			if writer.Wake = func(request.Step) {}; moment == 0 {
+				require.Equal(t, request.Wait, s.x.Start(writer))
+				s.answer(100)
+			} else {
+				require.Equal(t, request.Read, s.x.Start(writer))
+			}
 			waits := read(1) == request.Wait && moment == 1
 			require.Equal(t, request.Write, s.read(writer, request.Read))
 			waits = read(2) == request.Wait && moment == 2 || waits
@@ -268,7 +301,7 @@ func TestWhoWaitsForAWrite(t *testing.T) {
 // A reader waits for all writes that were in progress when it arrived, whatever their outcome, and for no
 // later one.
 func TestReaderWaitsForSeveralWrites(t *testing.T) {
-	s := synced(t)
+	s := synced(t).timed()
 	var writers []*request.Task
 	for i, key := range []string{"c", "d", "e"} {
 		writer, step := s.begin("", onePCOf(uint64(10+i), key))
@@ -285,7 +318,7 @@ func TestReaderWaitsForSeveralWrites(t *testing.T) {
 	require.Equal(t, request.Answer, s.x.GiveUp(writers[1], context.Canceled))
 	require.Equal(t, request.Wait, s.x.Written(writers[1], region.ErrUndetermined))
 	later, step := s.begin("", onePCOf(20, "c"))
-	require.Equal(t, request.Write, step)
+	require.Equal(t, request.Write, s.proven(later, step, 100))
 	require.Empty(t, s.woken)
 	s.write(writers[2])
 	require.Equal(t, []string{"reader"}, s.woken)
@@ -401,8 +434,6 @@ func TestPhases(t *testing.T) {
 			r.PessimisticActions = append(r.PessimisticActions, kvrpcpb.PrewriteRequest_DO_PESSIMISTIC_CHECK)
 		}
 	}
-	pushed := pessimistic("c", 10, 60)
-	pushed.MinCommitTS = 90
 	for name, c := range map[string]struct {
 		given []any
 		req   *kvrpcpb.PrewriteRequest
@@ -425,8 +456,6 @@ func TestPhases(t *testing.T) {
 			with(onePCOf(10, "c"), locked),
 			prewriteAnswer{71, 0, "c:P10@71"},
 		},
-		"a pushed lock":        {[]any{pushed}, with(onePCOf(10, "c"), locked), prewriteAnswer{90, 0, "c:P10@90"}},
-		"a pushed lock, async": {[]any{pushed}, with(asyncOf(10, "c"), locked), prewriteAnswer{0, 90, "c:P10"}},
 		"an own lock for two phases": {
 			[]any{with(asyncOf(10, "c"), plain)}, asyncOf(10, "c", "d"), prewriteAnswer{0, 0, "c:P10 d:P10"},
 		},
@@ -549,6 +578,8 @@ func TestNoForcedLockAtAChosenTimestamp(t *testing.T) {
 		return s.run(req).(*kvrpcpb.PessimisticLockResponse)
 	}
 	require.Equal(t, uint64(11), force().Errors[0].GetConflict().GetConflictCommitTs())
-	s.run(&kvrpcpb.GetRequest{Key: b("d"), Version: 11}) // now the scheduler has issued it
+	s.run(getAtVersion("d", 11))
+	require.NotEmpty(t, force().Errors, "a reader's version proves nothing")
+	s.issued(11)
 	require.Equal(t, uint64(11), force().Results[0].LockedWithConflictTs)
 }

@@ -1,10 +1,12 @@
 package txn
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/keys"
@@ -111,4 +113,104 @@ func TestUnverifiedTimestampWithoutScheduler(t *testing.T) {
 	s.pass(time.Second)
 	require.Equal(t, []string{"read"}, s.woken)
 	require.NotNil(t, task.Result.Response.GetRegionError().GetMaxTimestampNotSynced())
+}
+
+// T29: the version of a reader whose clock is 90 ms ahead passes without a question. No commit may be chosen
+// above it, or the writer's next read would miss its own write.
+func TestAReaderWithAFastClockHidesNoCommit(t *testing.T) {
+	readers := map[string]func(ts uint64) request.Request{
+		"get":  func(ts uint64) request.Request { return getAtVersion("c", ts) },
+		"scan": func(ts uint64) request.Request { return &kvrpcpb.ScanRequest{StartKey: b("b"), Version: ts, Limit: 1} },
+		"status": func(ts uint64) request.Request {
+			return &kvrpcpb.CheckTxnStatusRequest{PrimaryKey: b("c"), LockTs: 6, CallerStartTs: ts, CurrentTs: ts}
+		},
+	}
+	for name, read := range readers {
+		t.Run(name, func(t *testing.T) {
+			s := newKnowing(t)
+			now := s.scheduler()
+			s.run(read(now + ms(90)))
+			writer, step := s.begin("writer", onePCOf(now, "c"))
+			require.Equal(t, 1, s.x.Holding(), "the writer keeps its latch")
+			_, waits := s.begin("reader", getAtVersion("c", now+1))
+			require.Equal(t, request.Wait, waits, "the writer may commit at the reader's version")
+
+			require.Equal(t, request.Write, s.proven(writer, step, now+2))
+			require.Equal(t, now+3, s.write(writer).(*kvrpcpb.PrewriteResponse).OnePcCommitTs)
+		})
+	}
+}
+
+// T29: only readers of a writer's own keys make it ask the scheduler.
+func TestReadersOfOtherKeysCostAWriterNothing(t *testing.T) {
+	s := newKnowing(t)
+	now := s.scheduler()
+	s.run(getAtVersion("d", now+ms(90)))
+	require.Equal(t, now+1, s.run(onePCOf(now, "c")).(*kvrpcpb.PrewriteResponse).OnePcCommitTs)
+	require.Empty(t, s.asked)
+}
+
+// T29: an answer to a request from before the writer's arrival may be below the version of a correct reader.
+func TestAnEarlierAnswerProvesNoVersion(t *testing.T) {
+	s := synced(t).timed()
+	s.x.Leads(9, 1, 1)
+	s.run(getAtVersion("c", 100))
+	writer, step := s.begin("writer", onePCOf(10, "c"))
+	s.answer(50)
+	require.Empty(t, s.woken)
+	require.Equal(t, request.Write, s.proven(writer, step, 200))
+	require.Equal(t, uint64(101), s.write(writer).(*kvrpcpb.PrewriteResponse).OnePcCommitTs)
+}
+
+// A writer that gets no proof releases its latches and its readers, and writes nothing.
+func TestAWriterWithoutAProofEnds(t *testing.T) {
+	for name, end := range map[string]func(*leading, *request.Task){
+		"no answer": func(s *leading, _ *request.Task) { s.pass(time.Second) },
+		"stop":      func(s *leading, _ *request.Task) { s.x.Stop() },
+		"give up":   func(s *leading, w *request.Task) { s.x.GiveUp(w, context.Canceled) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := synced(t).timed()
+			s.run(getAtVersion("c", 100))
+			writer, _ := s.begin("writer", onePCOf(10, "c"))
+			s.begin("reader", getAtVersion("c", 101))
+			end(s, writer)
+			require.NotNil(t, writer.Result.Response.GetRegionError())
+			require.Contains(t, s.woken, "reader")
+			require.Zero(t, s.x.Holding())
+		})
+	}
+}
+
+// T29: a reader pushes a pessimistic lock, whose owner then commits in one phase. The commit is above a
+// correct reader, and does not follow a fast clock.
+func TestAPushFromAFastClockHidesNoCommit(t *testing.T) {
+	for _, c := range []struct{ lead, commit uint64 }{{5, 6}, {ms(90), 11}} {
+		s := newKnowing(t)
+		now := s.scheduler()
+		s.run(&kvrpcpb.PessimisticLockRequest{
+			Mutations:   []*kvrpcpb.Mutation{{Op: kvrpcpb.Op_PessimisticLock, Key: b("c")}},
+			PrimaryLock: b("c"), StartVersion: now, ForUpdateTs: now, MinCommitTs: now + 1, LockTtl: 3000,
+		})
+		s.run(&kvrpcpb.CheckTxnStatusRequest{PrimaryKey: b("c"), LockTs: now, CallerStartTs: now + c.lead, CurrentTs: now})
+		commit := lockedPrewrite(now, now, "c")
+		commit.TryOnePc = true
+		writer, step := s.begin("writer", commit)
+		require.Equal(t, request.Write, s.proven(writer, step, now+10))
+		require.Equal(t, now+c.commit, s.write(writer).(*kvrpcpb.PrewriteResponse).OnePcCommitTs)
+	}
+}
+
+// T17: a writer with a fast clock has left a record above the timestamp that the next leader fetches.
+func TestANewLeaderFindsTheRecordsOfAFastClock(t *testing.T) {
+	s := newKnowing(t)
+	s.x.MaxLead = request.MaxLead
+	now := s.scheduler()
+	s.given(write(now+ms(89), now+ms(90), "c", "theirs")) // through another leader
+	s.term++
+	s.leads()
+	s.answer(now)
+	resp := s.run(onePCOf(now+1, "c")).(*kvrpcpb.PrewriteResponse)
+	require.Len(t, resp.Errors, 1)
+	require.NotNil(t, resp.Errors[0].Conflict)
 }

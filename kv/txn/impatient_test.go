@@ -20,6 +20,7 @@ func TestALockFromBeforeTheStart(t *testing.T) {
 		req := lockOf(20, 10, "c")
 		require.Equal(t, "conflict 11@12 PessimisticRetry", told(s.run(req)))
 		req.WakeUpMode = forceLock
+		s.issued(20)
 		require.Equal(t, `LockedWithConflict, "150" true 12`, told(s.run(req)))
 		require.Equal(t, `"" false`, told(s.run(lockOf(20, 10, "d"))))
 

@@ -27,25 +27,18 @@ func (c kvCommit) Needs() (request.Needs, error) {
 	if c.req.CommitVersion <= c.req.StartVersion {
 		err = invalid("a transaction that began at %d cannot be committed at %d", c.req.StartVersion, c.req.CommitVersion)
 	}
-	// A commit timestamp that a store has chosen may be one above the newest timestamp of the scheduler. It must
-	// not raise maxTS: then the next choice would be two above, and a transaction that begins later could miss
-	// that commit.
+	// The commit timestamp is no reader's version: a transaction that commits above it begins above it.
 	needs.Version, needs.Since, needs.Short = c.req.StartVersion, c.req.StartVersion, true
 	return needs, err
 }
 
 func (c kvCommit) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {
-	issued := uint64(0)
 	writes, refused, err := c.write(snap, c.req.StartVersion, func(t *mvcc.Txn) error {
 		return eachKey(ctx, snap, c.req.Keys, func(i int, key []byte) error {
 			l, err := commitKey(t, c.req.Keys[i], key, c.req.CommitVersion)
-			switch {
-			case l == nil:
-			case l.Kind == keys.KindPessimistic && bytes.Equal(l.Primary, c.req.Keys[i]):
+			if l != nil && l.Kind == keys.KindPessimistic && bytes.Equal(l.Primary, c.req.Keys[i]) {
 				// T27: after a success, the client would report a commit that has written nothing.
 				return checkCommitted(t, c.req.Keys[i], key)
-			case l.Kind != keys.KindPessimistic && !l.AsyncCommit:
-				issued = c.req.CommitVersion // the scheduler issues the timestamps of commits in two phases
 			}
 			return err
 		})
@@ -54,7 +47,7 @@ func (c kvCommit) Execute(ctx context.Context, snap storage.Snapshot, _ time.Tim
 		return request.Result{Response: &kvrpcpb.CommitResponse{Error: refused}}, nil
 	}
 	resp := &kvrpcpb.CommitResponse{CommitVersion: c.req.CommitVersion}
-	return request.Result{Writes: writes, Response: resp, Issued: issued}, err
+	return request.Result{Writes: writes, Response: resp}, err
 }
 
 func (kvCommit) Fail(f request.Failure) request.Response {

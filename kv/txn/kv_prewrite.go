@@ -427,7 +427,9 @@ func (p *prewrite) finish(resp *kvrpcpb.PrewriteResponse) error {
 		ts = max(ts, p.least)
 	}
 	for _, l := range p.locks {
-		ts = max(ts, l.MinCommitTS, l.ForUpdateTS+1)
+		// T29: a reader whose clock is ahead may have pushed the lock's min_commit_ts beyond all issued timestamps.
+		// p.least is above the versions of all other readers that have pushed it.
+		ts = max(ts, l.ForUpdateTS+1)
 	}
 	mayChoose := p.least > 0 && ts < keys.MaxTimestamp && (p.req.MaxCommitTs == 0 || ts <= p.req.MaxCommitTs)
 	switch {

@@ -24,7 +24,7 @@ func (s *leading) waitFairly(name string, start uint64) *request.Task {
 
 // propose runs a request until it is about to write.
 func (s *leading) propose(req request.Request) *request.Task {
-	task, step := s.begin("", req)
+	task, step := s.ready(req)
 	require.Equal(s.t, request.Write, step)
 	return task
 }
@@ -32,6 +32,7 @@ func (s *leading) propose(req request.Request) *request.Task {
 // withHeir returns a store on which 10 has prewritten c, and 15 and 16 wait for it.
 func withHeir(t *testing.T) (s *leading, heir, second *request.Task) {
 	s = synced(t).timed().caching()
+	s.issued(20)
 	s.run(prewriteOf(10, put("c", "v")))
 	return s, s.waitFairly("heir", 15), s.waitFairly("second", 16)
 }
@@ -90,6 +91,7 @@ func TestTheHeirWaitsForATimestamp(t *testing.T) {
 		heir := s.waitFairly("heir", 15)
 		req := lockedPrewrite(10, 10, "c")
 		req.TryOnePc = true
+		s.issued(15)
 		commit := s.propose(req)
 		if early {
 			s.answer(16)
@@ -165,6 +167,7 @@ func TestWhatIsNotHandedOver(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := synced(t).timed().caching()
+			s.issued(25)
 			if tc.inMemory {
 				s.inMemory()
 			}

@@ -121,7 +121,7 @@ func TestAReplayedForcedLock(t *testing.T) {
 	s.run(forced)
 	s.term++
 	s.given(write(30, 40, "p", "new"))
-	s.get("c", 50)
+	s.issued(50)
 	s.run(forced)
 	require.Equal(t, []uint64{10}, s.owners())
 	req := lockedPrewrite(10, 10, "p")

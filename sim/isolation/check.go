@@ -159,7 +159,8 @@ func (h *History) checkUpdates() string {
 // checkOrder checks that timestamps have the order of the events: a transaction that begins after the end of
 // another one sees its changes, and is committed later.
 func (h *History) checkOrder() string {
-	ended := slices.DeleteFunc(slices.Clone(h.txns), func(t *Txn) bool { return t.outcome != committed || t.commit == 0 })
+	unordered := func(t *Txn) bool { return t.outcome != committed || t.commit == 0 || t.ahead }
+	ended := slices.DeleteFunc(slices.Clone(h.txns), unordered)
 	slices.SortFunc(ended, func(a, b *Txn) int { return cmp.Compare(a.end, b.end) })
 	var last *Txn // the one with the greatest timestamp that ended before t began
 	for _, t := range h.txns {

@@ -32,7 +32,9 @@ type Txn struct {
 	// locks is set if the transaction locks keys before it changes them.
 	locks bool
 	// past is set if the transaction reads as of a time before its beginning.
-	past   bool
+	past bool
+	// ahead is set if the transaction takes its timestamps from a clock that is ahead.
+	ahead  bool
 	reads  []read
 	writes []Write
 }
@@ -116,6 +118,9 @@ func (t *Txn) Locks() { t.locks = true }
 
 // Past records that the transaction reads as of a time before its beginning.
 func (t *Txn) Past() { t.past = true }
+
+// Ahead records that the transaction has a wrong clock, so that later transactions may miss its changes.
+func (t *Txn) Ahead() { t.ahead = true }
 
 // Unlocked records that the transaction has released its locks, so others may change what it has read.
 func (t *Txn) Unlocked() {

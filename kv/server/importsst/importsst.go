@@ -112,6 +112,8 @@ type ingestion struct {
 	from request.Client
 	cf   engine.CF
 	to   storage.TableWriter
+	// issued is the greatest timestamp of its messages that the scheduler is known to have issued.
+	issued uint64
 }
 
 // take processes the last received message.
@@ -130,7 +132,7 @@ func (l *ingestion) take(ctx context.Context) error {
 		if err := l.rows.CheckVersions(first); err != nil {
 			return err
 		}
-		if err := l.Host.AwaitIssued(ctx, first); err != nil {
+		if err := l.awaitIssued(ctx, first); err != nil {
 			return err
 		}
 		return l.eachRow(ctx, func(row ingest.Row) error { return l.rows.Version(l.to, row, first) })
@@ -139,11 +141,23 @@ func (l *ingestion) take(ctx context.Context) error {
 		return err
 	}
 	if first > 0 { // a TTL, which starts at ts
-		if err := l.Host.AwaitIssued(ctx, ts); err != nil {
+		if err := l.awaitIssued(ctx, ts); err != nil {
 			return err
 		}
 	}
 	return l.eachRow(ctx, func(row ingest.Row) error { return l.rows.Raw(l.to, l.cf, row, first, ts) })
+}
+
+// awaitIssued asks the scheduler about a timestamp once, although each message has it.
+func (l *ingestion) awaitIssued(ctx context.Context, ts uint64) error {
+	if ts <= l.issued {
+		return nil
+	}
+	err := l.Host.AwaitIssued(ctx, ts)
+	if err == nil {
+		l.issued = ts
+	}
+	return err
 }
 
 // eachRow calls visit for each row of the last message.

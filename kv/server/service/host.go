@@ -93,11 +93,11 @@ func (h *Host) Timestamp(ctx context.Context) (uint64, error) {
 	return h.GetTimestamp(ctx)
 }
 
-// AwaitIssued checks the timestamps of ingests and backups in the same way as the executor checks those of
-// other requests. It returns when the scheduler has issued the timestamp. It returns an error if the
-// scheduler will not issue it soon.
+// AwaitIssued returns when the scheduler has issued the timestamp of an ingest or a backup. It returns an
+// error if the scheduler will not issue it soon. It tolerates no lead: later commits could fall below the
+// timestamp of a backup that lacks them.
 func (h *Host) AwaitIssued(ctx context.Context, ts uint64) error {
-	for ts > 0 && h.GetTimestamp != nil && h.Rules.MustVerify != nil && h.Rules.MustVerify(ts) {
+	for ts > 0 && h.GetTimestamp != nil && h.Rules.MustVerify != nil {
 		issued, err := h.Timestamp(ctx)
 		if err != nil {
 			return errors.Annotatef(err, "cannot ask the scheduler about timestamp %d", ts)
