@@ -352,7 +352,8 @@ func (w *Watcher) add(f *registration, row *cdcpb.Event_Row) {
 		stored = memcomparable.Encode(nil, row.Key)
 	}
 	key, ok := bytes.CutPrefix(row.Key, w.space.prefix)
-	if !ok || !bytes.HasPrefix(key, w.options.Prefix) || !f.IsNew(stored, row.CommitTs) {
+	hidden := !w.raw && w.options.hides(key)
+	if !ok || hidden || !bytes.HasPrefix(key, w.options.Prefix) || !f.IsNew(stored, row.CommitTs) {
 		return
 	}
 	c := Change{

@@ -207,3 +207,27 @@ func TestTheNextFeedGoesToTheLeaderThatAStoreNames(t *testing.T) {
 	require.Same(t, named, r.leaderOf(known))
 	require.Same(t, known.Leader, r.leaderOf(known))
 }
+
+func TestReservedKeysAreHiddenUnlessAsked(t *testing.T) {
+	const row, inKeyspace = "\xff\xffshoal/lease/id/1", "x\x00\x00\x01\xff\xffshoal/1"
+	for name, tc := range map[string]struct {
+		Options
+		want []string
+	}{
+		"default":  {Options{}, []string{"a"}},
+		"option":   {Options{Reserved: true}, []string{"a", inKeyspace, row}},
+		"prefix":   {Options{Prefix: []byte("\xff\xffshoal/")}, []string{row}},
+		"a little": {Options{Prefix: []byte("\xff")}, nil},
+	} {
+		tc.Txn = true
+		r := newRig(t, tc.Options)
+		r.next()
+		r.rows(committed("a", 15), committed(inKeyspace, 15), committed(row, 15), initialized)
+		r.resolve(20)
+		var got []string
+		for _, c := range r.next().Changes {
+			got = append(got, string(c.Key))
+		}
+		require.Equal(t, tc.want, got, name)
+	}
+}

@@ -134,7 +134,9 @@ func (s *scan) page(ctx context.Context, r client.Region, prefix int) (changes [
 		if pair.Error != nil {
 			return changes, s.refused(ctx, cmp.Or(pair.Error.Abort, pair.Error.String()))
 		}
-		changes = append(changes, Change{Key: pair.Key[prefix:], Value: pair.Value})
+		if key := pair.Key[prefix:]; !s.options.hides(key) {
+			changes = append(changes, Change{Key: key, Value: pair.Value})
+		}
 		s.next, size = append(bytes.Clone(pair.Key), 0), size+len(pair.Key)+len(pair.Value)
 	}
 	if len(resp.Pairs) < int(s.rows) {

@@ -11,6 +11,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
+	"github.com/shoal-kv/shoal/proto/receipt"
 	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"
 )
 
@@ -69,4 +70,17 @@ func (s space) boundary(stored []byte) []byte {
 		return user
 	}
 	return nil // the space ends there
+}
+
+// hides reports whether a program's key of a transaction is reserved, and the program has not asked for such
+// keys.
+func (o *Options) hides(key []byte) bool {
+	return !o.Reserved && o.isReserved(key) && !o.isReserved(o.Prefix)
+}
+
+func (o *Options) isReserved(key []byte) bool {
+	if o.Keyspace == "" { // the key may begin with the prefix of a keyspace
+		key = keyspace.TrimPrefix(key)
+	}
+	return bytes.HasPrefix(key, []byte(receipt.Prefix))
 }

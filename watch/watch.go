@@ -50,6 +50,9 @@ type Options struct {
 	From uint64
 	// Old adds the value before each change of a transaction. Raw keys have no old values.
 	Old bool
+	// Reserved adds the keys of transactions that begin with \xff\xffshoal/, in which the cluster stores leases,
+	// TTLs and the HTTP gateway's receipts. A Prefix that begins with these bytes also selects them.
+	Reserved bool
 	// Sorted holds the changes of transactions back until Resolved has reached them. Each batch then has whole
 	// transactions, in the order of their commits.
 	Sorted bool

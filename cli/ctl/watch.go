@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/tikv/client-go/v2/oracle"
 
-	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/watch"
 )
 
@@ -111,7 +110,7 @@ func (w *watching) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return w.explain(opening, w.advise(err))
 	}
-	p := changePrinter{watching: w, out: cmd.OutOrStdout(), until: until, receipts: kvclient.IsReceipt(o.Prefix)}
+	p := changePrinter{watching: w, out: cmd.OutOrStdout(), until: until}
 	err = p.printAll(ctx, source)
 	if closed := source.Close(); err == nil {
 		err = closed
@@ -202,8 +201,6 @@ type changePrinter struct {
 	news          bool
 	// raw is set once the changes are known to be those of raw keys.
 	raw bool
-	// receipts is set if the prefix asks for the receipts of the HTTP gateway, which are hidden otherwise.
-	receipts bool
 }
 
 func (p *changePrinter) printAll(ctx context.Context, source *watch.Watcher) error {
@@ -234,8 +231,7 @@ func (p *changePrinter) print(b watch.Batch) error {
 		}
 	}
 	for _, c := range b.Changes {
-		hidden := !p.raw && !p.receipts && kvclient.IsReceipt(c.Key)
-		if hidden || p.until > 0 && c.CommitTS > p.until {
+		if p.until > 0 && c.CommitTS > p.until {
 			continue
 		}
 		if err := p.printChange(&c); err != nil {

@@ -152,7 +152,7 @@ func (f *following) open(ctx context.Context) (err error) {
 		return err
 	}
 	o := watch.Options{
-		Keyspace: m.Keyspace, Txn: true, From: f.log.End, Hold: f.Hold, ManualAck: true,
+		Keyspace: m.Keyspace, Txn: true, From: f.log.End, Hold: f.Hold, ManualAck: true, Reserved: true,
 		Warn: func(text string) { f.Warn(withoutKeys(text)) }, Memory: logMemory(config.MachineShare(), 1+f.others),
 		ID: strings.TrimPrefix(m.LogBarrier(), "watch-"),
 	}
