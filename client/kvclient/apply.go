@@ -3,6 +3,7 @@ package kvclient
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/shoal-kv/shoal/client/lease"
@@ -94,15 +95,16 @@ func (c *Client) attempt(ctx context.Context, r *Request) (_ Result, err error) 
 		reads = append(reads, r.Receipt)
 	}
 	leasing := c.beginLeasing(r, s.TS)
-	found, err := c.getAll(ctx, s, append(reads, leasing.reads()...), r.Admit)
+	fence := c.beginFence(r, s.TS)
+	found, err := c.getAll(ctx, s, slices.Concat(reads, leasing.reads(), fence.reads()), r.Admit)
 	if err != nil {
 		return Result{}, err
 	}
-	before := found[:len(reads)]
+	before, extra := found[:len(reads)], found[len(reads):]
 	if r.Receipt != nil && before[len(before)-1].Value != nil {
-		return r.replay(before[len(before)-1])
+		return c.replay(ctx, s.TS, r, before[len(before)-1])
 	}
-	switch held, err := leasing.check(ctx, before, found[len(reads):]); {
+	switch held, err := leasing.check(ctx, before, extra); {
 	case err != nil:
 		return Result{}, err
 	case held:
@@ -114,6 +116,11 @@ func (c *Client) attempt(ctx context.Context, r *Request) (_ Result, err error) 
 		return Result{Rows: rows, Timestamp: s.TS}, refused
 	case refused != nil && r.Receipt == nil:
 		return Result{}, refused
+	}
+	if refused == nil {
+		if err := fence.check(ctx, before, extra); err != nil {
+			return Result{}, err
+		}
 	}
 	writes, err := leasing.bind(ctx, r.writes(rows))
 	if err != nil {

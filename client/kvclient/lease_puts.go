@@ -1,6 +1,7 @@
 package kvclient
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"slices"
@@ -14,12 +15,15 @@ import (
 // that it can be repeated after an unknown outcome.
 type Locking int
 
-// The attempts of a caller that waits for a lock. Only the last one leaves a receipt if its check fails.
+// The attempts of a caller that waits for a lock. Yield and Try leave no receipt if their check fails.
 const (
 	// Yield fails also if the key is absent, because other callers have waited longer.
 	Yield Locking = iota + 1
 	Try
 	LastTry
+	// Once is LastTry for a conditional put that may not be meant as a lock. It counts as a repetition only if
+	// the key also has its value.
+	Once
 )
 
 // ErrTaken is the result of Yield and Try if the caller must continue to wait.
@@ -99,7 +103,8 @@ func (l *leasing) reads() [][]byte {
 }
 
 // check returns an error if a lease of the request has ended. own are the rows of the request's reads, and
-// extra those of l.reads. held reports whether the request is for a lock that its lease holds already.
+// extra includes those of l.reads. held reports whether the request is for a lock that its lease holds
+// already.
 func (l *leasing) check(ctx context.Context, own, extra []Row) (held bool, err error) {
 	if l == nil {
 		return false, nil
@@ -107,6 +112,9 @@ func (l *leasing) check(ctx context.Context, own, extra []Row) (held bool, err e
 	l.txn.Preload(leaseRows(extra...))
 	if err = l.txn.Check(ctx, l.request.leaseIDs()...); err == nil && l.request.Locking != 0 {
 		held, err = l.txn.Holds(ctx, l.puts[0].Lease, leaseRows(own[0])[0])
+	}
+	if l.request.Locking == Once {
+		held = held && bytes.Equal(own[0].Value, l.puts[0].Value)
 	}
 	if how := l.request.Locking; err == nil && !held && (how == Yield || how == Try && own[0].Value != nil) {
 		return false, ErrTaken

@@ -92,6 +92,15 @@ func (c *Client) Lease(ctx context.Context, id lease.ID) (info lease.Info, keys 
 	return info, keys, err
 }
 
+// EndedLeases returns those of some leases that can get no keys any more.
+func (c *Client) EndedLeases(ctx context.Context, ids []lease.ID) (ended []lease.ID, err error) {
+	err = c.onLeases(ctx, func(t *lease.Txn) (err error) {
+		ended, err = t.Unusable(ctx, ids)
+		return err
+	})
+	return ended, err
+}
+
 // Leases returns a page of leases, as lease.Txn.List does.
 func (c *Client) Leases(ctx context.Context, after lease.ID, limit int) (page []lease.Info, next lease.ID, err error) {
 	err = c.onLeases(ctx, func(t *lease.Txn) (err error) {

@@ -77,6 +77,26 @@ func TestALockExpiresWhileItsHolderWrites(t *testing.T) {
 	writers.Wait()
 }
 
+func TestAFencedWriteFailsOnceTheLeaseHasEnded(t *testing.T) {
+	ctx := t.Context()
+	client, _ := open(t, shoaltest.Start(t, shoaltest.Stores(1)), false)
+	granted, err := client.Grant(ctx, time.Hour)
+	require.NoError(t, err)
+	put := kvclient.Op{Kind: kvclient.Put, Key: []byte("lock"), Value: []byte("v"), Lease: granted.ID}
+	res, err := client.Apply(ctx, &kvclient.Request{Ops: []kvclient.Op{put}})
+	require.NoError(t, err)
+	fenced := increment("counter")
+	fenced.Checks = []kvclient.Check{{Key: put.Key, Condition: kvclient.HasVersion, Version: res.Rows[0].Version}}
+	_, err = client.Apply(ctx, fenced)
+	require.NoError(t, err)
+
+	start, err := client.Timestamp(ctx)
+	require.NoError(t, err)
+	require.NoError(t, lease.Begin(client.LeaseStore(), start).Revoke(ctx, granted.ID)) // it deletes no key
+	_, err = client.Apply(ctx, fenced)
+	require.Equal(t, kvclient.CheckFailed, kvclient.CodeOf(err))
+}
+
 func TestANewWaiterTakesNoTurnWithTheWritesOfItsLock(t *testing.T) {
 	client, _ := open(t, shoaltest.Start(t, shoaltest.Stores(1)), false)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

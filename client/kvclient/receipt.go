@@ -9,11 +9,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/tikv/client-go/v2/oracle"
 
+	"github.com/shoal-kv/shoal/client/lease"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	stored "github.com/shoal-kv/shoal/proto/receipt"
 )
@@ -115,8 +115,12 @@ func (r *Request) blameReceipt(err error) error {
 
 var errKeyReused = Errorf(KeyReused, "this Idempotency-Key came with another request before: choose a new one for each write")
 
-// replay returns the answer that a receipt records.
-func (r *Request) replay(found Row) (Result, error) {
+// replay returns the answer that a receipt records. start is the timestamp of the attempt.
+//
+// A restore gives the receipt a new version, and may give the same version to a later write of the request's
+// key. As a fencing token, that version would let a former holder pass for the present one. So the answer
+// from a restored receipt has no versions, and a request with a lease learns that its lease has ended.
+func (c *Client) replay(ctx context.Context, start uint64, r *Request, found Row) (Result, error) {
 	var saved receipt
 	if json.Unmarshal(found.Value, &saved) != nil || saved.Request != r.hash() {
 		return Result{}, errKeyReused
@@ -127,17 +131,31 @@ func (r *Request) replay(found Row) (Result, error) {
 		}
 		return Result{}, saved.Refusal
 	}
+	commitTS := leaseRows(found)[0].Version
+	restored, err := lease.Begin(c.leases, start).Restored(ctx, saved.Start, commitTS)
+	switch {
+	case err != nil && CodeOf(err) != Unsupported: // before an upgrade is finished, there are no fencing tokens
+		return Result{}, leaseError(err)
+	case restored && len(r.leaseIDs()) > 0:
+		return Result{}, leaseError(lease.ErrRestored)
+	case restored:
+		return Result{Rows: r.replayedRows(&saved, "")}, nil
+	}
+	return Result{Rows: r.replayedRows(&saved, found.Version), Timestamp: commitTS}, nil
+}
+
+// replayedRows returns the rows of a request that was committed with a version.
+func (r *Request) replayedRows(saved *receipt, version string) []Row {
 	rows := make([]Row, len(r.Ops))
 	for i, op := range r.Ops {
 		switch rows[i].Key = op.Key; op.Kind {
 		case Put:
-			rows[i].Value, rows[i].Version = op.Value, cmp.Or(saved.Held, uncommitted)
+			rows[i].Value, rows[i].Version = op.Value, cmp.Or(saved.Held, version)
 		case Add:
-			rows[i].Value, rows[i].Version = []byte(saved.Sums[i]), uncommitted
+			rows[i].Value, rows[i].Version = []byte(saved.Sums[i]), version
 		}
 	}
-	commitTS, err := strconv.ParseUint(found.Version, 10, 64)
-	return committed(rows, commitTS), classify(err)
+	return rows
 }
 
 // allReceipts selects the receipts, without the rows of leases behind them.
@@ -175,7 +193,8 @@ func (c *Client) DeleteReceipts(ctx context.Context, keep time.Duration) error {
 		if len(old) == 0 {
 			continue
 		}
-		// The transaction begins at the scan's snapshot, so it cannot delete a newer receipt with the same key.
+		// The transaction begins at the scan's snapshot, so it cannot delete a newer receipt with the same
+		// key.
 		if _, err = c.commit(ctx, s.TS, old, nil); canRepeat(err) {
 			break
 		}

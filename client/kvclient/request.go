@@ -106,7 +106,8 @@ type Request struct {
 
 // Result is the result of a request.
 type Result struct {
-	// Rows has the state of each operation's key after that operation.
+	// Rows has the state of each operation's key after that operation. The answer from a restored receipt has
+	// no versions and no Timestamp.
 	Rows []Row
 	// Timestamp is that of the commit, or of the snapshot if nothing was written. It is 0 for raw keys.
 	Timestamp uint64

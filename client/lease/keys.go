@@ -28,15 +28,25 @@ func (p Put) Reads() [][]byte {
 
 // Check returns an error unless all these leases can get keys.
 func (t *Txn) Check(ctx context.Context, ids ...ID) error {
-	keys := make([][]byte, len(ids))
-	for i, id := range ids {
-		keys[i] = RowKey(id)
-	}
-	rows, err := t.get(ctx, keys...)
+	rows, err := t.get(ctx, rowKeys(ids)...)
 	for _, row := range rows {
 		err = cmp.Or(err, t.parseLease(row).checkUsable())
 	}
 	return err
+}
+
+// Unusable returns those of some leases that Check would refuse.
+func (t *Txn) Unusable(ctx context.Context, ids []ID) (unusable []ID, _ error) {
+	rows, err := t.get(ctx, rowKeys(ids)...)
+	if err != nil {
+		return nil, err
+	}
+	for i, row := range rows {
+		if t.parseLease(row).checkUsable() != nil {
+			unusable = append(unusable, ids[i])
+		}
+	}
+	return unusable, nil
 }
 
 // Bind returns the rows that let puts of different keys expire. Their leases must have passed Check. The
@@ -151,22 +161,32 @@ func (t *Txn) resolve(ctx context.Context, entries []Row) ([]member, error) {
 	if err != nil {
 		return nil, err
 	}
-	var keys [][]byte
-	var owners []*member
 	for i, row := range rows {
 		if b := parseBinding(row); b != nil && bytes.Equal(b.entry(), members[i].entry) {
 			members[i].binding = b
-			keys, owners = append(keys, b.key), append(owners, &members[i])
 		}
 	}
-	if rows, err = t.store.Digests(ctx, t.start, keys); err != nil {
-		return nil, err
+	return members, t.compare(ctx, members)
+}
+
+// compare reads the keys of the members that have a binding, and sets their field bound.
+func (t *Txn) compare(ctx context.Context, members []member) error {
+	var keys [][]byte
+	var owners []*member
+	for i, m := range members {
+		if m.binding != nil {
+			keys, owners = append(keys, m.binding.key), append(owners, &members[i])
+		}
+	}
+	rows, err := t.store.Digests(ctx, t.start, keys)
+	if err != nil {
+		return err
 	}
 	t.noteVersions(rows)
 	for i, m := range owners {
 		m.bound = t.binds(m.binding, rows[i].Version, rows[i].Value)
 	}
-	return members, nil
+	return nil
 }
 
 // binds reports whether a key with this version and digest still has the write that was bound.
@@ -214,30 +234,37 @@ func (t *Txn) Show(ctx context.Context, id ID) (_ Info, keys [][]byte, err error
 	return t.info(l), keys, err
 }
 
-// bindingOf returns the binding of a user's row in the transaction's snapshot; nil if the row is permanent.
-func (t *Txn) bindingOf(ctx context.Context, row Row) (*binding, error) {
-	rows, err := t.get(ctx, bindingKey(nameOf(row.Key)))
+// bindingsOf returns the bindings of users' rows in the transaction's snapshot. A permanent row has none.
+func (t *Txn) bindingsOf(ctx context.Context, rows []Row) (bindings []*binding, _ error) {
+	keys := make([][]byte, len(rows))
+	for i, row := range rows {
+		keys[i] = bindingKey(nameOf(row.Key))
+	}
+	found, err := t.get(ctx, keys...)
 	if err != nil {
 		return nil, err
 	}
-	if b := parseBinding(rows[0]); b != nil && row.Value != nil && t.binds(b, row.Version, Digest(row.Value)) {
-		return b, nil
+	for i, row := range rows {
+		if b := parseBinding(found[i]); b != nil && row.Value != nil && t.binds(b, row.Version, Digest(row.Value)) {
+			bindings = append(bindings, b)
+		}
 	}
-	return nil, nil
+	return bindings, nil
 }
 
 // Holds reports whether a user's row is bound to a lease.
 func (t *Txn) Holds(ctx context.Context, id ID, row Row) (bool, error) {
-	b, err := t.bindingOf(ctx, row)
-	return b != nil && b.Lease == id, err
+	bindings, err := t.bindingsOf(ctx, []Row{row})
+	return len(bindings) > 0 && bindings[0].Lease == id, err
 }
 
 // Remaining returns the time until a user's row expires, unless it is permanent.
 func (t *Txn) Remaining(ctx context.Context, row Row) (_ time.Duration, expires bool, err error) {
-	b, err := t.bindingOf(ctx, row)
-	if b == nil {
+	bindings, err := t.bindingsOf(ctx, []Row{row})
+	if len(bindings) == 0 {
 		return 0, false, err
 	}
+	b := bindings[0]
 	if b.Lease == 0 {
 		return between(t.start, b.Deadline), true, nil
 	}

@@ -3,12 +3,12 @@
 // A lease is a row beside the users' keys, and each operation is an ordinary transaction (txn.go). So leases
 // are replicated, sharded and saved like all other data, and watchers see an expiry as a deletion. A key has
 // no header: a separate row binds one version of the key to a lease or to a deadline (keys.go). A plain put
-// does not know that row, and makes the key permanent merely by giving it another version.
+// does not know that row, and makes the key permanent merely by giving it another version (orphans.go).
 //
 // The passing of a deadline ends nothing. A lease ends when a sweeper (sweeper.go) or a revocation writes
 // that into its row. A renewal writes the same row, so exactly one of them wins. A second transaction then
 // deletes the keys. With a single transaction, a key in an unavailable region would look like an outage of
-// all leases.
+// all leases. The deletion wins against the lease's holder (fence.go), and delays no other lease (retry.go).
 //
 // The package is deterministic: time and data come from a Store. Package kvclient implements it for a
 // cluster, and the tests for a simulated one.
@@ -117,11 +117,7 @@ func (t *Txn) Renew(ctx context.Context, id ID) (Info, error) {
 // RenewAll renews several leases in one transaction. It skips those that Renew would refuse, and returns the
 // others. After an error it returns none.
 func (t *Txn) RenewAll(ctx context.Context, ids []ID) (map[ID]Info, error) {
-	var keys [][]byte
-	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
-		keys = append(keys, RowKey(id))
-	}
-	rows, err := t.get(ctx, keys...)
+	rows, err := t.get(ctx, rowKeys(slices.Compact(slices.Sorted(slices.Values(ids))))...)
 	if err != nil {
 		return nil, err
 	}

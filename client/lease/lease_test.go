@@ -168,6 +168,75 @@ func TestAHolderCannotKeepItsLockByWriting(t *testing.T) {
 	w.requireExpiry("lock", ttl)
 }
 
+func TestAnExpiryWinsAgainstFencedWrites(t *testing.T) {
+	for name, lock := range map[string]Put{"lease": leased(1, "lock")[0], "ttl": expiring("lock", ttl)} {
+		w, _ := swept(t)
+		w.grant(1, ttl, numbered(900)...)
+		require.NoError(t, w.put(w.begin(), lock))
+		w.perRow = 20 * time.Millisecond // each deletion takes longer than a fenced write
+		if lock.Lease != 0 {
+			w.perRow = 100 * time.Microsecond
+		}
+		w.spawn(func() {
+			for w.has("lock") {
+				txn := w.begin()
+				_ = w.fencedWrite(txn, w.at("lock", txn.start))
+			}
+		})
+		w.pass(ttl - StepEvery)
+		require.True(t, w.has("lock"), name)
+		w.pass(maxAhead + 2*soon)
+		require.False(t, w.has("lock"), name)
+	}
+}
+
+func TestLockedKeysDelayNoOtherLease(t *testing.T) {
+	const locked = 3 * maxBlocked
+	w, _ := swept(t)
+	w.held = make(map[string]bool)
+	for i, key := range numbered(locked) {
+		w.grant(ID(i+1), ttl, key)
+		w.held[key] = true
+	}
+	w.pass(2 * ttl)
+	for id := ID(100); id < 105; id++ {
+		w.grant(id, MinTTL, "other")
+		w.requireExpiry("other", MinTTL)
+	}
+	w.held = nil
+	w.pass(commitTimeout + 2*soon)
+	require.Empty(t, w.present(""))
+}
+
+func TestTheRowsOfAKeyGoSoonAfterIt(t *testing.T) {
+	w, _ := swept(t)
+	w.grant(1, time.Hour, "leased")
+	require.NoError(t, w.put(w.begin(), expiring("stays", time.Hour)))
+	rows := len(w.present(prefix))
+	require.NoError(t, w.put(w.begin(), leased(1, "released")...))
+	keys := numbered(2 * maxBatch)
+	for _, key := range keys {
+		require.NoError(t, w.put(w.begin(), expiring(key, time.Hour)))
+	}
+	w.write(Row{Key: []byte("released")}, Row{Key: []byte(keys[0]), Value: []byte("v")})
+	for _, key := range keys[1:] {
+		w.write(Row{Key: []byte(key)})
+	}
+	w.pass(orphanPause + soon)
+	require.Equal(t, rows, len(w.present(prefix)))
+	require.True(t, w.has("leased") && w.has("stays") && w.has(keys[0]))
+}
+
+func TestARestoredLeaseGetsItsWholeTTL(t *testing.T) {
+	const long = 3 * maxGrace
+	w, _ := swept(t)
+	w.grant(1, long, "lock")
+	backup, moment := w.present(""), w.allocate()
+	w.pass(long / 2)
+	w.restore(backup, moment, 1)
+	w.requireExpiry("lock", long)
+}
+
 func TestRestoredLeasesEndAndTTLsKeepTheirDeadlines(t *testing.T) {
 	for _, rowsAtOnce := range []int{1, 1000} {
 		w, _ := swept(t)

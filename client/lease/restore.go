@@ -63,3 +63,13 @@ func mayBeRestored(row Row) bool {
 
 // restored reports whether a restore has written a row that the transaction has read.
 func (t *Txn) restored(row Row) bool { return mayBeRestored(row) && row.Version <= t.mark.Restored }
+
+// Restored reports whether a restore has written a row of another package, whose version then differs from
+// the original one. stamp is the start timestamp of the transaction that first wrote the row.
+func (t *Txn) Restored(ctx context.Context, stamp, version uint64) (bool, error) {
+	row := Row{Value: binary.BigEndian.AppendUint64(nil, stamp), Version: version}
+	if err := t.checkRestore(ctx, []Row{row}); err != nil {
+		return false, err
+	}
+	return t.restored(row), nil
+}

@@ -65,6 +65,14 @@ func Rows() keyrange.Range { return keyrange.Prefix([]byte(prefix + "id/")) }
 // RowKey returns the key that the renewals of a lease write.
 func RowKey(id ID) []byte { return []byte(prefix + "id/" + id.String()) }
 
+func rowKeys(ids []ID) [][]byte {
+	keys := make([][]byte, len(ids))
+	for i, id := range ids {
+		keys[i] = RowKey(id)
+	}
+	return keys
+}
+
 // CountKey returns the key that the puts with a lease write. If they wrote the lease's own row, a stream of
 // puts could keep the renewals and the sweeper from ever committing.
 func CountKey(id ID) []byte { return []byte(prefix + "count/" + id.String()) }
@@ -115,8 +123,8 @@ func (t *Txn) parseLease(row Row) *lease {
 	if _, ok := decode(row.Value, &l.leaseValue); !ok || l.id == 0 || CheckTTL(l.TTL) != nil {
 		return nil
 	}
-	if l.restored && !l.Ended { // its holder may have renewed it after the backup, and needs time to notice
-		l.Deadline = max(l.Deadline, t.mark.Restored+l.grace())
+	if l.restored && !l.Ended { // its holder may have renewed it after the backup, and relies on the whole TTL
+		l.Deadline = max(l.Deadline, t.mark.Restored+span(l.TTL))
 	}
 	return l
 }

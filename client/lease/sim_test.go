@@ -163,7 +163,7 @@ func (s *simulation) lead(id ID, token uint64) uint64 {
 			return s.ts
 		}
 	case row.Value != nil && row.Version == token:
-		_ = s.commit(t.start, []Row{{Key: []byte("fenced"), Value: fmt.Append(nil, token)}}, lock)
+		_ = s.fencedWrite(t, row, Row{Key: []byte("fenced"), Value: fmt.Append(nil, token)})
 	}
 	return token
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	stderrors "errors"
+	"slices"
 	"time"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
@@ -40,16 +41,23 @@ type Sweeper struct {
 	batch int
 	// rewound and restarted are the times at which the cursor last went back.
 	rewound, restarted uint64
-	// skipped is the first entry that has failed since then, or nil.
+	// skipped is the first entry since then that has failed and has found no room among the retries, or nil.
 	skipped []byte
+	retries retries
+	// latest is the timestamp of the last step.
+	latest  uint64
 	outages outages
 	// yielding is set for the step after a conflict of visits; see visit.
 	yielding bool
 }
 
-// NewSweeper returns a sweeper. wall is the clock of the scheduler that leads.
+// NewSweeper returns a sweeper. wall is the clock of the scheduler that leads. The Store of an index other
+// than Living should have short timeouts, because a step that waits delays all following entries.
 func NewSweeper(s Store, x Index, wall func() time.Time) *Sweeper {
-	return &Sweeper{store: s, index: x, wall: wall, cursor: x.entry(0, ""), batch: maxBatch}
+	return &Sweeper{
+		store: s, index: x, wall: wall, cursor: x.entry(0, ""), batch: maxBatch,
+		retries: retries{times: make(map[string]uint64)},
+	}
 }
 
 // Progress is the result of a step.
@@ -62,7 +70,8 @@ type Progress struct {
 	Overdue time.Duration
 }
 
-// Step processes the next entries that are due. After an error, the caller pauses and continues.
+// Step processes the next entries that are due. The caller then starts the Retries, and pauses unless More is
+// set. It does both also after an error.
 func (s *Sweeper) Step(ctx context.Context) (Progress, error) {
 	p, err := s.step(ctx)
 	if err != nil {
@@ -76,41 +85,77 @@ func (s *Sweeper) step(ctx context.Context) (p Progress, err error) {
 	if err != nil {
 		return p, err
 	}
+	s.latest = start
 	s.outages.observe(start)
 	t, now := Begin(s.store, start), s.present(start)
 	entries, more, err := t.scan(ctx, keyrange.Range{Start: s.cursor, End: s.index.entry(now, "")}, s.batch)
 	if err != nil {
 		return p, err
 	}
-	if len(entries) > 0 {
-		p.Entries, err = s.process(ctx, t, entries, now)
-	}
-	conflict := stderrors.Is(err, ErrConflict)
-	s.yielding = conflict && s.index == Living && !s.yielding
+	var passed int // the entries that the cursor can pass
 	switch {
-	case s.yielding:
-		p.Entries = 0
-	case conflict:
-		s.narrow(entries)
-		p.Entries = 0
-	case err != nil && s.index == Living: // an outage, which ends only when these entries succeed
-		return Progress{}, err
-	case err != nil:
-		s.narrow(entries)
-		return Progress{}, err
-	case p.Entries > 0:
-		s.cursor, s.batch = keyrange.After(entries[p.Entries-1].Key), min(2*s.batch, maxBatch)
+	case len(entries) == 0:
+	case s.index == Living:
+		passed, err = s.visitOrYield(ctx, t, entries, now)
+	default:
+		passed, err = s.deleteOrDefer(ctx, t, entries)
 	}
-	p.More = more || p.Entries < len(entries)
+	if passed > 0 {
+		s.cursor = keyrange.After(entries[passed-1].Key)
+	}
+	if err != nil {
+		return Progress{}, err
+	}
+	p = Progress{Entries: passed, More: more || passed < len(entries)}
+	oldest := s.retries.oldest(now)
 	if s.skipped != nil {
-		p.Overdue = between(s.index.timeOf(s.skipped), now)
-	} else if p.More {
-		p.Overdue = between(s.index.timeOf(entries[0].Key), now)
+		oldest = min(oldest, s.index.timeOf(s.skipped))
 	}
-	if !p.More {
+	if p.More {
+		oldest = min(oldest, s.index.timeOf(entries[0].Key))
+	} else {
 		s.moveCursor(now)
 	}
+	p.Overdue = between(oldest, now)
 	return p, nil
+}
+
+// visitOrYield visits entries of Living. It passes no entry that fails: an error is an outage, which ends
+// only when these entries succeed.
+func (s *Sweeper) visitOrYield(ctx context.Context, t *Txn, entries []Row, now uint64) (passed int, err error) {
+	err = s.visitAll(ctx, t, entries, now)
+	conflict := stderrors.Is(err, ErrConflict)
+	s.yielding = conflict && !s.yielding
+	switch {
+	case s.yielding:
+		return 0, nil
+	case conflict:
+		s.batch = max(1, len(entries)/8)
+		return 0, nil
+	case err != nil:
+		return 0, err
+	}
+	s.batch = min(2*s.batch, maxBatch)
+	return len(entries), nil
+}
+
+// deleteOrDefer processes entries of Ended or Expiring, or leaves them to the retries.
+func (s *Sweeper) deleteOrDefer(ctx context.Context, t *Txn, entries []Row) (passed int, err error) {
+	fresh := slices.DeleteFunc(slices.Clone(entries), s.retries.has)
+	done, err := t.deleteDue(ctx, s.index, fresh)
+	if err == nil && done < len(fresh) {
+		return slices.IndexFunc(entries, func(e Row) bool { return bytes.Equal(e.Key, fresh[done].Key) }), nil
+	}
+	if err != nil {
+		accepted := s.retries.add(s.index, fresh)
+		if !accepted && s.skipped == nil {
+			s.skipped = fresh[0].Key
+		}
+	}
+	if stderrors.Is(err, ErrConflict) {
+		err = nil
+	}
+	return len(entries), err
 }
 
 // present returns the time up to which entries are due. A new leader of the schedulers skips a few seconds of
@@ -121,19 +166,6 @@ func (s *Sweeper) present(ts uint64) uint64 {
 		return ts
 	}
 	return min(ts, max(uint64(s.wall().UnixMilli())<<logicalBits, ts-span(maxAhead)))
-}
-
-// narrow looks for the entry that has made a batch fail, and then skips it until the cursor goes back. So a
-// key in an unavailable region delays the other keys, but does not stop them.
-func (s *Sweeper) narrow(failed []Row) {
-	s.batch = max(1, len(failed)/8)
-	if len(failed) > 1 || s.index == Living {
-		return
-	}
-	if s.skipped == nil {
-		s.skipped = failed[0].Key
-	}
-	s.cursor = keyrange.After(failed[0].Key)
 }
 
 // moveCursor chooses where to continue when no entry after the cursor is due.
@@ -155,18 +187,19 @@ func (s *Sweeper) moveCursor(now uint64) {
 	s.cursor, s.rewound, s.skipped = s.index.entry(to, ""), now, nil
 }
 
-// process commits what the first entries demand, and returns their number.
-func (s *Sweeper) process(ctx context.Context, t *Txn, entries []Row, now uint64) (done int, err error) {
-	if s.index == Expiring {
+// deleteDue commits the deletions that the first entries of Ended or Expiring demand, and returns their
+// number.
+func (t *Txn) deleteDue(ctx context.Context, x Index, entries []Row) (done int, err error) {
+	if len(entries) == 0 {
+		return 0, nil
+	}
+	if x == Expiring {
 		members, err := t.resolve(ctx, entries)
 		if err != nil {
 			return 0, err
 		}
 		t.expire(members)
 		return len(entries), t.commitDeletions(ctx)
-	}
-	if s.index == Living {
-		return len(entries), s.visitAll(ctx, t, entries, now)
 	}
 	ids := make([]ID, len(entries))
 	for i, e := range entries {

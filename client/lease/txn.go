@@ -119,8 +119,8 @@ const shortRetries = 8
 // commitDeletions commits a transaction that deletes users' keys. After a conflict, it only confirms that no
 // version has changed, and commits at a newer timestamp.
 //
-// Consider a holder that no longer renews, but sends one fenced write after another. Each of them locks the
-// key of its lock. An expiry that began again with all its reads would always be overtaken by the next one.
+// TiKV's clients lock keys without calling DeleteExpired. The shorter an attempt is, the sooner it commits
+// between two of their transactions.
 func (t *Txn) commitDeletions(ctx context.Context) error {
 	err := t.commit(ctx)
 	for i := 0; i < shortRetries && stderrors.Is(err, ErrConflict); i++ {

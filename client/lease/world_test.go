@@ -27,15 +27,17 @@ type world struct {
 	versions map[string][]Row
 	// locked has the time of the last transaction that has locked a key without changing it.
 	locked map[string]uint64
+	// held has the keys with a pessimistic lock, for which a commit waits until its timeout.
+	held   map[string]bool
 	mark   Mark
 	marked bool
 
 	// fails reports whether a request for a key fails. lossy lets some commits be late, or lose their answers.
 	fails func(key string, write bool) bool
 	lossy bool
-	// latency is added to each of the requests.
-	latency  time.Duration
-	requests int
+	// latency is added to each of the requests, and perRow to a Commit for each of its rows.
+	latency, perRow time.Duration
+	requests        int
 	// observe is called before a commit takes effect.
 	observe func(writes []Row)
 
@@ -201,6 +203,15 @@ func (w *world) Scan(_ context.Context, ts uint64, r keyrange.Range, limit int) 
 }
 
 func (w *world) Commit(_ context.Context, start uint64, writes []Row) error {
+	return w.commitWithin(commitTimeout, start, writes)
+}
+
+func (w *world) commitWithin(timeout time.Duration, start uint64, writes []Row) error {
+	if slices.ContainsFunc(writes, func(row Row) bool { return w.held[string(row.Key)] }) {
+		w.pass(timeout)
+		return errDown
+	}
+	w.pass(time.Duration(len(writes)) * w.perRow)
 	return w.commit(start, writes)
 }
 
@@ -256,14 +267,47 @@ func (w *world) sweep() (started []*process) {
 			for !w.marked {
 				w.pass(StepEvery)
 			}
-			for s := NewSweeper(w, x, w.wall); ; {
-				if p, _ := s.Step(w.t.Context()); !p.More {
+			for s := NewSweeper(quick{w}, x, w.wall); ; {
+				p, _ := s.Step(w.t.Context())
+				for _, r := range s.Retries() {
+					w.spawn(func() {
+						_ = r.Run(w.t.Context(), w)
+						s.Finish(r)
+					})
+				}
+				if !p.More {
 					w.pass(StepEvery)
 				}
 			}
 		}))
 	}
-	return started
+	return append(started, w.spawn(func() {
+		for orphans := NewOrphanScan(w); ; {
+			if p, _ := orphans.Step(w.t.Context()); !p.More {
+				w.pass(orphanPause)
+			}
+		}
+	}))
+}
+
+const (
+	orphanPause                 = 3 * time.Second
+	quickTimeout, commitTimeout = time.Second, 5 * time.Second
+)
+
+// quick is the Store of a sweeper's steps.
+type quick struct{ *world }
+
+func (q quick) Commit(_ context.Context, start uint64, writes []Row) error {
+	return q.commitWithin(quickTimeout, start, writes)
+}
+
+// fencedWrite locks a key that has a version, as package kvclient does.
+func (w *world) fencedWrite(t *Txn, lock Row, writes ...Row) error {
+	if err := t.DeleteExpired(w.t.Context(), []Row{lock}); err != nil {
+		return err
+	}
+	return w.commit(t.start, writes, string(lock.Key))
 }
 
 func (w *world) begin() *Txn {

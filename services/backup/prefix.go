@@ -10,9 +10,9 @@ import (
 
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/client/lease"
 	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/receipt"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -187,11 +187,11 @@ func (p *moving) prepareTarget(ctx context.Context) error {
 // copy writes the selected rows of the backups, and then the selected changes.
 func (p *moving) copy(ctx context.Context) (done Restored, err error) {
 	done.Keyspace = p.Keyspace
-	leases := lease.Everything() // their rows name the keys of the source, so the copies are permanent
 	_, err = p.inRounds(ctx, commitAgain, p.Progress, func(write func(string, Row) error) error {
 		move := func(r Row, rows *uint64) error {
 			rest, selected := bytes.CutPrefix(r.Key, p.Prefix)
-			if !selected || leases.Contains(r.Key) {
+			// Leases and receipts describe the keys and the versions of the source, so the copies have none.
+			if !selected || bytes.HasPrefix(r.Key, []byte(receipt.Prefix)) {
 				return nil
 			}
 			if r.Key = slices.Concat(p.ToPrefix, rest); len(r.Key) == 0 {

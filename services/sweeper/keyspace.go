@@ -11,6 +11,7 @@ import (
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/receipt"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -25,9 +26,10 @@ const (
 	unmarkedWithin = 3 * time.Second
 )
 
-// keyspace sweeps one keyspace, with one goroutine for each index, and one that counts.
+// keyspace sweeps one keyspace, with one goroutine for each index, one for orphans, and one that counts.
 type keyspace struct {
 	name     string
+	restored bool
 	log      *zap.Logger
 	warnings rate.Sometimes
 	stop     context.CancelFunc
@@ -40,10 +42,10 @@ type keyspace struct {
 	failed time.Time
 }
 
-func newKeyspace(name string, log *zap.Logger) *keyspace {
+func newKeyspace(mark api.LeaseMark, log *zap.Logger) *keyspace {
 	now := time.Now()
 	return &keyspace{
-		name: name, log: log, warnings: rate.Sometimes{Interval: time.Minute},
+		name: mark.Keyspace, restored: mark.Restored != 0, log: log, warnings: rate.Sometimes{Interval: time.Minute},
 		swept: map[lease.Index]time.Time{lease.Living: now, lease.Ended: now, lease.Expiring: now},
 	}
 }
@@ -101,9 +103,12 @@ func (k *keyspace) connectAndSweep(ctx context.Context, o client.Options, starte
 	defer running.Wait()
 	deciding, deleting := kvclient.WithSource(ctx, receipt.Renewal), kvclient.WithSource(ctx, receipt.Expiry)
 	ended := make(chan struct{}, 1)
-	running.Go(func() { k.sweep(deciding, c, lane{index: lease.Living, pause: lease.StepEvery, wakes: ended}) })
-	running.Go(func() { k.sweep(deleting, c, lane{index: lease.Ended, pause: time.Second, woken: ended}) })
-	running.Go(func() { k.sweep(deleting, c, lane{index: lease.Expiring, pause: time.Second / 2}) })
+	running.Go(func() {
+		k.sweep(deciding, c.LeaseStore(), lane{index: lease.Living, pause: lease.StepEvery, wakes: ended})
+	})
+	running.Go(func() { k.sweep(deleting, c.LeaseStore(), lane{index: lease.Ended, pause: time.Second, woken: ended}) })
+	running.Go(func() { k.sweep(deleting, c.LeaseStore(), lane{index: lease.Expiring, pause: time.Second / 2}) })
+	running.Go(func() { k.deleteOrphans(ctx, c.LeaseStore()) })
 	for pause := time.Duration(0); wait.Sleep(ctx, pause); {
 		began := time.Now()
 		empty, err := k.count(deleting, c)
@@ -115,41 +120,7 @@ func (k *keyspace) connectAndSweep(ctx context.Context, o client.Options, starte
 	return nil
 }
 
-// lane is how one index is swept.
-type lane struct {
-	index lease.Index
-	pause time.Duration
-	// wakes is signalled after each step with entries, and woken ends a pause. Both may be nil.
-	wakes, woken chan struct{}
-}
-
-func (k *keyspace) sweep(ctx context.Context, c *kvclient.Client, l lane) {
-	for s := lease.NewSweeper(c.LeaseStore(), l.index, time.Now); ctx.Err() == nil; {
-		p, err := s.Step(ctx)
-		if err != nil {
-			k.fail(ctx, err)
-		} else {
-			k.mu.Lock()
-			k.swept[l.index] = time.Now().Add(-p.Overdue)
-			k.mu.Unlock()
-		}
-		if p.Entries > 0 {
-			select {
-			case l.wakes <- struct{}{}:
-			default:
-			}
-		}
-		if !p.More {
-			select {
-			case <-l.woken:
-			case <-time.After(l.pause):
-			case <-ctx.Done():
-			}
-		}
-	}
-}
-
-// count counts the leases, and reports whether the keyspace has no row of a lease or of a TTL.
+// count counts the leases, and reports whether the keyspace has no row that needs its mark.
 func (k *keyspace) count(ctx context.Context, c *kvclient.Client) (empty bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
@@ -160,7 +131,7 @@ func (k *keyspace) count(ctx context.Context, c *kvclient.Client) (empty bool, e
 	n, err := c.Count(ctx, s, kvclient.Scan{Range: lease.Rows(), Receipts: true})
 	if err == nil && n == 0 {
 		var rows []kvclient.Row
-		rows, _, err = c.Page(ctx, s, kvclient.Scan{Range: lease.Everything(), Receipts: true, KeysOnly: true}, 1)
+		rows, _, err = c.Page(ctx, s, kvclient.Scan{Range: k.rowsThatNeedTheMark(), Receipts: true, KeysOnly: true}, 1)
 		empty = len(rows) == 0
 	}
 	if err != nil {
@@ -172,4 +143,13 @@ func (k *keyspace) count(ctx context.Context, c *kvclient.Client) (empty bool, e
 		k.last.EmptyAt = s.TS
 	}
 	return empty, nil
+}
+
+// rowsThatNeedTheMark includes the receipts of a restored keyspace, because only the mark shows that the
+// restore has changed their versions.
+func (k *keyspace) rowsThatNeedTheMark() keyrange.Range {
+	if k.restored {
+		return keyrange.Prefix([]byte(receipt.Prefix))
+	}
+	return lease.Everything()
 }

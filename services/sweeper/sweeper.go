@@ -71,7 +71,7 @@ func (all *keyspaces) follow(ctx context.Context, marks []api.LeaseMark) {
 	next := make(map[api.LeaseMark]*keyspace, len(marks))
 	for _, mark := range marks {
 		if next[mark] = all.byMark[mark]; next[mark] == nil {
-			next[mark] = all.start(ctx, mark.Keyspace)
+			next[mark] = all.start(ctx, mark)
 		}
 	}
 	for mark, k := range all.byMark {
@@ -82,8 +82,8 @@ func (all *keyspaces) follow(ctx context.Context, marks []api.LeaseMark) {
 	all.byMark = next
 }
 
-func (all *keyspaces) start(ctx context.Context, name string) *keyspace {
-	k := newKeyspace(name, all.options.Logger.With(zap.String("keyspace", name)))
+func (all *keyspaces) start(ctx context.Context, mark api.LeaseMark) *keyspace {
+	k := newKeyspace(mark, all.options.Logger.With(zap.String("keyspace", mark.Keyspace)))
 	ctx, k.stop = context.WithCancel(ctx)
 	all.running.Go(func() {
 		select {

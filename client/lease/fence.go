@@ -1,0 +1,40 @@
+package lease
+
+import (
+	"context"
+	"slices"
+)
+
+// A fenced write locks the key of its lock without changing it, and so conflicts with each deletion of that
+// key that has begun before. Consider a holder that no longer renews, but sends one fenced write after
+// another. The deletion of a lease with many keys takes longer than such a write, and would never commit. So
+// a transaction must not lock a key that is due for deletion: it deletes the key instead, and begins again.
+
+// FenceReads returns the keys that DeleteExpired reads first for a key, for Preload.
+func FenceReads(key []byte) [][]byte { return [][]byte{bindingKey(nameOf(key))} }
+
+// DeleteExpired returns nil if the caller may lock these users' rows. If the lease or the TTL of a row has
+// ended, it commits the deletion, and returns ErrConflict. It must precede the transaction's own writes.
+func (t *Txn) DeleteExpired(ctx context.Context, rows []Row) error {
+	bindings, err := t.bindingsOf(ctx, rows)
+	if err != nil {
+		return err
+	}
+	var ids []ID
+	for _, b := range bindings {
+		switch {
+		case b.Lease != 0:
+			ids = append(ids, b.Lease)
+		case b.Deadline+span(maxAhead) <= t.start: // it is due whatever the scheduler's clock shows
+			t.expire([]member{{entry: b.entry(), binding: b, bound: true}})
+		}
+	}
+	slices.Sort(ids)
+	if _, err := t.remove(ctx, slices.Compact(ids)...); err != nil || len(t.writes) == 0 {
+		return err
+	}
+	if err := t.commit(ctx); err != nil {
+		return err
+	}
+	return ErrConflict
+}
