@@ -177,6 +177,7 @@ func (k *kv) missing(key []byte) error {
 
 func (k *kv) putCommand() *cobra.Command {
 	var ttl time.Duration
+	var leaseID string
 	cmd := &cobra.Command{
 		Use:   "put KEY VALUE",
 		Short: "Set the value of a key",
@@ -185,7 +186,10 @@ byte; a value that is one dash is written '\x2d'.
 
 With --ttl the key expires after that time, and a put without --ttl makes it permanent.
 Raw keys outside of keyspaces need stores with storage.enable-ttl for that. An unused
-cluster without this setting begins to hold transactions.`,
+cluster without this setting begins to hold transactions.
+
+With --lease the key of a transaction is deleted when that lease ends. A command under
+"shoal ctl lock" finds the ID of its lease in SHOAL_LEASE.`,
 		Example: `  shoal ctl kv put hello world --txn
   shoal ctl kv put 'a\x00b' 'line\n'
   shoal ctl kv put picture.png - < picture.png
@@ -213,10 +217,15 @@ cluster without this setting begins to hold transactions.`,
 			case len(parsed) == 2:
 				value = parsed[1]
 			}
+			if cmd.Flags().Changed("lease") {
+				return k.done(cmd, k.putWithLease(cmd, parsed[0], value, leaseID))
+			}
 			return k.done(cmd, k.put(cmd, parsed[0], value, seconds))
 		},
 	}
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "`time` after which the key expires, in whole seconds: 90s, 30m, 24h")
+	cmd.Flags().StringVar(&leaseID, "lease", "", "`ID` of the lease with which the key ends")
+	cmd.MarkFlagsMutuallyExclusive("ttl", "lease")
 	return cmd
 }
 

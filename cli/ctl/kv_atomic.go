@@ -185,12 +185,14 @@ func (k *kv) atomicCommand() *cobra.Command {
 		Long: `Run the lines of standard input as one transaction: if all conditions hold, all
 operations take effect together. Words are quoted as in a shell.
 
-  if KEY = VALUE   if KEY exists   if KEY absent
+  if KEY = VALUE   if KEY exists   if KEY absent   if KEY version VERSION
   get KEY   put KEY VALUE   del KEY   add KEY NUMBER
 
 Conditions see the state before the transaction, and each operation sees the earlier
 ones. The command prints the existing keys of get and add, with their values. It is
 not for raw keys, and makes an unused cluster hold transactions.
+
+A VERSION is the fencing token of "shoal ctl lock", or an ETag of the HTTP gateway.
 
 ` + checkStatusHelp,
 		Annotations: map[string]string{looksUp: "true"},
@@ -257,6 +259,13 @@ func (k *kv) parseStep(r *kvclient.Request, words []string) (err error) {
 		r.Checks = append(r.Checks, kvclient.Check{Key: data(1), Condition: kvclient.Exists})
 	case words[0] == "if" && n == 3 && words[2] == "absent":
 		r.Checks = append(r.Checks, kvclient.Check{Key: data(1), Condition: kvclient.Absent})
+	case words[0] == "if" && n == 4 && words[2] == "version":
+		version, wrong := strconv.ParseUint(words[3], 10, 64)
+		if wrong != nil {
+			return errors.Errorf("%q is no version, which is a decimal number such as $SHOAL_LOCK_TOKEN", form.Shorten(words[3]))
+		}
+		r.Checks = append(r.Checks,
+			kvclient.Check{Key: data(1), Condition: kvclient.HasVersion, Version: kvclient.TxnVersion(version)})
 	case words[0] == "get" && n == 2:
 		r.Ops = append(r.Ops, kvclient.Op{Kind: kvclient.Get, Key: data(1)})
 	case words[0] == "del" && n == 2:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
@@ -57,6 +58,17 @@ func (k *kv) put(cmd *cobra.Command, key, value []byte, ttl uint64) error {
 	return k.do(cmd, nil, func(ctx context.Context, r records, _ [][]byte) error {
 		return unlessFull(ctx, patience, func(ctx context.Context) error { return r.put(ctx, key, value, ttl) })
 	})
+}
+
+// putWithLease sets a key that ends with a lease. Only transactions have leases.
+func (k *kv) putWithLease(cmd *cobra.Command, key, value []byte, leaseID string) error {
+	id, err := lease.ParseID(leaseID)
+	if err != nil {
+		return errors.Annotate(err, "--lease")
+	}
+	k.txn = true
+	_, err = k.apply(cmd, &kvclient.Request{Ops: []kvclient.Op{{Kind: kvclient.Put, Key: key, Value: value, Lease: id}}})
+	return err
 }
 
 // remainingTTL returns what records.ttl does, for both kinds of data.

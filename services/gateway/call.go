@@ -69,8 +69,9 @@ type call struct {
 	body     []byte
 	bodySize int
 
-	// name is empty without TLS. caller has usage of the limits.
+	// name is empty without TLS. caller has usage of limits, or of the ordinary limits if that is nil.
 	name, caller string
+	limits       *limits
 	usage        usage
 	// need and client are set by open.
 	need   need
@@ -225,8 +226,13 @@ func (c *call) other() error {
 	return nil
 }
 
-// waits reports whether the call is a stream or a long poll.
-func (c *call) waits() bool { return c.route == "GET watch" || c.params.has("wait") }
+// waits reports whether the call is a stream, a long poll, or the wait for a lock.
+func (c *call) waits() bool {
+	if c.route == "PUT keys" {
+		return c.params.lockWait() > 0
+	}
+	return c.route == "GET watch" || c.params.has("wait")
+}
 
 // limited returns a context with the call's time limit, for its next step in the cluster. The context ends
 // with the following step, or with the call.

@@ -18,7 +18,7 @@ import (
 // testCall returns a call at a gateway without a cluster.
 func testCall(w http.ResponseWriter, method, target string) *call {
 	r := httptest.NewRequest(method, target, strings.NewReader("body"))
-	g := &Gateway{limits: newLimits(0), draining: r.Context()}
+	g := &Gateway{limits: newLimits(0), allowances: newAllowances(0), draining: r.Context()}
 	g.feeds = newFeeds(g)
 	c := &call{gateway: g, w: &answerWriter{ResponseWriter: w}, r: r, state: &state{read: time.Now()}}
 	c.parsePath()

@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,7 +14,8 @@ import (
 )
 
 const (
-	maxClients = 64
+	// maxClients limits the spaces in use. Renewals and releases may open spareClients more.
+	maxClients, spareClients = 64, 16
 	// keepReceipts is how long a repetition with the same idempotency key gets the first answer.
 	keepReceipts = time.Hour
 	// clientLingers is how long a client outlives its last call. Each has four connections to every store.
@@ -71,6 +73,11 @@ func (c *spaceClient) run(ctx context.Context, g *Gateway) {
 		return
 	}
 	defer c.Close(g.patience)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	if !c.space.raw {
+		watching.Go(func() { c.watchLeases(ctx) })
+	}
 	c.lookForReceipts(ctx)
 	for wait.Sleep(ctx, keepReceipts/12+rand.N(keepReceipts/6)) {
 		limited, cancel := context.WithTimeout(ctx, keepReceipts/6)

@@ -53,18 +53,19 @@ type Options struct {
 
 // Gateway is a running gateway.
 type Gateway struct {
-	options  Options
-	log      *zap.Logger
-	url      string
-	server   *http.Server
-	guard    func(*http.Request) error
-	cluster  *client.Cluster
-	states   *states
-	clients  *pool[*spaceClient]
-	feeds    *feeds
-	limits   *limits
-	metrics  *metrics
-	refusals access.Refusals
+	options    Options
+	log        *zap.Logger
+	url        string
+	server     *http.Server
+	guard      func(*http.Request) error
+	cluster    *client.Cluster
+	states     *states
+	clients    *pool[*spaceClient]
+	feeds      *feeds
+	limits     *limits
+	allowances allowances
+	metrics    *metrics
+	refusals   access.Refusals
 	// cutOff is set while the gateway reaches no store, although stores run (health.go).
 	cutOff atomic.Bool
 
@@ -109,11 +110,13 @@ func Start(o Options) (*Gateway, error) {
 		options: o, log: o.Logger, url: security.URL(listener.Addr().String()), guard: hosts.Guard(),
 		cluster: cluster, states: newStates(cluster, o.Logger), limits: newLimits(o.RateLimit), fatal: make(chan error, 1),
 	}
+	g.allowances = newAllowances(o.RateLimit)
 	g.draining, g.drain = context.WithCancel(context.Background())
 	g.alive, g.end = context.WithCancel(context.Background())
 	g.patience, g.giveUp = context.WithCancel(context.Background())
 	g.clients = &pool[*spaceClient]{
-		gateway: g, most: maxClients, own: maxClients, errLimit: busy("%d keyspaces in use", maxClients),
+		gateway: g, most: maxClients, own: maxClients, spare: spareClients,
+		errLimit: busy("%d keyspaces in use", maxClients),
 	}
 	g.feeds = newFeeds(g)
 	registry := cmp.Or(o.Registry, prometheus.NewRegistry())
@@ -158,6 +161,8 @@ func (g *Gateway) tidy() {
 		now := g.states.current.Load()
 		g.clients.closeUnused(func(c *spaceClient) bool { return !now.has(c.space) || c.needless(time.Now()) })
 		g.limits.forgetIdle()
+		g.allowances.leases.forgetIdle()
+		g.allowances.releases.forgetIdle()
 	}
 }
 

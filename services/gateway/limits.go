@@ -22,6 +22,36 @@ const (
 	maxWatchers, ownWatchers = 12_000, 10_000
 )
 
+// leaseRate is the least number of renewals and revocations a second that a rate limit leaves to a caller.
+const leaseRate = 500
+
+// allowances are limits beside the ordinary ones. Without them, a batch job would cost all programs with its
+// name or address their locks. A call that exceeds its allowance uses the ordinary limits.
+type allowances struct {
+	// leases is for renewals and revocations. releases is for deletes with If-Match, which may release a lock
+	// but may also be a batch job.
+	leases, releases *limits
+}
+
+func newAllowances(perSecond int) allowances {
+	a := allowances{leases: newLimits(0), releases: newLimits(perSecond)}
+	if perSecond > 0 {
+		a.leases = newLimits(max(perSecond, leaseRate))
+	}
+	return a
+}
+
+// allowance returns the allowance that the call may use, or nil.
+func (c *call) allowance() *limits {
+	switch {
+	case c.route == "POST leases/{id}/renew" || c.route == "DELETE leases/{id}":
+		return c.gateway.allowances.leases
+	case c.route == "DELETE keys" && c.r.Header["If-Match"] != nil:
+		return c.gateway.allowances.releases
+	}
+	return nil
+}
+
 // usage is a share of the limits.
 type usage struct{ requests, bytes, watchers int }
 
@@ -99,7 +129,7 @@ func (c *call) use(u usage) error {
 	if u == c.usage {
 		return nil
 	}
-	err := c.gateway.limits.take(c.caller, u.minus(c.usage))
+	err := cmp.Or(c.limits, c.gateway.limits).take(c.caller, u.minus(c.usage))
 	if err == nil {
 		c.usage = u
 	}
@@ -111,6 +141,12 @@ func (c *call) enter() error {
 	if c.caller == "" {
 		address, _, _ := net.SplitHostPort(c.r.RemoteAddr) // it is a TCP address
 		c.caller = cmp.Or(c.name, address)
+	}
+	if own := c.allowance(); own != nil && c.usage == (usage{}) {
+		c.limits = own
+		if err := c.use(usage{requests: 1}); err != nil {
+			c.limits = nil
+		}
 	}
 	switch {
 	case !c.waits():

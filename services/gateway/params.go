@@ -97,6 +97,14 @@ func (p *params) duration(name string, otherwise, most time.Duration) time.Durat
 	return d
 }
 
+// lockWait returns the parameter wait of a put, which may be 0.
+func (p *params) lockWait() time.Duration {
+	if d, err := time.ParseDuration(p.values.Get("wait")); err == nil && d == 0 {
+		return 0
+	}
+	return p.duration("wait", 0, maxWait)
+}
+
 // ttl returns the parameter in seconds; 0 if it is missing.
 func (p *params) ttl() uint64 {
 	d := p.duration("ttl", 0, 100*365*24*time.Hour)

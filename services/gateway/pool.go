@@ -14,9 +14,9 @@ import (
 type pool[M member] struct {
 	gateway *Gateway
 	// most limits all members, and own those in use that one caller has started. errLimit is the error beyond
-	// them.
-	most, own int
-	errLimit  error
+	// them. Renewals and releases may exceed both by spare.
+	most, own, spare int
+	errLimit         error
 
 	mu  sync.Mutex
 	all []M
@@ -46,7 +46,12 @@ type membership struct {
 func (m *membership) inPool() *membership { return m }
 
 // use returns a member that fits, or starts a new one. The caller must leave it afterwards.
-func (p *pool[M]) use(caller string, fits func(M) bool, create func() M) (none M, err error) {
+func (p *pool[M]) use(caller string, fits func(M) bool, create func() M) (M, error) {
+	return p.useSpare(caller, 0, fits, create)
+}
+
+// useSpare is use for a caller that may exceed the limits by spare members.
+func (p *pool[M]) useSpare(caller string, spare int, fits func(M) bool, create func() M) (none M, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	own, oldest := 0, none
@@ -64,7 +69,7 @@ func (p *pool[M]) use(caller string, fits func(M) bool, create func() M) (none M
 	if len(p.all) >= p.most {
 		p.close(func(m M) bool { return m == oldest })
 	}
-	if len(p.all) >= p.most || own >= p.own {
+	if p.inUse() >= p.most+spare || len(p.all) >= p.most+p.spare || own >= p.own+spare {
 		return none, p.errLimit
 	}
 	m := create()
@@ -75,9 +80,23 @@ func (p *pool[M]) use(caller string, fits func(M) bool, create func() M) (none M
 	return m, nil
 }
 
+// inUse counts the members that cannot be closed to make room. The caller holds mu.
+func (p *pool[M]) inUse() (n int) {
+	for _, m := range p.all {
+		if in := m.inPool(); in.users > 0 || !isClosed(in.opened) {
+			n++
+		}
+	}
+	return n
+}
+
 // join is use for a call that waits until the member is open.
 func (p *pool[M]) join(c *call, fits func(M) bool, create func() M) (none M, err error) {
-	m, err := p.use(c.caller, fits, create)
+	spare := 0
+	if c.allowance() != nil {
+		spare = p.spare
+	}
+	m, err := p.useSpare(c.caller, spare, fits, create)
 	if err != nil {
 		return none, err
 	}

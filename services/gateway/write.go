@@ -16,7 +16,7 @@ func (c *call) writeKey() error {
 	op := kvclient.Op{Kind: kvclient.Delete, Key: c.key()}
 	r := &kvclient.Request{Checks: c.conditions(op.Key), TTL: c.params.ttl(), Receipt: c.receipt()}
 	op.Lease = c.params.leaseID(c.params.values.Get("lease"), c.params.has("lease"))
-	wait := c.params.duration("wait", 0, maxWait)
+	wait := c.params.lockWait()
 	err := c.open(need{write: true, keys: [][]byte{op.Key}})
 	if err != nil {
 		return err
@@ -29,16 +29,19 @@ func (c *call) writeKey() error {
 	}
 	r.Ops = []kvclient.Op{op}
 	var res kvclient.Result
-	if wait > 0 {
+	if c.params.has("wait") {
 		res, err = c.lock(r, wait)
 	} else {
+		if takesLock(r) {
+			r.Locking = kvclient.Once
+		}
 		res, err = c.apply(r, kvclient.Level{})
 	}
 	if err != nil {
 		return err
 	}
-	if op.Kind == kvclient.Put {
-		c.w.Header().Set("ETag", `"`+res.Rows[0].Version+`"`)
+	if version := res.Rows[0].Version; version != "" {
+		c.w.Header().Set("ETag", `"`+version+`"`)
 	}
 	c.begin(http.StatusNoContent, "")
 	return nil

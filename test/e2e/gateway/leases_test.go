@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -62,6 +63,8 @@ func TestLeases(t *testing.T) {
 		"ttl":     func(t *testing.T) { testTxnTTL(t, c, g.api(t)) },
 		"limits":  func(t *testing.T) { testLeaseLimits(g.api(t)) },
 		"locks":   func(t *testing.T) { testLocks(t, start(t, c).api(t), g.api(t)) },
+		"tries":   func(t *testing.T) { testTriesOfALock(g.api(t)) },
+		"waiters": func(t *testing.T) { testAWaiterWhoseLeaseEnds(start(t, c).api(t)) },
 		"bounds":  func(t *testing.T) { testBounds(t, g.api(t)) },
 		"command": func(t *testing.T) { testLockCommand(t, c, g.api(t)) },
 		"sh": func(t *testing.T) {
@@ -191,6 +194,35 @@ func testLocks(t *testing.T, a, b api) {
 	}
 	a.is(a.do("DELETE", "/leases/"+leases[2], ""), 204)
 	a.is(a.lock(key, leases[1], "5m", "Idempotency-Key", "too early"), 412, "check_failed")
+}
+
+func testTriesOfALock(a api) {
+	id, other := a.grant("1h"), a.grant("1h")
+	token := a.is(a.lock("tried", id, "0s"), 204).token()
+	a.is(a.lock("tried", other, "0s"), 412, "check_failed")
+	require.Equal(a.t, token, a.is(a.lock("tried", id, "0s"), 204).token())
+	withoutWait := func(lease, value string) answer {
+		return a.do("PUT", "/keys/tried?lease="+lease, value, "If-None-Match", "*")
+	}
+	require.Equal(a.t, token, a.is(withoutWait(id, id), 204).token())
+	a.is(withoutWait(id, "another value"), 412, "check_failed")
+	a.is(withoutWait(other, id), 412, "check_failed")
+}
+
+// testAWaiterWhoseLeaseEnds has gateway a to itself.
+func testAWaiterWhoseLeaseEnds(a api) {
+	a.is(a.lock("queued", a.grant("1h"), "1m"), 204)
+	leases, answers := []string{a.grant("1h"), a.grant("1h")}, make(chan answer, 2)
+	a.awaitWatchers(0)
+	for i, id := range leases {
+		go func() { answers <- a.lock("queued", id, "5m") }()
+		a.awaitWatchers(i + 1)
+	}
+	for i, id := range slices.Backward(leases) {
+		a.is(a.do("DELETE", "/leases/"+id, ""), 204)
+		a.awaitWatchers(i)
+		a.is(<-answers, 404, "not_found")
+	}
 }
 
 func fenced(key, token string) string {

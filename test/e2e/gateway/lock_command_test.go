@@ -49,8 +49,20 @@ func testLockCommand(t *testing.T, c *process.Cluster, a api) {
 	require.Equal(t, s.token, a.get("/keys/command").token())
 	second := c.Command("ctl", "lock", "command", "--wait", "0s", "--", "true")
 	require.EqualError(t, second.Run(), "exit status 75")
+	fencedPut := func() error {
+		atomic := c.Command("ctl", "kv", "atomic")
+		atomic.Stdin = strings.NewReader("if command version " + s.token + "\nput command/result v\n")
+		return atomic.Run()
+	}
+	require.NoError(t, fencedPut())
+	c.Run("ctl", "kv", "put", "command/status", "v", "--lease", s.lease)
+	a.is(a.get("/keys/command/status"), 200)
 	require.NoError(t, s.Process.Signal(syscall.SIGTERM))
 	require.Equal(t, 7, s.status())
+	a.is(a.get("/keys/command/status"), 404, "not_found")
+	a.put("command?ttl=1h", "another holder")
+	require.EqualError(t, fencedPut(), "exit status 1")
+	a.is(a.do("DELETE", "/keys/command", ""), 204)
 	a.is(a.get("/keys/command"), 404, "not_found")
 
 	s = startLocked(t, c, "10s", "exit 0")
