@@ -165,7 +165,12 @@ sim-corpus: ## records new hashes of the simulator's corpus, after an intended c
 
 ##@ Releases
 
-.PHONY: promise release-data
+.PHONY: apidiff promise release-data
+
+# apidiff has a module of its own, because it needs a later golang.org/x/tools than the linter.
+apidiff: ## fails if a change of a promised Go package breaks programs of the last release
+	cd tools/apidiff && $(OTHER) GOBIN=$(TOOLS) go install tool
+	tools/apidiff/check.sh $(TOOLS)/apidiff
 
 # test/compat/README.md has the steps of a release.
 promise: build ## adds what is new to the lists of what later releases must keep

@@ -20,6 +20,10 @@
 //   - [github.com/shoal-kv/shoal/kv/keys] defines the keys that a store writes to its engines.
 //   - [github.com/shoal-kv/shoal/kv/storage] is the interface between requests and replicated regions.
 //
+// Two releases have broken this promise for programs that implement engine.Iterator: 0.3.0 added the method
+// ValueLen, and 0.5.0 added SetLimit and AtLimit. The methods stay, because other programs call them. No
+// later release adds a method to an interface; `make apidiff` checks that.
+//
 // # Internal packages
 //
 // All other packages may change in any release. Those that are not below a folder named internal begin their

@@ -21,11 +21,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [lint, test, test-e2e, test-sim, test-race, test-clients]
+        target: [lint, apidiff, test, test-e2e, test-sim, test-race, test-clients]
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # the tier e2e builds earlier releases
+          fetch-depth: 0 # apidiff and the tier e2e build earlier releases
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
