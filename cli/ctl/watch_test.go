@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/watch"
 )
@@ -26,7 +25,6 @@ func TestWatchPrintsResolvedUnderSteadyWrites(t *testing.T) {
 	require.Contains(t, printed(20, watch.Change{Key: []byte("a"), CommitTS: 25}), `{"resolved":20}`)
 	require.Contains(t, printed(30), `{"resolved":30}`)
 	require.Empty(t, printed(40), "nothing has changed")
-	require.Empty(t, printed(40, watch.Change{Key: kvclient.ReceiptKey("ann", "1"), CommitTS: 45}), "a receipt is hidden")
 
 	out.Reset()
 	gap := watch.Gap{Range: watch.Range{Start: []byte("a")}, After: 40, Cause: "a bulk load"}

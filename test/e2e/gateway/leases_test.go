@@ -3,6 +3,7 @@
 package gateway
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/shoal-kv/shoal/test/testkit/process"
 	"github.com/shoal-kv/shoal/test/testkit/size"
+	"github.com/shoal-kv/shoal/watch"
 )
 
 func (a api) grant(ttl string) string {
@@ -147,6 +149,16 @@ func testTxnTTL(t *testing.T, c *process.Cluster, a api) {
 	require.NoError(t, err)
 	require.Contains(t, string(out), "permanent after an import")
 	require.NotContains(t, string(out), "shoal/lease")
+	complete := errors.New("the present values are complete")
+	require.Equal(t, complete, watch.Follow(t.Context(), []string{c.PD()}, watch.Options{}, func(b watch.Batch) error {
+		for _, change := range b.Changes {
+			require.NotContains(t, string(change.Key), "shoal/")
+		}
+		if b.Resolved == 0 {
+			return nil
+		}
+		return complete
+	}))
 }
 
 func testLeaseLimits(a api) {
