@@ -44,8 +44,8 @@ type options struct {
 	reached *client.Cluster
 	// keyspace is the keyspace of the command's keys; empty for keys of API version 1.
 	keyspace string
-	// kind is the cluster's kind of data if the command line states it. The scheduler is then not asked, which
-	// PD could not answer.
+	// kind is the cluster's kind of data if the command line states it. The scheduler is then not asked,
+	// which PD could not answer.
 	kind registration.Data
 }
 
@@ -109,7 +109,7 @@ environment variable ` + endpointsVariable + `, or where "shoal playground" has 
 		topCommand(opts), hotCommand(opts), explainCommand(opts), memberCommand(opts), consistencyCommand(opts),
 		recoverCommand(opts),
 		upgradeCommand(opts), gcCommand(opts), dataCommand(opts), keyspaceCommand(opts), accessCommand(opts),
-		watchCommand(opts), auditLogCommand(opts), leaseCommand(opts), lockCommand(opts),
+		watchCommand(opts), auditLogCommand(opts), leaseCommand(opts), lockCommand(opts), lockGuardCommand(),
 		debugCommand(opts), backupCommand(opts), restoreCommand(opts),
 	)
 	return cmd, opts

@@ -5,32 +5,42 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"sync"
 	"time"
 
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
 
+	"github.com/shoal-kv/shoal/cli/ctl/internal/guard"
 	"github.com/shoal-kv/shoal/client/kvclient"
-	"github.com/shoal-kv/shoal/client/lease"
 	"github.com/shoal-kv/shoal/internal/wait"
+	"github.com/shoal-kv/shoal/proto/receipt"
 )
 
-// lockRetry is the pause after a failed attempt to take a lock, or to renew its lease.
-const lockRetry = 50 * time.Millisecond
+const (
+	// lockRetry is the pause after a failed attempt to take a lock, or to renew its lease.
+	lockRetry = 50 * time.Millisecond
+	// lockFailed is the exit status if the lock was not taken in time, or was lost. It is EX_TEMPFAIL.
+	lockFailed = 75
+	// lockGuard is the name of the hidden command that runs the guard of a lock's command.
+	lockGuard = "lock-guard"
+)
 
 // locking is a run of `shoal ctl lock`.
 type locking struct {
 	kv
 	ttl, wait time.Duration
 	client    *kvclient.Client
-	lease     lease.ID
+	// lease is nil between the end of a waiter's lease and the grant of the next one.
+	lease *lockLease
+}
 
-	mu sync.Mutex
-	// renewed is when the last acknowledged renewal was sent. The lease lasts for its TTL from then on.
-	renewed time.Time
-	// failure is the error of the last renewal, or nil.
-	failure error
+func lockGuardCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: lockGuard + " DESCRIPTOR", Short: "Supervise the command of `shoal ctl lock`", Hidden: true,
+		Example: "  shoal ctl lock locks/report -- ./make-report.sh",
+		Args:    cobra.ExactArgs(1), ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(_ *cobra.Command, args []string) error { return guard.Serve(args[0]) },
+	}
 }
 
 func lockCommand(opts *options) *cobra.Command {
@@ -39,15 +49,24 @@ func lockCommand(opts *options) *cobra.Command {
 		Use:   "lock NAME -- COMMAND…",
 		Short: "Run a command while holding a lock",
 		Long: `Wait until the key NAME is absent, write it with a lease, and run a command. The
-lease is renewed while the command runs, and revoked afterwards. It is the same lock
-as that of the HTTP gateway, and makes an unused cluster hold transactions.
+lease is renewed until the command and all processes that it has started have ended,
+and is then revoked. It is the same lock as that of the HTTP gateway, and makes an
+unused cluster hold transactions.
 
 The command gets the fencing token in SHOAL_LOCK_TOKEN, and the ID of the lease in
-SHOAL_LEASE. Signals are passed on to it, and its exit status is passed back.
+SHOAL_LEASE. Signals are passed on to its processes, and its exit status is passed back.
 
-If no renewal succeeds, the command gets SIGTERM after 70 % of the TTL, and SIGKILL
-after 90 %, so it ends before anybody else can get the lock. The exit status is then
-75, as it is if the lock is still taken after --wait.`,
+If no renewal succeeds, the processes get SIGTERM after 70 % of the TTL, and SIGKILL
+after 90 %, so they end before anybody else can get the lock. If the lease is revoked,
+the key is changed, or this process is killed, they get SIGTERM at once, and SIGKILL a
+fifth of the TTL later. The exit status is 75 if the lock was lost, or is still taken
+after --wait.
+
+Linux cannot end processes of other users (sudo), processes that hang in the kernel, or
+work that a service does for the command (docker, systemd-run, ssh). If both this process
+and its helper "lock-guard" are killed, only the command itself is killed. Other systems
+signal and await only the command itself, which outlives this process. So let each write
+check the token, with "if NAME version $SHOAL_LOCK_TOKEN" in "shoal ctl kv atomic".`,
 		Example: `  shoal ctl lock locks/report -- ./make-report.sh
   shoal ctl lock locks/report --ttl 1m --wait 0s -- ./make-report.sh`,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -75,98 +94,112 @@ func (l *locking) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	return l.withClient(cmd, func(ctx context.Context, c *kvclient.Client) error {
-		l.client, l.renewed = c, time.Now()
-		granted, err := c.Grant(ctx, l.ttl)
+		l.client = c
+		if l.lease, err = grantLockLease(ctx, c, l.ttl, l.timeout); err != nil {
+			return err
+		}
+		defer l.release(cmd)
+		lock, err := l.acquire(cmd, name[0])
 		if err != nil {
 			return err
 		}
-		l.lease = granted.ID
-		ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
-		var renewing sync.WaitGroup
-		renewing.Go(func() { l.keepAlive(ctx) })
-		defer l.release(context.WithoutCancel(ctx), cmd)
-		defer renewing.Wait()
-		defer stop()
-		token, err := l.acquire(cmd, name[0])
-		if err != nil {
-			return err
-		}
-		child := exec.Command(args[1], args[2:]...)
-		child.Stdin, child.Stdout, child.Stderr = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
-		child.Env = append(os.Environ(), "SHOAL_LOCK_TOKEN="+token, "SHOAL_LEASE="+l.lease.String())
-		return l.supervise(child)
+		return l.runLocked(cmd, lock, args[1:])
 	})
 }
 
-// keepAlive renews the lease until ctx ends, or the lease has ended.
-func (l *locking) keepAlive(ctx context.Context) {
-	every := l.ttl / 5
-	for pause := every; wait.Sleep(ctx, pause); {
-		sent := time.Now()
-		limited, cancel := context.WithTimeout(ctx, min(max(every, time.Second), l.timeout))
-		_, err := l.client.Renew(limited, l.lease)
-		cancel()
-		l.mu.Lock()
-		if l.failure, pause = err, lockRetry; err == nil {
-			l.renewed, pause = sent, every-time.Since(sent)
-		}
-		l.mu.Unlock()
-		if kvclient.CodeOf(err) == kvclient.NotFound {
-			return
-		}
-	}
-}
-
-// age returns the time since the last renewal, and the error of the latest attempt. It also reads the wall
-// clock, because the monotonic clock stops while the machine is suspended.
-func (l *locking) age() (time.Duration, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return max(time.Since(l.renewed), time.Since(l.renewed.Round(0))), l.failure
-}
-
-// acquire waits for the lock, and returns its fencing token. After an outage it also waits for a renewal,
-// because the command would otherwise be ended at once.
-func (l *locking) acquire(cmd *cobra.Command, name []byte) (token string, err error) {
+// acquire waits for the lock, and returns its row, whose version is the fencing token.
+func (l *locking) acquire(cmd *cobra.Command, name []byte) (kvclient.Row, error) {
 	ctx, stop := l.interruptible(cmd)
 	defer stop()
-	host, _ := os.Hostname() // the value is only a hint for administrators
-	holder := fmt.Appendf(nil, "process %d on %s", os.Getpid(), host)
-	r := &kvclient.Request{
-		Checks:  []kvclient.Check{{Key: name, Condition: kvclient.Absent}},
-		Ops:     []kvclient.Op{{Kind: kvclient.Put, Key: name, Value: holder, Lease: l.lease}},
-		Locking: kvclient.Try,
-	}
 	for began := time.Now(); ; {
-		limited, cancel := context.WithTimeout(ctx, l.timeout)
-		res, err := l.client.Apply(limited, r)
-		cancel()
+		lock, err := l.try(ctx, name)
 		switch kvclient.CodeOf(err) {
 		case "":
-			if age, _ := l.age(); age < l.ttl/2 && ctx.Err() == nil {
-				return res.Rows[0].Version, nil
+			if ctx.Err() == nil {
+				return lock, nil
 			}
-			err = errors.New("the lease cannot be renewed in time")
+			return lock, errLockInterrupted
 		case kvclient.CheckFailed:
 			err = errors.Errorf("the lock is taken, and the value of key '%s' names its holder", l.out.Show(name))
+		case kvclient.NotFound: // the lease has ended, and the next attempt makes a new one
+			l.release(cmd)
 		case kvclient.Conflict, kvclient.Busy, kvclient.Unavailable, kvclient.Undetermined:
 		default:
-			return "", err
+			return lock, err
 		}
 		if cmd.Flags().Changed("wait") && time.Since(began) >= l.wait {
-			return "", statusError{errors.Annotate(err, "the command has not run"), lockFailed}
+			return lock, statusError{errors.Annotate(err, "the command has not run"), lockFailed}
 		}
 		if !wait.Sleep(ctx, lockRetry) {
-			return "", errors.New("interrupted; the command has not run")
+			return lock, errLockInterrupted
 		}
 	}
 }
 
-// release revokes the lease. A failure does not change the exit status, which is that of the command.
-func (l *locking) release(ctx context.Context, cmd *cobra.Command) {
-	ctx, cancel := context.WithTimeout(ctx, min(l.timeout, l.ttl))
+var errLockInterrupted = errors.NewNoStackError("interrupted; the command has not run")
+
+// try makes one attempt to take the lock. After an outage it fails until a renewal has succeeded, because the
+// command would otherwise be ended at once.
+func (l *locking) try(ctx context.Context, name []byte) (lock kvclient.Row, err error) {
+	ctx, cancel := context.WithTimeout(ctx, l.timeout)
 	defer cancel()
-	if err := l.client.Revoke(ctx, l.lease); err != nil && kvclient.CodeOf(err) != kvclient.NotFound {
+	if l.lease == nil {
+		if l.lease, err = grantLockLease(ctx, l.client, l.ttl, l.timeout); err != nil {
+			return lock, err
+		}
+	}
+	host, _ := os.Hostname() // the value is only a hint for administrators
+	holder := fmt.Appendf(nil, "process %d on %s", os.Getpid(), host)
+	res, err := l.client.Apply(ctx, &kvclient.Request{
+		Checks:  []kvclient.Check{{Key: name, Condition: kvclient.Absent}},
+		Ops:     []kvclient.Op{{Kind: kvclient.Put, Key: name, Value: holder, Lease: l.lease.id}},
+		Locking: kvclient.Try,
+	})
+	if err != nil {
+		return lock, err
+	}
+	if renewed, _ := l.lease.state(); guard.Age(renewed) >= l.ttl/2 {
+		return lock, kvclient.Errorf(kvclient.Unavailable, "the lease cannot be renewed in time")
+	}
+	return res.Rows[0], nil
+}
+
+// runLocked runs the command while it watches the lock. The command's exit status counts only if the lock has
+// lasted until the end.
+func (l *locking) runLocked(cmd *cobra.Command, lock kvclient.Row, args []string) error {
+	l.lease.watchLock(lock)
+	res, err := guard.Run(&guard.Job{
+		Args: args, Env: append(os.Environ(), "SHOAL_LOCK_TOKEN="+lock.Version, "SHOAL_LEASE="+l.lease.id.String()),
+		Stdin: cmd.InOrStdin(), Stdout: cmd.OutOrStdout(), Stderr: cmd.ErrOrStderr(),
+		TTL: l.ttl, Lease: l.lease.state, Serve: []string{"ctl", lockGuard},
+	})
+	if err != nil {
+		return err
+	}
+	if res.Aborted {
+		return statusError{errors.Annotate(l.lease.whyLost(), "the lock is lost, and the command was ended"), lockFailed}
+	}
+	// The allowance of renewals lets this read succeed in a throttled keyspace.
+	if err := l.lease.checkLock(kvclient.WithSource(l.lease.alive, receipt.Renewal), lock); err != nil {
+		cmd.PrintErrf("The command has ended in time, but the lock cannot be checked for a revocation: %v\n", err)
+	}
+	if _, lost := l.lease.state(); lost {
+		err := errors.Annotatef(l.lease.whyLost(), "the command has ended with %s, but the lock is lost", res.Text)
+		return statusError{err, lockFailed}
+	}
+	if res.Status != 0 {
+		return statusError{errors.Errorf("%s: %s", args[0], res.Text), res.Status}
+	}
+	return nil
+}
+
+// release revokes the lease, if there is one. A failure does not change the exit status.
+func (l *locking) release(cmd *cobra.Command) {
+	if l.lease == nil {
+		return
+	}
+	if err := l.lease.release(); err != nil {
 		cmd.PrintErrf("The lock may remain until its lease expires: %v\n", err)
 	}
+	l.lease = nil
 }
