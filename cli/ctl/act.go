@@ -65,14 +65,11 @@ func (o *options) askStore(cmd *cobra.Command, args []string, action func(ctx co
 		if err != nil {
 			return err
 		}
-		// A lost store shares its address with its successor for a while. A deletion of the wrong store would
-		// succeed, and leave replicas on the machine. With --force, the scheduler refuses a store that runs.
-		ids := storesAt(stores, args[0])
-		force, _ := cmd.Flags().GetBool("force") // false for a command without this flag
+		ids := storesAt(stores, args[0]) // a lost store shares its address with its successor for a while
 		switch {
 		case len(ids) == 0:
 			return errors.Errorf("no store has the address %s; %s shows their addresses", args[0], o.ctl("store"))
-		case len(ids) > 1 && !force:
+		case len(ids) > 1:
 			return errors.Errorf("the stores %v share the address %s: name the store by its ID; %s shows which store is up",
 				ids, args[0], o.ctl("store"))
 		}

@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"path"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -41,4 +42,33 @@ func TestAnAddressOfTwoStoresIsAmbiguous(t *testing.T) {
 	}
 	_, err := runWith("", "--pd", at, "store", "delete", at, "--force")
 	require.ErrorContains(t, err, "/store/1", "the request is for the lost store")
+}
+
+func TestDeleteByAddressSparesTheSuccessorOfALostStore(t *testing.T) {
+	const lost, drained = `"state_name":"Tombstone","replaced_by":2`, `"state_name":"Tombstone"`
+	const up, silent = `"state_name":"Up"`, `"state_name":"Disconnected"`
+	for _, c := range []struct{ first, second, flags, want string }{
+		{lost, up, "", "the stores [1 2] share the address"},
+		{lost, up, "--force", "deletes /pd/api/v1/store/1"},
+		{lost, silent, "--force", "the stores [1 2] share the address"},
+		{up, `"state_name":"Down","replaced_by":1`, "--force", "deletes /pd/api/v1/store/2"},
+		{drained, up, "", "deletes /pd/api/v1/store/2"},
+	} {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodDelete {
+				http.Error(w, "deletes "+r.URL.Path, http.StatusBadRequest)
+				return
+			}
+			var stores []string
+			for i, fields := range []string{c.first, c.second} {
+				if r.URL.Query().Has("state") || !strings.Contains(fields, "Tombstone") {
+					stores = append(stores, fmt.Sprintf(`{"store":{"id":%d,"address":"disk:1",%s}}`, i+1, fields))
+				}
+			}
+			fmt.Fprintf(w, `{"stores":[%s]}`, strings.Join(stores, ","))
+		}))
+		_, err := runWith("", strings.Fields("store delete disk:1 --pd "+s.URL+" "+c.flags)...)
+		s.Close()
+		require.ErrorContains(t, err, c.want, "%+v", c)
+	}
 }

@@ -36,7 +36,13 @@ with an empty data directory.`,
   shoal ctl store delete 4 --force`,
 		Args: cobra.ExactArgs(1), ValidArgsFunction: opts.complete(storeIDs),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			err := opts.changeStore(cmd, args, func(ctx context.Context, pd *pdapi.Client, id uint64) (string, string, error) {
+			name, err := opts.storeToDelete(cmd, args[0], force)
+			if err != nil {
+				return err
+			}
+			err = opts.changeStore(cmd, []string{name}, func(ctx context.Context, pd *pdapi.Client, id uint64) (
+				string, string, error,
+			) {
 				store = id
 				said, err := pd.DeleteStore(ctx, id, force)
 				state := "is being drained; " + opts.ctl("store cancel-delete "+args[0]) + " takes it back"
@@ -59,6 +65,50 @@ with an empty data directory.`,
 	cmd.Flags().BoolVar(&wait, "wait", false,
 		"wait until the store is a tombstone, however long that takes, and show how far it is")
 	return cmd
+}
+
+// storeToDelete replaces an address that a lost store and its successor share by the ID of the store that is
+// meant, or fails if that is unclear. It returns every other name unchanged.
+//
+// The scheduler removes the lost store by itself, perhaps before the script that replaced the disk asks for
+// that. So its tombstone counts too: otherwise the script would drain the healthy successor. Choosing the lost
+// store is no better, because someone who means the successor would see a success, and switch the machine off.
+func (o *options) storeToDelete(cmd *cobra.Command, name string, force bool) (string, error) {
+	if !strings.Contains(name, ":") {
+		return name, nil
+	}
+	var stores []api.Store
+	err := o.asking(cmd, func(ctx context.Context, pd *pdapi.Client) (err error) {
+		stores, err = pd.AllStores(ctx)
+		return err
+	})
+	stores = slices.DeleteFunc(stores, func(s api.Store) bool {
+		return s.Store.Address != name || s.Store.StateName == api.Tombstone && s.Store.ReplacedBy == 0
+	})
+	if err != nil || len(stores) < 2 {
+		return name, err
+	}
+	if lost := lostStore(stores); force && lost != 0 {
+		return fmt.Sprint(lost), nil
+	}
+	return "", errors.Errorf("the stores %v share the address %s, because one has replaced another: name the store by its "+
+		"ID; %s shows which store is up. A lost store needs no deletion, and %s forgets it once it is removed",
+		storesAt(stores, name), name, o.ctl("store"), o.ctl("store remove-tombstone"))
+}
+
+// lostStore returns the store that --force means among several at one address, or 0. A successor that is silent
+// may be lost too, or may only restart.
+func lostStore(stores []api.Store) uint64 {
+	removed := func(s api.Store) bool { return s.Store.StateName == api.Tombstone }
+	remaining := slices.DeleteFunc(slices.Clone(stores), removed)
+	switch {
+	case len(remaining) > 1: // a scheduler of an earlier release marks none as replaced
+		replaced := slices.IndexFunc(remaining, func(s api.Store) bool { return s.Store.ReplacedBy != 0 })
+		return remaining[max(replaced, 0)].Store.Id
+	case len(remaining) == 0 || remaining[0].Store.StateName == api.Up:
+		return stores[slices.IndexFunc(stores, removed)].Store.Id
+	}
+	return 0
 }
 
 // whyNotDeleted adds advice to the error.

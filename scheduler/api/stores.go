@@ -24,6 +24,8 @@ type StoreMeta struct {
 	StateName string `json:"state_name"`
 	// Release is the store's release of Shoal, if it is known. Version is that of TiKV's protocol.
 	Release string `json:"release,omitempty"`
+	// ReplacedBy is the store that has joined with an empty directory at this store's address, or 0.
+	ReplacedBy uint64 `json:"replaced_by,omitempty"`
 }
 
 // StoreStatus is the state of a store. Sizes as text are from the store's reports; sizes as numbers (MiB) are

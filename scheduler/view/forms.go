@@ -62,7 +62,9 @@ func storeForm(s *cluster.Store, tally cluster.Tally, now time.Time) api.Store {
 		status.StartTime, status.LastHeartbeat = start.Format(time.RFC3339Nano), last.Format(time.RFC3339Nano)
 		status.Uptime = s.Heard.Sub(s.Started).String()
 	}
-	named := api.StoreMeta{Store: meta, StateName: s.State(now).String(), Release: s.Release()}
+	named := api.StoreMeta{
+		Store: meta, StateName: s.State(now).String(), Release: s.Release(), ReplacedBy: s.Self.ReplacedBy,
+	}
 	return api.Store{Store: named, Status: status}
 }
 
