@@ -108,6 +108,7 @@ func (o *options) changingData(begin func(*pdapi.Client, context.Context) (api.D
 		if err != nil {
 			return err
 		}
+		o.connection.close() // a shell's client is for the old kind of data
 		d, err := changeData(ctx, pd, begin, func(waits string) { cmd.PrintErrln(waits) })
 		if err == nil {
 			err = o.showData(cmd, d)

@@ -9,6 +9,7 @@ package registration
 import (
 	"encoding/json"
 	"slices"
+	"time"
 
 	"github.com/pingcap/errors"
 
@@ -21,6 +22,11 @@ const (
 	StoreHeader   = "shoal-store-bin"   // in PutStore, Bootstrap and StoreHeartbeat requests
 	ClusterHeader = "shoal-cluster-bin" // in their answers
 )
+
+// MinEmptying is the least time for which Cluster.Emptying is set before the cluster gives up its kind of data.
+// A gateway reads the cluster more often, so it cannot miss the change. Otherwise its next write would have the
+// old kind, and choose that kind again.
+const MinEmptying = 7 * time.Second
 
 // Store is a store's description of itself.
 type Store struct {

@@ -96,6 +96,8 @@ func (t *Term) FinishForgetting(at Now) (*Save, error) {
 		e.waits += " that it is empty"
 	}
 	switch {
+	case e.waits == "" && at.Now.Sub(e.since) < registration.MinEmptying:
+		e.waits = "the gateways need some seconds to learn of the change"
 	case e.waits == "":
 		return t.open("", ""), nil
 	case at.Now.Sub(e.since) > emptyingPatience:

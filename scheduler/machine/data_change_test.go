@@ -72,7 +72,10 @@ func TestAnEmptiedClusterGivesUpItsKindOfData(t *testing.T) {
 	merged := &metapb.Region{Id: 90, RegionEpoch: &metapb.RegionEpoch{Version: 4, ConfVer: 1}, Peers: first().Peers}
 	_, err := m.RegionHeartbeat(report(merged, 7), now())
 	require.NoError(t, err)
-	kind, waits, failed := forget(t, d, m, registration.Store{Emptied: number}, now())
+	kind, waits, _ = forget(t, d, m, registration.Store{Emptied: number}, now())
+	require.Equal(t, registration.RawData, kind)
+	require.Contains(t, waits, "gateways")
+	kind, waits, failed := forget(t, d, m, registration.Store{Emptied: number}, later(registration.MinEmptying))
 	require.Empty(t, string(kind)+waits+failed)
 	require.Zero(t, m.ClusterLevel().Emptying)
 	s, err := m.PutStore(store(1), registration.Store{Level: feature.Latest, Claims: registration.TxnData}, now())

@@ -118,7 +118,7 @@ func (c *call) serve() error {
 		return c.health()
 	}
 	c.parsePath()
-	if c.route != "" && c.state.Cluster.Data == "" { // another client's first write may have decided it
+	if c.route != "" && c.state.kindMayChange() {
 		c.state = c.gateway.states.fresh(c.r.Context())
 	}
 	err := c.attempt()

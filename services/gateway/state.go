@@ -152,6 +152,10 @@ func (s *state) oldest(keyspace string) uint64 {
 	return max(s.Cluster.TxnSafePoint, s.Since[""], s.Since[keyspace])
 }
 
+// kindMayChange reports whether the cluster's kind of data can differ from this state at any moment: another
+// client's first write may decide it, or the cluster may finish giving it up.
+func (s *state) kindMayChange() bool { return s.Cluster.Data == "" || s.Cluster.Emptying != 0 }
+
 // hasKeyspaces reports whether keys that begin with r or x belong to keyspaces.
 func (s *state) hasKeyspaces() bool {
 	return s.Cluster.Data == registration.KeyspaceData || s.Cluster.Reserved
@@ -168,6 +172,9 @@ type space struct {
 
 // space returns the space that a path names. mode is empty without a keyspace.
 func (s *state) space(name, mode string) (space, error) {
+	if s.Cluster.Emptying != 0 { // a write would wait for the end of the change, and then choose the old kind
+		return space{}, kvclient.Errorf(kvclient.Unavailable, "the cluster is giving up its kind of data: try again soon")
+	}
 	data := s.Cluster.Data
 	if mode == "" {
 		return space{cluster: s.id, raw: data == registration.RawData || data == "" && s.TTL}, nil
