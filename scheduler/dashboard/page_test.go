@@ -131,6 +131,13 @@ func TestOperatorsAndTroublesArePlain(t *testing.T) {
 	b.Becomes(`document.getElementById("live")?.textContent === "live" && strip?.buckets?.length === 10`)
 	require.Equal(t, "move a replica from store 1 to store 2", b.Eval(`told("mv peer: store [1] to [2]")`))
 	require.Equal(t, "split at given keys", b.Eval(`told("split: region 7 use policy USEKEY")`))
+	require.Contains(t, b.Text("tiles"), "room for 180 GiB", "three of four stores are up, each with 60 GiB")
+	for kind, want := range map[string]string{
+		"operator-done":   "2 changes by merge, the last in region 7",
+		"operator-failed": "merge (2 times, the last in region 7)",
+	} {
+		require.Equal(t, want, b.Eval(fmt.Sprintf(`sentence({kind: %q, count: 2, region: 7, text: "merge"})`, kind)))
+	}
 
 	band := func(region int) any { // the colour below a region's piece of the strip
 		return b.Eval(fmt.Sprintf(`draw(), g.getImageData(canvas.width * %d.5 / 10, canvas.height - 2, 1, 1).data.join()`, region))

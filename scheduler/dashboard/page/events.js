@@ -15,10 +15,11 @@ function sentence(e) {
   if (e.kind === "regions-split" || e.kind === "regions-merged") {
     return again ? `${count(e.count)} regions were ${what}` : `Region ${e.region} was ${what}${detail && ", " + detail}`;
   }
+  // Repeated operators may belong to one region or to several, and the event names only the last.
   if (e.kind === "operator-done") {
-    return again ? `${e.count} regions were changed by ${what}` : `Region ${e.region}: ${detail} (${what})`;
+    return again ? `${count(e.count)} changes by ${what}, the last in region ${e.region}` : `Region ${e.region}: ${detail} (${what})`;
   }
-  if (e.region) return `Region ${e.region}: ${what}${times}`;
+  if (e.region) return again ? `${what} (${e.count} times, the last in region ${e.region})` : `Region ${e.region}: ${what}`;
   return capital(what) + (detail && ": " + detail) + times;
 }
 

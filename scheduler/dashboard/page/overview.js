@@ -53,8 +53,9 @@ function tiles(o, live) {
     ["Stores", `${live.length - others.length} up`, kinds.join(", ") || (live.length ? "all of them" : "none yet"),
       others.length && "warn"],
     ["Regions", count(o.regions), lost ? `${count(lost)} unavailable` : reported, lost ? "bad" : o.heard < o.regions && "warn"],
-    ["Data", bytes(sum(s => s.used)),
-      `room for ${bytes(sum(s => s.available))}` + (o.leases ? ` · ${many(o.leases, "lease")}` : "")],
+    // The data of a store that is down is copied to the others, and only a store that is up accepts more.
+    ["Data", bytes(sum(s => stateOf(s) === "Down" ? 0 : s.used)),
+      `room for ${bytes(sum(s => stateOf(s) === "Up" ? s.available : 0))}` + (o.leases ? ` · ${many(o.leases, "lease")}` : "")],
     traffic("Reads", "read"), traffic("Writes", "write"),
     ["Operators", o.running.length + " in flight", failed ? `${failed} of ${o.ended.length} not done`
       : o.ended.length ? `the last ${o.ended.length} succeeded` : "none has ended yet"],
