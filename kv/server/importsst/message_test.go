@@ -30,6 +30,7 @@ func FuzzBulkMessage(f *testing.F) {
 		require.NoError(f, err)
 		f.Add(b)
 	}
+	f.Add([]byte("\x12\b000000C$")) // a group whose end has another number than its start
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var want import_sstpb.RawWriteRequest
 		if want.Unmarshal(b) != nil {
@@ -41,7 +42,14 @@ func FuzzBulkMessage(f *testing.F) {
 			return // a message that no client sends: both fields, or one field in several parts
 		}
 		ttl, ts, err := got.times()
-		require.NoError(t, err)
+		if err == nil {
+			err = got.rows(func(ingest.Row) error { return nil })
+		}
+		if err != nil { // kvproto's decoder skips some malformed fields, but never encodes one
+			again, _ := want.Marshal()
+			require.NotEqual(t, again, b, "%v", err)
+			return
+		}
 		batch := want.GetBatch()
 		require.Equal(t, [2]uint64{batch.GetTtl(), batch.GetTs()}, [2]uint64{ttl, ts})
 		i := 0
