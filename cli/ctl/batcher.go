@@ -87,6 +87,11 @@ func (b *batcher) end(ctx context.Context, n int64, err error) error {
 	if err := ctx.Err(); err != nil { // Ctrl-C may have stopped the program that writes the file, too
 		return fmt.Errorf("%w; %s", err, b.progress())
 	}
+	return b.checkSkip(n)
+}
+
+// checkSkip returns an error if a file of n rows has fewer than are to be skipped.
+func (b *batcher) checkSkip(n int64) error {
 	if n < b.skip {
 		return errors.Errorf("the file has %s, and --skip leaves out %d", form.Count(n, "row"), b.skip)
 	}

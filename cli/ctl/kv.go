@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
@@ -83,7 +84,7 @@ escaped text never contains. A -- before it lets a word begin with a dash.`,
 		Example: `  shoal ctl kv put hello world --txn
   shoal ctl kv get hello
   shoal ctl kv scan --prefix he
-  shoal ctl kv put alice 90 --keyspace DEFAULT
+  shoal ctl kv put alice 90 --keyspace shop # after "keyspace create shop"
   shoal ctl kv put 'a\x00b' 'line\n'
   shoal ctl kv get --read-as hex --show-as hex 610062`,
 		Args:              onlySubcommands,
@@ -171,8 +172,14 @@ func (k *kv) missing(key []byte) error {
 			flags += " --txn"
 		}
 	}
-	return missingError{errors.Errorf("there is no key '%s'; `shoal ctl kv scan '%s' --limit 5%s` shows the next ones",
-		shown, shown, flags)}
+	if k.cf != "" {
+		flags += " --cf " + k.cf
+	}
+	scan := fmt.Sprintf("kv scan '%s' --limit 5%s", shown, flags)
+	if strings.HasPrefix(shown, "-") {
+		scan = fmt.Sprintf("kv scan --limit 5%s -- '%s'", flags, shown)
+	}
+	return missingError{errors.Errorf("there is no key '%s'; %s shows the next ones", shown, k.ctl(scan))}
 }
 
 func (k *kv) putCommand() *cobra.Command {
@@ -250,7 +257,7 @@ many there are. "shoal ctl kv scan --prefix" shows them before. --all deletes th
 --txn those of its transactions.`,
 		Example: `  shoal ctl kv del hello
   shoal ctl kv del --prefix bench/
-  shoal ctl kv del --all --keyspace shop
+  shoal ctl kv del --all --keyspace shop # in a cluster with this keyspace
   shoal ctl kv del --read-as hex 610062 68656c6c6f`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if cmd.Flags().Changed("prefix") || all {

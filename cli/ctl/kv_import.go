@@ -1,7 +1,6 @@
 package ctl
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"os"
@@ -14,6 +13,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
 // Import reads a file row by row, checks each row against the limits, and writes the rows in batches, one
@@ -62,23 +62,25 @@ Rows are put in batches, in the file's order. With transactions, each batch is
 one; the whole import is not. At the first row that is wrong or cannot be written
 the import stops, and prints which rows are written and which may be. Putting a row
 again does no harm: run the import again, or go on from there with --skip.
---dry-run reads and checks the whole file and writes nothing. It asks no cluster:
-give it --txn for one with transactions, which have no empty values.
+--dry-run checks the whole file and the flags, and writes nothing. It also works
+without a cluster; then it needs --txn to refuse empty values, as transactions do.
 
 --ingest is many times as fast, for large files whose rows are sorted by their
-keys, byte by byte, as "kv export" writes them (LC_ALL=C sort does it, too). The
-stores make tables of the rows, which become visible part by part. It is not for
-keys that others write at the same time: with transactions, those that are
-already running do not see the conflict. Every store of the keys' regions must
-be up. If the rows of a region fail for two minutes, on a full disk for 15
-seconds, or for --timeout, the import stops.`,
+keys, byte by byte, as "kv export" writes them. The stores make tables of the
+rows, which become visible part by part. It is not for keys that others write at
+the same time: with transactions, those that are already running do not see the
+conflict. Every store of the keys' regions must be up. If the rows of a region
+fail for two minutes, on a full disk for 15 seconds, or for --timeout, the import
+stops. The last example sorts a CSV whose keys are plain text without quotes, and
+so without commas. --dry-run --ingest checks the order of any file.`,
 		Example: `  shoal ctl kv import all.csv
   shoal ctl kv import all.csv --ingest
   shoal ctl kv import users.ndjson --dry-run
   shoal ctl kv import users.csv --key-column id --prefix user/
   shoal ctl kv import users.csv --key-column id --value-column name,email
   gunzip < a-m.csv.gz | shoal ctl kv import - --format csv
-  printf 'key,value\nhello,world\n' | shoal ctl kv import - --format csv`,
+  printf 'key,value\nhello,world\n' | shoal ctl kv import - --format csv
+  (head -1; LC_ALL=C sort -s -t, -k1,1) < unsorted.csv | shoal ctl kv import - --format csv --ingest`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeRowFile,
 		RunE:              func(cmd *cobra.Command, args []string) error { return i.run(cmd, args[0]) },
@@ -124,9 +126,7 @@ func (i *imports) run(cmd *cobra.Command, name string) error {
 	}
 	b.done = func(rows int, bytes int64) { p.add(rows, bytes, counted.n.Load()) }
 	if i.dryRun {
-		b.limits.txn = i.txn
-		b.put = func(ctx context.Context, _, _ [][]byte) error { return ctx.Err() }
-		err = b.run(ctx)
+		err = i.rehearse(ctx, cmd, &b)
 	} else {
 		err = i.withKV(ctx, func(data records) error {
 			b.limits.txn, b.put = i.connection.txn != nil, data.putAll
@@ -219,6 +219,8 @@ func (c *countedReader) Read(p []byte) (int, error) {
 type rowLimits struct {
 	key, row size
 	txn      bool
+	// besideKeyspaces is set if the keys belong to no keyspace, in a cluster that has keyspaces.
+	besideKeyspaces bool
 }
 
 func defaultRowLimits() rowLimits {
@@ -232,11 +234,14 @@ func (l rowLimits) fileRow() int { return 6*int(l.row) + 64<<10 }
 
 func (l rowLimits) check(r rowfile.Row) error {
 	n, row := size(len(r.Key)), size(entry.OpSize(len(r.Key), len(r.Value)))
+	_, reserved := keyspace.ModeOf(r.Key)
 	switch {
 	case n == 0:
 		return errors.New("the key is empty, perhaps by mistake; only client libraries write one")
 	case l.txn && len(r.Value) == 0:
 		return errEmptyValue
+	case l.besideKeyspaces && reserved:
+		return errors.New("keys that begin with r or x belong to keyspaces: name one with --keyspace")
 	case n > l.key:
 		return errors.Errorf("the key has %d bytes; the limit is %d (--max-key-size)", n, l.key)
 	case row > l.row:

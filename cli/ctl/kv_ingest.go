@@ -11,7 +11,6 @@ import (
 
 	"github.com/shoal-kv/shoal/cli/rowfile"
 	"github.com/shoal-kv/shoal/client/bulk"
-	"github.com/shoal-kv/shoal/internal/form"
 )
 
 // loadOnFullDisks is how long a load waits for room. A small disk may be full for some seconds while it
@@ -39,11 +38,8 @@ func (i *imports) load(ctx context.Context, b *batcher, chosen bool, waiting fun
 	defer loader.Close()
 	rows := sortedRows{b: b}
 	done, err := loader.Load(ctx, rows.next)
-	if err == nil && rows.read < b.skip {
-		return errors.Errorf("the file has %s, and --skip leaves out %d", form.Count(rows.read, "row"), b.skip)
-	}
 	if err == nil {
-		return nil
+		return b.checkSkip(rows.read)
 	}
 	b.written = b.skip + done.Before
 	return fmt.Errorf("%w; %s, and later ones may be: run again, with --skip %d to go on from there", err, b.progress(),

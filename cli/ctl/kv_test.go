@@ -254,8 +254,8 @@ func (c kvCluster) dryRun(t *testing.T) {
 	require.NoError(t, os.WriteFile(name, []byte(`{"key":"dry/a","value":"\\x00"}`+"\n"+`{"key":"dry/b","value":"1"}`),
 		0o600))
 	var did outcome
-	nowhere := []string{"kv", "import", name, "--dry-run", "--encoding", "escaped", "--pd", "127.0.0.1:1", "-o", "json"}
-	require.NoError(t, json.Unmarshal([]byte(ctl(t, nowhere...)), &did))
+	out := ctl(t, "kv", "import", name, "--dry-run", "--encoding", "escaped", "-o", "json")
+	require.NoError(t, json.Unmarshal([]byte(out), &did))
 	require.EqualValues(t, 2, did.Rows)
 	require.EqualValues(t, 12, did.Bytes)
 	require.True(t, did.DryRun)

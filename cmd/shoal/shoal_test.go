@@ -130,7 +130,7 @@ func TestANewcomersHour(t *testing.T) {
 	require.Equal(t, "OK\n", ctl("kv", "del", "hello", "never-there"))
 	out, err := shoal("ctl", "--pd", c.pd, "kv", "get", "hello").CombinedOutput()
 	require.Error(t, err)
-	require.Equal(t, "Error: there is no key 'hello'; `shoal ctl kv scan 'hello' --limit 5` shows the next ones\n",
+	require.Equal(t, "Error: there is no key 'hello'; `shoal ctl --pd "+c.pd+" kv scan 'hello' --limit 5` shows the next ones\n",
 		string(out))
 
 	var stores []api.Store
