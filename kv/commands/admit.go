@@ -145,14 +145,15 @@ func (g *Gate) checkSizes(q *Applicant, uses *request.Uses) error {
 	if !q.Writes || uses.Ends {
 		return g.Limits.CheckRows(uses.Rows)
 	}
-	for _, list := range [...][][]byte{uses.Keys, uses.Others} {
+	changed := uses.Changed()
+	for _, list := range [...][][]byte{changed.Keys, changed.Others} {
 		for _, key := range list {
 			if err := g.checkKeySize(q, key); err != nil {
 				return err
 			}
 		}
 	}
-	for _, r := range uses.Ranges {
+	for _, r := range changed.Ranges {
 		if err := cmp.Or(g.checkKeySize(q, r.Start), g.checkKeySize(q, r.End)); err != nil {
 			return err
 		}

@@ -3,6 +3,7 @@ package commands
 import (
 	"fmt"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
@@ -34,6 +35,7 @@ func (r *Restrictions) deletesBucket(k registration.Keyspace, old *Bucket) *Buck
 		return old
 	}
 	return &Bucket{rate: rate, now: r.Now, limit: LimitSpace, busy: &region.ServerIsBusyError{
+		Code: errcode.Throttled,
 		Reason: fmt.Sprintf("keyspace %q is above its limit of %d bytes of deletes a second, which holds while it has no "+
 			"space (--%s of `shoal ctl keyspace limit`)", k.Name, rate, LimitSpace),
 	}}

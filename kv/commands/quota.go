@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
@@ -56,6 +57,7 @@ func (r *Restrictions) newQuota(k registration.Keyspace, old *quota) *quota {
 			return old
 		}
 		return &Bucket{rate: rate, now: r.Now, limit: limit, busy: &region.ServerIsBusyError{
+			Code: errcode.Throttled,
 			Reason: fmt.Sprintf("keyspace %q is above its limit of %d %s a second in this store (--%s of `shoal ctl keyspace limit`)",
 				k.Name, rate, unit, limit),
 		}}
@@ -96,7 +98,7 @@ func (t *KeyspaceTable) checkLimits(q *Applicant, uses *request.Uses) (reads *Bu
 	written := uses.Adds
 	switch {
 	case k.Full && uses.Prewrite.StartTS != 0:
-		writes, written = k.deletes, sizeOfRecords(uses.Keys)+uses.Adds
+		writes, written = k.deletes, sizeOfRecords(uses.Changed().Keys)+uses.Adds
 	case uses.Adds > 0:
 		writes = k.writes
 	case !q.Writes:

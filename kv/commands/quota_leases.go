@@ -32,7 +32,7 @@ func (a allowances) of(q *Applicant, uses *request.Uses) *Bucket {
 	foreign := func(key []byte) bool { return !bytes.HasPrefix(keyspace.TrimPrefix(key), []byte(receipt.LeasePrefix)) }
 	b := a[q.Source]
 	if b == nil || q.Mode != keyspace.Txn || uses.Adds > len(uses.Keys)*receipt.MaxLeaseRow ||
-		uses.Adds > 0 && slices.ContainsFunc(uses.Keys, foreign) {
+		uses.Adds > 0 && slices.ContainsFunc(uses.Changed().Keys, foreign) {
 		return nil
 	}
 	return b

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/kv/request"
 )
 
@@ -59,7 +60,7 @@ func (b *Bucket) refusal(p request.Prewrite) error {
 	if !p.OthersExpire || debt <= longestCommitWait {
 		return b.busy
 	}
-	return &request.InvalidError{Reason: fmt.Sprintf(
+	return &request.InvalidError{Code: errcode.Throttled, Reason: fmt.Sprintf(
 		"%s for another %s, and the transaction's locks would expire meanwhile: raise the limit, or begin it again then, "+
 			"and double the pause after each such error",
 		b.busy.Reason, debt.Round(time.Second))}

@@ -16,6 +16,7 @@
 package datakind
 
 import (
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
@@ -142,3 +143,6 @@ func (e *OtherDataError) Error() string {
 	return "this cluster holds " + string(e.Holds) + " data, and a cluster holds one kind: use another cluster for " +
 		string(e.Wanted) + " requests"
 }
+
+// ErrorCode implements errcode.Coder.
+func (*OtherDataError) ErrorCode() errcode.Code { return errcode.OtherData }

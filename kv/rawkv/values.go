@@ -9,6 +9,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
@@ -94,6 +95,7 @@ func change(r Rules, op storage.Op, cfName string, key, value []byte) (storage.M
 func seconds(t time.Time) uint64 { return uint64(max(0, t.Unix())) }
 
 var ErrNoTTL = &request.InvalidError{
+	Code:   errcode.OtherData,
 	Reason: errtext.TTLNotEnabled + ": values expire only in a cluster whose stores were made with storage.enable-ttl = true",
 }
 

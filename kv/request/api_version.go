@@ -3,6 +3,7 @@ package request
 import (
 	"fmt"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
@@ -30,12 +31,18 @@ func (e *APIVersionError) Error() string {
 		e.Cmd, stored, e.Version, remedy)
 }
 
+// ErrorCode implements errcode.Coder.
+func (*APIVersionError) ErrorCode() errcode.Code { return errcode.OtherData }
+
 // KeyspaceDisabledError rejects a read or a write of a keyspace that an administrator has disabled.
 type KeyspaceDisabledError struct{ Name string }
 
 func (e *KeyspaceDisabledError) Error() string {
 	return fmt.Sprintf("keyspace %q is disabled: `shoal ctl keyspace enable %s` enables it", e.Name, e.Name)
 }
+
+// ErrorCode implements errcode.Coder.
+func (*KeyspaceDisabledError) ErrorCode() errcode.Code { return errcode.Disabled }
 
 // KeyspaceDeletedError rejects a request of a client that has opened a keyspace before its deletion. Its text
 // begins like that of the scheduler for an unknown name.
@@ -44,6 +51,9 @@ type KeyspaceDeletedError struct{ ID uint32 }
 func (e *KeyspaceDeletedError) Error() string {
 	return fmt.Sprintf("keyspace does not exist: an administrator has deleted the keyspace with the ID %d", e.ID)
 }
+
+// ErrorCode implements errcode.Coder.
+func (*KeyspaceDeletedError) ErrorCode() errcode.Code { return errcode.NoKeyspace }
 
 // KeyspaceFullError rejects a write that adds data to a keyspace at its quota. It is final. Clients would
 // repeat the region error DiskFull for minutes, and that would not help.
@@ -56,6 +66,9 @@ func (e *KeyspaceFullError) Error() string {
 	return fmt.Sprintf("keyspace %q is full: it has used its quota of %d bytes. Delete keys, or let an administrator raise "+
 		"the quota with `shoal ctl keyspace limit %s --space SIZE`", e.Name, e.Quota, e.Name)
 }
+
+// ErrorCode implements errcode.Coder.
+func (*KeyspaceFullError) ErrorCode() errcode.Code { return errcode.Full }
 
 // KeyModeError rejects a request with a key of another mode (keyspace.Mode). Its text begins like TiKV's.
 type KeyModeError struct {
@@ -77,3 +90,6 @@ func (e *KeyModeError) Error() string {
 	}
 	return fmt.Sprintf("Key mode mismatched with the request mode, cmd: %s, storage: V2, key: %X; %s", e.Cmd, e.Key, remedy)
 }
+
+// ErrorCode implements errcode.Coder.
+func (*KeyModeError) ErrorCode() errcode.Code { return errcode.KeyMode }

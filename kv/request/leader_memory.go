@@ -34,8 +34,8 @@ import (
 // leaderMemory is what a store knows of the keys in the regions that it leads. The executor reports four
 // events of each task: enter, executed, applied and leave.
 type leaderMemory struct {
-	// synced has, by region, the term and range for which the store has fetched a timestamp above the versions of
-	// all earlier leaders' readers.
+	// synced has, by region, the term and range for which the store has fetched a timestamp above the versions
+	// of all earlier leaders' readers.
 	synced map[uint64]*syncedLeadership
 	asyncCommits
 	lockIndex

@@ -2,8 +2,10 @@ package request
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/kv/storage"
@@ -47,10 +49,20 @@ func (e *LimitError) Error() string {
 	return fmt.Sprintf("max %s exceeded, size: %d, limit: %d (%s)", e.What, e.Actual, e.Limit, e.Setting)
 }
 
+// ErrorCode implements errcode.Coder.
+func (*LimitError) ErrorCode() errcode.Code { return errcode.TooLarge }
+
 // InvalidError reports an invalid request. The request was not performed.
-type InvalidError struct{ Reason string }
+type InvalidError struct {
+	Reason string
+	// Code is zero for errcode.Invalid.
+	Code errcode.Code
+}
 
 func (e *InvalidError) Error() string { return e.Reason }
+
+// ErrorCode implements errcode.Coder.
+func (e *InvalidError) ErrorCode() errcode.Code { return cmp.Or(e.Code, errcode.Invalid) }
 
 // The configuration items that a LimitError names.
 const (

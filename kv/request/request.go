@@ -100,8 +100,8 @@ type Needs struct {
 	// Since, unless 0, means that the command must see all records of its latched keys at or above this
 	// timestamp (recent_records.go).
 	Since uint64
-	// Isolated is set if a command reads Keys or Ranges without their latches, as of Version or, with Commits, as
-	// of its commit timestamp. It waits for those writes in progress that it must see.
+	// Isolated is set if a command reads Keys or Ranges without their latches, as of Version or, with Commits,
+	// as of its commit timestamp. It waits for those writes in progress that it must see.
 	Isolated bool
 	// Overwrites is set if a command with Commits may commit above records that are newer than its Version.
 	Overwrites bool

@@ -3,6 +3,7 @@ package request
 import (
 	"fmt"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/region"
 )
@@ -18,6 +19,9 @@ func (e *SafePointError) Error() string {
 	return fmt.Sprintf(errtext.GCTooEarly+", transaction starts at %v, GC safe point is %v "+
 		"(timestamp %d is below the txn safe point %d)", timeOf(e.Version), timeOf(e.SafePoint), e.Version, e.SafePoint)
 }
+
+// ErrorCode implements errcode.Coder.
+func (*SafePointError) ErrorCode() errcode.Code { return errcode.TooOld }
 
 // checkVersion returns an error if a result's version is below the txn safe point. It must be called after
 // the snapshot was taken: every store knows a safe point before the first version below it is deleted. So if

@@ -12,6 +12,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/kv/fair"
 	"github.com/shoal-kv/shoal/kv/request/latch"
 	"github.com/shoal-kv/shoal/kv/request/lockwait"
@@ -43,6 +44,8 @@ type Task struct {
 	Result  Result
 	Term    uint64
 	Failure Failure
+	// Code is that of the failure.
+	Code errcode.Code
 	// Undetermined is set if the answer came before the outcome of the writes: they may be applied, now or
 	// later.
 	Undetermined bool
@@ -215,7 +218,7 @@ func (t *Task) answer(err error) Step {
 		err = errors.New(err.Error()) // no region error: the client does not repeat it
 	}
 	if t.Failure = NewFailure(err, t.Target.RegionID).For(t.Client); err != nil {
-		t.Result.Response = t.command.Fail(t.Failure)
+		t.Result.Response, t.Code = t.command.Fail(t.Failure), errcode.Of(err)
 	}
 	t.step = Answer
 	return Answer

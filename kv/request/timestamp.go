@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/kv/keys"
 )
 
@@ -103,6 +104,9 @@ func (e *FutureError) Error() string {
 	return fmt.Sprintf("timestamp %d (%s) is from the future: the scheduler, which issues all timestamps, is at %d (%s)",
 		e.Timestamp, timeOf(e.Timestamp), e.Scheduler, timeOf(e.Scheduler))
 }
+
+// ErrorCode implements errcode.Coder.
+func (*FutureError) ErrorCode() errcode.Code { return errcode.Invalid }
 
 func timeOf(ts uint64) string {
 	return time.UnixMilli(int64(keys.Physical(ts))).UTC().Format(time.RFC3339Nano)

@@ -8,6 +8,9 @@ type Uses struct {
 	// Keys and Ranges are what the command reads or changes.
 	Keys   [][]byte
 	Ranges []KeyRange
+	// Changes, unless 0, is the number of Keys that the command changes. It only reads the other Keys and the
+	// Ranges.
+	Changes int
 	// Others are keys that the command only refers to, such as the primary key of a new lock. They may be in
 	// other regions.
 	Others [][]byte
@@ -38,6 +41,15 @@ type Prewrite struct {
 	OthersExpire bool
 	// OnlyReceipt is set if its only value is a small receipt of the HTTP gateway, which a full keyspace allows.
 	OnlyReceipt bool
+}
+
+// Changed returns the uses without those that a command with Changes only reads.
+func (u *Uses) Changed() Uses {
+	changed := *u
+	if u.Changes > 0 {
+		changed.Keys, changed.Ranges = u.Keys[:u.Changes], nil
+	}
+	return changed
 }
 
 // Whole reports whether the request uses keys of its region that it does not name.

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/request"
@@ -93,11 +94,18 @@ func requests(t *testing.T, s *Server) map[string]request.Request {
 			if lock, ok := req.(*kvrpcpb.PessimisticLockRequest); ok {
 				lock.Mutations[0].Op = kvrpcpb.Op_PessimisticLock
 			}
+			if _, ok := req.(*kvrpcpb.RawCoprocessorRequest); ok {
+				req = atomicOf(atomicpb.Request{Start: 1, Writes: []atomicpb.Write{{Key: []byte("k")}}})
+			}
 			all[m.Name] = req
 		}
 	}
 	require.Greater(t, len(all), 20)
 	return all
+}
+
+func atomicOf(q atomicpb.Request) *kvrpcpb.RawCoprocessorRequest {
+	return &kvrpcpb.RawCoprocessorRequest{CoprName: atomicpb.Name, Data: q.Encode()}
 }
 
 // fillLists puts one element into each list of keys, pairs, mutations or ranges, and removes the TTL, which

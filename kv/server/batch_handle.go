@@ -117,6 +117,10 @@ func (l *callerBatches) decode(req message, body []byte, id uint64) error {
 		context = &q.Context
 	case *kvrpcpb.BatchRollbackRequest:
 		context = &q.Context
+	case *kvrpcpb.RawCoprocessorRequest:
+		context = &q.Context
+	case *kvrpcpb.ScanRequest:
+		context = &q.Context
 	case *kvrpcpb.CommitRequest:
 		context = &q.Context
 	}

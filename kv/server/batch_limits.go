@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/region"
@@ -61,7 +62,7 @@ func (st *stream) refuseUndecoded(of method, body []byte, id uint64, why error) 
 	st.server.metrics.done(of, 1, 0, failure)
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	err := st.answers.addResponse(id, of, command.Fail(failure))
+	err := st.answers.addResponse(id, of, command.Fail(failure), errcode.TooLarge)
 	st.answered()
 	return err
 }

@@ -201,7 +201,7 @@ func (st *stream) addAnswers(tasks []*request.Task) {
 			resp = nil
 		}
 		before := len(st.answers.responses)
-		_ = st.answers.addResponse(r.id, r.of, resp) // a response is missing only if it cannot be encoded
+		_ = st.answers.addResponse(r.id, r.of, resp, t.Code) // it fails only if it cannot be encoded
 		if !methods[r.of].writes {
 			size := len(st.answers.responses) - before
 			read += size

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/rpc"
 )
@@ -80,12 +81,12 @@ func (m *batchResponse) addMessage(id uint64, resp marshaler) error {
 
 // addResponse adds the response of a command. If resp is nil, the answer has no command, which
 // clients treat like a broken connection.
-func (m *batchResponse) addResponse(id uint64, of method, resp request.Response) error {
+func (m *batchResponse) addResponse(id uint64, of method, resp request.Response, code errcode.Code) error {
 	if resp == nil {
 		return m.addMessage(id, &streamResponse{})
 	}
 	ids, before, size := m.ids, len(m.responses), resp.Size()
-	m.open(id, methods[of].field, size)
+	m.openCoded(id, methods[of].field, size, code)
 	at := len(m.responses)
 	m.responses = append(m.responses, make([]byte, size)...)
 	if _, err := resp.MarshalToSizedBuffer(m.responses[at:]); err != nil {
@@ -97,11 +98,23 @@ func (m *batchResponse) addResponse(id uint64, of method, resp request.Response)
 
 // open begins a Response whose only field is a message of size bytes. The caller appends that message.
 func (m *batchResponse) open(id uint64, field protowire.Number, size int) {
+	m.openCoded(id, field, size, errcode.Unavailable)
+}
+
+// openCoded is open with the code of an error, which precedes the message unless it is the zero code.
+func (m *batchResponse) openCoded(id uint64, field protowire.Number, size int, code errcode.Code) {
+	var space [8]byte
+	coded := space[:0]
+	if code != errcode.Unavailable {
+		coded = protowire.AppendVarint(protowire.AppendTag(coded, errcode.Field, protowire.VarintType), uint64(code))
+	}
 	const slack = 2 << 10 // for the tags, and usually for the IDs
 	m.grow(size + slack)
 	m.ids = append(m.ids, id)
 	m.responses = protowire.AppendTag(m.responses, responsesField, protowire.BytesType)
-	m.responses = protowire.AppendVarint(m.responses, uint64(protowire.SizeTag(field)+protowire.SizeBytes(size)))
+	whole := len(coded) + protowire.SizeTag(field) + protowire.SizeBytes(size)
+	m.responses = protowire.AppendVarint(m.responses, uint64(whole))
+	m.responses = append(m.responses, coded...)
 	m.responses = protowire.AppendTag(m.responses, field, protowire.BytesType)
 	m.responses = protowire.AppendVarint(m.responses, uint64(size))
 }

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -28,7 +29,9 @@ const claimTimeout = 2 * time.Second
 
 // errTTLTransaction rejects transactions of API version 1 on a store whose raw values have an expiry, because
 // versions of keys have none.
-var errTTLTransaction = &request.InvalidError{Reason: "this store does not serve transactions: storage.enable-ttl is set"}
+var errTTLTransaction = &request.InvalidError{
+	Code: errcode.OtherData, Reason: "this store does not serve transactions: storage.enable-ttl is set",
+}
 
 // meant reports whether a request is for this store. The storage rejects other requests, so they must not
 // determine the cluster's kind of data.

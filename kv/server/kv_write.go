@@ -18,6 +18,13 @@ func (s *Server) KvCommit(ctx context.Context, req *kvrpcpb.CommitRequest) (*kvr
 	return unary[*kvrpcpb.CommitResponse](ctx, s, kvCommit, req)
 }
 
+// RawCoprocessor implements tikvpb.TikvServer. Its only plugin is the atomic command.
+func (s *Server) RawCoprocessor(ctx context.Context, req *kvrpcpb.RawCoprocessorRequest) (
+	*kvrpcpb.RawCoprocessorResponse, error,
+) {
+	return unary[*kvrpcpb.RawCoprocessorResponse](ctx, s, kvAtomic, req)
+}
+
 // KvPessimisticLock implements tikvpb.TikvServer.
 func (s *Server) KvPessimisticLock(ctx context.Context, req *kvrpcpb.PessimisticLockRequest) (
 	*kvrpcpb.PessimisticLockResponse, error,

@@ -39,7 +39,7 @@ var methodRules = func() map[string]methodRule {
 				RawChecksum RawCompareAndSwap RawGetKeyTTL
 				KvGet KvBatchGet KvScan KvPrewrite KvCommit KvPessimisticLock KVPessimisticRollback KvBatchRollback KvCleanup
 				KvTxnHeartBeat KvCheckTxnStatus KvCheckSecondaryLocks KvScanLock KvResolveLock KvDeleteRange
-				MvccGetByKey MvccGetByStartTs`,
+				MvccGetByKey MvccGetByStartTs RawCoprocessor`,
 			"cdcpb.ChangeData": "EventFeed EventFeedV2",
 		},
 		byKeys | routine: {
@@ -58,7 +58,7 @@ var methodRules = func() map[string]methodRule {
 				Coprocessor CoprocessorStream DelegateCoprocessor DispatchMPPTask EstablishDisaggTask EstablishMPPConnection
 				FetchDisaggPages GetDisaggConfig GetEstimateTiCICount GetLockWaitHistory GetLockWaitInfo GetTiFlashSystemTable
 				KvBufferBatchGet KvFlashbackToVersion KvFlush KvGC KvImport KvPrepareFlashbackToVersion PhysicalScanLock
-				RawCoprocessor RegisterLockObserver RemoveLockObserver ReportMPPTaskStatus tryAddLock tryMarkDelete`,
+				RegisterLockObserver RemoveLockObserver ReportMPPTaskStatus tryAddLock tryMarkDelete`,
 			"import_sstpb.ImportSST": `AddForcePartitionRange Apply BatchDownload BatchDownloadLatestMVCC ClearFiles Compact
 				Download DuplicateDetect RemoveForcePartitionRange SetDownloadSpeedLimit SuspendImportRPC Upload`,
 		},

@@ -37,6 +37,7 @@ const (
 	kvScan
 	kvPrewrite
 	kvCommit
+	kvAtomic
 	kvPessimisticLock
 	kvPessimisticRollback
 	kvBatchRollback
@@ -86,6 +87,7 @@ var methods = [numMethods]struct {
 	kvScan:                {"kv_scan", txnData, reads, 2, as[kvrpcpb.ScanRequest]},
 	kvPrewrite:            {"kv_prewrite", txnData, writes, 3, as[kvrpcpb.PrewriteRequest]},
 	kvCommit:              {"kv_commit", txnData, writes, 4, as[kvrpcpb.CommitRequest]},
+	kvAtomic:              {"kv_atomic", txnData, writes, 34, as[kvrpcpb.RawCoprocessorRequest]},
 	kvPessimisticLock:     {"kv_pessimistic_lock", txnData, writes, 23, as[kvrpcpb.PessimisticLockRequest]},
 	kvPessimisticRollback: {"kv_pessimistic_rollback", txnData, writes, 24, as[kvrpcpb.PessimisticRollbackRequest]},
 	kvBatchRollback:       {"kv_batch_rollback", txnData, writes, 8, as[kvrpcpb.BatchRollbackRequest]},

@@ -4,6 +4,8 @@ import (
 	"github.com/pingcap/kvproto/pkg/coprocessor"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
+
+	"github.com/shoal-kv/shoal/kv/txn"
 )
 
 // These are short names for the many cases in this file.
@@ -12,7 +14,7 @@ type (
 	streamResponse = tikvpb.BatchCommandsResponse_Response
 )
 
-const unsupportedText = "this request is not supported by this server"
+const unsupportedText = txn.UnsupportedText
 
 // unsupported answers a command that is not supported. It uses the command's own response type, because
 // clients treat any other answer, or none, as a broken stream. If the type has an error field, the field
@@ -30,10 +32,6 @@ func unsupported(req *streamRequest) *streamResponse {
 	case *tikvpb.BatchCommandsRequest_Request_Coprocessor:
 		return &streamResponse{Cmd: &tikvpb.BatchCommandsResponse_Response_Coprocessor{
 			Coprocessor: &coprocessor.Response{OtherError: text},
-		}}
-	case *tikvpb.BatchCommandsRequest_Request_RawCoprocessor:
-		return &streamResponse{Cmd: &tikvpb.BatchCommandsResponse_Response_RawCoprocessor{
-			RawCoprocessor: &kvrpcpb.RawCoprocessorResponse{Error: text},
 		}}
 	case *tikvpb.BatchCommandsRequest_Request_FlashbackToVersion:
 		return &streamResponse{Cmd: &tikvpb.BatchCommandsResponse_Response_FlashbackToVersion{

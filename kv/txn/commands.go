@@ -19,6 +19,8 @@ func Command(r *request.Rules, req request.Request) request.Command {
 		return kvScan{reading{r}, q}
 	case *kvrpcpb.PrewriteRequest:
 		return kvPrewrite{writing{r}, q, request.KeysOf(q.Mutations), 0}
+	case *kvrpcpb.RawCoprocessorRequest:
+		return newAtomic(r, q)
 	case *kvrpcpb.CommitRequest:
 		return kvCommit{writing{r}, q}
 	case *kvrpcpb.PessimisticLockRequest:

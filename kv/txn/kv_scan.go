@@ -7,6 +7,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
@@ -88,7 +89,7 @@ func (c kvScan) scan(ctx context.Context, s *mvcc.Scanner, v *view) ([]*kvrpcpb.
 		if err != nil {
 			return nil, err
 		}
-		value, err := c.read(v, &page.Pairs, key, encoded, l)
+		value, commitTS, err := c.read(v, &page.Pairs, key, encoded, l)
 		if err == nil && value == nil {
 			continue
 		}
@@ -97,32 +98,39 @@ func (c kvScan) scan(ctx context.Context, s *mvcc.Scanner, v *view) ([]*kvrpcpb.
 				continue
 			}
 		}
-		if err = page.add(page.Clone(key), value, 0, err); err != nil {
+		if err = page.add(page.Clone(key), value, commitTS, err); err != nil {
 			return nil, err
 		}
 	}
 	return page.List, nil
 }
 
-// read returns a key's value, or nil. With key_only, the value is empty.
-func (c kvScan) read(v *view, page *request.Pairs, key, encoded []byte, l *keys.Lock) ([]byte, error) {
+// read returns a key's value, or nil, and its commit timestamp if the client wants that. With key_only, the
+// value is empty.
+func (c kvScan) read(v *view, page *request.Pairs, key, encoded []byte, l *keys.Lock,
+) (value []byte, commitTS uint64, err error) {
 	if l != nil {
 		key = page.Clone(key) // the error of a locked key keeps it
 	}
 	if done, value, err := v.pass(key, encoded, l); done || err != nil {
-		return value, err
+		return value, 0, err
 	}
 	rec, err := v.Change(encoded, v.version)
 	if err != nil || rec == nil || rec.Kind == keys.KindDelete {
-		return nil, err
+		return nil, 0, err
 	}
-	if c.req.KeyOnly {
-		return []byte{}, nil
+	if c.req.Context.GetTxnSource() == atomicpb.WithVersions {
+		commitTS = rec.CommitTS
 	}
-	if rec.Write.Value != nil {
-		return page.Clone(rec.Write.Value), nil
+	switch {
+	case c.req.KeyOnly:
+		value = []byte{}
+	case rec.Write.Value != nil:
+		value = page.Clone(rec.Write.Value)
+	default:
+		value, err = v.Value(encoded, rec.StartTS, nil)
 	}
-	return v.Value(encoded, rec.StartTS, nil)
+	return value, commitTS, err
 }
 
 func (kvScan) Fail(f request.Failure) request.Response {

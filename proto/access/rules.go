@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
@@ -116,6 +117,9 @@ func (e *DeniedError) Error() string {
 	}
 	return fmt.Sprintf("permission denied: certificate '%s' may not %s", e.Certificate, e.May)
 }
+
+// ErrorCode implements errcode.Coder.
+func (*DeniedError) ErrorCode() errcode.Code { return errcode.Denied }
 
 // Admin reports whether the caller may do everything.
 func (r *Rights) Admin() bool { return r.admin }

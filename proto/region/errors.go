@@ -6,6 +6,8 @@ import (
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/metapb"
+
+	"github.com/shoal-kv/shoal/internal/errcode"
 )
 
 // A region that could not serve a request *rejects* it: the request has had no effect and never will. Each
@@ -76,9 +78,16 @@ func (e *EpochNotMatchError) Error() string {
 }
 
 // ServerIsBusyError means that a queue was full, or that the request waited in it for too long.
-type ServerIsBusyError struct{ Reason string }
+type ServerIsBusyError struct {
+	Reason string
+	// Code is errcode.Throttled for the limit of a keyspace, and otherwise zero.
+	Code errcode.Code
+}
 
 func (e *ServerIsBusyError) Error() string { return "server is busy: " + e.Reason }
+
+// ErrorCode implements errcode.Coder.
+func (e *ServerIsBusyError) ErrorCode() errcode.Code { return e.Code }
 
 // StaleCommandError means that leadership changed between the steps of the request.
 type StaleCommandError struct{ RegionID uint64 }
@@ -124,6 +133,9 @@ func (e *RaftEntryTooLargeError) Error() string {
 	return fmt.Sprintf("region %d: write of %d bytes exceeds the raft entry limit of %d bytes (raftstore.raft-entry-max-size)",
 		e.RegionID, e.Size, e.Limit)
 }
+
+// ErrorCode implements errcode.Coder.
+func (*RaftEntryTooLargeError) ErrorCode() errcode.Code { return errcode.TooLarge }
 
 // DiskFullError means that too few of the region's stores have room for a write that adds data. Deletes and
 // reads are still served.

@@ -1,0 +1,81 @@
+// Package atomicpb defines the atomic command, with which Shoal's own client validates what a transaction has
+// read, and commits it within one region. Package kv/txn executes it.
+//
+// kvproto has no such message. The command travels as the Data of a RawCoprocessorRequest, which has a place
+// in a BatchCommands stream, and which stores of earlier releases refuse without closing the stream.
+package atomicpb
+
+import (
+	"strconv"
+
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+
+	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/internal/keyrange"
+)
+
+// Name is the CoprName of the command.
+const Name = "shoal.atomic"
+
+// WithVersions is the TxnSource with which a scan asks for the commit timestamps of its pairs. That field has
+// no other meaning in a read, and stores of earlier releases ignore it.
+const WithVersions = 1 << 62
+
+// Request commits Writes unless something that the transaction has read was changed after ReadAt. Without
+// Writes, it only validates the reads of a transaction that is going to commit at CommitAt.
+type Request struct {
+	// Start identifies the transaction. It is at least ReadAt, which is 0 if the transaction has read nothing.
+	Start, ReadAt, CommitAt uint64
+	// Writes are in the order of their keys. The first key has the outcome of the transaction.
+	Writes []Write
+	// Keys are those that were read and are not written, also the absent ones.
+	Keys   [][]byte
+	Ranges []keyrange.Range
+}
+
+// Op is the kind of a write. The numbers are on the wire.
+type Op uint8
+
+// The kinds.
+const (
+	Put Op = iota
+	Delete
+	// Add adds By to the newest value, as Sum does.
+	Add
+)
+
+// Write is the change of a key.
+type Write struct {
+	Op Op
+	// Read is set if the transaction has also read the key.
+	Read       bool
+	Key, Value []byte
+	By         int64
+}
+
+// Response is the result of a Request. A successful validation has the zero value.
+type Response struct {
+	CommitTS uint64
+	// TwoPhases is set if the store has written nothing, because the transaction must commit in two phases.
+	TwoPhases bool
+	// Refused is another transaction's lock, or a conflict. Nothing was written.
+	Refused *kvrpcpb.KeyError
+}
+
+// Sum returns the sum of a decimal int64 and a number, as a decimal. A nil value counts as 0. The key is only
+// for errors.
+func Sum(key, value []byte, by int64) ([]byte, error) {
+	var old int64
+	if value != nil {
+		var err error
+		if old, err = strconv.ParseInt(string(value), 10, 64); err != nil {
+			return nil, errcode.Errorf(errcode.NotInteger, "the value of key %.100q is no decimal integer of 64 bits", key)
+		}
+	}
+	sum := old + by
+	if (sum > old) != (by > 0) {
+		return nil, errcode.Errorf(errcode.Overflow, "the value of key %.100q is %d, and adding %d exceeds 64 bits",
+			key, old, by)
+	}
+	return strconv.AppendInt(nil, sum, 10), nil
+}

@@ -1,0 +1,97 @@
+// Package errcode classifies errors from a store to the caller of a client.
+//
+// TiKV's protocol has only a text for a final error, and programs search for these texts, so they never
+// change. A store therefore sends the code beside the response, in a field of the stream's frame that TiKV's
+// clients skip (Field). OfText is for stores of earlier releases, and for single calls, which have no frame.
+package errcode
+
+import (
+	"errors"
+	"fmt"
+)
+
+// Code is the kind of an error. The numbers are on the wire.
+type Code uint8
+
+// After each code except Undetermined, the request has changed no key.
+const (
+	// Unavailable means that the request may succeed later. It is also the code of an unknown error.
+	Unavailable Code = iota
+	// Invalid means that the request can never succeed.
+	Invalid
+	// TooLarge means that the request or its answer exceeds a limit.
+	TooLarge
+	// TooOld means that gc has passed the request's timestamp.
+	TooOld
+	// Full means that a keyspace or the disks have no space.
+	Full
+	// Throttled means that a keyspace is above one of its rates.
+	Throttled
+	// Denied means that a grant is missing.
+	Denied
+	// Disabled means that an administrator has disabled the keyspace.
+	Disabled
+	// NoKeyspace means that the keyspace does not exist.
+	NoKeyspace
+	// KeyMode means that a key belongs to keyspaces although its client does not use one, or the reverse.
+	KeyMode
+	// OtherData means that the cluster holds another kind of data, or has no TTLs.
+	OtherData
+	// OldStore means that the store is of a release that lacks the request.
+	OldStore
+	// NotInteger and Overflow reject an addition.
+	NotInteger
+	Overflow
+	// Conflict means that another transaction has used the same keys.
+	Conflict
+	// Undetermined means that a write may be applied, now or later.
+	Undetermined
+)
+
+// Field is the number of the code in tikvpb.BatchCommandsResponse_Response, far above those of kvproto.
+const Field = 5000
+
+// Coder is an error with a code.
+type Coder interface {
+	error
+	ErrorCode() Code
+}
+
+// Of returns the code of an error or of one that it wraps.
+func Of(err error) Code {
+	if coded, ok := errors.AsType[Coder](err); ok {
+		return coded.ErrorCode()
+	}
+	return Unavailable
+}
+
+// Error is an error as a client returns it.
+type Error struct {
+	Code Code
+	Text string
+	// Key is the contended key of a Conflict.
+	Key []byte
+	// RolledBack is set if a transaction has written nothing and never will, and may succeed if it begins again.
+	RolledBack bool
+	// Cause may be nil.
+	Cause error
+}
+
+func (e *Error) Error() string { return e.Text }
+
+// Unwrap returns the cause.
+func (e *Error) Unwrap() error { return e.Cause }
+
+// ErrorCode implements Coder.
+func (e *Error) ErrorCode() Code { return e.Code }
+
+// Errorf returns an error with a code.
+func Errorf(code Code, format string, args ...any) error {
+	return &Error{Code: code, Text: fmt.Sprintf(format, args...)}
+}
+
+// RolledBack reports whether a transaction that has ended with an error may begin again.
+func RolledBack(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.RolledBack
+}

@@ -1,0 +1,34 @@
+package errcode
+
+import "regexp"
+
+// texts recognize the errors of stores that send no codes. A text may be quoted within another one.
+var texts = []struct {
+	code Code
+	text *regexp.Regexp
+}{
+	{NotInteger, regexp.MustCompile(`^the value of key .* is no decimal integer`)},
+	{Overflow, regexp.MustCompile(`^the value of key .* exceeds 64 bits$`)},
+	{TooLarge, regexp.MustCompile(`max [a-z ]+ exceeded, size: |is too large: the limit is `)},
+	{Full, regexp.MustCompile(`keyspace \\?"[^"]*" is full: `)},
+	{Throttled, regexp.MustCompile(`keyspace \\?"[^"]*" is above its limit of `)},
+	{TooOld, regexp.MustCompile(`GC life time is shorter than transaction duration`)},
+	{KeyMode, regexp.MustCompile(`Key mode mismatched with the request mode`)},
+	{NoKeyspace, regexp.MustCompile(`keyspace does not exist`)},
+	{Denied, regexp.MustCompile(`permission denied: `)},
+	{Disabled, regexp.MustCompile(`keyspace \\?"[^"]*" is disabled`)},
+	{OtherData, regexp.MustCompile(`Api version in request does not match|a cluster holds one kind|` +
+		`does not serve transactions|ttl is not enabled`)},
+	{OldStore, regexp.MustCompile(`^this request is not supported by this server$`)},
+}
+
+// OfText returns the code for the text of a store's or a scheduler's error. It is also for the errors of
+// TiKV's client, which drops the codes.
+func OfText(text string) Code {
+	for _, known := range texts {
+		if known.text.MatchString(text) {
+			return known.code
+		}
+	}
+	return Unavailable
+}

@@ -1,0 +1,270 @@
+package txn
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	stderrors "errors"
+	"slices"
+	"time"
+
+	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+
+	"github.com/shoal-kv/shoal/internal/atomicpb"
+	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/kv/keys"
+	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/kv/storage"
+	"github.com/shoal-kv/shoal/kv/txn/mvcc"
+	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/receipt"
+)
+
+// kvAtomic validates the reads of a serializable transaction (validation.go), and commits its writes in one
+// step, at a timestamp that the store chooses. Without writes it only validates, for a commit in two phases.
+//
+// It latches only the keys that it writes. With latches or lock records on the keys that it has read, all
+// transactions that read one setting would wait for each other's raft entries. It writes ordinary commit
+// records, so followers, feeds, backups and TiKV's clients need not know the command.
+//
+// Unlike a prewrite, it does not fail at a newer record of a key that it has not read: it commits above that
+// record. So only the transaction's own rollback record stops a delayed copy of the request (T31).
+type kvAtomic struct {
+	writing
+	context *kvrpcpb.Context
+	req     *atomicpb.Request
+	// invalid is the reason why the request cannot be decoded, or nil.
+	invalid error
+	// users are the written keys, followed by those that were only read.
+	users [][]byte
+	// commitTS is the timestamp that the store has chosen, or 0 if it may not choose one.
+	commitTS uint64
+}
+
+// UnsupportedText is the error for a request that this store does not have.
+const UnsupportedText = "this request is not supported by this server"
+
+func newAtomic(r *request.Rules, q *kvrpcpb.RawCoprocessorRequest) *kvAtomic {
+	c := &kvAtomic{writing: writing{r}, context: q.Context, req: new(atomicpb.Request)}
+	if q.CoprName != atomicpb.Name {
+		c.invalid = &request.InvalidError{Reason: UnsupportedText, Code: errcode.OldStore}
+		return c
+	}
+	if err := c.req.Decode(q.Data); err != nil {
+		c.invalid = invalid("the atomic command cannot be decoded: %v", err)
+		return c
+	}
+	c.users = make([][]byte, 0, len(c.req.Writes)+len(c.req.Keys))
+	for i := range c.req.Writes {
+		c.users = append(c.users, c.req.Writes[i].Key)
+	}
+	c.users = append(c.users, c.req.Keys...)
+	return c
+}
+
+func (c *kvAtomic) written() [][]byte { return c.users[:len(c.req.Writes)] }
+
+// oldest returns the least timestamp whose records matter.
+func (c *kvAtomic) oldest() uint64 { return cmp.Or(c.req.ReadAt, c.req.Start) }
+
+func (c *kvAtomic) Needs() (request.Needs, error) {
+	if c.invalid != nil {
+		return request.Needs{}, c.invalid
+	}
+	q := c.req
+	needs, err := c.needs(c.written(), q.Start, q.CommitAt)
+	needs.Uses = request.Uses{Keys: c.users, Changes: len(q.Writes), OmitsKeyspaces: true}
+	for _, r := range q.Ranges {
+		needs.Ranges = append(needs.Ranges, request.KeyRange{Start: r.Start, End: r.End})
+	}
+	needs.Isolated = len(q.Keys)+len(q.Ranges) > 0
+	needs.Short = len(q.Ranges) == 0 && len(c.users) <= request.FewKeys
+	if len(q.Writes) > 0 {
+		c.needsToWrite(&needs)
+	}
+	return needs, cmp.Or(err, c.check())
+}
+
+// sumSize is the greatest size of a decimal int64.
+const sumSize = 20
+
+func (c *kvAtomic) needsToWrite(needs *request.Needs) {
+	needs.Since, needs.Prewrite.StartTS = c.oldest(), c.req.Start
+	for i := range c.req.Writes {
+		w := &c.req.Writes[i]
+		needs.Overwrites = needs.Overwrites || !w.Read
+		switch w.Op {
+		case atomicpb.Put:
+			needs.Prewrite.OnlyReceipt = needs.Adds == 0 && receipt.IsSmall(keyspace.TrimPrefix(w.Key), w.Value)
+			needs.Adds += len(w.Key) + len(w.Value)
+		case atomicpb.Add:
+			needs.Prewrite.OnlyReceipt = false
+			needs.Adds += len(w.Key) + sumSize
+		}
+	}
+	needs.OnFullDisk = needs.Adds == 0
+	needs.Commits = func(least uint64) request.Command {
+		bound := *c
+		bound.commitTS = least
+		return &bound
+	}
+}
+
+// check returns an error for a request that is invalid whatever the keys hold.
+func (c *kvAtomic) check() error {
+	q := c.req
+	reads := len(q.Keys)+len(q.Ranges) > 0 || slices.ContainsFunc(q.Writes, func(w atomicpb.Write) bool { return w.Read })
+	switch {
+	case q.Start == 0 || q.ReadAt > q.Start || reads && q.ReadAt == 0:
+		return invalid("a transaction that began at %d cannot have read at %d", q.Start, q.ReadAt)
+	case len(q.Writes) > 0 && q.CommitAt != 0, len(q.Writes) == 0 && (q.CommitAt <= q.Start || !reads):
+		return invalid("an atomic command has either writes, or reads and a commit timestamp above its start")
+	case c.context.GetReplicaRead() || c.context.GetStaleRead():
+		return invalid("only a leader executes an atomic command")
+	}
+	for i := 1; i < len(q.Writes); i++ {
+		if bytes.Compare(q.Writes[i-1].Key, q.Writes[i].Key) >= 0 {
+			return invalid("the writes of an atomic command must be in the order of their keys")
+		}
+	}
+	return nil
+}
+
+// errTwoPhases ends a command whose client must commit in two phases.
+var errTwoPhases = errors.NewNoStackError("the transaction must commit in two phases")
+
+func (c *kvAtomic) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {
+	result, resp := request.Result{Version: c.oldest()}, atomicpb.Response{CommitTS: c.commitTS}
+	var err error
+	result.Writes, resp.Refused, err = c.write(snap, c.req.Start, func(t *mvcc.Txn) error {
+		if len(c.req.Writes) == 0 {
+			return c.validation(snap, t, c.req.CommitAt).run(ctx)
+		}
+		return c.commit(ctx, snap, t, &result)
+	})
+	at, repeated := stderrors.AsType[committedError](err)
+	switch {
+	case repeated:
+		resp.CommitTS, result.Version = uint64(at), 0
+	case stderrors.Is(err, errTwoPhases):
+		resp = atomicpb.Response{TwoPhases: true}
+	case err != nil:
+		return request.Result{}, err
+	case resp.Refused != nil:
+		resp.CommitTS = 0
+		if len(c.req.Writes) > 0 { // a validator has locks of its own, for which the other one may be waiting
+			result.Committing = committing(resp.Refused, c.req.Start)
+		}
+	}
+	result.Response = &kvrpcpb.RawCoprocessorResponse{Data: resp.Encode()}
+	return result, nil
+}
+
+func (*kvAtomic) Fail(f request.Failure) request.Response {
+	return &kvrpcpb.RawCoprocessorResponse{RegionError: f.Region, Error: f.Text}
+}
+
+// maxVisitedUnderLatches limits the keys of ranges that a commit validates while others wait for its latches.
+const maxVisitedUnderLatches = 4096
+
+// commit validates the reads, and adds the records of the writes to t.
+func (c *kvAtomic) commit(ctx context.Context, snap storage.Snapshot, t *mvcc.Txn, result *request.Result) error {
+	if c.commitTS == 0 {
+		return errTwoPhases
+	}
+	// Changes above the commit timestamp would not break serializability. But the write of a lock's former
+	// holder would then succeed, ordered in the past, after the next holder has got the lock.
+	v := c.validation(snap, t, keys.MaxTimestamp)
+	v.limit = maxVisitedUnderLatches
+	for i := range c.req.Writes {
+		w := &c.req.Writes[i]
+		key, err := encodeKey(snap.Region(), w.Key)
+		if err != nil {
+			return err
+		}
+		if i == 0 {
+			err = checkOpen(t, w.Key, key)
+		}
+		if err == nil {
+			err = c.checkWritable(v, w, key, result)
+		}
+		if err == nil {
+			err = c.apply(t, w, key)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return v.run(ctx)
+}
+
+// checkOpen returns an error if the transaction has ended on its first key.
+func checkOpen(t *mvcc.Txn, user, key []byte) error {
+	if t.Unchanged {
+		return nil
+	}
+	end, err := t.Outcome(key, t.StartTS)
+	switch {
+	case err != nil:
+		return err
+	case end.CommitTS > 0:
+		return committedError(end.CommitTS)
+	case end.RolledBack:
+		return keyError{&kvrpcpb.KeyError{Conflict: &kvrpcpb.WriteConflict{
+			StartTs: t.StartTS, Key: user, Reason: kvrpcpb.WriteConflict_SelfRolledBack,
+		}}}
+	}
+	return nil
+}
+
+// checkWritable returns an error unless the commit's record can become the newest one of a key.
+func (c *kvAtomic) checkWritable(v *validation, w *atomicpb.Write, key []byte, result *request.Result) error {
+	l, err := v.Lock(key)
+	switch {
+	case err != nil:
+		return err
+	case l != nil:
+		return locked(w.Key, l)
+	case v.Unchanged:
+		return nil
+	}
+	if w.Read {
+		if err := v.checkRecords(v.Reader, w.Key, key); err != nil {
+			return err
+		}
+	}
+	newest, err := v.Newest(key, keys.MaxTimestamp)
+	if err == nil && newest != nil && newest.CommitTS >= c.commitTS {
+		// To count on from that record could exceed the timestamp of the next reader (T29).
+		result.Unissued = newest.CommitTS
+		return errTwoPhases
+	}
+	return err
+}
+
+// apply adds the record of a write.
+func (c *kvAtomic) apply(t *mvcc.Txn, w *atomicpb.Write, key []byte) error {
+	l, value := keys.Lock{Kind: keys.KindPut, StartTS: t.StartTS}, w.Value
+	switch w.Op {
+	case atomicpb.Delete:
+		l.Kind = keys.KindDelete
+	case atomicpb.Add:
+		old, _, err := t.Get(key, keys.MaxTimestamp)
+		if err != nil {
+			return err
+		}
+		if value, err = atomicpb.Sum(c.shown(w.Key), old, w.By); err != nil {
+			return err
+		}
+	}
+	return t.CommitAtOnce(key, &l, value, c.commitTS)
+}
+
+// shown returns a key as its user knows it.
+func (c *kvAtomic) shown(key []byte) []byte {
+	if c.context.GetApiVersion() == keyspace.V2 {
+		return keyspace.TrimPrefix(key)
+	}
+	return key
+}

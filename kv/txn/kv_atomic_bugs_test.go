@@ -1,0 +1,27 @@
+//go:build sim
+
+package txn
+
+import (
+	"testing"
+
+	"github.com/shoal-kv/shoal/test/testkit/bugs"
+)
+
+// These bugs need equal timestamps or a gap, which random runs of the simulator seldom have.
+func TestDeliberateBugsOfValidations(t *testing.T) {
+	bugs.Catch(t, "TestTwoCommitsAtOneTimestampDoNotMissEachOther", bugs.Bug{
+		Name: "a writer with the same timestamp is not awaited", File: "../request/async_commit.go",
+		Old: "t.order.wanted-1, t.order.wanted", Broken: "t.order.wanted-1, t.order.wanted-1",
+	})
+	bugs.Catch(t, "TestChangesWithoutRecordsFailTheValidation", bugs.Bug{
+		Name: "gaps are ignored", File: "validation.go", Old: "return v.checkGaps()", Broken: "return nil",
+	}, bugs.Bug{
+		Name: "only the start is compared with the safe point", File: "kv_atomic.go",
+		Old: "request.Result{Version: c.oldest()}", Broken: "request.Result{Version: c.req.Start}",
+	})
+	bugs.Catch(t, "TestALongRangeIsValidatedWithoutLatches", bugs.Bug{
+		Name: "any range is validated under latches", File: "kv_atomic.go",
+		Old: "v.limit = maxVisitedUnderLatches", Broken: "",
+	})
+}
