@@ -68,6 +68,8 @@ func runWithData(seed uint64, data string) error {
 		cfg.SetKeyspaces()
 	case "careless":
 		cfg.SetCareless()
+	case "own":
+		cfg.SetOwnClient()
 	case "kinds":
 		cfg.SetChangesKind()
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gogo/protobuf/proto"
 
+	"github.com/shoal-kv/shoal/internal/keyclient"
 	"github.com/shoal-kv/shoal/sim/world"
 )
 
@@ -21,6 +22,8 @@ type client struct {
 	cache regionCache
 	// keys are the keys that the client uses. It is nil for the processes that end all clients' transactions.
 	keys *keySpace
+	// ownClient is nil until the client uses Shoal's own client (own_client.go).
+	ownClient *keyclient.Client
 	// known is the last value that the client saw of each key. A swap expects it.
 	known map[string]string
 	// n counts operations, and values the written values. No value is written twice.

@@ -139,6 +139,8 @@ func (b *bug) data() string {
 		return "keyspaces"
 	case strings.HasPrefix(b.name, "careless-"):
 		return "careless"
+	case strings.HasPrefix(b.name, "own-"):
+		return "own"
 	case b.pitfall == kindPitfall:
 		return "kinds"
 	case strings.ContainsAny(b.pitfall[:1], "TG"):

@@ -27,7 +27,7 @@ type bug struct {
 func everyBug() []bug {
 	return slices.Concat(bugs, leaseBugs, regionBugs, pitfallBugs, schedulerBugs, hangBugs, memoryBugs, lazyApplyBugs,
 		txnBugs, hotKeyBugs, carelessBugs, closedBugs, groupBugs, diskBugs, feedBugs, keyspaceBugs, kindBugs,
-		libraryBugs)
+		libraryBugs, ownBugs)
 }
 
 // sources has the texts of changed files, by their absolute paths.

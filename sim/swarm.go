@@ -66,7 +66,8 @@ func (c *Config) SetTxn(txn bool) {
 	if c.Keyspaces = pick(world.Stream(c.Seed, "swarm/keyspaces"), false, false, true); c.Keyspaces {
 		delete(c.Faults, "upgrade") // the released build has no keyspaces
 	}
-	if txn {
+	if c.OwnClient = 0; txn {
+		c.OwnClient = pick(world.Stream(c.Seed, "swarm/own"), 0.1, 0.3, 0.5, 0.8)
 		c.Watched = pick(world.Stream(c.Seed, "swarm/watcher"), false, false, true)
 		c.TxnCache = pick(world.Stream(c.Seed, "swarm/cache"), 0, 1<<10, 1<<20, 1<<20)
 		c.LocksInMemory = pick(world.Stream(c.Seed, "swarm/locks"), 0, 0, 0, 1<<10, 1<<20, 1<<20)
@@ -95,13 +96,19 @@ func (c *Config) SetTenant() {
 // fewer faults.
 func (c *Config) SetCareless() {
 	c.SetTxn(true)
-	c.Careless, c.Keyspaces, c.Watched = true, false, false
+	c.Careless, c.Keyspaces, c.Watched, c.OwnClient = true, false, false, 0
 	c.Stores, c.Replicas, c.Schedulers, c.Clients = 3, 3, 1, 8
 	c.Think, c.Gather, c.Weather = 10*time.Millisecond, min(c.Gather, 5*time.Millisecond), world.Fair
 	c.Machine.Split, c.Limits = machine.SplitLimits{}, Default(c.Seed).Limits
 	for name := range c.Faults { // order-free: each strength changes by itself
 		c.Faults[name] /= 4
 	}
+}
+
+// SetOwnClient makes most transactions serializable, in a cluster in which they meet each other often.
+func (c *Config) SetOwnClient() {
+	c.SetCareless()
+	c.Careless, c.HotKeys, c.OwnClient = false, false, 0.85
 }
 
 // pick draws one of several values.
@@ -226,8 +233,8 @@ func (c Config) String() string {
 		c.Varied,
 		c.SnapshotPatience, c.Txn, c.VersionLife, c.TTL, c.Keyspaces, c.Gather, c.EngineLog)
 	if c.Txn {
-		fmt.Fprintf(&b, " txncache=%d memorylocks=%d hotkeys=%t careless=%t", c.TxnCache, c.LocksInMemory, c.HotKeys,
-			c.Careless)
+		fmt.Fprintf(&b, " txncache=%d memorylocks=%d hotkeys=%t careless=%t own=%g", c.TxnCache, c.LocksInMemory, c.HotKeys,
+			c.Careless, c.OwnClient)
 	}
 	if c.Keyspaces {
 		fmt.Fprintf(&b, " grants=%t tenant=%t", c.Grants, c.hasTenant())

@@ -32,6 +32,7 @@ import (
 //	txn_load.go      bulk loads
 //	txn_gc.go        the deletion of old versions
 //	txn_sweep.go     gc by the schedulers
+//	own_client.go    serializable transactions of Shoal's own client, which runs in own_env.go
 //	txn_judge.go     the end of a run
 
 // transactions is the common state of a run's transactions.
@@ -45,6 +46,8 @@ type transactions struct {
 	issued []uint64
 	// ahead has the start timestamps that are from wrong clocks.
 	ahead map[uint64]bool
+	// sums has the additions to each key that gets them.
+	sums map[string]*sum
 	// numbers counts the numbers that were appended to lists.
 	numbers int
 	// taken has the transactions that have drawn a number from a counter, by number. They are identified by
@@ -79,7 +82,7 @@ func newTransactions(c *Cluster) *transactions {
 	return &transactions{
 		c: c, history: isolation.New(), outcomes: make(map[txnID]uint64), taken: make(map[taking]uint64), echoes: 0.02,
 		committed: make(map[version]bool), overlapped: make(map[version]bool), ahead: make(map[uint64]bool),
-		promises: promises{seen: make(map[string]struct{})},
+		sums: make(map[string]*sum), promises: promises{seen: make(map[string]struct{})},
 	}
 }
 

@@ -107,19 +107,28 @@ func (cl *client) transact() {
 			t.twins(other)
 			t.deadline = cl.c.w.Now() + world.Time(cl.patience)
 		}
-		x := t.begin()
-		if !x.failed {
-			x.work()
+		transact := t.transactAsTiKV
+		if share := cl.c.cfg.OwnClient; share > 0 && world.Chance(cl.rng, share) {
+			transact = t.transactOwn
 		}
-		x.commit()
-		if x.record.Open() {
-			counts.Undecided++
-		} else {
+		if decided := transact(); decided {
 			counts.Answered++
+		} else {
+			counts.Undecided++
 		}
 		cl.busy = false
 		cl.think()
 	})
+}
+
+// transactAsTiKV performs a transaction like TiKV's client. It reports whether it knows the outcome.
+func (t *thread) transactAsTiKV() (decided bool) {
+	x := t.begin()
+	if !x.failed {
+		x.work()
+	}
+	x.commit()
+	return !x.record.Open()
 }
 
 // know reads keys that the transaction is going to change.

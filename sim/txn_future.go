@@ -32,8 +32,9 @@ func (t *thread) wrongClock(most time.Duration) (ts uint64, lead time.Duration) 
 	return (t.cl.c.newestNamed()>>18+uint64(lead.Milliseconds()))<<18 | logical, lead
 }
 
-// writeFromFuture commits a value in one phase, in a transaction that begins by a clock that is a little ahead.
-// Its record is newer than the timestamps of others for a while, and they must still not overwrite it unseen.
+// writeFromFuture commits a value in one phase, in a transaction that begins by a clock that is a little
+// ahead. Its record is newer than the timestamps of others for a while, and they must still not overwrite it
+// unseen.
 func (t *thread) writeFromFuture(key string) {
 	start, _ := t.wrongClock(time.Second)
 	record, value := t.cl.c.txns.history.Begin(t.cl.id), t.cl.value()

@@ -9,7 +9,8 @@ import (
 
 // Check returns the first violation, or an empty string. All locks must be resolved before this.
 func (h *History) Check() string {
-	for _, check := range []func() string{h.checkOutcomes, h.checkReads, h.checkUpdates, h.checkOrder} {
+	checks := []func() string{h.checkOutcomes, h.checkReads, h.checkUpdates, h.checkSerializable, h.checkOrder}
+	for _, check := range checks {
 		if what := check(); what != "" {
 			return what
 		}

@@ -33,6 +33,8 @@ type Txn struct {
 	locks bool
 	// past is set if the transaction reads as of a time before its beginning.
 	past bool
+	// serializable is set if the transaction claims more than snapshot isolation (serial.go).
+	serializable bool
 	// ahead is set if the transaction takes its timestamps from a clock that is ahead.
 	ahead  bool
 	reads  []read

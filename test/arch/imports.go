@@ -25,6 +25,8 @@ var layers = []layer{
 	{"proto", sharedHeight},
 	{"audit", sharedHeight},
 	{"internal", sharedHeight},
+	{"internal/atomicpb", sharedHeight},
+	{"internal/keyclient", sharedHeight},
 	{"log", sharedHeight},
 	{"rpc", sharedHeight},
 	{"kv/keys", sharedHeight},
@@ -68,7 +70,14 @@ var floors = []string{
 	"client", "watch", "spool", "services", "local", "cli", "cmd",
 }
 
+// protocols are the internal packages that clients, stores and the simulator share. They stand on the floor
+// of proto, whose own folder internal the others could not import.
+var protocols = []string{"internal/atomicpb", "internal/keyclient"}
+
 func floorOf(path string) int {
+	if underAny(path, protocols) {
+		return slices.Index(floors, "proto")
+	}
 	top, _, _ := strings.Cut(path, "/")
 	return slices.Index(floors, top)
 }

@@ -14,6 +14,7 @@ import (
 var purePackages = []string{
 	"raft",
 	"client/lease",
+	"internal/keyclient",
 	"kv/keys",
 	"kv/raftstore/machine",
 	"kv/closed",

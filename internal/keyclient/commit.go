@@ -1,0 +1,276 @@
+package keyclient
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+
+	"github.com/shoal-kv/shoal/internal/atomicpb"
+	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/internal/keyrange"
+)
+
+// Write is the change of a key.
+type Write = atomicpb.Write
+
+// Commit is what a transaction has read and is going to write.
+type Commit struct {
+	// Start identifies the transaction. The scheduler must have issued it to nobody else, and after the caller's
+	// operation began. ReadAt is the timestamp of its reads: Start or an earlier one.
+	Start, ReadAt uint64
+	// Writes have different keys, in order.
+	Writes []Write
+	// Keys were read and are not written.
+	Keys   [][]byte
+	Ranges []keyrange.Range
+	// Rows is about the number of rows in Ranges, and Age the time since Start. They lengthen the TTL of locks.
+	Rows int
+	Age  time.Duration
+	// Repeated is set if an earlier attempt of the transaction was rolled back.
+	Repeated bool
+}
+
+// committer is one attempt to commit.
+type committer struct {
+	*Client
+	ctx context.Context
+	// Commit has keys with their prefix.
+	Commit
+	// began is the time of Commit.Start.
+	began time.Duration
+	// lockReads is set if a store cannot validate, so that the keys that were read must be locked instead.
+	lockReads bool
+}
+
+// Commit applies the writes of a transaction, unless something that it has read has changed. It returns their
+// commit timestamp. After an error with any code but Undetermined, the transaction has written nothing, and
+// never will; errcode.RolledBack reports whether another attempt may succeed.
+//
+// The caller must not change the keys afterwards, because the commit may continue in the background.
+func (c *Client) Commit(ctx context.Context, txn Commit) (commitTS uint64, err error) {
+	if len(txn.Writes) == 0 {
+		return txn.ReadAt, nil
+	}
+	now := c.env.Now()
+	x := &committer{Client: c, ctx: ctx, Commit: c.fullCommit(txn), began: now - txn.Age}
+	x.lockReads = now < time.Duration(c.oldStoreUntil.Load()) && x.canLockReads()
+	if x.isSmall() {
+		commitTS, err = x.commitAtOnce()
+		if errcode.Of(err) == errcode.OldStore && x.canLockReads() {
+			x.lockReads, err = true, errManyRegions
+		}
+		if err != errManyRegions {
+			return commitTS, explainOldStore(err)
+		}
+	}
+	return x.commitInTwoPhases()
+}
+
+func (c *Client) fullCommit(txn Commit) Commit {
+	txn.Writes, txn.Keys, txn.Ranges = slices.Clone(txn.Writes), slices.Clone(txn.Keys), slices.Clone(txn.Ranges)
+	for i := range txn.Writes {
+		txn.Writes[i].Key = c.full(txn.Writes[i].Key)
+	}
+	for i := range txn.Keys {
+		txn.Keys[i] = c.full(txn.Keys[i])
+	}
+	for i := range txn.Ranges {
+		txn.Ranges[i] = c.fullRange(txn.Ranges[i])
+	}
+	return txn
+}
+
+// primary returns the key that has the transaction's outcome.
+func (x *committer) primary() []byte { return x.Writes[0].Key }
+
+// size returns the bytes of the keys and values.
+func (x *committer) size() (n int) {
+	for i := range x.Writes {
+		n += len(x.Writes[i].Key) + len(x.Writes[i].Value)
+	}
+	for _, key := range x.Keys {
+		n += len(key)
+	}
+	for _, r := range x.Ranges {
+		n += len(r.Start) + len(r.End)
+	}
+	return n
+}
+
+// isSmall reports whether the transaction fits into one request.
+func (x *committer) isSmall() bool {
+	items := len(x.Writes) + len(x.Keys) + len(x.Ranges)
+	return items == 1 || items <= batchSpans && x.size() <= batchBytes
+}
+
+// isWithin reports whether a region has all that the transaction reads and writes.
+func (x *committer) isWithin(r *route) bool {
+	return r.Contains(x.Writes[len(x.Writes)-1].Key) &&
+		!slices.ContainsFunc(x.Keys, func(key []byte) bool { return !r.Contains(key) }) &&
+		!slices.ContainsFunc(x.Ranges, func(in keyrange.Range) bool { return !r.covers(in) })
+}
+
+// commitAtOnce lets the leader of one region validate and commit. After errManyRegions nothing was written,
+// and the transaction must commit in two phases.
+//
+// T31: the request is never sent again after a lost answer. The second copy could fail its validation, the
+// caller would begin again, and the delayed first copy could then commit too.
+func (x *committer) commitAtOnce() (uint64, error) {
+	data := (&atomicpb.Request{Start: x.Start, ReadAt: x.ReadAt, Writes: x.Writes, Keys: x.Keys, Ranges: x.Ranges}).Encode
+	locate := func() (*route, error) { return x.locate(x.ctx, x.primary()) }
+	build := func(r *route, to *kvrpcpb.Context) Request {
+		if !x.isWithin(r) {
+			return nil
+		}
+		return &kvrpcpb.RawCoprocessorRequest{Context: to, CoprName: atomicpb.Name, Data: data()}
+	}
+	o := x.begin(x.ctx)
+	o.once = true
+	for waits := 0; ; waits++ {
+		call, err := o.send(locate, build)
+		if err == errLost {
+			return x.settle(o.why)
+		}
+		if err != nil {
+			return 0, err
+		}
+		resp, err := atomicAnswer(call)
+		switch lock := resp.Refused.GetLocked(); {
+		case err != nil && errcode.Of(err) == errcode.Unavailable: // the store has not said that nothing happened
+			return x.settleRefusal(err)
+		case err != nil:
+			return 0, err
+		case resp.TwoPhases:
+			return 0, errManyRegions
+		case lock != nil:
+			err = x.awaitLocks(&o, waits, lock)
+		case resp.Refused != nil:
+			return 0, x.refusal(call, resp.Refused)
+		default:
+			return resp.CommitTS, nil
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+}
+
+// atomicAnswer decodes the answer to an atomic command.
+func atomicAnswer(call *Call) (resp atomicpb.Response, err error) {
+	answer := call.Response.(*kvrpcpb.RawCoprocessorResponse)
+	if answer.Error != "" {
+		return resp, call.failure(answer.Error)
+	}
+	return resp, resp.Decode(answer.Data)
+}
+
+// awaitLocks resolves the locks that block a write, and pauses if one of their transactions is running.
+func (x *committer) awaitLocks(o *operation, waits int, locks ...*kvrpcpb.LockInfo) error {
+	_, running, err := x.resolve(x.ctx, locks, 0)
+	if err != nil || running == nil {
+		return err
+	}
+	o.why = x.lockedBy(running)
+	return o.pause(waits + 1)
+}
+
+// refusal returns the error for a key error that ends the transaction.
+func (x *committer) refusal(call *Call, e *kvrpcpb.KeyError) error {
+	switch {
+	case e.Conflict != nil && e.Conflict.Reason != kvrpcpb.WriteConflict_SelfRolledBack:
+		return x.conflict(e.Conflict.Key)
+	case e.Conflict != nil || e.Retryable != "":
+		return rolledBack("its locks have expired, and another client has rolled it back")
+	}
+	return call.keyFailure(e)
+}
+
+func (x *committer) conflict(full []byte) error {
+	key := x.user(full)
+	return &errcode.Error{
+		Code: errcode.Conflict, Key: key, RolledBack: true,
+		Text: fmt.Sprintf("another transaction has changed or locked key %.100q, and nothing was written", key),
+	}
+}
+
+func rolledBack(why string) error {
+	return &errcode.Error{Text: "the transaction has written nothing: " + why, RolledBack: true}
+}
+
+// settle finds the outcome of a transaction whose deciding request has had no answer. If the request was not
+// executed yet, Cleanup writes a protected rollback record, at which the request fails when it arrives.
+func (x *committer) settle(why error) (commitTS uint64, err error) {
+	ctx, cancel := x.env.Outlast(x.ctx)
+	defer cancel()
+	commitTS, err = x.cleanUp(ctx)
+	if err == nil && commitTS == 0 {
+		err = x.checkKept(ctx)
+	}
+	switch {
+	case err != nil:
+		return 0, &errcode.Error{Code: errcode.Undetermined, Cause: context.Cause(x.ctx), Text: fmt.Sprintf(
+			"the commit has had no answer, and may be applied now or later (%v)", err)}
+	case commitTS == 0:
+		return 0, rolledBack(fmt.Sprintf("the commit has had no answer in time (%v), and was rolled back", why))
+	}
+	return commitTS, nil
+}
+
+// settleRefusal is settle after an unknown error, which the next attempt would probably get too.
+func (x *committer) settleRefusal(refusal error) (uint64, error) {
+	commitTS, err := x.settle(refusal)
+	if errcode.RolledBack(err) {
+		return 0, refusal
+	}
+	return commitTS, err
+}
+
+func (x *committer) cleanUp(ctx context.Context) (commitTS uint64, err error) {
+	o := x.begin(ctx)
+	call, err := o.sendTo(x.primary(), func(to *kvrpcpb.Context) Request {
+		return &kvrpcpb.CleanupRequest{Context: to, Key: x.primary(), StartVersion: x.Start}
+	})
+	if err != nil {
+		return 0, err
+	}
+	resp := call.Response.(*kvrpcpb.CleanupResponse)
+	return resp.CommitVersion, call.keyFailure(resp.Error)
+}
+
+// checkKept returns an error if gc may have deleted the transaction's commit record, so that Cleanup has
+// taken a commit for a rollback. Stores reject every read at the transaction's start before they delete that
+// record.
+func (x *committer) checkKept(ctx context.Context) error {
+	o := x.begin(ctx)
+	call, err := o.sendTo(x.primary(), func(to *kvrpcpb.Context) Request {
+		return &kvrpcpb.GetRequest{Context: to, Key: x.primary(), Version: x.Start}
+	})
+	if err != nil {
+		return err
+	}
+	if refused := call.Response.(*kvrpcpb.GetResponse).Error; refused.GetLocked() == nil {
+		return call.keyFailure(refused)
+	}
+	return nil
+}
+
+// oldStoreFor is how long commits lock the keys that they have read, after a store could not validate them.
+const oldStoreFor = 10 * time.Second
+
+// canLockReads reports whether prewrites can replace the validation. They protect no range, and find only the
+// changes since the transaction's start.
+func (x *committer) canLockReads() bool {
+	return len(x.Ranges) == 0 && (x.ReadAt == 0 || x.ReadAt == x.Start)
+}
+
+// explainOldStore replaces the refusal of a store that cannot validate. It returns other errors unchanged.
+func explainOldStore(err error) error {
+	if errcode.Of(err) != errcode.OldStore {
+		return err
+	}
+	return errcode.Errorf(errcode.OldStore, "a store is of a release before 0.6.0, and cannot check that the "+
+		"transaction's reads are still valid; nothing was written: upgrade all stores (`shoal ctl store` shows their versions)")
+}

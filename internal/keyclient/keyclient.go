@@ -1,0 +1,150 @@
+// Package keyclient is the protocol of Shoal's own client: it routes requests to regions, reads snapshots,
+// resolves locks, and commits serializable transactions. docs/internals/client.md explains the design.
+//
+// Clients lose data in this layer, at lost answers and at locks of dead clients. So it is deterministic, and
+// the simulator runs the same code as production. It is sequential code that waits only inside its Env, which
+// package kvclient implements with gRPC, and the simulator with events.
+//
+//	regions.go    the cache of regions
+//	operation.go  retries after errors of regions and stores
+//	read.go       gets and scans of a snapshot
+//	resolve.go    the locks of other transactions
+//	txn.go        a transaction's reads and buffered writes
+//	commit.go     the choice of a commit, the commit in one region, and lost answers
+//	two_phases.go the commit across regions
+//	raw.go        raw keys
+//
+// Exported functions take and return users' keys. All others have the prefix of their keyspace.
+package keyclient
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/pingcap/kvproto/pkg/errorpb"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/metapb"
+
+	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/proto/keyspace"
+)
+
+// Env is a client's way to a cluster, to time and to randomness. Each method returns soon after ctx has
+// ended.
+type Env interface {
+	// Timestamp returns a timestamp that the scheduler issues after the call began, and to nobody else.
+	Timestamp(ctx context.Context) (uint64, error)
+	// Locate makes one attempt to look up the region of a stored key. The leader may be nil.
+	Locate(ctx context.Context, stored []byte) (r *metapb.Region, leader *metapb.Peer, err error)
+	// Exchange sends each call once, and waits for the answers or their timeouts.
+	Exchange(ctx context.Context, calls []Call)
+	// Pause waits for a random time from half of d to d. It reports whether ctx is still alive.
+	Pause(ctx context.Context, d time.Duration) bool
+	// Now reads a monotonic clock.
+	Now() time.Duration
+	// Outlast returns a context that ends a short time after ctx, in which a commit can learn its outcome.
+	Outlast(ctx context.Context) (context.Context, context.CancelFunc)
+	// Background runs work for which no caller waits, with a context of its own that has a timeout.
+	Background(ctx context.Context, work func(context.Context))
+}
+
+// Request is a request of package kvrpcpb.
+type Request interface {
+	GetContext() *kvrpcpb.Context
+	Size() int
+	MarshalToSizedBuffer(buf []byte) (int, error)
+}
+
+// Response is a response of package kvrpcpb.
+type Response interface{ GetRegionError() *errorpb.Error }
+
+// Call is a request to the store that its Context names. Env.Exchange sets the other fields.
+type Call struct {
+	Request Request
+	// Response is nil if there is none. Code is the store's code for an error in it.
+	Response Response
+	Code     errcode.Code
+	// Err is the reason why there is no response. Unsent is set if the store cannot have received the request.
+	Err    error
+	Unsent bool
+}
+
+// Config selects the keys of a client.
+type Config struct {
+	// Cluster is the ID that stores must have, or 0.
+	Cluster uint64
+	// Version is the API version, and Keyspace the ID of a keyspace of version 2.
+	Version  keyspace.Layout
+	Keyspace uint32
+	Raw      bool
+}
+
+// Client is safe for concurrent use if its Env is.
+type Client struct {
+	env    Env
+	config Config
+	// all has the client's keys. Its Start is their prefix.
+	all     keyrange.Range
+	regions regionCache
+	// turn chooses the replicas of stale reads.
+	turn atomic.Uint32
+	// oldStoreUntil is the time until which commits assume that some store is of an earlier release.
+	oldStoreUntil atomic.Int64
+}
+
+// New returns a client. It sends no request.
+func New(env Env, config Config) *Client {
+	c := &Client{env: env, config: config}
+	if config.Version == keyspace.V2 {
+		mode := keyspace.Txn
+		if config.Raw {
+			mode = keyspace.Raw
+		}
+		c.all = keyrange.Prefix(keyspace.Prefix(mode, config.Keyspace))
+	}
+	return c
+}
+
+// Timestamp returns a new timestamp.
+func (c *Client) Timestamp(ctx context.Context) (uint64, error) { return c.env.Timestamp(ctx) }
+
+// Bounds returns the range of the client's keys, with their prefix.
+func (c *Client) Bounds() keyrange.Range { return c.all }
+
+// full returns a user's key with its prefix. The result may be the argument.
+func (c *Client) full(user []byte) []byte {
+	if len(c.all.Start) == 0 {
+		return user
+	}
+	return slices.Concat(c.all.Start, user)
+}
+
+// fullRange is full for a range, which then ends with the keyspace at the latest.
+func (c *Client) fullRange(user keyrange.Range) keyrange.Range {
+	if len(user.End) == 0 {
+		return keyrange.Range{Start: c.full(user.Start), End: c.all.End}
+	}
+	return keyrange.Range{Start: c.full(user.Start), End: c.full(user.End)}
+}
+
+// user is the inverse of full.
+func (c *Client) user(full []byte) []byte { return full[min(len(full), len(c.all.Start)):] }
+
+type sourceKey struct{}
+
+// WithSource returns a context whose requests name a source of package receipt.
+func WithSource(ctx context.Context, source string) context.Context {
+	return context.WithValue(ctx, sourceKey{}, source)
+}
+
+// Source returns the argument of WithSource, or an empty string.
+func Source(ctx context.Context) string {
+	source, _ := ctx.Value(sourceKey{}).(string)
+	return source
+}
+
+// LogicalBits is the number of bits of a timestamp below its milliseconds.
+const LogicalBits = 18

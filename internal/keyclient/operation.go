@@ -1,0 +1,375 @@
+package keyclient
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/errorpb"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+
+	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/proto/region"
+)
+
+// operation sends requests until they have answers, a final error, or no time left.
+type operation struct {
+	*Client
+	ctx context.Context
+	// stale lets any replica answer. passed are the transactions whose locks a read ignores.
+	stale  bool
+	passed []uint64
+	// versions makes a scan return commit timestamps.
+	versions bool
+	// once is set if a request must not be sent again after it may have been received: the error is errLost.
+	// lost is set once that has happened to a request of any operation.
+	once, lost bool
+
+	// failures counts the rounds without an answer since the last one with an answer, and why is the reason of
+	// the last failure.
+	failures int
+	why      error
+}
+
+func (c *Client) begin(ctx context.Context) operation { return operation{Client: c, ctx: ctx} }
+
+// errLost means that a request has had no answer, and may be executed now or later.
+var errLost = errors.NewNoStackError("the request has had no answer")
+
+const (
+	// The pauses between attempts double from firstPause up to longestPause. The first freeRetries attempts
+	// follow at once: most of them go to a leader or a region that the previous answer has named.
+	firstPause, longestPause = 2 * time.Millisecond, 250 * time.Millisecond
+	freeRetries              = 2
+	// fullRetries is the number of attempts at full disks, in which a leader may move to a store with space.
+	fullRetries = 6
+)
+
+// pause waits before the n-th retry. It returns an error if no time remains.
+func (o *operation) pause(n int) error {
+	alive := o.ctx.Err() == nil
+	if alive && n > 0 {
+		alive = o.env.Pause(o.ctx, min(firstPause<<min(n-1, 16), longestPause))
+	}
+	if alive {
+		return nil
+	}
+	return o.timeout()
+}
+
+// retry waits after a round in which a request has failed.
+func (o *operation) retry() error {
+	o.failures++
+	return o.pause(o.failures - freeRetries)
+}
+
+// timeout returns the error at the end of the context, with the last reason of a failure.
+func (o *operation) timeout() error {
+	cause := context.Cause(o.ctx)
+	why := cmp.Or(o.why, cause)
+	text := "the cluster has not answered in time (%v): try again; `shoal ctl health` shows its state"
+	if _, refused := why.(*errcode.Error); refused {
+		text = "the stores have refused the request until its time limit (%v): try again; `shoal ctl health` shows their state"
+	}
+	if e, _ := why.(*errcode.Error); e != nil && e.Code == errcode.Conflict {
+		return &errcode.Error{Code: e.Code, Text: e.Text, Key: e.Key, Cause: cause}
+	}
+	return &errcode.Error{Code: errcode.Of(why), Text: fmt.Sprintf(text, why), Cause: cause}
+}
+
+// route looks up a region until the scheduler names one.
+func (o *operation) route(locate func() (*route, error)) (*route, error) {
+	for {
+		r, err := locate()
+		if err == nil || errcode.Of(err) != errcode.Unavailable {
+			return r, err
+		}
+		if o.ctx.Err() == nil || o.why == nil {
+			o.why = errors.New(err.Error())
+		}
+		if err := o.retry(); err != nil {
+			return nil, err
+		}
+	}
+}
+
+func (o *operation) routeOf(key []byte) (*route, error) {
+	return o.route(func() (*route, error) { return o.locate(o.ctx, key) })
+}
+
+// target returns the Context of the next request to a region. The caller must not change it.
+func (o *operation) target(r *route) *kvrpcpb.Context {
+	to, source := &r.contexts[r.leader.Load()], Source(o.ctx)
+	if !o.stale && !o.versions && len(o.passed) == 0 && source == "" {
+		return to
+	}
+	if o.stale && o.failures == 0 {
+		to = &r.contexts[int(o.turn.Add(1))%len(r.contexts)]
+	} else if o.stale {
+		to = &r.contexts[(int(r.leader.Load())+o.failures-1)%len(r.contexts)]
+	}
+	special := *to
+	special.StaleRead, special.ResolvedLocks, special.RequestSource = o.stale, o.passed, source
+	if o.versions {
+		special.TxnSource = withVersions
+	}
+	return &special
+}
+
+// send sends one request to the region that locate returns, and returns the answered call.
+func (o *operation) send(locate func() (*route, error), build func(*route, *kvrpcpb.Context) Request) (*Call, error) {
+	calls := make([]Call, 1)
+	for {
+		r, err := o.route(locate)
+		if err != nil {
+			return nil, err
+		}
+		calls[0] = Call{Request: build(r, o.target(r))}
+		if calls[0].Request == nil {
+			return nil, errManyRegions
+		}
+		o.env.Exchange(o.ctx, calls)
+		answered, err := o.check(r, &calls[0])
+		if answered {
+			o.failures = 0
+			return &calls[0], nil
+		}
+		if err == nil {
+			err = o.retry()
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// errManyRegions is the error of send if build returns nil, because the region lacks some of its keys.
+var errManyRegions = errors.NewNoStackError("the keys are in several regions")
+
+// sendTo is send for a request about one key.
+func (o *operation) sendTo(key []byte, build func(*kvrpcpb.Context) Request) (*Call, error) {
+	return o.send(func() (*route, error) { return o.locate(o.ctx, key) },
+		func(_ *route, to *kvrpcpb.Context) Request { return build(to) })
+}
+
+// check reports whether a call has an answer. Otherwise it corrects the cache, and returns an error unless
+// the request must be sent again.
+func (o *operation) check(r *route, call *Call) (answered bool, err error) {
+	peer, lost := call.Request.GetContext().Peer, !call.Unsent
+	if call.Response != nil {
+		refusal := call.Response.GetRegionError()
+		if refusal == nil {
+			return true, nil
+		}
+		lost = refusal.StaleCommand != nil // the only refusal that does not claim that nothing has happened
+		err = o.refused(r, peer.StoreId, refusal, call.Code)
+	} else {
+		if o.ctx.Err() == nil || o.why == nil {
+			o.why = errors.Errorf("store %d: %v", peer.StoreId, call.Err)
+		}
+		if call.Unsent && errcode.Of(call.Err) != errcode.Unavailable {
+			return false, call.Err
+		}
+		o.tryNextPeer(r, peer.StoreId)
+	}
+	o.lost = o.lost || lost
+	if lost && o.once {
+		return false, errLost
+	}
+	return false, err
+}
+
+// tryNextPeer reacts to a store that does not answer, or knows no leader. Any other peer can name the leader.
+func (o *operation) tryNextPeer(r *route, store uint64) {
+	if o.ctx.Err() != nil { // the store may be fine
+		return
+	}
+	n := len(r.contexts)
+	if !o.stale {
+		failed := r.indexOn(store)
+		r.leader.CompareAndSwap(int32(failed), int32((failed+1)%n))
+	}
+	if o.failures%(n+1) == n {
+		r.doubted.Store(true)
+	}
+}
+
+var errDisksFull = errcode.Errorf(errcode.Full, "the stores have no space for more data: delete keys, or add a store")
+
+// refused handles a region error of a store. It returns an error if the refusal is final.
+func (o *operation) refused(r *route, store uint64, e *errorpb.Error, code errcode.Code) error {
+	text := e.Message
+	if text == "" {
+		text = e.String()
+	}
+	if e.RaftEntryTooLarge != nil { // stores use it for every final error of a response without a text
+		return &errcode.Error{Code: cmp.Or(codeOf(code, text), errcode.TooLarge), Text: text}
+	}
+	if e.ProposalInMergingMode != nil { // stores use it for every overload
+		code = codeOf(code, text)
+	}
+	o.why = &errcode.Error{Code: code, Text: text}
+	switch leader := e.NotLeader.GetLeader(); {
+	case leader != nil && r.indexOn(leader.StoreId) >= 0:
+		r.leader.Store(int32(r.indexOn(leader.StoreId)))
+		if o.failures > len(r.contexts) {
+			r.doubted.Store(true)
+		}
+	case e.NotLeader != nil && leader == nil, e.DataIsNotReady != nil, e.RegionNotInitialized != nil:
+		o.tryNextPeer(r, store)
+	case e.EpochNotMatch != nil:
+		o.reshape(r, store, e.EpochNotMatch)
+	case e.DiskFull != nil:
+		if o.why = errDisksFull; o.failures >= fullRetries {
+			return errDisksFull
+		}
+	case e.NotLeader != nil, e.RegionNotFound != nil, e.KeyNotInRegion != nil,
+		e.StoreNotMatch != nil, e.MismatchPeerId != nil:
+		o.tryNextPeer(r, store)
+		r.doubted.Store(true)
+	}
+	return nil
+}
+
+// reshape replaces a route by the regions that a store has reported, unless that store is behind.
+func (o *operation) reshape(r *route, store uint64, now *errorpb.EpochNotMatch) {
+	r.doubted.Store(true)
+	for _, meta := range now.CurrentRegions {
+		if meta.Id != r.meta.Id || !region.IsEpochStale(meta.RegionEpoch, r.meta.RegionEpoch) {
+			_, _ = o.learn(meta, store) // the scheduler is asked about the keys that remain doubted
+		}
+	}
+}
+
+// codeOf returns the code of a store's error. Stores of earlier releases send none.
+func codeOf(sent errcode.Code, text string) errcode.Code {
+	if sent != errcode.Unavailable {
+		return sent
+	}
+	return errcode.OfText(text)
+}
+
+// failure returns the error for a final text in a call's response.
+func (c *Call) failure(text string) error {
+	return &errcode.Error{Code: codeOf(c.Code, text), Text: text}
+}
+
+// keyFailure is failure for a key error that the caller cannot handle. It returns nil for nil.
+func (c *Call) keyFailure(e *kvrpcpb.KeyError) error {
+	switch {
+	case e == nil:
+		return nil
+	case e.Abort != "":
+		return c.failure(e.Abort)
+	}
+	return errcode.Errorf(errcode.Unavailable, "a store has answered %v", e)
+}
+
+// span is a key or a range for which a request must be sent.
+type span struct {
+	// Range has only a Start unless isRange is set.
+	keyrange.Range
+	isRange bool
+	// index identifies the span for the caller, and size is the size of its value.
+	index, size int
+}
+
+func keySpans(keys [][]byte) []span {
+	spans := make([]span, len(keys))
+	for i, key := range keys {
+		spans[i] = span{Range: keyrange.Range{Start: key}, index: i}
+	}
+	return spans
+}
+
+func keysOf(spans []span) [][]byte {
+	keys := make([][]byte, len(spans))
+	for i := range spans {
+		keys[i] = spans[i].Start
+	}
+	return keys
+}
+
+const (
+	// A request has at most batchSpans spans, and ends after batchBytes of keys and values. A round has at most
+	// roundCalls requests.
+	batchSpans, batchBytes = 1024, 256 << 10
+	roundCalls             = 32
+)
+
+// batch is the part of an operation's spans that one request carries.
+type batch struct {
+	route *route
+	spans []span
+}
+
+// sendAll sends requests for spans to all their regions, in rounds of parallel requests. answered handles an
+// answer, and returns the spans that need another request; it must pause before it does so repeatedly.
+func (o *operation) sendAll(todo []span, build func([]span, *kvrpcpb.Context) Request,
+	answered func([]span, *Call) (again []span, err error),
+) error {
+	for len(todo) > 0 {
+		slices.SortStableFunc(todo, func(a, b span) int { return bytes.Compare(a.Start, b.Start) })
+		batches, rest, err := o.divide(todo)
+		if err != nil {
+			return err
+		}
+		calls := make([]Call, len(batches))
+		for i, b := range batches {
+			calls[i].Request = build(b.spans, o.target(b.route))
+		}
+		o.env.Exchange(o.ctx, calls)
+		failed := false
+		for i, b := range batches {
+			again := b.spans
+			ok, err := o.check(b.route, &calls[i])
+			if ok {
+				again, err = answered(b.spans, &calls[i])
+			}
+			if err != nil {
+				return err
+			}
+			failed, rest = failed || !ok, append(rest, again...)
+		}
+		if todo = rest; !failed {
+			o.failures = 0
+		} else if err := o.retry(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// divide returns the batches of a round for sorted spans, and the spans that remain. It cuts ranges at the
+// boundaries of regions.
+func (o *operation) divide(todo []span) (batches []batch, rest []span, err error) {
+	for len(todo) > 0 && len(batches) < roundCalls {
+		r, err := o.routeOf(todo[0].Start)
+		if err != nil {
+			return nil, nil, err
+		}
+		n, size := 0, 0
+		for ; n < min(len(todo), batchSpans) && r.Contains(todo[n].Start); n++ {
+			s := &todo[n]
+			if size += len(s.Start) + len(s.End) + s.size; size > batchBytes && n > 0 {
+				break
+			}
+			if s.isRange && !r.covers(s.Range) {
+				rest = append(rest, span{Range: keyrange.Range{Start: r.End, End: s.End}, isRange: true})
+				s.End = r.End
+			}
+		}
+		batches, todo = append(batches, batch{r, todo[:n:n]}), todo[n:]
+	}
+	return batches, append(rest, todo...), nil
+}
+
+// covers reports whether a range lies within the region.
+func (r *route) covers(in keyrange.Range) bool {
+	return r.Contains(in.Start) && (len(r.End) == 0 || len(in.End) > 0 && bytes.Compare(in.End, r.End) <= 0)
+}

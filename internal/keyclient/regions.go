@@ -1,0 +1,170 @@
+package keyclient
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"sort"
+	"sync/atomic"
+
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/metapb"
+
+	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/memcomparable"
+)
+
+// route is a cached region. The cache may be wrong without harm, because stores check each request's epoch.
+type route struct {
+	meta *metapb.Region
+	// Range has the region's boundaries as keys of requests.
+	keyrange.Range
+	// contexts has the Context of a request to each peer, and leader the index of the one to ask.
+	contexts []kvrpcpb.Context
+	leader   atomic.Int32
+	// doubted is set if the scheduler must be asked again. The route stays for the case that it does not answer.
+	doubted atomic.Bool
+}
+
+// indexOn returns the index of the region's peer on a store, or -1.
+func (r *route) indexOn(store uint64) int {
+	return slices.IndexFunc(r.meta.Peers, func(p *metapb.Peer) bool { return p.StoreId == store })
+}
+
+// regionCache has disjoint routes in the order of their keys. A change replaces the list, so that the
+// frequent lookups take no lock.
+type regionCache struct{ routes atomic.Pointer[[]*route] }
+
+// find returns the route that contains a key, or nil.
+func (c *regionCache) find(key []byte) *route {
+	list := c.routes.Load()
+	if list == nil {
+		return nil
+	}
+	routes := *list
+	i := sort.Search(len(routes), func(i int) bool { return bytes.Compare(routes[i].Start, key) > 0 }) - 1
+	if i < 0 || !routes[i].Contains(key) {
+		return nil
+	}
+	return routes[i]
+}
+
+// put adds a route, and removes all that overlap it. It does nothing if one of them is newer and not doubted,
+// because answers may arrive late.
+func (c *regionCache) put(r *route) {
+	newer := func(old *route) bool {
+		return old.meta.RegionEpoch.GetVersion() > r.meta.RegionEpoch.GetVersion() && !old.doubted.Load()
+	}
+	for {
+		var routes []*route
+		list := c.routes.Load()
+		if list != nil {
+			routes = *list
+		}
+		from := sort.Search(len(routes), func(i int) bool {
+			return len(routes[i].End) == 0 || bytes.Compare(routes[i].End, r.Start) > 0
+		})
+		to := sort.Search(len(routes), func(i int) bool {
+			return len(r.End) > 0 && bytes.Compare(routes[i].Start, r.End) >= 0
+		})
+		if slices.ContainsFunc(routes[from:to], newer) {
+			return
+		}
+		changed := slices.Concat(routes[:from], []*route{r}, routes[to:])
+		if c.routes.CompareAndSwap(list, &changed) {
+			return
+		}
+	}
+}
+
+// encodes reports whether stores keep the client's keys in memcomparable form.
+func (c *Client) encodes() bool { return !c.config.Raw || c.config.Version == keyspace.V2 }
+
+var (
+	errNoRegion = errcode.Errorf(errcode.Unavailable, "the scheduler knows no region for the key yet")
+	errRawData  = errcode.Errorf(errcode.OtherData, "the boundaries of this cluster's regions are raw keys, and a cluster "+
+		"holds one kind: use another cluster for transactions")
+)
+
+// learn adds a region to the cache. leaderOn is the store of its probable leader.
+func (c *Client) learn(meta *metapb.Region, leaderOn uint64) (*route, error) {
+	r := &route{meta: meta, Range: keyrange.Range{Start: meta.GetStartKey(), End: meta.GetEndKey()}}
+	for _, bound := range []*[]byte{&r.Start, &r.End} {
+		if len(*bound) == 0 || !c.encodes() {
+			continue
+		}
+		key, _, err := memcomparable.Decode(nil, *bound)
+		if err != nil {
+			return nil, errRawData
+		}
+		*bound = key
+	}
+	if len(meta.GetPeers()) == 0 || r.Empty() {
+		return nil, errNoRegion
+	}
+	for _, peer := range meta.Peers {
+		r.contexts = append(r.contexts, kvrpcpb.Context{
+			RegionId: meta.Id, RegionEpoch: meta.RegionEpoch, Peer: peer,
+			ApiVersion: c.config.Version, KeyspaceId: c.config.Keyspace, ClusterId: c.config.Cluster,
+		})
+	}
+	r.leader.Store(int32(max(0, r.indexOn(leaderOn))))
+	c.regions.put(r)
+	return r, nil
+}
+
+// locate returns the route of a key.
+func (c *Client) locate(ctx context.Context, key []byte) (*route, error) {
+	known := c.regions.find(key)
+	if known != nil && !known.doubted.Load() {
+		return known, nil
+	}
+	stored := key
+	if c.encodes() {
+		stored = memcomparable.Encode(nil, key)
+	}
+	meta, leader, err := c.env.Locate(ctx, stored)
+	if err != nil && known != nil && ctx.Err() == nil {
+		known.doubted.Store(false)
+		return known, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	r, err := c.learn(meta, leader.GetStoreId())
+	if err == nil && !r.Contains(key) {
+		return nil, errNoRegion
+	}
+	return r, err
+}
+
+// locateLast returns the route with the last keys of a range that is not empty. The scheduler finds regions
+// only by their keys, so the search begins at a key just below the range's end.
+func (c *Client) locateLast(ctx context.Context, in keyrange.Range) (*route, error) {
+	key := justBelow(in.End)
+	if bytes.Compare(key, in.Start) < 0 {
+		key = in.Start
+	}
+	for {
+		r, err := c.locate(ctx, key)
+		if err != nil || len(r.End) == 0 || len(in.End) > 0 && bytes.Compare(r.End, in.End) >= 0 {
+			return r, err
+		}
+		key = r.End
+	}
+}
+
+// justBelow returns a key below the end of a range, with hardly any keys in between.
+func justBelow(end []byte) []byte {
+	const high = "\xff\xff\xff\xff\xff\xff\xff\xff"
+	last := len(end) - 1
+	switch {
+	case last < 0:
+		return []byte(high)
+	case end[last] == 0:
+		return end[:last]
+	}
+	return slices.Concat(end[:last], []byte{end[last] - 1}, []byte(high))
+}

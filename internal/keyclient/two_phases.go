@@ -1,0 +1,257 @@
+package keyclient
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+
+	"github.com/shoal-kv/shoal/internal/atomicpb"
+	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/internal/keyrange"
+)
+
+// A transaction across regions follows Percolator, with one more step:
+//
+//	lock the written keys → get the commit timestamp → validate the reads → commit the primary key → the others
+//
+// A prewrite fails at every change since the transaction's start. So a transaction that has read only the
+// keys that it writes, such as a transfer, needs no validation.
+//
+// The commit is never asynchronous. That would save one round trip and no raft entry, only transactions
+// without a validation could use it, and TiKV's clients for Rust, Python and Java cannot resolve its locks.
+
+const (
+	// A lock lives for baseTTL, and longer for each MiB that is written and each row that is validated. There
+	// are no heartbeats, because the size of a transaction is limited.
+	baseTTL, ttlPerMiB, ttlPerRow = 3 * time.Second, time.Second, 10 * time.Microsecond
+	// slowTTL is added for a transaction that begins again, because a slow cluster may have let its locks
+	// expire.
+	slowTTL = 3 * time.Second
+	// maxPushes limits how often readers make a transaction validate again. Its next attempt cannot be pushed.
+	maxPushes = 2
+)
+
+func (x *committer) commitInTwoPhases() (commitTS uint64, err error) {
+	mutations, err := x.mutations()
+	if err != nil {
+		return 0, err
+	}
+	locked := make([]span, len(mutations))
+	for i, m := range mutations {
+		locked[i] = span{Range: keyrange.Range{Start: m.Key}, index: i, size: len(m.Value)}
+	}
+	reads := x.readsToValidate()
+	err = x.prewrite(slices.Clone(locked), mutations, len(reads) > 0)
+	if err == nil {
+		commitTS, locked, err = x.decide(locked, reads)
+	}
+	if errcode.Of(err) == errcode.OldStore && x.canLockReads() {
+		x.oldStoreUntil.Store(int64(x.env.Now() + oldStoreFor))
+		err = rolledBack("a store of an earlier release cannot validate it")
+	}
+	if len(locked) > 0 && errcode.Of(err) != errcode.Undetermined {
+		x.env.Background(x.ctx, func(ctx context.Context) { x.finish(ctx, locked, commitTS) })
+	}
+	return commitTS, explainOldStore(err)
+}
+
+// mutations returns those of the prewrites, beginning with the primary key. It reads the keys of additions,
+// and the prewrite then fails if they change.
+func (x *committer) mutations() ([]*kvrpcpb.Mutation, error) {
+	var summands []Row
+	for _, w := range x.Writes {
+		if w.Op == atomicpb.Add {
+			summands = append(summands, Row{Key: x.user(w.Key)})
+		}
+	}
+	if err := x.Fill(x.ctx, Snapshot{TS: x.Start}, summands); err != nil {
+		return nil, err
+	}
+	all := make([]*kvrpcpb.Mutation, 0, len(x.Writes))
+	for _, w := range x.Writes {
+		m := &kvrpcpb.Mutation{Key: w.Key, Value: w.Value}
+		switch w.Op {
+		case atomicpb.Delete:
+			m.Op = kvrpcpb.Op_Del
+		case atomicpb.Add:
+			sum, err := atomicpb.Sum(summands[0].Key, summands[0].Value, w.By)
+			if err != nil {
+				return nil, err
+			}
+			m.Value, summands = sum, summands[1:]
+		}
+		all = append(all, m)
+	}
+	if x.lockReads {
+		for _, key := range x.Keys {
+			all = append(all, &kvrpcpb.Mutation{Op: kvrpcpb.Op_Lock, Key: key})
+		}
+	}
+	return all, nil
+}
+
+// readsToValidate returns the reads that no prewrite protects.
+func (x *committer) readsToValidate() []span {
+	if x.lockReads {
+		return nil
+	}
+	reads := keySpans(x.Keys)
+	for _, w := range x.Writes {
+		if w.Read && x.ReadAt < x.Start {
+			reads = append(reads, span{Range: keyrange.Range{Start: w.Key}})
+		}
+	}
+	for _, r := range x.Ranges {
+		if !r.Empty() {
+			reads = append(reads, span{Range: r, isRange: true})
+		}
+	}
+	return reads
+}
+
+// ttl returns the TTL of a new lock in milliseconds, which counts from the transaction's start.
+func (x *committer) ttl(size int) uint64 {
+	ttl := x.env.Now() - x.began + baseTTL + time.Duration(size>>20)*ttlPerMiB + time.Duration(x.Rows)*ttlPerRow
+	if x.Repeated {
+		ttl += slowTTL
+	}
+	return uint64(ttl.Milliseconds())
+}
+
+// prewrite locks all keys. It waits for the locks of older transactions, and fails at those of younger ones,
+// so that no cycle of waits can form.
+func (x *committer) prewrite(keys []span, mutations []*kvrpcpb.Mutation, validates bool) error {
+	// A reader need not wait for a lock with a min_commit_ts: it pushes that above its version.
+	minCommitTS, size := x.Start+1, x.size()
+	if validates && x.Repeated {
+		minCommitTS = 0
+	}
+	o, waits := x.begin(x.ctx), 0
+	return o.sendAll(keys, func(in []span, to *kvrpcpb.Context) Request {
+		req := &kvrpcpb.PrewriteRequest{
+			Context: to, PrimaryLock: x.primary(), StartVersion: x.Start, LockTtl: x.ttl(size), MinCommitTs: minCommitTS,
+			TxnSize: uint64(len(in)), Mutations: make([]*kvrpcpb.Mutation, len(in)),
+		}
+		for i, s := range in {
+			req.Mutations[i] = mutations[s.index]
+		}
+		return req
+	}, func(in []span, call *Call) ([]span, error) {
+		var locks []*kvrpcpb.LockInfo
+		for _, e := range call.Response.(*kvrpcpb.PrewriteResponse).Errors {
+			if e.Locked == nil {
+				return nil, x.refusal(call, e)
+			}
+			if e.Locked.LockVersion > x.Start {
+				return nil, x.yield(e.Locked)
+			}
+			locks = append(locks, e.Locked)
+		}
+		if len(locks) == 0 {
+			return nil, nil
+		}
+		waits++
+		return in, x.awaitLocks(&o, waits-1, locks...)
+	})
+}
+
+// yield returns the conflict with a lock for which the transaction must not wait. It resolves the lock, or
+// the lock of a dead client would make each attempt fail.
+func (x *committer) yield(lock *kvrpcpb.LockInfo) error {
+	if _, _, err := x.resolve(x.ctx, []*kvrpcpb.LockInfo{lock}, 0); err != nil {
+		return err
+	}
+	return x.conflict(lock.Key)
+}
+
+// decide commits the primary key of a transaction whose keys are all locked. It returns the keys that are
+// still locked.
+func (x *committer) decide(locked, reads []span) (commitTS uint64, rest []span, err error) {
+	for pushes := 0; ; pushes++ {
+		if commitTS, err = x.env.Timestamp(x.ctx); err != nil {
+			return 0, locked, err
+		}
+		// T30: a validation holds only for its own timestamp, so each new one needs another.
+		if err := x.validate(slices.Clone(reads), commitTS); err != nil {
+			return 0, locked, err
+		}
+		o := x.begin(x.ctx)
+		o.once = true
+		call, err := o.send(func() (*route, error) { return x.locate(x.ctx, x.primary()) },
+			func(r *route, to *kvrpcpb.Context) Request {
+				var first []span
+				first, rest = withPrimary(r, locked)
+				return &kvrpcpb.CommitRequest{Context: to, StartVersion: x.Start, CommitVersion: commitTS, Keys: keysOf(first)}
+			})
+		if err == errLost {
+			commitTS, err = x.settle(o.why)
+			return commitTS, locked, err
+		}
+		if err != nil {
+			return 0, locked, err
+		}
+		switch refused := call.Response.(*kvrpcpb.CommitResponse).Error; {
+		case refused == nil:
+			return commitTS, rest, nil
+		case refused.Abort != "":
+			commitTS, err = x.settleRefusal(call.keyFailure(refused))
+			return commitTS, locked, err
+		case refused.CommitTsExpired == nil:
+			return 0, locked, x.refusal(call, refused)
+		case pushes >= maxPushes && len(reads) > 0:
+			return 0, locked, x.conflict(refused.CommitTsExpired.Key)
+		}
+		if err := o.pause(pushes - maxPushes); err != nil { // a reader whose clock is ahead may have pushed it
+			return 0, locked, err
+		}
+	}
+}
+
+// withPrimary separates the first keys, which one request can commit together with the primary key.
+func withPrimary(r *route, locked []span) (first, rest []span) {
+	n, size := 0, 0
+	for ; n < min(len(locked), batchSpans) && size < batchBytes && r.Contains(locked[n].Start); n++ {
+		size += len(locked[n].Start)
+	}
+	return locked[:n], locked[n:]
+}
+
+// validate returns a conflict if a read is outdated at a commit timestamp. It waits for no lock, because the
+// owner of that lock may be validating one of this transaction's keys.
+func (x *committer) validate(reads []span, commitTS uint64) error {
+	o := x.begin(x.ctx)
+	return o.sendAll(reads, func(in []span, to *kvrpcpb.Context) Request {
+		req := atomicpb.Request{Start: x.Start, ReadAt: x.ReadAt, CommitAt: commitTS}
+		for _, s := range in {
+			if s.isRange {
+				req.Ranges = append(req.Ranges, s.Range)
+			} else {
+				req.Keys = append(req.Keys, s.Start)
+			}
+		}
+		return &kvrpcpb.RawCoprocessorRequest{Context: to, CoprName: atomicpb.Name, Data: req.Encode()}
+	}, func(_ []span, call *Call) ([]span, error) {
+		resp, err := atomicAnswer(call)
+		switch {
+		case err != nil || resp.Refused == nil:
+			return nil, err
+		case resp.Refused.Locked != nil:
+			return nil, x.yield(resp.Refused.Locked)
+		}
+		return nil, x.refusal(call, resp.Refused)
+	})
+}
+
+// finish commits the remaining keys, or rolls them back if commitTS is 0. If it fails, the next client that
+// meets one of the locks resolves it.
+func (x *committer) finish(ctx context.Context, locked []span, commitTS uint64) {
+	o := x.begin(ctx)
+	_ = o.sendAll(locked, func(in []span, to *kvrpcpb.Context) Request {
+		if commitTS == 0 {
+			return &kvrpcpb.BatchRollbackRequest{Context: to, StartVersion: x.Start, Keys: keysOf(in)}
+		}
+		return &kvrpcpb.CommitRequest{Context: to, StartVersion: x.Start, CommitVersion: commitTS, Keys: keysOf(in)}
+	}, func([]span, *Call) ([]span, error) { return nil, nil })
+}

@@ -1,0 +1,239 @@
+package keyclient
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/petar/GoLLRB/llrb"
+
+	"github.com/shoal-kv/shoal/internal/atomicpb"
+	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/internal/keyrange"
+)
+
+// The limits of a transaction that writes.
+const (
+	// MaxWriteBytes limits the keys and values that it writes, and MaxWrites their number.
+	MaxWriteBytes, MaxWrites = 8 << 20, 100_000
+	// MaxReads limits the keys and ranges that it reads, and MaxReadBytes the size of these keys. A range counts
+	// once, however many rows it has.
+	MaxReads, MaxReadBytes = 100_000, 8 << 20
+)
+
+// Txn is one attempt of a serializable transaction. It reads a snapshot, records what it has read, and
+// buffers its writes until Commit. Its reads see its own writes. It is not safe for concurrent use.
+//
+// After any error, all later calls return that error: a transaction whose caller has ignored a failed read or
+// write must not commit the rest.
+type Txn struct {
+	c *Client
+	// snapshot has no timestamp before the first read. began is the time of that read.
+	snapshot Snapshot
+	began    time.Duration
+	// readOnly is set if the transaction need not record its reads.
+	readOnly bool
+	err      error
+
+	writes     llrb.LLRB // of *buffered
+	writeBytes int
+	// keys has each key that was read from the snapshot, also the absent ones.
+	keys            map[string]struct{}
+	ranges          []keyrange.Range
+	readBytes, rows int
+}
+
+// buffered is a write that waits for the commit.
+type buffered Write
+
+// Less implements llrb.Item.
+func (w *buffered) Less(than llrb.Item) bool { return bytes.Compare(w.Key, than.(*buffered).Key) < 0 }
+
+// Begin begins a transaction. It sends no request.
+func (c *Client) Begin() *Txn { return &Txn{c: c} }
+
+// View begins a transaction that only reads. A snapshot without a timestamp means the present.
+func (c *Client) View(s Snapshot) *Txn { return &Txn{c: c, snapshot: s, readOnly: true} }
+
+// Started reports whether the transaction has its timestamp.
+func (t *Txn) Started() bool { return t.snapshot.TS != 0 }
+
+// Timestamp returns the timestamp at which the transaction reads, and gets it if necessary.
+func (t *Txn) Timestamp(ctx context.Context) (uint64, error) {
+	if t.err == nil && !t.Started() {
+		t.began = t.c.env.Now()
+		t.snapshot.TS, t.err = t.c.env.Timestamp(ctx)
+	}
+	return t.snapshot.TS, t.err
+}
+
+// Fail ends the transaction with an error, unless that is nil. It returns the transaction's first error.
+func (t *Txn) Fail(err error) error {
+	if t.err == nil {
+		t.err = err
+	}
+	return t.err
+}
+
+// written returns the buffered write of a key, or nil.
+func (t *Txn) written(key []byte) *buffered {
+	if t.writes.Len() == 0 {
+		return nil
+	}
+	w, _ := t.writes.Get(&buffered{Key: key}).(*buffered)
+	return w
+}
+
+// over returns the value of a key after a write. w may be nil.
+func (w *buffered) over(value []byte) ([]byte, error) {
+	switch {
+	case w == nil:
+		return value, nil
+	case w.Op == atomicpb.Add:
+		return atomicpb.Sum(w.Key, value, w.By)
+	}
+	return bytes.Clone(w.Value), nil
+}
+
+// hides reports whether the value after a write does not depend on the snapshot. w may be nil.
+func (w *buffered) hides() bool { return w != nil && w.Op != atomicpb.Add }
+
+// Fill sets the values of rows. An absent key gets nil. A value of the transaction's own has no version.
+func (t *Txn) Fill(ctx context.Context, rows []Row) error {
+	var stored []Row
+	for _, row := range rows {
+		if !t.written(row.Key).hides() {
+			stored = append(stored, row)
+			t.Depend(row.Key)
+		}
+	}
+	if err := t.read(ctx, stored); err != nil {
+		return t.Fail(err)
+	}
+	for i := range rows {
+		w := t.written(rows[i].Key)
+		if !w.hides() {
+			rows[i], stored = stored[0], stored[1:]
+		}
+		if w != nil {
+			value, err := w.over(rows[i].Value)
+			rows[i].Value, rows[i].Version = value, 0
+			_ = t.Fail(err)
+		}
+	}
+	return t.err
+}
+
+// read reads rows from the snapshot, in steps that limit the size of an answer.
+func (t *Txn) read(ctx context.Context, rows []Row) error {
+	for steps := (Steps{First: firstTxnStep}); len(rows) > 0; {
+		if _, err := t.Timestamp(ctx); err != nil {
+			return err
+		}
+		part := rows[:steps.Next(len(rows), stepBytes)]
+		if err := t.c.Fill(ctx, t.snapshot, part); err != nil {
+			return err
+		}
+		steps.sawAll(part)
+		rows = rows[len(part):]
+	}
+	return t.err
+}
+
+// firstTxnStep lets most reads of a program end with one request.
+const firstTxnStep = 16
+
+// Depend makes the commit fail if a key changes after the transaction's snapshot.
+func (t *Txn) Depend(key []byte) {
+	if _, known := t.keys[string(key)]; known || t.readOnly {
+		return
+	}
+	if t.keys == nil {
+		t.keys = make(map[string]struct{})
+	}
+	t.keys[string(key)] = struct{}{}
+	t.countRead(len(key))
+}
+
+func (t *Txn) countRead(size int) {
+	t.readBytes += size
+	if len(t.keys)+len(t.ranges) > MaxReads || t.readBytes > MaxReadBytes {
+		_ = t.Fail(errcode.Errorf(errcode.TooLarge, "a transaction that writes may read at most %d keys and ranges, with "+
+			"%d MiB of keys; nothing was written: scan a range, which counts once, or divide it", MaxReads, MaxReadBytes>>20))
+	}
+}
+
+// Write buffers a write. The transaction keeps its key and value, so the caller must not change them.
+func (t *Txn) Write(w Write) error {
+	if t.err != nil {
+		return t.err
+	}
+	old := t.written(w.Key)
+	if old != nil {
+		t.writeBytes -= len(old.Key) + len(old.Value)
+	}
+	if w.Op == atomicpb.Add && old != nil {
+		w, t.err = addAfter(old, w.By)
+	}
+	t.writes.ReplaceOrInsert((*buffered)(&w))
+	t.writeBytes += len(w.Key) + len(w.Value)
+	if t.writeBytes > MaxWriteBytes || t.writes.Len() > MaxWrites {
+		return t.Fail(errcode.Errorf(errcode.TooLarge, "a transaction may write at most %d keys, with %d MiB of keys and "+
+			"values; nothing was written: divide it", MaxWrites, MaxWriteBytes>>20))
+	}
+	return t.err
+}
+
+// addAfter returns the one write that has the effect of an earlier write and an addition.
+func addAfter(old *buffered, by int64) (Write, error) {
+	if old.Op != atomicpb.Add {
+		sum, err := atomicpb.Sum(old.Key, old.Value, by)
+		return Write{Key: old.Key, Value: sum}, err
+	}
+	w := Write{Op: atomicpb.Add, Key: old.Key, By: old.By + by}
+	if (w.By > old.By) != (by > 0) {
+		return w, errcode.Errorf(errcode.Overflow, "the additions to key %.100q together exceed 64 bits", old.Key)
+	}
+	return w, nil
+}
+
+// Commit is Client.Commit for the transaction. repeated is Commit.Repeated. A transaction without writes
+// needs no request, and has the timestamp of its reads, or 0.
+func (t *Txn) Commit(ctx context.Context, repeated bool) (commitTS uint64, err error) {
+	if t.err != nil || t.writes.Len() == 0 {
+		return t.snapshot.TS, t.err
+	}
+	start, err := t.Timestamp(ctx)
+	if err != nil {
+		return 0, err
+	}
+	txn := Commit{Start: start, Ranges: t.ranges, Rows: t.rows, Age: t.c.env.Now() - t.began, Repeated: repeated}
+	if len(t.keys)+len(t.ranges) > 0 {
+		txn.ReadAt = start
+	}
+	txn.Writes = t.writesIn(keyrange.Range{})
+	for i := range txn.Writes {
+		w := &txn.Writes[i]
+		_, w.Read = t.keys[string(w.Key)]
+		delete(t.keys, string(w.Key))
+	}
+	for _, key := range slices.Sorted(maps.Keys(t.keys)) {
+		txn.Keys = append(txn.Keys, []byte(key))
+	}
+	return t.c.Commit(ctx, txn)
+}
+
+// writesIn returns copies of the buffered writes of a range, in order.
+func (t *Txn) writesIn(r keyrange.Range) (found []Write) {
+	t.writes.AscendGreaterOrEqual(&buffered{Key: r.Start}, func(item llrb.Item) bool {
+		w := item.(*buffered)
+		if !r.Contains(w.Key) {
+			return false
+		}
+		found = append(found, Write(*w))
+		return true
+	})
+	return found
+}

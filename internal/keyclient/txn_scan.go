@@ -1,0 +1,119 @@
+package keyclient
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/shoal-kv/shoal/internal/keyrange"
+)
+
+// scanning merges the rows of a snapshot with a transaction's own writes.
+type scanning struct {
+	*Txn
+	q Scan
+	// own are the writes that the scan has not passed yet, in its order.
+	own   []Write
+	yield func(Row) bool
+	// recorded is the index of the scan's range in Txn.ranges. count is the number of rows so far.
+	recorded, count int
+	stopped         bool
+}
+
+// Scan calls yield with the rows of a scan until yield returns false. The rows include the transaction's
+// writes from before the call.
+//
+// T30: the transaction depends on the whole range up to the last row that yield has seen, and on all of it if
+// the rows run out, even if there are none. With only the returned keys, it would miss an insertion.
+func (t *Txn) Scan(ctx context.Context, q Scan, yield func(Row) bool) error {
+	if _, err := t.Timestamp(ctx); err != nil || q.Empty() {
+		return err
+	}
+	q.Start, q.End = bytes.Clone(q.Start), bytes.Clone(q.End)
+	s := &scanning{Txn: t, q: q, own: t.writesIn(q.Range), yield: yield, recorded: -1}
+	if q.Reverse {
+		slices.Reverse(s.own)
+	}
+	if q.Steps.First = firstTxnStep; q.Limit > 0 {
+		q.Limit += len(s.own) // they may delete so many rows
+	}
+	err := t.c.Walk(ctx, t.snapshot, q, func(rows []Row) (bool, error) {
+		for _, row := range rows {
+			s.merge(row)
+		}
+		return s.continues(), nil
+	})
+	if t.Fail(err) != nil {
+		return t.err
+	}
+	for _, w := range s.own {
+		s.emit(Row{Key: bytes.Clone(w.Key)}, &w)
+	}
+	if s.continues() {
+		s.record(s.q.Range)
+	}
+	return t.err
+}
+
+func (s *scanning) continues() bool { return !s.stopped && s.err == nil }
+
+// merge emits the own writes that precede a row of the snapshot, and then that row.
+func (s *scanning) merge(row Row) {
+	for len(s.own) > 0 {
+		w := &s.own[0]
+		order := bytes.Compare(w.Key, row.Key)
+		if s.q.Reverse {
+			order = -order
+		}
+		if order > 0 {
+			break
+		}
+		s.own = s.own[1:]
+		if order == 0 {
+			s.emit(row, w)
+			return
+		}
+		s.emit(Row{Key: bytes.Clone(w.Key)}, w)
+	}
+	s.emit(row, nil)
+}
+
+// emit yields a row as it is after an own write, which may be nil.
+func (s *scanning) emit(row Row, w *Write) {
+	if !s.continues() {
+		return
+	}
+	if w != nil {
+		value, err := (*buffered)(w).over(row.Value)
+		row.Value, row.Version = value, 0
+		if s.Fail(err) != nil || value == nil {
+			return
+		}
+	}
+	if !s.readOnly {
+		s.record(s.upTo(row.Key))
+	}
+	s.count++
+	s.rows++
+	s.stopped = s.err != nil || !s.yield(row) || s.count == s.q.Limit
+}
+
+// upTo returns the part of the scan's range that ends with a key.
+func (s *scanning) upTo(key []byte) keyrange.Range {
+	if s.q.Reverse {
+		return keyrange.Range{Start: bytes.Clone(key), End: s.q.End}
+	}
+	return keyrange.Range{Start: s.q.Start, End: keyrange.After(key)}
+}
+
+// record sets the range that the scan has read.
+func (s *scanning) record(read keyrange.Range) {
+	switch {
+	case s.readOnly:
+	case s.recorded >= 0:
+		s.ranges[s.recorded] = read
+	default:
+		s.recorded, s.ranges = len(s.ranges), append(s.ranges, read)
+		s.countRead(len(read.Start) + len(read.End))
+	}
+}

@@ -1,0 +1,72 @@
+package sim
+
+// ownBugs are deliberate bugs in Shoal's own client, and in the store's validation of its reads. Bugs that
+// need two transactions with equal timestamps, or a gap, are in package txn (kv_atomic_bugs_test.go).
+var ownBugs = []bug{
+	{
+		name: "own-pushed-commit-is-not-validated", pitfall: "T30", file: "internal/keyclient/two_phases.go",
+		old:    "		if err := o.pause(pushes - maxPushes); err != nil {",
+		broken: "		reads = nil\n		if err := o.pause(pushes - maxPushes); err != nil {",
+	},
+	{
+		name: "own-absent-key-is-not-recorded", pitfall: "T30", file: "internal/keyclient/txn.go",
+		old:    "			rows[i], stored = stored[0], stored[1:]\n",
+		broken: "			rows[i], stored = stored[0], stored[1:]\n			if rows[i].Value == nil {\n				delete(t.keys, string(rows[i].Key))\n			}\n",
+	},
+	{
+		name: "own-end-of-a-range-is-not-recorded", pitfall: "T30", file: "internal/keyclient/txn_scan.go",
+		old: "		s.record(s.q.Range)\n", broken: "",
+	},
+	{
+		name: "own-stopped-scan-is-not-recorded", pitfall: "T30", file: "internal/keyclient/txn_scan.go",
+		old: "		s.record(s.upTo(row.Key))\n", broken: "",
+	},
+	{
+		name: "own-deletion-is-overlooked", pitfall: "T30", file: "kv/txn/validation.go",
+		old: `change == nil || change.CommitTS`, broken: `change == nil || change.Kind == keys.KindDelete || change.CommitTS`,
+	},
+	{
+		name: "own-validation-passes-locks", pitfall: "T30", file: "kv/txn/validation.go",
+		old: `	if changes && l.StartTS != v.StartTS`, broken: `	if changes && false && l.StartTS != v.StartTS`,
+	},
+	{
+		name: "own-validation-is-a-read-at-the-start", pitfall: "T30", file: "kv/txn/kv_atomic.go",
+		old: `c.needs(c.written(), q.Start, q.CommitAt)`, broken: `c.needs(c.written(), q.Start)`,
+	},
+	{
+		name: "own-commit-does-not-wait-for-writers", pitfall: "T30", file: "kv/request/async_commit.go",
+		old: `	if len(k.writers) > 0 && t.needs.Isolated {`, broken: `	if t.order.least == 0 && t.needs.Isolated {`,
+	},
+	{
+		name: "own-later-writer-commits-below-a-validation", pitfall: "T30", file: "kv/request/async_commit.go",
+		old: `version, sees = t.order.wanted-1, t.order.wanted`, broken: `sees = t.order.wanted`,
+	},
+	{
+		name: "own-written-key-is-validated-only-from-the-start", pitfall: "T30", file: "internal/keyclient/two_phases.go",
+		old: `if w.Read && x.ReadAt < x.Start {`, broken: `if w.Read && x.ReadAt > x.Start {`,
+	},
+	{
+		name: "own-commit-is-sent-again", pitfall: "T31", file: "internal/keyclient/commit.go",
+		old: "	o.once = true\n", broken: "",
+	},
+	{
+		name: "own-late-commit-passes-its-rollback", pitfall: "T31", file: "kv/txn/kv_atomic.go",
+		old: `	case end.RolledBack:`, broken: `	case end.RolledBack && false:`,
+	},
+	{
+		name: "own-collected-commit-is-taken-for-a-rollback", pitfall: "T31", file: "internal/keyclient/commit.go",
+		old: "		err = x.checkKept(ctx)\n", broken: "",
+	},
+	{
+		name: "own-undetermined-commit-is-rolled-back", pitfall: "T31", file: "internal/keyclient/two_phases.go",
+		old: ` && errcode.Of(err) != errcode.Undetermined {`, broken: ` {`,
+	},
+	{
+		name: "own-resolver-rolls-back-a-missing-primary", pitfall: "T5", file: "internal/keyclient/resolve.go",
+		old: "			return status{running: true}, nil\n", broken: "			return status{}, nil\n",
+	},
+	{
+		name: "own-resolver-ignores-secondary-timestamps", pitfall: "T7", file: "internal/keyclient/resolve.go",
+		old: "				commitTS = max(commitTS, l.MinCommitTs)\n", broken: "",
+	},
+}

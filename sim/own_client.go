@@ -1,0 +1,310 @@
+package sim
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/shoal-kv/shoal/internal/atomicpb"
+	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/sim/isolation"
+	"github.com/shoal-kv/shoal/sim/world"
+)
+
+// Some transactions use Shoal's own client, on the same keys as the imitated clients of TiKV. They must be
+// strictly serializable (T30). The simulator records by itself what each of them has read, so a read that the
+// client forgets to validate is still in the history.
+
+// ownTxn is one attempt of such a transaction. Its keys are those of the history, with their prefix.
+type ownTxn struct {
+	ctx    *ownContext
+	cl     *client
+	txn    *keyclient.Txn
+	record *isolation.Txn
+	at     uint64
+	// read has the keys that were read from the snapshot, and writes the changes so far.
+	read   map[string]bool
+	writes map[string]keyclient.Write
+	err    error
+}
+
+// own returns the client's instance of Shoal's own client.
+func (cl *client) own() *keyclient.Client {
+	if cl.ownClient == nil {
+		cl.ownClient = keyclient.New(ownEnv{cl}, keyclient.Config{Version: cl.keys.version, Keyspace: cl.keys.id})
+	}
+	return cl.ownClient
+}
+
+// transactOwn performs a transaction, and begins it again after a rollback. It reports whether it knows the
+// outcome.
+func (t *thread) transactOwn() (decided bool) {
+	const attempts = 3
+	ctx := &ownContext{Context: context.Background(), thread: t, dead: new(bool)}
+	for n := 0; ; n++ {
+		x := &ownTxn{
+			ctx: ctx, cl: t.cl, txn: t.cl.own().Begin(), record: t.cl.c.txns.history.Begin(t.cl.id),
+			read: make(map[string]bool), writes: make(map[string]keyclient.Write),
+		}
+		if x.at, x.err = x.txn.Timestamp(ctx); x.err == nil {
+			x.work()
+		}
+		x.commit(n > 0)
+		if !errcode.RolledBack(x.err) || n == attempts-1 {
+			return !x.record.Open()
+		}
+	}
+}
+
+func (x *ownTxn) prefix() []byte { return x.cl.own().Bounds().Start }
+
+func (x *ownTxn) user(key string) []byte { return []byte(key[len(x.prefix()):]) }
+
+// saw records a value that the transaction has seen, unless it is its own write.
+func (x *ownTxn) saw(key, value string) {
+	if w, own := x.writes[key]; !own {
+		x.read[key] = true
+		x.record.Saw(key, value, x.at)
+	} else if string(w.Value) != value {
+		x.cl.c.violate("client %d has written %q to %s, and reads %q", x.cl.id, w.Value, key, value)
+	}
+}
+
+func (x *ownTxn) get(keys ...[]byte) (values []string) {
+	rows := make([]keyclient.Row, len(keys))
+	for i, key := range keys {
+		rows[i].Key = x.user(string(key))
+	}
+	x.err = x.txn.Fill(x.ctx, rows)
+	for i, row := range rows {
+		if values = append(values, string(row.Value)); x.err == nil {
+			x.saw(string(keys[i]), values[i])
+		}
+	}
+	return values
+}
+
+// scan reads a group in one direction, and may stop early. It has then read the absent keys that it has
+// passed.
+func (x *ownTxn) scan(g *group) {
+	order := slices.Clone(g.keys)
+	q := keyclient.Scan{Reverse: world.Chance(x.cl.rng, 0.5), Limit: pick(x.cl.rng, 0, 0, 1, 3)}
+	q.Range = keyrange.Range{Start: x.user(string(order[0])), End: keyrange.After(x.user(string(order[groupKeys-1])))}
+	if q.Reverse {
+		slices.Reverse(order)
+	}
+	rows, stopped := 0, false
+	x.err = x.txn.Scan(x.ctx, q, func(row keyclient.Row) bool {
+		key := slices.Concat(x.prefix(), row.Key)
+		for ; len(order) > 0 && !bytes.Equal(order[0], key); order = order[1:] {
+			x.saw(string(order[0]), "")
+		}
+		if len(order) == 0 {
+			x.cl.c.violate("client %d: a scan returns %s out of order", x.cl.id, key)
+			return false
+		}
+		x.saw(string(key), string(row.Value))
+		order, rows = order[1:], rows+1
+		stopped = world.Chance(x.cl.rng, 0.2)
+		return !stopped
+	})
+	if x.err == nil && !stopped && (q.Limit == 0 || rows < q.Limit) {
+		for _, key := range order {
+			x.saw(string(key), "")
+		}
+	}
+}
+
+// put changes a key; an empty value deletes it.
+func (x *ownTxn) put(key []byte, value string) {
+	w := keyclient.Write{Op: atomicpb.Delete, Key: x.user(string(key))}
+	if value != "" {
+		w.Op, w.Value = atomicpb.Put, []byte(value)
+	}
+	x.writes[string(key)] = w
+	x.err = x.txn.Write(w)
+}
+
+// work draws the operations. Most transactions also read registers that they do not write, which snapshot
+// isolation would not protect.
+func (x *ownTxn) work() {
+	if world.Chance(x.cl.rng, 0.03) { // a slow program: gc may have deleted what it reads
+		x.ctx.sleep(world.Between(x.cl.rng, 0, longThought))
+	}
+	g := x.cl.group()
+	if world.Chance(x.cl.rng, 0.4) {
+		x.look(x.cl.registers())
+	}
+	switch key := g.keys[x.cl.rng.IntN(groupKeys)]; {
+	case world.Chance(x.cl.rng, 0.4) || g.use() == registers:
+		x.skew()
+	case g.use() == accounts:
+		x.transfer(g)
+	case g.use() == counters && world.Chance(x.cl.rng, 0.5):
+		x.add(g)
+	case g.use() == counters:
+		x.put(key, x.cl.balance(x.get(key)[0], 1))
+	default:
+		if list := x.get(key)[0]; x.err == nil && strings.Count(list, ",") < longList {
+			x.put(key, x.cl.c.txns.appended(list))
+		}
+	}
+}
+
+// registers draws one of the two groups of registers in the middle of the keys, so that transactions meet.
+func (cl *client) registers() *group {
+	for n := len(cl.keys.groups); ; {
+		if g := cl.keys.groups[(n/2+cl.rng.IntN(len(uses)))%n]; g.use() == registers {
+			return g
+		}
+	}
+}
+
+// look reads some keys of a group.
+func (x *ownTxn) look(g *group) {
+	if world.Chance(x.cl.rng, 0.6) {
+		x.scan(g)
+	} else {
+		x.get(g.keys[x.cl.rng.IntN(groupKeys)], g.keys[x.cl.rng.IntN(groupKeys)])
+	}
+}
+
+// skew reads registers and changes others. Half of the changes are deletions, so ranges are often empty.
+func (x *ownTxn) skew() {
+	for n := 1 + x.cl.rng.IntN(2); n > 0; n-- {
+		if world.Chance(x.cl.rng, 0.8) {
+			x.look(x.cl.registers())
+		}
+		value := pick(x.cl.rng, "", "", x.cl.value(), x.cl.value()+strings.Repeat("+", 300))
+		x.put(x.cl.registers().keys[x.cl.rng.IntN(groupKeys)], value)
+	}
+}
+
+func (x *ownTxn) transfer(g *group) {
+	from := x.cl.rng.IntN(groupKeys)
+	pair := [][]byte{g.keys[from], g.keys[(from+1+x.cl.rng.IntN(groupKeys-1))%groupKeys]}
+	values, amount := x.get(pair...), 1+x.cl.rng.IntN(9)
+	x.put(pair[0], x.cl.balance(values[0], -amount))
+	x.put(pair[1], x.cl.balance(values[1], amount))
+}
+
+// sum counts the additions of 1 to a key. The history does not know its values, because no client does.
+type sum struct{ acknowledged, possible int }
+
+// sumKey returns the key behind a group to which transactions add.
+func sumKey(g *group) string { return string(g.keys[groupKeys-1]) + loadedMark + "sum" }
+
+// add adds 1 to a group's sum, or checks that the sum has each acknowledged addition once.
+func (x *ownTxn) add(g *group) {
+	key := sumKey(g)
+	if x.cl.c.txns.sums[key] == nil {
+		x.cl.c.txns.sums[key] = new(sum)
+	}
+	if world.Chance(x.cl.rng, 0.7) {
+		x.writes[key] = keyclient.Write{Op: atomicpb.Add, Key: x.user(key), By: 1}
+		x.err = x.txn.Write(x.writes[key])
+		return
+	}
+	s, rows := x.cl.c.txns.sums[key], []keyclient.Row{{Key: x.user(key)}}
+	least := s.acknowledged
+	if x.cl.own().View(keyclient.Snapshot{}).Fill(x.ctx, rows) != nil {
+		return
+	}
+	if n, _ := strconv.Atoi(string(rows[0].Value)); n < least || n > s.possible {
+		x.cl.c.violate("%s is %d after %d acknowledged additions, and %d possible ones", key, n, least, s.possible)
+	}
+}
+
+// commit ends the attempt, and records its outcome.
+func (x *ownTxn) commit(repeated bool) {
+	// The HTTP gateway commits with a new timestamp, because several clients may read at the same one.
+	later := keyclient.Commit{Start: x.at, ReadAt: x.at, Repeated: repeated}
+	if x.err == nil && world.Chance(x.cl.rng, 0.2) {
+		later.Start, x.err = x.cl.own().Timestamp(x.ctx)
+	}
+	if x.err != nil {
+		x.failed()
+		return
+	}
+	x.record.Started(later.Start)
+	x.record.Serializable()
+	x.record.Writes(x.history())
+	x.countSums(func(s *sum) { s.possible++ })
+	var commitTS uint64
+	if later.Start == x.at {
+		commitTS, x.err = x.txn.Commit(x.ctx, repeated)
+	} else {
+		commitTS, x.err = x.cl.own().Commit(x.ctx, x.describe(later))
+	}
+	switch {
+	case x.err == nil:
+		x.committed(later.Start, commitTS)
+	case errcode.Of(x.err) != errcode.Undetermined:
+		x.countSums(func(s *sum) { s.possible-- })
+		x.failed()
+	}
+}
+
+func (x *ownTxn) committed(start, commitTS uint64) {
+	if len(x.writes) == 0 {
+		x.record.Committed(0)
+		return
+	}
+	x.record.Committed(commitTS)
+	x.cl.c.result.Counts.Committed++
+	x.countSums(func(s *sum) { s.acknowledged++ })
+	for _, key := range slices.Sorted(maps.Keys(x.writes)) {
+		if w := x.writes[key]; w.Op == atomicpb.Put && useOf(key) == counters {
+			x.cl.c.txns.took(start, key, amountOf(string(w.Value)))
+		}
+	}
+}
+
+// failed records a transaction that has written nothing.
+func (x *ownTxn) failed() {
+	x.record.Aborted()
+	switch errcode.Of(x.err) {
+	case errcode.Unavailable, errcode.Conflict, errcode.TooOld, errcode.Full:
+	default:
+		x.cl.c.violate("client %d: unexpected error of a transaction: %v", x.cl.id, x.err)
+	}
+}
+
+func (x *ownTxn) countSums(count func(*sum)) {
+	for key, w := range x.writes { // order-free: each key has its own sum
+		if w.Op == atomicpb.Add {
+			count(x.cl.c.txns.sums[key])
+		}
+	}
+}
+
+// history returns the writes for the history. Each may follow any other change of its key, because the check
+// of the reads finds lost updates.
+func (x *ownTxn) history() (writes []isolation.Write) {
+	for _, key := range slices.Sorted(maps.Keys(x.writes)) {
+		w := isolation.Write{Key: key, Value: string(x.writes[key].Value), Lock: isLoaded(key), Since: math.MaxUint64}
+		writes = append(writes, w)
+	}
+	return writes
+}
+
+// describe adds the reads and writes to a commit, as a client of the HTTP gateway does.
+func (x *ownTxn) describe(txn keyclient.Commit) keyclient.Commit {
+	for _, key := range slices.Sorted(maps.Keys(x.writes)) {
+		w := x.writes[key]
+		w.Read = x.read[key]
+		txn.Writes = append(txn.Writes, w)
+	}
+	for _, key := range slices.Sorted(maps.Keys(x.read)) {
+		if _, written := x.writes[key]; !written {
+			txn.Keys = append(txn.Keys, x.user(key))
+		}
+	}
+	return txn
+}
