@@ -7,10 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
-	"github.com/tikv/client-go/v2/tikv"
-	"github.com/tikv/client-go/v2/tikvrpc"
 
 	"github.com/shoal-kv/shoal/internal/wait"
 )
@@ -20,11 +17,11 @@ const pollEvery, pollTimeout = time.Second, time.Second
 
 // closedPoller finds the timestamp of stale reads: the least closed timestamp of the stores that answer.
 //
-// GetMinSafeTS of TiKV's client is 0 until each store has answered once, so a gateway that starts during an
-// outage would have no stale reads. A fixed age fails too, because closed timestamps stop without a majority.
+// If it waited for an answer of each store, a gateway that starts during an outage would have no stale reads.
+// A fixed age fails too, because closed timestamps stop without a majority.
 type closedPoller struct {
-	list   func(context.Context) ([]*metapb.Store, error)
-	client tikv.Client
+	list     func(context.Context) ([]*metapb.Store, error)
+	closedOn func(ctx context.Context, store uint64) (uint64, error)
 
 	// start begins to poll. Most clients never read stale values, and need not poll at all.
 	start   func()
@@ -37,9 +34,11 @@ type closedPoller struct {
 	stores []*metapb.Store
 }
 
-func newClosedPoller(list func(context.Context) ([]*metapb.Store, error), client tikv.Client) *closedPoller {
+func newClosedPoller(list func(context.Context) ([]*metapb.Store, error),
+	closedOn func(context.Context, uint64) (uint64, error),
+) *closedPoller {
 	ctx, stop := context.WithCancel(context.Background())
-	p := &closedPoller{list: list, client: client, stop: stop, polled: make(chan struct{})}
+	p := &closedPoller{list: list, closedOn: closedOn, stop: stop, polled: make(chan struct{})}
 	p.answers.Store(new([]uint64))
 	p.start = sync.OnceFunc(func() { p.running.Go(func() { p.run(ctx) }) })
 	return p
@@ -80,7 +79,7 @@ func (p *closedPoller) poll(ctx context.Context) {
 	var asking sync.WaitGroup
 	for i, store := range p.stores {
 		if store.State != metapb.StoreState_Tombstone {
-			asking.Go(func() { answers[i] = p.ask(ctx, store.Address) })
+			asking.Go(func() { answers[i] = p.ask(ctx, store.Id) })
 		}
 	}
 	asking.Wait()
@@ -91,16 +90,11 @@ func (p *closedPoller) poll(ctx context.Context) {
 }
 
 // ask returns a store's closed timestamp for the client's keyspace, or 0.
-func (p *closedPoller) ask(ctx context.Context, address string) uint64 {
+func (p *closedPoller) ask(ctx context.Context, store uint64) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
-	req := tikvrpc.NewRequest(tikvrpc.CmdStoreSafeTS, &kvrpcpb.StoreSafeTSRequest{KeyRange: new(kvrpcpb.KeyRange)})
-	res, err := p.client.SendRequest(ctx, address, req, pollTimeout)
-	if err != nil {
-		return 0
-	}
-	answer, _ := res.Resp.(*kvrpcpb.StoreSafeTSResponse)
-	return answer.GetSafeTs()
+	ts, _ := p.closedOn(ctx, store) // a store without an answer does not count
+	return ts
 }
 
 func (p *closedPoller) close() {

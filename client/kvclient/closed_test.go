@@ -4,45 +4,39 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
-	"time"
 
-	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
-	"github.com/tikv/client-go/v2/tikvrpc"
 )
 
-// closing has stores with closed timestamps. All other stores hang.
-type closing struct {
-	silent
-	closed map[string]uint64
-}
+// closing has the closed timestamps of stores. All other stores hang.
+type closing struct{ closed map[uint64]uint64 }
 
-func (c *closing) SendRequest(ctx context.Context, addr string, req *tikvrpc.Request, timeout time.Duration,
-) (*tikvrpc.Response, error) {
-	if ts, up := c.closed[addr]; up {
-		return &tikvrpc.Response{Resp: &kvrpcpb.StoreSafeTSResponse{SafeTs: ts}}, nil
+func (c *closing) closedOn(ctx context.Context, store uint64) (uint64, error) {
+	if ts, up := c.closed[store]; up {
+		return ts, nil
 	}
-	return c.silent.SendRequest(ctx, addr, req, timeout)
+	<-ctx.Done()
+	return 0, ctx.Err()
 }
 
 func TestStaleReadsFollowTheStoresThatAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		stores, listed := &closing{closed: map[string]uint64{"a": 20, "b": 10, "new": 0}}, false
+		stores, listed := &closing{closed: map[uint64]uint64{1: 20, 2: 10, 4: 0}}, false
 		p := newClosedPoller(func(ctx context.Context) ([]*metapb.Store, error) {
 			if listed { // the schedulers hang from then on
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}
 			listed = true
-			return []*metapb.Store{{Address: "a"}, {Address: "b"}, {Address: "down"}, {Address: "new"}}, nil
-		}, stores)
+			return []*metapb.Store{{Id: 1}, {Id: 2}, {Id: 3}, {Id: 4}}, nil
+		}, stores.closedOn)
 		require.EqualValues(t, 10, p.least(t.Context(), 0), "the first read has a timestamp")
 		require.EqualValues(t, 20, p.least(t.Context(), 15))
 		require.Zero(t, p.least(t.Context(), 25))
 		p.close()
 
-		for _, closed := range []map[string]uint64{{"a": 30}, nil} {
+		for _, closed := range []map[uint64]uint64{{1: 30}, nil} {
 			stores.closed = closed
 			p.poll(t.Context())
 			require.EqualValues(t, 30, p.least(t.Context(), 0))

@@ -7,44 +7,59 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"sync"
 	"testing"
 	"time"
 
-	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
-	"github.com/tikv/client-go/v2/tikv"
-	"github.com/tikv/client-go/v2/tikvrpc"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/keyclient"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/shoaltest"
 	"github.com/shoal-kv/shoal/test/testkit/connect"
 )
 
-// lossy loses the first request of some kinds, or its answer.
+// kind returns the name of a request's type.
+func kind(req keyclient.Request) string { return fmt.Sprintf("%T", req) }
+
+var (
+	atomicKind, cleanupKind = kind(new(kvrpcpb.RawCoprocessorRequest)), kind(new(kvrpcpb.CleanupRequest))
+	getKind, batchGetKind   = kind(new(kvrpcpb.GetRequest)), kind(new(kvrpcpb.BatchGetRequest))
+)
+
+// lossy loses the first request of some kinds, or its answer, and lists the requests that have had an answer.
 type lossy struct {
-	tikv.Client
-	// arrives has the kinds, and whether the store gets the request.
-	arrives map[tikvrpc.CmdType]bool
+	keyclient.Env
+	mu sync.Mutex
+	// arrives has the kinds, and whether the store gets the request. With refusing, Cleanup fails.
+	arrives  map[string]bool
+	refusing bool
+	answered []string
 }
 
-func (l *lossy) SendRequest(ctx context.Context, addr string, req *tikvrpc.Request, timeout time.Duration,
-) (*tikvrpc.Response, error) {
-	arrives, lost := l.arrives[req.Type]
-	if !lost {
-		return l.Client.SendRequest(ctx, addr, req, timeout)
+func (l *lossy) Exchange(ctx context.Context, calls []keyclient.Call) {
+	l.mu.Lock()
+	name := kind(calls[0].Request)
+	arrives, lost := l.arrives[name]
+	delete(l.arrives, name)
+	l.mu.Unlock()
+	if l.refusing && name == cleanupKind {
+		calls[0].Response = &kvrpcpb.CleanupResponse{Error: &kvrpcpb.KeyError{Abort: "refused"}}
+		return
 	}
-	delete(l.arrives, req.Type)
-	if arrives {
-		_, _ = l.Client.SendRequest(ctx, addr, req, timeout)
+	if !lost || arrives {
+		l.Env.Exchange(ctx, calls)
 	}
-	if req.Type == tikvrpc.CmdRawCompareAndSwap { // TiKV's client then sends it again
-		unknown := &errorpb.Error{StaleCommand: &errorpb.StaleCommand{}}
-		return &tikvrpc.Response{Resp: &kvrpcpb.RawCASResponse{RegionError: unknown}}, nil
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if lost {
+		calls[0] = keyclient.Call{Request: calls[0].Request, Err: io.ErrUnexpectedEOF}
+	} else if calls[0].Response != nil && calls[0].Response.GetRegionError() == nil {
+		l.answered = append(l.answered, name)
 	}
-	return nil, context.Canceled // TiKV's client then gives up
 }
 
 func open(t *testing.T, c *shoaltest.Cluster, raw bool) (*kvclient.Client, *lossy) {
@@ -52,8 +67,8 @@ func open(t *testing.T, c *shoaltest.Cluster, raw bool) (*kvclient.Client, *loss
 	require.NoError(t, err)
 	t.Cleanup(func() { client.Close(context.Background()) })
 	l := new(lossy)
-	client.Intercept(func(stores tikv.Client) tikv.Client {
-		l.Client = stores
+	client.Intercept(func(stores keyclient.Env) keyclient.Env {
+		l.Env = stores
 		return l
 	})
 	return client, l
@@ -73,7 +88,7 @@ func TestACommitWithoutAnAnswerIsAppliedOnce(t *testing.T) {
 	c := shoaltest.Start(t, shoaltest.Stores(1), shoaltest.HTTP())
 	client, l := open(t, c, false)
 	for name, arrives := range map[string]bool{"committed": true, "lost": false} {
-		l.arrives = map[tikvrpc.CmdType]bool{tikvrpc.CmdPrewrite: arrives}
+		l.arrives = map[string]bool{atomicKind: arrives}
 		res, err := client.Apply(t.Context(), increment(name))
 		require.NoError(t, err)
 		require.Empty(t, l.arrives)
@@ -83,7 +98,7 @@ func TestACommitWithoutAnAnswerIsAppliedOnce(t *testing.T) {
 
 	r := increment("unknown")
 	r.Receipt = kvclient.ReceiptKey("ann", "1")
-	l.arrives = map[tikvrpc.CmdType]bool{tikvrpc.CmdPrewrite: true, tikvrpc.CmdCleanup: false}
+	l.arrives, l.refusing = map[string]bool{atomicKind: true}, true
 	_, err := client.Apply(t.Context(), r)
 	require.Equal(t, kvclient.Undetermined, kvclient.CodeOf(err))
 	for _, step := range []struct {
@@ -109,14 +124,10 @@ func TestACommitWithoutAnAnswerIsAppliedOnce(t *testing.T) {
 
 func TestASwapWithoutAnAnswerIsUndetermined(t *testing.T) {
 	client, l := open(t, shoaltest.Start(t, shoaltest.Stores(1)), true)
-	l.arrives = map[tikvrpc.CmdType]bool{tikvrpc.CmdRawCompareAndSwap: true}
+	l.arrives = map[string]bool{kind(new(kvrpcpb.RawCASRequest)): true}
 	_, err := client.Apply(t.Context(), increment("n"))
 	require.Equal(t, kvclient.Undetermined, kvclient.CodeOf(err))
 	require.Equal(t, "1", string(read(t, client, "n").Value))
-
-	l.arrives = map[tikvrpc.CmdType]bool{tikvrpc.CmdRawPut: true}
-	_, err = client.Apply(t.Context(), &kvclient.Request{Ops: []kvclient.Op{{Kind: kvclient.Put, Key: []byte("n")}}})
-	require.Equal(t, kvclient.Undetermined, kvclient.CodeOf(err))
 }
 
 func TestAScanTakesSmallerStepsIfAStoreRefusesOne(t *testing.T) {

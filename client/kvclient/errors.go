@@ -3,11 +3,9 @@ package kvclient
 import (
 	stderrors "errors"
 	"fmt"
-	"regexp"
-	"strings"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/form"
-	"github.com/shoal-kv/shoal/proto/errtext"
 )
 
 // Code is the kind of an error. After each code except Undetermined, the request has changed no key.
@@ -76,41 +74,33 @@ func CodeOf(err error) Code {
 	return AsError(err).Code
 }
 
-var disabledText = regexp.MustCompile(`keyspace \\?"[^"]*" is disabled`)
-
 // IsDisabled reports whether an error that is not nil is a store's refusal of a disabled keyspace.
-func IsDisabled(err error) bool { return disabledText.MatchString(err.Error()) }
+func IsDisabled(err error) bool { return codeOfCause(err) == errcode.Disabled }
 
-// knownTexts recognize the stores' errors, which reach the client only as text.
-var knownTexts = []struct {
-	code Code
-	text *regexp.Regexp
-}{
-	{TooLarge, regexp.MustCompile(`max [a-z ]+ exceeded, size: `)},
-	{Full, regexp.MustCompile(`keyspace \\?"[^"]*" is full: `)},
-	{Busy, regexp.MustCompile(`keyspace \\?"[^"]*" is above its limit of `)},
-	{TooOld, regexp.MustCompile(errtext.GCTooEarly)},
-	{Invalid, regexp.MustCompile(`Key mode mismatched with the request mode|keyspace does not exist`)},
-	{Denied, regexp.MustCompile(`permission denied: `)},
-	{Denied, disabledText},
-	{Unsupported, regexp.MustCompile(`Api version in request does not match|a cluster holds one kind|` +
-		`does not serve transactions|` + errtext.TTLNotEnabled)},
+// codes has the code for each error of the cluster. All others count as Unavailable.
+var codes = map[errcode.Code]Code{
+	errcode.Invalid: Invalid, errcode.KeyMode: Invalid, errcode.NoKeyspace: Invalid,
+	errcode.TooLarge: TooLarge, errcode.TooOld: TooOld, errcode.Full: Full, errcode.Throttled: Busy,
+	errcode.Denied: Denied, errcode.Disabled: Denied, errcode.OtherData: Unsupported, errcode.OldStore: Unsupported,
+	errcode.NotInteger: NotInteger, errcode.Overflow: Overflow, errcode.Undetermined: Undetermined,
 }
 
-// codeOfText returns the code for the text of an error. An unknown error counts as temporary.
-func codeOfText(text string) Code {
-	for _, known := range knownTexts {
-		if known.text.MatchString(text) {
-			return known.code
-		}
+// codeOfCause returns the code of an error of the cluster. Schedulers and change feeds send only texts.
+func codeOfCause(err error) errcode.Code {
+	if coded, ok := stderrors.AsType[errcode.Coder](err); ok {
+		return coded.ErrorCode()
 	}
-	return Unavailable
+	return errcode.OfText(err.Error())
 }
 
-// classify gives a code to an error of TiKV's client. It returns other errors, and nil, unchanged.
-func classify(err error) error {
+// Classify gives a code to an error of the cluster. It returns an Error, and nil, unchanged.
+func Classify(err error) error {
 	if _, ok := stderrors.AsType[*Error](err); ok || err == nil {
 		return err
 	}
-	return Errorf(codeOfText(err.Error()), "%s", strings.TrimPrefix(err.Error(), "tikv aborts txn: "))
+	code, known := codes[codeOfCause(err)]
+	if !known {
+		code = Unavailable
+	}
+	return &Error{Code: code, Text: err.Error()}
 }

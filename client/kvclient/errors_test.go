@@ -23,6 +23,7 @@ func TestTheStoresErrorsAreRecognized(t *testing.T) {
 		&access.DeniedError{}:                        Denied,
 		errors.New("another one"):                    Unavailable,
 	} {
-		require.Equal(t, Errorf(want, "%v", err), classify(errors.Errorf("tikv aborts txn: %v", err)))
+		require.Equal(t, Errorf(want, "%v", err), Classify(err))
+		require.Equal(t, Errorf(want, "%v", err), Classify(errors.New(err.Error())), "from a store without codes")
 	}
 }

@@ -5,7 +5,7 @@ package kvclient
 import (
 	"context"
 
-	"github.com/tikv/client-go/v2/tikv"
+	"github.com/shoal-kv/shoal/internal/keyclient"
 )
 
 // TakeTurn acts like a write of a key that is in progress.
@@ -14,8 +14,4 @@ func (c *Client) TakeTurn(ctx context.Context, key string) (release func(), err 
 }
 
 // Intercept puts a test between the client and the stores.
-func (c *Client) Intercept(wrap func(tikv.Client) tikv.Client) {
-	if c.stores = (&connections{Client: wrap(c.stores.Client)}); !c.Raw() {
-		c.txn.SetTiKVClient(c.stores)
-	}
-}
+func (c *Client) Intercept(wrap func(keyclient.Env) keyclient.Env) { c.turns.Env = wrap(c.turns.Env) }

@@ -1,25 +1,25 @@
-// Package kvclient (internal) reads and writes keys for the HTTP gateway and for `shoal ctl kv`, with one
-// interface for raw keys and for transactions.
+// Package kvclient (internal) reads and writes keys for the HTTP gateway, the sweeper of leases, `shoal ctl
+// kv` and package shoal, with one interface for raw keys and for transactions. Package keyclient speaks the
+// protocol below it.
 //
-// It adds to TiKV's client what a server needs that works for others: each call ends with its context, reads
-// have a limited size, and each error says whether the request has changed a key (errors.go). A write is a
-// Request of checks and operations (request.go), which Apply (apply.go) evaluates and then writes: as one
-// transaction (commit.go) or, for raw keys, as a compare-and-swap (raw.go). Package lease lets the keys of
-// transactions expire (leases.go, lease_puts.go).
+// It has what a server needs that works for others: reads have a limited size, and each error says whether
+// the request has changed a key (errors.go). A write is a Request of checks and operations (request.go),
+// which Apply (apply.go) evaluates and then writes (commit.go): as one transaction or, for raw keys, as a
+// compare-and-swap. Package lease lets the keys of transactions expire (leases.go, lease_puts.go).
 package kvclient
 
 import (
+	"cmp"
 	"context"
-	"sync"
+	"time"
 
 	"github.com/pingcap/errors"
-	"github.com/pingcap/kvproto/pkg/metapb"
-	"github.com/tikv/client-go/v2/oracle"
-	"github.com/tikv/client-go/v2/tikv"
-	"github.com/tikv/client-go/v2/txnkv"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
 	"github.com/shoal-kv/shoal/client"
-	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/client/internal/conn"
+	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
 // The limits of a request.
@@ -38,80 +38,100 @@ type Options struct {
 	Raw      bool
 	// OnRetry is called before a write begins again. It may be nil.
 	OnRetry func()
+	// Grace is how long a commit may continue after its context, to learn its outcome. The default is 2 s.
+	Grace time.Duration
+	// UnlimitedReads is for a program that reads for itself, so that its reads need not take turns.
+	UnlimitedReads bool
 }
+
+const defaultGrace = 2 * time.Second
 
 // Client is safe for concurrent use.
 type Client struct {
-	txn      *txnkv.Client // nil for raw keys
+	raw      bool
+	conn     *conn.Conn
+	turns    readTurns
+	keys     *keyclient.Client
 	closed   *closedPoller // nil for raw keys
 	leases   *leaseStore   // nil for raw keys
-	regions  *tikv.RegionCache
-	stores   *connections
 	onRetry  func()
 	writes   queue[string] // by key
 	renewals renewals
-	// background has the second phases of commits, and the rollbacks of failed ones.
-	background sync.WaitGroup
 }
 
-// Open connects to a cluster. ctx limits only the opening.
-func Open(ctx context.Context, cluster *client.Cluster, o Options) (*Client, error) {
-	c := &Client{onRetry: o.OnRetry}
+// Open connects to a cluster, which must stay open until Close. ctx limits only the opening.
+func Open(ctx context.Context, cluster *client.Cluster, o Options) (_ *Client, err error) {
+	c := &Client{raw: o.Raw, onRetry: o.OnRetry}
 	if c.onRetry == nil {
 		c.onRetry = func() {}
 	}
-	if o.Raw {
-		return c, c.openRaw(ctx, cluster, o)
+	if err := cluster.Check(ctx); err != nil {
+		return nil, Classify(err)
 	}
-	var err error
-	if c.txn, err = rawclient.Txn(ctx, cluster, o.Keyspace); err != nil {
-		return nil, classify(err)
+	opening, cancel := context.WithTimeout(ctx, openTimeout)
+	defer cancel()
+	if c.conn, err = conn.Open(opening, cluster, cmp.Or(o.Grace, defaultGrace)); err != nil {
+		return nil, Classify(err)
 	}
-	c.regions, c.stores = c.txn.GetRegionCache(), &connections{Client: c.txn.GetTiKVClient()}
-	c.txn.SetTiKVClient(c.stores)
-	list := func(ctx context.Context) ([]*metapb.Store, error) { return c.regions.PDClient().GetAllStores(ctx) }
-	c.leases = &leaseStore{client: c, pd: cluster.API(), keyspace: o.Keyspace}
-	c.closed = newClosedPoller(list, c.stores)
+	config, err := c.configure(opening, o)
+	if err != nil {
+		c.conn.Close(ctx)
+		return nil, Classify(errors.Annotate(err, "cannot connect to the cluster"))
+	}
+	c.turns.Env = c.conn
+	if c.keys = keyclient.New(&c.turns, config); o.UnlimitedReads {
+		c.keys = keyclient.New(c.conn, config)
+	}
+	if !o.Raw {
+		c.leases = &leaseStore{client: c, pd: cluster.API(), keyspace: o.Keyspace}
+		c.closed = newClosedPoller(c.conn.Scheduler().GetAllStores, c.closedOn)
+	}
 	return c, nil
 }
 
-// openRaw assembles the parts of package rawkv. That package's own client cannot delete or set a TTL with a
-// compare-and-swap, and does not report whether it has sent a request twice.
-func (c *Client) openRaw(ctx context.Context, cluster *client.Cluster, o Options) error {
-	pd, err := rawclient.PD(ctx, cluster, tikv.ModeRaw, o.Keyspace)
-	if err != nil {
-		return classify(err)
+// openTimeout limits the wait for a leading scheduler in Open.
+const openTimeout = 15 * time.Second
+
+// configure looks up the keyspace. It also gets a first timestamp, from which the age of snapshots counts.
+func (c *Client) configure(ctx context.Context, o Options) (config keyclient.Config, err error) {
+	scheduler := c.conn.Scheduler()
+	config = keyclient.Config{Cluster: scheduler.ClusterID(), Raw: o.Raw}
+	if o.Keyspace != "" {
+		config.Version = keyspace.V2
+		if config.Keyspace, err = scheduler.KeyspaceID(ctx, o.Keyspace); err != nil {
+			return config, err
+		}
 	}
-	c.regions, c.stores = tikv.NewRegionCache(pd), &connections{Client: rawclient.Stores(cluster, pd)}
-	return nil
+	if !o.Raw {
+		_, err = c.conn.Timestamp(ctx)
+	}
+	return config, err
+}
+
+// closedOn returns a store's closed timestamp for the client's keys.
+func (c *Client) closedOn(ctx context.Context, store uint64) (uint64, error) {
+	all := c.keys.Bounds()
+	return c.conn.ClosedTimestamp(ctx, store, &kvrpcpb.KeyRange{StartKey: all.Start, EndKey: all.End})
 }
 
 // Raw reports whether the client uses raw keys.
-func (c *Client) Raw() bool { return c.txn == nil }
+func (c *Client) Raw() bool { return c.raw }
+
+// Keys returns the client below this one, which has transactions with ranges.
+func (c *Client) Keys() *keyclient.Client { return c.keys }
 
 // Timestamp returns a new timestamp.
 func (c *Client) Timestamp(ctx context.Context) (uint64, error) {
-	if !c.Raw() {
-		ts, err := c.txn.GetTimestamp(ctx)
-		return ts, classify(errors.Annotate(err, "the scheduler returns no timestamp"))
-	}
-	physical, logical, err := c.regions.PDClient().GetTS(ctx)
-	return oracle.ComposeTS(physical, logical), classify(errors.Annotate(err, "the scheduler returns no timestamp"))
+	ts, err := c.conn.Timestamp(ctx)
+	return ts, Classify(err)
 }
 
 // Close waits until the second phases of commits have ended, or until ctx ends: readers resolve the
-// locks that remain. No other call may be in progress.
+// locks that remain.
 func (c *Client) Close(ctx context.Context) {
-	if c.Raw() {
-		c.regions.PDClient().Close()
-		c.regions.Close()
-		_ = c.stores.Close() // no request is in progress
-		return
+	if !c.Raw() {
+		c.closed.close()
 	}
-	c.closed.close()
-	end := sync.OnceFunc(func() { _ = c.txn.Close() }) // it cancels the remaining second phases
-	defer context.AfterFunc(ctx, end)()
 	c.renewals.running.Wait()
-	c.background.Wait()
-	end()
+	c.conn.Close(ctx)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/keyclient"
 )
 
 // Locking marks a request as an attempt to take a lock. Such a request checks that a key is absent, and puts
@@ -138,4 +139,38 @@ func (c *Client) confirmLock(ctx context.Context, start uint64, r *Request, lock
 		res.Timestamp, err = c.commit(ctx, start, []Row{r.receipt(start, res.Rows, nil)}, nil)
 	}
 	return res, err
+}
+
+// Expire adds the rows to a transaction that let some of its puts expire. The puts have different keys.
+func (c *Client) Expire(ctx context.Context, txn *keyclient.Txn, puts []lease.Put) error {
+	start, err := txn.Timestamp(ctx)
+	if err != nil {
+		return err
+	}
+	var ids []lease.ID
+	for _, p := range puts {
+		if p.Lease != 0 && !slices.Contains(ids, p.Lease) {
+			ids = append(ids, p.Lease)
+		}
+	}
+	leases := lease.Begin(c.leases, start)
+	if err := leases.Check(ctx, ids...); err != nil {
+		return leaseError(err)
+	}
+	rows, err := leases.Bind(ctx, puts)
+	if err != nil {
+		return leaseError(err)
+	}
+	for _, row := range rows {
+		txn.Depend(row.Key)
+		if err := txn.Write(writeOf(row.Key, row.Value)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CheckLease returns NotFound if a lease had ended at a timestamp.
+func (c *Client) CheckLease(ctx context.Context, ts uint64, id lease.ID) error {
+	return leaseError(lease.Begin(c.leases, ts).Check(ctx, id))
 }

@@ -4,12 +4,12 @@ import (
 	"context"
 	stderrors "errors"
 	"net/http"
-	"strconv"
 	"sync/atomic"
 	"time"
 
 	"github.com/shoal-kv/shoal/client/lease"
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/keyclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
@@ -45,20 +45,17 @@ func withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, 
 
 // smallRows returns the steps for rows of leases, which begin large. The requests of a sweeper follow each
 // other, so on busy stores their number decides whether it keeps up with the renewals.
-func smallRows() steps { return steps{last: MaxOps / stepGrowth} }
-
-type sourceKey struct{}
+func smallRows() keyclient.Steps { return keyclient.Steps{First: MaxOps} }
 
 // WithSource returns a context whose requests name a source of package receipt.
 func WithSource(ctx context.Context, source string) context.Context {
-	return context.WithValue(ctx, sourceKey{}, source)
+	return keyclient.WithSource(ctx, source)
 }
 
 func leaseRows(rows ...Row) []lease.Row {
 	converted := make([]lease.Row, len(rows))
 	for i, r := range rows {
-		version, _ := strconv.ParseUint(r.Version, 10, 64) // 0 for an absent key
-		converted[i] = lease.Row{Key: r.Key, Value: r.Value, Version: version}
+		converted[i] = lease.Row{Key: r.Key, Value: r.Value, Version: TimestampOf(r.Version)}
 	}
 	return converted
 }
@@ -90,18 +87,19 @@ func (s *leaseStore) Get(ctx context.Context, ts uint64, keys [][]byte) ([]lease
 
 // Digests implements lease.Store.
 func (s *leaseStore) Digests(ctx context.Context, ts uint64, keys [][]byte) ([]lease.Row, error) {
-	return s.read(ctx, ts, keys, steps{}, lease.Digest)
+	return s.read(ctx, ts, keys, keyclient.Steps{}, lease.Digest)
 }
 
 // read reads keys in steps, and keeps only what reduce returns for each value.
-func (s *leaseStore) read(ctx context.Context, ts uint64, keys [][]byte, step steps, reduce func([]byte) []byte,
+func (s *leaseStore) read(ctx context.Context, ts uint64, keys [][]byte, step keyclient.Steps,
+	reduce func([]byte) []byte,
 ) ([]lease.Row, error) {
 	rows, most := make([]Row, len(keys)), len(keys)
 	for i, key := range keys {
 		rows[i].Key = key
 	}
 	for rest := rows; len(rest) > 0; {
-		part := rest[:step.next(min(len(rest), most), MaxBytes)]
+		part := rest[:step.Next(min(len(rest), most), MaxBytes)]
 		limited, cancel := withDefaultTimeout(ctx, sweepTimeout)
 		err := s.client.fill(limited, Snapshot{TS: ts}, part)
 		cancel()
@@ -112,7 +110,7 @@ func (s *leaseStore) read(ctx context.Context, ts uint64, keys [][]byte, step st
 		if err != nil {
 			return nil, err
 		}
-		step.saw(part)
+		noteStep(&step, part)
 		for i := range part {
 			if part[i].Value != nil {
 				part[i].Value = reduce(part[i].Value)
@@ -167,5 +165,5 @@ func (s *leaseStore) Mark(ctx context.Context, since, now uint64) (lease.Mark, e
 	if err == nil && !m.Restoring {
 		s.mark.Store(&answeredMark{m, now})
 	}
-	return m, classify(err)
+	return m, Classify(err)
 }

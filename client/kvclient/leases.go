@@ -24,7 +24,7 @@ func leaseError(err error) error {
 	case lease.ErrTooManyLeases:
 		return Errorf(Busy, "%v", err)
 	}
-	return classify(err)
+	return Classify(err)
 }
 
 // onLeases runs an operation of package lease until it has a final result. It takes turns with this client's

@@ -10,40 +10,15 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"github.com/tikv/client-go/v2/tikv"
-	"github.com/tikv/client-go/v2/tikvrpc"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/lease"
 	"github.com/shoal-kv/shoal/shoaltest"
 )
 
-// recording lists the requests of a client's transactions.
-type recording struct {
-	tikv.Client
-	mu    sync.Mutex
-	kinds []tikvrpc.CmdType
-}
-
-func (r *recording) SendRequest(ctx context.Context, addr string, req *tikvrpc.Request, timeout time.Duration,
-) (*tikvrpc.Response, error) {
-	res, err := r.Client.SendRequest(ctx, addr, req, timeout)
-	if err != nil || req.Type == tikvrpc.CmdStoreSafeTS {
-		return res, err
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if refused, _ := res.GetRegionError(); refused == nil {
-		r.kinds = append(r.kinds, req.Type)
-	}
-	return res, nil
-}
-
 // The cluster runs in this process, and has no gateway.
 func TestALockExpiresWhileItsHolderWrites(t *testing.T) {
 	client, l := open(t, shoaltest.Start(t, shoaltest.Stores(1)), false)
-	requests := &recording{Client: l.Client}
-	l.Client = requests
 	granted, err := client.Grant(t.Context(), lease.MinTTL)
 	require.NoError(t, err)
 	put := func(key string, id lease.ID) kvclient.Row {
@@ -55,9 +30,8 @@ func TestALockExpiresWhileItsHolderWrites(t *testing.T) {
 	lock := put("lock", granted.ID)
 	put("plain", 0)
 	read(t, client, "plain")
-	require.Equal(t, []tikvrpc.CmdType{
-		tikvrpc.CmdPrewrite, tikvrpc.CmdBatchGet, tikvrpc.CmdPrewrite, tikvrpc.CmdPrewrite, tikvrpc.CmdGet,
-	}, requests.kinds, "only the put with a lease needs two requests")
+	require.Equal(t, []string{atomicKind, batchGetKind, atomicKind, atomicKind, getKind}, l.answered,
+		"only the put with a lease needs two requests")
 	require.NoError(t, client.DeleteReceipts(t.Context(), 0))
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -7,56 +7,60 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
-	"github.com/tikv/client-go/v2/tikv"
-	"github.com/tikv/client-go/v2/tikvrpc"
+
+	"github.com/shoal-kv/shoal/internal/keyclient"
 )
 
 // silent is a connection to stores that never answer.
 type silent struct {
-	tikv.Client
+	keyclient.Env
 	waiting atomic.Int32
 }
 
-func (s *silent) SendRequest(ctx context.Context, _ string, _ *tikvrpc.Request, _ time.Duration,
-) (*tikvrpc.Response, error) {
+func (s *silent) Exchange(ctx context.Context, _ []keyclient.Call) {
 	s.waiting.Add(1)
 	defer s.waiting.Add(-1)
 	<-ctx.Done()
-	return nil, ctx.Err()
 }
 
 func TestReadsAtAStoreTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stores := new(silent)
-		c := &connections{Client: stores}
+		c := &readTurns{Env: stores}
 		var cancels []func()
 		// send sends 100 requests, and returns how many of them have reached a store.
-		send := func(store string, region uint64, kind tikvrpc.CmdType, stale bool) int {
+		send := func(req keyclient.Request) int {
 			before := stores.waiting.Load()
 			ctx, cancel := context.WithCancel(t.Context())
 			cancels = append(cancels, cancel)
-			req := &tikvrpc.Request{Type: kind}
-			req.RegionId, req.StaleRead = region, stale
 			for range 100 {
-				go func() { _, _ = c.SendRequest(ctx, store, req, 0) }()
+				go c.Exchange(ctx, []keyclient.Call{{Request: req}})
 			}
 			synctest.Wait()
 			return int(stores.waiting.Load() - before)
 		}
-		require.Equal(t, 32, send("a", 1, tikvrpc.CmdGet, false))
-		require.Zero(t, send("a", 1, tikvrpc.CmdGet, false))
-		require.Equal(t, 32, send("b", 1, tikvrpc.CmdGet, false))
-		require.Equal(t, 32, send("a", 1, tikvrpc.CmdGet, true))
-		require.Equal(t, 8, send("a", 1, tikvrpc.CmdScan, false))
-		require.Equal(t, 100, send("a", 1, tikvrpc.CmdRawPut, false))
+		to := func(store, region uint64, stale bool) *kvrpcpb.Context {
+			return &kvrpcpb.Context{Peer: &metapb.Peer{StoreId: store}, RegionId: region, StaleRead: stale}
+		}
+		get := func(store, region uint64, stale bool) int {
+			return send(&kvrpcpb.GetRequest{Context: to(store, region, stale)})
+		}
+		require.Equal(t, 32, get(1, 1, false))
+		require.Zero(t, get(1, 1, false))
+		require.Equal(t, 32, get(2, 1, false))
+		require.Equal(t, 32, get(1, 1, true))
+		require.Equal(t, 8, send(&kvrpcpb.ScanRequest{Context: to(1, 1, false)}))
+		require.Equal(t, 100, send(&kvrpcpb.RawPutRequest{Context: to(1, 1, false)}))
 
 		before := stores.waiting.Load()
 		cancels[0]()
 		synctest.Wait()
 		require.Equal(t, before, stores.waiting.Load(), "the second hundred have got the turns of the first")
-		require.Equal(t, 16, send("a", 2, tikvrpc.CmdGet, false), "a region that hangs leaves turns to another one")
-		require.Zero(t, send("a", 3, tikvrpc.CmdGet, false), "the store has a limit too")
+		require.Equal(t, 16, get(1, 2, false), "a region that hangs leaves turns to another one")
+		require.Zero(t, get(1, 3, false), "the store has a limit too")
 		for _, cancel := range cancels {
 			cancel()
 		}

@@ -7,12 +7,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/pingcap/kvproto/pkg/kvrpcpb"
-	tikverr "github.com/tikv/client-go/v2/error"
-	"github.com/tikv/client-go/v2/kv"
-	"github.com/tikv/client-go/v2/oracle"
-	"github.com/tikv/client-go/v2/tikvrpc"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/shoal-kv/shoal/internal/keyclient"
 )
 
 // Row is a key with its value.
@@ -45,6 +42,12 @@ func (a Admit) rows(n, size int) error {
 
 // TxnVersion returns the version of a value that a transaction has committed.
 func TxnVersion(commitTS uint64) string { return strconv.FormatUint(commitTS, 10) }
+
+// TimestampOf is the inverse of TxnVersion. It returns 0 for the version of an absent key.
+func TimestampOf(version string) uint64 {
+	commitTS, _ := strconv.ParseUint(version, 10, 64)
+	return commitTS
+}
 
 // RawVersion returns the version of a raw value, which may be nil. Raw keys have no history, so a key that
 // gets an earlier value again also has its earlier version.
@@ -86,10 +89,10 @@ func (c *Client) Snapshot(ctx context.Context, l Level) (Snapshot, error) {
 		return Snapshot{}, Errorf(TooOld,
 			"timestamp %d precedes a gc, a restore or the keyspace, and the oldest one is %d: scan again", l.At, l.SafePoint)
 	case l.At != 0:
-		return Snapshot{TS: l.At, Stale: l.Stale, Age: c.age(ctx, l.At)}, c.checkPast(ctx, l.At)
+		return Snapshot{TS: l.At, Stale: l.Stale, Age: c.age(l.At)}, c.checkPast(ctx, l.At)
 	case l.Stale:
 		ts := c.closed.least(ctx, l.SafePoint)
-		if age := c.age(ctx, ts); ts != 0 && (l.MaxStale == 0 || age <= l.MaxStale) {
+		if age := c.age(ts); ts != 0 && (l.MaxStale == 0 || age <= l.MaxStale) {
 			return Snapshot{TS: ts, Stale: true, Age: age}, nil
 		}
 	}
@@ -98,9 +101,9 @@ func (c *Client) Snapshot(ctx context.Context, l Level) (Snapshot, error) {
 }
 
 // checkPast returns an error for a timestamp of the future, below which transactions could still commit.
-func (c *Client) checkPast(ctx context.Context, ts uint64) error {
-	known, err := c.txn.GetOracle().GetLowResolutionTimestamp(ctx, &oracle.Option{TxnScope: oracle.GlobalTxnScope})
-	if err != nil || known < ts {
+func (c *Client) checkPast(ctx context.Context, ts uint64) (err error) {
+	known, _ := c.conn.Newest()
+	if known < ts {
 		known, err = c.Timestamp(ctx)
 	}
 	if err == nil && known < ts {
@@ -110,33 +113,17 @@ func (c *Client) checkPast(ctx context.Context, ts uint64) error {
 }
 
 // age uses the scheduler's last timestamp and the time since it arrived. This machine's clock may be wrong.
-func (c *Client) age(ctx context.Context, ts uint64) time.Duration {
-	now, err := c.txn.GetOracle().GetStaleTimestamp(ctx, oracle.GlobalTxnScope, 0)
-	if err != nil { // it has had a timestamp since it was opened
-		return time.Since(oracle.GetTimeFromTS(ts))
-	}
-	return max(0, oracle.GetTimeFromTS(now).Sub(oracle.GetTimeFromTS(ts)))
+func (c *Client) age(ts uint64) time.Duration {
+	newest, since := c.conn.Newest()
+	return max(0, between(ts, newest)+since)
 }
 
-// steps chooses how many rows a read requests at a time. Their size is unknown, and 1,000 values of 8 MiB
-// would exhaust the memory. So it begins with a few rows, and requests more while they are small.
-type steps struct{ last, largest int }
-
-const firstStep, stepGrowth, longestStep = 4, 8, 4096
-
-// next returns the size of the next step, for a read that may still return so many rows and bytes.
-func (s *steps) next(rows, bytes int) int {
-	s.last = min(max(firstStep, s.last*stepGrowth), longestStep, rows, max(bytes, 0)/max(s.largest, 1)+1)
-	return s.last
+// between returns the time from one timestamp to another.
+func between(from, to uint64) time.Duration {
+	return time.Duration(int64(to>>keyclient.LogicalBits)-int64(from>>keyclient.LogicalBits)) * time.Millisecond
 }
 
-// saw notes the rows of a step, and returns their size.
-func (s *steps) saw(rows []Row) (size int) {
-	for i := range rows {
-		size, s.largest = size+rows[i].size(), max(s.largest, rows[i].size())
-	}
-	return size
-}
+func (s Snapshot) forKeys() keyclient.Snapshot { return keyclient.Snapshot{TS: s.TS, Stale: s.Stale} }
 
 // Get returns the row of a key; a receipt counts as absent. ttl requests the TTL of the value, which costs
 // another read.
@@ -153,27 +140,25 @@ func (c *Client) Get(ctx context.Context, s Snapshot, key []byte, ttl bool) (Row
 		rows[0].TTL, err = c.remainingTTL(ctx, s, rows[0])
 		return rows[0], err
 	}
-	ctx, t := withTrace(ctx)
-	res, err := call[kvrpcpb.RawGetKeyTTLResponse](ctx, c, key, tikvrpc.CmdGetKeyTTL,
-		&kvrpcpb.RawGetKeyTTLRequest{Key: key})
-	if rows[0].TTL = res.GetTtl(); res.GetNotFound() { // it has expired or was deleted since the get
+	remaining, found, err := c.keys.RawTTL(ctx, key)
+	if rows[0].TTL = remaining; !found { // it has expired or was deleted since the get
 		return Row{Key: key}, nil
 	}
-	return rows[0], t.explain(err)
+	return rows[0], Classify(err)
 }
 
 // getAll returns a row for each key.
 func (c *Client) getAll(ctx context.Context, s Snapshot, keys [][]byte, admit Admit) ([]Row, error) {
-	rows, size, step := make([]Row, len(keys)), 0, steps{}
+	rows, size, step := make([]Row, len(keys)), 0, keyclient.Steps{}
 	for i, key := range keys {
 		rows[i].Key = key
 	}
 	for rest := rows; len(rest) > 0; {
-		part := rest[:step.next(len(rest), MaxBytes-size)]
+		part := rest[:step.Next(len(rest), MaxBytes-size)]
 		if err := c.fill(ctx, s, part); err != nil {
 			return nil, err
 		}
-		if size, rest = size+step.saw(part), rest[len(part):]; size > MaxBytes && len(rows) > 1 {
+		if size, rest = size+noteStep(&step, part), rest[len(part):]; size > MaxBytes && len(rows) > 1 {
 			return nil, errReadsTooMuch
 		}
 		if err := admit.rows(len(rows), size); err != nil {
@@ -186,48 +171,36 @@ func (c *Client) getAll(ctx context.Context, s Snapshot, keys [][]byte, admit Ad
 var errReadsTooMuch = Errorf(TooLarge, "the keys and values that the request reads have more than %d MiB: divide it",
 	MaxBytes>>20)
 
-// fill reads the values and versions of rows.
-func (c *Client) fill(ctx context.Context, s Snapshot, rows []Row) error {
-	ctx, t := withTrace(ctx)
-	if c.Raw() {
-		return t.explain(each(len(rows), func(i int) error { return c.fillRaw(ctx, &rows[i]) }))
-	}
-	snapshot := c.txn.GetSnapshot(s.TS)
-	if s.Stale {
-		snapshot.SetIsStalenessReadOnly(true)
-		snapshot.SetReplicaRead(kv.ReplicaReadMixed)
-	}
-	set := func(r *Row, found kv.ValueEntry) {
-		if len(found.Value) > 0 {
-			r.Value, r.Version = found.Value, TxnVersion(found.CommitTS)
-		}
-	}
-	if len(rows) == 1 { // the stores answer a get sooner than a batch
-		found, err := snapshot.Get(ctx, rows[0].Key, kv.WithReturnCommitTS())
-		set(&rows[0], found)
-		if tikverr.IsErrNotFound(err) {
-			return nil
-		}
-		return t.explain(err)
-	}
-	keys := make([][]byte, len(rows))
+// noteStep is Steps.Saw for rows of this package.
+func noteStep(step *keyclient.Steps, rows []Row) (size int) {
 	for i := range rows {
-		keys[i] = rows[i].Key
+		size += step.Saw(rows[i].size())
 	}
-	found, err := snapshot.BatchGet(ctx, keys, kv.WithReturnCommitTS())
-	for i := range rows {
-		set(&rows[i], found[string(rows[i].Key)])
-	}
-	return t.explain(err)
+	return size
 }
 
-func (c *Client) fillRaw(ctx context.Context, r *Row) error {
-	res, err := call[kvrpcpb.RawGetResponse](ctx, c, r.Key, tikvrpc.CmdRawGet, &kvrpcpb.RawGetRequest{Key: r.Key})
-	if err == nil && !res.NotFound {
-		r.Value = present(res.Value)
-		r.Version = RawVersion(r.Value)
+// fill reads the values and versions of rows.
+func (c *Client) fill(ctx context.Context, s Snapshot, rows []Row) error {
+	if c.Raw() {
+		return Classify(each(len(rows), func(i int) (err error) {
+			rows[i].Value, err = c.keys.RawGet(ctx, rows[i].Key)
+			rows[i].Version = RawVersion(rows[i].Value)
+			return err
+		}))
 	}
-	return err
+	found := make([]keyclient.Row, len(rows))
+	for i := range rows {
+		found[i].Key = rows[i].Key
+	}
+	if err := c.keys.Fill(ctx, s.forKeys(), found); err != nil {
+		return Classify(err)
+	}
+	for i, row := range found {
+		if len(row.Value) > 0 {
+			rows[i].Value, rows[i].Version = row.Value, TxnVersion(row.Version)
+		}
+	}
+	return nil
 }
 
 // present returns a value that exists. Protobuf decodes an empty one as nil.
@@ -238,8 +211,8 @@ func present(value []byte) []byte {
 	return value
 }
 
-// each calls do with 0 to n-1, concurrently, and returns the first error. TiKV's client combines concurrent
-// requests into one message.
+// each calls do with 0 to n-1, concurrently, and returns the first error. Concurrent requests to a store
+// share a message.
 func each(n int, do func(i int) error) error {
 	if n == 1 {
 		return do(0)

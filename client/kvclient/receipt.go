@@ -11,8 +11,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tikv/client-go/v2/oracle"
-
 	"github.com/shoal-kv/shoal/client/lease"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	stored "github.com/shoal-kv/shoal/proto/receipt"
@@ -186,7 +184,7 @@ func (c *Client) DeleteReceipts(ctx context.Context, keep time.Duration) error {
 		for _, row := range rows {
 			var saved receipt
 			if q.Start = keyrange.After(row.Key); json.Unmarshal(row.Value, &saved) == nil && saved.Start > 0 &&
-				oracle.GetTimeFromTS(s.TS).Sub(oracle.GetTimeFromTS(saved.Start)) >= keep {
+				between(saved.Start, s.TS) >= keep {
 				old = append(old, Row{Key: row.Key})
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/form"
 )
 
@@ -52,7 +53,12 @@ func (c *Check) violation(r Row) string {
 }
 
 func (c *Check) outOfBounds(r Row) string {
-	switch n, err := add(Op{}, r.Value); {
+	var n int64
+	var err error
+	if r.Value != nil {
+		n, err = strconv.ParseInt(string(r.Value), 10, 64)
+	}
+	switch {
 	case err != nil:
 		return "is no decimal integer of 64 bits"
 	case n < c.AtLeast:
@@ -221,7 +227,7 @@ func (r *Request) evaluate(reads []Row) ([]Row, error) {
 			if err != nil {
 				return nil, err
 			}
-			row = Row{Value: strconv.AppendInt(nil, sum, 10), Version: uncommitted}
+			row = Row{Value: sum, Version: uncommitted}
 		}
 		row.Key = op.Key
 		rows[i], state[string(op.Key)] = row, row
@@ -232,17 +238,10 @@ func (r *Request) evaluate(reads []Row) ([]Row, error) {
 	return rows, nil
 }
 
-func add(op Op, value []byte) (sum int64, err error) {
-	var old int64
-	if value != nil {
-		if old, err = strconv.ParseInt(string(value), 10, 64); err != nil {
-			return 0, Errorf(NotInteger, "the value of key %.100q is no decimal integer of 64 bits", op.Key)
-		}
-	}
-	if sum = old + op.By; (sum > old) != (op.By > 0) {
-		return 0, Errorf(Overflow, "the value of key %.100q is %d, and adding %d exceeds 64 bits", op.Key, old, op.By)
-	}
-	return sum, nil
+// add returns the value of a key after an addition.
+func add(op Op, value []byte) ([]byte, error) {
+	sum, err := atomicpb.Sum(op.Key, value, op.By)
+	return sum, Classify(err)
 }
 
 // maxShown limits the values that the failed checks of a request return together. Its receipt has them too.

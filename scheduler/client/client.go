@@ -74,6 +74,7 @@ type Client struct {
 	leader       string     // "" while unknown
 	finding      sync.Mutex
 	heartbeat    *heartbeats
+	timestamps   timestamps
 	splits       chan func(context.Context)
 	identity     identity
 	memory       memory
@@ -92,7 +93,7 @@ func New(ctx context.Context, endpoints []string, dial func(ctx context.Context,
 	c := &Client{
 		log: logger, dial: dial, members: NewAddresses(endpoints), heartbeat: newHeartbeats(),
 		splits:       make(chan func(context.Context), maxSplitsQueued),
-		refreshEvery: membersEvery,
+		refreshEvery: membersEvery, timestamps: timestamps{wanted: make(chan struct{}, 1)},
 	}
 	for _, o := range opts {
 		o(c)
@@ -108,6 +109,7 @@ func New(ctx context.Context, endpoints []string, dial func(ctx context.Context,
 		_, err := c.findLeader(ctx)
 		if err == nil {
 			c.running.Go(c.followMembers)
+			c.running.Go(c.serveTimestamps)
 			return c, nil
 		}
 		if time.Since(told) > tellWaiting {

@@ -1,0 +1,143 @@
+package conn
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/tikvpb"
+
+	"github.com/shoal-kv/shoal/internal/keyclient"
+)
+
+// exchange is the state of one call of Exchange. A timer or a channel for each request would cost more than a
+// get, so they are reused, and the stream checks the timeouts.
+type exchange struct {
+	waiters []waiter
+	// done receives one signal for each waiter that its stream has finished.
+	done chan struct{}
+}
+
+// maxCalls is the greatest number of calls that wait together.
+const maxCalls = 64
+
+var exchanges = sync.Pool{New: func() any {
+	return &exchange{waiters: make([]waiter, maxCalls), done: make(chan struct{}, maxCalls)}
+}}
+
+// Exchange implements keyclient.Env.
+func (c *Conn) Exchange(ctx context.Context, calls []keyclient.Call) {
+	for len(calls) > maxCalls {
+		c.Exchange(ctx, calls[:maxCalls])
+		calls = calls[maxCalls:]
+	}
+	x := exchanges.Get().(*exchange)
+	defer exchanges.Put(x)
+	waiters, pending := x.waiters[:len(calls)], 0
+	defer clear(waiters)
+	for i := range calls {
+		waiters[i].done = x.done
+		if c.send(ctx, &calls[i], &waiters[i]) {
+			pending++
+		}
+	}
+	x.await(ctx, waiters, pending)
+	for i := range waiters {
+		if w := &waiters[i]; w.stream != nil {
+			w.deliver(&calls[i])
+		}
+	}
+}
+
+// send begins a call, and reports whether the caller must wait for its answer.
+func (c *Conn) send(ctx context.Context, call *keyclient.Call, w *waiter) bool {
+	st, err := c.streamTo(ctx, call.Request.GetContext().GetPeer().GetStoreId())
+	if err == nil {
+		err = ctx.Err()
+	}
+	if err != nil {
+		call.Err, call.Unsent = err, true
+		return false
+	}
+	field := fieldOf(call.Request)
+	if field == 0 {
+		call.Response, call.Err = st.callAlone(ctx, call.Request)
+		return false
+	}
+	if err := st.enqueue(field, call.Request, w); err != nil {
+		call.Err, call.Unsent = err, true
+		return false
+	}
+	return true
+}
+
+// await returns when no stream refers to the waiters any more.
+func (x *exchange) await(ctx context.Context, waiters []waiter, pending int) {
+	for over := ctx.Done(); pending > 0; {
+		select {
+		case <-x.done:
+			pending--
+		case <-over:
+			over = nil
+			for i := range waiters {
+				if w := &waiters[i]; w.stream != nil {
+					w.stream.abandon(w, context.Cause(ctx))
+				}
+			}
+		}
+	}
+}
+
+// deliver decodes the answer of a finished waiter. The caller's goroutine does that, because the one
+// goroutine that receives would limit the rate of all.
+func (w *waiter) deliver(call *keyclient.Call) {
+	if call.Err, call.Code = w.err, w.code; w.err != nil {
+		return
+	}
+	if w.field != fieldOf(call.Request) {
+		call.Err = errors.New("the store does not know the outcome of the request")
+		return
+	}
+	resp := responseTo(call.Request)
+	if call.Err = resp.Unmarshal(w.body); call.Err != nil {
+		return
+	}
+	if call.Response = resp; resp.GetRegionError().GetStoreNotMatch() != nil {
+		w.stream.fail(errors.New("another store serves at its address"))
+	}
+}
+
+// aloneTimeout limits a call outside the stream.
+const aloneTimeout = 10 * time.Second
+
+// callAlone sends a request that streams do not carry.
+func (st *stream) callAlone(ctx context.Context, req keyclient.Request) (resp keyclient.Response, err error) {
+	ctx, cancel := context.WithTimeout(ctx, aloneTimeout)
+	defer cancel()
+	st.alone.Add(1)
+	defer st.alone.Add(-1)
+	switch q := req.(type) {
+	case *kvrpcpb.RawCASRequest:
+		resp, err = tikvpb.NewTikvClient(st.conn).RawCompareAndSwap(ctx, q)
+	case *kvrpcpb.RawGetKeyTTLRequest:
+		resp, err = tikvpb.NewTikvClient(st.conn).RawGetKeyTTL(ctx, q)
+	default:
+		err = errors.Errorf("a %T cannot be sent", req)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+// ClosedTimestamp returns the timestamp up to which a store serves stale reads of a range.
+func (c *Conn) ClosedTimestamp(ctx context.Context, store uint64, keys *kvrpcpb.KeyRange) (uint64, error) {
+	st, err := c.streamTo(ctx, store)
+	if err != nil {
+		return 0, err
+	}
+	resp, err := tikvpb.NewTikvClient(st.conn).GetStoreSafeTS(ctx, &kvrpcpb.StoreSafeTSRequest{KeyRange: keys})
+	return resp.GetSafeTs(), err
+}

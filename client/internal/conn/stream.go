@@ -1,0 +1,245 @@
+package conn
+
+import (
+	"context"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pingcap/errors"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/shoal-kv/shoal/internal/keyclient"
+)
+
+// A short timeout for each request would detect a store that hangs, but under overload it would turn slow
+// commits into lost ones, and their repetitions would add to the load. So a stream pings a store that is
+// silent, and fails only if no answer of any kind arrives. Each request has a long timeout besides.
+//
+// Time is counted in ticks of the stream's own goroutine, so a pause of this process is not taken for the
+// store's silence.
+
+const (
+	tick = 500 * time.Millisecond
+	// A stream fails after minSilence ticks without an answer, and one more for each MiB that waits. After such
+	// a failure the next stream waits twice as long, up to maxSilence: the link may be slow, and the answer
+	// large.
+	minSilence, maxSilence = 6, 60
+	// A request fails after callTicks, and one more for each MiB that waits.
+	callTicks = 20
+	// A message ends after so many commands or bytes. maxQueued limits the bytes that wait for answers.
+	messageCommands, messageBytes, maxQueued = 1024, 1 << 20, 256 << 20
+)
+
+var (
+	errSilent  = errors.NewNoStackError("it does not answer")
+	errTimeout = errors.NewNoStackError("it has not answered the request in time")
+	errQueued  = errors.NewNoStackError("too many requests wait for its answers")
+)
+
+// stream is one BatchCommands stream.
+type stream struct {
+	// ctx ends with the stream, and its cause is the reason. ready is closed at the first answer.
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	ready  chan struct{}
+	began  time.Time
+	// suspicion is the reason why the previous stream has failed, if the store is probably still unreachable.
+	suspicion error
+	// silenceLimit is the number of ticks without an answer after which the stream fails.
+	silenceLimit int
+	// conn is set before ready is closed. alone counts its calls outside the stream.
+	conn  *grpc.ClientConn
+	alone atomic.Int32
+	wake  chan struct{}
+
+	mu      sync.Mutex
+	queue   []*outgoing
+	waiters map[uint64]*waiter
+	lastID  uint64
+	// queued is the size of the waiters' requests. ticks counts those of the stream, and silence those since the
+	// last answer.
+	queued, ticks, silence int
+}
+
+// waiter is a request that waits for its answer. Its stream sets answer or err, and then signals done.
+type waiter struct {
+	stream *stream
+	done   chan<- struct{}
+	id     uint64
+	// sentAt is in ticks.
+	size, sentAt int
+	answer
+	err error
+}
+
+// newStream returns a stream whose first request is a ping. previous is a failed stream, or nil.
+func newStream(life context.Context, previous *stream) *stream {
+	st := &stream{
+		ready: make(chan struct{}), began: time.Now(), silenceLimit: minSilence,
+		wake: make(chan struct{}, 1), waiters: make(map[uint64]*waiter),
+	}
+	st.ctx, st.cancel = context.WithCancelCause(life)
+	if previous != nil {
+		cause := context.Cause(previous.ctx)
+		if cause == errSilent || !previous.isReady() {
+			st.suspicion = cause
+		}
+		if cause == errSilent && previous.isReady() && time.Since(previous.began) < 2*maxSilence*tick {
+			st.silenceLimit = min(2*previous.silenceLimit, maxSilence)
+		}
+	}
+	st.add(0, pingField, nil)
+	return st
+}
+
+func (st *stream) isReady() bool {
+	select {
+	case <-st.ready:
+		return true
+	default:
+		return false
+	}
+}
+
+// enqueue encodes a request for the next message, so that the caller may change its keys when it gives up.
+func (st *stream) enqueue(field protowire.Number, req keyclient.Request, w *waiter) error {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	switch {
+	case st.ctx.Err() != nil:
+		return context.Cause(st.ctx)
+	case st.queued > maxQueued || len(st.queue) > maxQueued/messageBytes:
+		return errQueued
+	}
+	st.lastID++
+	w.stream, w.id, w.sentAt = st, st.lastID, st.ticks
+	w.size = st.add(w.id, field, req)
+	st.waiters[w.id] = w
+	st.queued += w.size
+	return nil
+}
+
+// add appends a request to the queue, and returns its size. The caller holds mu.
+func (st *stream) add(id uint64, field protowire.Number, req keyclient.Request) int {
+	last := len(st.queue) - 1
+	if last < 0 || st.queue[last].commands == messageCommands || len(st.queue[last].data) >= messageBytes {
+		st.queue, last = append(st.queue, &outgoing{data: make([]byte, 0, 1024)}), last+1
+	}
+	select {
+	case st.wake <- struct{}{}:
+	default:
+	}
+	return st.queue[last].add(id, field, req)
+}
+
+// finish ends the wait of a waiter. The caller holds mu.
+func (st *stream) finish(w *waiter, err error) {
+	delete(st.waiters, w.id)
+	st.queued -= w.size
+	w.err = err
+	w.done <- struct{}{}
+}
+
+// abandon ends the wait of a caller that gives up, unless it has ended already.
+func (st *stream) abandon(w *waiter, why error) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.waiters[w.id] == w {
+		st.finish(w, why)
+	}
+}
+
+// fail ends the stream and all waits.
+func (st *stream) fail(why error) {
+	st.cancel(why)
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	for _, w := range st.waiters {
+		st.finish(w, context.Cause(st.ctx))
+	}
+	st.queue = nil
+}
+
+// send sends the queued messages until the stream ends.
+func (st *stream) send(batches grpc.ClientStream) {
+	for {
+		select {
+		case <-st.wake:
+		case <-st.ctx.Done():
+			return
+		}
+		runtime.Gosched() // callers that were answered together are about to send together
+		st.mu.Lock()
+		queue := st.queue
+		st.queue = nil
+		st.mu.Unlock()
+		for _, m := range queue {
+			if batches.SendMsg(m) != nil { // receive gets the reason
+				return
+			}
+		}
+	}
+}
+
+// receive passes answers to their waiters until the stream fails. It calls opened at the first answer.
+func (st *stream) receive(batches grpc.ClientStream, opened func()) error {
+	for m := new(incoming); ; clear(m.answers) {
+		if err := batches.RecvMsg(m); err != nil {
+			return err
+		}
+		if !st.isReady() {
+			close(st.ready)
+			opened()
+		}
+		st.mu.Lock()
+		st.silence = 0
+		for i, id := range m.ids {
+			if w := st.waiters[id]; w != nil {
+				w.answer = m.answers[i]
+				st.finish(w, nil)
+			}
+		}
+		st.mu.Unlock()
+	}
+}
+
+// watch checks the timeouts until the stream ends.
+func (st *stream) watch() {
+	ticker := time.NewTicker(tick)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+			if silent := st.advance(); silent {
+				st.fail(errSilent)
+			}
+		case <-st.ctx.Done():
+			return
+		}
+	}
+}
+
+// advance counts a tick, and reports whether the store has been silent for too long. A caller with a short
+// deadline leaves before that, so the silence counts on until the ping has its answer.
+func (st *stream) advance() (silent bool) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.ticks++
+	extra := st.queued >> 20
+	for _, w := range st.waiters {
+		if st.ticks-w.sentAt > callTicks+st.silenceLimit+extra {
+			st.finish(w, errTimeout)
+		}
+	}
+	if len(st.waiters) == 0 && st.alone.Load() == 0 && st.silence == 0 && st.isReady() {
+		return false
+	}
+	st.silence++
+	if st.silence == 1 {
+		st.add(0, pingField, nil)
+	}
+	return st.silence > st.silenceLimit+extra
+}

@@ -1,0 +1,135 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"runtime"
+	"sync"
+
+	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/pdpb"
+	"google.golang.org/grpc"
+)
+
+// maxBatch limits the timestamps of one request.
+const maxBatch = 4096
+
+// timestamps serves the callers of NextTimestamp in batches, through one stream. One request is in flight at
+// a time. A caller joins only a batch that has not been sent, so its timestamp is issued after its call
+// began.
+type timestamps struct {
+	wanted chan struct{}
+
+	mu sync.Mutex
+	// next is the batch that callers join, or nil. failure is the reason why the batch in flight has no answer.
+	next    *batch
+	failure error
+
+	// The goroutine of serveTimestamps owns the stream, which is nil or belongs to conn.
+	stream pdpb.PD_TsoClient
+	conn   *grpc.ClientConn
+	close  context.CancelFunc
+}
+
+type batch struct {
+	count uint32
+	// last or err is set when done is closed.
+	done chan struct{}
+	last uint64
+	err  error
+}
+
+// NextTimestamp is GetTimestamp for a client with many concurrent callers, who share their requests.
+func (c *Client) NextTimestamp(ctx context.Context) (uint64, error) {
+	for {
+		b, place, joined := c.timestamps.join()
+		select {
+		case <-b.done:
+			if joined || b.err != nil {
+				return b.last - uint64(b.count-place), b.err
+			}
+		case <-ctx.Done():
+			c.timestamps.mu.Lock()
+			defer c.timestamps.mu.Unlock()
+			return 0, cmp.Or(c.timestamps.failure, context.Cause(ctx))
+		case <-c.ctx.Done():
+			return 0, errors.New("the client of the scheduler is closed")
+		}
+	}
+}
+
+// join adds a caller to the next batch, unless that is full. place counts from 1.
+func (t *timestamps) join() (b *batch, place uint32, joined bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.next == nil {
+		t.next = &batch{done: make(chan struct{})}
+		t.wanted <- struct{}{} // it has room, because the previous batch was taken after its signal
+	}
+	if t.next.count == maxBatch {
+		return t.next, 0, false
+	}
+	t.next.count++
+	return t.next, t.next.count, true
+}
+
+// serveTimestamps sends the batches until the client is closed.
+func (c *Client) serveTimestamps() {
+	t := &c.timestamps
+	defer t.closeStream()
+	for {
+		select {
+		case <-t.wanted:
+		case <-c.ctx.Done():
+			return
+		}
+		runtime.Gosched() // the callers of the previous batch are about to ask again
+		t.mu.Lock()
+		b := t.next
+		t.next = nil
+		t.mu.Unlock()
+		b.last, b.err = callOn(c.ctx, c, func(attempt context.Context, conn *grpc.ClientConn) (uint64, error) {
+			last, err := c.requestTimestamps(attempt, conn, b.count)
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			t.failure = err
+			return last, err
+		})
+		close(b.done)
+	}
+}
+
+// requestTimestamps makes one attempt, and returns the last of count consecutive timestamps.
+func (c *Client) requestTimestamps(attempt context.Context, conn *grpc.ClientConn, count uint32) (_ uint64, err error) {
+	t := &c.timestamps
+	streamCtx := c.ctx
+	if t.conn != conn {
+		t.closeStream()
+		streamCtx, t.close = context.WithCancel(c.ctx)
+	}
+	defer context.AfterFunc(attempt, t.close)()
+	if t.conn != conn {
+		t.stream, err = pdpb.NewPDClient(conn).Tso(streamCtx)
+		t.conn = conn
+	}
+	var res *pdpb.TsoResponse
+	if err == nil {
+		_ = t.stream.Send(&pdpb.TsoRequest{Header: c.header(), Count: count}) // Recv returns the reason of a failure
+		res, err = t.stream.Recv()
+	}
+	if err == nil && res.Count != count {
+		err = errors.Errorf("the scheduler has issued %d timestamps instead of %d", res.Count, count)
+	}
+	if err != nil {
+		t.closeStream()
+		return 0, err
+	}
+	return uint64(res.Timestamp.GetPhysical())<<18 | uint64(res.Timestamp.GetLogical()), nil
+}
+
+func (t *timestamps) closeStream() {
+	if t.close != nil {
+		t.close()
+	}
+	t.stream, t.conn, t.close = nil, nil, nil
+}
