@@ -1,10 +1,37 @@
-// Package shoal is the root of Shoal, a sharded, replicated key-value store that speaks the protocol of TiKV
-// and PD. It has no code. The server is the command cmd/shoal, and programs reach a cluster with a client of
-// TiKV or over HTTP.
+// Package shoal is the client of Shoal, a sharded, replicated key-value store. It has serializable
+// transactions, keys that expire, locks and watches.
+//
+//	db, err := shoal.Open(ctx, []string{"127.0.0.1:2379"}, shoal.Options{})
+//	…
+//	err = db.Update(ctx, func(tx *shoal.Tx) error {
+//		for _, err := range tx.Scan(shoal.Prefix("booking/7/"), shoal.Limit(1)) {
+//			return cmp.Or(err, errBooked)
+//		}
+//		return tx.Put([]byte("booking/7/ann"), []byte("Monday"))
+//	})
+//
+// Begin with [DB.Update] and [DB.View]. The server is the command cmd/shoal, and `shoal playground` starts a
+// cluster. TiKV's clients and the HTTP gateway can use the same keys.
+//
+// A call repeats its requests through the failures of stores and schedulers until its context ends, so give
+// each context a deadline. The package has no global state, and logs nothing.
+//
+// # Limits
+//
+// A call above a limit fails with [ErrTooLarge] or [ErrTooOld], and writes nothing.
+//
+//   - A key has from 1 byte to 8 KiB, and a value from 1 byte to just below 8 MiB. Keys that begin with
+//     "\xff\xffshoal/" are reserved, and scans and watches skip them.
+//   - An Update writes at most 100,000 keys, with 8 MiB of keys and values.
+//   - An Update reads at most 100,000 keys and ranges, with 8 MiB of keys. A scan counts once.
+//   - A transaction lasts at most for the cluster's gc.life-time, which is ten minutes by default.
+//
+// In a cluster with keyspaces, a DB without [Options.Keyspace] cannot use keys that begin with r or x.
 //
 // # Libraries
 //
-// These packages are promised: a program that compiles against a release compiles against every later one.
+// This package and the following ones are promised: a program that compiles against a release compiles
+// against every later one.
 //
 //   - [github.com/shoal-kv/shoal/shoaltest] starts a cluster for a Go test.
 //   - [github.com/shoal-kv/shoal/local] runs a cluster inside a program.

@@ -1,0 +1,103 @@
+package shoal
+
+import (
+	"context"
+	"time"
+
+	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/wait"
+)
+
+// Lease keeps keys and locks for as long as its program lives. It renews itself. When the renewals stop for
+// its TTL, or at [Lease.Revoke], the cluster deletes its keys. It is safe for concurrent use.
+type Lease struct {
+	db  *DB
+	id  lease.ID
+	ttl time.Duration
+	// life ends when the holder must assume that the lease has ended.
+	life context.Context
+	end  context.CancelCauseFunc
+}
+
+// NewLease makes a lease. The TTL is whole seconds, from two seconds to a year. It should be longer than the
+// outages that the lease must survive; ten seconds cover the failure of a store. ctx limits only this call.
+func (db *DB) NewLease(ctx context.Context, ttl time.Duration) (*Lease, error) {
+	sent := time.Now()
+	granted, err := db.kv.Grant(ctx, ttl)
+	if kvclient.CodeOf(err) == kvclient.Undetermined { // a lease without keys expires unnoticed
+		err = kvclient.Errorf(kvclient.Unavailable, "no lease was made in time: %v", err)
+	}
+	if err != nil {
+		return nil, public(ctx, err)
+	}
+	l := &Lease{db: db, id: granted.ID, ttl: ttl}
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	if db.life.Err() != nil {
+		return nil, errClosed
+	}
+	l.life, l.end = context.WithCancelCause(db.life)
+	db.renewing.Go(func() { l.renew(sent) })
+	return l, nil
+}
+
+// ID returns the lease's ID, as `shoal ctl lease` and the HTTP gateway show it.
+func (l *Lease) ID() string { return l.id.String() }
+
+// Done is closed when the lease has ended or may end at any moment: it was revoked, no renewal has succeeded
+// for its TTL, or the DB is closed. The TTL counts from the moment at which the last successful renewal was
+// sent, so Done is closed before the cluster lets the lease expire. The next renewal notices a revocation by
+// others.
+func (l *Lease) Done() <-chan struct{} { return l.life.Done() }
+
+// Err returns nil until Done is closed, and then [ErrLeaseEnded] with the reason.
+func (l *Lease) Err() error {
+	cause := context.Cause(l.life)
+	if cause == context.Canceled {
+		return errorf(ErrLeaseEnded, "the lease is no longer renewed, because the DB is closed")
+	}
+	return cause
+}
+
+// Revoke ends the lease, and deletes its keys and locks. It succeeds if the lease had ended before. After an
+// error the renewals have stopped too, so the lease expires.
+func (l *Lease) Revoke(ctx context.Context) error {
+	l.end(errorf(ErrLeaseEnded, "the lease was revoked"))
+	if err := l.db.kv.Revoke(ctx, l.id); kvclient.CodeOf(err) != kvclient.NotFound {
+		return public(ctx, err)
+	}
+	return nil
+}
+
+const (
+	// renewalsPerTTL is how often a lease is renewed within its TTL, and renewalRetry the pause after a failure.
+	renewalsPerTTL, renewalRetry = 3, 100 * time.Millisecond
+	// The holder gives up a driftShare-th of the TTL early, because its clock may be slower than the
+	// scheduler's.
+	driftShare = 100
+)
+
+// renew renews the lease until it ends. sent is the time before the request that made it. A timer ends the
+// lease, because a renewal in doubt may outlast its context.
+func (l *Lease) renew(sent time.Time) {
+	remaining := func() time.Duration { return l.ttl - l.ttl/driftShare - time.Since(sent) }
+	expiry := time.AfterFunc(remaining(), func() {
+		l.end(errorf(ErrLeaseEnded, "no renewal of the lease has succeeded for its TTL of %v", l.ttl))
+	})
+	defer expiry.Stop()
+	for pause := l.ttl/renewalsPerTTL - time.Since(sent); wait.Sleep(l.life, pause); {
+		began := time.Now()
+		_, err := l.db.kv.Renew(l.life, l.id)
+		switch kvclient.CodeOf(err) {
+		case "":
+			sent = began
+			expiry.Reset(remaining())
+			pause = l.ttl/renewalsPerTTL - time.Since(sent)
+		case kvclient.NotFound:
+			l.end(errorf(ErrLeaseEnded, "%v", err))
+		default:
+			pause = renewalRetry
+		}
+	}
+}
