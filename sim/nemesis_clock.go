@@ -4,22 +4,25 @@ import "time"
 
 // Clocks run too fast or too slow, and calendars jump. Leases must be safe for the drift that is drawn here.
 
-// maxDrift is the largest deviation of a clock's rate.
-const maxDrift = 0.1
+const (
+	// maxDrift is the largest deviation of a clock's rate. The product promises nothing beyond it.
+	maxDrift = 0.1
+	// maxJump is the largest error of a calendar.
+	maxJump = 28 * time.Hour
+)
 
 func clockNemeses() []nemesis {
 	return []nemesis{
 		{name: "drift", every: 8 * time.Second, draw: drawDrift, do: doDrift},
-		{name: "calendar", every: 10 * time.Second, draw: drawCalendar, do: doCalendar},
-		{name: "ahead", every: 40 * time.Second, draw: drawAhead, do: doCalendar},
+		{name: "calendar", every: 8 * time.Second, draw: drawCalendar, do: doCalendar},
+		{name: "ahead", every: 25 * time.Second, draw: drawAhead, do: doCalendar},
 	}
 }
 
+// drawDrift draws the distance from maxDrift on a logarithmic scale, so that most rates are just inside it.
 func drawDrift(d *draft) Step {
-	return Step{
-		Who: []string{d.server()}, Amount: 1 + maxDrift*(2*d.rng.Float64()-1),
-		For: d.between(time.Second, 60*time.Second),
-	}
+	drift := pick(d.rng, -maxDrift, maxDrift) * (1 - d.amount(0.001, 1))
+	return Step{Who: []string{d.server()}, Amount: 1 + drift, For: d.between(time.Second, 60*time.Second)}
 }
 
 func doDrift(c *Cluster, s Step) (func(), bool) {
@@ -34,19 +37,19 @@ func doDrift(c *Cluster, s Step) (func(), bool) {
 	}, len(who) > 0
 }
 
-// drawCalendar draws jumps of seconds to days, forward and back. Amount is in seconds.
+// jump draws a calendar's jump in seconds, forward or back.
+func (d *draft) jump() float64 { return pick(d.rng, -1.0, 1.0) * d.errorUpTo(maxJump).Seconds() }
+
 func drawCalendar(d *draft) Step {
-	s := Step{Who: []string{d.server()}, Amount: d.amount(0.1, 100_000), For: d.between(time.Second, 60*time.Second)}
-	if d.rng.IntN(2) == 0 {
-		s.Amount = -s.Amount
-	}
-	return s
+	return Step{Who: []string{d.server()}, Amount: d.jump(), For: d.between(time.Second, 60*time.Second)}
 }
 
-// drawAhead draws hours by which the clocks of all schedulers are ahead for some time. So timestamps jump,
-// whichever scheduler leads, and afterwards they advance slowly for the rest of the run.
+// drawAhead draws the seconds by which the clocks of all schedulers are ahead for some time. So timestamps
+// jump, whichever scheduler leads, and afterwards they advance slowly. Half of the jumps are hours, whose effect
+// lasts for the rest of the run.
 func drawAhead(d *draft) Step {
-	s := Step{Amount: d.amount(3600, 100_000), For: d.between(time.Second, 20*time.Second)}
+	ahead := pick(d.rng, d.errorUpTo(time.Hour), d.between(time.Hour, maxJump))
+	s := Step{Amount: ahead.Seconds(), For: d.between(time.Second, 20*time.Second)}
 	for i := range d.cfg.Schedulers {
 		s.Who = append(s.Who, schedulerName(i+1))
 	}

@@ -15,7 +15,7 @@ import (
 
 func diskNemeses() []nemesis {
 	return []nemesis{
-		{name: "stall", every: 8 * time.Second, draw: drawStall, do: doStall},
+		{name: "stall", every: 6 * time.Second, draw: drawStall, do: doStall},
 		{name: "slow", every: 12 * time.Second, draw: drawSlow, do: doSlow},
 		{name: "eio", every: 12 * time.Second, draw: drawEIO, do: doEIO},
 		{name: "full", every: 20 * time.Second, draw: drawFull, do: doFull},
@@ -33,7 +33,7 @@ func (d *draft) store() []string {
 }
 
 func drawStall(d *draft) Step {
-	return Step{Who: d.store(), For: d.between(20*time.Millisecond, 5*time.Second)}
+	return Step{Who: d.store(), For: d.errorUpTo(10 * time.Second)}
 }
 
 func doStall(c *Cluster, s Step) (func(), bool) {

@@ -12,13 +12,13 @@ import (
 // must neither use that one, nor wait for it.
 
 func lateNemeses() []nemesis {
-	return []nemesis{{name: "late", every: 25 * time.Second, draw: drawLate, do: doLate}}
+	return []nemesis{{name: "late", every: 15 * time.Second, draw: drawLate, do: doLate}}
 }
 
 func drawLate(d *draft) Step {
 	return Step{
 		Who: d.store(), For: d.between(5*time.Second, 30*time.Second),
-		Amount: d.between(500*time.Millisecond, 4*time.Second).Seconds(),
+		Amount: d.errorUpTo(10 * time.Second).Seconds(),
 	}
 }
 

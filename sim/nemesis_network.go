@@ -15,7 +15,7 @@ func networkNemeses() []nemesis {
 		{name: "partition", every: 12 * time.Second, draw: drawPartition, do: doPartition},
 		{name: "cut", every: 8 * time.Second, draw: drawCut, do: doCut},
 		{name: "flap", every: 15 * time.Second, draw: drawFlap, do: doFlap},
-		{name: "clog", every: 8 * time.Second, draw: drawClog, do: doClog},
+		{name: "clog", every: 6 * time.Second, draw: drawClog, do: doClog},
 	}
 }
 
@@ -120,7 +120,7 @@ func doFlap(c *Cluster, s Step) (func(), bool) {
 
 // drawClog draws a clog: the packets of a process, or between two processes, wait and then arrive together.
 func drawClog(d *draft) Step {
-	s := Step{Who: []string{d.server()}, For: d.between(50*time.Millisecond, 5*time.Second)}
+	s := Step{Who: []string{d.server()}, For: d.errorUpTo(20 * time.Second)}
 	if d.rng.IntN(2) == 0 {
 		s.With = d.stores(1)
 	}

@@ -11,7 +11,7 @@ import (
 func processNemeses() []nemesis {
 	return []nemesis{
 		{name: "kill", every: 10 * time.Second, draw: drawKill, do: doKill},
-		{name: "suspend", every: 12 * time.Second, draw: drawSuspend, do: doSuspend},
+		{name: "suspend", every: 7 * time.Second, draw: drawSuspend, do: doSuspend},
 	}
 }
 
@@ -44,7 +44,7 @@ func doKill(c *Cluster, s Step) (func(), bool) {
 }
 
 func drawSuspend(d *draft) Step {
-	return Step{Who: []string{d.server()}, For: d.between(100*time.Millisecond, 20*time.Second)}
+	return Step{Who: []string{d.server()}, For: d.errorUpTo(20 * time.Second)}
 }
 
 func doSuspend(c *Cluster, s Step) (func(), bool) {

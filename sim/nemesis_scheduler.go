@@ -28,10 +28,9 @@ func drawScheduler(d *draft) Step {
 			s.With = append(s.With, schedulerName(i+1))
 		}
 	case "calendar":
-		s.Amount = d.amount(0.1, 10_000)
-		if d.rng.IntN(2) == 0 {
-			s.Amount = -s.Amount
-		}
+		s.Amount = d.jump()
+	case "suspend":
+		s.For = pick(d.rng, s.For, d.errorUpTo(20*time.Second)) // many pauses must outlast the leader's lease
 	case "drift":
 		s.Amount = drawDrift(d).Amount
 	}

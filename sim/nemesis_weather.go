@@ -39,7 +39,8 @@ func doReorder(c *Cluster, s Step) (func(), bool) {
 
 // drawDistance draws a longer delay for packets from one process to another. Amount is in seconds.
 func drawDistance(d *draft) Step {
-	s := Step{Who: []string{d.server()}, Amount: d.amount(0.001, 0.5), For: d.between(time.Second, 60*time.Second)}
+	s := Step{Who: []string{d.server()}, Amount: d.errorUpTo(5 * time.Second).Seconds()}
+	s.For = d.between(time.Second, 60*time.Second)
 	if d.rng.IntN(2) == 0 {
 		s.With = d.stores(1)
 	}

@@ -202,6 +202,13 @@ func (d *draft) between(lo, hi time.Duration) time.Duration {
 	return time.Duration(float64(lo) * math.Pow(ratio, d.rng.Float64())).Truncate(time.Millisecond / 10)
 }
 
+// smallestError is the lower end of the sizes of wrong clocks, pauses and delays. The product treats errors
+// within a tolerance differently from those beyond it, so a fault that is always large tests only one side.
+const smallestError = time.Millisecond
+
+// errorUpTo draws the size of a clock's error, a pause or a delay, with a logarithmic distribution.
+func (d *draft) errorUpTo(most time.Duration) time.Duration { return d.between(smallestError, most) }
+
 // amount draws a number from [lo, hi) with a logarithmic distribution.
 func (d *draft) amount(lo, hi float64) float64 { return lo * math.Pow(hi/lo, d.rng.Float64()) }
 
