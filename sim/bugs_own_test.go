@@ -62,6 +62,10 @@ var ownBugs = []bug{
 		old: ` && errcode.Of(err) != errcode.Undetermined {`, broken: ` {`,
 	},
 	{
+		name: "own-copies-of-a-commit-do-not-agree", pitfall: "T31", file: "internal/keyclient/commit.go",
+		old: `	if !x.Repeatable || x.settled ||`, broken: `	if true || x.settled ||`,
+	},
+	{
 		name: "own-resolver-rolls-back-a-missing-primary", pitfall: "T5", file: "internal/keyclient/resolve.go",
 		old: "			return status{running: true}, nil\n", broken: "			return status{}, nil\n",
 	},

@@ -8,6 +8,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
 	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/errcode"
@@ -237,9 +240,12 @@ func (x *ownTxn) commit(repeated bool) {
 	x.record.Writes(x.history())
 	x.countSums(func(s *sum) { s.possible++ })
 	var commitTS uint64
-	if later.Start == x.at {
+	switch later.Repeatable = len(x.writes) > 0 && world.Chance(x.cl.rng, 0.2); {
+	case later.Repeatable:
+		commitTS, x.err = x.commitTwice(x.describe(later))
+	case later.Start == x.at:
 		commitTS, x.err = x.txn.Commit(x.ctx, repeated)
-	} else {
+	default:
 		commitTS, x.err = x.cl.own().Commit(x.ctx, x.describe(later))
 	}
 	switch {
@@ -249,6 +255,24 @@ func (x *ownTxn) commit(repeated bool) {
 		x.countSums(func(s *sum) { s.possible-- })
 		x.failed()
 	}
+}
+
+// commitTwice commits, while another gateway runs a copy of the commit at the same time or later.
+func (x *ownTxn) commitTwice(txn keyclient.Commit) (uint64, error) {
+	primary := &kvrpcpb.LockInfo{LockVersion: txn.Start, PrimaryLock: slices.Concat(x.prefix(), txn.Writes[0].Key)}
+	commit := func(ctx *ownContext) (uint64, error) {
+		commitTS, err := x.cl.own().Commit(ctx, txn)
+		if errcode.Of(err) != errcode.Undetermined {
+			x.cl.c.txns.learned(primary, commitTS)
+		}
+		return commitTS, err
+	}
+	delay := time.Duration((&draft{rng: x.cl.rng}).amount(float64(time.Microsecond), float64(longestEcho)))
+	x.cl.spawn(resolveBy, func(t *thread) {
+		t.sleep(delay)
+		_, _ = commit(&ownContext{Context: x.ctx.Context, thread: t, dead: new(bool)})
+	})
+	return commit(x.ctx)
 }
 
 func (x *ownTxn) committed(start, commitTS uint64) {

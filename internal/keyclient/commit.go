@@ -1,6 +1,7 @@
 package keyclient
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -31,6 +32,9 @@ type Commit struct {
 	Age  time.Duration
 	// Repeated is set if an earlier attempt of the transaction was rolled back.
 	Repeated bool
+	// Repeatable allows copies of this commit with the same Start, at once or later, also in other clients. All
+	// that succeed return the same timestamp, and after any error but Undetermined none ever succeeds.
+	Repeatable bool
 }
 
 // committer is one attempt to commit.
@@ -43,6 +47,8 @@ type committer struct {
 	began time.Duration
 	// lockReads is set if a store cannot validate, so that the keys that were read must be locked instead.
 	lockReads bool
+	// settled is set once the outcome is that of the primary key.
+	settled bool
 }
 
 // Commit applies the writes of a transaction, unless something that it has read has changed. It returns their
@@ -62,11 +68,34 @@ func (c *Client) Commit(ctx context.Context, txn Commit) (commitTS uint64, err e
 		if errcode.Of(err) == errcode.OldStore && x.canLockReads() {
 			x.lockReads, err = true, errManyRegions
 		}
+		if err == nil {
+			return commitTS, nil
+		}
 		if err != errManyRegions {
-			return commitTS, explainOldStore(err)
+			return x.agree(0, explainOldStore(err))
 		}
 	}
 	return x.commitInTwoPhases()
+}
+
+// agree returns the outcome of all copies of a repeatable commit, after this copy has ended with an outcome.
+// Another copy may have committed at another timestamp, or may still commit after this one has failed.
+func (x *committer) agree(commitTS uint64, err error) (uint64, error) {
+	if !x.Repeatable || x.settled || errcode.Of(err) == errcode.Undetermined {
+		return commitTS, err
+	}
+	return x.settleRefusal(cmp.Or(err, rolledBack("another copy of the commit has rolled it back")))
+}
+
+// Settle ends a repeatable commit that the caller refuses before Commit. first is its least written key.
+// Settle returns the commit timestamp if a copy has committed, and otherwise 0; no copy commits from then on.
+// Its only error is Undetermined.
+func (c *Client) Settle(ctx context.Context, start uint64, first []byte) (commitTS uint64, err error) {
+	x := &committer{Client: c, ctx: ctx, Commit: Commit{Start: start, Writes: []Write{{Key: c.full(first)}}}}
+	if commitTS, err = x.settle(errLost); errcode.RolledBack(err) {
+		return 0, nil
+	}
+	return commitTS, err
 }
 
 func (c *Client) fullCommit(txn Commit) Commit {
@@ -205,6 +234,7 @@ func rolledBack(why string) error {
 func (x *committer) settle(why error) (commitTS uint64, err error) {
 	ctx, cancel := x.env.Outlast(x.ctx)
 	defer cancel()
+	x.settled = true
 	commitTS, err = x.cleanUp(ctx)
 	if err == nil && commitTS == 0 {
 		err = x.checkKept(ctx)
@@ -219,7 +249,7 @@ func (x *committer) settle(why error) (commitTS uint64, err error) {
 	return commitTS, nil
 }
 
-// settleRefusal is settle after an unknown error, which the next attempt would probably get too.
+// settleRefusal is settle after an error, which it returns if the transaction is rolled back.
 func (x *committer) settleRefusal(refusal error) (uint64, error) {
 	commitTS, err := x.settle(refusal)
 	if errcode.RolledBack(err) {

@@ -36,7 +36,7 @@ const (
 func (x *committer) commitInTwoPhases() (commitTS uint64, err error) {
 	mutations, err := x.mutations()
 	if err != nil {
-		return 0, err
+		return x.agree(0, err)
 	}
 	locked := make([]span, len(mutations))
 	for i, m := range mutations {
@@ -51,10 +51,11 @@ func (x *committer) commitInTwoPhases() (commitTS uint64, err error) {
 		x.oldStoreUntil.Store(int64(x.env.Now() + oldStoreFor))
 		err = rolledBack("a store of an earlier release cannot validate it")
 	}
+	commitTS, err = x.agree(commitTS, explainOldStore(err))
 	if len(locked) > 0 && errcode.Of(err) != errcode.Undetermined {
 		x.env.Background(x.ctx, func(ctx context.Context) { x.finish(ctx, locked, commitTS) })
 	}
-	return commitTS, explainOldStore(err)
+	return commitTS, err
 }
 
 // mutations returns those of the prewrites, beginning with the primary key. It reads the keys of additions,
@@ -182,7 +183,7 @@ func (x *committer) decide(locked, reads []span) (commitTS uint64, rest []span, 
 		call, err := o.send(func() (*route, error) { return x.locate(x.ctx, x.primary()) },
 			func(r *route, to *kvrpcpb.Context) Request {
 				var first []span
-				first, rest = withPrimary(r, locked)
+				first, rest = x.withPrimary(r, locked)
 				return &kvrpcpb.CommitRequest{Context: to, StartVersion: x.Start, CommitVersion: commitTS, Keys: keysOf(first)}
 			})
 		if err == errLost {
@@ -210,7 +211,10 @@ func (x *committer) decide(locked, reads []span) (commitTS uint64, rest []span, 
 }
 
 // withPrimary separates the first keys, which one request can commit together with the primary key.
-func withPrimary(r *route, locked []span) (first, rest []span) {
+func (x *committer) withPrimary(r *route, locked []span) (first, rest []span) {
+	if x.Repeatable { // a copy may have committed the primary key at another timestamp
+		return locked[:1], locked[1:]
+	}
 	n, size := 0, 0
 	for ; n < min(len(locked), batchSpans) && size < batchBytes && r.Contains(locked[n].Start); n++ {
 		size += len(locked[n].Start)
