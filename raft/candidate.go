@@ -145,12 +145,14 @@ func (r *Raft) adoptCommit(m *eraftpb.Message) {
 // that added it.
 func (r *Raft) handleVoteRequest(m eraftpb.Message) {
 	if r.Lead == None && r.Vote == None && r.ignoresCampaign(m) {
+		r.reportVote(&m, RefusedVoteHeld)
 		return
 	}
 	r.adoptCommit(&m)
 	pre := m.MsgType == eraftpb.MessageType_MsgRequestPreVote
 	free := r.Vote == m.From || r.Vote == None && r.Lead == None || pre && m.Term > r.Term
 	grant := free && r.RaftLog.isUpToDate(m.Index, m.LogTerm)
+	r.reportVote(&m, r.refusal(free, grant))
 	resp := eraftpb.Message{MsgType: eraftpb.MessageType_MsgRequestVoteResponse, To: m.From, Term: r.Term, Reject: !grant}
 	if pre {
 		resp.MsgType = eraftpb.MessageType_MsgRequestPreVoteResponse

@@ -27,6 +27,9 @@ type Config struct {
 	Applied uint64
 	// Seed and ID determine the random election timeouts.
 	Seed uint64
+	// OnVote, unless nil, is called during Step for each request for a vote or a pre-vote, before a granted vote
+	// is durable. It must not use the node.
+	OnVote func(VoteReport)
 
 	// AsyncStorage lets the node continue while the owner persists and applies earlier work, which the owner
 	// reports with Persisted and Applied. Without it, the owner calls Advance after each Ready.

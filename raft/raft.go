@@ -256,7 +256,10 @@ func (r *Raft) handleHigherTerm(m eraftpb.Message) bool {
 	switch m.MsgType {
 	case eraftpb.MessageType_MsgRequestPreVote:
 		// A pre-vote asks about a later term and does not start it.
-		return !r.ignoresCampaign(m)
+		if r.ignoresCampaign(m) {
+			r.reportVote(&m, RefusedVoteHeld)
+			return false
+		}
 	case eraftpb.MessageType_MsgRequestPreVoteResponse:
 		// A grant has the term that the pre-vote asked about, a rejection the voter's own term.
 		if m.Reject {
@@ -264,6 +267,7 @@ func (r *Raft) handleHigherTerm(m eraftpb.Message) bool {
 		}
 	case eraftpb.MessageType_MsgRequestVote:
 		if r.ignoresCampaign(m) {
+			r.reportVote(&m, RefusedVoteHeld)
 			return false
 		}
 		r.adoptTerm(m.Term)
@@ -296,8 +300,10 @@ func (r *Raft) handleLowerTerm(m eraftpb.Message) bool {
 	case eraftpb.MessageType_MsgAppend, eraftpb.MessageType_MsgHeartbeat, eraftpb.MessageType_MsgSnapshot:
 		r.send(eraftpb.Message{MsgType: eraftpb.MessageType_MsgAppendResponse, To: m.From})
 	case eraftpb.MessageType_MsgRequestVote:
+		r.reportVote(&m, RefusedOldTerm)
 		r.send(eraftpb.Message{MsgType: eraftpb.MessageType_MsgRequestVoteResponse, To: m.From, Reject: true})
 	case eraftpb.MessageType_MsgRequestPreVote:
+		r.reportVote(&m, RefusedOldTerm)
 		r.send(eraftpb.Message{MsgType: eraftpb.MessageType_MsgRequestPreVoteResponse, To: m.From, Reject: true})
 	case eraftpb.MessageType_MsgRequestPreVoteResponse:
 		if m.Reject {

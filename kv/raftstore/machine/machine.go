@@ -57,6 +57,8 @@ type Effects struct {
 	// ReplicaLags are for metrics: for each region whose log was checked, the number of entries that the
 	// slowest replica lacks.
 	ReplicaLags []uint64
+	// Elections are for observers.
+	Elections []Election
 	// Wake, if not 0, requests a call of Handle at that Instant even without mail. Any later call has the
 	// same effect.
 	Wake Instant

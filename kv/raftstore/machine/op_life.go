@@ -122,6 +122,7 @@ func (m *RaftMachine) start(p *peer, held Instant) error {
 		MaxSizePerMsg: l.MaxSizePerMsg, MaxCommittedSizePerReady: l.MaxCommittedPerReady,
 		MaxUncommittedEntriesSize: l.MaxUncommitted,
 		MaxInflightMsgs:           l.MaxInflightMsgs, MaxInflightBytes: l.MaxInflightBytes, MaxCachedBytes: l.MaxCached,
+		OnVote: func(vote raft.VoteReport) { m.noteVote(p, vote) },
 	})
 	p.node, p.persist.term, p.persist.vote = node, p.log.initial.Term, p.log.initial.Vote
 	return errors.Annotatef(err, "region %d peer %d", p.regionID, p.id)

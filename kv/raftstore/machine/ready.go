@@ -20,6 +20,7 @@ func (m *RaftMachine) takeReady(p *peer, rd *raft.Ready) {
 		delayRounds(rd)
 	}
 	m.effects.Send = m.envelopes(p, m.effects.Send, rd.Messages)
+	m.noteRole(p, rd.SoftState)
 	if len(rd.Entries)+len(rd.CommittedEntries)+len(rd.ReadStates) > 0 || rd.SoftState != nil {
 		p.hibernation.busyAt = p.ticks
 	}
