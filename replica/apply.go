@@ -150,8 +150,8 @@ func InTerm(term uint64) Option { return Option{func(c *call) { c.term = term }}
 // leader or passing the command on.
 func Local() Option { return Option{func(c *call) { c.local = true }} }
 
-// WithExtensions passes bytes beside the command to the state machine, as Entry.Extensions: for example the ID
-// of a trace. They count for MaxCommand. Until all members can read them, the command is rejected with
+// WithExtensions passes bytes beside the command to the state machine, as Entry.Extensions: for example the
+// ID of a trace. They count for MaxCommand. Until all members can read them, the command is rejected with
 // ErrUnsupported.
 func WithExtensions(extensions []byte) Option {
 	return Option{func(c *call) { c.Extensions = extensions }}

@@ -14,6 +14,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/internal/memnet"
 	"github.com/shoal-kv/shoal/kv/config"
+	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/rpc"
 )
 
@@ -37,8 +38,20 @@ type Config struct {
 	TLS TLS
 	// Network replaces TCP.
 	Network Network
-	// InMemory keeps all data in memory, for tests. Dir is not used.
+	// InMemory keeps in memory what would be in Dir, for tests. Dir is not used.
 	InMemory bool
+
+	// Log, Stable, Snapshots and Data replace parts of Dir by stores of your own. Each one that is nil stays in
+	// Dir. Data holds the commands since the last snapshot, and the uploads of Group.Restore.
+	//
+	// The first start marks each store as this host's. A later start fails if a store is empty, belongs to
+	// another host, or was added or left out since. To change stores, remove the host from its groups, and add
+	// it again with an empty Dir and empty stores. The host does not close them: do that after Host.Close has
+	// returned nil, or Start an error.
+	Log       LogStore
+	Stable    StableStore
+	Snapshots SnapshotStore
+	Data      engine.Engine
 
 	// ElectionTimeout is the least time without a leader after which another host campaigns (1 s). All hosts
 	// should have the same value, which must be much longer than a message and a sync take.
@@ -118,6 +131,17 @@ func (c *Config) check() error {
 	}
 	c.fill()
 	return errors.Annotate(c.files().Check("CA", "Cert", "Key"), "replica.Config.TLS")
+}
+
+// ownStores names the stores that the user supplies. It is empty if there are none.
+func (c *Config) ownStores() string {
+	var names []string
+	for i, set := range []bool{c.Log != nil, c.Stable != nil, c.Snapshots != nil, c.Data != nil} {
+		if set {
+			names = append(names, []string{"Log", "Stable", "Snapshots", "Data"}[i])
+		}
+	}
+	return listed(names)
 }
 
 func (c *Config) files() rpc.Files { return rpc.Files{CA: c.TLS.CA, Cert: c.TLS.Cert, Key: c.TLS.Key} }

@@ -261,8 +261,8 @@ func (h *Host) found(ctx context.Context, group uint64, c *creation) ([]contact,
 	if err := h.begin(&first, true); err != nil {
 		return nil, err
 	}
-	// Wait for the replica even if the caller gives up. Otherwise the next call would find no replica, and would
-	// create a second group.
+	// Wait for the replica even if the caller gives up. Otherwise the next call would find no replica, and
+	// would create a second group.
 	return known, g.awaitReplica(context.WithoutCancel(ctx))
 }
 

@@ -35,6 +35,9 @@ func OpenInBubble(dir, addr string, members []string, m StateMachine) (*Group, e
 // Asleep reports whether the replica on this host hibernates.
 func (g *Group) Asleep() bool { return g.view().Asleep }
 
+// Publish passes an event to the host's observers.
+func (g *Group) Publish(kind EventKind) { g.publish(Event{Kind: kind}, 0) }
+
 // Removed reports whether the replica on this host was removed.
 func (g *Group) Removed() bool { return g.removed.Load() }
 
@@ -55,7 +58,11 @@ func (h *Host) Creates(group uint64) bool {
 
 // Stored returns the bytes in the data of all groups, and in the host's own keys.
 func (h *Host) Stored(t *testing.T) (n int) {
-	snap := h.data.NewSnapshot()
+	data := h.data
+	if h.outboard != nil {
+		data = h.outboard.Engine
+	}
+	snap := data.NewSnapshot()
 	defer func() { require.NoError(t, snap.Close()) }()
 	for _, cf := range []engine.CF{engine.Default, engine.Local} {
 		it, err := snap.NewIterator(cf, engine.IterOptions{})

@@ -21,8 +21,11 @@ const sliceBytes = 1 << 20
 
 // noteApplied runs on the apply worker after each of its batches.
 func (g *Group) noteApplied(effects *apply.Effects) {
+	before := g.trimmer.Written()
 	if err := g.trimmer.Applied(effects, g.h.data); err != nil {
 		g.h.store.Fail(err)
+	} else if g.trimmer.Written() != before {
+		g.publish(Event{Kind: SnapshotWritten, Index: g.trimmer.Latest()}, 0)
 	}
 	g.feedMu.Lock()
 	observed := g.feed.Observed()

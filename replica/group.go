@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,11 +19,11 @@ import (
 type Group struct {
 	h      *Host
 	number uint64
-	// region is the ID of the group's region, or 0 before this host has a replica. trimmer does not change after
-	// it is set.
+	// region is the ID of the group's region, or 0 before this host has a replica. trimmer does not change
+	// after it is set.
 	region atomic.Uint64
-	// removed and dismissed are both set when this host's replica is removed. dismissed is cleared when a member
-	// invites the host again, and removed when the host has the group's data again.
+	// removed and dismissed are both set when this host's replica is removed. dismissed is cleared when a
+	// member invites the host again, and removed when the host has the group's data again.
 	removed, dismissed atomic.Bool
 	applier            atomic.Pointer[machine.Applier] // nil until Config.New has returned
 	trimmer            *machine.Trimmer
@@ -54,8 +55,8 @@ type Group struct {
 	moved signal
 	// logApplied is the index of the raft log up to which the state machine has all commands.
 	logApplied atomic.Uint64
-	// stuck is set while the state machine hangs. Then the group must have another leader. yielding is set while
-	// a goroutine looks for one.
+	// stuck is set while the state machine hangs. Then the group must have another leader. yielding is set
+	// while a goroutine looks for one.
 	stuck, yielding atomic.Bool
 	wake            chan struct{}
 	running         sync.WaitGroup
@@ -64,8 +65,11 @@ type Group struct {
 	changes signal
 	// seen is the last view for which changes was notified. Only the region's raft worker changes it.
 	seen atomic.Pointer[raftmachine.RegionView]
+	// role is the kind of the last event of a role. Only the raft worker uses it.
+	role EventKind
 
 	leaderContact leaderContact
+	followers     followers
 	down          atomic.Pointer[downReport] // nil before this host leads
 	marks         marks
 }
@@ -76,6 +80,7 @@ const retryPause = 20 * time.Millisecond
 func newGroup(h *Host, number uint64) *Group {
 	g := &Group{
 		h: h, number: number, ended: make(chan struct{}), turn: make(chan struct{}, 1), wake: make(chan struct{}, 1),
+		role: BecameFollower,
 	}
 	g.marks.g = g
 	g.health.Store(&health{done: make(chan struct{})})
@@ -142,6 +147,7 @@ func (g *Group) noteView(v *raftmachine.RegionView) {
 	}
 	g.seen.Store(v)
 	g.h.noteMembers(v.Region)
+	g.publishView(old, v)
 	if v.Gone {
 		g.removed.Store(true)
 		g.dismissed.Store(true)
@@ -186,9 +192,11 @@ func (g *Group) Status() Status {
 	s.Term, s.Config, s.LastContact = v.Term, v.Region.GetRegionEpoch().GetConfVer(), g.lastContact(v)
 	s.Snapshot = g.trimmer.Latest()
 	s.Applied, s.Log = g.applied.Load(), g.log(v) // after the snapshot, which must not seem ahead of it
-	for _, p := range v.Region.GetPeers() {
+	peers := v.Region.GetPeers()
+	s.Members, s.Peers = slices.Grow(s.Members, len(peers)), slices.Grow(s.Peers, len(peers))
+	for _, p := range peers {
 		m := Member{g.h.address(p.StoreId), roleOf(v.Region, p.StoreId)}
-		s.Members = append(s.Members, m)
+		s.Members, s.Peers = append(s.Members, m), append(s.Peers, g.peerStatus(v, p, m.Addr, s.Log.Last))
 		if p.StoreId == g.h.number {
 			s.Self = m
 		}

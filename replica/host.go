@@ -8,7 +8,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -19,16 +18,9 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"github.com/shoal-kv/shoal/internal/vfs"
 	"github.com/shoal-kv/shoal/internal/wait"
-	"github.com/shoal-kv/shoal/kv/engine"
-	"github.com/shoal-kv/shoal/kv/engine/memdb"
-	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
 	"github.com/shoal-kv/shoal/kv/raftstore"
-	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
 	raftmachine "github.com/shoal-kv/shoal/kv/raftstore/machine"
-	"github.com/shoal-kv/shoal/kv/raftstore/segmentlog"
-	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/kv/raftstore/transport"
 	"github.com/shoal-kv/shoal/replica/internal/machine"
 	"github.com/shoal-kv/shoal/rpc"
@@ -62,20 +54,19 @@ type Host struct {
 	settings atomic.Pointer[Settings]
 	clock    func() raftmachine.Instant
 
+	disk
 	listener  net.Listener
-	data      engine.Engine
-	raftLog   logstore.Log
-	snapshots *snapfile.Manager
 	store     *raftstore.Store
 	started   atomic.Bool // set when store is set
 	transport *transport.Transport
 	grpc      *grpc.Server
 	book      book
 	profiles  profiles
+	observers observers
 	// alive is when each other host has sent its last sign of life, by its number.
 	alive sync.Map
-	// waiters has unused values of *waiter. Hosts do not share them, because a channel that was made in a bubble
-	// of testing/synctest must not leave it.
+	// waiters has unused values of *waiter. Hosts do not share them, because a channel that was made in a
+	// bubble of testing/synctest must not leave it.
 	waiters sync.Pool
 	// running are the goroutines that end with the host.
 	running sync.WaitGroup
@@ -94,9 +85,9 @@ type Host struct {
 	closed bool
 
 	// leaving is set when the host proposes no more commands, because it closes.
-	leaving   atomic.Bool
-	closeOnce sync.Once
-	closing   error
+	leaving                   atomic.Bool
+	disconnectOnce, closeOnce sync.Once
+	closing                   error
 }
 
 // leaveTime limits how long Close waits for other leaders, then for the outcomes of the commands in progress,
@@ -141,17 +132,9 @@ func start(c Config, only uint64, clock func() raftmachine.Instant) (_ *Host, er
 	if err = h.openDisk(); err != nil {
 		return nil, err
 	}
-	if err = cmp.Or(h.book.load(h.data), h.loadProfiles()); err != nil {
-		return nil, errors.Annotate(err, c.Dir)
+	if err = h.load(); err != nil {
+		return nil, errors.Annotate(err, cmp.Or(c.Dir, c.Addr))
 	}
-	id, err := identify(h.raftLog, h.data, c.Addr)
-	if err == nil && id.Addr != c.Addr {
-		err = h.adopt(&id)
-	}
-	if err != nil {
-		return nil, errors.Annotate(err, c.Dir)
-	}
-	h.number, h.moves = id.Number, id.Moves
 	if err = h.startStore(); err != nil {
 		return nil, err
 	}
@@ -162,6 +145,7 @@ func start(c Config, only uint64, clock func() raftmachine.Instant) (_ *Host, er
 	h.running.Go(h.claimAddresses)
 	h.running.Go(h.exchangeProfiles)
 	h.running.Go(h.collectLog)
+	h.running.Go(h.collectSnapshots)
 	if h.security.Enabled() {
 		if c.Metrics != nil {
 			c.Metrics.MustRegister(h.security.Metrics()...)
@@ -172,7 +156,29 @@ func start(c Config, only uint64, clock func() raftmachine.Instant) (_ *Host, er
 		h.running.Go(h.announce)
 	}
 	h.serve()
+	h.running.Go(h.awaitFailure)
 	return h, nil
+}
+
+// load reads what the disk knows of this host and of the others.
+func (h *Host) load() error {
+	if err := cmp.Or(h.book.load(h.data), h.loadProfiles()); err != nil {
+		return err
+	}
+	id, err := h.identify()
+	if err != nil {
+		return err
+	}
+	if id.Addr != h.cfg.Addr {
+		if err := h.adopt(&id); err != nil {
+			return err
+		}
+	}
+	h.number, h.moves = id.Number, id.Moves
+	if h.outboard == nil {
+		return nil
+	}
+	return h.outboard.Load(id.Number)
 }
 
 func (h *Host) listen() (net.Listener, error) {
@@ -188,50 +194,6 @@ func (h *Host) dial(addr string) (*grpc.ClientConn, error) {
 		return rpc.Dial(addr, h.security, grpc.WithContextDialer(h.cfg.Network.Dial))
 	}
 	return rpc.Dial(addr, h.security)
-}
-
-// openDisk opens first the data engine, which locks the directory, and then the raft log.
-func (h *Host) openDisk() (err error) {
-	if h.cfg.InMemory {
-		h.data = memdb.New()
-		if h.snapshots, err = snapfile.New(vfs.NewMemFS().Dir("snap")); err != nil {
-			return err
-		}
-		return h.openLog(segmentlog.Options{FS: vfs.NewMemFS(), SegmentBytes: 1 << 20})
-	}
-	data := filepath.Join(h.cfg.Dir, "data")
-	db, err := pebbledb.Open(pebbledb.Options{
-		Dir: data, Logger: h.logger, BlockCacheBytes: 8 << 20, SeldomSynced: true, OnFatal: h.dataFailed,
-	})
-	if err != nil {
-		return errors.Annotatef(err, "open %s", data)
-	}
-	h.data = db
-	files, err := snapfile.OSDir(filepath.Join(h.cfg.Dir, "snap"))
-	if err != nil {
-		return err
-	}
-	if h.snapshots, err = snapfile.New(files); err != nil {
-		return err
-	}
-	return h.openLog(segmentlog.Options{Dir: filepath.Join(h.cfg.Dir, "raft-log"), Logger: h.logger})
-}
-
-func (h *Host) openLog(o segmentlog.Options) error {
-	log, err := segmentlog.Open(o)
-	if err == nil {
-		h.raftLog = log
-	}
-	return err
-}
-
-// collectLog frees the segments of the raft log while nothing is written.
-func (h *Host) collectLog() {
-	if log, ok := h.raftLog.(*segmentlog.Log); ok {
-		if err := log.KeepCollecting(nil, h.ctx.Done()); err != nil {
-			h.store.Fail(err)
-		}
-	}
 }
 
 // announceExpiry logs a warning while the end of the host's certificate is near.
@@ -395,6 +357,19 @@ func (h *Host) stopServing() {
 	<-answered
 }
 
+// disconnect ends all connections, of a host that may have started only in part.
+func (h *Host) disconnect() {
+	if h.transport != nil {
+		h.transport.Close()
+	}
+	if h.grpc != nil {
+		h.stopServing()
+	} else if h.listener != nil {
+		_ = h.listener.Close()
+	}
+	h.conns.Close()
+}
+
 // Close hands over the host's leaderships, answers all calls that wait, and stops the host. It returns when
 // no state machine is in use any more: the writer of a snapshot and the reader of a restore fail from now on.
 // If a call of a state machine has not returned after twice Settings.HangTimeout, Close returns an error.
@@ -405,15 +380,7 @@ func (h *Host) Close() error {
 			h.leave()
 		}
 		h.end(ErrClosed)
-		if h.transport != nil {
-			h.transport.Close()
-		}
-		if h.grpc != nil {
-			h.stopServing()
-		} else if h.listener != nil {
-			_ = h.listener.Close()
-		}
-		h.conns.Close()
+		h.disconnectOnce.Do(h.disconnect)
 		if h.store != nil {
 			h.store.Close()
 		}
@@ -443,24 +410,6 @@ func (h *Host) closeWhenIdle() error {
 		return errors.Errorf("the state machine of group %d has not returned for %v: the host has stopped, but its "+
 			"directory is in use until then", awaited.Load(), limit)
 	}
-}
-
-func (h *Host) closeDisk() (first error) {
-	note := func(err error) {
-		if first == nil {
-			first = err
-		}
-	}
-	if h.snapshots != nil {
-		note(h.snapshots.Close())
-	}
-	if h.raftLog != nil {
-		note(h.raftLog.Close())
-	}
-	if h.data != nil {
-		note(h.data.Close())
-	}
-	return first
 }
 
 // newNumber draws a random number, which is never 0 and has 63 bits.

@@ -22,17 +22,44 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/replica"
+	"github.com/shoal-kv/shoal/replica/boltstore"
+	"github.com/shoal-kv/shoal/replica/filesnap"
 )
 
 // hostVariable is set in a child process: the directory and the addresses of its host.
 const hostVariable = "REPLICA_TEST_HOST"
+
+// storesVariable is set in a child process whose host uses bbolt and snapshot files.
+const storesVariable = "REPLICA_TEST_STORES"
+
+// useStores gives a host bbolt and snapshot files in its directory. They stay open until the process ends.
+func useStores(t *testing.T, c *replica.Config) {
+	bolt, err := boltstore.Open(filepath.Join(c.Dir, "raft.db"))
+	require.NoError(t, err)
+	c.Log, c.Stable = bolt, bolt
+	c.Snapshots, err = filesnap.Open(filepath.Join(c.Dir, "snapshots"))
+	require.NoError(t, err)
+}
+
+// openHost is replica.Open, with the stores that storesVariable selects.
+func openHost(t *testing.T, dir string, members []string, m replica.StateMachine) (*replica.Group, error) {
+	if os.Getenv(storesVariable) == "" {
+		return replica.Open(dir, members[0], members, m)
+	}
+	c := replica.Config{Dir: dir, Addr: members[0], New: func(uint64) replica.StateMachine { return m }}
+	c.SnapshotBytes = 1
+	useStores(t, &c)
+	h, err := replica.Start(c)
+	require.NoError(t, err)
+	return h.Create(t.Context(), 1, members)
+}
 
 // runHost is a host in a process of its own, with clients that append different words. It prints how each
 // word ended, what its reads have seen, and, when its input ends, all words of the list. Some clients send a
 // word again until they know that it was applied.
 func runHost(t *testing.T, args []string) {
 	l := new(list)
-	g, err := replica.Open(args[0], args[1], args[1:], replica.JSON(l))
+	g, err := openHost(t, args[0], args[1:], replica.JSON(l))
 	require.NoError(t, err)
 	stopped, stop := context.WithCancel(t.Context())
 	var clients sync.WaitGroup
@@ -85,15 +112,20 @@ type process struct {
 	lines chan string
 }
 
-func startHost(t *testing.T, dir, addr string, addrs []string) *process {
+func startHost(t *testing.T, dir, addr string, addrs, env []string) *process {
 	args := []string{filepath.Join(dir, addr), addr}
 	for _, a := range addrs {
 		if a != addr {
 			args = append(args, a)
 		}
 	}
-	p := &process{cmd: exec.Command(os.Args[0], "-test.run=^TestOutcomes$"), lines: make(chan string, 1<<20)}
-	p.cmd.Env = append(os.Environ(), hostVariable+"="+strings.Join(args, " "))
+	return startChild(t, "TestOutcomes", args, env)
+}
+
+// startChild runs a test in a child process, which finds args in hostVariable.
+func startChild(t *testing.T, test string, args, env []string) *process {
+	p := &process{cmd: exec.Command(os.Args[0], "-test.run=^"+test+"$"), lines: make(chan string, 1<<20)}
+	p.cmd.Env = slices.Concat(os.Environ(), env, []string{hostVariable + "=" + strings.Join(args, " ")})
 	stdin, err := p.cmd.StdinPipe()
 	require.NoError(t, err)
 	p.stdin = stdin
@@ -146,6 +178,12 @@ func TestOutcomes(t *testing.T) {
 		runHost(t, args)
 		return
 	}
+	t.Run("default stores", func(t *testing.T) { checkOutcomes(t, nil) })
+	t.Run("bbolt and files", func(t *testing.T) { checkOutcomes(t, []string{storesVariable + "=1"}) })
+}
+
+func checkOutcomes(t *testing.T, env []string) {
+	t.Parallel()
 	dir, addrs := t.TempDir(), addresses(t, 3)
 	outcomes := make(map[string][]string)
 	acknowledged := []moment{{}} // in the order of time
@@ -177,7 +215,7 @@ func TestOutcomes(t *testing.T) {
 	}
 	hosts := make([]*process, len(addrs))
 	for i, addr := range addrs {
-		hosts[i] = startHost(t, dir, addr, addrs)
+		hosts[i] = startHost(t, dir, addr, addrs, env)
 	}
 	for _, p := range hosts {
 		await(p, "applied", 100)
@@ -188,11 +226,24 @@ func TestOutcomes(t *testing.T) {
 			note(line)
 		}
 		await(hosts[(i+1)%3], "applied", 100)
-		hosts[i] = startHost(t, dir, addr, addrs)
+		hosts[i] = startHost(t, dir, addr, addrs, env)
 		await(hosts[i], "applied", 100)
 		require.NoError(t, hosts[i].cmd.Process.Signal(syscall.SIGSTOP))
 		await(hosts[(i+2)%3], "applied", 100)
 		require.NoError(t, hosts[i].cmd.Process.Signal(syscall.SIGCONT))
+	}
+	for _, p := range hosts { // all at once
+		require.NoError(t, p.cmd.Process.Kill())
+	}
+	for i, addr := range addrs {
+		for line := range hosts[i].lines {
+			note(line)
+		}
+		hosts[i].kill()
+		hosts[i] = startHost(t, dir, addr, addrs, env)
+	}
+	for _, p := range hosts {
+		await(p, "applied", 20)
 	}
 	for _, p := range hosts {
 		require.NoError(t, p.stdin.Close())

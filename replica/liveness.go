@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -44,6 +43,7 @@ func (r receiver) Deliver(all []*raft_serverpb.RaftMessage) {
 			r.h.alive.Store(m.GetFromPeer().GetStoreId(), now)
 		} else if g := r.h.groupOf(m.RegionId); g != nil {
 			g.leaderContact.note(m.Message, now)
+			g.followers.note(m.Message, now)
 		} else if m.Message.GetMsgType() == eraftpb.MessageType_MsgSnapshot {
 			if err := r.h.expectReplica(m.RegionId); err != nil {
 				r.h.store.Fail(err)
@@ -54,23 +54,12 @@ func (r receiver) Deliver(all []*raft_serverpb.RaftMessage) {
 	r.Router.Deliver(all)
 }
 
-// lastContact returns the time since the leader was heard. While the group hibernates, its leader is silent,
-// and the liveness messages of the leader's host count instead: that host would wake this replica before any
-// change.
+// lastContact returns the time since the leader was heard.
 func (g *Group) lastContact(v *raftmachine.RegionView) time.Duration {
 	if v.IsLeader {
 		return 0
 	}
-	at := raftmachine.Instant(g.leaderContact.at.Load())
-	if v.Asleep {
-		if alive, ok := g.h.alive.Load(v.Leader.GetStoreId()); ok {
-			at = max(at, alive.(raftmachine.Instant))
-		}
-	}
-	if at == 0 {
-		return math.MaxInt64
-	}
-	return max(0, time.Duration(g.h.clock()-at))
+	return g.since(raftmachine.Instant(g.leaderContact.at.Load()), v, v.Leader.GetStoreId())
 }
 
 // downReport has the numbers of the hosts that did not answer this leader.
@@ -90,7 +79,7 @@ func (r reports) RegionHeartbeat(hb *pdpb.RegionHeartbeatRequest) {
 	for _, p := range hb.DownPeers {
 		now.hosts = append(now.hosts, p.Peer.GetStoreId())
 	}
-	g.down.Store(now)
+	g.publishDown(g.down.Swap(now), now, hb.Region)
 }
 
 // isDown reports whether a member does not answer this leader.

@@ -361,7 +361,8 @@ func (h *Host) answerChange(ctx context.Context, body []byte) ([]byte, error) {
 	config, err := g.changeHere(ctx, &expect, in.Members)
 	answer := changeAnswer{
 		Config: config, Begun: expect != in.Expect,
-		Elsewhere: stderrors.Is(err, ErrNoLeader), Changed: stderrors.Is(err, ErrConfigChanged),
+		Elsewhere: stderrors.Is(err, ErrNoLeader) || err != nil && g.over(),
+		Changed:   stderrors.Is(err, ErrConfigChanged),
 	}
 	if err != nil {
 		answer.Error = err.Error()

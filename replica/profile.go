@@ -15,8 +15,8 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
-// After each start, a host exchanges profiles with the members of its groups. It stores them, so that a member
-// which is down does not keep a new leader from accepting commands with extensions.
+// After each start, a host exchanges profiles with the members of its groups. It stores them, so that a
+// member which is down does not keep a new leader from accepting commands with extensions.
 
 // profile is what a host tells others about itself.
 type profile struct {

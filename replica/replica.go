@@ -8,8 +8,9 @@
 //	g, err := replica.Open("data", addr, members, replica.JSON(new(counter)))
 //	r, err := g.Apply(ctx, []byte("+1"))
 //
-// Start does the same for any number of groups. docs/library/replica.md explains the guarantees, and what is
-// still missing. Package replicatest tests a state machine in a simulated group, with faults.
+// Start does the same for any number of groups. docs/library/replica.md explains the guarantees and the
+// limits. Package replicatest tests a state machine in a simulated group, with faults. Config.Log and the
+// fields after it replace the host's files by stores of your own, which package storetest checks.
 package replica
 
 import (
@@ -24,8 +25,8 @@ type StateMachine interface {
 	// Apply executes a committed command and returns its result. The result must not change later. Apply may
 	// keep the command, but not change it.
 	Apply(e Entry) []byte
-	// Snapshot returns a function that writes the present state. Apply continues while write runs, so write must
-	// not use memory that Apply changes.
+	// Snapshot returns a function that writes the present state. Apply continues while write runs, so write
+	// must not use memory that Apply changes.
 	Snapshot() (write func(io.Writer) error, err error)
 	// Restore replaces the whole state by one that write has written. It returns an error if r has something
 	// else. It may then leave any state: the next call of the machine is Restore again.
@@ -116,6 +117,17 @@ type Member struct {
 	Role Role
 }
 
+// Peer is what a host knows of a member. Only the leader's host sets Lag and LastContact, and not for itself.
+type Peer struct {
+	// Name is the member's Config.Name, or empty until the member has told it to this host.
+	Addr, Name string
+	// Lag is the number of entries of the raft log that the member has not acknowledged to this leader.
+	Lag uint64
+	// LastContact is the time since the member has answered this leader, or the largest Duration if it never
+	// has.
+	LastContact time.Duration
+}
+
 // RaftLog has indexes of a host's raft log. They count differently from Entry.Index: an entry can have many
 // commands, and raft adds entries of its own.
 type RaftLog struct {
@@ -131,6 +143,8 @@ type Status struct {
 	// Self is this host. Leader is the group's leader, with an empty address if this host knows none.
 	Self, Leader Member
 	Members      []Member
+	// Peers has more about each member, in the order of Members.
+	Peers []Peer
 	// Down are the addresses of the members that have not answered the leader for five election timeouts. Only
 	// the leader's host knows them.
 	Down []string

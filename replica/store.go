@@ -42,6 +42,7 @@ func (h *Host) startStore() error {
 	if registry == nil {
 		registry = prometheus.NewRegistry()
 	}
+	h.observers.roleChanges = newRoleChanges(registry)
 	store, err := raftstore.Open(raftstore.Options{
 		Machine: machineConfig(cfg, h.number), RaftWorkers: raftWorkers(), Limits: raftstore.NewLimits(&cfg.Raftstore.Queues),
 		Tick: cfg.Raftstore.BaseTickInterval.Duration, StoreHeartbeatInterval: cfg.Raftstore.StoreHeartbeatEvery(),
@@ -73,14 +74,18 @@ func (h *Host) startStore() error {
 		h.attach(r)
 	}
 	store.Start()
-	h.running.Go(func() {
-		select {
-		case err := <-store.Fatal():
-			h.end(errors.Annotate(err, "this host has failed"))
-		case <-h.ctx.Done():
-		}
-	})
 	return nil
+}
+
+// awaitFailure ends the host if its disk fails. It also disconnects the host, whose leaders would otherwise
+// go on sending heartbeats, and keep the other members from electing one that works.
+func (h *Host) awaitFailure() {
+	select {
+	case err := <-h.store.Fatal():
+		h.end(errors.Annotate(err, "this host has failed"))
+		h.disconnectOnce.Do(h.disconnect)
+	case <-h.ctx.Done():
+	}
 }
 
 // machineConfig is the configuration of a store, for regions that never split.
@@ -104,17 +109,15 @@ func storeSettings(c *Config, number uint64) raftstore.Settings {
 	return s
 }
 
-// dataFailed is called by the data engine.
-func (h *Host) dataFailed(cause error) {
-	if h.started.Load() {
-		h.store.Fail(cause)
-	}
-}
-
 // noteViews runs on the raft workers, before they publish the views.
 func (h *Host) noteViews(round *raftmachine.Effects) {
 	if h.trace != nil {
 		h.trace.note(round)
+	}
+	for i := range round.Elections {
+		if g := h.groupOf(round.Elections[i].RegionID); g != nil {
+			g.noteElection(&round.Elections[i])
+		}
 	}
 	for _, v := range round.Views {
 		if g, ok := h.regions.Load(v.Region.GetId()); ok {
@@ -135,6 +138,12 @@ func (h *Host) noteApplied(tasks []apply.Work, effects *apply.Effects) {
 		if g, ok := h.regions.Load(tasks[i].RegionID); ok {
 			g.(*Group).noteApplied(effects)
 		}
+	}
+	if effects.Install == nil {
+		return
+	}
+	if g := h.groupOf(effects.Install.Region.Id); g != nil {
+		g.publish(Event{Kind: SnapshotInstalled, Index: g.trimmer.Latest()}, 0)
 	}
 }
 

@@ -141,8 +141,13 @@ var importRules = []importRule{
 		why: "a program with a replicated state machine links nothing for backups",
 	},
 	{
-		what: []string{"go.etcd.io"}, allowed: []string{"scheduler/meta", "scheduler/server", "cli/bench", "client/rawclient"},
-		why: "etcd stays behind scheduler/meta and scheduler/server; bench compares with it, and TiKV's client reads a key",
+		what:    []string{"go.etcd.io/etcd", "go.etcd.io/raft"},
+		allowed: []string{"scheduler/meta", "scheduler/server", "cli/bench", "client/rawclient"},
+		why:     "etcd stays behind scheduler/meta and scheduler/server; bench compares with it, and TiKV's client reads a key",
+	},
+	{
+		what: []string{"go.etcd.io/bbolt"}, allowed: []string{"scheduler/meta", "scheduler/server", "replica/boltstore"},
+		why: "bbolt has the file of etcd, and that of a host whose program chooses it",
 	},
 	{
 		what:    []string{"github.com/pingcap/log"},

@@ -4,13 +4,17 @@ import (
 	"fmt"
 	"go/types"
 	"regexp"
+	"strings"
 )
 
 // libraries are the packages for other programs whose exported names must not show how they are built.
-var libraries = []string{"replica", "replica/replicatest"}
+var libraries = []string{"replica", "replica/boltstore", "replica/filesnap", "replica/replicatest", "replica/storetest"}
 
 // inner matches what belongs to the store beneath them.
 var inner = regexp.MustCompile(`kvproto|(?i:region)|shoal/kv/`)
+
+// ownEngine is the exception: a program may pass its own engine to a host.
+const ownEngine = "Data " + Module + "/kv/engine.Engine;"
 
 // CheckSurface reports the exported names of a library that mention kvproto or regions.
 func CheckSurface(p *Package) (bad []Violation) {
@@ -23,7 +27,7 @@ func CheckSurface(p *Package) (bad []Violation) {
 			if obj == nil || !obj.Exported() || !visible(obj) {
 				continue
 			}
-			if text := obj.Name() + " " + surface(obj); inner.MatchString(text) {
+			if text := obj.Name() + " " + surface(obj); inner.MatchString(strings.ReplaceAll(text, ownEngine, "")) {
 				bad = append(bad, Violation{p.at(ident), fmt.Sprintf("%s shows users of the library what is beneath it: %s", obj.Name(), text)})
 			}
 		}

@@ -18,6 +18,7 @@ import (
 
 	// The imports make the test run again after a change in one of these packages.
 	_ "github.com/shoal-kv/shoal/kv/engine"
+	_ "github.com/shoal-kv/shoal/kv/engine/enginetest"
 	_ "github.com/shoal-kv/shoal/kv/engine/memdb"
 	_ "github.com/shoal-kv/shoal/kv/engine/pebbledb"
 	_ "github.com/shoal-kv/shoal/kv/keys"
@@ -26,7 +27,10 @@ import (
 	_ "github.com/shoal-kv/shoal/raft"
 	_ "github.com/shoal-kv/shoal/raft/node"
 	_ "github.com/shoal-kv/shoal/replica"
+	_ "github.com/shoal-kv/shoal/replica/boltstore"
+	_ "github.com/shoal-kv/shoal/replica/filesnap"
 	_ "github.com/shoal-kv/shoal/replica/replicatest"
+	_ "github.com/shoal-kv/shoal/replica/storetest"
 	_ "github.com/shoal-kv/shoal/shoaltest"
 	_ "github.com/shoal-kv/shoal/spool"
 	"github.com/shoal-kv/shoal/test/arch"

@@ -1,4 +1,4 @@
-// Package enginetest (internal) tests every engine against the contract of package engine. An engine's own
+// Package enginetest tests every engine against the contract of package engine. An engine's own
 // tests call Run (the contract, with one test for each clause), RunModel (comparison with a plain map),
 // RunCrash (the content after a crash) and RunBenchmarks. Packages above the engine must not rely on
 // behaviour that is not tested here.

@@ -22,7 +22,8 @@ type Applier struct {
 	Horizon  Horizon
 
 	group uint64
-	// apply applies a command, and applyBatch several ones. The latter is nil for a machine that cannot do this.
+	// apply applies a command, and applyBatch several ones. The latter is nil for a machine that cannot do
+	// this.
 	apply      func(e Entry) []byte
 	applyBatch func(entries []Entry) [][]byte
 	snapshot   func() (write func(io.Writer) error, err error)

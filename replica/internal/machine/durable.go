@@ -95,7 +95,8 @@ func (a *Applier) setUnverified(e engine.Engine, on bool) error {
 	return batch.Commit(a.durable != nil)
 }
 
-// checkSkip returns an error if the machine cannot have applied the command at this position before the start.
+// checkSkip returns an error if the machine cannot have applied the command at this position before the
+// start.
 func (a *Applier) checkSkip(at Position) error {
 	if a.Horizon.Term != 0 && at.Term > a.Horizon.Term {
 		return a.refute()

@@ -3,6 +3,7 @@ package machine
 import (
 	"cmp"
 	"encoding/binary"
+	"slices"
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/metapb"
@@ -140,6 +141,32 @@ func (h *Head) parts(group uint64) engine.IterOptions {
 		Lower: tagged(group, partTag, h.At.Term, h.At.Number, h.Host),
 		Upper: tagged(group, partTag, h.At.Term, h.At.Number, h.Host+1),
 	}
+}
+
+// prefixSize is the length of the common prefix of a snapshot's parts.
+const prefixSize = 4*wordSize + 1
+
+// PartKey returns the key of a part.
+func PartKey(prefix []byte, part uint64) []byte { return appendWords(slices.Clip(prefix), part) }
+
+// PrefixOf returns the prefix of a key of a snapshot's part, and nil for any other key.
+func PrefixOf(key []byte) []byte {
+	if len(key) != prefixSize+wordSize || key[wordSize] != partTag {
+		return nil
+	}
+	return key[:prefixSize]
+}
+
+// IsPrefix reports whether a key is the prefix of a snapshot's parts.
+func IsPrefix(key []byte) bool { return len(key) == prefixSize && key[wordSize] == partTag }
+
+// SnapshotsOf returns the range of all snapshots of the group to which a key belongs, and the end of the
+// group's keys.
+func SnapshotsOf(key []byte) (snapshots engine.Range, end []byte) {
+	var id [wordSize]byte
+	copy(id[:], key)
+	group := binary.BigEndian.Uint64(id[:])
+	return engine.Range{Start: tagged(group, partTag), End: tagged(group, partTag+1)}, words(group + 1)
 }
 
 // LastPosition returns the position of the last command in the group's data.

@@ -167,7 +167,7 @@ func TestSnapshotLosesAgainstAReceivedOne(t *testing.T) {
 // Large snapshots have several parts. A missing part is an error, and not a shorter state.
 func TestLargeSnapshot(t *testing.T) {
 	db, trimmer := memdb.New(), NewTrimmer(1)
-	a, large := NewApplier(1, new(text)), string(bytes.Repeat([]byte("0123456789"), partSize/4))
+	a, large := NewApplier(1, new(text)), string(bytes.Repeat([]byte("0123456789"), PartSize/4))
 	commit(t, db, 1, Position{6, 1}, 1, large)
 	advance(t, a, db)
 	image, err := trimmer.Begin(a, 9, 1)

@@ -2,7 +2,6 @@ package machine
 
 import (
 	"io"
-	"slices"
 
 	"github.com/pingcap/errors"
 
@@ -12,16 +11,25 @@ import (
 // A state is stored in parts, under keys with a common prefix and the number of the part.
 
 const (
-	// partSize is the size of a snapshot's parts.
-	partSize = 256 << 10
+	// PartSize is the size of a snapshot's parts.
+	PartSize = 256 << 10
 	// syncedParts is the number of parts after which a writer waits for the disk. Otherwise a large snapshot
 	// would fill all memtables, and the engine would stop the writes of all groups.
 	syncedParts = 4
 )
 
+// Keeper is an engine that keeps the parts of snapshots elsewhere. Its iterators return them like other
+// pairs.
+type Keeper interface {
+	// Keep stores what write writes as the parts with this prefix.
+	Keep(prefix []byte, write func(io.Writer) error) error
+}
+
 // partWriter writes a state into the engine.
 type partWriter struct {
-	from   *Applier
+	from *Applier
+	// keeper, unless nil, receives the parts instead of the engine.
+	keeper io.Writer
 	engine engine.Engine
 	cf     engine.CF
 	prefix []byte
@@ -44,18 +52,30 @@ func (w *partWriter) writeAll(write func(io.Writer) error) error {
 	return w.err
 }
 
+// writeSnapshot is like writeAll, but uses a Keeper if the engine is one.
+func (w *partWriter) writeSnapshot(write func(io.Writer) error) error {
+	keeper, ok := w.engine.(Keeper)
+	if !ok {
+		return w.writeAll(write)
+	}
+	return keeper.Keep(w.prefix, func(to io.Writer) error {
+		w.keeper = to
+		return w.writeAll(write)
+	})
+}
+
 // Write implements io.Writer.
 func (w *partWriter) Write(p []byte) (n int, err error) {
 	if w.blocks {
 		w.from.moved.Add(1)
 	}
 	for len(p) > 0 && w.err == nil {
-		room := min(partSize-len(w.buf), len(p))
+		room := min(PartSize-len(w.buf), len(p))
 		w.buf = append(w.buf, p[:room]...)
 		n, p = n+room, p[room:]
 		if w.from.interrupted.Load() {
 			w.err = errInterrupted
-		} else if len(w.buf) == partSize {
+		} else if len(w.buf) == PartSize {
 			w.err = w.flush()
 		}
 	}
@@ -63,12 +83,16 @@ func (w *partWriter) Write(p []byte) (n int, err error) {
 }
 
 func (w *partWriter) flush() error {
+	part := w.buf
+	w.size, w.buf = w.size+uint64(len(part)), part[:0]
+	if w.keeper != nil {
+		_, err := w.keeper.Write(part)
+		return err
+	}
 	batch := w.engine.NewBatch()
 	defer func() { _ = batch.Close() }()
-	batch.Put(w.cf, appendWords(slices.Clip(w.prefix), w.parts), w.buf)
+	batch.Put(w.cf, PartKey(w.prefix, w.parts), part)
 	w.parts++
-	w.size += uint64(len(w.buf))
-	w.buf = w.buf[:0]
 	return batch.Commit(w.parts%syncedParts == 0)
 }
 

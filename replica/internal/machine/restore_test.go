@@ -231,7 +231,7 @@ type endless struct {
 func (m *endless) Snapshot() (func(io.Writer) error, error) {
 	return func(w io.Writer) error {
 		for {
-			if _, err := w.Write(make([]byte, partSize)); err != nil {
+			if _, err := w.Write(make([]byte, PartSize)); err != nil {
 				return nil //nolint:nilerr // the fault that the test needs
 			}
 			m.halfway()

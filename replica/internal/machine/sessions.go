@@ -69,7 +69,7 @@ func writeSessions(w io.Writer, all []session) error {
 	for i := range all {
 		s := &all[i]
 		buf = append(appendWords(buf, s.client, s.seq, s.index, uint64(len(s.data))), s.data...)
-		if len(buf) >= partSize || i == len(all)-1 {
+		if len(buf) >= PartSize || i == len(all)-1 {
 			if _, err := w.Write(buf); err != nil {
 				return err
 			}

@@ -37,6 +37,8 @@ type Trimmer struct {
 	// spent are the uploads that the next snapshot replaces. Begin uses it while current is nil, and Applied
 	// otherwise.
 	spent []upload
+	// written is the number of this replica's snapshots that became the latest one. Only Applied changes it.
+	written uint64
 	// began is set by the first snapshot since the start. Only Begin uses it.
 	began bool
 }
@@ -46,6 +48,9 @@ func NewTrimmer(group uint64) *Trimmer { return &Trimmer{group: group} }
 
 // Latest returns the Index of the last command in the replica's latest snapshot, or 0 if it has none.
 func (t *Trimmer) Latest() uint64 { return t.latest.Load() }
+
+// Written counts the snapshots that have replaced commands. It must be called on the goroutine of Applied.
+func (t *Trimmer) Written() uint64 { return t.written }
 
 // Load finds the latest snapshot in the data engine. It must be called before the first Applied.
 func (t *Trimmer) Load(e engine.Engine) error {
@@ -106,7 +111,7 @@ func (t *Trimmer) Write(i *Image, e engine.Engine) error {
 	defer i.written.Store(true)
 	i.failed = true // also after a panic
 	w := &partWriter{from: i.from, engine: e, cf: engine.Default, prefix: i.head.parts(t.group).Lower}
-	if err := w.writeAll(i.write); err != nil {
+	if err := w.writeSnapshot(i.write); err != nil {
 		return err
 	}
 	i.failed, i.head.Size = false, w.size
@@ -145,6 +150,7 @@ func (t *Trimmer) Applied(effects *apply.Effects, e engine.Engine) error {
 		head = i.head
 		t.replace(batch, i)
 		t.latest.Store(head.Index)
+		t.written++
 	}
 	kept := head.parts(t.group)
 	batch.DeleteRange(engine.Default, tagged(t.group, partTag), kept.Lower)
