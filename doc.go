@@ -39,13 +39,20 @@
 //   - [github.com/shoal-kv/shoal/spool] buffers writes on a local disk while a cluster is unreachable.
 //   - [github.com/shoal-kv/shoal/replica] replicates a program's own state machine with raft.
 //   - [github.com/shoal-kv/shoal/replica/replicatest] tests such a state machine under simulated faults.
+//   - [github.com/shoal-kv/shoal/replica/boltstore] keeps a host's raft log and records in bbolt.
+//   - [github.com/shoal-kv/shoal/replica/filesnap] keeps a host's snapshots in files.
+//   - [github.com/shoal-kv/shoal/replica/storetest] checks a store of your own for a host.
 //   - [github.com/shoal-kv/shoal/raft] is the raft algorithm as a deterministic machine.
 //   - [github.com/shoal-kv/shoal/raft/node] drives that machine from a goroutine.
 //   - [github.com/shoal-kv/shoal/kv/engine] is the interface of a storage engine.
 //   - [github.com/shoal-kv/shoal/kv/engine/pebbledb] implements it with Pebble.
 //   - [github.com/shoal-kv/shoal/kv/engine/memdb] implements it in memory.
+//   - [github.com/shoal-kv/shoal/kv/engine/enginetest] checks an engine of your own.
 //   - [github.com/shoal-kv/shoal/kv/keys] defines the keys that a store writes to its engines.
 //   - [github.com/shoal-kv/shoal/kv/storage] is the interface between requests and replicated regions.
+//
+// So is [github.com/shoal-kv/shoal/replica/hashicorp], a module of its own, which moves a program from
+// hashicorp/raft to package replica.
 //
 // Two releases have broken this promise for programs that implement engine.Iterator: 0.3.0 added the method
 // ValueLen, and 0.5.0 added SetLimit and AtLimit. The methods stay, because other programs call them. No

@@ -26,12 +26,13 @@ func TestPackagesSayWhetherTheyAreInternal(t *testing.T) {
 	for _, link := range regexp.MustCompile(`\[`+Module+`/(.+)\]`).FindAllStringSubmatch(comments["."], -1) {
 		listed = append(listed, link[1])
 	}
-	require.ElementsMatch(t, Promised, listed, "the links in doc.go")
+	all := slices.Concat(Promised, PromisedModules)
+	require.ElementsMatch(t, all, listed, "the links in doc.go")
 	delete(comments, ".")
 
 	for dir, comment := range comments {
 		internal := regexp.MustCompile(`^Package \w+ \(internal\) `).MatchString(comment)
-		if promised := slices.Contains(Promised, dir); internal == promised {
+		if promised := slices.Contains(all, dir); internal == promised {
 			t.Errorf(`%s: promised is %t; exactly the other packages begin "Package NAME (internal) "`, dir, promised)
 		}
 	}

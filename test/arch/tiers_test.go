@@ -17,10 +17,10 @@ import (
 var tierTags = []string{"e2e", "sim", "racetest", "clients"}
 
 // TestQuickTestsStartNoProcess keeps `make test` quick, and independent of git and other programs. The
-// modules examples and test/monitoring belong to the tier e2e as a whole.
+// modules examples, test/monitoring and replica/hashicorp belong to the tier e2e as a whole.
 func TestQuickTestsStartNoProcess(t *testing.T) {
 	eachGoFile(t, func(name string, file *ast.File) {
-		ownModule := strings.HasPrefix(name, "examples/") || strings.HasPrefix(name, "test/monitoring/")
+		ownModule := underAny(name, []string{"examples", "test/monitoring", "replica/hashicorp"})
 		if strings.HasSuffix(name, "_test.go") && !ownModule && startsProcessesInMakeTest(file) {
 			t.Errorf("%s starts processes: begin it with //go:build e2e", name)
 		}
