@@ -12,7 +12,7 @@
 #   postgresql     transactions beside PostgreSQL, on 10,000 keys and on ten; FLAGS=--help lists its flags
 #   pieces         the Go benchmarks of each step of a request, for benchstat; FLAGS="-bench Router" selects some
 #   logstore       the raft log in segments beside the one in an engine
-#   replica        package replica beside hashicorp/raft and Dragonboat
+#   replica        package replica, also on bbolt, beside its last release, hashicorp/raft and Dragonboat
 #   resolved       the time from a commit until a watcher of 50 regions has resolved it
 #   snapshot-rate  how fast a region's data moves from disk to disk
 #   http           the HTTP gateway beside etcd's JSON gateway; needs wrk and etcd; FLAGS="SECONDS TURNS KEYS"
@@ -82,7 +82,11 @@ leases) tools/bench/leases.sh "$@" ;;
 logstore) go run ./tools/bench/logbench "$@" ;;
 replica)
 	other replicabench
-	bin/replicabench "$@"
+	release=$(mktemp -d)
+	trap 'rm -rf "$release"' EXIT
+	git archive "$(grep -oE '\b[0-9a-f]{40}\b' proto/feature/release.go | tail -n 1)" | tar -x -C "$release"
+	(cd "$release" && other replicabench)
+	bin/replicabench -release "$release/bin/replicabench" "$@"
 	;;
 resolved)
 	SHOAL_TEST_SIZE=full go test -tags badger,e2e ./test/e2e/changes -run '^TestResolvedOnDemand$' -count 1 -v "$@"

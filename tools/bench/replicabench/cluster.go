@@ -64,8 +64,8 @@ func (r *result) cpuPerCommand() float64 {
 	return float64(r.CPU.Microseconds()) / max(1, float64(r.histogram().TotalCount()))
 }
 
-// startCluster starts three members, and returns when all groups have a leader.
-func startCluster(library string, groups int, parent string) (_ *cluster, err error) {
+// startCluster starts three members of a build of this program, and returns when all groups have a leader.
+func startCluster(program, library string, groups int, parent string) (_ *cluster, err error) {
 	c := &cluster{}
 	if c.dir, err = os.MkdirTemp(parent, "replicabench-"); err != nil {
 		return nil, err
@@ -79,12 +79,8 @@ func startCluster(library string, groups int, parent string) (_ *cluster, err er
 	if err != nil {
 		return nil, err
 	}
-	self, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
 	for i := range members {
-		p := &process{cmd: exec.Command(self, memberCommand, library, strconv.Itoa(groups), strconv.Itoa(i),
+		p := &process{cmd: exec.Command(program, memberCommand, library, strconv.Itoa(groups), strconv.Itoa(i),
 			strings.Join(addrs, ","), filepath.Join(c.dir, strconv.Itoa(i)))}
 		p.cmd.Stderr = os.Stderr
 		if p.orders, err = p.cmd.StdinPipe(); err != nil {

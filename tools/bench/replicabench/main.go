@@ -45,11 +45,17 @@ type settings struct {
 	duration  time.Duration
 	dir       string
 	profiles  string
+	release   string
 }
+
+// released is package replica of an earlier release.
+const released = "replica-release"
 
 func run() error {
 	var s settings
-	names := flag.String("libraries", "replica,raft-wal,raft-boltdb,dragonboat", "libraries to compare")
+	names := flag.String("libraries", "replica,replica-release,replica-bbolt,raft-boltdb,raft-wal,dragonboat",
+		"libraries to compare")
+	flag.StringVar(&s.release, "release", "", "this program as a release has built it, for the library "+released)
 	clients := flag.String("clients", "1,16,64,256", "numbers of clients; 0 measures idle groups")
 	flag.IntVar(&s.groups, "groups", 1, "number of groups, among which the clients are distributed")
 	flag.IntVar(&s.rounds, "rounds", 5, "measurements of each library, in turns; the table has the medians")
@@ -59,7 +65,10 @@ func run() error {
 	flag.Parse()
 	s.libraries = strings.Split(*names, ",")
 	for _, name := range s.libraries {
-		if libraries[name] == nil {
+		if name == released && s.release == "" {
+			return fmt.Errorf("the library %s needs -release", released)
+		}
+		if name != released && libraries[name] == nil {
 			return fmt.Errorf("unknown library %q", name)
 		}
 	}
@@ -79,11 +88,22 @@ type load struct {
 	library string
 }
 
+func (s *settings) start(library string) (*cluster, error) {
+	if library == released {
+		return startCluster(s.release, "replica", s.groups, s.dir)
+	}
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	return startCluster(self, library, s.groups, s.dir)
+}
+
 func (s *settings) measure() error {
 	results := map[load][]result{}
 	for range s.rounds {
 		for _, library := range s.libraries {
-			c, err := startCluster(library, s.groups, s.dir)
+			c, err := s.start(library)
 			if err != nil {
 				return fmt.Errorf("%s: %w", library, err)
 			}

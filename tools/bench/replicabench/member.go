@@ -37,7 +37,8 @@ type setup struct {
 }
 
 var libraries = map[string]func(setup) (library, error){
-	"replica": startReplica, "raft-wal": startRaftWAL, "raft-boltdb": startRaftBolt, "dragonboat": startDragonboat,
+	"replica": startReplica, "replica-bbolt": startReplicaOnBolt,
+	"raft-wal": startRaftWAL, "raft-boltdb": startRaftBolt, "dragonboat": startDragonboat,
 }
 
 // commandBytes is the size of a command.

@@ -3,24 +3,42 @@ package main
 import (
 	"context"
 	"encoding/binary"
+	"path/filepath"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/shoal-kv/shoal/replica"
+	"github.com/shoal-kv/shoal/replica/boltstore"
+	"github.com/shoal-kv/shoal/replica/filesnap"
 )
 
 func (c *counter) Apply(replica.Entry) []byte { return binary.BigEndian.AppendUint64(nil, c.count()) }
 
-// shoal is a host of package replica, with its default configuration. It takes snapshots.
+// shoal is a host of package replica, with its default settings. It takes snapshots.
 type shoal struct{ *replica.Host }
 
 // creations is the number of groups that are created at the same time.
 const creations = 64
 
-func startReplica(s setup) (library, error) {
-	h, err := replica.Start(replica.Config{
-		Dir: s.dir, Addr: s.addrs[s.self], New: func(uint64) replica.StateMachine { return replica.JSON(new(counter)) },
-	})
+func startReplica(s setup) (library, error) { return startHost(s, replica.Config{}) }
+
+// startReplicaOnBolt starts a host on bbolt and snapshot files.
+func startReplicaOnBolt(s setup) (library, error) {
+	store, err := boltstore.Open(filepath.Join(s.dir, "raft.db"))
+	if err != nil {
+		return nil, err
+	}
+	snapshots, err := filesnap.Open(filepath.Join(s.dir, "snapshots"))
+	if err != nil {
+		return nil, err
+	}
+	return startHost(s, replica.Config{Log: store, Stable: store, Snapshots: snapshots})
+}
+
+func startHost(s setup, c replica.Config) (library, error) {
+	c.Dir, c.Addr = s.dir, s.addrs[s.self]
+	c.New = func(uint64) replica.StateMachine { return replica.JSON(new(counter)) }
+	h, err := replica.Start(c)
 	if err != nil {
 		return nil, err
 	}
