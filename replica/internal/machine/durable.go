@@ -10,8 +10,8 @@ import (
 // files that a former group has left at index 10: a new group would skip its own first ten commands. So the
 // Applier trusts the index only if the machine has followed this replica from its beginning:
 //
-//   - A host marks each new replica as unverified, before the replica has data. The mark ends when the machine
-//     has nothing stored, or has restored a snapshot of the group.
+//   - A host marks each new replica as unverified, before the replica has data. The mark ends when the
+//     machine has nothing stored, or has restored a snapshot of the group.
 //   - A machine has only commands that were in the host's raft log. If it claims more, it is marked too.
 //
 // An unverified state is replaced by the group's snapshot. Without a snapshot the replica stops, because no
