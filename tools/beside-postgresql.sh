@@ -5,7 +5,7 @@
 #   --seconds N      measured time of a run (default 10)
 #   --warmup N       seconds before that, on the same connections, which are not measured (default 2)
 #   --clients N      concurrent clients (default 64)
-#   --accounts N     only the plain bank and scans, with so many accounts instead of 10,000, and 1 GiB of memory for each store
+#   --accounts N     only the plain bank, gets and scans, with so many accounts instead of 10,000, and 1 GiB of memory for each store
 #   --only PATTERN   only the rows whose names match this regular expression
 #   --baseline FILE  another build of shoal, which takes part too
 #   --shoal FILE     the build to measure (default bin/shoal)
@@ -13,6 +13,7 @@
 #
 # Both keep three copies on this machine, and a commit is on two disks: PostgreSQL has two synchronous standbys, of
 # which one must answer. Its clients lock the rows that they read, and compute the new values from them, as Shoal's do.
+# Only an add is a single UPDATE. The system "own client" is package shoal; the other rows of Shoal use client-go.
 # It needs PostgreSQL's programs, which it finds with pg_config. As root it runs them as the user postgres.
 set -euo pipefail
 turns=7 seconds=10 warmup=2 clients=64 accounts='' only=. baseline='' shoal=bin/shoal port=14500
@@ -63,7 +64,7 @@ fsync = on
 synchronous_commit = on
 END
 start_postgres 0
-for t in "accounts:$accounts" counters:10; do # a row has about the 128 bytes of the benchmark's values
+for t in "accounts:$accounts" counters:10 counter:1; do # a row has about the 128 bytes of the benchmark's values
 	sql "CREATE TABLE ${t%:*} (id int PRIMARY KEY, amount bigint NOT NULL, pad text NOT NULL) WITH (fillfactor = 80);
 		INSERT INTO ${t%:*} SELECT i, 1000, repeat('x', 120) FROM generate_series(1, ${t#*:}) i"
 done
@@ -102,6 +103,11 @@ SELECT amount AS v FROM counters WHERE id = :k FOR UPDATE \gset
 UPDATE counters SET amount = :v WHERE id = :k;
 COMMIT;
 END
+echo 'UPDATE counter SET amount = amount + 1 WHERE id = 1;' >add.sql
+cat >get.sql <<'END'
+\set k random(1, :accounts)
+SELECT * FROM accounts WHERE id = :k;
+END
 
 declare -A pd
 start_shoal() { # name, binary, flags
@@ -120,6 +126,7 @@ start_shoal Shoal "$shoal" ${large:+--kv.config large.toml}
 for address in "${pd[@]}"; do
 	load=("$shoal" bench txn --pd "$address" -q --duration 1s --warmup 0s)
 	"${load[@]}" --prefix hot/ --keys 10 --workload read >/dev/null
+	"${load[@]}" --prefix add/ --keys 1 --workload add --client shoal >/dev/null
 	if [ -n "$large" ]; then
 		"$tools/bench/accounts.sh" "$accounts" | "$shoal" ctl kv import - --format csv --ingest --pd "$address" >&2
 	else
@@ -165,9 +172,11 @@ run_postgres() { # workload, script
 run_shoal() { # workload, systems, flags
 	[[ $1 =~ $only ]] || return 0
 	for system in $2; do
-		[ -n "${pd[$system]:-}" ] || continue
-		"$shoal" bench txn --pd "${pd[$system]}" -q -o json --clients "$clients" --duration "${seconds}s" --warmup "${warmup}s" \
-			--seed "$RANDOM" --loaded "${@:3}" >out
+		local address=${pd[$system]:-} client=client-go
+		[ "$system" != own ] || address=${pd[Shoal]} client=shoal system='own client'
+		[ -n "$address" ] || continue
+		"$shoal" bench txn --pd "$address" -q -o json --clients "$clients" --duration "${seconds}s" --warmup "${warmup}s" \
+			--seed "$RANDOM" --client "$client" --loaded "${@:3}" >out
 		perl -MJSON::PP -0ne 'BEGIN { @name = splice @ARGV, 0, 2 } $r = decode_json($_); $t = $r->{total};
 			die "$name[0]: $r->{first_error}\n" if $t->{errors};
 			print join("\t", @name, $t->{per_second}, $t->{p99_us} / 1000, $r->{cost}{servers_us_per_op},
@@ -180,16 +189,21 @@ for turn in $(seq "$turns"); do
 	both='Shoal baseline' bank=(--prefix bank/ --keys "$accounts") hot=(--prefix hot/ --workload rmw --keys 10)
 	[ $((turn % 2)) = 1 ] || both='baseline Shoal'
 	run_postgres bank bank.sql
-	run_shoal bank "$both" "${bank[@]}"
+	run_shoal bank "own $both" "${bank[@]}"
 	[ -n "$large" ] || run_shoal 'bank, one phase' "$both" "${bank[@]}" --async-commit --one-pc
 	[ -n "$large" ] || run_shoal 'bank, pessimistic' "$both in-memory" "${bank[@]}" --pessimistic
+	run_postgres 'get of an account' get.sql
+	run_shoal 'get of an account' "own $both" "${bank[@]}" --workload read
 	run_postgres 'scan of ten accounts' scan.sql
-	run_shoal 'scan of ten accounts' "$both" "${bank[@]}" --workload scan
+	run_shoal 'scan of ten accounts' "own $both" "${bank[@]}" --workload scan
 	[ -z "$large" ] || continue
 	run_postgres 'ten keys' hot.sql
+	run_shoal 'ten keys' own "${hot[@]}"
 	run_shoal 'ten keys, pessimistic' "$both" "${hot[@]}" --pessimistic
 	run_shoal 'ten keys, fair, one phase' 'Shoal in-memory' "${hot[@]}" --pessimistic --fair --async-commit --one-pc
 	run_shoal 'ten keys, optimistic' "$both" "${hot[@]}"
+	run_postgres 'adds to one key' add.sql
+	run_shoal 'adds to one key' own --prefix add/ --workload add --keys 1
 done
 [ "$(sql 'SELECT sum(amount) FROM accounts')" = $((accounts * 1000)) ] || fail "The total of PostgreSQL's bank has changed."
 

@@ -9,7 +9,8 @@
 #   soak           twelve runs of five minutes, which show whether a cluster slows down; needs FLAGS="--rate N"
 #   aging          fifteen runs of the bank of one minute each, which show the cost of old versions and of gc
 #   scale          this build beside an earlier one, on large and old data; without FLAGS, it lists its parts
-#   postgresql     transactions beside PostgreSQL, on 10,000 keys and on ten; FLAGS=--help lists its flags
+#   client         package shoal beside client-go: transfers in one region and in 18, and gets and writes beside etcd too
+#   postgresql     transactions beside PostgreSQL, on 10,000 keys, on ten and on one; FLAGS=--help lists its flags
 #   pieces         the Go benchmarks of each step of a request, for benchstat; FLAGS="-bench Router" selects some
 #   logstore       the raft log in segments beside the one in an engine
 #   replica        package replica, also on bbolt, beside its last release, hashicorp/raft and Dragonboat
@@ -19,7 +20,7 @@
 #   leases         grants, renewals and handovers of a lock beside etcd; needs etcd; FLAGS="-living N" keeps N leases alive
 #   spool-rate     writes through a spool, and the same transactions without one
 #
-# FLAGS are passed to the measuring program: `shoal bench compare` for the first five.
+# FLAGS are passed to the measuring program: `shoal bench compare` for the first five, and for client.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 name=${1:-}
@@ -30,13 +31,18 @@ compare() { bin/shoal bench compare --turns 5 --rounds 1 --duration 10s --warmup
 # other builds a program that has a module of its own.
 other() { (cd "tools/bench/$1" && GOFLAGS='' GOWORK=off go build -buildvcs=false -trimpath -o "../../../bin/$1" .); }
 
-case $name in compare | loads | growth | encryption | large | soak | aging | scale | http | leases | postgresql) make -s build ;; esac
+case $name in client | compare | loads | growth | encryption | large | soak | aging | scale | http | leases | postgresql) make -s build ;; esac
 case $name in
 compare)
 	other dragonboat
 	compare -o json --peers shoal,etcd,dragonboat=bin/dragonboat "$@" >bin/raw.json
 	compare -o json --workload txn "$@" >bin/txn.json
 	go run ./tools/bench/benchpage $page docs/reference/benchmarks.svg bin/raw.json bin/txn.json
+	;;
+client)
+	compare --clients 1,64 --keys 10000 --peers own,shoal --workload bank "$@"
+	compare --clients 1,64 --keys 10000 --peers own,shoal --workload bank --regions 18 "$@"
+	compare --clients 1,64 --keys 10000 --peers own,shoal,etcd --workload txn "$@"
 	;;
 loads)
 	for load in "--keys 1000000" "--value-size 1024" "--value-size 16384 --keys 20000" "--regions 48"; do

@@ -33,31 +33,43 @@ func (c *txnClient) age(ctx context.Context, txn *txnkv.KVTxn) error {
 		}
 		return err
 	}
-	// As in most programs, the number of rows ends the scan, and the bound is far away.
-	first, from, to := c.key(c.keys[0]), c.key(c.keys[0]), c.key(c.limit)
-	if c.Workload == Reverse {
-		from, to = c.key(0), c.key(c.keys[0]+1)
-	}
+	from, to := c.scanned()
 	keys, _, err := scanTxn(txn, from, to, c.Rows, c.Workload == Reverse)
-	if err == nil && (len(keys) == 0 || !bytes.Equal(keys[0], first)) {
+	if err == nil && (len(keys) == 0 || !bytes.Equal(keys[0], c.key(c.keys[0]))) {
 		return errMissing
 	}
 	return err
 }
 
+// scanned returns the range of a scan. As in most programs, the number of rows ends the scan, and the bound
+// is far away.
+func (c *txnClient) scanned() (from, to []byte) {
+	if c.Workload == Reverse {
+		return c.key(0), c.key(c.keys[0] + 1)
+	}
+	return c.key(c.keys[0]), c.key(c.limit)
+}
+
+// queue returns the prefix of the client's own queue.
+func (c *txnClient) queue() string { return fmt.Sprintf("%squeue-%d/", c.Prefix, c.id) }
+
+// queued returns the pair that a transaction appends to that queue.
+func (c *txnClient) queued(ts uint64) (key, value []byte) {
+	stamp(c.value, c.id, ts)
+	return fmt.Appendf(nil, "%s%019d", c.queue(), ts), c.value
+}
+
 // rotateQueue appends a key to the client's own queue, and deletes the first key once the queue has Rows
 // keys. The keys are timestamps, so a later run continues the queue.
 func (c *txnClient) rotateQueue(txn *txnkv.KVTxn) error {
-	queue := fmt.Sprintf("%squeue-%d/", c.Prefix, c.id)
-	keys, _, err := scanTxn(txn, []byte(queue), []byte(queue+"~"), c.Rows, false)
+	keys, _, err := scanTxn(txn, []byte(c.queue()), []byte(c.queue()+"~"), c.Rows, false)
 	if err == nil && len(keys) == c.Rows {
 		err = txn.Delete(keys[0])
 	}
 	if err != nil {
 		return err
 	}
-	stamp(c.value, c.id, txn.StartTS())
-	return txn.Set(fmt.Appendf(nil, "%s%019d", queue, txn.StartTS()), c.value)
+	return txn.Set(c.queued(txn.StartTS()))
 }
 
 // scanTxn returns up to limit pairs of [from, to), and asks the stores for no more than these.

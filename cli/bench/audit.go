@@ -8,6 +8,8 @@ import (
 
 	tikverr "github.com/tikv/client-go/v2/error"
 	"github.com/tikv/client-go/v2/txnkv"
+
+	"github.com/shoal-kv/shoal"
 )
 
 // total has the lowest and the highest possible sum of all amounts. The two differ while transactions are in
@@ -22,7 +24,7 @@ func (t *total) end(n uint64, err error) {
 	switch {
 	case err == nil:
 		t.least.Add(n)
-	case !tikverr.IsErrorUndetermined(err):
+	case !tikverr.IsErrorUndetermined(err) && !stderrors.Is(err, shoal.ErrUndetermined):
 		t.most.Add(-n)
 	}
 }

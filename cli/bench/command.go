@@ -88,17 +88,22 @@ func txnCommand() *cobra.Command {
   scan     reads --rows keys in their order
   reverse  reads --rows keys backward
   queue    scans the first --rows keys of the client's queue, deletes one, and appends one
+  add      adds one to a key without reading it; needs --client shoal
 
-The last four show what old data costs. Run one of them, then "shoal ctl gc run --keep 1s", and then the same with --loaded.
+The transactions are those of TiKV's client-go, or with --client shoal the serializable ones of package shoal.
+
+Absent, scan, reverse and queue show what old data costs. Run one of them, then "shoal ctl gc run --keep 1s", and then the same with --loaded.
 
 A transaction that another one has aborted begins again, as a program would. Its latency covers all tries, and the aborts are
 counted by reason. A commit whose outcome is unknown is the error "undetermined".
 
-With --check one more client reads one snapshot after another and adds up what all keys hold. The bank's total never changes; rmw and
-insert add one with each transaction. The exit code is 1 if a total is wrong.
+With --check one more client reads one snapshot after another and adds up what all keys hold. The bank's total never changes; each
+transaction of rmw, insert and add raises it by one. The exit code is 1 if a total is wrong.
 
 Transactions need a cluster without raw keys.` + loops,
 		Example: `  shoal bench txn                                            # money moves between 10,000 accounts
+  shoal bench txn --client shoal
+  shoal bench txn --client shoal --workload add --keys 1     # a counter
   shoal bench txn --workload bank --keys 64 --clients 16 --check --duration 5m
   shoal bench txn --workload rmw --keys 10 --pessimistic     # waiting instead of conflicts
   shoal bench txn --workload rmw --keys 10 --pessimistic --fair --one-pc
@@ -111,7 +116,8 @@ Transactions need a cluster without raw keys.` + loops,
 	f.SortFlags = false
 	out := outputFlags(f)
 	commonFlags(f, &o.Options, "bench/")
-	f.StringVar((*string)(&o.Workload), "workload", string(Bank), "what transactions `do`: read, insert, rmw, bank, absent, scan, reverse or queue")
+	f.StringVar(&o.Client, "client", ClientGo, "the `library` that runs the transactions: client-go or shoal")
+	f.StringVar((*string)(&o.Workload), "workload", string(Bank), "what transactions `do`: read, insert, rmw, bank, absent, scan, reverse, queue or add")
 	f.IntVar(&o.Rows, "rows", 10, "`number` of keys that a scan reads")
 	f.IntVar(&o.Overwrites, "overwrites", 0, "how `often` the load writes each key again, which leaves old versions")
 	f.IntVar(&o.ValueSize, "value-size", 128, "`bytes` of a value")

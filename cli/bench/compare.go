@@ -75,8 +75,11 @@ func (o *Compare) validate() error {
 		return errors.New("--regions cannot be used with --workload ycsb")
 	case !o.countsAmounts() && o.TxnMode != TxnMode{}:
 		return errors.New("--pessimistic, --fair, --async-commit and --one-pc need --workload bank or rmw")
-	case o.countsAmounts() && !slices.Equal(o.Peers, []string{peerShoal}):
-		return errors.Errorf("--workload %s needs --peers shoal; compare builds with --baseline", string(o.Workload))
+	case o.countsAmounts() && slices.ContainsFunc(o.Peers, func(p string) bool { return p != peerShoal && p != peerOwn }):
+		return errors.Errorf("--workload %s needs --peers shoal, own or both; compare builds with --baseline",
+			string(o.Workload))
+	case o.raw() && slices.Contains(o.Peers, peerOwn):
+		return errors.New("the peer own needs --workload txn, old, bank or rmw: package shoal has no raw keys")
 	case o.Turns < 1 || o.Turns > maxTurns:
 		return errors.Errorf("--turns is %d; it must be between 1 and %d", o.Turns, maxTurns)
 	case o.Rounds < 1 || o.Rounds > maxTurns:
@@ -320,9 +323,11 @@ func (c *comparison) measure(ctx context.Context, cluster peerCluster, operation
 	o := Options{Clients: clients, Warmup: c.Warmup, Duration: c.Duration, Seed: c.Seed + uint64(len(c.samples))}
 	var r *Result
 	var err error
-	switch {
+	switch own, isOwn := cluster.(*ownTxn); {
+	case c.countsAmounts() && isOwn:
+		r, err = runTxn(ctx, *c.txn(o), own.txn, own.db, cluster.servers())
 	case c.countsAmounts():
-		r, err = runTxn(ctx, *c.txn(o), cluster.(*shoalTxn).txn, cluster.servers())
+		r, err = runTxn(ctx, *c.txn(o), cluster.(*shoalTxn).txn, nil, cluster.servers())
 	case c.Workload == CoreYCSB:
 		r = drive(ctx, o, c.ycsb(cluster, operation, o), cluster.servers())
 	default:

@@ -31,13 +31,14 @@ configuration; etcd's are three members with etcd's defaults, and clients are co
 and extremes of all rounds, the CPU time and memory of the servers, and what an empty gRPC call costs here. Compare on a quiet
 machine: clients and servers share it. With the default flags it takes ten minutes.
 
+The store "shoal" is used through TiKV's client-go, and "own" is the same store through package shoal, which has no flags.
 The store "encrypted" is Shoal with encryption at rest. Another store with etcd's API takes part as NAME=COMMAND. The command
 starts one member, and gets etcd's flags for names, directories, URLs and limits.
 
 Ctrl-C ends the run early and prints the result so far. Processes and data of the clusters are removed in any case.`,
 		Example: `  shoal bench compare
   shoal bench compare --clients 256 --turns 1 --rounds 10 --duration 5s     # does one of them become slower?
-  shoal bench compare --workload txn --clients 64
+  shoal bench compare --workload txn --clients 64 --peers own,shoal,etcd
   shoal bench compare --peers shoal,etcd,mine="./mine --fast" -o json
   shoal bench compare --peers shoal --baseline ./another-build-of-shoal
   shoal bench compare --workload rmw --keys 10 --pessimistic --clients 64 --baseline ./another-build-of-shoal`,
@@ -49,7 +50,7 @@ Ctrl-C ends the run early and prints the result so far. Processes and data of th
 	f.StringVar((*string)(&o.Workload), "workload", string(RawKeys), "what clients `do`: raw, txn, old, ycsb, bank or rmw")
 	modeFlags(f, &o.TxnMode)
 	f.StringVar(&peers, "peers", "shoal,etcd",
-		"`stores` to compare: shoal, encrypted, etcd or NAME=COMMAND, separated by commas")
+		"`stores` to compare: shoal, own, encrypted, etcd or NAME=COMMAND, separated by commas")
 	f.StringVar(&clients, "clients", "1,16,64,256", "`numbers` of concurrent clients")
 	f.IntVar(&o.Turns, "turns", 3, "`number` of fresh clusters for each store and number of clients")
 	f.IntVar(&o.Rounds, "rounds", 3, "how `often` the operations alternate in a turn")

@@ -34,6 +34,7 @@ type peerCluster interface {
 // The names of the built-in peers.
 const (
 	peerShoal     = "shoal"
+	peerOwn       = "own"       // Shoal through its own client
 	peerEncrypted = "encrypted" // Shoal with encryption at rest
 	peerBaseline  = "baseline"  // another build of Shoal
 	peerEtcd      = "etcd"
@@ -50,12 +51,12 @@ func (o *Compare) findPeers() ([]*peer, error) {
 				return nil, errors.Annotate(err, "--peers")
 			}
 			peers = append(peers, o.etcdPeer(name, strings.Fields(command)))
-		case (name == peerShoal || name == peerEncrypted) && !external:
+		case (name == peerShoal || name == peerOwn || name == peerEncrypted) && !external:
 			peers = append(peers, o.shoalPeer(name, ""))
 		case name == peerEtcd && !external:
 			peers = append(peers, o.etcdPeer(name, nil))
 		default:
-			return nil, errors.Errorf("--peers has %q; each must be shoal, encrypted, etcd or NAME=COMMAND", word)
+			return nil, errors.Errorf("--peers has %q; each must be shoal, own, encrypted, etcd or NAME=COMMAND", word)
 		}
 	}
 	if o.Baseline != "" {

@@ -36,7 +36,7 @@ func (o *Compare) shoalPeer(name, binary string) *peer {
 		}
 		if err == nil {
 			var client peerCluster
-			if client, err = o.openShoal(ctx, pd, cluster); err == nil {
+			if client, err = o.openShoal(ctx, name, pd, cluster); err == nil {
 				return client, nil
 			}
 		}
@@ -88,13 +88,20 @@ func (o *Compare) divide(ctx context.Context, pd string) error {
 	return nil
 }
 
-func (o *Compare) openShoal(ctx context.Context, pd string, cluster *shoalCluster) (peerCluster, error) {
+func (o *Compare) openShoal(ctx context.Context, name, pd string, cluster *shoalCluster) (peerCluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, openBy)
 	defer cancel()
 	if !o.raw() {
 		client, err := rawclient.OpenTxn(ctx, pd, rpc.Files{}, false)
+		if err != nil {
+			return nil, err
+		}
 		cluster.client = client
-		return &shoalTxn{cluster, client}, err
+		if name != peerOwn {
+			return &shoalTxn{cluster, client}, nil
+		}
+		db, err := openOwn(ctx, Options{PD: pd})
+		return &ownTxn{&shoalTxn{cluster, client}, db}, err
 	}
 	client, err := openPlain(ctx, "", pd, rpc.Files{}, false)
 	cluster.client = client

@@ -11,6 +11,8 @@ import (
 	"github.com/pingcap/errors"
 	tikverr "github.com/tikv/client-go/v2/error"
 	"google.golang.org/grpc/status"
+
+	"github.com/shoal-kv/shoal"
 )
 
 // longestWait is the upper limit of the histograms; longer times count as this.
@@ -174,6 +176,7 @@ var known = []struct {
 	err  error
 	name string
 }{
+	{shoal.ErrUndetermined, "undetermined"}, // first, because it can also match the error of a context
 	{errMissing, "missing"},
 	{errWrong, "wrong value"},
 	{context.DeadlineExceeded, "timeout"},
@@ -183,6 +186,10 @@ var known = []struct {
 	{tikverr.ErrRegionUnavailable, "region unavailable"},
 	{tikverr.ErrResultUndetermined, "undetermined"},
 	{tikverr.ErrBodyMissing, "empty answer"},
+	{shoal.ErrConflict, "conflict"},
+	{shoal.ErrThrottled, "server busy"},
+	{shoal.ErrFull, "disk full"},
+	{shoal.ErrUnavailable, "unavailable"},
 }
 
 // unknown is the name of all errors without one.

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/tikv/client-go/v2/kv"
 	"github.com/tikv/client-go/v2/txnkv"
 
+	"github.com/shoal-kv/shoal"
 	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/proto/errtext"
 )
@@ -27,11 +29,14 @@ const (
 	Insert          Workload = "insert" // adds a new key
 	ReadModifyWrite Workload = "rmw"    // adds one to the amount of a key
 	Bank            Workload = "bank"   // moves a part of one key's amount to another key
+	Add             Workload = "add"    // adds one to a decimal amount, without reading it
 )
 
 // Txn is a run of transactions. Each key holds an amount. All keys are equally likely.
 type Txn struct {
 	Options
+	// Client is the library that runs the transactions; empty means ClientGo.
+	Client    string
 	Workload  Workload
 	ValueSize int
 	Keys      int
@@ -54,6 +59,9 @@ type TxnMode struct {
 }
 
 func (o *Txn) validate() error {
+	if err := o.validateClient(); err != nil {
+		return err
+	}
 	if o.Fair && !o.Pessimistic {
 		return errors.New("--fair needs --pessimistic: only pessimistic transactions wait for locks")
 	}
@@ -61,7 +69,7 @@ func (o *Txn) validate() error {
 		return errors.New("--check cannot be used with --loaded: it must know the amounts before the run")
 	}
 	switch o.Workload {
-	case Read, Insert, ReadModifyWrite, Bank:
+	case Read, Insert, ReadModifyWrite, Bank, Add:
 	case Absent, Scan, Reverse, Queue:
 		if o.Check || o.Pessimistic {
 			return errors.New("--check and --pessimistic need --workload read, insert, rmw or bank")
@@ -70,7 +78,7 @@ func (o *Txn) validate() error {
 			return errors.Errorf("--rows is %d; it must be between 1 and %d", o.Rows, maxScan)
 		}
 	default:
-		return errors.Errorf("--workload is %q; it must be read, insert, rmw, bank, absent, scan, reverse or queue",
+		return errors.Errorf("--workload is %q; it must be read, insert, rmw, bank, absent, scan, reverse, queue or add",
 			string(o.Workload))
 	}
 	if o.Overwrites < 0 {
@@ -79,8 +87,12 @@ func (o *Txn) validate() error {
 	if err := checkValueSize(o.ValueSize); err != nil {
 		return err
 	}
-	if o.Keys < 2 || o.Keys > maxKeys {
-		return errors.Errorf("--keys is %d; it must be between 2 and %d", o.Keys, maxKeys)
+	least := 1
+	if o.Workload == Bank {
+		least = 2
+	}
+	if o.Keys < least || o.Keys > maxKeys {
+		return errors.Errorf("--keys is %d; it must be between %d and %d", o.Keys, least, maxKeys)
 	}
 	return o.Options.validate()
 }
@@ -91,12 +103,20 @@ func RunTxn(ctx context.Context, o Txn) (*Result, error) {
 		return nil, err
 	}
 	return connected(ctx, o.Options, rawclient.OpenTxnIn, func(client *txnkv.Client, servers *servers) (*Result, error) {
-		return runTxn(ctx, o, client, servers)
+		if o.Client != OwnClient {
+			return runTxn(ctx, o, client, nil, servers)
+		}
+		db, err := openOwn(ctx, o.Options)
+		if err != nil {
+			return nil, err
+		}
+		defer func() { _ = db.Close() }() // all operations have ended
+		return runTxn(ctx, o, client, db, servers)
 	})
 }
 
-func runTxn(ctx context.Context, o Txn, client *txnkv.Client, servers *servers) (*Result, error) {
-	b := &txnBench{Txn: o, store: client, limit: uint64(o.Keys)}
+func runTxn(ctx context.Context, o Txn, client *txnkv.Client, own *shoal.DB, servers *servers) (*Result, error) {
+	b := &txnBench{Txn: o, store: client, own: own, limit: uint64(o.Keys)}
 	if err := b.load(ctx); err != nil {
 		return nil, errors.Annotate(err, "cannot load the keys")
 	}
@@ -128,6 +148,8 @@ func runTxn(ctx context.Context, o Txn, client *txnkv.Client, servers *servers) 
 type txnBench struct {
 	Txn
 	store *txnkv.Client
+	// own runs the transactions instead of store, unless it is nil.
+	own *shoal.DB
 	// limit is above the numbers of all keys.
 	limit   uint64
 	total   total
@@ -181,7 +203,11 @@ func (b *txnBench) changeAll(ctx context.Context, change func(txn *txnkv.KVTxn, 
 		}
 		value := make([]byte, b.ValueSize)
 		for key := uint64(first); key < uint64(end); key++ {
-			stamp(value, int(key), opening)
+			if b.Workload == Add {
+				value = strconv.AppendUint(value[:0], opening, 10)
+			} else {
+				stamp(value, int(key), opening)
+			}
 			if err := change(txn, b.key(key), value); err != nil {
 				return err
 			}
@@ -197,6 +223,8 @@ func (b *txnBench) amount(key, value []byte) (uint64, error) {
 	switch {
 	case len(value) == 0:
 		return 0, errMissing
+	case b.Workload == Add:
+		return strconv.ParseUint(string(value), 10, 64)
 	case len(value) != b.ValueSize || string(b.key(binary.BigEndian.Uint64(value))) != string(key):
 		return 0, errWrong
 	}
@@ -210,6 +238,9 @@ func (b *txnBench) client(id int) actor {
 		txnBench: b, id: id, draws: newDraws(b.Seed), value: make([]byte, b.ValueSize), aborts: map[string]int64{},
 	}
 	b.clients = append(b.clients, c)
+	if b.own != nil {
+		return ownClient{c}
+	}
 	return c
 }
 
@@ -297,14 +328,18 @@ func (c *txnClient) try(ctx context.Context) error {
 		_ = txn.Rollback() // the first error is the cause
 		return err
 	}
-	var added uint64
-	if c.Workload == Insert || c.Workload == ReadModifyWrite {
-		added = 1
-	}
-	c.total.begin(added)
+	c.total.begin(c.added())
 	err = txn.Commit(ctx)
-	c.total.end(added, err)
+	c.total.end(c.added(), err)
 	return err
+}
+
+// added returns what one transaction adds to the total.
+func (o *Txn) added() uint64 {
+	if o.Workload == Insert || o.Workload == ReadModifyWrite || o.Workload == Add {
+		return 1
+	}
+	return 0
 }
 
 func (c *txnClient) change(ctx context.Context, txn *txnkv.KVTxn) error {
@@ -315,33 +350,42 @@ func (c *txnClient) change(ctx context.Context, txn *txnkv.KVTxn) error {
 	if err != nil {
 		return err
 	}
+	return c.write(txn.Set, amounts)
+}
+
+// write puts the new amounts of the transaction's keys, given those that it has read.
+func (c *txnClient) write(put func(key, value []byte) error, amounts []uint64) error {
+	set := func(i int, amount uint64) error {
+		stamp(c.value, int(c.keys[i]), amount)
+		return put(c.key(c.keys[i]), c.value)
+	}
 	switch c.Workload {
 	case Insert:
-		return c.set(txn, 0, 1)
+		return set(0, 1)
 	case ReadModifyWrite:
-		return c.set(txn, 0, amounts[0]+1)
+		return set(0, amounts[0]+1)
 	case Bank:
 		part := min(c.part, amounts[0])
-		if err := c.set(txn, 0, amounts[0]-part); err != nil {
+		if err := set(0, amounts[0]-part); err != nil {
 			return err
 		}
-		return c.set(txn, 1, amounts[1]+part)
+		return set(1, amounts[1]+part)
 	}
 	return nil
 }
 
-func (c *txnClient) set(txn *txnkv.KVTxn, i int, amount uint64) error {
-	stamp(c.value, int(c.keys[i]), amount)
-	return txn.Set(c.key(c.keys[i]), c.value)
+func (c *txnClient) drawnKeys() [][]byte {
+	keys := make([][]byte, len(c.keys))
+	for i, n := range c.keys {
+		keys[i] = c.key(n)
+	}
+	return keys
 }
 
 // read returns the amounts of the transaction's keys, and locks them first if it is a pessimistic one. An
 // insert reads nothing.
 func (c *txnClient) read(ctx context.Context, txn *txnkv.KVTxn) (amounts []uint64, err error) {
-	keys := make([][]byte, len(c.keys))
-	for i, n := range c.keys {
-		keys[i] = c.key(n)
-	}
+	keys := c.drawnKeys()
 	var values map[string][]byte
 	switch {
 	case c.Fair && c.Workload != Read:

@@ -55,6 +55,22 @@ func TestTransactionsAddUp(t *testing.T) {
 	}
 }
 
+func TestEachWorkloadRunsWithTheOwnClient(t *testing.T) {
+	pd := shoaltest.Start(t, shoaltest.Stores(1)).PD()
+	for _, w := range []Workload{Read, Insert, ReadModifyWrite, Bank, Add, Absent, Scan, Reverse, Queue} {
+		o := txnOptions(pd)
+		o.Client, o.Workload, o.Rows, o.Duration = OwnClient, w, 3, 100*time.Millisecond
+		o.Check = !o.ages()
+		if w == Add {
+			o.Keys = 1
+		}
+		r := untilSeen(t, &o.Options, func() (*Result, error) { return RunTxn(t.Context(), o) },
+			func(r *Result) bool { return r.Total.Operations > 0 && (w != Bank || r.Aborts["conflict"] > 0) })
+		require.Zero(t, r.Total.Errors, "%v: %v", w, r.FirstError)
+		require.NoError(t, r.Check.Err(), w)
+	}
+}
+
 // TestAWrongTotalIsFound changes an amount outside of the run: once as a lost update would, and once as a
 // transfer of which only one half is there.
 func TestAWrongTotalIsFound(t *testing.T) {
@@ -169,6 +185,9 @@ func TestTxnOptionsAreChecked(t *testing.T) {
 		"--value-size is 15":                              func(o *Txn) { o.ValueSize = 15 },
 		"--keys is 1; it must be between 2 and 100000000": func(o *Txn) { o.Keys = 1 },
 		"--check cannot be used with --loaded":            func(o *Txn) { o.Check, o.Loaded = true, true },
+		`--client is "rust"`:                              func(o *Txn) { o.Client = "rust" },
+		"are options of client-go":                        func(o *Txn) { o.Client, o.OnePC = OwnClient, true },
+		"--workload add needs --client shoal":             func(o *Txn) { o.Workload = Add },
 		"--clients is 0":                                  func(o *Txn) { o.Clients = 0 },
 		"the scheduler cannot be reached":                 func(*Txn) {},
 	} {

@@ -1,5 +1,5 @@
-// Command leasebench measures leases and locks over HTTP, in Shoal and through etcd's JSON gateway, in turns.
-// tools/bench/leases.sh starts both clusters and runs it.
+// Command leasebench measures leases and locks over HTTP, in Shoal and through etcd's JSON gateway, in turns,
+// and locks with the libraries for Go. tools/bench/leases.sh starts both clusters and runs it.
 package main
 
 import (
@@ -21,12 +21,18 @@ func main() {
 	own, other := flag.String("shoal", "", "URL of Shoal's gateway"), flag.String("etcd", "", "URL of etcd's leader")
 	length, turns := flag.Duration("time", 3*time.Second, "length of a run"), flag.Int("turns", 3, "runs of each kind")
 	living := flag.Int("living", 0, "compare nothing, and keep this many leases of Shoal alive for a minute")
+	pd := flag.String("pd", "", "address of Shoal's scheduler")
+	onlyGo := flag.Bool("go", false, "measure only the libraries for Go")
 	flag.Parse()
 	var err error
 	if *living > 0 {
 		err = keepAlive(shoal(*own), *living)
 	} else {
-		err = compare([]system{shoal(*own), etcd(*other)}, *length, *turns)
+		fmt.Printf("%-34s %8s %9s %9s %6s\n", "", "clients", "Shoal 1/s", "etcd 1/s", "ratio")
+		err = compareLibraries([2]library{shoalLibrary(*pd), etcdLibrary(*other)}, *length, *turns)
+		if err == nil && !*onlyGo {
+			err = compare([]system{shoal(*own), etcd(*other)}, *length, *turns)
+		}
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -39,7 +45,6 @@ type workload func(s system, lease string) error
 
 // compare prints median rates. The grants come last, because their leases remain.
 func compare(systems []system, length time.Duration, turns int) error {
-	fmt.Printf("%-10s %8s %9s %9s %6s\n", "", "clients", "Shoal 1/s", "etcd 1/s", "ratio")
 	for _, w := range []struct {
 		name string
 		do   workload
@@ -48,19 +53,30 @@ func compare(systems []system, length time.Duration, turns int) error {
 		return err
 	}}} {
 		for _, clients := range []int{1, 64} {
-			var rates [2][]float64
-			for i := range 2 * turns {
-				rate, err := measure(systems[i%2], w.do, clients, length)
-				if err != nil {
-					return errors.Annotate(err, w.name)
-				}
-				rates[i%2] = append(rates[i%2], rate)
-				slices.Sort(rates[i%2])
+			err := printRow(w.name, clients, turns, func(system int) (float64, error) {
+				return measure(systems[system], w.do, clients, length)
+			})
+			if err != nil {
+				return err
 			}
-			a, b := rates[0][turns/2], rates[1][turns/2]
-			fmt.Printf("%-10s %8d %9.0f %9.0f %6.2f\n", w.name, clients, a, b, a/b)
 		}
 	}
+	return nil
+}
+
+// printRow measures Shoal, which is system 0, and etcd in turns, and prints their median rates.
+func printRow(name string, clients, turns int, measure func(system int) (float64, error)) error {
+	var rates [2][]float64
+	for i := range 2 * turns {
+		rate, err := measure(i % 2)
+		if err != nil {
+			return errors.Annotate(err, name)
+		}
+		rates[i%2] = append(rates[i%2], rate)
+		slices.Sort(rates[i%2])
+	}
+	a, b := rates[0][turns/2], rates[1][turns/2]
+	fmt.Printf("%-34s %8d %9.0f %9.0f %6.2f\n", name, clients, a, b, a/b)
 	return nil
 }
 
@@ -68,19 +84,28 @@ func compare(systems []system, length time.Duration, turns int) error {
 const maxOperations = 15_000
 
 func measure(s system, do workload, clients int, length time.Duration) (rate float64, err error) {
-	leases := make([]string, clients)
-	for i := range leases {
-		if leases[i], err = s.grant(time.Hour); err != nil {
+	operations := make([]operation, clients)
+	for i := range operations {
+		lease, err := s.grant(time.Hour)
+		if err != nil {
 			return 0, err
 		}
+		operations[i] = func() error { return do(s, lease) }
 	}
+	return repeat(operations, length)
+}
+
+// operation is what one client repeats.
+type operation func() error
+
+func repeat(operations []operation, length time.Duration) (rate float64, err error) {
 	var done atomic.Int64
 	var group errgroup.Group
 	began := time.Now()
-	for _, lease := range leases {
+	for _, do := range operations {
 		group.Go(func() (err error) {
 			for err == nil && time.Since(began) < length && done.Load() < maxOperations {
-				err = do(s, lease)
+				err = do()
 				done.Add(1)
 			}
 			return err
