@@ -5,10 +5,12 @@ import (
 	"slices"
 )
 
-// A fenced write locks the key of its lock without changing it, and so conflicts with each deletion of that
-// key that has begun before. Consider a holder that no longer renews, but sends one fenced write after
-// another. The deletion of a lease with many keys takes longer than such a write, and would never commit. So
-// a transaction must not lock a key that is due for deletion: it deletes the key instead, and begins again.
+// A fenced write checks the key of its lock without changing it. That key remains for a moment after its
+// lease has ended, and the write must fail from the end on. So a transaction that checks a key which is due
+// for deletion deletes the key instead, and begins again.
+//
+// On stores of earlier releases the check also locks the key. There a holder that no longer renews, but sends
+// one fenced write after another, would otherwise keep the deletion from ever committing.
 
 // FenceReads returns the keys that DeleteExpired reads first for a key, for Preload.
 func FenceReads(key []byte) [][]byte { return [][]byte{bindingKey(nameOf(key))} }

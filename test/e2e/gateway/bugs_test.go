@@ -18,13 +18,13 @@ import (
 // bugs each remove one guarantee from a file of the gateway. test must then fail with the symptom.
 var bugs = []struct{ name, file, old, broken, test, symptom string }{
 	{
-		"no-lock-on-checked-keys", "client/kvclient/apply.go",
+		"checked-keys-are-not-validated", "client/kvclient/apply.go",
 		"c.commit(ctx, s.TS, writes, reads)", "c.commit(ctx, s.TS, writes, nil)",
 		"TestTransactions/write-skew", "winners of round",
 	},
 	{
-		"new-attempt-after-unknown-outcome", "client/kvclient/commit.go",
-		"case unknown != nil:", "case unknown != nil && false:",
+		"new-attempt-after-unknown-outcome", "internal/keyclient/commit.go",
+		"case err != nil:\n\t\treturn 0, &errcode", "case false:\n\t\treturn 0, &errcode",
 		"TestTransactions/undetermined", "was rolled back",
 	},
 	{
