@@ -31,6 +31,9 @@ func (c *Client) Apply(ctx context.Context, r *Request) (Result, error) {
 	if err := r.Validate(c.Raw()); err != nil {
 		return Result{}, err
 	}
+	if r.Transaction != nil {
+		return c.applyTransaction(ctx, r)
+	}
 	var contended [][]byte
 	// A caller that joins the line for a lock only reads its key, and must not delay the handover.
 	if r.Writes() && r.Locking != Yield && (!c.Raw() || len(r.reads()) > 0) {

@@ -24,6 +24,7 @@ const (
 	NotInteger      Code = "not_integer"
 	Overflow        Code = "overflow"
 	CheckFailed     Code = "check_failed"
+	Changed         Code = "changed"
 	TooOld          Code = "too_old"
 	KeyReused       Code = "key_reused"
 	Full            Code = "full"
@@ -38,6 +39,11 @@ type Error struct {
 	Code Code   `json:"code"`
 	// Failed is set for CheckFailed.
 	Failed []Failure `json:"failed,omitempty"`
+	// Key is set for Changed, in the form Encoding.
+	Key      string    `json:"key,omitempty"`
+	Encoding form.Form `json:"encoding,omitempty"`
+	// RolledBack is set if no copy of an exclusive Transaction's commit was or will be applied.
+	RolledBack bool `json:"rolled_back,omitempty"`
 }
 
 func (e *Error) Error() string { return e.Text }

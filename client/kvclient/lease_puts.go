@@ -125,11 +125,20 @@ func (l *leasing) check(ctx context.Context, own, extra []Row) (held bool, err e
 
 // bind adds the rows of the leases to the attempt's writes.
 func (l *leasing) bind(ctx context.Context, writes []Row) ([]Row, error) {
-	if l == nil || len(writes) == 0 {
+	if len(writes) == 0 {
 		return writes, nil
 	}
+	rows, err := l.rows(ctx)
+	return append(writes, rows...), err
+}
+
+// rows returns the rows of the leases.
+func (l *leasing) rows(ctx context.Context) ([]Row, error) {
+	if l == nil {
+		return nil, nil
+	}
 	rows, err := l.txn.Bind(ctx, l.puts)
-	return appendWrites(writes, rows), leaseError(err)
+	return appendWrites(nil, rows), leaseError(err)
 }
 
 // confirmLock answers a request for a lock that its lease holds already.

@@ -107,7 +107,9 @@ type Request struct {
 	Receipt []byte
 	// Snapshot is the state that a request without writes reads. The zero value is the present.
 	Snapshot Snapshot
-	Admit    Admit
+	// Transaction is nil unless the request commits after reads of earlier requests.
+	Transaction *Transaction
+	Admit       Admit
 }
 
 // Result is the result of a request.
@@ -175,10 +177,12 @@ func (r *Request) Validate(raw bool) error {
 	switch {
 	case len(keys) == 0:
 		return Errorf(Invalid, "the request has no operation")
-	case len(r.Checks)+len(r.Ops) > MaxOps:
+	case r.Transaction == nil && len(r.Checks)+len(r.Ops) > MaxOps:
 		return ErrTooManyOps
 	case size > MaxBytes:
 		return Errorf(TooLarge, "the keys and values of the request have %d bytes, and the limit is %d MiB", size, MaxBytes>>20)
+	case r.Transaction != nil:
+		return r.validateTransaction(raw)
 	case raw && r.Receipt != nil:
 		return Errorf(Unsupported, "raw keys have no transactions, so an Idempotency-Key cannot protect their writes")
 	case raw && len(keys) > 1 && (len(r.Checks) > 0 || r.Writes() && len(r.reads()) > 0):
@@ -247,11 +251,13 @@ func add(op Op, value []byte) ([]byte, error) {
 // maxShown limits the values that the failed checks of a request return together. Its receipt has them too.
 const maxShown = 64 << 10
 
-func (f *Failure) show(value []byte, encoding form.Form) {
-	if f.Encoding = encoding; !utf8.Valid(value) {
-		f.Encoding = form.Base64
+// shown returns bytes for an error's JSON, in the preferred form if that is possible.
+func shown(b []byte, preferred form.Form) (text string, encoding form.Form) {
+	if encoding = preferred; !utf8.Valid(b) {
+		encoding = form.Base64
 	}
-	f.Value, _ = f.Encoding.Encode(value) // only text that is not UTF-8 fails
+	text, _ = encoding.Encode(b) // only text that is not UTF-8 fails
+	return text, encoding
 }
 
 // check returns an error that lists the checks that do not hold. Its text explains the first ones.
@@ -272,7 +278,7 @@ func (r *Request) check(state map[string]Row) error {
 		}
 		if row.Value != nil && r.ShowValues != "" && len(row.Value) <= room {
 			room -= len(row.Value)
-			f.show(row.Value, r.ShowValues)
+			f.Value, f.Encoding = shown(row.Value, r.ShowValues)
 		}
 		if failed = append(failed, f); len(failed) <= explained {
 			reasons = append(reasons, fmt.Sprintf("key %.100q %s", c.Key, reason))

@@ -45,8 +45,8 @@ func (s *state) authenticate(r *http.Request, now time.Time) (name string, err e
 type need struct {
 	write bool
 	keys  [][]byte
-	// scans is the range that the request reads, or nil.
-	scans *keyrange.Range
+	// scans are the ranges that the request reads.
+	scans []keyrange.Range
 }
 
 // check returns an *access.DeniedError unless the grants of a name allow what it needs. It asks package
@@ -70,13 +70,16 @@ func (s *state) check(name string, in space, n need) error {
 			return err
 		}
 	}
-	if n.scans == nil {
-		return nil
+	for _, r := range n.scans {
+		until := end
+		if len(r.End) > 0 {
+			until = slices.Concat(prefix, r.End)
+		}
+		if err := rights.CheckRange(use, slices.Concat(prefix, r.Start), until); err != nil {
+			return err
+		}
 	}
-	if len(n.scans.End) > 0 {
-		end = slices.Concat(prefix, n.scans.End)
-	}
-	return rights.CheckRange(use, slices.Concat(prefix, n.scans.Start), end)
+	return nil
 }
 
 // authorize returns the space of the call's path, if its caller may do there what it needs.
@@ -162,7 +165,8 @@ func (g *Gateway) checkOrigin(w http.ResponseWriter, r *http.Request) error {
 	}
 	h := w.Header()
 	h.Set("Access-Control-Allow-Origin", origin)
-	h.Set("Access-Control-Expose-Headers", "ETag, Retry-After, Shoal-Age-Ms, Shoal-Consistency, Shoal-Timestamp, Shoal-TTL")
+	h.Set("Access-Control-Expose-Headers",
+		"ETag, Retry-After, Shoal-Age-Ms, Shoal-Consistency, Shoal-Timestamp, Shoal-Transaction, Shoal-TTL")
 	if r.Method == http.MethodOptions {
 		h.Set("Access-Control-Allow-Methods", "GET, HEAD, PUT, DELETE, POST")
 		h.Set("Access-Control-Allow-Headers",

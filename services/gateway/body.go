@@ -60,6 +60,7 @@ func (c *call) readBody(limit int) ([]byte, error) {
 // parseBody returns the checks and operations in a body. encoding is the default for their keys and values.
 func parseBody(body []byte, encoding form.Form) (r *kvclient.Request, err error) {
 	var lists struct {
+		commitFields
 		Checks list `json:"checks"`
 		Ops    list `json:"ops"`
 	}
@@ -67,6 +68,13 @@ func parseBody(body []byte, encoding form.Form) (r *kvclient.Request, err error)
 	body = bytes.TrimPrefix(body, []byte(byteOrderMark))
 	if err = form.CheckJSON(body); err == nil {
 		err = decode(body, &lists)
+	}
+	switch {
+	case err != nil && kvclient.CodeOf(err) != kvclient.TooLarge:
+	case !lists.present() && (err != nil || len(lists.Checks)+len(lists.Ops) > kvclient.MaxOps):
+		err = kvclient.ErrTooManyOps
+	case err == nil:
+		r.Transaction, err = lists.parse(encoding)
 	}
 	if err == nil {
 		r.Checks, err = parseEach("checks", lists.Checks, encoding, parseCheck)
@@ -93,20 +101,26 @@ func decode(text []byte, into any) error {
 	return err
 }
 
-// list has the checks or the operations.
+// list has the checks, the operations, or the keys or ranges that were read.
 type list []json.RawMessage
 
 // UnmarshalJSON counts the elements first, which takes no memory: a body can have millions of them.
 func (l *list) UnmarshalJSON(text []byte) error {
-	var counted []struct{}
+	var counted []ignored
 	if err := json.Unmarshal(text, &counted); err != nil {
-		return errors.New("checks and ops must be lists of objects")
+		return errors.New("checks, ops, keys and ranges must be lists")
 	}
-	if len(counted) > kvclient.MaxOps {
-		return kvclient.ErrTooManyOps
+	if len(counted) > max(kvclient.MaxWrites, kvclient.MaxReads) {
+		return kvclient.ErrLargeTransaction
 	}
 	return json.Unmarshal(text, (*[]json.RawMessage)(l))
 }
+
+// ignored is any JSON value, and has no size.
+type ignored struct{}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (*ignored) UnmarshalJSON([]byte) error { return nil }
 
 func parseEach[T any](name string, l list, encoding form.Form, parse func([]byte, form.Form) (T, error)) ([]T, error) {
 	var all []T

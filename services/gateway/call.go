@@ -27,7 +27,7 @@ type route struct {
 }
 
 // always are the parameters of all routes, and levels those that select a read level.
-const always, levels = " encoding timeout", " consistent stale max_stale at"
+const always, levels = " encoding timeout", " consistent stale max_stale at begin"
 
 // routes has the routes by method and name.
 var routes = map[string]route{
@@ -39,6 +39,7 @@ var routes = map[string]route{
 	},
 	"GET count":   {(*call).count, strings.Fields("prefix start end" + levels + always)},
 	"POST atomic": {(*call).post, strings.Fields(always)},
+	"POST begin":  {(*call).beginTransaction, strings.Fields(always)},
 	"POST batch":  {(*call).post, strings.Fields("ttl" + levels + always)},
 	"GET watch":   {(*call).watch, strings.Fields("key prefix from wait" + always)},
 
@@ -210,7 +211,7 @@ func (c *call) other() error {
 	switch methods := c.methods(); {
 	case len(methods) == 0:
 		return kvclient.Errorf(kvclient.Invalid, "there is no route %.10s %.100q: below /v1 are keys/KEY, scan, count, watch, "+
-			"leases, and for POST atomic and batch; /openapi.json describes all", c.r.Method, c.r.URL.Path)
+			"leases, and for POST atomic, batch and begin; /openapi.json describes all", c.r.Method, c.r.URL.Path)
 	case !slices.Contains(methods, c.r.Method):
 		allowed := strings.Join(methods, ", ")
 		c.w.Header().Set("Allow", allowed)
@@ -262,7 +263,7 @@ var statuses = map[kvclient.Code]int{
 	kvclient.NotFound: 404, kvclient.Conflict: 409, kvclient.NotInteger: 409, kvclient.Overflow: 409,
 	kvclient.TooOld: 410, kvclient.CheckFailed: 412, kvclient.TooLarge: 413, kvclient.KeyReused: 422,
 	kvclient.Busy: 429, kvclient.Unavailable: 503, kvclient.Undetermined: 504, kvclient.Full: 507,
-	kvclient.WrongMethod: 405,
+	kvclient.WrongMethod: 405, kvclient.Changed: 412,
 }
 
 // fail answers with an error. In a stream that has begun, it is the last event.

@@ -144,6 +144,8 @@ func (p *params) level() kvclient.Level {
 	switch {
 	case p.flag("consistent") && (l.Stale || l.At != 0):
 		p.invalid("consistent contradicts stale and at")
+	case p.flag("begin") && (l.Stale || l.At != 0 || p.has("cursor") || p.has("wait")):
+		p.invalid("begin reads at a new timestamp, and contradicts stale, at, cursor and wait")
 	case l.MaxStale != 0 && (!l.Stale || l.At != 0):
 		p.invalid("max_stale needs stale, and contradicts at")
 	}

@@ -41,6 +41,12 @@ func (c *call) snapshot(l kvclient.Level) (context.Context, kvclient.Snapshot, e
 		return ctx, s, err
 	}
 	h, consistency := c.w.Header(), "linearizable"
+	if c.beginsTransaction() {
+		if c.client.Raw() {
+			return ctx, s, kvclient.Errorf(kvclient.Unsupported, "raw keys have no transactions")
+		}
+		h.Set("Shoal-Transaction", transactionID(s.TS))
+	}
 	if s.Stale || c.params.has("at") { // a cursor continues with the level of its first page
 		consistency = "stale"
 	}
@@ -186,7 +192,7 @@ func (c *call) scan() error {
 	if p.has("cursor") {
 		level = p.resume(&q, level)
 	}
-	if err := c.open(need{scans: &asked}); err != nil {
+	if err := c.open(need{scans: []keyrange.Range{asked}}); err != nil {
 		return err
 	}
 	ctx, s, err := c.snapshot(level)
@@ -210,7 +216,7 @@ func (c *call) scan() error {
 
 func (c *call) count() error {
 	q, level := kvclient.Scan{Range: c.params.keyRange()}, c.params.level()
-	if err := c.open(need{scans: &q.Range}); err != nil {
+	if err := c.open(need{scans: []keyrange.Range{q.Range}}); err != nil {
 		return err
 	}
 	ctx, s, err := c.snapshot(level)

@@ -36,7 +36,7 @@ type watcher struct {
 func (c *call) watch() error {
 	p := &c.params
 	w := &watcher{call: c, keys: keyrange.Prefix(p.key("prefix"))}
-	n := need{scans: &w.keys}
+	n := need{scans: []keyrange.Range{w.keys}}
 	if p.has("key") {
 		key := c.key()
 		w.keys, n = keyrange.Range{Start: key, End: keyrange.After(key)}, need{keys: [][]byte{key}}

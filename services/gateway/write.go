@@ -139,15 +139,22 @@ func (c *call) post() error {
 	case err != nil:
 		return err
 	case c.route == "POST atomic": // it takes every request
+	case r.Transaction != nil:
+		c.params.invalid("read and transaction are for /atomic")
 	case len(r.Checks) > 0 || r.Has(kvclient.Add) || r.Has(kvclient.Get) && r.Writes() || len(r.Keys()) < len(r.Ops):
 		c.params.invalid("a batch has only gets, or only puts and deletes, and each key once; /atomic takes all others")
-	case r.Writes() && level != (kvclient.Level{}):
-		c.params.invalid("stale and at are for a batch of gets")
+	case r.Writes() && (level != (kvclient.Level{}) || c.beginsTransaction()):
+		c.params.invalid("begin, stale and at are for a batch of gets")
 	case r.TTL > 0 && !r.Has(kvclient.Put):
 		c.params.invalid("ttl is for a batch with puts")
 	}
-	if err := c.open(need{write: r.Writes(), keys: r.Keys()}); err != nil {
+	if err := c.open(needOf(r)); err != nil {
 		return err
+	}
+	if r.Transaction != nil {
+		if err := c.admitCommit(r); err != nil {
+			return err
+		}
 	}
 	res, err := c.apply(r, level)
 	if err != nil {
@@ -156,7 +163,9 @@ func (c *call) post() error {
 	c.begin(http.StatusOK, jsonType)
 	c.write(`{"results":`)
 	writeList(c.w, len(res.Rows), func(i int) {
-		rowFormat{encoding: c.params.encoding, value: r.Ops[i].Kind != kvclient.Put, version: true}.write(c.w, &res.Rows[i])
+		kind := r.Ops[i].Kind
+		hasValue := kind != kvclient.Put && (kind != kvclient.Add || r.Transaction == nil)
+		rowFormat{encoding: c.params.encoding, value: hasValue, version: true}.write(c.w, &res.Rows[i])
 	})
 	c.write(`,"timestamp":` + jsonTimestamp(res.Timestamp) + "}\n")
 	return nil

@@ -1,0 +1,222 @@
+package kvclient
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/shoal-kv/shoal/internal/atomicpb"
+	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/internal/keyrange"
+)
+
+// Transaction makes a Request the commit of a transaction that has read in earlier requests. The request's
+// checks see the snapshot at ReadAt, and count as reads.
+type Transaction struct {
+	// ReadAt is the timestamp of the reads, and SafePoint that of Level.
+	ReadAt, SafePoint uint64
+	// Exclusive is set if the scheduler has issued ReadAt for this transaction alone. ReadAt then identifies the
+	// transaction, and all copies of the request have one outcome, which its least written key records. A
+	// receipt would do the same, but its region would take part in every commit.
+	Exclusive bool
+	// Retry is set if an earlier run of the transaction was rolled back. Readers then cannot delay the commit.
+	Retry bool
+	// Keys and Ranges must be unchanged at the commit.
+	Keys   [][]byte
+	Ranges []keyrange.Range
+}
+
+// The limits of a request with a Transaction, in place of MaxOps. Its keys and ranges have MaxBytes of their
+// own.
+const MaxWrites, MaxReads = keyclient.MaxWrites, keyclient.MaxReads
+
+// ErrLargeTransaction rejects a request beyond MaxWrites or MaxReads.
+var ErrLargeTransaction = Errorf(TooLarge, "a transaction may write at most %d keys, and read at most %d keys and ranges "+
+	"with %d MiB of keys: divide it", MaxWrites, MaxReads, MaxBytes>>20)
+
+// validateTransaction is the part of Validate for a request with a Transaction.
+func (r *Request) validateTransaction(raw bool) error {
+	t, size := r.Transaction, 0
+	for _, key := range t.Keys {
+		if err := CheckKey(key); err != nil {
+			return err
+		}
+		size += len(key)
+	}
+	for _, in := range t.Ranges {
+		if max(len(in.Start), len(in.End)) > MaxKey+1 { // the range that ends with a key has one byte more
+			return Errorf(TooLarge, "the bound of a range is longer than a key, whose limit is %d bytes", MaxKey)
+		}
+		size += len(in.Start) + len(in.End)
+	}
+	switch {
+	case raw:
+		return Errorf(Unsupported, "raw keys have no transactions")
+	case len(r.Ops) > MaxWrites || len(t.Keys)+len(t.Ranges) > MaxReads || size > MaxBytes:
+		return ErrLargeTransaction
+	case len(r.Checks) > MaxOps:
+		return ErrTooManyOps
+	case r.Receipt != nil:
+		return Errorf(Invalid, "a commit with read or transaction takes no Idempotency-Key: the ID of a transaction makes "+
+			"it safe to repeat")
+	case !r.Writes() || r.Has(Get) || len((&Request{Ops: r.Ops}).Keys()) < len(r.Ops):
+		return Errorf(Invalid, "a commit with read or transaction must write, each key once, and cannot have gets")
+	}
+	return nil
+}
+
+// applyTransaction is Apply for a request with a Transaction. The rows of its adds have no values, because
+// the stores compute the sums.
+func (c *Client) applyTransaction(ctx context.Context, r *Request) (Result, error) {
+	t := r.Transaction
+	// This error says nothing about other copies of the request. Their outcome may be lost with the history.
+	if _, err := c.Snapshot(ctx, Level{At: t.ReadAt, SafePoint: t.SafePoint}); err != nil {
+		return Result{}, err
+	}
+	if t.Exclusive {
+		return c.commitExclusive(ctx, r)
+	}
+	repeated := t.Retry
+	return c.repeat(ctx, func() (Result, error) {
+		start, err := c.Timestamp(ctx)
+		if err != nil {
+			return Result{}, err
+		}
+		txn, err := c.prepare(ctx, r, start)
+		if err != nil {
+			return Result{}, err
+		}
+		txn.Repeated, repeated = repeated, true
+		commitTS, err := c.keys.Commit(ctx, txn)
+		return r.resultAt(commitTS), r.commitError(err)
+	})
+}
+
+// commitExclusive returns the outcome that all copies of a request share. Each error but Undetermined has
+// RolledBack set.
+func (c *Client) commitExclusive(ctx context.Context, r *Request) (Result, error) {
+	start, commitTS := r.Transaction.ReadAt, uint64(0)
+	txn, err := c.prepare(ctx, r, start)
+	if err == nil {
+		txn.Repeatable, txn.Repeated = true, r.Transaction.Retry
+		commitTS, err = c.keys.Commit(ctx, txn)
+		err = r.commitError(err)
+	} else { // another copy may have passed this step
+		var unknown error
+		if commitTS, unknown = c.keys.Settle(ctx, start, r.primary()); unknown != nil {
+			return Result{}, Errorf(Undetermined, "%v; this copy of the request has failed: %v", unknown, err)
+		}
+	}
+	if commitTS != 0 {
+		return r.resultAt(commitTS), nil
+	}
+	final := *AsError(err)
+	final.RolledBack = final.Code != Undetermined
+	return Result{}, &final
+}
+
+// primary returns the least key that a commit writes. It must follow from the request alone, and the rows of
+// leases do not. So a commit in which such a row would come first also deletes the least reserved key.
+func (r *Request) primary() []byte {
+	least := slices.MinFunc(r.Ops, func(a, b Op) int { return bytes.Compare(a.Key, b.Key) }).Key
+	if slices.ContainsFunc(r.Ops, r.expires) && bytes.Compare(least, receipts.Start) > 0 {
+		return receipts.Start
+	}
+	return least
+}
+
+// prepare evaluates the checks and leases of a request, and returns its commit.
+func (c *Client) prepare(ctx context.Context, r *Request, start uint64) (keyclient.Commit, error) {
+	t := r.Transaction
+	if err := c.checkAt(ctx, r, t.ReadAt); err != nil {
+		return keyclient.Commit{}, err
+	}
+	leasing := c.beginLeasing(r, start)
+	if _, err := leasing.check(ctx, nil, nil); err != nil {
+		return keyclient.Commit{}, err
+	}
+	txn := keyclient.Commit{Start: start, ReadAt: t.ReadAt, Age: c.age(start)}
+	reads := r.readKeys()
+	for _, op := range r.Ops {
+		w := keyclient.Write{Op: writeOps[op.Kind], Key: op.Key, Value: op.Value, By: op.By, Read: reads[string(op.Key)]}
+		txn.Writes = append(txn.Writes, w)
+		delete(reads, string(op.Key))
+	}
+	bindings, err := leasing.rows(ctx)
+	if err != nil {
+		return keyclient.Commit{}, err
+	}
+	for _, row := range bindings {
+		txn.Writes = append(txn.Writes, writeOf(row.Key, row.Value))
+	}
+	if primary := r.primary(); IsReceipt(primary) {
+		txn.Writes = append(txn.Writes, keyclient.Write{Op: atomicpb.Delete, Key: primary})
+	}
+	slices.SortFunc(txn.Writes, func(a, b keyclient.Write) int { return bytes.Compare(a.Key, b.Key) })
+	for key := range reads {
+		txn.Keys = append(txn.Keys, []byte(key))
+	}
+	slices.SortFunc(txn.Keys, bytes.Compare)
+	for _, in := range t.Ranges {
+		txn.Ranges = append(txn.Ranges, WithoutReceipts(in, false)...)
+	}
+	return txn, nil
+}
+
+var writeOps = map[Kind]atomicpb.Op{Put: atomicpb.Put, Delete: atomicpb.Delete, Add: atomicpb.Add}
+
+// checkAt returns an error unless the checks of a request hold at a timestamp.
+func (c *Client) checkAt(ctx context.Context, r *Request, ts uint64) error {
+	checks := &Request{Checks: r.Checks, ShowValues: r.ShowValues}
+	rows, err := c.getAll(ctx, Snapshot{TS: ts}, checks.reads(), r.Admit)
+	if err == nil {
+		_, err = checks.evaluate(rows)
+	}
+	return err
+}
+
+// readKeys returns the keys that a transaction has read or checks. Reserved keys always read as absent.
+func (r *Request) readKeys() map[string]bool {
+	reads := make(map[string]bool)
+	for _, key := range append(r.keys(), r.Transaction.Keys...) {
+		if !IsReceipt(key) {
+			reads[string(key)] = true
+		}
+	}
+	return reads
+}
+
+// commitError is writeError, but returns Changed for a conflict that the same request would have again.
+func (r *Request) commitError(err error) error {
+	conflict, ok := errors.AsType[*errcode.Error](err)
+	if !ok || conflict.Code != errcode.Conflict {
+		return writeError(err)
+	}
+	const advice = "and nothing was written: run the transaction again from its first read"
+	key := conflict.Key
+	if IsReceipt(key) {
+		return Errorf(Changed, "another transaction has changed a lease or a TTL of this transaction, "+advice)
+	}
+	inRange := slices.ContainsFunc(r.Transaction.Ranges, func(in keyrange.Range) bool { return in.Contains(key) })
+	if !r.Transaction.Exclusive && !inRange && !r.readKeys()[string(key)] {
+		return errContention
+	}
+	changed := &Error{Code: Changed, Text: fmt.Sprintf("another transaction has changed or locked key %.100q, "+advice, key)}
+	changed.Key, changed.Encoding = shown(key, cmp.Or(r.ShowValues, form.Text))
+	return changed
+}
+
+func (r *Request) resultAt(commitTS uint64) Result {
+	res := Result{Rows: make([]Row, len(r.Ops)), Timestamp: commitTS}
+	for i, op := range r.Ops {
+		if res.Rows[i].Key = op.Key; op.Kind != Delete {
+			res.Rows[i].Value, res.Rows[i].Version = op.Value, TxnVersion(commitTS)
+		}
+	}
+	return res
+}
