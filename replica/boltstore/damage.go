@@ -23,8 +23,12 @@ func guard(f func() error) (err error) {
 // verify checks an existing file without changing it. When bbolt opens a file for writing, it checks the keys
 // too, but reports damage with a panic in a goroutine of its own, which would end the program.
 func verify(path string) error {
-	if info, err := os.Stat(path); err != nil || info.Size() == 0 {
-		return nil //nolint:nilerr // bbolt creates the file, or reports the error
+	info, err := os.Stat(path)
+	if os.IsNotExist(err) {
+		return nil
+	}
+	if err != nil || info.Size() == 0 {
+		return err
 	}
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: lockTimeout, ReadOnly: true})
 	if err != nil {

@@ -23,7 +23,7 @@ func (e *Engine) Ingest(in engine.Ingestion) error {
 			if err != nil || source == nil || cf != engine.Default {
 				return source, err
 			}
-			diverted.from = source
+			*diverted = diverter{e: e, from: source, names: diverted.names}
 			return diverted, nil
 		}
 	}
