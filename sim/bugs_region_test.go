@@ -213,8 +213,13 @@ var regionBugs = []bug{
 	// Replicas that differ.
 	{
 		name: "leader-taken-for-right", pitfall: "S27", file: "kv/raftstore/machine/op_heal.go",
-		old:    `	right, agreed := consistency.Majority(hashes, len(hashes))`,
-		broken: `	right, agreed := own.Hash, len(hashes) > 0`,
+		old:    `	right, agreed := consistency.Proven(votes, len(votes))`,
+		broken: `	right, agreed := own.Hash, len(votes) > 0`,
+	},
+	{
+		name: "copy-counts-as-a-witness", pitfall: "S27", file: "kv/raftstore/machine/op_heal.go",
+		old:    `{Hash: r.Hash, Copied: r.Copied})`,
+		broken: `{Hash: r.Hash})`,
 	},
 	{
 		name: "wrong-replica-stays", pitfall: "S27", file: "kv/raftstore/machine/op_heal.go",

@@ -7,6 +7,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/raftstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/proto/consistency"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -105,9 +106,9 @@ func (c *Cluster) rotten() string {
 	return ""
 }
 
-// tied reports whether half of the replicas have the changed value, and a store has reported that. A leader
-// with that value has then copied it to a new replica before a comparison could end. Only an administrator
-// can decide which half is right.
+// tied reports whether the replicas without the changed value are no majority with two witnesses, and a store
+// has reported that. Snapshots have then replaced some replicas before a comparison could end. Only an
+// administrator can decide which ones are right.
 func (c *Cluster) tied() bool {
 	if c.rot.undecided == 0 {
 		return false
@@ -116,8 +117,22 @@ func (c *Cluster) tied() bool {
 	if v == nil || v.Region.Id != c.rot.undecided {
 		return false
 	}
+	witnesses := 0
+	for _, p := range v.Region.Peers {
+		if s := c.storeWith(p.StoreId); s != nil && !s.disk.Rotten(c.rot.key) && !s.hasCopy(v.Region.Id) {
+			witnesses++
+		}
+	}
 	n, of := c.rottenReplicas(v)
-	return 2*n == of
+	return 2*n >= of || witnesses < 2
+}
+
+// hasCopy reports whether the store's replica of a region is a copy that no comparison has confirmed.
+func (s *store) hasCopy(regionID uint64) bool {
+	snap := s.disk.State.NewSnapshot()
+	defer func() { _ = snap.Close() }()
+	doubts, _ := apply.ReadDoubts(snap, regionID) // a failed disk has none
+	return doubts.CopiedAt > 0
 }
 
 // rottenReplicas returns the number of a region's replicas with the changed value, and of all its replicas.
@@ -178,24 +193,8 @@ func (s *store) watchHealing(r *machine.ReportHealing) {
 		!region.Contains(v.Region, s.c.rot.key) || !s.disk.Rotten(s.c.rot.key) {
 		return
 	}
-	n, of := s.c.rottenReplicas(v)
-	if of -= s.c.emptyReplicas(v); 2*(n-1) <= of {
-		s.c.violate("store %d has rebuilt region %d with a changed value that only %d of %d replicas had", s.id, r.RegionID,
-			n-1, of)
-	}
-}
-
-// emptyReplicas returns the number of a region's replicas that wait for their first snapshot. They were added
-// after the comparison, because a comparison needs the hashes of all replicas.
-func (c *Cluster) emptyReplicas(v *machine.RegionView) (n int) {
-	for _, p := range v.Region.Peers {
-		if s := c.storeWith(p.StoreId); s != nil && s.runs() && !s.disk.Rotten(c.rot.key) {
-			if own := s.st.View(v.Region.Id); own == nil || own.PeerID != p.Id || len(own.Region.GetPeers()) == 0 {
-				n++
-			}
-		}
-	}
-	return n
+	s.c.violate("store %d has rebuilt region %d with a changed value, which only one disk and its copies had", s.id,
+		r.RegionID)
 }
 
 // swapped reports whether clients swap the values of a stored key. The first eight bytes of a key do not

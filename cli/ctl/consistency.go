@@ -18,6 +18,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/wait"
+	"github.com/shoal-kv/shoal/proto/consistency"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -51,6 +52,8 @@ type replica struct {
 			Asked uint64 `json:"asked"`
 			Index uint64 `json:"index"`
 			Hash  string `json:"hash"`
+			// Copied is true if the replica is a copy that no comparison has confirmed.
+			Copied bool `json:"copied,omitempty"`
 			// Differs is true if the last comparison found that the replica differs from its leader's.
 			Differs bool `json:"differs,omitempty"`
 		} `json:"consistency"`
@@ -216,7 +219,8 @@ func consistencyCommand(opts *options) *cobra.Command {
 
 Every replica hashes what it holds at the same place of the region's log. With
 --repair a replica that differs from the majority serves no request from then on,
-and its data is replaced by that of the others.
+and its data is replaced by that of the others. A replica that was copied from another
+one since they last agreed does not count towards that majority.
 
 Stores compare all replicas by themselves once a day, and rebuild one that is
 not like the majority. --history shows the replicas that differed, between which
@@ -381,26 +385,26 @@ func (s statusServers) compare(ctx context.Context, r api.Region) comparison {
 
 // judge interprets the replicas' hashes; it returns false while a missing hash may still arrive.
 func (c *comparison) judge() bool {
-	votes, complete := make(map[string]int), true
+	var votes []consistency.Vote[string]
+	complete := true
 	for _, r := range c.Replicas {
 		switch {
 		case r.Peer.Damaged != "":
 		case r.Error != "" || r.Peer.Consistency.Index != c.Index:
 			complete = false
 		default:
-			votes[r.Peer.Consistency.Hash]++
+			votes = append(votes, consistency.Vote[string]{Hash: r.Peer.Consistency.Hash, Copied: r.Peer.Consistency.Copied})
 		}
 	}
-	most := ""
-	for hash, n := range votes {
-		if 2*n > len(c.Replicas) {
-			most = hash
-		}
+	split := slices.ContainsFunc(votes, func(v consistency.Vote[string]) bool { return v.Hash != votes[0].Hash })
+	most, agreed := consistency.Proven(votes, len(c.Replicas))
+	if !split && 2*len(votes) > len(c.Replicas) { // only damaged replicas can be odd, and copies may name those
+		most, agreed = votes[0].Hash, true
 	}
 	c.Odd = nil
 	for _, r := range c.Replicas {
 		differs := r.Error == "" && r.Peer.Consistency.Index == c.Index && r.Peer.Consistency.Hash != most
-		if most != "" && (r.Peer.Damaged != "" || differs) {
+		if agreed && (r.Peer.Damaged != "" || differs) {
 			c.Odd = append(c.Odd, r.StoreID)
 		}
 	}
@@ -409,7 +413,7 @@ func (c *comparison) judge() bool {
 		c.Verdict = fmt.Sprintf("odd: store %s", numbers(c.Odd))
 	case !complete:
 		c.Verdict = "not all replicas have answered"
-	case len(votes) > 1 || most == "":
+	case !agreed:
 		c.Verdict = "they differ, and there is no majority"
 	default:
 		c.Verdict = "equal"

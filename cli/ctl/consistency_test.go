@@ -94,3 +94,20 @@ func TestAComparisonIgnoresThePreviousOne(t *testing.T) {
 		require.Equal(t, "new", c.Replicas[0].Peer.Consistency.Hash)
 	}
 }
+
+// --repair overwrites the odd replicas, so a leader and its copy must not make the third replica odd.
+func TestACopyMakesNoReplicaOdd(t *testing.T) {
+	verdict := func(copied bool, hashes ...string) string {
+		c := comparison{Replicas: make([]replica, len(hashes))}
+		for i, hash := range hashes {
+			c.Replicas[i].StoreID, c.Replicas[i].Peer.Consistency.Hash = uint64(i+1), hash
+		}
+		c.Replicas[2].Peer.Consistency.Copied = copied
+		require.True(t, c.judge())
+		return c.Verdict
+	}
+	require.Equal(t, "odd: store 2", verdict(false, "a", "b", "a"))
+	require.Equal(t, "they differ, and there is no majority", verdict(true, "a", "b", "a"))
+	require.Equal(t, "odd: store 3", verdict(true, "a", "a", "b"))
+	require.Equal(t, "equal", verdict(true, "a", "a", "a"))
+}

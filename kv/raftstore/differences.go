@@ -32,6 +32,10 @@ func (d *differences) note(store uint64, r *machine.ReportHealing, now time.Time
 		if last.RegionID != r.RegionID || last.PeerID != r.PeerID || !last.Outcome.Open() {
 			continue
 		}
+		if last.Outcome == consistency.Found && r.Outcome == consistency.Equal {
+			d.list = slices.Delete(d.list, i, i+1) // the difference was not the fault of this replica
+			return true
+		}
 		news := last.Outcome != r.Outcome
 		last.Outcome, last.Changed = r.Outcome, now
 		if r.Keys != nil {
@@ -40,10 +44,12 @@ func (d *differences) note(store uint64, r *machine.ReportHealing, now time.Time
 		return news
 	}
 	if !r.Outcome.Open() {
-		return false // the difference was not the fault of this replica
+		return false
 	}
 	if len(d.list) == maxDifferences {
-		d.list = slices.Delete(d.list, 0, 1)
+		settled := slices.IndexFunc(d.list, func(d consistency.Difference) bool { return !d.Outcome.Open() })
+		oldest := max(0, settled)
+		d.list = slices.Delete(d.list, oldest, oldest+1)
 	}
 	d.list = append(d.list, consistency.Difference{
 		RegionID: r.RegionID, StoreID: store, PeerID: r.PeerID, Found: now, Changed: now, Outcome: r.Outcome,
@@ -88,7 +94,8 @@ func (s *Store) reportHealing(r *machine.ReportHealing) {
 			zap.Int("differing-parts", r.Keys.Differing), zap.Int("parts", r.Keys.Parts))
 	}
 	log := s.opts.Logger.Warn
-	if r.Outcome == consistency.NoMajority || r.Outcome == consistency.Unrepaired {
+	if r.Outcome == consistency.NoMajority || r.Outcome == consistency.Unrepaired ||
+		r.Outcome == consistency.Overwritten {
 		log = s.opts.Logger.Error
 	}
 	log("a replica that differs: "+string(r.Outcome), fields...)

@@ -144,6 +144,9 @@ func (d *Disk) loadRegion(storeID uint64, snap engine.Snapshot, s *raft_serverpb
 	if r.Gaps, err = apply.ReadGaps(snap, s.Region.Id); err != nil {
 		return r, err
 	}
+	if r.Doubts, err = apply.ReadDoubts(snap, s.Region.Id); err != nil {
+		return r, err
+	}
 	if r.Raft, err = d.RaftLog.State(s.Region.Id); err != nil {
 		return r, err
 	}

@@ -184,6 +184,7 @@ func (d *Disk) RunJob(task machine.Job, pace snapfile.Pace) (machine.Mail, error
 		sum, parts, err := computeHash(t, pace)
 		return machine.HashComputed{
 			RegionID: t.RegionID, PeerID: t.PeerID, Index: t.At.Index, Hash: sum, OK: err == nil, Parts: parts,
+			Copied: t.Copied,
 		}, err
 	case machine.Reload:
 		found, err := d.reload(t)

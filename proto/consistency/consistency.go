@@ -5,6 +5,7 @@ package consistency
 import (
 	"bytes"
 	"cmp"
+	"slices"
 	"time"
 )
 
@@ -23,6 +24,35 @@ func Majority[H comparable](hashes []H, of int) (agreed H, ok bool) {
 		}
 	}
 	return agreed, false
+}
+
+// Vote is a replica's hash.
+type Vote[H comparable] struct {
+	Hash H
+	// Copied: the replica is a copy of another one, and no comparison has confirmed it since.
+	Copied bool
+}
+
+// Proven returns the hash of a Majority that justifies overwriting other replicas: two of its members must be
+// witnesses. A copy is no witness, because it has every wrong value of its source. If all replicas agree,
+// their hash is proven too.
+func Proven[H comparable](votes []Vote[H], of int) (agreed H, ok bool) {
+	hashes := make([]H, len(votes))
+	for i, v := range votes {
+		hashes[i] = v.Hash
+	}
+	agreed, ok = Majority(hashes, of)
+	members, witnesses := 0, 0
+	for _, v := range votes {
+		if v.Hash != agreed {
+			continue
+		}
+		members++
+		if !v.Copied {
+			witnesses++
+		}
+	}
+	return agreed, ok && (witnesses >= 2 || members == of)
 }
 
 // Part is the hash of the pairs of one column family from the end of the part before to End. The last part
@@ -99,9 +129,11 @@ func compareEnds(a, b Part) int {
 type Outcome string
 
 const (
+	// Found: the replica differs from the leader's, and the comparison that shows which is right has not ended.
+	Found Outcome = "undecided"
 	// Unrepaired: the store may not rebuild the replica by itself.
 	Unrepaired Outcome = "not repaired"
-	// NoMajority: no majority of the replicas agrees, so nothing shows which of them is right.
+	// NoMajority: no majority of independent replicas agrees, so nothing shows which of them is right.
 	NoMajority Outcome = "no majority"
 	// Rebuilding: the replica differs from an agreeing majority, and receives its data.
 	Rebuilding Outcome = "being rebuilt"
@@ -109,6 +141,8 @@ const (
 	Interrupted Outcome = "interrupted"
 	// Rebuilt: the replica has the data of the majority.
 	Rebuilt Outcome = "rebuilt"
+	// Overwritten: the replica lagged, and a snapshot replaced its data before anything showed which was right.
+	Overwritten Outcome = "overwritten"
 	// Equal: a later comparison found no difference.
 	Equal Outcome = "equal again"
 	// Removed: the region has moved to another store, or was merged.
@@ -116,10 +150,10 @@ const (
 )
 
 // Outcomes are the outcomes that a store reports.
-var Outcomes = [...]Outcome{Unrepaired, NoMajority, Rebuilding, Interrupted, Rebuilt, Equal}
+var Outcomes = [...]Outcome{Found, Overwritten, Unrepaired, NoMajority, Rebuilding, Interrupted, Rebuilt, Equal}
 
 // Open reports whether the replica still differs.
-func (o Outcome) Open() bool { return o != Rebuilt && o != Equal && o != Removed }
+func (o Outcome) Open() bool { return o != Rebuilt && o != Overwritten && o != Equal && o != Removed }
 
 // DifferencesPath is the path of a store's list of differences on its status server.
 const DifferencesPath = "/differences"
@@ -138,14 +172,21 @@ type Difference struct {
 }
 
 // Recent returns the differences that concern an administrator now, without keys: those that remain, and
-// those that were repaired within the last day, because their cause may cause more. It returns the last ones
+// those whose data was replaced within the last day, because their cause may cause more. It returns the last ones
 // if there are very many.
 func Recent(list []Difference, now time.Time) (recent []Difference) {
 	const day, most = 24 * time.Hour, 20
 	for _, d := range list {
-		if d.Outcome.Open() || d.Outcome == Rebuilt && now.Sub(d.Changed) < day {
+		if d.Outcome.Open() || (d.Outcome == Rebuilt || d.Outcome == Overwritten) && now.Sub(d.Changed) < day {
 			d.Keys = nil
 			recent = append(recent, d)
+		}
+	}
+	for i := 0; len(recent) > most && i < len(recent); { // a settled difference must not hide an open one
+		if recent[i].Outcome.Open() {
+			i++
+		} else {
+			recent = slices.Delete(recent, i, i+1)
 		}
 	}
 	return recent[max(0, len(recent)-most):]

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/proto/consistency"
 	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -103,4 +104,18 @@ func TestBusyRegionsAreMergedWhenTheirLoadIsGone(t *testing.T) {
 		r.Load.KeysRead = 0
 	}
 	require.True(t, c.Run(time.Hour, func() bool { return len(c.Regions()) == 1 }), "%d regions", len(c.Regions()))
+}
+
+// S27: a merge or a move could replace the only right replica of a region by a copy.
+func TestRegionsWhoseReplicasDifferStay(t *testing.T) {
+	cfg := configured(func(c *schedule.Config) { c.SplitMergeInterval = schedule.Duration(time.Minute) })
+	c := schedsim.New(schedsim.Config{Schedule: cfg}, 3)
+	c.Split(2, mebibyte, func(int) []uint64 { return []uint64{1, 2, 3} })
+	r := c.Regions()[0].Meta
+	self := &c.Store(r.Peers[1].StoreId).Self
+	self.Differences = []consistency.Difference{{RegionID: r.Id, PeerID: r.Peers[1].Id, Outcome: consistency.NoMajority}}
+	merged := func() bool { return len(c.Regions()) == 1 }
+	require.False(t, c.Run(10*time.Minute, merged))
+	self.Differences = nil
+	require.True(t, c.Run(10*time.Minute, merged))
 }

@@ -2,10 +2,12 @@ package schedule
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/proto/consistency"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
 	"github.com/shoal-kv/shoal/scheduler/schedule/placement"
@@ -202,7 +204,21 @@ func (c *Coordinator) bestLeader(stores []uint64) uint64 {
 
 // settled reports whether a region needs no change itself and has no operator, so that it may be moved for
 // balance.
-func (c *Coordinator) settled(r *cluster.Region) bool { return !c.ctl.Has(r.ID()) && c.replicated(r) }
+func (c *Coordinator) settled(r *cluster.Region) bool {
+	return !c.ctl.Has(r.ID()) && c.replicated(r) && !c.disputed(r)
+}
+
+// disputed reports whether a replica of a region differs from the others. A move would replace a replica,
+// possibly the only right one, by a copy of the leader's.
+func (c *Coordinator) disputed(r *cluster.Region) bool {
+	for _, p := range r.Meta.Peers {
+		open := func(d consistency.Difference) bool { return d.PeerID == p.Id && d.Outcome.Open() }
+		if s := c.cl.Store(p.StoreId); s != nil && slices.ContainsFunc(s.Self.Differences, open) {
+			return true
+		}
+	}
+	return false
+}
 
 // replicated reports whether a region has exactly the replicas that its rules require, all of them healthy.
 func (c *Coordinator) replicated(r *cluster.Region) bool {

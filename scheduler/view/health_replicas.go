@@ -33,10 +33,14 @@ func (d *differing) add(store uint64, one *consistency.Difference, at machine.No
 // day.
 func (e *examination) differences(stores []*cluster.Store, at machine.Now) {
 	const next = "shoal ctl consistency-check --history"
-	var unrepaired, undecided, rebuilding, rebuilt differing
+	var found, unrepaired, undecided, rebuilding, rebuilt, overwritten differing
 	for _, s := range stores {
 		for i := range s.Self.Differences {
 			switch d := &s.Self.Differences[i]; d.Outcome {
+			case consistency.Found:
+				found.add(s.ID(), d, at)
+			case consistency.Overwritten:
+				overwritten.add(s.ID(), d, at)
 			case consistency.Unrepaired:
 				unrepaired.add(s.ID(), d, at)
 			case consistency.NoMajority:
@@ -58,6 +62,16 @@ func (e *examination) differences(stores []*cluster.Store, at machine.Now) {
 		e.find(api.Risk, d.since, next, fmt.Sprintf("`shoal ctl consistency-check %d --repair` rebuilds the one that is wrong; "+
 			"with raftstore.consistency-auto-repair, stores do so by themselves", d.region),
 			"%s from the leader's and %s not repaired", replicas(d.n, "differs", "differ"), one(d.n, "is", "are"))
+	}
+	if d := found; d.n > 0 {
+		e.find(api.Risk, d.since, next, fmt.Sprintf("start the stores of region %d that are down, because the comparison needs "+
+			"all replicas; keep the data of %s, which may be the right one", d.region, storeList(d.stores)),
+			"%s from the leader's, and it is not decided which one is right", replicas(d.n, "differs", "differ"))
+	}
+	if d := overwritten; d.n > 0 {
+		e.find(api.Risk, d.since, next, fmt.Sprintf("compare the keys of region %d with a backup", d.region),
+			"%s from the leader's and %s overwritten before it was decided which one was right",
+			replicas(d.n, "differed", "differed"), one(d.n, "was", "were"))
 	}
 	if d := rebuilding; d.n > 0 {
 		e.find(api.Waits, d.since, next, "", "%s from a majority and %s being rebuilt", replicas(d.n, "differs", "differ"),

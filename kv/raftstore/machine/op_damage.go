@@ -168,8 +168,8 @@ func (m *RaftMachine) handleRenewed(mail apply.Renewed) {
 		m.markDirty(p)
 		return
 	}
-	p.damage.reason, p.damage.stuck, p.damage.renewed = "", false, true
 	m.healed(p)
+	p.damage.reason, p.damage.stuck, p.damage.renewed = "", false, true
 	m.reload(p)
 }
 

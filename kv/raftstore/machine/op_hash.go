@@ -19,7 +19,8 @@ import (
 // after    The leader proposes VerifyHash with its hash. A replica that applies it compares the hash with its
 //          own of the same index, at once or when its own is ready. Hashes are only in memory, so a replica
 //          that has restarted or installed a snapshot in the meantime compares nothing. A difference is
-//          reported, and begins the search for the wrong replica (op_heal.go).
+//          reported, and begins the search for the wrong replica (op_heal.go). An agreement of all
+//          replicas confirms them (op_confirm.go).
 
 // CheckConsistency starts a comparison of the region's replicas. The request is complete when the leader has
 // applied it (op_hash.go).
@@ -42,6 +43,8 @@ type HashComputed struct {
 	RegionID, PeerID uint64
 	Index, Hash      uint64
 	OK               bool
+	// Copied: the replica is a copy that no comparison has confirmed (op_confirm.go).
+	Copied bool
 	// Parts are the hashes of the replica's parts, for a comparison in parts (op_heal.go).
 	Parts []consistency.Part
 }
@@ -55,6 +58,8 @@ type HashCheck struct {
 	Asked uint64 `json:"asked"`
 	Index uint64 `json:"index"`
 	Hash  uint64 `json:"hash,string"`
+	// Copied is true if the replica was an unconfirmed copy at Index (op_confirm.go).
+	Copied bool `json:"copied,omitempty"`
 	// LeaderIndex and LeaderHash are from the last VerifyHash.
 	LeaderIndex uint64 `json:"leader_index"`
 	LeaderHash  uint64 `json:"leader_hash,string"`
@@ -76,7 +81,7 @@ func (m *RaftMachine) handleHashComputed(mail HashComputed) {
 	if p == nil || p.id != mail.PeerID || p.ending || !mail.OK {
 		return
 	}
-	p.check.Index, p.check.Hash = mail.Index, mail.Hash
+	p.check.Index, p.check.Hash, p.check.Copied = mail.Index, mail.Hash, mail.Copied
 	if p.isLeader() {
 		cmd := entry.Part{
 			Kind: entry.VerifyHash, Epoch: entry.EpochOf(p.region.RegionEpoch),
@@ -85,7 +90,7 @@ func (m *RaftMachine) handleHashComputed(mail HashComputed) {
 		_ = m.propose(p, cmd) // if it is dropped, another comparison follows
 	}
 	if mail.Index == p.heal.partsAt {
-		m.reportHash(p, storemsg.Healing{Hash: mail.Hash, Parts: mail.Parts})
+		m.reportHash(p, storemsg.Healing{Hash: mail.Hash, Parts: mail.Parts, Copied: mail.Copied})
 	}
 	m.compareHashes(p)
 	m.markDirty(p)
@@ -101,13 +106,13 @@ func (m *RaftMachine) compareHashes(p *peer) {
 	if c.Index == 0 || c.Index != c.LeaderIndex {
 		return
 	}
-	before := c.Differs
-	if c.Differs = c.Hash != c.LeaderHash; c.Differs {
-		m.effects.Jobs = append(m.effects.Jobs, ReportDifference{RegionID: p.regionID, PeerID: p.id, Check: *c})
-		m.differs(p)
-	} else if before {
+	c.Differs = c.Hash != c.LeaderHash
+	if !c.Differs {
 		m.agrees(p)
+		return
 	}
+	m.effects.Jobs = append(m.effects.Jobs, ReportDifference{RegionID: p.regionID, PeerID: p.id, Check: *c})
+	m.differs(p)
 }
 
 // compareNext starts the comparison of the next regions, whether they hibernate or not. Each region is

@@ -14,15 +14,17 @@ import (
 //
 // check    A comparison (op_hash.go) has shown a follower that it differs from its leader. The follower
 //          reports this to the leader, and repeats the report with growing pauses while the difference
-//          remains. While all replicas agree, nothing is sent or computed for this operation.
+//          remains. Administrators see the difference from then on, until a confirmation (op_confirm.go) or
+//          new data settles it.
 // compare  The leader starts another comparison, for which each replica also hashes its data in parts, and
 //          collects the hashes. All of them are of the same index, so a replica that merely lags is not taken
 //          for a wrong one: it has no hash yet. If a message is lost, the comparison begins again when a
 //          follower repeats its report.
-// judge    When every replica has answered, the hash of more than half of them is right. Without such a
-//          majority nothing is changed. If the leader is wrong, it transfers its leadership to a replica that
-//          is right, which compares again. Otherwise the leader names one wrong follower. It names none while
-//          another replica is damaged: a region rebuilds only one replica at a time.
+// judge    When every replica has answered, the hash of more than half of them is right, if two of these are
+//          not unconfirmed copies. Without such a majority nothing is changed. If the leader is wrong, it
+//          transfers its leadership to a replica that is right, which compares again. Otherwise the leader
+//          names one wrong follower. It names none while another replica is damaged: a region rebuilds only
+//          one replica at a time.
 // rebuild  The follower waits until its store rebuilds no other replica for this reason (rebuilds). Then it
 //          counts as damaged (op_damage.go): it keeps its log and its vote, and a snapshot replaces its data.
 //
@@ -35,6 +37,10 @@ type healing struct {
 	// next is the tick at which a replica that differs from its leader reports this again, and pause the time
 	// until the report after that. Both are 0 if it does not differ.
 	next, pause uint64
+	// differsAt is the index of the last comparison that showed an unsettled difference, or 0. reported is true
+	// while administrators see it.
+	differsAt uint64
+	reported  bool
 	// partsAt is the index of the last comparison in parts.
 	partsAt uint64
 	// startedIn is the last term in which this peer has started such a comparison.
@@ -43,9 +49,9 @@ type healing struct {
 	collecting bool
 	begun      uint64
 	reports    []hashReport
-	// patience is the number of ticks after which a repeated report of a difference begins the comparison again.
+	// timeout is the number of ticks after which a repeated report of a difference begins the comparison again.
 	// It doubles each time, because large regions need long for their hashes.
-	patience uint64
+	timeout uint64
 	// order is the leader's order to rebuild this replica, while it waits for the store's turn. turn is true
 	// from then on, until the data is replaced or the order has become void.
 	order *storemsg.Healing
@@ -75,41 +81,56 @@ type ReportHealing struct {
 
 func (ReportHealing) JobRegion() uint64 { return 0 }
 
-func (h *healing) busy(*peer) bool { return h.next > 0 || h.collecting || h.order != nil || h.turn }
+func (h *healing) busy(*peer) bool {
+	return h.next > 0 || h.collecting || h.order != nil || h.turn || h.unreported()
+}
+
+func (h *healing) unreported() bool { return h.differsAt > 0 && !h.reported }
 
 // mayHeal reports whether this store may rebuild replicas by itself.
 func (m *RaftMachine) mayHeal() bool { return m.cfg.AutoRepair && feature.Healing.On(m.cluster) }
 
 func (m *RaftMachine) reportHealing(p *peer, outcome consistency.Outcome, keys *consistency.Span) {
+	p.heal.reported = outcome.Open()
 	m.effects.Jobs = append(m.effects.Jobs,
 		ReportHealing{RegionID: p.regionID, PeerID: p.id, Outcome: outcome, Keys: keys})
 }
 
-// differs schedules reports to the leader after a comparison has shown that this replica differs from the
-// leader's. It does nothing if they are scheduled already, or if that was a comparison in parts, after which
-// the leader sends its verdict.
+// differs handles a comparison that has shown that this replica differs from the leader's. After a comparison
+// in parts, the leader sends its verdict without a report.
 func (m *RaftMachine) differs(p *peer) {
 	h := &p.heal
-	switch {
-	case h.next > 0 || h.partsAt == p.check.Index:
-	case !m.mayHeal():
-		m.reportHealing(p, consistency.Unrepaired, nil)
-	default:
-		h.next, h.pause = p.ticks+1, firstPause*uint64(m.cfg.ElectionTicks)
+	h.differsAt = max(h.differsAt, p.check.Index)
+	finding := &apply.Finding{Index: p.check.Index, Differs: true}
+	m.toApply(p, apply.Work{RegionID: p.regionID, PeerID: p.id, Finding: finding})
+	if !h.reported || h.partsAt != p.check.Index {
+		m.announceDifference(p)
 	}
 }
 
-// agrees handles the first comparison without a difference.
-func (m *RaftMachine) agrees(p *peer) {
-	p.heal.next, p.heal.pause = 0, 0
-	m.reportHealing(p, consistency.Equal, nil)
+// announceDifference shows a difference to the administrators, and schedules the reports to the leader.
+func (m *RaftMachine) announceDifference(p *peer) {
+	h := &p.heal
+	if !m.mayHeal() {
+		m.reportHealing(p, consistency.Unrepaired, nil)
+		return
+	}
+	if !h.reported {
+		m.reportHealing(p, consistency.Found, nil)
+	}
+	if h.next == 0 {
+		h.next, h.pause = p.ticks+1, firstPause*uint64(m.cfg.ElectionTicks)
+	}
 }
 
 // heal runs at each tick.
 func (m *RaftMachine) heal(p *peer) {
 	h := &p.heal
 	if h.collecting && (!p.isLeader() || p.ticks-h.begun > collectFor*uint64(m.cfg.ElectionTicks)) {
-		h.collecting, h.reports, h.patience = false, nil, 0
+		h.collecting, h.reports, h.timeout = false, nil, 0
+	}
+	if h.unreported() { // it was found before a restart, a split or a merge
+		m.announceDifference(p)
 	}
 	if h.next > 0 && p.isLeader() && h.startedIn != p.term() {
 		// This peer differed from the previous leader, and now leads itself. It starts the comparison at once. If
@@ -149,12 +170,7 @@ func (m *RaftMachine) handleHealing(p *peer, from *metapb.Peer, h storemsg.Heali
 	}
 	m.markDirty(p)
 	if p.isLeader() {
-		switch h.Step {
-		case storemsg.Differs:
-			m.compareInParts(p)
-		case storemsg.ReportHash:
-			m.collect(p, hashReport{from.GetId(), h})
-		}
+		m.handleAsLeader(p, from.GetId(), h)
 		return
 	}
 	if from.GetId() != p.node.Raft.Lead {
@@ -165,19 +181,30 @@ func (m *RaftMachine) handleHealing(p *peer, from *metapb.Peer, h storemsg.Heali
 		m.hashInParts(p, h.Index)
 	case storemsg.Rebuild, storemsg.NoMajority:
 		m.takeVerdict(p, h)
+	case storemsg.Confirmed:
+		m.takeConfirmation(p, h)
+	}
+}
+
+// handleAsLeader handles a message to the region's leader.
+func (m *RaftMachine) handleAsLeader(p *peer, from uint64, h storemsg.Healing) {
+	switch h.Step {
+	case storemsg.Differs:
+		m.compareInParts(p)
+	case storemsg.ReportHash:
+		m.collect(p, hashReport{from, h})
+	case storemsg.Agrees:
+		m.collectAgreement(p, from, h)
+	case storemsg.Copied:
+		m.compareCopy(p, h.Rebuilt)
 	}
 }
 
 // compareInParts starts the comparison that shows which replica is wrong, if every replica can answer.
 func (m *RaftMachine) compareInParts(p *peer) {
 	h := &p.heal
-	if h.collecting && p.ticks-h.begun < h.patience || !m.mayHeal() || p.damage.reason != "" {
+	if h.collecting && p.ticks-h.begun < h.timeout || !m.mayHeal() || p.damage.reason != "" || !m.allAnswer(p) {
 		return
-	}
-	for _, q := range p.region.Peers {
-		if q.Id != p.id && !m.answers(p, q) {
-			return
-		}
 	}
 	if m.checkConsistency(p, func(error) {}) != nil {
 		return // the follower repeats its report
@@ -189,7 +216,7 @@ func (m *RaftMachine) compareInParts(p *peer) {
 		}
 	}
 	h.collecting, h.begun, h.startedIn, h.reports = true, p.ticks, p.term(), nil
-	h.patience = max(2*h.patience, firstPause*uint64(m.cfg.ElectionTicks))
+	h.timeout = max(2*h.timeout, firstPause*uint64(m.cfg.ElectionTicks))
 	m.hashInParts(p, index)
 }
 
@@ -230,7 +257,7 @@ func (m *RaftMachine) collect(p *peer, r hashReport) {
 		}
 	}
 	m.judge(p)
-	h.collecting, h.reports, h.patience = false, nil, 0
+	h.collecting, h.reports, h.timeout = false, nil, 0
 }
 
 func (h *healing) reportOf(peerID uint64) *hashReport {
@@ -245,15 +272,21 @@ func (h *healing) reportOf(peerID uint64) *hashReport {
 // judge decides what happens to the replicas that differ. All of them have reported their hashes.
 func (m *RaftMachine) judge(p *peer) {
 	h := &p.heal
-	var hashes []uint64
+	var votes []consistency.Vote[uint64]
 	for _, q := range p.region.Peers {
-		hashes = append(hashes, h.reportOf(q.Id).Hash)
+		r := h.reportOf(q.Id)
+		votes = append(votes, consistency.Vote[uint64]{Hash: r.Hash, Copied: r.Copied})
 	}
 	own := h.reportOf(p.id)
-	right, agreed := consistency.Majority(hashes, len(hashes))
+	right, agreed := consistency.Proven(votes, len(votes))
 	if agreed && own.Hash != right {
 		m.handOver(p, func(q *metapb.Peer) bool { return h.reportOf(q.Id).Hash == right })
 		return
+	}
+	for _, q := range p.region.Peers {
+		if agreed && h.reportOf(q.Id).Hash == right && p.check.Index == h.partsAt {
+			m.sendConfirmation(p, q)
+		}
 	}
 	for _, q := range p.region.Peers {
 		r := h.reportOf(q.Id)
@@ -330,13 +363,18 @@ func (m *RaftMachine) voidMark(p *peer) {
 	p.heal.next, p.heal.pause = p.ticks+1, firstPause*uint64(m.cfg.ElectionTicks)
 }
 
-// healed handles the replacement of a replica's data.
+// healed handles the replacement of a replica's data, before its mark of damage is removed. A replica that
+// lags gets a snapshot without any verdict, and its data may have been the right one.
 func (m *RaftMachine) healed(p *peer) {
-	if p.heal.turn || p.check.Differs {
+	differed := p.heal.turn || p.heal.differsAt > 0
+	if differed && p.damage.reason != "" {
 		m.reportHealing(p, consistency.Rebuilt, nil)
+	} else if differed {
+		m.reportHealing(p, consistency.Overwritten, nil)
 	}
 	m.endTurn(p)
 	p.heal = healing{}
+	p.noteCopy(differed)
 }
 
 type (

@@ -86,8 +86,8 @@ func TestTheMajorityDecides(t *testing.T) {
 		own, second, third uint64
 		want               map[uint64]storemsg.HealingStep
 	}{
-		"all agree":       {5, 5, 5, map[uint64]storemsg.HealingStep{}},
-		"one is wrong":    {5, 5, 6, map[uint64]storemsg.HealingStep{13: storemsg.Rebuild}},
+		"all agree":       {5, 5, 5, map[uint64]storemsg.HealingStep{12: storemsg.Confirmed, 13: storemsg.Confirmed}},
+		"one is wrong":    {5, 5, 6, map[uint64]storemsg.HealingStep{12: storemsg.Confirmed, 13: storemsg.Rebuild}},
 		"nobody agrees":   {5, 6, 7, map[uint64]storemsg.HealingStep{12: storemsg.NoMajority, 13: storemsg.NoMajority}},
 		"the leader errs": {5, 6, 6, map[uint64]storemsg.HealingStep{}},
 	} {
@@ -174,16 +174,18 @@ func wrongFollower(t *testing.T) *rig {
 	p.check = HashCheck{LeaderIndex: log[1].Index, LeaderHash: 5}
 	g.run(HashComputed{RegionID: 1, PeerID: 11, Index: log[1].Index, Hash: 6, OK: true}, Tick{})
 	require.Equal(t, storemsg.Differs, g.steps()[12][0].Step)
+	require.Equal(t, []consistency.Outcome{consistency.Found}, g.outcomes())
 	return g
 }
 
-// While replicas agree, the operation sends, computes and reports nothing.
-func TestAgreementCostsNothing(t *testing.T) {
+// While replicas agree, each sends one message, and computes and reports nothing.
+func TestAgreementCostsOneMessage(t *testing.T) {
 	g := wrongFollower(t)
 	p := g.raft.peers[1]
 	p.heal, p.check = healing{}, HashCheck{LeaderIndex: p.check.Index, LeaderHash: 5}
 	g.run(HashComputed{RegionID: 1, PeerID: 11, Index: p.check.LeaderIndex, Hash: 5, OK: true}, Tick{})
-	require.Empty(t, g.steps())
+	agrees := storemsg.Healing{Step: storemsg.Agrees, Term: p.term(), Index: p.check.Index, Hash: 5}
+	require.Equal(t, map[uint64][]storemsg.Healing{12: {agrees}}, g.steps())
 	require.Empty(t, g.outcomes())
 	require.Equal(t, healing{}, p.heal)
 }
@@ -213,6 +215,17 @@ func TestAnOrderIsValidInItsTerm(t *testing.T) {
 	g.steps()
 	g.run(Tick{})
 	require.Equal(t, storemsg.Differs, g.steps()[13][0].Step, "the new leader compares again")
+}
+
+// A snapshot for a replica that lags is no verdict about its data.
+func TestASnapshotWithoutAVerdictIsNoRebuild(t *testing.T) {
+	g := wrongFollower(t)
+	term := g.raft.peers[1].term()
+	snapshot := heartbeatFrom(12, term).(Step)
+	snapshot.Msg.Message = snapshotOf(t, threeRegion(), &eraftpb.Entry{Index: 100, Term: term})
+	snapshot.Msg.Message.From, snapshot.Msg.Message.To, snapshot.Msg.Message.Term = 12, 11, term
+	g.run(snapshot)
+	require.Equal(t, []consistency.Outcome{consistency.Overwritten}, g.outcomes())
 }
 
 // An administrator can switch this off. Then the difference is only reported, also in a cluster with stores

@@ -46,6 +46,8 @@ type Restored struct {
 	Records []*raft_serverpb.MergedRecord
 	// Gaps are the changes that have bypassed change feeds.
 	Gaps gap.List
+	// Doubts are what comparisons have not confirmed.
+	Doubts apply.Doubts
 	// LogBytes is the approximate size of the log on disk.
 	LogBytes uint64
 }
@@ -83,7 +85,7 @@ func (m *RaftMachine) restore(r Restored) (*peer, error) {
 	}
 	p := &peer{
 		regionID: r.Region.Id, id: r.PeerID, region: r.Region, applied: applied, merge: merging{state: r.Merge},
-		persist: persistence{commit: hs.Commit},
+		persist: persistence{commit: hs.Commit}, heal: healing{differsAt: r.Doubts.DiffersAt},
 	}
 	p.log = &peerLog{
 		initial: hs, truncated: truncated, last: last, start: applied, window: r.Tail,

@@ -25,7 +25,7 @@ func (passive) abandon(*RaftMachine, *peer, error) {}
 
 // operations returns the peer's operations in the order in which they proceed and are abandoned. This is also
 // the order in which their callers get answers.
-func (p *peer) operations() [12]operation {
+func (p *peer) operations() [13]operation {
 	return [...]operation{
 		&p.proposals,  // op_write.go
 		&p.reads,      // op_read.go
@@ -37,6 +37,7 @@ func (p *peer) operations() [12]operation {
 		&p.leading,    // op_heartbeat.go
 		&p.contact,    // op_stale.go
 		&p.heal,       // op_heal.go
+		&p.confirm,    // op_confirm.go
 		&p.damage,     // op_damage.go
 		// A merge is the last one, because it may abandon the writes and reads.
 		&p.merge, // op_merge.go

@@ -38,6 +38,7 @@ type peer struct {
 	merge       merging
 	check       HashCheck
 	heal        healing
+	confirm     confirmation
 	damage      damage
 	hibernation hibernation
 	memory      heldEntries

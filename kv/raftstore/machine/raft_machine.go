@@ -312,6 +312,7 @@ func (m *RaftMachine) handleTick() {
 		m.lead(p)
 		m.repair(p)
 		m.heal(p)
+		m.requestComparison(p)
 		m.pursueMerge(p)
 		m.requestStaleCheck(p)
 		m.considerHibernation(p, p.node.HeartbeatRound() > round)

@@ -177,6 +177,9 @@ func (m *RaftMachine) handleApplied(mail apply.Applied) {
 	if res.HashAt > 0 {
 		p.check.Asked = res.HashAt
 	}
+	if res.DiffersAt > p.confirm.confirmedAt { // a split or a merge may have brought it
+		p.heal.differsAt = max(p.heal.differsAt, res.DiffersAt)
+	}
 	if res.Verify != nil {
 		m.afterVerify(p, res.Verify)
 	}

@@ -76,6 +76,7 @@ func NewApplyMachine(storeID uint64, s StoreState) *apply.Machine {
 	for _, r := range s.Regions {
 		m.Restore(r.Region, r.PeerID, r.Apply, r.Merge, r.Records)
 		m.RestoreGaps(r.Region.Id, r.Gaps)
+		m.RestoreDoubts(r.Region.Id, r.Doubts)
 	}
 	return m
 }

@@ -43,6 +43,8 @@ type applier struct {
 	lacksTables bool
 	// gaps are the changes that have bypassed change feeds (gaps.go).
 	gaps gap.List
+	// doubts are what comparisons have not confirmed (doubts.go).
+	doubts Doubts
 	// keepsLog is true if compactions have no effect (op_compact.go).
 	keepsLog bool
 	// recover is the recovery in progress (op_recover.go). givesUp is true if the tables of the current entry

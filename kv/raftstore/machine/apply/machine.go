@@ -24,8 +24,8 @@ import (
 )
 
 // Work is a request of a RaftMachine to the apply machine about one region. Exactly one of Entries, Install,
-// ClearMarker, Recover, Destroy, Merge, Yield, Log, Observe, HashParts and Create is set, except that Recover
-// includes the Entries that must be applied before it.
+// ClearMarker, Recover, Destroy, Merge, Yield, Log, Observe, HashParts, Finding and Create is set, except
+// that Recover includes the Entries that must be applied before it.
 type Work struct {
 	RegionID, PeerID uint64
 	Entries          []eraftpb.Entry
@@ -55,6 +55,8 @@ type Work struct {
 	// HashParts is the index of an entry whose hash must consist of parts (op_hash.go). That need not be the
 	// next hash, because the entry of an earlier check may still wait to be applied.
 	HashParts uint64
+	// Finding is the result of a comparison (doubts.go).
+	Finding *Finding
 	// Create is a new region (op_create.go). This request comes from the store's owner.
 	Create *metapb.Region
 }
@@ -76,6 +78,8 @@ type Results struct {
 	// HashAt is the index of an applied ComputeHash, and Verify the content of an applied VerifyHash.
 	HashAt uint64
 	Verify *Verdict
+	// DiffersAt is that of the replica's Doubts.
+	DiffersAt uint64
 	// Bytes and Keys count the written data, and Deletes the deletions. A deleted range counts as a very
 	// large number.
 	Bytes, Keys, Deletes uint64
@@ -185,7 +189,7 @@ func (m *Machine) Handle(tasks []Work, unsorted engine.Batch) (Effects, []Work) 
 			tasks = tasks[1:]
 			continue
 		}
-		if m.observe(&round, t) || m.park(&round, t) || m.orderLog(t) || m.orderParts(t) {
+		if m.observe(&round, t) || m.park(&round, t) || m.orderLog(t) || m.orderParts(t) || m.noteFinding(t, batch) {
 			tasks = tasks[1:]
 			continue
 		}
@@ -335,6 +339,7 @@ func (m *Machine) special(round *Effects, t *Work, batch engine.Batch) {
 		m.appliers[t.RegionID] = a
 		a.putRegion(batch)
 		putGaps(batch, t.RegionID, a.gaps)
+		a.setDoubts(batch, Doubts{CopiedAt: in.At.Index})
 		round.Install, round.Sync = in, true
 		if in.KeepsLog {
 			a.putApplyState(batch)
@@ -375,6 +380,7 @@ func (m *Machine) destroy(round *Effects, t *Work, batch engine.Batch) {
 		delete(m.appliers, t.RegionID)
 		eraseRegion(batch, a.region)
 		a.setGaps(batch, nil)
+		a.setDoubts(batch, Doubts{})
 	}
 	m.writeTombstone(batch, r, t.PeerID, records, t.Into)
 	round.Sync = true
@@ -407,7 +413,7 @@ func (m *Machine) finish(round *Effects, batch engine.Batch) {
 	round.Mail = slices.Grow(round.Mail, len(m.dirty))
 	for _, a := range m.dirty {
 		a.putApplyState(batch)
-		a.results.Applied = a.applied
+		a.results.Applied, a.results.DiffersAt = a.applied, a.doubts.DiffersAt
 		round.Mail = append(round.Mail,
 			Addressed{RegionID: a.region.Id, Mail: Applied{RegionID: a.region.Id, PeerID: a.peerID, Results: a.results}})
 		a.reportApplied(round)

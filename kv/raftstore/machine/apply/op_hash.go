@@ -18,6 +18,8 @@ type ComputeHash struct {
 	At               logstore.EntryID
 	// Parts: the region's parts are hashed, too.
 	Parts bool
+	// Copied: the replica is a copy that no comparison has confirmed.
+	Copied bool
 	// The shell takes Snapshot between two batches.
 	Snapshot engine.Snapshot
 }
@@ -33,6 +35,7 @@ func (a *applier) takeHash(round *Effects) {
 		a.results.HashAt = a.applied.Index
 		round.Hash = &ComputeHash{
 			RegionID: a.region.Id, PeerID: a.peerID, Region: a.region, At: a.applied, Parts: a.partsAt == a.applied.Index,
+			Copied: a.doubts.CopiedAt > 0,
 		}
 	}
 }

@@ -214,6 +214,7 @@ func (a *applier) applyCommitMerge(c *entry.Part, batch engine.Batch) error {
 			next.EndKey = s.region.EndKey
 		}
 		a.setGaps(batch, a.gaps.Add(s.gaps.Inherited()...))
+		a.setDoubts(batch, a.doubts.inherit(s.doubts, a.applied.Index+1))
 		a.records = rules.JoinRecords(s.records, a.records, &raft_serverpb.MergedRecord{
 			SourceRegionId: s.region.Id, SourceEpoch: s.region.RegionEpoch, SourcePeers: s.region.Peers, SourceIndex: b.Index,
 			TargetRegionId: next.Id, TargetEpoch: next.RegionEpoch, TargetPeers: next.Peers, Index: a.applied.Index + 1,
@@ -236,6 +237,7 @@ func (m *Machine) absorb(round *Effects, s *applier, into *raft_serverpb.MergeSt
 	if len(s.gaps) > 0 {
 		putGaps(batch, s.region.Id, nil)
 	}
+	s.setDoubts(batch, Doubts{})
 	round.Sync = true
 	round.Mail = append(round.Mail,
 		Addressed{Store: true, Mail: RegionMerged{Region: into.Target, From: s.region.Id}},

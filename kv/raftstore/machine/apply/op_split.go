@@ -57,6 +57,7 @@ func (m *Machine) splitOff(from *applier, batch engine.Batch) {
 		}
 		m.begin(r, self.Id, from.records, batch)
 		m.appliers[r.Id].setGaps(batch, gaps.Within(r.StartKey, r.EndKey).Inherited())
+		m.appliers[r.Id].setDoubts(batch, Doubts{}.inherit(from.doubts, logstore.InitIndex))
 		s.Begun = append(s.Begun, r)
 	}
 }

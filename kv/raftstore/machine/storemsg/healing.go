@@ -23,6 +23,11 @@ type Healing struct {
 	Hash    uint64             `json:"hash,omitempty"`
 	Damaged bool               `json:"damaged,omitempty"`
 	Parts   []consistency.Part `json:"parts,omitempty"`
+	// Copied means that the sender's replica is a copy that no comparison has confirmed. An earlier build
+	// does not know that, and its replicas count as witnesses.
+	Copied bool `json:"copied,omitempty"`
+	// Rebuilt means that the sender's copy has replaced data that differed.
+	Rebuilt bool `json:"rebuilt,omitempty"`
 	// Keys is where the receiver's replica differs.
 	Keys *consistency.Span `json:"keys,omitempty"`
 }
@@ -41,6 +46,13 @@ const (
 	Rebuild
 	// NoMajority is from the leader: the receiver's replica differs, and nothing shows which one is right.
 	NoMajority
+	// Agrees is from a follower: it has the leader's Hash at Index. Earlier builds ignore this step and the
+	// following ones.
+	Agrees
+	// Confirmed is from the leader: Hash is right at Index.
+	Confirmed
+	// Copied is from a follower: a snapshot has replaced its data, and it requests a comparison.
+	Copied
 )
 
 // Put implements Message.
