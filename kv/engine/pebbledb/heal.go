@@ -34,7 +34,9 @@ func (s *staged) heal() error {
 		spans = append(spans, s.families[i].span())
 	}
 	for _, each := range spans {
-		if hasSuffix(each.lower) || hasSuffix(each.upper) { // a raw key that looks like a record: pebble cannot cut there
+		// Pebble cannot cut among the records of one key, or at a raw key that looks like a record. If the hidden
+		// damage then stops the compactions, the next start cuts it out with wider bounds (hidden.go).
+		if hasSuffix(each.lower) || hasSuffix(each.upper) {
 			return s.rewrite()
 		}
 		if err := d.readBoundaries(each); err != nil {

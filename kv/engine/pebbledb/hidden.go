@@ -69,6 +69,9 @@ func (d *DB) replaceHidden() {
 func (d *DB) replaceVisible(name string, keys span) error {
 	spans := make(map[engine.CF]engine.Range)
 	widen(spans, keys.lower, keys.upper)
+	if r, ok := spans[engine.Write]; ok { // a table may begin or end among the records of one key
+		spans[engine.Write] = wholeKeys(r)
+	}
 	d.damage.mu.Lock()
 	d.damage.tables[d.opts.FS.PathJoin(d.opts.Dir, name)] = &damagedTable{spans: spans}
 	d.damage.mu.Unlock()
@@ -78,6 +81,12 @@ func (d *DB) replaceVisible(name string, keys span) error {
 		return &visible{Iterator: it}, err
 	}})
 	return firstError(err, snap.Close())
+}
+
+// wholeKeys widens a range of commit records to bounds at which pebble can cut a table (heal.go).
+func wholeKeys(r engine.Range) engine.Range {
+	s := span{appendKey(nil, engine.Write, r.Start), appendEnd(nil, engine.Write, r.End)}.wholePrefixes()
+	return engine.Range{Start: s.lower[1:], End: s.upper[1:]}
 }
 
 // visible is an iterator as the source of an ingestion.
