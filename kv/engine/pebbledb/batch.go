@@ -13,7 +13,7 @@ import (
 type batch struct {
 	db        *DB
 	b         *pebble.Batch
-	ranges    bool // it contains range deletes
+	ranges    int // the number of range deletes
 	committed bool
 	sampler   sampler
 	deletes   [engine.NumCFs]uint32 // the number of deleted keys
@@ -38,7 +38,7 @@ func (b *batch) Delete(cf engine.CF, key []byte) {
 }
 
 func (b *batch) DeleteRange(cf engine.CF, start, end []byte) {
-	b.ranges = true
+	b.ranges++
 	b.sampler.addRangeDelete(cf, start, end)
 	if len(end) == 0 { // up to the first key of the next column family
 		op := b.b.DeleteRangeDeferred(1+len(start), 1)
@@ -94,8 +94,9 @@ func (b *batch) Commit(sync bool) error {
 	if len(b.sampler.samples) > 0 {
 		b.db.unflushed.add(b.sampler.samples, b.b.SeqNum())
 	}
-	if b.ranges {
+	if b.ranges > 0 {
 		b.db.pin.drop()
+		b.db.countRangeDeletes(b.ranges)
 		b.db.reclaim.soon()
 	}
 	for cf, keys := range b.deletes {
@@ -109,7 +110,7 @@ func (b *batch) Commit(sync bool) error {
 
 func (b *batch) Reset() {
 	b.b.Reset()
-	b.ranges, b.committed, b.deletes = false, false, [engine.NumCFs]uint32{}
+	b.ranges, b.committed, b.deletes = 0, false, [engine.NumCFs]uint32{}
 	b.sampler.samples = b.sampler.samples[:0]
 }
 

@@ -48,6 +48,8 @@ type DB struct {
 	closed  atomic.Bool
 	stalls  atomic.Uint64
 	ingests atomic.Uint64
+	// rangeDeletes counts the range tombstones since the last flush that their number has caused.
+	rangeDeletes atomic.Int64
 	// manifest is the number of the current manifest, or 0 while that is one from before Open.
 	manifest atomic.Uint64
 	// compactingBytes is the size of the input of the compactions in progress.

@@ -178,7 +178,7 @@ func (m *Machine) Restore(
 // Handle fills the empty batch with the first part of the work, and returns the rest for the next batch.
 func (m *Machine) Handle(tasks []Work, unsorted engine.Batch) (Effects, []Work) {
 	var round Effects
-	m.sorted.Batch = unsorted
+	m.sorted.Batch, m.sorted.ranges = unsorted, 0
 	batch := &m.sorted
 	for len(tasks) > 0 && batch.Size() < maxBatch {
 		t := &tasks[0]

@@ -17,6 +17,8 @@ type sortedBatch struct {
 	engine.Batch
 	writes []sortedWrite
 	size   int
+	// ranges is the number of deleted ranges.
+	ranges int
 	// places is the order of the writes.
 	places []place
 }
@@ -52,9 +54,15 @@ func (b *sortedBatch) add(w sortedWrite) {
 func (b *sortedBatch) DeleteRange(cf engine.CF, start, end []byte) {
 	b.finish()
 	b.Batch.DeleteRange(cf, start, end)
+	b.ranges++
 }
 
-func (b *sortedBatch) Size() int { return b.Batch.Size() + b.size }
+// rangeWeight is the size with which a deleted range counts. The cost of overlapping ranges in one memtable
+// grows with the square of their number, and the engine can flush only between batches. A replica that
+// catches up would otherwise put thousands into one batch.
+const rangeWeight = maxBatch / 128
+
+func (b *sortedBatch) Size() int { return b.Batch.Size() + b.size + b.ranges*rangeWeight }
 
 // finish adds the writes to the batch.
 func (b *sortedBatch) finish() {

@@ -6,10 +6,12 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
+	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 )
 
 // recordingBatch records the keys of puts and deletions.
@@ -86,4 +88,22 @@ func content(t *testing.T, db *memdb.DB) (all []string) {
 		require.NoError(t, it.Close())
 	}
 	return all
+}
+
+// A replica that catches up must not put thousands of deleted ranges into one memtable.
+func TestABatchHasFewDeletedRanges(t *testing.T) {
+	b := newGapBench(t)
+	a := b.m.appliers[1]
+	part := entry.Part{
+		Kind: entry.Write, Epoch: entry.EpochOf(a.region.RegionEpoch),
+		Body: entry.AppendOp(nil, entry.DeleteRange, engine.Default, []byte("a"), []byte("b")),
+	}
+	work := Work{RegionID: 1, PeerID: a.peerID}
+	for i := range uint64(1000) {
+		work.Entries = append(work.Entries, eraftpb.Entry{Index: a.applied.Index + 1 + i, Term: 6, Data: entry.Encode(part)})
+	}
+	before, batch := a.applied.Index, b.db.NewBatch()
+	b.m.Handle([]Work{work}, batch)
+	require.NoError(t, batch.Close())
+	require.EqualValues(t, maxBatch/rangeWeight, a.applied.Index-before)
 }
