@@ -98,7 +98,7 @@ func MemoryNetwork() Network { return new(memnet.Network) }
 func (s *Settings) fill() {
 	s.SnapshotBytes = cmp.Or(s.SnapshotBytes, 4<<20)
 	s.MaxWaitingBytes = cmp.Or(s.MaxWaitingBytes, 64<<20)
-	s.KeepBytes = cmp.Or(s.KeepBytes, uint64(config.Default().Raftstore.RaftLogGcSizeLimit))
+	s.KeepBytes = cmp.Or(s.KeepBytes, uint64(72*config.MiB))
 	if s.HangTimeout <= 0 {
 		s.HangTimeout = 3 * time.Second
 	}

@@ -68,7 +68,7 @@ func TestSettingsOfStores(t *testing.T) {
 	require.JSONEq(t, `[{"key":"log.level","value":"info","default":"info","stores":[1,2],"changeable":true}]`,
 		ctl("reset", "log.level", "-o", "json"))
 	require.JSONEq(t,
-		`[{"key":"raftstore.raft-log-gc-count-limit","value":"100000","default":"100000","stores":[1,2],"changeable":true}]`,
+		`[{"key":"raftstore.raft-log-gc-count-limit","value":"100000","default":"0","stores":[1,2],"changeable":true}]`,
 		ctl("gc-count", "-o", "json"))
 
 	for args, want := range map[string]string{

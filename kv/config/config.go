@@ -129,6 +129,7 @@ func (c *Config) Validate() error {
 	c.PD.validate(p, c.Security.Files().Enabled())
 	c.Raftstore.validate(p)
 	c.Coprocessor.validate(p)
+	c.validateLogLimits(p)
 	c.Split.validate(p)
 	c.CDC.validate(p)
 	c.Security.validate(p)

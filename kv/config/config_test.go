@@ -128,8 +128,8 @@ func TestValidateNamesKeyValueAndLimit(t *testing.T) {
 		"[raftstore]\nraft-max-inflight-msgs = 0":                "raftstore.raft-max-inflight-msgs is 0",
 		"[raftstore]\nraft-entry-cache-size = \"0\"":             "raftstore.raft-entry-cache-size is 0B",
 		"[raftstore]\nraft-log-gc-tick-interval = \"1ms\"":       "raftstore.raft-log-gc-tick-interval is 1ms; it must be between 100ms and 1h0m0s",
-		"[raftstore]\nraft-log-gc-threshold = 200000":            "raftstore.raft-log-gc-threshold is 200000; it must be between 1 and 100000",
-		"[raftstore]\nraft-log-gc-count-limit = 0":               "raftstore.raft-log-gc-count-limit is 0",
+		"[raftstore]\nraft-log-gc-threshold = 200000":            "raftstore.raft-log-gc-threshold is 200000; it must be between 1 and 196608",
+		"[raftstore]\nraft-log-gc-count-limit = 5000000000":      "raftstore.raft-log-gc-count-limit is 5000000000",
 		"[raftstore]\npd-heartbeat-tick-interval = \"0s\"":       "raftstore.pd-heartbeat-tick-interval is 0s",
 		"[raftstore]\npd-store-heartbeat-tick-interval = \"2h\"": "raftstore.pd-store-heartbeat-tick-interval is 2h0m0s",
 		"[raftstore.queues]\nmailbox-messages = 1":               "raftstore.queues.mailbox-messages is 1; it must be between 16",
@@ -275,4 +275,14 @@ func TestPartsFollowASmallerMaximum(t *testing.T) {
 	size, keys := c.Coprocessor.Parts()
 	require.Equal(t, 96*MiB, size)
 	require.EqualValues(t, 960_000, keys)
+}
+
+func TestLogLimitsFollowTheSizeOfRegions(t *testing.T) {
+	c := Default()
+	limits := func() []uint64 { count, size := c.LogLimits(); return []uint64{count, uint64(size / MiB)} }
+	require.Equal(t, []uint64{196_608, 192}, limits())
+	c.Coprocessor.RegionMaxSize = 6 * MiB
+	require.Equal(t, []uint64{100_000, 72}, limits())
+	c.Raftstore.RaftLogGcCountLimit, c.Raftstore.RaftLogGcSizeLimit = 700, 5*MiB
+	require.Equal(t, []uint64{700, 5}, limits())
 }

@@ -38,7 +38,7 @@ func TestChangesAreCheckedAsAWhole(t *testing.T) {
 		{"server.addr", "a:1", "server.addr cannot be changed while the store runs: set it in the configuration file"},
 		{"raftstore.raft-log-gc-count-limit", "many", `raftstore.raft-log-gc-count-limit: "many" is not a whole number`},
 		{"raftstore.raft-log-gc-count-limit", "-1", `"-1" is not a whole number of 0 or more`},
-		{"raftstore.raft-log-gc-count-limit", "0", "raftstore.raft-log-gc-count-limit is 0; it must be between 1 and"},
+		{"raftstore.raft-log-gc-count-limit", "5000000000", "raftstore.raft-log-gc-count-limit is 5000000000; it must be between 1 and"},
 		{"raftstore.raft-log-gc-count-limit", "400", "raftstore.raft-log-gc-threshold is 500; it must be between 1 and 400"},
 		{"coprocessor.batch-split-limit", "1.5", `coprocessor.batch-split-limit: "1.5" is not a whole number`},
 		{"coprocessor.region-max-size", "big", `coprocessor.region-max-size: "big" is not a size`},

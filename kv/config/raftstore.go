@@ -1,6 +1,9 @@
 package config
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // Raftstore configures the replication of regions.
 type Raftstore struct {
@@ -61,10 +64,13 @@ type LogGC struct {
 	// RaftLogGcThreshold is the number of entries, present on every replica, that are worth compacting.
 	RaftLogGcThreshold uint64 `toml:"raft-log-gc-threshold"`
 	// RaftLogGcCountLimit is the maximum number of entries that are kept for a lagging replica. A replica that
-	// needs older ones receives a snapshot.
+	// needs older ones receives a snapshot. 0 means one entry for each KiB of three quarters of
+	// region-split-size, and at least 100,000.
 	RaftLogGcCountLimit uint64 `toml:"raft-log-gc-count-limit"`
 	// RaftLogGcSizeLimit is the maximum amount of log data that a region keeps for a lagging replica. A replica
-	// that needs older data receives a snapshot.
+	// that needs older data receives a snapshot. 0 means three quarters of region-split-size, and at least
+	// 72 MiB. For a replica that receives a snapshot, the log may grow by another region-max-size, with any
+	// number of entries.
 	RaftLogGcSizeLimit Size `toml:"raft-log-gc-size-limit"`
 	// RaftLogGcTimeLimit is the time for which the log is kept for a silent replica.
 	RaftLogGcTimeLimit Duration `toml:"raft-log-gc-time-limit"`
@@ -153,8 +159,6 @@ func defaultRaftstore() Raftstore {
 		LogGC: LogGC{
 			RaftLogGcTickInterval: Duration{3 * time.Second},
 			RaftLogGcThreshold:    500,
-			RaftLogGcCountLimit:   100_000,
-			RaftLogGcSizeLimit:    72 * MiB,
 			RaftLogGcTimeLimit:    Duration{30 * time.Minute},
 		},
 		SplitCheck: SplitCheck{SplitRegionCheckTickInterval: Duration{10 * time.Second}},
@@ -208,9 +212,6 @@ func (r *Raftstore) validate(p *Problems) {
 	}
 	durationBetween(p, "raftstore.raft-log-gc-tick-interval", r.RaftLogGcTickInterval, r.BaseTickInterval,
 		Duration{time.Hour})
-	between(p, "raftstore.raft-log-gc-threshold", r.RaftLogGcThreshold, 1, r.RaftLogGcCountLimit)
-	between(p, "raftstore.raft-log-gc-count-limit", r.RaftLogGcCountLimit, 1, 1<<32)
-	between(p, "raftstore.raft-log-gc-size-limit", r.RaftLogGcSizeLimit, KiB, 64*GiB)
 	durationBetween(p, "raftstore.raft-log-gc-time-limit", r.RaftLogGcTimeLimit, r.RaftLogGcTickInterval,
 		Duration{30 * 24 * time.Hour})
 	if r.ConsistencyCheckInterval.Duration != 0 {
@@ -239,6 +240,23 @@ func (r *Raftstore) validate(p *Problems) {
 				r.RaftEntryMaxSize)
 		}
 	}
+}
+
+// LogLimits returns the number and the size of the entries that a region keeps for a lagging replica. The
+// defaults grow with the regions: the larger a snapshot is, the more log is worth keeping to avoid one.
+func (c *Config) LogLimits() (count uint64, size Size) {
+	const leastCount, leastSize = 100_000, 72 * MiB
+	part, _ := c.Coprocessor.Parts()
+	share := part / 4 * 3
+	return cmp.Or(c.Raftstore.RaftLogGcCountLimit, max(uint64(share/KiB), leastCount)),
+		cmp.Or(c.Raftstore.RaftLogGcSizeLimit, max(share, leastSize))
+}
+
+func (c *Config) validateLogLimits(p *Problems) {
+	count, size := c.LogLimits()
+	between(p, "raftstore.raft-log-gc-threshold", c.Raftstore.RaftLogGcThreshold, 1, count)
+	between(p, "raftstore.raft-log-gc-count-limit", count, 1, 1<<32)
+	between(p, "raftstore.raft-log-gc-size-limit", size, KiB, 64*GiB)
 }
 
 // EntryMemory returns the memory that the entries of all regions may use. By default this is enough for the

@@ -55,11 +55,12 @@ func NewSettings(whole *config.Config) Settings {
 
 func machineSettings(whole *config.Config) machine.Settings {
 	cfg := &whole.Raftstore
+	count, size := whole.LogLimits()
 	return machine.Settings{
 		WriteWait: machine.Instant(cfg.Queues.ProposalWait.Duration),
 		LogGC: machine.LogGC{
-			Ticks: ticks(cfg, cfg.RaftLogGcTickInterval), Threshold: cfg.RaftLogGcThreshold, Count: cfg.RaftLogGcCountLimit,
-			Bytes: uint64(cfg.RaftLogGcSizeLimit), Silence: uint64(ticks(cfg, cfg.RaftLogGcTimeLimit)),
+			Ticks: ticks(cfg, cfg.RaftLogGcTickInterval), Threshold: cfg.RaftLogGcThreshold, Count: count,
+			Bytes: uint64(size), Silence: uint64(ticks(cfg, cfg.RaftLogGcTimeLimit)),
 		},
 		HashTicks:            hashTicks(cfg),
 		AutoRepair:           cfg.ConsistencyAutoRepair,

@@ -1,6 +1,9 @@
 package machine
 
 import (
+	"math"
+	"slices"
+
 	"github.com/pingcap/kvproto/pkg/disk_usage"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
@@ -18,6 +21,7 @@ import (
 //          answers; after that the replica needs a snapshot (S15: a slow replica must not make the log grow
 //          without limit). They are not kept either if the replica's store is full and a snapshot takes less
 //          space there: data was deleted, and the full store rejects the puts before the deletes.
+//          A replica that recovers from a snapshot has a wider limit (recoveryFloor).
 // propose  A CompactLog entry, with index and term.
 // apply    applier.applyCompactLog writes the new truncated state to the apply state, in the same batch.
 // after    The data engine is synced first. Otherwise a restart after a crash could need entries that are
@@ -32,7 +36,15 @@ type compaction struct {
 	last logstore.EntryID
 	// freed is the number of bytes by which the region has shrunk while a full replica lacked the entry freedAt.
 	freed, freedAt uint64
+	// recovering are the replicas that have received a snapshot, and are not within the log's limits yet.
+	recovering []recovering
 }
+
+// recovering is a replica and the index of its snapshot.
+type recovering struct{ peerID, index uint64 }
+
+// maxIdleLog limits the size of the few entries that are not worth a compaction. An idle region keeps them.
+const maxIdleLog = 18 << 20
 
 func (c *compaction) busy(p *peer) bool { return p.isLeader() && c.to > 0 }
 
@@ -40,13 +52,14 @@ func (c *compaction) busy(p *peer) bool { return p.isLeader() && c.to > 0 }
 func (m *RaftMachine) compactTarget(p *peer) uint64 {
 	gc, truncated, bytes := &m.cfg.LogGC, p.log.truncated.Index, p.log.bytes.size()
 	all, shrunk := m.allHave(p)
-	to := max(all, m.overLimits(p))
+	to := max(all, min(m.overLimits(p), m.recoveryFloor(p)))
 	// A single entry may be the last compaction itself. Removing it would make an idle region compact its log
 	// again and again.
 	if to <= truncated+1 {
 		return 0
 	}
-	if to-truncated < gc.Threshold && (gc.Bytes == 0 || bytes < gc.Bytes/4) && !shrunk && !m.onFullDisk(p) {
+	small := gc.Bytes == 0 || bytes < min(gc.Bytes/4, maxIdleLog)
+	if to-truncated < gc.Threshold && small && !shrunk && !m.onFullDisk(p) {
 		return 0 // only a few small entries
 	}
 	return to
@@ -131,6 +144,53 @@ func (m *RaftMachine) overLimits(p *peer) uint64 {
 	return to
 }
 
+// fitsRecovery reports whether a log of this size may be kept for a replica that recovers from a snapshot.
+// That log grows for as long as the snapshot takes, so its limit depends on the size of regions.
+func (m *RaftMachine) fitsRecovery(p *peer, bytes uint64) bool {
+	return m.cfg.Split.MaxSize > 0 && bytes <= m.cfg.LogGC.Bytes+m.cfg.Split.MaxSize && !m.onFullDisk(p)
+}
+
+// recoveryFloor returns the index after which the log must stay for replicas that recover from a snapshot
+// (S16). With the ordinary limits, a busy region would drop the log behind each snapshot, and send the next.
+func (m *RaftMachine) recoveryFloor(p *peer) uint64 {
+	floor := uint64(math.MaxUint64)
+	keep := func(index uint64) {
+		if index >= p.log.truncated.Index && m.fitsRecovery(p, p.log.bytes.after(index)) {
+			floor = min(floor, index)
+		}
+	}
+	for _, pr := range p.node.Raft.Prs { // order-free: a minimum
+		if pr.PendingSnapshot > 0 {
+			keep(pr.PendingSnapshot)
+		}
+	}
+	for _, r := range p.compaction.recovering {
+		if pr := p.node.Raft.Prs[r.peerID]; pr != nil {
+			keep(max(r.index, pr.Match))
+		}
+	}
+	return floor
+}
+
+// noteRecovering records that a replica has received its snapshot. Raft forgets the snapshot's index now,
+// although the replica must still install it and fetch the log after it.
+func (p *peer) noteRecovering(id uint64) {
+	c, pr := &p.compaction, p.node.Raft.Prs[id]
+	if pr == nil || pr.PendingSnapshot == 0 {
+		return
+	}
+	c.recovering = slices.DeleteFunc(c.recovering, func(r recovering) bool { return r.peerID == id })
+	c.recovering = append(c.recovering, recovering{id, pr.PendingSnapshot})
+}
+
+// forgetRecovered removes the replicas that are gone or within the ordinary limits.
+func (m *RaftMachine) forgetRecovered(p *peer) {
+	p.compaction.recovering = slices.DeleteFunc(p.compaction.recovering, func(r recovering) bool {
+		pr := p.node.Raft.Prs[r.peerID]
+		return pr == nil || pr.Match >= max(r.index, m.overLimits(p))
+	})
+}
+
 // compacting reports whether this leader has proposed a compaction that is not applied yet.
 func (p *peer) compacting() bool {
 	return p.compaction.last.Term == p.term() && p.compaction.last.Index > p.applied.Index
@@ -143,6 +203,7 @@ func (m *RaftMachine) compactLog(p *peer) {
 	if p.compacting() {
 		return // another one would make a slow apply worker slower
 	}
+	m.forgetRecovered(p)
 	index := p.compaction.to
 	if index <= p.log.truncated.Index {
 		index = m.compactTarget(p)

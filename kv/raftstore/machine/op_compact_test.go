@@ -178,6 +178,44 @@ func withRound(m *RaftMachine, p *peer) *peer {
 
 // S15, S16: while a replica receives a snapshot, the entries after the snapshot stay.
 func TestLogBehindASnapshotOnItsWayStays(t *testing.T) {
+	m, p, at := sendingSnapshot(t)
+	grow(t, m, p, 20, 10)
+	require.Equal(t, at.Index, m.compactTarget(p))
+}
+
+// S16: the log behind a snapshot may exceed the ordinary limits by the size of a region, until the replica
+// has caught up.
+func TestLogBehindASnapshotExceedsTheLimits(t *testing.T) {
+	busy := func(t *testing.T) (*RaftMachine, *peer, logstore.EntryID) {
+		m, p, at := sendingSnapshot(t)
+		m.cfg.LogGC.Count, m.cfg.LogGC.Bytes, m.cfg.Split.MaxSize = 10, 10_000, 100_000
+		grow(t, m, p, 50, 1000)
+		require.Equal(t, at.Index, m.compactTarget(p))
+		m.Handle([]Mail{SnapshotSent{RegionID: 1, ToPeer: 4, OK: true}}, 3)
+		m.forgetRecovered(p)
+		require.Equal(t, at.Index, m.compactTarget(p), "the replica installs the snapshot")
+		return m, p, at
+	}
+	t.Run("it catches up", func(t *testing.T) {
+		m, p, at := busy(t)
+		has(m, p, 4, at.Index+10)
+		m.forgetRecovered(p)
+		require.Equal(t, at.Index+10, m.compactTarget(p))
+		has(m, p, 4, p.applied.Index)
+		m.forgetRecovered(p)
+		caughtUp := p.applied.Index
+		grow(t, m, p, 50, 1000)
+		require.Greater(t, m.compactTarget(p), caughtUp, "the ordinary limits hold again")
+	})
+	t.Run("it does not", func(t *testing.T) {
+		m, p, at := busy(t)
+		grow(t, m, p, 100, 1000)
+		require.Greater(t, m.compactTarget(p), at.Index)
+	})
+}
+
+// sendingSnapshot returns a leader that sends the snapshot at an entry to peer 4.
+func sendingSnapshot(t *testing.T) (*RaftMachine, *peer, logstore.EntryID) {
 	m, p := leading(t, false)
 	m.cfg.LogGC = LogGC{Ticks: 1, Threshold: 1, Count: 1000}
 	start := p.applied.Index
@@ -195,8 +233,7 @@ func TestLogBehindASnapshotOnItsWayStays(t *testing.T) {
 		Index: at.Index, Term: at.Term, ConfState: &eraftpb.ConfState{Voters: []uint64{2, 3, 4}},
 	}}}}, 3)
 	require.Equal(t, raft.ProgressSnapshot, p.node.GetProgress()[4].State)
-	grow(t, m, p, 20, 10)
-	require.Equal(t, at.Index, m.compactTarget(p))
+	return m, p, at
 }
 
 // The recorded size never differs from the real one by more than about one part, however entries are

@@ -28,7 +28,7 @@ import (
 // log, and often older than its data. It replaces only the data (renew). The log after it stays, because the
 // peer has acknowledged it. Then the peer is loaded again (op_reload.go), as after a restart, and applies
 // these entries, some of them for the second time. Until then its log is not compacted, within the limits
-// that a leader has for a slow follower. A snapshot that the log does not continue is rejected, and the next
+// that a leader has for a recovering one. A snapshot that the log does not continue is rejected, and the next
 // one is newer.
 //
 // The mark is only in memory. After a restart the next read of the damaged data finds it again, or the
@@ -106,7 +106,7 @@ func (m *RaftMachine) repair(p *peer) {
 	case p.damage.term != 0 && p.damage.term != p.term() && p.snap.offered == nil && !p.snap.installing && !p.reloads():
 		m.voidMark(p)
 	case p.ticks%uint64(m.cfg.HeartbeatTicks) == 0 && p.snap.offered == nil && !p.snap.installing:
-		m.keepLog(p, m.overLimits(p) == 0)
+		m.keepLog(p, m.overLimits(p) == 0 || m.fitsRecovery(p, p.log.bytes.size()))
 		p.node.RequestSnapshot() // does nothing without a leader; the next tick tries again
 	}
 }

@@ -202,6 +202,9 @@ func (m *RaftMachine) handleSnapshotSent(mail SnapshotSent) {
 			p.snap.refusedAt = p.ticks // it may have no room for a long time
 		}
 	}
+	if mail.OK {
+		p.noteRecovering(mail.ToPeer)
+	}
 	p.node.ReportSnapshot(mail.ToPeer, mail.OK)
 	m.markDirty(p)
 }
