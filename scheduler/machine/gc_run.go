@@ -62,12 +62,13 @@ func (t *Term) GCRun() GCRun { return t.gcRun }
 // the locks of transactions below GCRun.Point, and calls EndGC.
 func (t *Term) AdvanceGC(at Now) (*Save, error) {
 	c := &t.gcRun
+	t.jumps.observe(at, t.gcConfig.LifeTime)
 	switch {
 	case !t.data.HasTransactions(), t.emptying.number != 0:
 	case c.Step == api.TellStores && t.HeardPoint() >= c.Point:
 		c.Step = api.ResolveLocks
 	case t.GCDue(at):
-		return t.BeginGC(t.gcConfig.LifeTime, at)
+		return t.BeginGC(t.gcConfig.LifeTime+t.jumps.sum, at)
 	}
 	return nil, nil
 }

@@ -253,3 +253,24 @@ func TestNothingToCollect(t *testing.T) {
 	d.save(t, s, err)
 	require.Equal(t, api.TellStores, m.GCRun().Step)
 }
+
+// A jump of the timestamps, as a restore makes, does not shorten the life time of versions.
+func TestAJumpOfTimestampsAgesNoVersion(t *testing.T) {
+	d, m := collecting(t)
+	const jump = 24 * time.Hour
+	target := func(after, ahead time.Duration) uint64 {
+		at := later(after)
+		at.Timestamp += timestamps(ahead)
+		s, err := m.AdvanceGC(at)
+		require.NoError(t, err)
+		if s != nil {
+			d.save(t, s, nil)
+			m.gcRun.Step = api.Collected
+		}
+		return m.GCRun().Target
+	}
+	target(3*time.Minute, 0)
+	target(4*time.Minute, jump)
+	require.Equal(t, later(0).Timestamp, target(5*time.Minute, jump))
+	require.Equal(t, later(5*time.Minute+jump).Timestamp, target(10*time.Minute, jump))
+}

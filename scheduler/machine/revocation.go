@@ -59,8 +59,8 @@ func (t *Term) RevokeKey(q api.KeyRevocation, users []KeyUser, at Now) (*Save, e
 // revocations of stolen keys whose certificates have expired.
 func (t *Term) revokeWithTokens(key string, at Now) (*Save, error) {
 	revocation, err := t.changeAccess(t.access.WithRevoked(key))
-	made, others := t.TokensOf(key, at)
-	if err != nil || len(made) == 0 {
+	_, others := t.TokensOf(key, at)
+	if err != nil || len(others) == len(t.tokens) {
 		return revocation, err
 	}
 	removal := t.saveTokens(others)

@@ -110,6 +110,7 @@ type Term struct {
 	// gcConfig configures gc, and gcRun is the current run; see gc_run.go.
 	gcConfig GCConfig
 	gcRun    GCRun
+	jumps    jumps
 	// collector is the client that runs gc in place of the scheduler, or nil; see collector.go.
 	collector *api.Collector
 	behind    behind

@@ -52,7 +52,12 @@ func (t *Term) CreateToken(q api.NewToken, maker KeyUser, at Now) (api.Token, *S
 	case len(tokens) >= maxTokens:
 		return token, nil, errors.Errorf("the cluster has %d tokens, and cannot have more: revoke some", maxTokens)
 	}
-	return token, t.saveTokens(append(tokens, token)), nil
+	// Expired tokens are deleted only to make room, because the clock may be ahead.
+	kept := slices.DeleteFunc(slices.Clone(t.tokens), func(k api.Token) bool { return k.ID == token.ID })
+	if len(kept) >= maxTokens {
+		kept = tokens
+	}
+	return token, t.saveTokens(append(kept, token)), nil
 }
 
 // RevokeToken removes a token, and returns it.
@@ -62,17 +67,18 @@ func (t *Term) RevokeToken(id string, at Now) (api.Token, *Save, error) {
 	if i < 0 {
 		return api.Token{}, nil, errors.New("there is no token with this ID: `shoal ctl access token list` shows all")
 	}
-	revoked := tokens[i]
-	return revoked, t.saveTokens(slices.Delete(tokens, i, i+1)), nil
+	kept := slices.DeleteFunc(slices.Clone(t.tokens), func(k api.Token) bool { return k.ID == id })
+	return tokens[i], t.saveTokens(kept), nil
 }
 
-// TokensOf divides the tokens into those that end with a key, and the others.
+// TokensOf divides the tokens into the valid ones that end with a key, and those of other keys, which may
+// have expired.
 func (t *Term) TokensOf(key string, at Now) (made, others []api.Token) {
-	for _, k := range t.Tokens(at) {
-		if slices.Contains(k.MakerKeys, key) {
-			made = append(made, k)
-		} else {
+	for _, k := range t.tokens {
+		if !slices.Contains(k.MakerKeys, key) {
 			others = append(others, k)
+		} else if !k.Expired(at.Wall) {
+			made = append(made, k)
 		}
 	}
 	return made, others

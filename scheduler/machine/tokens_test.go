@@ -68,3 +68,17 @@ func TestTokensEndWithTheKeyOfTheirMaker(t *testing.T) {
 	require.Equal(t, []string{"ann", ""}, makersAfter(api.KeyRevocation{Fingerprint: bob, Undo: true}))
 	require.Equal(t, []string{""}, makersAfter(api.KeyRevocation{Fingerprint: authority}))
 }
+
+// A clock that is ahead hides tokens, but no change of other tokens deletes them meanwhile.
+func TestTokensSurviveAClockThatIsAhead(t *testing.T) {
+	d, m := unused(t)
+	token, s, err := m.CreateToken(api.NewToken{Name: "shop", Hash: api.TokenHash("1"), Lifetime: 60}, KeyUser{}, now())
+	d.save(t, s, err)
+	ahead := now()
+	ahead.Wall = ahead.Wall.Add(time.Hour)
+	other, s, err := m.CreateToken(api.NewToken{Name: "bank", Hash: api.TokenHash("2")}, KeyUser{}, ahead)
+	d.save(t, s, err)
+	_, s, err = m.RevokeToken(other.ID, ahead)
+	d.save(t, s, err)
+	require.Equal(t, []api.Token{token}, d.load(t, now()).Tokens(now()))
+}
