@@ -20,6 +20,7 @@ func (n *Node) describeWithActivity() registration.Store {
 		a.Syncs, a.Traffic = m.LogWrites(), n.traffic.TakeBusiest()
 		a.CPU, a.Memory = processUsage()
 		self.Activity = &a
+		self.LacksMemory = n.memory.persistsAt(time.Now())
 		self.ExpiredLockOwner = n.server.ExpiredLockOwner()
 	}
 	return self

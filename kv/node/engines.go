@@ -60,6 +60,7 @@ type namedEngine struct {
 // instantiate Pebble's generic types again in each package that uses a Node.
 type pebbleEngine interface {
 	Compact(context.Context) error
+	Flush() error
 	Metrics() pebbledb.Metrics
 	ResizeCache(bytes int64)
 	SetFull(full bool)

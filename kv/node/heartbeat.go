@@ -27,6 +27,7 @@ type fromScheduler struct {
 	cluster    atomic.Pointer[registration.Cluster] // the latest answer; nil from an earlier release
 	answeredAt atomic.Int64                         // the time of that answer, as a machine.Instant
 	clock      request.SchedulerClock
+	calendar   schedulerCalendar
 }
 
 // self returns the store's description for the scheduler.
@@ -44,6 +45,8 @@ func (n *Node) self() *metapb.Store {
 // describe returns what the store reports about itself in addition to its metapb.Store.
 func (n *Node) describe() registration.Store {
 	self := registration.Store{Level: feature.Latest, Release: feature.Version, TTL: n.cfg.Storage.EnableTTL}
+	limits := &n.config().Coprocessor
+	self.RegionMaxSize, self.RegionMaxKeys = uint64(limits.RegionMaxSize), limits.RegionMaxKeys
 	n.kind.describe(&self)
 	n.identity.describe(&self)
 	n.keyspaces.describe(&self)
@@ -73,6 +76,7 @@ func (n *Node) hear(c *registration.Cluster) {
 		n.saved.hear(c)
 		n.hearSafePoint(c.TxnSafePoint) // before the gc worker learns that it may delete versions
 		n.scheduler.clock.Hear(c.Timestamp, monotonic())
+		n.scheduler.calendar.hear(c.Timestamp, monotonic())
 		n.scheduler.answeredAt.Store(int64(monotonic()))
 		n.keyspaces.restrictions.Hear(c)
 		n.hearAccess(c)

@@ -17,13 +17,16 @@ import (
 // connections. Clients repeat rejected requests.
 //
 // The memory in use is what the last garbage collection found. A rejected request uses hardly any memory, so
-// the next collection could be minutes away. The guard therefore starts one if memory stays scarce.
+// the next collection could be minutes away. The guard therefore starts one if memory stays scarce. If that
+// does not help either, the engines flush their memtables, which no request would otherwise fill.
 type memoryGuard struct {
 	// limit is the memory in use, in bytes, above which requests are rejected.
 	limit atomic.Uint64
 	// read returns the memory in use and the number of collections; collect performs one.
 	read    func() (used, collections uint64)
 	collect func()
+	// release frees the memory that the store can do without. It may be nil.
+	release func()
 
 	next   atomic.Int64 // when to read again, in nanoseconds
 	scarce atomic.Bool
@@ -36,6 +39,10 @@ type memoryGuard struct {
 	collections uint64
 	since       time.Time
 	collecting  bool
+	// scarceSince is the time since which memory is scarce; zero if it is not. released is that of the last
+	// release.
+	scarceSince, released time.Time
+	closed                bool
 }
 
 const (
@@ -43,6 +50,8 @@ const (
 	memoryInterval = 10 * time.Millisecond
 	// staleAfter is how long memory must be scarce, without a new collection, before the guard starts one.
 	staleAfter = 500 * time.Millisecond
+	// releaseAfter is how long memory must be scarce before a release, and the interval between two releases.
+	releaseAfter = 2 * time.Second
 )
 
 // newMemoryGuard returns the guard of a store with this configuration. A process may have several stores:
@@ -89,13 +98,26 @@ func (g *memoryGuard) look(now time.Time) {
 	g.scarce.Store(scarce)
 	if !scarce || collections != g.collections {
 		g.collections, g.since = collections, now
+	}
+	if !scarce {
+		g.scarceSince = time.Time{}
 		return
 	}
-	if now.Sub(g.since) < staleAfter || g.collecting {
+	if g.scarceSince.IsZero() {
+		g.scarceSince, g.released = now, now
+	}
+	release := g.release != nil && now.Sub(g.released) >= releaseAfter
+	if g.collecting || g.closed || !release && now.Sub(g.since) < staleAfter {
 		return
+	}
+	if release {
+		g.released = now
 	}
 	g.collecting = true
 	g.collector.Go(func() {
+		if release {
+			g.release()
+		}
 		g.collect()
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -103,5 +125,25 @@ func (g *memoryGuard) look(now time.Time) {
 	})
 }
 
-// close waits for a collection in progress. No request may arrive after close.
-func (g *memoryGuard) close() { g.collector.Wait() }
+// persistsAt reports whether memory has been scarce for so long that a release should have helped.
+func (g *memoryGuard) persistsAt(now time.Time) bool {
+	g.look(now)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return !g.scarceSince.IsZero() && now.Sub(g.scarceSince) >= 2*releaseAfter
+}
+
+// close waits for a collection in progress, and prevents further ones.
+func (g *memoryGuard) close() {
+	g.mu.Lock()
+	g.closed = true
+	g.mu.Unlock()
+	g.collector.Wait()
+}
+
+// flushEngines starts to write the memtables to disk, with all that the engines have derived from them.
+func (n *Node) flushEngines() {
+	for _, db := range n.engines.pebbles {
+		_ = db.Flush() // a failed engine stops the store by itself
+	}
+}

@@ -56,3 +56,30 @@ func TestMemoryGuardOfAProcess(t *testing.T) {
 	used, _ := readMemory()
 	require.Less(t, used, newMemoryGuard(cfg).limit.Load())
 }
+
+// If collections free nothing, the guard makes the store release memory, and then reports the shortage.
+func TestLastingScarcity(t *testing.T) {
+	var used, collections, releases atomic.Uint64
+	g := &memoryGuard{
+		read:    func() (uint64, uint64) { return used.Load(), collections.Add(1) }, // the runtime collects all the time
+		collect: func() {},
+		release: func() { releases.Add(1) },
+	}
+	g.limit.Store(100)
+	used.Store(200)
+	now := time.Unix(1000, 0)
+	after := func(d time.Duration) bool {
+		defer g.collector.Wait()
+		now = now.Add(d)
+		return g.persistsAt(now)
+	}
+	require.False(t, after(0))
+	require.False(t, after(releaseAfter-1))
+	require.Zero(t, releases.Load())
+	require.False(t, after(1))
+	require.False(t, after(1))
+	require.EqualValues(t, 1, releases.Load())
+	require.True(t, after(releaseAfter))
+	used.Store(50)
+	require.False(t, after(1))
+}

@@ -68,6 +68,7 @@ func WithEngine(name string, open Opener) Option {
 }
 
 // WithWall sets the clock that decides which values have expired. The default is the machine's clock.
+// A value is deleted from disk only when it has also expired by the scheduler's clock.
 func WithWall(wall func() time.Time) Option { return func(n *Node) { n.wall = wall } }
 
 // WithCores sets the number of cores that the process may use, if it differs from GOMAXPROCS.

@@ -233,6 +233,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 			zap.Duration("reports every", every))
 	}
 	n.memory = newMemoryGuard(n.cfg)
+	n.memory.release = n.flushEngines
 	n.traffic = traffic.NewRecorder(rand.Uint64, time.Now)
 	n.feeds = cdc.NewFeeds(n.feedLimits(), n.wall, n.logger)
 	storeMetrics := raftstore.NewMetrics(reg)

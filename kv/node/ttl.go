@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
@@ -11,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/storage/ttlgc"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -60,7 +63,7 @@ func (n *Node) startReclaim(reg prometheus.Registerer) {
 		return
 	}
 	worker := ttlgc.Start(ttlgc.Options{
-		Storage: n.kv, Leading: n.leading, Wall: n.wall, Interval: interval, Logger: n.logger, Metrics: reg,
+		Storage: n.kv, Leading: n.leading, Wall: n.reclaimTime, Interval: interval, Logger: n.logger, Metrics: reg,
 		Full: func(r *metapb.Region) bool { return n.keyspaces.restrictions.Table().Full(r.StartKey) },
 		Layout: func() keyspace.Layout {
 			if n.holding() == registration.KeyspaceData {
@@ -71,6 +74,34 @@ func (n *Node) startReclaim(reg prometheus.Registerer) {
 	})
 	n.ttlWorker.Store(worker)
 	n.workers.adopt(worker.Close)
+}
+
+// reclaimTime returns the time by which values must have expired to be deleted: the earlier of this store's
+// and the scheduler's. A read that trusts a wrong clock hides values for a while, but a deletion is final.
+// The scheduler's time alone is not enough either, because a restore can raise the timestamps.
+func (n *Node) reclaimTime() time.Time {
+	own, schedulers := n.wall(), n.scheduler.calendar.at(monotonic())
+	if schedulers.Before(own) {
+		return schedulers
+	}
+	return own
+}
+
+// schedulerCalendar continues the scheduler's last timestamp on the monotonic clock.
+type schedulerCalendar struct {
+	// origin is the scheduler's time, in milliseconds since 1970, at which the monotonic clock was 0.
+	origin atomic.Int64
+}
+
+func (c *schedulerCalendar) hear(ts uint64, now time.Duration) {
+	if ts != 0 {
+		c.origin.Store(int64(keys.Physical(ts)) - now.Milliseconds())
+	}
+}
+
+// at returns the scheduler's time. Before the first timestamp that is in the 1970s, so nothing has expired.
+func (c *schedulerCalendar) at(now time.Duration) time.Time {
+	return time.UnixMilli(c.origin.Load()).Add(now)
 }
 
 // hintExpired tells that worker where a scan has met many expired values.

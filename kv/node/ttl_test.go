@@ -3,11 +3,13 @@ package node
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/config"
+	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -48,4 +50,18 @@ func TestWhoMayJoinInTTLMode(t *testing.T) {
 			require.ErrorContains(t, err, c.why, name)
 		}
 	}
+}
+
+// A value is deleted only when it has expired by the store's clock and by the scheduler's.
+func TestNoSingleClockDeletesValues(t *testing.T) {
+	const year = 365 * 24 * time.Hour
+	right := time.Unix(1_700_000_000, 0)
+	reclaimTime := func(own, schedulers time.Time) time.Time {
+		n := &Node{options: options{wall: func() time.Time { return own }}}
+		n.scheduler.calendar.hear(uint64(schedulers.UnixMilli())<<keys.LogicalBits, monotonic())
+		return n.reclaimTime()
+	}
+	require.WithinDuration(t, right, reclaimTime(right.Add(year), right), time.Hour)
+	require.Equal(t, right, reclaimTime(right, right.Add(year)))
+	require.Less(t, reclaimTime(right, time.Unix(0, 0)), right.Add(-year), "the scheduler has not answered yet")
 }

@@ -172,8 +172,8 @@ type Difference struct {
 }
 
 // Recent returns the differences that concern an administrator now, without keys: those that remain, and
-// those whose data was replaced within the last day, because their cause may cause more. It returns the last ones
-// if there are very many.
+// those whose data was replaced within the last day, because their cause may cause more. If there are very
+// many, it returns the last ones, and prefers those that remain.
 func Recent(list []Difference, now time.Time) (recent []Difference) {
 	const day, most = 24 * time.Hour, 20
 	for _, d := range list {

@@ -47,6 +47,12 @@ type Store struct {
 	CertificateEnds int64 `json:"certificate_ends,omitempty"`
 	// DamagedBlob names a damaged file that keeps the store from freeing deleted large values.
 	DamagedBlob string `json:"damaged_blob,omitempty"`
+	// LacksMemory is true if the store has been at its memory limit for seconds, and rejects requests.
+	LacksMemory bool `json:"lacks_memory,omitempty"`
+	// RegionMaxSize and RegionMaxKeys are the limits above which the store splits a region; 0 from earlier
+	// releases.
+	RegionMaxSize uint64 `json:"region_max_size,omitempty"`
+	RegionMaxKeys uint64 `json:"region_max_keys,omitempty"`
 	// Encryption describes the encryption of the store's files; nil if it has never encrypted any.
 	Encryption *Encryption `json:"encryption,omitempty"`
 	// ExpiredLockOwner is the start timestamp of a transaction whose expired lock keeps blocking others, or 0.

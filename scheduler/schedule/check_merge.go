@@ -6,15 +6,14 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
 )
 
-// maxMergedFactor limits the size of a merged region, as a multiple of the size that counts as small. It must
-// stay well below the size at which stores split (256 MiB and 2,560,000 keys, compared with 20 MiB and
-// 200,000 keys). Otherwise regions would be merged and split repeatedly (P7).
+// maxMergedFactor limits the size of a merged region, as a multiple of the size that counts as small.
 const maxMergedFactor = 4
 
 // busyTogether is the traffic per second above which two neighbours are not merged. It must stay well below
@@ -103,12 +102,25 @@ func (c *Coordinator) fits(a, b *cluster.Region) bool {
 	if a.Load.Size+b.Load.Size > maxMergedFactor*size || a.Load.Keys+b.Load.Keys > maxMergedFactor*keys {
 		return false
 	}
+	if c.nearSplit(b, a.Load.Size+b.Load.Size, a.Load.Keys+b.Load.Keys) {
+		return false
+	}
 	left, right := a, b
 	if string(b.Meta.EndKey) == string(a.Meta.StartKey) && len(a.Meta.StartKey) > 0 {
 		left, right = b, a
 	}
 	return len(c.divisions(left.Meta.StartKey, right.Meta.EndKey)) == 0 &&
 		len(left.Meta.Peers) == len(right.Meta.Peers)
+}
+
+// nearSplit reports whether a store of a region would soon split it, if it had this size. Such regions would
+// be merged and split repeatedly (P7). The margin is a quarter, because sizes are estimates.
+func (c *Coordinator) nearSplit(r *cluster.Region, size, keys uint64) bool {
+	near := func(n, limit uint64) bool { return limit > 0 && n > limit-limit/4 }
+	return slices.ContainsFunc(r.Meta.Peers, func(p *metapb.Peer) bool {
+		s := c.cl.Store(p.StoreId)
+		return s != nil && (near(size, s.Self.RegionMaxSize) || near(keys, s.Self.RegionMaxKeys))
+	})
 }
 
 // Merge merges a region into its neighbour. First it moves the region's peers to the neighbour's stores.

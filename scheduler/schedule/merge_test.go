@@ -119,3 +119,21 @@ func TestRegionsWhoseReplicasDifferStay(t *testing.T) {
 	self.Differences = nil
 	require.True(t, c.Run(10*time.Minute, merged))
 }
+
+// P7: the scheduler makes no region that a store would split again.
+func TestMergesStayBelowTheLimitsOfTheStores(t *testing.T) {
+	for name, limits := range map[string][2]uint64{"size": {6 * mebibyte, 1 << 30}, "keys": {1 << 30, 6000}} {
+		cfg := configured(func(c *schedule.Config) { c.SplitMergeInterval = schedule.Duration(time.Minute) })
+		c := schedsim.New(schedsim.Config{Schedule: cfg}, 3)
+		c.Split(8, 2*mebibyte, func(int) []uint64 { return []uint64{1, 2, 3} })
+		for _, r := range c.Regions() {
+			r.Load.Keys = 2000
+		}
+		c.Store(2).Self.RegionMaxSize, c.Store(2).Self.RegionMaxKeys = limits[0], limits[1]
+		c.Run(20*time.Minute, nil)
+		require.Less(t, len(c.Regions()), 8, name)
+		for _, r := range c.Regions() {
+			require.LessOrEqual(t, r.Load.Size, uint64(4*mebibyte), name)
+		}
+	}
+}

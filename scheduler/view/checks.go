@@ -102,8 +102,12 @@ var RegionChecks = map[string]func(q *Requirements, r *cluster.Region) bool{
 		})
 	},
 	"empty-region": func(_ *Requirements, r *cluster.Region) bool { return IsEmpty(r) },
-	"oversized-region": func(_ *Requirements, r *cluster.Region) bool {
-		return r.Load.Size >= largestSize || r.Load.Keys >= largestKeys
+	"oversized-region": func(q *Requirements, r *cluster.Region) bool {
+		size, keys := uint64(largestSize), uint64(largestKeys)
+		if s := q.stores[r.Leader.GetStoreId()]; s != nil && s.Self.RegionMaxSize > 0 {
+			size, keys = s.Self.RegionMaxSize, s.Self.RegionMaxKeys
+		}
+		return r.Load.Size >= size || r.Load.Keys >= keys
 	},
 	"undersized-region": func(q *Requirements, r *cluster.Region) bool {
 		size, keys := q.Config.Small()

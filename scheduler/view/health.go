@@ -78,6 +78,7 @@ func Examine(l Leader, members []api.MemberHealth) api.Health {
 	e.foreignKeys(members)
 	e.certificates(v.Stores(), members, at.Wall)
 	e.damagedBlobs(v.Stores())
+	e.memory(v.Stores(), at.Now)
 	all := processesOf(v.Stores(), members, at.Now)
 	e.logs(all)
 	e.nextStarts(all)

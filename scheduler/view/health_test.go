@@ -293,3 +293,12 @@ func TestHealthOfReplicasThatDiffer(t *testing.T) {
 	c.Run(time.Minute, nil)
 	require.Equal(t, api.Well, leader{c}.Health().Level)
 }
+
+func TestHealthNamesAStoreAtItsMemoryLimit(t *testing.T) {
+	c := threeStores()
+	c.Store(2).Self.LacksMemory = true
+	c.Run(time.Minute, nil)
+	h := leader{c}.Health()
+	require.Len(t, h.Findings, 1)
+	require.Equal(t, "store 2 is at the memory limit and rejects requests as busy", h.Findings[0].Text)
+}

@@ -32,7 +32,7 @@ func TestRawSurfaceAgainstModel(t *testing.T) {
 		for _, stores := range []int{1, 3} {
 			t.Run(fmt.Sprint(engine, "-", stores), func(t *testing.T) {
 				second := &atomic.Int64{}
-				second.Store(1_800_000_000)
+				second.Store(1_700_000_000)
 				c := shoaltest.Start(t, shoaltest.Stores(stores), shoaltest.OnDisk(), withTTL(engine, second))
 				ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 				defer cancel()

@@ -32,9 +32,29 @@ func TestExpiredValuesAreReclaimed(t *testing.T) {
 	t.Run("after a scan", func(t *testing.T) { testReclaim(t, time.Hour, 100) })
 }
 
+// A store whose clock is far ahead deletes only the values that have also expired by the scheduler's clock.
+func TestAClockThatIsAheadDeletesNoValue(t *testing.T) {
+	const begin, century = 1_700_000_000, 100 * 365 * 24 * 3600
+	second := &atomic.Int64{}
+	second.Store(begin)
+	c := shoaltest.Start(t, withTTL(config.EnginePebble, second))
+	cli, ctx := connect(t, c), context.Background()
+	require.NoError(t, cli.PutWithTTL(ctx, []byte("lasting"), []byte("v"), century))
+	require.NoError(t, cli.PutWithTTL(ctx, []byte("short"), []byte("v"), 10))
+	var found [][]byte
+	require.Eventually(t, func() bool {
+		second.Store(begin)
+		defer second.Store(begin + 2*century)
+		var err error
+		found, _, err = cli.Scan(ctx, nil, nil, 10)
+		return err == nil && len(found) < 2
+	}, 45*time.Second, 20*time.Millisecond)
+	require.Equal(t, [][]byte{[]byte("lasting")}, found)
+}
+
 // testReclaim writes 2,000 values, of which some last, and waits until the others are deleted.
 func testReclaim(t *testing.T, interval time.Duration, lasting int) {
-	const begin, ttl = 1_800_000_000, 10
+	const begin, ttl = 1_700_000_000, 10
 	second := &atomic.Int64{}
 	second.Store(begin)
 	c := shoaltest.Start(t, withTTL(config.EnginePebble, second), func(o *local.Options) {
@@ -72,7 +92,7 @@ func testReclaim(t *testing.T, interval time.Duration, lasting int) {
 // no acknowledged value is lost.
 func TestReclaimSparesWhatIsWrittenAnew(t *testing.T) {
 	second := &atomic.Int64{}
-	second.Store(1_800_000_000)
+	second.Store(1_700_000_000)
 	c := shoaltest.Start(t, shoaltest.Stores(1), withTTL(config.EnginePebble, second), func(o *local.Options) {
 		o.Config.Storage.TTLCheckPollInterval.Duration = time.Microsecond
 	})

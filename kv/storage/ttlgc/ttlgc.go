@@ -66,7 +66,8 @@ type Options struct {
 	Full func(*metapb.Region) bool
 	// Layout returns the layout of the cluster's raw values. In V1 they never expire, and a pass does nothing.
 	Layout func() keyspace.Layout
-	// Wall is the clock that decides which values have expired.
+	// Wall is the clock that decides which values have expired. It may lag, but must never be ahead: a deletion
+	// is final.
 	Wall func() time.Time
 	// Interval is the time between the starts of two passes.
 	Interval time.Duration

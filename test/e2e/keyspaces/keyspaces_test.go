@@ -408,7 +408,7 @@ func keyspacesOverGRPC(t *testing.T, c cluster) {
 // Stores delete expired values of keyspaces from their disks: the values do not return when the clock is set
 // back.
 func TestExpiredValuesOfKeyspacesAreReclaimed(t *testing.T) {
-	const begin, ttl = 1_800_000_000, 10
+	const begin, ttl = 1_700_000_000, 10 // in the past, because the scheduler's clock must agree
 	second := &atomic.Int64{}
 	second.Store(begin)
 	c, ctx := shoaltest.Start(t, func(o *local.Options) {

@@ -21,7 +21,8 @@ func (b gapBench) doubts(id uint64) Doubts {
 func TestDoubtsFollowTheData(t *testing.T) {
 	doubted := func(t *testing.T) gapBench {
 		b := newGapBench(t)
-		b.do(Work{RegionID: 1, Install: &Installation{Region: b.m.appliers[1].region, At: logstore.EntryID{Index: 20, Term: 6}}})
+		at := logstore.EntryID{Index: 20, Term: 6}
+		b.do(Work{RegionID: 1, Install: &Installation{Region: b.m.appliers[1].region, At: at}})
 		b.do(Work{RegionID: 1, Finding: &Finding{Index: b.entry(1, entry.ComputeHash, nil), Differs: true}})
 		require.Equal(t, Doubts{CopiedAt: 20, DiffersAt: 21}, b.doubts(1))
 		return b
