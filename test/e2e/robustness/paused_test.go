@@ -66,8 +66,10 @@ func TestPausedStore(t *testing.T) {
 	t.Logf("%d writes in %s, the slowest took %s; %d regions, logs of at most %d entries and %d bytes; %d snapshots healed the store",
 		ops, pauseFor(), slowest, len(regions), longest, largest, needed)
 
-	// Between two checks by the log collector, a log can grow by the writes of that time.
-	require.LessOrEqual(t, longest, uint64(2*pausedLogCount), "entries of a log")
+	// Between two checks by the log collector, a log can grow by the writes of that time. If the pause has
+	// interrupted a snapshot, only the size limits the log (S16). Each entry has at least a KiB.
+	behindSnapshot := uint64((pausedLogSize + pausedMaxSize) / config.KiB)
+	require.LessOrEqual(t, longest, behindSnapshot+pausedLogCount, "entries of a log")
 	require.LessOrEqual(t, largest, uint64(2*pausedLogSize), "bytes of a log")
 	require.LessOrEqual(t, needed, len(regions), "snapshots")
 	require.Eventually(t, func() bool {
