@@ -45,8 +45,8 @@ func drawCalendar(d *draft) Step {
 }
 
 // drawAhead draws the seconds by which the clocks of all schedulers are ahead for some time. So timestamps
-// jump, whichever scheduler leads, and afterwards they advance slowly. Half of the jumps are hours, whose effect
-// lasts for the rest of the run.
+// jump, whichever scheduler leads, and afterwards they advance slowly. Half of the jumps are hours, whose
+// effect lasts for the rest of the run.
 func drawAhead(d *draft) Step {
 	ahead := pick(d.rng, d.errorUpTo(time.Hour), d.between(time.Hour, maxJump))
 	s := Step{Amount: ahead.Seconds(), For: d.between(time.Second, 20*time.Second)}

@@ -71,8 +71,9 @@ with an empty data directory.`,
 // meant, or fails if that is unclear. It returns every other name unchanged.
 //
 // The scheduler removes the lost store by itself, perhaps before the script that replaced the disk asks for
-// that. So its tombstone counts too: otherwise the script would drain the healthy successor. Choosing the lost
-// store is no better, because someone who means the successor would see a success, and switch the machine off.
+// that. So its tombstone counts too: otherwise the script would drain the healthy successor. Choosing the
+// lost store is no better, because someone who means the successor would see a success, and switch the
+// machine off.
 func (o *options) storeToDelete(cmd *cobra.Command, name string, force bool) (string, error) {
 	if !strings.Contains(name, ":") {
 		return name, nil
@@ -96,8 +97,8 @@ func (o *options) storeToDelete(cmd *cobra.Command, name string, force bool) (st
 		storesAt(stores, name), name, o.ctl("store"), o.ctl("store remove-tombstone"))
 }
 
-// lostStore returns the store that --force means among several at one address, or 0. A successor that is silent
-// may be lost too, or may only restart.
+// lostStore returns the store that --force means among several at one address, or 0. A successor that is
+// silent may be lost too, or may only restart.
 func lostStore(stores []api.Store) uint64 {
 	removed := func(s api.Store) bool { return s.Store.StateName == api.Tombstone }
 	remaining := slices.DeleteFunc(slices.Clone(stores), removed)

@@ -23,9 +23,9 @@ const (
 	ClusterHeader = "shoal-cluster-bin" // in their answers
 )
 
-// MinEmptying is the least time for which Cluster.Emptying is set before the cluster gives up its kind of data.
-// A gateway reads the cluster more often, so it cannot miss the change. Otherwise its next write would have the
-// old kind, and choose that kind again.
+// MinEmptying is the least time for which Cluster.Emptying is set before the cluster gives up its kind of
+// data. A gateway reads the cluster more often, so it cannot miss the change. Otherwise its next write would
+// have the old kind, and choose that kind again.
 const MinEmptying = 7 * time.Second
 
 // Store is a store's description of itself.
