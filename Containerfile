@@ -1,10 +1,11 @@
-# The static binary that `make package` builds, and nothing else; docs/operate/install.md tells how to run it:
+# The static binary that `make package` builds, and its licences; docs/operate/install.md tells how to run it:
 #   docker build -t shoal -f Containerfile .
 #   podman build -t shoal --format docker .          # the other format has no health check
 # The binary contains the public root certificates that backups to object stores need.
 FROM scratch
 ARG TARGETARCH
 COPY bin/linux-${TARGETARCH}/shoal /shoal
+COPY bin/licenses /licenses
 
 # Copying the licence makes the directory of the data, as one that the user may write.
 COPY --chown=10000:10000 LICENSE /var/lib/shoal/

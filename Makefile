@@ -185,15 +185,27 @@ release-data: build ## saves data of RELEASE=0.5.0, which later releases must op
 
 # Packages for Linux. The same commit gives the same bytes, so their binaries have its time, and no branch. The tool that
 # packs them has a module of its own, because the linter must keep the versions of libraries that both need.
-.PHONY: package
+.PHONY: package licenses
 ARCHES = amd64 arm64
 package: BRANCH = release
 package: BUILT = $(shell TZ=UTC git log -1 --format=%cd --date='format-local:%Y-%m-%d %H:%M:%S')
-package: build ## bin/package: a .deb and a .tar.gz for amd64 and arm64
+package: build licenses ## bin/package: a .deb and a .tar.gz for amd64 and arm64
 	for arch in $(ARCHES); do \
 		GOOS=linux GOARCH=$$arch $(COMPILE) -o bin/linux-$$arch/shoal ./cmd/shoal && \
 		tools/package/pack.sh $$arch bin/linux-$$arch/shoal bin/package || exit; \
 	done
+
+# The tool fails for a module whose licence it does not know. It also saves the source of those whose licence demands that.
+# Without GOROOT it takes every package for one of the standard library, and saves nothing.
+# The two other ignored modules are replaced by Shoal's own code in kv/engine/badgerdb/shims.
+licenses: export GOROOT = $(shell GOROOT= go env GOROOT)
+licenses: ## bin/licenses: the licences of all modules in the binary, for packages and images
+	cd tools/licenses && $(OTHER) GOBIN=$(TOOLS) go install tool
+	GOOS=linux $(TOOLS)/go-licenses save ./cmd/shoal --force --save_path bin/licenses \
+		--ignore $(MODULE),github.com/DataDog/zstd,github.com/ngaut/log
+	test -s bin/licenses/github.com/cockroachdb/pebble/v2/LICENSE
+	install -D -m 644 $(GOROOT)/LICENSE bin/licenses/go.dev/LICENSE
+	install -D -m 644 scheduler/dashboard/page/uplot/LICENSE bin/licenses/github.com/leeoniya/uPlot/LICENSE
 
 ##@ The stages of the course TinyKV (docs/internals/course.md)
 

@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
 # Packs a binary for Linux: pack.sh ARCH BINARY DIRECTORY writes a .tar.gz and a .deb. `make package` runs it.
-# SHOAL is the same program for this machine: it writes the manual pages. The bytes depend on the commit alone.
+# SHOAL is the same program for this machine: it writes the manual pages. LICENSES is the result of `make licenses`.
+# The bytes depend on the commit alone.
 set -euo pipefail
 export ARCH=$1 VERSION SOURCE_DATE_EPOCH
 binary=$(realpath "$2") out=$(mkdir -p "$3" && realpath "$3") shoal=$(realpath "${SHOAL:-bin/shoal}")
+licenses=$(realpath -e "${LICENSES:-bin/licenses}")
 here=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
 source=$here/../..
 nfpm=$(cd "$here" && GOWORK=off GOFLAGS= go tool -n nfpm) # builds it, if need be
@@ -21,7 +23,9 @@ install -D "$binary" usr/bin/shoal
 install -D -m 644 -t usr/lib/systemd/system "$source"/etc/systemd/*.service
 install -D -m 644 -t etc/shoal "$source"/etc/shoal/*.toml
 install -D -m 644 "$source/LICENSE" usr/share/doc/shoal/copyright
-install -m 644 "$source/scheduler/dashboard/page/uplot/LICENSE" usr/share/doc/shoal/copyright.uplot
+cp -R --no-preserve=mode "$licenses" usr/share/doc/shoal/licenses
+install -D -m 644 -t usr/share/shoal/prometheus "$source"/etc/prometheus/*.yml
+install -D -m 644 -t usr/share/shoal/grafana "$source"/etc/grafana/*.json
 "$shoal" gen man --path usr/share/man/man1 >/dev/null
 mkdir -p usr/share/bash-completion/completions usr/share/zsh/vendor-completions usr/share/fish/vendor_completions.d
 "$shoal" completion bash >usr/share/bash-completion/completions/shoal

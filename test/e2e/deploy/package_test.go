@@ -23,10 +23,13 @@ import (
 	"github.com/shoal-kv/shoal/cli/version"
 )
 
-// pack creates both packages of the binary in a directory, with the given version.
+// pack creates both packages of the binary in a directory, with the given version. They get one licence,
+// because `make licenses` takes too long for the gate.
 func pack(t *testing.T, bin, release, dir string) {
+	licenses := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(licenses, "LICENSE"), []byte("of a module"), 0o400))
 	cmd := exec.Command("../../../tools/package/pack.sh", runtime.GOARCH, bin, dir)
-	cmd.Env = append(os.Environ(), "SHOAL="+bin, "VERSION="+release)
+	cmd.Env = append(os.Environ(), "SHOAL="+bin, "VERSION="+release, "LICENSES="+licenses)
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, string(out))
 }
@@ -42,6 +45,9 @@ func unpack(t *testing.T, packages, dir string) string {
 	require.NoError(t, err)
 	files := untar(t, text, archive(release)+"/")
 	require.Contains(t, files, "install.sh")
+	for _, name := range []string{"doc/shoal/licenses/LICENSE", "shoal/prometheus/alerts.yml", "shoal/grafana/shoal.json"} {
+		require.NotEmpty(t, files["usr/share/"+name], name)
+	}
 	delete(files, "install.sh")
 	delete(files, "postinstall.sh")
 
