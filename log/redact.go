@@ -1,6 +1,7 @@
 package log
 
 import (
+	"fmt"
 	"io"
 	"regexp"
 
@@ -33,13 +34,21 @@ func (r *Redaction) UnmarshalTOML(value any) error {
 	return nil
 }
 
+// Key is a user's key in a field of a log, for zap.Stringer.
+type Key []byte
+
+// String returns the key in a form that a Redaction recognizes.
+func (k Key) String() string { return fmt.Sprintf("key %X", []byte(k)) }
+
 // userData matches keys and values in a line. Messages show them as hexadecimal digits after one of these
-// words, as the boundaries of a range, or in quotes; a test checks all formats of the code against it.
+// words, as the boundaries of a range, or in quotes, as protobuf does with every field. The text of an error
+// also reaches clients, so it has no marks. Instead, test/arch finds each byte slice that enters a message or
+// a field by its type, and fails if these patterns would miss it.
 var userData = []*regexp.Regexp{
 	regexp.MustCompile(`(\b(?:[a-z_]*key:?|value|first|after|start|end|split at|(?:begins?|ends?|go on|not) at|damaged:|` +
 		`malformed [a-z' ]+) )([0-9A-Fa-f]{2,})()\b`),
 	regexp.MustCompile(`(\[)([0-9A-Fa-f]*, [0-9A-Fa-f]*)(\))`),
-	regexp.MustCompile(`((?:\bkey |_key:)\\")((?:[^\\]|\\\\(?:\\["\\]|[^\\]))*)(\\")`),
+	regexp.MustCompile(`((?:\bkey |\w:)\\")((?:[^\\]|\\\\(?:\\["\\]|[^\\]))*)(\\")`),
 	regexp.MustCompile(`((?:^|[^-\w])replicas-)([\w.]*-[\w.]*)()`), // the rules of `ctl placement replicas`
 }
 

@@ -2,18 +2,12 @@ package log
 
 import (
 	"bytes"
-	"go/ast"
-	"go/parser"
-	"go/token"
-	"io/fs"
-	"path/filepath"
-	"regexp"
-	"strconv"
-	"strings"
+	"fmt"
 	"testing"
 
 	"github.com/BurntSushi/toml"
 	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 )
@@ -50,47 +44,21 @@ func TestUsersDataIsHidden(t *testing.T) {
 	}
 }
 
-// Every message that shows keys or values does so in a way in which the log can hide them.
-func TestEveryFormatIsHidden(t *testing.T) {
-	verb := regexp.MustCompile(`%[-+# 0-9.*]*[a-zA-Z]`)
-	found, shown := 0, []string{}
-	for _, dir := range []string{"../kv", "../raft", "../scheduler", "../proto"} {
-		require.NoError(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-			if err == nil && d.IsDir() && d.Name() == "sim" {
-				return fs.SkipDir
-			}
-			if filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") {
-				return err
-			}
-			file, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)
-			require.NoError(t, err)
-			ast.Inspect(file, func(n ast.Node) bool {
-				literal, ok := n.(*ast.BasicLit)
-				if !ok || literal.Kind != token.STRING {
-					return true
-				}
-				format, err := strconv.Unquote(literal.Value)
-				require.NoError(t, err)
-				if strings.HasPrefix(format, "block header") || !strings.Contains(strings.ToLower(format), "%x") {
-					return true // a header contains no users' data
-				}
-				found++
-				text := verb.ReplaceAllStringFunc(format, func(v string) string {
-					if strings.EqualFold(v, "%x") {
-						return "3132" // the digits of the key "12" could be a number, too
-					}
-					return "word"
-				})
-				if strings.Contains(string(redactor{}.redact([]byte(text))), "3132") {
-					shown = append(shown, path+": "+format)
-				}
-				return true
-			})
-			return nil
-		}))
+func TestKeysInFieldsAndInMessagesOfProtobufAreHidden(t *testing.T) {
+	key := []byte("secret")
+	for _, format := range []string{"text", "json"} {
+		c := Default()
+		c.Format = format
+		var out bytes.Buffer
+		l, err := newLogger(c, HideData.over(&out), new(Recent), nil)
+		require.NoError(t, err)
+		lock := &kvrpcpb.LockInfo{Key: key, PrimaryLock: key, Secondaries: [][]byte{key}, LockVersion: 4711}
+		l.Info("it failed", zap.Stringer("at", Key(key)), zap.Error(errors.Errorf("it keeps the lock %v", lock)))
+		require.NoError(t, l.Sync())
+		require.Contains(t, out.String(), "4711")
+		require.NotContains(t, out.String(), string(key))
+		require.NotContains(t, out.String(), fmt.Sprintf("%X", key))
 	}
-	require.Empty(t, shown, "messages that need other words, or a pattern in userData")
-	require.Greater(t, found, 30)
 }
 
 func TestRedactionInTOML(t *testing.T) {

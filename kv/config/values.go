@@ -23,6 +23,7 @@ const (
 func (s *Size) UnmarshalText(text []byte) error {
 	n, err := units.RAMInBytes(string(text))
 	if err != nil || n < 0 || n == math.MaxInt64 {
+		// A setting is no user's data.
 		return errors.Errorf("%q is not a size; write it as 512B, 96MB or 8MiB", text)
 	}
 	*s = Size(n)
@@ -55,6 +56,7 @@ type Duration struct{ time.Duration }
 func (d *Duration) UnmarshalText(text []byte) error {
 	v, err := time.ParseDuration(string(text))
 	if err != nil {
+		// A setting is no user's data.
 		return errors.Errorf("%q is not a duration; write it as 100ms, 10s or 1m30s", text)
 	}
 	d.Duration = v

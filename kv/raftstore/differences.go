@@ -2,13 +2,13 @@ package raftstore
 
 import (
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
+	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/proto/consistency"
 )
 
@@ -89,15 +89,15 @@ func (s *Store) reportHealing(r *machine.ReportHealing) {
 		zap.Uint64("region", r.RegionID), zap.Uint64("peer", r.PeerID), zap.String("outcome", string(r.Outcome)),
 	}
 	if r.Keys != nil {
-		fields = append(fields, zap.String("start-key", strconv.Quote(string(r.Keys.Start))),
-			zap.String("end-key", strconv.Quote(string(r.Keys.End))),
+		fields = append(fields, zap.Stringer("start-key", log.Key(r.Keys.Start)),
+			zap.Stringer("end-key", log.Key(r.Keys.End)),
 			zap.Int("differing-parts", r.Keys.Differing), zap.Int("parts", r.Keys.Parts))
 	}
-	log := s.opts.Logger.Warn
+	write := s.opts.Logger.Warn
 	if r.Outcome == consistency.NoMajority || r.Outcome == consistency.Unrepaired ||
 		r.Outcome == consistency.Overwritten {
-		log = s.opts.Logger.Error
+		write = s.opts.Logger.Error
 	}
-	log("a replica that differs: "+string(r.Outcome), fields...)
+	write("a replica that differs: "+string(r.Outcome), fields...)
 	s.RequestHeartbeat() // the scheduler shows it in the cluster's health
 }

@@ -201,7 +201,7 @@ func (t Table) Empty() bool { return len(t.Grants) == 0 && len(t.RevokedKeys) ==
 func (t *Table) Fingerprint() string {
 	h := fnv.New64a()
 	if t != nil && !t.Empty() {
-		_, _ = fmt.Fprintf(h, "%q", *t)
+		_, _ = fmt.Fprintf(h, "%q", *t) // only a hash leaves, which is no user's data
 	}
 	return hex.EncodeToString(h.Sum(nil))
 }

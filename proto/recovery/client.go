@@ -46,6 +46,7 @@ func ask(ctx context.Context, security rpc.Security, method, status string, body
 		return err
 	}
 	if resp.StatusCode != http.StatusOK {
+		// The text of a store's error is no user's data.
 		return errors.Errorf("the store at %s answers %d: %s", status, resp.StatusCode, bytes.TrimSpace(answer))
 	}
 	return json.Unmarshal(answer, into)

@@ -1,12 +1,12 @@
 package httpapi
 
 import (
-	"fmt"
 	"net/http"
 	"slices"
 
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/machine"
@@ -46,12 +46,12 @@ func (a *API) describeAccess(t *term) api.Access {
 	}
 }
 
-// prefixField has the form in which the log recognizes a user's key, and can redact it.
+// prefixField omits the empty prefix of a grant for all keys.
 func prefixField(prefix access.Prefix) zap.Field {
 	if len(prefix) == 0 {
 		return zap.Skip()
 	}
-	return zap.String("prefix", fmt.Sprintf("key %X", []byte(prefix)))
+	return zap.Stringer("prefix", log.Key(prefix))
 }
 
 func (a *API) httpGrant(t *term, r *http.Request, g access.Grant) (any, error) {

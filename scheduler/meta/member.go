@@ -455,6 +455,7 @@ func parseClusterID(value []byte) (uint64, error) {
 		id, err = binary.BigEndian.Uint64(value), nil
 	}
 	if err != nil || id == 0 {
+		// The ID is no user's data.
 		return 0, errors.Errorf("cluster id %q in etcd is not a number above 0, neither in digits nor in 8 bytes", value)
 	}
 	return id, nil

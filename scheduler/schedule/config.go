@@ -232,6 +232,7 @@ func (c Config) With(values map[string]string) (Config, error) {
 		if old[0] == '"' {
 			value, _ = json.Marshal(values[name]) // a string always encodes
 		}
+		// A setting is no user's data.
 		if what := c.takes(name); !json.Valid(value) || json.Unmarshal(fmt.Appendf(nil, "{%q:%s}", name, value),
 			new(Config)) != nil {
 			return c, errors.Errorf("%s cannot be %q; it must be %s", name, values[name], what)

@@ -143,6 +143,7 @@ func (m *metaStorage) Get(context.Context, *meta_storagepb.GetRequest) (*meta_st
 // otherwise the client would repeat the request without end.
 func (m *metaStorage) Watch(req *meta_storagepb.WatchRequest, stream meta_storagepb.MetaStorage_WatchServer) error {
 	if !bytes.HasPrefix(req.GetKey(), resourceSettings) {
+		// The path is no user's data.
 		return status.Errorf(codes.Unimplemented, "only keys that begin with %s can be watched", resourceSettings)
 	}
 	<-stream.Context().Done()

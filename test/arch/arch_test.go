@@ -42,6 +42,9 @@ func TestArchitecture(t *testing.T) {
 		}
 		bad = append(bad, CheckConventions(parsed)...)
 		bad = append(bad, CheckSurface(parsed)...)
+		if IsLogged(p.ImportPath) {
+			bad = append(bad, CheckUserData(parsed)...)
+		}
 		if IsPure(p.ImportPath) {
 			pure++
 			bad = append(bad, CheckPurity(parsed)...)
@@ -182,3 +185,5 @@ func requireWanted(t *testing.T, name string, check func(*Package) []Violation) 
 	}
 	require.Empty(t, got, "complaints that nobody asked for")
 }
+
+func TestBytesInMessagesAreFound(t *testing.T) { requireWanted(t, "user_data.go", CheckUserData) }

@@ -52,6 +52,7 @@ func decodeIdent(b []byte) (ident *raft_serverpb.StoreIdent, level uint32, err e
 			return ident, uint32(level), errors.Annotate(ident.Unmarshal(b[1+n:]), "store ident")
 		}
 	}
+	// The ident is no user's data.
 	return nil, 0, errors.Errorf("written by another release, or damaged: this one reads format versions %d and %d, the ident begins with %.16X",
 		FormatVersion, levelledVersion, b)
 }

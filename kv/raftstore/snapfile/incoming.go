@@ -121,6 +121,7 @@ func (in *incoming) gather(p []byte, n int) (whole, rest []byte) {
 func (in *incoming) accept(block []byte) error {
 	at, kind, payload := in.at, block[0], block[headerLen:]
 	if h := header(at, kind, payload); !bytes.Equal(h[:], block[:headerLen]) {
+		// A header is no user's data.
 		return in.corrupt(at, "block header is %x, must be %x", block[:headerLen], h)
 	}
 	in.at += int64(len(block))

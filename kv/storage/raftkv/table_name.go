@@ -23,6 +23,7 @@ type tableName struct {
 func nameOf(r *metapb.Region, t *storage.Table) string {
 	return tableName{
 		r.Id, r.RegionEpoch.GetVersion(), r.RegionEpoch.GetConfVer(),
+		// A table's ID is no user's data.
 		fmt.Sprintf("%s-%s-%08x", hex.EncodeToString(t.ID), t.CF, t.Sum),
 	}.String()
 }

@@ -1,0 +1,160 @@
+package arch
+
+import (
+	"fmt"
+	"go/ast"
+	"go/constant"
+	"go/types"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/shoal-kv/shoal/log"
+)
+
+// A redacted log must not show users' keys or values. Both are byte slices, so this rule follows the types:
+// bytes enter a field of a log only as a log.Key, and a message only in a form that the redaction hides. Any
+// message may end up in a log, as the text of an error.
+
+// loggingRooms have the code that runs in stores and schedulers.
+var loggingRooms = []string{"kv", "raft", "scheduler", "proto", "client/lease", "client/locks", "services/sweeper"}
+
+// notUserData is the comment that excuses the bytes in its line, or in the line below.
+const notUserData = "no user's data"
+
+// IsLogged reports whether the messages of a package can reach the log of a store or a scheduler.
+func IsLogged(path string) bool {
+	return !strings.HasSuffix(path, "test") && slices.ContainsFunc(loggingRooms, func(room string) bool {
+		return strings.HasPrefix(path+"/", Module+"/"+room+"/")
+	})
+}
+
+// CheckUserData returns the calls that would show bytes in a redacted log.
+func CheckUserData(p *Package) (bad []Violation) {
+	for _, file := range p.Files {
+		excused := map[int]bool{}
+		for _, c := range file.Comments {
+			if line := p.Fset.Position(c.End()).Line; strings.Contains(c.Text(), notUserData) {
+				excused[line], excused[line+1] = true, true
+			}
+		}
+		ast.Inspect(file, func(n ast.Node) bool {
+			call, ok := n.(*ast.CallExpr)
+			if !ok || excused[p.Fset.Position(call.Pos()).Line] {
+				return true
+			}
+			if leak := p.leak(call); leak != nil {
+				bad = append(bad, Violation{p.at(leak), fmt.Sprintf(
+					"a redacted log would show %s: pass a key as log.Key, write it as \"key %%X\", or comment %q",
+					types.ExprString(leak), notUserData)})
+			}
+			return true
+		})
+	}
+	return bad
+}
+
+// leak returns an argument of a call that a redacted log would show, or nil.
+func (p *Package) leak(call *ast.CallExpr) ast.Expr {
+	var name *ast.Ident
+	switch fun := call.Fun.(type) {
+	case *ast.SelectorExpr:
+		name = fun.Sel
+	case *ast.Ident:
+		name = fun
+	}
+	fn, ok := p.Info.Uses[name].(*types.Func)
+	if !ok || fn.Pkg() == nil {
+		return nil
+	}
+	if fn.Pkg().Path() == "go.uber.org/zap" && fn.Signature().Recv() == nil && len(call.Args) == 2 {
+		if !p.hidden(call.Args[1], "", "%v", "") {
+			return call.Args[1]
+		}
+		return nil
+	}
+	// A function like Printf has a format, and then any number of values.
+	params := fn.Signature().Params()
+	at := params.Len() - 2
+	if !fn.Signature().Variadic() || at < 0 || params.At(at).Name() != "format" || call.Ellipsis.IsValid() {
+		return nil
+	}
+	if format := p.Info.Types[call.Args[at]].Value; format != nil {
+		return p.leakInFormat(constant.StringVal(format), call.Args[at+1:])
+	}
+	return nil
+}
+
+var formatVerb = regexp.MustCompile(`%[-+# 0-9.]*[a-zA-Z]`)
+
+func isHex(verb string) bool { return strings.HasSuffix(strings.ToLower(verb), "x") }
+
+func (p *Package) leakInFormat(format string, args []ast.Expr) ast.Expr {
+	format = strings.ReplaceAll(format, "%%", "")
+	verbs := formatVerb.FindAllStringIndex(format, len(args))
+	fill := func(text string) string {
+		return formatVerb.ReplaceAllStringFunc(text, func(verb string) string {
+			if isHex(verb) {
+				return "00"
+			}
+			return "word"
+		})
+	}
+	for i, at := range verbs {
+		if !p.hidden(args[i], fill(format[:at[0]]), format[at[0]:at[1]], fill(format[at[1]:])) {
+			return args[i]
+		}
+	}
+	return nil
+}
+
+// hidden reports whether a redacted log hides the bytes of a value that a verb writes between two texts.
+func (p *Package) hidden(value ast.Expr, before, verb, after string) bool {
+	t := p.Info.TypeOf(value)
+	if p.isBytes(value) || isHex(verb) && types.Identical(t, types.Typ[types.String]) {
+		shown := fmt.Sprintf(verb, []byte("xy")) // its hexadecimal digits could be a number, too
+		line := log.Hide([]byte(strconv.Quote(before + shown + after)))
+		return !strings.Contains(string(line), strings.Trim(shown, `"`))
+	}
+	if strings.HasSuffix(verb, "T") {
+		return true
+	}
+	// A message of protobuf quotes its bytes, and the log hides these. The methods of other types have
+	// formats of their own, which this rule checks.
+	return hasMethod(t, "String") || hasMethod(t, "Error") || hasMethod(t, "Format") || !hasBytes(t, map[types.Type]bool{})
+}
+
+// isBytes reports whether a value is a byte slice, or a string that is directly made of one.
+func (p *Package) isBytes(value ast.Expr) bool {
+	t := p.Info.TypeOf(value)
+	if call, ok := value.(*ast.CallExpr); ok && len(call.Args) == 1 && types.Identical(t, types.Typ[types.String]) {
+		return p.isBytes(call.Args[0])
+	}
+	return types.Identical(t.Underlying(), byteSlice) && !hasMethod(t, "String") && !hasMethod(t, "Format")
+}
+
+var byteSlice = types.NewSlice(types.Typ[types.Byte])
+
+func hasMethod(t types.Type, name string) bool {
+	found, _, _ := types.LookupFieldOrMethod(t, false, nil, name)
+	_, ok := found.(*types.Func)
+	return ok
+}
+
+// hasBytes reports whether a value can contain a byte slice, apart from the unknown fields of a message.
+func hasBytes(t types.Type, seen map[types.Type]bool) bool {
+	if seen[t] {
+		return false
+	}
+	seen[t] = true
+	switch u := t.Underlying().(type) {
+	case *types.Struct:
+		return slices.ContainsFunc(slices.Collect(u.Fields()), func(f *types.Var) bool {
+			return f.Name() != "XXX_unrecognized" && hasBytes(f.Type(), seen)
+		})
+	case interface{ Elem() types.Type }:
+		return types.Identical(t.Underlying(), byteSlice) || hasBytes(u.Elem(), seen)
+	}
+	return false
+}
