@@ -10,6 +10,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/ingest"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
@@ -40,7 +41,8 @@ func (cl *client) load(keys [][]byte) *task {
 	t := &task{name: "load", keys: keys}
 	t.attempt = func(ctx *kvrpcpb.Context, r *metapb.Region) attempt {
 		in, rest := inside(r, t.keys)
-		load := &rows{id: binary.BigEndian.AppendUint64([]byte{byte(cl.id)}, uint64(cl.values)), now: 1 << 18, context: ctx}
+		id := binary.BigEndian.AppendUint64([]byte{byte(cl.id)}, uint64(cl.values))
+		load := &rows{id: id, now: timestamp.Compose(1, 0), context: ctx}
 		if load.ttl = cl.lifetime(); load.ttl > 0 { // the store counts the TTL from load.now, which is in 1970
 			load.ttl += uint64(cl.p.Wall().Unix())
 		}

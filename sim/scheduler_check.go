@@ -10,6 +10,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
@@ -76,7 +77,9 @@ func (f *grants) receive(x *schedulerCall, res any) {
 	}
 }
 
-func stamp(ts uint64) string { return fmt.Sprintf("%d.%d", ts>>18, ts&(1<<18-1)) }
+func stamp(ts uint64) string {
+	return fmt.Sprintf("%d.%d", timestamp.Physical(ts), timestamp.Logical(ts))
+}
 
 type epoch struct{ version, confVer, term uint64 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/pdpb"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/machine"
 	"github.com/shoal-kv/shoal/scheduler/schedule"
@@ -168,7 +169,7 @@ func (t *schedulerTerm) timestamps(count uint32, answer func(any)) {
 	t.stamps.allocate(func(at machine.Now) (*machine.Save, error) {
 		physical, logical, save, err := t.m.Timestamps.Next(count, at)
 		if save == nil && err == nil {
-			ts.last = uint64(physical)<<18 | uint64(logical)
+			ts.last = timestamp.Compose(physical, logical)
 			ts.first = ts.last - uint64(count) + 1
 			t.latest = ts.last
 			t.s.g.grants.grantStamps(t, ts)

@@ -23,6 +23,7 @@ import (
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/barrier"
 	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
@@ -95,7 +96,7 @@ func Open(ctx context.Context, c *client.Cluster, opts Options) (_ *Loader, err 
 		l.Close()
 		return nil, err
 	}
-	l.now, l.opened = uint64(physical)<<18+uint64(logical), time.Now()
+	l.now, l.opened = timestamp.Compose(physical, logical), time.Now()
 	if l.opts.CommitTS == 0 {
 		l.opts.CommitTS = l.now
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 )
 
@@ -20,7 +21,7 @@ const timestampLen = 8
 const MaxTimestamp = ^uint64(0)
 
 // LogicalBits is the number of lower bits of a timestamp, which order the timestamps of one millisecond.
-const LogicalBits = 18
+const LogicalBits = timestamp.LogicalBits
 
 // Physical returns the milliseconds in a timestamp.
 func Physical(ts uint64) uint64 { return ts >> LogicalBits }

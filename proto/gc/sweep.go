@@ -26,6 +26,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 )
@@ -152,8 +153,7 @@ func (s *Sweep) expires() bool { return s.now < math.MaxUint64 }
 
 // expired reports whether a lock with this start and lifetime has expired.
 func (s *Sweep) expired(start, ttl uint64) bool {
-	const logicalBits = 18
-	return start>>logicalBits+ttl < s.now>>logicalBits
+	return uint64(timestamp.Physical(start))+ttl < uint64(timestamp.Physical(s.now))
 }
 
 // Next returns the request to send; nil at the end.

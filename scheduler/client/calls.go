@@ -11,6 +11,8 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // AllocID returns an id that is unique in the cluster.
@@ -33,7 +35,7 @@ func (c *Client) GetTimestamp(ctx context.Context) (uint64, error) {
 		return 0, err
 	}
 	ts := res.GetTimestamp()
-	return uint64(ts.GetPhysical())<<18 | uint64(ts.GetLogical()), check(res.GetHeader())
+	return timestamp.Compose(ts.GetPhysical(), ts.GetLogical()), check(res.GetHeader())
 }
 
 // IsBootstrapped reports whether the cluster has its first store and region.

@@ -9,6 +9,8 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"google.golang.org/grpc"
+
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // maxBatch limits the timestamps of one request.
@@ -124,7 +126,7 @@ func (c *Client) requestTimestamps(attempt context.Context, conn *grpc.ClientCon
 		t.closeStream()
 		return 0, err
 	}
-	return uint64(res.Timestamp.GetPhysical())<<18 | uint64(res.Timestamp.GetLogical()), nil
+	return timestamp.Compose(res.Timestamp.GetPhysical(), res.Timestamp.GetLogical()), nil
 }
 
 func (t *timestamps) closeStream() {

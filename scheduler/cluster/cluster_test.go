@@ -10,6 +10,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -249,9 +250,9 @@ func TestScanRanges(t *testing.T) {
 		put(t, p, newRegion(uint64(i+1), r[:1], r[1:], 1, 1, 1, 1))
 	}
 	scan := func(limit int, ranges ...string) ([]uint64, bool) {
-		var list []Range
+		var list []keyrange.Range
 		for _, r := range ranges {
-			list = append(list, Range{Start: []byte(r[:1]), End: []byte(r[1:])})
+			list = append(list, keyrange.Range{Start: []byte(r[:1]), End: []byte(r[1:])})
 		}
 		found, whole := p.ScanRanges(list, limit)
 		var ids []uint64
@@ -292,9 +293,9 @@ func TestCheckRanges(t *testing.T) {
 		"ac bd": "range 2 begins at 62, before the end 63 of the range before it",
 		"a cd":  "range 2 begins at 63, before the end  of the range before it",
 	} {
-		var list []Range
+		var list []keyrange.Range
 		for _, r := range strings.Fields(ranges) {
-			list = append(list, Range{Start: []byte(r[:1]), End: []byte(r[1:])})
+			list = append(list, keyrange.Range{Start: []byte(r[:1]), End: []byte(r[1:])})
 		}
 		err := CheckRanges(list)
 		if want == "" {

@@ -4,6 +4,8 @@ import (
 	"bytes"
 
 	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
 // Region returns a region; nil if the id is unknown.
@@ -57,11 +59,8 @@ func (p *Cluster) Scan(start, end []byte, limit int) []*Region {
 	return list
 }
 
-// Range is a range of keys; an empty End means the end of the key space.
-type Range struct{ Start, End []byte }
-
 // CheckRanges returns an error for ranges that are not in order, overlap, or end before they begin.
-func CheckRanges(ranges []Range) error {
+func CheckRanges(ranges []keyrange.Range) error {
 	for i, rg := range ranges {
 		switch {
 		case len(rg.End) > 0 && bytes.Compare(rg.Start, rg.End) > 0:
@@ -77,7 +76,7 @@ func CheckRanges(ranges []Range) error {
 // ScanRanges returns the regions that overlap any of the ranges, each region once, and at most limit in all
 // (no limit if it is not positive). The ranges must satisfy CheckRanges. whole is true if no key of the
 // ranges is in a hole; if the limit cuts the list, this applies only up to the last returned region.
-func (p *Cluster) ScanRanges(ranges []Range, limit int) (list []*Region, whole bool) {
+func (p *Cluster) ScanRanges(ranges []keyrange.Range, limit int) (list []*Region, whole bool) {
 	whole = true
 	for _, rg := range ranges {
 		// The last region of the previous range may also hold the first keys of this one.
@@ -100,7 +99,7 @@ func (p *Cluster) ScanRanges(ranges []Range, limit int) (list []*Region, whole b
 }
 
 // covers reports whether the regions leave no hole in rg; cut means that there may be more regions.
-func covers(regions []*Region, rg Range, cut bool) bool {
+func covers(regions []*Region, rg keyrange.Range, cut bool) bool {
 	at := rg.Start
 	for i, r := range regions {
 		if bytes.Compare(r.Meta.StartKey, at) > 0 {

@@ -1,10 +1,14 @@
 package oracle
 
-import "time"
+import (
+	"time"
+
+	"github.com/shoal-kv/shoal/internal/timestamp"
+)
 
 const (
-	// MaxLogical is the limit of a timestamp's logical part, which has 18 bits.
-	MaxLogical = 1 << 18
+	// MaxLogical is the limit of a timestamp's logical part.
+	MaxLogical = 1 << timestamp.LogicalBits
 	// restartGuard, in milliseconds, is the distance between the persisted bound and a new leader's first
 	// timestamp.
 	restartGuard = 1

@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
@@ -85,7 +86,7 @@ func (v regionView) scan(start, end []byte, limit int) (found []*cluster.Region)
 }
 
 // scanRanges returns the regions of several ranges, each once. whole is set if they leave no gap.
-func (v regionView) scanRanges(ranges []cluster.Range, limit int) (found []*cluster.Region, whole bool) {
+func (v regionView) scanRanges(ranges []keyrange.Range, limit int) (found []*cluster.Region, whole bool) {
 	if v.rights == nil {
 		return v.cluster.ScanRanges(ranges, limit)
 	}

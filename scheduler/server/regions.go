@@ -9,6 +9,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
@@ -162,9 +163,9 @@ func (s *service) BatchScanRegions(ctx context.Context,
 	if h := t.needsBootstrap(); h != nil {
 		return &pdpb.BatchScanRegionsResponse{Header: h}, nil
 	}
-	ranges := make([]cluster.Range, 0, len(req.GetRanges()))
+	ranges := make([]keyrange.Range, 0, len(req.GetRanges()))
 	for _, rg := range req.GetRanges() {
-		ranges = append(ranges, cluster.Range{Start: rg.StartKey, End: rg.EndKey})
+		ranges = append(ranges, keyrange.Range{Start: rg.StartKey, End: rg.EndKey})
 	}
 	if err := cluster.CheckRanges(ranges); err != nil {
 		return &pdpb.BatchScanRegionsResponse{Header: t.failed(pdpb.ErrorType_UNKNOWN, err.Error())}, nil

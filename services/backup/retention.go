@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/services/backup/storage"
 )
 
@@ -19,9 +20,6 @@ const (
 	// linger is the time between the mark and the deletion, in which a running restore can end.
 	linger = 24 * time.Hour
 )
-
-// timestamps returns the difference between two timestamps that are issued this far apart.
-func timestamps(d time.Duration) uint64 { return uint64(max(d.Milliseconds(), 0)) << 18 }
 
 // oldestNeeded returns the timestamp of the oldest generation that must remain. The catalog is that of one
 // cluster.
@@ -36,7 +34,7 @@ func (c *Catalog) oldestNeeded(ctx context.Context, retain time.Duration) (uint6
 		return 0, err
 	}
 	newest, keep := good[len(good)-1].Timestamp, good[len(good)-leastGood].Timestamp
-	begin := newest - min(newest, timestamps(retain))
+	begin := newest - min(newest, timestamp.Span(retain))
 	if all, err = c.open(ctx, Moment{Timestamp: begin}); err != nil {
 		return 0, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/services/backup/storage"
@@ -345,9 +346,9 @@ func (s *service) due(last *Generation, usable, keyspaceRestored bool, now uint6
 	// A place that damages each backup would otherwise get one after the other.
 	damaged := !usable && last.Complete && !last.Checked
 	if gap || damaged {
-		return age >= timestamps(min(s.Every, repairEvery))
+		return age >= timestamp.Span(min(s.Every, repairEvery))
 	}
-	return age >= timestamps(s.Every) || !usable || dead || keyspaceRestored && age >= timestamps(repairEvery)
+	return age >= timestamp.Span(s.Every) || !usable || dead || keyspaceRestored && age >= timestamp.Span(repairEvery)
 }
 
 // generate completes a generation, reads it back, and lets older ones expire.

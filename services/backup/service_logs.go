@@ -15,6 +15,7 @@ import (
 	"github.com/tikv/client-go/v2/oracle"
 
 	"github.com/shoal-kv/shoal/client/barrier"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/watch"
@@ -201,7 +202,7 @@ func (l *logs) review() (known bool) {
 			}
 		}
 		// The age of a backup that has just become good is no lag of its log.
-		if since := max(k.state.End, min(oracle.GoTimeToTS(k.m.Ended), now)); now > since+timestamps(maxLag) {
+		if since := max(k.state.End, min(oracle.GoTimeToTS(k.m.Ended), now)); now > since+timestamp.Span(maxLag) {
 			l.giveUp(k, fmt.Sprintf("it ends at %s, more than --max-lag (%s) ago", moment(k.state.End), maxLag))
 		}
 	}

@@ -14,6 +14,8 @@ import (
 	"fmt"
 	"math"
 	"strings"
+
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // Newest is the timestamp of a read that requests the newest value.
@@ -174,7 +176,7 @@ func stamp(ts uint64) string {
 	case Newest:
 		return "the newest"
 	}
-	return fmt.Sprintf("%d.%d", ts>>18, ts&(1<<18-1))
+	return fmt.Sprintf("%d.%d", timestamp.Physical(ts), timestamp.Logical(ts))
 }
 
 // records are the commit records of one key.

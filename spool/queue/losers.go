@@ -10,6 +10,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // loser is a line of the file of losers. `shoal ctl kv import` also reads such lines, and ignores Spool.
@@ -81,7 +83,7 @@ func ParseLoser(text []byte) (l Loser, err error) {
 		return Loser{}, errors.New("it is not a line of " + LosersFile + `, which has "key", "value", "encoding" and ` +
 			`the time of acceptance in "spool"`)
 	}
-	l.ID, l.Reason, l.Accepted = line.Spool.ID, line.Spool.Reason, uint64(accepted)<<18
+	l.ID, l.Reason, l.Accepted = line.Spool.ID, line.Spool.Reason, timestamp.Compose(accepted, 0)
 	return l, nil
 }
 
@@ -91,7 +93,7 @@ func (q *Queue) HasLosers() bool {
 	return err == nil && size > 0
 }
 
-func timeOf(ts uint64) time.Time { return time.UnixMilli(int64(ts >> 18)).UTC() }
+func timeOf(ts uint64) time.Time { return timestamp.Time(ts).UTC() }
 
 // Lose moves rows to the file of losers. All have the same reason.
 func (q *Queue) Lose(losers []Loser) error {

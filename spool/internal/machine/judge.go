@@ -1,6 +1,10 @@
 package machine
 
-import "time"
+import (
+	"time"
+
+	"github.com/shoal-kv/shoal/internal/timestamp"
+)
 
 // Verdict decides about a kept row.
 type Verdict string
@@ -75,11 +79,8 @@ func (c *Clock) Now(now time.Duration, wall int64) uint64 {
 	return c.lastTimestamp + Timestamp((now - c.at).Milliseconds())
 }
 
-// logicalBits are the low bits of a timestamp, which distinguish timestamps of the same millisecond.
-const logicalBits = 18
-
 // Timestamp converts milliseconds to a timestamp, and Millis a timestamp to milliseconds.
-func Timestamp(millis int64) uint64 { return uint64(max(0, millis)) << logicalBits }
+func Timestamp(millis int64) uint64 { return timestamp.Compose(max(0, millis), 0) }
 
 // Millis is the inverse of Timestamp.
-func Millis(ts uint64) int64 { return int64(ts >> logicalBits) }
+func Millis(ts uint64) int64 { return timestamp.Physical(ts) }
