@@ -1,13 +1,8 @@
 package sim
 
 // ownBugs are deliberate bugs in Shoal's own client, and in the store's validation of its reads. Bugs that
-// need two transactions with equal timestamps, or a gap, are in package txn (kv_atomic_bugs_test.go).
+// need rare schedules are in the packages keyclient (bugs_test.go) and txn (kv_atomic_bugs_test.go).
 var ownBugs = []bug{
-	{
-		name: "own-pushed-commit-is-not-validated", pitfall: "T30", file: "internal/keyclient/two_phases.go",
-		old:    "		if err := o.pause(pushes - maxPushes); err != nil {",
-		broken: "		reads = nil\n		if err := o.pause(pushes - maxPushes); err != nil {",
-	},
 	{
 		name: "own-absent-key-is-not-recorded", pitfall: "T30", file: "internal/keyclient/txn.go",
 		old:    "			rows[i], stored = stored[0], stored[1:]\n",
@@ -42,10 +37,6 @@ var ownBugs = []bug{
 		old: `version, sees = t.order.wanted-1, t.order.wanted`, broken: `sees = t.order.wanted`,
 	},
 	{
-		name: "own-written-key-is-validated-only-from-the-start", pitfall: "T30", file: "internal/keyclient/two_phases.go",
-		old: `if w.Read && x.ReadAt < x.Start {`, broken: `if w.Read && x.ReadAt > x.Start {`,
-	},
-	{
 		name: "own-commit-is-sent-again", pitfall: "T31", file: "internal/keyclient/commit.go",
 		old: "	o.once = true\n", broken: "",
 	},
@@ -54,23 +45,11 @@ var ownBugs = []bug{
 		old: `	case end.RolledBack:`, broken: `	case end.RolledBack && false:`,
 	},
 	{
-		name: "own-collected-commit-is-taken-for-a-rollback", pitfall: "T31", file: "internal/keyclient/commit.go",
-		old: "		err = x.checkKept(ctx)\n", broken: "",
-	},
-	{
-		name: "own-undetermined-commit-is-rolled-back", pitfall: "T31", file: "internal/keyclient/two_phases.go",
-		old: ` && errcode.Of(err) != errcode.Undetermined {`, broken: ` {`,
-	},
-	{
 		name: "own-copies-of-a-commit-do-not-agree", pitfall: "T31", file: "internal/keyclient/commit.go",
 		old: `	if !x.Repeatable || x.settled ||`, broken: `	if true || x.settled ||`,
 	},
 	{
 		name: "own-resolver-rolls-back-a-missing-primary", pitfall: "T5", file: "internal/keyclient/resolve.go",
 		old: "			return status{running: true}, nil\n", broken: "			return status{}, nil\n",
-	},
-	{
-		name: "own-resolver-ignores-secondary-timestamps", pitfall: "T7", file: "internal/keyclient/resolve.go",
-		old: "				commitTS = max(commitTS, l.MinCommitTs)\n", broken: "",
 	},
 }

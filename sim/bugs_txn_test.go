@@ -90,11 +90,6 @@ var txnBugs = []bug{
 		broken: "	o.least = o.wanted\n",
 	},
 	{
-		name: "earlier-answer-proves-a-version", pitfall: "T29", file: "kv/request/fetch_timestamp.go",
-		old:    `o.wanted > x.issued+1 && t.wait.arrival > x.before {`,
-		broken: `false {`,
-	},
-	{
 		name: "reader-does-not-wait-for-the-write", pitfall: "T7", file: "kv/request/leader_memory.go",
 		old:    `if t.order.ahead > 0 {`,
 		broken: `if false {`,

@@ -139,7 +139,7 @@ func (b *bug) data() string {
 		return "keyspaces"
 	case strings.HasPrefix(b.name, "careless-"):
 		return "careless"
-	case strings.HasPrefix(b.name, "own-"):
+	case strings.HasPrefix(b.name, "own-") && b.pitfall[0] == 'T':
 		return "own"
 	case b.pitfall == kindPitfall:
 		return "kinds"

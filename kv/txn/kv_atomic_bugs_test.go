@@ -8,7 +8,7 @@ import (
 	"github.com/shoal-kv/shoal/test/testkit/bugs"
 )
 
-// These bugs need equal timestamps or a gap, which random runs of the simulator seldom have.
+// These bugs need equal timestamps, a gap or a late answer, which random runs of the simulator seldom have.
 func TestDeliberateBugsOfValidations(t *testing.T) {
 	bugs.Catch(t, "TestTwoCommitsAtOneTimestampDoNotMissEachOther", bugs.Bug{
 		Name: "a writer with the same timestamp is not awaited", File: "../request/async_commit.go",
@@ -19,6 +19,10 @@ func TestDeliberateBugsOfValidations(t *testing.T) {
 	}, bugs.Bug{
 		Name: "only the start is compared with the safe point", File: "kv_atomic.go",
 		Old: "request.Result{Version: c.oldest()}", Broken: "request.Result{Version: c.req.Start}",
+	})
+	bugs.Catch(t, "TestAnEarlierAnswerProvesNoVersion", bugs.Bug{
+		Name: "any answer of the scheduler is a proof", File: "../request/fetch_timestamp.go",
+		Old: "o.wanted > x.issued+1 && t.wait.arrival > x.before {", Broken: "false {",
 	})
 	bugs.Catch(t, "TestALongRangeIsValidatedWithoutLatches", bugs.Bug{
 		Name: "any range is validated under latches", File: "kv_atomic.go",

@@ -1,0 +1,205 @@
+package keyclient
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/metapb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/internal/atomicpb"
+	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/proto/errtext"
+	"github.com/shoal-kv/shoal/proto/memcomparable"
+)
+
+// scripted is a cluster with two regions, which meet at m. The simulator tests the client with real stores,
+// but seldom draws the schedules of these tests.
+type scripted struct {
+	Env
+	ts uint64
+	// answer returns the response to a request; nil loses it. sent describes the requests.
+	answer func(Request) Response
+	sent   []string
+}
+
+func newScripted(answer func(Request) Response) (*Client, *scripted) {
+	e := &scripted{ts: 10, answer: answer}
+	return New(e, Config{}), e
+}
+
+func (e *scripted) Timestamp(context.Context) (uint64, error) { e.ts++; return e.ts, nil }
+func (*scripted) Now() time.Duration                          { return time.Second }
+
+func (*scripted) Background(ctx context.Context, work func(context.Context)) { work(ctx) }
+
+func (*scripted) Outlast(ctx context.Context) (context.Context, context.CancelFunc) {
+	return ctx, func() {}
+}
+
+func (*scripted) Locate(_ context.Context, stored []byte) (*metapb.Region, *metapb.Peer, error) {
+	r, boundary := &metapb.Region{Peers: []*metapb.Peer{{}}}, memcomparable.Encode(nil, []byte("m"))
+	if stored[0] < 'm' {
+		r.EndKey = boundary
+	} else {
+		r.StartKey = boundary
+	}
+	return r, nil, nil
+}
+
+func (e *scripted) Exchange(_ context.Context, calls []Call) {
+	for i := range calls {
+		e.sent = append(e.sent, describe(calls[i].Request))
+		calls[i].Response = e.answer(calls[i].Request)
+	}
+}
+
+func describe(req Request) string {
+	switch q := req.(type) {
+	case *kvrpcpb.RawCoprocessorRequest:
+		var command atomicpb.Request
+		if command.Decode(q.Data) == nil && len(command.Writes) == 0 {
+			return fmt.Sprintf("validate %s at %d", command.Keys, command.CommitAt)
+		}
+		return "atomic"
+	case *kvrpcpb.PrewriteRequest:
+		text := fmt.Sprint("prewrite above ", q.MinCommitTs)
+		for _, m := range q.Mutations {
+			text += fmt.Sprintf(", %s %s", m.Op, m.Key)
+		}
+		return text
+	case *kvrpcpb.CommitRequest:
+		return fmt.Sprintf("commit %s at %d", q.Keys, q.CommitVersion)
+	case *kvrpcpb.ResolveLockRequest:
+		return fmt.Sprintf("resolve %s at %d", q.Keys, q.CommitVersion)
+	}
+	return strings.TrimSuffix(strings.TrimPrefix(fmt.Sprintf("%T", req), "*kvrpcpb."), "Request")
+}
+
+// succeed answers the requests of a commit that has no conflict.
+func succeed(req Request) Response {
+	switch req.(type) {
+	case *kvrpcpb.RawCoprocessorRequest:
+		return &kvrpcpb.RawCoprocessorResponse{}
+	case *kvrpcpb.PrewriteRequest:
+		return &kvrpcpb.PrewriteResponse{}
+	case *kvrpcpb.CleanupRequest:
+		return &kvrpcpb.CleanupResponse{}
+	case *kvrpcpb.ResolveLockRequest:
+		return &kvrpcpb.ResolveLockResponse{}
+	}
+	return &kvrpcpb.CommitResponse{}
+}
+
+// reading returns a transaction that has read some keys at 5, and writes b.
+func reading(keys ...string) Commit {
+	txn := Commit{Start: 5, ReadAt: 5, Writes: []Write{{Key: []byte("b"), Value: []byte("v")}}}
+	for _, key := range keys {
+		txn.Keys = append(txn.Keys, []byte(key))
+	}
+	return txn
+}
+
+// T30: each commit timestamp has its own validation, and readers cannot push a transaction forever.
+func TestAPushedCommitIsValidatedAgain(t *testing.T) {
+	c, e := newScripted(func(req Request) Response {
+		if _, is := req.(*kvrpcpb.CommitRequest); is {
+			return &kvrpcpb.CommitResponse{Error: &kvrpcpb.KeyError{CommitTsExpired: &kvrpcpb.CommitTsExpired{}}}
+		}
+		return succeed(req)
+	})
+	txn := reading("z")
+	_, err := c.Commit(t.Context(), txn)
+	require.True(t, errcode.RolledBack(err))
+	require.Equal(t, []string{
+		"prewrite above 6, Put b", "validate [z] at 11", "commit [b] at 11", "validate [z] at 12", "commit [b] at 12",
+		"validate [z] at 13", "commit [b] at 13", "BatchRollback",
+	}, e.sent)
+
+	e.sent, txn.Repeated = nil, true
+	_, _ = c.Commit(t.Context(), txn)
+	require.Equal(t, "prewrite above 0, Put b", e.sent[0])
+}
+
+// T30: a prewrite finds only the changes since the start, which may follow the read.
+func TestAWrittenKeyIsValidatedFromItsRead(t *testing.T) {
+	c, e := newScripted(succeed)
+	txn := reading("z")
+	txn.ReadAt, txn.Writes[0].Read = 4, true
+	_, err := c.Commit(t.Context(), txn)
+	require.NoError(t, err)
+	require.Contains(t, e.sent, "validate [b] at 11")
+}
+
+// T31: the answer to a commit is lost, and gc may have deleted its record before Cleanup looks for it. The
+// client must neither report a rollback, nor roll the other keys back.
+func TestARollbackBelowTheSafePointIsUndetermined(t *testing.T) {
+	for _, txn := range []Commit{reading("a"), reading("z")} {
+		c, e := newScripted(func(req Request) Response {
+			switch sent := describe(req); {
+			case sent == "atomic" || strings.HasPrefix(sent, "commit"):
+				return nil
+			case sent == "Get":
+				return &kvrpcpb.GetResponse{Error: &kvrpcpb.KeyError{Abort: errtext.GCTooEarly}}
+			}
+			return succeed(req)
+		})
+		_, err := c.Commit(t.Context(), txn)
+		require.Equal(t, errcode.Undetermined, errcode.Of(err))
+		require.Equal(t, []string{"Cleanup", "Get"}, e.sent[len(e.sent)-2:])
+	}
+}
+
+// T7: the asynchronous commit of a dead client has the greatest min_commit_ts of its locks.
+func TestAnAsynchronousCommitIsRecovered(t *testing.T) {
+	primary := &kvrpcpb.LockInfo{
+		Key: []byte("b"), PrimaryLock: []byte("b"), LockVersion: 5, LockTtl: 1, UseAsyncCommit: true, MinCommitTs: 6,
+		Secondaries: [][]byte{[]byte("z")},
+	}
+	c, e := newScripted(func(req Request) Response {
+		switch req.(type) {
+		case *kvrpcpb.CheckTxnStatusRequest:
+			return &kvrpcpb.CheckTxnStatusResponse{LockTtl: 1, LockInfo: primary}
+		case *kvrpcpb.CheckSecondaryLocksRequest:
+			return &kvrpcpb.CheckSecondaryLocksResponse{Locks: []*kvrpcpb.LockInfo{{UseAsyncCommit: true, MinCommitTs: 9}}}
+		}
+		return succeed(req)
+	})
+	e.ts = 5 << LogicalBits
+	_, running, err := c.resolve(t.Context(), []*kvrpcpb.LockInfo{primary}, 0)
+	require.NoError(t, err)
+	require.Nil(t, running)
+	require.Subset(t, e.sent, []string{"resolve [b] at 9", "resolve [z] at 9"})
+}
+
+// The client never falls back to snapshot isolation: it locks the keys that it has read, and refuses a range.
+func TestCommitsOnStoresOfAnEarlierRelease(t *testing.T) {
+	c, e := newScripted(func(req Request) Response {
+		if _, is := req.(*kvrpcpb.RawCoprocessorRequest); is {
+			return &kvrpcpb.RawCoprocessorResponse{Error: "this request is not supported by this server"}
+		}
+		return succeed(req)
+	})
+	_, err := c.Commit(t.Context(), reading("a"))
+	require.NoError(t, err)
+	require.Contains(t, e.sent, "prewrite above 6, Lock a, Put b")
+
+	_, err = c.Commit(t.Context(), reading("z"))
+	require.True(t, errcode.RolledBack(err), "the validation shows the store's release")
+	_, err = c.Commit(t.Context(), reading("z"))
+	require.NoError(t, err)
+	require.Contains(t, e.sent, "prewrite above 6, Lock z")
+
+	for _, prefix := range []string{"a", "z"} {
+		txn := reading()
+		txn.Ranges = []keyrange.Range{keyrange.Prefix([]byte(prefix))}
+		_, err = c.Commit(t.Context(), txn)
+		require.Equal(t, errcode.OldStore, errcode.Of(err))
+		require.ErrorContains(t, err, "upgrade all stores")
+	}
+}
