@@ -177,6 +177,8 @@ func (c *kvAtomic) commit(ctx context.Context, snap storage.Snapshot, t *mvcc.Tx
 	// holder would then succeed, ordered in the past, after the next holder has got the lock.
 	v := c.validation(snap, t, keys.MaxTimestamp)
 	v.limit = maxVisitedUnderLatches
+	// An addition fails only if the reads are valid. Otherwise the transaction runs again, and may not add.
+	var failed error
 	for i := range c.req.Writes {
 		w := &c.req.Writes[i]
 		key, err := encodeKey(snap.Region(), w.Key)
@@ -189,14 +191,14 @@ func (c *kvAtomic) commit(ctx context.Context, snap storage.Snapshot, t *mvcc.Tx
 		if err == nil {
 			err = c.checkWritable(v, w, key, result)
 		}
-		if err == nil {
-			err = c.apply(t, w, key)
-		}
 		if err != nil {
 			return err
 		}
+		if failed == nil {
+			failed = c.apply(t, w, key)
+		}
 	}
-	return v.run(ctx)
+	return cmp.Or(v.run(ctx), failed)
 }
 
 // checkOpen returns an error if the transaction has ended on its first key.

@@ -161,6 +161,15 @@ func TestAdditionsCommitAboveEachOther(t *testing.T) {
 	require.Equal(t, errcode.NotInteger, errcode.OfText(task.Failure.Text))
 }
 
+// A transaction whose read is outdated must run again, and may then no longer add.
+func TestAConflictPrecedesTheErrorOfAnAddition(t *testing.T) {
+	s := syncedAt(t, 50)
+	s.given(write(21, 22, "kind", "text"), write(21, 22, "d", "text"))
+	require.Equal(t, "kind Optimistic", outcomeOf(t, s.run(atomicOf(atomicpb.Request{
+		Start: 20, ReadAt: 20, Keys: [][]byte{b("kind")}, Writes: []atomicpb.Write{{Op: atomicpb.Add, Key: b("d"), By: 1}},
+	}))))
+}
+
 // T31: a copy of the request that arrives after the commit, or after Cleanup, writes nothing.
 func TestALateAtomicCommandWritesNothing(t *testing.T) {
 	s := syncedAt(t, 5)
