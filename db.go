@@ -21,7 +21,8 @@ type Options struct {
 	// Keyspace is the name of the keyspace whose keys the DB uses. It must exist.
 	Keyspace string
 	// TLS names the PEM files of the cluster's authority, and of the client's certificate and key. They may be
-	// replaced while the DB is open.
+	// replaced while the DB is open. If the cluster enforces grants, reads and watches need the right read in
+	// the keyspace, and all other calls the right write.
 	TLS struct{ CA, Cert, Key string }
 }
 
@@ -39,17 +40,23 @@ type DB struct {
 	end      context.CancelFunc
 	mu       sync.Mutex
 	renewing sync.WaitGroup
+	// committing is locked for reading by each commit, so that Close can wait for them.
+	committing sync.RWMutex
 }
 
 const (
 	// openTimeout limits the wait of Open for a cluster, and closeTimeout that of Close for unfinished commits.
 	openTimeout, closeTimeout = 10 * time.Second, 2 * time.Second
+	// probeTimeout is how long Open waits for a scheduler before it prefers the next one.
+	probeTimeout = time.Second
 	// grace is how long a commit may continue after its context has ended.
 	grace = time.Second
 )
 
 // Open connects to a cluster. schedulers are addresses, host:port. One is enough: the DB learns the others,
 // and follows them when they are replaced. Open waits for at most ten seconds. ctx limits only this call.
+//
+// A DB stays with its cluster and its keyspace. Open a new one after either was replaced, as by a restore.
 func Open(ctx context.Context, schedulers []string, o Options) (*DB, error) {
 	cluster, err := client.New(client.Options{
 		PD: strings.Join(schedulers, ","), Files: rpc.Files{CA: o.TLS.CA, Cert: o.TLS.Cert, Key: o.TLS.Key},
@@ -58,7 +65,7 @@ func Open(ctx context.Context, schedulers []string, o Options) (*DB, error) {
 		return nil, errorf(ErrInvalid, "%v", err)
 	}
 	db := &DB{options: o, cluster: cluster}
-	if err := db.connect(ctx); err != nil {
+	if err := db.connect(ctx, len(schedulers)); err != nil {
 		cluster.Close()
 		return nil, public(ctx, err)
 	}
@@ -67,9 +74,10 @@ func Open(ctx context.Context, schedulers []string, o Options) (*DB, error) {
 }
 
 // connect repeats its attempts, because a program may start together with its cluster.
-func (db *DB) connect(ctx context.Context) (err error) {
+func (db *DB) connect(ctx context.Context, schedulers int) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
+	db.skipSilent(ctx, schedulers-1)
 	options := kvclient.Options{Keyspace: db.options.Keyspace, Grace: grace, UnlimitedReads: true}
 	for pauses := (wait.Backoff{First: 50 * time.Millisecond, Longest: time.Second}); ; {
 		kv, failure := kvclient.Open(ctx, db.cluster, options)
@@ -82,7 +90,19 @@ func (db *DB) connect(ctx context.Context) (err error) {
 	}
 }
 
-// Close ends the connection. Calls in progress and later calls fail. Leases are no longer renewed, and
+// skipSilent moves up to n schedulers that do not answer quickly to the end of the addresses. An ordinary
+// request waits five seconds for each, which is longer than many callers of Open wait.
+func (db *DB) skipSilent(ctx context.Context, n int) {
+	for silent := true; silent && n > 0; n-- {
+		probe, cancel := context.WithTimeout(ctx, probeTimeout)
+		_, _ = db.cluster.API().Members(probe) // connect reports an error that lasts
+		silent = probe.Err() != nil
+		cancel()
+	}
+}
+
+// Close ends the connection. It waits up to two seconds for the commits that are on their way, so that they
+// learn their outcome. Other calls in progress and later calls fail. Leases are no longer renewed, and
 // expire.
 func (db *DB) Close() error {
 	db.mu.Lock()
@@ -95,8 +115,19 @@ func (db *DB) Close() error {
 	db.renewing.Wait()
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
+	committed := make(chan struct{})
+	go func() {
+		db.committing.Lock()
+		defer db.committing.Unlock()
+		close(committed)
+	}()
+	select {
+	case <-committed:
+	case <-ctx.Done():
+	}
 	db.kv.Close(ctx)
 	db.cluster.Close()
+	<-committed
 	return nil
 }
 
@@ -136,10 +167,10 @@ func (db *DB) Update(ctx context.Context, fn func(tx *Tx) error) error {
 		if !errcode.RolledBack(err) {
 			return afterRetries(ctx, public(ctx, err), previous)
 		}
-		previous = err
 		if time.Since(began) > retryFor || !db.awaitRetry(ctx, &held, err, &pauses) {
-			return public(ctx, err)
+			return afterRetries(ctx, public(ctx, err), previous)
 		}
+		previous = err
 	}
 }
 

@@ -82,14 +82,9 @@ func (k *Lock) acquire(ctx context.Context, waits bool) (held turn, err error) {
 	if !held.isHeld() {
 		return held, kvclient.ErrTaken
 	}
-	request := &kvclient.Request{
-		Checks:  []kvclient.Check{{Key: k.key, Condition: kvclient.Absent}},
-		Ops:     []kvclient.Op{{Kind: kvclient.Put, Key: k.key, Value: []byte(k.lease.ID()), Lease: k.lease.id}},
-		Locking: kvclient.Try,
-	}
 	pauses, taken := wait.Backoff{First: firstLockPause, Longest: longestLockPause}, false
 	for {
-		res, err := db.kv.Apply(ctx, request)
+		res, err := k.write(ctx)
 		switch {
 		case err == nil:
 			k.token = kvclient.TimestampOf(res.Rows[0].Version)
@@ -102,6 +97,31 @@ func (k *Lock) acquire(ctx context.Context, waits bool) (held turn, err error) {
 		taken = true
 		if pause := pauses.Next(); !wait.Sleep(ctx, pause/2+rand.N(pause/2)) {
 			return held, err
+		}
+	}
+}
+
+// write makes one attempt to write the lock's key.
+//
+// The lease may hold the key already, after a Lock or an Unlock that has failed. The key is then written
+// again, so that it has a new token. With the former token, a delayed or repeated Unlock of the former holder
+// would delete it.
+func (k *Lock) write(ctx context.Context) (kvclient.Result, error) {
+	kv := k.lease.db.kv
+	put := kvclient.Op{Kind: kvclient.Put, Key: k.key, Value: []byte(k.lease.ID()), Lease: k.lease.id}
+	for {
+		absent := kvclient.Check{Key: k.key, Condition: kvclient.Absent}
+		res, err := kv.Apply(ctx, &kvclient.Request{
+			Checks: []kvclient.Check{absent}, Ops: []kvclient.Op{put}, Locking: kvclient.Try,
+		})
+		if err != nil || !res.Held {
+			return res, err
+		}
+		again, unchanged := put, kvclient.Check{Key: k.key, Condition: kvclient.HasVersion, Version: res.Rows[0].Version}
+		again.Value = res.Rows[0].Value
+		res, err = kv.Apply(ctx, &kvclient.Request{Checks: []kvclient.Check{unchanged}, Ops: []kvclient.Op{again}})
+		if kvclient.CodeOf(err) != kvclient.CheckFailed {
+			return res, err
 		}
 	}
 }

@@ -48,6 +48,10 @@ func TestDB(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *shoal.DB, *shoal.DB){
 		"model": testAgainstAModel, "phantom": testPhantoms, "counter": testCounters, "errors": testErrors,
 		"contended": testAContendedKey, "history": testHistoryAndWatch, "locks": testLocks, "expiry": testExpiry,
+		"no limit": testTheGreatestLimit, "late conflict": testAContextThatEndsDuringACommit,
+		"failed unlock": testALockAfterAFailedUnlock, "future watch": testAWatchFromTheFuture,
+		"silent scheduler": func(t *testing.T, _, _ *shoal.DB) { testASilentFirstScheduler(t, c.PD()) },
+		"close":            func(t *testing.T, db, _ *shoal.DB) { testCloseDuringACommit(t, open(t, c), db) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -67,6 +67,13 @@ func (tx *Tx) run(fn func(*Tx) error) error {
 
 // commit returns an error of the packages below.
 func (tx *Tx) commit(repeated bool) error {
+	if tx.turn != nil {
+		tx.db.committing.RLock()
+		defer tx.db.committing.RUnlock()
+		if tx.db.life.Err() != nil {
+			_ = tx.txn.Fail(errClosed)
+		}
+	}
 	if len(tx.expiring) > 0 {
 		byKey := func(a, b lease.Put) int { return bytes.Compare(a.Key, b.Key) }
 		_ = tx.txn.Fail(tx.db.kv.Expire(tx.ctx, tx.txn, slices.SortedFunc(maps.Values(tx.expiring), byKey)))
@@ -195,7 +202,8 @@ type putOptions struct {
 }
 
 // WithTTL deletes the key after a time, which counts from the transaction's snapshot. It is whole seconds,
-// from two seconds to a year.
+// from two seconds to a year. Reads find the key until the cluster has deleted it, a moment later, and
+// watches return that deletion.
 func WithTTL(ttl time.Duration) PutOption {
 	return func(o *putOptions) { o.ttl, o.count = ttl, o.count+1 }
 }

@@ -28,7 +28,7 @@ type Batch struct {
 
 // Watch returns the changes of a range after a timestamp, each once. To keep a copy, read the range in a
 // View, and watch from its [Tx.Timestamp]. With 0, the watch begins at the present, which its first batch
-// names.
+// names. A timestamp in the future is [ErrInvalid].
 //
 // While nothing changes, a batch without changes arrives about once a second. The watch continues through the
 // failures of stores and schedulers. It ends only with an error, which is its last item: that of ctx,
@@ -54,6 +54,13 @@ func (db *DB) Watch(ctx context.Context, r Range, after Timestamp) iter.Seq2[Bat
 
 // watch returns nil only after yield has returned false.
 func (db *DB) watch(ctx context.Context, r keyrange.Range, after Timestamp, yield func(Batch) bool) error {
+	present, err := db.kv.Keys().Timestamp(ctx)
+	if err != nil {
+		return err
+	}
+	if uint64(after) > present { // the watch would look healthy, and skip all changes until then
+		return errorf(ErrInvalid, "timestamp %d is in the future: the cluster is at %d", after, present)
+	}
 	w, err := watch.Open(ctx, db.cluster.Addresses(), watch.Options{
 		Prefix: commonPrefix(r), Keyspace: db.options.Keyspace, Txn: true, From: uint64(after), Sorted: true,
 		NoBarrier: true, ClusterID: db.cluster.ID(), TLS: db.options.TLS,

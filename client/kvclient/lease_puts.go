@@ -143,7 +143,7 @@ func (l *leasing) rows(ctx context.Context) ([]Row, error) {
 
 // confirmLock answers a request for a lock that its lease holds already.
 func (c *Client) confirmLock(ctx context.Context, start uint64, r *Request, lock Row) (res Result, err error) {
-	res = Result{Rows: []Row{lock}, Timestamp: start}
+	res = Result{Rows: []Row{lock}, Timestamp: start, Held: true}
 	if r.Receipt != nil {
 		res.Timestamp, err = c.commit(ctx, start, []Row{r.receipt(start, res.Rows, nil)}, nil)
 	}

@@ -119,6 +119,8 @@ type Result struct {
 	Rows []Row
 	// Timestamp is that of the commit, or of the snapshot if nothing was written. It is 0 for raw keys.
 	Timestamp uint64
+	// Held is set if a request for a lock has left its key unchanged, because its lease held it already.
+	Held bool
 }
 
 // Has reports whether the request has an operation of a kind.

@@ -3,6 +3,7 @@ package keyclient
 import (
 	"bytes"
 	"context"
+	"math"
 	"slices"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
@@ -35,7 +36,7 @@ func (t *Txn) Scan(ctx context.Context, q Scan, yield func(Row) bool) error {
 		slices.Reverse(s.own)
 	}
 	if q.Steps.First = firstTxnStep; q.Limit > 0 {
-		q.Limit += len(s.own) // they may delete so many rows
+		q.Limit += min(len(s.own), math.MaxInt-q.Limit) // they may delete so many rows
 	}
 	err := t.c.Walk(ctx, t.snapshot, q, func(rows []Row) (bool, error) {
 		for _, row := range rows {
