@@ -58,7 +58,8 @@ type Config struct {
 	ElectionTimeout time.Duration
 	// Logger receives warnings and errors (standard error).
 	Logger *slog.Logger
-	// Metrics receives the host's metrics.
+	// Metrics receives the host's metrics. They replace those of a host that has ended. Running hosts cannot
+	// share a registry.
 	Metrics prometheus.Registerer
 	// Trace receives the decisions of all groups as JSON lines, to debug the library. It must not block.
 	Trace io.Writer

@@ -147,9 +147,7 @@ func start(c Config, only uint64, clock func() raftmachine.Instant) (_ *Host, er
 	h.running.Go(h.collectLog)
 	h.running.Go(h.collectSnapshots)
 	if h.security.Enabled() {
-		if c.Metrics != nil {
-			c.Metrics.MustRegister(h.security.Metrics()...)
-		}
+		h.registry().MustRegister(h.security.Metrics()...)
 		h.running.Go(h.announceExpiry)
 	}
 	if h.moves > 0 {

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	stderrors "errors"
 	"math/rand/v2"
 	"runtime"
 
@@ -9,7 +10,6 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/raftstore"
@@ -38,10 +38,7 @@ func (h *Host) startStore() error {
 		return err
 	}
 	cfg := h.cfg.storeConfig()
-	registry := h.cfg.Metrics
-	if registry == nil {
-		registry = prometheus.NewRegistry()
-	}
+	registry := h.registry()
 	h.observers.roleChanges = newRoleChanges(registry)
 	store, err := raftstore.Open(raftstore.Options{
 		Machine: machineConfig(cfg, h.number), RaftWorkers: raftWorkers(), Limits: raftstore.NewLimits(&cfg.Raftstore.Queues),
@@ -54,7 +51,7 @@ func (h *Host) startStore() error {
 		Observed:  h.noteObserved,
 	})
 	if err != nil {
-		return err
+		return h.explain(err)
 	}
 	regions, err := disk.Regions()
 	if err != nil {
@@ -82,10 +79,25 @@ func (h *Host) startStore() error {
 func (h *Host) awaitFailure() {
 	select {
 	case err := <-h.store.Fatal():
-		h.end(errors.Annotate(err, "this host has failed"))
+		h.end(errors.Annotate(h.explain(err), "this host has failed"))
 		h.disconnectOnce.Do(h.disconnect)
 	case <-h.ctx.Done():
 	}
+}
+
+// explain replaces the raftstore's advice for a lost log, which names the commands of a Shoal cluster.
+func (h *Host) explain(err error) error {
+	var older *raftmachine.OlderCopyError
+	if !stderrors.As(err, &older) {
+		return err
+	}
+	name := "the folder raft-log"
+	if h.cfg.Log != nil {
+		name = "Config.Log"
+	}
+	return errors.Errorf("%s has lost writes, or is an older copy: log %d ends at entry %d, but this host has "+
+		"acknowledged entry %d. Start the latest copy. If that is lost, start the host with an empty directory and "+
+		"empty stores, and add it again with Group.Change", name, older.RegionID, older.Last, older.Acknowledged)
 }
 
 // machineConfig is the configuration of a store, for regions that never split.
