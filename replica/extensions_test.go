@@ -84,3 +84,24 @@ func TestExtensionsWaitForAllMembers(t *testing.T) {
 		})
 	})
 }
+
+// Go cannot wait for the profile of a new member, so the leader must have it before the change.
+func TestNewMemberDoesNotInterruptExtensions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		a := r.foundOn(echoing)
+		r.echo(a)
+		for _, addr := range []string{"b:1", "c:1", "d:1"} {
+			r.startOn(addr, echoing)
+			added, done := a.Host().Observe(r.ctx, replica.MemberAdded), make(chan error, 1)
+			go func() {
+				for range added {
+					a.Go(r.ctx, nil, func(_ replica.Result, err error) { done <- err }, replica.WithExtensions([]byte{1}))
+					return
+				}
+			}()
+			r.change(a, replica.Member{Addr: addr, Role: replica.Learner})
+			require.NoError(t, <-done)
+		}
+	})
+}

@@ -176,6 +176,7 @@ func (g *Group) wanted(ctx context.Context, v *raftmachine.RegionView, members [
 			if number, err = g.meet(ctx, m.Addr); err != nil {
 				return nil, errors.Errorf("%s does not join: %s", m.Addr, status.Convert(err).Message())
 			}
+			g.h.askNewcomer(ctx, number, m.Addr)
 			all = append(all, machine.Wanted{Number: number, Role: machine.Role(m.Role)})
 		}
 		for _, p := range v.Region.Peers { // a host with another number has lost its directory

@@ -114,20 +114,33 @@ func (h *Host) askProfiles(ctx context.Context, numbers []uint64) {
 	var asked sync.WaitGroup
 	for _, number := range numbers {
 		asked.Go(func() {
-			addr, answer := h.address(number), profile{Number: number}
-			if addr == "" {
-				return
-			}
-			err := h.askShort(ctx, addr, profileMethod, h.ownProfile(), &answer)
-			if err != nil && status.Code(err) != codes.Unimplemented {
-				return
-			}
-			if err := h.learnProfile(answer); err != nil {
-				h.store.Fail(err)
+			if addr := h.address(number); addr != "" {
+				h.askProfile(ctx, number, addr)
 			}
 		})
 	}
 	asked.Wait()
+}
+
+func (h *Host) askProfile(ctx context.Context, number uint64, addr string) {
+	answer := profile{Number: number}
+	err := h.askShort(ctx, addr, profileMethod, h.ownProfile(), &answer)
+	if err != nil && status.Code(err) != codes.Unimplemented {
+		return
+	}
+	if err := h.learnProfile(answer); err != nil {
+		h.store.Fail(err)
+	}
+}
+
+// askNewcomer exchanges profiles with a host before a change adds it. Otherwise the leader would reject
+// commands with extensions from the change until the exchange.
+func (h *Host) askNewcomer(ctx context.Context, number uint64, addr string) {
+	if h.profileOf(number).Extended || !h.hold() {
+		return
+	}
+	defer h.running.Done()
+	h.askProfile(ctx, number, addr)
 }
 
 // unmet adds the members that have not sent their profile since the start to numbers.
