@@ -34,16 +34,28 @@ func (g *Group) freeze(ctx context.Context, c Consistency) (func(io.Writer) erro
 	s := g.Status()
 	s.Consistency = c
 	var write func(io.Writer) error
+	outcome := make(chan error, 1)
 	err = g.delegate(ctx, func() error {
 		return g.guard(func() (err error) {
-			write, err = g.machine.Snapshot()
+			if write, err = g.machine.Snapshot(); err == nil {
+				g.running.Go(func() { g.abandon(write, <-outcome) })
+			}
 			return err
 		})
 	})
+	outcome <- err
 	if err != nil {
 		return nil, s, err
 	}
 	return write, s, nil
+}
+
+// abandon ends a snapshot whose caller has left with this error, unless it is nil. A state machine may hold a
+// lock or a transaction until write returns.
+func (g *Group) abandon(write func(io.Writer) error, cause error) {
+	if cause != nil {
+		_ = g.guard(func() error { return write(&checkedWriter{err: cause}) })
+	}
 }
 
 // delegate calls f in a goroutine, which takes over Group.turn from the caller and releases it after f. So

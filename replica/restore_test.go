@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"context"
 	"errors"
 	"io"
 	"strings"
@@ -89,5 +90,25 @@ func TestStoppedReplicaTriesAgain(t *testing.T) {
 		require.NoError(t, m.Close())
 		<-done
 		require.ErrorIs(t, m.Err(), replica.ErrClosed)
+	})
+}
+
+// A state machine may hold a transaction from Snapshot until the end of write, as an FSM of hashicorp/raft
+// does.
+func TestAbandonedSnapshotIsEnded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		m := r.found("a:1")[0]
+		_, release := m.block("Snapshot")
+		_, err := m.Group.Snapshot(r.soon(), replica.Stale, io.Discard)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		writing, finish := m.block("write")
+		finish()
+		release()
+		select {
+		case <-writing:
+		case <-r.ctx.Done():
+			t.Fatal("write was never called")
+		}
 	})
 }
