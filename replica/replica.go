@@ -47,7 +47,7 @@ type BatchMachine interface {
 //
 // An index counts only within one group. So if a host gets a new replica and the machine has already stored
 // commands, or if it has stored more than the host has ever had, the group's snapshot replaces that state. If
-// the group has no snapshot, the replica stops with ErrStopped, and the files stay as they are.
+// the replica has no snapshot, it stops with ErrStopped, and the files stay as they are.
 type DurableMachine interface {
 	StateMachine
 	// Applied returns the Index of the last command whose effects the stored state has, or 0. Each command must

@@ -67,8 +67,8 @@ func (a *Applier) start(e engine.Engine) (err error) {
 		return err
 	}
 	if head.At == (Position{}) {
-		return errors.Errorf("the DurableMachine has stored the commands up to %d, but not as this replica, and the "+
-			"group has no snapshot to replace them. If the files are of a former group, move them away and start again",
+		return errors.Errorf("the DurableMachine has stored the commands up to %d, but not as this replica, which "+
+			"has no snapshot to replace them. If the files are of a former group or member, move them away and start again",
 			a.stored)
 	}
 	a.trust, a.stored, a.partial = replacing, 0, true
