@@ -62,6 +62,12 @@ func (s stopped) snapshot(index, term uint64, word string) stopped {
 	return s
 }
 
+// folder adds an empty folder beside the snapshots.
+func (s stopped) folder(name string) stopped {
+	require.NoError(s.t, os.Mkdir(filepath.Join(s.dir, "snapshots", name), 0o700))
+	return s
+}
+
 func TestImportChoosesWhatAnElectionWould(t *testing.T) {
 	for name, c := range map[string]struct {
 		servers []stopped
@@ -83,6 +89,16 @@ func TestImportChoosesWhatAnElectionWould(t *testing.T) {
 		"replaced entries do not stand in for a damaged snapshot": {
 			servers: []stopped{server(t, "a", 2, 2, 3).snapshot(3, 3, "damaged"), server(t, "b", 2)},
 			failure: "entry 3 of server a does not belong",
+		},
+		"a foreign folder, and the rest of a deleted snapshot": {
+			servers: []stopped{
+				server(t, "a", 2).folder("lost+found"), server(t, "b", 2).snapshot(9, 3, "nine").folder("2-4-1700000000000"),
+			},
+			want: []string{"nine"},
+		},
+		"the newest snapshot has no description": {
+			servers: []stopped{server(t, "a", 2), server(t, "b", 2).snapshot(9, 3, "nine").folder("3-12-1700000000000")},
+			failure: "snapshot 3-12-1700000000000",
 		},
 		"a hole": {
 			servers: []stopped{server(t, "a", 2, 2, 2).without(3, 3), server(t, "b", 2)}, failure: "hole at index 3",

@@ -48,21 +48,37 @@ func (dir snapshotFiles) describe(id string) (d description, err error) {
 	return d, err
 }
 
-// List fails if a description is damaged, because that snapshot may be the end of its server's log.
+// indexIn returns the index in the name of a snapshot's folder, or 0 for another folder, such as lost+found.
+func indexIn(name string) uint64 {
+	var term, index, millis uint64
+	if _, err := fmt.Sscanf(name, "%d-%d-%d", &term, &index, &millis); err != nil {
+		return 0
+	}
+	return index
+}
+
+// List fails if the newest description is damaged, because that snapshot may be the end of its server's log.
+// It skips an older one, which a server leaves if it is killed while it deletes the snapshot.
 func (dir snapshotFiles) List() (all []*raft.SnapshotMeta, err error) {
 	folders, err := os.ReadDir(string(dir))
 	if err != nil {
 		return nil, err
 	}
+	var damage error
+	var damaged, intact uint64 // the highest indexes
 	for _, f := range folders {
 		if !f.IsDir() || strings.HasSuffix(f.Name(), ".tmp") { // the server has not finished it
 			continue
 		}
 		d, err := dir.describe(f.Name())
-		if err != nil {
-			return nil, fmt.Errorf("snapshot %s: %w", f.Name(), err)
+		if err == nil {
+			all, intact = append(all, &d.SnapshotMeta), max(intact, d.Index)
+		} else if index := indexIn(f.Name()); index > damaged {
+			damaged, damage = index, fmt.Errorf("snapshot %s: %w", f.Name(), err)
 		}
-		all = append(all, &d.SnapshotMeta)
+	}
+	if damaged > intact {
+		return nil, damage
 	}
 	slices.SortFunc(all, func(a, b *raft.SnapshotMeta) int { return cmp.Compare(b.Index, a.Index) })
 	return all, nil
