@@ -124,7 +124,8 @@ func (c *call) serve() error {
 	}
 	err := c.attempt()
 	// A store refuses a request as unsupported if the cluster's kind of data has just changed.
-	if _, old := stderrors.AsType[outdated](err); (old || kvclient.CodeOf(err) == kvclient.Unsupported) && c.status == 0 {
+	unsupported := kvclient.CodeOf(err) == kvclient.Unsupported && !kvclient.AsError(err).RolledBack
+	if _, old := stderrors.AsType[outdated](err); (old || unsupported) && c.status == 0 {
 		c.state = c.gateway.states.fresh(c.r.Context())
 		err = c.attempt()
 	}
