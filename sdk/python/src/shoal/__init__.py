@@ -1,0 +1,56 @@
+"""A client for Shoal's HTTP gateway, with serializable transactions, watches, leases and locks.
+
+    db = shoal.connect("http://127.0.0.1:8379")
+    db.update(lambda tx: tx.put("copy", tx.get("original") or "none"))
+
+Module shoal.aio has the same interface for asyncio.
+"""
+
+from . import aio
+from ._blocking import DB, Lease, Lock, Snapshot, Transaction, connect
+from ._errors import (
+    ConflictError,
+    DeniedError,
+    Error,
+    FullError,
+    InvalidError,
+    LeaseEndedError,
+    LockedError,
+    LockLostError,
+    NotIntegerError,
+    ThrottledError,
+    TooLargeError,
+    TooOldError,
+    UnavailableError,
+    UndeterminedError,
+    UnsupportedError,
+)
+from ._values import Batch, Change, Row
+
+__all__ = [
+    "DB",
+    "Batch",
+    "Change",
+    "ConflictError",
+    "DeniedError",
+    "Error",
+    "FullError",
+    "InvalidError",
+    "Lease",
+    "LeaseEndedError",
+    "Lock",
+    "LockLostError",
+    "LockedError",
+    "NotIntegerError",
+    "Row",
+    "Snapshot",
+    "ThrottledError",
+    "TooLargeError",
+    "TooOldError",
+    "Transaction",
+    "UnavailableError",
+    "UndeterminedError",
+    "UnsupportedError",
+    "aio",
+    "connect",
+]

@@ -1,0 +1,85 @@
+// Keys, values and integers, with the rules of the stores.
+
+import { InvalidError, NotIntegerError, TooLargeError } from "./errors.js";
+
+/** A key or a value. Text is stored as UTF-8. */
+export type Data = Uint8Array | string;
+
+/** A key with one character for each byte. Such strings compare as the bytes do, which UTF-16 does not. */
+export type Key = string;
+
+/** The keys from start up to end, which it excludes. An empty end means no end. */
+export interface Range {
+  start: Key;
+  end: Key;
+}
+
+const MAX_KEY = 8 << 10;
+const RESERVED = "\xff\xffshoal/";
+
+/** Returns a copy, because the caller may reuse its buffer before the commit. */
+export function toBytes(data: Data): Buffer {
+  if (data instanceof Uint8Array) return Buffer.from(data);
+  if (typeof data !== "string") throw new InvalidError(`keys and values are strings or bytes, not ${typeof data}`);
+  if (/\p{Surrogate}/u.test(data)) throw new InvalidError("the text has half of a surrogate pair, and no UTF-8 form");
+  return Buffer.from(data);
+}
+
+export function toBound(data: Data = ""): Key {
+  const bound = toBytes(data).toString("latin1");
+  if (bound.length > MAX_KEY) throw new TooLargeError(`a key has ${bound.length} bytes, and the limit is ${MAX_KEY}`);
+  return bound;
+}
+
+export function toKey(data: Data): Key {
+  const key = toBound(data);
+  if (key === "") throw new InvalidError("a key is empty");
+  if (key.startsWith(RESERVED)) throw new InvalidError("keys that begin with \\xff\\xffshoal/ are reserved");
+  return key;
+}
+
+/** Returns the keys that all three select. */
+export function toRange(prefix?: Data, start?: Data, end?: Data): Range {
+  const first = toBound(prefix);
+  let last = first.length - 1;
+  while (first[last] === "\xff") last--;
+  const after = last < 0 ? "" : first.slice(0, last) + String.fromCharCode(first.charCodeAt(last) + 1);
+  const [from, until] = [toBound(start), toBound(end)];
+  return { start: from > first ? from : first, end: until === "" || (after !== "" && after < until) ? after : until };
+}
+
+export const contains = (range: Range, key: Key) => range.start <= key && (range.end === "" || key < range.end);
+
+export const bytesOf = (key: Key) => Buffer.from(key, "latin1");
+
+export const quote = (key: Key) => JSON.stringify(bytesOf(key.slice(0, 100)).toString());
+
+export const encodeKey = (key: Key) => bytesOf(key).toString("base64");
+
+export const encodeRange = (range: Range) => ({ start: encodeKey(range.start), end: encodeKey(range.end) });
+
+export const decodeKey = (text: string): Key => Buffer.from(text, "base64").toString("latin1");
+
+export const decodeValue = (text: string | null) => (text === null ? undefined : Buffer.from(text, "base64"));
+
+export function toSeconds(ms: number): string {
+  if (!Number.isInteger(ms / 1000) || ms < 2000 || ms > 365 * 24 * 3600_000) {
+    throw new InvalidError(`ttlMs is ${ms}; it must be whole seconds, from two seconds to a year`);
+  }
+  return `${ms / 1000}s`;
+}
+
+export function int64(n: bigint | number, key: Key): bigint {
+  const exact = typeof n === "bigint" ? BigInt.asIntN(64, n) === n : Number.isSafeInteger(n);
+  if (!exact) throw new NotIntegerError(`${n} is no exact integer of 64 bits, in an addition to key ${quote(key)}`);
+  return BigInt(n);
+}
+
+/** Returns the sum that a store would write. BigInt alone would also accept spaces and hexadecimal digits. */
+export function sum(key: Key, value: Buffer | undefined, by: bigint): Buffer {
+  const text = value?.toString("latin1") ?? "0";
+  if (!/^[+-]?0*[0-9]{1,19}$/.test(text)) {
+    throw new NotIntegerError(`the value of key ${quote(key)} is no decimal integer of 64 bits`);
+  }
+  return Buffer.from(int64(int64(BigInt(text), key) + by, key).toString());
+}

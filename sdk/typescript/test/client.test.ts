@@ -1,0 +1,122 @@
+// What the shared scenarios of test/sdk do not cover. That package starts the cluster, and runs this file.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { after, test } from "node:test";
+import { setTimeout as delay } from "node:timers/promises";
+import { Agent, fetch } from "undici";
+import * as shoal from "../src/index.js";
+
+const env = (name: string) => process.env[`SHOAL_${name}`]!;
+const [url, token, ca] = [env("URL"), env("TOKEN"), readFileSync(env("CA"))];
+const options = { keyspace: "typescript", token, tls: { ca } };
+const db = shoal.connect(url, options);
+after(() => db.close());
+
+void test("access", async () => {
+  const tls = { ca, cert: readFileSync(env("CERT")), key: readFileSync(env("KEY")) };
+  await using certified = shoal.connect(url, { keyspace: "typescript", tls });
+  await certified.put("é", "ü");
+  await using reader = shoal.connect(url, { ...options, token: env("READER") });
+  assert.deepEqual(await reader.get(Buffer.from("é")), Buffer.from("ü"));
+  await assert.rejects(reader.put("é", "other"), shoal.DeniedError);
+  await using stranger = shoal.connect(url, { ...options, token: "wrong" });
+  await assert.rejects(stranger.get("é"), shoal.DeniedError);
+  await using wary = shoal.connect(url, { ...options, tls: undefined, timeoutMs: 500 });
+  await assert.rejects(wary.get("é"), shoal.UnavailableError);
+});
+
+void test("mistakes", async () => {
+  assert.throws(() => shoal.connect("127.0.0.1:8379"), shoal.InvalidError);
+  await assert.rejects(db.put("mistake", 5 as never), shoal.InvalidError);
+  await assert.rejects(db.put("\ud800", "1"), shoal.InvalidError);
+  await assert.rejects(db.put("mistake", "1", { ttlMs: 60 }), shoal.InvalidError);
+  await assert.rejects(db.add("mistake", 2 ** 53), shoal.NotIntegerError);
+  await assert.rejects(db.scan("user/" as never).next(), shoal.InvalidError);
+  const failing = (tx: shoal.Transaction) => {
+    tx.put("mistake", "1");
+    throw new RangeError();
+  };
+  await assert.rejects(db.update(failing), RangeError);
+  const leaked = await db.update((tx) => tx);
+  assert.throws(() => leaked.put("mistake", "1"), shoal.InvalidError);
+  assert.equal(await db.get("mistake"), undefined);
+});
+
+void test("concurrent first reads share a snapshot", async () => {
+  const timestamps = await db.view((snapshot) => Promise.all([1, 2, 3].map(() => snapshot.timestamp())));
+  assert.equal(new Set(timestamps).size, 1);
+});
+
+void test("a signal ends a transaction before its commit", async () => {
+  const controller = new AbortController();
+  const aborting = async (tx: shoal.Transaction) => {
+    await tx.get("aborted");
+    tx.put("aborted", "1");
+    controller.abort(new RangeError());
+  };
+  await assert.rejects(db.update(aborting, { signal: controller.signal }), RangeError);
+  assert.equal(await db.get("aborted"), undefined);
+});
+
+void test("a watch begins now, and ends with its signal", async () => {
+  await db.put("watched/old", "1");
+  const controller = new AbortController();
+  const batches = db.watch({ prefix: "watched/", signal: controller.signal });
+  let changes = (await batches.next()).value!.changes;
+  assert.equal(changes.length, 0);
+  await db.delete("watched/old");
+  while (changes.length === 0) changes = (await batches.next()).value!.changes;
+  assert.deepEqual(changes, [{ key: Buffer.from("watched/old"), value: undefined }]);
+  const waiting = batches.next();
+  controller.abort(new RangeError());
+  await assert.rejects(waiting, RangeError);
+});
+
+void test("a lease outlives its TTL", async () => {
+  await using lease = await db.lease({ ttlMs: 5000 });
+  await db.put("expiring/leased", "1", { lease });
+  await db.put("expiring/timed", "1", { ttlMs: 2000 });
+  await delay(6000, undefined, { signal: lease.signal });
+  while (await db.get("expiring/timed")) await delay(100);
+  assert.ok(await db.get("expiring/leased"));
+  await lease.revoke();
+  assert.ok(lease.signal.reason instanceof shoal.LeaseEndedError);
+  assert.equal(await db.get("expiring/leased"), undefined);
+  await assert.rejects(db.put("expiring/late", "1", { lease }), shoal.LeaseEndedError);
+});
+
+void test("a lock is exclusive, and fences", async () => {
+  await using first = await db.lease();
+  await using second = await db.lease();
+  const earlier = await first.lock("lock");
+  await assert.rejects(first.lock("lock", { timeoutMs: 0 }), shoal.LockedError);
+  await assert.rejects(second.lock("lock", { signal: AbortSignal.timeout(100) }), { name: "TimeoutError" });
+  const waiting = first.lock("lock");
+  await earlier.release();
+  const lock = await waiting;
+  assert.ok(lock.token > earlier.token);
+
+  const lost = once(lock.signal, "abort");
+  let later: shoal.Lock | undefined;
+  const overtaken = async (tx: shoal.Transaction) => {
+    await tx.fence(lock);
+    const request = { headers: { Authorization: `Bearer ${token}` }, dispatcher: new Agent({ connect: { ca } }) };
+    await fetch(`${url}/v1/keyspaces/typescript/txn/leases/${first.id}`, { method: "DELETE", ...request });
+    later = await second.lock("lock");
+    tx.put("fenced", "1");
+  };
+  await assert.rejects(db.update(overtaken), shoal.LockLostError);
+  assert.equal(await db.get("fenced"), undefined);
+  await assert.rejects(lock.release(), shoal.LockLostError);
+  await lost;
+  await later!.release();
+});
+
+void test("a paused holder knows its loss at once", async () => {
+  const lock = await (await db.lease({ ttlMs: 3000 })).lock("paused");
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3000);
+  assert.ok(lock.signal.aborted);
+  await assert.rejects(db.update((tx) => tx.fence(lock)), shoal.LockLostError);
+});
