@@ -59,7 +59,7 @@ clean: ## removes bin/
 
 ##@ Tests (FLAGS are passed to go test: make test FLAGS=-count=1)
 
-.PHONY: test test-e2e test-sim test-race test-clients test-all test-long fuzz
+.PHONY: test test-e2e test-sim test-race test-clients test-sdk test-all test-long fuzz
 
 # The gate replaces GOTEST with .ci/gotest. The time-out applies to each package. `make lint` runs go vet.
 GOTEST = go test
@@ -77,8 +77,8 @@ test: ## before each commit: unit tests, the course, and samples of the simulato
 
 # These tests wait for timeouts much of their time, so four packages share the cores.
 # The test cache does not know that a test depends on the binary, so these tests always run. .ci/gotest reads RETRY.
-test-e2e test-clients test-long: export SHOAL_BIN = $(CURDIR)/bin/shoal
-test-e2e test-clients: export RETRY = 1
+test-e2e test-clients test-sdk test-long: export SHOAL_BIN = $(CURDIR)/bin/shoal
+test-e2e test-clients test-sdk: export RETRY = 1
 test-e2e: build ## real processes under faults, earlier releases, the manual's recipes, a browser
 	tools/tier.sh e2e $(TEST) -count=1 -p 4
 	cd examples && $(OTHER) $(TEST) -count=1 ./...
@@ -112,6 +112,10 @@ CLIENTS = python rust java
 test-clients: build ## TiKV's real clients under faults; needs their toolchains, or CLIENTS=python selects some
 	test/clients/install.sh $(CLIENTS)
 	SHOAL_CLIENTS='$(CLIENTS)' $(TEST) -count=1 -parallel 3 -tags badger,clients ./test/clients
+
+test-sdk: build ## Shoal's clients for Python and TypeScript, with their linters and guides; needs Python and npm
+	sdk/check.sh
+	$(TEST) -count=1 -parallel 8 -tags badger,clients ./test/sdk
 
 test-long: $(if $(filter list,$(NAME)),,build) ## tests at full size, for many hours; NAME=TestBank selects one, NAME=list lists them
 	SHOAL_TEST_SIZE=full tools/tier.sh 'long:$(NAME)' $(TEST) -count=1 -p 1 -timeout 0 -v
@@ -185,15 +189,18 @@ release-data: build ## saves data of RELEASE=0.5.0, which later releases must op
 
 # Packages for Linux. The same commit gives the same bytes, so their binaries have its time, and no branch. The tool that
 # packs them has a module of its own, because the linter must keep the versions of libraries that both need.
-.PHONY: package licenses
+.PHONY: package package-sdk licenses
 ARCHES = amd64 arm64
 package: BRANCH = release
 package: BUILT = $(shell TZ=UTC git log -1 --format=%cd --date='format-local:%Y-%m-%d %H:%M:%S')
-package: build licenses ## bin/package: a .deb and a .tar.gz for amd64 and arm64
+package: build licenses package-sdk ## bin/package: a .deb and a .tar.gz for amd64 and arm64, and package-sdk
 	for arch in $(ARCHES); do \
 		GOOS=linux GOARCH=$$arch $(COMPILE) -o bin/linux-$$arch/shoal ./cmd/shoal && \
 		tools/package/pack.sh $$arch bin/linux-$$arch/shoal bin/package || exit; \
 	done
+
+package-sdk: ## bin/package: the wheel and the npm archive of the clients; needs Python and npm
+	tools/package/sdk.sh bin/package
 
 # The tool fails for a module whose licence it does not know. It also saves the source of those whose licence demands that.
 # Without GOROOT it takes every package for one of the standard library, and saves nothing.

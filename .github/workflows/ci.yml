@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [lint, apidiff, test, test-e2e, test-sim, test-race, test-clients]
+        target: [lint, apidiff, test, test-e2e, test-sim, test-race, test-sdk, test-clients]
     steps:
       - uses: actions/checkout@v4
         with:

@@ -26,7 +26,7 @@ var (
 	// logLine is a line that client-go logs to standard output.
 	logLine = regexp.MustCompile(`(?m)^\[\d{4}/\d\d/\d\d .*\n`)
 	// identifier matches a timestamp, a cursor or the ID of a lease. Later commands may repeat it.
-	identifier = regexp.MustCompile(`\b(?:\d{18}|eyJ[\w-]+|[0-9a-f]{16})\b`)
+	identifier = regexp.MustCompile(`\b(?:\d{18}|eyJ[\w-]+|[0-9a-f]{16}|txn-\w{12})\b`)
 	// measurement matches the other texts that differ between runs: dates, times, rates and remaining TTLs.
 	measurement = regexp.MustCompile(
 		`\d{4}-\d\d-\d\d|\d\d:\d\d:\d\d(\.\d+)?|\w+ ago|in \S+, \d+ rows/s|"remaining_ms":\d+|\b\d+m\d+s\b|\d+ s left|─+`)

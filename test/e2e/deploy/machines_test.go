@@ -77,7 +77,7 @@ func packagesForMachines(t *testing.T, programs ...string) string {
 			t.Skipf("the pages' commands need Debian, and its program %s", program)
 		}
 	}
-	out, err := exec.Command("make", "-C", "../../..", "package", "ARCHES="+runtime.GOARCH).CombinedOutput()
+	out, err := exec.Command("make", "-C", "../../..", "package", "-o", "package-sdk", "ARCHES="+runtime.GOARCH).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	packages, err := filepath.Abs("../../../bin/package")
 	require.NoError(t, err)

@@ -1,0 +1,113 @@
+//go:build clients
+
+package sdk
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/proto/feature"
+	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/rpc/authority"
+	"github.com/shoal-kv/shoal/test/testkit/process"
+)
+
+// TestOwnSuites runs the tests in each package's own language, with TLS and enforced grants.
+func TestOwnSuites(t *testing.T) {
+	t.Parallel()
+	ca, err := authority.Open(t.TempDir())
+	require.NoError(t, err)
+	issue := func(name string) rpc.Files {
+		files, err := ca.Issue(name, "127.0.0.1")
+		require.NoError(t, err)
+		return files
+	}
+	c := process.Setup{
+		Schedulers: 1, Stores: 1, Members: issue("cluster"), Client: issue("ann"), StoreFlags: quickStores(t),
+	}.Start(t, process.Binary(t))
+	ctl := func(command string) string {
+		return strings.TrimSpace(succeeds(t, c.Command(strings.Fields("ctl "+command)...)))
+	}
+	ctl("access grant ann admin")
+	ctl("keyspace create python")
+	ctl("keyspace create typescript")
+	var granting sync.WaitGroup // each grant waits for the store
+	for _, grant := range []string{
+		"gateway admin", "writer write --keyspace python", "writer write --keyspace typescript",
+		"reader read --keyspace python", "reader read --keyspace typescript",
+	} {
+		granting.Go(func() { assert.NoError(t, c.Command(strings.Fields("ctl access grant "+grant)...).Run(), grant) })
+	}
+	granting.Wait()
+	ctl("access audit")
+	ctl("access enforce")
+	own, writer := issue("gateway"), issue("writer")
+	env := []string{
+		"SHOAL_TOKEN=" + ctl("access token create writer"), "SHOAL_READER=" + ctl("access token create reader"),
+		"SHOAL_CA=" + writer.CA, "SHOAL_CERT=" + writer.Cert, "SHOAL_KEY=" + writer.Key,
+	}
+	g := launchGateway(t, c, "--cacert", own.CA, "--cert", own.Cert, "--key", own.Key)
+	env = append(env, "SHOAL_URL=https://"+g.addr) // the clients wait for it
+	for language, cmd := range map[string]*exec.Cmd{
+		"python":     python(t, "-m", "unittest", "discover", "-s", inCheckout(t, "sdk/python/tests")),
+		"typescript": node(t, "client.test.js"),
+	} {
+		t.Run(language, func(t *testing.T) {
+			t.Parallel()
+			cmd.Env = append(cmd.Environ(), env...)
+			succeeds(t, cmd)
+		})
+	}
+}
+
+// blocks returns the contents of a page's fenced blocks of a kind.
+func blocks(t *testing.T, page, kind string) (found []string) {
+	text, err := os.ReadFile(inCheckout(t, page))
+	require.NoError(t, err)
+	for _, match := range regexp.MustCompile("(?ms)^```"+kind+"\n(.*?)^```$").FindAllStringSubmatch(string(text), -1) {
+		found = append(found, match[1])
+	}
+	require.NotEmpty(t, found, "%s has no %s", page, kind)
+	return found
+}
+
+// TestTheGuides installs each package in an empty directory with the first commands of its guide. The guide's
+// code is one program, and its blocks of text are the output. The README's lines run too.
+func TestTheGuides(t *testing.T) {
+	t.Parallel()
+	c := process.StartCluster(t, process.Binary(t), 1)
+	g := startGateway(t, c)
+	for _, guide := range []struct{ page, kind, file, run string }{
+		{"docs/use/python.md", "python", "guide.py", ".venv/bin/python"},
+		{"docs/use/typescript.md", "js", "guide.mjs", "node"},
+	} {
+		t.Run(guide.kind, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			shell := func(script string) string {
+				cmd := exec.CommandContext(t.Context(), "bash", "-ec", script)
+				cmd.Dir = dir
+				cmd.Env = append(os.Environ(), "npm_config_prefer_offline=true", "npm_config_audit=false", "PIP_COMPILE=false")
+				return succeeds(t, cmd)
+			}
+			run := func(page string) string {
+				program := strings.ReplaceAll(strings.Join(blocks(t, page, guide.kind), "\n"), "http://127.0.0.1:8379", g.url)
+				require.NoError(t, os.WriteFile(filepath.Join(dir, guide.file), []byte(program), 0o600))
+				return shell(guide.run + " " + guide.file)
+			}
+			install := blocks(t, guide.page, "sh")[0]
+			require.Contains(t, install, feature.Version)
+			shell(strings.ReplaceAll(install, "../shoal/bin/package", inCheckout(t, "bin/sdk/package")))
+			require.Equal(t, strings.Join(blocks(t, guide.page, "text"), ""), run(guide.page))
+			require.NotEmpty(t, run("README.md"))
+		})
+	}
+}
