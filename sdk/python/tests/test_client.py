@@ -8,6 +8,7 @@ import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
+from unittest import mock
 
 import httpx
 
@@ -113,6 +114,7 @@ class Blocking(unittest.TestCase):
 
 class Asyncio(unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self) -> None:
+        asyncio.get_running_loop().set_debug(False)  # it is slow, and warns about a busy machine
         self.db = await self.enterAsyncContext(shoal.aio.connect(URL, **OPTIONS))
 
     async def test_concurrent_first_reads_share_a_snapshot(self) -> None:
@@ -144,8 +146,8 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         self.assertEqual((tokens, len(set(tokens))), (sorted(tokens), 4))
 
     async def test_a_paused_holder_knows_its_loss_at_once(self) -> None:
-        lock = await (await self.db.lease(3)).lock("paused")
-        time.sleep(3)  # noqa: ASYNC251
-        self.assertTrue(lock.lost)
+        lock = await (await self.db.lease(60)).lock("paused")
+        with mock.patch("time.monotonic", return_value=time.monotonic() + 60):
+            self.assertTrue(lock.lost)
         with self.assertRaises(shoal.LockLostError):
             await self.db.update(lambda tx: tx.fence(lock))

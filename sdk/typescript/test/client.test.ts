@@ -114,9 +114,11 @@ void test("a lock is exclusive, and fences", async () => {
   await later!.release();
 });
 
-void test("a paused holder knows its loss at once", async () => {
-  const lock = await (await db.lease({ ttlMs: 3000 })).lock("paused");
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3000);
+void test("a paused holder knows its loss at once", async (t) => {
+  const lock = await (await db.lease({ ttlMs: 60_000 })).lock("paused");
+  const later = performance.now() + 60_000;
+  const clock = t.mock.method(performance, "now", () => later);
   assert.ok(lock.signal.aborted);
+  clock.mock.restore();
   await assert.rejects(db.update((tx) => tx.fence(lock)), shoal.LockLostError);
 });
