@@ -152,7 +152,7 @@ lint: tools ## the linter and go vet, on the code of all tiers
 	cd replica/hashicorp && $(OTHER) go vet ./...
 
 format: tools ## formats all Go files
-	find . -name '*.go' -not -path './bin/*' -not -path '*/testdata/*' -print0 | xargs -0 $(TOOLS)/gofumpt -w
+	find . -name '*.go' -not -path './bin/*' -not -path './sdk/*' -not -path '*/testdata/*' -print0 | xargs -0 $(TOOLS)/gofumpt -w
 
 # The tools have a module of their own, so that their dependencies never change Shoal's.
 tools: $(TOOLS)/installed

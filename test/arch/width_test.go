@@ -21,7 +21,7 @@ const (
 )
 
 // foreign are directories whose files have other rules.
-var foreign = []string{"testdata", "shims", "bin"}
+var foreign = []string{"node_modules", "testdata", "shims", "bin"}
 
 // TestLinesFit checks the widths of all lines in Go files. A line with a string may be longer, because a
 // search finds a string only if it is in one piece.
