@@ -42,7 +42,7 @@ var bugs = []struct{ name, file, old, broken, test, symptom string }{
 	},
 	{
 		"route-without-grants", "services/gateway/read.go",
-		"c.open(need{scans: &q.Range})", "c.open(need{})",
+		"c.open(need{scans: []keyrange.Range{q.Range}})", "c.open(need{})",
 		"TestAccess/as-tikv-clients", "GET /count",
 	},
 }
