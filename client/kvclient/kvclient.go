@@ -99,7 +99,7 @@ func (c *Client) configure(ctx context.Context, o Options) (config keyclient.Con
 	if o.Keyspace != "" {
 		config.Version = keyspace.V2
 		if config.Keyspace, err = scheduler.KeyspaceID(ctx, o.Keyspace); err != nil {
-			return config, err
+			return config, errors.Annotatef(err, "keyspace %q", o.Keyspace)
 		}
 	}
 	if !o.Raw {

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	// The imports make the test run again after a change in one of these packages.
+	_ "github.com/shoal-kv/shoal"
 	_ "github.com/shoal-kv/shoal/kv/engine"
 	_ "github.com/shoal-kv/shoal/kv/engine/enginetest"
 	_ "github.com/shoal-kv/shoal/kv/engine/memdb"
@@ -68,13 +69,15 @@ func TestPromisedPackages(t *testing.T) {
 		func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
 	aliases := map[string]string{}
 	for _, p := range listed {
-		if strings.HasPrefix(p.ImportPath, arch.Module+"/") && p.Name != "main" && len(p.GoFiles) > 0 {
+		if strings.HasPrefix(p.ImportPath+"/", arch.Module+"/") && p.Name != "main" && len(p.GoFiles) > 0 {
 			pkg, err := from.Import(p.ImportPath)
 			require.NoError(t, err)
 			findAliases(pkg, aliases)
 		}
 	}
-	var have []string
+	root, err := from.Import(arch.Module)
+	require.NoError(t, err)
+	have := exported(root)
 	for _, path := range arch.Promised {
 		pkg, err := from.Import(arch.Module + "/" + path)
 		require.NoError(t, err)
@@ -242,7 +245,12 @@ func typeEntries(full string, t types.Type) (list []string) {
 	return list
 }
 
-func shortPath(pkg *types.Package) string { return strings.TrimPrefix(pkg.Path(), arch.Module+"/") }
+func shortPath(pkg *types.Package) string {
+	if pkg.Path() == arch.Module {
+		return pkg.Name()
+	}
+	return strings.TrimPrefix(pkg.Path(), arch.Module+"/")
+}
 
 // signatureText omits the names of parameters, which may change.
 func signatureText(s *types.Signature) string {

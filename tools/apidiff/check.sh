@@ -17,6 +17,8 @@ git archive "$release" | tar -x -C "$work/source" ||
 
 packages=$(sed -n 's|^//   - \[\(github.com/[^]]*\)\].*|\1|p' "$work/source/doc.go")
 [ -n "$packages" ] || { echo "doc.go of $release lists no promised package" >&2; exit 1; }
+# The root package has had an API since 0.6.0.
+[ ! -f "$work/source/db.go" ] || packages+=" github.com/shoal-kv/shoal"
 
 for package in $packages; do
 	(cd "$work/source" && GOWORK=$PWD/kv/engine/badgerdb/badger.work "$apidiff" -w "$work/api" "$package")

@@ -25,6 +25,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/shoal-kv/shoal"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 	"github.com/shoal-kv/shoal/rpc"
@@ -146,6 +147,7 @@ func TestGrants(t *testing.T) {
 	c.testForeign(ctx, bank, bankTxn)
 	c.testRequests(ctx)
 	c.testScheduler(ctx)
+	c.testPackageShoal(ctx)
 
 	c.Stores[0].Kill()
 	c.Stores[0].Start()
@@ -168,6 +170,28 @@ func (c *cluster) testOwn(ctx context.Context, raw *rawkv.Client, txn *txnkv.Cli
 	require.NoError(c.t, set(ctx, txn, "a"))
 	out, err := c.asShop("kv", "get", "a", "--keyspace", "shop")
 	require.NoError(c.t, err, out)
+}
+
+// testPackageShoal requires that package shoal connects with TLS, and names a missing grant.
+func (c *cluster) testPackageShoal(ctx context.Context) {
+	use := func(keyspace string) error {
+		options := shoal.Options{Keyspace: keyspace}
+		options.TLS.CA, options.TLS.Cert, options.TLS.Key = c.shop.CA, c.shop.Cert, c.shop.Key
+		db, err := shoal.Open(ctx, c.Endpoints(), options)
+		if err != nil {
+			return err
+		}
+		defer func() { require.NoError(c.t, db.Close()) }()
+		return db.Update(ctx, func(tx *shoal.Tx) error {
+			for range tx.Scan(shoal.Range{}) { // the commit returns its errors
+			}
+			return tx.Put([]byte("a"), []byte("v"))
+		})
+	}
+	require.NoError(c.t, use("shop"))
+	err := use("bank")
+	require.ErrorIs(c.t, err, shoal.ErrDenied)
+	require.ErrorContains(c.t, err, "certificate 'shop' may not ")
 }
 
 // testScatter requires that a writer may split and scatter its own regions, and no others.

@@ -28,6 +28,7 @@ func onOneCluster(t *testing.T, bin string) {
 	t.Run("TTL", func(t *testing.T) { ttlOfSingleValues(t, c) })
 	t.Run("Neighbours", func(t *testing.T) { neighbours(t, c) })
 	t.Run("GC", func(t *testing.T) { gcOfOneKeyspace(t, c) })
+	t.Run("PackageShoal", func(t *testing.T) { packageShoalStaysInItsKeyspace(t, c) })
 }
 
 // quickHeartbeats returns the flags of stores that learn of the scheduler's changes soon.

@@ -21,6 +21,8 @@ type Tap struct {
 	// open has the member's address of each connection.
 	open    map[net.Conn]string
 	blocked string
+	// losses counts the calls of LoseAnswers by kind of ports.
+	losses map[string]int
 }
 
 // These are the kinds of ports that a cluster has behind a tap.
@@ -39,7 +41,10 @@ type Traffic struct {
 
 // NewTap returns a tap without proxies.
 func NewTap(t testing.TB, text string) *Tap {
-	return &Tap{t: t, text: []byte(text), passed: make(map[string]Traffic), open: make(map[net.Conn]string)}
+	return &Tap{
+		t: t, text: []byte(text), passed: make(map[string]Traffic), open: make(map[net.Conn]string),
+		losses: make(map[string]int),
+	}
 }
 
 // Before returns the address of a new proxy before a member's address. ports is its kind.
@@ -90,6 +95,20 @@ func (w *Tap) Block(address string) {
 // Unblock ends Block.
 func (w *Tap) Unblock() { w.Block("") }
 
+// LoseAnswers ends each open connection to a kind of ports when the member next sends data, and discards that
+// data. The member has then received a request whose client gets no answer.
+func (w *Tap) LoseAnswers(ports string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.losses[ports]++
+}
+
+func (w *Tap) lossesAt(ports string) int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.losses[ports]
+}
+
 func (w *Tap) pass(from net.Conn, ports, address string) {
 	defer from.Close()
 	to, err := net.Dial("tcp", address)
@@ -108,18 +127,22 @@ func (w *Tap) pass(from net.Conn, ports, address string) {
 		delete(w.open, from)
 	}()
 	var back sync.WaitGroup
-	back.Go(func() { w.copy(from, to, ports) })
-	w.copy(to, from, ports)
+	losses := w.lossesAt(ports)
+	back.Go(func() { w.copy(from, to, ports, func() bool { return w.lossesAt(ports) > losses }) })
+	w.copy(to, from, ports, func() bool { return false })
 	back.Wait()
 }
 
-// copy copies data in one direction. When it ends, so does the other direction.
-func (w *Tap) copy(to, from net.Conn, ports string) {
+// copy copies data in one direction, until some data is lost. When it ends, so does the other direction.
+func (w *Tap) copy(to, from net.Conn, ports string, lost func() bool) {
 	defer to.Close()
 	defer from.Close()
 	buffer, kept := make([]byte, 32<<10+len(w.text)), 0 // the buffer keeps a possible beginning of the text
 	for {
 		n, err := from.Read(buffer[kept:])
+		if lost() {
+			return
+		}
 		came := buffer[:kept+n]
 		w.note(ports, n, bytes.Contains(came, w.text))
 		if _, failed := to.Write(came[kept:]); failed != nil || err != nil {
