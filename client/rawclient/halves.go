@@ -1,13 +1,9 @@
 package rawclient
 
-import "strings"
+import "github.com/shoal-kv/shoal/internal/errcode"
 
-// ExceedsLimit reports whether a store has refused a request because of its size. The clients return a
-// store's error as text: that of request.LimitError, or of badgerdb.LimitError.
-func ExceedsLimit(err error) bool {
-	return err != nil &&
-		(strings.Contains(err.Error(), "exceeded, size: ") || strings.Contains(err.Error(), "is too large: the limit is "))
-}
+// ExceedsLimit reports whether a store has refused a request because of its size.
+func ExceedsLimit(err error) bool { return errcode.OfAny(err) == errcode.TooLarge }
 
 // InHalves calls write for the rows with the indexes in [from, to). If a store refuses their size, it writes
 // first one half and then the other in the same way. So a row that fits alone never fails because of its

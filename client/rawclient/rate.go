@@ -3,18 +3,15 @@ package rawclient
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"sync/atomic"
 	"time"
 
 	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/wait"
 )
-
-// aboveRate matches a store's refusal because of a keyspace's rate. A final one names the keyspace's debt.
-var aboveRate = regexp.MustCompile(`keyspace \\?"[^"]*" is above its limit of (?:.*? for another (\w+))?`)
 
 // AtRate repeats a read or a transaction for as long as it fails because its keyspace is above a rate, or
 // until ctx ends. To repeat the attempt must do no harm. It is not for a batch of raw keys: stores do not
@@ -29,13 +26,10 @@ func AtRate(ctx context.Context, attempt func(context.Context) error) error {
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		var debt time.Duration
-		if match := aboveRate.FindStringSubmatch(err.Error()); match != nil {
-			debt, _ = time.ParseDuration(match[1]) // a temporary refusal names none
-		} else if !refused.Load() {
+		if errcode.OfAny(err) != errcode.Throttled && !refused.Load() {
 			return err
 		}
-		pause += max(debt, time.Second)
+		pause += max(errcode.Debt(err.Error()), time.Second)
 		if !wait.Sleep(ctx, pause) {
 			return fmt.Errorf("%w: %w", ctx.Err(), err)
 		}
@@ -50,7 +44,7 @@ func watchRate(refused *atomic.Bool) interceptor.RPCInterceptor {
 			res, err := next(target, req)
 			if err == nil && req.Type != tikvrpc.CmdBatchRollback {
 				reason, _ := res.GetRegionError() // fails only for responses that have none
-				refused.Store(aboveRate.MatchString(reason.GetMessage()))
+				refused.Store(reason != nil && errcode.OfText(reason.Message) == errcode.Throttled)
 			}
 			return res, err
 		}

@@ -1,6 +1,10 @@
 package errcode
 
-import "regexp"
+import (
+	"errors"
+	"regexp"
+	"time"
+)
 
 // texts recognize the errors of stores that send no codes. A text may be quoted within another one.
 var texts = []struct {
@@ -15,7 +19,7 @@ var texts = []struct {
 	{TooOld, regexp.MustCompile(`GC life time is shorter than transaction duration`)},
 	{KeyMode, regexp.MustCompile(`Key mode mismatched with the request mode`)},
 	{NoKeyspace, regexp.MustCompile(`keyspace does not exist`)},
-	{Denied, regexp.MustCompile(`permission denied: `)},
+	{Denied, regexp.MustCompile(`permission denied: (a certificate |certificate |\S+ is for the stores |\\?")`)},
 	{Disabled, regexp.MustCompile(`keyspace \\?"[^"]*" is disabled`)},
 	{OtherData, regexp.MustCompile(`Api version in request does not match|a cluster holds one kind|` +
 		`does not serve transactions|ttl is not enabled`)},
@@ -31,4 +35,32 @@ func OfText(text string) Code {
 		}
 	}
 	return Unavailable
+}
+
+// OfAny is Of for an error that may come from TiKV's client or from a scheduler, and then has only a text.
+func OfAny(err error) Code {
+	if coded, ok := errors.AsType[Coder](err); ok {
+		return coded.ErrorCode()
+	}
+	if err == nil {
+		return Unavailable
+	}
+	return OfText(err.Error())
+}
+
+var noTTL = regexp.MustCompile(`^(ttl is not (supported|enabled)|get ttl on non-ttl store)`)
+
+// LacksTTL reports whether a text is the answer of a store without TTLs for raw keys, in any release.
+func LacksTTL(text string) bool { return noTTL.MatchString(text) }
+
+var debt = regexp.MustCompile(`is above its limit of .*? for another (\w+)`)
+
+// Debt returns how long a keyspace stays Throttled, by the text of a final refusal. A temporary refusal names
+// no time, and the result is 0.
+func Debt(text string) time.Duration {
+	var d time.Duration
+	if match := debt.FindStringSubmatch(text); match != nil {
+		d, _ = time.ParseDuration(match[1])
+	}
+	return d
 }
