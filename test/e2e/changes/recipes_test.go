@@ -76,7 +76,7 @@ func (c *Cache) Get(keys ...string) (values map[string][]byte, ok bool) {
 
 // end of recipe
 
-// recipe: use/transactions.md
+// recipe: use/client-go.md
 
 // readStale returns the value of a key as of five seconds ago.
 func readStale(ctx context.Context, client *txnkv.Client, key []byte) ([]byte, error) {
