@@ -5,7 +5,6 @@ import (
 	stderrors "errors"
 	"fmt"
 	"net/http"
-	"regexp"
 	"strings"
 
 	"github.com/pingcap/errors"
@@ -13,6 +12,7 @@ import (
 	tikverr "github.com/tikv/client-go/v2/error"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/rpc"
 )
 
@@ -52,15 +52,12 @@ func (o *options) withAdvice(ctx context.Context, err error) error {
 	case unanswered(err):
 		return errors.Annotatef(err,
 			"no store answers for the key; `shoal ctl --pd %s store` shows which stores are up, `region` who leads", o.pd)
-	case refusesTTL.MatchString(err.Error()):
+	case errcode.LacksTTL(err.Error()):
 		return errors.New(
 			"this cluster keeps no time to live; its stores must be made with storage.enable-ttl = true in their configuration")
 	}
 	return err
 }
-
-// refusesTTL matches the answers of a store without TTL mode, in each release.
-var refusesTTL = regexp.MustCompile(`^(ttl is not (supported|enabled)|get ttl on non-ttl store)`)
 
 // unanswered reports whether the client gave up with this error because no server answered.
 func unanswered(err error) bool {

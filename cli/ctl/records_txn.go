@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/rpc"
 )
@@ -51,7 +51,7 @@ func (t *txnRecords) snapshot(ctx context.Context) (*txnsnapshot.KVSnapshot, err
 			int64(barrierFor/time.Second), t.at)
 		// Without the right admin the command reads on like any client: stores refuse a snapshot that gc has
 		// passed.
-		if err != nil && !strings.Contains(err.Error(), "permission denied") {
+		if err != nil && errcode.OfAny(err) != errcode.Denied {
 			return nil, errors.Annotate(err, "the snapshot cannot be kept")
 		}
 		if least > t.at {
