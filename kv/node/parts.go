@@ -111,7 +111,7 @@ func interval(f traffic.Flow) *pdpb.TimeInterval {
 func (n *Node) serverDependencies(reg prometheus.Registerer, m *raftstore.Metrics) server.Dependencies {
 	return server.Dependencies{
 		ClusterID: n.identity.ClusterId, StoreID: n.identity.StoreId, Limits: serverLimits(n.cfg), Cores: n.cores,
-		TTL: n.cfg.Storage.EnableTTL, Wall: n.wall, OnExpired: n.hintExpired,
+		TTL: n.cfg.Storage.EnableTTL, Wall: n.wall, BackupWall: n.copyTime, OnExpired: n.hintExpired,
 		Registry: reg, Logger: n.logger, LogTime: m.LogTime,
 		Access:     n.access(),
 		Overloaded: n.memory.check,

@@ -235,7 +235,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 	n.memory = newMemoryGuard(n.cfg)
 	n.memory.release = n.flushEngines
 	n.traffic = traffic.NewRecorder(rand.Uint64, time.Now)
-	n.feeds = cdc.NewFeeds(n.feedLimits(), n.wall, n.logger)
+	n.feeds = cdc.NewFeeds(n.feedLimits(), n.copyTime, n.logger)
 	storeMetrics := raftstore.NewMetrics(reg)
 	n.store, err = raftstore.Open(raftstore.Options{
 		Machine: raftstore.MachineConfig(n.cfg, id, uint64(time.Now().UnixNano())), RaftWorkers: 1,

@@ -87,6 +87,16 @@ func (n *Node) reclaimTime() time.Time {
 	return own
 }
 
+// copyTime returns the time by which values must have expired to be omitted from a backup, or from the first
+// scan of a feed. An omission is as final as a deletion. But a backup counts each remaining TTL from this
+// time, so it must be about right even if the scheduler has sent no timestamp.
+func (n *Node) copyTime() time.Time {
+	if !n.scheduler.calendar.known() {
+		return n.wall()
+	}
+	return n.reclaimTime()
+}
+
 // schedulerCalendar continues the scheduler's last timestamp on the monotonic clock.
 type schedulerCalendar struct {
 	// origin is the scheduler's time, in milliseconds since 1970, at which the monotonic clock was 0.
@@ -98,6 +108,8 @@ func (c *schedulerCalendar) hear(ts uint64, now time.Duration) {
 		c.origin.Store(int64(keys.Physical(ts)) - now.Milliseconds())
 	}
 }
+
+func (c *schedulerCalendar) known() bool { return c.origin.Load() != 0 }
 
 // at returns the scheduler's time. Before the first timestamp that is in the 1970s, so nothing has expired.
 func (c *schedulerCalendar) at(now time.Duration) time.Time {

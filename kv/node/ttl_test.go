@@ -65,3 +65,10 @@ func TestNoSingleClockDeletesValues(t *testing.T) {
 	require.Equal(t, right, reclaimTime(right, right.Add(year)))
 	require.Less(t, reclaimTime(right, time.Unix(0, 0)), right.Add(-year), "the scheduler has not answered yet")
 }
+
+// Without the scheduler's time, a backup would count each remaining TTL from 1970.
+func TestBackupsUseTheStoresClockUntilTheSchedulerAnswers(t *testing.T) {
+	right := time.Unix(1_700_000_000, 0)
+	n := &Node{options: options{wall: func() time.Time { return right }}}
+	require.Equal(t, right, n.copyTime())
+}

@@ -32,6 +32,9 @@ type Dependencies struct {
 	TTL bool
 	// Wall is the clock that is compared with the expiry of raw values. The default is the system's.
 	Wall func() time.Time
+	// BackupWall replaces Wall for backups. It may lag, but must never be ahead, because a backup omits the
+	// values that have expired. The default is Wall.
+	BackupWall func() time.Time
 	// OnExpired receives the ranges in which expired values slow scans down. It must not block.
 	OnExpired func(*metapb.Region, engine.CF, engine.Range)
 
@@ -100,6 +103,9 @@ func (d Dependencies) withDefaults() Dependencies {
 	d.Limits = d.Limits.withDefaults()
 	if d.Wall == nil {
 		d.Wall = time.Now
+	}
+	if d.BackupWall == nil {
+		d.BackupWall = d.Wall
 	}
 	if d.LogTime == nil {
 		d.LogTime = func() time.Duration { return 0 }

@@ -2,9 +2,6 @@ package server
 
 import (
 	"context"
-	"time"
-
-	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/server/backup"
@@ -27,10 +24,7 @@ func (s *Server) backups() *backup.Service {
 	return &backup.Service{
 		Host:      &s.host,
 		BeginRead: func(ctx context.Context) backup.LongRead { return s.turns.begin(ctx, s.access.ownerOf(ctx)) },
-		Now: func(c *kvrpcpb.Context) time.Time {
-			s.expect(c)
-			return s.now()
-		},
+		Now:       s.deps.BackupWall,
 	}
 }
 

@@ -4,24 +4,31 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	brpb "github.com/pingcap/kvproto/pkg/brpb"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/node"
 	"github.com/shoal-kv/shoal/local"
+	"github.com/shoal-kv/shoal/proto/backup"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/client"
 	"github.com/shoal-kv/shoal/shoaltest"
+	"github.com/shoal-kv/shoal/watch"
 )
 
 // Expired values are removed from the disk: they do not return even if the clock is set back.
@@ -50,6 +57,50 @@ func TestAClockThatIsAheadDeletesNoValue(t *testing.T) {
 		return err == nil && len(found) < 2
 	}, 45*time.Second, 20*time.Millisecond)
 	require.Equal(t, [][]byte{[]byte("lasting")}, found)
+}
+
+// A store whose clock is far ahead omits no value from a backup, or from a watcher's present values.
+func TestAClockThatIsAheadOmitsNoValueFromCopies(t *testing.T) {
+	const month = 30 * 24 * 3600
+	second := &atomic.Int64{}
+	second.Store(time.Now().Unix() - month)
+	c := shoaltest.Start(t, shoaltest.Stores(1), withTTL(config.EnginePebble, second))
+	cli, ctx := connect(t, c), t.Context()
+	require.NoError(t, cli.PutWithTTL(ctx, []byte("expired"), []byte("v"), 10))
+	require.NoError(t, cli.PutWithTTL(ctx, []byte("lasting"), []byte("v"), 2*month))
+	second.Add(12 * month)
+
+	t.Run("backup", func(t *testing.T) {
+		conn, err := grpc.NewClient(c.Addrs()[0], grpc.WithTransportCredentials(insecure.NewCredentials()))
+		require.NoError(t, err)
+		defer conn.Close()
+		pd, err := pdapi.New(c.PD())
+		require.NoError(t, err)
+		region, err := pd.RegionOf(ctx, []byte("lasting"))
+		require.NoError(t, err)
+		sum, err := backup.SumUp(ctx, conn, &brpb.BackupRequest{IsRawKv: true, Context: &kvrpcpb.Context{
+			RegionId:    region.ID,
+			RegionEpoch: &metapb.RegionEpoch{ConfVer: region.Epoch.ConfVer, Version: region.Epoch.Version},
+			Peer:        &metapb.Peer{Id: region.Peers[0].ID, StoreId: region.Peers[0].StoreID},
+		}})
+		require.NoError(t, err)
+		require.EqualValues(t, 1, sum.Expiring.Rows)
+		require.InDelta(t, time.Now().Unix(), sum.Time, 3600, "remaining TTLs count from this time")
+	})
+	t.Run("watcher", func(t *testing.T) {
+		var present []string
+		complete := errors.New("the present values are complete")
+		require.ErrorIs(t, watch.Follow(ctx, []string{c.PD()}, watch.Options{}, func(b watch.Batch) error {
+			for _, change := range b.Changes {
+				present = append(present, string(change.Key))
+			}
+			if b.Resolved > 0 {
+				return complete
+			}
+			return nil
+		}), complete)
+		require.Equal(t, []string{"lasting"}, present)
+	})
 }
 
 // testReclaim writes 2,000 values, of which some last, and waits until the others are deleted.

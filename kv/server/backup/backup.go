@@ -9,7 +9,6 @@ import (
 
 	"github.com/pingcap/errors"
 	brpb "github.com/pingcap/kvproto/pkg/brpb"
-	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
@@ -37,7 +36,7 @@ type Service struct {
 	// BeginRead begins a long read for the sender of a request.
 	BeginRead func(context.Context) LongRead
 	// Now returns the time that is compared with the expiry of the raw values that a request reads.
-	Now func(*kvrpcpb.Context) time.Time
+	Now func() time.Time
 }
 
 // LongRead is a read that takes turns with the other long reads of the store.
@@ -217,7 +216,7 @@ func (s *Service) rowsOf(snap storage.Snapshot, req *brpb.BackupRequest) (*rows.
 	}
 	if req.IsRawKv {
 		layout := rawkv.RulesFor(s.Host.Rules, req.Context).Layout
-		return rows.Raw(snap, req.StartKey, req.EndKey, layout, s.Now(req.Context)), nil
+		return rows.Raw(snap, req.StartKey, req.EndKey, layout, s.Now()), nil
 	}
 	r, oldest := rows.At(snap, req.StartKey, req.EndKey, req.StartVersion, req.EndVersion), req.EndVersion
 	if req.StartVersion > 0 {
