@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"strings"
 	"syscall"
 	"testing"
@@ -34,6 +35,11 @@ func openTerminal(t *testing.T, c *process.Cluster) terminal {
 	require.NoError(t, err)
 	defer device.Close()
 
+	// A test that a script starts in the background ignores SIGINT, and the shell would inherit that. It
+	// inherits no handler.
+	if signal.Ignored(os.Interrupt) {
+		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
+	}
 	lock := c.Command("ctl", "lock", t.Name(), "--", "sh", "-c")
 	shell := exec.Command("bash", "--norc", "--noediting", "-i")
 	shell.Env = append(lock.Environ(), "HISTFILE=", "LOCK="+strings.Join(lock.Args, " "))
@@ -78,6 +84,18 @@ func TestTheLockCommandOnATerminal(t *testing.T) {
 			p.enter(`export F=`+t.TempDir()+`/pid; mkfifo $F; $LOCK 'read pid <$F; `+awaitStop+`; echo step $((1)) >&2' | `+
 				`sh -c 'echo $$ >$F; read x </dev/tty; echo got $x'`+"\n", "step 1")
 			p.enter("quit\n", "got quit")
+		},
+		"ctrl-c-ends-background-workers": func(t *testing.T) {
+			p := openTerminal(t, c)
+			p.enter(`$LOCK '(echo step $((1)); exec sleep 600) & wait'; echo status $?`+"\n", "step 1")
+			p.enter(ctrlC, "status 130")
+		},
+		"ctrl-c-ends-workers-after-their-script": func(t *testing.T) {
+			p := openTerminal(t, c)
+			// The worker waits until its process group has lost the terminal, which follows the script's end.
+			p.enter(`$LOCK '(while [ $(cut -d" " -f8 /proc/self/stat) = $$ ]; do sleep 0.05; done; `+
+				`echo step $((1)); exec sleep 600) & exit 3'; echo status $?`+"\n", "step 1")
+			p.enter(ctrlC, "status 3")
 		},
 		"ctrl-c-ends-a-stopped-command": func(t *testing.T) {
 			p := openTerminal(t, c)

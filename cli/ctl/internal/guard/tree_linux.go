@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -71,6 +72,7 @@ func (t *tree) wait() (r Result) {
 			t.reaped.Store(true)
 			r = resultOf(status)
 			t.leaveForeground(status)
+			terminateIgnoring(status.Signal())
 		}
 	}
 }
@@ -100,6 +102,23 @@ func (t *tree) signal(s syscall.Signal) {
 	}
 	if s != unix.SIGUSR1 && s != unix.SIGUSR2 {
 		t.signalOtherGroups(all, s)
+	}
+	if t.reaped.Load() {
+		terminateIgnoring(s)
+	}
+}
+
+// terminateIgnoring sends SIGTERM to the processes that ignore s, if s is SIGINT or SIGQUIT. A shell starts
+// its background workers with both ignored. After their script's end, they would keep the lock and the
+// terminal, and no key could end them.
+func terminateIgnoring(s syscall.Signal) {
+	if s != unix.SIGINT && s != unix.SIGQUIT {
+		return
+	}
+	for _, p := range descendants(nil) {
+		if p.ignored&(1<<(s-1)) != 0 {
+			send(p.pid, unix.SIGTERM)
+		}
 	}
 }
 
@@ -133,6 +152,8 @@ func killDescendants(except []process) {
 type process struct {
 	pid, parent, group int
 	state              rune
+	// ignored has bit s-1 set if the process ignores signal s.
+	ignored uint64
 }
 
 // descendants returns the descendants of this process, without some processes and their own descendants. It
@@ -165,7 +186,12 @@ func readProcess(name string) (p process, ok bool) {
 	if err != nil {
 		return p, false
 	}
-	fields := stat[bytes.LastIndexByte(stat, ')')+1:] // the program's name before them may contain anything
-	_, err = fmt.Sscanf(string(fields), " %c %d %d", &p.state, &p.parent, &p.group)
+	// The program's name before these fields may contain anything.
+	fields := string(stat[bytes.LastIndexByte(stat, ')')+1:])
+	_, err = fmt.Sscanf(fields, " %c %d %d", &p.state, &p.parent, &p.group)
+	const sigignore = 30 // field 33 in proc_pid_stat(5)
+	if all := strings.Fields(fields); len(all) > sigignore {
+		p.ignored, _ = strconv.ParseUint(all[sigignore], 10, 64) // without it, no signal counts as ignored
+	}
 	return p, err == nil
 }
