@@ -68,7 +68,8 @@ func unanswered(err error) bool {
 // undetermined adds to the error of a write whether the write may have taken effect, unless the error is a
 // store's final answer.
 func undetermined(ctx context.Context, err error) error {
-	if err == nil || (ctx.Err() == nil && !unanswered(err) && !tikverr.IsErrorUndetermined(err)) {
+	inDoubt := tikverr.IsErrorUndetermined(err) || errcode.Of(err) == errcode.Undetermined
+	if err == nil || (ctx.Err() == nil && !unanswered(err) && !inDoubt) {
 		return err
 	}
 	if wroteNothing(ctx) {

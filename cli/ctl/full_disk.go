@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
-	"github.com/tikv/client-go/v2/tikvrpc"
-	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 )
 
 // fullDiskPatience is how long a put is repeated on full disks. That is enough for the leaders of a full
@@ -22,24 +20,17 @@ func unlessFull(ctx context.Context, patience time.Duration, write func(context.
 	limited, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var since time.Time // the write has one key, so its requests follow each other
-	watch := interceptor.NewRPCInterceptor("full-disks", func(next interceptor.RPCInterceptorFunc) interceptor.RPCInterceptorFunc {
-		return func(target string, req *tikvrpc.Request) (*tikvrpc.Response, error) {
-			res, err := next(target, req)
-			if err != nil {
-				return res, err
+	withRefusals(ctx, func(r *refusals) {
+		r.onFullDisk = func() {
+			if since.IsZero() {
+				since = time.Now()
 			}
-			if refused, _ := res.GetRegionError(); refused.GetDiskFull() != nil { // fails only for responses that have none
-				if since.IsZero() {
-					since = time.Now()
-				}
-				if time.Since(since) >= patience {
-					cancel(errStaysFull)
-				}
+			if time.Since(since) >= patience {
+				cancel(errStaysFull)
 			}
-			return res, nil
 		}
 	})
-	err := write(interceptor.WithRPCInterceptor(limited, watch))
+	err := write(limited)
 	if err != nil && stderrors.Is(context.Cause(limited), errStaysFull) {
 		return undetermined(limited, errors.Errorf("%s (--timeout waits for free space)", lastRefusal(ctx)))
 	}

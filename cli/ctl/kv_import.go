@@ -129,7 +129,7 @@ func (i *imports) run(cmd *cobra.Command, name string) error {
 		err = i.rehearse(ctx, cmd, &b)
 	} else {
 		err = i.withKV(ctx, func(data records) error {
-			b.limits.txn, b.put = i.connection.txn != nil, data.putAll
+			b.limits.txn, b.put = i.connection.own != nil, data.putAll
 			if i.ingest {
 				return i.load(ctx, &b, cmd.Flags().Changed("timeout"), p.waiting)
 			}

@@ -2,32 +2,57 @@ package ctl
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
-	"sync"
+	"slices"
 	"time"
 
 	"github.com/pingcap/errors"
-	tikverr "github.com/tikv/client-go/v2/error"
-	"github.com/tikv/client-go/v2/tikv"
-	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
-	"github.com/tikv/client-go/v2/txnkv"
-	"github.com/tikv/client-go/v2/txnkv/transaction"
-	"github.com/tikv/client-go/v2/txnkv/txnsnapshot"
 
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/internal/keyclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/rpc"
 )
+
+// txnClient is Shoal's own client, for the keys of transactions.
+type txnClient struct {
+	cluster *client.Cluster
+	kv      *kvclient.Client
+}
+
+func openTxnClient(ctx context.Context, cluster *client.Cluster, keyspace string) (*txnClient, error) {
+	kv, err := kvclient.Open(ctx, cluster, kvclient.Options{
+		Keyspace: keyspace, UnlimitedReads: true, Grace: time.Second,
+		Wrap: func(env keyclient.Env) keyclient.Env { return notingEnv{env} },
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &txnClient{cluster, kv}, nil
+}
+
+// withoutAdvice replaces the client's error at the end of ctx, because options.explain adds the stores'
+// reason and the advice. A refusal because of a rate stays, so that the caller can try again.
+func withoutAdvice(ctx context.Context, err error) error {
+	if err != nil && errcode.Of(err) != errcode.Throttled {
+		return cmp.Or(ctx.Err(), err)
+	}
+	return err
+}
 
 // txnRecords accesses the keys of transactions for one command. All reads of the command see one snapshot,
 // and each write is a transaction.
 type txnRecords struct {
-	client *txnkv.Client
-	at     uint64    // the snapshot's timestamp; 0 before the first read
-	held   time.Time // until then the snapshot's versions are kept anyway
+	*txnClient
+	at   uint64    // the snapshot's timestamp; 0 before the first read
+	held time.Time // until then the snapshot's versions are kept anyway
 }
 
 // A barrier keeps the versions that a long read needs. It is renewed while the command reads, and expires
@@ -38,30 +63,36 @@ const (
 )
 
 // snapshot returns the command's snapshot.
-func (t *txnRecords) snapshot(ctx context.Context) (*txnsnapshot.KVSnapshot, error) {
+func (t *txnRecords) snapshot(ctx context.Context) (_ keyclient.Snapshot, err error) {
 	switch {
 	case t.at == 0:
-		at, err := t.client.GetTimestamp(ctx)
-		if err != nil {
-			return nil, err
-		}
-		t.at, t.held = at, time.Now().Add(barrierAfter)
+		t.at, err = t.kv.Keys().Timestamp(ctx)
 	case time.Now().After(t.held):
-		least, err := t.client.GetPDClient().UpdateServiceGCSafePoint(rpc.Optional(ctx), fmt.Sprintf("shoal-ctl-%d", t.at),
-			int64(barrierFor/time.Second), t.at)
-		// Without the right admin the command reads on like any client: stores refuse a snapshot that gc has
-		// passed.
-		if err != nil && errcode.OfAny(err) != errcode.Denied {
-			return nil, errors.Annotate(err, "the snapshot cannot be kept")
-		}
-		if least > t.at {
-			return nil, errors.New("the snapshot is given up: old versions are collected too early for this command")
-		}
+		err = t.hold(ctx)
+	default:
+		return keyclient.Snapshot{TS: t.at}, nil
+	}
+	if err == nil {
 		t.held = time.Now().Add(barrierAfter)
 	}
-	s := t.client.GetSnapshot(t.at)
-	s.SetRPCInterceptor(interceptor.GetRPCInterceptorFromCtx(ctx)) // iterators have no context
-	return s, nil
+	return keyclient.Snapshot{TS: t.at}, withoutAdvice(ctx, err)
+}
+
+// hold sets or renews the barrier. Without the right admin the command reads on like any client: stores
+// refuse a snapshot that gc has passed.
+func (t *txnRecords) hold(ctx context.Context) error {
+	scheduler, err := t.cluster.Scheduler(ctx)
+	if err != nil {
+		return err
+	}
+	least, err := scheduler.SetBarrier(rpc.Optional(ctx), fmt.Sprintf("shoal-ctl-%d", t.at), t.at, barrierFor)
+	if err != nil && errcode.OfAny(err) != errcode.Denied {
+		return errors.Annotate(err, "the snapshot cannot be kept")
+	}
+	if least > t.at {
+		return errors.New("the snapshot is given up: old versions are collected too early for this command")
+	}
+	return nil
 }
 
 func (t *txnRecords) get(ctx context.Context, key []byte) ([]byte, error) {
@@ -69,16 +100,8 @@ func (t *txnRecords) get(ctx context.Context, key []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	entry, err := s.Get(ctx, key)
-	if !tikverr.IsErrNotFound(err) {
-		return entry.Value, err
-	}
-	// Other clients may write an empty value, which client-go finds only in a scan.
-	found, _, err := t.page(ctx, &pages{keyRange: keyRange{start: key, end: append(bytes.Clone(key), 0)}}, 1)
-	if len(found) > 0 {
-		return []byte{}, err
-	}
-	return nil, err
+	row, err := t.kv.Keys().Get(ctx, s, key)
+	return row.Value, withoutAdvice(ctx, err)
 }
 
 func (t *txnRecords) page(ctx context.Context, of *pages, rows int) (keys, values [][]byte, err error) {
@@ -86,21 +109,22 @@ func (t *txnRecords) page(ctx context.Context, of *pages, rows int) (keys, value
 	if err != nil {
 		return nil, nil, err
 	}
-	s.SetKeyOnly(of.keysOnly)
-	s.SetScanBatchSize(max(2, rows)) // the client replaces 1 by its default
-	read, parts, reverse := make(chan readPage, 1), visibleParts(of), of.reverse
-	go func() { read <- readRows(s, parts, reverse, rows) }()
-	select {
-	case p := <-read:
-		return p.keys, p.values, p.err
-	case <-ctx.Done(): // the client's iterators have no context
-		return nil, nil, ctx.Err()
+	scan := keyclient.Scan{Reverse: of.reverse, KeysOnly: of.keysOnly, Steps: keyclient.Steps{First: rows}}
+	for _, scan.Range = range visibleParts(of) {
+		if scan.Limit = rows - len(keys); scan.Limit == 0 {
+			break
+		}
+		err := t.kv.Keys().Walk(ctx, s, scan, func(step []keyclient.Row) (bool, error) {
+			for _, row := range step {
+				keys, values = append(keys, row.Key), append(values, row.Value)
+			}
+			return true, nil
+		})
+		if err != nil {
+			return nil, nil, withoutAdvice(ctx, err)
+		}
 	}
-}
-
-type readPage struct {
-	keys, values [][]byte
-	err          error
+	return keys, values, nil
 }
 
 // visibleParts returns the ranges that remain to be read, in order. The HTTP gateway's receipts are not the
@@ -114,26 +138,6 @@ func visibleParts(of *pages) []keyrange.Range {
 		return []keyrange.Range{r}
 	}
 	return kvclient.WithoutReceipts(r, of.reverse)
-}
-
-func readRows(s *txnsnapshot.KVSnapshot, parts []keyrange.Range, reverse bool, rows int) (p readPage) {
-	for _, r := range parts {
-		iterate, from, to := s.Iter, r.Start, r.End
-		if reverse {
-			iterate, from, to = s.IterReverse, r.End, r.Start
-		}
-		it, err := iterate(from, to)
-		for ; err == nil && it.Valid(); err = it.Next() {
-			p.keys, p.values = append(p.keys, it.Key()), append(p.values, it.Value())
-			if len(p.keys) == rows {
-				return p // before the client asks for more
-			}
-		}
-		if err != nil {
-			return readPage{err: err}
-		}
-	}
-	return p
 }
 
 var (
@@ -152,28 +156,22 @@ func (t *txnRecords) put(ctx context.Context, key, value []byte, ttl uint64) err
 }
 
 func (t *txnRecords) putAll(ctx context.Context, keys, values [][]byte) error {
-	return t.commit(ctx, func(txn *transaction.KVTxn) error {
-		for i, key := range keys {
-			if len(values[i]) == 0 {
-				return errEmptyValue
-			}
-			if err := txn.Set(key, values[i]); err != nil {
-				return err
-			}
+	writes := make([]keyclient.Write, len(keys))
+	for i, key := range keys {
+		if len(values[i]) == 0 {
+			return errEmptyValue
 		}
-		return nil
-	})
+		writes[i] = keyclient.Write{Key: key, Value: values[i]}
+	}
+	return t.commit(ctx, writes)
 }
 
 func (t *txnRecords) del(ctx context.Context, keys [][]byte) error {
-	return t.commit(ctx, func(txn *transaction.KVTxn) error {
-		for _, key := range keys {
-			if err := txn.Delete(key); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	writes := make([]keyclient.Write, len(keys))
+	for i, key := range keys {
+		writes[i] = keyclient.Write{Op: atomicpb.Delete, Key: key}
+	}
+	return t.commit(ctx, writes)
 }
 
 // delRange deletes page by page, each in a transaction, so that older snapshots keep the keys.
@@ -194,36 +192,29 @@ func (t *txnRecords) delRange(ctx context.Context, r keyRange) error {
 	return nil
 }
 
-// commit writes changes that must not depend on anything that was read, because it repeats them after a
-// conflict. It waits until no lock remains, because the process may exit next, but not beyond the end of ctx:
-// the client tries an unreachable store for minutes, and readers resolve the locks that are left.
-func (t *txnRecords) commit(ctx context.Context, change func(txn *transaction.KVTxn) error) error {
-	for {
-		at, err := t.client.GetTimestamp(ctx)
-		if err != nil {
-			return err
+// retryPause is the pause before a commit begins again.
+const retryPause = 50 * time.Millisecond
+
+// commit applies writes in one transaction; of several to one key, the last remains. They must not depend on
+// anything that was read, because it repeats them after a conflict, and while the disks are full.
+func (t *txnRecords) commit(ctx context.Context, writes []keyclient.Write) error {
+	slices.Reverse(writes)
+	slices.SortStableFunc(writes, func(a, b keyclient.Write) int { return bytes.Compare(a.Key, b.Key) })
+	writes = slices.CompactFunc(writes, func(a, b keyclient.Write) bool { return bytes.Equal(a.Key, b.Key) })
+	for i := range writes { // the commit may use the keys after its return
+		writes[i].Key = bytes.Clone(writes[i].Key)
+	}
+	for repeated := false; ; repeated = true {
+		start, err := t.kv.Keys().Timestamp(ctx)
+		if err == nil {
+			_, err = t.kv.Keys().Commit(ctx, keyclient.Commit{Start: start, Writes: writes, Repeated: repeated})
 		}
-		txn, err := t.client.Begin(tikv.WithStartTS(at))
-		if err != nil {
-			return err
+		if err == nil && len(writes) > 0 || errcode.Of(err) == errcode.Undetermined {
+			noteWrite(ctx)
 		}
-		var background sync.WaitGroup
-		txn.SetBackgroundGoroutineLifecycleHooks(transaction.LifecycleHooks{
-			Pre: func() { background.Add(1) }, Post: background.Done,
-		})
-		if err := change(txn); err != nil {
-			_ = txn.Rollback() // nothing was sent yet
-			return err
-		}
-		err = txn.Commit(ctx)
-		unlocked := make(chan struct{})
-		go func() { background.Wait(); close(unlocked) }()
-		select {
-		case <-unlocked:
-		case <-ctx.Done():
-		}
-		if !tikverr.IsErrWriteConflict(err) || ctx.Err() != nil {
-			return err
+		again := errcode.RolledBack(err) || errcode.Of(err) == errcode.Full && refusedByFullDisks(ctx)
+		if !again || !wait.Sleep(ctx, retryPause) {
+			return withoutAdvice(ctx, err)
 		}
 	}
 }

@@ -1,18 +1,23 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"reflect"
 	"sync"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/tikv/client-go/v2/oracle"
 	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 
 	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/keyclient"
 )
 
 // refusals records how the stores last refused a request of a command. The client library repeats refused
@@ -22,16 +27,18 @@ type refusals struct {
 	last refusedRequest
 	// written is set when a write has taken effect, or may have.
 	written bool
-	// latest is the latest timestamp in a request, and since is the time when the first request with it was
-	// sent.
+	// latest is the latest timestamp of the command, and since is the time when it was first seen.
 	latest uint64
 	since  time.Time
+	// onFullDisk is called after each refusal because of a full disk. It may be nil.
+	onFullDisk func()
 }
 
 type refusedRequest struct {
-	kind   tikvrpc.CmdType
-	region uint64
-	why    string
+	kind     reflect.Type // of the request
+	region   uint64
+	why      string
+	fullDisk bool
 }
 
 // refusalsKey is the key of a context's refusals.
@@ -43,35 +50,61 @@ func rememberRefusals(ctx context.Context) context.Context {
 	return context.WithValue(interceptor.WithRPCInterceptor(ctx, r), refusalsKey{}, r)
 }
 
-// noteRefusal records the refusal of a request that the command sends without the client library.
-func noteRefusal(ctx context.Context, why error) {
+// withRefusals calls use with the refusals of ctx, if it has any, while it holds their mutex.
+func withRefusals(ctx context.Context, use func(r *refusals)) {
 	if r, ok := ctx.Value(refusalsKey{}).(*refusals); ok {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.last = refusedRequest{why: why.Error()}
+		use(r)
 	}
 }
 
+// noteRefusal records the refusal of a request that the command sends without a client library.
+func noteRefusal(ctx context.Context, why error) {
+	withRefusals(ctx, func(r *refusals) { r.last = refusedRequest{why: why.Error()} })
+}
+
+// noteWrite records that a transaction has committed, or may have.
+func noteWrite(ctx context.Context) { withRefusals(ctx, func(r *refusals) { r.written = true }) }
+
 // lastRefusal returns the reason for the last refusal within ctx, or "" if the request has succeeded since.
-func lastRefusal(ctx context.Context) string {
-	r, ok := ctx.Value(refusalsKey{}).(*refusals)
-	if !ok {
-		return ""
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.last.why
+func lastRefusal(ctx context.Context) (why string) {
+	withRefusals(ctx, func(r *refusals) { why = r.last.why })
+	return why
+}
+
+// refusedByFullDisks reports whether that reason is a full disk.
+func refusedByFullDisks(ctx context.Context) (full bool) {
+	withRefusals(ctx, func(r *refusals) { full = r.last.fullDisk })
+	return full
 }
 
 // wroteNothing reports whether the stores have refused each write within ctx.
-func wroteNothing(ctx context.Context) bool {
-	r, ok := ctx.Value(refusalsKey{}).(*refusals)
-	if !ok {
-		return false
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.last.why != "" && !r.written
+func wroteNothing(ctx context.Context) (nothing bool) {
+	withRefusals(ctx, func(r *refusals) { nothing = r.last.why != "" && !r.written })
+	return nothing
+}
+
+// notingEnv records the refusals of the requests of Shoal's own client.
+type notingEnv struct{ keyclient.Env }
+
+// Timestamp implements keyclient.Env.
+func (e notingEnv) Timestamp(ctx context.Context) (uint64, error) {
+	ts, err := e.Env.Timestamp(ctx)
+	withRefusals(ctx, func(r *refusals) { r.noteTimestamp(ts) })
+	return ts, err
+}
+
+// Exchange implements keyclient.Env.
+func (e notingEnv) Exchange(ctx context.Context, calls []keyclient.Call) {
+	e.Env.Exchange(ctx, calls)
+	withRefusals(ctx, func(r *refusals) {
+		for _, call := range calls {
+			if call.Response != nil {
+				r.note(call.Request, call.Request.GetContext().GetRegionId(), call.Response, call.Response.GetRegionError())
+			}
+		}
+	})
 }
 
 var _ interceptor.RPCInterceptor = (*refusals)(nil)
@@ -82,16 +115,22 @@ func (r *refusals) Name() string { return "refusals" }
 // Wrap implements interceptor.RPCInterceptor.
 func (r *refusals) Wrap(next interceptor.RPCInterceptorFunc) interceptor.RPCInterceptorFunc {
 	return func(target string, req *tikvrpc.Request) (*tikvrpc.Response, error) {
-		r.noteTimestamp(timestampOf(req.Req))
 		res, err := next(target, req)
-		r.note(req, res, err)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.noteTimestamp(timestampOf(req.Req))
+		mayHaveWritten := err != nil
+		if err == nil {
+			refused, _ := res.GetRegionError() // fails only for responses that have none
+			r.note(req.Req, req.RegionId, res.Resp, refused)
+			mayHaveWritten = refused == nil || refused.StaleCommand != nil
+		}
+		r.written = r.written || mayHaveWritten && req.Type == rawclient.Request
 		return res, err
 	}
 }
 
 func (r *refusals) noteTimestamp(ts uint64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	if ts > r.latest {
 		r.latest, r.since = ts, time.Now()
 	}
@@ -100,34 +139,22 @@ func (r *refusals) noteTimestamp(ts uint64) {
 // note records a refusal, and clears it when a request of the same kind succeeds in the same region. Other
 // requests do not clear it: while a client waits for a lock, its requests for the status of the lock's
 // transaction succeed.
-func (r *refusals) note(req *tikvrpc.Request, res *tikvrpc.Response, err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	now := refusedRequest{kind: req.Type, region: req.RegionId}
-	unknown := err != nil
-	if err == nil {
-		now.why = r.refusalOf(res)
-		refused, _ := res.GetRegionError() // fails only for responses that have none
-		unknown = refused.GetStaleCommand() != nil
-	}
-	// A transaction of ctl takes effect with its commit request.
-	if now.kind == tikvrpc.CmdCommit || now.kind == rawclient.Request {
-		r.written = r.written || unknown || now.why == ""
-	}
-	if err == nil && (now.why != "" || now.kind == r.last.kind && now.region == r.last.region) {
+func (r *refusals) note(request any, region uint64, response any, refused *errorpb.Error) {
+	now := refusedRequest{reflect.TypeOf(request), region, r.refusalOf(response, refused), refused.GetDiskFull() != nil}
+	if now.why != "" || now.kind == r.last.kind && now.region == r.last.region {
 		r.last = now
+	}
+	if now.fullDisk && r.onFullDisk != nil {
+		r.onFullDisk()
 	}
 }
 
 // refusalOf returns the reason in a response, or "".
-func (r *refusals) refusalOf(res *tikvrpc.Response) string {
-	if refused, err := res.GetRegionError(); err == nil && refused != nil {
-		if refused.Message != "" {
-			return refused.Message
-		}
-		return refused.String()
+func (r *refusals) refusalOf(response any, refused *errorpb.Error) string {
+	if refused != nil {
+		return cmp.Or(refused.Message, refused.String())
 	}
-	for _, e := range keyErrors(res.Resp) {
+	for _, e := range keyErrors(response) {
 		if l := e.GetLocked(); l != nil {
 			// Only timestamps show a lock's age: this machine's clock may differ from the scheduler's.
 			return describeLock(l, oracle.GetTimeFromTS(r.latest).Add(time.Since(r.since)))
@@ -138,6 +165,11 @@ func (r *refusals) refusalOf(res *tikvrpc.Response) string {
 
 // keyErrors returns the errors in a transaction's response, whichever field its type has for them.
 func keyErrors(response any) (all []*kvrpcpb.KeyError) {
+	if r, ok := response.(*kvrpcpb.RawCoprocessorResponse); ok {
+		var answer atomicpb.Response
+		_ = answer.Decode(r.Data) // the client reports an answer that it cannot read
+		return []*kvrpcpb.KeyError{answer.Refused}
+	}
 	if r, ok := response.(interface{ GetErrors() []*kvrpcpb.KeyError }); ok {
 		all = r.GetErrors()
 	}

@@ -74,7 +74,7 @@ func TestALockIsDescribed(t *testing.T) {
 	ended, cancel := context.WithTimeout(ctx, 0)
 	defer cancel()
 	require.ErrorContains(t, undetermined(ended, late), "nothing was written")
-	send(tikvrpc.CmdCommit, &kvrpcpb.CommitRequest{StartVersion: now}, &kvrpcpb.CommitResponse{})
+	noteWrite(ctx)
 	require.ErrorContains(t, undetermined(ended, late), "the write may have happened or not")
 }
 

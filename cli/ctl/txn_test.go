@@ -9,9 +9,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	tikvkv "github.com/tikv/client-go/v2/kv"
 	"github.com/tikv/client-go/v2/txnkv"
@@ -22,6 +24,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/test/testkit/connect"
 )
 
 type txnCluster struct{ client *txnkv.Client }
@@ -93,14 +96,19 @@ func (c txnCluster) write(t require.TestingT, pairs map[string]string) {
 // repeatsAndKeeps checks a write that conflicts with another transaction, and a snapshot that is needed for a
 // long time.
 func (c txnCluster) repeatsAndKeeps(t *testing.T) {
-	r, tries := txnRecords{client: c.client}, 0
-	require.NoError(t, r.commit(t.Context(), func(txn *txnkv.KVTxn) error {
-		if tries++; tries == 1 {
-			c.write(t, map[string]string{"again": "other"})
-		}
-		return txn.Set([]byte("again"), []byte("own"))
-	}))
-	require.Equal(t, 2, tries)
+	own, err := openTxnClient(t.Context(), connect.To(t, os.Getenv(endpointsVariable)), "")
+	require.NoError(t, err)
+	defer own.kv.Close(t.Context())
+	r, again := txnRecords{txnClient: own}, []byte("again")
+	var rivals sync.WaitGroup
+	for range 4 { // they are too large for one request, so they commit in two phases, and conflict
+		rivals.Go(func() {
+			large := make([]byte, 300<<10)
+			assert.NoError(t, r.putAll(t.Context(), [][]byte{again, []byte("again large"), again}, [][]byte{large, large, []byte("own")}))
+		})
+	}
+	rivals.Wait()
+	require.NoError(t, r.del(t.Context(), [][]byte{[]byte("again large")}))
 	value, err := r.get(t.Context(), []byte("again"))
 	require.NoError(t, err)
 	require.Equal(t, "own", string(value))

@@ -42,6 +42,8 @@ type Options struct {
 	Grace time.Duration
 	// UnlimitedReads is for a program that reads for itself, so that its reads need not take turns.
 	UnlimitedReads bool
+	// Wrap may return an Env that observes the requests. It may be nil.
+	Wrap func(keyclient.Env) keyclient.Env
 }
 
 const defaultGrace = 2 * time.Second
@@ -78,9 +80,11 @@ func Open(ctx context.Context, cluster *client.Cluster, o Options) (_ *Client, e
 		c.conn.Close(ctx)
 		return nil, Classify(errors.Annotate(err, "cannot connect to the cluster"))
 	}
-	c.turns.Env = c.conn
+	if c.turns.Env = c.conn; o.Wrap != nil {
+		c.turns.Env = o.Wrap(c.conn)
+	}
 	if c.keys = keyclient.New(&c.turns, config); o.UnlimitedReads {
-		c.keys = keyclient.New(c.conn, config)
+		c.keys = keyclient.New(c.turns.Env, config)
 	}
 	if !o.Raw {
 		c.leases = &leaseStore{client: c, pd: cluster.API(), keyspace: o.Keyspace}
