@@ -81,7 +81,7 @@ func CodeOf(err error) Code {
 }
 
 // IsDisabled reports whether an error that is not nil is a store's refusal of a disabled keyspace.
-func IsDisabled(err error) bool { return codeOfCause(err) == errcode.Disabled }
+func IsDisabled(err error) bool { return errcode.OfAny(err) == errcode.Disabled }
 
 // codes has the code for each error of the cluster. All others count as Unavailable.
 var codes = map[errcode.Code]Code{
@@ -91,20 +91,12 @@ var codes = map[errcode.Code]Code{
 	errcode.NotInteger: NotInteger, errcode.Overflow: Overflow, errcode.Undetermined: Undetermined,
 }
 
-// codeOfCause returns the code of an error of the cluster. Schedulers and change feeds send only texts.
-func codeOfCause(err error) errcode.Code {
-	if coded, ok := stderrors.AsType[errcode.Coder](err); ok {
-		return coded.ErrorCode()
-	}
-	return errcode.OfText(err.Error())
-}
-
 // Classify gives a code to an error of the cluster. It returns an Error, and nil, unchanged.
 func Classify(err error) error {
 	if _, ok := stderrors.AsType[*Error](err); ok || err == nil {
 		return err
 	}
-	code, known := codes[codeOfCause(err)]
+	code, known := codes[errcode.OfAny(err)]
 	if !known {
 		code = Unavailable
 	}

@@ -2,6 +2,7 @@ package txn
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
@@ -16,6 +17,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/gap"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
 func atomicOf(q atomicpb.Request) *kvrpcpb.RawCoprocessorRequest {
@@ -181,6 +183,18 @@ func TestALateAtomicCommandWritesNothing(t *testing.T) {
 	require.Equal(t, "at 21", outcomeOf(t, s.run(addOf(20, "c", 1))))
 	require.Equal(t, "c SelfRolledBack", outcomeOf(t, s.run(addOf(22, "c", 1))))
 	require.Equal(t, before, s.state())
+}
+
+// A client that may not read a keyspace takes all its regions for one.
+func TestTheRangeOfAHiddenKeyspaceIsEmpty(t *testing.T) {
+	s := synced(t)
+	s.rules.Keyspaces = func() bool { return true }
+	start, end := keyspace.Prefix(keyspace.Txn, 1), keyspace.Prefix(keyspace.Txn, 2)
+	s.region.StartKey, s.region.EndKey = encodeBound(start), encodeBound(append(slices.Clip(start), 'm'))
+	scan := &kvrpcpb.ScanRequest{StartKey: end, EndKey: start, Reverse: true, Limit: 1, Version: 20}
+	require.Equal(t, &kvrpcpb.ScanResponse{}, s.run(scan))
+	q := atomicpb.Request{Start: 20, ReadAt: 20, CommitAt: 30, Ranges: []keyrange.Range{{Start: start, End: end}}}
+	require.Equal(t, "at 0", outcomeOf(t, s.run(atomicOf(q))))
 }
 
 func TestInvalidAtomicCommands(t *testing.T) {

@@ -48,6 +48,9 @@ func (c kvScan) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time)
 		return request.Result{}, err
 	}
 	start, end := encodeBound(c.req.StartKey), encodeBound(c.req.EndKey)
+	if omitsKeyspaces(c.Rules, c.req.Context) && withinKeyspaces(start, end, c.req.Reverse) {
+		return request.Result{Response: &kvrpcpb.ScanResponse{}}, nil
+	}
 	opts, empty, err := request.ScanRange(snap.Region(), start, end, c.req.Reverse)
 	if err != nil || empty || c.req.Limit == 0 {
 		return request.Result{Response: &kvrpcpb.ScanResponse{}}, err
@@ -68,9 +71,24 @@ func (c kvScan) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time)
 	return result, err
 }
 
+// omitsKeyspaces reports whether a client's scans skip the keys of keyspaces.
+func omitsKeyspaces(r *request.Rules, c *kvrpcpb.Context) bool {
+	return c.GetApiVersion() != keyspace.V2 && r.Keyspaces != nil && r.Keyspaces()
+}
+
+// withinKeyspaces reports whether a range has only keys of keyspaces. For a client that skips these, it is
+// empty in whichever region: the scheduler shows a keyspace that the client may not read as one region, so
+// the client cannot cut the range at the true boundaries.
+func withinKeyspaces(start, end []byte, reverse bool) bool {
+	if reverse {
+		start, end = end, start
+	}
+	return keyspace.Txn.Contains(start, end) || keyspace.Raw.Contains(start, end)
+}
+
 func (c kvScan) scan(ctx context.Context, s *mvcc.Scanner, v *view) ([]*kvrpcpb.KvPair, error) {
 	page := kvPairs{limits: &c.Limits}
-	omits := c.req.Context.GetApiVersion() != keyspace.V2 && c.Keyspaces != nil && c.Keyspaces()
+	omits := omitsKeyspaces(c.Rules, c.req.Context)
 	var key []byte // reused, because most keys of an old range are deleted
 	for visited, found := 0, uint32(0); len(page.List) < int(c.req.Limit); visited++ {
 		if visited%request.DeadlineStride == request.DeadlineStride-1 {

@@ -40,7 +40,7 @@ type validation struct {
 }
 
 func (c *kvAtomic) validation(snap storage.Snapshot, t *mvcc.Txn, commitTS uint64) *validation {
-	omits := c.context.GetApiVersion() != keyspace.V2 && c.Keyspaces != nil && c.Keyspaces()
+	omits := omitsKeyspaces(c.Rules, c.context)
 	return &validation{Txn: t, snap: snap, req: c.req, commitTS: commitTS, omits: omits}
 }
 
@@ -98,6 +98,9 @@ func (v *validation) conflict(user []byte, otherStart, otherCommit uint64) error
 // checkRange checks each key of a range that has a record or a lock, also the deleted ones.
 func (v *validation) checkRange(ctx context.Context, r keyrange.Range) error {
 	opts := engine.IterOptions{Lower: encodeBound(r.Start), Upper: encodeBound(r.End)}
+	if v.omits && withinKeyspaces(opts.Lower, opts.Upper, false) {
+		return nil
+	}
 	if in := v.snap.Region(); !region.ContainsRange(in, opts.Lower, opts.Upper) {
 		return &region.KeyNotInRegionError{Key: opts.Lower, Region: in}
 	}
