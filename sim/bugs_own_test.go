@@ -37,6 +37,10 @@ var ownBugs = []bug{
 		old: `version, sees = t.order.wanted-1, t.order.wanted`, broken: `sees = t.order.wanted`,
 	},
 	{
+		name: "own-primary-commits-below-the-readers-of-other-regions", pitfall: "T7", file: "internal/keyclient/commit.go",
+		old: `CommitAt: x.above, `, broken: ``,
+	},
+	{
 		name: "own-commit-is-sent-again", pitfall: "T31", file: "internal/keyclient/commit.go",
 		old: "	o.once = true\n", broken: "",
 	},

@@ -21,8 +21,9 @@ const Name = "shoal.atomic"
 // no other meaning in a read, and stores of earlier releases ignore it.
 const WithVersions = 1 << 62
 
-// Request commits Writes unless something that the transaction has read was changed after ReadAt. Without
-// Writes, it only validates the reads of a transaction that is going to commit at CommitAt.
+// Request commits Writes unless something that the transaction has read was changed after ReadAt. The store
+// chooses the commit timestamp, above CommitAt. Without Writes, it only validates the reads of a transaction
+// that is going to commit at exactly CommitAt.
 type Request struct {
 	// Start identifies the transaction. It is at least ReadAt, which is 0 if the transaction has read nothing.
 	Start, ReadAt, CommitAt uint64

@@ -47,6 +47,9 @@ type committer struct {
 	began time.Duration
 	// lockReads is set if a store cannot validate, so that the keys that were read must be locked instead.
 	lockReads bool
+	// above is 0 unless the transaction has locks in other regions. Then it is a timestamp from after these
+	// locks, and so above the versions of all readers that have missed them.
+	above uint64
 	// settled is set once the outcome is that of the primary key.
 	settled bool
 }
@@ -148,13 +151,15 @@ func (x *committer) isWithin(r *route) bool {
 // T31: the request is never sent again after a lost answer. The second copy could fail its validation, the
 // caller would begin again, and the delayed first copy could then commit too.
 func (x *committer) commitAtOnce() (uint64, error) {
-	data := (&atomicpb.Request{Start: x.Start, ReadAt: x.ReadAt, Writes: x.Writes, Keys: x.Keys, Ranges: x.Ranges}).Encode
+	command := atomicpb.Request{
+		Start: x.Start, ReadAt: x.ReadAt, CommitAt: x.above, Writes: x.Writes, Keys: x.Keys, Ranges: x.Ranges,
+	}
 	locate := func() (*route, error) { return x.locate(x.ctx, x.primary()) }
 	build := func(r *route, to *kvrpcpb.Context) Request {
 		if !x.isWithin(r) {
 			return nil
 		}
-		return &kvrpcpb.RawCoprocessorRequest{Context: to, CoprName: atomicpb.Name, Data: data()}
+		return &kvrpcpb.RawCoprocessorRequest{Context: to, CoprName: atomicpb.Name, Data: command.Encode()}
 	}
 	o := x.begin(x.ctx)
 	o.once = true
@@ -174,6 +179,8 @@ func (x *committer) commitAtOnce() (uint64, error) {
 			return 0, err
 		case resp.TwoPhases:
 			return 0, errManyRegions
+		case lock != nil && x.above > 0 && lock.LockVersion > x.Start: // as in prewrite
+			return 0, x.yield(lock)
 		case lock != nil:
 			err = x.awaitLocks(&o, waits, lock)
 		case resp.Refused != nil:

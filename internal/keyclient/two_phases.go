@@ -19,6 +19,13 @@ import (
 // A prewrite fails at every change since the transaction's start. So a transaction that has read only the
 // keys that it writes, such as a transfer, needs no validation.
 //
+// If all other reads are in the region of the primary key, that region needs no locks, which saves one of
+// four raft entries of a transfer. An atomic command there validates and decides:
+//
+//	lock the keys of the other regions → get a timestamp → commit the primary region above it → the others
+//
+// Until then the primary key has no lock. Every client treats that like a prewrite that is still on its way.
+//
 // The commit is never asynchronous. That would save one round trip and no raft entry, only transactions
 // without a validation could use it, and TiKV's clients for Rust, Python and Java cannot resolve its locks.
 
@@ -42,10 +49,19 @@ func (x *committer) commitInTwoPhases() (commitTS uint64, err error) {
 	for i, m := range mutations {
 		locked[i] = span{Range: keyrange.Range{Start: m.Key}, index: i, size: len(m.Value)}
 	}
-	reads := x.readsToValidate()
-	err = x.prewrite(slices.Clone(locked), mutations, len(reads) > 0)
-	if err == nil {
-		commitTS, locked, err = x.decide(locked, reads)
+	err = errManyRegions
+	if n := x.writesAtPrimary(); n > 0 {
+		commitTS, err = x.commitPrimaryLast(n, slices.Clone(locked[n:]), mutations)
+		if err != errManyRegions {
+			locked = locked[n:]
+		}
+	}
+	if err == errManyRegions {
+		reads := x.readsToValidate()
+		err = x.prewrite(slices.Clone(locked), mutations, len(reads) == 0 || !x.Repeated)
+		if err == nil {
+			commitTS, locked, err = x.decide(locked, reads)
+		}
 	}
 	if errcode.Of(err) == errcode.OldStore && x.canLockReads() {
 		x.oldStoreUntil.Store(int64(x.env.Now() + oldStoreFor))
@@ -56,6 +72,40 @@ func (x *committer) commitInTwoPhases() (commitTS uint64, err error) {
 		x.env.Background(x.ctx, func(ctx context.Context) { x.finish(ctx, locked, commitTS) })
 	}
 	return commitTS, err
+}
+
+// writesAtPrimary returns the number of writes in the primary key's region if one atomic command there can
+// validate all reads that no prewrite protects. Otherwise it returns 0.
+func (x *committer) writesAtPrimary() int {
+	r := x.regions.find(x.primary())
+	if r == nil || x.lockReads || x.Repeatable || !x.isSmall() || x.ReadAt != 0 && x.ReadAt < x.Start {
+		return 0
+	}
+	n := slices.IndexFunc(x.Writes, func(w Write) bool { return !r.Contains(w.Key) })
+	if n <= 0 || !x.upTo(n).isWithin(r) {
+		return 0
+	}
+	return n
+}
+
+// upTo returns the committer of the first writes and of all reads.
+func (x *committer) upTo(writes int) *committer {
+	first := *x
+	first.Writes = x.Writes[:writes]
+	return &first
+}
+
+// commitPrimaryLast locks the other keys, and then commits the first writes at once. After errManyRegions the
+// transaction must continue with an ordinary prewrite.
+func (x *committer) commitPrimaryLast(writes int, others []span, mutations []*kvrpcpb.Mutation) (_ uint64, err error) {
+	if err := x.prewrite(others, mutations, false); err != nil {
+		return 0, err
+	}
+	first := x.upTo(writes)
+	if first.above, err = x.env.Timestamp(x.ctx); err != nil {
+		return 0, err
+	}
+	return first.commitAtOnce()
 }
 
 // mutations returns those of the prewrites, beginning with the primary key. It reads the keys of additions,
@@ -123,10 +173,10 @@ func (x *committer) ttl(size int) uint64 {
 
 // prewrite locks all keys. It waits for the locks of older transactions, and fails at those of younger ones,
 // so that no cycle of waits can form.
-func (x *committer) prewrite(keys []span, mutations []*kvrpcpb.Mutation, validates bool) error {
+func (x *committer) prewrite(keys []span, mutations []*kvrpcpb.Mutation, pushable bool) error {
 	// A reader need not wait for a lock with a min_commit_ts: it pushes that above its version.
 	minCommitTS, size := x.Start+1, x.size()
-	if validates && x.Repeated {
+	if !pushable {
 		minCommitTS = 0
 	}
 	o, waits := x.begin(x.ctx), 0

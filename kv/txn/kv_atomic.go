@@ -118,7 +118,7 @@ func (c *kvAtomic) check() error {
 	switch {
 	case q.Start == 0 || q.ReadAt > q.Start || reads && q.ReadAt == 0:
 		return invalid("a transaction that began at %d cannot have read at %d", q.Start, q.ReadAt)
-	case len(q.Writes) > 0 && q.CommitAt != 0, len(q.Writes) == 0 && (q.CommitAt <= q.Start || !reads):
+	case len(q.Writes) == 0 && (q.CommitAt <= q.Start || !reads):
 		return invalid("an atomic command has either writes, or reads and a commit timestamp above its start")
 	case c.context.GetReplicaRead() || c.context.GetStaleRead():
 		return invalid("only a leader executes an atomic command")
