@@ -102,6 +102,7 @@ func TestOnlyAFinalAnswerEndsACommit(t *testing.T) {
 		{"refusals after a lost answer", []fate{lost, busy, denied, {answer: refusal(503, "unavailable")}}, false, nil, "1"},
 		{"refusal of a proxy's own repetition", []fate{{true, busy.answer}}, false, nil, "1"},
 		{"pages of a proxy", []fate{page(502), page(200)}, false, nil, "1"},
+		{"page of a proxy that has given up", []fate{page(499)}, false, nil, "1"},
 		{"denied at once", []fate{denied}, true, []string{"!Denied"}, "absent"},
 		{"denied after a lost answer", []fate{lost, denied}, true, []string{"!Undetermined"}, "1"},
 		{"too old after a lost answer", []fate{lost, {answer: refusal(410, "too_old")}}, true, []string{"!Undetermined"}, "1"},

@@ -54,6 +54,7 @@ class Blocking(unittest.TestCase):
         self.assertRaises(shoal.InvalidError, self.db.put, "mistake", "1", ttl=1)
         self.assertRaises(shoal.NotIntegerError, self.db.add, "mistake", 1.5)
         self.assertRaises(shoal.InvalidError, self.db.update, asynchronous)
+        self.assertRaises(shoal.TooLargeError, next, self.db.scan(b"\xfb\xef\xbe" * 2730))
         self.assertRaises(KeyError, self.db.update, failing)
         self.assertRaises(shoal.InvalidError, self.db.update(lambda tx: tx).put, "mistake", "1")
         self.assertIsNone(self.db.get("mistake"))
@@ -77,6 +78,19 @@ class Blocking(unittest.TestCase):
             child.join()
         self.assertEqual([child.exitcode for child in children], [0, 0, 0])
         self.assertEqual(self.db.get("shared"), b"45")
+
+    def test_a_forked_process_leaves_a_lock_to_its_parent(self) -> None:
+        with self.db.lease() as lease, lease.lock("inherited") as lock:
+
+            def leave() -> None:
+                with lease, lock:
+                    pass
+
+            child = multiprocessing.get_context("fork").Process(target=leave)
+            child.start()
+            child.join()
+            self.assertEqual(child.exitcode, 0)
+            self.db.update(lambda tx: tx.fence(lock))
 
     def test_a_lease_outlives_its_ttl(self) -> None:
         with self.db.lease(5) as lease:
@@ -144,6 +158,17 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         async with await self.db.lease() as lease:
             await asyncio.gather(*(hold(lease) for _ in range(4)))
         self.assertEqual((tokens, len(set(tokens))), (sorted(tokens), 4))
+
+    async def test_a_fence_that_is_not_awaited_prevents_the_commit(self) -> None:
+        async def forgetful(tx: shoal.aio.Transaction) -> None:
+            tx.fence(lock).close()
+            tx.put("unfenced", "1")
+
+        async with await self.db.lease() as lease:
+            lock = await lease.lock("forgotten")
+        with self.assertRaisesRegex(shoal.InvalidError, "await"):
+            await self.db.update(forgetful)
+        self.assertIsNone(await self.db.get("unfenced"))
 
     async def test_a_paused_holder_knows_its_loss_at_once(self) -> None:
         lock = await (await self.db.lease(60)).lock("paused")

@@ -38,6 +38,7 @@ interface Failure {
   error: errors.ShoalError;
   /** False if the request has certainly reached nobody. */
   sent: boolean;
+  status?: number;
   rolledBack?: boolean | undefined;
 }
 
@@ -76,7 +77,10 @@ const PROXY_CODES: Record<number, string> = {
   408: "unavailable",
   413: "too_large",
   429: "busy",
+  431: "too_large",
 };
+// These statuses refuse a request's form or sender. They meet each copy alike, unless the cluster changes in between.
+const REFUSALS = [400, 401, 403, 410, 413];
 const NOT_CONNECTED = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT"];
 
 export const isTemporary = (error: unknown) =>
@@ -96,11 +100,11 @@ function refusal(host: string, status: number, text: string): Failure {
   const otherwise = status >= 300 && status < 500 ? errors.InvalidError : errors.UnavailableError;
   if (typeof body.code !== "string" || typeof body.error !== "string") {
     const Kind = BY_CODE[PROXY_CODES[status] ?? ""] ?? otherwise;
-    return { error: new Kind(`${host} answers with status ${status}: ${text.slice(0, 200)}`), sent: true };
+    return { error: new Kind(`${host} answers with status ${status}: ${text.slice(0, 200)}`), sent: true, status };
   }
   const error = new (BY_CODE[body.code] ?? otherwise)(body.error);
   if (error instanceof errors.ConflictError && body.key) error.key = Buffer.from(body.key, "base64");
-  return { error, sent: true, rolledBack: body.rolled_back };
+  return { error, sent: true, status, rolledBack: body.rolled_back };
 }
 
 function silence(host: string, thrown: unknown): Failure {
@@ -181,9 +185,9 @@ export class Gateways {
     for (const backoff = new Backoff(20, 1000, this.timeout); ; ) {
       const answer = await this.#send<{ timestamp?: string }>(request);
       if ("body" in answer && answer.body.timestamp) return BigInt(answer.body.timestamp);
-      const { error, sent, rolledBack } = "error" in answer ? answer : refusal("a proxy", 200, "no timestamp");
-      // A refusal of the request's form or sender meets each copy alike, unless the cluster changes in between.
-      if (rolledBack || !(inDoubt || isTemporary(error))) throw error;
+      const failure = "error" in answer ? answer : refusal("a proxy", 200, "no timestamp");
+      const { error, sent, status = 0, rolledBack } = failure;
+      if (rolledBack || (REFUSALS.includes(status) && !inDoubt)) throw error;
       inDoubt ||= sent;
       const hopeless = this.#closed || error instanceof errors.TooOldError;
       if (hopeless || !(await backoff.pause(request.signal).catch(() => false))) {

@@ -150,9 +150,11 @@ export class Lock implements AsyncDisposable {
 
   /** @internal */
   async check(run: Run): Promise<void> {
+    run.openFences++;
     if (this.signal.aborted || (await run.get([this.#key]))[0]?.version !== String(this.token)) {
       throw new LockLostError(`lock ${quote(this.#key)} is no longer held: it was released, or its lease has ended`);
     }
+    run.openFences--;
   }
 
   /** Deletes the key, or throws LockLostError if the lock is no longer held. Other errors end the lease. */
@@ -170,7 +172,8 @@ export class Lock implements AsyncDisposable {
     }
   }
 
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.release();
+  /** Releases the lock, or else lets its lease expire. An error would hide that of the block in a SuppressedError. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.release().catch(() => undefined);
   }
 }

@@ -56,6 +56,8 @@ export class Run {
   readonly #writes = new Map<Key, Write>();
   readonly #keys = new Set<Key>();
   readonly #ranges: Range[] = [];
+  /** The fences that have not passed yet. A function that forgets to await one must not commit. */
+  openFences = 0;
 
   constructor(gateways: Gateways, mayWrite: boolean, { signal, at }: { signal?: AbortSignal; at?: bigint } = {}) {
     this.#gateways = gateways;
@@ -180,6 +182,9 @@ export class Run {
     if (this.#writes.size > 0 && !this.#failure) await this.timestamp();
     this.check();
     this.close();
+    if (this.openFences > 0) {
+      throw new InvalidError("the function has returned before its fence was checked: await tx.fence(lock)");
+    }
     if (this.#writes.size === 0) return undefined;
     const [keys, writes] = [[...this.#keys], [...this.#writes]];
     const limits = `at most ${MAX_ITEMS} keys with ${MAX_BYTES >> 20} MiB`;

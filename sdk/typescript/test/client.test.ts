@@ -34,6 +34,7 @@ void test("mistakes", async () => {
   await assert.rejects(db.put("mistake", "1", { ttlMs: 60 }), shoal.InvalidError);
   await assert.rejects(db.add("mistake", 2 ** 53), shoal.NotIntegerError);
   await assert.rejects(db.scan("user/" as never).next(), shoal.InvalidError);
+  await assert.rejects(db.scan({ prefix: Buffer.alloc(8190, "fbefbe", "hex") }).next(), shoal.TooLargeError);
   const failing = (tx: shoal.Transaction) => {
     tx.put("mistake", "1");
     throw new RangeError();
@@ -112,6 +113,29 @@ void test("a lock is exclusive, and fences", async () => {
   await assert.rejects(lock.release(), shoal.LockLostError);
   await lost;
   await later!.release();
+});
+
+void test("a fence that is not awaited prevents the commit", async () => {
+  await using lease = await db.lease();
+  const lock = await lease.lock("forgotten");
+  await lock.release();
+  const forgetful = async (tx: shoal.Transaction) => {
+    await tx.get("unfenced");
+    tx.fence(lock).catch(() => undefined);
+    tx.put("unfenced", "1");
+  };
+  await assert.rejects(db.update(forgetful), shoal.InvalidError);
+  assert.equal(await db.get("unfenced"), undefined);
+});
+
+void test("the end of a block does not hide its error", async () => {
+  const block = async () => {
+    await using lease = await db.lease();
+    await using lock = await lease.lock("hiding");
+    await lease.revoke();
+    throw new shoal.UndeterminedError(`under token ${lock.token}`);
+  };
+  await assert.rejects(block, shoal.UndeterminedError);
 });
 
 void test("a paused holder knows its loss at once", async (t) => {

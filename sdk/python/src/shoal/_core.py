@@ -4,7 +4,7 @@ import contextlib
 import math
 import os
 import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterator
 from typing import TypeVar
 
 from . import _errors as errors
@@ -123,9 +123,13 @@ class Lease:
         with contextlib.suppress(errors.LeaseEndedError):
             await self.core.gateways.call("DELETE", f"/leases/{self.id}")
 
+    def is_inherited(self) -> bool:
+        """Whether this is a forked process, which must leave the lease and its locks to its parent."""
+        return self._pid != os.getpid()
+
     async def leave(self) -> None:
-        """Ends a with block. A lease that cannot be revoked expires, and a forked process leaves it to its parent."""
-        if self._pid == os.getpid():
+        """Ends a with block. A lease that cannot be revoked expires."""
+        if not self.is_inherited():
             with contextlib.suppress(errors.Error):
                 await self.revoke()
 
@@ -165,12 +169,18 @@ class Lock:
         self.lease, self.key, self.token = lease, key, token
         self.released = False
 
-    async def fence(self, run: Run) -> None:
+    def fence(self, run: Run) -> Coroutine[None, None, None]:
+        """Counts the fence at once, so that a caller who forgets to await it cannot commit."""
+        run.open_fences += 1
+        return self._check(run)
+
+    async def _check(self, run: Run) -> None:
         with run.step():
             if self.lease.has_ended() or (await run.get([self.key]))[0].version != str(self.token):
                 raise errors.LockLostError(
                     f"lock {self.key[:100]!r} is no longer held: it was released or deleted, or its lease has ended"
                 )
+        run.open_fences -= 1
 
     async def release(self) -> None:
         async def delete(run: Run) -> None:
@@ -189,6 +199,8 @@ class Lock:
 
     async def leave(self, failed: bool) -> None:
         """Ends a with block, and does not hide the block's own exception."""
+        if self.lease.is_inherited():
+            return
         try:
             await self.release()
         except errors.Error:

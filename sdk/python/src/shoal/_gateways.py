@@ -19,7 +19,9 @@ from ._values import decode
 # One gateway gets a third of a call's time and at most ATTEMPT seconds, so that a silent one leaves time for others.
 ATTEMPT = 10.0
 MAX_BODY = 16 << 20
-PROXY_CODES = {401: "denied", 403: "denied", 408: "unavailable", 413: "too_large", 429: "busy"}
+PROXY_CODES = {401: "denied", 403: "denied", 408: "unavailable", 413: "too_large", 429: "busy", 431: "too_large"}
+# These statuses refuse a request's form or sender. They meet each copy alike, unless the cluster changes in between.
+REFUSALS = {400, 401, 403, 410, 413}
 
 
 def pauses(first: float, longest: float) -> Iterator[float]:
@@ -34,6 +36,8 @@ class Answer:
     body: dict[str, Any] = field(default_factory=dict)
     headers: httpx.Headers = field(default_factory=httpx.Headers)
     error: errors.Error | None = None
+    status: int | None = None
+    """The HTTP status of an error."""
     sent: bool = True
     """False if the request has certainly reached nobody."""
     began: float = 0
@@ -52,7 +56,7 @@ def parse(response: httpx.Response) -> Answer:
         code = PROXY_CODES.get(status, "invalid" if 300 <= status < 500 else "unavailable")
         body = {"code": code, "error": f"{response.url.host} answers with status {status}: {response.text[:200]!r}"}
     error = errors.BY_CODE.get(body["code"], errors.InvalidError if status < 500 else errors.UnavailableError)
-    answer = Answer(body, error=error(body["error"]))
+    answer = Answer(body, error=error(body["error"]), status=status)
     if isinstance(answer.error, errors.ConflictError) and "key" in body:
         answer.error.key = decode(body["key"])
     return answer
@@ -131,8 +135,7 @@ class Gateways:
             if answer.error is None and "timestamp" in answer.body:
                 return int(answer.body["timestamp"])
             error = answer.error or errors.UnavailableError("the answer is not that of a gateway")
-            # A refusal of the request's form or sender meets each copy alike, unless the cluster changes in between.
-            if answer.body.get("rolled_back") or not (in_doubt or isinstance(error, errors.TEMPORARY)):
+            if answer.body.get("rolled_back") or (answer.status in REFUSALS and not in_doubt):
                 raise error
             in_doubt = in_doubt or answer.sent
             hopeless = self.closed or isinstance(error, errors.TooOldError)
@@ -160,6 +163,8 @@ class Gateways:
                     method, self._roots[index] + path, params=params, content=content, timeout=timeouts
                 )
             )
+        except httpx.InvalidURL as failure:  # only the bounds and the cursor of a scan can be so long
+            answer = Answer(error=errors.TooLargeError(f"the keys exceed a URL's 64 KiB: {failure}"), sent=False)
         except (httpx.RequestError, OSError, RuntimeError) as failure:  # httpx raises RuntimeError after close
             answer = Answer(
                 error=errors.UnavailableError(f"no answer from {httpx.URL(self._roots[index]).host}: {failure!r}"),

@@ -61,6 +61,7 @@ class Run:
         self._writes: dict[bytes, Write] = {}
         self._keys: set[bytes] = set()
         self._ranges: list[Range] = []
+        self.open_fences = 0
 
     @contextlib.contextmanager
     def step(self) -> Iterator[None]:
@@ -198,6 +199,8 @@ class Run:
     async def commit(self, retry: bool) -> int | None:
         """Returns the timestamp of the commit, or None if there is nothing to write."""
         self.check()
+        if self.open_fences:
+            raise InvalidError("the function has returned before its fence was checked: await tx.fence(lock)")
         if not self._writes:
             return None
         self._check_limits()

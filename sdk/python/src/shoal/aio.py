@@ -5,7 +5,7 @@ A task that is cancelled during a commit does not learn its outcome, as after Un
 
 import contextlib
 import ssl
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
 from typing import Self, TypeVar
 
 from . import _core
@@ -64,8 +64,8 @@ class Transaction(Snapshot):
     def add(self, key: Data, n: int = 1) -> None:
         self._run.add(key, n)
 
-    async def fence(self, lock: "Lock") -> None:
-        await lock._lock.fence(self._run)
+    def fence(self, lock: "Lock") -> Coroutine[None, None, None]:
+        return lock._lock.fence(self._run)
 
 
 class DB:
