@@ -66,7 +66,7 @@ var unrecorded = map[string]string{
 		RawGet RawBatchGet RawPut RawBatchPut RawDelete RawBatchDelete RawScan RawBatchScan RawChecksum
 		RawCompareAndSwap RawGetKeyTTL KvGet KvBatchGet KvScan KvPrewrite KvCommit KvPessimisticLock
 		KVPessimisticRollback KvBatchRollback KvCleanup KvTxnHeartBeat KvCheckTxnStatus KvCheckSecondaryLocks
-		KvScanLock KvResolveLock MvccGetByKey MvccGetByStartTs GetLockWaitInfo`,
+		KvScanLock KvResolveLock MvccGetByKey MvccGetByStartTs GetLockWaitInfo RawCoprocessor`,
 	"deadlock.Deadlock":      "Detect GetWaitForEntries",
 	"cdcpb.ChangeData":       "EventFeed EventFeedV2",
 	"import_sstpb.ImportSST": "SwitchMode GetMode", // the mode has no effect
