@@ -3,7 +3,6 @@ package watch_test
 import (
 	"context"
 	"fmt"
-	"log"
 
 	"github.com/shoal-kv/shoal/watch"
 )
@@ -13,14 +12,14 @@ func Example() {
 	ctx := context.Background()
 	w, err := watch.Open(ctx, []string{"127.0.0.1:2379"}, watch.Options{Prefix: []byte("user/"), Txn: true, Sorted: true})
 	if err != nil {
-		log.Print(err)
+		fmt.Println(err)
 		return
 	}
 	defer w.Close()
 	for {
 		batch, err := w.Next(ctx)
 		if err != nil {
-			log.Print(err)
+			fmt.Println(err)
 			return
 		}
 		for _, c := range batch.Changes {
@@ -54,5 +53,5 @@ func ExampleFollow() {
 		}
 		return nil
 	})
-	log.Print(err)
+	fmt.Println(err)
 }
