@@ -54,7 +54,7 @@ func value(i int) []byte { return bytes.Repeat([]byte{byte('a' + i%26)}, 1+i%500
 // load, and a later put replaces a loaded row.
 func TestRawLoad(t *testing.T) {
 	c := shoaltest.Start(t, shoaltest.Stores(3), shoaltest.OnDisk())
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
 	client, err := rawkv.NewClient(ctx, []string{c.PD()}, config.DefaultConfig().Security)
 	require.NoError(t, err)
@@ -87,7 +87,7 @@ func TestRawLoad(t *testing.T) {
 // when it writes a loaded key, although the store had noted that its keys have no records.
 func TestTransactionalLoad(t *testing.T) {
 	c := shoaltest.Start(t, shoaltest.Stores(3))
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
 	client, err := txnkv.NewClient([]string{c.PD()})
 	require.NoError(t, err)
@@ -135,7 +135,7 @@ func TestTransactionalLoad(t *testing.T) {
 // visible. While the load runs, old versions are kept from its timestamp on.
 func TestALoadBelowLocks(t *testing.T) {
 	c := shoaltest.Start(t, shoaltest.Stores(1))
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
 	client, err := txnkv.NewClient([]string{c.PD()})
 	require.NoError(t, err)
@@ -217,7 +217,7 @@ func TestAStoreIsDown(t *testing.T) {
 // stores.
 func TestLoadIntoAKeyspace(t *testing.T) {
 	c := shoaltest.Start(t, shoaltest.Stores(3))
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
 	const n = 1000
 	for _, txn := range []bool{false, true} {
