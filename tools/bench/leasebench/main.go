@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pingcap/errors"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/shoal-kv/shoal/internal/wait"
@@ -23,15 +22,22 @@ func main() {
 	living := flag.Int("living", 0, "compare nothing, and keep this many leases of Shoal alive for a minute")
 	pd := flag.String("pd", "", "address of Shoal's scheduler")
 	onlyGo := flag.Bool("go", false, "measure only the libraries for Go")
+	onlyHandovers := flag.Bool("handovers", false, "measure only 64 clients in Go, each with its own connection")
+	asJSON := flag.Bool("json", false, "print each row as one line of JSON")
 	flag.Parse()
+	out, libraries := table{turns: *turns, json: *asJSON}, [2]library{shoalLibrary(*pd), etcdLibrary(*other)}
 	var err error
-	if *living > 0 {
+	switch {
+	case *living > 0:
 		err = keepAlive(shoal(*own), *living)
-	} else {
-		fmt.Printf("%-34s %8s %9s %9s %6s\n", "", "clients", "Shoal 1/s", "etcd 1/s", "ratio")
-		err = compareLibraries([2]library{shoalLibrary(*pd), etcdLibrary(*other)}, *length, *turns)
+	case *onlyHandovers:
+		out.printHeader()
+		err = compareLibraries(out, libraries, loads[len(loads)-1:], *length)
+	default:
+		out.printHeader()
+		err = compareLibraries(out, libraries, loads, *length)
 		if err == nil && !*onlyGo {
-			err = compare([]system{shoal(*own), etcd(*other)}, *length, *turns)
+			err = compare(out, []system{shoal(*own), etcd(*other)}, *length)
 		}
 	}
 	if err != nil {
@@ -44,7 +50,7 @@ func main() {
 type workload func(s system, lease string) error
 
 // compare prints median rates. The grants come last, because their leases remain.
-func compare(systems []system, length time.Duration, turns int) error {
+func compare(out table, systems []system, length time.Duration) error {
 	for _, w := range []struct {
 		name string
 		do   workload
@@ -53,7 +59,7 @@ func compare(systems []system, length time.Duration, turns int) error {
 		return err
 	}}} {
 		for _, clients := range []int{1, 64} {
-			err := printRow(w.name, clients, turns, func(system int) (float64, error) {
+			err := out.printRow(w.name, clients, func(system int) (result, error) {
 				return measure(systems[system], w.do, clients, length)
 			})
 			if err != nil {
@@ -64,55 +70,49 @@ func compare(systems []system, length time.Duration, turns int) error {
 	return nil
 }
 
-// printRow measures Shoal, which is system 0, and etcd in turns, and prints their median rates.
-func printRow(name string, clients, turns int, measure func(system int) (float64, error)) error {
-	var rates [2][]float64
-	for i := range 2 * turns {
-		rate, err := measure(i % 2)
-		if err != nil {
-			return errors.Annotate(err, name)
-		}
-		rates[i%2] = append(rates[i%2], rate)
-		slices.Sort(rates[i%2])
-	}
-	a, b := rates[0][turns/2], rates[1][turns/2]
-	fmt.Printf("%-34s %8d %9.0f %9.0f %6.2f\n", name, clients, a, b, a/b)
-	return nil
-}
-
 // maxOperations ends a run early, so that the grants of three turns stay below the limit of a keyspace.
 const maxOperations = 15_000
 
-func measure(s system, do workload, clients int, length time.Duration) (rate float64, err error) {
+func measure(s system, do workload, clients int, length time.Duration) (result, error) {
 	operations := make([]operation, clients)
 	for i := range operations {
 		lease, err := s.grant(time.Hour)
 		if err != nil {
-			return 0, err
+			return result{}, err
 		}
-		operations[i] = func() error { return do(s, lease) }
+		operations[i] = func() (bool, error) { return true, do(s, lease) }
 	}
 	return repeat(operations, length)
 }
 
-// operation is what one client repeats.
-type operation func() error
+// operation is what one client repeats. It reports whether this run counts for the rate.
+type operation func() (counts bool, err error)
 
-func repeat(operations []operation, length time.Duration) (rate float64, err error) {
+func repeat(operations []operation, length time.Duration) (result, error) {
 	var done atomic.Int64
 	var group errgroup.Group
-	began := time.Now()
-	for _, do := range operations {
-		group.Go(func() (err error) {
-			for err == nil && time.Since(began) < length && done.Load() < maxOperations {
-				err = do()
-				done.Add(1)
+	byClient, began := make([]int, len(operations)), time.Now()
+	for i, do := range operations {
+		group.Go(func() error {
+			for time.Since(began) < length && done.Load() < maxOperations {
+				counts, err := do()
+				if err != nil {
+					return err
+				}
+				if counts {
+					done.Add(1)
+					byClient[i]++
+				}
 			}
-			return err
+			return nil
 		})
 	}
-	err = group.Wait()
-	return float64(done.Load()) / time.Since(began).Seconds(), err
+	err := group.Wait()
+	total := float64(done.Load())
+	return result{
+		Rate:       total / time.Since(began).Seconds(),
+		LeastShare: float64(slices.Min(byClient)*len(byClient)) / max(total, 1),
+	}, err
 }
 
 // keepAlive renews leases with a TTL of 30 s every 10 s, or as often as the cluster allows. It fails if a
