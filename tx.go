@@ -13,6 +13,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/keyclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // Tx is a transaction. It reads one snapshot, and its reads see its own writes, which it keeps in memory
@@ -37,7 +38,7 @@ type Tx struct {
 type Timestamp uint64
 
 // Time returns the time of a timestamp, by the scheduler's clock.
-func (ts Timestamp) Time() time.Time { return time.UnixMilli(int64(ts >> keyclient.LogicalBits)) }
+func (ts Timestamp) Time() time.Time { return timestamp.Time(uint64(ts)) }
 
 // Row is a key with its value.
 type Row struct{ Key, Value []byte }

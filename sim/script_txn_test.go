@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/kv/request"
 	control "github.com/shoal-kv/shoal/scheduler/machine"
 )
@@ -75,7 +76,7 @@ func (w *txnWords) stamp(i int) uint64 {
 		name, ahead, later := strings.Cut(w.words[i], "+")
 		d, err := time.ParseDuration(ahead)
 		if ts, ok := w.s.stamps[name]; ok && (!later || err == nil) {
-			return ts + uint64(d.Milliseconds())<<18
+			return ts + timestamp.Span(d)
 		}
 	}
 	w.err = errors.Errorf("word %d behind the request's name is no timestamp", i+1)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/sim/isolation"
 	"github.com/shoal-kv/shoal/sim/world"
 )
@@ -212,7 +213,7 @@ func (t *thread) beginAt(record *isolation.Txn, start uint64) *transaction {
 
 // lifetime returns the TTL of a new lock, which starts at the beginning of the transaction.
 func (x *transaction) lifetime() uint64 {
-	return x.cl.stamp>>18 - x.at>>18 + uint64(x.ttl/time.Millisecond)
+	return keys.Physical(x.cl.stamp) - keys.Physical(x.at) + uint64(x.ttl/time.Millisecond)
 }
 
 // mortality is the usual probability that a client dies before a request.

@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/sim/isolation"
 )
 
@@ -28,8 +29,8 @@ const (
 func (t *thread) wrongClock(most time.Duration) (ts uint64, lead time.Duration) {
 	lead = time.Duration((&draft{rng: t.cl.rng}).amount(float64(minLead), float64(most)))
 	t.cl.values++
-	logical := 1<<17 | uint64(t.cl.id&15)<<13 | uint64(t.cl.values)<<1&(1<<13-1)
-	return (t.cl.c.newestNamed()>>18+uint64(lead.Milliseconds()))<<18 | logical, lead
+	logical := 1<<17 | int64(t.cl.id&15)<<13 | int64(t.cl.values)<<1&(1<<13-1)
+	return timestamp.Compose(timestamp.Physical(t.cl.c.newestNamed())+lead.Milliseconds(), logical), lead
 }
 
 // writeFromFuture commits a value in one phase, in a transaction that begins by a clock that is a little
@@ -101,7 +102,7 @@ const maxBelieved = time.Second + 100*time.Millisecond
 func (s *store) hearsTime(ts uint64) {
 	now := func() time.Duration { return time.Duration(s.p.Monotonic()) }
 	s.front.clock.Hear(ts, now())
-	if wrong := ts + uint64(maxBelieved.Milliseconds()+2)<<18; ts > 0 && !s.front.clock.MustVerify(wrong, now) {
+	if wrong := ts + timestamp.Span(maxBelieved+2*time.Millisecond); ts > 0 && !s.front.clock.MustVerify(wrong, now) {
 		s.c.violate("store %d believes the timestamp %s, and the schedulers are at %s", s.id, stamp(wrong), stamp(ts))
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/storage/versiongc"
 	"github.com/shoal-kv/shoal/kv/txn"
@@ -60,7 +61,7 @@ func (x *transactions) collect(t *thread, life time.Duration) {
 	if now == 0 {
 		return
 	}
-	point := now - uint64(life/time.Millisecond)<<18
+	point := now - timestamp.Span(life)
 	x.history.Collected(point) // stores may refuse older transactions from now on
 	if t.order(func(m *control.Term, at control.Now) (*control.Save, error) {
 		_, _, save, err := m.AdvanceTxnSafePoint(point, at)

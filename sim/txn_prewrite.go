@@ -8,6 +8,8 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
+	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/sim/world"
 )
 
@@ -40,7 +42,7 @@ func (x *transaction) chooseWay() bool {
 		x.sleep(world.Between(x.cl.rng, 0, time.Second))
 	}
 	limit := pick(x.cl.rng, 2*time.Second, 2*time.Second, 10*time.Millisecond)
-	x.maxCommitTS = now + uint64(limit/time.Millisecond)<<18
+	x.maxCommitTS = now + timestamp.Span(limit)
 	if world.Chance(x.cl.rng, 0.7) {
 		x.minCommitTS = now + 1
 	}
@@ -95,7 +97,7 @@ func (x *transaction) prewriteRequest(
 	x.selfDeciding = x.selfDeciding || x.async || onePhase
 	x.triedOnePhase = x.triedOnePhase || onePhase
 	if x.async && x.forUpdate > 0 {
-		req.LockTtl = max(req.LockTtl, x.maxCommitTS>>18-x.at>>18+1)
+		req.LockTtl = max(req.LockTtl, keys.Physical(x.maxCommitTS)-keys.Physical(x.at)+1)
 	}
 	for _, key := range in {
 		if string(key) == x.primary && x.async {

@@ -8,6 +8,8 @@ import (
 	"github.com/gogo/protobuf/proto"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
+
+	"github.com/shoal-kv/shoal/kv/keys"
 )
 
 // A client that meets a lock asks for the outcome of the transaction on the lock's primary key. If the
@@ -35,7 +37,9 @@ type status struct {
 }
 
 // expired reports whether a transaction's TTL had ended at a timestamp.
-func expired(start, ttl, now uint64) bool { return now == math.MaxUint64 || start>>18+ttl < now>>18 }
+func expired(start, ttl, now uint64) bool {
+	return now == math.MaxUint64 || keys.Physical(start)+ttl < keys.Physical(now)
+}
 
 // meet handles the locks that a snapshot has met, and waits if one of their transactions may still change
 // what the snapshot sees. It returns false if the deadline has passed.

@@ -7,6 +7,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/gc"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -54,7 +55,7 @@ func (t *thread) beginCollection(life time.Duration) (begun bool) {
 				}
 				term.change(func(at control.Now) (*control.Save, error) {
 					// Stores may refuse older transactions from now on.
-					t.cl.c.txns.history.Collected(at.Timestamp - uint64(life.Milliseconds())<<18)
+					t.cl.c.txns.history.Collected(at.Timestamp - timestamp.Span(life))
 					return term.m.BeginGC(life, at)
 				}, func(err error) { reply(true, err, answer) })
 			})

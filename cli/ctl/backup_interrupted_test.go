@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/services/backup"
 	"github.com/shoal-kv/shoal/test/testkit/s3test"
 )
@@ -143,7 +144,7 @@ func TestKeyspaceIsDeletedAndCreatedAgain(t *testing.T) {
 	ctl(t, "kv", "put", "new", "3", "--keyspace", "shop", "--txn")
 	created, err := apiOf(t, pd).Keyspace(t.Context(), "shop")
 	require.NoError(t, err)
-	follow(t, all, max(now(t, client), uint64(created.CreatedAt*1000)<<18))
+	follow(t, all, max(now(t, client), uint64(created.CreatedAt*1000)<<timestamp.LogicalBits))
 	_, err = runWith("", "backup", server.URL("p"))
 	require.ErrorContains(t, err, `keyspace "shop" was deleted during the backup`)
 	_, err = runWith("", "backup", "--log", one)

@@ -18,9 +18,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/rpc"
-	"github.com/shoal-kv/shoal/scheduler/oracle"
 )
 
 const (
@@ -133,7 +133,7 @@ func (f *findings) take(text []byte, now time.Time) error {
 		if silence < silentFor {
 			return errHeard(r.StoreID, silence)
 		}
-		if at := timeOf(r.Heard.Timestamp).Add(silence); r.Heard.Timestamp > 0 && at.After(f.present) {
+		if at := timestamp.Time(r.Heard.Timestamp).Add(silence); r.Heard.Timestamp > 0 && at.After(f.present) {
 			f.present = at
 		}
 	}
@@ -145,8 +145,6 @@ func (f *findings) take(text []byte, now time.Time) error {
 	}
 	return nil
 }
-
-func timeOf(ts uint64) time.Time { return time.UnixMilli(int64(ts / oracle.MaxLogical)) }
 
 func errHeard(store uint64, silence time.Duration) error {
 	return errors.Errorf("store %d heard from its schedulers %v ago: stop those that run; if none does, try again "+
@@ -164,7 +162,7 @@ func (f *findings) checkAll(asked map[uint64]error, lost []uint) error {
 	for _, id := range slices.Sorted(maps.Keys(f.stores)) {
 		s := f.stores[id]
 		r, known := f.records[id]
-		silence := f.present.Sub(timeOf(r.Heard.Timestamp))
+		silence := f.present.Sub(timestamp.Time(r.Heard.Timestamp))
 		if known && asked[id] != nil && r.Heard.Timestamp > 0 && !f.present.IsZero() && silence < silentFor {
 			return errHeard(id, silence) // its file is there, but it runs where it cannot be asked
 		}

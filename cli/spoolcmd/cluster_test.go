@@ -19,6 +19,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	kvconfig "github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/rpc"
@@ -94,7 +95,7 @@ func TestOutageInAKeyspace(t *testing.T) {
 	client, err := rawclient.OpenTxnIn(t.Context(), "shop", c.PD(), rpc.Files{}, false)
 	require.NoError(t, err)
 	defer client.Close()
-	kept := uint64(time.Now().UnixMilli()+1) << 18
+	kept := uint64(time.Now().UnixMilli()+1) << timestamp.LogicalBits
 	require.Eventually(t, func() bool {
 		if points, _ := pd.SafePoints(t.Context()); points.GC > kept {
 			return true

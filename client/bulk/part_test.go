@@ -9,12 +9,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/client"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // A message has the rows that expire at the same time. It takes no more memory than its content: if every row
 // expires at another time, thousands of messages wait to be sent.
 func TestMessage(t *testing.T) {
-	l := &Loader{now: 100_000 << 18}
+	l := &Loader{now: 100_000 << timestamp.LogicalBits}
 	rows := []Row{
 		{Key: []byte("a"), Value: []byte("1"), TTL: 5},
 		{Key: []byte("b"), TTL: 5},

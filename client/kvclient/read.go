@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // Row is a key with its value.
@@ -120,7 +121,7 @@ func (c *Client) age(ts uint64) time.Duration {
 
 // between returns the time from one timestamp to another.
 func between(from, to uint64) time.Duration {
-	return time.Duration(int64(to>>keyclient.LogicalBits)-int64(from>>keyclient.LogicalBits)) * time.Millisecond
+	return time.Duration(timestamp.Physical(to)-timestamp.Physical(from)) * time.Millisecond
 }
 
 func (s Snapshot) forKeys() keyclient.Snapshot { return keyclient.Snapshot{TS: s.TS, Stale: s.Stale} }

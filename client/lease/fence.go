@@ -3,6 +3,8 @@ package lease
 import (
 	"context"
 	"slices"
+
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // A fenced write checks the key of its lock without changing it. That key remains for a moment after its
@@ -27,7 +29,7 @@ func (t *Txn) DeleteExpired(ctx context.Context, rows []Row) error {
 		switch {
 		case b.Lease != 0:
 			ids = append(ids, b.Lease)
-		case b.Deadline+span(maxAhead) <= t.start: // it is due whatever the scheduler's clock shows
+		case b.Deadline+timestamp.Span(maxAhead) <= t.start: // it is due whatever the scheduler's clock shows
 			t.expire([]member{{entry: b.entry(), binding: b, bound: true}})
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // Put is the write of a key that expires. It has either a lease or a TTL.
@@ -266,7 +267,7 @@ func (t *Txn) Remaining(ctx context.Context, row Row) (_ time.Duration, expires 
 	}
 	b := bindings[0]
 	if b.Lease == 0 {
-		return between(t.start, b.Deadline), true, nil
+		return timestamp.Elapsed(t.start, b.Deadline), true, nil
 	}
 	l, err := t.lease(ctx, b.Lease)
 	if l == nil {

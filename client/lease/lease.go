@@ -25,6 +25,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // The limits.
@@ -83,7 +84,7 @@ type Info struct {
 }
 
 func (t *Txn) info(l *lease) Info {
-	return Info{ID: l.id, TTL: l.TTL, Remaining: min(between(t.start, l.Deadline), l.TTL), Restored: l.restored}
+	return Info{ID: l.id, TTL: l.TTL, Remaining: min(timestamp.Elapsed(t.start, l.Deadline), l.TTL), Restored: l.restored}
 }
 
 // Grant makes a lease. The ID must be random, so that no ended lease comes back.
@@ -102,7 +103,9 @@ func (t *Txn) Grant(ctx context.Context, id ID, ttl time.Duration) (Info, error)
 
 // deadline returns the end of a TTL that begins now. The extra millisecond is for the fraction that a
 // timestamp omits.
-func (t *Txn) deadline(ttl time.Duration) uint64 { return t.start + span(ttl+time.Millisecond) }
+func (t *Txn) deadline(ttl time.Duration) uint64 {
+	return t.start + timestamp.Span(ttl+time.Millisecond)
+}
 
 // Renew starts the TTL of a lease again. It leaves the index to the sweeper, which moves many entries at
 // once.

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 const ttl = 6 * time.Second
@@ -95,7 +97,7 @@ func TestAPlainPutOfTheSameValueMakesAKeyPermanent(t *testing.T) {
 func TestSkippedTimestampsShortenNoTTL(t *testing.T) {
 	w, _ := swept(t)
 	require.NoError(t, w.put(w.begin(), expiring("k", MinTTL)))
-	w.ts += span(3 * time.Second)
+	w.ts += timestamp.Span(3 * time.Second)
 	w.requireExpiry("k", MinTTL)
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/binary"
 	"time"
+
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // Nothing may change a row that a restore has loaded until the restore has compared its checksum, and a
@@ -21,7 +23,7 @@ const (
 )
 
 // RestoreAbove returns the timestamp that a cluster must have passed before it loads the data of a moment.
-func RestoreAbove(moment uint64) uint64 { return moment + span(restoreGap) }
+func RestoreAbove(moment uint64) uint64 { return moment + timestamp.Span(restoreGap) }
 
 // Mark is what the scheduler knows about the leases of a keyspace.
 type Mark struct {
@@ -33,7 +35,9 @@ type Mark struct {
 }
 
 // announce precedes the first row of a lease or of a TTL: no sweeper reads a keyspace without a mark.
-func (t *Txn) announce(ctx context.Context) error { return t.askScheduler(ctx, t.start-span(markFor)) }
+func (t *Txn) announce(ctx context.Context) error {
+	return t.askScheduler(ctx, t.start-timestamp.Span(markFor))
+}
 
 func (t *Txn) askScheduler(ctx context.Context, since uint64) (err error) {
 	if t.mark, err = t.store.Mark(ctx, since, t.start); err == nil && t.mark.Restoring {
@@ -58,7 +62,7 @@ func (t *Txn) checkRestore(ctx context.Context, rows []Row) error {
 }
 
 func mayBeRestored(row Row) bool {
-	return len(row.Value) < stampSize || row.Version-binary.BigEndian.Uint64(row.Value) >= span(restoreGap)
+	return len(row.Value) < stampSize || row.Version-binary.BigEndian.Uint64(row.Value) >= timestamp.Span(restoreGap)
 }
 
 // restored reports whether a restore has written a row that the transaction has read.

@@ -6,6 +6,8 @@ import (
 	stderrors "errors"
 	"slices"
 	"time"
+
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // A deletion waits until its timeout if one of its keys is locked, or is in an unavailable region. If the
@@ -103,7 +105,7 @@ func (rs *retries) divide(x Index, entries [][]byte) {
 
 // blockedIsDue reports whether the first blocked retry may begin.
 func (rs *retries) blockedIsDue(now uint64) bool {
-	return len(rs.blocked) > 0 && rs.runningBlocked < maxBlocked && between(rs.blocked[0].blockedAt, now) >= retryAfter
+	return len(rs.blocked) > 0 && rs.runningBlocked < maxBlocked && timestamp.Elapsed(rs.blocked[0].blockedAt, now) >= retryAfter
 }
 
 // oldest returns the earliest time of an entry, or limit if that is earlier.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/receipt"
 )
 
@@ -124,7 +125,7 @@ func (t *Txn) parseLease(row Row) *lease {
 		return nil
 	}
 	if l.restored && !l.Ended { // its holder may have renewed it after the backup, and relies on the whole TTL
-		l.Deadline = max(l.Deadline, t.mark.Restored+span(l.TTL))
+		l.Deadline = max(l.Deadline, t.mark.Restored+timestamp.Span(l.TTL))
 	}
 	return l
 }
@@ -172,15 +173,4 @@ func decode(value []byte, fields any) (rest []byte, ok bool) {
 	}
 	n, err := binary.Decode(value[stampSize:], binary.BigEndian, fields)
 	return value[stampSize+n:], err == nil
-}
-
-// logicalBits is the number of bits of a timestamp below its milliseconds.
-const logicalBits = 18
-
-// span returns the difference between two timestamps that are this far apart.
-func span(d time.Duration) uint64 { return uint64(d.Milliseconds()) << logicalBits }
-
-// between returns the time from one timestamp to another; 0 unless the second one is later.
-func between(from, to uint64) time.Duration {
-	return time.Duration((max(from, to)-from)>>logicalBits) * time.Millisecond
 }

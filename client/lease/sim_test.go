@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
@@ -210,7 +211,7 @@ func (s *simulation) outage() {
 // failOver skips timestamps and starts new sweepers. The former ones may continue for a moment.
 func (s *simulation) failOver() {
 	former := s.sweepers
-	s.ts = max(s.ts, uint64(s.wall().Add(s.upTo(3*time.Second)).UnixMilli())<<logicalBits)
+	s.ts = max(s.ts, timestamp.Compose(s.wall().Add(s.upTo(3*time.Second)).UnixMilli(), 0))
 	s.sweepers = s.sweep()
 	for _, h := range s.holders {
 		h.disturbed++

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 const (
@@ -116,7 +117,7 @@ func (s *Sweeper) step(ctx context.Context) (p Progress, err error) {
 	} else {
 		s.moveCursor(now)
 	}
-	p.Overdue = between(oldest, now)
+	p.Overdue = timestamp.Elapsed(oldest, now)
 	return p, nil
 }
 
@@ -165,23 +166,23 @@ func (s *Sweeper) present(ts uint64) uint64 {
 	if s.index == Ended {
 		return ts
 	}
-	return min(ts, max(uint64(s.wall().UnixMilli())<<logicalBits, ts-span(maxAhead)))
+	return min(ts, max(timestamp.Compose(s.wall().UnixMilli(), 0), ts-timestamp.Span(maxAhead)))
 }
 
 // moveCursor chooses where to continue when no entry after the cursor is due.
 func (s *Sweeper) moveCursor(now uint64) {
 	s.restarted = cmp.Or(s.restarted, now)
-	if between(s.rewound, now) < rewindEvery {
-		if recent := s.index.entry(now-span(cursorLag), ""); bytes.Compare(recent, s.cursor) > 0 {
+	if timestamp.Elapsed(s.rewound, now) < rewindEvery {
+		if recent := s.index.entry(now-timestamp.Span(cursorLag), ""); bytes.Compare(recent, s.cursor) > 0 {
 			s.cursor = recent
 		}
 		return
 	}
-	to := cmp.Or(s.rewound, now) - span(rewindBy)
+	to := cmp.Or(s.rewound, now) - timestamp.Span(rewindBy)
 	if s.skipped != nil {
 		to = min(to, s.index.timeOf(s.skipped))
 	}
-	if between(s.restarted, now) >= restartEvery {
+	if timestamp.Elapsed(s.restarted, now) >= restartEvery {
 		to, s.restarted = 0, now
 	}
 	s.cursor, s.rewound, s.skipped = s.index.entry(to, ""), now, nil

@@ -3,6 +3,8 @@ package lease
 import (
 	"context"
 	"time"
+
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // A holder cannot renew during an outage, so afterwards its lease gets a grace period. The sweeper takes for
@@ -30,13 +32,13 @@ type outages struct {
 func (o *outages) fail() { o.seen = 0 }
 
 func (o *outages) observe(ts uint64) {
-	if ts-o.seen > span(outageAfter) {
+	if ts-o.seen > timestamp.Span(outageAfter) {
 		o.ended = ts
 	}
 	o.seen = ts
 }
 
-func (l *lease) grace() uint64 { return span(min(l.TTL, maxGrace)) }
+func (l *lease) grace() uint64 { return timestamp.Span(min(l.TTL, maxGrace)) }
 
 // probeAt is when the sweeper writes the row of a lease that has not been renewed, to find out whether that
 // is possible. It would otherwise miss an outage that concerns only writes, or only this row's region, and
@@ -47,7 +49,7 @@ func (l *lease) nextVisit(now uint64) uint64 {
 	if now >= l.probeAt() {
 		return l.Deadline
 	}
-	return min(l.probeAt(), now+span(visitEvery))
+	return min(l.probeAt(), now+timestamp.Span(visitEvery))
 }
 
 // visitAll ends the leases of some entries, or moves their entries ahead.

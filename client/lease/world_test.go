@@ -12,6 +12,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // world is a cluster with one keyspace and a virtual clock. It implements Store with snapshot isolation. Its
@@ -124,7 +125,7 @@ func (w *world) travel() {
 func (w *world) wall() time.Time { return time.Unix(1_800_000_000, 0).Add(w.now) }
 
 func (w *world) allocate() uint64 {
-	w.ts = max(w.ts+1, uint64(w.wall().UnixMilli())<<logicalBits)
+	w.ts = max(w.ts+1, timestamp.Compose(w.wall().UnixMilli(), 0))
 	return w.ts
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 )
@@ -170,7 +171,7 @@ func TestAnAsynchronousCommitIsRecovered(t *testing.T) {
 		}
 		return succeed(req)
 	})
-	e.ts = 5 << LogicalBits
+	e.ts = timestamp.Compose(5, 0)
 	_, running, err := c.resolve(t.Context(), []*kvrpcpb.LockInfo{primary}, 0)
 	require.NoError(t, err)
 	require.Nil(t, running)

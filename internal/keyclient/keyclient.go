@@ -145,6 +145,3 @@ func Source(ctx context.Context) string {
 	source, _ := ctx.Value(sourceKey{}).(string)
 	return source
 }
-
-// LogicalBits is the number of bits of a timestamp below its milliseconds.
-const LogicalBits = 18

@@ -10,6 +10,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
 	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // A lock does not show whether its transaction has committed: the transaction's primary key decides. A client
@@ -74,7 +75,9 @@ func takeAlike(locks []*kvrpcpb.LockInfo) (same, others []*kvrpcpb.LockInfo) {
 func isPessimistic(l *kvrpcpb.LockInfo) bool { return l.LockType == kvrpcpb.Op_PessimisticLock }
 
 // expired reports whether the TTL of a transaction had ended at a timestamp.
-func expired(start, ttl, now uint64) bool { return start>>LogicalBits+ttl < now>>LogicalBits }
+func expired(start, ttl, now uint64) bool {
+	return uint64(timestamp.Physical(start))+ttl < uint64(timestamp.Physical(now))
+}
 
 // statusOf returns the status of a lock's transaction at the timestamp now.
 func (c *Client) statusOf(ctx context.Context, l *kvrpcpb.LockInfo, version, now uint64) (status, error) {

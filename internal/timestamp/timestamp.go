@@ -21,3 +21,8 @@ func Time(ts uint64) time.Time { return time.UnixMilli(Physical(ts)) }
 
 // Span returns the difference of two timestamps that are a duration apart; 0 for a negative duration.
 func Span(d time.Duration) uint64 { return Compose(max(d.Milliseconds(), 0), 0) }
+
+// Elapsed returns the time from one timestamp to another; 0 unless the second timestamp is later.
+func Elapsed(from, to uint64) time.Duration {
+	return time.Duration(Physical(max(from, to)-from)) * time.Millisecond
+}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
+	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/kv/raftstore/transport"
 	"github.com/shoal-kv/shoal/kv/request"
@@ -148,7 +149,7 @@ func TestBackupRequestsThatAreRefused(t *testing.T) {
 		{7, 9, 20, codes.FailedPrecondition, "below the txn safe point"},
 		{7, 10, 20, codes.OK, ""},
 		{7, 10, 60, codes.OK, ""},
-		{7, 10, 3000 << 18, codes.FailedPrecondition, "from the future"},
+		{7, 10, 3000 << keys.LogicalBits, codes.FailedPrecondition, "from the future"},
 	} {
 		_, err := backup.SumUp(ctx, conn, &brpb.BackupRequest{
 			StartVersion: tc.since, EndVersion: tc.at, Context: &kvrpcpb.Context{ClusterId: tc.cluster, RegionId: 1},

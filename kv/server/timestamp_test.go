@@ -9,12 +9,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
+	"github.com/shoal-kv/shoal/kv/keys"
 )
 
 // The scheduler's clock may jump far ahead between two of its answers to the store. The store asks the
 // scheduler before it rejects a timestamp as one from the future.
 func TestTheSchedulersClockJumps(t *testing.T) {
-	const hour = 3600 * 1000 << 18
+	const hour = 3600 * 1000 << keys.LogicalBits
 	const present = uint64(102 * hour)
 	var asked atomic.Int64
 	s := NewServer(newStandalone(t, memdb.New()), Dependencies{

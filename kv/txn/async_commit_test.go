@@ -491,7 +491,7 @@ func TestClientOfAsyncCommitDies(t *testing.T) {
 			s.run(second)
 		}
 		status := s.run(&kvrpcpb.CheckTxnStatusRequest{
-			PrimaryKey: b("c"), LockTs: 10, CurrentTs: 999 << 18, CallerStartTs: 40,
+			PrimaryKey: b("c"), LockTs: 10, CurrentTs: 999 << keys.LogicalBits, CallerStartTs: 40,
 		}).(*kvrpcpb.CheckTxnStatusResponse)
 		require.True(t, status.LockInfo.UseAsyncCommit, "it is not rolled back although it has expired")
 		require.Equal(t, [][]byte{b("d")}, status.LockInfo.Secondaries)

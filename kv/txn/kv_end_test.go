@@ -83,8 +83,8 @@ func TestCleanup(t *testing.T) {
 	}
 	runCases(t, []kvCase{
 		{"locked", locked, cleanup(0), ok, "c:R10!"},
-		{"alive", locked, cleanup(100 << 18), &kvrpcpb.CleanupResponse{Error: lockedKey("c", 10)}, ""},
-		{"expired", locked, cleanup(101 << 18), ok, "c:R10!"},
+		{"alive", locked, cleanup(100 << keys.LogicalBits), &kvrpcpb.CleanupResponse{Error: lockedKey("c", 10)}, ""},
+		{"expired", locked, cleanup(101 << keys.LogicalBits), ok, "c:R10!"},
 		{"committed", []any{write(10, 12, "c", "1")}, cleanup(0), &kvrpcpb.CleanupResponse{CommitVersion: 12}, ""},
 		{"rolled back", []any{rollbackOf(10, "c")}, cleanup(0), ok, ""},
 		{"nothing", nil, cleanup(0), ok, "c:R10!"},
@@ -137,7 +137,7 @@ func check(now uint64, change func(*kvrpcpb.CheckTxnStatusRequest)) request.Requ
 }
 
 func TestCheckTxnStatus(t *testing.T) {
-	const alive, late = 100 << 18, 101 << 18
+	const alive, late = 100 << keys.LogicalBits, 101 << keys.LogicalBits
 	lock := func(change func(*keys.Lock)) kvLock {
 		l := kvLock{"p", keys.Lock{Kind: keys.KindPut, Primary: b("p"), StartTS: 10, TTL: 100, Value: b("1")}}
 		change(&l.Lock)

@@ -6,6 +6,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 )
 
@@ -174,7 +175,7 @@ func TestRollbackOtherTxn4C(t *testing.T) {
 
 // status requests the status of transaction 10 at a time in ms. Its lock on p has a TTL of 100 ms.
 func status(ms uint64) *kvrpcpb.CheckTxnStatusRequest {
-	return &kvrpcpb.CheckTxnStatusRequest{PrimaryKey: b("p"), LockTs: 10, CurrentTs: ms << 18, CallerStartTs: 11}
+	return &kvrpcpb.CheckTxnStatusRequest{PrimaryKey: b("p"), LockTs: 10, CurrentTs: ms << keys.LogicalBits, CallerStartTs: 11}
 }
 
 func TestCheckTxnStatusTtlExpired4C(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/scheduler/client"
 	"github.com/shoal-kv/shoal/scheduler/schedulertest"
 	"github.com/shoal-kv/shoal/scheduler/server"
@@ -77,7 +78,7 @@ func TestCalls(t *testing.T) {
 	second, err := c.GetTimestamp(ctx)
 	require.NoError(t, err)
 	require.Greater(t, second, first)
-	require.InDelta(t, time.Now().UnixMilli(), first>>18, float64(soon.Milliseconds()))
+	require.InDelta(t, time.Now().UnixMilli(), timestamp.Physical(first), float64(soon.Milliseconds()))
 	yes, err := c.IsBootstrapped(ctx)
 	require.NoError(t, err)
 	require.False(t, yes)

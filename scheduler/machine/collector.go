@@ -7,9 +7,9 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
-	"github.com/shoal-kv/shoal/scheduler/oracle"
 )
 
 // CollectorPatience is the time without a call after which a client has probably stopped running gc.
@@ -17,7 +17,7 @@ const CollectorPatience = 24 * time.Hour
 
 // Silence returns the time since the latest call of a client that runs gc.
 func Silence(c *api.Collector, at Now) time.Duration {
-	return time.Duration((at.Timestamp-min(at.Timestamp, c.Called))/oracle.MaxLogical) * time.Millisecond
+	return timestamp.Elapsed(c.Called, at.Timestamp)
 }
 
 // Collector returns the client that runs gc; nil if the scheduler does.
@@ -41,7 +41,7 @@ func recoveredCollector(heard registration.Cluster, wall time.Time) []Op {
 	if heard.Data != registration.TxnData || heard.Collector == registration.SchedulerCollects {
 		return nil
 	}
-	c := api.Collector{Client: heard.Collector, Called: uint64(wall.UnixMilli()) * oracle.MaxLogical}
+	c := api.Collector{Client: heard.Collector, Called: timestamp.Compose(wall.UnixMilli(), 0)}
 	if c.Client == registration.UnknownClient {
 		c.Client = ""
 	}
@@ -128,11 +128,11 @@ func (r *collectorRecords) pause(at Now) time.Duration {
 // raises the txn safe point beyond that time. Then gc remains with the scheduler: the client may have called
 // only once, long ago.
 func (r *collectorRecords) client(txnPoint uint64) *api.Collector {
-	called := timestamps(time.Duration(max(r.called, 0)) * time.Second)
+	called := timestamp.Span(time.Duration(max(r.called, 0)) * time.Second)
 	switch {
 	case r.collector != nil:
 		return &api.Collector{Client: r.collector.Client, Called: max(r.collector.Called, called)}
-	case r.called <= 0 || r.recovered() || txnPoint > called+timestamps(time.Minute):
+	case r.called <= 0 || r.recovered() || txnPoint > called+timestamp.Span(time.Minute):
 		return nil
 	}
 	return &api.Collector{Called: called}

@@ -25,7 +25,7 @@ func told(t *Term) []string {
 
 // later returns the time d after now.
 func later(d time.Duration) Now {
-	return Now{Now: t0.Add(d), LeaseEnd: t0.Add(24 * time.Hour), Wall: wall.Add(d), Timestamp: timestamp(wall.Add(d))}
+	return Now{Now: t0.Add(d), LeaseEnd: t0.Add(24 * time.Hour), Wall: wall.Add(d), Timestamp: timestampAt(wall.Add(d))}
 }
 
 func TestEventsTellTheLifeOfAStore(t *testing.T) {

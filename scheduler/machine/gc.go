@@ -8,6 +8,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -91,7 +92,7 @@ func (t *Term) wished(to uint64, at Now) uint64 {
 	if t.data != registration.KeyspaceData {
 		return to
 	}
-	return max(t.safe.txn, min(to, at.Timestamp-min(at.Timestamp, timestamps(t.gcConfig.LifeTime))))
+	return max(t.safe.txn, min(to, at.Timestamp-min(at.Timestamp, timestamp.Span(t.gcConfig.LifeTime))))
 }
 
 // AdvanceGCSafePoint raises the GC safe point. The caller has resolved all locks below it. In a cluster with
@@ -142,7 +143,7 @@ func (g *safePoints) within(to uint64, at Now) (uint64, *api.Barrier) {
 
 // inFuture reports whether a timestamp is clearly above all that were allocated. A safe point there would end
 // every transaction.
-func inFuture(ts uint64, at Now) bool { return ts > at.Timestamp+timestamps(time.Minute) }
+func inFuture(ts uint64, at Now) bool { return ts > at.Timestamp+timestamp.Span(time.Minute) }
 
 // raise raises both safe points. The GC safe point never exceeds the txn safe point.
 func (t *Term) raise(txn, gc uint64) *Save {

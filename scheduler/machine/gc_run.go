@@ -5,6 +5,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -91,7 +92,7 @@ func (t *Term) BeginGC(keep time.Duration, at Now) (*Save, error) {
 	case t.gcRun.runs():
 		return nil, nil
 	}
-	target := at.Timestamp - min(at.Timestamp, timestamps(keep))
+	target := at.Timestamp - min(at.Timestamp, timestamp.Span(keep))
 	if keep == 0 {
 		target++ // gc keeps a record exactly at its safe point, and the last commit may be there
 	}

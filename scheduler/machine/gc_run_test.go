@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
@@ -15,7 +16,7 @@ import (
 )
 
 // timestamp returns the first timestamp at a time.
-func timestamp(at time.Time) uint64 { return uint64(at.UnixMilli()) * oracle.MaxLogical }
+func timestampAt(at time.Time) uint64 { return uint64(at.UnixMilli()) * oracle.MaxLogical }
 
 // collecting returns a cluster that keeps data readable for 5 minutes.
 func collecting(t *testing.T) (durable, *Term) {
@@ -48,7 +49,7 @@ func TestTheStepsOfACollection(t *testing.T) {
 	require.Equal(t, api.NotCollected, collect(later(4*time.Minute)))
 	at := later(5 * time.Minute)
 	require.Equal(t, api.TellStores, collect(at))
-	point := timestamp(now().Wall)
+	point := timestampAt(now().Wall)
 	require.Equal(t, [2]uint64{point, 0}, points(t, d, m))
 	hear(t, m, point-1, at)
 	require.Equal(t, api.TellStores, collect(at), "stores still read below it")
@@ -86,7 +87,7 @@ func TestACollectionStopsAtBarriers(t *testing.T) {
 	d.save(t, s, err)
 	run := m.GCRun()
 	require.Equal(t, uint64(50), run.Point)
-	require.Equal(t, timestamp(now().Wall)+1, run.Target, "the last commit's records go, too")
+	require.Equal(t, timestampAt(now().Wall)+1, run.Target, "the last commit's records go, too")
 	require.Equal(t, `barrier "backup" at 50`, run.HeldBy)
 	_, err = m.BeginGC(-time.Second, now())
 	require.ErrorContains(t, err, "must be 0 or more")
@@ -146,7 +147,7 @@ func TestAClientStaysTheCollector(t *testing.T) {
 		require.Nil(t, d.load(t, at).Collector())
 		s, err = m.AdvanceGC(at)
 		d.save(t, s, err)
-		require.Equal(t, timestamp(at.Wall.Add(-5*time.Minute)), m.TxnSafePoint())
+		require.Equal(t, timestampAt(at.Wall.Add(-5*time.Minute)), m.TxnSafePoint())
 	}
 }
 
@@ -187,7 +188,7 @@ func TestCollectorsOfAnEarlierRelease(t *testing.T) {
 		d.write([]Op{
 			{clientCollectsKey, mustJSON(called.Wall.Unix())}, {BootstrapTimeKey, bigEndian(uint64(c.began.Wall.UnixNano()))},
 		})
-		d.write(txnPointOps(timestamp(c.point)))
+		d.write(txnPointOps(timestampAt(c.point)))
 		require.Equal(t, c.collect, d.load(t, now()).Collector() == nil, name)
 	}
 	// A leader of that release may receive calls while a group is upgraded.
@@ -195,7 +196,7 @@ func TestCollectorsOfAnEarlierRelease(t *testing.T) {
 	m.CalledBy("10.0.0.5:4321", nil)
 	d.save(t, m.RaiseSafePoint(10, later(-50*time.Hour)), nil)
 	d.write([]Op{{clientCollectsKey, mustJSON(called.Wall.Unix())}})
-	require.Equal(t, api.Collector{Client: "10.0.0.5:4321", Called: timestamp(called.Wall)}, *d.load(t, now()).Collector())
+	require.Equal(t, api.Collector{Client: "10.0.0.5:4321", Called: timestampAt(called.Wall)}, *d.load(t, now()).Collector())
 }
 
 // Lost schedulers are recovered without the barriers of clients, which have an hour to set them again.
@@ -217,10 +218,10 @@ func TestClientsHaveTimeAfterARecovery(t *testing.T) {
 func TestCollectionAfterTheClockWasAhead(t *testing.T) {
 	d, m := collecting(t)
 	ahead := now()
-	ahead.Timestamp = timestamp(wall.Add(8 * time.Hour))
+	ahead.Timestamp = timestampAt(wall.Add(8 * time.Hour))
 	s, err := m.BeginGC(5*time.Minute, ahead)
 	d.save(t, s, err)
-	require.Equal(t, timestamp(wall.Add(8*time.Hour-5*time.Minute)), m.TxnSafePoint())
+	require.Equal(t, timestampAt(wall.Add(8*time.Hour-5*time.Minute)), m.TxnSafePoint())
 	m.EndGC(0, errors.New("no answer"))
 
 	ahead.Timestamp += 7
@@ -228,7 +229,7 @@ func TestCollectionAfterTheClockWasAhead(t *testing.T) {
 	d.save(t, s, err)
 	require.Equal(t, ahead.Timestamp+1, m.TxnSafePoint(), "all that was written until now")
 
-	ahead.Timestamp += timestamps(time.Hour)
+	ahead.Timestamp += timestamp.Span(time.Hour)
 	reached, _, s, err := m.AdvanceTxnSafePoint(ahead.Timestamp, ahead)
 	d.save(t, s, err)
 	require.Equal(t, ahead.Timestamp, reached)
@@ -260,7 +261,7 @@ func TestAJumpOfTimestampsAgesNoVersion(t *testing.T) {
 	const jump = 24 * time.Hour
 	target := func(after, ahead time.Duration) uint64 {
 		at := later(after)
-		at.Timestamp += timestamps(ahead)
+		at.Timestamp += timestamp.Span(ahead)
 		s, err := m.AdvanceGC(at)
 		require.NoError(t, err)
 		if s != nil {

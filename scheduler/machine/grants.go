@@ -6,6 +6,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/scheduler/oracle"
 )
 
@@ -81,7 +82,7 @@ const maxRaise = 366 * 24 * time.Hour
 
 // Raise makes all later timestamps exceed a timestamp. Like an allocation, it must be repeated after a Save.
 func (ts *Timestamps) Raise(above uint64, at Now) (*Save, error) {
-	physical := int64(above/oracle.MaxLogical) + 1
+	physical := timestamp.Physical(above) + 1
 	if physical > max(at.Wall.UnixMilli(), ts.oracle.Physical())+maxRaise.Milliseconds() {
 		return nil, errors.Errorf("timestamp %d is more than a year ahead of the cluster: correct the schedulers' clocks", above)
 	}
@@ -99,7 +100,7 @@ func (ts *Timestamps) Ahead(wall time.Time) time.Duration {
 
 // Latest returns a timestamp that is not below any allocated one, and about as high as the next one.
 func (ts *Timestamps) Latest(at Now) uint64 {
-	return uint64(ts.oracle.Estimate(at.Wall.UnixMilli(), at.Now, ts.began)+1) * oracle.MaxLogical
+	return timestamp.Compose(ts.oracle.Estimate(at.Wall.UnixMilli(), at.Now, ts.began)+1, 0)
 }
 
 // Bound returns the time, in milliseconds since the epoch, that no timestamp has reached yet.

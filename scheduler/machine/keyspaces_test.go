@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -54,7 +55,7 @@ func TestNoKeyspaceCollectsForOthers(t *testing.T) {
 	m.gcConfig = GCConfig{Enable: true, LifeTime: 5 * time.Minute}
 	at := later(time.Hour)
 	m.gcRun.due = at.Now
-	limit := at.Timestamp - timestamps(5*time.Minute)
+	limit := at.Timestamp - timestamp.Span(5*time.Minute)
 
 	reached, _, s, err := m.AdvanceTxnSafePoint(at.Timestamp, at)
 	d.save(t, s, err)
@@ -68,8 +69,8 @@ func TestNoKeyspaceCollectsForOthers(t *testing.T) {
 	require.Nil(t, m.Collector(), "the scheduler still runs gc")
 
 	at = later(2 * time.Hour)
-	d.save(t, m.RaiseSafePoint(at.Timestamp-timestamps(time.Minute), at), nil)
-	limit = at.Timestamp - timestamps(5*time.Minute)
+	d.save(t, m.RaiseSafePoint(at.Timestamp-timestamp.Span(time.Minute), at), nil)
+	limit = at.Timestamp - timestamp.Span(5*time.Minute)
 	require.Equal(t, [2]uint64{limit, 0}, points(t, d, m))
 	_, err = m.AdvanceGC(at)
 	require.NoError(t, err)

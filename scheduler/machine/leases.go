@@ -8,10 +8,10 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
-	"github.com/shoal-kv/shoal/scheduler/oracle"
 )
 
 // The leases of clients are rows in the stores (package client/lease), and a sweeper beside the leader ends
@@ -83,7 +83,7 @@ func (t *Term) currentMarks(spaces map[string]api.Keyspace, at Now) map[string]a
 		switch marked = marked && m.ID == k.ID; {
 		case !marked && t.leases.Lost:
 			m = api.LeaseMark{Keyspace: name, ID: k.ID}
-		case !marked, t.leases.sweeps[m].EmptyAt > t.leases.used[name]+timestamps(keepMark):
+		case !marked, t.leases.sweeps[m].EmptyAt > t.leases.used[name]+timestamp.Span(keepMark):
 			continue
 		case m.Restoring && !t.beingRestored(name, at):
 			m.Restoring, m.Restored = false, at.Timestamp+1 // a commit in one phase may be 1 above the latest
@@ -157,10 +157,10 @@ func (t *Term) SuspendLeases(q api.SuspendLeases, at Now) (*Save, error) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(marks)) {
-		if !marks[name].Restoring && q.Above > at.Timestamp+timestamps(harmlessJump) {
+		if !marks[name].Restoring && q.Above > at.Timestamp+timestamp.Span(harmlessJump) {
 			return nil, errors.Errorf("the backup is from %s, which is ahead of the cluster's time, and a jump to it would "+
 				"let keys of keyspace %q expire early: correct the schedulers' clocks, wait, or restore into another cluster",
-				time.UnixMilli(int64(q.Above/oracle.MaxLogical)).UTC().Format(time.RFC3339), name)
+				timestamp.Time(q.Above).UTC().Format(time.RFC3339), name)
 		}
 	}
 	return t.saveMarks(marks), nil

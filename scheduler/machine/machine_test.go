@@ -15,6 +15,7 @@ import (
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
+	"github.com/shoal-kv/shoal/scheduler/oracle"
 	"github.com/shoal-kv/shoal/scheduler/schedule"
 	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
 	"github.com/shoal-kv/shoal/scheduler/schedule/placement"
@@ -27,7 +28,7 @@ var (
 )
 
 func now() Now {
-	return Now{Now: t0, LeaseEnd: t0.Add(time.Hour), Wall: wall, Timestamp: timestamp(wall)}
+	return Now{Now: t0, LeaseEnd: t0.Add(time.Hour), Wall: wall, Timestamp: timestampAt(wall)}
 }
 
 // durable is the durable data, which outlives terms.
@@ -438,14 +439,14 @@ func TestGrantsOnlyGrow(t *testing.T) {
 					lastID = id + count - 1
 				}
 			case 1:
-				count := rapid.Uint32Range(1, 1<<18-1).Draw(r, "timestamps")
+				count := rapid.Uint32Range(1, oracle.MaxLogical-1).Draw(r, "timestamps")
 				var physical, logical int64
 				if allocate(func() (s *Save, err error) {
 					physical, logical, s, err = m.Timestamps.Next(count, at)
 					return s,
 						err
 				}) {
-					stamp := uint64(physical)<<18 | uint64(logical)
+					stamp := uint64(physical)*oracle.MaxLogical + uint64(logical)
 					require.Greater(r, stamp-uint64(count)+1, lastStamp)
 					lastStamp = stamp
 				}

@@ -73,9 +73,9 @@ func TestRecoveredCollector(t *testing.T) {
 	const client = "10.0.0.5:4321"
 	for heard, want := range map[string]*api.Collector{
 		registration.SchedulerCollects: nil,
-		client:                         {Client: client, Called: timestamp(wall)},
-		registration.UnknownClient:     {Called: timestamp(wall)},
-		"":                             {Called: timestamp(wall)},
+		client:                         {Client: client, Called: timestampAt(wall)},
+		registration.UnknownClient:     {Called: timestampAt(wall)},
+		"":                             {Called: timestampAt(wall)},
 	} {
 		_, ops, err := Recovered([]registration.Record{{ClusterID: 7, StoreID: 1, Heard: registration.Cluster{
 			IDBound: 1, Data: registration.TxnData, Collector: heard,

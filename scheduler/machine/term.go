@@ -92,9 +92,6 @@ type Config struct {
 	TimestampWindow time.Duration
 }
 
-// timestamps returns the difference between two timestamps that are allocated this far apart.
-func timestamps(d time.Duration) uint64 { return uint64(d.Milliseconds()) * oracle.MaxLogical }
-
 // Term is the whole state of a leader.
 type Term struct {
 	Timestamps *Timestamps

@@ -1,11 +1,11 @@
 package metrics
 
-import "github.com/shoal-kv/shoal/scheduler/oracle"
+import "github.com/shoal-kv/shoal/internal/timestamp"
 
 // showBackups reports the destinations of backups. The alerts use the counts, so that they follow the same
 // rules as the cluster's health, and do not depend on the clock of Prometheus.
 func (t leader) showBackups(show show) {
-	unix := func(ts uint64) float64 { return float64(ts/oracle.MaxLogical) / 1000 }
+	unix := func(ts uint64) float64 { return float64(timestamp.Physical(ts)) / 1000 }
 	var overdue, gaps float64
 	for _, b := range t.Backups() {
 		show("shoal_backup_last_success_timestamp_seconds", unix(b.Backup), b.Destination)

@@ -6,6 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 const window = 3 * time.Second
@@ -30,7 +32,7 @@ func grant(t require.TestingT, o *Timestamps, saved *int64, count uint32, wall i
 	return TimestampGrant{}
 }
 
-func compose(g TimestampGrant) int64 { return g.Physical<<18 | g.Logical }
+func compose(g TimestampGrant) int64 { return g.Physical<<timestamp.LogicalBits | g.Logical }
 
 // P1: the end of a window is saved before any timestamp of the window is allocated.
 func TestTimestampWindowIsSavedBeforeServing(t *testing.T) {

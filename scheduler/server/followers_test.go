@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/scheduler/server"
 
 	"github.com/shoal-kv/shoal/log"
@@ -158,8 +159,8 @@ func TestPDClientCutOffFromTheLeader(t *testing.T) {
 			if err != nil {
 				return false
 			}
-			require.Greater(t, physical<<18|logical, last)
-			last = physical<<18 | logical
+			require.Greater(t, physical<<timestamp.LogicalBits|logical, last)
+			last = physical<<timestamp.LogicalBits | logical
 			return true
 		}, 2*soon, poll)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/scheduler/schedulertest"
 	"github.com/shoal-kv/shoal/scheduler/server"
 )
@@ -24,7 +25,7 @@ func granted(t *testing.T, s *server.Server) (id, ts uint64) {
 	require.NoError(t, stream.Send(&pdpb.TsoRequest{Header: header, Count: 1}))
 	answer, err := stream.Recv()
 	require.NoError(t, err)
-	return res.GetId(), uint64(answer.GetTimestamp().GetPhysical())<<18 + uint64(answer.GetTimestamp().GetLogical())
+	return res.GetId(), timestamp.Compose(answer.GetTimestamp().GetPhysical(), answer.GetTimestamp().GetLogical())
 }
 
 // With an empty directory the scheduler fails and creates nothing there.

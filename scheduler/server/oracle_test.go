@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/scheduler/server"
 )
 
@@ -34,12 +35,12 @@ func TestTso(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, count, res.GetCount())
 		require.Equal(t, r.s.ClusterID(), res.GetHeader().GetClusterId())
-		require.Less(t, res.GetTimestamp().GetLogical(), int64(1<<18))
+		require.Less(t, res.GetTimestamp().GetLogical(), int64(1<<timestamp.LogicalBits))
 		ts := compose(res.GetTimestamp())
 		require.GreaterOrEqual(t, ts, last+uint64(count))
 		last = ts
 	}
-	require.WithinDuration(t, time.Now(), time.UnixMilli(int64(last>>18)), 10*time.Second)
+	require.WithinDuration(t, time.Now(), timestamp.Time(last), 10*time.Second)
 	require.NoError(t, stream.CloseSend())
 }
 
@@ -48,9 +49,9 @@ func TestTsoWithoutCount(t *testing.T) {
 	_, err := r.tso(0)
 	requireCode(t, codes.Unknown,
 		"[PD:tso:ErrGenerateTimestamp]generate timestamp failed, tso count should be positive", err)
-	_, err = r.tso(1 << 18)
+	_, err = r.tso(1 << timestamp.LogicalBits)
 	require.ErrorContains(t, err, "above the limit of 262143")
-	_, err = r.tso(1<<18 - 1)
+	_, err = r.tso(1<<timestamp.LogicalBits - 1)
 	require.NoError(t, err)
 }
 

@@ -10,6 +10,8 @@ import (
 	pd "github.com/tikv/pd/client"
 	"github.com/tikv/pd/client/clients/router"
 	"github.com/tikv/pd/client/opt"
+
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // The unmodified PD client works with the scheduler.
@@ -40,8 +42,8 @@ func usePDClient(t *testing.T, stream bool) {
 		for range 100 {
 			physical, logical, err := c.GetTS(ctx)
 			require.NoError(t, err)
-			require.Greater(t, physical<<18|logical, last)
-			last = physical<<18 | logical
+			require.Greater(t, physical<<timestamp.LogicalBits|logical, last)
+			last = physical<<timestamp.LogicalBits | logical
 		}
 		if time.Since(began) < 4*time.Second {
 			break
@@ -50,7 +52,7 @@ func usePDClient(t *testing.T, stream bool) {
 	}
 	physical, logical, err := c.GetMinTS(ctx)
 	require.NoError(t, err)
-	require.Greater(t, physical<<18|logical, last)
+	require.Greater(t, physical<<timestamp.LogicalBits|logical, last)
 
 	for _, options := range [][]opt.GetRegionOption{nil, {opt.WithBuckets()}} {
 		region, err := c.GetRegion(ctx, []byte("a"), options...)
@@ -105,12 +107,12 @@ func TestPDClientOutlivesRestart(t *testing.T) {
 	defer c.Close()
 	physical, logical, err := c.GetTS(ctx)
 	require.NoError(t, err)
-	last := physical<<18 | logical
+	last := physical<<timestamp.LogicalBits | logical
 	r.wall.step(-time.Hour)
 	r.restart()
 	require.Eventually(t, func() bool {
 		physical, logical, err = c.GetTS(ctx)
 		return err == nil
 	}, soon, poll)
-	require.Greater(t, physical<<18|logical, last)
+	require.Greater(t, physical<<timestamp.LogicalBits|logical, last)
 }

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/scheduler/schedulertest"
 	"github.com/shoal-kv/shoal/scheduler/server"
 	"github.com/shoal-kv/shoal/test/testkit/leaks"
@@ -176,7 +177,7 @@ func (r *rig) tso(count uint32) (uint64, error) {
 }
 
 func compose(ts *pdpb.Timestamp) uint64 {
-	return uint64(ts.GetPhysical())<<18 | uint64(ts.GetLogical())
+	return timestamp.Compose(ts.GetPhysical(), ts.GetLogical())
 }
 
 func (r *rig) etcd() *clientv3.Client {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/scheduler/machine"
 	"github.com/shoal-kv/shoal/scheduler/oracle"
 )
@@ -34,7 +35,7 @@ func (t *term) timestamp(count uint32) (*pdpb.Timestamp, error) {
 		case save != nil:
 			t.metrics.TSOEvent("save_on_demand")
 		case err == nil:
-			t.timestamps.latest.Store(uint64(ts.Physical)*oracle.MaxLogical + uint64(ts.Logical))
+			t.timestamps.latest.Store(timestamp.Compose(ts.Physical, ts.Logical))
 		}
 		return save, err
 	}

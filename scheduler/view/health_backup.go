@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/machine"
-	"github.com/shoal-kv/shoal/scheduler/oracle"
 )
 
 const (
@@ -21,7 +21,7 @@ const (
 
 // ageOf returns the age of a timestamp.
 func ageOf(ts uint64, at machine.Now) time.Duration {
-	return time.Duration((at.Timestamp-min(at.Timestamp, ts))/oracle.MaxLogical) * time.Millisecond
+	return timestamp.Elapsed(ts, at.Timestamp)
 }
 
 // Backups returns the destinations of backups, the one with the newest data first.

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/watch"
 )
@@ -22,7 +23,7 @@ type history struct {
 }
 
 // tick is the difference between the timestamps of two ticks, a millisecond.
-const tick = 1 << 18
+const tick = 1 << timestamp.LogicalBits
 
 func drawHistories(t *rapid.T, data registration.Data) (model []history, all []*Generation) {
 	at := uint64(0)

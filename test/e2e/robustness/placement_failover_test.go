@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/client"
 	"github.com/shoal-kv/shoal/test/testkit/process"
@@ -93,7 +94,7 @@ func (f *fleet) watchGrants() (stop func() (stamps, ids int)) {
 	wg.Go(func() {
 		stamps = f.increases(ctx, "timestamp", func(ctx context.Context) (uint64, error) {
 			physical, logical, err := clock.GetTS(ctx)
-			return uint64(physical)<<18 | uint64(logical), err
+			return timestamp.Compose(physical, logical), err
 		})
 	})
 	wg.Go(func() { ids = f.increases(ctx, "id", allocator.AllocID) })
