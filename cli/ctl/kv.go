@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
 // kv holds the flags of `shoal ctl kv`.
@@ -274,7 +275,7 @@ many there are. "shoal ctl kv scan --prefix" shows them before. --all deletes th
 			case all && k.keyspace == "":
 				return errors.New("--all deletes all keys of a keyspace: name it with --keyspace")
 			case all:
-				return k.done(cmd, k.deleteRange(cmd, keyRange{}))
+				return k.done(cmd, k.deleteRange(cmd, keyrange.Range{}))
 			case cmd.Flags().Changed("prefix"):
 				return k.done(cmd, k.deletePrefix(cmd, prefix))
 			}
@@ -298,10 +299,10 @@ func (k *kv) deletePrefix(cmd *cobra.Command, word string) error {
 	if len(prefix) == 0 {
 		return errors.New("--prefix is empty, which would delete every key of the cluster; say which keys")
 	}
-	return k.deleteRange(cmd, prefixRange(prefix))
+	return k.deleteRange(cmd, keyrange.Prefix(prefix))
 }
 
-func (k *kv) deleteRange(cmd *cobra.Command, doomed keyRange) error {
+func (k *kv) deleteRange(cmd *cobra.Command, doomed keyrange.Range) error {
 	ctx, stop := k.interruptible(cmd) // there may be many regions, each of which gets a request of its own
 	defer stop()
 	return k.withKV(ctx, func(r records) error {

@@ -11,6 +11,7 @@ import (
 	"github.com/shoal-kv/shoal/cli/rowfile"
 	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -126,26 +127,26 @@ func (e *export) stateKind() error {
 }
 
 // keyRange parses the range of keys.
-func (e *export) keyRange() (r keyRange, err error) {
+func (e *export) keyRange() (r keyrange.Range, err error) {
 	if e.prefix != "" {
 		if e.start != "" || e.end != "" {
 			return r, errors.New("--prefix sets both ends of the range: omit --start and --end")
 		}
 		prefix, err := e.parseFlag("prefix", e.prefix)
-		return prefixRange(prefix), err
+		return keyrange.Prefix(prefix), err
 	}
-	if r.start, err = e.parseFlag("start", e.start); err != nil {
+	if r.Start, err = e.parseFlag("start", e.start); err != nil {
 		return r, err
 	}
-	r.end, err = e.parseFlag("end", e.end)
+	r.End, err = e.parseFlag("end", e.end)
 	return r, err
 }
 
 // copy writes all rows. Its error names the first key that is missing.
-func (e *export) copy(ctx context.Context, data records, r keyRange, w rowfile.Writer, p *progress) error {
-	from := pages{records: data, keyRange: r}
+func (e *export) copy(ctx context.Context, data records, r keyrange.Range, w rowfile.Writer, p *progress) error {
+	from := pages{records: data, Range: r}
 	for !from.done {
-		at := from.start
+		at := from.Start
 		keys, values, err := e.page(ctx, &from)
 		if err != nil {
 			return errors.Annotatef(err, "stopped after %s, before key '%s'", form.Count(p.rows, "row"),

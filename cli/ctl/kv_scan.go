@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
 // scan holds the flags of `kv scan`.
@@ -53,7 +54,7 @@ func (s *scan) run(cmd *cobra.Command, args []string) error {
 	var keys, values [][]byte
 	more := false
 	err = s.do(cmd, nil, func(ctx context.Context, data records, _ [][]byte) error {
-		p := pages{records: data, keyRange: r, reverse: s.reverse, keysOnly: s.keysOnly}
+		p := pages{records: data, Range: r, reverse: s.reverse, keysOnly: s.keysOnly}
 		for !p.done && len(keys) < s.limit {
 			k, v, err := p.next(ctx, s.limit-len(keys))
 			if err != nil {
@@ -80,7 +81,7 @@ func (s *scan) run(cmd *cobra.Command, args []string) error {
 }
 
 // keyRange parses the range of keys.
-func (s *scan) keyRange(args []string) (r keyRange, err error) {
+func (s *scan) keyRange(args []string) (r keyrange.Range, err error) {
 	switch {
 	case s.limit < 1:
 		return r, errors.Errorf("--limit is %d; it must be at least 1", s.limit)
@@ -97,21 +98,21 @@ func (s *scan) keyRange(args []string) (r keyRange, err error) {
 		if err != nil {
 			return r, err
 		}
-		r.start = words[0]
+		r.Start = words[0]
 	}
-	r.end, err = s.parseFlag("end", s.end)
+	r.End, err = s.parseFlag("end", s.end)
 	return r, err
 }
 
 // rangeOfPrefix returns the range of --prefix, in the direction of the scan.
-func (s *scan) rangeOfPrefix() (keyRange, error) {
+func (s *scan) rangeOfPrefix() (keyrange.Range, error) {
 	prefix, err := s.parseFlag("prefix", s.prefix)
-	r := prefixRange(prefix)
+	r := keyrange.Prefix(prefix)
 	if err != nil || !s.reverse {
 		return r, err
 	}
-	if len(r.end) == 0 {
+	if len(r.End) == 0 {
 		return r, errors.New("no key follows this prefix, so --reverse cannot begin below one: give START and --end")
 	}
-	return keyRange{start: r.end, end: r.start}, nil
+	return keyrange.Range{Start: r.End, End: r.Start}, nil
 }

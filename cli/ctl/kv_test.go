@@ -20,6 +20,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shoal-kv/shoal/cli/rowfile"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/shoaltest"
 )
 
@@ -132,7 +133,7 @@ func (c kvCluster) scan(t *testing.T) {
 		keys = append(keys, fmt.Appendf(nil, "scan/large/%02d", i))
 		require.NoError(t, c.client.Put(t.Context(), keys[small+i], large))
 	}
-	p := pages{records: rawRecords{c.client}, keyRange: prefixRange([]byte("scan/"))}
+	p := pages{records: rawRecords{c.client}, Range: keyrange.Prefix([]byte("scan/"))}
 	most, rows := 0, 0
 	for !p.done {
 		k, _, err := p.next(t.Context(), longestPage)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -105,7 +106,7 @@ func (e *export) warnOfLeases(ctx context.Context, cmd *cobra.Command, data reco
 	ctx, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
 	all := lease.Everything()
-	rows, _, _ := data.page(ctx, &pages{keyRange: keyRange{all.Start, all.End}, keysOnly: true}, 1) // it is only a hint
+	rows, _, _ := data.page(ctx, &pages{Range: all, keysOnly: true}, 1) // it is only a hint
 	if len(rows) > 0 {
 		warnOf(cmd, "the file has no leases and no TTLs, so keys that expire here are permanent after an import")
 	}

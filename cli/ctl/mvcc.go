@@ -50,12 +50,12 @@ coming back. Old records are deleted: see "shoal ctl gc".`,
 				if err != nil {
 					return err
 				}
-				info, err := keyinfo.Of(ctx, c.txn, slices.Concat(all.start, words[0]))
+				info, err := keyinfo.Of(ctx, c.txn, slices.Concat(all.Start, words[0]))
 				if err != nil {
 					return err
 				}
 				if l := info.GetLock(); l != nil {
-					l.Primary = bytes.TrimPrefix(l.Primary, all.start)
+					l.Primary = bytes.TrimPrefix(l.Primary, all.Start)
 				}
 				h, err := f.history(words[0], info)
 				if err != nil {

@@ -19,7 +19,8 @@ const (
 // pages reads a range page by page, in the order of the keys or in reverse.
 type pages struct {
 	records
-	keyRange
+	// Range has the keys that remain. In reverse, Start is its upper bound.
+	keyrange.Range
 	reverse  bool
 	keysOnly bool
 	// receipts includes the HTTP gateway's receipts also if the range does not begin among them.
@@ -43,9 +44,9 @@ func (p *pages) next(ctx context.Context, limit int) (keys, values [][]byte, err
 	p.done = len(keys) < want
 	p.learn(keys, values)
 	if len(keys) > 0 {
-		p.start = keys[len(keys)-1]
+		p.Start = keys[len(keys)-1]
 		if !p.reverse {
-			p.start = append(bytes.Clone(p.start), 0)
+			p.Start = append(bytes.Clone(p.Start), 0)
 		}
 	}
 	return keys, values, nil
@@ -61,10 +62,3 @@ func (p *pages) learn(keys, values [][]byte) {
 		p.rows = min(max(1, len(keys)*pageBytes/size), 2*p.rows, longestPage)
 	}
 }
-
-// keyRange is the range of `kv scan` and `kv export`: from start, including it, to end, excluding it. An
-// empty bound means no bound.
-type keyRange struct{ start, end []byte }
-
-// prefixRange is the range of all keys that begin with prefix.
-func prefixRange(prefix []byte) keyRange { return keyRange{prefix, keyrange.PrefixEnd(prefix)} }

@@ -24,9 +24,3 @@ func TestPagesFollowTheRows(t *testing.T) {
 		require.Equal(t, tc.want, p.rows)
 	}
 }
-
-func TestPrefixEnd(t *testing.T) {
-	for prefix, want := range map[string]string{"a": "b", "a\xff": "b", "\x00": "\x01", "\xff\xff": "", "ab": "ac"} {
-		require.Equal(t, want, string(prefixRange([]byte(prefix)).end))
-	}
-}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/schedule/placement"
 )
@@ -208,16 +209,16 @@ func fewStores(ctx context.Context, pd *pdapi.Client, replicas int) string {
 
 // replicasName returns the id of the rule for a range. It contains the keys unchanged if they are
 // unambiguous, and otherwise as hexadecimal digits.
-func replicasName(span keyRange) string {
+func replicasName(span keyrange.Range) string {
 	plain := regexp.MustCompile(`^[g-zG-Z][0-9A-Za-z_.]{0,30}$`) // must not look like hexadecimal digits
-	if plain.Match(span.start) && plain.Match(span.end) {
-		return fmt.Sprintf("%s-%s-%s", replicasRule, span.start, span.end)
+	if plain.Match(span.Start) && plain.Match(span.End) {
+		return fmt.Sprintf("%s-%s-%s", replicasRule, span.Start, span.End)
 	}
-	return fmt.Sprintf("%s-%X-%X", replicasRule, span.start, span.end)
+	return fmt.Sprintf("%s-%X-%X", replicasRule, span.Start, span.End)
 }
 
 // replicas returns a rule for n replicas of a range. A new rule overrides the existing rules of the group.
-func replicas(ctx context.Context, pd *pdapi.Client, span keyRange, n int, txn bool) (*placement.Rule, error) {
+func replicas(ctx context.Context, pd *pdapi.Client, span keyrange.Range, n int, txn bool) (*placement.Rule, error) {
 	space, err := keySpaceOf(ctx, pd)
 	if err == nil && txn {
 		err = space.becomeTxn()
@@ -231,7 +232,7 @@ func replicas(ctx context.Context, pd *pdapi.Client, span keyRange, n int, txn b
 	}
 	r := &placement.Rule{
 		GroupID: placement.DefaultGroup, ID: replicasName(span), Override: true,
-		StartKey: space.boundary(span.start), EndKey: space.boundary(span.end), Role: placement.Voter, Count: n,
+		StartKey: space.boundary(span.Start), EndKey: space.boundary(span.End), Role: placement.Voter, Count: n,
 	}
 	for _, other := range rules {
 		if other.GroupID != r.GroupID {

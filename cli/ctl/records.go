@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/tikv/client-go/v2/rawkv"
+
+	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
 // records are the keys and values of a cluster: raw ones, or those of transactions (records_txn.go).
@@ -17,7 +19,7 @@ type records interface {
 	// putAll sets many keys. If a key occurs twice, its last value remains.
 	putAll(ctx context.Context, keys, values [][]byte) error
 	del(ctx context.Context, keys [][]byte) error
-	delRange(ctx context.Context, r keyRange) error
+	delRange(ctx context.Context, r keyrange.Range) error
 	// ttl returns the seconds after which a key expires, 0 if it never does, and nil if there is no such key.
 	ttl(ctx context.Context, key []byte) (*uint64, error)
 }
@@ -33,9 +35,9 @@ func (r rawRecords) page(ctx context.Context, of *pages, rows int) (keys, values
 		opts = append(opts, rawkv.ScanKeyOnly())
 	}
 	if of.reverse {
-		return r.ReverseScan(ctx, of.start, of.end, rows, opts...)
+		return r.ReverseScan(ctx, of.Start, of.End, rows, opts...)
 	}
-	return r.Scan(ctx, of.start, of.end, rows, opts...)
+	return r.Scan(ctx, of.Start, of.End, rows, opts...)
 }
 
 func (r rawRecords) put(ctx context.Context, key, value []byte, ttl uint64) error {
@@ -48,8 +50,8 @@ func (r rawRecords) putAll(ctx context.Context, keys, values [][]byte) error {
 
 func (r rawRecords) del(ctx context.Context, keys [][]byte) error { return r.BatchDelete(ctx, keys) }
 
-func (r rawRecords) delRange(ctx context.Context, of keyRange) error {
-	return r.DeleteRange(ctx, of.start, of.end)
+func (r rawRecords) delRange(ctx context.Context, of keyrange.Range) error {
+	return r.DeleteRange(ctx, of.Start, of.End)
 }
 
 func (r rawRecords) ttl(ctx context.Context, key []byte) (*uint64, error) {

@@ -130,11 +130,11 @@ func (t *txnRecords) page(ctx context.Context, of *pages, rows int) (keys, value
 // visibleParts returns the ranges that remain to be read, in order. The HTTP gateway's receipts are not the
 // user's data, so a command shows them only if its range begins among them.
 func visibleParts(of *pages) []keyrange.Range {
-	r := keyrange.Range{Start: of.start, End: of.end}
+	r := of.Range
 	if of.reverse {
 		r.Start, r.End = r.End, r.Start
 	}
-	if of.receipts || kvclient.IsReceipt(of.start) {
+	if of.receipts || kvclient.IsReceipt(of.Start) {
 		return []keyrange.Range{r}
 	}
 	return kvclient.WithoutReceipts(r, of.reverse)
@@ -175,8 +175,8 @@ func (t *txnRecords) del(ctx context.Context, keys [][]byte) error {
 }
 
 // delRange deletes page by page, each in a transaction, so that older snapshots keep the keys.
-func (t *txnRecords) delRange(ctx context.Context, r keyRange) error {
-	for p := (pages{records: t, keyRange: r, keysOnly: true, receipts: true}); !p.done; {
+func (t *txnRecords) delRange(ctx context.Context, r keyrange.Range) error {
+	for p := (pages{records: t, Range: r, keysOnly: true, receipts: true}); !p.done; {
 		var keys [][]byte
 		err := rawclient.AtRate(ctx, func(ctx context.Context) (err error) {
 			keys, _, err = p.next(ctx, longestPage)

@@ -87,7 +87,7 @@ func (s *scope) regions(ctx context.Context, pd *pdapi.Client) ([]api.Region, er
 		return nil, err
 	}
 	space := keySpace{registration.KeyspaceData}
-	return pd.RegionsBetween(ctx, space.boundary(all.start), space.boundary(all.end), 0)
+	return pd.RegionsBetween(ctx, space.boundary(all.Start), space.boundary(all.End), 0)
 }
 
 // oneRegion finds a region by its id, or by a key in the form of boundaries if the id is 0.

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -47,7 +48,7 @@ func regionScanCommand(opts *options, f *forms) *cobra.Command {
 				if span, err = in.span(ctx, pd, span); err != nil {
 					return nil, err
 				}
-				return pd.RegionsBetween(ctx, space.boundary(span.start), space.boundary(span.end), limit)
+				return pd.RegionsBetween(ctx, space.boundary(span.Start), space.boundary(span.End), limit)
 			})
 		},
 	}
@@ -58,18 +59,18 @@ func regionScanCommand(opts *options, f *forms) *cobra.Command {
 }
 
 // span parses the bounds of a range, or its prefix.
-func (f *forms) span(args []string, prefix bool) (keyRange, error) {
+func (f *forms) span(args []string, prefix bool) (keyrange.Range, error) {
 	keys, err := f.parse(args)
 	switch {
 	case err != nil:
-		return keyRange{}, err
+		return keyrange.Range{}, err
 	case prefix && len(keys) != 1:
-		return keyRange{}, errors.New("--prefix needs START, and nothing else")
+		return keyrange.Range{}, errors.New("--prefix needs START, and nothing else")
 	case prefix:
-		return prefixRange(keys[0]), nil
+		return keyrange.Prefix(keys[0]), nil
 	}
 	keys = append(keys, nil, nil)
-	return keyRange{keys[0], keys[1]}, nil
+	return keyrange.Range{Start: keys[0], End: keys[1]}, nil
 }
 
 // order is a sort order of regions, with the scheduler's path for it.

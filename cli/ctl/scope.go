@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
@@ -38,26 +39,26 @@ func (s *scope) txnFlags(cmd *cobra.Command) {
 }
 
 // whole returns all keys of the scope. Its start is their prefix. Without a keyspace, both bounds are empty.
-func (s *scope) whole(ctx context.Context, pd *pdapi.Client) (keyRange, error) {
+func (s *scope) whole(ctx context.Context, pd *pdapi.Client) (keyrange.Range, error) {
 	if s.keyspace == "" {
-		return keyRange{}, nil
+		return keyrange.Range{}, nil
 	}
 	k, err := pd.Keyspace(ctx, s.keyspace)
 	if err != nil {
-		return keyRange{}, err
+		return keyrange.Range{}, err
 	}
 	mode := keyspace.Raw
 	if s.txn {
 		mode = keyspace.Txn
 	}
-	return keyRange{keyspace.Prefix(mode, k.ID), keyspace.Prefix(mode, k.ID+1)}, nil
+	return keyrange.Range{Start: keyspace.Prefix(mode, k.ID), End: keyspace.Prefix(mode, k.ID+1)}, nil
 }
 
 // wholeIn is whole for a command that has no client of the scheduler.
-func (s *scope) wholeIn(ctx context.Context, o *options) (keyRange, error) {
+func (s *scope) wholeIn(ctx context.Context, o *options) (keyrange.Range, error) {
 	pd, err := o.api()
 	if err != nil {
-		return keyRange{}, err
+		return keyrange.Range{}, err
 	}
 	return s.whole(ctx, pd)
 }
@@ -66,16 +67,16 @@ func (s *scope) wholeIn(ctx context.Context, o *options) (keyRange, error) {
 func (s *scope) keys(ctx context.Context, pd *pdapi.Client, keys ...[]byte) (prefixed [][]byte, err error) {
 	all, err := s.whole(ctx, pd)
 	for _, key := range keys {
-		prefixed = append(prefixed, slices.Concat(all.start, key))
+		prefixed = append(prefixed, slices.Concat(all.Start, key))
 	}
 	return prefixed, err
 }
 
 // span returns a range of users' keys with the scope's prefix. An empty end means the end of the scope.
-func (s *scope) span(ctx context.Context, pd *pdapi.Client, r keyRange) (keyRange, error) {
+func (s *scope) span(ctx context.Context, pd *pdapi.Client, r keyrange.Range) (keyrange.Range, error) {
 	all, err := s.whole(ctx, pd)
-	if len(r.end) > 0 {
-		all.end = slices.Concat(all.start, r.end)
+	if len(r.End) > 0 {
+		all.End = slices.Concat(all.Start, r.End)
 	}
-	return keyRange{slices.Concat(all.start, r.start), all.end}, err
+	return keyrange.Range{Start: slices.Concat(all.Start, r.Start), End: all.End}, err
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 	"github.com/tikv/client-go/v2/txnkv/txnlock"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
@@ -113,7 +114,7 @@ const listedKeys = 10
 // findOpenTxns searches all regions for locks, and asks all stores for waiting transactions. It computes ages
 // from the scheduler's time, because timestamps contain this time. within is a keyspace, whose prefix it
 // removes from the keys, or empty.
-func findOpenTxns(ctx context.Context, c *connection, within keyRange, olderThan time.Duration) (openTxns, error) {
+func findOpenTxns(ctx context.Context, c *connection, within keyrange.Range, olderThan time.Duration) (openTxns, error) {
 	client := c.txn
 	now, err := client.GetTimestamp(ctx)
 	if err != nil {
@@ -140,7 +141,7 @@ func findOpenTxns(ctx context.Context, c *connection, within keyRange, olderThan
 	}
 	err = eachLock(ctx, client, within, latest, func(l *txnlock.Lock) {
 		owner := at(l.TxnID, l.Key)
-		l.Key, l.Primary = bytes.TrimPrefix(l.Key, within.start), bytes.TrimPrefix(l.Primary, within.start)
+		l.Key, l.Primary = bytes.TrimPrefix(l.Key, within.Start), bytes.TrimPrefix(l.Primary, within.Start)
 		owner.holds(l)
 	})
 	if err != nil {
@@ -151,9 +152,9 @@ func findOpenTxns(ctx context.Context, c *connection, within keyRange, olderThan
 		return openTxns{}, err
 	}
 	for _, w := range waits {
-		if w.Txn <= latest && bytes.HasPrefix(w.Key, within.start) {
+		if w.Txn <= latest && bytes.HasPrefix(w.Key, within.Start) {
 			waiter := at(w.Txn, w.Key)
-			w.Key = w.Key[len(within.start):]
+			w.Key = w.Key[len(within.Start):]
 			waiter.waits = append(waiter.waits, w)
 		}
 	}
@@ -175,12 +176,12 @@ func (o *openTxn) holds(l *txnlock.Lock) {
 
 // eachLock visits the locks of all transactions that began by a timestamp. within must end where a region
 // does.
-func eachLock(ctx context.Context, client *txnkv.Client, within keyRange, latest uint64,
+func eachLock(ctx context.Context, client *txnkv.Client, within keyrange.Range, latest uint64,
 	visit func(*txnlock.Lock),
 ) error {
 	const page = 1024
 	search := tikv.NewRegionLockResolver("shoal-ctl", client.KVStore)
-	for key := within.start; ; {
+	for key := within.Start; ; {
 		locks, region, err := search.ScanLocksInOneRegion(tikv.NewGcResolveLockMaxBackoffer(ctx), key, latest, page)
 		if err != nil {
 			return errors.Annotate(err, "cannot list locks")
@@ -191,7 +192,7 @@ func eachLock(ctx context.Context, client *txnkv.Client, within keyRange, latest
 		for _, l := range locks {
 			visit(l)
 		}
-		if len(key) == 0 || len(within.end) > 0 && bytes.Compare(key, within.end) >= 0 {
+		if len(key) == 0 || len(within.End) > 0 && bytes.Compare(key, within.End) >= 0 {
 			return nil
 		}
 	}

@@ -41,5 +41,8 @@ func (r Range) Contains(key []byte) bool {
 	return bytes.Compare(key, r.Start) >= 0 && (len(r.End) == 0 || bytes.Compare(key, r.End) < 0)
 }
 
+// Overlaps reports whether one of the ranges begins within the other.
+func (r Range) Overlaps(o Range) bool { return r.Contains(o.Start) || o.Contains(r.Start) }
+
 // Empty reports whether the range contains no key.
 func (r Range) Empty() bool { return len(r.End) > 0 && bytes.Compare(r.Start, r.End) >= 0 }

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/gap"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/rpc"
@@ -93,7 +94,7 @@ func (c *Changes) Gap(until uint64, of Selection) *watch.Gap {
 		}
 	}
 	return c.earliest(until, func(g *watch.Gap) bool {
-		return !isDoubt(g) && withPrefix(prefix).overlaps(span{g.Start, g.End})
+		return !isDoubt(g) && keyrange.Prefix(prefix).Overlaps(keyrange.Range{Start: g.Start, End: g.End})
 	})
 }
 

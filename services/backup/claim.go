@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
@@ -18,7 +19,7 @@ import (
 // it, and a single raw key would prevent the restore of transactions. The request is a write that changes no
 // key: before a store executes any write, it sets the cluster's kind of data.
 func (c *Cluster) claim(ctx context.Context, kind registration.Data) error {
-	first := span{nil, []byte{0}}
+	first := keyrange.Range{End: []byte{0}}
 	return c.serve(ctx, first, func() {}, func(ctx context.Context, at *replica) error {
 		store, to := tikvpb.NewTikvClient(at.ClientConn), at.request.Context
 		to.ReplicaRead = false

@@ -24,6 +24,7 @@ import (
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -148,7 +149,9 @@ const (
 // each calls do for all parts of the spans. Each part lies in one region. At most limit calls run at the same
 // time, and as many of them use a store as there are stores. An error of do that is not temporary ends all
 // calls.
-func (c *Cluster) each(ctx context.Context, spans []span, limit int, do func(context.Context, *replica) error) error {
+func (c *Cluster) each(ctx context.Context, spans []keyrange.Range, limit int,
+	do func(context.Context, *replica) error,
+) error {
 	boundaries, err := c.boundaries(ctx)
 	if err != nil {
 		return err
@@ -188,10 +191,10 @@ func (c *Cluster) boundaries(ctx context.Context) (keys [][]byte, err error) {
 }
 
 // sizeOf estimates the size of the data in spans.
-func (c *Cluster) sizeOf(ctx context.Context, spans []span) (bytes uint64, err error) {
+func (c *Cluster) sizeOf(ctx context.Context, spans []keyrange.Range) (bytes uint64, err error) {
 	regions, err := c.pd.Regions(ctx)
 	for _, r := range regions {
-		if slices.ContainsFunc(spans, func(s span) bool { return s.contains(r.StartKey) }) {
+		if slices.ContainsFunc(spans, func(s keyrange.Range) bool { return s.Contains(r.StartKey) }) {
 			bytes += r.Size << 20
 		}
 	}
@@ -199,11 +202,11 @@ func (c *Cluster) sizeOf(ctx context.Context, spans []span) (bytes uint64, err e
 }
 
 // divide divides a span at those boundaries that lie in it.
-func divide(s span, boundaries [][]byte) (parts []span) {
+func divide(s keyrange.Range, boundaries [][]byte) (parts []keyrange.Range) {
 	for _, b := range boundaries {
-		if s.contains(b) && !bytes.Equal(b, s.start) {
-			parts = append(parts, span{s.start, b})
-			s.start = b
+		if s.Contains(b) && !bytes.Equal(b, s.Start) {
+			parts = append(parts, keyrange.Range{Start: s.Start, End: b})
+			s.Start = b
 		}
 	}
 	return append(parts, s)
@@ -211,13 +214,14 @@ func divide(s span, boundaries [][]byte) (parts []span) {
 
 // serve calls do for the regions that now contain a part, one after the other. Regions may have been split or
 // merged since their boundaries were read. endTurn is called when do leaves its replica.
-func (c *Cluster) serve(ctx context.Context, part span, endTurn func(), do func(context.Context, *replica) error,
+func (c *Cluster) serve(ctx context.Context, part keyrange.Range, endTurn func(),
+	do func(context.Context, *replica) error,
 ) error {
 	for {
 		var end []byte
 		attempts, failing := 0, time.Time{}
-		err := c.conn.OnRegion(ctx, part.start, func(r client.Region) error {
-			end = part.meet(r.Meta.EndKey).end
+		err := c.conn.OnRegion(ctx, part.Start, func(r client.Region) error {
+			end = part.Intersect(keyrange.Range{End: r.Meta.EndKey}).End
 			return c.attempt(ctx, r.Meta, c.choose(r, attempts), part, endTurn, do)
 		}, func(err error) error {
 			attempts, failing = attempts+1, cmp.Or(failing, time.Now())
@@ -229,19 +233,19 @@ func (c *Cluster) serve(ctx context.Context, part span, endTurn func(), do func(
 			}
 			return nil
 		})
-		if err != nil || bytes.Equal(end, part.end) {
+		if err != nil || bytes.Equal(end, part.End) {
 			return err
 		}
-		part.start = end
+		part.Start = end
 	}
 }
 
 // attempt calls do for a chosen replica, with its region's share of a part.
-func (c *Cluster) attempt(ctx context.Context, r *metapb.Region, peer *metapb.Peer, part span, endTurn func(),
+func (c *Cluster) attempt(ctx context.Context, r *metapb.Region, peer *metapb.Peer, part keyrange.Range, endTurn func(),
 	do func(context.Context, *replica) error,
 ) error {
-	last := part.end
-	part = part.meet(r.EndKey)
+	last := part.End
+	part = part.Intersect(keyrange.Range{End: r.EndKey})
 	release := sync.OnceFunc(func() { c.release(peer.StoreId) })
 	defer release()
 	conn, err := c.conn.Store(ctx, peer.StoreId)
@@ -251,12 +255,12 @@ func (c *Cluster) attempt(ctx context.Context, r *metapb.Region, peer *metapb.Pe
 	at := &replica{ClientConn: conn, store: peer.StoreId, region: r.Id}
 	at.leave = func() {
 		release()
-		if bytes.Equal(part.end, last) { // else the next region needs the turn
+		if bytes.Equal(part.End, last) { // else the next region needs the turn
 			endTurn()
 		}
 	}
 	at.request = brpb.BackupRequest{
-		StartKey: part.start, EndKey: part.end,
+		StartKey: part.Start, EndKey: part.End,
 		Context: &kvrpcpb.Context{ClusterId: c.id, RegionId: r.Id, RegionEpoch: r.RegionEpoch, Peer: peer, ReplicaRead: true},
 	}
 	err = do(ctx, at)

@@ -9,15 +9,16 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/backup"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
 // summaries returns a summary of the cluster's rows in the key range of each part.
 func (r *restoring) summaries(ctx context.Context, parts []File) ([]backup.Summary, error) {
-	spans, found := make([]span, len(parts)), make([]backup.Summary, len(parts))
+	spans, found := make([]keyrange.Range, len(parts)), make([]backup.Summary, len(parts))
 	for i, p := range parts {
-		spans[i] = span{p.Start, p.End}
+		spans[i] = keyrange.Range{Start: p.Start, End: p.End}
 	}
 	err := r.sum(ctx, spans, func(start []byte, s backup.Summary) error {
 		found[partWith(parts, start)].Add(s)
@@ -89,8 +90,8 @@ func firstDifference(found []backup.Summary, parts []File, complete bool) string
 	for i, p := range parts {
 		got, want := Total{found[i].Lasting, found[i].Expiring}, Total{p.Lasting, p.Expiring}
 		if compare(got, want, complete) != nil {
-			return fmt.Sprintf("the first difference is in the keys %s, with %d rows in the cluster and %d in the backup",
-				span{p.Start, p.End}, got.Rows+got.Expiring.Rows, want.Rows+want.Expiring.Rows)
+			return fmt.Sprintf("the first difference is in the keys [%s, %s), with %d rows in the cluster and %d in the backup",
+				api.Key(p.Start), api.Key(p.End), got.Rows+got.Expiring.Rows, want.Rows+want.Expiring.Rows)
 		}
 	}
 	return "no part differs"

@@ -11,6 +11,7 @@ import (
 	"github.com/shoal-kv/shoal/client/barrier"
 	"github.com/shoal-kv/shoal/client/locks"
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/gc"
 )
@@ -23,17 +24,17 @@ import (
 
 // settle returns when the data at a timestamp can no longer change, and all transactions that committed at or
 // before it have their commit records. It looks at the keys in a range; they are not in memcomparable form.
-func (c *Cluster) settle(ctx context.Context, keys span, at uint64) error {
+func (c *Cluster) settle(ctx context.Context, keys keyrange.Range, at uint64) error {
 	for {
 		now, err := c.client.GetTimestamp(ctx)
 		if err != nil {
 			return err
 		}
-		sweep, undecided := gc.NewReaderSweep(at, now, keys.start, keys.end), false
+		sweep, undecided := gc.NewReaderSweep(at, now, keys.Start, keys.End), false
 		if err := locks.Sweep(ctx, c.client, sweep); err != nil {
 			return errors.Annotate(err, "the locks of transactions cannot be resolved")
 		}
-		if keys.start, keys.end, undecided = sweep.Undecided(); !undecided {
+		if keys.Start, keys.End, undecided = sweep.Undecided(); !undecided {
 			return nil
 		}
 		if !wait.Sleep(ctx, lockPause) {

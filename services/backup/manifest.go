@@ -29,7 +29,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -229,7 +228,7 @@ func (m *Manifest) check() error {
 		return err
 	}
 	if missing := m.missing(); m.Complete() && len(missing) > 0 {
-		return errors.Errorf("no file has the keys from %s on", api.Key(missing[0].start))
+		return errors.Errorf("no file has the keys from %s on", api.Key(missing[0].Start))
 	}
 	return nil
 }
@@ -241,16 +240,16 @@ func (m *Manifest) add(f File) {
 }
 
 // missing returns the parts of the backup's areas that no file has yet.
-func (m *Manifest) missing() (parts []span) {
+func (m *Manifest) missing() (parts []keyrange.Range) {
 	files := m.Files
 	for _, a := range m.areas() {
-		left, ended := a.span, false
-		for len(files) > 0 && !ended && left.contains(files[0].Start) {
+		left, ended := a.Range, false
+		for len(files) > 0 && !ended && left.Contains(files[0].Start) {
 			f := files[0]
-			if files = files[1:]; bytes.Compare(left.start, f.Start) < 0 {
-				parts = append(parts, span{left.start, f.Start})
+			if files = files[1:]; bytes.Compare(left.Start, f.Start) < 0 {
+				parts = append(parts, keyrange.Range{Start: left.Start, End: f.Start})
 			}
-			left.start, ended = f.End, bytes.Equal(f.End, left.end)
+			left.Start, ended = f.End, bytes.Equal(f.End, left.End)
 		}
 		if !ended {
 			parts = append(parts, left)
@@ -269,27 +268,5 @@ func (m *Manifest) sum(total Total) Total {
 	return total
 }
 
-// span is a part of the key space. An empty end means the end of the key space.
-type span struct{ start, end []byte }
-
 // everything is the whole key space.
-var everything = span{start: []byte{}}
-
-func (s span) String() string { return fmt.Sprintf("[%s, %s)", api.Key(s.start), api.Key(s.end)) }
-
-func (s span) contains(key []byte) bool {
-	return bytes.Compare(key, s.start) >= 0 && (len(s.end) == 0 || bytes.Compare(key, s.end) < 0)
-}
-
-// meet returns the intersection of s with a span that has the same start and this end.
-func (s span) meet(end []byte) span {
-	if len(s.end) == 0 || len(end) > 0 && bytes.Compare(end, s.end) < 0 {
-		return span{s.start, end}
-	}
-	return s
-}
-
-// withPrefix returns the keys that begin with a prefix.
-func withPrefix(prefix []byte) span { return span{prefix, keyrange.PrefixEnd(prefix)} }
-
-func (s span) overlaps(o span) bool { return s.contains(o.start) || o.contains(s.start) }
+var everything = keyrange.Range{Start: []byte{}}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/backup"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/services/backup/storage"
@@ -87,11 +88,13 @@ func TestManifest(t *testing.T) {
 
 func TestMissingParts(t *testing.T) {
 	m := &Manifest{}
-	require.Equal(t, []span{{[]byte{}, nil}}, m.missing())
+	require.Equal(t, []keyrange.Range{{Start: []byte{}}}, m.missing())
 	m.add(File{Start: []byte("m"), End: []byte("p")})
 	m.add(File{Start: []byte("b"), End: []byte("d")})
-	require.Equal(t, []span{{[]byte{}, []byte("b")}, {[]byte("d"), []byte("m")}, {[]byte("p"), nil}}, m.missing())
-	require.Equal(t, []span{{[]byte("d"), []byte("f")}, {[]byte("f"), []byte("m")}},
+	require.Equal(t, []keyrange.Range{
+		{Start: []byte{}, End: []byte("b")}, {Start: []byte("d"), End: []byte("m")}, {Start: []byte("p")},
+	}, m.missing())
+	require.Equal(t, []keyrange.Range{{Start: []byte("d"), End: []byte("f")}, {Start: []byte("f"), End: []byte("m")}},
 		divide(m.missing()[1], [][]byte{[]byte("a"), []byte("d"), []byte("f"), []byte("m"), []byte("z")}))
 }
 

@@ -96,13 +96,13 @@ func (j *job) move(ctx context.Context) error {
 		}
 		switch n := len(moved); {
 		case n == 0:
-			f.Start = area.start
+			f.Start = area.Start
 		case first == nil:
 			continue // a part without rows belongs to the one before
 		default:
 			f.Start, moved[n-1].End = first, first
 		}
-		f.End = area.end
+		f.End = area.End
 		moved = append(moved, f)
 	}
 	j.files = moved

@@ -11,6 +11,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/receipt"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -86,7 +87,7 @@ func (p *moving) chooseSpaces(context.Context) error {
 		return errors.Errorf("the backup has no keyspace %q", p.source)
 	}
 	p.Keyspace = cmp.Or(p.ToKeyspace, p.Keyspace, p.source)
-	if m.Cluster == p.id && p.Keyspace == p.source && withPrefix(p.Prefix).overlaps(withPrefix(p.ToPrefix)) {
+	if m.Cluster == p.id && p.Keyspace == p.source && keyrange.Prefix(p.Prefix).Overlaps(keyrange.Prefix(p.ToPrefix)) {
 		return errors.Errorf("the target %q shares keys with the source %q, which clients may use: name other keys with "+
 			"--to-prefix or --to-keyspace", p.ToPrefix, p.Prefix)
 	}
@@ -152,9 +153,9 @@ func (p *moving) checkTargetEmpty(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	snapshot, target := client.GetSnapshot(now), withPrefix(p.ToPrefix)
+	snapshot, target := client.GetSnapshot(now), keyrange.Prefix(p.ToPrefix)
 	snapshot.SetKeyOnly(true)
-	rows, err := snapshot.Iter(target.start, target.end)
+	rows, err := snapshot.Iter(target.Start, target.End)
 	if err != nil {
 		return err
 	}
@@ -231,9 +232,9 @@ func (p *moving) mayBeIn(f *File) bool {
 	if f.rows.data != registration.TxnData || f.rows.keyspace != p.source || p.deleted[f.rows.id] {
 		return false
 	}
-	keys := withPrefix(p.Prefix)
-	if keys.start = f.rows.stored(keys.start); len(keys.end) > 0 {
-		keys.end = f.rows.stored(keys.end)
+	keys := keyrange.Prefix(p.Prefix)
+	if keys.Start = f.rows.stored(keys.Start); len(keys.End) > 0 {
+		keys.End = f.rows.stored(keys.End)
 	}
-	return keys.overlaps(span{f.Start, f.End})
+	return keys.Overlaps(keyrange.Range{Start: f.Start, End: f.End})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/barrier"
 	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/proto/backup"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -268,11 +269,11 @@ func (r *restoring) isEmpty(ctx context.Context) (bool, error) {
 	if _, exists := r.ids[r.Keyspace]; r.unused || r.Keyspace != "" && !exists {
 		return true, nil
 	}
-	spans := []span{everything}
+	spans := []keyrange.Range{everything}
 	if r.Keyspace != "" {
 		spans = nil
 		for _, s := range r.targets() {
-			spans = append(spans, keyspaceArea(s).span)
+			spans = append(spans, keyspaceArea(s).Range)
 		}
 	} else if r.held() == registration.KeyspaceData {
 		spans = byMode()
@@ -296,7 +297,9 @@ func (r *restoring) errKeyspaceHolds() error {
 
 // sum computes summaries of spans region by region. It calls take with the first key of each part, one call
 // at a time. Each span has raw keys only, or none.
-func (r *restoring) sum(ctx context.Context, spans []span, take func(start []byte, s backup.Summary) error) error {
+func (r *restoring) sum(ctx context.Context, spans []keyrange.Range,
+	take func(start []byte, s backup.Summary) error,
+) error {
 	at := uint64(0)
 	if r.held().HasTransactions() {
 		var err error

@@ -121,7 +121,7 @@ func TestFirstDifference(t *testing.T) {
 		file("c", "", backup.Summary{Lasting: rows(4), Expiring: rows(8)}),
 	}, parts)
 	found := []backup.Summary{{Lasting: rows(17)}, {Lasting: rows(5), Expiring: rows(7)}}
-	require.Equal(t, "the first difference is in the keys "+span{[]byte("c"), nil}.String()+
+	require.Equal(t, "the first difference is in the keys [63, )"+
 		", with 12 rows in the cluster and 12 in the backup", firstDifference(found, parts, true))
 }
 

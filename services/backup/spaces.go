@@ -5,6 +5,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -77,17 +78,17 @@ func (s space) layout(ttl bool) keyspace.Layout {
 // area is a part of the key space, all of whose keys belong to one space.
 type area struct {
 	space
-	span
+	keyrange.Range
 }
 
 func keyspaceArea(s space) area {
 	start, end := keyspace.Range(s.mode(), s.id)
-	return area{s, span{start, end}}
+	return area{s, keyrange.Range{Start: start, End: end}}
 }
 
 // has reports whether all keys of a file lie in the area.
 func (a area) has(f *File) bool {
-	return a.contains(f.Start) && (len(a.end) == 0 || len(f.End) > 0 && bytes.Compare(f.End, a.end) <= 0)
+	return a.Contains(f.Start) && (len(a.End) == 0 || len(f.End) > 0 && bytes.Compare(f.End, a.End) <= 0)
 }
 
 // areas returns the parts of the key space that the backup has when it is complete, in order.
@@ -104,7 +105,9 @@ func (m *Manifest) areas() []area {
 		return append(raw, txn...)
 	}
 	// The keys of version 1 lie before, between and behind those of keyspaces.
-	version1 := func(start, end []byte) area { return area{space{data: registration.TxnData}, span{start, end}} }
+	version1 := func(start, end []byte) area {
+		return area{space{data: registration.TxnData}, keyrange.Range{Start: start, End: end}}
+	}
 	rawStart, _ := keyspace.Range(keyspace.Raw, keyspace.Default)
 	txnStart, _ := keyspace.Range(keyspace.Txn, keyspace.Default)
 	all := append([]area{version1([]byte{}, rawStart)}, raw...)
@@ -116,9 +119,9 @@ func (m *Manifest) areas() []area {
 func firstAfter(m keyspace.Mode) []byte { return keys.EncodeBytes(nil, []byte{byte(m) + 1}) }
 
 // byMode divides the key space into parts with raw keys only, or none.
-func byMode() []span {
+func byMode() []keyrange.Range {
 	start, end := keyspace.ModeRange(keyspace.Raw)
-	return []span{{[]byte{}, start}, {start, end}, {end, nil}}
+	return []keyrange.Range{{Start: []byte{}, End: start}, {Start: start, End: end}, {Start: end}}
 }
 
 // locate finds the space of each file. The files are in order.
@@ -162,7 +165,7 @@ func (m *Manifest) checkKeyspaces() error {
 }
 
 // transactions returns the range of users' keys that contains all keys of the backup's transactions.
-func (m *Manifest) transactions() span {
+func (m *Manifest) transactions() keyrange.Range {
 	if m.Keyspace == "" {
 		return everything
 	}
@@ -170,6 +173,6 @@ func (m *Manifest) transactions() span {
 }
 
 // transactionsOf returns the range of a keyspace's keys of transactions, as clients of version 1 see them.
-func transactionsOf(id uint32) span {
-	return span{keyspace.Prefix(keyspace.Txn, id), keyspace.Prefix(keyspace.Txn, id+1)}
+func transactionsOf(id uint32) keyrange.Range {
+	return keyrange.Range{Start: keyspace.Prefix(keyspace.Txn, id), End: keyspace.Prefix(keyspace.Txn, id+1)}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/backup"
@@ -34,7 +35,7 @@ func TestAreas(t *testing.T) {
 	m := withKeyspaces()
 	areas := m.areas()
 	for i, a := range areas[1:] {
-		require.LessOrEqual(t, bytes.Compare(areas[i].end, a.start), 0)
+		require.LessOrEqual(t, bytes.Compare(areas[i].End, a.Start), 0)
 	}
 	old := space{data: registration.TxnData}
 	raw, txn := space{registration.RawData, "shop", 1}, space{registration.TxnData, "bank", 7}
@@ -57,7 +58,7 @@ func TestAreas(t *testing.T) {
 		var found []space
 		stored := tc.stored([]byte(tc.key))
 		for _, a := range areas {
-			if a.contains(stored) {
+			if a.Contains(stored) {
 				found = append(found, a.space)
 			}
 		}
@@ -66,7 +67,7 @@ func TestAreas(t *testing.T) {
 	require.Len(t, m.missing(), len(areas))
 	m.Keyspace, m.Keyspaces = "shop", m.Keyspaces[1:2]
 	start, end := keyspace.Range(keyspace.Raw, 1)
-	require.Equal(t, area{raw, span{start, end}}, m.areas()[0])
+	require.Equal(t, area{raw, keyrange.Range{Start: start, End: end}}, m.areas()[0])
 	require.Len(t, m.areas(), 2)
 }
 
@@ -112,7 +113,7 @@ func TestKeyspacesOfManifests(t *testing.T) {
 	whole := func() *Manifest {
 		m := withKeyspaces()
 		for _, a := range m.areas() {
-			m.add(File{Name: string(a.data) + a.keyspace + string(a.start), Start: a.start, End: a.end})
+			m.add(File{Name: string(a.data) + a.keyspace + string(a.Start), Start: a.Start, End: a.End})
 		}
 		for i := range m.Files {
 			m.Files[i].Name = string(rune('a' + i))
@@ -170,7 +171,8 @@ func TestRowsThatMoveIntoAKeyspace(t *testing.T) {
 		parts := r.parts()
 		require.Equal(t, Total{Sum: want}, totalOf(parts))
 		start, end := keyspace.Range(tc.mode, id)
-		require.Equal(t, span{start, end}, span{parts[0].Start, parts[len(parts)-1].End})
+		require.Equal(t, start, parts[0].Start)
+		require.Equal(t, end, parts[len(parts)-1].End)
 		require.Equal(t, []space{{r.chain[0].Data, "shop", id}}, r.targets())
 	}
 	r := &restoring{chain: mustOpen(t, samples+"raw"), RestoreOptions: RestoreOptions{Keyspace: "shop"}}

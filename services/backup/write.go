@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/shoal-kv/shoal/client/barrier"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/backup"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -385,7 +386,7 @@ func (w *writing) checkIngested(ctx context.Context, total Total) error {
 	}
 	var mu sync.Mutex
 	var found backup.Sum
-	err := w.each(ctx, []span{everything}, math.MaxInt, func(ctx context.Context, at *replica) error {
+	err := w.each(ctx, []keyrange.Range{everything}, math.MaxInt, func(ctx context.Context, at *replica) error {
 		at.selects(m.Data, 0, m.Timestamp)
 		s, err := backup.SumUp(ctx, at, &at.request)
 		mu.Lock()
