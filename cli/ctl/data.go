@@ -119,8 +119,8 @@ func (o *options) changingData(begin func(*pdapi.Client, context.Context) (api.D
 
 const (
 	changePoll = 200 * time.Millisecond
-	// electionPatience is how long a command that waits for a change accepts that no scheduler leads.
-	electionPatience = 30 * time.Second
+	// noLeaderTimeout is how long a command that waits for a change accepts that no scheduler leads.
+	noLeaderTimeout = 30 * time.Second
 )
 
 // changeData begins to change the cluster's kind of data, and waits until this is done. It reports what the
@@ -145,7 +145,7 @@ func changeData(ctx context.Context, pd *pdapi.Client, begin func(*pdapi.Client,
 		switch {
 		case failed == nil:
 			d, answered = next, time.Now()
-		case !withoutLeader(failed) || time.Since(answered) > electionPatience:
+		case !withoutLeader(failed) || time.Since(answered) > noLeaderTimeout:
 			err = errors.Annotate(failed, "the cluster goes on with it")
 		}
 	}

@@ -8,15 +8,15 @@ import (
 	"github.com/pingcap/errors"
 )
 
-// fullDiskPatience is how long a put is repeated on full disks. That is enough for the leaders of a full
+// fullDiskTimeout is how long a put is repeated on full disks. That is enough for the leaders of a full
 // store to move to stores with room. The client library would repeat it until the timeout.
-const fullDiskPatience = time.Second
+const fullDiskTimeout = time.Second
 
 var errStaysFull = errors.NewNoStackError("the disks stay full")
 
-// unlessFull runs a write, and ends it when the stores have refused it for patience because of full disks. It
-// ends the write right after a refusal, so that no request is in progress.
-func unlessFull(ctx context.Context, patience time.Duration, write func(context.Context) error) error {
+// unlessFull runs a write, and ends it when full disks have refused it for the length of the timeout. It ends
+// the write right after a refusal, so that no request is in progress.
+func unlessFull(ctx context.Context, timeout time.Duration, write func(context.Context) error) error {
 	limited, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var since time.Time // the write has one key, so its requests follow each other
@@ -25,7 +25,7 @@ func unlessFull(ctx context.Context, patience time.Duration, write func(context.
 			if since.IsZero() {
 				since = time.Now()
 			}
-			if time.Since(since) >= patience {
+			if time.Since(since) >= timeout {
 				cancel(errStaysFull)
 			}
 		}

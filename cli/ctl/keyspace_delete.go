@@ -88,7 +88,7 @@ func (o *options) awaitDeletion(cmd *cobra.Command, id uint32) error {
 				last = all[i].WaitsFor
 				cmd.PrintErrln(last)
 			}
-		case !withoutLeader(err) || time.Since(answered) > electionPatience:
+		case !withoutLeader(err) || time.Since(answered) > noLeaderTimeout:
 			return o.explain(ctx, errors.Annotate(err, "the cluster continues the deletion"))
 		}
 		select {

@@ -22,9 +22,9 @@ const loadOnFullDisks = 15 * time.Second
 func (i *imports) load(ctx context.Context, b *batcher, chosen bool, waiting func(error)) error {
 	opts := bulk.Options{Txn: b.limits.txn, Keyspace: i.keyspace, Progress: b.done, Waiting: waiting}
 	if chosen {
-		opts.Patience = i.timeout
+		opts.RetryTimeout = i.timeout
 	} else {
-		opts.FullPatience = loadOnFullDisks
+		opts.FullDiskTimeout = loadOnFullDisks
 	}
 	cluster, err := i.reach()
 	if err != nil {

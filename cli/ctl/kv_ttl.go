@@ -9,7 +9,6 @@ import (
 
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/lease"
-	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -52,12 +51,12 @@ func (k *kv) put(cmd *cobra.Command, key, value []byte, ttl uint64) error {
 		_, err := k.apply(cmd, &kvclient.Request{TTL: ttl, Ops: []kvclient.Op{{Kind: kvclient.Put, Key: key, Value: value}}})
 		return err
 	}
-	patience := fullDiskPatience
+	timeout := fullDiskTimeout
 	if cmd.Flags().Changed("timeout") {
-		patience = k.timeout
+		timeout = k.timeout
 	}
 	return k.do(cmd, nil, func(ctx context.Context, r records, _ [][]byte) error {
-		return unlessFull(ctx, patience, func(ctx context.Context) error { return r.put(ctx, key, value, ttl) })
+		return unlessFull(ctx, timeout, func(ctx context.Context) error { return r.put(ctx, key, value, ttl) })
 	})
 }
 

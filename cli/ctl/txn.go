@@ -114,7 +114,8 @@ const listedKeys = 10
 // findOpenTxns searches all regions for locks, and asks all stores for waiting transactions. It computes ages
 // from the scheduler's time, because timestamps contain this time. within is a keyspace, whose prefix it
 // removes from the keys, or empty.
-func findOpenTxns(ctx context.Context, c *connection, within keyrange.Range, olderThan time.Duration) (openTxns, error) {
+func findOpenTxns(ctx context.Context, c *connection, within keyrange.Range, olderThan time.Duration,
+) (openTxns, error) {
 	client := c.txn
 	now, err := client.GetTimestamp(ctx)
 	if err != nil {

@@ -56,10 +56,10 @@ type Options struct {
 	CommitTS uint64
 	// Progress is called when more rows are visible, by one goroutine at a time. It may be nil.
 	Progress func(rows int, bytes int64)
-	// Patience is how long the rows of one region may fail before the load ends. The default is two minutes.
-	Patience time.Duration
-	// FullPatience replaces Patience while a store's disk is full, unless it is 0.
-	FullPatience time.Duration
+	// RetryTimeout is how long the rows of one region may fail before the load ends; by default two minutes.
+	RetryTimeout time.Duration
+	// FullDiskTimeout replaces RetryTimeout while a store's disk is full, unless it is 0.
+	FullDiskTimeout time.Duration
 	// Waiting is called once for the rows of a region that have failed for some time, with the reason. Like
 	// Progress, it is called by one goroutine at a time, and may be nil.
 	Waiting func(reason error)
@@ -82,7 +82,7 @@ type Loader struct {
 
 // Open prepares loads into a cluster.
 func Open(ctx context.Context, c *client.Cluster, opts Options) (_ *Loader, err error) {
-	opts.Patience = cmp.Or(opts.Patience, 2*time.Minute)
+	opts.RetryTimeout = cmp.Or(opts.RetryTimeout, 2*time.Minute)
 	l := &Loader{opts: opts, cluster: c, partSize: partBytes}
 	if l.pd, err = rawclient.PD(ctx, c, tikv.ModeRaw, ""); err != nil {
 		return nil, err

@@ -197,16 +197,16 @@ func TestAStoreIsDown(t *testing.T) {
 	c := shoaltest.Start(t, shoaltest.Stores(3))
 	row := func(i int) Row { return Row{Key: key(i), Value: value(i)} }
 	c.StopStore(2)
-	l := open(t, c, Options{Patience: 300 * time.Millisecond})
+	l := open(t, c, Options{RetryTimeout: 300 * time.Millisecond})
 	got, err := l.Load(context.Background(), numbered(10, row))
 	require.ErrorContains(t, err, "could not be written")
 	require.Zero(t, got.Before)
 	require.Equal(t, key(0), got.Next)
 
-	patient := open(t, c, Options{})
+	waiting := open(t, c, Options{})
 	ended := make(chan error, 1)
 	go func() {
-		_, err := patient.Load(context.Background(), numbered(10, row))
+		_, err := waiting.Load(context.Background(), numbered(10, row))
 		ended <- err
 	}()
 	c.StartStore(2)

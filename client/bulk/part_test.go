@@ -51,12 +51,12 @@ func TestTheLastRefusalIsNamed(t *testing.T) {
 	require.EqualError(t, withRefusal(gone, &refused), "store 3: the disk is full; now: connection refused")
 }
 
-// Full disks have a patience of their own, if the caller sets one.
-func TestPatienceWithFullDisks(t *testing.T) {
+// Full disks have a timeout of their own, if the caller sets one.
+func TestRetryTimeoutWithFullDisks(t *testing.T) {
 	full := errors.Annotate(&client.StoreError{Region: &errorpb.Error{DiskFull: &errorpb.DiskFull{}}}, "bulk load")
-	l := &Loader{opts: Options{Patience: 120, FullPatience: 15}}
-	require.EqualValues(t, 15, l.patienceWith(full))
-	require.EqualValues(t, 120, l.patienceWith(&client.StoreError{Region: &errorpb.Error{}}))
-	l.opts.FullPatience = 0
-	require.EqualValues(t, 120, l.patienceWith(full))
+	l := &Loader{opts: Options{RetryTimeout: 120, FullDiskTimeout: 15}}
+	require.EqualValues(t, 15, l.timeoutAfter(full))
+	require.EqualValues(t, 120, l.timeoutAfter(&client.StoreError{Region: &errorpb.Error{}}))
+	l.opts.FullDiskTimeout = 0
+	require.EqualValues(t, 120, l.timeoutAfter(full))
 }

@@ -49,8 +49,8 @@ func (l *load) giveUp(key []byte) func(error) error {
 			return err
 		}
 		err = withRefusal(err, &refused)
-		if patience := l.patienceWith(err); time.Since(since) > patience {
-			return errors.Annotatef(err, "for %s the rows from key %X on could not be written", patience, l.user(key))
+		if timeout := l.timeoutAfter(err); time.Since(since) > timeout {
+			return errors.Annotatef(err, "for %s the rows from key %X on could not be written", timeout, l.user(key))
 		}
 		failures++
 		if failures == tellAfter {
@@ -63,13 +63,13 @@ func (l *load) giveUp(key []byte) func(error) error {
 // tellAfter is the number of failures in a row that is reported. Splits and elections end earlier.
 const tellAfter = 8
 
-// patienceWith returns how long rows may fail whose last attempt has ended with err.
-func (l *Loader) patienceWith(err error) time.Duration {
+// timeoutAfter returns how long rows may fail whose last attempt has ended with err.
+func (l *Loader) timeoutAfter(err error) time.Duration {
 	var answer *client.StoreError
-	if l.opts.FullPatience > 0 && stderrors.As(err, &answer) && answer.Region.GetDiskFull() != nil {
-		return l.opts.FullPatience
+	if l.opts.FullDiskTimeout > 0 && stderrors.As(err, &answer) && answer.Region.GetDiskFull() != nil {
+		return l.opts.FullDiskTimeout
 	}
-	return l.opts.Patience
+	return l.opts.RetryTimeout
 }
 
 func (l *Loader) waiting(reason error) {
@@ -112,7 +112,7 @@ func (l *load) inside(r *metapb.Region, rows []Row) int {
 
 // fill writes rows to all peers of their region, and makes them visible.
 func (l *load) fill(ctx context.Context, at client.Region, rows []Row) error {
-	ctx, cancel := context.WithTimeout(ctx, l.opts.Patience)
+	ctx, cancel := context.WithTimeout(ctx, l.opts.RetryTimeout)
 	defer cancel()
 	id := make([]byte, 16)
 	_, _ = rand.Read(id) // never fails
@@ -261,7 +261,7 @@ func (s *stream) answer() ([]*import_sstpb.SSTMeta, error) {
 // split creates a region that begins at a key. Without it, the parts on both sides of the key would be
 // written one after the other. If it fails, the load is only slower.
 func (l *load) split(ctx context.Context, key []byte) {
-	ctx, cancel := context.WithTimeout(ctx, splitPatience)
+	ctx, cancel := context.WithTimeout(ctx, splitTimeout)
 	defer cancel()
 	attempts := 0
 	_ = l.cluster.OnRegion(ctx, l.boundary(key), func(at client.Region) error {
@@ -285,4 +285,4 @@ func (l *load) split(ctx context.Context, key []byte) {
 	})
 }
 
-const splitPatience = 10 * time.Second
+const splitTimeout = 10 * time.Second

@@ -105,7 +105,8 @@ func (rs *retries) divide(x Index, entries [][]byte) {
 
 // blockedIsDue reports whether the first blocked retry may begin.
 func (rs *retries) blockedIsDue(now uint64) bool {
-	return len(rs.blocked) > 0 && rs.runningBlocked < maxBlocked && timestamp.Elapsed(rs.blocked[0].blockedAt, now) >= retryAfter
+	return len(rs.blocked) > 0 && rs.runningBlocked < maxBlocked &&
+		timestamp.Elapsed(rs.blocked[0].blockedAt, now) >= retryAfter
 }
 
 // oldest returns the earliest time of an entry, or limit if that is earlier.

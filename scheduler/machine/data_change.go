@@ -27,8 +27,8 @@ import (
 // emptyingKey holds the number of the attempt in progress.
 const emptyingKey = "raft/emptying"
 
-// emptyingPatience limits an attempt, because the cluster serves nothing until its end.
-const emptyingPatience = 5 * time.Minute
+// emptyingTimeout limits an attempt, because the cluster serves nothing until its end.
+const emptyingTimeout = 5 * time.Minute
 
 // dataChange is an attempt to change the cluster's kind of data; number is 0 if there is none.
 type dataChange struct {
@@ -100,7 +100,7 @@ func (t *Term) FinishForgetting(at Now) (*Save, error) {
 		e.waits = "the gateways need some seconds to learn of the change"
 	case e.waits == "":
 		return t.open("", ""), nil
-	case at.Now.Sub(e.since) > emptyingPatience:
+	case at.Now.Sub(e.since) > emptyingTimeout:
 		return t.open(t.data, e.waits), nil
 	}
 	return nil, nil

@@ -92,7 +92,7 @@ func TestAClusterWithDataKeepsItsKind(t *testing.T) {
 	require.Zero(t, m.ClusterLevel().Emptying)
 
 	d, m, _ = emptied(t)
-	kind, _, failed = forget(t, d, m, registration.Store{}, later(emptyingPatience+time.Second))
+	kind, _, failed = forget(t, d, m, registration.Store{}, later(emptyingTimeout+time.Second))
 	require.Equal(t, registration.RawData, kind)
 	require.Contains(t, failed, "has not reported")
 	require.Zero(t, m.ClusterLevel().Emptying)

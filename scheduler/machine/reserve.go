@@ -85,7 +85,7 @@ func (t *Term) FinishReserving(at Now) (*Save, error) {
 			full.ID(), full.Self.FullIn)), nil
 	case waits == "":
 		return t.endReserving(registration.KeyspaceData, ""), nil
-	case at.Now.Sub(e.since) > emptyingPatience:
+	case at.Now.Sub(e.since) > emptyingTimeout:
 		return t.endReserving(t.data, waits), nil
 	}
 	return nil, nil

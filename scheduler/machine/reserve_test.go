@@ -81,7 +81,7 @@ func TestAClusterWithSuchKeysGetsNoKeyspaces(t *testing.T) {
 	require.Empty(t, state.Becomes)
 
 	d, m, _ = reserving(t)
-	state = step(t, d, m, later(emptyingPatience+time.Second), registration.Store{}, registration.Store{})
+	state = step(t, d, m, later(emptyingTimeout+time.Second), registration.Store{}, registration.Store{})
 	require.Equal(t, registration.TxnData, state.Kind)
 	require.Contains(t, state.Failed, "has not reported yet")
 }

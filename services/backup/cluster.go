@@ -136,9 +136,9 @@ func (r *replica) selects(held registration.Data, since, at uint64) {
 	}
 }
 
-// patience is how long the requests for a part may fail before the command gives up, so that a store can
+// retryTimeout is how long the requests for a part may fail before the command gives up, so that a store can
 // restart meanwhile.
-const patience = 2 * time.Minute
+const retryTimeout = 2 * time.Minute
 
 // The pause between two attempts.
 const (
@@ -228,8 +228,8 @@ func (c *Cluster) serve(ctx context.Context, part keyrange.Range, endTurn func()
 			switch {
 			case !temporary(err):
 				return err
-			case time.Since(failing) > patience:
-				return errors.Annotatef(err, "no replica has served a region for %s", patience)
+			case time.Since(failing) > retryTimeout:
+				return errors.Annotatef(err, "no replica has served a region for %s", retryTimeout)
 			}
 			return nil
 		})

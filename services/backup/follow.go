@@ -158,7 +158,7 @@ func (f *following) open(ctx context.Context) (err error) {
 	}
 	files := f.conn.Options().Files
 	o.ClusterID, o.TLS.CA, o.TLS.Cert, o.TLS.Key = f.id, files.CA, files.Cert, files.Key
-	opening, cancel := context.WithTimeout(ctx, patience)
+	opening, cancel := context.WithTimeout(ctx, retryTimeout)
 	defer cancel()
 	f.watcher, err = watch.Open(opening, f.conn.Addresses(), o)
 	return err
@@ -285,7 +285,7 @@ func (f *following) learnKeyspaces(ctx context.Context) error {
 			f.keyspaces = all // one that is still unknown was deleted, which is a gap
 			return nil
 		}
-		if time.Since(began) > patience || !wait.Sleep(ctx, time.Second) {
+		if time.Since(began) > retryTimeout || !wait.Sleep(ctx, time.Second) {
 			return errors.Annotate(err, "the keyspaces cannot be read")
 		}
 	}

@@ -57,7 +57,7 @@ func insist(ctx context.Context, request func() error) error {
 	for began := time.Now(); ; {
 		err := request()
 		refused, answered := stderrors.AsType[*pdapi.Error](err)
-		if err == nil || answered && refused.Code < http.StatusInternalServerError || time.Since(began) > patience {
+		if err == nil || answered && refused.Code < http.StatusInternalServerError || time.Since(began) > retryTimeout {
 			return err
 		}
 		if !pauses.Sleep(ctx) {

@@ -114,7 +114,7 @@ func commitAgain(ctx context.Context, client *txnkv.Client, b *batch) error {
 	begun := time.Now()
 	for {
 		err := commit(ctx, client, b)
-		if err == nil || ctx.Err() != nil || rawclient.ExceedsLimit(err) || time.Since(begun) > patience {
+		if err == nil || ctx.Err() != nil || rawclient.ExceedsLimit(err) || time.Since(begun) > retryTimeout {
 			return err
 		}
 		if !wait.Sleep(ctx, longestPause) {

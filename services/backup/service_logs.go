@@ -192,7 +192,7 @@ func (l *logs) review() (known bool) {
 		if i+1 < len(l.kept) {
 			next, newest := l.kept[i+1], l.kept[len(l.kept)-1]
 			k.passes = cmp.Or(k.passes, k.state.End)
-			if !known && time.Since(k.started) < patience {
+			if !known && time.Since(k.started) < retryTimeout {
 				continue
 			}
 			if k.state.End >= next.m.Timestamp && newest.state.End >= k.passes {

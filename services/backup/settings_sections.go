@@ -302,7 +302,7 @@ func (c *Cluster) setGrants(ctx context.Context, present, wanted access.Table) (
 		now, err = c.pd.Access(ctx)
 	}
 	for began := time.Now(); err == nil && len(now.Unconfirmed) > 0; {
-		if time.Since(began) > patience {
+		if time.Since(began) > retryTimeout {
 			return errors.Errorf("the stores %v have not confirmed the grants", now.Unconfirmed)
 		}
 		wait.Sleep(ctx, 4*firstPause)

@@ -33,7 +33,7 @@ import (
 	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
-const patience = time.Minute
+const testTimeout = time.Minute
 
 // cluster has the certificates "member" for its processes, "root" for its administrator, and "shop" for the
 // clients of the test.
@@ -130,7 +130,7 @@ func TestGrants(t *testing.T) {
 	require.Eventually(t, func() bool {
 		err := bank.Put(ctx, []byte("a"), []byte("money")) // the store may not have known the mode at the first put
 		return err == nil && strings.Contains(c.Run("ctl", "access", "list"), "write keyspace 'bank'")
-	}, patience, time.Second, "the audit shows what would be refused")
+	}, testTimeout, time.Second, "the audit shows what would be refused")
 
 	out, err := c.asShop("access", "enforce")
 	require.Error(t, err, out)
@@ -140,7 +140,7 @@ func TestGrants(t *testing.T) {
 	require.Eventually(t, func() bool {
 		_, err := bank.Get(ctx, []byte("a"))
 		return err != nil && strings.Contains(err.Error(), denied+"read keyspace 'bank'")
-	}, patience, 100*time.Millisecond, "stores enforce the grants after their next heartbeats")
+	}, testTimeout, 100*time.Millisecond, "stores enforce the grants after their next heartbeats")
 
 	c.testOwn(ctx, own, ownTxn)
 	c.testScatter(ctx, ownTxn)
@@ -159,7 +159,7 @@ func TestGrants(t *testing.T) {
 	require.Eventually(t, func() bool {
 		err := own.Put(ctx, []byte("a"), []byte("v"))
 		return err != nil && strings.Contains(err.Error(), denied+"write keyspace 'shop'")
-	}, patience, 100*time.Millisecond, "revoked grants end, also on open streams")
+	}, testTimeout, 100*time.Millisecond, "revoked grants end, also on open streams")
 }
 
 func (c *cluster) testOwn(ctx context.Context, raw *rawkv.Client, txn *txnkv.Client) {

@@ -67,7 +67,7 @@ func (c *cluster) send(client *http.Client, addr, pattern string, wildcards *str
 		method, path = http.MethodGet, pattern
 	}
 	path = regexp.MustCompile(`\{.*?\}`).ReplaceAllString(wildcards.Replace(strings.TrimSuffix(path, "{$}")), "999999")
-	for deadline := time.Now().Add(patience); ; <-time.After(50 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); ; <-time.After(50 * time.Millisecond) {
 		req, err := http.NewRequestWithContext(c.t.Context(), method, "https://"+addr+path, strings.NewReader("{"))
 		require.NoError(c.t, err)
 		res, err := client.Do(req)
@@ -114,12 +114,12 @@ func TestAuditTrailAndMonitor(t *testing.T) {
 	defer txn.Close()
 	_, err = txn.DeleteRange(t.Context(), []byte(mark+"a"), []byte(mark+"b"), 1)
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return c.Command("ctl", "access", "enforce").Run() == nil }, patience,
+	require.Eventually(t, func() bool { return c.Command("ctl", "access", "enforce").Run() == nil }, testTimeout,
 		100*time.Millisecond)
 	require.Eventually(t, func() bool {
 		out, _ := c.Command("ctl", "health", "--security").CombinedOutput()
 		return strings.Contains(string(out), "ok    all follow the latest grants")
-	}, patience, 200*time.Millisecond)
+	}, testTimeout, 200*time.Millisecond)
 	out, _ := c.Command("ctl", "health", "--security").CombinedOutput()
 	require.NotRegexp(t, `FAIL  .*(TLS|members|grants|logs|audit)`, string(out))
 
@@ -189,7 +189,7 @@ func (c *cluster) testRecords(ports map[string]audit.Classes) {
 			}
 		}
 	}
-	require.Eventually(c.t, func() bool { return c.Command("ctl", "audit-log").Run() == nil }, patience, 100*time.Millisecond)
+	require.Eventually(c.t, func() bool { return c.Command("ctl", "audit-log").Run() == nil }, testTimeout, 100*time.Millisecond)
 	last := make(map[string]audit.Record)
 	for _, r := range c.auditLog() {
 		require.NotRegexp(c.t, marked, fmt.Sprint(r))

@@ -42,11 +42,11 @@ func TestCertificatesAndRecords(t *testing.T) {
 
 // testExpiry requires that every port ends its connections when their certificate expires.
 func (c *cluster) testExpiry() {
-	ctx, cancel := context.WithTimeout(c.t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), 2*testTimeout)
 	defer cancel()
 	renewed, began := c.as(c.shop), time.Now()
 	c.openEverywhere(ctx, renewed) // shows how long the next certificate must live on this machine
-	end := time.Now().Add(5*time.Second + min(10*time.Since(began), patience/2)).Truncate(time.Second)
+	end := time.Now().Add(5*time.Second + min(10*time.Since(began), testTimeout/2)).Truncate(time.Second)
 	files, err := c.authority.IssueUntil(end, "brief")
 	require.NoError(c.t, err)
 	brief := c.as(files)
@@ -66,14 +66,14 @@ func (c *cluster) testExpiry() {
 func (c *cluster) awaitRecord(is func(audit.Record) bool, flags ...string) {
 	require.Eventually(c.t, func() bool {
 		return c.Command("ctl", "audit-log").Run() == nil && slices.ContainsFunc(c.auditLog(flags...), is)
-	}, patience, 100*time.Millisecond)
+	}, testTimeout, 100*time.Millisecond)
 }
 
 // awaitGrants waits until the stores follow the latest grants.
 func (c *cluster) awaitGrants() {
 	require.Eventually(c.t, func() bool {
 		return !strings.Contains(c.Run("ctl", "access", "list", "-o", "json"), "unconfirmed")
-	}, patience, 100*time.Millisecond)
+	}, testTimeout, 100*time.Millisecond)
 }
 
 // testNames requires that a URI counts for grants, for members and in the audit log, also through a scheduler
@@ -97,7 +97,7 @@ func (c *cluster) testNames() {
 	} {
 		c.Run(append([]string{"ctl"}, strings.Fields(command)...)...)
 	}
-	require.Eventually(c.t, func() bool { return c.Command("ctl", "access", "enforce").Run() == nil }, patience,
+	require.Eventually(c.t, func() bool { return c.Command("ctl", "access", "enforce").Run() == nil }, testTimeout,
 		100*time.Millisecond)
 	c.awaitGrants()
 
@@ -150,7 +150,7 @@ func (c *cluster) testAKillWithinAChange() {
 	require.Eventually(c.t, func() bool {
 		text, _ := os.ReadFile(filepath.Join(c.StoreDir(0), "audit", "audit.log"))
 		return strings.Contains(string(text), "count-limit")
-	}, patience, 10*time.Millisecond)
+	}, testTimeout, 10*time.Millisecond)
 	c.Stores[0].Kill()
 	c.Stores[0].Start()
 	c.awaitRecord(func(r audit.Record) bool { return r.Caller == "root" && r.New == body && r.Outcome == audit.Unknown })
@@ -170,7 +170,7 @@ func TestRenewedMembersLoseNoWrite(t *testing.T) {
 		p.Start()
 	}
 	c.WaitWhole()
-	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*testTimeout)
 	defer cancel()
 	client, err := rawkv.NewClient(ctx, c.Endpoints(), c.security())
 	require.NoError(t, err)

@@ -70,7 +70,7 @@ func TestGrantsForChangesAndBulkLoads(t *testing.T) {
 		out, _ := c.asShop("kv", "put", "a", "v", "--keyspace", "shop")
 		return out
 	}
-	require.Eventually(t, func() bool { return strings.Contains(put(), denied+"write keyspace 'shop'") }, patience,
+	require.Eventually(t, func() bool { return strings.Contains(put(), denied+"write keyspace 'shop'") }, testTimeout,
 		100*time.Millisecond, "stores enforce the grants after their next heartbeats")
 
 	raw, err := c.watch(ctx, watch.Options{Keyspace: "shop"})
@@ -104,11 +104,11 @@ func TestGrantsForChangesAndBulkLoads(t *testing.T) {
 	require.Error(t, err, out)
 	require.Contains(t, out, denied+"write keyspace 'shop'")
 	c.Run("ctl", "access", "grant", "shop", "write", "--keyspace", "shop")
-	require.Eventually(t, func() bool { return strings.Contains(put(), "OK") }, patience, 100*time.Millisecond)
+	require.Eventually(t, func() bool { return strings.Contains(put(), "OK") }, testTimeout, 100*time.Millisecond)
 	require.EventuallyWithT(t, func(t *assert.CollectT) { // a load needs the grant on every store of the region
 		out, err := c.asShop(load...)
 		assert.NoError(t, err, out)
-	}, patience, 100*time.Millisecond)
+	}, testTimeout, 100*time.Millisecond)
 	awaitChange(ctx, t, raw, "b", "loaded")
 	out, err = c.asShop(append(load, "--txn")...)
 	require.Error(t, err, out)

@@ -78,7 +78,7 @@ func (c *cluster) callChangingMethods(admin rpc.Security) (methods []string) {
 
 // call sends one request to a unary method or a stream, and waits for the first answer or an error.
 func (c *cluster) call(conn *grpc.ClientConn, method string) {
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), testTimeout)
 	defer cancel()
 	both := &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
 	stream, err := conn.NewStream(ctx, both, method, grpc.WaitForReady(true))

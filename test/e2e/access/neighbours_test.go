@@ -45,10 +45,10 @@ func TestANeighbourOfAKeyspace(t *testing.T) {
 	run("access grant root admin", "access grant shop read", "access audit")
 	require.Eventually(t, func() bool {
 		return c.Command("ctl", "access", "enforce").Run() == nil
-	}, patience, 100*time.Millisecond)
+	}, testTimeout, 100*time.Millisecond)
 	require.Eventually(t, func() bool {
 		return !strings.Contains(c.Run("ctl", "access", "list", "-o", "json"), "unconfirmed_stores")
-	}, patience, 100*time.Millisecond)
+	}, testTimeout, 100*time.Millisecond)
 
 	for args, want := range map[string]string{"a": "a b c t z", "zz --reverse": "z t c b a"} {
 		out, err := c.asShop(strings.Fields("kv scan --keys-only " + args)...)

@@ -30,7 +30,7 @@ import (
 // schedulers have no majority do not allow it more.
 func TestPrefixesAndRestarts(t *testing.T) {
 	c := start(t, process.Setup{Schedulers: 2, Stores: 1, StoreFlags: quickHeartbeats(t)})
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 	for _, command := range []string{
 		"keyspace create shop", "access grant root admin", "access grant shop write --keyspace shop --prefix img/",
@@ -44,7 +44,7 @@ func TestPrefixesAndRestarts(t *testing.T) {
 	require.Eventually(t, func() bool {
 		_, err := raw.Get(ctx, []byte("a"))
 		return err != nil && strings.Contains(err.Error(), "permission denied")
-	}, patience, 50*time.Millisecond, "the store enforces the grants after its next heartbeat")
+	}, testTimeout, 50*time.Millisecond, "the store enforces the grants after its next heartbeat")
 	c.testPrefixes(ctx, raw)
 	shop, err := rpc.NewSecurity(c.shop, zap.NewNop())
 	require.NoError(t, err)
@@ -56,7 +56,7 @@ func TestPrefixesAndRestarts(t *testing.T) {
 	require.Eventually(t, func() bool {
 		code, _ := c.page(shop, peers+"/members")
 		return code == http.StatusForbidden
-	}, patience, 20*time.Millisecond)
+	}, testTimeout, 20*time.Millisecond)
 	c.Stores[0].Kill()
 	c.Scheduler.Stop()
 	c.Schedulers[1].Kill()
@@ -108,7 +108,7 @@ func (c *cluster) page(as rpc.Security, url string) (code int, text string) {
 		body, err := io.ReadAll(resp.Body)
 		code, text = resp.StatusCode, string(body)
 		return err == nil
-	}, patience, 20*time.Millisecond, url)
+	}, testTimeout, 20*time.Millisecond, url)
 	return code, text
 }
 

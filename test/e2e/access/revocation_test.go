@@ -61,7 +61,7 @@ func (c *cluster) refuses(addr string, stolen, renewed rpc.Security) {
 	require.Eventually(c.t, func() bool {
 		conn, err := request(renewed, addr)
 		return err == nil && conn.Close() == nil
-	}, patience, 20*time.Millisecond, addr)
+	}, testTimeout, 20*time.Millisecond, addr)
 	_, err := request(stolen, addr)
 	require.ErrorContains(c.t, err, "bad certificate", addr)
 }
@@ -71,7 +71,7 @@ func (c *cluster) refuses(addr string, stolen, renewed rpc.Security) {
 func (c *cluster) openEverywhere(ctx context.Context, as rpc.Security, others ...string) (waits []func() error) {
 	for _, addr := range slices.Concat(c.Endpoints(), c.Status, others) {
 		var conn *tls.Conn
-		require.Eventually(c.t, func() bool { conn, _ = request(as, addr); return conn != nil }, patience,
+		require.Eventually(c.t, func() bool { conn, _ = request(as, addr); return conn != nil }, testTimeout,
 			20*time.Millisecond)
 		context.AfterFunc(ctx, func() { _ = conn.Close() })
 		waits = append(waits, func() error { _, err := conn.Read(make([]byte, 1)); return err })
@@ -119,7 +119,7 @@ func (c *cluster) requireEnds(ctx context.Context, waits []func() error, from ti
 // A revocation holds without any grant, on every port, and after restarts while no scheduler leads.
 func TestARevokedKeyIsRefusedEverywhere(t *testing.T) {
 	c := start(t, process.Setup{Schedulers: 2, Stores: 1, StoreFlags: quickHeartbeats(t)})
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 	stolenFiles := copyOf(t, c.shop)
 	stolen, renewed, own := c.as(stolenFiles), c.as(c.issue("shop")), c.issue("spool")
@@ -149,7 +149,7 @@ func TestARevokedKeyIsRefusedEverywhere(t *testing.T) {
 		return slices.ContainsFunc(c.auditLog("--refusals"), func(r audit.Record) bool {
 			return r.Key == stolen.Keys()[0] && r.Action == "connect with a revoked key"
 		})
-	}, patience, 100*time.Millisecond)
+	}, testTimeout, 100*time.Millisecond)
 
 	spool.Stop()
 	c.Stores[0].Kill()
@@ -167,5 +167,5 @@ func TestARevokedKeyIsRefusedEverywhere(t *testing.T) {
 	require.Eventually(t, func() bool {
 		conn, err := request(stolen, c.Status[0])
 		return err == nil && conn.Close() == nil
-	}, patience, 20*time.Millisecond)
+	}, testTimeout, 20*time.Millisecond)
 }

@@ -27,7 +27,7 @@ func TestASpoolNeedsOnlyWrite(t *testing.T) {
 	} {
 		c.Run(append([]string{"ctl"}, strings.Fields(command)...)...)
 	}
-	require.Eventually(t, func() bool { return c.Command("ctl", "access", "enforce").Run() == nil }, patience,
+	require.Eventually(t, func() bool { return c.Command("ctl", "access", "enforce").Run() == nil }, testTimeout,
 		100*time.Millisecond)
 	dir := t.TempDir()
 	offline, err := spool.Open(spool.Options{
@@ -49,7 +49,7 @@ func TestASpoolNeedsOnlyWrite(t *testing.T) {
 			cmd.Stdin = strings.NewReader("key,value\nk,v\n")
 			out, _ := cmd.CombinedOutput()
 			return strings.Contains(string(out), want)
-		}, patience, 200*time.Millisecond, want)
+		}, testTimeout, 200*time.Millisecond, want)
 	}
 	shows("shop", dir, `"handed_over": 1`, "status", "-o", "json")
 	shows("bank", t.TempDir(), "Nothing was written or kept", "write", "-", "--format", "csv", "--consistency", "any")

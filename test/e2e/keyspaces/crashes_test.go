@@ -29,7 +29,7 @@ func leadingScheduler(t *testing.T, c *process.Cluster) (leads *process.Process)
 			}
 		}
 		return leads != nil
-	}, patience, 100*time.Millisecond)
+	}, testTimeout, 100*time.Millisecond)
 	return leads
 }
 
@@ -42,7 +42,7 @@ func inPlaceWithCrashes(t *testing.T, bin string) {
 	run := transfer(t, c)
 	waitForTransfers(t, c)
 	data := func() (d api.Data) {
-		require.Eventually(t, func() bool { return c.Ask(api.OwnPrefix+"/data", &d) }, patience, 100*time.Millisecond)
+		require.Eventually(t, func() bool { return c.Ask(api.OwnPrefix+"/data", &d) }, testTimeout, 100*time.Millisecond)
 		return d
 	}
 

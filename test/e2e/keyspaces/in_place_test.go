@@ -45,7 +45,7 @@ func changeData(t *testing.T, c *shoaltest.Cluster, meanwhile func()) (d api.Dat
 			meanwhile()
 		}
 		return d.Becomes == ""
-	}, patience, 20*time.Millisecond)
+	}, testTimeout, 20*time.Millisecond)
 	return d
 }
 
@@ -60,7 +60,7 @@ func waitForKeyspaces(t *testing.T, addrs []string) {
 				Context: &kvrpcpb.Context{}, Key: []byte("k"),
 			})
 			return err == nil && strings.Contains(resp.Error, "this cluster has keyspaces")
-		}, patience, 20*time.Millisecond, addr)
+		}, testTimeout, 20*time.Millisecond, addr)
 		require.NoError(t, conn.Close())
 	}
 }
@@ -104,7 +104,7 @@ func waitForTransfers(t *testing.T, c cluster) {
 			last, changes = string(accounts), changes+1
 		}
 		require.GreaterOrEqual(t, changes, 10)
-	}, patience, 20*time.Millisecond)
+	}, testTimeout, 20*time.Millisecond)
 }
 
 // check ends the run. The sum was right at any time.

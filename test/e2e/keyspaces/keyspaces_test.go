@@ -39,13 +39,13 @@ import (
 	"github.com/shoal-kv/shoal/watch"
 )
 
-// patience limits each test.
-const patience = time.Minute
+// testTimeout limits each test.
+const testTimeout = time.Minute
 
 func within(t *testing.T) context.Context {
 	// The clients use a global logger.
 	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{Level: zap.NewAtomicLevel()})
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -166,7 +166,7 @@ func ttlOfSingleValues(t *testing.T, c *process.Cluster) {
 	require.Eventually(t, func() bool {
 		value, err := raw.Get(ctx, []byte("brief"))
 		return err == nil && value == nil
-	}, patience, 50*time.Millisecond)
+	}, testTimeout, 50*time.Millisecond)
 	ttl, err := raw.GetKeyTTL(ctx, []byte("longer"))
 	require.NoError(t, err)
 	require.InDelta(t, 1000, *ttl, 100)
@@ -274,7 +274,7 @@ func neighbours(t *testing.T, c *process.Cluster) {
 	require.Positive(t, i)
 	require.Contains(t, merge(t, c, all[i], all[i+1]), "another keyspace begins")
 	require.Contains(t, merge(t, c, all[i], all[i-1]), "The operator is created")
-	require.Eventually(t, func() bool { return len(regions(t, c)) < len(all) }, patience, 50*time.Millisecond)
+	require.Eventually(t, func() bool { return len(regions(t, c)) < len(all) }, testTimeout, 50*time.Millisecond)
 	check()
 	for _, store := range c.Stores { // each leader moves
 		store.Stop()
@@ -315,7 +315,7 @@ func TestADisabledKeyspace(t *testing.T) {
 	refused := func(_ []byte, err error) bool {
 		return err != nil && strings.Contains(err.Error(), `keyspace "shop" is disabled`)
 	}
-	require.Eventually(t, func() bool { return refused(shop.Get(ctx, []byte("a"))) }, patience, 50*time.Millisecond)
+	require.Eventually(t, func() bool { return refused(shop.Get(ctx, []byte("a"))) }, testTimeout, 50*time.Millisecond)
 	for err == nil {
 		_, err = watcher.Next(ctx)
 	}
@@ -334,7 +334,7 @@ func TestADisabledKeyspace(t *testing.T) {
 	require.Eventually(t, func() bool {
 		value, err := shop.Get(ctx, []byte("a"))
 		return err == nil && string(value) == "1"
-	}, patience, 50*time.Millisecond)
+	}, testTimeout, 50*time.Millisecond)
 }
 
 func TestKeyspacesOverHTTP(t *testing.T) {
@@ -434,7 +434,7 @@ func TestExpiredValuesOfKeyspacesAreReclaimed(t *testing.T) {
 		second.Store(begin)
 		defer second.Store(begin + ttl)
 		return count() == 10
-	}, patience, 20*time.Millisecond)
+	}, testTimeout, 20*time.Millisecond)
 	require.Equal(t, strings.Repeat("long", 100), get(t, txn, "a"))
 }
 
@@ -472,7 +472,7 @@ func gcOfOneKeyspace(t *testing.T, c *process.Cluster) {
 	require.NoError(t, err)
 	_, err = bank.GC(ctx, now)
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return get(t, shop, "a") == "old" }, patience, 50*time.Millisecond)
+	require.Eventually(t, func() bool { return get(t, shop, "a") == "old" }, testTimeout, 50*time.Millisecond)
 	require.Equal(t, "old", get(t, shop, "b"))
 	require.Equal(t, "new", get(t, shop, "c"))
 	require.Equal(t, "new", get(t, shop, "d"))

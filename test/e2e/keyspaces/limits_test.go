@@ -182,7 +182,7 @@ func refusals(t *testing.T) (sum float64) {
 func twoTeams(t *testing.T, c *process.Cluster) {
 	const limit = 500
 	length, quota := size.Pick(2*time.Second, 5*time.Minute), size.Pick("300KiB", "30MiB")
-	ctx, cancel := context.WithTimeout(t.Context(), 2*length+2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*length+2*testTimeout)
 	defer cancel()
 	c.Run("ctl", "keyspace", "create", "shop")
 	k := keyspaceOf(t, c, "limit", "shop", "--requests", fmt.Sprint(limit), "--space", quota)
@@ -254,7 +254,7 @@ func aFullKeyspace(t *testing.T, c *process.Cluster, shop *rawkv.Client) {
 	c.WaitWhole()
 	require.ErrorContains(t, shop.Put(ctx, []byte("a"), []byte("1")), full)
 	require.NoError(t, shop.DeleteRange(ctx, nil, nil))
-	require.Eventually(t, func() bool { return shop.Put(ctx, []byte("a"), []byte("1")) == nil }, patience,
+	require.Eventually(t, func() bool { return shop.Put(ctx, []byte("a"), []byte("1")) == nil }, testTimeout,
 		100*time.Millisecond)
 }
 
@@ -294,7 +294,7 @@ func marked(t *testing.T, c *process.Cluster, store int, mark string) []string {
 
 // awaitErasure waits until no file of a store has a mark.
 func awaitErasure(t *testing.T, c *process.Cluster) {
-	deadline := time.Now().Add(2 * patience)
+	deadline := time.Now().Add(2 * testTimeout)
 	for store := range c.Stores {
 		for _, mark := range []string{keyMark, smallMark, largeMark} {
 			for found := marked(t, c, store, mark); len(found) > 0; found = marked(t, c, store, mark) {
@@ -338,11 +338,11 @@ func deletion(t *testing.T, c *process.Cluster) {
 	require.Eventually(t, func() bool {
 		written, _ = c.RegionOn(1, region.Meta.Id)
 		return written.Log.Applied >= written.Log.Truncated+values
-	}, patience, 100*time.Millisecond, "the raft log has the values")
+	}, testTimeout, 100*time.Millisecond, "the raft log has the values")
 	require.NoError(t, raw.Put(ctx, []byte("last"+keyMark), []byte(smallMark+largeMark))) // in no table yet
 	for store := range c.Stores {
 		for _, mark := range []string{keyMark, smallMark, largeMark} {
-			require.Eventually(t, func() bool { return len(marked(t, c, store, mark)) > 0 }, patience, 50*time.Millisecond)
+			require.Eventually(t, func() bool { return len(marked(t, c, store, mark)) > 0 }, testTimeout, 50*time.Millisecond)
 		}
 	}
 	watcher, err := watch.Open(ctx, c.Endpoints(), watch.Options{Keyspace: "lab", Txn: true})
@@ -362,7 +362,7 @@ func deletion(t *testing.T, c *process.Cluster) {
 	require.Eventually(t, func() bool {
 		var k api.Keyspace
 		return c.Ask(api.KeyspacePrefix+"/lab", &k) && strings.Contains(k.WaitsFor, c.Addrs[0])
-	}, patience, 100*time.Millisecond, "the store that is away may still serve the keyspace")
+	}, testTimeout, 100*time.Millisecond, "the store that is away may still serve the keyspace")
 	c.Stores[0].Start()
 	require.Contains(t, c.Run("ctl", "keyspace", "delete", "lab", "--confirm", "lab"), "keyspace lab is deleted")
 
@@ -375,13 +375,13 @@ func deletion(t *testing.T, c *process.Cluster) {
 	require.Empty(t, keys)
 	require.Empty(t, list(t, txnClient(t, c, v2, txnkv.WithKeyspace("lab"))))
 	freed := func() bool { return max(tableBytes(c, 0), tableBytes(c, 1), tableBytes(c, 2)) < values*valueSize/4 }
-	require.Eventually(t, freed, patience, 100*time.Millisecond, "the stores free the space")
-	require.Eventually(t, func() bool { return truncated(c, region.Meta.Id, written.Log.Applied) }, patience,
+	require.Eventually(t, freed, testTimeout, 100*time.Millisecond, "the stores free the space")
+	require.Eventually(t, func() bool { return truncated(c, region.Meta.Id, written.Log.Applied) }, testTimeout,
 		100*time.Millisecond, "the raft logs are truncated")
 	awaitErasure(t, c)
 	c.Stores[1].Kill()
 	c.Stores[1].Start()
-	require.Eventually(t, func() bool { return len(process.Marked(t, c.StoreDir(1), keyMark)) == 0 }, patience,
+	require.Eventually(t, func() bool { return len(process.Marked(t, c.StoreDir(1), keyMark)) == 0 }, testTimeout,
 		time.Second, "one restart replaces the manifests")
 	for name, want := range kept {
 		value, err := neighbour.Get(within(t), []byte(name))

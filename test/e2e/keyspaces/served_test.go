@@ -84,7 +84,7 @@ func useTxn(client *txnkv.Client) func(context.Context, []byte, bool) error {
 // prefix to a key.
 func useStore(client *txnkv.Client, raw bool) func(context.Context, []byte, bool) error {
 	return func(ctx context.Context, key []byte, write bool) error {
-		bo := tikv.NewBackofferWithVars(ctx, int(patience.Milliseconds()), nil)
+		bo := tikv.NewBackofferWithVars(ctx, int(testTimeout.Milliseconds()), nil)
 		at, err := client.GetRegionCache().LocateKey(bo, key)
 		if err != nil {
 			return err

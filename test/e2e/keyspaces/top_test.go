@@ -57,7 +57,7 @@ func TestTop(t *testing.T) {
 			require.NoError(t, json.Unmarshal(run(append([]string{"top", "--interval", "500ms"}, args...)...), &answer))
 			lines = answer.Lines
 			return len(lines) == 2
-		}, patience, time.Millisecond)
+		}, testTimeout, time.Millisecond)
 		return lines
 	}
 	lines := top()
