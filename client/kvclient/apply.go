@@ -34,6 +34,13 @@ func (c *Client) Apply(ctx context.Context, r *Request) (Result, error) {
 	if r.Transaction != nil {
 		return c.applyTransaction(ctx, r)
 	}
+	if c.isBlind(r) {
+		res, err := c.applyBlind(ctx, r)
+		if !canRepeat(err) || ctx.Err() != nil {
+			return res, err
+		}
+		c.onRetry()
+	}
 	var contended [][]byte
 	// A caller that joins the line for a lock only reads its key, and must not delay the handover.
 	if r.Writes() && r.Locking != Yield && (!c.Raw() || len(r.reads()) > 0) {
@@ -46,20 +53,17 @@ func (c *Client) Apply(ctx context.Context, r *Request) (Result, error) {
 	return c.inTurn(ctx, contended, func() (Result, error) { return c.repeat(ctx, attempt) })
 }
 
-// inTurn calls apply once no other request of this client uses the keys. Otherwise 64 clients that add to one
-// counter would read the same value, 63 of them would have a conflict, and all of these would begin again.
+// inTurn calls apply once no other request of this client uses the keys. Otherwise 64 clients that change one
+// value would read the same value, 63 of them would have a conflict, and all of these would begin again.
 // All callers order their keys alike, so that no cycle of waits can form.
 //
 // A request that gets no turn has a conflict only if the cluster has served others meanwhile. An outage must
 // not look like contention, because alerts and load balancers do not count that as a failure.
 func (c *Client) inTurn(ctx context.Context, keys [][]byte, apply func() (Result, error)) (Result, error) {
 	for _, key := range keys {
-		release, err := c.writes.take(ctx, string(key), 1)
-		if err == errContention {
-			return Result{}, err
-		}
+		release, err := c.takeTurn(ctx, key)
 		if err != nil {
-			return Result{}, errStalled
+			return Result{}, err
 		}
 		defer release()
 	}
@@ -70,6 +74,14 @@ func (c *Client) inTurn(ctx context.Context, keys [][]byte, apply func() (Result
 		}
 	}
 	return res, err
+}
+
+func (c *Client) takeTurn(ctx context.Context, key []byte) (release func(), err error) {
+	release, err = c.writes.take(ctx, string(key), 1)
+	if err != nil && err != errContention {
+		return nil, errStalled
+	}
+	return release, err
 }
 
 // repeat attempts a request until it has a final result, or no time remains.

@@ -12,12 +12,14 @@
 //	txn.go        a transaction's reads and buffered writes
 //	commit.go     the choice of a commit, the commit in one region, and lost answers
 //	two_phases.go the commit across regions
+//	queue.go      the queue of the waiters for a user's lock
 //	raw.go        raw keys
 //
 // Exported functions take and return users' keys. All others have the prefix of their keyspace.
 package keyclient
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"sync/atomic"
@@ -113,6 +115,15 @@ func (c *Client) Timestamp(ctx context.Context) (uint64, error) { return c.env.T
 
 // Bounds returns the range of the client's keys, with their prefix.
 func (c *Client) Bounds() keyrange.Range { return c.all }
+
+// InOneRegion reports whether the cache of regions has two keys in one region. It sends no request.
+func (c *Client) InOneRegion(first, last []byte) bool {
+	if bytes.Equal(first, last) {
+		return true
+	}
+	r := c.regions.find(c.full(first))
+	return r != nil && r.Contains(c.full(last))
+}
 
 // full returns a user's key with its prefix. The result may be the argument.
 func (c *Client) full(user []byte) []byte {

@@ -1,0 +1,89 @@
+package kvclient
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/shoal-kv/shoal/internal/keyclient"
+)
+
+// A request that only puts, deletes and adds within one region depends on no read, and the store orders it
+// among the other writes of its keys. So it takes no turn in this client: a store can put the writes of a hot
+// key into one raft entry only if they arrive together.
+
+// isBlind reports whether a store can apply a valid request without a read of this client.
+func (c *Client) isBlind(r *Request) bool {
+	if c.Raw() || len(r.Checks) > 0 || r.Receipt != nil || r.Has(Get) || slices.ContainsFunc(r.Ops, r.expires) {
+		return false
+	}
+	keys := r.Keys()
+	return len(keys) == len(r.Ops) && c.keys.InOneRegion(keys[0], keys[len(keys)-1])
+}
+
+// applyBlind makes one attempt. It can have a conflict after a split, or at a store of an earlier release.
+func (c *Client) applyBlind(ctx context.Context, r *Request) (Result, error) {
+	if err := c.awaitReaders(ctx, r); err != nil {
+		return Result{}, err
+	}
+	start, err := c.Timestamp(ctx)
+	if err != nil {
+		return Result{}, err
+	}
+	txn := keyclient.Commit{Start: start}
+	for _, op := range r.Ops {
+		w := keyclient.Write{Op: writeOps[op.Kind], Key: bytes.Clone(op.Key), Value: op.Value, By: op.By}
+		txn.Writes = append(txn.Writes, w)
+	}
+	slices.SortFunc(txn.Writes, func(a, b keyclient.Write) int { return bytes.Compare(a.Key, b.Key) })
+	commitTS, err := c.keys.Commit(ctx, txn)
+	if err != nil {
+		return Result{}, writeError(err)
+	}
+	res := r.resultAt(commitTS)
+	if err := c.readSums(ctx, r, res); err != nil {
+		return Result{}, Errorf(Undetermined, "the request was applied, but its sums cannot be read: %v", err)
+	}
+	return res, nil
+}
+
+// awaitReaders lets the requests that already take turns at a key go first. They have read the key, and a
+// stream of blind writes would make each of their attempts fail.
+func (c *Client) awaitReaders(ctx context.Context, r *Request) error {
+	for _, op := range r.Ops {
+		if !c.writes.has(string(op.Key)) {
+			continue
+		}
+		release, err := c.takeTurn(ctx, op.Key)
+		if err != nil {
+			return err
+		}
+		release()
+	}
+	return nil
+}
+
+// readSums sets the values of the adds of a committed request. No other write of their keys has its commit
+// timestamp.
+func (c *Client) readSums(ctx context.Context, r *Request, res Result) error {
+	var sums []keyclient.Row
+	for _, op := range r.Ops {
+		if op.Kind == Add {
+			sums = append(sums, keyclient.Row{Key: op.Key})
+		}
+	}
+	if len(sums) == 0 {
+		return nil
+	}
+	ctx, cancel := c.conn.Outlast(ctx)
+	defer cancel()
+	if err := c.keys.Fill(ctx, keyclient.Snapshot{TS: res.Timestamp}, sums); err != nil {
+		return err
+	}
+	for i, op := range r.Ops {
+		if op.Kind == Add {
+			res.Rows[i].Value, sums = sums[0].Value, sums[1:]
+		}
+	}
+	return nil
+}
