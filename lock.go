@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"math/rand/v2"
+	"fmt"
 	"sync"
-	"time"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/atomicpb"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyclient"
-	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 // Lock is a key that a lease holds. It is the same lock that `shoal ctl lock` and the HTTP gateway take.
@@ -25,12 +25,9 @@ type Lock struct {
 	release func()
 }
 
-// The pauses between two reads of a lock that another program holds.
-const firstLockPause, longestLockPause = 2 * time.Millisecond, 100 * time.Millisecond
-
 // Lock waits until a key is absent, and then writes it with the lease. It fails when ctx or the lease ends.
-// The goroutines of one DB get a lock in the order of their calls, also those with the same lease. A lock
-// that another program has released is noticed within 100 ms, and programs get it in no particular order.
+// The goroutines of one DB get a lock in the order of their calls, also those with the same lease. Among
+// programs, each release wakes the one that has waited longest. [Lease.TryLock] may overtake it.
 //
 // After [ErrUndetermined] the lease may hold the key. Call Lock again, which then succeeds, or revoke the
 // lease.
@@ -50,25 +47,30 @@ func (l *Lease) lock(ctx context.Context, key []byte, waits bool) (*Lock, error)
 	defer context.AfterFunc(l.life, cancel)()
 	lock := &Lock{lease: l, key: bytes.Clone(key)}
 	held, err := lock.acquire(both, waits)
-	switch {
-	case err == nil:
-		release := sync.OnceFunc(held.release)
-		stop := context.AfterFunc(l.life, release)
-		lock.release = func() {
-			stop()
-			release()
-		}
-		return lock, nil
-	case l.Err() != nil:
-		err = l.Err()
-	case err == kvclient.ErrTaken:
-		err = &Error{text: "another holder has the lock", causes: []error{ErrLocked}}
-		if ctx.Err() != nil {
-			err = &Error{text: "another holder has had the lock until the time was over", causes: []error{ErrLocked, ctx.Err()}}
-		}
+	if err != nil {
+		held.release()
+		return nil, l.lockError(ctx, err)
 	}
-	held.release()
-	return nil, public(ctx, err)
+	release := sync.OnceFunc(held.release)
+	stop := context.AfterFunc(l.life, release)
+	lock.release = func() {
+		stop()
+		release()
+	}
+	return lock, nil
+}
+
+func (l *Lease) lockError(ctx context.Context, err error) error {
+	switch {
+	case l.Err() != nil:
+		return l.Err()
+	case err != kvclient.ErrTaken:
+		return public(ctx, err)
+	case ctx.Err() != nil:
+		text := fmt.Sprintf("another holder has had the lock until the context ended (%v)", ctx.Err())
+		return &Error{text: text, causes: []error{ErrLocked, ctx.Err()}}
+	}
+	return errorf(ErrLocked, "another holder has the lock")
 }
 
 // acquire takes the lock's turn within the DB, and then its key.
@@ -79,51 +81,63 @@ func (k *Lock) acquire(ctx context.Context, waits bool) (held turn, err error) {
 	} else {
 		held = db.locks.takeWithin(ctx, k.key, 0)
 	}
-	if !held.isHeld() {
+	switch {
+	case !held.isHeld():
 		return held, kvclient.ErrTaken
+	case !waits:
+		return held, k.write(ctx, kvclient.Try)
 	}
-	pauses, taken := wait.Backoff{First: firstLockPause, Longest: longestLockPause}, false
-	for {
-		res, err := k.write(ctx)
-		switch {
-		case err == nil:
-			k.token = kvclient.TimestampOf(res.Rows[0].Version)
-			return held, nil
-		case taken && ctx.Err() != nil && kvclient.CodeOf(err) == kvclient.Unavailable:
-			return held, kvclient.ErrTaken
-		case err != kvclient.ErrTaken || !waits:
-			return held, err
+	waiter := db.kv.NewLockWaiter(k.key)
+	if err = k.writeInTurn(ctx, waiter); err != nil {
+		waiter.Leave(ctx)
+	}
+	return held, err
+}
+
+// writeInTurn waits among the other programs, until it has written the lock's key.
+func (k *Lock) writeInTurn(ctx context.Context, waiter *kvclient.LockWaiter) error {
+	for taken := false; ; taken = true {
+		how, err := waiter.Next(ctx)
+		if err == nil {
+			err = k.write(ctx, how)
 		}
-		taken = true
-		if pause := pauses.Next(); !wait.Sleep(ctx, pause/2+rand.N(pause/2)) {
-			return held, err
+		switch {
+		case taken && ctx.Err() != nil && kvclient.CodeOf(err) == kvclient.Unavailable:
+			return kvclient.ErrTaken
+		case err != kvclient.ErrTaken:
+			return err
 		}
 	}
 }
 
-// write makes one attempt to write the lock's key.
+// write makes one attempt to write the lock's key, and sets the token.
 //
 // The lease may hold the key already, after a Lock or an Unlock that has failed. The key is then written
 // again, so that it has a new token. With the former token, a delayed or repeated Unlock of the former holder
 // would delete it.
-func (k *Lock) write(ctx context.Context) (kvclient.Result, error) {
-	kv := k.lease.db.kv
-	put := kvclient.Op{Kind: kvclient.Put, Key: k.key, Value: []byte(k.lease.ID()), Lease: k.lease.id}
+func (k *Lock) write(ctx context.Context, how kvclient.Locking) error {
 	for {
-		absent := kvclient.Check{Key: k.key, Condition: kvclient.Absent}
-		res, err := kv.Apply(ctx, &kvclient.Request{
-			Checks: []kvclient.Check{absent}, Ops: []kvclient.Op{put}, Locking: kvclient.Try,
-		})
-		if err != nil || !res.Held {
-			return res, err
+		res, err := k.putIf(ctx, kvclient.Check{Key: k.key, Condition: kvclient.Absent}, []byte(k.lease.ID()), how)
+		if err == nil && res.Held {
+			own := res.Rows[0]
+			unchanged := kvclient.Check{Key: k.key, Condition: kvclient.HasVersion, Version: own.Version}
+			res, err = k.putIf(ctx, unchanged, own.Value, 0)
+			if kvclient.CodeOf(err) == kvclient.CheckFailed {
+				continue
+			}
 		}
-		again, unchanged := put, kvclient.Check{Key: k.key, Condition: kvclient.HasVersion, Version: res.Rows[0].Version}
-		again.Value = res.Rows[0].Value
-		res, err = kv.Apply(ctx, &kvclient.Request{Checks: []kvclient.Check{unchanged}, Ops: []kvclient.Op{again}})
-		if kvclient.CodeOf(err) != kvclient.CheckFailed {
-			return res, err
+		if err == nil {
+			k.token = kvclient.TimestampOf(res.Rows[0].Version)
 		}
+		return err
 	}
+}
+
+func (k *Lock) putIf(ctx context.Context, check kvclient.Check, value []byte, how kvclient.Locking,
+) (kvclient.Result, error) {
+	put := kvclient.Op{Kind: kvclient.Put, Key: k.key, Value: value, Lease: k.lease.id}
+	request := &kvclient.Request{Checks: []kvclient.Check{check}, Ops: []kvclient.Op{put}, Locking: how}
+	return k.lease.db.kv.Apply(ctx, request)
 }
 
 // Token returns the lock's fencing token, which is greater for each later holder of the key. A system outside
@@ -136,12 +150,33 @@ func (k *Lock) Token() uint64 { return k.token }
 // it.
 func (k *Lock) Unlock(ctx context.Context) error {
 	defer k.release()
+	if err := k.deleteUnread(ctx); err == nil || errcode.Of(err) == errcode.Undetermined || ctx.Err() != nil {
+		return public(ctx, err)
+	}
 	return k.lease.db.Update(ctx, func(tx *Tx) error {
 		if err := tx.checkToken(k); err != nil {
 			return err
 		}
 		return tx.Delete(k.key)
 	})
+}
+
+// deleteUnread deletes the lock's key unless it has changed since the token, which saves the round trip of a
+// read. It also fails if gc has passed the token, or if the store is of an earlier release.
+func (k *Lock) deleteUnread(ctx context.Context) error {
+	db := k.lease.db
+	db.committing.RLock()
+	defer db.committing.RUnlock()
+	if db.life.Err() != nil {
+		return errClosed
+	}
+	start, err := db.kv.Keys().Timestamp(ctx)
+	if err != nil {
+		return err
+	}
+	deletion := keyclient.Write{Op: atomicpb.Delete, Key: k.key, Read: true}
+	_, err = db.kv.Keys().Commit(ctx, keyclient.Commit{Start: start, ReadAt: k.token, Writes: []keyclient.Write{deletion}})
+	return err
 }
 
 // Fence lets the transaction commit only if a lock is still held at the commit. Otherwise it returns

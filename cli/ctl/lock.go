@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// lockRetry is the pause after a failed attempt to take a lock, or to renew its lease.
+	// lockRetry is the pause after an error of an attempt to take a lock, or to renew its lease.
 	lockRetry = 50 * time.Millisecond
 	// lockFailed is the exit status if the lock was not taken in time, or was lost. It is EX_TEMPFAIL.
 	lockFailed = 75
@@ -108,18 +108,35 @@ func (l *locking) run(cmd *cobra.Command, args []string) error {
 }
 
 // acquire waits for the lock, and returns its row, whose version is the fencing token.
-func (l *locking) acquire(cmd *cobra.Command, name []byte) (kvclient.Row, error) {
+func (l *locking) acquire(cmd *cobra.Command, name []byte) (lock kvclient.Row, err error) {
 	ctx, stop := l.interruptible(cmd)
 	defer stop()
-	for began := time.Now(); ; {
-		lock, err := l.try(ctx, name)
+	waiting := ctx // it also ends with --wait
+	if cmd.Flags().Changed("wait") {
+		var cancel context.CancelFunc
+		waiting, cancel = context.WithTimeout(ctx, l.wait)
+		defer cancel()
+	}
+	waiter := l.client.NewLockWaiter(name)
+	defer func() {
+		if err != nil {
+			waiter.Leave(ctx)
+		}
+	}()
+	for {
+		how, over := waiter.Next(waiting)
+		if over != nil { // the last attempt takes a free lock, whoever has the turn
+			how = kvclient.Try
+		}
+		lock, err := l.try(ctx, name, how)
+		pause := lockRetry
 		switch kvclient.CodeOf(err) {
 		case "":
 			if ctx.Err() == nil {
 				return lock, nil
 			}
-			return lock, errLockInterrupted
 		case kvclient.CheckFailed:
+			pause = 0
 			err = errors.Errorf("the lock is taken, and the value of key '%s' names its holder", l.out.Show(name))
 		case kvclient.NotFound: // the lease has ended, and the next attempt makes a new one
 			l.release(cmd)
@@ -127,12 +144,13 @@ func (l *locking) acquire(cmd *cobra.Command, name []byte) (kvclient.Row, error)
 		default:
 			return lock, err
 		}
-		if cmd.Flags().Changed("wait") && time.Since(began) >= l.wait {
+		switch {
+		case ctx.Err() != nil:
+			return lock, errLockInterrupted
+		case waiting.Err() != nil && how == kvclient.Try:
 			return lock, statusError{errors.Annotate(err, "the command has not run"), lockFailed}
 		}
-		if !wait.Sleep(ctx, lockRetry) {
-			return lock, errLockInterrupted
-		}
+		wait.Sleep(waiting, pause)
 	}
 }
 
@@ -140,7 +158,7 @@ var errLockInterrupted = errors.NewNoStackError("interrupted; the command has no
 
 // try makes one attempt to take the lock. After an outage it fails until a renewal has succeeded, because the
 // command would otherwise be ended at once.
-func (l *locking) try(ctx context.Context, name []byte) (lock kvclient.Row, err error) {
+func (l *locking) try(ctx context.Context, name []byte, how kvclient.Locking) (lock kvclient.Row, err error) {
 	ctx, cancel := context.WithTimeout(ctx, l.timeout)
 	defer cancel()
 	if l.lease == nil {
@@ -153,7 +171,7 @@ func (l *locking) try(ctx context.Context, name []byte) (lock kvclient.Row, err 
 	res, err := l.client.Apply(ctx, &kvclient.Request{
 		Checks:  []kvclient.Check{{Key: name, Condition: kvclient.Absent}},
 		Ops:     []kvclient.Op{{Kind: kvclient.Put, Key: name, Value: holder, Lease: l.lease.id}},
-		Locking: kvclient.Try,
+		Locking: how,
 	})
 	if err != nil {
 		return lock, err

@@ -56,6 +56,7 @@ type Executor struct {
 
 	expired     expiredLocks
 	commitWaits commitWaits
+	queues      keyQueues
 
 	memory leaderMemory
 	named  namedLocks
@@ -90,6 +91,7 @@ func NewExecutor(latches, maxWaiting int) *Executor {
 		expired:     expiredLocks{byID: make(map[lockID]*expiredLock), abandoned: make(map[string]bool)},
 		AskAgainFor: defaultAskAgainFor,
 		commitWaits: commitWaits{byLock: make(map[string][]*commitWait), max: maxWaiting},
+		queues:      newKeyQueues(limit),
 		memory:      newLeaderMemory(table),
 		fetches: fetches{
 			unsynced: make(map[uint64]leadership), asked: make(map[uint64]leadership), awaiting: make(map[*Task]struct{}),
@@ -215,9 +217,12 @@ func (x *Executor) Executed(t *Task) Step {
 			return x.Written(t, nil)
 		}
 		x.handOver(t)
+		x.advanceQueues(t.Result.Writes)
 		return Write
 	case t.Result.Blocked != nil:
 		waits = x.block(t)
+	case t.Result.Queued != nil:
+		waits = x.enqueue(t)
 	case t.Result.Committing != nil:
 		waits = x.awaitCommit(t)
 	case t.Result.Unissued > 0 && x.Timestamp != nil && x.After != nil:
@@ -279,6 +284,7 @@ func (x *Executor) GiveUp(t *Task, cause error) Step {
 	x.release(t)
 	x.unblock(t.wait.lock)
 	x.commitWaits.remove(t.wait.commit)
+	x.leaveQueue(t)
 	delete(x.awaiting, t)
 	x.passTurn(t)
 	return t.answer(cause)
@@ -291,6 +297,7 @@ func (x *Executor) GiveUp(t *Task, cause error) Step {
 // attempt finds the lock.
 func (x *Executor) Stop() {
 	x.stopped = true
+	x.stopQueues()
 	waiting := slices.SortedFunc(maps.Values(x.waiting), byArrival)
 	waiting = append(waiting, slices.SortedFunc(maps.Values(x.blocked), byArrival)...)
 	waiting = append(waiting, x.awaitingTasks()...)

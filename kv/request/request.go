@@ -23,6 +23,7 @@
 //     it again from the beginning. Commands keep no state between two runs. A commit may also write the lock
 //     of the next waiter (lock_handover.go). Expired locks have their own rules (expired_locks.go).
 //   - A command that meets a prewritten lock waits for some milliseconds, and runs again (commit_wait.go).
+//   - The waiters for a user's lock form a queue, and each deletion of its key wakes one (key_queue.go).
 //   - The leader's memory (leader_memory.go): commands need not search for locks or new records, and
 //     the store can choose a transaction's commit timestamp. A reader waits for the writes that it must see.
 //   - A request with more writes than one raft entry can hold, or whose keys are found by reading: a chain of
@@ -128,6 +129,8 @@ type Result struct {
 	Versions int
 	// Blocked is set if the command waits for another transaction's lock. Then it writes nothing.
 	Blocked *Blocked
+	// Queued is set if the command asks for the turn at a key. The executor then sets Response.
+	Queued *Queued
 	// Cancels names requests that must no longer wait for the latched keys, or is nil.
 	Cancels *LockRequests
 	// Committing is the user's key of a prewritten lock that will probably end soon, or nil. Response is the

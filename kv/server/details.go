@@ -43,6 +43,10 @@ func (s *spent) noteIn(tasks []*request.Task) {
 // the response that the client has asked for.
 func (s *Server) ended(r *received) {
 	took := time.Since(r.began)
+	if r.task.Result.Queued != nil { // it waits for another program, and must not look like a slow commit
+		s.metrics.done(kvQueue, 1, took, r.task.Failure)
+		return
+	}
 	s.metrics.done(r.of, 1, took, r.task.Failure)
 	s.metrics.conflicts.count(r.task.Result.Response)
 	if s.slow.isSlow(took) {

@@ -18,7 +18,7 @@ func (s *Server) KvCommit(ctx context.Context, req *kvrpcpb.CommitRequest) (*kvr
 	return unary[*kvrpcpb.CommitResponse](ctx, s, kvCommit, req)
 }
 
-// RawCoprocessor implements tikvpb.TikvServer. Its only plugin is the atomic command.
+// RawCoprocessor implements tikvpb.TikvServer. Its plugins are the commands of package atomicpb.
 func (s *Server) RawCoprocessor(ctx context.Context, req *kvrpcpb.RawCoprocessorRequest) (
 	*kvrpcpb.RawCoprocessorResponse, error,
 ) {

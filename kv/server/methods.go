@@ -38,6 +38,7 @@ const (
 	kvPrewrite
 	kvCommit
 	kvAtomic
+	kvQueue // only for metrics: the request travels as kvAtomic
 	kvPessimisticLock
 	kvPessimisticRollback
 	kvBatchRollback
@@ -88,6 +89,7 @@ var methods = [numMethods]struct {
 	kvPrewrite:            {"kv_prewrite", txnData, writes, 3, as[kvrpcpb.PrewriteRequest]},
 	kvCommit:              {"kv_commit", txnData, writes, 4, as[kvrpcpb.CommitRequest]},
 	kvAtomic:              {"kv_atomic", txnData, writes, 34, as[kvrpcpb.RawCoprocessorRequest]},
+	kvQueue:               {"kv_queue", txnData, writes, 0, nil},
 	kvPessimisticLock:     {"kv_pessimistic_lock", txnData, writes, 23, as[kvrpcpb.PessimisticLockRequest]},
 	kvPessimisticRollback: {"kv_pessimistic_rollback", txnData, writes, 24, as[kvrpcpb.PessimisticRollbackRequest]},
 	kvBatchRollback:       {"kv_batch_rollback", txnData, writes, 8, as[kvrpcpb.BatchRollbackRequest]},

@@ -3,6 +3,7 @@ package txn
 import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 )
@@ -20,6 +21,9 @@ func Command(r *request.Rules, req request.Request) request.Command {
 	case *kvrpcpb.PrewriteRequest:
 		return kvPrewrite{writing{r}, q, request.KeysOf(q.Mutations), 0}
 	case *kvrpcpb.RawCoprocessorRequest:
+		if q.CoprName == atomicpb.QueueName {
+			return newQueue(q)
+		}
 		return newAtomic(r, q)
 	case *kvrpcpb.CommitRequest:
 		return kvCommit{writing{r}, q}

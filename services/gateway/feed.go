@@ -109,18 +109,13 @@ type feed struct {
 
 	mu  sync.Mutex
 	now view
-	// waiters are the long polls for single keys, and the puts that wait for locks.
-	waiters map[string][]subscriber
-}
-
-type subscriber struct {
-	woken         chan struct{}
-	onlyDeletions bool
+	// waiters are the long polls for single keys.
+	waiters map[string][]chan struct{}
 }
 
 func newFeed(name feedName, from, until uint64) *feed {
 	return &feed{
-		name: name, from: from, until: until, waiters: make(map[string][]subscriber),
+		name: name, from: from, until: until, waiters: make(map[string][]chan struct{}),
 		now: view{floor: from, head: from, changed: make(chan struct{})},
 	}
 }
@@ -144,16 +139,15 @@ func (f *feed) publish(v view, wake bool) {
 	f.now = v
 }
 
-// subscribe signals a subscriber after each change of a key that it wants, and whenever one may have been
-// missed.
-func (f *feed) subscribe(key []byte, s subscriber) (cancel func()) {
+// subscribe signals woken after each change of a key, and whenever one may have been missed.
+func (f *feed) subscribe(key []byte, woken chan struct{}) (cancel func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.waiters[string(key)] = append(f.waiters[string(key)], s)
+	f.waiters[string(key)] = append(f.waiters[string(key)], woken)
 	return func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		rest := slices.DeleteFunc(f.waiters[string(key)], func(other subscriber) bool { return other == s })
+		rest := slices.DeleteFunc(f.waiters[string(key)], func(other chan struct{}) bool { return other == woken })
 		if f.waiters[string(key)] = rest; len(rest) == 0 {
 			delete(f.waiters, string(key))
 		}
@@ -164,19 +158,17 @@ func (f *feed) subscribe(key []byte, s subscriber) (cancel func()) {
 func (f *feed) notify(changes []watch.Change, all bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	wake := func(waiters []subscriber, mayBeDeleted bool) {
-		for _, s := range waiters {
-			if mayBeDeleted || !s.onlyDeletions {
-				signal(s.woken)
-			}
+	wake := func(waiters []chan struct{}) {
+		for _, woken := range waiters {
+			signal(woken)
 		}
 	}
 	for i := range changes {
-		wake(f.waiters[string(changes[i].Key)], changes[i].Deleted)
+		wake(f.waiters[string(changes[i].Key)])
 	}
 	if all {
 		for _, waiters := range f.waiters {
-			wake(waiters, true)
+			wake(waiters)
 		}
 	}
 }

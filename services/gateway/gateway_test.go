@@ -193,7 +193,7 @@ func event(f *feed, at uint64) string {
 
 func TestAFeedSendsWholeTimestamps(t *testing.T) {
 	f, woken := testFeed(false), make(chan struct{}, 1)
-	f.subscribe([]byte("d"), subscriber{woken: woken})
+	f.subscribe([]byte("d"), woken)
 	batch := watch.Batch{Resolved: 6, Changes: []watch.Change{
 		changed("d", 9, 1), changed("b", 5, 1), changed("c", 6, 1), changed("a", 5, eventBytes),
 	}}
@@ -216,7 +216,7 @@ func TestAFeedSendsWholeTimestamps(t *testing.T) {
 
 func TestARawFeedBeginsAgain(t *testing.T) {
 	f, woken := testFeed(true), make(chan struct{}, 1)
-	f.subscribe([]byte("deleted"), subscriber{woken: woken})
+	f.subscribe([]byte("deleted"), woken)
 	for range 2 {
 		at := f.view().head
 		require.NoError(t, f.add(&watch.Batch{Reset: []watch.Range{{}}, Changes: []watch.Change{changed("a", 0, 1)}}, keptBytes))

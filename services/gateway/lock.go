@@ -11,22 +11,15 @@ import (
 	"github.com/shoal-kv/shoal/internal/wait"
 )
 
-// A put that waits for a lock tries again whenever the key's change feed shows a deletion. The waiters of one
-// gateway form a line, and only the first one tries. Otherwise each release would cause as many transactions
-// as there are waiters, and a caller that has just released the lock would overtake them all.
+// The puts that wait for a lock at one gateway form a line. Only the first one waits in the queue of the key's
+// store (kvclient.LockWaiter), with the time of its arrival here. So a thousand waiters cost the cluster no
+// more than one.
 
 const (
 	// maxWaiters limits the line of one key. Waiters also count as watchers.
 	maxWaiters = 1000
 	// maxLockValue limits what a waiter keeps in memory.
 	maxLockValue = 8 << 10
-	// retryEvery is how often the first waiter tries although its feed is silent. A feed can lag, and it
-	// shows a deletion whose transaction has died after its commit only when a reader has finished that commit.
-	retryEvery = 2 * time.Second
-	// firstRetry is the time after which a waiter that has begun to follow the feed tries in any case, because
-	// the key may have been deleted just before. An immediate attempt would nearly always find that the previous
-	// waiter holds the lock, and would delay its release.
-	firstRetry = 10 * time.Millisecond
 	// checkLeasesEvery is the pause between two reads of the waiters' leases, or checkLeasesShare times the
 	// duration of the last read if that is longer. checkLeasesTimeout limits a read, and the pause.
 	checkLeasesEvery, checkLeasesShare, checkLeasesTimeout = 250 * time.Millisecond, 10, 5 * time.Second
@@ -40,8 +33,8 @@ type lockLines struct {
 
 type lockWaiter struct {
 	lease lease.ID
-	// turn is closed when the waiter may try. From then on, woken makes it try again.
-	turn, woken chan struct{}
+	// turn is closed when the waiter may ask the store.
+	turn chan struct{}
 }
 
 // giveTurn must be called with the lines' mu.
@@ -61,7 +54,7 @@ func (l *lockLines) join(key string, id lease.ID) (lockWaiter, error) {
 	if l.byKey == nil {
 		l.byKey = make(map[string][]lockWaiter)
 	}
-	w := lockWaiter{id, make(chan struct{}), make(chan struct{}, 1)}
+	w := lockWaiter{id, make(chan struct{})}
 	if l.byKey[key] = append(l.byKey[key], w); len(l.byKey[key]) == 1 {
 		close(w.turn)
 	}
@@ -104,7 +97,6 @@ func (l *lockLines) wake(ids []lease.ID) {
 	for _, line := range l.byKey {
 		for _, w := range line {
 			if _, found := slices.BinarySearch(ids, w.lease); found {
-				signal(w.woken)
 				w.giveTurn()
 			}
 		}
@@ -135,7 +127,7 @@ func takesLock(r *kvclient.Request) bool {
 type locker struct {
 	*call
 	request *kvclient.Request
-	key     []byte
+	waiter  *kvclient.LockWaiter
 	// over fires when the time to wait is over.
 	over <-chan time.Time
 }
@@ -148,41 +140,59 @@ func (c *call) lock(r *kvclient.Request, timeout time.Duration) (res kvclient.Re
 	case len(put.Value) > maxLockValue:
 		return res, kvclient.Errorf(kvclient.TooLarge, "the value of a lock has at most %d KiB", maxLockValue>>10)
 	}
-	l := locker{call: c, request: r, key: r.Ops[0].Key, over: time.After(timeout)}
+	l := locker{call: c, request: r, over: time.After(timeout)}
 	if timeout == 0 {
 		return l.try(kvclient.LastTry)
 	}
-	w, err := c.client.locks.join(string(l.key), r.Ops[0].Lease)
+	if err := r.Validate(c.client.Raw()); err != nil {
+		return res, err
+	}
+	key := r.Ops[0].Key
+	w, err := c.client.locks.join(string(key), r.Ops[0].Lease)
 	if err != nil {
 		return res, err
 	}
-	defer func() { c.client.locks.leave(string(l.key), w, err == nil) }()
-	first := kvclient.Yield
-	if isClosed(w.turn) {
-		first = kvclient.Try // a lock that is free needs no feed
+	l.waiter = c.client.NewLockWaiter(key)
+	defer func() { c.client.locks.leave(string(key), w, err == nil) }()
+	if res, err = l.takeInTurn(w.turn); err != nil {
+		l.waiter.Leave(c.r.Context())
 	}
-	if res, err = l.try(first); err != kvclient.ErrTaken {
-		return res, err
-	}
-	if over, err := c.await(w.turn, l.over); over || err != nil {
-		return l.giveUp(err)
-	}
-	if len(w.woken) > 0 { // its lease has ended, so it needs no feed
-		if res, err = l.try(kvclient.Yield); err != kvclient.ErrTaken {
+	return res, err
+}
+
+// takeInTurn waits until turn is closed, and then in the store's queue.
+func (l *locker) takeInTurn(turn <-chan struct{}) (kvclient.Result, error) {
+	if !isClosed(turn) {
+		if res, err := l.try(kvclient.Yield); err != kvclient.ErrTaken {
 			return res, err
+		}
+		if over, err := l.await(turn, l.over); over || err != nil {
+			return l.giveUp(err)
 		}
 	}
 	for {
-		f, err := c.joinFeed(l.key)
-		if err != nil {
-			return res, err
+		how, over, err := l.next()
+		if over || err != nil {
+			return l.giveUp(err)
 		}
-		res, err = l.follow(f, w.woken)
-		c.gateway.feeds.leave(f)
-		if !overwhelmed(err) || err != f.failure() { // else a new feed and a new attempt replace the lost changes
+		if res, err := l.try(how); err != kvclient.ErrTaken {
 			return res, err
 		}
 	}
+}
+
+// next is LockWaiter.Next, but also ends when the time is over or the call is interrupted.
+func (l *locker) next() (how kvclient.Locking, over bool, err error) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(l.r.Context()))
+	answered := make(chan struct{})
+	go func() {
+		defer close(answered)
+		how, _ = l.waiter.Next(ctx) // it fails only after cancel
+	}()
+	over, err = l.await(answered, l.over)
+	cancel()
+	<-answered
+	return how, over, err
 }
 
 func (l *locker) try(how kvclient.Locking) (kvclient.Result, error) {
@@ -196,24 +206,4 @@ func (l *locker) giveUp(err error) (kvclient.Result, error) {
 		return kvclient.Result{}, err
 	}
 	return l.try(kvclient.LastTry)
-}
-
-// follow tries after each deletion of the key, for as long as a feed lasts.
-func (l *locker) follow(f *feed, woken chan struct{}) (kvclient.Result, error) {
-	defer f.subscribe(l.key, subscriber{woken: woken, onlyDeletions: true})()
-	retry := time.AfterFunc(firstRetry, func() { signal(woken) })
-	defer retry.Stop()
-	for ; ; retry.Reset(retryEvery) {
-		over, err := l.await(woken, l.over)
-		if over || err != nil {
-			return l.giveUp(err)
-		}
-		res, err := l.try(kvclient.Try)
-		if err != kvclient.ErrTaken {
-			return res, err
-		}
-		if err := f.failure(); err != nil {
-			return res, err
-		}
-	}
 }

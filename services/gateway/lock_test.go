@@ -6,7 +6,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/client/lease"
-	"github.com/shoal-kv/shoal/watch"
 )
 
 func lineOf(t *testing.T, leases ...lease.ID) (lines *lockLines, waiters []lockWaiter) {
@@ -38,16 +37,4 @@ func TestARepeatedRequestDoesNotWaitForItsOwnLock(t *testing.T) {
 	lines.leave("k", waiters[0], true)
 	require.True(t, isClosed(waiters[3].turn))
 	require.False(t, isClosed(waiters[2].turn))
-}
-
-func TestOnlyADeletionWakesTheWaiterForALock(t *testing.T) {
-	f, key, woken := newFeed(feedName{}, 0, 0), []byte("lock"), make(chan struct{}, 1)
-	f.subscribe(key, subscriber{woken: woken, onlyDeletions: true})
-	f.notify([]watch.Change{{Key: key, Value: []byte("holder")}}, false)
-	require.Empty(t, woken)
-	f.notify([]watch.Change{{Key: key, Deleted: true}}, false)
-	require.Len(t, woken, 1)
-	<-woken
-	f.fail(errStopping)
-	require.Len(t, woken, 1, "a feed that has failed may have missed a deletion")
 }

@@ -212,7 +212,7 @@ func (c *call) awaitKey(key []byte, wait time.Duration, known tags) (kvclient.Ro
 // followKey is awaitKey for as long as one feed lasts.
 func (c *call) followKey(f *feed, key []byte, end time.Time, known tags) (kvclient.Row, error) {
 	woken := make(chan struct{}, 1)
-	defer f.subscribe(key, subscriber{woken: woken})()
+	defer f.subscribe(key, woken)()
 	for {
 		v, err := c.readKey(kvclient.Level{}, key)
 		left := time.Until(end)

@@ -1,0 +1,223 @@
+package request
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/shoal-kv/shoal/internal/atomicpb"
+	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/fair"
+	"github.com/shoal-kv/shoal/kv/keys"
+	"github.com/shoal-kv/shoal/kv/storage"
+	"github.com/shoal-kv/shoal/proto/region"
+)
+
+// A user's lock is a key that its holder has written. Waiters that poll the key notice its deletion late.
+// With a change feed they all notice it, and all but one then fail. So they wait in a queue at the key's
+// leader, and each deletion gives one of them the turn to write the key.
+//
+// The queue only advises. The waiter's transaction decides who holds the lock, so the queue is neither
+// replicated nor stored, and a client may ignore it. Each wait ends after QueueTimeout, and the waiter asks
+// again with its ticket, which keeps its position. That repairs whatever the queue has missed: a change of
+// the leader, a split, a rejected write, or a deleted range.
+
+// QueueTimeout limits a wait in the queue of a key. It also limits a turn, whose waiter may have died. A much
+// shorter turn would starve a distant waiter, which needs three round trips to write the key.
+const QueueTimeout = 500 * time.Millisecond
+
+// Queued is the result of a command that asks for the turn at a key. The command has the key's latch, so no
+// write can come between its snapshot and its place in the queue.
+type Queued struct {
+	// Key is the encoded key, and Exists is set if it has a committed value.
+	Key    []byte
+	Exists bool
+	Ticket uint64
+	Action atomicpb.QueueAction
+	// Respond returns the command's response.
+	Respond func(atomicpb.QueueAnswer) Response
+}
+
+// keyQueues has a queue for each key that has a waiter or a turn.
+type keyQueues struct {
+	byKey  map[string]*keyQueue
+	byTask map[*Task]*keyWaiter
+	limit  fair.Limit[string]
+}
+
+type keyQueue struct {
+	key    string
+	exists bool
+	// waiters are in the order of their tickets. turn is nil unless a waiter is about to write the key.
+	waiters []*keyWaiter
+	turn    *keyWaiter
+}
+
+// keyWaiter is one request of a waiter. Timers refer to it and not to the task, whose memory is used again.
+type keyWaiter struct {
+	ticket uint64
+	// task is nil unless the request waits in queue.
+	task  *Task
+	queue *keyQueue
+}
+
+func newKeyQueues(limit fair.Limit[string]) keyQueues {
+	return keyQueues{byKey: make(map[string]*keyQueue), byTask: make(map[*Task]*keyWaiter), limit: limit}
+}
+
+// enqueue makes a task wait for its turn at a key. It returns false if the task has its response instead.
+func (x *Executor) enqueue(t *Task) (waits bool) {
+	r := t.Result.Queued
+	q := x.queues.byKey[string(r.Key)]
+	contended := q != nil
+	if !contended {
+		q = &keyQueue{key: string(r.Key)}
+	}
+	x.forgetTicket(q, r.Ticket)
+	q.setExists(r.Exists)
+	w, answer := &keyWaiter{ticket: r.Ticket}, atomicpb.NotYet
+	switch {
+	case r.Action == atomicpb.Leave:
+	case q.isFree() && q.position(r.Ticket) == 0:
+		answer = atomicpb.Turn
+		if contended { // a lock without contention costs no memory
+			x.giveTurn(q, w)
+		}
+	case r.Action == atomicpb.Wait:
+		waits = x.addWaiter(q, w, t)
+		answer = atomicpb.NotQueued
+	}
+	t.Result.Response = r.Respond(answer)
+	x.advance(q)
+	return waits
+}
+
+// forgetTicket ends the turn and the earlier request of a waiter that has sent another request.
+func (x *Executor) forgetTicket(q *keyQueue, ticket uint64) {
+	if q.turn != nil && q.turn.ticket == ticket {
+		q.turn = nil
+	}
+	if at := q.position(ticket); at < len(q.waiters) && q.waiters[at].ticket == ticket {
+		x.answerWaiter(q.waiters[at], atomicpb.NotYet)
+	}
+}
+
+// position returns the number of waiters with a smaller ticket.
+func (q *keyQueue) position(ticket uint64) int {
+	at, _ := slices.BinarySearchFunc(q.waiters, ticket, func(w *keyWaiter, ticket uint64) int {
+		return cmp.Compare(w.ticket, ticket)
+	})
+	return at
+}
+
+func (q *keyQueue) isFree() bool { return !q.exists && q.turn == nil }
+
+// setExists ends the turn if the key exists, whoever has written it.
+func (q *keyQueue) setExists(exists bool) {
+	q.exists = exists
+	if exists {
+		q.turn = nil
+	}
+}
+
+// addWaiter returns false if the task must not wait.
+func (x *Executor) addWaiter(q *keyQueue, w *keyWaiter, t *Task) bool {
+	if x.stopped || x.After == nil {
+		return false
+	}
+	place, ok := x.takePlace(t, &x.queues.limit, len(x.queues.byTask)+len(x.queues.byKey))
+	if !ok {
+		return false
+	}
+	x.release(t)
+	t.step, t.wait.place = Wait, place
+	w.task, w.queue = t, q
+	q.waiters = slices.Insert(q.waiters, q.position(w.ticket), w)
+	x.queues.byKey[q.key], x.queues.byTask[t] = q, w
+	x.After(QueueTimeout, func() {
+		if w.task != nil {
+			x.answerWaiter(w, atomicpb.NotYet)
+			x.advance(q)
+		}
+	})
+	return true
+}
+
+// advance gives the turn of a free key to the next waiter, and deletes a queue that is no longer needed.
+func (x *Executor) advance(q *keyQueue) {
+	if q.isFree() && len(q.waiters) > 0 {
+		next := q.waiters[0]
+		x.answerWaiter(next, atomicpb.Turn)
+		x.giveTurn(q, next)
+	}
+	if q.turn == nil && len(q.waiters) == 0 {
+		delete(x.queues.byKey, q.key)
+	}
+}
+
+func (x *Executor) giveTurn(q *keyQueue, w *keyWaiter) {
+	q.turn = w
+	x.After(QueueTimeout, func() {
+		if q.turn == w {
+			q.turn = nil
+			x.advance(q)
+		}
+	})
+}
+
+func (x *Executor) answerWaiter(w *keyWaiter, answer atomicpb.QueueAnswer) {
+	t := x.removeWaiter(w)
+	t.Result.Response = t.Result.Queued.Respond(answer)
+	t.Wake(t.answer(nil))
+}
+
+func (x *Executor) removeWaiter(w *keyWaiter) *Task {
+	t, at := w.task, w.queue.position(w.ticket)
+	w.task = nil
+	w.queue.waiters = slices.Delete(w.queue.waiters, at, at+1)
+	delete(x.queues.byTask, t)
+	t.wait.place.Leave()
+	return t
+}
+
+// leaveQueue removes a task whose caller has given up. It does nothing unless the task waits in a queue.
+func (x *Executor) leaveQueue(t *Task) {
+	if w := x.queues.byTask[t]; w != nil {
+		x.removeWaiter(w)
+		x.advance(w.queue)
+	}
+}
+
+// advanceQueues informs the queues of the commits among writes that are about to be proposed. The next waiter
+// thus gets its timestamp while raft replicates the deletion, and its read waits for the outcome (T7).
+func (x *Executor) advanceQueues(writes []storage.Modify) {
+	for i := 0; i < len(writes) && len(x.queues.byKey) > 0; i++ {
+		m := &writes[i]
+		if m.CF != engine.Write || m.Op != storage.Put {
+			continue
+		}
+		key, _, err := keys.SplitVersion(m.Key)
+		q := x.queues.byKey[string(key)]
+		if err != nil || q == nil {
+			continue
+		}
+		record, err := keys.DecodeWrite(m.Value)
+		if err == nil && (record.Kind == keys.KindPut || record.Kind == keys.KindDelete) {
+			q.setExists(record.Kind == keys.KindPut)
+			x.advance(q)
+		}
+	}
+}
+
+// stopQueues rejects all waiters, so that they ask another store.
+func (x *Executor) stopQueues() {
+	for _, key := range slices.Sorted(maps.Keys(x.queues.byKey)) {
+		q := x.queues.byKey[key]
+		for len(q.waiters) > 0 {
+			t := x.removeWaiter(q.waiters[0])
+			t.Wake(t.answer(&region.StoppedError{StoreID: t.Target.StoreID}))
+		}
+		x.advance(q)
+	}
+}

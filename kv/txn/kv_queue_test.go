@@ -1,0 +1,153 @@
+package txn
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/internal/atomicpb"
+	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/proto/region"
+)
+
+// queueing is a store whose key c is a user's lock. It is held at first.
+type queueing struct {
+	*leading
+	waiters map[uint64]*request.Task
+	ts      uint64
+}
+
+func newQueueing(t *testing.T, tickets ...uint64) *queueing {
+	s := &queueing{leading: synced(t).caching().timed(), waiters: make(map[uint64]*request.Task), ts: 10}
+	s.take()
+	for _, ticket := range tickets {
+		s.wait(ticket)
+	}
+	return s
+}
+
+func queueOf(ticket uint64, action atomicpb.QueueAction) *kvrpcpb.RawCoprocessorRequest {
+	q := atomicpb.QueueRequest{Key: b("c"), Ticket: ticket, Action: action}
+	return &kvrpcpb.RawCoprocessorRequest{CoprName: atomicpb.QueueName, Data: q.Encode()}
+}
+
+func queueAnswer(resp request.Response) atomicpb.QueueAnswer {
+	return atomicpb.DecodeQueueAnswer(resp.(*kvrpcpb.RawCoprocessorResponse).Data)
+}
+
+func (s *queueing) send(ticket uint64, action atomicpb.QueueAction) atomicpb.QueueAnswer {
+	return queueAnswer(s.run(queueOf(ticket, action)))
+}
+
+func (s *queueing) wait(ticket uint64) {
+	task, step := s.begin(fmt.Sprint(ticket), queueOf(ticket, atomicpb.Wait))
+	require.Equal(s.t, request.Wait, step)
+	s.waiters[ticket] = task
+}
+
+func (s *queueing) change(op atomicpb.Op, value string) request.Request {
+	s.ts += 10
+	return atomicOf(atomicpb.Request{Start: s.ts, Writes: []atomicpb.Write{{Op: op, Key: b("c"), Value: b(value)}}})
+}
+
+func (s *queueing) take()    { s.run(s.change(atomicpb.Put, "holder")) }
+func (s *queueing) release() { s.run(s.change(atomicpb.Delete, "")) }
+
+// answered checks that exactly these waiters have been woken since its last call.
+func (s *queueing) answered(want atomicpb.QueueAnswer, tickets ...uint64) {
+	var names []string
+	for _, ticket := range tickets {
+		names = append(names, fmt.Sprint(ticket))
+	}
+	require.Equal(s.t, names, s.woken)
+	for _, ticket := range tickets {
+		require.Equal(s.t, want, queueAnswer(s.waiters[ticket].Result.Response))
+	}
+	s.woken = nil
+}
+
+func TestEachReleaseWakesTheLeastTicket(t *testing.T) {
+	s := newQueueing(t, 3, 1, 2)
+	for _, next := range []uint64{1, 2, 3} {
+		s.release()
+		s.answered(atomicpb.Turn, next)
+		s.release()
+		require.Equal(t, atomicpb.NotYet, s.send(9, atomicpb.Ask), "the former holder must not overtake")
+		s.take()
+		s.answered(atomicpb.Turn)
+	}
+	s.release()
+	require.Equal(t, atomicpb.Turn, s.send(9, atomicpb.Wait))
+	require.Equal(t, atomicpb.Turn, s.send(8, atomicpb.Wait), "a lock without waiters has no queue")
+}
+
+func TestOnlyACommittedDeletionWakesAWaiter(t *testing.T) {
+	s := newQueueing(t, 1)
+	s.runAll(prewriteOf(30, put("c", "")), rollbacks(30, "c"), prewriteOf(40, put("c", "")))
+	s.answered(atomicpb.Turn)
+	s.run(commitOf(40, 42, "c"))
+	s.answered(atomicpb.Turn, 1)
+}
+
+func TestAWaiterKeepsItsPositionAfterARejectedDeletion(t *testing.T) {
+	s := newQueueing(t, 1, 2)
+	deletion, step := s.ready(s.change(atomicpb.Delete, ""))
+	require.Equal(t, request.Write, step)
+	s.answered(atomicpb.Turn, 1) // before raft has replicated the deletion
+	s.x.Written(deletion, &region.StoppedError{})
+	s.wait(1)
+	s.release()
+	s.answered(atomicpb.Turn, 1)
+}
+
+func TestATurnPassesOn(t *testing.T) {
+	s := newQueueing(t, 1, 2, 3, 4)
+	require.Equal(t, request.Answer, s.x.GiveUp(s.waiters[1], context.Canceled))
+	s.send(2, atomicpb.Leave)
+	s.answered(atomicpb.NotYet, 2)
+	s.release()
+	s.answered(atomicpb.Turn, 3)
+	s.send(3, atomicpb.Leave)
+	s.answered(atomicpb.Turn, 4)
+
+	s.pass(request.QueueTimeout / 2) // 4 has died
+	s.wait(5)
+	s.pass(request.QueueTimeout / 2)
+	s.answered(atomicpb.Turn, 5)
+}
+
+func TestAWaiterRepairsALostWakeUp(t *testing.T) {
+	s := newQueueing(t, 1)
+	s.pass(request.QueueTimeout / 2)
+	s.wait(2)
+	s.do(write(30, 32, "c", "")...) // another leader deletes the key
+	s.term++
+	s.pass(request.QueueTimeout / 2)
+	s.answered(atomicpb.NotYet, 1)
+	require.Equal(t, atomicpb.Turn, s.send(1, atomicpb.Wait))
+	require.Equal(t, atomicpb.NotYet, s.send(3, atomicpb.Ask))
+}
+
+func TestTheQueuesHaveALimit(t *testing.T) {
+	s := newQueueing(t)
+	for ticket := range uint64(63) {
+		s.wait(ticket + 1)
+	}
+	require.Equal(t, atomicpb.NotQueued, s.send(64, atomicpb.Wait))
+	s.x.Stop()
+	require.Len(t, s.woken, 63)
+	require.NotNil(t, s.waiters[1].Result.Response.GetRegionError())
+}
+
+func TestAQueueCommandIsChecked(t *testing.T) {
+	s := newQueueing(t)
+	for text, req := range map[string]*kvrpcpb.RawCoprocessorRequest{
+		"needs a key and a ticket": queueOf(0, atomicpb.Ask), "cannot be decoded": queueOf(1, atomicpb.Leave+1),
+	} {
+		require.Contains(t, s.run(req).(*kvrpcpb.RawCoprocessorResponse).Error, text)
+	}
+	require.Equal(t, 1, newTask(s.rules, queueOf(1, atomicpb.Ask)).Uses.Changes, "it needs the grant of a write")
+}

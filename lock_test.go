@@ -1,0 +1,63 @@
+package shoal_test
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal"
+	"github.com/shoal-kv/shoal/shoaltest"
+)
+
+// Each program takes the lock again at once, until all have had it often enough. The lock's key and the rows
+// of the leases are in different regions.
+func testHandovers(t *testing.T, c *shoaltest.Cluster) {
+	const programs, rounds = 4, 10
+	ctx, key := t.Context(), []byte("handover")
+	var holders, finished atomic.Int32
+	var token atomic.Uint64
+	var group sync.WaitGroup
+	for range programs {
+		lease, err := open(t, c).NewLease(ctx, time.Minute)
+		require.NoError(t, err)
+		group.Go(func() {
+			for round := 1; finished.Load() < programs && !t.Failed(); round++ {
+				lock, err := lease.Lock(ctx, key)
+				if !assert.NoError(t, err) {
+					return
+				}
+				assert.EqualValues(t, 1, holders.Add(1))
+				assert.Less(t, token.Swap(lock.Token()), lock.Token())
+				holders.Add(-1)
+				assert.NoError(t, lock.Unlock(ctx))
+				if round == rounds {
+					finished.Add(1)
+				}
+			}
+		})
+	}
+	group.Wait()
+}
+
+func testAnUnlockAfterAnotherWrite(t *testing.T, db, other *shoal.DB) {
+	ctx, key := t.Context(), []byte("overwritten")
+	lease, err := db.NewLease(ctx, time.Minute)
+	require.NoError(t, err)
+	lock, err := lease.Lock(ctx, key)
+	require.NoError(t, err)
+	require.NoError(t, other.Put(ctx, key, []byte("theirs")))
+	require.ErrorIs(t, lock.Unlock(ctx), shoal.ErrLockLost)
+
+	short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+	defer cancel()
+	_, err = lease.Lock(short, key)
+	require.ErrorIs(t, err, context.DeadlineExceeded)
+	value, err := db.Get(ctx, key)
+	require.NoError(t, err)
+	require.Equal(t, "theirs", string(value))
+}
