@@ -8,6 +8,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/internal/wait"
 )
 
@@ -34,8 +35,8 @@ func (c *Client) NewLockWaiter(key []byte) *LockWaiter {
 	// The ticket is the scheduler's time, because a machine whose clock is behind would always be first. Its
 	// random bits distinguish the waiters of one millisecond.
 	newest, age := c.conn.Newest()
-	now := newest>>keyclient.LogicalBits + uint64(age.Milliseconds())
-	ticket := now<<keyclient.LogicalBits | rand.Uint64N(1<<keyclient.LogicalBits)
+	now := timestamp.Physical(newest) + age.Milliseconds()
+	ticket := timestamp.Compose(now, rand.Int64N(1<<timestamp.LogicalBits))
 	return &LockWaiter{
 		keys:    c.keys,
 		request: atomicpb.QueueRequest{Key: bytes.Clone(key), Ticket: ticket},

@@ -11,9 +11,9 @@ import (
 	"github.com/shoal-kv/shoal/internal/wait"
 )
 
-// The puts that wait for a lock at one gateway form a line. Only the first one waits in the queue of the key's
-// store (kvclient.LockWaiter), with the time of its arrival here. So a thousand waiters cost the cluster no
-// more than one.
+// The puts that wait for a lock at one gateway form a line. Only the first one waits in the queue of the
+// key's store (kvclient.LockWaiter), with the time of its arrival here. So a thousand waiters cost the
+// cluster no more than one.
 
 const (
 	// maxWaiters limits the line of one key. Waiters also count as watchers.
