@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/tikv/client-go/v2/rawkv"
 
+	"github.com/shoal-kv/shoal"
 	"github.com/shoal-kv/shoal/shoaltest"
 )
 
@@ -17,13 +18,13 @@ import (
 
 func TestSurvivesAStore(t *testing.T) {
 	cluster := shoaltest.Start(t, shoaltest.Stores(3))
-	client, err := rawkv.NewClientWithOpts(t.Context(), []string{cluster.PD()})
+	db, err := shoal.Open(t.Context(), []string{cluster.PD()}, shoal.Options{})
 	require.NoError(t, err)
-	defer client.Close()
-	require.NoError(t, client.Put(t.Context(), []byte("hello"), []byte("world")))
+	defer db.Close()
+	require.NoError(t, db.Put(t.Context(), []byte("hello"), []byte("world")))
 
 	cluster.StopStore(0)
-	value, err := client.Get(t.Context(), []byte("hello"))
+	value, err := db.Get(t.Context(), []byte("hello"))
 	require.NoError(t, err)
 	require.Equal(t, "world", string(value))
 }

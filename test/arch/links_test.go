@@ -66,6 +66,26 @@ func anchorOf(heading string) string {
 	return strings.ReplaceAll(notInAnchors.ReplaceAllString(strings.ToLower(heading), ""), " ", "-")
 }
 
+// TestContentsListEachPageOnce covers the pages in the manual's folders. Those beside the contents only keep
+// released links alive.
+func TestContentsListEachPageOnce(t *testing.T) {
+	contents, err := os.ReadFile("../../docs/README.md")
+	require.NoError(t, err)
+	listed := make(map[string]int)
+	for _, link := range pageLink.FindAllStringSubmatch(string(contents), -1) {
+		page, _, _ := strings.Cut(link[1], "#")
+		listed[page]++
+	}
+	pages, err := fs.Glob(os.DirFS("../../docs"), "*/*.md")
+	require.NoError(t, err)
+	require.NotEmpty(t, pages)
+	for _, page := range pages {
+		if listed[page] != 1 {
+			t.Errorf("docs/README.md must list %s once, not %d times", page, listed[page])
+		}
+	}
+}
+
 // TestLinks follows the links between the pages, and to the pages from all other text files: comments and
 // messages in the code, alerts, units, configurations and scripts.
 func TestLinks(t *testing.T) {

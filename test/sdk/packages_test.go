@@ -80,7 +80,7 @@ func blocks(t *testing.T, page, kind string) (found []string) {
 }
 
 // TestTheGuides installs each package in an empty directory with the first commands of its guide. The guide's
-// code is one program, and its blocks of text are the output. The README's lines run too.
+// code is one program, and its blocks of text are the output.
 func TestTheGuides(t *testing.T) {
 	t.Parallel()
 	c := process.StartCluster(t, process.Binary(t), 1)
@@ -92,22 +92,52 @@ func TestTheGuides(t *testing.T) {
 		t.Run(guide.kind, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			shell := func(script string) string {
-				cmd := exec.CommandContext(t.Context(), "bash", "-ec", script)
-				cmd.Dir = dir
-				cmd.Env = append(os.Environ(), "npm_config_prefer_offline=true", "npm_config_audit=false", "PIP_COMPILE=false")
-				return succeeds(t, cmd)
-			}
-			run := func(page string) string {
-				program := strings.ReplaceAll(strings.Join(blocks(t, page, guide.kind), "\n"), "http://127.0.0.1:8379", g.url)
-				require.NoError(t, os.WriteFile(filepath.Join(dir, guide.file), []byte(program), 0o600))
-				return shell(guide.run + " " + guide.file)
-			}
 			install := blocks(t, guide.page, "sh")[0]
 			require.Contains(t, install, feature.Version)
-			shell(strings.ReplaceAll(install, "../shoal/bin/package", inCheckout(t, "bin/sdk/package")))
-			require.Equal(t, strings.Join(blocks(t, guide.page, "text"), ""), run(guide.page))
-			require.NotEmpty(t, run("README.md"))
+			shell(t, dir, strings.ReplaceAll(install, "../shoal/bin/package", inCheckout(t, "bin/sdk/package")))
+			program := strings.ReplaceAll(strings.Join(blocks(t, guide.page, guide.kind), "\n"), "http://127.0.0.1:8379", g.url)
+			require.NoError(t, os.WriteFile(filepath.Join(dir, guide.file), []byte(program), 0o600))
+			require.Equal(t, strings.Join(blocks(t, guide.page, "text"), ""), shell(t, dir, guide.run+" "+guide.file))
+		})
+	}
+}
+
+// shell runs a script as a user does, outside of this checkout's Go workspace, and returns its output.
+func shell(t *testing.T, dir, script string) string {
+	cmd := exec.CommandContext(t.Context(), "bash", "-ec", script)
+	cmd.Dir = dir
+	cmd.Env = append(os.Environ(), "npm_config_prefer_offline=true", "npm_config_audit=false", "PIP_COMPILE=false", "GOWORK=off")
+	return succeeds(t, cmd)
+}
+
+// readmeClient matches a client's section of the README: the name of a file, the program, the commands that
+// install the client, the command that runs the program, and its output.
+var readmeClient = regexp.MustCompile("(?s)as `(main\\.\\w+)`:\n\n```\\w+\n(.*?)```\n\n```sh\n(.*?)```\n\n```\\w+\n\\$ (.*?)\n(.*?)```")
+
+// TestTheReadme installs each client from a clone, in a directory beside that clone, and runs its program.
+func TestTheReadme(t *testing.T) {
+	t.Parallel()
+	c := process.StartCluster(t, process.Binary(t), 1)
+	g := startGateway(t, c)
+	succeeds(t, c.Command("ctl", "kv", "put", "hello", "world", "--txn"))
+	local := strings.NewReplacer("http://127.0.0.1:8379", g.url, "127.0.0.1:2379", c.PD(),
+		// sdk/check.sh has run these commands, and the other tests are using their results.
+		"(cd ../shoal/sdk/typescript && npm ci && npm run build)", "")
+	text, err := os.ReadFile(inCheckout(t, "README.md"))
+	require.NoError(t, err)
+	clients := readmeClient.FindAllStringSubmatch(local.Replace(string(text)), -1)
+	require.Len(t, clients, 3)
+	for _, client := range clients {
+		file, program, install, run, output := client[1], client[2], client[3], client[4], client[5]
+		t.Run(file, func(t *testing.T) {
+			t.Parallel()
+			parent := t.TempDir()
+			dir := filepath.Join(parent, "try")
+			require.NoError(t, os.Symlink(inCheckout(t, "."), filepath.Join(parent, "shoal")))
+			require.NoError(t, os.Mkdir(dir, 0o700))
+			require.NoError(t, os.WriteFile(filepath.Join(dir, file), []byte(program), 0o600))
+			shell(t, dir, install)
+			require.Equal(t, output, shell(t, dir, run))
 		})
 	}
 }
