@@ -31,6 +31,18 @@ func TestPagesNameTheReleases(t *testing.T) {
 	require.True(t, strings.HasPrefix(install, feature.Version+"_"), "docs/operate/install.md must install %s", feature.Version)
 }
 
+// A reader who upgrades must find the duties and the features of each release before its fixes.
+func TestEachReleaseBeginsWithWhatToDo(t *testing.T) {
+	releases := strings.Split(readPage(t, "CHANGELOG.md"), "\n## ")[1:]
+	heading := regexp.MustCompile(`(?m)^\*\*.+\*\*$`)
+	for _, release := range releases[:len(releases)-1] { // nobody upgrades to the first release
+		name, _, _ := strings.Cut(release, "\n")
+		if found := heading.FindAllString(release, 2); found != nil { // a release that has just begun is empty
+			require.Equal(t, []string{"**What you must do**", "**New**"}, found, name)
+		}
+	}
+}
+
 var metricRow = regexp.MustCompile("(?m)^\\| `(\\w+)` \\|")
 
 // TestPromisedMetricNames also covers the metrics that appear only with their first event, which
