@@ -1,4 +1,5 @@
-# The static binary that `make package` builds, and its licences; docs/operate/install.md tells how to run it:
+# The static binary that `make package` builds, its licences, and the files for Prometheus and Grafana.
+# docs/operate/containers.md tells how to run it:
 #   docker build -t shoal -f Containerfile .
 #   podman build -t shoal --format docker .          # the other format has no health check
 # The binary contains the public root certificates that backups to object stores need.
@@ -6,6 +7,8 @@ FROM scratch
 ARG TARGETARCH
 COPY bin/linux-${TARGETARCH}/shoal /shoal
 COPY bin/licenses /licenses
+COPY etc/prometheus /usr/share/shoal/prometheus
+COPY etc/grafana /usr/share/shoal/grafana
 
 # Copying the licence makes the directory of the data, as one that the user may write.
 COPY --chown=10000:10000 LICENSE /var/lib/shoal/

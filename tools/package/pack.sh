@@ -8,7 +8,8 @@ binary=$(realpath "$2") out=$(mkdir -p "$3" && realpath "$3") shoal=$(realpath "
 licenses=$(realpath -e "${LICENSES:-bin/licenses}")
 here=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
 source=$here/../..
-nfpm=$(cd "$here" && GOWORK=off GOFLAGS= go tool -n nfpm) # builds it, if need be
+"$here/check-licenses.sh" "$binary" "$licenses"
+nfpm=$(cd "$here" && GOWORK=off GOFLAGS='' go tool -n nfpm) # builds it, if need be
 VERSION=${VERSION:-$("$shoal" version | sed -n 's/^Release Version: *//p')}
 SOURCE_DATE_EPOCH=$(git -C "$source" log -1 --format=%ct)
 

@@ -9,6 +9,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
+	"debug/buildinfo"
 	"io"
 	"os"
 	"os/exec"
@@ -21,17 +22,56 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/cli/version"
+	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
-// pack creates both packages of the binary in a directory, with the given version. They get one licence,
-// because `make licenses` takes too long for the gate.
+// pack creates both packages of the binary in a directory, with the given version.
 func pack(t *testing.T, bin, release, dir string) {
-	licenses := t.TempDir()
-	require.NoError(t, os.WriteFile(filepath.Join(licenses, "LICENSE"), []byte("of a module"), 0o400))
+	out, err := packCommand(bin, release, dir, stubLicenses(t, bin)).CombinedOutput()
+	require.NoError(t, err, string(out))
+}
+
+func packCommand(bin, release, dir, licenses string) *exec.Cmd {
 	cmd := exec.Command("../../../tools/package/pack.sh", runtime.GOARCH, bin, dir)
 	cmd.Env = append(os.Environ(), "SHOAL="+bin, "VERSION="+release, "LICENSES="+licenses)
-	out, err := cmd.CombinedOutput()
-	require.NoError(t, err, string(out))
+	return cmd
+}
+
+// stubLicenses returns a directory with a file for each module of the binary. It replaces `make licenses`,
+// whose tool takes too long to build for the gate.
+func stubLicenses(t *testing.T, bin string) string {
+	info, err := buildinfo.ReadFile(bin)
+	require.NoError(t, err)
+	dir := t.TempDir()
+	for _, module := range info.Deps {
+		require.NoError(t, os.MkdirAll(filepath.Join(dir, module.Path), 0o755))
+		require.NoError(t, os.WriteFile(filepath.Join(dir, module.Path, "LICENSE"), []byte("of a module"), 0o400))
+	}
+	return dir
+}
+
+// The licences of the modules below this module's path must not hide that its own licence is missing.
+func TestNoPackageWithoutEachLicence(t *testing.T) {
+	const module = "go.opentelemetry.io/otel"
+	bin, packages := process.Binary(t), t.TempDir()
+	licenses := stubLicenses(t, bin)
+	require.FileExists(t, filepath.Join(licenses, module, "trace/LICENSE"))
+	require.NoError(t, os.Remove(filepath.Join(licenses, module, "LICENSE")))
+	out, err := packCommand(bin, "", packages, licenses).CombinedOutput()
+	require.Error(t, err)
+	require.Contains(t, string(out), "has no licence for "+module+",")
+	require.NoFileExists(t, filepath.Join(packages, debian(version.Release)))
+}
+
+// The gate has no container engine, so this test reads the Containerfile. TestContainers builds the image.
+func TestTheImageHasLicencesAndMonitoringFiles(t *testing.T) {
+	text, err := os.ReadFile("../../../Containerfile")
+	require.NoError(t, err)
+	require.Contains(t, string(text), "\nCOPY bin/licenses /licenses\n")
+	for _, folder := range []string{"prometheus", "grafana"} {
+		require.Contains(t, string(text), "\nCOPY etc/"+folder+" /usr/share/shoal/"+folder+"\n")
+		require.DirExists(t, "../../../etc/"+folder)
+	}
 }
 
 func archive(release string) string { return "shoal-" + release + "-linux-" + runtime.GOARCH }
@@ -45,7 +85,9 @@ func unpack(t *testing.T, packages, dir string) string {
 	require.NoError(t, err)
 	files := untar(t, text, archive(release)+"/")
 	require.Contains(t, files, "install.sh")
-	for _, name := range []string{"doc/shoal/licenses/LICENSE", "shoal/prometheus/alerts.yml", "shoal/grafana/shoal.json"} {
+	for _, name := range []string{
+		"doc/shoal/licenses/go.uber.org/zap/LICENSE", "shoal/prometheus/alerts.yml", "shoal/grafana/shoal.json",
+	} {
 		require.NotEmpty(t, files["usr/share/"+name], name)
 	}
 	delete(files, "install.sh")
