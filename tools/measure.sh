@@ -1,16 +1,20 @@
 #!/usr/bin/env bash
 # Runs a measurement of the manual: make measure NAME=loads FLAGS="--turns 5". Measure on an idle machine.
 #
-#   compare        Shoal beside etcd and Dragonboat: rewrites the first table and the chart of docs/reference/benchmarks.md
+#   benchmarks     all figures of docs/reference/benchmarks.md and of the README, which it rewrites; half an hour;
+#                  FLAGS=--help lists its flags
+#   postgresql     its transactions beside PostgreSQL, also with client-go's options; it rewrites nothing
+#   network        the round trips in a row of each operation, and the rate of a snapshot for a distant store
+#   hot-key        ten minutes of adds to one key, with each minute's rate and memory; FLAGS="RUNS DURATION MEMORY"
+#   compare        Shoal beside etcd and Dragonboat, with 1 to 256 clients
 #   loads          more keys, larger values and many regions, beside etcd
-#   growth         the cost of an operation by clients, values, regions and keys: rewrites its table
+#   growth         the cost of an operation by clients, values, regions and keys
 #   encryption     the servers' CPU time with encryption at rest and without, for 128 bytes and 16 KiB; five minutes
 #   large          10,000,000 keys of 1 KiB with 2 GiB of memory for each store; an hour, and 20 GB of disk
 #   soak           twelve runs of five minutes, which show whether a cluster slows down; needs FLAGS="--rate N"
 #   aging          fifteen runs of the bank of one minute each, which show the cost of old versions and of gc
 #   scale          this build beside an earlier one, on large and old data; without FLAGS, it lists its parts
 #   client         package shoal beside client-go: transfers in one region and in 18, and gets and writes beside etcd too
-#   postgresql     transactions beside PostgreSQL, on 10,000 keys, on ten and on one; FLAGS=--help lists its flags
 #   pieces         the Go benchmarks of each step of a request, for benchstat; FLAGS="-bench Router" selects some
 #   logstore       the raft log in segments beside the one in an engine
 #   replica        package replica, also on bbolt, beside its last release, hashicorp/raft and Dragonboat
@@ -20,24 +24,30 @@
 #   leases         grants, renewals and handovers of a lock beside etcd; needs etcd; FLAGS="-living N" keeps N leases alive
 #   spool-rate     writes through a spool, and the same transactions without one
 #
-# FLAGS are passed to the measuring program: `shoal bench compare` for the first five, and for client.
+# FLAGS are passed to the measuring program: `shoal bench compare` for compare, loads, growth, encryption, large and client.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 name=${1:-}
 shift || true
-page=docs/reference/benchmarks.md
 
 compare() { bin/shoal bench compare --turns 5 --rounds 1 --duration 10s --warmup 2s "$@"; }
 # other builds a program that has a module of its own.
 other() { (cd "tools/bench/$1" && GOFLAGS='' GOWORK=off go build -buildvcs=false -trimpath -o "../../../bin/$1" .); }
 
-case $name in client | compare | loads | growth | encryption | large | soak | aging | scale | http | leases | postgresql) make -s build ;; esac
 case $name in
+benchmarks | postgresql | network | hot-key | compare | loads | growth | encryption | large | soak | aging | scale | \
+	client | http | leases) make -s build ;;
+esac
+case $name in
+benchmarks) WRITE_PAGE=1 tools/bench/benchmarks.sh "$@" ;;
+postgresql)
+	tools/bench/benchmarks.sh --only 'bank|get|scan|ten-keys|add' --modes yes --results bin/postgresql.jsonl "$@"
+	;;
+network | hot-key | scale | http | leases) "tools/bench/$name.sh" "$@" ;;
 compare)
 	other dragonboat
-	compare -o json --peers shoal,etcd,dragonboat=bin/dragonboat "$@" >bin/raw.json
-	compare -o json --workload txn "$@" >bin/txn.json
-	go run ./tools/bench/benchpage $page docs/reference/benchmarks.svg bin/raw.json bin/txn.json
+	compare --peers shoal,etcd,dragonboat=bin/dragonboat "$@"
+	compare --workload txn "$@"
 	;;
 client)
 	compare --clients 1,64 --keys 10000 --peers own,shoal --workload bank "$@"
@@ -54,9 +64,8 @@ growth)
 	for point in "--clients 256,1,4,16,64,1024" "--clients 256 "{--value-size={1024,16384},--regions={8,48,500}} \
 		"--clients 256 --keys="{10000,1000000}; do
 		# shellcheck disable=SC2086 # a point is several arguments
-		compare --peers shoal -o json $point "$@"
-	done >bin/growth.json
-	go run ./tools/bench/benchpage -growth $page bin/growth.json
+		compare --peers shoal $point "$@"
+	done
 	;;
 encryption)
 	for load in "--value-size 128" "--value-size 16384 --keys 5000"; do
@@ -77,14 +86,10 @@ aging)
 	BENCH=$(for n in $(seq 15); do echo "txn --quiet --seed $n --duration 1m $([ "$n" = 1 ] || echo --loaded) $*;"; done) \
 		tools/bench.sh
 	;;
-scale) tools/bench/scale.sh "$@" ;;
-postgresql) tools/beside-postgresql.sh "$@" ;;
 pieces)
 	go test -run '^$' -bench . -skip DestroyedRegions -benchmem -benchtime 200ms -count 6 "$@" ./raft ./rpc ./kv/keys \
 		./kv/{server,commands,request,test_raftstore} ./scheduler/cluster ./kv/raftstore/{.,logstore,machine,machine/apply,transport}
 	;;
-http) tools/bench/http.sh "$@" ;;
-leases) tools/bench/leases.sh "$@" ;;
 logstore) go run ./tools/bench/logbench "$@" ;;
 replica)
 	other replicabench

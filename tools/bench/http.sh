@@ -4,8 +4,8 @@
 set -euo pipefail
 seconds=${1:-10} turns=${2:-5} keys=${3:-100000}
 here=$(dirname "${BASH_SOURCE[0]}")
-# shellcheck source=tools/bench/gateways.sh
-source "$here/gateways.sh"
+# shellcheck source=tools/bench/clusters.sh
+source "$here/clusters.sh"
 needs wrk etcd curl
 
 # load URL FIELD FORMAT writes all keys, 1,000 in each request.
@@ -17,7 +17,7 @@ load() {
 
 for kind in raw txn; do
 	start_shoal $kind
-	[ $kind = txn ] || bin/shoal ctl --pd 127.0.0.1:$((2379 + offset)) kv put raw keys >/dev/null
+	[ $kind = txn ] || ctl $kind kv put raw keys >/dev/null
 	load "${url[$kind]}/v1/batch" ops "{\"op\":\"put\",\"key\":\"%06g\",\"value\":\"$(printf 'v%.0s' {1..128})\"}"
 done
 start_etcd

@@ -2,88 +2,66 @@ package main
 
 import (
 	"fmt"
-	"slices"
+	"math"
 	"strings"
-
-	"github.com/shoal-kv/shoal/cli/bench"
 )
 
 const (
-	panelWidth, panelHeight = 450, 200
-	margin, barGap          = 24, 2
-	legend                  = 34
-	perLine                 = 2 // panels
+	chartWidth, rowHeight = 900, 28
+	top, bottom           = 44, 30
+	// The bars lie between barsLeft and barsRight, and their figures need figureWidth beside them.
+	barsLeft, barsRight, figureWidth = 470, 890, 40
+
+	winColor, lossColor = "#0b6e99", "#d98c21"
 )
 
-var (
-	colours = []string{"#0b6e99", "#d98c21", "#8a8f98", "#6a994e"}
-	titles  = map[string]string{
-		"put": "puts", "get": "linearizable gets", "txn": "transactions that write two keys", "txn get": "gets in transactions",
-	}
-)
-
-// draw draws a panel of bars for each operation. A panel's highest bar is its greatest figure.
-func draw(rows []bench.Compared) string {
-	var peers []string
-	for _, r := range rows {
-		if !slices.Contains(peers, r.Peer) {
-			peers = append(peers, r.Peer)
+// chart draws a bar from 1 to the ratio of each row. The scale is logarithmic, so that half the rate looks as
+// large as twice the rate.
+func (all results) chart() string {
+	least, most := -1.0, 1.0 // powers of two
+	for _, r := range allRows {
+		if ratio := all.ratio(r); ratio > 0 {
+			least = min(least, math.Floor(math.Log2(ratio)))
+			most = max(most, math.Ceil(math.Log2(ratio)))
 		}
 	}
-	panels := operations(rows)
-	lines := (len(panels) + perLine - 1) / perLine
-	var b strings.Builder
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="11">`+"\n",
-		perLine*panelWidth, legend+lines*panelHeight)
-	b.WriteString(`<rect width="100%" height="100%" fill="white"/>` + "\n")
-	for i, peer := range peers {
-		fmt.Fprintf(&b, `<rect x="%d" y="12" width="12" height="12" fill="%s"/><text x="%d" y="22">%s</text>`+"\n",
-			margin+i*110, colours[i%len(colours)], margin+i*110+17, peer)
+	x := func(ratio float64) float64 {
+		return barsLeft + figureWidth + (math.Log2(ratio)-least)/(most-least)*(barsRight-barsLeft-2*figureWidth)
 	}
-	for i, operation := range panels {
-		own := slices.DeleteFunc(slices.Clone(rows), func(r bench.Compared) bool { return r.Operation != operation })
-		fmt.Fprintf(&b, `<g transform="translate(%d %d)">`+"\n", i%perLine*panelWidth, legend+i/perLine*panelHeight)
-		drawPanel(&b, own, peers)
-		b.WriteString("</g>\n")
+
+	var b strings.Builder
+	end := top + len(allRows)*rowHeight
+	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="12">`+"\n",
+		chartWidth, end+bottom)
+	fmt.Fprintf(&b, `<rect width="%d" height="%d" fill="white"/>`+"\n", chartWidth, end+bottom)
+	b.WriteString(`<text x="10" y="24" font-size="14" font-weight="bold">Shoal's rate as a multiple of its peer's</text>` + "\n")
+	for power := least; power <= most; power++ {
+		ratio, color := math.Exp2(power), "#dddddd"
+		if power == 0 {
+			color = "#333333"
+		}
+		fmt.Fprintf(&b, `<rect x="%.1f" y="%d" width="1" height="%d" fill="%s"/>`, x(ratio), top, end-top, color)
+		fmt.Fprintf(&b, `<text x="%.1f" y="%d" text-anchor="middle">%g</text>`+"\n", x(ratio), end+18, ratio)
+	}
+	for i, r := range allRows {
+		drawRow(&b, r, all.ratio(r), top+i*rowHeight, x)
 	}
 	return b.String() + "</svg>\n"
 }
 
-// drawPanel draws a group of bars for each number of clients.
-func drawPanel(b *strings.Builder, rows []bench.Compared, peers []string) {
-	var clients []int
-	var own []string // the peers of this panel
-	most := 0.0
-	for _, r := range rows {
-		most = max(most, r.PerSecond)
-		if !slices.Contains(own, r.Peer) {
-			own = append(own, r.Peer)
-		}
-		if !slices.Contains(clients, r.Clients) {
-			clients = append(clients, r.Clients)
-		}
+func drawRow(b *strings.Builder, r row, ratio float64, y int, x func(ratio float64) float64) {
+	client := strings.NewReplacer("`", "", ", defaults", "").Replace(clientNames[r.System])
+	fmt.Fprintf(b, `<text x="10" y="%d">%s</text>`, y+18, r.title)
+	fmt.Fprintf(b, `<text x="265" y="%d" font-size="10" fill="#555555">%s ÷ %s</text>`+"\n",
+		y+18, client, peerNames[r.peer.System])
+	if ratio == 0 {
+		return
 	}
-	const top, bottom = 44, panelHeight - 22
-	fmt.Fprintf(b, `<text x="%d" y="18" font-weight="bold">%s per second</text>`+"\n", margin, titles[rows[0].Operation])
-	group := (panelWidth - 2*margin) / len(clients)
-	bar := (group - 14) / len(own)
-	for _, r := range rows {
-		x := margin + slices.Index(clients, r.Clients)*group + slices.Index(own, r.Peer)*bar
-		height := r.PerSecond / most * (bottom - top)
-		fmt.Fprintf(b, `<rect x="%d" y="%.1f" width="%d" height="%.1f" fill="%s"/>`, x, bottom-height, bar-barGap, height,
-			colours[slices.Index(peers, r.Peer)%len(colours)])
-		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle" font-size="9">%s</text>`+"\n",
-			float64(x)+float64(bar-barGap)/2, bottom-height-4, short(r.PerSecond))
+	color, figureAt, anchor := winColor, x(ratio)+5, "start"
+	if ratio < 1 {
+		color, figureAt, anchor = lossColor, x(ratio)-5, "end"
 	}
-	for i, n := range clients {
-		fmt.Fprintf(b, `<text x="%d" y="%d" text-anchor="middle">%d client%s</text>`+"\n",
-			margin+i*group+(group-14)/2, bottom+15, n, map[bool]string{false: "s"}[n == 1])
-	}
-}
-
-func short(n float64) string {
-	if n < 1000 {
-		return fmt.Sprintf("%.0f", n)
-	}
-	return fmt.Sprintf("%.1fk", n/1000)
+	fmt.Fprintf(b, `<rect x="%.1f" y="%d" width="%.1f" height="18" fill="%s"/>`,
+		min(x(1), x(ratio)), y+5, math.Abs(x(ratio)-x(1)), color)
+	fmt.Fprintf(b, `<text x="%.1f" y="%d" text-anchor="%s">%.2f</text>`+"\n", figureAt, y+18, anchor, ratio)
 }

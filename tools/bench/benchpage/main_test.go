@@ -4,72 +4,55 @@ import (
 	"encoding/xml"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
 
-const results = `
-{"workload": "raw", "rows": [
-  {"operation": "put", "clients": 1, "peer": "shoal", "per_second": 900, "least_per_second": 800, "most_per_second": 1000, "ratio": 1},
-  {"operation": "put", "clients": 1, "peer": "etcd", "per_second": 450, "ratio": 2}]}
-{"workload": "txn", "rows": [{"operation": "get", "clients": 64, "peer": "shoal", "per_second": 12345, "ratio": 1}]}`
+// The first run of the bank is of an earlier call. The measurement was interrupted after Shoal's first gets.
+const recorded = `
+{"load": "bank", "system": "shoal", "began": 1, "seconds": 1, "clients": 4, "rate": 7}
+{"load": "bank", "system": "postgresql", "began": 1, "seconds": 10, "clients": 64, "rate": 2000, "p99_ms": 80, "cpu_us": 600}
+{"load": "bank", "system": "shoal", "began": 2, "seconds": 10, "clients": 64, "rate": 9000, "p99_ms": 30, "cpu_us": 100}
+{"load": "bank", "system": "shoal", "began": 2, "seconds": 10, "clients": 64, "rate": 4000, "p99_ms": 10, "cpu_us": 300}
+{"load": "bank", "system": "shoal", "began": 2, "seconds": 10, "clients": 64, "rate": 5000, "p99_ms": 20, "cpu_us": 200}
+{"load": "bank", "system": "client-go", "began": 2, "seconds": 10, "clients": 64, "rate": 500}
+{"load": "get", "system": "shoal", "began": 2, "seconds": 10, "clients": 64, "rate": 30000}
+{"load": "raw-put", "system": "baseline", "began": 2, "seconds": 3, "clients": 64, "rate": 12345}`
 
-func TestPageAndChart(t *testing.T) {
-	dir := t.TempDir()
-	page, chart, file := filepath.Join(dir, "page.md"), filepath.Join(dir, "chart.svg"), filepath.Join(dir, "result.json")
-	begin, end := "<!-- figures: written by `make measure NAME=compare` -->\n", "<!-- end of figures -->\n"
-	require.NoError(t, os.WriteFile(page, []byte("before\n"+begin+"old\n"+end+"after\n"), 0o600))
-	require.NoError(t, os.WriteFile(file, []byte(results), 0o600))
-	require.NoError(t, comparison([]string{page, chart, file}))
-	text, err := os.ReadFile(page)
-	require.NoError(t, err)
-	require.Equal(t, "before\n"+begin+`
-| | clients | store | per second | min–max | ratio | p50 ms | p99 ms | CPU µs | client | MiB |
-|---|--:|---|--:|--:|--:|--:|--:|--:|--:|--:|
-| put | 1 | shoal | 900 | 800–1000 | 1.00 | 0.00 | 0.00 | 0 | 0 | 0 |
-| put |  | etcd | 450 | 0–0 | 2.00 | 0.00 | 0.00 | 0 | 0 | 0 |
-| txn get | 64 | shoal | 12345 | 0–0 | 1.00 | 0.00 | 0.00 | 0 | 0 | 0 |
-
-`+end+"after\n", string(text))
-	drawn, err := os.ReadFile(chart)
-	require.NoError(t, err)
-	require.NoError(t, xml.Unmarshal(drawn, new(struct{})))
-	for _, part := range []string{"puts per second", "gets in transactions per second", ">12.3k<", ">64 clients<", ">1 client<"} {
-		require.Equal(t, 1, strings.Count(string(drawn), part), part)
+// The test writes copies of the real pages, so it also fails if one of them has lost its markers.
+func TestTheManualGetsTheMediansOfTheLatestRuns(t *testing.T) {
+	root := t.TempDir()
+	read := func(name string) string {
+		text, err := os.ReadFile(filepath.Join(root, name))
+		require.NoError(t, err)
+		return string(text)
 	}
-
-	require.NoError(t, os.WriteFile(page, []byte("nothing"), 0o600))
-	require.ErrorContains(t, comparison([]string{page, chart, file}), "page.md lacks the lines")
-}
-
-const growing = `
-{"workload": "raw", "value_size": 128, "regions": 1, "keys": 100000, "rows": [
-  {"operation": "put", "clients": 256, "per_second": 20000, "servers_us_per_op": 30, "p99_us": 9000, "servers_memory_bytes": 2097152},
-  {"operation": "put", "clients": 1, "per_second": 900},
-  {"operation": "get", "clients": 256, "per_second": 80000, "servers_us_per_op": 5.04, "p99_us": 7000},
-  {"operation": "get", "clients": 1, "per_second": 6000}]}
-{"workload": "raw", "value_size": 128, "regions": 1, "keys": 10000000, "rows": [
-  {"operation": "put", "clients": 256, "per_second": 18000},
-  {"operation": "get", "clients": 256, "per_second": 70000}]}`
-
-// The name of a point in the table is its difference from the first one.
-func TestGrowth(t *testing.T) {
-	dir := t.TempDir()
-	page, file := filepath.Join(dir, "page.md"), filepath.Join(dir, "result.json")
-	begin, end := "<!-- figures: written by `make measure NAME=growth` -->\n", "<!-- end of figures -->\n"
-	require.NoError(t, os.WriteFile(page, []byte(begin+end), 0o600))
-	require.NoError(t, os.WriteFile(file, []byte(growing), 0o600))
-	require.NoError(t, growth([]string{page, file}))
-	text, err := os.ReadFile(page)
+	require.NoError(t, os.MkdirAll(filepath.Join(root, filepath.Dir(pageFile)), 0o700))
+	for _, name := range []string{pageFile, readmeFile} {
+		text, err := os.ReadFile(filepath.Join("../../..", name))
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(filepath.Join(root, name), text, 0o600))
+	}
+	require.NoError(t, os.WriteFile(filepath.Join(root, "results"), []byte(recorded), 0o600))
+	all, err := readResults(filepath.Join(root, "results"))
 	require.NoError(t, err)
-	require.Equal(t, begin+`
-| | puts per second | CPU µs | p99 ms | gets per second | CPU µs | p99 ms | MiB |
-|---|--:|--:|--:|--:|--:|--:|--:|
-| 256 clients, 128 bytes, 1 region, 100,000 keys | 20000 | 30.0 | 9.0 | 80000 | 5.0 | 7.0 | 2 |
-| 1 client | 900 | 0.0 | 0.0 | 6000 | 0.0 | 0.0 | 0 |
-| 10,000,000 keys | 18000 | 0.0 | 0.0 | 70000 | 0.0 | 0.0 | 0 |
+	require.NoError(t, writeManual(root, all))
 
-`+end, string(text))
+	page := read(pageFile)
+	require.Contains(t, page, "| 5,000 (4,000–9,000) | PostgreSQL | 2,000 (2,000) | **2.50** | 20.0 / 80.0 | 200 / 600 |")
+	require.Contains(t, page, "| 30,000 (30,000) | PostgreSQL | – | **–** |")
+	require.Contains(t, page, "median of 1 to 3 runs of 10 s, with 64 concurrent clients")
+	require.NotContains(t, page, "12,345")
+	require.Contains(t, all.summary(), "12,345")
+	require.Contains(t, read(readmeFile), "| client-go, defaults | 500 | PostgreSQL | 0.25 |")
+	chart := read(chartFile)
+	require.NoError(t, xml.Unmarshal([]byte(chart), new(struct{})))
+	require.Contains(t, chart, ">0.25</text>")
+	require.NotRegexp(t, "NaN|Inf", chart)
+
+	require.NoError(t, writeManual(root, all))
+	require.Equal(t, page, read(pageFile))
+	require.NoError(t, os.WriteFile(filepath.Join(root, pageFile), []byte("nothing"), 0o600))
+	require.ErrorContains(t, writeManual(root, all), "benchmarks.md lacks the lines")
 }

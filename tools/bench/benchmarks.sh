@@ -1,0 +1,212 @@
+#!/usr/bin/env bash
+# Measures the loads of docs/reference/benchmarks.md, with the systems in turns, and prints their medians. It appends
+# each run to a file. `make measure NAME=benchmarks` sets WRITE_PAGE, with which the latest runs of each row in that
+# file replace the figures of the page and of the README.
+#
+#   --only LOADS     a regular expression for whole names of loads: bank, get, scan, ten-keys, add, large-bank,
+#                    bank-2ms, bank-60ms, lock and raw
+#   --turns N        runs of each row (default 5); 0 measures nothing, and uses the runs in the file
+#   --seconds N      measured time of a run (default 10)
+#   --warmup N       seconds before that, on the same connections (default 1)
+#   --clients N      concurrent clients, a multiple of 4 (default 64); the lock always has 64
+#   --modes yes      also measure bank and ten-keys with client-go's options, which are not in the page
+#   --baseline FILE  another build of shoal for the raw keys, which is not in the page
+#   --results FILE   the file of runs (default bin/benchmarks.jsonl)
+#
+# It needs Linux, PostgreSQL, etcd, curl and jq. SHOAL_BIN names the build to measure, and PORT_OFFSET moves the ports.
+set -euo pipefail
+only='.*' turns=5 seconds=10 warmup=1 clients=64 modes='' baseline='' results=bin/benchmarks.jsonl
+while [ $# -gt 0 ]; do
+	case $1 in
+	--only | --turns | --seconds | --warmup | --clients | --modes | --baseline | --results)
+		declare "${1#--}=${2:?$1 needs a value}"
+		;;
+	*) sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2 ;;
+	esac
+	shift 2
+done
+here=$(dirname "${BASH_SOURCE[0]}") began=$(date +%s) failures=0 accounts=5000000
+# shellcheck source=tools/bench/clusters.sh
+source "$here/clusters.sh"
+# shellcheck source=tools/bench/postgresql.sh
+source "$here/postgresql.sh"
+
+# wanted LOAD... succeeds if one of the loads is to be measured.
+wanted() { [ "$turns" -gt 0 ] && printf '%s\n' "$@" | grep -Ex -- "$only" >/dev/null; }
+
+progress() { printf '%2d:%02d  %s\n' $((SECONDS / 60)) $((SECONDS % 60)) "$1" >&2; }
+
+# record LOAD SYSTEM COMMAND... appends the runs that a command prints to the results. A failed command loses only them.
+record() {
+	local line
+	if ! ("${@:3}") >"$work/figures"; then
+		progress "turn $turn  $1, $2: FAILED"
+		failures=$((failures + 1))
+		return
+	fi
+	jq -c "{load: \"$1\", system: \"$2\", began: $began, seconds: $seconds, clients: $clients} + ." "$work/figures" |
+		tee -a "$results" | jq -r '"\(.load), \(.system): \(.rate | round) per second"' |
+		while read -r line; do progress "turn $turn  $line"; done
+}
+
+# in_order WORD... prints the words, and in every second turn in reverse, so that no system always follows another.
+in_order() { if ((turn % 2)); then printf '%s\n' "$@"; else printf '%s\n' "$@" | tac; fi; }
+
+# txn_flags LOAD prints the flags of `shoal bench txn` for a load.
+txn_flags() {
+	case $1 in
+	bank*) echo --prefix bank/ --keys 10000 ;;
+	large-bank) echo --prefix bank/ --keys "$accounts" ;;
+	get) echo --prefix bank/ --keys 10000 --workload read ;;
+	scan) echo --prefix bank/ --keys 10000 --workload scan ;;
+	ten-keys) echo --prefix hot/ --keys 10 --workload rmw ;;
+	add) echo --prefix add/ --keys 1 --workload add ;;
+	esac
+}
+
+# bench_txn CLUSTER LOAD FLAG... runs `shoal bench txn`.
+bench_txn() {
+	# shellcheck disable=SC2046 # the flags are several arguments
+	"$shoal" bench txn --pd "${pd[$1]}" -q -o json $(txn_flags "$2") "${@:3}"
+}
+
+# write_keys CLUSTER LOAD... writes the keys before the first turn, so that no run pays for that.
+write_keys() {
+	local load
+	for load in "${@:2}"; do bench_txn "$1" "$load" --client shoal --duration 1ms --warmup 0s >/dev/null; done
+}
+
+# run_shoal CLUSTER LOAD PROCESSES FLAG... prints the figures of one run, whose clients are spread over processes. The
+# p99 is that of the worst process. Each process divides all of the servers' CPU time by its own operations.
+run_shoal() {
+	local n pid pids=()
+	rm -f "$work"/process.*
+	for n in $(seq "$3"); do
+		bench_txn "$1" "$2" --loaded --clients $((clients / $3)) --duration "${seconds}s" --warmup "${warmup}s" \
+			--seed $((turn * 100 + n)) "${@:4}" >"$work/process.$n" &
+		pids+=($!)
+	done
+	for pid in "${pids[@]}"; do wait "$pid" || return; done
+	jq -s 'if any(.total.errors > 0) then error(map(.first_error // empty)[0]) else . end |
+		{rate: (map(.total.per_second) | add), p99_ms: (map(.total.p99_us) | max / 1000),
+		 cpu_us: (.[0].cost.servers_us_per_op * .[0].total.operations / (map(.total.operations) | add))}' "$work"/process.*
+}
+
+# run LOAD SYSTEM prints the figures of one run in the cluster named loopback.
+run() {
+	case $2 in
+	postgresql) run_pgbench "${1#large-}" ;;
+	shoal) run_shoal loopback "$1" 1 --client shoal ;;
+	shoal-4-processes) run_shoal loopback "$1" 4 --client shoal ;;
+	client-go) run_shoal loopback "$1" 1 ;;
+	client-go-one-phase) run_shoal loopback "$1" 1 --async-commit --one-pc ;;
+	client-go-pessimistic) run_shoal loopback "$1" 1 --pessimistic ;;
+	client-go-fair-one-phase) run_shoal loopback "$1" 1 --pessimistic --fair --async-commit --one-pc ;;
+	esac
+}
+
+# compare LOAD SYSTEM... measures one turn of a load.
+compare() {
+	local system
+	wanted "$1" || return 0
+	for system in $(in_order "${@:2}"); do record "$1" "$system" run "$1" "$system"; done
+}
+
+transactions() {
+	start_postgres 10000
+	start_shoal loopback
+	write_keys loopback bank ten-keys add
+	for turn in $(seq "$turns"); do
+		compare bank postgresql shoal client-go ${modes:+client-go-one-phase client-go-pessimistic}
+		compare get postgresql shoal
+		compare scan postgresql shoal client-go
+		compare ten-keys postgresql shoal shoal-4-processes \
+			${modes:+client-go client-go-pessimistic client-go-fair-one-phase}
+		compare add postgresql shoal
+	done
+	check_postgres_total
+}
+
+large_bank() {
+	echo 'memory-usage-limit = "1GiB"' >"$work/large.toml"
+	start_shoal loopback --kv.config "$work/large.toml"
+	write_keys loopback ten-keys # the first write decides that the cluster holds transactions
+	"$here/accounts.sh" "$accounts" | ctl loopback kv import - --format csv --ingest --quiet >/dev/null &
+	local import=$!
+	start_postgres "$accounts"
+	wait $import
+	sync
+	for turn in $(seq "$turns"); do compare large-bank postgresql shoal; done
+	check_postgres_total
+}
+
+# probed PROXY COMMAND... adds the round trip that a proxy gives during a run to its figures. It drops the servers' CPU
+# time, because `shoal bench` takes the proxy for the servers.
+probed() {
+	bin/delayproxy -probe $((warmup + seconds))s "${probe[$1]}" >"$work/round-trip" &
+	local prober=$!
+	"${@:2}" >"$work/probed" && wait $prober &&
+		jq "del(.cpu_us) + {round_trip_ms: $(<"$work/round-trip")}" "$work/probed"
+}
+
+network() {
+	go build -o bin/delayproxy ./tools/bench/delayproxy
+	start_postgres 10000 2
+	start_delayed_shoal near 2
+	start_delayed_shoal far 2 60
+	write_keys near bank
+	write_keys far bank
+	for turn in $(seq "$turns"); do
+		for proxy in $(in_order postgresql near far); do
+			case $proxy in
+			postgresql) ! wanted bank-2ms || record bank-2ms postgresql probed postgresql run_pgbench bank ;;
+			near) record bank-2ms shoal probed near run_shoal near bank 1 --client shoal ;;
+			far) ! wanted bank-60ms || record bank-60ms shoal probed far run_shoal far bank 1 --client shoal ;;
+			esac
+		done
+	done
+	check_postgres_total
+}
+
+run_lock() {
+	"$work/leasebench" -pd "${pd[loopback]}" -etcd "${url[etcd]}" -handovers -json -turns 1 -time "${seconds}s" |
+		jq '{system: "shoal", clients, rate: .shoal.rate}, {system: "etcd", clients, rate: .etcd.rate}'
+}
+
+lock() {
+	go build -o "$work/leasebench" ./tools/bench/leasebench
+	start_shoal loopback
+	start_etcd
+	for turn in $(seq "$turns"); do record lock both run_lock; done
+}
+
+run_raw() {
+	"$shoal" bench compare -q -o json --peers "$(in_order shoal etcd | paste -sd,)" ${baseline:+--baseline "$baseline"} \
+		--clients "$clients" --keys 20000 --turns 1 --rounds 1 --duration "${seconds}s" --warmup "${warmup}s" --seed "$turn" |
+		jq '.rows[] | if .errors > 0 then error("\(.peer): \(.errors) errors") else . end |
+			{load: "raw-\(.operation)", system: (if .peer == "shoal" then "client-go" else .peer end),
+			 rate: .per_second, p99_ms: (.p99_us / 1000), cpu_us: .servers_us_per_op}'
+}
+
+raw() { for turn in $(seq "$turns"); do record raw all run_raw; done; }
+
+# part FUNCTION LOAD... measures loads in clusters of their own, so that no other part's compactions disturb them.
+part() {
+	wanted "${@:2}" || return 0
+	progress "starting the clusters for: ${*:2}"
+	"$1"
+	stop_clusters
+}
+
+# A missing program must not end the measurement after twenty minutes.
+needs curl jq
+! wanted lock || needs etcd
+[ -z "$baseline" ] || needs "$baseline"
+mkdir -p "$(dirname "$results")"
+part transactions bank get scan ten-keys add
+part network bank-2ms bank-60ms
+part lock lock
+part raw raw
+part large_bank large-bank
+go run ./tools/bench/benchpage ${WRITE_PAGE:+-write} "$results"
+[ $failures = 0 ] || fail "$failures runs have failed, and are missing from the figures."

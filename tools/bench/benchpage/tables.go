@@ -1,0 +1,96 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// missing replaces a figure that was not measured.
+const missing = "–"
+
+// column is the figure that a table has after the p99.
+type column struct {
+	title  string
+	of     figure
+	digits int
+}
+
+var (
+	cpuColumn       = column{"CPU µs", cpu, 0}
+	roundTripColumn = column{"round trip ms", roundTrip, 1}
+)
+
+// table has two figures in the cells of latencies and costs: Shoal's, and its peer's.
+func (all results) table(rows []row, last column) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "| load | client and options | Shoal per second | peer | per second | ratio | p99 ms | %s |\n", last.title)
+	b.WriteString("|---|---|--:|---|--:|--:|--:|--:|\n")
+	for _, r := range rows {
+		own, peer := all.of(r.subject), all.of(r.peer)
+		both := func(of figure, digits int) string {
+			return decimal(own.median(of), digits) + " / " + decimal(peer.median(of), digits)
+		}
+		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | **%s** | %s | %s |\n", r.title, clientNames[r.System], own.rates(),
+			peerNames[r.peer.System], peer.rates(), decimal(all.ratio(r), 2), both(p99, 1), both(last.of, last.digits))
+	}
+	return b.String()
+}
+
+func (all results) readmeTable() string {
+	var b strings.Builder
+	b.WriteString("| load | client and options | per second | compared with | ratio |\n|---|---|--:|---|--:|\n")
+	for _, r := range allRows {
+		if r.inReadme {
+			fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", r.title, clientNames[r.System],
+				decimal(all.of(r.subject).median(rate), 0), peerNames[r.peer.System], decimal(all.ratio(r), 2))
+		}
+	}
+	return b.String() + "\n" + all.method()
+}
+
+// method states how many runs the figures rest on, so that a short trial cannot pass for a full measurement.
+func (all results) method() string {
+	var runs, seconds, clients []float64
+	for _, r := range allRows {
+		for _, s := range []series{all.of(r.subject), all.of(r.peer)} {
+			if len(s) > 0 {
+				runs = append(runs, float64(len(s)))
+				seconds = append(seconds, s[0].Seconds)
+				clients = append(clients, s[0].Clients)
+			}
+		}
+	}
+	return fmt.Sprintf("Each figure is the median of %s runs of %s s, with %s concurrent clients.\n",
+		span(runs, " to "), span(seconds, " to "), span(clients, " to "))
+}
+
+// rates returns the median rate, and in brackets the lowest and the highest.
+func (s series) rates() string {
+	if len(s) == 0 {
+		return missing
+	}
+	return fmt.Sprintf("%s (%s)", decimal(s.median(rate), 0), span(s.sorted(rate), "–"))
+}
+
+// span returns the least and the greatest value, or only one if they are equal.
+func span(values []float64, separator string) string {
+	if len(values) == 0 {
+		return missing
+	}
+	ends := []string{decimal(slices.Min(values), 0), decimal(slices.Max(values), 0)}
+	return strings.Join(slices.Compact(ends), separator)
+}
+
+// decimal formats a number with commas between the thousands.
+func decimal(n float64, digits int) string {
+	if n == 0 {
+		return missing
+	}
+	text := fmt.Sprintf("%.*f", digits, n)
+	whole, _, _ := strings.Cut(text, ".")
+	for at := len(whole) - 3; at > 0; at -= 3 {
+		text = text[:at] + "," + text[at:]
+	}
+	return text
+}

@@ -1,0 +1,1 @@
+UPDATE counter SET amount = amount + 1 WHERE id = 1;
