@@ -132,6 +132,16 @@ func ServerOptions(sec Security) []grpc.ServerOption {
 	}
 }
 
+// ReceiveWindow returns the options, to follow ServerOptions, with which each stream may send size bytes
+// that the server has not read yet. A stream moves at most that much in one round trip. A size below the
+// usual one has no effect.
+func ReceiveWindow(size int) []grpc.ServerOption {
+	return []grpc.ServerOption{
+		grpc.StaticStreamWindowSize(int32(max(size, streamWindow))),
+		grpc.StaticConnWindowSize(int32(max(2*size, connectionWindow))),
+	}
+}
+
 func readBuffer(sec Security) int {
 	if sec.Enabled() {
 		return keptReadBuffer

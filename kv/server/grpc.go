@@ -29,6 +29,8 @@ type GRPCConfig struct {
 	// client is accepted: clients put up to 128 commands into one, of any size, and a message that is too large
 	// makes all commands of its stream fail.
 	MaxRecvSize int
+	// ReceiveWindow is the flow-control window of each stream in bytes. The default is that of package rpc.
+	ReceiveWindow int
 	// MaxConnections limits the connections. The default is rpc.ClientConnections.
 	MaxConnections int
 	// Forwards reports whether an address belongs to another store of the cluster. Requests that a client sends
@@ -79,10 +81,11 @@ func NewGRPC(s *Server, config GRPCConfig) *GRPC {
 	}
 	s.access.Security = config.Security
 	forwarder, guard, recorded := newForwarder(config), rpc.Guard(s.access.check), s.access.recordedCalls()
+	options := rpc.ServerOptions(config.Security.Limited(PortLimits(config.MaxConnections, config.MaxRecvSize)))
+	options = append(options, rpc.ReceiveWindow(config.ReceiveWindow)...)
 	g := &GRPC{
 		server: s, forwarder: forwarder,
-		grpc: grpc.NewServer(append(
-			rpc.ServerOptions(config.Security.Limited(PortLimits(config.MaxConnections, config.MaxRecvSize))),
+		grpc: grpc.NewServer(append(options,
 			grpc.ForceServerCodecV2(rpc.Codec{LimitFields: true}),
 			grpc.MaxRecvMsgSize(config.MaxRecvSize),
 			grpc.MaxSendMsgSize(math.MaxInt32), // Limits.MaxResponseSize limits it with an error, which keeps the stream
