@@ -32,8 +32,8 @@ func (snapshotSink) Snapshot(stream tikvpb.Tikv_SnapshotServer) error {
 	}
 }
 
-// Flow control must not keep a snapshot for a store 60 ms away below the configured rate. The time is virtual,
-// so only round trips count.
+// Flow control must not keep a snapshot for a store 60 ms away below the configured rate. The time is
+// virtual, so only round trips count.
 func TestADistantStoreReceivesSnapshotsAtTheirRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const chunks = 48

@@ -69,7 +69,7 @@ start_delayed_shoal() {
 		--advertise-client-urls "http://${pd[$1]}" --peer-urls http://$host:$((port + 4))
 	for n in 1 2 3; do
 		start "$1-store$n" "$shoal" store --pd "${pd[$1]}" --data-dir "$work/$1/store$n" --addr $host:$((port + n)) \
-			--advertise-addr $host:$((port + 10 + n)) --status-addr $host:$((port + 20 + n))
+			--advertise-addr $host:$((port + 10 + n)) --status-addr $host:$((port + 4 + n))
 	done
 	retry has_three_replicas "$1" || fail "$(tail "$work/$1"-*.log)"
 	[ -z "${3:-}" ] || ctl "$1" store drain "$(store_at "$1" $host:$((port + 13)))" >/dev/null

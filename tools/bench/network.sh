@@ -29,6 +29,7 @@ round_trips() {
 	count add --prefix add/ --keys 1 --workload add
 	count 'transfer in one region' --prefix bank/ --keys 2
 	ctl slow region split "$(first_region slow)" bank/0000000000000000001 >/dev/null
+	# A transfer often meets the lock that the previous one is still releasing, which adds to its count.
 	count 'transfer between two' --prefix bank/ --keys 2 --loaded
 	start_etcd # leasebench needs it
 	bin/leasebench -pd "${pd[slow]}" -etcd "${url[etcd]}" -handovers -json -turns 1 -time 3s |
@@ -51,9 +52,9 @@ snapshot_at() {
 	ctl far operator add remove-peer "$region" "$store" >/dev/null
 	"$shoal" bench raw --pd "${pd[far]}" --workload read --value-size 16384 --keys $((mib * 64)) --duration 1ms \
 		--warmup 0s -q >/dev/null
-	before=$(snapshots_received $((2402 + offset))) began=$EPOCHREALTIME
+	before=$(snapshots_received $((2386 + offset))) began=$EPOCHREALTIME
 	ctl far operator add add-learner "$region" "$store" >/dev/null
-	retry has_received_more $((2402 + offset)) "$before" || fail "The snapshot has not arrived."
+	retry has_received_more $((2386 + offset)) "$before" || fail "The snapshot has not arrived."
 	awk "BEGIN {printf \"snapshot at %2d ms: %.0f MiB/s on the link\n\", $1, $mib / 2 / ($EPOCHREALTIME - $began)}"
 	stop_clusters
 }
