@@ -10,7 +10,7 @@ const (
 	chartWidth, rowHeight = 900, 28
 	top, bottom           = 44, 30
 	// The bars lie between barsLeft and barsRight, and their figures need figureWidth beside them.
-	barsLeft, barsRight, figureWidth = 470, 890, 40
+	barsLeft, barsRight, figureWidth = 495, 895, 40
 
 	winColor, lossColor = "#0b6e99", "#d98c21"
 )
