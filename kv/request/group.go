@@ -18,15 +18,17 @@ import (
 // delay the others.
 
 // Group is one or more tasks that share their snapshots and their writes. Several tasks share a group only if
-// all of them are short; a single task can have any command. The shell performs Step, and reports each event
-// to the Executor, whose methods return the tasks that have ended and those that have left the group.
+// all of them are short, or all are short scans (short_scans.go); a single task can have any command. The
+// shell performs Step, and reports each event to the Executor, whose methods return the tasks that have ended
+// and those that have left the group.
 type Group struct {
 	Target      storage.Target
 	MaxDuration time.Duration
 	// Tasks are those that are still in the group, in the order of arrival.
 	Tasks []*Task
 
-	short bool // all tasks are short
+	short bool   // all tasks are short
+	rows  uint32 // that its short scans request; 0 for other tasks
 	step  Step
 	// executed is the number of tasks that Execute has run since the last event.
 	executed int
@@ -53,6 +55,10 @@ const maxShort = 8 << 10
 // Add adds a task to the group that it can share, or to a group of its own. size is the encoded size of the
 // request.
 func (gs *Groups) Add(t *Task, size int) {
+	if t.needs.FewRows && size <= maxShort {
+		gs.addScan(t)
+		return
+	}
 	alone := Alone(t)
 	if alone.short = t.needs.Short && size <= maxShort && t.ForLeader() == nil; alone.short {
 		for _, g := range gs.All {
@@ -103,9 +109,9 @@ func (g *Group) Latched() bool { return len(g.Tasks) > 0 && g.Tasks[0].Latched()
 func (g *Group) TakesLong() bool { return !g.short || len(g.Tasks) == 1 && g.Tasks[0].takesLong() }
 
 // TakesTurns reports whether the group reads in turns with other long reads (Turns). Such a group has one
-// task.
+// task, or short scans.
 func (g *Group) TakesTurns() bool {
-	return len(g.Tasks) == 1 && !g.Latched() && !g.Tasks[0].needs.Short && !g.Tasks[0].needs.Point
+	return len(g.Tasks) > 0 && !g.Latched() && !g.Tasks[0].needs.Short && !g.Tasks[0].needs.Point
 }
 
 // StartGroup begins the tasks of a group.
@@ -135,7 +141,11 @@ func (g *Group) Execute(ctx context.Context, snap storage.Snapshot, err error, n
 	}
 	for ; g.executed < len(g.Tasks) && size < limit; g.executed++ {
 		t := g.Tasks[g.executed]
-		t.Execute(ctx, shared, err, now)
+		if g.rows > 0 {
+			t.executeShort(ctx, shared, err, now)
+		} else {
+			t.Execute(ctx, shared, err, now)
+		}
 		if t.Result.Response != nil {
 			size += t.Result.Response.Size()
 		}

@@ -14,6 +14,9 @@ import (
 type recollection struct {
 	// unlocked is set if no key of the task was locked, in that leadership.
 	unlocked *notedLocks
+	// listed is set if only the users' keys in noted may have been locked in a scan's range, in that leadership.
+	listed *notedLocks
+	noted  []string
 	// unchanged is set if no key of the task had a record at or above Needs.Since, in that leadership.
 	unchanged *syncedLeadership
 	// cached are the cache's entries for the task's keys. few is their memory, which saves an allocation.
@@ -32,7 +35,8 @@ func (t *Task) validIn(snap storage.Snapshot) knownSnapshot {
 		Snapshot: snap, origin: now, closed: t.Target.Closed > 0, latched: t.Latched() && !t.needs.Isolated,
 		unlocked:  r.unlocked != nil && r.unlocked.leadership == now.leadership,
 		unchanged: r.unchanged != nil && r.unchanged.leadership == now.leadership,
-		recalled:  r.cached, held: t.heldLocks(),
+		listed:    r.listed != nil && r.listed.leadership == now.leadership, noted: r.noted,
+		recalled: r.cached, held: t.heldLocks(),
 	}
 }
 
@@ -43,6 +47,9 @@ type knownSnapshot struct {
 	origin origin
 	// unlocked is set if no key of the command has a stored lock that matters (lock_index.go).
 	unlocked bool
+	// listed is set if only the users' keys in noted may have such a lock in the range of a scan.
+	listed bool
+	noted  []string
 	// unchanged is set if no key of the command has a record at or above Needs.Since (recent_records.go).
 	unchanged bool
 	// closed is set if the snapshot is read at or below a closed timestamp.
@@ -111,6 +118,24 @@ func KeysLockedInMemory(snap storage.Snapshot, in engine.IterOptions) (found [][
 		}
 	}
 	return found
+}
+
+// MayBeLocked returns the encoded keys in the range of a scan that may have a stored lock that matters, in
+// ascending order. If these keys are not known, the scan must search its whole range for locks.
+func MayBeLocked(snap storage.Snapshot) (encoded [][]byte, known bool) {
+	s, ok := snap.(*knownSnapshot)
+	if !ok || !s.listed {
+		return nil, false
+	}
+	slices.Sort(s.noted)
+	encoded = make([][]byte, len(s.noted))
+	var all []byte
+	for i, user := range s.noted {
+		from := len(all)
+		all = keys.EncodeBytes(all, []byte(user))
+		encoded[i] = all[from:len(all):len(all)]
+	}
+	return encoded, true
 }
 
 // Closed reports whether a snapshot is read at or below a closed timestamp, so that no lock matters.

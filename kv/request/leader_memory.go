@@ -75,6 +75,7 @@ func (k *leaderMemory) userKey(encoded []byte) (user []byte, ok bool) {
 // and chooses are those of order.
 func (k *leaderMemory) enter(t *Task, issued uint64, chooses bool) (ready bool) {
 	t.recalled.unlocked, t.index.findsLocks, t.recalled.cached = nil, false, nil
+	t.recalled.listed, t.recalled.noted = nil, nil
 	if t.Latched() {
 		t.index.counted, t.index.notedSince = true, k.began
 		k.latched++
@@ -89,6 +90,7 @@ func (k *leaderMemory) enter(t *Task, issued uint64, chooses bool) (ready bool) 
 		k.searchLocks(t, users)
 		k.recall(t, users)
 	}
+	k.listLocks(t)
 	return true
 }
 
@@ -157,7 +159,11 @@ func (k *leaderMemory) leave(t *Task) (ready []*Task) {
 		t.write.bypasses = false
 		k.cache.endBypass()
 	}
-	return k.end(t)
+	ready = k.end(t)
+	for _, reader := range ready { // under load, most scans of an open range wait for some write
+		k.listLocks(reader)
+	}
+	return ready
 }
 
 // runCommand runs the task's command on a snapshot that also has what the store knows of the command's keys.

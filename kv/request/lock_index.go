@@ -1,7 +1,11 @@
 package request
 
 import (
+	"cmp"
+	"maps"
+
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/storage"
 )
 
@@ -16,6 +20,9 @@ import (
 //     scheduler issues it after the lock was written, or the store chooses it above the versions of all
 //     readers (async_commit.go). A read of several keys of the newest data is an exception, because the
 //     values must be consistent with each other.
+//
+// For the same reason, a scan looks only for the locks of those keys of its range that are noted just before
+// its snapshot. An iterator over the locks would cross the tombstone of every earlier lock in the range.
 //
 // A key is noted before its lock is proposed, and until the deletion of the lock is applied. If that deletion
 // has any other outcome, the key stays noted. In a new term or range, a command first searches its snapshot
@@ -37,6 +44,8 @@ type lockIndex struct {
 type notedLocks struct {
 	leadership
 	keys map[string]struct{}
+	// most is the greatest size that the map has had.
+	most int
 	// complete is set if the locks of earlier leaderships are among the keys. missed counts the commands that
 	// could not use the index because it was not complete.
 	complete bool
@@ -61,28 +70,16 @@ const (
 	// While a region's index is not complete, one command in searchEvery searches for all locks of the region.
 	// The search is repeated because an earlier one may have failed.
 	searchEvery = 64
+	// maxListed is the number of a region's noted keys up to which a scan selects those of its range. The
+	// executor does nothing else meanwhile.
+	maxListed = 256
 )
 
 // searchLocks decides whether a task, before it takes its snapshot, must look for locks, and whether it
 // searches for all locks of its region.
 func (k *leaderMemory) searchLocks(t *Task, users [][]byte) {
-	if k.noted == nil {
-		k.restartIndex(t)
-	}
-	if k.noted == nil || k.unknown > 0 {
-		return
-	}
-	r := k.noted[t.Target.RegionID]
+	r := k.completeIndex(t)
 	if r == nil {
-		if k.size >= maxNoted { // for instance requests with many wrong region IDs
-			k.turnOff()
-			return
-		}
-		r = k.notedIn(t.Target.RegionID, leadership{})
-	}
-	if !r.complete {
-		t.index.findsLocks, t.index.notedSince = r.missed%searchEvery == 0, k.began
-		r.missed++
 		return
 	}
 	for _, key := range users {
@@ -91,6 +88,59 @@ func (k *leaderMemory) searchLocks(t *Task, users [][]byte) {
 		}
 	}
 	t.recalled.unlocked = r
+}
+
+// listLocks is searchLocks for a scan. It gives the scan the noted keys of its range, unless the region has
+// many. Other tasks get nothing.
+func (k *leaderMemory) listLocks(t *Task) {
+	if !t.scansAtLeader() {
+		return
+	}
+	r := k.completeIndex(t)
+	if r == nil || len(r.keys) > maxListed {
+		return
+	}
+	if r.most > 4*maxListed { // a map never shrinks, and a loop over it visits its empty places too
+		r.keys, r.most = maps.Collect(maps.All(r.keys)), len(r.keys) // order-free: a copy
+	}
+	in := &t.needs.Ranges[0]
+	for key := range r.keys { // order-free: MayBeLocked sorts them
+		if key >= string(in.Start) && (len(in.End) == 0 || key < string(in.End)) {
+			t.recalled.noted = append(t.recalled.noted, key)
+		}
+	}
+	t.recalled.listed = r
+}
+
+// scansAtLeader reports whether the task is a scan that may use the index, under the rules of knownUsers.
+func (t *Task) scansAtLeader() bool {
+	n := &t.needs
+	return n.Rows > 0 && n.Isolated && n.Version > 0 && n.Version < keys.MaxTimestamp && !t.Target.Replica
+}
+
+// completeIndex returns the noted keys of a task's region, or nil if they may lack a lock. Then it decides
+// whether the task searches for all locks of the region.
+func (k *leaderMemory) completeIndex(t *Task) *notedLocks {
+	if k.noted == nil {
+		k.restartIndex(t)
+	}
+	if k.noted == nil || k.unknown > 0 {
+		return nil
+	}
+	r := k.noted[t.Target.RegionID]
+	if r == nil {
+		if k.size >= maxNoted { // for instance requests with many wrong region IDs
+			k.turnOff()
+			return nil
+		}
+		r = k.notedIn(t.Target.RegionID, leadership{})
+	}
+	if !r.complete {
+		t.index.findsLocks, t.index.notedSince = r.missed%searchEvery == 0, k.began
+		r.missed++
+		return nil
+	}
+	return r
 }
 
 // isNoted reports whether a key is noted. Then the end of its lock has not been applied yet.
@@ -157,6 +207,7 @@ func (k *leaderMemory) add(r *notedLocks, encoded []byte) {
 	}
 	before := len(r.keys)
 	r.keys[string(user)] = struct{}{}
+	r.most = max(r.most, len(r.keys))
 	k.size += len(r.keys) - before
 	if k.size > maxNoted {
 		k.turnOff()
@@ -184,7 +235,8 @@ func (k *leaderMemory) learn(t *Task) {
 	if t.index.notedSince < k.began {
 		found = nil // it lacks the locks that were written while the index was off
 	}
-	changed := t.recalled.unlocked != nil && t.recalled.unlocked.leadership != t.read.shown
+	used := cmp.Or(t.recalled.unlocked, t.recalled.listed)
+	changed := used != nil && used.leadership != t.read.shown
 	if k.noted == nil || found == nil && !changed {
 		return
 	}

@@ -84,7 +84,7 @@ type groupRun struct {
 	asked storage.Asked
 }
 
-// perform performs all steps of a group of one task. It may wait.
+// perform performs all steps of a group of one task, or of short scans. It may wait.
 func (r *groupRun) perform() {
 	r.server.announce(r.ctx, r.Tasks[0])
 	r.Target = r.Tasks[0].Target // the leader's answer decides which replicas may serve the task
@@ -237,34 +237,39 @@ func (r *groupRun) wait(ctx context.Context) {
 
 // read executes the commands on a snapshot, or ends them with err if no snapshot could be taken.
 func (r *groupRun) read(ctx context.Context, snap storage.Snapshot, err error) {
-	end, before := func() {}, r.reading
-	r.in(&r.waited)
-	if err == nil && r.TakesTurns() {
-		req := r.Tasks[0].Owner.(*received)
-		long := r.server.turns.begin(ctx, r.server.access.ownerOfKeys(r.ctx, req))
-		long.count = func(work time.Duration) { r.server.countWork(r.ctx, req, work) }
-		ctx, end = long, func() {
-			long.End()
-			r.waited, r.reading = r.waited+long.waited, r.reading-long.waited
-			r.counted, before = r.counted+long.counted, before+long.counted
-		}
-		if err = long.Checkpoint(); err != nil {
-			_ = snap.Close() // nothing was read from it
-		}
-	}
 	now := r.server.now()
 	for all := false; !all; {
-		latched := r.Latched()
-		all = r.Execute(ctx, snap, err, now)
-		r.in(&r.reading)
-		end() // a group that may take long has one task; its client may receive the answer slowly
-		countTasks(r.meter, r.until, usage.Amount{ReadTime: max(0, r.reading-before)}, r.Tasks)
-		before = r.reading
+		r.in(&r.waited)
+		latched, before := r.Latched(), r.reading-r.counted
+		if err == nil && r.TakesTurns() {
+			all, err = r.executeInTurn(ctx, snap, now)
+		} else {
+			all = r.Execute(ctx, snap, err, now)
+			r.in(&r.reading)
+		}
+		countTasks(r.meter, r.until, usage.Amount{ReadTime: max(0, r.reading-r.counted-before)}, r.Tasks)
 		r.event((*request.Executor).GroupExecuted)
 		if !latched {
 			_ = r.client.flushLarge()
 		}
 	}
+}
+
+// executeInTurn is Group.Execute for a group that takes turns. The turn ends before the answers are sent,
+// because the client may receive them slowly. If the group gets no turn, the snapshot is closed, and the
+// tasks end with err.
+func (r *groupRun) executeInTurn(ctx context.Context, snap storage.Snapshot, now time.Time) (all bool, err error) {
+	req := r.Tasks[0].Owner.(*received)
+	long := r.server.turns.begin(ctx, r.server.access.ownerOfKeys(r.ctx, req))
+	long.count = func(work time.Duration) { r.server.countWork(r.ctx, req, work) }
+	if err = long.Checkpoint(); err != nil {
+		_ = snap.Close() // an error does not invalidate what was read
+	}
+	all = r.Execute(long, snap, err, now)
+	r.in(&r.reading)
+	long.End()
+	r.waited, r.reading, r.counted = r.waited+long.waited, r.reading-long.waited, r.counted+long.counted
+	return all, err
 }
 
 // write submits the group's writes. The answers are sent when the outcome is known, or at the deadline.

@@ -12,7 +12,9 @@ import (
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
+	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -57,13 +59,13 @@ func kvScanCmd(c *kvrpcpb.Context, start string, limit uint32) *streamRequest {
 
 // batchGetCmds returns a raw and a transactional batch get of n keys in the keyspace DEFAULT.
 func batchGetCmds(c *kvrpcpb.Context, n int) []*streamRequest {
-	keys := func(prefix string) [][]byte { return slices.Repeat([][]byte{[]byte(prefix + "k")}, n) }
+	users := func(prefix string) [][]byte { return slices.Repeat([][]byte{[]byte(prefix + "k")}, n) }
 	return []*streamRequest{
 		{Cmd: &tikvpb.BatchCommandsRequest_Request_RawBatchGet{
-			RawBatchGet: &kvrpcpb.RawBatchGetRequest{Context: c, Keys: keys(rawPrefix)},
+			RawBatchGet: &kvrpcpb.RawBatchGetRequest{Context: c, Keys: users(rawPrefix)},
 		}},
 		{Cmd: &tikvpb.BatchCommandsRequest_Request_BatchGet{
-			BatchGet: &kvrpcpb.BatchGetRequest{Context: c, Keys: keys(txnPrefix), Version: 1},
+			BatchGet: &kvrpcpb.BatchGetRequest{Context: c, Keys: users(txnPrefix), Version: 1},
 		}},
 	}
 }
@@ -84,6 +86,32 @@ func TestSmallPagesOfAKeyspaceTakeTurns(t *testing.T) {
 	require.Equal(t, &kvrpcpb.RawScanResponse{}, c.receive(len(pages))[102].GetRawScan())
 }
 
+// The short scans of a message wait for one turn together. Their answers are complete, and no place stays
+// occupied, also if the answers are so large that they are sent in parts.
+func TestShortScansShareATurn(t *testing.T) {
+	db, value := memdb.New(), make([]byte, 600<<10)
+	batch, key := db.NewBatch(), keys.EncodeBytes(nil, []byte(txnPrefix+"k"))
+	batch.Put(engine.Write, keys.Version(key, 1), (&keys.Write{Kind: keys.KindPut}).AppendTo(nil))
+	batch.Put(engine.Default, keys.Version(key, 0), value)
+	require.NoError(t, batch.Commit(false))
+	srv := NewServer(newStandalone(t, db), Dependencies{})
+	c, v2 := newBatchClient(t, serve(t, NewGRPC(srv, GRPCConfig{}))), &kvrpcpb.Context{ApiVersion: keyspace.V2}
+	leave := crowd(t, srv, "keyspace 0")
+	get := &kvrpcpb.GetRequest{Context: v2, Key: []byte(txnPrefix + "j"), Version: 1}
+	c.ask(&streamRequest{Cmd: &tikvpb.BatchCommandsRequest_Request_Get{Get: get}}) // it notes all locks
+	const scans = 5
+	c.send(100, slices.Repeat([]*streamRequest{kvScanCmd(v2, txnPrefix, 10)}, scans)...)
+	awaitWaiting(t, srv, 1)
+	leave()
+	for _, answer := range c.receive(scans) {
+		require.Len(t, answer.GetScan().Pairs[0].Value, len(value))
+	}
+	require.EqualValues(t, 1, srv.turns.waits.Load())
+	srv.turns.mu.Lock()
+	defer srv.turns.mu.Unlock()
+	require.Zero(t, srv.turns.machine.Running())
+}
+
 // Point requests pass the scans that wait in their stream, also if they must wait for their snapshot.
 func TestPointRequestsPassWaitingScans(t *testing.T) {
 	under := newStandalone(t, memdb.New())
@@ -99,7 +127,7 @@ func TestPointRequestsPassWaitingScans(t *testing.T) {
 	leave := crowd(t, srv, "keyspace 0")
 	conn, v2 := serve(t, NewGRPC(srv, GRPCConfig{})), &kvrpcpb.Context{ApiVersion: keyspace.V2}
 	c := newBatchClient(t, conn)
-	c.send(100, slices.Repeat([]*streamRequest{kvScanCmd(v2, txnPrefix, 1)}, maxLongReads)...)
+	c.send(100, slices.Repeat([]*streamRequest{kvScanCmd(v2, txnPrefix, request.FewRows+1)}, maxLongReads)...)
 	awaitWaiting(t, srv, maxLongReads)
 
 	got := c.ask(append(batchGetCmds(v2, request.FewKeys), kvScanCmd(v2, txnPrefix, 0))...)

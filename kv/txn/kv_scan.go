@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
 	"github.com/shoal-kv/shoal/internal/atomicpb"
+	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
@@ -28,6 +29,9 @@ func (c kvScan) Needs() (request.Needs, error) {
 	needs, err := needsAt(c.req.Version, c.req.Context, request.OneRange(c.req.StartKey, c.req.EndKey, c.req.Reverse))
 	needs.Passes, needs.OmitsKeyspaces, needs.Rows = c.passing, true, c.req.Limit
 	needs.Point = c.req.Limit == 0 // a follower sends such a scan before each get (request.Task.ForLeader)
+	// How a read from any replica is served is decided only for its first command, so it cannot leave a group.
+	anyReplica := c.req.Context.GetStaleRead() || c.req.Context.GetReplicaRead()
+	needs.FewRows = !needs.Point && c.req.Limit <= request.FewRows && !anyReplica
 	return needs, err
 }
 
@@ -56,7 +60,7 @@ func (c kvScan) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time)
 		return request.Result{Response: &kvrpcpb.ScanResponse{}}, err
 	}
 	v := view{region: snap.Region(), version: c.req.Version, context: c.req.Context, closed: request.Closed(snap)}
-	s, err := mvcc.NewScanner(snap, opts, c.req.Reverse, v.seesLocks() && c.req.SampleStep == 0)
+	s, err := c.newScanner(snap, opts, v.seesLocks() && c.req.SampleStep == 0)
 	if err != nil {
 		return request.Result{}, err
 	}
@@ -69,6 +73,16 @@ func (c kvScan) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time)
 	}
 	result.Response = &kvrpcpb.ScanResponse{Pairs: pairs, Error: refused}
 	return result, err
+}
+
+// newScanner returns a scanner that searches for locks only where the leader knows that there may be some.
+func (c kvScan) newScanner(snap storage.Snapshot, opts engine.IterOptions, locks bool) (*mvcc.Scanner, error) {
+	mayBeLocked, known := request.MayBeLocked(snap)
+	s, err := mvcc.NewScanner(snap, opts, c.req.Reverse, locks && !known)
+	if err == nil && locks && known {
+		s.OnlyLocksOn(mayBeLocked)
+	}
+	return s, err
 }
 
 // omitsKeyspaces reports whether a client's scans skip the keys of keyspaces.
@@ -88,8 +102,9 @@ func withinKeyspaces(start, end []byte, reverse bool) bool {
 
 func (c kvScan) scan(ctx context.Context, s *mvcc.Scanner, v *view) ([]*kvrpcpb.KvPair, error) {
 	page := kvPairs{limits: &c.Limits}
+	page.Expect(int(c.req.Limit))
 	omits := omitsKeyspaces(c.Rules, c.req.Context)
-	var key []byte // reused, because most keys of an old range are deleted
+	key := make([]byte, 0, 64) // reused, because most keys of an old range are deleted
 	for visited, found := 0, uint32(0); len(page.List) < int(c.req.Limit); visited++ {
 		if visited%request.DeadlineStride == request.DeadlineStride-1 {
 			if err := request.Checkpoint(ctx); err != nil {

@@ -150,7 +150,7 @@ func TestNoRequestStepsOverOtherKeysTombstones(t *testing.T) {
 	for name, req := range besideTombstones(n) {
 		d.do(req)
 		require.Less(t, d.steps, 50, name)
-		require.Less(t, d.seeks, 4, name)
+		require.Less(t, d.seeks, 14, name) // a short scan seeks for each of its rows
 	}
 }
 
@@ -261,7 +261,7 @@ func TestReadsOfOldDataAgainstModel(t *testing.T) {
 			} else if ok && round%50 == 0 { // only tables above the last level use their filters
 				require.NoError(t, db.Flush())
 			}
-			from, version, limit := rng.IntN(len(model)), 1+rng.Uint64N(29), 1+rng.IntN(20)
+			from, version, limit := rng.IntN(len(model)), 1+rng.Uint64N(29), 1+rng.IntN(len(model))
 			to := from + 1 + rng.IntN(len(model)-from)
 			want, get := []string{}, &kvrpcpb.BatchGetRequest{Version: version}
 			for i := from; i < to; i++ {

@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/pingcap/errors"
 
@@ -20,15 +21,28 @@ type Scanner struct {
 	Reader
 	// locks has no iterator if locks are not visited.
 	locks walk
+	// mayBeLocked replaces that iterator after OnlyLocksOn. It has the keys that the scan has not passed yet.
+	mayBeLocked [][]byte
 	// backward is nil for a forward scan.
 	backward *backward
 	key      []byte
+	// seeks is the number of further keys whose records a forward scan passes with a seek instead of steps.
+	seeks int
+	// few is the memory of the present key's first records.
+	few [2]Record
 }
+
+// A step to the next key is cheaper than a seek if a key has one record. But steps are wasted on a key with
+// many records, and a single step crosses all records that gc has deleted since the last compaction. So a
+// scan seeks after each of its first seekFor keys, which are all that a short scan reads. Then it tries
+// steps, and seeks again for as many keys if the steps do not reach the next key.
+const seekFor = 16
 
 // NewScanner returns a scanner of a range, whose bounds are memcomparable keys without a timestamp. Without
 // locks it visits only keys with commit records.
 func NewScanner(snap storage.Snapshot, opts engine.IterOptions, reverse, locks bool) (s *Scanner, err error) {
-	s = &Scanner{Reader: Reader{snap: snap, scans: !reverse}, locks: walk{reverse: reverse}}
+	s = &Scanner{Reader: Reader{snap: snap, scans: !reverse}, locks: walk{reverse: reverse}, seeks: seekFor}
+	s.target = s.short[:0]
 	if s.iterator, err = snap.NewIterator(engine.Write, opts); err != nil {
 		return nil, errors.Annotate(err, "reading commit records")
 	}
@@ -43,6 +57,14 @@ func NewScanner(snap storage.Snapshot, opts engine.IterOptions, reverse, locks b
 		}
 	}
 	return s, nil
+}
+
+// OnlyLocksOn makes a scanner without locks visit the locks of some keys, which are in ascending order and in
+// its range. The scanner may change the slice.
+func (s *Scanner) OnlyLocksOn(sorted [][]byte) {
+	if s.mayBeLocked = sorted; s.backward != nil {
+		slices.Reverse(sorted)
+	}
 }
 
 // Close releases the scanner. Like Reader.Close it returns the error that ended a search early, if any.
@@ -63,14 +85,16 @@ func (s *Scanner) Next() (key []byte, l *keys.Lock, err error) {
 	if key, err = s.nextRecorded(); err != nil {
 		return nil, nil, err
 	}
-	locked := s.findLock(key)
-	if locked {
-		lock, err := keys.DecodeLock(bytes.Clone(s.locks.Value()))
+	locked, stored, err := s.nextLock(key)
+	if err != nil {
+		return nil, nil, err
+	}
+	if locked != nil {
+		lock, err := keys.DecodeLock(stored)
 		if err != nil {
 			return nil, nil, err
 		}
-		key, l = s.locks.Key(), &lock
-		s.locks.pass()
+		key, l = locked, &lock
 	}
 	if key == nil {
 		return nil, nil, nil
@@ -80,6 +104,9 @@ func (s *Scanner) Next() (key []byte, l *keys.Lock, err error) {
 		s.records = s.backward.recordsOf(s.key)
 	}
 	s.first = s.backward == nil
+	if len(s.spare) < len(s.few) {
+		s.spare = s.few[:]
+	}
 	return s.key, l, nil
 }
 
@@ -102,17 +129,42 @@ func (s *Scanner) nextRecorded() ([]byte, error) {
 
 // skipRecords moves a forward scan past the records of the present key.
 func (s *Scanner) skipRecords() {
-	for range jumpAfter {
-		if !s.valid || !bytes.HasPrefix(s.iterator.Key(), s.key) {
+	for steps := 0; s.valid && bytes.HasPrefix(s.iterator.Key(), s.key); steps++ {
+		if steps == jumpAfter {
+			s.seeks = seekFor
+		}
+		if s.seeks > 0 {
+			s.seeks--
+			s.valid = s.iterator.SeekGE(s.after(s.key))
 			return
 		}
 		s.valid = s.iterator.Next()
 	}
-	s.valid = s.iterator.SeekGE(s.after(s.key))
 }
 
-// findLock moves to the next lock, and reports whether it is on the key recorded or before it. If recorded is
-// nil, any lock counts.
+// nextLock passes the next lock if it is on the key recorded or before it, and returns its key and a copy of
+// its value. Otherwise it returns nil. If recorded is nil, any lock counts.
+func (s *Scanner) nextLock(recorded []byte) (key, stored []byte, err error) {
+	if s.findLock(recorded) {
+		s.locks.pass()
+		return s.locks.Key(), bytes.Clone(s.locks.Value()), nil
+	}
+	for len(s.mayBeLocked) > 0 && s.reaches(s.mayBeLocked[0], recorded) {
+		key, s.mayBeLocked = s.mayBeLocked[0], s.mayBeLocked[1:]
+		if stored, err = s.snap.Get(engine.Lock, key); stored != nil || err != nil {
+			return key, stored, errors.Annotate(err, "reading a lock")
+		}
+	}
+	return nil, nil, nil
+}
+
+// reaches reports whether the scan meets a key no later than the key recorded, which is nil at the end.
+func (s *Scanner) reaches(key, recorded []byte) bool {
+	order := bytes.Compare(key, recorded)
+	return recorded == nil || order == 0 || order > 0 == (s.backward != nil)
+}
+
+// findLock moves the iterator of locks to the next lock, and reports whether the scan reaches it.
 func (s *Scanner) findLock(recorded []byte) bool {
 	switch {
 	case s.locks.Iterator == nil || s.locks.state == ended:
@@ -120,7 +172,7 @@ func (s *Scanner) findLock(recorded []byte) bool {
 	case recorded == nil:
 		return s.locks.reach(nil)
 	case s.backward != nil:
-		return s.locks.reach(recorded) && bytes.Compare(s.locks.Key(), recorded) >= 0
+		return s.locks.reach(recorded) && s.reaches(s.locks.Key(), recorded)
 	}
-	return s.locks.reach(s.after(recorded)) && bytes.Compare(s.locks.Key(), recorded) <= 0
+	return s.locks.reach(s.after(recorded)) && s.reaches(s.locks.Key(), recorded)
 }

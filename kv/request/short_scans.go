@@ -1,0 +1,62 @@
+package request
+
+import (
+	"context"
+	stderrors "errors"
+	"time"
+
+	"github.com/shoal-kv/shoal/kv/storage"
+	"github.com/shoal-kv/shoal/proto/keyspace"
+)
+
+// A goroutine, a snapshot and a turn of its own would cost a scan of ten rows as much as its rows. So the
+// short scans of a message form groups too. They do not join the groups of gets, which run on the goroutine
+// that receives the client's messages: the number of rows does not limit the work of a scan, which may cross
+// any number of deleted keys. A group of scans takes turns like one long read (Turns). A scan that reaches a
+// checkpoint leaves the group and starts again alone, so that the others do not wait for it.
+
+const (
+	// FewRows is the limit of rows up to which a scan shares a group. It is less than DeadlineStride, so such a
+	// scan reaches a checkpoint only among deleted keys.
+	FewRows = 64
+	// maxGroupRows limits the rows that the scans of a group request, because no checkpoint separates them.
+	maxGroupRows = 2 * DeadlineStride
+)
+
+// addScan adds a short scan to a group of such scans, or begins one.
+func (gs *Groups) addScan(t *Task) {
+	for _, g := range gs.All {
+		if g.sharesScan(t) {
+			g.Tasks, g.rows = append(g.Tasks, t), g.rows+t.needs.Rows
+			return
+		}
+	}
+	g := Alone(t)
+	g.rows = t.needs.Rows
+	gs.All = append(gs.All, g)
+}
+
+// sharesScan reports whether a short scan can join the group. Each keyspace has its own turns.
+func (g *Group) sharesScan(t *Task) bool {
+	return g.rows > 0 && g.rows+t.needs.Rows <= maxGroupRows && g.MaxDuration == t.MaxDuration &&
+		sameTarget(g.Target, t.Target) && g.Tasks[0].space() == t.space()
+}
+
+// space returns the keyspace of the task's first key.
+func (t *Task) space() keyspace.Space { return readerOf(t, t.needs.First()).space }
+
+// executeShort is Task.Execute for a scan that shares its group.
+func (t *Task) executeShort(ctx context.Context, snap storage.Snapshot, err error, now time.Time) {
+	t.Execute(withoutCheckpoints{ctx}, snap, err, now)
+	if stderrors.Is(t.read.err, errLongScan) {
+		t.Result, t.read.err = Result{Next: t.command}, nil
+	}
+}
+
+var errLongScan = stderrors.New("the scan is too long for its group")
+
+// withoutCheckpoints is a context that ends a command at its first checkpoint.
+type withoutCheckpoints struct{ context.Context }
+
+// Checkpoint implements the function Checkpoint.
+func (withoutCheckpoints) Checkpoint() error { return errLongScan }
