@@ -5,6 +5,8 @@ import (
 	stderrors "errors"
 	"time"
 
+	"github.com/pingcap/errors"
+
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
@@ -53,7 +55,7 @@ func (t *Task) executeShort(ctx context.Context, snap storage.Snapshot, err erro
 	}
 }
 
-var errLongScan = stderrors.New("the scan is too long for its group")
+var errLongScan = errors.NewNoStackError("the scan is too long for its group")
 
 // withoutCheckpoints is a context that ends a command at its first checkpoint.
 type withoutCheckpoints struct{ context.Context }
