@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"time"
@@ -22,8 +23,18 @@ type GCPageRequest struct {
 	// Collected is the safe point of an earlier pass over the whole region, or 0. Only keys with a record at or
 	// above it can have new garbage.
 	Collected uint64
-	// From is the encoded key at which the page begins; empty means the region's start.
+	// From is the encoded key at which the page begins; empty means the region's start. If the previous page has
+	// ended within that key's versions, the timestamp of the next one follows.
 	From []byte
+}
+
+// start returns the parts of From. Without a timestamp, version is keys.MaxTimestamp.
+func (r *GCPageRequest) start() (key []byte, version uint64) {
+	if key = keys.SplitKey(r.From); len(key) < len(r.From) {
+		_, version, _ = keys.SplitVersion(r.From) // SplitKey has found the timestamp
+		return key, version
+	}
+	return key, keys.MaxTimestamp
 }
 
 // GetContext implements Request.
@@ -41,7 +52,7 @@ type GCPage struct {
 // The limits of a page.
 const (
 	collectVisits  = 512
-	collectRecords = 256
+	collectRecords = 2048
 )
 
 // kvGC searches for keys with garbage. Another command deletes it, because that needs latches on the
@@ -58,8 +69,8 @@ func (kvGC) Needs() (request.Needs, error) {
 func (c kvGC) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {
 	r := snap.Region()
 	opts := engine.IterOptions{Lower: r.StartKey, Upper: r.EndKey}
-	if len(c.req.From) > 0 {
-		opts.Lower = c.req.From
+	if from, _ := c.req.start(); bytes.Compare(from, r.StartKey) > 0 {
+		opts.Lower = from
 	}
 	if c.req.Collected > 0 {
 		opts.NewerThan = c.req.Collected - 1
@@ -108,7 +119,7 @@ func (c kvGC) find(ctx context.Context, s *mvcc.Scanner, versions *mvcc.Reader, 
 			continue
 		}
 		garbage := mvcc.NewTxn(versions, 0)
-		more, err := garbage.GC(key, c.req.SafePoint, c.records(key))
+		rest, err := c.collect(garbage, key)
 		if err != nil {
 			return nil, err
 		}
@@ -119,7 +130,7 @@ func (c kvGC) find(ctx context.Context, s *mvcc.Scanner, versions *mvcc.Reader, 
 			}
 			found, size = append(found, user), size+len(garbage.Writes)*len(key)
 		}
-		if more {
+		if rest > 0 {
 			resp.Next = append(resp.Next, key...)
 			return found, nil
 		}
@@ -135,9 +146,15 @@ func (c kvGC) hasChanged(s *mvcc.Scanner, key []byte) (bool, error) {
 	return newest != nil && newest.CommitTS >= c.req.Collected, err
 }
 
-// records returns how many records of one key one write may delete, so that it fits into a raft entry.
-func (c kvGC) records(key []byte) int {
-	return max(1, min(collectRecords, c.Limits.MaxEntrySize/resolvePart/(len(key)+1)))
+// collect deletes as much of a key's garbage as fits into a raft entry. It returns the timestamp of the newest
+// garbage that remains, or 0.
+func (c kvGC) collect(t *mvcc.Txn, key []byte) (rest uint64, err error) {
+	first, from := c.req.start()
+	if !bytes.Equal(key, first) {
+		from = keys.MaxTimestamp
+	}
+	limit := max(1, min(collectRecords, c.Limits.MaxEntrySize/resolvePart/(len(key)+1)))
+	return t.ContinueGC(key, c.req.SafePoint, from, limit)
 }
 
 func (kvGC) Fail(f request.Failure) request.Response {
@@ -156,13 +173,17 @@ func (c gcKeys) Needs() (request.Needs, error) {
 }
 
 func (c gcKeys) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {
+	next := c.page.Next
 	writes, refused, err := c.write(snap, 0, func(t *mvcc.Txn) error {
 		return eachKey(ctx, snap, c.keys, func(_ int, key []byte) error {
-			_, err := t.GC(key, c.req.SafePoint, c.records(key))
+			rest, err := c.collect(t, key)
+			if rest > 0 && bytes.Equal(key, next) {
+				next = keys.Version(key, rest)
+			}
 			return err
 		})
 	})
-	resp := &GCPage{Visited: c.page.Visited, Deleted: len(writes), Next: c.page.Next}
+	resp := &GCPage{Visited: c.page.Visited, Deleted: len(writes), Next: next}
 	resp.Error = refused
 	return request.Result{Writes: writes, Response: resp}, err
 }

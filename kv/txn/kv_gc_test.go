@@ -16,7 +16,8 @@ import (
 // gc visits a region page by page, and a key with many versions in several steps.
 func TestCollect(t *testing.T) {
 	d := newKVData(t)
-	for i := range uint64(600) {
+	const versions = 2*collectRecords + 100
+	for i := range uint64(versions) {
 		d.given(write(10*i+10, 10*i+15, "many", "v"))
 	}
 	for i := range collectVisits {
@@ -24,7 +25,7 @@ func TestCollect(t *testing.T) {
 	}
 	d.given(write(10, 15, "p", "old"), write(20, 25, "p", ""))
 	pages, deleted := 0, 0
-	for req := (&GCPageRequest{SafePoint: 7000}); ; pages++ {
+	for req := (&GCPageRequest{SafePoint: 10*versions + 10}); ; pages++ {
 		resp := d.do(req).(*GCPage)
 		require.Nil(t, resp.Error)
 		deleted += resp.Deleted
@@ -32,11 +33,11 @@ func TestCollect(t *testing.T) {
 			break
 		}
 	}
-	require.Equal(t, 599+collectVisits+2, deleted)
+	require.Equal(t, versions-1+collectVisits+2, deleted)
 	require.Equal(t, 3, pages, "two begin with the key of many versions")
 	state := d.state()
 	require.Equal(t, 1+collectVisits, len(strings.Fields(state)))
-	require.Contains(t, state, "many:P6000@6005")
+	require.Contains(t, state, fmt.Sprintf("many:P%d@%d", 10*versions, 10*versions+5))
 	require.NotContains(t, state, "p:")
 }
 

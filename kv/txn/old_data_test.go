@@ -199,6 +199,24 @@ func TestGCSkipsUnchangedKeys(t *testing.T) {
 	require.Less(t, d.steps, 50)
 }
 
+// A page within a hot key does not step over the versions that earlier pages have deleted.
+func TestGCContinuesWithinAKey(t *testing.T) {
+	const versions, remaining = 10 * collectRecords, collectRecords + 10
+	d := newOldData(t, "pebble")
+	for ts := range uint64(versions) {
+		d.record(0, 2+ts, keys.KindPut)
+	}
+	d.commit()
+	for ts := uint64(remaining); ts < versions-1; ts++ {
+		d.collect(0, 2+ts)
+	}
+	d.commit()
+	key := keys.EncodeBytes(nil, nth(0))
+	page := d.do(&GCPageRequest{SafePoint: 2 * versions, From: keys.Version(key, 1+remaining)})
+	require.Equal(t, &GCPage{Deleted: collectRecords, Next: keys.Version(key, 11)}, page)
+	require.Less(t, d.steps, 3*collectRecords)
+}
+
 // keyModel is a key's lock, and its records by timestamp.
 type keyModel struct {
 	lock    uint64

@@ -28,6 +28,9 @@ import (
 const (
 	// keysPerSecond is the worker's highest rate.
 	keysPerSecond = 20_000
+	// versionsPerSecond is its rate within a hot key, whose versions are adjacent and cheap to delete. It must
+	// exceed the rate at which a key can be written.
+	versionsPerSecond = 200_000
 	// pageTimeout limits the time for one page, so that a region without a quorum does not delay the others.
 	pageTimeout = 10 * time.Second
 	// lookEvery is the interval at which the worker checks whether the safe point has moved.
@@ -66,6 +69,14 @@ type Page struct {
 	Visited, Deleted int
 	// Next is where the next page begins; empty means that there is none.
 	Next []byte
+}
+
+// pause returns how long the worker waits after the page.
+func (p Page) pause() time.Duration {
+	if p.Visited == 0 { // the page has ended within its first key
+		return time.Duration(p.Deleted) * time.Second / versionsPerSecond
+	}
+	return time.Duration(max(p.Visited, p.Deleted)) * time.Second / keysPerSecond
 }
 
 // Options configure a Worker.
@@ -169,7 +180,7 @@ func (w *Worker) region(ctx context.Context, r *metapb.Region, pass Pass) error 
 			return err
 		}
 		w.deleted.Add(float64(p.Deleted))
-		if !w.opts.Sleep(ctx, time.Duration(max(p.Visited, p.Deleted))*time.Second/keysPerSecond) {
+		if !w.opts.Sleep(ctx, p.pause()) {
 			return ctx.Err()
 		}
 		if len(p.Next) == 0 {

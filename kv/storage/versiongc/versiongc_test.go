@@ -84,6 +84,12 @@ func TestRateIsLimited(t *testing.T) {
 	})
 }
 
+// gc must delete the versions of a hot key faster than batches write them.
+func TestAHotKeyHasAHigherRate(t *testing.T) {
+	require.Equal(t, time.Second, Page{Visited: 1, Deleted: keysPerSecond}.pause())
+	require.Equal(t, time.Second/10, Page{Deleted: keysPerSecond}.pause())
+}
+
 func TestWhichPassesReadAllKeys(t *testing.T) {
 	r := &metapb.Region{Id: 1, RegionEpoch: &metapb.RegionEpoch{Version: 1}}
 	var point uint64

@@ -156,24 +156,37 @@ func (r *Reader) LastChange(key []byte) (keys.LastChange, error) {
 // matter only to transactions that began below the safe point. A transaction may have begun exactly at the
 // safe point, so a record there is kept.
 func (t *Txn) GC(key []byte, safePoint uint64, limit int) (more bool, err error) {
+	rest, err := t.ContinueGC(key, safePoint, keys.MaxTimestamp, limit)
+	return rest > 0, err
+}
+
+// ContinueGC is GC for a key with many versions. rest is the timestamp of the newest remaining record, or 0 if
+// none remains. Once the writes are applied, the next call passes it as from, and skips what was deleted. To
+// step over the engine's markers of those deletions would take time quadratic in the number of versions.
+func (t *Txn) ContinueGC(key []byte, safePoint, from uint64, limit int) (rest uint64, err error) {
 	var seen *Record
 	rec, err := t.Newest(key, safePoint)
-	for ; err == nil && rec != nil; rec, err = t.Older(key) {
+	for err == nil && rec != nil {
 		switch {
 		case seen == nil && (rec.Kind == keys.KindPut || rec.Kind == keys.KindDelete):
 			seen = rec
 		case rec.CommitTS == safePoint:
 		case limit == 0:
-			return true, nil
+			return max(rec.CommitTS, 1), nil
 		default:
 			t.forget(key, rec)
 			limit--
+		}
+		if rec == seen && from < rec.CommitTS {
+			rec, err = t.Newest(key, from)
+		} else {
+			rec, err = t.Older(key)
 		}
 	}
 	if err == nil && seen != nil && seen.Kind == keys.KindDelete && seen.CommitTS < safePoint {
 		t.forget(key, seen)
 	}
-	return false, err
+	return 0, err
 }
 
 // forget deletes a record with its value.
