@@ -151,11 +151,21 @@ func (w *sizeWatch) urgent(l *SplitLimits) bool {
 	if later.bytes < l.Diff && later.keys < l.SplitKeys/16+1 {
 		return false
 	}
+	if w.isIndivisible(l) && later.bytes < w.measured.bytes/4 && later.keys < w.measured.keys/4 {
+		return false
+	}
 	now, most := w.now(), w.atMost()
 	limit := sizes{l.MaxSize + w.exempt.bytes, l.MaxKeys + w.exempt.keys}
 	return !w.known || now.bytes >= limit.bytes || now.keys >= limit.keys ||
 		most.bytes >= limit.bytes+l.SplitSize/2 || most.keys >= limit.keys+l.SplitKeys/2 ||
 		now.bytes > 2*w.measured.bytes || now.keys > 2*w.measured.keys
+}
+
+// isIndivisible reports whether the region is too large, but has no split key: it consists of the versions of a
+// hot key. To read it after every Diff would cost more and more as it grows.
+func (w *sizeWatch) isIndivisible(l *SplitLimits) bool {
+	tooLarge := w.measured.bytes >= l.MaxSize+w.exempt.bytes || w.measured.keys >= l.MaxKeys+w.exempt.keys
+	return w.hasCount && tooLarge && len(w.keys) == 0
 }
 
 func (m *RaftMachine) countWritten(p *peer, res *apply.Results) {

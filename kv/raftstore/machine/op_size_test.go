@@ -190,6 +190,24 @@ func TestOverwritesAddNoKeys(t *testing.T) {
 	}
 }
 
+// A region with the versions of one key cannot be split, so the cost of reading it must not grow with its size.
+func TestAnIndivisibleRegionIsSeldomRead(t *testing.T) {
+	limits := SplitLimits{MaxSize: 1e12, SplitSize: 1e12, Diff: 1e12, MaxKeys: 1500, SplitKeys: 1000}
+	var w sizeWatch
+	w.count(sizes{}, w.applied)
+	read := uint64(0)
+	for range 100_000 {
+		w.applied.bytes += 50
+		w.applied.keys++
+		if w.urgent(&limits) {
+			read += w.applied.keys
+			w.count(w.applied.sizes, w.applied)
+		}
+	}
+	require.Less(t, read, 6*w.applied.keys)
+	require.Greater(t, w.measured.keys, w.applied.keys*3/4)
+}
+
 // A region just below its limit is seldom read while its pairs are overwritten. When new keys follow, it is
 // read before it is much too large.
 func TestOverwritesNearTheLimit(t *testing.T) {
