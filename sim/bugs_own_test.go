@@ -53,6 +53,37 @@ var ownBugs = []bug{
 		old: `	if !x.Repeatable || x.settled ||`, broken: `	if true || x.settled ||`,
 	},
 	{
+		name: "own-members-of-a-rejected-batch-are-proposed-singly", pitfall: "T32", file: "kv/request/batch.go",
+		old: "	if head.batch == nil || err != nil && !stderrors.Is(err, region.ErrUndetermined) {\n",
+		broken: `	if head.batch != nil && err != nil && !stderrors.Is(err, region.ErrUndetermined) {
+		for i, m := range head.batch.members {
+			if i > 0 && m.response != nil && m.task.step == Write {
+				var own []storage.Modify
+				for _, w := range head.Result.Writes {
+					if _, ts, _ := keys.SplitVersion(w.Key); ts == head.batch.first+uint64(i) || ts == m.needs.Prewrite.StartTS {
+						own = append(own, w)
+					}
+				}
+				m.task.Result, m.task.Term = Result{Writes: own, Response: m.response}, head.Term
+				m.task.Wake(Write)
+				head.batch.members[i].task = new(Task)
+			}
+		}
+		return
+	}
+	if head.batch == nil {
+`,
+	},
+	{
+		name: "own-member-misses-the-records-of-its-batch", pitfall: "T32", file: "kv/request/batch.go",
+		old: "		snap.showRecords(own.Writes, commitTS)\n", broken: "",
+	},
+	{
+		name: "own-members-of-a-rejected-batch-succeed", pitfall: "T32", file: "kv/request/batch.go",
+		old:    "	if head.batch == nil || err != nil && !stderrors.Is(err, region.ErrUndetermined) {\n",
+		broken: "	if !stderrors.Is(err, region.ErrUndetermined) {\n		err = nil\n	}\n	if head.batch == nil {\n",
+	},
+	{
 		name: "own-resolver-rolls-back-a-missing-primary", pitfall: "T5", file: "internal/keyclient/resolve.go",
 		old: "			return status{running: true}, nil\n", broken: "			return status{}, nil\n",
 	},

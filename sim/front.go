@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/sim/world"
 )
 
 // front serves client requests on a store. It performs the steps of the product's executor with the product's
@@ -33,6 +35,7 @@ type front struct {
 	turns    *request.Turns
 	detector lockwait.Detector
 	clock    request.SchedulerClock
+	rng      *rand.Rand
 	// held stops swaps between reading and writing, and stopped are the waiting swaps. Only scripts use this.
 	held    bool
 	stopped []func()
@@ -65,6 +68,7 @@ func newFront(s *store) *front {
 		},
 		executor: request.NewExecutor(64, 64),
 		turns:    request.NewTurns(1),
+		rng:      s.c.w.Rand(fmt.Sprint("front/", s.id, "/", s.c.w.Now())),
 		named:    make(map[meeting]bool),
 		rights:   make(map[uint32]*access.Rights),
 	}
@@ -85,9 +89,10 @@ func newFront(s *store) *front {
 	f.rules.MustVerify = func(ts uint64) bool { return f.clock.MustVerify(ts, now) }
 	f.executor.After = func(d time.Duration, ring func()) { s.p.After(d, func() { ring(); s.pump() }) }
 	f.executor.Waits, f.detector.Keyspaces = f.detect, f.rules.Keyspaces
-	f.executor.Timestamp = func(fetched func(ts uint64)) {
-		s.c.sched.timestamps(s.p, 1, func(_, last uint64) { f.clock.Hear(last, now()); fetched(last); s.pump() })
+	f.executor.Timestamps = func(count int, fetched func(last uint64)) {
+		s.c.sched.timestamps(s.p, uint32(count), func(_, last uint64) { f.clock.Hear(last, now()); fetched(last); s.pump() })
 	}
+	f.executor.Timestamp = func(fetched func(ts uint64)) { f.executor.Timestamps(1, fetched) }
 	s.st.WhenLeading(func(v *machine.RegionView) {
 		if s.c.cfg.Txn {
 			f.executor.Leads(v.Region.Id, v.Term, v.Region.RegionEpoch.GetVersion())
@@ -371,9 +376,16 @@ func (f *front) write(g *request.Group) {
 		f.part(f.executor.GroupWritten(g, err))
 		f.carryOut(g)
 	}
-	if slices.ContainsFunc(g.Tasks, f.reservedMeanwhile) {
+	isBatch := len(g.Writers()) > len(g.Tasks)
+	if isBatch {
+		f.s.c.result.Counts.Batches++
+	}
+	switch {
+	case slices.ContainsFunc(g.Writers(), f.reservedMeanwhile):
 		written(&region.ServerIsBusyError{Reason: "the keys are reserved for keyspaces now"})
-	} else {
+	case isBatch && world.Chance(f.rng, rejectedBatches):
+		written(&region.ServerIsBusyError{Reason: "the simulator rejects this batch"})
+	default:
 		f.storage.Write(context.Background(), g.Target, term, writes, written)
 	}
 	if rest != nil {

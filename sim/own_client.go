@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -45,9 +44,16 @@ func (cl *client) own() *keyclient.Client {
 	return cl.ownClient
 }
 
-// transactOwn performs a transaction, and begins it again after a rollback. It reports whether it knows the
-// outcome.
+// transactOwn performs a transaction, or a rush of them. It reports whether it knows the outcome.
 func (t *thread) transactOwn() (decided bool) {
+	if world.Chance(t.cl.rng, rushes) {
+		return t.rush()
+	}
+	return t.attemptOwn((*ownTxn).work)
+}
+
+// attemptOwn performs a transaction, and begins it again after a rollback.
+func (t *thread) attemptOwn(work func(*ownTxn)) (decided bool) {
 	const attempts = 3
 	ctx := &ownContext{Context: context.Background(), thread: t, dead: new(bool)}
 	for n := 0; ; n++ {
@@ -56,7 +62,7 @@ func (t *thread) transactOwn() (decided bool) {
 			read: make(map[string]bool), writes: make(map[string]keyclient.Write),
 		}
 		if x.at, x.err = x.txn.Timestamp(ctx); x.err == nil {
-			x.work()
+			work(x)
 		}
 		x.commit(n > 0)
 		if !errcode.RolledBack(x.err) || n == attempts-1 {
@@ -178,15 +184,19 @@ func (x *ownTxn) look(g *group) {
 	}
 }
 
-// skew reads registers and changes others. Half of the changes are deletions, so ranges are often empty.
+// skew reads registers and changes others.
 func (x *ownTxn) skew() {
 	for n := 1 + x.cl.rng.IntN(2); n > 0; n-- {
 		if world.Chance(x.cl.rng, 0.8) {
 			x.look(x.cl.registers())
 		}
-		value := pick(x.cl.rng, "", "", x.cl.value(), x.cl.value()+strings.Repeat("+", 300))
-		x.put(x.cl.registers().keys[x.cl.rng.IntN(groupKeys)], value)
+		x.putRegister(x.cl.registers().keys[x.cl.rng.IntN(groupKeys)])
 	}
+}
+
+// putRegister changes a register. Half of the changes are deletions, so ranges are often empty.
+func (x *ownTxn) putRegister(key []byte) {
+	x.put(key, pick(x.cl.rng, "", "", x.cl.value(), x.cl.value()+strings.Repeat("+", 300)))
 }
 
 func (x *ownTxn) transfer(g *group) {
@@ -195,33 +205,6 @@ func (x *ownTxn) transfer(g *group) {
 	values, amount := x.get(pair...), 1+x.cl.rng.IntN(9)
 	x.put(pair[0], x.cl.balance(values[0], -amount))
 	x.put(pair[1], x.cl.balance(values[1], amount))
-}
-
-// sum counts the additions of 1 to a key. The history does not know its values, because no client does.
-type sum struct{ acknowledged, possible int }
-
-// sumKey returns the key behind a group to which transactions add.
-func sumKey(g *group) string { return string(g.keys[groupKeys-1]) + loadedMark + "sum" }
-
-// add adds 1 to a group's sum, or checks that the sum has each acknowledged addition once.
-func (x *ownTxn) add(g *group) {
-	key := sumKey(g)
-	if x.cl.c.txns.sums[key] == nil {
-		x.cl.c.txns.sums[key] = new(sum)
-	}
-	if world.Chance(x.cl.rng, 0.7) {
-		x.writes[key] = keyclient.Write{Op: atomicpb.Add, Key: x.user(key), By: 1}
-		x.err = x.txn.Write(x.writes[key])
-		return
-	}
-	s, rows := x.cl.c.txns.sums[key], []keyclient.Row{{Key: x.user(key)}}
-	least := s.acknowledged
-	if x.cl.own().View(keyclient.Snapshot{}).Fill(x.ctx, rows) != nil {
-		return
-	}
-	if n, _ := strconv.Atoi(string(rows[0].Value)); n < least || n > s.possible {
-		x.cl.c.violate("%s is %d after %d acknowledged additions, and %d possible ones", key, n, least, s.possible)
-	}
 }
 
 // commit ends the attempt, and records its outcome.
@@ -284,7 +267,10 @@ func (x *ownTxn) committed(start, commitTS uint64) {
 	x.cl.c.result.Counts.Committed++
 	x.countSums(func(s *sum) { s.acknowledged++ })
 	for _, key := range slices.Sorted(maps.Keys(x.writes)) {
-		if w := x.writes[key]; w.Op == atomicpb.Put && useOf(key) == counters {
+		switch w := x.writes[key]; {
+		case w.Op == atomicpb.Add:
+			x.checkAddition(key, commitTS)
+		case w.Op == atomicpb.Put && useOf(key) == counters:
 			x.cl.c.txns.took(start, key, amountOf(string(w.Value)))
 		}
 	}
@@ -297,14 +283,6 @@ func (x *ownTxn) failed() {
 	case errcode.Unavailable, errcode.Conflict, errcode.TooOld, errcode.Full:
 	default:
 		x.cl.c.violate("client %d: unexpected error of a transaction: %v", x.cl.id, x.err)
-	}
-}
-
-func (x *ownTxn) countSums(count func(*sum)) {
-	for key, w := range x.writes { // order-free: each key has its own sum
-		if w.Op == atomicpb.Add {
-			count(x.cl.c.txns.sums[key])
-		}
 	}
 }
 

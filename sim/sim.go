@@ -83,6 +83,8 @@ type Counts struct {
 	OverQuota, DeletedKeyspaces int
 	// ExtraTicks counts the closed timestamps on demand.
 	ExtraTicks int `json:",omitempty"`
+	// Batches counts the entries that commits on one key have shared.
+	Batches int `json:",omitempty"`
 	// KindChanges counts the changes of the cluster's kind of data.
 	KindChanges int `json:",omitempty"`
 	// Faults counts the steps of each nemesis that had an effect.

@@ -65,6 +65,17 @@ func (n *Node) timestamp(ctx context.Context) (uint64, error) {
 	return ts, err
 }
 
+// timestamps returns the function that gets consecutive timestamps, or nil if the ControlPlane has none. The
+// scheduler's client has one, but the interface cannot gain a method.
+func (n *Node) timestamps() func(ctx context.Context, count int) (last uint64, err error) {
+	if cp, ok := n.cp.(interface {
+		NextTimestamps(ctx context.Context, count int) (uint64, error)
+	}); ok {
+		return cp.NextTimestamps
+	}
+	return nil
+}
+
 // leads prepares the server for transactions in a region that this store begins to lead.
 func (n *Node) leads(v *machine.RegionView) {
 	if n.holding().HasTransactions() {

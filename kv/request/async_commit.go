@@ -104,6 +104,10 @@ func (k *leaderMemory) register(t *Task, issued uint64) {
 	if t.needs.Overwrites {
 		o.wanted = max(o.wanted, k.recent.newest(t)+1)
 	}
+	if t.batch != nil { // it waits for timestamps of its own, which are above all of these
+		o.wanted = o.least
+		o.ahead++
+	}
 	if o.unproven() {
 		o.ahead++
 	}

@@ -30,6 +30,9 @@ type Executor struct {
 	// scheduler does not answer. It never calls fetched at the same time as a method of the executor. If
 	// Timestamp is nil, every transaction commits in two phases, and no timestamp is verified.
 	Timestamp func(fetched func(ts uint64))
+	// Timestamps is like Timestamp, but asks for count consecutive timestamps, and reports the last. If it is nil,
+	// commands that wait for one key share no entry (batch.go).
+	Timestamps func(count int, fetched func(last uint64))
 
 	// MaxLead is how far the timestamp of a record may be ahead of the scheduler, because its writer has a wrong
 	// clock. Shells that accept such timestamps (Rules.MustVerify) set it to the constant MaxLead.
@@ -168,6 +171,7 @@ func (x *Executor) takePlace(t *Task, in *fair.Limit[string], size int) (fair.Pl
 func (x *Executor) hold(t *Task) Step {
 	t.wait.place.Leave()
 	x.holding++
+	x.gatherBatch(t)
 	return x.latched(t)
 }
 
@@ -186,6 +190,9 @@ func (x *Executor) latched(t *Task) Step {
 		if t.order.unproven() {
 			x.awaitProof(t)
 		}
+		if t.batch != nil {
+			x.fetchForBatch(t)
+		}
 		return t.step
 	}
 	t.Result, t.read.err = t.command.Execute(context.Background(), nil, time.Time{})
@@ -197,6 +204,7 @@ func (x *Executor) Executed(t *Task) Step {
 	if t.step != Read {
 		return Wait // its caller has given up
 	}
+	t.wait.alone = false
 	synced := x.memory.executed(t)
 	if !synced {
 		x.release(t)
@@ -248,6 +256,7 @@ func (x *Executor) Written(t *Task, err error) Step {
 		x.changeLocks(t, err == nil)
 	}
 	x.resumeHeir(t, err == nil)
+	x.answerMembers(t, err)
 	x.release(t)
 	if changed {
 		x.endCommitWaits(t.Result.Writes)
@@ -346,6 +355,7 @@ func (x *Executor) release(t *Task) {
 			}
 		}
 	}
+	x.endBatch(t)
 }
 
 // wakeToRead continues a task for which nothing is ahead any more.

@@ -18,8 +18,8 @@ import (
 // One request to the scheduler serves all tasks that wait when it is sent.
 
 const (
-	// maxUnanswered is how long a task waits for the scheduler's answer.
-	maxUnanswered = time.Second
+	// MaxUnanswered is how long a task waits for the scheduler's answer.
+	MaxUnanswered = time.Second
 	// refetchDelay is the delay before the next request to a scheduler that has not answered.
 	refetchDelay = 100 * time.Millisecond
 )
@@ -28,6 +28,8 @@ const (
 type fetches struct {
 	// issued is the greatest timestamp that the store has fetched or closed.
 	issued uint64
+	// unansweredAt is what issued was when a batch last got no timestamps.
+	unansweredAt uint64
 	// fetching is set while a request is in progress. Its answer is valid for the tasks whose arrival number is
 	// at most before. unverified is set if a later task has a timestamp that must be verified.
 	fetching   bool
@@ -72,7 +74,7 @@ func (x *Executor) awaitProof(t *Task) {
 	x.awaiting[t] = struct{}{}
 	x.arrivals++
 	t.wait.arrival = x.arrivals
-	x.afterWait(t, maxUnanswered, func() {
+	x.afterWait(t, MaxUnanswered, func() {
 		x.release(t)
 		x.endWait(t, t.answerUnsynced())
 	})
@@ -102,7 +104,7 @@ func (x *Executor) prove(t *Task) {
 func (x *Executor) awaitAnswer(t *Task) {
 	x.arrivals++
 	t.wait.arrival = x.arrivals
-	x.afterWait(t, maxUnanswered, func() { x.endWait(t, t.answerUnsynced()) })
+	x.afterWait(t, MaxUnanswered, func() { x.endWait(t, t.answerUnsynced()) })
 	if t.wait.unverified > 0 {
 		x.unverified = true
 		x.fetch()

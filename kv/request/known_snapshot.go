@@ -60,6 +60,8 @@ type knownSnapshot struct {
 	// keys (memory_locks.go).
 	recalled []*cached
 	held     []*memoryLock
+	// ended is nil outside of a batch. It is indexed by the encoded key (batch.go).
+	ended map[string]*Ended
 }
 
 // find returns the cached lock or record of a key, or nil.

@@ -173,6 +173,9 @@ func (t *Task) runCommand(ctx context.Context, snap storage.Snapshot, now time.T
 		t.index.foundLocks = allLocks(snap)
 	}
 	t.read.snapshot = t.validIn(snap)
+	if t.batch != nil && t.isSynced() {
+		return t.runBatch(ctx, now)
+	}
 	if command := t.boundCommand(); command != nil {
 		return command.Execute(ctx, &t.read.snapshot, now)
 	}

@@ -220,7 +220,7 @@ func TestATurnWaitsForATimestamp(t *testing.T) {
 		x.Timestamp = func(f func(uint64)) { fetched = f }
 		first := x.lock(3, true)
 		x.lock(5, true)
-		x.alarms[lockwait.MaxWait] = nil // maxUnanswered is as long
+		x.alarms[lockwait.MaxWait] = nil // MaxUnanswered is as long
 		x.write(unlock)
 		first.command = scripted{&Result{Response: says("conflict"), Unissued: 21}}
 		x.run(first, Wait)
@@ -230,7 +230,7 @@ func TestATurnWaitsForATimestamp(t *testing.T) {
 			require.Equal(t, []string{"3"}, x.took())
 			continue
 		}
-		x.ring(maxUnanswered)
+		x.ring(MaxUnanswered)
 		require.Len(t, x.woken, 2)
 		require.Equal(t, "5", x.woken[1])
 	}

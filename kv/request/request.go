@@ -24,6 +24,7 @@
 //     of the next waiter (lock_handover.go). Expired locks have their own rules (expired_locks.go).
 //   - A command that meets a prewritten lock waits for some milliseconds, and runs again (commit_wait.go).
 //   - The waiters for a user's lock form a queue, and each deletion of its key wakes one (key_queue.go).
+//   - Commits that wait for one key share a raft entry (batch.go).
 //   - The leader's memory (leader_memory.go): commands need not search for locks or new records, and
 //     the store can choose a transaction's commit timestamp. A reader waits for the writes that it must see.
 //   - A request with more writes than one raft entry can hold, or whose keys are found by reading: a chain of
@@ -109,6 +110,9 @@ type Needs struct {
 	Isolated bool
 	// Overwrites is set if a command with Commits may commit above records that are newer than its Version.
 	Overwrites bool
+	// Batches is set if a command with Commits may share a raft entry with others that wait for its keys. It reads
+	// only Keys, writes only the records and values of one commit, and does not continue (batch.go).
+	Batches bool
 	// Resolved are transactions of which the client knows that they cannot commit at or below Version. Passes
 	// returns the command that ignores the locks of such transactions. It may be nil (kv/txn/many_locks.go).
 	Resolved []uint64

@@ -54,6 +54,8 @@ type Task struct {
 	step Step
 	// latches is nil unless the task holds latches, or waits for them.
 	latches *latch.Set
+	// batch is nil unless the task is the head of a batch (batch.go). Its needs are then those of all members.
+	batch *batch
 
 	// Each phase has its own state. A task that waits, or has a further command, passes through them again.
 	wait     waiting      // in a queue
@@ -95,6 +97,8 @@ type waiting struct {
 	// has written the task's lock (lock_handover.go).
 	turn      *lockwait.Release
 	inherited bool
+	// alone is set if the task has left a batch without an answer, until its next execution.
+	alone bool
 }
 
 // reading is the last execution of a task's command.

@@ -131,6 +131,10 @@ func (k *leaderMemory) fill(t *Task) {
 	for i := range t.Result.Writes {
 		m := &t.Result.Writes[i]
 		key, commitTS := t.cacheable(m)
+		if key == nil && t.batch != nil { // this may hide an earlier record of the same entry
+			c.drop(t)
+			return
+		}
 		if key == nil {
 			continue
 		}

@@ -64,6 +64,9 @@ type Dependencies struct {
 	// Timestamp gets a new timestamp from the scheduler. Without it, every transaction commits in two phases,
 	// and all timestamps are accepted.
 	Timestamp func(context.Context) (uint64, error)
+	// Timestamps gets count consecutive timestamps, and returns the last. Without it, commits that wait for one
+	// key share no raft entry.
+	Timestamps func(ctx context.Context, count int) (last uint64, err error)
 	// MustVerify reports whether the store must ask the scheduler whether it has issued a client's timestamp.
 	MustVerify func(ts uint64) bool
 	// SafePoint returns the txn safe point, below which no transaction may read or lock. NewSafePoint reports

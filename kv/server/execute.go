@@ -311,7 +311,7 @@ func (r *groupRun) write() {
 	}
 	r.server.submitting.RLock()
 	defer r.server.submitting.RUnlock()
-	if err := r.server.checkAgain(r.Tasks); err != nil {
+	if err := r.server.checkAgain(r.Writers()); err != nil {
 		outcome(err)
 		return
 	}

@@ -103,6 +103,9 @@ func NewServer(s storage.Storage, d Dependencies) *Server {
 	if d.Timestamp != nil {
 		srv.executor.machine.Timestamp = srv.fetchTimestamp
 	}
+	if d.Timestamps != nil {
+		srv.executor.machine.Timestamps = srv.fetchTimestamps
+	}
 	if d.MustVerify != nil {
 		srv.executor.machine.MaxLead = request.MaxLead
 	}

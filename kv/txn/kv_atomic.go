@@ -104,6 +104,7 @@ func (c *kvAtomic) needsToWrite(needs *request.Needs) {
 		}
 	}
 	needs.OnFullDisk = needs.Adds == 0
+	needs.Batches = needs.Short
 	needs.Commits = func(least uint64) request.Command {
 		bound := *c
 		bound.commitTS = least
@@ -186,7 +187,7 @@ func (c *kvAtomic) commit(ctx context.Context, snap storage.Snapshot, t *mvcc.Tx
 			return err
 		}
 		if i == 0 {
-			err = checkOpen(t, w.Key, key)
+			err = checkOpen(t, request.EndedOn(snap, key), w.Key, key)
 		}
 		if err == nil {
 			err = c.checkWritable(v, w, key, result)
@@ -201,10 +202,15 @@ func (c *kvAtomic) commit(ctx context.Context, snap storage.Snapshot, t *mvcc.Tx
 	return cmp.Or(v.run(ctx), failed)
 }
 
-// checkOpen returns an error if the transaction has ended on its first key.
-func checkOpen(t *mvcc.Txn, user, key []byte) error {
+// checkOpen returns an error if the transaction has ended on its first key. ended may be nil.
+func checkOpen(t *mvcc.Txn, ended *request.Ended, user, key []byte) error {
 	if t.Unchanged {
 		return nil
+	}
+	if ended != nil {
+		if err := findEnded(t, ended, key); err != nil || !ended.Txns[t.StartTS] {
+			return err
+		}
 	}
 	end, err := t.Outcome(key, t.StartTS)
 	switch {
@@ -218,6 +224,24 @@ func checkOpen(t *mvcc.Txn, user, key []byte) error {
 		}}}
 	}
 	return nil
+}
+
+// findEnded continues the search for the transactions that have ended on a key, down to the start of t.
+func findEnded(t *mvcc.Txn, ended *request.Ended, key []byte) error {
+	if ended.Since <= t.StartTS {
+		return nil
+	}
+	rec, err := t.Newest(key, ended.Since-1)
+	for ; err == nil && rec != nil && rec.CommitTS >= t.StartTS; rec, err = t.Older(key) {
+		ended.Txns[rec.StartTS] = true
+		if rec.OverlappedRollback {
+			ended.Txns[rec.CommitTS] = true
+		}
+	}
+	if err == nil {
+		ended.Since = t.StartTS
+	}
+	return err
 }
 
 // checkWritable returns an error unless the commit's record can become the newest one of a key.

@@ -24,6 +24,14 @@ func TestDeliberateBugsOfValidations(t *testing.T) {
 		Name: "any answer of the scheduler is a proof", File: "../request/fetch_timestamp.go",
 		Old: "o.wanted > x.issued+1 && t.wait.arrival > x.before {", Broken: "false {",
 	})
+	bugs.Catch(t, "TestTheCacheHasTheLastRecordOfABatch", bugs.Bug{
+		Name: "an overwritten record of a batch is cached", File: "../request/write_cache.go",
+		Old: "key == nil && t.batch != nil", Broken: "false",
+	})
+	bugs.Catch(t, "TestFailingMembersOfABatch", bugs.Bug{
+		Name: "two copies of a commit share a batch", File: "../request/batch.go",
+		Old: "== t.needs.Prewrite.StartTS", Broken: "== 0",
+	})
 	bugs.Catch(t, "TestALongRangeIsValidatedWithoutLatches", bugs.Bug{
 		Name: "any range is validated under latches", File: "kv_atomic.go",
 		Old: "v.limit = maxVisitedUnderLatches", Broken: "",

@@ -42,9 +42,15 @@ type batch struct {
 }
 
 // NextTimestamp is GetTimestamp for a client with many concurrent callers, who share their requests.
-func (c *Client) NextTimestamp(ctx context.Context) (uint64, error) {
+func (c *Client) NextTimestamp(ctx context.Context) (uint64, error) { return c.NextTimestamps(ctx, 1) }
+
+// NextTimestamps is NextTimestamp for count consecutive timestamps. It returns the last of them.
+func (c *Client) NextTimestamps(ctx context.Context, count int) (last uint64, err error) {
+	if count < 1 || count > maxBatch {
+		return 0, errors.Errorf("a request has between 1 and %d timestamps, not %d", maxBatch, count)
+	}
 	for {
-		b, place, joined := c.timestamps.join()
+		b, place, joined := c.timestamps.join(uint32(count))
 		select {
 		case <-b.done:
 			if joined || b.err != nil {
@@ -60,18 +66,19 @@ func (c *Client) NextTimestamp(ctx context.Context) (uint64, error) {
 	}
 }
 
-// join adds a caller to the next batch, unless that is full. place counts from 1.
-func (t *timestamps) join() (b *batch, place uint32, joined bool) {
+// join adds a caller's timestamps to the next batch, unless that is full. place is that of the last one, and
+// counts from 1.
+func (t *timestamps) join(count uint32) (b *batch, place uint32, joined bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.next == nil {
 		t.next = &batch{done: make(chan struct{})}
 		t.wanted <- struct{}{} // it has room, because the previous batch was taken after its signal
 	}
-	if t.next.count == maxBatch {
+	if t.next.count+count > maxBatch {
 		return t.next, 0, false
 	}
-	t.next.count++
+	t.next.count += count
 	return t.next, t.next.count, true
 }
 

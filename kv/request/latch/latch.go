@@ -115,6 +115,43 @@ func (t *Table) advance(s *Set) bool {
 	return true
 }
 
+// NextWaiter returns the set that follows the holder of a key's slot, or nil.
+func (t *Table) NextWaiter(key []byte) *Set {
+	if queue := t.queues[t.Slot(key)]; len(queue) > 1 {
+		return queue[1]
+	}
+	return nil
+}
+
+// Merge gives a held set the slots of some keys, and releases a set that waits for it. The keys must include
+// those of the waiter. Merge does nothing and returns false if a third set has one of the slots. The holder
+// waits for nothing, so it causes no deadlock.
+func (t *Table) Merge(holder, waiter *Set, keys [][]byte) bool {
+	for _, key := range keys {
+		if queue := t.queues[t.Slot(key)]; len(queue) > 0 && queue[0] != holder && queue[0] != waiter {
+			return false
+		}
+	}
+	for _, key := range keys {
+		slot := t.Slot(key)
+		at, has := slices.BinarySearch(holder.slots, slot)
+		if !has {
+			holder.slots = slices.Insert(holder.slots, at, slot)
+		}
+		switch queue := t.queues[slot]; {
+		case len(queue) < 2:
+			t.queues[slot] = holder.alone[:]
+		case queue[0] == waiter:
+			queue[0] = holder
+		default:
+			t.queues[slot] = slices.DeleteFunc(queue, func(s *Set) bool { return s == waiter })
+		}
+	}
+	holder.reached, waiter.reached = len(holder.slots), 0
+	t.waiting--
+	return true
+}
+
 // Release removes s from its slots, whether it held them or not, and returns the sets that are held now,
 // in the order of their slots.
 func (t *Table) Release(s *Set) []*Set {

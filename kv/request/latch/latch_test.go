@@ -82,7 +82,7 @@ func TestBounded(t *testing.T) {
 	acquire(t, table, "k")
 }
 
-// T1: for any order of acquisitions, cancellations and releases, no two commands hold the same slot, and if
+// T1: for any order of acquisitions, merges, cancellations and releases, no two commands hold the same slot, and if
 // every holder releases, every command gets its latches.
 func TestNoDeadlock(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
@@ -106,10 +106,24 @@ func TestNoDeadlock(t *testing.T) {
 			require.Equal(t, len(waiting), table.waiting)
 		}
 		var all []*Set
+		named := map[*Set][][]byte{}
+		// merge lets a holder take over the next waiter for each of its keys, and a further key.
+		merge := func(holder *Set, further []byte) {
+			for _, key := range named[holder] {
+				next := table.NextWaiter(key)
+				if next != nil && table.Merge(holder, next, append(named[next], further)) {
+					require.True(t, waiting[next])
+					require.Subset(t, holder.slots, next.slots)
+					delete(waiting, next)
+				}
+			}
+		}
 		for i := range rapid.IntRange(1, 60).Draw(t, "steps") {
 			if len(all) > 0 && rapid.IntRange(0, 2).Draw(t, "what") == 0 {
 				at := rapid.IntRange(0, len(all)-1).Draw(t, "which")
-				if l := all[at]; held[l] || waiting[l] {
+				if l := all[at]; held[l] && rapid.Bool().Draw(t, "merges") {
+					merge(l, fmt.Append(nil, i%7))
+				} else if held[l] || waiting[l] {
 					release(l)
 				}
 				continue
@@ -120,6 +134,9 @@ func TestNoDeadlock(t *testing.T) {
 			}
 			l, got := acquire(t, table, keys...)
 			all = append(all, l)
+			for _, key := range keys {
+				named[l] = append(named[l], []byte(key))
+			}
 			if got {
 				held[l] = true
 			} else {
