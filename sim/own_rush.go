@@ -9,8 +9,8 @@ import (
 	"github.com/shoal-kv/shoal/sim/world"
 )
 
-// A client has one transaction at a time, so few commits would ever wait for the same key. In a rush, a client
-// begins several transactions at once, which write one hot key, and so share raft entries (T32).
+// A client has one transaction at a time, so few commits would ever wait for the same key. In a rush, a
+// client begins several transactions at once, which write one hot key, and so share raft entries (T32).
 
 const (
 	// rushes is the share of the own client's transactions that are a rush.

@@ -13,9 +13,10 @@ import (
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
-// A command holds its latches until its raft entry has ended, so a hot key would take one write for each round
-// of raft. Therefore a task that gets its latches takes the commands that wait behind it into a batch. This
-// task is the batch's head. It takes over the members' latches, and goes through the steps for all of them:
+// A command holds its latches until its raft entry has ended, so a hot key would take one write for each
+// round of raft. Therefore a task that gets its latches takes the commands that wait behind it into a batch.
+// This task is the batch's head. It takes over the members' latches, and goes through the steps for all of
+// them:
 //
 //	register as a writer → fetch a timestamp for each member → execute them in order → propose one entry
 //
@@ -73,7 +74,8 @@ func (b *batch) admits(t *Task) bool {
 	if len(b.members) == maxMembers || b.keys+len(t.needs.Keys) > maxBatchKeys || b.size+t.needs.Adds > maxBatchSize {
 		return false
 	}
-	// A copy of a commit must find the record of the first copy, and members see only the newest record of a key.
+	// A copy of a commit must find the record of the first copy, and members see only the newest record of a
+	// key.
 	for i := range b.members {
 		if b.members[i].needs.Prewrite.StartTS == t.needs.Prewrite.StartTS {
 			return false
@@ -133,8 +135,8 @@ func (x *Executor) takeNextWaiter(head *Task, key []byte) bool {
 	return true
 }
 
-// fetchForBatch fetches the commit timestamps of a registered batch, and then wakes its head. Without an answer
-// the members run separately, and no batch begins until the store has heard from the scheduler again.
+// fetchForBatch fetches the commit timestamps of a registered batch, and then wakes its head. Without an
+// answer the members run separately, and no batch begins until the store has heard from the scheduler again.
 func (x *Executor) fetchForBatch(head *Task) {
 	b, count := head.batch, len(head.batch.members)
 	fetched := func(last uint64) {

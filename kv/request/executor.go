@@ -30,8 +30,8 @@ type Executor struct {
 	// scheduler does not answer. It never calls fetched at the same time as a method of the executor. If
 	// Timestamp is nil, every transaction commits in two phases, and no timestamp is verified.
 	Timestamp func(fetched func(ts uint64))
-	// Timestamps is like Timestamp, but asks for count consecutive timestamps, and reports the last. If it is nil,
-	// commands that wait for one key share no entry (batch.go).
+	// Timestamps is like Timestamp, but asks for count consecutive timestamps, and reports the last. If it is
+	// nil, commands that wait for one key share no entry (batch.go).
 	Timestamps func(count int, fetched func(last uint64))
 
 	// MaxLead is how far the timestamp of a record may be ahead of the scheduler, because its writer has a wrong

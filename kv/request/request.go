@@ -110,8 +110,8 @@ type Needs struct {
 	Isolated bool
 	// Overwrites is set if a command with Commits may commit above records that are newer than its Version.
 	Overwrites bool
-	// Batches is set if a command with Commits may share a raft entry with others that wait for its keys. It reads
-	// only Keys, writes only the records and values of one commit, and does not continue (batch.go).
+	// Batches is set if a command with Commits may share a raft entry with others that wait for its keys. It
+	// reads only Keys, writes only the records and values of one commit, and does not continue (batch.go).
 	Batches bool
 	// Resolved are transactions of which the client knows that they cannot commit at or below Version. Passes
 	// returns the command that ignores the locks of such transactions. It may be nil (kv/txn/many_locks.go).

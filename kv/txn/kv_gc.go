@@ -146,8 +146,8 @@ func (c kvGC) hasChanged(s *mvcc.Scanner, key []byte) (bool, error) {
 	return newest != nil && newest.CommitTS >= c.req.Collected, err
 }
 
-// collect deletes as much of a key's garbage as fits into a raft entry. It returns the timestamp of the newest
-// garbage that remains, or 0.
+// collect deletes as much of a key's garbage as fits into a raft entry. It returns the timestamp of the
+// newest garbage that remains, or 0.
 func (c kvGC) collect(t *mvcc.Txn, key []byte) (rest uint64, err error) {
 	first, from := c.req.start()
 	if !bytes.Equal(key, first) {

@@ -161,8 +161,8 @@ func (w *sizeWatch) urgent(l *SplitLimits) bool {
 		now.bytes > 2*w.measured.bytes || now.keys > 2*w.measured.keys
 }
 
-// isIndivisible reports whether the region is too large, but has no split key: it consists of the versions of a
-// hot key. To read it after every Diff would cost more and more as it grows.
+// isIndivisible reports whether the region is too large, but has no split key: it consists of the versions of
+// a hot key. To read it after every Diff would cost more and more as it grows.
 func (w *sizeWatch) isIndivisible(l *SplitLimits) bool {
 	tooLarge := w.measured.bytes >= l.MaxSize+w.exempt.bytes || w.measured.keys >= l.MaxKeys+w.exempt.keys
 	return w.hasCount && tooLarge && len(w.keys) == 0

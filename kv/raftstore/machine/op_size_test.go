@@ -190,7 +190,8 @@ func TestOverwritesAddNoKeys(t *testing.T) {
 	}
 }
 
-// A region with the versions of one key cannot be split, so the cost of reading it must not grow with its size.
+// A region with the versions of one key cannot be split, so the cost of reading it must not grow with its
+// size.
 func TestAnIndivisibleRegionIsSeldomRead(t *testing.T) {
 	limits := SplitLimits{MaxSize: 1e12, SplitSize: 1e12, Diff: 1e12, MaxKeys: 1500, SplitKeys: 1000}
 	var w sizeWatch

@@ -82,8 +82,8 @@ func TestBounded(t *testing.T) {
 	acquire(t, table, "k")
 }
 
-// T1: for any order of acquisitions, merges, cancellations and releases, no two commands hold the same slot, and if
-// every holder releases, every command gets its latches.
+// T1: for any order of acquisitions, merges, cancellations and releases, no two commands hold the same slot,
+// and if every holder releases, every command gets its latches.
 func TestNoDeadlock(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		table := NewTable(rapid.IntRange(1, 5).Draw(t, "slots"), 1000)

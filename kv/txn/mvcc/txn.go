@@ -160,9 +160,9 @@ func (t *Txn) GC(key []byte, safePoint uint64, limit int) (more bool, err error)
 	return rest > 0, err
 }
 
-// ContinueGC is GC for a key with many versions. rest is the timestamp of the newest remaining record, or 0 if
-// none remains. Once the writes are applied, the next call passes it as from, and skips what was deleted. To
-// step over the engine's markers of those deletions would take time quadratic in the number of versions.
+// ContinueGC is GC for a key with many versions. rest is the timestamp of the newest remaining record, or 0
+// if none remains. Once the writes are applied, the next call passes it as from, and skips what was deleted.
+// To step over the engine's markers of those deletions would take time quadratic in the number of versions.
 func (t *Txn) ContinueGC(key []byte, safePoint, from uint64, limit int) (rest uint64, err error) {
 	var seen *Record
 	rec, err := t.Newest(key, safePoint)
