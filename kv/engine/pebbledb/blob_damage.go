@@ -9,6 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
 // Damage of a blob file. Pebble cannot report it: it panics if the footer is damaged, or if a rewrite finds a
@@ -103,7 +105,7 @@ func (d *DB) blobDamaged(err *blobDamage) {
 		return
 	}
 	if !d.disk.serving.Load() { // pebble is being opened and has no tables yet
-		d.noteDamage(err.path, []span{{}}, err)
+		d.noteDamage(err.path, []keyrange.Range{{}}, err)
 		return
 	}
 	if spans := d.spansOf(d.opts.FS.PathBase(err.path)); len(spans) > 0 { // else no data needs the file any more
@@ -112,7 +114,7 @@ func (d *DB) blobDamaged(err *blobDamage) {
 }
 
 // spansOf returns the first and last keys of the tables that are stored in a file, or refer to it.
-func (d *DB) spansOf(file string) (spans []span) {
+func (d *DB) spansOf(file string) (spans []keyrange.Range) {
 	version, release := holdVersion(d, d.pdb.DebugCurrentVersion)
 	if release == nil {
 		return nil
@@ -126,7 +128,7 @@ func (d *DB) spansOf(file string) (spans []span) {
 				uses = uses || ok && blob.String()+blobSuffix == file
 			}
 			if uses {
-				spans = append(spans, span{table.Smallest().UserKey, table.Largest().UserKey})
+				spans = append(spans, keyrange.Range{Start: table.Smallest().UserKey, End: table.Largest().UserKey})
 			}
 		}
 	}

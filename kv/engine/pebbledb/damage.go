@@ -10,6 +10,7 @@ import (
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -69,11 +70,11 @@ func (d *DB) tableDamaged(info pebble.DataCorruptionInfo) {
 			info.Bounds.Format(d.popts.Comparer.FormatKey), info.Details))
 		return
 	}
-	d.noteDamage(info.Path, []span{{info.Bounds.Start, info.Bounds.End.Key}}, info.Details)
+	d.noteDamage(info.Path, []keyrange.Range{{Start: info.Bounds.Start, End: info.Bounds.End.Key}}, info.Details)
 }
 
 // noteDamage records a damaged file and the first and last keys of the damaged ranges, and calls OnDamage.
-func (d *DB) noteDamage(path string, keys []span, details error) {
+func (d *DB) noteDamage(path string, keys []keyrange.Range, details error) {
 	now := time.Now()
 	d.damage.mu.Lock()
 	t, known := d.damage.tables[path]
@@ -82,7 +83,7 @@ func (d *DB) noteDamage(path string, keys []span, details error) {
 		d.damage.tables[path] = t
 	}
 	for _, s := range keys {
-		widen(t.spans, s.lower, s.upper)
+		widen(t.spans, s.Start, s.End)
 	}
 	tell := now.Sub(t.told) >= tellAgain
 	if tell {
@@ -141,7 +142,7 @@ func (d *DB) damagedIn(replace map[engine.CF]engine.Range) bool {
 			continue
 		}
 		for cf, r := range replace { // order-free
-			if span, ok := t.spans[cf]; ok && overlap(span, r) {
+			if damaged, ok := t.spans[cf]; ok && overlap(damaged, r) {
 				found = true
 			}
 		}
@@ -206,13 +207,11 @@ func (d *damage) forgetFailing() {
 type healed struct {
 	begun, done atomic.Int64
 	mu          sync.Mutex
-	spans       []span
+	spans       []keyrange.Range
 }
 
-type span struct{ lower, upper []byte }
-
 // begin records ranges before they are cut out.
-func (h *healed) begin(spans []span) {
+func (h *healed) begin(spans []keyrange.Range) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.spans = append(h.spans, spans...)
@@ -231,8 +230,8 @@ func (h *healed) check(seen int64, lower, upper []byte) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, s := range h.spans[seen:] {
-		begins := bytes.Compare(lower, s.upper) < 0
-		ends := upper == nil && bytes.Compare(s.lower, lower) <= 0 || bytes.Compare(s.lower, upper) < 0
+		begins := bytes.Compare(lower, s.End) < 0
+		ends := upper == nil && bytes.Compare(s.Start, lower) <= 0 || bytes.Compare(s.Start, upper) < 0
 		if begins && ends {
 			return &engine.CorruptionError{Cause: engine.ErrHealed}
 		}

@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
 // Compactions that scans ask for. A scan from the front of a queue steps over the tombstone of every key that
@@ -41,7 +43,7 @@ type deadSteps struct {
 }
 
 type deadSpan struct {
-	span
+	keyrange.Range
 	steps uint64
 }
 
@@ -51,12 +53,12 @@ func (s *deadSteps) add(scan deadSpan) uint64 {
 	defer s.mu.Unlock()
 	others := s.spans[:0]
 	for _, known := range s.spans {
-		if bytes.Compare(known.lower, scan.upper) >= 0 || bytes.Compare(scan.lower, known.upper) >= 0 {
+		if bytes.Compare(known.Start, scan.End) >= 0 || bytes.Compare(scan.Start, known.End) >= 0 {
 			others = append(others, known)
 			continue
 		}
-		scan.lower = slices.MinFunc([][]byte{scan.lower, known.lower}, bytes.Compare)
-		scan.upper = slices.MaxFunc([][]byte{scan.upper, known.upper}, bytes.Compare)
+		scan.Start = slices.MinFunc([][]byte{scan.Start, known.Start}, bytes.Compare)
+		scan.End = slices.MaxFunc([][]byte{scan.End, known.End}, bytes.Compare)
 		scan.steps += known.steps
 	}
 	if len(others) == maxDeadSpans { // half of the list is then free for new spans, so that these can grow
@@ -69,20 +71,20 @@ func (s *deadSteps) add(scan deadSpan) uint64 {
 }
 
 // takeDue removes and returns a span whose dead steps have paid for its compaction.
-func (s *deadSteps) takeDue(all levels) (span, bool) {
+func (s *deadSteps) takeDue(all levels) (keyrange.Range, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, each := range s.spans {
 		cost := uint64(compactionSteps)
-		for _, t := range all.within(each.span) {
+		for _, t := range all.within(each.Range) {
 			cost += stepsPerPair * (t.pairs + t.deletes)
 		}
 		if each.steps >= max(cost, s.written/bytesPerStep) {
 			s.spans = slices.Delete(s.spans, i, i+1)
-			return each.span, true
+			return each.Range, true
 		}
 	}
-	return span{}, false
+	return keyrange.Range{}, false
 }
 
 // countDeadSteps reports the dead steps of an iterator that is about to be closed.
@@ -104,11 +106,11 @@ func (i *iterator) countDeadSteps() {
 	switch {
 	case position == nil:
 	case s.ReverseSeekCount[outer] > 0:
-		read.lower = bytes.Clone(position)
+		read.Start = bytes.Clone(position)
 	default:
-		read.upper = after(position)
+		read.End = after(position)
 	}
-	if bytes.Compare(read.lower, read.upper) >= 0 {
+	if bytes.Compare(read.Start, read.End) >= 0 {
 		return
 	}
 	r := &i.snap.db.reclaim

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -52,7 +53,7 @@ func TestScansOfAQueueCauseItsCompaction(t *testing.T) {
 func TestAnExpensiveCompactionDelaysTheNext(t *testing.T) {
 	s := deadSteps{written: 3 * compactionSteps * bytesPerStep}
 	for _, want := range []bool{false, false, true} {
-		s.add(deadSpan{span{[]byte("q"), []byte("r")}, compactionSteps})
+		s.add(deadSpan{keyrange.Range{Start: []byte("q"), End: []byte("r")}, compactionSteps})
 		_, due := s.takeDue(nil)
 		require.Equal(t, want, due)
 	}
@@ -60,11 +61,11 @@ func TestAnExpensiveCompactionDelaysTheNext(t *testing.T) {
 
 func TestDeadSpansAreBounded(t *testing.T) {
 	var s deadSteps
-	queue := span{[]byte("q"), []byte("r")}
+	queue := keyrange.Range{Start: []byte("q"), End: []byte("r")}
 	s.add(deadSpan{queue, 1000})
 	for i := range 10 * maxDeadSpans {
 		key := fmt.Append(nil, i)
-		s.add(deadSpan{span{key, after(key)}, 1})
+		s.add(deadSpan{keyrange.Range{Start: key, End: after(key)}, 1})
 	}
 	require.LessOrEqual(t, len(s.spans), maxDeadSpans)
 	require.EqualValues(t, 1001, s.add(deadSpan{queue, 1}))

@@ -39,7 +39,7 @@ func (d *DB) Erase(ctx context.Context, ranges []engine.Range) (blobs []uint64, 
 	}
 	for _, r := range ranges {
 		for _, cf := range engine.DataCFs {
-			s := span{appendKey(nil, cf, r.Start), appendEnd(nil, cf, r.End)}
+			s := storedRange(cf, r.Start, r.End)
 			if err := d.eraseStep(ctx, func(ctx context.Context) error { return d.rewriteSpan(ctx, s) }); err != nil {
 				return nil, err
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/sstable/colblk"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 )
@@ -48,11 +49,11 @@ func recordPrefixLen(key []byte) int {
 func hasSuffix(key []byte) bool { return prefixLen(key) < len(key) }
 
 // wholePrefixes widens a span until its bounds have no suffix, as Pebble requires for range keys.
-func (s span) wholePrefixes() span {
-	s.lower = s.lower[:prefixLen(s.lower)]
-	if hasSuffix(s.upper) {
-		s.upper = bytes.Clone(s.upper[:prefixLen(s.upper)])
-		s.upper[len(s.upper)-1]++ // the last marker of a memcomparable string is below 0xff
+func wholePrefixes(s keyrange.Range) keyrange.Range {
+	s.Start = s.Start[:prefixLen(s.Start)]
+	if hasSuffix(s.End) {
+		s.End = bytes.Clone(s.End[:prefixLen(s.End)])
+		s.End[len(s.End)-1]++ // the last marker of a memcomparable string is below 0xff
 	}
 	return s
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -17,7 +18,7 @@ import (
 
 // table describes one table of the engine.
 type table struct {
-	span
+	keyrange.Range
 	id    uint64
 	level int
 	file  string
@@ -45,13 +46,14 @@ func (d *DB) levels() (all levels) {
 		var list []*table
 		for m := range tables.All() {
 			t := &table{
-				span: span{m.Smallest().UserKey, m.Largest().UserKey}, id: uint64(m.TableNum), level: level,
+				Range: keyrange.Range{Start: m.Smallest().UserKey, End: m.Largest().UserKey},
+				id:    uint64(m.TableNum), level: level,
 				file: m.TableBacking.DiskFileNum.String() + tableSuffix, bytes: m.Size + m.EstimatedReferenceSize(),
 				oldest: m.SmallestSeqNum, newest: m.LargestSeqNum, counted: m.StatsValid(),
 				cut: m.Virtual && len(m.BlobReferences) > 0, fileBytes: m.Size,
 			}
 			if !m.Largest().IsExclusiveSentinel() {
-				t.upper = after(t.upper)
+				t.End = after(t.End)
 			}
 			if t.counted {
 				t.pairs, t.deletes = m.Stats.NumEntries-min(m.Stats.NumEntries, m.Stats.NumDeletions), m.Stats.NumDeletions
@@ -67,14 +69,14 @@ func (d *DB) levels() (all levels) {
 func after(key []byte) []byte { return append(slices.Clip(key), 0) }
 
 // within returns the tables that overlap a span.
-func (l levels) within(s span) (found []*table) {
+func (l levels) within(s keyrange.Range) (found []*table) {
 	for level, tables := range l {
 		if level > 0 {
-			tables = tables[sort.Search(len(tables), func(i int) bool { return bytes.Compare(tables[i].upper, s.lower) > 0 }):]
-			tables = tables[:sort.Search(len(tables), func(i int) bool { return bytes.Compare(tables[i].lower, s.upper) >= 0 })]
+			tables = tables[sort.Search(len(tables), func(i int) bool { return bytes.Compare(tables[i].End, s.Start) > 0 }):]
+			tables = tables[:sort.Search(len(tables), func(i int) bool { return bytes.Compare(tables[i].Start, s.End) >= 0 })]
 		}
 		for _, t := range tables {
-			if bytes.Compare(t.lower, s.upper) < 0 && bytes.Compare(s.lower, t.upper) < 0 {
+			if bytes.Compare(t.Start, s.End) < 0 && bytes.Compare(s.Start, t.End) < 0 {
 				found = append(found, t)
 			}
 		}
@@ -82,13 +84,14 @@ func (l levels) within(s span) (found []*table) {
 	return found
 }
 
-func (s span) contains(o span) bool {
-	return bytes.Compare(s.lower, o.lower) <= 0 && bytes.Compare(o.upper, s.upper) <= 0
+// encloses reports whether o lies within s. Both have stored keys, so neither has an empty end.
+func encloses(s, o keyrange.Range) bool {
+	return bytes.Compare(s.Start, o.Start) <= 0 && bytes.Compare(o.End, s.End) <= 0
 }
 
 // deletion is a deleted span, or a number of deleted keys somewhere in a span.
 type deletion struct {
-	span
+	keyrange.Range
 	keys uint64 // 0 for the whole span
 	// shares has the share of each table that lies in the span, by the table's id.
 	shares map[uint64]float64
@@ -103,9 +106,9 @@ func joined(ranges []deletion) []deletion {
 	if len(ranges) <= maxRanges {
 		return ranges
 	}
-	first := slices.MinFunc(ranges, func(a, b deletion) int { return bytes.Compare(a.lower, b.lower) })
-	last := slices.MaxFunc(ranges, func(a, b deletion) int { return bytes.Compare(a.upper, b.upper) })
-	return []deletion{{span: span{first.lower, last.upper}}}
+	first := slices.MinFunc(ranges, func(a, b deletion) int { return bytes.Compare(a.Start, b.Start) })
+	last := slices.MaxFunc(ranges, func(a, b deletion) int { return bytes.Compare(a.End, b.End) })
+	return []deletion{{Range: keyrange.Range{Start: first.Start, End: last.End}}}
 }
 
 // deletionsOf reads what a table deletes.
@@ -119,8 +122,9 @@ func (d *DB) deletionsOf(t *table) (found []deletion, err error) {
 		defer it.Close()
 		s, err := it.First()
 		for ; s != nil; s, err = it.Next() {
-			if each := (span{bytes.Clone(s.Start), bytes.Clone(s.End)}); t.contains(each) { // unless it is cut out
-				found = append(found, deletion{span: each})
+			each := keyrange.Range{Start: bytes.Clone(s.Start), End: bytes.Clone(s.End)}
+			if encloses(t.Range, each) { // unless it is cut out
+				found = append(found, deletion{Range: each})
 			}
 			keys += uint64(len(s.Keys))
 		}
@@ -130,8 +134,8 @@ func (d *DB) deletionsOf(t *table) (found []deletion, err error) {
 	switch {
 	case err != nil || keys == 0:
 		return found, err
-	case t.lower[0] == t.upper[0]:
-		return append(found, deletion{span: t.span, keys: keys}), nil
+	case t.Start[0] == t.End[0]:
+		return append(found, deletion{Range: t.Range, keys: keys}), nil
 	}
 	// Few tables have several column families. Their deletes must be told apart: otherwise each released lock
 	// would count as a deleted value. The small families often have all deletes, and then the rest is not read.
@@ -152,14 +156,14 @@ func (d *DB) deletionsOf(t *table) (found []deletion, err error) {
 
 // deletedKeys returns the table's point tombstones in a column family.
 func (t *table) deletedKeys(it sstable.Iterator, cf engine.CF) (del deletion) {
-	from := slices.MaxFunc([][]byte{t.lower, appendKey(nil, cf, nil)}, bytes.Compare)
-	to := slices.MinFunc([][]byte{t.upper, appendEnd(nil, cf, nil)}, bytes.Compare)
+	from := slices.MaxFunc([][]byte{t.Start, appendKey(nil, cf, nil)}, bytes.Compare)
+	to := slices.MinFunc([][]byte{t.End, appendEnd(nil, cf, nil)}, bytes.Compare)
 	for kv := it.SeekGE(from, 0); kv != nil && bytes.Compare(kv.K.UserKey, to) < 0; kv = it.Next() {
 		if key := kv.K.UserKey; kv.Kind() == pebble.InternalKeyKindDelete {
-			if del.keys++; del.lower == nil {
-				del.lower = bytes.Clone(key)
+			if del.keys++; del.Start == nil {
+				del.Start = bytes.Clone(key)
 			}
-			del.upper = append(append(del.upper[:0], key...), 0)
+			del.End = append(append(del.End[:0], key...), 0)
 		}
 	}
 	return del
@@ -171,14 +175,14 @@ type garbage map[*table]uint64
 // addGarbage adds what a deletion removes from the tables. The deletion is in a table of this level, and no
 // newer than seq.
 func (d *DB) addGarbage(g garbage, all levels, del *deletion, level int, seq pebble.SeqNum) {
-	tables := slices.DeleteFunc(all.within(del.span), func(t *table) bool { return t.level < level || t.oldest >= seq })
+	tables := slices.DeleteFunc(all.within(del.Range), func(t *table) bool { return t.level < level || t.oldest >= seq })
 	shares, pairs := make(map[uint64]float64, len(tables)), 0.0
 	for _, t := range tables {
 		share, known := del.shares[t.id]
 		if !known {
-			share = d.shareInside(del.span, t)
+			share = d.shareInside(del.Range, t)
 			if del.keys == 0 && share < maxGarbage {
-				share = max(share, d.largeShareInside(del.span, t))
+				share = max(share, d.largeShareInside(del.Range, t))
 			}
 		}
 		shares[t.id], pairs = share, pairs+share*float64(t.pairs)
@@ -198,17 +202,17 @@ func (d *DB) addGarbage(g garbage, all levels, del *deletion, level int, seq peb
 const countedKeys = 2048
 
 // shareInside returns the share of a table's pairs that lies in a span, or 0 if the table cannot be read.
-func (d *DB) shareInside(s span, t *table) (share float64) {
-	if s.contains(t.span) {
+func (d *DB) shareInside(s keyrange.Range, t *table) (share float64) {
+	if encloses(s, t.Range) {
 		return 1
 	}
 	_ = d.withTableReader(d.opts.FS.PathJoin(d.opts.Dir, t.file), func(r *sstable.Reader) error {
-		it, err := r.NewIter(sstable.NoTransforms, nil, s.upper, sstable.DebugHandlesBlobContext) // only keys
+		it, err := r.NewIter(sstable.NoTransforms, nil, s.End, sstable.DebugHandlesBlobContext) // only keys
 		if err != nil {
 			return err
 		}
 		keys, pairs := 0, 0
-		for kv := it.SeekGE(s.lower, 0); kv != nil && keys < countedKeys; kv = it.Next() {
+		for kv := it.SeekGE(s.Start, 0); kv != nil && keys < countedKeys; kv = it.Next() {
 			if keys++; kv.Kind() != pebble.InternalKeyKindDelete {
 				pairs++
 			}
@@ -222,7 +226,7 @@ func (d *DB) shareInside(s span, t *table) (share float64) {
 		}
 		inside, all := uint64(pairs), props.NumEntries-props.NumDeletions
 		if keys == countedKeys {
-			inside, err = r.EstimateDiskUsage(s.lower, s.upper, sstable.NoReadEnv)
+			inside, err = r.EstimateDiskUsage(s.Start, s.End, sstable.NoReadEnv)
 			all = props.DataSize
 		}
 		share = min(1, float64(inside)/float64(max(1, all)))
@@ -255,7 +259,7 @@ const cheapCompaction = 256 << 20
 // of the engine. The garbage of such a table waits until pebble has moved it into narrower tables.
 func (g garbage) affordable(all levels, t *table, share float64) bool {
 	freed, rewritten := g[t], uint64(0)
-	for _, below := range all.within(t.span) {
+	for _, below := range all.within(t.Range) {
 		if below.level > t.level {
 			freed, rewritten = freed+g[below], rewritten+below.fileBytes
 		}
@@ -265,7 +269,7 @@ func (g garbage) affordable(all levels, t *table, share float64) bool {
 
 // output estimates how many bytes the compaction of a table's span writes.
 func (g garbage) output(all levels, t *table) (size uint64) {
-	for _, each := range all.within(t.span) {
+	for _, each := range all.within(t.Range) {
 		size += uint64(float64(each.fileBytes) * (1 - float64(g[each])/float64(max(1, each.bytes))))
 	}
 	return size

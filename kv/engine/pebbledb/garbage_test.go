@@ -4,13 +4,16 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
 // A little garbage in a table of a high level does not cause a rewrite of all tables below it.
 func TestWideTableDoesNotRewriteTheEngine(t *testing.T) {
 	const tableBytes = 64 << 20
 	over := func(level int, from, to byte, size uint64) *table {
-		return &table{span: span{[]byte{from}, []byte{to}}, level: level, bytes: size, fileBytes: size}
+		keys := keyrange.Range{Start: []byte{from}, End: []byte{to}}
+		return &table{Range: keys, level: level, bytes: size, fileBytes: size}
 	}
 	wide, narrow := over(0, 0, 100, 8<<20), over(0, 0, 2, 8<<20)
 	all := levels{{wide, narrow}, nil}

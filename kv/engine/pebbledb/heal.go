@@ -10,6 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
+
+	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
 // Ingest for a range whose old tables are damaged.
@@ -29,14 +31,14 @@ import (
 func (s *staged) heal() error {
 	d := s.db
 	d.damage.replaced.Add(1)
-	var spans []span
+	var spans []keyrange.Range
 	for i := range s.families {
 		spans = append(spans, s.families[i].span())
 	}
 	for _, each := range spans {
 		// Pebble cannot cut among the records of one key, or at a raw key that looks like a record. If the hidden
 		// damage then stops the compactions, the next start cuts it out with wider bounds (hidden.go).
-		if hasSuffix(each.lower) || hasSuffix(each.upper) {
+		if hasSuffix(each.Start) || hasSuffix(each.End) {
 			return s.rewrite()
 		}
 		if err := d.readBoundaries(each); err != nil {
@@ -46,7 +48,7 @@ func (s *staged) heal() error {
 	}
 	d.damage.healed.begin(spans)
 	for i := range s.families {
-		cut := pebble.KeyRange{Start: spans[i].lower, End: spans[i].upper}
+		cut := pebble.KeyRange{Start: spans[i].Start, End: spans[i].End}
 		if _, err := d.pdb.IngestAndExcise(context.Background(), s.families[i].paths, nil, nil, cut); err != nil {
 			return errors.Annotate(err, "cut out what is damaged")
 		}
@@ -58,14 +60,14 @@ func (s *staged) heal() error {
 
 // readBoundaries reads the keys on both sides of the span's ends, in every table that extends beyond the
 // span.
-func (d *DB) readBoundaries(s span) error {
-	levels, err := d.pdb.SSTables(pebble.WithKeyRangeFilter(s.lower, s.upper))
+func (d *DB) readBoundaries(s keyrange.Range) error {
+	levels, err := d.pdb.SSTables(pebble.WithKeyRangeFilter(s.Start, s.End))
 	if err != nil {
 		return err
 	}
 	for _, tables := range levels {
 		for _, t := range tables {
-			if bytes.Compare(t.Smallest.UserKey, s.lower) >= 0 && bytes.Compare(t.Largest.UserKey, s.upper) < 0 {
+			if bytes.Compare(t.Smallest.UserKey, s.Start) >= 0 && bytes.Compare(t.Largest.UserKey, s.End) < 0 {
 				continue // the whole table is removed
 			}
 			path := d.opts.FS.PathJoin(d.opts.Dir, t.BackingSSTNum.String()+tableSuffix)
@@ -78,11 +80,11 @@ func (d *DB) readBoundaries(s span) error {
 	return nil
 }
 
-func (d *DB) readBoundariesIn(path string, s span) error {
+func (d *DB) readBoundariesIn(path string, s keyrange.Range) error {
 	return d.withTable(path, sstable.DebugHandlesBlobContext, func(it sstable.Iterator) error { // only keys
-		it.SeekLT(s.lower, 0)
+		it.SeekLT(s.Start, 0)
 		if it.Error() == nil {
-			it.SeekGE(s.upper, 0)
+			it.SeekGE(s.End, 0)
 		}
 		return it.Error()
 	})
@@ -128,7 +130,7 @@ func (s *staged) rewrite() (err error) {
 	defer func() { err = firstError(err, b.Close()) }()
 	for i := range s.families {
 		f := &s.families[i]
-		if err := b.DeleteRange(f.span().lower, f.span().upper, nil); err != nil {
+		if err := b.DeleteRange(f.span().Start, f.span().End, nil); err != nil {
 			return err
 		}
 		for _, path := range f.paths {

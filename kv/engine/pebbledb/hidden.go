@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -66,9 +67,9 @@ func (d *DB) replaceHidden() {
 }
 
 // replaceVisible replaces the range of a damaged table by the data that is visible in it.
-func (d *DB) replaceVisible(name string, keys span) error {
+func (d *DB) replaceVisible(name string, keys keyrange.Range) error {
 	spans := make(map[engine.CF]engine.Range)
-	widen(spans, keys.lower, keys.upper)
+	widen(spans, keys.Start, keys.End)
 	if r, ok := spans[engine.Write]; ok { // a table may begin or end among the records of one key
 		spans[engine.Write] = wholeKeys(r)
 	}
@@ -85,8 +86,8 @@ func (d *DB) replaceVisible(name string, keys span) error {
 
 // wholeKeys widens a range of commit records to bounds at which pebble can cut a table (heal.go).
 func wholeKeys(r engine.Range) engine.Range {
-	s := span{appendKey(nil, engine.Write, r.Start), appendEnd(nil, engine.Write, r.End)}.wholePrefixes()
-	return engine.Range{Start: s.lower[1:], End: s.upper[1:]}
+	s := wholePrefixes(storedRange(engine.Write, r.Start, r.End))
+	return engine.Range{Start: s.Start[1:], End: s.End[1:]}
 }
 
 // visible is an iterator as the source of an ingestion.

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -98,11 +99,11 @@ type family struct {
 	// that its closed tables replace, and counts is their content. Only the goroutine that closes a table may
 	// use both.
 	packed  bool
-	covered [engine.TableLanes]span
+	covered [engine.TableLanes]keyrange.Range
 	counts  engine.Packed
 }
 
-func (f *family) span() span { return span{appendKey(nil, f.cf, f.Start), appendEnd(nil, f.cf, f.End)} }
+func (f *family) span() keyrange.Range { return storedRange(f.cf, f.Start, f.End) }
 
 func (f *family) holds(key []byte) bool {
 	return bytes.Compare(key, f.Start) >= 0 && (len(f.End) == 0 || bytes.Compare(key, f.End) < 0)
@@ -154,9 +155,9 @@ func (s *staged) turn(cf engine.CF) (*family, error) {
 // make returns the tables for the pairs of the current column family.
 func (s *staged) make() *tables {
 	if s.made == nil {
-		span := s.families[s.at].span()
+		all := s.families[s.at].span()
 		s.made = &tables{
-			db: s.db, start: span.lower, end: span.upper,
+			db: s.db, start: all.Start, end: all.End,
 			open: func() (objstorage.Writable, error) {
 				file, _, err := s.create()
 				if err != nil {

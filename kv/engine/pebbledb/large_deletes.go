@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/sstable/blob"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -146,7 +147,7 @@ func (d *DB) measure(keys []*sampledKey, all levels, deleter *table) map[*table]
 	held := make(map[*table][]*sampledKey)
 	for _, k := range keys {
 		k.measured = true
-		for _, t := range all.within(span{k.key, after(k.key)}) {
+		for _, t := range all.within(keyrange.Range{Start: k.key, End: after(k.key)}) {
 			if deleter == nil || t != deleter && t.level >= deleter.level && t.oldest < deleter.newest {
 				held[t] = append(held[t], k)
 			}
@@ -183,15 +184,15 @@ func (d *DB) largeValuesIn(t *table, keys []*sampledKey) (found []*sampledKey) {
 
 // largeShareInside returns the share of a table's bytes that the large values in a span have. It reads no
 // blob file, and returns what it can read.
-func (d *DB) largeShareInside(s span, t *table) float64 {
-	if engine.CF(s.lower[0]) != engine.Default {
+func (d *DB) largeShareInside(s keyrange.Range, t *table) float64 {
+	if engine.CF(s.Start[0]) != engine.Default {
 		return 0
 	}
 	var separated uint32
 	var sum uint64
 	blobs := sstable.TableBlobContext{BlobHandleFn: notingLength(sstable.DebugHandlesBlobContext.BlobHandleFn, &separated)}
 	_ = d.withTable(d.opts.FS.PathJoin(d.opts.Dir, t.file), blobs, func(it sstable.Iterator) error {
-		for kv := it.SeekGE(s.lower, 0); kv != nil && bytes.Compare(kv.K.UserKey, s.upper) < 0; kv = it.Next() {
+		for kv := it.SeekGE(s.Start, 0); kv != nil && bytes.Compare(kv.K.UserKey, s.End) < 0; kv = it.Next() {
 			if size := max(uint64(separated), uint64(kv.V.Len())); size >= separatedFrom {
 				sum += size
 			}
@@ -242,5 +243,5 @@ func (d *DB) addLargeGarbage(g garbage, all levels, deleters []*table) (incomple
 }
 
 func deletesDefaultKeys(del deletion) bool {
-	return del.keys > 0 && engine.CF(del.lower[0]) == engine.Default
+	return del.keys > 0 && engine.CF(del.Start[0]) == engine.Default
 }

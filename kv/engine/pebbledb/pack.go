@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/objstorage"
 	"github.com/cockroachdb/pebble/v2/sstable"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -61,10 +62,10 @@ type packing struct {
 func (p *packing) stop(err error) { p.over.CompareAndSwap(nil, &err) }
 
 // lane packs one part of the range.
-func (p *packing) lane(s *snapshot, part span, to engine.TableSink) (packed engine.Packed) {
+func (p *packing) lane(s *snapshot, part keyrange.Range, to engine.TableSink) (packed engine.Packed) {
 	out := &sinkFile{packing: p, sink: to}
 	t := tables{
-		db: s.db, start: part.lower, end: part.upper,
+		db: s.db, start: part.Start, end: part.End,
 		open: func() (objstorage.Writable, error) { return out, nil },
 		done: func(table *sstable.Writer) error { return table.Close() },
 	}
@@ -84,7 +85,7 @@ func (p *packing) lane(s *snapshot, part span, to engine.TableSink) (packed engi
 }
 
 // eachIn calls do for every pair of a part, with pebble's keys.
-func (s *snapshot) eachIn(part span, do func(key, value []byte) error) error {
+func (s *snapshot) eachIn(part keyrange.Range, do func(key, value []byte) error) error {
 	it, err := s.iterate(part)
 	if err != nil {
 		return err
@@ -99,18 +100,18 @@ func (s *snapshot) eachIn(part span, do func(key, value []byte) error) error {
 const halvedFrom = 4 << 20
 
 // halves divides a large range at a key with about half of the bytes on each side, if there is one.
-func (s *snapshot) halves(all span) ([]span, error) {
+func (s *snapshot) halves(all keyrange.Range) ([]keyrange.Range, error) {
 	first, last, err := s.ends(all)
 	if err != nil || first == nil {
-		return []span{all}, err
+		return []keyrange.Range{all}, err
 	}
 	size := func(upper []byte) (uint64, error) {
-		n, err := s.db.pdb.EstimateDiskUsage(all.lower, upper)
+		n, err := s.db.pdb.EstimateDiskUsage(all.Start, upper)
 		return n, s.readError(err)
 	}
-	total, err := size(all.upper)
+	total, err := size(all.End)
 	if err != nil || total < s.db.halvedFrom {
-		return []span{all}, err
+		return []keyrange.Range{all}, err
 	}
 	// Less than half of the bytes lie before low, and more before high. The search ends when no key lies between
 	// them.
@@ -126,17 +127,17 @@ func (s *snapshot) halves(all span) ([]span, error) {
 		case before < total/2-total/32:
 			low = middle
 		default:
-			return []span{{all.lower, middle}, {middle, all.upper}}, nil
+			return []keyrange.Range{{Start: all.Start, End: middle}, {Start: middle, End: all.End}}, nil
 		}
 	}
 	if bytes.Compare(first, high) >= 0 {
-		return []span{all}, nil
+		return []keyrange.Range{all}, nil
 	}
-	return []span{{all.lower, high}, {high, all.upper}}, nil
+	return []keyrange.Range{{Start: all.Start, End: high}, {Start: high, End: all.End}}, nil
 }
 
 // ends returns the first and the last key of a range, or nil if it is empty.
-func (s *snapshot) ends(all span) (first, last []byte, err error) {
+func (s *snapshot) ends(all keyrange.Range) (first, last []byte, err error) {
 	it, err := s.iterate(all)
 	if err != nil {
 		return nil, nil, err

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -176,11 +177,11 @@ func TestHalves(t *testing.T) {
 		parts, err := snap.halves(all)
 		require.NoError(t, err, name)
 		if c.whole {
-			require.Equal(t, []span{all}, parts, name)
+			require.Equal(t, []keyrange.Range{all}, parts, name)
 		} else {
 			require.Len(t, parts, 2, name)
-			require.Equal(t, all, span{parts[0].lower, parts[1].upper}, name)
-			require.Equal(t, parts[0].upper, parts[1].lower, name)
+			require.Equal(t, all, keyrange.Range{Start: parts[0].Start, End: parts[1].End}, name)
+			require.Equal(t, parts[0].End, parts[1].Start, name)
 			var sizes [2]int
 			for i, part := range parts {
 				require.NoError(t, snap.eachIn(part, func(_, value []byte) error { sizes[i] += len(value); return nil }))

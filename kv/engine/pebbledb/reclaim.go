@@ -12,6 +12,7 @@ import (
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -201,7 +202,7 @@ func (d *DB) worthFlushing(all levels) bool {
 	deletions := joined(d.unflushed.deletedRanges())
 	for cf := range engine.NumCFs {
 		if keys := d.reclaim.deletes[cf].Load(); keys > 0 {
-			deletions = append(deletions, deletion{span: span{appendKey(nil, cf, nil), appendEnd(nil, cf, nil)}, keys: keys})
+			deletions = append(deletions, deletion{Range: storedRange(cf, nil, nil), keys: keys})
 		}
 	}
 	g := garbage{}
@@ -272,14 +273,14 @@ func (d *DB) compactTables(ctx context.Context, tables []*table) {
 		if r.tooLarge.excludes(t) {
 			continue
 		}
-		if !slices.ContainsFunc(d.levels().within(t.span), func(o *table) bool { return o.id == t.id }) {
+		if !slices.ContainsFunc(d.levels().within(t.Range), func(o *table) bool { return o.id == t.id }) {
 			continue // it was compacted together with an earlier one
 		}
 		compact := d.compactSpan
 		if t.cut {
 			compact = d.rewriteSpan
 		}
-		switch err := compact(ctx, t.span); {
+		switch err := compact(ctx, t.Range); {
 		case isDamage(err):
 			r.notes[t.id].failed = true
 		case stderrors.Is(err, errNoRoom): // a smaller one may fit, and make room for this one
@@ -296,13 +297,13 @@ func (d *DB) compactTables(ctx context.Context, tables []*table) {
 var errNoRoom = errors.NewNoStackError("the disk has no room for a compaction: delete more data, or free space on the disk")
 
 // compactSpan compacts the tables of a span down to the last level.
-func (d *DB) compactSpan(ctx context.Context, s span) error {
+func (d *DB) compactSpan(ctx context.Context, s keyrange.Range) error {
 	// Pebble repeats a compaction that has found no space until its context ends.
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	d.disk.onNoRoom.Store(&cancel)
 	d.disk.noRoomAt.Store(0)
-	err := d.pdb.Compact(ctx, s.lower, s.upper, false)
+	err := d.pdb.Compact(ctx, s.Start, s.End, false)
 	switch {
 	case stderrors.Is(err, context.Canceled):
 		return context.Cause(ctx)
@@ -315,9 +316,9 @@ func (d *DB) compactSpan(ctx context.Context, s span) error {
 // rewriteSpan is compactSpan, but also rewrites tables of the last level that no other table overlaps. Pebble
 // compacts that level only together with one above it. So rewriteSpan first deletes the span's range keys, a
 // kind of key that the engine never writes.
-func (d *DB) rewriteSpan(ctx context.Context, s span) error {
-	s = s.wholePrefixes()
-	if err := d.pdb.RangeKeyDelete(s.lower, s.upper, pebble.NoSync); err != nil {
+func (d *DB) rewriteSpan(ctx context.Context, s keyrange.Range) error {
+	s = wholePrefixes(s)
+	if err := d.pdb.RangeKeyDelete(s.Start, s.End, pebble.NoSync); err != nil {
 		return err
 	}
 	return d.compactSpan(ctx, s)
@@ -360,7 +361,7 @@ func (d *DB) Reclaim(ctx context.Context, start, end []byte) error {
 		defer d.reclaim.soon() // which ends reclaiming
 		for _, cf := range engine.DataCFs {
 			d.pin.drop()
-			if err := d.compactSpan(ctx, span{appendKey(nil, cf, start), appendEnd(nil, cf, end)}); err != nil {
+			if err := d.compactSpan(ctx, storedRange(cf, start, end)); err != nil {
 				return err
 			}
 		}
@@ -369,14 +370,14 @@ func (d *DB) Reclaim(ctx context.Context, start, end []byte) error {
 }
 
 // pieces divides all keys at the tables of the last level.
-func (l levels) pieces() (list []span) {
+func (l levels) pieces() (list []keyrange.Range) {
 	from := appendKey(nil, 0, nil)
 	for i, t := range l[len(l)-1] {
 		if i > 0 {
-			list, from = append(list, span{from, t.lower}), t.lower
+			list, from = append(list, keyrange.Range{Start: from, End: t.Start}), t.Start
 		}
 	}
-	return append(list, span{from, appendEnd(nil, engine.NumCFs-1, nil)})
+	return append(list, keyrange.Range{Start: from, End: appendEnd(nil, engine.NumCFs-1, nil)})
 }
 
 // awaitRewrites waits until the blob files have little garbage. Writes add garbage all the time, so it waits

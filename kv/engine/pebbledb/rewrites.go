@@ -15,6 +15,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable/colblk"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
 // Rewrites of blob files. Pebble always chooses the file with the largest share of garbage, also if the last
@@ -121,7 +123,7 @@ func (d *DB) DamagedBlob() string {
 // usedBlocks are the blocks of a blob file to which tables refer, with the spans of these tables.
 type usedBlocks struct {
 	path   string
-	tables map[blob.BlockID][]span
+	tables map[blob.BlockID][]keyrange.Range
 }
 
 // errCut means that a table with a range cut out refers to a blob file.
@@ -158,7 +160,7 @@ func (d *DB) checkUsedBlocks(ctx context.Context, path string) error {
 
 // usedBlocksOf reads from the tables which blocks of a blob file they refer to.
 func (d *DB) usedBlocksOf(path string) (*usedBlocks, error) {
-	used := &usedBlocks{path, make(map[blob.BlockID][]span)}
+	used := &usedBlocks{path, make(map[blob.BlockID][]keyrange.Range)}
 	fs := d.opts.FS
 	version, release := holdVersion(d, d.pdb.DebugCurrentVersion)
 	defer release()
@@ -176,7 +178,8 @@ func (d *DB) usedBlocksOf(path string) (*usedBlocks, error) {
 					return nil, err
 				}
 				for _, id := range blocks {
-					used.tables[id] = append(used.tables[id], span{t.Smallest().UserKey, after(t.Largest().UserKey)})
+					keys := keyrange.Range{Start: t.Smallest().UserKey, End: after(t.Largest().UserKey)}
+					used.tables[id] = append(used.tables[id], keys)
 				}
 			}
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -61,26 +62,26 @@ func (s *snapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (engine.It
 	if bytes.Compare(lower, upper) > 0 {
 		upper = lower // pebble does not accept inverted bounds
 	}
-	it, err := s.iterate(span{lower, upper}, newerThan(cf, opts.NewerThan)...)
+	it, err := s.iterate(keyrange.Range{Start: lower, End: upper}, newerThan(cf, opts.NewerThan)...)
 	if err != nil {
 		return nil, err
 	}
 	i := &iterator{snap: s, it: it, cf: cf, keyOnly: opts.KeyOnly, keyByKey: opts.KeyByKey}
 	if !opts.KeyByKey {
 		both := bytes.Clone(*buf)
-		i.bounds = span{both[:n:n], both[n:]}
+		i.bounds = keyrange.Range{Start: both[:n:n], End: both[n:]}
 	}
 	return i, nil
 }
 
 // iterate returns an iterator over a span, which it copies.
-func (s *snapshot) iterate(over span, filters ...pebble.BlockPropertyFilter) (*pebble.Iterator, error) {
+func (s *snapshot) iterate(over keyrange.Range, filters ...pebble.BlockPropertyFilter) (*pebble.Iterator, error) {
 	it, err := s.snap.NewIter(
-		&pebble.IterOptions{LowerBound: over.lower, UpperBound: over.upper, PointKeyFilters: filters})
+		&pebble.IterOptions{LowerBound: over.Start, UpperBound: over.End, PointKeyFilters: filters})
 	if err != nil {
 		return nil, s.readError(err)
 	}
-	if err := s.db.damage.healed.check(s.healed, over.lower, over.upper); err != nil {
+	if err := s.db.damage.healed.check(s.healed, over.Start, over.End); err != nil {
 		return nil, firstError(err, it.Close())
 	}
 	return it, nil
@@ -114,7 +115,7 @@ type iterator struct {
 	// An iterator that reads key by key ends with the prefix of its seek, and so needs no limit. Any other one
 	// keeps its bounds for countDeadSteps.
 	keyByKey bool
-	bounds   span
+	bounds   keyrange.Range
 	// err is the error of a move before the last seek.
 	err error
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -101,7 +102,7 @@ func (u *unflushed) deletedRanges() (ranges []deletion) {
 	defer u.mu.Unlock()
 	for i := range u.samples {
 		if s := &u.samples[i]; bytes.Compare(s.key, s.end) < 0 {
-			ranges = append(ranges, deletion{span: span{s.key, s.end}})
+			ranges = append(ranges, deletion{Range: keyrange.Range{Start: s.key, End: s.end}})
 		}
 	}
 	return ranges

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -82,18 +83,18 @@ func (f *family) whole() error {
 		return nil
 	}
 	all := f.span()
-	due := all.lower
+	due := all.Start
 	for _, lane := range f.covered {
-		if lane.upper == nil {
+		if lane.End == nil {
 			continue
 		}
-		if !bytes.Equal(lane.lower, due) {
-			return errors.Errorf("the tables that came for column family %s go on at %x, not at %x", f.cf, lane.lower, due)
+		if !bytes.Equal(lane.Start, due) {
+			return errors.Errorf("the tables that came for column family %s go on at %x, not at %x", f.cf, lane.Start, due)
 		}
-		due = lane.upper
+		due = lane.End
 	}
-	if !bytes.Equal(due, all.upper) {
-		return errors.Errorf("the tables that came for column family %s end at %x, not at %x", f.cf, due, all.upper)
+	if !bytes.Equal(due, all.End) {
+		return errors.Errorf("the tables that came for column family %s end at %x, not at %x", f.cf, due, all.End)
 	}
 	return nil
 }
@@ -115,13 +116,13 @@ func (f *family) admit(lane int, table *sstable.Reader) error {
 		return err
 	}
 	covered, all := &f.covered[lane], f.span()
-	if covered.upper != nil && !bytes.Equal(covers.lower, covered.upper) {
-		return errors.Errorf("it replaces [%x, %x), where a part of [%x, %x) from its start on is due", covers.lower,
-			covers.upper, covered.upper, all.upper)
+	if covered.End != nil && !bytes.Equal(covers.Start, covered.End) {
+		return errors.Errorf("it replaces [%x, %x), where a part of [%x, %x) from its start on is due", covers.Start,
+			covers.End, covered.End, all.End)
 	}
-	if bytes.Compare(covers.lower, all.lower) < 0 || bytes.Compare(covers.upper, all.upper) > 0 {
-		return errors.Errorf("it replaces [%x, %x), which is no part of [%x, %x)", covers.lower, covers.upper, all.lower,
-			all.upper)
+	if bytes.Compare(covers.Start, all.Start) < 0 || bytes.Compare(covers.End, all.End) > 0 {
+		return errors.Errorf("it replaces [%x, %x), which is no part of [%x, %x)", covers.Start, covers.End, all.Start,
+			all.End)
 	}
 	if err := within(table, covers); err != nil {
 		return err
@@ -130,42 +131,42 @@ func (f *family) admit(lane int, table *sstable.Reader) error {
 	f.counts.Pairs += pairs
 	// The raw size of a pair's key includes its trailer of eight bytes and the column family's byte. The
 	// tombstone counts with its two ends.
-	f.counts.Bytes += props.RawKeySize + props.RawValueSize - uint64(len(covers.lower)+len(covers.upper)) - 9*pairs
-	if covered.upper == nil {
-		covered.lower = covers.lower
+	f.counts.Bytes += props.RawKeySize + props.RawValueSize - uint64(len(covers.Start)+len(covers.End)) - 9*pairs
+	if covered.End == nil {
+		covered.Start = covers.Start
 	}
-	covered.upper = covers.upper
+	covered.End = covers.End
 	return nil
 }
 
 // tombstone returns the span of the table's only tombstone.
-func tombstone(table *sstable.Reader) (span, error) {
+func tombstone(table *sstable.Reader) (keyrange.Range, error) {
 	it, err := table.NewRawRangeDelIter(context.Background(), sstable.NoFragmentTransforms, sstable.NoReadEnv)
 	if err != nil || it == nil {
-		return span{}, firstError(err, errNoTombstone)
+		return keyrange.Range{}, firstError(err, errNoTombstone)
 	}
 	defer it.Close()
 	t, err := it.First()
 	if err != nil || t == nil {
-		return span{}, firstError(err, errNoTombstone)
+		return keyrange.Range{}, firstError(err, errNoTombstone)
 	}
-	return span{bytes.Clone(t.Start), bytes.Clone(t.End)}, nil
+	return keyrange.Range{Start: bytes.Clone(t.Start), End: bytes.Clone(t.End)}, nil
 }
 
 var errNoTombstone = errors.NewNoStackError("it has no tombstone")
 
 // within returns an error unless the table's first and last key lie in the span.
-func within(table *sstable.Reader, s span) (err error) {
+func within(table *sstable.Reader, s keyrange.Range) (err error) {
 	it, err := table.NewIter(sstable.NoTransforms, nil, nil, sstable.AssertNoBlobHandles)
 	if err != nil {
 		return err
 	}
 	defer func() { err = firstError(err, it.Close()) }()
-	if kv := it.First(); kv != nil && bytes.Compare(kv.K.UserKey, s.lower) < 0 {
-		return errors.Errorf("its first key %x lies before [%x, %x)", kv.K.UserKey, s.lower, s.upper)
+	if kv := it.First(); kv != nil && bytes.Compare(kv.K.UserKey, s.Start) < 0 {
+		return errors.Errorf("its first key %x lies before [%x, %x)", kv.K.UserKey, s.Start, s.End)
 	}
-	if kv := it.Last(); kv != nil && bytes.Compare(kv.K.UserKey, s.upper) >= 0 {
-		return errors.Errorf("its last key %x lies behind [%x, %x)", kv.K.UserKey, s.lower, s.upper)
+	if kv := it.Last(); kv != nil && bytes.Compare(kv.K.UserKey, s.End) >= 0 {
+		return errors.Errorf("its last key %x lies behind [%x, %x)", kv.K.UserKey, s.Start, s.End)
 	}
 	return it.Error()
 }
