@@ -1,6 +1,7 @@
 package shoal
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -58,6 +59,12 @@ const (
 //
 // A DB stays with its cluster and its keyspace. Open a new one after either was replaced, as by a restore.
 func Open(ctx context.Context, schedulers []string, o Options) (*DB, error) {
+	if len(schedulers) == 0 {
+		return nil, errorf(ErrInvalid, "the list of schedulers is empty: give at least one address, host:port")
+	}
+	if err := checkContext(ctx); err != nil {
+		return nil, err
+	}
 	cluster, err := client.New(client.Options{
 		PD: strings.Join(schedulers, ","), Files: rpc.Files{CA: o.TLS.CA, Cert: o.TLS.Cert, Key: o.TLS.Key},
 	})
@@ -264,7 +271,7 @@ func (db *DB) snapshot(ctx context.Context, options []ViewOption) (keyclient.Sna
 
 // Get returns the present value of a key, or [ErrNotFound].
 func (db *DB) Get(ctx context.Context, key []byte) ([]byte, error) {
-	if err := checkKey(key); err != nil {
+	if err := cmp.Or(checkKey(key), checkContext(ctx)); err != nil {
 		return nil, err
 	}
 	ts, err := db.kv.Keys().Timestamp(ctx)

@@ -119,3 +119,25 @@ func testASilentFirstScheduler(t *testing.T, pd string) {
 	require.NoError(t, err)
 	require.NoError(t, db.Close())
 }
+
+func testErrorsNameTheCallersMistake(t *testing.T, db, _ *shoal.DB) {
+	key := []byte("mistake")
+	_, err := shoal.Open(t.Context(), nil, shoal.Options{})
+	require.ErrorContains(t, err, "the list of schedulers is empty")
+	require.ErrorContains(t, db.Put(t.Context(), key, key, shoal.WithLease(nil)), "the lease of WithLease is nil")
+
+	late, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	_, err = db.Get(late, key)
+	require.EqualError(t, err, "shoal: the call's context has ended: context deadline exceeded")
+	require.EqualError(t, db.Put(late, key, key), err.Error())
+
+	ctx, cancel := context.WithCancel(t.Context())
+	err = db.Update(ctx, func(tx *shoal.Tx) error {
+		cancel()
+		return tx.Put(key, key)
+	})
+	require.EqualError(t, err, "shoal: the call's context has ended: context canceled")
+	require.ErrorIs(t, err, shoal.ErrUnavailable)
+	require.ErrorIs(t, err, context.Canceled)
+}

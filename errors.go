@@ -93,10 +93,23 @@ func public(ctx context.Context, err error) error {
 	case kind == nil:
 		kind = ErrUnavailable
 	}
-	if e.causes = []error{kind}; ctx.Err() != nil {
+	if kind == ErrUnavailable && ctx.Err() == context.Canceled { // the text from below would blame the cluster
+		return checkContext(ctx)
+	}
+	e.causes = []error{kind}
+	if ctx.Err() != nil {
 		e.causes = append(e.causes, ctx.Err())
 	}
 	return e
+}
+
+// checkContext returns an error if ctx has ended. Its text does not blame the cluster.
+func checkContext(ctx context.Context) error {
+	if ctx.Err() == nil {
+		return nil
+	}
+	text := fmt.Sprintf("the call's context has ended: %v", context.Cause(ctx))
+	return &Error{text: text, causes: []error{ErrUnavailable, ctx.Err()}}
 }
 
 // contendedKey returns the key of a conflict; nil for any other error.

@@ -23,6 +23,9 @@ type Lease struct {
 // NewLease makes a lease. The TTL is whole seconds, from two seconds to a year. It should be longer than the
 // outages that the lease must survive; ten seconds cover the failure of a store. ctx limits only this call.
 func (db *DB) NewLease(ctx context.Context, ttl time.Duration) (*Lease, error) {
+	if err := checkContext(ctx); err != nil {
+		return nil, err
+	}
 	sent := time.Now()
 	granted, err := db.kv.Grant(ctx, ttl)
 	if kvclient.CodeOf(err) == kvclient.Undetermined { // a lease without keys expires unnoticed

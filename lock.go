@@ -39,7 +39,7 @@ func (l *Lease) TryLock(ctx context.Context, key []byte) (*Lock, error) {
 }
 
 func (l *Lease) lock(ctx context.Context, key []byte, waits bool) (*Lock, error) {
-	if err := cmp.Or(checkKey(key), l.Err()); err != nil {
+	if err := cmp.Or(checkKey(key), l.Err(), checkContext(ctx)); err != nil {
 		return nil, err
 	}
 	both, cancel := context.WithCancel(ctx)

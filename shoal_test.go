@@ -52,8 +52,8 @@ func TestDB(t *testing.T) {
 		"failed unlock": testALockAfterAFailedUnlock, "future watch": testAWatchFromTheFuture,
 		"silent scheduler": func(t *testing.T, _, _ *shoal.DB) { testASilentFirstScheduler(t, c.PD()) },
 		"handovers":        func(t *testing.T, _, _ *shoal.DB) { testHandovers(t, c) },
-		"overwritten lock": testAnUnlockAfterAnotherWrite,
-		"close":            func(t *testing.T, db, _ *shoal.DB) { testCloseDuringACommit(t, open(t, c), db) },
+		"overwritten lock": testAnUnlockAfterAnotherWrite, "mistakes": testErrorsNameTheCallersMistake,
+		"close": func(t *testing.T, db, _ *shoal.DB) { testCloseDuringACommit(t, open(t, c), db) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

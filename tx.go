@@ -59,6 +59,9 @@ func (tx *Tx) run(fn func(*Tx) error) error {
 	if tx.db.life.Err() != nil {
 		return errClosed
 	}
+	if err := checkContext(tx.ctx); err != nil {
+		return err
+	}
 	err := fn(tx)
 	if err != nil {
 		_ = tx.txn.Fail(errEnded)
@@ -199,7 +202,9 @@ type PutOption func(*putOptions)
 type putOptions struct {
 	ttl   time.Duration
 	lease *Lease
-	count int
+	// leased is set by WithLease, and count is the number of options.
+	leased bool
+	count  int
 }
 
 // WithTTL deletes the key after a time, which counts from the transaction's snapshot. It is whole seconds,
@@ -211,7 +216,9 @@ func WithTTL(ttl time.Duration) PutOption {
 
 // WithLease deletes the key when a lease ends. A lease has at most 1,000 keys. If it has already ended, the
 // commit fails with [ErrLeaseEnded].
-func WithLease(l *Lease) PutOption { return func(o *putOptions) { o.lease, o.count = l, o.count+1 } }
+func WithLease(l *Lease) PutOption {
+	return func(o *putOptions) { o.lease, o.leased, o.count = l, true, o.count+1 }
+}
 
 // Put sets the value of a key. The value must not be empty. Without an option the key is permanent, also if
 // it had a TTL or a lease before.
@@ -235,7 +242,10 @@ func (tx *Tx) expire(w keyclient.Write, options []PutOption) error {
 	if o.count > 1 {
 		return errorf(ErrInvalid, "a put can have one lease or one TTL")
 	}
-	if o.lease != nil {
+	if o.leased && o.lease == nil {
+		return errorf(ErrInvalid, "the lease of WithLease is nil")
+	}
+	if o.leased {
 		put.Lease = o.lease.id
 	} else if err := lease.CheckTTL(o.ttl); err != nil {
 		return errorf(ErrInvalid, "%v", err)
