@@ -97,7 +97,7 @@ var marked = regexp.MustCompile(`‹[^›\n]*›`)
 func Hide(text []byte) []byte {
 	hidden := make([]byte, 0, len(text))
 	for line := range bytes.Lines(text) {
-		hidden = append(hidden, marked.ReplaceAll(redactor{}.redact(line), []byte("?"))...)
+		hidden = append(hidden, marked.ReplaceAll(HideData.Line(line), []byte("?"))...)
 	}
 	return hidden
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
+
+	"github.com/shoal-kv/shoal/internal/userdata"
 )
 
 // logged returns the line that a logger writes about an error.
@@ -53,7 +55,7 @@ func TestKeysInFieldsAndInMessagesOfProtobufAreHidden(t *testing.T) {
 		l, err := newLogger(c, HideData.over(&out), new(Recent), nil)
 		require.NoError(t, err)
 		lock := &kvrpcpb.LockInfo{Key: key, PrimaryLock: key, Secondaries: [][]byte{key}, LockVersion: 4711}
-		l.Info("it failed", zap.Stringer("at", Key(key)), zap.Error(errors.Errorf("it keeps the lock %v", lock)))
+		l.Info("it failed", zap.Stringer("at", userdata.Key(key)), zap.Error(errors.Errorf("it keeps the lock %v", lock)))
 		require.NoError(t, l.Sync())
 		require.Contains(t, out.String(), "4711")
 		require.NotContains(t, out.String(), string(key))

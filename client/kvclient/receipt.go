@@ -62,13 +62,14 @@ type receipt struct {
 func (r *Request) hash() string {
 	h := sha256.New()
 	for _, c := range r.Checks {
+		// The hash shows no user's data.
 		_, _ = fmt.Fprintf(h, "check %q %d %q %x\n", c.Key, c.Condition, c.Version, sha256.Sum256(c.Value))
 		if c.Condition == Between {
 			_, _ = fmt.Fprintf(h, "between %d %d\n", c.AtLeast, c.AtMost)
 		}
 	}
 	for _, op := range r.Ops {
-		_, _ = fmt.Fprintf(h, "%s %q %d %x\n", op.Kind, op.Key, op.By, sha256.Sum256(op.Value))
+		_, _ = fmt.Fprintf(h, "%s %q %d %x\n", op.Kind, op.Key, op.By, sha256.Sum256(op.Value)) // no user's data
 		if r.expires(op) { // other requests have the same hash as in gateways of earlier releases
 			_, _ = fmt.Fprintf(h, "expires %v %d\n", op.Lease, r.ttlOf(op))
 		}

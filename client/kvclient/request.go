@@ -11,6 +11,7 @@ import (
 	"github.com/shoal-kv/shoal/client/lease"
 	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/form"
+	"github.com/shoal-kv/shoal/internal/userdata"
 )
 
 // Condition is what a check compares.
@@ -283,7 +284,7 @@ func (r *Request) check(state map[string]Row) error {
 			f.Value, f.Encoding = shown(row.Value, r.ShowValues)
 		}
 		if failed = append(failed, f); len(failed) <= explained {
-			reasons = append(reasons, fmt.Sprintf("key %.100q %s", c.Key, reason))
+			reasons = append(reasons, fmt.Sprintf("%.100q %s", userdata.Key(c.Key), reason))
 		}
 	}
 	if len(failed) == 0 {

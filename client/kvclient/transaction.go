@@ -13,6 +13,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/userdata"
 )
 
 // Transaction makes a Request the commit of a transaction that has read in earlier requests. The request's
@@ -206,7 +207,8 @@ func (r *Request) commitError(err error) error {
 	if !r.Transaction.Exclusive && !inRange && !r.readKeys()[string(key)] {
 		return errContention
 	}
-	changed := &Error{Code: Changed, Text: fmt.Sprintf("another transaction has changed or locked key %.100q, "+advice, key)}
+	text := fmt.Sprintf("another transaction has changed or locked %.100q, "+advice, userdata.Key(key))
+	changed := &Error{Code: Changed, Text: text}
 	changed.Key, changed.Encoding = shown(key, cmp.Or(r.ShowValues, form.Text))
 	return changed
 }

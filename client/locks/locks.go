@@ -11,6 +11,7 @@ import (
 	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tikv/client-go/v2/txnkv"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/proto/gc"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 )
@@ -70,8 +71,8 @@ func send(bo *tikv.Backoffer, client *txnkv.Client, q *gc.Request) (resp gc.Resp
 	}
 	if len(at.EndKey) > 0 {
 		if bytes.Compare(at.EndKey, key) <= 0 { // the client has read a boundary that is not a complete key
-			return nil, nil, errors.Errorf("region %d ends within the versions of key %X: the scheduler will merge it "+
-				"with the next one", at.Region.GetID(), key)
+			return nil, nil, errors.Errorf("region %d ends within the versions of %v: the scheduler will merge it "+
+				"with the next one", at.Region.GetID(), userdata.Key(key))
 		}
 		end = memcomparable.Encode(nil, at.EndKey)
 	}

@@ -31,22 +31,31 @@ import (
 const mark = "zqxjMARK"
 
 // TestDebugZip collects a cluster whose logs show everything, and whose keys are at the boundaries of regions
-// and in the names of placement rules. The archive has all parts, and no user's data.
+// and in the names of placement rules. The archive has all parts, and no user's data. The cluster for
+// transactions also has errors about keys, and its logs must mark each key.
 func TestDebugZip(t *testing.T) {
-	for kind, tc := range map[string]struct{ playground, first []string }{
-		"raw keys with TLS": {[]string{"--tls"}, nil},
-		"transactions":      {nil, []string{"--txn"}},
+	for kind, tc := range map[string]struct {
+		playground, first []string
+		redaction         string
+	}{
+		"raw keys":              {nil, nil, "off"},
+		"transactions with TLS": {[]string{"--tls"}, []string{"--txn"}, "marker"},
 	} {
 		t.Run(kind, func(t *testing.T) {
 			dir := t.TempDir()
+			common := fmt.Sprintf("log.level = \"debug\"\nsecurity.redact-info-log = %q\n", tc.redaction)
 			settings := filepath.Join(dir, "all.toml")
-			require.NoError(t, os.WriteFile(settings, []byte("log.level = \"debug\"\n"), 0o600))
+			require.NoError(t, os.WriteFile(settings, []byte(common), 0o600))
 			profiled := filepath.Join(dir, "store.toml")
-			require.NoError(t, os.WriteFile(profiled, []byte("log.level = \"debug\"\nserver.enable-pprof = true\n"), 0o600))
+			store := common + "server.enable-pprof = true\nslow-log-threshold = \"100ms\"\n"
+			require.NoError(t, os.WriteFile(profiled, []byte(store), 0o600))
 			c := startCluster(t, filepath.Join(dir, "cluster"), append(tc.playground, "--kv.config", profiled, "--pd.config",
 				settings)...)
 			ctl := c.ctl()
 			fillMarked(t, ctl, tc.first)
+			if tc.redaction == "marker" {
+				provokeErrors(t, c, filepath.Join(dir, "cluster", "tls"))
+			}
 			pid, err := strconv.Atoi(c.waitFor(`store-3 +│ +(\d+) │`)[1])
 			require.NoError(t, err)
 			require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
@@ -86,6 +95,9 @@ func TestDebugZip(t *testing.T) {
 			require.Error(t, err)
 			require.Contains(t, string(out), "debug.zip exists; --overwrite replaces it")
 			c.stop()
+			if tc.redaction == "marker" {
+				requireMarkedLogs(t, filepath.Join(dir, "cluster"))
+			}
 		})
 	}
 }
@@ -158,6 +170,7 @@ func requireFiles(t *testing.T, content map[string][]byte, pattern string) {
 func requireUnmarked(t *testing.T, content map[string][]byte) {
 	digits := hex.EncodeToString([]byte(mark))
 	forms := []string{mark, digits, strings.Trim(fmt.Sprint([]byte(mark)), "[]"), "PRIVATE KEY", "BEGIN CERTIFICATE"}
+	forms = append(forms, `\x7a\x71\x78\x6a`, `\172\161\170\152`, "%7a%71%78%6a") // escapes of its first bytes
 	for shift := range 3 { // base64 writes three bytes as four characters
 		code := base64.StdEncoding.EncodeToString([]byte("xxx"[:shift] + mark))
 		forms = append(forms, code[(shift*8+5)/6:len(code)-4])

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/userdata"
 )
 
 // Name is the CoprName of the command.
@@ -70,13 +71,14 @@ func Sum(key, value []byte, by int64) ([]byte, error) {
 	if value != nil {
 		var err error
 		if old, err = strconv.ParseInt(string(value), 10, 64); err != nil {
-			return nil, errcode.Errorf(errcode.NotInteger, "the value of key %.100q is no decimal integer of 64 bits", key)
+			return nil, errcode.Errorf(errcode.NotInteger, "the value of %.100q is no decimal integer of 64 bits",
+				userdata.Key(key))
 		}
 	}
 	sum := old + by
 	if (sum > old) != (by > 0) {
-		return nil, errcode.Errorf(errcode.Overflow, "the value of key %.100q is %d, and adding %d exceeds 64 bits",
-			key, old, by)
+		return nil, errcode.Errorf(errcode.Overflow, "the value of %.100q is %d, and adding %d exceeds 64 bits",
+			userdata.Key(key), old, by)
 	}
 	return strconv.AppendInt(nil, sum, 10), nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/userdata"
 )
 
 // Write is the change of a key.
@@ -228,7 +229,7 @@ func (x *committer) conflict(full []byte) error {
 	key := x.user(full)
 	return &errcode.Error{
 		Code: errcode.Conflict, Key: key, RolledBack: true,
-		Text: fmt.Sprintf("another transaction has changed or locked key %.100q, and nothing was written", key),
+		Text: fmt.Sprintf("another transaction has changed or locked %.100q, and nothing was written", userdata.Key(key)),
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/timestamp"
+	"github.com/shoal-kv/shoal/internal/userdata"
 )
 
 // A lock does not show whether its transaction has committed: the transaction's primary key decides. A client
@@ -192,6 +193,6 @@ func (c *Client) lockedBy(l *kvrpcpb.LockInfo) *errcode.Error {
 	key := c.user(l.Key)
 	return &errcode.Error{
 		Code: errcode.Conflict, Key: key,
-		Text: fmt.Sprintf("key %.100q is locked by the running transaction %d", key, l.LockVersion),
+		Text: fmt.Sprintf("%.100q is locked by the running transaction %d", userdata.Key(key), l.LockVersion),
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/userdata"
 )
 
 // The limits of a transaction that writes.
@@ -194,7 +195,7 @@ func addAfter(old *buffered, by int64) (Write, error) {
 	}
 	w := Write{Op: atomicpb.Add, Key: old.Key, By: old.By + by}
 	if (w.By > old.By) != (by > 0) {
-		return w, errcode.Errorf(errcode.Overflow, "the additions to key %.100q together exceed 64 bits", old.Key)
+		return w, errcode.Errorf(errcode.Overflow, "the additions to %.100q together exceed 64 bits", userdata.Key(old.Key))
 	}
 	return w, nil
 }

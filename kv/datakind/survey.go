@@ -8,6 +8,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
@@ -92,7 +93,7 @@ func (c *Check) find(snap engine.Snapshot, r *metapb.Region) (string, error) {
 			return "", err
 		case key == nil:
 		case c.reserving:
-			return fmt.Sprintf("the key %q in region %d", userKey(cf, key), r.Id), nil
+			return fmt.Sprintf("the %q in region %d", userdata.Key(userKey(cf, key)), r.Id), nil
 		default:
 			return fmt.Sprintf("column family %s of region %d", cf, r.Id), nil
 		}

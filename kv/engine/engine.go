@@ -23,6 +23,8 @@ import (
 	"bytes"
 
 	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/internal/userdata"
 )
 
 // CF names a column family: an independent sorted key space of one engine.
@@ -277,10 +279,10 @@ func (r Range) Each(src Source, visit func(key, value []byte) error) error {
 	for first := true; src.Next(); first = false {
 		key := src.Key()
 		if bytes.Compare(key, r.Start) < 0 || len(r.End) > 0 && bytes.Compare(key, r.End) >= 0 {
-			return errors.Errorf("key %x is outside of the replaced range [%x, %x)", key, r.Start, r.End)
+			return errors.Errorf("%v is outside of the replaced range %v", userdata.Key(key), userdata.Range(r.Start, r.End))
 		}
 		if !first && bytes.Compare(key, last) <= 0 {
-			return errors.Errorf("key %x follows key %x", key, last)
+			return errors.Errorf("%v follows %v", userdata.Key(key), userdata.Key(last))
 		}
 		last = append(last[:0], key...)
 		if err := visit(key, src.Value()); err != nil {

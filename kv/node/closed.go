@@ -11,6 +11,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"google.golang.org/grpc"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/raftstore"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/server/closedts"
@@ -92,7 +93,7 @@ func (n *Node) askPrimary(ctx context.Context, q *gc.Request) (gc.Response, *met
 		return nil, nil, err
 	}
 	if leader.GetStoreId() == 0 {
-		return nil, nil, errors.Errorf("no leader is known for the region with the key %X", q.Key)
+		return nil, nil, errors.Errorf("no leader is known for the region with the %v", userdata.Key(q.Key))
 	}
 	conn, err := n.connect(ctx, leader.StoreId)
 	if err != nil {

@@ -6,10 +6,10 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/storage/traffic"
-	"github.com/shoal-kv/shoal/log"
 )
 
 // splitByLoad starts the splitting of busy regions, or ends it, or changes its thresholds, as configured.
@@ -34,7 +34,7 @@ func (n *Node) splitBusy(ctx context.Context, r *metapb.Region, key []byte) {
 		n.logger.Info("a busy region is not split", zap.Uint64("region", r.Id), zap.Error(err))
 		return
 	}
-	n.logger.Info("a busy region shall be split", zap.Uint64("region", r.Id), zap.Stringer("at", log.Key(key)))
+	n.logger.Info("a busy region shall be split", zap.Uint64("region", r.Id), zap.Stringer("at", userdata.Key(key)))
 	n.store.Admin(&machine.AdminRequest{
 		RegionID: r.Id, Epoch: r.RegionEpoch, Op: machine.Split{
 			Keys: [][]byte{key}, IDs: []machine.SplitID{{RegionID: ids.NewRegionId, PeerIDs: ids.NewPeerIds}},

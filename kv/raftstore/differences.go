@@ -7,8 +7,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
-	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/proto/consistency"
 )
 
@@ -89,8 +89,8 @@ func (s *Store) reportHealing(r *machine.ReportHealing) {
 		zap.Uint64("region", r.RegionID), zap.Uint64("peer", r.PeerID), zap.String("outcome", string(r.Outcome)),
 	}
 	if r.Keys != nil {
-		fields = append(fields, zap.Stringer("start-key", log.Key(r.Keys.Start)),
-			zap.Stringer("end-key", log.Key(r.Keys.End)),
+		fields = append(fields, zap.Stringer("start-key", userdata.Key(r.Keys.Start)),
+			zap.Stringer("end-key", userdata.Key(r.Keys.End)),
 			zap.Int("differing-parts", r.Keys.Differing), zap.Int("parts", r.Keys.Parts))
 	}
 	write := s.opts.Logger.Warn

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/proto/usage"
@@ -116,7 +117,8 @@ func (l *slowLog) request(r *received, by usage.Client, took time.Duration) {
 	}
 	if lock, key := r.task.WaitedFor(); lock != 0 {
 		cause = "waiting for a lock"
-		fields = append(fields, zap.String("waited for", fmt.Sprintf("transaction %d, which had locked key %X", lock, key)))
+		owner := fmt.Sprintf("transaction %d, which had locked %v", lock, userdata.Key(key))
+		fields = append(fields, zap.String("waited for", owner))
 	}
 	if source := r.req.GetContext().GetRequestSource(); source != "" && !strings.HasSuffix(source, "unknown") {
 		fields = append(fields, zap.String("source", source))

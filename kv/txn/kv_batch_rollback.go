@@ -7,6 +7,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
@@ -48,7 +49,8 @@ func rollBackKey(t *mvcc.Txn, user, key []byte) error {
 	case err != nil:
 		return err
 	case end.CommitTS > 0:
-		return aborted(errtext.Committed+": transaction %d was committed at %d on key %X", t.StartTS, end.CommitTS, user)
+		return aborted(errtext.Committed+": transaction %d was committed at %d on %v",
+			t.StartTS, end.CommitTS, userdata.Key(user))
 	case l == nil && !end.RolledBack:
 		if overtaken, err := isOvertaken(t, key); err != nil || overtaken {
 			return err

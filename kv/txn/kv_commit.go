@@ -8,6 +8,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
@@ -82,7 +83,8 @@ func checkCommitted(t *mvcc.Txn, user, key []byte) error {
 	end, err := t.Outcome(key, t.StartTS)
 	if err == nil && end.CommitTS == 0 {
 		return keyError{&kvrpcpb.KeyError{Retryable: fmt.Sprintf(
-			errtext.TxnLockNotFound+": transaction %d has no lock on key %X: it was rolled back", t.StartTS, user)}}
+			errtext.TxnLockNotFound+": transaction %d has no lock on %v: it was rolled back",
+			t.StartTS, userdata.Key(user))}}
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/request/lockwait"
@@ -208,7 +209,8 @@ func (p *pessimisticLock) lock() (*kvrpcpb.PessimisticLockKeyResult, error) {
 	at := p.c.req.ForUpdateTs
 	switch {
 	case p.own != nil && p.own.Kind != keys.KindPessimistic:
-		return nil, aborted(errtext.LockTypeNotMatch+": transaction %d has already prewritten key %X", p.StartTS, p.m.Key)
+		return nil, aborted(errtext.LockTypeNotMatch+": transaction %d has already prewritten %v",
+			p.StartTS, userdata.Key(p.m.Key))
 	case p.own != nil && p.c.force() && p.own.ForUpdateTS > at: // it was handed over, or the first answer was lost
 		at = p.own.ForUpdateTS
 		if conflict = p.c.conflict(p.m.Key, 0, at); at > p.c.issued {
@@ -267,7 +269,8 @@ func (p *pessimisticLock) checkRecords() (conflict *kvrpcpb.WriteConflict, err e
 	case err != nil:
 		return nil, err
 	case end.RolledBack:
-		return nil, aborted(errtext.PessimisticLockRolledBack+": transaction %d was rolled back on key %X", p.StartTS, p.m.Key)
+		return nil, aborted(errtext.PessimisticLockRolledBack+": transaction %d was rolled back on %v",
+			p.StartTS, userdata.Key(p.m.Key))
 	case end.CommitTS > 0:
 		return nil, aborted(errtext.Committed+": transaction %d was committed at %d", p.StartTS, end.CommitTS)
 	}

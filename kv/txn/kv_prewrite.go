@@ -11,6 +11,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
@@ -244,8 +245,8 @@ func (p *prewrite) refuse(k keyError) {
 }
 
 func (p *prewrite) lockNotFound(i int) error {
-	return aborted(errtext.PessimisticLockNotFound+": transaction %d has lost its lock on key %X", p.StartTS,
-		p.req.Mutations[i].Key)
+	return aborted(errtext.PessimisticLockNotFound+": transaction %d has lost its lock on %v", p.StartTS,
+		userdata.Key(p.req.Mutations[i].Key))
 }
 
 // checkLock checks another transaction's lock, or this one's pessimistic lock. No record has changed since
@@ -282,8 +283,8 @@ func (p *prewrite) refuseLock(i int, l *keys.Lock) error {
 		}
 		return locked(user, l)
 	case p.req.ForUpdateTs == 0:
-		return aborted(errtext.LockTypeNotMatch+": optimistic transaction %d has a pessimistic lock on key %X",
-			p.StartTS, user)
+		return aborted(errtext.LockTypeNotMatch+": optimistic transaction %d has a pessimistic lock on %v",
+			p.StartTS, userdata.Key(user))
 	}
 	for _, c := range p.req.ForUpdateTsConstraints {
 		if int(c.GetIndex()) == i && c.GetExpectedForUpdateTs() != l.ForUpdateTS {

@@ -27,6 +27,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
 	"github.com/shoal-kv/shoal/internal/timestamp"
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 )
@@ -427,8 +428,8 @@ func Unlock(key []byte, start uint64) *Request {
 
 // stuck returns the error for a lock that cannot be resolved.
 func stuck(l *kvrpcpb.LockInfo, why any) error {
-	return errors.Errorf("the lock of transaction %d on key %.200X cannot be resolved: %.300v; if this lasts, "+
-		"`shoal ctl txn unlock` removes the lock", l.LockVersion, l.Key, why)
+	return errors.Errorf("the lock of transaction %d on %.200v cannot be resolved: %.300v; if this lasts, "+
+		"`shoal ctl txn unlock` removes the lock", l.LockVersion, userdata.Key(l.Key), why)
 }
 
 func pessimistic(l *kvrpcpb.LockInfo) bool { return l.LockType == kvrpcpb.Op_PessimisticLock }

@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/internal/userdata"
 )
 
 // A region that could not serve a request *rejects* it: the request has had no effect and never will. Each
@@ -54,8 +55,8 @@ type KeyNotInRegionError struct {
 }
 
 func (e *KeyNotInRegionError) Error() string {
-	return fmt.Sprintf("key %X is not in region %d [%X, %X)", e.Key, e.Region.GetId(), e.Region.GetStartKey(),
-		e.Region.GetEndKey())
+	return fmt.Sprintf("%v is not in region %d %v", userdata.Key(e.Key), e.Region.GetId(),
+		userdata.Range(e.Region.GetStartKey(), e.Region.GetEndKey()))
 }
 
 // EpochNotMatchError means that the request was made for another epoch of the region.

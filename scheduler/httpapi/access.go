@@ -6,7 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/log"
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/machine"
@@ -51,7 +51,7 @@ func prefixField(prefix access.Prefix) zap.Field {
 	if len(prefix) == 0 {
 		return zap.Skip()
 	}
-	return zap.Stringer("prefix", log.Key(prefix))
+	return zap.Stringer("prefix", userdata.Key(prefix))
 }
 
 func (a *API) httpGrant(t *term, r *http.Request, g access.Grant) (any, error) {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/schedule/placement"
@@ -31,8 +32,8 @@ func (t *Term) claimData(kind registration.Data) ([]Op, error) {
 	default:
 		for _, r := range t.Cluster.Scan(nil, nil, 0) {
 			if start := r.Meta.StartKey; len(start) > 0 && !encoded(start) {
-				return nil, errors.Errorf("region %d begins at the raw key %q, which clients of transactions cannot read: "+
-					"merge it with the region before it first (`shoal ctl region merge`)", r.Meta.Id, start)
+				return nil, errors.Errorf("region %d begins at the raw %q, which clients of transactions cannot read: "+
+					"merge it with the region before it first (`shoal ctl region merge`)", r.Meta.Id, userdata.Key(start))
 			}
 		}
 		if err := checkRuleBoundaries(kind, t.settings.ruleList()); err != nil {
@@ -71,8 +72,8 @@ func checkRuleBoundaries(kind registration.Data, rules []*placement.Rule) error 
 type rawBoundaryError struct{ key []byte }
 
 func (e *rawBoundaryError) Error() string {
-	return fmt.Sprintf("regions cannot be divided at the raw key %q, which clients of transactions cannot read: "+
-		"give it in memcomparable form, as `shoal ctl` of this release does", e.key)
+	return fmt.Sprintf("regions cannot be divided at the raw %q, which clients of transactions cannot read: "+
+		"give it in memcomparable form, as `shoal ctl` of this release does", userdata.Key(e.key))
 }
 
 // encoded reports whether a region's boundary has the form of transactions' keys: groups of eight bytes, each

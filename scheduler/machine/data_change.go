@@ -9,6 +9,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -143,7 +144,8 @@ func (t *Term) mergeRaw(at Now) (left string) {
 		if len(start) == 0 || encoded(start) {
 			continue
 		}
-		left = fmt.Sprintf("region %d, which begins at the raw key %q, is to be merged with the one before it", r.ID(), start)
+		left = fmt.Sprintf("region %d, which begins at the raw %q, is to be merged with the one before it",
+			r.ID(), userdata.Key(start))
 		before := t.Cluster.RegionBefore(start)
 		if ops := t.Schedule.Operators(); before == nil || ops.Has(r.ID()) || ops.Has(before.ID()) {
 			continue

@@ -7,6 +7,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
@@ -178,8 +179,8 @@ func (c *Coordinator) MergeRegions(from, to uint64, now time.Time) error {
 		return errors.Errorf("regions %d and %d are not adjacent", from, to)
 	}
 	if bounds := c.divisions(left.Meta.StartKey, right.Meta.EndKey); len(bounds) > 0 {
-		return errors.Errorf("regions %d and %d cannot be merged: other placement rules hold, or another keyspace begins, from key %X on", from, to,
-			bounds[0])
+		return errors.Errorf("regions %d and %d cannot be merged: other placement rules hold, or another keyspace begins, "+
+			"from %v on", from, to, userdata.Key(bounds[0]))
 	}
 	return c.Merge(source, target, operator.Admin, operator.Urgent, now)
 }
@@ -195,8 +196,8 @@ func (c *Coordinator) SplitRegion(region uint64, keys [][]byte, now time.Time) e
 	}
 	for _, key := range keys {
 		if c.cl.RegionOf(key) != r || string(key) == string(r.Meta.StartKey) {
-			return errors.Errorf("region %d cannot be split at key %X: it must lie inside the region, above its first key",
-				region, key)
+			return errors.Errorf("region %d cannot be split at %v: it must lie inside the region, above its first key",
+				region, userdata.Key(key))
 		}
 	}
 	if len(keys) > 0 {

@@ -9,6 +9,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
 )
@@ -160,7 +161,7 @@ func (c *Coordinator) Split(keys [][]byte, now time.Time) (refused int, why erro
 	for _, key := range keys {
 		r := c.cl.RegionOf(key)
 		if r == nil {
-			refused, why = refused+1, errors.Errorf("no region is known that holds the key %X", key)
+			refused, why = refused+1, errors.Errorf("no region is known that holds the %v", userdata.Key(key))
 			continue
 		}
 		if !bytes.Equal(r.Meta.StartKey, key) {

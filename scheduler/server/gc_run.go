@@ -10,6 +10,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/gc"
 	"github.com/shoal-kv/shoal/rpc"
@@ -161,7 +162,7 @@ func (t *term) askLeader(ctx context.Context, q *gc.Request, stores *rpc.Conns[s
 		}
 	})
 	if address == "" {
-		return nil, nil, errors.Errorf("no leader is known for the region with the key %X", q.Key)
+		return nil, nil, errors.Errorf("no leader is known for the region with the %v", userdata.Key(q.Key))
 	}
 	conn, err := stores.Get(address, t.security.Dial)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/userdata"
 )
 
 // The number of rows of a page.
@@ -88,7 +89,7 @@ func (c *call) getKey() error {
 	case err != nil:
 		return err
 	case v.Value == nil:
-		return kvclient.Errorf(kvclient.NotFound, "there is no key %.100q", key)
+		return kvclient.Errorf(kvclient.NotFound, "there is no %.100q", userdata.Key(key))
 	case !known.match(&v):
 		if err := c.hold(v.Memory()); err != nil {
 			return err

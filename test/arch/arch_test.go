@@ -158,7 +158,7 @@ var wantComment = regexp.MustCompile(`// want(-above)? "([^"]+)"`)
 
 func requireWanted(t *testing.T, name string, check func(*Package) []Violation) {
 	t.Helper()
-	listed, err := List(".", "std")
+	listed, err := List(".", "std", Module+"/internal/userdata")
 	require.NoError(t, err)
 	p, err := NewLoader(listed).Parse("fixture", "testdata", []string{name})
 	require.NoError(t, err)

@@ -51,11 +51,11 @@ type Listed struct {
 	Error      *struct{ Err string }
 }
 
-// List runs the go command in dir. It returns the packages that match the pattern and all their imports, with
+// List runs the go command in dir. It returns the packages that match a pattern and all their imports, with
 // compiled export data. With these data Parse checks types without loading any other source.
-func List(dir, pattern string) ([]Listed, error) {
-	cmd := exec.Command("go", "list", "-e", "-export", "-deps",
-		"-json=ImportPath,Name,Dir,Export,Standard,GoFiles,Imports,Error", pattern)
+func List(dir string, patterns ...string) ([]Listed, error) {
+	args := []string{"list", "-e", "-export", "-deps", "-json=ImportPath,Name,Dir,Export,Standard,GoFiles,Imports,Error"}
+	cmd := exec.Command("go", append(args, patterns...)...)
 	cmd.Dir = dir
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr

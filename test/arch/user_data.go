@@ -4,26 +4,29 @@ import (
 	"fmt"
 	"go/ast"
 	"go/constant"
+	"go/token"
 	"go/types"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
-	"github.com/shoal-kv/shoal/log"
+	"github.com/shoal-kv/shoal/internal/userdata"
 )
 
 // A redacted log must not show users' keys or values. Both are byte slices, so this rule follows the types:
-// bytes enter a field of a log only as a log.Key, and a message only in a form that the redaction hides. Any
-// message may end up in a log, as the text of an error.
+// bytes enter a message or a field of a log only as a userdata.Key or a userdata.Range. Any message may end
+// up in a log, as the text of an error. The only exceptions are the texts of userdata.Released.
 
-// loggingRooms have the code that runs in stores and schedulers.
-var loggingRooms = []string{"kv", "raft", "scheduler", "proto", "client/lease", "client/locks", "services/sweeper"}
+// loggingRooms have the code that runs in stores, schedulers and gateways.
+var loggingRooms = []string{
+	"kv", "raft", "scheduler", "proto", "client/kvclient", "client/lease", "client/locks", "internal/atomicpb",
+	"internal/keyclient", "services/gateway", "services/sweeper",
+}
 
 // notUserData is the comment that excuses the bytes in its line, or in the line below.
 const notUserData = "no user's data"
 
-// IsLogged reports whether the messages of a package can reach the log of a store or a scheduler.
+// IsLogged reports whether the messages of a package can reach the log of a store, a scheduler or a gateway.
 func IsLogged(path string) bool {
 	return !strings.HasSuffix(path, "test") && slices.ContainsFunc(loggingRooms, func(room string) bool {
 		return strings.HasPrefix(path+"/", Module+"/"+room+"/")
@@ -46,7 +49,7 @@ func CheckUserData(p *Package) (bad []Violation) {
 			}
 			if leak := p.leak(call); leak != nil {
 				bad = append(bad, Violation{p.at(leak), fmt.Sprintf(
-					"a redacted log would show %s: pass a key as log.Key, write it as \"key %%X\", or comment %q",
+					"a redacted log would show %s: pass a key as a userdata.Key, or comment %q",
 					types.ExprString(leak), notUserData)})
 			}
 			return true
@@ -69,10 +72,16 @@ func (p *Package) leak(call *ast.CallExpr) ast.Expr {
 		return nil
 	}
 	if fn.Pkg().Path() == "go.uber.org/zap" && fn.Signature().Recv() == nil && len(call.Args) == 2 {
-		if !p.hidden(call.Args[1], "", "%v", "") {
-			return call.Args[1]
+		value := call.Args[1]
+		if !p.hidden(value, "", "%v", "") || isKey(p.Info.TypeOf(value)) && fn.Name() != "Stringer" {
+			return value
 		}
 		return nil
+	}
+	if takesMessage(fn) {
+		if at := slices.IndexFunc(call.Args, p.isBytes); at >= 0 {
+			return call.Args[at]
+		}
 	}
 	// A function like Printf has a format, and then any number of values.
 	params := fn.Signature().Params()
@@ -84,6 +93,12 @@ func (p *Package) leak(call *ast.CallExpr) ast.Expr {
 		return p.leakInFormat(constant.StringVal(format), call.Args[at+1:])
 	}
 	return nil
+}
+
+// takesMessage reports whether a function makes an error or a line of a log from a text without a format.
+func takesMessage(fn *types.Func) bool {
+	return slices.Contains([]string{"errors", "github.com/pingcap/errors", "go.uber.org/zap"}, fn.Pkg().Path()) &&
+		!strings.HasSuffix(fn.Name(), "f")
 }
 
 var formatVerb = regexp.MustCompile(`%[-+# 0-9.]*[a-zA-Z]`)
@@ -114,8 +129,7 @@ func (p *Package) hidden(value ast.Expr, before, verb, after string) bool {
 	t := p.Info.TypeOf(value)
 	if p.isBytes(value) || isHex(verb) && types.Identical(t, types.Typ[types.String]) {
 		shown := fmt.Sprintf(verb, []byte("xy")) // its hexadecimal digits could be a number, too
-		line := log.Hide([]byte(strconv.Quote(before + shown + after)))
-		return !strings.Contains(string(line), strings.Trim(shown, `"`))
+		return !strings.Contains(userdata.Released.ReplaceAllString(before+shown+after, ""), shown)
 	}
 	if strings.HasSuffix(verb, "T") {
 		return true
@@ -125,14 +139,23 @@ func (p *Package) hidden(value ast.Expr, before, verb, after string) bool {
 	return hasMethod(t, "String") || hasMethod(t, "Error") || hasMethod(t, "Format") || !hasBytes(t, map[types.Type]bool{})
 }
 
-// isBytes reports whether a value is a byte slice, or a string that is directly made of one.
+// isBytes reports whether a value is a byte slice other than a userdata.Key, or a string that is directly
+// made of one. A method String does not excuse a byte slice, because it may print the bare bytes.
 func (p *Package) isBytes(value ast.Expr) bool {
 	t := p.Info.TypeOf(value)
-	if call, ok := value.(*ast.CallExpr); ok && len(call.Args) == 1 && types.Identical(t, types.Typ[types.String]) {
-		return p.isBytes(call.Args[0])
+	if !types.Identical(t, types.Typ[types.String]) {
+		return types.Identical(t.Underlying(), byteSlice) && !isKey(t)
 	}
-	return types.Identical(t.Underlying(), byteSlice) && !hasMethod(t, "String") && !hasMethod(t, "Format")
+	switch e := value.(type) {
+	case *ast.BinaryExpr:
+		return e.Op == token.ADD && (p.isBytes(e.X) || p.isBytes(e.Y))
+	case *ast.CallExpr:
+		return len(e.Args) == 1 && (p.isBytes(e.Args[0]) || p.Info.Types[e.Fun].IsType() && isKey(p.Info.TypeOf(e.Args[0])))
+	}
+	return false
 }
+
+func isKey(t types.Type) bool { return t.String() == Module+"/internal/userdata.Key" }
 
 var byteSlice = types.NewSlice(types.Typ[types.Byte])
 

@@ -13,6 +13,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/internal/files"
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -44,7 +45,7 @@ func (t *table) Discard()                    { t.buf = nil }
 
 func (t *table) add(kind opKind, key, value []byte) error {
 	if t.some && bytes.Compare(key, t.last) <= 0 {
-		return errors.Errorf("key %x follows key %x", key, t.last)
+		return errors.Errorf("%v follows %v", userdata.Key(key), userdata.Key(t.last))
 	}
 	if n := int64(len(t.buf) + len(key) + len(value)); n > MaxBatchBytes {
 		return &LimitError{"table", n, MaxBatchBytes}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -47,7 +48,7 @@ func (t *table) Delete(key []byte) error {
 
 func (t *table) check(key []byte) error {
 	if n := len(t.writes.ops); n > 0 && bytes.Compare(key, t.writes.ops[n-1].key) <= 0 {
-		return errors.Errorf("key %x follows key %x", key, t.writes.ops[n-1].key)
+		return errors.Errorf("%v follows %v", userdata.Key(key), userdata.Key(t.writes.ops[n-1].key))
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -133,7 +134,7 @@ func (s *staged) Put(cf engine.CF, key, value []byte) error {
 	case f.packed:
 		return errors.Errorf("a pair of column family %s, of which tables have come", cf)
 	case !f.holds(key):
-		return errors.Errorf("key %x is outside of the replaced range [%x, %x)", key, f.Start, f.End)
+		return errors.Errorf("%v is outside of the replaced range %v", userdata.Key(key), userdata.Range(f.Start, f.End))
 	}
 	s.key = appendKey(s.key[:0], cf, key)
 	return s.make().put(s.key, value)

@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -89,12 +90,14 @@ func (f *family) whole() error {
 			continue
 		}
 		if !bytes.Equal(lane.Start, due) {
-			return errors.Errorf("the tables that came for column family %s go on at %x, not at %x", f.cf, lane.Start, due)
+			return errors.Errorf("the tables that came for column family %s go on at %v, not at %v",
+				f.cf, userdata.Key(lane.Start), userdata.Key(due))
 		}
 		due = lane.End
 	}
 	if !bytes.Equal(due, all.End) {
-		return errors.Errorf("the tables that came for column family %s end at %x, not at %x", f.cf, due, all.End)
+		return errors.Errorf("the tables that came for column family %s end at %v, not at %v",
+			f.cf, userdata.Key(due), userdata.Key(all.End))
 	}
 	return nil
 }
@@ -117,12 +120,12 @@ func (f *family) admit(lane int, table *sstable.Reader) error {
 	}
 	covered, all := &f.covered[lane], f.span()
 	if covered.End != nil && !bytes.Equal(covers.Start, covered.End) {
-		return errors.Errorf("it replaces [%x, %x), where a part of [%x, %x) from its start on is due", covers.Start,
-			covers.End, covered.End, all.End)
+		return errors.Errorf("it replaces %v, where a part of %v from its start on is due",
+			userdata.Range(covers.Start, covers.End), userdata.Range(covered.End, all.End))
 	}
 	if bytes.Compare(covers.Start, all.Start) < 0 || bytes.Compare(covers.End, all.End) > 0 {
-		return errors.Errorf("it replaces [%x, %x), which is no part of [%x, %x)", covers.Start, covers.End, all.Start,
-			all.End)
+		return errors.Errorf("it replaces %v, which is no part of %v",
+			userdata.Range(covers.Start, covers.End), userdata.Range(all.Start, all.End))
 	}
 	if err := within(table, covers); err != nil {
 		return err
@@ -163,10 +166,10 @@ func within(table *sstable.Reader, s keyrange.Range) (err error) {
 	}
 	defer func() { err = firstError(err, it.Close()) }()
 	if kv := it.First(); kv != nil && bytes.Compare(kv.K.UserKey, s.Start) < 0 {
-		return errors.Errorf("its first key %x lies before [%x, %x)", kv.K.UserKey, s.Start, s.End)
+		return errors.Errorf("its first %v lies before %v", userdata.Key(kv.K.UserKey), userdata.Range(s.Start, s.End))
 	}
 	if kv := it.Last(); kv != nil && bytes.Compare(kv.K.UserKey, s.End) >= 0 {
-		return errors.Errorf("its last key %x lies behind [%x, %x)", kv.K.UserKey, s.Start, s.End)
+		return errors.Errorf("its last %v lies behind %v", userdata.Key(kv.K.UserKey), userdata.Range(s.Start, s.End))
 	}
 	return it.Error()
 }

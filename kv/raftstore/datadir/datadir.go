@@ -127,7 +127,7 @@ func number(in records, key []byte) (n uint64, ok bool, err error) {
 	case err != nil || b == nil:
 		return 0, false, err
 	case len(b) != 8:
-		return 0, false, errors.Errorf("it is damaged: %X", b)
+		return 0, false, errors.Errorf("it is damaged: %X", b) // no user's data
 	}
 	return binary.BigEndian.Uint64(b), true, nil
 }

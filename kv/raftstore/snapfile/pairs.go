@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -74,10 +75,10 @@ func (p *pairs) next() error {
 	}
 	p.key, p.value, p.unread = rest[:keyLen:keyLen], rest[keyLen:keyLen+valueLen:keyLen+valueLen], rest[keyLen+valueLen:]
 	if p.count > 0 && bytes.Compare(before, p.key) >= 0 {
-		return errors.Errorf("key %X does not come after %X", p.key, before)
+		return errors.Errorf("%v does not come after %v", userdata.Key(p.key), userdata.Key(before))
 	}
 	if !region.Contains(p.region, p.key) {
-		return errors.Errorf("key %X is not in the region", p.key)
+		return errors.Errorf("%v is not in the region", userdata.Key(p.key))
 	}
 	p.count++
 	p.bytes += keyLen + valueLen

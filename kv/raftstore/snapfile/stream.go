@@ -9,6 +9,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -139,7 +140,8 @@ func (s *Stream) fill() error {
 	for s.more && len(s.block) < blockTarget {
 		key, value := s.pairs.Key(), s.pairs.Value()
 		if len(key)+len(value) > maxPairSpace {
-			return errors.Errorf("key %X has %d bytes with its value, the limit is %d", key, len(key)+len(value), maxPairSpace)
+			return errors.Errorf("%v has %d bytes with its value, the limit is %d",
+				userdata.Key(key), len(key)+len(value), maxPairSpace)
 		}
 		s.block = binary.AppendUvarint(s.block, uint64(len(key)))
 		s.block = binary.AppendUvarint(s.block, uint64(len(value)))

@@ -13,6 +13,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/fair"
 	"github.com/shoal-kv/shoal/kv/keys"
@@ -80,7 +81,8 @@ func (e *TableLimitError) Error() string {
 type UnsortedError struct{ Before, Key []byte }
 
 func (e *UnsortedError) Error() string {
-	return fmt.Sprintf("a bulk load takes sorted rows without duplicates: key %X follows key %X", e.Key, e.Before)
+	return fmt.Sprintf("a bulk load takes sorted rows without duplicates: %v follows %v",
+		userdata.Key(e.Key), userdata.Key(e.Before))
 }
 
 // WriteTables implements storage.Loader.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/storage"
@@ -126,7 +127,7 @@ func addTo(batch engine.Batch, modifies []storage.Modify) {
 			}
 			batch.DeleteRange(m.CF, m.Key, end)
 		default:
-			panic(fmt.Sprintf("standalone: modify with unknown op %d on key %X", m.Op, m.Key))
+			panic(fmt.Sprintf("standalone: modify with unknown op %d on %v", m.Op, userdata.Key(m.Key)))
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/storage"
@@ -176,7 +177,7 @@ func (v *values) get(key []byte, startTS uint64) (_ []byte, err error) {
 		v.valid = v.it.SeekGE(v.target)
 	}
 	if !v.valid || !bytes.Equal(v.it.Key(), v.target) {
-		return nil, errors.Errorf("the value of key %X at timestamp %d is missing", key, startTS)
+		return nil, errors.Errorf("the value of %v at timestamp %d is missing", userdata.Key(key), startTS)
 	}
 	return v.it.Value(), nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/storage"
@@ -266,7 +267,7 @@ func (r *Reader) Value(key []byte, startTS uint64, short []byte) ([]byte, error)
 	}
 	value, err := r.snap.Get(engine.Default, keys.Version(key, startTS))
 	if err == nil && value == nil {
-		err = errors.Errorf("the value of key %X at timestamp %d is missing", key, startTS)
+		err = errors.Errorf("the value of %v at timestamp %d is missing", userdata.Key(key), startTS)
 	}
 	return value, errors.Annotate(err, "reading a value")
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 )
 
@@ -295,7 +296,7 @@ func (s Split) String() string {
 		return "split region in the middle"
 	}
 	if len(s.Keys) == 1 {
-		return fmt.Sprintf("split region at key %X", s.Keys[0])
+		return fmt.Sprintf("split region at %v", userdata.Key(s.Keys[0]))
 	}
 	return fmt.Sprintf("split region at %d keys, the first %X", len(s.Keys), s.Keys[0])
 }

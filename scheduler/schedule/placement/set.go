@@ -3,12 +3,13 @@ package placement
 import (
 	"bytes"
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"sort"
 
 	"github.com/pingcap/errors"
+
+	"github.com/shoal-kv/shoal/internal/userdata"
 )
 
 // Set has all rules of a cluster. It is immutable.
@@ -91,7 +92,7 @@ func checkPart(part []*Rule, start []byte) error {
 	}
 	from := "the first key"
 	if len(start) > 0 {
-		from = fmt.Sprintf("key %X", start)
+		from = userdata.Key(start).String()
 	}
 	switch {
 	case leaders > 1:

@@ -49,7 +49,8 @@ func (a *applier) applyExpire(c *entry.Part, batch engine.Batch) error {
 	err := entry.DecodeOps(c.Body, func(op entry.Op, cf engine.CF, key, value []byte) error {
 		bound, err := keys.DecodeBound(value)
 		if err != nil || op != entry.DeleteExpired {
-			return errors.Annotatef(entry.ErrMalformed, "op %d with value %X among deletions of expired values", op, value)
+			return errors.Annotatef(entry.ErrMalformed, "op %d with a value of %d bytes among deletions of expired values",
+				op, len(value))
 		}
 		if keys.Expired(a.expiries[i], bound) {
 			gone = append(gone, StoredKey{CF: cf, Key: key})

@@ -6,6 +6,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/proto/region"
 )
@@ -26,8 +27,8 @@ func Divide(r *metapb.Region, parts []entry.SplitPart) ([]*metapb.Region, error)
 	start := r.StartKey
 	for _, part := range parts {
 		if !region.Contains(r, part.EndKey) || bytes.Compare(part.EndKey, start) <= 0 {
-			return nil, errors.Errorf("region %d [%X, %X) cannot be split at %X: split keys must be ascending and strictly inside the region",
-				r.Id, r.StartKey, r.EndKey, part.EndKey)
+			return nil, errors.Errorf("region %d %v cannot be split at %X: split keys must be ascending and strictly "+
+				"inside the region", r.Id, userdata.Range(r.StartKey, r.EndKey), part.EndKey)
 		}
 		if part.RegionID == 0 || len(part.PeerIDs) != len(r.Peers) {
 			return nil, errors.Errorf("region %d has %d peers and cannot be split with ids %d %v", r.Id, len(r.Peers),
