@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"net"
@@ -13,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	"github.com/shoal-kv/shoal/internal/delay"
 	"github.com/shoal-kv/shoal/internal/memnet"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
@@ -29,6 +29,30 @@ func (snapshotSink) Snapshot(stream tikvpb.Tikv_SnapshotServer) error {
 		} else if err != nil {
 			return err
 		}
+	}
+}
+
+// copyLate delays all data without limiting the bandwidth: it reads while earlier data still waits.
+func copyLate(to io.WriteCloser, from io.Reader, delay time.Duration) {
+	type packet struct {
+		data []byte
+		due  time.Time
+	}
+	packets := make(chan packet, 4096)
+	go func() {
+		defer to.Close()
+		for p := range packets {
+			time.Sleep(time.Until(p.due))
+			to.Write(p.data)
+		}
+	}()
+	defer close(packets)
+	for buffer := make([]byte, 64<<10); ; {
+		n, err := from.Read(buffer)
+		if err != nil {
+			return
+		}
+		packets <- packet{bytes.Clone(buffer[:n]), time.Now().Add(delay)}
 	}
 }
 
@@ -51,8 +75,8 @@ func TestADistantStoreReceivesSnapshotsAtTheirRate(t *testing.T) {
 				return nil, err
 			}
 			own, proxy := net.Pipe()
-			oneWay := delay.Direction{Delay: 30 * time.Millisecond}
-			go delay.Relay(proxy, store, oneWay, oneWay)
+			go copyLate(store, proxy, 30*time.Millisecond)
+			go copyLate(proxy, store, 30*time.Millisecond)
 			return own, nil
 		}))
 

@@ -143,7 +143,7 @@ large_bank() {
 # probed PROXY COMMAND... adds the round trip that a proxy gives during a run to its figures. It drops the servers' CPU
 # time, because `shoal bench` takes the proxy for the servers.
 probed() {
-	bin/delayproxy -probe $((warmup + seconds))s "${probe[$1]}" >"$work/round-trip" &
+	exec_delayproxy -probe $((warmup + seconds))s "${probe[$1]}" >"$work/round-trip" &
 	local prober=$!
 	"${@:2}" >"$work/probed" && wait $prober &&
 		jq "del(.cpu_us) + {round_trip_ms: $(<"$work/round-trip")}" "$work/probed"

@@ -31,7 +31,11 @@ retry() {
 }
 
 # await LOG TEXT waits until a process has printed the text, so that no request goes to a port of another program.
-await() { retry grep -qs "$2" "$1" || fail "$(tail "$1")"; }
+await() {
+	retry has_printed_or_ended "$@" || true
+	grep -qs "$2" "$1" || fail "$(tail "$1")"
+}
+has_printed_or_ended() { grep -qs "$2" "$1" || ! kill -0 "${started[-1]}" 2>/dev/null; }
 
 # start NAME COMMAND... runs a server, with its output in NAME.log.
 start() {
@@ -75,13 +79,20 @@ start_delayed_shoal() {
 	[ -z "${3:-}" ] || ctl "$1" store drain "$(store_at "$1" $host:$((port + 13)))" >/dev/null
 }
 
+# exec_delayproxy ARGUMENT... replaces a background shell with the proxy, which runs before the measured processes as a
+# kernel's network does. Linux may divide the cores among sessions first, and each of PostgreSQL's processes has its
+# own, so the proxy needs one too. Without the right to these priorities, packets wait for a core, as the probe shows.
+exec_delayproxy() {
+	exec setsid sh -c '{ echo -20 >/proc/self/autogroup; } 2>/dev/null; exec nice -n -20 bin/delayproxy "$@"' sh "$@"
+}
+
 # start_proxy NAME ROUTE... starts a proxy with the routes of delayproxy. probe has the route by which
 # `delayproxy -probe` measures the delays of the last one.
 declare -A probe
 start_proxy() {
 	local last=${*: -1}
 	probe[$1]=$((${last%%,*} + 30)),$((${last%%,*} + 31))
-	start "$1-proxy" bin/delayproxy "${@:2}" "${probe[$1]},${last#*,*,}"
+	start "$1-proxy" exec_delayproxy "${@:2}" "${probe[$1]},${last#*,*,}"
 	await "$work/$1-proxy.log" ready
 }
 

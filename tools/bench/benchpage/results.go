@@ -102,7 +102,8 @@ func (all results) summary() string {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(w, "load\tsystem\truns\tper second\tratio\tp99 ms\tCPU µs\tround trip ms\t")
-	for _, s := range all {
+	byLoad := func(a, b series) int { return strings.Compare(a[0].Load, b[0].Load) }
+	for _, s := range slices.SortedStableFunc(slices.Values(all), byLoad) {
 		r := row{subject: s[0].subject, peer: peerOf(s[0].Load)}
 		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s\t\n", r.Load, r.System, len(s), s.rates(),
 			decimal(all.ratio(r), 2), decimal(s.median(p99), 1), decimal(s.median(cpu), 0), decimal(s.median(roundTrip), 1))

@@ -15,20 +15,14 @@ package main
 import (
 	"flag"
 	"fmt"
-	"net"
 	"os"
-	"runtime"
 	"strings"
 	"time"
 
 	"github.com/pingcap/errors"
-
-	"github.com/shoal-kv/shoal/internal/delay"
 )
 
 func main() {
-	// Further threads would only take CPU time from the measured processes.
-	runtime.GOMAXPROCS(1)
 	length := flag.Duration("probe", 0, "measure the round trip of one route for this long")
 	flag.Parse()
 	var err error
@@ -46,75 +40,42 @@ func main() {
 	}
 }
 
-func loopback(port string) string { return net.JoinHostPort("127.0.0.1", port) }
-
 type route struct {
-	listener    net.Listener
-	target      string
-	there, back time.Duration
+	port, target int
+	there, back  time.Duration
 }
 
 // serve prints "ready" when it listens for all routes, and returns at the first error.
 func serve(routes []string) error {
-	failed := make(chan error, 1)
+	p, err := newProxy()
+	if err != nil {
+		return err
+	}
 	for _, text := range routes {
-		r, err := listen(text)
+		r, err := parseRoute(text)
+		if err == nil {
+			_, err = p.listen(r)
+		}
 		if err != nil {
 			return errors.Annotatef(err, "route %s", text)
 		}
-		go r.accept(failed)
 	}
 	fmt.Println("ready")
-	return <-failed
+	for err == nil {
+		err = p.step()
+	}
+	return err
 }
 
-func listen(text string) (r route, err error) {
-	fields := strings.Split(text, ",")
-	if len(fields) != 4 {
+func parseRoute(text string) (r route, err error) {
+	var delays string
+	if _, err := fmt.Sscanf(text, "%d,%d,%s", &r.port, &r.target, &delays); err != nil {
 		return r, errors.New("it must be PORT,TARGET,THERE,BACK")
 	}
-	r.target = loopback(fields[1])
-	if r.there, err = time.ParseDuration(fields[2]); err != nil {
+	there, back, _ := strings.Cut(delays, ",")
+	if r.there, err = time.ParseDuration(there); err != nil {
 		return r, err
 	}
-	if r.back, err = time.ParseDuration(fields[3]); err != nil {
-		return r, err
-	}
-	r.listener, err = net.Listen("tcp", loopback(fields[0]))
+	r.back, err = time.ParseDuration(back)
 	return r, err
-}
-
-func (r route) accept(failed chan<- error) {
-	for {
-		client, err := r.listener.Accept()
-		if err != nil {
-			failed <- err
-			return
-		}
-		go func() {
-			if err := r.relay(client); err != nil {
-				failed <- err
-			}
-		}()
-	}
-}
-
-func (r route) relay(client net.Conn) error {
-	defer client.Close()
-	there, err := newTimer()
-	if err != nil {
-		return err
-	}
-	defer there.file.Close()
-	back, err := newTimer()
-	if err != nil {
-		return err
-	}
-	defer back.file.Close()
-	// A target that does not listen yet is no error: its client sees a closed connection, and retries.
-	if server, err := net.Dial("tcp", r.target); err == nil {
-		delay.Relay(client, server,
-			delay.Direction{Delay: r.there, Sleep: there.sleep}, delay.Direction{Delay: r.back, Sleep: back.sleep})
-	}
-	return nil
 }

@@ -4,39 +4,34 @@ package main
 
 import (
 	"fmt"
-	"io"
-	"net"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pingcap/errors"
+	"golang.org/x/sys/unix"
 )
 
 // probePause keeps the probe from adding load to the measurement beside which it runs.
 const probePause = 50 * time.Millisecond
 
 // probe prints the median time in which a byte passes a route in both directions.
-func probe(route string, length time.Duration) error {
-	port, target, _ := strings.Cut(route, ",")
-	listener, err := net.Listen("tcp", loopback(target))
+func probe(text string, length time.Duration) error {
+	var r route
+	if _, err := fmt.Sscanf(text, "%d,%d", &r.port, &r.target); err != nil {
+		return errors.New("the route of a probe must be PORT,TARGET")
+	}
+	listener, err := listenAt(r.target)
 	if err != nil {
 		return err
 	}
-	defer listener.Close()
-	client, err := net.Dial("tcp", loopback(port))
+	client, err := dial(r.port)
 	if err != nil {
 		return err
 	}
-	defer client.Close()
-	if err := listener.(*net.TCPListener).SetDeadline(time.Now().Add(5 * time.Second)); err != nil {
+	server, _, err := unix.Accept(listener)
+	if err != nil {
 		return err
 	}
-	server, err := listener.Accept()
-	if err != nil {
-		return errors.Annotatef(err, "port %s does not lead to port %s", port, target)
-	}
-	defer server.Close()
 
 	var times []time.Duration
 	for end := time.Now().Add(length); len(times) == 0 || time.Now().Before(end); time.Sleep(probePause) {
@@ -54,11 +49,14 @@ func probe(route string, length time.Duration) error {
 	return nil
 }
 
-func pass(from io.Writer, to io.Reader) error {
+func pass(from, to int) error {
 	var data [1]byte
-	if _, err := from.Write(data[:]); err != nil {
+	if _, err := unix.Write(from, data[:]); err != nil {
 		return err
 	}
-	_, err := to.Read(data[:])
+	n, err := unix.Read(to, data[:])
+	if n == 0 {
+		return errors.New("the proxy has closed the connection")
+	}
 	return err
 }
