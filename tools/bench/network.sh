@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Shows what a network costs: network.sh [round-trips] [snapshot]. Neither needs an idle machine.
 #
-#   round-trips  counts the round trips in a row of one client of package shoal. Each takes so long that a latency
+#   round-trips  counts the round trips in a row of package shoal's operations. Each takes so long that a latency
 #                divided by it is the count, which includes those between the stores.
 #   snapshot     measures the rate at which a replica 60 ms away receives a region, and the same at 2 ms
 set -euo pipefail
@@ -28,6 +28,7 @@ round_trips() {
 	count put --workload insert
 	count add --prefix add/ --keys 1 --workload add
 	count 'transfer in one region' --prefix bank/ --keys 2
+	count 'the same, 64 clients' --prefix bank/many/ --clients 64
 	ctl slow region split "$(first_region slow)" bank/0000000000000000001 >/dev/null
 	# A transfer often meets the lock that the previous one is still releasing, which adds to its count.
 	count 'transfer between two' --prefix bank/ --keys 2 --loaded
