@@ -171,8 +171,8 @@ func TestRowsThatMoveIntoAKeyspace(t *testing.T) {
 		parts := r.parts()
 		require.Equal(t, Total{Sum: want}, totalOf(parts))
 		start, end := keyspace.Range(tc.mode, id)
-		require.Equal(t, start, parts[0].Start)
-		require.Equal(t, end, parts[len(parts)-1].End)
+		require.EqualValues(t, start, parts[0].Start)
+		require.EqualValues(t, end, parts[len(parts)-1].End)
 		require.Equal(t, []space{{r.chain[0].Data, "shop", id}}, r.targets())
 	}
 	r := &restoring{chain: mustOpen(t, samples+"raw"), RestoreOptions: RestoreOptions{Keyspace: "shop"}}
