@@ -101,7 +101,7 @@ func (w *waiter) deliver(call *keyclient.Call) {
 		return
 	}
 	resp := responseTo(call.Request)
-	if call.Err = resp.Unmarshal(w.body); call.Err != nil {
+	if call.Err = decodeResponse(resp, w.body); call.Err != nil {
 		return
 	}
 	if call.Response = resp; resp.GetRegionError().GetStoreNotMatch() != nil {
