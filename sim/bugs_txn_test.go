@@ -136,11 +136,11 @@ var txnBugs = []bug{
 	},
 	{
 		name: "scan-stops-before-the-lock-of-a-key", pitfall: "G-single", file: "kv/txn/mvcc/scanner.go",
-		old: `s.locks.reach(s.after(recorded))`, broken: `s.locks.reach(recorded)`,
+		old: `recorded == nil || order == 0 ||`, broken: `recorded == nil || order != 0 &&`,
 	},
 	{
-		name: "scan-takes-a-limit-for-the-end", pitfall: "G-single", file: "kv/txn/mvcc/walk.go",
-		old: `case w.AtLimit():`, broken: `case w.AtLimit() && !w.reverse:`,
+		name: "scan-ignores-noted-locks", pitfall: "T16", file: "kv/txn/kv_scan.go",
+		old: `s.OnlyLocksOn(mayBeLocked)`, broken: `s.OnlyLocksOn(mayBeLocked[:0])`,
 	},
 	{
 		name: "lock-hides-an-ingested-value", pitfall: "T18", file: "kv/txn/mvcc/reader.go",

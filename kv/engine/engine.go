@@ -115,6 +115,9 @@ type IterOptions struct {
 	// SeekGE with a memcomparable key and a timestamp, and then Next. The iterator may end after the last record
 	// of that key. The engine then need not read tables without the key. It must not be combined with bounds.
 	KeyByKey bool
+	// Reuse says that the snapshot soon opens another such iterator, and is soon closed. The engine may then
+	// keep the iterator's resources from its Close until that of the snapshot.
+	Reuse bool
 }
 
 // Iterator iterates over a range of one column family. If a move returns false, the iterator has left the

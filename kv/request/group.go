@@ -141,7 +141,7 @@ func (g *Group) Execute(ctx context.Context, snap storage.Snapshot, err error, n
 	}
 	for ; g.executed < len(g.Tasks) && size < limit; g.executed++ {
 		t := g.Tasks[g.executed]
-		if g.rows > 0 {
+		if g.ShortScans() {
 			t.executeShort(ctx, shared, err, now)
 		} else {
 			t.Execute(ctx, shared, err, now)

@@ -14,8 +14,10 @@ type sharedSnapshot struct {
 }
 
 // NewIterator returns the shared iterator, or a separate one for a command that does not read key by key.
+// The engine may reuse that one for the next scan.
 func (s *sharedSnapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (engine.Iterator, error) {
 	if !opts.KeyByKey || opts.KeyOnly || opts.NewerThan > 0 {
+		opts.Reuse = cf == engine.Write
 		return s.Snapshot.NewIterator(cf, opts)
 	}
 	if s.records.Iterator == nil {

@@ -38,9 +38,12 @@ func (gs *Groups) addScan(t *Task) {
 	gs.All = append(gs.All, g)
 }
 
+// ShortScans reports whether the group began as one of short scans.
+func (g *Group) ShortScans() bool { return g.rows > 0 }
+
 // sharesScan reports whether a short scan can join the group. Each keyspace has its own turns.
 func (g *Group) sharesScan(t *Task) bool {
-	return g.rows > 0 && g.rows+t.needs.Rows <= maxGroupRows && g.MaxDuration == t.MaxDuration &&
+	return g.ShortScans() && g.rows+t.needs.Rows <= maxGroupRows && g.MaxDuration == t.MaxDuration &&
 		sameTarget(g.Target, t.Target) && g.Tasks[0].space() == t.space()
 }
 

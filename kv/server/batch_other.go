@@ -147,7 +147,9 @@ func (st *stream) issueGroups(received, began time.Time) {
 			spent: spent{until: received},
 		}
 		if g.TakesLong() {
-			r.move()
+			if !g.ShortScans() { // nothing refers to a scan that is answered without a wait
+				r.move()
+			}
 			st.spawn(r.perform)
 			continue
 		}

@@ -172,7 +172,7 @@ func (r *groupRun) advance(snap storage.Snapshot) {
 	}
 }
 
-// move notes that the tasks are about to get a goroutine of their own.
+// move notes that the tasks are about to wait, or to get a goroutine of their own.
 func (r *groupRun) move() {
 	for _, t := range r.Tasks {
 		t.Owner.(*received).moved = true
@@ -217,6 +217,7 @@ func (r *groupRun) event(event func(*request.Executor, *request.Group) request.P
 
 // wait waits until the group's only task is woken. If ctx ends first, the task is answered.
 func (r *groupRun) wait(ctx context.Context) {
+	r.move()
 	woken := r.Tasks[0].Owner.(*received).woken
 	select {
 	case step := <-woken:

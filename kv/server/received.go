@@ -35,7 +35,7 @@ type received struct {
 	loads bool
 	// admitted is what remains to be checked of the request.
 	admitted commands.Admission
-	// moved is set if the request has had a goroutine of its own, as every request that has waited.
+	// moved is set if the request has waited, or has had a goroutine of its own other than as a short scan.
 	moved bool
 }
 

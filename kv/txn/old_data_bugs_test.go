@@ -18,6 +18,14 @@ func TestDeliberateBugsInOldData(t *testing.T) {
 		Old:    "b.seeks = jumpAfter",
 		Broken: "b.lend(key); return &b.copied",
 	}, bugs.Bug{
+		Name: "search-for-locks-stops-before-a-key", File: "mvcc/scanner.go",
+		Old:    "s.locks.reach(s.after(recorded))",
+		Broken: "s.locks.reach(recorded)",
+	}, bugs.Bug{
+		Name: "scan-takes-a-limit-for-the-end", File: "mvcc/walk.go",
+		Old:    "case w.AtLimit():",
+		Broken: "case w.AtLimit() && !w.reverse:",
+	}, bugs.Bug{
 		Name: "rows-share-a-key", File: "kv_scan.go",
 		Old:    "page.add(page.Clone(key),",
 		Broken: "page.add(key,",

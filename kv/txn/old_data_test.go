@@ -76,9 +76,14 @@ func (d *oldData) commit() {
 
 // do performs a request, and drops its writes.
 func (d *oldData) do(req request.Request) request.Response {
-	d.seeks, d.steps = 0, 0
-	snap := countingSnapshot{d.db.NewSnapshot(), d}
+	snap := d.db.NewSnapshot()
 	defer snap.Close()
+	return d.doIn(snap, req)
+}
+
+func (d *oldData) doIn(of engine.Snapshot, req request.Request) request.Response {
+	d.seeks, d.steps = 0, 0
+	snap := countingSnapshot{of, d}
 	for c := Command(&request.Rules{Limits: request.Limits{}.WithDefaults()}, req); ; {
 		result, err := c.Execute(d.Context(), snapshot{snap, &metapb.Region{}}, time.Time{})
 		if err != nil {

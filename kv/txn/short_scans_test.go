@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/engine/pebbledb"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -215,4 +216,43 @@ func TestAShortScanStepsOverNoOldVersions(t *testing.T) {
 	require.Less(t, slices.Max(work(n)), 2*n)
 	old(d.collect)
 	require.Equal(t, fresh, work(10))
+}
+
+// reusing is a snapshot whose scans share an iterator, as those of a group do.
+type reusing struct{ engine.Snapshot }
+
+func (s reusing) NewIterator(cf engine.CF, opts engine.IterOptions) (engine.Iterator, error) {
+	opts.Reuse = cf == engine.Write
+	return s.Snapshot.NewIterator(cf, opts)
+}
+
+// A scan returns the same rows with the iterator of an earlier scan as with a new one, in tables of several
+// levels too.
+func TestScansThatShareAnIterator(t *testing.T) {
+	d, rng, model := newOldData(t, "pebble"), rand.New(rand.NewPCG(5, 6)), make([]keyModel, 400)
+	for round := range 8 {
+		for range len(model) / 2 {
+			i := rng.IntN(len(model))
+			model[i].renew(d, i, rng)
+		}
+		snap := reusing{d.db.NewSnapshot()}
+		for from := 0; from < len(model); from += rng.IntN(20) - 8 {
+			from = max(0, from)
+			scan := &kvrpcpb.ScanRequest{
+				StartKey: nth(from), EndKey: nth(from + rng.IntN(30)), Limit: 1 + rng.Uint32N(20), Version: rng.Uint64N(30),
+			}
+			if rng.IntN(3) == 0 {
+				scan.StartKey, scan.EndKey, scan.Reverse = scan.EndKey, scan.StartKey, true
+			}
+			for range 1 + rng.IntN(2) { // Pebble keeps its position if the bounds are the same
+				require.Equal(t, d.do(scan), d.doIn(snap, scan), "round %d: %v", round, scan)
+			}
+		}
+		require.NoError(t, snap.Close())
+		if db := d.db.(*pebbledb.DB); round == 2 {
+			require.NoError(t, db.Compact(t.Context()))
+		} else {
+			require.NoError(t, db.Flush())
+		}
+	}
 }

@@ -184,7 +184,8 @@ func (m *machine) walk(t *rapid.T) {
 	f := m.pick(t)
 	cf, lower, upper := genCF.Draw(t, "cf"), genKey.Draw(t, "lower"), genKey.Draw(t, "upper")
 	keys := f.model.keys(cf, lower, upper)
-	it, err := f.snap.NewIterator(cf, engine.IterOptions{Lower: []byte(lower), Upper: []byte(upper)})
+	opts := engine.IterOptions{Lower: []byte(lower), Upper: []byte(upper), Reuse: rapid.Bool().Draw(t, "reuse")}
+	it, err := f.snap.NewIterator(cf, opts)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, it.Close()) }()
 	at, valid := 0, false

@@ -231,6 +231,10 @@ func testDamageIsSurvived(t *testing.T, d *damagedDB) {
 	}
 	require.True(t, engine.IsCorruption(it.Close()))
 	require.LessOrEqual(t, seen, d.lo)
+	it, err = s.NewIterator(engine.Default, engine.IterOptions{Reuse: true})
+	require.NoError(t, err)
+	require.False(t, it.SeekGE(d.key(d.lo)))
+	require.True(t, engine.IsCorruption(it.Close()), "an iterator that may be reused reports its error too")
 	it, err = s.NewIterator(engine.Default, engine.IterOptions{})
 	require.NoError(t, err)
 	require.False(t, it.SeekGE(d.key(d.lo)))

@@ -3,6 +3,7 @@ package pebbledb
 import (
 	"bytes"
 	"errors"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -17,6 +18,9 @@ type snapshot struct {
 	healed int64
 	// replaced is the number of replacements of damaged ranges before the snapshot.
 	replaced int64
+	// spare is the iterator without filters that was closed last with engine.IterOptions.Reuse, or nil. Its
+	// tables are still open.
+	spare atomic.Pointer[pebble.Iterator]
 }
 
 // Get allocates only its result: it builds the key with the column family's byte in a pooled buffer.
@@ -62,11 +66,12 @@ func (s *snapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (engine.It
 	if bytes.Compare(lower, upper) > 0 {
 		upper = lower // pebble does not accept inverted bounds
 	}
-	it, err := s.iterate(keyrange.Range{Start: lower, End: upper}, newerThan(cf, opts.NewerThan)...)
+	reuse := opts.Reuse && !opts.KeyByKey && opts.NewerThan == 0
+	it, err := s.iterateWith(s.takeSpare(reuse), keyrange.Range{Start: lower, End: upper}, newerThan(cf, opts.NewerThan))
 	if err != nil {
 		return nil, err
 	}
-	i := &iterator{snap: s, it: it, cf: cf, keyOnly: opts.KeyOnly, keyByKey: opts.KeyByKey}
+	i := &iterator{snap: s, it: it, cf: cf, keyOnly: opts.KeyOnly, keyByKey: opts.KeyByKey, reuse: reuse}
 	if !opts.KeyByKey {
 		both := bytes.Clone(*buf)
 		i.bounds = keyrange.Range{Start: both[:n:n], End: both[n:]}
@@ -75,9 +80,20 @@ func (s *snapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (engine.It
 }
 
 // iterate returns an iterator over a span, which it copies.
-func (s *snapshot) iterate(over keyrange.Range, filters ...pebble.BlockPropertyFilter) (*pebble.Iterator, error) {
-	it, err := s.snap.NewIter(
-		&pebble.IterOptions{LowerBound: over.Start, UpperBound: over.End, PointKeyFilters: filters})
+func (s *snapshot) iterate(over keyrange.Range) (*pebble.Iterator, error) {
+	return s.iterateWith(nil, over, nil)
+}
+
+// iterateWith is iterate with a spare iterator, which may be nil, or with filters.
+func (s *snapshot) iterateWith(it *pebble.Iterator, over keyrange.Range, filters []pebble.BlockPropertyFilter,
+) (_ *pebble.Iterator, err error) {
+	if it != nil {
+		it.SetBounds(over.Start, over.End)
+		it.ResetStats()
+	} else {
+		it, err = s.snap.NewIter(
+			&pebble.IterOptions{LowerBound: over.Start, UpperBound: over.End, PointKeyFilters: filters})
+	}
 	if err != nil {
 		return nil, s.readError(err)
 	}
@@ -87,7 +103,21 @@ func (s *snapshot) iterate(over keyrange.Range, filters ...pebble.BlockPropertyF
 	return it, nil
 }
 
-func (s *snapshot) Close() error { return s.snap.Close() }
+// takeSpare returns the spare iterator if there is one and the caller can reuse it, and otherwise nil.
+func (s *snapshot) takeSpare(reuse bool) *pebble.Iterator {
+	if !reuse {
+		return nil
+	}
+	return s.spare.Swap(nil)
+}
+
+func (s *snapshot) Close() error {
+	var err error
+	if it := s.spare.Swap(nil); it != nil {
+		err = it.Close()
+	}
+	return firstError(err, s.snap.Close())
+}
 
 // readError converts an error that is due to damage to a CorruptionError. If a damaged range was replaced
 // after the snapshot, the damage may be in the old data only, and its cause is ErrHealed: otherwise the
@@ -116,6 +146,8 @@ type iterator struct {
 	// keeps its bounds for countDeadSteps.
 	keyByKey bool
 	bounds   keyrange.Range
+	// reuse is set if Close may keep the iterator as the snapshot's spare one.
+	reuse bool
 	// err is the error of a move before the last seek.
 	err error
 }
@@ -194,6 +226,10 @@ func (i *iterator) ValueLen() int {
 func (i *iterator) Close() error {
 	if !i.keyByKey {
 		i.countDeadSteps()
+	}
+	i.keepError()
+	if i.reuse && i.err == nil && i.snap.spare.CompareAndSwap(nil, i.it) {
+		return nil
 	}
 	return i.snap.readError(firstError(i.err, i.it.Close()))
 }
