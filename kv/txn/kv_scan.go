@@ -14,6 +14,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/txn/mvcc"
 	"github.com/shoal-kv/shoal/proto/keyspace"
+	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 )
 
@@ -80,7 +81,8 @@ func (c kvScan) newScanner(snap storage.Snapshot, opts engine.IterOptions, locks
 	mayBeLocked, known := request.MayBeLocked(snap)
 	s, err := mvcc.NewScanner(snap, opts, c.req.Reverse, locks && !known)
 	if err == nil && locks && known {
-		s.OnlyLocksOn(mayBeLocked)
+		// A request's range may exceed the region, and a write that a split has rejected leaves its keys noted.
+		s.OnlyLocksOn(slices.DeleteFunc(mayBeLocked, func(key []byte) bool { return !region.Contains(snap.Region(), key) }))
 	}
 	return s, err
 }

@@ -65,6 +65,15 @@ func TestWhichScansSearchForLocks(t *testing.T) {
 	require.Equal(t, []string{"g"}, lockedIn(task.Result.Response))
 }
 
+// The store's replica of the next region has a lock, whose key is still noted for this region.
+func TestAScanReturnsNoLockOfAnotherRegion(t *testing.T) {
+	s := newLeading(t)
+	s.given(prewriteOf(3, put("d", "v"), put("n", "v")))
+	require.Equal(t, []string{"d", "n"}, lockedIn(s.run(scanBetween("c", "", 9))))
+	s.region.EndKey = encodeBound(b("m"))
+	require.Equal(t, []string{"d"}, lockedIn(s.run(scanBetween("c", "", 9))))
+}
+
 // T7, T16: a scan that has waited for a write sees its locks, and still searches for no others.
 func TestAScanListsLocksAfterItsWait(t *testing.T) {
 	for locks, prewrite := range []request.Request{onePCOf(10, "d"), asyncOf(10, "d")} {
