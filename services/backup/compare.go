@@ -91,7 +91,7 @@ func firstDifference(found []backup.Summary, parts []File, complete bool) string
 		got, want := Total{found[i].Lasting, found[i].Expiring}, Total{p.Lasting, p.Expiring}
 		if compare(got, want, complete) != nil {
 			return fmt.Sprintf("the first difference is in the keys [%s, %s), with %d rows in the cluster and %d in the backup",
-				api.Key(p.Start), api.Key(p.End), got.Rows+got.Expiring.Rows, want.Rows+want.Expiring.Rows)
+				p.Start, p.End, got.Rows+got.Expiring.Rows, want.Rows+want.Expiring.Rows)
 		}
 	}
 	return "no part differs"
