@@ -35,6 +35,7 @@ type DB struct {
 	kv      *kvclient.Client
 	// contended has a line for each key at which transactions have had conflicts, and locks one for each lock.
 	contended, locks lines
+	hot              hotKeys
 
 	// life ends at Close. mu orders that end with the start of a lease's renewals.
 	life     context.Context
@@ -161,9 +162,9 @@ const (
 // other error, none was or will be applied. Update returns fn's own error unchanged. If ctx ends while a
 // commit is on its way, Update takes up to a second more to learn the outcome.
 func (db *DB) Update(ctx context.Context, fn func(tx *Tx) error) error {
-	var held turn
+	held := updateTurn{db: db}
 	var previous error
-	defer held.release()
+	defer held.release(ctx)
 	began, pauses := time.Now(), wait.Backoff{First: firstPause, Longest: longestPause}
 	for {
 		tx := &Tx{db: db, ctx: ctx, txn: db.kv.Keys().Begin(), turn: &held}
@@ -171,10 +172,11 @@ func (db *DB) Update(ctx context.Context, fn func(tx *Tx) error) error {
 			return afterRetries(ctx, err, previous)
 		}
 		err := tx.commit(previous != nil)
+		held.noteCommit(tx, err)
 		if !errcode.RolledBack(err) {
 			return afterRetries(ctx, public(ctx, err), previous)
 		}
-		if time.Since(began) > retryFor || !db.awaitRetry(ctx, &held, err, &pauses) {
+		if time.Since(began) > retryFor || !awaitRetry(ctx, &held, err, &pauses) {
 			return afterRetries(ctx, public(ctx, err), previous)
 		}
 		previous = err
@@ -182,22 +184,16 @@ func (db *DB) Update(ctx context.Context, fn func(tx *Tx) error) error {
 }
 
 // awaitRetry waits before the next attempt of a transaction, and reports whether ctx is still alive.
-//
-// Without turns, 64 transactions that read and write one key would all read the same value, 63 would fail,
-// and all of these would begin again.
-func (db *DB) awaitRetry(ctx context.Context, held *turn, err error, pauses *wait.Backoff) bool {
+func awaitRetry(ctx context.Context, held *updateTurn, err error, pauses *wait.Backoff) bool {
 	key := contendedKey(err)
-	if key == nil || held.isFor(key) { // the rival is another program, or does not take turns
-		return wait.Sleep(ctx, rand.N(pauses.Next()))
+	if key == nil || held.isFor(key) { // the rival does not take turns here
+		wait.Sleep(ctx, rand.N(pauses.Next()))
 	}
-	held.release()
-	*held = db.contended.takeWithin(ctx, key, turnTimeout)
+	if key != nil {
+		held.take(ctx, key)
+	}
 	return ctx.Err() == nil
 }
-
-// turnTimeout limits the wait for a turn, after which a transaction runs without one. The holder may be slow,
-// or may be waiting for this transaction.
-const turnTimeout = 2 * time.Second
 
 // afterRetries returns the previous conflict if the time has run out during the next attempt, because that
 // conflict names the reason. It returns all other errors unchanged.

@@ -52,6 +52,7 @@ func TestDB(t *testing.T) {
 		"failed unlock": testALockAfterAFailedUnlock, "future watch": testAWatchFromTheFuture,
 		"silent scheduler": func(t *testing.T, _, _ *shoal.DB) { testASilentFirstScheduler(t, c.PD()) },
 		"handovers":        func(t *testing.T, _, _ *shoal.DB) { testHandovers(t, c) },
+		"turns":            func(t *testing.T, _, _ *shoal.DB) { testProgramsTakeTurns(t, c) },
 		"overwritten lock": testAnUnlockAfterAnotherWrite, "mistakes": testErrorsNameTheCallersMistake,
 		"close": func(t *testing.T, db, _ *shoal.DB) { testCloseDuringACommit(t, open(t, c), db) },
 	} {

@@ -29,7 +29,7 @@ type Tx struct {
 	ctx context.Context
 	txn *keyclient.Txn
 	// turn is nil in a View.
-	turn *turn
+	turn *updateTurn
 	// expiring has the puts with a lease or a TTL that no later write has replaced, by key.
 	expiring map[string]lease.Put
 }
@@ -143,11 +143,14 @@ func (tx *Tx) fill(rows []keyclient.Row) error {
 	return public(tx.ctx, tx.txn.Fill(tx.ctx, rows))
 }
 
-// awaitTurn joins the line of a key if other transactions already take turns at it. That helps only before
-// the snapshot is chosen.
+// awaitTurn waits for the turn at a key if other transactions already take turns at it. That helps only
+// before the snapshot is chosen.
 func (tx *Tx) awaitTurn(key []byte) {
-	if tx.turn != nil && !tx.turn.isHeld() && !tx.txn.Started() && tx.db.contended.has(key) {
-		*tx.turn = tx.db.contended.takeWithin(tx.ctx, key, turnTimeout)
+	if tx.turn == nil || tx.turn.isHeld() || tx.txn.Started() {
+		return
+	}
+	if tx.db.hot.has(key) || tx.db.contended.has(key) {
+		tx.turn.take(tx.ctx, key)
 	}
 }
 

@@ -30,16 +30,20 @@ const firstLockPause, longestLockPause = 2 * time.Millisecond, 100 * time.Millis
 // queueTimeout limits a request to the queue. It is longer than the store's timeout of half a second.
 const queueTimeout = time.Second
 
-// NewLockWaiter returns a waiter whose position in the queue is the present time. It sends no request.
-func (c *Client) NewLockWaiter(key []byte) *LockWaiter {
-	// The ticket is the scheduler's time, because a machine whose clock is behind would always be first. Its
-	// random bits distinguish the waiters of one millisecond.
+// NewTicket returns the present time as a position in the queue of a key. It is the scheduler's time, because
+// a machine whose clock is behind would always be first. Random bits distinguish the tickets of one
+// millisecond.
+func (c *Client) NewTicket() uint64 {
 	newest, age := c.conn.Newest()
 	now := timestamp.Physical(newest) + age.Milliseconds()
-	ticket := timestamp.Compose(now, rand.Int64N(1<<timestamp.LogicalBits))
+	return timestamp.Compose(now, rand.Int64N(1<<timestamp.LogicalBits))
+}
+
+// NewLockWaiter returns a waiter that arrives now. It sends no request.
+func (c *Client) NewLockWaiter(key []byte) *LockWaiter {
 	return &LockWaiter{
 		keys:    c.keys,
-		request: atomicpb.QueueRequest{Key: bytes.Clone(key), Ticket: ticket},
+		request: atomicpb.QueueRequest{Key: bytes.Clone(key), Ticket: c.NewTicket()},
 		pauses:  wait.Backoff{First: firstLockPause, Longest: longestLockPause},
 	}
 }
@@ -71,6 +75,6 @@ func (w *LockWaiter) Next(ctx context.Context) (Locking, error) {
 // It does not wait for the store.
 func (w *LockWaiter) Leave(ctx context.Context) {
 	if w.request.Action != atomicpb.Ask {
-		w.keys.LeaveQueue(ctx, w.request.Key, w.request.Ticket)
+		w.keys.LeaveQueue(ctx, w.request)
 	}
 }

@@ -10,13 +10,16 @@ import (
 // QueueName is the CoprName of a QueueRequest.
 const QueueName = "shoal.queue"
 
-// QueueRequest asks the leader of a key whether a waiter may try to write the key, which is a user's lock.
-// The request changes no data. kv/request/key_queue.go describes the queue.
+// QueueRequest asks the leader of a key whether a waiter has the turn to write the key. The request
+// changes no data. kv/request/key_queue.go describes the queue.
 type QueueRequest struct {
 	Key []byte
 	// Ticket identifies the waiter, and is not 0. The least ticket has the next turn.
 	Ticket uint64
 	Action QueueAction
+	// ForUpdate is set if the waiter is going to read and then write the key. Otherwise the key is a user's
+	// lock, which must be absent. Each kind has its own queue.
+	ForUpdate bool
 }
 
 // QueueAction is what a waiter requests. The numbers are on the wire.
@@ -39,9 +42,9 @@ type QueueAnswer uint8
 const (
 	// NotQueued means that the store has no room for the waiter, which must poll.
 	NotQueued QueueAnswer = iota
-	// NotYet means that the key exists, or that another waiter has the turn.
+	// NotYet means that the lock exists, or that another waiter has the turn.
 	NotYet
-	// Turn means that the key is absent or is being deleted, and that no other waiter has the turn.
+	// Turn means that no other waiter has the turn, and that a lock is absent or is being deleted.
 	Turn
 )
 
@@ -50,12 +53,14 @@ const (
 	queueKeyField protowire.Number = iota + 1
 	ticketField
 	actionField
+	forUpdateField
 )
 
 // Encode returns the Data of a RawCoprocessorRequest.
 func (r *QueueRequest) Encode() []byte {
 	b := appendBytes(make([]byte, 0, len(r.Key)+16), queueKeyField, r.Key)
 	b = appendNumber(b, ticketField, r.Ticket)
+	b = appendNumber(b, forUpdateField, protowire.EncodeBool(r.ForUpdate))
 	return appendNumber(b, actionField, uint64(r.Action))
 }
 
@@ -67,6 +72,8 @@ func (r *QueueRequest) Decode(data []byte) error {
 			r.Key = field[:len(field):len(field)]
 		case num == ticketField:
 			r.Ticket = n
+		case num == forUpdateField:
+			r.ForUpdate = n != 0
 		case num == actionField && n <= uint64(Leave):
 			r.Action = QueueAction(n)
 		default:

@@ -12,7 +12,7 @@
 //	txn.go        a transaction's reads and buffered writes
 //	commit.go     the choice of a commit, the commit in one region, and lost answers
 //	two_phases.go the commit across regions
-//	queue.go      the queue of the waiters for a user's lock
+//	queue.go      the queues for a user's lock and for a hot key
 //	raw.go        raw keys
 //
 // Exported functions take and return users' keys. All others have the prefix of their keyspace.

@@ -8,8 +8,8 @@ import (
 	"github.com/shoal-kv/shoal/internal/atomicpb"
 )
 
-// Queue sends a request to the queue that a key's leader keeps for the waiters of a user's lock. A store of
-// an earlier release refuses it with OldStore.
+// Queue sends a request to the queue at the leader of a key. A store of an earlier release refuses it with
+// OldStore.
 func (c *Client) Queue(ctx context.Context, q atomicpb.QueueRequest) (atomicpb.QueueAnswer, error) {
 	o := c.begin(ctx)
 	q.Key = c.full(q.Key)
@@ -21,8 +21,8 @@ func (c *Client) Queue(ctx context.Context, q atomicpb.QueueRequest) (atomicpb.Q
 
 // LeaveQueue removes a waiter from the queue of a key, in the background. It sends at most one request,
 // because the store forgets the waiter soon in any case. The caller must not change the key afterwards.
-func (c *Client) LeaveQueue(ctx context.Context, key []byte, ticket uint64) {
-	q := atomicpb.QueueRequest{Key: c.full(key), Ticket: ticket, Action: atomicpb.Leave}
+func (c *Client) LeaveQueue(ctx context.Context, q atomicpb.QueueRequest) {
+	q.Key, q.Action = c.full(q.Key), atomicpb.Leave
 	r := c.regions.find(q.Key)
 	if r == nil {
 		return

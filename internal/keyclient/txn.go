@@ -87,6 +87,9 @@ func (t *Txn) written(key []byte) *buffered {
 	return w
 }
 
+// Writes reports whether the transaction writes a key.
+func (t *Txn) Writes(key []byte) bool { return t.written(key) != nil }
+
 // over returns the value of a key after a write. w may be nil.
 func (w *buffered) over(value []byte) ([]byte, error) {
 	switch {

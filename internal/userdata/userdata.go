@@ -37,10 +37,12 @@ func (r keyRange) String() string { return fmt.Sprintf("[%X, %X)", r.start, r.en
 // Each pattern has three groups: the text before the data, the data, and the text after it. In a line of a
 // log, quotes are escaped.
 var (
-	hexKey    = regexp.MustCompile(`(\bkey )([0-9A-Fa-f]{2,})()\b`)
-	hexRange  = regexp.MustCompile(`(\[)([0-9A-Fa-f]*, [0-9A-Fa-f]*)(\))`)
-	quotedKey = regexp.MustCompile(`((?:key |\w:)\\")((?:[^\\]|\\\\(?:\\["\\]|[^\\]))*)(\\")`) // or protobuf's field
-	ruleName  = regexp.MustCompile(`((?:^|[^-\w])replicas-)([\w.]*-[\w.]*)()`)                   // `ctl placement replicas`
+	hexKey   = regexp.MustCompile(`(\bkey )([0-9A-Fa-f]{2,})()\b`)
+	hexRange = regexp.MustCompile(`(\[)([0-9A-Fa-f]*, [0-9A-Fa-f]*)(\))`)
+	// quotedKey also matches the bytes in a message of protobuf.
+	quotedKey = regexp.MustCompile(`((?:key |\w:)\\")((?:[^\\]|\\\\(?:\\["\\]|[^\\]))*)(\\")`)
+	// ruleName matches the names that `ctl placement replicas` makes of keys.
+	ruleName = regexp.MustCompile(`((?:^|[^-\w])replicas-)([\w.]*-[\w.]*)()`)
 
 	// Released matches the keys in those errors that clients already receive in another form. These texts must
 	// not change, and a new message must not imitate them.

@@ -18,7 +18,10 @@ import (
 // With a change feed they all notice it, and all but one then fail. So they wait in a queue at the key's
 // leader, and each deletion gives one of them the turn to write the key.
 //
-// The queue only advises. The waiter's transaction decides who holds the lock, so the queue is neither
+// Transactions that read and then write a hot key have a queue too, in which each write passes the turn on.
+// Otherwise those of different programs would read the same value, and all but one would fail.
+//
+// A queue only advises. The waiter's transaction decides who writes the key, so the queue is neither
 // replicated nor stored, and a client may ignore it. Each wait ends after QueueTimeout, and the waiter asks
 // again with its ticket, which keeps its position. That repairs whatever the queue has missed: a change of
 // the leader, a split, a rejected write, or a deleted range.
@@ -27,28 +30,33 @@ import (
 // shorter turn would starve a distant waiter, which needs three round trips to write the key.
 const QueueTimeout = 500 * time.Millisecond
 
-// Queued is the result of a command that asks for the turn at a key. The command has the key's latch, so no
-// write can come between its snapshot and its place in the queue.
+// Queued is the result of a command that asks for the turn at a key.
 type Queued struct {
-	// Key is the encoded key, and Exists is set if it has a committed value.
-	Key    []byte
-	Exists bool
-	Ticket uint64
-	Action atomicpb.QueueAction
+	atomicpb.QueueRequest
+	Encoded []byte
+	// Held is set if the key is a lock, and has a committed value. The command has the latch of a lock, so no
+	// write can come between its snapshot and its place in the queue.
+	Held bool
 	// Respond returns the command's response.
 	Respond func(atomicpb.QueueAnswer) Response
 }
 
 // keyQueues has a queue for each key that has a waiter or a turn.
 type keyQueues struct {
-	byKey  map[string]*keyQueue
+	byKey  map[queueID]*keyQueue
 	byTask map[*Task]*keyWaiter
 	limit  fair.Limit[string]
 }
 
+type queueID struct {
+	key       string
+	forUpdate bool
+}
+
 type keyQueue struct {
-	key    string
-	exists bool
+	id queueID
+	// held is set while the key is a lock that exists.
+	held bool
 	// waiters are in the order of their tickets. turn is nil unless a waiter is about to write the key.
 	waiters []*keyWaiter
 	turn    *keyWaiter
@@ -63,25 +71,26 @@ type keyWaiter struct {
 }
 
 func newKeyQueues(limit fair.Limit[string]) keyQueues {
-	return keyQueues{byKey: make(map[string]*keyQueue), byTask: make(map[*Task]*keyWaiter), limit: limit}
+	return keyQueues{byKey: make(map[queueID]*keyQueue), byTask: make(map[*Task]*keyWaiter), limit: limit}
 }
 
 // enqueue makes a task wait for its turn at a key. It returns false if the task has its response instead.
 func (x *Executor) enqueue(t *Task) (waits bool) {
 	r := t.Result.Queued
-	q := x.queues.byKey[string(r.Key)]
+	id := queueID{string(r.Encoded), r.ForUpdate}
+	q := x.queues.byKey[id]
 	contended := q != nil
 	if !contended {
-		q = &keyQueue{key: string(r.Key)}
+		q = &keyQueue{id: id}
 	}
 	x.forgetTicket(q, r.Ticket)
-	q.setExists(r.Exists)
+	q.setHeld(r.Held)
 	w, answer := &keyWaiter{ticket: r.Ticket}, atomicpb.NotYet
 	switch {
 	case r.Action == atomicpb.Leave:
 	case q.isFree() && q.position(r.Ticket) == 0:
 		answer = atomicpb.Turn
-		if contended { // a lock without contention costs no memory
+		if contended || r.ForUpdate && x.hasRoomForTurn() { // a lock without contention costs no memory
 			x.giveTurn(q, w)
 		}
 	case r.Action == atomicpb.Wait:
@@ -111,12 +120,12 @@ func (q *keyQueue) position(ticket uint64) int {
 	return at
 }
 
-func (q *keyQueue) isFree() bool { return !q.exists && q.turn == nil }
+func (q *keyQueue) isFree() bool { return !q.held && q.turn == nil }
 
-// setExists ends the turn if the key exists, whoever has written it.
-func (q *keyQueue) setExists(exists bool) {
-	q.exists = exists
-	if exists {
+// setHeld ends the turn at a lock that is held, whoever has written it.
+func (q *keyQueue) setHeld(held bool) {
+	q.held = held
+	if held {
 		q.turn = nil
 	}
 }
@@ -131,10 +140,11 @@ func (x *Executor) addWaiter(q *keyQueue, w *keyWaiter, t *Task) bool {
 		return false
 	}
 	x.release(t)
-	t.step, t.wait.place = Wait, place
+	x.arrivals++
+	t.step, t.wait.place, t.wait.arrival = Wait, place, x.arrivals
 	w.task, w.queue = t, q
 	q.waiters = slices.Insert(q.waiters, q.position(w.ticket), w)
-	x.queues.byKey[q.key], x.queues.byTask[t] = q, w
+	x.queues.byKey[q.id], x.queues.byTask[t] = q, w
 	x.After(QueueTimeout, func() {
 		if w.task != nil {
 			x.answerWaiter(w, atomicpb.NotYet)
@@ -152,12 +162,18 @@ func (x *Executor) advance(q *keyQueue) {
 		x.giveTurn(q, next)
 	}
 	if q.turn == nil && len(q.waiters) == 0 {
-		delete(x.queues.byKey, q.key)
+		delete(x.queues.byKey, q.id)
 	}
+}
+
+// hasRoomForTurn reports whether a turn without waiters may get a queue.
+func (x *Executor) hasRoomForTurn() bool {
+	return x.After != nil && len(x.queues.byKey) < x.queues.limit.Max/2
 }
 
 func (x *Executor) giveTurn(q *keyQueue, w *keyWaiter) {
 	q.turn = w
+	x.queues.byKey[q.id] = q
 	x.After(QueueTimeout, func() {
 		if q.turn == w {
 			q.turn = nil
@@ -190,7 +206,7 @@ func (x *Executor) leaveQueue(t *Task) {
 }
 
 // advanceQueues informs the queues of the commits among writes that are about to be proposed. The next waiter
-// thus gets its timestamp while raft replicates the deletion, and its read waits for the outcome (T7).
+// thus gets its timestamp while raft replicates the write, and its read waits for the outcome (T7).
 func (x *Executor) advanceQueues(writes []storage.Modify) {
 	for i := 0; i < len(writes) && len(x.queues.byKey) > 0; i++ {
 		m := &writes[i]
@@ -198,26 +214,30 @@ func (x *Executor) advanceQueues(writes []storage.Modify) {
 			continue
 		}
 		key, _, err := keys.SplitVersion(m.Key)
-		q := x.queues.byKey[string(key)]
-		if err != nil || q == nil {
+		lock, hot := x.queues.byKey[queueID{string(key), false}], x.queues.byKey[queueID{string(key), true}]
+		if err != nil || lock == nil && hot == nil {
 			continue
 		}
 		record, err := keys.DecodeWrite(m.Value)
-		if err == nil && (record.Kind == keys.KindPut || record.Kind == keys.KindDelete) {
-			q.setExists(record.Kind == keys.KindPut)
-			x.advance(q)
+		if err != nil || record.Kind != keys.KindPut && record.Kind != keys.KindDelete {
+			continue
+		}
+		if lock != nil {
+			lock.setHeld(record.Kind == keys.KindPut)
+			x.advance(lock)
+		}
+		if hot != nil {
+			hot.turn = nil
+			x.advance(hot)
 		}
 	}
 }
 
 // stopQueues rejects all waiters, so that they ask another store.
 func (x *Executor) stopQueues() {
-	for _, key := range slices.Sorted(maps.Keys(x.queues.byKey)) {
-		q := x.queues.byKey[key]
-		for len(q.waiters) > 0 {
-			t := x.removeWaiter(q.waiters[0])
-			t.Wake(t.answer(&region.StoppedError{StoreID: t.Target.StoreID}))
-		}
-		x.advance(q)
+	for _, t := range slices.SortedFunc(maps.Keys(x.queues.byTask), byArrival) {
+		x.removeWaiter(x.queues.byTask[t])
+		t.Wake(t.answer(&region.StoppedError{StoreID: t.Target.StoreID}))
 	}
+	clear(x.queues.byKey)
 }

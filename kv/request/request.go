@@ -23,7 +23,7 @@
 //     it again from the beginning. Commands keep no state between two runs. A commit may also write the lock
 //     of the next waiter (lock_handover.go). Expired locks have their own rules (expired_locks.go).
 //   - A command that meets a prewritten lock waits for some milliseconds, and runs again (commit_wait.go).
-//   - The waiters for a user's lock form a queue, and each deletion of its key wakes one (key_queue.go).
+//   - The waiters for a user's lock or a hot key form a queue, and a write wakes one (key_queue.go).
 //   - Commits that wait for one key share a raft entry (batch.go).
 //   - The leader's memory (leader_memory.go): commands need not search for locks or new records, and
 //     the store can choose a transaction's commit timestamp. A reader waits for the writes that it must see.

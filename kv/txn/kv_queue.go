@@ -13,8 +13,8 @@ import (
 	"github.com/shoal-kv/shoal/kv/txn/mvcc"
 )
 
-// kvQueue asks for the turn to write a key that is a user's lock (kv/request/key_queue.go). It writes
-// nothing, and ignores the locks of transactions: the waiter's own transaction resolves them.
+// kvQueue asks for the turn to write a key (kv/request/key_queue.go). It writes nothing, and ignores the
+// locks of transactions: the waiter's own transaction resolves them.
 type kvQueue struct {
 	req atomicpb.QueueRequest
 	// invalid is the reason why the request is rejected, or nil.
@@ -37,10 +37,12 @@ func newQueue(q *kvrpcpb.RawCoprocessorRequest) *kvQueue {
 // Needs counts the key as changed. A turn delays other writers, so it needs the same grant as a write.
 func (c *kvQueue) Needs() (request.Needs, error) {
 	users := [][]byte{c.req.Key}
-	return request.Needs{
-		Uses:    request.Uses{Keys: users, Changes: 1},
-		Latches: users, Snapshot: true, Short: true, Version: keys.MaxTimestamp,
-	}, c.invalid
+	needs := request.Needs{Snapshot: true, Short: true, Version: keys.MaxTimestamp}
+	needs.Uses = request.Uses{Keys: users, Changes: 1}
+	if !c.req.ForUpdate { // else it reads nothing, and the snapshot only shows that this store leads the key
+		needs.Latches = users
+	}
+	return needs, c.invalid
 }
 
 func (c *kvQueue) Execute(_ context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {
@@ -48,15 +50,19 @@ func (c *kvQueue) Execute(_ context.Context, snap storage.Snapshot, _ time.Time)
 	if err != nil {
 		return request.Result{}, err
 	}
+	queued := &request.Queued{QueueRequest: c.req, Encoded: key, Respond: queueResponse}
+	if !c.req.ForUpdate {
+		queued.Held, err = exists(snap, key)
+	}
+	return request.Result{Queued: queued}, err
+}
+
+// exists reports whether an encoded key has a committed value.
+func exists(snap storage.Snapshot, key []byte) (bool, error) {
 	r := mvcc.NewReader(snap)
 	value, _, err := r.Get(key, keys.MaxTimestamp)
-	if _, err := splitError(err, r.Close()); err != nil {
-		return request.Result{}, err
-	}
-	queued := &request.Queued{
-		Key: key, Exists: value != nil, Ticket: c.req.Ticket, Action: c.req.Action, Respond: queueResponse,
-	}
-	return request.Result{Queued: queued}, nil
+	_, err = splitError(err, r.Close())
+	return value != nil, err
 }
 
 func queueResponse(answer atomicpb.QueueAnswer) request.Response {

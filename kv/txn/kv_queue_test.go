@@ -18,6 +18,8 @@ type queueing struct {
 	*leading
 	waiters map[uint64]*request.Task
 	ts      uint64
+	// forUpdate makes c a hot key instead.
+	forUpdate bool
 }
 
 func newQueueing(t *testing.T, tickets ...uint64) *queueing {
@@ -29,8 +31,8 @@ func newQueueing(t *testing.T, tickets ...uint64) *queueing {
 	return s
 }
 
-func queueOf(ticket uint64, action atomicpb.QueueAction) *kvrpcpb.RawCoprocessorRequest {
-	q := atomicpb.QueueRequest{Key: b("c"), Ticket: ticket, Action: action}
+func (s *queueing) request(ticket uint64, action atomicpb.QueueAction) *kvrpcpb.RawCoprocessorRequest {
+	q := atomicpb.QueueRequest{Key: b("c"), Ticket: ticket, Action: action, ForUpdate: s.forUpdate}
 	return &kvrpcpb.RawCoprocessorRequest{CoprName: atomicpb.QueueName, Data: q.Encode()}
 }
 
@@ -39,11 +41,11 @@ func queueAnswer(resp request.Response) atomicpb.QueueAnswer {
 }
 
 func (s *queueing) send(ticket uint64, action atomicpb.QueueAction) atomicpb.QueueAnswer {
-	return queueAnswer(s.run(queueOf(ticket, action)))
+	return queueAnswer(s.run(s.request(ticket, action)))
 }
 
 func (s *queueing) wait(ticket uint64) {
-	task, step := s.begin(fmt.Sprint(ticket), queueOf(ticket, atomicpb.Wait))
+	task, step := s.begin(fmt.Sprint(ticket), s.request(ticket, atomicpb.Wait))
 	require.Equal(s.t, request.Wait, step)
 	s.waiters[ticket] = task
 }
@@ -131,6 +133,21 @@ func TestAWaiterRepairsALostWakeUp(t *testing.T) {
 	require.Equal(t, atomicpb.NotYet, s.send(3, atomicpb.Ask))
 }
 
+func TestEachWriteOfAHotKeyPassesTheTurnOn(t *testing.T) {
+	s := newQueueing(t, 9) // the waiter for the lock has its own queue
+	s.forUpdate = true
+	require.Equal(t, atomicpb.Turn, s.send(4, atomicpb.Wait))
+	for _, ticket := range []uint64{3, 1, 2} {
+		s.wait(ticket)
+	}
+	s.take()
+	s.answered(atomicpb.Turn, 1)
+	s.send(1, atomicpb.Leave)
+	s.answered(atomicpb.Turn, 2)
+	s.release()
+	s.answered(atomicpb.Turn, 9, 3)
+}
+
 func TestTheQueuesHaveALimit(t *testing.T) {
 	s := newQueueing(t)
 	for ticket := range uint64(63) {
@@ -145,9 +162,9 @@ func TestTheQueuesHaveALimit(t *testing.T) {
 func TestAQueueCommandIsChecked(t *testing.T) {
 	s := newQueueing(t)
 	for text, req := range map[string]*kvrpcpb.RawCoprocessorRequest{
-		"needs a key and a ticket": queueOf(0, atomicpb.Ask), "cannot be decoded": queueOf(1, atomicpb.Leave+1),
+		"needs a key and a ticket": s.request(0, atomicpb.Ask), "cannot be decoded": s.request(1, atomicpb.Leave+1),
 	} {
 		require.Contains(t, s.run(req).(*kvrpcpb.RawCoprocessorResponse).Error, text)
 	}
-	require.Equal(t, 1, newTask(s.rules, queueOf(1, atomicpb.Ask)).Uses.Changes, "it needs the grant of a write")
+	require.Equal(t, 1, newTask(s.rules, s.request(1, atomicpb.Ask)).Uses.Changes, "it needs the grant of a write")
 }
