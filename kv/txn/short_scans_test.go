@@ -113,7 +113,9 @@ func TestScansBesideManyLocks(t *testing.T) {
 // T16: a scan that uses the leader's index returns what a search of its whole range returns.
 func TestScansOfALeaderAgainstFullSearches(t *testing.T) {
 	s, rng := newLeading(t), rand.New(rand.NewPCG(3, 4))
-	key := func() string { return string(rune('c'+rng.IntN(10))) + []string{"", "\x00", "long enough"}[rng.IntN(3)] }
+	key := func() string {
+		return string(rune('c'+rng.IntN(10))) + []string{"", "\x00", "long enough"}[rng.IntN(3)]
+	}
 	owners, locks := map[string]uint64{}, 0
 	for ts := uint64(10); ts < 4000; ts += 2 {
 		k := key()

@@ -23,7 +23,11 @@ func FuzzScanResponse(f *testing.F) {
 	}
 	locked := &kvrpcpb.KeyError{Locked: &kvrpcpb.LockInfo{Key: []byte("d")}}
 	for _, resp := range []*kvrpcpb.ScanResponse{
-		{}, {Pairs: plain}, {Pairs: plain[:1]}, {Pairs: plain, Error: locked}, {RegionError: &errorpb.Error{}},
+		{},
+		{Pairs: plain},
+		{Pairs: plain[:1]},
+		{Pairs: plain, Error: locked},
+		{RegionError: &errorpb.Error{}},
 		{Pairs: append(slices.Clip(plain), &kvrpcpb.KvPair{Error: locked, Key: []byte("d")})},
 	} {
 		body := encodedScan(f, resp)
