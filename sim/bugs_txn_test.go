@@ -140,7 +140,7 @@ var txnBugs = []bug{
 	},
 	{
 		name: "scan-ignores-noted-locks", pitfall: "T16", file: "kv/txn/kv_scan.go",
-		old: `s.OnlyLocksOn(mayBeLocked)`, broken: `s.OnlyLocksOn(mayBeLocked[:0])`,
+		old: `err == nil && locks && known {`, broken: `err == nil && locks && known && false {`,
 	},
 	{
 		name: "lock-hides-an-ingested-value", pitfall: "T18", file: "kv/txn/mvcc/reader.go",
