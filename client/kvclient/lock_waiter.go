@@ -78,3 +78,18 @@ func (w *LockWaiter) Leave(ctx context.Context) {
 		w.keys.LeaveQueue(ctx, w.request)
 	}
 }
+
+// AwaitLockTurn is one wait in the queue of a lock, for a caller that keeps no LockWaiter because it is
+// another program. waited is how long that caller has wanted the lock. The caller's attempt reports errors.
+func (c *Client) AwaitLockTurn(ctx context.Context, key []byte, waited time.Duration) {
+	ticket := c.NewTicket() - timestamp.Span(min(waited, longestLockWait))
+	request := atomicpb.QueueRequest{Key: bytes.Clone(key), Ticket: ticket, Action: atomicpb.Wait}
+	limited, cancel := context.WithTimeout(ctx, queueTimeout)
+	defer cancel()
+	if _, err := c.keys.Queue(limited, request); err != nil {
+		c.keys.LeaveQueue(ctx, request)
+	}
+}
+
+// longestLockWait keeps the tickets of AwaitLockTurn above 0.
+const longestLockWait = 365 * 24 * time.Hour

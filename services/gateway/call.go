@@ -40,6 +40,7 @@ var routes = map[string]route{
 	"GET count":   {(*call).count, strings.Fields("prefix start end" + levels + always)},
 	"POST atomic": {(*call).post, strings.Fields(always)},
 	"POST begin":  {(*call).beginTransaction, strings.Fields(always)},
+	"POST turn":   {(*call).awaitTurn, strings.Fields("key waited" + always)},
 	"POST batch":  {(*call).post, strings.Fields("ttl" + levels + always)},
 	"GET watch":   {(*call).watch, strings.Fields("key prefix from wait" + always)},
 
@@ -233,7 +234,7 @@ func (c *call) waits() bool {
 	if c.route == "PUT keys" {
 		return c.params.lockWait() > 0
 	}
-	return c.route == "GET watch" || c.params.has("wait")
+	return c.route == "GET watch" || c.route == "POST turn" || c.params.has("wait")
 }
 
 // limited returns a context with the call's time limit, for its next step in the cluster. The context ends

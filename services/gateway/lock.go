@@ -2,6 +2,8 @@ package gateway
 
 import (
 	"context"
+	"math"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -206,4 +208,22 @@ func (l *locker) giveUp(err error) (kvclient.Result, error) {
 		return kvclient.Result{}, err
 	}
 	return l.try(kvclient.LastTry)
+}
+
+// awaitTurn serves /turn, for a client that takes a lock with a transaction of its own. If that client only
+// polled, the waiters in the store's queue would always be faster.
+func (c *call) awaitTurn() error {
+	key, waited := c.params.key("key"), c.params.duration("waited", 0, math.MaxInt64)
+	if len(key) == 0 {
+		c.params.invalid("turn needs the parameter key")
+	}
+	if err := c.open(need{write: true, keys: [][]byte{key}}); err != nil {
+		return err
+	}
+	if c.client.Raw() {
+		return kvclient.Errorf(kvclient.Unsupported, "raw keys have no locks")
+	}
+	c.client.AwaitLockTurn(c.r.Context(), key, waited)
+	c.begin(http.StatusNoContent, "")
+	return nil
 }

@@ -4,11 +4,13 @@ import { LeaseEndedError, LockedError, LockLostError, UndeterminedError } from "
 import { isTemporary, type Gateways } from "./gateways.js";
 import { Run } from "./run.js";
 import { Backoff, LONGEST_TIMER, sleep } from "./time.js";
-import { bytesOf, quote, toKey, type Data, type Key } from "./values.js";
+import { bytesOf, encodeKey, quote, toKey, type Data, type Key } from "./values.js";
 
 const RENEWALS_PER_TTL = 3;
 // The holder of a lease gives up a little early, because its clock may be slower than the scheduler's.
 const USABLE_SHARE = 0.99;
+// How long a gateway may keep a request for the turn at a lock.
+const TURN_WAIT_MS = 1000;
 
 /** Keeps keys and locks while its process lives. It renews itself, and keeps the process alive until it ends. */
 export class Lease implements AsyncDisposable {
@@ -101,13 +103,23 @@ export class Lease implements AsyncDisposable {
    * reentrant. If it is unknown whether the key was written, the lease ends.
    */
   async lock(name: Data, { signal, timeoutMs = Infinity }: CallOptions & { timeoutMs?: number } = {}): Promise<Lock> {
-    const key = toKey(name);
+    const [key, began] = [toKey(name), performance.now()];
     for (const backoff = new Backoff(4, 100, timeoutMs); ; ) {
       this.signal.throwIfAborted();
       const token = await this.#tryLock(key, signal);
       if (token !== undefined) return new Lock(this.#db, this, key, token);
       if (!(await backoff.pause(signal))) throw new LockedError(`another holder has lock ${quote(key)}`);
+      const waited = performance.now() - began;
+      if (timeoutMs - waited > TURN_WAIT_MS) await this.#awaitTurn(key, waited, signal);
     }
+  }
+
+  /** Waits in the lock's queue, whose waiters would always be faster than one that only polls. */
+  async #awaitTurn(key: Key, waited: number, signal: AbortSignal | undefined): Promise<void> {
+    const params = { key: encodeKey(key), waited: `${Math.floor(waited) + 1}ms` };
+    await this.#gateways
+      .call({ method: "POST", path: "/turn", params, signal, timeout: TURN_WAIT_MS, wait: TURN_WAIT_MS })
+      .catch(() => undefined); // the next attempt reports an error that lasts
   }
 
   /** Uses a transaction, because a delayed copy of a conditional put could take the lock after its release. */

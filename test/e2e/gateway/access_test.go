@@ -181,6 +181,7 @@ func testRights(t *testing.T, s *secured) {
 					want[`POST /atomic {"checks":[{"key":"`+key+`","value":"0"}]}`] = reads
 					want[`POST /atomic {"ops":[{"op":"add","key":"`+key+`","by":"1"}]}`] = writes
 					want["POST /begin"] = reads
+					want["POST /turn?key="+key+"-lock"] = writes
 				}
 				allowed += requireRights(t, callers, "/v1"+prefix, want, name)
 			}

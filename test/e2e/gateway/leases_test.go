@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -67,6 +68,7 @@ func TestLeases(t *testing.T) {
 		"locks":   func(t *testing.T) { testLocks(t, start(t, c).api(t), g.api(t)) },
 		"tries":   func(t *testing.T) { testTriesOfALock(g.api(t)) },
 		"waiters": func(t *testing.T) { testAWaiterWhoseLeaseEnds(start(t, c).api(t)) },
+		"turn":    func(t *testing.T) { testTheTurnAtALock(t, g.api(t)) },
 		"bounds":  func(t *testing.T) { testBounds(t, g.api(t)) },
 		"command": func(t *testing.T) { testLockCommand(t, c, g.api(t)) },
 		"sh": func(t *testing.T) {
@@ -81,6 +83,16 @@ func TestLeases(t *testing.T) {
 		},
 	})
 	t.Run("command-in-outage", func(t *testing.T) { testLockCommandInOutage(t, c) })
+}
+
+func testTheTurnAtALock(t *testing.T, a api) {
+	a.is(a.do("POST", "/turn", ""), 400, "invalid")
+	a.is(a.do("POST", "/turn?key=turn&waited=-1s", ""), 400, "invalid")
+	a.is(a.do("POST", "/turn?key=turn", ""), 204)
+	a.put("turn", "holder")
+	began := time.Now()
+	a.is(a.do("POST", "/turn?key=turn&waited=1000000h", ""), 204)
+	require.Greater(t, time.Since(began), 400*time.Millisecond, "it waits in the queue while the lock is held")
 }
 
 // runLeaseRecipe runs a program of the manual as printed, except for the address, in n processes at once.

@@ -19,6 +19,8 @@ POLL_SECONDS = 10
 RENEWALS_PER_TTL = 3
 # The holder of a lease gives up a little early, because its clock may be slower than the scheduler's.
 USABLE_SHARE = 0.99
+# How long a gateway may keep a request for the turn at a lock, in seconds.
+TURN_WAIT = 1
 
 
 class Core:
@@ -135,14 +137,23 @@ class Lease:
 
     async def lock(self, name: Data, timeout: float | None) -> "Lock":
         key = values.to_key(name)
-        deadline, backoff = math.inf if timeout is None else time.monotonic() + timeout, pauses(0.004, 0.1)
+        began, backoff = time.monotonic(), pauses(0.004, 0.1)
+        deadline = math.inf if timeout is None else began + timeout
         while not self.has_ended():
             token = await self._try_lock(key)
             if token is not None:
                 return Lock(self, key, token)
             if not await self.core.gateways.pause(backoff, deadline):
                 raise errors.LockedError(f"another holder has lock {key[:100]!r}")
+            if deadline - time.monotonic() > TURN_WAIT:
+                await self._await_turn(key, time.monotonic() - began)
         raise errors.LeaseEndedError(self._reason)
+
+    async def _await_turn(self, key: bytes, waited: float) -> None:
+        """Waits in the lock's queue, whose waiters would always be faster than one that only polls."""
+        params = {"key": values.encode(key), "waited": f"{int(waited * 1000) + 1}ms"}
+        with contextlib.suppress(errors.Error):  # the next attempt reports an error that lasts
+            await self.core.gateways.call("POST", "/turn", params, timeout=TURN_WAIT, wait=TURN_WAIT)
 
     async def _try_lock(self, key: bytes) -> int | None:
         """Uses a transaction, because a delayed copy of a conditional put could take the lock after its release."""
