@@ -14,8 +14,8 @@ import (
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/txn/mvcc"
 	"github.com/shoal-kv/shoal/proto/keyspace"
-	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
+	"github.com/shoal-kv/shoal/proto/region"
 )
 
 // kvScan returns up to limit pairs as of a version. Ranges and order are those of a rawScan, and it never
