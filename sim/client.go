@@ -28,8 +28,8 @@ type client struct {
 	known map[string]string
 	// n counts operations, and values the written values. No value is written twice.
 	n, values int
-	// patience is the time limit for an operation.
-	patience time.Duration
+	// timeout is the time limit for an operation.
+	timeout time.Duration
 	// resting is set when the client must not begin another operation, and busy while one is in progress.
 	resting, busy bool
 	// stamp is the newest timestamp that the client has received, and stampAt the time of its arrival.
@@ -38,15 +38,15 @@ type client struct {
 }
 
 const (
-	firstClient    = 201
-	clientPatience = 20 * time.Second
+	firstClient   = 201
+	clientTimeout = 20 * time.Second
 )
 
 func newClient(c *Cluster, i int) *client {
 	name := clientName(i)
 	return &client{
 		c: c, id: i + 1, p: c.w.NewProcess(firstClient+i, name), rng: c.w.Rand(name),
-		known: make(map[string]string), patience: clientPatience, keys: c.spaces[i%len(c.spaces)],
+		known: make(map[string]string), timeout: clientTimeout, keys: c.spaces[i%len(c.spaces)],
 	}
 }
 
@@ -91,7 +91,7 @@ func (cl *client) do(t *task, done func(ok bool)) {
 	cl.n++
 	cl.busy = true
 	cl.c.result.Counts.Operations++
-	e := &errand{cl: cl, task: t, deadline: cl.c.w.Now() + world.Time(cl.patience)}
+	e := &errand{cl: cl, task: t, deadline: cl.c.w.Now() + world.Time(cl.timeout)}
 	e.done = func(ok bool) {
 		if ok {
 			cl.c.result.Counts.Answered++

@@ -95,7 +95,7 @@ func TestClientsFollowRegionErrors(t *testing.T) {
 		cl.cache.put(meta, nil)
 		given := false
 		e := &errand{
-			cl: cl, task: cl.get([]byte("a")), deadline: world.Time(clientPatience),
+			cl: cl, task: cl.get([]byte("a")), deadline: world.Time(clientTimeout),
 			done: func(bool) { given = true }, lastPeer: meta.Peers[0],
 		}
 		e.refused(cl.cache.find([]byte("a")), &tc.failed)

@@ -131,7 +131,7 @@ func (c *Cluster) sweepRaw(cl *client, deadline world.Time, end func()) {
 		}
 		t := tasks[0]
 		tasks = tasks[1:]
-		cl.patience = time.Duration(deadline - c.w.Now())
+		cl.timeout = time.Duration(deadline - c.w.Now())
 		cl.do(t, func(ok bool) {
 			if !ok {
 				c.violate("a %s at %q is not answered %s after healing", t.name, t.keys[0], recovery)

@@ -175,7 +175,7 @@ func (t *thread) twins(other *client) {
 	other.stamp = max(other.stamp, start)
 	t.Await(func(end func()) {
 		for i, cl := range []*client{t.cl, other} {
-			cl.spawn(cl.patience, func(t *thread) {
+			cl.spawn(cl.timeout, func(t *thread) {
 				x := t.beginAt(records[i], start)
 				if x.abandons = true; !x.failed {
 					x.large()

@@ -25,7 +25,7 @@ func (t *thread) rush() (decided bool) {
 	decided = true
 	t.Await(func(end func()) {
 		for range pending {
-			t.cl.spawn(t.cl.patience, func(t *thread) {
+			t.cl.spawn(t.cl.timeout, func(t *thread) {
 				decided = t.attemptOwn(func(x *ownTxn) { x.writeHotKey(g) }) && decided
 				if pending--; pending == 0 {
 					end()

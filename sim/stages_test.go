@@ -262,7 +262,7 @@ type appender struct {
 
 func newAppender(c *Cluster, i int) *appender {
 	cl := newClient(c, i)
-	cl.patience = time.Hour
+	cl.timeout = time.Hour
 	cl.p.Start()
 	return &appender{cl: cl, id: i, pause: 20 * time.Millisecond}
 }

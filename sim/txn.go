@@ -218,8 +218,8 @@ type thread struct {
 }
 
 // spawn starts a thread. It runs at once until it first waits.
-func (cl *client) spawn(patience time.Duration, body func(*thread)) {
-	deadline := cl.c.w.Now() + world.Time(patience)
+func (cl *client) spawn(timeout time.Duration, body func(*thread)) {
+	deadline := cl.c.w.Now() + world.Time(timeout)
 	cl.c.w.Run(func(p *world.Program) { body(&thread{Program: p, cl: cl, deadline: deadline}) })
 }
 

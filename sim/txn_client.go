@@ -103,10 +103,10 @@ func (cl *client) transact() {
 	cl.busy = true
 	counts := &cl.c.result.Counts
 	counts.Operations++
-	cl.spawn(cl.patience, func(t *thread) {
+	cl.spawn(cl.timeout, func(t *thread) {
 		if other := cl.neighbour(); other != nil && world.Chance(cl.rng, 0.05) {
 			t.twins(other)
-			t.deadline = cl.c.w.Now() + world.Time(cl.patience)
+			t.deadline = cl.c.w.Now() + world.Time(cl.timeout)
 		}
 		transact := t.transactAsTiKV
 		if share := cl.c.cfg.OwnClient; share > 0 && world.Chance(cl.rng, share) {

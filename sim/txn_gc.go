@@ -51,7 +51,7 @@ func (x *transactions) startCollection() {
 // Either a client does this, or the schedulers.
 func (x *transactions) collect(t *thread, life time.Duration) {
 	if t.cl.keys = nil; world.Chance(t.cl.rng, 0.5) {
-		x.collectThere(t.within(runPatience), life)
+		x.collectThere(t.within(runTimeout), life)
 		return
 	}
 	if x.c.cfg.Keyspaces { // then the client resolves the locks of its own keyspace only

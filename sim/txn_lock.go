@@ -154,7 +154,7 @@ func (x *transaction) locked(in []string, resp *kvrpcpb.PessimisticLockResponse,
 // keepAlive extends the TTL of the lock on the primary key until the transaction has ended, or the client
 // dies.
 func (x *transaction) keepAlive() {
-	x.cl.spawn(x.cl.patience, func(t *thread) {
+	x.cl.spawn(x.cl.timeout, func(t *thread) {
 		for t.sleep(x.ttl/2) && !x.over && !x.dead {
 			if !x.locks {
 				continue

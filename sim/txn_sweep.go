@@ -17,8 +17,8 @@ import (
 // The schedulers can run gc by themselves (gc.enable). In the simulator, the collector's process performs the
 // steps that their machine decides, like the loop in scheduler/server.
 
-// runPatience limits one run. A store that is cut off from the schedulers may delay it for long.
-const runPatience = 5 * time.Second
+// runTimeout limits one run. A store that is cut off from the schedulers may delay it for long.
+const runTimeout = 5 * time.Second
 
 // collectThere performs one run of the schedulers' gc. It ends early if the leader changes, because the next
 // leader starts again.
@@ -77,7 +77,7 @@ func (x *transactions) settle() {
 		return
 	}
 	x.backup.busy = true
-	x.backup.spawn(runPatience, func(t *thread) {
+	x.backup.spawn(runTimeout, func(t *thread) {
 		if now := t.timestamp(); now > 0 {
 			t.sweep(gc.NewReaderSweep(now, now, keyspace.Prefix(keyspace.Txn, keyspace.Default), nil))
 		}

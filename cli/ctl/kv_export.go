@@ -172,8 +172,8 @@ func (e *export) copy(ctx context.Context, data records, r keyrange.Range, w row
 // because the page may exceed the largest answer of a store.
 func (e *export) page(ctx context.Context, from *pages) (keys, values [][]byte, err error) {
 	for range 2 {
-		patient, cancel := context.WithTimeout(ctx, e.timeout)
-		keys, values, err = from.next(patient, longestPage)
+		limited, cancel := context.WithTimeout(ctx, e.timeout)
+		keys, values, err = from.next(limited, longestPage)
 		cancel()
 		if err == nil || ctx.Err() != nil {
 			break

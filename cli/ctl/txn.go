@@ -201,10 +201,10 @@ func eachLock(ctx context.Context, client *txnkv.Client, within keyrange.Range, 
 
 // lockWaits asks every store which transactions wait for locks there.
 func lockWaits(ctx context.Context, client *txnkv.Client) (all []*deadlock.WaitForEntry, err error) {
-	const patience = 5 * time.Second
+	const timeout = 5 * time.Second
 	for _, store := range client.GetRegionCache().GetStoresByType(tikvrpc.TiKV) {
 		req := tikvrpc.NewRequest(tikvrpc.CmdLockWaitInfo, &kvrpcpb.GetLockWaitInfoRequest{})
-		resp, err := client.GetTiKVClient().SendRequest(ctx, store.GetAddr(), req, patience)
+		resp, err := client.GetTiKVClient().SendRequest(ctx, store.GetAddr(), req, timeout)
 		if err != nil {
 			return nil, errors.Annotatef(err, "store %d does not say who waits for locks", store.StoreID())
 		}

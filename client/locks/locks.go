@@ -16,8 +16,8 @@ import (
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 )
 
-// patience is the time in ms for pauses between attempts. The context may end sooner.
-const patience = 20_000
+// timeout is the time in ms for pauses between attempts. The context may end sooner.
+const timeout = 20_000
 
 // Sweep performs a sweep. The client's own resolver cannot replace it, because that identifies transactions
 // by their start alone.
@@ -44,7 +44,7 @@ func Sweep(ctx context.Context, client *txnkv.Client, s *gc.Sweep) error {
 
 // Unlock removes a transaction's lock from a key, whatever the transaction's outcome is.
 func Unlock(ctx context.Context, client *txnkv.Client, key []byte, start uint64) error {
-	for bo := tikv.NewBackofferWithVars(ctx, patience, nil); ; {
+	for bo := tikv.NewBackofferWithVars(ctx, timeout, nil); ; {
 		resp, _, err := send(bo, client, gc.Unlock(key, start))
 		if err != nil {
 			return err

@@ -177,7 +177,7 @@ func (x *Executor) hold(t *Task) Step {
 
 // latched continues a task that holds its latches, or needs none.
 func (x *Executor) latched(t *Task) Step {
-	t.step, t.write.handover = Read, x.findHeir(t)
+	t.step, t.write.handover = Read, x.findNextWaiter(t)
 	if t.needs.Snapshot {
 		x.named.passLocks(t)
 		if t.needs.SavesLocks {
@@ -255,7 +255,7 @@ func (x *Executor) Written(t *Task, err error) Step {
 	if changed && x.locks.Len() > 0 { // before the release, so that the waiter whose turn it is gets the latch
 		x.changeLocks(t, err == nil)
 	}
-	x.resumeHeir(t, err == nil)
+	x.resumeNextWaiter(t, err == nil)
 	x.answerMembers(t, err)
 	x.release(t)
 	if changed {
@@ -302,8 +302,8 @@ func (x *Executor) GiveUp(t *Task, cause error) Step {
 // Stop answers the waiting tasks, first those that wait for latches, then for locks, then for timestamps,
 // each in the order of arrival. It also rejects new tasks with latches. None of these tasks has written
 // anything, so their clients can repeat them at another store. All other tasks continue, also those that
-// wait for a commit, which takes milliseconds. An heir is rejected after its commit, and its client's next
-// attempt finds the lock.
+// wait for a commit, which takes milliseconds. A next waiter is rejected after its commit, and its client's
+// next attempt finds the lock.
 func (x *Executor) Stop() {
 	x.stopped = true
 	x.stopQueues()

@@ -141,7 +141,7 @@ func (k *leaderMemory) applied(t *Task) {
 	}
 	k.forgetLocks(t)
 	if t.handsOver() {
-		k.noteLocks(t) // the heir has locked the key again
+		k.noteLocks(t) // the next waiter has locked the key again
 	}
 	k.fill(t)
 	k.replaceInMemory(t)

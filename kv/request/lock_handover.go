@@ -12,17 +12,17 @@ import (
 )
 
 // On a hot key, each owner of the lock waits for its raft entries in sequence: for its lock, and then for its
-// commit. If the first waiter locks fairly (Blocked.Resumes), the commit's entry can contain that waiter's
-// lock too, which saves one round of raft for each owner. This waiter is the heir.
+// commit. If the next waiter locks fairly (Blocked.Resumes), the commit's entry can contain that waiter's
+// lock too, which saves one round of raft for each owner.
 //
 // For example, transaction 10 commits a key at 20 while 15 waits. After the commit's command, the command of
 // 15 runs under the same latch, on the same snapshot with the new record and without the lock. Its lock is
-// added to the commit's writes, and its answer is dropped. When the entry has ended, the heir runs again like
-// any waiter, and finds its own lock like a repeated request.
+// added to the commit's writes, and its answer is dropped. When the entry has ended, the next waiter runs
+// again like any waiter, and finds its own lock like a repeated request.
 //
-// T26: the heir gets the lock that it would get if it ran just after the commit. It is not answered while the
-// entry is in progress, because its client would not know of the lock and would not remove it. If its
-// second run fails, the lock stays for the client's next attempt, like any lock whose answer is lost.
+// T26: the next waiter gets the lock that it would get if it ran just after the commit. It is not answered
+// while the entry is in progress, because its client would not know of the lock and would not remove it. If
+// its second run fails, the lock stays for the client's next attempt, like any lock whose answer is lost.
 
 // handover is a task's chance to pass a lock to the next waiter.
 type handover struct {
@@ -32,14 +32,14 @@ type handover struct {
 	owner uint64
 	// command is the waiter's Needs.Issued. It is nil if locks are kept in memory, where they need no entry.
 	command func(issued uint64) Command
-	// writes has the waiter's lock. heir is set once they are among the task's writes.
+	// writes has the waiter's lock. next is set once they are among the task's writes.
 	writes []storage.Modify
-	heir   *Task
+	next   *Task
 }
 
-// findHeir returns the handover for the first of a task's keys whose first waiter resumes, or nil. The task
-// holds its latches, so no other waiter can arrive before its write has ended.
-func (x *Executor) findHeir(t *Task) *handover {
+// findNextWaiter returns the handover for the first of a task's keys whose first waiter resumes, or nil. The
+// task holds its latches, so no other waiter can arrive before its write has ended.
+func (x *Executor) findNextWaiter(t *Task) *handover {
 	if x.locks.Len() == 0 || len(t.needs.Latches) > FewKeys {
 		return nil
 	}
@@ -58,9 +58,10 @@ func (x *Executor) findHeir(t *Task) *handover {
 	return nil
 }
 
-// lockForHeir returns the writes of the heir's command, if the task's own writes commit the key and the
-// command then locks it. In every other case, also after an error, the heir has an ordinary turn.
-func (t *Task) lockForHeir(ctx context.Context, snap storage.Snapshot, now time.Time) []storage.Modify {
+// lockForNextWaiter returns the writes of the next waiter's command, if the task's own writes commit the key
+// and the command then locks it. In every other case, also after an error, the next waiter has an ordinary
+// turn.
+func (t *Task) lockForNextWaiter(ctx context.Context, snap storage.Snapshot, now time.Time) []storage.Modify {
 	h, writes := t.write.handover, t.Result.Writes
 	record, commitTS := commitOf(writes, h.lock, h.owner)
 	if h.command == nil || record == nil || !unlocksWithoutValues(writes, h.lock) {
@@ -70,7 +71,7 @@ func (t *Task) lockForHeir(ctx context.Context, snap storage.Snapshot, now time.
 		Snapshot: snap, origin: t.origin(), latched: true, unlocked: true,
 		recalled: []*cached{{origin: t.origin(), key: h.lock, value: record, commitTS: commitTS}},
 	}
-	// The heir's second run waits until the scheduler has issued commitTS (T22).
+	// The next waiter's second run waits until the scheduler has issued commitTS (T22).
 	result, err := h.command(commitTS).Execute(ctx, committed, now)
 	if err != nil || checkVersion(result.Version, t.safePoint) != nil ||
 		SizeOf(writes)+SizeOf(result.Writes) > t.maxEntry {
@@ -80,7 +81,7 @@ func (t *Task) lockForHeir(ctx context.Context, snap storage.Snapshot, now time.
 }
 
 // unlocksWithoutValues reports whether writes delete a lock, and store no value apart from its record. The
-// heir could not read such a value from the snapshot.
+// next waiter could not read such a value from the snapshot.
 func unlocksWithoutValues(writes []storage.Modify, lock []byte) (unlocks bool) {
 	for _, m := range writes {
 		if m.CF == engine.Default {
@@ -91,12 +92,12 @@ func unlocksWithoutValues(writes []storage.Modify, lock []byte) (unlocks bool) {
 	return unlocks
 }
 
-// handOver adds the heir's lock to the writes that a task is about to propose. The heir's command has assumed
-// that the commit record is the key's newest record. The lock is handed over only if the store knows that
-// this is true: a newer record could be the heir's own rollback.
+// handOver adds the next waiter's lock to the writes that a task is about to propose. The next waiter's
+// command has assumed that the commit record is the key's newest record. The lock is handed over only if the
+// store knows that this is true: a newer record could be the next waiter's own rollback.
 //
-// The heir needs a proof that the scheduler has issued the commit timestamp (T22). A timestamp is fetched
-// while the entry is in progress, also if the lock is not handed over.
+// The next waiter needs a proof that the scheduler has issued the commit timestamp (T22). A timestamp is
+// fetched while the entry is in progress, also if the lock is not handed over.
 func (x *Executor) handOver(t *Task) {
 	h := t.write.handover
 	if h == nil || x.blocked[h.waiter] == nil {
@@ -109,30 +110,30 @@ func (x *Executor) handOver(t *Task) {
 	if len(h.writes) == 0 || !t.write.newest {
 		return
 	}
-	h.heir = x.unblock(h.waiter)
-	h.heir.step = Write // if its caller gives up, the outcome is undetermined
+	h.next = x.unblock(h.waiter)
+	h.next.step = Write // if its caller gives up, the outcome is undetermined
 	t.Result.Writes = append(t.Result.Writes, h.writes...)
 	x.memory.noteLocks(t) // like every proposed lock (T16), although the owner's lock has the same key
 }
 
-// handsOver reports whether the task's writes include an heir's lock.
-func (t *Task) handsOver() bool { return t.write.handover != nil && t.write.handover.heir != nil }
+// handsOver reports whether the task's writes include the next waiter's lock.
+func (t *Task) handsOver() bool { return t.write.handover != nil && t.write.handover.next != nil }
 
-// resumeHeir runs a task's heir again after the task's write has ended. If the write may not have been
-// applied, the heir has an ordinary turn.
-func (x *Executor) resumeHeir(t *Task, applied bool) {
+// resumeNextWaiter runs a task's next waiter again after the task's write has ended. If the write may not
+// have been applied, the next waiter has an ordinary turn.
+func (x *Executor) resumeNextWaiter(t *Task, applied bool) {
 	if !t.handsOver() {
 		return
 	}
 	h := t.write.handover
 	by := lockwait.Release{Owner: h.owner}
 	switch {
-	case h.heir.step == Write:
-		if h.heir.wait.inherited = applied; !applied {
-			h.heir.wait.turn = &by
+	case h.next.step == Write:
+		if h.next.wait.inherited = applied; !applied {
+			h.next.wait.turn = &by
 		}
-		x.restart(h.heir)
-	case !applied: // the heir's caller has given up
+		x.restart(h.next)
+	case !applied: // the next waiter's caller has given up
 		x.free(h.lock, by)
 	}
 }

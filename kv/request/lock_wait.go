@@ -182,7 +182,8 @@ func (x *Executor) changeLocks(t *Task, applied bool) {
 			continue
 		}
 		switch {
-		case m.Op == storage.Delete && t.handsOver() && bytes.Equal(m.Key, t.write.handover.lock): // the heir is next
+		case m.Op == storage.Delete && t.handsOver() && bytes.Equal(m.Key, t.write.handover.lock):
+			// The next waiter has the lock.
 		case m.Op == storage.Delete:
 			x.unlocked(m.Key, t.Result.Writes)
 		case m.Op == storage.Put && applied:

@@ -203,7 +203,7 @@ func (t *Task) Execute(ctx context.Context, snap storage.Snapshot, err error, no
 			t.Result, err = t.runCommand(ctx, snap, now)
 		}
 		if err == nil && t.write.handover != nil {
-			t.write.handover.writes = t.lockForHeir(ctx, snap, now)
+			t.write.handover.writes = t.lockForNextWaiter(ctx, snap, now)
 		}
 		if closeErr := snap.Close(); err == nil && closeErr != nil {
 			err = Internal(closeErr, "closing a snapshot")

@@ -95,7 +95,7 @@ func TestAnExpiredLockIsNotHandedOver(t *testing.T) {
 		&kvrpcpb.ResolveLockRequest{StartVersion: 10, CommitVersion: 20, Keys: [][]byte{b("c")}},
 		commitOf(10, 20, "c"), rollbacks(10, "c"),
 	} {
-		s, heir, _ := withHeir(t)
+		s, next, _ := withNextWaiter(t)
 		newcomer := lockOf(afterTTL, afterTTL, "c")
 		require.Equal(t, "c locked by 10", told(s.run(newcomer)))
 		s.run(end)
@@ -103,46 +103,46 @@ func TestAnExpiredLockIsNotHandedOver(t *testing.T) {
 		s.run(rollbacks(afterTTL, "c"))
 		require.Empty(t, s.woken)
 		s.pass(lockwait.MaxWait)
-		require.Equal(t, []string{"heir", "second"}, s.woken)
-		require.Equal(t, "c locked by 10, Failed", told(heir.Result.Response))
+		require.Equal(t, []string{"next waiter", "second"}, s.woken)
+		require.Equal(t, "c locked by 10, Failed", told(next.Result.Response))
 		require.Zero(t, s.x.Blocked())
 	}
 }
 
 func TestAnExtendedLockIsHandedOver(t *testing.T) {
-	s, _, _ := withHeir(t)
+	s, _, _ := withNextWaiter(t)
 	s.run(&kvrpcpb.TxnHeartBeatRequest{PrimaryLock: b("c"), StartVersion: 10, AdviseLockTtl: 200})
 	s.get("d", afterTTL)
 	s.run(commitOf(10, afterTTL+1, "c"))
-	require.Equal(t, []string{"heir"}, s.woken)
+	require.Equal(t, []string{"next waiter"}, s.woken)
 }
 
 // T28: a rollback ends the waits of the requests that it covers.
 func TestARollbackEndsAWait(t *testing.T) {
-	s, heir, _ := withHeir(t)
+	s, next, _ := withNextWaiter(t)
 	rollback := &kvrpcpb.PessimisticRollbackRequest{StartVersion: 15, ForUpdateTs: 14, Keys: [][]byte{b("c")}}
 	s.run(rollback)
 	require.Empty(t, s.woken, "the rollback of an earlier attempt")
 	rollback.ForUpdateTs = 15
 	s.run(rollback)
-	require.Equal(t, []string{"heir"}, s.woken)
-	require.Equal(t, "c locked by 10, Failed", told(heir.Result.Response))
+	require.Equal(t, []string{"next waiter"}, s.woken)
+	require.Equal(t, "c locked by 10, Failed", told(next.Result.Response))
 	s.run(commitOf(10, 20, "c"))
 	require.EqualValues(t, 16, s.lock("c").StartTS)
 }
 
 // T28: the repetition would otherwise wait for a second, or get the lock again after its transaction's end.
 func TestARequestDoesNotWaitForItsOwnTransaction(t *testing.T) {
-	s, _, _ := withHeir(t)
+	s, _, _ := withNextWaiter(t)
 	s.waitFairly("repetition", 15)
 	s.run(commitOf(10, 20, "c"))
-	require.Equal(t, []string{"repetition", "heir"}, s.woken)
+	require.Equal(t, []string{"repetition", "next waiter"}, s.woken)
 	require.Equal(t, []lockwait.Edge{{Txn: 16, Owner: 15, Key: b("c")}}, s.x.LockWaits())
 }
 
 // T28: after an abandoned lock, only a waiter that asks again gets the key.
 func TestWaitersAskAgainAfterAnAbandonedLock(t *testing.T) {
-	s, _, _ := withHeir(t)
+	s, _, _ := withNextWaiter(t)
 	s.run(&kvrpcpb.CheckTxnStatusRequest{PrimaryKey: b("c"), LockTs: 10, CurrentTs: afterTTL})
 	commitBeforeAWaiter := func(start uint64) *request.Task {
 		s.run(prewriteOf(start, put("c", "v")))

@@ -29,51 +29,51 @@ func (s *leading) propose(req request.Request) *request.Task {
 	return task
 }
 
-// withHeir returns a store on which 10 has prewritten c, and 15 and 16 wait for it.
-func withHeir(t *testing.T) (s *leading, heir, second *request.Task) {
+// withNextWaiter returns a store on which 10 has prewritten c, and 15 and 16 wait for it.
+func withNextWaiter(t *testing.T) (s *leading, next, second *request.Task) {
 	s = synced(t).timed().caching()
 	s.issued(20)
 	s.run(prewriteOf(10, put("c", "v")))
-	return s, s.waitFairly("heir", 15), s.waitFairly("second", 16)
+	return s, s.waitFairly("next waiter", 15), s.waitFairly("second", 16)
 }
 
 // T26: the commit's write has the lock of the oldest waiter, which needs no write of its own.
 func TestACommitHandsTheLockOver(t *testing.T) {
-	s, heir, _ := withHeir(t)
+	s, next, _ := withNextWaiter(t)
 	commit := s.propose(commitOf(10, 20, "c"))
 	require.Empty(t, s.woken)
 	s.write(commit)
-	require.Equal(t, []string{"heir"}, s.woken)
-	require.Equal(t, request.Answer, s.read(heir, request.Read))
-	require.Equal(t, `LockedWithConflict, "v" true 20`, told(heir.Result.Response))
+	require.Equal(t, []string{"next waiter"}, s.woken)
+	require.Equal(t, request.Answer, s.read(next, request.Read))
+	require.Equal(t, `LockedWithConflict, "v" true 20`, told(next.Result.Response))
 
-	require.Equal(t, []string{"heir"}, s.woken)
+	require.Equal(t, []string{"next waiter"}, s.woken)
 	require.Equal(t, []lockwait.Edge{{Txn: 16, Owner: 15, Key: b("c")}}, s.x.LockWaits())
 	newcomer := lockOf(30, 30, "c")
 	newcomer.WaitTimeout = -1
 	require.Equal(t, "c locked by 15", told(s.run(newcomer)))
 }
 
-// The heir gets the latch before a request that arrived during the commit.
-func TestTheHeirPassesNewcomers(t *testing.T) {
-	s, _, _ := withHeir(t)
+// The next waiter gets the latch before a request that arrived during the commit.
+func TestTheNextWaiterPassesNewcomers(t *testing.T) {
+	s, _, _ := withNextWaiter(t)
 	commit := s.propose(commitOf(10, 20, "c"))
 	s.begin("newcomer", lockOf(30, 30, "c"))
 	s.write(commit)
-	require.Equal(t, []string{"heir"}, s.woken)
+	require.Equal(t, []string{"next waiter"}, s.woken)
 }
 
 // A transaction may not know that it has a lock, forced or not. If it locks the key again as of an older
 // timestamp, it must not read the older value: it would overwrite the commit in between.
 func TestAnUnknownLockHidesNoConflict(t *testing.T) {
 	for _, forced := range []bool{true, false} {
-		s, heir, _ := withHeir(t)
+		s, next, _ := withNextWaiter(t)
 		if !forced {
 			s = synced(t)
 			s.run(prewriteOf(10, put("c", "v")))
 		}
 		if s.run(commitOf(10, 20, "c")); forced {
-			s.read(heir, request.Read)
+			s.read(next, request.Read)
 		} else {
 			s.run(lockOf(15, 30, "c"))
 		}
@@ -82,13 +82,13 @@ func TestAnUnknownLockHidesNoConflict(t *testing.T) {
 	}
 }
 
-// T22: after a commit in one phase, the heir is answered only when the scheduler has issued its timestamp.
-// The store asks for one while the write is in progress.
-func TestTheHeirWaitsForATimestamp(t *testing.T) {
+// T22: after a commit in one phase, the next waiter is answered only when the scheduler has issued its
+// timestamp. The store asks for one while the write is in progress.
+func TestTheNextWaiterWaitsForATimestamp(t *testing.T) {
 	for _, early := range []bool{true, false} {
 		s := synced(t).timed().caching()
 		s.run(lockOf(10, 10, "c"))
-		heir := s.waitFairly("heir", 15)
+		next := s.waitFairly("next waiter", 15)
 		req := lockedPrewrite(10, 10, "c")
 		req.TryOnePc = true
 		s.issued(15)
@@ -98,45 +98,46 @@ func TestTheHeirWaitsForATimestamp(t *testing.T) {
 		}
 		require.EqualValues(t, 16, s.write(commit).(*kvrpcpb.PrewriteResponse).OnePcCommitTs)
 		if !early {
-			require.Equal(t, request.Wait, s.read(heir, request.Read))
+			require.Equal(t, request.Wait, s.read(next, request.Read))
 			s.answer(16)
 		}
-		require.Equal(t, request.Answer, s.read(heir, request.Read))
-		require.EqualValues(t, 16, heir.Result.Response.(*kvrpcpb.PessimisticLockResponse).Results[0].LockedWithConflictTs)
+		require.Equal(t, request.Answer, s.read(next, request.Read))
+		require.EqualValues(t, 16, next.Result.Response.(*kvrpcpb.PessimisticLockResponse).Results[0].LockedWithConflictTs)
 	}
 }
 
-// T26: while its lock is being written, the heir is not told that it has none.
-func TestTheHeirStaysForTheOutcome(t *testing.T) {
-	s, heir, _ := withHeir(t)
+// T26: while its lock is being written, the next waiter is not told that it has none.
+func TestTheNextWaiterStaysForTheOutcome(t *testing.T) {
+	s, next, _ := withNextWaiter(t)
 	commit := s.propose(commitOf(10, 20, "c"))
 	s.pass(lockwait.MaxWait)
 	require.Equal(t, []string{"second"}, s.woken)
 	s.write(commit)
-	require.Equal(t, request.Answer, s.read(heir, request.Read))
-	require.Equal(t, `LockedWithConflict, "v" true 20`, told(heir.Result.Response))
+	require.Equal(t, request.Answer, s.read(next, request.Read))
+	require.Equal(t, `LockedWithConflict, "v" true 20`, told(next.Result.Response))
 
-	s, heir, _ = withHeir(t)
+	s, next, _ = withNextWaiter(t)
 	commit = s.propose(commitOf(10, 20, "c"))
-	s.x.GiveUp(heir, context.DeadlineExceeded)
-	require.True(t, heir.Undetermined)
+	s.x.GiveUp(next, context.DeadlineExceeded)
+	require.True(t, next.Undetermined)
 	s.write(commit)
 	require.Empty(t, s.woken)
 }
 
-// If the commit is not applied, the heir waits again. If it has given up, the next waiter has the turn.
+// If the commit is not applied, the next waiter waits again. If it has given up, the next waiter has the
+// turn.
 func TestAHandoverThatFails(t *testing.T) {
 	for _, failure := range []error{&region.ServerIsBusyError{}, region.ErrUndetermined} {
-		s, heir, _ := withHeir(t)
+		s, next, _ := withNextWaiter(t)
 		s.x.Written(s.propose(commitOf(10, 20, "c")), failure)
-		require.Equal(t, []string{"heir"}, s.woken)
-		require.Equal(t, request.Wait, s.read(heir, request.Read))
+		require.Equal(t, []string{"next waiter"}, s.woken)
+		require.Equal(t, request.Wait, s.read(next, request.Read))
 		require.Equal(t, []lockwait.Edge{{Txn: 15, Owner: 10, Key: b("c")}, {Txn: 16, Owner: 10, Key: b("c")}},
 			s.x.LockWaits())
 
-		s, heir, _ = withHeir(t)
+		s, next, _ = withNextWaiter(t)
 		commit := s.propose(commitOf(10, 20, "c"))
-		s.x.GiveUp(heir, context.Canceled)
+		s.x.GiveUp(next, context.Canceled)
 		s.x.Written(commit, failure)
 		require.Equal(t, []string{"second"}, s.woken)
 	}
@@ -158,12 +159,12 @@ func TestWhatIsNotHandedOver(t *testing.T) {
 		maxEntry              int
 		refusal               string
 	}{
-		"heir rolled back":              {waiter: 15, meanwhile: rollback(15), end: commit, refusal: "RolledBack"},
-		"heir rolled back above commit": {waiter: 25, meanwhile: rollback(25), end: commit, refusal: "RolledBack"},
-		"owner rolled back":             {waiter: 15, end: rollback(10)},
-		"value not in the snapshot":     {waiter: 15, first: lockOf(10, 10, "c"), end: long},
-		"locks in memory":               {waiter: 15, end: commit, inMemory: true},
-		"no room in the entry":          {waiter: 15, end: commit, maxEntry: 70},
+		"next waiter rolled back":              {waiter: 15, meanwhile: rollback(15), end: commit, refusal: "RolledBack"},
+		"next waiter rolled back above commit": {waiter: 25, meanwhile: rollback(25), end: commit, refusal: "RolledBack"},
+		"owner rolled back":                    {waiter: 15, end: rollback(10)},
+		"value not in the snapshot":            {waiter: 15, first: lockOf(10, 10, "c"), end: long},
+		"locks in memory":                      {waiter: 15, end: commit, inMemory: true},
+		"no room in the entry":                 {waiter: 15, end: commit, maxEntry: 70},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := synced(t).timed().caching()

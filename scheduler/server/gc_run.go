@@ -22,8 +22,8 @@ const (
 	// sweepCallBy limits one request to a store, and sweepRetry is the pause after a failed one.
 	sweepCallBy = 30 * time.Second
 	sweepRetry  = 200 * time.Millisecond
-	// sweepPatience is how long a run continues without progress before it ends with the error.
-	sweepPatience = 5 * time.Minute
+	// sweepTimeout is how long a run continues without progress before it ends with the error.
+	sweepTimeout = 5 * time.Minute
 )
 
 // runGC runs gc as the machine decides, until the leadership is lost.
@@ -125,7 +125,7 @@ func (t *term) endOldLocks(ctx context.Context, point uint64) (int, error) {
 			}
 			continue
 		}
-		if time.Since(progress) > sweepPatience {
+		if time.Since(progress) > sweepTimeout {
 			return s.Ended(), err
 		}
 		t.gcWaits(err)

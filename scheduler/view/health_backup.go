@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// logPatience is the age of a backup's changes beyond which its command has stopped or is stuck. An idle log
+	// maxLogLag is the age of a backup's changes beyond which its command has stopped or is stuck. An idle log
 	// advances once a minute.
-	logPatience = 5 * time.Minute
-	// backupPatience is the number of intervals after which a scheduled backup is overdue.
-	backupPatience = 1.5
+	maxLogLag = 5 * time.Minute
+	// overdueAfter is the number of intervals after which a scheduled backup is overdue.
+	overdueAfter = 1.5
 )
 
 // ageOf returns the age of a timestamp.
@@ -30,7 +30,7 @@ func (v View) Backups() []api.Backup {
 	v.Read(func(m *machine.Term) {
 		for _, r := range m.Backups() {
 			b := api.Backup{BackupReport: r.BackupReport, AgeSeconds: ageOf(cmp.Or(r.Backup, r.First), at).Seconds()}
-			b.Overdue = r.IntervalSeconds > 0 && b.AgeSeconds > backupPatience*r.IntervalSeconds
+			b.Overdue = r.IntervalSeconds > 0 && b.AgeSeconds > overdueAfter*r.IntervalSeconds
 			if r.IntervalSeconds == 0 { // such a log was started by hand, and ends with its barrier
 				b.Log = r.Log && slices.ContainsFunc(m.Barriers(at), func(held api.Barrier) bool {
 					return isLog(held) && slices.Contains(r.Barriers, held.ServiceID)
@@ -95,7 +95,7 @@ func (e *examination) backups(v View) {
 		if b.Overdue {
 			e.find(api.Waits, now.Add(-seconds(b.AgeSeconds)), next, do, "the backup to %s is overdue", b.Destination)
 		}
-		if b.IntervalSeconds > 0 && seconds(b.LagSeconds) > logPatience {
+		if b.IntervalSeconds > 0 && seconds(b.LagSeconds) > maxLogLag {
 			e.find(api.Waits, now.Add(-seconds(b.LagSeconds)), next, do, "the log of the backup to %s has stopped or is behind",
 				b.Destination)
 		}
@@ -104,7 +104,7 @@ func (e *examination) backups(v View) {
 				"the log of the backup to %s lacks %s", b.Destination, b.Gap)
 		}
 	}
-	if barrier, lag := v.singleLogLag(e.Backups); lag > logPatience {
+	if barrier, lag := v.singleLogLag(e.Backups); lag > maxLogLag {
 		e.find(api.Waits, now.Add(-lag), "shoal ctl gc",
 			"run `shoal ctl backup --log` again, or if it was ended on purpose: `shoal ctl gc drop-barrier "+barrier+"`",
 			"the log of a backup has stopped or is behind")

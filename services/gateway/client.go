@@ -72,7 +72,7 @@ func (c *spaceClient) run(ctx context.Context, g *Gateway) {
 	if c.err != nil {
 		return
 	}
-	defer c.Close(g.patience)
+	defer c.Close(g.grace)
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	if !c.space.raw {

@@ -69,10 +69,10 @@ type Gateway struct {
 	// cutOff is set while the gateway reaches no store, although stores run (health.go).
 	cutOff atomic.Bool
 
-	// draining ends when Close begins, alive when no request is in progress any more, and patience when
+	// draining ends when Close begins, alive when no request is in progress any more, and grace when
 	// CloseTimeout is over.
-	draining, alive, patience context.Context
-	drain, end, giveUp        context.CancelFunc
+	draining, alive, grace context.Context
+	drain, end, giveUp     context.CancelFunc
 	// calls is held for reading by each request in progress.
 	calls   sync.RWMutex
 	running sync.WaitGroup
@@ -113,7 +113,7 @@ func Start(o Options) (*Gateway, error) {
 	g.allowances = newAllowances(o.RateLimit)
 	g.draining, g.drain = context.WithCancel(context.Background())
 	g.alive, g.end = context.WithCancel(context.Background())
-	g.patience, g.giveUp = context.WithCancel(context.Background())
+	g.grace, g.giveUp = context.WithCancel(context.Background())
 	g.clients = &pool[*spaceClient]{
 		gateway: g, most: maxClients, own: maxClients, spare: spareClients,
 		errLimit: busy("%d keyspaces in use", maxClients),
@@ -173,7 +173,7 @@ func (g *Gateway) Close() {
 	g.server.SetKeepAlivesEnabled(false)
 	wait.Sleep(g.alive, g.options.Drain)
 	defer time.AfterFunc(CloseTimeout, g.giveUp).Stop()
-	if g.server.Shutdown(g.patience) != nil {
+	if g.server.Shutdown(g.grace) != nil {
 		_ = g.server.Close() // the remaining clients lose their connections, which means an unknown outcome
 	}
 	g.calls.Lock()

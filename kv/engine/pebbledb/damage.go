@@ -42,10 +42,10 @@ const tellAgain = 10 * time.Second
 type damage struct {
 	mu     sync.Mutex
 	tables map[string]*damagedTable // by path
-	// failing is the time since which compactions of level 0 fail; zero if they do not. patience is L0Patience.
-	failing  time.Time
-	patience time.Duration
-	healed   healed
+	// failing is the time since which compactions of level 0 fail; zero if they do not. timeout is L0Patience.
+	failing time.Time
+	timeout time.Duration
+	healed  healed
 	// replaced counts the replacements of damaged ranges, finished or in progress.
 	replaced atomic.Int64
 }
@@ -186,12 +186,12 @@ func (d *DB) compacted(info pebble.CompactionInfo) {
 	case d.damage.failing.IsZero():
 		d.damage.failing = now
 	}
-	failing, patience := d.damage.failing, d.damage.patience
+	failing, timeout := d.damage.failing, d.damage.timeout
 	d.damage.mu.Unlock()
-	if !failing.IsZero() && now.Sub(failing) > patience && d.fault.err() == nil {
+	if !failing.IsZero() && now.Sub(failing) > timeout && d.fault.err() == nil {
 		d.noteDamaged()
 		d.fault.fail(errors.Annotatef(info.Err, "level 0 cannot be compacted: what is damaged was not rebuilt in %s",
-			patience))
+			timeout))
 	}
 }
 

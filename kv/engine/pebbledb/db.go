@@ -78,7 +78,7 @@ func Open(opts Options) (*DB, error) {
 		opts: opts, fault: &fault{onFatal: opts.OnFatal, logger: opts.Logger}, tableTarget: tableTarget,
 		halvedFrom: halvedFrom,
 	}
-	d.damage.tables, d.damage.patience = make(map[string]*damagedTable), L0Patience
+	d.damage.tables, d.damage.timeout = make(map[string]*damagedTable), L0Patience
 	d.bufs.New = func() any { return new([]byte) }
 	synced := &syncedLengths{fs: opts.FS, path: opts.FS.PathJoin(opts.Dir, syncedName)}
 	d.disk = &disk{

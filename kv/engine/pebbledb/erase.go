@@ -117,12 +117,12 @@ func (d *DB) awaitSnapshots(ctx context.Context) error {
 }
 
 // RewriteBlobs lets pebble rewrite all blob files with garbage, until those of Erase have left the disk or
-// patience has passed. It returns those that remain, also with an error. Pebble takes the file with the most
+// timeout has passed. It returns those that remain, also with an error. Pebble takes the file with the most
 // garbage first, so a file with little may never have its turn while large values are overwritten.
 //
 // An open iterator keeps the replaced files, so that their copies could fill the disk. The rewrites therefore
 // pause while such files have room bytes. Only one call may run at a time.
-func (d *DB) RewriteBlobs(ctx context.Context, blobs []uint64, patience time.Duration, room int64) ([]uint64, error) {
+func (d *DB) RewriteBlobs(ctx context.Context, blobs []uint64, timeout time.Duration, room int64) ([]uint64, error) {
 	defer d.rewrites.allowance.Store(0)
 	began := time.Now()
 	err := d.await(ctx, func() (bool, error) {
@@ -141,7 +141,7 @@ func (d *DB) RewriteBlobs(ctx context.Context, blobs []uint64, patience time.Dur
 		d.rewrites.allowance.Store(allowance)
 		d.pin.drop() // or reschedule has no effect
 		d.reschedule()
-		return len(blobs) == 0 || time.Since(began) > patience, nil
+		return len(blobs) == 0 || time.Since(began) > timeout, nil
 	})
 	return blobs, err
 }

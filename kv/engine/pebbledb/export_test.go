@@ -10,10 +10,10 @@ import (
 )
 
 // SetL0Patience replaces L0Patience.
-func (d *DB) SetL0Patience(patience time.Duration) {
+func (d *DB) SetL0Patience(timeout time.Duration) {
 	d.damage.mu.Lock()
 	defer d.damage.mu.Unlock()
-	d.damage.patience = patience
+	d.damage.timeout = timeout
 }
 
 // SeparateValuesFrom is SeparateValues for values of another size.

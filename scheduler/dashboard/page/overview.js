@@ -36,7 +36,7 @@ function backupTile(all) {
   const log = !b.log || !b.backup_timestamp ? "" : b.gap ? "the log has a gap · "
     : `log ${lasted(1000 * (b.lag_seconds || 0))} behind · `;
   return ["Backup", b.backup_timestamp ? lasted(1000 * b.age_seconds) + " old" : "none yet", log + b.destination,
-    (b.overdue || b.error || b.log && b.gap || b.lag_seconds > LOG_PATIENCE) && "warn"];
+    (b.overdue || b.error || b.log && b.gap || b.lag_seconds > MAX_LOG_LAG) && "warn"];
 }
 
 function tiles(o, live) {

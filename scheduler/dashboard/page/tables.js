@@ -36,15 +36,15 @@ function keyspaces(list) {
   }, "None.");
 }
 
-// LOG_PATIENCE is the lag of a backup's log, in seconds, from which the cluster's health warns.
-const LOG_PATIENCE = 300;
+// MAX_LOG_LAG is the lag of a backup's log, in seconds, from which the cluster's health warns.
+const MAX_LOG_LAG = 300;
 function backups(list) {
   rows("backups", list, b => b.destination, b => [
     { t: b.destination, code: true, sub: b.error, subtone: "bad", cls: "wide" },
     { t: b.backup_timestamp ? lasted(1000 * b.age_seconds) + " ago" : "none yet", tone: b.overdue ? "bad" : "", cls: "tight",
       sub: b.interval_seconds ? (b.overdue ? "overdue: " : "") + "every " + lasted(1000 * b.interval_seconds) : "" },
     !b.log ? "none" : { t: b.backup_timestamp ? lasted(1000 * (b.lag_seconds || 0)) + " behind" : "not begun",
-      tone: b.lag_seconds > LOG_PATIENCE ? "bad" : "", sub: b.gap && "gap: " + b.gap, subtone: "bad" },
+      tone: b.lag_seconds > MAX_LOG_LAG ? "bad" : "", sub: b.gap && "gap: " + b.gap, subtone: "bad" },
   ], "No backup is known. `shoal ctl backup --help` shows how to make one.");
 }
 

@@ -187,7 +187,7 @@ func (c *Controller) Tick(now time.Time) []*Order {
 		case c.dead(o, r, now) != "":
 			o.end(Canceled, c.dead(o, r, now), now)
 			c.drop(o, now)
-		case now.Sub(o.run.stepStarted) > c.patience(o.Steps[o.run.at], r):
+		case now.Sub(o.run.stepStarted) > c.stepTimeout(o.Steps[o.run.at], r):
 			o.end(Timeout, "no report showed the step done in time", now)
 			c.drop(o, now)
 		case now.Sub(o.run.lastOrderAt) >= resendInterval:

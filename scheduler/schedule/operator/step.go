@@ -35,8 +35,8 @@ const (
 	perMebibyte = time.Second
 )
 
-// patience returns the time limit of a step.
-func (c *Controller) patience(s Step, r *cluster.Region) time.Duration {
+// stepTimeout returns the time limit of a step.
+func (c *Controller) stepTimeout(s Step, r *cluster.Region) time.Duration {
 	if s.slow() {
 		return c.Patience(r)
 	}

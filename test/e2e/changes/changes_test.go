@@ -78,7 +78,7 @@ func rows(c *cluster, t *testing.T) {
 	require.NoError(t, locks.LockKeysWithWaitTime(c.ctx, 1000, []byte("rows2")))
 	require.NoError(t, locks.Commit(c.ctx))
 
-	gone := c.prewrite(patience, false, "never", "rows2")
+	gone := c.prewrite(testTimeout, false, "never", "rows2")
 	require.NoError(t, gone.CleanupMutations(c.ctx))
 
 	last := c.write(map[string]string{"rows2": "3"})
@@ -101,16 +101,16 @@ func rewritten(c *cluster, t *testing.T) {
 	c.split("again", "agaio")
 	s, f, _ := c.feed("again", c.now())
 	key, long := []byte("again"), strings.Repeat("x", 1000)
-	txn := c.prewrite(patience, false, long, "again")
+	txn := c.prewrite(testTimeout, false, long, "again")
 	c.heartbeat(txn)
 	c.commit(txn)
 
-	bo := tikv.NewBackofferWithVars(c.ctx, int(patience.Milliseconds()), nil)
+	bo := tikv.NewBackofferWithVars(c.ctx, int(testTimeout.Milliseconds()), nil)
 	at, err := c.txn.GetRegionCache().LocateKey(bo, key)
 	require.NoError(t, err)
 	resp, err := c.txn.SendReq(bo, tikvrpc.NewRequest(tikvrpc.CmdCheckTxnStatus, &kvrpcpb.CheckTxnStatusRequest{
 		PrimaryKey: key, LockTs: txn.GetCommitTS(), CurrentTs: c.now(), RollbackIfNotExist: true,
-	}), at.Region, patience)
+	}), at.Region, testTimeout)
 	require.NoError(t, err)
 	require.Equal(t, &kvrpcpb.CheckTxnStatusResponse{Action: kvrpcpb.Action_LockNotExistRollback}, resp.Resp)
 
@@ -233,7 +233,7 @@ func registerAfterASplit(c *cluster, t *testing.T) {
 func dashboard(c *cluster, t *testing.T) {
 	c.split("dash", "dasi")
 	s, _, r := c.feed("dash", c.now())
-	committer := c.prewrite(patience, false, "never", "dash1")
+	committer := c.prewrite(testTimeout, false, "never", "dash1")
 	require.Eventually(t, func() bool {
 		resp, err := http.Get("http://" + c.PD() + "/dashboard/api/overview")
 		require.NoError(t, err)
@@ -247,7 +247,7 @@ func dashboard(c *cluster, t *testing.T) {
 		require.NoError(t, json.NewDecoder(resp.Body).Decode(&view))
 		return len(view.Feeds) == 1 && view.Feeds[0].RegionID == r.Id &&
 			view.Feeds[0].HeldBy.Key == hex.EncodeToString([]byte("dash1"))
-	}, patience, 100*time.Millisecond)
+	}, testTimeout, 100*time.Millisecond)
 	require.NoError(t, committer.CleanupMutations(c.ctx))
 	s.end()
 }
@@ -357,7 +357,7 @@ func collected(c *cluster, t *testing.T) {
 			require.Positive(t, busy.BackoffMs)
 		}
 		return busy != nil
-	}, patience, 100*time.Millisecond)
+	}, testTimeout, 100*time.Millisecond)
 	s, f, _ := c.feed("gc", at)
 	s.receive(func() bool { return len(f.rows) > 0 })
 	require.Equal(t, "last", string(f.rows[0].Value))

@@ -46,7 +46,7 @@ type feed struct {
 func openStream(t testing.TB, addr string, features ...string) *feedStream {
 	conn, err := rpc.Dial(addr, rpc.Security{})
 	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(context.Background(), 10*patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*testTimeout)
 	t.Cleanup(func() {
 		cancel()
 		require.NoError(t, conn.Close())

@@ -36,8 +36,8 @@ import (
 	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
-// patience limits each wait, and poll is the interval at which a test checks what it waits for.
-const patience, poll = 2 * time.Minute, 50 * time.Millisecond
+// testTimeout limits each wait, and poll is the interval at which a test checks what it waits for.
+const testTimeout, poll = 2 * time.Minute, 50 * time.Millisecond
 
 func TestMain(m *testing.M) {
 	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{Level: zap.NewAtomicLevel()}) // the client uses a global logger
@@ -149,7 +149,7 @@ func (c *cluster) region(key string) (r *metapb.Region, addr string) {
 		require.NoError(c.t, err)
 		r, addr = found, store.Address
 		return true
-	}, patience, poll)
+	}, testTimeout, poll)
 	return r, addr
 }
 
@@ -174,7 +174,7 @@ func (c *cluster) split(from, to string) {
 	require.Eventually(c.t, func() bool {
 		r, _ := c.region(from)
 		return string(r.StartKey) == string(stored(from)) && string(r.EndKey) == string(stored(to))
-	}, patience, poll)
+	}, testTimeout, poll)
 }
 
 // prewrite locks keys for a transaction whose client sends nothing by itself.
@@ -219,7 +219,7 @@ func (c *cluster) regions() (all []client.Region) {
 		var err error
 		all, err = c.pd.ScanRegions(c.ctx, nil, nil, 0)
 		return err == nil && !slices.ContainsFunc(all, func(r client.Region) bool { return r.Leader == nil })
-	}, patience, poll)
+	}, testTimeout, poll)
 	return all
 }
 
@@ -232,7 +232,7 @@ func (c *cluster) operate(req api.OperatorRequest, done func(all []client.Region
 		}
 		_, _ = c.api.AddOperator(c.ctx, req)
 		return false
-	}, patience, poll, "%+v", req)
+	}, testTimeout, poll, "%+v", req)
 }
 
 // moveLeader transfers the leadership of a region away from a store.

@@ -55,7 +55,7 @@ func ctlAfterASignal(c *cluster, t *testing.T) {
 	require.Eventually(t, func() bool {
 		write()
 		return strings.Count(first.Output(), `"resolved"`) > 2
-	}, patience, poll)
+	}, testTimeout, poll)
 	write()
 	first.Stop()
 	write()

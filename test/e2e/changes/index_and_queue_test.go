@@ -76,7 +76,7 @@ func TestRecipeForAnIndex(t *testing.T) {
 			stores.StopStore(0)
 		}
 		until := c.write(map[string]string{"other": "1"})
-		ctx, cancel := context.WithTimeout(c.ctx, patience)
+		ctx, cancel := context.WithTimeout(c.ctx, testTimeout)
 		o := watch.Options{Prefix: []byte("bank"), Old: true, From: x.resolved}
 		err := watch.Follow(ctx, []string{stores.PD()}, o, func(b watch.Batch) error {
 			if err := x.apply(b); err != nil || b.Resolved <= until || len(b.Changes) == 0 {
@@ -158,6 +158,6 @@ func TestRecipeForAQueue(t *testing.T) {
 			_, done := processed.Load(job(i))
 			_, err := c.txn.GetSnapshot(math.MaxUint64).Get(c.ctx, []byte(job(i)))
 			return done && tikverr.IsErrNotFound(err)
-		}, patience, poll, job(i))
+		}, testTimeout, poll, job(i))
 	}
 }

@@ -56,7 +56,7 @@ func (c *cluster) disturb(r *rand.Rand, round int) {
 		key := fmt.Sprint(account(r.IntN(accounts)), "/", round)
 		_, err := c.txn.SplitRegions(c.ctx, [][]byte{[]byte(key)}, false, nil)
 		require.NoError(c.t, err)
-		require.Eventually(c.t, func() bool { return len(c.regions()) == len(regions)+1 }, patience, poll)
+		require.Eventually(c.t, func() bool { return len(c.regions()) == len(regions)+1 }, testTimeout, poll)
 	case 2:
 		store := c.Stores[c.index(regions[i].Leader.StoreId)]
 		store.Kill()
@@ -132,7 +132,7 @@ func (c *cluster) collectDuringScan(from, last uint64) {
 		s.receive(func() bool { return late.initialized || late.ended != nil })
 		s.end()
 		return late.ended != nil
-	}, patience, 100*time.Millisecond)
+	}, testTimeout, 100*time.Millisecond)
 	scan.receive(func() bool { return f.initialized || f.ended != nil })
 	require.Contains(c.t, f.ended.GetServerIsBusy().GetReason(), strconv.FormatUint(last, 10), "%v", f.ended)
 }
@@ -147,7 +147,7 @@ func TestManyFeeds(t *testing.T) {
 	c.write(map[string]string{"many": "0"})
 	_, err := c.txn.SplitRegions(c.ctx, keys, false, nil)
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return len(c.regions()) > len(keys) }, patience, 2*poll)
+	require.Eventually(t, func() bool { return len(c.regions()) > len(keys) }, testTimeout, 2*poll)
 	regions := c.regions()
 	streams := make(map[uint64]*feedStream)
 	byID := make(map[uint64]*metapb.Region)

@@ -96,7 +96,7 @@ func TestRawChanges(t *testing.T) {
 	require.Eventually(t, func() bool {
 		value, err := raw.Get(c.ctx, brief)
 		return err == nil && value == nil
-	}, patience, poll)
+	}, testTimeout, poll)
 	f.requireEqual(raw)
 
 	past := c.watch(watch.Options{From: c.now()})

@@ -130,7 +130,7 @@ func becomes(t *testing.T, cache *Cache, key, value string) {
 	require.Eventually(t, func() bool {
 		values, ok := cache.Get(key)
 		return ok && string(values[key]) == value
-	}, patience, poll)
+	}, testTimeout, poll)
 }
 
 // The recipes for transactions are right beside writers, also while a store is down.
@@ -172,7 +172,7 @@ func TestRecipesForTransactions(t *testing.T) {
 			assert.True(t, !ok || total == accounts*opening, "the total is %d", total)
 			values, ok = cache.Get("bankmark", "bankz99", "other")
 			return ok && string(values["bankmark"]) == mark && len(values) == 2
-		}, patience, time.Millisecond)
+		}, testTimeout, time.Millisecond)
 	}
 	follows("1")
 	stores.StopStore(0)
@@ -185,7 +185,7 @@ func TestRecipesForTransactions(t *testing.T) {
 	require.Eventually(t, func() bool {
 		_, err := readStale(c.ctx, c.txn, []byte("other"))
 		return err == nil
-	}, patience, poll)
+	}, testTimeout, poll)
 	value, err := readStale(c.ctx, connect(t, stores.PD()).txn, []byte("other"))
 	require.NoError(t, err, "in a new client")
 	require.Equal(t, "1", string(value))
@@ -205,7 +205,7 @@ func TestRecipeForRawKeys(t *testing.T) {
 		values, ok := cache.Get("a")
 		assert.True(t, !ok || len(values) == 1, "complete without the value")
 		return ok
-	}, patience, time.Millisecond)
+	}, testTimeout, time.Millisecond)
 	for i := range 2 {
 		stores.StopStore(i)
 		require.NoError(t, raw.Put(c.ctx, []byte("a"), []byte(strconv.Itoa(i))))

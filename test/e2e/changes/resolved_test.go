@@ -50,13 +50,13 @@ func TestResolvedOnDemand(t *testing.T) {
 	c.write(map[string]string{"first": "write"})
 	_, err := c.txn.SplitRegions(c.ctx, bounds, false, nil)
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return len(c.regions()) == regions }, patience, poll)
+	require.Eventually(t, func() bool { return len(c.regions()) == regions }, testTimeout, poll)
 	w := c.watch(watch.Options{Prefix: []byte("r"), Sorted: true})
 	defer func() { require.NoError(t, w.Close()) }()
 	c.untilResolved(w) // all feeds have begun
 	require.Eventually(t, func() bool {
 		return c.total(`tikv_raftstore_region_count{type="asleep"}`) >= 3*(regions-10)
-	}, patience, poll)
+	}, testTimeout, poll)
 
 	measure := func(what string, how ...func(*txnkv.KVTxn)) {
 		for began := time.Now(); size.Full() && time.Since(began) < 6*time.Second; { // feeds follow moved leaders

@@ -32,7 +32,7 @@ func TestStaleReads(t *testing.T) {
 	c := startWith(t, process.Setup{Schedulers: 1, Stores: 4, Tap: tap})
 	_, err := c.api.SetRules(c.ctx, []*placement.Rule{{GroupID: "pd", ID: "learner", Role: placement.Learner, Count: 1}})
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return len(c.regions()[0].Meta.Peers) == 4 }, patience, poll)
+	require.Eventually(t, func() bool { return len(c.regions()[0].Meta.Peers) == 4 }, testTimeout, poll)
 	c.run("each replica", eachReplica)
 	c.run("a follower that is cut off", func(c *cluster, t *testing.T) { cutOff(c, t, tap) })
 }
@@ -79,9 +79,9 @@ func (r replica) applied() uint64 {
 // awaitSafe waits until the client and the replicas know that they can read at a timestamp. The client's safe
 // timestamp ignores a replica that has none yet.
 func (c *cluster) awaitSafe(ts uint64, replicas []replica) {
-	require.Eventually(c.t, func() bool { return c.txn.GetMinSafeTS(oracle.GlobalTxnScope) >= ts }, patience, poll)
+	require.Eventually(c.t, func() bool { return c.txn.GetMinSafeTS(oracle.GlobalTxnScope) >= ts }, testTimeout, poll)
 	for _, r := range replicas {
-		require.Eventually(c.t, func() bool { return r.get("any", ts).RegionError == nil }, patience, poll)
+		require.Eventually(c.t, func() bool { return r.get("any", ts).RegionError == nil }, testTimeout, poll)
 	}
 }
 
@@ -121,7 +121,7 @@ func cutOff(c *cluster, t *testing.T, tap *process.Tap) {
 	txn := c.prewrite(time.Hour, false, "never", "b")
 	old := txn.GetStartTS() // an ordinary read at this timestamp finds the lock
 	c.awaitSafe(old, others)
-	require.Eventually(t, func() bool { return cut.applied() >= leader.applied() }, patience, poll, "it has the lock")
+	require.Eventually(t, func() bool { return cut.applied() >= leader.applied() }, testTimeout, poll, "it has the lock")
 	tap.Block(c.Addrs[cut.store])
 	defer tap.Unblock()
 
@@ -163,7 +163,7 @@ func TestAbandonedLocks(t *testing.T) {
 
 	began := time.Now()
 	dying := process.Start(t, filepath.Join(t.TempDir(), "client.log"), os.Args[0], "-test.run=^TestAbandonedLocks$", c.PD())
-	require.Eventually(t, func() bool { return strings.Contains(dying.Output(), allLocked) }, patience, poll)
+	require.Eventually(t, func() bool { return strings.Contains(dying.Output(), allLocked) }, testTimeout, poll)
 	dying.Kill()
 	killed, locked := time.Now(), c.now()
 	var wg sync.WaitGroup

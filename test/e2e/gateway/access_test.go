@@ -143,7 +143,7 @@ func TestAccess(t *testing.T) {
 	s.Scheduler.Start()
 	s.WaitSettled()
 	s.reread()
-	require.Eventually(t, func() bool { return kept.get("/keys/mine").status == 200 }, patience, often, "tokens are durable")
+	require.Eventually(t, func() bool { return kept.get("/keys/mine").status == 200 }, testTimeout, often, "tokens are durable")
 }
 
 // testRights compares each route, for certificates and tokens, with what the stores allow to a TiKV client.
@@ -152,7 +152,7 @@ func testRights(t *testing.T, s *secured) {
 	defer clientGo.Unlock()
 	require.Eventually(t, func() bool {
 		return !strings.Contains(s.Run("ctl", "access", "list", "-o", "json"), "unconfirmed")
-	}, patience, 10*often)
+	}, testTimeout, 10*often)
 	denied := func(err error) bool { return err != nil && strings.Contains(err.Error(), "permission denied") }
 	allowed := 0
 	for _, name := range []string{"cluster", "ann", "writer", "reader", "partial", "plain", "other", "stranger"} {

@@ -29,7 +29,7 @@ func testBulkLoad(t *testing.T, p pair) {
 	recipes := []*process.Process{lastingWatch(t, p.a, "python", "python3"), lastingWatch(t, p.a, "js", "node")}
 	shown := func(value string) {
 		for _, r := range recipes {
-			require.Eventually(t, func() bool { return strings.Contains(r.Output(), "'"+value+"'") }, patience, often, value)
+			require.Eventually(t, func() bool { return strings.Contains(r.Output(), "'"+value+"'") }, testTimeout, often, value)
 		}
 	}
 	shown("before")
@@ -76,7 +76,7 @@ func lastingWatch(t *testing.T, a api, language, interpreter string) *process.Pr
 	require.NoError(t, os.WriteFile(file, []byte(strings.ReplaceAll(text, "http://127.0.0.1:8379", proxy.URL)), 0o600))
 	program := process.Start(t, file+".log", bin, file)
 	t.Cleanup(program.Kill)
-	require.Eventually(t, func() bool { return watches.Load() > 1 }, patience, often, "%s reconnects", language)
+	require.Eventually(t, func() bool { return watches.Load() > 1 }, testTimeout, often, "%s reconnects", language)
 	return program
 }
 

@@ -43,7 +43,7 @@ func (d *drill) running() bool { return d.ctx.Err() == nil && int(d.done.Load())
 // await waits until n increments are acknowledged. The counter may be slow, but it must advance.
 func (d *drill) await(n int) {
 	for done := d.done.Load(); int(done) < n && !d.t.Failed(); done = d.done.Load() {
-		require.Eventually(d.t, func() bool { return d.done.Load() > done || d.t.Failed() }, 3*patience, often,
+		require.Eventually(d.t, func() bool { return d.done.Load() > done || d.t.Failed() }, 3*testTimeout, often,
 			"the counter stays at %d", done)
 	}
 }
@@ -57,7 +57,7 @@ func (d *drill) until(method, path, body string, headers ...string) (got answer)
 			d.repeated.Add(1)
 		}
 		return final || d.ctx.Err() != nil
-	}, 3*patience, often)
+	}, 3*testTimeout, often)
 	return got
 }
 
@@ -189,7 +189,7 @@ func (d *drill) useRegister() {
 		return true, written
 	}}
 	assert.Greater(d.t, len(history), 10)
-	assert.Equal(d.t, porcupine.Ok, porcupine.CheckOperationsTimeout(register, history, patience))
+	assert.Equal(d.t, porcupine.Ok, porcupine.CheckOperationsTimeout(register, history, testTimeout))
 }
 
 // trySkew sends pairs of requests that each check that the other's key is absent, and write their own.
@@ -254,17 +254,17 @@ func testStale(t *testing.T, c *process.Cluster, a api) {
 	require.Eventually(t, func() bool {
 		got := a.get("/keys/n/stale?stale")
 		return got.status == 200 && got.header.Get("Shoal-Consistency") == "stale"
-	}, patience, often)
+	}, testTimeout, often)
 	leader := c.Leading(0)
 	c.Stores[leader].Kill()
 	c.Stores[(leader+1)%3].Kill()
 	first := a.is(a.get("/keys/n/stale?stale&timeout=60s"), 200)
 	require.Eventually(t, func() bool { return a.get("/keys/n/stale?stale&max_stale=1ms&timeout=200ms").status == 503 },
-		patience, often)
+		testTimeout, often)
 	require.Eventually(t, func() bool {
 		got := a.is(a.get("/scan?prefix=n/stale&stale&timeout=60s"), 200)
 		return len(got.Rows) == 1 && age(got) > age(first)
-	}, patience, often, "the age grows")
+	}, testTimeout, often, "the age grows")
 	require.Equal(t, "1", a.is(start(t, c).api(t).get("/keys/n/stale?stale&timeout=60s"), 200).body, "at a new gateway")
 }
 

@@ -77,16 +77,16 @@ func TestFloods(t *testing.T) {
 		for i := range conns {
 			conns[i] = hanging(t, g.addr, request(i))
 			go func() {
-				if status := statusOf(conns[i], patience); status == 429 || status == 503 { // the store may be too slow
+				if status := statusOf(conns[i], testTimeout); status == 429 || status == 503 { // the store may be too slow
 					refused.Add(1)
 				}
 			}()
 		}
-		require.Eventually(t, func() bool { return int(refused.Load()) >= n-admitted }, patience, often)
+		require.Eventually(t, func() bool { return int(refused.Load()) >= n-admitted }, testTimeout, often)
 		for _, conn := range conns {
 			_ = conn.Close()
 		}
-		require.Eventually(t, func() bool { return a.get("/keys/large").status == 200 }, patience, often)
+		require.Eventually(t, func() bool { return a.get("/keys/large").status == 200 }, testTimeout, often)
 		t.Logf("%.30q: %d of %d refused, peak %d MiB", request(0), refused.Load(), n, g.PeakMemory()>>20)
 	}
 	put := func(length int) func(int) string {
@@ -105,9 +105,9 @@ func TestFloods(t *testing.T) {
 	}
 
 	long := strings.Repeat("k", times*8<<10)
-	require.Contains(t, []int{413, 431}, statusOf(hanging(t, g.addr, get("keys/"+long+"%d")(0)), patience))
-	require.Equal(t, 431, statusOf(hanging(t, g.addr, "GET /v1/scan HTTP/1.1\r\nX: "+strings.Repeat(long, 8)), patience))
-	require.Equal(t, 413, statusOf(hanging(t, g.addr, put(times*8<<20)(0)), patience))
+	require.Contains(t, []int{413, 431}, statusOf(hanging(t, g.addr, get("keys/"+long+"%d")(0)), testTimeout))
+	require.Equal(t, 431, statusOf(hanging(t, g.addr, "GET /v1/scan HTTP/1.1\r\nX: "+strings.Repeat(long, 8)), testTimeout))
+	require.Equal(t, 413, statusOf(hanging(t, g.addr, put(times*8<<20)(0)), testTimeout))
 	a.is(a.do("POST", "/batch", ops(times*1000, `{"op":"get","key":"%d"}`)), 413, "too_large")
 	a.is(a.do("POST", "/atomic", `{"ops":[`+strings.Repeat(`{"op":"get","key":"large"},`, 999)+`{"op":"get","key":"k"}]}`),
 		413, "too_large")

@@ -141,10 +141,10 @@ func TestEachKindOfData(t *testing.T) {
 		c.Run("ctl", "keyspace", "limit", "DEFAULT", "--write-bandwidth", "1KiB")
 		require.Eventually(t, func() bool {
 			return a.below("/v1/keyspaces/DEFAULT/raw").do("PUT", "/keys/k?timeout=300ms", strings.Repeat("v", 64<<10)).Code == "busy"
-		}, patience, often)
+		}, testTimeout, often)
 		require.Eventually(t, func() bool {
 			return txn.get("/keys/secret?stale").header.Get("Shoal-Consistency") == "stale"
-		}, patience, often)
+		}, testTimeout, often)
 		fullKeyspace(c, txn)
 		s := txn.watch("prefix=quiet")
 		c.Run("ctl", "keyspace", "disable", "shop")
@@ -152,7 +152,7 @@ func TestEachKindOfData(t *testing.T) {
 		require.Eventually(t, func() bool {
 			a.below("/v1/keyspaces/none/txn").get("/count") // makes the gateway read the keyspaces again
 			return txn.get("/keys/secret").Code == "denied"
-		}, patience, often)
+		}, testTimeout, often)
 	})
 }
 
@@ -160,7 +160,7 @@ func TestEachKindOfData(t *testing.T) {
 func fullKeyspace(c *process.Cluster, a api) {
 	version := a.put("large", strings.Repeat("v", 4<<20))
 	c.Run("ctl", "keyspace", "limit", "shop", "--space", "1MiB")
-	require.Eventually(a.t, func() bool { return a.do("PUT", "/keys/more", "v").Code == "full" }, patience, 5*often)
+	require.Eventually(a.t, func() bool { return a.do("PUT", "/keys/more", "v").Code == "full" }, testTimeout, 5*often)
 	a.is(a.do("PUT", "/keys/more", "v", "Idempotency-Key", "full put"), 507, "full")
 	for range 2 { // without its receipt, the repetition would fail the check
 		a.is(a.do("DELETE", "/keys/large", "", "If-Match", version, "Idempotency-Key", "full delete"), 204)
@@ -299,7 +299,7 @@ func expiry(a api) {
 	a.is(a.do("PUT", "/keys/e?ttl=1h", "v", "If-None-Match", "*"), 204)
 	ttl, err := strconv.Atoi(a.get("/keys/e").header.Get("Shoal-TTL"))
 	require.NoError(a.t, err)
-	require.InDelta(a.t, 3600, ttl, patience.Seconds())
+	require.InDelta(a.t, 3600, ttl, testTimeout.Seconds())
 	version := a.put("e?ttl=1s", "w")
 	a.is(a.get("/keys/e?wait=1m", "If-None-Match", version), 404, "not_found")
 }

@@ -108,12 +108,12 @@ func testLocksUnderFaults(t *testing.T) {
 			wait.Sleep(ctx, 3*time.Second)
 			paused.Resume()
 		}
-		require.Eventually(t, func() bool { return c.rejected.Load() > rejected }, 3*patience, often)
+		require.Eventually(t, func() bool { return c.rejected.Load() > rejected }, 3*testTimeout, often)
 		v := victim(cluster, gateways, kill*size.Pick(3, 1))
 		v.Kill()
 		v.Start()
 		goal := c.done.Load() + 10
-		require.Eventually(t, func() bool { return c.done.Load() > goal }, 3*patience, often)
+		require.Eventually(t, func() bool { return c.done.Load() > goal }, 3*testTimeout, often)
 	}
 	c.closing.Store(true)
 	contenders.Wait()

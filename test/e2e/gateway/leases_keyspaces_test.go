@@ -68,7 +68,7 @@ func testLeasesInAFullAndThrottledKeyspace(t *testing.T) {
 	a.put("large", strings.Repeat("v", 1<<20))
 	events := a.watch("key=leased")
 	c.Run("ctl", "keyspace", "limit", "shop", "--space", "1KiB", "--read-bandwidth", "1KiB")
-	require.Eventually(t, func() bool { return a.do("PUT", "/keys/more", "v").status == 507 }, patience, 5*often)
+	require.Eventually(t, func() bool { return a.do("PUT", "/keys/more", "v").status == 507 }, testTimeout, 5*often)
 	a.is(a.do("POST", "/leases", `{"ttl":"5s"}`), 507, "full")
 	a.is(a.get("/keys/large"), 200) // the debt lasts for a thousand seconds
 	a.is(a.get("/keys/leased?timeout=500ms"), 429, "busy")

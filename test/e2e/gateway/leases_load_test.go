@@ -98,7 +98,7 @@ func testManyLeases(t *testing.T) {
 		costs = append(costs, (cpu()-before)/time.Duration(requests))
 		t.Logf("%d requests of holders, with %v of the servers' CPU time for each", requests, costs[len(costs)-1])
 	}
-	assert.Eventually(t, func() bool { return a.get("/count?prefix=alive/").Count == leases }, patience, 10*often,
+	assert.Eventually(t, func() bool { return a.get("/count?prefix=alive/").Count == leases }, testTimeout, 10*often,
 		"leases have ended")
 	checkDelays(t, "after the deadline", expiries, time.Second, 2*time.Second)
 	checkDelays(t, "after a release", releases, 50*time.Millisecond, time.Second)
@@ -120,7 +120,7 @@ func testManyKeysExpireAtOnce(t *testing.T) {
 	wait.Sleep(t.Context(), time.Until(deadline)-2*time.Second)
 	var expiries []time.Duration
 	for remain := true; remain; remain = len(a.is(a.get("/scan?prefix=s/&limit=1"), 200).Rows) > 0 {
-		require.Less(t, time.Since(deadline), 3*patience)
+		require.Less(t, time.Since(deadline), 3*testTimeout)
 		expiry, _ := handover(a, "locks/a")
 		expiries = append(expiries, expiry)
 	}

@@ -40,7 +40,7 @@ func (got answer) token() string { return strings.Trim(got.header.Get("ETag"), `
 
 func (a api) awaitStatus(path string, status int) {
 	a.t.Helper()
-	require.Eventually(a.t, func() bool { return a.get(path).status == status }, patience, 5*often, path)
+	require.Eventually(a.t, func() bool { return a.get(path).status == status }, testTimeout, 5*often, path)
 }
 
 // sideBySide runs subtests that mostly wait for a TTL. t.Parallel would run only as many as there are cores.
@@ -136,7 +136,7 @@ func testLeaseRoutes(t *testing.T, c *process.Cluster, a api) {
 		a.is(ended, 404, "not_found")
 	}
 	require.Eventually(t, func() bool { return strings.Contains(c.Run("ctl", "health", "-o", "json"), `"leases"`) },
-		patience, 50*often)
+		testTimeout, 50*often)
 	c.Run("ctl", "lease", "revoke", other)
 	rows, _ := a.scan("prefix=l/")
 	require.Equal(t, []string{"l/2=v"}, rows)
@@ -150,7 +150,7 @@ func testTxnTTL(t *testing.T, c *process.Cluster, a api) {
 		{"op":"put","key":"t/permanent","value":"v"},{"op":"put","key":"t/short","value":"v","ttl":"2s"}]}`), 200)
 	seconds, err := strconv.Atoi(a.get("/keys/t/extended?ttl").header.Get("Shoal-TTL"))
 	require.NoError(t, err)
-	require.InDelta(t, 3600, seconds, patience.Seconds())
+	require.InDelta(t, 3600, seconds, testTimeout.Seconds())
 	require.Regexp(t, "^(59m|1h)", c.Run("ctl", "kv", "ttl", "t/extended"))
 	require.Equal(t, "no time to live\n", c.Run("ctl", "kv", "ttl", "t/permanent"))
 	a.awaitStatus("/keys/t/short", 404)

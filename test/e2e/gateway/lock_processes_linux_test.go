@@ -51,7 +51,7 @@ func startHolder(t *testing.T, c *process.Cluster, ttl, script string, wrapper .
 // expect reads a line that begins with a word, and returns its other words.
 func (h *holder) expect(word string) []string {
 	h.t.Helper()
-	require.NoError(h.t, h.out.SetReadDeadline(time.Now().Add(patience)))
+	require.NoError(h.t, h.out.SetReadDeadline(time.Now().Add(testTimeout)))
 	line, err := h.lines.ReadString('\n')
 	require.NoError(h.t, err)
 	require.Equal(h.t, word, strings.Fields(line)[0])
@@ -69,7 +69,7 @@ func (h *holder) ping() {
 // status waits until all processes have closed their output.
 func (h *holder) status() int {
 	h.t.Helper()
-	require.NoError(h.t, h.out.SetReadDeadline(time.Now().Add(patience)))
+	require.NoError(h.t, h.out.SetReadDeadline(time.Now().Add(testTimeout)))
 	_, err := io.Copy(io.Discard, h.lines)
 	require.NoError(h.t, err, "a process survives")
 	_ = h.Wait()
@@ -150,7 +150,7 @@ func testAWaitingCommandGetsANewLease(t *testing.T, c *process.Cluster) {
 			first = m[1]
 		}
 		return first != ""
-	}, patience, often)
+	}, testTimeout, often)
 	c.Run("ctl", "lease", "revoke", first)
 	c.Run("ctl", "kv", "del", t.Name())
 	require.NotEqual(t, first, h.expect("ready")[0])

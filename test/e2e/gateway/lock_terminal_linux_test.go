@@ -58,7 +58,7 @@ func (p terminal) enter(keys, want string) {
 	p.t.Helper()
 	_, err := p.file.WriteString(keys)
 	require.NoError(p.t, err)
-	require.NoError(p.t, p.file.SetReadDeadline(time.Now().Add(patience)))
+	require.NoError(p.t, p.file.SetReadDeadline(time.Now().Add(testTimeout)))
 	for shown, b := "", make([]byte, 1); !strings.HasSuffix(shown, want); shown += string(b) {
 		_, err := p.file.Read(b)
 		require.NoError(p.t, err, "the terminal shows %q, and not %q", shown, want)

@@ -29,8 +29,8 @@ import (
 	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
-// patience limits each wait for a condition, which is checked at this interval.
-const patience, often = time.Minute, 20 * time.Millisecond
+// testTimeout limits each wait for a condition, which is checked at this interval.
+const testTimeout, often = time.Minute, 20 * time.Millisecond
 
 // quick makes a store confirm grants and safe points soon.
 const quick = "raftstore.pd-store-heartbeat-tick-interval = \"300ms\"\n"
@@ -67,7 +67,7 @@ func start(t *testing.T, c *process.Cluster, flags ...string) server {
 	return s
 }
 
-var plain = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 256, ExpectContinueTimeout: patience}}
+var plain = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 256, ExpectContinueTimeout: testTimeout}}
 
 func (s server) api(t *testing.T) api { return api{t, plain, "http://" + s.addr, "/v1", nil} }
 
@@ -87,7 +87,7 @@ func (a api) below(prefix string) api {
 
 func (a api) awaitHealth() {
 	a.t.Helper()
-	require.Eventually(a.t, func() bool { return a.below("").get("/health").status == 200 }, patience, often)
+	require.Eventually(a.t, func() bool { return a.below("").get("/health").status == 200 }, testTimeout, often)
 }
 
 type row struct {
@@ -201,7 +201,7 @@ func (a api) metric(name string) (sum float64) {
 
 func (a api) awaitWatchers(n int) {
 	a.t.Helper()
-	require.Eventually(a.t, func() bool { return a.metric("shoal_http_watchers") == float64(n) }, patience, often)
+	require.Eventually(a.t, func() bool { return a.metric("shoal_http_watchers") == float64(n) }, testTimeout, often)
 }
 
 // stream is a watch.
@@ -214,9 +214,9 @@ type stream struct {
 	id string
 }
 
-// try opens a watch, or returns nil and the refusal. The watch ends after patience.
+// try opens a watch, or returns nil and the refusal. The watch ends after testTimeout.
 func (a api) try(query string, headers ...string) (*stream, answer) {
-	ctx, cancel := context.WithTimeout(a.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(a.t.Context(), testTimeout)
 	res, err := a.send(ctx, "GET", "/watch?"+query, nil, headers...)
 	if err != nil {
 		cancel()

@@ -245,7 +245,7 @@ func testPollRace(t *testing.T, p pair) {
 			default:
 				return false
 			}
-		}, patience/3, often/10, "the long poll has missed the write")
+		}, testTimeout/3, often/10, "the long poll has missed the write")
 	}
 }
 
@@ -283,21 +283,21 @@ func testLimits(t *testing.T, p pair) {
 	}
 
 	limited := start(t, p.Cluster, "--rate-limit", "2").api(t)
-	require.Eventually(t, func() bool { return limited.get("/keys/first").header.Get("Retry-After") == "1" }, patience, often)
+	require.Eventually(t, func() bool { return limited.get("/keys/first").header.Get("Retry-After") == "1" }, testTimeout, often)
 	require.Eventually(t, func() bool {
 		s := limited.watch("", "Accept", "text/event-stream")
 		defer s.close()
 		return s.next().Code == "busy" && s.next().status == 0
-	}, patience, often, "an EventSource gets status 200, so that it reconnects")
+	}, testTimeout, often, "an EventSource gets status 200, so that it reconnects")
 }
 
 func testHeaderLimits(t *testing.T, p pair) {
 	const limit, begin, end = 64 << 10, "GET /v1/keys/first HTTP/1.1\r\nHost: 127.0.0.1\r\nLong: ", "\r\n\r\n"
 	request := func(size int) string { return begin + strings.Repeat("h", size-len(begin)-len(end)) + end }
 	addr := strings.TrimPrefix(p.a.root, "http://")
-	require.Equal(t, 200, statusOf(hanging(t, addr, request(limit)), patience))
+	require.Equal(t, 200, statusOf(hanging(t, addr, request(limit)), testTimeout))
 	// The last byte is held back, because the port accepts what it gets in the read that reaches the limit.
-	require.Equal(t, 431, statusOf(hanging(t, addr, request(limit + 1)[:limit]), patience))
+	require.Equal(t, 431, statusOf(hanging(t, addr, request(limit + 1)[:limit]), testTimeout))
 
 	p.a.put("h", "v", "Idempotency-Key", strings.Repeat("h", 255))
 	for _, size := range []int{0, 256} {
@@ -362,7 +362,7 @@ func testStop(t *testing.T, p pair) {
 	together(6, func(i int) {
 		switch i {
 		case 0:
-			assert.Eventually(t, func() bool { return acknowledged.Load() > 20 }, patience, often)
+			assert.Eventually(t, func() bool { return acknowledged.Load() > 20 }, testTimeout, often)
 			g.Stop()
 		case 1:
 			assert.Equal(t, 200, (<-polled).status)
@@ -395,6 +395,6 @@ func testGC(t *testing.T, p pair) {
 		p.Run("ctl", "gc", "run", "--keep", "0s")
 		p.a.below("/v1/keyspaces/none/txn").get("/count") // makes the gateway read the safe point again
 		return p.a.get("/scan?keys_only&limit=1&cursor="+*page.Cursor).Code == "too_old"
-	}, patience, 10*often)
+	}, testTimeout, 10*often)
 	p.a.is(p.a.get("/watch?from="+*page.Timestamp), 410, "too_old")
 }
