@@ -1,6 +1,7 @@
 # shellcheck shell=bash disable=SC2034 # the scripts that include this one read its variables
 # Starts the clusters of the measurements in this folder, and stops them at the end. By a cluster's name, url has its
 # HTTP address, and pd the address of its scheduler. SHOAL_BIN names the build, and PORT_OFFSET moves the ports.
+# Above 11,000 they can collide with those that Linux gives to outgoing connections.
 shoal=$(realpath -e "${SHOAL_BIN:-bin/shoal}") work=$(mktemp -d) started=() postmasters=()
 offset=${PORT_OFFSET:-$((1000 + RANDOM % 30 * 300))}
 declare -A url pd

@@ -29,12 +29,12 @@ round_trips() {
 	count add --prefix add/ --keys 1 --workload add
 	count 'transfer in one region' --prefix bank/ --keys 2
 	count 'the same, 64 clients' --prefix bank/many/ --clients 64
-	ctl slow region split "$(first_region slow)" bank/0000000000000000001 >/dev/null
-	# A transfer often meets the lock that the previous one is still releasing, which adds to its count.
-	count 'transfer between two' --prefix bank/ --keys 2 --loaded
 	start_etcd # leasebench needs it
 	bin/leasebench -pd "${pd[slow]}" -etcd "${url[etcd]}" -handovers -json -turns 1 -time 3s |
 		jq 1000/.shoal.rate | print_count 'handover of a lock'
+	ctl slow region split "$(first_region slow)" bank/0000000000000000001 >/dev/null
+	# A transfer often meets the lock that the previous one is still releasing, which adds to its count.
+	count 'transfer between two' --prefix bank/ --keys 2 --loaded
 	stop_clusters
 }
 
