@@ -26,7 +26,12 @@ func goneServer() string {
 
 func write(t *testing.T, o Options) (map[string]string, Summary, error) {
 	t.Helper()
-	pd, err := pdapi.New(goneServer())
+	return writeFrom(t, goneServer(), o)
+}
+
+func writeFrom(t *testing.T, scheduler string, o Options) (map[string]string, Summary, error) {
+	t.Helper()
+	pd, err := pdapi.New(scheduler)
 	require.NoError(t, err)
 	o.PD, o.Tell = pd, func(line string) { t.Log(line) }
 	var out bytes.Buffer
@@ -94,6 +99,23 @@ func TestStoresWithoutSchedulers(t *testing.T) {
 	require.Contains(t, why["store 5 at "+gone], "store-5/config.json store-5/log.txt store-5/stacks.txt")
 	require.Contains(t, why["store 5 at "+gone], "connection refused")
 	require.Contains(t, why["store 6 at "+strings.TrimPrefix(hangs.URL, "http://")], "context deadline exceeded")
+}
+
+func TestThePrefixesOfGrantsAreHidden(t *testing.T) {
+	scheduler := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasSuffix(r.URL.Path, "/upgrade") {
+			http.NotFound(w, r)
+			return
+		}
+		_, _ = io.WriteString(w, `{"level":7,"access":{"mode":"enforced","grants":[`+
+			`{"certificate":"shop","right":"read","prefix":"7365637265742f"}]}}`)
+	}))
+	defer scheduler.Close()
+	content, _, err := writeFrom(t, scheduler.URL, Options{Timeout: time.Minute})
+	require.NoError(t, err)
+	require.NotContains(t, fmt.Sprint(content), "7365637265742f")
+	require.Regexp(t, `(?s)"level": 7.*"mode": "enforced".*"certificate": "shop".*"prefix": "key-0\+\w{12}"`,
+		content["cluster/builds.json"])
 }
 
 func TestNobodyAnswers(t *testing.T) {

@@ -45,7 +45,7 @@ func (c *collector) cluster(ctx context.Context) {
 		}},
 		answerOf("balance.json", pd.ExplainBalance),
 		answerOf("safe-points.json", pd.SafePoints),
-		answerOf("builds.json", pd.Upgrade),
+		{"builds.json", c.builds},
 	}
 	before := c.summary.Files
 	for i, a := range answers {
@@ -104,4 +104,12 @@ func (c *collector) placementRules(ctx context.Context) (any, error) {
 		shown[i] = c.hide.rule(r)
 	}
 	return shown, nil
+}
+
+func (c *collector) builds(ctx context.Context) (any, error) {
+	upgrade, err := c.PD.Upgrade(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return shownBuilds{upgrade, c.hide.grants(upgrade.Access)}, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/log"
+	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/recovery"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/schedule/placement"
@@ -142,4 +143,31 @@ func (h *hider) replica(r recovery.Replica) shownReplica {
 	return shownReplica{r, shownMeta{
 		m.GetId(), h.key(m.GetStartKey()), h.key(m.GetEndKey()), m.GetRegionEpoch(), m.GetPeers(),
 	}}
+}
+
+// shownBuilds is the state of an upgrade, which includes the cluster's grants.
+type shownBuilds struct {
+	api.Upgrade
+	Access *shownGrants `json:"access,omitempty"`
+}
+
+type shownGrants struct {
+	access.Table
+	Grants []shownGrant `json:"grants,omitempty"`
+}
+
+type shownGrant struct {
+	access.Grant
+	Prefix string `json:"prefix,omitempty"`
+}
+
+func (h *hider) grants(table *access.Table) *shownGrants {
+	if table == nil {
+		return nil
+	}
+	shown := &shownGrants{Table: *table}
+	for _, g := range table.Grants {
+		shown.Grants = append(shown.Grants, shownGrant{g, h.key(g.Prefix)})
+	}
+	return shown
 }
