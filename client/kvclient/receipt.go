@@ -69,8 +69,9 @@ func (r *Request) hash() string {
 		}
 	}
 	for _, op := range r.Ops {
-		_, _ = fmt.Fprintf(h, "%s %q %d %x\n", op.Kind, op.Key, op.By, sha256.Sum256(op.Value)) // no user's data
-		if r.expires(op) {                                                                      // other requests have the same hash as in gateways of earlier releases
+		// The hash shows no user's data.
+		_, _ = fmt.Fprintf(h, "%s %q %d %x\n", op.Kind, op.Key, op.By, sha256.Sum256(op.Value))
+		if r.expires(op) { // other requests have the same hash as in gateways of earlier releases
 			_, _ = fmt.Fprintf(h, "expires %v %d\n", op.Lease, r.ttlOf(op))
 		}
 	}
