@@ -170,8 +170,9 @@ func requireFiles(t *testing.T, content map[string][]byte, pattern string) {
 func requireUnmarked(t *testing.T, content map[string][]byte) {
 	digits := hex.EncodeToString([]byte(mark))
 	forms := []string{mark, digits, strings.Trim(fmt.Sprint([]byte(mark)), "[]"), "PRIVATE KEY", "BEGIN CERTIFICATE"}
-	forms = append(forms, `\x7a\x71\x78\x6a`, `\172\161\170\152`, "%7a%71%78%6a") // escapes of its first bytes
-	for shift := range 3 {                                                        // base64 writes three bytes as four characters
+	// These are the escapes of its first bytes.
+	forms = append(forms, `\x7a\x71\x78\x6a`, `\172\161\170\152`, "%7a%71%78%6a")
+	for shift := range 3 { // base64 writes three bytes as four characters
 		code := base64.StdEncoding.EncodeToString([]byte("xxx"[:shift] + mark))
 		forms = append(forms, code[(shift*8+5)/6:len(code)-4])
 	}
