@@ -27,7 +27,7 @@ type Lock struct {
 
 // Lock waits until a key is absent, and then writes it with the lease. It fails when ctx or the lease ends.
 // The goroutines of one DB get a lock in the order of their calls, also those with the same lease. Among
-// programs, each release wakes the one that has waited longest. [Lease.TryLock] may overtake it.
+// programs, a release usually wakes the one that has waited longest. [Lease.TryLock] may overtake it.
 //
 // After [ErrUndetermined] the lease may hold the key. Call Lock again, which then succeeds, or revoke the
 // lease.

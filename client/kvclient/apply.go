@@ -34,7 +34,7 @@ func (c *Client) Apply(ctx context.Context, r *Request) (Result, error) {
 	if r.Transaction != nil {
 		return c.applyTransaction(ctx, r)
 	}
-	if c.isBlind(r) {
+	if c.isBlind(ctx, r) {
 		res, err := c.applyBlind(ctx, r)
 		if !canRepeat(err) || ctx.Err() != nil {
 			return res, err
@@ -49,8 +49,36 @@ func (c *Client) Apply(ctx context.Context, r *Request) (Result, error) {
 	for _, id := range r.leaseIDs() {
 		contended = append(contended, lease.CountKey(id))
 	}
-	attempt := func() (Result, error) { return c.attempt(ctx, r) }
-	return c.inTurn(ctx, contended, func() (Result, error) { return c.repeat(ctx, attempt) })
+	return c.inTurn(ctx, contended, func() (Result, error) { return c.applyAfterReading(ctx, r, contended) })
+}
+
+// applyAfterReading repeats a request that has this client's turns at some keys. After a conflict, it also
+// takes its turn at the store.
+func (c *Client) applyAfterReading(ctx context.Context, r *Request, contended [][]byte) (Result, error) {
+	turn, conflicted := c.newStoreTurn(r), false
+	res, err := c.repeat(ctx, func() (Result, error) {
+		if conflicted {
+			c.noteServed(contended)
+			turn.take(ctx)
+		}
+		if conflicted && ctx.Err() != nil {
+			return Result{}, errContention
+		}
+		res, err := c.attempt(ctx, r)
+		conflicted = err == errContention
+		return res, err
+	})
+	if err != nil {
+		turn.leave(ctx)
+	}
+	return res, err
+}
+
+// noteServed records that the cluster answers the writes of some keys.
+func (c *Client) noteServed(keys [][]byte) {
+	for _, key := range keys {
+		c.writes.noteServed(string(key))
+	}
 }
 
 // inTurn calls apply once no other request of this client uses the keys. Otherwise 64 clients that change one
@@ -69,9 +97,7 @@ func (c *Client) inTurn(ctx context.Context, keys [][]byte, apply func() (Result
 	}
 	res, err := apply()
 	if code := CodeOf(err); code != Unavailable && code != Undetermined {
-		for _, key := range keys {
-			c.writes.noteServed(string(key))
-		}
+		c.noteServed(keys)
 	}
 	return res, err
 }

@@ -13,19 +13,16 @@ import (
 // key into one raft entry only if they arrive together.
 
 // isBlind reports whether a store can apply a valid request without a read of this client.
-func (c *Client) isBlind(r *Request) bool {
+func (c *Client) isBlind(ctx context.Context, r *Request) bool {
 	if c.Raw() || len(r.Checks) > 0 || r.Receipt != nil || r.Has(Get) || slices.ContainsFunc(r.Ops, r.expires) {
 		return false
 	}
 	keys := r.Keys()
-	return len(keys) == len(r.Ops) && c.keys.InOneRegion(keys[0], keys[len(keys)-1])
+	return len(keys) == len(r.Ops) && c.keys.InOneRegion(ctx, keys[0], keys[len(keys)-1])
 }
 
 // applyBlind makes one attempt. It can have a conflict after a split, or at a store of an earlier release.
 func (c *Client) applyBlind(ctx context.Context, r *Request) (Result, error) {
-	if err := c.awaitReaders(ctx, r); err != nil {
-		return Result{}, err
-	}
 	start, err := c.Timestamp(ctx)
 	if err != nil {
 		return Result{}, err
@@ -45,22 +42,6 @@ func (c *Client) applyBlind(ctx context.Context, r *Request) (Result, error) {
 		return Result{}, Errorf(Undetermined, "the request was applied, but its sums cannot be read: %v", err)
 	}
 	return res, nil
-}
-
-// awaitReaders lets the requests that already take turns at a key go first. They have read the key, and a
-// stream of blind writes would make each of their attempts fail.
-func (c *Client) awaitReaders(ctx context.Context, r *Request) error {
-	for _, op := range r.Ops {
-		if !c.writes.has(string(op.Key)) {
-			continue
-		}
-		release, err := c.takeTurn(ctx, op.Key)
-		if err != nil {
-			return err
-		}
-		release()
-	}
-	return nil
 }
 
 // readSums sets the values of the adds of a committed request. No other write of their keys has its commit

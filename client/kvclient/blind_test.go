@@ -4,16 +4,19 @@ package kvclient_test
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/keyclient"
 	"github.com/shoal-kv/shoal/shoaltest"
 )
@@ -67,12 +70,52 @@ func TestBlindWritesOfOneKeyReachTheStoreTogether(t *testing.T) {
 	}
 	group.Wait()
 	require.ElementsMatch(t, want, sums, "each add returns its own sum")
+}
 
-	release, err := client.TakeTurn(ctx, "hot")
+// The first request of a client is blind too, although no region is cached yet. An add with a receipt reads
+// its key, so after a conflict it takes a turn at the store, where blind adds yield to it.
+func TestWhichAddsReadTheirKey(t *testing.T) {
+	c := shoaltest.Start(t, shoaltest.Stores(1))
+	client, _ := open(t, c, false)
+	other, _ := open(t, c, false)
+	_, err := other.Apply(t.Context(), increment("counter"))
 	require.NoError(t, err)
-	defer release()
-	short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
-	defer cancel()
-	_, err = client.Apply(short, put)
-	require.ErrorContains(t, err, "an earlier write of the same key", "a write that has read the key goes first")
+	sent := new(commandLog)
+	client.Intercept(func(stores keyclient.Env) keyclient.Env {
+		sent.Env = stores
+		return sent
+	})
+	order := increment("counter")
+	order.Ops = append(order.Ops, kvclient.Op{Kind: kvclient.Put, Key: []byte("order"), Value: []byte("v")})
+	_, err = client.Apply(t.Context(), order)
+	require.NoError(t, err)
+	require.Equal(t, []string{atomicpb.Name, "read"}, sent.names)
+
+	sent.names, order.Receipt = nil, []byte("receipt")
+	sent.beforeCommit = sync.OnceFunc(func() {
+		_, err := other.Apply(t.Context(), increment("counter"))
+		assert.NoError(t, err)
+	})
+	_, err = client.Apply(t.Context(), order)
+	require.NoError(t, err)
+	require.Equal(t, []string{"read", atomicpb.Name, atomicpb.QueueName, "read", atomicpb.Name}, sent.names)
+}
+
+// commandLog records the requests that a client sends to stores. Repetitions count as one.
+type commandLog struct {
+	keyclient.Env
+	names        []string
+	beforeCommit func()
+}
+
+func (l *commandLog) Exchange(ctx context.Context, calls []keyclient.Call) {
+	name := "read"
+	if command, ok := calls[0].Request.(*kvrpcpb.RawCoprocessorRequest); ok {
+		name = command.CoprName
+	}
+	if name == atomicpb.Name && l.beforeCommit != nil {
+		l.beforeCommit()
+	}
+	l.names = slices.Compact(append(l.names, name))
+	l.Env.Exchange(ctx, calls)
 }

@@ -54,13 +54,6 @@ func (q *queue[Name]) take(ctx context.Context, name Name, width int) (release f
 	return nil, ctx.Err()
 }
 
-// has reports whether a request has a turn in a line, or waits for one.
-func (q *queue[Name]) has(name Name) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.lines[name] != nil
-}
-
 // noteServed records that the cluster has served a request that has its turn in a line.
 func (q *queue[Name]) noteServed(name Name) {
 	q.mu.Lock()

@@ -116,13 +116,13 @@ func (c *Client) Timestamp(ctx context.Context) (uint64, error) { return c.env.T
 // Bounds returns the range of the client's keys, with their prefix.
 func (c *Client) Bounds() keyrange.Range { return c.all }
 
-// InOneRegion reports whether the cache of regions has two keys in one region. It sends no request.
-func (c *Client) InOneRegion(first, last []byte) bool {
+// InOneRegion reports whether two keys are known to be in one region.
+func (c *Client) InOneRegion(ctx context.Context, first, last []byte) bool {
 	if bytes.Equal(first, last) {
 		return true
 	}
-	r := c.regions.find(c.full(first))
-	return r != nil && r.Contains(c.full(last))
+	r, err := c.locate(ctx, c.full(first))
+	return err == nil && r.Contains(c.full(last))
 }
 
 // full returns a user's key with its prefix. The result may be the argument.

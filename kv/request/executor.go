@@ -171,6 +171,9 @@ func (x *Executor) takePlace(t *Task, in *fair.Limit[string], size int) (fair.Pl
 func (x *Executor) hold(t *Task) Step {
 	t.wait.place.Leave()
 	x.holding++
+	if x.yield(t) {
+		return Wait
+	}
 	x.gatherBatch(t)
 	return x.latched(t)
 }
@@ -225,7 +228,7 @@ func (x *Executor) Executed(t *Task) Step {
 			return x.Written(t, nil)
 		}
 		x.handOver(t)
-		x.advanceQueues(t.Result.Writes)
+		x.advanceQueues(t)
 		return Write
 	case t.Result.Blocked != nil:
 		waits = x.block(t)
@@ -294,6 +297,7 @@ func (x *Executor) GiveUp(t *Task, cause error) Step {
 	x.unblock(t.wait.lock)
 	x.commitWaits.remove(t.wait.commit)
 	x.leaveQueue(t)
+	t.wait.yield.end()
 	delete(x.awaiting, t)
 	x.passTurn(t)
 	return t.answer(cause)

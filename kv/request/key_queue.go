@@ -46,6 +46,8 @@ type keyQueues struct {
 	byKey  map[queueID]*keyQueue
 	byTask map[*Task]*keyWaiter
 	limit  fair.Limit[string]
+	// yielding is the number of blind writes that wait in all queues (yield.go).
+	yielding int
 }
 
 type queueID struct {
@@ -60,6 +62,8 @@ type keyQueue struct {
 	// waiters are in the order of their tickets. turn is nil unless a waiter is about to write the key.
 	waiters []*keyWaiter
 	turn    *keyWaiter
+	// yielding are the blind writes that wait for the holder of the turn.
+	yielding []*yielding
 }
 
 // keyWaiter is one request of a waiter. Timers refer to it and not to the task, whose memory is used again.
@@ -163,6 +167,7 @@ func (x *Executor) advance(q *keyQueue) {
 	}
 	if q.turn == nil && len(q.waiters) == 0 {
 		delete(x.queues.byKey, q.id)
+		x.resumeYielding(q)
 	}
 }
 
@@ -205,9 +210,10 @@ func (x *Executor) leaveQueue(t *Task) {
 	}
 }
 
-// advanceQueues informs the queues of the commits among writes that are about to be proposed. The next waiter
+// advanceQueues informs the queues of the commits that a task is about to propose. The next waiter
 // thus gets its timestamp while raft replicates the write, and its read waits for the outcome (T7).
-func (x *Executor) advanceQueues(writes []storage.Modify) {
+func (x *Executor) advanceQueues(t *Task) {
+	writes := t.Result.Writes
 	for i := 0; i < len(writes) && len(x.queues.byKey) > 0; i++ {
 		m := &writes[i]
 		if m.CF != engine.Write || m.Op != storage.Put {
@@ -226,8 +232,9 @@ func (x *Executor) advanceQueues(writes []storage.Modify) {
 			lock.setHeld(record.Kind == keys.KindPut)
 			x.advance(lock)
 		}
-		if hot != nil {
+		if hot != nil && !t.writesBlindly(key) {
 			hot.turn = nil
+			x.resumeYielding(hot)
 			x.advance(hot)
 		}
 	}

@@ -113,6 +113,9 @@ type Needs struct {
 	// Batches is set if a command with Commits may share a raft entry with others that wait for its keys. It
 	// reads only Keys, writes only the records and values of one commit, and does not continue (batch.go).
 	Batches bool
+	// Unread reports whether such a command writes Latches[i] without having read it. It is nil if it has read
+	// them all.
+	Unread func(i int) bool
 	// Resolved are transactions of which the client knows that they cannot commit at or below Version. Passes
 	// returns the command that ignores the locks of such transactions. It may be nil (kv/txn/many_locks.go).
 	Resolved []uint64

@@ -99,6 +99,8 @@ type waiting struct {
 	inherited bool
 	// alone is set if the task has left a batch without an answer, until its next execution.
 	alone bool
+	// yield is set from the time at which the task has yielded to the holder of a turn (yield.go).
+	yield *yielding
 }
 
 // reading is the last execution of a task's command.

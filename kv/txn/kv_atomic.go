@@ -105,6 +105,9 @@ func (c *kvAtomic) needsToWrite(needs *request.Needs) {
 	}
 	needs.OnFullDisk = needs.Adds == 0
 	needs.Batches = needs.Short
+	if needs.Batches && needs.Overwrites {
+		needs.Unread = func(i int) bool { return !c.req.Writes[i].Read }
+	}
 	needs.Commits = func(least uint64) request.Command {
 		bound := *c
 		bound.commitTS = least

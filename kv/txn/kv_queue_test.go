@@ -140,12 +140,62 @@ func TestEachWriteOfAHotKeyPassesTheTurnOn(t *testing.T) {
 	for _, ticket := range []uint64{3, 1, 2} {
 		s.wait(ticket)
 	}
-	s.take()
+	s.run(s.update(atomicpb.Put))
 	s.answered(atomicpb.Turn, 1)
 	s.send(1, atomicpb.Leave)
 	s.answered(atomicpb.Turn, 2)
-	s.release()
+	s.run(s.update(atomicpb.Delete))
 	s.answered(atomicpb.Turn, 9, 3)
+}
+
+// update returns the commit of a transaction that has read c.
+func (s *queueing) update(op atomicpb.Op) request.Request {
+	s.ts += 10
+	w := atomicpb.Write{Op: op, Key: b("c"), Value: b("1"), Read: true}
+	return atomicOf(atomicpb.Request{Start: s.ts, ReadAt: s.ts, Writes: []atomicpb.Write{w}})
+}
+
+func TestBlindWritesYieldToATurn(t *testing.T) {
+	begin := func(t *testing.T) (s *queueing, blind *request.Task) {
+		s = newQueueing(t)
+		s.forUpdate = true
+		require.Equal(t, atomicpb.Turn, s.send(1, atomicpb.Wait))
+		blind, step := s.begin("blind", s.change(atomicpb.Put, "2"))
+		require.Equal(t, request.Wait, step)
+		return s, blind
+	}
+	t.Run("until its holder writes, and only once", func(t *testing.T) {
+		s, blind := begin(t)
+		s.wait(2)
+		s.ts += 100
+		s.run(s.update(atomicpb.Put))
+		s.answer(s.ts + 5)
+		require.Equal(t, []string{"2", "blind"}, s.woken)
+		s.wait(3)
+		require.Equal(t, request.Write, s.read(blind, request.Read))
+		s.woken = nil
+		s.write(blind)
+		require.Empty(t, s.woken, "a blind write does not end a turn")
+	})
+	t.Run("also if its holder tries again", func(t *testing.T) {
+		s, _ := begin(t)
+		require.Equal(t, atomicpb.Turn, s.send(1, atomicpb.Wait))
+		require.Empty(t, s.woken)
+		s.send(1, atomicpb.Leave)
+		require.Equal(t, []string{"blind"}, s.woken)
+	})
+	t.Run("but not for long", func(t *testing.T) {
+		s, _ := begin(t)
+		s.pass(request.QueueTimeout / 5)
+		require.Equal(t, []string{"blind"}, s.woken)
+	})
+	t.Run("unless their callers give up", func(t *testing.T) {
+		s, blind := begin(t)
+		s.x.GiveUp(blind, context.Canceled)
+		s.pass(request.QueueTimeout)
+		require.Empty(t, s.woken)
+		require.Zero(t, s.x.Holding())
+	})
 }
 
 func TestTheQueuesHaveALimit(t *testing.T) {
