@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/shoal-kv/shoal/client"
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/internal/watchprogress"
 	"github.com/shoal-kv/shoal/proto/errtext"
 	"github.com/shoal-kv/shoal/proto/gap"
@@ -155,7 +156,7 @@ const warnAfter = 8
 func (w *Watcher) warn(f *registration, err error) {
 	if w.ctx.Err() == nil && f.Failures() == warnAfter {
 		start, _ := f.Range()
-		w.options.Warn(fmt.Sprintf("no changes of the keys from %q on: %v", w.space.boundary(start), err))
+		w.options.Warn(fmt.Sprintf("no changes from %q on: %v", userdata.Key(w.space.boundary(start)), err))
 	}
 }
 
@@ -332,8 +333,8 @@ func (w *Watcher) addGap(f *registration, g *gap.Gap) {
 	r := Range{w.space.boundary(g.Start), w.space.boundary(g.End)}
 	w.gaps = append(w.gaps, Gap{Range: r, After: f.sent, Cause: g.Cause.String()})
 	w.waiting += len(r.Start) + len(r.End) + 128
-	w.options.Warn(fmt.Sprintf("the changes of the keys from %q on have a gap after timestamp %d: they may lack %s",
-		r.Start, f.sent, g.Cause))
+	w.options.Warn(fmt.Sprintf("the changes from %q on have a gap after timestamp %d: they may lack %s",
+		userdata.Key(r.Start), f.sent, g.Cause))
 }
 
 // breach ends the watcher because a feed contradicts what it has sent before. To ignore this could mean that

@@ -130,6 +130,7 @@ func TestGapIsReturned(t *testing.T) {
 	r.resolve(20)
 	require.Equal(t, &Batch{Resolved: 20, Gaps: []Gap{{Range{Start: []byte("a")}, 10, "a bulk load"}}}, r.next())
 	require.Len(t, r.warnings, 2)
+	require.Contains(t, r.warnings[0], `the changes from key "a" on have a gap`)
 	require.Contains(t, r.warnings[1], "store 1 is of an earlier release, so gaps may be missed")
 }
 

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/shoal-kv/shoal/client"
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"
@@ -92,7 +93,7 @@ func (s *scan) nextPage(ctx context.Context, prefix int) (changes []Change, err 
 		}
 		failures++
 		if failures == warnAfter {
-			s.options.Warn(fmt.Sprintf("no values of the keys from %q on: %v", s.next[prefix:], err))
+			s.options.Warn(fmt.Sprintf("no values from %q on: %v", userdata.Key(s.next[prefix:]), err))
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()

@@ -3,6 +3,7 @@ package daemon
 import (
 	"github.com/spf13/pflag"
 
+	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/rpc"
 )
 
@@ -19,11 +20,16 @@ type Security struct {
 	// AllowedHosts are further names by which web browsers may reach this process without TLS. IP addresses,
 	// localhost, the machine's name and the names in its own addresses always work. Programs may use any name.
 	AllowedHosts []string `toml:"allowed-hosts"`
+	// RedactInfoLog hides users' keys in the log: off shows them, on writes ? instead, marker puts them between
+	// ‹ and ›.
+	RedactInfoLog log.Redaction `toml:"redact-info-log"`
 }
 
 // NewSecurity returns the default keys, with these files.
 func NewSecurity(f rpc.Files) Security {
-	return Security{CACertPath: f.CA, CertPath: f.Cert, KeyPath: f.Key, AllowedHosts: []string{}}
+	return Security{
+		CACertPath: f.CA, CertPath: f.Cert, KeyPath: f.Key, AllowedHosts: []string{}, RedactInfoLog: log.ShowData,
+	}
 }
 
 // Files returns the names for package rpc.

@@ -16,7 +16,7 @@ func (p *playground) startGateway(pd string) (try string, stop func()) {
 	}
 	cfg := log.Default()
 	cfg.File.Filename = filepath.Join(p.dir, "gateway.log")
-	logger, err := log.New(cfg)
+	logger, err := log.NewRedacted(cfg, p.configs.store.Security.RedactInfoLog)
 	if err != nil {
 		p.printf("there is no HTTP gateway: %v\n", err)
 		return "", func() {}

@@ -85,11 +85,8 @@ type Security struct {
 	// MemberNames are the names of the certificates of stores and schedulers; the scheduler's own name
 	// always counts. If it is not empty, the scheduler accepts what only stores and schedulers send, such as the
 	// registration of a store, from no other name.
-	MemberNames []string `toml:"member-names"`
-	// RedactInfoLog hides users' keys in the log: off shows them, on writes ? instead, marker puts them between
-	// ‹ and ›.
-	RedactInfoLog log.Redaction     `toml:"redact-info-log"`
-	Encryption    encryption.Config `toml:"encryption"`
+	MemberNames []string          `toml:"member-names"`
+	Encryption  encryption.Config `toml:"encryption"`
 }
 
 // Files returns the names for package rpc.
@@ -132,7 +129,7 @@ func DefaultConfig() *Config {
 		Replication:       Replication{MaxReplicas: 3},
 		GC:                GC{Enable: true, LifeTime: config.Duration{Duration: 10 * time.Minute}},
 		Security: Security{
-			CertAllowedCN: []string{}, MemberNames: []string{}, RedactInfoLog: log.ShowData,
+			CertAllowedCN: []string{}, MemberNames: []string{},
 			Security: daemon.NewSecurity(rpc.Files{}), CertName: []string{"cn"},
 			Encryption: encryption.Default(),
 		},

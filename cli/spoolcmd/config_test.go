@@ -1,6 +1,10 @@
 package spoolcmd
 
 import (
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -31,4 +35,20 @@ func TestExtremeSettings(t *testing.T) {
 			require.ErrorContains(t, err, want, flag)
 		}
 	}
+}
+
+// The process logs its settings, one of which looks like a key, and then ends because its port is taken.
+func TestTheLogIsRedacted(t *testing.T) {
+	taken := httptest.NewServer(http.NotFoundHandler())
+	defer taken.Close()
+	addr := taken.Listener.Addr().String()
+	file, logFile := filepath.Join(t.TempDir(), "config.toml"), filepath.Join(t.TempDir(), "key 6162.log")
+	require.NoError(t, os.WriteFile(file, []byte("[security]\nredact-info-log = true\n"), 0o600))
+	cmd := Command()
+	cmd.SilenceErrors, cmd.SilenceUsage = true, true
+	cmd.SetArgs([]string{"--config", file, "--log-file", logFile, "--addr", addr, "--pd", addr, "--data-dir", t.TempDir()})
+	require.ErrorContains(t, cmd.Execute(), "listen")
+	logged, err := os.ReadFile(logFile)
+	require.NoError(t, err)
+	require.Contains(t, string(logged), "key ?.log")
 }

@@ -94,7 +94,7 @@ Flags override the configuration file, which overrides the defaults.`,
 const closeLimit = 20 * time.Second
 
 func serve(cfg *Config, next *daemon.NextStart) error {
-	logger, err := log.New(cfg.Log)
+	logger, err := log.NewRedacted(cfg.Log, cfg.Security.RedactInfoLog)
 	if err != nil {
 		return err
 	}

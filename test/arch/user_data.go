@@ -17,16 +17,16 @@ import (
 // bytes enter a message or a field of a log only as a userdata.Key or a userdata.Range. Any message may end
 // up in a log, as the text of an error. The only exceptions are the texts of userdata.Released.
 
-// loggingRooms have the code that runs in stores, schedulers and gateways.
+// loggingRooms have the code that runs in stores, schedulers, gateways and spools.
 var loggingRooms = []string{
 	"kv", "raft", "scheduler", "proto", "client/kvclient", "client/lease", "client/locks", "internal/atomicpb",
-	"internal/keyclient", "services/gateway", "services/sweeper",
+	"internal/keyclient", "services/gateway", "services/sweeper", "spool", "watch",
 }
 
 // notUserData is the comment that excuses the bytes in its line, or in the line below.
 const notUserData = "no user's data"
 
-// IsLogged reports whether the messages of a package can reach the log of a store, a scheduler or a gateway.
+// IsLogged reports whether the messages of a package can reach a redacted log.
 func IsLogged(path string) bool {
 	return !strings.HasSuffix(path, "test") && slices.ContainsFunc(loggingRooms, func(room string) bool {
 		return strings.HasPrefix(path+"/", Module+"/"+room+"/")
