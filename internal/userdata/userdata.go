@@ -10,6 +10,7 @@ package userdata
 import (
 	"fmt"
 	"regexp"
+	"strings"
 )
 
 // Key is a user's key, or a stored key that contains one.
@@ -34,13 +35,29 @@ type keyRange struct{ start, end []byte }
 
 func (r keyRange) String() string { return fmt.Sprintf("[%X, %X)", r.start, r.end) }
 
+// Cut returns at most limit characters of a message, and a closing quote if it ends within a quoted key. A
+// log would otherwise take what follows for a part of that key.
+func Cut(message string, limit int) string {
+	message = fmt.Sprintf("%.*s", limit, message)
+	if open := openQuote.FindStringSubmatch(message); open != nil {
+		return open[1] + `"`
+	}
+	return message
+}
+
+// openQuote matches a text that ends within quotes. Its group omits a single backslash at the end.
+var openQuote = regexp.MustCompile(`^((?:[^"]|"(?:[^"\\]|\\.)*")*"(?:[^"\\]|\\.)*)\\?$`)
+
 // Each pattern has three groups: the text before the data, the data, and the text after it. In a line of a
 // log, quotes are escaped.
 var (
 	hexKey   = regexp.MustCompile(`(\bkey )([0-9A-Fa-f]{2,})()\b`)
 	hexRange = regexp.MustCompile(`(\[)([0-9A-Fa-f]*, [0-9A-Fa-f]*)(\))`)
-	// quotedKey also matches the bytes in a message of protobuf.
-	quotedKey = regexp.MustCompile(`((?:key |\w:)\\")((?:[^\\]|\\\\(?:\\["\\]|[^\\]))*)(\\")`)
+	// quotedKey also matches the bytes in a message of protobuf, and the parameters of requests that are keys. A
+	// key that is cut off ends with its field or its line.
+	quotedKey = regexp.MustCompile(`((?:[kK]eys? |\bhex |\w:)\\")((?:[^\\"\n]|\\\\(?:\\["\\])?|\\[^\\"\n])*)(\\"|)`)
+	// notHex matches the byte of a key that package hex complains about.
+	notHex = regexp.MustCompile(`(invalid byte: )(U\+[0-9A-F]{4}(?: '[^']{0,6}')?)()`)
 	// ruleName matches the names that `ctl placement replicas` makes of keys.
 	ruleName = regexp.MustCompile(`((?:^|[^-\w])replicas-)([\w.]*-[\w.]*)()`)
 
@@ -49,18 +66,43 @@ var (
 	Released = regexp.MustCompile(`(\b(?:key:|(?:start|end)_key|keys, the first|be split at|range \w+ (?:begins|ends) at|` +
 		`before (?:its start|the end)|malformed [a-z' ]+) )([0-9A-Fa-f]{2,})()\b`)
 
-	patterns = []*regexp.Regexp{hexKey, Released, hexRange, quotedKey, ruleName}
+	// The former patterns match what earlier releases write. Their lines are in the log file that a process
+	// continues, and their errors reach the other processes during an upgrade.
+	formerKey      = regexp.MustCompile(`((?:not come after|, not at|with value) )([0-9A-Fa-f]{2,})()\b`)
+	formerBoundary = regexp.MustCompile(`((?:go on|end) at )([0-9a-f]{2,})(, not at)`)
+
+	unquoted = []*regexp.Regexp{hexKey, Released, hexRange, notHex, ruleName, formerKey, formerBoundary}
 )
 
 // Hide replaces the keys in a line of a log by question marks.
-func Hide(line []byte) []byte { return replace(line, "${1}?${3}") }
+func Hide(line []byte) []byte {
+	return replace(line, "${1}?${3}", func(string) string { return "?" })
+}
 
-// Mark puts the keys in a line of a log between ‹ and ›.
-func Mark(line []byte) []byte { return replace(line, "${1}‹${2}›${3}") }
+// Mark puts the keys in a line of a log between ‹ and ›. These two characters are escaped within a key.
+func Mark(line []byte) []byte {
+	return replace(line, "${1}‹${2}›${3}", func(key string) string { return "‹" + markers.Replace(key) + "›" })
+}
 
-func replace(line []byte, template string) []byte {
-	for _, p := range patterns {
-		line = p.ReplaceAll(line, []byte(template))
+var markers = strings.NewReplacer("‹", `\\u2039`, "›", `\\u203a`)
+
+// replace replaces quoted keys by a function, and the keys between them by a template. A quoted key may contain
+// any text, so the other patterns must not see it.
+func replace(line []byte, template string, quoted func(key string) string) []byte {
+	var out []byte
+	done := 0
+	for _, at := range quotedKey.FindAllSubmatchIndex(line, -1) {
+		start, end := at[4], at[5]
+		out = append(out, replaceUnquoted(line[done:start], template)...)
+		out = append(out, quoted(string(line[start:end]))...)
+		done = end
 	}
-	return line
+	return append(out, replaceUnquoted(line[done:], template)...)
+}
+
+func replaceUnquoted(text []byte, template string) []byte {
+	for _, p := range unquoted {
+		text = p.ReplaceAll(text, []byte(template))
+	}
+	return text
 }

@@ -2,11 +2,14 @@ package gc_test
 
 import (
 	"math"
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/gc"
@@ -132,4 +135,16 @@ func TestReaderSweep(t *testing.T) {
 	s.finish(sweep)
 	_, _, undecided = sweep.Undecided()
 	require.False(t, undecided)
+}
+
+// The error has only the beginning of a long refusal. A redacted log shows none of its keys, and the advice.
+func TestSweepCutsARefusalWithinAKey(t *testing.T) {
+	sweep := gc.NewSweep(point)
+	lock := &kvrpcpb.LockInfo{Key: []byte("a"), PrimaryLock: []byte(strings.Repeat("secret", 100)), LockVersion: 5}
+	require.NoError(t, sweep.Answer(&kvrpcpb.ScanLockResponse{Locks: []*kvrpcpb.LockInfo{lock}}, nil))
+	require.NoError(t, sweep.Answer(&kvrpcpb.CheckTxnStatusResponse{CommitVersion: 7}, nil))
+	err := sweep.Answer(&kvrpcpb.ResolveLockResponse{Error: &kvrpcpb.KeyError{Locked: lock}}, nil)
+	logged := string(userdata.Hide([]byte(strconv.Quote(err.Error()))))
+	require.NotContains(t, logged, "secret")
+	require.Contains(t, logged, "shoal ctl txn unlock")
 }

@@ -428,8 +428,9 @@ func Unlock(key []byte, start uint64) *Request {
 
 // stuck returns the error for a lock that cannot be resolved.
 func stuck(l *kvrpcpb.LockInfo, why any) error {
-	return errors.Errorf("the lock of transaction %d on %.200v cannot be resolved: %.300v; if this lasts, "+
-		"`shoal ctl txn unlock` removes the lock", l.LockVersion, userdata.Key(l.Key), why)
+	return errors.Errorf("the lock of transaction %d on %.200v cannot be resolved: %s; if this lasts, "+
+		"`shoal ctl txn unlock` removes the lock",
+		l.LockVersion, userdata.Key(l.Key), userdata.Cut(fmt.Sprint(why), 300))
 }
 
 func pessimistic(l *kvrpcpb.LockInfo) bool { return l.LockType == kvrpcpb.Op_PessimisticLock }
