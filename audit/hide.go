@@ -182,7 +182,10 @@ func redactedKey(r log.Redaction, key string) string {
 	case log.HideData:
 		return "?"
 	case log.MarkData:
-		return "‹" + key + "›"
+		return "‹" + markers.Replace(key) + "›"
 	}
 	return key
 }
+
+// markers escapes the characters that would begin or end a marked key.
+var markers = strings.NewReplacer("‹", `\u2039`, "›", `\u203a`)

@@ -186,13 +186,24 @@ func (o *observed) outcome() (_ Outcome, reason string) {
 	if o.code < http.StatusMultipleChoices {
 		return Applied, ""
 	}
-	if json.Unmarshal(o.begin.Bytes(), &reason) != nil {
-		reason = strings.TrimSpace(o.begin.String())
-	}
+	reason = errorText(strings.TrimSpace(o.begin.String()))
 	if o.code < http.StatusInternalServerError {
 		return Rejected, reason
 	}
 	return Failed, reason
+}
+
+// errorText decodes an answer that is a string of JSON, also if it is cut off: a Redaction would not find the
+// keys in the encoded string. It returns other answers as they are.
+func errorText(answer string) string {
+	const longestEscape = len(`\u003c`)
+	var text string
+	for end := len(answer); end >= max(0, len(answer)-longestEscape); end-- {
+		if json.Unmarshal([]byte(answer[:end]+`"`), &text) == nil {
+			return text
+		}
+	}
+	return answer
 }
 
 // discarding is the ResponseWriter of a request without a client. It is the header of the answer.

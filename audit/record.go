@@ -82,12 +82,24 @@ const maxField, maxCompound = 256, 4096
 
 func shortened(text string) string { return cut(text, maxField) }
 
+// cut limits a text's bytes. If it ends within a marked key, the key keeps its closing marker.
 func cut(text string, limit int) string {
-	const more = "…"
+	const more, moreOfKey = "…", "…›"
 	if text = strings.ToValidUTF8(text, "?"); len(text) <= limit {
 		return text
 	}
-	return strings.ToValidUTF8(text[:limit-len(more)], "") + more
+	kept := strings.ToValidUTF8(text[:limit-len(more)], "")
+	if !endsInKey(kept) {
+		return kept + more
+	}
+	if kept = strings.ToValidUTF8(text[:limit-len(moreOfKey)], ""); endsInKey(kept) {
+		return kept + moreOfKey
+	}
+	return kept + more
+}
+
+func endsInKey(text string) bool {
+	return strings.LastIndex(text, "‹") > strings.LastIndex(text, "›")
 }
 
 func hostOf(address string) string {

@@ -130,7 +130,7 @@ func (t *Trail) begin(r *Record) error {
 
 // end records the outcome of a change. It needs no sync: without this line, the outcome is unknown.
 func (t *Trail) end(r *Record, outcome Outcome, reason string) {
-	r.Outcome, r.Reason = outcome, string(t.o.Redaction.Line([]byte(reason)))
+	r.Outcome, r.Reason = outcome, t.o.Redaction.Text(reason)
 	_ = t.write(&t.changes, false, *r) // the change is made, and write has reported the failure
 }
 

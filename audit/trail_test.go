@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -290,5 +292,25 @@ func TestIgnoredFieldsDisplaceNothing(t *testing.T) {
 		require.Contains(t, r.New, `"name":"bob"`, name)
 		require.Contains(t, r.Object, "force=true", name)
 		require.Equal(t, `{"name":"bob"}`, r.Applied, name)
+	}
+}
+
+func TestRecordsHideOrMarkQuotedKeys(t *testing.T) {
+	long := strings.Repeat("secret<", maxField)
+	marked := regexp.MustCompile(`‹[^›]*›`)
+	for _, redaction := range []log.Redaction{log.HideData, log.MarkData} {
+		for _, key := range []string{"secret", "a›secret", long, "a" + long} {
+			trail := newTrail(t, Options{Redaction: redaction})
+			h := trail.Handler(Classes{"POST /a": Change}, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.WriteHeader(http.StatusBadRequest)
+				_ = json.NewEncoder(w).Encode(fmt.Sprintf("no region begins at the raw key %q", key))
+			}))
+			send(h, "POST", "/a?key="+url.QueryEscape(key), fmt.Sprintf(`{"key":%q}`, key))
+			r := records(t, trail, Query{})[0]
+			require.Contains(t, r.Reason, `no region begins at the raw key "`)
+			for _, text := range []string{r.Reason, r.Object, r.New} {
+				require.NotContains(t, marked.ReplaceAllString(text, ""), "secret", redaction)
+			}
+		}
 	}
 }

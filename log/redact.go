@@ -2,6 +2,7 @@ package log
 
 import (
 	"io"
+	"strconv"
 
 	"github.com/pingcap/errors"
 
@@ -43,6 +44,15 @@ func (r Redaction) Line(line []byte) []byte {
 		return userdata.Mark(line)
 	}
 	return line
+}
+
+// Text is Line for a message whose quotes are not escaped yet.
+func (r Redaction) Text(message string) string {
+	shown, err := strconv.Unquote(string(r.Line([]byte(strconv.Quote(message)))))
+	if err != nil {
+		return "?" // no pattern breaks an escape, but no key may be shown if one does
+	}
+	return shown
 }
 
 // over returns a writer for lines of the log.
