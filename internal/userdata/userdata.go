@@ -66,12 +66,16 @@ var (
 	Released = regexp.MustCompile(`(\b(?:key:|(?:start|end)_key|keys, the first|be split at|range \w+ (?:begins|ends) at|` +
 		`before (?:its start|the end)|malformed [a-z' ]+) )([0-9A-Fa-f]{2,})()\b`)
 
-	// The former patterns match what earlier releases write. Their lines are in the log file that a process
-	// continues, and their errors reach the other processes during an upgrade.
-	formerKey      = regexp.MustCompile(`((?:not come after|, not at|with value) )([0-9A-Fa-f]{2,})()\b`)
-	formerBoundary = regexp.MustCompile(`((?:go on|end) at )([0-9a-f]{2,})(, not at)`)
+	// former matches what earlier releases write. Their lines are in the log file that a process continues, and
+	// their errors reach the other processes during an upgrade. A pattern that begins with fixed words is fast.
+	former = []*regexp.Regexp{
+		regexp.MustCompile(`(not come after )([0-9A-F]{2,})()\b`),
+		regexp.MustCompile(`(with value )([0-9A-F]{2,})()\b`),
+		regexp.MustCompile(`( at )([0-9a-f]{2,})(, not at )`),
+		regexp.MustCompile(`(, not at )([0-9a-f]{2,})()\b`),
+	}
 
-	unquoted = []*regexp.Regexp{hexKey, Released, hexRange, notHex, ruleName, formerKey, formerBoundary}
+	unquoted = append([]*regexp.Regexp{hexKey, Released, hexRange, notHex, ruleName}, former...)
 )
 
 // Hide replaces the keys in a line of a log by question marks.
@@ -86,8 +90,8 @@ func Mark(line []byte) []byte {
 
 var markers = strings.NewReplacer("‹", `\\u2039`, "›", `\\u203a`)
 
-// replace replaces quoted keys by a function, and the keys between them by a template. A quoted key may contain
-// any text, so the other patterns must not see it.
+// replace replaces quoted keys by a function, and the keys between them by a template. A quoted key may
+// contain any text, so the other patterns must not see it.
 func replace(line []byte, template string, quoted func(key string) string) []byte {
 	var out []byte
 	done := 0
