@@ -64,6 +64,8 @@ func TestErrorsOmitTheWordsOfLibraries(t *testing.T) {
 			"keyspace does not exist",
 		"context deadline exceeded": "context deadline exceeded",
 		"key 'a: : b' is locked":    "key 'a: : b' is locked",
+
+		`message:"permission denied" raft_entry_too_large:<> `: "permission denied",
 	} {
 		require.EqualError(t, plainError{errors.New(text)}, want)
 	}

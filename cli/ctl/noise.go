@@ -19,6 +19,8 @@ var libraryWords = regexp.MustCompile(strings.Join([]string{
 var (
 	// textFormat matches an error of the scheduler in the text format of protobuf.
 	textFormat = regexp.MustCompile(`type:[A-Z_]+ message:"(.*)" ?`)
+	// finalRefusal matches the region error with which a store refuses a request whose answer has no text.
+	finalRefusal = regexp.MustCompile(`message:"(.*)" raft_entry_too_large:<> ?`)
 	// gaps matches the separators around parts that were removed.
 	gaps = regexp.MustCompile(`(?:: )+([:;] |$)`)
 )
@@ -30,7 +32,9 @@ func (e plainError) Unwrap() error { return e.error }
 
 func (e plainError) Error() string {
 	text := e.error.Error()
-	short := libraryWords.ReplaceAllString(textFormat.ReplaceAllString(text, "$1"), "")
+	short := textFormat.ReplaceAllString(text, "$1")
+	short = finalRefusal.ReplaceAllString(short, "$1")
+	short = libraryWords.ReplaceAllString(short, "")
 	if short == text {
 		return text
 	}
