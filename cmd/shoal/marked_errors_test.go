@@ -97,7 +97,7 @@ func provokeConflicts(t *testing.T, cluster *client.Cluster) (id uint64) {
 			resp, err := send()
 			last = nil
 			if !strings.Contains(fmt.Sprint(resp), want) {
-				last = fmt.Errorf("the answer lacks %q: %v, %v", want, resp, err)
+				last = fmt.Errorf("the answer lacks %q: %s", want, fmt.Sprint(resp, ", ", err))
 			}
 			return last
 		}, func(error) error { return nil })
