@@ -31,9 +31,6 @@ type store struct {
 // the configuration may be out of date.
 const schedulersFile = "SCHEDULERS"
 
-// hugePages is enough of the heap for the memtables of a busy store.
-const hugePages = 128 * config.MiB
-
 // checkStore is the part of --config-check that needs the store's data.
 func checkStore(cfg *config.Config) error {
 	return node.Check(cfg, node.WithEngine(config.EngineBadger, openBadger))
@@ -61,11 +58,10 @@ func startStore(ctx context.Context, cfg *config.Config, logger *log.Logger,
 		return nil, err
 	}
 	daemon.UseShortSlices()
-	pages := daemon.UseHugePages(int(min(hugePages, cfg.MemoryUsageLimit/4)))
 	n, err := node.Start(ctx, cfg, scheduler, logger.Logger, registry,
 		node.WithEngine(config.EngineBadger, openBadger), node.WithLogLevel(logger.Level), node.WithRecentLog(logger.Recent),
 		node.WithBuild(version.Hash()), node.WithCores(node.EnsureProcessors()),
-		node.WithRest(pages.Rest), node.WithSecurity(security))
+		node.WithSecurity(security))
 	if err != nil {
 		scheduler.Close()
 		return nil, err
