@@ -18,8 +18,9 @@ import (
 // With a change feed they all notice it, and all but one then fail. So they wait in a queue at the key's
 // leader, and each deletion gives one of them the turn to write the key.
 //
-// Transactions that read and then write a hot key have a queue too, in which each write passes the turn on.
-// Otherwise those of different programs would read the same value, and all but one would fail.
+// Transactions that read and then write a hot key have a queue too. Otherwise those of different programs
+// would read the same value, and all but one would fail. The write of such a transaction passes the turn on,
+// and a blind write does not (yield.go).
 //
 // A queue only advises. The waiter's transaction decides who writes the key, so the queue is neither
 // replicated nor stored, and a client may ignore it. Each wait ends after QueueTimeout, and the waiter asks

@@ -8,10 +8,11 @@ import (
 	"github.com/shoal-kv/shoal/kv/keys"
 )
 
-// Additions and blind puts never conflict, and batches write a hot key without a pause. A transaction that
-// reads and then writes that key would always find it changed. So while such a transaction has the turn in
-// the key's queue (key_queue.go), blind writes of the key yield: they wait without latches until it has
-// written. Each of them yields only once, so neither side starves. Like the queue, this changes no result.
+// A blind write adds to a key, or puts or deletes it without a read. It never conflicts, and batches write a
+// hot key without a pause. A transaction that reads and then writes that key would always find it changed. So
+// while such a transaction has the turn in the key's queue (key_queue.go), blind writes of the key yield:
+// they wait without latches until it has written. Each of them yields only once, so neither side starves.
+// Like the queue, this changes no result.
 
 // maxYield is how long blind writes wait for the holder of a turn, which may be slow or dead.
 const maxYield = 50 * time.Millisecond
@@ -64,7 +65,7 @@ func (x *Executor) resumeYielding(q *keyQueue) {
 	}
 }
 
-// end returns the task, or nil if it does not wait. w may be nil.
+// end ends the wait, and returns its task. It returns nil if the wait has already ended. w may be nil.
 func (w *yielding) end() (t *Task) {
 	if w != nil {
 		t, w.task = w.task, nil
@@ -72,8 +73,8 @@ func (w *yielding) end() (t *Task) {
 	return t
 }
 
-// writesBlindly reports whether a task, and each member of its batch, writes an encoded key without having
-// read it. Such a write is not the one for which a turn was given.
+// writesBlindly reports whether all of a task's writes of an encoded key are blind, including those of its
+// batch. Such writes do not end a turn.
 func (t *Task) writesBlindly(encoded []byte) bool {
 	user, err := keys.DecodeKey(encoded)
 	if err != nil {

@@ -24,9 +24,10 @@ import (
 // kvAtomic validates the reads of a serializable transaction (validation.go), and commits its writes in one
 // step, at a timestamp that the store chooses. Without writes it only validates, for a commit in two phases.
 //
-// It latches only the keys that it writes. With latches or lock records on the keys that it has read, all
-// transactions that read one setting would wait for each other's raft entries. It writes ordinary commit
-// records, so followers, feeds, backups and TiKV's clients need not know the command.
+// Outside of a batch (kv/request/batch.go), it latches only the keys that it writes. With latches or lock
+// records on the keys that it has read, all transactions that read one setting would wait for each other's
+// raft entries. It writes ordinary commit records, so followers, feeds, backups and TiKV's clients need not
+// know the command.
 //
 // Unlike a prewrite, it does not fail at a newer record of a key that it has not read: it commits above that
 // record. So only the transaction's own rollback record stops a delayed copy of the request (T31).
