@@ -2,6 +2,7 @@ package shoal_test
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 
@@ -12,7 +13,7 @@ import (
 	"github.com/shoal-kv/shoal/shoaltest"
 )
 
-// Concurrent additions to one key share raft entries, and a watcher still gets each of them as a change.
+// Each addition has its own version, and a watcher gets it as a change. test/e2e/client counts the entries.
 func TestAdditionsToAHotKey(t *testing.T) {
 	const clients, each = 32, 10
 	db, key := open(t, shoaltest.Start(t, shoaltest.Stores(1))), []byte("hits")
@@ -39,12 +40,5 @@ func TestAdditionsToAHotKey(t *testing.T) {
 			break
 		}
 	}
-	// Only the commits of one batch have consecutive versions: each other commit follows a new start timestamp.
-	const members = 5
-	for i := members - 1; i < len(versions); i++ {
-		if versions[i]-versions[i-members+1] == members-1 {
-			return
-		}
-	}
-	t.Fatalf("no %d additions have shared an entry", members)
+	require.Len(t, slices.Compact(versions), clients*each)
 }
