@@ -182,8 +182,8 @@ apidiff: ## fails if a change of a promised Go package breaks programs of the la
 promise: build ## adds what is new to the lists of what later releases must keep
 	SHOAL_BIN=$(CURDIR)/bin/shoal go test -tags badger,e2e -count=1 -run '^TestPromised' ./cmd/shoal ./test/compat -promise
 
-release-data: build ## saves data of RELEASE=0.5.0, which later releases must open
-	$(if $(RELEASE),,$(error name the release: make release-data RELEASE=0.5.0))
+release-data: build ## saves data of RELEASE=0.6.0, which later releases must open
+	$(if $(RELEASE),,$(error name the release: make release-data RELEASE=0.6.0))
 	SHOAL_BIN=$(CURDIR)/bin/shoal go test -tags badger,e2e -count=1 -v -run '^TestReleasesOpen$$/^$(RELEASE)-' \
 		./test/compat -write-release $(RELEASE)
 

@@ -20,6 +20,7 @@ import (
 	"github.com/tikv/client-go/v2/rawkv"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/rpc/authority"
 	"github.com/shoal-kv/shoal/test/testkit/process"
@@ -38,6 +39,8 @@ type cluster struct {
 	// client. It is empty without TLS.
 	certificates map[string]rpc.Files
 	security     rpc.Security // of the administrator
+	// release is set while a release writes its test data.
+	release feature.Release
 }
 
 // setup is what a cluster needs at each start, besides its data.

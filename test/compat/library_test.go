@@ -5,7 +5,6 @@ package compat
 import (
 	"bufio"
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"io"
 	"os"
@@ -24,6 +23,12 @@ import (
 	"github.com/shoal-kv/shoal/test/testkit/size"
 )
 
+// library keeps a group in its directory, and libraryOnStores in boltstore and filesnap.
+var (
+	library         = program{dir: "testdata/replica", files: []string{"main.go"}}
+	libraryOnStores = program{dir: "testdata/replica", files: []string{"main.go", "stores.go"}}
+)
+
 // firstLibrary is the commit with the first format of package replica. It is no release, but its groups stay
 // supported.
 const firstLibrary = "593ee9613a14dc82fbb0775e88b33aee02b877c5"
@@ -33,7 +38,7 @@ func TestLibraryUpgrade(t *testing.T) {
 	t.Parallel()
 	previous, first := previousRelease(), feature.Release{Name: "first format", Commit: firstLibrary}
 	for _, r := range size.Pick([]feature.Release{previous}, []feature.Release{first, previous}) {
-		t.Run(r.Name, func(t *testing.T) { libraryUpgrade(t, releaseProgram(t, r.Commit), presentProgram(t)) })
+		t.Run(r.Name, func(t *testing.T) { libraryUpgrade(t, library.ofRelease(t, r.Commit), library.ofThisTree(t)) })
 	}
 }
 
@@ -89,7 +94,7 @@ func libraryUpgrade(t *testing.T, old, present string) {
 // compared, and apply no command for it, whoever leads.
 func TestCompareWithARelease(t *testing.T) {
 	t.Parallel()
-	old := releaseProgram(t, feature.Releases()[2].Commit) // 0.3.0, the last one without Compare
+	old := library.ofRelease(t, feature.Releases()[2].Commit) // 0.3.0, the last one without Compare
 	dir, addrs := t.TempDir(), process.FreeAddresses(t, 3)
 	hosts := []*libraryHost{
 		startLibrary(t, old, hostDir(dir, 0), addrs[0], addrs...), startLibrary(t, old, hostDir(dir, 1), addrs[1], addrs...),
@@ -122,7 +127,7 @@ func TestCompareWithARelease(t *testing.T) {
 	}
 }
 
-// commandList is the state of the program in programDir.
+// commandList is the state of the program library.
 type commandList struct{ All []string }
 
 func (c *commandList) Apply(e replica.Entry) []byte {
@@ -132,11 +137,11 @@ func (c *commandList) Apply(e replica.Entry) []byte {
 
 // writeGroup writes a group whose third member was added later, and was behind when all were killed. The
 // description lists the commands.
-func writeGroup(t *testing.T, r feature.Release, dir string) string {
+func (p program) writeGroup(t *testing.T, r feature.Release, dir string) string {
 	// A host that has moved greets its former address. No other test listens on this one.
 	addrs, err := rpc.FreeAddresses("127.0.0.83", 3)
 	require.NoError(t, err)
-	bin := releaseProgram(t, r.Commit)
+	bin := p.ofRelease(t, r.Commit)
 	hosts := []*libraryHost{
 		startLibrary(t, bin, hostDir(dir, 0), addrs[0], addrs[:2]...),
 		startLibrary(t, bin, hostDir(dir, 1), addrs[1], addrs[:2]...),
@@ -162,8 +167,8 @@ func writeGroup(t *testing.T, r feature.Release, dir string) string {
 }
 
 // openGroup starts the hosts of writeGroup at free addresses. Each has all commands, and can lead.
-func openGroup(t *testing.T, _ feature.Release, _, dir, want string) {
-	bin, addrs, commands := presentProgram(t), process.FreeAddresses(t, 3), strings.Fields(want)
+func (p program) openGroup(t *testing.T, _ feature.Release, _, dir, want string) {
+	bin, addrs, commands := p.ofThisTree(t), process.FreeAddresses(t, 3), strings.Fields(want)
 	var hosts []*libraryHost
 	for i, addr := range addrs {
 		hosts = append(hosts, startLibrary(t, bin, hostDir(dir, i), addr, addrs...))
@@ -180,34 +185,6 @@ func openGroup(t *testing.T, _ feature.Release, _, dir, want string) {
 }
 
 func hostDir(dir string, i int) string { return filepath.Join(dir, fmt.Sprintf("host-%d", i+1)) }
-
-// programDir has the program that uses the library, relative to the root of a tree.
-const programDir = "test/compat/testdata/replica"
-
-// presentProgram builds the program with the library of this tree.
-func presentProgram(t *testing.T) string {
-	bin := filepath.Join(t.TempDir(), "program")
-	buildProgram(t, "../..", bin)
-	return bin
-}
-
-// releaseProgram builds the program with the library of a commit.
-func releaseProgram(t *testing.T, commit string) string {
-	source, err := os.ReadFile(filepath.Join("../..", programDir, "main.go"))
-	require.NoError(t, err)
-	return process.CachedBuild(t, commit, fmt.Sprintf("replica-%x", sha256.Sum256(source)), func(root, bin string) {
-		require.NoError(t, os.MkdirAll(filepath.Join(root, programDir), 0o755))
-		require.NoError(t, os.WriteFile(filepath.Join(root, programDir, "main.go"), source, 0o644))
-		buildProgram(t, root, bin)
-	})
-}
-
-func buildProgram(t *testing.T, root, bin string) {
-	build := exec.Command("go", "build", "-o", bin, "./"+programDir)
-	build.Dir, build.Env = root, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+process.BuildFlags, "GOWORK=off")
-	out, err := build.CombinedOutput()
-	require.NoError(t, err, string(out))
-}
 
 // libraryHost is a process of that program.
 type libraryHost struct {

@@ -60,9 +60,11 @@ var fixtures = map[string]fixture{
 		setup: withLeases,
 		fill:  (*cluster).fillLeases, describe: (*cluster).describeLeases, use: (*cluster).useLeases,
 	}.fixture(),
-	"backup":  {writeBackup, openBackup},
-	"spool":   {writeSpool, openSpool},
-	"replica": {writeGroup, openGroup},
+	"client":         mode{fill: (*cluster).fillClient, describe: (*cluster).describeClient, use: (*cluster).useClient}.fixture(),
+	"backup":         {writeBackup, openBackup},
+	"spool":          {writeSpool, openSpool},
+	"replica":        {library.writeGroup, library.openGroup},
+	"replica-stores": {libraryOnStores.writeGroup, libraryOnStores.openGroup},
 }
 
 // TestReleasesOpen starts the present build on the data of each release, and checks that it finds all of it.
@@ -105,6 +107,7 @@ func TestEveryReleaseHasData(t *testing.T) {
 		"0.1.0": {"plain", "ttl"}, "0.2.0": {"plain", "ttl", "txn"},
 		"0.3.0": {"plain", "ttl", "txn", "keyspaces", "backup", "spool", "replica"},
 		"0.4.0": {"plain", "ttl", "txn", "keyspaces", "backup", "spool", "replica", "encrypted"},
+		"0.5.0": {"plain", "ttl", "txn", "keyspaces", "backup", "spool", "replica", "encrypted", "leases"},
 	}
 	var want []string
 	for _, r := range earlierReleases() {
@@ -136,6 +139,7 @@ func (m mode) write(t *testing.T, r feature.Release, dir string) string {
 	bin := process.ReleaseBinary(t, r.Commit)
 	c := m.setup.start(t, bin, dir)
 	defer c.kill() // a restart must replay the logs
+	c.release = r
 	m.fill(c, bin)
 	return c.describe() + m.describe(c)
 }

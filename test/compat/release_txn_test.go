@@ -195,23 +195,30 @@ func (c *cluster) describeTxn() string {
 	}
 	x := c.txn()
 	for _, key := range append(sortedKeys(afterDeath), versions...) {
-		req := &kvrpcpb.MvccGetByKeyRequest{Key: []byte(key)}
-		info := x.send(key, tikvrpc.CmdMvccGetByKey, req).(*kvrpcpb.MvccGetByKeyResponse)
-		require.Empty(c.t, info.Error)
-		if l := info.Info.Lock; l != nil {
-			fmt.Fprintf(&w, "%q lock %v of %d, primary %q, %q\n", key, l.Type, l.StartTs, l.Primary, l.ShortValue)
-		}
-		for _, r := range info.Info.Writes {
-			fmt.Fprintf(&w, "%q record %v of %d at %d", key, r.Type, r.StartTs, r.CommitTs)
-			if r.Type != kvrpcpb.Op_Rollback {
-				value, err := x.client.GetSnapshot(r.CommitTs).Get(context.Background(), []byte(key))
-				if !tikverr.IsErrNotFound(err) {
-					require.NoError(c.t, err)
-				}
-				fmt.Fprintf(&w, ": %s", brief(value.Value))
+		w.WriteString(x.describeKey(key))
+	}
+	return w.String()
+}
+
+// describeKey lists the lock and the records of a key, the newest first.
+func (c txnCluster) describeKey(key string) string {
+	var w strings.Builder
+	req := &kvrpcpb.MvccGetByKeyRequest{Key: []byte(key)}
+	info := c.send(key, tikvrpc.CmdMvccGetByKey, req).(*kvrpcpb.MvccGetByKeyResponse)
+	require.Empty(c.t, info.Error)
+	if l := info.Info.Lock; l != nil {
+		fmt.Fprintf(&w, "%q lock %v of %d, primary %q, %q\n", key, l.Type, l.StartTs, l.Primary, l.ShortValue)
+	}
+	for _, r := range info.Info.Writes {
+		fmt.Fprintf(&w, "%q record %v of %d at %d", key, r.Type, r.StartTs, r.CommitTs)
+		if r.Type != kvrpcpb.Op_Rollback {
+			value, err := c.client.GetSnapshot(r.CommitTs).Get(context.Background(), []byte(key))
+			if !tikverr.IsErrNotFound(err) {
+				require.NoError(c.t, err)
 			}
-			fmt.Fprintln(&w)
+			fmt.Fprintf(&w, ": %s", brief(value.Value))
 		}
+		fmt.Fprintln(&w)
 	}
 	return w.String()
 }

@@ -20,8 +20,18 @@ import (
 	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
-// TestOwnSuites runs the tests in each package's own language, with TLS and enforced grants.
+// TestOwnSuites runs the tests in each package's own language, with TLS and enforced grants. The tests
+// of a release use that release's packages, so they are programs that must keep working.
 func TestOwnSuites(t *testing.T) {
+	t.Parallel()
+	all := releasedClients(t)
+	all[feature.Version] = presentClients(t)
+	for version, packages := range all {
+		t.Run(version, func(t *testing.T) { runOwnSuites(t, packages) })
+	}
+}
+
+func runOwnSuites(t *testing.T, packages clients) {
 	t.Parallel()
 	ca, err := authority.Open(t.TempDir())
 	require.NoError(t, err)
@@ -57,8 +67,8 @@ func TestOwnSuites(t *testing.T) {
 	g := launchGateway(t, c, "--cacert", own.CA, "--cert", own.Cert, "--key", own.Key)
 	env = append(env, "SHOAL_URL=https://"+g.addr) // the clients wait for it
 	for language, cmd := range map[string]*exec.Cmd{
-		"python":     python(t, "-m", "unittest", "discover", "-s", inCheckout(t, "sdk/python/tests")),
-		"typescript": node(t, "client.test.js"),
+		"python":     packages.python(t, "-m", "unittest", "discover", "-s", packages.path("python/tests")),
+		"typescript": packages.node(t, "client.test.js"),
 	} {
 		t.Run(language, func(t *testing.T) {
 			t.Parallel()

@@ -97,14 +97,21 @@ func inCheckout(t *testing.T, path string) string {
 	return path
 }
 
-func python(t *testing.T, args ...string) *exec.Cmd {
+// clients is a directory like sdk/, in which the package for TypeScript is built.
+type clients string
+
+func presentClients(t *testing.T) clients { return clients(inCheckout(t, "sdk")) }
+
+func (c clients) path(file string) string { return filepath.Join(string(c), file) }
+
+func (c clients) python(t *testing.T, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(t.Context(), inCheckout(t, "bin/sdk/venv/bin/python"), append([]string{"-B"}, args...)...)
-	cmd.Env = append(os.Environ(), "PYTHONPATH="+inCheckout(t, "sdk/python/src"))
+	cmd.Env = append(os.Environ(), "PYTHONPATH="+c.path("python/src"))
 	return cmd
 }
 
-func node(t *testing.T, file string, args ...string) *exec.Cmd {
-	return exec.CommandContext(t.Context(), "node", append([]string{inCheckout(t, "sdk/typescript/dist/test/"+file)}, args...)...)
+func (c clients) node(t *testing.T, file string, args ...string) *exec.Cmd {
+	return exec.CommandContext(t.Context(), "node", append([]string{c.path("typescript/dist/test/" + file)}, args...)...)
 }
 
 // target is what a driver connects to.
@@ -116,15 +123,19 @@ type target struct {
 }
 
 func (to target) driver(t *testing.T, language string) driver {
+	return presentClients(t).driver(t, to, language)
+}
+
+func (c clients) driver(t *testing.T, to target, language string) driver {
 	args := []string{strings.Join(to.urls, ","), to.keyspace, strconv.Itoa(int(to.timeout.Seconds()))}
-	script := inCheckout(t, "sdk/python/tests/driver.py")
+	script := c.path("python/tests/driver.py")
 	switch language {
 	case "python":
-		return drive(t, python(t, append([]string{script, "blocking"}, args...)...))
+		return drive(t, c.python(t, append([]string{script, "blocking"}, args...)...))
 	case "asyncio":
-		return drive(t, python(t, append([]string{script, "asyncio"}, args...)...))
+		return drive(t, c.python(t, append([]string{script, "asyncio"}, args...)...))
 	case "typescript":
-		return drive(t, node(t, "driver.js", args...))
+		return drive(t, c.node(t, "driver.js", args...))
 	}
 	return goDriver(t, to)
 }

@@ -151,20 +151,26 @@ func limits() []exchange {
 func TestScenarios(t *testing.T) {
 	t.Parallel()
 	c := process.StartCluster(t, process.Binary(t), 1, quickStores(t)...)
-	for _, language := range languages {
-		c.Run("ctl", "keyspace", "create", language)
-	}
 	g := startGateway(t, c)
-	to := func(language string) target { return target{c, []string{g.url}, language, timeout} }
+	inNew := func(keyspace string) target {
+		c.Run("ctl", "keyspace", "create", keyspace)
+		return target{c, []string{g.url}, keyspace, timeout}
+	}
 	drivers := make(map[string]driver)
 	for _, language := range languages {
-		drivers[language] = to(language).driver(t, language)
+		drivers[language] = inNew(language).driver(t, language)
 	}
-	db := open(t, to("go"))
+	for version, released := range releasedClients(t) {
+		for _, language := range []string{"python", "typescript"} { // asyncio sends the same requests as python
+			name := language + "-" + strings.ReplaceAll(version, ".", "-")
+			drivers[name] = released.driver(t, inNew(name), language)
+		}
+	}
+	db := open(t, target{c, nil, "go", timeout})
 	for _, s := range scenarios {
 		for i, e := range s.exchanges {
 			// gc ends the transactions of all keyspaces, so all clients pause for the same one.
-			paused, collected := make(chan struct{}, len(languages)), make(chan struct{})
+			paused, collected := make(chan struct{}, len(drivers)), make(chan struct{})
 			var running sync.WaitGroup
 			for language, run := range drivers {
 				running.Go(func() {
@@ -176,7 +182,7 @@ func TestScenarios(t *testing.T) {
 					}
 				})
 			}
-			for range languages {
+			for range drivers {
 				<-paused
 			}
 			if slices.ContainsFunc(e.step.Steps, func(s step) bool { return s.Op == pause.Op }) {

@@ -2,6 +2,8 @@ package process
 
 import (
 	"bytes"
+	"errors"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,7 +17,7 @@ func ReleaseBinary(t testing.TB, commit string) string {
 	return CachedBuild(t, commit, "shoal", func(source, bin string) { BuildAt(t, source, bin) })
 }
 
-// CachedBuild returns a program that build makes from the source of a commit. It keeps the program in the
+// CachedBuild returns a file or directory that build makes from the source of a commit. It keeps that in the
 // user's cache directory, which all clones share, so name must change whenever the result would.
 func CachedBuild(t testing.TB, commit, name string, build func(source, bin string)) string {
 	cache, err := os.UserCacheDir()
@@ -31,7 +33,9 @@ func CachedBuild(t testing.TB, commit, name string, build func(source, bin strin
 	require.NoError(t, err)
 	defer os.RemoveAll(staging)
 	build(source, filepath.Join(staging, name))
-	require.NoError(t, os.Rename(filepath.Join(staging, name), bin))
+	if err := os.Rename(filepath.Join(staging, name), bin); !errors.Is(err, fs.ErrExist) { // another run was faster
+		require.NoError(t, err)
+	}
 	return bin
 }
 

@@ -27,13 +27,18 @@ func (l *list) Apply(e replica.Entry) []byte {
 	return strconv.AppendInt(nil, int64(len(l.All)), 10)
 }
 
+// openStores is replaced if the program is built with stores.go.
+var openStores = func(*replica.Config) (closeStores func()) { return func() {} }
+
 func main() {
 	dir, addr, members := os.Args[1], os.Args[2], os.Args[3:]
 	l := new(list)
-	h, err := replica.Start(replica.Config{
+	config := replica.Config{
 		Dir: dir, Addr: addr, New: func(uint64) replica.StateMachine { return replica.JSON(l) },
 		Settings: replica.Settings{SnapshotBytes: 1},
-	})
+	}
+	defer openStores(&config)()
+	h, err := replica.Start(config)
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -1,0 +1,92 @@
+//go:build e2e
+
+package compat
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"strings"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal"
+)
+
+var dyingClient = program{dir: "testdata/client", files: []string{"main.go"}}
+
+// deaths are the transactions of dyingClient, with the number of locks that each one leaves. Those whose
+// names begin with "committed" must take effect.
+var deaths = map[string]int{
+	"no primary lock": 2, "committed at once": 2, "cleaned up": 2, "pushable": 4, "not pushable": 4,
+	"committed after a validation": 2, "committed over HTTP": 3,
+}
+
+// counter is the key to which dyingClient adds 1 so many times.
+const counter, additions = "c/counter", 2500
+
+func keysOfDeath(name string) []string {
+	return []string{"a/" + name, "a/" + name + "/gone", "b/" + name, "b/" + name + "/long"}
+}
+
+// fillClient runs dyingClient on three regions.
+func (c *cluster) fillClient(bin string) {
+	run := c.runner(bin)
+	run("region", "split", fmt.Sprint(c.Regions()[0].ID), "b", "c", "--txn")
+	c.waitRegions(3)
+	c.configure(run)
+	c.holdVersions(c.txn().timestamp())
+	out, err := exec.Command(dyingClient.ofRelease(c.t, c.release.Commit), c.PD()).CombinedOutput()
+	require.NoError(c.t, err, string(out))
+}
+
+// describeClient lists all locks and records, but only a checksum of the counter's versions.
+func (c *cluster) describeClient() string {
+	var w strings.Builder
+	x := c.txn()
+	for _, name := range sortedKeys(deaths) {
+		var records string
+		for _, key := range keysOfDeath(name) {
+			records += x.describeKey(key)
+		}
+		require.Equal(c.t, deaths[name], strings.Count(records, `" lock `), records)
+		w.WriteString(records)
+	}
+	versions := x.describeKey(counter)
+	require.Equal(c.t, additions, strings.Count(versions, "\n"))
+	fmt.Fprintf(&w, "the list of the versions of %q: %s\n", counter, brief([]byte(versions)))
+	return w.String()
+}
+
+// useClient adds to the counter, and scans all keys, for which package shoal must resolve the locks.
+func (c *cluster) useClient() {
+	want := map[string]string{counter: fmt.Sprint(additions + 1)}
+	for name := range deaths { // order-free: fills a map
+		values := []string{"1", "1", "1", "1"}
+		if strings.HasPrefix(name, "committed") {
+			values = []string{"2", "", "2", strings.Repeat("2", 1000)}
+		}
+		for i, key := range keysOfDeath(name) {
+			if values[i] != "" {
+				want[key] = values[i]
+			}
+		}
+	}
+	ctx, cancel := context.WithTimeout(c.t.Context(), requestTimeout)
+	defer cancel()
+	db, err := shoal.Open(ctx, c.Endpoints(), shoal.Options{})
+	require.NoError(c.t, err)
+	defer func() { require.NoError(c.t, db.Close()) }()
+	require.NoError(c.t, db.Update(ctx, func(tx *shoal.Tx) error { return tx.Add([]byte(counter), 1) }))
+	got := map[string]string{}
+	require.NoError(c.t, db.View(ctx, func(tx *shoal.Tx) error {
+		for row, err := range tx.Scan(shoal.Range{}) {
+			if err != nil {
+				return err
+			}
+			got[string(row.Key)] = string(row.Value)
+		}
+		return nil
+	}))
+	require.Equal(c.t, want, got)
+}
