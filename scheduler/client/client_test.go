@@ -12,7 +12,6 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"github.com/stretchr/testify/require"
-	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest"
 	"go.uber.org/zap/zaptest/observer"
@@ -131,22 +130,14 @@ func TestTombstones(t *testing.T) {
 	buried.State = metapb.StoreState_Tombstone
 	value, err := buried.Marshal()
 	require.NoError(t, err)
-	etcd := etcdOf(t, s)
-	_, err = etcd.Put(withDeadline(t), fmt.Sprintf("/pd/%d/raft/s/%020d", s.ClusterID(), 6), string(value))
+	_, err = s.Etcd().Put(withDeadline(t), fmt.Sprintf("/pd/%d/raft/s/%020d", s.ClusterID(), 6), string(value))
 	require.NoError(t, err)
-	require.NoError(t, etcd.Close())
 	s.Close()
 	schedulertest.Start(t, cfg)
 	_, err = c.GetStore(withDeadline(t), 6)
 	require.ErrorIs(t, err, client.ErrStoreTombstone)
 	require.ErrorIs(t, c.PutStore(withDeadline(t), store(6)), client.ErrStoreTombstone)
 	require.ErrorIs(t, c.StoreHeartbeat(withDeadline(t), &pdpb.StoreStats{StoreId: 6}), client.ErrStoreTombstone)
-}
-
-func etcdOf(t *testing.T, s *server.Server) *clientv3.Client {
-	etcd, err := clientv3.New(clientv3.Config{Endpoints: []string{s.ClientURL()}, Logger: zap.NewNop()})
-	require.NoError(t, err)
-	return etcd
 }
 
 func TestNewReportsWhatIsWrong(t *testing.T) {
@@ -263,10 +254,8 @@ func TestHeartbeatsResumeUnderTheNextLeader(t *testing.T) {
 		return err == nil && len(found) == 1 && found[0].Leader != nil
 	}
 	require.Eventually(t, known, soon, poll)
-	etcd := etcdOf(t, s)
-	_, err := etcd.Delete(withDeadline(t), fmt.Sprintf("/pd/%d/leader", s.ClusterID()))
+	_, err := s.Etcd().Delete(withDeadline(t), fmt.Sprintf("/pd/%d/leader", s.ClusterID()))
 	require.NoError(t, err)
-	require.NoError(t, etcd.Close())
 	require.Eventually(t, func() bool { return opened.Load() >= 2 && known() }, soon, poll)
 	before := opened.Load()
 	s.Close()

@@ -147,9 +147,9 @@ func TestGuardedWriteFailsAfterLossOfLeadership(t *testing.T) {
 	require.NoError(t, l.Store().Write(meta.Put("a", []byte("mine"))))
 
 	key := fmt.Sprintf("/pd/%d/leader", n.ClusterID())
-	_, err := etcdClient(t, n).Delete(context.Background(), key)
+	_, err := n.Etcd().Delete(context.Background(), key)
 	require.NoError(t, err)
-	_, err = etcdClient(t, n).Put(context.Background(), key, `{"id":7,"name":"other"}`)
+	_, err = n.Etcd().Put(context.Background(), key, `{"id":7,"name":"other"}`)
 	require.NoError(t, err)
 
 	require.ErrorIs(t, l.Store().Write(meta.Put("a", []byte("late"))), meta.ErrNotLeader)
@@ -193,7 +193,7 @@ func TestLeadershipEndsWhenItsKeyIsDeleted(t *testing.T) {
 	n := start(t, config(t, &clock{}))
 	defer n.Close()
 	l := campaign(t, n)
-	_, err := etcdClient(t, n).Delete(context.Background(), fmt.Sprintf("/pd/%d/leader", n.ClusterID()))
+	_, err := n.Etcd().Delete(context.Background(), fmt.Sprintf("/pd/%d/leader", n.ClusterID()))
 	require.NoError(t, err)
 	lost(t, l)
 	l.Resign()
@@ -227,13 +227,13 @@ func TestClusterIDIsReadInBothForms(t *testing.T) {
 		{"12345678", 12345678},
 		{"\x60\x4b\x2f\x01\x00\x00\x00\x09", 0x604b2f0100000009},
 	} {
-		_, err := etcdClient(t, n).Put(context.Background(), "/pd/cluster_id", form.value)
+		_, err := n.Etcd().Put(context.Background(), "/pd/cluster_id", form.value)
 		require.NoError(t, err)
 		n.Close()
 		n = start(t, cfg)
 		require.Equal(t, form.id, n.ClusterID())
 	}
-	_, err := etcdClient(t, n).Put(context.Background(), "/pd/cluster_id", "none")
+	_, err := n.Etcd().Put(context.Background(), "/pd/cluster_id", "none")
 	require.NoError(t, err)
 	n.Close()
 	_, err = meta.Start(context.Background(), cfg)

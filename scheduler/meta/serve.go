@@ -127,7 +127,7 @@ func (n *Member) serveClients() {
 		Connections: cmp.Or(n.cfg.MaxConnections, rpc.ClientConnections()), ConnectionsSetting: "max-connections",
 		Streams: rpc.MaxStreams, Bytes: maxIncomplete, BytesSetting: "fixed for a scheduler",
 	})
-	g := v3rpc.Server(n.etcd.Server, nil, nil, append([]grpc.ServerOption{
+	g := v3rpc.Server(n.etcd.Server, nil, nil, slices.Concat([]grpc.ServerOption{
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: clientPingsEvery, PermitWithoutStream: true}),
 		grpc.WaitForHandlers(true),
 		limited.Accepted(), limited.StreamLimit(),
@@ -135,7 +135,9 @@ func (n *Member) serveClients() {
 		grpc.MaxRecvMsgSize(maxMessage),
 		grpc.ForceServerCodecV2(newClientCodec()),
 		grpc.ChainUnaryInterceptor(n.refuseWhenFull),
-	}, n.cfg.GRPC...)...)
+	}, n.cfg.GRPC, []grpc.ServerOption{ // last, so that the audit trail records their refusals
+		grpc.ChainUnaryInterceptor(n.protect), grpc.ChainStreamInterceptor(n.protectStream),
+	})...)
 	v3electionpb.RegisterElectionServer(g, v3election.NewElectionServer(n.client))
 	v3lockpb.RegisterLockServer(g, v3lock.NewLockServer(n.client))
 	if n.cfg.Register != nil {

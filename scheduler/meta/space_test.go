@@ -62,7 +62,7 @@ func TestTheQuotaIsUsedUp(t *testing.T) {
 func TestDefragmentationWaitsForItsTurn(t *testing.T) {
 	n := start(t, config(t, &clock{}))
 	defer n.Close()
-	etcd := etcdClient(t, n)
+	etcd := n.Etcd()
 	session, err := concurrency.NewSession(etcd)
 	require.NoError(t, err)
 	turns := fmt.Sprintf("/pd/%d/defragment", n.ClusterID())

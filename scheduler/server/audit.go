@@ -1,16 +1,10 @@
 package server
 
 import (
-	"bytes"
 	"context"
-	"slices"
 
 	"github.com/pingcap/errors"
-	"github.com/pingcap/kvproto/pkg/meta_storagepb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
-	"go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 
 	"github.com/shoal-kv/shoal/audit"
 	"github.com/shoal-kv/shoal/internal/files"
@@ -80,49 +74,10 @@ func (s *Server) recordedCalls() audit.Calls {
 // classOf returns how the audit trail records a gRPC request.
 func classOf(method string, req any) audit.Class {
 	switch rule := methodRules[method]; {
-	case rule&change != 0, writesOwnKeys(req):
+	case rule&change != 0, meta.WritesOwnKeys(req):
 		return audit.Change
 	case rule&routine != 0:
 		return audit.Routine
 	}
 	return ""
-}
-
-// writesOwnKeys reports whether a request to etcd may change the scheduler's own records, such as the grants.
-// Other programs' writes to etcd are ordinary ones.
-func writesOwnKeys(req any) bool {
-	overlaps := func(key, end []byte) bool {
-		const first, last = "/pd/", "/pd0"
-		if len(end) == 0 {
-			return bytes.HasPrefix(key, []byte(first))
-		}
-		return string(key) < last && (string(end) > first || string(end) == "\x00") // the latter means no end
-	}
-	inOp := func(op *etcdserverpb.RequestOp) bool {
-		return writesOwnKeys(op.GetRequestPut()) || writesOwnKeys(op.GetRequestDeleteRange()) ||
-			writesOwnKeys(op.GetRequestTxn())
-	}
-	switch r := req.(type) {
-	case *etcdserverpb.PutRequest:
-		return overlaps(r.GetKey(), nil)
-	case *meta_storagepb.PutRequest:
-		return overlaps(r.GetKey(), nil)
-	case *etcdserverpb.DeleteRangeRequest:
-		return overlaps(r.GetKey(), r.GetRangeEnd())
-	case *meta_storagepb.DeleteRequest:
-		return overlaps(r.GetKey(), r.GetRangeEnd())
-	case *v3lockpb.UnlockRequest: // it deletes any key
-		return overlaps(r.GetKey(), nil)
-	case *v3lockpb.LockRequest:
-		return overlaps([]byte(string(r.GetName())+"/"), nil)
-	case *v3electionpb.CampaignRequest:
-		return overlaps([]byte(string(r.GetName())+"/"), nil)
-	case *v3electionpb.ProclaimRequest:
-		return overlaps(r.GetLeader().GetKey(), nil)
-	case *v3electionpb.ResignRequest:
-		return overlaps(r.GetLeader().GetKey(), nil)
-	case *etcdserverpb.TxnRequest:
-		return slices.ContainsFunc(r.GetSuccess(), inOp) || slices.ContainsFunc(r.GetFailure(), inOp)
-	}
-	return false
 }

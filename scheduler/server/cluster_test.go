@@ -193,7 +193,7 @@ func TestStores(t *testing.T) {
 	buried := &metapb.Store{Id: 6, Address: "127.0.0.1:20161", Version: "8.5.0", State: metapb.StoreState_Tombstone}
 	value, err := buried.Marshal()
 	require.NoError(t, err)
-	_, err = r.etcd().Put(r.ctx, fmt.Sprintf("/pd/%d/raft/s/%020d", r.s.ClusterID(), 6), string(value))
+	_, err = r.s.Etcd().Put(r.ctx, fmt.Sprintf("/pd/%d/raft/s/%020d", r.s.ClusterID(), 6), string(value))
 	require.NoError(t, err)
 	r.restart()
 	require.Equal(t, "127.0.0.1:30000", get(4).GetAddress(), "moved for good")

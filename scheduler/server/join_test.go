@@ -121,8 +121,7 @@ func TestJoinIsFinishedAfterACrash(t *testing.T) {
 	a := schedulertest.Run(t, first)
 	cfg := schedulertest.Config(t)
 	cfg.Name, cfg.Join, cfg.Logger = "second", first.ClientURLs[0], zap.NewNop()
-	r := &rig{t: t, s: a}
-	_, err := r.etcd().MemberAdd(context.Background(), cfg.PeerURLs)
+	_, err := a.Etcd().MemberAdd(context.Background(), cfg.PeerURLs)
 	require.NoError(t, err)
 
 	// No other member may join before that: the group of two could never have a majority.

@@ -180,7 +180,7 @@ func TestWritesFailAfterLossOfLeadership(t *testing.T) {
 	r := newRig(t, func(cfg *server.Config) { cfg.LeaderLease, cfg.TSOSaveInterval = time.Hour, time.Hour })
 	r.bootstrap()
 	key := fmt.Sprintf("/pd/%d/leader", r.s.ClusterID())
-	etcd := r.etcd()
+	etcd := r.s.Etcd()
 	_, err := etcd.Delete(r.ctx, key)
 	require.NoError(t, err)
 	_, err = etcd.Put(r.ctx, key, `{"id":7,"name":"other"}`)

@@ -193,7 +193,7 @@ func defaultLease(cfg *server.Config) { cfg.LeaderLease = 0 }
 // usurp puts another name into the leader key, and waits until this scheduler has noticed.
 func (r *rig) usurp() (giveBack func()) {
 	key := fmt.Sprintf("/pd/%d/leader", r.s.ClusterID())
-	etcd := r.etcd()
+	etcd := r.s.Etcd()
 	for taken := false; !taken; { // repeats if the scheduler has taken the key between the two steps
 		_, err := etcd.Delete(r.ctx, key)
 		require.NoError(r.t, err)
