@@ -161,7 +161,7 @@ func (s *leaseStore) Mark(ctx context.Context, since, now uint64) (lease.Mark, e
 		(refused.Code == http.StatusBadRequest || refused.Code == http.StatusNotFound) {
 		return lease.Mark{}, Errorf(Unsupported, "%v", err)
 	}
-	m := lease.Mark{Restoring: use.Restoring, Restored: use.Restored, Leases: use.Leases}
+	m := lease.Mark{Restoring: use.Restoring, Restored: use.Restored, CaughtUp: use.CaughtUp, Leases: use.Leases}
 	if err == nil && !m.Restoring {
 		s.mark.Store(&answeredMark{m, now})
 	}

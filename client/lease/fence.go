@@ -26,11 +26,10 @@ func (t *Txn) DeleteExpired(ctx context.Context, rows []Row) error {
 	}
 	var ids []ID
 	for _, b := range bindings {
-		switch {
-		case b.Lease != 0:
+		if b.Lease != 0 {
 			ids = append(ids, b.Lease)
-		case b.Deadline+timestamp.Span(maxAhead) <= t.start: // it is due whatever the scheduler's clock shows
-			t.expire([]member{{entry: b.entry(), binding: b, bound: true}})
+		} else if err := t.expireIfDue(ctx, b); err != nil {
+			return err
 		}
 	}
 	slices.Sort(ids)
@@ -41,4 +40,16 @@ func (t *Txn) DeleteExpired(ctx context.Context, rows []Row) error {
 		return err
 	}
 	return ErrConflict
+}
+
+// expireIfDue deletes a key whose TTL is over. It asks the scheduler only about a key that seems due.
+func (t *Txn) expireIfDue(ctx context.Context, b *binding) error {
+	if b.Deadline > certainlyPast(t.start, 0) {
+		return nil
+	}
+	mark, err := t.store.Mark(ctx, t.start-timestamp.Span(markFor), t.start)
+	if err == nil && b.Deadline <= certainlyPast(t.start, mark.CaughtUp) {
+		t.expire([]member{{entry: b.entry(), binding: b, bound: true}})
+	}
+	return err
 }

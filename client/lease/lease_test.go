@@ -101,6 +101,16 @@ func TestSkippedTimestampsShortenNoTTL(t *testing.T) {
 	w.requireExpiry("k", MinTTL)
 }
 
+func TestARecoveryOfTheSchedulersShortensNoTTL(t *testing.T) {
+	const skipped, ttl = time.Minute, 30 * time.Second
+	w, _ := swept(t)
+	require.NoError(t, w.put(w.begin(), expiring("k", ttl)))
+	w.ts += timestamp.Span(skipped)
+	w.mark.CaughtUp = w.ts + timestamp.Span(skipped)
+	require.NoError(t, w.begin().DeleteExpired(t.Context(), []Row{w.at("k", w.ts)}), "a transaction that checks the key")
+	w.requireExpiry("k", ttl)
+}
+
 func TestAnOutageOfWritesThatEndsJustBeforeTheDeadline(t *testing.T) {
 	for _, ttl := range []time.Duration{ttl, 10 * time.Minute} {
 		w, _ := swept(t)

@@ -30,6 +30,8 @@ type Mark struct {
 	// Restoring is set during a restore. Restored is a timestamp from the end of the last restore, or 0.
 	Restoring bool
 	Restored  uint64
+	// CaughtUp is that of api.LeaseMark.
+	CaughtUp uint64
 	// Leases is the number of leases at the sweeper's last count.
 	Leases int
 }

@@ -33,6 +33,9 @@ const (
 // Sweeper processes the entries of one index when their time has come. It keeps nothing that must survive,
 // and several sweepers of one index do no harm, because each step is a transaction.
 type Sweeper struct {
+	// CaughtUp is that of the keyspace's Mark. Set it before the first step.
+	CaughtUp uint64
+
 	store Store
 	index Index
 	wall  func() time.Time
@@ -166,7 +169,13 @@ func (s *Sweeper) present(ts uint64) uint64 {
 	if s.index == Ended {
 		return ts
 	}
-	return min(ts, max(timestamp.Compose(s.wall().UnixMilli(), 0), ts-timestamp.Span(maxAhead)))
+	return min(ts, max(timestamp.Compose(s.wall().UnixMilli(), 0), certainlyPast(ts, s.CaughtUp)))
+}
+
+// certainlyPast returns the time that has passed at a timestamp, whatever the scheduler's clock shows. A
+// recovery of the schedulers skips more than maxAhead, and real time makes up for that until caughtUp.
+func certainlyPast(ts, caughtUp uint64) uint64 {
+	return ts - timestamp.Span(maxAhead+timestamp.Elapsed(ts, caughtUp))
 }
 
 // moveCursor chooses where to continue when no entry after the cursor is due.

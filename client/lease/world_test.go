@@ -269,6 +269,7 @@ func (w *world) sweep() (started []*process) {
 				w.pass(StepEvery)
 			}
 			for s := NewSweeper(quick{w}, x, w.wall); ; {
+				s.CaughtUp = w.mark.CaughtUp
 				p, _ := s.Step(w.t.Context())
 				for _, r := range s.Retries() {
 					w.spawn(func() {

@@ -10,6 +10,9 @@ type LeaseMark struct {
 	// Restoring is set during a restore. Restored is a timestamp from the end of the last restore, or 0.
 	Restoring bool   `json:"restoring,omitempty"`
 	Restored  uint64 `json:"restored,omitempty"`
+	// CaughtUp is the timestamp at which real time has made up for the timestamps that a recovery of the
+	// schedulers has skipped, or 0. An earlier timestamp is ahead of real time by its distance from CaughtUp.
+	CaughtUp uint64 `json:"caught_up,omitempty"`
 }
 
 // LeaseUse is the answer to a client that is about to use leases.

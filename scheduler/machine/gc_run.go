@@ -69,7 +69,8 @@ func (t *Term) AdvanceGC(at Now) (*Save, error) {
 	case c.Step == api.TellStores && t.HeardPoint() >= c.Point:
 		c.Step = api.ResolveLocks
 	case t.GCDue(at):
-		return t.BeginGC(t.gcConfig.LifeTime+t.jumps.sum, at)
+		skipped := timestamp.Elapsed(at.Timestamp, t.leases.CaughtUp) // by a recovery, before this term
+		return t.BeginGC(t.gcConfig.LifeTime+t.jumps.sum+skipped, at)
 	}
 	return nil, nil
 }

@@ -33,6 +33,22 @@ type leaseMarks struct {
 	ByName map[string]api.LeaseMark `json:"marks"`
 	// Lost is set if the record may lack marks, because the schedulers were recovered.
 	Lost bool `json:"lost,omitempty"`
+	// CaughtUp is that of all marks.
+	CaughtUp uint64 `json:"caught_up,omitempty"`
+}
+
+// skip records that a recovery skips the timestamps between two times, in milliseconds. Afterwards timestamps
+// advance at half the speed, so real time has caught up when they have advanced by the same distance again.
+func (m *leaseMarks) skip(from, to int64) {
+	m.CaughtUp = max(m.CaughtUp, timestamp.Compose(from, 0)) + timestamp.Compose(2*(to-from), 0)
+	m.stamp(m.ByName)
+}
+
+func (m *leaseMarks) stamp(marks map[string]api.LeaseMark) {
+	for name, mark := range marks { // order-free: each gets the same value
+		mark.CaughtUp = m.CaughtUp
+		marks[name] = mark
+	}
 }
 
 func (m leaseMarks) op() Op { return Op{leasesKey, mustJSON(m)} }
@@ -105,10 +121,11 @@ func (t *Term) beingRestored(keyspace string, at Now) bool {
 
 // saveMarks returns nil if nothing changes.
 func (t *Term) saveMarks(marks map[string]api.LeaseMark) *Save {
+	t.leases.stamp(marks)
 	if maps.Equal(marks, t.leases.ByName) && !t.leases.Lost {
 		return nil
 	}
-	next := leaseMarks{ByName: marks}
+	next := leaseMarks{ByName: marks, CaughtUp: t.leases.CaughtUp}
 	return &Save{Ops: []Op{next.op()}, take: func(now time.Time) {
 		t.leases.leaseMarks = next
 		maps.DeleteFunc(t.leases.used, func(name string, _ uint64) bool {
@@ -142,7 +159,7 @@ func (t *Term) UseLeases(keyspace string, at Now) (api.LeaseUse, *Save, error) {
 	t.leases.used[keyspace] = at.Timestamp
 	marks := t.currentMarks(spaces, at)
 	m := marks[keyspace]
-	m.Keyspace, m.ID, m.Restoring = keyspace, k.ID, t.beingRestored(keyspace, at)
+	m.Keyspace, m.ID, m.Restoring, m.CaughtUp = keyspace, k.ID, t.beingRestored(keyspace, at), t.leases.CaughtUp
 	marks[keyspace] = m
 	return api.LeaseUse{LeaseMark: m, Leases: t.leases.sweeps[m].Leases}, t.saveMarks(marks), nil
 }

@@ -1,11 +1,14 @@
 package machine
 
 import (
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -90,4 +93,48 @@ func TestRaisedTimestampsSurviveTheTerm(t *testing.T) {
 	}
 	require.Greater(t, m.Timestamps.Ahead(wall), time.Hour)
 	require.Greater(t, d.load(t, now()).Timestamps.Ahead(wall), time.Hour)
+}
+
+// A recovery skips a minute of timestamps. The sweeper and clients learn how much of it real time has not
+// made up for yet, and gc keeps that much more.
+func TestARecoveryAgesNothing(t *testing.T) {
+	force := func(d durable) {
+		forced := cfg
+		forced.Forced = true
+		l := NewLoader(forced, now().Now)
+		for _, key := range slices.Sorted(maps.Keys(d)) {
+			require.NoError(t, l.Take(key, d[key]))
+		}
+		_, save := l.Term(now())
+		d.save(t, save, nil)
+	}
+	rebuild := func(d durable) {
+		heard := d.load(t, now()).ClusterLevel()
+		heard.IDBound, heard.TimeBound = 1000, uint64(now().Wall.UnixMilli())
+		_, ops, err := Recovered([]registration.Record{{ClusterID: 7, StoreID: 1, Heard: heard}}, now().Wall)
+		require.NoError(t, err)
+		clear(d)
+		d.write(ops)
+	}
+	for _, recoveries := range [][]func(durable){{force}, {force, force}, {rebuild}} {
+		d, m := unused(t)
+		create(t, d, m, "shop")
+		useLeases(t, d, m, "", now())
+		for _, recovery := range recoveries {
+			recovery(d)
+		}
+		m, at := d.load(t, now()), now()
+		at.Timestamp = m.Timestamps.Latest(at)
+		skipped := timestamp.Elapsed(now().Timestamp, at.Timestamp)
+		require.GreaterOrEqual(t, skipped, forcedAhead)
+		marks := slices.Concat(m.ReportLeases(nil, at), sweptAt(t, d, m, at))
+		for _, mark := range append(marks, useLeases(t, d, m, "", at).LeaseMark) {
+			require.InDelta(t, skipped, timestamp.Elapsed(at.Timestamp, mark.CaughtUp), float64(10*time.Second))
+		}
+
+		m.collector, m.gcRun.due, m.gcConfig = nil, at.Now, GCConfig{Enable: true, LifeTime: time.Minute}
+		s, err := m.AdvanceGC(at)
+		d.save(t, s, err)
+		require.InDelta(t, time.Minute, timestamp.Elapsed(m.GCRun().Target, now().Timestamp), float64(10*time.Second))
+	}
 }

@@ -144,11 +144,15 @@ func (l *Loader) Term(at Now) (*Term, *Save) {
 		if l.data == registration.KeyspaceData {
 			all.Ops = append(all.Ops, l.spaces.skipIDs())
 		}
+		wall := at.Wall.UnixMilli()
+		// The saved bound was up to a window ahead of the timestamps.
+		from := max(l.timestamps-l.cfg.TimestampWindow.Milliseconds(), wall)
+		l.timestamps = max(l.timestamps, wall) + forcedAhead.Milliseconds()
 		if l.leases.Lost = l.data.HasTransactions(); l.leases.Lost {
+			l.leases.skip(from, l.timestamps)
 			all.Ops = append(all.Ops, l.leases.op())
 		}
 		l.ids += forcedIDs
-		l.timestamps = max(l.timestamps, at.Wall.UnixMilli()) + forcedAhead.Milliseconds()
 	}
 	ts := &Timestamps{oracle.NewTimestamps(l.timestamps, at.Wall.UnixMilli(), l.cfg.TimestampWindow), at.Now}
 	t := &Term{

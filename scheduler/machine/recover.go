@@ -34,6 +34,7 @@ func Recovered(records []registration.Record, wall time.Time) (clusterID uint64,
 	var ids, txnPoint, gcPoint uint64
 	var finished uint32
 	ms := uint64(wall.UnixMilli())
+	issued := wall.UnixMilli()
 	for _, r := range records {
 		switch {
 		case r.Heard.IDBound == 0:
@@ -49,18 +50,22 @@ func Recovered(records []registration.Record, wall time.Time) (clusterID uint64,
 		}
 		selves[r.StoreID] = described(selves[r.StoreID], r.Self)
 		ids, ms = max(ids, r.StoreID, r.Heard.IDBound), max(ms, r.Heard.TimeBound, r.Heard.Timestamp/oracle.MaxLogical)
+		issued = max(issued, int64(r.Heard.Timestamp/oracle.MaxLogical))
 		finished = max(finished, r.Heard.Finished)
 		txnPoint = max(txnPoint, r.Heard.TxnSafePoint, r.Self.SafePoint)
 		gcPoint = max(gcPoint, r.Heard.GCSafePoint)
 	}
+	ms += uint64(forcedAhead.Milliseconds())
+	marks := leaseMarks{Lost: true}
+	marks.skip(issued, int64(ms))
 	ops := []Op{
 		{clusterKey, mustMarshal(&metapb.Cluster{Id: clusterID})},
 		{BootstrapTimeKey, bigEndian(uint64(wall.UnixNano()))},
 		{idKey, bigEndian(ids + forcedIDs)},
-		{timestampKey, bigEndian(ms + uint64(forcedAhead.Milliseconds()))},
+		{timestampKey, bigEndian(ms)},
 		finishedOp(finished),
 		dataOp(latest.Heard.Data),
-		leaseMarks{Lost: true}.op(),
+		marks.op(),
 		{gcKey, mustJSON(gcPoint)},
 		{clientCollectsKey, mustJSON(wall.Unix())}, // leaves clients the time to set their barriers again
 	}

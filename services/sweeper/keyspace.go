@@ -30,6 +30,7 @@ const (
 type keyspace struct {
 	name     string
 	restored bool
+	caughtUp uint64
 	log      *zap.Logger
 	warnings rate.Sometimes
 	stop     context.CancelFunc
@@ -45,7 +46,8 @@ type keyspace struct {
 func newKeyspace(mark api.LeaseMark, log *zap.Logger) *keyspace {
 	now := time.Now()
 	return &keyspace{
-		name: mark.Keyspace, restored: mark.Restored != 0, log: log, warnings: rate.Sometimes{Interval: time.Minute},
+		name: mark.Keyspace, restored: mark.Restored != 0, caughtUp: mark.CaughtUp,
+		log: log, warnings: rate.Sometimes{Interval: time.Minute},
 		swept: map[lease.Index]time.Time{lease.Living: now, lease.Ended: now, lease.Expiring: now},
 	}
 }

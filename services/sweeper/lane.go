@@ -24,6 +24,7 @@ func (k *keyspace) sweep(ctx context.Context, store lease.Store, l lane) {
 		forSteps = quickStore{store}
 	}
 	s := lease.NewSweeper(forSteps, l.index, time.Now)
+	s.CaughtUp = k.caughtUp
 	finished := make(chan *lease.Retry, lease.MaxRetries)
 	var retrying sync.WaitGroup
 	defer retrying.Wait()
