@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	stderrors "errors"
+	"fmt"
 	"io"
 	"time"
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/replica/internal/machine"
 )
 
@@ -16,7 +18,13 @@ import (
 // c demands. The group continues meanwhile. The Status describes the state that was written. When ctx ends,
 // the next write fails.
 func (g *Group) Snapshot(ctx context.Context, c Consistency, w io.Writer) (Status, error) {
-	write, s, err := g.freeze(ctx, c)
+	defer g.wakeUp() // the host's own snapshot may have waited for this one
+	var write func(io.Writer) error
+	var s Status
+	err := g.awaitSnapshots(ctx, func() (err error) {
+		write, s, err = g.freeze(ctx, c)
+		return err
+	})
 	if err == nil {
 		to := &checkedWriter{ctx: ctx, to: w}
 		if err = write(to); err == nil {
@@ -24,6 +32,25 @@ func (g *Group) Snapshot(ctx context.Context, c Consistency, w io.Writer) (Statu
 		}
 	}
 	return s, errors.Annotate(err, "the snapshot was not written")
+}
+
+// awaitSnapshots repeats f, which takes a snapshot, while it fails with ErrSnapshotInProgress. It waits
+// without the turn, so commands continue.
+func (g *Group) awaitSnapshots(ctx context.Context, f func() error) error {
+	err := f()
+	if !stderrors.Is(err, ErrSnapshotInProgress) {
+		return err
+	}
+	g.freezers.Add(1)
+	defer g.wakeUp()
+	defer g.freezers.Add(-1)
+	for stderrors.Is(err, ErrSnapshotInProgress) {
+		if !wait.Sleep(ctx, retryPause) {
+			return fmt.Errorf("%w (%w)", err, ctx.Err())
+		}
+		err = f()
+	}
+	return err
 }
 
 func (g *Group) freeze(ctx context.Context, c Consistency) (func(io.Writer) error, Status, error) {
@@ -55,6 +82,7 @@ func (g *Group) freeze(ctx context.Context, c Consistency) (func(io.Writer) erro
 func (g *Group) abandon(write func(io.Writer) error, cause error) {
 	if cause != nil {
 		_ = g.guard(func() error { return write(&checkedWriter{err: cause}) })
+		g.wakeUp()
 	}
 }
 
@@ -153,6 +181,10 @@ func (s sender) Send(c *machine.Command, term uint64) (machine.Outcome, error) {
 }
 
 func (s sender) Try(c *machine.Command) error {
+	return s.g.awaitSnapshots(s.ctx, func() error { return s.try(c) })
+}
+
+func (s sender) try(c *machine.Command) error {
 	g, restore := s.g, *c
 	if _, err := g.enterAt(s.ctx, Linearizable); err != nil {
 		return err

@@ -62,6 +62,9 @@ var (
 	// ErrUnsupported: WithExtensions and Group.RestoreAbove need a later release than 0.5.0 on all members, and
 	// a member has an earlier one, or has never answered the leader's host.
 	ErrUnsupported = errors.New("not all members are known to support this command")
+	// ErrSnapshotInProgress is for a StateMachine that can keep only one frozen state. Its Snapshot returns this
+	// error while the function of the previous call has not returned. The host then waits, and asks again.
+	ErrSnapshotInProgress = machine.ErrSnapshotInProgress
 	// ErrDiverged: Group.Compare has found members with different states.
 	ErrDiverged = errors.New("the replicas have diverged")
 	// ErrNotCompared: Group.Compare has no checksum of a member, whose state may be equal or not.

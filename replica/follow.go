@@ -190,6 +190,9 @@ func (g *Group) observe() { g.h.store.Observe(g.region.Load(), apply.Observe{Obs
 
 // trim begins a snapshot if one is due. The caller has the turn.
 func (g *Group) trim(a *machine.Applier) {
+	if g.freezers.Load() > 0 { // under load, one snapshot of the host could follow the other without a pause
+		return
+	}
 	var image *machine.Image
 	g.noteSnapshot(g.guard(func() (err error) {
 		image, err = g.trimmer.Begin(a, g.h.number, g.h.settings.Load().SnapshotBytes)

@@ -51,6 +51,8 @@ type Group struct {
 	turns   atomic.Uint64 // how often it was taken
 	machine StateMachine
 	applied atomic.Uint64
+	// freezers counts the calls that wait for the end of a snapshot to take their own.
+	freezers atomic.Int32
 	// moved informs the reads that wait for commands.
 	moved signal
 	// logApplied is the index of the raft log up to which the state machine has all commands.

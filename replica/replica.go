@@ -26,7 +26,8 @@ type StateMachine interface {
 	// keep the command, but not change it.
 	Apply(e Entry) []byte
 	// Snapshot returns a function that writes the present state. Apply continues while write runs, so write
-	// must not use memory that Apply changes.
+	// must not use memory that Apply changes. The host calls write exactly once, if need be with a writer that
+	// fails. Restore and another Snapshot may be called before write returns; see ErrSnapshotInProgress.
 	Snapshot() (write func(io.Writer) error, err error)
 	// Restore replaces the whole state by one that write has written. It returns an error if r has something
 	// else. It may then leave any state: the next call of the machine is Restore again.

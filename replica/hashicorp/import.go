@@ -75,7 +75,7 @@ func rebuild(ctx context.Context, g *replica.Group, m *machine, servers []Server
 	}
 	err = h.each(ctx, base, func(log *raft.Log) {
 		if log.Type == raft.LogCommand {
-			m.applyLogs([]*raft.Log{log})
+			m.applyLog(log)
 		}
 	})
 	if err != nil {

@@ -10,6 +10,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -22,16 +25,20 @@ import (
 // encode turns a result of fsm into Result.Data, which may travel to another host. It must be deterministic.
 // If it is nil, results are dropped.
 //
-// The index of the logs always rises, and their term never falls, also when the state comes from Import or
-// from the snapshot of another group. So Log.Term differs from the term of the group, and Log.Index may
-// differ from Result.Index after a Group.Restore. For this, the machine's snapshots have a short header
-// before the bytes of fsm. It also restores a snapshot without the header: pass that to Group.RestoreAbove
-// with its index. Terms then begin again.
+// fsm has the guarantees that hashicorp/raft gives it; docs/library/replica.md lists them. The index of the
+// logs always rises, and their term never falls, also across Import and Group.Restore. So Log.Term differs
+// from the term of the group, and Log.Index may differ from Result.Index after a Group.Restore. For this, the
+// machine's snapshots have a short header before the bytes of fsm. It also restores a snapshot without the
+// header: pass that to Group.RestoreAbove with its index. The terms of that snapshot are not continued.
 func Wrap(fsm raft.FSM, encode func(result any) []byte) replica.StateMachine {
 	if encode == nil {
 		encode = func(any) []byte { return nil }
 	}
-	return &machine{fsm: fsm, encode: encode}
+	m := &machine{fsm: fsm, encode: encode}
+	if _, ok := fsm.(raft.BatchingFSM); ok {
+		return batchMachine{m}
+	}
+	return m // the host sees the progress of each command
 }
 
 type machine struct {
@@ -39,13 +46,20 @@ type machine struct {
 	encode func(any) []byte
 	// numbering is part of the replicated state.
 	numbering
+	// frozen is set from a Snapshot of the FSM until its Release.
+	frozen atomic.Bool
+	// named is the time in the ID of the last sink.
+	named int64
 }
 
-var _ replica.BatchMachine = (*machine)(nil)
+// batchMachine is the machine of a raft.BatchingFSM.
+type batchMachine struct{ *machine }
+
+var _ replica.BatchMachine = batchMachine{}
 
 // numbering translates the indexes and terms of the group into those that the FSM sees.
 type numbering struct {
-	// LastIndex and LastTerm are those of the last log in the FSM's state.
+	// LastIndex and LastTerm are the highest ones of all logs so far, also of those that a Restore has undone.
 	LastIndex, LastTerm uint64
 	// AddIndex and AddTerm are added to those of the group.
 	AddIndex, AddTerm uint64
@@ -64,95 +78,108 @@ func (n *numbering) next(e *replica.Entry) *raft.Log {
 	}
 	n.LastIndex, n.LastTerm = e.Index+n.AddIndex, e.Term+n.AddTerm
 	return &raft.Log{
-		Index: n.LastIndex, Term: n.LastTerm, Type: raft.LogCommand, Data: e.Command, Extensions: e.Extensions,
-		AppendedAt: e.Time,
+		Index: n.LastIndex, Term: n.LastTerm, Type: raft.LogCommand, AppendedAt: e.Time,
+		Data: slices.Clip(e.Command), Extensions: slices.Clip(e.Extensions), // the next command follows in memory
 	}
 }
 
-func (m *machine) Apply(e replica.Entry) []byte { return m.ApplyBatch([]replica.Entry{e})[0] }
+func (m *machine) Apply(e replica.Entry) []byte { return m.applyLog(m.next(&e)) }
 
-func (m *machine) ApplyBatch(entries []replica.Entry) [][]byte {
-	logs := make([]*raft.Log, len(entries))
-	for i := range entries {
-		logs[i] = m.next(&entries[i])
+// applyLog encodes the result at once, because the next log may change what it refers to.
+func (m *machine) applyLog(log *raft.Log) []byte {
+	if _, ok := m.fsm.(raft.BatchingFSM); ok {
+		return m.applyBatch([]*raft.Log{log})[0]
 	}
-	return m.applyLogs(logs)
+	return m.encode(m.fsm.Apply(log))
 }
 
-// applyLogs encodes the result of a single log at once, because the next log may change what it refers to.
-func (m *machine) applyLogs(logs []*raft.Log) [][]byte {
-	results := make([][]byte, 0, len(logs))
-	if batching, ok := m.fsm.(raft.BatchingFSM); ok {
-		for _, result := range batching.ApplyBatch(logs) {
-			results = append(results, m.encode(result))
+// maxBatch is the default of raft.Config.MaxAppendEntries. An FSM may rely on it, for example to fit a batch
+// into one transaction of its database.
+const maxBatch = 64
+
+func (m batchMachine) ApplyBatch(entries []replica.Entry) [][]byte {
+	results := make([][]byte, 0, len(entries))
+	for part := range slices.Chunk(entries, maxBatch) {
+		logs := make([]*raft.Log, len(part))
+		for i := range part {
+			logs[i] = m.next(&part[i])
 		}
-		return results
-	}
-	for _, log := range logs {
-		results = append(results, m.encode(m.fsm.Apply(log)))
+		results = append(results, m.applyBatch(logs)...)
 	}
 	return results
 }
 
+// applyBatch panics after a wrong number of results, as hashicorp/raft does. That stops the replica.
+func (m *machine) applyBatch(logs []*raft.Log) [][]byte {
+	results := m.fsm.(raft.BatchingFSM).ApplyBatch(logs)
+	if len(results) != len(logs) {
+		panic(fmt.Sprintf("ApplyBatch has returned %d results for %d logs", len(results), len(logs)))
+	}
+	encoded := make([][]byte, len(results))
+	for i, result := range results {
+		encoded[i] = m.encode(result)
+	}
+	return encoded
+}
+
 func (m *machine) Snapshot() (func(io.Writer) error, error) {
-	header, err := binary.Append([]byte(magic), binary.BigEndian, m.numbering)
+	header, err := m.header()
 	if err != nil {
 		return nil, err
 	}
-	id := fmt.Sprintf("%d-%d", m.LastTerm, m.LastIndex)
+	return m.freeze(header)
+}
+
+func (m *machine) header() ([]byte, error) {
+	return binary.Append([]byte(magic), binary.BigEndian, m.numbering)
+}
+
+// freeze returns a function that writes header and then the FSM's present state. hashicorp/raft releases each
+// snapshot before it asks for the next, so an FSM may keep its frozen state in one place.
+func (m *machine) freeze(header []byte) (func(io.Writer) error, error) {
+	if m.frozen.Load() {
+		return nil, replica.ErrSnapshotInProgress
+	}
 	snapshot, err := m.fsm.Snapshot()
 	if err != nil {
 		return nil, err
 	}
+	m.frozen.Store(true)
+	m.named = max(m.named+1, time.Now().UnixMilli())
+	id := fmt.Sprintf("%d-%d-%d", m.LastTerm, m.LastIndex, m.named)
 	return func(w io.Writer) error {
+		defer m.frozen.Store(false)
 		defer snapshot.Release()
 		if _, err := w.Write(header); err != nil {
 			return err
 		}
-		to := &sink{to: w, id: id}
-		if err := snapshot.Persist(to); err != nil {
-			return err
-		}
-		return to.err
+		return persist(snapshot, w, id)
 	}, nil
 }
 
+// uploaded is the reader from which a host restores the state of a Group.Restore. Any other reader has a
+// snapshot of the group's own history, whose numbering is already the right one for its place in the log.
+type uploaded interface{ ReplacesHistory() }
+
 func (m *machine) Restore(r io.Reader) error {
 	buffered := bufio.NewReader(r)
-	m.numbering = numbering{}
 	start, err := buffered.Peek(len(magic))
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
+	var restored numbering
 	if string(start) == magic {
 		_, _ = buffered.Discard(len(magic)) // Peek has read them
-		if err := binary.Read(buffered, binary.BigEndian, &m.numbering); err != nil {
+		if err := binary.Read(buffered, binary.BigEndian, &restored); err != nil {
 			return fmt.Errorf("the header of the snapshot: %w", err)
 		}
 	}
-	return m.fsm.Restore(io.NopCloser(buffered))
-}
-
-// sink is a raft.SnapshotSink. It keeps the first error, which an FSM may ignore.
-type sink struct {
-	to  io.Writer
-	id  string
-	err error
-}
-
-func (s *sink) Write(p []byte) (n int, _ error) {
-	if s.err == nil {
-		n, s.err = s.to.Write(p)
+	if _, ok := r.(uploaded); ok {
+		restored.LastIndex, restored.LastTerm = max(restored.LastIndex, m.LastIndex), max(restored.LastTerm, m.LastTerm)
 	}
-	return n, s.err
-}
-
-func (s *sink) ID() string   { return s.id }
-func (s *sink) Close() error { return s.err }
-
-func (s *sink) Cancel() error {
-	if s.err == nil {
-		s.err = errors.New("the FSM has cancelled its snapshot")
+	if err := m.fsm.Restore(io.NopCloser(buffered)); err != nil {
+		return err
 	}
+	m.numbering = restored
 	return nil
 }

@@ -26,6 +26,16 @@ import (
 // upload identifies the parts of a state.
 type upload struct{ term, number uint64 }
 
+// announced is set in the number of an upload that the state machine receives as an uploadReader. Releases
+// up to 0.6.0 never set it, so a replay of their Restores has the effect that it had on the other replicas.
+const announced = 1 << 63
+
+// uploadReader lets a state machine distinguish a state from outside from a snapshot of its own history.
+// Package hashicorp looks for the method: its machine keeps the indexes rising across a Restore.
+type uploadReader struct{ io.Reader }
+
+func (uploadReader) ReplacesHistory() {}
+
 // uploadOf returns the upload of a Restore or Discard.
 func uploadOf(c *Command) upload { return upload{c.Numbers[0], c.Numbers[1]} }
 
@@ -48,7 +58,7 @@ type Sender interface {
 // Replace replaces the state of all replicas by the content of r. Later commands have an Index above least.
 // number is random, and size is that of the parts.
 func Replace(via Sender, r io.Reader, least, term, number uint64, size int64) (Outcome, error) {
-	outcome, restore := Rejected, Command{Kind: Restore, Numbers: [3]uint64{term, number}}
+	outcome, restore := Rejected, Command{Kind: Restore, Numbers: [3]uint64{term, number | announced}}
 	if least > 0 {
 		restore.Extensions = words(least)
 	}
@@ -60,7 +70,7 @@ func Replace(via Sender, r io.Reader, least, term, number uint64, size int64) (O
 		outcome, err = via.Send(&restore, term)
 	}
 	if outcome == Rejected && restore.Numbers[2] > 0 {
-		via.Discard(&Command{Kind: Discard, Numbers: [3]uint64{term, number}})
+		via.Discard(&Command{Kind: Discard, Numbers: [3]uint64{term, number | announced}})
 	}
 	return outcome, err
 }
@@ -113,6 +123,9 @@ func (a *Applier) indexAfter(c *Command) uint64 {
 
 func (a *Applier) readUpload(snap engine.Snapshot, c *Command) error {
 	return a.readParts(snap, engine.Default, uploadOf(c).parts(a.group), c.Numbers[2], func(r io.Reader) error {
+		if uploadOf(c).number&announced != 0 {
+			r = uploadReader{r}
+		}
 		return a.replaceState(r, a.indexAfter(c))
 	})
 }
@@ -158,6 +171,7 @@ func (a *Applier) save(e engine.Engine) error {
 		return err
 	}
 	if err := note(Head{}); err != nil {
+		(&frozenState{write}).release(err)
 		return err
 	}
 	w := &partWriter{from: a, engine: e, cf: engine.Local, prefix: savedKey(a.group), blocks: true}

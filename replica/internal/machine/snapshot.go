@@ -3,6 +3,7 @@ package machine
 import (
 	"bufio"
 	"bytes"
+	stderrors "errors"
 	"io"
 	"sync/atomic"
 
@@ -63,9 +64,11 @@ func (t *Trimmer) Load(e engine.Engine) error {
 
 // Image is the frozen state of a state machine.
 type Image struct {
-	from  *Applier
-	head  Head
+	from *Applier
+	head Head
+	// write writes the clients' sessions, and then state.
 	write func(io.Writer) error
+	state frozenState
 	// restored is that of the Applier.
 	restored bool
 	// written is set when Write has ended. Then all parts are in the engine, unless failed is set.
@@ -87,20 +90,24 @@ func (t *Trimmer) Begin(a *Applier, host, least uint64) (*Image, error) {
 	if a.Partial() || a.state.Index < a.stored { // the state machine does not have the state of a.state
 		return nil, nil
 	}
+	write, err := a.snapshot()
+	if stderrors.Is(err, ErrSnapshotInProgress) {
+		return nil, nil // the snapshot stays due
+	}
 	// Also after an error: the next attempt waits for as many commands.
 	t.spent, a.added, a.used = append(t.spent, a.used...), 0, nil
 	t.began = true
-	write, err := a.snapshot()
 	if err != nil {
 		return nil, err
 	}
 	frozen := a.sessions.frozen()
-	i := &Image{from: a, head: a.state, restored: a.restored, write: func(w io.Writer) error {
+	i := &Image{from: a, head: a.state, restored: a.restored, state: frozenState{write}}
+	i.write = func(w io.Writer) error {
 		if err := writeSessions(w, frozen); err != nil {
 			return err
 		}
-		return write(w)
-	}}
+		return i.state.writeTo(w)
+	}
 	i.head.Host, i.head.Size = host, 0
 	t.current.Store(i)
 	return i, nil
@@ -112,6 +119,7 @@ func (t *Trimmer) Write(i *Image, e engine.Engine) error {
 	i.failed = true // also after a panic
 	w := &partWriter{from: i.from, engine: e, cf: engine.Default, prefix: i.head.parts(t.group).Lower}
 	if err := w.writeSnapshot(i.write); err != nil {
+		i.state.release(err)
 		return err
 	}
 	i.failed, i.head.Size = false, w.size
