@@ -11,6 +11,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/internal/wait"
+	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/replica/internal/machine"
 )
 
@@ -134,7 +135,7 @@ const (
 //
 // The state machine of this host restores r first as a trial, and then its former state again. So if r fails,
 // or the state machine refuses it, Restore is rejected and changes nothing. This host applies no commands
-// during the trial.
+// during the trial. Only ctx limits the time that the state machines take.
 //
 // Entry.Index continues with this group's own count, which begins at 1 in a new group. If the state contains
 // indexes, use RestoreAbove.
@@ -160,7 +161,13 @@ func (g *Group) RestoreAbove(ctx context.Context, r io.Reader, index uint64) err
 	if err != nil {
 		return &Error{Rejected, err}
 	}
-	if outcome, err := machine.Replace(sender{g, ctx}, r, index, term, newNumber(), uploadSize); err != nil {
+	s := &sender{g: g, ctx: ctx}
+	defer s.close()
+	outcome, err := machine.Replace(s, r, index, term, newNumber(), uploadSize)
+	for s.accepted && outcome == machine.Rejected && stderrors.Is(err, ErrTermChanged) {
+		outcome, err = s.repeat(index)
+	}
+	if err != nil {
 		return &Error{Outcome(outcome), err}
 	}
 	return nil
@@ -170,9 +177,40 @@ func (g *Group) RestoreAbove(ctx context.Context, r io.Reader, index uint64) err
 type sender struct {
 	g   *Group
 	ctx context.Context
+	// data has the upload that restore names, from the beginning of the trial on. accepted is set when the trial
+	// has succeeded.
+	data     engine.Snapshot
+	restore  machine.Command
+	accepted bool
 }
 
-func (s sender) Send(c *machine.Command, term uint64) (machine.Outcome, error) {
+// repeat uploads the accepted state again, because an upload counts only in its term. A long trial on the
+// leader ends the term itself: the host hands the leadership over, so that other commands need not wait.
+func (s *sender) repeat(index uint64) (outcome machine.Outcome, err error) {
+	term, err := s.g.leaderTerm(s.ctx)
+	if err != nil {
+		return machine.Rejected, err
+	}
+	outcome = machine.Rejected
+	unread := s.g.applier.Load().ReadUpload(s.data, &s.restore, func(r io.Reader) error {
+		outcome, err = machine.Replace(s, r, index, term, newNumber(), uploadSize)
+		return nil
+	})
+	if outcome == machine.Rejected {
+		err = cmp.Or(s.g.cause(), err, unread)
+	}
+	return outcome, err
+}
+
+func (s *sender) close() {
+	if s.data != nil {
+		_ = s.data.Close()
+		s.data = nil
+		s.g.h.running.Done()
+	}
+}
+
+func (s *sender) Send(c *machine.Command, term uint64) (machine.Outcome, error) {
 	_, err := s.g.apply(s.ctx, &call{Command: *c, term: term})
 	if failed := new(Error); stderrors.As(err, &failed) {
 		return machine.Outcome(failed.Outcome), failed.Err
@@ -180,15 +218,26 @@ func (s sender) Send(c *machine.Command, term uint64) (machine.Outcome, error) {
 	return machine.Outcome(OutcomeOf(err)), err
 }
 
-func (s sender) Try(c *machine.Command) error {
-	return s.g.awaitSnapshots(s.ctx, func() error { return s.try(c) })
+func (s *sender) Try(c *machine.Command) error {
+	if s.accepted {
+		return nil
+	}
+	err := s.g.awaitSnapshots(s.ctx, func() error { return s.try(c) })
+	s.accepted = err == nil
+	return err
 }
 
-func (s sender) try(c *machine.Command) error {
+func (s *sender) try(c *machine.Command) error {
+	s.close()
 	g, restore := s.g, *c
 	if _, err := g.enterAt(s.ctx, Linearizable); err != nil {
 		return err
 	}
+	if !g.h.hold() {
+		g.leave()
+		return cmp.Or(g.cause(), ErrClosed)
+	}
+	s.data, s.restore = g.h.data.NewSnapshot(), restore
 	return g.delegate(s.ctx, func() error {
 		a := g.applier.Load()
 		refusal := g.guard(func() error { return a.Try(g.h.data, &restore) })
@@ -206,7 +255,7 @@ func (s sender) try(c *machine.Command) error {
 }
 
 // Discard continues when the caller's context has ended.
-func (s sender) Discard(c *machine.Command) {
+func (s *sender) Discard(c *machine.Command) {
 	if !s.g.queue.enter() {
 		return
 	}

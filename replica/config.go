@@ -82,8 +82,8 @@ type Settings struct {
 	// needs more.
 	KeepBytes uint64
 	// HangTimeout is the time without progress after which a state machine hangs (3 s). Then the commands that
-	// wait for it end as Undetermined, and another member leads. Progress is the end of a call, or a read from
-	// the reader of Restore.
+	// wait for it end as Undetermined, and another member leads. ApplyBatch has this time for each of its
+	// commands, and Restore has no limit. But after HangTimeout in either, a member that is ahead leads.
 	HangTimeout time.Duration
 }
 

@@ -57,11 +57,11 @@ type Group struct {
 	moved signal
 	// logApplied is the index of the raft log up to which the state machine has all commands.
 	logApplied atomic.Uint64
-	// stuck is set while the state machine hangs. Then the group must have another leader. yielding is set
-	// while a goroutine looks for one.
-	stuck, yielding atomic.Bool
-	wake            chan struct{}
-	running         sync.WaitGroup
+	// slow is set while the state machine has shown no progress for Settings.HangTimeout, and stuck if it also
+	// hangs (supervise.go). yielding is set while a goroutine looks for another leader.
+	slow, stuck, yielding atomic.Bool
+	wake                  chan struct{}
+	running               sync.WaitGroup
 
 	// changes informs those who wait for another leader, term or member.
 	changes signal

@@ -63,6 +63,7 @@ type Host struct {
 	book      book
 	profiles  profiles
 	observers observers
+	received  received
 	// alive is when each other host has sent its last sign of life, by its number.
 	alive sync.Map
 	// waiters has unused values of *waiter. Hosts do not share them, because a channel that was made in a
@@ -87,12 +88,8 @@ type Host struct {
 	// leaving is set when the host proposes no more commands, because it closes.
 	leaving                   atomic.Bool
 	disconnectOnce, closeOnce sync.Once
-	closing                   error
+	closing                   closing
 }
-
-// leaveTime limits how long Close waits for other leaders, then for the outcomes of the commands in progress,
-// and then for the other hosts to receive them.
-const leaveTime = 2 * time.Second
 
 // Start starts a host with all groups that its directory has.
 func Start(c Config) (*Host, error) {
@@ -322,91 +319,6 @@ func (h *Host) end(cause error) {
 	h.cancel()
 	for _, g := range h.sorted() { // later ones end when they are created
 		g.end(cause)
-	}
-}
-
-// leave hands over the host's leaderships, and waits for the outcomes of the commands that this host has
-// proposed. Otherwise their callers, also those on other hosts, would not know the outcome.
-func (h *Host) leave() {
-	ctx, cancel := context.WithTimeout(context.Background(), leaveTime)
-	defer cancel()
-	h.store.Leave(ctx)
-	h.leaving.Store(true)
-	ctx, cancel = context.WithTimeout(context.Background(), leaveTime)
-	defer cancel()
-	for _, g := range h.sorted() {
-		for g.waiting.Load() > 0 && g.pause(ctx) == nil {
-		}
-	}
-}
-
-// stopServing ends the connections of other hosts after their calls have received their answers.
-func (h *Host) stopServing() {
-	answered := make(chan struct{})
-	go func() {
-		defer close(answered)
-		h.grpc.GracefulStop()
-	}()
-	select {
-	case <-answered:
-	case <-time.After(leaveTime):
-	}
-	h.grpc.Stop()
-	<-answered
-}
-
-// disconnect ends all connections, of a host that may have started only in part.
-func (h *Host) disconnect() {
-	if h.transport != nil {
-		h.transport.Close()
-	}
-	if h.grpc != nil {
-		h.stopServing()
-	} else if h.listener != nil {
-		_ = h.listener.Close()
-	}
-	h.conns.Close()
-}
-
-// Close hands over the host's leaderships, answers all calls that wait, and stops the host. It returns when
-// no state machine is in use any more: the writer of a snapshot and the reader of a restore fail from now on.
-// If a call of a state machine has not returned after twice Settings.HangTimeout, Close returns an error.
-// Then the directory stays in use until that call returns.
-func (h *Host) Close() error {
-	h.closeOnce.Do(func() {
-		if h.store != nil {
-			h.leave()
-		}
-		h.end(ErrClosed)
-		h.disconnectOnce.Do(h.disconnect)
-		if h.store != nil {
-			h.store.Close()
-		}
-		h.closing = h.closeWhenIdle()
-	})
-	return h.closing
-}
-
-// closeWhenIdle closes the disk when no goroutine uses it any more.
-func (h *Host) closeWhenIdle() error {
-	idle, closed := make(chan struct{}), make(chan error, 1)
-	var awaited atomic.Uint64
-	go func() {
-		for _, g := range h.sorted() {
-			awaited.Store(g.number)
-			g.stop()
-		}
-		h.running.Wait()
-		close(idle)
-		closed <- h.closeDisk()
-	}()
-	limit := max(2*h.settings.Load().HangTimeout, leaveTime)
-	select {
-	case <-idle:
-		return <-closed
-	case <-time.After(limit):
-		return errors.Errorf("the state machine of group %d has not returned for %v: the host has stopped, but its "+
-			"directory is in use until then", awaited.Load(), limit)
 	}
 }
 

@@ -39,6 +39,9 @@ type receiver struct {
 func (r receiver) Deliver(all []*raft_serverpb.RaftMessage) {
 	now := r.h.clock()
 	for _, m := range all {
+		if m.Message.GetMsgType() == eraftpb.MessageType_MsgSnapshot && !r.h.storeReceived(m) {
+			return // a snapshot's message arrives alone
+		}
 		if m.RegionId == 0 { // a host sends these for all its groups
 			r.h.alive.Store(m.GetFromPeer().GetStoreId(), now)
 		} else if g := r.h.groupOf(m.RegionId); g != nil {

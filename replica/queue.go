@@ -156,11 +156,22 @@ func (g *Group) proposeBatch(b *batch) {
 	at := g.calls.Add(b.term, len(b.commands), done)
 	g.mu.Unlock()
 	machine.Propose(g.h.store, v, at, time.Now().UnixNano(), b.commands, func(err error) {
-		if err == nil {
-			return // the state machine has the results
+		if err != nil { // otherwise the state machine has the results
+			g.noteRefusal(at, err)
 		}
+	})
+}
+
+// noteRefusal may run on a worker of the raftstore, which serves all groups. So another goroutine waits for
+// the lock, and calls the functions that were passed to Go.
+func (g *Group) noteRefusal(at machine.Position, err error) {
+	if !g.queue.enter() {
+		return // the end of the group has answered all commands
+	}
+	go func() {
+		defer g.queue.users.Done()
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		g.calls.Proposed(at, err)
-	})
+	}()
 }

@@ -19,8 +19,10 @@ type place struct {
 	Region uint64 `json:"region"`
 	// Leader is the address of the leader, or "" if the host does not know it.
 	Leader string `json:"leader"`
-	// Stalled is set if the host's replica has stopped, or its state machine hangs.
+	// Stalled is set if the host's replica has stopped, or its state machine shows no progress.
 	Stalled bool `json:"stalled,omitempty"`
+	// Applied is RaftLog.Applied. Releases up to 0.6.0 do not send it.
+	Applied *uint64 `json:"applied,omitempty"`
 	// Former is set if the host once had the region of the request.
 	Former *former `json:"former,omitempty"`
 }
@@ -61,7 +63,8 @@ func (h *Host) answerLocate(_ context.Context, body []byte) ([]byte, error) {
 	h.mu.Unlock()
 	var answer place
 	if g != nil && g.hasReplica() {
-		answer = place{Region: g.region.Load(), Leader: g.Status().Leader.Addr, Stalled: g.stalled()}
+		s := g.Status()
+		answer = place{Region: g.region.Load(), Leader: s.Leader.Addr, Stalled: g.stalled(), Applied: &s.Log.Applied}
 	}
 	if in.Region != 0 {
 		var err error

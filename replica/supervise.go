@@ -10,6 +10,13 @@ import (
 	raftmachine "github.com/shoal-kv/shoal/kv/raftstore/machine"
 )
 
+// A state machine that shows no progress for Settings.HangTimeout is slow, and may also hang. One command must
+// not take that long. But the host sees no progress within a batch or a Restore, which may be long and healthy.
+//
+//	slow   The leader hands over to a member that is ahead of it, if there is one. No call fails.
+//	stuck  The call has used up HangTimeout for each of its commands, which a Restore never does. The waiting
+//	       commands end as Undetermined, and the leader hands over to any member that works.
+
 // supervise hands over the leadership of groups whose commands this host cannot apply. It adds up its own
 // pauses instead of reading a clock, so that a process which was suspended finds no hang.
 func (h *Host) supervise() {
@@ -30,7 +37,8 @@ func (h *Host) supervise() {
 				}
 				found[g] = now
 			}
-			g.noteHang(now.waited >= limit)
+			g.noteSlow(now.waited >= limit)
+			g.noteHang(uint64(now.waited/limit) > now.hidden)
 			if g.stalled() {
 				g.giveUpLead()
 			}
@@ -42,8 +50,9 @@ var errHangs = errors.New("the leader's state machine makes no progress")
 
 // progress is how far a state machine has come, and for how long it has been there.
 type progress struct {
-	steps  uint64
-	waited time.Duration
+	// hidden is the number of steps that the present call may make unseen.
+	steps, hidden uint64
+	waited        time.Duration
 }
 
 // progress reports whether the state machine is in use, for whatever call: Config.New, one of its methods, or
@@ -51,13 +60,14 @@ type progress struct {
 func (g *Group) progress() (now progress, busy bool) {
 	now.steps = g.turns.Load()
 	if a := g.applier.Load(); a != nil {
+		now.hidden = a.Hidden()
 		now.steps += a.Steps()
 	}
 	return now, g.region.Load() != 0 && len(g.turn) == 0 && !g.over()
 }
 
-func (g *Group) noteHang(hangs bool) {
-	if before := g.stuck.Swap(hangs); hangs && !before {
+func (g *Group) noteSlow(slow bool) {
+	if before := g.slow.Swap(slow); slow && !before {
 		command := uint64(0)
 		if a := g.applier.Load(); a != nil {
 			command = a.Begun()
@@ -65,14 +75,29 @@ func (g *Group) noteHang(hangs bool) {
 		g.h.logger.Warn("the state machine makes no progress; see Settings.HangTimeout", zap.Uint64("group", g.number),
 			zap.Uint64("command", command))
 	}
-	if hangs && g.mu.TryLock() { // a function that was passed to Go may hang with the lock
-		defer g.mu.Unlock()
-		g.calls.Abandon(errHangs)
+}
+
+// noteHang answers the waiting commands on another goroutine, because a function that was passed to Go may
+// hang too, with the lock.
+func (g *Group) noteHang(hangs bool) {
+	g.stuck.Store(hangs)
+	if hangs && g.mu.TryLock() {
+		g.h.running.Go(func() {
+			defer g.mu.Unlock()
+			g.calls.Abandon(errHangs)
+		})
 	}
 }
 
 // stalled reports whether this host cannot answer the group's commands now.
-func (g *Group) stalled() bool { return g.stuck.Load() || g.Err() != nil }
+func (g *Group) stalled() bool { return g.slow.Load() || g.Err() != nil }
+
+// shouldYieldTo reports whether another member would answer commands sooner than this stalled one. A member
+// that is no further may be busy with the same long call.
+func (g *Group) shouldYieldTo(there place) bool {
+	ahead := there.Applied == nil || *there.Applied > g.logApplied.Load()
+	return !there.Stalled && (ahead || g.stuck.Load() || g.Err() != nil)
+}
 
 // giveUpLead asks another voter to lead, if this host leads. It asks only voters whose replicas work.
 // Otherwise a command that stalls all replicas would cause elections without end.
@@ -87,7 +112,7 @@ func (g *Group) giveUpLead() {
 			if p.Id == v.PeerID || roleOf(v.Region, p.StoreId) != Voter || g.isDown(v, p.StoreId) {
 				continue
 			}
-			if there, err := g.locateAt(g.h.ctx, g.h.address(p.StoreId)); err == nil && !there.Stalled {
+			if there, err := g.locateAt(g.h.ctx, g.h.address(p.StoreId)); err == nil && g.shouldYieldTo(there) {
 				// The raftstore accepts the first voter that can lead, and refuses the others.
 				g.h.store.Admin(&raftmachine.AdminRequest{RegionID: v.Region.Id, Op: raftmachine.TransferLeader{To: p}})
 			}

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"io"
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -50,9 +51,11 @@ type Applier struct {
 	added uint64
 	used  []upload
 	// begun is the number of the last command that was given to m. moved counts how often m has read or written
-	// a part of a state while no command could be applied.
+	// a part of a state while no command could be applied, and the calls of hide.
 	begun, moved atomic.Uint64
 	interrupted  atomic.Bool
+	// hidden is the result of Hidden.
+	hidden atomic.Uint64
 	// entries are waiting to be applied, and places are their positions.
 	entries []Entry
 	places  []Position
@@ -107,6 +110,7 @@ func NewApplier[E entryType](group uint64, m StateMachine[E]) *Applier {
 			for _, e := range entries {
 				converted = append(converted, E(e))
 			}
+			defer a.hide(a.hide(uint64(len(entries) - 1)))
 			results := b.ApplyBatch(converted)
 			clear(converted)
 			converted = converted[:0]
@@ -129,6 +133,19 @@ func (a *Applier) Begun() uint64 { return a.begun.Load() }
 // Steps returns a number that grows while the state machine makes progress: with each command, and with each
 // read of a state that it restores. It can be called at any time.
 func (a *Applier) Steps() uint64 { return a.begun.Load() + a.moved.Load() }
+
+// Unbounded is the result of Hidden while a state is restored or tried.
+const Unbounded = math.MaxUint64
+
+// Hidden returns how many steps the present call of the state machine may make that Steps does not count: the
+// commands of a batch after the first one, or Unbounded. It can be called at any time.
+func (a *Applier) Hidden() uint64 { return a.hidden.Load() }
+
+// hide sets the result of Hidden, and returns the former one. A call that begins or ends is a step.
+func (a *Applier) hide(steps uint64) (before uint64) {
+	a.moved.Add(1)
+	return a.hidden.Swap(steps)
+}
 
 // Interrupt makes all work fail as soon as possible, now and later: no further command is applied, and the
 // readers and writers of states return an error. It can be called at any time.

@@ -104,7 +104,7 @@ func (a *Applier) restoreUploaded(snap engine.Snapshot, at Position, c *Command)
 		}
 	} else {
 		a.partial = true
-		if err := a.readUpload(snap, c); err != nil {
+		if err := a.replaceByUpload(snap, c); err != nil {
 			return errors.Annotate(err, "the state machine cannot restore the uploaded state")
 		}
 		a.partial = false
@@ -121,13 +121,18 @@ func (a *Applier) indexAfter(c *Command) uint64 {
 	return max(a.state.Index, binary.BigEndian.Uint64(c.Extensions))
 }
 
-func (a *Applier) readUpload(snap engine.Snapshot, c *Command) error {
-	return a.readParts(snap, engine.Default, uploadOf(c).parts(a.group), c.Numbers[2], func(r io.Reader) error {
+func (a *Applier) replaceByUpload(snap engine.Snapshot, c *Command) error {
+	return a.ReadUpload(snap, c, func(r io.Reader) error {
 		if uploadOf(c).number&announced != 0 {
 			r = uploadReader{r}
 		}
 		return a.replaceState(r, a.indexAfter(c))
 	})
+}
+
+// ReadUpload passes the state that a Restore names to read. Unlike most methods, it can be called at any time.
+func (a *Applier) ReadUpload(snap engine.Snapshot, c *Command, read func(io.Reader) error) error {
+	return a.readParts(snap, engine.Default, uploadOf(c).parts(a.group), c.Numbers[2], read)
 }
 
 // During a trial the former state is in the host's own keys, which a received snapshot does not replace. A
@@ -144,6 +149,7 @@ func savedKey(group uint64, part ...uint64) []byte {
 // Try returns an error unless the state machine can restore the upload of a Restore. Afterwards it may have
 // any state, and the caller must call Prepare.
 func (a *Applier) Try(e engine.Engine, c *Command) (err error) {
+	defer a.hide(a.hide(Unbounded))
 	a.prepared = false
 	if err := a.save(e); err != nil {
 		return errors.Annotate(err, "the present state cannot be saved")
@@ -156,7 +162,7 @@ func (a *Applier) Try(e engine.Engine, c *Command) (err error) {
 		}
 	}()
 	a.tried, a.partial = true, true
-	return errors.Annotate(a.readUpload(snap, c), "the state machine refuses the state")
+	return errors.Annotate(a.replaceByUpload(snap, c), "the state machine refuses the state")
 }
 
 func (a *Applier) save(e engine.Engine) error {

@@ -212,6 +212,7 @@ func (a *Applier) restoreHead(snap engine.Snapshot, head *Head) error {
 
 // replaceState lets the state machine restore a state whose last command has this index.
 func (a *Applier) replaceState(r io.Reader, index uint64) error {
+	defer a.hide(a.hide(Unbounded))
 	if a.durable != nil {
 		a.stored = index
 		return a.durable.RestoreAt(r, index)

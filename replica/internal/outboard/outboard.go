@@ -8,7 +8,8 @@
 //	         the file's name, under the common prefix of the parts.
 //	read     An iterator that reaches a stub returns the parts from the file. So restores and transfers see
 //	         the usual keys.
-//	receive  Ingest streams received parts into a file, and ingests a stub in their place.
+//	receive  Receive streams received parts into a file. Ingest, on which all groups wait, never calls the
+//	         store: it only puts a stub in their place.
 //	delete   Whatever deletes the parts deletes the stub. The file is deleted when this is durable, and no
 //	         snapshot of the engine shows the stub any more (collect.go).
 package outboard
@@ -51,6 +52,8 @@ type Engine struct {
 
 	mu    sync.Mutex // guards the following fields, and those of the files
 	files map[string]*file
+	// arrivals are the files of Receive.
+	arrivals []*arrival
 	// epoch grows whenever a file begins, or its stub is found deleted. readers counts the open snapshots of
 	// the engine by the epoch in which they were taken.
 	epoch   uint64

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
+	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/replica/internal/machine"
 )
 
@@ -126,4 +127,43 @@ func TestUnsettledFileIsKept(t *testing.T) {
 	e.settle(name)
 	collect(t, e)
 	require.Empty(t, store)
+}
+
+// pairs is a source with the parts of one snapshot.
+type pairs struct {
+	parts []string
+	next  int
+}
+
+func (p *pairs) Next() bool    { p.next++; return p.next <= len(p.parts) }
+func (p *pairs) Key() []byte   { return machine.PartKey(prefix(1, 1), uint64(p.next-1)) }
+func (p *pairs) Value() []byte { return []byte(p.parts[p.next-1]) }
+func (p *pairs) Close() error  { return nil }
+
+func ingest(e *Engine, parts ...string) error {
+	return e.Ingest(engine.Ingestion{
+		Replace: map[engine.CF]engine.Range{engine.Default: {Start: prefix(1, 0), End: prefix(2, 0)}},
+		Open:    func(engine.CF) (engine.Source, error) { return &pairs{parts: parts}, nil },
+	})
+}
+
+func TestIngestTakesOnlyTheFileWithItsParts(t *testing.T) {
+	store := memory{}
+	e := open(t, memdb.New(), store)
+	var releases []func()
+	for _, parts := range [][]string{{"a"}, {"a", "x"}, {"a", "b"}} {
+		release, err := e.Receive(t.Context(), &pairs{parts: parts})
+		require.NoError(t, err)
+		releases = append(releases, release)
+	}
+	collect(t, e)
+	require.Len(t, store, 3)
+	require.ErrorIs(t, ingest(e, "a", "c"), snapfile.ErrNotFound)
+	require.NoError(t, ingest(e, "a", "b"))
+	for _, release := range releases {
+		release()
+	}
+	collect(t, e)
+	require.Len(t, store, 1)
+	require.Equal(t, "ab", string(read(t, e.NewSnapshot())))
 }

@@ -1,0 +1,290 @@
+package replica_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/replica"
+)
+
+// patientRig has the default HangTimeout, and an hour of virtual time.
+func patientRig(t *testing.T) *rig {
+	r := newRig(t)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	t.Cleanup(cancel)
+	r.ctx, r.config.HangTimeout = ctx, 0
+	return r
+}
+
+// batched is a BatchMachine.
+type batched struct{ replica.StateMachine }
+
+func (b batched) ApplyBatch(entries []replica.Entry) (results [][]byte) {
+	for _, e := range entries {
+		results = append(results, b.Apply(e))
+	}
+	return results
+}
+
+func (r *rig) foundBatched() []member {
+	batch := func(c *replica.Config) {
+		plain := c.New
+		c.New = func(group uint64) replica.StateMachine { return batched{plain(group)} }
+	}
+	b, c := r.startOn("b:1", batch), r.startOn("c:1", batch)
+	a := r.foundOn(batch, b, c)
+	r.lead(a)
+	r.apply(a, "first")
+	return []member{a, b, c}
+}
+
+// burst passes n commands to Go, and returns a function that waits for the number of failures.
+func (r *rig) burst(m member, n int) (failures func() int) {
+	var calls sync.WaitGroup
+	var failed atomic.Int32
+	calls.Add(n)
+	for range n {
+		m.Go(r.ctx, []byte("x"), func(_ replica.Result, err error) {
+			defer calls.Done()
+			if err != nil {
+				failed.Add(1)
+			}
+		})
+	}
+	return func() int { calls.Wait(); return int(failed.Load()) }
+}
+
+func (m *hooked) delay(name string, d time.Duration) {
+	m.on(func(call string) error {
+		if call == name {
+			time.Sleep(d)
+		}
+		return nil
+	})
+}
+
+func TestLongBatchIsNoHang(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := patientRig(t)
+		all := r.foundBatched()
+		for _, m := range all {
+			m.delay("x", 100*time.Millisecond)
+		}
+		term := all[0].Status().Term
+		first := r.burst(all[0], 100)
+		time.Sleep(6 * time.Second)
+		second := r.burst(all[0], 10)
+		require.Zero(t, first()+second())
+		require.Equal(t, term, all[0].Status().Term)
+	})
+}
+
+func TestHangingBatchEndsTheLeadershipAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := patientRig(t)
+		all := r.foundBatched()
+		_, release := all[0].block("x")
+		defer release()
+		failures := r.burst(all[0], 10)
+		time.Sleep(6 * time.Second)
+		require.NotEqual(t, "a:1", all[1].Status().Leader.Addr)
+		r.apply(all[1], "next")
+		require.Equal(t, 10, failures())
+	})
+}
+
+func TestSlowRestoreSucceeds(t *testing.T) {
+	for name, c := range map[string]struct {
+		hosts, on int
+		load      bool
+	}{"alone": {1, 0, true}, "leader": {3, 0, false}, "leader under load": {3, 0, true}, "follower": {3, 1, true}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := patientRig(t)
+				all := r.found([]string{"a:1", "b:1", "c:1"}[:c.hosts]...)
+				r.lead(all[0])
+				for i, m := range all {
+					m.delay("Restore", time.Duration(20-5*i)*time.Second)
+				}
+				var load sync.WaitGroup
+				if c.load {
+					load.Go(func() {
+						time.Sleep(time.Second)
+						_, err := all[0].Group.Apply(r.ctx, []byte("during the trial"))
+						assert.NoError(t, err)
+					})
+				}
+				assert.NoError(t, all[c.on].Group.Restore(r.ctx, strings.NewReader(backup+strings.Repeat(" ", 1<<20))))
+				load.Wait()
+				for _, m := range all {
+					r.expect(m, "saved")
+				}
+			})
+		})
+	}
+}
+
+func TestHangingTrialEndsTheLeadership(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := patientRig(t)
+		all := r.found("a:1", "b:1")
+		r.lead(all[0])
+		entered, release := all[0].block("Restore")
+		defer release()
+		ctx, cancel := context.WithTimeout(r.ctx, 10*time.Second)
+		defer cancel()
+		go func() { <-entered; _, _ = all[1].Group.Apply(ctx, []byte("x")) }()
+		err := all[0].Group.Restore(ctx, strings.NewReader(backup))
+		require.Equal(t, replica.Rejected, replica.OutcomeOf(err))
+		require.Equal(t, "b:1", all[1].Status().Leader.Addr)
+	})
+}
+
+// distant is a SnapshotStore whose commits take two minutes, far longer than a sender waits.
+type distant struct {
+	replica.SnapshotStore
+	commits atomic.Int32
+}
+
+func (d *distant) Create(name string) (replica.SnapshotWriter, error) {
+	w, err := d.SnapshotStore.Create(name)
+	if strings.HasPrefix(name, "host-") {
+		return w, err
+	}
+	return distantWriter{w, d}, err
+}
+
+type distantWriter struct {
+	replica.SnapshotWriter
+	d *distant
+}
+
+func (w distantWriter) Commit() error {
+	w.d.commits.Add(1)
+	time.Sleep(2 * time.Minute)
+	return w.SnapshotWriter.Commit()
+}
+
+func TestSlowSnapshotStoreDelaysOnlyItsGroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, r := newStores(t), patientRig(t)
+		a := r.foundOn(func(c *replica.Config) { c.SnapshotBytes = 1000 })
+		large, store := strings.Repeat("x", 1000), &distant{SnapshotStore: s}
+		r.snapshot(a, large)
+		var first *hooked
+		b := r.startOn("b:1", func(c *replica.Config) {
+			first, c.Snapshots = c.New(1).(*hooked), store
+			c.New = func(group uint64) replica.StateMachine {
+				if group == 1 {
+					return first
+				}
+				return replica.JSON(new(list))
+			}
+		})
+		other, err := b.Host().Create(r.ctx, 2, []string{"b:1"})
+		require.NoError(t, err)
+		go func() { _, _ = a.Change(r.ctx, 0, replica.Member{Addr: "b:1", Role: replica.Learner}) }()
+		r.until("the store has the snapshot", func() bool { return store.commits.Load() > 0 })
+		want := []string{large}
+		for i := range 7 {
+			began := time.Now()
+			_, err := other.Apply(r.ctx, nil)
+			require.NoError(t, err)
+			require.Less(t, time.Since(began), time.Second)
+			want = append(want, fmt.Sprint(i))
+			r.apply(a, want[i+1])
+			time.Sleep(20 * time.Second)
+		}
+		r.expect(b, want...)
+		require.EqualValues(t, 1, store.commits.Load(), "the repeated transfers are not stored")
+		require.Equal(t, 1, s.snapshots(t))
+	})
+}
+
+// hangingStores are stores of which one method waits for the end of a context.
+type hangingStores struct {
+	*stores
+	ctx     context.Context
+	entered atomic.Bool
+}
+
+func (h *hangingStores) in(method string) {
+	if h.has(method + " hangs") {
+		h.entered.Store(true)
+		<-h.ctx.Done()
+	}
+}
+
+func (h *hangingStores) Write(updates []replica.LogUpdate, sync bool) error {
+	h.in("Write")
+	return h.stores.Write(updates, sync)
+}
+
+func (h *hangingStores) Create(name string) (replica.SnapshotWriter, error) {
+	h.in("Create")
+	return h.stores.Create(name)
+}
+
+func (h *hangingStores) Open(name string) (io.ReadCloser, error) {
+	h.in("Open")
+	return h.stores.Open(name)
+}
+
+func (h *hangingStores) Delete(name string) error { h.in("Delete"); return h.stores.Delete(name) }
+
+func TestCloseDoesNotWaitForAStore(t *testing.T) {
+	for _, method := range []string{"Write", "Create", "Open", "Delete"} {
+		t.Run(method, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := patientRig(t)
+				ctx, release := context.WithTimeout(r.ctx, 2*time.Minute)
+				defer release()
+				s := &hangingStores{stores: newStores(t), ctx: ctx}
+				r.config.SnapshotBytes = 1
+				m := r.foundOn(func(c *replica.Config) { c.Log, c.Snapshots = s, s })
+				r.snapshot(m, "first")
+				s.fault.Store(method + " hangs")
+				_, _ = m.Group.Apply(r.soon(), []byte(strings.Repeat("x", 100)))
+				if method == "Open" { // only a transfer reads the snapshot
+					r.start("b:1")
+					go func() { _, _ = m.Change(r.ctx, 0, replica.Member{Addr: "b:1"}) }()
+				}
+				r.until("the store hangs", s.entered.Load)
+				began := time.Now()
+				require.ErrorContains(t, m.Close(), "Config")
+				require.Less(t, time.Since(began), 20*time.Second)
+				release()
+				require.NoError(t, m.Close())
+			})
+		})
+	}
+}
+
+// The supervisor answers the commands of a group that hangs. It must still notice the hang of another one.
+func TestHangingCallbackDelaysOnlyItsGroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := patientRig(t)
+		m := r.found("a:1")[0]
+		other, err := m.Host().Create(r.ctx, 2, []string{"a:1"})
+		require.NoError(t, err)
+		r.apply(m, "first")
+		_, release := m.block("x")
+		defer release()
+		ctx, cancel := context.WithTimeout(r.ctx, time.Minute)
+		defer cancel()
+		m.Go(r.ctx, []byte("x"), func(replica.Result, error) { <-ctx.Done() })
+		time.Sleep(10 * time.Second)
+		_, err = other.Apply(ctx, []byte("x"))
+		require.ErrorContains(t, err, "makes no progress")
+	})
+}
