@@ -1,12 +1,12 @@
 package hashicorp
 
 import (
-	"cmp"
+	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/hashicorp/raft"
 
@@ -26,18 +26,24 @@ type Server struct {
 
 // Import gives a new group the state of a stopped cluster, and returns the last index of that cluster. The
 // group's machines must come from Wrap, and it must receive no command until Import has returned. Call it on
-// one member. fsm is a new FSM that no group uses: Import restores the newest intact snapshot into it,
-// applies the later commands, and passes its state to Group.RestoreAbove.
+// one member. fsm is a new FSM that no group uses: Import restores a snapshot into it, applies the later
+// commands, and passes its state to Group.RestoreAbove. Only ctx limits the time that this takes.
 //
 // A server does not store which entries are committed. So Import needs the stores of a majority of the
 // voters, and takes the newest log among them, like an election. The state then has each acknowledged command
-// once, and perhaps some whose callers received no answer. A hole in that log is an error.
+// once, and perhaps some whose callers received no answer.
+//
+// Import fails if that log has a hole, if a snapshot or an entry of any server contradicts it, or if the
+// FSM's snapshots do not carry its state. Pass all servers that you have: damage shows only in an entry of
+// which Import has two copies.
 //
 // After an error, replica.OutcomeOf returns whether the import may still take effect. Import can be repeated
 // with another new FSM, and refuses a group that has commands or has been imported into.
 func Import(ctx context.Context, g *replica.Group, fsm raft.FSM, servers ...Server) (lastIndex uint64, err error) {
-	m := &machine{fsm: fsm, encode: func(any) []byte { return nil }}
-	write, err := rebuild(ctx, g, m, servers)
+	im := &importer{machine: machine{fsm: fsm, encode: func(any) []byte { return nil }}}
+	if err = checkNew(ctx, g); err == nil {
+		err = im.rebuild(ctx, servers)
+	}
 	if err != nil {
 		return 0, &replica.Error{Outcome: replica.Rejected, Err: err}
 	}
@@ -45,199 +51,119 @@ func Import(ctx context.Context, g *replica.Group, fsm raft.FSM, servers ...Serv
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
-		w.CloseWithError(write(w))
+		err := im.write(w)
+		if err == nil { // a command may have arrived meanwhile
+			err = checkNew(ctx, g)
+		}
+		w.CloseWithError(err)
 	}()
-	err = g.RestoreAbove(ctx, r, m.LastIndex)
+	err = g.RestoreAbove(ctx, r, im.LastIndex)
 	_ = r.Close() // it ends a writer that waits
 	<-written
 	if err != nil {
 		return 0, err
 	}
-	return m.LastIndex, nil
+	return im.LastIndex, nil
 }
 
-// rebuild gives m the state of the cluster, and returns the writer of its snapshot.
-func rebuild(ctx context.Context, g *replica.Group, m *machine, servers []Server) (func(io.Writer) error, error) {
+func checkNew(ctx context.Context, g *replica.Group) error {
 	s, err := g.Read(ctx, replica.Linearizable, nil)
-	if err != nil {
-		return nil, err
+	if err == nil && s.Applied > 0 {
+		err = fmt.Errorf("the group is not new: an import would replace its state at index %d", s.Applied)
 	}
-	if s.Applied > 0 {
-		return nil, fmt.Errorf("the group is not new: an import would replace its state at index %d", s.Applied)
-	}
-	h, err := readHistory(servers)
-	if err != nil {
-		return nil, err
-	}
-	base, err := h.restore(ctx, m.fsm)
-	if err != nil {
-		return nil, err
-	}
-	err = h.each(ctx, base, func(log *raft.Log) {
-		if log.Type == raft.LogCommand {
-			m.applyLog(log)
-		}
-	})
-	if err != nil {
-		return nil, err
-	}
-	m.numbering = numbering{LastIndex: h.last.index, LastTerm: h.last.term, AddTerm: h.last.term}
-	return m.Snapshot()
+	return err
 }
 
-// position identifies an entry.
-type position struct{ term, index uint64 }
-
-func (p position) before(q position) bool {
-	return p.term < q.term || p.term == q.term && p.index < q.index
+// importer is a machine that rebuilds the state of a cluster.
+type importer struct {
+	machine
+	// blank is the checksum of the new FSM's snapshot, or nil if it cannot take one.
+	blank []byte
+	// fed is set when the FSM has received a snapshot or a command.
+	fed bool
 }
 
-// snapshot is a snapshot with its server. The one without a store stands for the state before the first
-// entry.
-type snapshot struct {
-	*raft.SnapshotMeta
-	of Server
-}
-
-// history is what the servers have together.
-type history struct {
-	servers []Server
-	// newest is the server with the newest log, and last the end of that log.
-	newest Server
-	last   position
-	// snapshots are those of all servers, the newest first. Each has only committed entries.
-	snapshots []snapshot
-}
-
-func readHistory(servers []Server) (*history, error) {
-	h := &history{servers: servers}
-	for _, s := range servers {
-		if s.ID == "" || s.Log == nil || s.Snapshots == nil {
-			return nil, errors.New("each server needs ID, Log and Snapshots")
-		}
-		last, err := h.add(s)
-		if err != nil {
-			return nil, fmt.Errorf("server %s: %w", s.ID, err)
-		}
-		if last.index == 0 { // it would count for the majority, although it may have lost commands
-			return nil, fmt.Errorf("server %s has neither a log nor a snapshot: is a path wrong?", s.ID)
-		}
-		if h.last.before(last) {
-			h.newest, h.last = s, last
-		}
-	}
-	if len(servers) == 0 {
-		return nil, errors.New("an import needs the servers of a majority")
-	}
-	slices.SortStableFunc(h.snapshots, func(a, b snapshot) int { return cmp.Compare(b.Index, a.Index) })
-	return h, nil
-}
-
-// add adds a server's snapshots, and returns the end of its log.
-func (h *history) add(s Server) (last position, err error) {
-	if last.index, err = s.Log.LastIndex(); err != nil {
-		return last, err
-	}
-	if last.index > 0 {
-		var log raft.Log
-		if err := s.Log.GetLog(last.index, &log); err != nil {
-			return last, fmt.Errorf("entry %d: %w", last.index, err)
-		}
-		last.term = log.Term
-	}
-	all, err := s.Snapshots.List()
-	for _, meta := range all {
-		h.snapshots = append(h.snapshots, snapshot{meta, s})
-		if end := (position{meta.Term, meta.Index}); last.before(end) {
-			last = end
-		}
-	}
-	return last, err
-}
-
-// restore restores the newest intact snapshot that the log continues, and returns it. It needs none if the
-// log is whole.
-func (h *history) restore(ctx context.Context, fsm raft.FSM) (*raft.SnapshotMeta, error) {
-	var failures error
-	untouched := true
-	for _, s := range h.snapshots {
-		if err := h.check(ctx, s.SnapshotMeta); err != nil {
-			return nil, errors.Join(failures, err) // an older snapshot needs the same entries
-		}
-		_, r, err := s.of.Snapshots.Open(s.ID)
-		if err == nil {
-			untouched = false
-			err = fsm.Restore(r)
-			_ = r.Close() // the FSM may have closed it
-		}
-		if err == nil {
-			return s.SnapshotMeta, nil
-		}
-		failures = errors.Join(failures, fmt.Errorf("snapshot %s of server %s: %w", s.ID, s.of.ID, err))
-	}
-	if !untouched { // the FSM may have a part of a snapshot
-		return nil, failures
-	}
-	empty := new(raft.SnapshotMeta)
-	if err := h.check(ctx, empty); err != nil {
-		return nil, errors.Join(failures, err)
-	}
-	return empty, nil
-}
-
-// check returns an error unless the log continues a snapshot, and the servers are a majority of the last
-// configuration. Each change adds or removes one server, so such a majority has a member of every majority of
-// the configuration before it too.
-func (h *history) check(ctx context.Context, base *raft.SnapshotMeta) error {
-	members := base.Configuration
-	err := h.each(ctx, base, func(log *raft.Log) {
-		if log.Type == raft.LogConfiguration {
-			members = raft.DecodeConfiguration(log.Data)
-		}
-	})
+func (im *importer) rebuild(ctx context.Context, servers []Server) error {
+	h, err := readHistory(ctx, servers)
 	if err != nil {
 		return err
 	}
-	var voters, present []raft.ServerID
-	for _, m := range members.Servers {
-		if m.Suffrage != raft.Voter {
-			continue
-		}
-		voters = append(voters, m.ID)
-		if slices.ContainsFunc(h.servers, func(s Server) bool { return s.ID == m.ID }) {
-			present = append(present, m.ID)
-		}
+	im.blank, _ = im.writeState(io.Discard)
+	base, err := im.restore(ctx, h)
+	if err != nil {
+		return err
 	}
-	if len(present) <= len(voters)/2 {
-		return fmt.Errorf("the servers %v are no majority of the voters %v, so they may lack acknowledged commands",
-			present, voters)
-	}
-	return nil
+	last := h.newest.last
+	im.numbering = numbering{LastIndex: last.index, LastTerm: last.term, AddTerm: last.term}
+	return h.newest.each(ctx, base, last.index, func(log *raft.Log) {
+		if log.Type == raft.LogCommand {
+			im.fed = true
+			im.applyLog(log)
+		}
+	})
 }
 
-// each visits the entries after a snapshot.
-//
-// A follower that receives a snapshot keeps older entries, which the leader may have replaced. So if the
-// newest snapshot is damaged, each compares the entries with the snapshots that they have to stand in for.
-func (h *history) each(ctx context.Context, base *raft.SnapshotMeta, visit func(*raft.Log)) error {
-	if base.Index > h.last.index {
-		return fmt.Errorf("the snapshot %s is beyond the newest log: are all servers of one cluster?", base.ID)
+// restore restores the first intact snapshot that the newest log continues, and returns it. It needs none if
+// that log is whole.
+func (im *importer) restore(ctx context.Context, h *history) (snapshot, error) {
+	var failures error
+	for _, s := range h.candidates() {
+		err := h.prove(ctx, s)
+		if s.of == nil { // the last candidate
+			if err == nil && !im.fed { // otherwise the FSM may have a part of a snapshot
+				return s, nil
+			}
+			return s, errors.Join(failures, err)
+		}
+		if err == nil {
+			err = im.load(s)
+		}
+		if err == nil {
+			return s, nil
+		}
+		failures = errors.Join(failures, fmt.Errorf("snapshot %s of server %s: %w", s.ID, s.of.ID, err))
 	}
-	term := base.Term
-	for index := base.Index + 1; index <= h.last.index; index++ {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		log := new(raft.Log)
-		if err := h.newest.Log.GetLog(index, log); err != nil {
-			return fmt.Errorf("the log of server %s has a hole at index %d: %w", h.newest.ID, index, err)
-		}
-		contradicts := func(s snapshot) bool { return s.Index == index && s.Term != log.Term }
-		if log.Index != index || log.Term < term || slices.ContainsFunc(h.snapshots, contradicts) {
-			return fmt.Errorf("entry %d of server %s does not belong to the committed log", index, h.newest.ID)
-		}
-		term = log.Term
-		visit(log)
+	return snapshot{}, failures
+}
+
+func (im *importer) load(s snapshot) error {
+	_, r, err := s.of.Snapshots.Open(s.ID)
+	if err != nil {
+		return err
 	}
-	return nil
+	defer func() { _ = r.Close() }() // the FSM may have closed it
+	im.fed = true
+	return im.fsm.Restore(r)
+}
+
+// write writes the snapshot of the machine. An FSM with a database of its own may write nothing, or the same
+// bytes for each state. That works with hashicorp/raft while no server needs a snapshot, but the group would
+// be empty.
+func (im *importer) write(w io.Writer) error {
+	header, err := im.header()
+	if err != nil {
+		return err
+	}
+	if _, err := w.Write(header); err != nil {
+		return err
+	}
+	sum, err := im.writeState(w)
+	if empty := sha256.Sum256(nil); err == nil && im.fed && (bytes.Equal(sum, im.blank) || bytes.Equal(sum, empty[:])) {
+		return errors.New("after all commands, the snapshot of the FSM is empty, or the same as before them. Either there " +
+			"is nothing to import, or Persist does not write the FSM's state")
+	}
+	return err
+}
+
+// writeState writes a snapshot of the FSM, and returns its checksum.
+func (im *importer) writeState(w io.Writer) ([]byte, error) {
+	write, err := im.freeze(nil)
+	if err != nil {
+		return nil, err
+	}
+	sum := sha256.New()
+	if err := write(io.MultiWriter(w, sum)); err != nil {
+		return nil, err
+	}
+	return sum.Sum(nil), nil
 }

@@ -45,16 +45,21 @@ func (dir snapshotFiles) describe(id string) (d description, err error) {
 	}
 	err = json.Unmarshal(text, &d)
 	d.ID = id
+	// The file has no checksum. With a wrong index, Import would skip commands or apply them twice.
+	if named := positionIn(id); err == nil && named.index != 0 && named != (position{d.Term, d.Index}) {
+		err = fmt.Errorf("its description is damaged: it has the term %d and the index %d", d.Term, d.Index)
+	}
 	return d, err
 }
 
-// indexIn returns the index in the name of a snapshot's folder, or 0 for another folder, such as lost+found.
-func indexIn(name string) uint64 {
-	var term, index, millis uint64
-	if _, err := fmt.Sscanf(name, "%d-%d-%d", &term, &index, &millis); err != nil {
-		return 0
+// positionIn returns the position in the name of a snapshot's folder, or zero for another folder, such as
+// lost+found.
+func positionIn(name string) (p position) {
+	var millis uint64
+	if _, err := fmt.Sscanf(name, "%d-%d-%d", &p.term, &p.index, &millis); err != nil {
+		return position{}
 	}
-	return index
+	return p
 }
 
 // List fails if the newest description is damaged, because that snapshot may be the end of its server's log.
@@ -73,14 +78,16 @@ func (dir snapshotFiles) List() (all []*raft.SnapshotMeta, err error) {
 		d, err := dir.describe(f.Name())
 		if err == nil {
 			all, intact = append(all, &d.SnapshotMeta), max(intact, d.Index)
-		} else if index := indexIn(f.Name()); index > damaged {
+		} else if index := positionIn(f.Name()).index; index > damaged {
 			damaged, damage = index, fmt.Errorf("snapshot %s: %w", f.Name(), err)
 		}
 	}
 	if damaged > intact {
 		return nil, damage
 	}
-	slices.SortFunc(all, func(a, b *raft.SnapshotMeta) int { return cmp.Compare(b.Index, a.Index) })
+	slices.SortFunc(all, func(a, b *raft.SnapshotMeta) int { // RecoverCluster may repeat a position
+		return cmp.Or(position{b.Term, b.Index}.compare(position{a.Term, a.Index}), cmp.Compare(b.ID, a.ID))
+	})
 	return all, nil
 }
 
