@@ -57,11 +57,9 @@ type Group struct {
 	moved signal
 	// logApplied is the index of the raft log up to which the state machine has all commands.
 	logApplied atomic.Uint64
-	// slow is set while the state machine has shown no progress for Settings.HangTimeout, and stuck if it also
-	// hangs (supervise.go). yielding is set while a goroutine looks for another leader.
-	slow, stuck, yielding atomic.Bool
-	wake                  chan struct{}
-	running               sync.WaitGroup
+	stall
+	wake    chan struct{}
+	running sync.WaitGroup
 
 	// changes informs those who wait for another leader, term or member.
 	changes signal

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -10,12 +11,17 @@ import (
 	raftmachine "github.com/shoal-kv/shoal/kv/raftstore/machine"
 )
 
-// A state machine that shows no progress for Settings.HangTimeout is slow, and may also hang. One command must
-// not take that long. But the host sees no progress within a batch or a Restore, which may be long and healthy.
+// stall describes a state machine that has shown no progress for Settings.HangTimeout. One command must not
+// take that long. But the host sees no progress within a batch or a Restore, which may be long and healthy.
 //
 //	slow   The leader hands over to a member that is ahead of it, if there is one. No call fails.
-//	stuck  The call has used up HangTimeout for each of its commands, which a Restore never does. The waiting
-//	       commands end as Undetermined, and the leader hands over to any member that works.
+//	stuck  The call has used up HangTimeout for each of its commands, which a Restore never does. The
+//	       waiting commands end as Undetermined, and the leader hands over to any member that works.
+type stall struct {
+	slow, stuck atomic.Bool
+	// yielding is set while a goroutine looks for another leader.
+	yielding atomic.Bool
+}
 
 // supervise hands over the leadership of groups whose commands this host cannot apply. It adds up its own
 // pauses instead of reading a clock, so that a process which was suspended finds no hang.

@@ -16,8 +16,8 @@ import (
 // histories. Raft.Restore stores its snapshot before anything is committed, and RecoverCluster lets a server
 // continue without the others, even in the same terms. And raft-boltdb has no checksums.
 //
-// So the history is the state of the newest server, and all that another server has must agree with it. Import
-// never guesses which side of a contradiction is right: the administrator leaves a server out.
+// So the history is the state of the newest server, and all that another server has must agree with it.
+// Import never guesses which side of a contradiction is right: the administrator leaves a server out.
 
 // history is the state of the newest server, which the other servers confirm.
 type history struct {

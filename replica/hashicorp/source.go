@@ -62,7 +62,7 @@ func readSource(server Server) (s *source, err error) {
 	if err := s.findLast(); err != nil {
 		return nil, err
 	}
-	// Each of these servers would count for the majority, although it may lack commands that it has acknowledged.
+	// Each of these servers would count for the majority, although it may lack acknowledged commands.
 	switch term := s.currentTerm(); {
 	case s.last.index == 0:
 		return nil, errors.New("it has neither a log nor a snapshot: is a path wrong?")

@@ -130,7 +130,7 @@ func (a *Applier) replaceByUpload(snap engine.Snapshot, c *Command) error {
 	})
 }
 
-// ReadUpload passes the state that a Restore names to read. Unlike most methods, it can be called at any time.
+// ReadUpload passes the state that a Restore names to read. It can be called at any time.
 func (a *Applier) ReadUpload(snap engine.Snapshot, c *Command, read func(io.Reader) error) error {
 	return a.readParts(snap, engine.Default, uploadOf(c).parts(a.group), c.Numbers[2], read)
 }
