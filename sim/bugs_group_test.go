@@ -15,8 +15,8 @@ var groupBugs = []bug{
 	},
 	{
 		name: "group-does-not-wait-for-latches", pitfall: "groups", file: "kv/request/group.go",
-		old:    "		x.Start(t)\n",
-		broken: "		if x.Start(t) == Wait {\n			t.step = Read\n		}\n",
+		old:    "		t.next = x.Start(t)\n",
+		broken: "		if t.next = x.Start(t); t.next == Wait {\n			t.step, t.next = Read, Read\n		}\n",
 	},
 	{
 		name: "group-loses-a-write", pitfall: "groups", file: "kv/request/group.go",
@@ -35,7 +35,7 @@ var groupBugs = []bug{
 	},
 	{
 		name: "group-ignores-the-outcome", pitfall: "groups", file: "kv/request/group.go",
-		old:    `		x.Written(t, err)`,
-		broken: `		x.Written(t, nil)`,
+		old:    `x.Written(t, err)`,
+		broken: `x.Written(t, nil)`,
 	},
 }

@@ -92,7 +92,7 @@ func (k *leaderMemory) order(t *Task, issued uint64, chooses bool) {
 	}
 	k.reads.note(t, version)
 	if len(k.writers) > 0 && t.needs.Isolated {
-		k.followWriters(t, sees)
+		k.followWriters(t, sees, anyWriter)
 	}
 }
 
@@ -122,22 +122,39 @@ func (k *leaderMemory) register(t *Task, issued uint64) {
 func (o *ordering) unproven() bool { return o.least < o.wanted }
 
 // followWriters makes a reader wait for the writes of its keys that may be committed at or below a timestamp.
-func (k *leaderMemory) followWriters(t *Task, ts uint64) {
+// It considers only the writers that counts selects.
+func (k *leaderMemory) followWriters(t *Task, ts uint64, counts func(w *Task) bool) {
 	for _, key := range t.needs.Keys {
-		t.follow(k.committing[string(key)], ts)
+		if w := k.committing[string(key)]; w != nil && counts(w) {
+			t.follow(w, ts)
+		}
 	}
 	for _, r := range t.needs.Ranges {
 		for w := range k.writers { // order-free: each writer has its own list
-			if w.Target.RegionID == t.Target.RegionID && r.containsAny(w.needs.Latches) {
+			if w.Target.RegionID == t.Target.RegionID && counts(w) && r.containsAny(w.needs.Latches) {
 				t.follow(w, ts)
 			}
 		}
 	}
 }
 
-// follow makes a reader wait for a write that it may have to see. w may be nil.
+func anyWriter(*Task) bool { return true }
+
+// followBatches makes a validating writer wait for the batches that have registered while it waited for its
+// commit timestamp.
+//
+// T30: every other writer that registers later commits at or above that timestamp, because it sees the
+// validator's version and waits for the same answer of the scheduler, or a later one. A batch instead fetches
+// timestamps of its own, which may be lower. A batch waits for no writer, so no cycle can form.
+func (k *leaderMemory) followBatches(t *Task) {
+	if t.needs.Isolated {
+		k.followWriters(t, t.order.least, func(w *Task) bool { return w.batch != nil })
+	}
+}
+
+// follow makes a reader wait for a write that it may have to see.
 func (t *Task) follow(w *Task, ts uint64) {
-	if w == nil || w == t || w.order.least > ts {
+	if w == t || w.order.least > ts {
 		return
 	}
 	if n := len(w.order.readers); n == 0 || w.order.readers[n-1] != t { // else w was already found by another key

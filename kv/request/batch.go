@@ -27,7 +27,8 @@ import (
 // T32: a member's result depends on the writes before it, so it counts only if the whole entry is applied.
 // After a rejection each member is executed again. To propose its writes separately, as a Group does, would
 // commit a sum that includes a rejected addition. A member that writes nothing, because it has found a
-// conflict, a lock or an error, is executed again too, and then waits or fails as it does without batches.
+// conflict or an error, is executed again too, and then fails as it does without batches. Members write no
+// locks, so a member that has found one keeps that result.
 //
 // The timestamps are fetched after the batch has registered. So they are above the versions of all readers
 // that do not wait for it (T7), and the scheduler has issued them (T29). The batch also latches the keys that
@@ -49,6 +50,8 @@ type batch struct {
 	keys, size int
 	// first is the commit timestamp of the first member. The others count on from it.
 	first uint64
+	// abandoned is set if the head's caller has given up before the execution.
+	abandoned bool
 }
 
 // member is a command in a batch. The head's goroutine executes it without the executor, and does not use the
@@ -58,6 +61,8 @@ type member struct {
 	needs Needs
 	// response is set if the member has writes in the entry.
 	response Response
+	// locked is its result if it has found another transaction's lock.
+	locked *Result
 }
 
 func (b *batch) add(t *Task) {
@@ -173,8 +178,14 @@ func (t *Task) runBatch(ctx context.Context, now time.Time) (Result, error) {
 			continue
 		}
 		own, err := m.needs.Commits(commitTS).Execute(ctx, snap, now)
+		if err != nil || checkVersion(own.Version, t.safePoint) != nil {
+			continue
+		}
+		if own.Locked {
+			m.locked = new(own)
+		}
 		size := SizeOf(own.Writes)
-		if err != nil || len(own.Writes) == 0 || size > room || checkVersion(own.Version, t.safePoint) != nil {
+		if size == 0 || size > room {
 			continue
 		}
 		m.response, writes, room = own.Response, append(writes, own.Writes...), room-size
@@ -241,8 +252,10 @@ func (x *Executor) answerMembers(head *Task, err error) {
 	}
 }
 
-// endBatch follows the release of a task's latches. The members of its batch that have no answer start again.
-// Each is executed once outside of any batch, or a member that always fails would never get its answer.
+// endBatch follows the release of a task's latches, and continues the members of its batch that have no
+// answer. A member that has failed is executed once outside of any batch, or one that always fails would
+// never get its answer. The others may batch again: each that runs alone costs a raft entry, and ends the
+// batch before it.
 func (x *Executor) endBatch(head *Task) {
 	b := head.batch
 	if b == nil {
@@ -250,11 +263,24 @@ func (x *Executor) endBatch(head *Task) {
 	}
 	head.batch, head.needs, head.wait.alone = nil, b.members[0].needs, true
 	head.order.ahead = 0
-	for i := 1; i < len(b.members); i++ {
-		if t := b.members[i].task; t.step == Write {
-			t.wait.alone = true
+	for _, m := range b.members[1:] {
+		switch t := m.task; {
+		case t.step != Write: // it has its answer
+		case m.locked != nil && head.read.err == nil:
+			x.meetLock(t, *m.locked)
+		default:
+			t.wait.alone = !b.abandoned
 			x.restart(t)
 		}
+	}
+}
+
+// meetLock continues a member that has found a lock: it waits for the lock's end, or is answered.
+func (x *Executor) meetLock(t *Task, result Result) {
+	t.Result = result
+	waits := result.Committing != nil && x.awaitCommit(t)
+	if !waits {
+		x.wake(t, t.answer(nil))
 	}
 }
 

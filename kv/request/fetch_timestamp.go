@@ -95,6 +95,7 @@ func (x *Executor) prove(t *Task) {
 	o.wanted = max(o.least, min(o.wanted, x.issued+1))
 	o.least = o.wanted
 	delete(x.awaiting, t)
+	x.memory.followBatches(t)
 	if o.ahead--; o.ahead == 0 {
 		t.wakeToRead()
 	}

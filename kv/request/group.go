@@ -117,7 +117,7 @@ func (g *Group) TakesTurns() bool {
 // StartGroup begins the tasks of a group.
 func (x *Executor) StartGroup(g *Group) Parted {
 	for _, t := range g.Tasks {
-		x.Start(t)
+		t.next = x.Start(t)
 	}
 	return g.part()
 }
@@ -166,7 +166,7 @@ func (g *Group) Execute(ctx context.Context, snap storage.Snapshot, err error, n
 func (x *Executor) GroupExecuted(g *Group) Parted {
 	open := g.open()
 	for _, t := range g.Tasks[:g.executed] {
-		x.Executed(t)
+		t.next = x.Executed(t)
 	}
 	g.executed, g.Tasks = 0, open
 	return g.part()
@@ -201,7 +201,7 @@ func (x *Executor) GroupWritten(g *Group, err error) Parted {
 	open, repeat := g.open(), len(g.Tasks) > 1 && ConcernsOneKey(err)
 	for _, t := range g.Tasks {
 		if !repeat || t.step == Answer {
-			x.Written(t, err)
+			t.next = x.Written(t, err)
 		}
 	}
 	g.Tasks = open
@@ -253,18 +253,31 @@ func (x *Executor) GiveUpGroup(g *Group, cause error) (answered []*Task) {
 	return answered
 }
 
+// AbandonGroup ends a group for which the shell has no goroutine any more. The shell has not begun the
+// group's step, so a write is rejected, and releases its latches.
+func (x *Executor) AbandonGroup(g *Group) {
+	x.GiveUpGroup(g, context.Canceled)
+	if g.step == Write {
+		x.GroupWritten(g, context.Canceled)
+	}
+}
+
 // part separates the tasks that have ended, and those whose next step differs from that of the others.
+//
+// T33: it follows the step that the executor has returned for each task, and not the task's present state. A
+// later task of the same event may already have woken a waiter, or taken it into a batch. That waiter must
+// still leave with the step Wait, or its call of Wake would be left over for some later wait.
 func (g *Group) part() (p Parted) {
 	if len(g.Tasks) == 1 {
-		return g.Continue(g.Tasks[0].step)
+		return g.Continue(g.Tasks[0].next)
 	}
 	g.step = Answer
 	for _, t := range g.Tasks {
-		if t.step == Write || t.step == Read && !t.takesLong() && g.step != Write {
-			g.step = t.step
+		if t.next == Write || t.next == Read && !t.takesLong() && g.step != Write {
+			g.step = t.next
 		}
 	}
-	stays := func(t *Task) bool { return t.step == g.step && t.step != Answer && !t.takesLong() }
+	stays := func(t *Task) bool { return t.next == g.step && t.next != Answer && !t.takesLong() }
 	if !slices.ContainsFunc(g.Tasks, func(t *Task) bool { return !stays(t) }) {
 		return p
 	}
@@ -273,11 +286,11 @@ func (g *Group) part() (p Parted) {
 		switch {
 		case stays(t):
 			stay = append(stay, t)
-		case t.step == Answer:
+		case t.next == Answer:
 			p.Answered = append(p.Answered, t)
 		default:
 			alone := Alone(t)
-			alone.step = t.step
+			alone.step = t.next
 			p.Alone = append(p.Alone, alone)
 		}
 	}

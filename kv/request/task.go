@@ -51,7 +51,9 @@ type Task struct {
 	Undetermined bool
 
 	plan
-	step Step
+	// step is the task's state, which other tasks' events change. next is the step that the executor has last
+	// returned for it within a group.
+	step, next Step
 	// latches is nil unless the task holds latches, or waits for them.
 	latches *latch.Set
 	// batch is nil unless the task is the head of a batch (batch.go). Its needs are then those of all members.

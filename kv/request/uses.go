@@ -33,11 +33,12 @@ type Uses struct {
 	Ends, ForReaders bool
 }
 
-// Prewrite is what the rate limits of a keyspace need to know of a prewrite.
+// Prewrite is what the rate limits of a keyspace need to know of a step that precedes the decision of a
+// commit: a prewrite, a validation, or an atomic command.
 type Prewrite struct {
 	// StartTS identifies the transaction.
 	StartTS uint64
-	// OthersExpire is set if the transaction has further prewrites, and no heartbeat extends their locks.
+	// OthersExpire is set if the transaction may have other locks, which expire while it waits.
 	OthersExpire bool
 	// OnlyReceipt is set if its only value is a small receipt of the HTTP gateway, which a full keyspace allows.
 	OnlyReceipt bool

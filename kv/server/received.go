@@ -41,7 +41,13 @@ type received struct {
 
 func newReceived(of method, req request.Request) *received {
 	r := &received{of: of, req: req, woken: make(chan request.Step, 1), began: time.Now()}
-	r.wake = func(step request.Step) { r.woken <- step }
+	r.wake = func(step request.Step) {
+		select {
+		case r.woken <- step:
+		default: // the executor's mutex is held, so a blocking send would silently stop all requests
+			panic("T33: a task was woken twice in one wait")
+		}
+	}
 	return r
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/internal/atomicpb"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
@@ -331,4 +332,56 @@ type countedSteps struct {
 func (i countedSteps) Next() bool {
 	*i.steps++
 	return i.Iterator.Next()
+}
+
+// T30: a reader whose clock is ahead makes a bill wait for the scheduler. Meanwhile a batch changes the price
+// that the bill has read, at a lower timestamp than the bill gets.
+func TestAValidationWaitsForABatchThatOvertakesIt(t *testing.T) {
+	price := keyrange.Range{Start: b("p"), End: b("q")}
+	for name, read := range map[string]atomicpb.Request{
+		"key": {Keys: [][]byte{b("price")}}, "range": {Ranges: []keyrange.Range{price}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHotKey(t)
+			h.send(getAtVersion("bill", 900))
+			read.Start, read.ReadAt, read.Writes = 20, 20, []atomicpb.Write{{Key: b("bill"), Value: b("old price")}}
+			h.send(atomicOf(read), addOf(21, "c", 1), atomicOf(atomicpb.Request{Start: 22, Writes: []atomicpb.Write{
+				{Op: atomicpb.Add, Key: b("c"), By: 1}, {Key: b("price"), Value: b("new")},
+			}}))
+			h.write(h.holder)
+			h.fetch()
+			h.answer(200)
+			require.Equal(t, []string{"read ", "price Optimistic", "at 101", "at 102"}, h.finish())
+		})
+	}
+}
+
+// An order across regions locks a busy counter for a moment. It may be younger than the additions that wait.
+func TestMembersThatMeetALockBatchAgain(t *testing.T) {
+	for _, order := range []uint64{15, 90} {
+		h := newHotKey(t)
+		h.send(prewriteOf(order, put("c", "7")))
+		for i := range uint64(50) {
+			h.send(addOf(20+i, "c", 1))
+		}
+		h.write(h.holder)
+		for h.step() {
+		}
+		h.send(commitOf(order, 95, "c"))
+		h.finish()
+		require.Equal(t, "57", h.valueAt(1000))
+		require.Equal(t, 4, h.entries, "the lock, its commit, the addition that finds the latch free, and one batch")
+	}
+}
+
+func TestMembersBatchAgainAfterTheirHeadHasGivenUp(t *testing.T) {
+	h := newHotKey(t)
+	for i := range uint64(20) {
+		h.send(addOf(20+i, "c", 1))
+	}
+	h.write(h.holder)
+	h.steps[h.tasks[0]] = h.x.GiveUp(h.tasks[0], context.Canceled)
+	h.finish()
+	require.Equal(t, "20", h.valueAt(1000))
+	require.Equal(t, 2, h.entries, "the first member finds the latch free, and the others share an entry")
 }

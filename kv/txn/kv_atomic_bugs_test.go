@@ -14,6 +14,9 @@ func TestDeliberateBugsOfValidations(t *testing.T) {
 		Name: "a writer with the same timestamp is not awaited", File: "../request/async_commit.go",
 		Old: "t.order.wanted-1, t.order.wanted", Broken: "t.order.wanted-1, t.order.wanted-1",
 	})
+	bugs.Catch(t, "TestAValidationWaitsForABatchThatOvertakesIt", bugs.Bug{
+		Name: "a later batch is not awaited", File: "../request/fetch_timestamp.go", Old: "x.memory.followBatches(t)", Broken: "",
+	})
 	bugs.Catch(t, "TestChangesWithoutRecordsFailTheValidation", bugs.Bug{
 		Name: "gaps are ignored", File: "validation.go", Old: "return v.checkGaps()", Broken: "return nil",
 	}, bugs.Bug{
