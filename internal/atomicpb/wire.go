@@ -30,6 +30,7 @@ const (
 	commitTSField protowire.Number = iota + 1
 	twoPhasesField
 	refusedField
+	sumField
 )
 
 // MaxItems limits the writes, keys and ranges of a request together. Each needs more memory than its bytes.
@@ -136,6 +137,9 @@ func (r *Response) Encode() []byte {
 		refused, _ := r.Refused.Marshal() // the generated code has no errors
 		b = appendBytes(b, refusedField, refused)
 	}
+	for _, sum := range r.Sums {
+		b = appendBytes(b, sumField, sum)
+	}
 	return b
 }
 
@@ -150,6 +154,8 @@ func (r *Response) Decode(data []byte) error {
 		case refusedField:
 			r.Refused = new(kvrpcpb.KeyError)
 			return r.Refused.Unmarshal(field)
+		case sumField:
+			r.Sums = append(r.Sums, field[:len(field):len(field)])
 		default:
 			return errors.Errorf("field %d of the answer is unknown", num)
 		}

@@ -97,7 +97,7 @@ func (t *KeyspaceTable) checkLimits(q *Applicant, uses *request.Uses) (reads *Bu
 	var writes *Bucket
 	written := uses.Adds
 	switch {
-	case k.Full && uses.Prewrite.StartTS != 0:
+	case k.Full && q.Writes && uses.Prewrite.StartTS != 0:
 		writes, written = k.deletes, sizeOfRecords(uses.Changed().Keys)+uses.Adds
 	case uses.Adds > 0:
 		writes = k.writes

@@ -10,6 +10,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
@@ -302,4 +303,24 @@ func TestACommitIsAdmittedAsAWhole(t *testing.T) {
 		g.now += commitTime
 		require.Zero(t, g.admitted(t, 1, prewriteOf(11, 1)), "an admission ends")
 	}
+}
+
+// The prewrites of a large commit put its keyspace into debt. Its other steps must not wait for that debt.
+func TestACommitThatHasBegunCanEnd(t *testing.T) {
+	g := newLimited(shopWith(registration.KeyspaceLimits{Requests: 10}))
+	prewrite := &kvrpcpb.PrewriteRequest{StartVersion: 5, PrimaryLock: shopKey}
+	for range 2000 {
+		prewrite.Mutations = append(prewrite.Mutations, &kvrpcpb.Mutation{Key: shopKey})
+	}
+	validation := func(start uint64) request.Request {
+		q := atomicpb.Request{Start: start, ReadAt: start, CommitAt: 9, Keys: shopKeys}
+		return &kvrpcpb.RawCoprocessorRequest{CoprName: atomicpb.Name, Data: q.Encode()}
+	}
+	require.NoError(t, g.admit(t, prewrite))
+	require.NoError(t, g.admit(t, validation(5)))
+	check := &kvrpcpb.GetRequest{Context: &kvrpcpb.Context{TxnSource: atomicpb.OnlyVersion}, Key: shopKey, Version: 6}
+	require.NoError(t, g.admit(t, check))
+
+	require.ErrorContains(t, g.admit(t, validation(6)), "the transaction's locks would expire meanwhile")
+	require.Zero(t, g.admitted(t, 1, &kvrpcpb.GetRequest{Key: shopKey, Version: 5}))
 }

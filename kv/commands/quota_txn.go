@@ -11,8 +11,8 @@ import (
 
 // A client divides a large commit into many prewrites. If each of them had to wait for the keyspace's rate,
 // the locks of the first prewrite would expire before the last one passes, and every attempt would be rolled
-// back. So a store admits a commit as a whole: after one prewrite, the others pass too, and the keyspace pays
-// off the debt afterwards.
+// back. So a store admits a commit as a whole: after one prewrite, the others and the validations pass too,
+// and the keyspace pays off the debt afterwards.
 //
 // Stores do not know what other stores have admitted. A store whose debt would outlast the locks that a
 // commit may have elsewhere refuses the commit with a final error, which names the limit.

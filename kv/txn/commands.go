@@ -13,6 +13,9 @@ import (
 func Command(r *request.Rules, req request.Request) request.Command {
 	switch q := req.(type) {
 	case *kvrpcpb.GetRequest:
+		if q.Context.GetTxnSource() == atomicpb.OnlyVersion {
+			return kvCheckVersion{kvGet{reading{r}, q}}
+		}
 		return kvGet{reading{r}, q}
 	case *kvrpcpb.BatchGetRequest:
 		return kvBatchGet{reading{r}, q, false}

@@ -81,6 +81,7 @@ func (c *kvAtomic) Needs() (request.Needs, error) {
 	}
 	needs.Isolated = len(q.Keys)+len(q.Ranges) > 0
 	needs.Short = len(q.Ranges) == 0 && len(c.users) <= request.FewKeys
+	needs.Prewrite = request.Prewrite{StartTS: q.Start, OthersExpire: q.CommitAt > 0}
 	if len(q.Writes) > 0 {
 		c.needsToWrite(&needs)
 	}
@@ -91,7 +92,7 @@ func (c *kvAtomic) Needs() (request.Needs, error) {
 const sumSize = 20
 
 func (c *kvAtomic) needsToWrite(needs *request.Needs) {
-	needs.Since, needs.Prewrite.StartTS = c.oldest(), c.req.Start
+	needs.Since = c.oldest()
 	for i := range c.req.Writes {
 		w := &c.req.Writes[i]
 		needs.Overwrites = needs.Overwrites || !w.Read
@@ -146,7 +147,7 @@ func (c *kvAtomic) Execute(ctx context.Context, snap storage.Snapshot, _ time.Ti
 		if len(c.req.Writes) == 0 {
 			return c.validation(snap, t, c.req.CommitAt).run(ctx)
 		}
-		return c.commit(ctx, snap, t, &result)
+		return c.commit(ctx, snap, t, &result, &resp)
 	})
 	at, repeated := stderrors.AsType[committedError](err)
 	switch {
@@ -157,13 +158,23 @@ func (c *kvAtomic) Execute(ctx context.Context, snap storage.Snapshot, _ time.Ti
 	case err != nil:
 		return request.Result{}, err
 	case resp.Refused != nil:
-		resp.CommitTS = 0
-		if len(c.req.Writes) > 0 { // a validator has locks of its own, for which the other one may be waiting
-			result.Committing = committing(resp.Refused, c.req.Start)
-		}
+		resp.CommitTS, resp.Sums = 0, nil
+		result.Locked, result.Committing = resp.Refused.Locked != nil, c.awaited(resp.Refused)
 	}
 	result.Response = &kvrpcpb.RawCoprocessorResponse{Data: resp.Encode()}
 	return result, nil
+}
+
+// awaited returns the key of a lock for whose end the command waits in the store, or nil. A transaction with
+// locks of its own must not wait for one that may be waiting for it.
+func (c *kvAtomic) awaited(refused *kvrpcpb.KeyError) []byte {
+	switch {
+	case len(c.req.Writes) == 0: // a validation
+		return nil
+	case c.req.CommitAt > 0: // it has locks in other regions
+		return committing(refused, c.req.Start)
+	}
+	return committing(refused, max(c.req.Start, refused.GetLocked().GetLockVersion()+1))
 }
 
 func (*kvAtomic) Fail(f request.Failure) request.Response {
@@ -174,7 +185,9 @@ func (*kvAtomic) Fail(f request.Failure) request.Response {
 const maxVisitedUnderLatches = 4096
 
 // commit validates the reads, and adds the records of the writes to t.
-func (c *kvAtomic) commit(ctx context.Context, snap storage.Snapshot, t *mvcc.Txn, result *request.Result) error {
+func (c *kvAtomic) commit(ctx context.Context, snap storage.Snapshot, t *mvcc.Txn, result *request.Result,
+	resp *atomicpb.Response,
+) error {
 	if c.commitTS == 0 {
 		return errTwoPhases
 	}
@@ -200,7 +213,7 @@ func (c *kvAtomic) commit(ctx context.Context, snap storage.Snapshot, t *mvcc.Tx
 			return err
 		}
 		if failed == nil {
-			failed = c.apply(t, w, key)
+			failed = c.apply(t, w, key, resp)
 		}
 	}
 	return cmp.Or(v.run(ctx), failed)
@@ -274,7 +287,7 @@ func (c *kvAtomic) checkWritable(v *validation, w *atomicpb.Write, key []byte, r
 }
 
 // apply adds the record of a write.
-func (c *kvAtomic) apply(t *mvcc.Txn, w *atomicpb.Write, key []byte) error {
+func (c *kvAtomic) apply(t *mvcc.Txn, w *atomicpb.Write, key []byte, resp *atomicpb.Response) error {
 	l, value := keys.Lock{Kind: keys.KindPut, StartTS: t.StartTS}, w.Value
 	switch w.Op {
 	case atomicpb.Delete:
@@ -286,6 +299,9 @@ func (c *kvAtomic) apply(t *mvcc.Txn, w *atomicpb.Write, key []byte) error {
 		}
 		if value, err = atomicpb.Sum(c.shown(w.Key), old, w.By); err != nil {
 			return err
+		}
+		if c.context.GetTxnSource() == atomicpb.WithSums {
+			resp.Sums = append(resp.Sums, value)
 		}
 	}
 	return t.CommitAtOnce(key, &l, value, c.commitTS)

@@ -41,3 +41,17 @@ func (c kvGet) Execute(_ context.Context, snap storage.Snapshot, _ time.Time) (r
 func (kvGet) Fail(f request.Failure) request.Response {
 	return &kvrpcpb.GetResponse{RegionError: f.Region, Error: f.KeyError()}
 }
+
+// kvCheckVersion is a get that only fails if gc has passed its version. A client sends it to learn whether it
+// can trust a rollback (T31). It returns no data, and so may pass where only the ends of transactions do.
+type kvCheckVersion struct{ kvGet }
+
+func (c kvCheckVersion) Needs() (request.Needs, error) {
+	needs := request.Needs{Uses: request.OneKey(c.req.Key), Snapshot: true, Short: true}
+	needs.Ends = true
+	return needs, nil
+}
+
+func (c kvCheckVersion) Execute(context.Context, storage.Snapshot, time.Time) (request.Result, error) {
+	return request.Result{Version: c.req.Version, Response: &kvrpcpb.GetResponse{NotFound: true}}, nil
+}
