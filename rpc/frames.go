@@ -196,8 +196,12 @@ func (c followedReadyConn) ReadOnReady(size int, pool mem.BufferPool) (*[]byte, 
 // received follows the result of a read. It returns an error if the port has evicted the connection.
 func (c *followedConn) received(b []byte, err error) error {
 	l := c.slot.limiter
-	if grew := c.followClient(b); grew && l.Bytes > 0 && l.bytes.Load() > l.Bytes {
+	grew := c.followClient(b)
+	if grew && l.Bytes > 0 && l.bytes.Load() > l.Bytes {
 		l.shed()
+	}
+	if report := c.slot.progress.Load(); grew && report != nil {
+		(*report)()
 	}
 	if why := c.slot.evicted.Load(); why != nil {
 		c.goAway(*why)

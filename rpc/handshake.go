@@ -340,13 +340,15 @@ type handshakes struct {
 	Security
 	// host is the host for which the server's certificate must be valid; "" means the host of the address.
 	host string
+	// received, unless nil, counts the bytes that a client reads.
+	received *atomic.Uint64
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
 func (h handshakes) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn,
 	credentials.AuthInfo, error,
 ) {
-	if raw = newSocket(raw); !h.Enabled() {
+	if raw = countReceived(newSocket(raw), h.received); !h.Enabled() {
 		return raw, h.info(), nil
 	}
 	host := h.host

@@ -94,6 +94,8 @@ type slot struct {
 	streams, idleSince atomic.Int64
 	// evicted is the reason why the port closes the connection.
 	evicted atomic.Pointer[string]
+	// progress is the function of OnProgress, or nil.
+	progress atomic.Pointer[func()]
 }
 
 func (s *slot) setStreams(n int) {

@@ -99,7 +99,7 @@ func DialOwn(addr string, sec Security) (*grpc.ClientConn, error) {
 	if !sec.Enabled() {
 		return Dial(addr, sec)
 	}
-	return Dial(addr, sec, grpc.WithTransportCredentials(handshakes{sec, sec.current().host()}))
+	return Dial(addr, sec, grpc.WithTransportCredentials(handshakes{Security: sec, host: sec.current().host()}))
 }
 
 // Listen opens a TCP listener at addr, which is host:port with or without a scheme. Port 0 means any free
