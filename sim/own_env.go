@@ -123,6 +123,22 @@ func (e ownEnv) Outlast(ctx context.Context) (context.Context, context.CancelFun
 	return own.on(&thread{Program: own.Program, cl: e.cl, deadline: deadline}), func() {}
 }
 
+// Every implements keyclient.Env.
+func (e ownEnv) Every(ctx context.Context, d time.Duration, work func(context.Context)) (stop func()) {
+	stopped := false
+	var run func()
+	run = func() {
+		if !stopped && ctx.Err() == nil {
+			e.cl.spawn(d, func(t *thread) {
+				work(ctx.(*ownContext).on(t))
+				e.cl.p.After(d, run)
+			})
+		}
+	}
+	e.cl.p.After(d, run)
+	return func() { stopped = true }
+}
+
 // Background implements keyclient.Env.
 func (e ownEnv) Background(ctx context.Context, work func(context.Context)) {
 	e.cl.spawn(resolveBy, func(t *thread) { work(ctx.(*ownContext).on(t)) })

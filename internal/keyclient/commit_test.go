@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
@@ -27,15 +28,26 @@ type scripted struct {
 	// answer returns the response to a request; nil loses it. sent describes the requests.
 	answer func(Request) Response
 	sent   []string
+	// code accompanies each response.
+	code errcode.Code
+	// now is the time, and every is the work of the last call of Every, until it is stopped.
+	now   time.Duration
+	every func(context.Context)
 }
 
 func newScripted(answer func(Request) Response) (*Client, *scripted) {
-	e := &scripted{ts: 10, answer: answer}
+	e := &scripted{ts: 10, now: time.Second, answer: answer}
 	return New(e, Config{}), e
 }
 
-func (e *scripted) Timestamp(context.Context) (uint64, error) { e.ts++; return e.ts, nil }
-func (*scripted) Now() time.Duration                          { return time.Second }
+func (e *scripted) Timestamp(context.Context) (uint64, error)     { e.ts++; return e.ts, nil }
+func (e *scripted) Now() time.Duration                            { return e.now }
+func (*scripted) Pause(ctx context.Context, _ time.Duration) bool { return ctx.Err() == nil }
+
+func (e *scripted) Every(_ context.Context, _ time.Duration, work func(context.Context)) func() {
+	e.every = work
+	return func() { e.every = nil }
+}
 
 func (*scripted) Background(ctx context.Context, work func(context.Context)) { work(ctx) }
 
@@ -57,6 +69,7 @@ func (e *scripted) Exchange(_ context.Context, calls []Call) {
 	for i := range calls {
 		e.sent = append(e.sent, describe(calls[i].Request))
 		calls[i].Response = e.answer(calls[i].Request)
+		calls[i].Code = e.code
 	}
 }
 
@@ -91,6 +104,8 @@ func succeed(req Request) Response {
 		return &kvrpcpb.PrewriteResponse{}
 	case *kvrpcpb.CleanupRequest:
 		return &kvrpcpb.CleanupResponse{}
+	case *kvrpcpb.GetRequest:
+		return &kvrpcpb.GetResponse{}
 	case *kvrpcpb.ResolveLockRequest:
 		return &kvrpcpb.ResolveLockResponse{}
 	}
@@ -203,4 +218,121 @@ func TestCommitsOnStoresOfAnEarlierRelease(t *testing.T) {
 		require.Equal(t, errcode.OldStore, errcode.Of(err))
 		require.ErrorContains(t, err, "upgrade all stores")
 	}
+}
+
+// A reader whose clock is ahead pushes every commit timestamp, also if the transaction has read nothing.
+func TestABlindCommitIsNotPushedForever(t *testing.T) {
+	c, e := newScripted(nil)
+	e.answer = func(req Request) Response {
+		if _, is := req.(*kvrpcpb.CommitRequest); is && len(e.sent) < 100 {
+			return &kvrpcpb.CommitResponse{Error: &kvrpcpb.KeyError{CommitTsExpired: &kvrpcpb.CommitTsExpired{}}}
+		}
+		return succeed(req)
+	}
+	txn := large("item", 2000)
+	_, err := c.Commit(t.Context(), txn)
+	require.True(t, errcode.RolledBack(err))
+
+	e.sent, txn.Repeated = nil, true
+	_, _ = c.Commit(t.Context(), txn)
+	require.Contains(t, e.sent[0], "prewrite above 0,")
+}
+
+// large returns a transaction that writes n keys.
+func large(prefix string, n int) Commit {
+	txn := Commit{Start: 5}
+	for i := range n {
+		txn.Writes = append(txn.Writes, Write{Key: fmt.Appendf(nil, "%s/%04d", prefix, i), Value: []byte("v")})
+	}
+	return txn
+}
+
+// Each lock contains the primary key.
+func TestALongFirstKeyDoesNotInflateTheLocks(t *testing.T) {
+	for _, repeatable := range []bool{false, true} {
+		largest, total := 0, 0
+		c, _ := newScripted(func(req Request) Response {
+			if q, is := req.(*kvrpcpb.PrewriteRequest); is {
+				size := len(q.Mutations) * len(q.PrimaryLock)
+				largest, total = max(largest, size), total+size
+			}
+			return succeed(req)
+		})
+		txn := large("item", 1100)
+		txn.Writes[0].Key, txn.Repeatable = []byte(strings.Repeat("a", 8<<10)), repeatable
+		_, _ = c.Commit(t.Context(), txn)
+		require.Positive(t, largest)
+		require.LessOrEqual(t, largest, batchBytes)
+		require.True(t, repeatable || total < 20<<10, "the locks have %d bytes", total)
+	}
+}
+
+func TestASlowCommitExtendsItsLocksUnlessItPauses(t *testing.T) {
+	c, e := newScripted(nil)
+	var ttls []uint64
+	refusals := 0
+	e.answer = func(req Request) Response {
+		switch q := req.(type) {
+		case *kvrpcpb.TxnHeartBeatRequest:
+			ttls = append(ttls, q.AdviseLockTtl)
+			return &kvrpcpb.TxnHeartBeatResponse{}
+		case *kvrpcpb.PrewriteRequest:
+			e.now += 10 * time.Second
+			if len(q.Mutations) == 1 { // the primary key, which has no lock yet
+				break
+			}
+			e.every(t.Context())
+			if refusals++; refusals <= 10 {
+				return &kvrpcpb.PrewriteResponse{RegionError: &errorpb.Error{ServerIsBusy: &errorpb.ServerIsBusy{}}}
+			}
+		}
+		return succeed(req)
+	}
+	txn := large("item", 3)
+	txn.Writes[0].Value = make([]byte, batchBytes)
+	_, err := c.Commit(t.Context(), txn)
+	require.NoError(t, err)
+	require.Equal(t, []uint64{13_000, 23_000, 33_000, 43_000}, ttls, "the first two retries need no pause")
+	require.Nil(t, e.every)
+}
+
+// T29: the store of the primary key has chosen a timestamp that the scheduler has not issued yet.
+func TestOtherRegionsCommitAtAnIssuedTimestamp(t *testing.T) {
+	c, e := newScripted(nil)
+	e.answer = func(req Request) Response {
+		switch q := req.(type) {
+		case *kvrpcpb.RawCoprocessorRequest:
+			return &kvrpcpb.RawCoprocessorResponse{Data: (&atomicpb.Response{CommitTS: e.ts + 1}).Encode()}
+		case *kvrpcpb.CommitRequest:
+			require.LessOrEqual(t, q.CommitVersion, e.ts)
+		}
+		return succeed(req)
+	}
+	_, err := c.Commit(t.Context(), Commit{Start: 5, Writes: []Write{{Key: []byte("b")}, {Key: []byte("z")}}})
+	require.NoError(t, err)
+	require.Equal(t, []string{"prewrite above 0, Put z", "atomic", "commit [z] at 12"}, e.sent)
+}
+
+// The time runs out during one of the repetitions of a throttled commit.
+func TestARefusalOutlastsTheLastAttempt(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	c, e := newScripted(nil)
+	e.answer = func(req Request) Response {
+		switch describe(req) {
+		case "Get":
+			require.EqualValues(t, atomicpb.OnlyVersion, req.GetContext().TxnSource, "no rate may refuse it")
+		case "atomic":
+			if len(e.sent) > 1 {
+				cancel()
+				return nil
+			}
+			e.code = errcode.Throttled
+			return &kvrpcpb.RawCoprocessorResponse{RegionError: &errorpb.Error{ServerIsBusy: &errorpb.ServerIsBusy{}}}
+		}
+		return succeed(req)
+	}
+	_, err := c.Commit(ctx, reading())
+	require.Equal(t, errcode.Throttled, errcode.Of(err))
+	require.Equal(t, []string{"atomic", "atomic", "Cleanup", "Get"}, e.sent)
 }

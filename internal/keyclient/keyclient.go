@@ -8,10 +8,12 @@
 //	regions.go    the cache of regions
 //	operation.go  retries after errors of regions and stores
 //	read.go       gets and scans of a snapshot
+//	steps.go      the number of rows that a read requests at a time
 //	resolve.go    the locks of other transactions
 //	txn.go        a transaction's reads and buffered writes
 //	commit.go     the choice of a commit, the commit in one region, and lost answers
 //	two_phases.go the commit across regions
+//	heartbeat.go  the TTL of its locks
 //	queue.go      the queues for a user's lock and for a hot key
 //	raw.go        raw keys
 //
@@ -51,6 +53,8 @@ type Env interface {
 	Outlast(ctx context.Context) (context.Context, context.CancelFunc)
 	// Background runs work for which no caller waits, with a context of its own that has a timeout.
 	Background(ctx context.Context, work func(context.Context))
+	// Every runs work beside its caller, with a pause of d before each run, until stop or the end of ctx.
+	Every(ctx context.Context, d time.Duration, work func(context.Context)) (stop func())
 }
 
 // Request is a request of package kvrpcpb.
@@ -95,6 +99,8 @@ type Client struct {
 	turn atomic.Uint32
 	// oldStoreUntil is the time until which commits assume that some store is of an earlier release.
 	oldStoreUntil atomic.Int64
+	// issued is one of the latest timestamps that the client has received.
+	issued atomic.Uint64
 }
 
 // New returns a client. It sends no request.
@@ -111,7 +117,13 @@ func New(env Env, config Config) *Client {
 }
 
 // Timestamp returns a new timestamp.
-func (c *Client) Timestamp(ctx context.Context) (uint64, error) { return c.env.Timestamp(ctx) }
+func (c *Client) Timestamp(ctx context.Context) (uint64, error) {
+	ts, err := c.env.Timestamp(ctx)
+	if ts > c.issued.Load() { // a lost race keeps a timestamp that is only slightly older
+		c.issued.Store(ts)
+	}
+	return ts, err
+}
 
 // Bounds returns the range of the client's keys, with their prefix.
 func (c *Client) Bounds() keyrange.Range { return c.all }

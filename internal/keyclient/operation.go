@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -24,8 +25,10 @@ type operation struct {
 	// stale lets any replica answer. passed are the transactions whose locks a read ignores.
 	stale  bool
 	passed []uint64
-	// versions makes a scan return commit timestamps.
-	versions bool
+	// option is one of the options of package atomicpb, or 0.
+	option uint64
+	// paused, unless nil, is set at each pause.
+	paused *atomic.Bool
 	// once is set if a request must not be sent again after it may have been received: the error is errLost.
 	// lost is set once that has happened to a request of any operation.
 	once, lost bool
@@ -54,6 +57,9 @@ const (
 func (o *operation) pause(n int) error {
 	alive := o.ctx.Err() == nil
 	if alive && n > 0 {
+		if o.paused != nil {
+			o.paused.Store(true)
+		}
 		alive = o.env.Pause(o.ctx, min(firstPause<<min(n-1, 16), longestPause))
 	}
 	if alive {
@@ -105,7 +111,7 @@ func (o *operation) routeOf(key []byte) (*route, error) {
 // target returns the Context of the next request to a region. The caller must not change it.
 func (o *operation) target(r *route) *kvrpcpb.Context {
 	to, source := &r.contexts[r.leader.Load()], Source(o.ctx)
-	if !o.stale && !o.versions && len(o.passed) == 0 && source == "" {
+	if !o.stale && o.option == 0 && len(o.passed) == 0 && source == "" {
 		return to
 	}
 	if o.stale && o.failures == 0 {
@@ -115,9 +121,7 @@ func (o *operation) target(r *route) *kvrpcpb.Context {
 	}
 	special := *to
 	special.StaleRead, special.ResolvedLocks, special.RequestSource = o.stale, o.passed, source
-	if o.versions {
-		special.TxnSource = withVersions
-	}
+	special.TxnSource = o.option
 	return &special
 }
 

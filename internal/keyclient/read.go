@@ -144,52 +144,16 @@ type Scan struct {
 	Steps Steps
 }
 
-// withVersions is the TxnSource of a scan with Scan.Versions.
-const withVersions = atomicpb.WithVersions
-
-// Steps chooses how many rows a read requests at a time. Their size is unknown, and 1,000 values of 8 MiB
-// would exhaust the memory. So it begins with a few rows, and requests more while they are small.
-type Steps struct {
-	// First is the size of the first step; 0 means FirstStep.
-	First         int
-	last, largest int
-}
-
-// The sizes of steps, in rows.
-const FirstStep, stepGrowth, longestStep = 4, 8, 4096
-
-// stepBytes is about the greatest size of a scan's step.
-const stepBytes = 4 << 20
-
-// Next returns the size of the next step, for a read that may still return so many rows and bytes.
-func (s *Steps) Next(rows, bytes int) int {
-	s.last = min(max(FirstStep, s.First, s.last*stepGrowth), longestStep, rows, max(bytes, 0)/max(s.largest, 1)+1)
-	return s.last
-}
-
-// Saw notes the size of a row, and returns it.
-func (s *Steps) Saw(size int) int {
-	s.largest = max(s.largest, size)
-	return size
-}
-
-func (s *Steps) sawAll(rows []Row) {
-	for i := range rows {
-		s.Saw(len(rows[i].Key) + len(rows[i].Value))
-	}
-}
-
 // Walk calls visit with the rows of a scan, step by step, until visit returns false or an error.
 func (c *Client) Walk(ctx context.Context, s Snapshot, q Scan, visit func([]Row) (more bool, err error)) error {
-	rest, wanted, most := c.fullRange(q.Range), q.Limit, longestStep
+	rest, wanted := c.fullRange(q.Range), q.Limit
 	if wanted == 0 {
 		wanted = math.MaxInt
 	}
 	for done := rest.Empty(); !done && wanted > 0; {
-		limit := q.Steps.Next(min(wanted, most), stepBytes)
+		limit := q.Steps.Next(wanted, stepBytes)
 		rows, read, err := c.scanRegion(ctx, s, &q, rest, limit)
-		if errcode.Of(err) == errcode.TooLarge && limit > 1 { // too many rows, or much larger values than the last
-			most = max(limit/4, 1)
+		if errcode.Of(err) == errcode.TooLarge && q.Steps.Shrink() {
 			continue
 		}
 		if err != nil {
@@ -213,7 +177,10 @@ func (c *Client) Walk(ctx context.Context, s Snapshot, q Scan, visit func([]Row)
 func (c *Client) scanRegion(ctx context.Context, s Snapshot, q *Scan, rest keyrange.Range, limit int,
 ) (rows []Row, read keyrange.Range, err error) {
 	r := c.reader(ctx, s)
-	r.versions = q.Versions && !c.config.Raw
+	versions := q.Versions && !c.config.Raw
+	if versions {
+		r.option = atomicpb.WithVersions
+	}
 	locate := func() (*route, error) {
 		if q.Reverse {
 			return c.locateLast(ctx, rest)
@@ -236,7 +203,7 @@ func (c *Client) scanRegion(ctx context.Context, s Snapshot, q *Scan, rest keyra
 	} else if len(pairs) >= limit {
 		read.End = keyrange.After(keyOf(pairs[len(pairs)-1]))
 	}
-	rows, err = c.rowsOf(ctx, s, pairs, r.versions)
+	rows, err = c.rowsOf(ctx, s, pairs, versions)
 	return rows, read, err
 }
 

@@ -35,7 +35,7 @@ type status struct {
 // the other running transactions, or nil.
 func (c *Client) resolve(ctx context.Context, locks []*kvrpcpb.LockInfo, version uint64,
 ) (passed []uint64, running *kvrpcpb.LockInfo, err error) {
-	now, err := c.env.Timestamp(ctx)
+	now, err := c.Timestamp(ctx)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/petar/GoLLRB/llrb"
+	"github.com/google/btree"
 
 	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/errcode"
@@ -38,7 +38,8 @@ type Txn struct {
 	readOnly bool
 	err      error
 
-	writes     llrb.LLRB // of *buffered
+	// writes is nil before the first write. A scan clones it, which copies nothing.
+	writes     *btree.BTreeG[*buffered]
 	writeBytes int
 	// keys has each key that was read from the snapshot, also the absent ones.
 	keys            map[string]struct{}
@@ -49,8 +50,11 @@ type Txn struct {
 // buffered is a write that waits for the commit.
 type buffered Write
 
-// Less implements llrb.Item.
-func (w *buffered) Less(than llrb.Item) bool { return bytes.Compare(w.Key, than.(*buffered).Key) < 0 }
+func newWrites() *btree.BTreeG[*buffered] {
+	const degree = 16
+	byKey := func(a, b *buffered) bool { return bytes.Compare(a.Key, b.Key) < 0 }
+	return btree.NewWithFreeListG(degree, byKey, btree.NewFreeListG[*buffered](0))
+}
 
 // Begin begins a transaction. It sends no request.
 func (c *Client) Begin() *Txn { return &Txn{c: c} }
@@ -65,7 +69,7 @@ func (t *Txn) Started() bool { return t.snapshot.TS != 0 }
 func (t *Txn) Timestamp(ctx context.Context) (uint64, error) {
 	if t.err == nil && !t.Started() {
 		t.began = t.c.env.Now()
-		t.snapshot.TS, t.err = t.c.env.Timestamp(ctx)
+		t.snapshot.TS, t.err = t.c.Timestamp(ctx)
 	}
 	return t.snapshot.TS, t.err
 }
@@ -80,10 +84,10 @@ func (t *Txn) Fail(err error) error {
 
 // written returns the buffered write of a key, or nil.
 func (t *Txn) written(key []byte) *buffered {
-	if t.writes.Len() == 0 {
+	if t.writes == nil {
 		return nil
 	}
-	w, _ := t.writes.Get(&buffered{Key: key}).(*buffered)
+	w, _ := t.writes.Get(&buffered{Key: key})
 	return w
 }
 
@@ -137,7 +141,11 @@ func (t *Txn) read(ctx context.Context, rows []Row) error {
 			return err
 		}
 		part := rows[:steps.Next(len(rows), stepBytes)]
-		if err := t.c.Fill(ctx, t.snapshot, part); err != nil {
+		err := t.c.Fill(ctx, t.snapshot, part)
+		if errcode.Of(err) == errcode.TooLarge && steps.Shrink() {
+			continue
+		}
+		if err != nil {
 			return err
 		}
 		steps.sawAll(part)
@@ -181,6 +189,9 @@ func (t *Txn) Write(w Write) error {
 	if w.Op == atomicpb.Add && old != nil {
 		w, t.err = addAfter(old, w.By)
 	}
+	if t.writes == nil {
+		t.writes = newWrites()
+	}
 	t.writes.ReplaceOrInsert((*buffered)(&w))
 	t.writeBytes += len(w.Key) + len(w.Value)
 	if t.writeBytes > MaxWriteBytes || t.writes.Len() > MaxWrites {
@@ -206,7 +217,7 @@ func addAfter(old *buffered, by int64) (Write, error) {
 // Commit is Client.Commit for the transaction. repeated is Commit.Repeated. A transaction without writes
 // needs no request, and has the timestamp of its reads, or 0.
 func (t *Txn) Commit(ctx context.Context, repeated bool) (commitTS uint64, err error) {
-	if t.err != nil || t.writes.Len() == 0 {
+	if t.err != nil || t.writes == nil {
 		return t.snapshot.TS, t.err
 	}
 	start, err := t.Timestamp(ctx)
@@ -217,27 +228,16 @@ func (t *Txn) Commit(ctx context.Context, repeated bool) (commitTS uint64, err e
 	if len(t.keys)+len(t.ranges) > 0 {
 		txn.ReadAt = start
 	}
-	txn.Writes = t.writesIn(keyrange.Range{})
-	for i := range txn.Writes {
-		w := &txn.Writes[i]
+	txn.Writes = make([]Write, 0, t.writes.Len())
+	t.writes.Ascend(func(own *buffered) bool {
+		w := Write(*own)
 		_, w.Read = t.keys[string(w.Key)]
 		delete(t.keys, string(w.Key))
-	}
+		txn.Writes = append(txn.Writes, w)
+		return true
+	})
 	for _, key := range slices.Sorted(maps.Keys(t.keys)) {
 		txn.Keys = append(txn.Keys, []byte(key))
 	}
 	return t.c.Commit(ctx, txn)
-}
-
-// writesIn returns copies of the buffered writes of a range, in order.
-func (t *Txn) writesIn(r keyrange.Range) (found []Write) {
-	t.writes.AscendGreaterOrEqual(&buffered{Key: r.Start}, func(item llrb.Item) bool {
-		w := item.(*buffered)
-		if !r.Contains(w.Key) {
-			return false
-		}
-		found = append(found, Write(*w))
-		return true
-	})
-	return found
 }

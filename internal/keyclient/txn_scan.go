@@ -2,9 +2,10 @@ package keyclient
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"math"
-	"slices"
+
+	"github.com/google/btree"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
 )
@@ -13,8 +14,10 @@ import (
 type scanning struct {
 	*Txn
 	q Scan
-	// own are the writes that the scan has not passed yet, in its order.
-	own   []Write
+	// own has the writes from before the scan, or is nil. next is the first of them that the scan has not
+	// passed yet, or nil.
+	own   *btree.BTreeG[*buffered]
+	next  *buffered
 	yield func(Row) bool
 	// recorded is the index of the scan's range in Txn.ranges. count is the number of rows so far.
 	recorded, count int
@@ -31,12 +34,14 @@ func (t *Txn) Scan(ctx context.Context, q Scan, yield func(Row) bool) error {
 		return err
 	}
 	q.Start, q.End = bytes.Clone(q.Start), bytes.Clone(q.End)
-	s := &scanning{Txn: t, q: q, own: t.writesIn(q.Range), yield: yield, recorded: -1}
-	if q.Reverse {
-		slices.Reverse(s.own)
+	s := &scanning{Txn: t, q: q, yield: yield, recorded: -1}
+	if t.writes != nil {
+		s.own = t.writes.Clone()
+		s.advance()
 	}
-	if q.Steps.First = firstTxnStep; q.Limit > 0 {
-		q.Limit += min(len(s.own), math.MaxInt-q.Limit) // they may delete so many rows
+	q.Steps.First = firstTxnStep
+	if s.next != nil && q.Limit > 0 { // the own writes may delete any number of rows
+		q.Steps.First, q.Limit = min(q.Limit, firstTxnStep), 0
 	}
 	err := t.c.Walk(ctx, t.snapshot, q, func(rows []Row) (bool, error) {
 		for _, row := range rows {
@@ -47,8 +52,8 @@ func (t *Txn) Scan(ctx context.Context, q Scan, yield func(Row) bool) error {
 	if t.Fail(err) != nil {
 		return t.err
 	}
-	for _, w := range s.own {
-		s.emit(Row{Key: bytes.Clone(w.Key)}, &w)
+	for ; s.next != nil && s.continues(); s.advance() {
+		s.emit(Row{Key: bytes.Clone(s.next.Key)}, s.next)
 	}
 	if s.continues() {
 		s.record(s.q.Range)
@@ -58,10 +63,33 @@ func (t *Txn) Scan(ctx context.Context, q Scan, yield func(Row) bool) error {
 
 func (s *scanning) continues() bool { return !s.stopped && s.err == nil }
 
+// advance sets next to the following own write in the scan's range, or to the first one if it is nil.
+func (s *scanning) advance() {
+	passed := s.next
+	s.next = nil
+	visit := func(w *buffered) bool {
+		if w == passed || s.q.Reverse && bytes.Equal(w.Key, s.q.End) {
+			return true
+		}
+		if s.q.Contains(w.Key) {
+			s.next = w
+		}
+		return false
+	}
+	switch {
+	case !s.q.Reverse:
+		s.own.AscendGreaterOrEqual(cmp.Or(passed, &buffered{Key: s.q.Start}), visit)
+	case passed == nil && len(s.q.End) == 0:
+		s.own.Descend(visit)
+	default:
+		s.own.DescendLessOrEqual(cmp.Or(passed, &buffered{Key: s.q.End}), visit)
+	}
+}
+
 // merge emits the own writes that precede a row of the snapshot, and then that row.
 func (s *scanning) merge(row Row) {
-	for len(s.own) > 0 {
-		w := &s.own[0]
+	for s.next != nil && s.continues() {
+		w := s.next
 		order := bytes.Compare(w.Key, row.Key)
 		if s.q.Reverse {
 			order = -order
@@ -69,7 +97,7 @@ func (s *scanning) merge(row Row) {
 		if order > 0 {
 			break
 		}
-		s.own = s.own[1:]
+		s.advance()
 		if order == 0 {
 			s.emit(row, w)
 			return
@@ -80,12 +108,12 @@ func (s *scanning) merge(row Row) {
 }
 
 // emit yields a row as it is after an own write, which may be nil.
-func (s *scanning) emit(row Row, w *Write) {
+func (s *scanning) emit(row Row, w *buffered) {
 	if !s.continues() {
 		return
 	}
 	if w != nil {
-		value, err := (*buffered)(w).over(row.Value)
+		value, err := w.over(row.Value)
 		row.Value, row.Version = value, 0
 		if s.Fail(err) != nil || value == nil {
 			return

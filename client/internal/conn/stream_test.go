@@ -39,12 +39,30 @@ func TestASilentStoreIsNoticedAfterItsCallerHasLeft(t *testing.T) {
 
 func TestAStoreThatAnswersPingsLosesOnlyItsSlowRequests(t *testing.T) {
 	st, w := waiting(t, nil)
-	for range callTicks + minSilence + 1 {
+	for range callTicks + minSilence + 2 {
 		require.NoError(t, w.err)
 		require.False(t, st.advance())
-		st.silence = 0
+		st.deliver(answerTo(st.lastID))
 	}
 	require.Equal(t, errTimeout, w.err)
 	require.Zero(t, st.queued)
 	require.Equal(t, 100, ticksUntilSilent(st), "an idle stream is not silent")
+}
+
+func answerTo(id uint64) *incoming { return &incoming{ids: []uint64{id}, answers: make([]answer, 1)} }
+
+func TestNoTimeoutEndsASlowTransfer(t *testing.T) {
+	for name, progress := range map[string]func(*stream){
+		"of a request":  func(st *stream) { st.deliver(answerTo(0)) },
+		"of its answer": func(st *stream) { st.received.Add(1000) },
+	} {
+		st, w := waiting(t, nil)
+		for range 1000 {
+			progress(st)
+			require.False(t, st.advance(), name)
+		}
+		require.NoError(t, w.err, name)
+		st.received.Add(17) // a ping of gRPC
+		require.LessOrEqual(t, ticksUntilSilent(st), minSilence, name)
+	}
 }

@@ -72,6 +72,8 @@ func method(req keyclient.Request) (protowire.Number, func() response) {
 		return 24, as[kvrpcpb.PessimisticRollbackResponse]
 	case *kvrpcpb.CheckTxnStatusRequest:
 		return 25, as[kvrpcpb.CheckTxnStatusResponse]
+	case *kvrpcpb.TxnHeartBeatRequest:
+		return 26, as[kvrpcpb.TxnHeartBeatResponse]
 	case *kvrpcpb.CheckSecondaryLocksRequest:
 		return 33, as[kvrpcpb.CheckSecondaryLocksResponse]
 	case *kvrpcpb.RawCoprocessorRequest:

@@ -1,0 +1,56 @@
+package keyclient
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+)
+
+// Other clients roll a transaction back once the TTL of its primary lock has ended. No fixed TTL suits every
+// commit: 8 MiB take twenty seconds on a link of 3 Mbit/s. So a commit extends its TTL while it works.
+//
+// It does not do so while it pauses, for another transaction's lock or for a region that refuses requests.
+// Its locks would otherwise block healthy keys for as long as that lasts, and a pessimistic transaction of
+// TiKV's clients that waits for one of them could form a cycle that nothing ends.
+
+const (
+	// A lock lives for baseTTL after its last heartbeat, and longer for each MiB that is written and each row
+	// that is validated.
+	baseTTL, ttlPerMiB, ttlPerRow = 3 * time.Second, time.Second, 10 * time.Microsecond
+	// slowTTL is added for a transaction that begins again, because a slow cluster may have let its locks
+	// expire.
+	slowTTL        = 3 * time.Second
+	heartbeatEvery = time.Second
+)
+
+// ttl returns the TTL of a lock in milliseconds, which counts from the transaction's start.
+func (x *committer) ttl(size int) uint64 {
+	ttl := x.env.Now() - x.began + baseTTL + time.Duration(size>>20)*ttlPerMiB + time.Duration(x.Rows)*ttlPerRow
+	if x.Repeated {
+		ttl += slowTTL
+	}
+	return uint64(ttl.Milliseconds())
+}
+
+// startHeartbeats extends the TTL of the primary lock until stop is called.
+func (x *committer) startHeartbeats() (stop func()) {
+	x.paused = new(atomic.Bool)
+	return x.env.Every(x.ctx, heartbeatEvery, func(ctx context.Context) {
+		if paused := x.paused.Swap(false); !paused {
+			x.heartbeat(ctx)
+		}
+	})
+}
+
+// heartbeat extends the TTL once. It ignores errors: the lock may not exist yet, and the commit itself finds
+// out whether it has expired.
+func (x *committer) heartbeat(ctx context.Context) {
+	o, size := x.Client.begin(ctx), x.size()
+	_, _ = o.sendTo(x.primary(), func(to *kvrpcpb.Context) Request {
+		return &kvrpcpb.TxnHeartBeatRequest{
+			Context: to, PrimaryLock: x.primary(), StartVersion: x.Start, AdviseLockTtl: x.ttl(size),
+		}
+	})
+}
