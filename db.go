@@ -250,17 +250,6 @@ func (db *DB) snapshot(ctx context.Context, options []ViewOption) (keyclient.Sna
 	if o.at && o.At == 0 {
 		return keyclient.Snapshot{}, errorf(ErrInvalid, "the timestamp of At is 0")
 	}
-	if o.at { // a read before a restore would find nothing, and no store would refuse it
-		scheduler, err := db.cluster.Scheduler(ctx)
-		if err != nil {
-			return keyclient.Snapshot{}, err
-		}
-		history, err := scheduler.History(ctx, db.options.Keyspace)
-		if err != nil {
-			return keyclient.Snapshot{}, err
-		}
-		o.SafePoint = max(history.SafePoint, history.Since)
-	}
 	s, err := db.kv.Snapshot(ctx, o.Level)
 	return keyclient.Snapshot{TS: s.TS, Stale: s.Stale}, err
 }

@@ -20,8 +20,9 @@
 //
 // A call above a limit fails with [ErrTooLarge] or [ErrTooOld], and writes nothing.
 //
-//   - A key has from 1 byte to 8 KiB, and a value from 1 byte to just below 8 MiB. Keys that begin with
-//     "\xff\xffshoal/" are reserved, and scans and watches skip them.
+//   - A key has from 1 byte to 8 KiB, unless the stores have another storage.max-key-size. A value has from
+//     1 byte to just below 8 MiB. Keys that begin with "\xff\xffshoal/" are reserved, and scans and watches
+//     skip them.
 //   - An Update writes at most 100,000 keys, with 8 MiB of keys and values. A put with a TTL or a lease
 //     counts as several keys.
 //   - An Update reads at most 100,000 keys and ranges, with 8 MiB of keys. A scan counts once.

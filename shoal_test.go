@@ -183,7 +183,8 @@ func testErrors(t *testing.T, db, _ *shoal.DB) {
 		"is empty":     {func(tx *shoal.Tx) { tx.Put(text, nil) }, shoal.ErrInvalid},
 		"reserved":     {func(tx *shoal.Tx) { tx.Get([]byte("\xff\xffshoal/x")) }, shoal.ErrInvalid},
 		"whole second": {func(tx *shoal.Tx) { tx.Put(text, text, shoal.WithTTL(time.Millisecond)) }, shoal.ErrInvalid},
-		"limit is":     {func(tx *shoal.Tx) { tx.Delete(make([]byte, 8193)) }, shoal.ErrTooLarge},
+		"limit is":     {func(tx *shoal.Tx) { tx.Delete(make([]byte, 1<<20)) }, shoal.ErrTooLarge},
+		"limit: 8192":  {func(tx *shoal.Tx) { tx.Delete(make([]byte, 8193)) }, shoal.ErrTooLarge},
 		"8 MiB":        {func(tx *shoal.Tx) { tx.Put(text, make([]byte, 8<<20)) }, shoal.ErrTooLarge},
 		"may read at most": {func(tx *shoal.Tx) {
 			var keys [][]byte

@@ -63,7 +63,7 @@ func (db *DB) watch(ctx context.Context, r keyrange.Range, after Timestamp, yiel
 	}
 	w, err := watch.Open(ctx, db.cluster.Addresses(), watch.Options{
 		Prefix: commonPrefix(r), Keyspace: db.options.Keyspace, Txn: true, From: uint64(after), Sorted: true,
-		NoBarrier: true, ClusterID: db.cluster.ID(), TLS: db.options.TLS,
+		OwnKeys: true, NoBarrier: true, ClusterID: db.cluster.ID(), TLS: db.options.TLS,
 	})
 	if err != nil {
 		return err

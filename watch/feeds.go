@@ -353,7 +353,7 @@ func (w *Watcher) add(f *registration, row *cdcpb.Event_Row) {
 		stored = memcomparable.Encode(nil, row.Key)
 	}
 	key, ok := bytes.CutPrefix(row.Key, w.space.prefix)
-	hidden := !w.raw && w.options.hides(key)
+	hidden := !w.raw && (w.options.hides(key) || w.own.omits(key))
 	if !ok || hidden || !bytes.HasPrefix(key, w.options.Prefix) || !f.IsNew(stored, row.CommitTs) {
 		return
 	}

@@ -75,6 +75,9 @@ func (s space) boundary(stored []byte) []byte {
 // hides reports whether a program's key of a transaction is reserved, and the program has not asked for such
 // keys.
 func (o *Options) hides(key []byte) bool {
+	if o.OwnKeys {
+		return bytes.HasPrefix(key, []byte(receipt.Prefix))
+	}
 	return !o.Reserved && o.isReserved(key) && !o.isReserved(o.Prefix)
 }
 

@@ -53,6 +53,10 @@ type Options struct {
 	// Reserved adds the keys of transactions that begin with \xff\xffshoal/, in which the cluster stores leases,
 	// TTLs and the HTTP gateway's receipts. A Prefix that begins with these bytes also selects them.
 	Reserved bool
+	// OwnKeys selects only the keys of transactions that a scan with the same Keyspace returns. Without
+	// Keyspace, it omits the changes and gaps of all keyspaces. It also omits the reserved keys, whatever Prefix
+	// and Reserved select.
+	OwnKeys bool
 	// Sorted holds the changes of transactions back until Resolved has reached them. Each batch then has whole
 	// transactions, in the order of their commits.
 	Sorted bool
@@ -174,6 +178,7 @@ type Watcher struct {
 	barrier string
 	// look wakes the goroutine that looks up regions, and more a caller of Next.
 	look, more chan struct{}
+	own        ownKeys
 
 	mu   sync.Mutex // guards the fields below
 	room *sync.Cond // signals that Next has taken the waiting changes
@@ -281,6 +286,13 @@ var errFromRaw = errors.NewNoStackError("changes of the past exist only for tran
 // Next waits until there are changes, or Resolved has increased. Only one goroutine may call it. After an
 // error that is not from ctx, every later call returns the same error.
 func (w *Watcher) Next(ctx context.Context) (Batch, error) {
+	if w.options.OwnKeys && w.options.Keyspace == "" {
+		return w.nextOwn(ctx)
+	}
+	return w.next(ctx)
+}
+
+func (w *Watcher) next(ctx context.Context) (Batch, error) {
 	for {
 		if b, ok, err := w.take(); ok || err != nil {
 			return b, err

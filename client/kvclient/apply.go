@@ -64,7 +64,7 @@ func (c *Client) applyAfterReading(ctx context.Context, r *Request, contended []
 		if conflicted && ctx.Err() != nil {
 			return Result{}, errContention
 		}
-		res, err := c.attempt(ctx, r)
+		res, err := c.attempt(ctx, r, conflicted)
 		conflicted = err == errContention
 		return res, err
 	})
@@ -123,8 +123,8 @@ func (c *Client) repeat(ctx context.Context, attempt func() (Result, error)) (Re
 }
 
 // attempt reads the keys on which a request depends, evaluates it, and writes the result unless these keys
-// have changed meanwhile.
-func (c *Client) attempt(ctx context.Context, r *Request) (_ Result, err error) {
+// have changed meanwhile. repeated is set after a conflict.
+func (c *Client) attempt(ctx context.Context, r *Request, repeated bool) (_ Result, err error) {
 	s := r.Snapshot
 	if s.TS == 0 || r.Writes() {
 		if s, err = c.Snapshot(ctx, Level{}); err != nil {
@@ -177,7 +177,7 @@ func (c *Client) attempt(ctx context.Context, r *Request) (_ Result, err error) 
 	if c.Raw() {
 		err = c.writeRaw(ctx, writes, before, r.TTL)
 	} else {
-		commitTS, err = c.commit(ctx, s.TS, writes, reads)
+		commitTS, err = c.commit(ctx, s.TS, writes, reads, repeated)
 	}
 	if err != nil {
 		return Result{}, r.blameReceipt(err)

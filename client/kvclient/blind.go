@@ -28,6 +28,9 @@ func (c *Client) applyBlind(ctx context.Context, r *Request) (Result, error) {
 		return Result{}, err
 	}
 	txn := keyclient.Commit{Start: start}
+	if r.Has(Add) {
+		txn.Sums = make(map[string][]byte)
+	}
 	for _, op := range r.Ops {
 		w := keyclient.Write{Op: writeOps[op.Kind], Key: bytes.Clone(op.Key), Value: op.Value, By: op.By}
 		txn.Writes = append(txn.Writes, w)
@@ -38,32 +41,34 @@ func (c *Client) applyBlind(ctx context.Context, r *Request) (Result, error) {
 		return Result{}, writeError(err)
 	}
 	res := r.resultAt(commitTS)
-	if err := c.readSums(ctx, r, res); err != nil {
+	if err := c.setSums(ctx, r, res, txn.Sums); err != nil {
 		return Result{}, Errorf(Undetermined, "the request was applied, but its sums cannot be read: %v", err)
 	}
 	return res, nil
 }
 
-// readSums sets the values of the adds of a committed request. No other write of their keys has its commit
-// timestamp.
-func (c *Client) readSums(ctx context.Context, r *Request, res Result) error {
-	var sums []keyclient.Row
+// setSums sets the values of the adds of a committed request. It reads those that the commit has not
+// returned: no other write of their keys has its commit timestamp.
+func (c *Client) setSums(ctx context.Context, r *Request, res Result, known map[string][]byte) error {
+	var missing []keyclient.Row
 	for _, op := range r.Ops {
-		if op.Kind == Add {
-			sums = append(sums, keyclient.Row{Key: op.Key})
+		if op.Kind == Add && known[string(op.Key)] == nil {
+			missing = append(missing, keyclient.Row{Key: op.Key})
 		}
 	}
-	if len(sums) == 0 {
-		return nil
+	if len(missing) > 0 {
+		ctx, cancel := c.conn.Outlast(ctx)
+		defer cancel()
+		if err := c.keys.Fill(ctx, keyclient.Snapshot{TS: res.Timestamp}, missing); err != nil {
+			return err
+		}
 	}
-	ctx, cancel := c.conn.Outlast(ctx)
-	defer cancel()
-	if err := c.keys.Fill(ctx, keyclient.Snapshot{TS: res.Timestamp}, sums); err != nil {
-		return err
+	for _, row := range missing {
+		known[string(row.Key)] = row.Value
 	}
 	for i, op := range r.Ops {
 		if op.Kind == Add {
-			res.Rows[i].Value, sums = sums[0].Value, sums[1:]
+			res.Rows[i].Value = known[string(op.Key)]
 		}
 	}
 	return nil

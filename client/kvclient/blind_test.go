@@ -89,7 +89,7 @@ func TestWhichAddsReadTheirKey(t *testing.T) {
 	order.Ops = append(order.Ops, kvclient.Op{Kind: kvclient.Put, Key: []byte("order"), Value: []byte("v")})
 	_, err = client.Apply(t.Context(), order)
 	require.NoError(t, err)
-	require.Equal(t, []string{atomicpb.Name, "read"}, sent.names)
+	require.Equal(t, []string{atomicpb.Name}, sent.names, "the commit returns the sum")
 
 	sent.names, order.Receipt = nil, []byte("receipt")
 	sent.beforeCommit = sync.OnceFunc(func() {

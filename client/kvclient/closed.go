@@ -22,6 +22,9 @@ const pollEvery, pollTimeout = time.Second, time.Second
 type closedPoller struct {
 	list     func(context.Context) ([]*metapb.Store, error)
 	closedOn func(ctx context.Context, store uint64) (uint64, error)
+	// safePoint returns gc's safe point, and oldest is its last answer.
+	safePoint func(context.Context) (uint64, error)
+	oldest    atomic.Uint64
 
 	// start begins to poll. Most clients never read stale values, and need not poll at all.
 	start   func()
@@ -35,10 +38,10 @@ type closedPoller struct {
 }
 
 func newClosedPoller(list func(context.Context) ([]*metapb.Store, error),
-	closedOn func(context.Context, uint64) (uint64, error),
+	closedOn func(context.Context, uint64) (uint64, error), safePoint func(context.Context) (uint64, error),
 ) *closedPoller {
 	ctx, stop := context.WithCancel(context.Background())
-	p := &closedPoller{list: list, closedOn: closedOn, stop: stop, polled: make(chan struct{})}
+	p := &closedPoller{list: list, closedOn: closedOn, safePoint: safePoint, stop: stop, polled: make(chan struct{})}
 	p.answers.Store(new([]uint64))
 	p.start = sync.OnceFunc(func() { p.running.Go(func() { p.run(ctx) }) })
 	return p
@@ -53,7 +56,7 @@ func (p *closedPoller) least(ctx context.Context, safePoint uint64) uint64 {
 	case <-ctx.Done():
 	}
 	for _, ts := range *p.answers.Load() {
-		if ts > safePoint {
+		if ts > max(safePoint, p.oldest.Load()) {
 			return ts
 		}
 	}
@@ -74,6 +77,9 @@ func (p *closedPoller) poll(ctx context.Context) {
 	defer cancel()
 	if stores, err := p.list(listing); err == nil {
 		p.stores = stores
+	}
+	if oldest, err := p.safePoint(listing); err == nil {
+		p.oldest.Store(oldest)
 	}
 	answers := make([]uint64, len(p.stores))
 	var asking sync.WaitGroup

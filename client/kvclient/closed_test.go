@@ -10,7 +10,10 @@ import (
 )
 
 // closing has the closed timestamps of stores. All other stores hang.
-type closing struct{ closed map[uint64]uint64 }
+type closing struct {
+	closed    map[uint64]uint64
+	safePoint uint64
+}
 
 func (c *closing) closedOn(ctx context.Context, store uint64) (uint64, error) {
 	if ts, up := c.closed[store]; up {
@@ -30,7 +33,7 @@ func TestStaleReadsFollowTheStoresThatAnswer(t *testing.T) {
 			}
 			listed = true
 			return []*metapb.Store{{Id: 1}, {Id: 2}, {Id: 3}, {Id: 4}}, nil
-		}, stores.closedOn)
+		}, stores.closedOn, func(context.Context) (uint64, error) { return stores.safePoint, nil })
 		require.EqualValues(t, 10, p.least(t.Context(), 0), "the first read has a timestamp")
 		require.EqualValues(t, 20, p.least(t.Context(), 15))
 		require.Zero(t, p.least(t.Context(), 25))
@@ -41,5 +44,9 @@ func TestStaleReadsFollowTheStoresThatAnswer(t *testing.T) {
 			p.poll(t.Context())
 			require.EqualValues(t, 30, p.least(t.Context(), 0))
 		}
+
+		stores.closed, stores.safePoint = map[uint64]uint64{1: 50, 2: 10}, 40
+		p.poll(t.Context())
+		require.EqualValues(t, 50, p.least(t.Context(), 0), "gc has passed a store that lags")
 	})
 }

@@ -12,12 +12,13 @@ import (
 )
 
 // commit writes rows in one transaction, unless one of them or of the keys in reads has changed after start.
-// A row without a value deletes its key.
-func (c *Client) commit(ctx context.Context, start uint64, writes []Row, reads [][]byte) (commitTS uint64, err error) {
+// A row without a value deletes its key. repeated is keyclient.Commit.Repeated.
+func (c *Client) commit(ctx context.Context, start uint64, writes []Row, reads [][]byte, repeated bool,
+) (commitTS uint64, err error) {
 	if ctx.Err() != nil {
 		return 0, Errorf(Unavailable, "the time limit was over before the commit, and nothing was written: try again")
 	}
-	txn := keyclient.Commit{Start: start, ReadAt: start, Age: c.age(start)}
+	txn := keyclient.Commit{Start: start, ReadAt: start, Age: c.age(start), Repeated: repeated}
 	for _, row := range writes {
 		txn.Writes = append(txn.Writes, writeOf(row.Key, row.Value))
 	}

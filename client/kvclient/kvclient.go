@@ -24,6 +24,7 @@ import (
 
 // The limits of a request.
 const (
+	// MaxKey is the stores' default limit for the keys of writes, and the limit of a key with a lease or a TTL.
 	MaxKey = 8 << 10
 	// MaxBytes limits the keys and values that a request contains, and those that it reads.
 	MaxBytes = 8 << 20
@@ -42,6 +43,9 @@ type Options struct {
 	Grace time.Duration
 	// UnlimitedReads is for a program that reads for itself, so that its reads need not take turns.
 	UnlimitedReads bool
+	// KnowsSafePoint is for a caller that follows the cluster's state, and sets the SafePoint of each Level.
+	// Otherwise the client asks the scheduler.
+	KnowsSafePoint bool
 	// Wrap may return an Env that observes the requests. It may be nil.
 	Wrap func(keyclient.Env) keyclient.Env
 }
@@ -59,6 +63,8 @@ type Client struct {
 	onRetry  func()
 	writes   queue[string] // by key
 	renewals renewals
+	// safePoint returns the oldest timestamp at which the keys can be read, or 0 with KnowsSafePoint.
+	safePoint func(context.Context) (uint64, error)
 }
 
 // Open connects to a cluster, which must stay open until Close. ctx limits only the opening.
@@ -88,9 +94,19 @@ func Open(ctx context.Context, cluster *client.Cluster, o Options) (_ *Client, e
 	}
 	if !o.Raw {
 		c.leases = &leaseStore{client: c, pd: cluster.API(), keyspace: o.Keyspace}
-		c.closed = newClosedPoller(c.conn.Scheduler().GetAllStores, c.closedOn)
+		c.safePoint = func(ctx context.Context) (uint64, error) { return c.askSafePoint(ctx, o) }
+		c.closed = newClosedPoller(c.conn.Scheduler().GetAllStores, c.closedOn, c.safePoint)
 	}
 	return c, nil
+}
+
+// askSafePoint counts a restore too. A read before it would find nothing, and no store would refuse it.
+func (c *Client) askSafePoint(ctx context.Context, o Options) (uint64, error) {
+	if o.KnowsSafePoint {
+		return 0, nil
+	}
+	history, err := c.conn.Scheduler().History(ctx, o.Keyspace)
+	return max(history.SafePoint, history.Since), Classify(err)
 }
 
 // openTimeout limits the wait for a leading scheduler in Open.

@@ -50,6 +50,8 @@ func (r *Request) checkExpiry(op Op, raw bool) error {
 		return errRawLeases
 	case raw && op.TTL != 0:
 		return Errorf(Unsupported, "raw keys of one request have the same ttl: give it as a parameter")
+	case !raw && len(op.Key) > MaxKey:
+		return errLongExpiringKey
 	case !raw && op.Lease == 0:
 		if err := lease.CheckTTL(time.Duration(r.ttlOf(op)) * time.Second); err != nil {
 			return Errorf(Invalid, "%v", err)
@@ -57,6 +59,9 @@ func (r *Request) checkExpiry(op Op, raw bool) error {
 	}
 	return nil
 }
+
+// errLongExpiringKey holds whatever limit the stores have, because the rows of leases contain their keys.
+var errLongExpiringKey = Errorf(TooLarge, "a key with a lease or a TTL has at most %d bytes", MaxKey)
 
 // leaseIDs returns the leases that the request names, in order.
 func (r *Request) leaseIDs() (ids []lease.ID) {
@@ -145,7 +150,7 @@ func (l *leasing) rows(ctx context.Context) ([]Row, error) {
 func (c *Client) confirmLock(ctx context.Context, start uint64, r *Request, lock Row) (res Result, err error) {
 	res = Result{Rows: []Row{lock}, Timestamp: start, Held: true}
 	if r.Receipt != nil {
-		res.Timestamp, err = c.commit(ctx, start, []Row{r.receipt(start, res.Rows, nil)}, nil)
+		res.Timestamp, err = c.commit(ctx, start, []Row{r.receipt(start, res.Rows, nil)}, nil, false)
 	}
 	return res, err
 }
@@ -158,6 +163,9 @@ func (c *Client) Expire(ctx context.Context, txn *keyclient.Txn, puts []lease.Pu
 	}
 	var ids []lease.ID
 	for _, p := range puts {
+		if len(p.Key) > MaxKey {
+			return errLongExpiringKey
+		}
 		if p.Lease != 0 && !slices.Contains(ids, p.Lease) {
 			ids = append(ids, p.Lease)
 		}

@@ -94,17 +94,16 @@ func (s *leaseStore) Digests(ctx context.Context, ts uint64, keys [][]byte) ([]l
 func (s *leaseStore) read(ctx context.Context, ts uint64, keys [][]byte, step keyclient.Steps,
 	reduce func([]byte) []byte,
 ) ([]lease.Row, error) {
-	rows, most := make([]Row, len(keys)), len(keys)
+	rows := make([]Row, len(keys))
 	for i, key := range keys {
 		rows[i].Key = key
 	}
 	for rest := rows; len(rest) > 0; {
-		part := rest[:step.Next(min(len(rest), most), MaxBytes)]
+		part := rest[:step.Next(len(rest), MaxBytes)]
 		limited, cancel := withDefaultTimeout(ctx, sweepTimeout)
 		err := s.client.fill(limited, Snapshot{TS: ts}, part)
 		cancel()
-		if CodeOf(err) == TooLarge && len(part) > 1 { // the values are much larger than those of the last step
-			most = max(len(part)/4, 1)
+		if CodeOf(err) == TooLarge && step.Shrink() {
 			continue
 		}
 		if err != nil {
@@ -134,7 +133,7 @@ func (s *leaseStore) Scan(ctx context.Context, ts uint64, r keyrange.Range, limi
 func (s *leaseStore) Commit(ctx context.Context, start uint64, writes []lease.Row) error {
 	ctx, cancel := withDefaultTimeout(ctx, sweepTimeout)
 	defer cancel()
-	_, err := s.client.commit(ctx, start, appendWrites(nil, writes), nil)
+	_, err := s.client.commit(ctx, start, appendWrites(nil, writes), nil, false)
 	if err == errContention {
 		return lease.ErrConflict
 	}

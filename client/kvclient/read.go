@@ -68,7 +68,7 @@ type Level struct {
 	// unless it is older than MaxStale, which may be 0, or than SafePoint.
 	Stale    bool
 	MaxStale time.Duration
-	// SafePoint is the oldest timestamp at which the keys can be read, or 0.
+	// SafePoint is the oldest timestamp at which the keys can be read, or 0 (Options.KnowsSafePoint).
 	SafePoint uint64
 }
 
@@ -86,10 +86,10 @@ func (c *Client) Snapshot(ctx context.Context, l Level) (Snapshot, error) {
 		return Snapshot{}, Errorf(Unsupported, "raw keys have no old versions, and cannot be read at a timestamp")
 	case c.Raw():
 		return Snapshot{}, nil
-	case l.At != 0 && l.At < l.SafePoint:
-		return Snapshot{}, Errorf(TooOld,
-			"timestamp %d precedes a gc, a restore or the keyspace, and the oldest one is %d: scan again", l.At, l.SafePoint)
 	case l.At != 0:
+		if err := c.checkKept(ctx, l); err != nil {
+			return Snapshot{}, err
+		}
 		return Snapshot{TS: l.At, Stale: l.Stale, Age: c.age(l.At)}, c.checkPast(ctx, l.At)
 	case l.Stale:
 		ts := c.closed.least(ctx, l.SafePoint)
@@ -99,6 +99,16 @@ func (c *Client) Snapshot(ctx context.Context, l Level) (Snapshot, error) {
 	}
 	ts, err := c.Timestamp(ctx)
 	return Snapshot{TS: ts}, err
+}
+
+// checkKept returns an error for a timestamp whose history is gone.
+func (c *Client) checkKept(ctx context.Context, l Level) error {
+	oldest, err := c.safePoint(ctx)
+	if oldest = max(oldest, l.SafePoint); err == nil && l.At < oldest {
+		return Errorf(TooOld,
+			"timestamp %d precedes a gc, a restore or the keyspace, and the oldest one is %d: scan again", l.At, oldest)
+	}
+	return err
 }
 
 // checkPast returns an error for a timestamp of the future, below which transactions could still commit.
@@ -197,7 +207,7 @@ func (c *Client) fill(ctx context.Context, s Snapshot, rows []Row) error {
 		return Classify(err)
 	}
 	for i, row := range found {
-		if len(row.Value) > 0 {
+		if row.Value != nil {
 			rows[i].Value, rows[i].Version = row.Value, TxnVersion(row.Version)
 		}
 	}

@@ -195,7 +195,7 @@ func (c *Client) DeleteReceipts(ctx context.Context, keep time.Duration) error {
 		}
 		// The transaction begins at the scan's snapshot, so it cannot delete a newer receipt with the same
 		// key.
-		if _, err = c.commit(ctx, s.TS, old, nil); canRepeat(err) {
+		if _, err = c.commit(ctx, s.TS, old, nil, false); canRepeat(err) {
 			break
 		}
 		if err != nil {

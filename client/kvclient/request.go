@@ -196,10 +196,15 @@ func (r *Request) Validate(raw bool) error {
 	return nil
 }
 
-// CheckKey returns an error for a key that no request can name.
+// longestKey is the greatest value of the stores' setting storage.max-key-size.
+const longestKey = 32 << 10
+
+// CheckKey returns an error for a key that no request can name. The stores judge shorter keys, because their
+// limit is a setting. With a lower limit here, a scan could return a key that no get can read.
 func CheckKey(key []byte) error {
-	if len(key) > MaxKey {
-		return Errorf(TooLarge, "a key has %d bytes, and the limit is %d", len(key), MaxKey)
+	if len(key) > longestKey {
+		return Errorf(TooLarge, "a key has %d bytes, and the limit is %d, or up to %d with the stores' storage.max-key-size",
+			len(key), MaxKey, longestKey)
 	}
 	if len(key) == 0 {
 		return Errorf(Invalid, "a key is empty")

@@ -66,7 +66,8 @@ func (c *spaceClient) failure() error {
 // that gateways that have started together do not all delete the same receipts.
 func (c *spaceClient) run(ctx context.Context, g *Gateway) {
 	c.Client, c.err = kvclient.Open(ctx, g.cluster, kvclient.Options{
-		Keyspace: c.space.keyspace, Raw: c.space.raw, OnRetry: g.metrics.retries.Inc,
+		KnowsSafePoint: true,
+		Keyspace:       c.space.keyspace, Raw: c.space.raw, OnRetry: g.metrics.retries.Inc,
 	})
 	close(c.opened)
 	if c.err != nil {

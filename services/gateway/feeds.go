@@ -12,7 +12,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
-	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/watch"
 )
 
@@ -133,7 +132,8 @@ func (f *feed) fill(ctx context.Context, g *Gateway, opened func()) error {
 	// Without NoBarrier, any reader could hold back gc with the gateway's right.
 	o := watch.Options{
 		Prefix: []byte(f.name.prefix), Keyspace: f.name.keyspace, Txn: !f.name.raw, From: f.from, Memory: maxPending,
-		NoBarrier: true, Warn: func(text string) { g.log.Warn("a change feed is disturbed", zap.String("reason", text)) },
+		OwnKeys: true, NoBarrier: true,
+		Warn: func(text string) { g.log.Warn("a change feed is disturbed", zap.String("reason", text)) },
 	}
 	o.TLS.CA, o.TLS.Cert, o.TLS.Key = g.options.Files.CA, g.options.Files.Cert, g.options.Files.Key
 	o.ClusterID = f.name.cluster
@@ -157,7 +157,6 @@ func (f *feed) fill(ctx context.Context, g *Gateway, opened func()) error {
 		if err != nil {
 			return err
 		}
-		hide(ctx, &b, f.name.space, g.states)
 		if err := f.add(&b, keep); err != nil {
 			return err
 		}
@@ -166,27 +165,6 @@ func (f *feed) fill(ctx context.Context, g *Gateway, opened func()) error {
 		}
 	}
 	return nil
-}
-
-// hide removes the receipts from a batch. Directly below /v1 it also removes what concerns keyspaces, which
-// package watch includes, and for which the watchers may have no grant.
-func hide(ctx context.Context, b *watch.Batch, in space, states *states) {
-	s := states.current.Load()
-	// The cluster's first keyspace may be newer than the state. Keys that are text never look like its keys.
-	if in.keyspace == "" && s.rules != nil && !s.hasKeyspaces() && slices.ContainsFunc(b.Changes, func(c watch.Change) bool {
-		id, prefixed := keyspace.IDOf(c.Key)
-		return prefixed && id <= math.MaxUint16
-	}) {
-		s = states.fresh(ctx)
-	}
-	foreign := in.keyspace == "" && s.hasKeyspaces()
-	b.Changes = slices.DeleteFunc(b.Changes, func(c watch.Change) bool {
-		_, prefixed := keyspace.ModeOf(c.Key)
-		return foreign && prefixed || !in.raw && kvclient.IsReceipt(c.Key)
-	})
-	b.Gaps = slices.DeleteFunc(b.Gaps, func(g watch.Gap) bool {
-		return foreign && (keyspace.Raw.Contains(g.Start, g.End) || keyspace.Txn.Contains(g.Start, g.End))
-	})
 }
 
 // running returns the number of feeds that receive changes, and the least resolved timestamp of the present

@@ -21,7 +21,6 @@ import (
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyrange"
-	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/test/testkit/connect"
 	"github.com/shoal-kv/shoal/watch"
@@ -313,28 +312,5 @@ func TestAFullPoolClosesItsOldestIdleMember(t *testing.T) {
 		p.leave(c)
 		synctest.Wait()
 		require.True(t, c.ended)
-	})
-}
-
-func TestAFeedHidesAKeyspaceThatIsNewerThanTheState(t *testing.T) {
-	s := newStates(nil, nil)
-	old := &state{rules: new(access.Rules), replaced: make(chan struct{})}
-	s.current.Store(old)
-	b := watch.Batch{Changes: []watch.Change{changed("xylophone", 1, 1)}}
-	hide(t.Context(), &b, space{}, s)
-	require.Len(t, b.Changes, 1)
-	require.Empty(t, s.hurry)
-
-	synctest.Test(t, func(t *testing.T) {
-		go func() {
-			<-s.hurry
-			next := &state{tried: time.Now().Add(time.Second)}
-			next.Cluster.Reserved = true
-			s.current.Store(next)
-			close(old.replaced)
-		}()
-		b.Changes = []watch.Change{changed("x\x00\x00\x01secret", 1, 1), changed("a", 1, 1)}
-		hide(t.Context(), &b, space{}, s)
-		require.Equal(t, []watch.Change{changed("a", 1, 1)}, b.Changes)
 	})
 }

@@ -14,7 +14,8 @@ export interface Range {
   end: Key;
 }
 
-const MAX_KEY = 8 << 10;
+// The stores judge shorter keys, because their limit is a setting.
+const MAX_KEY = 32 << 10;
 const RESERVED = "\xff\xffshoal/";
 
 /** Returns a copy, because the caller may reuse its buffer before the commit. */
@@ -27,7 +28,9 @@ export function toBytes(data: Data): Buffer {
 
 export function toBound(data: Data = ""): Key {
   const bound = toBytes(data).toString("latin1");
-  if (bound.length > MAX_KEY) throw new TooLargeError(`a key has ${bound.length} bytes, and the limit is ${MAX_KEY}`);
+  if (bound.length > MAX_KEY) {
+    throw new TooLargeError(`a key has ${bound.length} bytes, and no store accepts more than ${MAX_KEY}`);
+  }
   return bound;
 }
 

@@ -9,7 +9,8 @@ from ._errors import InvalidError, NotIntegerError, TooLargeError
 Data = bytes | bytearray | memoryview | str
 """A key or a value. Text is stored as UTF-8."""
 
-MAX_KEY = 8 << 10
+# The stores judge shorter keys, because their limit is a setting.
+MAX_KEY = 32 << 10
 RESERVED = b"\xff\xffshoal/"
 
 
@@ -44,7 +45,7 @@ def to_bytes(data: Data) -> bytes:
 def to_bound(data: Data) -> bytes:
     bound = to_bytes(data)
     if len(bound) > MAX_KEY:
-        raise TooLargeError(f"a key has {len(bound)} bytes, and the limit is {MAX_KEY}")
+        raise TooLargeError(f"a key has {len(bound)} bytes, and no store accepts more than {MAX_KEY}")
     return bound
 
 
