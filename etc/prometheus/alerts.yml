@@ -66,6 +66,14 @@ groups:
           summary: 'The store {{ $labels.instance }} refuses requests, because too much waits. Look for a slow disk, short memory or a hot region.'
           runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/sizing.md#memory
 
+      - alert: ShoalStoreStuck
+        expr: 'shoal_server_stuck_seconds > 0'
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: 'The store {{ $labels.instance }} answers no request. Save its log, kill it, and start it again.'
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/recovery.md#a-store-that-is-stuck
+
       - alert: ShoalSlowDisk
         expr: 'histogram_quantile(0.99, sum by (instance, le) (rate(tikv_raftstore_append_log_duration_seconds_bucket[5m]))) > 0.1'
         for: 15m

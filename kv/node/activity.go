@@ -21,6 +21,7 @@ func (n *Node) describeWithActivity() registration.Store {
 		a.CPU, a.Memory = processUsage()
 		self.Activity = &a
 		self.LacksMemory = n.memory.persistsAt(time.Now())
+		self.Stuck = n.prober.stuckFor() > 0
 		self.ExpiredLockOwner = n.server.ExpiredLockOwner()
 	}
 	return self

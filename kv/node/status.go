@@ -157,6 +157,8 @@ var (
 		nil, nil)
 	memoryUsed = prometheus.NewDesc("tikv_server_memory_used_bytes",
 		"Memory in use after the last garbage collection. Near the quota, requests are refused.", nil, nil)
+	stuck = prometheus.NewDesc("shoal_server_stuck_seconds",
+		"How long the store's own probe has hung on the path of requests; 0 unless the store is stuck.", nil, nil)
 	tooBusy = prometheus.NewDesc("tikv_scheduler_too_busy_total", "Requests refused because too much was waiting.",
 		nil, nil)
 )
@@ -166,7 +168,7 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		engineSize, engineCache, engineSyncs, engineStall, engineFlow, engineEvent, level0, regionCount, storeSize,
 		storeUsage, channelFull, unknownKind, noLeader, pending, cores, memoryQuota, memoryUsed, tooBusy,
-		encryptionOn, encryptionBytes,
+		stuck, encryptionOn, encryptionBytes,
 	} {
 		ch <- d
 	}
@@ -221,6 +223,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	count(channelFull, dropped, "raft")
 	count(unknownKind, c.n.store.Unknown())
 	count(tooBusy, reads+c.n.server.Busy())
+	gauge(stuck, uint64(c.n.prober.stuckFor().Seconds()))
 }
 
 // collectRegions counts the regions of the store.

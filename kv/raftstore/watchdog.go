@@ -55,8 +55,12 @@ func (s *Store) watched(at *watchdog, w worker) worker { return &watchedWorker{w
 
 // tick returns the mail for raft workers at each tick interval.
 func (s *Store) tick() machine.Tick {
-	return machine.Tick{Writing: s.writing.at(), Applying: s.applying.at()}
+	return machine.Tick{Writing: s.writing.at(), Applying: s.applying.at(), Stuck: s.stuck.Load()}
 }
+
+// SetStuck reports whether the store's server answers no request. Meanwhile the store lets other stores lead
+// its regions, as it does when its apply worker hangs.
+func (s *Store) SetStuck(stuck bool) { s.stuck.Store(stuck) }
 
 type watchedWorker struct {
 	worker

@@ -27,8 +27,6 @@ func (e *executor) lockWaits() []lockwait.Edge {
 }
 
 // ExpiredLockOwner returns the oldest transaction with an expired lock that keeps blocking others, or 0.
-func (s *Server) ExpiredLockOwner() uint64 {
-	s.executor.mu.Lock()
-	defer s.executor.mu.Unlock()
-	return s.executor.machine.ExpiredLockOwner()
-}
+//
+// The result is that of the last Probe, because the store's heartbeats must continue if the executor hangs.
+func (s *Server) ExpiredLockOwner() uint64 { return s.expiredLockOwner.Load() }

@@ -49,6 +49,8 @@ type Store struct {
 	DamagedBlob string `json:"damaged_blob,omitempty"`
 	// LacksMemory is true if the store has been at its memory limit for seconds, and rejects requests.
 	LacksMemory bool `json:"lacks_memory,omitempty"`
+	// Stuck is true while the store's own probe hangs on the path of requests.
+	Stuck bool `json:"stuck,omitempty"`
 	// RegionMaxSize and RegionMaxKeys are the limits above which the store splits a region; 0 from earlier
 	// releases.
 	RegionMaxSize uint64 `json:"region_max_size,omitempty"`

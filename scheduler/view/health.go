@@ -79,6 +79,7 @@ func Examine(l Leader, members []api.MemberHealth) api.Health {
 	e.certificates(v.Stores(), members, at.Wall)
 	e.damagedBlobs(v.Stores())
 	e.memory(v.Stores(), at.Now)
+	e.stuck(v, at.Now)
 	all := processesOf(v.Stores(), members, at.Now)
 	e.logs(all)
 	e.nextStarts(all)

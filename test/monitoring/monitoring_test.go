@@ -140,6 +140,7 @@ var causes = map[string]map[string]float64{
 	"ShoalDiskFillsUp":     {`tikv_store_size_bytes{type="available"}`: 1e6},
 	"ShoalMemoryShort":     {`tikv_server_memory_used_bytes`: 1e15},
 	"ShoalRefusesRequests": {`tikv_scheduler_too_busy_total`: 1e6},
+	"ShoalStoreStuck":      {`shoal_server_stuck_seconds`: 6},
 	"ShoalSlowDisk": {
 		`tikv_raftstore_append_log_duration_seconds_bucket{le="+Inf"}`: 1e9,
 	},

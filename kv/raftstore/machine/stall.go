@@ -58,4 +58,18 @@ func (m *RaftMachine) watchWorkers(t Tick) {
 	case s.applying.ticks >= limit:
 		s.kind = raft.StallApply
 	}
+	if t.Stuck {
+		s.kind = max(s.kind, raft.StallApply)
+		m.wakeLeaders()
+	}
+}
+
+// wakeLeaders lets hibernating leaders transfer their leadership. No request reaches the regions of a stuck
+// store, so nothing else would wake them.
+func (m *RaftMachine) wakeLeaders() {
+	for _, id := range m.order {
+		if p := m.peers[id]; p.isLeader() && p.hibernation.asleep && len(p.region.Peers) > 1 {
+			m.markDirty(p)
+		}
+	}
 }

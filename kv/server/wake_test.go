@@ -1,0 +1,83 @@
+package server
+
+import (
+	"context"
+	"runtime"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/tikvpb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/internal/atomicpb"
+	"github.com/shoal-kv/shoal/kv/engine/memdb"
+	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/kv/storage"
+	"github.com/shoal-kv/shoal/proto/region"
+)
+
+func queueCmd(ticket uint64, action atomicpb.QueueAction) *streamRequest {
+	q := atomicpb.QueueRequest{Key: []byte("stock"), Ticket: ticket, Action: action, ForUpdate: true}
+	return &streamRequest{Cmd: &tikvpb.BatchCommandsRequest_Request_RawCoprocessor{
+		RawCoprocessor: &kvrpcpb.RawCoprocessorRequest{CoprName: atomicpb.QueueName, Data: q.Encode()},
+	}}
+}
+
+// T33: a function that gives up leaves its turn in the background, so its Leave may follow the Wait of the
+// next call within one message. Later requests reuse the memory of that Wait.
+func TestAWaiterIsWokenByItsOwnMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, conn := startInBubble(t, newStandalone(t, memdb.New()), Dependencies{})
+		c := newBatchClient(t, conn)
+		turn := atomicpb.Turn.Encode()
+		require.Equal(t, turn, c.ask(queueCmd(1, atomicpb.Wait))[1].GetRawCoprocessor().Data)
+		for ticket := uint64(2); ticket < 100; ticket++ {
+			got := c.ask(queueCmd(ticket, atomicpb.Wait), queueCmd(ticket-1, atomicpb.Leave))
+			require.Equal(t, turn, got[1].GetRawCoprocessor().Data)
+		}
+	})
+}
+
+// The common write of a message is rejected after its client has left, so nobody proposes its parts again.
+func TestAClosedStreamLeavesNoLatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		under, held := newStandalone(t, memdb.New()), make(chan func(error), 1)
+		s := &hooked{Storage: under}
+		g, conn := startInBubble(t, s, Dependencies{})
+		c := newBatchClient(t, conn)
+		c.ask(prewriteCmd("first", 5)) // the first command in a region searches for locks, alone
+		s.write = func(_ context.Context, _ storage.Target, _ []storage.Modify, done func(error)) { held <- done }
+		c.send(1, prewriteCmd("a", 10), prewriteCmd("b", 11))
+		done := <-held
+		c.cancel()
+		time.Sleep(time.Second)
+		done(&region.KeyNotInRegionError{})
+		synctest.Wait()
+		g.server.executor.tell(func(x *request.Executor) { require.Zero(t, x.Holding()) })
+	})
+}
+
+func TestAProbeNeedsTheExecutorAndHeartbeatsDoNot(t *testing.T) {
+	s := NewServer(newStandalone(t, memdb.New()), Dependencies{})
+	probed := make(chan struct{})
+	s.executor.tell(func(*request.Executor) {
+		go func() {
+			s.Probe(t.Context())
+			close(probed)
+		}()
+		s.ExpiredLockOwner()
+		s.Activity()
+		for range 1000 {
+			runtime.Gosched()
+		}
+		select {
+		case <-probed:
+			t.Error("the probe has passed an executor that hangs")
+		default:
+		}
+	})
+	<-probed
+	require.Zero(t, s.metrics.points(), "a probe is no client's request")
+}
