@@ -1,11 +1,9 @@
 package server
 
 import (
-	"context"
 	"runtime"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
@@ -14,8 +12,6 @@ import (
 	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/request"
-	"github.com/shoal-kv/shoal/kv/storage"
-	"github.com/shoal-kv/shoal/proto/region"
 )
 
 func queueCmd(ticket uint64, action atomicpb.QueueAction) *streamRequest {
@@ -37,25 +33,6 @@ func TestAWaiterIsWokenByItsOwnMessage(t *testing.T) {
 			got := c.ask(queueCmd(ticket, atomicpb.Wait), queueCmd(ticket-1, atomicpb.Leave))
 			require.Equal(t, turn, got[1].GetRawCoprocessor().Data)
 		}
-	})
-}
-
-// The common write of a message is rejected after its client has left, so nobody proposes its parts again.
-func TestAClosedStreamLeavesNoLatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		under, held := newStandalone(t, memdb.New()), make(chan func(error), 1)
-		s := &hooked{Storage: under}
-		g, conn := startInBubble(t, s, Dependencies{})
-		c := newBatchClient(t, conn)
-		c.ask(prewriteCmd("first", 5)) // the first command in a region searches for locks, alone
-		s.write = func(_ context.Context, _ storage.Target, _ []storage.Modify, done func(error)) { held <- done }
-		c.send(1, prewriteCmd("a", 10), prewriteCmd("b", 11))
-		done := <-held
-		c.cancel()
-		time.Sleep(time.Second)
-		done(&region.KeyNotInRegionError{})
-		synctest.Wait()
-		g.server.executor.tell(func(x *request.Executor) { require.Zero(t, x.Holding()) })
 	})
 }
 

@@ -364,13 +364,11 @@ func TestMembersThatMeetALockBatchAgain(t *testing.T) {
 		for i := range uint64(50) {
 			h.send(addOf(20+i, "c", 1))
 		}
-		h.write(h.holder)
-		for h.step() {
-		}
 		h.send(commitOf(order, 95, "c"))
+		h.write(h.holder)
 		h.finish()
 		require.Equal(t, "57", h.valueAt(1000))
-		require.Equal(t, 4, h.entries, "the lock, its commit, the addition that finds the latch free, and one batch")
+		require.Equal(t, 4, h.entries, "the lock, its commit, one addition alone, and one batch")
 	}
 }
 

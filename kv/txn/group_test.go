@@ -152,3 +152,18 @@ func TestCut(t *testing.T) {
 	require.Len(t, x.GroupWritten(rest, &region.StaleCommandError{}).Answered, 1)
 	require.Zero(t, x.Holding())
 }
+
+// The common write of a message is rejected just when its stream closes, so nobody proposes its parts again.
+func TestAnAbandonedGroupLeavesNoLatch(t *testing.T) {
+	d := newKVData(t)
+	x := searched(d)
+	g := d.message(prewriteOf(10, put("c", "1")), prewriteOf(11, put("d", "1")))[0]
+	x.StartGroup(g)
+	d.read(x, g)
+	parts := x.GroupWritten(g, &region.KeyNotInRegionError{}).Alone
+	require.Len(t, parts, 2)
+	for _, part := range parts {
+		x.AbandonGroup(part)
+	}
+	require.Zero(t, x.Holding())
+}
