@@ -27,6 +27,8 @@ type disk struct {
 	// segments is nil if the user's stores have both log and records. outboard is nil without Config.Snapshots.
 	segments *segmentlog.Log
 	outboard *outboard.Engine
+	// storedLog is nil without Config.Log.
+	storedLog *storedLog
 	// stamped are the stores that carry the host's number, beside the records and the data engine.
 	stamped []stamped
 	// opened is what the host must close, in the reverse order. pinned are its own folders.
@@ -87,9 +89,9 @@ func (h *Host) openLog() error {
 		joined.recordPart = storedRecords{stable}
 	}
 	if log != nil {
-		stored := &storedLog{store: log, fail: h.diskFailed}
-		joined.logPart = stored
-		h.stamped = append(h.stamped, stamped{"Config.Log", stored})
+		h.storedLog = &storedLog{store: log, fail: h.diskFailed, roster: roster{data: h.data}}
+		joined.logPart = h.storedLog
+		h.stamped = append(h.stamped, stamped{"Config.Log", h.storedLog})
 	} else {
 		h.stamped = append(h.stamped, stamped{"the raft log", ownerRecord{h.segments}})
 	}

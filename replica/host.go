@@ -138,6 +138,7 @@ func start(c Config, only uint64, clock func() raftmachine.Instant) (_ *Host, er
 	if err = h.watchDirectory(); err != nil {
 		return nil, err
 	}
+	h.watchStores()
 	h.running.Go(h.supervise)
 	h.running.Go(h.claimAddresses)
 	h.running.Go(h.exchangeProfiles)
@@ -170,6 +171,11 @@ func (h *Host) load() error {
 		}
 	}
 	h.number, h.moves = id.Number, id.Moves
+	if h.storedLog != nil {
+		if err := h.storedLog.load(); err != nil {
+			return err
+		}
+	}
 	if h.outboard == nil {
 		return nil
 	}

@@ -120,6 +120,7 @@ type storedLog struct {
 	fail func(error)
 	// failure is the error of the first failed write. No other write follows, because the outcome is unknown.
 	failure error
+	roster  roster
 }
 
 func (l *storedLog) Sync() error { return l.write(nil, true) }
@@ -141,12 +142,18 @@ func (l *storedLog) Write(updates []logstore.Update) error {
 		}
 		all = append(all, encoded)
 	}
+	if l.failure == nil {
+		l.failure = l.roster.before(all)
+	}
 	return l.write(all, synced)
 }
 
 func (l *storedLog) write(updates []LogUpdate, synced bool) error {
 	if l.failure == nil && (len(updates) > 0 || synced) {
 		l.failure = errors.Annotate(l.store.Write(updates, synced), "Config.Log has failed a write")
+	}
+	if l.failure == nil && synced {
+		l.failure = l.roster.synced()
 	}
 	return l.failure
 }
@@ -181,6 +188,9 @@ func (l *storedLog) describe(log uint64) (LogState, error) {
 	s, err := l.store.State(log)
 	if err != nil {
 		return s, l.failed(errors.Annotatef(err, "Config.Log cannot read the state of log %d", log))
+	}
+	if len(s.State) == 0 && s.Last > 0 { // the first write to a log has its state
+		return s, l.failed(errLostLog("the state of log", log))
 	}
 	if len(s.State) == 0 {
 		s.State = nil

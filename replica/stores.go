@@ -10,7 +10,7 @@ import "io"
 // Calls of Write never overlap. The other methods may run at any time, also during a Write. Each call must
 // see the result of all Writes that have returned, and either all or nothing of one in progress. A store must
 // not keep or change its arguments, and the slices that it returns belong to the caller. Absence is never an
-// error. Every error stops the host.
+// error. Every error stops the host, except in the regular check that the store still has its data.
 //
 // Package storetest checks a store against these rules. The interface will never gain a method.
 type LogStore interface {

@@ -7,6 +7,9 @@
 // Each Write is one transaction, and is synced whether or not the host asks for that: without syncs, a power
 // failure can corrupt the whole file. The file never shrinks, but reuses the space of deleted entries. Its
 // format is not that of hashicorp's raft-boltdb.
+//
+// Open reads the whole file, and fails if any of it is damaged. If the file is deleted later, or a call meets
+// damage, all further calls fail.
 package boltstore
 
 import (
@@ -16,6 +19,7 @@ import (
 	stderrors "errors"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -40,9 +44,17 @@ const lockTimeout = time.Second
 
 // Store is an open file.
 type Store struct {
-	db *bbolt.DB
-	mu sync.Mutex // guards untidy, and is held during a Write
-	// untidy has the logs in which compacted entries still take space.
+	path string
+	db   *bbolt.DB
+	pins *files.Pins
+	// committed is the number of the last transaction that has written.
+	committed atomic.Int64
+	// failed is closed when cause is set.
+	failed   chan struct{}
+	cause    error
+	failOnce sync.Once
+	// untidy has the logs in which compacted entries still take space. Only writable transactions use it, and
+	// bbolt runs one of these at a time.
 	untidy map[uint64]bool
 }
 
@@ -51,60 +63,99 @@ var (
 	_ replica.StableStore = (*Store)(nil)
 )
 
-// Open opens the file, and creates it and its directory if necessary. It fails if the file is in use, or has
-// the data of another program.
+// Open opens the file, and creates it and its directory if necessary. It fails if the file is in use, is
+// damaged, or has the data of another program.
 func Open(path string) (*Store, error) {
 	if err := files.MakeDir(filepath.Dir(path), 0o700); err != nil {
 		return nil, err
 	}
-	s := &Store{untidy: make(map[uint64]bool)}
-	err := verify(path)
-	if err == nil {
-		// After a compaction most pages are free. Writing their list with each transaction would cost more than
-		// the entries, so bbolt rebuilds it at the start.
-		s.db, err = bbolt.Open(path, 0o600, &bbolt.Options{
-			Timeout: lockTimeout, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType,
-		})
-	}
+	s := &Store{path: path, failed: make(chan struct{}), untidy: make(map[uint64]bool)}
+	err := guard(ignore, s.open)
 	if stderrors.Is(err, bolterrors.ErrTimeout) {
 		return nil, errors.Errorf("%s is in use by another host", path)
 	}
 	if err != nil {
 		return nil, errors.Annotatef(err, "open %s", path)
 	}
-	if err := cmp.Or(s.update(s.prepare), files.SyncDir(filepath.Dir(path))); err != nil {
-		_ = s.db.Close()
+	if err := cmp.Or(s.prepare(), files.SyncDir(filepath.Dir(path))); err != nil {
+		_ = s.Close()
 		return nil, err
 	}
 	return s, nil
 }
 
-// prepare creates the buckets of a new file, and finds the untidy logs of an old one.
-func (s *Store) prepare(tx *bbolt.Tx) error {
-	if logs := tx.Bucket(logsBucket); logs != nil {
-		return logs.ForEachBucket(func(name []byte) error {
-			if openLog(logs.Bucket(name)).untidy() {
-				s.untidy[number(name)] = true
-			}
-			return nil
-		})
-	}
-	if _, err := tx.CreateBucket(stableBucket); err != nil {
+func (s *Store) open() error {
+	absolute, err := filepath.Abs(s.path) // the program may change its directory
+	if err = cmp.Or(err, verify(s.path)); err != nil {
 		return err
 	}
-	_, err := tx.CreateBucket(logsBucket)
+	// After a compaction most pages are free. Writing their list with each transaction would cost more than the
+	// entries, so bbolt rebuilds it at the start.
+	s.db, err = bbolt.Open(s.path, 0o600, &bbolt.Options{
+		Timeout: lockTimeout, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType,
+	})
+	if err != nil {
+		return err
+	}
+	if s.pins, err = files.Pin(absolute); err != nil {
+		_ = s.db.Close()
+	}
 	return err
 }
 
-// Close closes the file. The host must be closed first.
-func (s *Store) Close() error { return s.db.Close() }
-
-func (s *Store) view(f func(*bbolt.Tx) error) error {
-	return errors.Annotate(guard(func() error { return s.db.View(f) }), s.db.Path())
+// prepare gives the file its buckets and its checksum, and finds the untidy logs. It always commits, because
+// a process that was killed may have left its last transaction without a sync.
+func (s *Store) prepare() error {
+	_, err := transact(s, true, func(tx *bbolt.Tx) (_ any, err error) {
+		for _, name := range [][]byte{stableBucket, logsBucket} {
+			if _, err := tx.CreateBucketIfNotExists(name); err != nil {
+				return nil, err
+			}
+		}
+		sum, current := storedSum(tx, tx.ID()-1)
+		if !current {
+			if sum, err = computeSum(tx); err != nil {
+				return nil, err
+			}
+		}
+		return nil, cmp.Or(storeSum(tx, sum), eachLog(tx, func(n uint64, l log) {
+			if l.untidy() {
+				s.untidy[n] = true
+			}
+		}))
+	})
+	return err
 }
 
-func (s *Store) update(f func(*bbolt.Tx) error) error {
-	return errors.Annotate(guard(func() error { return s.db.Update(f) }), s.db.Path())
+// Close closes the file. The host must be closed first. If the file is damaged or gone, Close returns that
+// error. Such a file may stay locked until the program ends.
+func (s *Store) Close() error {
+	defer s.pins.Close()
+	closed := make(chan error, 1)
+	go func() { closed <- guard(s.fail, s.db.Close) }()
+	select {
+	case err := <-closed:
+		return cmp.Or(s.failure(), err)
+	case <-s.failed:
+	}
+	select {
+	case err := <-closed:
+		return cmp.Or(s.failure(), err)
+	case <-time.After(lockTimeout):
+		return s.failure()
+	}
+}
+
+// update calls f in a writable transaction, with the checksum that f must adjust.
+func (s *Store) update(f func(tx *bbolt.Tx, sum *uint32) error) error {
+	_, err := transact(s, true, func(tx *bbolt.Tx) (any, error) {
+		sum, _ := storedSum(tx, 0)
+		if err := f(tx, &sum); err != nil {
+			return nil, err
+		}
+		return nil, storeSum(tx, sum)
+	})
+	return err
 }
 
 func key(n uint64) []byte    { return binary.BigEndian.AppendUint64(nil, n) }
@@ -112,16 +163,14 @@ func number(b []byte) uint64 { return binary.BigEndian.Uint64(b) }
 
 // Get implements replica.StableStore.
 func (s *Store) Get(key []byte) (value []byte, err error) {
-	err = s.view(func(tx *bbolt.Tx) error {
-		value = bytes.Clone(tx.Bucket(stableBucket).Get(key)) // bbolt's memory is valid only in the transaction
-		return nil
+	return transact(s, false, func(tx *bbolt.Tx) ([]byte, error) {
+		return bytes.Clone(stable(tx, nil).Get(key)), nil // bbolt's memory is valid only in the transaction
 	})
-	return value, err
 }
 
 // Set implements replica.StableStore.
 func (s *Store) Set(key, value []byte) error {
-	return s.update(func(tx *bbolt.Tx) error { return tx.Bucket(stableBucket).Put(key, value) })
+	return s.update(func(tx *bbolt.Tx, sum *uint32) error { return stable(tx, sum).Put(key, value) })
 }
 
 // tidyEntries is the number of compacted entries that a Write deletes beyond the number that it adds.
@@ -131,15 +180,13 @@ const tidyEntries = 256
 // Write implements replica.LogStore.
 func (s *Store) Write(updates []replica.LogUpdate, _ bool) error {
 	if len(updates) == 0 {
-		return nil
+		return s.failure()
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.update(func(tx *bbolt.Tx) error {
-		logs, budget := tx.Bucket(logsBucket), tidyEntries
+	return s.update(func(tx *bbolt.Tx, sum *uint32) error {
+		budget := tidyEntries
 		for i := range updates {
 			u := &updates[i]
-			if err := apply(logs, u); err != nil {
+			if err := apply(tx, sum, u); err != nil {
 				return errors.Annotatef(err, "log %d", u.Log)
 			}
 			if u.CompactTo > 0 {
@@ -147,15 +194,15 @@ func (s *Store) Write(updates []replica.LogUpdate, _ bool) error {
 			}
 			budget += len(u.Entries)
 		}
-		return s.tidy(logs, budget)
+		return s.tidy(tx, sum, budget)
 	})
 }
 
 // tidy deletes at most budget compacted entries.
-func (s *Store) tidy(logs *bbolt.Bucket, budget int) error {
+func (s *Store) tidy(tx *bbolt.Tx, sum *uint32, budget int) error {
 	for n := range s.untidy { // order-free: each log gets its turn
-		if b := logs.Bucket(key(n)); b != nil {
-			deleted, err := openLog(b).tidy(budget)
+		if l, ok := findLog(tx, sum, n); ok {
+			deleted, err := l.tidy(budget)
 			budget -= deleted
 			if err != nil || budget == 0 {
 				return err
@@ -168,38 +215,33 @@ func (s *Store) tidy(logs *bbolt.Bucket, budget int) error {
 
 // Entries implements replica.LogStore.
 func (s *Store) Entries(log, lo, hi, maxBytes uint64) (entries []replica.LogEntry, err error) {
-	err = s.view(func(tx *bbolt.Tx) error {
-		if b := tx.Bucket(logsBucket).Bucket(key(log)); b != nil {
-			entries = openLog(b).entries(lo, hi, maxBytes)
+	return transact(s, false, func(tx *bbolt.Tx) (entries []replica.LogEntry, _ error) {
+		if l, ok := findLog(tx, nil, log); ok {
+			entries = l.entries(lo, hi, maxBytes)
 		}
-		return nil
+		return entries, nil
 	})
-	return entries, err
 }
 
 // State implements replica.LogStore.
 func (s *Store) State(log uint64) (state replica.LogState, err error) {
-	err = s.view(func(tx *bbolt.Tx) error {
-		if b := tx.Bucket(logsBucket).Bucket(key(log)); b != nil {
-			l := openLog(b)
+	return transact(s, false, func(tx *bbolt.Tx) (state replica.LogState, _ error) {
+		if l, ok := findLog(tx, nil, log); ok {
 			state.State = bytes.Clone(l.state())
 			state.First, state.Last = l.bounds()
 		}
-		return nil
+		return state, nil
 	})
-	return state, err
 }
 
 // Logs implements replica.LogStore.
 func (s *Store) Logs() (numbers []uint64, err error) {
-	err = s.view(func(tx *bbolt.Tx) error {
-		logs := tx.Bucket(logsBucket)
-		return logs.ForEachBucket(func(name []byte) error {
-			if openLog(logs.Bucket(name)).state() != nil {
-				numbers = append(numbers, number(name))
+	return transact(s, false, func(tx *bbolt.Tx) (numbers []uint64, err error) {
+		err = eachLog(tx, func(n uint64, l log) {
+			if l.state() != nil {
+				numbers = append(numbers, n)
 			}
-			return nil
 		})
+		return numbers, err
 	})
-	return numbers, err
 }

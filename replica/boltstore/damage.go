@@ -1,7 +1,7 @@
 package boltstore
 
 import (
-	"bytes"
+	"cmp"
 	"os"
 	"runtime/debug"
 
@@ -9,59 +9,139 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// guard returns an error where bbolt panics or reads beyond its file, which it does on damaged pages.
-func guard(f func() error) (err error) {
+// guard returns an error where bbolt panics or reads beyond its file, which it does on damaged pages. It also
+// passes that error to failed.
+func guard(failed func(error), f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if reason := recover(); reason != nil {
-			err = errors.Errorf("the file is damaged: %v", reason)
+			err = damaged("%v", reason)
+			failed(err)
 		}
 	}()
 	return f()
 }
 
-// verify checks an existing file without changing it. When bbolt opens a file for writing, it checks the keys
-// too, but reports damage with a panic in a goroutine of its own, which would end the program.
+func ignore(error) {}
+
+// verify checks an existing file without changing it.
 func verify(path string) error {
-	info, err := os.Stat(path)
+	file, err := os.Open(path)
 	if os.IsNotExist(err) {
 		return nil
 	}
-	if err != nil || info.Size() == 0 {
-		return err
-	}
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: lockTimeout, ReadOnly: true})
 	if err != nil {
 		return err
 	}
-	defer func() { _ = db.Close() }() // nothing was written
-	return guard(func() error {
-		return db.View(func(tx *bbolt.Tx) error {
-			if name, _ := tx.Cursor().First(); name != nil && tx.Bucket(logsBucket) == nil {
-				return errors.Errorf("the file has the bucket %q of another program", name)
-			}
-			return verifyBucket(tx.Cursor().Bucket())
+	defer func() { _ = file.Close() }() // nothing was written
+	if info, err := file.Stat(); err != nil || info.Size() == 0 {
+		return err
+	}
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: lockTimeout, ReadOnly: true}) // it takes the lock
+	if err != nil {
+		return err
+	}
+	defer func() { _ = db.Close() }()
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	if err := verifyPages(file, uint64(info.Size())); err != nil {
+		return err
+	}
+	return db.View(verifyContent)
+}
+
+func verifyContent(tx *bbolt.Tx) error {
+	name, _ := tx.Cursor().First()
+	switch logs, records := tx.Bucket(logsBucket) != nil, tx.Bucket(stableBucket) != nil; {
+	case name == nil && tx.ID() <= 1: // bbolt has created the file, and nobody has written to it
+		return nil
+	case name != nil && !logs && !records:
+		return errors.Errorf("the file has the bucket %q of another program", name)
+	case !logs || !records:
+		return damaged("a bucket is missing")
+	}
+	sum, err := computeSum(tx)
+	if stored, current := storedSum(tx, tx.ID()); err == nil && current && sum != stored {
+		return damaged("its content has a wrong checksum")
+	}
+	return err
+}
+
+// transact calls f in a transaction, and commits that if it is writable.
+//
+// A panic may leave one of bbolt's locks taken. So no call reaches bbolt after the first damage, and each
+// transaction has a goroutine of its own, for which a call that is already in progress need not wait.
+func transact[T any](s *Store, writable bool, f func(*bbolt.Tx) (T, error)) (none T, _ error) {
+	if err := s.failure(); err != nil {
+		return none, err
+	}
+	var result T
+	done := make(chan error, 1)
+	go func() {
+		done <- guard(s.fail, func() error {
+			return s.run(writable, func(tx *bbolt.Tx) (err error) {
+				result, err = f(tx)
+				return err
+			})
 		})
+	}()
+	select {
+	case err := <-done:
+		if err := s.pins.Check(); err != nil { // writes to a deleted file succeed
+			s.fail(err)
+		}
+		if err = cmp.Or(s.failure(), errors.Annotate(err, s.path)); err != nil {
+			return none, err
+		}
+		return result, nil
+	case <-s.failed:
+		return none, s.failure()
+	}
+}
+
+// run does not use DB.Update, which after a panic checks all pages, and ends the program if one is damaged.
+func (s *Store) run(writable bool, f func(*bbolt.Tx) error) error {
+	least := s.committed.Load()
+	tx, err := s.db.Begin(writable)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }() // it does nothing after Commit
+	seen := int64(tx.ID())
+	if writable {
+		seen--
+	}
+	if seen < least {
+		s.fail(damaged("it has returned from transaction %d to %d", least, seen))
+		return s.failure()
+	}
+	return guard(s.fail, func() error { // before Rollback, which may wait for a lock
+		if err := f(tx); err != nil || !writable {
+			return err
+		}
+		if err := tx.Commit(); err != nil {
+			return err
+		}
+		s.committed.Store(seen + 1)
+		return nil
 	})
 }
 
-// verifyBucket checks that the keys ascend, and that a search finds each of them.
-func verifyBucket(b *bbolt.Bucket) error {
-	var last []byte
-	walk, search := b.Cursor(), b.Cursor()
-	for k, v := walk.First(); k != nil; k, v = walk.Next() {
-		if found, _ := search.Seek(k); !bytes.Equal(found, k) || bytes.Compare(last, k) >= 0 {
-			return errors.New("the file is damaged: its keys are out of order")
-		}
-		last = k
-		if v != nil {
-			continue
-		}
-		if inner := b.Bucket(k); inner != nil {
-			if err := verifyBucket(inner); err != nil {
-				return err
-			}
-		}
+// fail makes all calls return an error, now and later.
+func (s *Store) fail(cause error) {
+	s.failOnce.Do(func() {
+		s.cause = errors.Annotate(cause, s.path)
+		close(s.failed)
+	})
+}
+
+func (s *Store) failure() error {
+	select {
+	case <-s.failed:
+		return s.cause
+	default:
+		return nil
 	}
-	return nil
 }

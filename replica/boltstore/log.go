@@ -16,15 +16,29 @@ import (
 // The bucket's sequence is the index below which all entries are compacted. They count as deleted, and later
 // Writes free their space in steps. stateKey is above all indexes, so it shares a page with the newest
 // entries.
-type log struct{ *bbolt.Bucket }
+type log struct{ bucket }
 
 var stateKey = []byte{0xff}
 
 const numberSize = 8
 
-func openLog(b *bbolt.Bucket) log {
-	b.FillPercent = 1 // entries are appended, so no page needs room for insertions
-	return log{b}
+// findLog reports whether a log exists. sum is the file's checksum, or nil if the log is only read.
+func findLog(tx *bbolt.Tx, sum *uint32, n uint64) (log, bool) {
+	name := key(n)
+	b := tx.Bucket(logsBucket).Bucket(name)
+	if b != nil {
+		b.FillPercent = 1 // entries are appended, so no page needs room for insertions
+	}
+	return log{bucket{b, name, sum}}, b != nil
+}
+
+// eachLog visits the logs for reading.
+func eachLog(tx *bbolt.Tx, visit func(n uint64, l log)) error {
+	return tx.Bucket(logsBucket).ForEachBucket(func(name []byte) error {
+		l, _ := findLog(tx, nil, number(name))
+		visit(number(name), l)
+		return nil
+	})
 }
 
 func isEntry(key []byte) bool { return len(key) == numberSize }
@@ -32,27 +46,28 @@ func isEntry(key []byte) bool { return len(key) == numberSize }
 func (l log) state() []byte { return l.Get(stateKey) }
 
 // apply applies an update to its log.
-func apply(logs *bbolt.Bucket, u *replica.LogUpdate) error {
-	name, state := key(u.Log), u.State
-	if old := logs.Bucket(name); old != nil && (u.Destroy || u.Reset) {
+func apply(tx *bbolt.Tx, sum *uint32, u *replica.LogUpdate) error {
+	logs, state := tx.Bucket(logsBucket), u.State
+	l, exists := findLog(tx, sum, u.Log)
+	if exists && (u.Destroy || u.Reset) {
 		if len(state) == 0 && !u.Destroy {
-			state = bytes.Clone(openLog(old).state())
+			state = bytes.Clone(l.state())
 		}
-		if err := logs.DeleteBucket(name); err != nil {
+		*sum -= l.total()
+		if err := logs.DeleteBucket(l.name); err != nil {
 			return err
 		}
+		exists = false
 	}
-	b := logs.Bucket(name)
-	if b == nil {
+	if !exists {
 		if len(state) == 0 && len(u.Entries) == 0 {
 			return nil
 		}
-		var err error
-		if b, err = logs.CreateBucket(name); err != nil {
+		if _, err := logs.CreateBucket(l.name); err != nil {
 			return err
 		}
+		l, _ = findLog(tx, sum, u.Log)
 	}
-	l := openLog(b)
 	if err := l.SetSequence(max(l.Sequence(), u.CompactTo)); err != nil {
 		return err
 	}

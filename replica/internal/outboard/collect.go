@@ -61,6 +61,8 @@ func (e *Engine) wakeUp() {
 // ownerPrefix begins the name of the file that marks the store as a host's. The host's number follows.
 const ownerPrefix = "host-"
 
+func ownerName(host uint64) string { return fmt.Sprintf("%s%016x", ownerPrefix, host) }
+
 // Owner returns the number of the host to which the store belongs, or 0.
 func (e *Engine) Owner() (owner uint64, err error) {
 	names, err := e.store.List()
@@ -86,7 +88,7 @@ func (e *Engine) SetOwner(number uint64) error {
 	if owner, err := e.Owner(); err != nil || owner != 0 {
 		return err
 	}
-	name := fmt.Sprintf("%s%016x", ownerPrefix, number)
+	name := ownerName(number)
 	_, err := e.writeFile(name, func(w io.Writer) error {
 		_, err := io.WriteString(w, name)
 		return err
@@ -115,6 +117,30 @@ func (e *Engine) Load(host uint64) error {
 		f.key = slices.Clone(key)
 		return nil
 	})
+}
+
+// Missing returns the name of a file that the host needs and the store no longer has, or "". Its errors do
+// not stop the host.
+func (e *Engine) Missing() (name string, _ error) {
+	living := e.living() // before the list, which would lack a file that is committed meanwhile
+	names, err := e.store.List()
+	if err != nil {
+		return "", err
+	}
+	if mark := ownerName(e.host); !slices.Contains(names, mark) {
+		return mark, nil
+	}
+	for _, name := range names {
+		delete(living, name)
+	}
+	snap := e.Engine.NewSnapshot()
+	defer func() { _ = snap.Close() }()
+	for name, f := range living { // order-free: any one
+		if needed, err := hasStub(snap, f.key, name); needed {
+			return name, err
+		}
+	}
+	return "", nil
 }
 
 // eachStub visits the stubs of all groups, and skips their commands.
