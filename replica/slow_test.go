@@ -150,7 +150,7 @@ func TestHangingTrialEndsTheLeadership(t *testing.T) {
 	})
 }
 
-// distant is a SnapshotStore whose commits take two minutes, far longer than a sender waits.
+// distant is a SnapshotStore whose commits take far longer than a sender waits.
 type distant struct {
 	replica.SnapshotStore
 	commits atomic.Int32
@@ -171,7 +171,7 @@ type distantWriter struct {
 
 func (w distantWriter) Commit() error {
 	w.d.commits.Add(1)
-	time.Sleep(2 * time.Minute)
+	time.Sleep(105 * time.Second) // it ends between two attempts of the sender
 	return w.SnapshotWriter.Commit()
 }
 
