@@ -1,4 +1,4 @@
-# Shoal needs Go and make, nothing else. `make run` starts a cluster, `make test` checks the tree, and `make help` lists
+# Shoal needs Go and make, nothing else. `make demo` starts a cluster, `make test` checks the tree, and `make help` lists
 # all targets. CONTRIBUTING.md describes the tiers of tests.
 
 SHELL := /bin/bash
@@ -40,7 +40,7 @@ LDFLAGS = $(if $(DEBUG),,-w) \
 QUICK   = -toolexec 'env GOGC=off GOMEMLIMIT=1GiB'
 COMPILE = go build $(QUICK) -ldflags "$(LDFLAGS)"
 
-.PHONY: help build kv scheduler run clean
+.PHONY: help build kv scheduler demo run clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z].*:.*## / { printf "  %-13s %s\n", $$1, $$2 }' Makefile
@@ -51,7 +51,10 @@ build: ## bin/shoal; DEBUG=1 adds what a debugger needs
 # Store and scheduler are commands of the one binary.
 kv scheduler: build
 
-run: build ## a cluster on this machine
+demo: build ## a cluster with transactions on this machine
+	bin/shoal playground --enable-txn
+
+run: build ## the same, but its first write chooses between raw keys and transactions
 	bin/shoal playground
 
 clean: ## removes bin/

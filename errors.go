@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/errcode"
 )
 
@@ -85,7 +87,10 @@ func public(ctx context.Context, err error) error {
 	if _, converted := err.(*Error); converted || err == nil {
 		return err
 	}
-	e := &Error{Key: contendedKey(err), text: err.Error()}
+	e := &Error{Key: contendedKey(err), text: strings.ReplaceAll(err.Error(), pdapi.FlagHint, "")}
+	if errcode.Of(err) == errcode.KeyMode {
+		e.text += " (Options.Keyspace)"
+	}
 	kind := kinds[kvclient.CodeOf(kvclient.Classify(err))]
 	switch {
 	case errcode.Of(err) == errcode.Conflict:

@@ -52,6 +52,8 @@ func (o *options) withAdvice(ctx context.Context, err error) error {
 	case unanswered(err):
 		return errors.Annotatef(err,
 			"no store answers for the key; `shoal ctl --pd %s store` shows which stores are up, `region` who leads", o.pd)
+	case errcode.OfAny(err) == errcode.KeyMode && o.keyspace == "":
+		return fmt.Errorf("%w (--keyspace)", err)
 	case errcode.LacksTTL(err.Error()):
 		return errors.New(
 			"this cluster keeps no time to live; its stores must be made with storage.enable-ttl = true in their configuration")

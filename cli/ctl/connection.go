@@ -90,7 +90,7 @@ func (c *connection) open(ctx context.Context, o *options, txn bool, forTxn open
 		}
 	}
 	err := c.openClient(ctx, o, space.data.HasTransactions(), forTxn)
-	c.data = held
+	c.data, o.rawInUnused = held, space.data == ""
 	return err
 }
 

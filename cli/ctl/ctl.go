@@ -47,6 +47,8 @@ type options struct {
 	// kind is the cluster's kind of data if the command line states it. The scheduler is then not asked,
 	// which PD could not answer.
 	kind registration.Data
+	// rawInUnused is set once the command has used raw keys in a cluster that held nothing.
+	rawInUnused bool
 }
 
 // endpointsVariable is an environment variable that replaces --pd.

@@ -22,10 +22,11 @@ func dataCommand(opts *options) *cobra.Command {
 		Short: "Show whether the cluster holds raw keys, transactions or both, or change it",
 		Long: `Show whether the cluster holds raw keys, transactions or both, or change it.
 
-The first write of a client decides. If it is one of API version 2, the cluster
-has keyspaces, which hold both. A cluster with transactions can get keyspaces
-later. A cluster whose keys were all deleted can forget what it held. Then its
-next write decides again.`,
+The stores' storage.enable-txn chooses transactions in advance. Otherwise the
+first write of a client decides. If it is one of API version 2, the cluster has
+keyspaces, which hold both. A cluster with transactions can get keyspaces later.
+A cluster whose keys were all deleted can forget what it held. Then its next
+write decides again.`,
 		Example: `  shoal ctl data
   shoal ctl data keyspaces
   shoal ctl data forget`,

@@ -32,12 +32,7 @@ version 1 has no keyspaces.`,
 	cmd.AddCommand(
 		keyspaceListCommand(opts),
 		oneKeyspace(opts, "show", "Show a keyspace", "", (*pdapi.Client).Keyspace),
-		oneKeyspace(opts, "create", "Create a keyspace, and wait until clients can use it",
-			`Create a keyspace, and wait until clients can use it.
-
-The name has 1 to 20 letters, digits, - and _. In an unused cluster, this determines
-what the cluster holds: keyspaces. If the command fails because a region cannot be
-split, run it again.`, (*pdapi.Client).CreateKeyspace),
+		keyspaceCreateCommand(opts),
 		oneKeyspace(opts, "disable", "Make the stores reject reads and writes of a keyspace",
 			`Make the stores reject reads and writes of a keyspace.
 
@@ -52,6 +47,29 @@ about ten seconds. Transactions that have begun to commit can still end.`,
 			}),
 		keyspaceLimitCommand(opts), keyspaceDeleteCommand(opts),
 	)
+	return cmd
+}
+
+func keyspaceCreateCommand(opts *options) *cobra.Command {
+	var txn bool
+	cmd := oneKeyspace(opts, "create", "Create a keyspace, and wait until clients can use it",
+		`Create a keyspace, and wait until clients can use it.
+
+The name has 1 to 20 letters, digits, - and _. In an unused cluster, this determines
+what the cluster holds: keyspaces. If the command fails because a region cannot be
+split, run it again.
+
+Each keyspace has raw keys and transactions. Shoal's clients use its transactions. Create
+it with --txn, and --keyspace selects these in the other commands too.`,
+		func(pd *pdapi.Client, ctx context.Context, name string) (api.Keyspace, error) {
+			k := api.NewKeyspace{Name: name}
+			if txn {
+				k.Config = map[string]string{defaultKeys: txnKeys}
+			}
+			return pd.CreateConfiguredKeyspace(ctx, k)
+		})
+	cmd.Example = "  shoal ctl keyspace create shop\n  shoal ctl keyspace create bank --txn"
+	cmd.Flags().BoolVar(&txn, "txn", false, "let --keyspace select its transactions by default, not its raw keys")
 	return cmd
 }
 
@@ -107,7 +125,14 @@ func keyspaceRows(t table.Writer, list ...api.Keyspace) {
 func keyspaceFacts(t table.Writer, k api.Keyspace) {
 	facts(t, "name", k.Name, "id", k.ID, "state", keyspaceState(k), "since", keyspaceSince(k), "waits for", k.WaitsFor,
 		"size", keyspaceSize(k), "keys", k.Usage.Keys, "regions", k.Usage.Regions, "quota", quotaText(k),
-		"limits in each store", ratesText(k.Limits))
+		"limits in each store", ratesText(k.Limits), "default keys", defaultKeysText(k))
+}
+
+func defaultKeysText(k api.Keyspace) string {
+	if k.Config[defaultKeys] == txnKeys {
+		return "transactions"
+	}
+	return ""
 }
 
 func keyspaceState(k api.Keyspace) string {

@@ -10,6 +10,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyrange"
@@ -21,6 +22,8 @@ type kv struct {
 	forms
 	cf  string
 	txn bool
+	// txnFlag is --txn. Unless it is given, a keyspace chooses.
+	txnFlag *pflag.Flag
 }
 
 // forms are the forms of keys and values in arguments and flags, and in answers.
@@ -63,12 +66,13 @@ func kvCommand(opts *options) *cobra.Command {
 
 A cluster holds raw keys or those of transactions, and the commands find out
 which. With transactions, each write is one, and all that a command reads is one
-snapshot. In an unused cluster, the first write decides: it is
-one of raw keys, or with --txn a transaction.
+snapshot. In an unused cluster whose stores lack storage.enable-txn, the first
+write decides: it is one of raw keys, or with --txn a transaction.
 
 In a cluster with keyspaces, --keyspace chooses one: its raw keys, or with --txn
-those of its transactions. Without it, the keys are those of transactions of API
-version 1, which belong to no keyspace.
+those of its transactions. If the keyspace was created with --txn, the default is
+its transactions, and --txn=false chooses its raw keys. Without --keyspace, the
+keys are those of transactions that belong to no keyspace.
 
 Keys and values are any bytes. In arguments and in answers they are written as
 
@@ -91,10 +95,12 @@ escaped text never contains. A -- before it lets a word begin with a dash.`,
 		Args:              onlySubcommands,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE:              help,
+		PersistentPostRun: func(cmd *cobra.Command, _ []string) { k.noteChoiceOfRawKeys(cmd) },
 	}
 	k.flags(cmd)
 	cmd.PersistentFlags().StringVar(&k.cf, "cf", "", "column `family` of raw keys: default, lock or write")
 	cmd.PersistentFlags().BoolVar(&k.txn, "txn", false, txnFlagHelp+"; with --keyspace: its transactions")
+	k.txnFlag = cmd.PersistentFlags().Lookup("txn")
 	cmd.PersistentFlags().StringVar(&k.keyspace, "keyspace", "", keyspaceFlagHelp)
 	cmd.AddCommand(k.getCommand(), k.putCommand(), k.delCommand(), k.ttlCommand(), k.scanCommand(), k.exportCommand(),
 		k.importCommand(), k.countCommand(), k.casCommand(), k.addCommand(), k.atomicCommand())
@@ -116,6 +122,9 @@ func (k *kv) do(cmd *cobra.Command, words []string,
 
 // withKV is with, for the column family and the kind of data in the flags.
 func (k *kv) withKV(ctx context.Context, action func(r records) error) error {
+	if err := k.chooseKeys(ctx); err != nil {
+		return err
+	}
 	return k.with(ctx, k.cf, k.txn, action)
 }
 
@@ -169,8 +178,8 @@ func (k *kv) missing(key []byte) error {
 	shown, flags := form.Escaped.Show(key), ""
 	if k.keyspace != "" {
 		flags = " --keyspace " + k.keyspace
-		if k.txn {
-			flags += " --txn"
+		if k.txnFlag.Changed {
+			flags += " " + txnFlagFor(k.txn)
 		}
 	}
 	if k.cf != "" {
@@ -180,7 +189,7 @@ func (k *kv) missing(key []byte) error {
 	if strings.HasPrefix(shown, "-") {
 		scan = fmt.Sprintf("kv scan --limit 5%s -- '%s'", flags, shown)
 	}
-	return missingError{errors.Errorf("there is no key '%s'; %s shows the next ones", shown, k.ctl(scan))}
+	return missingError{errors.Errorf("there is no key '%s'; %s shows the next ones%s", shown, k.ctl(scan), k.otherKeys())}
 }
 
 func (k *kv) putCommand() *cobra.Command {
@@ -413,6 +422,10 @@ func (k *kv) printPairs(w io.Writer, keys, values [][]byte) error {
 			}
 			t.AppendRow(row)
 		}
-		t.SetCaption("%s", form.Count(len(keys), "key"))
+		caption := form.Count(len(keys), "key")
+		if len(keys) == 0 {
+			caption += k.otherKeys()
+		}
+		t.SetCaption("%s", caption)
 	})
 }

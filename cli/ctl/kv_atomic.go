@@ -28,6 +28,9 @@ func (k *kv) withClient(cmd *cobra.Command, action func(context.Context, *kvclie
 	}
 	ctx, cancel := k.context(cmd)
 	defer cancel()
+	if err := k.chooseKeys(ctx); err != nil {
+		return err
+	}
 	raw := !k.txn
 	if k.keyspace == "" {
 		pd, err := k.api()
@@ -39,11 +42,13 @@ func (k *kv) withClient(cmd *cobra.Command, action func(context.Context, *kvclie
 			err = space.becomeTxn()
 		}
 		if cmd.Name() == "atomic" && space.data == registration.RawData {
-			return errors.New("the cluster holds raw keys, which have no transactions: `shoal ctl kv cas` changes one key")
+			return errors.New("the cluster holds raw keys, which have no transactions: `shoal ctl kv cas` changes one key; " +
+				"for transactions, " + space.data.WayToChange())
 		}
 		if raw = !space.data.HasTransactions(); err != nil {
 			return k.explain(ctx, err)
 		}
+		k.rawInUnused = space.data == ""
 	}
 	cluster, err := k.reach()
 	if err != nil {

@@ -64,6 +64,7 @@ func (i *imports) targetSpace(ctx context.Context, cmd *cobra.Command) (space ke
 	if err == nil && k.State != api.KeyspaceEnabled {
 		err = errors.Errorf("keyspace %q is not enabled", i.keyspace)
 	}
+	i.txn = selectsTxn(i.txn, i.txnFlag, k.Config)
 	return space, err
 }
 

@@ -119,7 +119,7 @@ func (e *export) stateKind() error {
 	case e.stated == "raw" && e.txn:
 		return errors.New("--kind raw contradicts --txn")
 	case e.stated == "raw":
-		e.kind = registration.RawData
+		e.kind, e.txnFlag.Changed = registration.RawData, true // like --txn=false
 	case e.stated != "":
 		return errors.Errorf("--kind is %q; it must be raw or txn", e.stated)
 	}

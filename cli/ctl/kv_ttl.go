@@ -18,11 +18,11 @@ import (
 // chooseKindForTTL sets k.txn if a command about a TTL concerns transactions. It does in an unused cluster,
 // unless the stores were made for raw keys with a TTL.
 func (k *kv) chooseKindForTTL(cmd *cobra.Command) error {
-	if k.txn || k.keyspace != "" {
-		return nil
-	}
 	ctx, cancel := k.context(cmd)
 	defer cancel()
+	if k.txn || k.keyspace != "" {
+		return k.chooseKeys(ctx)
+	}
 	cluster, err := k.reach()
 	if err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/keyrange"
@@ -16,6 +17,8 @@ import (
 type scope struct {
 	keyspace string
 	txn      bool
+	// txnFlag is nil in a command that has no --txn.
+	txnFlag *pflag.Flag
 }
 
 const keyspaceFlagHelp = "the `keyspace` of the keys, such as DEFAULT"
@@ -24,6 +27,7 @@ const keyspaceFlagHelp = "the `keyspace` of the keys, such as DEFAULT"
 func (s *scope) flags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&s.keyspace, "keyspace", "", keyspaceFlagHelp)
 	cmd.Flags().BoolVar(&s.txn, "txn", false, "with --keyspace: its transactions, not its raw keys")
+	s.txnFlag = cmd.Flags().Lookup("txn")
 }
 
 // decidingFlags is flags for a command that can determine the kind of data in an unused cluster.
@@ -48,7 +52,7 @@ func (s *scope) whole(ctx context.Context, pd *pdapi.Client) (keyrange.Range, er
 		return keyrange.Range{}, err
 	}
 	mode := keyspace.Raw
-	if s.txn {
+	if s.txn = selectsTxn(s.txn, s.txnFlag, k.Config); s.txn {
 		mode = keyspace.Txn
 	}
 	return keyrange.Range{Start: keyspace.Prefix(mode, k.ID), End: keyspace.Prefix(mode, k.ID+1)}, nil

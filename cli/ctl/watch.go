@@ -81,6 +81,9 @@ func (w *watching) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
+	if err := w.chooseKeys(cmd); err != nil {
+		return err
+	}
 	if err := w.checkRaw(cmd); err != nil {
 		return err
 	}
@@ -129,6 +132,14 @@ func (p *changePrinter) end(cmd *cobra.Command, err error) error {
 		cmd.PrintErrf("continue with --from %d\n", p.resolved)
 	}
 	return p.advise(err)
+}
+
+// chooseKeys applies the choice of a keyspace that was created for transactions.
+func (w *watching) chooseKeys(cmd *cobra.Command) (err error) {
+	ctx, cancel := w.context(cmd)
+	defer cancel()
+	w.txn, err = w.keyspaceSelectsTxn(ctx, w.txn, cmd.Flags().Lookup("txn"))
+	return err
 }
 
 // checkRaw returns an error if a flag for transactions selects changes of a keyspace's raw keys.

@@ -42,6 +42,7 @@ func (o *Options) loadConfigs() (*configs, error) {
 	if o.Engine != "" {
 		kv.Storage.Engine = o.Engine
 	}
+	kv.Storage.EnableTxn = kv.Storage.EnableTxn || o.EnableTxn
 	if err := kv.Validate(); err != nil {
 		return nil, errors.Annotate(err, "--kv.config")
 	}

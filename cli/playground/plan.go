@@ -66,6 +66,9 @@ func (o *Options) planStore(dir, pd string, i int) *spec {
 	if o.Engine != "" {
 		s.args = append(s.args, "--engine="+o.Engine)
 	}
+	if o.EnableTxn {
+		s.args = append(s.args, "--enable-txn")
+	}
 	s.args = append(s.args, o.securityArgs()...)
 	return s
 }

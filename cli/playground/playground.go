@@ -47,6 +47,8 @@ type Options struct {
 	StoreConfig, SchedulerConfig         string // files
 	DataDir, Tag                         string
 	Engine                               string // the configuration's engine if empty
+	// EnableTxn makes a new cluster hold transactions. Otherwise its first write decides.
+	EnableTxn bool
 	// InProcess runs all stores and schedulers in this process.
 	InProcess bool
 	// TLS encrypts all connections, with certificates that the playground makes.
@@ -92,7 +94,7 @@ With --in-process the cluster is one process, which takes about a quarter of the
 
 The files of --kv.config and --pd.config are those of "shoal store" and "shoal scheduler". Names, addresses, directories and log
 files of the parts are the playground's own; it ignores these keys in the file.`,
-		Example: `  shoal playground
+		Example: `  shoal playground --enable-txn
   shoal playground --pd 3
   shoal playground --kv 5 --data-dir ./cluster --port-offset 100
   shoal playground --kv 1 --in-process --engine mem
@@ -117,6 +119,8 @@ func (o *Options) register(f *pflag.FlagSet) {
 	f.SortFlags = false
 	f.IntVar(&o.Stores, "kv", 3, "`number` of stores")
 	f.IntVar(&o.Schedulers, "pd", 1, "`number` of schedulers; 3 go on when one is lost")
+	f.BoolVar(&o.EnableTxn, "enable-txn", false,
+		"let the cluster hold transactions, which Shoal's clients need (default: the first write decides)")
 	f.BoolVar(&o.InProcess, "in-process", false, "run everything in this one process, which takes less memory")
 	f.BoolVar(&o.TLS, "tls", false, "encrypt all connections, with certificates that are made in the data directory")
 	f.BoolVar(&o.NoHTTP, "no-http", false, "do not serve the keys over HTTP, at port 8379")

@@ -195,7 +195,8 @@ func connect(ctx context.Context, c *client.Cluster, keyspace string) (*txnkv.Cl
 		return nil, err
 	}
 	if cluster.Data == registration.RawData {
-		return nil, errors.Annotate(spool.ErrDenied, "the cluster holds raw keys, and a spool needs one that holds transactions")
+		return nil, errors.Annotate(spool.ErrDenied, "the cluster holds raw keys, and a spool needs one that holds transactions: "+
+			registration.RawData.WayToChange())
 	}
 	txn, err := rawclient.Txn(ctx, c, keyspace)
 	if keyspace == "" {

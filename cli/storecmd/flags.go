@@ -19,6 +19,7 @@ func register(f *pflag.FlagSet, c *config.Config) {
 	text(&c.Server.AdvertiseStatusAddr, "advertise-status-addr", "", "`host:port` at which others reach the status server (default: status-addr)")
 	text(&c.Storage.DataDir, "data-dir", "s", "`directory` of the store's data")
 	text(&c.Storage.Engine, "engine", "", "`library` that keeps the data: pebble, badger (can lose acknowledged writes) or mem")
+	f.BoolVar(&c.Storage.EnableTxn, "enable-txn", c.Storage.EnableTxn, "let an unused cluster hold transactions, not raw keys")
 	text(&c.Log.Level, "log-level", "L", "`level`: debug, info, warn, error or fatal")
 	text(&c.Log.File.Filename, "log-file", "f", "`file` to log to (default: standard error)")
 	text(&c.Security.CAPath, "cacert", "", "`file` with the certificates of the accepted authorities, for TLS")

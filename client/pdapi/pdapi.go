@@ -143,10 +143,10 @@ func (e *UnreachableError) Error() string {
 		return fmt.Sprintf("no secure connection to the scheduler at %s: %v", strings.Join(e.Endpoints, ", "), refused)
 	}
 	if speaksFirst(e.Err) {
-		return fmt.Sprintf("no scheduler answers at %s, but something else, maybe a store; schedulers have port 2379 if nothing else is set (--pd host:port)",
+		return fmt.Sprintf("no scheduler answers at %s, but something else, maybe a store; schedulers have port 2379 if nothing else is set"+FlagHint,
 			strings.Join(e.Endpoints, ", "))
 	}
-	return fmt.Sprintf("the scheduler cannot be reached at %s: %v; is it running (`shoal playground` starts a cluster), and is that where (--pd host:port)?",
+	return fmt.Sprintf("the scheduler cannot be reached at %s: %v; is it running (`shoal playground` starts a cluster), and is that its address"+FlagHint+"?",
 		strings.Join(e.Endpoints, ", "), e.Err)
 }
 
@@ -195,6 +195,10 @@ func (c *Client) ask(ctx context.Context, method, address string, text []byte, i
 	if err != nil {
 		return errors.Annotate(err, "the scheduler's answer broke off")
 	}
+	if res.StatusCode != http.StatusOK && isGatewayError(body) {
+		return errors.Errorf("%s is an HTTP gateway, not a scheduler; schedulers have port 2379 if nothing else is set%s",
+			req.URL.Host, FlagHint)
+	}
 	if res.StatusCode != http.StatusOK {
 		var message string
 		if json.Unmarshal(body, &message) != nil {
@@ -207,3 +211,12 @@ func (c *Client) ask(ctx context.Context, method, address string, text []byte, i
 	}
 	return errors.Annotatef(json.Unmarshal(body, into), "%s answers what is not a scheduler's JSON", address)
 }
+
+// isGatewayError reports whether a body has the form of the errors of Shoal's HTTP gateway.
+func isGatewayError(body []byte) bool {
+	var answer struct{ Error, Code string }
+	return json.Unmarshal(body, &answer) == nil && answer.Error != "" && answer.Code != ""
+}
+
+// FlagHint is the part of an error about a wrong address that only the users of commands can act on.
+const FlagHint = " (--pd host:port)"

@@ -30,12 +30,12 @@ func TestTheReadmeAndTheGuides(t *testing.T) {
 		}
 	}
 	t.Setenv("TMPDIR", t.TempDir()) // for the socket, so that no other playground is found
-	c := startCluster(t, filepath.Join(t.TempDir(), "cluster"),
+	c := startCluster(t, filepath.Join(t.TempDir(), "cluster"), "--enable-txn",
 		"--kv.config", sample(t, `raftstore.pd-store-heartbeat-tick-interval = "300ms"`))
 	term := newTerminal(t, c)
 	follow := func(page string) { t.Run(filepath.Base(page), func(t *testing.T) { term.follow(t, page) }) }
 
-	require.Contains(t, c.waitFor(`try  .*\n`)[0], " kv put hello world --txn", "the hint is the README's first command")
+	require.Contains(t, c.waitFor(`try  .*\n`)[0], " kv put hello world\n", "the hint is the README's first command")
 	follow("../../README.md")
 	const guides = "../../docs/use/"
 	follow(guides + "getting-started.md")

@@ -17,7 +17,7 @@ var texts = []struct {
 	{Full, regexp.MustCompile(`keyspace \\?"[^"]*" is full: `)},
 	{Throttled, regexp.MustCompile(`keyspace \\?"[^"]*" is above its limit of `)},
 	{TooOld, regexp.MustCompile(`GC life time is shorter than transaction duration`)},
-	{KeyMode, regexp.MustCompile(`Key mode mismatched with the request mode`)},
+	{KeyMode, regexp.MustCompile(`Key mode mismatched with the request mode|cannot be used outside of a keyspace`)},
 	{NoKeyspace, regexp.MustCompile(`keyspace does not exist`)},
 	{Denied, regexp.MustCompile(`permission denied: (a certificate |certificate |\S+ is for the stores |\\?")`)},
 	{Disabled, regexp.MustCompile(`keyspace \\?"[^"]*" is disabled`)},

@@ -15,6 +15,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -260,7 +261,11 @@ func codeOf(sent errcode.Code, text string) errcode.Code {
 
 // failure returns the error for a final text in a call's response.
 func (c *Call) failure(text string) error {
-	return &errcode.Error{Code: codeOf(c.Code, text), Text: text}
+	code := codeOf(c.Code, text)
+	if code == errcode.KeyMode && c.Request.GetContext().GetApiVersion() != keyspace.V2 {
+		return reservedKeyError(text)
+	}
+	return &errcode.Error{Code: code, Text: text}
 }
 
 // keyFailure is failure for a key error that the caller cannot handle. It returns nil for nil.

@@ -85,7 +85,7 @@ func (c *Client) encodes() bool { return !c.config.Raw || c.config.Version == ke
 var (
 	errNoRegion = errcode.Errorf(errcode.Unavailable, "the scheduler knows no region for the key yet")
 	errRawData  = errcode.Errorf(errcode.OtherData, "the boundaries of this cluster's regions are raw keys, and a cluster "+
-		"holds one kind: use another cluster for transactions")
+		"holds one kind: use another cluster for transactions, or delete all keys and run `shoal ctl data forget`")
 )
 
 // learn adds a region to the cache. leaderOn is the store of its probable leader.

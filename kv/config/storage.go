@@ -16,9 +16,9 @@ type Storage struct {
 	// and a store that finds its log damaged, or its disk full, stops and must be restored from its peers. Mem
 	// loses all data when the process ends.
 	Engine string `toml:"engine"`
-	// APIVersion decides for an unused cluster which data it will hold. With 1, its first write decides. With 2,
-	// it has keyspaces from the start, for raw keys and transactions together. It has no effect on a cluster
-	// with data.
+	// APIVersion decides for an unused cluster which data it will hold. With 1, enable-txn or its first write
+	// decides. With 2, it has keyspaces from the start, for raw keys and transactions together. It has no effect
+	// on a cluster with data.
 	APIVersion int        `toml:"api-version"`
 	BlockCache BlockCache `toml:"block-cache"`
 	// ReserveSpace is the disk space that is kept for the time when the disk is full, at most a tenth of the
@@ -34,6 +34,9 @@ type Storage struct {
 	// EnableTTL lets raw values expire: each is stored with its expiry time. A data directory keeps its first
 	// setting. All stores of a cluster must have the same setting; a store that differs is refused.
 	EnableTTL bool `toml:"enable-ttl"`
+	// EnableTxn makes an unused cluster hold transactions, so that no write of a raw key can choose raw keys. It
+	// has no effect on a cluster with data, nor with api-version = 2, whose keyspaces hold transactions too.
+	EnableTxn bool `toml:"enable-txn"`
 	// TTLCheckPollInterval is the interval at which a store deletes the expired keys of the regions that it
 	// leads. 0 means never. Reads never return an expired key.
 	TTLCheckPollInterval Duration `toml:"ttl-check-poll-interval"`
@@ -76,6 +79,10 @@ func (s *Storage) validate(p *Problems) {
 	}
 	if s.APIVersion != 1 && s.APIVersion != 2 {
 		p.Addf("storage.api-version is %d; it must be 1 or 2", s.APIVersion)
+	}
+	if s.EnableTxn && s.EnableTTL {
+		p.Addf("storage.enable-txn and storage.enable-ttl are both set; keys of transactions can expire without " +
+			"enable-ttl, which is for raw keys, so set only one of them")
 	}
 	shareOrBetween(p, "storage.block-cache.capacity", s.BlockCache.Capacity, minCache, 1024*GiB)
 	between(p, "storage.reserve-space", s.ReserveSpace, 0, 1024*GiB)

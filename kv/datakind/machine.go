@@ -141,7 +141,7 @@ type OtherDataError struct{ Wanted, Holds registration.Data }
 
 func (e *OtherDataError) Error() string {
 	return "this cluster holds " + string(e.Holds) + " data, and a cluster holds one kind: use another cluster for " +
-		string(e.Wanted) + " requests"
+		string(e.Wanted) + " requests, or " + e.Holds.WayToChange()
 }
 
 // ErrorCode implements errcode.Coder.

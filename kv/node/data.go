@@ -93,13 +93,16 @@ func (n *Node) checkKind() {
 	}
 }
 
-// claimKeyspaces makes an unused cluster one with keyspaces if storage.api-version requests that. The store
-// also starts if the cluster holds other data: that cannot be changed by a setting of one store.
-func (n *Node) claimKeyspaces(ctx context.Context) {
-	if n.cfg.Storage.APIVersion != 2 {
+// claimConfigured makes an unused cluster hold the kind of data that the store's settings choose, if any. The
+// store also starts if the cluster holds other data: that cannot be changed by a setting of one store.
+func (n *Node) claimConfigured(ctx context.Context) {
+	kind, setting := registration.TxnData, "storage.enable-txn"
+	if n.cfg.Storage.APIVersion == 2 {
+		kind, setting = registration.KeyspaceData, "storage.api-version = 2"
+	} else if !n.cfg.Storage.EnableTxn {
 		return
 	}
-	if _, err := n.serves(ctx, registration.KeyspaceData, true); err != nil {
-		n.logger.Warn("storage.api-version = 2 has no effect", zap.Error(err))
+	if _, err := n.serves(ctx, kind, true); err != nil {
+		n.logger.Warn(setting+" has no effect", zap.Error(err))
 	}
 }

@@ -88,7 +88,7 @@ func Start(ctx context.Context, cfg *config.Config, cp ControlPlane, logger *zap
 	if err := n.register(ctx, self); err != nil {
 		return nil, err
 	}
-	n.claimKeyspaces(ctx)
+	n.claimConfigured(ctx)
 	if err := n.convertFiles(disk); err != nil {
 		return nil, err
 	}

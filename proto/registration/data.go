@@ -21,3 +21,11 @@ func (d Data) Serves(kind Data) bool { return d == kind || d == KeyspaceData && 
 // HasTransactions reports whether data of this kind can contain transactions. Then all boundaries of regions
 // are in memcomparable form.
 func (d Data) HasTransactions() bool { return d == TxnData || d == KeyspaceData }
+
+// WayToChange advises an administrator how a cluster with this kind of data can come to serve another kind.
+func (d Data) WayToChange() string {
+	if d == TxnData {
+		return "add keyspaces, which hold both kinds, with `shoal ctl data keyspaces`"
+	}
+	return "delete all keys and run `shoal ctl data forget`"
+}

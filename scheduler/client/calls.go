@@ -205,14 +205,20 @@ func (c *Client) ScanRegions(ctx context.Context, start, end []byte, limit int) 
 // KeyspaceID returns the ID of a keyspace. The error is an *Error if there is none with this name, or if the
 // client may not open it.
 func (c *Client) KeyspaceID(ctx context.Context, name string) (uint32, error) {
+	k, err := c.Keyspace(ctx, name)
+	return k.GetId(), err
+}
+
+// Keyspace returns a keyspace, with the errors of KeyspaceID.
+func (c *Client) Keyspace(ctx context.Context, name string) (*keyspacepb.KeyspaceMeta, error) {
 	res, err := callOn(ctx, c, func(ctx context.Context, conn *grpc.ClientConn) (*keyspacepb.LoadKeyspaceResponse, error) {
 		return keyspacepb.NewKeyspaceClient(conn).LoadKeyspace(ctx,
 			&keyspacepb.LoadKeyspaceRequest{Header: c.header(), Name: name})
 	})
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	return res.GetKeyspace().GetId(), check(res.GetHeader())
+	return res.GetKeyspace(), check(res.GetHeader())
 }
 
 // SetBarrier makes gc keep the versions that a reader at a timestamp or later needs, until ttl has passed,

@@ -225,7 +225,8 @@ func (t *Term) CreateKeyspace(q api.NewKeyspace, at Now) (id uint32, _ *Save, er
 	case t.data == registration.TxnData && !t.dataChanges():
 		return 0, nil, errors.New("this cluster holds transactional data of API version 1, and has no keyspaces: `shoal ctl data keyspaces` changes that")
 	case t.data == registration.RawData:
-		return 0, nil, errors.New("this cluster holds raw data of API version 1, and can have no keyspaces")
+		return 0, nil, errors.New("this cluster holds raw data of API version 1, and can have no keyspaces: " +
+			registration.RawData.WayToChange())
 	case t.dataChanges():
 		return 0, nil, errors.New("the cluster is about to change its kind of data: try again in a minute")
 	}

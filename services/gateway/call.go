@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // OpenAPI describes the requests and answers.
@@ -270,7 +271,12 @@ var statuses = map[kvclient.Code]int{
 
 // fail answers with an error. In a stream that has begun, it is the last event.
 func (c *call) fail(err error) {
-	answer := kvclient.AsError(err)
+	answer := *kvclient.AsError(err)
+	if data := c.state.Cluster.Data; answer.Code == kvclient.Unsupported && data == registration.RawData {
+		if !strings.Contains(answer.Text, data.WayToChange()) {
+			answer.Text += "; this cluster holds raw keys, and to change that, " + data.WayToChange()
+		}
+	}
 	text, _ := json.Marshal(answer) // strings and numbers always encode
 	temporary := answer.Code == kvclient.Busy || answer.Code == kvclient.Unavailable
 	if c.status == 0 && temporary && c.serverSentEvents() { // a browser never reconnects after an error status

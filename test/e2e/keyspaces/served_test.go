@@ -184,8 +184,10 @@ func everyUser(t *testing.T, c cluster) []*user {
 // The errors that users get, for the kinds of data that a cluster can hold.
 const (
 	served   = ""
-	holdsRaw = "this cluster holds raw data, and a cluster holds one kind: use another cluster for transactional requests"
-	holdsTxn = "this cluster holds transactional data, and a cluster holds one kind: use another cluster for raw requests"
+	holdsRaw = "this cluster holds raw data, and a cluster holds one kind: use another cluster for transactional requests, " +
+		"or delete all keys and run `shoal ctl data forget`"
+	holdsTxn = "this cluster holds transactional data, and a cluster holds one kind: use another cluster for raw requests, " +
+		"or add keyspaces, which hold both kinds, with `shoal ctl data keyspaces`"
 	storedV1 = "Api version in request does not match with TiKV storage, cmd: CMD, storage: V1, request: V2; this cluster holds "
 	storedV2 = "Api version in request does not match with TiKV storage, cmd: CMD, storage: V2, request: V1; this cluster has keyspaces"
 	keyMode  = "Key mode mismatched with the request mode, cmd: CMD, storage: V2, key: KEY; "
