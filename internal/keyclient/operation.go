@@ -38,6 +38,8 @@ type operation struct {
 	// the last failure.
 	failures int
 	why      error
+	// redirected is set if that failure has only named the leader. The leader's silence then explains more.
+	redirected bool
 }
 
 func (c *Client) begin(ctx context.Context) operation { return operation{Client: c, ctx: ctx} }
@@ -73,6 +75,15 @@ func (o *operation) pause(n int) error {
 func (o *operation) retry() error {
 	o.failures++
 	return o.pause(o.failures - freeRetries)
+}
+
+// succeeded ends a series of failures. A later timeout must not name their reason: a request that hangs at
+// the leader would be reported as "not leader". The lock for which the operation waits remains a reason.
+func (o *operation) succeeded() {
+	if o.failures > 0 && errcode.Of(o.why) != errcode.Conflict {
+		o.why = nil
+	}
+	o.failures, o.redirected = 0, false
 }
 
 // timeout returns the error at the end of the context, with the last reason of a failure.
@@ -141,7 +152,7 @@ func (o *operation) send(locate func() (*route, error), build func(*route, *kvrp
 		o.env.Exchange(o.ctx, calls)
 		answered, err := o.check(r, &calls[0])
 		if answered {
-			o.failures = 0
+			o.succeeded()
 			return &calls[0], nil
 		}
 		if err == nil {
@@ -174,8 +185,8 @@ func (o *operation) check(r *route, call *Call) (answered bool, err error) {
 		lost = refusal.StaleCommand != nil // the only refusal that does not claim that nothing has happened
 		err = o.refused(r, peer.StoreId, refusal, call.Code)
 	} else {
-		if o.ctx.Err() == nil || o.why == nil {
-			o.why = errors.Errorf("store %d: %v", peer.StoreId, call.Err)
+		if o.ctx.Err() == nil || o.why == nil || o.redirected {
+			o.why, o.redirected = errors.Errorf("store %d: %v", peer.StoreId, call.Err), false
 		}
 		if call.Unsent && errcode.Of(call.Err) != errcode.Unavailable {
 			return false, call.Err
@@ -194,12 +205,17 @@ func (o *operation) tryNextPeer(r *route, store uint64) {
 	if o.ctx.Err() != nil { // the store may be fine
 		return
 	}
-	n := len(r.contexts)
 	if !o.stale {
 		failed := r.indexOn(store)
-		r.leader.CompareAndSwap(int32(failed), int32((failed+1)%n))
+		r.leader.CompareAndSwap(int32(failed), int32((failed+1)%len(r.contexts)))
 	}
-	if o.failures%(n+1) == n {
+	o.doubtAfterRound(r)
+}
+
+// doubtAfterRound asks the scheduler again once each peer has had its chance. The scheduler's answer replaces
+// the leader that a store has named, and may be outdated. If each failure led there, no hint would count.
+func (o *operation) doubtAfterRound(r *route) {
+	if n := len(r.contexts); o.failures%(n+1) == n {
 		r.doubted.Store(true)
 	}
 }
@@ -218,13 +234,11 @@ func (o *operation) refused(r *route, store uint64, e *errorpb.Error, code errco
 	if e.ProposalInMergingMode != nil { // stores use it for every overload
 		code = codeOf(code, text)
 	}
-	o.why = &errcode.Error{Code: code, Text: text}
+	o.why, o.redirected = &errcode.Error{Code: code, Text: text}, e.NotLeader.GetLeader() != nil
 	switch leader := e.NotLeader.GetLeader(); {
 	case leader != nil && r.indexOn(leader.StoreId) >= 0:
 		r.leader.Store(int32(r.indexOn(leader.StoreId)))
-		if o.failures > len(r.contexts) {
-			r.doubted.Store(true)
-		}
+		o.doubtAfterRound(r)
 	case e.NotLeader != nil && leader == nil, e.DataIsNotReady != nil, e.RegionNotInitialized != nil:
 		o.tryNextPeer(r, store)
 	case e.EpochNotMatch != nil:
@@ -236,7 +250,9 @@ func (o *operation) refused(r *route, store uint64, e *errorpb.Error, code errco
 	case e.NotLeader != nil, e.RegionNotFound != nil, e.KeyNotInRegion != nil,
 		e.StoreNotMatch != nil, e.MismatchPeerId != nil:
 		o.tryNextPeer(r, store)
-		r.doubted.Store(true)
+		if o.failures < len(r.contexts) {
+			r.doubted.Store(true)
+		}
 	}
 	return nil
 }
@@ -346,7 +362,7 @@ func (o *operation) sendAll(todo []span, build func([]span, *kvrpcpb.Context) Re
 			failed, rest = failed || !ok, append(rest, again...)
 		}
 		if todo = rest; !failed {
-			o.failures = 0
+			o.succeeded()
 		} else if err := o.retry(); err != nil {
 			return err
 		}

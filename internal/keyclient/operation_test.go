@@ -1,0 +1,90 @@
+package keyclient
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/pingcap/kvproto/pkg/errorpb"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/metapb"
+	"github.com/stretchr/testify/require"
+)
+
+// outdatedScheduler names store 1 as the leader of a region on three stores. Its context ends after 50
+// requests.
+type outdatedScheduler struct {
+	Env
+	answer   func(n int, store uint64) Response
+	requests int
+	cancel   func()
+}
+
+var threePeers = []*metapb.Peer{{Id: 11, StoreId: 1}, {Id: 12, StoreId: 2}, {Id: 13, StoreId: 3}}
+
+func getWithOutdatedScheduler(t *testing.T, answer func(n int, store uint64) Response) error {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	_, err := New(&outdatedScheduler{answer: answer, cancel: cancel}, Config{}).Get(ctx, Snapshot{TS: 1}, []byte("k"))
+	return err
+}
+
+func (*outdatedScheduler) Timestamp(context.Context) (uint64, error) { return 2, nil }
+
+func (*outdatedScheduler) Pause(ctx context.Context, _ time.Duration) bool { return ctx.Err() == nil }
+
+func (*outdatedScheduler) Locate(context.Context, []byte) (*metapb.Region, *metapb.Peer, error) {
+	return &metapb.Region{Peers: threePeers}, threePeers[0], nil
+}
+
+func (e *outdatedScheduler) Exchange(ctx context.Context, calls []Call) {
+	if e.requests++; e.requests == 50 {
+		e.cancel()
+	}
+	if calls[0].Err = ctx.Err(); calls[0].Err == nil {
+		calls[0].Response = e.answer(e.requests, calls[0].Request.GetContext().Peer.StoreId)
+	}
+}
+
+func notLeader(leader *metapb.Peer) *errorpb.Error {
+	return &errorpb.Error{Message: "not leader", NotLeader: &errorpb.NotLeader{Leader: leader}}
+}
+
+// The scheduler learns of a new leader late if that leader's store cannot reach it. However long the election
+// has taken, the scheduler's answers must not keep the client from following the stores' hints.
+func TestTheLeaderIsFoundDespiteAnOutdatedScheduler(t *testing.T) {
+	for _, former := range []*errorpb.Error{notLeader(threePeers[2]), {RegionNotFound: &errorpb.RegionNotFound{}}} {
+		for election := range 12 {
+			err := getWithOutdatedScheduler(t, func(n int, store uint64) Response {
+				if n <= election {
+					return &kvrpcpb.GetResponse{RegionError: notLeader(nil)}
+				}
+				return &kvrpcpb.GetResponse{RegionError: []*errorpb.Error{former, notLeader(threePeers[2]), nil}[store-1]}
+			})
+			require.NoError(t, err, "%v after an election of %d requests", former, election)
+		}
+	}
+}
+
+func TestATimeoutDoesNotBlameARefusalThatIsOver(t *testing.T) {
+	err := getWithOutdatedScheduler(t, func(n int, _ uint64) Response {
+		switch {
+		case n == 1:
+			return &kvrpcpb.GetResponse{RegionError: notLeader(threePeers[2])}
+		case n%2 == 0: // one running transaction after another, each of which lets the reader pass
+			lock := &kvrpcpb.LockInfo{Key: []byte("k"), PrimaryLock: []byte("k"), LockVersion: uint64(n)}
+			return &kvrpcpb.GetResponse{Error: &kvrpcpb.KeyError{Locked: lock}}
+		}
+		return &kvrpcpb.CheckTxnStatusResponse{LockTtl: 1, Action: kvrpcpb.Action_MinCommitTSPushed}
+	})
+	require.Error(t, err)
+	require.NotContains(t, err.Error(), "not leader")
+}
+
+// A leader that hangs makes the client ask the next peer, which names that leader again.
+func TestATimeoutBlamesTheLeaderThatHangs(t *testing.T) {
+	err := getWithOutdatedScheduler(t, func(int, uint64) Response {
+		return &kvrpcpb.GetResponse{RegionError: notLeader(threePeers[2])} // the last request has no answer
+	})
+	require.ErrorContains(t, err, "has not answered in time (store 3")
+}
