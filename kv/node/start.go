@@ -238,7 +238,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 	n.feeds = cdc.NewFeeds(n.feedLimits(), n.copyTime, n.logger)
 	storeMetrics := raftstore.NewMetrics(reg)
 	n.store, err = raftstore.Open(raftstore.Options{
-		Machine: raftstore.MachineConfig(n.cfg, id, uint64(time.Now().UnixNano())), RaftWorkers: 1,
+		Machine: raftstore.MachineConfig(n.cfg, id, uint64(time.Now().UnixNano())), RaftWorkers: 1, LogRefusals: true,
 		Limits: n.limits(), SnapshotAge: n.cfg.Raftstore.SnapGCTimeout.Duration,
 		Tick: n.cfg.Raftstore.BaseTickInterval.Duration, StoreHeartbeatInterval: n.cfg.Raftstore.StoreHeartbeatEvery(),
 		Stats: n.stats, Flow: n.flow, Disk: disk, Scheduler: reporting{cp, n}, Clock: raftstore.Boottime,

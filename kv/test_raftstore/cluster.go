@@ -40,6 +40,7 @@ type Cluster struct {
 	t         testingT
 	cfg       *config.Config
 	Scheduler *Scheduler
+	logger    *zap.Logger
 	net       *network
 	created   time.Time
 	// count is the number of stores.
@@ -85,7 +86,8 @@ type storeNode struct {
 func newCluster(t testingT, n int, cfg *config.Config) *Cluster {
 	cfg.DivideMemory()
 	c := &Cluster{
-		t: t, cfg: cfg, Scheduler: newScheduler(n), count: n, engines: make(map[uint64]*Engines),
+		logger: zap.NewNop(),
+		t:      t, cfg: cfg, Scheduler: newScheduler(n), count: n, engines: make(map[uint64]*Engines),
 		nodes: make(map[uint64]*storeNode), rng: rand.New(rand.NewPCG(1, uint64(n))), created: time.Now(),
 	}
 	c.net = newNetwork(c)
@@ -142,7 +144,7 @@ func (c *Cluster) StartServer(id uint64) {
 		Tick:   c.cfg.Raftstore.BaseTickInterval.Duration, StoreHeartbeatInterval: time.Minute,
 		Stats: func(*pdpb.StoreStats) {},
 		Disk:  n.disk, Transport: &link{net: c.net, from: id}, Scheduler: c.Scheduler, Clock: c.clock,
-		Logger: zap.NewNop(), Metrics: raftstore.NewMetrics(prometheus.NewRegistry()),
+		Logger: c.logger, LogRefusals: true, Metrics: raftstore.NewMetrics(prometheus.NewRegistry()),
 	})
 	require.NoError(c.t, err)
 	n.storage = raftkv.New(n.store.Router, d.Kv, id, uint64(c.cfg.Raftstore.RaftEntryMaxSize), c.clock)

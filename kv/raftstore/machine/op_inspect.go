@@ -6,7 +6,10 @@ import (
 
 // PeerReport is a peer's state for administrators.
 type PeerReport struct {
-	Log LogStatus `json:"log"`
+	// Role is the peer's state in raft. Silent has the ticks since each other member's last message, by ID.
+	Role   string            `json:"role"`
+	Silent map[uint64]uint64 `json:"silent_ticks,omitempty"`
+	Log    LogStatus         `json:"log"`
 	// Followers is a leader's view of the other members, sorted by ID.
 	Followers []FollowerReport `json:"followers,omitempty"`
 	Snapshot  SnapshotReport   `json:"snapshot"`
@@ -52,6 +55,12 @@ func (m *RaftMachine) handleInspect(q Inspect) {
 
 func (m *RaftMachine) inspect(p *peer) *PeerReport {
 	r := &PeerReport{Log: p.logStatus(), Check: p.check, Damaged: p.damage.reason, Stuck: p.damage.stuck}
+	r.Role, r.Silent = p.node.Raft.State.String(), make(map[uint64]uint64)
+	for _, q := range p.region.Peers {
+		if q.Id != p.id {
+			r.Silent[q.Id] = p.members.silence(q.Id, 0, p.ticks)
+		}
+	}
 	if p.merge.frozen() {
 		r.MergeInto = p.merge.state.Target.GetId()
 	}
