@@ -84,6 +84,14 @@ var ownBugs = []bug{
 		broken: "	if !stderrors.Is(err, region.ErrUndetermined) {\n		err = nil\n	}\n	if head.batch == nil {\n",
 	},
 	{
+		name: "own-queue-outlives-its-last-turn", pitfall: "T22", file: "kv/request/key_queue.go",
+		old: "		delete(x.queues.byKey, q.id)\n", broken: "",
+	},
+	{
+		name: "own-waiter-is-removed-without-an-answer", pitfall: "T22", file: "kv/request/key_queue.go",
+		old: "x.answerWaiter(q.waiters[at], atomicpb.NotYet)", broken: "x.removeWaiter(q.waiters[at])",
+	},
+	{
 		name: "own-resolver-rolls-back-a-missing-primary", pitfall: "T5", file: "internal/keyclient/resolve.go",
 		old: "			return status{running: true}, nil\n", broken: "			return status{}, nil\n",
 	},

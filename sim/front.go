@@ -45,6 +45,8 @@ type front struct {
 	kind *dataKind
 	// message has the gathered requests.
 	message []*request.Task
+	// unanswered counts the requests that are being served.
+	unanswered int
 	// rights has those of the clients, by keyspace.
 	rights map[uint32]*access.Rights
 	// purged are the keyspaces that are being deleted, and of which the store has no keys.
@@ -118,7 +120,8 @@ type served struct {
 	group  *request.Group
 	size   int
 	answer func(resp any)
-	over   bool
+	// over is set once the executor has ended the request, and answered once the answer is sent.
+	over, answered bool
 	// waited is set once the request has waited for a lock.
 	waited bool
 }
@@ -185,9 +188,18 @@ func (f *front) newTask(req request.Request) *request.Task {
 func (f *front) serve(t *request.Task, size int, answer func(resp any)) {
 	owner := &served{answer: answer, size: size}
 	t.Owner = owner
+	f.unanswered++
 	t.Wake = func(step request.Step) {
 		owner.over = owner.over || step == request.Answer // a time limit that ends at the same time has no effect
-		f.s.p.Soon(0, func() { f.part(owner.group.Continue(step)); f.carryOut(owner.group); f.s.pump() })
+		f.s.p.Soon(0, func() {
+			// In kv/server, the next request that uses the same memory would get this step.
+			if owner.answered && step == request.Answer {
+				f.s.c.violate("store %d wakes a request that it has answered already", f.s.id)
+			}
+			f.part(owner.group.Continue(step))
+			f.carryOut(owner.group)
+			f.s.pump()
+		})
 	}
 	f.message = append(f.message, t)
 	switch {
@@ -283,7 +295,8 @@ func (f *front) announce(t *request.Task, next func()) {
 func (f *front) part(p request.Parted) {
 	for _, t := range p.Answered {
 		owner := t.Owner.(*served)
-		owner.over = true
+		owner.over, owner.answered = true, true
+		f.unanswered--
 		f.checkLockAnswer(t)
 		f.checkForced(t.Result.Response)
 		if t.Undetermined && f.s.c.cfg.Txn && t.Client.Mode != keyspace.Raw {

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"fmt"
+
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
 
@@ -71,4 +73,12 @@ func (f *front) checkForced(resp request.Response) {
 			f.s.c.violate("store %d forces a lock above %s, which no scheduler has issued", f.s.id, stamp(ts))
 		}
 	}
+}
+
+// busy names something that the store holds for requests, or returns "" if there is nothing.
+func (f *front) busy() string {
+	if what := f.executor.Busy(); what != "" || f.unanswered == 0 {
+		return what
+	}
+	return fmt.Sprint(f.unanswered, " requests have no answer")
 }

@@ -56,6 +56,7 @@ func (c *Cluster) judge() {
 		c.txns.caughtUp(c.w.Now() + world.Time(rereading))
 	}
 	c.rest()
+	c.drain()
 	if c.w.Halted() {
 		return
 	}
@@ -198,6 +199,18 @@ func (c *Cluster) rest() {
 		}
 		if c.w.Halted() {
 			return
+		}
+	}
+}
+
+// drain checks that no request, latch, waiter or queue remains in a store. Delayed copies of requests may
+// still arrive, so each store need only be idle at some moment.
+func (c *Cluster) drain() {
+	for _, s := range c.stores {
+		busy := func() bool { return s.p.Up() && s.front.busy() != "" }
+		c.w.RunWhile(c.w.Now()+world.Time(recovery), busy)
+		if busy() && !c.w.Halted() {
+			c.violate("at rest, on store %d, %s", s.id, s.front.busy())
 		}
 	}
 }

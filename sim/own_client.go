@@ -2,7 +2,6 @@ package sim
 
 import (
 	"bytes"
-	"context"
 	"maps"
 	"math"
 	"slices"
@@ -55,7 +54,7 @@ func (t *thread) transactOwn() (decided bool) {
 // attemptOwn performs a transaction, and begins it again after a rollback.
 func (t *thread) attemptOwn(work func(*ownTxn)) (decided bool) {
 	const attempts = 3
-	ctx := &ownContext{Context: context.Background(), thread: t, dead: new(bool)}
+	ctx := t.ownContext()
 	for n := 0; ; n++ {
 		x := &ownTxn{
 			ctx: ctx, cl: t.cl, txn: t.cl.own().Begin(), record: t.cl.c.txns.history.Begin(t.cl.id),
@@ -63,6 +62,7 @@ func (t *thread) attemptOwn(work func(*ownTxn)) (decided bool) {
 		}
 		if x.at, x.err = x.txn.Timestamp(ctx); x.err == nil {
 			work(x)
+			x.mayGiveUp(quitters)
 		}
 		x.commit(n > 0)
 		if !errcode.RolledBack(x.err) || n == attempts-1 {
@@ -253,7 +253,7 @@ func (x *ownTxn) commitTwice(txn keyclient.Commit) (uint64, error) {
 	delay := time.Duration((&draft{rng: x.cl.rng}).amount(float64(time.Microsecond), float64(longestEcho)))
 	x.cl.spawn(resolveBy, func(t *thread) {
 		t.sleep(delay)
-		_, _ = commit(&ownContext{Context: x.ctx.Context, thread: t, dead: new(bool)})
+		_, _ = commit(t.ownContext())
 	})
 	return commit(x.ctx)
 }

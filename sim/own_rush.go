@@ -14,7 +14,7 @@ import (
 
 const (
 	// rushes is the share of the own client's transactions that are a rush.
-	rushes = 0.12
+	rushes = 0.16
 	// rejectedBatches is the probability that a store rejects the entry of a batch, as it does when it is busy.
 	rejectedBatches = 0.1
 )
@@ -22,11 +22,16 @@ const (
 // rush performs concurrent transactions on a group of registers. It reports whether it knows all outcomes.
 func (t *thread) rush() (decided bool) {
 	g, pending := t.cl.registers(), 3+t.cl.rng.IntN(5)
+	queued := pick(t.cl.rng, nil, nil, (*thread).updateInTurn, (*thread).updateInTurn, (*thread).lockInTurn)
 	decided = true
 	t.Await(func(end func()) {
 		for range pending {
 			t.cl.spawn(t.cl.timeout, func(t *thread) {
-				decided = t.attemptOwn(func(x *ownTxn) { x.writeHotKey(g) }) && decided
+				if queued != nil && world.Chance(t.cl.rng, 0.6) {
+					decided = queued(t, g) && decided
+				} else {
+					decided = t.attemptOwn(func(x *ownTxn) { x.writeHotKey(g) }) && decided
+				}
 				if pending--; pending == 0 {
 					end()
 				}

@@ -26,6 +26,7 @@ import (
 //	keyspaces on                the cluster has keyspaces; merge accepts a key in quotes, with Go's escapes
 //	memorylocks on              leaders keep pessimistic locks only in memory
 //	watch on                    a watcher follows the changes of transactions
+//	own 4                       so many clients run transactions with Shoal's own client
 //	versions 1                  seconds after which old versions of transactions' keys are deleted
 //	report 2                    ticks between a leader's reports to the schedulers
 //	measure 5                   ticks between two counts of a region's data; without it the size is unknown
@@ -80,6 +81,7 @@ import (
 //	secondaries K T on X        asks other keys of an asynchronous commit (locked, committed, rolled-back)
 //	load K V T on X             ingests the value V, as if it had been committed at T
 //	steady K 5s on X            commits K five times a second, for this time
+//	view                        a new instance of Shoal's own client reads all keys, within 10 s
 //	safe-point T                moves the safe point, and waits until all stores know it
 //
 // Faults:
@@ -230,6 +232,8 @@ func configure(cfg *Config, words []string) error {
 		if on {
 			cfg.LocksInMemory = 1 << 20
 		}
+	case "own":
+		cfg.Clients, cfg.OwnClient, cfg.Gather = int(n), 1, 5*time.Millisecond
 	case "watch":
 		cfg.Watched = on
 	case "keyspaces":
@@ -370,6 +374,7 @@ var scriptSteps = map[string]struct {
 	"erase": {4, (*script).erase},
 
 	"timestamp":   {1, (*script).timestamps},
+	"view":        {0, (*script).viewAll},
 	"safe-point":  {1, (*script).moveSafePoint},
 	"prewrite":    {5, func(s *script, w []string) error { return s.must("prewrite", w) }},
 	"lock":        {5, func(s *script, w []string) error { return s.must("lock", w) }},

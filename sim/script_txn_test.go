@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/internal/keyclient"
 	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/kv/request"
 	control "github.com/shoal-kv/shoal/scheduler/machine"
@@ -38,6 +39,24 @@ func (s *script) timestamps(names []string) error {
 		s.stamps[name] = ts
 	}
 	return nil
+}
+
+// viewAll reads all keys with a client that knows no region yet.
+func (s *script) viewAll([]string) error {
+	cl := &client{c: s.c, p: s.hand, rng: s.c.w.Rand("view"), keys: s.c.spaces[0]}
+	err, over := errors.New("the view has not ended"), false
+	cl.spawn(10*time.Second, func(t *thread) {
+		for dead := true; dead && t.sleep(time.Millisecond); {
+			ctx := t.ownContext()
+			err = cl.own().Begin().Scan(ctx, keyclient.Scan{}, func(keyclient.Row) bool { return true })
+			dead = *ctx.dead
+		}
+		over = true
+	})
+	if failed := s.until(time.Minute, func() bool { return over }); failed != nil {
+		return failed
+	}
+	return err
 }
 
 // moveSafePoint moves the txn safe point.

@@ -85,6 +85,9 @@ type Counts struct {
 	ExtraTicks int `json:",omitempty"`
 	// Batches counts the entries that commits on one key have shared.
 	Batches int `json:",omitempty"`
+	// Turns counts the turns that the queues of keys have given, and GaveUp the transactions that have ended
+	// after a read with an error of their own.
+	Turns, GaveUp int `json:",omitempty"`
 	// KindChanges counts the changes of the cluster's kind of data.
 	KindChanges int `json:",omitempty"`
 	// Faults counts the steps of each nemesis that had an effect.

@@ -33,6 +33,7 @@ import (
 //	txn_gc.go        the deletion of old versions
 //	txn_sweep.go     gc by the schedulers
 //	own_client.go    serializable transactions of Shoal's own client, which runs in own_env.go
+//	own_rush.go      its concurrent transactions on one key, and own_queue.go their waits in the key's queues
 //	txn_judge.go     the end of a run
 
 // transactions is the common state of a run's transactions.

@@ -84,8 +84,8 @@ func (f *flags) check() error {
 		return errors.New("--parallel must be at least 1")
 	case f.over.stores < 0 || f.over.stores > sim.MaxStores:
 		return errors.Errorf("--stores must lie between 1 and %d", sim.MaxStores)
-	case !slices.Contains([]string{"", "raw", "txn", "careless", "keyspaces", "tenant", "changing"}, f.over.data):
-		return errors.Errorf("--data %s: expected raw, txn, careless, keyspaces, tenant or changing", f.over.data)
+	case !slices.Contains([]string{"", "raw", "txn", "careless", "own", "keyspaces", "tenant", "changing"}, f.over.data):
+		return errors.Errorf("--data %s: expected raw, txn, careless, own, keyspaces, tenant or changing", f.over.data)
 	}
 	return nil
 }
@@ -141,6 +141,8 @@ func (f *flags) draw(seed uint64) sim.Replay {
 		cfg.SetKeyspaces()
 	case "careless":
 		cfg.SetCareless()
+	case "own":
+		cfg.SetOwnClient()
 	case "tenant":
 		cfg.SetTenant()
 	case "changing":

@@ -64,7 +64,7 @@ One line a seed goes to standard output. The exit code is 1 if a seed failed. Th
 	p.IntVar(&f.over.clients, "clients", 0, "number of clients, instead of what the seed draws")
 	p.StringVar(&f.over.data, "data", "",
 		"what clients use: raw (keys), txn (transactions), careless (transactions that give up, on few keys), "+
-			"keyspaces (often both), tenant (beside a keyspace "+
+			"own (mostly transactions of package shoal, with its queues), keyspaces (often both), tenant (beside a keyspace "+
 			"that has limits and is deleted) or changing (one kind after another), instead of what the seed draws")
 	p.StringVar(&f.faults, "faults", "all",
 		"which faults the seed may draw: all, none, or `names` separated by commas (\"help\" lists them)")

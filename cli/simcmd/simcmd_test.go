@@ -134,7 +134,7 @@ func TestMistakesAreTold(t *testing.T) {
 		require.ErrorContains(t, err, want)
 	}
 	_, _, err := run("--data", "rows")
-	require.ErrorContains(t, err, "--data rows: expected raw, txn, careless, keyspaces, tenant or changing")
+	require.ErrorContains(t, err, "--data rows: expected raw, txn, careless, own, keyspaces, tenant or changing")
 	out, _, err := run("--faults", "help")
 	require.NoError(t, err)
 	require.Contains(t, out, "partition")
