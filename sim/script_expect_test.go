@@ -128,7 +128,11 @@ func (s *script) judge([]string) error {
 	if err := s.until(60*time.Second, func() bool { return s.leader() != nil }); err != nil {
 		return err
 	}
+	for _, cl := range s.c.clients {
+		cl.resting = true
+	}
 	s.c.w.RunUntil(s.c.w.Now() + world.Time(5*time.Second))
+	s.c.drain()
 	s.c.compareReplicas()
 	return nil
 }
