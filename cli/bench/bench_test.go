@@ -300,13 +300,14 @@ func TestSyncsAreCounted(t *testing.T) {
 	}))
 	defer page.Close()
 	s := &servers{status: []string{page.Listener.Addr().String(), "127.0.0.1:1"}}
-	before := s.syncs()
+	before := s.counters()
 	require.Len(t, before, 1, "one store does not answer")
 	count = 10
-	require.InDelta(t, 3, syncsSince(before, s.syncs()), 0)
+	require.Equal(t, RaftWork{Syncs: 1.5}, s.counters().workSince(before, 2))
+	require.Zero(t, s.counters().workSince(before, 0))
 	count = 5
-	require.InDelta(t, 5, syncsSince(before, s.syncs()), 0, "the store was started again")
-	require.InDelta(t, 10, syncsSince(nil, map[string]float64{"new": 10}), 0)
+	require.InDelta(t, 5, s.counters().since(before, syncMetric), 0, "the store was started again")
+	require.InDelta(t, 5, s.counters().since(nil, syncMetric), 0, "the store is new")
 }
 
 func TestOptionsAreChecked(t *testing.T) {

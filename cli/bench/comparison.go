@@ -44,6 +44,8 @@ type Compared struct {
 	Servers float64 `json:"servers_us_per_op"`
 	// Client is that of the client library and this program.
 	Client float64 `json:"client_us_per_op"`
+	// Raft is zero for a store other than Shoal.
+	Raft RaftWork `json:"raft_per_op,omitzero"`
 	// Memory is the largest resident memory of all servers together, without mapped files.
 	Memory int64 `json:"servers_memory_bytes"`
 	// Disk is the largest size of all servers' files together, after a round.
@@ -115,6 +117,12 @@ func (c *comparison) compared(operation string, clients int, peer string) *Compa
 	row.P99 = medianOf(same, func(s *sample) float64 { return float64(s.Total.P99) })
 	row.Servers = medianOf(same, func(s *sample) float64 { return s.Cost.Servers })
 	row.Client = medianOf(same, func(s *sample) float64 { return s.Cost.Client })
+	row.Raft = RaftWork{
+		Messages: medianOf(same, func(s *sample) float64 { return s.Cost.Raft.Messages }),
+		Frames:   medianOf(same, func(s *sample) float64 { return s.Cost.Raft.Frames }),
+		Entries:  medianOf(same, func(s *sample) float64 { return s.Cost.Raft.Entries }),
+		Syncs:    medianOf(same, func(s *sample) float64 { return s.Cost.Raft.Syncs }),
+	}
 	row.Aborts = medianOf(same, func(s *sample) float64 { return s.AbortsPerCommit })
 	return row
 }

@@ -164,16 +164,17 @@ func drive(ctx context.Context, o Options, w workload, servers *servers) *Result
 		watcher.Go(func() { d.watch(watching, newScreen(o.Progress)) })
 	}
 	wait.Sleep(ctx, o.Warmup)
-	syncs := servers.syncs()
+	before := servers.counters()
 	usage.begin()
 	d.measure()
 	wait.Sleep(ctx, o.Duration)
 	d.end()
-	cpu, memory, synced := usage.end(), usage.memory(), syncsSince(syncs, servers.syncs())
+	cpu, memory, after := usage.end(), usage.memory(), servers.counters()
 	d.join(ctx)
 	stop()
 	watcher.Wait()
 	r := newResult(o, time.Duration(d.until.Load()-d.from.Load()), d.record)
-	r.spent(cpu, memory, synced)
+	r.spent(cpu, memory, after.since(before, syncMetric))
+	r.Cost.Raft = after.workSince(before, r.Total.Operations)
 	return r
 }

@@ -53,6 +53,8 @@ type Cost struct {
 	Memory int64 `json:"servers_memory_bytes"`
 	// SyncsPerSecond is how often all stores together synced their raft logs.
 	SyncsPerSecond float64 `json:"syncs_per_second"`
+	// Raft is zero if the servers are not Shoal's.
+	Raft RaftWork `json:"raft_per_op,omitzero"`
 }
 
 // Figures describe one kind of operation. Latencies are in microseconds. They cover all operations that began
@@ -224,6 +226,8 @@ func (c *Cost) show(p *printer, seconds float64) {
 	}
 	if c.SyncsPerSecond > 0 {
 		p.f("log syncs of all stores: %.0f/s\n", c.SyncsPerSecond)
+		p.f("raft for an operation: %.2f messages in %.2f frames, %.2f entries, %.2f syncs\n",
+			c.Raft.Messages, c.Raft.Frames, c.Raft.Entries, c.Raft.Syncs)
 	}
 }
 
