@@ -4,28 +4,31 @@
 # file replace the figures of the page and of the README.
 #
 #   --only LOADS     a regular expression for whole names of loads: bank, get, scan, ten-keys, add, large-bank,
-#                    bank-2ms, bank-60ms, lock and raw
+#                    bank-2ms, bank-60ms, lock and raw; these are the default. The page does not show large-bank-2ms,
+#                    txn-200, raw-500 and raw-3000, whose numbers count regions
 #   --turns N        runs of each row (default 5); 0 measures nothing, and uses the runs in the file
 #   --seconds N      measured time of a run (default 10)
 #   --warmup N       seconds before that, on the same connections (default 1)
-#   --clients N      concurrent clients, a multiple of 4 (default 64); the lock always has 64
+#   --clients N      concurrent clients, a multiple of 8 (default 64); the lock always has 64
 #   --modes yes      also measure bank and ten-keys with client-go's options, which are not in the page
-#   --baseline FILE  another build of shoal for the raw keys, which is not in the page
+#   --baseline FILE  another build of shoal for the raw keys and the large banks, which is not in the page
+#   --accounts N     accounts of the large banks (default 5000000)
 #   --results FILE   the file of runs (default bin/benchmarks.jsonl)
 #
 # It needs Linux, PostgreSQL, etcd, curl and jq. SHOAL_BIN names the build to measure, and PORT_OFFSET moves the ports.
 set -euo pipefail
-only='.*' turns=5 seconds=10 warmup=1 clients=64 modes='' baseline='' results=bin/benchmarks.jsonl
+only='bank.*|get|scan|ten-keys|add|large-bank|lock|raw'
+turns=5 seconds=10 warmup=1 clients=64 modes='' baseline='' accounts=5000000 results=bin/benchmarks.jsonl
 while [ $# -gt 0 ]; do
 	case $1 in
-	--only | --turns | --seconds | --warmup | --clients | --modes | --baseline | --results)
+	--only | --turns | --seconds | --warmup | --clients | --modes | --baseline | --accounts | --results)
 		declare "${1#--}=${2:?$1 needs a value}"
 		;;
 	*) sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2 ;;
 	esac
 	shift 2
 done
-here=$(dirname "${BASH_SOURCE[0]}") began=$(date +%s) failures=0 accounts=5000000
+here=$(dirname "${BASH_SOURCE[0]}") began=$(date +%s) failures=0
 # shellcheck source=tools/bench/clusters.sh
 source "$here/clusters.sh"
 # shellcheck source=tools/bench/postgresql.sh
@@ -56,7 +59,7 @@ in_order() { if ((turn % 2)); then printf '%s\n' "$@"; else printf '%s\n' "$@" |
 txn_flags() {
 	case $1 in
 	bank*) echo --prefix bank/ --keys 10000 ;;
-	large-bank) echo --prefix bank/ --keys "$accounts" ;;
+	large-bank*) echo --prefix bank/ --keys "$accounts" ;;
 	get) echo --prefix bank/ --keys 10000 --workload read ;;
 	scan) echo --prefix bank/ --keys 10000 --workload scan ;;
 	ten-keys) echo --prefix hot/ --keys 10 --workload rmw ;;
@@ -77,7 +80,7 @@ write_keys() {
 }
 
 # run_shoal CLUSTER LOAD PROCESSES FLAG... prints the figures of one run, whose clients are spread over processes. The
-# p99 is that of the worst process. Each process divides all of the servers' CPU time by its own operations.
+# p99 is that of the worst process. Each process divides all of the servers' work by its own operations.
 run_shoal() {
 	local n pid pids=()
 	rm -f "$work"/process.*
@@ -88,8 +91,10 @@ run_shoal() {
 	done
 	for pid in "${pids[@]}"; do wait "$pid" || return; done
 	jq -s 'if any(.total.errors > 0) then error(map(.first_error // empty)[0]) else . end |
+		(.[0].total.operations / (map(.total.operations) | add)) as $share |
 		{rate: (map(.total.per_second) | add), p99_ms: (map(.total.p99_us) | max / 1000),
-		 cpu_us: (.[0].cost.servers_us_per_op * .[0].total.operations / (map(.total.operations) | add))}' "$work"/process.*
+		 cpu_us: (.[0].cost.servers_us_per_op * $share), raft: (.[0].cost.raft_per_op // {} | map_values(. * $share))}' \
+		"$work"/process.*
 }
 
 # run LOAD SYSTEM prints the figures of one run in the cluster named loopback.
@@ -97,6 +102,7 @@ run() {
 	case $2 in
 	postgresql) run_pgbench "${1#large-}" ;;
 	shoal) run_shoal loopback "$1" 1 --client shoal ;;
+	baseline) shoal=$baseline run_shoal baseline "$1" 1 --client shoal ;;
 	shoal-4-processes) run_shoal loopback "$1" 4 --client shoal ;;
 	client-go) run_shoal loopback "$1" 1 ;;
 	client-go-one-phase) run_shoal loopback "$1" 1 --async-commit --one-pc ;;
@@ -127,17 +133,33 @@ transactions() {
 	check_postgres_total
 }
 
+# load_accounts CLUSTER loads the accounts of the large bank.
+load_accounts() {
+	write_keys "$1" ten-keys # the first write decides that the cluster holds transactions
+	"$here/accounts.sh" "$accounts" | ctl "$1" kv import - --format csv --ingest --quiet >/dev/null
+}
+
+# check_total CLUSTER ends the measurement if transfers have changed the total of the large bank.
+check_total() {
+	bench_txn "$1" large-bank --client shoal --loaded --check --clients 1 --duration 1ms --warmup 0s >/dev/null ||
+		fail "The total of the bank in the cluster $1 has changed."
+}
+
 large_bank() {
 	echo 'memory-usage-limit = "1GiB"' >"$work/large.toml"
 	start_shoal loopback --kv.config "$work/large.toml"
-	write_keys loopback ten-keys # the first write decides that the cluster holds transactions
-	"$here/accounts.sh" "$accounts" | ctl loopback kv import - --format csv --ingest --quiet >/dev/null &
+	load_accounts loopback &
 	local import=$!
 	start_postgres "$accounts"
 	wait $import
+	if [ -n "$baseline" ]; then
+		shoal=$baseline start_shoal baseline --kv.config "$work/large.toml"
+		shoal=$baseline load_accounts baseline
+	fi
 	sync
-	for turn in $(seq "$turns"); do compare large-bank postgresql shoal; done
+	for turn in $(seq "$turns"); do compare large-bank postgresql shoal ${baseline:+baseline}; done
 	check_postgres_total
+	check_total loopback
 }
 
 # probed PROXY COMMAND... adds the round trip that a proxy gives during a run to its figures. It drops the servers' CPU
@@ -168,6 +190,25 @@ network() {
 	check_postgres_total
 }
 
+# The clients of many small programs share fewer messages, and a network makes each round trip count.
+distant_large_bank() {
+	go build -o bin/delayproxy ./tools/bench/delayproxy
+	local -A binary=([shoal]=$shoal [baseline]=$baseline)
+	local system
+	for system in shoal ${baseline:+baseline}; do
+		shoal=${binary[$system]} start_delayed_shoal "$system" 2
+		shoal=${binary[$system]} load_accounts "$system"
+	done
+	sync
+	for turn in $(seq "$turns"); do
+		for system in $(in_order shoal ${baseline:+baseline}); do
+			shoal=${binary[$system]} record large-bank-2ms "$system" \
+				probed "$system" run_shoal "$system" large-bank 8 --client shoal
+		done
+	done
+	check_total shoal
+}
+
 run_lock() {
 	"$work/leasebench" -pd "${pd[loopback]}" -etcd "${url[etcd]}" -handovers -json -turns 1 -time "${seconds}s" |
 		jq '{system: "shoal", clients, rate: .shoal.rate}, {system: "etcd", clients, rate: .etcd.rate}'
@@ -180,15 +221,26 @@ lock() {
 	for turn in $(seq "$turns"); do record lock both run_lock; done
 }
 
-run_raw() {
-	"$shoal" bench compare -q -o json --peers "$(in_order shoal etcd | paste -sd,)" ${baseline:+--baseline "$baseline"} \
-		--clients "$clients" --keys 20000 --turns 1 --rounds 1 --duration "${seconds}s" --warmup "${warmup}s" --seed "$turn" |
-		jq '.rows[] | if .errors > 0 then error("\(.peer): \(.errors) errors") else . end |
-			{load: "raw-\(.operation)", system: (if .peer == "shoal" then "client-go" else .peer end),
-			 rate: .per_second, p99_ms: (.p99_us / 1000), cpu_us: .servers_us_per_op}'
+# run_compare LOAD PEER FLAG... prints the figures of each operation in new clusters of a peer of `shoal bench compare`
+# and of etcd. The operation's name follows that of the load.
+run_compare() {
+	"$shoal" bench compare -q -o json --peers "$(in_order "$2" etcd | paste -sd,)" ${baseline:+--baseline "$baseline"} \
+		--clients "$clients" --turns 1 --rounds 1 --duration "${seconds}s" --warmup "${warmup}s" --seed "$turn" "${@:3}" |
+		jq --arg load "$1" '.rows[] | if .errors > 0 then error("\(.peer): \(.errors) errors") else . end |
+			{load: "\($load)-\(.operation)", system: ({shoal: "client-go", own: "shoal"}[.peer] // .peer),
+			 rate: .per_second, p99_ms: (.p99_us / 1000), cpu_us: .servers_us_per_op, raft: .raft_per_op}'
 }
 
-raw() { for turn in $(seq "$turns"); do record raw all run_raw; done; }
+raw() { for turn in $(seq "$turns"); do record raw all run_compare raw shoal --keys 20000; done; }
+
+many_regions() {
+	for turn in $(seq "$turns"); do
+		# That command would reach the baseline through client-go, which is no comparison for package shoal.
+		! wanted txn-200 || baseline='' record txn-200 all run_compare txn-200 own --workload txn --regions 200
+		! wanted raw-500 || record raw-500 all run_compare raw-500 shoal --regions 500
+		! wanted raw-3000 || record raw-3000 all run_compare raw-3000 shoal --regions 3000
+	done
+}
 
 # part FUNCTION LOAD... measures loads in clusters of their own, so that no other part's compactions disturb them.
 part() {
@@ -207,6 +259,8 @@ part transactions bank get scan ten-keys add
 part network bank-2ms bank-60ms
 part lock lock
 part raw raw
+part many_regions txn-200 raw-500 raw-3000
 part large_bank large-bank
+part distant_large_bank large-bank-2ms
 go run ./tools/bench/benchpage ${WRITE_PAGE:+-write} "$results"
 [ $failures = 0 ] || fail "$failures runs have failed, and are missing from the figures."

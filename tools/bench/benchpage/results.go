@@ -25,6 +25,8 @@ type run struct {
 	P99              float64 `json:"p99_ms"`
 	CPU              float64 `json:"cpu_us"`
 	RoundTrip        float64 `json:"round_trip_ms"`
+	// Raft is the work of all stores for one operation.
+	Raft struct{ Messages, Frames, Entries, Syncs float64 }
 }
 
 // series has the runs of one subject.
@@ -79,6 +81,10 @@ func rate(r run) float64      { return r.Rate }
 func p99(r run) float64       { return r.P99 }
 func cpu(r run) float64       { return r.CPU }
 func roundTrip(r run) float64 { return r.RoundTrip }
+func messages(r run) float64  { return r.Raft.Messages }
+func frames(r run) float64    { return r.Raft.Frames }
+func entries(r run) float64   { return r.Raft.Entries }
+func syncs(r run) float64     { return r.Raft.Syncs }
 
 func (s series) sorted(of figure) (values []float64) {
 	for _, r := range s {
@@ -101,12 +107,19 @@ func (s series) median(of figure) float64 {
 func (all results) summary() string {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "load\tsystem\truns\tper second\tratio\tp99 ms\tCPU µs\tround trip ms\t")
+	fmt.Fprintln(w, "load\tsystem\truns\tper second\tratio\tto baseline\tp99 ms\tCPU µs\tround trip ms\t"+
+		"messages\tframes\tentries\tsyncs\t")
 	byLoad := func(a, b series) int { return strings.Compare(a[0].Load, b[0].Load) }
 	for _, s := range slices.SortedStableFunc(slices.Values(all), byLoad) {
-		r := row{subject: s[0].subject, peer: peerOf(s[0].Load)}
-		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s\t\n", r.Load, r.System, len(s), s.rates(),
-			decimal(all.ratio(r), 2), decimal(s.median(p99), 1), decimal(s.median(cpu), 0), decimal(s.median(roundTrip), 1))
+		own := s[0].subject
+		toPeer := all.ratio(row{subject: own, peer: peerOf(own.Load)})
+		toBaseline := all.ratio(row{subject: own, peer: subject{own.Load, "baseline"}})
+		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s\t%s\t", own.Load, own.System, len(s), s.rates(), decimal(toPeer, 2),
+			decimal(toBaseline, 2), decimal(s.median(p99), 1), decimal(s.median(cpu), 0), decimal(s.median(roundTrip), 1))
+		for _, count := range []figure{messages, frames, entries, syncs} {
+			fmt.Fprintf(w, "%s\t", decimal(s.median(count), 2))
+		}
+		fmt.Fprintln(w)
 	}
 	_ = w.Flush() // a Builder does not fail
 	return b.String()

@@ -47,12 +47,12 @@ var (
 
 func postgreSQL(load string) subject { return subject{load, "postgresql"} }
 
-// peerOf returns what a load is compared with.
+// peerOf returns what a load is compared with. For a load that the manual does not show, that is etcd.
 func peerOf(load string) subject {
 	if i := slices.IndexFunc(allRows, func(r row) bool { return r.Load == load }); i >= 0 {
 		return allRows[i].peer
 	}
-	return subject{}
+	return subject{load, "etcd"}
 }
 
 // ratio returns Shoal's rate divided by its peer's, or 0 if one of them has no runs.
