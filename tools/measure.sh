@@ -7,7 +7,7 @@
 #   regions        writes and transactions in many regions, with raft's work for each; FLAGS="--baseline FILE"
 #   network        the round trips in a row of each operation, and the rate of a snapshot for a distant store
 #   hot-key        ten minutes of adds to one key, with each minute's rate and memory; FLAGS="RUNS DURATION MEMORY"
-#   compare        Shoal beside etcd and Dragonboat, with 1 to 256 clients
+#   compare        Shoal beside etcd, with 1 to 256 clients
 #   loads          more keys, larger values and many regions, beside etcd
 #   growth         the cost of an operation by clients, values, regions and keys
 #   encryption     the servers' CPU time with encryption at rest and without, for 128 bytes and 16 KiB; five minutes
@@ -17,13 +17,11 @@
 #   scale          this build beside an earlier one, on large and old data; without FLAGS, it lists its parts
 #   client         package shoal beside client-go: transfers in one region and in 18, and gets and writes beside etcd too
 #   pieces         the Go benchmarks of each step of a request, for benchstat; FLAGS="-bench Router" selects some
-#   logstore       the raft log in segments beside the one in an engine
 #   replica        package replica, also on bbolt, beside its last release, hashicorp/raft and Dragonboat
 #   resolved       the time from a commit until a watcher of 50 regions has resolved it
 #   snapshot-rate  how fast a region's data moves from disk to disk
 #   http           the HTTP gateway beside etcd's JSON gateway; needs wrk and etcd; FLAGS="SECONDS TURNS KEYS"
 #   leases         grants, renewals and handovers of a lock beside etcd; needs etcd; FLAGS="-living N" keeps N leases alive
-#   spool-rate     writes through a spool, and the same transactions without one
 #
 # FLAGS are passed to the measuring program: `shoal bench compare` for compare, loads, growth, encryption, large and client.
 set -euo pipefail
@@ -47,8 +45,7 @@ postgresql)
 regions) tools/bench/benchmarks.sh --only 'large-bank.*|txn-200|raw-500|raw-3000' --results bin/regions.jsonl "$@" ;;
 network | hot-key | scale | http | leases) "tools/bench/$name.sh" "$@" ;;
 compare)
-	other dragonboat
-	compare --peers shoal,etcd,dragonboat=bin/dragonboat "$@"
+	compare --peers shoal,etcd "$@"
 	compare --workload txn "$@"
 	;;
 client)
@@ -92,7 +89,6 @@ pieces)
 	go test -run '^$' -bench . -skip DestroyedRegions -benchmem -benchtime 200ms -count 6 "$@" ./raft ./rpc ./kv/keys \
 		./kv/{server,commands,request,test_raftstore} ./scheduler/cluster ./kv/raftstore/{.,logstore,machine,machine/apply,transport}
 	;;
-logstore) go run ./tools/bench/logbench "$@" ;;
 replica)
 	other replicabench
 	release=$(mktemp -d)
@@ -105,7 +101,6 @@ resolved)
 	SHOAL_TEST_SIZE=full go test -tags badger,e2e ./test/e2e/changes -run '^TestResolvedOnDemand$' -count 1 -v "$@"
 	;;
 snapshot-rate) go test ./kv/node -run '^$' -bench SnapshotRate -benchtime 3x "$@" ;;
-spool-rate) go test -tags badger,e2e ./cmd/shoal -run '^$' -bench '^BenchmarkSpool$' -benchtime 1x "$@" ;;
 *)
 	sed -n '2,/^set /s/^# \{0,1\}//p' tools/measure.sh
 	[ -z "$name" ] || { echo "There is no measurement $name." >&2; exit 2; }

@@ -12,7 +12,7 @@ import (
 	"github.com/lni/dragonboat/v4/statemachine"
 )
 
-// dragon is a member of Dragonboat, configured as in tools/bench/dragonboat. It takes no snapshots.
+// dragon is a member of Dragonboat, which syncs its log with the library's defaults. It takes no snapshots.
 type dragon struct {
 	host *dragonboat.NodeHost
 	self uint64
