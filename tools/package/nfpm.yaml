@@ -9,7 +9,7 @@ homepage: https://github.com/shoal-kv/shoal
 license: Apache-2.0
 description: |
   Sharded, replicated, transactional key-value store
-  One binary with the store, the scheduler and their tools. Clients of TiKV and its placement driver work unmodified.
+  One binary with the store, the scheduler, the HTTP gateway and their tools.
 depends:
   - passwd
 contents:

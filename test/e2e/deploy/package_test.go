@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strconv"
 	"strings"
@@ -78,6 +79,9 @@ func archive(release string) string { return "shoal-" + release + "-linux-" + ru
 
 func debian(release string) string { return "shoal_" + release + "_" + runtime.GOARCH + ".deb" }
 
+// localPage matches the path of a page in the source tree. The packages do not contain the manual.
+var localPage = regexp.MustCompile(`(^|[^/])docs/\S+\.md`)
+
 // unpack unpacks both packages below dir, compares them, and returns the directory with usr and etc.
 func unpack(t *testing.T, packages, dir string) string {
 	release := version.Release
@@ -104,6 +108,9 @@ func unpack(t *testing.T, packages, dir string) string {
 	require.Len(t, installed, len(files))
 	for name, text := range installed {
 		require.True(t, bytes.Equal(files[name], text), "%s is the same in both packages", name)
+		if name != "usr/bin/shoal" && !strings.HasPrefix(name, "usr/share/doc/shoal/licenses/") {
+			require.Empty(t, localPage.FindString(string(text)), "%s must cite the manual by its URL", name)
+		}
 		file := filepath.Join(dir, name)
 		require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o755))
 		require.NoError(t, os.WriteFile(file, text, 0o755))
