@@ -20,7 +20,7 @@ func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "http",
 		Short: "Serve the cluster's keys over HTTP, for curl and every language",
-		Long: `Serve the cluster's keys over HTTP: the same keys that TiKV's clients use.
+		Long: `Serve the cluster's keys over HTTP, to the clients for Python and TypeScript and to any other program.
 
   GET, PUT, DELETE /v1/keys/KEY   a value; If-Match makes a write conditional
   GET /v1/scan, /v1/count         the keys with a prefix, in pages

@@ -57,10 +57,12 @@ func command() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "shoal",
 		Short: "A sharded, replicated key-value store",
-		Long: `Shoal is a sharded, replicated key-value store that speaks the protocol of TiKV and its placement driver.
+		Long: `Shoal is a sharded, replicated key-value store with serializable transactions, watches, leases and locks. It has
+clients for Go, Python and TypeScript, and serves any other language over HTTP.
 
 Start with "shoal playground", which runs a whole cluster on this machine until Ctrl-C. In another terminal "shoal ctl" looks at
-the cluster and its data. A cluster on several machines is one "shoal scheduler", or three, and a "shoal store" on each.`,
+the cluster and its data. A cluster on several machines is one "shoal scheduler", or three, and a "shoal store" on each. Programs
+in other languages than Go also need a gateway, "shoal http".`,
 		Example: `  shoal playground
   shoal ctl kv put hello world --txn
   shoal ctl kv get hello
