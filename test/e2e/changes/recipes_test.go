@@ -213,17 +213,3 @@ func TestRecipeForRawKeys(t *testing.T) {
 		stores.StartStore(i)
 	}
 }
-
-// After the first commands of the page on deploying, a cluster accepts transactions.
-func TestFirstClientLeavesNoKindOfData(t *testing.T) {
-	t.Parallel()
-	c := startWith(t, process.Setup{Schedulers: 1, Stores: 1})
-	_, section, _ := strings.Cut(page(t, "operate/install.md"), "## The first client\n\n```sh\n")
-	script, _, _ := strings.Cut(section, "```")
-	require.NotEmpty(t, script)
-	for line := range strings.Lines(script) {
-		command, _, _ := strings.Cut(line, "#")
-		c.Run(strings.Fields(command)[1:]...)
-	}
-	c.write(map[string]string{"a": "1"})
-}

@@ -70,6 +70,7 @@ func TestContainers(t *testing.T) {
 	m := l.machines[1]
 	becomes(t, m, "docker exec shoal-scheduler /shoal ctl health", "3 stores up", "No action is needed")
 	run(t, m, "docker exec shoal-scheduler /shoal ctl kv put key value")
+	becomes(t, m, "curl -fsS http://10.0.0.2:8379/v1/keys/key", "value")
 	run(t, m, "kill -9 $(docker inspect --format '{{.State.Pid}}' shoal-store)")
 	becomes(t, m, "docker healthcheck run shoal-store && docker exec shoal-scheduler /shoal ctl kv get key", "value")
 	run(t, m, "docker stop shoal-store shoal-scheduler && docker start shoal-scheduler shoal-store")

@@ -58,7 +58,7 @@ func (l local) endWithTheTest(t *testing.T) {
 	require.NoError(t, syscall.Flock(int(alive.Fd()), syscall.LOCK_EX))
 	t.Cleanup(func() {
 		require.NoError(t, alive.Close())
-		for _, name := range []string{"shoal-scheduler", "shoal-store", "shoal-backup"} {
+		for _, name := range []string{"shoal-scheduler", "shoal-store", "shoal-http", "shoal-backup"} {
 			u := unit{state: l.dir + "/state/" + name}
 			if log, err := os.ReadFile(u.state + ".log"); t.Failed() && err == nil {
 				t.Logf("%s: %s", name, log[max(0, len(log)-2000):])
@@ -102,7 +102,7 @@ func TestDeploying(t *testing.T) {
 	t.Run("Three machines", func(t *testing.T) {
 		at := network()
 		machines := []machine{newLocal(t, root, at), newLocal(t, root, at), newLocal(t, root, at)}
-		followed := []string{"Configure", "Start", "Check"}
+		followed := []string{"Configure", "Start", "Check", "The first client"}
 		seen := map[string]bool{}
 		for _, b := range blocks(t, "operate/install.md") {
 			if slices.Contains(followed, b.section) {
@@ -113,8 +113,8 @@ func TestDeploying(t *testing.T) {
 		require.Len(t, seen, len(followed))
 		require.Equal(t, 3, strings.Count(run(t, machines[0], "shoal ctl store"), "Up"))
 		require.Equal(t, 3, strings.Count(run(t, machines[0], "shoal ctl member"), "2379"))
+		require.Contains(t, run(t, machines[0], "shoal ctl data"), "transaction")
 
-		run(t, machines[0], "shoal ctl kv put hello world")
 		third := strings.NewReplacer("s5=", "s3=", "10.0.0.15", "10.0.0.13") // no other machine has replaced it here
 		moved := 0
 		for _, b := range blocks(t, "operate/addresses.md") {
@@ -130,5 +130,6 @@ func TestDeploying(t *testing.T) {
 		require.Positive(t, moved)
 		require.Equal(t, 2*3, strings.Count(run(t, machines[0], "shoal ctl member"), at+"1"), "for clients and for members")
 		require.Equal(t, "world\n", run(t, machines[0], "shoal ctl kv get hello"))
+		becomes(t, machines[0], "curl -fsS http://10.0.0.13:8379/v1/keys/hello", "world")
 	})
 }

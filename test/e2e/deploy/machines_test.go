@@ -190,7 +190,6 @@ func TestThePages(t *testing.T) {
 		}
 	}
 	follow("operate/install.md", func(b block) { b.runOn(t, l.machines) })
-	run(t, l.machines[0], "shoal ctl kv put hello world") // the cluster is empty, and later pages need raw keys
 	var last []block
 	follow("operate/machines.md", func(b block) {
 		if b.section == "Remove" {

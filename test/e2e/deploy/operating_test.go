@@ -74,10 +74,11 @@ systemctl restart shoal-store`)
 // moveBack gives the machines the addresses that the next page uses.
 func (l *lab) moveBack() {
 	for _, step := range []block{
-		{script: "systemctl stop shoal-store shoal-scheduler\n" +
-			`sed -i 's/10.0.0.1\([0-9]\):/10.0.0.\1:/g' /etc/shoal/scheduler.toml /etc/shoal/store.toml`, machines: []int{1, 2, 4, 5}},
+		{script: "systemctl stop shoal-http shoal-store shoal-scheduler\n" +
+			`sed -i 's/10.0.0.1\([0-9]\):/10.0.0.\1:/g' /etc/shoal/*.toml`, machines: []int{1, 2, 4, 5}},
 		{script: "systemctl start shoal-scheduler", machines: []int{1, 2, 5}},
 		{script: "systemctl start shoal-store", machines: []int{1, 2, 4, 5}},
+		{script: "systemctl start shoal-http", machines: []int{1, 2, 5}},
 		{script: "export SHOAL_PD=10.0.0.1:2379,10.0.0.2:2379,10.0.0.5:2379", machines: []int{1}},
 	} {
 		step.runOn(l.t, l.machines)
