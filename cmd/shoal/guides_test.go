@@ -24,10 +24,8 @@ import (
 // TestTheReadmeAndTheGuides follows the README and then every guide for users on one playground, as a
 // newcomer does. It fails if an earlier page leaves a cluster that refuses the commands of a later page.
 func TestTheReadmeAndTheGuides(t *testing.T) {
-	for _, program := range []string{"curl", "python3", "node"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skip("needs " + program)
-		}
+	if _, err := exec.LookPath("curl"); err != nil {
+		t.Skip("needs curl")
 	}
 	t.Setenv("TMPDIR", t.TempDir()) // for the socket, so that no other playground is found
 	c := startCluster(t, filepath.Join(t.TempDir(), "cluster"), "--enable-txn",
@@ -90,7 +88,7 @@ func newTerminal(t *testing.T, c *cluster) *terminal {
 }
 
 var (
-	programFile = regexp.MustCompile(`\w+\.(go|py|mjs)\b`)
+	programFile = regexp.MustCompile(`\w+\.go\b`)
 	assignment  = regexp.MustCompile(`^\w+=\S+$`)
 )
 

@@ -112,6 +112,37 @@ func TestTheGuides(t *testing.T) {
 	}
 }
 
+// TestTheRecipesForLeases runs each Python program of the page in three processes at once.
+func TestTheRecipesForLeases(t *testing.T) {
+	t.Parallel()
+	c := process.StartCluster(t, process.Binary(t), 1)
+	g := startGateway(t, c)
+	recipes := blocks(t, "docs/use/leases.md", "python")
+	require.Len(t, recipes, 2)
+	runThrice := func(recipe string) string {
+		var running sync.WaitGroup
+		outputs := make([]string, 3)
+		for i := range outputs {
+			cmd := presentClients(t).python(t, "-c", strings.ReplaceAll(recipe, "http://127.0.0.1:8379", g.url))
+			running.Go(func() {
+				out, err := cmd.CombinedOutput()
+				outputs[i] = string(out)
+				assert.NoError(t, err, outputs[i])
+			})
+		}
+		running.Wait()
+		return strings.Join(outputs, "")
+	}
+	require.Contains(t, runThrice(recipes[0]), "step 9\n")
+	require.Equal(t, "9\n", c.Run("ctl", "kv", "get", "election/steps"))
+
+	c.Run("ctl", "kv", "put", "jobs/a", "send mail")
+	c.Run("ctl", "kv", "put", "jobs/b", "send mail")
+	c.Run("ctl", "kv", "put", "claims/jobs/a", "a worker that has died", "--ttl", "3s")
+	finished := strings.Split(strings.TrimSpace(runThrice(recipes[1])), "\n")
+	require.ElementsMatch(t, []string{"finished jobs/a", "finished jobs/b"}, finished)
+}
+
 // shell runs a script as a user does, outside of this checkout's Go workspace, and returns its output.
 func shell(t *testing.T, dir, script string) string {
 	cmd := exec.CommandContext(t.Context(), "bash", "-ec", script)
@@ -120,22 +151,31 @@ func shell(t *testing.T, dir, script string) string {
 	return succeeds(t, cmd)
 }
 
-// readmeClient matches a client's section of the README: the name of a file, the program, the commands that
+// firstProgram matches a client's section of a page: the name of a file, the program, the commands that
 // install the client, the command that runs the program, and its output.
-var readmeClient = regexp.MustCompile("(?s)as `(main\\.\\w+)`:\n\n```\\w+\n(.*?)```\n\n```sh\n(.*?)```\n\n```\\w+\n\\$ (.*?)\n(.*?)```")
+var firstProgram = regexp.MustCompile(
+	"(?s)as `(main\\.\\w+)`:\n\n```\\w+\n(.*?)```\n\n```sh\\w*\n(.*?)```\n\n```\\w+\n\\$ (.*?)\n(.*?)```")
 
-// TestTheReadme installs each client from a clone, in a directory beside that clone, and runs its program.
-func TestTheReadme(t *testing.T) {
+// TestTheReadme installs each client from a clone.
+func TestTheReadme(t *testing.T) { runFirstPrograms(t, "README.md") }
+
+// TestTheInstallation installs each client as the guide to three machines does.
+func TestTheInstallation(t *testing.T) { runFirstPrograms(t, "docs/operate/install.md") }
+
+// runFirstPrograms installs each client of a page in a directory beside the clone, and runs its program.
+func runFirstPrograms(t *testing.T, page string) {
 	t.Parallel()
 	c := process.StartCluster(t, process.Binary(t), 1)
 	g := startGateway(t, c)
 	succeeds(t, c.Command("ctl", "kv", "put", "hello", "world", "--txn"))
-	local := strings.NewReplacer("http://127.0.0.1:8379", g.url, "127.0.0.1:2379", c.PD(),
-		// sdk/check.sh has run these commands, and the other tests are using their results.
-		"(cd ../shoal/sdk/typescript && npm ci && npm run build)", "")
-	text, err := os.ReadFile(inCheckout(t, "README.md"))
+	text, err := os.ReadFile(inCheckout(t, page))
 	require.NoError(t, err)
-	clients := readmeClient.FindAllStringSubmatch(local.Replace(string(text)), -1)
+	local := strings.NewReplacer("shoal/bin/package", "shoal/bin/sdk/package",
+		// sdk/check.sh has run these commands, and the other tests are using their results.
+		"(cd ../shoal/sdk/typescript && npm ci && npm run build)", "").Replace(string(text))
+	local = regexp.MustCompile(`http://[\d.]+:8379`).ReplaceAllLiteralString(local, g.url)
+	local = regexp.MustCompile(`[\d.]+:2379\b`).ReplaceAllLiteralString(local, c.PD())
+	clients := firstProgram.FindAllStringSubmatch(local, -1)
 	require.Len(t, clients, 3)
 	for _, client := range clients {
 		file, program, install, run, output := client[1], client[2], client[3], client[4], client[5]

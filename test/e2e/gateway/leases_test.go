@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -16,7 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/test/testkit/process"
@@ -72,14 +70,7 @@ func TestLeases(t *testing.T) {
 		"bounds":  func(t *testing.T) { testBounds(t, g.api(t)) },
 		"command": func(t *testing.T) { testLockCommand(t, c, g.api(t)) },
 		"sh": func(t *testing.T) {
-			require.Regexp(t, `(?s)"value":"10.0.0.7:80".*"key":"services/web/a","value":null`, runLeaseRecipe(t, g, "sh", "sh", 1))
-		},
-		"python": func(t *testing.T) {
-			require.Contains(t, runLeaseRecipe(t, g, "python", "python3", 3), "step 9")
-			require.Equal(t, "9", g.api(t).get("/keys/election/steps").body)
-		},
-		"js": func(t *testing.T) {
-			require.Equal(t, "finished jobs/b\nfinished jobs/a\n", runLeaseRecipe(t, g, "js", "node", 1))
+			require.Regexp(t, `(?s)"value":"10.0.0.7:80".*"key":"services/web/a","value":null`, runServiceDiscovery(t, g))
 		},
 	})
 	t.Run("command-in-outage", func(t *testing.T) { testLockCommandInOutage(t, c) })
@@ -95,22 +86,14 @@ func testTheTurnAtALock(t *testing.T, a api) {
 	require.Greater(t, time.Since(began), 400*time.Millisecond, "it waits in the queue while the lock is held")
 }
 
-// runLeaseRecipe runs a program of the manual as printed, except for the address, in n processes at once.
-func runLeaseRecipe(t *testing.T, g server, language, interpreter string, n int) string {
-	if _, err := exec.LookPath(interpreter); err != nil {
-		t.Skip("needs " + interpreter)
-	}
+// runServiceDiscovery runs the manual's script as printed, except for the address.
+func runServiceDiscovery(t *testing.T, g server) string {
 	page, err := os.ReadFile("../../../docs/use/leases.md")
 	require.NoError(t, err)
-	text := regexp.MustCompile("(?s)```" + language + "\n(.*?)```").FindSubmatch(page)[1]
-	file, outputs := filepath.Join(t.TempDir(), "recipe.mjs"), make([]string, n)
-	require.NoError(t, os.WriteFile(file, []byte(strings.ReplaceAll(string(text), "127.0.0.1:8379", g.addr)), 0o600))
-	together(n, func(i int) {
-		out, err := exec.CommandContext(t.Context(), interpreter, file).CombinedOutput()
-		outputs[i] = string(out)
-		assert.NoError(t, err, outputs[i])
-	})
-	return strings.Join(outputs, "")
+	script := regexp.MustCompile("(?s)```sh\n(.*?)```").FindStringSubmatch(string(page))[1]
+	out, err := exec.CommandContext(t.Context(), "sh", "-c", strings.ReplaceAll(script, "127.0.0.1:8379", g.addr)).CombinedOutput()
+	require.NoError(t, err, string(out))
+	return string(out)
 }
 
 func testLeaseRoutes(t *testing.T, c *process.Cluster, a api) {

@@ -32,7 +32,7 @@ func (y *year) startCounter() {
 	}})
 }
 
-// counterWatch follows the counter with long polls, as the manual's recipe does.
+// counterWatch follows the counter with long polls, as the manual describes.
 type counterWatch struct {
 	*web
 	from string
