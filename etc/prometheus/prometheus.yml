@@ -22,4 +22,4 @@ scrape_configs:
   # If you run HTTP gateways:
   # - job_name: shoal-http
   #   static_configs:
-  #     - targets: ["10.0.0.1:8379"]
+  #     - targets: ["10.0.0.1:8379", "10.0.0.2:8379", "10.0.0.3:8379"]
