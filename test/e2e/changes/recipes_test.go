@@ -21,7 +21,6 @@ import (
 	"github.com/tikv/client-go/v2/txnkv/rangetask"
 
 	"github.com/shoal-kv/shoal/shoaltest"
-	"github.com/shoal-kv/shoal/test/testkit/process"
 	"github.com/shoal-kv/shoal/watch"
 )
 
