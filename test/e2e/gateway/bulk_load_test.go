@@ -11,8 +11,8 @@ import (
 )
 
 // testBulkLoad loads rows beside watchers. A watcher of the loaded region must learn that it has missed
-// changes, and be able to continue after a scan. A watcher of another region must continue, although it shares
-// their feed.
+// changes, and be able to continue after a scan. A watcher of another region must continue, although it
+// shares their feed.
 func testBulkLoad(t *testing.T, p pair) {
 	p.Split("config/m")
 	p.a.put("config/a", "before")
