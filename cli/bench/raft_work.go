@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// RaftWork is what all stores together have done for one operation. Unlike a rate or a CPU time, it hardly
-// depends on the machine's speed.
+// RaftWork is what all stores together have done for one operation. It shows how well operations share
+// messages and syncs. Heartbeats count too, so the figures rise when the rate falls.
 type RaftWork struct {
 	// Messages are raft's, and Frames are the messages of the streams between stores, which carry them.
 	Messages float64 `json:"messages"`

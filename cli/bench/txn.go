@@ -65,8 +65,8 @@ func (o *Txn) validate() error {
 	if o.Fair && !o.Pessimistic {
 		return errors.New("--fair needs --pessimistic: only pessimistic transactions wait for locks")
 	}
-	if o.Loaded && o.Check {
-		return errors.New("--check cannot be used with --loaded: it must know the amounts before the run")
+	if o.Loaded && o.Check && o.Workload != Bank {
+		return errors.New("--check cannot be used with --loaded, except in the bank: it must know the total before the run")
 	}
 	switch o.Workload {
 	case Read, Insert, ReadModifyWrite, Bank, Add:
@@ -176,12 +176,12 @@ func (b *txnBench) load(ctx context.Context) error {
 	if b.Workload == Queue || b.Workload == Absent && b.Loaded {
 		return nil
 	}
+	b.total.begin(uint64(b.Keys) * opening)
+	b.total.end(uint64(b.Keys)*opening, nil)
 	if b.Loaded {
 		_, err := b.store.GetSnapshot(math.MaxUint64).Get(ctx, b.key(b.limit-1))
 		return errors.Annotatef(err, "--loaded needs the key %s", b.key(b.limit-1))
 	}
-	b.total.begin(uint64(b.Keys) * opening)
-	b.total.end(uint64(b.Keys)*opening, nil)
 	for range 1 + b.Overwrites {
 		if err := b.changeAll(ctx, (*txnkv.KVTxn).Set); err != nil {
 			return err

@@ -184,7 +184,7 @@ func TestTxnOptionsAreChecked(t *testing.T) {
 		`--workload is "mixed"; it must be read, insert, rmw, bank, absent`: func(o *Txn) { o.Workload = Mixed },
 		"--value-size is 15":                              func(o *Txn) { o.ValueSize = 15 },
 		"--keys is 1; it must be between 2 and 100000000": func(o *Txn) { o.Keys = 1 },
-		"--check cannot be used with --loaded":            func(o *Txn) { o.Check, o.Loaded = true, true },
+		"--check cannot be used with --loaded":            func(o *Txn) { o.Check, o.Loaded, o.Workload = true, true, Insert },
 		`--client is "rust"`:                              func(o *Txn) { o.Client = "rust" },
 		"are options of client-go":                        func(o *Txn) { o.Client, o.OnePC = OwnClient, true },
 		"--workload add needs --client shoal":             func(o *Txn) { o.Workload = Add },
