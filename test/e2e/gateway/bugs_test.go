@@ -19,7 +19,7 @@ import (
 var bugs = []struct{ name, file, old, broken, test, symptom string }{
 	{
 		"checked-keys-are-not-validated", "client/kvclient/apply.go",
-		"c.commit(ctx, s.TS, writes, reads)", "c.commit(ctx, s.TS, writes, nil)",
+		"c.commit(ctx, s.TS, writes, reads, ", "c.commit(ctx, s.TS, writes, nil, ",
 		"TestTransactions/write-skew", "winners of round",
 	},
 	{

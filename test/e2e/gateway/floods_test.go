@@ -104,7 +104,7 @@ func TestFloods(t *testing.T) {
 		flood(times*256, 256, get("watch?prefix=%d"))
 	}
 
-	long := strings.Repeat("k", times*8<<10)
+	long := strings.Repeat("k", times*32<<10)
 	require.Contains(t, []int{413, 431}, statusOf(hanging(t, g.addr, get("keys/"+long+"%d")(0)), testTimeout))
 	require.Equal(t, 431, statusOf(hanging(t, g.addr, "GET /v1/scan HTTP/1.1\r\nX: "+strings.Repeat(long, 8)), testTimeout))
 	require.Equal(t, 413, statusOf(hanging(t, g.addr, put(times*8<<20)(0)), testTimeout))
