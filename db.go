@@ -243,6 +243,9 @@ func (db *DB) snapshot(ctx context.Context, options []ViewOption) (keyclient.Sna
 	if len(options) == 0 {
 		return keyclient.Snapshot{}, nil
 	}
+	if db.life.Err() != nil { // the error of a closed connection would blame the cluster
+		return keyclient.Snapshot{}, errClosed
+	}
 	var o viewOptions
 	for _, apply := range options {
 		apply(&o)

@@ -54,7 +54,8 @@ func TestDB(t *testing.T) {
 		"handovers":        func(t *testing.T, _, _ *shoal.DB) { testHandovers(t, c) },
 		"turns":            func(t *testing.T, _, _ *shoal.DB) { testProgramsTakeTurns(t, c) },
 		"overwritten lock": testAnUnlockAfterAnotherWrite, "mistakes": testErrorsNameTheCallersMistake,
-		"close": func(t *testing.T, db, _ *shoal.DB) { testCloseDuringACommit(t, open(t, c), db) },
+		"closed": func(t *testing.T, _, _ *shoal.DB) { testAViewOfThePastAfterClose(t, open(t, c)) },
+		"close":  func(t *testing.T, db, _ *shoal.DB) { testCloseDuringACommit(t, open(t, c), db) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -210,6 +211,8 @@ func testErrors(t *testing.T, db, _ *shoal.DB) {
 	require.ErrorIs(t, err, shoal.ErrInvalid)
 	_, err = kept.Get(text)
 	require.ErrorIs(t, err, shoal.ErrInvalid)
+	require.Panics(t, func() { _ = db.Update(t.Context(), func(tx *shoal.Tx) error { kept = tx; panic("gives up") }) })
+	require.ErrorIs(t, kept.Put(key, key), shoal.ErrInvalid, "nobody would commit it")
 
 	large := bytes.Repeat([]byte("v"), 3<<20)
 	require.NoError(t, db.Update(t.Context(), func(tx *shoal.Tx) error {
@@ -343,4 +346,11 @@ func TestAClusterOfRawKeysAndAClosedDB(t *testing.T) {
 	require.NoError(t, db.Close())
 	_, err = db.Get(t.Context(), key)
 	require.ErrorIs(t, err, shoal.ErrInvalid)
+}
+
+func testAViewOfThePastAfterClose(t *testing.T, db *shoal.DB) {
+	require.NoError(t, db.Close())
+	for _, option := range []shoal.ViewOption{shoal.At(1), shoal.Stale(0)} {
+		require.ErrorIs(t, db.View(t.Context(), nil, option), shoal.ErrInvalid)
+	}
 }

@@ -62,10 +62,14 @@ func (tx *Tx) run(fn func(*Tx) error) error {
 	if err := checkContext(tx.ctx); err != nil {
 		return err
 	}
+	mayCommit := false
+	defer func() { // also after a panic, which the caller may recover from
+		if !mayCommit {
+			_ = tx.txn.Fail(errEnded)
+		}
+	}()
 	err := fn(tx)
-	if err != nil {
-		_ = tx.txn.Fail(errEnded)
-	}
+	mayCommit = err == nil
 	return err
 }
 
