@@ -6,6 +6,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/request"
 )
 
@@ -33,6 +34,11 @@ func (c *conflicts) count(r request.Response) {
 			if e.Conflict != nil {
 				c.prewrite.Add(1)
 			}
+		}
+	case *kvrpcpb.RawCoprocessorResponse: // an atomic command or a validation names its first conflict
+		var res atomicpb.Response
+		if res.Decode(r.Data) == nil && res.Refused.GetConflict() != nil {
+			c.prewrite.Add(1)
 		}
 	case *kvrpcpb.PessimisticLockResponse:
 		for _, e := range r.Errors {

@@ -8,6 +8,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/request"
 )
@@ -32,6 +33,8 @@ func TestConflictsAreCounted(t *testing.T) {
 	require.Zero(t, s.metrics.conflicts.prewrite.Load())
 	require.NotNil(t, prewrite(10)[0].Conflict)
 	require.EqualValues(t, 1, s.metrics.conflicts.prewrite.Load())
+	answer := do(atomicOf(atomicpb.Request{Start: 11, ReadAt: 11, CommitAt: 25, Keys: [][]byte{key}}))
+	require.EqualValues(t, 2, s.metrics.conflicts.prewrite.Load(), "a read of Shoal's own client has changed: %v", answer)
 
 	require.NotNil(t, lockKey(s, 10, "k").GetConflict())
 	require.EqualValues(t, 1, s.metrics.conflicts.lock.Load())
