@@ -61,14 +61,7 @@ func (h *History) checkOutcome(t *Txn) string {
 	return ""
 }
 
-func (t *Txn) write(key string) *Write {
-	for i := range t.writes {
-		if t.writes[i].Key == key {
-			return &t.writes[i]
-		}
-	}
-	return nil
-}
+func (t *Txn) write(key string) *Write { return t.byKey[key] }
 
 // sort returns a key's versions, ordered by time.
 func (r *records) sort() []version {

@@ -13,6 +13,7 @@ package isolation
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/shoal-kv/shoal/internal/timestamp"
@@ -41,6 +42,8 @@ type Txn struct {
 	ahead  bool
 	reads  []read
 	writes []Write
+	// byKey has the first of the writes of each key, because a transaction may have very many.
+	byKey map[string]*Write
 }
 
 type outcome uint8
@@ -134,7 +137,12 @@ func (t *Txn) Unlocked() {
 }
 
 // Writes sets the transaction's changes, before its client sends the first of them.
-func (t *Txn) Writes(changes []Write) { t.writes = changes }
+func (t *Txn) Writes(changes []Write) {
+	t.writes, t.byKey = changes, make(map[string]*Write, len(changes))
+	for i := range slices.Backward(changes) {
+		t.byKey[changes[i].Key] = &changes[i]
+	}
+}
 
 // Committed ends the transaction: its client was told that it is committed. commit is 0 if it has only read.
 func (t *Txn) Committed(commit uint64) { t.outcome, t.commit, t.end = committed, commit, t.h.next() }
