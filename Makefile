@@ -7,6 +7,7 @@ SHELL := /bin/bash
 # These come only from the command line. Some systems have such variables in their environment.
 NAME :=
 RELEASE :=
+RACE :=
 DEBUG :=
 
 MODULE  := github.com/shoal-kv/shoal
@@ -62,7 +63,7 @@ clean: ## removes bin/
 
 ##@ Tests (FLAGS are passed to go test: make test FLAGS=-count=1)
 
-.PHONY: test test-e2e test-sim test-race test-clients test-sdk test-all test-long fuzz
+.PHONY: test test-e2e test-sim test-race test-clients test-sdk test-all test-long tester fuzz
 
 # The gate replaces GOTEST with .ci/gotest. The time-out applies to each package. `make lint` runs go vet.
 GOTEST = go test
@@ -108,6 +109,7 @@ test-race: export SHOAL_BIN = $(CURDIR)/bin/race/shoal
 test-race: ## the packages with goroutines, and a cluster under load, with the race detector; needs a C compiler
 	$(COMPILE) -race -o $(SHOAL_BIN) ./cmd/shoal
 	$(TEST) -race -count=1 -tags badger,racetest -skip '$(SEQUENTIAL)|$(PARTIAL)' ./test/race $(CONCURRENT)
+	$(TEST) -race -count=1 -tags badger,racetest -run TestSeedsWithRaceDetector ./test/tester
 
 test-all: test test-e2e test-sim test-race ## the four tiers above
 
@@ -125,6 +127,15 @@ test-long: $(if $(filter list,$(NAME)),,build) ## tests at full size, for many h
 	$(if $(NAME),,CGO_ENABLED=1 $(TEST) -race -count=1 -p 1 -timeout 0 -tags badger,e2e \
 		./audit ./cli/... ./client/... ./cmd/... ./internal/... ./kv/... ./replica/... ./scheduler/... ./services/...)
 	$(if $(NAME),,$(MAKE) fuzz FUZZTIME=1m)
+
+# The flags of the tester follow its package. docs/internals/tester.md explains them.
+TESTED = $(CURDIR)/bin/$(if $(RACE),race/)shoal
+tester: export CGO_ENABLED = $(if $(RACE),1,0)
+tester: ## random programs on real processes, as in FLAGS='-for 10m'; RACE=1 adds the race detector, SHOAL_BIN names other servers
+	$(if $(SHOAL_BIN),,$(COMPILE) $(if $(RACE),-race) -o $(TESTED) ./cmd/shoal)
+	SHOAL_BIN=$(or $(SHOAL_BIN),$(TESTED)) go test $(QUICK) -vet=off -count=1 -timeout 0 -v \
+		-tags badger,$(if $(RACE),racetest -race -run WithRaceDetector,e2e -run OnProcesses) \
+		./test/tester $(FLAGS)
 
 # Inputs that fail are kept in the package's testdata/fuzz, where `go test` runs them from then on.
 FUZZTIME = 10s

@@ -5,7 +5,9 @@ import (
 	"maps"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -23,6 +25,8 @@ type Tap struct {
 	blocked string
 	// losses counts the calls of LoseAnswers by kind of ports.
 	losses map[string]int
+	// delay is the pause before each write.
+	delay atomic.Int64
 }
 
 // These are the kinds of ports that a cluster has behind a tap.
@@ -103,6 +107,9 @@ func (w *Tap) LoseAnswers(ports string) {
 	w.losses[ports]++
 }
 
+// Delay makes each link slow: a proxy pauses before it passes on what it has read, which is at most 32 KiB.
+func (w *Tap) Delay(d time.Duration) { w.delay.Store(int64(d)) }
+
 func (w *Tap) lossesAt(ports string) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -140,6 +147,7 @@ func (w *Tap) copy(to, from net.Conn, ports string, lost func() bool) {
 	buffer, kept := make([]byte, 32<<10+len(w.text)), 0 // the buffer keeps a possible beginning of the text
 	for {
 		n, err := from.Read(buffer[kept:])
+		time.Sleep(time.Duration(w.delay.Load()))
 		if lost() {
 			return
 		}

@@ -1,0 +1,241 @@
+package tester
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/shoal-kv/shoal"
+)
+
+// goDriver is package shoal. It overwrites each slice that the package has received or returned, because
+// those belong to the caller.
+type goDriver struct{ db *shoal.DB }
+
+func openGo(ctx context.Context, a Access) (driver, error) {
+	db, err := shoal.Open(ctx, []string{a.PD}, shoal.Options{Keyspace: a.Keyspace, TLS: a.TLS})
+	return goDriver{db}, err
+}
+
+func (d goDriver) close() { _ = d.db.Close() }
+
+func (goDriver) promise(*Call) Promise { return Promise{Exact: true} }
+
+var goKinds = map[error]Kind{
+	shoal.ErrUndetermined: undetermined, shoal.ErrConflict: conflict, shoal.ErrUnavailable: unavailable,
+	shoal.ErrThrottled: throttled, shoal.ErrFull: full, shoal.ErrTooLarge: tooLarge, shoal.ErrTooOld: tooOld,
+	shoal.ErrNotInteger: notInteger, shoal.ErrInvalid: invalid, shoal.ErrLeaseEnded: leaseEnded,
+	shoal.ErrLocked: locked, shoal.ErrLockLost: lockLost,
+}
+
+// kindOf requires a *shoal.Error of exactly one kind, which has a key only if it is a conflict.
+func (goDriver) kindOf(err error) Kind {
+	var found []Kind
+	for sentinel, kind := range goKinds {
+		if errors.Is(err, sentinel) {
+			found = append(found, kind)
+		}
+	}
+	e, ok := errors.AsType[*shoal.Error](err)
+	if !ok || len(found) != 1 || e.Key != nil && found[0] != conflict {
+		return unnamed
+	}
+	return found[0]
+}
+
+func (d goDriver) transact(ctx context.Context, c *Call, at uint64, fn func(transaction) error) (_ uint64, err error) {
+	var last *shoal.Tx
+	run := func(tx *shoal.Tx) error {
+		last = tx
+		return fn(goTx{tx})
+	}
+	defer func() { // also after a panic
+		if last == nil {
+			return
+		}
+		if _, late := last.Get([]byte("k")); late == nil || errors.Is(late, shoal.ErrNotFound) {
+			_ = recover()
+			err = broken("a Tx still reads after its function has ended")
+		}
+	}()
+	switch {
+	case c.Op == "update":
+		return 0, d.db.Update(ctx, run)
+	case c.From == "stale":
+		return 0, d.db.View(ctx, run, shoal.Stale(c.Time.Duration()))
+	case at != 0:
+		return 0, d.db.View(ctx, run, shoal.At(shoal.Timestamp(at)))
+	}
+	return 0, d.db.View(ctx, run)
+}
+
+func (d goDriver) get(ctx context.Context, key Key) ([]byte, error) {
+	return absentIsNil(d.db.Get(ctx, []byte(key)))
+}
+
+func absentIsNil(value []byte, err error) ([]byte, error) {
+	if errors.Is(err, shoal.ErrNotFound) {
+		return nil, nil
+	}
+	if err == nil && len(value) == 0 {
+		return nil, broken("a get has returned neither a value nor an error")
+	}
+	return take(value), err
+}
+
+// take returns a copy of a slice, and overwrites the original.
+func take(b []byte) []byte {
+	defer clear(b)
+	return bytes.Clone(b)
+}
+
+func (d goDriver) set(ctx context.Context, _ *Call, w write) (uint64, error) {
+	if w.data == nil {
+		return 0, d.db.Delete(ctx, []byte(w.Key))
+	}
+	return 0, d.db.Put(ctx, []byte(w.Key), w.data, putOptions(w)...)
+}
+
+func putOptions(w write) (options []shoal.PutOption) {
+	if w.TTL != 0 {
+		options = append(options, shoal.WithTTL(w.TTL.Duration()))
+	}
+	if w.lease != nil {
+		options = append(options, shoal.WithLease(w.lease.(goLease).Lease))
+	}
+	return options
+}
+
+func rangeOf(s *Step) shoal.Range {
+	if s.Prefix {
+		return shoal.Prefix(s.Start)
+	}
+	return shoal.Range{Start: []byte(s.Start), End: []byte(s.End)}
+}
+
+func (d goDriver) watch(ctx context.Context, c *Call, after uint64, yield func(Batch) bool) error {
+	for b, err := range d.db.Watch(ctx, rangeOf(&c.Steps[0]), shoal.Timestamp(after)) {
+		if err != nil {
+			return err
+		}
+		if b.Timestamp.Time().After(time.Now().Add(time.Hour)) {
+			return broken("a batch is from %v", b.Timestamp.Time())
+		}
+		batch := Batch{Until: uint64(b.Timestamp)}
+		for _, c := range b.Changes {
+			batch.Changes = append(batch.Changes, Change{Key(c.Key), valueOf(c.Value), uint64(c.Timestamp)})
+		}
+		if !yield(batch) {
+			return nil
+		}
+	}
+	return broken("a watch has ended without an error")
+}
+
+type goTx struct{ *shoal.Tx }
+
+func (goTx) buffers() bool { return true }
+
+func (tx goTx) timestamp() (uint64, error) {
+	ts, err := tx.Timestamp()
+	return uint64(ts), err
+}
+
+func (tx goTx) get(keys []Key, many bool) ([][]byte, error) {
+	raw := bytesOf(keys)
+	defer func() {
+		for _, key := range raw {
+			clear(key)
+		}
+	}()
+	if !many {
+		value, err := absentIsNil(tx.Get(raw[0]))
+		return [][]byte{value}, err
+	}
+	values, err := tx.GetMany(raw...)
+	for i := range values {
+		values[i] = take(values[i])
+	}
+	return values, err
+}
+
+func bytesOf(keys []Key) [][]byte {
+	raw := make([][]byte, len(keys))
+	for i, key := range keys {
+		raw[i] = []byte(key)
+	}
+	return raw
+}
+
+func (tx goTx) scan(s *Step, yield func(Key, []byte) bool) error {
+	var options []shoal.ScanOption
+	if s.Reverse {
+		options = append(options, shoal.Reverse())
+	}
+	if s.Limit > 0 {
+		options = append(options, shoal.Limit(s.Limit))
+	}
+	r := rangeOf(s)
+	defer clear(r.Start)
+	defer clear(r.End)
+	for row, err := range tx.Scan(r, options...) {
+		if err != nil || !yield(Key(take(row.Key)), take(row.Value)) {
+			return err
+		}
+	}
+	return nil
+}
+
+func (tx goTx) write(w write) error {
+	key, value := []byte(w.Key), bytes.Clone(w.data)
+	defer clear(key)
+	defer clear(value)
+	switch {
+	case w.Adds:
+		return tx.Add(key, w.By)
+	case value == nil:
+		return tx.Delete(key)
+	}
+	return tx.Put(key, value, putOptions(w)...)
+}
+
+func (tx goTx) fence(l lock) error { return tx.Fence(l.(goLock).Lock) }
+
+type goLease struct{ *shoal.Lease }
+
+func (d goDriver) newLease(ctx context.Context, ttl time.Duration) (lease, error) {
+	l, err := d.db.NewLease(ctx, ttl)
+	return goLease{l}, err
+}
+
+func (l goLease) id() string { return l.ID() }
+
+func (l goLease) lock(ctx context.Context, key Key, waits bool) (lock, error) {
+	acquire := l.TryLock
+	if waits {
+		acquire = l.Lock
+	}
+	raw := []byte(key)
+	defer clear(raw)
+	held, err := acquire(ctx, raw)
+	return goLock{held}, err
+}
+
+func (l goLease) revoke(ctx context.Context) error {
+	err := l.Revoke(ctx)
+	select {
+	case <-l.Done():
+		if errors.Is(l.Err(), shoal.ErrLeaseEnded) {
+			return err
+		}
+	default:
+	}
+	return broken("after Revoke, the lease is not done, or its error is %v", l.Err())
+}
+
+type goLock struct{ *shoal.Lock }
+
+func (k goLock) token() uint64 { return k.Token() }
+
+func (k goLock) unlock(ctx context.Context) error { return k.Unlock(ctx) }
