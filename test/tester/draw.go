@@ -127,6 +127,7 @@ func Draw(seed uint64, without ...string) Plan {
 	}
 	g.on["bulk"] = g.on["bulk"] && !g.on["rate"] // the debts would last for minutes
 	p, duration := Plan{Seed: seed, Cluster: g.shape()}, g.micros(500*millisecond, 2*second)
+	p.Features = g.enabled(Features()...)
 	g.maxKey, g.early, g.bulk = p.Cluster.maxKey(), pick(g, .1, .3, .5), pick[Key](g, "b/", "m/")
 	g.drawKeys()
 	if g.on["regions"] {

@@ -146,12 +146,8 @@ func TestShrinkKeepsOnlyWhatFails(t *testing.T) {
 			})
 			require.True(t, fails(small))
 			require.LessOrEqual(t, calls, 2)
-			require.Equal(t, Plan{Seed: seed, Cluster: Shape{Stores: 1}, Programs: small.Programs}, withoutEmpty(small))
+			require.Equal(t, Shape{Stores: 1}, small.Cluster)
+			require.Zero(t, len(small.Events)+len(small.Splits))
 		}
 	}
-}
-
-func withoutEmpty(p Plan) (read Plan) {
-	_ = json.Unmarshal(p.JSON(), &read)
-	return read
 }

@@ -11,8 +11,10 @@ import (
 
 // Plan is all that a run does.
 type Plan struct {
-	Seed    uint64 `json:"seed"`
-	Cluster Shape  `json:"cluster"`
+	Seed uint64 `json:"seed"`
+	// Features are those from which the seed has drawn. They have no effect on a run.
+	Features []string `json:"features,omitempty"`
+	Cluster  Shape    `json:"cluster"`
 	// Splits are the boundaries of the regions at the start.
 	Splits   []Key     `json:"splits,omitempty"`
 	Programs []Program `json:"programs"`

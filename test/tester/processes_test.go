@@ -200,8 +200,8 @@ func (c *processCluster) Interpret(ctx context.Context, job Job, report func(Rec
 		report(r)
 	}
 	_, _ = io.Copy(io.Discard, stdout)
-	if err := cmd.Wait(); err != nil && ctx.Err() == nil || bytes.Contains(stderr.Bytes(), []byte("DATA RACE")) {
-		return fmt.Errorf("%v: %.4000s", err, &stderr)
+	if cmd.Wait() != nil && ctx.Err() == nil || bytes.Contains(stderr.Bytes(), []byte("DATA RACE")) {
+		return fmt.Errorf("%v: %.4000s", cmd.ProcessState, &stderr)
 	}
 	return nil
 }

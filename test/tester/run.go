@@ -82,7 +82,7 @@ func Run(t testing.TB, start Starter, p Plan, dir string, timeout time.Duration)
 		defer close(done)
 		r.perform()
 	}()
-	finished := r.supervise(done, timeout*p.slowness())
+	finished := r.supervise(done, timeout*time.Duration(p.slowness()))
 	if err := r.cluster.Err(); err != nil {
 		r.fail(failure("crash", "%v", err))
 	}
@@ -112,8 +112,8 @@ func Run(t testing.TB, start Starter, p Plan, dir string, timeout time.Duration)
 
 // slowness multiplies the timeout. The locks of a client that has lost its store live for up to 20 seconds,
 // and a huge transaction needs seconds of processor time.
-func (p *Plan) slowness() time.Duration {
-	factor := time.Duration(1)
+func (p *Plan) slowness() int {
+	factor := 1
 	if p.has(outages...) || slices.ContainsFunc(p.Programs, func(p Program) bool { return p.Kill+p.Close > 0 }) {
 		factor = 2
 	}

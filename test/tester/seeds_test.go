@@ -20,6 +20,7 @@ var (
 	seedsFlag   = flag.String("seeds", "", "the seeds to run: 7, 7-20, or 7- for all from 7 on")
 	forFlag     = flag.Duration("for", 0, "begin no seed after this time")
 	planFlag    = flag.String("plan", "", "run the plan in this file for each seed, instead of the seed's own")
+	withFlag    = flag.String("with", "", "skip the seeds that lack one of these features, separated by commas")
 	withoutFlag = flag.String("without", "", "features that no seed uses, separated by commas")
 	jobsFlag    = flag.Int("jobs", 1, "the number of seeds that run at once")
 	goOnFlag    = flag.Bool("keep-going", false, "continue after a seed has failed")
@@ -37,7 +38,7 @@ type campaign struct {
 	// without are features that only the default seeds omit, and never those that all omit.
 	without, never []string
 	// slowness multiplies the time without progress that is allowed.
-	slowness time.Duration
+	slowness int
 }
 
 func (c *campaign) readFlags(t *testing.T) {
@@ -55,9 +56,13 @@ func (c *campaign) readFlags(t *testing.T) {
 		}
 	}
 	if *seedsFlag != "" || *forFlag != 0 || *withoutFlag != "" {
-		c.without = strings.FieldsFunc(*withoutFlag, func(r rune) bool { return r == ',' })
-		require.Subset(t, Features(), c.without)
+		c.without = names(*withoutFlag)
 	}
+	require.Subset(t, Features(), slices.Concat(c.without, names(*withFlag)))
+}
+
+func names(list string) []string {
+	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
 }
 
 func (c campaign) run(t *testing.T) {
@@ -72,8 +77,11 @@ func (c campaign) run(t *testing.T) {
 				if c.duration != 0 && seed != c.first && time.Since(began) > c.duration {
 					return
 				}
-				commits.Add(uint64(c.runSeed(t, seed)))
-				seeds.Add(1)
+				p := Draw(seed, slices.Concat(c.without, c.never)...)
+				if !slices.ContainsFunc(names(*withFlag), func(name string) bool { return !slices.Contains(p.Features, name) }) {
+					commits.Add(uint64(c.runSeed(t, p)))
+					seeds.Add(1)
+				}
 			}
 		})
 	}
@@ -82,8 +90,8 @@ func (c campaign) run(t *testing.T) {
 	require.NotZero(t, commits.Load()+uint64(len(*seedsFlag)), "no program has committed anything")
 }
 
-func (c campaign) runSeed(t *testing.T, seed uint64) (commits int) {
-	p := Draw(seed, slices.Concat(c.without, c.never)...)
+func (c campaign) runSeed(t *testing.T, p Plan) (commits int) {
+	seed := p.Seed
 	if *planFlag != "" {
 		text, err := os.ReadFile(*planFlag)
 		p = Plan{}
@@ -117,7 +125,7 @@ func (c campaign) runPlan(t *testing.T, name string, p Plan) (result Result, dir
 				_ = os.RemoveAll(dir)
 			}
 		})
-		result = Run(t, c.start, p, dir, *stuckFlag*max(1, c.slowness))
+		result = Run(t, c.start, p, dir, *stuckFlag*time.Duration(max(1, c.slowness)))
 		t.Logf("%d commits, %v; slow steps: %q", result.Commits, result.Kinds, result.Slow)
 		for _, f := range result.Failures {
 			t.Error(f)
