@@ -37,7 +37,8 @@ const receivedPause = time.Second
 // storeReceived stores the snapshot of a message, and reports whether the raftstore may have the message.
 //
 // A leader that has waited too long for its transfer's end sends another snapshot. That one waits for the
-// first and is then dropped, or a slow store would get more and more work.
+// first and is then dropped, or a slow store would get more and more work. It waits only as long as its
+// sender, or the received files would fill the disk while the store hangs.
 func (h *Host) storeReceived(m *raft_serverpb.RaftMessage) bool {
 	if h.outboard == nil {
 		return true
@@ -48,22 +49,27 @@ func (h *Host) storeReceived(m *raft_serverpb.RaftMessage) bool {
 	if s == nil {
 		return true
 	}
-	if begins {
-		if !h.hold() {
-			return false
-		}
+	var abandoned <-chan time.Time
+	if !begins {
+		abandoned = time.After(transferStall)
+	} else if h.hold() {
 		go h.keepReceived(s)
 	}
 	select {
 	case <-s.done:
+		if s.key == key && s.ok {
+			return true
+		}
+	case <-abandoned:
+		h.logger.Warn("Config.Snapshots is still storing a received snapshot", zap.Uint64("region-id", m.RegionId))
+		if s.key == key {
+			return false
+		}
 	case <-h.ctx.Done():
 		return false
 	}
-	if s.key != key || !s.ok {
-		_ = h.snapshots.Delete(key, true) // otherwise it is deleted when it is old
-		return false
-	}
-	return true
+	_ = h.snapshots.Delete(key, true) // otherwise it is deleted when it is old
+	return false
 }
 
 // begin returns nil if the snapshot is stored, and otherwise the work to wait for. With begins, the caller

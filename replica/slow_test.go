@@ -4,6 +4,9 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -209,6 +212,108 @@ func TestSlowSnapshotStoreDelaysOnlyItsGroup(t *testing.T) {
 		require.EqualValues(t, 1, store.commits.Load(), "the repeated transfers are not stored")
 		require.Equal(t, 1, s.snapshots(t))
 	})
+}
+
+// partlyHung is a SnapshotStore in which one method hangs for the first groups that call it.
+type partlyHung struct {
+	replica.SnapshotStore
+	ctx    context.Context
+	method string
+	groups int
+
+	mu   sync.Mutex
+	hung map[string]int // the calls of each group
+}
+
+func (p *partlyHung) in(method, name string) {
+	if method != p.method || strings.HasPrefix(name, "host-") {
+		return
+	}
+	group := strings.Split(name, "-")[1]
+	p.mu.Lock()
+	hangs := p.hung[group] > 0 || len(p.hung) < p.groups
+	if hangs {
+		p.hung[group]++
+	}
+	p.mu.Unlock()
+	if hangs {
+		<-p.ctx.Done()
+	}
+}
+
+func (p *partlyHung) calls() []int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Collect(maps.Values(p.hung))
+}
+
+func (p *partlyHung) Open(name string) (io.ReadCloser, error) {
+	p.in("Open", name)
+	return p.SnapshotStore.Open(name)
+}
+
+func (p *partlyHung) Create(name string) (replica.SnapshotWriter, error) {
+	p.in("Create", name)
+	return p.SnapshotStore.Create(name)
+}
+
+// A host sends four snapshots at a time, and receives eight.
+func TestHungTransfersLetOthersPass(t *testing.T) {
+	for name, c := range map[string]struct {
+		method, host string
+		groups       uint64
+	}{
+		"four senders": {"Open", "a:1", 4}, "one receiver, again and again": {"Create", "b:1", 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := patientRig(t)
+				r.config.SnapshotBytes, r.config.ElectionTimeout = 1, 10*time.Second
+				ctx, release := context.WithCancel(r.ctx)
+				defer release()
+				store := &partlyHung{
+					SnapshotStore: newStores(t), ctx: ctx, method: c.method, groups: int(c.groups), hung: map[string]int{},
+				}
+				configure := func(config *replica.Config) {
+					config.New = func(uint64) replica.StateMachine { return replica.JSON(new(list)) }
+					config.InMemory = config.Addr == "a:1"
+					if config.Addr == c.host {
+						config.Snapshots = store
+					}
+				}
+				a, b := r.startOn("a:1", configure).Host(), r.startOn("b:1", configure).Host()
+				grow := func(group uint64) {
+					g, err := a.Create(r.ctx, group, []string{"a:1"})
+					require.NoError(t, err)
+					_, err = g.Apply(r.ctx, []byte("x"))
+					require.NoError(t, err)
+					r.until("a snapshot", func() bool { return g.Status().Snapshot > 0 })
+					go func() { _, _ = g.Change(r.ctx, 0, replica.Member{Addr: "b:1", Role: replica.Learner}) }()
+				}
+				for group := range c.groups {
+					grow(1 + group)
+				}
+				for range 12 { // each command makes the next transfer a new file
+					_, err := a.Group(1).Apply(r.ctx, []byte("x"))
+					require.NoError(t, err)
+					time.Sleep(30 * time.Second)
+				}
+				files, err := filepath.Glob(filepath.Join(r.config.Dir, "b", "snap", "*"))
+				require.NoError(t, err)
+				require.LessOrEqual(t, len(files), 3, "received files do not pile up")
+				require.Equal(t, slices.Repeat([]int{1}, int(c.groups)), store.calls(), "hung calls do not pile up")
+
+				grow(100)
+				time.Sleep(15 * time.Second)
+				require.EqualValues(t, 1, b.Group(100).Status().Applied, "the healthy group")
+				release()
+				time.Sleep(time.Minute)
+				for group := range c.groups {
+					require.Equal(t, a.Group(1+group).Status().Applied, b.Group(1+group).Status().Applied)
+				}
+			})
+		})
+	}
 }
 
 // hangingStores are stores of which one method waits for the end of a context.

@@ -5,6 +5,7 @@ import (
 	stderrors "errors"
 	"math/rand/v2"
 	"runtime"
+	"time"
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/metapb"
@@ -25,6 +26,13 @@ const (
 	clusterLevel = 3
 	// clusterID is the same for all hosts, because their numbers are random and identify them everywhere.
 	clusterID = 1
+)
+
+// A transfer of a snapshot fails after transferStall without progress. Config.Snapshots may hang for some
+// groups only, so stuckTransfers of them may wait for it while those of other groups continue.
+const (
+	transferStall  = 30 * time.Second
+	stuckTransfers = 128
 )
 
 // startStore starts the raftstore with all groups on the disk, and the transport of its messages.
@@ -60,6 +68,7 @@ func (h *Host) startStore() error {
 	h.transport, err = transport.New(transport.Options{
 		StoreID: h.number, ClusterID: clusterID, Start: starts.Number(), Resolver: resolver{h},
 		Dial: h.dial, Snapshots: h.snapshots, Handler: receiver{store.Router, h}, Logger: h.logger, Metrics: registry,
+		Limits: transport.Limits{SnapshotStall: transferStall, SnapshotsStuck: stuckTransfers},
 	})
 	if err != nil {
 		return err

@@ -48,9 +48,7 @@ func (t *Transport) sendSnapshots() {
 	for {
 		select {
 		case m := <-t.sends:
-			if err := t.sendSnapshot(m); t.ctx.Err() == nil {
-				t.reportSnapshot(m, err)
-			}
+			t.transfer(m)
 		case <-t.retire:
 			return
 		case <-t.ctx.Done():
@@ -58,6 +56,40 @@ func (t *Transport) sendSnapshots() {
 		}
 	}
 }
+
+// transfer sends a snapshot and reports the result. Nothing can interrupt a read of the snapshot's data, so
+// the worker leaves a stalled transfer behind if Limits.SnapshotsStuck allows it. The report still waits for
+// the read: raft would try again at once, and the reads that hang would pile up.
+func (t *Transport) transfer(m *raft_serverpb.RaftMessage) {
+	ctx, cancel := context.WithCancelCause(t.ctx)
+	done := make(chan struct{})
+	t.wg.Go(func() {
+		defer close(done)
+		defer cancel(nil)
+		if err := t.sendSnapshot(ctx, cancel, m); t.ctx.Err() == nil {
+			t.reportSnapshot(m, err)
+		}
+	})
+	<-ctx.Done()
+	select {
+	case <-done:
+		return
+	case <-time.After(stuckAfter):
+	}
+	t.log.Warn("a read of a snapshot does not return, so a replica cannot catch up", zap.Uint64("region-id", m.RegionId),
+		zap.Stringer("to", m.ToPeer))
+	select {
+	case <-done:
+	case t.stuck <- struct{}{}:
+		t.wg.Go(func() {
+			<-done
+			<-t.stuck
+		})
+	}
+}
+
+// stuckAfter is the time within which a transfer returns after its end, unless a read of its data hangs.
+const stuckAfter = time.Second
 
 func (t *Transport) reportSnapshot(m *raft_serverpb.RaftMessage, err error) {
 	t.metrics.countSnapshot(sendSnapshot, err)
@@ -68,7 +100,10 @@ func (t *Transport) reportSnapshot(m *raft_serverpb.RaftMessage, err error) {
 	t.opts.Handler.SnapshotSent(m.RegionId, m.ToPeer.GetId(), err == nil)
 }
 
-func (t *Transport) sendSnapshot(m *raft_serverpb.RaftMessage) (err error) {
+// sendSnapshot calls cancel when the transfer stalls, and before it closes the snapshot.
+func (t *Transport) sendSnapshot(ctx context.Context, cancel context.CancelCauseFunc, m *raft_serverpb.RaftMessage) (
+	err error,
+) {
 	source, err := t.opts.Snapshots.OpenToSend(snapshotKey(m))
 	if err != nil {
 		return err
@@ -78,7 +113,6 @@ func (t *Transport) sendSnapshot(m *raft_serverpb.RaftMessage) (err error) {
 			err = closed
 		}
 	}()
-	ctx, cancel := context.WithCancelCause(t.ctx)
 	var header *receiverHeader
 	defer func() {
 		cancel(nil)
@@ -230,11 +264,12 @@ func (t *Transport) Snapshot(stream tikvpb.Tikv_SnapshotServer) error {
 		return err
 	}
 	return t.untilClose(func() error {
-		defer t.receives.Add(-1)
 		if t.receives.Add(1) > t.maxReceives.Load() {
+			t.receives.Add(-1)
 			return t.refuse(reasonBusy, codes.ResourceExhausted, "too many snapshots are being received")
 		}
 		m, err := t.receiveSnapshot(stream, from)
+		t.receives.Add(-1) // before Deliver, which may block
 		t.metrics.countSnapshot(receiveSnapshot, err)
 		if err != nil {
 			t.log.Warn("receiving a snapshot failed", zap.Uint64("region-id", m.GetRegionId()),

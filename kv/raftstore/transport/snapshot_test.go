@@ -477,6 +477,55 @@ func TestSnapshotReceivesAreBounded(t *testing.T) {
 	})
 }
 
+func TestStuckSnapshotsLeaveTheirWorker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, resume := new(directory), make(chan struct{})
+		one := start(t, d, 1, "127.0.0.1:0", func(o *Options) { o.Limits.SnapshotSends, o.Limits.SnapshotsStuck = 1, 1 })
+		start(t, d, 2, "127.0.0.1:0")
+		hang := func(int) error { <-resume; return nil }
+		for i, pace := range []snapfile.Pace{hang, nil, hang, nil} {
+			buildPaced(t, one, uint64(1+i), 1000, pace)
+			one.Send(list(snapshotMessage(1, 2, uint64(1+i))))
+		}
+		time.Sleep(5 * time.Minute)
+		sent := one.sentSnapshots()
+		close(resume)
+		require.Equal(t, []string{"region 2 peer 20 true"}, sent, "the second one that hangs exceeds the limit")
+		eventually(t, func() bool { return len(one.sentSnapshots()) == 4 }, "all are reported")
+		require.Contains(t, one.sentSnapshots(), "region 4 peer 20 true")
+	})
+}
+
+// slowHandler keeps the messages of region 7 waiting.
+type slowHandler struct {
+	Handler
+	resume chan struct{}
+}
+
+func (h slowHandler) Deliver(msgs []*raft_serverpb.RaftMessage) {
+	if msgs[0].RegionId == 7 {
+		<-h.resume
+	}
+	h.Handler.Deliver(msgs)
+}
+
+func TestSlowDeliveryRefusesNoOtherSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, resume := new(directory), make(chan struct{})
+		defer close(resume)
+		one := start(t, d, 1, "127.0.0.1:0")
+		start(t, d, 2, "127.0.0.1:0", func(o *Options) {
+			o.Limits.SnapshotReceives, o.Handler = 1, slowHandler{o.Handler, resume}
+		})
+		for _, region := range []uint64{7, 8} {
+			build(t, one, region, 1000)
+			one.Send(list(snapshotMessage(1, 2, region)))
+			time.Sleep(time.Second)
+		}
+		require.Equal(t, []string{"region 8 peer 20 true"}, one.sentSnapshots())
+	})
+}
+
 // A sender that disconnects in the middle leaves nothing behind. A failure of the receiver's own disk is not
 // reported as the sender's fault.
 func TestSnapshotInterrupted(t *testing.T) {
