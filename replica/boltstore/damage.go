@@ -7,6 +7,8 @@ import (
 
 	"github.com/pingcap/errors"
 	"go.etcd.io/bbolt"
+
+	"github.com/shoal-kv/shoal/internal/files"
 )
 
 // guard returns an error where bbolt panics or reads beyond its file, which it does on damaged pages. It also
@@ -89,8 +91,8 @@ func transact[T any](s *Store, writable bool, f func(*bbolt.Tx) (T, error)) (non
 	}()
 	select {
 	case err := <-done:
-		if err := s.pins.Check(); err != nil { // writes to a deleted file succeed
-			s.fail(err)
+		if s.pins.Check() != nil { // writes to a deleted file succeed
+			s.fail(files.ErrGone)
 		}
 		if err = cmp.Or(s.failure(), errors.Annotate(err, s.path)); err != nil {
 			return none, err

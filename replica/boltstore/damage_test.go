@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -217,7 +218,9 @@ func TestEachCallFailsAfterDamageToTheOpenFile(t *testing.T) {
 			}
 			calls.Wait()
 			require.Error(t, s.Write(nil, true))
-			require.Error(t, s.Close())
+			err := s.Close()
+			require.Error(t, err)
+			require.Equal(t, 1, strings.Count(err.Error(), path), "%v", err)
 		})
 	}
 }
