@@ -379,12 +379,18 @@ func TestCloseDoesNotWaitForAStore(t *testing.T) {
 func TestHangingCallbackDelaysOnlyItsGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := patientRig(t)
-		m := r.found("a:1")[0]
+		second := &hooked{StateMachine: replica.JSON(new(list))}
+		m := r.foundOn(func(c *replica.Config) {
+			machines := map[uint64]replica.StateMachine{1: c.New(1), 2: second}
+			c.New = func(group uint64) replica.StateMachine { return machines[group] }
+		})
 		other, err := m.Host().Create(r.ctx, 2, []string{"a:1"})
 		require.NoError(t, err)
 		r.apply(m, "first")
 		_, release := m.block("x")
 		defer release()
+		_, releaseSecond := second.block("x")
+		defer releaseSecond()
 		ctx, cancel := context.WithTimeout(r.ctx, time.Minute)
 		defer cancel()
 		m.Go(r.ctx, []byte("x"), func(replica.Result, error) { <-ctx.Done() })
