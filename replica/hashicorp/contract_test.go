@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
+	"log/slog" //nolint:depguard // the user's program passes its logger
 	"math/rand/v2"
 	"slices"
 	"strings"

@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"log/slog"
+	"log/slog" //nolint:depguard // the user's program passes its logger
 	"slices"
 	"strings"
 	"testing"
