@@ -112,6 +112,9 @@ func storeRows(t table.Writer, stores []api.Store, now time.Time) {
 		} else if state != api.Tombstone {
 			state += "\nheard " + ago(s.Status.LastHeartbeat, now)
 		}
+		if s.Status.IsStuck {
+			state += "\n(stuck)"
+		}
 		if s.Status.Drained {
 			state += "\n(drained)"
 		}
@@ -180,6 +183,9 @@ func storeFacts(t table.Writer, s api.Store, limit api.StoreLimit, now time.Time
 		slow = fmt.Sprintf("%d (1 is well, 100 very slow)", s.Status.SlowScore)
 	}
 	state := s.Store.StateName
+	if s.Status.IsStuck {
+		state += ", stuck: it answers no request"
+	}
 	if s.Status.Drained {
 		state += fmt.Sprintf(", drained: it leads nothing until `shoal ctl store resume %d`", s.Store.Id)
 	}

@@ -116,6 +116,10 @@ func (e *Error) Error() string {
 	if e.NoStore() {
 		return "the cluster has no store yet; start one with `shoal store`"
 	}
+	if e.Message == "404 page not found" { // Go's answer to a route that a server lacks
+		return "the address answers 404: it may be a store's status port, a scheduler's port for peers, or a scheduler " +
+			"of an earlier release; clients reach schedulers at port 2379 if nothing else is set"
+	}
 	return fmt.Sprintf("the scheduler answers %d: %s", e.Code, e.Message)
 }
 

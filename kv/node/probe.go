@@ -89,3 +89,10 @@ func (n *Node) tryRequest(ctx context.Context) {
 	n.server.Probe(ctx)
 	_ = n.engines.dataEngine.NewSnapshot().Close() // only a hang matters
 }
+
+// setStuck informs the parts of the store, and the scheduler.
+func (n *Node) setStuck(stuck bool) {
+	n.server.SetStuck(stuck)
+	n.store.SetStuck(stuck)
+	n.store.RequestHeartbeat()
+}

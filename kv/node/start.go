@@ -286,7 +286,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 
 // startWorkers starts the store's background work.
 func (n *Node) startWorkers(pins *files.Pins, reg prometheus.Registerer) {
-	n.prober.logger, n.prober.try, n.prober.changed = n.logger, n.tryRequest, n.store.SetStuck
+	n.prober.logger, n.prober.try, n.prober.changed = n.logger, n.tryRequest, n.setStuck
 	n.workers.run(n.prober.run)
 	n.workers.run(n.keepRecord)
 	n.workers.run(n.atHeartbeats)

@@ -102,7 +102,7 @@ func NewGRPC(s *Server, config GRPCConfig) *GRPC {
 	deadlock.RegisterDeadlockServer(g.grpc, &deadlockService{deadlocks: s.deadlocks})
 	backup.Register(g.grpc, s.backups())
 	cdcpb.RegisterChangeDataServer(g.grpc, s.changes)
-	grpc_health_v1.RegisterHealthServer(g.grpc, healthService{g.health, config.Missing})
+	grpc_health_v1.RegisterHealthServer(g.grpc, healthService{g.health, config.Missing, s})
 	return g
 }
 

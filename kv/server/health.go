@@ -11,16 +11,21 @@ import (
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
-// healthService adds registration.CaughtUpService to gRPC's health checks.
+// healthService adds registration.CaughtUpService to gRPC's health checks, and fails them while the
+// server is stuck.
 type healthService struct {
 	*health.Server
 	missing func() string
+	server  *Server
 }
 
 // Check implements healthpb.HealthServer.
 func (h healthService) Check(ctx context.Context, req *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse,
 	error,
 ) {
+	if h.server.unstuck.Load() != nil {
+		return &healthpb.HealthCheckResponse{Status: healthpb.HealthCheckResponse_NOT_SERVING}, nil
+	}
 	if req.GetService() != registration.CaughtUpService || h.missing == nil {
 		return h.Server.Check(ctx, req)
 	}

@@ -4,10 +4,12 @@ import (
 	"runtime"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"github.com/stretchr/testify/require"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
@@ -57,4 +59,20 @@ func TestAProbeNeedsTheExecutorAndHeartbeatsDoNot(t *testing.T) {
 	})
 	<-probed
 	require.Zero(t, s.metrics.points(), "a probe is no client's request")
+}
+
+// A client takes the answer to its ping for a sign that the store serves.
+func TestAStuckServerAnswersNoPing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, conn := startInBubble(t, newStandalone(t, memdb.New()), Dependencies{})
+		g.server.SetStuck(true)
+		health, err := healthpb.NewHealthClient(conn).Check(t.Context(), &healthpb.HealthCheckRequest{})
+		require.NoError(t, err)
+		require.Equal(t, healthpb.HealthCheckResponse_NOT_SERVING, health.Status)
+
+		began := time.Now()
+		time.AfterFunc(5*time.Second, func() { g.server.SetStuck(false) })
+		newBatchClient(t, conn).ask(emptyCmd(1, 0))
+		require.GreaterOrEqual(t, time.Since(began), 5*time.Second)
+	})
 }

@@ -75,6 +75,8 @@ type StoreHealth struct {
 	ReceivingSnapshots uint32 `json:"receiving_snap_count,omitempty"`
 	ApplyingSnapshots  uint32 `json:"applying_snap_count,omitempty"`
 	IsBusy             bool   `json:"is_busy,omitempty"`
+	// IsStuck is set while the store reports, but answers no request.
+	IsStuck bool `json:"is_stuck,omitempty"`
 }
 
 // The store states that clients use.

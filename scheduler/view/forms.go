@@ -53,7 +53,7 @@ func storeForm(s *cluster.Store, tally cluster.Tally, now time.Time) api.Store {
 		StoreHealth: api.StoreHealth{
 			SlowScore: s.Stats.SlowScore, SendingSnapshots: s.Stats.SendingSnapshots,
 			ReceivingSnapshots: s.Stats.ReceivingSnapshots,
-			ApplyingSnapshots:  s.Stats.ApplyingSnapshots, IsBusy: s.Stats.IsBusy,
+			ApplyingSnapshots:  s.Stats.ApplyingSnapshots, IsBusy: s.Stats.IsBusy, IsStuck: s.Self.Stuck && !s.Silent(now),
 		},
 	}
 	if !s.LastHeartbeat.IsZero() {
