@@ -296,6 +296,37 @@ func TestASlowCommitExtendsItsLocksUnlessItPauses(t *testing.T) {
 	require.Nil(t, e.every)
 }
 
+// The primary key's own value is so long on its way that its lock has expired when it arrives.
+func TestTheNextAttemptAllowsForASlowFirstPrewrite(t *testing.T) {
+	const upload = 16 * time.Second
+	c, e := newScripted(nil)
+	var ttl time.Duration
+	e.answer = func(req Request) Response {
+		switch q := req.(type) {
+		case *kvrpcpb.TxnHeartBeatRequest:
+			return &kvrpcpb.TxnHeartBeatResponse{}
+		case *kvrpcpb.PrewriteRequest:
+			if len(q.Mutations[0].Value) == batchBytes {
+				ttl = time.Duration(q.LockTtl) * time.Millisecond
+				e.now += upload
+			}
+		}
+		return succeed(req)
+	}
+	firstTTL := func(repeated bool) time.Duration {
+		txn := large("item", 3)
+		txn.Writes[0].Value, txn.Repeated = make([]byte, batchBytes), repeated
+		_, err := c.Commit(t.Context(), txn)
+		require.NoError(t, err)
+		return ttl
+	}
+	require.Less(t, firstTTL(false), upload)
+	require.Greater(t, firstTTL(true), upload+baseTTL)
+	require.Less(t, firstTTL(false), upload, "the locks of a dead client would block others for nothing")
+	e.now += slowFor
+	require.Less(t, firstTTL(true), upload)
+}
+
 // T29: the store of the primary key has chosen a timestamp that the scheduler has not issued yet.
 func TestOtherRegionsCommitAtAnIssuedTimestamp(t *testing.T) {
 	c, e := newScripted(nil)

@@ -21,7 +21,9 @@ const (
 	baseTTL, ttlPerMiB, ttlPerRow = 3 * time.Second, time.Second, 10 * time.Microsecond
 	// slowTTL is added for a transaction that begins again, because a slow cluster may have let its locks
 	// expire.
-	slowTTL        = 3 * time.Second
+	slowTTL = 3 * time.Second
+	// slowFor is how long a client remembers a slowPrewrite.
+	slowFor        = time.Minute
 	heartbeatEvery = time.Second
 )
 
@@ -30,8 +32,23 @@ func (x *committer) ttl(size int) uint64 {
 	ttl := x.env.Now() - x.began + baseTTL + time.Duration(size>>20)*ttlPerMiB + time.Duration(x.Rows)*ttlPerRow
 	if x.Repeated {
 		ttl += slowTTL
+		if slow := x.slow.Load(); slow != nil && x.env.Now() < slow.until {
+			ttl += slow.took
+		}
 	}
 	return uint64(ttl.Milliseconds())
+}
+
+// slowPrewrite is the latest first prewrite of a commit that has taken long. No heartbeat can help such a
+// request: its locks do not exist while it travels, and may have expired when they arrive. So the transactions
+// that begin again add its time to their TTL.
+type slowPrewrite struct{ took, until time.Duration }
+
+// noteFirstPrewrite records a first prewrite that has waited for no lock, if it was slow.
+func (x *committer) noteFirstPrewrite(began time.Duration) {
+	if now := x.env.Now(); now-began > heartbeatEvery {
+		x.slow.Store(&slowPrewrite{took: now - began, until: now + slowFor})
+	}
 }
 
 // startHeartbeats extends the TTL of the primary lock until stop is called.

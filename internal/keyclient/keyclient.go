@@ -99,6 +99,8 @@ type Client struct {
 	turn atomic.Uint32
 	// oldStoreUntil is the time until which commits assume that some store is of an earlier release.
 	oldStoreUntil atomic.Int64
+	// slow is nil until a first prewrite has been slow (heartbeat.go).
+	slow atomic.Pointer[slowPrewrite]
 	// issued is one of the latest timestamps that the client has received.
 	issued atomic.Uint64
 }
