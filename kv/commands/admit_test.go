@@ -9,6 +9,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -131,7 +132,8 @@ func TestADisabledKeyspaceIsNotRead(t *testing.T) {
 		require.NoError(t, admit(keyspace.V1, nil, body), "%T", body)
 	}
 	commit := &kvrpcpb.CommitRequest{Keys: [][]byte{shopKey}}
-	for _, body := range []request.Request{commit, &kvrpcpb.ResolveLockRequest{}} {
+	settles := &kvrpcpb.GetRequest{Context: &kvrpcpb.Context{TxnSource: atomicpb.OnlyVersion}, Key: shopKey}
+	for _, body := range []request.Request{commit, &kvrpcpb.ResolveLockRequest{}, settles} {
 		require.NoError(t, admit(keyspace.V2, rightsOf("shop"), body), "%T", body)
 	}
 }

@@ -48,7 +48,7 @@ type kvCheckVersion struct{ kvGet }
 
 func (c kvCheckVersion) Needs() (request.Needs, error) {
 	needs := request.Needs{Uses: request.OneKey(c.req.Key), Snapshot: true, Short: true}
-	needs.Ends = true
+	needs.AnyMode, needs.Ends = true, true
 	return needs, nil
 }
 
