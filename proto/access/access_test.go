@@ -59,6 +59,7 @@ func TestKeysOfKeyspaces(t *testing.T) {
 		{"shop", rawRead, key(raw, 9, "a"), "'shop' may not read keyspace 9"},
 		{"shop", Use{Write: true}, []byte("m"), "'shop' may not write keys that belong to no keyspace"},
 		{"shop", Use{Write: true}, key(txn, 2, "a"), "'shop' may not write keyspace 'bank'"}, // the key decides
+		{"shop", Use{Write: true}, []byte("report"), "'shop' may not write keys that begin with r or x, which belong to keyspaces"},
 		{"shop", rawRead, []byte("r\x00"), "'shop' may not read the keys of all keyspaces"},
 		{"audit", read, key(txn, 1, "a"), ""},
 		{"audit", write, key(txn, 1, "a"), "'audit' may not write keyspace 'shop'"},
