@@ -26,7 +26,7 @@ func (r *run) checkLocks() bool {
 	return !r.plan.isCalm() || r.await("remains", "a transaction has left a lock", func() error {
 		locks, err := tikv.StoreProbe{KVStore: r.txn.KVStore}.ScanLocks(r.ctx, nil, []byte(aboveAllKeys), math.MaxUint64)
 		for _, l := range locks {
-			if len(r.keyspace) > 0 || l.Key[0] != 'x' { // the neighbours still write
+			if !r.plan.Cluster.isOutside() || !Key(l.Key).isOfKeyspaces() { // the neighbours still write
 				return fmt.Errorf("%.300v", l)
 			}
 		}

@@ -3,6 +3,7 @@ package tester
 import (
 	"slices"
 	"strconv"
+	"time"
 )
 
 // checkResults requires that each call succeeds, or fails with an error that the manual names for something
@@ -35,21 +36,36 @@ func checkResults(p *Plan, records []*Record) (failures []Failure) {
 	return append(failures, checkRuns(p, records)...)
 }
 
-// checkRuns requires that a function is repeated only for a cause. Readers may cause the second run, and a
-// slow machine may cause a new leader. If nobody else writes, nothing explains several runs more.
+// checkRuns requires that a function is repeated only for a cause. Readers may cause one more run, and so may a
+// new leader on a slow machine. If nobody else writes, nothing explains three in a row.
 func checkRuns(p *Plan, records []*Record) []Failure {
-	const tooMany = 4
+	const tooMany, secondPhase = 3, int64(2 * time.Second)
 	if p.has(outages...) || p.has(moves...) || p.has("gc") || p.Cluster.SmallRegions {
 		return nil
 	}
+	// ends has the ends of the repeated runs, by the beginning of their call.
+	ends := map[int64][]int64{}
 	for _, r := range records {
-		disturbs := func(other *Record) bool {
-			expires := other.Lease != "" || slices.ContainsFunc(other.Writes, func(w Write) bool { return w.TTL != 0 })
-			during := other.Began != r.Began && other.Began < r.Ended && (other.Ended > r.Began || other.Kind != succeeded)
-			return expires || during && len(other.Writes) > 0 && other.Kind != repeated
+		if r.Kind == repeated && r.Client == goClient {
+			ends[r.Began] = append(ends[r.Began], r.Ended)
 		}
-		if r.Run == tooMany && r.Client == goClient && r.Ended != 0 && !slices.ContainsFunc(records, disturbs) {
-			return []Failure{failure("result", "%s is run %d of a function, although nobody else writes", r, r.Run+1)}
+	}
+	for began, times := range ends {
+		times = append(times, began)
+		slices.Sort(times)
+		if len(times) <= tooMany {
+			continue
+		}
+		from, to := times[len(times)-1-tooMany], times[len(times)-1]
+		disturbs := func(r *Record) bool {
+			expires := r.Lease != "" || slices.ContainsFunc(r.Writes, func(w Write) bool { return w.TTL != 0 })
+			// A call that has failed may have left locks.
+			lasts := r.Ended+secondPhase > from || r.Kind != succeeded && r.Kind != repeated
+			return expires || len(r.Writes) > 0 && r.Began != began && r.Began < to && lasts
+		}
+		if !slices.ContainsFunc(records, disturbs) {
+			return []Failure{failure("result", "the call that began at %d runs its function %d times, although nobody "+
+				"else writes", began, len(times))}
 		}
 	}
 	return nil

@@ -99,7 +99,11 @@ var scenes = []struct {
 		s.call(Record{Kind: full})
 	}},
 	{"a success beyond a limit", "instead of", func(s *scene) { s.put(10, "k", "a;").must(tooLarge) }},
-	{"runs without a rival", "nobody else writes", func(s *scene) { s.put(10, "k", "a;").Run = 4 }},
+	{"runs without a rival", "nobody else writes", func(s *scene) {
+		for range 3 {
+			s.call(Record{Kind: repeated}).Began = 1
+		}
+	}},
 }
 
 func TestTheChecksFindWhatIsWrong(t *testing.T) {

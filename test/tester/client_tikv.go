@@ -3,6 +3,8 @@ package tester
 import (
 	"context"
 	"errors"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	tikverr "github.com/tikv/client-go/v2/error"
@@ -10,6 +12,7 @@ import (
 	"github.com/tikv/client-go/v2/oracle"
 	"github.com/tikv/client-go/v2/tikv"
 	"github.com/tikv/client-go/v2/txnkv"
+	tikvtxn "github.com/tikv/client-go/v2/txnkv/transaction"
 
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/rawclient"
@@ -20,6 +23,10 @@ import (
 type tikvDriver struct {
 	cluster *client.Cluster
 	*txnkv.Client
+	// life ends at close, which then waits for the calls. The library would repeat their requests for a minute.
+	life  context.Context
+	end   context.CancelFunc
+	calls *sync.RWMutex
 }
 
 var tikvModes = []string{"two-phases", "async", "one-phase", "pessimistic", "fair"}
@@ -27,12 +34,16 @@ var tikvModes = []string{"two-phases", "async", "one-phase", "pessimistic", "fai
 // aboveAllKeys is greater than each key that is drawn.
 const aboveAllKeys = "\xff\xff\xff\xff"
 
+// lockTTLMillis is how long the pessimistic locks of a dead program last, instead of the library's 20 seconds.
+const lockTTLMillis = 3000
+
 const errNotDrawn = brokenPromise("client-go has no such call")
 
 // inDoubt is the error of a commit that may have been applied.
 type inDoubt struct{ error }
 
 func openTiKV(ctx context.Context, a Access) (driver, error) {
+	atomic.StoreUint64(&tikvtxn.ManagedLockTTL, lockTTLMillis)
 	cluster, err := a.connect()
 	if err != nil {
 		return nil, err
@@ -41,10 +52,15 @@ func openTiKV(ctx context.Context, a Access) (driver, error) {
 	if err != nil {
 		cluster.Close()
 	}
-	return tikvDriver{cluster, txn}, err
+	life, end := context.WithCancel(ctx)
+	return tikvDriver{cluster, txn, life, end, new(sync.RWMutex)}, err
 }
 
+// close leaves the locks of running transactions, as the death of a program does.
 func (d tikvDriver) close() {
+	d.end()
+	d.calls.Lock()
+	defer d.calls.Unlock()
 	_ = d.Close()
 	d.cluster.Close()
 }
@@ -60,7 +76,13 @@ func (tikvDriver) kindOf(err error) Kind {
 	return unavailable
 }
 
-func (d tikvDriver) transact(ctx context.Context, c *Call, at uint64, fn func(transaction) error) (uint64, error) {
+func (d tikvDriver) transact(_ context.Context, c *Call, at uint64, fn func(transaction) error) (uint64, error) {
+	d.calls.RLock()
+	defer d.calls.RUnlock()
+	ctx := d.life
+	if ctx.Err() != nil {
+		return 0, ctx.Err()
+	}
 	var options []tikv.TxnOption
 	if at != 0 {
 		options = append(options, tikv.WithStartTS(at))
@@ -69,7 +91,11 @@ func (d tikvDriver) transact(ctx context.Context, c *Call, at uint64, fn func(tr
 	if err != nil {
 		return 0, err
 	}
-	defer txn.Rollback() //nolint:errcheck // it fails after a commit
+	defer func() {
+		if ctx.Err() == nil {
+			_ = txn.Rollback() // fails after a commit
+		}
+	}()
 	txn.SetPessimistic(d.promise(c).Locking)
 	txn.SetEnableAsyncCommit(c.Mode == "async" || c.Mode == "one-phase")
 	txn.SetEnable1PC(c.Mode == "one-phase")

@@ -62,7 +62,7 @@ func (r *run) startFeed() error {
 				}
 				return
 			}
-			r.feed.add(batch, r.plan.Cluster.Neighbours && !r.plan.Cluster.Keyspace)
+			r.feed.add(batch, r.plan.Cluster.isOutside())
 		}
 	})
 	return nil
@@ -76,7 +76,7 @@ func (f *recorder) add(batch watch.Batch, skipKeyspaces bool) {
 		f.changes = map[[2]uint64][]Change{}
 	}
 	for _, c := range batch.Changes {
-		if id := [2]uint64{c.StartTS, c.CommitTS}; !skipKeyspaces || c.Key[0] != 'x' {
+		if id := [2]uint64{c.StartTS, c.CommitTS}; !skipKeyspaces || !Key(c.Key).isOfKeyspaces() {
 			f.changes[id] = append(f.changes[id], Change{Key(c.Key), valueOf(c.Value), c.CommitTS})
 		}
 	}

@@ -18,7 +18,7 @@ type swarmFeature struct {
 var features = []swarmFeature{
 	{goClient, .8},
 	{httpClient, .5},
-	{tikvClient, .25},
+	{tikvClient, .35},
 	// Calls and steps.
 	{"view", .6},
 	{"single", .5},
@@ -105,6 +105,10 @@ type generator struct {
 	maxKey int
 	// early is the share of the functions that give up, and of the calls that are interrupted.
 	early float64
+	// lead is how far the clocks of some readers are ahead.
+	lead Micros
+	// tikvMode is how client-go mostly commits, so that such transactions meet each other.
+	tikvMode string
 	// client is that of the program that is being drawn.
 	client string
 }
@@ -129,6 +133,7 @@ func Draw(seed uint64, without ...string) Plan {
 	p, duration := Plan{Seed: seed, Cluster: g.shape()}, g.micros(500*millisecond, 2*second)
 	p.Features = g.enabled(Features()...)
 	g.maxKey, g.early, g.bulk = p.Cluster.maxKey(), pick(g, .1, .3, .5), pick[Key](g, "b/", "m/")
+	g.tikvMode, g.lead = pick(g, tikvModes...), Micros(1+g.IntN(100))*millisecond
 	g.drawKeys()
 	if g.on["regions"] {
 		for range g.scale(1, 6) {
@@ -291,9 +296,9 @@ func (g *generator) events(s Shape, duration Micros) (events []Event) {
 func (g *generator) program(client string, duration Micros) Program {
 	g.client = client
 	p := Program{Client: client, For: duration}
-	if client != tikvClient && g.sometimes("close", .5) {
+	if g.sometimes("close", .5) {
 		p.Close = g.micros(millisecond, duration)
-	} else if client != tikvClient && g.sometimes("kill-program", .5) {
+	} else if g.sometimes("kill-program", .5) {
 		p.Kill = g.micros(20*millisecond, duration)
 	}
 	for range g.scale(1, 4) {
@@ -304,10 +309,14 @@ func (g *generator) program(client string, duration Micros) Program {
 		switch {
 		case g.on["huge"] || g.on["rate"]:
 			t.Copies, t.Rounds = 1, either(g.on["one-writer"], t.Rounds, 3)
-		case g.on["crowd"] && !g.on["bulk"] && client != tikvClient:
-			t.Copies = g.scale(2, either(g.on["lease"] || g.on["pause"] || client == httpClient, 8, 32))
+		case g.on["crowd"] && !g.on["bulk"]:
+			t.Copies = g.scale(2, either(g.on["lease"] || g.on["pause"] || client != goClient, 8, 32))
 		}
 		p.Threads = append(p.Threads, t)
+	}
+	if g.sometimes("ahead", .7) {
+		poll := Call{Op: "view", From: "ahead", Time: g.lead, Steps: []Step{g.read()}}
+		p.Threads = append(p.Threads, Thread{Copies: g.scale(1, 4), Rounds: 1000, Calls: []Call{poll}})
 	}
 	if client != tikvClient && g.sometimes("watch", .7) { // a watch would keep the other calls of a thread waiting
 		p.Threads = append(p.Threads, Thread{Copies: g.scale(1, 3), Rounds: 300, Calls: []Call{g.watch(), g.view()}})
@@ -338,9 +347,10 @@ func (g *generator) largeThread(s Shape) Thread {
 	all := Step{Op: "get-many", Keys: g.keys}
 	if most == maxKeys && g.chance(.3) { // more than one transaction can write
 		t.Calls, all.Keys = nil, nil
-		for i := range g.scale(16, 100) {
+		small := g.IntN(40) // a client may conclude from the first values how many it can fetch at once
+		for i := range small + 1 + g.IntN(60) {
 			all.Keys = append(all.Keys, Key(fmt.Sprint("h", 100+i)))
-			size := pick(g, g.scale(1, 1<<20), min(1<<20, 1<<(i/2)))
+			size := either(i < small, g.scale(1, 100), g.scale(512<<10, 2<<20))
 			t.Calls = append(t.Calls, Call{Op: "put", Steps: []Step{{Op: "put", Keys: all.Keys[i:], Size: size}}})
 		}
 	}

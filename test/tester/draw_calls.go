@@ -44,7 +44,7 @@ func (g *generator) mode() (mode string, twice bool) {
 	case httpClient:
 		return pick(g, httpModes...), g.chance(.3)
 	case tikvClient:
-		return pick(g, tikvModes...), false
+		return either(g.chance(.7), g.tikvMode, pick(g, tikvModes...)), false
 	}
 	return "", false
 }
@@ -63,7 +63,10 @@ func (g *generator) view() Call {
 	}
 	switch {
 	case g.sometimes("ahead", .6):
-		c.From, c.Time = "ahead", g.micros(millisecond, 100*millisecond)
+		c.From, c.Time = "ahead", g.lead
+		if g.chance(.1) { // a store waits for such a timestamp, or refuses it
+			c.Time = g.micros(100*millisecond, 10*second)
+		}
 	case g.sometimes("past", .4):
 		c.From = "past"
 	case g.client == tikvClient:
@@ -251,7 +254,7 @@ func (g *generator) spoil(s Step) Step {
 	if s.Op == "put" && !s.Number && !s.Leased && s.Time == 0 && g.chance(.3) {
 		s.Size = 0
 	} else {
-		s.Keys = []Key{pick(g, "", reservedPrefix, reservedPrefix+"lease/", Key("k").padded(g.maxKey+1))}
+		s.Keys = []Key{pick(g, "", reservedPrefix, reservedPrefix+"lease/", Key("k").padded(g.maxKey+1), "r", "x0")}
 	}
 	return s
 }

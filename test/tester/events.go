@@ -166,7 +166,7 @@ func (p *Plan) keys() []Key {
 			}
 		}
 	})
-	wrong := func(k Key) bool { return k == "" || k.isReserved() || len(k) > p.Cluster.maxKey() }
+	wrong := func(k Key) bool { return k == "" || k.isReserved() || k.isOfKeyspaces() || len(k) > p.Cluster.maxKey() }
 	return slices.DeleteFunc(distinct(all), wrong)
 }
 

@@ -30,6 +30,8 @@ const (
 
 func (k Key) isReserved() bool { return strings.HasPrefix(string(k), reservedPrefix) }
 
+func (k Key) isOfKeyspaces() bool { return k != "" && (k[0] == 'r' || k[0] == 'x') }
+
 func (k Key) isLock() bool { return strings.HasPrefix(string(k), lockPrefix) }
 
 // checkKey allows that a read finds a key absent which is too long to be written.
@@ -37,7 +39,7 @@ func (t *thread) checkKey(r *Record, k Key, writes bool) {
 	switch {
 	case k.isReserved() && !writes && r.Client == httpClient: // a GET finds it absent, and a batch refuses it
 		r.may(invalid)
-	case k == "" || k.isReserved():
+	case k == "" || k.isReserved() || t.Outside && k.isOfKeyspaces():
 		r.must(invalid)
 	case len(k) > t.MaxKey && writes:
 		r.must(tooLarge)

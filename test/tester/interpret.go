@@ -22,6 +22,8 @@ type Job struct {
 	Access  Access  `json:"access"`
 	// MaxKey is the stores' limit of keys.
 	MaxKey int `json:"max_key"`
+	// Outside is set if the cluster has keyspaces, and the program uses none.
+	Outside bool `json:"outside,omitempty"`
 }
 
 // interpreter runs one program.
@@ -54,13 +56,14 @@ func Interpret(ctx context.Context, job Job, report func(Record), finished func(
 			return err
 		}
 	}
-	defer in.driver.close()
+	closeDriver := sync.OnceFunc(in.driver.close)
+	defer closeDriver()
 	var running sync.WaitGroup
 	if job.Program.Close > 0 {
 		running.Go(func() {
 			wait.Sleep(ctx, job.Program.Close.Duration())
 			in.closing.Store(now())
-			in.driver.close()
+			closeDriver()
 			in.closed.Store(now())
 		})
 	}
@@ -370,7 +373,7 @@ func (t *thread) transact(c *Call) {
 				r = t.newRecord(c.Op)
 				r.Began = began
 			}
-			r.Run, r.Promise, r.Past = runs, t.driver.promise(c), at != 0 || c.From == "stale"
+			r.Promise, r.Past = t.driver.promise(c), at != 0 || c.From == "stale"
 			f := &function{thread: t, call: c, record: r, tx: tx, buffer: map[Key]write{}, read: map[Key]bool{}}
 			runs++
 			returned = errGaveUp // if it panics

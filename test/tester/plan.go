@@ -45,6 +45,8 @@ type Shape struct {
 
 func (s Shape) maxKey() int { return cmp.Or(s.MaxKey, defaultMaxKey) }
 
+func (s Shape) isOutside() bool { return s.Neighbours && !s.Keyspace }
+
 // Program is one connection with its threads.
 type Program struct {
 	Client  string   `json:"client"`

@@ -44,9 +44,8 @@ type Record struct {
 	ID     string `json:"id"`
 	Client string `json:"client"`
 	Op     string `json:"op"`
-	// Run is the number of the call's earlier runs.
-	Run int `json:"run,omitempty"`
-	// Began and Ended are nanoseconds of the machine's monotonic clock, which all processes share.
+	// Began and Ended are nanoseconds of the machine's monotonic clock, which all processes share. All runs of
+	// a function have the beginning of their call.
 	Began int64 `json:"began"`
 	Ended int64 `json:"ended,omitempty"`
 

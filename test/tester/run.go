@@ -251,6 +251,7 @@ func (r *run) perform() {
 func (r *run) interpret(name string, p Program, finished func()) {
 	owned(r.ownerOf(p.Client), func() {
 		job := Job{Name: name, Program: p, Access: r.access, MaxKey: r.plan.Cluster.maxKey()}
+		job.Outside = r.plan.Cluster.isOutside()
 		if err := r.cluster.Interpret(r.ctx, job, r.report, finished); err != nil {
 			r.fail(failure("crash", "program %s: %v", name, err))
 		}
