@@ -2,12 +2,15 @@ package tester
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
 	"strings"
 
 	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"github.com/tikv/client-go/v2/tikv"
 
 	"github.com/shoal-kv/shoal"
@@ -83,6 +86,22 @@ func (r *run) checkKeys() bool {
 	return r.ctx.Err() == nil
 }
 
+// firstWaiter asks the stores who waits for a lock, as `shoal ctl txn list` does.
+func (r *run) firstWaiter() error {
+	stores, err := r.admin.API().AllStores(r.ctx)
+	for _, s := range stores {
+		conn, err := r.admin.Store(r.ctx, s.Store.Id)
+		if err != nil {
+			return err
+		}
+		waits, err := tikvpb.NewTikvClient(conn).GetLockWaitInfo(r.ctx, &kvrpcpb.GetLockWaitInfoRequest{})
+		if err != nil || len(waits.Entries) > 0 {
+			return cmp.Or(err, fmt.Errorf("%v", waits))
+		}
+	}
+	return err
+}
+
 // busy is the code in which a server has a goroutine only while it works for a client.
 var busy = []string{
 	"shoal/kv/server.(*groupRun)", "shoal/kv/request.", "shoal/kv/txn.",
@@ -113,7 +132,8 @@ func (r *run) checkRemains() bool {
 			}
 		}
 		return err
-	}) && r.await("remains", "the servers still have goroutines", func() error {
-		return none(stacksWith(r.cluster.Goroutines(), busy...))
-	})
+	}) && r.await("remains", "a store still has a waiter", r.firstWaiter) &&
+		r.await("remains", "the servers still have goroutines", func() error {
+			return none(stacksWith(r.cluster.Goroutines(), busy...))
+		})
 }

@@ -37,7 +37,7 @@ type httpDriver struct {
 // and an Idempotency-Key.
 var httpModes = []string{"read", "begin", "checks", "receipt"}
 
-func openHTTP(a Access) (driver, error) {
+func openHTTP(a Access) (*httpDriver, error) {
 	security, err := rpc.NewSecurity(a.files(), zap.NewNop())
 	if err != nil {
 		return nil, err

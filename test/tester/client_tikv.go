@@ -34,7 +34,7 @@ var tikvModes = []string{"two-phases", "async", "one-phase", "pessimistic", "fai
 // aboveAllKeys is greater than each key that is drawn.
 const aboveAllKeys = "\xff\xff\xff\xff"
 
-// lockTTLMillis is how long the pessimistic locks of a dead program last, instead of the library's 20 seconds.
+// lockTTLMillis is how long the pessimistic locks of a dead program last. The default is 20 seconds.
 const lockTTLMillis = 3000
 
 const errNotDrawn = brokenPromise("client-go has no such call")

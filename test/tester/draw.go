@@ -53,6 +53,7 @@ var features = []swarmFeature{
 	{"bulk", .15},
 	{"large", .15},
 	{"huge", .08},
+	{"many-values", .3},
 	{"one-writer", .1},
 	// Surroundings.
 	{"neighbours", .35},
@@ -160,7 +161,7 @@ func Draw(seed uint64, without ...string) Plan {
 		g.client = first.Client
 		first.Threads = append(first.Threads, g.largeThread(p.Cluster))
 	}
-	if g.on[tikvClient] {
+	for range either(g.on[tikvClient], 1+g.IntN(2), 0) {
 		p.Programs = append(p.Programs, g.program(tikvClient, duration))
 	}
 	return p
@@ -345,7 +346,7 @@ func (g *generator) largeThread(s Shape) Thread {
 	g.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
 	t.Calls = []Call{g.update(steps)}
 	all := Step{Op: "get-many", Keys: g.keys}
-	if most == maxKeys && g.chance(.3) { // more than one transaction can write
+	if most == maxKeys && g.on["many-values"] { // more than one transaction can write
 		t.Calls, all.Keys = nil, nil
 		small := g.IntN(40) // a client may conclude from the first values how many it can fetch at once
 		for i := range small + 1 + g.IntN(60) {

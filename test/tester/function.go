@@ -85,6 +85,9 @@ func (t *thread) newWrite(r *Record, s *Step, key Key, n int) write {
 		first := either(s.Time <= shortTTL, fleeting, lasting)
 		w.data, w.TTL = fill(first+name, max(s.Size, len(name)+1)), s.Time
 	}
+	if (w.TTL != 0 || w.Lease != "") && len(key) > defaultMaxKey { // a later write may still replace it
+		r.may(tooLarge)
+	}
 	if len(w.data) == 0 {
 		r.must(invalid)
 	}
