@@ -23,9 +23,9 @@ func (s *Server) Probe(ctx context.Context) {
 	s.executor.tell(func(x *request.Executor) { s.expiredLockOwner.Store(x.ExpiredLockOwner()) })
 }
 
-// SetStuck reports whether a probe hangs. Meanwhile the server fails gRPC's health checks, and answers nothing
-// on a new stream. Otherwise that stream would answer a client's ping, which needs no executor, and the client
-// would send its requests here again and again.
+// SetStuck reports whether a probe hangs. Meanwhile the server fails gRPC's health checks, and answers
+// nothing on a new stream. Otherwise that stream would answer a client's ping, which needs no executor, and
+// the client would send its requests here again and again.
 func (s *Server) SetStuck(stuck bool) {
 	var next *chan struct{}
 	if stuck {
