@@ -327,6 +327,26 @@ func TestTheNextAttemptAllowsForASlowFirstPrewrite(t *testing.T) {
 	require.Less(t, firstTTL(true), upload)
 }
 
+func TestAnOutageLengthensNoLaterTTL(t *testing.T) {
+	c, e := newScripted(nil)
+	ttl, refusals := uint64(0), 0
+	e.answer = func(req Request) Response {
+		if q, ok := req.(*kvrpcpb.PrewriteRequest); ok {
+			if refusals++; refusals <= 3 {
+				e.now += 10 * time.Second
+				return &kvrpcpb.PrewriteResponse{RegionError: &errorpb.Error{ServerIsBusy: &errorpb.ServerIsBusy{}}}
+			}
+			ttl = q.LockTtl
+		}
+		return succeed(req)
+	}
+	for range 2 {
+		_, err := c.Commit(t.Context(), Commit{Start: 5, Repeated: true, Writes: []Write{{Key: []byte("b")}, {Key: []byte("z")}}})
+		require.NoError(t, err)
+	}
+	require.EqualValues(t, (baseTTL + slowTTL).Milliseconds(), ttl)
+}
+
 // T29: the store of the primary key has chosen a timestamp that the scheduler has not issued yet.
 func TestOtherRegionsCommitAtAnIssuedTimestamp(t *testing.T) {
 	c, e := newScripted(nil)

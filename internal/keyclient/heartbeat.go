@@ -44,10 +44,11 @@ func (x *committer) ttl(size int) uint64 {
 // that begin again add its time to their TTL.
 type slowPrewrite struct{ took, until time.Duration }
 
-// noteFirstPrewrite records a first prewrite that has waited for no lock, if it was slow.
-func (x *committer) noteFirstPrewrite(began time.Duration) {
-	if now := x.env.Now(); now-began > heartbeatEvery {
-		x.slow.Store(&slowPrewrite{took: now - began, until: now + slowFor})
+// noteFirstPrewrite records the time from a request to its answer, if that was long. Earlier requests that a
+// region has refused do not count: an outage says nothing about the link.
+func (x *committer) noteFirstPrewrite(sent time.Duration) {
+	if now := x.env.Now(); now-sent > heartbeatEvery {
+		x.slow.Store(&slowPrewrite{took: now - sent, until: now + slowFor})
 	}
 }
 
