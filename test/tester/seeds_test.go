@@ -126,11 +126,12 @@ func (c campaign) runPlan(t *testing.T, name string, p Plan) (result Result, dir
 			}
 		})
 		result = Run(t, c.start, p, dir, *stuckFlag*time.Duration(max(1, c.slowness)))
-		t.Logf("%d commits, %v; slow steps: %q", result.Commits, result.Kinds, result.Slow)
+		t.Logf("%d commits, %v", result.Commits, result.Kinds)
 		for _, f := range result.Failures {
 			t.Error(f)
 		}
 		if t.Failed() {
+			t.Logf("slow steps: %q", result.Slow)
 			t.Logf("%s has the plan, the history, the logs and all goroutines; the plan:\n%.6000s", dir, p.JSON())
 		}
 	})
