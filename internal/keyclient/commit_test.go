@@ -340,8 +340,9 @@ func TestAnOutageLengthensNoLaterTTL(t *testing.T) {
 		}
 		return succeed(req)
 	}
+	txn := Commit{Start: 5, Repeated: true, Writes: []Write{{Key: []byte("b")}, {Key: []byte("z")}}}
 	for range 2 {
-		_, err := c.Commit(t.Context(), Commit{Start: 5, Repeated: true, Writes: []Write{{Key: []byte("b")}, {Key: []byte("z")}}})
+		_, err := c.Commit(t.Context(), txn)
 		require.NoError(t, err)
 	}
 	require.EqualValues(t, (baseTTL + slowTTL).Milliseconds(), ttl)

@@ -40,8 +40,8 @@ func (x *committer) ttl(size int) uint64 {
 }
 
 // slowPrewrite is the latest first prewrite of a commit that has taken long. No heartbeat can help such a
-// request: its locks do not exist while it travels, and may have expired when they arrive. So the transactions
-// that begin again add its time to their TTL.
+// request: its locks do not exist while it travels, and may have expired when they arrive. So the
+// transactions that begin again add its time to their TTL.
 type slowPrewrite struct{ took, until time.Duration }
 
 // noteFirstPrewrite records the time from a request to its answer, if that was long. Earlier requests that a
