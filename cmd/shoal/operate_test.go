@@ -135,7 +135,7 @@ func TestServicesUnderAServiceManager(t *testing.T) {
 	store := startProcess(t, "store", "http://"+at(20180), fmt.Sprintf(
 		"storage.data-dir = \"DIR/data\"\npd.endpoints = [%q]\n[server]\naddr = %q\nstatus-addr = %q\nenable-pprof = true",
 		at(2379), at(20160), at(20180)))
-	require.Equal(t, "OK\n", must(t, "ctl", "--pd", at(2379), "kv", "put", "ready", "when it said so"))
+	putFirst(t, at(2379), "ready", "when it said so")
 
 	metrics := ""
 	for _, p := range []*operated{store, scheduler} {

@@ -49,7 +49,7 @@ func TestAPlaygroundRunsWithoutItsGatewaysPort(t *testing.T) {
 	c := startCluster(t, filepath.Join(t.TempDir(), "cluster"), "--in-process", "--kv", "1",
 		"--port-offset", strconv.Itoa(offset))
 	c.waitFor("there is no HTTP gateway: .* starts one at another port")
-	require.Equal(t, "OK\n", must(t, "ctl", "--pd", c.pd, "kv", "put", "hello", "world"))
+	putFirst(t, c.pd, "hello", "world")
 	c.stop()
 	require.NotContains(t, c.printed(), "curl")
 }

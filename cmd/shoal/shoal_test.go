@@ -49,6 +49,18 @@ func must(t *testing.T, args ...string) string {
 	return string(out)
 }
 
+// putFirst writes the first raw key of a cluster. The note about that must leave the output of scripts alone.
+func putFirst(t *testing.T, pd, key, value string) {
+	t.Helper()
+	var notes strings.Builder
+	put := shoal("ctl", "--pd", pd, "kv", "put", key, value)
+	put.Stderr = &notes
+	out, err := put.Output()
+	require.NoError(t, err, notes.String())
+	require.Equal(t, "OK\n", string(out))
+	require.Contains(t, notes.String(), "this first write has made the cluster hold raw keys")
+}
+
 // cluster is a running playground.
 type cluster struct {
 	t    *testing.T
@@ -121,7 +133,7 @@ func TestANewcomersHour(t *testing.T) {
 	c := startCluster(t, dir)
 	ctl := func(args ...string) string { return must(t, append([]string{"ctl", "--pd", c.pd}, args...)...) }
 
-	require.Equal(t, "OK\n", ctl("kv", "put", "hello", "world"))
+	putFirst(t, c.pd, "hello", "world")
 	require.Equal(t, "world\n", ctl("kv", "get", "hello"))
 	require.Equal(t, "OK\n", ctl("kv", "put", "--read-as", "hex", "68656c7000", "00ff"))
 	require.Contains(t, ctl("kv", "scan", "--prefix", "hel"), `help\x00 │ \x00\xff`)
