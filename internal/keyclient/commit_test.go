@@ -309,6 +309,8 @@ func TestTheNextAttemptAllowsForASlowFirstPrewrite(t *testing.T) {
 			if len(q.Mutations[0].Value) == batchBytes {
 				ttl = time.Duration(q.LockTtl) * time.Millisecond
 				e.now += upload
+			} else if string(q.PrimaryLock) == "b" {
+				e.now += upload / 8
 			}
 		}
 		return succeed(req)
@@ -321,7 +323,9 @@ func TestTheNextAttemptAllowsForASlowFirstPrewrite(t *testing.T) {
 		return ttl
 	}
 	require.Less(t, firstTTL(false), upload)
-	require.Greater(t, firstTTL(true), upload+baseTTL)
+	_, err := c.Commit(t.Context(), Commit{Start: 5, Writes: []Write{{Key: []byte("b")}, {Key: []byte("z")}}})
+	require.NoError(t, err)
+	require.Greater(t, firstTTL(true), upload+baseTTL, "the small commit was less slow")
 	require.Less(t, firstTTL(false), upload, "the locks of a dead client would block others for nothing")
 	e.now += slowFor
 	require.Less(t, firstTTL(true), upload)

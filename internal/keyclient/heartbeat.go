@@ -31,25 +31,30 @@ const (
 func (x *committer) ttl(size int) uint64 {
 	ttl := x.env.Now() - x.began + baseTTL + time.Duration(size>>20)*ttlPerMiB + time.Duration(x.Rows)*ttlPerRow
 	if x.Repeated {
-		ttl += slowTTL
-		if slow := x.slow.Load(); slow != nil && x.env.Now() < slow.until {
-			ttl += slow.took
-		}
+		ttl += slowTTL + x.slowest()
 	}
 	return uint64(ttl.Milliseconds())
 }
 
-// slowPrewrite is the latest first prewrite of a commit that has taken long. No heartbeat can help such a
-// request: its locks do not exist while it travels, and may have expired when they arrive. So the
-// transactions that begin again add its time to their TTL.
+// slowPrewrite is the slowest of the recent first prewrites of commits. No heartbeat can help such a request:
+// its locks do not exist while it travels, and may have expired when they arrive. So the transactions that
+// begin again add its time to their TTL.
 type slowPrewrite struct{ took, until time.Duration }
 
 // noteFirstPrewrite records the time from a request to its answer, if that was long. Earlier requests that a
 // region has refused do not count: an outage says nothing about the link.
 func (x *committer) noteFirstPrewrite(sent time.Duration) {
-	if now := x.env.Now(); now-sent > heartbeatEvery {
+	if now := x.env.Now(); now-sent > max(heartbeatEvery, x.slowest()) {
 		x.slow.Store(&slowPrewrite{took: now - sent, until: now + slowFor})
 	}
+}
+
+// slowest returns the time of the slowPrewrite, or 0 if there is none.
+func (c *Client) slowest() time.Duration {
+	if slow := c.slow.Load(); slow != nil && c.env.Now() < slow.until {
+		return slow.took
+	}
+	return 0
 }
 
 // startHeartbeats extends the TTL of the primary lock until stop is called.
