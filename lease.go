@@ -2,6 +2,7 @@ package shoal
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
@@ -18,6 +19,10 @@ type Lease struct {
 	// life ends when the holder must assume that the lease has ended.
 	life context.Context
 	end  context.CancelCauseFunc
+	// locks has a line for each key that a goroutine holds or is writing with this lease.
+	locks lines
+	// doubtful has the keys that the lease may hold after a Lock or an Unlock that has failed.
+	doubtful sync.Map
 }
 
 // NewLease makes a lease. The TTL is whole seconds, from two seconds to a year. It should be longer than the

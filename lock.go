@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 
@@ -45,9 +46,11 @@ func (l *Lease) lock(ctx context.Context, key []byte, waits bool) (*Lock, error)
 	both, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(l.life, cancel)()
-	lock := &Lock{lease: l, key: bytes.Clone(key)}
-	held, err := lock.acquire(both, waits)
-	if err != nil {
+	lock, held := &Lock{lease: l, key: bytes.Clone(key)}, &lockTurns{}
+	if err := lock.acquire(both, held, waits); err != nil {
+		if errcode.Of(err) == errcode.Undetermined {
+			l.doubtful.Store(string(key), nil)
+		}
 		held.release()
 		return nil, l.lockError(ctx, err)
 	}
@@ -73,25 +76,61 @@ func (l *Lease) lockError(ctx context.Context, err error) error {
 	return errorf(ErrLocked, "another holder has the lock")
 }
 
-// acquire takes the lock's turn within the DB, and then its key.
-func (k *Lock) acquire(ctx context.Context, waits bool) (held turn, err error) {
+// lockTurns are the turns of a lock's holder. That of the DB orders the goroutines. That of the lease keeps
+// them apart although one of them has passed the DB's line: the cluster cannot tell them from each other.
+type lockTurns struct{ ofDB, ofLease turn }
+
+func (t *lockTurns) release() {
+	t.ofLease.release()
+	t.ofDB.release()
+}
+
+// acquire takes the lock's turns, and then its key.
+func (k *Lock) acquire(ctx context.Context, held *lockTurns, waits bool) error {
+	if err := k.regain(ctx, held); err != kvclient.ErrTaken {
+		return err
+	}
+	take := func(ls *lines) turn {
+		if waits {
+			return ls.take(ctx, k.key)
+		}
+		return ls.takeWithin(ctx, k.key, 0)
+	}
 	db := k.lease.db
-	if waits {
-		held = db.locks.take(ctx, k.key)
-	} else {
-		held = db.locks.takeWithin(ctx, k.key, 0)
+	if held.ofDB = take(&db.locks); held.ofDB.isHeld() {
+		held.ofLease = take(&k.lease.locks)
 	}
 	switch {
-	case !held.isHeld():
-		return held, kvclient.ErrTaken
+	case !held.ofLease.isHeld():
+		return kvclient.ErrTaken
 	case !waits:
-		return held, k.write(ctx, kvclient.Try)
+		return k.write(ctx, kvclient.Try)
 	}
 	waiter := db.kv.NewLockWaiter(k.key)
-	if err = k.writeInTurn(ctx, waiter); err != nil {
+	err := k.writeInTurn(ctx, waiter)
+	if err != nil {
 		waiter.Leave(ctx)
 	}
-	return held, err
+	return err
+}
+
+// regain tries a key that the lease may hold after a failed call, without the DB's turn. A goroutine with
+// another lease may have that turn and wait for the key, so that the two would wait for each other forever.
+// regain returns kvclient.ErrTaken if the caller must wait in line.
+func (k *Lock) regain(ctx context.Context, held *lockTurns) error {
+	l := k.lease
+	if _, doubtful := l.doubtful.Load(string(k.key)); !doubtful {
+		return kvclient.ErrTaken
+	}
+	if held.ofLease = l.locks.takeWithin(ctx, k.key, 0); !held.ofLease.isHeld() {
+		return kvclient.ErrTaken
+	}
+	err := k.write(ctx, kvclient.Try)
+	if err == kvclient.ErrTaken {
+		l.doubtful.Delete(string(k.key))
+		held.release()
+	}
+	return err
 }
 
 // writeInTurn waits among the other programs, until it has written the lock's key.
@@ -128,6 +167,7 @@ func (k *Lock) write(ctx context.Context, how kvclient.Locking) error {
 		}
 		if err == nil {
 			k.token = kvclient.TimestampOf(res.Rows[0].Version)
+			k.lease.doubtful.Delete(string(k.key))
 		}
 		return err
 	}
@@ -150,6 +190,14 @@ func (k *Lock) Token() uint64 { return k.token }
 // it.
 func (k *Lock) Unlock(ctx context.Context) error {
 	defer k.release()
+	err := k.delete(ctx)
+	if err != nil && !errors.Is(err, ErrLockLost) {
+		k.lease.doubtful.Store(string(k.key), nil)
+	}
+	return err
+}
+
+func (k *Lock) delete(ctx context.Context) error {
 	if err := k.deleteUnread(ctx); err == nil || errcode.Of(err) == errcode.Undetermined || ctx.Err() != nil {
 		return public(ctx, err)
 	}

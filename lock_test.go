@@ -61,3 +61,35 @@ func testAnUnlockAfterAnotherWrite(t *testing.T, db, other *shoal.DB) {
 	require.NoError(t, err)
 	require.Equal(t, "theirs", string(value))
 }
+
+// After a failed Unlock the first lease still holds the key, and the second one waits for it with the DB's
+// turn.
+func testALeaseRegainsItsKey(t *testing.T, db *shoal.DB) {
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	key := []byte("regained")
+	first, err := db.NewLease(ctx, time.Minute)
+	require.NoError(t, err)
+	second, err := db.NewLease(ctx, time.Minute)
+	require.NoError(t, err)
+	lock, err := first.Lock(ctx, key)
+	require.NoError(t, err)
+	waited := make(chan error, 1)
+	go func() {
+		_, err := second.Lock(ctx, key)
+		waited <- err
+	}()
+	require.Eventually(t, func() bool { return db.InLineFor(key) == 2 }, 20*time.Second, time.Millisecond)
+	ended, end := context.WithCancel(ctx)
+	end()
+	require.ErrorIs(t, lock.Unlock(ended), context.Canceled)
+
+	again, err := first.Lock(ctx, key)
+	require.NoError(t, err)
+	require.Greater(t, again.Token(), lock.Token())
+	_, err = first.TryLock(ctx, key)
+	require.ErrorIs(t, err, shoal.ErrLocked)
+	require.Empty(t, waited)
+	require.NoError(t, again.Unlock(ctx))
+	require.NoError(t, <-waited)
+}

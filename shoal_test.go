@@ -54,8 +54,9 @@ func TestDB(t *testing.T) {
 		"handovers":        func(t *testing.T, _, _ *shoal.DB) { testHandovers(t, c) },
 		"turns":            func(t *testing.T, _, _ *shoal.DB) { testProgramsTakeTurns(t, c) },
 		"overwritten lock": testAnUnlockAfterAnotherWrite, "mistakes": testErrorsNameTheCallersMistake,
-		"closed": func(t *testing.T, _, _ *shoal.DB) { testAViewOfThePastAfterClose(t, open(t, c)) },
-		"close":  func(t *testing.T, db, _ *shoal.DB) { testCloseDuringACommit(t, open(t, c), db) },
+		"regained lock": func(t *testing.T, db, _ *shoal.DB) { testALeaseRegainsItsKey(t, db) },
+		"closed":        func(t *testing.T, _, _ *shoal.DB) { testAViewOfThePastAfterClose(t, open(t, c)) },
+		"close":         func(t *testing.T, db, _ *shoal.DB) { testCloseDuringACommit(t, open(t, c), db) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
