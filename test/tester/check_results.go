@@ -85,8 +85,9 @@ func (p *Plan) excuses(client string) (kinds []Kind) {
 	if p.has("gc") {
 		kinds = append(kinds, tooOld)
 	}
-	// Package shoal outlasts each outage, but cannot learn the outcome of a commit that gc has passed.
-	if p.has(outages...) && (client == httpClient || p.has("gc")) {
+	// Package shoal outlasts each outage, but cannot learn the outcome of a commit that gc has passed. A
+	// gateway cannot either, even without an outage: an earlier copy of the commit may have succeeded.
+	if p.has(outages...) && (client == httpClient || p.has("gc")) || client == httpClient && p.has("gc") {
 		kinds = append(kinds, undetermined)
 	}
 	if p.has(outages...) && client == httpClient {
