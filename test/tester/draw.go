@@ -45,6 +45,7 @@ var features = []swarmFeature{
 	{"kill-program", .15},
 	// Keys and sizes.
 	{"crowd", .6},
+	{"rivals", .6},
 	{"many-keys", .2},
 	{"edges", .3},
 	{"regions", .6},
@@ -315,6 +316,9 @@ func (g *generator) program(client string, duration Micros) Program {
 		}
 		p.Threads = append(p.Threads, t)
 	}
+	if g.on["rivals"] && len(g.enabled("one-writer", "huge", "rate")) == 0 {
+		p.Threads = append(p.Threads, g.rivals()...)
+	}
 	if g.sometimes("ahead", .7) {
 		poll := Call{Op: "view", From: "ahead", Time: g.lead, Steps: []Step{g.read()}}
 		p.Threads = append(p.Threads, Thread{Copies: g.scale(1, 4), Rounds: 1000, Calls: []Call{poll}})
@@ -323,6 +327,17 @@ func (g *generator) program(client string, duration Micros) Program {
 		p.Threads = append(p.Threads, Thread{Copies: g.scale(1, 3), Rounds: 300, Calls: []Call{g.watch(), g.view()}})
 	}
 	return p
+}
+
+// rivals are a thread that changes a key again and again, and one that seldom does. A crowd keeps the queue
+// of its key full. Here it fills and empties all the time.
+func (g *generator) rivals() []Thread {
+	key := []Key{Key(fmt.Sprint("j", g.IntN(100)))}
+	put := Step{Op: "put", Keys: key, Size: 24}
+	change := func() Call { return g.update([]Step{{Op: "get", Keys: key}, put}) }
+	busy := Thread{Copies: 1, Rounds: 300, Calls: []Call{change(), change(), change(), change()}}
+	pause := Step{Op: "pause", Time: g.micros(2*millisecond, 20*millisecond)}
+	return []Thread{busy, {Copies: 1, Rounds: 300, Calls: []Call{g.update([]Step{pause, put})}}}
 }
 
 // largeThread has an ordinary transaction with one step that is large in one respect, and reads what it has

@@ -110,7 +110,7 @@ func (c campaign) runSeed(t *testing.T, p Plan) (commits int) {
 		return slices.ContainsFunc(result.Failures, func(f Failure) bool { return f.Check == first.Failures[0].Check })
 	})
 	save(dir, "smallest.json", small.JSON())
-	t.Logf("the smallest plan that fails like seed %d:\n%s", seed, small.JSON())
+	t.Logf("%s/smallest.json has the smallest plan that fails like seed %d:\n%s", dir, seed, small.JSON())
 	return first.Commits
 }
 
