@@ -21,7 +21,8 @@ type Lease struct {
 	end  context.CancelCauseFunc
 	// locks has a line for each key that a goroutine holds or is writing with this lease.
 	locks lines
-	// doubtful has the keys that the lease may hold after a Lock or an Unlock that has failed.
+	// doubtful has the keys that the lease may hold after a Lock or an Unlock that has failed, each with
+	// the *Lock of that call.
 	doubtful sync.Map
 }
 

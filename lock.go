@@ -48,8 +48,8 @@ func (l *Lease) lock(ctx context.Context, key []byte, waits bool) (*Lock, error)
 	defer context.AfterFunc(l.life, cancel)()
 	lock, held := &Lock{lease: l, key: bytes.Clone(key)}, &lockTurns{}
 	if err := lock.acquire(both, held, waits); err != nil {
-		if errcode.Of(err) == errcode.Undetermined {
-			l.doubtful.Store(string(key), nil)
+		if kvclient.CodeOf(err) == kvclient.Undetermined {
+			l.doubtful.Store(string(key), lock)
 		}
 		held.release()
 		return nil, l.lockError(ctx, err)
@@ -87,14 +87,20 @@ func (t *lockTurns) release() {
 
 // acquire takes the lock's turns, and then its key.
 func (k *Lock) acquire(ctx context.Context, held *lockTurns, waits bool) error {
-	if err := k.regain(ctx, held); err != kvclient.ErrTaken {
-		return err
-	}
 	take := func(ls *lines) turn {
 		if waits {
 			return ls.take(ctx, k.key)
 		}
 		return ls.takeWithin(ctx, k.key, 0)
+	}
+	if k.isDoubtful() {
+		if held.ofLease = take(&k.lease.locks); !held.ofLease.isHeld() {
+			return kvclient.ErrTaken
+		}
+		if err := k.regain(ctx); err != kvclient.ErrTaken {
+			return err
+		}
+		held.release()
 	}
 	db := k.lease.db
 	if held.ofDB = take(&db.locks); held.ofDB.isHeld() {
@@ -117,20 +123,20 @@ func (k *Lock) acquire(ctx context.Context, held *lockTurns, waits bool) error {
 // regain tries a key that the lease may hold after a failed call, without the DB's turn. A goroutine with
 // another lease may have that turn and wait for the key, so that the two would wait for each other forever.
 // regain returns kvclient.ErrTaken if the caller must wait in line.
-func (k *Lock) regain(ctx context.Context, held *lockTurns) error {
-	l := k.lease
-	if _, doubtful := l.doubtful.Load(string(k.key)); !doubtful {
-		return kvclient.ErrTaken
-	}
-	if held.ofLease = l.locks.takeWithin(ctx, k.key, 0); !held.ofLease.isHeld() {
+func (k *Lock) regain(ctx context.Context) error {
+	if !k.isDoubtful() { // another goroutine has had the lease's turn meanwhile
 		return kvclient.ErrTaken
 	}
 	err := k.write(ctx, kvclient.Try)
 	if err == kvclient.ErrTaken {
-		l.doubtful.Delete(string(k.key))
-		held.release()
+		k.lease.doubtful.Delete(string(k.key))
 	}
 	return err
+}
+
+func (k *Lock) isDoubtful() bool {
+	_, doubtful := k.lease.doubtful.Load(string(k.key))
+	return doubtful
 }
 
 // writeInTurn waits among the other programs, until it has written the lock's key.
@@ -191,8 +197,10 @@ func (k *Lock) Token() uint64 { return k.token }
 func (k *Lock) Unlock(ctx context.Context) error {
 	defer k.release()
 	err := k.delete(ctx)
-	if err != nil && !errors.Is(err, ErrLockLost) {
-		k.lease.doubtful.Store(string(k.key), nil)
+	if err == nil || errors.Is(err, ErrLockLost) { // the doubt of another call remains
+		k.lease.doubtful.CompareAndDelete(string(k.key), k)
+	} else {
+		k.lease.doubtful.LoadOrStore(string(k.key), k)
 	}
 	return err
 }
