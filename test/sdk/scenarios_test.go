@@ -140,7 +140,7 @@ func limits() []exchange {
 		is(get(""), "!Invalid"),
 		is(put("limit/a", ""), "!Invalid"),
 		is(put("\xff\xffshoal/a", "1"), "!Invalid"),
-		is(update(put("limit/a", "2"), ignore(get(longest+"k"))), "!TooLarge"),
+		is(update(put("limit/a", "2"), ignore(get(""))), "!Invalid"),
 		is(update(put("limit/a", large), put("limit/b", large)), "!TooLarge"),
 		is(get("limit/a"), "1"),
 		is(put("limit/a", large)), is(put("limit/b", large)),
