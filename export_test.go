@@ -1,10 +1,26 @@
 package shoal
 
+import "context"
+
 // InLineFor returns the number of goroutines that hold a lock or wait for it.
-func (db *DB) InLineFor(key []byte) int {
-	db.locks.mu.Lock()
-	defer db.locks.mu.Unlock()
-	if l := db.locks.byKey[string(key)]; l != nil {
+func (db *DB) InLineFor(key []byte) int { return db.locks.members(key) }
+
+// InLineFor returns the number of goroutines that have the lease's turn at a key or wait for it.
+func (l *Lease) InLineFor(key []byte) int { return l.locks.members(key) }
+
+// TakeTurn does what a goroutine does whose Lock is on its way to the store.
+func (l *Lease) TakeTurn(ctx context.Context, key []byte) (release func()) {
+	held := l.locks.take(ctx, key)
+	return held.release
+}
+
+// Doubts reports whether the next Lock passes the line of the DB.
+func (l *Lease) Doubts(key []byte) bool { return (&Lock{lease: l, key: key}).isDoubtful() }
+
+func (ls *lines) members(key []byte) int {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if l := ls.byKey[string(key)]; l != nil {
 		return l.members
 	}
 	return 0

@@ -84,12 +84,19 @@ func testALeaseRegainsItsKey(t *testing.T, db *shoal.DB) {
 	end()
 	require.ErrorIs(t, lock.Unlock(ended), context.Canceled)
 
+	release := first.TakeTurn(ctx, key) // another goroutine of the lease, which then gives up
+	go func() {
+		defer release()
+		assert.Eventually(t, func() bool { return first.InLineFor(key) == 2 }, 20*time.Second, time.Millisecond)
+	}()
 	again, err := first.Lock(ctx, key)
 	require.NoError(t, err)
 	require.Greater(t, again.Token(), lock.Token())
 	_, err = first.TryLock(ctx, key)
 	require.ErrorIs(t, err, shoal.ErrLocked)
 	require.Empty(t, waited)
+	require.Error(t, again.Unlock(ended))
 	require.NoError(t, again.Unlock(ctx))
+	require.False(t, first.Doubts(key))
 	require.NoError(t, <-waited)
 }
