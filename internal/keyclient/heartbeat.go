@@ -42,7 +42,7 @@ func (x *committer) ttl(size int) uint64 {
 type slowPrewrite struct{ took, until time.Duration }
 
 // noteFirstPrewrite records the time from a request to its answer, if that was long. Earlier requests that a
-// region has refused do not count: an outage says nothing about the link.
+// region has refused do not count: an outage is no sign of a slow link.
 func (x *committer) noteFirstPrewrite(sent time.Duration) {
 	if now := x.env.Now(); now-sent > max(heartbeatEvery, x.slowest()) {
 		x.slow.Store(&slowPrewrite{took: now - sent, until: now + slowFor})

@@ -10,7 +10,7 @@ import (
 // it has lost: with one damaged key, a log has no state or ends early. So the file has one checksum of its
 // whole content. It is a sum over the pairs, which a transaction adjusts for the pairs that it changes.
 //
-// It stands in the sequence of logsBucket, which lies in a page that every transaction writes anyway. The
+// It is stored in the sequence of logsBucket, which is in a page that every transaction writes anyway. The
 // upper half is the number of that transaction. Releases up to 0.6.0 ignore the sequence, so a checksum of an
 // earlier transaction means that such a release has written since, and Open computes a new one.
 

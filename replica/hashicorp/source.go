@@ -17,7 +17,7 @@ func (p position) compare(q position) int {
 	return cmp.Or(cmp.Compare(p.term, q.term), cmp.Compare(p.index, q.index))
 }
 
-// snapshot is a snapshot with its server. The zero value stands for the state before the first entry.
+// snapshot is a snapshot with its server. The zero value means the state before the first entry.
 type snapshot struct {
 	raft.SnapshotMeta
 	of *source

@@ -9,7 +9,7 @@ import (
 	"github.com/shoal-kv/shoal/rpc"
 )
 
-// Access says how programs reach a cluster.
+// Access describes how programs reach a cluster.
 type Access struct {
 	// PD is the scheduler's host:port, and HTTP the gateway's URL.
 	PD       string `json:"pd"`

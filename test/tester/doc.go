@@ -1,5 +1,5 @@
 // Package tester (internal) runs random programs against the real server code, and checks what they see.
-// docs/internals/tester.md says how to run it.
+// docs/internals/tester.md explains how to run it.
 //
 //	plan.go, draw*.go     a seed gives a Plan: a cluster, programs and events, as plain data
 //	interpret.go          runs a Program through a client (client*.go), and reports a Record for each call

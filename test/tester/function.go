@@ -98,7 +98,7 @@ func (t *thread) newWrite(r *Record, s *Step, key Key, n int) write {
 func fill(text string, size int) []byte { return bytes.Repeat([]byte(text), size/len(text)+1)[:size] }
 
 // function is one run of a transaction's function. It keeps its own buffer of writes, with which it separates
-// what a read says about the snapshot from what it must show of these writes.
+// what a read shows of the snapshot from what it must show of these writes.
 type function struct {
 	*thread
 	call   *Call
@@ -231,7 +231,7 @@ func (f *function) visible(buffer map[Key]write, key Key) (w write, ok bool) {
 	return w, ok
 }
 
-// saw records what a value says about the snapshot.
+// saw records what a value shows of the snapshot.
 func (f *function) saw(buffer map[Key]write, key Key, data []byte) {
 	r, value := f.record, valueOf(data)
 	switch w, own := f.visible(buffer, key); {

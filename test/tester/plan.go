@@ -171,7 +171,7 @@ type Span struct {
 
 func (s Span) contains(k Key) bool { return k >= s.Start && (s.End == "" || k < s.End) }
 
-// Key has the bytes of a key. In JSON each byte is one character, and "~8190~" stands for that many tildes.
+// Key has the bytes of a key. In JSON each byte is one character, and "~8190~" means that many tildes.
 type Key string
 
 var tildes = regexp.MustCompile("~+")

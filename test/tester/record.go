@@ -134,8 +134,8 @@ type Change struct {
 	Commit uint64 `json:"commit,omitempty,string"`
 }
 
-// Value stands for a value: a short one for itself, and a long one by its beginning, size and checksum. It is
-// empty for an absent key.
+// Value identifies a value: a short one by its bytes, and a long one by its beginning, size and checksum.
+// It is empty for an absent key.
 type Value string
 
 func valueOf(data []byte) Value {

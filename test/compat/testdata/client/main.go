@@ -2,8 +2,8 @@
 //
 //	client scheduler
 //
-// The keys a/…, b/… and c/… must be in three regions. A kill cannot hit a chosen step, so the commits use the
-// two packages below package shoal, with a connection that stops at that step.
+// The keys a/…, b/… and c/… must be in three regions. A kill cannot hit a chosen step, so the commits use
+// the two packages below package shoal, with a connection that stops at that step.
 package main
 
 import (
