@@ -67,7 +67,7 @@ func runOwnSuites(t *testing.T, packages clients) {
 	g := launchGateway(t, c, "--cacert", own.CA, "--cert", own.Cert, "--key", own.Key)
 	env = append(env, "SHOAL_URL=https://"+g.addr) // the clients wait for it
 	for language, cmd := range map[string]*exec.Cmd{
-		"python":     packages.python(t, "-m", "unittest", "discover", "-s", packages.path("python/tests")),
+		"python":     packages.python(t, inCheckout(t, "test/sdk/testdata/suite.py"), packages.path("python/tests")),
 		"typescript": packages.node(t, "client.test.js"),
 	} {
 		t.Run(language, func(t *testing.T) {
