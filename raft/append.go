@@ -168,28 +168,33 @@ func (r *Raft) handleAppendReject(m eraftpb.Message, pr *Progress) {
 }
 
 // bcastHeartbeat starts a heartbeat round: it sends a heartbeat to every follower.
-func (r *Raft) bcastHeartbeat() {
+func (r *Raft) bcastHeartbeat() { r.startRound(r.sendHeartbeat) }
+
+func (r *Raft) startRound(sendHeartbeat func(to uint64)) {
 	r.clock.heartbeatElapsed = 0
 	r.reads.round++
 	r.reads.roundStart = r.hold.now
 	r.reads.context = r.heartbeatContext()
 	for _, id := range r.peers {
 		if id != r.id {
-			r.sendHeartbeat(id)
+			sendHeartbeat(id)
 		}
 	}
 	r.confirmReads()
 }
 
-// sendHeartbeat sends the current round, and the commit index as far as the follower's log is known to match.
-func (r *Raft) sendHeartbeat(to uint64) {
+func (r *Raft) sendHeartbeat(to uint64) { r.send(r.heartbeat(to)) }
+
+// heartbeat returns a message with the current round, and with the commit index as far as the follower's log
+// is known to match.
+func (r *Raft) heartbeat(to uint64) eraftpb.Message {
 	m := eraftpb.Message{MsgType: eraftpb.MessageType_MsgHeartbeat, To: to}
 	if pr := r.Prs[to]; pr != nil {
 		m.Commit = min(pr.Match, r.announcedCommit())
 		m.Context = r.reads.context
 		m.Index = r.hold.cancelled
 	}
-	r.send(m)
+	return m
 }
 
 // handleHeartbeatResponse records the heartbeat round that a follower has acknowledged. If the follower lags,

@@ -73,21 +73,31 @@ func (r *Raft) rejectAppend(m eraftpb.Message, resp *eraftpb.Message) {
 	resp.RejectHint, resp.LogTerm = r.RaftLog.findConflictByTerm(hint, m.LogTerm, r.RaftLog.committed)
 }
 
-// handleHeartbeat learns the commit index, acknowledges the heartbeat round, and reports how long this node
+func (r *Raft) handleHeartbeat(m eraftpb.Message) error {
+	resp, err := r.answerHeartbeat(&m)
+	if err == nil {
+		r.send(resp)
+	}
+	return err
+}
+
+// answerHeartbeat learns the commit index, acknowledges the heartbeat round, and reports how long this node
 // holds its vote. The leader never sends a commit index beyond what this node has acknowledged. If the log
 // ends before it, the storage has lost entries.
-func (r *Raft) handleHeartbeat(m eraftpb.Message) error {
+func (r *Raft) answerHeartbeat(m *eraftpb.Message) (eraftpb.Message, error) {
 	resp := eraftpb.Message{MsgType: eraftpb.MessageType_MsgHeartbeatResponse, To: m.From, Context: m.Context}
 	if last := r.RaftLog.LastIndex(); m.Commit > last {
-		return &LostEntriesError{m.Commit, last}
+		return resp, &LostEntriesError{m.Commit, last}
 	}
 	r.learnCommit(m.Commit)
 	r.hold.recordCancelled(r.Term, m.Index)
 	resp.Commit, resp.Index = r.RaftLog.commitToReport(), r.reportedHold()
-	if r.hold.durable < r.Term {
+	if !r.acknowledgesRounds() {
 		resp.Context, resp.Index = nil, 0
 	}
 	r.reportStall(&resp)
-	r.send(resp)
-	return nil
+	return resp, nil
 }
+
+// acknowledgesRounds reports whether the node's term is durable. See voteHold.durable.
+func (r *Raft) acknowledgesRounds() bool { return r.hold.durable >= r.Term }

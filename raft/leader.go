@@ -39,7 +39,7 @@ func (r *Raft) newProgress() Progress {
 	}
 }
 
-func (r *Raft) tickLeader() {
+func (r *Raft) tickLeader(sendHeartbeat func(to uint64)) {
 	if r.clock.electionElapsed >= r.cfg.ElectionTick {
 		r.clock.electionElapsed = 0
 		if active := r.checkQuorum(); !active && r.cfg.CheckQuorum {
@@ -55,7 +55,7 @@ func (r *Raft) tickLeader() {
 	}
 	r.clock.heartbeatElapsed++
 	if r.clock.heartbeatElapsed >= r.cfg.HeartbeatTick {
-		r.bcastHeartbeat()
+		r.startRound(sendHeartbeat)
 	}
 }
 

@@ -197,14 +197,17 @@ func (r *Raft) becomeFollower(term, lead uint64) {
 }
 
 // tick advances the node's time by one tick.
-func (r *Raft) tick() {
+func (r *Raft) tick() { r.tickWith(r.sendHeartbeat) }
+
+// tickWith is tick with a function that sends a heartbeat.
+func (r *Raft) tickWith(sendHeartbeat func(to uint64)) {
 	defer r.syncStorage.afterStep()
 	if !r.hold.byClock {
 		r.hold.now++
 	}
 	r.clock.electionElapsed++
 	if r.State == StateLeader {
-		r.tickLeader()
+		r.tickLeader(sendHeartbeat)
 		return
 	}
 	// The ticks may run faster than the clock that measures the vote hold. Then a later tick starts the

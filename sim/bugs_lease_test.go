@@ -54,4 +54,35 @@ var leaseBugs = []bug{
 		broken: `	h.cancelled = max(h.cancelled, transferID)
 	h.previous.until = 0`,
 	},
+	{
+		name: "bundle-holds-no-vote", pitfall: "R11", file: "raft/bundle.go",
+		old:    `	r.follow(h.From)`,
+		broken: `	r.clock.electionElapsed = 0`,
+	},
+	{
+		name: "bundle-lease-from-the-response", pitfall: "R11", file: "raft/bundle.go",
+		old:    `PutUint64(context[8:], h.RoundStart)`,
+		broken: `PutUint64(context[8:], r.hold.now)`,
+	},
+	{
+		name: "bundle-answered-in-any-term", pitfall: "R11", file: "raft/bundle.go",
+		old:    `r.State == StateFollower && r.Term == h.Term && r.Lead == h.From`,
+		broken: `r.State == StateFollower`,
+	},
+	{
+		name: "bundle-lacks-the-cancelled-transfer", pitfall: "R6, R11", file: "raft/bundle.go",
+		old:    `Commit: m.Commit, Cancelled: m.Index,`,
+		broken: `Commit: m.Commit,`,
+	},
+	{
+		name: "bundle-commits-beyond-the-match", pitfall: "R1", file: "raft/bundle.go",
+		old:    `Commit: m.Commit, Cancelled: m.Index,`,
+		broken: `Commit: r.RaftLog.committed, Cancelled: m.Index,`,
+	},
+	{
+		name: "bundle-holds-from-the-last-tick", pitfall: "R11", file: "kv/raftstore/machine/bundles.go",
+		old: `	p.node.SetTime(uint64(m.now))
+	response, ok`,
+		broken: `	response, ok`,
+	},
 }

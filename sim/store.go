@@ -306,6 +306,9 @@ func (s *store) ended(err error) {
 
 // Send implements raftstore.Transport. Messages are encoded as on a real connection.
 func (s *store) Send(msgs []*raft_serverpb.RaftMessage) {
+	if s.c.filter != nil {
+		msgs = splitBundles(msgs)
+	}
 	for _, m := range msgs {
 		m = s.knownFields(m)
 		if s.c.onSend != nil {
@@ -317,8 +320,11 @@ func (s *store) Send(msgs []*raft_serverpb.RaftMessage) {
 		if s.dying || to == nil {
 			continue
 		}
-		if !s.replaced() {
-			s.c.checker.Sent(s.id, m)
+		meant := raftMessages(m)
+		for _, one := range meant {
+			if !s.replaced() {
+				s.c.checker.Sent(s.id, one)
+			}
 		}
 		s.c.w.Trace.Add(world.Message, s.p, b)
 		s.c.packets++
@@ -332,7 +338,7 @@ func (s *store) Send(msgs []*raft_serverpb.RaftMessage) {
 		}
 		start := s.startNumber()
 		deliver := s.delayed(to, m, func() { s.c.net.Send(s.p, to.p, func() { to.arrive(start, b, packet) }) })
-		if s.c.filter == nil || m.Message == nil || s.c.filter(s, to, m, deliver) {
+		if s.c.filter == nil || len(meant) == 0 || s.c.filter(s, to, meant[0], deliver) {
 			deliver()
 		}
 	}
@@ -425,6 +431,9 @@ func (s *store) answer(resp *pdpb.RegionHeartbeatResponse) {
 func describe(m *raft_serverpb.RaftMessage) string {
 	if m.IsTombstone {
 		return fmt.Sprintf("region %d peer %d is gone", m.RegionId, m.ToPeer.GetId())
+	}
+	if b := bundleIn(m); b.Len() > 0 {
+		return fmt.Sprintf("bundle of heartbeats %v and responses %v", b.Heartbeats, b.Responses)
 	}
 	if own, _ := storemsg.Decode(m); own != nil {
 		return fmt.Sprintf("region %d %T from store %d", m.RegionId, own, m.FromPeer.GetStoreId())

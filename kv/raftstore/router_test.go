@@ -12,6 +12,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/proto/region"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // Messages of a newer build, and malformed ones, are dropped and counted; others in the same batch are
@@ -29,6 +30,17 @@ func TestUnknownMessagesAreIgnored(t *testing.T) {
 	require.EqualValues(t, 4, r.Unknown())
 	require.Len(t, r.raft[0].take(nil), 1)
 	require.Empty(t, r.store.take(nil))
+}
+
+// A bundle may concern the regions of every worker, and keeps its place among their messages.
+func TestEveryWorkerReceivesABundle(t *testing.T) {
+	r := newRouter(1, 2, Limits{MailboxMessages: 8, LogQueueBytes: 1})
+	bundle := new(raft_serverpb.RaftMessage)
+	storemsg.Bundle{}.Put(bundle, registration.Cluster{})
+	beat := &raft_serverpb.RaftMessage{RegionId: 1, Message: &eraftpb.Message{MsgType: eraftpb.MessageType_MsgHeartbeat}}
+	r.Deliver([]*raft_serverpb.RaftMessage{bundle, beat})
+	require.Equal(t, []machine.Mail{machine.Step{Msg: bundle}, machine.Step{Msg: beat}}, r.owner(1).take(nil))
+	require.Equal(t, []machine.Mail{machine.Step{Msg: bundle}}, r.raft[1-r.worker(1)].take(nil))
 }
 
 // A write that is larger than the limit for waiting writes is accepted when no other write waits: otherwise

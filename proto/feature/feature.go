@@ -49,7 +49,7 @@ type Feature struct {
 }
 
 // Latest is the level that this build registers. Release 0.1.0 registers none, which counts as level 0.
-const Latest uint32 = 8
+const Latest uint32 = 9
 
 // The features, by level.
 var (
@@ -99,13 +99,16 @@ var (
 
 	// GatheredLeaders: the scheduler may save the balancer gather-leader, which an earlier one cannot load.
 	GatheredLeaders = Feature{Name: "leaders that stay together", Level: 8, Closing: true}
+
+	// Bundles: two stores exchange the heartbeats of all their regions in one message (storemsg.Bundle).
+	Bundles = Feature{Name: "heartbeats in bundles", Level: 9}
 )
 
 // All lists the features since release 0.1.0, by level.
 func All() []Feature {
 	return []Feature{
 		DataLevel, StoreMessages, Transactions, BulkLoad, Segments, Healing, SeparateValues, Keyspaces, Access,
-		Safeguards, Encryption, Leases, GatheredLeaders,
+		Safeguards, Encryption, Leases, GatheredLeaders, Bundles,
 	}
 }
 

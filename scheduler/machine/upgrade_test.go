@@ -32,8 +32,8 @@ func TestANewClusterBeginsFinished(t *testing.T) {
 	require.ErrorAs(t, err, &older)
 	require.Equal(t, OlderBuildError{StoreID: 2, Level: 0, Finished: feature.Latest}, *older)
 	require.ErrorContains(t, err,
-		"store 2 runs a build of feature level 0, and the upgrade of this cluster to level 8 is finished")
-	require.ErrorContains(t, err, "Start the store with a build of level 8 or later")
+		"store 2 runs a build of feature level 0, and the upgrade of this cluster to level 9 is finished")
+	require.ErrorContains(t, err, "Start the store with a build of level 9 or later")
 }
 
 // During an upgrade, the known level is the lowest level of all stores, up or down, and a finished level
@@ -54,7 +54,7 @@ func TestAnUpgrade(t *testing.T) {
 
 	_, err := m.FinishUpgrade([]string{"scheduler two does not answer"})
 	require.EqualError(t, err,
-		"the upgrade to feature level 8 cannot be finished yet: scheduler two does not answer; store 3 at d knows level 0. "+
+		"the upgrade to feature level 9 cannot be finished yet: scheduler two does not answer; store 3 at d knows level 0. "+
 			"Upgrade them, or remove those that will not come back")
 
 	put(3, latest())
@@ -103,7 +103,7 @@ func TestAFinishedClusterIsUpgradedAgain(t *testing.T) {
 	require.ErrorContains(t, put(3, registration.Store{}), "Start the store with a build of level 1 or later")
 	_, err := m.FinishUpgrade(nil)
 	require.ErrorContains(t, err,
-		"the upgrade to feature level 8 cannot be finished yet: store 1 at b knows level 1; store 2 at c knows level 1.")
+		"the upgrade to feature level 9 cannot be finished yet: store 1 at b knows level 1; store 2 at c knows level 1.")
 
 	require.NoError(t, put(1, latest()))
 	require.NoError(t, put(2, latest()))
@@ -114,7 +114,7 @@ func TestAFinishedClusterIsUpgradedAgain(t *testing.T) {
 	require.NoError(t, put(2, latest()))
 	s, err := m.FinishUpgrade(nil)
 	d.save(t, s, err)
-	require.ErrorContains(t, put(2, before), "Start the store with a build of level 8 or later")
+	require.ErrorContains(t, put(2, before), "Start the store with a build of level 9 or later")
 }
 
 // A store that cannot come back does not delay the upgrade.
@@ -141,8 +141,8 @@ func TestLostStoresDoNotCount(t *testing.T) {
 // A scheduler whose build is older than the finished level does not lead.
 func TestAnOlderSchedulerDoesNotLead(t *testing.T) {
 	var older *OlderSchedulerError
-	require.ErrorAs(t, NewLoader(cfg, t0).Take(finishedKey, []byte("9")), &older)
+	require.ErrorAs(t, NewLoader(cfg, t0).Take(finishedKey, []byte("10")), &older)
 	require.ErrorContains(t, older,
-		"this scheduler's build knows feature level 8, and the upgrade of the cluster to level 9 is finished")
+		"this scheduler's build knows feature level 9, and the upgrade of the cluster to level 10 is finished")
 	require.ErrorContains(t, NewLoader(cfg, t0).Take(finishedKey, []byte("two")), "decode raft/finished")
 }

@@ -41,7 +41,7 @@ func TestUpgradeIsShownAndFinished(t *testing.T) {
 	require.Equal(t, feature.Latest, *u.Schedulers[0].Level)
 	code, answer := own(http.MethodPost, "/upgrade/finish")
 	require.Equal(t, http.StatusConflict, code)
-	require.Contains(t, answer, "the upgrade to feature level 8 cannot be finished yet: "+old)
+	require.Contains(t, answer, "the upgrade to feature level 9 cannot be finished yet: "+old)
 
 	put := func(self registration.Store) *pdpb.PutStoreResponse {
 		ctx := metadata.AppendToOutgoingContext(r.ctx, registration.StoreHeader, registration.Encode(self))
@@ -62,5 +62,5 @@ func TestUpgradeIsShownAndFinished(t *testing.T) {
 	require.Equal(t, feature.Latest, u.Finished)
 	require.Empty(t, u.Waiting)
 	require.Contains(t, put(registration.Store{}).Header.Error.GetMessage(),
-		"Start the store with a build of level 8 or later")
+		"Start the store with a build of level 9 or later")
 }

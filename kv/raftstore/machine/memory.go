@@ -84,6 +84,7 @@ func (p *peer) dropEntries() {
 func (m *RaftMachine) dropIfIdle(p *peer) {
 	if p.ticks-p.hibernation.busyAt == uint64(m.cfg.ElectionTicks) {
 		p.dropEntries()
+		m.updateMemory(p)
 	}
 }
 

@@ -31,6 +31,8 @@ func extraNeeds(t raft_serverpb.ExtraMessageType) (feature.Feature, bool) {
 		return feature.StoreMessages, true
 	case storemsg.TypeHealing:
 		return feature.Healing, true
+	case storemsg.TypeBundle:
+		return feature.Bundles, true
 	}
 	return feature.Feature{}, false
 }

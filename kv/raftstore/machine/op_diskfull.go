@@ -11,6 +11,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/rules"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -103,7 +104,8 @@ func (m *RaftMachine) setOwnUsage(own DiskUsage) {
 
 // handleDiskUsage records the disk usage of a message's sender.
 func (m *RaftMachine) handleDiskUsage(msg *raft_serverpb.RaftMessage) {
-	if msg.Message != nil && (msg.DiskUsage != disk_usage.DiskUsage_Normal || len(m.fullDisks) > 0) {
+	hasUsage := msg.Message != nil || storemsg.IsBundle(msg)
+	if hasUsage && (msg.DiskUsage != disk_usage.DiskUsage_Normal || len(m.fullDisks) > 0) {
 		m.fullDisks.set(msg.FromPeer.GetStoreId(), msg.DiskUsage)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/proto/consistency"
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -17,7 +18,7 @@ import (
 func healingRig(t *testing.T, r *metapb.Region) *rig {
 	g := newRig(t, r)
 	g.raft.cfg.AutoRepair = true
-	g.run(ClusterLevel{registration.Cluster{Known: 99}})
+	g.run(ClusterLevel{registration.Cluster{Known: feature.Healing.Level}})
 	return g
 }
 
@@ -168,7 +169,7 @@ func wrongFollower(t *testing.T) *rig {
 	p := g.raft.peers[1]
 	p.damage = damage{}
 	g.raft.cfg.AutoRepair = true
-	g.run(ClusterLevel{registration.Cluster{Known: 99}})
+	g.run(ClusterLevel{registration.Cluster{Known: feature.Healing.Level}})
 	g.outcomes()
 	g.steps()
 	p.check = HashCheck{LeaderIndex: log[1].Index, LeaderHash: 5}

@@ -115,12 +115,7 @@ func (p *peer) isIdle() bool {
 		p.persist.given != p.persist.done || p.log.wanted.asked {
 		return false
 	}
-	for _, op := range p.operations() {
-		if op.busy(p) {
-			return false
-		}
-	}
-	return p.node.Settled()
+	return !p.isBusy() && p.node.Settled()
 }
 
 // considerHibernation runs after a peer's tick. began is true if the tick has started a heartbeat round.

@@ -58,10 +58,12 @@ func (c *contact) busy(*peer) bool { return len(c.departed) > 0 }
 func (p *peer) noteLeader(msg *raft_serverpb.RaftMessage) {
 	switch msg.Message.GetMsgType() {
 	case eraftpb.MessageType_MsgAppend, eraftpb.MessageType_MsgHeartbeat, eraftpb.MessageType_MsgSnapshot:
-		p.contact.leaderSeenAt, p.contact.maybeStale = p.ticks, false
+		p.noteLeaderSeen()
 	}
 	p.contact.confVer = max(p.contact.confVer, msg.RegionEpoch.GetConfVer())
 }
+
+func (p *peer) noteLeaderSeen() { p.contact.leaderSeenAt, p.contact.maybeStale = p.ticks, false }
 
 // confVer returns the conf_ver of the last change of members that is known to include this peer. If the peer
 // has applied its removal, it is the conf_ver of the removal.

@@ -5,7 +5,7 @@ package machine
 // peer.operations. Otherwise the peer could hibernate before the operation is complete, and callers would get
 // no answer when the store stops.
 type operation interface {
-	// busy reports whether the operation has work, for which the peer must stay awake.
+	// busy reports whether the operation has work. Then the peer stays awake, and proceed runs at each tick.
 	busy(p *peer) bool
 	// proceed runs in each round that processes the peer, after raft. It ends the operation if it is complete,
 	// or if this peer can no longer complete it, for example because it has lost the leadership.
@@ -42,6 +42,16 @@ func (p *peer) operations() [13]operation {
 		// A merge is the last one, because it may abandon the writes and reads.
 		&p.merge, // op_merge.go
 	}
+}
+
+// isBusy reports whether any operation of a peer has work.
+func (p *peer) isBusy() bool {
+	for _, op := range p.operations() {
+		if op.busy(p) {
+			return true
+		}
+	}
+	return false
 }
 
 // abandon abandons all operations of a peer.

@@ -53,23 +53,26 @@ func threeRegion() *metapb.Region {
 }
 
 // newRig returns store 1 with the given region.
-func newRig(t *testing.T, r *metapb.Region) *rig {
+func newRig(t *testing.T, r *metapb.Region) *rig { return newRigOf(t, testConfig(1), r) }
+
+func newRigOf(t *testing.T, cfg Config, regions ...*metapb.Region) *rig {
 	at := logstore.EntryID{Index: logstore.InitIndex, Term: logstore.InitTerm}
 	found := StoreState{Tombstones: map[uint64]rules.Tombstone{}}
-	found.Regions = []Restored{{
-		Region: r, PeerID: region.FindPeerOn(r, 1).Id, Apply: apply.State(at, at),
-		Raft: InitialState(nil),
-	}}
+	for _, r := range regions {
+		found.Regions = append(found.Regions, Restored{
+			Region: r, PeerID: region.FindPeerOn(r, cfg.StoreID).Id, Apply: apply.State(at, at), Raft: InitialState(nil),
+		})
+	}
 	g := &rig{
 		t: t, db: memdb.New(), logs: make(map[uint64]*raft_serverpb.RaftLocalState),
 		views: make(map[uint64]*RegionView), now: 1,
 	}
 	var err error
-	g.raft, err = NewRaftMachine(testConfig(1), found.Regions)
+	g.raft, err = NewRaftMachine(cfg, found.Regions)
 	require.NoError(t, err)
-	g.store, err = NewStoreMachine(1, found)
+	g.store, err = NewStoreMachine(cfg.StoreID, found)
 	require.NoError(t, err)
-	g.apply = NewApplyMachine(1, found)
+	g.apply = NewApplyMachine(cfg.StoreID, found)
 	return g
 }
 

@@ -25,12 +25,13 @@ const (
 	TypeLiveness    raft_serverpb.ExtraMessageType = 1_000_001
 	TypeCommitMerge raft_serverpb.ExtraMessageType = 1_000_002
 	TypeHealing     raft_serverpb.ExtraMessageType = 1_000_003
+	TypeBundle      raft_serverpb.ExtraMessageType = 1_000_004
 )
 
 // ErrMalformed means that no build of shoal wrote the message.
 var ErrMalformed = errors.New("malformed message between stores")
 
-// Message is a Liveness, a CommitMerge or a Healing.
+// Message is a Liveness, a CommitMerge, a Healing or a Bundle.
 type Message interface {
 	// Put writes the message into m, in a form that every store of the cluster can read.
 	Put(m *raft_serverpb.RaftMessage, c registration.Cluster)
@@ -106,6 +107,8 @@ func Decode(m *raft_serverpb.RaftMessage) (Message, error) {
 		return CommitMerge(body), nil
 	case TypeHealing:
 		return decodeHealing(m.ExtraCtx)
+	case TypeBundle:
+		return decodeBundle(m.ExtraCtx)
 	case TypeLiveness:
 		bootID, n := binary.Uvarint(m.ExtraCtx) // 0 if it is malformed
 		return livenessOf(bootID, m.ExtraCtx[max(0, n):])

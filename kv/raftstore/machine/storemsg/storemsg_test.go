@@ -104,7 +104,7 @@ func TestDecodeRefuses(t *testing.T) {
 // FuzzDecode checks that every input is rejected, or is a message that both forms preserve.
 func FuzzDecode(f *testing.F) {
 	for _, own := range []Message{
-		Liveness{BootID: 5}, Liveness{5, Condition{7, true}}, CommitMerge{Index: 9, Source: source()}, healing(),
+		Liveness{BootID: 5}, Liveness{5, Condition{7, true}}, CommitMerge{Index: 9, Source: source()}, healing(), bundle(),
 	} {
 		for _, known := range []uint32{1, 2} {
 			var m raft_serverpb.RaftMessage

@@ -1,0 +1,47 @@
+package storemsg
+
+import (
+	"testing"
+
+	"github.com/pingcap/kvproto/pkg/raft_serverpb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/raft"
+)
+
+func bundle() Bundle {
+	return Bundle{
+		[]Heartbeat{{1, raft.Heartbeat{From: 2, To: 3, Term: 4, Round: 5, RoundStart: 6, Commit: 7, Cancelled: 8}}},
+		[]HeartbeatResponse{{11, raft.HeartbeatResponse{
+			From: 12, To: 13, Term: 14, Round: 15, RoundStart: 16, Commit: 17, Hold: 300, Stall: raft.StallWrite,
+		}}},
+	}
+}
+
+// Stores of other releases read these bytes, so they must not change.
+func TestTheEncodingOfABundle(t *testing.T) {
+	var m raft_serverpb.RaftMessage
+	bundle().Put(&m, registration.Cluster{})
+	require.EqualValues(t, 1_000_004, m.ExtraMsg.Type)
+	whole := m.ExtraCtx
+	require.Equal(t, []byte{1, 1, 1, 2, 3, 4, 5, 6, 7, 8, 11, 12, 13, 14, 15, 16, 17, 0xac, 2, 2}, whole)
+
+	for _, m.ExtraCtx = range [][]byte{whole, append(whole, "from a later release"...)} {
+		own, err := Decode(&m)
+		require.NoError(t, err)
+		require.Equal(t, bundle(), own)
+	}
+	for n := range whole {
+		m.ExtraCtx = whole[:n]
+		_, err := Decode(&m)
+		require.ErrorIs(t, err, ErrMalformed, "%d bytes", n)
+	}
+}
+
+func TestABundleHasALimit(t *testing.T) {
+	var m raft_serverpb.RaftMessage
+	Bundle{make([]Heartbeat, MaxBundle), make([]HeartbeatResponse, 1)}.Put(&m, registration.Cluster{})
+	_, err := Decode(&m)
+	require.ErrorContains(t, err, "the limit is 1024")
+}
