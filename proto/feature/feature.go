@@ -102,13 +102,18 @@ var (
 
 	// Bundles: two stores exchange the heartbeats of all their regions in one message (storemsg.Bundle).
 	Bundles = Feature{Name: "heartbeats in bundles", Level: 9}
+
+	// Bounds: a prewrite tells Shoal's own client above which timestamp it may commit. The client then commits
+	// the other keys at a timestamp that may not be issued yet, which a store of release 0.5.0 takes for an
+	// issued one.
+	Bounds = Feature{Name: "commits across regions with one timestamp", Level: 9, Closing: true}
 )
 
 // All lists the features since release 0.1.0, by level.
 func All() []Feature {
 	return []Feature{
 		DataLevel, StoreMessages, Transactions, BulkLoad, Segments, Healing, SeparateValues, Keyspaces, Access,
-		Safeguards, Encryption, Leases, GatheredLeaders, Bundles,
+		Safeguards, Encryption, Leases, GatheredLeaders, Bundles, Bounds,
 	}
 }
 
