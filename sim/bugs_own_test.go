@@ -41,6 +41,14 @@ var ownBugs = []bug{
 		old: `CommitAt: x.above, `, broken: ``,
 	},
 	{
+		name: "own-bound-ignores-the-readers", pitfall: "T34", file: "kv/txn/kv_prewrite.go",
+		old: `resp.MinCommitTs = c.least`, broken: `resp.MinCommitTs = c.req.StartVersion + 1`,
+	},
+	{
+		name: "own-bound-counts-as-issued", pitfall: "T29", file: "internal/keyclient/two_phases.go",
+		old: `first.above = x.bound - 1`, broken: `first.above = x.bound`,
+	},
+	{
 		name: "own-commit-is-sent-again", pitfall: "T31", file: "internal/keyclient/commit.go",
 		old: "	o.once = true\n", broken: "",
 	},

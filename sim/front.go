@@ -18,6 +18,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/storage/raftkv"
 	"github.com/shoal-kv/shoal/proto/access"
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -58,6 +59,9 @@ type front struct {
 // allKeys is the limit of the scan with which the judge reads all keys.
 const allKeys = 1 << 20
 
+// startsBehind is the probability that a store serves requests without any feature, until its next start.
+const startsBehind = 0.15
+
 func newFront(s *store) *front {
 	f := &front{
 		s: s,
@@ -73,6 +77,11 @@ func newFront(s *store) *front {
 		rng:      s.c.w.Rand(fmt.Sprint("front/", s.id, "/", s.c.w.Now())),
 		named:    make(map[meeting]bool),
 		rights:   make(map[uint32]*access.Rights),
+	}
+	// Runs with transactions have no upgrades, so some starts of a store stand in for a build of an earlier
+	// release, or for a store that has not heard of the finished upgrade.
+	if !world.Chance(f.rng, startsBehind) {
+		f.rules.Uses = func(used feature.Feature) bool { return used.Level <= s.level && used.On(s.cluster) }
 	}
 	f.executor.AskAgainFor = time.Second // locks are abandoned so often that none would be handed over
 	f.executor.MaxLead = request.MaxLead

@@ -24,6 +24,16 @@ func TestDeliberateBugsOfTheClient(t *testing.T) {
 		Name: "an undetermined commit is rolled back", File: "two_phases.go",
 		Old: " && errcode.Of(err) != errcode.Undetermined {", Broken: " {",
 	})
+	bugs.Catch(t, "TestACommitIsAboveAllBounds", bugs.Bug{
+		Name: "only the last bound counts", File: "two_phases.go", Old: "max(x.bound, resp.MinCommitTs)", Broken: "resp.MinCommitTs",
+	}, bugs.Bug{
+		Name: "one bound is enough", File: "two_phases.go", Old: "x.unbounded || resp.MinCommitTs == 0", Broken: "x.bound == 0 && resp.MinCommitTs == 0",
+	}, bugs.Bug{
+		Name: "a bound counts as issued", File: "two_phases.go", Old: "x.bound - 1", Broken: "x.bound",
+	})
+	bugs.Catch(t, "TestOtherRegionsCommitAtAnIssuedTimestamp", bugs.Bug{
+		Name: "a store of release 0.5.0 gets a chosen timestamp", File: "two_phases.go", Old: "x.bound == 0 && commitTS", Broken: "false && commitTS",
+	})
 	bugs.Catch(t, "TestAnAsynchronousCommitIsRecovered", bugs.Bug{
 		Name: "only the primary lock counts", File: "resolve.go", Old: "commitTS = max(commitTS, l.MinCommitTs)", Broken: "",
 	})

@@ -1,6 +1,7 @@
 package keyclient
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"strings"
@@ -20,14 +21,16 @@ import (
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 )
 
-// scripted is a cluster with two regions, which meet at m. The simulator tests the client with real stores,
-// but seldom draws the schedules of these tests.
+// scripted is a cluster with three regions, which meet at m and at zz. The simulator tests the client with
+// real stores, but seldom draws the schedules of these tests.
 type scripted struct {
 	Env
 	ts uint64
 	// answer returns the response to a request; nil loses it. sent describes the requests.
 	answer func(Request) Response
 	sent   []string
+	// rounds is the number of calls of Exchange, and waited that of rounds and timestamps before Background.
+	rounds, waited int
 	// code accompanies each response.
 	code errcode.Code
 	// now is the time, and every is the work of the last call of Every, until it is stopped.
@@ -35,8 +38,10 @@ type scripted struct {
 	every func(context.Context)
 }
 
+const firstTS = 10
+
 func newScripted(answer func(Request) Response) (*Client, *scripted) {
-	e := &scripted{ts: 10, now: time.Second, answer: answer}
+	e := &scripted{ts: firstTS, now: time.Second, answer: answer}
 	return New(e, Config{}), e
 }
 
@@ -49,23 +54,32 @@ func (e *scripted) Every(_ context.Context, _ time.Duration, work func(context.C
 	return func() { e.every = nil }
 }
 
-func (*scripted) Background(ctx context.Context, work func(context.Context)) { work(ctx) }
+func (e *scripted) Background(ctx context.Context, work func(context.Context)) {
+	e.waited = e.rounds + e.timestamps()
+	work(ctx)
+}
+
+// timestamps returns the number of timestamps that the client has fetched.
+func (e *scripted) timestamps() int { return int(e.ts - firstTS) }
 
 func (*scripted) Outlast(ctx context.Context) (context.Context, context.CancelFunc) {
 	return ctx, func() {}
 }
 
 func (*scripted) Locate(_ context.Context, stored []byte) (*metapb.Region, *metapb.Peer, error) {
-	r, boundary := &metapb.Region{Peers: []*metapb.Peer{{}}}, memcomparable.Encode(nil, []byte("m"))
-	if stored[0] < 'm' {
-		r.EndKey = boundary
-	} else {
-		r.StartKey = boundary
+	r := &metapb.Region{Peers: []*metapb.Peer{{}}}
+	for _, key := range []string{"m", "zz"} {
+		if boundary := memcomparable.Encode(nil, []byte(key)); bytes.Compare(stored, boundary) >= 0 {
+			r.StartKey = boundary
+		} else if r.EndKey == nil {
+			r.EndKey = boundary
+		}
 	}
 	return r, nil, nil
 }
 
 func (e *scripted) Exchange(_ context.Context, calls []Call) {
+	e.rounds++
 	for i := range calls {
 		e.sent = append(e.sent, describe(calls[i].Request))
 		calls[i].Response = e.answer(calls[i].Request)
@@ -352,7 +366,8 @@ func TestAnOutageLengthensNoLaterTTL(t *testing.T) {
 	require.EqualValues(t, (baseTTL + slowTTL).Milliseconds(), ttl)
 }
 
-// T29: the store of the primary key has chosen a timestamp that the scheduler has not issued yet.
+// T29: the store of the primary key has chosen a timestamp that the scheduler has not issued yet. The other
+// store has returned no bound, so it may be of release 0.5.0.
 func TestOtherRegionsCommitAtAnIssuedTimestamp(t *testing.T) {
 	c, e := newScripted(nil)
 	e.answer = func(req Request) Response {

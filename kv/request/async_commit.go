@@ -6,7 +6,7 @@ import (
 
 // A transaction that needs no second phase has no commit timestamp from the scheduler: its stores choose one.
 // An asynchronous commit is complete when all keys are locked, a one-phase commit when its records are
-// written.
+// written. A prewrite that returns a bound (kv/txn/kv_prewrite.go) follows the same rules.
 //
 // T7: the timestamp must be above the version of every reader that did not see the transaction. Therefore a
 // reader first records its version for its keys (read_versions.go). Then it waits for the writes in progress

@@ -40,3 +40,16 @@ func TestDeliberateBugsOfValidations(t *testing.T) {
 		Old: "v.limit = maxVisitedUnderLatches", Broken: "",
 	})
 }
+
+func TestDeliberateBugsOfBounds(t *testing.T) {
+	bugs.Catch(t, "TestARepeatedPrewriteHasABoundAboveEarlierLeaders", bugs.Bug{
+		Name: "existing locks need no new bound", File: "kv_prewrite.go",
+		Old: "resp.MinCommitTs = c.least", Broken: "if resp.MinCommitTs = p.StartTS + 1; p.fresh { resp.MinCommitTs = c.least }",
+	})
+	bugs.Catch(t, "TestWhoGetsNoBound", bugs.Bug{
+		Name: "a failed asynchronous commit gets a bound", File: "kv_prewrite.go",
+		Old: "&& !c.req.UseAsyncCommit && !c.req.TryOnePc &&", Broken: "&&",
+	}, bugs.Bug{
+		Name: "bounds do not wait for their feature", File: "kv_prewrite.go", Old: "c.Uses(feature.Bounds)", Broken: "feature.Bounds.Closing",
+	})
+}
