@@ -56,19 +56,47 @@ func (t *thread) attemptOwn(work func(*ownTxn)) (decided bool) {
 	const attempts = 3
 	ctx := t.ownContext()
 	for n := 0; ; n++ {
-		x := &ownTxn{
-			ctx: ctx, cl: t.cl, txn: t.cl.own().Begin(), record: t.cl.c.txns.history.Begin(t.cl.id),
-			read: make(map[string]bool), writes: make(map[string]keyclient.Write),
-		}
-		if x.at, x.err = x.txn.Timestamp(ctx); x.err == nil {
+		x := t.cl.beginOwn(ctx)
+		if x.err == nil {
 			work(x)
 			x.mayGiveUp(quitters)
+			x.mayBeOvertaken()
 		}
 		x.commit(n > 0)
 		if !errcode.RolledBack(x.err) || n == attempts-1 {
 			return !x.record.Open()
 		}
 	}
+}
+
+// beginOwn begins a transaction, and gets its timestamp.
+func (cl *client) beginOwn(ctx *ownContext) *ownTxn {
+	x := &ownTxn{
+		ctx: ctx, cl: cl, txn: cl.own().Begin(), record: cl.c.txns.history.Begin(cl.id),
+		read: make(map[string]bool), writes: make(map[string]keyclient.Write),
+	}
+	x.at, x.err = x.txn.Timestamp(ctx)
+	return x
+}
+
+// overtaken is the share of the transactions with several writes that a younger reader overtakes.
+const overtaken = 0.3
+
+// mayBeOvertaken lets a younger transaction read a key that this one is about to lock. The commit must then
+// be above that reader, although the stores of the other keys know nothing of it (T34).
+func (x *ownTxn) mayBeOvertaken() {
+	if x.err != nil || len(x.writes) < 2 || !world.Chance(x.cl.rng, overtaken) {
+		return
+	}
+	key := pick(x.cl.rng, slices.Sorted(maps.Keys(x.writes))...)
+	if isLoaded(key) { // the history does not know its values
+		return
+	}
+	reader := x.cl.beginOwn(x.ctx)
+	if reader.err == nil {
+		reader.get([]byte(key))
+	}
+	reader.commit(false)
 }
 
 func (x *ownTxn) prefix() []byte { return x.cl.own().Bounds().Start }
@@ -146,6 +174,10 @@ func (x *ownTxn) work() {
 	if world.Chance(x.cl.rng, 0.03) { // a slow program: gc may have deleted what it reads
 		x.ctx.sleep(world.Between(x.cl.rng, 0, longThought))
 	}
+	if world.Chance(x.cl.rng, spreads) {
+		x.spread()
+		return
+	}
 	g := x.cl.group()
 	if world.Chance(x.cl.rng, 0.4) {
 		x.look(x.cl.registers())
@@ -191,6 +223,22 @@ func (x *ownTxn) skew() {
 			x.look(x.cl.registers())
 		}
 		x.putRegister(x.cl.registers().keys[x.cl.rng.IntN(groupKeys)])
+	}
+}
+
+// spreads is the share of the transactions that call spread. The keys of most others are in one region.
+const spreads = 0.3
+
+// spread changes registers all over the keys, and reads no others. So it needs no validation, like a transfer
+// between regions.
+func (x *ownTxn) spread() {
+	groups := slices.DeleteFunc(slices.Clone(x.cl.keys.groups), func(g *group) bool { return g.use() != registers })
+	for n := 2 + x.cl.rng.IntN(2); n > 0; n-- {
+		key := pick(x.cl.rng, groups...).keys[x.cl.rng.IntN(groupKeys)]
+		if world.Chance(x.cl.rng, 0.7) {
+			x.get(key)
+		}
+		x.putRegister(key)
 	}
 }
 

@@ -106,8 +106,11 @@ func (c *Config) SetCareless() {
 }
 
 // SetOwnClient makes most transactions serializable, in a cluster in which they meet each other often.
+// Half of the runs keep their small regions, so that many transactions span several.
 func (c *Config) SetOwnClient() {
+	splits := c.Machine.Split
 	c.SetCareless()
+	c.Machine.Split = pick(world.Stream(c.Seed, "swarm/own-regions"), splits, c.Machine.Split)
 	c.Careless, c.HotKeys, c.OwnClient = false, false, 0.85
 }
 
