@@ -82,7 +82,7 @@ func (rn *RawNode) StepHeartbeat(h Heartbeat) (HeartbeatResponse, bool) {
 		return HeartbeatResponse{}, false
 	}
 	return HeartbeatResponse{
-		From: r.id, To: h.From, Term: r.Term, Round: h.Round, RoundStart: h.RoundStart,
+		From: h.To, To: h.From, Term: h.Term, Round: h.Round, RoundStart: h.RoundStart,
 		Commit: m.Commit, Hold: m.Index, Stall: stallOf(&m),
 	}, true
 }
