@@ -110,6 +110,28 @@ func TestFollowersLearnACommitFromABundle(t *testing.T) {
 	}
 }
 
+// A lone put costs two appends and their acknowledgements, and one synced entry on each store. Its commit
+// needs no message and no write of its own.
+func TestTheCostOfAPut(t *testing.T) {
+	stores := newTrio(t, 1, feature.Bundles.Level)
+	for _, g := range stores {
+		g.rounds = nil
+	}
+	leader := stores.leaderOf(1)
+	leader.run(leader.put("a", 1, func(err error) { require.NoError(t, err) }))
+	require.Len(t, stores.exchange(), 4)
+	require.Len(t, stores.ticks(2), 4, "one bundle in each direction")
+	for _, g := range stores {
+		var writes []LogWrite
+		for _, round := range g.rounds {
+			writes = append(writes, round.Write...)
+		}
+		require.Len(t, writes, 1)
+		require.Len(t, writes[0].Entries, 1)
+		require.True(t, g.has("a"))
+	}
+}
+
 func TestRegionsHibernateAfterBundles(t *testing.T) {
 	stores := newTrio(t, 3, feature.Bundles.Level)
 	for _, g := range stores {
