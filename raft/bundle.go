@@ -56,9 +56,9 @@ func (rn *RawNode) TickBundled(bundle func(Heartbeat)) {
 }
 
 // needsMessage reports whether a member's heartbeat of the current round must be a message. This is true
-// until the member follows this leader. A member that has stopped answering gets a message twice in an
-// election timeout, which is soon enough to prevent its campaign. Messages in each round would add to the
-// load of a member that is only slow.
+// until the member follows this leader. A member that ignores bundles gets a message after each half of an
+// election timeout without a response, so that it does not campaign. Messages in each round would add to
+// the load of a member that is only slow.
 func (r *Raft) needsMessage(pr *Progress) bool {
 	if pr.round == 0 || pr.Match == 0 {
 		return true

@@ -96,13 +96,17 @@ func (k *leaderMemory) order(t *Task, issued uint64, chooses bool) {
 	}
 }
 
-// register makes a task a writer.
+// register makes a task a writer, unless it needs a proof and must not wait for it.
 func (k *leaderMemory) register(t *Task, issued uint64) {
 	o := &t.order
 	o.least = max(issued+1, t.needs.Version+1, t.needs.Newest)
 	o.wanted = max(o.least, k.reads.newest(t)+1)
 	if t.needs.Overwrites {
 		o.wanted = max(o.wanted, k.recent.newest(t)+1)
+	}
+	if o.unproven() && t.needs.WithoutProof {
+		o.least, o.wanted = 0, 0
+		return
 	}
 	if t.batch != nil { // it waits for timestamps of its own, which are above all of these
 		o.wanted = o.least

@@ -31,6 +31,7 @@ func boundIn(resp request.Response) uint64 { return resp.(*kvrpcpb.PrewriteRespo
 func TestAReaderMeetsABoundAtEveryStep(t *testing.T) {
 	s := synced(t).upgraded()
 	require.True(t, s.run(getAtVersion("c", 100)).(*kvrpcpb.GetResponse).NotFound)
+	s.x.Close(100)
 	require.EqualValues(t, 101, boundIn(s.run(boundedOf(10))))
 
 	s = synced(t).upgraded()
@@ -46,15 +47,6 @@ func TestAReaderMeetsABoundAtEveryStep(t *testing.T) {
 		require.False(t, lock.UseAsyncCommit)
 		require.Zero(t, lock.MinCommitTs)
 	}
-}
-
-// T29: the version of a reader whose clock is ahead does not raise a bound beyond the scheduler's time.
-func TestABoundIsAtMostOneAboveAnIssuedTimestamp(t *testing.T) {
-	s := synced(t).upgraded()
-	s.run(getAtVersion("c", 100))
-	writer, step := s.begin("", boundedOf(10))
-	require.Equal(t, request.Write, s.proven(writer, step, 40))
-	require.EqualValues(t, 41, boundIn(s.write(writer)))
 }
 
 // T20: a bound is above the closed timestamp, and holds the next one back until its lock is visible.
@@ -88,6 +80,10 @@ func TestWhoGetsNoBound(t *testing.T) {
 		"a store without a scheduler": func(s *leading, _ *kvrpcpb.PrewriteRequest) { s.x.Timestamp = nil },
 		"an asynchronous commit that needs two phases": func(_ *leading, q *kvrpcpb.PrewriteRequest) {
 			q.UseAsyncCommit, q.MaxCommitTs = true, 10
+		},
+		// T29: the reader's clock may be ahead. The prewrite does not wait for the scheduler to find that out.
+		"a reader above the issued timestamps": func(s *leading, _ *kvrpcpb.PrewriteRequest) {
+			s.run(getAtVersion("c", 100))
 		},
 		"a conflict": func(s *leading, _ *kvrpcpb.PrewriteRequest) { s.run(onePCOf(20, "c")) },
 		"a lock":     func(s *leading, _ *kvrpcpb.PrewriteRequest) { s.run(prewriteOf(20, put("c", "v"))) },

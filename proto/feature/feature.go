@@ -103,9 +103,9 @@ var (
 	// Bundles: two stores exchange the heartbeats of all their regions in one message (storemsg.Bundle).
 	Bundles = Feature{Name: "heartbeats in bundles", Level: 9}
 
-	// Bounds: a prewrite tells Shoal's own client above which timestamp it may commit. The client then commits
-	// the other keys at a timestamp that may not be issued yet, which a store of release 0.5.0 takes for an
-	// issued one.
+	// Bounds: a prewrite returns to Shoal's own client the least timestamp at which it may commit. The client
+	// then commits the other keys at a timestamp that may not be issued yet. A store of release 0.5.0 would
+	// assume that it is issued.
 	Bounds = Feature{Name: "commits across regions with one timestamp", Level: 9, Closing: true}
 )
 

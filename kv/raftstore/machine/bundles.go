@@ -96,8 +96,9 @@ func (m *RaftMachine) handleBundle(msg *raft_serverpb.RaftMessage) {
 	}
 }
 
-// acceptsBundles reports whether a heartbeat or a response from a peer concerns only raft. Otherwise the peer
-// ignores it, and the leader falls back to messages, to which the rules of handleStep and takeReady apply.
+// acceptsBundles reports whether a bundled heartbeat or response from a peer may go directly to raft. In the
+// other cases handleStep or takeReady has a special rule for a message, for example to tell a sender that it
+// was removed. So the peer ignores the bundle, and the leader falls back to messages.
 func (p *peer) acceptsBundles(from, storeID uint64) bool {
 	if p.ending || p.removed || p.merge.yielded || p.snap.installing || p.isFirstStatePending() {
 		return false
