@@ -132,6 +132,22 @@ func TestTheCostOfAPut(t *testing.T) {
 	}
 }
 
+// A peer is not processed at a tick without work, but its view must not keep old indexes.
+func TestTheNextTickPublishesPostponedIndexes(t *testing.T) {
+	stores := newTrio(t, 1, feature.Bundles.Level)
+	leader := stores.leaderOf(1)
+	for _, key := range []string{"a", "b"} {
+		leader.run(leader.put(key, 1, func(err error) { require.NoError(t, err) }))
+		stores.exchange()
+	}
+	for _, g := range stores {
+		p := g.raft.peers[1]
+		require.NotEqual(t, p.logStatus(), g.views[1].Log)
+		g.run(Tick{})
+		require.Equal(t, p.logStatus(), g.views[1].Log)
+	}
+}
+
 func TestRegionsHibernateAfterBundles(t *testing.T) {
 	stores := newTrio(t, 3, feature.Bundles.Level)
 	for _, g := range stores {

@@ -17,7 +17,7 @@ import (
 func TestEveryOperationIsInTheList(t *testing.T) {
 	nothingWaitsFor := []string{
 		"regionID", "id", "node", "log", "region", "siblings", "applied", "unapplied", "persist", "members", "ticks",
-		"view", "publishedAt", "hibernation", "memory", "check", "succession", "mustLeave", "dirty", "removed", "ending",
+		"view", "published", "hibernation", "memory", "check", "succession", "mustLeave", "dirty", "removed", "ending",
 		"observer",
 	}
 	listed := make(map[reflect.Type]bool)
