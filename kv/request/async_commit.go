@@ -96,7 +96,7 @@ func (k *leaderMemory) order(t *Task, issued uint64, chooses bool) {
 	}
 }
 
-// register makes a task a writer, unless it needs a proof and must not wait for it.
+// register makes a task a writer. It skips a task with an optional bound that would wait for the scheduler.
 func (k *leaderMemory) register(t *Task, issued uint64) {
 	o := &t.order
 	o.least = max(issued+1, t.needs.Version+1, t.needs.Newest)
@@ -104,7 +104,7 @@ func (k *leaderMemory) register(t *Task, issued uint64) {
 	if t.needs.Overwrites {
 		o.wanted = max(o.wanted, k.recent.newest(t)+1)
 	}
-	if o.unproven() && t.needs.WithoutProof {
+	if o.unproven() && t.needs.OptionalBound {
 		o.least, o.wanted = 0, 0
 		return
 	}
@@ -192,7 +192,7 @@ func (t *Task) boundCommand() Command {
 	switch {
 	case t.needs.Issued != nil:
 		return t.needs.Issued(t.order.issued)
-	case t.order.least == 0:
+	case t.order.least == 0, t.needs.OptionalBound && !t.isSynced():
 		return t.command
 	case !t.isSynced():
 		return nil

@@ -113,7 +113,7 @@ func (t *Task) knownUsers() [][]byte {
 // had to choose a commit timestamp, and may not do so yet (leadership.go).
 func (k *leaderMemory) executed(t *Task) (synced bool) {
 	k.learn(t)
-	if t.read.err == nil && t.order.least > 0 && !t.isSynced() {
+	if t.read.err == nil && t.order.least > 0 && !t.isSynced() && !t.needs.OptionalBound {
 		return false
 	}
 	t.write.inMemory = false

@@ -64,11 +64,9 @@ func TestARepeatedPrewriteHasABoundAboveEarlierLeaders(t *testing.T) {
 	s := synced(t).upgraded().timed()
 	s.run(boundedOf(10))
 	s.term++
-	again, step := s.begin("again", boundedOf(10))
-	require.Equal(t, request.Wait, step)
+	require.Equal(t, &kvrpcpb.PrewriteResponse{}, s.run(boundedOf(10)), "it does not wait for the scheduler")
 	s.answer(200)
-	require.Equal(t, request.Answer, s.read(again, request.Read))
-	require.Equal(t, &kvrpcpb.PrewriteResponse{MinCommitTs: 201}, again.Result.Response)
+	require.Equal(t, &kvrpcpb.PrewriteResponse{MinCommitTs: 201}, s.run(boundedOf(10)))
 }
 
 func TestWhoGetsNoBound(t *testing.T) {

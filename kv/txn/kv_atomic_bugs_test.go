@@ -45,6 +45,9 @@ func TestDeliberateBugsOfBounds(t *testing.T) {
 	bugs.Catch(t, "TestARepeatedPrewriteHasABoundAboveEarlierLeaders", bugs.Bug{
 		Name: "existing locks need no new bound", File: "kv_prewrite.go",
 		Old: "resp.MinCommitTs = c.least", Broken: "if resp.MinCommitTs = p.StartTS + 1; p.fresh { resp.MinCommitTs = c.least }",
+	}, bugs.Bug{
+		Name: "a bound waits for the scheduler", File: "kv_prewrite.go",
+		Old: "needs.OptionalBound = c.returnsBound()", Broken: "needs.OptionalBound = false",
 	})
 	bugs.Catch(t, "TestWhoGetsNoBound", bugs.Bug{
 		Name: "a failed asynchronous commit gets a bound", File: "kv_prewrite.go",
