@@ -96,7 +96,7 @@ func (k *leaderMemory) order(t *Task, issued uint64, chooses bool) {
 	}
 }
 
-// register makes a task a writer. It skips a task with an optional bound that would wait for the scheduler.
+// register makes a task a writer. It skips a task with an optional bound that would need a proof (T29).
 func (k *leaderMemory) register(t *Task, issued uint64) {
 	o := &t.order
 	o.least = max(issued+1, t.needs.Version+1, t.needs.Newest)

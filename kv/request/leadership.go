@@ -16,7 +16,7 @@ import (
 // The store therefore fetches a timestamp as soon as it leads a region (Executor.Leads), one for all regions
 // that need one. A transaction that arrives earlier waits for it (fetch_timestamp.go). An answer without a
 // commit timestamp would also be correct, but then the client needs a second phase, and some clients take the
-// missing timestamp for a commit at 0.
+// missing timestamp for a commit at 0. Only a prewrite with Needs.OptionalBound does not wait.
 
 // leadership is the period in which one store leads a region and the region's range does not change.
 type leadership struct{ term, version uint64 }

@@ -69,6 +69,19 @@ func TestARepeatedPrewriteHasABoundAboveEarlierLeaders(t *testing.T) {
 	require.Equal(t, &kvrpcpb.PrewriteResponse{MinCommitTs: 201}, s.run(boundedOf(10)))
 }
 
+// A prewrite that returns no bound in a new leadership still locks its key, and releases its readers.
+func TestANewLeaderLocksWithoutABound(t *testing.T) {
+	s := synced(t).upgraded()
+	s.term++
+	writer, step := s.begin("", boundedOf(10))
+	require.Equal(t, request.Write, step)
+	reader, step := s.begin("reader", getAtVersion("c", 100))
+	require.Equal(t, request.Wait, step)
+	require.Zero(t, boundIn(s.write(writer)))
+	require.Equal(t, request.Answer, s.read(reader, request.Read))
+	require.NotNil(t, reader.Result.Response.(*kvrpcpb.GetResponse).Error.GetLocked())
+}
+
 func TestWhoGetsNoBound(t *testing.T) {
 	for name, change := range map[string]func(*leading, *kvrpcpb.PrewriteRequest){
 		"a client that has not asked": func(_ *leading, q *kvrpcpb.PrewriteRequest) { q.Context = nil },
