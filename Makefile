@@ -104,11 +104,13 @@ SEQUENTIAL = SizeComesFromTheTables|MergesInAnyOrder|CrashAnywhere|TestConvert|A
 # These scenarios of kv/test_raftstore have only some of the faults of the last scenario of their stage.
 PARTIAL = (Basic|Clients?|Concurrent|Unreliable|Recover|PersistPartition)(2B|2C|3B)
 
+DETECT = -race -exec $(CURDIR)/tools/race.sh
+
 test-race: export CGO_ENABLED = 1
 test-race: export SHOAL_BIN = $(CURDIR)/bin/race/shoal
 test-race: ## the packages with goroutines, and a cluster under load, with the race detector; needs a C compiler
 	$(COMPILE) -race -o $(SHOAL_BIN) ./cmd/shoal
-	$(TEST) -race -count=1 -tags badger,racetest -skip '$(SEQUENTIAL)|$(PARTIAL)' ./test/race $(CONCURRENT)
+	$(TEST) $(DETECT) -count=1 -tags badger,racetest -skip '$(SEQUENTIAL)|$(PARTIAL)' ./test/race $(CONCURRENT)
 	$(TEST) -race -count=1 -tags badger,racetest -run TestSeedsWithRaceDetector ./test/tester
 
 test-all: test test-e2e test-sim test-race ## the four tiers above
@@ -124,7 +126,7 @@ test-sdk: build ## Shoal's clients for Python and TypeScript, with their linters
 
 test-long: $(if $(filter list,$(NAME)),,build) ## tests at full size, for many hours; NAME=TestBank selects one, NAME=list lists them
 	SHOAL_TEST_SIZE=full tools/tier.sh 'long:$(NAME)' $(TEST) -count=1 -p 1 -timeout 0 -v
-	$(if $(NAME),,CGO_ENABLED=1 $(TEST) -race -count=1 -p 1 -timeout 0 -tags badger,e2e \
+	$(if $(NAME),,CGO_ENABLED=1 $(TEST) $(DETECT) -count=1 -p 1 -timeout 0 -tags badger,e2e \
 		./audit ./cli/... ./client/... ./cmd/... ./internal/... ./kv/... ./replica/... ./scheduler/... ./services/...)
 	$(if $(NAME),,$(MAKE) fuzz FUZZTIME=1m)
 
