@@ -42,7 +42,8 @@ func TestFollowers(t *testing.T) {
 		defer cancel()
 		stream, err := pdc.Tso(ctx)
 		require.NoError(t, err)
-		require.NoError(t, stream.Send(&pdpb.TsoRequest{Header: g.header(), Count: 1}))
+		// A follower may refuse the stream before it is written to. Then Send fails, and Recv has the reason.
+		_ = stream.Send(&pdpb.TsoRequest{Header: g.header(), Count: 1})
 		return stream.Recv()
 	}
 	_, err = tso(g.ctx)
