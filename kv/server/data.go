@@ -71,10 +71,10 @@ func (s *Server) checkData(ctx context.Context, kind registration.Data, write bo
 	if failed := s.data.claimFailed.Load(); failed != nil && time.Since(failed.at) < claimTimeout {
 		return "", failed.err // the next commands must not each wait for the scheduler
 	}
-	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
+	claim, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
 	changes := s.data.changes.Load()
-	held, err := s.deps.Serves(ctx, kind, write && !unversioned)
+	held, err := s.deps.Serves(claim, kind, write && !unversioned)
 	switch {
 	case unversioned && held != registration.KeyspaceData && (err == nil || held != ""):
 		err = errTTLTransaction
@@ -84,9 +84,11 @@ func (s *Server) checkData(ctx context.Context, kind registration.Data, write bo
 			s.data.held.Store(nil) // the answer was outdated
 		}
 	case err == nil:
-	case ctx.Err() != nil:
+	case claim.Err() != nil:
 		err = &region.ServerIsBusyError{Reason: "the store does not know yet what data the cluster holds: " + err.Error()}
-		s.data.claimFailed.Store(&claimFailure{time.Now(), err})
+		if ctx.Err() == nil { // a caller that gives up says nothing about the scheduler
+			s.data.claimFailed.Store(&claimFailure{time.Now(), err})
+		}
 	}
 	return held, err
 }

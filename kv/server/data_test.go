@@ -37,3 +37,18 @@ func TestAChangedKindOfDataIsAskedForAgain(t *testing.T) {
 	require.Equal(t, 3, check(), "the answer was out of date")
 	require.Equal(t, 3, check())
 }
+
+// The first write of a cluster waits for the scheduler. If its caller gives up, other writes are not refused.
+func TestAWriteThatGivesUpRefusesNoOther(t *testing.T) {
+	s := NewServer(newStandalone(t, memdb.New()), Dependencies{
+		Serves: func(ctx context.Context, kind registration.Data, _ bool) (registration.Data, error) {
+			return kind, ctx.Err()
+		},
+	})
+	over, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, err := s.checkData(over, registration.RawData, true)
+	require.Error(t, err)
+	_, err = s.checkData(t.Context(), registration.RawData, true)
+	require.NoError(t, err)
+}
