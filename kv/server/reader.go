@@ -22,7 +22,7 @@ import (
 // ends the transaction itself, by the scheduler's clock and the primary key's outcome.
 
 const (
-	// maxSweeps limits the transactions that a store ends for readers at the same time.
+	// maxSweeps limits the transactions that a store ends for clients at the same time.
 	maxSweeps = 8
 	// sweepTimeout limits the work for one request.
 	sweepTimeout = 20 * time.Second
@@ -133,22 +133,30 @@ func (s *Server) endWithin(ctx context.Context, start uint64, from, until []byte
 	if s.deps.Sweep == nil {
 		return false, &request.InvalidError{Reason: "this store resolves locks only for clients with the right write"}
 	}
-	select {
-	case s.sweeps <- struct{}{}:
-		defer func() { <-s.sweeps }()
-	case <-ctx.Done():
-		return false, ctx.Err()
-	}
 	now, err := s.present(ctx)
 	if err != nil {
 		return false, err
 	}
 	sweep := gc.NewTransactionSweep(start, now, from, until)
-	if err := s.deps.Sweep(ctx, sweep); err != nil {
-		// The cause may name keys and regions that the client must not see.
-		return false, &region.ServerIsBusyError{Reason: "the store cannot end the transaction at present"}
+	err = s.runSweep(ctx, sweep)
+	return sweep.Alive() > 0, err
+}
+
+// errCannotEnd does not name its cause, which may have keys and regions that the client must not see.
+var errCannotEnd = &region.ServerIsBusyError{Reason: "the store cannot end the transaction at present"}
+
+// runSweep performs a sweep for a client.
+func (s *Server) runSweep(ctx context.Context, sweep *gc.Sweep) error {
+	select {
+	case s.sweeps <- struct{}{}:
+		defer func() { <-s.sweeps }()
+	case <-ctx.Done():
+		return ctx.Err()
 	}
-	return sweep.Alive() > 0, nil
+	if s.deps.Sweep(ctx, sweep) != nil {
+		return errCannotEnd
+	}
+	return nil
 }
 
 // present returns a timestamp of the present time.

@@ -115,7 +115,7 @@ func unary[R request.Response](ctx context.Context, s *Server, of method, req re
 	if r.admitted.AsReader {
 		resp = s.performAsReader(ctx, r).(R)
 	} else {
-		resp = s.perform(ctx, r).(R)
+		resp = s.endAsyncCommit(ctx, r, s.perform(ctx, r)).(R)
 	}
 	s.ended(r)
 	s.countCall(ctx, r, resp)

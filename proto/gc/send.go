@@ -6,6 +6,8 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
+
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 )
 
 // In returns the request with the context of a region.
@@ -14,7 +16,9 @@ func (r *Request) In(region *kvrpcpb.Context) any {
 	case *kvrpcpb.ScanLockRequest:
 		q.Context = region
 	case *kvrpcpb.CheckTxnStatusRequest:
-		q.Context = region
+		marked := *region
+		marked.TxnSource = atomicpb.OfSweep
+		q.Context = &marked
 	case *kvrpcpb.CheckSecondaryLocksRequest:
 		q.Context = region
 	case *kvrpcpb.PessimisticRollbackRequest:
