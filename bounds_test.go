@@ -1,7 +1,9 @@
 package shoal_test
 
 import (
+	"math"
 	"testing"
+	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
@@ -62,4 +64,38 @@ func TestANewClusterReturnsBounds(t *testing.T) {
 	resp, err := h.KvPrewrite(t.Context(), req)
 	require.NoError(t, err)
 	require.Greater(t, resp.MinCommitTs, h.start, "%v", resp)
+}
+
+// T35: the client of a parallel commit dies. The gc of TiKV's client for Rust then asks for the outcome, and
+// the store's sweep has to visit another region.
+func TestAStoreEndsAnAbandonedParallelCommit(t *testing.T) {
+	t.Parallel()
+	c := shoaltest.Start(t, shoaltest.Stores(1))
+	require.NoError(t, open(t, c).Put(t.Context(), []byte("first"), []byte("1")))
+	split(t, c, "m")
+	routes := beginByHand(t, c)
+	require.Eventually(t, func() bool {
+		a, errA := routes.regions.PDClient().GetRegion(t.Context(), []byte("a"))
+		z, errZ := routes.regions.PDClient().GetRegion(t.Context(), []byte("z"))
+		return errA == nil && errZ == nil && a != nil && z != nil && a.Meta.Id != z.Meta.Id
+	}, time.Minute, 10*time.Millisecond, "the scheduler knows both regions")
+	for _, locked := range [][]string{{"a", "z"}, {"a"}} {
+		h, want := beginByHand(t, c), uint64(0)
+		for _, key := range locked {
+			req := h.prewrite(key, "a")
+			req.UseAsyncCommit, req.Secondaries = true, [][]byte{[]byte("z")}
+			resp, err := h.KvPrewrite(t.Context(), req)
+			require.NoError(t, err)
+			require.NotZero(t, resp.MinCommitTs, "%v", resp)
+			want = max(want, resp.MinCommitTs)
+		}
+		if len(locked) == 1 {
+			want = 0
+		}
+		resp, err := h.KvCheckTxnStatus(t.Context(), &kvrpcpb.CheckTxnStatusRequest{
+			Context: h.to("a"), PrimaryKey: []byte("a"), LockTs: h.start, CurrentTs: math.MaxUint64,
+		})
+		require.NoError(t, err)
+		require.Equal(t, &kvrpcpb.CheckTxnStatusResponse{CommitVersion: want}, resp)
+	}
 }

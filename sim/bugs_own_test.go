@@ -49,6 +49,18 @@ var ownBugs = []bug{
 		old: `first.above = x.bound - 1`, broken: `first.above = x.bound`,
 	},
 	{
+		name: "own-parallel-commit-takes-a-lost-prewrite-for-a-failure", pitfall: "T36", file: "internal/keyclient/parallel.go",
+		old: `case err != nil && x.mayStillLock:`, broken: `case false:`,
+	},
+	{
+		name: "own-parallel-commit-settles-without-its-primary", pitfall: "T36", file: "internal/keyclient/parallel.go",
+		old: `append(x.secondaries(), x.primary())`, broken: `x.secondaries()`,
+	},
+	{
+		name: "own-parallel-commit-lists-no-keys", pitfall: "T36", file: "internal/keyclient/two_phases.go",
+		old: `req.Secondaries = x.secondaries()`, broken: `req.Secondaries = nil`,
+	},
+	{
 		name: "own-commit-is-sent-again", pitfall: "T31", file: "internal/keyclient/commit.go",
 		old: "	o.once = true\n", broken: "",
 	},

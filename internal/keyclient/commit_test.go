@@ -100,6 +100,9 @@ func describe(req Request) string {
 		for _, m := range q.Mutations {
 			text += fmt.Sprintf(", %s %s", m.Op, m.Key)
 		}
+		if q.UseAsyncCommit {
+			text += fmt.Sprintf(", async with %s", q.Secondaries)
+		}
 		return text
 	case *kvrpcpb.CommitRequest:
 		return fmt.Sprintf("commit %s at %d", q.Keys, q.CommitVersion)

@@ -14,6 +14,7 @@
 //	commit.go     the choice of a commit, the commit in one region, and lost answers
 //	two_phases.go the commit across regions
 //	heartbeat.go  the TTL of its locks
+//	parallel.go   the commit across regions that its prewrites decide
 //	queue.go      the queues for a user's lock and for a hot key
 //	raw.go        raw keys
 //
@@ -99,6 +100,9 @@ type Client struct {
 	turn atomic.Uint32
 	// oldStoreUntil is the time until which commits assume that some store is of an earlier release.
 	oldStoreUntil atomic.Int64
+	// upgraded is set once a store has returned a bound. All stores then have feature.Bounds for good, and end
+	// asynchronous commits for the clients that cannot (T35).
+	upgraded atomic.Bool
 	// slow is nil until a first prewrite has been slow (heartbeat.go).
 	slow atomic.Pointer[slowPrewrite]
 	// issued is one of the latest timestamps that the client has received.

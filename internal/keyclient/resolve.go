@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
 	"github.com/shoal-kv/shoal/internal/errcode"
@@ -17,7 +18,7 @@ import (
 // A lock does not show whether its transaction has committed: the transaction's primary key decides. A client
 // that meets a lock asks there. If the transaction's TTL has ended, this request rolls it back. Then the
 // client applies the outcome to the lock. TiKV's clients write the same keys, so the lock may also be a
-// pessimistic one, or part of an asynchronous commit, which this client never makes.
+// pessimistic one. In an asynchronous commit (parallel.go), all keys decide together.
 
 // manyLocks is the size of a transaction from which on all its locks in a region are resolved at once.
 const manyLocks = 16
@@ -115,28 +116,43 @@ func (c *Client) statusOf(ctx context.Context, l *kvrpcpb.LockInfo, version, now
 // keys are locked. If one lock is for a commit in two phases, they decide nothing, and the primary key does.
 func (c *Client) recoverAsync(ctx context.Context, primary *kvrpcpb.LockInfo,
 ) (commitTS uint64, decided bool, err error) {
-	o, ended, twoPhases := c.begin(ctx), false, false
-	commitTS = primary.MinCommitTs
-	err = o.sendAll(keySpans(primary.Secondaries), func(in []span, to *kvrpcpb.Context) Request {
-		return &kvrpcpb.CheckSecondaryLocksRequest{Context: to, StartVersion: primary.LockVersion, Keys: keysOf(in)}
-	}, func(in []span, call *Call) ([]span, error) {
-		resp := call.Response.(*kvrpcpb.CheckSecondaryLocksResponse)
-		if resp.Error == nil && len(resp.Locks) == 0 && !ended { // a key without a lock has the outcome
-			commitTS, ended = resp.CommitTs, true
-		}
-		for _, l := range resp.Locks {
-			twoPhases = twoPhases || !l.UseAsyncCommit
-			if !ended {
-				commitTS = max(commitTS, l.MinCommitTs)
-			}
-		}
-		return nil, call.keyFailure(resp.Error)
-	})
-	if err != nil || twoPhases {
+	commitTS, ordinary, err := c.checkLocks(ctx, primary.LockVersion, primary.Secondaries, primary.MinCommitTs)
+	if err != nil || ordinary {
 		return 0, false, err
 	}
 	all := append(slices.Clip(primary.Secondaries), primary.PrimaryLock)
 	return commitTS, true, c.endOn(ctx, all, primary.LockVersion, commitTS, false)
+}
+
+// errDecided ends checkLocks, which must not wait for a region whose answer it no longer needs.
+var errDecided = errors.NewNoStackError("a key without a lock has the outcome")
+
+// checkLocks returns the outcome of an asynchronous commit from some of its keys, and from the greatest
+// min_commit_ts of the others, which are locked. A key without a lock has the outcome: unless it is
+// committed, its store rolls it back, so that no late prewrite can lock it. If all keys are locked, and one
+// lock is an ordinary one, commitTS means nothing.
+func (c *Client) checkLocks(ctx context.Context, start uint64, keys [][]byte, least uint64,
+) (commitTS uint64, ordinary bool, err error) {
+	o := c.begin(ctx)
+	commitTS = least
+	err = o.sendAll(keySpans(keys), func(in []span, to *kvrpcpb.Context) Request {
+		return &kvrpcpb.CheckSecondaryLocksRequest{Context: to, StartVersion: start, Keys: keysOf(in)}
+	}, func(_ []span, call *Call) ([]span, error) {
+		resp := call.Response.(*kvrpcpb.CheckSecondaryLocksResponse)
+		if resp.Error == nil && len(resp.Locks) == 0 {
+			commitTS = resp.CommitTs
+			return nil, errDecided
+		}
+		for _, l := range resp.Locks {
+			ordinary = ordinary || !l.UseAsyncCommit
+			commitTS = max(commitTS, l.MinCommitTs)
+		}
+		return nil, call.keyFailure(resp.Error)
+	})
+	if err == errDecided {
+		return commitTS, false, nil
+	}
+	return commitTS, ordinary, err
 }
 
 // unlock applies the outcome of a transaction to some of its locks, which are alike.

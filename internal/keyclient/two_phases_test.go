@@ -18,7 +18,7 @@ func bounding(bounds map[string]uint64) func(Request) Response {
 		case *kvrpcpb.BatchGetRequest:
 			return &kvrpcpb.BatchGetResponse{}
 		case *kvrpcpb.PrewriteRequest:
-			if q.Context.TxnSource == atomicpb.WithBound {
+			if q.Context.TxnSource == atomicpb.WithBound || q.UseAsyncCommit {
 				return &kvrpcpb.PrewriteResponse{MinCommitTs: bounds[string(q.Mutations[0].Key)]}
 			}
 		case *kvrpcpb.RawCoprocessorRequest:
@@ -39,6 +39,18 @@ func writing(keys ...string) Commit {
 	return txn
 }
 
+// transfer reads and writes the keys b and z, and returns the commit timestamp.
+func transfer(t *testing.T, c *Client) uint64 {
+	txn, accounts := c.Begin(), []Row{{Key: []byte("b")}, {Key: []byte("z")}}
+	require.NoError(t, txn.Fill(t.Context(), accounts))
+	for _, account := range accounts {
+		require.NoError(t, txn.Write(Write{Key: account.Key, Value: []byte("v")}))
+	}
+	commitTS, err := txn.Commit(t.Context(), false)
+	require.NoError(t, err)
+	return commitTS
+}
+
 // These are the figures of docs/internals/client.md.
 func TestTheCostOfATransfer(t *testing.T) {
 	for name, want := range map[string]struct {
@@ -47,13 +59,7 @@ func TestTheCostOfATransfer(t *testing.T) {
 	}{"with a bound": {12, 4, 1}, "without": {0, 5, 3}} {
 		t.Run(name, func(t *testing.T) {
 			c, e := newScripted(bounding(map[string]uint64{"z": want.bound}))
-			txn, accounts := c.Begin(), []Row{{Key: []byte("b")}, {Key: []byte("z")}}
-			require.NoError(t, txn.Fill(t.Context(), accounts))
-			for _, account := range accounts {
-				require.NoError(t, txn.Write(Write{Key: account.Key, Value: []byte("v")}))
-			}
-			commitTS, err := txn.Commit(t.Context(), false)
-			require.NoError(t, err)
+			commitTS := transfer(t, c)
 			require.Len(t, e.sent, 5)
 			require.Equal(t, []string{"prewrite above 0, Put z", "atomic", fmt.Sprint("commit [z] at ", commitTS)}, e.sent[2:])
 			require.Equal(t, want.waited, e.waited, "round trips")
