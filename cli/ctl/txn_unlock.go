@@ -29,9 +29,10 @@ func txnUnlockCommand(opts *options) *cobra.Command {
 
 Clients and gc end a lock according to the outcome of its transaction. If gc or a
 backup reports a lock that cannot be resolved, this command rolls the transaction
-back on that key alone. If the transaction is committed, its change of this key is
-lost. TRANSACTION is the start timestamp, and KEY the key with the prefix of its
-keyspace, as "shoal ctl txn list" shows them.`,
+back on that key. If the transaction is committed, its change of this key is lost.
+A parallel or asynchronous commit then also loses its changes of all keys that are
+still locked. TRANSACTION is the start timestamp, and KEY the key with the prefix of
+its keyspace, as "shoal ctl txn list" shows them.`,
 		Example: `  shoal ctl txn unlock 463729183745146881 alice --force
   shoal ctl txn unlock 463729183745146881 616c696365 --read-as hex --force`,
 		Args:              cobra.ExactArgs(2),
@@ -58,6 +59,9 @@ keyspace, as "shoal ctl txn list" shows them.`,
 					return err
 				case info.GetLock() == nil || info.Lock.StartTs != start:
 					return errors.Errorf("key '%s' has no lock of transaction %d", key, start)
+				case !force && info.Lock.UseAsyncCommit:
+					return errors.Errorf("transaction %d may have been reported as committed, and would lose its changes of all "+
+						"keys that are still locked: read key '%s' to end it safely, or add --force", start, key)
 				case !force:
 					return errors.Errorf("if transaction %d is committed, its change of key '%s' would be lost: add --force",
 						start, key)

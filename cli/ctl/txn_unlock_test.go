@@ -76,4 +76,12 @@ func TestLocksOfTwoKeyspacesWithOneStart(t *testing.T) {
 	require.Empty(t, list())
 	_, err = runWith("", append(unlock, "--force")...)
 	require.ErrorContains(t, err, "has no lock of transaction")
+
+	start = now()
+	send("bank", tikvrpc.CmdPrewrite, &kvrpcpb.PrewriteRequest{
+		Mutations: []*kvrpcpb.Mutation{{Key: []byte("c"), Value: []byte("v")}}, PrimaryLock: []byte("c"),
+		StartVersion: start, LockTtl: 600_000, UseAsyncCommit: true,
+	})
+	_, err = runWith("", "txn", "unlock", fmt.Sprint(start), list()[0].Keys[0])
+	require.ErrorContains(t, err, "may have been reported as committed")
 }

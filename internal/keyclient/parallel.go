@@ -25,8 +25,14 @@ import (
 // The primary lock of a parallel commit lists at most so many keys and bytes.
 const maxParallelKeys, maxParallelKeyBytes = 16, 4 << 10
 
-// mayCommitInParallel reports whether the prewrites alone can decide a transaction for which writesAtPrimary
-// is not 0.
+// maxParallelWaits limits the wait of a parallel commit for other locks to about 15 ms, in which a
+// transaction that is committing removes them. Readers of the commit's own locks can only wait meanwhile.
+// After that the transaction has a conflict, and its next attempt does not lock the primary region while it
+// waits.
+const maxParallelWaits = 3
+
+// mayCommitInParallel reports whether the prewrites alone can decide a transaction. It is asked only if the
+// transaction is small, and has no reads to validate outside the primary key's region.
 //
 // A prewrite fails at every newer record, while an atomic command adds to a key or overwrites it. It also
 // locks the primary region for one more replicated write. So additions never commit in parallel, and neither
@@ -52,7 +58,9 @@ func (x *committer) commitInParallel(all []span, mutations []*kvrpcpb.Mutation) 
 		return x.settleRefusal(err)
 	case err != nil:
 		return 0, err
-	case x.unbounded: // that lock is an ordinary one, so nobody commits before the primary key is committed
+	case x.unbounded:
+		// A store has written an ordinary lock instead. Then only a commit record of the primary key would
+		// commit the transaction, so it may be rolled back.
 		return 0, rolledBack("a store cannot commit it in parallel")
 	}
 	return x.bound, nil

@@ -144,3 +144,35 @@ func orLost[R interface {
 	}
 	return resp
 }
+
+// The readers of b wait for as long as the transaction waits for the lock of z.
+func TestAParallelCommitWaitsOnlyBrieflyForALock(t *testing.T) {
+	for _, locked := range []int{maxParallelWaits, 100} {
+		c, e := newUpgraded(t)
+		stores, prewrites := e.answer, 0
+		e.answer = func(req Request) Response {
+			switch q := req.(type) {
+			case *kvrpcpb.PrewriteRequest:
+				if q.Mutations[0].Key[0] != 'z' {
+					break
+				}
+				if prewrites++; prewrites <= locked {
+					lock := &kvrpcpb.LockInfo{Key: []byte("z"), PrimaryLock: []byte("z"), LockVersion: 1, LockTtl: 3000}
+					return &kvrpcpb.PrewriteResponse{Errors: []*kvrpcpb.KeyError{{Locked: lock}}}
+				}
+			case *kvrpcpb.CheckTxnStatusRequest:
+				return &kvrpcpb.CheckTxnStatusResponse{LockTtl: 3000}
+			}
+			return stores(req)
+		}
+		_, err := c.Commit(t.Context(), writing("b", "z"))
+		require.Equal(t, maxParallelWaits+1, prewrites)
+		if locked == maxParallelWaits {
+			require.NoError(t, err)
+			continue
+		}
+		require.Equal(t, errcode.Conflict, errcode.Of(err))
+		require.True(t, errcode.RolledBack(err))
+		require.Contains(t, e.sent, "BatchRollback")
+	}
+}

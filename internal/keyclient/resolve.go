@@ -127,10 +127,10 @@ func (c *Client) recoverAsync(ctx context.Context, primary *kvrpcpb.LockInfo,
 // errDecided ends checkLocks, which must not wait for a region whose answer it no longer needs.
 var errDecided = errors.NewNoStackError("a key without a lock has the outcome")
 
-// checkLocks returns the outcome of an asynchronous commit from some of its keys, and from the greatest
-// min_commit_ts of the others, which are locked. A key without a lock has the outcome: unless it is
-// committed, its store rolls it back, so that no late prewrite can lock it. If all keys are locked, and one
-// lock is an ordinary one, commitTS means nothing.
+// checkLocks examines keys of an asynchronous commit, and returns its outcome. The caller knows that all its
+// other keys are locked, and least is the greatest min_commit_ts of those. A key without a lock has the
+// outcome: unless it is committed, its store rolls it back, so that no late prewrite can lock it. If all keys
+// are locked, and one lock is an ordinary one, commitTS means nothing.
 func (c *Client) checkLocks(ctx context.Context, start uint64, keys [][]byte, least uint64,
 ) (commitTS uint64, ordinary bool, err error) {
 	o := c.begin(ctx)
