@@ -133,6 +133,7 @@ func drawMachine(rng *rand.Rand, cfg *Config) {
 	m.LogGC.Count = m.LogGC.Threshold * pick[uint64](rng, 1, 4, 20)
 	m.RegionHeartbeatTicks = pick(rng, 5, 20, 100)
 	m.HibernateTicks = pick(world.Stream(cfg.Seed, "swarm/sleep"), 0, 1, 3, m.ElectionTicks)
+	m.ManyAwake = pick(world.Stream(cfg.Seed, "swarm/cpu"), 0, 1) // with 1, stores are often short of CPU
 	m.ApplyDelay = machine.Instant(pick(world.Stream(cfg.Seed, "swarm/apply"), 0, time.Millisecond, 300*time.Millisecond,
 		2*time.Second))
 	m.Raft = machine.RaftLimits{
@@ -212,8 +213,8 @@ func (c Config) String() string {
 		c.Seed, c.Duration, c.Replicas, c.Stores, c.Schedulers, c.Clients, c.Think, c.Tick, m.HeartbeatTicks, m.ElectionTicks,
 		m.PreVote,
 		time.Duration(m.LeaseDuration))
-	fmt.Fprintf(&b, " gc=%d/%d/%d report=%d sleep=%d", m.LogGC.Ticks, m.LogGC.Threshold, m.LogGC.Count,
-		m.RegionHeartbeatTicks, m.HibernateTicks)
+	fmt.Fprintf(&b, " gc=%d/%d/%d report=%d sleep=%d awake=%d", m.LogGC.Ticks, m.LogGC.Threshold, m.LogGC.Count,
+		m.RegionHeartbeatTicks, m.HibernateTicks, m.ManyAwake)
 	r := &m.Raft
 	fmt.Fprintf(&b, " raft=%d,%d,%d,%d,%d,%d,%d,%d,%d", r.MaxSizePerMsg, r.MaxCommittedPerReady, r.MaxUncommitted,
 		r.MaxInflightBytes, r.MaxInflightMsgs,

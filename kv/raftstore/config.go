@@ -28,8 +28,8 @@ func MachineConfig(whole *config.Config, storeID, seed uint64) machine.Config {
 		ElectionTicks: cfg.ElectionTimeoutTicks, HeartbeatTicks: cfg.HeartbeatTicks,
 		TickInterval:  machine.Instant(cfg.BaseTickInterval.Duration),
 		LeaseDuration: machine.Instant(cfg.MaxLeaderLease.Duration), PreVote: cfg.Prevote,
-		ApplyDelay: applyDelay,
-		Settings:   machineSettings(whole),
+		ApplyDelay: applyDelay, ManyAwake: manyAwake,
+		Settings: machineSettings(whole),
 		Raft: machine.RaftLimits{
 			MaxSizePerMsg: uint64(cfg.RaftMaxSizePerMsg), MaxCommittedPerReady: 4 << 20,
 			MaxUncommitted:   4 * uint64(cfg.RaftEntryMaxSize),
@@ -38,6 +38,10 @@ func MachineConfig(whole *config.Config, storeID, seed uint64) machine.Config {
 		},
 	}
 }
+
+// manyAwake is the number of awake replicas whose ticks cost a noticeable part of a core
+// (machine/slow_ticks.go).
+const manyAwake = 256
 
 // applyDelay is how long followers delay plain writes (machine/lazy_apply.go). A longer delay saves nothing:
 // many writes fill a batch, and are applied earlier.

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/request"
@@ -208,6 +209,18 @@ func TestBatchCommandsUnknownAreAnswered(t *testing.T) {
 		got[31].GetFlush().GetErrors()[0].GetAbort(),
 	} {
 		require.Equal(t, unsupportedText, text)
+	}
+}
+
+func TestAnswersSayThatTheStoreIsShortOfCPU(t *testing.T) {
+	s, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{})
+	c := newBatchClient(t, conn)
+	for _, load := range []uint64{0, atomicpb.ShortOfCPU, 0} {
+		s.server.SetShortOfCPU(load > 0)
+		c.send(1, emptyCmd(1, 0))
+		msg, err := c.stream.Recv()
+		require.NoError(t, err)
+		require.Equal(t, load, msg.TransportLayerLoad)
 	}
 }
 

@@ -28,6 +28,8 @@ type metrics struct {
 	retried   atomic.Uint64 // requests rejected with any region error
 	// bounced has those of them that took at most quickRejection. They are in durations too.
 	bounced [numMethods]histogram
+	// shortOfCPU is the argument of the last SetShortOfCPU.
+	shortOfCPU atomic.Bool
 
 	durationDesc, failureDesc, commandDesc *prometheus.Desc
 	writingDescs
@@ -91,6 +93,7 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	ch <- m.stageDesc
 	ch <- m.latchDesc
 	ch <- m.runningDesc
+	ch <- shortOfCPUDesc
 	m.conflicts.Describe(ch)
 }
 
@@ -110,6 +113,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 	ch <- m.latchWait.collect(m.latchDesc, "raw_atomic")
 	ch <- prometheus.MustNewConstMetric(m.runningDesc, prometheus.GaugeValue, float64(m.running.Load()))
+	ch <- m.collectShortOfCPU()
 	m.conflicts.Collect(ch)
 }
 

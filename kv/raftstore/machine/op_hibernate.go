@@ -62,6 +62,8 @@ import (
 type hibernation struct {
 	// asleep: the peer receives no ticks. listed: it is in the list of peers that receive ticks.
 	asleep, listed bool
+	// slow lets an awake peer skip ticks (slow_ticks.go).
+	slow slowTicks
 	// since is the machine's tick at which the peer began to hibernate, and sleptReports the number of report
 	// intervals since then.
 	since        uint64
@@ -263,7 +265,7 @@ func (m *RaftMachine) hibernate(p *peer) {
 	}
 	p.node.Release()
 	p.log.keep(nil)
-	s.agreed = nil
+	s.agreed, s.slow = nil, slowTicks{}
 	p.proposals.queue, p.proposals.pending, p.reads.batches, p.reads.queue = nil, nil, nil, nil
 }
 

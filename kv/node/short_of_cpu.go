@@ -1,0 +1,56 @@
+package node
+
+import (
+	"context"
+	"os"
+	"time"
+
+	"github.com/prometheus/procfs"
+
+	"github.com/shoal-kv/shoal/internal/wait"
+)
+
+// Larger batches save CPU time, but writes must wait for them. That pays only while CPU time is the limit. So
+// the store finds out whether it is, and tells its raft machine and its clients.
+
+// cpuInterval is the time over which a store judges whether it is short of CPU.
+const cpuInterval = 500 * time.Millisecond
+
+// cpuTimes are the times for which the threads of a process have run, and have waited for a core.
+type cpuTimes struct{ ran, waited time.Duration }
+
+// readCPUTimes returns the times since the start of this process. Only Linux reports the waits.
+func readCPUTimes() (t cpuTimes) {
+	threads, _ := procfs.AllThreads(os.Getpid()) // other systems have none
+	for _, thread := range threads {
+		if s, err := thread.Schedstat(); err == nil {
+			t.ran += time.Duration(s.RunningNanoseconds)
+			t.waited += time.Duration(s.WaitingNanoseconds)
+		}
+	}
+	if t.ran == 0 {
+		t.ran, _ = processUsage()
+	}
+	return t
+}
+
+// isShortOfCPU judges the times of one interval. A store is short of CPU if it uses most of its cores, or if
+// it must often wait for them: other processes share the cores, or a quota limits the store. The few waits of
+// an idle store mean nothing.
+func isShortOfCPU(t cpuTimes, interval time.Duration, cores int) bool {
+	isIdle := t.ran < interval/20
+	usesMost := t.ran >= interval*time.Duration(cores)*4/5
+	return !isIdle && (usesMost || t.waited >= t.ran/4)
+}
+
+// watchCPU reports after each interval whether the store is short of CPU.
+func (n *Node) watchCPU(ctx context.Context) {
+	before, since := readCPUTimes(), time.Now()
+	for wait.Sleep(ctx, cpuInterval) {
+		now := readCPUTimes()
+		short := isShortOfCPU(cpuTimes{now.ran - before.ran, now.waited - before.waited}, time.Since(since), n.cores)
+		n.store.SetShortOfCPU(short)
+		n.server.SetShortOfCPU(short)
+		before, since = now, time.Now()
+	}
+}

@@ -1,0 +1,30 @@
+package node
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestWhenAStoreIsShortOfCPU(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		times cpuTimes
+		short bool
+	}{
+		"it has cores to spare":        {cpuTimes{ran: 2000 * ms, waited: 100 * ms}, false},
+		"it uses all its cores":        {cpuTimes{ran: 3600 * ms}, true},
+		"others use its cores":         {cpuTimes{ran: 400 * ms, waited: 300 * ms}, true},
+		"it has a quota":               {cpuTimes{ran: 160 * ms, waited: 900 * ms}, true},
+		"it is idle on a busy machine": {cpuTimes{ran: 10 * ms, waited: 100 * ms}, false},
+		"a thread has ended":           {cpuTimes{ran: -900 * ms, waited: -ms}, false},
+	} {
+		require.Equal(t, c.short, isShortOfCPU(c.times, time.Second, 4), name)
+	}
+}
+
+func TestCPUTimesGrow(t *testing.T) {
+	before := readCPUTimes()
+	require.Eventually(t, func() bool { return readCPUTimes().ran > before.ran }, time.Minute, time.Millisecond)
+}

@@ -1,0 +1,113 @@
+package machine
+
+import "slices"
+
+// The groups of all stores share one sync of each log.
+//
+// A store's log receives entries from several origins: its own groups (cross_region_batch.go), and those of
+// each store that leads some of its regions. These groups start at about the same time, but the log writer
+// would begin to sync as soon as the first one has arrived. Each further one would then need its own sync,
+// its own acknowledgements and its own round of the leader. So a store that forms groups and is short of CPU
+// holds the writes to its log until the other origins have sent their entries too.
+//
+// To raft and to all operations this is only a slower log writer: the writes keep their order, and everything
+// that depends on one waits for its Persisted.
+
+const (
+	// maxSyncWait limits the time for which a write is held.
+	maxSyncWait = 3_000_000 // 3 ms
+	// maxHeldBytes is the size of the held entries at which a sync costs little in comparison.
+	maxHeldBytes = 256 << 10
+	// enoughOrigins is the number of origins for which a sync waits. In a larger cluster the groups of all
+	// stores seldom start together, and a sync that is shared three times has most of the gain.
+	enoughOrigins = 3
+)
+
+// sharedSync is the state of these waits on a RaftMachine.
+type sharedSync struct {
+	// held are the writes that the log writer has not received. since is the time of the first one, and bytes
+	// the size of their entries.
+	held  []LogWrite
+	since Instant
+	bytes int
+	// origins are the stores whose entries have arrived within maxGroupWait.
+	origins []origin
+}
+
+type origin struct {
+	storeID uint64
+	seenAt  Instant
+	// held is true if the origin's entries have arrived since the log writer last received writes.
+	held bool
+}
+
+// noteEntries records that entries of a store's leaders have arrived. The store may be this one.
+func (s *sharedSync) noteEntries(storeID uint64, now Instant) {
+	seen := origin{storeID: storeID, seenAt: now, held: true}
+	if i := slices.IndexFunc(s.origins, func(o origin) bool { return o.storeID == storeID }); i >= 0 {
+		s.origins[i] = seen
+	} else {
+		s.origins = append(s.origins, seen)
+	}
+}
+
+// isComplete reports whether enough origins share the next sync.
+func (s *sharedSync) isComplete(now Instant) bool {
+	s.origins = slices.DeleteFunc(s.origins, func(o origin) bool { return now-o.seenAt > maxGroupWait })
+	held := 0
+	for _, o := range s.origins {
+		if o.held {
+			held++
+		}
+	}
+	return held >= min(len(s.origins), enoughOrigins)
+}
+
+// shareSync ends a round. It holds the round's writes, or passes them to the log writer after the held ones.
+func (m *RaftMachine) shareSync() {
+	s, writes := &m.sync, m.effects.Write
+	if len(writes)+len(s.held) == 0 {
+		return
+	}
+	if len(s.held) == 0 {
+		s.since = m.now
+	}
+	due := s.since + maxSyncWait
+	if m.stopped || !m.groups.joinsOthers(m.now) || m.now >= due || s.isComplete(m.now) || !s.admit(writes) {
+		m.releaseWrites()
+		return
+	}
+	s.held = append(s.held, writes...)
+	clear(writes)
+	m.effects.Write = writes[:0]
+	m.wakeAt(due)
+}
+
+// admit counts the bytes of writes, and reports whether they may be held. Only appends may: a vote, a
+// snapshot or the end of a peer is rare, and should not wait.
+func (s *sharedSync) admit(writes []LogWrite) bool {
+	for i := range writes {
+		if len(writes[i].Entries) == 0 {
+			return false
+		}
+		for j := range writes[i].Entries {
+			s.bytes += len(writes[i].Entries[j].Data)
+		}
+	}
+	return s.bytes < maxHeldBytes
+}
+
+// releaseWrites puts the held writes before those of the round.
+func (m *RaftMachine) releaseWrites() {
+	s := &m.sync
+	if len(s.held) > 0 {
+		writes := m.effects.Write
+		m.effects.Write = append(s.held, writes...)
+		clear(writes)
+		s.held = writes[:0]
+	}
+	s.bytes = 0
+	for i := range s.origins {
+		s.origins[i].held = false
+	}
+}

@@ -1,0 +1,30 @@
+package server
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/shoal-kv/shoal/internal/atomicpb"
+)
+
+// SetShortOfCPU reports whether CPU time limits the store. Meanwhile the answers of streams say so, and
+// Shoal's clients send their writes in waves (client/internal/conn/waves.go).
+func (s *Server) SetShortOfCPU(short bool) { s.metrics.shortOfCPU.Store(short) }
+
+// load returns the transport_layer_load of a stream's next message.
+func (s *Server) load() uint64 {
+	if s.metrics.shortOfCPU.Load() {
+		return atomicpb.ShortOfCPU
+	}
+	return 0
+}
+
+var shortOfCPUDesc = prometheus.NewDesc("shoal_server_short_of_cpu",
+	"1 while the store uses most of its cores or often waits for one. It then lets writes wait for larger batches.", nil, nil)
+
+func (m *metrics) collectShortOfCPU() prometheus.Metric {
+	value := 0.0
+	if m.shortOfCPU.Load() {
+		value = 1
+	}
+	return prometheus.MustNewConstMetric(shortOfCPUDesc, prometheus.GaugeValue, value)
+}
