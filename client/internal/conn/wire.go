@@ -15,7 +15,7 @@ import (
 // request, and would drop the code of an error (errcode.Field).
 
 // The fields of tikvpb.BatchCommandsRequest and BatchCommandsResponse. pingField is the command Empty.
-const commandsField, idsField, pingField protowire.Number = 1, 2, 255
+const commandsField, idsField, loadField, pingField protowire.Number = 1, 2, 3, 255
 
 // fieldOf returns the number of a request in tikvpb.BatchCommandsRequest_Request, which is also that of its
 // response. It returns 0 if streams do not carry the request.
@@ -121,13 +121,14 @@ type answer struct {
 type incoming struct {
 	answers []answer
 	ids     []uint64
+	load    uint64
 }
 
 // Decode implements rpc.Decoder.
 func (m *incoming) Decode(data mem.BufferSlice) error { return m.decode(data.Materialize()) }
 
 func (m *incoming) decode(own []byte) error {
-	m.answers, m.ids = m.answers[:0], m.ids[:0]
+	m.answers, m.ids, m.load = m.answers[:0], m.ids[:0], 0
 	err := fields.Each(own, func(num protowire.Number, typ protowire.Type, field []byte, number uint64) error {
 		switch {
 		case num == commandsField:
@@ -137,6 +138,8 @@ func (m *incoming) decode(own []byte) error {
 			m.ids = append(m.ids, number)
 		case num == idsField:
 			return m.appendPacked(field)
+		case num == loadField:
+			m.load = number
 		}
 		return nil
 	})

@@ -1,0 +1,212 @@
+package conn
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/metapb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/internal/keyclient"
+)
+
+// sea is a process with one stream and a clock that the test steps.
+type sea struct {
+	waves
+	t    *testing.T
+	st   *stream
+	time time.Duration
+}
+
+// newBusySea returns a process whose store is short of CPU, and in which manyWriters callers wait for writes
+// that were not held.
+func newBusySea(t *testing.T) *sea {
+	s := &sea{t: t, st: newStream(t.Context(), nil), time: time.Minute}
+	s.now, s.alarm, s.st.queue = func() time.Duration { return s.time }, func(time.Duration) {}, nil
+	s.noteShortage()
+	s.write(manyWriters)
+	require.Equal(t, []int{manyWriters}, s.sent())
+	return s
+}
+
+// write begins n writes, and returns the wave of the last one.
+func (s *sea) write(n int) (wave uint64) {
+	for range n {
+		wave = s.beginWrite(s.enqueue())
+	}
+	return wave
+}
+
+func (s *sea) enqueue() (heldBy []*stream) {
+	w := &waiter{held: s.holdsWrites()}
+	require.NoError(s.t, s.st.enqueue(3, &kvrpcpb.PrewriteRequest{}, w))
+	if w.held {
+		return []*stream{s.st}
+	}
+	return nil
+}
+
+// sent returns the number of requests in each message that the sender has received since the last call.
+func (s *sea) sent() (sizes []int) {
+	for _, m := range s.st.queue {
+		sizes = append(sizes, m.commands)
+	}
+	s.st.queue = nil
+	return sizes
+}
+
+func times(n int, do func()) {
+	for range n {
+		do()
+	}
+}
+
+// gather sends a wave of n writes.
+func (s *sea) gather(n int) (wave uint64) {
+	times(stragglers+1, s.beginRead)
+	wave = s.write(n)
+	require.Empty(s.t, s.sent())
+	times(stragglers+1, s.endRead)
+	require.Equal(s.t, []int{n}, s.sent())
+	return wave
+}
+
+func TestAWaveWaitsForTheLastOneAndForReads(t *testing.T) {
+	s := newBusySea(t)
+	first := s.gather(20)
+	s.write(1)
+	times(10, func() { s.endWrite(first); s.beginRead() })
+	times(10, func() { s.endRead(); s.write(1) })
+	require.Empty(t, s.sent(), "half of the last wave has no answer")
+	times(10, func() { s.beginRead(); s.endWrite(first); s.ride(s.enqueue()) })
+	times(7, func() { s.write(1); s.endRead() })
+	require.Empty(t, s.sent(), "three callers still read")
+	s.endRead()
+	require.Equal(t, []int{18 + 10}, s.sent(), "writes and riders share one message")
+}
+
+func TestAFullWaveWaitsForNothing(t *testing.T) {
+	s := newBusySea(t)
+	times(100, s.beginRead)
+	s.write(2*fullWave + 1)
+	require.Equal(t, []int{fullWave, fullWave}, s.sent())
+}
+
+func TestWhenWritesAreNotHeld(t *testing.T) {
+	s := newBusySea(t)
+	require.True(t, s.holdsWrites())
+	s.time += shortageLasts
+	require.False(t, s.holdsWrites(), "no store is short of CPU")
+	s.noteShortage()
+	s.endWrite(0)
+	require.False(t, s.holdsWrites(), "few callers write")
+}
+
+func TestALoneWriteAfterAWaveDoesNotWait(t *testing.T) {
+	s := newBusySea(t)
+	wave := s.gather(manyWriters)
+	times(manyWriters, func() { s.endWrite(0); s.endWrite(wave) })
+	wave = s.write(1)
+	require.Equal(t, []int{1}, s.sent())
+	s.endWrite(wave)
+	require.False(t, s.holdsWrites())
+}
+
+func TestAWriteThatHangsDelaysOneWave(t *testing.T) {
+	s := newBusySea(t)
+	s.gather(20)
+	next := s.write(5)
+	s.time += maxWaveWait - 1
+	s.expire()
+	require.Empty(t, s.sent())
+	s.time++
+	s.expire()
+	require.Equal(t, []int{5}, s.sent())
+	times(5, func() { s.endWrite(next) })
+	s.gather(5)
+}
+
+func TestACallerThatGivesUpLeavesItsWave(t *testing.T) {
+	s := newBusySea(t)
+	times(stragglers+1, s.beginRead)
+	wave := s.write(10)
+	times(9, func() { s.endWrite(wave) })
+	times(stragglers+1, s.endRead)
+	require.Equal(t, []int{10}, s.sent())
+	s.gather(5)
+}
+
+func TestRepeatedSetbacksPauseTheWaves(t *testing.T) {
+	s := newBusySea(t)
+	times(stragglers+1, s.beginRead)
+	pauseAfterSetback := func() time.Duration {
+		s.write(1)
+		s.interrupt()
+		require.Equal(t, []int{1}, s.sent())
+		since := s.time
+		for s.noteShortage(); !s.holdsWrites(); s.noteShortage() {
+			s.time += maxWaveWait
+		}
+		return (s.time - since) / maxWaveWait
+	}
+	for _, want := range []time.Duration{0, 2, 6, 14, 30, 62, 126, 126} {
+		require.Equal(t, want, pauseAfterSetback())
+	}
+	s.write(maxSetbacks * fullWave)
+	s.sent()
+	require.Zero(t, pauseAfterSetback(), "the waves have worked since")
+}
+
+func TestKindsOfRequests(t *testing.T) {
+	background := context.WithValue(t.Context(), inBackground{}, true)
+	for _, c := range []struct {
+		ctx  context.Context
+		req  keyclient.Request
+		want kind
+	}{
+		{t.Context(), &kvrpcpb.BatchGetRequest{}, read},
+		{t.Context(), &kvrpcpb.PrewriteRequest{}, smallWrite},
+		{t.Context(), &kvrpcpb.CommitRequest{}, smallWrite},
+		{background, &kvrpcpb.CommitRequest{}, rider},
+		{background, &kvrpcpb.BatchRollbackRequest{}, other},
+		{t.Context(), &kvrpcpb.CheckTxnStatusRequest{}, other},
+		{t.Context(), &kvrpcpb.RawPutRequest{Value: make([]byte, smallBytes)}, other},
+	} {
+		require.Equal(t, c.want, kindOf(c.ctx, []keyclient.Call{{Request: c.req}}), "%T", c.req)
+	}
+}
+
+// Exchange counts each kind of caller, and stops counting it also if it gives up.
+func TestExchangeHoldsWritesButNoReads(t *testing.T) {
+	c := &Conn{opened: time.Now()}
+	c.waves.now, c.waves.alarm = func() time.Duration { return 0 }, func(time.Duration) {}
+	c.waves.noteShortage()
+	c.waves.size = manyWriters
+	to, s := &kvrpcpb.Context{Peer: &metapb.Peer{StoreId: 1}}, new(store)
+	st := newStream(t.Context(), nil)
+	s.open.Store(st)
+	c.stores.Store(uint64(1), s)
+	ctx, giveUp := context.WithCancel(t.Context())
+	ended := make(chan struct{})
+	begin := func(req keyclient.Request, until func() bool) {
+		go func() {
+			c.Exchange(ctx, []keyclient.Call{{Request: req}})
+			ended <- struct{}{}
+		}()
+		require.Eventually(t, until, time.Minute, time.Millisecond)
+	}
+	for n := int32(1); n <= stragglers+1; n++ {
+		begin(&kvrpcpb.GetRequest{Context: to}, func() bool { return c.waves.reading.Load() == n })
+	}
+	begin(&kvrpcpb.PrewriteRequest{Context: to}, c.waves.holding.Load)
+	st.mu.Lock()
+	require.Equal(t, []int{1 + stragglers + 1, 1}, []int{st.queue[0].commands, st.held[0].commands})
+	st.mu.Unlock()
+
+	giveUp()
+	times(stragglers+2, func() { <-ended })
+	require.Zero(t, c.waves.reading.Load())
+	require.Equal(t, []int{0, 0, 0}, []int{c.waves.writing, c.waves.held, c.waves.unanswered})
+}
