@@ -42,7 +42,7 @@ func TestEncryptionOfAnUpgradedCluster(t *testing.T) {
 	c.Scheduler.Args = append(c.Scheduler.Args, "--config", settings)
 	client := c.client()
 	require.NoError(t, client.Put(t.Context(), []byte(mark), append([]byte(mark), make([]byte, 8<<10)...)))
-	l := startLoad(t, client)
+	l := startPuts(t, client)
 	restartAll := func() {
 		for _, p := range c.Processes() {
 			p.Stop()

@@ -28,7 +28,9 @@ import (
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	for _, r := range size.Pick([]feature.Release{previousRelease()}, earlierReleases()) {
-		t.Run(r.Name, func(t *testing.T) { rollingUpgrade(t, r) })
+		t.Run(r.Name, func(t *testing.T) {
+			rollingUpgrade(t, r, func(t *testing.T, c *cluster) *load { return startPuts(t, c.client()) })
+		})
 	}
 }
 
@@ -36,10 +38,10 @@ func TestRollingUpgrade(t *testing.T) {
 // returns the scheduler and a store to the old one. Meanwhile clients write, and regions split and merge.
 // Clients notice nothing. An upgrade to a higher level can be finished only after the last process is
 // replaced; then the cluster rejects the release's build.
-func rollingUpgrade(t *testing.T, r feature.Release) {
+func rollingUpgrade(t *testing.T, r feature.Release, begin func(*testing.T, *cluster) *load) {
 	old, today := process.ReleaseBinary(t, r.Commit), process.Binary(t)
 	c := start(t, old, t.TempDir())
-	l := startLoad(t, c.client())
+	l := begin(t, c)
 	for i, step := range []struct {
 		what string
 		of   *process.Process
@@ -61,7 +63,7 @@ func rollingUpgrade(t *testing.T, r feature.Release) {
 		step.of.Start()
 		c.waitCaughtUp()
 		c.waitReleases(r, old)
-		c.divide(old, l, i)
+		c.divide(old, i)
 		c.finishUpgrade(r, old, today)
 		l.waitProgress()
 	}
@@ -192,9 +194,9 @@ func (c *cluster) applied(region uint64) []uint64 {
 
 // divide splits the region with the i-th part of a writer's keys at the part's boundaries, and merges the
 // region before it with its predecessor.
-func (c *cluster) divide(bin string, l *load, i int) {
+func (c *cluster) divide(bin string, i int) {
 	c.t.Helper()
-	from, to := string(l.key(0, 10*i+10)), string(l.key(0, 10*i+15))
+	from, to := string(loadKey(0, 10*i+10)), string(loadKey(0, 10*i+15))
 	before := len(c.Regions())
 	id := func(key string) string {
 		var r process.Region
@@ -210,12 +212,11 @@ func (c *cluster) divide(bin string, l *load, i int) {
 	run("region", "merge", id(from), id(to), "--wait")
 }
 
-// load is a set of clients that write continuously. Each writer has its own keys, and checks that it reads
-// its last writes.
+// load is a set of writers that work continuously.
 type load struct {
-	t       *testing.T
-	client  *rawkv.Client
-	written [writers][keysEach]int
+	t *testing.T
+	// verify reads back all writes.
+	verify  func()
 	ops     atomic.Int64
 	stop    atomic.Bool
 	running sync.WaitGroup
@@ -223,46 +224,24 @@ type load struct {
 
 const writers, keysEach = 4, 100
 
-func startLoad(t *testing.T, client *rawkv.Client) *load {
-	l := &load{t: t, client: client}
+func loadKey(w, i int) []byte { return fmt.Appendf(nil, "w%d-%03d", w, i) }
+
+// startLoad makes each writer w call step with growing numbers.
+func startLoad(t *testing.T, step func(w, n int), verify func()) *load {
+	l := &load{t: t, verify: verify}
 	for w := range writers {
 		l.running.Go(func() {
 			pace := time.NewTicker(10 * time.Millisecond) // leaves time for other work on the machine
 			defer pace.Stop()
 			for n := 1; !l.stop.Load() && !t.Failed(); n++ {
 				<-pace.C
-				l.put(w, n*7%keysEach, n)
-				l.check(w, n*11%keysEach)
+				step(w, n)
+				l.ops.Add(1)
 			}
 		})
 	}
 	t.Cleanup(func() { l.stop.Store(true); l.running.Wait() })
 	return l
-}
-
-func (l *load) key(w, i int) []byte { return fmt.Appendf(nil, "w%d-%03d", w, i) }
-
-func (l *load) put(w, i, n int) {
-	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
-	defer cancel()
-	if err := l.client.Put(ctx, l.key(w, i), fmt.Append(nil, n)); err != nil {
-		l.t.Errorf("put %s: %v", l.key(w, i), err)
-	}
-	l.written[w][i] = n
-	l.ops.Add(1)
-}
-
-func (l *load) check(w, i int) {
-	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
-	defer cancel()
-	got, err := l.client.Get(ctx, l.key(w, i))
-	want := ""
-	if l.written[w][i] > 0 {
-		want = fmt.Sprint(l.written[w][i])
-	}
-	if err != nil || string(got) != want {
-		l.t.Errorf("%s holds %q, %q was acknowledged; %v", l.key(w, i), got, want, err)
-	}
 }
 
 func (l *load) waitProgress() {
@@ -276,9 +255,48 @@ func (l *load) waitProgress() {
 func (l *load) finish() {
 	l.stop.Store(true)
 	l.running.Wait()
-	for w := range writers {
-		for i := range keysEach {
-			l.check(w, i)
+	l.verify()
+}
+
+// puts are raw writes. Each writer has its own keys, and checks that it reads its last writes.
+type puts struct {
+	t       *testing.T
+	client  *rawkv.Client
+	written [writers][keysEach]int
+}
+
+func startPuts(t *testing.T, client *rawkv.Client) *load {
+	p := &puts{t: t, client: client}
+	return startLoad(t, func(w, n int) {
+		p.put(w, n*7%keysEach, n)
+		p.check(w, n*11%keysEach)
+	}, func() {
+		for w := range writers {
+			for i := range keysEach {
+				p.check(w, i)
+			}
 		}
+	})
+}
+
+func (p *puts) put(w, i, n int) {
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+	defer cancel()
+	if err := p.client.Put(ctx, loadKey(w, i), fmt.Append(nil, n)); err != nil {
+		p.t.Errorf("put %s: %v", loadKey(w, i), err)
+	}
+	p.written[w][i] = n
+}
+
+func (p *puts) check(w, i int) {
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+	defer cancel()
+	got, err := p.client.Get(ctx, loadKey(w, i))
+	want := ""
+	if p.written[w][i] > 0 {
+		want = fmt.Sprint(p.written[w][i])
+	}
+	if err != nil || string(got) != want {
+		p.t.Errorf("%s holds %q, %q was acknowledged; %v", loadKey(w, i), got, want, err)
 	}
 }
