@@ -56,6 +56,7 @@ var features = []swarmFeature{
 	{"huge", .08},
 	{"many-values", .3},
 	{"one-writer", .1},
+	{"bank", .12},
 	// Surroundings.
 	{"neighbours", .35},
 	{"keyspace", .5},
@@ -132,6 +133,7 @@ func Draw(seed uint64, without ...string) Plan {
 		}
 	}
 	g.on["bulk"] = g.on["bulk"] && !g.on["rate"] // the debts would last for minutes
+	g.on["bank"] = g.on["bank"] && len(g.enabled("one-writer", "huge", "rate")) == 0
 	p, duration := Plan{Seed: seed, Cluster: g.shape()}, g.micros(500*millisecond, 2*second)
 	p.Features = g.enabled(Features()...)
 	g.maxKey, g.early, g.bulk = p.Cluster.maxKey(), pick(g, .1, .3, .5), pick[Key](g, "b/", "m/")
@@ -164,6 +166,9 @@ func Draw(seed uint64, without ...string) Plan {
 	}
 	for range either(g.on[tikvClient], 1+g.IntN(2), 0) {
 		p.Programs = append(p.Programs, g.program(tikvClient, duration))
+	}
+	if g.on["bank"] {
+		g.addBank(&p, duration)
 	}
 	return p
 }
