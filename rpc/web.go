@@ -121,3 +121,16 @@ func noteState(conn net.Conn, state http.ConnState) {
 		s.setStreams(0)
 	}
 }
+
+// NoGateway tells a client of the HTTP gateway that it has reached another port, and passes all other
+// requests on. port describes this one.
+func NoGateway(port string, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasPrefix(r.URL.Path, "/v1/") {
+			next.ServeHTTP(w, r)
+			return
+		}
+		http.Error(w, "this is "+port+", not an HTTP gateway; `shoal http` serves /v1, at port 8379 if nothing else is set",
+			http.StatusNotFound)
+	})
+}

@@ -164,7 +164,7 @@ func (n *Member) handler(g *grpc.Server) http.Handler {
 	etcdhttp.HandleMetrics(own)
 	etcdhttp.HandleHealth(n.etcd.GetLogger(), own, n.etcd.Server)
 	mux.Handle("/", own)
-	pages := guarded(n.cfg.GuardClients, mux)
+	pages := rpc.NoGateway("a scheduler", guarded(n.cfg.GuardClients, mux))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc"):

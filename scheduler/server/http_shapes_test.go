@@ -3,6 +3,7 @@ package server_test
 import (
 	"encoding/json"
 	"maps"
+	"net/http"
 	"os"
 	"regexp"
 	"slices"
@@ -130,3 +131,10 @@ func collect(all map[string]string, at string, v any) {
 func isString(v any) bool { _, ok := v.(string); return ok }
 
 func lastOf(path string) string { return path[strings.LastIndexByte(path, '.')+1:] }
+
+func TestThePortSaysThatItIsNoGateway(t *testing.T) {
+	t.Parallel()
+	status, page := newRig(t).get("/v1/keys/hello")
+	require.Equal(t, http.StatusNotFound, status)
+	require.Contains(t, page, "a scheduler, not an HTTP gateway")
+}

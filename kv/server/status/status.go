@@ -91,6 +91,7 @@ func NewServer(o Options) *http.Server {
 	if o.Guard != nil {
 		h = o.Guard(Classes(), h)
 	}
+	h = rpc.NoGateway("the status port of a store", h)
 	s := rpc.HTTPServer(h, rpc.Hosts{Names: o.Hosts, Setting: "security.allowed-hosts"})
 	s.ErrorLog = zap.NewStdLog(o.Logger.Named("status"))
 	return s

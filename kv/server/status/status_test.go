@@ -137,6 +137,13 @@ func TestProfilingWhenAllowed(t *testing.T) {
 	require.Equal(t, 200, code)
 }
 
+func TestThePortSaysThatItIsNoGateway(t *testing.T) {
+	answer := httptest.NewRecorder()
+	NewServer(Options{}).Handler.ServeHTTP(answer, httptest.NewRequest(http.MethodPut, "/v1/keys/hello", nil))
+	require.Equal(t, http.StatusNotFound, answer.Code)
+	require.Contains(t, answer.Body.String(), "status port of a store, not an HTTP gateway")
+}
+
 func TestNewServer(t *testing.T) {
 	s := httptest.NewUnstartedServer(nil)
 	s.Config = NewServer(Options{})
