@@ -80,7 +80,7 @@ func TestAWaveWaitsForTheLastOneAndForReads(t *testing.T) {
 	times(10, func() { s.endWrite(first); s.beginRead() })
 	times(10, func() { s.endRead(); s.write(1) })
 	require.Empty(t, s.sent(), "half of the last wave has no answer")
-	times(10, func() { s.beginRead(); s.endWrite(first); s.ride(s.enqueue()) })
+	times(10, func() { s.beginRead(); s.endWrite(first); s.ride(s.enqueue(), nil) })
 	times(7, func() { s.write(1); s.endRead() })
 	require.Empty(t, s.sent(), "three callers still read")
 	s.endRead()
@@ -136,6 +136,29 @@ func TestACallerThatGivesUpLeavesItsWave(t *testing.T) {
 	times(stragglers+1, s.endRead)
 	require.Equal(t, []int{10}, s.sent())
 	s.gather(5)
+}
+
+func TestAReadDoesNotWaitForAHeldCommit(t *testing.T) {
+	a, m, z := []byte("a"), []byte("m"), []byte("z")
+	for _, c := range []struct {
+		read  keyclient.Request
+		meets bool
+	}{
+		{&kvrpcpb.GetRequest{Key: m}, true},
+		{&kvrpcpb.GetRequest{Key: a}, false},
+		{&kvrpcpb.BatchGetRequest{Keys: [][]byte{a, m}}, true},
+		{&kvrpcpb.BatchGetRequest{Keys: [][]byte{a, z}}, false},
+		{&kvrpcpb.ScanRequest{StartKey: a}, true},
+		{&kvrpcpb.ScanRequest{StartKey: a, EndKey: m}, false},
+		{&kvrpcpb.ScanRequest{StartKey: z, EndKey: m, Reverse: true}, true},
+		{&kvrpcpb.ScanRequest{StartKey: m, EndKey: a, Reverse: true}, false},
+	} {
+		s := newBusySea(t)
+		s.ride(s.enqueue(), []keyclient.Call{{Request: &kvrpcpb.CommitRequest{Keys: [][]byte{m}}}})
+		s.makeWay([]keyclient.Call{{Request: c.read}})
+		require.Equal(t, c.meets, len(s.sent()) > 0, "%v", c.read)
+		require.Equal(t, c.meets, len(s.riding) == 0)
+	}
 }
 
 func TestRepeatedSetbacksPauseTheWaves(t *testing.T) {
