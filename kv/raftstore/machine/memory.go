@@ -82,7 +82,7 @@ func (p *peer) dropEntries() {
 
 // dropIfIdle releases the entries of a peer once it has had no work for an election timeout.
 func (m *RaftMachine) dropIfIdle(p *peer) {
-	if p.ticks-p.hibernation.busyAt == uint64(m.cfg.ElectionTicks) {
+	if p.reaches(p.hibernation.busyAt + uint64(m.cfg.ElectionTicks)) {
 		p.dropEntries()
 		m.updateMemory(p)
 	}

@@ -55,7 +55,8 @@ func (p *peer) noteCopy(rebuilt bool) {
 // requestComparison runs at each tick.
 func (m *RaftMachine) requestComparison(p *peer) {
 	c := &p.confirm
-	if !c.requesting || !slices.Contains(requestTicks[:], p.ticks-c.copiedAt) {
+	isDue := func(after uint64) bool { return p.reaches(c.copiedAt + after) }
+	if !c.requesting || !slices.ContainsFunc(requestTicks[:], isDue) {
 		return
 	}
 	if m.cfg.HashTicks > 0 || c.rebuilt {

@@ -28,11 +28,11 @@ func (m *RaftMachine) lead(p *peer) {
 	if !p.isLeader() {
 		return
 	}
-	if m.cfg.LogGC.Ticks > 0 && p.ticks%uint64(m.cfg.LogGC.Ticks) == 0 {
+	if p.every(m.cfg.LogGC.Ticks) {
 		m.effects.ReplicaLags = append(m.effects.ReplicaLags, p.lag())
 		m.compactLog(p)
 	}
-	if m.cfg.RegionHeartbeatTicks > 0 && p.ticks%uint64(m.cfg.RegionHeartbeatTicks) == 0 {
+	if p.every(m.cfg.RegionHeartbeatTicks) {
 		p.leading.reportNow = true
 	}
 	m.retrySplit(p)

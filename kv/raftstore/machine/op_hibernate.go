@@ -126,12 +126,30 @@ func (m *RaftMachine) considerHibernation(p *peer, began bool) {
 	switch lead := p.node.Raft.Lead; {
 	case m.cfg.HibernateTicks == 0:
 	case p.isLeader():
-		s.askPeers = began && p.ticks-s.busyAt >= uint64(m.cfg.HibernateTicks) && !m.mustCompact(p)
+		s.askPeers = began && p.ticks-s.busyAt >= m.hibernateAfter() && !m.mustCompact(p)
 	case lead != raft.None:
-		silent, patience := p.members.silence(lead, s.busyAt, p.ticks),
-			uint64(max(m.cfg.ElectionTicks/2, m.cfg.HeartbeatTicks+1))
-		s.callLeader = silent > 0 && silent%patience == 0
+		silent := p.members.silence(lead, s.busyAt, p.ticks)
+		s.callLeader = silent > 0 && silent%m.callAfter() == 0
 	}
+}
+
+// hibernateAfter returns the ticks without work after which a leader asks to hibernate. With slow ticks, it
+// costs less to stay awake.
+func (m *RaftMachine) hibernateAfter() uint64 {
+	if m.slowly {
+		return 2 * uint64(m.cfg.HibernateTicks)
+	}
+	return uint64(m.cfg.HibernateTicks)
+}
+
+// callAfter returns the ticks of silence after which a follower sends its leader a wake-up. They are more
+// than those between two heartbeats, and less than an election timeout.
+func (m *RaftMachine) callAfter() uint64 {
+	heartbeat := m.cfg.HeartbeatTicks
+	if m.slowly {
+		heartbeat *= 3 // twice as many, and some more for an overloaded store
+	}
+	return uint64(max(m.cfg.ElectionTicks/2, heartbeat+1))
 }
 
 // finishHibernate runs at the end of a round, and performs the steps that the round has requested. Only then

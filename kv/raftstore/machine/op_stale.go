@@ -63,10 +63,7 @@ func (p *peer) noteLeader(msg *raft_serverpb.RaftMessage) {
 	p.contact.confVer = max(p.contact.confVer, msg.RegionEpoch.GetConfVer())
 }
 
-func (p *peer) noteLeaderSeen() {
-	p.contact.leaderSeenAt, p.contact.maybeStale = p.ticks, false
-	p.hibernation.slow.unheard = 0
-}
+func (p *peer) noteLeaderSeen() { p.contact.leaderSeenAt, p.contact.maybeStale = p.ticks, false }
 
 // confVer returns the conf_ver of the last change of members that is known to include this peer. If the peer
 // has applied its removal, it is the conf_ver of the removal.

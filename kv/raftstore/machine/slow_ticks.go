@@ -12,57 +12,71 @@ import (
 //
 //   - A leader with a lease skips every second tick. It sends half as many heartbeats, which still renew the
 //     lease in time.
-//   - A follower that hears from its leader gets one tick for each of these heartbeats.
+//   - A follower that hears from its leader gets about one tick for each of these heartbeats.
 //
-// Safety does not depend on ticks (op_hibernate.go). A failure is noticed as early as usual: a follower whose
-// leader is silent counts the skipped ticks towards its election timeout, and a leader without a lease skips
-// none. Only the regular work that is counted in a peer's ticks, such as the compaction of its log, is done
-// less often.
+// Safety does not depend on ticks (op_hibernate.go). A skipped tick still counts in peer.ticks and in a
+// follower's election timeout, so timeouts keep their lengths. The price is that a leader's last heartbeat
+// may be twice as old when its store pauses, so a shorter pause causes an election.
 
 // slowTicks is a peer's state.
 type slowTicks struct {
-	// skip is the number of ticks that the peer may still skip. unheard counts the skipped ticks since its
-	// last tick or its leader's last message.
-	skip, unheard uint32
+	// toSkip is the number of ticks that the peer may still skip, and skipped the number since its last tick.
+	toSkip, skipped uint32
 }
 
 // ticksSlowly reports whether peers may skip ticks. With half as many heartbeats, an election timeout must
-// still have two, so that one may be lost.
+// still have two, so that one may be lost, and a lease must outlast the next one.
 func (m *RaftMachine) ticksSlowly() bool {
 	c := &m.cfg
 	needed := m.groups.shortOfCPU && c.ManyAwake > 0 && len(m.awake) >= c.ManyAwake
-	allowed := 4*c.HeartbeatTicks < c.ElectionTicks && feature.Bundles.On(m.cluster)
+	fits := 4*c.HeartbeatTicks < c.ElectionTicks && Instant(3*c.HeartbeatTicks)*c.TickInterval <= c.LeaseDuration
 	handsOver := m.stall.kind != raft.StallNone || m.leaving
-	return needed && allowed && !handsOver
+	return needed && fits && !handsOver && feature.Bundles.On(m.cluster)
 }
 
 // skipsTick reports whether the peer skips this tick.
-func (s *slowTicks) skipsTick(slowly bool) bool {
-	if !slowly || s.skip == 0 {
+func (m *RaftMachine) skipsTick(p *peer) bool {
+	s := &p.hibernation.slow
+	if !m.slowly || s.toSkip == 0 {
 		return false
 	}
-	s.skip--
-	s.unheard++
+	s.toSkip--
+	s.skipped++
+	p.ticks++
 	return true
 }
 
-// countSkipped precedes a peer's tick. It adds the ticks that a follower has skipped to its election clock.
+// countSkipped precedes a peer's tick. It adds the ticks that a follower has skipped since its leader's last
+// message to its election clock.
 func (p *peer) countSkipped() {
-	if s := &p.hibernation.slow; s.unheard > 0 {
-		p.node.AdvanceClock(uint64(s.unheard))
-		s.unheard = 0
+	if skipped := p.hibernation.slow.skipped; skipped > 0 {
+		p.node.AdvanceClock(min(uint64(skipped), p.ticks-p.contact.leaderSeenAt))
 	}
 }
 
-// ticksToSkip follows a peer's tick. A peer that is on the round's list has work.
+// reaches reports, during a peer's tick, whether this is the given tick or the first one after it that the
+// peer does not skip.
+func (p *peer) reaches(tick uint64) bool {
+	return p.ticks >= tick && p.ticks-tick <= uint64(p.hibernation.slow.skipped)
+}
+
+// every is reaches for all multiples of an interval. It is false if the interval is 0.
+func (p *peer) every(interval int) bool {
+	return interval > 0 && p.reaches(p.ticks-p.ticks%uint64(interval))
+}
+
+// ticksToSkip follows a peer's tick. A peer that is on the round's list has work. A follower gets the tick at
+// which it would call a silent leader.
 func (m *RaftMachine) ticksToSkip(p *peer) uint32 {
 	switch {
-	case p.dirty:
+	case !m.slowly || p.dirty:
 		return 0
 	case p.isLeader() && p.view.HasLease(m.now):
 		return 1
-	case p.node.Raft.State == raft.StateFollower && p.ticks-p.contact.leaderSeenAt <= 1:
-		return uint32(2*m.cfg.HeartbeatTicks - 1)
+	case p.node.Raft.State == raft.StateFollower:
+		if silent := p.node.SilentTicks(); silent < m.callAfter() {
+			return uint32(min(uint64(2*m.cfg.HeartbeatTicks), m.callAfter()-silent) - 1)
+		}
 	}
 	return 0
 }

@@ -32,50 +32,73 @@ func (stores trio) tickShortOfCPU() []*raft_serverpb.RaftMessage {
 	return stores.exchange()
 }
 
+// countTicks runs 40 ticks, and returns the number of those that each store's peer of region 1 has not
+// skipped.
+func (stores trio) countTicks(tick func()) (counts [3]int) {
+	for range 40 {
+		tick()
+		for i, g := range stores {
+			if g.raft.peers[1].hibernation.slow.skipped == 0 {
+				counts[i]++
+			}
+		}
+	}
+	return counts
+}
+
 func TestPeersWithoutWorkSkipTicks(t *testing.T) {
-	const regions, ticks = 3, 40
 	for name, c := range map[string]struct {
 		change           func(*RaftMachine)
-		leader, follower uint64
+		leader, follower int
 	}{
-		"short of CPU":       {func(*RaftMachine) {}, ticks / 2, ticks / 4},
-		"few awake peers":    {func(m *RaftMachine) { m.cfg.ManyAwake++ }, ticks, ticks},
-		"a short timeout":    {func(m *RaftMachine) { m.cfg.ElectionTicks = 8 }, ticks, ticks},
-		"an earlier release": {func(m *RaftMachine) { m.cluster.Known-- }, ticks, ticks},
+		"short of CPU":       {func(*RaftMachine) {}, 20, 10},
+		"few awake peers":    {func(m *RaftMachine) { m.cfg.ManyAwake++ }, 40, 40},
+		"a short timeout":    {func(m *RaftMachine) { m.cfg.ElectionTicks = 8 }, 40, 40},
+		"a short lease":      {func(m *RaftMachine) { m.cfg.LeaseDuration = 500 }, 40, 40},
+		"an earlier release": {func(m *RaftMachine) { m.cluster.Known-- }, 40, 40},
 	} {
-		stores := newSlowTrio(t, regions)
+		stores := newSlowTrio(t, 3)
 		for _, g := range stores {
 			c.change(g.raft)
 		}
-		for range 8 {
+		for range 16 {
 			stores.tickShortOfCPU()
 		}
 		leader := stores.leaderOf(1)
-		var before [3]uint64
-		for i, g := range stores {
-			before[i] = g.raft.peers[1].ticks
-		}
-		for range ticks {
+		counts := stores.countTicks(func() {
 			for _, m := range stores.tickShortOfCPU() {
 				require.Equal(t, name != "an earlier release", storemsg.IsBundle(m), "%s: %v", name, m)
 			}
 			require.True(t, leader.views[1].HasLease(leader.now+200), name)
-		}
+		})
 		for i, g := range stores {
 			want := c.follower
 			if g == leader {
 				want = c.leader
 			}
-			require.Equal(t, want, g.raft.peers[1].ticks-before[i], name)
+			require.Equal(t, want, counts[i], name)
+			require.Equal(t, g.raft.ticks, g.raft.peers[1].ticks, "timeouts count the skipped ticks too")
 		}
 	}
 }
 
 func TestNoPeerSkipsTicksWhileThereIsCPUTime(t *testing.T) {
 	stores := newSlowTrio(t, 1)
-	before := stores[0].raft.peers[1].ticks
-	stores.ticks(20)
-	require.Equal(t, before+20, stores[0].raft.peers[1].ticks)
+	require.Equal(t, [3]int{40, 40, 40}, stores.countTicks(func() { stores.ticks(1) }))
+}
+
+func TestALeaderThatSkipsTicksReportsAsOften(t *testing.T) {
+	stores := newSlowTrio(t, 1)
+	leader := stores.leaderOf(1)
+	leader.raft.cfg.RegionHeartbeatTicks, leader.rounds = 5, nil
+	for range 52 {
+		stores.tickShortOfCPU()
+	}
+	reports := 0
+	for _, round := range leader.rounds {
+		reports += len(round.Ask)
+	}
+	require.Equal(t, 10, reports)
 }
 
 // ticksUntilCampaign stops the leader just after a heartbeat, and counts the ticks until a follower
@@ -109,15 +132,24 @@ func TestSkippedTicksDoNotChangeTheTimeOfAnElection(t *testing.T) {
 	}
 }
 
+// A follower that wakes because its leader's store is silent has little of its election timeout left.
+func TestAFollowerNearItsElectionSkipsNoTicks(t *testing.T) {
+	stores := newSlowTrio(t, 1)
+	follower := stores[stores.leaderOf(1).raft.cfg.StoreID%3]
+	p := follower.raft.peers[1]
+	p.node.AdvanceClock(7)
+	follower.tickShortOfCPU()
+	require.Zero(t, p.hibernation.slow.toSkip)
+}
+
 func TestALeaderWithoutALeaseSkipsNoTicks(t *testing.T) {
 	leader := newSlowTrio(t, 1).leaderOf(1)
 	for leader.views[1].HasLease(leader.now - 200) {
 		leader.tickShortOfCPU()
 	}
-	before := leader.raft.peers[1].ticks
 	for range 4 {
 		leader.tickShortOfCPU()
+		require.Zero(t, leader.raft.peers[1].hibernation.slow.skipped)
 	}
 	require.True(t, leader.views[1].IsLeader)
-	require.Equal(t, before+4, leader.raft.peers[1].ticks)
 }
