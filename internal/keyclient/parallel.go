@@ -25,12 +25,6 @@ import (
 // The primary lock of a parallel commit lists at most so many keys and bytes.
 const maxParallelKeys, maxParallelKeyBytes = 16, 4 << 10
 
-// maxParallelWaits limits the wait of a parallel commit for other locks to about 15 ms, in which a
-// transaction that is committing removes them. Readers of the commit's own locks can only wait meanwhile.
-// After that the transaction has a conflict, and its next attempt does not lock the primary region while it
-// waits.
-const maxParallelWaits = 3
-
 // mayCommitInParallel reports whether the prewrites alone can decide a transaction. It is asked only if the
 // transaction is small, and has no reads to validate outside the primary key's region.
 //
@@ -64,6 +58,18 @@ func (x *committer) commitInParallel(all []span, mutations []*kvrpcpb.Mutation) 
 		return 0, rolledBack("a store cannot commit it in parallel")
 	}
 	return x.bound, nil
+}
+
+// resolveOrYield removes the locks of transactions that have ended, and returns a conflict if one still runs.
+// The store has already waited for a transaction that is committing. A parallel commit waits no longer,
+// because its own locks stop their readers meanwhile. The next attempt waits without locking the primary
+// region.
+func (x *committer) resolveOrYield(locks []*kvrpcpb.LockInfo) error {
+	_, running, err := x.resolve(x.ctx, locks, 0)
+	if err != nil || running == nil {
+		return err
+	}
+	return x.conflict(running.Key)
 }
 
 // secondaries returns the keys that the primary lock lists.

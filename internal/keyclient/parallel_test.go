@@ -145,9 +145,9 @@ func orLost[R interface {
 	return resp
 }
 
-// The readers of b wait for as long as the transaction waits for the lock of z.
-func TestAParallelCommitWaitsOnlyBrieflyForALock(t *testing.T) {
-	for _, locked := range []int{maxParallelWaits, 100} {
+// The readers of b would wait for as long as the transaction waits for the lock of z.
+func TestAParallelCommitWaitsForNoRunningTransaction(t *testing.T) {
+	for _, running := range []bool{false, true} {
 		c, e := newUpgraded(t)
 		stores, prewrites := e.answer, 0
 		e.answer = func(req Request) Response {
@@ -156,18 +156,22 @@ func TestAParallelCommitWaitsOnlyBrieflyForALock(t *testing.T) {
 				if q.Mutations[0].Key[0] != 'z' {
 					break
 				}
-				if prewrites++; prewrites <= locked {
-					lock := &kvrpcpb.LockInfo{Key: []byte("z"), PrimaryLock: []byte("z"), LockVersion: 1, LockTtl: 3000}
+				if prewrites++; prewrites == 1 {
+					lock := &kvrpcpb.LockInfo{Key: []byte("z"), PrimaryLock: []byte("y"), LockVersion: 1, LockTtl: 3000}
 					return &kvrpcpb.PrewriteResponse{Errors: []*kvrpcpb.KeyError{{Locked: lock}}}
 				}
 			case *kvrpcpb.CheckTxnStatusRequest:
-				return &kvrpcpb.CheckTxnStatusResponse{LockTtl: 3000}
+				if running {
+					return &kvrpcpb.CheckTxnStatusResponse{LockTtl: 3000}
+				}
+				return &kvrpcpb.CheckTxnStatusResponse{CommitVersion: 2}
+			case *kvrpcpb.ResolveLockRequest:
+				return &kvrpcpb.ResolveLockResponse{}
 			}
 			return stores(req)
 		}
 		_, err := c.Commit(t.Context(), writing("b", "z"))
-		require.Equal(t, maxParallelWaits+1, prewrites)
-		if locked == maxParallelWaits {
+		if !running {
 			require.NoError(t, err)
 			continue
 		}
