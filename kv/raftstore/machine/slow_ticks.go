@@ -12,7 +12,7 @@ import (
 //
 //   - A leader with a lease skips every second tick. It sends half as many heartbeats, which still renew the
 //     lease in time.
-//   - A follower that hears from its leader gets about one tick for each of these heartbeats.
+//   - A follower that hears from its leader is ticked only as often as these heartbeats arrive.
 //
 // Safety does not depend on ticks (op_hibernate.go). A skipped tick still counts in peer.ticks and in a
 // follower's election timeout, so timeouts keep their lengths. The price is that a leader's last heartbeat
@@ -65,8 +65,8 @@ func (p *peer) every(interval int) bool {
 	return interval > 0 && p.reaches(p.ticks-p.ticks%uint64(interval))
 }
 
-// ticksToSkip follows a peer's tick. A peer that is on the round's list has work. A follower gets the tick at
-// which it would call a silent leader.
+// ticksToSkip follows a peer's tick. A peer is dirty if the tick has found work for it. A follower must not
+// skip the tick at which it would send a silent leader a wake-up.
 func (m *RaftMachine) ticksToSkip(p *peer) uint32 {
 	switch {
 	case !m.slowly || p.dirty:

@@ -90,8 +90,8 @@ func TestNoPeerSkipsTicksWhileThereIsCPUTime(t *testing.T) {
 func TestALeaderThatSkipsTicksReportsAsOften(t *testing.T) {
 	stores := newSlowTrio(t, 1)
 	leader := stores.leaderOf(1)
-	leader.raft.cfg.RegionHeartbeatTicks, leader.rounds = 5, nil
-	for range 52 {
+	leader.raft.cfg.RegionHeartbeatTicks, leader.rounds = 4, nil
+	for range 42 {
 		stores.tickShortOfCPU()
 	}
 	reports := 0
