@@ -48,6 +48,7 @@ func (s *store) tick() {
 	if !s.still {
 		if s.c.cfg.Machine.ManyAwake > 0 && world.Chance(s.ticker.cpu, 0.1) {
 			s.st.SetShortOfCPU(world.Chance(s.ticker.cpu, 0.8))
+			s.st.NoteWave()
 		}
 		s.ended(s.step.Tick())
 		s.pump()

@@ -61,9 +61,9 @@ func (x *committer) commitInParallel(all []span, mutations []*kvrpcpb.Mutation) 
 }
 
 // resolveOrYield removes the locks of transactions that have ended, and returns a conflict if one still runs.
-// The store has already waited for a transaction that is committing. A parallel commit waits no longer,
-// because its own locks stop their readers meanwhile. The next attempt waits without locking the primary
-// region.
+// If the request has met a single new lock, the store has already waited for it. A parallel commit waits no
+// longer, because its own locks stop their readers meanwhile. An attempt that is Repeated waits without
+// locking the primary region.
 func (x *committer) resolveOrYield(locks []*kvrpcpb.LockInfo) error {
 	_, running, err := x.resolve(x.ctx, locks, 0)
 	if err != nil || running == nil {

@@ -264,6 +264,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 	n.kv.Record(n.traffic)
 	n.splitByLoad(&n.cfg.Split)
 	n.server = server.NewServer(n.kv, n.serverDependencies(reg, storeMetrics))
+	n.server.WhenAWaveArrives(n.store.NoteWave)
 	n.storeMetrics.Store(storeMetrics)
 	n.server.SetSlow(n.cfg.SlowLogThreshold.Duration)
 	n.kv.ServeClosed(n.server.Closed().ClosedAt)

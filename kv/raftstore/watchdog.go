@@ -56,13 +56,18 @@ func (s *Store) watched(at *watchdog, w worker) worker { return &watchedWorker{w
 // tick returns the mail for raft workers at each tick interval.
 func (s *Store) tick() machine.Tick {
 	return machine.Tick{
-		Writing: s.writing.at(), Applying: s.applying.at(), Stuck: s.stuck.Load(), ShortOfCPU: s.shortOfCPU.Load(),
+		Writing: s.writing.at(), Applying: s.applying.at(), Stuck: s.stuck.Load(),
+		ShortOfCPU: s.shortOfCPU.Load(), Waves: s.waves.Swap(false),
 	}
 }
 
 // SetShortOfCPU reports whether CPU time limits the store. Meanwhile its writes wait a little longer, so that
 // more of them share a sync.
 func (s *Store) SetShortOfCPU(short bool) { s.shortOfCPU.Store(short) }
+
+// NoteWave reports that a client sends its writes in waves. Meanwhile the store waits for no further writes
+// before it proposes those that it has.
+func (s *Store) NoteWave() { s.waves.Store(true) }
 
 // SetStuck reports whether the store's server answers no request. Meanwhile the store lets other stores lead
 // its regions, as it does when its apply worker hangs.

@@ -10,6 +10,10 @@ import (
 // Shoal's clients send their writes in waves (client/internal/conn/waves.go).
 func (s *Server) SetShortOfCPU(short bool) { s.metrics.shortOfCPU.Store(short) }
 
+// WhenAWaveArrives sets a function that is called for each message in which a client has gathered its writes.
+// The function must not block. Call this before the server serves.
+func (s *Server) WhenAWaveArrives(note func()) { s.onWave = note }
+
 // load returns the transport_layer_load of a stream's next message.
 func (s *Server) load() uint64 {
 	if s.metrics.shortOfCPU.Load() {

@@ -1,14 +1,18 @@
 package conn
 
 import (
+	"bytes"
 	"context"
 	"testing"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
+	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/keyclient"
 )
 
@@ -87,6 +91,16 @@ func TestAWaveWaitsForTheLastOneAndForReads(t *testing.T) {
 	require.Equal(t, []int{18 + 10}, s.sent(), "writes and riders share one message")
 }
 
+func TestAWaveAnnouncesItself(t *testing.T) {
+	s := newBusySea(t)
+	s.write(1)
+	var wave tikvpb.BatchCommandsRequest
+	require.NoError(t, wave.Unmarshal(s.st.queue[0].data))
+	require.Len(t, wave.Requests, 1)
+	mark := protowire.AppendTag(nil, atomicpb.WaveField, protowire.VarintType)
+	require.True(t, bytes.HasSuffix(s.st.queue[0].data, append(mark, 1)))
+}
+
 func TestAFullWaveWaitsForNothing(t *testing.T) {
 	s := newBusySea(t)
 	times(100, s.beginRead)
@@ -144,17 +158,19 @@ func TestAReadDoesNotWaitForAHeldCommit(t *testing.T) {
 		read  keyclient.Request
 		meets bool
 	}{
-		{&kvrpcpb.GetRequest{Key: m}, true},
-		{&kvrpcpb.GetRequest{Key: a}, false},
-		{&kvrpcpb.BatchGetRequest{Keys: [][]byte{a, m}}, true},
-		{&kvrpcpb.BatchGetRequest{Keys: [][]byte{a, z}}, false},
-		{&kvrpcpb.ScanRequest{StartKey: a}, true},
-		{&kvrpcpb.ScanRequest{StartKey: a, EndKey: m}, false},
-		{&kvrpcpb.ScanRequest{StartKey: z, EndKey: m, Reverse: true}, true},
-		{&kvrpcpb.ScanRequest{StartKey: m, EndKey: a, Reverse: true}, false},
+		{&kvrpcpb.GetRequest{Version: 7, Key: m}, true},
+		{&kvrpcpb.GetRequest{Version: 7, Key: a}, false},
+		{&kvrpcpb.BatchGetRequest{Version: 7, Keys: [][]byte{a, m}}, true},
+		{&kvrpcpb.BatchGetRequest{Version: 7, Keys: [][]byte{a, z}}, false},
+		{&kvrpcpb.ScanRequest{Version: 7, StartKey: a}, true},
+		{&kvrpcpb.ScanRequest{Version: 7, StartKey: a, EndKey: m}, false},
+		{&kvrpcpb.ScanRequest{Version: 7, StartKey: z, EndKey: m, Reverse: true}, true},
+		{&kvrpcpb.ScanRequest{Version: 7, StartKey: m, EndKey: a, Reverse: true}, false},
+		{&kvrpcpb.GetRequest{Version: 4, Key: m}, false},
+		{&kvrpcpb.ScanRequest{Version: 4, StartKey: a}, false},
 	} {
 		s := newBusySea(t)
-		s.ride(s.enqueue(), []keyclient.Call{{Request: &kvrpcpb.CommitRequest{Keys: [][]byte{m}}}})
+		s.ride(s.enqueue(), []keyclient.Call{{Request: &kvrpcpb.CommitRequest{StartVersion: 5, Keys: [][]byte{m}}}})
 		s.makeWay([]keyclient.Call{{Request: c.read}})
 		require.Equal(t, c.meets, len(s.sent()) > 0, "%v", c.read)
 		require.Equal(t, c.meets, len(s.riding) == 0)

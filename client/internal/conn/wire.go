@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyclient"
 	"github.com/shoal-kv/shoal/proto/fields"
@@ -103,6 +104,11 @@ func (m *outgoing) add(id uint64, field protowire.Number, req keyclient.Request)
 	m.data = protowire.AppendVarint(protowire.AppendTag(b, idsField, protowire.VarintType), id)
 	m.commands++
 	return len(m.data) - before
+}
+
+// markAsWave tells the store that the client has gathered its writes.
+func (m *outgoing) markAsWave() {
+	m.data = protowire.AppendVarint(protowire.AppendTag(m.data, atomicpb.WaveField, protowire.VarintType), 1)
 }
 
 // Encode implements rpc.Encoder.

@@ -98,6 +98,12 @@ func TestExpectedWritesAreNotWaitedForForEver(t *testing.T) {
 	require.Len(t, m.Handle(writeTo(2), 1040).Write, 1)
 }
 
+func TestNoWritesAreExpectedWhileWavesArrive(t *testing.T) {
+	m, group := crowded(t)
+	require.Empty(t, m.Handle([]Mail{Tick{Waves: true}}, 1010).Write, "the last group is not decided")
+	require.Len(t, m.Handle(persisted(group), 1013).Write, 1)
+}
+
 // Entries from another store are written at once. A group starts with them if it is nearly due.
 func TestAGroupSetsOutWithAnotherStores(t *testing.T) {
 	m, group := crowded(t)

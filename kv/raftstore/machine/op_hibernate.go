@@ -146,8 +146,8 @@ func (m *RaftMachine) hibernateAfter() uint64 {
 // than those between two heartbeats, and less than an election timeout.
 func (m *RaftMachine) callAfter() uint64 {
 	heartbeat := m.cfg.HeartbeatTicks
-	if m.slowly {
-		heartbeat *= 3 // twice as many, and some more for an overloaded store
+	if m.allowsSlowTicks() {
+		heartbeat *= 3 // the leader may skip every second tick, and its store is then overloaded
 	}
 	return uint64(max(m.cfg.ElectionTicks/2, heartbeat+1))
 }

@@ -24,14 +24,19 @@ type slowTicks struct {
 	toSkip, skipped uint32
 }
 
-// ticksSlowly reports whether peers may skip ticks. With half as many heartbeats, an election timeout must
-// still have two, so that one may be lost, and a lease must outlast the next one.
-func (m *RaftMachine) ticksSlowly() bool {
+// allowsSlowTicks reports whether stores with these settings ever skip ticks. With half as many heartbeats,
+// an election timeout must still have two, so that one may be lost, and a lease must outlast the next one.
+func (m *RaftMachine) allowsSlowTicks() bool {
 	c := &m.cfg
-	needed := m.groups.shortOfCPU && c.ManyAwake > 0 && len(m.awake) >= c.ManyAwake
 	fits := 4*c.HeartbeatTicks < c.ElectionTicks && Instant(3*c.HeartbeatTicks)*c.TickInterval <= c.LeaseDuration
+	return c.ManyAwake > 0 && fits && feature.Bundles.On(m.cluster)
+}
+
+// ticksSlowly reports whether peers may skip ticks now.
+func (m *RaftMachine) ticksSlowly() bool {
+	needed := m.groups.shortOfCPU && len(m.awake) >= m.cfg.ManyAwake
 	handsOver := m.stall.kind != raft.StallNone || m.leaving
-	return needed && fits && !handsOver && feature.Bundles.On(m.cluster)
+	return needed && !handsOver && m.allowsSlowTicks()
 }
 
 // skipsTick reports whether the peer skips this tick.

@@ -101,15 +101,46 @@ func TestALeaderThatSkipsTicksReportsAsOften(t *testing.T) {
 	require.Equal(t, 10, reports)
 }
 
-// ticksUntilCampaign stops the leader just after a heartbeat, and counts the ticks until a follower
-// campaigns.
-func ticksUntilCampaign(stores trio, tick Tick) int {
+func TestAFollowerWithCPUTimeWaitsForALateSlowHeartbeat(t *testing.T) {
+	stores := newSlowTrio(t, 1)
+	for _, g := range stores {
+		g.raft.cfg.HibernateTicks = 1000
+	}
+	follower := stores.followerAfterHeartbeat()
+	for range 6 {
+		follower.run(Tick{})
+	}
+	require.Empty(t, follower.sent)
+	follower.run(Tick{})
+	require.Equal(t, raft_serverpb.ExtraMessageType_MsgRegionWakeUp, follower.sent[0].ExtraMsg.Type)
+}
+
+func TestTheLossOfItsLeaderEndsAPeersSkipping(t *testing.T) {
+	stores := newSlowTrio(t, 1)
+	follower := stores.followerAfterHeartbeat()
+	follower.tickShortOfCPU()
+	p := follower.raft.peers[1]
+	require.NotZero(t, p.hibernation.slow.toSkip)
+	laterTerm := message(1, p.node.Raft.Lead, p.id, eraftpb.MessageType_MsgAppendResponse, p.confVer())
+	laterTerm.Message.Term = p.term() + 1
+	follower.run(Step{laterTerm})
+	require.Zero(t, p.hibernation.slow.toSkip)
+}
+
+// followerAfterHeartbeat returns a follower of region 1 that has just received a heartbeat.
+func (stores trio) followerAfterHeartbeat() *rig {
 	leader := stores.leaderOf(1)
 	for leader.sent = nil; len(leader.sent) == 0; {
 		leader.run(Tick{})
 	}
 	stores.exchange()
-	follower := stores[leader.raft.cfg.StoreID%3]
+	return stores[leader.raft.cfg.StoreID%3]
+}
+
+// ticksUntilCampaign stops the leader just after a heartbeat, and counts the ticks until a follower
+// campaigns.
+func ticksUntilCampaign(stores trio, tick Tick) int {
+	follower := stores.followerAfterHeartbeat()
 	for n := 1; ; n++ {
 		follower.now += 100
 		follower.run(tick)
