@@ -44,9 +44,9 @@ import (
 //     leaders.
 //   - A request to hibernate arrives late, after the sender has restarted or has become silent. It counts
 //     only if it contains the boot ID that is known to be alive.
-//   - A follower wakes alone, or never hibernated. If it hears nothing from its leader for half an election
-//     timeout, it sends the leader a wake-up, and repeats this while it knows a leader. Otherwise it would
-//     campaign, and disturb a leader that only hibernates.
+//   - A follower wakes alone, or never hibernated. If it hears nothing from its leader for a good part of an
+//     election timeout (callAfter), it sends the leader a wake-up, and repeats this while it knows a leader.
+//     Otherwise it would campaign, and disturb a leader that only hibernates.
 //   - A wake-up is lost. A leader stays awake and sends heartbeats until all have agreed to hibernate again,
 //     and a follower repeats its wake-up.
 //   - The disk of a store becomes full, or has room again. Its peers wake and report this to their leaders,
