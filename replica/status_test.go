@@ -61,8 +61,10 @@ func TestStatus(t *testing.T) {
 		}
 		until(t, ctx, "a follower that hibernates hears the leader's host", anyHost(func(g *replica.Group) bool {
 			before := g.Status()
-			time.Sleep(time.Millisecond)
-			return g.Asleep() && before.Leader != before.Self && g.Status().LastContact < before.LastContact && g.Asleep()
+			// A short look could miss each message, because both come at fixed intervals of the virtual time.
+			asleep := g.Asleep()
+			time.Sleep(election)
+			return asleep && before.Leader != before.Self && g.Status().LastContact < election && g.Asleep()
 		}))
 		until(t, ctx, "a leader always knows its group", anyHost(func(g *replica.Group) bool {
 			s := g.Status()
