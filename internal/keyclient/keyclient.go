@@ -100,8 +100,8 @@ type Client struct {
 	turn atomic.Uint32
 	// oldStoreUntil is the time until which commits assume that some store is of an earlier release.
 	oldStoreUntil atomic.Int64
-	// upgraded is set once a store has returned a bound. All stores then have feature.Bounds for good, and end
-	// asynchronous commits for the clients that cannot (T35).
+	// upgraded is set once a store has returned a bound. All stores then have feature.Bounds permanently, and
+	// end asynchronous commits for the clients that cannot (T35).
 	upgraded atomic.Bool
 	// slow is nil until a first prewrite has been slow (heartbeat.go).
 	slow atomic.Pointer[slowPrewrite]
