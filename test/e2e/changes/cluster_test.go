@@ -82,8 +82,12 @@ func startWith(t *testing.T, setup process.Setup, config ...string) *cluster {
 // connect returns the clients of the cluster with a scheduler's address.
 func connect(t *testing.T, scheduler string) *cluster {
 	c := &cluster{t: t}
+	limit := 6 * time.Minute // below the timeout of go test, which would end the other tests too
+	if size.Full() {
+		limit = time.Hour
+	}
 	var cancel context.CancelFunc
-	c.ctx, cancel = context.WithTimeout(context.Background(), time.Hour)
+	c.ctx, cancel = context.WithTimeout(context.Background(), limit)
 	t.Cleanup(cancel)
 	var err error
 	c.txn, err = txnkv.NewClient([]string{scheduler})

@@ -101,10 +101,12 @@ func TestFollowWithABacklogAboveItsMemory(t *testing.T) {
 	require.ErrorIs(t, err, errComplete)
 	require.Equal(t, 1, resets)
 
+	// This lock is outside the range, but in its region. It is older than the present values, so Resolved never
+	// passes them.
+	c.prewrite(time.Hour, false, "v", "zzz")
 	err = watch.Follow(c.ctx, pd, watch.Options{Prefix: []byte("1"), Memory: 500}, func(b watch.Batch) error {
 		if b.Resolved > 0 && stage == 1 {
 			stage++
-			c.prewrite(time.Minute, false, "v", "zzz") // outside the range, in its region
 			c.write(many("more"))
 		}
 		return nil
