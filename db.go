@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"iter"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/rpc"
 )
@@ -257,20 +259,51 @@ func (db *DB) snapshot(ctx context.Context, options []ViewOption) (keyclient.Sna
 	return keyclient.Snapshot{TS: s.TS, Stale: s.Stale}, err
 }
 
-// Get returns the present value of a key, or [ErrNotFound].
+// Get returns the present value of a key, or [ErrNotFound]. It is as consistent as a [DB.View], and usually
+// needs one round trip instead of two.
 func (db *DB) Get(ctx context.Context, key []byte) ([]byte, error) {
 	if err := cmp.Or(checkKey(key), checkContext(ctx)); err != nil {
 		return nil, err
 	}
-	ts, err := db.kv.Keys().Timestamp(ctx)
-	if err != nil {
-		return nil, public(ctx, err)
-	}
-	row, err := db.kv.Keys().Get(ctx, keyclient.Snapshot{TS: ts}, key)
+	row, err := db.kv.Keys().GetPresent(ctx, key)
 	if err == nil && row.Value == nil {
 		return nil, ErrNotFound
 	}
 	return row.Value, public(ctx, err)
+}
+
+// Scan is [Tx.Scan] in a [DB.View] of its own, which begins with the loop. All rows are from one snapshot,
+// however many they are. A scan of few rows usually needs one round trip instead of two.
+func (db *DB) Scan(ctx context.Context, r Range, options ...ScanOption) iter.Seq2[Row, error] {
+	return func(yield func(Row, error) bool) {
+		if rows, ok := db.scanPresent(ctx, r, scanOptionsOf(options)); ok {
+			for _, row := range rows {
+				if !yield(Row{row.Key, row.Value}, nil) {
+					break
+				}
+			}
+			return
+		}
+		began := false
+		err := db.View(ctx, func(tx *Tx) error {
+			began = true
+			tx.Scan(r, options...)(yield)
+			return nil
+		})
+		if !began { // otherwise the loop has had the error
+			yield(Row{}, err)
+		}
+	}
+}
+
+// scanPresent tries a scan without a timestamp.
+func (db *DB) scanPresent(ctx context.Context, r Range, o scanOptions) (rows []keyclient.Row, ok bool) {
+	parts := kvclient.WithoutReceipts(keyrange.Range(r), o.reverse)
+	if len(parts) == 0 || len(parts) > 1 && !o.limited || o.limited && o.limit <= 0 || checkContext(ctx) != nil {
+		return nil, false
+	}
+	rows, ok = db.kv.Keys().ScanPresent(ctx, keyclient.Scan{Range: parts[0], Reverse: o.reverse, Limit: o.limit})
+	return rows, ok && (len(parts) == 1 || len(rows) == o.limit)
 }
 
 // Put is [Tx.Put] in a transaction of its own.

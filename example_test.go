@@ -132,6 +132,13 @@ func ExampleDB_Get() {
 	fmt.Printf("%s\n", value)
 }
 
+func ExampleDB_Scan() {
+	for row, err := range db.Scan(ctx, shoal.Prefix("order/"), shoal.Reverse(), shoal.Limit(20)) {
+		check(err)
+		fmt.Printf("%s: %s\n", row.Key, row.Value)
+	}
+}
+
 func ExampleDB_Put() {
 	check(db.Put(ctx, []byte("motto"), []byte("swim together")))
 	check(db.Put(ctx, []byte("session/42"), []byte("ann"), shoal.WithTTL(30*time.Minute)))

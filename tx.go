@@ -166,6 +166,13 @@ type scanOptions struct {
 	limit            int
 }
 
+func scanOptionsOf(options []ScanOption) (o scanOptions) {
+	for _, apply := range options {
+		apply(&o)
+	}
+	return o
+}
+
 // Reverse makes a scan begin with the last key of its range.
 func Reverse() ScanOption { return func(o *scanOptions) { o.reverse = true } }
 
@@ -179,10 +186,7 @@ func Limit(n int) ScanOption { return func(o *scanOptions) { o.limited, o.limit 
 // In an Update, the transaction depends on the part of the range that the loop has passed, and on no more: if
 // the loop stops at the first row, changes behind that row cause no conflict.
 func (tx *Tx) Scan(r Range, options ...ScanOption) iter.Seq2[Row, error] {
-	var o scanOptions
-	for _, apply := range options {
-		apply(&o)
-	}
+	o := scanOptionsOf(options)
 	return func(yield func(Row, error) bool) {
 		more, count := !o.limited || o.limit > 0, 0
 		var err error

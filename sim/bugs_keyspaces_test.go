@@ -18,8 +18,8 @@ var keyspaceBugs = []bug{
 		broken: `r.stored(req.StartKey), nil, req.Reverse)`,
 	},
 	{
-		name: "old-clients-see-keyspaces", pitfall: "keyspaces", file: "kv/txn/kv_scan.go",
-		old: `ok && omits {`, broken: `ok && omits && false {`,
+		name: "old-clients-see-keyspaces", pitfall: "keyspaces", file: "kv/txn/scanning.go",
+		old: `return inKeyspace`, broken: `return inKeyspace && false`,
 	},
 	{
 		name: "wrong-key-mode-accepted", pitfall: "keyspaces", file: "kv/commands/key_modes.go",

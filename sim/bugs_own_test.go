@@ -61,6 +61,38 @@ var ownBugs = []bug{
 		old: `req.Secondaries = x.secondaries()`, broken: `req.Secondaries = nil`,
 	},
 	{
+		name: "own-present-read-passes-a-primary-lock", pitfall: "T37", file: "kv/txn/kv_read.go",
+		old: ` && !v.present`, broken: ``,
+	},
+	{
+		name: "own-present-get-does-not-wait", pitfall: "T37", file: "kv/request/present.go",
+		old: "	k.followWriters(t, keys.MaxTimestamp, anyWriter)\n", broken: "",
+	},
+	{
+		name: "own-present-scan-overlooks-writers", pitfall: "T37", file: "kv/request/hasty_scans.go",
+		old: `*r = Result{Response: t.needs.GiveUp()}`, broken: `k.noteScanned(t, read)`,
+	},
+	{
+		name: "own-present-get-leaves-no-mark", pitfall: "T37", file: "kv/request/present.go",
+		old: "	k.mark(t)\n", broken: "",
+	},
+	{
+		name: "own-short-scan-overlooks-writers", pitfall: "T7", file: "kv/request/hasty_scans.go",
+		old: `*r = Result{Next: t.command}`, broken: `k.noteScanned(t, read)`,
+	},
+	{
+		name: "own-short-scan-is-forgotten", pitfall: "T7", file: "kv/request/async_commit.go",
+		old: `, scans.version+1)`, broken: `)`,
+	},
+	{
+		name: "own-present-scan-leaves-no-mark", pitfall: "T37", file: "kv/request/async_commit.go",
+		old: `max(k.marks.newest(t), scans.mark)`, broken: `k.marks.newest(t)`,
+	},
+	{
+		name: "own-cut-page-ends-its-region", pitfall: "T30", file: "internal/keyclient/scan.go",
+		old: ` && !page.Has(atomicpb.Cut) {`, broken: ` {`,
+	},
+	{
 		name: "own-commit-is-sent-again", pitfall: "T31", file: "internal/keyclient/commit.go",
 		old: "	o.once = true\n", broken: "",
 	},

@@ -139,8 +139,8 @@ var txnBugs = []bug{
 		old: `recorded == nil || order == 0 ||`, broken: `recorded == nil || order != 0 &&`,
 	},
 	{
-		name: "scan-ignores-noted-locks", pitfall: "T16", file: "kv/txn/kv_scan.go",
-		old: `err == nil && locks && known {`, broken: `err == nil && locks && known && false {`,
+		name: "scan-ignores-noted-locks", pitfall: "T16", file: "kv/txn/scanning.go",
+		old: "	scanner.OnlyLocksOn(s.mayBeLocked)\n", broken: "",
 	},
 	{
 		name: "lock-hides-an-ingested-value", pitfall: "T18", file: "kv/txn/mvcc/reader.go",

@@ -83,6 +83,8 @@ func newFront(s *store) *front {
 	if !world.Chance(f.rng, startsBehind) {
 		f.rules.Uses = func(used feature.Feature) bool { return used.Level <= s.level && used.On(s.cluster) }
 	}
+	// The scans have few rows, so only small pages are ever cut.
+	f.rules.Limits.PageSize = pick(f.rng, 1, 200, f.rules.Limits.PageSize)
 	f.executor.AskAgainFor = time.Second // locks are abandoned so often that none would be handed over
 	f.executor.MaxLead = request.MaxLead
 	f.executor.SetCacheSize(s.c.cfg.TxnCache)

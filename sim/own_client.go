@@ -48,6 +48,9 @@ func (t *thread) transactOwn() (decided bool) {
 	if world.Chance(t.cl.rng, rushes) {
 		return t.rush()
 	}
+	for world.Chance(t.cl.rng, presentReads) {
+		t.cl.readPresent(t.ownContext(), t.cl.registers())
+	}
 	return t.attemptOwn((*ownTxn).work)
 }
 
@@ -79,17 +82,22 @@ func (cl *client) beginOwn(ctx *ownContext) *ownTxn {
 	return x
 }
 
-// overtaken is the share of the transactions with several writes that a younger reader overtakes.
+// overtaken is the share of the transactions with writes that a younger reader overtakes.
 const overtaken = 0.3
 
-// mayBeOvertaken lets a younger transaction read a key that this one is about to lock. The commit must then
-// be above that reader, although the stores of the other keys know nothing of it (T34).
+// mayBeOvertaken lets a younger transaction read a key that this one is about to write. The commit must then
+// be above that reader, although the stores of the other keys know nothing of it (T34), and although the
+// reader may have no timestamp (T37).
 func (x *ownTxn) mayBeOvertaken() {
-	if x.err != nil || len(x.writes) < 2 || !world.Chance(x.cl.rng, overtaken) {
+	if x.err != nil || len(x.writes) == 0 || !world.Chance(x.cl.rng, overtaken) {
 		return
 	}
 	key := pick(x.cl.rng, slices.Sorted(maps.Keys(x.writes))...)
 	if isLoaded(key) { // the history does not know its values
+		return
+	}
+	if len(x.writes) == 1 || world.Chance(x.cl.rng, 0.3) {
+		x.cl.overtake(x.ctx, []byte(key))
 		return
 	}
 	reader := x.cl.beginOwn(x.ctx)

@@ -123,6 +123,21 @@ func (e ownEnv) Outlast(ctx context.Context) (context.Context, context.CancelFun
 	return own.on(&thread{Program: own.Program, cl: e.cl, deadline: deadline}), func() {}
 }
 
+// Beside implements keyclient.Env. Work that is not wanted goes on, and its result is ignored.
+func (e ownEnv) Beside(ctx context.Context, work func(context.Context)) (end func(wanted bool)) {
+	own, done, wake := ctx.(*ownContext), false, func() {}
+	e.cl.spawn(time.Duration(own.deadline-e.cl.c.w.Now()), func(t *thread) {
+		work(own.on(t))
+		done = true
+		e.cl.p.Soon(0, wake)
+	})
+	return func(wanted bool) {
+		if wanted && !done {
+			own.Await(func(end func()) { wake = end })
+		}
+	}
+}
+
 // Every implements keyclient.Env.
 func (e ownEnv) Every(ctx context.Context, d time.Duration, work func(context.Context)) (stop func()) {
 	stopped := false

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/tikv/client-go/v2/txnkv"
 )
@@ -13,12 +14,13 @@ import (
 const (
 	Absent  Workload = "absent"  // gets a key that the load has written and deleted
 	Reverse Workload = "reverse" // scans backward
+	List    Workload = "list"    // scans without a transaction
 	Queue   Workload = "queue"   // appends a key, scans the first keys, and deletes the first one
 )
 
 // ages reports whether the workload is one of this file.
 func (o *Txn) ages() bool {
-	return o.Workload == Absent || o.Workload == Scan || o.Workload == Reverse || o.Workload == Queue
+	return slices.Contains([]Workload{Absent, Scan, Reverse, List, Queue}, o.Workload)
 }
 
 // age does the reads and writes of such a workload.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	stderrors "errors"
+	"iter"
 	"strings"
 
 	"github.com/pingcap/errors"
@@ -27,8 +28,18 @@ func (o *Txn) validateClient() error {
 			"package shoal has none")
 	case o.Client != OwnClient && o.Workload == Add:
 		return errors.New("--workload add needs --client shoal; with client-go, use --workload rmw")
+	case o.Client != OwnClient && o.Workload == List:
+		return errors.New("--workload list needs --client shoal; with client-go, use --workload scan")
 	}
 	return nil
+}
+
+// maxRows returns the greatest number of rows of a scan.
+func (o *Txn) maxRows() int {
+	if o.Client == OwnClient && o.Workload != Queue {
+		return maxKeys
+	}
+	return maxScan
 }
 
 func openOwn(ctx context.Context, o Options) (*shoal.DB, error) {
@@ -45,7 +56,11 @@ func (c ownClient) do(ctx context.Context) (err error) {
 	case Read, Absent:
 		err = c.get(ctx)
 	case Scan, Reverse:
-		err = c.own.View(ctx, c.scan)
+		r, options := c.rangeOfScan()
+		err = c.own.View(ctx, func(tx *shoal.Tx) error { return c.checkRows(tx.Scan(r, options...)) })
+	case List:
+		r, options := c.rangeOfScan()
+		err = c.checkRows(c.own.Scan(ctx, r, options...))
 	default:
 		err = c.update(ctx)
 	}
@@ -68,13 +83,34 @@ func (c ownClient) get(ctx context.Context) error {
 	return err
 }
 
-func (c ownClient) scan(tx *shoal.Tx) error {
+func (c ownClient) rangeOfScan() (shoal.Range, []shoal.ScanOption) {
 	from, to := c.scanned()
-	keys, _, err := scanOwn(tx, from, to, c.Rows, c.Workload == Reverse)
-	if err == nil && (len(keys) == 0 || !bytes.Equal(keys[0], c.key(c.keys[0]))) {
+	if c.Workload == Reverse {
+		return shoal.Range{Start: from, End: to}, []shoal.ScanOption{shoal.Limit(c.Rows), shoal.Reverse()}
+	}
+	return shoal.Range{Start: from, End: to}, []shoal.ScanOption{shoal.Limit(c.Rows)}
+}
+
+// checkRows reads the rows of a scan, and checks the first key and their number.
+func (c ownClient) checkRows(rows iter.Seq2[shoal.Row, error]) error {
+	missing := min(uint64(c.Rows), c.limit-c.keys[0])
+	if c.Workload == Reverse {
+		missing = min(uint64(c.Rows), c.keys[0]+1)
+	}
+	first := c.key(c.keys[0])
+	for row, err := range rows {
+		if err != nil {
+			return err
+		}
+		if first != nil && !bytes.Equal(row.Key, first) {
+			return errMissing
+		}
+		first, missing = nil, missing-1
+	}
+	if missing != 0 {
 		return errMissing
 	}
-	return err
+	return nil
 }
 
 func (c ownClient) update(ctx context.Context) error {
@@ -116,7 +152,7 @@ func (c ownClient) change(tx *shoal.Tx) error {
 }
 
 func (c ownClient) rotateQueue(tx *shoal.Tx) error {
-	keys, _, err := scanOwn(tx, []byte(c.queue()), []byte(c.queue()+"~"), c.Rows, false)
+	keys, _, err := scanOwn(tx, []byte(c.queue()), []byte(c.queue()+"~"), c.Rows)
 	if err == nil && len(keys) == c.Rows {
 		err = tx.Delete(keys[0])
 	}
@@ -140,12 +176,8 @@ func getOwn(ctx context.Context, db *shoal.DB, key []byte) ([]byte, error) {
 }
 
 // scanOwn returns up to limit pairs of [from, to).
-func scanOwn(tx *shoal.Tx, from, to []byte, limit int, reverse bool) (keys, values [][]byte, err error) {
-	options := []shoal.ScanOption{shoal.Limit(limit)}
-	if reverse {
-		options = append(options, shoal.Reverse())
-	}
-	for row, err := range tx.Scan(shoal.Range{Start: from, End: to}, options...) {
+func scanOwn(tx *shoal.Tx, from, to []byte, limit int) (keys, values [][]byte, err error) {
+	for row, err := range tx.Scan(shoal.Range{Start: from, End: to}, shoal.Limit(limit)) {
 		if err != nil {
 			return nil, nil, err
 		}
@@ -177,7 +209,7 @@ func (s *ownTxn) read(ctx context.Context, key []byte) ([]byte, error) { return 
 
 func (s *ownTxn) scan(ctx context.Context, start, end []byte, limit int) (keys, values [][]byte, err error) {
 	err = s.db.View(ctx, func(tx *shoal.Tx) (err error) {
-		keys, values, err = scanOwn(tx, start, end, limit, false)
+		keys, values, err = scanOwn(tx, start, end, limit)
 		return err
 	})
 	return keys, values, err

@@ -70,15 +70,15 @@ func (o *Txn) validate() error {
 	}
 	switch o.Workload {
 	case Read, Insert, ReadModifyWrite, Bank, Add:
-	case Absent, Scan, Reverse, Queue:
+	case Absent, Scan, Reverse, List, Queue:
 		if o.Check || o.Pessimistic {
 			return errors.New("--check and --pessimistic need --workload read, insert, rmw or bank")
 		}
-		if o.Rows < 1 || o.Rows > maxScan {
-			return errors.Errorf("--rows is %d; it must be between 1 and %d", o.Rows, maxScan)
+		if most := o.maxRows(); o.Rows < 1 || o.Rows > most {
+			return errors.Errorf("--rows is %d; it must be between 1 and %d", o.Rows, most)
 		}
 	default:
-		return errors.Errorf("--workload is %q; it must be read, insert, rmw, bank, absent, scan, reverse, queue or add",
+		return errors.Errorf("--workload is %q; it must be read, insert, rmw, bank, absent, scan, reverse, list, queue or add",
 			string(o.Workload))
 	}
 	if o.Overwrites < 0 {

@@ -7,7 +7,10 @@
 //
 //	regions.go    the cache of regions
 //	operation.go  retries after errors of regions and stores
-//	read.go       gets and scans of a snapshot
+//	read.go       gets of a snapshot
+//	scan.go       its scans
+//	prefetch.go   the pages that a long scan requests in advance
+//	present.go    gets and scans without a timestamp
 //	steps.go      the number of rows that a read requests at a time
 //	resolve.go    the locks of other transactions
 //	txn.go        a transaction's reads and buffered writes
@@ -54,6 +57,9 @@ type Env interface {
 	Outlast(ctx context.Context) (context.Context, context.CancelFunc)
 	// Background runs work for which no caller waits, with a context of its own that has a timeout.
 	Background(ctx context.Context, work func(context.Context))
+	// Beside runs work beside its caller, who must call end. That waits for the work, and cancels it first
+	// unless its result is wanted.
+	Beside(ctx context.Context, work func(context.Context)) (end func(wanted bool))
 	// Every runs work beside its caller, with a pause of d before each run, until stop or the end of ctx.
 	Every(ctx context.Context, d time.Duration, work func(context.Context)) (stop func())
 }
@@ -65,7 +71,7 @@ type Request interface {
 	MarshalToSizedBuffer(buf []byte) (int, error)
 }
 
-// Response is a response of package kvrpcpb.
+// Response is a response of package kvrpcpb, or an atomicpb.Page.
 type Response interface{ GetRegionError() *errorpb.Error }
 
 // Call is a request to the store that its Context names. Env.Exchange sets the other fields.
@@ -100,6 +106,10 @@ type Client struct {
 	turn atomic.Uint32
 	// oldStoreUntil is the time until which commits assume that some store is of an earlier release.
 	oldStoreUntil atomic.Int64
+	// unconfirmedUntil is the time until which all reads have a timestamp (present.go).
+	unconfirmedUntil atomic.Int64
+	// getsPages is set if the last answer to a scan was a page. Stores of earlier releases send none.
+	getsPages atomic.Bool
 	// upgraded is set once a store has returned a bound. All stores then have feature.Bounds permanently, and
 	// end asynchronous commits for the clients that cannot (T35).
 	upgraded atomic.Bool

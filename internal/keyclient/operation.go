@@ -26,7 +26,7 @@ type operation struct {
 	// stale lets any replica answer. passed are the transactions whose locks a read ignores.
 	stale  bool
 	passed []uint64
-	// option is one of the options of package atomicpb, or 0.
+	// option has options of package atomicpb, or is 0.
 	option uint64
 	// paused, unless nil, is set at each pause.
 	paused *atomic.Bool

@@ -3,12 +3,10 @@ package keyclient
 import (
 	"bytes"
 	"context"
-	"math"
 	"slices"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 )
@@ -131,141 +129,4 @@ func (r *reader) filled(rows []Row, in []span, call *Call) (again []span, err er
 		err = r.meet(locks...)
 	}
 	return again, err
-}
-
-// Scan selects rows.
-type Scan struct {
-	keyrange.Range
-	// With KeysOnly, the values are empty. Versions requests Row.Version.
-	Reverse, KeysOnly, Versions bool
-	// Limit is the greatest number of rows; 0 means all.
-	Limit int
-	// Steps is zero unless the rows are known to be small.
-	Steps Steps
-}
-
-// Walk calls visit with the rows of a scan, step by step, until visit returns false or an error.
-func (c *Client) Walk(ctx context.Context, s Snapshot, q Scan, visit func([]Row) (more bool, err error)) error {
-	rest, wanted := c.fullRange(q.Range), q.Limit
-	if wanted == 0 {
-		wanted = math.MaxInt
-	}
-	for done := rest.Empty(); !done && wanted > 0; {
-		limit := q.Steps.Next(wanted, stepBytes)
-		rows, read, err := c.scanRegion(ctx, s, &q, rest, limit)
-		if errcode.Of(err) == errcode.TooLarge && q.Steps.Shrink() {
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		q.Steps.sawAll(rows)
-		wanted -= len(rows)
-		if more, err := visit(rows); !more || err != nil {
-			return err
-		}
-		if q.Reverse {
-			done, rest.End = bytes.Equal(read.Start, rest.Start), read.Start
-		} else {
-			done, rest.Start = bytes.Equal(read.End, rest.End), read.End
-		}
-	}
-	return nil
-}
-
-// scanRegion reads up to limit rows from the first region of a scan. It returns the range that they cover.
-func (c *Client) scanRegion(ctx context.Context, s Snapshot, q *Scan, rest keyrange.Range, limit int,
-) (rows []Row, read keyrange.Range, err error) {
-	r := c.reader(ctx, s)
-	versions := q.Versions && !c.config.Raw
-	if versions {
-		r.option = atomicpb.WithVersions
-	}
-	locate := func() (*route, error) {
-		if q.Reverse {
-			return c.locateLast(ctx, rest)
-		}
-		return c.locate(ctx, rest.Start)
-	}
-	call, err := r.send(locate, func(in *route, to *kvrpcpb.Context) Request {
-		read = rest.Intersect(in.Range)
-		return c.scanRequest(to, s, q, read, limit)
-	})
-	if err != nil {
-		return nil, read, err
-	}
-	pairs, err := pairsOf(call)
-	if err != nil {
-		return nil, read, err
-	}
-	if len(pairs) >= limit && q.Reverse {
-		read.Start = bytes.Clone(keyOf(pairs[len(pairs)-1]))
-	} else if len(pairs) >= limit {
-		read.End = keyrange.After(keyOf(pairs[len(pairs)-1]))
-	}
-	rows, err = c.rowsOf(ctx, s, pairs, versions)
-	return rows, read, err
-}
-
-func (c *Client) scanRequest(to *kvrpcpb.Context, s Snapshot, q *Scan, r keyrange.Range, limit int) Request {
-	if q.Reverse {
-		r.Start, r.End = r.End, r.Start
-	}
-	if c.config.Raw {
-		return &kvrpcpb.RawScanRequest{
-			Context: to, StartKey: r.Start, EndKey: r.End, Limit: uint32(limit), KeyOnly: q.KeysOnly, Reverse: q.Reverse,
-		}
-	}
-	return &kvrpcpb.ScanRequest{
-		Context: to, StartKey: r.Start, EndKey: r.End, Limit: uint32(limit), KeyOnly: q.KeysOnly, Reverse: q.Reverse,
-		Version: s.TS,
-	}
-}
-
-// pairsOf returns the pairs of a scan's answer. Each has a value or a lock.
-func pairsOf(call *Call) ([]*kvrpcpb.KvPair, error) {
-	resp, ok := call.Response.(*kvrpcpb.ScanResponse)
-	if !ok {
-		return call.Response.(*kvrpcpb.RawScanResponse).Kvs, nil
-	}
-	if resp.Error != nil && resp.Error.Locked == nil { // a lock here only repeats one of the pairs
-		return nil, call.keyFailure(resp.Error)
-	}
-	for _, p := range resp.Pairs {
-		if p.Error != nil && p.Error.Locked == nil {
-			return nil, call.keyFailure(p.Error)
-		}
-	}
-	return resp.Pairs, nil
-}
-
-func keyOf(p *kvrpcpb.KvPair) []byte {
-	if lock := p.Error.GetLocked(); lock != nil {
-		return lock.Key
-	}
-	return p.Key
-}
-
-// rowsOf returns the rows of a scan's pairs. It reads locked keys again, which resolves their locks, and also
-// the keys whose versions a store of an earlier release has not returned.
-func (c *Client) rowsOf(ctx context.Context, s Snapshot, pairs []*kvrpcpb.KvPair, versions bool) ([]Row, error) {
-	rows := make([]Row, len(pairs))
-	var again []Row
-	var places []int
-	for i, p := range pairs {
-		rows[i] = Row{Key: c.user(keyOf(p)), Value: present(p.Value), Version: p.CommitTs}
-		if p.Error != nil || versions && p.CommitTs == 0 {
-			again, places = append(again, rows[i]), append(places, i)
-		}
-	}
-	if len(again) == 0 {
-		return rows, nil
-	}
-	if err := c.Fill(ctx, s, again); err != nil {
-		return nil, err
-	}
-	for i, at := range places {
-		rows[at] = again[i]
-	}
-	return slices.DeleteFunc(rows, func(r Row) bool { return r.Value == nil }), nil
 }

@@ -81,6 +81,9 @@ func (c *Config) MemTables() (raftLog, state Size) {
 // TxnCache returns the memory for the locks and newest versions that leaders keep beside the engine.
 func (c *Config) TxnCache() Size { return min(c.besideCache()/32, 32*MiB) }
 
+// NewestCache returns the memory for the newest changes of the keys that scans read.
+func (c *Config) NewestCache() Size { return min(c.besideCache()/32, 64*MiB) }
+
 // ReceiveWindow returns the bytes that one stream may send before the store has read them. A snapshot, and
 // the raft messages of one store, move at most that much in a round trip: the default rate of snapshots needs
 // 8 MiB at 60 ms. The window is a small share, because each client that floods the store can fill one.

@@ -128,6 +128,9 @@ func (e *engines) openPebble(name string, cacheBytes int64, memTable config.Size
 		SeldomSynced: name == stateDir, ShortLived: name == logDir,
 		SurviveDamage: name == stateDir, OnDamage: e.damage.tell, // raft needs its whole log
 	}
+	if name == stateDir {
+		opts.NewestCacheBytes = int(e.cfg.NewestCache())
+	}
 	if fs := e.encryptedFS(name); fs != nil {
 		opts.FS = fs
 	}

@@ -123,6 +123,11 @@ var (
 	engineSize  = prometheus.NewDesc("tikv_engine_size_bytes", "Bytes that an engine holds.", []string{"db", "type"}, nil)
 	engineCache = prometheus.NewDesc("tikv_engine_block_cache_size_bytes", "Bytes in an engine's block cache.",
 		[]string{"db"}, nil)
+	newestSize = prometheus.NewDesc("shoal_engine_newest_cache_size_bytes",
+		"Bytes in the cache of newest changes, which serves scans of keys with many versions.", nil, nil)
+	newestScans = prometheus.NewDesc("shoal_engine_newest_cache_scans_total",
+		"Scans that have found all their rows in the cache of newest changes (hit), and the others (miss).",
+		[]string{"type"}, nil)
 	engineSyncs = prometheus.NewDesc("tikv_engine_wal_file_synced", "Syncs of an engine's log.", []string{"db"}, nil)
 	engineStall = prometheus.NewDesc("tikv_engine_write_stall",
 		"Number of times that an engine stopped writes until flushes and compactions had caught up.",
@@ -168,7 +173,7 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		engineSize, engineCache, engineSyncs, engineStall, engineFlow, engineEvent, level0, regionCount, storeSize,
 		storeUsage, channelFull, unknownKind, noLeader, pending, cores, memoryQuota, memoryUsed, tooBusy,
-		stuck, encryptionOn, encryptionBytes,
+		stuck, newestSize, newestScans, encryptionOn, encryptionBytes,
 	} {
 		ch <- d
 	}
@@ -202,6 +207,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		count(engineEvent, m.Shortages, name, "shortage")
 		if name == stateDir {
 			gauge(level0, m.Level0Tables, "all")
+			gauge(newestSize, m.NewestBytes)
+			count(newestScans, m.NewestHits, "hit")
+			count(newestScans, m.NewestMisses, "miss")
 		}
 	}
 	gauge(cores, uint64(c.n.cores))

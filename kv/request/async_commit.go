@@ -30,12 +30,16 @@ import (
 type asyncCommits struct {
 	// maxTS is the greatest version of any request. It is the store's idea of the present time, and may be a
 	// little ahead of the scheduler.
-	maxTS uint64
-	reads readVersions
+	maxTS   uint64
+	reads   readVersions
+	marks   marks
+	scanned scannedRanges
 	// writers are the tasks that may commit at a timestamp that this store chooses. committing maps the users'
 	// keys that they write to these tasks.
 	writers    map[*Task]struct{}
 	committing map[string]*Task
+	// hastyScans have entered, and have not left yet.
+	hastyScans map[*Task]struct{}
 }
 
 // ordering is a task's place among the readers and the writers of asyncCommits.
@@ -51,6 +55,8 @@ type ordering struct {
 	ahead   int
 	// issued is the greatest timestamp that was known to be issued before the snapshot.
 	issued uint64
+	// passed has the keys of each write for which a scan has not waited (hasty_scans.go).
+	passed [][][]byte
 }
 
 // Close makes this store choose only commit timestamps above ts, which the scheduler has issued. For each
@@ -74,10 +80,19 @@ func (x *Executor) Close(ts uint64) map[uint64]uint64 {
 // scheduler, and so may choose commit timestamps.
 func (k *leaderMemory) order(t *Task, issued uint64, chooses bool) {
 	version := t.needs.Version
+	switch {
+	case t.hasty():
+		k.beginHasty(t)
+	case t.needs.Present:
+		k.orderPresent(t)
+	}
 	if version == keys.MaxTimestamp {
 		return
 	}
 	k.maxTS = max(k.maxTS, version)
+	if t.hasty() {
+		return
+	}
 	if t.order.issued = issued; !chooses {
 		t.order.issued = k.maxTS
 	}
@@ -89,6 +104,10 @@ func (k *leaderMemory) order(t *Task, issued uint64, chooses bool) {
 		// T30: a writer that validates its reads is a reader at its commit timestamp. Later writers may get the
 		// same timestamp, because the next one may not be issued yet. They then see this writer when they validate.
 		version, sees = t.order.wanted-1, t.order.wanted
+		if t.order.wanted == unknownTimestamp {
+			version = t.order.least - 1
+			k.mark(t)
+		}
 	}
 	k.reads.note(t, version)
 	if len(k.writers) > 0 && t.needs.Isolated {
@@ -100,9 +119,13 @@ func (k *leaderMemory) order(t *Task, issued uint64, chooses bool) {
 func (k *leaderMemory) register(t *Task, issued uint64) {
 	o := &t.order
 	o.least = max(issued+1, t.needs.Version+1, t.needs.Newest)
-	o.wanted = max(o.least, k.reads.newest(t)+1)
+	scans := k.scannedOf(t)
+	o.wanted = max(o.least, k.reads.newest(t)+1, scans.version+1)
 	if t.needs.Overwrites {
 		o.wanted = max(o.wanted, k.recent.newest(t)+1)
+	}
+	if max(k.marks.newest(t), scans.mark) > k.marks.answered {
+		o.wanted = unknownTimestamp
 	}
 	if o.unproven() && t.needs.OptionalBound {
 		o.least, o.wanted = 0, 0
@@ -120,6 +143,7 @@ func (k *leaderMemory) register(t *Task, issued uint64) {
 	for _, key := range t.needs.Latches {
 		k.committing[string(key)] = t
 	}
+	k.showWriter(t)
 }
 
 // unproven reports whether a writer needs a timestamp from the scheduler before it may choose its own.
@@ -169,6 +193,10 @@ func (t *Task) follow(w *Task, ts uint64) {
 
 // end removes a writer, and returns the readers that waited for no other one.
 func (c *asyncCommits) end(t *Task) (ready []*Task) {
+	if t.hasty() {
+		t.order.passed = nil
+		delete(c.hastyScans, t)
+	}
 	if t.order.least == 0 {
 		return nil
 	}

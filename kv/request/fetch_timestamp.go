@@ -150,6 +150,7 @@ func (x *Executor) ask() {
 	maps.Copy(x.asked, x.unsynced)
 	clear(x.unsynced)
 	x.before, x.unverified = x.arrivals, false
+	x.memory.marks.requested++
 	x.Timestamp(x.fetched)
 }
 
@@ -161,7 +162,7 @@ func (x *Executor) fetched(ts uint64) {
 	}
 	asked := x.asked
 	x.asked, x.fetching = make(map[uint64]leadership), false
-	x.issued = max(x.issued, ts)
+	x.issued, x.memory.marks.answered = max(x.issued, ts), x.memory.marks.requested
 	x.memory.setSynced(asked, ts, x.MaxLead)
 	for _, t := range x.awaitingTasks() {
 		switch _, isSynced := asked[t.Target.RegionID]; {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/internal/newest"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/storage"
 )
@@ -86,6 +87,9 @@ func (s *knownSnapshot) Get(cf engine.CF, key []byte) ([]byte, error) {
 	}
 	return s.Snapshot.Get(cf, key)
 }
+
+// NewestChanges implements newest.Snapshot.
+func (s *knownSnapshot) NewestChanges() newest.View { return newest.Of(s.Snapshot) }
 
 // NewestRecord implements mvcc.Memory.
 func (s *knownSnapshot) NewestRecord(key []byte) (record []byte, commitTS uint64) {

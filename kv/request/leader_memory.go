@@ -57,6 +57,7 @@ func newLeaderMemory(latches *latch.Table) leaderMemory {
 		synced: make(map[uint64]*syncedLeadership),
 		asyncCommits: asyncCommits{
 			reads: newReadVersions(latches), writers: make(map[*Task]struct{}), committing: make(map[string]*Task),
+			marks: marks{bySlot: make([]uint64, latches.Len())}, hastyScans: make(map[*Task]struct{}),
 		},
 		recent:  make(recentRecords, latches.Len()),
 		latches: latches,
@@ -113,6 +114,9 @@ func (t *Task) knownUsers() [][]byte {
 // had to choose a commit timestamp, and may not do so yet (leadership.go).
 func (k *leaderMemory) executed(t *Task) (synced bool) {
 	k.learn(t)
+	if t.hasty() {
+		k.endHasty(t)
+	}
 	if t.read.err == nil && t.order.least > 0 && !t.isSynced() && !t.needs.OptionalBound {
 		return false
 	}
@@ -127,11 +131,12 @@ func (k *leaderMemory) executed(t *Task) (synced bool) {
 }
 
 // invalidate withdraws all that a task's writes may make untrue: that their keys are unlocked, that they have
-// no recent records, and their cached state.
+// no recent records, their cached state, and what scans of the present read of them.
 func (k *leaderMemory) invalidate(t *Task) {
 	k.noteLocks(t)
 	k.noteRecords(t)
 	k.cache.drop(t)
+	k.showWrite(t)
 }
 
 // applied is called when a task's writes have been applied.

@@ -23,6 +23,8 @@ type Limits struct {
 	// MaxResponseSize limits the size of one answer, in bytes (CheckPairs). The default is 256 MiB. A larger
 	// scan fails: after a shorter page, the client would assume that the region has no more keys.
 	MaxResponseSize int
+	// PageSize is the size at which a scan ends if its client accepts a short page. The default is 512 KiB.
+	PageSize int
 }
 
 // WithDefaults returns l with the defaults in place of zeros.
@@ -30,7 +32,7 @@ func (l Limits) WithDefaults() Limits {
 	for _, f := range []struct {
 		field *int
 		value int
-	}{{&l.MaxKeySize, 8 << 10}, {&l.MaxEntrySize, 8 << 20}, {&l.MaxResponseSize, 256 << 20}} {
+	}{{&l.MaxKeySize, 8 << 10}, {&l.MaxEntrySize, 8 << 20}, {&l.MaxResponseSize, 256 << 20}, {&l.PageSize, 512 << 10}} {
 		if *f.field <= 0 {
 			*f.field = f.value
 		}

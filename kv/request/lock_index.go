@@ -115,7 +115,8 @@ func (k *leaderMemory) listLocks(t *Task) {
 // scansAtLeader reports whether the task is a scan that may use the index, under the rules of knownUsers.
 func (t *Task) scansAtLeader() bool {
 	n := &t.needs
-	return n.Rows > 0 && n.Isolated && n.Version > 0 && n.Version < keys.MaxTimestamp && !t.Target.Replica
+	consistent := n.Version > 0 && n.Version < keys.MaxTimestamp || n.Present // which notices each later lock
+	return n.Rows > 0 && n.Isolated && consistent && !t.Target.Replica
 }
 
 // completeIndex returns the noted keys of a task's region, or nil if they may lack a lock. Then it decides

@@ -2,6 +2,7 @@ package request
 
 import (
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/internal/newest"
 	"github.com/shoal-kv/shoal/kv/storage"
 )
 
@@ -33,6 +34,9 @@ func (s *sharedSnapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (eng
 
 // CountRead implements storage.ReadCounter.
 func (s *sharedSnapshot) CountRead(key []byte, size int) { storage.CountRead(s.Snapshot, key, size) }
+
+// NewestChanges implements newest.Snapshot.
+func (s *sharedSnapshot) NewestChanges() newest.View { return newest.Of(s.Snapshot) }
 
 // Close does nothing: the group closes the snapshot.
 func (s *sharedSnapshot) Close() error { return nil }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/proto/fields"
@@ -204,6 +205,10 @@ func (st *stream) addAnswers(tasks []*request.Task) {
 		}
 		before := len(st.answers.responses)
 		_ = st.answers.addResponse(r.id, r.of, resp, t.Code) // it fails only if it cannot be encoded
+		if page, ok := resp.(*atomicpb.Page); ok {
+			t.Result.Response = nil
+			page.Free()
+		}
 		if !methods[r.of].writes {
 			size := len(st.answers.responses) - before
 			read += size

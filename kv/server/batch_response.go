@@ -2,6 +2,7 @@ package server
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/pingcap/errors"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
@@ -90,7 +91,7 @@ func (m *batchResponse) addResponse(id uint64, of method, resp request.Response,
 	ids, before, size := m.ids, len(m.responses), resp.Size()
 	m.openCoded(id, methods[of].field, size, code)
 	at := len(m.responses)
-	m.responses = append(m.responses, make([]byte, size)...)
+	m.responses = slices.Grow(m.responses, size)[:at+size] // the response overwrites all of it
 	if _, err := resp.MarshalToSizedBuffer(m.responses[at:]); err != nil {
 		m.ids, m.responses = ids, m.responses[:before]
 		return errors.Annotatef(err, "encode the answer of request %d", id)
@@ -242,7 +243,7 @@ func (m lentResponse) Encode() (mem.BufferSlice, error) {
 // grow makes room for n more bytes. Large buffers come from the pool, and return there.
 func (m *batchResponse) grow(n int) {
 	old := m.responses
-	if need := len(old) + n; need > cap(old) && need >= pooledMessage && need <= 2*flushSize {
+	if need := len(old) + n; need > cap(old) && need >= pooledMessage && need <= 8*flushSize {
 		m.responses = append((*rpc.Buffers().Get(need))[:0], old...)
 		outgrown := old
 		rpc.Buffers().Put(&outgrown)

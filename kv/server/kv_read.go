@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 )
 
 // This file has the gRPC methods of transactions that read. Each is described in its file in kv/txn.
@@ -20,6 +22,9 @@ func (s *Server) KvBatchGet(ctx context.Context, req *kvrpcpb.BatchGetRequest) (
 
 // KvScan implements tikvpb.TikvServer.
 func (s *Server) KvScan(ctx context.Context, req *kvrpcpb.ScanRequest) (*kvrpcpb.ScanResponse, error) {
+	if req.GetContext().GetTxnSource()&atomicpb.InPages != 0 {
+		req.Context.TxnSource &^= atomicpb.InPages // only streams carry pages
+	}
 	return unary[*kvrpcpb.ScanResponse](ctx, s, kvScan, req)
 }
 

@@ -14,13 +14,13 @@ func Command(r *request.Rules, req request.Request) request.Command {
 	switch q := req.(type) {
 	case *kvrpcpb.GetRequest:
 		if q.Context.GetTxnSource() == atomicpb.OnlyVersion {
-			return kvCheckVersion{kvGet{reading{r}, q}}
+			return kvCheckVersion{newGet(r, q)}
 		}
-		return kvGet{reading{r}, q}
+		return newGet(r, q)
 	case *kvrpcpb.BatchGetRequest:
 		return kvBatchGet{reading{r}, q, false}
 	case *kvrpcpb.ScanRequest:
-		return kvScan{reading{r}, q}
+		return newScan(r, q)
 	case *kvrpcpb.PrewriteRequest:
 		return kvPrewrite{writing{r}, q, request.KeysOf(q.Mutations), 0}
 	case *kvrpcpb.RawCoprocessorRequest:

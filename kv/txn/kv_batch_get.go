@@ -45,7 +45,7 @@ func (c kvBatchGet) Needs() (request.Needs, error) {
 func (c kvBatchGet) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {
 	r := mvcc.NewReader(snap)
 	pairs, err := c.read(ctx, &view{
-		r, snap.Region(), c.req.Version, c.req.Context, c.req.NeedCommitTs, request.Closed(snap),
+		r, snap.Region(), readAt{version: c.req.Version}, c.req.Context, c.req.NeedCommitTs, request.Closed(snap),
 	})
 	refused, err := splitError(err, r.Close())
 	if stderrors.Is(err, errLargeAnswer) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/txn/mvcc"
@@ -15,27 +16,44 @@ import (
 type kvGet struct {
 	reading
 	req *kvrpcpb.GetRequest
+	at  readAt
+}
+
+func newGet(r *request.Rules, q *kvrpcpb.GetRequest) kvGet {
+	return kvGet{reading{r}, q, reading{r}.readAt(q.Version, q.Context)}
 }
 
 func (c kvGet) Needs() (request.Needs, error) {
-	needs, err := needsAt(c.req.Version, c.req.Context, request.OneKey(c.req.Key))
-	needs.Short, needs.Resolved = true, c.req.Context.GetResolvedLocks()
+	needs, err := needsAt(c.at.version, c.req.Context, request.OneKey(c.req.Key))
+	needs.Short, needs.Present, needs.Resolved = true, c.at.present, c.req.Context.GetResolvedLocks()
 	return needs, err
 }
 
 func (c kvGet) Execute(_ context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {
 	r := mvcc.NewReader(snap)
-	v := view{r, snap.Region(), c.req.Version, c.req.Context, c.req.NeedCommitTs, request.Closed(snap)}
+	v := view{r, snap.Region(), c.at, c.req.Context, c.req.NeedCommitTs || c.at.present, request.Closed(snap)}
 	value, commitTS, err := v.get(c.req.Key)
 	refused, err := splitError(err, r.Close())
 	if refused != nil {
 		return request.Result{
-			Version: c.req.Version, Response: &kvrpcpb.GetResponse{Error: refused},
-			Committing: committing(refused, c.req.Version),
+			Version: c.at.version, Response: &kvrpcpb.GetResponse{Error: refused},
+			Committing: c.awaited(refused),
 		}, nil
 	}
+	if c.at.present && value == nil {
+		commitTS = atomicpb.Absent
+	}
 	resp := &kvrpcpb.GetResponse{Value: value, NotFound: value == nil, CommitTs: commitTS}
-	return request.Result{Version: c.req.Version, Versions: r.Visited, Response: resp}, err
+	return request.Result{Version: c.at.version, Versions: r.Visited, Response: resp}, err
+}
+
+// awaited returns the key of a lock for whose end the get waits in the store, or nil. A read of the present
+// has no timestamp that would show the lock's age.
+func (c kvGet) awaited(refused *kvrpcpb.KeyError) []byte {
+	if c.at.present {
+		return committing(refused, refused.GetLocked().GetLockVersion()+1)
+	}
+	return committing(refused, c.at.version)
 }
 
 func (kvGet) Fail(f request.Failure) request.Response {

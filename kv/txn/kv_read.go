@@ -7,9 +7,11 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/txn/mvcc"
+	"github.com/shoal-kv/shoal/proto/feature"
 )
 
 // needsAt returns the needs of a command that reads some keys, or a range of them, as of a version.
@@ -20,12 +22,28 @@ func needsAt(version uint64, c *kvrpcpb.Context, uses request.Uses) (request.Nee
 	return needs, nil
 }
 
+// readAt is the moment as of which a command reads.
+type readAt struct {
+	version uint64
+	// present is set for a read without a timestamp (T37). Its version is the greatest one.
+	present bool
+}
+
+// readAt returns the moment of a request that may ask for the present. Only a leader can serve that.
+func (r reading) readAt(version uint64, c *kvrpcpb.Context) readAt {
+	asks := version == 0 && c.GetTxnSource()&atomicpb.Present != 0 && c.IsolationLevel == kvrpcpb.IsolationLevel_SI
+	if asks && !c.ReplicaRead && !c.StaleRead && r.Uses != nil && r.Uses(feature.PresentReads) {
+		return readAt{keys.MaxTimestamp, true}
+	}
+	return readAt{version: version}
+}
+
 // view reads keys for a transaction. It returns the values as of the transaction's version, or an error if a
 // lock may still change them.
 type view struct {
 	*mvcc.Reader
-	region  *metapb.Region
-	version uint64
+	region *metapb.Region
+	readAt
 	context *kvrpcpb.Context
 	// needCommitTS is set if the client wants the commit timestamp of each value.
 	needCommitTS bool
@@ -72,7 +90,7 @@ func (v *view) pass(key, encoded []byte, l *keys.Lock) (done bool, value []byte,
 		l.StartTS > v.version, l.Kind == keys.KindLock, l.Kind == keys.KindPessimistic,
 		l.MinCommitTS > v.version,
 		slices.Contains(v.context.GetResolvedLocks(), l.StartTS),
-		v.version == keys.MaxTimestamp && !l.AsyncCommit && bytes.Equal(l.Primary, key) && !v.context.GetReplicaRead():
+		v.passesPrimaryLocks() && !l.AsyncCommit && bytes.Equal(l.Primary, key):
 		return false, nil, nil
 	case !v.needCommitTS && slices.Contains(v.context.GetCommittedLocks(), l.StartTS):
 		if l.Kind == keys.KindPut {
@@ -81,6 +99,12 @@ func (v *view) pass(key, encoded []byte, l *keys.Lock) (done bool, value []byte,
 		return true, value, err
 	}
 	return false, nil, locked(key, l)
+}
+
+// passesPrimaryLocks reports whether this is TiKV's read of the newest data at a leader. It is weaker than a
+// read of the present: it ignores a transaction whose primary key is not committed yet.
+func (v *view) passesPrimaryLocks() bool {
+	return v.version == keys.MaxTimestamp && !v.present && !v.context.GetReplicaRead()
 }
 
 // checkNewest returns an error if a key has changed since the reader's version, or if a lock shows that it

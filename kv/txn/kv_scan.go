@@ -8,33 +8,48 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
 	"github.com/shoal-kv/shoal/internal/atomicpb"
-	"github.com/shoal-kv/shoal/kv/engine"
-	"github.com/shoal-kv/shoal/kv/keys"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
-	"github.com/shoal-kv/shoal/kv/txn/mvcc"
 	"github.com/shoal-kv/shoal/proto/keyspace"
-	"github.com/shoal-kv/shoal/proto/memcomparable"
-	"github.com/shoal-kv/shoal/proto/region"
 )
 
-// kvScan returns up to limit pairs as of a version. Ranges and order are those of a rawScan, and it never
-// returns a short page either. A locked key counts as a pair, with the lock as its error: the client resolves
-// the lock and reads that key again.
+// kvScan returns up to limit pairs as of a version. Ranges and order are those of a rawScan. A locked key
+// counts as a pair, with the lock as its error: the client resolves the lock and reads that key again.
+//
+// TiKV's clients take fewer pairs than their limit for the end of the region. Only a client that asks for an
+// atomicpb.Page gets an answer that ends at a size.
 type kvScan struct {
 	reading
 	req *kvrpcpb.ScanRequest
+	at  readAt
+}
+
+func newScan(r *request.Rules, q *kvrpcpb.ScanRequest) kvScan {
+	c := kvScan{reading{r}, q, readAt{version: q.Version}}
+	if c.inPages() { // only a page can confirm a read of the present
+		c.at = c.readAt(q.Version, q.Context)
+	}
+	return c
+}
+
+func (c kvScan) inPages() bool {
+	return c.req.Context.GetTxnSource()&atomicpb.InPages != 0 && c.req.Limit > 0
 }
 
 func (c kvScan) Needs() (request.Needs, error) {
-	needs, err := needsAt(c.req.Version, c.req.Context, request.OneRange(c.req.StartKey, c.req.EndKey, c.req.Reverse))
+	needs, err := needsAt(c.at.version, c.req.Context, request.OneRange(c.req.StartKey, c.req.EndKey, c.req.Reverse))
 	needs.Passes, needs.OmitsKeyspaces, needs.Rows = c.passing, true, c.req.Limit
 	needs.Point = c.req.Limit == 0 // a follower sends such a scan before each get (request.Task.ForLeader)
 	// How a read from any replica is served is decided only for its first command, so it cannot leave a group.
 	anyReplica := c.req.Context.GetStaleRead() || c.req.Context.GetReplicaRead()
 	needs.FewRows = !needs.Point && c.req.Limit <= request.FewRows && !anyReplica
+	needs.Present, needs.GiveUp = c.at.present, unconfirmedPage
 	return needs, err
 }
+
+// unconfirmedPage makes a client repeat its scan of the present with a timestamp.
+func unconfirmedPage() request.Response { return atomicpb.NewPage() }
 
 // passing returns the scan for a client that has resolved the locks of some transactions.
 func (c kvScan) passing(txns []uint64) request.Command {
@@ -44,47 +59,30 @@ func (c kvScan) passing(txns []uint64) request.Command {
 	}
 	told.ResolvedLocks = slices.Concat(told.ResolvedLocks, txns)
 	scan.Context = &told
-	return kvScan{c.reading, &scan}
+	return kvScan{c.reading, &scan, c.at}
 }
 
 func (c kvScan) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {
-	err := c.AwaitClients(c.req.Version, snap.Region().GetId())
+	err := c.AwaitClients(c.at.version, snap.Region().GetId())
 	if err != nil {
 		return request.Result{}, err
 	}
+	s := c.begin(ctx, snap)
 	start, end := encodeBound(c.req.StartKey), encodeBound(c.req.EndKey)
-	if omitsKeyspaces(c.Rules, c.req.Context) && withinKeyspaces(start, end, c.req.Reverse) {
-		return request.Result{Response: &kvrpcpb.ScanResponse{}}, nil
+	if s.omits && withinKeyspaces(start, end, c.req.Reverse) {
+		return s.answer.result(), nil
 	}
 	opts, empty, err := request.ScanRange(snap.Region(), start, end, c.req.Reverse)
 	if err != nil || empty || c.req.Limit == 0 {
-		return request.Result{Response: &kvrpcpb.ScanResponse{}}, err
+		return s.answer.result(), err
 	}
-	v := view{region: snap.Region(), version: c.req.Version, context: c.req.Context, closed: request.Closed(snap)}
-	s, err := c.newScanner(snap, opts, v.seesLocks() && c.req.SampleStep == 0)
-	if err != nil {
-		return request.Result{}, err
-	}
-	v.Reader = &s.Reader
-	pairs, err := c.scan(ctx, s, &v)
-	refused, err := splitError(err, s.Close())
-	result := request.Result{Version: c.req.Version, ManyLocked: manyLocked(pairs)}
+	refused, err := s.run(keyrange.Range{Start: opts.Lower, End: opts.Upper})
+	result := s.answer.result()
 	if refused != nil { // then there are no pairs
-		pairs = pairWith(refused)
+		result = request.Result{Response: &kvrpcpb.ScanResponse{Pairs: pairWith(refused), Error: refused}}
 	}
-	result.Response = &kvrpcpb.ScanResponse{Pairs: pairs, Error: refused}
+	result.Version = c.at.version
 	return result, err
-}
-
-// newScanner returns a scanner that searches for locks only where the leader knows that there may be some.
-func (c kvScan) newScanner(snap storage.Snapshot, opts engine.IterOptions, locks bool) (*mvcc.Scanner, error) {
-	mayBeLocked, known := request.MayBeLocked(snap)
-	s, err := mvcc.NewScanner(snap, opts, c.req.Reverse, locks && !known)
-	if err == nil && locks && known {
-		// A request's range may exceed the region, and a write that a split has rejected leaves its keys noted.
-		s.OnlyLocksOn(slices.DeleteFunc(mayBeLocked, func(key []byte) bool { return !region.Contains(snap.Region(), key) }))
-	}
-	return s, err
 }
 
 // omitsKeyspaces reports whether a client's scans skip the keys of keyspaces.
@@ -100,72 +98,6 @@ func withinKeyspaces(start, end []byte, reverse bool) bool {
 		start, end = end, start
 	}
 	return keyspace.Txn.Contains(start, end) || keyspace.Raw.Contains(start, end)
-}
-
-func (c kvScan) scan(ctx context.Context, s *mvcc.Scanner, v *view) ([]*kvrpcpb.KvPair, error) {
-	page := kvPairs{limits: &c.Limits}
-	page.Expect(int(c.req.Limit))
-	omits := omitsKeyspaces(c.Rules, c.req.Context)
-	key := make([]byte, 0, 64) // reused, because most keys of an old range are deleted
-	for visited, found := 0, uint32(0); len(page.List) < int(c.req.Limit); visited++ {
-		if visited%request.DeadlineStride == request.DeadlineStride-1 {
-			if err := request.Checkpoint(ctx); err != nil {
-				return nil, err
-			}
-		}
-		encoded, l, err := s.Next()
-		if err != nil || encoded == nil {
-			return page.List, err
-		}
-		if _, ok := keyspace.ModeOf(encoded); ok && omits {
-			continue
-		}
-		key, err = memcomparable.AppendKey(key[:0], encoded)
-		if err != nil {
-			return nil, err
-		}
-		value, commitTS, err := c.read(v, &page.Pairs, key, encoded, l)
-		if err == nil && value == nil {
-			continue
-		}
-		if err == nil {
-			if found++; c.req.SampleStep > 0 && (found-1)%c.req.SampleStep != 0 {
-				continue
-			}
-		}
-		if err = page.add(page.Clone(key), value, commitTS, err); err != nil {
-			return nil, err
-		}
-	}
-	return page.List, nil
-}
-
-// read returns a key's value, or nil, and its commit timestamp if the client wants that. With key_only, the
-// value is empty.
-func (c kvScan) read(v *view, page *request.Pairs, key, encoded []byte, l *keys.Lock,
-) (value []byte, commitTS uint64, err error) {
-	if l != nil {
-		key = page.Clone(key) // the error of a locked key keeps it
-	}
-	if done, value, err := v.pass(key, encoded, l); done || err != nil {
-		return value, 0, err
-	}
-	rec, err := v.Change(encoded, v.version)
-	if err != nil || rec == nil || rec.Kind == keys.KindDelete {
-		return nil, 0, err
-	}
-	if c.req.Context.GetTxnSource() == atomicpb.WithVersions {
-		commitTS = rec.CommitTS
-	}
-	switch {
-	case c.req.KeyOnly:
-		value = []byte{}
-	case rec.Write.Value != nil:
-		value = page.Clone(rec.Write.Value)
-	default:
-		value, err = v.Value(encoded, rec.StartTS, nil)
-	}
-	return value, commitTS, err
 }
 
 func (kvScan) Fail(f request.Failure) request.Response {

@@ -45,7 +45,7 @@ func newTask(r *request.Rules, req request.Request) *request.Task {
 // kvData performs commands on a memdb, and applies their writes.
 type kvData struct {
 	t      require.TestingT
-	db     *memdb.DB
+	db     engine.Engine
 	region *metapb.Region
 	rules  *request.Rules
 }

@@ -26,9 +26,9 @@ func TestDeliberateBugsInOldData(t *testing.T) {
 		Old:    "case w.AtLimit():",
 		Broken: "case w.AtLimit() && !w.reverse:",
 	}, bugs.Bug{
-		Name: "rows-share-a-key", File: "kv_scan.go",
-		Old:    "page.add(page.Clone(key),",
-		Broken: "page.add(key,",
+		Name: "rows-share-a-key", File: "scan_answer.go",
+		Old:    "a.pairs.add(a.pairs.Clone(key),",
+		Broken: "a.pairs.add(key,",
 	})
 	bugs.Catch(t, "TestGCSkipsUnchangedKeys", bugs.Bug{
 		Name: "gc-sees-only-new-versions", File: "kv_gc.go",

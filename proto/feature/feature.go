@@ -107,13 +107,16 @@ var (
 	// then commits the other keys at a timestamp that may not be issued yet. A store of release 0.5.0 would
 	// assume that it is issued.
 	Bounds = Feature{Name: "commits across regions with one timestamp", Level: 9, Closing: true}
+
+	// PresentReads: a leader serves gets and short scans without a timestamp (kv/request/present.go).
+	PresentReads = Feature{Name: "reads without a timestamp", Level: 9}
 )
 
 // All lists the features since release 0.1.0, by level.
 func All() []Feature {
 	return []Feature{
 		DataLevel, StoreMessages, Transactions, BulkLoad, Segments, Healing, SeparateValues, Keyspaces, Access,
-		Safeguards, Encryption, Leases, GatheredLeaders, Bundles, Bounds,
+		Safeguards, Encryption, Leases, GatheredLeaders, Bundles, Bounds, PresentReads,
 	}
 }
 

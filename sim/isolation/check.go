@@ -84,6 +84,12 @@ func (r *records) before(ts uint64) int {
 // checkReads compares each value that was read with the newest version at that timestamp.
 func (h *History) checkReads() string {
 	for _, t := range h.txns {
+		if t.until > 0 {
+			if !h.showsSnapshot(t) {
+				return fmt.Sprintf("no snapshot up to %s has what was read without a timestamp by %s", stamp(t.until), t)
+			}
+			continue
+		}
 		for _, r := range t.reads {
 			if r.at == Newest {
 				if what := h.checkNewest(t, r); what != "" {
@@ -100,6 +106,28 @@ func (h *History) checkReads() string {
 		}
 	}
 	return ""
+}
+
+// showsSnapshot reports whether the reads of a transaction are those at one timestamp from its start to its
+// until. Transactions can have the same commit timestamp, and the read may lie between two of them. A writer
+// whose clock is ahead may be seen before its timestamp is issued.
+func (h *History) showsSnapshot(t *Txn) bool {
+	moments := []uint64{t.start}
+	for _, r := range t.reads {
+		records := h.of(r.key)
+		for _, v := range records.sort()[records.before(t.start):] {
+			if v.commit <= t.until || h.writer(r.key, v.start).ahead {
+				moments = append(moments, v.commit)
+			}
+		}
+	}
+	shows := func(r read, at uint64) bool {
+		value, _ := h.value(r.key, h.of(r.key).before(at))
+		return value == r.value
+	}
+	return slices.ContainsFunc(moments, func(at uint64) bool {
+		return !slices.ContainsFunc(t.reads, func(r read) bool { return !shows(r, at) && !shows(r, max(at-1, t.start)) })
+	})
 }
 
 // value returns the value of a key after its first n versions, and the transaction that wrote it.

@@ -28,6 +28,8 @@ type Txn struct {
 	client int
 	// start and commit are 0 while they are unknown.
 	start, commit uint64
+	// until is 0 unless the transaction has read without a timestamp, between start and until.
+	until uint64
 	// begin and end are stamps from one counter, so they have the order of the events. end is 0 if the client
 	// never learned the outcome.
 	begin, end int64
@@ -125,6 +127,10 @@ func (t *Txn) Locks() { t.locks = true }
 
 // Past records that the transaction reads as of a time before its beginning.
 func (t *Txn) Past() { t.past = true }
+
+// Until records that the transaction has read without a timestamp. Its reads must show one snapshot, from its
+// start up to ts.
+func (t *Txn) Until(ts uint64) { t.until = ts }
 
 // Ahead records that the transaction has a wrong clock, so that later transactions may miss its changes.
 func (t *Txn) Ahead() { t.ahead = true }

@@ -32,6 +32,7 @@ var layers = []layer{
 	{"kv/keys", sharedHeight},
 	{"kv/config", sharedHeight},
 	{"kv/fair", sharedHeight},
+	{"kv/internal/newest", sharedHeight},
 	{"raft", 2},
 	{"kv/engine", 2},
 	{"scheduler", 2},

@@ -41,6 +41,12 @@ func TestPackageShoalOnStoresThatCannotValidate(t *testing.T) {
 	value, err := db.Get(ctx, copied)
 	require.NoError(t, err)
 	require.Equal(t, "2", string(value), "a change of a key that was only read is a conflict")
+	var values []string
+	for row, err := range db.Scan(ctx, shoal.Range{}, shoal.Limit(5)) {
+		require.NoError(t, err)
+		values = append(values, string(row.Value))
+	}
+	require.Equal(t, []string{"2", "2"}, values, "such a store cannot read without a timestamp")
 
 	scanAndPut := func(tx *shoal.Tx) error {
 		for range tx.Scan(shoal.Range{}) { // the commit returns its errors

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 
 	"github.com/stretchr/testify/require"
@@ -78,15 +79,26 @@ func (c *cluster) useClient() {
 	require.NoError(c.t, err)
 	defer func() { require.NoError(c.t, db.Close()) }()
 	require.NoError(c.t, db.Update(ctx, func(tx *shoal.Tx) error { return tx.Add([]byte(counter), 1) }))
-	got := map[string]string{}
-	require.NoError(c.t, db.View(ctx, func(tx *shoal.Tx) error {
-		for row, err := range tx.Scan(shoal.Range{}) {
-			if err != nil {
-				return err
-			}
-			got[string(row.Key)] = string(row.Value)
+	c.requireRows(want)
+}
+
+// requireRows checks all rows with package shoal, in both directions. It repeats the scans, because later
+// ones use the cache of newest changes.
+func (c *cluster) requireRows(want map[string]string) {
+	ctx, cancel := context.WithTimeout(c.t.Context(), requestTimeout)
+	defer cancel()
+	db, err := shoal.Open(ctx, c.Endpoints(), shoal.Options{})
+	require.NoError(c.t, err)
+	defer func() { require.NoError(c.t, db.Close()) }()
+	order := sortedKeys(want)
+	for _, options := range [][]shoal.ScanOption{nil, {shoal.Reverse()}, nil, {shoal.Reverse()}} {
+		var keys []string
+		for row, err := range db.Scan(ctx, shoal.Range{}, options...) {
+			require.NoError(c.t, err)
+			require.Equal(c.t, want[string(row.Key)], string(row.Value), "%s", row.Key)
+			keys = append(keys, string(row.Key))
 		}
-		return nil
-	}))
-	require.Equal(c.t, want, got)
+		require.Equal(c.t, order, keys)
+		slices.Reverse(order)
+	}
 }

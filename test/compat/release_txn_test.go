@@ -246,6 +246,7 @@ func (c *cluster) useTxn() {
 		return got
 	}
 	require.Equal(c.t, want, list())
+	c.requireRows(want)
 
 	want["large"], want["new"] = "changed", "new"
 	delete(want, versions[0])

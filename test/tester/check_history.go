@@ -100,6 +100,9 @@ func (translation) changes(t *isolation.Txn, c *commit, since uint64) {
 func (h translation) describe(t *isolation.Txn, r *Record, c *commit) {
 	at := cmp.Or(r.Snapshot, isolation.Newest)
 	switch {
+	case c == nil && r.Snapshot == 0 && len(r.Writes) == 0 && r.Before != 0: // it has read without a timestamp
+		t.Started(r.After)
+		t.Until(r.Before)
 	case c == nil:
 		if r.Snapshot != 0 && !r.Past && r.Op != "watch" {
 			t.Started(r.Snapshot)

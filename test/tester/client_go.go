@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"iter"
 	"time"
 
 	"github.com/shoal-kv/shoal"
@@ -62,6 +63,8 @@ func (d goDriver) transact(ctx context.Context, c *Call, at uint64, fn func(tran
 	switch {
 	case c.Op == "update":
 		return 0, d.db.Update(ctx, run)
+	case c.Mode == alone:
+		return 0, fn(goScan{ctx: ctx, db: d.db})
 	case c.From == "stale":
 		return 0, d.db.View(ctx, run, shoal.Stale(c.Time.Duration()))
 	case at != 0:
@@ -168,7 +171,26 @@ func bytesOf(keys []Key) [][]byte {
 	return raw
 }
 
-func (tx goTx) scan(s *Step, yield func(Key, []byte) bool) error {
+func (tx goTx) scan(s *Step, yield func(Key, []byte) bool) error { return scanWith(tx.Scan, s, yield) }
+
+// goScan is the transaction of a view whose only step is a DB.Scan.
+type goScan struct {
+	goTx
+	ctx context.Context
+	db  *shoal.DB
+}
+
+func (goScan) timestamp() (uint64, error) { return 0, nil }
+
+func (tx goScan) scan(s *Step, yield func(Key, []byte) bool) error {
+	return scanWith(func(r shoal.Range, options ...shoal.ScanOption) iter.Seq2[shoal.Row, error] {
+		return tx.db.Scan(tx.ctx, r, options...)
+	}, s, yield)
+}
+
+func scanWith(scan func(shoal.Range, ...shoal.ScanOption) iter.Seq2[shoal.Row, error], s *Step,
+	yield func(Key, []byte) bool,
+) error {
 	var options []shoal.ScanOption
 	if s.Reverse {
 		options = append(options, shoal.Reverse())
@@ -179,7 +201,7 @@ func (tx goTx) scan(s *Step, yield func(Key, []byte) bool) error {
 	r := rangeOf(s)
 	defer clear(r.Start)
 	defer clear(r.End)
-	for row, err := range tx.Scan(r, options...) {
+	for row, err := range scan(r, options...) {
 		if err != nil || !yield(Key(take(row.Key)), take(row.Value)) {
 			return err
 		}

@@ -82,6 +82,13 @@ func (g *generator) view() Call {
 }
 
 func (g *generator) single(in scope) Call {
+	if g.client == goClient && g.chance(.4) {
+		if s := g.read(); s.Op == "scan" {
+			s.Limit = pick(g, s.Limit, g.scale(1, 20))
+			return Call{Op: "view", Mode: alone, Steps: []Step{s}, Ending: g.interruption()}
+		}
+		return Call{Op: "get", Mode: alone, Steps: []Step{{Op: "get", Keys: []Key{g.anyKey()}}}, Ending: g.interruption()}
+	}
 	s := pick(g, Step{Op: "get", Keys: []Key{g.anyKey()}}, Step{Op: "delete", Keys: []Key{g.anyKey()}}, g.expiring(in))
 	c := Call{Op: s.Op, Steps: []Step{g.spoil(s)}, Ending: g.interruption()}
 	if g.client == httpClient && s.Op != "get" {

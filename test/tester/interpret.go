@@ -231,7 +231,7 @@ func (t *thread) finish(a *attempt, r *Record, err error) {
 	if l := t.leasing; l != nil && ended-l.Began >= int64(l.TTL.Duration())*9/10 { // renewals can be late
 		r.may(leaseEnded, lockLost)
 	}
-	if r.After != 0 && len(r.Writes) > 0 && r.Kind == succeeded {
+	if r.After != 0 && len(r.Writes)+len(r.Reads)+len(r.Scanned) > 0 && r.Kind == succeeded {
 		r.Before = issue(t.ctx, t.cluster)
 	}
 	if err == nil {
@@ -257,9 +257,17 @@ func (t *thread) announce(r *Record) {
 	t.report(*r)
 }
 
+// frame gives a read without a timestamp one from before it, and finish gives it one from after it.
+func (t *thread) frame(c *Call, r *Record) {
+	if c.Mode == alone {
+		r.After = issue(t.ctx, t.cluster)
+	}
+}
+
 func (t *thread) get(c *Call) {
 	r, key := t.newRecord(c.Op), c.Steps[0].Keys[0]
 	t.checkKey(r, key, false)
+	t.frame(c, r)
 	a := t.begin(c.Ending).arm()
 	value, err := t.driver.get(a.ctx, key)
 	if err == nil {
@@ -362,6 +370,7 @@ var errGaveUp error = ownError{}
 
 func (t *thread) transact(c *Call) {
 	r, at := t.newRecord(c.Op), t.moment(c)
+	t.frame(c, r)
 	a := t.begin(c.Ending)
 	runs, returned := 0, error(nil)
 	commit, err := catch(func() (uint64, error) {

@@ -98,6 +98,11 @@ type Call struct {
 	Release Ending `json:"release,omitzero"`
 }
 
+// alone is the Mode of a get or a view that package shoal performs without a timestamp. The view has one
+// scan. The thread fetches timestamps before and after such a call, so that the history can check its
+// snapshot.
+const alone = "alone"
+
 // Ending ends a call early.
 type Ending struct {
 	// How is error, panic, cancel or deadline.

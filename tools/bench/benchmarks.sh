@@ -4,20 +4,21 @@
 # file replace the figures of the page and of the README.
 #
 #   --only LOADS     a regular expression for whole names of loads: bank, get, scan, ten-keys, add, large-bank,
-#                    bank-2ms, bank-60ms, lock and raw; these are the default. The page does not show large-bank-2ms,
-#                    txn-200, raw-500 and raw-3000, whose numbers count regions
+#                    bank-2ms, bank-60ms, lock, raw, aged-scan, aged-reverse, aged-1000, get-2ms, large-get, large-list
+#                    and large-million; these are the default. The page does not show large-bank-2ms, txn-200, raw-500
+#                    and raw-3000, whose numbers count regions
 #   --turns N        runs of each row (default 5); 0 measures nothing, and uses the runs in the file
 #   --seconds N      measured time of a run (default 10)
 #   --warmup N       seconds before that, on the same connections (default 1)
 #   --clients N      concurrent clients, a multiple of 8 (default 64); the lock always has 64
 #   --modes yes      also measure bank and ten-keys with client-go's options, which are not in the page
-#   --baseline FILE  another build of shoal for the raw keys and the large banks, which is not in the page
+#   --baseline FILE  another build of shoal for the raw keys, the aged keys and the large loads, which is not in the page
 #   --accounts N     accounts of the large banks (default 5000000)
 #   --results FILE   the file of runs (default bin/benchmarks.jsonl)
 #
 # It needs Linux, PostgreSQL, etcd, curl and jq. SHOAL_BIN names the build to measure, and PORT_OFFSET moves the ports.
 set -euo pipefail
-only='bank.*|get|scan|ten-keys|add|large-bank|lock|raw'
+only='bank.*|get.*|scan|aged-.*|ten-keys|add|large-(bank|get|list|million)|lock|raw'
 turns=5 seconds=10 warmup=1 clients=64 modes='' baseline='' accounts=5000000 results=bin/benchmarks.jsonl
 while [ $# -gt 0 ]; do
 	case $1 in
@@ -60,10 +61,23 @@ txn_flags() {
 	case $1 in
 	bank*) echo --prefix bank/ --keys 10000 ;;
 	large-bank*) echo --prefix bank/ --keys "$accounts" ;;
-	get) echo --prefix bank/ --keys 10000 --workload read ;;
-	scan) echo --prefix bank/ --keys 10000 --workload scan ;;
+	get*) echo --prefix bank/ --keys 10000 --workload read ;;
+	scan | aged-scan) echo --prefix bank/ --keys 10000 --workload scan ;;
+	aged-reverse) echo --prefix bank/ --keys 10000 --workload reverse ;;
+	aged-1000) echo --prefix bank/ --keys 10000 --workload scan --rows 1000 ;;
+	large-get) echo --prefix bank/ --keys "$accounts" --workload read ;;
+	large-list) echo --prefix bank/ --keys "$accounts" --workload "${scan:-list}" ;;
+	large-million) echo --prefix bank/ --keys "$accounts" --workload scan --rows 1000000 ;;
 	ten-keys) echo --prefix hot/ --keys 10 --workload rmw ;;
 	add) echo --prefix add/ --keys 1 --workload add ;;
+	esac
+}
+
+# pg_script LOAD prints the name of pgbench's script for a load.
+pg_script() {
+	case $1 in
+	large-list) echo scan ;;
+	*) echo "$1" | sed -E 's/^(large|aged)-//' ;;
 	esac
 }
 
@@ -100,9 +114,9 @@ run_shoal() {
 # run LOAD SYSTEM prints the figures of one run in the cluster named loopback.
 run() {
 	case $2 in
-	postgresql) run_pgbench "${1#large-}" ;;
+	postgresql) run_pgbench "$(pg_script "$1")" ;;
 	shoal) run_shoal loopback "$1" 1 --client shoal ;;
-	baseline) shoal=$baseline run_shoal baseline "$1" 1 --client shoal ;;
+	baseline) shoal=$baseline scan=scan run_shoal baseline "$1" 1 --client shoal ;;
 	shoal-4-processes) run_shoal loopback "$1" 4 --client shoal ;;
 	client-go) run_shoal loopback "$1" 1 ;;
 	client-go-one-phase) run_shoal loopback "$1" 1 --async-commit --one-pc ;;
@@ -133,6 +147,20 @@ transactions() {
 	check_postgres_total
 }
 
+# The keys have 50 versions each, as busy keys have until gc deletes them. PostgreSQL's rows have one.
+aged_keys() {
+	start_postgres 10000
+	start_shoal loopback
+	bench_txn loopback bank --overwrites 49 --duration 1ms --warmup 0s >/dev/null
+	if [ -n "$baseline" ]; then
+		shoal=$baseline start_shoal baseline
+		bench_txn baseline bank --overwrites 49 --duration 1ms --warmup 0s >/dev/null
+	fi
+	for turn in $(seq "$turns"); do
+		for load in aged-scan aged-reverse aged-1000; do compare $load postgresql shoal ${baseline:+baseline}; done
+	done
+}
+
 # load_accounts CLUSTER loads the accounts of the large bank.
 load_accounts() {
 	write_keys "$1" ten-keys # the first write decides that the cluster holds transactions
@@ -157,6 +185,11 @@ large_bank() {
 		shoal=$baseline load_accounts baseline
 	fi
 	sync
+	for turn in $(seq "$turns"); do # before the transfers, which add versions
+		compare large-get postgresql shoal ${baseline:+baseline}
+		compare large-list postgresql shoal ${baseline:+baseline}
+		clients=1 compare large-million postgresql shoal
+	done
 	for turn in $(seq "$turns"); do compare large-bank postgresql shoal ${baseline:+baseline}; done
 	check_postgres_total
 	check_total loopback
@@ -182,8 +215,15 @@ network() {
 		for proxy in $(in_order postgresql near far); do
 			case $proxy in
 			postgresql) ! wanted bank-2ms || record bank-2ms postgresql probed postgresql run_pgbench bank ;;
-			near) record bank-2ms shoal probed near run_shoal near bank 1 --client shoal ;;
+			near) ! wanted bank-2ms bank-60ms || record bank-2ms shoal probed near run_shoal near bank 1 --client shoal ;;
 			far) ! wanted bank-60ms || record bank-60ms shoal probed far run_shoal far bank 1 --client shoal ;;
+			esac
+		done
+		wanted get-2ms || continue
+		for proxy in $(in_order postgresql near); do
+			case $proxy in
+			postgresql) clients=1 record get-2ms postgresql probed postgresql run_pgbench get ;;
+			near) clients=1 record get-2ms shoal probed near run_shoal near get 1 --client shoal ;;
 			esac
 		done
 	done
@@ -256,11 +296,12 @@ needs curl jq
 [ -z "$baseline" ] || needs "$baseline"
 mkdir -p "$(dirname "$results")"
 part transactions bank get scan ten-keys add
-part network bank-2ms bank-60ms
+part aged_keys aged-scan aged-reverse aged-1000
+part network bank-2ms bank-60ms get-2ms
 part lock lock
 part raw raw
 part many_regions txn-200 raw-500 raw-3000
-part large_bank large-bank
+part large_bank large-bank large-get large-list large-million
 part distant_large_bank large-bank-2ms
 go run ./tools/bench/benchpage ${WRITE_PAGE:+-write} "$results"
 [ $failures = 0 ] || fail "$failures runs have failed, and are missing from the figures."

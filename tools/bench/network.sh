@@ -24,7 +24,8 @@ first_region() { curl -fsS "${pd[$1]}/pd/api/v1/regions" | jq '.regions[0].id'; 
 round_trips() {
 	start_delayed_shoal slow $slow_ms
 	count get --keys 100 --workload read
-	count 'scan of ten' --keys 100 --workload scan
+	count 'db.Scan of ten' --keys 100 --workload list
+	count 'scan of ten in a View' --keys 100 --workload scan
 	count put --workload insert
 	count add --prefix add/ --keys 1 --workload add
 	count 'transfer in one region' --prefix bank/ --keys 2

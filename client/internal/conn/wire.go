@@ -10,6 +10,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyclient"
 	"github.com/shoal-kv/shoal/proto/fields"
+	"github.com/shoal-kv/shoal/rpc"
 )
 
 // The messages of a stream are encoded by hand. The generated code would allocate three wrappers for each
@@ -121,6 +122,8 @@ type answer struct {
 	field protowire.Number
 	body  []byte
 	code  errcode.Code
+	// pooled is nil unless body lies in a buffer of the pool. The answer then holds a reference to that buffer.
+	pooled mem.Buffer
 }
 
 // incoming is a tikvpb.BatchCommandsResponse. Its answers refer to one copy of the message.
@@ -130,8 +133,31 @@ type incoming struct {
 	load    uint64
 }
 
+// pooledMessage is the size from which on a message is copied to a buffer of the pool. A new buffer for each
+// would cost a long scan as much as its rows.
+const pooledMessage = 32 << 10
+
 // Decode implements rpc.Decoder.
-func (m *incoming) Decode(data mem.BufferSlice) error { return m.decode(data.Materialize()) }
+func (m *incoming) Decode(data mem.BufferSlice) error {
+	if data.Len() < pooledMessage {
+		return m.decode(data.Materialize())
+	}
+	pooled := data.MaterializeToBuffer(rpc.Buffers())
+	defer pooled.Free()
+	err := m.decode(pooled.ReadOnlyData())
+	for i := range m.answers {
+		pooled.Ref()
+		m.answers[i].pooled = pooled
+	}
+	return err
+}
+
+// release ends the use of the body. If nobody calls it, the garbage collector frees the buffer.
+func (a answer) release() {
+	if a.pooled != nil {
+		a.pooled.Free()
+	}
+}
 
 func (m *incoming) decode(own []byte) error {
 	m.answers, m.ids, m.load = m.answers[:0], m.ids[:0], 0

@@ -85,9 +85,11 @@ func (b *batch) Commit(sync bool) error {
 		}
 		return nil
 	}
+	end := b.db.announce(b.describe)
 	if err := b.b.Commit(b.db.writeOptions(sync)); err != nil {
 		b.db.fault.fail(err)
 	}
+	end()
 	if keys := b.deletes[engine.Default]; keys > 0 {
 		b.db.reclaim.sample.addBatch(b.b, keys)
 	}

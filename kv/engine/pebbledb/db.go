@@ -27,6 +27,7 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/internal/newest"
 )
 
 // DB is an open engine.
@@ -37,6 +38,8 @@ type DB struct {
 	disk  *disk
 	fault *fault
 
+	// newest is nil if the engine has no such cache.
+	newest       *newest.Cache
 	damage       damage
 	pin          pin
 	restDetector rest
@@ -91,6 +94,9 @@ func Open(opts Options) (*DB, error) {
 	d.disk.logWritten, d.disk.blobDamaged = d.busy, d.blobDamaged
 	d.popts = opts.pebble(d)
 	d.cacheBytes.Store(opts.BlockCacheBytes)
+	if opts.NewestCacheBytes > 0 {
+		d.newest = newest.New(opts.NewestCacheBytes, d.readRecords)
+	}
 	err = d.prepare()
 	if err == nil {
 		if d.pdb, err = openPebble(opts.Dir, d.popts); err != nil {
@@ -243,8 +249,9 @@ func (d *DB) NewBatch() engine.Batch {
 
 // NewSnapshot returns a snapshot of the present state.
 func (d *DB) NewSnapshot() engine.Snapshot {
-	healed, replaced := d.damage.healed.done.Load(), d.damage.replaced.Load() // before the snapshot
-	return &snapshot{db: d, healed: healed, replaced: replaced, snap: d.pin.newSnapshot(d.pdb)}
+	s := &snapshot{db: d, healed: d.damage.healed.done.Load(), replaced: d.damage.replaced.Load(), newest: d.newest.View()}
+	s.snap = d.pin.newSnapshot(d.pdb) // after the counters
+	return s
 }
 
 // Sync writes an empty record to the log and syncs it, which also syncs all earlier records: the records of a

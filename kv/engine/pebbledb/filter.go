@@ -23,8 +23,8 @@ import (
 //
 // Therefore blocks still store whole keys, and the two kinds of filter have different names. A release that
 // does not know a name reads the table without its filter. So every release reads every table, and the
-// filters need no feature level. The engine must not use Pebble's NextPrefix, which relies on marks in a
-// block that differ between the two kinds of table.
+// filters need no feature level. Pebble's NextPrefix relies on marks in a block that differ between the two
+// kinds of table, so in an old one it may stop within the same prefix.
 
 // prefixLen is Pebble's Split. All keys that begin with a prefix have that prefix, because no memcomparable
 // string begins with another one. Pebble relies on that, also for raw keys in the column family write.
@@ -46,6 +46,17 @@ func recordPrefixLen(key []byte) int {
 	return 0
 }
 
+// nextPrefix is Pebble's ImmediateSuccessor. With a further zero byte, a prefix would precede its own
+// records.
+func nextPrefix(dst, prefix []byte) []byte {
+	dst = append(dst, prefix...)
+	if recordPrefixLen(prefix) == 0 {
+		return append(dst, 0)
+	}
+	dst[len(dst)-1]++ // the last marker of a memcomparable string is below 0xff
+	return dst
+}
+
 func hasSuffix(key []byte) bool { return prefixLen(key) < len(key) }
 
 // wholePrefixes widens a span until its bounds have no suffix, as Pebble requires for range keys.
@@ -65,7 +76,7 @@ func setFilters(o *pebble.Options) {
 	newWriter := wholeKeys.NewKeyWriter
 	wholeKeys.NewKeyWriter = func() colblk.KeyWriter { return wholeKeyWriter{newWriter()} }
 	o.KeySchema, o.KeySchemas = wholeKeys.Name, sstable.MakeKeySchemas(&wholeKeys)
-	o.Comparer.Split = prefixLen
+	o.Comparer.Split, o.Comparer.ImmediateSuccessor = prefixLen, nextPrefix
 	// Pebble would move the values of a key's older records into separate blocks. They are short, and gc and
 	// reads of the past need them.
 	o.Experimental.SpanPolicyFunc = func([]byte) (pebble.SpanPolicy, []byte, error) {

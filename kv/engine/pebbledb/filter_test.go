@@ -60,7 +60,16 @@ func TestBothKindsOfFilterShowEveryKey(t *testing.T) {
 		require.NoError(t, err)
 		require.NotNil(t, value, i)
 	}
-	require.NoError(t, firstError(it.Close(), snap.Close()))
+	scan, err := snap.NewIterator(engine.Write, engine.IterOptions{})
+	require.NoError(t, err)
+	valid := scan.SeekGE(nil)
+	for i := range n { // NextPrefix stops within the keys of the old table
+		require.True(t, valid)
+		require.Equal(t, recordKey(i, 30), scan.Key())
+		valid = scan.SeekGE(append(recordKey(i, 0), 0))
+	}
+	require.False(t, valid)
+	require.NoError(t, firstError(scan.Close(), firstError(it.Close(), snap.Close())))
 	require.NoError(t, d.Close())
 
 	earlier = openWithoutPrefixes(t, fs)

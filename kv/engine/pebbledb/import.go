@@ -163,10 +163,12 @@ func (d *DB) AddTables(names []string, also engine.Batch) error {
 	if err != nil {
 		return err
 	}
+	end := d.announce(describeAny)
 	err = d.pdb.Ingest(context.Background(), links)
 	if d.opts.SurviveDamage && isDamage(err) {
 		err = readError(d.writeTables(links))
 	}
+	end()
 	if fatal := d.fault.err(); fatal != nil {
 		return fatal
 	}

@@ -246,7 +246,7 @@ func (s *staged) Commit(also engine.Batch) error {
 			return err
 		}
 		var err error
-		damaged := d.damagedIn(s.replace)
+		damaged, end := d.damagedIn(s.replace), d.announce(s.describe)
 		if !damaged {
 			err = d.pdb.Ingest(context.Background(), s.paths())
 			damaged = d.opts.SurviveDamage && isDamage(err) // found by the ingest itself
@@ -254,6 +254,7 @@ func (s *staged) Commit(also engine.Batch) error {
 		if damaged {
 			err = s.heal()
 		}
+		end()
 		d.pin.drop()
 		d.reclaim.soon()
 		if fatal := d.fault.err(); fatal != nil {

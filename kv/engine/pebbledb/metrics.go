@@ -18,6 +18,9 @@ type Metrics struct {
 	Flushes, Compactions, Compacting, CompactionDebt uint64
 	// CacheHits and CacheMisses count lookups of table blocks. CacheBytes is the present size of the cache.
 	CacheHits, CacheMisses, CacheBytes uint64
+	// NewestHits counts the scans that have found all their rows in the cache of newest changes, and
+	// NewestMisses the others that could use it. NewestBytes is its present size.
+	NewestHits, NewestMisses, NewestBytes uint64
 	// UnflushedBytes is the size of the logs' content that is not in tables yet.
 	UnflushedBytes uint64
 	// PendingBytes is the approximate size of what flushes and compactions will write before they free the space
@@ -38,6 +41,10 @@ func (d *DB) Metrics() Metrics {
 	m.CompactionDebt = p.Compact.EstimatedDebt
 	m.CacheHits, m.CacheMisses = uint64(p.BlockCache.Hits), uint64(p.BlockCache.Misses)
 	m.CacheBytes = uint64(p.BlockCache.Size)
+	if d.newest != nil {
+		s := d.newest.Stats()
+		m.NewestHits, m.NewestMisses, m.NewestBytes = s.Hits, s.Misses, s.Bytes
+	}
 	m.UnflushedBytes, m.MemTableBytes = p.WAL.Size, p.MemTable.Size
 	for _, level := range p.Levels {
 		m.TableBytes += uint64(level.TablesSize)

@@ -52,6 +52,8 @@ type Options struct {
 	// BlockCacheBytes limits the cache of table blocks. The default is 128 MiB. The frequently read data must
 	// fit into it.
 	BlockCacheBytes int64
+	// NewestCacheBytes limits the cache of newest changes, which serves the scans of transactions. 0 means none.
+	NewestCacheBytes int
 	// MemTableBytes is the size at which a memtable is flushed. The default is 16 MiB; larger ones cost more CPU
 	// for each write. A new engine starts with smaller ones.
 	MemTableBytes int

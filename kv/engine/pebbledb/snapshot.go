@@ -9,6 +9,7 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/internal/newest"
 )
 
 type snapshot struct {
@@ -18,6 +19,7 @@ type snapshot struct {
 	healed int64
 	// replaced is the number of replacements of damaged ranges before the snapshot.
 	replaced int64
+	newest   newest.View
 	// spare is the iterator without filters that was closed last with engine.IterOptions.Reuse, or nil. Its
 	// tables are still open.
 	spare atomic.Pointer[pebble.Iterator]
@@ -175,10 +177,33 @@ func (i *iterator) keepError() {
 func (i *iterator) SeekGE(key []byte) bool {
 	i.keepError()
 	i.seek = appendKey(i.seek[:0], i.cf, key)
-	if !i.keyByKey {
-		return i.moved(i.it.SeekGEWithLimit(i.seek, i.limit))
+	if i.keyByKey {
+		return i.it.SeekPrefixGE(i.seek) && i.moved(pebble.IterValid)
 	}
-	return i.it.SeekPrefixGE(i.seek) && i.moved(pebble.IterValid)
+	if prefix := i.leftPrefix(); prefix != nil {
+		if !i.it.NextPrefix() {
+			return i.moved(pebble.IterExhausted)
+		}
+		if !bytes.HasPrefix(i.it.Key(), prefix) { // in an old table it may stop too early (filter.go)
+			return i.moved(pebble.IterValid)
+		}
+	}
+	return i.moved(i.it.SeekGEWithLimit(i.seek, i.limit))
+}
+
+// leftPrefix returns the prefix of the present commit record if the seek only skips the older records of its
+// key, as a forward scan does. NextPrefix does that faster, because it moves only the levels that have this
+// key. But it accepts no limit, and no bound among the records of a key.
+func (i *iterator) leftPrefix() []byte {
+	const afterRecords = "\xff\xff\xff\xff\xff\xff\xff\xff\x00" // the least suffix above the timestamp 0
+	prefix, leaves := bytes.CutSuffix(i.seek, []byte(afterRecords))
+	if !leaves || i.limit != nil || !i.it.Valid() || recordPrefixLen(prefix) != len(prefix) || hasSuffix(i.bounds.End) {
+		return nil
+	}
+	if key := i.it.Key(); !bytes.HasPrefix(key, prefix) || len(key) != len(i.seek)-1 {
+		return nil
+	}
+	return prefix
 }
 
 func (i *iterator) SeekLT(key []byte) bool {

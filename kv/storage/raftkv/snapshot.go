@@ -6,7 +6,9 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/internal/newest"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/storage/traffic"
 	"github.com/shoal-kv/shoal/proto/region"
@@ -48,6 +50,17 @@ func (s *snapshot) CountRead(key []byte, size int) {
 	if t := s.storage.traffic; t.Chosen() {
 		t.Add(s.region, traffic.Request{Start: key, Keys: 1, Bytes: uint64(size)})
 	}
+}
+
+// NewestChanges implements newest.Snapshot, and may sample the scan.
+func (s *snapshot) NewestChanges() newest.View {
+	v := newest.Of(s.Snapshot)
+	if t := s.storage.traffic; t.Chosen() {
+		v.Count = func(read keyrange.Range, keys, size int) {
+			t.Add(s.region, traffic.Request{Start: read.Start, End: read.End, Keys: uint64(keys), Bytes: uint64(size)})
+		}
+	}
+	return v
 }
 
 // NewIterator reads a range, and may sample the read. An iterator without bounds that begins with a search

@@ -23,6 +23,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/kv/engine"
+	"github.com/shoal-kv/shoal/kv/internal/newest"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/proto/region"
 )
@@ -176,6 +177,9 @@ type snapshot struct {
 	engine.Snapshot
 	region *metapb.Region
 }
+
+// NewestChanges implements newest.Snapshot.
+func (s *snapshot) NewestChanges() newest.View { return newest.Of(s.Snapshot) }
 
 // Region implements storage.Snapshot.
 func (s *snapshot) Region() *metapb.Region { return s.region }

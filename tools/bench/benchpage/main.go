@@ -42,6 +42,7 @@ func writeManual(root string, all results) error {
 	for _, part := range []struct{ file, name, text string }{
 		{pageFile, "runs", all.method()},
 		{pageFile, "postgresql", all.table(besidePostgreSQL, cpuColumn)},
+		{pageFile, "reads", all.table(reads, cpuColumn)},
 		{pageFile, "network", all.table(withNetwork, roundTripColumn)},
 		{pageFile, "etcd", all.table(besideEtcd, cpuColumn)},
 		{readmeFile, "speed", all.readmeTable()},

@@ -23,16 +23,25 @@ var (
 		{subject{"ten-keys", "shoal-4-processes"}, "read and write one of ten keys", postgreSQL("ten-keys"), true},
 		{subject{"add", "shoal"}, "adds to one key", postgreSQL("add"), true},
 	}
+	reads = []row{
+		{subject{"aged-scan", "shoal"}, "ten rows with 50 versions", postgreSQL("aged-scan"), false},
+		{subject{"aged-reverse", "shoal"}, "ten rows with 50 versions, backward", postgreSQL("aged-reverse"), false},
+		{subject{"aged-1000", "shoal"}, "1,000 rows with 50 versions", postgreSQL("aged-1000"), true},
+		{subject{"large-get", "shoal"}, "gets among 5,000,000 keys", postgreSQL("large-get"), true},
+		{subject{"large-list", "shoal"}, "ten rows among 5,000,000 keys", postgreSQL("large-list"), true},
+		{subject{"large-million", "shoal"}, "1,000,000 rows, one client", postgreSQL("large-million"), true},
+	}
 	withNetwork = []row{
 		{subject{"bank-2ms", "shoal"}, "transfers with round trips of 2 ms", postgreSQL("bank-2ms"), true},
 		{subject{"bank-60ms", "shoal"}, "transfers with one replica 60 ms away", subject{"bank-2ms", "shoal"}, false},
+		{subject{"get-2ms", "shoal"}, "gets with round trips of 2 ms, one client", postgreSQL("get-2ms"), false},
 	}
 	besideEtcd = []row{
 		{subject{"lock", "shoal"}, "handovers of one lock", subject{"lock", "etcd"}, true},
 		{subject{"raw-put", "client-go"}, "raw puts in one region", subject{"raw-put", "etcd"}, true},
 		{subject{"raw-get", "client-go"}, "raw gets in one region", subject{"raw-get", "etcd"}, true},
 	}
-	allRows = slices.Concat(besidePostgreSQL, withNetwork, besideEtcd)
+	allRows = slices.Concat(besidePostgreSQL, reads, withNetwork, besideEtcd)
 )
 
 // clientNames names Shoal's clients with their options, and peerNames the systems in the role of a peer.
