@@ -262,7 +262,7 @@ func (db *DB) snapshot(ctx context.Context, options []ViewOption) (keyclient.Sna
 // Get returns the present value of a key, or [ErrNotFound]. It is as consistent as a [DB.View], and usually
 // needs one round trip instead of two.
 func (db *DB) Get(ctx context.Context, key []byte) ([]byte, error) {
-	if err := cmp.Or(checkKey(key), checkContext(ctx)); err != nil {
+	if err := cmp.Or(checkKey(key), db.checkUsable(ctx)); err != nil {
 		return nil, err
 	}
 	row, err := db.kv.Keys().GetPresent(ctx, key)
@@ -276,34 +276,53 @@ func (db *DB) Get(ctx context.Context, key []byte) ([]byte, error) {
 // however many they are. A scan of few rows usually needs one round trip instead of two.
 func (db *DB) Scan(ctx context.Context, r Range, options ...ScanOption) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
-		if rows, ok := db.scanPresent(ctx, r, scanOptionsOf(options)); ok {
+		rows, ok, err := db.scanPresent(ctx, r, scanOptionsOf(options))
+		switch {
+		case err != nil:
+			yield(Row{}, public(ctx, err))
+		case ok:
 			for _, row := range rows {
 				if !yield(Row{row.Key, row.Value}, nil) {
 					break
 				}
 			}
-			return
-		}
-		began := false
-		err := db.View(ctx, func(tx *Tx) error {
-			began = true
-			tx.Scan(r, options...)(yield)
-			return nil
-		})
-		if !began { // otherwise the loop has had the error
-			yield(Row{}, err)
+		default:
+			db.scanInView(ctx, r, options, yield)
 		}
 	}
 }
 
 // scanPresent tries a scan without a timestamp.
-func (db *DB) scanPresent(ctx context.Context, r Range, o scanOptions) (rows []keyclient.Row, ok bool) {
-	parts := kvclient.WithoutReceipts(keyrange.Range(r), o.reverse)
-	if len(parts) == 0 || len(parts) > 1 && !o.limited || o.limited && o.limit <= 0 || checkContext(ctx) != nil {
-		return nil, false
+func (db *DB) scanPresent(ctx context.Context, r Range, o scanOptions) (rows []keyclient.Row, ok bool, err error) {
+	if err := db.checkUsable(ctx); err != nil {
+		return nil, false, err
 	}
-	rows, ok = db.kv.Keys().ScanPresent(ctx, keyclient.Scan{Range: parts[0], Reverse: o.reverse, Limit: o.limit})
-	return rows, ok && (len(parts) == 1 || len(rows) == o.limit)
+	parts := kvclient.WithoutReceipts(keyrange.Range(r), o.reverse)
+	if len(parts) == 0 || len(parts) > 1 && !o.limited || o.limited && o.limit <= 0 {
+		return nil, false, nil
+	}
+	rows, ok, err = db.kv.Keys().ScanPresent(ctx, keyclient.Scan{Range: parts[0], Reverse: o.reverse, Limit: o.limit})
+	return rows, ok && (len(parts) == 1 || len(rows) == o.limit), err
+}
+
+func (db *DB) scanInView(ctx context.Context, r Range, options []ScanOption, yield func(Row, error) bool) {
+	began := false
+	err := db.View(ctx, func(tx *Tx) error {
+		began = true
+		tx.Scan(r, options...)(yield)
+		return nil
+	})
+	if !began { // otherwise the loop has received the error
+		yield(Row{}, err)
+	}
+}
+
+// checkUsable returns an error if the DB is closed, or if ctx has ended.
+func (db *DB) checkUsable(ctx context.Context) error {
+	if db.life.Err() != nil {
+		return errClosed
+	}
+	return checkContext(ctx)
 }
 
 // Put is [Tx.Put] in a transaction of its own.

@@ -104,5 +104,7 @@ func TestReadsWithoutATransaction(t *testing.T) {
 		require.ErrorIs(t, errorsOf(ended)[0], context.Canceled)
 		require.NoError(t, db.Close())
 		require.ErrorIs(t, errorsOf(ctx)[0], shoal.ErrInvalid)
+		_, err := db.Get(ctx, []byte("row/010"))
+		require.Equal(t, errorsOf(ctx)[0], err)
 	})
 }

@@ -56,10 +56,7 @@ var (
 )
 
 func (tx *Tx) run(fn func(*Tx) error) error {
-	if tx.db.life.Err() != nil {
-		return errClosed
-	}
-	if err := checkContext(tx.ctx); err != nil {
+	if err := tx.db.checkUsable(tx.ctx); err != nil {
 		return err
 	}
 	mayCommit := false

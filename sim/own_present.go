@@ -57,7 +57,7 @@ func (cl *client) scanPresent(ctx *ownContext, g *group) {
 		slices.Reverse(keys)
 	}
 	cl.recordPresent(ctx, func() ([][]byte, []keyclient.Row) {
-		rows, ok := cl.own().ScanPresent(ctx, q)
+		rows, ok, _ := cl.own().ScanPresent(ctx, q)
 		if !ok {
 			return nil, nil
 		}

@@ -1,6 +1,7 @@
 package keyclient
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -61,27 +62,34 @@ func (c *Client) getWithoutTimestamp(ctx context.Context, key []byte) (row Row, 
 	}
 }
 
-// ScanPresent returns all present rows of a scan. ok is false if the caller must scan with a timestamp
-// instead, which then also reports any error that lasts.
-func (c *Client) ScanPresent(ctx context.Context, q Scan) (rows []Row, ok bool) {
-	rest, limit := c.fullRange(q.Range), q.Limit
-	if limit == 0 {
-		limit = presentRows
-	}
+// ScanPresent returns all present rows of a scan. Unless ok is set, the caller must scan with a timestamp
+// instead. It returns an error only after ctx has ended, because that scan could no longer find the reason.
+func (c *Client) ScanPresent(ctx context.Context, q Scan) (rows []Row, ok bool, err error) {
+	rest, limit := c.fullRange(q.Range), cmp.Or(q.Limit, presentRows)
 	if limit > presentRows || rest.Empty() || !c.triesPresent() {
-		return nil, false
+		return nil, false, nil
 	}
 	o, whole := c.begin(ctx), false
 	o.option = q.options() | atomicpb.Present
 	call, err := o.send(c.firstRegion(ctx, &q, rest), func(in *route, to *kvrpcpb.Context) Request {
-		if whole = in.covers(rest); !whole && q.Limit == 0 {
+		whole = in.covers(rest)
+		if !whole && q.Limit == 0 {
 			return nil
 		}
 		return c.scanRequest(to, Snapshot{}, &q, rest.Intersect(in.Range), limit)
 	})
-	if err != nil {
-		return nil, false
+	if err != nil && err != errManyRegions && ctx.Err() != nil {
+		return nil, false, err
 	}
+	if err == nil {
+		rows, ok = c.presentRowsOf(call, &q, whole)
+	}
+	return rows, ok, nil
+}
+
+// presentRowsOf returns the rows of an answer if they are the whole result of a scan of the present. whole is
+// set if the region contains the scan's range.
+func (c *Client) presentRowsOf(call *Call, q *Scan, whole bool) (rows []Row, ok bool) {
 	page, isPage := call.Response.(*atomicpb.Page)
 	if !isPage && call.Response.(*kvrpcpb.ScanResponse).Error == nil {
 		c.noteUnconfirmed()
@@ -89,10 +97,12 @@ func (c *Client) ScanPresent(ctx context.Context, q Scan) (rows []Row, ok bool) 
 	if !isPage || !page.Has(atomicpb.ShowsPresent) || page.Has(atomicpb.HasLocks) {
 		return nil, false
 	}
-	if ranOut := page.Len() < limit && !page.Has(atomicpb.Cut); ranOut && !whole || !ranOut && page.Len() != q.Limit {
+	reachesLimit := q.Limit > 0 && page.Len() == q.Limit
+	reachesEnd := whole && page.Len() < cmp.Or(q.Limit, presentRows) && !page.Has(atomicpb.Cut)
+	if !reachesLimit && !reachesEnd {
 		return nil, false
 	}
-	_, err = c.visitPage(page, limit, func(step []Row) (bool, error) {
+	_, err := c.visitPage(page, presentRows, func(step []Row) (bool, error) {
 		rows = append(rows, step...)
 		return true, nil
 	})

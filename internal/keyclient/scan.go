@@ -42,6 +42,8 @@ type walk struct {
 	// unless that is above 0.
 	rest   keyrange.Range
 	wanted int
+	// lockSteps chooses how many locked keys the scan reads at a time.
+	lockSteps Steps
 	prefetches
 }
 
@@ -61,6 +63,7 @@ type part struct {
 // keep the keys and values, but not the list.
 func (c *Client) Walk(ctx context.Context, s Snapshot, q Scan, visit func([]Row) (more bool, err error)) error {
 	w := &walk{Client: c, snapshot: s, q: q, rest: c.fullRange(q.Range), wanted: cmp.Or(q.Limit, math.MaxInt)}
+	w.lockSteps.First = firstTxnStep
 	if w.rest.Empty() {
 		return nil
 	}
@@ -87,17 +90,50 @@ func (w *walk) take(ctx context.Context, p *part, visit func([]Row) (bool, error
 	}
 	wanted := w.wanted // a part that was requested in advance may have more rows
 	if p.page != nil {
+		w.q.Steps.Saw(p.page.Size() / max(p.page.Len(), 1)) // the next store may not end its answer at a size
 		w.pass(p.read, p.page.Len())
 		w.prefetchAfter(ctx, p.page, p.full)
 		return w.visitPage(p.page, wanted, visit)
 	}
+	w.limitLocks(p)
 	rows, err := w.rowsOf(ctx, w.snapshot, p.pairs, w.q.Versions && !w.config.Raw)
 	if err != nil {
 		return false, err
 	}
 	w.q.Steps.sawAll(rows)
+	w.lockSteps.sawAll(rows)
 	w.pass(p.read, len(rows))
 	return visit(rows[:min(len(rows), wanted)])
+}
+
+// limitLocks shortens a part with many locks. A lock is small, so the size of the answer does not limit the
+// values that the client then reads for these keys.
+func (w *walk) limitLocks(p *part) {
+	locks, most := 0, 0
+	for i, pair := range p.pairs {
+		if pair.Error == nil {
+			continue
+		}
+		if locks == 0 {
+			most = w.lockSteps.Next(longestStep, stepBytes)
+		}
+		if locks == most {
+			p.pairs = p.pairs[:i]
+			w.endAt(p, keyOf(p.pairs[i-1]))
+			return
+		}
+		locks++
+	}
+}
+
+// endAt ends the range of a part with a key.
+func (w *walk) endAt(p *part, last []byte) {
+	p.full = true
+	if w.q.Reverse {
+		p.read.Start = bytes.Clone(last)
+	} else {
+		p.read.End = keyrange.After(last)
+	}
 }
 
 func (w *walk) pass(read keyrange.Range, rows int) {
@@ -145,12 +181,8 @@ func (w *walk) fetch(ctx context.Context, rest keyrange.Range, limit int) (p par
 	} else {
 		last, p.err = p.setPairs(call, limit)
 	}
-	switch p.full = last != nil; {
-	case !p.full:
-	case w.q.Reverse:
-		p.read.Start = bytes.Clone(last)
-	default:
-		p.read.End = keyrange.After(last)
+	if last != nil {
+		w.endAt(&p, last)
 	}
 	return p
 }

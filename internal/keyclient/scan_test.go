@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
 
@@ -163,7 +164,8 @@ func TestWhichScansNeedATimestamp(t *testing.T) {
 		{"a", "c", presentRows + 1, -1},
 	} {
 		r := keyrange.Range{Start: []byte(tc.start), End: []byte(tc.end)}
-		rows, ok := c.ScanPresent(t.Context(), Scan{Range: r, Limit: tc.limit})
+		rows, ok, err := c.ScanPresent(t.Context(), Scan{Range: r, Limit: tc.limit})
+		require.NoError(t, err)
 		require.Equal(t, tc.rows >= 0, ok, tc)
 		require.Len(t, rows, max(tc.rows, 0), tc)
 	}
@@ -187,4 +189,69 @@ func TestAnUnconfirmedGetIsRepeatedWithATimestamp(t *testing.T) {
 		require.Equal(t, "v", string(row.Value))
 		require.Equal(t, step.rounds, e.rounds)
 	}
+}
+
+// The regions meet at m, and a store of an earlier release leads the second one. It would send all rows that
+// the client requests.
+func TestPagesOfLargeRowsKeepTheStepsSmall(t *testing.T) {
+	const size = 400 << 10
+	c, e := newPaging(nil, 0)
+	pages, most := 0, uint32(0)
+	e.answer = func(req Request) Response {
+		q, page := req.(*kvrpcpb.ScanRequest), atomicpb.NewPage()
+		if string(q.StartKey) >= "m" {
+			most = max(most, q.Limit)
+			return &kvrpcpb.ScanResponse{}
+		}
+		pages++
+		page.Add(fmt.Append(nil, "a", pages), make([]byte, size), 0)
+		if pages < 5 {
+			page.Set(atomicpb.Cut)
+		}
+		return page
+	}
+	require.Len(t, walked(t, c, Scan{Range: keyrange.Range{End: []byte("n")}}, 0), 5)
+	require.LessOrEqual(t, int(most)*size, 2*stepBytes)
+}
+
+func TestAPageOfLocksIsReadInSteps(t *testing.T) {
+	const count, size = 100, 200 << 10
+	for _, reverse := range []bool{false, true} {
+		keys := make([][]byte, count)
+		for n := range keys {
+			keys[n] = keyForms["decimal"](nil, n)
+		}
+		c, e := newPaging(keys, count)
+		c.getsPages.Store(true)
+		value := make([]byte, size)
+		e.answer = func(req Request) Response {
+			if q, ok := req.(*kvrpcpb.BatchGetRequest); ok {
+				require.LessOrEqual(t, len(q.Keys)*size, 2*stepBytes)
+				resp := new(kvrpcpb.BatchGetResponse)
+				for _, key := range q.Keys {
+					resp.Pairs = append(resp.Pairs, &kvrpcpb.KvPair{Key: key, Value: value})
+				}
+				return resp
+			}
+			if _, ok := req.(*kvrpcpb.GetRequest); ok {
+				return &kvrpcpb.GetResponse{Value: value}
+			}
+			locks, rows := atomicpb.NewPage(), e.page(req).(*atomicpb.Page).Rows()
+			for key, _, _, ok := rows.Next(); ok; key, _, _, ok = rows.Next() {
+				locks.AddLock(key, &kvrpcpb.KeyError{Locked: &kvrpcpb.LockInfo{Key: key}})
+			}
+			return locks
+		}
+		require.Equal(t, e.in(keyrange.Range{}, reverse), walked(t, c, Scan{Limit: count, Reverse: reverse}, 0))
+	}
+}
+
+func TestAScanOfThePresentReportsWhyItsTimeHasRunOut(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	c, _ := newScripted(func(Request) Response {
+		cancel()
+		return &kvrpcpb.ScanResponse{RegionError: &errorpb.Error{Message: "the keyspace is throttled"}}
+	})
+	_, _, err := c.ScanPresent(ctx, Scan{Limit: 5})
+	require.ErrorContains(t, err, "the keyspace is throttled")
 }

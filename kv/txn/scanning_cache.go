@@ -133,5 +133,5 @@ func (s *scanning) reportMiss(cache *newest.View) {
 	if s.req.Reverse && s.answer.full {
 		least = keys.EncodeBytes(nil, s.answer.lastKey())
 	}
-	cache.Missed(keyrange.Range{Start: least, End: s.region.GetEndKey()})
+	cache.Missed(keyrange.Range{Start: least, End: s.rest.End})
 }

@@ -90,3 +90,21 @@ func TestAPageEndsAtItsSize(t *testing.T) {
 	refused := d.do(inPages(*scanBetween("c", "", 9))).(*kvrpcpb.ScanResponse).Error
 	require.Contains(t, refused.Abort, "server.max-response-size")
 }
+
+// The keys behind the range may be the tombstones of a long queue.
+func TestAScanFillsTheCacheOnlyWithinItsRange(t *testing.T) {
+	db, err := pebbledb.Open(pebbledb.Options{Dir: t.TempDir(), UnsafeNoSync: true, NewestCacheBytes: 1 << 20})
+	require.NoError(t, err)
+	defer db.Close()
+	s := newLeading(t)
+	s.db = db
+	s.given(write(1, 2, "c", "v"), write(3, 4, "c", "w"), write(5, 6, "e", "v"), write(7, 8, "e", "w"))
+	s.looks(getAtVersion("c", 9))
+	for _, scan := range []struct {
+		start, end string
+		hits       uint64
+	}{{"c", "d", 0}, {"c", "d", 1}, {"e", "f", 1}} {
+		s.run(scanBetween(scan.start, scan.end, 9))
+		require.Equal(t, scan.hits, db.Metrics().NewestHits, scan)
+	}
+}

@@ -43,7 +43,8 @@ type plan struct {
 }
 
 // Missed counts a scan that has needed the snapshot, and may add a page. r begins with the least key that the
-// scan has read there, and ends with the scan's region.
+// scan has read there, and ends with the scan's range. Beyond that
+// range, the search might cross any number of deleted keys that no scan reads.
 func (v *View) Missed(r keyrange.Range) {
 	c := v.c
 	if c == nil {
