@@ -69,7 +69,7 @@ var ownBugs = []bug{
 		old: "	k.followWriters(t, keys.MaxTimestamp, anyWriter)\n", broken: "",
 	},
 	{
-		name: "own-present-scan-overlooks-writers", pitfall: "T37", file: "kv/request/hasty_scans.go",
+		name: "own-present-scan-overlooks-writers", pitfall: "T37", file: "kv/request/optimistic_scans.go",
 		old: `*r = Result{Response: t.needs.GiveUp()}`, broken: `k.noteScanned(t, read)`,
 	},
 	{
@@ -77,7 +77,7 @@ var ownBugs = []bug{
 		old: "	k.mark(t)\n", broken: "",
 	},
 	{
-		name: "own-short-scan-overlooks-writers", pitfall: "T7", file: "kv/request/hasty_scans.go",
+		name: "own-short-scan-overlooks-writers", pitfall: "T7", file: "kv/request/optimistic_scans.go",
 		old: `*r = Result{Next: t.command}`, broken: `k.noteScanned(t, read)`,
 	},
 	{

@@ -99,7 +99,8 @@ func (w *walk) prefetchAfter(ctx context.Context, page *atomicpb.Page, full bool
 	}
 	for ok && len(w.ahead) < maxAhead {
 		var asked keyrange.Range
-		if asked, r, ok = w.guess(r); ok || len(w.ahead) == 0 {
+		asked, r, ok = w.guess(r)
+		if ok || len(w.ahead) == 0 {
 			w.ahead = append(w.ahead, w.request(ctx, asked))
 		}
 	}

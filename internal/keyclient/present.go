@@ -18,7 +18,7 @@ const (
 	// presentRows is the greatest number of rows that a scan requests without a timestamp. A longer scan would
 	// often meet a write, and the timestamp is a small part of its cost.
 	presentRows = 64
-	// unconfirmedFor is how long all reads use timestamps after a store has not known reads of the present.
+	// unconfirmedFor is how long all reads use timestamps after a store has not confirmed a read of the present.
 	unconfirmedFor = time.Second
 )
 

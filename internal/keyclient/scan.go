@@ -137,13 +137,9 @@ func (w *walk) endAt(p *part, last []byte) {
 }
 
 func (w *walk) pass(read keyrange.Range, rows int) {
-	var ended bool
-	if w.q.Reverse {
-		ended, w.rest.End = bytes.Equal(read.Start, w.rest.Start), read.Start
-	} else {
-		ended, w.rest.Start = bytes.Equal(read.End, w.rest.End), read.End
-	}
-	if w.wanted -= rows; ended {
+	rest, ended := w.rest.Skip(read, w.q.Reverse)
+	w.rest, w.wanted = rest, w.wanted-rows
+	if ended {
 		w.wanted = 0
 	}
 }

@@ -38,8 +38,8 @@ type asyncCommits struct {
 	// keys that they write to these tasks.
 	writers    map[*Task]struct{}
 	committing map[string]*Task
-	// hastyScans have entered, and have not left yet.
-	hastyScans map[*Task]struct{}
+	// optimisticScans have entered, and have not left yet.
+	optimisticScans map[*Task]struct{}
 }
 
 // ordering is a task's place among the readers and the writers of asyncCommits.
@@ -55,7 +55,7 @@ type ordering struct {
 	ahead   int
 	// issued is the greatest timestamp that was known to be issued before the snapshot.
 	issued uint64
-	// passed has the keys of each write for which a scan has not waited (hasty_scans.go).
+	// passed has the keys of each write for which a scan has not waited (optimistic_scans.go).
 	passed [][][]byte
 }
 
@@ -81,8 +81,8 @@ func (x *Executor) Close(ts uint64) map[uint64]uint64 {
 func (k *leaderMemory) order(t *Task, issued uint64, chooses bool) {
 	version := t.needs.Version
 	switch {
-	case t.hasty():
-		k.beginHasty(t)
+	case t.optimistic():
+		k.beginOptimistic(t)
 	case t.needs.Present:
 		k.orderPresent(t)
 	}
@@ -90,7 +90,7 @@ func (k *leaderMemory) order(t *Task, issued uint64, chooses bool) {
 		return
 	}
 	k.maxTS = max(k.maxTS, version)
-	if t.hasty() {
+	if t.optimistic() {
 		return
 	}
 	if t.order.issued = issued; !chooses {
@@ -193,9 +193,9 @@ func (t *Task) follow(w *Task, ts uint64) {
 
 // end removes a writer, and returns the readers that waited for no other one.
 func (c *asyncCommits) end(t *Task) (ready []*Task) {
-	if t.hasty() {
+	if t.optimistic() {
 		t.order.passed = nil
-		delete(c.hastyScans, t)
+		delete(c.optimisticScans, t)
 	}
 	if t.order.least == 0 {
 		return nil

@@ -57,7 +57,7 @@ func newLeaderMemory(latches *latch.Table) leaderMemory {
 		synced: make(map[uint64]*syncedLeadership),
 		asyncCommits: asyncCommits{
 			reads: newReadVersions(latches), writers: make(map[*Task]struct{}), committing: make(map[string]*Task),
-			marks: marks{bySlot: make([]uint64, latches.Len())}, hastyScans: make(map[*Task]struct{}),
+			marks: marks{bySlot: make([]uint64, latches.Len())}, optimisticScans: make(map[*Task]struct{}),
 		},
 		recent:  make(recentRecords, latches.Len()),
 		latches: latches,
@@ -114,8 +114,8 @@ func (t *Task) knownUsers() [][]byte {
 // had to choose a commit timestamp, and may not do so yet (leadership.go).
 func (k *leaderMemory) executed(t *Task) (synced bool) {
 	k.learn(t)
-	if t.hasty() {
-		k.endHasty(t)
+	if t.optimistic() {
+		k.endOptimistic(t)
 	}
 	if t.read.err == nil && t.order.least > 0 && !t.isSynced() && !t.needs.OptionalBound {
 		return false

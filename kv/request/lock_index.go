@@ -115,7 +115,8 @@ func (k *leaderMemory) listLocks(t *Task) {
 // scansAtLeader reports whether the task is a scan that may use the index, under the rules of knownUsers.
 func (t *Task) scansAtLeader() bool {
 	n := &t.needs
-	consistent := n.Version > 0 && n.Version < keys.MaxTimestamp || n.Present // which notices each later lock
+	// A scan of the present gives up if a key among its rows is locked later (optimistic_scans.go).
+	consistent := n.Version > 0 && n.Version < keys.MaxTimestamp || n.Present
 	return n.Rows > 0 && n.Isolated && consistent && !t.Target.Replica
 }
 

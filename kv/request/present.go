@@ -12,7 +12,7 @@ import (
 //  1. It passes no lock of a put or a delete, not even a primary one (kv/txn/kv_read.go). The transaction may
 //     already have a commit timestamp, below that of a later transaction that has ended.
 //  2. It misses no write in progress. A get waits for the writer of its key. A scan gives up if a key in the
-//     part that it has read was being written at any time while it ran (hasty_scans.go).
+//     part that it has read was being written at any time while it ran (optimistic_scans.go).
 //  3. It leaves a mark. A later writer of its keys commits above a timestamp that the store has requested
 //     after the mark. Otherwise a slow writer would commit in the past, and an older snapshot would show its
 //     change without a transaction that had ended before the read began.

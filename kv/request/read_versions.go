@@ -13,7 +13,7 @@ import (
 type readVersions struct {
 	latches *latch.Table
 	// bySlot is indexed by latch slot. wide is for readers of ranges or of many keys, and counts for all keys.
-	// Short scans are an exception (hasty_scans.go).
+	// Short scans are an exception (optimistic_scans.go).
 	bySlot []uint64
 	wide   uint64
 }

@@ -32,7 +32,8 @@ func (s *scanning) readCache(cache *newest.View) (*kvrpcpb.KeyError, error) {
 	whole := s.rest
 	err := s.readRun(&run)
 	for err == nil && !s.ended && !s.answer.full {
-		if run, ok = cache.First(s.rest, s.req.Reverse); !ok {
+		run, ok = cache.First(s.rest, s.req.Reverse)
+		if !ok {
 			break
 		}
 		err = s.readRun(&run)
@@ -54,13 +55,14 @@ func (s *scanning) readRun(run *newest.Run) (err error) {
 		}
 		locked := s.takeLocked(run, c)
 		if locked == nil && c == nil {
-			s.leave(run.Range)
+			s.rest, s.ended = s.rest.Skip(run.Range, s.req.Reverse)
 			break
 		}
 		if locked == nil || c != nil && bytes.Equal(locked, c.Key) {
 			i++
 		}
-		switch err = s.step(); {
+		err = s.step()
+		switch {
 		case err != nil:
 		case locked != nil:
 			err = s.readLocked(locked)
@@ -101,15 +103,6 @@ func (s *scanning) readLocked(key []byte) error {
 	return s.readKey(key, l)
 }
 
-// leave removes the first part from the rest of the range.
-func (s *scanning) leave(part keyrange.Range) {
-	if s.req.Reverse {
-		s.ended, s.rest.End = bytes.Equal(part.Start, s.rest.Start), part.Start
-	} else {
-		s.ended, s.rest.Start = bytes.Equal(part.End, s.rest.End), part.End
-	}
-}
-
 // passed returns the part of a range that the scan has read so far.
 func (s *scanning) passed(r keyrange.Range) keyrange.Range {
 	last := s.answer.lastKey()
@@ -127,7 +120,7 @@ func (s *scanning) passed(r keyrange.Range) keyrange.Range {
 	return r
 }
 
-// reportMiss tells the cache where the scan has read the snapshot.
+// reportMiss reports to the cache where the scan has read the snapshot.
 func (s *scanning) reportMiss(cache *newest.View) {
 	least := s.rest.Start
 	if s.req.Reverse && s.answer.full {

@@ -14,7 +14,7 @@ import (
 // NewestChanges implements newest.Snapshot.
 func (s *snapshot) NewestChanges() newest.View { return s.newest }
 
-// announce tells the cache about a write before Pebble performs it. The caller calls end after the write. If
+// announce reports a write to the cache before Pebble performs it. The caller calls end after the write. If
 // the write has poisoned the engine, no snapshot may have it, so the cache never trusts its changes.
 func (d *DB) announce(describe func(newest.Write)) (end func()) {
 	if d.newest == nil {

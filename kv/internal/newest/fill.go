@@ -11,8 +11,7 @@ import (
 
 // A scan that misses the cache reads a page itself, which costs as much as a dozen short scans. So it does
 // that only while pages turn out to be useful. After a page that was not worth keeping, or that was lost
-// again, some misses pass before the next attempt. Data that does not suit the cache thus slows scans by a
-// few percent at most.
+// again, some misses pass before the next attempt.
 
 const (
 	pauseAfterProbe, pauseAfterLoss = 128, 512
@@ -37,7 +36,8 @@ type Records interface {
 // plan is the range in which the next page may lie. Each write shortens it to end before the written key.
 type plan struct {
 	keyrange.Range
-	// after is the number of the last write that the plan has not seen. It must be committed first.
+	// after is the number of the last write that began before the plan. The page is read only once the writes up
+	// to this number are committed.
 	after uint64
 	taken bool
 }
@@ -51,7 +51,8 @@ func (v *View) Missed(r keyrange.Range) {
 		return
 	}
 	c.misses.Add(1)
-	if c.pause.Add(-1) >= 0 {
+	remaining := c.pause.Add(-1)
+	if remaining >= 0 {
 		return
 	}
 	plan, span := c.takePlan(r)
@@ -60,7 +61,8 @@ func (v *View) Missed(r keyrange.Range) {
 	}
 	found := search{Range: span}
 	err := c.read(span, found.run)
-	if !c.finish(plan, &found, err) {
+	added := c.finish(plan, &found, err)
+	if !added {
 		c.pause.Store(pauseAfterProbe)
 	}
 }
@@ -86,7 +88,8 @@ func (c *Cache) takePlan(r keyrange.Range) (*plan, keyrange.Range) {
 func firstGap(pages []*page, r keyrange.Range) (gap keyrange.Range, ok bool) {
 	at, _ := pageAt(pages, r.Start)
 	for ; at < len(pages) && pages[at].Contains(r.Start); at++ {
-		if r.Start = pages[at].End; len(r.Start) == 0 {
+		r.Start = pages[at].End
+		if len(r.Start) == 0 {
 			return r, false
 		}
 	}
@@ -111,12 +114,12 @@ func (s *search) hasVersions() bool { return 2*s.versioned > len(s.changes) }
 func (s *search) run(it Records) {
 	for valid, visited := it.SeekGE(nil), 0; valid; visited++ {
 		c, ok := decode(it.Key(), it.Value())
-		if s.failed = !ok; s.failed {
+		if !ok {
+			s.failed = true
 			return
 		}
-		if s.cut = len(s.changes) == pageRows || visited >= maxRecords ||
-			len(s.changes) == probeRows && !s.hasVersions(); s.cut {
-			s.End = bytes.Clone(keyOf(it.Key()))
+		if len(s.changes) == pageRows || visited >= maxRecords || len(s.changes) == probeRows && !s.hasVersions() {
+			s.cut, s.End = true, bytes.Clone(keyOf(it.Key()))
 			return
 		}
 		valid = it.Next()

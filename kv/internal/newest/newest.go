@@ -1,16 +1,17 @@
 // Package newest is an ordered cache of the newest change of each key, for scans.
 //
-// A scan of keys with many versions needs a search for each key in each level of the engine. But such keys
-// are few, because gc limits the number of versions. So the engine keeps pages in memory. A page has the
-// newest Put or Delete of every key in its range. Scans ask for pages (fill.go), and read them without a
-// lock (view.go).
+// A scan of keys with many versions needs a search for each key in each level of the engine. But few keys can
+// have many versions, because gc deletes all versions except those of the last minutes. So the engine keeps
+// pages in memory. A page has the newest Put or Delete of every key in its range. Scans ask for pages
+// (fill.go), and read them without a lock (view.go).
 //
 // The cache lies below raft. It sees every write, and needs no knowledge of leaders, locks or gc.
 //
-// T38: a View shows what the engine's snapshot has, or says that it does not know. Three steps ensure that:
+// T38: a View shows what the engine's snapshot has, or reports that it does not know. Three steps ensure
+// that:
 //
-//   - A write changes the pages before the engine commits it, and removes those that cannot follow it. So a
-//     page never lacks a change that a snapshot has.
+//   - A write changes the pages before the engine commits it, and removes the pages that it cannot update. So
+//     a page never lacks a change that a snapshot has.
 //   - Writes have numbers. A View trusts only the changes and the pages up to a number that was committed
 //     before its snapshot.
 //   - A new page ends before the first key that was written while the page was being read.
@@ -54,11 +55,12 @@ type Cache struct {
 // page has the newest changes of the keys of a range.
 type page struct {
 	keyrange.Range
-	// since is the number of the last write that the page has not followed.
+	// since is the number of the last write that began before the page was planned. A snapshot that may lack
+	// this write cannot use the page.
 	since uint64
 	// rows are in the order of their keys. An insertion replaces the list.
 	rows atomic.Pointer[[]atomic.Pointer[Change]]
-	// credit is the number of writes that the page may still follow. Scans raise it.
+	// credit is the number of further writes after which the page is removed. Scans raise it.
 	credit atomic.Int64
 	// used is set if a scan has read the page since the hand has passed it.
 	used atomic.Bool

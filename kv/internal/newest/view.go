@@ -12,8 +12,8 @@ import (
 type View struct {
 	c         *Cache
 	committed uint64
-	// Count, unless nil, is for the reader. It reports there what it has read from the cache, so that busy
-	// regions can be split and moved.
+	// Count, unless nil, receives what a scan has read from the cache, so that busy regions can be split and
+	// moved.
 	Count func(read keyrange.Range, keys, size int)
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 )
 
-// Write tells the cache how one write of the engine changes the column family of commit records.
+// Write reports to the cache how one write of the engine changes the column family of commit records.
 type Write struct {
 	c      *Cache
 	number uint64
@@ -78,8 +78,9 @@ func (w Write) Replace(r keyrange.Range) {
 	}
 }
 
-// change lets the page of a pair follow a write. It removes the page if follow returns false.
-func (w Write) change(stored []byte, follow func(*page) bool) {
+// change calls update with the page that contains a pair, if there is one. It removes the page if update
+// returns false.
+func (w Write) change(stored []byte, update func(*page) bool) {
 	c, key := w.c, keyOf(stored)
 	if plan := c.planned; plan != nil && plan.Contains(key) {
 		plan.End = bytes.Clone(key)
@@ -89,12 +90,17 @@ func (w Write) change(stored []byte, follow func(*page) bool) {
 	}
 	pages := c.list()
 	at, contains := pageAt(pages, key)
-	switch {
-	case !contains:
-	case pages[at].credit.Add(-1) < 0:
+	if !contains {
+		return
+	}
+	credit := pages[at].credit.Add(-1)
+	if credit < 0 {
 		c.remove(at, at+1)
 		c.pause.Store(pauseAfterLoss)
-	case !follow(pages[at]):
+		return
+	}
+	updated := update(pages[at])
+	if !updated {
 		c.remove(at, at+1)
 	}
 }

@@ -8,9 +8,9 @@ import (
 
 // A short scan usually names a distant end, and stops at its limit of rows long before that. If it counted as
 // a reader of its whole range (T7), it would wait for nearly every commit, and nearly every later commit
-// would have to ask the scheduler. So it is hasty: it only notes the keys of the writers that it may have to
-// see, and compares them afterwards with the part that it has read. If none lies there, it counts as a reader
-// of that part (scannedRanges). Otherwise it runs again as a reader of its whole range, and waits.
+// would have to ask the scheduler. So it is optimistic: it only notes the keys of the writers that it may
+// have to see, and compares them afterwards with the part that it has read. If none lies there, it counts as
+// a reader of that part (scannedRanges). Otherwise it runs again as a reader of its whole range, and waits.
 //
 // A scan of the present has no version that would hide later commits. It also notes the keys of all writes
 // that are proposed while it runs, and gives up instead of running again (T37).
@@ -18,30 +18,30 @@ import (
 // maxPassed limits the writes that a scan notes. After more, it assumes that one has changed its rows.
 const maxPassed = 1024
 
-// hasty reports whether a task is a scan that does not wait for writers.
-func (t *Task) hasty() bool {
+// optimistic reports whether a task is a scan that does not wait for writers.
+func (t *Task) optimistic() bool {
 	n := &t.needs
 	return n.Present && len(n.Ranges) > 0 || n.FewRows && n.Isolated && n.Version < keys.MaxTimestamp && !t.continued
 }
 
-// beginHasty is order for a hasty scan.
-func (k *leaderMemory) beginHasty(t *Task) {
-	k.hastyScans[t] = struct{}{}
+// beginOptimistic is order for an optimistic scan.
+func (k *leaderMemory) beginOptimistic(t *Task) {
+	k.optimisticScans[t] = struct{}{}
 	for w := range k.writers { // order-free: only tested for a member
 		t.passWriter(w)
 	}
 }
 
-// showWriter tells the hasty scans about a writer that has just registered.
+// showWriter reports a writer that has just registered to the optimistic scans.
 func (k *leaderMemory) showWriter(w *Task) {
-	for scan := range k.hastyScans { // order-free: each scan has its own list
+	for scan := range k.optimisticScans { // order-free: each scan has its own list
 		scan.passWriter(w)
 	}
 }
 
-// showWrite tells the scans of the present about a write that is going to be proposed.
+// showWrite reports a write to the scans of the present, before it is proposed.
 func (k *leaderMemory) showWrite(w *Task) {
-	for scan := range k.hastyScans { // order-free: each scan has its own list
+	for scan := range k.optimisticScans { // order-free: each scan has its own list
 		if scan.needs.Present {
 			scan.pass(w)
 		}
@@ -62,8 +62,9 @@ func (t *Task) pass(w *Task) {
 	}
 }
 
-// endHasty follows the execution of a hasty scan. It replaces the result if the scan may have missed a write.
-func (k *leaderMemory) endHasty(t *Task) {
+// endOptimistic follows the execution of an optimistic scan. It replaces the result if the scan may have
+// missed a write.
+func (k *leaderMemory) endOptimistic(t *Task) {
 	passed, r := t.order.passed, &t.Result
 	if t.read.err != nil || r.Next != nil {
 		return
@@ -91,8 +92,9 @@ func (r KeyRange) upTo(last []byte) KeyRange {
 	return r
 }
 
-// scannedRanges has the parts that the latest hasty scans have read. An older one counts for all keys, which
-// does no harm, because by then most writers have begun after it.
+// scannedRanges has the parts that the latest optimistic scans have read. When a scan leaves the ring, it
+// counts as a reader of all keys. That seldom delays a writer, because by then most writers have a newer
+// timestamp than the scan.
 type scannedRanges struct {
 	ring [256]scanned
 	next int
