@@ -3,6 +3,7 @@
 package changes
 
 import (
+	"bytes"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
@@ -83,6 +84,8 @@ func rows(c *cluster, t *testing.T) {
 
 	last := c.write(map[string]string{"rows2": "3"})
 	s.receive(func() bool { return f.resolved >= last })
+	// Only the rows of one key have an order. An asynchronous commit returns before it writes its record.
+	slices.SortStableFunc(f.rows, func(a, b *cdcpb.Event_Row) int { return bytes.Compare(a.Key, b.Key) })
 	type row struct{ key, value, old string }
 	var got []row
 	for _, r := range f.rows {

@@ -153,6 +153,7 @@ func (c *cluster) addStore() *member {
 	m.args = func() []string {
 		return append([]string{
 			"store", "--pd", c.pd(), "--addr", m.ports[0].own, "--advertise-addr", m.addr(), "--status-addr", status,
+			"--capacity", "8GiB", // or the health would depend on how full the machine's disk is
 		}, c.configure(m, fmt.Sprintf(storeConfig, size.Pick("1s", "10s")))...)
 	}
 	c.stores = append(c.stores, m)
