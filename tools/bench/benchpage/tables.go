@@ -43,7 +43,7 @@ func (all results) readmeTable() string {
 	for _, r := range allRows {
 		if r.inReadme {
 			fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", r.title, clientNames[r.System],
-				decimal(all.of(r.subject).median(rate), 0), peerNames[r.peer.System], decimal(all.ratio(r), 2))
+				perSecond(all.of(r.subject).median(rate)), peerNames[r.peer.System], decimal(all.ratio(r), 2))
 		}
 	}
 	return b.String() + "\n" + all.method()
@@ -62,7 +62,7 @@ func (all results) method() string {
 		}
 	}
 	return fmt.Sprintf("Each figure is the median of %s runs of %s s, with %s concurrent clients.\n",
-		span(runs, " to "), span(seconds, " to "), span(clients, " to "))
+		span(runs, " to ", whole), span(seconds, " to ", whole), span(clients, " to ", whole))
 }
 
 // rates returns the median rate, and in brackets the lowest and the highest.
@@ -70,16 +70,26 @@ func (s series) rates() string {
 	if len(s) == 0 {
 		return missing
 	}
-	return fmt.Sprintf("%s (%s)", decimal(s.median(rate), 0), span(s.sorted(rate), "–"))
+	return fmt.Sprintf("%s (%s)", perSecond(s.median(rate)), span(s.sorted(rate), "–", perSecond))
 }
 
 // span returns the least and the greatest value, or only one if they are equal.
-func span(values []float64, separator string) string {
+func span(values []float64, separator string, format func(float64) string) string {
 	if len(values) == 0 {
 		return missing
 	}
-	ends := []string{decimal(slices.Min(values), 0), decimal(slices.Max(values), 0)}
+	ends := []string{format(slices.Min(values)), format(slices.Max(values))}
 	return strings.Join(slices.Compact(ends), separator)
+}
+
+func whole(n float64) string { return decimal(n, 0) }
+
+// perSecond formats a rate. A low one needs its fraction.
+func perSecond(n float64) string {
+	if n < 10 {
+		return decimal(n, 2)
+	}
+	return whole(n)
 }
 
 // decimal formats a number with commas between the thousands.
@@ -88,8 +98,8 @@ func decimal(n float64, digits int) string {
 		return missing
 	}
 	text := fmt.Sprintf("%.*f", digits, n)
-	whole, _, _ := strings.Cut(text, ".")
-	for at := len(whole) - 3; at > 0; at -= 3 {
+	integer, _, _ := strings.Cut(text, ".")
+	for at := len(integer) - 3; at > 0; at -= 3 {
 		text = text[:at] + "," + text[at:]
 	}
 	return text
