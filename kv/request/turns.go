@@ -18,6 +18,8 @@ import (
 //  4. One place is still too many if the store has one core, or if other processes use its cores. While point
 //     requests arrive at such a store, its reads pause after each slice, and longer while Go's scheduling
 //     latency is high.
+//  5. Short scans do not wait for commits, so many of them would take most of the CPU time from the writers.
+//     While the store is short of CPU, they pause after each slice for each write in progress.
 //
 // Turns is a machine like the Executor: it does not block, it is not safe for concurrent use, and the clock
 // is an argument. The shell asks it before a read's first key, because a page may end before its first
@@ -49,6 +51,8 @@ type readOwner struct {
 type LongRead struct {
 	// Wake is called once after each Wait, unless End comes first. It must not call Turns.
 	Wake func()
+	// Writes is the number of writes to which the read gives way (rule 5).
+	Writes int
 
 	owner *readOwner
 	// seen is the time up to which the read's work is counted. The field until is the end of its turn.
@@ -75,6 +79,8 @@ const (
 	// Pauses grow by pauseStep, and shrink ten times slower, because one calm interval may be an accident.
 	// longestPause leaves long reads a quarter of a core, so none starves.
 	pauseStep, longestPause = time.Millisecond, 3 * time.Millisecond
+	// A read gives way to each write for pausePerWrite, and to at most maxWrites of them.
+	pausePerWrite, maxWrites = time.Millisecond, 16
 	// manyOwners is the size of the map of owners at which Begin deletes the owners that have no reads.
 	manyOwners = 256
 	// lateAbove and lateBelow are scheduling latencies above which long reads get less time, and below which
@@ -140,11 +146,12 @@ func (x *Turns) Check(r *LongRead, now time.Duration) Turn {
 // Pause returns how long a read that may continue must first be idle, or 0. The read keeps its place
 // meanwhile, so no other one runs instead.
 func (x *Turns) Pause(r *LongRead, now time.Duration) time.Duration {
-	if x.pause == 0 || !r.placed || x.worked < slice {
+	pause := max(x.pause, time.Duration(min(r.Writes, maxWrites))*pausePerWrite)
+	if pause == 0 || !r.placed || x.worked < slice {
 		return 0
 	}
-	x.worked, r.seen, r.until = 0, now+x.pause, now+x.pause+slice
-	return x.pause
+	x.worked, r.seen, r.until = 0, now+pause, now+pause+slice
+	return pause
 }
 
 // End removes a read, whether it waits or not.

@@ -127,6 +127,20 @@ func TestPausesDependOnLateness(t *testing.T) {
 	}
 }
 
+// A read gives way to writes only after the free time of its owner, and for a limited time.
+func TestReadsGiveWayToWrites(t *testing.T) {
+	for writes, want := range map[int]time.Duration{0: 0, 1: milli, 5: 5 * milli, 1000: 16 * milli} {
+		x, woken := NewTurns(2), []string{}
+		read := begin(x, "a", 0, &woken)
+		read.Writes = writes
+		require.Equal(t, Continue, x.Check(read, freeTime))
+		require.Zero(t, x.Pause(read, freeTime))
+		require.Equal(t, Continue, x.Check(read, 2*milli))
+		require.Equal(t, Continue, x.Check(read, 3*milli))
+		require.Equal(t, want, x.Pause(read, 3*milli), "%d writes", writes)
+	}
+}
+
 func TestTooManyReadsWait(t *testing.T) {
 	x, woken := NewTurns(1), []string{}
 	require.Equal(t, Continue, x.Check(begin(x, "a", 0, &woken), 2*milli))

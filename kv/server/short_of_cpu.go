@@ -22,6 +22,14 @@ func (s *Server) load() uint64 {
 	return 0
 }
 
+// writesShortOfCPU returns the number of writes in progress while the store is short of CPU, and otherwise 0.
+func (s *Server) writesShortOfCPU() int {
+	if !s.metrics.shortOfCPU.Load() {
+		return 0
+	}
+	return int(s.metrics.running.Load())
+}
+
 var shortOfCPUDesc = prometheus.NewDesc("shoal_server_short_of_cpu",
 	"1 while the store uses most of its cores or often waits for one. It then lets writes wait for larger batches.", nil, nil)
 

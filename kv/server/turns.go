@@ -26,6 +26,7 @@ type turns struct {
 	points    uint64
 	latencies recentLatencies // only for watch, which never runs twice at the same time
 	waits     atomic.Uint64
+	pauses    atomic.Uint64
 	answered  func() uint64 // the number of point requests so far
 }
 
@@ -112,6 +113,10 @@ func (r *longRead) pause() {
 	s.mu.Lock()
 	idle := s.machine.Pause(&r.state, s.now())
 	s.mu.Unlock()
+	if idle == 0 {
+		return
+	}
+	s.pauses.Add(1)
 	time.Sleep(idle)
 	r.waited += idle
 }
@@ -154,6 +159,8 @@ var (
 		[]string{"state"}, nil)
 	longWaitsDesc = prometheus.NewDesc("shoal_server_long_read_waits_total",
 		"Times that a long read has waited for its turn.", nil, nil)
+	longPausesDesc = prometheus.NewDesc("shoal_server_long_read_pauses_total",
+		"Times that a long read has paused, to leave the CPU to writes and gets.", nil, nil)
 	processorWaitDesc = prometheus.NewDesc("shoal_server_processor_wait_seconds",
 		"How long goroutines that could run have waited for one of Go's processors; a sample of them.", nil, nil)
 )
@@ -162,6 +169,7 @@ var (
 func (s *turns) Describe(ch chan<- *prometheus.Desc) {
 	ch <- longReadsDesc
 	ch <- longWaitsDesc
+	ch <- longPausesDesc
 	ch <- processorWaitDesc
 }
 
@@ -177,5 +185,6 @@ func (s *turns) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(longReadsDesc, prometheus.GaugeValue, float64(g.n), g.state)
 	}
 	ch <- prometheus.MustNewConstMetric(longWaitsDesc, prometheus.CounterValue, float64(s.waits.Load()))
+	ch <- prometheus.MustNewConstMetric(longPausesDesc, prometheus.CounterValue, float64(s.pauses.Load()))
 	ch <- processorWaits(allLatencies())
 }
