@@ -192,6 +192,9 @@ func (k *ruleCheck) fill(rf *placement.RuleFit) *operator.Operator {
 		k.ctl.HeldBack(desc)
 		k.choices.source(ruleChecker, RemoveLimit, victim.StoreId)
 	}
+	if waits == noRoomForRepair {
+		k.weakest.note(k.r.ID(), k.livingVoters())
+	}
 	if waits != "" {
 		k.reasons.note(k.r.ID(), ruleChecker, waits, k.now)
 		return nil
@@ -200,6 +203,7 @@ func (k *ruleCheck) fill(rf *placement.RuleFit) *operator.Operator {
 	if to == nil {
 		if limited {
 			k.ctl.HeldBack(desc)
+			k.weakest.note(k.r.ID(), k.livingVoters())
 		}
 		k.reasons.note(k.r.ID(), ruleChecker, nowhere(rf, reason), k.now)
 		return nil
@@ -223,6 +227,8 @@ func nowhere(rf *placement.RuleFit, reason string) string {
 	return fmt.Sprintf("rule %s lacks %d peers, and no store can take one: %s", rf.Rule.Name(), rf.Lacks(), reason)
 }
 
+const noRoomForRepair = "as many replicas are being made as may be (replica-schedule-limit)"
+
 // fillWaits returns the reason why a rule cannot get its missing peer now; empty if it can. limited is true
 // if the reason is a store's limit.
 func (k *ruleCheck) fillWaits(rf *placement.RuleFit, victim *metapb.Peer) (why string, limited bool) {
@@ -238,7 +244,9 @@ func (k *ruleCheck) fillWaits(rf *placement.RuleFit, victim *metapb.Peer) (why s
 	case victim != nil && !k.Prepared(k.now):
 		return "the scheduler waits for the first reports of most regions", false
 	case k.ctl.Room(operator.Replica) <= 0: // before an id is allocated
-		return "as many replicas are being made as may be (replica-schedule-limit)", false
+		return noRoomForRepair, false
+	case k.weakest.precede(k.livingVoters()):
+		return "regions with fewer living replicas are repaired first", false
 	case victim != nil && !k.ctl.MayRemove(victim.StoreId, k.r, k.now):
 		return fmt.Sprintf("store %d: %s", victim.StoreId, RemoveLimit.says(nil)), true
 	}

@@ -44,7 +44,7 @@ func TestPassedOverIsCounted(t *testing.T) {
 	c.Kill(1)
 	c.Run(40*time.Second, nil)
 	require.NoError(t, c.Save(c.Term.DeleteStore(3, false)))
-	c.Run(time.Minute, nil)
+	c.Run(10*time.Minute, nil) // the regions that also have a peer on the dead store come first
 	sources, targets = c.Term.Schedule.PassedOver()
 	for by, why := range map[string]schedule.Filter{
 		api.BalanceLeader: schedule.Disconnected,

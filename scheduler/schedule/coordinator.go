@@ -57,6 +57,8 @@ type Coordinator struct {
 	choices choices
 	// snapshots records the peers that wait for snapshots.
 	snapshots snapshotWaits
+	// weakest has the regions whose repair comes first.
+	weakest weakest
 	// cursor is the position of the patrol. lap is when it began, and how long the previous one took.
 	cursor []byte
 	lap    patrolTime
@@ -200,6 +202,7 @@ func (c *Coordinator) Heartbeat(r *cluster.Region, grown bool, change cluster.Ch
 // returns orders for leaders that do not wait for the next heartbeat. Call it about ten times per second.
 func (c *Coordinator) Tick(now time.Time) []*operator.Order {
 	if !c.cfg.HaltScheduling {
+		c.repairWeakest(now)
 		c.patrol(now)
 		if c.Prepared(now) {
 			c.work(now)

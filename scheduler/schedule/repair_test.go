@@ -61,6 +61,44 @@ func TestLostStoreIsReplacedThroughFailovers(t *testing.T) {
 	requireWhole(t, c, 3)
 }
 
+// withDefaultLimits returns a configuration in which a store is lost after a minute.
+func withDefaultLimits() schedule.Config {
+	cfg := schedule.DefaultConfig()
+	cfg.MaxStoreDownTime = schedule.Duration(time.Minute)
+	return cfg
+}
+
+// Each living store takes 15 replicas a minute, so eleven of them rebuild 150 replicas in about a minute. The
+// limit of the lost store would allow that in ten.
+func TestRepairGrowsWithTheLivingStores(t *testing.T) {
+	c := spread(schedsim.Config{Schedule: withDefaultLimits()}, 12, 600)
+	c.Run(2*time.Minute, nil)
+	c.Kill(4)
+	c.Run(4*time.Minute, nil)
+	requireWhole(t, c, 3)
+}
+
+// The regions that have lost a replica come before those that only leave a drained store.
+func TestTheWeakestRegionsAreRepairedFirst(t *testing.T) {
+	c := spread(schedsim.Config{Schedule: withDefaultLimits()}, 6, 600)
+	c.Run(2*time.Minute, nil)
+	require.NoError(t, c.Save(c.Term.DeleteStore(1, false)))
+	c.Kill(4)
+	c.Run(2*time.Minute+10*time.Second, nil) // all leaders have reported the loss
+	onlyDrained := func() (n int) {
+		for _, r := range c.Term.Cluster.Scan(nil, nil, 600) {
+			if r.OnStore(1) != nil && r.OnStore(4) == nil {
+				n++
+			}
+		}
+		return n
+	}
+	before := onlyDrained()
+	require.True(t, c.Run(10*time.Minute, func() bool { return c.Term.Cluster.Tally(4).Regions < 100 }))
+	require.GreaterOrEqual(t, onlyDrained(), before)
+	require.True(t, c.Run(time.Hour, func() bool { return c.Term.Cluster.Tally(1).Regions == 0 }), "the drain continues")
+}
+
 // A deleted store is drained and then becomes a tombstone. If too few other stores remain, it waits, and the
 // scheduler explains why.
 func TestDeletedStoreIsDrained(t *testing.T) {

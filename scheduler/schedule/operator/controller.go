@@ -109,7 +109,7 @@ func (c *Controller) check(o *Operator, now time.Time) error {
 		return errors.Errorf("there are %d operators of kind %s, as many as may be", c.counts[o.Kind], o.Kind)
 	}
 	if o.Kind != Admin {
-		for _, u := range uses(o, r) {
+		for _, u := range c.uses(o, r, now) {
 			if !c.quota(u.quotaKey, now).has(u.cost) {
 				c.HeldBack(o.Desc)
 				return errors.Errorf("store %d: its limit of %s is reached", u.store, u.direction)

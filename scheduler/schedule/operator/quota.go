@@ -37,7 +37,7 @@ type use struct {
 }
 
 // uses returns the quotas that an operator needs. Peers of nearly empty regions are free.
-func uses(o *Operator, r *cluster.Region) []use {
+func (c *Controller) uses(o *Operator, r *cluster.Region, now time.Time) []use {
 	if r.Load.Size < 1<<20 {
 		return nil
 	}
@@ -49,14 +49,23 @@ func uses(o *Operator, r *cluster.Region) []use {
 		case AddPeer:
 			list = append(list, use{quotaKey{s.Peer.StoreId, adding}, 1})
 		case RemovePeer:
-			list = append(list, use{quotaKey{s.Peer.StoreId, removing}, 1})
+			if !c.removesFreely(s.Peer.StoreId, now) {
+				list = append(list, use{quotaKey{s.Peer.StoreId, removing}, 1})
+			}
 		}
 	}
 	return list
 }
 
+// removesFreely reports whether a store's limit of removals does not apply. It protects the store's disk, and
+// a dead store deletes nothing. So only the limits of the living stores slow a repair down.
+func (c *Controller) removesFreely(store uint64, now time.Time) bool {
+	s := c.cl.Store(store)
+	return s == nil || s.Silent(now)
+}
+
 func (c *Controller) charge(o *Operator, r *cluster.Region, now time.Time) {
-	for _, u := range uses(o, r) {
+	for _, u := range c.uses(o, r, now) {
 		c.quota(u.quotaKey, now).available -= u.cost
 	}
 }
@@ -98,7 +107,7 @@ func (c *Controller) MayAdd(store uint64, r *cluster.Region, now time.Time) bool
 
 // MayRemove reports whether a store's limit allows the removal of a region's peer.
 func (c *Controller) MayRemove(store uint64, r *cluster.Region, now time.Time) bool {
-	return r.Load.Size < 1<<20 || c.quota(quotaKey{store, removing}, now).has(1)
+	return r.Load.Size < 1<<20 || c.removesFreely(store, now) || c.quota(quotaKey{store, removing}, now).has(1)
 }
 
 // HeldBack counts an operator that was not created because of a store's limit. Add itself counts those that
