@@ -9,6 +9,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/sim/world"
 )
 
@@ -62,6 +63,19 @@ func (e ownEnv) Locate(ctx context.Context, stored []byte) (r *metapb.Region, le
 		return nil, nil, errNoAnswer
 	}
 	return r, leader, nil
+}
+
+// LocateRange implements keyclient.Env. It looks the regions up one by one, so they need not fit together.
+func (e ownEnv) LocateRange(ctx context.Context, stored keyrange.Range, limit int) (found []keyclient.Located) {
+	for key := stored.Start; len(found) < limit && len(key) > 0 && stored.Contains(key); {
+		r, leader, err := e.Locate(ctx, key)
+		if err != nil {
+			break
+		}
+		found = append(found, keyclient.Located{Region: r, Leader: leader})
+		key = r.EndKey
+	}
+	return found
 }
 
 // Exchange implements keyclient.Env.

@@ -78,6 +78,8 @@ func (*scripted) Locate(_ context.Context, stored []byte) (*metapb.Region, *meta
 	return r, nil, nil
 }
 
+func (*scripted) LocateRange(context.Context, keyrange.Range, int) []Located { return nil }
+
 func (e *scripted) Exchange(_ context.Context, calls []Call) {
 	e.rounds++
 	for i := range calls {

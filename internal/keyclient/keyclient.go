@@ -5,7 +5,7 @@
 // the simulator runs the same code as production. It is sequential code that waits only inside its Env, which
 // package kvclient implements with gRPC, and the simulator with events.
 //
-//	regions.go    the cache of regions
+//	regions.go    the routes to regions, which region_cache.go keeps
 //	operation.go  retries after errors of regions and stores
 //	read.go       gets of a snapshot
 //	scan.go       its scans
@@ -47,6 +47,8 @@ type Env interface {
 	Timestamp(ctx context.Context) (uint64, error)
 	// Locate makes one attempt to look up the region of a stored key. The leader may be nil.
 	Locate(ctx context.Context, stored []byte) (r *metapb.Region, leader *metapb.Peer, err error)
+	// LocateRange makes one attempt to look up the first regions of a range of stored keys. It may omit any.
+	LocateRange(ctx context.Context, stored keyrange.Range, limit int) []Located
 	// Exchange sends each call once, and waits for the answers or their timeouts.
 	Exchange(ctx context.Context, calls []Call)
 	// Pause waits for a random time from half of d to d. It reports whether ctx is still alive.
@@ -62,6 +64,12 @@ type Env interface {
 	Beside(ctx context.Context, work func(context.Context)) (end func(wanted bool))
 	// Every runs work beside its caller, with a pause of d before each run, until stop or the end of ctx.
 	Every(ctx context.Context, d time.Duration, work func(context.Context)) (stop func())
+}
+
+// Located is a region with its leader, which may be nil.
+type Located struct {
+	Region *metapb.Region
+	Leader *metapb.Peer
 }
 
 // Request is a request of package kvrpcpb.

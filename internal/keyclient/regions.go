@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"slices"
-	"sort"
 	"sync/atomic"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
@@ -33,52 +32,6 @@ func (r *route) indexOn(store uint64) int {
 	return slices.IndexFunc(r.meta.Peers, func(p *metapb.Peer) bool { return p.StoreId == store })
 }
 
-// regionCache has disjoint routes in the order of their keys. A change replaces the list, so that the
-// frequent lookups take no lock.
-type regionCache struct{ routes atomic.Pointer[[]*route] }
-
-// find returns the route that contains a key, or nil.
-func (c *regionCache) find(key []byte) *route {
-	list := c.routes.Load()
-	if list == nil {
-		return nil
-	}
-	routes := *list
-	i := sort.Search(len(routes), func(i int) bool { return bytes.Compare(routes[i].Start, key) > 0 }) - 1
-	if i < 0 || !routes[i].Contains(key) {
-		return nil
-	}
-	return routes[i]
-}
-
-// put adds a route, and removes all that overlap it. It does nothing if one of them is newer and not doubted,
-// because answers may arrive late.
-func (c *regionCache) put(r *route) {
-	newer := func(old *route) bool {
-		return old.meta.RegionEpoch.GetVersion() > r.meta.RegionEpoch.GetVersion() && !old.doubted.Load()
-	}
-	for {
-		var routes []*route
-		list := c.routes.Load()
-		if list != nil {
-			routes = *list
-		}
-		from := sort.Search(len(routes), func(i int) bool {
-			return len(routes[i].End) == 0 || bytes.Compare(routes[i].End, r.Start) > 0
-		})
-		to := sort.Search(len(routes), func(i int) bool {
-			return len(r.End) > 0 && bytes.Compare(routes[i].Start, r.End) >= 0
-		})
-		if slices.ContainsFunc(routes[from:to], newer) {
-			return
-		}
-		changed := slices.Concat(routes[:from], []*route{r}, routes[to:])
-		if c.routes.CompareAndSwap(list, &changed) {
-			return
-		}
-	}
-}
-
 // encodes reports whether stores keep the client's keys in memcomparable form.
 func (c *Client) encodes() bool { return !c.config.Raw || c.config.Version == keyspace.V2 }
 
@@ -90,6 +43,14 @@ var (
 
 // learn adds a region to the cache. leaderOn is the store of its probable leader.
 func (c *Client) learn(meta *metapb.Region, leaderOn uint64) (*route, error) {
+	r, err := c.newRoute(meta, leaderOn)
+	if err == nil {
+		c.regions.put(r)
+	}
+	return r, err
+}
+
+func (c *Client) newRoute(meta *metapb.Region, leaderOn uint64) (*route, error) {
 	r := &route{meta: meta, Range: keyrange.Range{Start: meta.GetStartKey(), End: meta.GetEndKey()}}
 	for _, bound := range []*[]byte{&r.Start, &r.End} {
 		if len(*bound) == 0 || !c.encodes() {
@@ -111,8 +72,15 @@ func (c *Client) learn(meta *metapb.Region, leaderOn uint64) (*route, error) {
 		})
 	}
 	r.leader.Store(int32(max(0, r.indexOn(leaderOn))))
-	c.regions.put(r)
 	return r, nil
+}
+
+// stored returns a key in the form that the boundaries of regions have.
+func (c *Client) stored(key []byte) []byte {
+	if c.encodes() {
+		return memcomparable.Encode(nil, key)
+	}
+	return key
 }
 
 // locate returns the route of a key.
@@ -121,11 +89,13 @@ func (c *Client) locate(ctx context.Context, key []byte) (*route, error) {
 	if known != nil && !known.doubted.Load() {
 		return known, nil
 	}
-	stored := key
-	if c.encodes() {
-		stored = memcomparable.Encode(nil, key)
+	if c.regions.endsAt(key) { // as when a scan enters its next region
+		c.learnFrom(ctx, key)
+		if r := c.regions.find(key); r != nil {
+			return r, nil
+		}
 	}
-	meta, leader, err := c.env.Locate(ctx, stored)
+	meta, leader, err := c.env.Locate(ctx, c.stored(key))
 	if err != nil && known != nil && ctx.Err() == nil {
 		known.doubted.Store(false)
 		return known, nil
@@ -138,6 +108,24 @@ func (c *Client) locate(ctx context.Context, key []byte) (*route, error) {
 		return nil, errNoRegion
 	}
 	return r, err
+}
+
+// routesAtOnce is the number of regions that a client looks up when it reads them in order.
+const routesAtOnce = 128
+
+// learnFrom adds the regions from a key on to the cache. It keeps the known routes, because stores have
+// corrected their leaders.
+func (c *Client) learnFrom(ctx context.Context, key []byte) {
+	stored := keyrange.Range{Start: c.stored(key)}
+	if len(c.all.End) > 0 {
+		stored.End = c.stored(c.all.End)
+	}
+	for _, found := range c.env.LocateRange(ctx, stored, routesAtOnce) {
+		r, err := c.newRoute(found.Region, found.Leader.GetStoreId())
+		if err == nil && c.regions.find(r.Start) == nil {
+			c.regions.put(r)
+		}
+	}
 }
 
 // locateLast returns the route with the last keys of a range that is not empty. The scheduler finds regions

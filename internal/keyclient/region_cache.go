@@ -1,0 +1,96 @@
+package keyclient
+
+import (
+	"bytes"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/google/btree"
+)
+
+// regionCache has disjoint routes in the order of their keys. A change publishes a clone of the tree, which
+// shares all unchanged nodes. So the frequent lookups take no lock.
+type regionCache struct {
+	published atomic.Pointer[routeTree]
+
+	mu   sync.Mutex
+	tree *routeTree
+}
+
+type routeTree = btree.BTreeG[routeAt]
+
+// routeAt is an item of the tree. A search needs only its start.
+type routeAt struct {
+	start []byte
+	route *route
+}
+
+// treeDegree is small, because a change copies one node of each level.
+const treeDegree = 8
+
+func (a routeAt) less(b routeAt) bool { return bytes.Compare(a.start, b.start) < 0 }
+
+// lastRoute returns the last route of a tree that begins at or below a key, or nil.
+func lastRoute(tree *routeTree, key []byte) (last *route) {
+	if tree == nil {
+		return nil
+	}
+	tree.DescendLessOrEqual(routeAt{start: key}, func(item routeAt) bool {
+		last = item.route
+		return false
+	})
+	return last
+}
+
+// find returns the route that contains a key, or nil.
+func (c *regionCache) find(key []byte) *route {
+	if r := lastRoute(c.published.Load(), key); r != nil && r.Contains(key) {
+		return r
+	}
+	return nil
+}
+
+// endsAt reports whether a route ends at a key, and no other one begins there.
+func (c *regionCache) endsAt(key []byte) bool {
+	r := lastRoute(c.published.Load(), key)
+	return r != nil && len(r.End) > 0 && bytes.Equal(r.End, key)
+}
+
+// put adds a route, and removes all that overlap it. It does nothing if one of them is newer and not doubted,
+// because answers may arrive late.
+func (c *regionCache) put(r *route) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.tree == nil {
+		c.tree = btree.NewG(treeDegree, routeAt.less)
+	}
+	overlapped := c.overlapped(r)
+	newer := func(old *route) bool {
+		return old.meta.RegionEpoch.GetVersion() > r.meta.RegionEpoch.GetVersion() && !old.doubted.Load()
+	}
+	if slices.ContainsFunc(overlapped, newer) {
+		return
+	}
+	for _, old := range overlapped {
+		c.tree.Delete(routeAt{start: old.Start})
+	}
+	c.tree.ReplaceOrInsert(routeAt{r.Start, r})
+	c.published.Store(c.tree.Clone())
+}
+
+// overlapped returns the routes that share keys with one. The caller holds mu.
+func (c *regionCache) overlapped(r *route) (list []*route) {
+	from := r.Start
+	if first := lastRoute(c.tree, from); first != nil && first.Contains(from) {
+		from = first.Start
+	}
+	c.tree.AscendGreaterOrEqual(routeAt{start: from}, func(item routeAt) bool {
+		if !item.route.Overlaps(r.Range) {
+			return false
+		}
+		list = append(list, item.route)
+		return true
+	})
+	return list
+}
