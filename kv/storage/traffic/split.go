@@ -87,10 +87,11 @@ func (r *Recorder) stopSampling() {
 }
 
 // A region may be split at a key if the numbers of samples on its left and on its right differ by at most a
-// quarter of their sum, and if at most half of all samples contain the key.
+// quarter of their sum, and if at most half of all samples contain the key. The next window must confirm the
+// key. It has other samples, so it allows a greater difference.
 const (
-	maxImbalance = 0.25
-	maxContained = 0.5
+	maxImbalance, maxLaterImbalance = 0.25, 0.5
+	maxContained                    = 0.5
 )
 
 // Choose returns the best key at which to split a region, or nil if no key is within these limits.
@@ -102,19 +103,19 @@ func Choose(r *metapb.Region, samples []Sample) []byte {
 	least := 2.0
 	for _, s := range samples {
 		key := keys.SplitKey(s.Start)
-		if bytes.Compare(key, r.StartKey) <= 0 || !region.Contains(r, key) {
+		if !splits(r, key) {
 			continue
 		}
-		if score, ok := judge(key, samples); ok && (score < least || score == least && bytes.Compare(key, best) < 0) {
+		score := imbalance(key, samples)
+		if score <= maxImbalance && (score < least || score == least && bytes.Compare(key, best) < 0) {
 			least, best = score, key
 		}
 	}
 	return best
 }
 
-// judge returns how unevenly a key divides the samples; 0 means evenly. It returns false if the region must
-// not be split at this key.
-func judge(key []byte, samples []Sample) (imbalance float64, ok bool) {
+// imbalance returns how unevenly a key divides the samples: 0 means evenly, and 1 not at all.
+func imbalance(key []byte, samples []Sample) float64 {
 	var left, right, contained float64
 	for _, s := range samples {
 		switch {
@@ -127,10 +128,9 @@ func judge(key []byte, samples []Sample) (imbalance float64, ok bool) {
 		}
 	}
 	if left == 0 || right == 0 || contained > maxContained*float64(len(samples)) {
-		return 0, false
+		return 1
 	}
-	imbalance = max(left-right, right-left) / (left + right)
-	return imbalance, imbalance <= maxImbalance
+	return max(left-right, right-left) / (left + right)
 }
 
 // Thresholds are the limits above which a region is split: requests, and bytes read and written, per second.
@@ -145,8 +145,10 @@ type Splitter struct {
 	recorder *Recorder
 	limits   Thresholds
 	split    func(ctx context.Context, r *metapb.Region, key []byte)
-	stop     context.CancelFunc
-	done     sync.WaitGroup
+	// chosen has the keys from the last window, by the IDs of their regions.
+	chosen map[uint64][]byte
+	stop   context.CancelFunc
+	done   sync.WaitGroup
 }
 
 // NewSplitter returns a splitter that calls split for a busy region. split must not block. The recorder
@@ -185,17 +187,33 @@ func (s *Splitter) run(ctx context.Context) {
 	}
 }
 
-// EndWindow ends the current window and splits the regions that were busy in it.
+// EndWindow ends the current window. It splits a busy region if the key from the last window still divides
+// its load. With ascending keys that is never so, and a split would only leave an idle region behind.
 func (s *Splitter) EndWindow(ctx context.Context) {
-	seconds := uint64(Window / time.Second)
+	earlier := s.chosen
+	s.chosen = make(map[uint64][]byte)
 	for _, l := range s.recorder.TakeLoads() {
-		busy := s.limits.QPS > 0 && l.Requests/seconds >= s.limits.QPS || s.limits.Bytes > 0 &&
-			l.Bytes/seconds >= s.limits.Bytes
-		if !busy {
-			continue
-		}
-		if key := Choose(l.Region, l.Samples); key != nil {
+		switch key := earlier[l.Region.Id]; {
+		case !s.limits.reachedBy(l):
+		case l.dividedBy(key):
 			s.split(ctx, l.Region, key)
+		default:
+			s.chosen[l.Region.Id] = Choose(l.Region, l.Samples)
 		}
 	}
+}
+
+func (t Thresholds) reachedBy(l *Load) bool {
+	const seconds = uint64(Window / time.Second)
+	return t.QPS > 0 && l.Requests/seconds >= t.QPS || t.Bytes > 0 && l.Bytes/seconds >= t.Bytes
+}
+
+// dividedBy reports whether the load confirms a key, which may be nil.
+func (l *Load) dividedBy(key []byte) bool {
+	return splits(l.Region, key) && imbalance(key, l.Samples) <= maxLaterImbalance
+}
+
+// splits reports whether a region has keys on both sides of a key.
+func splits(r *metapb.Region, key []byte) bool {
+	return bytes.Compare(key, r.StartKey) > 0 && region.Contains(r, key)
 }

@@ -80,12 +80,15 @@ func TestBusyRegionsAreSplit(t *testing.T) {
 		rec := NewRecorder(rng.Uint64, time.Now)
 		var at string
 		s := NewSplitter(rec, c.limits, func(_ context.Context, _ *metapb.Region, key []byte) { at = string(key) })
-		for range c.requests {
-			if rec.Chosen() {
-				rec.Add(newRegion(1), get(fmt.Sprintf("k%04d", rng.IntN(1000)), c.size))
+		for range 2 {
+			require.Empty(t, at, "one window is not enough")
+			for range c.requests {
+				if rec.Chosen() {
+					rec.Add(newRegion(1), get(fmt.Sprintf("k%04d", rng.IntN(1000)), c.size))
+				}
 			}
+			s.EndWindow(t.Context())
 		}
-		s.EndWindow(t.Context())
 		require.Equal(t, c.split, at != "", "%+v", c)
 		if c.split {
 			require.Contains(t, []byte("3456"), at[2], "about the middle: %s", at)
@@ -93,6 +96,22 @@ func TestBusyRegionsAreSplit(t *testing.T) {
 		at = ""
 		s.EndWindow(t.Context())
 		require.Empty(t, at, "a new window begins empty")
+	}
+}
+
+func TestAscendingKeysCauseNoSplit(t *testing.T) {
+	rec := NewRecorder(rand.New(rand.NewPCG(1, 2)).Uint64, time.Now)
+	s := NewSplitter(rec, Thresholds{QPS: 3000}, func(_ context.Context, _ *metapb.Region, key []byte) {
+		t.Errorf("a split at %q", key)
+	})
+	for window := range 5 {
+		for i := range 40_000 {
+			if rec.Chosen() {
+				rec.Add(newRegion(1), get(fmt.Sprintf("k%d%05d", window, i), 10))
+			}
+		}
+		s.EndWindow(t.Context())
+		require.NotNil(t, s.chosen[1], "each window by itself has a key that divides it")
 	}
 }
 
