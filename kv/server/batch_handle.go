@@ -12,8 +12,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/rawkv"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
-	"github.com/shoal-kv/shoal/proto/keyspace"
-	"github.com/shoal-kv/shoal/proto/usage"
 	"github.com/shoal-kv/shoal/rpc"
 )
 
@@ -48,11 +46,8 @@ type callerBatches struct {
 	// large is set if the message could have more than rpc.MaxFields. Then fields counts those that are decoded.
 	large  bool
 	fields int
-	// usage is what the message has used so far, without the reads of its groups. key is the last key of a point
-	// command or a blind write, as clients of the version send it; nil if there is none.
-	usage   usage.Amount
-	key     []byte
-	version keyspace.Layout
+	// usage is what the message has used so far, without the reads of its groups.
+	usage byKind[messageUsage]
 }
 
 // maxCallers limits the number of remembered callers to about the number of a client's regions on this store.
@@ -165,7 +160,7 @@ func (l *callerBatches) startOver() {
 	clear(l.writes)
 	clear(l.points)
 	clear(l.targets)
-	l.groups, l.usage, l.key = request.Groups{}, usage.Amount{}, nil
+	l.groups, l.usage = request.Groups{}, byKind[messageUsage]{}
 	l.used, l.writes = l.used[:0], l.writes[:0]
 	l.points, l.readers, l.targets = l.points[:0], l.readers[:0], l.targets[:0]
 }
@@ -189,7 +184,7 @@ func (st *stream) handle(msg *batchRequest) error {
 			return err
 		}
 		st.callers.count(c.method, len(c.key)+len(c.value))
-		st.callers.key, st.callers.version = c.key, batch.rules.Layout
+		st.callers.usage.of(c.method).noteKey(c.key, batch.rules.Layout)
 		if err := st.gather(batch, c, id, received); err != nil {
 			st.refuse(c, id, batch.failure(err))
 		}
@@ -205,10 +200,8 @@ func (st *stream) handle(msg *batchRequest) error {
 			}
 		}
 	}
-	l := &st.callers
-	if st.meter.Add(now, l.usage) && l.key != nil {
-		st.meter.Pass(now, l.key, l.version)
-	}
+	st.callers.usage.reads.addTo(st.meters.reads, now)
+	st.callers.usage.writes.addTo(st.meters.writes, now)
 	st.issueGroups(received, now)
 	return nil
 }
@@ -216,10 +209,10 @@ func (st *stream) handle(msg *batchRequest) error {
 // count adds a command to the message's usage.
 func (l *callerBatches) count(of method, size int) {
 	if methods[of].writes {
-		l.usage.Writes++
-		l.usage.WrittenBytes += uint64(size)
+		l.usage.writes.Writes++
+		l.usage.writes.WrittenBytes += uint64(size)
 	} else {
-		l.usage.Reads++
+		l.usage.reads.Reads++
 	}
 }
 

@@ -90,7 +90,7 @@ func (st *stream) other(c *frame, id uint64, received time.Time) error {
 	}
 	switch {
 	case r.task.Blind():
-		st.callers.key, st.callers.version = r.task.Uses.First(), req.GetContext().GetApiVersion()
+		st.callers.usage.of(of).noteKey(r.task.Uses.First(), req.GetContext().GetApiVersion())
 		st.blind(r)
 	case r.admitted.AsReader && !r.task.Refused(): // performAsReader would begin a refused task again
 		r.moved = true
@@ -144,7 +144,7 @@ func (st *stream) issueGroups(received, began time.Time) {
 	runs, targets := make([]*groupRun, 0, len(groups)), make([]storage.Target, 0, len(groups))
 	for _, g := range groups {
 		r := &groupRun{
-			Group: g, server: st.server, client: st, meter: st.meter, ctx: st.ctx, began: began,
+			Group: g, server: st.server, client: st, meters: st.meters, ctx: st.ctx, began: began,
 			spent: spent{until: received},
 		}
 		if g.TakesLong() {
@@ -216,7 +216,7 @@ func (st *stream) addAnswers(tasks []*request.Task) {
 		}
 	}
 	if read > 0 {
-		countTasks(st.meter, time.Now(), usage.Amount{ReadBytes: uint64(read)}, tasks)
+		countTasks(st.meters, time.Now(), usage.Amount{ReadBytes: uint64(read)}, tasks)
 	}
 	st.answered()
 }

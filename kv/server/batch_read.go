@@ -125,7 +125,7 @@ func (st *stream) readNow(received, began time.Time) error {
 		}
 		result := p.in(&p.from.snap, (*values)[used:])
 		l.results = append(l.results, result)
-		l.usage.ReadBytes += uint64(len(result.value))
+		l.usage.reads.ReadBytes += uint64(len(result.value))
 		if used += len(result.value); used < valueRoom/2 {
 			continue
 		}
@@ -145,7 +145,7 @@ func (st *stream) readNow(received, began time.Time) error {
 		st.answerReads(&l.results)
 		took := time.Since(received)
 		s.metrics.done(rawGet, done, took, request.Failure{})
-		l.usage.ReadTime += took - began.Sub(received) - blocked
+		l.usage.reads.ReadTime += took - began.Sub(received) - blocked
 	}
 	return nil
 }
@@ -274,7 +274,7 @@ func (r *readCall) serveFrom(first int) error {
 			r.results = append(r.results, result)
 			size += len(result.value)
 		}
-		st.meter.Add(began, usage.Amount{ReadBytes: uint64(size), ReadTime: time.Since(began)})
+		st.meters.reads.Add(began, usage.Amount{ReadBytes: uint64(size), ReadTime: time.Since(began)})
 		r.answer(first)
 		first += len(r.results)
 		if err := st.flushLarge(); err != nil {

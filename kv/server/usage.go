@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/usage"
 )
 
@@ -29,11 +30,41 @@ func (a *Access) clientOf(ctx context.Context) usage.Client {
 	return usage.Client{Address: from.Addr.String()}
 }
 
+// byKind keeps the usage of reads and of writes apart. A sum counts for one of its keys, and a program often
+// reads other keys than it writes.
+type byKind[T any] struct{ reads, writes T }
+
+func (k *byKind[T]) of(m method) *T {
+	if methods[m].writes {
+		return &k.writes
+	}
+	return &k.reads
+}
+
+// meters count the usage of a stream.
+type meters = byKind[*usage.Meter]
+
+// messageUsage is what the reads or the writes of a message have used.
+type messageUsage struct {
+	usage.Amount
+	// key is the last key of a point command or a blind write, as clients of the version send it, or nil.
+	key     []byte
+	version keyspace.Layout
+}
+
+func (u *messageUsage) noteKey(key []byte, version keyspace.Layout) { u.key, u.version = key, version }
+
+func (u *messageUsage) addTo(m *usage.Meter, now time.Time) {
+	if u.Amount != (usage.Amount{}) && m.Add(now, u.Amount) && u.key != nil {
+		m.Pass(now, u.key, u.version)
+	}
+}
+
 // countTasks adds to the usage of a stream's client what its tasks have used.
-func countTasks(m *usage.Meter, now time.Time, a usage.Amount, tasks []*request.Task) {
-	if m.Add(now, a) {
-		first := tasks[0].Owner.(*received).req
-		m.Pass(now, tasks[0].Uses.First(), first.GetContext().GetApiVersion())
+func countTasks(to meters, now time.Time, a usage.Amount, tasks []*request.Task) {
+	first := tasks[0].Owner.(*received)
+	if m := *to.of(first.of); m.Add(now, a) {
+		m.Pass(now, tasks[0].Uses.First(), first.req.GetContext().GetApiVersion())
 	}
 }
 

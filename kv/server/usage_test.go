@@ -52,3 +52,18 @@ func TestUsage(t *testing.T) {
 	require.Equal(t, uint32(8), got.Keyspace)
 	require.Equal(t, uint64(2), got.Reads)
 }
+
+func TestReadsAndWritesCountForTheirOwnKeys(t *testing.T) {
+	g, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{})
+	c, batch := &kvrpcpb.Context{}, newBatchClient(t, conn)
+	batch.ask(putCmd(c, "orders/1", "v"), getCmd(c, "catalog/1"))
+	batch.ask(getCmd(c, "catalog/1"), putCmd(c, "orders/1", "v"))
+	batch.ask(emptyCmd(1, 0)) // the server has counted the earlier messages
+	reads, writes := map[string]uint64{}, map[string]uint64{}
+	for _, s := range g.server.Usage().Samples {
+		reads[string(s.Key)] += s.Reads
+		writes[string(s.Key)] += s.Writes
+	}
+	require.Equal(t, map[string]uint64{"catalog/1": 2, "orders/1": 0}, reads)
+	require.Equal(t, map[string]uint64{"catalog/1": 0, "orders/1": 2}, writes)
+}
