@@ -78,24 +78,25 @@ func TestRepairGrowsWithTheLivingStores(t *testing.T) {
 	requireWhole(t, c, 3)
 }
 
-// The regions that have lost a replica come before those that only leave a drained store.
+// The regions that have lost a replica come before those that only leave a drained store. Heartbeats are
+// frequent, as in a large cluster, where one arrives as soon as a limit allows the next replica.
 func TestTheWeakestRegionsAreRepairedFirst(t *testing.T) {
-	c := spread(schedsim.Config{Schedule: withDefaultLimits()}, 6, 600)
+	c := spread(schedsim.Config{Schedule: withDefaultLimits(), RegionHeartbeat: 2 * time.Second}, 6, 600)
 	c.Run(2*time.Minute, nil)
 	require.NoError(t, c.Save(c.Term.DeleteStore(1, false)))
 	c.Kill(4)
 	c.Run(2*time.Minute+10*time.Second, nil) // all leaders have reported the loss
-	onlyDrained := func() (n int) {
-		for _, r := range c.Term.Cluster.Scan(nil, nil, 600) {
-			if r.OnStore(1) != nil && r.OnStore(4) == nil {
-				n++
-			}
+	var onlyDrained []uint64
+	for _, r := range c.Term.Cluster.Scan(nil, nil, 600) {
+		if r.OnStore(1) != nil && r.OnStore(4) == nil && !c.Term.Schedule.Operators().Has(r.ID()) {
+			onlyDrained = append(onlyDrained, r.ID())
 		}
-		return n
 	}
-	before := onlyDrained()
+	require.Greater(t, len(onlyDrained), 50)
 	require.True(t, c.Run(10*time.Minute, func() bool { return c.Term.Cluster.Tally(4).Regions < 100 }))
-	require.GreaterOrEqual(t, onlyDrained(), before)
+	for _, id := range onlyDrained {
+		require.NotNil(t, c.Term.Cluster.Region(id).OnStore(1), "region %d was moved first", id)
+	}
 	require.True(t, c.Run(time.Hour, func() bool { return c.Term.Cluster.Tally(1).Regions == 0 }), "the drain continues")
 }
 
