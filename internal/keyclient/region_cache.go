@@ -3,20 +3,14 @@ package keyclient
 import (
 	"bytes"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/google/btree"
 )
 
 // regionCache has disjoint routes in the order of their keys. A change publishes a clone of the tree, which
-// shares all unchanged nodes. So the frequent lookups take no lock.
-type regionCache struct {
-	published atomic.Pointer[routeTree]
-
-	mu   sync.Mutex
-	tree *routeTree
-}
+// shares all unchanged nodes. So nothing takes a lock.
+type regionCache struct{ published atomic.Pointer[routeTree] }
 
 type routeTree = btree.BTreeG[routeAt]
 
@@ -60,32 +54,42 @@ func (c *regionCache) endsAt(key []byte) bool {
 // put adds a route, and removes all that overlap it. It does nothing if one of them is newer and not doubted,
 // because answers may arrive late.
 func (c *regionCache) put(r *route) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.tree == nil {
-		c.tree = btree.NewG(treeDegree, routeAt.less)
-	}
-	overlapped := c.overlapped(r)
 	newer := func(old *route) bool {
 		return old.meta.RegionEpoch.GetVersion() > r.meta.RegionEpoch.GetVersion() && !old.doubted.Load()
 	}
-	if slices.ContainsFunc(overlapped, newer) {
-		return
+	for {
+		published := c.published.Load()
+		tree := clone(published)
+		replaced := overlapped(tree, r)
+		if slices.ContainsFunc(replaced, newer) {
+			return
+		}
+		for _, old := range replaced {
+			tree.Delete(routeAt{start: old.Start})
+		}
+		tree.ReplaceOrInsert(routeAt{r.Start, r})
+		if c.published.CompareAndSwap(published, tree) {
+			return
+		}
 	}
-	for _, old := range overlapped {
-		c.tree.Delete(routeAt{start: old.Start})
-	}
-	c.tree.ReplaceOrInsert(routeAt{r.Start, r})
-	c.published.Store(c.tree.Clone())
 }
 
-// overlapped returns the routes that share keys with one. The caller holds mu.
-func (c *regionCache) overlapped(r *route) (list []*route) {
+// clone returns a tree that the caller may change. The argument may be nil.
+func clone(published *routeTree) *routeTree {
+	if published == nil {
+		return btree.NewG(treeDegree, routeAt.less)
+	}
+	own := *published // Clone writes to its receiver, which other goroutines may be cloning too
+	return own.Clone()
+}
+
+// overlapped returns the routes of a tree that share keys with one.
+func overlapped(tree *routeTree, r *route) (list []*route) {
 	from := r.Start
-	if first := lastRoute(c.tree, from); first != nil && first.Contains(from) {
+	if first := lastRoute(tree, from); first != nil && first.Contains(from) {
 		from = first.Start
 	}
-	c.tree.AscendGreaterOrEqual(routeAt{start: from}, func(item routeAt) bool {
+	tree.AscendGreaterOrEqual(routeAt{start: from}, func(item routeAt) bool {
 		if !item.route.Overlaps(r.Range) {
 			return false
 		}

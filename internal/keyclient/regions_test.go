@@ -7,9 +7,11 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sort"
+	"sync"
 	"testing"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
@@ -37,7 +39,7 @@ func TestTheRegionCacheAgainstAList(t *testing.T) {
 		}) {
 			list = append(slices.DeleteFunc(list, overlaps), r)
 		}
-		require.Equal(t, len(list), cache.tree.Len())
+		require.Equal(t, len(list), cache.published.Load().Len())
 		probe := key(rng.IntN(200))
 		var want *route
 		if at := slices.IndexFunc(list, func(r *route) bool { return r.Contains(probe) }); at >= 0 {
@@ -106,7 +108,7 @@ func TestRegionsInOrderAreLookedUpTogether(t *testing.T) {
 	inTheMiddle := []byte("k00000100x")
 	known, err := c.locate(t.Context(), inTheMiddle)
 	require.NoError(t, err)
-	require.Equal(t, 1, c.regions.tree.Len(), "a single key needs a single route")
+	require.Equal(t, 1, c.regions.published.Load().Len(), "a single key needs a single route")
 
 	require.Equal(t, 300, locateAll(t, c))
 	require.Equal(t, 1+1+3, e.lookups)
@@ -114,6 +116,23 @@ func TestRegionsInOrderAreLookedUpTogether(t *testing.T) {
 
 	e.noRanges = true
 	require.Equal(t, 300, locateAll(t, New(e, Config{Raw: true})))
+}
+
+func TestConcurrentLookUpsLoseNoRoute(t *testing.T) {
+	e := newManyRegions(1000)
+	c := New(e, Config{Raw: true})
+	var all sync.WaitGroup
+	for part := range slices.Chunk(e.regions, 250) {
+		all.Go(func() {
+			for _, found := range part {
+				r, err := c.learn(found.Region, 0)
+				assert.NoError(t, err)
+				assert.Same(t, r, c.regions.find(r.Start))
+			}
+		})
+	}
+	all.Wait()
+	require.Equal(t, 1000, c.regions.published.Load().Len())
 }
 
 func BenchmarkLearn100000Routes(b *testing.B) {
