@@ -78,10 +78,10 @@ func TestRepairGrowsWithTheLivingStores(t *testing.T) {
 	requireWhole(t, c, 3)
 }
 
-// The regions that have lost a replica come before those that only leave a drained store. Heartbeats are
-// frequent, as in a large cluster, where one arrives as soon as a limit allows the next replica.
+// The regions that have lost a replica come before those that only leave a drained store. Heartbeats
+// arrive between the ticks, as in a large cluster, and must not take what the limits allow by then.
 func TestTheWeakestRegionsAreRepairedFirst(t *testing.T) {
-	c := spread(schedsim.Config{Schedule: withDefaultLimits(), RegionHeartbeat: 2 * time.Second}, 6, 600)
+	c := spread(schedsim.Config{Schedule: withDefaultLimits(), RegionHeartbeat: 1030 * time.Millisecond}, 6, 600)
 	c.Run(2*time.Minute, nil)
 	require.NoError(t, c.Save(c.Term.DeleteStore(1, false)))
 	c.Kill(4)
