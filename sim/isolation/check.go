@@ -109,25 +109,36 @@ func (h *History) checkReads() string {
 }
 
 // showsSnapshot reports whether the reads of a transaction are those at one timestamp from its start to its
-// until. Transactions can have the same commit timestamp, and the read may lie between two of them. A writer
-// whose clock is ahead may be seen before its timestamp is issued.
+// until. Transactions can have the same commit timestamp, and the read may lie between two of them.
 func (h *History) showsSnapshot(t *Txn) bool {
 	moments := []uint64{t.start}
 	for _, r := range t.reads {
 		records := h.of(r.key)
 		for _, v := range records.sort()[records.before(t.start):] {
-			if v.commit <= t.until || h.writer(r.key, v.start).ahead {
+			if v.commit <= t.until {
 				moments = append(moments, v.commit)
 			}
 		}
 	}
 	shows := func(r read, at uint64) bool {
 		value, _ := h.value(r.key, h.of(r.key).before(at))
-		return value == r.value
+		return value == r.value || h.isFromAhead(r, at)
 	}
 	return slices.ContainsFunc(moments, func(at uint64) bool {
 		return !slices.ContainsFunc(t.reads, func(r read) bool { return !shows(r, at) && !shows(r, max(at-1, t.start)) })
 	})
+}
+
+// isFromAhead reports whether a read has the value of a writer with a fast clock that commits after a
+// timestamp. A read without a timestamp sees such a change as soon as it is written.
+func (h *History) isFromAhead(r read, at uint64) bool {
+	records := h.of(r.key)
+	for n := records.before(at) + 1; n <= len(records.versions); n++ {
+		if value, by := h.value(r.key, n); by.ahead && value == r.value {
+			return true
+		}
+	}
+	return false
 }
 
 // value returns the value of a key after its first n versions, and the transaction that wrote it.
