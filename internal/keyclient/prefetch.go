@@ -14,7 +14,7 @@ import (
 // its other requests leave it cores (request.Turns).
 
 const (
-	// prefetchRows is the number of rows in a page from which on the caller probably wants the next page too.
+	// A caller that reads a page of prefetchRows rows or more probably wants the next page too.
 	prefetchRows = 1024
 	// maxAhead limits the pages that a scan requests for guessed ranges. It may hold one more for the rest of a
 	// range, and the one that its caller uses.

@@ -63,7 +63,8 @@ func (c *Client) getWithoutTimestamp(ctx context.Context, key []byte) (row Row, 
 }
 
 // ScanPresent returns all present rows of a scan. Unless ok is set, the caller must scan with a timestamp
-// instead. It returns an error only after ctx has ended, because that scan could no longer find the reason.
+// instead. That second scan would meet the same errors, and report them. So ScanPresent returns an error only
+// after ctx has ended, when the second scan could only report the timeout.
 func (c *Client) ScanPresent(ctx context.Context, q Scan) (rows []Row, ok bool, err error) {
 	rest, limit := c.fullRange(q.Range), cmp.Or(q.Limit, presentRows)
 	if limit > presentRows || rest.Empty() || !c.triesPresent() {

@@ -25,7 +25,7 @@ type Scan struct {
 	Steps Steps
 }
 
-// options returns those of the scan's requests, unless its keys are raw.
+// options returns the options that the scan's requests carry. Requests for raw keys have none.
 func (q *Scan) options() uint64 {
 	if q.Versions {
 		return atomicpb.InPages | atomicpb.WithVersions
@@ -49,9 +49,10 @@ type walk struct {
 
 // part is the answer to one request of a scan.
 type part struct {
-	// page is set if it has only rows. Otherwise pairs has the rows and the locks.
+	// page is set if it has only rows. Otherwise pairs has the rows and the locks, and resolve sets rows.
 	page  *atomicpb.Page
 	pairs []*kvrpcpb.KvPair
+	rows  []Row
 	// read is the range that they cover.
 	read keyrange.Range
 	// full is set if the answer has ended at its limit of rows or bytes.
@@ -73,6 +74,7 @@ func (c *Client) Walk(ctx context.Context, s Snapshot, q Scan, visit func([]Row)
 	defer w.abandon()
 	for w.wanted > 0 {
 		p := w.next(ctx)
+		w.resolve(ctx, &p)
 		if errcode.Of(p.err) == errcode.TooLarge && w.q.Steps.Shrink() {
 			continue
 		}
@@ -81,6 +83,14 @@ func (c *Client) Walk(ctx context.Context, s Snapshot, q Scan, visit func([]Row)
 		}
 	}
 	return nil
+}
+
+// resolve turns the pairs of a part into rows.
+func (w *walk) resolve(ctx context.Context, p *part) {
+	if p.err == nil && p.page == nil {
+		w.limitLocks(p)
+		p.rows, p.err = w.rowsOf(ctx, w.snapshot, p.pairs, w.q.Versions && !w.config.Raw)
+	}
 }
 
 // take moves the scan past a part, and visits its rows.
@@ -95,15 +105,10 @@ func (w *walk) take(ctx context.Context, p *part, visit func([]Row) (bool, error
 		w.prefetchAfter(ctx, p.page, p.full)
 		return w.visitPage(p.page, wanted, visit)
 	}
-	w.limitLocks(p)
-	rows, err := w.rowsOf(ctx, w.snapshot, p.pairs, w.q.Versions && !w.config.Raw)
-	if err != nil {
-		return false, err
-	}
-	w.q.Steps.sawAll(rows)
-	w.lockSteps.sawAll(rows)
-	w.pass(p.read, len(rows))
-	return visit(rows[:min(len(rows), wanted)])
+	w.q.Steps.sawAll(p.rows)
+	w.lockSteps.sawAll(p.rows)
+	w.pass(p.read, len(p.rows))
+	return visit(p.rows[:min(len(p.rows), wanted)])
 }
 
 // limitLocks shortens a part with many locks. A lock is small, so the size of the answer does not limit the

@@ -236,14 +236,48 @@ func TestAPageOfLocksIsReadInSteps(t *testing.T) {
 			if _, ok := req.(*kvrpcpb.GetRequest); ok {
 				return &kvrpcpb.GetResponse{Value: value}
 			}
-			locks, rows := atomicpb.NewPage(), e.page(req).(*atomicpb.Page).Rows()
-			for key, _, _, ok := rows.Next(); ok; key, _, _, ok = rows.Next() {
-				locks.AddLock(key, &kvrpcpb.KeyError{Locked: &kvrpcpb.LockInfo{Key: key}})
-			}
-			return locks
+			return asLocks(e.page(req))
 		}
 		require.Equal(t, e.in(keyrange.Range{}, reverse), walked(t, c, Scan{Limit: count, Reverse: reverse}, 0))
 	}
+}
+
+func TestLockedRowsThatAStoreRefusesTogether(t *testing.T) {
+	const count, mostAtOnce = 100, 3
+	keys := make([][]byte, count)
+	for n := range keys {
+		keys[n] = keyForms["decimal"](nil, n)
+	}
+	c, e := newPaging(keys, count)
+	c.getsPages.Store(true)
+	value := []byte("v")
+	e.answer = func(req Request) Response {
+		switch q := req.(type) {
+		case *kvrpcpb.GetRequest:
+			return &kvrpcpb.GetResponse{Value: value}
+		case *kvrpcpb.BatchGetRequest:
+			resp := new(kvrpcpb.BatchGetResponse)
+			if len(q.Keys) > mostAtOnce {
+				resp.Error = &kvrpcpb.KeyError{Abort: "max response size exceeded, size: 4, limit: 3"}
+				return resp
+			}
+			for _, key := range q.Keys {
+				resp.Pairs = append(resp.Pairs, &kvrpcpb.KvPair{Key: key, Value: value})
+			}
+			return resp
+		}
+		return asLocks(e.page(req))
+	}
+	require.Equal(t, e.in(keyrange.Range{}, false), walked(t, c, Scan{Limit: count}, 0))
+}
+
+// asLocks returns a page with a lock for each row of another one.
+func asLocks(page Response) Response {
+	locks, rows := atomicpb.NewPage(), page.(*atomicpb.Page).Rows()
+	for key, _, _, ok := rows.Next(); ok; key, _, _, ok = rows.Next() {
+		locks.AddLock(key, &kvrpcpb.KeyError{Locked: &kvrpcpb.LockInfo{Key: key}})
+	}
+	return locks
 }
 
 func TestAScanOfThePresentReportsWhyItsTimeHasRunOut(t *testing.T) {
