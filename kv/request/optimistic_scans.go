@@ -27,7 +27,7 @@ func (t *Task) optimistic() bool {
 // beginOptimistic is order for an optimistic scan.
 func (k *leaderMemory) beginOptimistic(t *Task) {
 	k.optimisticScans[t] = struct{}{}
-	for w := range k.writers { // order-free: only tested for a member
+	for w := range k.writers { // order-free: the order of a scan's list has no effect
 		t.passWriter(w)
 	}
 }

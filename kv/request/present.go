@@ -50,7 +50,8 @@ func (k *leaderMemory) mark(t *Task) {
 // next returns a new mark.
 func (m *marks) next() uint64 { return m.requested + 1 }
 
-// newest returns a mark that is at least that of each key that a task writes, apart from scannedRanges.
+// newest returns the greatest mark on the keys that a task writes. The marks of short scans are in
+// scannedRanges instead.
 func (m *marks) newest(t *Task) uint64 { return max(m.wide, greatestAt(m.bySlot, t)) }
 
 // orderPresent is order for a get of the present.

@@ -19,7 +19,8 @@ import (
 //     requests arrive at such a store, its reads pause after each slice, and longer while Go's scheduling
 //     latency is high.
 //  5. Short scans do not wait for commits, so many of them would take most of the CPU time from the writers.
-//     While the store is short of CPU, they pause after each slice for each write in progress.
+//     While the store is short of CPU, they give way: after 1 ms of their work, the next ones wait 1 ms for
+//     each write in progress. They have no place meanwhile, so other reads continue.
 //
 // Turns is a machine like the Executor: it does not block, it is not safe for concurrent use, and the clock
 // is an argument. The shell asks it before a read's first key, because a page may end before its first
@@ -36,6 +37,8 @@ type Turns struct {
 	// pause is the length of the pauses, or 0. worked is the time that reads with a place have used since the
 	// last one.
 	pause, worked time.Duration
+	// writesUntil is the time until which reads give way to writes.
+	writesUntil time.Duration
 }
 
 type readOwner struct {
@@ -79,8 +82,8 @@ const (
 	// Pauses grow by pauseStep, and shrink ten times slower, because one calm interval may be an accident.
 	// longestPause leaves long reads a quarter of a core, so none starves.
 	pauseStep, longestPause = time.Millisecond, 3 * time.Millisecond
-	// A read gives way to each write for pausePerWrite, and to at most maxWrites of them.
-	pausePerWrite, maxWrites = time.Millisecond, 16
+	// maxGiveWay limits the time for which a read gives way to writes.
+	maxGiveWay = 16 * time.Millisecond
 	// manyOwners is the size of the map of owners at which Begin deletes the owners that have no reads.
 	manyOwners = 256
 	// lateAbove and lateBelow are scheduling latencies above which long reads get less time, and below which
@@ -146,12 +149,22 @@ func (x *Turns) Check(r *LongRead, now time.Duration) Turn {
 // Pause returns how long a read that may continue must first be idle, or 0. The read keeps its place
 // meanwhile, so no other one runs instead.
 func (x *Turns) Pause(r *LongRead, now time.Duration) time.Duration {
-	pause := max(x.pause, time.Duration(min(r.Writes, maxWrites))*pausePerWrite)
-	if pause == 0 || !r.placed || x.worked < slice {
+	if x.pause == 0 || !r.placed || x.worked < slice {
 		return 0
 	}
-	x.worked, r.seen, r.until = 0, now+pause, now+pause+slice
-	return pause
+	x.worked, r.seen, r.until = 0, now+x.pause, now+x.pause+slice
+	return x.pause
+}
+
+// GiveWay returns how long a read must be idle before its first Check, or 0 (rule 5).
+func (x *Turns) GiveWay(r *LongRead, now time.Duration) time.Duration {
+	x.count(r, now)
+	idle := x.writesUntil - now
+	if r.Writes == 0 || r.owner.used <= freeTime || idle < slice {
+		return 0
+	}
+	r.seen = x.writesUntil
+	return idle
 }
 
 // End removes a read, whether it waits or not.
@@ -212,6 +225,7 @@ func (x *Turns) count(r *LongRead, now time.Duration) {
 	}
 	if r.placed {
 		x.worked += work
+		x.writesUntil = min(max(x.writesUntil, now)+work*time.Duration(r.Writes), now+maxGiveWay)
 	}
 	r.seen = now
 }

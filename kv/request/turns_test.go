@@ -127,17 +127,24 @@ func TestPausesDependOnLateness(t *testing.T) {
 	}
 }
 
-// A read gives way to writes only after the free time of its owner, and for a limited time.
+// Reads give way to writes only after the free time of their owner, for a limited time, and without a place.
 func TestReadsGiveWayToWrites(t *testing.T) {
-	for writes, want := range map[int]time.Duration{0: 0, 1: milli, 5: 5 * milli, 1000: 16 * milli} {
-		x, woken := NewTurns(2), []string{}
-		read := begin(x, "a", 0, &woken)
-		read.Writes = writes
-		require.Equal(t, Continue, x.Check(read, freeTime))
-		require.Zero(t, x.Pause(read, freeTime))
-		require.Equal(t, Continue, x.Check(read, 2*milli))
-		require.Equal(t, Continue, x.Check(read, 3*milli))
-		require.Equal(t, want, x.Pause(read, 3*milli), "%d writes", writes)
+	for writes, want := range map[int]time.Duration{0: 0, 1: milli, 5: 5 * milli, 1000: maxGiveWay} {
+		x, woken := NewTurns(1), []string{}
+		scan := func(owner string, now time.Duration) *LongRead {
+			r := begin(x, owner, now, &woken)
+			r.Writes = writes
+			return r
+		}
+		first := scan("a", 0)
+		require.Equal(t, Continue, x.Check(first, 2*milli))
+		x.End(first, 3*milli)
+		require.Equal(t, want, x.GiveWay(scan("a", 3*milli), 3*milli), "%d writes", writes)
+		require.Zero(t, x.GiveWay(scan("b", 3*milli), 3*milli), "this owner has free time")
+
+		long := begin(x, "a", 3*milli, &woken)
+		require.Zero(t, x.GiveWay(long, 3*milli))
+		require.Equal(t, Continue, x.Check(long, 3*milli), "the place is free meanwhile")
 	}
 }
 

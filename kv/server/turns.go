@@ -113,10 +113,24 @@ func (r *longRead) pause() {
 	s.mu.Lock()
 	idle := s.machine.Pause(&r.state, s.now())
 	s.mu.Unlock()
+	r.sleep(idle)
+}
+
+// giveWay leaves the CPU to a number of writes for a moment. It precedes the first checkpoint.
+func (r *longRead) giveWay(writes int) {
+	s := r.turns
+	s.mu.Lock()
+	r.state.Writes = writes
+	idle := s.machine.GiveWay(&r.state, s.now())
+	s.mu.Unlock()
+	r.sleep(idle)
+}
+
+func (r *longRead) sleep(idle time.Duration) {
 	if idle == 0 {
 		return
 	}
-	s.pauses.Add(1)
+	r.turns.pauses.Add(1)
 	time.Sleep(idle)
 	r.waited += idle
 }

@@ -128,11 +128,14 @@ func TestShortScansGiveWayToWrites(t *testing.T) {
 		c.send(100, prewrite)
 		write := <-held
 
-		leave := crowd(t, srv, "keyspace 0")
-		srv.turns.mu.Lock()
-		srv.turns.now = func() time.Duration { return 4 * time.Millisecond } // a whole slice of work
-		srv.turns.mu.Unlock()
-		leave()
+		var clock atomic.Int64
+		srv.turns.now = func() time.Duration { return time.Duration(clock.Load()) }
+		earlier := srv.turns.begin(t.Context(), "keyspace 0")
+		earlier.giveWay(1)
+		clock.Store(int64(2 * time.Millisecond))
+		require.NoError(t, earlier.Checkpoint())
+		clock.Store(int64(4 * time.Millisecond))
+		earlier.End()
 		c.ask(kvScanCmd(v2, txnPrefix, 10))
 		require.Equal(t, short, srv.turns.pauses.Load() == 1)
 		write()

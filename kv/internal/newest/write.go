@@ -56,7 +56,8 @@ func (w Write) Put(stored, value []byte) {
 	})
 }
 
-// Delete reports the deletion of a pair. A page does not know the change before a key's newest one.
+// Delete reports the deletion of a pair. If that is a key's newest change, its page is removed, because the
+// page does not know the change before it.
 func (w Write) Delete(stored []byte) {
 	w.change(stored, func(p *page) bool { return !p.shows(stored) })
 }
