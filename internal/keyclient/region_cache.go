@@ -51,27 +51,34 @@ func (c *regionCache) endsAt(key []byte) bool {
 	return r != nil && len(r.End) > 0 && bytes.Equal(r.End, key)
 }
 
-// put adds a route, and removes all that overlap it. It does nothing if one of them is newer and not doubted,
-// because answers may arrive late.
-func (c *regionCache) put(r *route) {
-	newer := func(old *route) bool {
-		return old.meta.RegionEpoch.GetVersion() > r.meta.RegionEpoch.GetVersion() && !old.doubted.Load()
-	}
+// put adds routes.
+func (c *regionCache) put(routes ...*route) {
 	for {
 		published := c.published.Load()
 		tree := clone(published)
-		replaced := overlapped(tree, r)
-		if slices.ContainsFunc(replaced, newer) {
-			return
+		for _, r := range routes {
+			insert(tree, r)
 		}
-		for _, old := range replaced {
-			tree.Delete(routeAt{start: old.Start})
-		}
-		tree.ReplaceOrInsert(routeAt{r.Start, r})
 		if c.published.CompareAndSwap(published, tree) {
 			return
 		}
 	}
+}
+
+// insert adds a route, and removes all that overlap it. It does nothing if one of them is newer and not
+// doubted, because answers may arrive late.
+func insert(tree *routeTree, r *route) {
+	newer := func(old *route) bool {
+		return old.meta.RegionEpoch.GetVersion() > r.meta.RegionEpoch.GetVersion() && !old.doubted.Load()
+	}
+	replaced := overlapped(tree, r)
+	if slices.ContainsFunc(replaced, newer) {
+		return
+	}
+	for _, old := range replaced {
+		tree.Delete(routeAt{start: old.Start})
+	}
+	tree.ReplaceOrInsert(routeAt{r.Start, r})
 }
 
 // clone returns a tree that the caller may change. The argument may be nil.

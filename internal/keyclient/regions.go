@@ -120,12 +120,14 @@ func (c *Client) learnFrom(ctx context.Context, key []byte) {
 	if len(c.all.End) > 0 {
 		stored.End = c.stored(c.all.End)
 	}
+	var unknown []*route
 	for _, found := range c.env.LocateRange(ctx, stored, routesAtOnce) {
 		r, err := c.newRoute(found.Region, found.Leader.GetStoreId())
 		if err == nil && c.regions.find(r.Start) == nil {
-			c.regions.put(r)
+			unknown = append(unknown, r)
 		}
 	}
+	c.regions.put(unknown...)
 }
 
 // locateLast returns the route with the last keys of a range that is not empty. The scheduler finds regions
