@@ -19,7 +19,7 @@ import (
 //     requests arrive at such a store, its reads pause after each slice, and longer while Go's scheduling
 //     latency is high.
 //  5. Short scans do not wait for commits, so many of them would take most of the CPU time from the writers.
-//     While the store is short of CPU, they give way: after 1 ms of their work, the next ones wait 1 ms for
+//     While the store is short of CPU, they give way: after 1 ms of their work, the next ones wait 3 ms for
 //     each write in progress. They have no place meanwhile, so other reads continue.
 //
 // Turns is a machine like the Executor: it does not block, it is not safe for concurrent use, and the clock
@@ -82,8 +82,9 @@ const (
 	// Pauses grow by pauseStep, and shrink ten times slower, because one calm interval may be an accident.
 	// longestPause leaves long reads a quarter of a core, so none starves.
 	pauseStep, longestPause = time.Millisecond, 3 * time.Millisecond
-	// maxGiveWay limits the time for which a read gives way to writes.
-	maxGiveWay = 16 * time.Millisecond
+	// A read gives way for giveWayFactor times the work of the last ones for each write, and for at most
+	// maxGiveWay. Most of a short scan's cost lies outside its turn, so the factor is above 1.
+	giveWayFactor, maxGiveWay = 3, 30 * time.Millisecond
 	// manyOwners is the size of the map of owners at which Begin deletes the owners that have no reads.
 	manyOwners = 256
 	// lateAbove and lateBelow are scheduling latencies above which long reads get less time, and below which
@@ -225,7 +226,7 @@ func (x *Turns) count(r *LongRead, now time.Duration) {
 	}
 	if r.placed {
 		x.worked += work
-		x.writesUntil = min(max(x.writesUntil, now)+work*time.Duration(r.Writes), now+maxGiveWay)
+		x.writesUntil = min(max(x.writesUntil, now)+work*time.Duration(giveWayFactor*r.Writes), now+maxGiveWay)
 	}
 	r.seen = now
 }

@@ -129,7 +129,7 @@ func TestPausesDependOnLateness(t *testing.T) {
 
 // Reads give way to writes only after the free time of their owner, for a limited time, and without a place.
 func TestReadsGiveWayToWrites(t *testing.T) {
-	for writes, want := range map[int]time.Duration{0: 0, 1: milli, 5: 5 * milli, 1000: maxGiveWay} {
+	for writes, want := range map[int]time.Duration{0: 0, 1: 3 * milli, 5: 15 * milli, 1000: maxGiveWay} {
 		x, woken := NewTurns(1), []string{}
 		scan := func(owner string, now time.Duration) *LongRead {
 			r := begin(x, owner, now, &woken)
