@@ -193,7 +193,7 @@ func (k *ruleCheck) fill(rf *placement.RuleFit) *operator.Operator {
 		k.choices.source(ruleChecker, RemoveLimit, victim.StoreId)
 	}
 	if waits == noRoomForRepair {
-		k.weakest.note(k.r.ID(), k.livingVoters())
+		k.weakest.note(k.r.ID(), k.tolerance())
 	}
 	if waits != "" {
 		k.reasons.note(k.r.ID(), ruleChecker, waits, k.now)
@@ -203,7 +203,7 @@ func (k *ruleCheck) fill(rf *placement.RuleFit) *operator.Operator {
 	if to == nil {
 		if limited {
 			k.ctl.HeldBack(desc)
-			k.weakest.note(k.r.ID(), k.livingVoters())
+			k.weakest.note(k.r.ID(), k.tolerance())
 		}
 		k.reasons.note(k.r.ID(), ruleChecker, nowhere(rf, reason), k.now)
 		return nil
@@ -245,8 +245,8 @@ func (k *ruleCheck) fillWaits(rf *placement.RuleFit, victim *metapb.Peer) (why s
 		return "the scheduler waits for the first reports of most regions", false
 	case k.ctl.Room(operator.Replica) <= 0: // before an id is allocated
 		return noRoomForRepair, false
-	case k.weakest.precede(k.livingVoters()):
-		return "regions with fewer living replicas are repaired first", false
+	case k.weakest.precede(k.tolerance()):
+		return "regions that tolerate fewer failures are repaired first", false
 	case victim != nil && !k.ctl.MayRemove(victim.StoreId, k.r, k.now):
 		return fmt.Sprintf("store %d: %s", victim.StoreId, RemoveLimit.says(nil)), true
 	}

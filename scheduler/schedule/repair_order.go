@@ -1,37 +1,40 @@
 package schedule
 
 import (
+	"math"
 	"slices"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
+
+	"github.com/shoal-kv/shoal/scheduler/cluster"
 )
 
 // Limits delay repairs, and regions are checked in no useful order. So the coordinator remembers the delayed
-// regions that have the fewest living voters. It checks them at each tick, and meanwhile adds no replica to a
-// region with more.
+// regions that tolerate the fewest further failures. It checks them at each tick, and meanwhile adds no
+// replica to a region that tolerates more.
 
 // maxWeakest limits the regions that are remembered. Later checks find the others again.
 const maxWeakest = 64
 
-// weakest has regions that wait only for a limit. Each of them has the same number of living voters.
+// weakest has regions that wait only for a limit. Each of them tolerates the same number of failures.
 type weakest struct {
-	living  int
-	regions []uint64
+	tolerance int
+	regions   []uint64
 }
 
 // note records that a limit delays the repair of a region.
-func (w *weakest) note(region uint64, living int) {
-	if len(w.regions) == 0 || living < w.living {
-		*w = weakest{living: living}
+func (w *weakest) note(region uint64, tolerance int) {
+	if len(w.regions) == 0 || tolerance < w.tolerance {
+		*w = weakest{tolerance: tolerance}
 	}
-	if living == w.living && len(w.regions) < maxWeakest && !slices.Contains(w.regions, region) {
+	if tolerance == w.tolerance && len(w.regions) < maxWeakest && !slices.Contains(w.regions, region) {
 		w.regions = append(w.regions, region)
 	}
 }
 
-// precede reports whether the weakest regions come before one with a number of living voters.
-func (w *weakest) precede(living int) bool { return len(w.regions) > 0 && w.living < living }
+// precede reports whether the weakest regions come before one that tolerates a number of failures.
+func (w *weakest) precede(tolerance int) bool { return len(w.regions) > 0 && w.tolerance < tolerance }
 
 // repairWeakest checks the weakest regions. It remembers only those that a limit still delays.
 func (c *Coordinator) repairWeakest(now time.Time) {
@@ -44,12 +47,17 @@ func (c *Coordinator) repairWeakest(now time.Time) {
 	}
 }
 
-// livingVoters counts the region's voters whose stores report.
-func (k *ruleCheck) livingVoters() (n int) {
+// tolerance returns how many further voters of the region may fail. A region without a majority comes last,
+// because no operator can repair it.
+func (k *ruleCheck) tolerance() int {
+	dead := 0
 	for _, p := range k.r.Meta.Peers {
-		if s := k.cl.Store(p.StoreId); s != nil && !s.Silent(k.now) && p.Role != metapb.PeerRole_Learner {
-			n++
+		if s := k.cl.Store(p.StoreId); (s == nil || s.Silent(k.now)) && p.Role != metapb.PeerRole_Learner {
+			dead++
 		}
 	}
-	return n
+	if spare := cluster.Spare(k.r.Voters()); dead <= spare {
+		return spare - dead
+	}
+	return math.MaxInt
 }

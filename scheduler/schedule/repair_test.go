@@ -4,12 +4,14 @@ package schedule_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/schedsim"
 	"github.com/shoal-kv/shoal/scheduler/schedule"
 )
@@ -98,6 +100,20 @@ func TestTheWeakestRegionsAreRepairedFirst(t *testing.T) {
 		require.NotNil(t, c.Term.Cluster.Region(id).OnStore(1), "region %d was moved first", id)
 	}
 	require.True(t, c.Run(time.Hour, func() bool { return c.Term.Cluster.Tally(1).Regions == 0 }), "the drain continues")
+}
+
+// Two stores are lost. No operator can repair the regions that were on both, so no other one waits for them.
+func TestRegionsWithoutAMajorityDelayNoRepair(t *testing.T) {
+	c := spread(schedsim.Config{Schedule: withDefaultLimits(), RegionHeartbeat: 1030 * time.Millisecond}, 6, 600)
+	c.Run(time.Minute, nil)
+	c.Kill(1)
+	c.Run(70*time.Second, nil) // the leaders have reported the loss, and its repair has begun
+	c.Kill(2)
+	c.Run(6*time.Minute, nil) // four stores take 360 replicas
+	repairable := slices.DeleteFunc(c.Term.Cluster.Scan(nil, nil, 600), func(r *cluster.Region) bool {
+		return (r.OnStore(1) == nil) == (r.OnStore(2) == nil)
+	})
+	require.Less(t, len(repairable), 50)
 }
 
 // A deleted store is drained and then becomes a tombstone. If too few other stores remain, it waits, and the
