@@ -134,7 +134,7 @@ func (h *History) showsSnapshot(t *Txn) bool {
 func (h *History) isFromAhead(r read, at uint64) bool {
 	records := h.of(r.key)
 	for n := records.before(at) + 1; n <= len(records.versions); n++ {
-		if value, by := h.value(r.key, n); by.ahead && value == r.value {
+		if value, by := h.value(r.key, n); by != nil && by.ahead && value == r.value {
 			return true
 		}
 	}
