@@ -47,7 +47,8 @@ type meters = byKind[*usage.Meter]
 // messageUsage is what the reads or the writes of a message have used.
 type messageUsage struct {
 	usage.Amount
-	// key is the last key of a point command or a blind write, as clients of the version send it, or nil.
+	// key is the last key of a point command, a blind write or a refused request, or nil. It has the form in
+	// which clients of the version send it.
 	key     []byte
 	version keyspace.Layout
 }
