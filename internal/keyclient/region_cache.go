@@ -9,7 +9,7 @@ import (
 )
 
 // regionCache has disjoint routes in the order of their keys. A change publishes a clone of the tree, which
-// shares all unchanged nodes. So nothing takes a lock.
+// shares all unchanged nodes. So the frequent lookups take no lock.
 type regionCache struct{ published atomic.Pointer[routeTree] }
 
 type routeTree = btree.BTreeG[routeAt]

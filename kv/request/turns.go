@@ -19,8 +19,8 @@ import (
 //     requests arrive at such a store, its reads pause after each slice, and longer while Go's scheduling
 //     latency is high.
 //  5. Short scans do not wait for commits, so many of them would take most of the CPU time from the writers.
-//     While the store is short of CPU, they give way: after 1 ms of their work, the next ones wait 3 ms for
-//     each write in progress. They have no place meanwhile, so other reads continue.
+//     While the store is short of CPU, they give way: after 1 ms of their work, the owner's next ones wait
+//     3 ms for each write in progress. They have no place meanwhile, so other owners' reads continue.
 //
 // Turns is a machine like the Executor: it does not block, it is not safe for concurrent use, and the clock
 // is an argument. The shell asks it before a read's first key, because a page may end before its first
@@ -37,8 +37,6 @@ type Turns struct {
 	// pause is the length of the pauses, or 0. worked is the time that reads with a place have used since the
 	// last one.
 	pause, worked time.Duration
-	// writesUntil is the time until which reads give way to writes.
-	writesUntil time.Duration
 }
 
 type readOwner struct {
@@ -46,6 +44,8 @@ type readOwner struct {
 	// since is the start of the present period of freeEvery. used is the time that the owner's reads have run in
 	// this period.
 	used, since time.Duration
+	// writesUntil is the time until which its reads give way to writes.
+	writesUntil time.Duration
 	reads       int
 	queue       []*LongRead
 }
@@ -82,8 +82,8 @@ const (
 	// Pauses grow by pauseStep, and shrink ten times slower, because one calm interval may be an accident.
 	// longestPause leaves long reads a quarter of a core, so none starves.
 	pauseStep, longestPause = time.Millisecond, 3 * time.Millisecond
-	// A read gives way for giveWayFactor times the work of the last ones for each write, and for at most
-	// maxGiveWay. Most of a short scan's cost lies outside its turn, so the factor is above 1.
+	// giveWayFactor is the wait of rule 5 for each write, as a multiple of the work. It is above 1, because most
+	// of a short scan's cost lies outside its turn. maxGiveWay limits the wait.
 	giveWayFactor, maxGiveWay = 3, 30 * time.Millisecond
 	// manyOwners is the size of the map of owners at which Begin deletes the owners that have no reads.
 	manyOwners = 256
@@ -160,11 +160,12 @@ func (x *Turns) Pause(r *LongRead, now time.Duration) time.Duration {
 // GiveWay returns how long a read must be idle before its first Check, or 0 (rule 5).
 func (x *Turns) GiveWay(r *LongRead, now time.Duration) time.Duration {
 	x.count(r, now)
-	idle := x.writesUntil - now
-	if r.Writes == 0 || r.owner.used <= freeTime || idle < slice {
+	o := r.owner
+	idle := o.writesUntil - now
+	if r.Writes == 0 || o.used <= freeTime || idle < slice {
 		return 0
 	}
-	r.seen = x.writesUntil
+	r.seen = o.writesUntil
 	return idle
 }
 
@@ -219,14 +220,15 @@ func (x *Turns) Places() int { return x.places }
 // count adds the work of a read to that of its owner.
 func (x *Turns) count(r *LongRead, now time.Duration) {
 	work := max(0, now-r.seen) // a read may end during its pause
-	if o := r.owner; now-o.since >= freeEvery {
+	o := r.owner
+	if now-o.since >= freeEvery {
 		o.since, o.used = now, min(work, freeEvery)
 	} else {
 		o.used += work
 	}
 	if r.placed {
 		x.worked += work
-		x.writesUntil = min(max(x.writesUntil, now)+work*time.Duration(giveWayFactor*r.Writes), now+maxGiveWay)
+		o.writesUntil = min(max(o.writesUntil, now)+work*time.Duration(giveWayFactor*r.Writes), now+maxGiveWay)
 	}
 	r.seen = now
 }

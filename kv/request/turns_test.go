@@ -136,15 +136,16 @@ func TestReadsGiveWayToWrites(t *testing.T) {
 			r.Writes = writes
 			return r
 		}
-		first := scan("a", 0)
+		first, other := scan("a", 0), scan("b", 0)
 		require.Equal(t, Continue, x.Check(first, 2*milli))
 		x.End(first, 3*milli)
 		require.Equal(t, want, x.GiveWay(scan("a", 3*milli), 3*milli), "%d writes", writes)
-		require.Zero(t, x.GiveWay(scan("b", 3*milli), 3*milli), "this owner has free time")
+		require.Zero(t, x.GiveWay(other, 3*milli), "each owner waits for its own scans")
 
 		long := begin(x, "a", 3*milli, &woken)
 		require.Zero(t, x.GiveWay(long, 3*milli))
 		require.Equal(t, Continue, x.Check(long, 3*milli), "the place is free meanwhile")
+		require.Zero(t, x.GiveWay(scan("a", freeEvery), freeEvery), "there is new free time")
 	}
 }
 

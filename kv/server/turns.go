@@ -131,8 +131,9 @@ func (r *longRead) sleep(idle time.Duration) {
 		return
 	}
 	r.turns.pauses.Add(1)
+	began := time.Now()
 	time.Sleep(idle)
-	r.waited += idle
+	r.waited += time.Since(began)
 }
 
 // watch adapts the number of places to the load, and runs again while there are long reads.
