@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs a measurement of the manual: make measure NAME=loads FLAGS="--turns 5". Measure on an idle machine.
 #
-#   benchmarks     all figures of docs/reference/benchmarks.md and of the README, which it rewrites; half an hour;
+#   benchmarks     all figures of docs/reference/benchmarks.md and of the README, which it rewrites; 45 minutes;
 #                  FLAGS=--help lists its flags
 #   postgresql     its transactions beside PostgreSQL, also with client-go's options; it rewrites nothing
 #   regions        writes and transactions in many regions, with raft's work for each; FLAGS="--baseline FILE"

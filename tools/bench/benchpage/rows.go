@@ -18,7 +18,7 @@ var (
 		{subject{"large-bank", "shoal"}, "transfers among 5,000,000 accounts", postgreSQL("large-bank"), true},
 		{subject{"get", "shoal"}, "gets", postgreSQL("get"), true},
 		{subject{"scan", "shoal"}, "scans of ten", postgreSQL("scan"), true},
-		{subject{"scan", "client-go"}, "scans of ten", postgreSQL("scan"), false},
+		{subject{"scan", "client-go"}, "scans of ten", postgreSQL("scan"), true},
 		{subject{"ten-keys", "shoal"}, "read and write one of ten keys", postgreSQL("ten-keys"), true},
 		{subject{"ten-keys", "shoal-4-processes"}, "read and write one of ten keys", postgreSQL("ten-keys"), true},
 		{subject{"add", "shoal"}, "adds to one key", postgreSQL("add"), true},
@@ -34,7 +34,7 @@ var (
 	withNetwork = []row{
 		{subject{"bank-2ms", "shoal"}, "transfers with round trips of 2 ms", postgreSQL("bank-2ms"), true},
 		{subject{"bank-60ms", "shoal"}, "transfers with one replica 60 ms away", subject{"bank-2ms", "shoal"}, false},
-		{subject{"get-2ms", "shoal"}, "gets with round trips of 2 ms, one client", postgreSQL("get-2ms"), false},
+		{subject{"get-2ms", "shoal"}, "gets with round trips of 2 ms, one client", postgreSQL("get-2ms"), true},
 	}
 	besideEtcd = []row{
 		{subject{"lock", "shoal"}, "handovers of one lock", subject{"lock", "etcd"}, true},
