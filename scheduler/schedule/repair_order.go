@@ -1,7 +1,6 @@
 package schedule
 
 import (
-	"math"
 	"slices"
 	"time"
 
@@ -47,8 +46,7 @@ func (c *Coordinator) repairWeakest(now time.Time) {
 	}
 }
 
-// tolerance returns how many further voters of the region may fail. A region without a majority comes last,
-// because no operator can repair it.
+// tolerance returns how many further voters of the region may fail. It is negative without a majority.
 func (k *ruleCheck) tolerance() int {
 	dead := 0
 	for _, p := range k.r.Meta.Peers {
@@ -56,8 +54,5 @@ func (k *ruleCheck) tolerance() int {
 			dead++
 		}
 	}
-	if spare := cluster.Spare(k.r.Voters()); dead <= spare {
-		return spare - dead
-	}
-	return math.MaxInt
+	return cluster.Spare(k.r.Voters()) - dead
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/schedsim"
 	"github.com/shoal-kv/shoal/scheduler/schedule"
 )
@@ -109,11 +108,18 @@ func TestRegionsWithoutAMajorityDelayNoRepair(t *testing.T) {
 	c.Kill(1)
 	c.Run(70*time.Second, nil) // the leaders have reported the loss, and its repair has begun
 	c.Kill(2)
-	c.Run(6*time.Minute, nil) // four stores take 360 replicas
-	repairable := slices.DeleteFunc(c.Term.Cluster.Scan(nil, nil, 600), func(r *cluster.Region) bool {
-		return (r.OnStore(1) == nil) == (r.OnStore(2) == nil)
-	})
-	require.Less(t, len(repairable), 50)
+	isOn := func(r *schedsim.Region, store uint64) bool {
+		return slices.ContainsFunc(r.Meta.Peers, func(p *metapb.Peer) bool { return p.StoreId == store })
+	}
+	for _, r := range c.Regions() {
+		if isOn(r, 1) && isOn(r, 2) {
+			r.Leader = 0 // it steps down, and the scheduler does not hear of that
+		}
+	}
+	c.Run(9*time.Minute, nil)
+	for _, r := range c.Regions() {
+		require.Equal(t, isOn(r, 1), isOn(r, 2), "region %d is not repaired", r.Meta.Id)
+	}
 }
 
 // A deleted store is drained and then becomes a tombstone. If too few other stores remain, it waits, and the
