@@ -55,6 +55,8 @@ type part struct {
 	rows  []Row
 	// read is the range that they cover.
 	read keyrange.Range
+	// limit is the number of rows that were requested.
+	limit int
 	// full is set if the answer has ended at its limit of rows or bytes.
 	full bool
 	err  error
@@ -75,7 +77,7 @@ func (c *Client) Walk(ctx context.Context, s Snapshot, q Scan, visit func([]Row)
 	for w.wanted > 0 {
 		p := w.next(ctx)
 		w.resolve(ctx, &p)
-		if errcode.Of(p.err) == errcode.TooLarge && w.q.Steps.Shrink() {
+		if errcode.Of(p.err) == errcode.TooLarge && w.q.Steps.shrinkBelow(p.limit) {
 			continue
 		}
 		if more, err := w.take(ctx, &p, visit); !more || err != nil {
@@ -170,8 +172,9 @@ func (w *walk) fetch(ctx context.Context, rest keyrange.Range, limit int) (p par
 		return w.scanRequest(to, w.snapshot, &w.q, p.read, limit)
 	})
 	if err != nil {
-		return part{err: err}
+		return part{limit: limit, err: err}
 	}
+	p.limit = limit
 	page, isPage := call.Response.(*atomicpb.Page)
 	if w.getsPages.Load() != isPage {
 		w.getsPages.Store(isPage)

@@ -37,9 +37,12 @@ func (s *Steps) Next(rows, bytes int) int {
 
 // Shrink makes the next steps smaller, after a store has refused the last one as too large: it had too many
 // rows, or much larger values than the one before. Shrink returns false if that step had only one row.
-func (s *Steps) Shrink() bool {
-	s.most, s.untilTry = max(s.last/4, 1), stepsPerTry
-	return s.last > 1
+func (s *Steps) Shrink() bool { return s.shrinkBelow(s.last) }
+
+// shrinkBelow is Shrink for any earlier step, such as one that was requested in advance.
+func (s *Steps) shrinkBelow(refused int) bool {
+	s.most, s.untilTry = max(refused/4, 1), stepsPerTry
+	return refused > 1
 }
 
 // Saw notes the size of a row, and returns it.
