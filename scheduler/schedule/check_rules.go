@@ -244,7 +244,7 @@ func (k *ruleCheck) fillWaits(rf *placement.RuleFit, victim *metapb.Peer) (why s
 	case victim != nil && !k.Prepared(k.now):
 		return "the scheduler waits for the first reports of most regions", false
 	case k.tolerance() < 0: // the operator could not end, and would keep another one from running
-		return "the stores of a majority of its voters do not report", false
+		return "too few of its voters report to form a majority", false
 	case k.ctl.Room(operator.Replica) <= 0: // before an id is allocated
 		return noRoomForRepair, false
 	case k.weakest.precede(k.tolerance()):

@@ -50,9 +50,24 @@ func (c *Coordinator) repairWeakest(now time.Time) {
 func (k *ruleCheck) tolerance() int {
 	dead := 0
 	for _, p := range k.r.Meta.Peers {
-		if s := k.cl.Store(p.StoreId); (s == nil || s.Silent(k.now)) && p.Role != metapb.PeerRole_Learner {
+		if p.Role != metapb.PeerRole_Learner && !k.lives(p) {
 			dead++
 		}
 	}
 	return cluster.Spare(k.r.Voters()) - dead
+}
+
+// reportCounts is the time for which a leader's report vouches for its peers. Leaders report once a minute.
+const reportCounts = 2 * time.Minute
+
+// lives reports whether a peer probably runs. Its store may be cut off from the scheduler alone. Then the
+// leader still hears the peer, long after the store's last sign.
+func (k *ruleCheck) lives(p *metapb.Peer) bool {
+	s := k.cl.Store(p.StoreId)
+	if s == nil {
+		return false
+	}
+	reported := k.r.Reported
+	isRecent := k.now.Sub(reported) < reportCounts && reported.Sub(s.LastSign()) > cluster.DisconnectedAfter
+	return !s.Silent(k.now) || isRecent && k.r.DownSeconds(p.Id) == 0 && !k.r.IsPending(p.Id)
 }

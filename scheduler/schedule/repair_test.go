@@ -11,6 +11,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/schedsim"
 	"github.com/shoal-kv/shoal/scheduler/schedule"
 )
@@ -120,6 +121,26 @@ func TestRegionsWithoutAMajorityDelayNoRepair(t *testing.T) {
 	for _, r := range c.Regions() {
 		require.Equal(t, isOn(r, 1), isOn(r, 2), "region %d is not repaired", r.Meta.Id)
 	}
+}
+
+// One store is lost, and another one is cut off from the scheduler alone. The region still has its majority.
+func TestALeaderVouchesForAStoreThatDoesNotReport(t *testing.T) {
+	c := schedsim.New(schedsim.Config{Schedule: withDefaultLimits(), LoseReport: func(uint64) bool { return true }}, 4)
+	c.Split(1, 10*mebibyte, func(int) []uint64 { return []uint64{1, 2, 3} })
+	c.Kill(2)
+	c.Kill(3)
+	c.Run(5*time.Minute, nil)
+	meta := c.Regions()[0].Meta
+	isRepaired := func(down ...*metapb.Peer) bool {
+		r := &cluster.Region{Meta: meta, Leader: meta.Peers[0], Term: 100}
+		for _, p := range down {
+			r.Down = append(r.Down, cluster.DownPeer{Peer: p, Seconds: 300})
+		}
+		require.NoError(t, c.Report(r))
+		return c.Term.Schedule.Operators().Has(meta.Id)
+	}
+	require.False(t, isRepaired(meta.Peers[1:]...))
+	require.True(t, isRepaired(meta.Peers[1]))
 }
 
 // A deleted store is drained and then becomes a tombstone. If too few other stores remain, it waits, and the
