@@ -88,11 +88,9 @@ func (st *stream) other(c *frame, id uint64, received time.Time) error {
 	if !r.task.Blind() && !st.startLoad(r) {
 		r.task.Refuse(errRegionBehind)
 	}
-	if key := r.task.Uses.First(); key != nil && (r.task.Blind() || r.task.Refused()) { // no group counts these
-		st.callers.usage.of(of).noteKey(key, req.GetContext().GetApiVersion())
-	}
 	switch {
 	case r.task.Blind():
+		st.callers.usage.of(of).noteKey(r.task.Uses.First(), req.GetContext().GetApiVersion())
 		st.blind(r)
 	case r.admitted.AsReader && !r.task.Refused(): // performAsReader would begin a refused task again
 		r.moved = true

@@ -47,17 +47,22 @@ type meters = byKind[*usage.Meter]
 // messageUsage is what the reads or the writes of a message have used.
 type messageUsage struct {
 	usage.Amount
-	// key is the last key of a point command, a blind write or a refused request, or nil. It has the form in
-	// which clients of the version send it.
-	key     []byte
+	// key[:length] begins the last key of a point command or a blind task, as clients of the version send it.
+	// It is a copy, because a refused get is answered at once, and another request then reuses its memory.
+	key     [64]byte
+	length  int
 	version keyspace.Layout
 }
 
-func (u *messageUsage) noteKey(key []byte, version keyspace.Layout) { u.key, u.version = key, version }
+func (u *messageUsage) noteKey(key []byte, version keyspace.Layout) {
+	if len(key) > 0 {
+		u.length, u.version = copy(u.key[:], key), version
+	}
+}
 
 func (u *messageUsage) addTo(m *usage.Meter, now time.Time) {
-	if u.Amount != (usage.Amount{}) && m.Add(now, u.Amount) && u.key != nil {
-		m.Pass(now, u.key, u.version)
+	if u.Amount != (usage.Amount{}) && m.Add(now, u.Amount) && u.length > 0 {
+		m.Pass(now, u.key[:u.length], u.version)
 	}
 }
 
