@@ -24,12 +24,12 @@ var (
 		{subject{"add", "shoal"}, "adds to one key", postgreSQL("add"), true},
 	}
 	reads = []row{
-		{subject{"aged-scan", "shoal"}, "ten rows with 50 versions", postgreSQL("aged-scan"), false},
-		{subject{"aged-reverse", "shoal"}, "ten rows with 50 versions, backward", postgreSQL("aged-reverse"), false},
-		{subject{"aged-1000", "shoal"}, "1,000 rows with 50 versions", postgreSQL("aged-1000"), true},
+		{subject{"aged-scan", "shoal"}, "scans of ten with 50 versions", postgreSQL("aged-scan"), false},
+		{subject{"aged-reverse", "shoal"}, "scans of ten with 50 versions, backward", postgreSQL("aged-reverse"), false},
+		{subject{"aged-1000", "shoal"}, "scans of 1,000 with 50 versions", postgreSQL("aged-1000"), true},
 		{subject{"large-get", "shoal"}, "gets among 5,000,000 keys", postgreSQL("large-get"), true},
-		{subject{"large-list", "shoal"}, "ten rows among 5,000,000 keys", postgreSQL("large-list"), true},
-		{subject{"large-million", "shoal"}, "1,000,000 rows, one client", postgreSQL("large-million"), true},
+		{subject{"large-list", "shoal"}, "scans of ten among 5,000,000 keys", postgreSQL("large-list"), true},
+		{subject{"large-million", "shoal"}, "scans of 1,000,000, one client", postgreSQL("large-million"), true},
 	}
 	withNetwork = []row{
 		{subject{"bank-2ms", "shoal"}, "transfers with round trips of 2 ms", postgreSQL("bank-2ms"), true},
