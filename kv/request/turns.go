@@ -20,7 +20,8 @@ import (
 //     latency is high.
 //  5. Short scans do not wait for commits, so many of them would take most of the CPU time from the writers.
 //     While the store is short of CPU, they give way: after 1 ms of their work, the owner's next ones wait
-//     3 ms for each write in progress. They have no place meanwhile, so other owners' reads continue.
+//     3 ms for each write in progress, times the number of owners that read. They have no place meanwhile,
+//     so other owners' reads continue.
 //
 // Turns is a machine like the Executor: it does not block, it is not safe for concurrent use, and the clock
 // is an argument. The shell asks it before a read's first key, because a page may end before its first
@@ -31,7 +32,9 @@ type Turns struct {
 	OneCore bool
 
 	places, running, waiting int
-	owners                   map[string]*readOwner
+	// reading counts the owners that have reads.
+	reading int
+	owners  map[string]*readOwner
 	// ring are the owners with waiting reads, in the order of their turns.
 	ring []*readOwner
 	// pause is the length of the pauses, or 0. worked is the time that reads with a place have used since the
@@ -111,6 +114,9 @@ func (x *Turns) Begin(r *LongRead, owner string, now time.Duration) {
 		o = &readOwner{name: owner, since: now}
 		x.owners[owner] = o
 	}
+	if o.reads == 0 {
+		x.reading++
+	}
 	o.reads++
 	r.owner, r.seen = o, now
 }
@@ -177,6 +183,9 @@ func (x *Turns) End(r *LongRead, now time.Duration) {
 		x.count(r, now)
 	}
 	r.owner.reads--
+	if r.owner.reads == 0 {
+		x.reading--
+	}
 	if r.placed {
 		r.placed = false
 		x.running--
@@ -228,7 +237,8 @@ func (x *Turns) count(r *LongRead, now time.Duration) {
 	}
 	if r.placed {
 		x.worked += work
-		o.writesUntil = min(max(o.writesUntil, now)+work*time.Duration(giveWayFactor*r.Writes), now+maxGiveWay)
+		wait := work * time.Duration(giveWayFactor*r.Writes*x.reading) // the waits of the owners overlap
+		o.writesUntil = min(max(o.writesUntil, now)+wait, now+maxGiveWay)
 	}
 	r.seen = now
 }

@@ -129,14 +129,14 @@ func TestPausesDependOnLateness(t *testing.T) {
 
 // Reads give way to writes only after the free time of their owner, for a limited time, and without a place.
 func TestReadsGiveWayToWrites(t *testing.T) {
-	for writes, want := range map[int]time.Duration{0: 0, 1: 3 * milli, 5: 15 * milli, 1000: maxGiveWay} {
+	for writes, want := range map[int]time.Duration{0: 0, 1: 6 * milli, 3: 18 * milli, 1000: maxGiveWay} {
 		x, woken := NewTurns(1), []string{}
 		scan := func(owner string, now time.Duration) *LongRead {
 			r := begin(x, owner, now, &woken)
 			r.Writes = writes
 			return r
 		}
-		first, other := scan("a", 0), scan("b", 0)
+		first, other := scan("a", 0), scan("b", 0) // two owners wait twice as long as one
 		require.Equal(t, Continue, x.Check(first, 2*milli))
 		x.End(first, 3*milli)
 		require.Equal(t, want, x.GiveWay(scan("a", 3*milli), 3*milli), "%d writes", writes)
