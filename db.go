@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/client"
+	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/internal/errcode"
-	"github.com/shoal-kv/shoal/internal/keyclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/rpc"

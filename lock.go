@@ -8,10 +8,10 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/kvclient"
-	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/errcode"
-	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // Lock is a key that a lease holds. It is the same lock that `shoal ctl lock` and the HTTP gateway take.

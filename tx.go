@@ -8,12 +8,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/lease"
-	"github.com/shoal-kv/shoal/internal/atomicpb"
-	"github.com/shoal-kv/shoal/internal/keyclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/timestamp"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // Tx is a transaction. It reads one snapshot, and its reads see its own writes, which it keeps in memory

@@ -4,16 +4,16 @@ package sim
 // need rare schedules are in the packages keyclient (bugs_test.go) and txn (kv_atomic_bugs_test.go).
 var ownBugs = []bug{
 	{
-		name: "own-absent-key-is-not-recorded", pitfall: "T30", file: "internal/keyclient/txn.go",
+		name: "own-absent-key-is-not-recorded", pitfall: "T30", file: "client/keyclient/txn.go",
 		old:    "			rows[i], stored = stored[0], stored[1:]\n",
 		broken: "			rows[i], stored = stored[0], stored[1:]\n			if rows[i].Value == nil {\n				delete(t.keys, string(rows[i].Key))\n			}\n",
 	},
 	{
-		name: "own-end-of-a-range-is-not-recorded", pitfall: "T30", file: "internal/keyclient/txn_scan.go",
+		name: "own-end-of-a-range-is-not-recorded", pitfall: "T30", file: "client/keyclient/txn_scan.go",
 		old: "		s.record(s.q.Range)\n", broken: "",
 	},
 	{
-		name: "own-stopped-scan-is-not-recorded", pitfall: "T30", file: "internal/keyclient/txn_scan.go",
+		name: "own-stopped-scan-is-not-recorded", pitfall: "T30", file: "client/keyclient/txn_scan.go",
 		old: "		s.record(s.upTo(row.Key))\n", broken: "",
 	},
 	{
@@ -37,7 +37,7 @@ var ownBugs = []bug{
 		old: `version, sees = t.order.wanted-1, t.order.wanted`, broken: `sees = t.order.wanted`,
 	},
 	{
-		name: "own-primary-commits-below-the-readers-of-other-regions", pitfall: "T7", file: "internal/keyclient/commit.go",
+		name: "own-primary-commits-below-the-readers-of-other-regions", pitfall: "T7", file: "client/keyclient/commit.go",
 		old: `CommitAt: x.above, `, broken: ``,
 	},
 	{
@@ -45,19 +45,19 @@ var ownBugs = []bug{
 		old: `resp.MinCommitTs = c.least`, broken: `resp.MinCommitTs = c.req.StartVersion + 1`,
 	},
 	{
-		name: "own-bound-counts-as-issued", pitfall: "T29", file: "internal/keyclient/two_phases.go",
+		name: "own-bound-counts-as-issued", pitfall: "T29", file: "client/keyclient/two_phases.go",
 		old: `first.above = x.bound - 1`, broken: `first.above = x.bound`,
 	},
 	{
-		name: "own-parallel-commit-takes-a-lost-prewrite-for-a-failure", pitfall: "T36", file: "internal/keyclient/parallel.go",
+		name: "own-parallel-commit-takes-a-lost-prewrite-for-a-failure", pitfall: "T36", file: "client/keyclient/parallel.go",
 		old: `case err != nil && x.mayStillLock:`, broken: `case false:`,
 	},
 	{
-		name: "own-parallel-commit-settles-without-its-primary", pitfall: "T36", file: "internal/keyclient/parallel.go",
+		name: "own-parallel-commit-settles-without-its-primary", pitfall: "T36", file: "client/keyclient/parallel.go",
 		old: `append(x.secondaries(), x.primary())`, broken: `x.secondaries()`,
 	},
 	{
-		name: "own-parallel-commit-lists-no-keys", pitfall: "T36", file: "internal/keyclient/two_phases.go",
+		name: "own-parallel-commit-lists-no-keys", pitfall: "T36", file: "client/keyclient/two_phases.go",
 		old: `req.Secondaries = x.secondaries()`, broken: `req.Secondaries = nil`,
 	},
 	{
@@ -89,11 +89,11 @@ var ownBugs = []bug{
 		old: `max(k.marks.newest(t), scans.mark)`, broken: `k.marks.newest(t)`,
 	},
 	{
-		name: "own-cut-page-ends-its-region", pitfall: "T30", file: "internal/keyclient/scan.go",
+		name: "own-cut-page-ends-its-region", pitfall: "T30", file: "client/keyclient/scan.go",
 		old: ` && !page.Has(atomicpb.Cut) {`, broken: ` {`,
 	},
 	{
-		name: "own-commit-is-sent-again", pitfall: "T31", file: "internal/keyclient/commit.go",
+		name: "own-commit-is-sent-again", pitfall: "T31", file: "client/keyclient/commit.go",
 		old: "	o.once = true\n", broken: "",
 	},
 	{
@@ -101,7 +101,7 @@ var ownBugs = []bug{
 		old: `	case end.RolledBack:`, broken: `	case end.RolledBack && false:`,
 	},
 	{
-		name: "own-copies-of-a-commit-do-not-agree", pitfall: "T31", file: "internal/keyclient/commit.go",
+		name: "own-copies-of-a-commit-do-not-agree", pitfall: "T31", file: "client/keyclient/commit.go",
 		old: `	if !x.Repeatable || x.settled ||`, broken: `	if true || x.settled ||`,
 	},
 	{
@@ -144,7 +144,7 @@ var ownBugs = []bug{
 		old: "x.answerWaiter(q.waiters[at], atomicpb.NotYet)", broken: "x.removeWaiter(q.waiters[at])",
 	},
 	{
-		name: "own-resolver-rolls-back-a-missing-primary", pitfall: "T5", file: "internal/keyclient/resolve.go",
+		name: "own-resolver-rolls-back-a-missing-primary", pitfall: "T5", file: "client/keyclient/resolve.go",
 		old: "			return status{running: true}, nil\n", broken: "			return status{}, nil\n",
 	},
 }

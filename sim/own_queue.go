@@ -6,8 +6,8 @@ import (
 
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/timestamp"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 	"github.com/shoal-kv/shoal/sim/world"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
-	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/client/keyclient"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 	"github.com/shoal-kv/shoal/sim/world"
 )
 

@@ -14,10 +14,10 @@ import (
 	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 
+	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/rawclient"
-	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/form"
-	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // refusals records how the stores last refused a request of a command. The client library repeats refused

@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/client/keyclient"
 )
 
 // A request that only puts, deletes and adds within one region depends on no read, and the store orders it

@@ -5,7 +5,7 @@ package kvclient
 import (
 	"context"
 
-	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/client/keyclient"
 )
 
 // TakeTurn acts like a write of a key that is in progress.

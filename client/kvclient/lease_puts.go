@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/lease"
-	"github.com/shoal-kv/shoal/internal/keyclient"
 )
 
 // Locking marks a request as an attempt to take a lock. Such a request checks that a key is absent, and puts

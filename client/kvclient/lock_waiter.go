@@ -6,10 +6,10 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
-	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/internal/wait"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // LockWaiter decides when a caller tries to take a lock. The waiters of all programs form one queue at the

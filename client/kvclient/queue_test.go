@@ -11,7 +11,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/client/keyclient"
 )
 
 // silent is a connection to stores that never answer.

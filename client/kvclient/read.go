@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 

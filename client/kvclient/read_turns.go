@@ -7,7 +7,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
-	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/client/keyclient"
 )
 
 // readKind is a kind of read that takes turns.

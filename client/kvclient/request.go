@@ -9,9 +9,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/shoal-kv/shoal/client/lease"
-	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/userdata"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // Condition is what a check compares.

@@ -3,7 +3,7 @@ package kvclient
 import (
 	"context"
 
-	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 

@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // storeTurn is a request's turn at the leader of a key that it reads and writes. The turns within one client

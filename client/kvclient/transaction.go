@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
+	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/form"
-	"github.com/shoal-kv/shoal/internal/keyclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/userdata"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // Transaction makes a Request the commit of a transaction that has read in earlier requests. The request's

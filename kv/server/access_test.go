@@ -19,12 +19,12 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/proto/access"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/rpc/authority"

@@ -5,7 +5,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // This file has the gRPC methods of transactions that read. Each is described in its file in kv/txn.

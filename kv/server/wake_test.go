@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 func queueCmd(ticket uint64, action atomicpb.QueueAction) *streamRequest {

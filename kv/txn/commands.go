@@ -3,9 +3,9 @@ package txn
 import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // Command returns the command that performs a request of a transaction. It returns nil for any other request.

@@ -6,10 +6,10 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/txn/mvcc"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // kvGet returns one key's value as of a version, or not_found.

@@ -6,11 +6,11 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/storage"
 	"github.com/shoal-kv/shoal/kv/txn/mvcc"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // kvQueue asks for the turn to write a key (kv/request/key_queue.go). It writes nothing, and ignores the

@@ -3,8 +3,8 @@ package txn
 import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // scanAnswer collects the answer to a scan: a page, or else pairs. It copies the keys and values of rows.

@@ -81,6 +81,7 @@ func TestImportsAreRefused(t *testing.T) {
 		{"up", m + "raft", m + "kv/raftstore", "upward, from layer 2 to layer 3"},
 		{"up by two", m + "kv/storage/raftkv", m + "kv/server", "upward"},
 		{"up from the ground", m + "log", m + "raft", "upward"},
+		{"up from the cellar", m + "internal/errcode", m + "proto/fields", "from a lower top folder"},
 		{"sideways", m + "raft", m + "kv/engine", "sideways"},
 		{"tests are nobody's", m + "kv/server", m + "kv/test_raftstore", "upward"},
 		{"no layer", m + "attic", "fmt", "has no layer"},

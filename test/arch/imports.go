@@ -25,14 +25,13 @@ var layers = []layer{
 	{"proto", sharedHeight},
 	{"audit", sharedHeight},
 	{"internal", sharedHeight},
-	{"internal/atomicpb", sharedHeight},
-	{"internal/keyclient", sharedHeight},
 	{"log", sharedHeight},
 	{"rpc", sharedHeight},
 	{"kv/keys", sharedHeight},
 	{"kv/config", sharedHeight},
 	{"kv/fair", sharedHeight},
 	{"kv/internal/newest", sharedHeight},
+	{"client/keyclient", 2},
 	{"raft", 2},
 	{"kv/engine", 2},
 	{"scheduler", 2},
@@ -67,18 +66,11 @@ var layers = []layer{
 // floors lists the top folders from the cellar to the roof. No package imports from a later folder, so the
 // folders alone show a newcomer what depends on what.
 var floors = []string{
-	"internal", "log", "rpc", "proto", "audit", "raft", "scheduler", "kv", "sim", "replica",
-	"client", "watch", "spool", "services", "local", "cli", "cmd",
+	"internal", "log", "rpc", "proto", "audit", "raft", "scheduler", "kv", "client", "sim",
+	"replica", "watch", "spool", "services", "local", "cli", "cmd",
 }
 
-// protocols are the internal packages that clients, stores and the simulator share. They stand on the floor
-// of proto, whose own folder internal the others could not import.
-var protocols = []string{"internal/atomicpb", "internal/keyclient"}
-
 func floorOf(path string) int {
-	if underAny(path, protocols) {
-		return slices.Index(floors, "proto")
-	}
 	top, _, _ := strings.Cut(path, "/")
 	return slices.Index(floors, top)
 }

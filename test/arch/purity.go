@@ -14,7 +14,7 @@ import (
 var purePackages = []string{
 	"raft",
 	"client/lease",
-	"internal/keyclient",
+	"client/keyclient",
 	"kv/keys",
 	"kv/raftstore/machine",
 	"kv/closed",

@@ -19,8 +19,8 @@ import (
 
 // loggingRooms have the code that runs in stores, schedulers, gateways and spools.
 var loggingRooms = []string{
-	"kv", "raft", "scheduler", "proto", "client/kvclient", "client/lease", "client/locks", "internal/atomicpb",
-	"internal/keyclient", "services/gateway", "services/sweeper", "spool", "watch",
+	"kv", "raft", "scheduler", "proto", "client/kvclient", "client/lease", "client/locks",
+	"client/keyclient", "services/gateway", "services/sweeper", "spool", "watch",
 }
 
 // notUserData is the comment that excuses the bytes in its line, or in the line below.

@@ -105,7 +105,7 @@ func (r *run) firstWaiter() error {
 // busy is the code in which a server has a goroutine only while it works for a client.
 var busy = []string{
 	"shoal/kv/server.(*groupRun)", "shoal/kv/request.", "shoal/kv/txn.",
-	"shoal/kv/commands.", "shoal/internal/keyclient.",
+	"shoal/kv/commands.", "shoal/client/keyclient.",
 }
 
 // checkRemains requires that neither the servers nor package shoal keep anything for the programs.

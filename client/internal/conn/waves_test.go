@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
-	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/client/keyclient"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // sea is a process with one stream and a clock that the test steps.

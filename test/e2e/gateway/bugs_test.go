@@ -23,7 +23,7 @@ var bugs = []struct{ name, file, old, broken, test, symptom string }{
 		"TestTransactions/write-skew", "winners of round",
 	},
 	{
-		"new-attempt-after-unknown-outcome", "internal/keyclient/commit.go",
+		"new-attempt-after-unknown-outcome", "client/keyclient/commit.go",
 		"case err != nil:\n\t\treturn 0, &errcode", "case false:\n\t\treturn 0, &errcode",
 		"TestTransactions/undetermined", "was rolled back",
 	},

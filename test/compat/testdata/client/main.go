@@ -21,8 +21,8 @@ import (
 	"github.com/shoal-kv/shoal"
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/internal/conn"
-	"github.com/shoal-kv/shoal/internal/atomicpb"
-	"github.com/shoal-kv/shoal/internal/keyclient"
+	"github.com/shoal-kv/shoal/client/keyclient"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // death is a transaction that puts a/NAME, deletes a/NAME/gone, adds to b/NAME and puts b/NAME/long.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // One request to one region needs no timestamp to be strictly serializable (T37). The leader confirms that it

@@ -11,10 +11,10 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/userdata"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // Write is the change of a key.

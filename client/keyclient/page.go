@@ -1,6 +1,6 @@
 package keyclient
 
-import "github.com/shoal-kv/shoal/internal/atomicpb"
+import "github.com/shoal-kv/shoal/proto/atomicpb"
 
 // sharedBytes is the size up to which the rows of a page share their memory. A program that keeps one value
 // keeps all of these. Keys have separate memory, because programs often keep only those.

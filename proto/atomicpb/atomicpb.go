@@ -1,5 +1,5 @@
-// Package atomicpb defines the atomic command, with which Shoal's own client validates what a transaction has
-// read, and commits it within one region. Package kv/txn executes it.
+// Package atomicpb (internal) defines the atomic command, with which Shoal's own client validates what a
+// transaction has read, and commits it within one region. Package kv/txn executes it.
 //
 // kvproto has no such message. The command travels as the Data of a RawCoprocessorRequest, which has a place
 // in a BatchCommands stream, and which stores of earlier releases refuse without closing the stream.

@@ -5,8 +5,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // A long scan requests its next pages while its caller uses the present one. It requests several at once, for

@@ -1,5 +1,5 @@
-// Package keyclient is the protocol of Shoal's own client: it routes requests to regions, reads snapshots,
-// resolves locks, and commits serializable transactions. docs/internals/client.md explains the design.
+// Package keyclient (internal) is the protocol of Shoal's own client: it routes requests to regions, reads
+// snapshots, resolves locks, and commits serializable transactions. docs/internals/client.md has the design.
 //
 // Clients lose data in this layer, at lost answers and at locks of dead clients. So it is deterministic, and
 // the simulator runs the same code as production. It is sequential code that waits only inside its Env, which

@@ -9,10 +9,10 @@ import (
 
 	"github.com/google/btree"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/userdata"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // The limits of a transaction that writes.

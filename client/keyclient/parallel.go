@@ -6,8 +6,8 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
-	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // A small transaction that needs no validation locks all its regions at once, and is committed as soon as all
