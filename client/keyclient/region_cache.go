@@ -51,6 +51,23 @@ func (c *regionCache) endsAt(key []byte) bool {
 	return r != nil && len(r.End) > 0 && bytes.Equal(r.End, key)
 }
 
+// skipKnown returns the end of the adjacent routes that begin with that of a key. It returns the key if that
+// has no route.
+func (c *regionCache) skipKnown(key []byte) []byte {
+	first := c.find(key)
+	if first == nil {
+		return key
+	}
+	c.published.Load().AscendGreaterOrEqual(routeAt{start: first.Start}, func(item routeAt) bool {
+		adjacent := item.route.Contains(key)
+		if adjacent {
+			key = item.route.End
+		}
+		return adjacent
+	})
+	return key
+}
+
 // put adds routes.
 func (c *regionCache) put(routes ...*route) {
 	for {

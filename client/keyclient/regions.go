@@ -90,7 +90,7 @@ func (c *Client) locate(ctx context.Context, key []byte) (*route, error) {
 		return known, nil
 	}
 	if c.regions.endsAt(key) { // as when a scan enters its next region
-		c.learnFrom(ctx, key)
+		c.learnFirst(ctx, keyrange.Range{Start: key, End: c.all.End})
 		if r := c.regions.find(key); r != nil {
 			return r, nil
 		}
@@ -113,12 +113,12 @@ func (c *Client) locate(ctx context.Context, key []byte) (*route, error) {
 // routesAtOnce is the number of regions that a client looks up when it reads them in order.
 const routesAtOnce = 128
 
-// learnFrom adds the regions from a key on to the cache. It keeps the known routes, because stores have
+// learnFirst adds the first regions of a range to the cache. It keeps the known routes, because stores have
 // corrected their leaders.
-func (c *Client) learnFrom(ctx context.Context, key []byte) {
-	stored := keyrange.Range{Start: c.stored(key)}
-	if len(c.all.End) > 0 {
-		stored.End = c.stored(c.all.End)
+func (c *Client) learnFirst(ctx context.Context, in keyrange.Range) {
+	stored := keyrange.Range{Start: c.stored(in.Start)}
+	if len(in.End) > 0 {
+		stored.End = c.stored(in.End)
 	}
 	var unknown []*route
 	for _, found := range c.env.LocateRange(ctx, stored, routesAtOnce) {
@@ -130,12 +130,38 @@ func (c *Client) learnFrom(ctx context.Context, key []byte) {
 	c.regions.put(unknown...)
 }
 
+// learnBefore adds regions of a range that a reverse scan enters after it has left a region. The scheduler
+// lists regions only in ascending order, and those at the start of a long range may never be needed. So the
+// list begins at a prefix of the region's boundaries, which its neighbours probably share. If one list does
+// not reach the scan, the next one continues it, until the two meet.
+func (c *Client) learnBefore(ctx context.Context, left *route, in keyrange.Range) {
+	common := commonLength(left.Start, left.End)
+	near := in.Intersect(keyrange.Range{Start: left.Start[:max(common-1, 0)]})
+	near.Start = c.regions.skipKnown(near.Start)
+	if !near.Empty() {
+		c.learnFirst(ctx, near)
+	}
+}
+
+// commonLength returns the length of the common prefix of two keys.
+func commonLength(a, b []byte) (n int) {
+	for n < min(len(a), len(b)) && a[n] == b[n] {
+		n++
+	}
+	return n
+}
+
 // locateLast returns the route with the last keys of a range that is not empty. The scheduler finds regions
 // only by their keys, so the search begins at a key just below the range's end.
 func (c *Client) locateLast(ctx context.Context, in keyrange.Range) (*route, error) {
 	key := justBelow(in.End)
 	if bytes.Compare(key, in.Start) < 0 {
 		key = in.Start
+	}
+	if len(in.End) > 0 && c.regions.find(key) == nil {
+		if left := c.regions.find(in.End); left != nil && bytes.Equal(left.Start, in.End) {
+			c.learnBefore(ctx, left, in)
+		}
 	}
 	for {
 		r, err := c.locate(ctx, key)

@@ -3,7 +3,9 @@ package keyclient
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"sort"
@@ -58,13 +60,17 @@ type manyRegions struct {
 	noRanges bool
 }
 
-func newManyRegions(n int) *manyRegions {
+func decimalKey(i int) []byte { return fmt.Appendf(nil, "k%08d", i) }
+
+func newManyRegions(n int) *manyRegions { return newRegionsAt(n, decimalKey) }
+
+func newRegionsAt(n int, boundary func(int) []byte) *manyRegions {
 	e := new(manyRegions)
 	var start []byte
 	for i := range n {
 		r := &metapb.Region{Id: uint64(i + 1), StartKey: start, Peers: threePeers}
 		if i < n-1 {
-			r.EndKey = fmt.Appendf(nil, "k%08d", i+1)
+			r.EndKey = boundary(i + 1)
 		}
 		e.regions, start = append(e.regions, Located{r, threePeers[0]}), r.EndKey
 	}
@@ -87,7 +93,8 @@ func (e *manyRegions) LocateRange(_ context.Context, r keyrange.Range, limit int
 		return nil
 	}
 	found := e.lookUp(r.Start)
-	return found[:min(limit, len(found))]
+	within := sort.Search(len(found), func(i int) bool { return i > 0 && !r.Contains(found[i].Region.StartKey) })
+	return found[:min(limit, within)]
 }
 
 // locateAll looks up the regions in their order, as a scan does, and returns their number.
@@ -116,6 +123,29 @@ func TestRegionsInOrderAreLookedUpTogether(t *testing.T) {
 
 	e.noRanges = true
 	require.Equal(t, 300, locateAll(t, New(e, Config{Raw: true})))
+}
+
+func TestAReverseScanLooksRegionsUpTogether(t *testing.T) {
+	const regions = 10_000
+	for name, boundary := range map[string]func(int) []byte{
+		"decimal": decimalKey,
+		"hashed":  func(i int) []byte { return binary.BigEndian.AppendUint64(nil, math.MaxUint64/regions*uint64(i)) },
+	} {
+		e := newRegionsAt(regions, boundary)
+		c := New(e, Config{Raw: true})
+		var rest keyrange.Range
+		for id := regions; id > 0; id-- {
+			r, err := c.locateLast(t.Context(), rest)
+			require.NoError(t, err)
+			require.EqualValues(t, id, r.meta.Id)
+			rest.End = r.Start
+			if id == regions-1 {
+				require.LessOrEqual(t, e.lookups, 3, "a short scan does not list the whole range")
+			}
+		}
+		t.Logf("%s: %d lookups", name, e.lookups)
+		require.Less(t, e.lookups, regions/25, name)
+	}
 }
 
 func TestConcurrentLookUpsLoseNoRoute(t *testing.T) {

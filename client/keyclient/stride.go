@@ -21,10 +21,7 @@ const strideDigits = 6
 // newStride returns the distance from the first to the last of some keys, which are in the order of a scan.
 func newStride(keys [][]byte) (s stride) {
 	from, to := keys[0], keys[len(keys)-1]
-	common := 0
-	for common < min(len(from), len(to)) && from[common] == to[common] {
-		common++
-	}
+	common := commonLength(from, to)
 	s.distance = make([]int, min(common+strideDigits, len(from), len(to)))
 	var isDigit [256]bool
 	for _, key := range keys {
