@@ -16,6 +16,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/wait"
+	"github.com/shoal-kv/shoal/internal/waitline"
 	"github.com/shoal-kv/shoal/rpc"
 )
 
@@ -36,7 +37,7 @@ type DB struct {
 	cluster *client.Cluster
 	kv      *kvclient.Client
 	// contended has a line for each key at which transactions have had conflicts, and locks one for each lock.
-	contended, locks lines
+	contended, locks waitline.Lines[string]
 	hot              hotKeys
 
 	// life ends at Close. mu orders that end with the start of a lease's renewals.
@@ -94,7 +95,7 @@ func (db *DB) connect(ctx context.Context, schedulers int) (err error) {
 		if failure == nil || err == nil || ctx.Err() == nil { // an earlier error explains more than the timeout
 			db.kv, err = kv, failure
 		}
-		if kvclient.CodeOf(failure) != kvclient.Unavailable || !pauses.Sleep(ctx) {
+		if failure == nil || errcode.Of(failure) != errcode.Unavailable || !pauses.Sleep(ctx) {
 			return err
 		}
 	}
@@ -164,7 +165,7 @@ const (
 // other error, none was or will be applied. Update returns fn's own error unchanged. If ctx ends while a
 // commit is on its way, Update takes up to a second more to learn the outcome.
 func (db *DB) Update(ctx context.Context, fn func(tx *Tx) error) error {
-	held := updateTurn{db: db}
+	held := updateTurn{db: db, store: db.kv.NewStoreTurn()}
 	var previous error
 	defer held.release(ctx)
 	began, pauses := time.Now(), wait.Backoff{First: firstPause, Longest: longestPause}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/errcode"
 )
@@ -74,12 +73,12 @@ func errorf(kind error, format string, args ...any) error {
 
 var errClosed = errorf(ErrInvalid, "the DB is closed")
 
-// kinds has the kind for each code of package kvclient. All others count as ErrUnavailable.
-var kinds = map[kvclient.Code]error{
-	kvclient.Undetermined: ErrUndetermined, kvclient.Conflict: ErrConflict, kvclient.Busy: ErrThrottled,
-	kvclient.Full: ErrFull, kvclient.TooLarge: ErrTooLarge, kvclient.TooOld: ErrTooOld,
-	kvclient.NotInteger: ErrNotInteger, kvclient.Overflow: ErrNotInteger, kvclient.Invalid: ErrInvalid,
-	kvclient.Denied: ErrDenied, kvclient.Unsupported: ErrUnsupported, kvclient.NotFound: ErrLeaseEnded,
+// kinds has the kind for each public code. All others count as ErrUnavailable.
+var kinds = map[errcode.Code]error{
+	errcode.Undetermined: ErrUndetermined, errcode.Conflict: ErrConflict, errcode.Throttled: ErrThrottled,
+	errcode.Full: ErrFull, errcode.TooLarge: ErrTooLarge, errcode.TooOld: ErrTooOld,
+	errcode.NotInteger: ErrNotInteger, errcode.Overflow: ErrNotInteger, errcode.Invalid: ErrInvalid,
+	errcode.Denied: ErrDenied, errcode.Unsupported: ErrUnsupported, errcode.NotFound: ErrLeaseEnded,
 }
 
 // public converts an error of the packages below, which may be nil.
@@ -91,11 +90,8 @@ func public(ctx context.Context, err error) error {
 	if errcode.Of(err) == errcode.KeyMode {
 		e.text += " (Options.Keyspace)"
 	}
-	kind := kinds[kvclient.CodeOf(kvclient.Classify(err))]
-	switch {
-	case errcode.Of(err) == errcode.Conflict:
-		kind = ErrConflict
-	case kind == nil:
+	kind := kinds[errcode.OfAny(err).Public()]
+	if kind == nil {
 		kind = ErrUnavailable
 	}
 	if kind == ErrUnavailable && ctx.Err() == context.Canceled { // the text from below would blame the cluster

@@ -5,9 +5,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/lease"
-	"github.com/shoal-kv/shoal/internal/wait"
+	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/internal/waitline"
 )
 
 // Lease keeps keys and locks for as long as its program lives. It renews itself. When the renewals stop for
@@ -20,7 +20,7 @@ type Lease struct {
 	life context.Context
 	end  context.CancelCauseFunc
 	// locks has a line for each key that a goroutine holds or is writing with this lease.
-	locks lines
+	locks waitline.Lines[string]
 	// doubtful has the keys that the lease may hold after a Lock or an Unlock that has failed, each with
 	// the *Lock of that call.
 	doubtful sync.Map
@@ -34,8 +34,8 @@ func (db *DB) NewLease(ctx context.Context, ttl time.Duration) (*Lease, error) {
 	}
 	sent := time.Now()
 	granted, err := db.kv.Grant(ctx, ttl)
-	if kvclient.CodeOf(err) == kvclient.Undetermined { // a lease without keys expires unnoticed
-		err = kvclient.Errorf(kvclient.Unavailable, "no lease was made in time: %v", err)
+	if errcode.Of(err) == errcode.Undetermined { // a lease without keys expires unnoticed
+		err = errcode.Errorf(errcode.Unavailable, "no lease was made in time: %v", err)
 	}
 	if err != nil {
 		return nil, public(ctx, err)
@@ -73,40 +73,34 @@ func (l *Lease) Err() error {
 // error the renewals have stopped too, so the lease expires.
 func (l *Lease) Revoke(ctx context.Context) error {
 	l.end(errorf(ErrLeaseEnded, "the lease was revoked"))
-	if err := l.db.kv.Revoke(ctx, l.id); kvclient.CodeOf(err) != kvclient.NotFound {
+	if err := l.db.kv.Revoke(ctx, l.id); errcode.Of(err) != errcode.NotFound {
 		return public(ctx, err)
 	}
 	return nil
 }
 
 const (
-	// renewalsPerTTL is how often a lease is renewed within its TTL, and renewalRetry the pause after a failure.
-	renewalsPerTTL, renewalRetry = 3, 100 * time.Millisecond
+	// renewalsPerTTL is how often a lease is renewed within its TTL.
+	renewalsPerTTL = 3
 	// The holder gives up a driftShare-th of the TTL early, because its clock may be slower than the
 	// scheduler's.
 	driftShare = 100
 )
 
-// renew renews the lease until it ends. sent is the time before the request that made it. A timer ends the
-// lease, because a renewal in doubt may outlast its context.
-func (l *Lease) renew(sent time.Time) {
-	remaining := func() time.Duration { return l.ttl - l.ttl/driftShare - time.Since(sent) }
-	expiry := time.AfterFunc(remaining(), func() {
+// renew renews the lease until it ends. granted is the time before the request that made it. A timer ends the
+// lease, because a renewal in doubt may outlast its context. So a renewal's own timeout is never reached.
+func (l *Lease) renew(granted time.Time) {
+	remaining := func(sent time.Time) time.Duration { return l.ttl - l.ttl/driftShare - time.Since(sent) }
+	expiry := time.AfterFunc(remaining(granted), func() {
 		l.end(errorf(ErrLeaseEnded, "no renewal of the lease has succeeded for its TTL of %v", l.ttl))
 	})
 	defer expiry.Stop()
-	for pause := l.ttl/renewalsPerTTL - time.Since(sent); wait.Sleep(l.life, pause); {
-		began := time.Now()
-		_, err := l.db.kv.Renew(l.life, l.id)
-		switch kvclient.CodeOf(err) {
-		case "":
-			sent = began
-			expiry.Reset(remaining())
-			pause = l.ttl/renewalsPerTTL - time.Since(sent)
-		case kvclient.NotFound:
-			l.end(errorf(ErrLeaseEnded, "%v", err))
-		default:
-			pause = renewalRetry
+	err := l.db.kv.KeepAlive(l.life, l.id, granted, l.ttl/renewalsPerTTL, 2*l.ttl, func(sent time.Time, err error) {
+		if err == nil {
+			expiry.Reset(remaining(sent))
 		}
+	})
+	if err != nil {
+		l.end(errorf(ErrLeaseEnded, "%v", err))
 	}
 }

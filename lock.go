@@ -11,7 +11,7 @@ import (
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/internal/errcode"
-	"github.com/shoal-kv/shoal/proto/atomicpb"
+	"github.com/shoal-kv/shoal/internal/waitline"
 )
 
 // Lock is a key that a lease holds. It is the same lock that `shoal ctl lock` and the HTTP gateway take.
@@ -48,7 +48,7 @@ func (l *Lease) lock(ctx context.Context, key []byte, waits bool) (*Lock, error)
 	defer context.AfterFunc(l.life, cancel)()
 	lock, held := &Lock{lease: l, key: bytes.Clone(key)}, &lockTurns{}
 	if err := lock.acquire(both, held, waits); err != nil {
-		if kvclient.CodeOf(err) == kvclient.Undetermined {
+		if errcode.Of(err) == errcode.Undetermined {
 			l.doubtful.Store(string(key), lock)
 		}
 		held.release()
@@ -78,23 +78,24 @@ func (l *Lease) lockError(ctx context.Context, err error) error {
 
 // lockTurns are the turns of a lock's holder. That of the DB orders the goroutines. That of the lease keeps
 // them apart although one of them has passed the DB's line: the cluster cannot tell them from each other.
-type lockTurns struct{ ofDB, ofLease turn }
+type lockTurns struct{ ofDB, ofLease *waitline.Place[string] }
 
 func (t *lockTurns) release() {
-	t.ofLease.release()
-	t.ofDB.release()
+	t.ofLease.Leave()
+	t.ofDB.Leave()
+	*t = lockTurns{}
 }
 
 // acquire takes the lock's turns, and then its key.
 func (k *Lock) acquire(ctx context.Context, held *lockTurns, waits bool) error {
-	take := func(ls *lines) turn {
-		if waits {
-			return ls.take(ctx, k.key)
-		}
-		return ls.takeWithin(ctx, k.key, 0)
+	waiting, stop := context.WithCancel(ctx)
+	defer stop()
+	if !waits {
+		stop()
 	}
 	if k.isDoubtful() {
-		if held.ofLease = take(&k.lease.locks); !held.ofLease.isHeld() {
+		held.ofLease = k.lease.locks.Take(waiting, string(k.key))
+		if held.ofLease == nil {
 			return kvclient.ErrTaken
 		}
 		if err := k.regain(ctx); err != kvclient.ErrTaken {
@@ -103,21 +104,17 @@ func (k *Lock) acquire(ctx context.Context, held *lockTurns, waits bool) error {
 		held.release()
 	}
 	db := k.lease.db
-	if held.ofDB = take(&db.locks); held.ofDB.isHeld() {
-		held.ofLease = take(&k.lease.locks)
+	held.ofDB = db.locks.Take(waiting, string(k.key))
+	if held.ofDB != nil {
+		held.ofLease = k.lease.locks.Take(waiting, string(k.key))
 	}
 	switch {
-	case !held.ofLease.isHeld():
+	case held.ofLease == nil:
 		return kvclient.ErrTaken
 	case !waits:
 		return k.write(ctx, kvclient.Try)
 	}
-	waiter := db.kv.NewLockWaiter(k.key)
-	err := k.writeInTurn(ctx, waiter)
-	if err != nil {
-		waiter.Leave(ctx)
-	}
-	return err
+	return db.kv.NewLockWaiter(k.key).Acquire(ctx, func(how kvclient.Locking) error { return k.write(ctx, how) })
 }
 
 // regain tries a key that the lease may hold after a failed call, without the DB's turn. A goroutine with
@@ -139,35 +136,20 @@ func (k *Lock) isDoubtful() bool {
 	return doubtful
 }
 
-// writeInTurn waits among the other programs, until it has written the lock's key.
-func (k *Lock) writeInTurn(ctx context.Context, waiter *kvclient.LockWaiter) error {
-	for taken := false; ; taken = true {
-		how, err := waiter.Next(ctx)
-		if err == nil {
-			err = k.write(ctx, how)
-		}
-		switch {
-		case taken && ctx.Err() != nil && kvclient.CodeOf(err) == kvclient.Unavailable:
-			return kvclient.ErrTaken
-		case err != kvclient.ErrTaken:
-			return err
-		}
-	}
-}
-
 // write makes one attempt to write the lock's key, and sets the token.
 //
 // The lease may hold the key already, after a Lock or an Unlock that has failed. The key is then written
 // again, so that it has a new token. With the former token, a delayed or repeated Unlock of the former holder
 // would delete it.
 func (k *Lock) write(ctx context.Context, how kvclient.Locking) error {
-	for {
-		res, err := k.putIf(ctx, kvclient.Check{Key: k.key, Condition: kvclient.Absent}, []byte(k.lease.ID()), how)
+	for kv := k.lease.db.kv; ; {
+		res, err := kv.PutLock(ctx, k.key, []byte(k.lease.ID()), k.lease.id, how)
 		if err == nil && res.Held {
 			own := res.Rows[0]
 			unchanged := kvclient.Check{Key: k.key, Condition: kvclient.HasVersion, Version: own.Version}
-			res, err = k.putIf(ctx, unchanged, own.Value, 0)
-			if kvclient.CodeOf(err) == kvclient.CheckFailed {
+			put := kvclient.Op{Kind: kvclient.Put, Key: k.key, Value: own.Value, Lease: k.lease.id}
+			res, err = kv.Apply(ctx, &kvclient.Request{Checks: []kvclient.Check{unchanged}, Ops: []kvclient.Op{put}})
+			if errcode.Of(err) == errcode.CheckFailed {
 				continue
 			}
 		}
@@ -177,13 +159,6 @@ func (k *Lock) write(ctx context.Context, how kvclient.Locking) error {
 		}
 		return err
 	}
-}
-
-func (k *Lock) putIf(ctx context.Context, check kvclient.Check, value []byte, how kvclient.Locking,
-) (kvclient.Result, error) {
-	put := kvclient.Op{Kind: kvclient.Put, Key: k.key, Value: value, Lease: k.lease.id}
-	request := &kvclient.Request{Checks: []kvclient.Check{check}, Ops: []kvclient.Op{put}, Locking: how}
-	return k.lease.db.kv.Apply(ctx, request)
 }
 
 // Token returns the lock's fencing token, which is greater for each later holder of the key. A system outside
@@ -226,12 +201,9 @@ func (k *Lock) deleteUnread(ctx context.Context) error {
 	if db.life.Err() != nil {
 		return errClosed
 	}
-	start, err := db.kv.Keys().Timestamp(ctx)
-	if err != nil {
-		return err
-	}
-	deletion := keyclient.Write{Op: atomicpb.Delete, Key: k.key, Read: true}
-	_, err = db.kv.Keys().Commit(ctx, keyclient.Commit{Start: start, ReadAt: k.token, Writes: []keyclient.Write{deletion}})
+	txn := db.kv.Keys().BeginWith(keyclient.Terms{ReadAt: k.token})
+	txn.Replace(k.key, nil)
+	_, err := txn.Commit(ctx, false)
 	return err
 }
 
@@ -244,7 +216,7 @@ func (tx *Tx) Fence(lock *Lock) error {
 	// The cluster deletes the keys of a lease a moment after its end.
 	ts, _ := tx.txn.Timestamp(tx.ctx) // checkToken has got it
 	err := tx.db.kv.CheckLease(tx.ctx, ts, lock.lease.id)
-	if kvclient.CodeOf(err) == kvclient.NotFound {
+	if errcode.Of(err) == errcode.NotFound {
 		err = lock.lost()
 	}
 	return tx.fail(err)

@@ -7,7 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/shoal-kv/shoal/proto/atomicpb"
+	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/waitline"
 )
 
 // Without turns, 64 transactions that read and write one key would all read the same value, 63 would fail,
@@ -63,15 +64,14 @@ func (h *hotKeys) has(key []byte) bool {
 // updateTurn is the turn of one call of Update. A call has at most one, so no cycle of waits can form.
 type updateTurn struct {
 	db    *DB
-	local turn
-	// queued has a Key while the call has the turn in the queue of a store. Its Ticket stays for all attempts.
-	queued atomicpb.QueueRequest
+	local *waitline.Place[string]
+	store kvclient.StoreTurn
 }
 
-func (t *updateTurn) isHeld() bool { return t.local.isHeld() || t.queued.Key != nil }
+func (t *updateTurn) isHeld() bool { return t.local != nil || t.store.Key() != nil }
 
 func (t *updateTurn) isFor(key []byte) bool {
-	return t.local.isFor(key) || bytes.Equal(t.queued.Key, key)
+	return t.local != nil && t.local.Name == string(key) || bytes.Equal(t.store.Key(), key)
 }
 
 // take waits for the turn at a key, and gives up the turn at any other key.
@@ -81,40 +81,26 @@ func (t *updateTurn) take(ctx context.Context, key []byte) {
 	}
 	limited, cancel := context.WithTimeout(ctx, turnTimeout)
 	defer cancel()
-	if t.db.hot.has(key) && t.takeInStore(limited, key) {
-		t.local.release()
-	} else if !t.local.isHeld() {
-		t.local = t.db.contended.take(limited, key)
-	}
-}
-
-// takeInStore reports whether the store has given the turn.
-func (t *updateTurn) takeInStore(ctx context.Context, key []byte) bool {
-	if t.queued.Ticket == 0 {
-		t.queued = atomicpb.QueueRequest{Ticket: t.db.kv.NewTicket(), Action: atomicpb.Wait, ForUpdate: true}
-	}
-	t.queued.Key = bytes.Clone(key)
-	for {
-		answer, err := t.db.kv.Keys().Queue(ctx, t.queued)
-		switch {
-		case answer == atomicpb.Turn:
-			return true
-		case err != nil || answer == atomicpb.NotQueued: // the attempt reports an error that lasts
-			t.db.hot.remove(key)
-			t.leaveStore(ctx)
-			return false
+	if t.db.hot.has(key) {
+		if t.store.Take(limited, key) {
+			t.releaseLocal()
+			return
 		}
+		t.db.hot.remove(key)
+	}
+	if t.local == nil {
+		t.local = t.db.contended.Take(limited, string(key))
 	}
 }
 
 // noteCommit is called after an attempt has tried to commit.
 func (t *updateTurn) noteCommit(tx *Tx, err error) {
-	switch key := t.queued.Key; {
+	switch key := t.store.Key(); {
 	case key == nil:
 	case !tx.txn.Writes(key): // transactions that only read a key need not wait for each other
 		t.db.hot.remove(key)
-	case err == nil: // the store has passed the turn on at the write
-		t.queued.Key = nil
+	case err == nil:
+		t.store.NoteWritten()
 	}
 	if key := contendedKey(err); key != nil && tx.txn.Writes(key) {
 		t.db.hot.add(key)
@@ -122,13 +108,11 @@ func (t *updateTurn) noteCommit(tx *Tx, err error) {
 }
 
 func (t *updateTurn) release(ctx context.Context) {
-	t.local.release()
-	t.leaveStore(ctx)
+	t.releaseLocal()
+	t.store.Leave(ctx)
 }
 
-func (t *updateTurn) leaveStore(ctx context.Context) {
-	if t.queued.Key != nil {
-		t.db.kv.Keys().LeaveQueue(ctx, t.queued)
-		t.queued.Key = nil
-	}
+func (t *updateTurn) releaseLocal() {
+	t.local.Leave()
+	t.local = nil
 }

@@ -150,7 +150,7 @@ func (tx *Tx) awaitTurn(key []byte) {
 	if tx.turn == nil || tx.turn.isHeld() || tx.txn.Started() {
 		return
 	}
-	if tx.db.hot.has(key) || tx.db.contended.has(key) {
+	if tx.db.hot.has(key) || tx.db.contended.Len(string(key)) > 0 {
 		tx.turn.take(tx.ctx, key)
 	}
 }

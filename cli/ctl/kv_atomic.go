@@ -13,6 +13,7 @@ import (
 
 	"github.com/shoal-kv/shoal/cli/ctl/shell"
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/files"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyrange"
@@ -67,7 +68,7 @@ func (k *kv) apply(cmd *cobra.Command, r *kvclient.Request) (res kvclient.Result
 		res, err = c.Apply(ctx, r)
 		return err
 	})
-	if kvclient.CodeOf(err) == kvclient.CheckFailed {
+	if errcode.Of(err) == errcode.CheckFailed {
 		err = missingError{err}
 	}
 	return res, err

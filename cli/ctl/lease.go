@@ -9,6 +9,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/form"
 )
 
@@ -53,7 +54,7 @@ func (k *kv) onLease(name, short string, do func(context.Context, *cobra.Command
 				return err
 			}
 			err = k.withClient(cmd, func(ctx context.Context, c *kvclient.Client) error { return do(ctx, cmd, c, id) })
-			if kvclient.CodeOf(err) == kvclient.NotFound {
+			if errcode.Of(err) == errcode.NotFound {
 				return missingError{err}
 			}
 			return err

@@ -12,12 +12,13 @@ import (
 
 	"github.com/shoal-kv/shoal/cli/ctl/internal/guard"
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/receipt"
 )
 
 const (
-	// lockRetry is the pause after an error of an attempt to take a lock, or to renew its lease.
+	// lockRetry is the pause after an error of an attempt to take a lock.
 	lockRetry = 50 * time.Millisecond
 	// lockFailed is the exit status if the lock was not taken in time, or was lost. It is EX_TEMPFAIL.
 	lockFailed = 75
@@ -117,40 +118,36 @@ func (l *locking) acquire(cmd *cobra.Command, name []byte) (lock kvclient.Row, e
 		waiting, cancel = context.WithTimeout(ctx, l.wait)
 		defer cancel()
 	}
-	waiter := l.client.NewLockWaiter(name)
-	defer func() {
-		if err != nil {
-			waiter.Leave(ctx)
+	attempt := func(how kvclient.Locking) (err error) {
+		lock, err = l.try(ctx, name, how)
+		return err
+	}
+	for waiter := l.client.NewLockWaiter(name); ; {
+		last := waiting.Err() != nil
+		if last { // it takes a free lock, whoever has the turn
+			err = attempt(kvclient.Try)
+		} else {
+			err = waiter.Acquire(waiting, attempt)
 		}
-	}()
-	for {
-		how, over := waiter.Next(waiting)
-		if over != nil { // the last attempt takes a free lock, whoever has the turn
-			how = kvclient.Try
+		if err == nil && ctx.Err() == nil {
+			return lock, nil
 		}
-		lock, err := l.try(ctx, name, how)
-		pause := lockRetry
-		switch kvclient.CodeOf(err) {
-		case "":
-			if ctx.Err() == nil {
-				return lock, nil
-			}
-		case kvclient.CheckFailed:
-			pause = 0
+		switch errcode.Of(err) {
+		case errcode.CheckFailed:
 			err = errors.Errorf("the lock is taken, and the value of key '%s' names its holder", l.out.Show(name))
-		case kvclient.NotFound: // the lease has ended, and the next attempt makes a new one
+		case errcode.NotFound: // the lease has ended, and the next attempt makes a new one
 			l.release(cmd)
-		case kvclient.Conflict, kvclient.Busy, kvclient.Unavailable, kvclient.Undetermined:
+		case errcode.Conflict, errcode.Throttled, errcode.Unavailable, errcode.Undetermined:
 		default:
 			return lock, err
 		}
 		switch {
 		case ctx.Err() != nil:
 			return lock, errLockInterrupted
-		case waiting.Err() != nil && how == kvclient.Try:
+		case last:
 			return lock, statusError{errors.Annotate(err, "the command has not run"), lockFailed}
 		}
-		wait.Sleep(waiting, pause)
+		wait.Sleep(waiting, lockRetry)
 	}
 }
 
@@ -168,16 +165,12 @@ func (l *locking) try(ctx context.Context, name []byte, how kvclient.Locking) (l
 	}
 	host, _ := os.Hostname() // the value is only a hint for administrators
 	holder := fmt.Appendf(nil, "process %d on %s", os.Getpid(), host)
-	res, err := l.client.Apply(ctx, &kvclient.Request{
-		Checks:  []kvclient.Check{{Key: name, Condition: kvclient.Absent}},
-		Ops:     []kvclient.Op{{Kind: kvclient.Put, Key: name, Value: holder, Lease: l.lease.id}},
-		Locking: how,
-	})
+	res, err := l.client.PutLock(ctx, name, holder, l.lease.id, how)
 	if err != nil {
 		return lock, err
 	}
 	if renewed, _ := l.lease.state(); guard.Age(renewed) >= l.ttl/2 {
-		return lock, kvclient.Errorf(kvclient.Unavailable, "the lease cannot be renewed in time")
+		return lock, errcode.Errorf(errcode.Unavailable, "the lease cannot be renewed in time")
 	}
 	return res.Rows[0], nil
 }

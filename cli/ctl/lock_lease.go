@@ -9,11 +9,8 @@ import (
 
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/lease"
-	"github.com/shoal-kv/shoal/internal/wait"
+	"github.com/shoal-kv/shoal/internal/errcode"
 )
-
-// checkLockEvery is the pause between two reads of a held lock's key.
-const checkLockEvery = 250 * time.Millisecond
 
 // lockLease is a lease of `shoal ctl lock`, which is renewed until it is released.
 type lockLease struct {
@@ -48,24 +45,18 @@ func grantLockLease(ctx context.Context, c *kvclient.Client, ttl, timeout time.D
 // keepAlive renews the lease until it is released, or has ended.
 func (l *lockLease) keepAlive() {
 	every := l.ttl / 5
-	for pause := every; wait.Sleep(l.alive, pause); {
-		sent := time.Now()
-		limited, cancel := context.WithTimeout(l.alive, min(max(every, time.Second), l.timeout))
-		_, err := l.client.Renew(limited, l.id)
-		cancel()
-		if kvclient.CodeOf(err) == kvclient.NotFound {
-			l.lose(err)
-			return
-		}
+	timeout := min(max(every, time.Second), l.timeout)
+	l.lose(l.client.KeepAlive(l.alive, l.id, l.renewed, every, timeout, func(sent time.Time, err error) {
 		l.mu.Lock()
-		l.failure, pause = err, lockRetry
+		defer l.mu.Unlock()
+		l.failure = err
 		if err == nil {
-			l.renewed, pause = sent, every-time.Since(sent)
+			l.renewed = sent
 		}
-		l.mu.Unlock()
-	}
+	}))
 }
 
+// lose keeps the first cause that is not nil.
 func (l *lockLease) lose(cause error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -94,12 +85,13 @@ func (l *lockLease) whyLost() error {
 	return errors.New("no renewal was answered in time")
 }
 
-// watchLock begins to check a lock until the lease is released. Renewals succeed also after somebody has
-// deleted the lock's key.
+var errLockChanged = errors.NewNoStackError("its lease has ended, or somebody has deleted or written its key")
+
+// watchLock begins to check a lock until the lease is released.
 func (l *lockLease) watchLock(lock kvclient.Row) {
 	l.running.Go(func() {
-		for wait.Sleep(l.alive, checkLockEvery) {
-			_ = l.checkLock(l.alive, lock) // in an outage, the renewals decide
+		if l.client.AwaitLockLoss(l.alive, lock.Key, kvclient.TimestampOf(lock.Version)) {
+			l.lose(errLockChanged)
 		}
 	})
 }
@@ -108,13 +100,9 @@ func (l *lockLease) watchLock(lock kvclient.Row) {
 func (l *lockLease) checkLock(ctx context.Context, lock kvclient.Row) error {
 	ctx, cancel := context.WithTimeout(ctx, min(l.timeout, l.ttl))
 	defer cancel()
-	s, err := l.client.Snapshot(ctx, kvclient.Level{})
-	if err != nil {
-		return err
-	}
-	row, err := l.client.Get(ctx, s, lock.Key, false)
-	if err == nil && row.Version != lock.Version {
-		l.lose(errors.New("its lease has ended, or somebody has deleted or written its key"))
+	lost, err := l.client.IsLockLost(ctx, lock.Key, kvclient.TimestampOf(lock.Version))
+	if lost {
+		l.lose(errLockChanged)
 	}
 	return err
 }
@@ -125,7 +113,7 @@ func (l *lockLease) release() error {
 	l.running.Wait()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(l.alive), min(l.timeout, l.ttl))
 	defer cancel()
-	if err := l.client.Revoke(ctx, l.id); kvclient.CodeOf(err) != kvclient.NotFound {
+	if err := l.client.Revoke(ctx, l.id); errcode.Of(err) != errcode.NotFound {
 		return err
 	}
 	return nil

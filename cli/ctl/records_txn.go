@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -198,17 +197,13 @@ const retryPause = 50 * time.Millisecond
 // commit applies writes in one transaction; of several to one key, the last remains. They must not depend on
 // anything that was read, because it repeats them after a conflict, and while the disks are full.
 func (t *txnRecords) commit(ctx context.Context, writes []keyclient.Write) error {
-	slices.Reverse(writes)
-	slices.SortStableFunc(writes, func(a, b keyclient.Write) int { return bytes.Compare(a.Key, b.Key) })
-	writes = slices.CompactFunc(writes, func(a, b keyclient.Write) bool { return bytes.Equal(a.Key, b.Key) })
-	for i := range writes { // the commit may use the keys after its return
-		writes[i].Key = bytes.Clone(writes[i].Key)
-	}
 	for repeated := false; ; repeated = true {
-		start, err := t.kv.Keys().Timestamp(ctx)
-		if err == nil {
-			_, err = t.kv.Keys().Commit(ctx, keyclient.Commit{Start: start, Writes: writes, Repeated: repeated})
+		txn := t.kv.Keys().BeginWith(keyclient.Terms{})
+		for _, w := range writes {
+			w.Key = bytes.Clone(w.Key) // the commit may use the keys after its return
+			_ = txn.Write(w)           // the commit reports it
 		}
+		_, err := txn.Commit(ctx, repeated)
 		if err == nil && len(writes) > 0 || errcode.Of(err) == errcode.Undetermined {
 			noteWrite(ctx)
 		}

@@ -2,6 +2,7 @@ package keyclient
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -36,7 +37,10 @@ type Txn struct {
 	began    time.Duration
 	// readOnly is set if the transaction need not record its reads.
 	readOnly bool
-	err      error
+	// limited is set if the transaction enforces the limits above.
+	limited bool
+	terms   Terms
+	err     error
 
 	// writes is nil before the first write. A scan clones it, which copies nothing.
 	writes     *btree.BTreeG[*buffered]
@@ -57,7 +61,22 @@ func newWrites() *btree.BTreeG[*buffered] {
 }
 
 // Begin begins a transaction. It sends no request.
-func (c *Client) Begin() *Txn { return &Txn{c: c} }
+func (c *Client) Begin() *Txn { return &Txn{c: c, limited: true} }
+
+// Terms are the fields of a Commit that a caller may choose. A Start of 0 means a new timestamp, and a ReadAt
+// of 0 means Start.
+type Terms struct {
+	Start, ReadAt uint64
+	Age           time.Duration
+	Repeatable    bool
+	Sums          map[string][]byte
+}
+
+// BeginWith begins a transaction whose caller has done its reads, and names them with Depend and DependOn.
+// That caller also limits the size, because the rows that it adds to a user's request must not count.
+func (c *Client) BeginWith(terms Terms) *Txn {
+	return &Txn{c: c, terms: terms, snapshot: Snapshot{TS: terms.Start}, began: c.env.Now() - terms.Age}
+}
 
 // View begins a transaction that only reads. A snapshot without a timestamp means the present.
 func (c *Client) View(s Snapshot) *Txn { return &Txn{c: c, snapshot: s, readOnly: true} }
@@ -169,9 +188,15 @@ func (t *Txn) Depend(key []byte) {
 	t.countRead(len(key))
 }
 
+// DependOn is Depend for all keys of a range. The caller must not change its bounds.
+func (t *Txn) DependOn(r keyrange.Range) {
+	t.ranges = append(t.ranges, r)
+	t.countRead(len(r.Start) + len(r.End))
+}
+
 func (t *Txn) countRead(size int) {
 	t.readBytes += size
-	if len(t.keys)+len(t.ranges) > MaxReads || t.readBytes > MaxReadBytes {
+	if t.limited && (len(t.keys)+len(t.ranges) > MaxReads || t.readBytes > MaxReadBytes) {
 		_ = t.Fail(errcode.Errorf(errcode.TooLarge, "a transaction that writes may read at most %d keys and ranges, with "+
 			"%d MiB of keys; nothing was written: scan a range, which counts once, or divide it", MaxReads, MaxReadBytes>>20))
 	}
@@ -194,11 +219,22 @@ func (t *Txn) Write(w Write) error {
 	}
 	t.writes.ReplaceOrInsert((*buffered)(&w))
 	t.writeBytes += len(w.Key) + len(w.Value)
-	if t.writeBytes > MaxWriteBytes || t.writes.Len() > MaxWrites {
+	if t.limited && (t.writeBytes > MaxWriteBytes || t.writes.Len() > MaxWrites) {
 		return t.Fail(errcode.Errorf(errcode.TooLarge, "a transaction may write at most %d keys, with %d MiB of keys and "+
 			"values; nothing was written: divide it", MaxWrites, MaxWriteBytes>>20))
 	}
 	return t.err
+}
+
+// Replace buffers a write that conflicts with each change of its key since the reads. A nil value deletes the
+// key. Commit reports the errors.
+func (t *Txn) Replace(key, value []byte) {
+	w := Write{Key: bytes.Clone(key), Value: value}
+	if value == nil {
+		w.Op = atomicpb.Delete
+	}
+	t.Depend(key)
+	_ = t.Write(w)
 }
 
 // addAfter returns the one write that has the effect of an earlier write and an addition.
@@ -225,8 +261,9 @@ func (t *Txn) Commit(ctx context.Context, repeated bool) (commitTS uint64, err e
 		return 0, err
 	}
 	txn := Commit{Start: start, Ranges: t.ranges, Rows: t.rows, Age: t.c.env.Now() - t.began, Repeated: repeated}
+	txn.Repeatable, txn.Sums = t.terms.Repeatable, t.terms.Sums
 	if len(t.keys)+len(t.ranges) > 0 {
-		txn.ReadAt = start
+		txn.ReadAt = cmp.Or(t.terms.ReadAt, start)
 	}
 	txn.Writes = make([]Write, 0, t.writes.Len())
 	t.writes.Ascend(func(own *buffered) bool {

@@ -142,7 +142,7 @@ func (s *scanning) record(read keyrange.Range) {
 	case s.recorded >= 0:
 		s.ranges[s.recorded] = read
 	default:
-		s.recorded, s.ranges = len(s.ranges), append(s.ranges, read)
-		s.countRead(len(read.Start) + len(read.End))
+		s.recorded = len(s.ranges)
+		s.DependOn(read)
 	}
 }

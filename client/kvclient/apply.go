@@ -7,20 +7,12 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/wait"
 )
 
-var (
-	errContention = Errorf(Conflict,
-		"other requests have used the same keys until the time limit, and nothing was written: try again")
-	errRolledBack = Errorf(Unavailable, "the commit has had no answer in time, and was rolled back: try again")
-	errStalled    = Errorf(Unavailable, "the cluster has not served an earlier write of the same key in time, and this "+
-		"request has written nothing: try again; `shoal ctl health` shows the cluster's state")
-)
-
-// canRepeat reports whether an attempt has written nothing and never will, and may succeed if it begins
-// again. Such an error is a request's result only if no time remains.
-func canRepeat(err error) bool { return err == errContention || err == errRolledBack }
+var errStalled = errcode.Errorf(errcode.Unavailable, "the cluster has not served an earlier write of the same key in "+
+	"time, and this request has written nothing: try again; `shoal ctl health` shows the cluster's state")
 
 // longestPause is short, because other gateways do not pause while they succeed.
 const longestPause = 16 * time.Millisecond
@@ -36,7 +28,7 @@ func (c *Client) Apply(ctx context.Context, r *Request) (Result, error) {
 	}
 	if c.isBlind(ctx, r) {
 		res, err := c.applyBlind(ctx, r)
-		if !canRepeat(err) || ctx.Err() != nil {
+		if !errcode.RolledBack(err) || ctx.Err() != nil {
 			return res, err
 		}
 		c.onRetry()
@@ -55,21 +47,23 @@ func (c *Client) Apply(ctx context.Context, r *Request) (Result, error) {
 // applyAfterReading repeats a request that has this client's turns at some keys. After a conflict, it also
 // takes its turn at the store.
 func (c *Client) applyAfterReading(ctx context.Context, r *Request, contended [][]byte) (Result, error) {
-	turn, conflicted := c.newStoreTurn(r), false
+	turn, hot, conflicted := c.NewStoreTurn(), c.hotKey(r), false
 	res, err := c.repeat(ctx, func() (Result, error) {
 		if conflicted {
 			c.noteServed(contended)
-			turn.take(ctx)
+		}
+		if conflicted && hot != nil {
+			turn.Take(ctx, hot)
 		}
 		if conflicted && ctx.Err() != nil {
-			return Result{}, errContention
+			return Result{}, lease.ErrConflict
 		}
 		res, err := c.attempt(ctx, r, conflicted)
-		conflicted = err == errContention
+		conflicted = errcode.Of(err) == errcode.Conflict
 		return res, err
 	})
 	if err != nil {
-		turn.leave(ctx)
+		turn.Leave(ctx)
 	}
 	return res, err
 }
@@ -77,7 +71,7 @@ func (c *Client) applyAfterReading(ctx context.Context, r *Request, contended []
 // noteServed records that the cluster answers the writes of some keys.
 func (c *Client) noteServed(keys [][]byte) {
 	for _, key := range keys {
-		c.writes.noteServed(string(key))
+		c.writes.NoteServed(string(key))
 	}
 }
 
@@ -89,25 +83,20 @@ func (c *Client) noteServed(keys [][]byte) {
 // not look like contention, because alerts and load balancers do not count that as a failure.
 func (c *Client) inTurn(ctx context.Context, keys [][]byte, apply func() (Result, error)) (Result, error) {
 	for _, key := range keys {
-		release, err := c.takeTurn(ctx, key)
-		if err != nil {
-			return Result{}, err
+		place := c.writes.Join(string(key), 1)
+		defer place.Leave()
+		switch admitted := place.Wait(ctx); {
+		case !admitted && place.OthersServed():
+			return Result{}, lease.ErrConflict
+		case !admitted:
+			return Result{}, errStalled
 		}
-		defer release()
 	}
 	res, err := apply()
-	if code := CodeOf(err); code != Unavailable && code != Undetermined {
+	if code := errcode.Of(err); err == nil || code != errcode.Unavailable && code != errcode.Undetermined {
 		c.noteServed(keys)
 	}
 	return res, err
-}
-
-func (c *Client) takeTurn(ctx context.Context, key []byte) (release func(), err error) {
-	release, err = c.writes.take(ctx, string(key), 1)
-	if err != nil && err != errContention {
-		return nil, errStalled
-	}
-	return release, err
 }
 
 // repeat attempts a request until it has a final result, or no time remains.
@@ -115,7 +104,7 @@ func (c *Client) repeat(ctx context.Context, attempt func() (Result, error)) (Re
 	pauses := wait.Backoff{First: time.Millisecond, Longest: longestPause}
 	for {
 		res, err := attempt()
-		if !canRepeat(err) || !wait.Sleep(ctx, rand.N(pauses.Next())) {
+		if !errcode.RolledBack(err) || !wait.Sleep(ctx, rand.N(pauses.Next())) {
 			return res, err
 		}
 		c.onRetry()

@@ -1,11 +1,11 @@
 package kvclient
 
 import (
-	"bytes"
 	"context"
 	"slices"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 )
 
 // A request that only puts, deletes and adds within one region depends on no read, and the store orders it
@@ -23,26 +23,17 @@ func (c *Client) isBlind(ctx context.Context, r *Request) bool {
 
 // applyBlind makes one attempt. It can have a conflict after a split, or at a store of an earlier release.
 func (c *Client) applyBlind(ctx context.Context, r *Request) (Result, error) {
-	start, err := c.Timestamp(ctx)
+	var terms keyclient.Terms
+	if r.Has(Add) {
+		terms.Sums = make(map[string][]byte)
+	}
+	commitTS, err := c.begin(r, terms).Commit(ctx, false)
 	if err != nil {
 		return Result{}, err
 	}
-	txn := keyclient.Commit{Start: start}
-	if r.Has(Add) {
-		txn.Sums = make(map[string][]byte)
-	}
-	for _, op := range r.Ops {
-		w := keyclient.Write{Op: writeOps[op.Kind], Key: bytes.Clone(op.Key), Value: op.Value, By: op.By}
-		txn.Writes = append(txn.Writes, w)
-	}
-	slices.SortFunc(txn.Writes, func(a, b keyclient.Write) int { return bytes.Compare(a.Key, b.Key) })
-	commitTS, err := c.keys.Commit(ctx, txn)
-	if err != nil {
-		return Result{}, writeError(err)
-	}
 	res := r.resultAt(commitTS)
-	if err := c.setSums(ctx, r, res, txn.Sums); err != nil {
-		return Result{}, Errorf(Undetermined, "the request was applied, but its sums cannot be read: %v", err)
+	if err := c.setSums(ctx, r, res, terms.Sums); err != nil {
+		return Result{}, errcode.Errorf(errcode.Undetermined, "the request was applied, but its sums cannot be read: %v", err)
 	}
 	return res, nil
 }

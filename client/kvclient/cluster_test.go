@@ -16,6 +16,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/shoaltest"
@@ -100,7 +101,7 @@ func TestACommitWithoutAnAnswerIsAppliedOnce(t *testing.T) {
 	r.Receipt = kvclient.ReceiptKey("ann", "1")
 	l.arrives, l.refusing = map[string]bool{atomicKind: true}, true
 	_, err := client.Apply(t.Context(), r)
-	require.Equal(t, kvclient.Undetermined, kvclient.CodeOf(err))
+	require.Equal(t, errcode.Undetermined, errcode.Of(err))
 	for _, step := range []struct {
 		keep time.Duration
 		sum  string
@@ -126,7 +127,7 @@ func TestASwapWithoutAnAnswerIsUndetermined(t *testing.T) {
 	client, l := open(t, shoaltest.Start(t, shoaltest.Stores(1)), true)
 	l.arrives = map[string]bool{kind(new(kvrpcpb.RawCASRequest)): true}
 	_, err := client.Apply(t.Context(), increment("n"))
-	require.Equal(t, kvclient.Undetermined, kvclient.CodeOf(err))
+	require.Equal(t, errcode.Undetermined, errcode.Of(err))
 	require.Equal(t, "1", string(read(t, client, "n").Value))
 }
 
@@ -148,7 +149,7 @@ func TestAScanTakesSmallerStepsIfAStoreRefusesOne(t *testing.T) {
 			require.Len(t, rows, 30)
 			require.False(t, more)
 
-			full, admitted := kvclient.Errorf(kvclient.Busy, "no memory"), 0
+			full, admitted := errcode.Errorf(errcode.Throttled, "no memory"), 0
 			_, _, err = client.Page(t.Context(), s, kvclient.Scan{Admit: func(int) error { admitted++; return full }}, 100)
 			require.Equal(t, full, err)
 			require.Equal(t, 1, admitted, "a scan without memory ends after its first step")

@@ -3,7 +3,6 @@ package kvclient
 import (
 	"bytes"
 	"context"
-	"slices"
 	"sync/atomic"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
@@ -16,43 +15,28 @@ import (
 func (c *Client) commit(ctx context.Context, start uint64, writes []Row, reads [][]byte, repeated bool,
 ) (commitTS uint64, err error) {
 	if ctx.Err() != nil {
-		return 0, Errorf(Unavailable, "the time limit was over before the commit, and nothing was written: try again")
+		return 0, errcode.Errorf(errcode.Unavailable, "the time limit was over before the commit, and nothing was written: try again")
 	}
-	txn := keyclient.Commit{Start: start, ReadAt: start, Age: c.age(start), Repeated: repeated}
+	txn := c.keys.BeginWith(keyclient.Terms{Start: start, Age: c.age(start)})
 	for _, row := range writes {
-		txn.Writes = append(txn.Writes, writeOf(row.Key, row.Value))
+		txn.Replace(row.Key, row.Value)
 	}
-	slices.SortFunc(txn.Writes, func(a, b keyclient.Write) int { return bytes.Compare(a.Key, b.Key) })
 	for _, key := range reads {
-		_, written := slices.BinarySearchFunc(txn.Writes, key, func(w keyclient.Write, key []byte) int {
-			return bytes.Compare(w.Key, key)
-		})
-		if !written {
-			txn.Keys = append(txn.Keys, bytes.Clone(key))
-		}
+		txn.Depend(key)
 	}
-	commitTS, err = c.keys.Commit(ctx, txn)
-	return commitTS, writeError(err)
+	return txn.Commit(ctx, repeated)
 }
 
-// writeOf returns a write that conflicts with each change of its key since the snapshot.
-func writeOf(key, value []byte) keyclient.Write {
-	w := keyclient.Write{Key: bytes.Clone(key), Value: value, Read: true}
-	if value == nil {
-		w.Op = atomicpb.Delete
-	}
-	return w
-}
+var writeOps = map[Kind]atomicpb.Op{Put: atomicpb.Put, Delete: atomicpb.Delete, Add: atomicpb.Add}
 
-// writeError is Classify for the error of a write.
-func writeError(err error) error {
-	switch {
-	case errcode.Of(err) == errcode.Conflict:
-		return errContention
-	case errcode.RolledBack(err):
-		return errRolledBack
+// begin returns a transaction with the operations of a request that has no gets.
+func (c *Client) begin(r *Request, terms keyclient.Terms) *keyclient.Txn {
+	txn := c.keys.BeginWith(terms)
+	for _, op := range r.Ops {
+		w := keyclient.Write{Op: writeOps[op.Kind], Key: bytes.Clone(op.Key), Value: op.Value, By: op.By}
+		_ = txn.Write(w) // the commit reports it
 	}
-	return Classify(err)
+	return txn
 }
 
 // writeRaw writes rows of different raw keys, each by itself. A row without a value deletes its key. If the
@@ -71,7 +55,7 @@ func (c *Client) writeRaw(ctx context.Context, writes, before []Row, ttl uint64)
 		return err
 	})
 	if err != nil && partial.Load() && errcode.Of(err) != errcode.Undetermined {
-		return Errorf(Undetermined, "only some of the keys were written: %v", err)
+		return errcode.Errorf(errcode.Undetermined, "only some of the keys were written: %v", err)
 	}
-	return writeError(err)
+	return err
 }

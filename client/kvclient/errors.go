@@ -2,41 +2,15 @@ package kvclient
 
 import (
 	stderrors "errors"
-	"fmt"
 
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/form"
 )
 
-// Code is the kind of an error. After each code except Undetermined, the request has changed no key.
-type Code string
-
-// The codes. docs/use/http.md describes them.
-const (
-	Invalid         Code = "invalid"
-	Unsupported     Code = "unsupported"
-	WrongMethod     Code = "wrong_method"
-	TooLarge        Code = "too_large"
-	Unauthenticated Code = "unauthenticated"
-	Denied          Code = "denied"
-	NotFound        Code = "not_found"
-	Conflict        Code = "conflict"
-	NotInteger      Code = "not_integer"
-	Overflow        Code = "overflow"
-	CheckFailed     Code = "check_failed"
-	Changed         Code = "changed"
-	TooOld          Code = "too_old"
-	KeyReused       Code = "key_reused"
-	Full            Code = "full"
-	Busy            Code = "busy"
-	Unavailable     Code = "unavailable"
-	Undetermined    Code = "undetermined"
-)
-
-// Error is the type of all errors of this package. Its JSON is the gateway's answer.
+// Error is an error with the details of the gateway's answer, which is its JSON.
 type Error struct {
-	Text string `json:"error"`
-	Code Code   `json:"code"`
+	Text string       `json:"error"`
+	Code errcode.Code `json:"code"`
 	// Failed is set for CheckFailed.
 	Failed []Failure `json:"failed,omitempty"`
 	// Key is set for Changed, in the form Encoding.
@@ -47,6 +21,9 @@ type Error struct {
 }
 
 func (e *Error) Error() string { return e.Text }
+
+// ErrorCode implements errcode.Coder.
+func (e *Error) ErrorCode() errcode.Code { return e.Code }
 
 // Failure is a check that does not hold.
 type Failure struct {
@@ -59,46 +36,18 @@ type Failure struct {
 	Encoding form.Form `json:"encoding,omitempty"`
 }
 
-// Errorf returns an error with a code.
-func Errorf(code Code, format string, args ...any) error {
-	return &Error{Code: code, Text: fmt.Sprintf(format, args...)}
-}
-
-// AsError returns the Error in an error that is not nil. An error of another package counts as Unavailable.
+// AsError returns the gateway's answer for an error that is not nil.
 func AsError(err error) *Error {
 	if e, ok := stderrors.AsType[*Error](err); ok {
 		return e
 	}
-	return &Error{Code: Unavailable, Text: err.Error()}
+	return &Error{Code: errcode.Of(err).Public(), Text: err.Error()}
 }
 
-// CodeOf returns the code of an error; "" for nil.
-func CodeOf(err error) Code {
+// schedulerError gives a code to a scheduler's error, which has only a text. It returns nil for nil.
+func schedulerError(err error) error {
 	if err == nil {
-		return ""
+		return nil
 	}
-	return AsError(err).Code
-}
-
-// IsDisabled reports whether an error that is not nil is a store's refusal of a disabled keyspace.
-func IsDisabled(err error) bool { return errcode.OfAny(err) == errcode.Disabled }
-
-// codes has the code for each error of the cluster. All others count as Unavailable.
-var codes = map[errcode.Code]Code{
-	errcode.Invalid: Invalid, errcode.KeyMode: Invalid, errcode.NoKeyspace: Invalid,
-	errcode.TooLarge: TooLarge, errcode.TooOld: TooOld, errcode.Full: Full, errcode.Throttled: Busy,
-	errcode.Denied: Denied, errcode.Disabled: Denied, errcode.OtherData: Unsupported, errcode.OldStore: Unsupported,
-	errcode.NotInteger: NotInteger, errcode.Overflow: Overflow, errcode.Undetermined: Undetermined,
-}
-
-// Classify gives a code to an error of the cluster. It returns an Error, and nil, unchanged.
-func Classify(err error) error {
-	if _, ok := stderrors.AsType[*Error](err); ok || err == nil {
-		return err
-	}
-	code, known := codes[errcode.OfAny(err)]
-	if !known {
-		code = Unavailable
-	}
-	return &Error{Code: code, Text: err.Error()}
+	return &errcode.Error{Code: errcode.OfAny(err), Text: err.Error()}
 }

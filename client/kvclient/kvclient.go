@@ -3,7 +3,7 @@
 // protocol below it.
 //
 // It has what a server needs that works for others: reads have a limited size, and each error says whether
-// the request has changed a key (errors.go). A write is a Request of checks and operations (request.go),
+// the request has changed a key (errcode). A write is a Request of checks and operations (request.go),
 // which Apply (apply.go) evaluates and then writes (commit.go): as one transaction or, for raw keys, as a
 // compare-and-swap. Package lease lets the keys of transactions expire (leases.go, lease_puts.go).
 package kvclient
@@ -19,6 +19,7 @@ import (
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/internal/conn"
 	"github.com/shoal-kv/shoal/client/keyclient"
+	"github.com/shoal-kv/shoal/internal/waitline"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
@@ -41,7 +42,7 @@ type Options struct {
 	OnRetry func()
 	// Grace is how long a commit may continue after its context, to learn its outcome. The default is 2 s.
 	Grace time.Duration
-	// UnlimitedReads is for a program that reads for itself, so that its reads need not take turns.
+	// UnlimitedReads is for a program that reads for itself, so that its reads need not wait for each other.
 	UnlimitedReads bool
 	// KnowsSafePoint is for a caller that follows the cluster's state, and sets the SafePoint of each Level.
 	// Otherwise the client asks the scheduler.
@@ -56,12 +57,12 @@ const defaultGrace = 2 * time.Second
 type Client struct {
 	raw      bool
 	conn     *conn.Conn
-	turns    readTurns
+	reads    readLimits
 	keys     *keyclient.Client
 	closed   *closedPoller // nil for raw keys
 	leases   *leaseStore   // nil for raw keys
 	onRetry  func()
-	writes   queue[string] // by key
+	writes   waitline.Lines[string] // by key
 	renewals renewals
 	// safePoint returns the oldest timestamp at which the keys can be read, or 0 with KnowsSafePoint.
 	safePoint func(context.Context) (uint64, error)
@@ -74,23 +75,23 @@ func Open(ctx context.Context, cluster *client.Cluster, o Options) (_ *Client, e
 		c.onRetry = func() {}
 	}
 	if err := cluster.Check(ctx); err != nil {
-		return nil, Classify(err)
+		return nil, schedulerError(err)
 	}
 	opening, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 	if c.conn, err = conn.Open(opening, cluster, cmp.Or(o.Grace, defaultGrace)); err != nil {
-		return nil, Classify(err)
+		return nil, schedulerError(err)
 	}
 	config, err := c.configure(opening, o)
 	if err != nil {
 		c.conn.Close(ctx)
-		return nil, Classify(errors.Annotate(err, "cannot connect to the cluster"))
+		return nil, schedulerError(errors.Annotate(err, "cannot connect to the cluster"))
 	}
-	if c.turns.Env = c.conn; o.Wrap != nil {
-		c.turns.Env = o.Wrap(c.conn)
+	if c.reads.Env = c.conn; o.Wrap != nil {
+		c.reads.Env = o.Wrap(c.conn)
 	}
-	if c.keys = keyclient.New(&c.turns, config); o.UnlimitedReads {
-		c.keys = keyclient.New(c.turns.Env, config)
+	if c.keys = keyclient.New(&c.reads, config); o.UnlimitedReads {
+		c.keys = keyclient.New(c.reads.Env, config)
 	}
 	if !o.Raw {
 		c.leases = &leaseStore{client: c, pd: cluster.API(), keyspace: o.Keyspace}
@@ -106,7 +107,7 @@ func (c *Client) askSafePoint(ctx context.Context, o Options) (uint64, error) {
 		return 0, nil
 	}
 	history, err := c.conn.Scheduler().History(ctx, o.Keyspace)
-	return max(history.SafePoint, history.Since), Classify(err)
+	return max(history.SafePoint, history.Since), schedulerError(err)
 }
 
 // openTimeout limits the wait for a leading scheduler in Open.
@@ -141,10 +142,7 @@ func (c *Client) Raw() bool { return c.raw }
 func (c *Client) Keys() *keyclient.Client { return c.keys }
 
 // Timestamp returns a new timestamp.
-func (c *Client) Timestamp(ctx context.Context) (uint64, error) {
-	ts, err := c.conn.Timestamp(ctx)
-	return ts, Classify(err)
-}
+func (c *Client) Timestamp(ctx context.Context) (uint64, error) { return c.conn.Timestamp(ctx) }
 
 // Close waits until the second phases of commits have ended, or until ctx ends: readers resolve the
 // locks that remain.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/errcode"
 )
 
 // fence is the part of an attempt that keeps it from locking an expired key; see lease.Txn.DeleteExpired. It
@@ -45,7 +46,7 @@ func (f *fence) reads() (keys [][]byte) {
 	return keys
 }
 
-// check returns errContention if it has deleted a key that the attempt has read. own are the rows of the
+// check returns a conflict if it has deleted a key that the attempt has read. own are the rows of the
 // request's reads, and extra includes those of f.reads.
 func (f *fence) check(ctx context.Context, own, extra []Row) error {
 	if f == nil {
@@ -53,9 +54,9 @@ func (f *fence) check(ctx context.Context, own, extra []Row) error {
 	}
 	present := slices.DeleteFunc(slices.Clone(own), func(r Row) bool { return r.Value == nil || !f.locked[string(r.Key)] })
 	f.txn.Preload(leaseRows(extra...))
-	err := leaseError(f.txn.DeleteExpired(ctx, leaseRows(present...)))
-	if CodeOf(err) == Undetermined { // the request's own writes have not begun
-		return errRolledBack
+	err := f.txn.DeleteExpired(ctx, leaseRows(present...))
+	if errcode.Of(err) == errcode.Undetermined { // the request's own writes have not begun
+		return &errcode.Error{RolledBack: true, Text: "the deletion of an expired key has had no answer in time: try again"}
 	}
 	return err
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/errcode"
 )
 
 // Locking marks a request as an attempt to take a lock. Such a request checks that a key is absent, and puts
@@ -28,7 +29,7 @@ const (
 )
 
 // ErrTaken is the result of Yield and Try if the caller must continue to wait.
-var ErrTaken = Errorf(CheckFailed, "the lock is taken")
+var ErrTaken = errcode.Errorf(errcode.CheckFailed, "the lock is taken")
 
 // ttlOf returns the TTL of an operation in seconds, or 0.
 func (r *Request) ttlOf(op Op) uint64 {
@@ -45,23 +46,23 @@ func (r *Request) checkExpiry(op Op, raw bool) error {
 	switch {
 	case !r.expires(op):
 	case op.Kind != Put || op.Lease != 0 && op.TTL+r.TTL != 0:
-		return Errorf(Invalid, "a put can have either a lease or a ttl, and no other operation has one")
+		return errcode.Errorf(errcode.Invalid, "a put can have either a lease or a ttl, and no other operation has one")
 	case raw && op.Lease != 0:
 		return errRawLeases
 	case raw && op.TTL != 0:
-		return Errorf(Unsupported, "raw keys of one request have the same ttl: give it as a parameter")
+		return errcode.Errorf(errcode.Unsupported, "raw keys of one request have the same ttl: give it as a parameter")
 	case !raw && len(op.Key) > MaxKey:
 		return errLongExpiringKey
 	case !raw && op.Lease == 0:
 		if err := lease.CheckTTL(time.Duration(r.ttlOf(op)) * time.Second); err != nil {
-			return Errorf(Invalid, "%v", err)
+			return errcode.Errorf(errcode.Invalid, "%v", err)
 		}
 	}
 	return nil
 }
 
 // errLongExpiringKey holds whatever limit the stores have, because the rows of leases contain their keys.
-var errLongExpiringKey = Errorf(TooLarge, "a key with a lease or a TTL has at most %d bytes", MaxKey)
+var errLongExpiringKey = errcode.Errorf(errcode.TooLarge, "a key with a lease or a TTL has at most %d bytes", MaxKey)
 
 // leaseIDs returns the leases that the request names, in order.
 func (r *Request) leaseIDs() (ids []lease.ID) {
@@ -79,25 +80,29 @@ func (r *Request) leaseIDs() (ids []lease.ID) {
 type leasing struct {
 	request *Request
 	txn     *lease.Txn
-	// puts are those that expire, and that no later operation of the request overwrites.
-	puts []lease.Put
+	puts    []lease.Put
 }
 
 func (c *Client) beginLeasing(r *Request, start uint64) *leasing {
 	if c.Raw() || !slices.ContainsFunc(r.Ops, r.expires) {
 		return nil
 	}
-	l, written := &leasing{request: r, txn: lease.Begin(c.leases, start)}, make(map[string]bool)
+	return &leasing{request: r, txn: lease.Begin(c.leases, start), puts: r.expiringPuts()}
+}
+
+// expiringPuts returns the puts that expire, and that no later operation of the request overwrites.
+func (r *Request) expiringPuts() (puts []lease.Put) {
+	written := make(map[string]bool)
 	for _, op := range slices.Backward(r.Ops) {
 		if r.expires(op) && !written[string(op.Key)] {
 			ttl := time.Duration(r.ttlOf(op)) * time.Second
-			l.puts = append(l.puts, lease.Put{Key: op.Key, Value: op.Value, Lease: op.Lease, TTL: ttl})
+			puts = append(puts, lease.Put{Key: op.Key, Value: op.Value, Lease: op.Lease, TTL: ttl})
 		}
 		if op.Kind != Get {
 			written[string(op.Key)] = true
 		}
 	}
-	return l
+	return puts
 }
 
 // reads returns rows that the attempt reads together with its own keys, which saves round trips.
@@ -125,25 +130,16 @@ func (l *leasing) check(ctx context.Context, own, extra []Row) (held bool, err e
 	if how := l.request.Locking; err == nil && !held && (how == Yield || how == Try && own[0].Value != nil) {
 		return false, ErrTaken
 	}
-	return held, leaseError(err)
+	return held, err
 }
 
 // bind adds the rows of the leases to the attempt's writes.
 func (l *leasing) bind(ctx context.Context, writes []Row) ([]Row, error) {
-	if len(writes) == 0 {
+	if l == nil || len(writes) == 0 {
 		return writes, nil
 	}
-	rows, err := l.rows(ctx)
-	return append(writes, rows...), err
-}
-
-// rows returns the rows of the leases.
-func (l *leasing) rows(ctx context.Context) ([]Row, error) {
-	if l == nil {
-		return nil, nil
-	}
 	rows, err := l.txn.Bind(ctx, l.puts)
-	return appendWrites(nil, rows), leaseError(err)
+	return appendWrites(writes, rows), err
 }
 
 // confirmLock answers a request for a lock that its lease holds already.
@@ -166,28 +162,23 @@ func (c *Client) Expire(ctx context.Context, txn *keyclient.Txn, puts []lease.Pu
 		if len(p.Key) > MaxKey {
 			return errLongExpiringKey
 		}
-		if p.Lease != 0 && !slices.Contains(ids, p.Lease) {
+		if p.Lease != 0 {
 			ids = append(ids, p.Lease)
 		}
 	}
+	slices.Sort(ids)
 	leases := lease.Begin(c.leases, start)
-	if err := leases.Check(ctx, ids...); err != nil {
-		return leaseError(err)
+	if err := leases.Check(ctx, slices.Compact(ids)...); err != nil {
+		return err
 	}
 	rows, err := leases.Bind(ctx, puts)
-	if err != nil {
-		return leaseError(err)
-	}
 	for _, row := range rows {
-		txn.Depend(row.Key)
-		if err := txn.Write(writeOf(row.Key, row.Value)); err != nil {
-			return err
-		}
+		txn.Replace(row.Key, row.Value)
 	}
-	return nil
+	return err
 }
 
 // CheckLease returns NotFound if a lease had ended at a timestamp.
 func (c *Client) CheckLease(ctx context.Context, ts uint64, id lease.ID) error {
-	return leaseError(lease.Begin(c.leases, ts).Check(ctx, id))
+	return lease.Begin(c.leases, ts).Check(ctx, id)
 }

@@ -10,7 +10,9 @@ import (
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/lease"
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/waitline"
 )
 
 // leaseStore implements lease.Store.
@@ -20,7 +22,7 @@ type leaseStore struct {
 	keyspace string
 	// mark is the scheduler's last answer, or nil. asking lets one request renew it for all.
 	mark   atomic.Pointer[answeredMark]
-	asking queue[struct{}]
+	asking waitline.Lines[struct{}]
 }
 
 type answeredMark struct {
@@ -103,7 +105,7 @@ func (s *leaseStore) read(ctx context.Context, ts uint64, keys [][]byte, step ke
 		limited, cancel := withDefaultTimeout(ctx, sweepTimeout)
 		err := s.client.fill(limited, Snapshot{TS: ts}, part)
 		cancel()
-		if CodeOf(err) == TooLarge && step.Shrink() {
+		if errcode.Of(err) == errcode.TooLarge && step.Shrink() {
 			continue
 		}
 		if err != nil {
@@ -134,7 +136,7 @@ func (s *leaseStore) Commit(ctx context.Context, start uint64, writes []lease.Ro
 	ctx, cancel := withDefaultTimeout(ctx, sweepTimeout)
 	defer cancel()
 	_, err := s.client.commit(ctx, start, appendWrites(nil, writes), nil, false)
-	if err == errContention {
+	if errcode.Of(err) == errcode.Conflict {
 		return lease.ErrConflict
 	}
 	return err
@@ -147,22 +149,22 @@ func (s *leaseStore) Mark(ctx context.Context, since, now uint64) (lease.Mark, e
 	}
 	ctx, cancel := withDefaultTimeout(ctx, sweepTimeout)
 	defer cancel()
-	release, err := s.asking.take(ctx, struct{}{}, 1)
-	if err != nil {
-		return lease.Mark{}, Errorf(Unavailable, "the scheduler has not answered in time: try again")
+	place := s.asking.Join(struct{}{}, 1)
+	defer place.Leave()
+	if !place.Wait(ctx) {
+		return lease.Mark{}, errcode.Errorf(errcode.Unavailable, "the scheduler has not answered in time: try again")
 	}
-	defer release()
 	if m := s.mark.Load(); m != nil && m.after >= since {
 		return m.Mark, nil
 	}
 	use, err := s.pd.UseLeases(ctx, s.keyspace)
 	if refused, ok := stderrors.AsType[*pdapi.Error](err); ok &&
 		(refused.Code == http.StatusBadRequest || refused.Code == http.StatusNotFound) {
-		return lease.Mark{}, Errorf(Unsupported, "%v", err)
+		return lease.Mark{}, errcode.Errorf(errcode.Unsupported, "%v", err)
 	}
 	m := lease.Mark{Restoring: use.Restoring, Restored: use.Restored, CaughtUp: use.CaughtUp, Leases: use.Leases}
 	if err == nil && !m.Restoring {
 		s.mark.Store(&answeredMark{m, now})
 	}
-	return m, Classify(err)
+	return m, schedulerError(err)
 }

@@ -7,25 +7,12 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/internal/wait"
 	stored "github.com/shoal-kv/shoal/proto/receipt"
 )
 
-var errRawLeases = Errorf(Unsupported, "leases are for the keys of transactions, and these keys are raw")
-
-// leaseError gives a code to an error of package lease.
-func leaseError(err error) error {
-	switch err {
-	case lease.ErrConflict:
-		return errContention
-	case lease.ErrEnded, lease.ErrRestored:
-		return Errorf(NotFound, "%v", err)
-	case lease.ErrTooManyKeys:
-		return Errorf(TooLarge, "%v", err)
-	case lease.ErrTooManyLeases:
-		return Errorf(Busy, "%v", err)
-	}
-	return Classify(err)
-}
+var errRawLeases = errcode.Errorf(errcode.Unsupported, "leases are for the keys of transactions, and these keys are raw")
 
 // onLeases runs an operation of package lease until it has a final result. It takes turns with this client's
 // other requests for the contended keys.
@@ -39,7 +26,7 @@ func (c *Client) onLeases(ctx context.Context, do func(*lease.Txn) error, conten
 			if err == nil {
 				err = do(lease.Begin(c.leases, start))
 			}
-			return Result{}, leaseError(err)
+			return Result{}, err
 		})
 	})
 	return err
@@ -48,7 +35,7 @@ func (c *Client) onLeases(ctx context.Context, do func(*lease.Txn) error, conten
 // Grant makes a lease.
 func (c *Client) Grant(ctx context.Context, ttl time.Duration) (info lease.Info, err error) {
 	if err := lease.CheckTTL(ttl); err != nil {
-		return info, Errorf(Invalid, "%v", err)
+		return info, errcode.Errorf(errcode.Invalid, "%v", err)
 	}
 	err = c.onLeases(ctx, func(t *lease.Txn) (err error) {
 		info, err = t.Grant(ctx, 1+rand.N[lease.ID](math.MaxUint64), ttl)
@@ -71,6 +58,32 @@ func (c *Client) Renew(ctx context.Context, id lease.ID) (info lease.Info, err e
 	return info, err
 }
 
+// renewalRetry is the pause after a renewal has failed.
+const renewalRetry = 50 * time.Millisecond
+
+// KeepAlive renews a lease until ctx ends, or returns NotFound if the lease ends first. granted is the time
+// before the request that made the lease. report receives the result of each renewal with the time at which
+// it was sent, because the holder may count the TTL only from then on.
+func (c *Client) KeepAlive(ctx context.Context, id lease.ID, granted time.Time, every, timeout time.Duration,
+	report func(sent time.Time, err error),
+) error {
+	for next := granted.Add(every); wait.Sleep(ctx, time.Until(next)); {
+		sent := time.Now()
+		limited, cancel := context.WithTimeout(ctx, timeout)
+		_, err := c.Renew(limited, id)
+		cancel()
+		if errcode.Of(err) == errcode.NotFound {
+			return err
+		}
+		report(sent, err)
+		next = sent.Add(every)
+		if err != nil {
+			next = time.Now().Add(renewalRetry)
+		}
+	}
+	return nil
+}
+
 // Revoke ends a lease, and deletes its keys.
 func (c *Client) Revoke(ctx context.Context, id lease.ID) error {
 	ctx = WithSource(ctx, stored.Expiry)
@@ -78,7 +91,7 @@ func (c *Client) Revoke(ctx context.Context, id lease.ID) error {
 		return err
 	}
 	if err := c.onLeases(ctx, func(t *lease.Txn) error { return t.Remove(ctx, id) }); err != nil {
-		return Errorf(Undetermined, "the lease has ended, and the cluster deletes its keys as soon as it can (%v)", err)
+		return errcode.Errorf(errcode.Undetermined, "the lease has ended, and the cluster deletes its keys as soon as it can (%v)", err)
 	}
 	return nil
 }
@@ -114,7 +127,7 @@ func (c *Client) Leases(ctx context.Context, after lease.ID, limit int) (page []
 func (c *Client) remainingTTL(ctx context.Context, s Snapshot, row Row) (uint64, error) {
 	remaining, expires, err := lease.Begin(c.leases, s.TS).Remaining(ctx, leaseRows(row)[0])
 	if !expires {
-		return 0, leaseError(err)
+		return 0, err
 	}
 	return uint64(max(1, remaining.Round(time.Second)/time.Second)), nil
 }

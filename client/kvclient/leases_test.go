@@ -13,6 +13,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/shoaltest"
 )
 
@@ -45,7 +46,7 @@ func TestALockExpiresWhileItsHolderWrites(t *testing.T) {
 			for err == nil {
 				_, err = client.Apply(ctx, fenced)
 			}
-			assert.Equal(t, kvclient.CheckFailed, kvclient.CodeOf(err), err)
+			assert.Equal(t, errcode.CheckFailed, errcode.Of(err), err)
 		})
 	}
 	writers.Wait()
@@ -68,7 +69,7 @@ func TestAFencedWriteFailsOnceTheLeaseHasEnded(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, lease.Begin(client.LeaseStore(), start).Revoke(ctx, granted.ID)) // it deletes no key
 	_, err = client.Apply(ctx, fenced)
-	require.Equal(t, kvclient.CheckFailed, kvclient.CodeOf(err))
+	require.Equal(t, errcode.CheckFailed, errcode.Of(err))
 }
 
 func TestANewWaiterTakesNoTurnWithTheWritesOfItsLock(t *testing.T) {

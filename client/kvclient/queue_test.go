@@ -12,6 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
+	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/errcode"
 )
 
 // silent is a connection to stores that never answer.
@@ -29,7 +31,7 @@ func (s *silent) Exchange(ctx context.Context, _ []keyclient.Call) {
 func TestReadsAtAStoreTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stores := new(silent)
-		c := &readTurns{Env: stores}
+		c := &readLimits{Env: stores}
 		var cancels []func()
 		// send sends 100 requests, and returns how many of them have reached a store.
 		send := func(req keyclient.Request) int {
@@ -65,13 +67,14 @@ func TestReadsAtAStoreTakeTurns(t *testing.T) {
 			cancel()
 		}
 		synctest.Wait()
-		require.Empty(t, c.reads.lines)
+		require.Zero(t, c.reads.Len(readLine{store: 1, kind: getRead}))
 	})
 }
 
 func TestAnOutageIsNoConflict(t *testing.T) {
-	for earlier, want := range map[error]Code{
-		nil: Conflict, errContention: Conflict, errRolledBack: Unavailable, Errorf(Undetermined, "no answer"): Unavailable,
+	for earlier, want := range map[error]errcode.Code{
+		nil: errcode.Conflict, lease.ErrConflict: errcode.Conflict,
+		&errcode.Error{RolledBack: true}: errcode.Unavailable, errcode.Errorf(errcode.Undetermined, "no answer"): errcode.Unavailable,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, keys, answers := new(Client), [][]byte{[]byte("k")}, make(chan error)
@@ -85,7 +88,7 @@ func TestAnOutageIsNoConflict(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 			defer cancel()
 			_, err := c.inTurn(ctx, keys, apply)
-			require.Equal(t, want, CodeOf(err), "after %v", earlier)
+			require.Equal(t, want, AsError(err).Code, "after %v", earlier)
 		})
 	}
 }

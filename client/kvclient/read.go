@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
@@ -83,7 +84,7 @@ type Snapshot struct {
 func (c *Client) Snapshot(ctx context.Context, l Level) (Snapshot, error) {
 	switch {
 	case c.Raw() && l.At != 0:
-		return Snapshot{}, Errorf(Unsupported, "raw keys have no old versions, and cannot be read at a timestamp")
+		return Snapshot{}, errcode.Errorf(errcode.Unsupported, "raw keys have no old versions, and cannot be read at a timestamp")
 	case c.Raw():
 		return Snapshot{}, nil
 	case l.At != 0:
@@ -105,7 +106,7 @@ func (c *Client) Snapshot(ctx context.Context, l Level) (Snapshot, error) {
 func (c *Client) checkKept(ctx context.Context, l Level) error {
 	oldest, err := c.safePoint(ctx)
 	if oldest = max(oldest, l.SafePoint); err == nil && l.At < oldest {
-		return Errorf(TooOld,
+		return errcode.Errorf(errcode.TooOld,
 			"timestamp %d precedes a gc, a restore or the keyspace, and the oldest one is %d: scan again", l.At, oldest)
 	}
 	return err
@@ -118,7 +119,7 @@ func (c *Client) checkPast(ctx context.Context, ts uint64) (err error) {
 		known, err = c.Timestamp(ctx)
 	}
 	if err == nil && known < ts {
-		return Errorf(Invalid, "timestamp %d is in the future: the cluster is at %d", ts, known)
+		return errcode.Errorf(errcode.Invalid, "timestamp %d is in the future: the cluster is at %d", ts, known)
 	}
 	return err
 }
@@ -155,7 +156,7 @@ func (c *Client) Get(ctx context.Context, s Snapshot, key []byte, ttl bool) (Row
 	if rows[0].TTL = remaining; !found { // it has expired or was deleted since the get
 		return Row{Key: key}, nil
 	}
-	return rows[0], Classify(err)
+	return rows[0], err
 }
 
 // getAll returns a row for each key.
@@ -179,7 +180,7 @@ func (c *Client) getAll(ctx context.Context, s Snapshot, keys [][]byte, admit Ad
 	return rows, nil
 }
 
-var errReadsTooMuch = Errorf(TooLarge, "the keys and values that the request reads have more than %d MiB: divide it",
+var errReadsTooMuch = errcode.Errorf(errcode.TooLarge, "the keys and values that the request reads have more than %d MiB: divide it",
 	MaxBytes>>20)
 
 // noteStep is Steps.Saw for rows of this package.
@@ -193,18 +194,18 @@ func noteStep(step *keyclient.Steps, rows []Row) (size int) {
 // fill reads the values and versions of rows.
 func (c *Client) fill(ctx context.Context, s Snapshot, rows []Row) error {
 	if c.Raw() {
-		return Classify(each(len(rows), func(i int) (err error) {
+		return each(len(rows), func(i int) (err error) {
 			rows[i].Value, err = c.keys.RawGet(ctx, rows[i].Key)
 			rows[i].Version = RawVersion(rows[i].Value)
 			return err
-		}))
+		})
 	}
 	found := make([]keyclient.Row, len(rows))
 	for i := range rows {
 		found[i].Key = rows[i].Key
 	}
 	if err := c.keys.Fill(ctx, s.forKeys(), found); err != nil {
-		return Classify(err)
+		return err
 	}
 	for i, row := range found {
 		if row.Value != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	stored "github.com/shoal-kv/shoal/proto/receipt"
 )
@@ -106,14 +107,14 @@ func (r *Request) receipt(start uint64, rows []Row, refused error) Row {
 // happens on full disks, and in a full keyspace if the receipt is large or the store is of release 0.4.0. The
 // caller must decide to do without one: a repetition could then delete a value that was written in between.
 func (r *Request) blameReceipt(err error) error {
-	if CodeOf(err) != Full || r.Receipt == nil || r.Has(Put) || r.Has(Add) {
+	if errcode.Of(err) != errcode.Full || r.Receipt == nil || r.Has(Put) || r.Has(Add) {
 		return err
 	}
-	return Errorf(Full, "the stores have no space even for the receipt of the Idempotency-Key: delete without this "+
+	return errcode.Errorf(errcode.Full, "the stores have no space even for the receipt of the Idempotency-Key: delete without this "+
 		"header; If-Match or a check of the version makes that safe to repeat (%v)", err)
 }
 
-var errKeyReused = Errorf(KeyReused, "this Idempotency-Key came with another request before: choose a new one for each write")
+var errKeyReused = errcode.Errorf(errcode.KeyReused, "this Idempotency-Key came with another request before: choose a new one for each write")
 
 // replay returns the answer that a receipt records. start is the timestamp of the attempt.
 //
@@ -126,18 +127,18 @@ func (c *Client) replay(ctx context.Context, start uint64, r *Request, found Row
 		return Result{}, errKeyReused
 	}
 	if saved.Refusal != nil {
-		if code := saved.Refusal.Code; code != NotInteger && code != Overflow {
-			saved.Refusal.Code = CheckFailed // TiKV's clients can write any value there
+		if code := saved.Refusal.Code; code != errcode.NotInteger && code != errcode.Overflow {
+			saved.Refusal.Code = errcode.CheckFailed // TiKV's clients can write any value there
 		}
 		return Result{}, saved.Refusal
 	}
 	commitTS := leaseRows(found)[0].Version
 	restored, err := lease.Begin(c.leases, start).Restored(ctx, saved.Start, commitTS)
 	switch {
-	case err != nil && CodeOf(err) != Unsupported: // before an upgrade is finished, there are no fencing tokens
-		return Result{}, leaseError(err)
+	case err != nil && errcode.Of(err) != errcode.Unsupported: // an unfinished upgrade has no fencing tokens
+		return Result{}, err
 	case restored && len(r.leaseIDs()) > 0:
-		return Result{}, leaseError(lease.ErrRestored)
+		return Result{}, lease.ErrRestored
 	case restored:
 		return Result{Rows: r.replayedRows(&saved, "")}, nil
 	}
@@ -195,7 +196,7 @@ func (c *Client) DeleteReceipts(ctx context.Context, keep time.Duration) error {
 		}
 		// The transaction begins at the scan's snapshot, so it cannot delete a newer receipt with the same
 		// key.
-		if _, err = c.commit(ctx, s.TS, old, nil, false); canRepeat(err) {
+		if _, err = c.commit(ctx, s.TS, old, nil, false); errcode.RolledBack(err) {
 			break
 		}
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/waitline"
 )
 
 // Renewals that arrive while another one is in progress share the next transaction, which costs the cluster
@@ -20,7 +21,7 @@ const (
 )
 
 type renewals struct {
-	turn    queue[struct{}]
+	turn    waitline.Lines[struct{}]
 	running sync.WaitGroup
 	mu      sync.Mutex
 	// open is the group that the next renewal joins, or nil.
@@ -81,17 +82,17 @@ func (r *renewals) join(id lease.ID) (g *renewalGroup, first bool) {
 // begin waits for a group's turn, and then admits no more members. The TTL counts from the beginning of the
 // transaction, so the lease of a later member could expire early.
 func (r *renewals) begin(ctx context.Context, g *renewalGroup) (end func(), err error) {
-	release, err := r.turn.take(ctx, struct{}{}, 1)
+	place := r.turn.Take(ctx, struct{}{})
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.open == g {
 		r.open = nil
 	}
-	if err != nil {
+	if place == nil {
 		close(g.done)
-		return nil, err
+		return nil, ctx.Err()
 	}
-	return func() { release(); close(g.done) }, nil
+	return func() { place.Leave(); close(g.done) }, nil
 }
 
 // renewAll is a renewFunc. It drops errors, because each lease's own attempt reports them.

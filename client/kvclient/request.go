@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/proto/atomicpb"
@@ -152,7 +153,7 @@ func (r *Request) keys(kinds ...Kind) (keys [][]byte) {
 }
 
 // ErrTooManyOps rejects a request beyond MaxOps.
-var ErrTooManyOps = Errorf(TooLarge, "the request has more than %d checks and operations: divide it", MaxOps)
+var ErrTooManyOps = errcode.Errorf(errcode.TooLarge, "the request has more than %d checks and operations: divide it", MaxOps)
 
 // Validate returns an error for a request that can never be applied to raw keys, or to transactions.
 func (r *Request) Validate(raw bool) error {
@@ -162,7 +163,7 @@ func (r *Request) Validate(raw bool) error {
 	}
 	for _, op := range r.Ops {
 		if size += len(op.Key) + len(op.Value); !raw && op.Kind == Put && len(op.Value) == 0 {
-			return Errorf(Invalid, "the value is empty, and transactions have no empty values: delete the key instead")
+			return errcode.Errorf(errcode.Invalid, "the value is empty, and transactions have no empty values: delete the key instead")
 		}
 		if err := r.checkExpiry(op, raw); err != nil {
 			return err
@@ -173,25 +174,25 @@ func (r *Request) Validate(raw bool) error {
 			return err
 		}
 		if !raw && IsReceipt(key) {
-			return Errorf(Invalid, "keys that begin with %q are reserved for the receipts of idempotency keys and for leases",
+			return errcode.Errorf(errcode.Invalid, "keys that begin with %q are reserved for the receipts of idempotency keys and for leases",
 				ReceiptPrefix)
 		}
 	}
 	switch {
 	case len(keys) == 0:
-		return Errorf(Invalid, "the request has no operation")
+		return errcode.Errorf(errcode.Invalid, "the request has no operation")
 	case r.Transaction == nil && len(r.Checks)+len(r.Ops) > MaxOps:
 		return ErrTooManyOps
 	case size > MaxBytes:
-		return Errorf(TooLarge, "the keys and values of the request have %d bytes, and the limit is %d MiB", size, MaxBytes>>20)
+		return errcode.Errorf(errcode.TooLarge, "the keys and values of the request have %d bytes, and the limit is %d MiB", size, MaxBytes>>20)
 	case r.Transaction != nil:
 		return r.validateTransaction(raw)
 	case raw && r.Receipt != nil:
-		return Errorf(Unsupported, "raw keys have no transactions, so an Idempotency-Key cannot protect their writes")
+		return errcode.Errorf(errcode.Unsupported, "raw keys have no transactions, so an Idempotency-Key cannot protect their writes")
 	case raw && len(keys) > 1 && (len(r.Checks) > 0 || r.Writes() && len(r.reads()) > 0):
-		return Errorf(Unsupported, "raw keys have no transactions, so a request that reads and writes can name only one key")
+		return errcode.Errorf(errcode.Unsupported, "raw keys have no transactions, so a request that reads and writes can name only one key")
 	case r.Receipt != nil && (r.Has(Get) || !r.Writes()):
-		return Errorf(Invalid, "a request with an Idempotency-Key must write, and cannot have gets")
+		return errcode.Errorf(errcode.Invalid, "a request with an Idempotency-Key must write, and cannot have gets")
 	}
 	return nil
 }
@@ -203,11 +204,11 @@ const longestKey = 32 << 10
 // limit is a setting. With a lower limit here, a scan could return a key that no get can read.
 func CheckKey(key []byte) error {
 	if len(key) > longestKey {
-		return Errorf(TooLarge, "a key has %d bytes, and the limit is %d, or up to %d with the stores' storage.max-key-size",
+		return errcode.Errorf(errcode.TooLarge, "a key has %d bytes, and the limit is %d, or up to %d with the stores' storage.max-key-size",
 			len(key), MaxKey, longestKey)
 	}
 	if len(key) == 0 {
-		return Errorf(Invalid, "a key is empty")
+		return errcode.Errorf(errcode.Invalid, "a key is empty")
 	}
 	return nil
 }
@@ -235,7 +236,7 @@ func (r *Request) evaluate(reads []Row) ([]Row, error) {
 		case Delete:
 			row = Row{}
 		case Add:
-			sum, err := add(op, row.Value)
+			sum, err := atomicpb.Sum(op.Key, row.Value, op.By)
 			if err != nil {
 				return nil, err
 			}
@@ -248,12 +249,6 @@ func (r *Request) evaluate(reads []Row) ([]Row, error) {
 		return nil, errReadsTooMuch
 	}
 	return rows, nil
-}
-
-// add returns the value of a key after an addition.
-func add(op Op, value []byte) ([]byte, error) {
-	sum, err := atomicpb.Sum(op.Key, value, op.By)
-	return sum, Classify(err)
 }
 
 // maxShown limits the values that the failed checks of a request return together. Its receipt has them too.
@@ -298,7 +293,7 @@ func (r *Request) check(state map[string]Row) error {
 	if len(failed) > explained {
 		reasons = append(reasons, fmt.Sprintf("%d more checks fail", len(failed)-explained))
 	}
-	return &Error{Code: CheckFailed, Failed: failed, Text: "nothing was written, because " + strings.Join(reasons, ", and ")}
+	return &Error{Code: errcode.CheckFailed, Failed: failed, Text: "nothing was written, because " + strings.Join(reasons, ", and ")}
 }
 
 // writes returns those rows of evaluate that must be written: the last change of each key.

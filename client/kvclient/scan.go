@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
@@ -59,7 +60,7 @@ func (c *Client) Count(ctx context.Context, s Snapshot, q Scan) (n int, err erro
 		return true, nil
 	})
 	if err != nil && n > 0 && ctx.Err() != nil {
-		return 0, Errorf(Unavailable, "the time limit was over after %d keys: raise the timeout, or count smaller ranges", n)
+		return 0, errcode.Errorf(errcode.Unavailable, "the time limit was over after %d keys: raise the timeout, or count smaller ranges", n)
 	}
 	return n, err
 }
@@ -83,7 +84,7 @@ func (c *Client) walk(ctx context.Context, s Snapshot, q Scan, limit int, visit 
 			return more, err
 		})
 		if err != nil || !more {
-			return Classify(err)
+			return err
 		}
 	}
 	return nil

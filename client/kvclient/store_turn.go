@@ -2,25 +2,58 @@ package kvclient
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 
 	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
-// storeTurn is a request's turn at the leader of a key that it reads and writes. The turns within one client
-// do not protect it from other programs, whose blind writes of a hot key would make each of its attempts
-// fail.
-type storeTurn struct {
+// StoreTurn is a transaction's turn at the leader of a key that it reads and writes. The turns within one
+// client do not protect it from other programs, whose blind writes of a hot key would make each of its
+// attempts fail.
+type StoreTurn struct {
 	client *Client
-	// request has no Key if the request needs no turn, and no Ticket before the first turn.
+	// request has a Key while the transaction has the turn. Its Ticket stays for all attempts.
 	request atomicpb.QueueRequest
 }
 
-// newStoreTurn chooses the key that is most likely hot: that of an add, or else the first checked key that
-// the request writes. The waiters for a lock have their own queue.
-func (c *Client) newStoreTurn(r *Request) *storeTurn {
-	t := &storeTurn{client: c}
+// NewStoreTurn sends no request.
+func (c *Client) NewStoreTurn() StoreTurn { return StoreTurn{client: c} }
+
+// Key returns the key at which the transaction has the turn, or nil.
+func (t *StoreTurn) Key() []byte { return t.request.Key }
+
+// Take reports whether the store has given the turn. The turn only advises, and the next attempt reports an
+// error that lasts.
+func (t *StoreTurn) Take(ctx context.Context, key []byte) bool {
+	ticket := cmp.Or(t.request.Ticket, t.client.newTicket())
+	t.request = atomicpb.QueueRequest{Key: bytes.Clone(key), Ticket: ticket, Action: atomicpb.Wait, ForUpdate: true}
+	for {
+		switch answer, err := t.client.keys.Queue(ctx, t.request); {
+		case answer == atomicpb.Turn:
+			return true
+		case err != nil || answer == atomicpb.NotQueued:
+			t.Leave(ctx)
+			return false
+		}
+	}
+}
+
+// NoteWritten records that the store has passed the turn on, as it does at a write of the key.
+func (t *StoreTurn) NoteWritten() { t.request.Key = nil }
+
+// Leave passes the turn on, if the transaction has it.
+func (t *StoreTurn) Leave(ctx context.Context) {
+	if t.request.Key != nil {
+		t.client.keys.LeaveQueue(ctx, t.request)
+		t.request.Key = nil
+	}
+}
+
+// hotKey returns the key of a request that is most likely hot: that of an add, or else the first checked key
+// that it writes. It returns nil if the request takes no turn. The waiters for a lock have their own queue.
+func (c *Client) hotKey(r *Request) []byte {
 	at := slices.IndexFunc(r.Ops, func(op Op) bool { return op.Kind == Add })
 	if at < 0 {
 		at = slices.IndexFunc(r.Ops, func(op Op) bool {
@@ -28,29 +61,7 @@ func (c *Client) newStoreTurn(r *Request) *storeTurn {
 		})
 	}
 	if at >= 0 && !c.Raw() && len(r.leaseIDs()) == 0 {
-		t.request = atomicpb.QueueRequest{Key: r.Ops[at].Key, Action: atomicpb.Wait, ForUpdate: true}
+		return r.Ops[at].Key
 	}
-	return t
-}
-
-// take waits for the turn. The turn only advises, and the next attempt reports an error that lasts.
-func (t *storeTurn) take(ctx context.Context) {
-	if t.request.Key == nil {
-		return
-	}
-	if t.request.Ticket == 0 {
-		t.request.Key, t.request.Ticket = bytes.Clone(t.request.Key), t.client.NewTicket()
-	}
-	for {
-		if answer, err := t.client.keys.Queue(ctx, t.request); err != nil || answer != atomicpb.NotYet {
-			return
-		}
-	}
-}
-
-// leave passes the turn on after a request that has not written. A write passes it on by itself.
-func (t *storeTurn) leave(ctx context.Context) {
-	if t.request.Ticket != 0 {
-		t.client.keys.LeaveQueue(ctx, t.request)
-	}
+	return nil
 }

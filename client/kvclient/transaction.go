@@ -37,7 +37,7 @@ type Transaction struct {
 const MaxWrites, MaxReads = keyclient.MaxWrites, keyclient.MaxReads
 
 // ErrLargeTransaction rejects a request beyond MaxWrites or MaxReads.
-var ErrLargeTransaction = Errorf(TooLarge, "a transaction may write at most %d keys, and read at most %d keys and ranges "+
+var ErrLargeTransaction = errcode.Errorf(errcode.TooLarge, "a transaction may write at most %d keys, and read at most %d keys and ranges "+
 	"with %d MiB of keys: divide it", MaxWrites, MaxReads, MaxBytes>>20)
 
 // validateTransaction is the part of Validate for a request with a Transaction.
@@ -51,22 +51,22 @@ func (r *Request) validateTransaction(raw bool) error {
 	}
 	for _, in := range t.Ranges {
 		if max(len(in.Start), len(in.End)) > longestKey+1 { // the range that ends with a key has one byte more
-			return Errorf(TooLarge, "the bound of a range is longer than any key, whose limit is %d bytes", longestKey)
+			return errcode.Errorf(errcode.TooLarge, "the bound of a range is longer than any key, whose limit is %d bytes", longestKey)
 		}
 		size += len(in.Start) + len(in.End)
 	}
 	switch {
 	case raw:
-		return Errorf(Unsupported, "raw keys have no transactions")
+		return errcode.Errorf(errcode.Unsupported, "raw keys have no transactions")
 	case len(r.Ops) > MaxWrites || len(t.Keys)+len(t.Ranges) > MaxReads || size > MaxBytes:
 		return ErrLargeTransaction
 	case len(r.Checks) > MaxOps:
 		return ErrTooManyOps
 	case r.Receipt != nil:
-		return Errorf(Invalid, "a commit with read or transaction takes no Idempotency-Key: the ID of a transaction makes "+
+		return errcode.Errorf(errcode.Invalid, "a commit with read or transaction takes no Idempotency-Key: the ID of a transaction makes "+
 			"it safe to repeat")
 	case !r.Writes() || r.Has(Get) || len((&Request{Ops: r.Ops}).Keys()) < len(r.Ops):
-		return Errorf(Invalid, "a commit with read or transaction must write, each key once, and cannot have gets")
+		return errcode.Errorf(errcode.Invalid, "a commit with read or transaction must write, each key once, and cannot have gets")
 	}
 	return nil
 }
@@ -84,16 +84,12 @@ func (c *Client) applyTransaction(ctx context.Context, r *Request) (Result, erro
 	}
 	repeated := t.Retry
 	return c.repeat(ctx, func() (Result, error) {
-		start, err := c.Timestamp(ctx)
+		txn, err := c.prepare(ctx, r, keyclient.Terms{ReadAt: t.ReadAt})
 		if err != nil {
 			return Result{}, err
 		}
-		txn, err := c.prepare(ctx, r, start)
-		if err != nil {
-			return Result{}, err
-		}
-		txn.Repeated, repeated = repeated, true
-		commitTS, err := c.keys.Commit(ctx, txn)
+		commitTS, err := txn.Commit(ctx, repeated)
+		repeated = true
 		return r.resultAt(commitTS), r.commitError(err)
 	})
 }
@@ -102,22 +98,21 @@ func (c *Client) applyTransaction(ctx context.Context, r *Request) (Result, erro
 // RolledBack set.
 func (c *Client) commitExclusive(ctx context.Context, r *Request) (Result, error) {
 	start, commitTS := r.Transaction.ReadAt, uint64(0)
-	txn, err := c.prepare(ctx, r, start)
+	txn, err := c.prepare(ctx, r, keyclient.Terms{Start: start, Age: c.age(start), Repeatable: true})
 	if err == nil {
-		txn.Repeatable, txn.Repeated = true, r.Transaction.Retry
-		commitTS, err = c.keys.Commit(ctx, txn)
+		commitTS, err = txn.Commit(ctx, r.Transaction.Retry)
 		err = r.commitError(err)
 	} else { // another copy may have passed this step
 		var unknown error
 		if commitTS, unknown = c.keys.Settle(ctx, start, r.primary()); unknown != nil {
-			return Result{}, Errorf(Undetermined, "%v; this copy of the request has failed: %v", unknown, err)
+			return Result{}, errcode.Errorf(errcode.Undetermined, "%v; this copy of the request has failed: %v", unknown, err)
 		}
 	}
 	if commitTS != 0 {
 		return r.resultAt(commitTS), nil
 	}
 	final := *AsError(err)
-	final.RolledBack = final.Code != Undetermined
+	final.RolledBack = final.Code != errcode.Undetermined
 	return Result{}, &final
 }
 
@@ -131,45 +126,28 @@ func (r *Request) primary() []byte {
 	return least
 }
 
-// prepare evaluates the checks and leases of a request, and returns its commit.
-func (c *Client) prepare(ctx context.Context, r *Request, start uint64) (keyclient.Commit, error) {
-	t := r.Transaction
-	if err := c.checkAt(ctx, r, t.ReadAt); err != nil {
-		return keyclient.Commit{}, err
+// prepare evaluates the checks and leases of a request, and returns its transaction.
+func (c *Client) prepare(ctx context.Context, r *Request, terms keyclient.Terms) (*keyclient.Txn, error) {
+	if err := c.checkAt(ctx, r, r.Transaction.ReadAt); err != nil {
+		return nil, err
 	}
-	leasing := c.beginLeasing(r, start)
-	if _, err := leasing.check(ctx, nil, nil); err != nil {
-		return keyclient.Commit{}, err
+	txn := c.begin(r, terms)
+	for _, key := range r.readKeys() {
+		txn.Depend(key)
 	}
-	txn := keyclient.Commit{Start: start, ReadAt: t.ReadAt, Age: c.age(start)}
-	reads := r.readKeys()
-	for _, op := range r.Ops {
-		w := keyclient.Write{Op: writeOps[op.Kind], Key: op.Key, Value: op.Value, By: op.By, Read: reads[string(op.Key)]}
-		txn.Writes = append(txn.Writes, w)
-		delete(reads, string(op.Key))
-	}
-	bindings, err := leasing.rows(ctx)
-	if err != nil {
-		return keyclient.Commit{}, err
-	}
-	for _, row := range bindings {
-		txn.Writes = append(txn.Writes, writeOf(row.Key, row.Value))
+	for _, in := range r.Transaction.Ranges {
+		for _, part := range WithoutReceipts(in, false) {
+			txn.DependOn(part)
+		}
 	}
 	if primary := r.primary(); IsReceipt(primary) {
-		txn.Writes = append(txn.Writes, keyclient.Write{Op: atomicpb.Delete, Key: primary})
+		_ = txn.Write(keyclient.Write{Op: atomicpb.Delete, Key: primary}) // the commit reports it
 	}
-	slices.SortFunc(txn.Writes, func(a, b keyclient.Write) int { return bytes.Compare(a.Key, b.Key) })
-	for key := range reads {
-		txn.Keys = append(txn.Keys, []byte(key))
+	if !slices.ContainsFunc(r.Ops, r.expires) {
+		return txn, nil
 	}
-	slices.SortFunc(txn.Keys, bytes.Compare)
-	for _, in := range t.Ranges {
-		txn.Ranges = append(txn.Ranges, WithoutReceipts(in, false)...)
-	}
-	return txn, nil
+	return txn, c.Expire(ctx, txn, r.expiringPuts())
 }
-
-var writeOps = map[Kind]atomicpb.Op{Put: atomicpb.Put, Delete: atomicpb.Delete, Add: atomicpb.Add}
 
 // checkAt returns an error unless the checks of a request hold at a timestamp.
 func (c *Client) checkAt(ctx context.Context, r *Request, ts uint64) error {
@@ -182,33 +160,28 @@ func (c *Client) checkAt(ctx context.Context, r *Request, ts uint64) error {
 }
 
 // readKeys returns the keys that a transaction has read or checks. Reserved keys always read as absent.
-func (r *Request) readKeys() map[string]bool {
-	reads := make(map[string]bool)
-	for _, key := range append(r.keys(), r.Transaction.Keys...) {
-		if !IsReceipt(key) {
-			reads[string(key)] = true
-		}
-	}
-	return reads
+func (r *Request) readKeys() [][]byte {
+	return slices.DeleteFunc(append(r.keys(), r.Transaction.Keys...), IsReceipt)
 }
 
-// commitError is writeError, but returns Changed for a conflict that the same request would have again.
+// commitError returns Changed for a conflict that the same request would have again.
 func (r *Request) commitError(err error) error {
 	conflict, ok := errors.AsType[*errcode.Error](err)
 	if !ok || conflict.Code != errcode.Conflict {
-		return writeError(err)
+		return err
 	}
 	const advice = "and nothing was written: run the transaction again from its first read"
 	key := conflict.Key
 	if IsReceipt(key) {
-		return Errorf(Changed, "another transaction has changed a lease or a TTL of this transaction, "+advice)
+		return errcode.Errorf(errcode.Changed, "another transaction has changed a lease or a TTL of this transaction, "+advice)
 	}
 	inRange := slices.ContainsFunc(r.Transaction.Ranges, func(in keyrange.Range) bool { return in.Contains(key) })
-	if !r.Transaction.Exclusive && !inRange && !r.readKeys()[string(key)] {
-		return errContention
+	isRead := slices.ContainsFunc(r.readKeys(), func(read []byte) bool { return bytes.Equal(read, key) })
+	if !r.Transaction.Exclusive && !inRange && !isRead {
+		return err
 	}
 	text := fmt.Sprintf("another transaction has changed or locked %.100q, "+advice, userdata.Key(key))
-	changed := &Error{Code: Changed, Text: text}
+	changed := &Error{Code: errcode.Changed, Text: text}
 	changed.Key, changed.Encoding = shown(key, cmp.Or(r.ShowValues, form.Text))
 	return changed
 }

@@ -17,13 +17,13 @@ package lease
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/pingcap/errors"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/timestamp"
 )
@@ -39,17 +39,20 @@ const (
 
 // The errors. After each of them, nothing was written.
 var (
-	ErrEnded = errors.NewNoStackError("the lease has ended, or has never existed in this keyspace: make a new one")
+	ErrEnded = errcode.Errorf(errcode.NotFound, "the lease has ended, or has never existed in this keyspace: make a new one")
 	// ErrRestored tells a holder that its keys may have older values, and that its fencing tokens are void.
-	ErrRestored = errors.NewNoStackError(
+	ErrRestored = errcode.Errorf(errcode.NotFound,
 		"the lease was restored from a backup, and cannot be used: revoke it to free its locks, and make a new one")
 	ErrRestoring = errors.NewNoStackError("leases are suspended until a restore has ended: `shoal ctl health` shows it")
 	// ErrConflict means that another transaction has used the same rows, and the operation can begin again.
-	ErrConflict    = errors.NewNoStackError("another transaction has used the same keys")
-	ErrTooManyKeys = errors.NewNoStackError(fmt.Sprintf(
-		"a lease can have at most %d keys: use several leases, or give the keys a ttl", MaxKeys))
-	ErrTooManyLeases = errors.NewNoStackError(fmt.Sprintf(
-		"a keyspace can have at most %d leases: let keys share a lease, or give them a ttl", MaxLeases))
+	ErrConflict error = &errcode.Error{
+		Code: errcode.Conflict, RolledBack: true,
+		Text: "other requests have used the same keys, and nothing was written: try again",
+	}
+	ErrTooManyKeys = errcode.Errorf(errcode.TooLarge,
+		"a lease can have at most %d keys: use several leases, or give the keys a ttl", MaxKeys)
+	ErrTooManyLeases = errcode.Errorf(errcode.Throttled,
+		"a keyspace can have at most %d leases: let keys share a lease, or give them a ttl", MaxLeases)
 )
 
 // ID identifies a lease in its keyspace. No lease has the ID 0.

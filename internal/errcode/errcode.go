@@ -8,9 +8,10 @@ package errcode
 import (
 	"errors"
 	"fmt"
+	"slices"
 )
 
-// Code is the kind of an error. The numbers are on the wire.
+// Code is the kind of an error. The numbers below Conflict are on the wire.
 type Code uint8
 
 // After each code except Undetermined, the request has changed no key.
@@ -25,7 +26,7 @@ const (
 	TooOld
 	// Full means that a keyspace or the disks have no space.
 	Full
-	// Throttled means that a keyspace is above one of its rates.
+	// Throttled means that a keyspace is above one of its rates, or that a gateway is at one of its limits.
 	Throttled
 	// Denied means that a grant is missing.
 	Denied
@@ -46,7 +47,47 @@ const (
 	Conflict
 	// Undetermined means that a write may be applied, now or later.
 	Undetermined
+	// The remaining codes arise only in a client or a gateway. docs/use/http.md describes them.
+	Unsupported
+	WrongMethod
+	Unauthenticated
+	NotFound
+	CheckFailed
+	Changed
+	KeyReused
 )
+
+// Public returns the code that users see. It omits the causes that only our own advice distinguishes.
+func (c Code) Public() Code {
+	switch c {
+	case NoKeyspace, KeyMode:
+		return Invalid
+	case Disabled:
+		return Denied
+	case OtherData, OldStore:
+		return Unsupported
+	}
+	return c
+}
+
+var names = []string{
+	Unavailable: "unavailable", Invalid: "invalid", TooLarge: "too_large", TooOld: "too_old", Full: "full",
+	Throttled: "busy", Denied: "denied", NotInteger: "not_integer", Overflow: "overflow", Conflict: "conflict",
+	Undetermined: "undetermined", Unsupported: "unsupported", WrongMethod: "wrong_method", NotFound: "not_found",
+	Unauthenticated: "unauthenticated", CheckFailed: "check_failed", Changed: "changed", KeyReused: "key_reused",
+}
+
+// String returns the name of the public code in the HTTP API.
+func (c Code) String() string { return names[c.Public()] }
+
+// MarshalText implements encoding.TextMarshaler.
+func (c Code) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler. An unknown name counts as Unavailable.
+func (c *Code) UnmarshalText(name []byte) error {
+	*c = Code(max(0, slices.Index(names, string(name))))
+	return nil
+}
 
 // Field is the number of the code in tikvpb.BatchCommandsResponse_Response, far above those of kvproto.
 const Field = 5000
@@ -57,7 +98,7 @@ type Coder interface {
 	ErrorCode() Code
 }
 
-// Of returns the code of an error or of one that it wraps.
+// Of returns the code of an error or of one that it wraps. It is Unavailable for all others, and for nil.
 func Of(err error) Code {
 	if coded, ok := errors.AsType[Coder](err); ok {
 		return coded.ErrorCode()

@@ -9,7 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -27,16 +27,16 @@ func (s *state) authenticate(r *http.Request, now time.Time) (name string, err e
 		scheme, secret, _ := strings.Cut(header[0], " ")
 		token, known := s.tokens[api.TokenHash(strings.TrimSpace(secret))]
 		if len(header) > 1 || !strings.EqualFold(scheme, "Bearer") || !known || token.Expired(now) {
-			return "", outdated{kvclient.Errorf(kvclient.Unauthenticated,
+			return "", outdated{errcode.Errorf(errcode.Unauthenticated,
 				"the bearer token is unknown, expired or revoked: `shoal ctl access token create` makes a new one")}
 		}
 		name = token.Name
 	} else if name, err = rpc.ClientName(r.TLS, s.NameKinds, s.revoked, now); err != nil {
-		return "", kvclient.Errorf(kvclient.Unauthenticated,
+		return "", errcode.Errorf(errcode.Unauthenticated,
 			"send a token (Authorization: Bearer …), or a client certificate with a name: %v", err)
 	}
 	if len(s.AllowedNames) > 0 && !slices.Contains(s.AllowedNames, name) {
-		return "", kvclient.Errorf(kvclient.Denied, "the name %q is not among the allowed ones (cert-allowed-cn)", name)
+		return "", errcode.Errorf(errcode.Denied, "the name %q is not among the allowed ones (cert-allowed-cn)", name)
 	}
 	return name, nil
 }
@@ -96,7 +96,7 @@ func (c *call) authorize(n need) (space, error) {
 	}
 	for _, key := range n.keys {
 		if _, prefixed := keyspace.ModeOf(key); prefixed && in.keyspace == "" && s.hasKeyspaces() {
-			return in, kvclient.Errorf(kvclient.Invalid,
+			return in, errcode.Errorf(errcode.Invalid,
 				"in this cluster, keys that begin with r or x belong to keyspaces: use /v1/keyspaces/NAME/txn")
 		}
 	}
@@ -118,7 +118,7 @@ func (c *call) judge(err error) error {
 		c.gateway.metrics.audited.Inc()
 		return nil
 	}
-	return outdated{kvclient.Errorf(kvclient.Denied, "permission denied: %q may not %s", c.name, denied.May)}
+	return outdated{errcode.Errorf(errcode.Denied, "permission denied: %q may not %s", c.name, denied.May)}
 }
 
 // open sets the call's client, after it has checked the caller's grants. Feeds need that client too.
@@ -148,7 +148,7 @@ func (c *call) recheck() error {
 	}
 	in, err := c.authorize(c.need)
 	if err == nil && in != c.client.space {
-		return kvclient.Errorf(kvclient.Unavailable, "the cluster holds other keys under this path now: begin again")
+		return errcode.Errorf(errcode.Unavailable, "the cluster holds other keys under this path now: begin again")
 	}
 	return err
 }
@@ -159,7 +159,7 @@ func (g *Gateway) checkOrigin(w http.ResponseWriter, r *http.Request) error {
 	if origin == "" || !slices.Contains(g.options.CORSOrigins, origin) {
 		r.Header.Del("Sec-Fetch-Dest") // the guard allows links, and this port has no pages
 		if err := g.guard(r); err != nil {
-			return kvclient.Errorf(kvclient.Denied, "%v; security.cors-origins lists the sites that may use it", err)
+			return errcode.Errorf(errcode.Denied, "%v; security.cors-origins lists the sites that may use it", err)
 		}
 		return nil
 	}

@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 )
 
 // A watcher of transactions moves between feeds. It reads the live feed of its prefix while its position is
@@ -60,8 +60,8 @@ func (w *watcher) nextOfPoll(wait time.Duration) ([]change, error) {
 // overwhelmed reports whether a feed has failed because of what was written to its keys: more changes than it
 // may keep, or a gap. A feed of fewer keys may then succeed.
 func overwhelmed(err error) bool {
-	code := kvclient.CodeOf(err)
-	return code == kvclient.TooOld || code == kvclient.Busy
+	code := errcode.Of(err)
+	return code == errcode.TooOld || code == errcode.Throttled
 }
 
 // ownFeed names the feed that has only the watcher's keys.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/watch"
 )
@@ -87,7 +87,7 @@ func TestAGapInItsOwnKeysEndsAWatch(t *testing.T) {
 	w.past = offer(w.ownFeed(), 5, 10)
 	w.past.fail(w.past.add(&watch.Batch{Resolved: 10, Gaps: []watch.Gap{{}}}, keptBytes))
 	_, err := w.next(time.Second)
-	require.Equal(t, kvclient.TooOld, kvclient.CodeOf(err))
+	require.Equal(t, errcode.TooOld, errcode.Of(err))
 }
 
 func TestAShortPollWaitsForPastChanges(t *testing.T) {
@@ -104,6 +104,6 @@ func TestAShortPollWaitsForPastChanges(t *testing.T) {
 		time.AfterFunc(time.Second, func() { meetGap(past) })
 		time.AfterFunc(2*time.Second, func() { meetGap(own) })
 		_, err = w.nextOfPoll(time.Millisecond)
-		require.Equal(t, kvclient.TooOld, kvclient.CodeOf(err))
+		require.Equal(t, errcode.TooOld, errcode.Of(err))
 	})
 }

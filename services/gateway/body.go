@@ -13,6 +13,7 @@ import (
 	strictjson "sigs.k8s.io/json"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/form"
 )
 
@@ -27,10 +28,10 @@ func (c *call) readBody(limit int) ([]byte, error) {
 		return c.body, nil
 	}
 	if encoding := c.r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
-		return nil, kvclient.Errorf(kvclient.Invalid, "the body has a Content-Encoding: send it uncompressed")
+		return nil, errcode.Errorf(errcode.Invalid, "the body has a Content-Encoding: send it uncompressed")
 	}
 	if c.r.Header["Content-Range"] != nil { // the part would replace the whole value
-		return nil, kvclient.Errorf(kvclient.Invalid, "the body has a Content-Range, and a value cannot be written in parts: "+
+		return nil, errcode.Errorf(errcode.Invalid, "the body has a Content-Range, and a value cannot be written in parts: "+
 			"send all of it, without this header")
 	}
 	var body bytes.Buffer
@@ -51,10 +52,10 @@ func (c *call) readBody(limit int) ([]byte, error) {
 			c.body = body.Bytes()
 			return c.body, nil
 		} else if err != nil {
-			return nil, kvclient.Errorf(kvclient.Invalid, "the body is incomplete: %v", err)
+			return nil, errcode.Errorf(errcode.Invalid, "the body is incomplete: %v", err)
 		}
 	}
-	return nil, kvclient.Errorf(kvclient.TooLarge, "the body has more than the limit of %d MiB", limit>>20)
+	return nil, errcode.Errorf(errcode.TooLarge, "the body has more than the limit of %d MiB", limit>>20)
 }
 
 // parseBody returns the checks and operations in a body. encoding is the default for their keys and values.
@@ -70,7 +71,7 @@ func parseBody(body []byte, encoding form.Form) (r *kvclient.Request, err error)
 		err = decode(body, &lists)
 	}
 	switch {
-	case err != nil && kvclient.CodeOf(err) != kvclient.TooLarge:
+	case err != nil && errcode.Of(err) != errcode.TooLarge:
 	case !lists.present() && (err != nil || len(lists.Checks)+len(lists.Ops) > kvclient.MaxOps):
 		err = kvclient.ErrTooManyOps
 	case err == nil:
@@ -82,8 +83,8 @@ func parseBody(body []byte, encoding form.Form) (r *kvclient.Request, err error)
 	if err == nil {
 		r.Ops, err = parseEach("ops", lists.Ops, encoding, parseOp)
 	}
-	if err != nil && kvclient.CodeOf(err) != kvclient.TooLarge {
-		err = kvclient.Errorf(kvclient.Invalid, `the body is not {"checks":[…],"ops":[…]}: %.300s`, err)
+	if err != nil && errcode.Of(err) != errcode.TooLarge {
+		err = errcode.Errorf(errcode.Invalid, `the body is not {"checks":[…],"ops":[…]}: %.300s`, err)
 	}
 	return r, err
 }

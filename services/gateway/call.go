@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -126,7 +127,7 @@ func (c *call) serve() error {
 	}
 	err := c.attempt()
 	// A store refuses a request as unsupported if the cluster's kind of data has just changed.
-	unsupported := kvclient.CodeOf(err) == kvclient.Unsupported && !kvclient.AsError(err).RolledBack
+	unsupported := errcode.Of(err).Public() == errcode.Unsupported && !kvclient.AsError(err).RolledBack
 	if _, old := stderrors.AsType[outdated](err); (old || unsupported) && c.status == 0 {
 		c.state = c.gateway.states.fresh(c.r.Context())
 		err = c.attempt()
@@ -134,7 +135,7 @@ func (c *call) serve() error {
 	return err
 }
 
-var errStopping = kvclient.Errorf(kvclient.Unavailable, "this gateway is stopping: continue at another one")
+var errStopping = errcode.Errorf(errcode.Unavailable, "this gateway is stopping: continue at another one")
 
 // parsePath finds the route. It does not use http.ServeMux, which would redirect the key a//b to a/b.
 func (c *call) parsePath() {
@@ -213,12 +214,12 @@ func (c *call) methods() []string {
 func (c *call) other() error {
 	switch methods := c.methods(); {
 	case len(methods) == 0:
-		return kvclient.Errorf(kvclient.Invalid, "there is no route %.10s %.100q: below /v1 are keys/KEY, scan, count, watch, "+
+		return errcode.Errorf(errcode.Invalid, "there is no route %.10s %.100q: below /v1 are keys/KEY, scan, count, watch, "+
 			"leases, and for POST atomic, batch and begin; /openapi.json describes all", c.r.Method, c.r.URL.Path)
 	case !slices.Contains(methods, c.r.Method):
 		allowed := strings.Join(methods, ", ")
 		c.w.Header().Set("Allow", allowed)
-		return kvclient.Errorf(kvclient.WrongMethod, "%.100q has no method %.10s, only %s", c.r.URL.Path, c.r.Method, allowed)
+		return errcode.Errorf(errcode.WrongMethod, "%.100q has no method %.10s, only %s", c.r.URL.Path, c.r.Method, allowed)
 	case c.r.URL.Path == "/metrics":
 		c.w.extendDeadline()
 		c.status = http.StatusOK
@@ -261,30 +262,33 @@ func (c *call) begin(status int, contentType string) {
 // write ignores errors: the client is gone then, and the server ends the request's context.
 func (c *call) write(text string) { _, _ = io.WriteString(c.w, text) }
 
-var statuses = map[kvclient.Code]int{
-	kvclient.Invalid: 400, kvclient.Unsupported: 400, kvclient.Unauthenticated: 401, kvclient.Denied: 403,
-	kvclient.NotFound: 404, kvclient.Conflict: 409, kvclient.NotInteger: 409, kvclient.Overflow: 409,
-	kvclient.TooOld: 410, kvclient.CheckFailed: 412, kvclient.TooLarge: 413, kvclient.KeyReused: 422,
-	kvclient.Busy: 429, kvclient.Unavailable: 503, kvclient.Undetermined: 504, kvclient.Full: 507,
-	kvclient.WrongMethod: 405, kvclient.Changed: 412,
+var statuses = map[errcode.Code]int{
+	errcode.Invalid: 400, errcode.Unsupported: 400, errcode.Unauthenticated: 401, errcode.Denied: 403,
+	errcode.NotFound: 404, errcode.Conflict: 409, errcode.NotInteger: 409, errcode.Overflow: 409,
+	errcode.TooOld: 410, errcode.CheckFailed: 412, errcode.TooLarge: 413, errcode.KeyReused: 422,
+	errcode.Throttled: 429, errcode.Unavailable: 503, errcode.Undetermined: 504, errcode.Full: 507,
+	errcode.WrongMethod: 405, errcode.Changed: 412,
 }
 
 // fail answers with an error. In a stream that has begun, it is the last event.
 func (c *call) fail(err error) {
 	answer := *kvclient.AsError(err)
-	if data := c.state.Cluster.Data; answer.Code == kvclient.Unsupported && data == registration.RawData {
+	if answer.Code == errcode.Conflict && !c.need.write { // a read that has waited for a lock is promised a 503
+		answer.Code = errcode.Unavailable
+	}
+	if data := c.state.Cluster.Data; answer.Code == errcode.Unsupported && data == registration.RawData {
 		if !strings.Contains(answer.Text, data.WayToChange()) {
 			answer.Text += "; this cluster holds raw keys, and to change that, " + data.WayToChange()
 		}
 	}
 	text, _ := json.Marshal(answer) // strings and numbers always encode
-	temporary := answer.Code == kvclient.Busy || answer.Code == kvclient.Unavailable
+	temporary := answer.Code == errcode.Throttled || answer.Code == errcode.Unavailable
 	if c.status == 0 && temporary && c.serverSentEvents() { // a browser never reconnects after an error status
 		c.beginStream()
 	}
 	if c.status != 0 {
 		id := ""
-		if answer.Code == kvclient.TooOld {
+		if answer.Code == errcode.TooOld {
 			id = tooOldID
 		}
 		_ = c.sendEvent(id, func() { c.write(string(text)) }) // the stream ends anyway
@@ -294,7 +298,7 @@ func (c *call) fail(err error) {
 	if temporary {
 		h.Set("Retry-After", "1")
 	}
-	if answer.Code == kvclient.Unauthenticated {
+	if answer.Code == errcode.Unauthenticated {
 		h.Set("WWW-Authenticate", "Bearer")
 	}
 	if c.body == nil && c.r.ContentLength != 0 && c.r.ProtoMajor == 1 { // else the server waits for the body first

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/form"
 )
 
@@ -53,7 +53,7 @@ func TestAPartOfAValueIsRefused(t *testing.T) {
 	c := testCall(nil, "PUT", "/v1/keys/a")
 	c.r.Header.Set("Content-Range", "bytes 4-7/8")
 	_, err := c.readBody(maxBody)
-	require.Equal(t, kvclient.Invalid, kvclient.CodeOf(err))
+	require.Equal(t, errcode.Invalid, errcode.Of(err))
 }
 
 func TestWrongMethods(t *testing.T) {
@@ -107,7 +107,7 @@ func TestAnEventSourceThatHasMissedChangesCloses(t *testing.T) {
 	c := testCall(first, "GET", "/v1/watch?from=5")
 	c.r.Header.Set("Accept", "text/event-stream")
 	c.beginStream()
-	c.fail(kvclient.Errorf(kvclient.TooOld, "a gap"))
+	c.fail(errcode.Errorf(errcode.TooOld, "a gap"))
 	require.Contains(t, first.Body.String(), "\nid: too_old\n")
 
 	c = testCall(second, "GET", "/v1/watch?from=5")

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/watch"
@@ -177,7 +178,7 @@ func (f *feed) notify(changes []watch.Change, all bool) {
 func (f *feed) add(b *watch.Batch, keep int) error {
 	f.name.restrict(b)
 	if len(b.Gaps) > 0 {
-		return kvclient.Errorf(kvclient.TooOld, "keys may have changed without an event, by %s: scan again", b.Gaps[0].Cause)
+		return errcode.Errorf(errcode.TooOld, "keys may have changed without an event, by %s: scan again", b.Gaps[0].Cause)
 	}
 	v := f.view()
 	var ready []change
@@ -208,7 +209,7 @@ func (f *feed) add(b *watch.Batch, keep int) error {
 	f.publish(v, len(ready) > 0 || restarts && v.resolved > 0 || v.done)
 	f.notify(b.Changes, restarts && v.resolved > 0)
 	if f.pendingBytes > maxPending {
-		return kvclient.Errorf(kvclient.TooOld, "more than %d MiB of changes wait for the resolved timestamp, because the "+
+		return errcode.Errorf(errcode.TooOld, "more than %d MiB of changes wait for the resolved timestamp, because the "+
 			"watch is far behind or a transaction is unfinished: scan again", maxPending>>20)
 	}
 	return nil

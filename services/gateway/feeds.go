@@ -11,7 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/watch"
 )
 
@@ -67,7 +67,7 @@ func (c *call) joinFeed(prefix []byte) (*feed, error) {
 	for end := time.Now().Add(c.timeout); ; {
 		f, err := c.gateway.feeds.join(c, func(f *feed) bool { return f.name == name && f.until == 0 },
 			func() *feed { return newFeed(name, 0, 0) })
-		if kvclient.CodeOf(err) != kvclient.TooOld || time.Now().After(end) {
+		if errcode.Of(err) != errcode.TooOld || time.Now().After(end) {
 			return f, err
 		}
 		// The feed has met a gap before the call could use it, and the gap may concern only other keys.
@@ -118,10 +118,10 @@ func (f *feed) run(ctx context.Context, g *Gateway) {
 	switch {
 	case err == nil:
 	case old || behind:
-		f.fail(kvclient.Errorf(kvclient.TooOld, "%v", err))
-	case kvclient.IsDisabled(err):
+		f.fail(errcode.Errorf(errcode.TooOld, "%v", err))
+	case errcode.OfAny(err) == errcode.Disabled:
 		signal(g.states.hurry)
-		f.fail(kvclient.Errorf(kvclient.Denied, "%v", err))
+		f.fail(errcode.Errorf(errcode.Denied, "%v", err))
 	default: // also other refusals: the watcher's next request finds the reason in the gateway's state
 		signal(g.states.hurry)
 		f.fail(err)

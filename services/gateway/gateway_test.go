@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -73,28 +74,28 @@ func TestBodies(t *testing.T) {
 	} {
 		_, err := parseBody([]byte(body), form.Text)
 		require.ErrorContains(t, err, want, body)
-		require.Equal(t, kvclient.Invalid, kvclient.CodeOf(err))
+		require.Equal(t, errcode.Invalid, errcode.Of(err))
 	}
 }
 
 func TestABodyOfAnyLengthHasALimit(t *testing.T) {
 	const limit = 100 << 10
-	read := func(body io.Reader, length int) ([]byte, kvclient.Code) {
+	read := func(body io.Reader, length int) ([]byte, errcode.Code) {
 		r := &http.Request{Body: io.NopCloser(body), ContentLength: int64(length)}
 		got, err := (&call{gateway: &Gateway{limits: newLimits(0)}, r: r}).readBody(limit)
-		return got, kvclient.CodeOf(err)
+		return got, errcode.Of(err)
 	}
 	for _, size := range []int{0, 4 << 10, 4<<10 + 1, limit, limit + 1} {
 		for _, length := range []int{size, -1} {
 			sent := bytes.Repeat([]byte("v"), size)
 			got, code := read(bytes.NewReader(sent), length)
 			if size > limit {
-				require.Equal(t, kvclient.TooLarge, code)
+				require.Equal(t, errcode.TooLarge, code)
 				continue
 			}
 			require.Equal(t, sent, got)
 			_, code = read(io.MultiReader(bytes.NewReader(sent), iotest.ErrReader(io.ErrUnexpectedEOF)), length)
-			require.Equal(t, kvclient.Invalid, code, "a part of a value is never written")
+			require.Equal(t, errcode.Invalid, code, "a part of a value is never written")
 		}
 	}
 }
@@ -135,7 +136,7 @@ func TestOpenAPIHasEachRouteAndParameter(t *testing.T) {
 		require.ElementsMatch(t, r.params, names, route)
 	}
 	for code := range maps.Keys(statuses) {
-		require.Contains(t, OpenAPI, `"`+string(code)+`"`)
+		require.Contains(t, OpenAPI, `"`+code.String()+`"`)
 	}
 }
 
@@ -143,9 +144,9 @@ func TestOneCallerGetsHalf(t *testing.T) {
 	for _, half := range []usage{{requests: maxRequests / 2}, {bytes: maxBytes / 2}} {
 		l, one := newLimits(0), usage{requests: min(half.requests, 1), bytes: min(half.bytes, 1)}
 		require.NoError(t, l.take("ann", half))
-		require.Equal(t, kvclient.Busy, kvclient.CodeOf(l.take("ann", one)))
+		require.Equal(t, errcode.Throttled, errcode.Of(l.take("ann", one)))
 		require.NoError(t, l.take("bob", half))
-		require.Equal(t, kvclient.Busy, kvclient.CodeOf(l.take("eve", one)))
+		require.Equal(t, errcode.Throttled, errcode.Of(l.take("eve", one)))
 		require.NoError(t, l.take("ann", usage{}.minus(half)))
 		require.NoError(t, l.take("eve", one))
 		l.forgetIdle()
@@ -158,15 +159,15 @@ func TestTokensAndTheAgeOfGrants(t *testing.T) {
 	s := newState(api.Gateway{AllowedNames: []string{"ann"}, Tokens: []api.Token{
 		{Hash: api.TokenHash("a"), Name: "ann", Expires: 1001}, {Hash: api.TokenHash("b"), Name: "bob"},
 	}}, now)
-	code := func(at time.Time, header ...string) kvclient.Code {
+	code := func(at time.Time, header ...string) errcode.Code {
 		_, err := s.authenticate(&http.Request{Header: http.Header{"Authorization": header}}, at)
-		return kvclient.CodeOf(err)
+		return errcode.Of(err)
 	}
 	require.Empty(t, code(now, "bearer a"))
-	require.Equal(t, kvclient.Unauthenticated, code(now.Add(time.Second), "Bearer a"))
-	require.Equal(t, kvclient.Unauthenticated, code(now, "Basic a"))
-	require.Equal(t, kvclient.Unauthenticated, code(now, "Bearer a", "Bearer b"))
-	require.Equal(t, kvclient.Denied, code(now, "Bearer b"), "cert-allowed-cn")
+	require.Equal(t, errcode.Unauthenticated, code(now.Add(time.Second), "Bearer a"))
+	require.Equal(t, errcode.Unauthenticated, code(now, "Basic a"))
+	require.Equal(t, errcode.Unauthenticated, code(now, "Bearer a", "Bearer b"))
+	require.Equal(t, errcode.Denied, code(now, "Bearer b"), "cert-allowed-cn")
 
 	require.NoError(t, s.usable(true, now.Add(trustFor)))
 	require.Error(t, s.usable(true, now.Add(trustFor+1)))
@@ -206,11 +207,11 @@ func TestAFeedSendsWholeTimestamps(t *testing.T) {
 	require.Equal(t, "c d 10", event(f, 5))
 
 	err := f.add(&watch.Batch{Resolved: 11, Gaps: []watch.Gap{{}}}, keptBytes)
-	require.Equal(t, kvclient.TooOld, kvclient.CodeOf(err))
+	require.Equal(t, errcode.TooOld, errcode.Of(err))
 	require.Equal(t, "10", event(f, 10), "no event passes a gap")
 	large := changed("e", 20, 1<<20)
 	err = f.add(&watch.Batch{Resolved: 10, Changes: slices.Repeat([]watch.Change{large}, 64)}, keptBytes)
-	require.Equal(t, kvclient.TooOld, kvclient.CodeOf(err))
+	require.Equal(t, errcode.TooOld, errcode.Of(err))
 }
 
 func TestARawFeedBeginsAgain(t *testing.T) {
@@ -241,7 +242,7 @@ func TestFeedsShareTheirMemory(t *testing.T) {
 	require.Equal(t, 8<<20, keep)
 	large.pendingBytes = maxFeedBytes + 1
 	_, err = fs.account(large)
-	require.Equal(t, kvclient.Busy, kvclient.CodeOf(err))
+	require.Equal(t, errcode.Throttled, errcode.Of(err))
 	_, err = fs.account(small)
 	require.NoError(t, err)
 }
@@ -249,9 +250,9 @@ func TestFeedsShareTheirMemory(t *testing.T) {
 func TestOneCallerLeavesWatchersAndFeedsToOthers(t *testing.T) {
 	l := newLimits(0)
 	require.NoError(t, l.take("ann", usage{watchers: ownWatchers}))
-	require.Equal(t, kvclient.Busy, kvclient.CodeOf(l.take("ann", usage{watchers: 1})))
+	require.Equal(t, errcode.Throttled, errcode.Of(l.take("ann", usage{watchers: 1})))
 	require.NoError(t, l.take("bob", usage{watchers: maxWatchers - ownWatchers}))
-	require.Equal(t, kvclient.Busy, kvclient.CodeOf(l.take("eve", usage{watchers: 1})))
+	require.Equal(t, errcode.Throttled, errcode.Of(l.take("eve", usage{watchers: 1})))
 
 	ended, end := context.WithCancel(t.Context())
 	end()
@@ -263,11 +264,11 @@ func TestOneCallerLeavesWatchersAndFeedsToOthers(t *testing.T) {
 	for range ownFeeds {
 		fs.all = append(fs.all, &feed{membership: membership{starter: "ann", users: 1}})
 	}
-	start := func(caller string) kvclient.Code {
+	start := func(caller string) errcode.Code {
 		_, err := fs.catchUp(caller, feedName{prefix: caller}, 1, 2)
-		return kvclient.CodeOf(err)
+		return errcode.Of(err)
 	}
-	require.Equal(t, kvclient.Busy, start("ann"))
+	require.Equal(t, errcode.Throttled, start("ann"))
 	require.Empty(t, start("bob"))
 	fs.leave(fs.all[0])
 	require.Empty(t, start("ann"))

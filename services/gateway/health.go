@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -29,9 +29,9 @@ func (c *call) health() error {
 	case c.state.other != nil:
 		return c.state.usable(secure, now)
 	case c.state.failsAlone(secure, now): // the reason is not for strangers
-		return kvclient.Errorf(kvclient.Unavailable, "this gateway cannot read the cluster's state: see its log")
+		return errcode.Errorf(errcode.Unavailable, "this gateway cannot read the cluster's state: see its log")
 	case c.gateway.cutOff.Load():
-		return kvclient.Errorf(kvclient.Unavailable, "this gateway reaches no store, although stores run: see its log")
+		return errcode.Errorf(errcode.Unavailable, "this gateway reaches no store, although stores run: see its log")
 	}
 	c.begin(http.StatusOK, jsonType)
 	c.write(`{"health":"true"}` + "\n")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/errcode"
 )
 
 // maxGrantBody limits the body of POST /leases.
@@ -102,11 +103,11 @@ func (c *call) grantLease() error {
 		TTL string `json:"ttl"`
 	}
 	if err := decode(bytes.TrimPrefix(body, []byte(byteOrderMark)), &fields); err != nil {
-		return kvclient.Errorf(kvclient.Invalid, `the body is not {"ttl":"10s"}: %.300s`, err)
+		return errcode.Errorf(errcode.Invalid, `the body is not {"ttl":"10s"}: %.300s`, err)
 	}
 	ttl, err := parseTTL(fields.TTL)
 	if err != nil {
-		return kvclient.Errorf(kvclient.Invalid, "%v", err)
+		return errcode.Errorf(errcode.Invalid, "%v", err)
 	}
 	return c.answerLease(c.client.Grant(c.limited(), ttl))
 }

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 )
 
 // The limits of all calls in progress. One caller gets half of the requests and of the bytes.
@@ -81,7 +81,7 @@ func newLimits(perSecond int) *limits {
 }
 
 func busy(format string, args ...any) error {
-	return kvclient.Errorf(kvclient.Busy, "this gateway has reached its limit of "+format+": try again later", args...)
+	return errcode.Errorf(errcode.Throttled, "this gateway has reached its limit of "+format+": try again later", args...)
 }
 
 // take adds to the usage of a caller, unless that exceeds a limit. It never waits. A negative usage

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"maps"
 	"math"
 	"net/http"
 	"slices"
@@ -10,7 +11,9 @@ import (
 
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/wait"
+	"github.com/shoal-kv/shoal/internal/waitline"
 )
 
 // The puts that wait for a lock at one gateway form a line. Only the first one waits in the queue of the
@@ -27,80 +30,61 @@ const (
 	checkLeasesEvery, checkLeasesShare, checkLeasesTimeout = 250 * time.Millisecond, 10, 5 * time.Second
 )
 
-// lockLines has the waiters by key, in the order of their arrival.
+// lockLines has a line for each key, and finds the waiters by their leases.
 type lockLines struct {
-	mu    sync.Mutex
-	byKey map[string][]lockWaiter
+	byKey   waitline.Lines[string]
+	mu      sync.Mutex
+	byLease map[lease.ID][]*place
 }
 
-type lockWaiter struct {
-	lease lease.ID
-	// turn is closed when the waiter may ask the store.
-	turn chan struct{}
-}
-
-// giveTurn must be called with the lines' mu.
-func (w lockWaiter) giveTurn() {
-	if !isClosed(w.turn) {
-		close(w.turn)
-	}
-}
+type place = waitline.Place[string]
 
 // join appends a waiter to the line of a key.
-func (l *lockLines) join(key string, id lease.ID) (lockWaiter, error) {
+func (l *lockLines) join(key string, id lease.ID) (*place, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.byKey[key]) >= maxWaiters {
-		return lockWaiter{}, busy("%d waiters for one lock", maxWaiters)
+	if l.byKey.Len(key) >= maxWaiters {
+		return nil, busy("%d waiters for one lock", maxWaiters)
 	}
-	if l.byKey == nil {
-		l.byKey = make(map[string][]lockWaiter)
+	if l.byLease == nil {
+		l.byLease = make(map[lease.ID][]*place)
 	}
-	w := lockWaiter{id, make(chan struct{})}
-	if l.byKey[key] = append(l.byKey[key], w); len(l.byKey[key]) == 1 {
-		close(w.turn)
-	}
-	return w, nil
+	p := l.byKey.Join(key, 1)
+	l.byLease[id] = append(l.byLease[id], p)
+	return p, nil
 }
 
 // leave removes a waiter, and lets the first one try. If the waiter has got the lock, the others with its
 // lease try too: a client that has repeated its request must not wait for a lock that it holds.
-func (l *lockLines) leave(key string, w lockWaiter, holds bool) {
+func (l *lockLines) leave(p *place, id lease.ID, holds bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	rest := slices.DeleteFunc(l.byKey[key], func(other lockWaiter) bool { return other == w })
-	if l.byKey[key] = rest; len(rest) == 0 {
-		delete(l.byKey, key)
+	p.Leave()
+	l.byLease[id] = slices.DeleteFunc(l.byLease[id], func(other *place) bool { return other == p })
+	if len(l.byLease[id]) == 0 {
+		delete(l.byLease, id)
 	}
-	for i, other := range rest {
-		if i == 0 || holds && other.lease == w.lease {
-			other.giveTurn()
+	for _, other := range l.byLease[id] {
+		if holds && other.Name == p.Name {
+			other.Admit()
 		}
 	}
 }
 
 // leases returns the leases of all waiters.
-func (l *lockLines) leases() (ids []lease.ID) {
+func (l *lockLines) leases() []lease.ID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, line := range l.byKey {
-		for _, w := range line {
-			ids = append(ids, w.lease)
-		}
-	}
-	slices.Sort(ids)
-	return slices.Compact(ids)
+	return slices.Sorted(maps.Keys(l.byLease))
 }
 
-// wake lets the waiters with these leases try at once. The IDs are sorted.
+// wake lets the waiters with these leases try at once.
 func (l *lockLines) wake(ids []lease.ID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, line := range l.byKey {
-		for _, w := range line {
-			if _, found := slices.BinarySearch(ids, w.lease); found {
-				w.giveTurn()
-			}
+	for _, id := range ids {
+		for _, p := range l.byLease[id] {
+			p.Admit()
 		}
 	}
 }
@@ -125,89 +109,65 @@ func takesLock(r *kvclient.Request) bool {
 	return r.Ops[0].Lease != 0 && len(r.Checks) == 1 && r.Checks[0].Condition == kvclient.Absent
 }
 
-// locker is a call that waits for a lock.
-type locker struct {
-	*call
-	request *kvclient.Request
-	waiter  *kvclient.LockWaiter
-	// over fires when the time to wait is over.
-	over <-chan time.Time
-}
-
 // lock applies a put as soon as its key is absent.
 func (c *call) lock(r *kvclient.Request, timeout time.Duration) (res kvclient.Result, err error) {
 	switch put := r.Ops[0]; {
 	case !takesLock(r):
-		return res, kvclient.Errorf(kvclient.Invalid, "a put with wait takes a lock, and needs a lease and If-None-Match: *")
+		return res, errcode.Errorf(errcode.Invalid, "a put with wait takes a lock, and needs a lease and If-None-Match: *")
 	case len(put.Value) > maxLockValue:
-		return res, kvclient.Errorf(kvclient.TooLarge, "the value of a lock has at most %d KiB", maxLockValue>>10)
+		return res, errcode.Errorf(errcode.TooLarge, "the value of a lock has at most %d KiB", maxLockValue>>10)
 	}
-	l := locker{call: c, request: r, over: time.After(timeout)}
+	attempt := func(how kvclient.Locking) (err error) {
+		r.Locking = how
+		res, err = c.apply(r, kvclient.Level{})
+		return err
+	}
 	if timeout == 0 {
-		return l.try(kvclient.LastTry)
+		err = attempt(kvclient.LastTry)
+		return res, err
 	}
 	if err := r.Validate(c.client.Raw()); err != nil {
 		return res, err
 	}
-	key := r.Ops[0].Key
-	w, err := c.client.locks.join(string(key), r.Ops[0].Lease)
+	p, err := c.client.locks.join(string(r.Ops[0].Key), r.Ops[0].Lease)
 	if err != nil {
 		return res, err
 	}
-	l.waiter = c.client.NewLockWaiter(key)
-	defer func() { c.client.locks.leave(string(key), w, err == nil) }()
-	if res, err = l.takeInTurn(w.turn); err != nil {
-		l.waiter.Leave(c.r.Context())
-	}
+	defer func() { c.client.locks.leave(p, r.Ops[0].Lease, err == nil) }()
+	err = c.awaitLock(p, timeout, attempt)
 	return res, err
 }
 
-// takeInTurn waits until turn is closed, and then in the store's queue.
-func (l *locker) takeInTurn(turn <-chan struct{}) (kvclient.Result, error) {
-	if !isClosed(turn) {
-		if res, err := l.try(kvclient.Yield); err != kvclient.ErrTaken {
-			return res, err
+// awaitLock waits in the gateway's line, and then in the store's queue.
+func (c *call) awaitLock(p *place, timeout time.Duration, attempt func(kvclient.Locking) error) error {
+	waiter := c.client.NewLockWaiter([]byte(p.Name))
+	waiting, cancel := context.WithTimeout(c.r.Context(), timeout)
+	defer cancel()
+	defer context.AfterFunc(c.gateway.draining, cancel)()
+	last := kvclient.ErrTaken
+	try := func(how kvclient.Locking) error {
+		last = c.interrupted()
+		if last == nil {
+			last = attempt(how)
 		}
-		if over, err := l.await(turn, l.over); over || err != nil {
-			return l.giveUp(err)
+		return last
+	}
+	if p.Ready() != nil {
+		over := time.After(timeout)
+		if err := try(kvclient.Yield); err != kvclient.ErrTaken {
+			return err
+		}
+		if _, err := c.await(p.Ready(), over); err != nil {
+			return err
 		}
 	}
-	for {
-		how, over, err := l.next()
-		if over || err != nil {
-			return l.giveUp(err)
-		}
-		if res, err := l.try(how); err != kvclient.ErrTaken {
-			return res, err
-		}
+	if waiting.Err() == nil {
+		_ = waiter.Acquire(waiting, try) // it ends with the last attempt's result, or with the time to wait
 	}
-}
-
-// next is LockWaiter.Next, but also ends when the time is over or the call is interrupted.
-func (l *locker) next() (how kvclient.Locking, over bool, err error) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(l.r.Context()))
-	answered := make(chan struct{})
-	go func() {
-		defer close(answered)
-		how, _ = l.waiter.Next(ctx) // it fails only after cancel
-	}()
-	over, err = l.await(answered, l.over)
-	cancel()
-	<-answered
-	return how, over, err
-}
-
-func (l *locker) try(how kvclient.Locking) (kvclient.Result, error) {
-	l.request.Locking = how
-	return l.apply(l.request, kvclient.Level{})
-}
-
-// giveUp ends a wait that was interrupted with an error, or whose time is over.
-func (l *locker) giveUp(err error) (kvclient.Result, error) {
-	if err != nil {
-		return kvclient.Result{}, err
+	if last != kvclient.ErrTaken {
+		return last
 	}
-	return l.try(kvclient.LastTry)
+	return try(kvclient.LastTry)
 }
 
 // awaitTurn serves /turn, for a client that takes a lock with a transaction of its own. If that client only
@@ -221,7 +181,7 @@ func (c *call) awaitTurn() error {
 		return err
 	}
 	if c.client.Raw() {
-		return kvclient.Errorf(kvclient.Unsupported, "raw keys have no locks")
+		return errcode.Errorf(errcode.Unsupported, "raw keys have no locks")
 	}
 	c.client.AwaitLockTurn(c.r.Context(), key, waited)
 	c.begin(http.StatusNoContent, "")

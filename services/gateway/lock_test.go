@@ -8,7 +8,7 @@ import (
 	"github.com/shoal-kv/shoal/client/lease"
 )
 
-func lineOf(t *testing.T, leases ...lease.ID) (lines *lockLines, waiters []lockWaiter) {
+func lineOf(t *testing.T, leases ...lease.ID) (lines *lockLines, waiters []*place) {
 	lines = new(lockLines)
 	for _, id := range leases {
 		w, err := lines.join("k", id)
@@ -22,19 +22,20 @@ func TestTheWaitersForALockTakeTurns(t *testing.T) {
 	lines, waiters := lineOf(t, make([]lease.ID, maxWaiters)...)
 	_, err := lines.join("k", 1)
 	require.ErrorContains(t, err, "1000 waiters for one lock")
-	lines.leave("k", waiters[1], false)
-	require.False(t, isClosed(waiters[2].turn))
-	lines.leave("k", waiters[0], false)
+	lines.leave(waiters[1], 0, false)
+	require.False(t, isClosed(waiters[2].Ready()))
+	lines.leave(waiters[0], 0, false)
 	for _, w := range waiters[2:] {
-		require.True(t, isClosed(w.turn))
-		lines.leave("k", w, false)
+		require.True(t, isClosed(w.Ready()))
+		lines.leave(w, 0, false)
 	}
-	require.Empty(t, lines.byKey)
+	require.Empty(t, lines.byLease)
+	require.Zero(t, lines.byKey.Len("k"))
 }
 
 func TestARepeatedRequestDoesNotWaitForItsOwnLock(t *testing.T) {
 	lines, waiters := lineOf(t, 1, 2, 3, 1)
-	lines.leave("k", waiters[0], true)
-	require.True(t, isClosed(waiters[3].turn))
-	require.False(t, isClosed(waiters[2].turn))
+	lines.leave(waiters[0], 1, true)
+	require.True(t, isClosed(waiters[3].Ready()))
+	require.False(t, isClosed(waiters[2].Ready()))
 }

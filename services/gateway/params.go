@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/config"
@@ -61,7 +62,7 @@ func (p *params) fail(err error) {
 }
 
 func (p *params) invalid(format string, args ...any) {
-	p.fail(kvclient.Errorf(kvclient.Invalid, format, args...))
+	p.fail(errcode.Errorf(errcode.Invalid, format, args...))
 }
 
 func (p *params) has(name string) bool { return p.values.Has(name) }

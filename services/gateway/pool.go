@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 )
 
 // pool lets calls share what is expensive to open: clients and feeds. It opens its members on demand, and
@@ -105,7 +105,7 @@ func (p *pool[M]) join(c *call, fits func(M) bool, create func() M) (none M, err
 		case <-opened:
 		case <-c.limited().Done():
 			p.leave(m)
-			return none, kvclient.Errorf(kvclient.Unavailable, "the gateway is still connecting to the cluster: try again")
+			return none, errcode.Errorf(errcode.Unavailable, "the gateway is still connecting to the cluster: try again")
 		}
 	}
 	if err := m.failure(); err != nil {

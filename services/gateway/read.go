@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/userdata"
 )
@@ -44,7 +45,7 @@ func (c *call) snapshot(l kvclient.Level) (context.Context, kvclient.Snapshot, e
 	h, consistency := c.w.Header(), "linearizable"
 	if c.beginsTransaction() {
 		if c.client.Raw() {
-			return ctx, s, kvclient.Errorf(kvclient.Unsupported, "raw keys have no transactions")
+			return ctx, s, errcode.Errorf(errcode.Unsupported, "raw keys have no transactions")
 		}
 		h.Set("Shoal-Transaction", transactionID(s.TS))
 	}
@@ -89,7 +90,7 @@ func (c *call) getKey() error {
 	case err != nil:
 		return err
 	case v.Value == nil:
-		return kvclient.Errorf(kvclient.NotFound, "there is no %.100q", userdata.Key(key))
+		return errcode.Errorf(errcode.NotFound, "there is no %.100q", userdata.Key(key))
 	case !known.match(&v):
 		if err := c.hold(v.Memory()); err != nil {
 			return err

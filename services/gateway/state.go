@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/client"
-	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -138,11 +138,11 @@ func signal(ch chan<- struct{}) {
 // been revoked.
 func (s *state) usable(secure bool, now time.Time) error {
 	if s.other != nil {
-		return kvclient.Errorf(kvclient.Unavailable, "%v: finish `shoal ctl restore`, or restart this gateway to serve "+
+		return errcode.Errorf(errcode.Unavailable, "%v: finish `shoal ctl restore`, or restart this gateway to serve "+
 			"the other cluster as it is", s.other)
 	}
 	if s.read.IsZero() || secure && now.Sub(s.read) > trustFor {
-		return kvclient.Errorf(kvclient.Unavailable, "this gateway cannot read the cluster's state: %v", s.err)
+		return errcode.Errorf(errcode.Unavailable, "this gateway cannot read the cluster's state: %v", s.err)
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ type space struct {
 // space returns the space that a path names. mode is empty without a keyspace.
 func (s *state) space(name, mode string) (space, error) {
 	if s.Cluster.Emptying != 0 { // a write would wait for the end of the change, and then choose the old kind
-		return space{}, kvclient.Errorf(kvclient.Unavailable, "the cluster is giving up its kind of data: try again soon")
+		return space{}, errcode.Errorf(errcode.Unavailable, "the cluster is giving up its kind of data: try again soon")
 	}
 	data := s.Cluster.Data
 	if mode == "" {
@@ -186,13 +186,13 @@ func (s *state) space(name, mode string) (space, error) {
 	}
 	switch {
 	case data != "" && data != registration.KeyspaceData:
-		return space{}, outdated{kvclient.Errorf(kvclient.Unsupported,
+		return space{}, outdated{errcode.Errorf(errcode.Unsupported,
 			"this cluster holds %s data and has no keyspaces: use the paths directly below /v1", data)}
 	case found.Name != name:
-		return space{}, outdated{kvclient.Errorf(kvclient.Invalid,
+		return space{}, outdated{errcode.Errorf(errcode.Invalid,
 			"there is no keyspace %.100q: `shoal ctl keyspace list` shows all", name)}
 	case found.Disabled:
-		return space{}, outdated{kvclient.Errorf(kvclient.Denied, "keyspace %q is disabled", name)}
+		return space{}, outdated{errcode.Errorf(errcode.Denied, "keyspace %q is disabled", name)}
 	}
 	return space{cluster: s.id, keyspace: name, id: found.ID, raw: mode == "raw"}, nil
 }

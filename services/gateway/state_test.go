@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -27,5 +28,5 @@ func TestAGatewayCannotMissThatTheKindIsGivenUp(t *testing.T) {
 	s.Cluster.Emptying = 1
 	require.True(t, s.kindMayChange())
 	_, err := s.space("", "")
-	require.Equal(t, kvclient.Unavailable, kvclient.CodeOf(err))
+	require.Equal(t, errcode.Unavailable, kvclient.AsError(err).Code)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
@@ -47,7 +48,7 @@ func (c *call) watch() error {
 	wait := p.duration("wait", 0, maxWait)
 	w.at = p.timestamp("from", p.values.Get("from"), p.has("from"))
 	if last := c.r.Header.Get("Last-Event-ID"); last == tooOldID {
-		p.fail(kvclient.Errorf(kvclient.TooOld, "this watch has missed changes: scan again, and begin a new watch from there"))
+		p.fail(errcode.Errorf(errcode.TooOld, "this watch has missed changes: scan again, and begin a new watch from there"))
 	} else if last != "" {
 		w.at = p.timestamp("Last-Event-ID", last, true)
 	}
@@ -55,7 +56,7 @@ func (c *call) watch() error {
 		return err
 	}
 	if w.client.Raw() && (w.at != 0 || wait > 0) {
-		return kvclient.Errorf(kvclient.Unsupported,
+		return errcode.Errorf(errcode.Unsupported,
 			"raw keys have no history, so their watches have neither from nor wait: use a stream, or /keys/KEY?wait")
 	}
 	defer func() {

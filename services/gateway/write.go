@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/shoal-kv/shoal/client/kvclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 )
 
 // maxIdempotencyKey limits the length of the header.
@@ -80,9 +81,9 @@ func (c *call) apply(r *kvclient.Request, level kvclient.Level) (res kvclient.Re
 	var ctx context.Context
 	switch {
 	case r.TTL > 0 && c.client.Raw() && !c.expires():
-		err = kvclient.Errorf(kvclient.Unsupported, "a ttl needs raw keys in a keyspace, or stores with storage.enable-ttl")
+		err = errcode.Errorf(errcode.Unsupported, "a ttl needs raw keys in a keyspace, or stores with storage.enable-ttl")
 	case c.client.Raw() && c.route == "POST atomic":
-		err = kvclient.Errorf(kvclient.Unsupported, "raw keys have no transactions: use If-Match for one key, or /batch")
+		err = errcode.Errorf(errcode.Unsupported, "raw keys have no transactions: use If-Match for one key, or /batch")
 	case r.Writes():
 		ctx = c.limited()
 	default:
@@ -99,7 +100,7 @@ func (c *call) apply(r *kvclient.Request, level kvclient.Level) (res kvclient.Re
 
 // countUndetermined returns its argument.
 func (c *call) countUndetermined(err error) error {
-	if kvclient.CodeOf(err) == kvclient.Undetermined {
+	if errcode.Of(err) == errcode.Undetermined {
 		c.gateway.metrics.undetermined.Inc()
 	}
 	return err

@@ -11,6 +11,7 @@ import (
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/receipt"
@@ -74,7 +75,7 @@ func (k *keyspace) fail(ctx context.Context, err error) {
 	k.warnings.Do(func() { k.log.Warn("leases cannot be ended at present", zap.Error(err)) })
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.last.Error, k.failed = string(kvclient.CodeOf(err)), time.Now()
+	k.last.Error, k.failed = errcode.Of(err).String(), time.Now()
 }
 
 // run sweeps until ctx ends. It calls started once the keyspace is likely to keep its mark.

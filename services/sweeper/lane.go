@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/errcode"
 )
 
 // lane is how one index is swept.
@@ -92,7 +92,7 @@ func (s quickStore) Commit(ctx context.Context, start uint64, writes []lease.Row
 	defer cancel()
 	err := s.Store.Commit(ctx, start, writes)
 	if err == lease.ErrConflict && ctx.Err() != nil {
-		return kvclient.Errorf(kvclient.Conflict, "another transaction has locked a key that must be deleted")
+		return errcode.Errorf(errcode.Conflict, "another transaction has locked a key that must be deleted")
 	}
 	return err
 }

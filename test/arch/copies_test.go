@@ -22,6 +22,7 @@ var singles = []struct {
 		"wait.Sleep",
 	},
 	{`\b(?:wait|pause|delay|backoff) = min\(2 ?\*`, "pause = min(2*pause, most)", nil, "wait.Backoff"},
+	{`keyclient\.Commit\{`, "keyclient.Commit{Start: start}", nil, "keyclient.Txn"},
 	{`map\[\w+\]\*grpc\.ClientConn`, "map[string]*grpc.ClientConn", []string{"rpc/conns.go"}, "rpc.Conns"},
 	{`"configuration file %s"`, `"configuration file %s"`, []string{"kv/config/config.go"}, "config.Load"},
 	{`toml:"allowed-hosts"`, `toml:"allowed-hosts"`, []string{"cli/daemon", "kv/config"}, "daemon.Security"},
@@ -37,7 +38,8 @@ func TestNoCopies(t *testing.T) {
 		pattern := regexp.MustCompile(s.pattern)
 		require.Regexp(t, pattern, s.sample)
 		eachFile(t, func(name string, source []byte) {
-			product := floorOf(name) >= 0 && strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go")
+			onFloor := floorOf(name) >= 0 || !strings.Contains(name, "/")
+			product := onFloor && strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go")
 			if product && !under(name, "sim") && !underAny(name, s.homes) && pattern.Match(source) {
 				t.Errorf("%s has %q: use %s", name, pattern.Find(source), s.use)
 			}

@@ -8,9 +8,10 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
+	"github.com/shoal-kv/shoal/internal/waitline"
 )
 
-// readKind is a kind of read that takes turns.
+// readKind is a kind of read that has a limit.
 type readKind uint8
 
 const (
@@ -35,11 +36,11 @@ func kindOf(req keyclient.Request) readKind {
 // valuesAtOnce limits the reads of each kind that wait for one region, because the size of an answer is
 // unknown until it has arrived. When a value of 8 MiB changes, its 10,000 long polls would otherwise ask for
 // 80 GiB at once. Scans and batches count as if they were in their first step. Half as many again may wait
-// for all regions of a store, so a region that hangs leaves turns to the others.
+// for all regions of a store, so a region that hangs leaves room for the others.
 const valuesAtOnce = 32
 
-// readLine names the reads that take turns. A store that hangs must not delay the reads at other stores, and
-// a region without a leader must not delay stale reads.
+// readLine names the reads that share a limit. A store that hangs must not delay the reads at other stores,
+// and a region without a leader must not delay stale reads.
 type readLine struct {
 	// region is 0 in the line for the whole store.
 	store, region uint64
@@ -58,15 +59,15 @@ func (l readLine) width() int {
 	return width
 }
 
-// readTurns is an Env whose reads take turns.
-type readTurns struct {
+// readLimits is an Env that limits the reads in progress.
+type readLimits struct {
 	keyclient.Env
-	reads queue[readLine]
+	reads waitline.Lines[readLine]
 }
 
 // Exchange implements keyclient.Env. All callers enter their lines in the same order, the regions before the
 // stores, so that no cycle of waits can form.
-func (t *readTurns) Exchange(ctx context.Context, calls []keyclient.Call) {
+func (t *readLimits) Exchange(ctx context.Context, calls []keyclient.Call) {
 	lines := make([]readLine, 0, 2)
 	for i := range calls {
 		if kind, to := kindOf(calls[i].Request), calls[i].Request.GetContext(); kind != noRead {
@@ -78,14 +79,14 @@ func (t *readTurns) Exchange(ctx context.Context, calls []keyclient.Call) {
 		return cmp.Or(cmp.Compare(b.region, a.region), cmp.Compare(a.store, b.store))
 	})
 	for _, l := range slices.Compact(lines) {
-		release, err := t.reads.take(ctx, l, l.width())
-		if err != nil {
+		place := t.reads.Join(l, l.width())
+		defer place.Leave()
+		if !place.Wait(ctx) {
 			for i := range calls {
-				calls[i].Err, calls[i].Unsent = err, true
+				calls[i].Err, calls[i].Unsent = ctx.Err(), true
 			}
 			return
 		}
-		defer release()
 	}
 	t.Env.Exchange(ctx, calls)
 }

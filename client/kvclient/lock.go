@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
+	"github.com/shoal-kv/shoal/client/lease"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/atomicpb"
@@ -30,10 +32,10 @@ const firstLockPause, longestLockPause = 2 * time.Millisecond, 100 * time.Millis
 // queueTimeout limits a request to the queue. It is longer than the store's timeout of half a second.
 const queueTimeout = time.Second
 
-// NewTicket returns the present time as a position in the queue of a key. It is the scheduler's time, because
+// newTicket returns the present time as a position in the queue of a key. It is the scheduler's time, because
 // a machine whose clock is behind would always be first. Random bits distinguish the tickets of one
 // millisecond.
-func (c *Client) NewTicket() uint64 {
+func (c *Client) newTicket() uint64 {
 	newest, age := c.conn.Newest()
 	now := timestamp.Physical(newest) + age.Milliseconds()
 	return timestamp.Compose(now, rand.Int64N(1<<timestamp.LogicalBits))
@@ -43,7 +45,7 @@ func (c *Client) NewTicket() uint64 {
 func (c *Client) NewLockWaiter(key []byte) *LockWaiter {
 	return &LockWaiter{
 		keys:    c.keys,
-		request: atomicpb.QueueRequest{Key: bytes.Clone(key), Ticket: c.NewTicket()},
+		request: atomicpb.QueueRequest{Key: bytes.Clone(key), Ticket: c.newTicket()},
 		pauses:  wait.Backoff{First: firstLockPause, Longest: longestLockPause},
 	}
 }
@@ -61,7 +63,7 @@ func (w *LockWaiter) Next(ctx context.Context) (Locking, error) {
 	w.request.Action = atomicpb.Wait
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return 0, Classify(err)
+		return 0, err
 	case answer == atomicpb.NotYet:
 		return Yield, nil
 	case answer == atomicpb.NotQueued && !first:
@@ -71,18 +73,57 @@ func (w *LockWaiter) Next(ctx context.Context) (Locking, error) {
 	return Try, nil
 }
 
-// Leave must be called if the caller ends without the lock. Otherwise the next waiter may lose half a second.
-// It does not wait for the store.
-func (w *LockWaiter) Leave(ctx context.Context) {
-	if w.request.Action != atomicpb.Ask {
-		w.keys.LeaveQueue(ctx, w.request)
+// Acquire calls attempt whenever Next allows it, until its result is not ErrTaken. It returns ErrTaken if ctx
+// ends after an attempt has found the lock taken. The waiter keeps its position for another call.
+func (w *LockWaiter) Acquire(ctx context.Context, attempt func(Locking) error) error {
+	for taken := false; ; taken = true {
+		how, err := w.Next(ctx)
+		if err == nil {
+			err = attempt(how)
+		}
+		if err == nil {
+			return nil
+		}
+		if err == ErrTaken && ctx.Err() == nil {
+			continue
+		}
+		w.keys.LeaveQueue(ctx, w.request) // or the next waiter may lose half a second
+		code := errcode.Of(err)
+		if taken && ctx.Err() != nil && (code == errcode.Unavailable || code == errcode.Conflict) {
+			return ErrTaken
+		}
+		return err
 	}
+}
+
+// PutLock makes one attempt to write an absent key with a lease.
+func (c *Client) PutLock(ctx context.Context, key, value []byte, id lease.ID, how Locking) (Result, error) {
+	put := Op{Kind: Put, Key: key, Value: value, Lease: id}
+	return c.Apply(ctx, &Request{Checks: []Check{{Key: key, Condition: Absent}}, Ops: []Op{put}, Locking: how})
+}
+
+// IsLockLost reports whether a lock's key no longer has the version of its token.
+func (c *Client) IsLockLost(ctx context.Context, key []byte, token uint64) (bool, error) {
+	row, err := c.keys.GetPresent(ctx, key)
+	return err == nil && row.Version != token, err
+}
+
+// checkLockEvery is the pause between two reads of a held lock's key.
+const checkLockEvery = 250 * time.Millisecond
+
+// AwaitLockLoss reports whether a lock is lost before ctx ends. The renewals of its lease cannot show that,
+// because they succeed also after somebody has deleted the key.
+func (c *Client) AwaitLockLoss(ctx context.Context, key []byte, token uint64) (lost bool) {
+	for !lost && wait.Sleep(ctx, checkLockEvery) {
+		lost, _ = c.IsLockLost(ctx, key, token) // in an outage, the renewals decide
+	}
+	return lost
 }
 
 // AwaitLockTurn is one wait in the queue of a lock, for a caller that keeps no LockWaiter because it is
 // another program. waited is how long that caller has wanted the lock. The caller's attempt reports errors.
 func (c *Client) AwaitLockTurn(ctx context.Context, key []byte, waited time.Duration) {
-	ticket := c.NewTicket() - timestamp.Span(min(waited, longestLockWait))
+	ticket := c.newTicket() - timestamp.Span(min(waited, longestLockWait))
 	request := atomicpb.QueueRequest{Key: bytes.Clone(key), Ticket: ticket, Action: atomicpb.Wait}
 	limited, cancel := context.WithTimeout(ctx, queueTimeout)
 	defer cancel()
