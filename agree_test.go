@@ -12,21 +12,19 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal"
-	"github.com/shoal-kv/shoal/client/keyclient"
-	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/local"
 	"github.com/shoal-kv/shoal/shoaltest"
 	"github.com/shoal-kv/shoal/test/testkit/connect"
 )
 
-// Package shoal and the gateway give the same answers about keys that neither would write by default.
+// Package shoal and the gateway give the same answers about unusual keys.
 func TestTheInterfacesAgree(t *testing.T) {
 	c := shoaltest.Start(t, shoaltest.Stores(1), shoaltest.HTTP(), func(o *local.Options) {
 		o.Config = config.NewTestConfig()
 		o.Config.Storage.MaxKeySize = 16 * config.KiB
 	})
-	db, cluster, ctx := open(t, c), connect.To(t, c.PD()), t.Context()
+	db, ctx := open(t, c), t.Context()
 	require.NoError(t, db.Put(ctx, []byte("first"), []byte("1")))
 	status := func(method, key string, header ...string) int {
 		req, err := http.NewRequestWithContext(ctx, method, c.HTTP()+"/v1/keys/"+key, strings.NewReader("new"))
@@ -41,16 +39,7 @@ func TestTheInterfacesAgree(t *testing.T) {
 	}
 
 	t.Run("an empty value exists", func(t *testing.T) {
-		kv, err := kvclient.Open(ctx, cluster, kvclient.Options{})
-		require.NoError(t, err)
-		defer kv.Close(ctx)
-		txn := kv.Keys().Begin()
-		require.NoError(t, txn.Write(keyclient.Write{Key: []byte("empty"), Value: []byte{}}))
-		_, err = txn.Commit(ctx, false)
-		require.NoError(t, err)
-
-		_, err = db.Get(ctx, []byte("empty"))
-		require.NoError(t, err)
+		require.NoError(t, db.Put(ctx, []byte("empty"), nil))
 		require.Equal(t, http.StatusOK, status("GET", "empty"))
 		require.Equal(t, http.StatusPreconditionFailed, status("PUT", "empty", "If-None-Match", "*"))
 	})

@@ -1,20 +1,18 @@
 package shoal
 
 import (
-	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
-	"iter"
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/shoal-kv/shoal/client"
-	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/internal/errcode"
-	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/internal/waitline"
 	"github.com/shoal-kv/shoal/rpc"
@@ -28,6 +26,9 @@ type Options struct {
 	// replaced while the DB is open. If the cluster enforces grants, reads and watches need the right read in
 	// the keyspace, and all other calls the right write.
 	TLS struct{ CA, Cert, Key string }
+	// TLSConfig replaces TLS for certificates that are not in files. It needs RootCAs, and Certificates or
+	// GetClientCertificate. Without a ServerName, each server's certificate must be valid for its host.
+	TLSConfig *tls.Config
 }
 
 // DB is a connection to a cluster. It is safe for concurrent use, and concurrent calls share their messages,
@@ -39,12 +40,13 @@ type DB struct {
 	// contended has a line for each key at which transactions have had conflicts, and locks one for each lock.
 	contended, locks waitline.Lines[string]
 	hot              hotKeys
+	onAttempt        atomic.Pointer[func(context.Context, Attempt)]
 
-	// life ends at Close. mu orders that end with the start of a lease's renewals.
-	life     context.Context
-	end      context.CancelFunc
-	mu       sync.Mutex
-	renewing sync.WaitGroup
+	// life ends at Close. mu orders that end with the start of background goroutines.
+	life       context.Context
+	end        context.CancelFunc
+	mu         sync.Mutex
+	background sync.WaitGroup
 	// committing is locked for reading by each commit, so that Close can wait for them.
 	committing sync.RWMutex
 }
@@ -70,7 +72,8 @@ func Open(ctx context.Context, schedulers []string, o Options) (*DB, error) {
 		return nil, err
 	}
 	cluster, err := client.New(client.Options{
-		PD: strings.Join(schedulers, ","), Files: rpc.Files{CA: o.TLS.CA, Cert: o.TLS.Cert, Key: o.TLS.Key},
+		PD:    strings.Join(schedulers, ","),
+		Files: rpc.Files{CA: o.TLS.CA, Cert: o.TLS.Cert, Key: o.TLS.Key, Client: o.TLSConfig},
 	})
 	if err != nil {
 		return nil, errorf(ErrInvalid, "%v", err)
@@ -123,7 +126,7 @@ func (db *DB) Close() error {
 	if closed {
 		return nil
 	}
-	db.renewing.Wait()
+	db.background.Wait()
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	committed := make(chan struct{})
@@ -169,13 +172,23 @@ func (db *DB) Update(ctx context.Context, fn func(tx *Tx) error) error {
 	var previous error
 	defer held.release(ctx)
 	began, pauses := time.Now(), wait.Backoff{First: firstPause, Longest: longestPause}
-	for {
-		tx := &Tx{db: db, ctx: ctx, txn: db.kv.Keys().Begin(), turn: &held}
+	for attempt := 1; ; attempt++ {
+		tx := &Tx{db: db, ctx: ctx, txn: db.kv.Keys().Begin(), turn: &held, attempt: attempt}
+		report := db.observe(ctx, attempt)
 		if err := tx.run(fn); err != nil {
+			report(err)
 			return afterRetries(ctx, err, previous)
 		}
-		err := tx.commit(previous != nil)
+		ts, err := tx.commit()
 		held.noteCommit(tx, err)
+		report(public(ctx, err))
+		if err == nil {
+			held.release(ctx) // the functions may be slow, or use the same keys
+			for _, fn := range tx.onCommit {
+				fn(ts)
+			}
+			return nil
+		}
 		if !errcode.RolledBack(err) {
 			return afterRetries(ctx, public(ctx, err), previous)
 		}
@@ -184,6 +197,29 @@ func (db *DB) Update(ctx context.Context, fn func(tx *Tx) error) error {
 		}
 		previous = err
 	}
+}
+
+// Attempt describes one run of the function of an Update, together with its commit.
+type Attempt struct {
+	// Number is that of [Tx.Attempt].
+	Number   int
+	Duration time.Duration
+	// Err is nil after a commit. A conflict is an [*Error] with the contended key, also if another run follows.
+	Err error
+}
+
+// OnAttempt sets a function for logs, metrics or traces. Update, Put and Delete call it after each attempt,
+// with their context. It must be quick, and safe for concurrent use. nil removes it.
+func (db *DB) OnAttempt(fn func(context.Context, Attempt)) { db.onAttempt.Store(&fn) }
+
+// observe begins an attempt, and returns the function that reports its result.
+func (db *DB) observe(ctx context.Context, number int) func(error) {
+	fn := db.onAttempt.Load()
+	if fn == nil || *fn == nil {
+		return func(error) {}
+	}
+	began := time.Now()
+	return func(err error) { (*fn)(ctx, Attempt{number, time.Since(began), err}) }
 }
 
 // awaitRetry waits before the next attempt of a transaction, and reports whether ctx is still alive.
@@ -207,117 +243,6 @@ func afterRetries(ctx context.Context, err, previous error) error {
 	return err
 }
 
-// A ViewOption selects the snapshot that [DB.View] reads.
-type ViewOption func(*viewOptions)
-
-type viewOptions struct {
-	kvclient.Level
-	at bool
-}
-
-// At reads the keys as they were at a timestamp of [Tx.Timestamp] or [Batch]. After gc has passed it, by
-// default after ten minutes, the error is [ErrTooOld].
-func At(ts Timestamp) ViewOption { return func(o *viewOptions) { o.At, o.at = uint64(ts), true } }
-
-// Stale lets any replica answer, even while a majority of the stores is down. The snapshot is consistent, and
-// usually a second or two old. If it would be older than maxAge, View reads the present instead. A maxAge of
-// 0 accepts any age.
-func Stale(maxAge time.Duration) ViewOption {
-	return func(o *viewOptions) { o.Stale, o.MaxStale = true, maxAge }
-}
-
-// View runs fn once, in a transaction that only reads. It reads one snapshot, which has all commits that were
-// acknowledged before the call, unless an option selects another one. It has no conflicts, and no limit on
-// how much it reads. View returns fn's error, or else the error of a read that has failed.
-func (db *DB) View(ctx context.Context, fn func(tx *Tx) error, options ...ViewOption) error {
-	snapshot, err := db.snapshot(ctx, options)
-	if err != nil {
-		return public(ctx, err)
-	}
-	tx := &Tx{db: db, ctx: ctx, txn: db.kv.Keys().View(snapshot)}
-	if err := tx.run(fn); err != nil {
-		return err
-	}
-	return public(ctx, tx.commit(false))
-}
-
-// snapshot returns the zero value for the present.
-func (db *DB) snapshot(ctx context.Context, options []ViewOption) (keyclient.Snapshot, error) {
-	if len(options) == 0 {
-		return keyclient.Snapshot{}, nil
-	}
-	if db.life.Err() != nil { // the error of a closed connection would blame the cluster
-		return keyclient.Snapshot{}, errClosed
-	}
-	var o viewOptions
-	for _, apply := range options {
-		apply(&o)
-	}
-	if o.at && o.At == 0 {
-		return keyclient.Snapshot{}, errorf(ErrInvalid, "the timestamp of At is 0")
-	}
-	s, err := db.kv.Snapshot(ctx, o.Level)
-	return keyclient.Snapshot{TS: s.TS, Stale: s.Stale}, err
-}
-
-// Get returns the present value of a key, or [ErrNotFound]. It is as consistent as a [DB.View], and usually
-// needs one round trip instead of two.
-func (db *DB) Get(ctx context.Context, key []byte) ([]byte, error) {
-	if err := cmp.Or(checkKey(key), db.checkUsable(ctx)); err != nil {
-		return nil, err
-	}
-	row, err := db.kv.Keys().GetPresent(ctx, key)
-	if err == nil && row.Value == nil {
-		return nil, ErrNotFound
-	}
-	return row.Value, public(ctx, err)
-}
-
-// Scan is [Tx.Scan] in a [DB.View] of its own, which begins with the loop. All rows are from one snapshot,
-// however many they are. A scan of few rows usually needs one round trip instead of two.
-func (db *DB) Scan(ctx context.Context, r Range, options ...ScanOption) iter.Seq2[Row, error] {
-	return func(yield func(Row, error) bool) {
-		rows, ok, err := db.scanPresent(ctx, r, scanOptionsOf(options))
-		switch {
-		case err != nil:
-			yield(Row{}, public(ctx, err))
-		case ok:
-			for _, row := range rows {
-				if !yield(Row{row.Key, row.Value}, nil) {
-					break
-				}
-			}
-		default:
-			db.scanInView(ctx, r, options, yield)
-		}
-	}
-}
-
-// scanPresent tries a scan without a timestamp.
-func (db *DB) scanPresent(ctx context.Context, r Range, o scanOptions) (rows []keyclient.Row, ok bool, err error) {
-	if err := db.checkUsable(ctx); err != nil {
-		return nil, false, err
-	}
-	parts := kvclient.WithoutReceipts(keyrange.Range(r), o.reverse)
-	if len(parts) == 0 || len(parts) > 1 && !o.limited || o.limited && o.limit <= 0 {
-		return nil, false, nil
-	}
-	rows, ok, err = db.kv.Keys().ScanPresent(ctx, keyclient.Scan{Range: parts[0], Reverse: o.reverse, Limit: o.limit})
-	return rows, ok && (len(parts) == 1 || len(rows) == o.limit), err
-}
-
-func (db *DB) scanInView(ctx context.Context, r Range, options []ScanOption, yield func(Row, error) bool) {
-	began := false
-	err := db.View(ctx, func(tx *Tx) error {
-		began = true
-		tx.Scan(r, options...)(yield)
-		return nil
-	})
-	if !began { // otherwise the loop has received the error
-		yield(Row{}, err)
-	}
-}
-
 // checkUsable returns an error if the DB is closed, or if ctx has ended.
 func (db *DB) checkUsable(ctx context.Context) error {
 	if db.life.Err() != nil {
@@ -326,12 +251,23 @@ func (db *DB) checkUsable(ctx context.Context) error {
 	return checkContext(ctx)
 }
 
-// Put is [Tx.Put] in a transaction of its own.
-func (db *DB) Put(ctx context.Context, key, value []byte, options ...PutOption) error {
-	return db.Update(ctx, func(tx *Tx) error { return tx.Put(key, value, options...) })
+// commit runs a write for which Close waits.
+func (db *DB) commit(ctx context.Context, write func() error) error {
+	db.committing.RLock()
+	defer db.committing.RUnlock()
+	if err := db.checkUsable(ctx); err != nil {
+		return err
+	}
+	return write()
 }
 
-// Delete is [Tx.Delete] in a transaction of its own.
-func (db *DB) Delete(ctx context.Context, key []byte) error {
-	return db.Update(ctx, func(tx *Tx) error { return tx.Delete(key) })
+// inBackground starts a goroutine for which Close waits, unless the DB is closed. It must end with db.life.
+func (db *DB) inBackground(work func()) error {
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	if db.life.Err() != nil {
+		return errClosed
+	}
+	db.background.Go(work)
+	return nil
 }

@@ -21,12 +21,13 @@
 // A call above a limit fails with [ErrTooLarge] or [ErrTooOld], and writes nothing.
 //
 //   - A key has from 1 byte to 8 KiB, unless the stores have another storage.max-key-size. A value has from
-//     1 byte to just below 8 MiB. Keys that begin with "\xff\xffshoal/" are reserved, and scans and watches
+//     0 bytes to just below 8 MiB. Keys that begin with "\xff\xffshoal/" are reserved, and scans and watches
 //     skip them.
 //   - An Update writes at most 100,000 keys, with 8 MiB of keys and values. A put with a TTL or a lease
 //     counts as several keys.
 //   - An Update reads at most 100,000 keys and ranges, with 8 MiB of keys. A scan counts once.
-//   - A transaction lasts at most for the cluster's gc.life-time, which is ten minutes by default.
+//   - A transaction lasts at most for the cluster's gc.life-time, which is ten minutes by default. A View
+//     with [Hold] has no such limit.
 //
 // In a cluster with keyspaces, a DB without [Options.Keyspace] cannot use keys that begin with r or x.
 //
@@ -35,6 +36,7 @@
 // This package and the following ones are promised: a program that compiles against a release compiles
 // against every later one.
 //
+//   - [github.com/shoal-kv/shoal/tuple] makes ordered keys of several parts, for tables and indexes.
 //   - [github.com/shoal-kv/shoal/shoaltest] starts a cluster for a Go test.
 //   - [github.com/shoal-kv/shoal/local] runs a cluster inside a program.
 //   - [github.com/shoal-kv/shoal/watch] follows the changes of a range of keys (change data capture).

@@ -41,13 +41,10 @@ func (db *DB) NewLease(ctx context.Context, ttl time.Duration) (*Lease, error) {
 		return nil, public(ctx, err)
 	}
 	l := &Lease{db: db, id: granted.ID, ttl: ttl}
-	db.mu.Lock()
-	defer db.mu.Unlock()
-	if db.life.Err() != nil {
-		return nil, errClosed
-	}
 	l.life, l.end = context.WithCancelCause(db.life)
-	db.renewing.Go(func() { l.renew(sent) })
+	if err := db.inBackground(func() { l.renew(sent) }); err != nil {
+		return nil, err
+	}
 	return l, nil
 }
 

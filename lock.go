@@ -24,6 +24,10 @@ type Lock struct {
 	token uint64
 	// release lets the next goroutine of this DB ask for the lock.
 	release func()
+	// life ends when the lock is released or lost. watching starts the reads of its key.
+	life     context.Context
+	end      context.CancelFunc
+	watching sync.Once
 }
 
 // Lock waits until a key is absent, and then writes it with the lease. It fails when ctx or the lease ends.
@@ -54,6 +58,7 @@ func (l *Lease) lock(ctx context.Context, key []byte, waits bool) (*Lock, error)
 		held.release()
 		return nil, l.lockError(ctx, err)
 	}
+	lock.life, lock.end = context.WithCancel(l.life)
 	release := sync.OnceFunc(held.release)
 	stop := context.AfterFunc(l.life, release)
 	lock.release = func() {
@@ -166,10 +171,37 @@ func (k *Lock) write(ctx context.Context, how kvclient.Locking) error {
 // ones.
 func (k *Lock) Token() uint64 { return k.token }
 
+// Done is closed when the holder must stop its work: at [Lease.Done], at Unlock, or when somebody has deleted
+// or overwritten the lock's key. To notice that, the lock reads its key four times a second, from the first
+// call of Done or Err on.
+func (k *Lock) Done() <-chan struct{} {
+	k.watching.Do(func() {
+		db := k.lease.db
+		_ = db.inBackground(func() { // Close has ended the lock's life
+			if db.kv.AwaitLockLoss(k.life, k.key, k.token) {
+				k.end()
+				k.release()
+			}
+		})
+	})
+	return k.life.Done()
+}
+
+// Err returns nil until Done is closed, and then [ErrLockLost].
+func (k *Lock) Err() error {
+	select {
+	case <-k.Done():
+		return k.lost()
+	default:
+		return nil
+	}
+}
+
 // Unlock releases the lock. It returns [ErrLockLost] if the lock was no longer held, and never deletes the
 // key of a later holder. After any other error the lease may still hold the key: call Unlock again, or revoke
 // it.
 func (k *Lock) Unlock(ctx context.Context) error {
+	k.end()
 	defer k.release()
 	err := k.delete(ctx)
 	if err == nil || errors.Is(err, ErrLockLost) { // the doubt of another call remains
@@ -195,16 +227,12 @@ func (k *Lock) delete(ctx context.Context) error {
 // deleteUnread deletes the lock's key unless it has changed since the token, which saves the round trip of a
 // read. It also fails if gc has passed the token, or if the store is of an earlier release.
 func (k *Lock) deleteUnread(ctx context.Context) error {
-	db := k.lease.db
-	db.committing.RLock()
-	defer db.committing.RUnlock()
-	if db.life.Err() != nil {
-		return errClosed
-	}
-	txn := db.kv.Keys().BeginWith(keyclient.Terms{ReadAt: k.token})
+	txn := k.lease.db.kv.Keys().BeginWith(keyclient.Terms{ReadAt: k.token})
 	txn.Replace(k.key, nil)
-	_, err := txn.Commit(ctx, false)
-	return err
+	return k.lease.db.commit(ctx, func() error {
+		_, err := txn.Commit(ctx, false)
+		return err
+	})
 }
 
 // Fence lets the transaction commit only if a lock is still held at the commit. Otherwise it returns
@@ -213,6 +241,7 @@ func (tx *Tx) Fence(lock *Lock) error {
 	if err := tx.checkToken(lock); err != nil {
 		return err
 	}
+	tx.txn.Depend(lock.key) // also in a Snapshot
 	// The cluster deletes the keys of a lease a moment after its end.
 	ts, _ := tx.txn.Timestamp(tx.ctx) // checkToken has got it
 	err := tx.db.kv.CheckLease(tx.ctx, ts, lock.lease.id)

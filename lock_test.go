@@ -2,6 +2,7 @@ package shoal_test
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -99,4 +100,21 @@ func testALeaseRegainsItsKey(t *testing.T, db *shoal.DB) {
 	require.NoError(t, again.Unlock(ctx))
 	require.False(t, first.Doubts(key))
 	require.NoError(t, <-waited)
+}
+
+func testAHolderLearnsOfADeletion(t *testing.T, db, other *shoal.DB) {
+	ctx, key := t.Context(), []byte("deleted lock")
+	lease, err := db.NewLease(ctx, time.Minute)
+	require.NoError(t, err)
+	lock, err := lease.Lock(ctx, key)
+	require.NoError(t, err)
+	require.NoError(t, lock.Err())
+	require.NoError(t, other.Delete(ctx, key))
+	require.Eventually(t, func() bool { return errors.Is(lock.Err(), shoal.ErrLockLost) }, 20*time.Second, time.Millisecond)
+	require.NoError(t, lease.Err())
+
+	next, err := lease.Lock(ctx, key) // the lost lock has left the line
+	require.NoError(t, err)
+	require.NoError(t, lease.Revoke(ctx))
+	<-next.Done()
 }

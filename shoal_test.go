@@ -44,11 +44,14 @@ func TestDB(t *testing.T) {
 	c := shoaltest.Start(t, shoaltest.Stores(1))
 	db, other := open(t, c), open(t, c)
 	require.NoError(t, db.Put(t.Context(), []byte("first"), []byte("1")))
-	split(t, c, "model/3", "model/6", "room/wide/m", "count/m")
+	split(t, c, "model/3", "model/6", "room/wide/m", "count/m", "doomed/1500", "extreme/m")
 	for name, test := range map[string]func(*testing.T, *shoal.DB, *shoal.DB){
 		"model": testAgainstAModel, "phantom": testPhantoms, "counter": testCounters, "errors": testErrors,
 		"contended": testAContendedKey, "history": testHistoryAndWatch, "locks": testLocks, "expiry": testExpiry,
 		"no limit": testTheGreatestLimit, "late conflict": testAContextThatEndsDuringACommit,
+		"empty": testEmptyValues, "delete range": testDeleteRange, "versions": testVersionsAndAttempts,
+		"snapshot": testReadsWithoutAConflict, "extremes": testMaxAndMin, "window": testACounterThatExpires,
+		"deleted lock":  testAHolderLearnsOfADeletion,
 		"failed unlock": testALockAfterAFailedUnlock, "future watch": testAWatchFromTheFuture,
 		"silent scheduler": func(t *testing.T, _, _ *shoal.DB) { testASilentFirstScheduler(t, c.PD()) },
 		"handovers":        func(t *testing.T, _, _ *shoal.DB) { testHandovers(t, c) },
@@ -182,7 +185,8 @@ func testErrors(t *testing.T, db, _ *shoal.DB) {
 		want error
 	}{
 		"value of key": {func(tx *shoal.Tx) { tx.Add(text, 1) }, shoal.ErrNotInteger},
-		"is empty":     {func(tx *shoal.Tx) { tx.Put(text, nil) }, shoal.ErrInvalid},
+		"is empty":     {func(tx *shoal.Tx) { tx.Put(nil, text) }, shoal.ErrInvalid},
+		"a Snapshot":   {func(tx *shoal.Tx) { tx.Snapshot().DeleteRange(shoal.Prefix("none")) }, shoal.ErrInvalid},
 		"reserved":     {func(tx *shoal.Tx) { tx.Get([]byte("\xff\xffshoal/x")) }, shoal.ErrInvalid},
 		"whole second": {func(tx *shoal.Tx) { tx.Put(text, text, shoal.WithTTL(time.Millisecond)) }, shoal.ErrInvalid},
 		"limit is":     {func(tx *shoal.Tx) { tx.Delete(make([]byte, 1<<20)) }, shoal.ErrTooLarge},
@@ -241,11 +245,9 @@ func testAContendedKey(t *testing.T, db, other *shoal.DB) {
 	require.Equal(t, key, conflict.Key)
 }
 
-func now(t *testing.T, db *shoal.DB) (ts shoal.Timestamp) {
-	require.NoError(t, db.View(t.Context(), func(tx *shoal.Tx) (err error) {
-		ts, err = tx.Timestamp()
-		return err
-	}))
+func now(t *testing.T, db *shoal.DB) shoal.Timestamp {
+	ts, err := db.Now(t.Context())
+	require.NoError(t, err)
 	return ts
 }
 

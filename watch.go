@@ -1,7 +1,6 @@
 package shoal
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"iter"
@@ -62,8 +61,9 @@ func (db *DB) watch(ctx context.Context, r keyrange.Range, after Timestamp, yiel
 		return errorf(ErrInvalid, "timestamp %d is in the future: the cluster is at %d", after, present)
 	}
 	w, err := watch.Open(ctx, db.cluster.Addresses(), watch.Options{
-		Prefix: commonPrefix(r), Keyspace: db.options.Keyspace, Txn: true, From: uint64(after), Sorted: true,
-		OwnKeys: true, NoBarrier: true, ClusterID: db.cluster.ID(), TLS: db.options.TLS,
+		Prefix: r.CommonPrefix(), Keyspace: db.options.Keyspace, Txn: true, From: uint64(after), Sorted: true,
+		OwnKeys: true, NoBarrier: true, ClusterID: db.cluster.ID(),
+		TLS: db.options.TLS, TLSConfig: db.options.TLSConfig,
 	})
 	if err != nil {
 		return err
@@ -97,17 +97,6 @@ func batchOf(from watch.Batch, r keyrange.Range) Batch {
 		}
 	}
 	return b
-}
-
-// commonPrefix returns the longest prefix of all keys in a range.
-func commonPrefix(r keyrange.Range) []byte {
-	for prefix := r.Start; len(prefix) > 0; prefix = prefix[:len(prefix)-1] {
-		end := keyrange.PrefixEnd(prefix)
-		if len(end) == 0 || len(r.End) > 0 && bytes.Compare(r.End, end) <= 0 {
-			return prefix
-		}
-	}
-	return nil
 }
 
 func watchError(ctx context.Context, err error) error {

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -208,6 +209,12 @@ func isAlert(err error) bool {
 
 // connect performs a client's handshake. The caller closes raw after an error.
 func (s Security) connect(ctx context.Context, raw net.Conn, host string, protocols ...string) (net.Conn, error) {
+	if s.files.Client != nil {
+		config := s.files.Client.Clone()
+		config.ServerName, config.NextProtos = cmp.Or(config.ServerName, host), protocols
+		conn := &clientConn{Conn: tls.Client(raw, config), identity: &identity{ownName: "in the tls.Config"}}
+		return conn, conn.explain(conn.HandshakeContext(ctx))
+	}
 	i := s.current()
 	tracked := &trackedConn{Conn: raw, source: s.source}
 	config := i.clientConfig(host, protocols, func(c tls.ConnectionState) error {

@@ -32,10 +32,12 @@ type Files struct {
 	// MemberNames are the names of the cluster's members in addition to that of Cert. If it is not empty,
 	// only members may send what only members need.
 	MemberNames []string
+	// Client replaces the files in a program that only dials, and has its certificates from elsewhere.
+	Client *tls.Config `json:"-"`
 }
 
-// Enabled reports whether any file is set.
-func (f Files) Enabled() bool { return f.CA != "" || f.Cert != "" || f.Key != "" }
+// Enabled reports whether connections are encrypted.
+func (f Files) Enabled() bool { return f.Client != nil || f.CA != "" || f.Cert != "" || f.Key != "" }
 
 // Check returns an error if the files cannot be used. It begins with the name of the wrong setting; ca, cert
 // and key are these names.
@@ -46,7 +48,10 @@ func (f Files) Check(ca, cert, key string) error {
 	if !f.Enabled() && len(f.MemberNames) > 0 {
 		return errors.Errorf("%s is empty, and security.member-names is set: members are known by their certificates", cert)
 	}
-	if !f.Enabled() {
+	if f.Client != nil && f.CA+f.Cert+f.Key != "" {
+		return errors.New("there is a tls.Config, and there are files of certificates: give only one of the two")
+	}
+	if !f.Enabled() || f.Client != nil {
 		return nil
 	}
 	if f.CA == "" || f.Cert == "" || f.Key == "" {

@@ -47,7 +47,7 @@ type source struct {
 // TLS are still logged.
 func NewSecurity(files Files, logger *zap.Logger) (Security, error) {
 	s := &source{files: files, logger: logger, refusals: rate.Sometimes{First: 10, Interval: time.Second}}
-	if !files.Enabled() {
+	if !files.Enabled() || files.Client != nil {
 		return Security{source: s}, nil
 	}
 	var err error

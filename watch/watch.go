@@ -17,6 +17,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"fmt"
 	"strings"
 	"sync"
@@ -81,6 +82,8 @@ type Options struct {
 	ClusterID uint64
 	// TLS names the files of certificates, if the cluster uses them.
 	TLS struct{ CA, Cert, Key string }
+	// TLSConfig replaces TLS for certificates that are not in files.
+	TLSConfig *tls.Config
 	// Warn receives texts for an administrator, such as why a range has no changes at the moment. It must not
 	// block. It may be nil.
 	Warn func(text string)
@@ -231,7 +234,7 @@ func Open(ctx context.Context, schedulers []string, o Options) (*Watcher, error)
 	}
 	cluster, err := client.New(client.Options{
 		PD: strings.Join(pdgrpc.NewAddresses(schedulers).All(), ","), ID: o.ClusterID,
-		Files: rpc.Files{CA: o.TLS.CA, Cert: o.TLS.Cert, Key: o.TLS.Key},
+		Files: rpc.Files{CA: o.TLS.CA, Cert: o.TLS.Cert, Key: o.TLS.Key, Client: o.TLSConfig},
 	})
 	if err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"io"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
@@ -152,21 +153,31 @@ func (k *kv) casCommand() *cobra.Command {
 }
 
 func (k *kv) addCommand() *cobra.Command {
-	return &cobra.Command{
+	var ttl time.Duration
+	cmd := &cobra.Command{
 		Use:   "add KEY [NUMBER]",
 		Short: "Add to a counter, and print the sum",
 		Long: `Add NUMBER, or 1, to the value of a key, and print the sum. The value is a decimal
 integer of 64 bits; a key that does not exist counts as 0.
 
+The counter becomes permanent. With --ttl it keeps a running TTL instead, and otherwise
+gets this one, so it counts within a window of time. --ttl is not for raw keys.
+
 ` + rawSwapHelp,
 		Example: `  shoal ctl kv add visits
-  shoal ctl kv add stock -- -5`,
+  shoal ctl kv add stock -- -5
+  shoal ctl kv add logins/ann --ttl 1m`,
 		Args: cobra.RangeArgs(1, 2), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r := new(kvclient.Request)
 			if err := k.parseStep(r, append([]string{"add"}, append(args, "1")[:2]...)); err != nil {
 				return err
 			}
+			seconds, err := ttlSeconds(cmd, ttl)
+			if err != nil {
+				return err
+			}
+			r.Ops[0].TTL = seconds
 			res, err := k.apply(cmd, r)
 			if err != nil {
 				return err
@@ -182,6 +193,8 @@ integer of 64 bits; a key that does not exist counts as 0.
 			return k.print(cmd.OutOrStdout(), p, nil)
 		},
 	}
+	cmd.Flags().DurationVar(&ttl, "ttl", 0, "`time` after which a new counter expires, in whole seconds: 90s, 30m, 24h")
+	return cmd
 }
 
 func (k *kv) atomicCommand() *cobra.Command {
@@ -192,11 +205,11 @@ func (k *kv) atomicCommand() *cobra.Command {
 operations take effect together. Words are quoted as in a shell.
 
   if KEY = VALUE   if KEY exists   if KEY absent   if KEY version VERSION
-  get KEY   put KEY VALUE   del KEY   add KEY NUMBER
+  get KEY   put KEY VALUE   del KEY   add KEY NUMBER   max KEY NUMBER   min KEY NUMBER
 
 Conditions see the state before the transaction, and each operation sees the earlier
-ones. The command prints the existing keys of get and add, with their values. It is
-not for raw keys, and makes an unused cluster hold transactions.
+ones. The command prints the existing keys of get, add, max and min, with their values.
+It is not for raw keys, and makes an unused cluster hold transactions.
 
 A VERSION is the fencing token of "shoal ctl lock", or an ETag of the HTTP gateway.
 
@@ -212,7 +225,7 @@ A VERSION is the fencing token of "shoal ctl lock", or an ETag of the HTTP gatew
 			}
 			k.txn = true
 			res, err := k.apply(cmd, r)
-			if err != nil || k.output != asJSON && !r.Has(kvclient.Get) && !r.Has(kvclient.Add) {
+			if err != nil || k.output != asJSON && !r.Has(kvclient.Get) && !r.Computes() {
 				return k.done(cmd, err)
 			}
 			keys, values := [][]byte{}, [][]byte{}
@@ -278,12 +291,12 @@ func (k *kv) parseStep(r *kvclient.Request, words []string) (err error) {
 		r.Ops = append(r.Ops, kvclient.Op{Kind: kvclient.Delete, Key: data(1)})
 	case words[0] == "put" && n == 3:
 		r.Ops = append(r.Ops, kvclient.Op{Kind: kvclient.Put, Key: data(1), Value: data(2)})
-	case words[0] == "add" && n == 3:
+	case kvclient.Kind(words[0]).Computes() && n == 3:
 		by, wrong := strconv.ParseInt(words[2], 10, 64)
 		if wrong != nil {
 			return errors.Errorf("%q is no decimal integer of 64 bits", form.Shorten(words[2]))
 		}
-		r.Ops = append(r.Ops, kvclient.Op{Kind: kvclient.Add, Key: data(1), By: by})
+		r.Ops = append(r.Ops, kvclient.Op{Kind: kvclient.Kind(words[0]), Key: data(1), By: by})
 	default:
 		return errors.New("it is no condition and no operation: `shoal ctl kv atomic --help` lists them")
 	}

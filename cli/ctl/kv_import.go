@@ -63,7 +63,7 @@ one; the whole import is not. At the first row that is wrong or cannot be writte
 the import stops, and prints which rows are written and which may be. Putting a row
 again does no harm: run the import again, or go on from there with --skip.
 --dry-run checks the whole file and the flags, and writes nothing. It also works
-without a cluster; then it needs --txn to refuse empty values, as transactions do.
+without a cluster.
 
 --ingest is many times as fast, for large files whose rows are sorted by their
 keys, byte by byte, as "kv export" writes them. The stores make tables of the
@@ -215,7 +215,7 @@ func (c *countedReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// rowLimits are the sizes above which stores refuse a row. Transactions also refuse empty values.
+// rowLimits are the sizes above which stores refuse a row.
 type rowLimits struct {
 	key, row size
 	txn      bool
@@ -238,8 +238,6 @@ func (l rowLimits) check(r rowfile.Row) error {
 	switch {
 	case n == 0:
 		return errors.New("the key is empty, perhaps by mistake; only client libraries write one")
-	case l.txn && len(r.Value) == 0:
-		return errEmptyValue
 	case l.besideKeyspaces && reserved:
 		return errors.New("keys that begin with r or x belong to keyspaces: name one with --keyspace")
 	case n > l.key:

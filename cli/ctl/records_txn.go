@@ -21,10 +21,7 @@ import (
 )
 
 // txnClient is Shoal's own client, for the keys of transactions.
-type txnClient struct {
-	cluster *client.Cluster
-	kv      *kvclient.Client
-}
+type txnClient struct{ kv *kvclient.Client }
 
 func openTxnClient(ctx context.Context, cluster *client.Cluster, keyspace string) (*txnClient, error) {
 	kv, err := kvclient.Open(ctx, cluster, kvclient.Options{
@@ -34,7 +31,7 @@ func openTxnClient(ctx context.Context, cluster *client.Cluster, keyspace string
 	if err != nil {
 		return nil, err
 	}
-	return &txnClient{cluster, kv}, nil
+	return &txnClient{kv}, nil
 }
 
 // withoutAdvice replaces the client's error at the end of ctx, because options.explain adds the stores'
@@ -56,10 +53,7 @@ type txnRecords struct {
 
 // A barrier keeps the versions that a long read needs. It is renewed while the command reads, and expires
 // afterwards.
-const (
-	barrierAfter = 20 * time.Second
-	barrierFor   = 5 * time.Minute
-)
+const barrierAfter = 20 * time.Second
 
 // snapshot returns the command's snapshot.
 func (t *txnRecords) snapshot(ctx context.Context) (_ keyclient.Snapshot, err error) {
@@ -80,18 +74,11 @@ func (t *txnRecords) snapshot(ctx context.Context) (_ keyclient.Snapshot, err er
 // hold sets or renews the barrier. Without the right admin the command reads on like any client: stores
 // refuse a snapshot that gc has passed.
 func (t *txnRecords) hold(ctx context.Context) error {
-	scheduler, err := t.cluster.Scheduler(ctx)
-	if err != nil {
-		return err
+	err := t.kv.Hold(rpc.Optional(ctx), fmt.Sprintf("shoal-ctl-%d", t.at), t.at)
+	if errcode.Of(err) == errcode.Denied {
+		return nil
 	}
-	least, err := scheduler.SetBarrier(rpc.Optional(ctx), fmt.Sprintf("shoal-ctl-%d", t.at), t.at, barrierFor)
-	if err != nil && errcode.OfAny(err) != errcode.Denied {
-		return errors.Annotate(err, "the snapshot cannot be kept")
-	}
-	if least > t.at {
-		return errors.New("the snapshot is given up: old versions are collected too early for this command")
-	}
-	return nil
+	return err
 }
 
 func (t *txnRecords) get(ctx context.Context, key []byte) ([]byte, error) {
@@ -139,11 +126,8 @@ func visibleParts(of *pages) []keyrange.Range {
 	return kvclient.WithoutReceipts(r, of.reverse)
 }
 
-var (
-	// errNoTTL follows a choice of chooseKindForTTL that is outdated.
-	errNoTTL      = errors.New("the cluster has just begun to hold transactions: run the command again")
-	errEmptyValue = errors.New("the value is empty, which transactions do not have: \"kv del\" removes a key")
-)
+// errNoTTL follows a choice of chooseKindForTTL that is outdated.
+var errNoTTL = errors.New("the cluster has just begun to hold transactions: run the command again")
 
 func (t *txnRecords) ttl(context.Context, []byte) (*uint64, error) { return nil, errNoTTL }
 
@@ -157,9 +141,6 @@ func (t *txnRecords) put(ctx context.Context, key, value []byte, ttl uint64) err
 func (t *txnRecords) putAll(ctx context.Context, keys, values [][]byte) error {
 	writes := make([]keyclient.Write, len(keys))
 	for i, key := range keys {
-		if len(values[i]) == 0 {
-			return errEmptyValue
-		}
 		writes[i] = keyclient.Write{Key: key, Value: values[i]}
 	}
 	return t.commit(ctx, writes)

@@ -67,15 +67,22 @@ func (c txnCluster) kv(t *testing.T) {
 		{[]string{"get", key}, "there is no key '" + key + "'"},
 		{[]string{"put", "k", "v", "--ttl", "1s"}, "from 2s to a year"},
 		{[]string{"get", "k", "--cf", "lock"}, "--cf is for raw keys"},
-		{[]string{"put", "k", ""}, "the value is empty"},
 		{[]string{"put", strings.Repeat("k", 9000), "v"}, "max key size exceeded"},
 	} {
 		_, err := runWith("", append([]string{"kv"}, tc.args...)...)
 		require.ErrorContains(t, err, tc.want)
 	}
-	_, err = runWith("key,value\na,1\nb,\n", "kv", "import", "-", "--format", "csv")
-	require.ErrorContains(t, err, "row 2 (line 3): the value is empty")
+	_, err = runWith("key,value\na,1\n,2\n", "kv", "import", "-", "--format", "csv")
+	require.ErrorContains(t, err, "row 2 (line 3): the key is empty")
 	require.ErrorContains(t, err, "the first row is written")
+
+	require.Equal(t, "2\n", ctl(t, "kv", "add", "hits", "2", "--ttl", "1h"))
+	require.Equal(t, "3\n", ctl(t, "kv", "add", "hits", "--ttl", "100h"))
+	require.Regexp(t, `^(1h0m|5\dm)`, ctl(t, "kv", "ttl", "hits"))
+	_, err = runWith("max hits 9\nmin hits 7\nmax hits 5\n", "kv", "atomic")
+	require.NoError(t, err)
+	require.Equal(t, "7\n", ctl(t, "kv", "get", "hits"))
+	ctl(t, "kv", "del", "hits")
 }
 
 func (c txnCluster) begin(t require.TestingT) *txnkv.KVTxn {

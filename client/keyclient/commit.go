@@ -198,6 +198,8 @@ func (x *committer) commitAtOnce() (uint64, error) {
 		switch lock := resp.Refused.GetLocked(); {
 		case err != nil && errcode.Of(err) == errcode.Unavailable: // the store has not said that nothing happened
 			return x.settleRefusal(err)
+		case errcode.Of(err) == errcode.Invalid && slices.ContainsFunc(x.Writes, isExtremum):
+			return 0, errManyRegions // the store may be of release 0.6.0, and in two phases the client computes
 		case err != nil:
 			return 0, err
 		case resp.TwoPhases:
@@ -218,10 +220,12 @@ func (x *committer) commitAtOnce() (uint64, error) {
 	}
 }
 
+func isExtremum(w Write) bool { return w.Op == atomicpb.Max || w.Op == atomicpb.Min }
+
 // noteSums records the results of the additions, which are in the order of the writes.
 func (x *committer) noteSums(sums [][]byte) {
 	for i := 0; i < len(x.Writes) && len(sums) > 0 && x.Sums != nil; i++ {
-		if w := &x.Writes[i]; w.Op == atomicpb.Add {
+		if w := &x.Writes[i]; w.Op.Computes() {
 			x.Sums[string(x.user(w.Key))], sums = bytes.Clone(sums[0]), sums[1:]
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
 	"github.com/shoal-kv/shoal/internal/errcode"
-	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // A small transaction that needs no validation locks all its regions at once, and is committed as soon as all
@@ -37,7 +36,7 @@ func (x *committer) mayCommitInParallel() bool {
 	}
 	size := 0
 	for i := range x.Writes {
-		if size += len(x.Writes[i].Key); x.Writes[i].Op == atomicpb.Add {
+		if size += len(x.Writes[i].Key); x.Writes[i].Op.Computes() {
 			return false
 		}
 	}

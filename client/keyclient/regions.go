@@ -135,20 +135,12 @@ func (c *Client) learnFirst(ctx context.Context, in keyrange.Range) {
 // list begins at a prefix of the region's boundaries, which its neighbours probably share. If one list does
 // not reach the scan, the next one continues it, until the two meet.
 func (c *Client) learnBefore(ctx context.Context, left *route, in keyrange.Range) {
-	common := commonLength(left.Start, left.End)
+	common := keyrange.CommonLength(left.Start, left.End)
 	near := in.Intersect(keyrange.Range{Start: left.Start[:max(common-1, 0)]})
 	near.Start = c.regions.skipKnown(near.Start)
 	if !near.Empty() {
 		c.learnFirst(ctx, near)
 	}
-}
-
-// commonLength returns the length of the common prefix of two keys.
-func commonLength(a, b []byte) (n int) {
-	for n < min(len(a), len(b)) && a[n] == b[n] {
-		n++
-	}
-	return n
 }
 
 // locateLast returns the route with the last keys of a range that is not empty. The scheduler finds regions

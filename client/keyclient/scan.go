@@ -19,6 +19,8 @@ type Scan struct {
 	keyrange.Range
 	// With KeysOnly, the values are empty. Versions requests Row.Version.
 	Reverse, KeysOnly, Versions bool
+	// Peek is set if the commit of a Txn must not depend on the rows.
+	Peek bool
 	// Limit is the greatest number of rows; 0 means all.
 	Limit int
 	// Steps is zero unless the rows are known to be small.

@@ -1,6 +1,10 @@
 package keyclient
 
-import "bytes"
+import (
+	"bytes"
+
+	"github.com/shoal-kv/shoal/internal/keyrange"
+)
 
 // stride guesses where the next pages of a long scan begin, so that the scan can request several at once. A
 // store could name such keys only by reading up to them, which is most of the work.
@@ -21,7 +25,7 @@ const strideDigits = 6
 // newStride returns the distance from the first to the last of some keys, which are in the order of a scan.
 func newStride(keys [][]byte) (s stride) {
 	from, to := keys[0], keys[len(keys)-1]
-	common := commonLength(from, to)
+	common := keyrange.CommonLength(from, to)
 	s.distance = make([]int, min(common+strideDigits, len(from), len(to)))
 	var isDigit [256]bool
 	for _, key := range keys {

@@ -151,7 +151,7 @@ func (x *committer) commitPrimaryLast(writes int, others []span, mutations []*kv
 func (x *committer) mutations() ([]*kvrpcpb.Mutation, error) {
 	var summands []Row
 	for _, w := range x.Writes {
-		if w.Op == atomicpb.Add {
+		if w.Op.Computes() {
 			summands = append(summands, Row{Key: x.user(w.Key)})
 		}
 	}
@@ -164,8 +164,8 @@ func (x *committer) mutations() ([]*kvrpcpb.Mutation, error) {
 		switch w.Op {
 		case atomicpb.Delete:
 			m.Op = kvrpcpb.Op_Del
-		case atomicpb.Add:
-			sum, err := atomicpb.Sum(summands[0].Key, summands[0].Value, w.By)
+		case atomicpb.Add, atomicpb.Max, atomicpb.Min:
+			sum, err := w.Op.Compute(summands[0].Key, summands[0].Value, w.By)
 			if err != nil {
 				return nil, err
 			}

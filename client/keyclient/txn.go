@@ -118,22 +118,33 @@ func (w *buffered) over(value []byte) ([]byte, error) {
 	switch {
 	case w == nil:
 		return value, nil
-	case w.Op == atomicpb.Add:
-		return atomicpb.Sum(w.Key, value, w.By)
+	case w.Op.Computes():
+		return w.Op.Compute(w.Key, value, w.By)
+	case w.Op == atomicpb.Delete:
+		return nil, nil
 	}
-	return bytes.Clone(w.Value), nil
+	return present(bytes.Clone(w.Value)), nil
 }
 
 // hides reports whether the value after a write does not depend on the snapshot. w may be nil.
-func (w *buffered) hides() bool { return w != nil && w.Op != atomicpb.Add }
+func (w *buffered) hides() bool { return w != nil && !w.Op.Computes() }
 
 // Fill sets the values of rows. An absent key gets nil. A value of the transaction's own has no version.
 func (t *Txn) Fill(ctx context.Context, rows []Row) error {
+	for _, row := range rows {
+		if !t.written(row.Key).hides() {
+			t.Depend(row.Key)
+		}
+	}
+	return t.Peek(ctx, rows)
+}
+
+// Peek is Fill, but the commit does not depend on the rows.
+func (t *Txn) Peek(ctx context.Context, rows []Row) error {
 	var stored []Row
 	for _, row := range rows {
 		if !t.written(row.Key).hides() {
 			stored = append(stored, row)
-			t.Depend(row.Key)
 		}
 	}
 	if err := t.read(ctx, stored); err != nil {
@@ -211,8 +222,8 @@ func (t *Txn) Write(w Write) error {
 	if old != nil {
 		t.writeBytes -= len(old.Key) + len(old.Value)
 	}
-	if w.Op == atomicpb.Add && old != nil {
-		w, t.err = addAfter(old, w.By)
+	if w.Op.Computes() && old != nil {
+		w, t.err = old.then(w)
 	}
 	if t.writes == nil {
 		t.writes = newWrites()
@@ -237,17 +248,38 @@ func (t *Txn) Replace(key, value []byte) {
 	_ = t.Write(w)
 }
 
-// addAfter returns the one write that has the effect of an earlier write and an addition.
-func addAfter(old *buffered, by int64) (Write, error) {
-	if old.Op != atomicpb.Add {
-		sum, err := atomicpb.Sum(old.Key, old.Value, by)
-		return Write{Key: old.Key, Value: sum}, err
+// Compute is Write for an Add, a Max or a Min. No single write has the effect of two different ones, so the
+// second one reads the key.
+func (t *Txn) Compute(ctx context.Context, w Write) error {
+	if old := t.written(w.Key); old != nil && old.Op.Computes() && old.Op != w.Op {
+		rows := []Row{{Key: w.Key}}
+		if err := t.Fill(ctx, rows); err != nil {
+			return err
+		}
+		t.Replace(w.Key, rows[0].Value)
 	}
-	w := Write{Op: atomicpb.Add, Key: old.Key, By: old.By + by}
-	if (w.By > old.By) != (by > 0) {
-		return w, errcode.Errorf(errcode.Overflow, "the additions to %.100q together exceed 64 bits", userdata.Key(old.Key))
+	return t.Write(w)
+}
+
+// then returns the one write that has the effect of w and a later one that computes.
+func (w *buffered) then(next Write) (Write, error) {
+	switch by := next.By; {
+	case w.hides():
+		old, _ := w.over(nil) // only a computation fails
+		value, err := next.Op.Compute(w.Key, old, by)
+		return Write{Key: w.Key, Value: value}, err
+	case w.Op != next.Op:
+		panic("different computations of one key need Txn.Compute")
+	case w.Op == atomicpb.Max:
+		next.By = max(w.By, by)
+	case w.Op == atomicpb.Min:
+		next.By = min(w.By, by)
+	case (w.By+by > w.By) != (by > 0):
+		return next, errcode.Errorf(errcode.Overflow, "the additions to %.100q together exceed 64 bits", userdata.Key(w.Key))
+	default:
+		next.By += w.By
 	}
-	return w, nil
+	return next, nil
 }
 
 // Commit is Client.Commit for the transaction. repeated is Commit.Repeated. A transaction without writes

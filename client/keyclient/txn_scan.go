@@ -34,6 +34,7 @@ func (t *Txn) Scan(ctx context.Context, q Scan, yield func(Row) bool) error {
 		return err
 	}
 	q.Start, q.End = bytes.Clone(q.Start), bytes.Clone(q.End)
+	q.Peek = q.Peek || t.readOnly
 	s := &scanning{Txn: t, q: q, yield: yield, recorded: -1}
 	if t.writes != nil {
 		s.own = t.writes.Clone()
@@ -113,13 +114,16 @@ func (s *scanning) emit(row Row, w *buffered) {
 		return
 	}
 	if w != nil {
+		if s.q.KeysOnly { // the store has omitted the value, which must not fail an addition
+			row.Value = nil
+		}
 		value, err := w.over(row.Value)
 		row.Value, row.Version = value, 0
 		if s.Fail(err) != nil || value == nil {
 			return
 		}
 	}
-	if !s.readOnly {
+	if !s.q.Peek {
 		s.record(s.upTo(row.Key))
 	}
 	s.count++
@@ -138,7 +142,7 @@ func (s *scanning) upTo(key []byte) keyrange.Range {
 // record sets the range that the scan has read.
 func (s *scanning) record(read keyrange.Range) {
 	switch {
-	case s.readOnly:
+	case s.q.Peek:
 	case s.recorded >= 0:
 		s.ranges[s.recorded] = read
 	default:

@@ -140,6 +140,9 @@ func (c *Client) attempt(ctx context.Context, r *Request, repeated bool) (_ Resu
 	case held:
 		return c.confirmLock(ctx, s.TS, r, before[0])
 	}
+	if err := leasing.keepDeadlines(ctx, before); err != nil {
+		return Result{}, err
+	}
 	rows, refused := r.evaluate(before)
 	switch {
 	case !r.Writes():

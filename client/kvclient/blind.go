@@ -24,7 +24,7 @@ func (c *Client) isBlind(ctx context.Context, r *Request) bool {
 // applyBlind makes one attempt. It can have a conflict after a split, or at a store of an earlier release.
 func (c *Client) applyBlind(ctx context.Context, r *Request) (Result, error) {
 	var terms keyclient.Terms
-	if r.Has(Add) {
+	if r.Computes() {
 		terms.Sums = make(map[string][]byte)
 	}
 	commitTS, err := c.begin(r, terms).Commit(ctx, false)
@@ -43,7 +43,7 @@ func (c *Client) applyBlind(ctx context.Context, r *Request) (Result, error) {
 func (c *Client) setSums(ctx context.Context, r *Request, res Result, known map[string][]byte) error {
 	var missing []keyclient.Row
 	for _, op := range r.Ops {
-		if op.Kind == Add && known[string(op.Key)] == nil {
+		if op.Kind.Computes() && known[string(op.Key)] == nil {
 			missing = append(missing, keyclient.Row{Key: op.Key})
 		}
 	}
@@ -58,7 +58,7 @@ func (c *Client) setSums(ctx context.Context, r *Request, res Result, known map[
 		known[string(row.Key)] = row.Value
 	}
 	for i, op := range r.Ops {
-		if op.Kind == Add {
+		if op.Kind.Computes() {
 			res.Rows[i].Value = known[string(op.Key)]
 		}
 	}

@@ -27,7 +27,9 @@ func (c *Client) commit(ctx context.Context, start uint64, writes []Row, reads [
 	return txn.Commit(ctx, repeated)
 }
 
-var writeOps = map[Kind]atomicpb.Op{Put: atomicpb.Put, Delete: atomicpb.Delete, Add: atomicpb.Add}
+var writeOps = map[Kind]atomicpb.Op{
+	Put: atomicpb.Put, Delete: atomicpb.Delete, Add: atomicpb.Add, Max: atomicpb.Max, Min: atomicpb.Min,
+}
 
 // begin returns a transaction with the operations of a request that has no gets.
 func (c *Client) begin(r *Request, terms keyclient.Terms) *keyclient.Txn {

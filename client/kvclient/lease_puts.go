@@ -45,8 +45,14 @@ func (r *Request) expires(op Op) bool { return op.Lease != 0 || r.ttlOf(op) != 0
 func (r *Request) checkExpiry(op Op, raw bool) error {
 	switch {
 	case !r.expires(op):
-	case op.Kind != Put || op.Lease != 0 && op.TTL+r.TTL != 0:
-		return errcode.Errorf(errcode.Invalid, "a put can have either a lease or a ttl, and no other operation has one")
+	case op.Kind != Put && (op.Kind != Add || op.Lease != 0) || op.Lease != 0 && op.TTL+r.TTL != 0:
+		return errcode.Errorf(errcode.Invalid, "a put can have either a lease or a ttl, an add can have a ttl, and no other "+
+			"operation has one")
+	case op.Kind == Add && raw:
+		return errcode.Errorf(errcode.Unsupported, "an add with a ttl is for the keys of transactions, and these keys are raw")
+	case op.Kind == Add && (r.Transaction != nil || len(r.Ops) <= MaxOps && r.countWrites(op.Key) > 1):
+		return errcode.Errorf(errcode.Invalid, "an add with a ttl must be the only write of its key, in a request without "+
+			"read or transaction")
 	case raw && op.Lease != 0:
 		return errRawLeases
 	case raw && op.TTL != 0:
@@ -59,6 +65,15 @@ func (r *Request) checkExpiry(op Op, raw bool) error {
 		}
 	}
 	return nil
+}
+
+func (r *Request) countWrites(key []byte) (n int) {
+	for _, op := range r.Ops {
+		if op.Kind != Get && bytes.Equal(op.Key, key) {
+			n++
+		}
+	}
+	return n
 }
 
 // errLongExpiringKey holds whatever limit the stores have, because the rows of leases contain their keys.
@@ -133,10 +148,52 @@ func (l *leasing) check(ctx context.Context, own, extra []Row) (held bool, err e
 	return held, err
 }
 
+// adds returns the puts that are the results of adds with a TTL, by key.
+func (l *leasing) adds() map[string]*lease.Put {
+	if l == nil || !l.request.Has(Add) {
+		return nil
+	}
+	adds := make(map[string]*lease.Put)
+	for _, op := range l.request.Ops {
+		if op.Kind == Add && op.TTL != 0 {
+			at := slices.IndexFunc(l.puts, func(p lease.Put) bool { return bytes.Equal(p.Key, op.Key) })
+			adds[string(op.Key)] = &l.puts[at]
+		}
+	}
+	return adds
+}
+
+// keepDeadlines lets each add with a TTL keep the deadline of its row. If that has passed, it makes the row
+// absent. Otherwise a stream of adds could make each of the sweeper's deletions fail, and count on forever.
+func (l *leasing) keepDeadlines(ctx context.Context, own []Row) error {
+	adds := l.adds()
+	for i, row := range own {
+		put := adds[string(row.Key)]
+		if put == nil {
+			continue
+		}
+		switch deadline, passed, err := l.txn.Deadline(ctx, leaseRows(row)[0], time.Now()); {
+		case err != nil:
+			return err
+		case passed:
+			own[i] = Row{Key: row.Key}
+		default:
+			put.Deadline = deadline
+		}
+	}
+	return nil
+}
+
 // bind adds the rows of the leases to the attempt's writes.
 func (l *leasing) bind(ctx context.Context, writes []Row) ([]Row, error) {
 	if l == nil || len(writes) == 0 {
 		return writes, nil
+	}
+	adds := l.adds()
+	for _, row := range writes {
+		if put := adds[string(row.Key)]; put != nil {
+			put.Value = row.Value
+		}
 	}
 	rows, err := l.txn.Bind(ctx, l.puts)
 	return appendWrites(writes, rows), err

@@ -50,6 +50,12 @@ func (c *Client) NewLockWaiter(key []byte) *LockWaiter {
 	}
 }
 
+// Backdate lets a new waiter count as one that has arrived some time ago, such as in an earlier request.
+func (w *LockWaiter) Backdate(waited time.Duration) {
+	const longest = 365 * 24 * time.Hour // keeps the ticket above 0
+	w.request.Ticket -= timestamp.Span(min(waited, longest))
+}
+
 // Next waits until the caller must make an attempt, and returns its kind. That is Try if the caller has the
 // turn. Otherwise it is Yield, by which the caller learns that its lease has ended or holds the lock already.
 // The first call does not wait for a release, and later calls wait for about half a second at most.
@@ -123,14 +129,12 @@ func (c *Client) AwaitLockLoss(ctx context.Context, key []byte, token uint64) (l
 // AwaitLockTurn is one wait in the queue of a lock, for a caller that keeps no LockWaiter because it is
 // another program. waited is how long that caller has wanted the lock. The caller's attempt reports errors.
 func (c *Client) AwaitLockTurn(ctx context.Context, key []byte, waited time.Duration) {
-	ticket := c.newTicket() - timestamp.Span(min(waited, longestLockWait))
-	request := atomicpb.QueueRequest{Key: bytes.Clone(key), Ticket: ticket, Action: atomicpb.Wait}
+	w := c.NewLockWaiter(key)
+	w.Backdate(waited)
+	w.request.Action = atomicpb.Wait
 	limited, cancel := context.WithTimeout(ctx, queueTimeout)
 	defer cancel()
-	if _, err := c.keys.Queue(limited, request); err != nil {
-		c.keys.LeaveQueue(ctx, request)
+	if _, err := c.keys.Queue(limited, w.request); err != nil {
+		c.keys.LeaveQueue(ctx, w.request)
 	}
 }
-
-// longestLockWait keeps the tickets of AwaitLockTurn above 0.
-const longestLockWait = 365 * 24 * time.Hour

@@ -86,7 +86,7 @@ func (r *Request) receipt(start uint64, rows []Row, refused error) Row {
 		saved.Refusal = AsError(refused)
 	}
 	for i, row := range rows {
-		if r.Ops[i].Kind == Add {
+		if r.Ops[i].Kind.Computes() {
 			saved.Sums[i] = string(row.Value)
 		}
 		if r.Locking != 0 && row.Version != uncommitted {
@@ -94,7 +94,7 @@ func (r *Request) receipt(start uint64, rows []Row, refused error) Row {
 		}
 	}
 	value, _ := json.Marshal(saved) // numbers and strings always encode
-	if refused != nil && !r.Has(Put) && !r.Has(Add) && !stored.IsSmall(r.Receipt, value) {
+	if refused != nil && !r.Has(Put) && !r.Computes() && !stored.IsSmall(r.Receipt, value) {
 		for i, f := range saved.Refusal.Failed { // a full keyspace must accept the receipt of a delete
 			saved.Refusal.Failed[i] = Failure{Index: f.Index, Version: f.Version}
 		}
@@ -107,7 +107,7 @@ func (r *Request) receipt(start uint64, rows []Row, refused error) Row {
 // happens on full disks, and in a full keyspace if the receipt is large or the store is of release 0.4.0. The
 // caller must decide to do without one: a repetition could then delete a value that was written in between.
 func (r *Request) blameReceipt(err error) error {
-	if errcode.Of(err) != errcode.Full || r.Receipt == nil || r.Has(Put) || r.Has(Add) {
+	if errcode.Of(err) != errcode.Full || r.Receipt == nil || r.Has(Put) || r.Computes() {
 		return err
 	}
 	return errcode.Errorf(errcode.Full, "the stores have no space even for the receipt of the Idempotency-Key: delete without this "+
@@ -152,7 +152,7 @@ func (r *Request) replayedRows(saved *receipt, version string) []Row {
 		switch rows[i].Key = op.Key; op.Kind {
 		case Put:
 			rows[i].Value, rows[i].Version = op.Value, cmp.Or(saved.Held, version)
-		case Add:
+		case Add, Max, Min:
 			rows[i].Value, rows[i].Version = []byte(saved.Sums[i]), version
 		}
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/userdata"
-	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // Condition is what a check compares.
@@ -81,16 +80,23 @@ const (
 	Delete Kind = "delete"
 	// Add adds to a value that is a decimal int64. An absent key counts as 0.
 	Add Kind = "add"
+	// Max and Min keep the greater or the less of such a value and a number. An absent key gets the number.
+	Max Kind = "max"
+	Min Kind = "min"
 )
+
+// Computes reports whether an operation makes its value from the old one.
+func (k Kind) Computes() bool { return k == Add || k == Max || k == Min }
 
 // Op is an operation on a key. It sees the earlier operations of its request.
 type Op struct {
 	Kind Kind
 	// Value is that of a put.
 	Key, Value []byte
-	// By is the summand of an add.
+	// By is the number of an operation that computes.
 	By int64
-	// A put of a transaction may have a Lease, or a TTL in seconds that replaces that of the request.
+	// A put of a transaction may have a Lease, or a TTL in seconds that replaces that of the request. An add
+	// may have a TTL, which applies only if its key has no running one.
 	Lease lease.ID
 	TTL   uint64
 }
@@ -131,13 +137,18 @@ func (r *Request) Has(kind Kind) bool {
 }
 
 // Writes reports whether the request can change a key.
-func (r *Request) Writes() bool { return r.Has(Put) || r.Has(Delete) || r.Has(Add) }
+func (r *Request) Writes() bool { return r.Has(Put) || r.Has(Delete) || r.Computes() }
+
+// Computes reports whether the request has an operation that computes.
+func (r *Request) Computes() bool {
+	return slices.ContainsFunc(r.Ops, func(op Op) bool { return op.Kind.Computes() })
+}
 
 // Keys returns all keys that the request names, sorted and without repetitions.
-func (r *Request) Keys() [][]byte { return r.keys(Get, Add, Put, Delete) }
+func (r *Request) Keys() [][]byte { return r.keys(Get, Add, Max, Min, Put, Delete) }
 
 // reads returns the keys on whose state the request depends.
-func (r *Request) reads() [][]byte { return r.keys(Get, Add) }
+func (r *Request) reads() [][]byte { return r.keys(Get, Add, Max, Min) }
 
 func (r *Request) keys(kinds ...Kind) (keys [][]byte) {
 	for _, c := range r.Checks {
@@ -162,9 +173,7 @@ func (r *Request) Validate(raw bool) error {
 		size += len(c.Key) + len(c.Value)
 	}
 	for _, op := range r.Ops {
-		if size += len(op.Key) + len(op.Value); !raw && op.Kind == Put && len(op.Value) == 0 {
-			return errcode.Errorf(errcode.Invalid, "the value is empty, and transactions have no empty values: delete the key instead")
-		}
+		size += len(op.Key) + len(op.Value)
 		if err := r.checkExpiry(op, raw); err != nil {
 			return err
 		}
@@ -235,8 +244,8 @@ func (r *Request) evaluate(reads []Row) ([]Row, error) {
 			row = Row{Value: present(op.Value), Version: uncommitted}
 		case Delete:
 			row = Row{}
-		case Add:
-			sum, err := atomicpb.Sum(op.Key, row.Value, op.By)
+		default:
+			sum, err := writeOps[op.Kind].Compute(op.Key, row.Value, op.By)
 			if err != nil {
 				return nil, err
 			}

@@ -54,7 +54,7 @@ func (t *StoreTurn) Leave(ctx context.Context) {
 // hotKey returns the key of a request that is most likely hot: that of an add, or else the first checked key
 // that it writes. It returns nil if the request takes no turn. The waiters for a lock have their own queue.
 func (c *Client) hotKey(r *Request) []byte {
-	at := slices.IndexFunc(r.Ops, func(op Op) bool { return op.Kind == Add })
+	at := slices.IndexFunc(r.Ops, func(op Op) bool { return op.Kind.Computes() })
 	if at < 0 {
 		at = slices.IndexFunc(r.Ops, func(op Op) bool {
 			return op.Kind != Get && slices.ContainsFunc(r.Checks, func(c Check) bool { return bytes.Equal(c.Key, op.Key) })

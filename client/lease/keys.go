@@ -17,6 +17,8 @@ type Put struct {
 	Key, Value []byte
 	Lease      ID
 	TTL        time.Duration
+	// Deadline, unless 0, is the result of Txn.Deadline, and replaces the TTL.
+	Deadline uint64
 }
 
 // Reads returns the keys that Check, Holds and Bind read for a put, for Preload.
@@ -96,7 +98,7 @@ func (t *Txn) Bind(ctx context.Context, puts []Put) ([]Row, error) {
 func (t *Txn) bind(p Put) {
 	b := binding{key: p.Key, bindingValue: bindingValue{Lease: p.Lease, Value: [digestSize]byte(Digest(p.Value))}}
 	if p.Lease == 0 {
-		b.Deadline = t.deadline(p.TTL)
+		b.Deadline = cmp.Or(p.Deadline, t.deadline(p.TTL))
 	}
 	t.put(bindingKey(nameOf(p.Key)), append(encode(b.bindingValue), p.Key...))
 	t.put(b.entry(), nil)
@@ -257,6 +259,17 @@ func (t *Txn) bindingsOf(ctx context.Context, rows []Row) (bindings []*binding, 
 func (t *Txn) Holds(ctx context.Context, id ID, row Row) (bool, error) {
 	bindings, err := t.bindingsOf(ctx, []Row{row})
 	return len(bindings) > 0 && bindings[0].Lease == id, err
+}
+
+// Deadline returns the end of the TTL of a user's row, or 0 if it has none. passed is set if a sweeper whose
+// clock shows wall would delete the row.
+func (t *Txn) Deadline(ctx context.Context, row Row, wall time.Time) (deadline uint64, passed bool, err error) {
+	bindings, err := t.bindingsOf(ctx, []Row{row})
+	if len(bindings) == 0 || bindings[0].Lease != 0 {
+		return 0, false, err
+	}
+	mark, err := t.store.Mark(ctx, t.start-timestamp.Span(markFor), t.start)
+	return bindings[0].Deadline, bindings[0].Deadline <= pastAt(t.start, wall, mark.CaughtUp), err
 }
 
 // Remaining returns the time until a user's row expires, unless it is permanent.

@@ -169,7 +169,12 @@ func (s *Sweeper) present(ts uint64) uint64 {
 	if s.index == Ended {
 		return ts
 	}
-	return min(ts, max(timestamp.Compose(s.wall().UnixMilli(), 0), certainlyPast(ts, s.CaughtUp)))
+	return pastAt(ts, s.wall(), s.CaughtUp)
+}
+
+// pastAt returns the time that has passed by a timestamp and a clock together.
+func pastAt(ts uint64, wall time.Time, caughtUp uint64) uint64 {
+	return min(ts, max(timestamp.Compose(wall.UnixMilli(), 0), certainlyPast(ts, caughtUp)))
 }
 
 // certainlyPast returns the time that has passed at a timestamp, whatever the scheduler's clock shows. A

@@ -25,6 +25,27 @@ func PrefixEnd(prefix []byte) []byte {
 // After returns the least key that is greater than a key.
 func After(key []byte) []byte { return append(slices.Clip(key), 0) }
 
+// CommonLength returns the length of the common prefix of two keys.
+func CommonLength(a, b []byte) (n int) {
+	for n < min(len(a), len(b)) && a[n] == b[n] {
+		n++
+	}
+	return n
+}
+
+// CommonPrefix returns the longest prefix of all keys in a range that is not empty.
+func (r Range) CommonPrefix() []byte {
+	n := CommonLength(r.Start, r.End)
+	if len(r.End) > 0 && (n == len(r.Start) || !bytes.Equal(r.End, PrefixEnd(r.Start[:n+1]))) {
+		return r.Start[:n]
+	}
+	n = len(r.End) // the range ends with this prefix, and so with each longer one that only adds 0xff
+	for n < len(r.Start) && r.Start[n] == 0xff {
+		n++
+	}
+	return r.Start[:n]
+}
+
 // Intersect returns the range of the keys that are in both ranges.
 func (r Range) Intersect(o Range) Range {
 	if bytes.Compare(o.Start, r.Start) > 0 {

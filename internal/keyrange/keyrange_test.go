@@ -28,3 +28,12 @@ func TestOverlaps(t *testing.T) {
 		require.Equal(t, tc.want, tc.other.Overlaps(between("b", "d")), "%q", tc.other)
 	}
 }
+
+func TestCommonPrefix(t *testing.T) {
+	for bounds, want := range map[[2]string]string{
+		{"", ""}: "", {"a", ""}: "", {"\xffa", ""}: "\xff", {"", "b"}: "", {"a", "a\x00"}: "a", {"ab", "ac"}: "ab",
+		{"abx", "ac"}: "ab", {"ab", "ad"}: "a", {"ab", "ac\x00"}: "a", {"a\xff\xff", "b"}: "a\xff\xff",
+	} {
+		require.Equal(t, want, string(Range{[]byte(bounds[0]), []byte(bounds[1])}.CommonPrefix()), "%q", bounds)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // Lines has a line for each name at which goroutines have a turn or wait. The zero value is ready for use.
@@ -31,11 +32,18 @@ type Place[Name comparable] struct {
 	ready   chan struct{}
 	waiting *list.Element
 	served  int
+	// arrived is zero unless the line is ordered by it.
+	arrived time.Time
 }
 
 // Join returns the last place of a line in which width places have a turn at a time. The caller must call
 // Leave once.
 func (ls *Lines[Name]) Join(name Name, width int) *Place[Name] {
+	return ls.JoinAt(name, width, time.Time{})
+}
+
+// JoinAt is Join, but the place precedes the waiting ones that have arrived later.
+func (ls *Lines[Name]) JoinAt(name Name, width int, arrived time.Time) *Place[Name] {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if ls.byName == nil {
@@ -47,11 +55,14 @@ func (ls *Lines[Name]) Join(name Name, width int) *Place[Name] {
 		ls.byName[name] = l
 		ls.count.Add(1)
 	}
-	p := &Place[Name]{Name: name, lines: ls, line: l, served: l.served}
+	p := &Place[Name]{Name: name, lines: ls, line: l, served: l.served, arrived: arrived}
 	if l.admitted < l.width {
 		l.admitted++
-	} else {
-		p.ready, p.waiting = make(chan struct{}), l.waiting.PushBack(p)
+		return p
+	}
+	p.ready, p.waiting = make(chan struct{}), l.waiting.PushBack(p)
+	for e := p.waiting.Prev(); e != nil && e.Value.(*Place[Name]).arrived.After(arrived); e = p.waiting.Prev() {
+		l.waiting.MoveBefore(p.waiting, e)
 	}
 	return p
 }

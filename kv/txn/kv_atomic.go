@@ -100,7 +100,7 @@ func (c *kvAtomic) needsToWrite(needs *request.Needs) {
 		case atomicpb.Put:
 			needs.Prewrite.OnlyReceipt = needs.Adds == 0 && receipt.IsSmall(keyspace.TrimPrefix(w.Key), w.Value)
 			needs.Adds += len(w.Key) + len(w.Value)
-		case atomicpb.Add:
+		case atomicpb.Add, atomicpb.Max, atomicpb.Min:
 			needs.Prewrite.OnlyReceipt = false
 			needs.Adds += len(w.Key) + sumSize
 		}
@@ -292,12 +292,12 @@ func (c *kvAtomic) apply(t *mvcc.Txn, w *atomicpb.Write, key []byte, resp *atomi
 	switch w.Op {
 	case atomicpb.Delete:
 		l.Kind = keys.KindDelete
-	case atomicpb.Add:
+	case atomicpb.Add, atomicpb.Max, atomicpb.Min:
 		old, _, err := t.Get(key, keys.MaxTimestamp)
 		if err != nil {
 			return err
 		}
-		if value, err = atomicpb.Sum(c.shown(w.Key), old, w.By); err != nil {
+		if value, err = w.Op.Compute(c.shown(w.Key), old, w.By); err != nil {
 			return err
 		}
 		if c.context.GetTxnSource() == atomicpb.WithSums {

@@ -66,9 +66,15 @@ type Op uint8
 const (
 	Put Op = iota
 	Delete
-	// Add adds By to the newest value, as Sum does.
+	// Add, Max and Min combine By with the newest value, as Compute does. A store of release 0.6.0 refuses Max
+	// and Min as invalid.
 	Add
+	Max
+	Min
 )
+
+// Computes reports whether the new value depends on the old one.
+func (op Op) Computes() bool { return op >= Add }
 
 // Write is the change of a key.
 type Write struct {
@@ -86,20 +92,25 @@ type Response struct {
 	TwoPhases bool
 	// Refused is another transaction's lock, or a conflict. Nothing was written.
 	Refused *kvrpcpb.KeyError
-	// Sums has the result of each Add, in their order, if the request is WithSums and has just committed.
+	// Sums has each computed value, in their order, if the request is WithSums and has just committed.
 	Sums [][]byte
 }
 
-// Sum returns the sum of a decimal int64 and a number, as a decimal. A nil value counts as 0. The key is only
-// for errors.
-func Sum(key, value []byte, by int64) ([]byte, error) {
-	var old int64
-	if value != nil {
-		var err error
-		if old, err = strconv.ParseInt(string(value), 10, 64); err != nil {
-			return nil, errcode.Errorf(errcode.NotInteger, "the value of %.100q is no decimal integer of 64 bits",
-				userdata.Key(key))
-		}
+// Compute returns the decimal int64 that Add, Max or Min makes of a value. That of an absent key is nil, and
+// becomes by. The key is only for errors.
+func (op Op) Compute(key, value []byte, by int64) ([]byte, error) {
+	if value == nil {
+		return strconv.AppendInt(nil, by, 10), nil
+	}
+	old, err := strconv.ParseInt(string(value), 10, 64)
+	switch {
+	case err != nil:
+		return nil, errcode.Errorf(errcode.NotInteger, "the value of %.100q is no decimal integer of 64 bits",
+			userdata.Key(key))
+	case op == Max:
+		return strconv.AppendInt(nil, max(old, by), 10), nil
+	case op == Min:
+		return strconv.AppendInt(nil, min(old, by), 10), nil
 	}
 	sum := old + by
 	if (sum > old) != (by > 0) {

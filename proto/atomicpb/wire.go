@@ -115,7 +115,7 @@ func (r *Request) set(num protowire.Number, field []byte, n uint64) error {
 func (w *Write) set(num protowire.Number, field []byte, n uint64) error {
 	switch num {
 	case writeOpField:
-		if n > uint64(Add) {
+		if n > uint64(Min) {
 			return errors.Errorf("its operation %d is unknown", n)
 		}
 		w.Op = Op(n)

@@ -43,8 +43,9 @@ func (s *state) authenticate(r *http.Request, now time.Time) (name string, err e
 
 // need is what a request does with keys.
 type need struct {
-	write bool
-	keys  [][]byte
+	// admin is set if the request affects the whole cluster.
+	write, admin bool
+	keys         [][]byte
 	// scans are the ranges that the request reads.
 	scans []keyrange.Range
 }
@@ -56,6 +57,9 @@ func (s *state) check(name string, in space, n need) error {
 		return nil
 	}
 	rights := s.rules.Of(name)
+	if n.admin {
+		return rights.CheckAdmin("hold gc back")
+	}
 	use := access.Use{Write: n.write, Raw: in.raw, V2: in.keyspace != "", OmitsKeyspaces: in.keyspace == ""}
 	var prefix, end []byte
 	if use.V2 {
@@ -170,7 +174,7 @@ func (g *Gateway) checkOrigin(w http.ResponseWriter, r *http.Request) error {
 	if r.Method == http.MethodOptions {
 		h.Set("Access-Control-Allow-Methods", "GET, HEAD, PUT, DELETE, POST")
 		h.Set("Access-Control-Allow-Headers",
-			"Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, Last-Event-ID")
+			"Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, Last-Event-ID, Shoal-Waited-Ms")
 		h.Set("Access-Control-Max-Age", "600")
 	}
 	return nil

@@ -64,9 +64,9 @@ func overwhelmed(err error) bool {
 	return code == errcode.TooOld || code == errcode.Throttled
 }
 
-// ownFeed names the feed that has only the watcher's keys.
+// ownFeed names the feed that has only the prefix of the watcher's keys.
 func (w *watcher) ownFeed() feedName {
-	return feedName{space: w.live.name.space, prefix: string(w.keys.Start), single: w.params.has("key")}
+	return feedName{space: w.live.name.space, prefix: string(w.keys.CommonPrefix()), single: w.params.has("key")}
 }
 
 // abandon leaves a shared feed that other keys may have overwhelmed. The watcher passes their changes on a
@@ -77,7 +77,7 @@ func (w *watcher) abandon(f *feed) error {
 		w.leavePast()
 		return nil
 	}
-	live, err := w.joinFeed(w.keys.Start)
+	live, err := w.joinFeed(w.keys.CommonPrefix())
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,9 @@ import (
 	stderrors "errors"
 	"io"
 	"math"
+	"net/http"
 	"strconv"
+	"time"
 
 	"github.com/pingcap/errors"
 	strictjson "sigs.k8s.io/json"
@@ -22,6 +24,25 @@ const maxBody = 16 << 20
 // byteOrderMark is what programs on Windows begin UTF-8 with.
 const byteOrderMark = "\ufeff"
 
+// bodyReader extends the deadline of a request while its client sends, as an answerWriter does for an answer.
+type bodyReader struct {
+	call *call
+	// received counts the bytes since the deadline was set.
+	received int
+}
+
+// Read implements io.Reader. It sets no deadline at the end of the body, which would cancel a long request.
+func (b *bodyReader) Read(p []byte) (int, error) {
+	n, err := b.call.r.Body.Read(p[:min(len(p), writeStep)])
+	b.received += n
+	if err == nil && b.received >= writeStep {
+		b.received = 0
+		// It fails only if the next read fails too.
+		_ = http.NewResponseController(b.call.w).SetReadDeadline(time.Now().Add(bodyTimeout))
+	}
+	return n, err
+}
+
 // readBody returns the request's body. It counts the body in the limits before it reads it.
 func (c *call) readBody(limit int) ([]byte, error) {
 	if c.body != nil {
@@ -35,6 +56,7 @@ func (c *call) readBody(limit int) ([]byte, error) {
 			"send all of it, without this header")
 	}
 	var body bytes.Buffer
+	sent := &bodyReader{call: c}
 	// Each step tries to read one byte more than is expected, and so finds the end. A body of unknown length is
 	// expected to be small, and then twice as large.
 	expected := c.r.ContentLength
@@ -48,7 +70,7 @@ func (c *call) readBody(limit int) ([]byte, error) {
 		}
 		step := c.bodySize + 1 - body.Len()
 		body.Grow(step + bytes.MinRead)
-		if _, err := io.CopyN(&body, c.r.Body, int64(step)); err == io.EOF {
+		if _, err := io.CopyN(&body, sent, int64(step)); err == io.EOF {
 			c.body = body.Bytes()
 			return c.body, nil
 		} else if err != nil {
@@ -241,13 +263,13 @@ func parseOp(text []byte, encoding form.Form) (op kvclient.Op, err error) {
 		return op, err
 	}
 	switch op.Kind = e.Op; {
-	case e.Op != kvclient.Get && e.Op != kvclient.Put && e.Op != kvclient.Delete && e.Op != kvclient.Add:
-		return op, errors.Errorf("op is %.100q; it must be get, put, delete or add", e.Op)
+	case e.Op != kvclient.Get && e.Op != kvclient.Put && e.Op != kvclient.Delete && !e.Op.Computes():
+		return op, errors.Errorf("op is %.100q; it must be get, put, delete, add, max or min", e.Op)
 	case (e.Op == kvclient.Put) != (e.Value.text != nil):
 		return op, errors.New("a put needs a value, and no other op has one") // in a get it may be meant as a check
-	case (e.Op == kvclient.Add) != (e.By != nil):
-		return op, errors.New("an add needs by, and no other op has it")
-	case e.Op == kvclient.Add:
+	case e.Op.Computes() != (e.By != nil):
+		return op, errors.New("an add needs by, as do max and min, and no other op has it")
+	case e.Op.Computes():
 		if op.By, err = strconv.ParseInt(*e.By, 10, 64); err != nil {
 			return op, errors.New("by must be a decimal integer of 64 bits")
 		}

@@ -39,12 +39,16 @@ var routes = map[string]route{
 	"GET scan": {
 		(*call).scan, strings.Fields("prefix start end limit reverse keys_only versions cursor" + levels + always),
 	},
+	"POST scan":   {(*call).scan, strings.Fields("limit reverse keys_only versions" + levels + always)},
 	"GET count":   {(*call).count, strings.Fields("prefix start end" + levels + always)},
 	"POST atomic": {(*call).post, strings.Fields(always)},
 	"POST begin":  {(*call).beginTransaction, strings.Fields(always)},
 	"POST turn":   {(*call).awaitTurn, strings.Fields("key waited" + always)},
 	"POST batch":  {(*call).post, strings.Fields("ttl" + levels + always)},
-	"GET watch":   {(*call).watch, strings.Fields("key prefix from wait" + always)},
+	"GET watch":   {(*call).watch, strings.Fields("key prefix start end from wait" + always)},
+	"POST hold":   {(*call).holdSnapshot, strings.Fields("at" + always)},
+
+	"POST delete_range": {(*call).deleteRange, strings.Fields(always)},
 
 	"POST leases":            {(*call).grantLease, strings.Fields(always)},
 	"GET leases":             {(*call).listLeases, strings.Fields("limit cursor" + always)},
@@ -215,7 +219,7 @@ func (c *call) other() error {
 	switch methods := c.methods(); {
 	case len(methods) == 0:
 		return errcode.Errorf(errcode.Invalid, "there is no route %.10s %.100q: below /v1 are keys/KEY, scan, count, watch, "+
-			"leases, and for POST atomic, batch and begin; /openapi.json describes all", c.r.Method, c.r.URL.Path)
+			"leases, and for POST atomic, batch, begin, delete_range and hold; /openapi.json describes all", c.r.Method, c.r.URL.Path)
 	case !slices.Contains(methods, c.r.Method):
 		allowed := strings.Join(methods, ", ")
 		c.w.Header().Set("Allow", allowed)

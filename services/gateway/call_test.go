@@ -59,7 +59,7 @@ func TestAPartOfAValueIsRefused(t *testing.T) {
 func TestWrongMethods(t *testing.T) {
 	for request, allowed := range map[string]string{
 		"POST /v1/keys/a": "GET, HEAD, PUT, DELETE", "GET /v1/keyspaces/shop/txn/atomic": "POST",
-		"DELETE /v1/scan": "GET, HEAD", "HEAD /v1/watch": "GET", "POST /metrics": "GET, HEAD",
+		"DELETE /v1/scan": "GET, HEAD, POST", "HEAD /v1/watch": "GET", "POST /metrics": "GET, HEAD",
 	} {
 		method, path, _ := strings.Cut(request, " ")
 		answer := httptest.NewRecorder()

@@ -22,6 +22,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
+	"golang.org/x/time/rate"
 
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/internal/wait"
@@ -64,6 +65,7 @@ type Gateway struct {
 	feeds      *feeds
 	limits     *limits
 	allowances allowances
+	holds      *rate.Limiter
 	metrics    *metrics
 	refusals   access.Refusals
 	// cutOff is set while the gateway reaches no store, although stores run (health.go).
@@ -81,7 +83,7 @@ type Gateway struct {
 
 // The limits of connections.
 const (
-	// bodyTimeout limits the time in which a request arrives, and writeTimeout each step of an answer.
+	// bodyTimeout limits each step of a request, and writeTimeout each step of an answer.
 	bodyTimeout, writeTimeout = 30 * time.Second, 30 * time.Second
 	// CloseTimeout is the time that requests and second phases get to finish, after Options.Drain.
 	CloseTimeout = 10 * time.Second
@@ -111,6 +113,7 @@ func Start(o Options) (*Gateway, error) {
 		cluster: cluster, states: newStates(cluster, o.Logger), limits: newLimits(o.RateLimit), fatal: make(chan error, 1),
 	}
 	g.allowances = newAllowances(o.RateLimit)
+	g.holds = rate.NewLimiter(holdsPerSecond, holdsAtOnce)
 	g.draining, g.drain = context.WithCancel(context.Background())
 	g.alive, g.end = context.WithCancel(context.Background())
 	g.grace, g.giveUp = context.WithCancel(context.Background())

@@ -82,7 +82,7 @@ func TestABodyOfAnyLengthHasALimit(t *testing.T) {
 	const limit = 100 << 10
 	read := func(body io.Reader, length int) ([]byte, errcode.Code) {
 		r := &http.Request{Body: io.NopCloser(body), ContentLength: int64(length)}
-		got, err := (&call{gateway: &Gateway{limits: newLimits(0)}, r: r}).readBody(limit)
+		got, err := (&call{gateway: &Gateway{limits: newLimits(0)}, r: r, w: new(answerWriter)}).readBody(limit)
 		return got, errcode.Of(err)
 	}
 	for _, size := range []int{0, 4 << 10, 4<<10 + 1, limit, limit + 1} {
@@ -107,6 +107,7 @@ func FuzzRequest(f *testing.F) {
 	f.Fuzz(func(t *testing.T, input []byte) {
 		_, _ = parseBody(input, form.Text)
 		p := parseParams(string(input), routes["GET scan"].params)
+		p.addRange(input)
 		p.resume(&kvclient.Scan{Range: p.keyRange()}, p.level())
 
 		var text bytes.Buffer

@@ -6,6 +6,7 @@ import (
 	"math"
 	"net/http"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -39,8 +40,8 @@ type lockLines struct {
 
 type place = waitline.Place[string]
 
-// join appends a waiter to the line of a key.
-func (l *lockLines) join(key string, id lease.ID) (*place, error) {
+// join adds a waiter to the line of a key, in which it may have waited before.
+func (l *lockLines) join(key string, id lease.ID, waited time.Duration) (*place, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.byKey.Len(key) >= maxWaiters {
@@ -49,7 +50,7 @@ func (l *lockLines) join(key string, id lease.ID) (*place, error) {
 	if l.byLease == nil {
 		l.byLease = make(map[lease.ID][]*place)
 	}
-	p := l.byKey.Join(key, 1)
+	p := l.byKey.JoinAt(key, 1, time.Now().Add(-waited))
 	l.byLease[id] = append(l.byLease[id], p)
 	return p, nil
 }
@@ -129,7 +130,7 @@ func (c *call) lock(r *kvclient.Request, timeout time.Duration) (res kvclient.Re
 	if err := r.Validate(c.client.Raw()); err != nil {
 		return res, err
 	}
-	p, err := c.client.locks.join(string(r.Ops[0].Key), r.Ops[0].Lease)
+	p, err := c.client.locks.join(string(r.Ops[0].Key), r.Ops[0].Lease, c.waited())
 	if err != nil {
 		return res, err
 	}
@@ -138,9 +139,17 @@ func (c *call) lock(r *kvclient.Request, timeout time.Duration) (res kvclient.Re
 	return res, err
 }
 
+// waited returns how long the caller's earlier requests have waited for the lock. It only affects fairness,
+// so a malformed header counts as 0.
+func (c *call) waited() time.Duration {
+	millis, _ := strconv.ParseUint(c.r.Header.Get("Shoal-Waited-Ms"), 10, 32)
+	return time.Duration(millis) * time.Millisecond
+}
+
 // awaitLock waits in the gateway's line, and then in the store's queue.
 func (c *call) awaitLock(p *place, timeout time.Duration, attempt func(kvclient.Locking) error) error {
 	waiter := c.client.NewLockWaiter([]byte(p.Name))
+	waiter.Backdate(c.waited())
 	waiting, cancel := context.WithTimeout(c.r.Context(), timeout)
 	defer cancel()
 	defer context.AfterFunc(c.gateway.draining, cancel)()

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -11,7 +12,7 @@ import (
 func lineOf(t *testing.T, leases ...lease.ID) (lines *lockLines, waiters []*place) {
 	lines = new(lockLines)
 	for _, id := range leases {
-		w, err := lines.join("k", id)
+		w, err := lines.join("k", id, 0)
 		require.NoError(t, err)
 		waiters = append(waiters, w)
 	}
@@ -20,7 +21,7 @@ func lineOf(t *testing.T, leases ...lease.ID) (lines *lockLines, waiters []*plac
 
 func TestTheWaitersForALockTakeTurns(t *testing.T) {
 	lines, waiters := lineOf(t, make([]lease.ID, maxWaiters)...)
-	_, err := lines.join("k", 1)
+	_, err := lines.join("k", 1, 0)
 	require.ErrorContains(t, err, "1000 waiters for one lock")
 	lines.leave(waiters[1], 0, false)
 	require.False(t, isClosed(waiters[2].Ready()))
@@ -38,4 +39,13 @@ func TestARepeatedRequestDoesNotWaitForItsOwnLock(t *testing.T) {
 	lines.leave(waiters[0], 1, true)
 	require.True(t, isClosed(waiters[3].Ready()))
 	require.False(t, isClosed(waiters[2].Ready()))
+}
+
+func TestAWaiterThatReturnsKeepsItsPlace(t *testing.T) {
+	lines, waiters := lineOf(t, 1, 2, 3)
+	returned, err := lines.join("k", 4, time.Hour)
+	require.NoError(t, err)
+	lines.leave(waiters[0], 1, true)
+	require.True(t, isClosed(returned.Ready()))
+	require.False(t, isClosed(waiters[1].Ready()))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -187,6 +188,9 @@ func (p *params) resume(q *kvclient.Scan, asked kvclient.Level) kvclient.Level {
 
 func (c *call) scan() error {
 	p := &c.params
+	if c.r.Method == http.MethodPost {
+		c.readRange()
+	}
 	asked, level, limit := p.keyRange(), p.level(), p.limit()
 	q := kvclient.Scan{
 		Range: asked, Reverse: p.flag("reverse"), KeysOnly: p.flag("keys_only"), Versions: p.flag("versions"), Admit: c.hold,
@@ -231,5 +235,31 @@ func (c *call) count() error {
 	}
 	c.begin(http.StatusOK, jsonType)
 	c.write(`{"count":` + strconv.Itoa(n) + "}\n")
+	return nil
+}
+
+// The scheduler keeps a barrier for each held snapshot, so a gateway limits the rate of /hold.
+const holdsPerSecond, holdsAtOnce = 3, 100
+
+// holdSnapshot serves /hold. All callers that hold one snapshot share its barrier, so none may remove it.
+func (c *call) holdSnapshot() error {
+	level := c.params.level()
+	if level.At == 0 {
+		c.params.invalid("hold needs the parameter at, the timestamp of an earlier answer")
+	}
+	if err := c.open(need{admin: true}); err != nil {
+		return err
+	}
+	if !c.gateway.holds.Allow() {
+		return busy("%d holds a second", holdsPerSecond)
+	}
+	ctx, s, err := c.snapshot(level)
+	if err != nil {
+		return err
+	}
+	if err := c.client.Hold(ctx, fmt.Sprint("http-view-", s.TS), s.TS); err != nil {
+		return err
+	}
+	c.begin(http.StatusNoContent, "")
 	return nil
 }

@@ -24,7 +24,7 @@ const tooOldID = "too_old"
 // watcher is a call of /watch.
 type watcher struct {
 	*call
-	// keys is the range of the watched key or prefix.
+	// keys is the range of the watched key, or that of the parameters.
 	keys keyrange.Range
 	// narrow is set while the watcher catches up on a feed of only these keys (advance.go).
 	narrow bool
@@ -36,14 +36,14 @@ type watcher struct {
 
 func (c *call) watch() error {
 	p := &c.params
-	w := &watcher{call: c, keys: keyrange.Prefix(p.key("prefix"))}
+	w := &watcher{call: c, keys: p.keyRange()}
 	n := need{scans: []keyrange.Range{w.keys}}
 	if p.has("key") {
 		key := c.key()
 		w.keys, n = keyrange.Range{Start: key, End: keyrange.After(key)}, need{keys: [][]byte{key}}
 	}
-	if p.has("key") && p.has("prefix") {
-		p.invalid("a watch has a key or a prefix, not both")
+	if p.has("key") && (p.has("prefix") || p.has("start") || p.has("end")) {
+		p.invalid("a watch has a key or a prefix, not both, and a key has no start or end")
 	}
 	wait := p.duration("wait", 0, maxWait)
 	w.at = p.timestamp("from", p.values.Get("from"), p.has("from"))
@@ -76,7 +76,7 @@ func (c *call) watch() error {
 
 // join joins the shared feed. Then it checks the watcher's first position, or chooses the present.
 func (w *watcher) join() (err error) {
-	if w.live, err = w.joinFeed(w.keys.Start); err != nil {
+	if w.live, err = w.joinFeed(w.keys.CommonPrefix()); err != nil {
 		return err
 	}
 	s, err := w.client.Snapshot(w.limited(), kvclient.Level{At: w.at, SafePoint: w.state.oldest(w.keyspace)})

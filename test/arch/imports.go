@@ -26,6 +26,7 @@ var layers = []layer{
 	{"audit", sharedHeight},
 	{"internal", sharedHeight},
 	{"log", sharedHeight},
+	{"tuple", sharedHeight},
 	{"rpc", sharedHeight},
 	{"kv/keys", sharedHeight},
 	{"kv/config", sharedHeight},
@@ -66,7 +67,7 @@ var layers = []layer{
 // floors lists the top folders from the cellar to the roof. No package imports from a later folder, so the
 // folders alone show a newcomer what depends on what.
 var floors = []string{
-	"internal", "log", "rpc", "proto", "audit", "raft", "scheduler", "kv", "client", "sim",
+	"internal", "log", "tuple", "rpc", "proto", "audit", "raft", "scheduler", "kv", "client", "sim",
 	"replica", "watch", "spool", "services", "local", "cli", "cmd",
 }
 

@@ -5,7 +5,7 @@ package arch
 var Promised = []string{
 	"kv/engine", "kv/engine/enginetest", "kv/engine/memdb", "kv/engine/pebbledb", "kv/keys", "kv/storage", "local",
 	"raft", "raft/node", "replica", "replica/boltstore", "replica/filesnap", "replica/replicatest", "replica/storetest",
-	"shoaltest", "spool", "watch",
+	"shoaltest", "spool", "tuple", "watch",
 }
 
 // PromisedModules are promised packages that are modules of their own, so test/compat cannot import them.

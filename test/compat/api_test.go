@@ -36,6 +36,7 @@ import (
 	_ "github.com/shoal-kv/shoal/spool"
 	"github.com/shoal-kv/shoal/test/arch"
 	"github.com/shoal-kv/shoal/test/compat/promise"
+	_ "github.com/shoal-kv/shoal/tuple"
 	_ "github.com/shoal-kv/shoal/watch"
 )
 

@@ -64,3 +64,27 @@ func TestPackageShoalOnStoresThatCannotValidate(t *testing.T) {
 	c.Stores[0].Start()
 	require.NoError(t, db.Update(ctx, scanAndPut), "the same DB uses an upgraded store")
 }
+
+// Stores of 0.6.0 refuse Max and Min, so the client computes them.
+func TestMaxAndMinOnStoresWithoutThem(t *testing.T) {
+	t.Parallel()
+	all := feature.Releases()
+	last := all[slices.IndexFunc(all, func(r feature.Release) bool { return r.Name == "0.6.0" })]
+	c := process.StartCluster(t, process.ReleaseBinary(t, last.Commit), 1)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*requestTimeout)
+	defer cancel()
+	db, err := shoal.Open(ctx, c.Endpoints(), shoal.Options{})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, db.Close()) }()
+	for _, n := range []int64{5, 9, 2, 4} {
+		require.NoError(t, db.Update(ctx, func(tx *shoal.Tx) error {
+			return errors.Join(tx.Max([]byte("a"), n), tx.Min([]byte("b"), n), tx.Put([]byte("c"), nil))
+		}))
+	}
+	var values []string
+	for row, err := range db.Scan(ctx, shoal.Range{}) {
+		require.NoError(t, err)
+		values = append(values, string(row.Value))
+	}
+	require.Equal(t, []string{"9", "2", ""}, values)
+}

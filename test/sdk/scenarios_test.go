@@ -138,7 +138,6 @@ func limits() []exchange {
 		is(update(limit(1, scan(longest)), put("limit/a", "1")), longest+"=1"),
 		is(put(longest+"k", "1"), "!TooLarge"),
 		is(get(""), "!Invalid"),
-		is(put("limit/a", ""), "!Invalid"),
 		is(put("\xff\xffshoal/a", "1"), "!Invalid"),
 		is(update(put("limit/a", "2"), ignore(get(""))), "!Invalid"),
 		is(update(put("limit/a", large), put("limit/b", large)), "!TooLarge"),

@@ -117,6 +117,10 @@ func TestAccess(t *testing.T) {
 	reader.is(reader.below("/v1/keyspaces/none/txn").get("/count"), 403, "denied")
 
 	ann, writer := s.as(admin, "").below(shop), s.as(s.issue("writer"), "").below(shop)
+	hold := "/hold?at=" + *ann.get("/scan").Timestamp
+	ann.is(ann.do("POST", hold, ""), 204)
+	writer.is(writer.do("POST", hold, ""), 403, "denied")
+	require.Contains(t, s.Run("ctl", "gc"), "http-view-")
 	require.NotEqual(t, ann.put("mine", "v", "Idempotency-Key", "1"), writer.put("mine", "v", "Idempotency-Key", "1"))
 	stranger.is(stranger.get("/scan?cursor="+*ann.get("/scan?limit=1").Cursor), 403, "denied")
 
@@ -177,6 +181,8 @@ func testRights(t *testing.T, s *secured) {
 					`POST /batch {"ops":[{"op":"get","key":"` + key + `"}]}`:             reads,
 					`POST /batch {"ops":[{"op":"put","key":"` + key + `","value":"1"}]}`: writes,
 				}
+				want[`POST /scan {"prefix":"`+key+`"}`] = reads
+				want[`POST /delete_range {"prefix":"`+key+`/"}`] = writes
 				if !raw {
 					want[`POST /atomic {"checks":[{"key":"`+key+`","value":"0"}]}`] = reads
 					want[`POST /atomic {"ops":[{"op":"add","key":"`+key+`","by":"1"}]}`] = writes

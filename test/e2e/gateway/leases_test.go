@@ -163,7 +163,7 @@ func testLeaseLimits(a api) {
 		a.do("POST", "/leases", `{}`), a.renew("7"), a.get("/leases/"), a.do("PUT", "/keys/m?lease=", "v"),
 		a.do("PUT", "/keys/m?ttl=1s", "v"), a.do("PUT", "/keys/m?ttl=5s&lease="+id, "v"),
 		a.do("PUT", "/keys/m?wait=1s&lease="+id, "v"), a.do("PUT", "/keys/m?wait=1s", "v", "If-None-Match", "*"),
-		a.do("POST", "/atomic", `{"ops":[{"op":"add","key":"m","by":"1","ttl":"5s"}]}`),
+		a.do("POST", "/atomic", `{"ops":[{"op":"max","key":"m","by":"1","ttl":"5s"}]}`),
 	} {
 		a.is(wrong, 400, "invalid")
 	}

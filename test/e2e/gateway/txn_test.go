@@ -36,6 +36,8 @@ func TestTransactions(t *testing.T) {
 		test func(*testing.T, pair)
 	}{
 		{"atomic", testAtomic},
+		{"counters", testCounters},
+		{"ranges", testRanges},
 		{"write-skew", testWriteSkew},
 		{"idempotency", testIdempotency},
 		{"hot-key", testHotKey},
@@ -74,7 +76,6 @@ func testAtomic(t *testing.T, p pair) {
 		`"failed":[{"index":1,"version":"`+*got.Timestamp+`","value":"-2","encoding":"text"},{"index":2,"version":null}]`)
 	a.is(a.do("POST", "/atomic", `{"ops":[`+write+`,{"op":"add","key":"a/3","by":"1"}]}`), 409, "overflow")
 	a.is(a.do("POST", "/atomic", `{"ops":[`+write+`,{"op":"add","key":"a/4","by":"1"}]}`), 409, "not_integer")
-	a.is(a.do("PUT", "/keys/a/4", ""), 400, "invalid")
 	rows, _ := a.scan("prefix=a/")
 	require.Equal(t, []string{"a/1=-2", "a/3=9223372036854775807"}, rows)
 
