@@ -18,7 +18,8 @@ func checkHistory(records []*Record, commits []*commit) (failures []Failure) {
 		}
 	}
 	for _, err := range []error{
-		checkLeases(records, commits), checkIsolation(records, commits, versions), checkWatches(records, commits),
+		checkLeases(records, commits), checkDeletedRanges(records, commits, versions), checkVersions(records, versions),
+		checkIsolation(records, commits, versions), checkWatches(records, commits),
 	} {
 		if err != nil {
 			failures = append(failures, failure("history", "%.3000v", err))
@@ -119,16 +120,40 @@ func (h translation) describe(t *isolation.Txn, r *Record, c *commit) {
 			at = c.At - 1
 		}
 	}
+	h.reads(t, r, at, false)
+	if slices.ContainsFunc(r.Reads, func(r Read) bool { return r.Peek }) ||
+		slices.ContainsFunc(r.Scanned, func(s Scanned) bool { return s.Peek }) {
+		view := h.Begin(-1) // these reads must only fit the snapshot
+		h.reads(view, r, r.Snapshot, true)
+		view.Aborted()
+	}
+}
+
+// stored returns the value that a read has found. If it fits several, that is the actual one.
+func (r Read) stored(actual Value) Value {
+	switch {
+	case r.OrAbsent && actual == "", r.Exists && actual != "":
+		return actual
+	case r.Exists:
+		return "(any value)"
+	case r.Through != nil:
+		result, _ := r.Through.over(actual)
+		return either(result == r.Value, actual, "(what becomes "+r.Value+")")
+	}
+	return r.Value
+}
+
+// reads describes the reads of a call with Peek, or those without.
+func (h translation) reads(t *isolation.Txn, r *Record, at uint64, peek bool) {
 	for _, read := range r.Reads {
-		if read.OrAbsent && h.valueAt(read.Key, at) == "" {
-			read.Value = ""
+		if read.Peek == peek {
+			t.Saw(nameOf(read.Key), string(read.stored(newest(h.versions[read.Key], at).Value)), at)
 		}
-		t.Saw(nameOf(read.Key), string(read.Value), at)
 	}
 	for _, s := range r.Scanned {
 		first, _ := slices.BinarySearch(h.keys, s.Start)
 		for _, key := range h.keys[first:] {
-			if !s.contains(key) {
+			if !s.contains(key) || s.Peek != peek {
 				break
 			}
 			_, returned := slices.BinarySearch(s.Rows, key)
@@ -139,13 +164,48 @@ func (h translation) describe(t *isolation.Txn, r *Record, c *commit) {
 	}
 }
 
-func (h translation) valueAt(key Key, at uint64) Value {
-	versions := h.versions[key]
+// newest returns the last change of a key up to a timestamp, or the zero value.
+func newest(versions []Change, at uint64) Change {
 	n, _ := slices.BinarySearchFunc(versions, at+1, func(c Change, ts uint64) int { return cmp.Compare(c.Commit, ts) })
 	if n == 0 {
-		return ""
+		return Change{}
 	}
-	return versions[n-1].Value
+	return versions[n-1]
+}
+
+// checkVersions requires that the version of a row is the timestamp of its commit.
+func checkVersions(records []*Record, versions map[Key][]Change) error {
+	for _, r := range records {
+		for _, read := range r.Reads {
+			if read.Version != 0 && read.Version != newest(versions[read.Key], r.Snapshot).Commit {
+				return fmt.Errorf("%s has read %q with the wrong version %d", r, read.Key, read.Version)
+			}
+		}
+	}
+	return nil
+}
+
+// checkDeletedRanges marks the commits that a delete-range may have made as optional. After its success, each
+// key that the range had at its beginning must have been deleted.
+func checkDeletedRanges(records []*Record, commits []*commit, versions map[Key][]Change) error {
+	for _, r := range records {
+		if r.Op != "delete-range" {
+			continue
+		}
+		explains := func(c Change) bool {
+			return c.Value == "" && r.Span.contains(c.Key) && c.Commit > r.After && (r.Before == 0 || c.Commit <= r.Before)
+		}
+		for _, c := range commits {
+			c.optional = c.optional || !slices.ContainsFunc(c.Changes, func(c Change) bool { return !explains(c) })
+		}
+		for key, changes := range versions {
+			due := r.Kind == succeeded && r.Span.contains(key) && newest(changes, r.After).Value != ""
+			if due && !slices.ContainsFunc(changes, explains) {
+				return fmt.Errorf("%s has left %q", r, key)
+			}
+		}
+	}
+	return nil
 }
 
 // checkWatches requires that each batch has exactly the commits since the previous one, in their order.

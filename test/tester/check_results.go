@@ -61,7 +61,7 @@ func checkRuns(p *Plan, records []*Record) []Failure {
 			expires := r.Lease != "" || slices.ContainsFunc(r.Writes, func(w Write) bool { return w.TTL != 0 })
 			// A call that has failed may have left locks.
 			lasts := r.Ended+secondPhase > from || r.Kind != succeeded && r.Kind != repeated
-			return expires || len(r.Writes) > 0 && r.Began != began && r.Began < to && lasts
+			return expires || r.Op == "delete-range" || len(r.Writes) > 0 && r.Began != began && r.Began < to && lasts
 		}
 		if !slices.ContainsFunc(records, disturbs) {
 			return []Failure{failure("result", "the call that began at %d runs its function %d times, although nobody "+

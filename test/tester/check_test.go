@@ -24,7 +24,7 @@ func (s *scene) call(r Record) *Record {
 }
 
 func (s *scene) commit(start, at uint64, key, value string) {
-	change := watch.Change{Key: []byte(key), Value: []byte(value), StartTS: start, CommitTS: at}
+	change := watch.Change{Key: []byte(key), Value: []byte(value), Deleted: value == "", StartTS: start, CommitTS: at}
 	s.feed.add(watch.Batch{Changes: []watch.Change{change}}, false)
 }
 
@@ -73,6 +73,23 @@ var scenes = []struct {
 		r := s.put(20, "z", "b;")
 		r.Snapshot, r.Scanned, r.Ended = 5, []Scanned{{}}, 100
 		s.put(10, "k", "a;")
+	}},
+	{"a read without a conflict", "", func(s *scene) {
+		r := s.put(20, "z", "b;")
+		r.Snapshot, r.Scanned, r.Ended = 5, []Scanned{{Peek: true}}, 100
+		s.put(10, "k", "a;")
+	}},
+	{"such a read that skips a key", `k was "a;"`, func(s *scene) {
+		s.put(10, "k", "a;")
+		s.call(Record{Kind: succeeded, Snapshot: 11, Scanned: []Scanned{{Peek: true}}})
+	}},
+	{"a wrong version", "wrong version", func(s *scene) {
+		s.put(10, "k", "a;")
+		s.call(Record{Kind: succeeded, Snapshot: 11, Reads: []Read{{Key: "k", Exists: true, Version: 9}}})
+	}},
+	{"a deleted range with a key", "has left", func(s *scene) {
+		s.put(10, "k", "a;")
+		s.call(Record{Op: "delete-range", Kind: succeeded, After: 11, Before: 20})
 	}},
 	{"a watch that misses a change", "lacks the change", func(s *scene) {
 		s.put(10, "k", "a;")

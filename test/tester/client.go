@@ -32,7 +32,7 @@ type driver interface {
 	transact(ctx context.Context, c *Call, at uint64, fn func(transaction) error) (uint64, error)
 	promise(c *Call) Promise
 	get(ctx context.Context, key Key) ([]byte, error)
-	// set puts or deletes one key.
+	// set puts or deletes one key, or adds to it with a TTL.
 	set(ctx context.Context, c *Call, w write) (uint64, error)
 	// watch returns nil after yield has returned false.
 	watch(ctx context.Context, c *Call, after uint64, yield func(Batch) bool) error
@@ -50,6 +50,18 @@ type transaction interface {
 	scan(s *Step, yield func(key Key, value []byte) bool) error
 	write(w write) error
 	fence(l lock) error
+}
+
+// rangeDriver is a driver that can delete any number of keys.
+type rangeDriver interface {
+	deleteRange(ctx context.Context, s *Step) error
+}
+
+// richTransaction is a transaction of one of Shoal's own clients.
+type richTransaction interface {
+	// reader returns the transaction for a step with Peek or Versions. It adds the versions of its rows to a map.
+	reader(s *Step, versions map[Key]uint64) transaction
+	deleteRange(s *Step) error
 }
 
 type lease interface {

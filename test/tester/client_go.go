@@ -2,22 +2,45 @@ package tester
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"iter"
+	"math/rand/v2"
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/shoal-kv/shoal"
+	"github.com/shoal-kv/shoal/rpc"
 )
 
 // goDriver is package shoal. It overwrites each slice that the package has received or returned, because
 // those belong to the caller.
 type goDriver struct{ db *shoal.DB }
 
+// openGo gives every other DB its certificates as a tls.Config.
 func openGo(ctx context.Context, a Access) (driver, error) {
-	db, err := shoal.Open(ctx, []string{a.PD}, shoal.Options{Keyspace: a.Keyspace, TLS: a.TLS})
-	return goDriver{db}, err
+	o := shoal.Options{Keyspace: a.Keyspace}
+	security, err := rpc.NewSecurity(a.files(), zap.NewNop())
+	if err == nil && rand.N(2) == 0 {
+		o.TLSConfig = security.ClientConfig()
+	} else {
+		o.TLS = a.TLS
+	}
+	db, err := shoal.Open(ctx, []string{a.PD}, o)
+	if err != nil {
+		return nil, err
+	}
+	db.OnAttempt(func(ctx context.Context, a shoal.Attempt) {
+		if seen, ok := ctx.Value(attemptsKey{}).(*[]shoal.Attempt); ok {
+			*seen = append(*seen, a)
+		}
+	})
+	return goDriver{db}, nil
 }
+
+type attemptsKey struct{}
 
 func (d goDriver) close() { _ = d.db.Close() }
 
@@ -49,7 +72,7 @@ func (d goDriver) transact(ctx context.Context, c *Call, at uint64, fn func(tran
 	var last *shoal.Tx
 	run := func(tx *shoal.Tx) error {
 		last = tx
-		return fn(goTx{tx})
+		return fn(goTx{Tx: tx})
 	}
 	defer func() { // also after a panic
 		if last == nil {
@@ -60,17 +83,40 @@ func (d goDriver) transact(ctx context.Context, c *Call, at uint64, fn func(tran
 			err = broken("a Tx still reads after its function has ended")
 		}
 	}()
+	options := either(c.Hold, []shoal.ViewOption{shoal.Hold()}, nil)
 	switch {
 	case c.Op == "update":
-		return 0, d.db.Update(ctx, run)
+		return d.update(ctx, run)
 	case c.Mode == alone:
 		return 0, fn(goScan{ctx: ctx, db: d.db})
 	case c.From == "stale":
-		return 0, d.db.View(ctx, run, shoal.Stale(c.Time.Duration()))
+		options = append(options, shoal.Stale(c.Time.Duration()))
 	case at != 0:
-		return 0, d.db.View(ctx, run, shoal.At(shoal.Timestamp(at)))
+		options = append(options, shoal.At(shoal.Timestamp(at)))
 	}
-	return 0, d.db.View(ctx, run)
+	return 0, d.db.View(ctx, run, options...)
+}
+
+// update requires that each run is reported before the next one, and that only the last one commits.
+func (d goDriver) update(ctx context.Context, run func(*shoal.Tx) error) (uint64, error) {
+	var attempts []shoal.Attempt
+	var commits []shoal.Timestamp
+	err := d.db.Update(context.WithValue(ctx, attemptsKey{}, &attempts), func(tx *shoal.Tx) error {
+		if tx.Attempt() != len(attempts)+1 {
+			return broken("attempt %d follows %v", tx.Attempt(), attempts)
+		}
+		tx.OnCommit(func(ts shoal.Timestamp) { commits = append(commits, ts) })
+		return run(tx)
+	})
+	if len(commits) != either(err == nil, 1, 0) || (attempts[len(attempts)-1].Err == nil) != (err == nil) {
+		return 0, broken("an update ends with %v, after the commits %v and the attempts %v", err, commits, attempts)
+	}
+	return uint64(cmp.Or(commits...)), err
+}
+
+func (d goDriver) deleteRange(ctx context.Context, s *Step) error {
+	_, err := d.db.DeleteRange(ctx, rangeOf(s))
+	return err
 }
 
 func (d goDriver) get(ctx context.Context, key Key) ([]byte, error) {
@@ -81,7 +127,7 @@ func absentIsNil(value []byte, err error) ([]byte, error) {
 	if errors.Is(err, shoal.ErrNotFound) {
 		return nil, nil
 	}
-	if err == nil && len(value) == 0 {
+	if err == nil && value == nil {
 		return nil, broken("a get has returned neither a value nor an error")
 	}
 	return take(value), err
@@ -94,6 +140,10 @@ func take(b []byte) []byte {
 }
 
 func (d goDriver) set(ctx context.Context, _ *Call, w write) (uint64, error) {
+	if w.Adds {
+		_, err := d.db.AddWithTTL(ctx, []byte(w.Key), w.By, w.TTL.Duration())
+		return 0, err
+	}
 	if w.data == nil {
 		return 0, d.db.Delete(ctx, []byte(w.Key))
 	}
@@ -122,7 +172,7 @@ func (d goDriver) watch(ctx context.Context, c *Call, after uint64, yield func(B
 		if err != nil {
 			return err
 		}
-		if b.Timestamp.Time().After(time.Now().Add(time.Hour)) {
+		if now, err := d.db.Now(ctx); err == nil && shoal.TimestampAt(b.Timestamp.Time()) > now {
 			return broken("a batch is from %v", b.Timestamp.Time())
 		}
 		batch := Batch{Until: uint64(b.Timestamp)}
@@ -136,7 +186,32 @@ func (d goDriver) watch(ctx context.Context, c *Call, after uint64, yield func(B
 	return broken("a watch has ended without an error")
 }
 
-type goTx struct{ *shoal.Tx }
+type goTx struct {
+	*shoal.Tx
+	// versions is nil unless the reads return versions.
+	versions map[Key]uint64
+}
+
+func (tx goTx) reader(s *Step, versions map[Key]uint64) transaction {
+	return goTx{either(s.Peek, tx.Snapshot(), tx.Tx), either(s.Versions, versions, nil)}
+}
+
+func (tx goTx) deleteRange(s *Step) error { return tx.DeleteRange(rangeOf(s)) }
+
+func (tx goTx) getEntry(key []byte) ([]byte, error) {
+	e, err := tx.GetEntry(key)
+	tx.versions[Key(e.Key)] = uint64(e.Version)
+	return e.Value, err
+}
+
+func (tx goTx) scanEntries(r shoal.Range, options ...shoal.ScanOption) iter.Seq2[shoal.Row, error] {
+	return func(yield func(shoal.Row, error) bool) {
+		tx.ScanEntries(r, options...)(func(e shoal.Entry, err error) bool {
+			tx.versions[Key(e.Key)] = uint64(e.Version)
+			return yield(shoal.Row{Key: e.Key, Value: e.Value}, err)
+		})
+	}
+}
 
 func (goTx) buffers() bool { return true }
 
@@ -153,7 +228,7 @@ func (tx goTx) get(keys []Key, many bool) ([][]byte, error) {
 		}
 	}()
 	if !many {
-		value, err := absentIsNil(tx.Get(raw[0]))
+		value, err := absentIsNil(either(tx.versions != nil, tx.getEntry, tx.Get)(raw[0]))
 		return [][]byte{value}, err
 	}
 	values, err := tx.GetMany(raw...)
@@ -171,7 +246,9 @@ func bytesOf(keys []Key) [][]byte {
 	return raw
 }
 
-func (tx goTx) scan(s *Step, yield func(Key, []byte) bool) error { return scanWith(tx.Scan, s, yield) }
+func (tx goTx) scan(s *Step, yield func(Key, []byte) bool) error {
+	return scanWith(either(s.Versions, tx.scanEntries, tx.Scan), s, yield)
+}
 
 // goScan is the transaction of a view whose only step is a DB.Scan.
 type goScan struct {
@@ -195,6 +272,9 @@ func scanWith(scan func(shoal.Range, ...shoal.ScanOption) iter.Seq2[shoal.Row, e
 	if s.Reverse {
 		options = append(options, shoal.Reverse())
 	}
+	if s.KeysOnly {
+		options = append(options, shoal.KeysOnly())
+	}
 	if s.Limit > 0 {
 		options = append(options, shoal.Limit(s.Limit))
 	}
@@ -214,6 +294,8 @@ func (tx goTx) write(w write) error {
 	defer clear(key)
 	defer clear(value)
 	switch {
+	case w.Keeps != "":
+		return either(w.Keeps == "max", tx.Max, tx.Min)(key, w.By)
 	case w.Adds:
 		return tx.Add(key, w.By)
 	case value == nil:
@@ -241,6 +323,9 @@ func (l goLease) lock(ctx context.Context, key Key, waits bool) (lock, error) {
 	raw := []byte(key)
 	defer clear(raw)
 	held, err := acquire(ctx, raw)
+	if err == nil {
+		held.Done() // it begins to watch its key
+	}
 	return goLock{held}, err
 }
 
@@ -260,4 +345,10 @@ type goLock struct{ *shoal.Lock }
 
 func (k goLock) token() uint64 { return k.Token() }
 
-func (k goLock) unlock(ctx context.Context) error { return k.Unlock(ctx) }
+func (k goLock) unlock(ctx context.Context) error {
+	err := k.Unlock(ctx)
+	if !errors.Is(k.Err(), shoal.ErrLockLost) {
+		return broken("after Unlock, the lock's error is %v", k.Err())
+	}
+	return err
+}

@@ -267,6 +267,10 @@ func (d *httpDriver) get(ctx context.Context, key Key) ([]byte, error) {
 }
 
 func (d *httpDriver) set(ctx context.Context, c *Call, w write) (uint64, error) {
+	if w.Adds {
+		body := object{"ops": []object{operationOf(w)}}
+		return d.commit(ctx, c, request{method: http.MethodPost, path: "/atomic", body: body}, false)
+	}
 	r := request{method: http.MethodDelete, path: "/keys", query: keyQuery(w.Key)}
 	if w.data != nil {
 		r.method, r.body = http.MethodPut, w.data
@@ -280,6 +284,29 @@ func (d *httpDriver) set(ctx context.Context, c *Call, w write) (uint64, error) 
 	return d.commit(ctx, c, r, false)
 }
 
+// boundsOf returns the range of a step as parameters, and as fields of a body.
+func boundsOf(s *Step) (url.Values, object) {
+	query, fields := url.Values{}, object{}
+	for name, key := range map[string]Key{either(s.Prefix, "prefix", "start"): s.Start, "end": s.End} {
+		if key != "" {
+			query.Set(name, encode(key))
+			fields[name] = encode(key)
+		}
+	}
+	return query, fields
+}
+
+func (d *httpDriver) deleteRange(ctx context.Context, s *Step) error {
+	for _, body := boundsOf(s); ; {
+		var step struct{ Cursor string }
+		_, err := d.send(ctx, request{method: http.MethodPost, path: "/delete_range", body: body, writes: true}, &step)
+		if err != nil || step.Cursor == "" {
+			return err
+		}
+		body["cursor"] = step.Cursor
+	}
+}
+
 type httpRow struct {
 	Key     []byte `json:"key"`
 	Value   []byte `json:"value"`
@@ -288,7 +315,8 @@ type httpRow struct {
 
 func (d *httpDriver) watch(ctx context.Context, c *Call, after uint64, yield func(Batch) bool) error {
 	for more := true; more; {
-		r := request{method: http.MethodGet, path: "/watch", query: url.Values{"prefix": {encode(c.Steps[0].Start)}}}
+		r := request{method: http.MethodGet, path: "/watch"}
+		r.query, _ = boundsOf(&c.Steps[0])
 		if after != 0 {
 			r.query.Set("from", decimal(after))
 		}

@@ -1,6 +1,7 @@
 package tester
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -76,7 +77,7 @@ func (tx *httpTx) commit(retry bool) (uint64, error) {
 func operationOf(w write) object {
 	op := object{"op": "delete", "key": encode(w.Key)}
 	if w.Adds {
-		op["op"], op["by"] = "add", strconv.FormatInt(w.By, 10)
+		op["op"], op["by"] = cmp.Or(w.Keeps, "add"), strconv.FormatInt(w.By, 10)
 	} else if w.data != nil {
 		op["op"], op["value"] = "put", w.data
 	}
@@ -93,7 +94,7 @@ func operationOf(w write) object {
 func (tx *httpTx) checks() (checks []object) {
 	for key, row := range tx.rows {
 		check := object{"key": encode(key)}
-		_, isNumber := Value(row.Value).plus(0)
+		_, isNumber := valueOf(row.Value).plus(0)
 		switch {
 		case row.Value == nil:
 			check["exists"] = false
@@ -134,6 +135,12 @@ func (tx *httpTx) read(r request, into any) (answer, error) {
 	}
 	if tx.at == 0 && tx.call.Mode == "begin" {
 		tx.id = a.header.Get("Shoal-Transaction")
+	}
+	if tx.call.Hold && tx.at == 0 {
+		hold := request{method: http.MethodPost, path: "/hold", query: url.Values{"at": {decimal(at)}}}
+		if _, err := tx.d.send(tx.ctx, hold, nil); err != nil && codeOf(err) != "busy" { // holds have a low rate
+			return a, err
+		}
 	}
 	tx.at = at
 	return a, err
@@ -195,16 +202,61 @@ func (tx *httpTx) fetch(keys []Key, many bool) error {
 
 // scan makes the commit depend on the whole range, which is more than it must.
 func (tx *httpTx) scan(s *Step, yield func(Key, []byte) bool) error {
-	query, span := url.Values{}, object{}
-	for name, key := range map[string]Key{either(s.Prefix, "prefix", "start"): s.Start, "end": s.End} {
-		if key != "" {
-			query.Set(name, encode(key))
-			span[name] = encode(key)
-		}
+	return httpReader{tx, s, map[Key]uint64{}}.scan(s, yield)
+}
+
+// httpReader has the options of a step.
+type httpReader struct {
+	*httpTx
+	step     *Step
+	versions map[Key]uint64
+}
+
+func (tx *httpTx) reader(s *Step, versions map[Key]uint64) transaction {
+	return httpReader{tx, s, versions}
+}
+
+func (tx httpReader) get(keys []Key, many bool) ([][]byte, error) {
+	named := maps.Clone(tx.rows)
+	values, err := tx.httpTx.get(keys, many)
+	tx.versions[keys[0]] = tx.rows[keys[0]].Version
+	if tx.step.Peek {
+		tx.rows = named
 	}
-	tx.ranges = append(tx.ranges, span)
-	if s.Reverse {
-		query.Set("reverse", "")
+	return values, err
+}
+
+func (tx *httpTx) deleteRange(s *Step) error {
+	return tx.scan(&Step{Span: s.Span, Prefix: s.Prefix, KeysOnly: true}, func(key Key, _ []byte) bool {
+		return tx.write(write{Write: Write{Key: key}}) == nil
+	})
+}
+
+// scanRequest returns a GET, or for a scan of keys a POST.
+func scanRequest(query url.Values) request {
+	r := request{method: http.MethodGet, path: "/scan", query: maps.Clone(query)}
+	if query.Has("keys_only") {
+		body := object{}
+		for _, name := range []string{"prefix", "start", "end", "cursor"} {
+			if query.Has(name) {
+				body[name] = query.Get(name)
+				r.query.Del(name)
+			}
+		}
+		r.method, r.body = http.MethodPost, body
+	}
+	return r
+}
+
+func (tx httpReader) scan(s *Step, yield func(Key, []byte) bool) error {
+	query, span := boundsOf(s)
+	if !s.Peek {
+		tx.ranges = append(tx.ranges, span)
+	}
+	for name, on := range map[string]bool{"reverse": s.Reverse, "keys_only": s.KeysOnly, "versions": s.Versions} {
+		if on {
+			query.Set(name, "")
+		}
 	}
 	if s.Limit > 0 {
 		query.Set("limit", strconv.Itoa(s.Limit))
@@ -214,11 +266,12 @@ func (tx *httpTx) scan(s *Step, yield func(Key, []byte) bool) error {
 			Rows   []httpRow
 			Cursor string
 		}
-		if _, err := tx.read(request{method: http.MethodGet, path: "/scan", query: maps.Clone(query)}, &page); err != nil {
+		if _, err := tx.read(scanRequest(query), &page); err != nil {
 			return err
 		}
 		for _, row := range page.Rows {
 			count++
+			tx.versions[Key(row.Key)] = row.Version
 			if !yield(Key(row.Key), row.Value) || count == s.Limit {
 				return nil
 			}

@@ -77,7 +77,8 @@ func (f *recorder) add(batch watch.Batch, skipKeyspaces bool) {
 	}
 	for _, c := range batch.Changes {
 		if id := [2]uint64{c.StartTS, c.CommitTS}; !skipKeyspaces || !Key(c.Key).isOfKeyspaces() {
-			f.changes[id] = append(f.changes[id], Change{Key(c.Key), valueOf(c.Value), c.CommitTS})
+			value := either(c.Deleted, nil, append([]byte{}, c.Value...))
+			f.changes[id] = append(f.changes[id], Change{Key(c.Key), valueOf(value), c.CommitTS})
 		}
 	}
 	f.resolved.Store(max(batch.Resolved, f.resolved.Load()))
@@ -152,7 +153,7 @@ func (r *Record) fits(c *commit) bool {
 	for i, w := range r.Writes {
 		value, ok := w.Value, true
 		if w.Adds {
-			value, ok = c.before[i].Value.plus(w.By)
+			value, ok = w.over(c.before[i].Value)
 		}
 		if !ok || w.Key != c.Changes[i].Key || value != c.Changes[i].Value {
 			return false

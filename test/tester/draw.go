@@ -34,6 +34,14 @@ var features = []swarmFeature{
 	{"ttl", .15},
 	{"past", .3},
 	{"stale", .3},
+	{"empty", .4},
+	{"delete-range", .25},
+	{"keys-only", .3},
+	{"versions", .4},
+	{"peek", .3},
+	{"max-min", .5},
+	{"add-ttl", .4},
+	{"hold", .15},
 	// Endings.
 	{"error", .6},
 	{"panic", .25},
@@ -132,7 +140,8 @@ func Draw(seed uint64, without ...string) Plan {
 			g.on[name] = false
 		}
 	}
-	g.on["bulk"] = g.on["bulk"] && !g.on["rate"] // the debts would last for minutes
+	g.on["empty"] = g.on["empty"] && !g.on[tikvClient] // client-go takes an empty value for an absent key
+	g.on["bulk"] = g.on["bulk"] && !g.on["rate"]       // the debts would last for minutes
 	g.on["bank"] = g.on["bank"] && len(g.enabled("one-writer", "huge", "rate")) == 0
 	p, duration := Plan{Seed: seed, Cluster: g.shape()}, g.micros(500*millisecond, 2*second)
 	p.Features = g.enabled(Features()...)

@@ -59,8 +59,9 @@ func (g *generator) update(steps []Step) Call {
 func (g *generator) view() Call {
 	c := Call{Op: "view"}
 	for range g.scale(1, 4) {
-		c.Steps = append(c.Steps, g.read())
+		c.Steps = append(c.Steps, g.vary(g.read()))
 	}
+	c.Hold = g.client != tikvClient && g.sometimes("hold", .2)
 	switch {
 	case g.sometimes("ahead", .6):
 		c.From, c.Time = "ahead", g.lead
@@ -81,7 +82,33 @@ func (g *generator) view() Call {
 	return c
 }
 
+// vary draws the options of a read in a transaction.
+func (g *generator) vary(s Step) Step {
+	if g.client != tikvClient {
+		s.KeysOnly = s.Op == "scan" && g.sometimes("keys-only", .4)
+		s.Versions = s.Op != "get-many" && g.sometimes("versions", .5)
+		s.Peek = g.sometimes("peek", .4)
+	}
+	return s
+}
+
+// deleteRange spares the keys of locks.
+func (g *generator) deleteRange() Step {
+	s := g.ranged(Step{Op: "delete-range"})
+	if in := s.span(); in.contains(lockPrefix) || in.Start.isLock() {
+		s.Span, s.Prefix = Span{Start: pick(g, "k", g.bulk)}, true
+	}
+	return s
+}
+
 func (g *generator) single(in scope) Call {
+	switch {
+	case g.sometimes("delete-range", .2):
+		return Call{Op: "delete-range", Steps: []Step{g.deleteRange()}, Ending: g.interruption()}
+	case g.on["add"] && g.sometimes("add-ttl", .3):
+		s := Step{Op: "add", Keys: []Key{g.key(g.counters)}, By: int64(g.IntN(21) - 10), Time: 3600 * second}
+		return Call{Op: "add", Steps: []Step{g.spoil(s)}, Ending: g.interruption()}
+	}
 	if g.client == goClient && g.chance(.4) {
 		if s := g.read(); s.Op == "scan" {
 			s.Limit = pick(g, s.Limit, g.scale(1, 20))
@@ -101,7 +128,7 @@ func (g *generator) watch() Call {
 	s := g.ranged(Step{Op: "scan"})
 	c := Call{Op: "watch", From: pick(g, "", "past"), Time: g.micros(100*millisecond, 2*second)}
 	if g.client == httpClient {
-		s.End, s.Prefix, c.Mode = "", true, pick(g, "", "poll")
+		c.Mode = pick(g, "", "poll")
 	}
 	if g.sometimes("break", .5) {
 		s.Break = g.scale(1, 20)
@@ -154,9 +181,11 @@ func (g *generator) steps(in scope) []Step {
 	case g.sometimes("pause", .15):
 		return []Step{{Op: "pause", Time: g.micros(100, pick(g, 20*millisecond, second))}}
 	case g.sometimes("get", .5):
-		return []Step{{Op: "get", Keys: write.Keys}, write}
+		return []Step{g.vary(Step{Op: "get", Keys: write.Keys}), write}
+	case g.client != tikvClient && g.sometimes("delete-range", .2):
+		return []Step{g.deleteRange()}
 	case len(g.enabled("get", "get-many", "scan")) > 0 && g.chance(.4):
-		s := g.read()
+		s := g.vary(g.read())
 		s.Consume = s.Op == "scan" && g.sometimes("delete", .3)
 		return []Step{s}
 	default:
@@ -210,6 +239,9 @@ func (g *generator) write(in scope) Step {
 		if g.sometimes("wrong", .2) {
 			s.Keys, s.By = []Key{g.anyKey()}, pick(g, s.By, math.MaxInt64/2+1, math.MinInt64/2-1)
 		}
+		if g.sometimes("max-min", .5) {
+			s.Op = pick(g, "max", "min")
+		}
 		return s
 	case g.sometimes("delete", .3) || !g.on["put"] && g.on["delete"]:
 		return Step{Op: "delete", Keys: []Key{g.anyKey()}}
@@ -224,6 +256,9 @@ func (g *generator) put() Step {
 	s := Step{Op: "put", Keys: []Key{g.key(g.keys)}, Size: 24}
 	if g.sometimes("sizes", .5) {
 		s.Size = g.scale(1, 300<<10)
+	}
+	if g.sometimes("empty", .3) {
+		s.Size = 0
 	}
 	return s
 }
@@ -246,7 +281,7 @@ func (g *generator) expiring(in scope) Step {
 
 // multiply may give a step many keys.
 func (g *generator) multiply(s Step) Step {
-	if g.sometimes("bulk", .4) && !s.Leased && s.Op != "add" {
+	if g.sometimes("bulk", .4) && !s.Leased && !s.computes() {
 		s.Keys, s.Count = []Key{g.bulk}, g.scale(2, either(s.Time == 0, 1500, 50))
 		s.Size = min(s.Size, (512<<10)/s.Count)
 	}
@@ -258,10 +293,6 @@ func (g *generator) spoil(s Step) Step {
 	if g.client == tikvClient || s.Count > 0 || !g.sometimes("wrong", .1) {
 		return s
 	}
-	if s.Op == "put" && !s.Number && !s.Leased && s.Time == 0 && g.chance(.3) {
-		s.Size = 0
-	} else {
-		s.Keys = []Key{pick(g, "", reservedPrefix, reservedPrefix+"lease/", Key("k").padded(g.maxKey+1), "r", "x0")}
-	}
+	s.Keys = []Key{pick(g, "", reservedPrefix, reservedPrefix+"lease/", Key("k").padded(g.maxKey+1), "r", "x0")}
 	return s
 }

@@ -31,6 +31,12 @@ var drawnAs = map[string]string{
 	"DB.NewLease": `"op":"lease"`, "Lease.ID": `"op":"lease"`, "Lease.Revoke": `"op":"lease"`,
 	"Lease.Done": `"op":"lease"`, "Lease.Err": `"op":"lease"`, "Lease.Lock": `"op":"lock"}`,
 	"Lease.TryLock": `"mode":"try"`, "Lock.Token": `"op":"lock"`, "Lock.Unlock": `"op":"lock"`,
+	"Lock.Done": `"op":"lock"`, "Lock.Err": `"op":"lock"`, "Options.TLSConfig": `"tls":true`, "Hold": `"hold":true`,
+	"DB.DeleteRange": `"op":"delete-range","steps"`, "Tx.DeleteRange": `"op":"update","steps":\[{"op":"delete-range"`,
+	"Tx.GetEntry": `"op":"get"[^}]*"versions"`, "Tx.ScanEntries": `"op":"scan"[^}]*"versions"`, "KeysOnly": `"keys_only"`,
+	"Tx.Snapshot": `"peek"`, "Tx.Max": `"op":"max"`, "Tx.Min": `"op":"min"`, "DB.AddWithTTL": `"op":"add","steps"`,
+	"Tx.Attempt": `"op":"update"`, "Tx.OnCommit": `"op":"update"`, "DB.OnAttempt": `"op":"update"`,
+	"DB.Now": `"op":"watch"`, "TimestampAt": `"op":"watch"`,
 }
 
 // A new call or option of package shoal needs a Call or a Step, a line in client_go.go, and one in drawnAs.

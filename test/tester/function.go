@@ -67,9 +67,12 @@ func (r *Record) checkTotal(keys, size int, final bool) {
 // newWrite returns a step's write of a key. n distinguishes the values of one record.
 func (t *thread) newWrite(r *Record, s *Step, key Key, n int) write {
 	t.checkKey(r, key, true)
-	w := write{Write: Write{Key: key, Adds: s.Op == "add"}}
+	w := write{Write: Write{Key: key, Adds: s.computes()}}
 	if s.Op != "put" {
-		w.By = s.By
+		w.By, w.TTL, w.Keeps = s.By, s.Time, either(s.Op == "max" || s.Op == "min", s.Op, "")
+		if w.TTL != 0 && len(key) > defaultMaxKey {
+			r.must(tooLarge)
+		}
 		return w
 	}
 	name := fmt.Sprintf("%s.%d;", r.ID, n)
@@ -87,9 +90,6 @@ func (t *thread) newWrite(r *Record, s *Step, key Key, n int) write {
 	}
 	if (w.TTL != 0 || w.Lease != "") && len(key) > defaultMaxKey { // a later write may still replace it
 		r.may(tooLarge)
-	}
-	if len(w.data) == 0 {
-		r.must(invalid)
 	}
 	w.Value = valueOf(w.data)
 	return w
@@ -111,6 +111,8 @@ type function struct {
 	// read has the keys that the commit depends on, and readBytes their size.
 	read             map[Key]bool
 	readBytes, scans int
+	// versions has those that the present step has returned.
+	versions map[Key]uint64
 }
 
 func (f *function) run(a *attempt, run int) error {
@@ -178,6 +180,8 @@ func (f *function) step(s *Step) (called bool, err error) {
 		return true, f.get(s)
 	case "scan":
 		return true, f.scan(s)
+	case "delete-range":
+		return true, f.deleteRange(s)
 	case "fence":
 		return f.lock != nil, f.fence()
 	}
@@ -196,30 +200,73 @@ func (f *function) write(w write) error {
 	}
 	old, whole := f.buffer[w.Key], w
 	if _, buffered := f.buffer[w.Key]; buffered && w.Adds {
-		var ok bool
-		if whole, ok = old.plus(w.By); !ok && !f.tx.buffers() {
+		base, ok := old, false
+		if old.Adds && old.Keeps != w.Keeps { // the client reads the key
+			if !f.tx.buffers() {
+				return nil
+			}
+			values, err := f.getValues(&Step{Op: "get", Keys: []Key{w.Key}})
+			if err != nil {
+				return err
+			}
+			base = write{Write: Write{Key: w.Key, Value: valueOf(values[0])}}
+		}
+		if whole, ok = base.then(w.Write); !ok && !f.tx.buffers() {
 			return nil
 		} else if !ok {
 			f.record.must(notInteger)
 		}
 	}
-	f.buffer[w.Key] = whole
-	f.written += len(w.Key) + len(whole.data) - len(old.Key) - len(old.data)
-	f.record.checkTotal(len(f.buffer), f.written, false)
+	f.note(whole)
 	if f.tx.buffers() {
 		return f.tx.write(w)
 	}
 	return f.tx.write(whole)
 }
 
-// plus returns the write that has the effect of w and a later addition.
-func (w write) plus(by int64) (write, bool) {
+// note replaces the write of a key in the buffer.
+func (f *function) note(w write) {
+	old := f.buffer[w.Key]
+	f.buffer[w.Key] = w
+	f.written += len(w.Key) + len(w.data) - len(old.Key) - len(old.data)
+	f.record.checkTotal(len(f.buffer), f.written, false)
+}
+
+// deleteRange learns the keys from a scan that causes no conflict, but records it like one that does. So the
+// history shows whether the deletion itself depends on its range.
+func (f *function) deleteRange(s *Step) error {
+	r, reads := f.record, len(f.record.Reads)
+	if err := f.scan(&Step{Span: s.Span, Prefix: s.Prefix, KeysOnly: true, Peek: true}); err != nil {
+		return err
+	}
+	scanned := &r.Scanned[len(r.Scanned)-1]
+	scanned.Peek = false
+	for i := reads; i < len(r.Reads); i++ {
+		r.Reads[i].Peek = false
+	}
+	for _, key := range scanned.Rows {
+		f.note(write{Write: Write{Key: key}})
+	}
+	return f.tx.(richTransaction).deleteRange(s)
+}
+
+// reader returns the transaction for a step that reads.
+func (f *function) reader(s *Step) transaction {
+	if !s.Peek && !s.Versions {
+		return f.tx
+	}
+	f.versions = map[Key]uint64{}
+	return f.tx.(richTransaction).reader(s, f.versions)
+}
+
+// then returns the write that has the effect of w and a later one with Adds.
+func (w write) then(next Write) (write, bool) {
 	if w.Adds {
-		_, ok := Value(strconv.FormatInt(w.By, 10)).plus(by)
-		w.By += by
+		by, ok := next.over(Value(strconv.FormatInt(w.By, 10)))
+		w.By, _ = strconv.ParseInt(string(by), 10, 64)
 		return w, ok
 	}
-	sum, ok := w.Value.plus(by)
+	sum, ok := next.over(w.Value)
 	return write{Write: Write{Key: w.Key, Value: sum}, data: []byte(sum)}, ok
 }
 
@@ -232,17 +279,24 @@ func (f *function) visible(buffer map[Key]write, key Key) (w write, ok bool) {
 }
 
 // saw records what a value shows of the snapshot.
-func (f *function) saw(buffer map[Key]write, key Key, data []byte) {
-	r, value := f.record, valueOf(data)
+func (f *function) saw(s *Step, buffer map[Key]write, key Key, data []byte) {
+	r, value, version := f.record, valueOf(data), either(s.Versions, f.versions[key], 0)
 	switch w, own := f.visible(buffer, key); {
+	case s.Versions && (version != 0) != (!own && (data != nil || s.KeysOnly)):
+		r.wrong("%q is %q with the version %d; the transaction has written it: %t", key, value, version, own)
+	case s.KeysOnly && (data != nil || own && !w.Adds && w.Value == ""):
+		r.wrong("a scan of keys returns %q with the value %q, or after its deletion", key, value)
 	case !own:
-		r.Reads = append(r.Reads, Read{Key: key, Value: value})
+		r.Reads = append(r.Reads, Read{Key: key, Value: value, Exists: s.KeysOnly, Version: version, Peek: s.Peek})
+	case s.KeysOnly:
+	case w.Keeps != "":
+		r.Reads = append(r.Reads, Read{Key: key, Value: value, Through: &w.Write, Peek: s.Peek})
 	case w.Adds:
 		before, ok := value.plus(-w.By)
 		if !ok || value == "" {
 			r.wrong("%q is %q after the transaction has added %d", key, value, w.By)
 		}
-		r.Reads = append(r.Reads, Read{Key: key, Value: before, OrAbsent: before == "0"})
+		r.Reads = append(r.Reads, Read{Key: key, Value: before, OrAbsent: before == "0", Peek: s.Peek})
 	case value != w.Value:
 		r.wrong("%q is %q after the transaction has made it %q", key, value, w.Value)
 	}
@@ -270,29 +324,34 @@ func (f *function) learnSnapshot() (err error) {
 }
 
 func (f *function) get(s *Step) error {
+	_, err := f.getValues(s)
+	return err
+}
+
+func (f *function) getValues(s *Step) ([][]byte, error) {
 	keys := s.keys()
 	for _, key := range keys {
 		f.checkKey(f.record, key, false)
-		if w, own := f.visible(f.buffer, key); (!own || w.Adds) && !f.read[key] {
+		if w, own := f.visible(f.buffer, key); (!own || w.Adds) && !f.read[key] && !s.Peek {
 			f.read[key] = true
 			f.readBytes += len(key)
 		}
 	}
 	f.willRead()
-	values, err := f.tx.get(keys, s.Op == "get-many")
+	values, err := f.reader(s).get(keys, s.Op == "get-many")
 	if err == nil {
 		err = f.learnSnapshot()
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if len(values) != len(keys) {
-		return broken("%d keys have %d values", len(keys), len(values))
+		return nil, broken("%d keys have %d values", len(keys), len(values))
 	}
 	for i, key := range keys {
-		f.saw(f.buffer, key, values[i])
+		f.saw(s, f.buffer, key, values[i])
 	}
-	return nil
+	return values, nil
 }
 
 func (f *function) fence() error {
@@ -315,9 +374,9 @@ func (f *function) scan(s *Step) (err error) {
 	f.scans += several
 	f.willRead()
 	r, before := f.record, maps.Clone(f.buffer)
-	passed, stopped := Scanned{Span: s.span()}, false
+	passed, stopped := Scanned{Span: s.span(), Peek: s.Peek}, false
 	var inLoop error
-	err = f.tx.scan(s, func(key Key, value []byte) bool {
+	err = f.reader(s).scan(s, func(key Key, value []byte) bool {
 		n := len(passed.Rows)
 		if stopped || !passed.contains(key) || n > 0 && (key == passed.Rows[n-1] || key < passed.Rows[n-1] != s.Reverse) {
 			r.wrong("a scan of %q returns %q after %d rows", s.span(), key, n)
@@ -326,7 +385,7 @@ func (f *function) scan(s *Step) (err error) {
 			return false
 		}
 		passed.Rows = append(passed.Rows, key)
-		f.saw(before, key, value)
+		f.saw(s, before, key, value)
 		if s.Consume && !key.isLock() {
 			inLoop = f.write(write{Write: Write{Key: key}})
 		}

@@ -134,7 +134,9 @@ func (t *thread) run(calls []Call) {
 			t.transact(c)
 		case "get":
 			t.get(c)
-		case "put", "delete":
+		case "delete-range":
+			t.deleteRange(c)
+		case "put", "delete", "add":
 			t.set(c)
 		case "watch":
 			t.watch(c)
@@ -285,6 +287,19 @@ func (t *thread) set(c *Call) {
 	a := t.begin(c.Ending).arm()
 	commit, err := t.driver.set(a.ctx, c, w)
 	r.Commit = commit
+	t.finish(a, r, err)
+}
+
+// deleteRange needs timestamps before and after the call, because it does not know the keys.
+func (t *thread) deleteRange(c *Call) {
+	r := t.newRecord(c.Op)
+	r.Span, r.After = c.Steps[0].span(), issue(t.ctx, t.cluster)
+	t.report(*r)
+	a := t.begin(c.Ending).arm()
+	err := t.driver.(rangeDriver).deleteRange(a.ctx, &c.Steps[0])
+	if err == nil {
+		r.Before = issue(t.ctx, t.cluster)
+	}
 	t.finish(a, r, err)
 }
 

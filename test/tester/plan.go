@@ -75,8 +75,8 @@ type Thread struct {
 
 // Call is one call of a client.
 type Call struct {
-	// Op is update or view, which run Steps; get, put or delete, with one step; watch, whose step has the
-	// range; lease, which runs Body with a new lease; or lock, which runs Body with the lock of that lease.
+	// Op is update or view, which run Steps; get, put, delete, delete-range or add, with one step; watch, whose
+	// step has the range; lease, which runs Body with a new lease; or lock, which runs Body with its lock.
 	Op    string `json:"op"`
 	Steps []Step `json:"steps,omitempty"`
 	Body  []Call `json:"body,omitempty"`
@@ -87,6 +87,8 @@ type Call struct {
 	// From is the moment of a view or the beginning of a watch: the present if empty; past, the thread's first
 	// snapshot; stale, at most Time ago; or ahead, by Time.
 	From string `json:"from,omitempty"`
+	// Hold lets a view hold gc back.
+	Hold bool `json:"hold,omitempty"`
 	// Time is also the TTL of a lease, and the duration of a watch.
 	Time Micros `json:"time,omitempty"`
 	// Key is the lock of a lease.
@@ -118,7 +120,7 @@ type Ending struct {
 
 // Step is one step of a function.
 type Step struct {
-	// Op is get, get-many, scan, put, delete, add, fence or pause.
+	// Op is get, get-many, scan, put, delete, delete-range, add, max, min, fence or pause.
 	Op   string `json:"op"`
 	Keys []Key  `json:"keys,omitempty"`
 	// Count replaces the key by that many keys, which end with a number.
@@ -140,7 +142,12 @@ type Step struct {
 	Limit int `json:"limit,omitempty"`
 	Break int `json:"break,omitempty"`
 	// Consume makes the loop delete each row.
-	Consume bool `json:"consume,omitempty"`
+	Consume  bool `json:"consume,omitempty"`
+	KeysOnly bool `json:"keys_only,omitempty"`
+
+	// Peek makes a read cause no conflict, and Versions lets it return versions.
+	Peek     bool `json:"peek,omitempty"`
+	Versions bool `json:"versions,omitempty"`
 }
 
 // Event is a fault, or a change of the surroundings.
@@ -227,6 +234,8 @@ func (s *Step) keys() []Key {
 	}
 	return all
 }
+
+func (s *Step) computes() bool { return s.Op == "add" || s.Op == "max" || s.Op == "min" }
 
 // span returns the range of a scan or a watch.
 func (s *Step) span() Span {

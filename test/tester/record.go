@@ -79,7 +79,7 @@ type Record struct {
 	TTL   Micros `json:"ttl,omitempty"`
 	Key   Key    `json:"key,omitempty"`
 
-	// Span and Batches are those of a watch, which has begun after Snapshot.
+	// Span and Batches are those of a watch, which has begun after Snapshot. A delete-range has a Span too.
 	Span    Span    `json:"span,omitzero"`
 	Batches []Batch `json:"batches,omitempty"`
 }
@@ -101,6 +101,12 @@ type Read struct {
 	Value Value `json:"value"`
 	// OrAbsent is set if the reader could not distinguish 0 from an absent key, because it had added to it.
 	OrAbsent bool `json:"or_absent,omitempty"`
+	// Through is the reader's own max or min, whose result Value is. With Exists, the reader has got no value.
+	Through *Write `json:"through,omitempty"`
+	Exists  bool   `json:"exists,omitempty"`
+	// Version is 0 unless the reader has asked for it. With Peek, the value may change before the commit.
+	Version uint64 `json:"version,omitempty,string"`
+	Peek    bool   `json:"peek,omitempty"`
 }
 
 // Scanned is the part of its range that a scan has passed.
@@ -109,6 +115,7 @@ type Scanned struct {
 	// Rows are the keys that the scan has returned, and Hidden those that its transaction had overwritten.
 	Rows   []Key `json:"rows,omitempty"`
 	Hidden []Key `json:"hidden,omitempty"`
+	Peek   bool  `json:"peek,omitempty"`
 }
 
 // Write is a put, a deletion, which has no value, or an addition.
@@ -119,6 +126,17 @@ type Write struct {
 	By    int64  `json:"by,omitempty,string"`
 	TTL   Micros `json:"ttl,omitempty"`
 	Lease string `json:"lease,omitempty"`
+	// Keeps is max or min if a write with Adds keeps that one of the value and By, instead of their sum.
+	Keeps string `json:"keeps,omitempty"`
+}
+
+// over returns the value after a write with Adds, if the manual allows that.
+func (w Write) over(v Value) (Value, bool) {
+	n, err := strconv.ParseInt(string(v), 10, 64)
+	if w.Keeps == "" || err != nil {
+		return v.plus(w.By)
+	}
+	return Value(strconv.FormatInt(either(w.Keeps == "max", max(n, w.By), min(n, w.By)), 10)), true
 }
 
 // Batch is a batch of a watch.
@@ -140,6 +158,9 @@ type Value string
 
 func valueOf(data []byte) Value {
 	const short = 32
+	if data != nil && len(data) == 0 {
+		return "(empty)"
+	}
 	if len(data) <= short {
 		return Value(data)
 	}
