@@ -1,0 +1,217 @@
+package modelling
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/shoal-kv/shoal"
+	"github.com/shoal-kv/shoal/tuple"
+)
+
+// The rest of this file is the code of docs/use/modelling.md.
+
+type User struct {
+	ID         int64
+	Name, City string
+}
+
+func SaveUser(tx *shoal.Tx, u User) error {
+	row, err := json.Marshal(u)
+	if err != nil {
+		return err
+	}
+	if err := DeleteUser(tx, u.ID); err != nil { // the city may have changed
+		return err
+	}
+	if err := tx.Put(tuple.Pack("user", u.ID), row); err != nil {
+		return err
+	}
+	return tx.Put(tuple.Pack("user-by-city", u.City, u.ID), nil)
+}
+
+func DeleteUser(tx *shoal.Tx, id int64) error {
+	row, err := tx.Get(tuple.Pack("user", id))
+	if errors.Is(err, shoal.ErrNotFound) {
+		return nil
+	}
+	var old User
+	if err := cmp.Or(err, json.Unmarshal(row, &old)); err != nil {
+		return err
+	}
+	if err := tx.Delete(tuple.Pack("user", id)); err != nil {
+		return err
+	}
+	return tx.Delete(tuple.Pack("user-by-city", old.City, id))
+}
+
+func UsersIn(tx *shoal.Tx, city string) ([]User, error) {
+	var keys [][]byte
+	for entry, err := range tx.Scan(tuple.Range("user-by-city", city)) {
+		if err != nil {
+			return nil, err
+		}
+		parts, err := tuple.Unpack(entry.Key)
+		if err != nil {
+			return nil, err
+		}
+		keys = append(keys, tuple.Pack("user", parts[2]))
+	}
+	rows, err := tx.GetMany(keys...)
+	users := make([]User, len(rows))
+	for i, row := range rows {
+		err = cmp.Or(err, json.Unmarshal(row, &users[i]))
+	}
+	return users, err
+}
+
+func AddMember(tx *shoal.Tx, set, member string) error {
+	return tx.Put(tuple.Pack("set", set, member), nil)
+}
+
+func IsMember(tx *shoal.Tx, set, member string) (bool, error) {
+	_, err := tx.Get(tuple.Pack("set", set, member))
+	if errors.Is(err, shoal.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func ClearSet(tx *shoal.Tx, set string) error {
+	return tx.DeleteRange(tuple.Range("set", set))
+}
+
+func Enqueue(tx *shoal.Tx, job []byte, delay time.Duration) (key []byte, err error) {
+	now, err := tx.Timestamp() // the cluster's time, which all machines share
+	if err != nil {
+		return nil, err
+	}
+	key = tuple.Pack("job", now.Time().Add(delay).UnixMilli(), rand.Uint64())
+	return key, tx.Put(key, job)
+}
+
+// Claim hides a job for a time. It returns shoal.ErrNotFound if no job is due.
+func Claim(tx *shoal.Tx, timeout time.Duration) (key, job []byte, err error) {
+	now, err := tx.Timestamp()
+	if err != nil {
+		return nil, nil, err
+	}
+	due := shoal.Range{Start: tuple.Pack("job", 0), End: tuple.Pack("job", now.Time().UnixMilli()+1)}
+	var first [][]byte
+	for row, err := range tx.Snapshot().Scan(due, shoal.KeysOnly(), shoal.Limit(32)) {
+		if err != nil {
+			return nil, nil, err
+		}
+		first = append(first, row.Key)
+	}
+	if len(first) == 0 {
+		return nil, nil, shoal.ErrNotFound
+	}
+	chosen := first[rand.N(len(first))]
+	job, err = tx.Get(chosen) // this read lets only one claim of the job commit
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := tx.Delete(chosen); err != nil {
+		return nil, nil, err
+	}
+	key, err = Enqueue(tx, job, timeout)
+	return key, job, err
+}
+
+func RunOneJob(ctx context.Context, db *shoal.DB, timeout time.Duration, work func(job []byte) error) error {
+	var key, job []byte
+	err := db.Update(ctx, func(tx *shoal.Tx) (err error) {
+		key, job, err = Claim(tx, timeout)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if err := work(job); err != nil {
+		return err
+	}
+	return db.Delete(ctx, key)
+}
+
+func Allow(ctx context.Context, db *shoal.DB, user string, limit int64, window time.Duration) (bool, error) {
+	count, err := db.AddWithTTL(ctx, tuple.Pack("rate", user), 1, window)
+	return err == nil && count <= limit, err
+}
+
+func Append(tx *shoal.Tx, log string, event []byte) error {
+	if err := tx.Add(tuple.Pack("log-length", log), 1); err != nil {
+		return err
+	}
+	length, err := tx.Get(tuple.Pack("log-length", log))
+	if err != nil {
+		return err
+	}
+	position, err := strconv.ParseInt(string(length), 10, 64)
+	if err != nil {
+		return err
+	}
+	return tx.Put(tuple.Pack("log", log, position), event)
+}
+
+func EventsAfter(log string, position int64) shoal.Range {
+	return shoal.Range{Start: tuple.Pack("log", log, position+1), End: tuple.Range("log", log).End}
+}
+
+// Page returns up to n rows from a cursor on. The cursor is nil before the first page, and after the last.
+func Page(tx *shoal.Tx, r shoal.Range, cursor []byte, n int) (rows []shoal.Row, next []byte, err error) {
+	if bytes.Compare(cursor, r.Start) > 0 { // a forged cursor must not leave the range
+		r.Start = cursor
+	}
+	for row, err := range tx.Scan(r, shoal.Limit(n+1)) {
+		if err != nil {
+			return nil, nil, err
+		}
+		if len(rows) == n {
+			return rows, row.Key, nil
+		}
+		rows = append(rows, row)
+	}
+	return rows, nil, nil
+}
+
+func PutLarge(ctx context.Context, db *shoal.DB, name string, value []byte) error {
+	id, offset := fmt.Append(nil, rand.Uint64()), 0
+	for chunk := range slices.Chunk(value, 256<<10) {
+		if err := db.Put(ctx, tuple.Pack("chunk", name, id, offset), chunk); err != nil {
+			return err
+		}
+		offset += len(chunk)
+	}
+	return db.Update(ctx, func(tx *shoal.Tx) error {
+		old, err := tx.Get(tuple.Pack("large", name))
+		if err == nil {
+			err = tx.DeleteRange(tuple.Range("chunk", name, old))
+		}
+		if err != nil && !errors.Is(err, shoal.ErrNotFound) {
+			return err
+		}
+		return tx.Put(tuple.Pack("large", name), id)
+	})
+}
+
+func GetLarge(tx *shoal.Tx, name string) (value []byte, err error) {
+	id, err := tx.Get(tuple.Pack("large", name))
+	if err != nil {
+		return nil, err
+	}
+	for chunk, err := range tx.Scan(tuple.Range("chunk", name, id)) {
+		if err != nil {
+			return nil, err
+		}
+		value = append(value, chunk.Value...)
+	}
+	return value, nil
+}
