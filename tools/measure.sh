@@ -5,6 +5,7 @@
 #                  FLAGS=--help lists its flags
 #   postgresql     its transactions beside PostgreSQL, also with client-go's options; it rewrites nothing
 #   regions        writes and transactions in many regions, with raft's work for each; FLAGS="--baseline FILE"
+#   aged           scans of keys with 50 versions, and what they cost the writers of those keys; FLAGS="--baseline FILE"
 #   network        the round trips in a row of each operation, and the rate of a snapshot for a distant store
 #   hot-key        ten minutes of adds to one key, with each minute's rate and memory; FLAGS="RUNS DURATION MEMORY"
 #   compare        Shoal beside etcd, with 1 to 256 clients
@@ -34,8 +35,8 @@ compare() { bin/shoal bench compare --turns 5 --rounds 1 --duration 10s --warmup
 other() { (cd "tools/bench/$1" && GOFLAGS='' GOWORK=off go build -buildvcs=false -trimpath -o "../../../bin/$1" .); }
 
 case $name in
-benchmarks | postgresql | regions | network | hot-key | compare | loads | growth | encryption | large | soak | aging | scale | \
-	client | http | leases) make -s build ;;
+benchmarks | postgresql | regions | aged | network | hot-key | compare | loads | growth | encryption | large | soak | aging | \
+	scale | client | http | leases) make -s build ;;
 esac
 case $name in
 benchmarks) WRITE_PAGE=1 tools/bench/benchmarks.sh "$@" ;;
@@ -43,6 +44,7 @@ postgresql)
 	tools/bench/benchmarks.sh --only 'bank|get|scan|ten-keys|add' --modes yes --results bin/postgresql.jsonl "$@"
 	;;
 regions) tools/bench/benchmarks.sh --only 'large-bank.*|txn-200|raw-500|raw-3000' --results bin/regions.jsonl "$@" ;;
+aged) tools/bench/benchmarks.sh --only 'aged-.*' --results bin/aged.jsonl "$@" ;;
 network | hot-key | scale | http | leases) "tools/bench/$name.sh" "$@" ;;
 compare)
 	compare --peers shoal,etcd "$@"

@@ -90,6 +90,7 @@ func txnCommand() *cobra.Command {
   list     is scan without a transaction, with DB.Scan; needs --client shoal
   queue    scans the first --rows keys of the client's queue, deletes one, and appends one
   add      adds one to a key without reading it; needs --client shoal
+  mixed    gets a key or overwrites it, with equal probability; needs --client shoal
 
 The transactions are those of TiKV's client-go, or with --client shoal the serializable ones of package shoal.
 
@@ -118,7 +119,7 @@ Transactions need a cluster without raw keys.` + loops,
 	out := outputFlags(f)
 	commonFlags(f, &o.Options, "bench/")
 	f.StringVar(&o.Client, "client", ClientGo, "the `library` that runs the transactions: client-go or shoal")
-	f.StringVar((*string)(&o.Workload), "workload", string(Bank), "what transactions `do`: read, insert, rmw, bank, absent, scan, reverse, list, queue or add")
+	f.StringVar((*string)(&o.Workload), "workload", string(Bank), "what transactions `do`: "+txnWorkloads)
 	f.IntVar(&o.Rows, "rows", 10, "`number` of keys that a scan reads")
 	f.IntVar(&o.Overwrites, "overwrites", 0, "how `often` the load writes each key again, which leaves old versions")
 	f.IntVar(&o.ValueSize, "value-size", 128, "`bytes` of a value")

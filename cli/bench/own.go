@@ -30,6 +30,8 @@ func (o *Txn) validateClient() error {
 		return errors.New("--workload add needs --client shoal; with client-go, use --workload rmw")
 	case o.Client != OwnClient && o.Workload == List:
 		return errors.New("--workload list needs --client shoal; with client-go, use --workload scan")
+	case o.Client != OwnClient && o.Workload == Mixed:
+		return errors.New("--workload mixed needs --client shoal")
 	}
 	return nil
 }
@@ -61,6 +63,8 @@ func (c ownClient) do(ctx context.Context) (err error) {
 	case List:
 		r, options := c.rangeOfScan()
 		err = c.checkRows(c.own.Scan(ctx, r, options...))
+	case Mixed:
+		err = c.getOrPut(ctx)
 	default:
 		err = c.update(ctx)
 	}
@@ -75,12 +79,20 @@ func (c ownClient) get(ctx context.Context) error {
 	value, err := getOwn(ctx, c.own, key)
 	switch {
 	case err != nil:
-	case c.Workload == Read:
+	case c.Workload != Absent:
 		_, err = c.amount(key, value)
 	case value != nil:
 		err = errWrong
 	}
 	return err
+}
+
+func (c ownClient) getOrPut(ctx context.Context) error {
+	if c.kind == mixGet {
+		return c.get(ctx)
+	}
+	stamp(c.value, int(c.keys[0]), opening)
+	return c.own.Put(ctx, c.key(c.keys[0]), c.value)
 }
 
 func (c ownClient) rangeOfScan() (shoal.Range, []shoal.ScanOption) {

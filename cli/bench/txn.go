@@ -24,13 +24,15 @@ import (
 	"github.com/shoal-kv/shoal/proto/errtext"
 )
 
-// The workloads of transactions; Read is one too, and aging.go has more.
+// The workloads of transactions; Read and Mixed are among them too, and aging.go has more.
 const (
 	Insert          Workload = "insert" // adds a new key
 	ReadModifyWrite Workload = "rmw"    // adds one to the amount of a key
 	Bank            Workload = "bank"   // moves a part of one key's amount to another key
 	Add             Workload = "add"    // adds one to a decimal amount, without reading it
 )
+
+const txnWorkloads = "read, insert, rmw, bank, absent, scan, reverse, list, queue, add or mixed"
 
 // Txn is a run of transactions. Each key holds an amount. All keys are equally likely.
 type Txn struct {
@@ -70,7 +72,7 @@ func (o *Txn) validate() error {
 	}
 	switch o.Workload {
 	case Read, Insert, ReadModifyWrite, Bank, Add:
-	case Absent, Scan, Reverse, List, Queue:
+	case Absent, Scan, Reverse, List, Queue, Mixed:
 		if o.Check || o.Pessimistic {
 			return errors.New("--check and --pessimistic need --workload read, insert, rmw or bank")
 		}
@@ -78,8 +80,7 @@ func (o *Txn) validate() error {
 			return errors.Errorf("--rows is %d; it must be between 1 and %d", o.Rows, most)
 		}
 	default:
-		return errors.Errorf("--workload is %q; it must be read, insert, rmw, bank, absent, scan, reverse, list, queue or add",
-			string(o.Workload))
+		return errors.Errorf("--workload is %q; it must be %s", string(o.Workload), txnWorkloads)
 	}
 	if o.Overwrites < 0 {
 		return errors.Errorf("--overwrites is %d; it must not be negative", o.Overwrites)
@@ -231,7 +232,18 @@ func (b *txnBench) amount(key, value []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(value[8:]), nil
 }
 
-func (b *txnBench) kinds() []string { return []string{string(b.Workload)} }
+// The kinds of operations of the workload Mixed.
+const (
+	mixGet = iota
+	mixPut
+)
+
+func (b *txnBench) kinds() []string {
+	if b.Workload == Mixed {
+		return []string{mixGet: "get", mixPut: "put"}
+	}
+	return []string{string(b.Workload)}
+}
 
 func (b *txnBench) client(id int) actor {
 	c := &txnClient{
@@ -249,6 +261,7 @@ type txnClient struct {
 	*txnBench
 	id    int
 	draws *draws
+	kind  int
 	keys  []uint64
 	part  uint64 // what a transfer moves, if the key holds so much
 	value []byte
@@ -269,8 +282,10 @@ func (c *txnClient) draw(n uint64) int {
 			other++
 		}
 		c.keys, c.part = append(c.keys, other), 1+r.Uint64N(opening/10)
+	case Mixed:
+		c.kind = r.IntN(2)
 	}
-	return 0
+	return c.kind
 }
 
 func (c *txnClient) do(ctx context.Context) error {

@@ -71,6 +71,14 @@ func TestEachWorkloadRunsWithTheOwnClient(t *testing.T) {
 	}
 }
 
+func TestTheMixedWorkloadGetsAndPuts(t *testing.T) {
+	o := txnOptions(shoaltest.Start(t, shoaltest.Stores(1)).PD())
+	o.Client, o.Workload, o.Rows, o.Check = OwnClient, Mixed, 1, false
+	r := untilSeen(t, &o.Options, func() (*Result, error) { return RunTxn(t.Context(), o) },
+		func(r *Result) bool { return r.Of("get") != nil && r.Of("put") != nil })
+	require.Zero(t, r.Total.Errors, r.FirstError)
+}
+
 // TestAWrongTotalIsFound changes an amount outside of the run: once as a lost update would, and once as a
 // transfer of which only one half is there.
 func TestAWrongTotalIsFound(t *testing.T) {
@@ -181,7 +189,7 @@ func TestARunStaysInItsKeyspace(t *testing.T) {
 
 func TestTxnOptionsAreChecked(t *testing.T) {
 	for want, change := range map[string]func(*Txn){
-		`--workload is "mixed"; it must be read, insert, rmw, bank, absent`: func(o *Txn) { o.Workload = Mixed },
+		`--workload is "write"; it must be read, insert, rmw, bank, absent`: func(o *Txn) { o.Workload = Write },
 		"--value-size is 15":                              func(o *Txn) { o.ValueSize = 15 },
 		"--keys is 1; it must be between 2 and 100000000": func(o *Txn) { o.Keys = 1 },
 		"--check cannot be used with --loaded":            func(o *Txn) { o.Check, o.Loaded, o.Workload = true, true, Insert },

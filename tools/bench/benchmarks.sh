@@ -6,7 +6,8 @@
 #   --only LOADS     a regular expression for whole names of loads: bank, get, scan, ten-keys, add, large-bank,
 #                    bank-2ms, bank-60ms, lock, raw, aged-scan, aged-reverse, aged-1000, get-2ms, large-get, large-list
 #                    and large-million; these are the default. The page does not show large-bank-2ms, txn-200, raw-500
-#                    and raw-3000, whose numbers count regions
+#                    and raw-3000, whose numbers count regions, nor the writes to aged keys: aged-bank, aged-mix and
+#                    aged-writers
 #   --turns N        runs of each row (default 5); 0 measures nothing, and uses the runs in the file
 #   --seconds N      measured time of a run (default 10)
 #   --warmup N       seconds before that, on the same connections (default 1)
@@ -18,7 +19,7 @@
 #
 # It needs Linux, PostgreSQL, etcd, curl and jq. SHOAL_BIN names the build to measure, and PORT_OFFSET moves the ports.
 set -euo pipefail
-only='bank.*|get.*|scan|aged-.*|ten-keys|add|large-(bank|get|list|million)|lock|raw'
+only='bank.*|get.*|scan|aged-(scan|reverse|1000)|ten-keys|add|large-(bank|get|list|million)|lock|raw'
 turns=5 seconds=10 warmup=1 clients=64 modes='' baseline='' accounts=5000000 results=bin/benchmarks.jsonl
 while [ $# -gt 0 ]; do
 	case $1 in
@@ -59,12 +60,13 @@ in_order() { if ((turn % 2)); then printf '%s\n' "$@"; else printf '%s\n' "$@" |
 # txn_flags LOAD prints the flags of `shoal bench txn` for a load.
 txn_flags() {
 	case $1 in
-	bank*) echo --prefix bank/ --keys 10000 ;;
+	bank* | aged-bank | aged-writers) echo --prefix bank/ --keys 10000 ;;
 	large-bank*) echo --prefix bank/ --keys "$accounts" ;;
 	get*) echo --prefix bank/ --keys 10000 --workload read ;;
 	scan | aged-scan) echo --prefix bank/ --keys 10000 --workload scan ;;
 	aged-reverse) echo --prefix bank/ --keys 10000 --workload reverse ;;
 	aged-1000) echo --prefix bank/ --keys 10000 --workload scan --rows 1000 ;;
+	aged-mix) echo --prefix bank/ --keys 10000 --workload mixed ;;
 	large-get) echo --prefix bank/ --keys "$accounts" --workload read ;;
 	large-list) echo --prefix bank/ --keys "$accounts" --workload "${scan:-list}" ;;
 	large-million) echo --prefix bank/ --keys "$accounts" --workload scan --rows 1000000 ;;
@@ -147,6 +149,29 @@ transactions() {
 	check_postgres_total
 }
 
+# beside_scans SYSTEM prints the figures of the writers, while another process scans their keys with four times as many
+# clients.
+beside_scans() {
+	mkdir -p "$work/scans"
+	work=$work/scans clients=$((4 * clients)) seconds=$((seconds + 1)) run aged-scan "$1" >"$work/scans/figures" &
+	local scans=$!
+	run aged-writers "$1" && wait $scans && jq '. + {load: "aged-scan-beside-writers"}' "$work/scans/figures"
+}
+
+# aged_writes measures one turn of the writes that must keep the cache of the scans up to date. Earlier builds lack the
+# workload mixed, so this build's client sends it to both clusters.
+aged_writes() {
+	local system
+	compare aged-bank shoal ${baseline:+baseline}
+	baseline=${baseline:+$shoal} compare aged-mix shoal ${baseline:+baseline}
+	wanted aged-writers || return 0
+	local clients=$((clients / 4))
+	compare aged-writers shoal ${baseline:+baseline}
+	for system in $(in_order shoal ${baseline:+baseline}); do
+		record aged-writers-beside-scans "$system" beside_scans "$system"
+	done
+}
+
 # The keys have 50 versions each, as busy keys have until gc deletes them. PostgreSQL's rows have one.
 aged_keys() {
 	start_postgres 10000
@@ -159,6 +184,7 @@ aged_keys() {
 	for turn in $(seq "$turns"); do
 		for load in aged-scan aged-reverse aged-1000; do compare $load postgresql shoal ${baseline:+baseline}; done
 	done
+	for turn in $(seq "$turns"); do aged_writes; done
 }
 
 # load_accounts CLUSTER loads the accounts of the large bank.
@@ -296,7 +322,7 @@ needs curl jq
 [ -z "$baseline" ] || needs "$baseline"
 mkdir -p "$(dirname "$results")"
 part transactions bank get scan ten-keys add
-part aged_keys aged-scan aged-reverse aged-1000
+part aged_keys aged-scan aged-reverse aged-1000 aged-bank aged-mix aged-writers
 part network bank-2ms bank-60ms get-2ms
 part lock lock
 part raw raw
