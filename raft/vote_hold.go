@@ -151,9 +151,11 @@ func (r *Raft) holdVote() {
 	h.until = max(h.until, h.now+length)
 }
 
-// reportedHold returns the part of the hold that a leader may rely on. It is shorter than the hold, because
-// the leader's clock may be too slow and this node's clock too fast.
-func (r *Raft) reportedHold() uint64 { return r.cfg.VoteHold / (100 + clockError) * (100 - clockError) }
+// ReliableHold returns the part of a vote hold that a leader may rely on. It is shorter than the hold,
+// because the leader's clock may be too slow and the voter's clock too fast.
+func ReliableHold(hold uint64) uint64 { return hold / (100 + clockError) * (100 - clockError) }
+
+func (r *Raft) reportedHold() uint64 { return ReliableHold(r.cfg.VoteHold) }
 
 // recordCancelled records the last transfer that the leader of a term has cancelled. Every heartbeat contains
 // its ID.

@@ -81,7 +81,7 @@ var leaseBugs = []bug{
 	},
 	{
 		name: "bundle-holds-from-the-last-tick", pitfall: "R11", file: "kv/raftstore/machine/bundles.go",
-		old: `	p.node.SetTime(uint64(m.now))
+		old: `	m.setTime(p)
 	response, ok`,
 		broken: `	response, ok`,
 	},

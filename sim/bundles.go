@@ -48,16 +48,17 @@ func bundleIn(m *raft_serverpb.RaftMessage) storemsg.Bundle {
 // splitBundles replaces each bundle by bundles of one heartbeat or response, so that a filter can drop it.
 func splitBundles(msgs []*raft_serverpb.RaftMessage) (split []*raft_serverpb.RaftMessage) {
 	for _, m := range msgs {
-		if !storemsg.IsBundle(m) {
+		bundle := bundleIn(m)
+		if bundle.Len() == 0 {
 			split = append(split, m)
 			continue
 		}
 		add := func(part storemsg.Bundle) {
 			own := *m
+			part.Request, part.Grant = bundle.Request, bundle.Grant
 			part.Put(&own, registration.Cluster{})
 			split = append(split, &own)
 		}
-		bundle := bundleIn(m)
 		for i := range bundle.Heartbeats {
 			add(storemsg.Bundle{Heartbeats: bundle.Heartbeats[i : i+1]})
 		}

@@ -109,7 +109,7 @@ func (n *Node) regionStatus(id uint64) (any, bool) {
 	return &regionStatus{
 		ID: id, Region: v.Region, PeerID: v.PeerID, Leader: v.Leader, Term: v.Term, IsLeader: v.IsLeader,
 		Initialized: v.Initialized,
-		LeaseMS:     max(0, int64(v.LeaseEnd-raftstore.Boottime())/int64(time.Millisecond)), Log: v.Log, Peer: n.inspect(id),
+		LeaseMS:     time.Duration(v.LeaseLeft(raftstore.Boottime())).Milliseconds(), Log: v.Log, Peer: n.inspect(id),
 		Closed: n.server.Closed().Status(id),
 	}, true
 }

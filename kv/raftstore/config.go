@@ -40,7 +40,7 @@ func MachineConfig(whole *config.Config, storeID, seed uint64) machine.Config {
 }
 
 // manyAwake is the number of awake replicas whose ticks cost a noticeable part of a core
-// (machine/slow_ticks.go).
+// (machine/pair_lease.go).
 const manyAwake = 256
 
 // applyDelay is how long followers delay plain writes (machine/lazy_apply.go). A longer delay saves nothing:

@@ -31,7 +31,7 @@ func (c *Checker) outlasts(st *store, rec *regionRecord, term uint64) {
 		p := other.peers[rec.id]
 		if other != st && p != nil && p.view != nil && p.view.Term < term && p.view.HasLease(other.clock()) {
 			c.fail("region %d: store %d begins to lead in term %d while the lease of store %d, of term %d, runs on for %d ns",
-				rec.id, st.id, term, other.id, p.view.Term, p.view.LeaseEnd-other.clock())
+				rec.id, st.id, term, other.id, p.view.Term, p.view.LeaseLeft(other.clock()))
 		}
 	}
 }

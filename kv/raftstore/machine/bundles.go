@@ -15,44 +15,52 @@ import (
 // that brings no news. Without bundles, a store with thousands of regions that are written to once in a while
 // would spend most of its time on heartbeats, because such regions never hibernate.
 //
-// One lease for the pair of stores would save these numbers too. But then a leader that steps down would have
-// to release its followers, a follower that restarts or is removed would have to revoke its promise, and
-// commit indexes would need a way of their own. A bundle names each region and its term, so every rule of
-// raft stays as it is (raft's bundle.go), and a lost bundle is no more than lost heartbeats.
+// A bundle names each region and its term, so every rule of raft stays as it is (raft's bundle.go), and a
+// lost bundle is no more than lost heartbeats. Bundles also carry the requests and grants of pair leases
+// (pair_lease.go).
 
-// bundles are the bundles of the current round.
+// bundles are the bundles of heartbeats that the current round sends.
 type bundles struct {
-	byStore map[uint64]*storemsg.Bundle
+	byStore map[uint64]*pendingBundle
 	// receivers are the stores whose bundles have been used in this round, in the order of their first use.
 	receivers []uint64
 }
 
+type pendingBundle struct {
+	heartbeats []storemsg.Heartbeat
+	// listed is true if the store is among the receivers.
+	listed bool
+}
+
+func (m *RaftMachine) sendsBundles() bool { return feature.Bundles.On(m.cluster) }
+
 // tickNode passes a tick to a peer's raft node.
 func (m *RaftMachine) tickNode(p *peer) {
-	if !feature.Bundles.On(m.cluster) {
+	if !m.sendsBundles() {
 		p.node.Tick()
 		return
 	}
 	p.node.TickBundled(func(h raft.Heartbeat) {
 		if to := p.members.find(p.region, h.To); to != nil {
 			b := m.bundleFor(to.StoreId)
-			b.Heartbeats = append(b.Heartbeats, storemsg.Heartbeat{RegionID: p.regionID, Heartbeat: h})
+			b.heartbeats = append(b.heartbeats, storemsg.Heartbeat{RegionID: p.regionID, Heartbeat: h})
 		}
 	})
 }
 
-// bundleFor returns the bundle for a store, with room for another heartbeat or response.
-func (m *RaftMachine) bundleFor(storeID uint64) *storemsg.Bundle {
+// bundleFor makes the round send a bundle to a store, and returns it with room for another heartbeat.
+func (m *RaftMachine) bundleFor(storeID uint64) *pendingBundle {
 	b := m.bundles.byStore[storeID]
 	if b == nil {
-		b = new(storemsg.Bundle)
+		b = new(pendingBundle)
 		m.bundles.byStore[storeID] = b
 	}
-	switch b.Len() {
-	case 0:
+	if !b.listed {
+		b.listed = true
 		m.bundles.receivers = append(m.bundles.receivers, storeID)
-	case storemsg.MaxBundle:
-		m.sendBundle(storeID)
+	}
+	if len(b.heartbeats) == storemsg.MaxBundle {
+		m.sendHeartbeats(storeID, b)
 	}
 	return b
 }
@@ -61,20 +69,27 @@ func (m *RaftMachine) bundleFor(storeID uint64) *storemsg.Bundle {
 // hibernate before the heartbeat of the same tick would wake again at once.
 func (m *RaftMachine) sendBundles() {
 	for _, storeID := range m.bundles.receivers {
-		m.sendBundle(storeID)
+		b := m.bundles.byStore[storeID]
+		m.sendHeartbeats(storeID, b)
+		b.listed = false
 	}
 	m.bundles.receivers = m.bundles.receivers[:0]
 }
 
-func (m *RaftMachine) sendBundle(storeID uint64) {
-	b := m.bundles.byStore[storeID]
+func (m *RaftMachine) sendHeartbeats(storeID uint64, pending *pendingBundle) {
+	b := storemsg.Bundle{Heartbeats: pending.heartbeats}
+	m.addRequest(storeID, &b)
+	m.sendBundle(storeID, b)
+	pending.heartbeats = pending.heartbeats[:0]
+}
+
+func (m *RaftMachine) sendBundle(storeID uint64, b storemsg.Bundle) {
 	msg := &raft_serverpb.RaftMessage{
 		FromPeer: &metapb.Peer{StoreId: m.cfg.StoreID}, ToPeer: &metapb.Peer{StoreId: storeID},
 		DiskUsage: m.fullDisks[m.cfg.StoreID],
 	}
 	b.Put(msg, m.cluster)
 	m.effects.Send = append(m.effects.Send, msg)
-	b.Heartbeats, b.Responses = b.Heartbeats[:0], b.Responses[:0]
 }
 
 // handleBundle handles the parts of a bundle that belong to this machine's regions. Every raft machine of the
@@ -83,16 +98,36 @@ func (m *RaftMachine) handleBundle(msg *raft_serverpb.RaftMessage) {
 	own, _ := storemsg.Decode(msg)
 	bundle, _ := own.(storemsg.Bundle)
 	sender := msg.FromPeer.GetStoreId()
-	for _, h := range bundle.Heartbeats {
-		if p := m.peers[h.RegionID]; p != nil && p.acceptsBundles(h.From, sender) {
-			m.stepHeartbeat(p, h.Heartbeat, sender)
-		}
-	}
+	m.answerBundle(sender, &bundle)
+	lease := m.acceptGrant(sender, bundle.Grant)
 	for _, h := range bundle.Responses {
 		// A late response does not wake a leader.
 		if p := m.peers[h.RegionID]; p != nil && p.acceptsBundles(h.From, sender) && !p.hibernation.asleep {
-			m.stepHeartbeatResponse(p, h.HeartbeatResponse)
+			m.stepHeartbeatResponse(p, h.HeartbeatResponse, lease, Instant(bundle.Grant.Span))
 		}
+	}
+}
+
+// answerBundle answers each bundle separately, because a grant covers all responses that travel with it.
+func (m *RaftMachine) answerBundle(sender uint64, bundle *storemsg.Bundle) {
+	hold, grant := m.grantLease(sender, bundle.Request)
+	responses := make([]storemsg.HeartbeatResponse, 0, len(bundle.Heartbeats))
+	for _, h := range bundle.Heartbeats {
+		p := m.peers[h.RegionID]
+		if p == nil || !p.acceptsBundles(h.From, sender) {
+			continue
+		}
+		response, ok := m.stepHeartbeat(p, h.Heartbeat)
+		if !ok {
+			continue
+		}
+		responses = append(responses, storemsg.HeartbeatResponse{RegionID: p.regionID, HeartbeatResponse: response})
+		if hold != nil {
+			p.contact.cover = cover{hold: hold, limit: m.now + m.span(), term: h.Term}
+		}
+	}
+	if hold != nil || len(responses) > 0 {
+		m.sendBundle(sender, storemsg.Bundle{Responses: responses, Grant: grant})
 	}
 }
 
@@ -107,26 +142,30 @@ func (p *peer) acceptsBundles(from, storeID uint64) bool {
 	return member != nil && member.StoreId == storeID
 }
 
-func (m *RaftMachine) stepHeartbeat(p *peer, h raft.Heartbeat, sender uint64) {
-	p.node.SetTime(uint64(m.now))
+func (m *RaftMachine) stepHeartbeat(p *peer, h raft.Heartbeat) (raft.HeartbeatResponse, bool) {
+	m.setTime(p)
 	response, ok := p.node.StepHeartbeat(h)
 	if !ok {
-		return
+		return response, false
 	}
-	b := m.bundleFor(sender)
-	b.Responses = append(b.Responses, storemsg.HeartbeatResponse{RegionID: p.regionID, HeartbeatResponse: response})
 	p.noteLeaderSeen()
 	p.members.noteHeard(h.From, p.ticks)
 	if p.hibernation.asleep || p.node.HasReady() {
-		m.markDirty(p)
+		m.markWritten(p)
 	}
 	p.hibernation.callLeader = false
+	return response, true
 }
 
-func (m *RaftMachine) stepHeartbeatResponse(p *peer, h raft.HeartbeatResponse) {
-	p.node.SetTime(uint64(m.now))
-	if p.node.StepHeartbeatResponse(h) {
-		p.members.noteHeard(h.From, p.ticks)
-		m.listIfBusy(p)
+func (m *RaftMachine) stepHeartbeatResponse(p *peer, h raft.HeartbeatResponse, lease *pairLease, span Instant) {
+	m.setTime(p)
+	accepted := p.node.StepHeartbeatResponse(h)
+	if !accepted {
+		return
 	}
+	if lease != nil {
+		p.extendLease(h, lease, span)
+	}
+	p.members.noteHeard(h.From, p.ticks)
+	m.listIfBusy(p)
 }

@@ -200,7 +200,7 @@ func TestALargeBundleIsSplit(t *testing.T) {
 	m.effects = new(Effects)
 	for range 2*storemsg.MaxBundle + 1 {
 		b := m.bundleFor(2)
-		b.Heartbeats = append(b.Heartbeats, storemsg.Heartbeat{})
+		b.heartbeats = append(b.heartbeats, storemsg.Heartbeat{})
 	}
 	m.sendBundles()
 	var sizes []int

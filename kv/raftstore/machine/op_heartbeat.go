@@ -18,6 +18,8 @@ type leaderState struct {
 	reportedSize sizes
 	// leadsSince is the tick at which this peer began to lead in that term.
 	leadsSince uint64
+	// extension is what pair leases add to this leader's lease (pair_lease.go).
+	extension *extension
 }
 
 func (s *leaderState) busy(p *peer) bool {

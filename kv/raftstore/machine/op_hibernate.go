@@ -62,8 +62,6 @@ import (
 type hibernation struct {
 	// asleep: the peer receives no ticks. listed: it is in the list of peers that receive ticks.
 	asleep, listed bool
-	// slow lets an awake peer skip ticks (slow_ticks.go).
-	slow slowTicks
 	// since is the machine's tick at which the peer began to hibernate, and sleptReports the number of report
 	// intervals since then.
 	since        uint64
@@ -129,6 +127,9 @@ func (m *RaftMachine) considerHibernation(p *peer, began bool) {
 		s.askPeers = began && p.ticks-s.busyAt >= m.hibernateAfter() && !m.mustCompact(p)
 	case lead != raft.None:
 		silent := p.members.silence(lead, s.busyAt, p.ticks)
+		if p.followsByPair() {
+			silent = min(silent, p.node.SilentTicks())
+		}
 		s.callLeader = silent > 0 && silent%m.callAfter() == 0
 	}
 }
@@ -136,7 +137,7 @@ func (m *RaftMachine) considerHibernation(p *peer, began bool) {
 // hibernateAfter returns the ticks without work after which a leader asks to hibernate. With slow ticks, it
 // costs less to stay awake.
 func (m *RaftMachine) hibernateAfter() uint64 {
-	if m.slowly {
+	if m.leases.wanted && m.groups.shortOfCPU {
 		return 2 * uint64(m.cfg.HibernateTicks)
 	}
 	return uint64(m.cfg.HibernateTicks)
@@ -145,11 +146,7 @@ func (m *RaftMachine) hibernateAfter() uint64 {
 // callAfter returns the ticks of silence after which a follower sends its leader a wake-up. They are more
 // than those between two heartbeats, and less than an election timeout.
 func (m *RaftMachine) callAfter() uint64 {
-	heartbeat := m.cfg.HeartbeatTicks
-	if m.allowsSlowTicks() {
-		heartbeat *= 3 // the leader may skip every second tick, and its store is then overloaded
-	}
-	return uint64(max(m.cfg.ElectionTicks/2, heartbeat+1))
+	return uint64(max(m.cfg.ElectionTicks/2, m.cfg.HeartbeatTicks+1))
 }
 
 // finishHibernate runs at the end of a round, and performs the steps that the round has requested. Only then
@@ -283,7 +280,7 @@ func (m *RaftMachine) hibernate(p *peer) {
 	}
 	p.node.Release()
 	p.log.keep(nil)
-	s.agreed, s.slow = nil, slowTicks{}
+	s.agreed, p.slow = nil, slowTicks{}
 	p.proposals.queue, p.proposals.pending, p.reads.batches, p.reads.queue = nil, nil, nil, nil
 }
 
@@ -299,7 +296,7 @@ func (m *RaftMachine) wake(p *peer) {
 		s.listed = true
 		m.awake = append(m.awake, p)
 	}
-	p.node.SetTime(uint64(m.now))
+	m.setTime(p)
 	p.node.SetStall(m.stall.kind)
 	p.node.Beat()
 	s.callLeader = !p.isLeader()

@@ -183,7 +183,7 @@ func (m *RaftMachine) initPeer(p *peer, a initSplitPeer) {
 // If an earlier leader has proposed the split, that leader may have made its own new peer the leader. Then
 // the new peer on this store campaigns, and requests wait for the result (electing.go).
 func (m *RaftMachine) initLeader(p *peer, first bool) {
-	p.node.SetTime(uint64(m.now))
+	m.setTime(p)
 	if first && p.node.LeadFirstTerm() {
 		return
 	}

@@ -16,9 +16,9 @@ import (
 // Each field of a peer is in the list of operations, or nothing waits for it.
 func TestEveryOperationIsInTheList(t *testing.T) {
 	nothingWaitsFor := []string{
-		"regionID", "id", "node", "log", "region", "siblings", "applied", "unapplied", "persist", "members", "ticks",
+		"regionID", "id", "node", "log", "region", "siblings", "applied", "unapplied", "persist", "members", "tickCount",
 		"view", "published", "hibernation", "memory", "check", "succession", "mustLeave", "dirty", "removed", "ending",
-		"observer",
+		"observer", "ticks", "slow",
 	}
 	listed := make(map[reflect.Type]bool)
 	for _, op := range new(peer).operations() {

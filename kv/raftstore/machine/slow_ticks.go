@@ -1,68 +1,66 @@
 package machine
 
 import (
-	"github.com/shoal-kv/shoal/proto/feature"
+	"github.com/pingcap/kvproto/pkg/metapb"
+
 	"github.com/shoal-kv/shoal/raft"
 )
 
-// A region that is written to about once a second never hibernates. With thousands of these, a store spends
-// more time on ticks and heartbeats than on the writes, mostly because each peer's memory has left the
-// processor's caches since its last tick. So while a store has many awake peers and is short of CPU, the
-// peers without work skip ticks:
+// A region that is written to about once a second never hibernates. With thousands of these, ticks cost much
+// time, mostly because each peer's memory has left the processor's caches since its last tick. So the peers
+// that a pair lease covers (pair_lease.go) are ticked only once in an election timeout, and a leader sends
+// its heartbeat then. A peer receives the next tick again
 //
-//   - A leader with a lease skips every second tick. It sends half as many heartbeats, which still renew the
-//     lease in time.
-//   - A follower that hears from its leader is ticked only as often as these heartbeats arrive.
+//   - when it has had work (markDirty). While the store is short of CPU, plain writes do not count as work,
+//     and followers then learn of a commit up to an election timeout later.
+//   - when any pair lease or hold of the store begins or ends, so that a failure is noticed in time.
+//   - while the store stalls or is about to stop.
 //
 // Safety does not depend on ticks (op_hibernate.go). A skipped tick still counts in peer.ticks and in a
-// follower's election timeout, so timeouts keep their lengths. The price is that a leader's last heartbeat
-// may be twice as old when its store pauses, so a shorter pause causes an election.
+// follower's election timeout, so timeouts keep their lengths.
 
-// slowTicks is a peer's state.
+// tickCount is a peer's time.
+type tickCount struct {
+	// ticks includes the ticks that the peer has skipped.
+	ticks uint64
+	slow  slowTicks
+}
+
 type slowTicks struct {
 	// toSkip is the number of ticks that the peer may still skip, and skipped the number since its last tick.
 	toSkip, skipped uint32
 }
 
-// allowsSlowTicks reports whether stores with these settings ever skip ticks. With half as many heartbeats,
-// an election timeout must still have two, so that one may be lost, and a lease must outlast the next one.
-func (m *RaftMachine) allowsSlowTicks() bool {
-	c := &m.cfg
-	fits := 4*c.HeartbeatTicks < c.ElectionTicks && Instant(3*c.HeartbeatTicks)*c.TickInterval <= c.LeaseDuration
-	return c.ManyAwake > 0 && fits && feature.Bundles.On(m.cluster)
-}
-
-// ticksSlowly reports whether peers may skip ticks now.
-func (m *RaftMachine) ticksSlowly() bool {
-	needed := m.groups.shortOfCPU && len(m.awake) >= m.cfg.ManyAwake
-	handsOver := m.stall.kind != raft.StallNone || m.leaving
-	return needed && !handsOver && m.allowsSlowTicks()
-}
-
-// skipsTick reports whether the peer skips this tick.
-func (m *RaftMachine) skipsTick(p *peer) bool {
-	s := &p.hibernation.slow
-	if !m.slowly || s.toSkip == 0 {
-		return false
+// markWritten is markDirty for a step of a plain write, which needs no tick to continue.
+func (m *RaftMachine) markWritten(p *peer) {
+	toSkip := p.slow.toSkip
+	m.markDirty(p)
+	if m.groups.shortOfCPU {
+		p.slow.toSkip = toSkip
 	}
-	s.toSkip--
-	s.skipped++
-	p.ticks++
-	return true
 }
 
-// countSkipped precedes a peer's tick. It adds the ticks that a follower has skipped since its leader's last
-// message to its election clock.
-func (p *peer) countSkipped() {
-	if skipped := p.hibernation.slow.skipped; skipped > 0 {
+func (p *peer) skipTick() {
+	p.slow.toSkip--
+	p.slow.skipped++
+	p.ticks++
+}
+
+// countSkipped precedes a peer's tick. It adds the skipped ticks to the raft node's timers.
+func (m *RaftMachine) countSkipped(p *peer) {
+	if skipped := p.slow.skipped; skipped > 0 {
+		p.node.AdvanceHeartbeat(int(skipped))
 		p.node.AdvanceClock(min(uint64(skipped), p.ticks-p.contact.leaderSeenAt))
+	}
+	if p.followsByPair() {
+		p.node.ReportLeaderAlive(m.ticks - 1 - p.contact.cover.hold.renewedAt)
 	}
 }
 
 // reaches reports, during a peer's tick, whether this is the given tick or the first one after it that the
 // peer does not skip.
 func (p *peer) reaches(tick uint64) bool {
-	return p.ticks >= tick && p.ticks-tick <= uint64(p.hibernation.slow.skipped)
+	return p.ticks >= tick && p.ticks-tick <= uint64(p.slow.skipped)
 }
 
 // every is reaches for all multiples of an interval. It is false if the interval is 0.
@@ -70,18 +68,43 @@ func (p *peer) every(interval int) bool {
 	return interval > 0 && p.reaches(p.ticks-p.ticks%uint64(interval))
 }
 
-// ticksToSkip follows a peer's tick. A peer is dirty if the tick has found work for it. A follower must not
-// skip the tick at which it would send a silent leader a wake-up.
-func (m *RaftMachine) ticksToSkip(p *peer) uint32 {
-	switch {
-	case !m.slowly || p.dirty:
-		return 0
-	case p.isLeader() && p.view.HasLease(m.now):
-		return 1
-	case p.node.Raft.State == raft.StateFollower:
-		if silent := p.node.SilentTicks(); silent < m.callAfter() {
-			return uint32(min(uint64(2*m.cfg.HeartbeatTicks), m.callAfter()-silent) - 1)
-		}
+// ticksToSkip follows a peer's tick. A peer is dirty if the tick has found work for it. A leader begins to
+// skip only after a heartbeat, which announces its last commit. The region's ID spreads the peers over the
+// ticks.
+func (m *RaftMachine) ticksToSkip(p *peer, sentHeartbeat bool) uint32 {
+	interval := uint64(m.cfg.ElectionTicks)
+	ticks := interval - (m.ticks+p.regionID)%interval
+	next := m.now + Instant(ticks)*m.cfg.TickInterval
+	follows := p.followsByPair() && !p.contact.cover.hold.ended && next < p.contact.cover.limit
+	if !p.dirty && (follows || sentHeartbeat && m.mayDelayHeartbeat(p, next)) {
+		return uint32(ticks - 1)
 	}
 	return 0
+}
+
+// mayDelayHeartbeat reports whether neither a leader's lease nor any follower needs a heartbeat before a
+// time.
+func (m *RaftMachine) mayDelayHeartbeat(p *peer, next Instant) bool {
+	if !p.leading.extension.covers(m.now) {
+		return false
+	}
+	for _, q := range p.region.Peers {
+		if q.Id != p.id && m.needsHeartbeat(p, q, next) {
+			return false
+		}
+	}
+	return true
+}
+
+// needsHeartbeat is true for a follower that could campaign before a time, or whose log the leader must
+// probe. A follower on a store that is down needs none: when the store returns, its first grant ends the
+// skipping.
+func (m *RaftMachine) needsHeartbeat(p *peer, q *metapb.Peer, next Instant) bool {
+	lease := m.leases.from(q.StoreId)
+	if lease == nil {
+		return p.members.silence(q.Id, p.leading.leadsSince, p.ticks) <= m.spanTicks()
+	}
+	f, progress := p.leading.extension.find(q.Id, m.now), p.node.Raft.Prs[q.Id]
+	covered := f != nil && f.lease == lease && next < f.limit
+	return !covered || progress == nil || progress.State != raft.ProgressReplicate
 }

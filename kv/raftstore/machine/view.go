@@ -22,8 +22,10 @@ type RegionView struct {
 	// Ready is true if the leader has applied an entry of its own term, and therefore everything that was
 	// acknowledged before.
 	Ready bool
-	// LeaseEnd is the time at which the leader must stop serving reads by its lease; 0 without a lease.
-	LeaseEnd Instant
+	// LeaseEnd is the end of the lease that the region's own heartbeats have earned; 0 without a lease.
+	// extension lets the lease last longer, and each grant of a pair lease renews it without a new view.
+	LeaseEnd  Instant
+	extension *extension
 	// ChangesRange is true if another region may already write to a part of the range (S14).
 	ChangesRange bool
 	// Electing is true if the peer campaigns and will probably win, so that requests wait for the result.
@@ -130,7 +132,12 @@ func (v *RegionView) StillShows(before *RegionView) error {
 
 // HasLease reports whether a read may be served at now without asking other peers.
 func (v *RegionView) HasLease(now Instant) bool {
-	return v.IsLeader && v.Ready && now < v.LeaseEnd
+	return v.IsLeader && v.Ready && (now < v.LeaseEnd || v.extension.covers(now))
+}
+
+// LeaseLeft returns the time for which the lease lasts unless it is renewed.
+func (v *RegionView) LeaseLeft(now Instant) Instant {
+	return max(v.LeaseEnd, v.extension.end(), now) - now
 }
 
 // StillHolds is the second check of a read by the lease. The caller has loaded before, then taken the

@@ -17,11 +17,30 @@ const MaxBundle = 1024
 // (bundles.go in package machine). It belongs to no region, so its region is 0. It has no form for earlier
 // builds: it is sent only if feature.Bundles is on.
 //
-// Its encoding consists of varints: the numbers of heartbeats and of responses, and then the fields of each.
-// A later release can append more, which this one ignores.
+// Its encoding consists of varints: the numbers of heartbeats and of responses, the fields of each, and the
+// fields of the request and the grant, unless both are zero. A later release can append more after these,
+// which this release ignores.
 type Bundle struct {
 	Heartbeats []Heartbeat
 	Responses  []HeartbeatResponse
+	Request    LeaseRequest
+	Grant      LeaseGrant
+}
+
+// LeaseRequest requests a pair lease (pair_lease.go in package machine). The zero value requests nothing.
+type LeaseRequest struct {
+	// Session changes when the sender restarts, or releases its followers. SentAt is a reading of its clock.
+	Session, SentAt uint64
+}
+
+// LeaseGrant repeats a request, and grants it. The zero value grants nothing.
+type LeaseGrant struct {
+	LeaseRequest
+	// Epoch changes whenever a follower on the granting store may have been free to vote.
+	Epoch uint64
+	// Hold is the time after the request for which the followers hold their votes. For each follower, this
+	// ends at the latest Span after the last heartbeat that it has answered in this epoch.
+	Hold, Span uint64
 }
 
 // Heartbeat is a heartbeat of one region.
@@ -53,6 +72,9 @@ func (b Bundle) Put(m *raft_serverpb.RaftMessage, _ registration.Cluster) {
 		out = appendNumbers(out, h.RegionID, h.From, h.To, h.Term, h.Round, h.RoundStart, h.Commit, h.Hold)
 		out = appendNumbers(out, uint64(h.Stall))
 	}
+	if g := b.Grant; b.Request != (LeaseRequest{}) || g != (LeaseGrant{}) {
+		out = appendNumbers(out, b.Request.Session, b.Request.SentAt, g.Session, g.SentAt, g.Epoch, g.Hold, g.Span)
+	}
 	m.ExtraMsg, m.ExtraCtx = &raft_serverpb.ExtraMessage{Type: TypeBundle}, out
 }
 
@@ -71,7 +93,7 @@ func decodeBundle(data []byte) (Message, error) {
 		return nil, errors.Annotatef(ErrMalformed, "a bundle has %d heartbeats and %d responses; the limit is %d together",
 			heartbeats, responses, MaxBundle)
 	}
-	b := Bundle{make([]Heartbeat, heartbeats), make([]HeartbeatResponse, responses)}
+	b := Bundle{Heartbeats: make([]Heartbeat, heartbeats), Responses: make([]HeartbeatResponse, responses)}
 	for i := range b.Heartbeats {
 		h := &b.Heartbeats[i]
 		r.read(&h.RegionID, &h.From, &h.To, &h.Term, &h.Round, &h.RoundStart, &h.Commit, &h.Cancelled)
@@ -80,6 +102,9 @@ func decodeBundle(data []byte) (Message, error) {
 		h := &b.Responses[i]
 		r.read(&h.RegionID, &h.From, &h.To, &h.Term, &h.Round, &h.RoundStart, &h.Commit, &h.Hold, &stall)
 		h.Stall = raft.Stall(min(stall, uint64(raft.StallWrite)))
+	}
+	if g := &b.Grant; len(r.rest) > 0 {
+		r.read(&b.Request.Session, &b.Request.SentAt, &g.Session, &g.SentAt, &g.Epoch, &g.Hold, &g.Span)
 	}
 	if r.failed {
 		return nil, errors.Annotate(ErrMalformed, "a bundle lacks some of its numbers")

@@ -16,6 +16,8 @@ func bundle() Bundle {
 		[]HeartbeatResponse{{11, raft.HeartbeatResponse{
 			From: 12, To: 13, Term: 14, Round: 15, RoundStart: 16, Commit: 17, Hold: 300, Stall: raft.StallWrite,
 		}}},
+		LeaseRequest{21, 22},
+		LeaseGrant{LeaseRequest{23, 24}, 25, 26, 27},
 	}
 }
 
@@ -25,7 +27,8 @@ func TestTheEncodingOfABundle(t *testing.T) {
 	bundle().Put(&m, registration.Cluster{})
 	require.EqualValues(t, 1_000_004, m.ExtraMsg.Type)
 	whole := m.ExtraCtx
-	require.Equal(t, []byte{1, 1, 1, 2, 3, 4, 5, 6, 7, 8, 11, 12, 13, 14, 15, 16, 17, 0xac, 2, 2}, whole)
+	regions := []byte{1, 1, 1, 2, 3, 4, 5, 6, 7, 8, 11, 12, 13, 14, 15, 16, 17, 0xac, 2, 2}
+	require.Equal(t, append(regions, 21, 22, 23, 24, 25, 26, 27), whole)
 
 	for _, m.ExtraCtx = range [][]byte{whole, append(whole, "from a later release"...)} {
 		own, err := Decode(&m)
@@ -35,13 +38,18 @@ func TestTheEncodingOfABundle(t *testing.T) {
 	for n := range whole {
 		m.ExtraCtx = whole[:n]
 		_, err := Decode(&m)
-		require.ErrorIs(t, err, ErrMalformed, "%d bytes", n)
+		if n == len(regions) {
+			require.NoError(t, err, "a bundle needs no request and no grant")
+		} else {
+			require.ErrorIs(t, err, ErrMalformed, "%d bytes", n)
+		}
 	}
 }
 
 func TestABundleHasALimit(t *testing.T) {
 	var m raft_serverpb.RaftMessage
-	Bundle{make([]Heartbeat, MaxBundle), make([]HeartbeatResponse, 1)}.Put(&m, registration.Cluster{})
+	large := Bundle{Heartbeats: make([]Heartbeat, MaxBundle), Responses: make([]HeartbeatResponse, 1)}
+	large.Put(&m, registration.Cluster{})
 	_, err := Decode(&m)
 	require.ErrorContains(t, err, "the limit is 1024")
 }
