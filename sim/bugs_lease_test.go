@@ -85,4 +85,44 @@ var leaseBugs = []bug{
 	response, ok`,
 		broken: `	response, ok`,
 	},
+	{
+		name: "pair-lease-holds-no-vote", pitfall: "R17", file: "kv/raftstore/machine/pair_hold.go",
+		old:    `p.node.ExtendHold(uint64(min(c.limit, c.hold.until)))`,
+		broken: `p.node.ExtendHold(0)`,
+	},
+	{
+		name: "pair-lease-without-a-span", pitfall: "R17", file: "kv/raftstore/machine/pair_lease.go",
+		old:    `return min(f.limit, f.lease.until())`,
+		broken: `return f.lease.until()`,
+	},
+	{
+		name: "pair-lease-renewed-after-a-gap", pitfall: "R17", file: "kv/raftstore/machine/pair_hold.go",
+		old:    `h == nil || h.hasExpired(m.now) ||`,
+		broken: `h == nil ||`,
+		also: &bug{
+			file:   "kv/raftstore/machine/pair_lease.go",
+			old:    `(!needed || m.now >= g.lease.until())`,
+			broken: `!needed`,
+			also: &bug{
+				file:   "kv/raftstore/machine/pair_hold.go",
+				old:    "if h.hasExpired(m.now) {\n\t\t\tm.endHold(storeID)",
+				broken: "if h.hasExpired(m.now) {\n\t\t\tm.tickAll = storeID > 0",
+			},
+		},
+	},
+	{
+		name: "pair-lease-of-any-epoch", pitfall: "R17", file: "kv/raftstore/machine/pair_lease.go",
+		old:    `g.lease == nil || g.lease.epoch != grant.Epoch`,
+		broken: `g.lease == nil`,
+	},
+	{
+		name: "pair-lease-from-the-grant", pitfall: "R17", file: "kv/raftstore/machine/pair_lease.go",
+		old:    `int64(sentAt + min(`,
+		broken: `int64(m.now + min(`,
+	},
+	{
+		name: "pair-lease-kept-through-transfer", pitfall: "R17", file: "kv/raftstore/machine/pair_lease.go",
+		old:    `next.LeaseEnd == 0 && p.leading.extension != nil`,
+		broken: `!next.IsLeader && p.leading.extension != nil`,
+	},
 }

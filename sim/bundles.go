@@ -59,6 +59,9 @@ func splitBundles(msgs []*raft_serverpb.RaftMessage) (split []*raft_serverpb.Raf
 			part.Put(&own, registration.Cluster{})
 			split = append(split, &own)
 		}
+		if bundle.Request.Session != 0 || bundle.Grant.Session != 0 {
+			add(storemsg.Bundle{}) // the pair lease continues even if the filter drops all other parts
+		}
 		for i := range bundle.Heartbeats {
 			add(storemsg.Bundle{Heartbeats: bundle.Heartbeats[i : i+1]})
 		}

@@ -25,6 +25,7 @@ import (
 //	memory 20000 · cache 1000 · ttl on (values can expire) · txn on (the cluster has transactional data)
 //	keyspaces on                the cluster has keyspaces; merge accepts a key in quotes, with Go's escapes
 //	memorylocks on              leaders keep pessimistic locks only in memory
+//	pairs 1                     awake peers at which pair leases begin; drop and keep let these pass
 //	watch on                    a watcher follows the changes of transactions
 //	own 4                       so many clients run transactions with Shoal's own client
 //	versions 1                  seconds after which old versions of transactions' keys are deleted
@@ -252,6 +253,8 @@ func configure(cfg *Config, words []string) error {
 		cfg.LostAfter = time.Duration(n) * time.Second
 	case "patience":
 		cfg.SnapshotPatience = time.Duration(n) * time.Second
+	case "pairs":
+		cfg.Machine.ManyAwake = int(n)
 	case "sleep":
 		cfg.Machine.HibernateTicks = int(n)
 	case "memory":
