@@ -12,7 +12,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/rpc/authority"
 	"github.com/shoal-kv/shoal/test/testkit/process"
@@ -103,6 +105,7 @@ func TestAccess(t *testing.T) {
 	require.Equal(t, "denied", open.until(hasError).Code)
 
 	t.Run("as-tikv-clients", func(t *testing.T) { testRights(t, s) })
+	t.Run("tls-config", func(t *testing.T) { testTLSConfig(t, s) })
 	t.Run("leases", func(t *testing.T) { testLeaseGrants(t, s) })
 
 	anonymous, admin := s.as(rpc.Files{}, ""), s.issue("ann")
@@ -224,4 +227,27 @@ func requireRights(t *testing.T, callers []api, prefix string, want map[string]b
 		require.Contains(t, statuses, res.status, fmt.Sprintf("%s below %s: %s: %s", name, prefix, request, res.body))
 	}
 	return allowed
+}
+
+// A program that gives package shoal a tls.Config has the rights of its certificate, as over HTTP.
+func testTLSConfig(t *testing.T, s *secured) {
+	ctx, files := t.Context(), s.issue("writer")
+	security, err := rpc.NewSecurity(files, zap.NewNop())
+	require.NoError(t, err)
+	options := shoal.Options{Keyspace: "shop", TLSConfig: security.ClientConfig()}
+	db, err := shoal.Open(ctx, s.Endpoints(), options)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, db.Close()) }()
+	for batch, err := range db.Watch(ctx, shoal.Prefix("config"), 0) {
+		require.NoError(t, err)
+		if len(batch.Changes) > 0 {
+			break
+		}
+		require.NoError(t, db.Put(ctx, []byte("config"), nil))
+	}
+	require.ErrorIs(t, db.View(ctx, nil, shoal.Hold()), shoal.ErrDenied)
+
+	options.TLS.CA = files.CA
+	_, err = shoal.Open(ctx, s.Endpoints(), options)
+	require.ErrorIs(t, err, shoal.ErrInvalid)
 }

@@ -36,8 +36,6 @@ func TestTransactions(t *testing.T) {
 		test func(*testing.T, pair)
 	}{
 		{"atomic", testAtomic},
-		{"counters", testCounters},
-		{"ranges", testRanges},
 		{"write-skew", testWriteSkew},
 		{"idempotency", testIdempotency},
 		{"hot-key", testHotKey},
@@ -49,6 +47,8 @@ func TestTransactions(t *testing.T) {
 		{"header-limits", testHeaderLimits},
 		{"web-pages", testWebPages},
 		{"ctl", testCtl},
+		{"counters", testCounters},
+		{"ranges", testRanges},
 		{"bulk-load", testBulkLoad},
 		{"stop", testStop},
 		{"undetermined", testUndetermined},
