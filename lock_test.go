@@ -110,7 +110,8 @@ func testAHolderLearnsOfADeletion(t *testing.T, db, other *shoal.DB) {
 	require.NoError(t, err)
 	require.NoError(t, lock.Err())
 	require.NoError(t, other.Delete(ctx, key))
-	require.Eventually(t, func() bool { return errors.Is(lock.Err(), shoal.ErrLockLost) }, 20*time.Second, time.Millisecond)
+	lost := func() bool { return errors.Is(lock.Err(), shoal.ErrLockLost) }
+	require.Eventually(t, lost, 20*time.Second, time.Millisecond)
 	require.NoError(t, lease.Err())
 
 	next, err := lease.Lock(ctx, key) // the lost lock has left the line

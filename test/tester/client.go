@@ -59,7 +59,7 @@ type rangeDriver interface {
 
 // richTransaction is a transaction of one of Shoal's own clients.
 type richTransaction interface {
-	// reader returns the transaction for a step with Peek or Versions. It adds the versions of its rows to a map.
+	// reader returns the transaction for a step with Peek or Versions. It adds its rows' versions to a map.
 	reader(s *Step, versions map[Key]uint64) transaction
 	deleteRange(s *Step) error
 }
