@@ -6,7 +6,7 @@
 // PutRegion then stores it, computes its traffic, and indexes it by its stores and roles (store_index.go).
 // scheduler/schedule makes its decisions only from this view and the time.
 //
-// A Cluster is a deterministic machine without clock, lock, I/O or goroutine. It belongs to one term of the
+// A Cluster is a deterministic machine without clock, I/O or goroutine. It belongs to one term of the
 // scheduler's leader. Its caller serializes changes, makes data durable before PutStore and SetCluster where
 // necessary, and allows reads between changes. The values inside (Region, Store and the metapb messages) are
 // immutable: they are replaced, never changed, and readers may keep them.
@@ -56,6 +56,8 @@ type Cluster struct {
 	reportedRegions int
 	// downAfter is the time of silence after which a store counts as down.
 	downAfter time.Duration
+	// routes is held while what clients look up changes (routes.go).
+	routes Locker
 }
 
 // New returns an empty view of a cluster that is not bootstrapped.
@@ -67,6 +69,7 @@ func New() *Cluster {
 		tallies:    make(map[uint64]*Tally),
 		storeIndex: make(storeIndex),
 		downAfter:  DownAfter,
+		routes: unshared{},
 	}
 }
 
@@ -74,7 +77,11 @@ func New() *Cluster {
 func (p *Cluster) Meta() *metapb.Cluster { return p.cluster }
 
 // SetCluster sets the cluster's meta, which makes the cluster bootstrapped.
-func (p *Cluster) SetCluster(c *metapb.Cluster) { p.cluster = c }
+func (p *Cluster) SetCluster(c *metapb.Cluster) {
+	p.routes.Lock()
+	defer p.routes.Unlock()
+	p.cluster = c
+}
 
 // Tally returns a store's totals, from the last heartbeat of each region.
 func (p *Cluster) Tally(store uint64) Tally {
@@ -92,6 +99,8 @@ func (p *Cluster) Store(id uint64) *Store { return p.stores[id] }
 func (p *Cluster) Stores() []*Store { return p.sorted }
 
 func (p *Cluster) setStore(s *Store) {
+	p.routes.Lock()
+	defer p.routes.Unlock()
 	s.downAfter = p.downAfter
 	p.stores[s.Meta.Id] = s
 	p.sortStores()
@@ -139,6 +148,8 @@ func (p *Cluster) DescribeStore(id uint64, self registration.Store) bool {
 
 // DropStore removes a tombstone.
 func (p *Cluster) DropStore(id uint64) {
+	p.routes.Lock()
+	defer p.routes.Unlock()
 	delete(p.stores, id)
 	p.sortStores()
 }

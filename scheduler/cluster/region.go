@@ -165,6 +165,8 @@ func (r *Region) behind(known *Region) bool {
 // PutRegion stores a region that CheckRegion has accepted; change is CheckRegion's result. The Cluster then
 // owns the region. PutRegion computes the region's traffic, and shares equal parts with the previous state.
 func (p *Cluster) PutRegion(r *Region, change Change) {
+	p.routes.Lock()
+	defer p.routes.Unlock()
 	for _, other := range change.Overlapped {
 		p.dropRegion(other)
 		p.displace(other)
@@ -205,6 +207,8 @@ func (p *Cluster) PutRegion(r *Region, change Change) {
 // Forget removes a region until it reports again; it returns false if the region is unknown. CheckRegion
 // still rejects reports that are older than the removed state.
 func (p *Cluster) Forget(id uint64) bool {
+	p.routes.Lock()
+	defer p.routes.Unlock()
 	r := p.Region(id)
 	if r == nil {
 		return false

@@ -49,3 +49,11 @@ func (s *Server) Routes() []string {
 	}
 	return patterns
 }
+
+// WhileTheMachineWorks calls f while the leader's machine is locked, as during a heartbeat.
+func (s *Server) WhileTheMachineWorks(f func()) {
+	d := &s.term.Load().sequencer
+	d.lock()
+	defer d.mu.Unlock()
+	f()
+}

@@ -7,10 +7,11 @@ import (
 	"github.com/shoal-kv/shoal/proto/access"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
+	"github.com/shoal-kv/shoal/scheduler/machine"
 )
 
-// regionView has the regions as a caller may see them (access.Rights.Shown). It is valid while the
-// sequencer's lock is held.
+// regionView has the regions as a caller may see them (access.Rights.Shown). Its user holds
+// term.routes, but must get the view first.
 type regionView struct {
 	cluster *cluster.Cluster
 	rights  *access.Rights // nil if nothing is hidden
@@ -34,11 +35,11 @@ type cachedRules struct {
 }
 
 // enforcedRules returns the machine's rules. It builds them once after each save, because that takes time for
-// each grant and keyspace, and every look-up of a region needs them. The caller holds the sequencer's lock.
+// each grant and keyspace, and every look-up of a region needs them.
 func (t *term) enforcedRules() *access.Rules {
 	cached := t.rules.Load()
-	if cached == nil || cached.saves != t.sequencer.saves {
-		cached = &cachedRules{t.machine.EnforcedRules(), t.sequencer.saves}
+	if cached == nil || cached.saves != t.sequencer.saves.Load() {
+		t.Read(func(m *machine.Term) { cached = &cachedRules{m.EnforcedRules(), t.sequencer.saves.Load()} })
 		t.rules.Store(cached)
 	}
 	return cached.Rules

@@ -47,10 +47,10 @@ func (s *service) lookup(ctx context.Context, h *pdpb.RequestHeader, find func(r
 	if h := t.needsBootstrap(); h != nil {
 		return &pdpb.GetRegionResponse{Header: h}, nil
 	}
-	c := s.security.CallerOf(ctx)
-	t.sequencer.mu.RLock()
-	defer t.sequencer.mu.RUnlock()
-	r := find(t.viewOf(c))
+	v := t.viewOf(s.security.CallerOf(ctx))
+	t.routes.RLock()
+	defer t.routes.RUnlock()
+	r := find(v)
 	if r == nil {
 		return &pdpb.GetRegionResponse{Header: t.header()}, nil
 	}
@@ -112,9 +112,9 @@ func (t *term) query(c rpc.Caller, req *pdpb.QueryRegionRequest) *pdpb.QueryRegi
 		return r.ID()
 	}
 	defer t.metrics.LookedUp(len(req.Keys), len(req.PrevKeys), len(req.Ids), time.Now())
-	t.sequencer.mu.RLock()
-	defer t.sequencer.mu.RUnlock()
 	v := t.viewOf(c)
+	t.routes.RLock()
+	defer t.routes.RUnlock()
 	for _, key := range req.Keys {
 		res.KeyIdMap = append(res.KeyIdMap, add(v.at(key)))
 	}
@@ -138,10 +138,10 @@ func (s *service) ScanRegions(ctx context.Context, req *pdpb.ScanRegionsRequest)
 	if h := t.needsBootstrap(); h != nil {
 		return &pdpb.ScanRegionsResponse{Header: h}, nil
 	}
-	c := s.security.CallerOf(ctx)
-	t.sequencer.mu.RLock()
-	found := t.viewOf(c).scan(req.GetStartKey(), req.GetEndKey(), scanLimit(req.GetLimit()))
-	t.sequencer.mu.RUnlock()
+	v := t.viewOf(s.security.CallerOf(ctx))
+	t.routes.RLock()
+	found := v.scan(req.GetStartKey(), req.GetEndKey(), scanLimit(req.GetLimit()))
+	t.routes.RUnlock()
 	res := &pdpb.ScanRegionsResponse{Header: t.header()}
 	for _, r := range found {
 		pb := regionPB(r)
@@ -170,10 +170,10 @@ func (s *service) BatchScanRegions(ctx context.Context,
 	if err := cluster.CheckRanges(ranges); err != nil {
 		return &pdpb.BatchScanRegionsResponse{Header: t.failed(pdpb.ErrorType_UNKNOWN, err.Error())}, nil
 	}
-	c := s.security.CallerOf(ctx)
-	t.sequencer.mu.RLock()
-	found, whole := t.viewOf(c).scanRanges(ranges, scanLimit(req.GetLimit()))
-	t.sequencer.mu.RUnlock()
+	v := t.viewOf(s.security.CallerOf(ctx))
+	t.routes.RLock()
+	found, whole := v.scanRanges(ranges, scanLimit(req.GetLimit()))
+	t.routes.RUnlock()
 	if req.GetContainAllKeyRange() && !whole {
 		return &pdpb.BatchScanRegionsResponse{Header: t.failed(pdpb.ErrorType_REGIONS_NOT_CONTAIN_ALL_KEY_RANGE,
 			"found a hole region in the given key ranges")}, nil

@@ -48,7 +48,7 @@ func (t *term) failed(kind pdpb.ErrorType, message string) *pdpb.ResponseHeader 
 
 // needsBootstrap returns an error header; nil if the cluster is bootstrapped.
 func (t *term) needsBootstrap() *pdpb.ResponseHeader {
-	if read(t, func(p *cluster.Cluster) bool { return p.Meta() != nil }) {
+	if readRoutes(t, (*cluster.Cluster).Meta) != nil {
 		return nil
 	}
 	return t.failed(pdpb.ErrorType_NOT_BOOTSTRAPPED, machine.ErrNotBootstrapped.Error())

@@ -3,6 +3,7 @@ package server
 import (
 	stderrors "errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -23,8 +24,8 @@ type sequencer struct {
 	// mu guards the machine and the queue of requests. It is never held during a write.
 	mu    sync.RWMutex
 	order machine.Sequencer
-	// saves counts the saves that have ended, for what is cached of the durable state.
-	saves uint64
+	// saves counts the saves that have ended, for what is cached of the durable state. It changes under mu.
+	saves atomic.Uint64
 }
 
 // proposal is a call into the machine.
@@ -63,7 +64,7 @@ func (d *sequencer) next(r *machine.Request, q proposal) machine.Step {
 	at := d.lock()
 	defer d.mu.Unlock()
 	if r.Save != nil {
-		d.saves++
+		d.saves.Add(1)
 	}
 	step := d.order.Next(r, q, at)
 	for step == machine.Wait {

@@ -61,7 +61,7 @@ func (s *service) GetStore(_ context.Context, req *pdpb.GetStoreRequest) (*pdpb.
 	if h := t.needsBootstrap(); h != nil {
 		return &pdpb.GetStoreResponse{Header: h}, nil
 	}
-	store := read(t, func(p *cluster.Cluster) *cluster.Store { return p.Store(req.GetStoreId()) })
+	store := readRoutes(t, func(p *cluster.Cluster) *cluster.Store { return p.Store(req.GetStoreId()) })
 	if store == nil {
 		message := fmt.Sprintf(errtext.InvalidStoreID, req.GetStoreId())
 		return &pdpb.GetStoreResponse{Header: t.failed(pdpb.ErrorType_UNKNOWN, message)}, nil
@@ -93,7 +93,7 @@ func (s *service) GetAllStores(_ context.Context, req *pdpb.GetAllStoresRequest)
 func announced(s *cluster.Store) *metapb.Store { return registration.MarkTTL(s.Meta, s.Self.TTL) }
 
 func (t *term) stores() []*cluster.Store {
-	return read(t, (*cluster.Cluster).Stores)
+	return readRoutes(t, (*cluster.Cluster).Stores)
 }
 
 // StoreHeartbeat processes a store's report and returns the cluster's version.

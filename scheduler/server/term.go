@@ -32,6 +32,9 @@ type term struct {
 	sequencer  sequencer
 	machine    *machine.Term
 	timestamps timestamps
+	// routes lets clients' look-ups read the cluster without the sequencer's lock (cluster/routes.go). Its
+	// holder must not acquire that lock.
+	routes sync.RWMutex
 
 	regions  *regionSaver
 	recovery storeRecovery
@@ -112,6 +115,7 @@ func (t *term) load(ctx context.Context, recovered bool, cfg machine.Config) err
 		t.log.Info("replication.max-replicas of the configuration has no effect, because the cluster's own settings were saved: change it "+
 			"with `shoal ctl config set max-replicas`", zap.Int("configured", cfg.Replicas), zap.Int("saved", saved))
 	}
+	m.Cluster.ShareRoutes(&t.routes)
 	t.machine, t.timestamps.machine = m, m.Timestamps
 	_, err = t.timestamp(1) // so that now has a timestamp from the beginning
 	return err
@@ -150,5 +154,12 @@ func (t *term) now() machine.Now {
 func read[T any](t *term, f func(*cluster.Cluster) T) T {
 	t.sequencer.mu.RLock()
 	defer t.sequencer.mu.RUnlock()
+	return f(t.machine.Cluster)
+}
+
+// readRoutes is read for the methods that cluster.ShareRoutes names. It does not wait for the machine.
+func readRoutes[T any](t *term, f func(*cluster.Cluster) T) T {
+	t.routes.RLock()
+	defer t.routes.RUnlock()
 	return f(t.machine.Cluster)
 }
