@@ -9,6 +9,7 @@
 // # Services
 //
 //	shoal.Backup   streams and sums a region's rows, with kvproto's messages (proto/backup)
+//	shoal.GC       names the ranges that have no old locks, with kvproto's messages (proto/gc)
 //	shoal.Replica  calls between the hosts of package replica (replica/service.go)
 //
 // The scheduler's HTTP API is PD's, and Shoal's own routes are below /shoal/api/v1 (scheduler/api).

@@ -98,8 +98,8 @@ func (s *store) startCollection() {
 			) {
 				p.Await(func(end func()) {
 					s.front.handle(&txn.GCPageRequest{
-						Context:   &kvrpcpb.Context{RegionId: r.Id, RegionEpoch: r.RegionEpoch},
-						SafePoint: pass.SafePoint, Collected: pass.Collected, From: from,
+						Context:   &kvrpcpb.Context{RegionId: r.Id, RegionEpoch: r.RegionEpoch, StaleRead: pass.DryRun},
+						SafePoint: pass.SafePoint, Collected: pass.Collected, From: from, DryRun: pass.DryRun,
 					}, func(answer any) { page, err = collected(answer); end() })
 				})
 				s.c.result.Counts.Collected += page.Deleted
@@ -119,7 +119,7 @@ func collected(answer any) (page versiongc.Page, err error) {
 	if !ok || resp.RegionError != nil || resp.Error != nil {
 		return page, errors.Errorf("not collected: %v", answer)
 	}
-	return versiongc.Page{Visited: resp.Visited, Deleted: resp.Deleted, Next: resp.Next}, nil
+	return versiongc.Page{Visited: resp.Visited, Deleted: resp.Deleted, Next: resp.Next, HasGarbage: resp.HasGarbage}, nil
 }
 
 // leading returns the regions that the store leads.

@@ -7,7 +7,10 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/timestamp"
+	"github.com/shoal-kv/shoal/kv/closed"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 	"github.com/shoal-kv/shoal/proto/gc"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -36,11 +39,63 @@ func (x *transactions) collectThere(t *thread, life time.Duration) {
 			return
 		}
 	}
-	if s := gc.NewSweep(run.Point); t.sweep(s) {
+	s, err := gc.NewSweepExcept(run.Point, t.resolvedRanges(run.Point))
+	x.c.must(err)
+	if t.sweep(s) {
 		t.order(func(m *control.Term, _ control.Now) (*control.Save, error) {
 			return m.EndGC(s.Ended(), nil), nil
 		})
 	}
+}
+
+// fenceWait is how long a store waits for its regions to close a fence.
+const fenceWait = 100 * time.Millisecond
+
+// resolvedRanges asks all stores for the ranges without locks below a safe point.
+func (t *thread) resolvedRanges(point uint64) (all []keyrange.Range) {
+	c := t.cl.c
+	t.Await(func(end func()) {
+		left := len(c.stores)
+		for _, s := range c.stores {
+			c.call(t.cl.p, s.p, 3*fenceWait, func(answer func(any)) {
+				if s.front != nil && s.front.closer != nil && s.front.rules.SafePoint() >= point {
+					s.front.closer.resolvedRanges(point, answer)
+				}
+			}, func(answer any) {
+				resolved, _ := answer.([]keyrange.Range)
+				all = append(all, resolved...)
+				left--
+				if left == 0 {
+					end()
+				}
+			})
+		}
+	})
+	return all
+}
+
+// resolvedRanges performs the steps of kv/closed/old_locks.go. It does not answer if it finds no range.
+func (c *closer) resolvedRanges(point uint64, answer func(any)) {
+	s := c.s
+	snap, led := c.storage.Led(func(*machine.RegionView) bool { return true })
+	if snap == nil {
+		return
+	}
+	s.c.must(snap.Close())
+	check := closed.NewLockCheck(point, led, c.executor.LockedInMemory(point))
+	s.c.sched.timestamps(s.p, 1, func(_, fence uint64) {
+		if fence == 0 {
+			return
+		}
+		c.demand(check.Pending, fence)
+		s.p.After(fenceWait, func() {
+			check.Confirm(fence, c.replicas, c.leader.Held())
+			if snap, led := c.storage.LedOf(check.Confirmed); snap != nil {
+				answer(check.Resolved(snap, led))
+				s.c.must(snap.Close())
+			}
+		})
+	})
 }
 
 // beginCollection begins a run. The safe point is derived from the latest timestamp, so the leader first

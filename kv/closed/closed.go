@@ -10,6 +10,7 @@
 //	confirm.go    proves that a leader was not deposed before
 //	demand.go     adds ticks when watchers wait for a timestamp
 //	replicas.go   keeps the pairs of all replicas of a store, leaders and followers
+//	old_locks.go  uses the pairs to rule out the locks that gc would have to resolve
 //
 // The package performs no I/O, except that it reads a snapshot of the data engine. Its shells get the
 // timestamps and send the messages: kv/server/closedts/closedts.go, and sim/closed.go in the simulator.

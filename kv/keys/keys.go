@@ -12,6 +12,7 @@
 //	0x01 0x07                           the txn safe point                      (raft log)
 //	0x01 0x08                           who may do what                         (raft log)
 //	0x01 0x09                           the deleted keyspaces that are erased   (raft log)
+//	0x01 0x0A                           the progress of gc in each region       (raft log)
 //	0x01 0x02 region 0x01 index         an entry of the region's raft log       (raft engine)
 //	0x01 0x02 region 0x02               RaftLocalState: hard state, last index  (raft engine)
 //	0x01 0x03 region 0x01               RegionLocalState                        (data engine)
@@ -47,6 +48,7 @@ const (
 	safePointTag = 0x07
 	accessTag    = 0x08
 	erasedTag    = 0x09
+	gcTag = 0x0A
 
 	raftLogSuffix    = 0x01
 	raftStateSuffix  = 0x02
@@ -92,6 +94,9 @@ func Access() []byte { return []byte{localPrefix, accessTag} }
 
 // Erased is the key of the deleted keyspaces whose data the store has removed from its files.
 func Erased() []byte { return []byte{localPrefix, erasedTag} }
+
+// GCProgress is the key of the safe points up to which the store has deleted its regions' old versions.
+func GCProgress() []byte { return []byte{localPrefix, gcTag} }
 
 // RaftLog is the key of one entry of a region's raft log.
 func RaftLog(region, index uint64) []byte {

@@ -85,12 +85,22 @@ func (n *Node) leads(v *machine.RegionView) {
 
 // startGC starts the worker that deletes old versions.
 func (n *Node) startGC(reg prometheus.Registerer) {
+	saved, err := n.engines.directory().GCProgress()
+	if err != nil {
+		n.engines.fault.report(err)
+	}
 	worker := versiongc.Start(versiongc.Options{
 		SafePoint: func() uint64 {
 			if told := n.scheduler.cluster.Load(); told != nil {
 				return told.GCSafePoint
 			}
 			return 0
+		},
+		Saved: saved,
+		Save: func(progress []byte) {
+			if err := n.engines.directory().SetGCProgress(progress); err != nil {
+				n.engines.fault.report(err)
+			}
 		},
 		Leading: n.leading, Collect: n.gcPage, Logger: n.logger, Metrics: reg,
 	})
@@ -99,8 +109,8 @@ func (n *Node) startGC(reg prometheus.Registerer) {
 
 func (n *Node) gcPage(ctx context.Context, r *metapb.Region, p versiongc.Pass, from []byte) (versiongc.Page, error) {
 	resp := n.server.GC(ctx, &txn.GCPageRequest{
-		Context:   &kvrpcpb.Context{RegionId: r.Id, RegionEpoch: r.RegionEpoch},
-		SafePoint: p.SafePoint, Collected: p.Collected, From: from,
+		Context:   &kvrpcpb.Context{RegionId: r.Id, RegionEpoch: r.RegionEpoch, StaleRead: p.DryRun},
+		SafePoint: p.SafePoint, Collected: p.Collected, From: from, DryRun: p.DryRun,
 	})
 	switch {
 	case resp.RegionError != nil:
@@ -108,5 +118,5 @@ func (n *Node) gcPage(ctx context.Context, r *metapb.Region, p versiongc.Pass, f
 	case resp.Error != nil:
 		return versiongc.Page{}, errors.New(resp.Error.String())
 	}
-	return versiongc.Page{Visited: resp.Visited, Deleted: resp.Deleted, Next: resp.Next}, nil
+	return versiongc.Page{Visited: resp.Visited, Deleted: resp.Deleted, Next: resp.Next, HasGarbage: resp.HasGarbage}, nil
 }

@@ -66,8 +66,16 @@ func (x *Executor) KeepLocksInMemory(bytes int) {
 // memory, in ascending order.
 func (x *Executor) StopLocksInMemory() (locked [][]byte) {
 	x.memory.locks.limit = 0
+	return x.LockedInMemory(keys.MaxTimestamp)
+}
+
+// LockedInMemory returns the encoded keys of the locks in memory whose transactions began before a timestamp,
+// in ascending order.
+func (x *Executor) LockedInMemory(before uint64) (locked [][]byte) {
 	for _, l := range x.memory.locks.byKey { // order-free: they are sorted below
-		locked = append(locked, l.key)
+		if l.StartTS < before {
+			locked = append(locked, l.key)
+		}
 	}
 	slices.SortFunc(locked, bytes.Compare)
 	return locked

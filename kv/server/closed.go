@@ -24,6 +24,10 @@ func (s *Server) newClosed(o closedts.Options) *closedts.Service {
 			s.executor.tell(func(x *request.Executor) { w = x.Close(ts) })
 			return w
 		},
+		LockedInMemory: func(before uint64) (locked [][]byte) {
+			s.executor.tell(func(x *request.Executor) { locked = x.LockedInMemory(before) })
+			return locked
+		},
 	})
 }
 

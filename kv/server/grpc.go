@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/shoal-kv/shoal/proto/backup"
+	"github.com/shoal-kv/shoal/proto/gc"
 	"github.com/shoal-kv/shoal/rpc"
 )
 
@@ -101,6 +102,7 @@ func NewGRPC(s *Server, config GRPCConfig) *GRPC {
 	import_sstpb.RegisterImportSSTServer(g.grpc, s.ingests())
 	deadlock.RegisterDeadlockServer(g.grpc, &deadlockService{deadlocks: s.deadlocks})
 	backup.Register(g.grpc, s.backups())
+	gc.Register(g.grpc, s)
 	cdcpb.RegisterChangeDataServer(g.grpc, s.changes)
 	grpc_health_v1.RegisterHealthServer(g.grpc, healthService{g.health, config.Missing, s})
 	return g

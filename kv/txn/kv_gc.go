@@ -26,6 +26,8 @@ type GCPageRequest struct {
 	// From is the encoded key at which the page begins; empty means the region's start. If the previous page has
 	// ended within that key's versions, the timestamp of the next one follows.
 	From []byte
+	// DryRun only reports whether the page has garbage. As a stale read, it wakes no hibernating region.
+	DryRun bool
 }
 
 // start returns the parts of From. Without a timestamp, version is keys.MaxTimestamp.
@@ -47,6 +49,8 @@ type GCPage struct {
 	Visited, Deleted int
 	// Next is the start of the next page; empty means that there is none.
 	Next []byte
+	// HasGarbage is the result of a dry run.
+	HasGarbage bool
 }
 
 // The limits of a page.
@@ -62,7 +66,10 @@ type kvGC struct {
 	req *GCPageRequest
 }
 
-func (kvGC) Needs() (request.Needs, error) {
+func (c kvGC) Needs() (request.Needs, error) {
+	if c.req.DryRun {
+		return request.Needs{Snapshot: true, Committed: true, Version: c.req.SafePoint}, nil
+	}
 	return request.Needs{Snapshot: true, OnFullDisk: true}, nil
 }
 
@@ -88,7 +95,8 @@ func (c kvGC) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (
 	if closeErr := cmp.Or(s.Close(), versions.Close()); closeErr != nil {
 		return request.Result{}, request.Internal(closeErr, "reading versions")
 	}
-	if err != nil || len(found) == 0 {
+	resp.HasGarbage = len(found) > 0
+	if err != nil || !resp.HasGarbage || c.req.DryRun {
 		return request.Result{Response: resp}, err
 	}
 	return request.Result{Response: resp, Next: gcKeys{c, found, resp}}, nil

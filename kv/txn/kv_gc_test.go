@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/kv/storage"
 )
 
 // gc visits a region page by page, and a key with many versions in several steps.
@@ -94,4 +95,22 @@ func TestSafePointRefuses(t *testing.T) {
 		require.Contains(t, fmt.Sprint(task.Result.Response), task.Failure.Text, c.name)
 		require.Equal(t, request.Answer, step, "it writes nothing")
 	}
+}
+
+func TestADryRunOfGC(t *testing.T) {
+	d := newKVData(t)
+	d.given(write(10, 15, "k", "old"), write(20, 25, "k", "new"))
+	before := d.state()
+	require.False(t, d.do(&GCPageRequest{SafePoint: 20, DryRun: true}).(*GCPage).HasGarbage)
+	require.True(t, d.do(&GCPageRequest{SafePoint: 30, DryRun: true}).(*GCPage).HasGarbage)
+	require.Equal(t, before, d.state())
+
+	d.rules.Closed = func(storage.Target) (uint64, bool, error) { return 30, true, nil }
+	needsLeader := func(point uint64, dry bool) bool {
+		req := &GCPageRequest{Context: &kvrpcpb.Context{StaleRead: true}, SafePoint: point, DryRun: dry}
+		return newTask(d.rules, req).Target.Closed == 0
+	}
+	require.False(t, needsLeader(30, true))
+	require.True(t, needsLeader(31, true), "the replica may lack a commit")
+	require.True(t, needsLeader(30, false))
 }

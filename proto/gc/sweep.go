@@ -3,7 +3,7 @@
 // A Sweep visits all regions, and removes the locks of transactions that began below the txn safe point. It
 // requests each transaction's outcome from the region of the transaction's primary key, and ends a
 // transaction that is still open. Stores reject new locks below the safe point, so no such lock is left
-// afterwards.
+// afterwards. The sweep skips the ranges for which a store has ruled out such locks (service.go).
 //
 // A sweep of expired locks visits one region, and ends only the transactions whose clients have stopped. A
 // sweep for a reader does that too, and makes the other transactions commit after the reader's timestamp.
@@ -26,6 +26,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/proto/errtext"
@@ -65,6 +66,8 @@ type Sweep struct {
 	reader uint64
 	// only is set if the sweep is for the one transaction that began directly below point.
 	only bool
+	// resolved are the ranges of stored keys that the sweep will skip, in the order of their starts.
+	resolved []keyrange.Range
 	// from is the user's key at which the current page begins.
 	from  []byte
 	locks []*kvrpcpb.LockInfo
@@ -94,6 +97,22 @@ func NewSweep(point uint64) *Sweep {
 		s.scan(nil, pageLocks)
 	}
 	return s
+}
+
+// NewSweepExcept is NewSweep for the keys outside of resolved ranges, which may overlap and be in any order.
+func NewSweepExcept(point uint64, resolved []keyrange.Range) (*Sweep, error) {
+	s := newSweep(point, math.MaxUint64)
+	if point == 0 {
+		return s, nil
+	}
+	s.resolved = slices.SortedFunc(slices.Values(resolved), func(a, b keyrange.Range) int {
+		return bytes.Compare(a.Start, b.Start)
+	})
+	if err := s.continueAt(nil); err != nil {
+		return nil, err
+	}
+	s.then()
+	return s, nil
 }
 
 // NewExpirySweep returns a sweep for the transactions with expired locks in [start, end), a range of stored
@@ -216,15 +235,11 @@ func (s *Sweep) scan(from []byte, limit uint32) {
 			after := append(bytes.Clone(s.locks[n-1].Key), 0)
 			s.then = func() { s.scan(after, limit) }
 		case len(end) > 0 && (len(s.until) == 0 || bytes.Compare(end, s.until) < 0):
-			// DecodeKey fails if the boundary is between the versions of a key: a scan from this key would reach the
-			// same region again.
-			boundary, err := memcomparable.DecodeKey(end)
-			if err != nil {
-				return errors.Annotate(err, "a region's boundary")
+			if err := s.continueAt(end); err != nil {
+				return err
 			}
-			s.then = func() { s.scan(boundary, pageLocks) }
 		default:
-			s.then = func() { s.next = nil }
+			s.then = s.finish
 		}
 		s.locks = slices.DeleteFunc(s.locks, s.ignores)
 		if slices.ContainsFunc(s.locks, pessimistic) {
@@ -235,6 +250,44 @@ func (s *Sweep) scan(from []byte, limit uint32) {
 		return nil
 	})
 }
+
+// continueAt makes the next page begin at a region's boundary, or after the resolved ranges that follow it.
+func (s *Sweep) continueAt(boundary []byte) (err error) {
+	for _, r := range s.resolved {
+		if bytes.Compare(r.Start, boundary) > 0 {
+			break
+		}
+		if len(r.End) == 0 {
+			s.then = s.finish
+			return nil
+		}
+		if r.Contains(boundary) {
+			boundary = r.End
+		}
+	}
+	var from []byte
+	if len(boundary) > 0 {
+		// DecodeKey fails if the boundary is between the versions of a key: a scan from this key would reach the
+		// same region again.
+		if from, err = memcomparable.DecodeKey(boundary); err != nil {
+			return errors.Annotate(err, "a region's boundary")
+		}
+	}
+	s.then = func() {
+		s.dropResolved(boundary)
+		s.scan(from, pageLocks)
+	}
+	return nil
+}
+
+// dropResolved forgets the resolved ranges that the sweep has passed.
+func (s *Sweep) dropResolved(boundary []byte) {
+	for len(s.resolved) > 0 && bytes.Compare(s.resolved[0].Start, boundary) <= 0 {
+		s.resolved = s.resolved[1:]
+	}
+}
+
+func (s *Sweep) finish() { s.next = nil }
 
 // beyond reports whether a lock is after the end of the sweep.
 func (s *Sweep) beyond(l *kvrpcpb.LockInfo) bool {

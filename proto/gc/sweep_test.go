@@ -12,6 +12,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
@@ -257,4 +258,40 @@ func TestSweepStopsAtAnError(t *testing.T) {
 	require.ErrorContains(t, sweep.Answer(large, nil), "too large")
 	require.ErrorContains(t, sweep.Answer(&kvrpcpb.GetResponse{}, nil),
 		"the answer to a *kvrpcpb.ScanLockRequest is a *kvrpcpb.GetResponse")
+}
+
+// T39: a sweep visits all keys that no resolved range has, whatever the regions are by then.
+func TestASweepSkipsOnlyResolvedRanges(t *testing.T) {
+	const letters = "abcdefgh"
+	boundary := func(i int) []byte {
+		if i == 0 || i == len(letters) {
+			return nil
+		}
+		return keys.EncodeBytes(nil, []byte{letters[i]})
+	}
+	for seed := range uint64(300) {
+		r, s := rand.New(rand.NewPCG(seed, 0)), newStore(t)
+		var resolved, scanned []keyrange.Range
+		for range r.IntN(6) {
+			first := r.IntN(len(letters))
+			end := min(len(letters), first+1+r.IntN(4))
+			resolved = append(resolved, keyrange.Range{Start: boundary(first), End: boundary(end)})
+			s.split(string(letters[1+r.IntN(len(letters)-1)]))
+		}
+		has := func(ranges []keyrange.Range, key []byte) bool {
+			return slices.ContainsFunc(ranges, func(r keyrange.Range) bool { return r.Contains(key) })
+		}
+		sweep, err := gc.NewSweepExcept(point, resolved)
+		require.NoError(t, err)
+		for sweep.Next() != nil {
+			from := sweep.Next().Key
+			require.False(t, has(resolved, from), "seed %d", seed)
+			scanned = append(scanned, keyrange.Range{Start: from, End: s.at(from).EndKey})
+			require.NoError(t, sweep.Answer(&kvrpcpb.ScanLockResponse{}, s.at(from).EndKey))
+		}
+		for _, letter := range []byte(letters) {
+			key := keys.EncodeBytes(nil, []byte{letter})
+			require.True(t, has(resolved, key) || has(scanned, key), "seed %d: %c", seed, letter)
+		}
+	}
 }

@@ -2,6 +2,8 @@ package server
 
 import (
 	"context"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -10,11 +12,13 @@ import (
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"go.uber.org/zap"
 
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/userdata"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/gc"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/machine"
 )
 
@@ -22,6 +26,8 @@ const (
 	// sweepCallBy limits one request to a store, and sweepRetry is the pause after a failed one.
 	sweepCallBy = 30 * time.Second
 	sweepRetry  = 200 * time.Millisecond
+	// resolvedTimeout limits the wait for the stores' resolved ranges.
+	resolvedTimeout = 10 * time.Second
 	// sweepTimeout is how long a run continues without progress before it ends with the error.
 	sweepTimeout = 5 * time.Minute
 )
@@ -110,8 +116,12 @@ func (t *term) moveSafePoints(ctx context.Context, f func(*machine.Term, machine
 // endOldLocks removes the locks of the transactions that began below a timestamp. It returns the number of
 // these transactions.
 func (t *term) endOldLocks(ctx context.Context, point uint64) (int, error) {
-	s, stores := gc.NewSweep(point), new(rpc.Conns[string])
+	stores := new(rpc.Conns[string])
 	defer stores.Close()
+	s, err := gc.NewSweepExcept(point, t.resolvedRanges(ctx, point, stores))
+	if err != nil {
+		return 0, err
+	}
 	done, progress := 0, time.Now()
 	for s.Next() != nil {
 		resp, region, err := t.askLeader(ctx, s.Next(), stores)
@@ -135,6 +145,38 @@ func (t *term) endOldLocks(ctx context.Context, point uint64) (int, error) {
 		s.Again()
 	}
 	return s.Ended(), nil
+}
+
+// resolvedRanges asks all stores at once for the ranges without locks below a timestamp. If a store does not
+// answer, or runs an earlier release, the sweep visits its regions.
+func (t *term) resolvedRanges(ctx context.Context, point uint64, conns *rpc.Conns[string]) []keyrange.Range {
+	ctx, cancel := context.WithTimeout(ctx, resolvedTimeout)
+	defer cancel()
+	stores := t.storesWithLeaders()
+	answers := make([][]keyrange.Range, len(stores))
+	var asking sync.WaitGroup
+	for i, store := range stores {
+		asking.Go(func() {
+			conn, err := conns.Get(store.Meta.Address, t.security.Dial)
+			if err == nil {
+				answers[i], err = gc.ResolvedRanges(ctx, conn, t.clusterID, point)
+			}
+			if err != nil {
+				t.log.Debug("gc searches all regions of a store for locks", zap.Uint64("store", store.ID()), zap.Error(err))
+			}
+		})
+	}
+	asking.Wait()
+	return slices.Concat(answers...)
+}
+
+// storesWithLeaders omits the stores that are gone, for which each run would otherwise wait.
+func (t *term) storesWithLeaders() []*cluster.Store {
+	return read(t, func(p *cluster.Cluster) []*cluster.Store {
+		return slices.DeleteFunc(slices.Clone(p.Stores()), func(s *cluster.Store) bool {
+			return p.Tally(s.ID()).Leaders == 0
+		})
+	})
 }
 
 // gcWaits records why a run cannot continue at present; nil means that it continues.

@@ -7,6 +7,7 @@
 //	starts     the numbers of the directory's starts, by which the scheduler recognises a copy
 //	data       raw keys or transactions
 //	safe point the txn safe point, below which versions may be missing
+//	gc         how far the old versions of each region are deleted
 //	access     who may do what
 //	erased     the deleted keyspaces whose data has left the files
 //	vote hold  how long the store's peers may have promised their votes to leaders; in the data engine
@@ -52,6 +53,17 @@ func (d Directory) SafePoint() (uint64, error) {
 // SetSafePoint records the txn safe point.
 func (d Directory) SetSafePoint(point uint64) error {
 	return errors.Annotate(putNumber(d.RaftLog, keys.SafePoint(), point), "the directory's safe point")
+}
+
+// GCProgress returns what package versiongc has recorded, or nil.
+func (d Directory) GCProgress() ([]byte, error) {
+	b, err := d.RaftLog.Record(keys.GCProgress())
+	return b, errors.Annotate(err, "the directory's progress of gc")
+}
+
+// SetGCProgress records that progress.
+func (d Directory) SetGCProgress(encoded []byte) error {
+	return errors.Annotate(d.RaftLog.PutRecord(keys.GCProgress(), encoded), "the directory's progress of gc")
 }
 
 // Access returns the recorded part of the scheduler's answer that determines who may do what.

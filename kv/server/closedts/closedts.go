@@ -80,6 +80,8 @@ type Service struct {
 type Server struct {
 	// Close is request.Executor.Close.
 	Close func(ts uint64) map[uint64]uint64
+	// LockedInMemory is request.Executor.LockedInMemory.
+	LockedInMemory func(before uint64) [][]byte
 	// Call calls use with a connection to another store.
 	Call func(ctx context.Context, storeID uint64, use func(tikvpb.TikvClient) error) error
 }

@@ -17,7 +17,7 @@ var (
 	replicaGapDesc = prometheus.NewDesc("tikv_resolved_ts_min_follower_safe_ts_gap_millis",
 		"How far the least closed timestamp of the store's followers is behind the scheduler's clock.", nil, nil)
 	extraTicksDesc = prometheus.NewDesc("shoal_resolved_ts_extra_ticks_total",
-		"Times that the store has computed closed timestamps ahead of its schedule, because a watcher waited.", nil, nil)
+		"Times that the store has computed closed timestamps ahead of its schedule, because a watcher or gc waited.", nil, nil)
 )
 
 // Describe implements prometheus.Collector.

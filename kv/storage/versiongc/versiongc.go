@@ -2,19 +2,26 @@
 //
 // When the GC safe point has moved, a Worker goes through the regions that its store leads, page by page and
 // at a limited rate, so that clients hardly notice it. The deletions go through the region's log, so all
-// replicas stay equal. If a region fails, because it lost its leader, was split or is busy, the next pass
+// replicas stay equal. If a region fails, because it lost its leader, was split or is busy, the next round
 // tries it again.
 //
-// After one full pass over a region, later passes read only the keys that have changed since the previous
-// safe point. A bulk load or a merge adds older records, and changes the region's version, so a full pass
-// follows. So does one after a failure, and in a store that has not led the region in its previous pass.
+// To read all keys of a large store takes hours, and a busy table must not wait for that. So each new safe
+// point begins a round with two parts. First the worker reads, in all regions, only the keys that have changed
+// since the previous safe point. Then it works on the backlog until the safe point moves again. The backlog
+// has the regions that may have older garbage: those that this store has not led all the time, those with a
+// new version, and once a day each region. The progress is saved, so a restart adds nothing to the backlog.
+//
+// A pass is a dry run on the store's own replica until it finds garbage, so other regions keep hibernating.
 //
 // Package kv/txn decides which versions can be deleted, and the scheduler decides when: it names a safe point
 // only after every store has begun to reject readers below it.
 package versiongc
 
 import (
+	"cmp"
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -35,32 +42,18 @@ const (
 	pageTimeout = 10 * time.Second
 	// lookEvery is the interval at which the worker checks whether the safe point has moved.
 	lookEvery = 5 * time.Second
-	// fullPassEvery: one of so many passes over a region reads all keys, by default one a day. It finds the
-	// records that late rollbacks have written below the safe point.
-	fullPassEvery = 480
+	// leastBacklogPages is the number of pages that the backlog gets in each round, even if the safe point has
+	// already moved again.
+	leastBacklogPages = 200
 )
 
 // Pass is one pass over a region.
 type Pass struct {
-	// SafePoint is the GC safe point. Collected is that of the previous pass, or 0 if this one must read all
-	// keys.
+	// SafePoint is the GC safe point. Collected is an earlier one, and limits the pass to the keys that have
+	// changed since. It is 0 in a full pass.
 	SafePoint, Collected uint64
-}
-
-// progress describes the last complete pass over a region.
-type progress struct {
-	safePoint, version uint64
-	// partial is the number of passes since the last full one.
-	partial int
-}
-
-// next returns the following pass over a region, and the progress after it.
-func (p progress) next(r *metapb.Region, safePoint uint64) (Pass, progress) {
-	version := r.GetRegionEpoch().GetVersion()
-	if p.safePoint == 0 || p.version != version || p.partial+1 == fullPassEvery {
-		return Pass{SafePoint: safePoint}, progress{safePoint, version, 0}
-	}
-	return Pass{SafePoint: safePoint, Collected: p.safePoint}, progress{safePoint, version, p.partial + 1}
+	// DryRun is set while the pass only searches for garbage.
+	DryRun bool
 }
 
 // Page is the result for one part of a region.
@@ -69,6 +62,8 @@ type Page struct {
 	Visited, Deleted int
 	// Next is where the next page begins; empty means that there is none.
 	Next []byte
+	// HasGarbage is the result of a dry run.
+	HasGarbage bool
 }
 
 // pause returns how long the worker waits after the page.
@@ -87,6 +82,9 @@ type Options struct {
 	Leading func() []*metapb.Region
 	// Collect deletes the old versions on one page of a region.
 	Collect func(ctx context.Context, r *metapb.Region, pass Pass, from []byte) (Page, error)
+	// Save makes the progress durable, and Saved is its last argument before this start. Both may be nil.
+	Save func(progress []byte)
+	Saved []byte
 	// Sleep waits, and returns false if ctx has ended. It may be nil.
 	Sleep   func(ctx context.Context, d time.Duration) bool
 	Logger  *zap.Logger
@@ -100,8 +98,11 @@ type Worker struct {
 	deleted            prometheus.Counter
 	cancel             context.CancelFunc
 	done               sync.WaitGroup
-	// collected has the progress of each region that this store leads.
-	collected map[uint64]progress
+	// progress has the regions that this store has led lately. unsaved is set if a pass has ended since Save.
+	progress map[uint64]*progress
+	unsaved bool
+	// previous is the safe point of the previous round, or 0.
+	previous uint64
 }
 
 // Start returns a running worker.
@@ -119,7 +120,7 @@ func New(opts Options) *Worker {
 		opts.Sleep = wait.Sleep
 	}
 	w := &Worker{
-		opts: opts, collected: make(map[uint64]progress),
+		opts: opts, progress: decodeProgress(opts.Saved),
 		safePoint: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "tikv_gcworker_autogc_safe_point", Help: "The safe point of the latest deletion of old versions.",
 		}),
@@ -129,6 +130,9 @@ func New(opts Options) *Worker {
 		deleted: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "shoal_gc_deleted_total", Help: "Records and values of old versions that were deleted.",
 		}),
+	}
+	for _, p := range w.progress { // order-free: a maximum
+		w.previous = max(w.previous, p.collected)
 	}
 	opts.Metrics.MustRegister(w.safePoint, w.regions, w.deleted)
 	return w
@@ -144,54 +148,122 @@ func (w *Worker) Close() {
 // Run deletes old versions until ctx ends.
 func (w *Worker) Run(ctx context.Context) {
 	for w.opts.Sleep(ctx, lookEvery) {
-		w.pass(ctx)
+		w.round(ctx)
 	}
 }
 
-// pass deletes the old versions of the regions that this store leads, except where this is already done.
-func (w *Worker) pass(ctx context.Context) {
+// round deletes the old versions of the regions that this store leads, except where this is already done.
+func (w *Worker) round(ctx context.Context) {
 	point := w.opts.SafePoint()
 	if point == 0 {
 		return
 	}
-	before := w.collected
-	w.collected = make(map[uint64]progress)
 	w.safePoint.Set(float64(point))
-	w.regions.Set(0)
-	for _, r := range w.opts.Leading() {
-		done := before[r.Id]
-		if done.safePoint < point {
-			var pass Pass
-			pass, done = done.next(r, point)
-			if err := w.region(ctx, r, pass); err != nil {
-				w.opts.Logger.Debug("old versions of a region stay until the next pass", zap.Uint64("region", r.Id), zap.Error(err))
-				continue
-			}
+	led := w.opts.Leading()
+	w.track(led, point)
+	if 0 < w.previous && w.previous < point {
+		w.collectChanges(ctx, led, point)
+	}
+	w.previous = max(w.previous, point)
+	w.collectBacklog(ctx, led, point)
+	if w.unsaved && w.opts.Save != nil {
+		w.opts.Save(encodeProgress(w.progress))
+	}
+	w.unsaved = false
+}
+
+// track gives each led region a progress. It forgets the other regions once they need a full pass anyway.
+func (w *Worker) track(led []*metapb.Region, point uint64) {
+	leads := make(map[uint64]bool, len(led))
+	for _, r := range led {
+		leads[r.Id] = true
+		version := r.GetRegionEpoch().GetVersion()
+		if p := w.progress[r.Id]; p == nil || p.version != version {
+			w.progress[r.Id] = &progress{version: version}
 		}
-		w.collected[r.Id] = done
-		w.regions.Inc()
+	}
+	maps.DeleteFunc(w.progress, func(id uint64, p *progress) bool { // order-free: each region is judged alone
+		return !leads[id] && p.since(point) == 0
+	})
+}
+
+// collectChanges deletes the old versions of the keys that have changed since the previous round.
+func (w *Worker) collectChanges(ctx context.Context, led []*metapb.Region, point uint64) {
+	for _, r := range led {
+		c := &cursor{Pass{SafePoint: point, Collected: w.previous, DryRun: true}, r.StartKey}
+		for state := continues; state == continues; {
+			state = w.advance(ctx, r, c)
+		}
 	}
 }
 
-func (w *Worker) region(ctx context.Context, r *metapb.Region, pass Pass) error {
-	for from := r.StartKey; ; {
-		p, err := w.page(ctx, r, pass, from)
-		if err != nil {
-			return err
+// collectBacklog brings regions up to a safe point until there is a newer one. The regions that are least
+// behind come first, because their passes are the shortest.
+func (w *Worker) collectBacklog(ctx context.Context, led []*metapb.Region, point uint64) {
+	since := func(r *metapb.Region) uint64 { return w.progress[r.Id].since(point) }
+	backlog := slices.DeleteFunc(slices.Clone(led), func(r *metapb.Region) bool { return since(r) >= point })
+	slices.SortStableFunc(backlog, func(a, b *metapb.Region) int {
+		// Among full passes, the oldest comes first. Otherwise a store that needs more than a day for them would
+		// never reach its last regions.
+		return cmp.Or(cmp.Compare(since(b), since(a)), cmp.Compare(w.progress[a.Id].full, w.progress[b.Id].full))
+	})
+	w.regions.Set(float64(len(led) - len(backlog)))
+	for pages := 0; len(backlog) > 0; pages++ {
+		if pages >= leastBacklogPages && w.opts.SafePoint() > point {
+			return
 		}
-		w.deleted.Add(float64(p.Deleted))
-		if !w.opts.Sleep(ctx, p.pause()) {
-			return ctx.Err()
+		r := backlog[0]
+		p := w.progress[r.Id]
+		if p.catchUp == nil {
+			p.catchUp = &cursor{Pass{SafePoint: point, Collected: since(r), DryRun: true}, r.StartKey}
 		}
-		if len(p.Next) == 0 {
-			return nil
+		state := w.advance(ctx, r, p.catchUp)
+		if state == finished {
+			p.catchUp = nil
+			w.regions.Inc()
 		}
-		from = p.Next
+		if state != continues {
+			backlog = backlog[1:]
+		}
 	}
 }
 
-func (w *Worker) page(ctx context.Context, r *metapb.Region, pass Pass, from []byte) (Page, error) {
+// passState is the state of a pass after a page.
+type passState uint8
+
+const (
+	continues passState = iota
+	finished
+	failed
+)
+
+// advance performs the next page of a pass, and pauses for it.
+func (w *Worker) advance(ctx context.Context, r *metapb.Region, c *cursor) passState {
+	page, err := w.page(ctx, r, c)
+	if err != nil {
+		w.opts.Logger.Debug("old versions of a region stay until the next pass", zap.Uint64("region", r.Id), zap.Error(err))
+		return failed
+	}
+	if c.DryRun && page.HasGarbage {
+		c.DryRun = false
+		return continues
+	}
+	w.deleted.Add(float64(page.Deleted))
+	w.opts.Sleep(ctx, page.pause()) // if ctx ends, the next page fails
+	if len(page.Next) > 0 {
+		c.from = page.Next
+		return continues
+	}
+	w.progress[r.Id].finish(c.Pass)
+	w.unsaved = true
+	return finished
+}
+
+func (w *Worker) page(ctx context.Context, r *metapb.Region, c *cursor) (Page, error) {
+	if err := ctx.Err(); err != nil {
+		return Page{}, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
-	return w.opts.Collect(ctx, r, pass, from)
+	return w.opts.Collect(ctx, r, c.Pass, c.from)
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
+
+	"github.com/shoal-kv/shoal/internal/timestamp"
 )
 
 // The old versions in each region are deleted once for each safe point, page by page. A region that fails is
@@ -77,9 +79,12 @@ func TestRateIsLimited(t *testing.T) {
 			}
 			return Page{Visited: keysPerSecond / 50, Next: []byte("x")}, nil
 		}
-		w := New(Options{Collect: collect, Metrics: prometheus.NewRegistry()})
+		w := New(Options{
+			SafePoint: func() uint64 { return 1 }, Leading: func() []*metapb.Region { return []*metapb.Region{{}} },
+			Collect: collect, Metrics: prometheus.NewRegistry(),
+		})
 		began := time.Now()
-		require.NoError(t, w.region(context.Background(), &metapb.Region{}, Pass{SafePoint: 1}))
+		w.round(t.Context())
 		require.InDelta(t, 99.0/50, time.Since(began).Seconds(), 0.001)
 	})
 }
@@ -90,36 +95,130 @@ func TestAHotKeyHasAHigherRate(t *testing.T) {
 	require.Equal(t, time.Second/10, Page{Deleted: keysPerSecond}.pause())
 }
 
-func TestWhichPassesReadAllKeys(t *testing.T) {
-	r := &metapb.Region{Id: 1, RegionEpoch: &metapb.RegionEpoch{Version: 1}}
-	var point uint64
-	var full []uint64
-	const merges, fails, follows = 3, 5, 8
-	w := New(Options{
-		SafePoint: func() uint64 { return point },
-		Leading: func() []*metapb.Region {
-			if point == follows {
-				return nil
-			}
-			return []*metapb.Region{r}
-		},
-		Collect: func(_ context.Context, _ *metapb.Region, pass Pass, _ []byte) (Page, error) {
-			require.Contains(t, []uint64{0, point - 1}, pass.Collected)
-			if pass.Collected == 0 {
-				full = append(full, point)
-			}
-			if point == fails {
-				return Page{}, errors.New("no leader")
-			}
-			return Page{}, nil
-		},
+// rig is a store whose safe points are whole hours.
+type rig struct {
+	t     *testing.T
+	w     *Worker
+	hour  uint64
+	led   []*metapb.Region
+	saved []byte
+	// answer returns the page for a call. It may be nil.
+	answer func(id uint64, pass Pass, from []byte) (Page, error)
+	// calls has "REGION:COLLECTED-SAFEPOINT" for each first page, with "!" unless it is a dry run.
+	calls []string
+}
+
+func newRig(t *testing.T, regions uint64) *rig {
+	r := &rig{t: t}
+	for id := range regions {
+		r.led = append(r.led, &metapb.Region{Id: id + 1, RegionEpoch: &metapb.RegionEpoch{Version: 1}})
+	}
+	r.restart()
+	return r
+}
+
+func (r *rig) restart() {
+	r.w = New(Options{
+		SafePoint: func() uint64 { return r.hour * timestamp.Span(time.Hour) },
+		Leading:   func() []*metapb.Region { return r.led }, Collect: r.collect,
+		Saved: r.saved, Save: func(b []byte) { r.saved = b },
+		Sleep:  func(context.Context, time.Duration) bool { return true },
 		Logger: zap.NewNop(), Metrics: prometheus.NewRegistry(),
 	})
-	for point = 1; point < 2*fullPassEvery; point++ {
-		if point == merges {
-			r.RegionEpoch.Version++
-		}
-		w.pass(t.Context())
+}
+
+func (r *rig) collect(_ context.Context, in *metapb.Region, pass Pass, from []byte) (Page, error) {
+	hour := timestamp.Span(time.Hour)
+	call := fmt.Sprintf("%d:%d-%d", in.Id, pass.Collected/hour, pass.SafePoint/hour)
+	if !pass.DryRun {
+		call += "!"
 	}
-	require.Equal(t, []uint64{1, merges, fails + 1, follows + 1, follows + 1 + fullPassEvery}, full)
+	if from == nil {
+		r.calls = append(r.calls, call)
+	}
+	if r.answer == nil {
+		return Page{}, nil
+	}
+	return r.answer(in.Id, pass, from)
+}
+
+// round requires the passes that a round begins.
+func (r *rig) round(hour uint64, want ...string) {
+	r.t.Helper()
+	r.hour, r.calls = hour, nil
+	r.w.round(r.t.Context())
+	require.Equal(r.t, want, r.calls)
+}
+
+func TestWhichPassesReadAllKeys(t *testing.T) {
+	r := newRig(t, 1)
+	r.round(1, "1:0-1")
+	r.round(2, "1:1-2")
+	r.led[0].RegionEpoch.Version++
+	r.round(3, "1:2-3", "1:0-3")
+
+	r.answer = func(uint64, Pass, []byte) (Page, error) { return Page{}, errors.New("no leader") }
+	r.round(4, "1:3-4", "1:3-4")
+	r.answer = nil
+	r.round(4, "1:3-4")
+
+	led := r.led
+	r.led = nil
+	r.round(5)
+	r.led = led
+	r.round(6, "1:5-6", "1:4-6") // the other leader may have left garbage
+	r.round(26, "1:6-26")
+	r.round(27, "1:26-27", "1:0-27")
+
+	r.led = nil
+	r.round(51)
+	require.Empty(t, r.w.progress)
+}
+
+func TestARestartKeepsTheProgress(t *testing.T) {
+	r := newRig(t, 2)
+	r.round(1, "1:0-1", "2:0-1")
+	r.restart()
+	r.round(1)
+	r.round(2, "1:1-2", "2:1-2")
+	r.restart()
+	r.round(25, "1:2-25", "2:2-25", "1:0-25", "2:0-25")
+}
+
+func TestOnlyGarbageEndsADryRun(t *testing.T) {
+	r := newRig(t, 3)
+	r.answer = func(id uint64, _ Pass, _ []byte) (Page, error) { return Page{HasGarbage: id == 2}, nil }
+	r.round(1, "1:0-1", "2:0-1", "2:0-1!", "3:0-1")
+}
+
+// Region 1 has many cold keys, and the safe point moves while they are read.
+func TestChangesDoNotWaitForTheBacklog(t *testing.T) {
+	const coldPages = 3 * leastBacklogPages
+	r, pages := newRig(t, 2), 0
+	r.answer = func(id uint64, pass Pass, _ []byte) (Page, error) {
+		if id != 1 || pass.Collected > 0 {
+			return Page{}, nil
+		}
+		r.hour = 2
+		pages++
+		if pages == coldPages {
+			return Page{}, nil
+		}
+		return Page{Next: []byte("more")}, nil
+	}
+	r.round(1, "1:0-1")
+	require.Equal(t, leastBacklogPages, pages)
+	r.round(2, "1:1-2", "2:1-2", "2:0-2")
+	require.Equal(t, coldPages, pages, "the full pass has continued")
+	r.round(2, "1:1-2")
+	r.round(2)
+}
+
+func FuzzProgress(f *testing.F) {
+	f.Add(encodeProgress(map[uint64]*progress{2: {version: 3, collected: 1 << 63, full: 5}, 9: {version: 1}}))
+	f.Add([]byte{2, 0x80})
+	f.Fuzz(func(t *testing.T, encoded []byte) {
+		regions := decodeProgress(encoded)
+		require.Equal(t, regions, decodeProgress(encodeProgress(regions)))
+	})
 }
