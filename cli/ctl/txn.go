@@ -28,14 +28,15 @@ import (
 func txnCommand(opts *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "txn",
-		Short: "Show transactions that are not finished",
+		Short: "Show open transactions, and the keys that make them slow",
 		Example: `  shoal ctl txn list
-  shoal ctl txn list --older-than 1m`,
+  shoal ctl txn list --older-than 1m
+  shoal ctl txn contention`,
 		Args:              onlySubcommands,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE:              help,
 	}
-	cmd.AddCommand(txnListCommand(opts), txnUnlockCommand(opts))
+	cmd.AddCommand(txnListCommand(opts), txnContentionCommand(opts), txnUnlockCommand(opts))
 	return cmd
 }
 
@@ -51,7 +52,8 @@ func txnListCommand(opts *options) *cobra.Command {
 A transaction is named by its start timestamp. Its client extends the life of
 its locks. When that has ended the transaction is abandoned: the next client
 that meets one of its locks ends it. Transactions that have only read are not
-listed, because the stores do not know them.
+listed, because the stores do not know them. Shoal's own clients hold locks only
+while they commit across regions: "txn contention" shows where they wait.
 
 Waiting transactions come back to the store every second, and may be missing
 from the list at that moment.`,
@@ -74,6 +76,9 @@ from the list at that moment.`,
 					if open, err = findOpenTxns(ctx, c, within, olderThan); err != nil {
 						return err
 					}
+				}
+				if opts.output == asTable {
+					defer opts.mentionContention(ctx, cmd.ErrOrStderr(), contentionQuery{forms: f, keyspace: in.keyspace})
 				}
 				if opts.output == asTable && len(open.list) == 0 {
 					_, err := fmt.Fprintln(cmd.OutOrStdout(), "no transaction is open")

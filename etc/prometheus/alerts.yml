@@ -66,6 +66,14 @@ groups:
           summary: 'The store {{ $labels.instance }} refuses requests, because too much waits. Look for a slow disk, short memory or a hot region.'
           runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/sizing.md#memory
 
+      - alert: ShoalTransactionsWait
+        expr: 'avg_over_time(tikv_lock_manager_wait_table_status[5m]) > 5'
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Transactions keep waiting for each other in the store {{ $labels.instance }}. `shoal ctl txn contention` names the keys.'
+          runbook_url: https://github.com/shoal-kv/shoal/blob/main/docs/operate/troubleshooting.md#slow-transactions
+
       - alert: ShoalStoreStuck
         expr: 'shoal_server_stuck_seconds > 0'
         for: 15s

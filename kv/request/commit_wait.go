@@ -63,7 +63,7 @@ func (x *Executor) awaitCommit(t *Task) bool {
 		return false
 	}
 	x.release(t)
-	t.step, t.wait.commit = Wait, w
+	t.step, t.wait.commit, t.wait.key = Wait, w, key
 	w.task, w.lock = t, string(keys.EncodeBytes(nil, key))
 	c.byLock[w.lock] = append(c.byLock[w.lock], w)
 	c.size++

@@ -49,6 +49,8 @@ type keyQueues struct {
 	limit  fair.Limit[string]
 	// yielding is the number of blind writes that wait in all queues (yield.go).
 	yielding int
+	// updating is the number of waiters in the queues of hot keys.
+	updating int
 }
 
 type queueID struct {
@@ -148,6 +150,10 @@ func (x *Executor) addWaiter(q *keyQueue, w *keyWaiter, t *Task) bool {
 	x.arrivals++
 	t.step, t.wait.place, t.wait.arrival = Wait, place, x.arrivals
 	w.task, w.queue = t, q
+	if q.id.forUpdate {
+		t.wait.key = t.Result.Queued.Key
+		x.queues.updating++
+	}
 	q.waiters = slices.Insert(q.waiters, q.position(w.ticket), w)
 	x.queues.byKey[q.id], x.queues.byTask[t] = q, w
 	x.After(QueueTimeout, func() {
@@ -199,6 +205,9 @@ func (x *Executor) removeWaiter(w *keyWaiter) *Task {
 	w.task = nil
 	w.queue.waiters = slices.Delete(w.queue.waiters, at, at+1)
 	delete(x.queues.byTask, t)
+	if w.queue.id.forUpdate {
+		x.queues.updating--
+	}
 	t.wait.place.Leave()
 	return t
 }

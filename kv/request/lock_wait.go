@@ -74,7 +74,7 @@ func (x *Executor) block(t *Task) bool {
 	}
 	x.blocked[w] = t // before the release: the next holder of the latch may hand the lock over to it
 	x.release(t)
-	t.wait.place = place
+	t.wait.place, t.wait.key = place, b.Key
 	x.arrivals++
 	t.step, t.wait.arrival, t.wait.lock = Wait, x.arrivals, w
 	x.report(w, true)

@@ -44,7 +44,7 @@ func (x *Executor) yield(t *Task) (waits bool) {
 				}
 			})
 		}
-		t.step, t.wait.yield = Wait, w
+		t.step, t.wait.yield, t.wait.key = Wait, w, user
 		q.yielding = append(q.yielding, w)
 		qs.yielding++
 		x.release(t)

@@ -22,10 +22,15 @@ func (s *Server) Activity() registration.Activity {
 	a := registration.Activity{
 		Retried:   m.retried.Load(),
 		Conflicts: m.conflicts.prewrite.Load() + m.conflicts.lock.Load() + m.conflicts.deadlock.Load(),
+		Contended: s.contention.take(),
 		Clients:   s.busiest.since(s.Usage()),
 	}
 	a.Slow, a.Uptime = s.slow.latest.list()
 	for of := range methods {
+		a.Failed += m.failures[of].Load()
+		if method(of) == kvQueue { // it waits for another program, so its time is no latency of the store
+			continue
+		}
 		sum := &a.Reads
 		if methods[of].writes {
 			sum = &a.Writes
@@ -34,7 +39,6 @@ func (s *Server) Activity() registration.Activity {
 			bounced := m.bounced[of].counts[i].Load() // first, because done adds to it last
 			sum[i] += m.durations[of].counts[i].Load() - bounced
 		}
-		a.Failed += m.failures[of].Load()
 	}
 	return a
 }

@@ -35,7 +35,7 @@ func applicant(of method, version keyspace.Layout) commands.Applicant {
 func (r *received) applicant() commands.Applicant {
 	q := applicant(r.of, r.req.GetContext().GetApiVersion())
 	q.Uses, q.Source = r.task.Uses, r.req.GetContext().GetRequestSource()
-	if r.of == kvAtomic && q.Uses.Changes == 0 { // a validation
+	if r.kind() == kvValidate {
 		q.Writes = false
 	}
 	return q

@@ -208,7 +208,7 @@ func (st *stream) handle(msg *batchRequest) error {
 
 // count adds a command to the message's usage.
 func (l *callerBatches) count(of method, size int) {
-	if methods[of].writes {
+	if of.countsAsWrite() {
 		l.usage.writes.Writes++
 		l.usage.writes.WrittenBytes += uint64(size)
 	} else {

@@ -83,8 +83,8 @@ func (st *stream) other(c *frame, id uint64, received time.Time) error {
 	}
 	r.from = st.ctx
 	r.began, r.id, r.size, r.load = received, id, len(c.whole), st.callers.load(req.GetContext().GetRegionId())
-	st.callers.count(of, len(body))
 	st.server.prepare(st.ctx, r, st.refusal, false)
+	st.callers.count(r.kind(), len(body))
 	if !r.task.Blind() && !st.startLoad(r) {
 		r.task.Refuse(errRegionBehind)
 	}

@@ -43,12 +43,19 @@ func (s *spent) noteIn(tasks []*request.Task) {
 // the response that the client has asked for.
 func (s *Server) ended(r *received) {
 	took := time.Since(r.began)
-	if r.task.Result.Queued != nil { // it waits for another program, and must not look like a slow commit
-		s.metrics.done(kvQueue, 1, took, r.task.Failure)
+	s.metrics.done(r.kind(), 1, took, r.task.Failure)
+	if r.kind() == kvQueue {
+		waited := s.contention.countQueued(r)
+		if s.slow.isSlow(waited) {
+			s.slow.queued(r, s.access.clientOf(r.from), waited)
+		}
 		return
 	}
-	s.metrics.done(r.of, 1, took, r.task.Failure)
-	s.metrics.conflicts.count(r.task.Result.Response)
+	if methods[r.of].data == txnData {
+		refused := refusalsOf(r.task.Result.Response)
+		s.metrics.conflicts.count(r.task.Result.Response, refused)
+		s.contention.count(r, refused)
+	}
 	if s.slow.isSlow(took) {
 		s.slow.request(r, s.access.clientOf(r.from), took)
 	}

@@ -38,7 +38,8 @@ const (
 	kvPrewrite
 	kvCommit
 	kvAtomic
-	kvQueue // only for metrics: the request travels as kvAtomic
+	kvQueue // only for received.kind
+	kvValidate // likewise
 	kvPessimisticLock
 	kvPessimisticRollback
 	kvBatchRollback
@@ -90,6 +91,7 @@ var methods = [numMethods]struct {
 	kvCommit:              {"kv_commit", txnData, writes, 4, as[kvrpcpb.CommitRequest]},
 	kvAtomic:              {"kv_atomic", txnData, writes, 34, as[kvrpcpb.RawCoprocessorRequest]},
 	kvQueue:               {"kv_queue", txnData, writes, 0, nil},
+kvValidate: {"kv_validate", txnData, reads, 0, nil},
 	kvPessimisticLock:     {"kv_pessimistic_lock", txnData, writes, 23, as[kvrpcpb.PessimisticLockRequest]},
 	kvPessimisticRollback: {"kv_pessimistic_rollback", txnData, writes, 24, as[kvrpcpb.PessimisticRollbackRequest]},
 	kvBatchRollback:       {"kv_batch_rollback", txnData, writes, 8, as[kvrpcpb.BatchRollbackRequest]},
@@ -104,6 +106,10 @@ var methods = [numMethods]struct {
 	mvccGetByStartTs:      {"mvcc_get_by_start_ts", txnData, reads, 0, nil},
 	unsafeDestroyRange:    {"unsafe_destroy_range", txnData, writes, 0, nil},
 }
+
+// countsAsWrite reports whether the usage counts a method among the writes. A turn needs the right to write,
+// but changes nothing.
+func (m method) countsAsWrite() bool { return methods[m].writes && m != kvQueue }
 
 // The columns of methods.
 const (

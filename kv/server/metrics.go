@@ -81,7 +81,7 @@ func (m *metrics) done(of method, n int, d time.Duration, f request.Failure) {
 // points returns the number of answered commands that usually read or write few keys.
 func (m *metrics) points() uint64 {
 	return m.commands[rawGet].Load() + m.commands[rawPut].Load() + m.commands[kvGet].Load() +
-		m.commands[kvPrewrite].Load() + m.commands[kvAtomic].Load()
+		m.commands[kvPrewrite].Load() + m.commands[kvAtomic].Load() + m.commands[kvValidate].Load()
 }
 
 // Describe implements prometheus.Collector.

@@ -4,13 +4,17 @@ import (
 	"context"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/proto/usage"
 )
 
 // received is a request that is being served.
@@ -57,6 +61,30 @@ func (s *Server) newTask(r *received) *request.Task {
 	t := commands.ReuseTask(&s.rules, &r.task, r.req, s.now())
 	t.Owner, t.Wake = r, r.wake
 	return t
+}
+
+// kind returns the method under which metrics, usage and the slow log count the request, once it has a task.
+// Three requests travel as kvAtomic, and neither a wait in a queue nor a validation must look like a commit.
+func (r *received) kind() method {
+	if r.of != kvAtomic {
+		return r.of
+	}
+	q, _ := r.req.(*kvrpcpb.RawCoprocessorRequest)
+	switch {
+	case q.GetCoprName() == atomicpb.QueueName:
+		return kvQueue
+	case r.task.Uses.Changes == 0:
+		return kvValidate
+	}
+	return kvAtomic
+}
+
+// keyspaceOf returns the keyspace of one of the request's keys, or usage.NoKeyspace.
+func (r *received) keyspaceOf(key []byte) uint32 {
+	if id, ok := keyspace.IDOf(key); ok && r.req.GetContext().GetApiVersion() == keyspace.V2 {
+		return id
+	}
+	return usage.NoKeyspace
 }
 
 // lost reports whether the client of a transaction must see a broken connection instead of an answer, because

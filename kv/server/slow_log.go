@@ -12,7 +12,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/shoal-kv/shoal/internal/userdata"
-	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/proto/usage"
 )
@@ -97,10 +96,7 @@ func (l *slowLog) line(of method, regionID uint64, by usage.Client, took time.Du
 
 // request logs a request that went through the executor, with all parts of its time that matter.
 func (l *slowLog) request(r *received, by usage.Client, took time.Duration) {
-	by.Keyspace = usage.NoKeyspace
-	if id, ok := keyspace.IDOf(r.task.Uses.First()); ok && r.req.GetContext().GetApiVersion() == keyspace.V2 {
-		by.Keyspace = id
-	}
+	by.Keyspace = r.keyspaceOf(r.task.Uses.First())
 	s := &r.spent
 	var fields []zap.Field
 	cause := ""
@@ -119,11 +115,21 @@ func (l *slowLog) request(r *received, by usage.Client, took time.Duration) {
 		cause = "waiting for a lock"
 		owner := fmt.Sprintf("transaction %d, which had locked %v", lock, userdata.Key(key))
 		fields = append(fields, zap.String("waited for", owner))
+	} else if key := r.task.AwaitedKey(); key != nil {
+		fields = append(fields, zap.Stringer("waited for", userdata.Key(key)))
 	}
 	if source := r.req.GetContext().GetRequestSource(); source != "" && !strings.HasSuffix(source, "unknown") {
 		fields = append(fields, zap.String("source", source))
 	}
-	l.line(r.of, r.task.Target.RegionID, by, took, cause, fields...)
+	l.line(r.kind(), r.task.Target.RegionID, by, took, cause, fields...)
+}
+
+// queued logs a transaction's whole wait for its turn at a hot key. r is the last request of that wait.
+func (l *slowLog) queued(r *received, by usage.Client, waited time.Duration) {
+	key := r.task.Uses.First()
+	by.Keyspace = r.keyspaceOf(key)
+	l.line(kvQueue, r.task.Target.RegionID, by, waited, "waiting for a hot key",
+		zap.String("waited for", fmt.Sprintf("its turn at %v", userdata.Key(key))))
 }
 
 // call logs raw reads or writes that the storage has performed together.

@@ -35,7 +35,7 @@ func (a *Access) clientOf(ctx context.Context) usage.Client {
 type byKind[T any] struct{ reads, writes T }
 
 func (k *byKind[T]) of(m method) *T {
-	if methods[m].writes {
+	if m.countsAsWrite() {
 		return &k.writes
 	}
 	return &k.reads
@@ -69,7 +69,7 @@ func (u *messageUsage) addTo(m *usage.Meter, now time.Time) {
 // countTasks adds to the usage of a stream's client what its tasks have used.
 func countTasks(to meters, now time.Time, a usage.Amount, tasks []*request.Task) {
 	first := tasks[0].Owner.(*received)
-	if m := *to.of(first.of); m.Add(now, a) {
+	if m := *to.of(first.kind()); m.Add(now, a) {
 		m.Pass(now, tasks[0].Uses.First(), first.req.GetContext().GetApiVersion())
 	}
 }
@@ -85,7 +85,7 @@ func (s *Server) countWork(ctx context.Context, r *received, work time.Duration)
 // countCall adds a unary call to the usage of its client.
 func (s *Server) countCall(ctx context.Context, r *received, resp request.Response) {
 	a := usage.Amount{ReadTime: max(0, r.spent.reading-r.spent.counted)}
-	if methods[r.of].writes {
+	if r.kind().countsAsWrite() {
 		a.Writes, a.WrittenBytes = 1, uint64(r.req.(interface{ Size() int }).Size())
 	} else {
 		a.Reads, a.ReadBytes = 1, uint64(resp.Size())

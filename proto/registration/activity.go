@@ -28,6 +28,8 @@ type Activity struct {
 	Clients []ClientRate `json:"clients,omitempty"`
 	// Slow are the slowest requests since the previous heartbeat, and earlier ones up to MaxSlow.
 	Slow []SlowRequest `json:"slow,omitempty"`
+	// Contended are the keys at which transactions have lost the most time since the previous heartbeat.
+	Contended []ContendedKey `json:"contended,omitempty"`
 	// Traffic is nil from releases before 0.5.0.
 	Traffic *Traffic `json:"traffic,omitempty"`
 }

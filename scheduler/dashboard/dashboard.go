@@ -12,7 +12,7 @@
 //	region/{id}   all about one region
 //	events        recent events
 //	history       the charts of a time range (charts.go), which recorder.go and package history record
-//	tables        schedulers, keyspaces and the busiest clients
+//	tables        schedulers, keyspaces, the busiest clients and contended keys
 //
 // The data comes from a Source, which is the leading scheduler's view; every member serves the page itself.
 // The handler reads the regions one page at a time, and aggregates them without holding the lock that guards

@@ -15,9 +15,11 @@ import (
 
 	"github.com/shoal-kv/shoal/audit"
 	"github.com/shoal-kv/shoal/proto/access"
+	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/rpc/authority"
 	"github.com/shoal-kv/shoal/scheduler/dashboard"
+	"github.com/shoal-kv/shoal/scheduler/history"
 	"github.com/shoal-kv/shoal/scheduler/httpapi"
 )
 
@@ -33,6 +35,9 @@ func TestAMonitorSeesNoKey(t *testing.T) {
 	f := newFake(10)
 	new(dashboard.Recorder).Record(f)
 	f.overview.Wall = wall.Add(time.Minute)
+	f.history.Add(history.Report{At: wall, Store: 9, Activity: &registration.Activity{
+		Contended: []registration.ContendedKey{{Key: []byte("stock/"), Conflicts: 1}},
+	}})
 	h := audit.Guard{
 		Classes: httpapi.Classes(), Security: security,
 		Rules: func(context.Context) (*access.Rules, error) { return table.Rules(nil), nil },
@@ -44,7 +49,9 @@ func TestAMonitorSeesNoKey(t *testing.T) {
 		require.Equal(t, http.StatusOK, w.Code, path)
 		return w.Body.String()
 	}
-	for path, key := range map[string]string{"history": "k000", "strip": "k000", "region/3": "k000", "overview": "order/"} {
+	for path, key := range map[string]string{
+"history": "k000", "strip": "k000", "region/3": "k000", "overview": "order/", "tables": "stock/",
+} {
 		require.Contains(t, answer("member", path), hex.EncodeToString([]byte(key)), path)
 		require.NotContains(t, answer("ops", path), hex.EncodeToString([]byte(key)), path)
 	}

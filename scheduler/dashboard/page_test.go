@@ -11,12 +11,14 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/dashboard"
+	"github.com/shoal-kv/shoal/scheduler/history"
 	"github.com/shoal-kv/shoal/test/testkit/browser"
 )
 
@@ -28,6 +30,9 @@ func TestPageInABrowser(t *testing.T) {
 	var leads atomic.Bool
 	leads.Store(true)
 	f := newFake(3000)
+	f.history.Add(history.Report{At: wall, Store: 1, Activity: &registration.Activity{Contended: []registration.ContendedKey{
+		{Key: []byte("<b>stock</b>"), Region: 7, Waits: 4, Waited: time.Second}, {Redacted: true, Region: 8, Conflicts: 1},
+	}}})
 	s := serve(t, func() dashboard.Source {
 		if !leads.Load() {
 			return nil
@@ -55,6 +60,7 @@ func TestPageInABrowser(t *testing.T) {
 			"what others wrote is text")
 		require.Equal(t, 8.0, b.Eval(`document.querySelectorAll("#hottest tbody tr").length`))
 		require.Equal(t, true, b.Eval(`[...document.getElementById("strip").getContext("2d").getImageData(0, 0, 300, 10).data].some(c => c)`), "the strip is painted")
+		require.Regexp(t, `(?s)<b>stock</b>.*250 ms.*\(hidden\)`, b.Text("contention"))
 		tryStrip(t, b)
 		require.Equal(t, false, b.Eval(wide))
 	}

@@ -108,6 +108,9 @@ func (s scene) report(h *history.History, id uint64) {
 		total.Clients = []registration.ClientRate{
 			{Client: usage.Client{Certificate: markup, Keyspace: 1}, Reads: 2500, Writes: 800, Processors: 0.3},
 		}
+		total.Contended = []registration.ContendedKey{
+			{Keyspace: 1, Key: []byte("stock/" + markup), Region: 7, Conflicts: 3, Waits: 20, Waited: 5 * time.Second},
+		}
 		a, r := total, history.Report{At: wall.Add(t), Store: id, Disk: 30 << 30}
 		if !s.sick || id != 3 {
 			r.Activity = &a

@@ -53,6 +53,8 @@ type History struct {
 	chunks   map[chunkID]*chunk
 	// latest has each store's latest report.
 	latest map[uint64]Report
+	// contention is in the order of arrival.
+	contention []contentionReport
 }
 
 type chunkID struct {
@@ -180,6 +182,7 @@ func (h *History) Add(r Report) {
 		return // a repeated or overtaken heartbeat
 	}
 	h.latest[r.Store] = r
+	h.addContention(r)
 	from := to - 1
 	if continues && r.At.After(before.At) && r.At.Sub(before.At) <= longestInterval {
 		from = min(from, before.At.UnixMilli())
@@ -319,6 +322,7 @@ func (h *History) Expire(now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	maps.DeleteFunc(h.chunks, func(id chunkID, _ *chunk) bool { return id.expired(now) })
+	h.expireContention(now)
 	maps.DeleteFunc(h.latest, func(_ uint64, r Report) bool { return now.Sub(r.At).Abs() > time.Hour })
 }
 

@@ -15,13 +15,25 @@ import (
 // historyPath, below api.OwnPrefix, has the files of a member's history, for the leader's dashboard.
 const historyPath = "/history"
 
+// listedContention limits the keys in the answer of /contention.
+const listedContention = 1000
+
 func (a *API) historyRoutes() []route {
-	return []route{{"GET", historyPath, a.onMember(func(_ Group, w http.ResponseWriter) {
-		w.Header().Set("Content-Type", "application/x-tar")
-		if err := a.cfg.ExportHistory(w); err != nil {
-			writeError(w, err) // nothing has been sent yet, or the connection is broken
-		}
-	})}}
+	return []route{
+		{"GET", historyPath, a.onMember(a.httpHistory)},
+		{"GET", "/contention", a.onCluster(a.httpContention)},
+	}
+}
+
+func (a *API) httpHistory(_ Group, w http.ResponseWriter) {
+	w.Header().Set("Content-Type", "application/x-tar")
+	if err := a.cfg.ExportHistory(w); err != nil {
+		writeError(w, err) // nothing has been sent yet, or the connection is broken
+	}
+}
+
+func (a *API) httpContention(t *term, _ *http.Request) (any, error) {
+	return a.cfg.Contention(t.Now().Wall, listedContention), nil
 }
 
 // AskHistory returns what another member's ExportHistory writes. The caller closes it.

@@ -118,6 +118,8 @@ type Config struct {
 	Sought func() bool
 	// ExportHistory writes what this member has of the dashboard's history.
 	ExportHistory func(io.Writer) error
+	// Contention is history.History.Contention.
+	Contention func(now time.Time, n int) api.Contention
 	// Security protects the requests to other members.
 	Security rpc.Security
 	// Encryption describes this member's encryption at rest. It may be nil.

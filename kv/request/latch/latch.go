@@ -59,6 +59,9 @@ func (t *Table) Len() int { return t.slots }
 // Slots returns the numbers of the slots of s's keys.
 func (s *Set) Slots() []uint32 { return s.slots }
 
+// Awaited returns the slot for which an acquired set waits that is not held yet.
+func (s *Set) Awaited() uint32 { return s.slots[s.reached-1] }
+
 // Table holds a store's latches.
 type Table struct {
 	slots  int

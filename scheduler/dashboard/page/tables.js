@@ -1,4 +1,4 @@
-// The tables of schedulers, keyspaces, backups, clients and slow requests.
+// The tables of schedulers, keyspaces, backups, clients, contended keys and slow requests.
 
 const clientCell = c => ({
   t: c.certificate || c.address || "other clients", sub: c.keyspace === NO_KEYSPACE ? "" : keyspaceName(c.keyspace),
@@ -8,6 +8,7 @@ const clientCell = c => ({
 function tables(t, o) {
   keyspaceNames = new Map((t.keyspaces || []).map(k => [k.id, k.name]));
   schedulers(o, t.schedulers || []); keyspaces(t.keyspaces || []); backups(o.health.backups || []); clients(t.clients || []);
+  contention(t.contention);
 }
 
 function schedulers(o, asked) {
@@ -55,6 +56,27 @@ function clients(list) {
     { t: perSecond(c.reads), sub: rate(c.read_bytes), cls: "tight" },
     { t: perSecond(c.writes), sub: rate(c.written_bytes), cls: "tight" },
   ], "No client has sent a request lately.");
+}
+
+function contendedKey(k) {
+  const sub = k.keyspace_id === undefined ? "" : keyspaceName(k.keyspace_id);
+  if (k.redacted || k.key === HIDDEN) return { t: "(hidden)", tone: "soft", sub, cls: "wide" };
+  return { t: keyText(bytesOf(k.key)) + (k.truncated ? "…" : ""), code: true, sub, cls: "wide" };
+}
+
+// A leader of an earlier release sends no contention.
+function contention(c) {
+  $("contentionCard").hidden = !c || data === "raw";
+  if (!c) return;
+  const list = c.contended, most = field => Math.max(...list.map(k => k[field])) || 1;
+  text($("contentionSpan"), "in the last " + lasted(1000 * c.seconds));
+  $("contentionAdvice").hidden = !list.length;
+  rows("contention", list, k => [k.keyspace_id, k.key, k.region], k => [
+    contendedKey(k), { region: k.region },
+    { t: count(k.conflicts), bar: k.conflicts / most("conflicts") }, tight(count(k.waits)),
+    { t: lasted(1000 * k.waited_seconds), bar: k.waited_seconds / most("waited_seconds") },
+    tight(latency(k.waited_seconds / Math.max(1, k.waits))),
+  ], "No store has reported a conflict or a wait.");
 }
 
 function slowRequests(list) {

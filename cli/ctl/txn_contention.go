@@ -1,0 +1,160 @@
+package ctl
+
+import (
+	"context"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/pingcap/errors"
+	"github.com/spf13/cobra"
+
+	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/scheduler/api"
+)
+
+// contentionQuery has the flags of `txn contention`.
+type contentionQuery struct {
+	forms
+	keyspace string
+	limit    uint
+}
+
+func txnContentionCommand(opts *options) *cobra.Command {
+	var q contentionQuery
+	cmd := &cobra.Command{
+		Use:   "contention",
+		Short: "Show the keys that make transactions slow",
+		Long: `Show the keys at which transactions have lost the most time in the last five minutes.
+
+A conflict makes a transaction run again or fail. A wait is a request that has
+waited for another transaction at the key, or has found the key locked. The
+times are those in the stores' queues, without the pauses of clients.
+
+Each store reports its 16 worst keys every ten seconds. A store with
+security.redact-info-log = "on" names only their regions.`,
+		Example: `  shoal ctl txn contention
+  shoal ctl txn contention --keyspace shop --limit 50 -o json`,
+		Args:              cobra.NoArgs,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return opts.asking(cmd, func(ctx context.Context, pd *pdapi.Client) error {
+				c, err := q.fetch(ctx, pd)
+				if err != nil {
+					return err
+				}
+				return opts.printContention(cmd.OutOrStdout(), c)
+			})
+		},
+	}
+	q.flags(cmd)
+	cmd.Flags().StringVar(&q.keyspace, "keyspace", "", "only the keys of this `keyspace`")
+	cmd.Flags().UintVar(&q.limit, "limit", 10, "at most this `number` of keys; 0 means all that the scheduler lists")
+	return cmd
+}
+
+// shownContention is api.Contention with the names of keyspaces, and with keys in the form of --show-as.
+type shownContention struct {
+	Seconds float64        `json:"seconds"`
+	Keys    []contendedKey `json:"contended"`
+}
+
+type contendedKey struct {
+	Keyspace string `json:"keyspace,omitempty"`
+	api.ContendedKey
+}
+
+func (q *contentionQuery) fetch(ctx context.Context, pd *pdapi.Client) (shownContention, error) {
+	all, err := pd.Contention(ctx)
+	if err != nil {
+		return shownContention{}, err
+	}
+	names, err := q.keyspaceNames(ctx, pd)
+	if err != nil {
+		return shownContention{}, err
+	}
+	c := shownContention{Seconds: all.Seconds, Keys: []contendedKey{}}
+	for _, k := range all.Keys {
+		key, err := hex.DecodeString(k.Key)
+		if err != nil {
+			return shownContention{}, errors.Annotate(err, "the scheduler's answer")
+		}
+		line := contendedKey{ContendedKey: k}
+		line.Key = q.out.Show(key)
+		if k.KeyspaceID != nil {
+			line.Keyspace = names[*k.KeyspaceID]
+		}
+		if q.keyspace == "" || q.keyspace == line.Keyspace {
+			c.Keys = append(c.Keys, line)
+		}
+	}
+	if q.limit > 0 {
+		c.Keys = c.Keys[:min(uint(len(c.Keys)), q.limit)]
+	}
+	return c, nil
+}
+
+// keyspaceNames returns the names of the selected keyspaces by their IDs.
+func (q *contentionQuery) keyspaceNames(ctx context.Context, pd *pdapi.Client) (map[uint32]string, error) {
+	if q.keyspace != "" {
+		k, err := pd.Keyspace(ctx, q.keyspace)
+		return map[uint32]string{k.ID: k.Name}, err
+	}
+	all, err := pd.Keyspaces(ctx)
+	names := make(map[uint32]string)
+	for _, k := range all {
+		names[k.ID] = k.Name
+	}
+	return names, err
+}
+
+func (o *options) printContention(out io.Writer, c shownContention) error {
+	span := brief(time.Duration(c.Seconds) * time.Second)
+	if o.output == asTable && len(c.Keys) == 0 {
+		_, err := fmt.Fprintf(out, "No store has reported a conflict or a wait in the last %s.\n"+
+			"If transactions are slow, %s shows who loads the stores.\n", span, o.ctl("top"))
+		return err
+	}
+	err := o.print(out, c, func(t table.Writer) { contentionRows(t, c.Keys) })
+	if err != nil || o.output != asTable {
+		return err
+	}
+	_, err = fmt.Fprintf(out, "The counts cover the last %s. Keep the transactions on these keys short, add to a counter\n"+
+		"without reading it, or spread a value over several keys.\n", span)
+	return err
+}
+
+func contentionRows(t table.Writer, keys []contendedKey) {
+	head(t, "keyspace", "key", "region>", "conflicts>", "waits>", "total wait>", "mean wait>")
+	for _, k := range keys {
+		switch {
+		case k.Redacted:
+			k.Key = "(hidden)"
+		case k.Truncated:
+			k.Key += "…"
+		}
+		total := time.Duration(k.WaitedSeconds * float64(time.Second))
+		mean := fmt.Sprintf("%.1fms", 1000*k.WaitedSeconds/float64(max(1, k.Waits)))
+		t.AppendRow(table.Row{k.Keyspace, cut(k.Key, longestKey), k.Region, k.Conflicts, k.Waits, brief(total), mean})
+	}
+}
+
+// mentionContention names the worst key if transactions have waited there for a second or more. Most
+// transactions of Shoal's own clients hold no locks, so `txn list` can be empty while they are slow.
+func (o *options) mentionContention(ctx context.Context, out io.Writer, q contentionQuery) {
+	pd, err := o.api()
+	if err != nil {
+		return
+	}
+	c, err := q.fetch(ctx, pd) // it fails with a scheduler of an earlier release
+	if err != nil || len(c.Keys) == 0 || c.Keys[0].WaitedSeconds < 1 {
+		return
+	}
+	where := fmt.Sprintf("for '%s'", cut(c.Keys[0].Key, longestKey))
+	if c.Keys[0].Redacted {
+		where = fmt.Sprintf("in region %d", c.Keys[0].Region)
+	}
+	fmt.Fprintf(out, "Transactions have lately waited %s: see %s.\n", where, o.ctl("txn contention"))
+}
