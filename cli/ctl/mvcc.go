@@ -2,6 +2,7 @@ package ctl
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,10 +17,9 @@ import (
 	"github.com/shoal-kv/shoal/client/keyinfo"
 )
 
-// mvccCommand shows all records that the stores have of a transactional key.
+// mvccCommand shows the records that the stores have of a transactional key.
 func mvccCommand(opts *options) *cobra.Command {
-	var f forms
-	var in scope
+	var q mvccQuery
 	cmd := &cobra.Command{
 		Use:   "mvcc KEY",
 		Short: "Show the lock, the commits and the old values of a key",
@@ -30,51 +30,74 @@ one at which it was committed. A put or delete changes the value. A lock record
 leaves it as it is, and a rollback keeps a transaction that was given up from
 coming back. Old records are deleted: see "shoal ctl gc".`,
 		Example: `  shoal ctl mvcc alice
-  shoal ctl mvcc alice --keyspace shop
+  shoal ctl mvcc alice --keyspace shop --limit 5
   shoal ctl mvcc 616c696365 --read-as hex -o json`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			words, err := f.parse(args)
+			words, err := q.parse(args)
 			if err != nil {
 				return err
+			}
+			if opts.output != asTable && !cmd.Flags().Changed("limit") {
+				q.limit = 0 // a script for an earlier release would take a part for the whole history
 			}
 			ctx, cancel := opts.context(cmd)
 			defer cancel()
 			return opts.connected(ctx, false, func(c *connection) error {
-				if c.txn == nil {
-					return errors.New("the cluster holds no transactions, and other keys have neither locks nor old values: " +
-						opts.ctl("kv get KEY") + " prints the value")
-				}
-				all, err := in.wholeIn(ctx, opts)
-				if err != nil {
-					return err
-				}
-				info, err := keyinfo.Of(ctx, c.txn, slices.Concat(all.Start, words[0]))
-				if err != nil {
-					return err
-				}
-				if l := info.GetLock(); l != nil {
-					l.Primary = bytes.TrimPrefix(l.Primary, all.Start)
-				}
-				h, err := f.history(words[0], info)
+				h, now, err := q.read(ctx, opts, c, words[0])
 				if err != nil {
 					return err
 				}
 				if opts.output == asTable && len(h.Records) == 0 {
-					return errors.Errorf("there is no key '%s', and no old value of it", f.out.Show(words[0]))
+					return errors.Errorf("there is no key '%s', and no old value of it", q.out.Show(words[0]))
 				}
-				ts, err := c.txn.GetTimestamp(ctx) // ages are measured in timestamps, which may differ from this machine's clock
-				if err != nil {
-					return err
+				err = opts.print(cmd.OutOrStdout(), h, func(t table.Writer) { historyRows(t, h, now) })
+				if h.More {
+					fmt.Fprintf(cmd.ErrOrStderr(), "The key has more than %d records: a higher --limit shows older ones.\n", q.limit)
 				}
-				return opts.print(cmd.OutOrStdout(), h, func(t table.Writer) { historyRows(t, h, oracle.GetTimeFromTS(ts)) })
+				return err
 			})
 		},
 	}
-	f.flags(cmd)
-	in.txnFlags(cmd)
+	q.flags(cmd)
+	q.scope.txnFlags(cmd)
+	cmd.Flags().Uint32Var(&q.limit, "limit", 100,
+		"at most this `number` of commit records; 0 means all, which is the default with -o json")
 	return cmd
+}
+
+// mvccQuery has the flags of `mvcc`.
+type mvccQuery struct {
+	forms
+	scope scope
+	limit uint32
+}
+
+// read returns a key's history, and the present time. Ages are measured in timestamps, which may differ from
+// this machine's clock.
+func (q *mvccQuery) read(ctx context.Context, o *options, c *connection, key []byte) (h history, now time.Time, _ error) {
+	if c.txn == nil {
+		return h, now, errors.New("the cluster holds no transactions, and other keys have neither locks nor old values: " +
+			o.ctl("kv get KEY") + " prints the value")
+	}
+	all, err := q.scope.wholeIn(ctx, o)
+	if err != nil {
+		return h, now, err
+	}
+	info, more, err := keyinfo.Newest(ctx, c.txn, slices.Concat(all.Start, key), q.limit)
+	if err != nil {
+		return h, now, err
+	}
+	if l := info.GetLock(); l != nil {
+		l.Primary = bytes.TrimPrefix(l.Primary, all.Start)
+	}
+	if h, err = q.history(key, info); err != nil {
+		return h, now, err
+	}
+	h.More = more
+	ts, err := c.txn.GetTimestamp(ctx)
+	return h, oracle.GetTimeFromTS(ts), err
 }
 
 // history has the lock of a key, and then its records, the newest first.
@@ -82,6 +105,8 @@ type history struct {
 	Key      string       `json:"key"`
 	Encoding string       `json:"encoding"` // of the key and the values
 	Records  []mvccRecord `json:"records"`
+	// More is set if --limit has left out older records.
+	More bool `json:"more,omitempty"`
 }
 
 // mvccRecord is the lock of a key, a commit record, or a value to which no other record belongs.

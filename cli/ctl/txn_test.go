@@ -263,6 +263,13 @@ func (c txnCluster) mvcc(t *testing.T) {
 	require.Nil(t, h.Records[2].Value)
 	require.Equal(t, "short", *h.Records[3].Value)
 
+	require.False(t, h.More)
+	limited := ctl(t, "mvcc", `mvcc\x00`, "--limit", "1", "-o", "json")
+	var newest history
+	require.NoError(t, json.NewDecoder(strings.NewReader(limited)).Decode(&newest))
+	require.Equal(t, h.Records[1:2], newest.Records[1:])
+	require.True(t, newest.More)
+
 	table := ctl(t, "mvcc", "6D76636300", "--read-as", "hex")
 	require.Contains(t, table, fmt.Sprint(h.Records[3].CommitTS))
 	require.Contains(t, table, "not yet; expires in")

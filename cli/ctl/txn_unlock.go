@@ -53,7 +53,7 @@ its keyspace, as "shoal ctl txn list" shows them.`,
 					return errors.New("the cluster holds no transactions, and other keys have no locks")
 				}
 				key := f.out.Show(words[0])
-				info, err := keyinfo.Of(ctx, c.txn, words[0])
+				info, _, err := keyinfo.Newest(ctx, c.txn, words[0], 1)
 				switch {
 				case err != nil:
 					return err

@@ -48,7 +48,7 @@ const (
 	safePointTag = 0x07
 	accessTag    = 0x08
 	erasedTag    = 0x09
-	gcTag = 0x0A
+	gcTag        = 0x0A
 
 	raftLogSuffix    = 0x01
 	raftStateSuffix  = 0x02

@@ -32,7 +32,7 @@ var methodRules = func() map[string]methodRule {
 		membersOnly: {
 			"tikvpb.Tikv":       "Raft BatchRaft Snapshot TabletSnapshot CheckLeader ReadIndex",
 			"deadlock.Deadlock": "Detect GetWaitForEntries",
-"shoal.GC": "ResolvedRanges",
+			"shoal.GC":          "ResolvedRanges",
 		},
 		byKeys: {
 			"tikvpb.Tikv": `BatchCommands

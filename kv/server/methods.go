@@ -38,7 +38,7 @@ const (
 	kvPrewrite
 	kvCommit
 	kvAtomic
-	kvQueue // only for received.kind
+	kvQueue    // only for received.kind
 	kvValidate // likewise
 	kvPessimisticLock
 	kvPessimisticRollback
@@ -91,7 +91,7 @@ var methods = [numMethods]struct {
 	kvCommit:              {"kv_commit", txnData, writes, 4, as[kvrpcpb.CommitRequest]},
 	kvAtomic:              {"kv_atomic", txnData, writes, 34, as[kvrpcpb.RawCoprocessorRequest]},
 	kvQueue:               {"kv_queue", txnData, writes, 0, nil},
-kvValidate: {"kv_validate", txnData, reads, 0, nil},
+	kvValidate:            {"kv_validate", txnData, reads, 0, nil},
 	kvPessimisticLock:     {"kv_pessimistic_lock", txnData, writes, 23, as[kvrpcpb.PessimisticLockRequest]},
 	kvPessimisticRollback: {"kv_pessimistic_rollback", txnData, writes, 24, as[kvrpcpb.PessimisticRollbackRequest]},
 	kvBatchRollback:       {"kv_batch_rollback", txnData, writes, 8, as[kvrpcpb.BatchRollbackRequest]},

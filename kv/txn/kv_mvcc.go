@@ -8,6 +8,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/internal/atomicpb"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
@@ -34,7 +35,7 @@ func (c mvccGetByKey) Execute(ctx context.Context, snap storage.Snapshot, _ time
 	if err != nil {
 		return request.Result{}, err
 	}
-	info, err := history(ctx, c.Rules, snap, key)
+	info, err := history(ctx, c.Rules, snap, key, int(atomicpb.RecordLimit(c.req.Context.GetTxnSource())))
 	return request.Result{Response: &kvrpcpb.MvccGetByKeyResponse{Info: info}}, err
 }
 
@@ -71,7 +72,7 @@ func (c mvccGetByStartTs) Execute(ctx context.Context, snap storage.Snapshot, _ 
 		return request.Result{Response: resp}, err
 	}
 	if resp.Key, err = keys.DecodeKey(encoded); err == nil {
-		resp.Info, err = history(ctx, c.Rules, snap, encoded)
+		resp.Info, err = history(ctx, c.Rules, snap, encoded, 0)
 	}
 	return request.Result{Response: resp}, err
 }
@@ -80,41 +81,46 @@ func (mvccGetByStartTs) Fail(f request.Failure) request.Response {
 	return &kvrpcpb.MvccGetByStartTsResponse{RegionError: f.Region, Error: f.Text}
 }
 
-// history returns everything that is stored for an encoded key.
-func history(ctx context.Context, r *request.Rules, snap storage.Snapshot, key []byte) (*kvrpcpb.MvccInfo, error) {
+// history returns what is stored for an encoded key. A limit above 0 ends it after so many commit records.
+func history(ctx context.Context, r *request.Rules, snap storage.Snapshot, key []byte, limit int,
+) (*kvrpcpb.MvccInfo, error) {
 	info, size := &kvrpcpb.MvccInfo{}, 0
-	opts := engine.IterOptions{Lower: key, Upper: append(keys.Version(key, 0), 0)}
-	eachVersion := func(cf engine.CF, visit func(ts uint64, value []byte) error) error {
+	eachVersion := func(cf engine.CF, oldest uint64, visit func(ts uint64, value []byte) (more bool, err error)) error {
+		opts := engine.IterOptions{Lower: key, Upper: append(keys.Version(key, oldest), 0)}
 		return request.Each(ctx, snap, cf, opts, false, func(version, value []byte) (bool, error) {
 			_, ts, err := keys.SplitVersion(version)
-			if size += len(value); err == nil {
-				err = r.Limits.CheckResponse(size)
+			size += len(value)
+			if err := cmp.Or(err, r.Limits.CheckResponse(size)); err != nil {
+				return false, err
 			}
-			if err == nil {
-				err = visit(ts, bytes.Clone(value))
-			}
-			return true, err
+			return visit(ts, bytes.Clone(value))
 		})
 	}
 	locks := mvcc.NewReader(snap)
 	l, err := locks.Lock(key)
-	err = cmp.Or(locks.Close(), err)
+	if err := cmp.Or(locks.Close(), err); err != nil {
+		return nil, err
+	}
+	oldest := uint64(keys.MaxTimestamp) // the least start of the returned transactions
 	if l != nil {
-		info.Lock = mvccLock(l)
+		info.Lock, oldest = mvccLock(l), l.StartTS
 	}
-	if err == nil {
-		err = eachVersion(engine.Write, func(ts uint64, value []byte) error {
-			w, err := keys.DecodeWrite(value)
-			info.Writes = append(info.Writes, mvccWrite(ts, &w))
-			return err
-		})
+	err = eachVersion(engine.Write, 0, func(ts uint64, value []byte) (bool, error) {
+		w, err := keys.DecodeWrite(value)
+		info.Writes = append(info.Writes, mvccWrite(ts, &w))
+		oldest = min(oldest, w.StartTS)
+		return len(info.Writes) != limit, err
+	})
+	if err != nil {
+		return nil, err
 	}
-	if err == nil {
-		err = eachVersion(engine.Default, func(ts uint64, value []byte) error {
-			info.Values = append(info.Values, &kvrpcpb.MvccValue{StartTs: ts, Value: value})
-			return nil
-		})
+	if limit == 0 || len(info.Writes) < limit {
+		oldest = 0 // a value may have lost its record
 	}
+	err = eachVersion(engine.Default, oldest, func(ts uint64, value []byte) (bool, error) {
+		info.Values = append(info.Values, &kvrpcpb.MvccValue{StartTs: ts, Value: value})
+		return true, nil
+	})
 	return info, err
 }
 

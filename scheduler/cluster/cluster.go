@@ -69,7 +69,7 @@ func New() *Cluster {
 		tallies:    make(map[uint64]*Tally),
 		storeIndex: make(storeIndex),
 		downAfter:  DownAfter,
-		routes: unshared{},
+		routes:     unshared{},
 	}
 }
 

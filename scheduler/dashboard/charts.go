@@ -14,7 +14,7 @@ import (
 const (
 	defaultMinutes = 60
 	shownClients   = 10
-	shownKeys = 10
+	shownKeys      = 10
 )
 
 // charts answers with the history of the last ?minutes=, or with that between ?from= and ?to=.
@@ -65,8 +65,8 @@ type Tables struct {
 
 type tablesJSON struct {
 	Tables
-	Clients []registration.ClientRate `json:"clients"`
-	Contention api.Contention `json:"contention"`
+	Clients    []registration.ClientRate `json:"clients"`
+	Contention api.Contention            `json:"contention"`
 }
 
 func tables(s Source, _ *http.Request) (any, error) {

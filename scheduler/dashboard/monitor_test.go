@@ -50,8 +50,8 @@ func TestAMonitorSeesNoKey(t *testing.T) {
 		return w.Body.String()
 	}
 	for path, key := range map[string]string{
-"history": "k000", "strip": "k000", "region/3": "k000", "overview": "order/", "tables": "stock/",
-} {
+		"history": "k000", "strip": "k000", "region/3": "k000", "overview": "order/", "tables": "stock/",
+	} {
 		require.Contains(t, answer("member", path), hex.EncodeToString([]byte(key)), path)
 		require.NotContains(t, answer("ops", path), hex.EncodeToString([]byte(key)), path)
 	}

@@ -45,7 +45,7 @@ func ownClasses() audit.Classes {
 		"GET /explain/balance":     audit.Monitor,
 		"GET /can-stop":            audit.Monitor,
 		"GET /gc":                  audit.Monitor,
-		"GET /contention": audit.Monitor,
+		"GET /contention":          audit.Monitor,
 		"GET /data":                audit.Monitor,
 
 		"GET /access":        audit.Admin,

@@ -69,7 +69,7 @@ func (s *Server) newAPI() *httpapi.API {
 	return httpapi.New(httpapi.Config{
 		Encryption: s.describeEncryption, ExportHistory: s.exportHistory, Sought: s.sought,
 		Contention: s.history.Contention,
-		Name: c.Name, Version: cmp.Or(c.Version, feature.Version), GitHash: c.GitHash, BuildTime: c.BuildTime,
+		Name:       c.Name, Version: cmp.Or(c.Version, feature.Version), GitHash: c.GitHash, BuildTime: c.BuildTime,
 		Started:  c.Clocks.Wall(),
 		LogLevel: c.LogLevel, EnablePprof: c.EnablePprof, RecentLog: c.RecentLog, Security: s.security, Logger: s.log,
 		Refusals: func() []access.Refusal { return s.refusals.Recent(time.Now()) },

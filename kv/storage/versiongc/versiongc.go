@@ -83,7 +83,7 @@ type Options struct {
 	// Collect deletes the old versions on one page of a region.
 	Collect func(ctx context.Context, r *metapb.Region, pass Pass, from []byte) (Page, error)
 	// Save makes the progress durable, and Saved is its last argument before this start. Both may be nil.
-	Save func(progress []byte)
+	Save  func(progress []byte)
 	Saved []byte
 	// Sleep waits, and returns false if ctx has ended. It may be nil.
 	Sleep   func(ctx context.Context, d time.Duration) bool
@@ -100,7 +100,7 @@ type Worker struct {
 	done               sync.WaitGroup
 	// progress has the regions that this store has led lately. unsaved is set if a pass has ended since Save.
 	progress map[uint64]*progress
-	unsaved bool
+	unsaved  bool
 	// previous is the safe point of the previous round, or 0.
 	previous uint64
 }
