@@ -76,7 +76,8 @@ type mvccQuery struct {
 
 // read returns a key's history, and the present time. Ages are measured in timestamps, which may differ from
 // this machine's clock.
-func (q *mvccQuery) read(ctx context.Context, o *options, c *connection, key []byte) (h history, now time.Time, _ error) {
+func (q *mvccQuery) read(ctx context.Context, o *options, c *connection, key []byte,
+) (h history, now time.Time, _ error) {
 	if c.txn == nil {
 		return h, now, errors.New("the cluster holds no transactions, and other keys have neither locks nor old values: " +
 			o.ctl("kv get KEY") + " prints the value")

@@ -69,8 +69,8 @@ func (c *LockCheck) Confirm(fence uint64, replicas *Replicas, held []Held) {
 	c.Pending = pending
 }
 
-// Resolved is step 5, with the result of raftkv.Storage.LedOf for the confirmed regions. It returns the ranges
-// of the regions without old locks.
+// Resolved is step 5, with the result of raftkv.Storage.LedOf for the confirmed regions. It returns the
+// ranges of the regions without old locks.
 func (c *LockCheck) Resolved(snap engine.Snapshot, led []machine.Led) (resolved []keyrange.Range) {
 	for _, l := range led {
 		if l.StillLeads(c.views[l.Region.Id]) && c.isResolved(snap, l.Region) {

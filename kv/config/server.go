@@ -180,7 +180,7 @@ type Security struct {
 	// any name.
 	AllowedHosts []string `toml:"allowed-hosts"`
 	// RedactInfoLog hides users' keys and values in the log: off shows them, on writes ? instead, marker puts
-	// them between ‹ and ›.
+	// them between ‹ and ›. With on, the store also reports no contended keys, but only their regions.
 	RedactInfoLog log.Redaction     `toml:"redact-info-log"`
 	Encryption    encryption.Config `toml:"encryption"`
 }

@@ -27,8 +27,8 @@ var (
 		"Lock requests that were refused because of a deadlock.", []string{"type"}, nil)
 )
 
-// refusalsOf returns the errors of a response that other transactions may have caused. It omits the locks in a
-// scan's rows, because clients read these keys again with a get.
+// refusalsOf returns the errors of a response that other transactions may have caused. It omits the locks in
+// a scan's rows, because clients read these keys again with a get.
 func refusalsOf(r request.Response) []*kvrpcpb.KeyError {
 	var first *kvrpcpb.KeyError
 	switch r := r.(type) {

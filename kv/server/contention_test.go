@@ -101,7 +101,9 @@ func TestManyKeysDoNotDisplaceAHotKey(t *testing.T) {
 	require.LessOrEqual(t, c.keys.Len(), trackedKeys)
 	worst := c.take()
 	require.Len(t, worst, registration.MaxContended)
-	want := registration.ContendedKey{Keyspace: 7, Key: hot[:registration.MaxContendedKey], Truncated: true, Conflicts: 100}
+	want := registration.ContendedKey{
+		Keyspace: 7, Key: hot[:registration.MaxContendedKey], Truncated: true, Conflicts: 100,
+	}
 	require.Equal(t, want, worst[0])
 	require.EqualValues(t, usage.NoKeyspace, worst[1].Keyspace)
 }

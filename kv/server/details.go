@@ -51,9 +51,9 @@ func (s *Server) ended(r *received) {
 		}
 		return
 	}
+	refused := refusalsOf(r.task.Result.Response)
+	s.metrics.conflicts.count(r.task.Result.Response, refused)
 	if methods[r.of].data == txnData {
-		refused := refusalsOf(r.task.Result.Response)
-		s.metrics.conflicts.count(r.task.Result.Response, refused)
 		s.contention.count(r, refused)
 	}
 	if s.slow.isSlow(took) {

@@ -12,8 +12,8 @@ import (
 )
 
 // A scan for locks wakes a hibernating region. So before a sweep, the scheduler asks each store for its
-// resolved ranges: the stored keys that have no lock below the safe point. The request is a GCRequest, and the
-// answer is a stream of KeyRanges.
+// resolved ranges: the stored keys that have no lock below the safe point. The request is a GCRequest, and
+// the answer is a stream of KeyRanges.
 //
 // The store names what the sweep may skip, and not what it must visit. A store that does not answer, or a
 // region that moves between two stores' answers, therefore only causes more work.

@@ -30,9 +30,10 @@ func TestPageInABrowser(t *testing.T) {
 	var leads atomic.Bool
 	leads.Store(true)
 	f := newFake(3000)
-	f.history.Add(history.Report{At: wall, Store: 1, Activity: &registration.Activity{Contended: []registration.ContendedKey{
+	contended := []registration.ContendedKey{
 		{Key: []byte("<b>stock</b>"), Region: 7, Waits: 4, Waited: time.Second}, {Redacted: true, Region: 8, Conflicts: 1},
-	}}})
+	}
+	f.history.Add(history.Report{At: wall, Store: 1, Activity: &registration.Activity{Contended: contended}})
 	s := serve(t, func() dashboard.Source {
 		if !leads.Load() {
 			return nil

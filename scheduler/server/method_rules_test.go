@@ -57,6 +57,6 @@ func TestRulesAreCached(t *testing.T) {
 	rules := leader.enforcedRules()
 	require.NotNil(t, rules)
 	require.Zero(t, testing.AllocsPerRun(10, func() { leader.viewOf(rpc.Caller{Name: "a"}) }))
-	leader.sequencer.saves++
+	leader.sequencer.saves.Add(1)
 	require.NotSame(t, rules, leader.enforcedRules())
 }

@@ -20,7 +20,8 @@ func TestLookUpsDoNotWaitForTheMachine(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, id, one.Region.Id)
 
-		batch, err := r.pd.BatchScanRegions(ctx, &pdpb.BatchScanRegionsRequest{Header: r.header(), Ranges: []*pdpb.KeyRange{{}}})
+		all := &pdpb.BatchScanRegionsRequest{Header: r.header(), Ranges: []*pdpb.KeyRange{{}}}
+		batch, err := r.pd.BatchScanRegions(ctx, all)
 		require.NoError(t, err)
 		require.Len(t, batch.Regions, 1)
 

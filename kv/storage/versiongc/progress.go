@@ -13,8 +13,8 @@ import (
 // pass finds the records that late rollbacks have written below the safe point.
 const fullPassEvery = 24 * time.Hour
 
-// progress is how far the old versions of a region are deleted. The deletions are replicated, so it stays true
-// while another store leads the region.
+// progress is how far the old versions of a region are deleted. The deletions are replicated, so it stays
+// true while another store leads the region.
 type progress struct {
 	// version is the region's version. A bulk load or a merge adds older records, and changes the version.
 	version uint64

@@ -6,10 +6,11 @@
 // tries it again.
 //
 // To read all keys of a large store takes hours, and a busy table must not wait for that. So each new safe
-// point begins a round with two parts. First the worker reads, in all regions, only the keys that have changed
-// since the previous safe point. Then it works on the backlog until the safe point moves again. The backlog
-// has the regions that may have older garbage: those that this store has not led all the time, those with a
-// new version, and once a day each region. The progress is saved, so a restart adds nothing to the backlog.
+// point begins a round with two parts. First the worker reads, in all regions, only the keys that have
+// changed since the previous safe point. Then it works on the backlog until the safe point moves again. The
+// backlog has the regions that may have older garbage: those that this store has not led all the time, those
+// with a new version, and once a day each region. The progress is saved, so a restart adds nothing to the
+// backlog.
 //
 // A pass is a dry run on the store's own replica until it finds garbage, so other regions keep hibernating.
 //

@@ -82,14 +82,34 @@ func idleTransactions(t *testing.T, n int) {
 	after := c.appliedIndexes()
 	maps.DeleteFunc(after, func(id, index uint64) bool { return index == indexes[id] })
 	require.LessOrEqual(t, len(after), compared, "closed timestamps need no entries: %v", after)
+	c.idleGC(n, compared)
 	c.idleFeeds(n, client)
 }
 
+// idleGC requires that a run of gc wakes no region, neither for its locks nor for its old versions.
+func (c *cluster) idleGC(n, compared int) {
+	c.awaitSleep(n)
+	run := c.Command("ctl", "gc", "run", "--keep", "0s", "--timeout", "2m")
+	require.NoError(c.t, run.Start())
+	defer func() { require.NoError(c.t, run.Wait()) }()
+	least := 3 * n
+	require.Eventually(c.t, func() bool {
+		collected := c.total("shoal_gc_regions")
+		least = min(least, c.asleep())
+		return collected == n
+	}, 2*time.Minute, 100*time.Millisecond)
+	c.t.Logf("during gc, at least %d of %d peers have hibernated", least, 3*n)
+	require.GreaterOrEqual(c.t, least, 3*(n-compared))
+}
+
 // asleep returns the number of hibernating peers on all stores.
-func (c *cluster) asleep() (n int) {
+func (c *cluster) asleep() int { return c.total(`tikv_raftstore_region_count{type="asleep"}`) }
+
+// total returns the sum of a series of metrics over all stores.
+func (c *cluster) total(series string) (n int) {
 	for i := range c.Stores {
 		for _, line := range strings.Split(string(c.metrics(i)), "\n") {
-			if value, ok := strings.CutPrefix(line, `tikv_raftstore_region_count{type="asleep"} `); ok {
+			if value, ok := strings.CutPrefix(line, series+" "); ok {
 				f, err := strconv.ParseFloat(value, 64)
 				require.NoError(c.t, err)
 				n += int(f)
