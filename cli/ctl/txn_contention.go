@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/jedib0t/go-pretty/v6/text"
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
 
@@ -126,6 +127,9 @@ func (o *options) printContention(out io.Writer, c shownContention) error {
 	return err
 }
 
+// contendedKeyWidth is where a key wraps. It is not cut, because keys often differ only at their ends.
+const contendedKeyWidth = 32
+
 func contentionRows(t table.Writer, keys []contendedKey) {
 	head(t, "keyspace", "key", "region>", "conflicts>", "waits>", "total wait>", "mean wait>")
 	for _, k := range keys {
@@ -137,7 +141,8 @@ func contentionRows(t table.Writer, keys []contendedKey) {
 		}
 		total := time.Duration(k.WaitedSeconds * float64(time.Second))
 		mean := fmt.Sprintf("%.1fms", 1000*k.WaitedSeconds/float64(max(1, k.Waits)))
-		t.AppendRow(table.Row{k.Keyspace, cut(k.Key, longestKey), k.Region, k.Conflicts, k.Waits, brief(total), mean})
+		key := text.WrapHard(k.Key, contendedKeyWidth)
+		t.AppendRow(table.Row{k.Keyspace, key, k.Region, k.Conflicts, k.Waits, brief(total), mean})
 	}
 }
 
@@ -152,7 +157,7 @@ func (o *options) mentionContention(ctx context.Context, out io.Writer, q conten
 	if err != nil || len(c.Keys) == 0 || c.Keys[0].WaitedSeconds < 1 {
 		return
 	}
-	where := fmt.Sprintf("for '%s'", cut(c.Keys[0].Key, longestKey))
+	where := fmt.Sprintf("for '%s'", c.Keys[0].Key)
 	if c.Keys[0].Redacted {
 		where = fmt.Sprintf("in region %d", c.Keys[0].Region)
 	}

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"net"
+	"runtime"
 	"testing"
 	"time"
 
@@ -56,10 +57,19 @@ func startServer(t testing.TB, s storage.Storage, d Dependencies) (*GRPC, *grpc.
 
 // startInBubble is like startServer, over a network in memory.
 func startInBubble(t testing.TB, s storage.Storage, d Dependencies) (*GRPC, *grpc.ClientConn) {
+	emptyPools()
+	t.Cleanup(emptyPools)
 	g, network := NewGRPC(NewServer(s, d), GRPCConfig{}), new(memnet.Network)
 	listener, err := network.Listen("store:0")
 	require.NoError(t, err)
 	return g, serveAt(t, g, listener, grpc.WithContextDialer(network.Dial))
+}
+
+// emptyPools keeps the channels of pooled requests from entering or leaving a bubble. A wait on a channel
+// from outside would stop the time. A pool is empty after two collections.
+func emptyPools() {
+	runtime.GC()
+	runtime.GC()
 }
 
 func serve(t testing.TB, g *GRPC) *grpc.ClientConn { return serveAt(t, g, listen(t)) }

@@ -132,15 +132,16 @@ var well = map[string]float64{
 
 // causes are, for each alert, the values that must raise it.
 var causes = map[string]map[string]float64{
-	"ShoalUnavailable":     {`pd_cluster_health{level="unavailable"}`: 1},
-	"ShoalAtRisk":          {`pd_cluster_health{level="risk"}`: 2},
-	"ShoalNoScheduler":     {`pd_cluster_health`: math.NaN()},
-	"ShoalProcessDown":     {`up{job="shoal-scheduler"}`: 0},
-	"ShoalDiskFull":        {`shoal_store_disk_usage`: 1},
-	"ShoalDiskFillsUp":     {`tikv_store_size_bytes{type="available"}`: 1e6},
-	"ShoalMemoryShort":     {`tikv_server_memory_used_bytes`: 1e15},
-	"ShoalRefusesRequests": {`tikv_scheduler_too_busy_total`: 1e6},
-	"ShoalStoreStuck":      {`shoal_server_stuck_seconds`: 6},
+	"ShoalUnavailable":      {`pd_cluster_health{level="unavailable"}`: 1},
+	"ShoalAtRisk":           {`pd_cluster_health{level="risk"}`: 2},
+	"ShoalNoScheduler":      {`pd_cluster_health`: math.NaN()},
+	"ShoalProcessDown":      {`up{job="shoal-scheduler"}`: 0},
+	"ShoalDiskFull":         {`shoal_store_disk_usage`: 1},
+	"ShoalDiskFillsUp":      {`tikv_store_size_bytes{type="available"}`: 1e6},
+	"ShoalMemoryShort":      {`tikv_server_memory_used_bytes`: 1e15},
+	"ShoalRefusesRequests":  {`tikv_scheduler_too_busy_total`: 1e6},
+	"ShoalStoreStuck":       {`shoal_server_stuck_seconds`: 6},
+	"ShoalTransactionsWait": {`tikv_lock_manager_wait_table_status`: 1000},
 	"ShoalSlowDisk": {
 		`tikv_raftstore_append_log_duration_seconds_bucket{le="+Inf"}`: 1e9,
 	},
