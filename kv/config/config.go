@@ -106,6 +106,8 @@ func (c *Config) Decode(text string) (err error) {
 	if err == nil {
 		c.withoutEffect, err = DecodeOldLog(text, &c.Log, c.withoutEffect)
 	}
+	keys, _ := toml.Decode(text, &struct{}{}) // err has its error already
+	c.Split.applyOptOut(func(key string) bool { return keys.IsDefined("split", key) })
 	if e := c.Storage.Engine; e == "raft-kv" || e == "partitioned-raft-kv" { // TiKV's engines
 		c.Storage.Engine = EnginePebble
 		c.withoutEffect = append(c.withoutEffect, "storage.engine")

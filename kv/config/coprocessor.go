@@ -46,8 +46,11 @@ func (c *Coprocessor) validate(p *Problems) {
 
 // Split configures the splitting of busy regions.
 type Split struct {
-	// Enabled turns the splitting of busy regions on. A region is split only if another store has room for a
-	// part of its load. If the stores share a machine, that has no benefit and costs throughput.
+	// WhenShortOfCPU lets the scheduler split a busy region while this store is short of CPU and another store
+	// is not. If you set enabled to false and omit this key, it is false too.
+	WhenShortOfCPU bool `toml:"when-short-of-cpu"`
+	// Enabled also splits the regions that exceed a threshold, however much CPU time is left, if another store
+	// has room for a part of the load. If the stores share a machine, that has no benefit and costs throughput.
 	Enabled bool `toml:"enabled"`
 	// QPSThreshold is the number of reads and writes a second, over ten seconds, that makes a region busy. 0
 	// means no limit.
@@ -57,7 +60,15 @@ type Split struct {
 }
 
 func defaultSplit() Split {
-	return Split{QPSThreshold: 3000, ByteThreshold: 30 * MiB}
+	return Split{WhenShortOfCPU: true, QPSThreshold: 3000, ByteThreshold: 30 * MiB}
+}
+
+// applyOptOut turns all splits for load off if the administrator has set only enabled, to false. That is what
+// such a configuration means to releases without when-short-of-cpu.
+func (s *Split) applyOptOut(isSet func(key string) bool) {
+	if isSet("enabled") && !s.Enabled && !isSet("when-short-of-cpu") {
+		s.WhenShortOfCPU = false
+	}
 }
 
 func (s *Split) validate(p *Problems) {

@@ -8,6 +8,8 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
+
+	"github.com/shoal-kv/shoal/internal/cgroup"
 )
 
 // LimitMemory sets memory-usage-limit to the store's share of the memory that this process may use, if the
@@ -45,25 +47,9 @@ func machineMemory(root fs.FS) Size {
 		}
 	}
 	consider("proc/meminfo", totalMemory, KiB)
-	groups, _ := fs.ReadFile(root, "proc/self/cgroup") // without control groups there is no such file
-	for line := range strings.Lines(string(groups)) {
-		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(fields) != 3 {
-			continue
-		}
-		dir, file := "sys/fs/cgroup", "memory.max" // version 2 names no controllers
-		if fields[1] != "" {
-			dir, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
-		}
-		if fields[1] != "" && !strings.Contains(","+fields[1]+",", ",memory,") {
-			continue
-		}
-		// A group's parents limit it too. In a container the path may be the host's, and only its root is there.
-		for group := path.Clean("/" + fields[2]); ; group = path.Dir(group) {
-			consider(path.Join(dir, group, file), func(text string) string { return text }, 1)
-			if group == "/" {
-				break
-			}
+	for _, dir := range cgroup.Dirs(root, "memory") {
+		for _, file := range []string{"memory.max", "memory.limit_in_bytes"} { // of versions 2 and 1
+			consider(path.Join(dir, file), func(text string) string { return text }, 1)
 		}
 	}
 	if least == math.MaxUint64 {

@@ -45,6 +45,7 @@ var online = [...]string{
 	"split.byte-threshold",
 	"split.enabled",
 	"split.qps-threshold",
+	"split.when-short-of-cpu",
 	"storage.block-cache.capacity",
 }
 
@@ -71,6 +72,7 @@ func (c *Config) With(changes Changes) (*Config, error) {
 	if err := p.Err(); err != nil {
 		return nil, err
 	}
+	next.Split.applyOptOut(func(key string) bool { return changes["split."+key] != "" })
 	return &next, next.Validate()
 }
 

@@ -92,3 +92,17 @@ func TestChangesAreKept(t *testing.T) {
 	_, err = ReadChanges(file)
 	require.Error(t, err)
 }
+
+func TestSplitsThatWereTurnedOffStayOff(t *testing.T) {
+	for text, want := range map[string]bool{
+		"": true, "split.enabled = true": true, "split.enabled = false": false,
+		"[split]\nenabled = false\nwhen-short-of-cpu = true": true,
+	} {
+		c := Default()
+		require.NoError(t, c.Decode(text))
+		require.Equal(t, want, c.Split.WhenShortOfCPU, text)
+	}
+	c, err := Default().With(Changes{"split.enabled": "false"})
+	require.NoError(t, err)
+	require.False(t, c.Split.WhenShortOfCPU)
+}

@@ -1,10 +1,7 @@
 package node
 
 import (
-	"cmp"
 	"os"
-	"runtime"
-	"sync"
 	"time"
 
 	"github.com/shirou/gopsutil/v4/process"
@@ -20,6 +17,7 @@ func (n *Node) describeWithActivity() registration.Store {
 		a.Syncs, a.Traffic = m.LogWrites(), n.traffic.TakeBusiest()
 		a.CPU, a.Memory = processUsage()
 		self.Activity = &a
+		self.Load = n.describeLoad()
 		self.LacksMemory = n.memory.persistsAt(time.Now())
 		self.Stuck = n.prober.stuckFor() > 0
 		self.ExpiredLockOwner = n.server.ExpiredLockOwner()
@@ -40,25 +38,17 @@ func processUsage() (cpu time.Duration, memory uint64) {
 	return cpu, memory
 }
 
-// cpuMeter measures the process's share of its cores, over at least cpuWindow: a single compaction must not
-// make a store seem short of CPU.
-type cpuMeter struct {
-	mu    sync.Mutex
-	since time.Time
-	used  time.Duration
-	last  uint64
-}
-
-const cpuWindow = 15 * time.Second
-
-// percent returns the share in the last complete window. 0 cores means GOMAXPROCS.
-func (m *cpuMeter) percent(cores int) uint64 {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if window := time.Since(m.since); window >= cpuWindow {
-		used, _ := processUsage()
-		m.last = uint64(100*max(0, used-m.used)/window) / uint64(cmp.Or(cores, runtime.GOMAXPROCS(0)))
-		m.since, m.used = time.Now(), used
+// describeLoad returns what the scheduler needs to spread the work.
+func (n *Node) describeLoad() (l registration.Load) {
+	if use := n.cpu.Load(); use != nil {
+		l.Cores, l.Spare = use.cores, use.sparePercent()
 	}
-	return m.last
+	l.Stalls, l.SinceStall = n.stalls.recent()
+	l.Window, l.Busiest = n.traffic.LastWindow()
+	if !n.config().Split.WhenShortOfCPU {
+		for i := range l.Busiest {
+			l.Busiest[i].SplitKey, l.Busiest[i].Obstacle = nil, registration.SplitsOff
+		}
+	}
+	return l
 }

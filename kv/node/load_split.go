@@ -12,17 +12,17 @@ import (
 	"github.com/shoal-kv/shoal/kv/storage/traffic"
 )
 
-// splitByLoad starts the splitting of busy regions, or ends it, or changes its thresholds, as configured.
+// splitByLoad starts the splitter, or changes its thresholds. Without thresholds it only examines the busiest
+// regions for the scheduler.
 func (n *Node) splitByLoad(c *config.Split) {
 	if n.splitter != nil {
 		n.splitter.Close()
-		n.splitter = nil
 	}
-	if !c.Enabled || c.QPSThreshold == 0 && c.ByteThreshold == 0 {
-		return
+	var limits traffic.Thresholds
+	if c.Enabled {
+		limits = traffic.Thresholds{QPS: c.QPSThreshold, Bytes: uint64(c.ByteThreshold)}
 	}
-	n.splitter = traffic.NewSplitter(n.traffic, traffic.Thresholds{QPS: c.QPSThreshold, Bytes: uint64(c.ByteThreshold)},
-		n.splitBusy)
+	n.splitter = traffic.NewSplitter(n.traffic, limits, n.splitBusy)
 	n.splitter.Start()
 }
 

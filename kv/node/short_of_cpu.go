@@ -37,20 +37,27 @@ func readCPUTimes() (t cpuTimes) {
 // isShortOfCPU judges the times of one interval. A store is short of CPU if it uses most of its cores, or if
 // it must often wait for them: other processes share the cores, or a quota limits the store. The few waits of
 // an idle store mean nothing.
-func isShortOfCPU(t cpuTimes, interval time.Duration, cores int) bool {
-	isIdle := t.ran < interval/20
-	usesMost := t.ran >= interval*time.Duration(cores)*4/5
+func isShortOfCPU(t cpuTimes, interval time.Duration, cores float64) bool {
+	isIdle := t.ran.Seconds() < interval.Seconds()*min(cores/4, 0.05)
+	usesMost := t.ran.Seconds() >= interval.Seconds()*cores*0.8
 	return !isIdle && (usesMost || t.waited >= t.ran/4)
 }
 
-// watchCPU reports after each interval whether the store is short of CPU.
+// watchCPU reports after each interval whether the store is short of CPU, and measures the longer
+// windows for the scheduler.
 func (n *Node) watchCPU(ctx context.Context) {
 	before, since := readCPUTimes(), time.Now()
+	meter := startCPUMeter(n.cores)
 	for wait.Sleep(ctx, cpuInterval) {
 		now := readCPUTimes()
-		short := isShortOfCPU(cpuTimes{now.ran - before.ran, now.waited - before.waited}, time.Since(since), n.cores)
+		short := isShortOfCPU(cpuTimes{now.ran - before.ran, now.waited - before.waited}, time.Since(since), meter.cores)
 		n.store.SetShortOfCPU(short)
 		n.server.SetShortOfCPU(short)
 		before, since = now, time.Now()
+		if since.Sub(meter.began) >= cpuWindow {
+			next := startCPUMeter(n.cores)
+			n.cpu.Store(meter.until(next))
+			meter = next
+		}
 	}
 }

@@ -190,7 +190,7 @@ func (s *Store) storeStats(start uint32) *pdpb.StoreStats {
 	})
 	slices.Sort(stats.DamagedRegionsId)
 	s.opts.Stats(stats)
-	stats.IsBusy = stats.IsBusy || s.stalled() || s.stuck.Load()
+	stats.IsBusy = stats.IsBusy || s.Stalled() || s.stuck.Load()
 	stats.SlowScore = s.slow.next(s.writing.counts(s.opts.Clock()))
 	stats.IsStopping = s.leaving.Load()
 	return stats

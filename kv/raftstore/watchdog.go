@@ -85,8 +85,8 @@ func (w *watchedWorker) step() bool {
 	return w.worker.step()
 }
 
-// stalled reports whether a worker hangs. The scheduler should then move no region to this store.
-func (s *Store) stalled() bool {
+// Stalled reports whether a worker hangs. The scheduler should then move no region to this store.
+func (s *Store) Stalled() bool {
 	limit := time.Duration(s.opts.Machine.StallTicks) * s.opts.Tick
 	return limit > 0 && (s.writing.longer(s.opts.Clock(), limit) || s.applying.longer(s.opts.Clock(), limit))
 }

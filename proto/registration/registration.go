@@ -99,6 +99,8 @@ type Store struct {
 	CannotErase bool `json:"cannot_erase,omitempty"`
 	// Activity is nil until the store serves, and from earlier releases.
 	Activity *Activity `json:"activity,omitempty"`
+	// Load is zero until the store serves, and from earlier releases.
+	Load Load `json:"load,omitzero"`
 	// CatchingUp is true from the store's start until it has caught up (caught_up.go).
 	CatchingUp bool `json:"catching_up,omitempty"`
 	// ReplacedBy is the store that has joined with an empty directory at this store's address, or 0. Only the
@@ -208,6 +210,7 @@ func (s Store) Header() string {
 		},
 		func() { s.Feeds = nil },
 		func() { s.Activity = nil },
+		func() { s.Load.Busiest = nil },
 		func() { s.Differences = s.Differences[:min(len(s.Differences), 10)] },
 	} {
 		shorten()

@@ -12,7 +12,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/kv/keys"
-	"github.com/shoal-kv/shoal/proto/region"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 const (
@@ -32,6 +32,10 @@ type Load struct {
 	Requests, Bytes uint64
 	Samples         []Sample
 	seen            uint64
+	flow            Flow
+	// commits are samples of the ranges from the first to the last key of a transaction.
+	commits     []Sample
+	seenCommits uint64
 }
 
 // maxWeight is the most bytes that a sampled request counts for: a single large scan does not make a region
@@ -51,20 +55,49 @@ func (r *Recorder) sample(of *metapb.Region, q Request) {
 	}
 	l.Requests += sampleEvery
 	l.Bytes += sampleEvery * min(q.Bytes, maxWeight)
+	l.flow.add(q)
 	l.seen++
-	at := uint64(len(l.Samples))
-	if at == maxSamples {
-		at = r.draw() % l.seen // reservoir sampling: each sample has the same chance to stay
-	}
-	if at >= maxSamples {
+	l.Samples = r.keep(l.Samples, l.seen, q.Start, q.End)
+}
+
+// AddCommit records the users' keys of a transaction that Chosen selected, so that no split separates them.
+func (r *Recorder) AddCommit(region uint64, used [][]byte) {
+	if len(used) == 0 {
 		return
 	}
-	s := Sample{bytes.Clone(q.Start), bytes.Clone(q.End)}
-	if at == uint64(len(l.Samples)) {
-		l.Samples = append(l.Samples, s)
-	} else {
-		l.Samples[at] = s
+	start := keys.EncodeBytes(nil, slices.MinFunc(used, bytes.Compare))
+	end := append(keys.EncodeBytes(nil, slices.MaxFunc(used, bytes.Compare)), 0)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if l := r.loads[region]; l != nil {
+		l.seenCommits++
+		l.commits = r.keep(l.commits, l.seenCommits, start, end)
 	}
+}
+
+// keep adds the nth sample to a list by reservoir sampling: each sample has the same chance to stay.
+func (r *Recorder) keep(list []Sample, n uint64, start, end []byte) []Sample {
+	if len(list) < maxSamples {
+		return append(list, Sample{bytes.Clone(start), bytes.Clone(end)})
+	}
+	if at := r.draw() % n; at < maxSamples {
+		list[at] = Sample{bytes.Clone(start), bytes.Clone(end)}
+	}
+	return list
+}
+
+// LastWindow returns the number of the last complete window, and its busiest regions.
+func (r *Recorder) LastWindow() (uint64, []registration.BusyRegion) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.windows, slices.Clone(r.busiest)
+}
+
+func (r *Recorder) setLastWindow(busiest []registration.BusyRegion) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.windows++
+	r.busiest = busiest
 }
 
 // TakeLoads ends a window: it returns the loads, one for each region, and starts the next window. The first
@@ -86,67 +119,22 @@ func (r *Recorder) stopSampling() {
 	r.loads = nil
 }
 
-// A region may be split at a key if the numbers of samples on its left and on its right differ by at most a
-// quarter of their sum, and if at most half of all samples contain the key. The next window must confirm the
-// key. It has other samples, so it allows a greater difference.
-const (
-	maxImbalance, maxLaterImbalance = 0.25, 0.5
-	maxContained                    = 0.5
-)
-
-// Choose returns the best key at which to split a region, or nil if no key is within these limits.
-func Choose(r *metapb.Region, samples []Sample) []byte {
-	if len(samples) < minSamples {
-		return nil
-	}
-	var best []byte
-	least := 2.0
-	for _, s := range samples {
-		key := keys.SplitKey(s.Start)
-		if !splits(r, key) {
-			continue
-		}
-		score := imbalance(key, samples)
-		if score <= maxImbalance && (score < least || score == least && bytes.Compare(key, best) < 0) {
-			least, best = score, key
-		}
-	}
-	return best
-}
-
-// imbalance returns how unevenly a key divides the samples: 0 means evenly, and 1 not at all.
-func imbalance(key []byte, samples []Sample) float64 {
-	var left, right, contained float64
-	for _, s := range samples {
-		switch {
-		case bytes.Compare(s.Start, key) >= 0:
-			right++
-		case len(s.End) == 0 || bytes.Compare(s.End, key) <= 0:
-			left++
-		default:
-			contained++
-		}
-	}
-	if left == 0 || right == 0 || contained > maxContained*float64(len(samples)) {
-		return 1
-	}
-	return max(left-right, right-left) / (left + right)
-}
-
 // Thresholds are the limits above which a region is split: requests, and bytes read and written, per second.
 // 0 means no limit.
 type Thresholds struct{ QPS, Bytes uint64 }
 
 // Window is the time over which a region's load is measured.
-const Window = 10 * time.Second
+const Window = registration.LoadWindow
 
-// Splitter splits busy regions.
+type regionVersion struct{ id, version uint64 }
+
+// Splitter finds the keys that divide busy regions.
 type Splitter struct {
 	recorder *Recorder
 	limits   Thresholds
 	split    func(ctx context.Context, r *metapb.Region, key []byte)
-	// chosen has the keys from the last window, by the IDs of their regions.
-	chosen map[uint64][]byte
+	// chosen has the keys from the last window for the examined regions; nil where there was none.
+	chosen map[regionVersion][]byte
 	stop   context.CancelFunc
 	done   sync.WaitGroup
 }
@@ -187,33 +175,59 @@ func (s *Splitter) run(ctx context.Context) {
 	}
 }
 
-// EndWindow ends the current window. It splits a busy region if the key from the last window still divides
-// its load. With ascending keys that is never so, and a split would only leave an idle region behind.
+// maxReportedKeys limits the bytes of the keys in a window's report, which must fit into a header.
+const maxReportedKeys = 10 << 10
+
+// EndWindow ends the current window. It examines the busiest regions, and splits those above the thresholds.
+// It reports a region only from its second window on, because the first one may have begun before this store
+// led the region.
 func (s *Splitter) EndWindow(ctx context.Context) {
-	earlier := s.chosen
-	s.chosen = make(map[uint64][]byte)
-	for _, l := range s.recorder.TakeLoads() {
-		switch key := earlier[l.Region.Id]; {
-		case !s.limits.reachedBy(l):
-		case l.dividedBy(key):
-			s.split(ctx, l.Region, key)
-		default:
-			s.chosen[l.Region.Id] = Choose(l.Region, l.Samples)
+	earlier, loads := s.chosen, s.recorder.TakeLoads()
+	s.chosen = make(map[regionVersion][]byte)
+	slices.SortStableFunc(loads, func(a, b *Load) int {
+		return cmp.Compare(b.flow.work().LeaderTime(), a.flow.work().LeaderTime())
+	})
+	var busiest []registration.BusyRegion
+	keyBytes := 0
+	for rank, l := range loads {
+		if rank >= registration.MaxBusy && !s.limits.reachedBy(l) {
+			continue
+		}
+		id := regionVersion{l.Region.Id, l.Region.RegionEpoch.GetVersion()}
+		key, known := earlier[id]
+		b, next := l.examine(key)
+		s.chosen[id] = next
+		if b.SplitKey != nil && s.limits.reachedBy(l) {
+			s.split(ctx, l.Region, b.SplitKey)
+		}
+		keyBytes += len(b.SplitKey)
+		if known && rank < registration.MaxBusy && keyBytes <= maxReportedKeys {
+			busiest = append(busiest, b)
 		}
 	}
+	s.recorder.setLastWindow(busiest)
+}
+
+// examine describes the load, and chooses a key for the next window. The description has the key of the
+// previous window if that still divides the load. With ascending keys it never does, and a split would only
+// leave an idle region behind.
+func (l *Load) examine(previous []byte) (b registration.BusyRegion, next []byte) {
+	b = registration.BusyRegion{ID: l.Region.Id, Version: l.Region.RegionEpoch.GetVersion(), Work: l.flow.work()}
+	next, obstacle := l.choose()
+	switch {
+	case next == nil || previous == nil:
+		b.Obstacle = obstacle
+	case !l.dividedBy(previous):
+		b.Obstacle = registration.MovingKeys
+	case l.separatedBy(previous):
+		b.Obstacle = registration.UsedTogether
+	default:
+		b.SplitKey, b.CutsTransactions = previous, l.cutBy(previous)
+	}
+	return b, next
 }
 
 func (t Thresholds) reachedBy(l *Load) bool {
 	const seconds = uint64(Window / time.Second)
 	return t.QPS > 0 && l.Requests/seconds >= t.QPS || t.Bytes > 0 && l.Bytes/seconds >= t.Bytes
-}
-
-// dividedBy reports whether the load confirms a key, which may be nil.
-func (l *Load) dividedBy(key []byte) bool {
-	return splits(l.Region, key) && imbalance(key, l.Samples) <= maxLaterImbalance
-}
-
-// splits reports whether a region has keys on both sides of a key.
-func splits(r *metapb.Region, key []byte) bool {
-	return bytes.Compare(key, r.StartKey) > 0 && region.Contains(r, key)
 }

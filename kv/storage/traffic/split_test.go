@@ -111,7 +111,7 @@ func TestAscendingKeysCauseNoSplit(t *testing.T) {
 			}
 		}
 		s.EndWindow(t.Context())
-		require.NotNil(t, s.chosen[1], "each window by itself has a key that divides it")
+		require.NotNil(t, s.chosen[regionVersion{1, 1}], "each window by itself has a key that divides it")
 	}
 }
 

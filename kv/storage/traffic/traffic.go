@@ -6,10 +6,10 @@
 // is not sampled costs one random number and no lock. The Recorder adds up each sampled request in two
 // places. Heartbeats report the flows: the heartbeat of a region's leader reports the region's flow, and the
 // store's heartbeat the store's flow. At the end of each window of time, the Splitter gets the loads, with a
-// uniform sample of their keys, and examines the regions whose load exceeds the thresholds. Choose then looks
-// for a key that has about as many samples on its left as on its right, and that few of the sampled ranges
-// contain. The split is an ordinary one: it may fail, for instance because the store no longer leads the
-// region.
+// uniform sample of their keys, and looks for a key that divides each of the busiest regions (split_key.go).
+// The store's heartbeats report the result, and the scheduler decides about a split. The Splitter itself
+// splits only regions whose load exceeds its thresholds. The split is an ordinary one: it may fail, for
+// instance because the store no longer leads the region.
 //
 // Nothing that raft decides depends on the counts. A nil Recorder records nothing.
 package traffic
@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
+
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 const (
@@ -37,17 +39,27 @@ type Amount struct{ Bytes, Keys uint64 }
 type Flow struct {
 	Read, Written Amount
 	Since, Until  time.Time
+	// Reads counts the gets and scans.
+	Reads uint64
 }
 
-func (f *Flow) idle() bool { return f.Read == Amount{} && f.Written == Amount{} }
+func (f *Flow) idle() bool { return f.Reads == 0 && f.Written == Amount{} }
 
 func (f *Flow) add(q Request) {
-	a := &f.Read
-	if q.Write {
-		a = &f.Written
+	a := &f.Written
+	if !q.Write {
+		a = &f.Read
+		f.Reads += sampleEvery
 	}
 	a.Bytes += sampleEvery * q.Bytes
 	a.Keys += sampleEvery * q.Keys
+}
+
+func (f *Flow) work() registration.Work {
+	return registration.Work{
+		Reads: f.Reads, ReadKeys: f.Read.Keys, ReadBytes: f.Read.Bytes,
+		WrittenKeys: f.Written.Keys, WrittenBytes: f.Written.Bytes,
+	}
 }
 
 // Request is a read or a write of Keys keys: of Start if End is empty, otherwise in the range [Start, End).
@@ -71,6 +83,9 @@ type Recorder struct {
 	recentSince time.Time
 	// loads are those of the current window; nil without a Splitter.
 	loads map[uint64]*Load
+	// windows counts the complete windows, and busiest is the result of the last one.
+	windows uint64
+	busiest []registration.BusyRegion
 }
 
 // NewRecorder returns a recorder that gets random numbers from draw, which must be safe for concurrent use.
@@ -84,6 +99,9 @@ func NewRecorder(draw func() uint64, now func() time.Time) *Recorder {
 
 // Chosen reports whether the caller must add the current request.
 func (r *Recorder) Chosen() bool { return r != nil && r.draw()%sampleEvery == 0 }
+
+// Pick returns the index of the key that represents a request for n keys.
+func (r *Recorder) Pick(n int) int { return int(r.draw() % uint64(n)) }
 
 // Add records a request to a region that Chosen selected.
 func (r *Recorder) Add(of *metapb.Region, q Request) {

@@ -43,7 +43,7 @@ func TestSamplesStandForTheRest(t *testing.T) {
 	require.True(t, ok)
 	require.Equal(t, traffic.Flow{
 		Read: traffic.Amount{Bytes: 320_000, Keys: 3200}, Written: traffic.Amount{Bytes: 32_000, Keys: 6400},
-		Since: time.Unix(1000, 0), Until: time.Unix(1010, 0),
+		Since: time.Unix(1000, 0), Until: time.Unix(1010, 0), Reads: 3200,
 	}, f)
 	all := r.TakeStore()
 	require.Equal(t, traffic.Amount{Bytes: 35_200, Keys: 9600}, all.Written)
