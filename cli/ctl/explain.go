@@ -223,6 +223,11 @@ func balanceVerdict(e api.ExplainedBalance) string {
 		uneven = "leaders are spread unevenly; data is balanced"
 	case !e.RegionsEven:
 		uneven = "data is spread unevenly; leaders are balanced"
+	case e.LoadUneven:
+		uneven = "leaders and data are balanced"
+	}
+	if e.LoadUneven {
+		uneven += "; the load is uneven"
 	}
 	switch {
 	case moving > 0 && uneven == "":
@@ -248,7 +253,8 @@ func kinds(e api.ExplainedBalance) string {
 }
 
 func standingRows(t table.Writer, e api.ExplainedBalance) {
-	head(t, "store>", "state", "leaders>", "score>", "regions>", "score>", "full>", "gets no more because")
+	head(t, "store>", "state", "leaders>", "score>", "regions>", "score>", "full>", "load>", "CPU>",
+		"gets no more because")
 	for _, s := range e.Stores {
 		var why []string
 		switch {
@@ -264,8 +270,8 @@ func standingRows(t table.Writer, e api.ExplainedBalance) {
 		}
 		t.AppendRow(table.Row{
 			s.Store, s.State, s.Leaders, score(s.LeaderScore), s.Regions, score(s.RegionScore),
-			fmt.Sprintf("%.0f %%", 100*s.Used),
-			wrap(strings.Join(why, "; "), 34),
+			fmt.Sprintf("%.0f %%", 100*s.Used), fmt.Sprintf("%.1f", s.Load), fmt.Sprintf("%.0f %%", 100*s.CPU),
+			wrap(strings.Join(why, "; "), 24),
 		})
 	}
 }

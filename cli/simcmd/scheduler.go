@@ -23,6 +23,7 @@ import (
 type schedsimFlags struct {
 	stores, regions int
 	limit           float64
+	limitIsSet      bool
 	svg             string
 	longest         time.Duration
 }
@@ -36,12 +37,17 @@ func schedulerCommand() *cobra.Command {
 
 It measures, in real time on this machine, how many region heartbeats a core processes per second, what a region costs in memory,
 and how many lookups go on beside heartbeats; and, in virtual time, how long and how many moves it takes until all is even after
-a store joins, and whole after one is lost, against the least number of moves that could do. A million regions take 2.5 GiB
-of memory and five minutes; what it is at goes to standard error.`,
+a store joins, and whole after one is lost, against the least number of moves that could do. Then a hot spot appears and shifts.
+
+The store joins with --store-limit. The rest has the scheduler's default limits, unless you set that flag. A million regions take
+2.5 GiB of memory and about a quarter of an hour; the progress goes to standard error.`,
 		Example: `  shoal sim scheduler                              # 100 stores, 1,000,000 regions
   shoal sim scheduler --stores 10 --regions 10000 --svg balance.svg`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd.OutOrStdout(), cmd.ErrOrStderr()) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			f.limitIsSet = cmd.Flags().Changed("store-limit")
+			return f.run(cmd.OutOrStdout(), cmd.ErrOrStderr())
+		},
 	}
 	p := cmd.Flags()
 	p.IntVar(&f.stores, "stores", 100, "number of stores")
@@ -182,16 +188,13 @@ func (f *schedsimFlags) heartbeat(i int) []byte {
 	return b
 }
 
-// live adds a store to a balanced cluster, and then removes one by failure.
+// live adds a store to a balanced cluster, removes one by failure, and then adds load.
 func (f *schedsimFlags) live(t table.Writer, say func(string)) *chart {
 	say("all regions report to a scheduler that has just begun to lead")
 
 	cfg := schedule.DefaultConfig()
 	cfg.StoreLimitAddPeer, cfg.StoreLimitRemovePeer = f.limit, f.limit
-	cfg.MaxMergeRegionSize = 0
-	cfg.ReplicaScheduleLimit = 2048
-	cfg.MaxStoreDownTime = schedule.Duration(5 * time.Minute)
-	c := schedsim.New(schedsim.Config{Schedule: cfg, Forget: true, Bandwidth: 1 << 30}, f.stores)
+	c := schedsim.New(schedsim.Config{Schedule: cfg, Forget: true, Bandwidth: 1 << 30, Cores: storeCores}, f.stores)
 	c.Split(f.regions, 96<<20, f.placed)
 	began, now := c.Now(), time.Now()
 	ch := newChart(f.stores + 1)
@@ -219,19 +222,57 @@ func (f *schedsimFlags) live(t table.Writer, say func(string)) *chart {
 		fmt.Sprintf("%d, %d", c.Orders["add"]-adds, each*95/100),
 	})
 
+	if !f.limitIsSet {
+		_ = c.Term.Schedule.Configure(schedule.DefaultConfig(), nil, nil) // the defaults are valid
+		c.SetBandwidth(100 << 20)                                         // the default of server.snap-io-max-bytes-per-sec
+	}
 	lost := uint64(1)
 	held := c.Term.Cluster.Tally(lost).Regions
 	adds = c.Orders["add"]
 	c.Kill(lost)
 	say("a store is lost")
 	took, ok = until(func() bool { return c.Term.Cluster.Tally(lost).Regions == 0 })
-	t.AppendRow(table.Row{"a store is lost (5 min until it counts as lost): all replicas again", spent(took, ok)})
+	t.AppendRow(table.Row{"a store is lost (30 min until it counts as lost): all replicas again", spent(took, ok)})
 	t.AppendRow(table.Row{"  moves, and the least that would do", fmt.Sprintf("%d, %d", c.Orders["add"]-adds, held)})
+	say("a hot spot appears and shifts")
+	f.shiftHotSpot(c, t)
 	t.AppendRow(table.Row{
 		"virtual and real time, heartbeats",
 		fmt.Sprintf("%s, %s, %d", c.Now().Sub(began).Round(time.Second), time.Since(now).Round(time.Second), c.Heartbeats),
 	})
 	return ch
+}
+
+// shiftHotSpot loads a few neighbouring regions with more than their leaders can serve, and then others. It
+// watches each for longer than the scheduler forbids a region to return.
+func (f *schedsimFlags) shiftHotSpot(c *schedsim.Cluster, t table.Writer) {
+	const watched, keys = 15 * time.Minute, 32
+	for shift, what := range []string{"a hot spot appears", "the hot spot shifts"} {
+		var demand []schedsim.Demand
+		for i := range keys * max(1, f.stores/10) {
+			key := fmt.Appendf(paperKey(shift*f.regions/2+i/keys), "/%02d", i%keys)
+			demand = append(demand, schedsim.Demand{Key: key, Gets: 50_000, Puts: 5000})
+		}
+		c.SetDemand(demand)
+		before := busiestStore(c)
+		s := c.Watch(watched)
+		t.AppendRow(table.Row{what + ": last change within " + watched.String(), s.Last.Round(time.Second)})
+		t.AppendRow(table.Row{"  splits and moves, and moves back", fmt.Sprintf("%d, %d", s.Changes, s.Returns)})
+		t.AppendRow(table.Row{
+			fmt.Sprintf("  cores that the busiest store needs of its %d, before and after", storeCores),
+			fmt.Sprintf("%.1f, %.1f", before, busiestStore(c)),
+		})
+	}
+}
+
+// storeCores is the number of cores of each simulated store.
+const storeCores = 8
+
+func busiestStore(c *schedsim.Cluster) (cores float64) {
+	for _, s := range c.Term.Cluster.Stores() {
+		cores = max(cores, c.CoresNeeded(s.ID()))
+	}
+	return cores
 }
 
 func spent(d time.Duration, ok bool) string {

@@ -150,6 +150,7 @@ func TestSchedulerOnPaper(t *testing.T) {
 	require.NoError(t, cmd.Execute())
 	require.NotContains(t, out.String(), "not within")
 	require.Contains(t, out.String(), "lookups a second beside heartbeats")
+	require.Regexp(t, `moves back +│ [1-9]\d*, 0 `, out.String())
 	picture, err := os.ReadFile(file)
 	require.NoError(t, err)
 	require.Equal(t, 6, bytes.Count(picture, []byte("<polyline")))

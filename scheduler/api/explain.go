@@ -74,6 +74,8 @@ type BalanceExplanation struct {
 	LeadersEven bool            `json:"leaders_even"`
 	RegionsEven bool            `json:"regions_even"`
 	Stores      []StoreStanding `json:"stores"`
+	// LoadUneven is true if a store with hot regions has much more load than the mean.
+	LoadUneven bool `json:"load_uneven"`
 	// InFlight has the numbers of operators by kind.
 	InFlight []KindCount `json:"in_flight,omitempty"`
 	// Drains are the stores that are being drained.
@@ -91,6 +93,12 @@ type StoreStanding struct {
 	RegionScore float64 `json:"region_score"`
 	// Used is the used part of the disk, from 0 to 1.
 	Used float64 `json:"used"`
+	// Load is the estimated CPU time of the store's requests for each core, as a multiple of the mean. CPU is
+	// the measured share of its cores that the store uses, from 0 to 1.
+	Load float64 `json:"load"`
+	CPU  float64 `json:"cpu"`
+	// ShortOfCPU is true if the store and other processes leave little of its cores unused.
+	ShortOfCPU bool `json:"short_of_cpu,omitempty"`
 	// NoLeader and NoRegion are the reasons why the store gets no more leaders or regions; empty if it can get
 	// them.
 	NoLeader string `json:"no_leader,omitempty"`

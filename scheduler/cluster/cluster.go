@@ -34,6 +34,8 @@ type Tally struct {
 	// Read is the read traffic of the leaders on the store. Write is the write traffic of all its peers,
 	// LeaderWrite that of its leaders.
 	Read, Write, LeaderWrite Sum
+	// Cost is the sum of Region.CostOn.
+	Cost int64
 }
 
 // Cluster is the scheduler's view of the cluster.
@@ -143,6 +145,9 @@ func (p *Cluster) changeStore(id uint64, change func(*Store)) bool {
 
 // DescribeStore sets a store's description of itself. It returns false if the store is unknown.
 func (p *Cluster) DescribeStore(id uint64, self registration.Store) bool {
+	if s := p.stores[id]; s != nil && s.Self.Load.Window != self.Load.Window {
+		p.hearBusiest(id, self.Load.Busiest)
+	}
 	return p.changeStore(id, func(s *Store) { s.Self = self })
 }
 

@@ -7,6 +7,8 @@ type Load struct {
 	Size, Keys                uint64
 	BytesWritten, KeysWritten uint64
 	BytesRead, KeysRead       uint64
+	// Reads counts the gets and scans; 0 from earlier releases.
+	Reads uint64
 	// Seconds is the time span of the traffic; 0 if the report does not contain it.
 	Seconds uint64
 }
@@ -18,8 +20,7 @@ type Rate struct {
 }
 
 // Flow is the weighted averages of a region's traffic, in which old values count less. The heats count the
-// reports in which the traffic was high enough to move the region because of its load, minus those in which
-// it was not.
+// reports in which the traffic was high enough to list the region as hot, minus those in which it was not.
 type Flow struct {
 	Read, Write         Rate
 	ReadHeat, WriteHeat uint8

@@ -21,8 +21,9 @@ type Region struct {
 	Down    []DownPeer
 	Pending []*metapb.Peer
 	Load    Load
-	// Flow is computed from successive reports.
+	// Flow and Cost are computed from successive reports.
 	Flow Flow
+	Cost Cost
 	// Reported is the time of the last heartbeat on the monotonic clock, or zero.
 	Reported time.Time
 	// probingUntil is nil unless the pending peers have appeared with a new leader (probing.go).
@@ -187,6 +188,7 @@ func (p *Cluster) PutRegion(r *Region, change Change) {
 	} else {
 		r.Flow = Flow{}.after(r.Load)
 	}
+	r.Cost = p.costOf(r, old, change)
 	if leader := r.Peer(r.Leader.GetId()); leader != nil && r.Leader != nil && leader.StoreId == r.Leader.StoreId {
 		r.Leader = leader
 	}
@@ -195,6 +197,11 @@ func (p *Cluster) PutRegion(r *Region, change Change) {
 	} else if r.Leader == nil && old != nil && old.Leader != nil {
 		p.reportedRegions--
 	}
+	p.replace(old, r)
+}
+
+// replace counts and indexes a region instead of its previous state, which may be nil.
+func (p *Cluster) replace(old, r *Region) {
 	if old != nil {
 		p.count(old, -1)
 	}
@@ -239,6 +246,7 @@ func (p *Cluster) count(r *Region, sign int) {
 		t.Regions += sign
 		t.RegionSize += size
 		t.RegionWeight += weight
+		t.Cost += int64(sign) * r.CostOn(peer.StoreId)
 		t.Write.add(r.Flow.Write, sign)
 		if peer.Role == metapb.PeerRole_Learner {
 			t.Learners += sign

@@ -21,6 +21,8 @@ const (
 	// traffic.
 	ReadHot
 	WriteHot
+	// Costly: the region's Cost is hot.
+	Costly
 )
 
 // hotAfter is the lowest heat at which the index counts a region as hot.
@@ -48,7 +50,7 @@ type slot struct {
 func (ps storeIndex) move(e *entry, old *Region) {
 	r := e.Value.region
 	if old != nil && old.Meta == r.Meta && old.Leader == r.Leader && len(old.Pending) == 0 && len(r.Pending) == 0 &&
-		(old.Flow.ReadHeat >= hotAfter) == (r.Flow.ReadHeat >= hotAfter) &&
+		old.Cost.Hot() == r.Cost.Hot() && (old.Flow.ReadHeat >= hotAfter) == (r.Flow.ReadHeat >= hotAfter) &&
 		(old.Flow.WriteHeat >= hotAfter) == (r.Flow.WriteHeat >= hotAfter) {
 		return
 	}
@@ -65,6 +67,9 @@ func (ps storeIndex) move(e *entry, old *Region) {
 		}
 		if r.IsPending(peer.Id) {
 			ps.stand(e, peer.StoreId, Pending)
+		}
+		if r.Cost.Hot() {
+			ps.stand(e, peer.StoreId, Costly)
 		}
 		if leads && r.Flow.ReadHeat >= hotAfter {
 			ps.stand(e, peer.StoreId, ReadHot)

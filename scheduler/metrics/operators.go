@@ -117,10 +117,11 @@ func (m *operatorMetrics) OperatorEnded(rec operator.Record, r *cluster.Region) 
 var hotMoves = []struct{ desc, brief, how, rw string }{
 	{"hot-read", "transfer", "transfer-leader", "read"},
 	{"hot-read", "mv", "move-peer", "read"},
+	{"hot-write", "transfer", "transfer-leader", "write"},
 	{"hot-write", "mv", "move-peer", "write"},
 }
 
-// hotMoved counts an operator that spreads traffic, which is measured only in bytes.
+// hotMoved counts an operator that spreads load. Dashboards select these by the dimension "byte".
 func (m *operatorMetrics) hotMoved(rec operator.Record) {
 	for _, way := range hotMoves {
 		if rec.Desc == way.desc && strings.HasPrefix(rec.Brief, way.brief) {

@@ -75,7 +75,7 @@ func TestHotMovesAreCountedByStore(t *testing.T) {
 			moves[labels] = n
 		}
 	}
-	require.Len(t, all, 12, "each store also has the moves without an event")
+	require.Len(t, all, 16, "each store also has the moves without an event")
 	require.Equal(t, map[string]float64{
 		"dim=byte direction=out rw=read store=store-1 type=transfer-leader": 1,
 		"dim=byte direction=in rw=read store=store-2 type=transfer-leader":  1,

@@ -12,6 +12,7 @@ import (
 	"container/heap"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -36,6 +37,10 @@ type Config struct {
 	RegionHeartbeat, StoreHeartbeat time.Duration
 	// Bandwidth is the speed at which a store receives snapshots, in bytes per second; 64 MiB if 0.
 	Bandwidth float64
+	// Cores is the CPU time of each store. With 0, stores report no load, like those of earlier releases.
+	Cores float64
+	// RandomTransactions makes the stores report that the first split would cut many transactions.
+	RandomTransactions bool
 	// Forget drops the region metas that would be saved after heartbeats; the test must then not call Fall.
 	Forget bool
 	// LoseOrder and LoseReport drop an order or report if they return true; nil drops nothing.
@@ -63,6 +68,8 @@ type Cluster struct {
 	events  events
 	seq     uint64
 	ticks   int
+	demand  []Demand
+	rng     *rand.Rand
 	// Orders is the number of orders that leaders have executed, by kind. Heartbeats is the number of reports.
 	Orders     map[string]int
 	Heartbeats int
@@ -76,6 +83,8 @@ type Store struct {
 	Self  registration.Store
 	Stats cluster.StoreStats
 	Alive bool
+	// OtherCPU is the percentage of its cores that other processes use.
+	OtherCPU uint64
 	// RefusesSnapshots makes new peers on the store wait for their data while it is set.
 	RefusesSnapshots bool
 	died             time.Time
@@ -107,7 +116,7 @@ func New(cfg Config, n int) *Cluster {
 	}
 	c := &Cluster{
 		cfg: cfg, durable: make(map[string][]byte), now: time.Unix(1_000_000, 0), stores: make(map[uint64]*Store),
-		regions: make(map[uint64]*Region), Orders: make(map[string]int),
+		regions: make(map[uint64]*Region), Orders: make(map[string]int), rng: rand.New(rand.NewPCG(cfg.Seed, 0)),
 	}
 	c.load()
 	first := &metapb.Region{
@@ -148,6 +157,7 @@ func (c *Cluster) JoinAt(id, killed uint64) {
 }
 
 func (c *Cluster) join(s *Store) {
+	s.Self.Load.Cores = c.cfg.Cores
 	c.stores[s.Meta.Id] = s
 	c.save(c.Term.PutStore(s.Meta, s.Self, c.moment()))
 	c.at(0, func() { c.storeBeat(s) })
@@ -167,6 +177,9 @@ func (c *Cluster) Regions() []*Region {
 	}
 	return list
 }
+
+// SetBandwidth changes Config.Bandwidth for later snapshots.
+func (c *Cluster) SetBandwidth(bytesPerSecond float64) { c.cfg.Bandwidth = bytesPerSecond }
 
 // Now returns the virtual time.
 func (c *Cluster) Now() time.Time { return c.now }
@@ -353,6 +366,7 @@ func (c *Cluster) storeBeat(s *Store) {
 		return
 	}
 	if known := c.Term.Cluster.Store(s.Meta.Id); known != nil && known.Meta.State != metapb.StoreState_Tombstone {
+		c.measure(s)
 		stats := s.Stats
 		stats.RegionCount = uint32(c.Term.Cluster.Tally(s.Meta.Id).Regions)
 		_, _ = c.Term.StoreHeartbeat(s.Meta.Id, stats, s.Self, c.moment())
@@ -384,7 +398,7 @@ func (c *Cluster) report(r *Region) {
 	if leader == nil || !c.stores[leader.StoreId].Alive || c.cfg.LoseReport != nil && c.cfg.LoseReport(r.Meta.Id) {
 		return
 	}
-	hb := &cluster.Region{Meta: r.Meta, Leader: leader, Term: r.Term, Load: r.Load, Pending: r.pending}
+	hb := &cluster.Region{Meta: r.Meta, Leader: leader, Term: r.Term, Load: c.loadOf(r), Pending: r.pending}
 	for _, p := range r.Meta.Peers {
 		if s := c.stores[p.StoreId]; !s.Alive && c.now.Sub(s.died) > downAfter {
 			hb.Down = append(hb.Down, cluster.DownPeer{Peer: p, Seconds: uint64(c.now.Sub(s.died).Seconds())})

@@ -134,7 +134,7 @@ func (c *Coordinator) newBalancer(name string, now time.Time) balancer {
 	case api.BalanceRegion:
 		return balanceRegion{}
 	case api.HotRegion:
-		return &hotRegion{}
+		return hotRegion{}
 	case api.EvictLeader:
 		return evictLeader{}
 	case api.GrantLeader:
@@ -213,6 +213,8 @@ func (c *Coordinator) sheds(store uint64) Filter {
 			return TooFull
 		case s.Stats.IsStopping:
 			return Stopping
+		case c.holdsBack(s):
+			return Stalling
 		}
 	}
 	for _, w := range c.workers {

@@ -133,7 +133,7 @@ func (j *job) betterLeader(r *cluster.Region, from *cluster.Store) *cluster.Stor
 			best = s
 		}
 	}
-	if best == nil || !j.evensLeaders(from, best, r) {
+	if best == nil || !j.evensLeaders(from, best, r) || j.keepsLeader(r, from, best) {
 		return nil
 	}
 	return best
@@ -150,7 +150,7 @@ func (j *job) leaderTo(to *cluster.Store) bool {
 			!slices.ContainsFunc(j.canLead(r), func(p *metapb.Peer) bool { return p.StoreId == to.ID() }) {
 			continue
 		}
-		if j.evensLeaders(from, to, r) {
+		if j.evensLeaders(from, to, r) && !j.keepsLeader(r, from, to) {
 			return j.add(transfer("balance-leader", operator.Low, operator.Leader, r, to.ID()))
 		}
 	}
@@ -241,7 +241,7 @@ func (j *job) regionFrom(r *cluster.Region, from *cluster.Store, targets []*clus
 		if !j.evens(from, to, r) {
 			return false // the following stores are fuller
 		}
-		if r.OnStore(to.ID()) != nil {
+		if r.OnStore(to.ID()) != nil || j.keepsPeer(r, from, to) {
 			continue
 		}
 		if !j.ctl.MayAdd(to.ID(), r, j.now) {

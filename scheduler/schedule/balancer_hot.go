@@ -2,222 +2,212 @@ package schedule
 
 import (
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
 )
 
-// hotRegion spreads traffic. It moves a hot region from the store with the most traffic to another store, if
-// this makes the two more equal. Reads move with the leader, writes with any peer.
-type hotRegion struct{ turn int }
+// hotRegion spreads the load (load.go). In each round it relieves the busiest store that it can relieve, in
+// the cheapest way: it transfers a leadership, or else moves a peer, or else splits a region (hot_split.go).
+type hotRegion struct{}
 
-const (
-	// A store is hot if it has more than hotShare times the average traffic. A hot region moves only if the
-	// difference between the two stores is more than hotGain times the region's traffic.
-	hotShare = 1.15
-	hotGain  = 1.2
-	// hotCandidates is the number of a store's hot regions that are examined.
-	hotCandidates = 256
-)
+// hotCandidates is the number of a store's hot regions that one round examines.
+const hotCandidates = 256
 
-// HotChoice is a store that was examined for moving hot regions.
-type HotChoice struct {
-	What  HotEvent
-	Store uint64
-}
-
-// HotEvent is the result of examining a store.
-type HotEvent uint8
-
-// The results. ReadSource and WriteSource: the store with the most traffic is hot. ReadEven and WriteEven: it
-// is not. The others: the store was chosen as the target of a hot region.
-const (
-	ReadSource HotEvent = iota
-	ReadEven
-	ReadLeaderTarget
-	ReadPeerTarget
-	WriteSource
-	WriteEven
-	WritePeerTarget
-	HotEvents // the number of results
-)
-
-// String returns the result's name as in PD's metrics.
-func (e HotEvent) String() string {
-	return [...]string{
-		"src-store-succ-read-leader", "src-store-failed-read-leader", "dst-store-succ-read-leader",
-		"dst-store-succ-read-peer",
-		"src-store-succ-write-peer", "src-store-failed-write-peer", "dst-store-succ-write-peer",
-	}[e]
-}
-
-func (h *hotRegion) schedule(j *job) {
-	if j.ctl.Room(operator.HotRegion) < max(1, j.cfg.HotRegionScheduleLimit) {
-		j.idle("hot regions are on their way: what they change is waited for")
+func (hotRegion) schedule(j *job) {
+	j.hotMoves.dropOld(j.now)
+	if j.ctl.Room(operator.HotRegion) <= 0 {
+		j.idle("there are as many operators for hot regions as may be (hot-region-schedule-limit)")
 		return
 	}
-	h.turn++
-	for i := range 2 {
-		if (h.turn+i)%2 == 0 {
-			j.coolReads()
-		} else {
-			j.coolWrites()
+	if j.gathers(j.now) {
+		j.idle("gather-leader keeps the leaders together")
+		return
+	}
+	j.idle("no store has much more load than the others, or moving its hot regions would not help")
+	l := j.loads(j.now)
+	for i, s := range l.stores {
+		if !j.hasHotRegions(s) || j.hotMoves.arriveAt(s) {
+			continue
+		}
+		p := j.reliefOf(s, l, j.now)
+		if len(p.targets) > 0 {
+			j.noteSource(s, ReadSource, WriteSource)
+			j.relieve(p)
+		} else if i == 0 {
+			j.noteSource(s, ReadEven, WriteEven)
 		}
 		if j.done > 0 {
 			return
 		}
 	}
-	if j.w.idleReason == "" {
-		j.idle("no store serves much more than the others, or moving its hot regions would not help")
+}
+
+// noteSource counts the event that fits most of a store's traffic.
+func (j *job) noteSource(s *cluster.Store, read, write HotEvent) {
+	if t := j.cl.Tally(s.ID()); t.Read.Bytes > t.Write.Bytes {
+		j.choices.noteHot(read, s)
+	} else {
+		j.choices.noteHot(write, s)
 	}
 }
 
-// hottestStore returns the store with the most traffic; ok is true if it is hot. It counts the result as one
-// of the two events, but counts nothing if there is no traffic.
-func (j *job) hottestStore(flow func(*cluster.Store) int64, hot, even HotEvent) (most *cluster.Store, ok bool) {
-	sum, n := int64(0), int64(0)
-	for _, s := range j.alive() {
-		f := flow(s)
-		sum += f
-		n++
-		if most == nil || f > flow(most) {
-			most = s
-		}
-	}
-	if sum == 0 {
-		return most, false
-	}
-	if float64(flow(most)) > hotShare*float64(sum)/float64(n) {
-		j.choices.noteHot(hot, most)
-		return most, true
-	}
-	j.choices.noteHot(even, most)
-	return most, false
-}
-
-func (c *Coordinator) readFlow(s *cluster.Store) int64  { return c.cl.Tally(s.ID()).Read.Bytes }
-func (c *Coordinator) writeFlow(s *cluster.Store) int64 { return c.cl.Tally(s.ID()).Write.Bytes }
-
-// hot reports whether a region with this heat has had much traffic for long enough.
-func (c *Coordinator) hot(heat uint8) bool {
-	return int(heat) >= max(1, c.cfg.HotRegionCacheHitsThreshold)
-}
-
-// gain returns the improvement of the balance if traffic moves from one store to another; 0 or less means
-// none.
-func gain(from, to, rate int64) int64 {
-	if float64(from-to) <= hotGain*float64(rate) {
-		return 0
-	}
-	return min(rate, from-to-rate)
-}
-
-func (j *job) coolReads() {
-	from, hot := j.hottestStore(j.readFlow, ReadSource, ReadEven)
-	if !hot || j.gathers(j.now) {
+func (j *job) relieve(p *relief) {
+	p.regions = j.hottest(p.from, j.rng.below(j.cl.CountOn(p.from.ID(), cluster.Costly)))
+	m, ok := p.bestMove()
+	if !ok {
+		j.splitHot(p)
 		return
 	}
-	var region *cluster.Region
-	var target *cluster.Store
-	most := int64(0)
-	for _, r := range j.hottest(from.ID(), cluster.ReadHot) {
-		for _, p := range j.canLead(r) {
-			s := j.cl.Store(p.StoreId)
-			if s == nil || s == from || !j.leads(s) {
-				continue
-			}
-			if g := gain(j.readFlow(from), j.readFlow(s), int64(r.Flow.Read.Bytes)); g > most {
-				region, target, most = r, s, g
-			}
-		}
-	}
-	if region != nil {
-		op := transfer("hot-read", operator.Medium, operator.HotRegion, region, target.ID())
-		op.Brief = "transfer hot read leader" + op.Brief[len("transfer leader"):]
-		if j.add(op) {
-			j.choices.noteHot(ReadLeaderTarget, target)
-		}
-		return
-	}
-	j.moveHot(from, cluster.ReadHot, "hot-read", func(r *cluster.Region) int64 { return int64(r.Flow.Read.Bytes) },
-		j.readFlow)
-}
-
-func (j *job) coolWrites() {
-	if from, hot := j.hottestStore(j.writeFlow, WriteSource, WriteEven); hot {
-		j.moveHot(from, cluster.WriteHot, "hot-write", func(r *cluster.Region) int64 { return int64(r.Flow.Write.Bytes) },
-			j.writeFlow)
-	}
-}
-
-// moveHot moves a hot region's peer from a store to the one where its traffic improves the balance most.
-func (j *job) moveHot(from *cluster.Store, role cluster.Role, desc string, rate func(*cluster.Region) int64,
-	flow func(*cluster.Store) int64,
-) {
-	var region *cluster.Region
-	var target *cluster.Store
-	most := int64(0)
-	for _, r := range j.hottest(from.ID(), role) {
-		rules := j.rules.For(r.Meta.StartKey)
-		for _, s := range j.alive() {
-			if r.OnStore(s.ID()) != nil {
-				continue
-			}
-			if g := gain(flow(from), flow(s), rate(r)); g > most && j.takes(s, r) && j.settled(r) &&
-				j.asGood(r, rules, from, s) {
-				region, target, most = r, s, g
-			}
-		}
-	}
-	if region == nil {
-		return
-	}
-	op, err := j.move(desc, operator.HotRegion, operator.Medium, region, from.ID(), target.ID())
+	op, event, err := j.hotOperator(m)
 	if err != nil {
 		j.idle("%s", err.Error())
 		return
 	}
-	if role == cluster.ReadHot && region.LeaderStore() == from.ID() {
-		opts := j.options()
-		opts.Lead = target.ID() // reads move with the leader
-		targets := present(region)
-		for i := range targets {
-			if targets[i].Store == from.ID() {
-				targets[i].Store = target.ID()
-			}
-		}
-		steps, err := operator.Build(region, targets, opts)
-		if err != nil {
-			return
-		}
-		op = operator.New(desc, fmt.Sprintf("mv peer: store [%d] to [%d]", from.ID(), target.ID()), operator.HotRegion,
-			operator.Medium, region, steps...)
-	}
-	if j.add(op) {
-		j.choices.noteHot(map[cluster.Role]HotEvent{cluster.ReadHot: ReadPeerTarget, cluster.WriteHot: WritePeerTarget}[role],
-			target)
+	added := j.add(op)
+	if added {
+		j.hotMoves.note(m, j.now)
+		j.choices.noteHot(event, m.to)
 	}
 }
 
-// hottest returns the regions that have been hot on a store for long enough, and still have traffic. The
-// averages of a region stay high for many minutes after its load has ended, and a move would then gain
-// nothing.
-func (j *job) hottest(store uint64, role cluster.Role) []*cluster.Region {
-	var list []*cluster.Region
-	n := j.cl.CountOn(store, role)
-	from := 0
-	if n > hotCandidates {
-		from = j.rng.below(n)
-	}
+// hot reports whether a region with this heat has had much load for long enough.
+func (c *Coordinator) hot(heat uint8) bool {
+	return int(heat) >= max(1, c.cfg.HotRegionCacheHitsThreshold)
+}
+
+// hottest returns regions whose peers on a store cost much, from a position in the store's index on.
+func (c *Coordinator) hottest(s *cluster.Store, first int) (list []*cluster.Region) {
+	n := c.cl.CountOn(s.ID(), cluster.Costly)
 	for i := range min(n, hotCandidates) {
-		r := j.cl.RegionOn(store, role, (from+i)%n)
-		heat, latest := r.Flow.WriteHeat, r.Load.BytesWritten+r.Load.KeysWritten
-		if role == cluster.ReadHot {
-			heat, latest = r.Flow.ReadHeat, r.Load.BytesRead+r.Load.KeysRead
-		}
-		if j.hot(heat) && latest > 0 && !j.ctl.Has(r.ID()) {
+		r := c.cl.RegionOn(s.ID(), cluster.Costly, (first+i)%n)
+		if 10*r.CostOn(s.ID()) >= r.Cost.Leadership() { // a follower of a region with mostly reads costs little
 			list = append(list, r)
 		}
 	}
 	return list
+}
+
+// relief is the search for a way to take load from one store, the source. It changes nothing, so explanations
+// use it too.
+type relief struct {
+	*Coordinator
+	now     time.Time
+	loads   *loads
+	from    *cluster.Store
+	targets []*cluster.Store
+	regions []*cluster.Region
+}
+
+func (c *Coordinator) reliefOf(from *cluster.Store, l *loads, now time.Time) *relief {
+	return &relief{Coordinator: c, now: now, loads: l, from: from, targets: l.targets(from)}
+}
+
+// bestMove returns the possible transfer that gains most or, without one, the best move of a peer.
+func (p *relief) bestMove() (best hotMove, ok bool) {
+	most := 0.0
+	for _, transfers := range []bool{true, false} {
+		for _, r := range p.regions {
+			m, gain := p.bestMoveOf(r, transfers, most)
+			if gain > most {
+				best, most = m, gain
+			}
+		}
+		if most > 0 {
+			return best, true
+		}
+	}
+	return best, false
+}
+
+// bestMoveOf returns a region's move of one kind to the least loaded target that can take it, if the move
+// gains more than least.
+func (p *relief) bestMoveOf(r *cluster.Region, transfers bool, least float64) (hotMove, float64) {
+	if !p.hot(r.Cost.Heat) || p.ctl.Has(r.ID()) {
+		return hotMove{}, 0
+	}
+	for _, to := range p.targets {
+		m := p.moveTo(r, to)
+		if m.isTransfer() != transfers {
+			continue
+		}
+		gain := p.loads.gain(p.from, to, m.cost)
+		if gain <= least {
+			break // the following targets have more load
+		}
+		if p.hindrance(m) == "" {
+			return m, gain
+		}
+	}
+	return hotMove{}, 0
+}
+
+// moveTo returns the move of a region from the source to a store. Its cost is 0 if both stores follow.
+func (p *relief) moveTo(r *cluster.Region, to *cluster.Store) hotMove {
+	m := hotMove{region: r, from: p.from, to: to, cost: r.CostOn(p.from.ID())}
+	if m.isTransfer() {
+		m.cost -= r.Cost.Replica()
+	}
+	return m
+}
+
+// hindrance returns the reason why a move is impossible now; empty if it is possible.
+func (p *relief) hindrance(m hotMove) string {
+	r := m.region
+	leads := r.LeaderStore() == m.from.ID()
+	switch {
+	case p.ctl.Has(r.ID()):
+		return "the region has an operator already"
+	case !p.hot(r.Cost.Heat):
+		return "the load has not lasted long enough yet (hot-region-cache-hits-threshold)"
+	case p.hotMoves.forbid(r, m.to, p.now):
+		return "the region was moved for its load a short time ago"
+	case leads && p.granted(m.from.ID()):
+		return "the busy store keeps all its leaders (grant-leader)"
+	case leads && p.mayLead(m.to, p.now) != Open:
+		return p.mayLead(m.to, p.now).says(m.to)
+	case !m.isTransfer():
+		return p.copyHindrance(m)
+	case !slices.Contains(p.canLead(r), r.OnStore(m.to.ID())):
+		return "the replica there has not caught up, or the placement rules do not let it lead"
+	}
+	return ""
+}
+
+// copyHindrance is the part of hindrance for the move of a peer.
+func (p *relief) copyHindrance(m hotMove) string {
+	r := m.region
+	switch filter := p.mayTake(m.to, r, p.now); {
+	case p.loads.cost[m.from.ID()] < worthCopying || p.loads.of(m.to) > underloaded*p.loads.of(m.from):
+		return "the difference is too small to copy data for it"
+	case filter != Open:
+		return filter.says(m.to)
+	case !p.hasSpace(m.to):
+		return "its disk is filling up (high-space-ratio), or its region weight is 0"
+	case !p.ctl.MayRemove(m.from.ID(), r, p.now):
+		return "the busy store has reached its limit of peers a minute (store limit remove-peer)"
+	case !p.settled(r):
+		return "the region's replicas need a repair first"
+	case !p.asGood(r, p.rules.For(r.Meta.StartKey), m.from, m.to):
+		return "the placement rules prefer the present store"
+	}
+	return ""
+}
+
+// hotOperator creates the operator for a move, and returns the event that counts its target.
+func (c *Coordinator) hotOperator(m hotMove) (*operator.Operator, HotEvent, error) {
+	r, from, to := m.region, m.from.ID(), m.to.ID()
+	traffic, asLeader, asPeer := "write", WriteLeaderTarget, WritePeerTarget
+	if r.Cost.Read > r.Cost.Write && r.LeaderStore() == from {
+		traffic, asLeader, asPeer = "read", ReadLeaderTarget, ReadPeerTarget
+	}
+	if m.isTransfer() {
+		op := transfer("hot-"+traffic, operator.Medium, operator.HotRegion, r, to)
+		op.Brief = fmt.Sprintf("transfer hot %s leader: store %d to %d", traffic, from, to)
+		return op, asLeader, nil
+	}
+	op, err := c.move("hot-"+traffic, operator.HotRegion, operator.Medium, r, from, to)
+	return op, asPeer, err
 }

@@ -72,7 +72,7 @@ func (grantLeader) schedule(j *job) {
 
 // evictSlow moves all leaders away from a store that reports itself as slow. It does so only after the store
 // has reported this for some time, and only for one store: if several stores are slow, the cause is not one
-// store.
+// store. It also keeps the leaders off stores that stall (stalls.go).
 type evictSlow struct {
 	store, suspect uint64
 	since          time.Time
@@ -84,6 +84,11 @@ const (
 )
 
 func (e *evictSlow) schedule(j *job) {
+	e.evictByScore(j)
+	j.evictStalling()
+}
+
+func (e *evictSlow) evictByScore(j *job) {
 	if e.store != 0 {
 		s := j.cl.Store(e.store)
 		if s == nil || s.Stats.SlowScore <= wellScore || s.Meta.State != 0 {

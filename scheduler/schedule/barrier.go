@@ -31,10 +31,11 @@ const (
 	Isolation
 	SnapshotsStuck
 	Stopping
+	Stalling
 )
 
-// String returns the reason's name in PD's dashboards. Granted, SnapshotsStuck and Stopping exist only in
-// Shoal.
+// String returns the reason's name in PD's dashboards. Granted, SnapshotsStuck, Stopping and Stalling exist
+// only in Shoal.
 func (b Filter) String() string {
 	return [...]string{
 		"store-state-ok-filter", "store-state-disconnect-filter", "store-state-down-filter", "store-state-offline-filter",
@@ -44,7 +45,7 @@ func (b Filter) String() string {
 		"store-state-exceed-add-limit-filter", "store-state-exceed-remove-limit-filter", "store-state-reject-leader-filter",
 		"store-state-slow-filter",
 		"store-state-grant-leader-filter", "label-constraint-filter", "isolation-filter",
-		"store-state-snapshots-stuck-filter", "store-state-stopping-filter",
+		"store-state-snapshots-stuck-filter", "store-state-stopping-filter", "store-state-stalling-filter",
 	}[b]
 }
 
@@ -90,6 +91,8 @@ func (b Filter) says(s *cluster.Store) string {
 		return "peers were added there not long ago and never got their snapshots; it is the last choice"
 	case Stopping:
 		return "it is stopping"
+	case Stalling:
+		return "it stalls repeatedly"
 	case Open:
 	}
 	return ""

@@ -47,14 +47,17 @@ func (c *Coordinator) PauseMerges(until time.Time) { c.mergesPaused = until }
 func (c *Coordinator) MergesPausedUntil() time.Time { return c.mergesPaused }
 
 // checkMerge merges a very small region with a neighbour, unless one of them was split recently or they have
-// much traffic. So regions that were split because of their load are merged again when the load is gone.
+// much traffic. The parts of a split for load need not be small: they are merged again when the load is gone.
 func (c *Coordinator) checkMerge(r *cluster.Region, now time.Time) {
 	if now.Before(c.mergesPaused) {
 		return
 	}
 	interval := time.Duration(c.cfg.SplitMergeInterval)
 	if c.cfg.MaxMergeRegionSize == 0 || c.cfg.MergeScheduleLimit == 0 || now.Sub(c.born) < interval || !c.Prepared(now) ||
-		c.ctl.Room(operator.MergeRegions) < 2 || c.ctl.Has(r.ID()) || !c.small(r) || !c.mergeable(r, now) {
+		c.ctl.Room(operator.MergeRegions) < 2 || c.ctl.Has(r.ID()) {
+		return
+	}
+	if !c.small(r) && !c.hotBoundaries[string(r.Meta.EndKey)] || !c.mergeable(r, now) {
 		return
 	}
 	var best *cluster.Region
@@ -80,10 +83,11 @@ func (c *Coordinator) small(r *cluster.Region) bool {
 	return r.Load.Size <= size && r.Load.Keys <= keys
 }
 
-// mergeable reports whether a region is healthy and has not changed for some time.
+// mergeable reports whether a region is healthy, has not changed for some time, and is not needed to spread
+// the load.
 func (c *Coordinator) mergeable(r *cluster.Region, now time.Time) bool {
 	at, split := c.split[r.ID()]
-	return (!split || now.Sub(at) >= time.Duration(c.cfg.SplitMergeInterval)) && c.settled(r)
+	return (!split || now.Sub(at) >= time.Duration(c.cfg.SplitMergeInterval)) && !c.needsItsBoundaries(r) && c.settled(r)
 }
 
 // busy reports whether two regions have too much traffic to be merged.
@@ -98,16 +102,18 @@ func busy(a, b *cluster.Region) bool {
 // fits reports whether two neighbours may be merged: the same rules apply to both, and the result is far
 // below the size at which regions are split.
 func (c *Coordinator) fits(a, b *cluster.Region) bool {
-	size, keys := c.cfg.Small()
-	if a.Load.Size+b.Load.Size > maxMergedFactor*size || a.Load.Keys+b.Load.Keys > maxMergedFactor*keys {
-		return false
-	}
 	if c.nearSplit(b, a.Load.Size+b.Load.Size, a.Load.Keys+b.Load.Keys) {
 		return false
 	}
 	left, right := a, b
 	if string(b.Meta.EndKey) == string(a.Meta.StartKey) && len(a.Meta.StartKey) > 0 {
 		left, right = b, a
+	}
+	size, keys := c.cfg.Small()
+	staysSmall := c.small(a) && a.Load.Size+b.Load.Size <= maxMergedFactor*size &&
+		a.Load.Keys+b.Load.Keys <= maxMergedFactor*keys
+	if !staysSmall && !c.hotBoundaries[string(left.Meta.EndKey)] {
+		return false
 	}
 	return len(c.divisions(left.Meta.StartKey, right.Meta.EndKey)) == 0 &&
 		len(left.Meta.Peers) == len(right.Meta.Peers)

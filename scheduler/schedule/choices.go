@@ -65,3 +65,36 @@ func (j *job) takes(s *cluster.Store, r *cluster.Region) bool {
 func (j *job) leads(s *cluster.Store) bool {
 	return j.choices.target(j.w.cfg.Name, j.mayLead(s, j.now), s.ID())
 }
+
+// HotChoice is a store that was examined for moving hot regions.
+type HotChoice struct {
+	What  HotEvent
+	Store uint64
+}
+
+// HotEvent is the result of examining a store.
+type HotEvent uint8
+
+// The results. ReadSource and WriteSource: the store has too much load, mostly from reads or from writes.
+// ReadEven and WriteEven: even the busiest store has not. The others: the store was chosen as a target.
+const (
+	ReadSource HotEvent = iota
+	ReadEven
+	ReadLeaderTarget
+	ReadPeerTarget
+	WriteSource
+	WriteEven
+	WritePeerTarget
+	WriteLeaderTarget
+	HotEvents // the number of results
+)
+
+// String returns the result's name as in PD's metrics.
+func (e HotEvent) String() string {
+	return [...]string{
+		"src-store-succ-read-leader", "src-store-failed-read-leader", "dst-store-succ-read-leader",
+		"dst-store-succ-read-peer",
+		"src-store-succ-write-peer", "src-store-failed-write-peer", "dst-store-succ-write-peer",
+		"dst-store-succ-write-leader",
+	}[e]
+}

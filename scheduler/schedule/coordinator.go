@@ -4,7 +4,7 @@
 // A Coordinator examines the cluster in two ways. Checkers examine one region at a time, at each of its
 // heartbeats and in a patrol over all regions: they compare it with the placement rules, and find regions
 // that are too small (check_*.go). Balancers examine stores, each at its own interval, which becomes longer
-// while there is nothing to do: they spread leaders, regions and traffic, and move all leaders away from a
+// while there is nothing to do: they spread leaders, regions and load, and move all leaders away from a
 // store (balancer_*.go). Both create operators, which package operator executes within limits.
 //
 // Decisions depend only on the view of the cluster, the configuration, the time, and a seeded stream of
@@ -58,7 +58,10 @@ type Coordinator struct {
 	// snapshots records the peers that wait for snapshots.
 	snapshots snapshotWaits
 	// weakest has the regions whose repair comes first.
-	weakest weakest
+	weakest  weakest
+	hotMoves hotMoves
+	// hotBoundaries are the keys at which this term has split regions for their load.
+	hotBoundaries map[string]bool
 	// cursor is the position of the patrol. lap is when it began, and how long the previous one took.
 	cursor []byte
 	lap    patrolTime
@@ -98,6 +101,7 @@ func New(cl *cluster.Cluster, opts Options) *Coordinator {
 		cl: cl, ctl: operator.NewController(cl), newID: opts.NewID, rng: random{opts.Seed}, born: opts.Now,
 		reasons: newReasons(), scatter: make(scatterGroups), choices: newChoices(), split: make(map[uint64]time.Time),
 		snapshots: newSnapshotWaits(), boundary: opts.CheckBoundary, divided: opts.Divided,
+		hotMoves: hotMoves{left: make(map[uint64][]departure)}, hotBoundaries: make(map[string]bool),
 	}
 	if c.boundary == nil {
 		c.boundary = func([]byte) error { return nil }
@@ -180,10 +184,12 @@ func (c *Coordinator) Heartbeat(r *cluster.Region, grown bool, change cluster.Ch
 	for _, gone := range change.Overlapped {
 		c.ctl.Gone(gone.ID(), now)
 		c.forget(gone.ID())
+		c.forgetBoundaries(gone, r)
 	}
 	c.noteWaits(r, now)
 	if grown {
 		c.split[r.ID()] = now
+		delete(c.hotMoves.left, r.ID()) // a part may fit where the whole did not
 	}
 	if command := c.ctl.Judge(r, now); command != nil {
 		if op := c.urgent(r, now); op == nil || c.ctl.Add(now, op) != nil {

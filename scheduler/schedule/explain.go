@@ -35,6 +35,7 @@ var remedies = []struct{ word, do string }{
 		"let stores be drained: `shoal ctl config set enable-replace-offline-replica true`",
 	},
 	{"enable-remove-extra-replica", "let replicas be removed: `shoal ctl config set enable-remove-extra-replica true`"},
+	{"it stalls", StallRemedy},
 	{"lost its majority", "start the stores that do not report"},
 	{"it is Disconnected", "start the stores that do not report, or another one"},
 	{"it is Down", "start the stores that do not report, or another one"},

@@ -17,24 +17,26 @@ import (
 // maxWaitingShown is the maximum number of different reasons that are shown for waiting regions.
 const maxWaitingShown = 5
 
+const loadComesFirst = ". Hot regions stay where they are if a move would make the load uneven"
+
 // ExplainBalance explains whether the stores are balanced and, if not, why nothing moves.
 func (c *Coordinator) ExplainBalance(now time.Time) api.BalanceExplanation {
 	e := api.BalanceExplanation{Findings: c.standstill(now), InFlight: c.kindCounts()}
+	l := c.loads(now)
 	for _, s := range c.alive() {
-		t := c.cl.Tally(s.ID())
-		e.Stores = append(e.Stores, api.StoreStanding{
-			Store: s.ID(), State: s.State(now).String(), Leaders: t.Leaders, Regions: t.Regions,
-			LeaderScore: c.leaderScore(s, 0), RegionScore: c.regionScore(s, 0), Used: s.Used(),
-			NoLeader: c.mayLead(s, now).says(s), NoRegion: c.mayTake(s, &cluster.Region{}, now).says(s),
-		})
+		e.Stores = append(e.Stores, c.standing(s, l, now))
 	}
+	load, even := c.loadGap(l, now)
+	e.LoadUneven = !even
 	leaders, even := c.leaderGap(now)
 	e.LeadersEven = even
 	regions, even := c.regionGap(now)
 	e.RegionsEven = even
 	e.Findings = append(e.Findings, leaders...)
 	e.Findings = append(e.Findings, regions...)
-	e.Findings = append(e.Findings, c.schedulerFindings(now, e.LeadersEven, e.RegionsEven)...)
+	e.Findings = append(e.Findings, load...)
+	e.Findings = append(e.Findings, c.stallFindings()...)
+	e.Findings = append(e.Findings, c.schedulerFindings(now, &e)...)
 	e.Findings = append(e.Findings, c.storeFindings(now)...)
 	for _, s := range c.cl.Stores() {
 		if s.State(now) == cluster.Offline {
@@ -45,6 +47,23 @@ func (c *Coordinator) ExplainBalance(now time.Time) api.BalanceExplanation {
 	}
 	e.Findings = append(e.Findings, c.waiting()...)
 	return e
+}
+
+func (c *Coordinator) standing(s *cluster.Store, l *loads, now time.Time) api.StoreStanding {
+	t := c.cl.Tally(s.ID())
+	standing := api.StoreStanding{
+		Store: s.ID(), State: s.State(now).String(), Leaders: t.Leaders, Regions: t.Regions,
+		LeaderScore: c.leaderScore(s, 0), RegionScore: c.regionScore(s, 0), Used: s.Used(),
+		NoLeader: c.mayLead(s, now).says(s), NoRegion: c.mayTake(s, &cluster.Region{}, now).says(s),
+	}
+	if s.State(now) != cluster.Up {
+		return standing
+	}
+	standing.CPU, standing.ShortOfCPU = float64(s.Stats.CPU)/100, s.ShortOfCPU()
+	if l.mean > 0 {
+		standing.Load = l.of(s) / l.mean
+	}
+	return standing
 }
 
 // storeFindings returns the findings about stores that do not report.
@@ -111,6 +130,8 @@ func (c *Coordinator) leaderGap(now time.Time) ([]api.Finding, bool) {
 		f.Do = fmt.Sprintf("take that back: `shoal ctl balancer remove grant-leader-scheduler-%d`", from.ID())
 	case c.cl.CountOn(to.ID(), cluster.Follows) == 0:
 		f.Text += fmt.Sprintf(". Store %d has no replica that could lead: regions must come to it first", to.ID())
+	case c.hasHotRegions(from) && c.balancesLoad(now):
+		f.Text += loadComesFirst
 	}
 	return []api.Finding{f}, false
 }
@@ -169,6 +190,8 @@ func (c *Coordinator) regionGap(now time.Time) ([]api.Finding, bool) {
 		f.Text += fmt.Sprintf(". From store %d as many peers have gone as may in a minute (store limit remove-peer)",
 			from.ID())
 		f.Do = "wait, or let more go: " + fmt.Sprintf("`shoal ctl store limit %d 60`", from.ID())
+	case c.hasHotRegions(from) && c.balancesLoad(now):
+		f.Text += loadComesFirst
 	}
 	return []api.Finding{f}, false
 }
@@ -183,20 +206,20 @@ type balancerFacts struct {
 
 // schedulerFindings returns the findings about balancers, and about everything that prevents them from
 // working.
-func (c *Coordinator) schedulerFindings(now time.Time, leadersEven, regionsEven bool) (list []api.Finding) {
+func (c *Coordinator) schedulerFindings(now time.Time, e *api.BalanceExplanation) (list []api.Finding) {
 	usual := DefaultConfig()
 	for _, b := range []balancerFacts{
 		{
 			api.BalanceLeader, "leaders", "leader-schedule-limit", operator.Leader, c.cfg.LeaderScheduleLimit,
-			usual.LeaderScheduleLimit, leadersEven,
+			usual.LeaderScheduleLimit, e.LeadersEven,
 		},
 		{
 			api.BalanceRegion, "regions", "region-schedule-limit", operator.Region, c.cfg.RegionScheduleLimit,
-			usual.RegionScheduleLimit, regionsEven,
+			usual.RegionScheduleLimit, e.RegionsEven,
 		},
 		{
-			api.HotRegion, "traffic", "hot-region-schedule-limit", operator.HotRegion, c.cfg.HotRegionScheduleLimit,
-			usual.HotRegionScheduleLimit, true,
+			api.HotRegion, "load", "hot-region-schedule-limit", operator.HotRegion, c.cfg.HotRegionScheduleLimit,
+			usual.HotRegionScheduleLimit, !e.LoadUneven,
 		},
 	} {
 		list = append(list, c.balancerFinding(b, now)...)
@@ -248,7 +271,7 @@ func (c *Coordinator) balancerFinding(b balancerFacts, now time.Time) []api.Find
 	case b.limit == 0:
 		f.Text = fmt.Sprintf("Nothing evens out %s: %s is 0", b.what, b.item)
 		f.Do = fmt.Sprintf("raise it: `shoal ctl config set %s %d`", b.item, b.usual)
-	case b.even || c.cfg.HaltScheduling:
+	case b.even || c.cfg.HaltScheduling || b.kind == operator.HotRegion: // loadGap has the reasons
 		return nil
 	case c.ctl.Room(b.kind) <= 0:
 		f.Text = fmt.Sprintf("As many %s are being moved as may be: %s is %d", b.what, b.item, b.limit)

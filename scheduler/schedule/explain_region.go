@@ -319,6 +319,8 @@ func (k *ruleCheck) staysSmall() (why string, until time.Time) {
 		return "merge-schedule-limit is 0", until
 	case k.now.Sub(k.born) < interval:
 		return fmt.Sprintf("the scheduler has not led for split-merge-interval (%s) yet", interval), k.born.Add(interval)
+	case k.needsItsBoundaries(k.r):
+		return "its load could make a store short of CPU", until
 	case split && k.now.Sub(at) < interval:
 		return fmt.Sprintf("it was split off less than split-merge-interval (%s) ago", interval), at.Add(interval)
 	case !k.settled(k.r):
@@ -339,7 +341,7 @@ func (k *ruleCheck) staysSmall() (why string, until time.Time) {
 			whys = append(whys, fmt.Sprintf("region %d is not well, or being changed", n.ID()))
 		case !k.fits(k.r, n):
 			whys = append(whys, fmt.Sprintf("with region %d it would be too large, or other placement rules hold there", n.ID()))
-		case busy(k.r, n):
+		case busy(k.r, n) || k.needsItsBoundaries(n):
 			whys = append(whys, fmt.Sprintf("it and region %d have much traffic", n.ID()))
 		default:
 			return "", until

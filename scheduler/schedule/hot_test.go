@@ -103,9 +103,9 @@ func TestIdleRegionsAreNotMovedAsHot(t *testing.T) {
 	}
 	load(40 * mebibyte)
 	c.Run(2*time.Minute, nil)
+	require.True(t, c.Term.Schedule.ExplainBalance(c.Now()).LoadUneven)
 	load(0)
 	c.Run(5*time.Minute, nil)
-	require.NotZero(t, c.Term.Schedule.HotChoices()[schedule.HotChoice{What: schedule.ReadSource, Store: 1}])
 	for _, rec := range append(c.Term.Schedule.Operators().History(0), c.Term.Schedule.Operators().Running()...) {
 		require.NotEqual(t, operator.HotRegion, rec.Kind, rec.Brief)
 	}

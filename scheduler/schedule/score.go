@@ -65,12 +65,8 @@ func (c *Coordinator) regionTolerance(from *cluster.Store) float64 {
 	return most * average / max(from.Tuning.RegionWeight, leastWeight)
 }
 
-// evensLeaders is evens for a leader. A region with many reads does not move to a store that would then serve
-// more reads than the source does now: balance-hot-region would move it back (P7).
+// evensLeaders is evens for a leader.
 func (c *Coordinator) evensLeaders(from, to *cluster.Store, r *cluster.Region) bool {
-	if c.hot(r.Flow.ReadHeat) && c.readFlow(to)+int64(r.Flow.Read.Bytes) > c.readFlow(from) {
-		return false
-	}
 	one := int64(1)
 	if c.cfg.LeaderSchedulePolicy == "size" {
 		one = r.Weight()
@@ -138,10 +134,11 @@ const (
 
 // tooFull reports whether a store has too little free space for more peers.
 func (c *Coordinator) tooFull(s *cluster.Store) bool {
-	if c.cl.Tally(s.ID()).Regions < aFew && s.Stats.Available > minFreeSpace {
-		return false
-	}
-	return s.Full() || s.Used() > c.cfg.LowSpaceRatio
+	return !c.nearlyEmpty(s) && (s.Full() || s.Used() > c.cfg.LowSpaceRatio)
+}
+
+func (c *Coordinator) nearlyEmpty(s *cluster.Store) bool {
+	return c.cl.Tally(s.ID()).Regions < aFew && s.Stats.Available > minFreeSpace
 }
 
 // mayLead returns the reason why a store cannot get a leader; Open if it can.
@@ -239,7 +236,11 @@ func (c *Coordinator) move(desc string, kind operator.Kind, priority operator.Pr
 			targets[i].Store = to
 		}
 	}
-	steps, err := operator.Build(r, targets, c.options())
+	opts := c.options()
+	if r.Cost.Hot() && r.LeaderStore() == from && c.sheds(to) == Open {
+		opts.Lead = to // the balancers expect the peer's whole cost there
+	}
+	steps, err := operator.Build(r, targets, opts)
 	if err != nil {
 		return nil, err
 	}

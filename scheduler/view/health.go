@@ -80,6 +80,7 @@ func Examine(l Leader, members []api.MemberHealth) api.Health {
 	e.damagedBlobs(v.Stores())
 	e.memory(v.Stores(), at.Now)
 	e.stuck(v, at.Now)
+	e.stalling(v.Stores(), at.Now)
 	all := processesOf(v.Stores(), members, at.Now)
 	e.logs(all)
 	e.nextStarts(all)

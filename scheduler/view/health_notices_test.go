@@ -123,3 +123,13 @@ func TestTwoSchedulersAreARisk(t *testing.T) {
 	require.Equal(t, api.Risk, h.Level)
 	require.Contains(t, h.Findings[0].Do, "add a third scheduler")
 }
+
+func TestHealthNamesAStoreThatStalls(t *testing.T) {
+	c := threeStores()
+	c.Store(2).Self.Load.Stalls = 3
+	c.Run(20*time.Second, nil)
+	require.Equal(t, "10 regions available; store 2 has stalled repeatedly", leader{c}.Health().Headline)
+	c.Store(2).Self.Load.SinceStall = time.Minute
+	c.Run(20*time.Second, nil)
+	require.Equal(t, api.Well, leader{c}.Health().Level)
+}

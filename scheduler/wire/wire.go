@@ -20,7 +20,7 @@ func Region(req *pdpb.RegionHeartbeatRequest) *cluster.Region {
 			Size: req.ApproximateSize, Keys: req.ApproximateKeys,
 			BytesWritten: req.BytesWritten, KeysWritten: req.KeysWritten,
 			BytesRead: req.BytesRead, KeysRead: req.KeysRead,
-			Seconds: seconds(req.Interval),
+			Reads: req.QueryStats.GetGet(), Seconds: seconds(req.Interval),
 		},
 	}
 	for _, down := range req.DownPeers {

@@ -1,0 +1,70 @@
+package schedule
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/shoal-kv/shoal/scheduler/cluster"
+	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
+)
+
+// A region that was moved for its load rests for hotRest, so that one that fails to move delays no other. It
+// does not return to the store that it left for noReturn, whatever its load does meanwhile (P7).
+const (
+	hotRest  = 30 * time.Second
+	noReturn = 10 * time.Minute
+)
+
+// hotMove takes a part of a region's cost to another store: the leadership if that store has a peer, and
+// otherwise a peer in its present role.
+type hotMove struct {
+	region   *cluster.Region
+	from, to *cluster.Store
+	cost     int64
+}
+
+func (m hotMove) isTransfer() bool { return m.region.OnStore(m.to.ID()) != nil }
+
+// hotMoves remembers the recent moves of balance-hot-region.
+type hotMoves struct {
+	inFlight []hotMove
+	// left has the stores that each region has left, the latest last.
+	left map[uint64][]departure
+}
+
+type departure struct {
+	store uint64
+	at    time.Time
+}
+
+func (h *hotMoves) note(m hotMove, now time.Time) {
+	h.inFlight = append(h.inFlight, m)
+	recent := slices.DeleteFunc(h.left[m.region.ID()], func(d departure) bool { return now.Sub(d.at) >= noReturn })
+	h.left[m.region.ID()] = append(recent, departure{m.from.ID(), now})
+}
+
+// dropEnded forgets the moves whose operators have ended.
+func (h *hotMoves) dropEnded(ctl *operator.Controller) {
+	h.inFlight = slices.DeleteFunc(h.inFlight, func(m hotMove) bool {
+		rec, runs := ctl.Of(m.region.ID())
+		return !runs || rec.Kind != operator.HotRegion
+	})
+}
+
+// dropOld forgets the regions that may move anywhere again.
+func (h *hotMoves) dropOld(now time.Time) {
+	maps.DeleteFunc(h.left, func(_ uint64, list []departure) bool { return now.Sub(list[len(list)-1].at) >= noReturn })
+}
+
+// forbid reports whether a recent move keeps a region from moving to a store.
+func (h *hotMoves) forbid(r *cluster.Region, to *cluster.Store, now time.Time) bool {
+	return slices.ContainsFunc(h.left[r.ID()], func(d departure) bool {
+		return now.Sub(d.at) < hotRest || d.store == to.ID() && now.Sub(d.at) < noReturn
+	})
+}
+
+// arriveAt reports whether a move to a store is in flight. The new peer then counts twice for its load.
+func (h *hotMoves) arriveAt(s *cluster.Store) bool {
+	return slices.ContainsFunc(h.inFlight, func(m hotMove) bool { return m.to.ID() == s.ID() })
+}

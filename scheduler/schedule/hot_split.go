@@ -1,0 +1,116 @@
+package schedule
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"github.com/shoal-kv/shoal/proto/region"
+	"github.com/shoal-kv/shoal/proto/registration"
+	"github.com/shoal-kv/shoal/scheduler/cluster"
+	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
+)
+
+// Two regions cost more than one, because their writes share no raft entries. So balance-hot-region splits a
+// region only as its last resort: the leader's store is short of CPU, another store has CPU time to spare,
+// and a part of the region's load could move there, but not all of it.
+
+// The scheduler's own obstacles to a split. The stores report the others.
+const (
+	notShort   registration.Obstacle = "not-short"
+	noSpareCPU registration.Obstacle = "no-spare-cpu"
+	noTarget   registration.Obstacle = "no-target"
+	fewStores  registration.Obstacle = "few-stores"
+	minorLoad  registration.Obstacle = "minor-load"
+	measuring  registration.Obstacle = "measuring"
+)
+
+// maxHotBoundaries limits the boundaries that the coordinator remembers for merges.
+const maxHotBoundaries = 4096
+
+// splitObstacle returns the reason why a busy region of the source is not split; empty if it should be.
+func (p *relief) splitObstacle(r *cluster.Region, b registration.BusyRegion) registration.Obstacle {
+	takesPart := func(to *cluster.Store) bool {
+		m := p.moveTo(r, to)
+		onlyPart := p.loads.gain(p.from, to, m.cost) == 0 && p.loads.gain(p.from, to, m.cost/4) > 0
+		return onlyPart && to.HasSpareCPU() && p.hindrance(m) == ""
+	}
+	switch {
+	case b.Obstacle != "":
+		return b.Obstacle
+	case !p.from.ShortOfCPU():
+		return notShort
+	case !slices.ContainsFunc(p.targets, (*cluster.Store).HasSpareCPU):
+		return noSpareCPU
+	case b.CutsTransactions && p.spareStores() < storesForTwoPhases:
+		return fewStores
+	case !p.weighsOn(p.from, r.CostOn(p.from.ID())):
+		return minorLoad
+	case !p.hot(r.Cost.Heat) || !p.settled(r) || !p.splitsAt(r, b.SplitKey):
+		return measuring
+	case !slices.ContainsFunc(p.targets, takesPart):
+		return noTarget
+	}
+	return ""
+}
+
+// storesForTwoPhases is the number of stores with spare CPU time that justifies a split through many
+// transactions. These then cost about three times as much, so three stores would lose half of their rate.
+const storesForTwoPhases = 5
+
+func (p *relief) spareStores() (n int) {
+	for _, s := range p.targets {
+		if s.HasSpareCPU() {
+			n++
+		}
+	}
+	return n
+}
+
+// weighsOn reports whether a cost could be a cause if a store is short of CPU: it is a twentieth of the
+// store's load, and a hundredth of its cores. A backup beside a few requests must not cause splits.
+func (c *Coordinator) weighsOn(s *cluster.Store, cost int64) bool {
+	const core = 1e6 // microseconds per second
+	return 20*cost >= c.cl.Tally(s.ID()).Cost && 100*float64(cost) >= core*s.Self.Load.Cores
+}
+
+func (c *Coordinator) splitsAt(r *cluster.Region, key []byte) bool {
+	return bytes.Compare(key, r.Meta.StartKey) > 0 && region.Contains(r.Meta, key) && c.boundary(key) == nil
+}
+
+// splitHot splits the source's busiest region that should be split.
+func (j *job) splitHot(p *relief) {
+	for _, b := range p.from.Self.Load.Busiest {
+		r := j.cl.BusyRegion(p.from.ID(), b)
+		if r == nil {
+			return // the store's report is older than a split or a move, which may have been enough
+		}
+		if p.splitObstacle(r, b) != "" {
+			continue
+		}
+		step := operator.Split{Start: r.Meta.StartKey, End: r.Meta.EndKey, Keys: [][]byte{b.SplitKey}}
+		brief := fmt.Sprintf("split: region %d, because store %d is short of CPU", r.ID(), p.from.ID())
+		added := j.add(operator.New("hot-split", brief, operator.HotRegion, operator.Medium, r, step))
+		if added && len(j.hotBoundaries) < maxHotBoundaries {
+			j.hotBoundaries[string(b.SplitKey)] = true
+		}
+		return
+	}
+}
+
+// needsItsBoundaries reports whether a merge of a region could make its store short of CPU, so that the
+// region would be split again (P7).
+func (c *Coordinator) needsItsBoundaries(r *cluster.Region) bool {
+	const mostlyIdle = 80 // percent of the cores
+	s := c.cl.Store(r.LeaderStore())
+	return s != nil && s.Self.Load.Cores > 0 && s.Self.Load.Spare < mostlyIdle && c.weighsOn(s, 4*r.CostOn(s.ID()))
+}
+
+// forgetBoundaries forgets the boundaries of a region that lie inside the region that has displaced it.
+func (c *Coordinator) forgetBoundaries(gone, by *cluster.Region) {
+	for _, key := range [][]byte{gone.Meta.StartKey, gone.Meta.EndKey} {
+		if c.splitsAt(by, key) {
+			delete(c.hotBoundaries, string(key))
+		}
+	}
+}

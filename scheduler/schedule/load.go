@@ -1,0 +1,134 @@
+package schedule
+
+import (
+	"slices"
+	"time"
+
+	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/scheduler/cluster"
+)
+
+// A store's load is the cost of its peers (cluster.Cost) for each of its cores. Its measured CPU time would
+// be a worse guide: that includes compactions and backups, shows a move only much later, and grows little
+// with the requests, because a busier store makes larger batches. The measurement only shows whether the
+// store is short of CPU.
+
+const (
+	// Load leaves a store that has more than overloaded times the mean load, and goes to a store that has less
+	// than underloaded times the mean.
+	overloaded, underloaded = 1.1, 0.75
+	// Loads are estimated from samples. So the target of a move must stay below the source's former load by
+	// storeNoise of that load, even if the region costs regionNoise times its estimate (P7).
+	storeNoise, regionNoise = 0.1, 1.2
+	// worthCopying is the cost of a store's peers, in microseconds per second, below which no data is copied
+	// because of it.
+	worthCopying = 5000
+)
+
+// loads compares the stores that are up.
+type loads struct {
+	// stores are ordered by descending load.
+	stores []*cluster.Store
+	cost   map[uint64]int64
+	mean   float64
+	// knowsCores is false unless all stores report their cores. They then count as equal.
+	knowsCores bool
+}
+
+// loads returns the loads as they will be after the moves of hot regions that are in flight.
+func (c *Coordinator) loads(now time.Time) *loads {
+	l := &loads{cost: make(map[uint64]int64), knowsCores: true}
+	for _, s := range c.alive() {
+		if s.State(now) == cluster.Up {
+			l.stores = append(l.stores, s)
+			l.cost[s.ID()] = c.cl.Tally(s.ID()).Cost
+			l.knowsCores = l.knowsCores && s.Self.Load.Cores > 0
+		}
+	}
+	c.hotMoves.dropEnded(c.ctl)
+	for _, m := range c.hotMoves.inFlight {
+		l.cost[m.from.ID()] -= m.cost
+		l.cost[m.to.ID()] += m.cost
+	}
+	var cost, cores float64
+	for _, s := range l.stores {
+		cost, cores = cost+float64(l.cost[s.ID()]), cores+l.cores(s)
+	}
+	if cost > 0 {
+		l.mean = cost / cores
+	}
+	l.stores = ranked(l.stores, l.of)
+	return l
+}
+
+func (l *loads) cores(s *cluster.Store) float64 {
+	if !l.knowsCores {
+		return 1
+	}
+	return s.Self.Load.Cores
+}
+
+// of returns a store's load.
+func (l *loads) of(s *cluster.Store) float64 { return float64(l.cost[s.ID()]) / l.cores(s) }
+
+// uneven reports whether load should move from one store to another.
+func (l *loads) uneven(from, to *cluster.Store) bool {
+	farFromMean := l.of(from) > overloaded*l.mean || l.of(to) < underloaded*l.mean
+	return farFromMean && l.of(to) < (1-storeNoise)*l.of(from)
+}
+
+// targets returns the stores that should take load from a store, the least loaded first.
+func (l *loads) targets(from *cluster.Store) (list []*cluster.Store) {
+	for _, to := range slices.Backward(l.stores) {
+		if !l.uneven(from, to) {
+			break
+		}
+		if to.Tuning.LeaderWeight > 0 && (!to.ShortOfCPU() || !from.HasSpareCPU()) {
+			list = append(list, to)
+		}
+	}
+	return list
+}
+
+// gain returns by how much the higher load of two stores falls if a cost moves between them; 0 if it might
+// not fall.
+func (l *loads) gain(from, to *cluster.Store, cost int64) float64 {
+	leaves, arrives := float64(cost)/l.cores(from), float64(cost)/l.cores(to)
+	if l.of(to)+regionNoise*arrives >= (1-storeNoise)*l.of(from) {
+		return 0
+	}
+	return min(leaves, l.of(from)-l.of(to)-arrives)
+}
+
+// unsettlesLoad reports whether balance-hot-region might undo a move that takes a part of a region's cost to
+// another store (P7). The balancers of leaders and of data then choose another region.
+func (c *Coordinator) unsettlesLoad(r *cluster.Region, from, to *cluster.Store, cost int64, now time.Time) bool {
+	if cost == 0 || !r.Cost.Hot() || !c.balancesLoad(now) {
+		return false
+	}
+	l := loads{knowsCores: from.Self.Load.Cores > 0 && to.Self.Load.Cores > 0}
+	source := float64(c.cl.Tally(from.ID()).Cost) / l.cores(from)
+	target := float64(c.cl.Tally(to.ID()).Cost+cost) / l.cores(to)
+	return target > (1+storeNoise/2)*source || c.hotMoves.forbid(r, to, now)
+}
+
+// keepsLeader is unsettlesLoad for a transfer of leadership. A store without weight keeps no leader.
+func (j *job) keepsLeader(r *cluster.Region, from, to *cluster.Store) bool {
+	return from.Tuning.LeaderWeight > 0 && j.unsettlesLoad(r, from, to, r.Cost.Leadership(), j.now)
+}
+
+// keepsPeer is unsettlesLoad for the move of a peer. Space on the disk matters more than load.
+func (j *job) keepsPeer(r *cluster.Region, from, to *cluster.Store) bool {
+	return j.hasSpace(from) && j.unsettlesLoad(r, from, to, r.CostOn(from.ID()), j.now)
+}
+
+// hasSpace reports whether load may decide about a store's peers.
+func (c *Coordinator) hasSpace(s *cluster.Store) bool {
+	return s.Tuning.RegionWeight > 0 && (s.Used() <= c.cfg.HighSpaceRatio || c.nearlyEmpty(s))
+}
+
+// balancesLoad reports whether balance-hot-region works.
+func (c *Coordinator) balancesLoad(now time.Time) bool {
+	runs := func(w *worker) bool { return w.cfg.Name == api.HotRegion && !now.Before(w.paused) }
+	return c.cfg.HotRegionScheduleLimit > 0 && slices.ContainsFunc(c.workers, runs) && !c.gathers(now)
+}

@@ -1,0 +1,205 @@
+package schedule_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/scheduler/cluster"
+	"github.com/shoal-kv/shoal/scheduler/schedsim"
+	"github.com/shoal-kv/shoal/scheduler/schedule"
+	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
+)
+
+// withCores returns a cluster with the default configuration, whose stores have one core each. Store i+1
+// leads region i, counted modulo the stores.
+func withCores(stores, regions int) *schedsim.Cluster {
+	return spread(schedsim.Config{Schedule: schedule.DefaultConfig(), Cores: 1}, stores, regions)
+}
+
+// demand spreads requests per second evenly over some keys in each of the regions.
+func demand(keys int, gets, puts uint64, regions ...int) (list []schedsim.Demand) {
+	for _, region := range regions {
+		for i := range keys {
+			key := fmt.Appendf(nil, "%08d/%04d", region, i)
+			list = append(list, schedsim.Demand{Key: key, Gets: gets / uint64(keys), Puts: puts / uint64(keys)})
+		}
+	}
+	return list
+}
+
+func balanceText(c *schedsim.Cluster) string {
+	return fmt.Sprint(c.Term.Schedule.ExplainBalance(c.Now()).Findings)
+}
+
+func TestLeadersOfWriteHotRegionsAreSpread(t *testing.T) {
+	c := withCores(3, 9)
+	c.SetDemand(demand(1, 0, 100, 0, 3, 6))
+	s := c.Watch(15 * time.Minute)
+	require.InDelta(t, 1, c.Imbalance(), 0.01)
+	require.Equal(t, 2, s.Changes)
+	require.Less(t, s.Last, time.Minute)
+	require.True(t, even(c, 0), "idle regions even out the numbers of leaders")
+	require.False(t, c.Term.Schedule.ExplainBalance(c.Now()).LoadUneven)
+}
+
+// The stores report no cores and no busiest regions, like those of an earlier release.
+func TestLargeReadsDoNotHideSmallOnes(t *testing.T) {
+	for name, large := range map[string]cluster.Load{
+		"large values":                     {KeysRead: 20, BytesRead: mebibyte, Seconds: 1},
+		"long scans":                       {Reads: 2, KeysRead: 2000, Seconds: 1},
+		"a busier region that cannot move": {KeysRead: 5000, Seconds: 1},
+	} {
+		c := spread(schedsim.Config{RegionHeartbeat: time.Second}, 3, 9)
+		c.Regions()[1].Load = large
+		for _, i := range []int{0, 3, 6} {
+			c.Regions()[i].Load = cluster.Load{KeysRead: 300, BytesRead: 60_000, Seconds: 1}
+		}
+		c.Run(5*time.Minute, nil)
+		require.Less(t, c.Term.Cluster.Tally(1).Read.Keys, int64(601), name)
+	}
+}
+
+func TestATransferIsPreferredToAMove(t *testing.T) {
+	c := withCores(6, 60)
+	c.SetDemand(demand(1, 5000, 0, 0, 6))
+	require.Equal(t, 1, c.Watch(5*time.Minute).Changes)
+	require.Zero(t, c.Orders["add"])
+}
+
+func TestAMoveThatHangsDelaysNoOther(t *testing.T) {
+	var hanging uint64
+	c := spread(schedsim.Config{Cores: 1, LoseOrder: func(o *operator.Order) bool {
+		if hanging == 0 {
+			hanging = o.Region
+		}
+		return o.Region == hanging
+	}}, 3, 9)
+	c.SetDemand(demand(1, 5000, 0, 0, 3, 6))
+	require.True(t, c.Run(time.Minute, func() bool { return c.Orders["transfer"] > 0 }))
+	require.True(t, c.Term.Schedule.Operators().Has(hanging))
+}
+
+func TestAStoreWithMoreCoresGetsMoreLoad(t *testing.T) {
+	c := withCores(3, 6)
+	c.Store(3).Self.Load.Cores = 4
+	c.SetDemand(demand(1, 5000, 0, 0, 1, 2, 3, 4, 5))
+	require.Zero(t, c.Watch(15*time.Minute).Returns)
+	require.Equal(t, 4, c.Term.Cluster.Tally(3).Leaders)
+	require.Contains(t, balanceText(c), "Hot regions stay where they are")
+}
+
+func TestANewClusterSplitsForLoadAndMergesAgain(t *testing.T) {
+	c := withCores(6, 1)
+	c.Regions()[0].Load.Size = 250 * mebibyte // its parts are not small
+	c.SetDemand(demand(256, 100_000, 60_000, 0))
+	s := c.Watch(70 * time.Minute)
+	require.Less(t, c.Imbalance(), 1.3)
+	require.Less(t, len(c.Regions()), 20)
+	require.Zero(t, s.Returns)
+	require.Zero(t, c.Orders["merge"])
+
+	c.SetDemand(nil)
+	require.True(t, c.Run(time.Hour, func() bool { return len(c.Regions()) == 1 }), "%d regions", len(c.Regions()))
+}
+
+// A slow store is short of CPU at a traffic that would not prevent a merge.
+func TestPartsAreNotMergedWhileTheirLoadLasts(t *testing.T) {
+	cfg := configured(func(c *schedule.Config) { c.SplitMergeInterval = schedule.Duration(time.Minute) })
+	c := spread(schedsim.Config{Schedule: cfg, Cores: 0.006}, 3, 1)
+	c.SetDemand(demand(16, 800, 0, 0))
+	c.Run(10*time.Minute, nil)
+	require.Equal(t, 1, c.Orders["split"])
+	require.Zero(t, c.Orders["merge"])
+}
+
+func TestOnlyManyStoresJustifyTwoPhases(t *testing.T) {
+	run := func(stores int) *schedsim.Cluster {
+		c := spread(schedsim.Config{Cores: 1, RandomTransactions: true}, stores, 1)
+		c.SetDemand(demand(64, 0, 32_000, 0))
+		c.Run(2*time.Minute, nil)
+		return c
+	}
+	few := run(3)
+	require.Len(t, few.Regions(), 1)
+	require.Contains(t, balanceText(few), "would need two phases")
+	require.NotZero(t, run(9).Orders["split"])
+}
+
+func TestZipfianGetsAreSpread(t *testing.T) {
+	c := withCores(6, 1)
+	list := demand(1000, 0, 0, 0)
+	for rank := range list {
+		list[rank].Gets = 70_000 / uint64(rank+1)
+	}
+	c.SetDemand(list)
+	require.Zero(t, c.Watch(10*time.Minute).Returns)
+	require.Less(t, c.Imbalance(), 1.5)
+}
+
+func TestWhyAHotRegionIsNotSplit(t *testing.T) {
+	for why, load := range map[string]struct {
+		demand []schedsim.Demand
+		other  []uint64
+	}{
+		"its store is not short of CPU": {demand(64, 50_000, 0, 0), nil},
+		"a single key gets too many":    {demand(1, 200_000, 0, 0), nil},
+		"has CPU time to spare":         {demand(64, 50_000, 0, 0), []uint64{50, 90, 90}},
+		"its requests are too few":      {demand(64, 640, 0, 0), []uint64{95}},
+	} {
+		c := withCores(3, 1)
+		for i, percent := range load.other {
+			c.Store(uint64(i + 1)).OtherCPU = percent
+		}
+		c.SetDemand(load.demand)
+		require.Zero(t, c.Watch(10*time.Minute).Changes, why)
+		require.Contains(t, balanceText(c), "Store 1 has 3.0 times the mean load")
+		require.Contains(t, balanceText(c), why)
+	}
+}
+
+func TestWhyAHotRegionDoesNotMove(t *testing.T) {
+	c := withCores(3, 9)
+	require.NoError(t, c.Save(c.Term.SetBalancer(schedule.BalancerConfig{Name: api.EvictLeader, Stores: []uint64{2, 3}})))
+	c.SetDemand(demand(64, 100_000, 0, 0, 3))
+	require.Zero(t, c.Watch(5*time.Minute).Changes)
+	require.Contains(t, balanceText(c), "cannot move to store 3: its leaders are evicted")
+}
+
+func TestAShiftingHotSpotSettles(t *testing.T) {
+	c := withCores(12, 240)
+	for first := range 3 {
+		var regions []int
+		for i := range 18 {
+			regions = append(regions, first+12*i)
+		}
+		c.SetDemand(demand(16, 10_000, 2000, regions...))
+		s := c.Watch(15 * time.Minute)
+		require.Zero(t, s.Returns)
+		require.Less(t, s.Changes, 3*len(regions), "each of three replicas moves about once at most")
+		require.Less(t, c.Imbalance(), 1.4)
+	}
+}
+
+func TestAStoreThatStallsLeadsNothingForAGrowingTime(t *testing.T) {
+	c := withCores(3, 30)
+	leadersAfter := func(stalls int, since time.Duration) int {
+		c.Store(3).Self.Load.Stalls, c.Store(3).Self.Load.SinceStall = stalls, since
+		c.Run(time.Minute, nil)
+		return c.Term.Cluster.Tally(3).Leaders
+	}
+	require.Equal(t, 10, leadersAfter(2, 0))
+	require.Zero(t, leadersAfter(3, 20*time.Second))
+	require.Contains(t, balanceText(c), "Store 3 has stalled 3 times")
+	require.Equal(t, 10, leadersAfter(3, 40*time.Second))
+	require.Zero(t, leadersAfter(4, 40*time.Second))
+	c.Fall()
+	require.Zero(t, leadersAfter(1000, 9*time.Minute))
+	require.Equal(t, 10, leadersAfter(1000, 10*time.Minute))
+
+	c.Store(2).Self.Load.Stalls = 5
+	require.Equal(t, 10, leadersAfter(5, 0), "most stores stall")
+}
