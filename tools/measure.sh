@@ -8,6 +8,8 @@
 #   aged           scans of keys with 50 versions, and what they cost the writers of those keys; FLAGS="--baseline FILE"
 #   network        the round trips in a row of each operation, and the rate of a snapshot for a distant store
 #   hot-key        ten minutes of adds to one key, with each minute's rate and memory; FLAGS="RUNS DURATION MEMORY"
+#   capped         stores with 0.16 cores each: what more stores add, the balance of load, and the p99 during a repair;
+#                  needs root; 15 minutes; FLAGS="stores balance repair" selects parts
 #   compare        Shoal beside etcd, with 1 to 256 clients
 #   loads          more keys, larger values and many regions, beside etcd
 #   growth         the cost of an operation by clients, values, regions and keys
@@ -36,7 +38,7 @@ other() { (cd "tools/bench/$1" && GOFLAGS='' GOWORK=off go build -buildvcs=false
 
 case $name in
 benchmarks | postgresql | regions | aged | network | hot-key | compare | loads | growth | encryption | large | soak | aging | \
-	scale | client | http | leases) make -s build ;;
+	scale | client | http | leases | capped) make -s build ;;
 esac
 case $name in
 benchmarks) WRITE_PAGE=1 tools/bench/benchmarks.sh "$@" ;;
@@ -46,6 +48,10 @@ postgresql)
 regions) tools/bench/benchmarks.sh --only 'large-bank.*|txn-200|raw-500|raw-3000' --results bin/regions.jsonl "$@" ;;
 aged) tools/bench/benchmarks.sh --only 'aged-.*' --results bin/aged.jsonl "$@" ;;
 network | hot-key | scale | http | leases) "tools/bench/$name.sh" "$@" ;;
+capped)
+	go build -o bin/zipfgets ./tools/bench/zipfgets
+	tools/bench/capped.sh "$@"
+	;;
 compare)
 	compare --peers shoal,etcd "$@"
 	compare --workload txn "$@"

@@ -1,0 +1,160 @@
+#!/usr/bin/env bash
+# Measures clusters whose stores are each capped at a small share of a core, so that one machine can show what more
+# stores add: capped.sh [PART...], by default all parts. It needs root, to create and remove control groups.
+#
+#   stores   transfers in 36 regions on three and on nine stores, with 32 clients for each store
+#   balance  a new cluster of six stores without any setting, under uniform transfers and then under zipfian gets
+#   repair   the p99 of transfers at a fixed rate, before and while the replicas of a lost store are rebuilt
+#
+# The environment may set CORES of a store (0.16), the RUN of one figure in seconds (30), the ROUNDS of each load of
+# balance (10), the COUNTS of stores ("3 9"), and the stores' CPU WEIGHT beside other processes (100).
+set -euo pipefail
+export LC_ALL=C
+cores=${CORES:-0.16} run=${RUN:-30} rounds=${ROUNDS:-10} weight=${WEIGHT:-100} keys=100000 period=10000
+# shellcheck source=tools/bench/clusters.sh
+source "$(dirname "${BASH_SOURCE[0]}")/clusters.sh"
+needs curl jq
+stores=() groups=() cgroups=/sys/fs/cgroup
+[ -e $cgroups/cgroup.controllers ] || cgroups+=/cpu # version 1
+trap 'stop_capped; rm -rf "$work"' EXIT
+
+stop_capped() {
+	{ kill -KILL "${started[@]}" || true; stop_clusters; } 2>/dev/null # capped stores would take long to hand over
+	[ ${#groups[@]} = 0 ] || rmdir "${groups[@]}"
+	stores=() groups=()
+}
+
+# cap CORES limits each store.
+cap() {
+	local group quota
+	quota=$(jq -n "$1 * $period | round")
+	for group in "${groups[@]}"; do
+		if [ -e "$group/cpu.max" ]; then
+			echo "$quota $period" >"$group/cpu.max"
+			echo "$weight" >"$group/cpu.weight"
+		else
+			echo $period >"$group/cpu.cfs_period_us"
+			echo "$quota" >"$group/cpu.cfs_quota_us"
+			echo $((weight * 1024 / 100)) >"$group/cpu.shares"
+		fi
+	done
+}
+
+exec_in_group() {
+	echo $BASHPID >"$1/cgroup.procs"
+	exec "${@:2}"
+}
+
+# start_capped N CORES starts a scheduler, and N stores in control groups of their own.
+start_capped() {
+	offset=$((offset + 100))
+	local n port=$((2379 + offset)) host=127.0.0.1
+	for n in $(seq "$1"); do
+		mkdir "$cgroups/shoal-$$-$n" || fail "This measurement needs root, and control groups with the controller cpu."
+		groups+=("$cgroups/shoal-$$-$n")
+	done
+	cap "$2"
+	pd[capped]=$host:$port
+	start scheduler "$shoal" scheduler --data-dir "$work/scheduler" --client-urls http://$host:$port \
+		--peer-urls http://$host:$((port + 1))
+	for n in $(seq "$1"); do
+		start "store$n" exec_in_group "${groups[n - 1]}" "$shoal" store --pd $host:$port --data-dir "$work/store$n" \
+			--addr $host:$((port + 2 * n)) --status-addr $host:$((port + 2 * n + 1))
+		stores+=("${started[-1]}")
+	done
+	retry has_three_replicas capped || fail "$(tail "$work"/*.log)"
+	retry holds stores ".count == $1" || fail "$(tail "$work"/*.log)"
+}
+
+api() { curl -fsS "${pd[capped]}/pd/api/v1/$1"; }
+holds() { api "$1" | jq -e "$2" >/dev/null; }
+is_even() {
+	holds operators 'length == 0' &&
+		holds stores '[.stores[].status] | [map(.leader_count // 0), map(.region_count // 0)] | all(max - min <= 1)'
+}
+
+bank() { "$shoal" bench txn --pd "${pd[capped]}" --client shoal --keys $keys -q -o json "$@"; }
+load() { bank --warmup 0s --duration 1ms "$@" >/dev/null; }
+
+# figure NAME FLAG... prints a figure of a run of transfers, and fails if one of them has failed.
+figure() { bank --loaded "${@:2}" | jq ".total | if .errors > 0 then error(\"transfers have failed\") else .$1 | round end"; }
+transfers() { figure per_second --clients $((32 * ${#stores[@]})) --warmup 1s --duration $((run - 1))s; }
+zipfian_gets() { bin/zipfgets -pd "${pd[capped]}" -keys $keys -clients $((32 * ${#stores[@]})) -duration "${run}s"; }
+
+# start_divided N REGIONS [FLAG...] starts N stores, and caps them when the accounts are spread evenly.
+start_divided() {
+	start_capped "$1" 1
+	ctl capped kv put a 1 --txn >/dev/null
+	retry is_even
+	seq -f 'bench/%019.0f' $((keys / $2 + 1)) $((keys / $2 + 1)) $keys |
+		xargs "$shoal" ctl --pd "${pd[capped]}" --timeout 1m region split "$(api regions | jq '.regions[0].id')" >/dev/null
+	retry is_even || fail "$(ctl capped explain balance)"
+	load "${@:3}"
+	cap "$cores"
+}
+
+cpu_ticks() { for store in "${stores[@]}"; do awk '{print $14 + $15}' "/proc/$store/stat"; done; }
+heading() { printf '\n%-18s %10s %7s %7s %14s  %s\n' "$1" 'per second' '÷ first' regions 'busiest ÷ mean' '% of each cap'; }
+
+# row LABEL LOAD runs a load, and prints its rate and the stores' CPU time. It sets first if that is empty.
+row() {
+	local before rate began=$EPOCHREALTIME
+	before=$(cpu_ticks)
+	rate=$("$2")
+	first=${first:-$rate}
+	printf '%-18s %10d %7.2f %7d ' "$1" "$rate" "$(jq -n "$rate / $first")" "$(api regions | jq .count)"
+	paste <(echo "$before") <(cpu_ticks) | awk -v cap="$(jq -n "$cores * ($EPOCHREALTIME - $began) * $(getconf CLK_TCK)")" '
+		{used = $2 - $1; sum += used; if (used > most) most = used; each = each sprintf(" %3d", 100 * used / cap)}
+		END {printf "%14.2f %s\n", most * NR / sum, each}'
+}
+
+part_stores() {
+	local count first=
+	heading transfers
+	for count in ${COUNTS:-3 9}; do
+		start_divided "$count" 36
+		run=10 transfers >/dev/null
+		row "$count stores" transfers
+		stop_capped
+	done
+}
+
+part_balance() {
+	local load round first
+	start_capped 6 1
+	load
+	cap "$cores"
+	for load in transfers zipfian_gets; do
+		first=
+		heading "${load/_/ }"
+		for round in $(seq "$rounds"); do row "until $((round * run)) s" $load; done
+		ctl capped explain balance
+	done
+	stop_capped
+}
+
+# The regions exceed 1 MiB, so the stores' limits apply. The figures omit the elections after the kill.
+part_repair() {
+	local lost before during replicas began flags=(--value-size 1024 --rate 50 --clients 64 --warmup 1s)
+	start_divided 6 48 --value-size 1024
+	figure p99_us "${flags[@]}" --duration 10s >/dev/null
+	before=$(figure p99_us "${flags[@]}" --duration "${run}s")
+	lost=$(store_at capped "127.0.0.1:$((2379 + offset + 2))")
+	{ kill -KILL "${stores[0]}"; wait "${stores[0]}" || true; } 2>/dev/null
+	retry holds "store/$lost" '.store.state_name != "Up"'
+	replicas=$(api "store/$lost" | jq .status.region_count) began=$SECONDS
+	printf '\np99 of 50 transfers a second on six stores: %d ms\n' $((before / 1000))
+	ctl capped config set max-store-down-time 10s >/dev/null
+	while holds "store/$lost" '.status.region_count > 0'; do
+		((SECONDS - began < 600)) || fail "$(ctl capped explain balance)"
+		during=$(figure p99_us "${flags[@]}" --warmup 200ms --duration 10s)
+		printf 'until %d s of the repair of %d replicas: %d ms, %.2f times as much\n' $((SECONDS - began)) "$replicas" \
+			$((during / 1000)) "$(jq -n "$during / $before")"
+	done
+	stop_capped
+}
+
+[ $# -gt 0 ] || set -- stores balance repair
+for part; do declare -F "part_$part" >/dev/null || fail "There is no part $part: choose stores, balance or repair."; done
+echo "Each store may use $cores cores."
+for part; do "part_$part"; done
