@@ -89,5 +89,5 @@ func TestHotMovesAreCountedByStore(t *testing.T) {
 	for labels := range countersOf(t, reg, "pd_scheduler_hot_region_direction") {
 		require.NotContains(t, labels, "store-2", "what a removed store did goes with it")
 	}
-	require.Len(t, countersOf(t, reg, "pd_scheduler_hot_region_direction"), 6)
+	require.Len(t, countersOf(t, reg, "pd_scheduler_hot_region_direction"), 8)
 }
