@@ -17,7 +17,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/kv/server"
 	"github.com/shoal-kv/shoal/kv/storage/traffic"
-	"github.com/shoal-kv/shoal/log"
 	"github.com/shoal-kv/shoal/rpc"
 )
 
@@ -120,8 +119,7 @@ func (n *Node) serverDependencies(reg prometheus.Registerer, m *raftstore.Metric
 		Serves:     n.serves, Reserved: n.kind.rejects.Load,
 		Restrictions: &n.keyspaces.restrictions, KeyspaceName: n.keyspaceName,
 		Timestamp: n.timestamp, Timestamps: n.timestamps(), MustVerify: n.mustVerify, Uses: n.uses,
-		RedactsKeys: n.cfg.Security.RedactInfoLog == log.HideData,
-		SafePoint:   n.safePoint.Load, NewSafePoint: func() bool { return n.safePoint.isNew(monotonic()) },
+		SafePoint: n.safePoint.Load, NewSafePoint: func() bool { return n.safePoint.isNew(monotonic()) },
 		Leader: n.leader, Connect: n.connect, Detector: n.detector, Dial: n.dial, Sweep: n.sweep,
 		Raft: n.transport, Splitter: n.kv, Loader: n.kv, DestroyRange: n.destroyRange,
 		Closed: n.closedOptions(), Feeds: n.feeds, FeedSource: feedSource{n.store.Router, n.kv},

@@ -60,7 +60,7 @@ func TestEachObserverSeesAWaitForAHotKey(t *testing.T) {
 
 func TestConflictsAndLocksCountForTheirKeys(t *testing.T) {
 	for _, redacts := range []bool{false, true} {
-		g, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{RedactsKeys: redacts})
+		g, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{Access: Access{RedactsKeys: redacts}})
 		c, kv := newBatchClient(t, conn), tikvpb.NewTikvClient(conn)
 		c.ask(prewriteCmd("changed", 20), prewriteCmd("locked", 22))
 		c.ask(commitCmd("changed", 20, 21))

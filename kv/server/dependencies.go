@@ -73,8 +73,6 @@ type Dependencies struct {
 	Timestamps func(ctx context.Context, count int) (last uint64, err error)
 	// MustVerify reports whether the store must ask the scheduler whether it has issued a client's timestamp.
 	MustVerify func(ts uint64) bool
-	// RedactsKeys keeps users' keys out of Activity.
-	RedactsKeys bool
 	// SafePoint returns the txn safe point, below which no transaction may read or lock. NewSafePoint reports
 	// whether there may be clients that do not know it yet.
 	SafePoint    func() uint64
