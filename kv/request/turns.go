@@ -237,7 +237,8 @@ func (x *Turns) count(r *LongRead, now time.Duration) {
 	}
 	if r.placed {
 		x.worked += work
-		wait := work * time.Duration(giveWayFactor*r.Writes*x.reading) // the waits of the owners overlap
+		// While one owner waits, the others work. So each of n owners must wait n times as long.
+		wait := work * time.Duration(giveWayFactor*r.Writes*x.reading)
 		o.writesUntil = min(max(o.writesUntil, now)+wait, now+maxGiveWay)
 	}
 	r.seen = now

@@ -47,8 +47,9 @@ type meters = byKind[*usage.Meter]
 // messageUsage is what the reads or the writes of a message have used.
 type messageUsage struct {
 	usage.Amount
-	// key[:length] begins the last key of a point command or a blind task, as clients of the version send it.
-	// It is a copy, because a refused get is answered at once, and another request then reuses its memory.
+	// key[:length] is a prefix of the last key of a point command or a blind task, as clients of the version
+	// send it. It is a copy, because a refused get is answered at once, and another request then reuses its
+	// memory.
 	key     [64]byte
 	length  int
 	version keyspace.Layout

@@ -96,12 +96,13 @@ func (m *RaftMachine) endAllHolds() {
 // else may advance the node's clock, or the node could vote while a pair lease relies on it.
 //
 // A later term alone does not release the vote, because a campaign may fail. A later leader does: a majority
-// has voted for it, so the former leader's lease is over.
+// has voted for it, so the former leader's lease is over. The peer's own vote in a later term releases it
+// too: only a transfer permits that vote, and the transfer has deleted the leader's extension.
 func (m *RaftMachine) setTime(p *peer) {
 	p.node.SetTime(uint64(m.now))
 	switch c := &p.contact.cover; {
 	case c.hold == nil:
-	case p.term() > c.term && p.node.Raft.Lead != raft.None:
+	case p.term() > c.term && (p.node.Raft.Lead != raft.None || p.node.Raft.Vote != raft.None):
 		*c = cover{}
 	default:
 		p.node.ExtendHold(uint64(min(c.limit, c.hold.until)))

@@ -12,7 +12,9 @@ import (
 // it, each region needs several heartbeats in an election timeout, and a store with thousands of awake
 // regions spends more time on heartbeats than on writes.
 //
-// This file is the side of the leaders, and pair_hold.go that of the followers.
+// This file is the side of the leaders, and pair_hold.go that of the followers. An epoch is a period in which
+// a store has granted a pair lease without interruption; it is unrelated to a region's epoch. A span is three
+// election timeouts.
 //
 // request  A store with many awake peers adds a request to each bundle of heartbeats. It sends a bundle in
 //          each heartbeat interval, even if no region has a heartbeat.
@@ -139,7 +141,11 @@ func (s *pairLeases) from(storeID uint64) *pairLease {
 // tickLeases forgets the pair leases that have expired or are no longer needed, and renews the others.
 func (m *RaftMachine) tickLeases() {
 	s := &m.leases
-	s.wanted = m.hasPairLeases() && m.sendsBundles() && len(m.awake) >= m.cfg.ManyAwake
+	many := m.cfg.ManyAwake
+	if s.wanted {
+		many -= many / 4 // otherwise a single region that hibernates and wakes would end and begin all leases
+	}
+	s.wanted = m.hasPairLeases() && m.sendsBundles() && len(m.awake) >= many
 	kept := s.grantors[:0]
 	for _, g := range s.grantors {
 		needed := s.wanted && m.ticks-g.usedAt < m.spanTicks()

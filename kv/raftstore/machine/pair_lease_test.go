@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"encoding/binary"
 	"slices"
 	"testing"
 
@@ -153,7 +154,7 @@ func TestAGrantForAnEarlierStartIsIgnored(t *testing.T) {
 	require.False(t, s.hasLease())
 }
 
-func TestOnlyALaterLeaderReleasesACoveredVote(t *testing.T) {
+func TestALaterTermAloneReleasesNoCoveredVote(t *testing.T) {
 	for kind, releases := range map[eraftpb.MessageType]bool{
 		eraftpb.MessageType_MsgAppendResponse: false, eraftpb.MessageType_MsgAppend: true,
 	} {
@@ -162,6 +163,16 @@ func TestOnlyALaterLeaderReleasesACoveredVote(t *testing.T) {
 		s.renewFor(1500)
 		require.Equal(t, releases, s.wouldVote(), kind)
 	}
+}
+
+// The transferee may fail before it leads. The voter must then be free to elect another leader.
+func TestAVoteForATransfereeEndsTheCover(t *testing.T) {
+	s := newPair(t)
+	request := laterTerm(s.follower, eraftpb.MessageType_MsgRequestVote)
+	request.Msg.Message.Context = binary.BigEndian.AppendUint64([]byte("CampaignTransfer"), 1)
+	s.follower.run(request)
+	s.renewFor(900)
+	require.True(t, s.wouldVote())
 }
 
 // A follower that has not learned of the cancellation would still obey the transfer.

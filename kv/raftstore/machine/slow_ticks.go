@@ -17,7 +17,9 @@ import (
 //   - while the store stalls or is about to stop.
 //
 // Safety does not depend on ticks (op_hibernate.go). A skipped tick still counts in peer.ticks and in a
-// follower's election timeout, so timeouts keep their lengths.
+// follower's election timeout, so these timeouts keep their lengths. It does not count for a leader's check
+// of its quorum or for the timeout of a transfer, so a leader skips no ticks without a majority or during a
+// transfer.
 
 // tickCount is a peer's time.
 type tickCount struct {
@@ -85,7 +87,7 @@ func (m *RaftMachine) ticksToSkip(p *peer, sentHeartbeat bool) uint32 {
 // mayDelayHeartbeat reports whether neither a leader's lease nor any follower needs a heartbeat before a
 // time.
 func (m *RaftMachine) mayDelayHeartbeat(p *peer, next Instant) bool {
-	if !p.leading.extension.covers(m.now) {
+	if !p.leading.extension.covers(m.now) || p.node.Raft.LeadTransferee() != raft.None {
 		return false
 	}
 	for _, q := range p.region.Peers {

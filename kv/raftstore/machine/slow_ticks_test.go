@@ -3,6 +3,7 @@ package machine
 import (
 	"testing"
 
+	"github.com/pingcap/kvproto/pkg/disk_usage"
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 	"github.com/stretchr/testify/require"
@@ -43,7 +44,8 @@ func TestCoveredPeersSkipTicks(t *testing.T) {
 		ticks  int
 	}{
 		"many awake peers":   {func(*RaftMachine) {}, 4},
-		"few awake peers":    {func(m *RaftMachine) { m.cfg.ManyAwake++ }, 40},
+		"slightly fewer":     {func(m *RaftMachine) { m.cfg.ManyAwake++ }, 4},
+		"few awake peers":    {func(m *RaftMachine) { m.cfg.ManyAwake *= 2 }, 40},
 		"an earlier release": {func(m *RaftMachine) { m.cluster.Known-- }, 40},
 	} {
 		stores := newPairedTrio(t, 3)
@@ -130,6 +132,21 @@ func TestSkippedTicksDoNotChangeTheTimeOfAnElection(t *testing.T) {
 		stores.ticks(2 * requests)
 		require.Equal(t, want, ticksUntilCampaign(follower), "after %d requests", requests)
 	}
+}
+
+// The transferee answers heartbeats, but never acknowledges the last entry.
+func TestATransferUnderAPairLeaseEndsInTime(t *testing.T) {
+	stores := newPairedTrio(t, 1)
+	leader, transferee := stores.leaderOf(1), stores.followerAfterHeartbeat().raft
+	transferee.fullDisks.set(transferee.cfg.StoreID, disk_usage.DiskUsage_AlreadyFull)
+	leader.run(leader.put("a", 1, func(err error) { require.NoError(t, err) }))
+	stores.exchange()
+	node := leader.raft.peers[1].node
+	node.TransferLeader(transferee.peers[1].id)
+	leader.raft.markDirty(leader.raft.peers[1])
+	require.NotZero(t, node.Raft.LeadTransferee())
+	stores.ticks(10)
+	require.Zero(t, node.Raft.LeadTransferee())
 }
 
 func TestALeaderWithoutALeaseSkipsNoTicks(t *testing.T) {
