@@ -32,9 +32,9 @@ func (r *Recorder) TakeBusiest() *registration.Traffic {
 }
 
 // addRecent counts a request for TakeBusiest. The caller holds the lock.
-func (r *Recorder) addRecent(region uint64, q Request) {
+func (r *Recorder) addRecent(region uint64, q Request, times uint64) {
 	if f, known := r.recent[region]; known || len(r.recent) < maxFlows {
-		f.add(q)
+		f.add(q, times)
 		r.recent[region] = f
 	}
 }

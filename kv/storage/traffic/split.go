@@ -44,7 +44,7 @@ const maxWeight = 8 << 20
 
 // sample adds a request to its region's load. It drops the samples from before a change of the region's
 // range.
-func (r *Recorder) sample(of *metapb.Region, q Request) {
+func (r *Recorder) sample(of *metapb.Region, q Request, times uint64, withKey bool) {
 	l := r.loads[of.Id]
 	if l == nil && len(r.loads) >= maxLoads {
 		return
@@ -53,11 +53,13 @@ func (r *Recorder) sample(of *metapb.Region, q Request) {
 		l = &Load{Region: of}
 		r.loads[of.Id] = l
 	}
-	l.Requests += sampleEvery
-	l.Bytes += sampleEvery * min(q.Bytes, maxWeight)
-	l.flow.add(q)
-	l.seen++
-	l.Samples = r.keep(l.Samples, l.seen, q.Start, q.End)
+	l.Requests += times
+	l.Bytes += times * min(q.Bytes, maxWeight)
+	l.flow.add(q, times)
+	if withKey {
+		l.seen++
+		l.Samples = r.keep(l.Samples, l.seen, q.Start, q.End)
+	}
 }
 
 // AddCommit records the users' keys of a transaction that Chosen selected, so that no split separates them.

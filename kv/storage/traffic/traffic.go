@@ -2,8 +2,8 @@
 // scheduler spreads and shows this load, and the store splits busy regions, whatever their size, so that
 // their load can be spread.
 //
-// Requests are sampled at the engine: one of many, chosen at random, represents all of them. A request that
-// is not sampled costs one random number and no lock. The Recorder adds up each sampled request in two
+// Reads are sampled at the engine: one of many, chosen at random, represents all of them. A read that
+// is not sampled costs one random number and no lock. The Recorder adds up these and all writes in two
 // places. Heartbeats report the flows: the heartbeat of a region's leader reports the region's flow, and the
 // store's heartbeat the store's flow. At the end of each window of time, the Splitter gets the loads, with a
 // uniform sample of their keys, and looks for a key that divides each of the busiest regions (split_key.go).
@@ -45,14 +45,14 @@ type Flow struct {
 
 func (f *Flow) idle() bool { return f.Reads == 0 && f.Written == Amount{} }
 
-func (f *Flow) add(q Request) {
+func (f *Flow) add(q Request, times uint64) {
 	a := &f.Written
 	if !q.Write {
 		a = &f.Read
-		f.Reads += sampleEvery
+		f.Reads += times
 	}
-	a.Bytes += sampleEvery * q.Bytes
-	a.Keys += sampleEvery * q.Keys
+	a.Bytes += times * q.Bytes
+	a.Keys += times * q.Keys
 }
 
 func (f *Flow) work() registration.Work {
@@ -104,21 +104,28 @@ func (r *Recorder) Chosen() bool { return r != nil && r.draw()%sampleEvery == 0 
 func (r *Recorder) Pick(n int) int { return int(r.draw() % uint64(n)) }
 
 // Add records a request to a region that Chosen selected.
-func (r *Recorder) Add(of *metapb.Region, q Request) {
+func (r *Recorder) Add(of *metapb.Region, q Request) { r.add(of, q, sampleEvery, true) }
+
+// AddWrite records a write. Call it for each one: writes are batches of very different sizes, and a few
+// samples of them would make regions with equal loads seem unequal.
+func (r *Recorder) AddWrite(of *metapb.Region, q Request) { r.add(of, q, 1, r.Chosen()) }
+
+// add counts a request several times, and may sample its key.
+func (r *Recorder) add(of *metapb.Region, q Request, times uint64, withKey bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.store.add(q)
-	r.addRecent(of.Id, q)
+	r.store.add(q, times)
+	r.addRecent(of.Id, q, times)
 	f := r.flows[of.Id]
 	if f == nil && len(r.flows) < maxFlows {
 		f = &Flow{Since: r.now()}
 		r.flows[of.Id] = f
 	}
 	if f != nil {
-		f.add(q)
+		f.add(q, times)
 	}
 	if r.loads != nil {
-		r.sample(of, q)
+		r.sample(of, q, times, withKey)
 	}
 }
 

@@ -104,3 +104,13 @@ func TestBusiestRegionsSinceTheLastCall(t *testing.T) {
 	require.EqualValues(t, 2, got.Others)
 	require.Equal(t, &registration.Traffic{}, r.TakeBusiest())
 }
+
+func TestWritesAreCountedExactly(t *testing.T) {
+	r := newRig()
+	r.TakeLoads()
+	for keys := range uint64(64) {
+		r.AddWrite(&metapb.Region{Id: 7}, traffic.Request{Write: true, Keys: keys, Bytes: 1})
+	}
+	require.Equal(t, traffic.Amount{Bytes: 64, Keys: 63 * 64 / 2}, r.TakeStore().Written)
+	require.Len(t, r.TakeLoads()[0].Samples, 2, "their keys are only sampled")
+}
