@@ -40,7 +40,7 @@ and how many lookups go on beside heartbeats; and, in virtual time, how long and
 a store joins, and whole after one is lost, against the least number of moves that could do. Then a hot spot appears and shifts.
 
 The store joins with --store-limit. The rest has the scheduler's default limits, unless you set that flag. A million regions take
-2.5 GiB of memory and about a quarter of an hour; the progress goes to standard error.`,
+2.5 GiB of memory and can take half an hour; the progress goes to standard error.`,
 		Example: `  shoal sim scheduler                              # 100 stores, 1,000,000 regions
   shoal sim scheduler --stores 10 --regions 10000 --svg balance.svg`,
 		Args: cobra.NoArgs,

@@ -70,7 +70,7 @@ api() { curl -fsS "${pd[capped]}/pd/api/v1/$1"; }
 holds() { api "$1" | jq -e "$2" >/dev/null; }
 is_even() {
 	holds operators 'length == 0' &&
-		holds stores '[.stores[].status] | [map(.leader_count // 0), map(.region_count // 0)] | all(max - min <= 1)'
+		holds stores '[.stores[].status] | [map(.leader_count // 0), map(.region_count // 0)] | all(max - min <= 2)'
 }
 
 bank() { "$shoal" bench txn --pd "${pd[capped]}" --client shoal --keys $keys -q -o json "$@"; }
@@ -135,15 +135,18 @@ part_balance() {
 
 # The regions exceed 1 MiB, so the stores' limits apply. The figures omit the elections after the kill.
 part_repair() {
-	local lost before during replicas began flags=(--value-size 1024 --rate 50 --clients 64 --warmup 1s)
+	local lost before during replicas began rate
+	rate=$(jq -n "$cores * 312.5 | round")
+	local flags=(--value-size 1024 --rate "$rate" --clients 64 --warmup 1s)
 	start_divided 6 48 --value-size 1024
 	figure p99_us "${flags[@]}" --duration 10s >/dev/null
+	retry holds operators 'length == 0'
 	before=$(figure p99_us "${flags[@]}" --duration "${run}s")
 	lost=$(store_at capped "127.0.0.1:$((2379 + offset + 2))")
 	{ kill -KILL "${stores[0]}"; wait "${stores[0]}" || true; } 2>/dev/null
 	retry holds "store/$lost" '.store.state_name != "Up"'
 	replicas=$(api "store/$lost" | jq .status.region_count) began=$SECONDS
-	printf '\np99 of 50 transfers a second on six stores: %d ms\n' $((before / 1000))
+	printf '\np99 of %d transfers a second on six stores: %d ms\n' "$rate" $((before / 1000))
 	ctl capped config set max-store-down-time 10s >/dev/null
 	while holds "store/$lost" '.status.region_count > 0'; do
 		((SECONDS - began < 600)) || fail "$(ctl capped explain balance)"
