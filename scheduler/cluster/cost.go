@@ -113,6 +113,8 @@ func (p *Cluster) BusyRegion(store uint64, b registration.BusyRegion) *Region {
 
 // hearBusiest updates the costs of a store's busiest regions. Their own reports come only once a minute.
 func (p *Cluster) hearBusiest(store uint64, busiest []registration.BusyRegion) {
+	p.routes.Lock()
+	defer p.routes.Unlock()
 	for _, b := range busiest {
 		old := p.BusyRegion(store, b)
 		if old == nil {

@@ -200,7 +200,8 @@ func (p *Cluster) PutRegion(r *Region, change Change) {
 	p.replace(old, r)
 }
 
-// replace counts and indexes a region instead of its previous state, which may be nil.
+// replace counts and indexes a region instead of its previous state, which may be nil. The caller holds the
+// lock of routes.
 func (p *Cluster) replace(old, r *Region) {
 	if old != nil {
 		p.count(old, -1)
