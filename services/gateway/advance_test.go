@@ -10,12 +10,14 @@ import (
 
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/tuple"
 	"github.com/shoal-kv/shoal/watch"
 )
 
 func TestWhichWatchersShareAFeed(t *testing.T) {
 	for prefix, want := range map[string]string{
 		"": "", "user": "user", "user/1/a": "user/", "user:1": "user:", "/config/a": "/config/", "//a/b": "//a/", "/a": "/",
+		string(tuple.Pack("user", 1)): string(tuple.Pack("user")), "a\x00b": "a\x00b",
 	} {
 		require.Equal(t, want, nameFeed(space{}, []byte(prefix)).prefix)
 		require.Equal(t, prefix, nameFeed(space{raw: true}, []byte(prefix)).prefix)

@@ -36,7 +36,10 @@ type feedName struct {
 // keys that look like paths would share one feed. A feed of raw keys begins with all their values, so it
 // covers no more than is needed.
 func nameFeed(in space, prefix []byte) feedName {
-	const separators = "/:"
+	separators := "/:"
+	if bytes.HasPrefix(prefix, []byte{0x02}) { // a tuple that begins with a string, which a zero ends
+		separators += "\x00"
+	}
 	leading := len(prefix) - len(bytes.TrimLeft(prefix, separators))
 	if end := leading + bytes.IndexAny(prefix[leading:], separators) + 1; end > 0 && !in.raw {
 		prefix = prefix[:end]
