@@ -32,7 +32,7 @@ type Failure struct {
 	// Version is the present version of its key; nil if the key is absent.
 	Version *string `json:"version"`
 	// Value is its present value in the form Encoding, if Request.ShowValues asks for it and it is small.
-	Value    string    `json:"value,omitempty"`
+	Value    *string   `json:"value,omitempty"`
 	Encoding form.Form `json:"encoding,omitempty"`
 }
 

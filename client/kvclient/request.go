@@ -190,6 +190,8 @@ func (r *Request) Validate(raw bool) error {
 	switch {
 	case len(keys) == 0:
 		return errcode.Errorf(errcode.Invalid, "the request has no operation")
+	case r.Locking != 0 && len(r.Ops[0].Value) == 0: // a client of release 0.6.0 would find the lock free
+		return errcode.Errorf(errcode.Invalid, "the value of a lock is empty: send one, such as the holder's name")
 	case r.Transaction == nil && len(r.Checks)+len(r.Ops) > MaxOps:
 		return ErrTooManyOps
 	case size > MaxBytes:
@@ -290,7 +292,8 @@ func (r *Request) check(state map[string]Row) error {
 		}
 		if row.Value != nil && r.ShowValues != "" && len(row.Value) <= room {
 			room -= len(row.Value)
-			f.Value, f.Encoding = shown(row.Value, r.ShowValues)
+			text, encoding := shown(row.Value, r.ShowValues)
+			f.Value, f.Encoding = &text, encoding
 		}
 		if failed = append(failed, f); len(failed) <= explained {
 			reasons = append(reasons, fmt.Sprintf("%.100q %s", userdata.Key(c.Key), reason))
