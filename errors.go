@@ -18,7 +18,7 @@ var (
 	ErrNotFound = errors.New("shoal: the key is absent")
 	// ErrUndetermined means that a commit has had no answer, and may be applied now or later. It is the only
 	// error after which a write may have happened. Do not repeat the transaction, unless it first reads whether
-	// its earlier run has committed.
+	// its earlier run has committed. [DB.DeleteRange] runs many transactions, and its error is about the last.
 	ErrUndetermined = errors.New("shoal: the outcome of the commit is unknown")
 	// ErrConflict means that other transactions have changed or locked a key until the time was over.
 	// [Error.Key] is that key.
@@ -48,8 +48,8 @@ var (
 	ErrLocked = errors.New("shoal: the lock is taken")
 	// ErrLockLost means that the holder of a [Lock] no longer holds it.
 	ErrLockLost = errors.New("shoal: the lock is lost")
-	// ErrGap means that watched keys may have changed without a [Change]: by a bulk load, the deletion of a
-	// range, or a recovery. Read them again, and watch from there.
+	// ErrGap means that watched keys may have changed without a [Change]: by a bulk load, a range deletion
+	// of one of TiKV's clients, or a recovery. Read them again, and watch from there.
 	ErrGap = errors.New("shoal: changes are missing")
 )
 

@@ -109,7 +109,7 @@ func (tx *Tx) Max(key []byte, n int64) error {
 	return tx.write(keyclient.Write{Op: atomicpb.Max, Key: bytes.Clone(key), By: n})
 }
 
-// Min is like [Tx.Max], but keeps the less of the value and n.
+// Min is like [Tx.Max], but keeps the smaller of the value and n.
 func (tx *Tx) Min(key []byte, n int64) error {
 	return tx.write(keyclient.Write{Op: atomicpb.Min, Key: bytes.Clone(key), By: n})
 }
