@@ -63,14 +63,20 @@ func runOwnSuites(t *testing.T, packages clients) {
 	env := []string{
 		"SHOAL_TOKEN=" + ctl("access token create writer"), "SHOAL_READER=" + ctl("access token create reader"),
 		"SHOAL_CA=" + writer.CA, "SHOAL_CERT=" + writer.Cert, "SHOAL_KEY=" + writer.Key,
+		"SHOAL_TUPLES=" + inCheckout(t, "tuple/testdata/vectors.json"),
 	}
 	g := launchGateway(t, c, "--cacert", own.CA, "--cert", own.Cert, "--key", own.Key)
 	env = append(env, "SHOAL_URL=https://"+g.addr) // the clients wait for it
-	for language, cmd := range map[string]*exec.Cmd{
-		"python":     packages.python(t, inCheckout(t, "test/sdk/testdata/suite.py"), packages.path("python/tests")),
-		"typescript": packages.node(t, "client.test.js"),
-	} {
-		t.Run(language, func(t *testing.T) {
+	suites := map[string]*exec.Cmd{
+		"python": packages.python(t, inCheckout(t, "test/sdk/testdata/suite.py"), packages.path("python/tests")),
+	}
+	files, _ := filepath.Glob(packages.path("typescript/dist/test/*.test.js"))
+	require.NotEmpty(t, files)
+	for _, file := range files {
+		suites[filepath.Base(file)] = packages.node(t, filepath.Base(file))
+	}
+	for name, cmd := range suites {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cmd.Env = append(cmd.Environ(), env...)
 			succeeds(t, cmd)
@@ -188,6 +194,17 @@ func runFirstPrograms(t *testing.T, page string) {
 			require.NoError(t, os.WriteFile(filepath.Join(dir, file), []byte(program), 0o600))
 			shell(t, dir, install)
 			require.Equal(t, output, shell(t, dir, run))
+			if file == "main.mjs" {
+				checkNodeProject(t, dir)
+			}
 		})
 	}
+}
+
+// checkNodeProject requires that a project keeps its own copy of the package, and finds its types as CommonJS.
+func checkNodeProject(t *testing.T, dir string) {
+	shell(t, dir, `npm install; test ! -L node_modules/shoal-kv
+		echo 'import { connect } from "shoal-kv"; void connect("").close();' >service.ts
+		../shoal/sdk/typescript/node_modules/.bin/tsc --strict --noEmit --skipLibCheck --target es2022 --lib es2022 \
+			--module commonjs service.ts`)
 }

@@ -1,11 +1,13 @@
 """What the shared scenarios of test/sdk do not cover. That package starts the cluster, and runs this file."""
 
 import asyncio
+import functools
 import multiprocessing
 import os
 import ssl
 import time
 import unittest
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
@@ -21,6 +23,14 @@ OPTIONS: dict[str, Any] = {"keyspace": "python", "token": TOKEN, "tls": TLS}
 
 def connect(**changed: Any) -> shoal.DB:
     return shoal.connect(URL, **OPTIONS | changed)
+
+
+def fill(db: shoal.DB, keys: Sequence[str | bytes], value: str = "1") -> None:
+    def function(tx: shoal.Transaction) -> None:
+        for key in keys:
+            tx.put(key, value)
+
+    db.update(function)
 
 
 class Blocking(unittest.TestCase):
@@ -54,7 +64,7 @@ class Blocking(unittest.TestCase):
         self.assertRaises(shoal.InvalidError, self.db.put, "mistake", "1", ttl=1)
         self.assertRaises(shoal.NotIntegerError, self.db.add, "mistake", 1.5)
         self.assertRaises(shoal.InvalidError, self.db.update, asynchronous)
-        self.assertRaises(shoal.TooLargeError, next, self.db.scan(b"\xfb\xef\xbe" * 2730))
+        self.assertRaises(shoal.InvalidError, self.db.watch, after=float(self.db.now()))
         self.assertRaises(KeyError, self.db.update, failing)
         self.assertRaises(shoal.InvalidError, self.db.update(lambda tx: tx).put, "mistake", "1")
         self.assertIsNone(self.db.get("mistake"))
@@ -125,6 +135,52 @@ class Blocking(unittest.TestCase):
             self.assertTrue(lock.wait_lost(60))
             later[0].release()
 
+    def test_a_holder_learns_that_its_key_was_deleted(self) -> None:
+        with self.db.lease(60) as lease:
+            lock = lease.lock("deleted")
+            self.db.delete("deleted")
+            self.assertTrue(lock.wait_lost(60))
+            lease.lock("deleted", timeout=0)
+
+    def test_no_scan_looks_complete_too_early(self) -> None:
+        async def first() -> shoal.Row:
+            return next(rows)
+
+        fill(self.db, [f"loops/{i}" for i in range(3)])
+        rows, failing = self.db.scan("loops/"), self.db.scan(limit=-1)
+        self.assertEqual(len([asyncio.run(first()), *rows]), 3)
+        for _ in range(2):
+            self.assertRaises(shoal.InvalidError, next, failing)
+
+    def test_calls_log_nothing(self) -> None:
+        with self.assertNoLogs(level="DEBUG"):
+            self.db.put("secret", "1")
+
+    def test_hooks_see_each_attempt_and_a_read_of_the_snapshot_has_no_conflict(self) -> None:
+        def function(tx: shoal.Transaction) -> None:
+            (tx if tx.attempt == 1 else tx.snapshot()).get("hooked/read")
+            self.db.add("hooked/read")
+            tx.put("hooked/written", "")
+            tx.on_commit(lambda _: 1 / 0)
+            tx.on_commit(seen.append)
+
+        seen: list[Any] = []
+        with connect() as db, self.assertLogs("shoal"):
+            db.on_attempt(seen.append)
+            db.update(function)
+        failed, committed, succeeded = seen
+        self.assertEqual((failed.error.key, succeeded.error), (b"hooked/read", None))
+        with self.db.view() as snapshot:
+            self.assertEqual(snapshot.get_entry("hooked/written"), (b"hooked/written", b"", committed))
+
+    def test_a_range_is_deleted_in_steps_beside_a_watch_of_one_key(self) -> None:
+        fill(self.db, [f"steps/{i}" for i in range(1002)], "")
+        batches = self.db.watch(key="steps/1", after=self.db.now())
+        self.assertRaises(shoal.InvalidError, self.db.delete_range, "")
+        self.assertEqual(self.db.delete_range("steps/", start="steps/1"), 1001)
+        self.assertEqual(list(self.db.scan("steps/")), [(b"steps/0", b"")])
+        self.assertEqual(next(batch.changes for batch in batches if batch.changes), [(b"steps/1", None)])
+
 
 class Asyncio(unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self) -> None:
@@ -176,3 +232,40 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
             self.assertTrue(lock.lost)
         with self.assertRaises(shoal.LockLostError):
             await self.db.update(lambda tx: tx.fence(lock))
+
+    async def test_a_function_that_has_not_run_to_its_end_commits_nothing(self) -> None:
+        async def helper(tx: shoal.aio.Transaction) -> None:
+            tx.put("part/late", await tx.get("part/stored") or "1")
+
+        async def forgetful(mistake: Any, tx: shoal.aio.Transaction) -> Any:
+            tx.put("part/own", "1")
+            return mistake(tx)
+
+        for mistake in [
+            helper,
+            lambda tx: asyncio.gather(helper(tx), return_exceptions=True),
+            lambda tx: tx.delete_range("part/").close(),
+            lambda tx: (tx.delete(key) for key in "ab"),
+        ]:
+            with self.assertRaises(shoal.InvalidError):
+                await self.db.update(functools.partial(forgetful, mistake))
+        self.assertEqual(await self.db.get_many(["part/own", "part/late"]), [None, None])
+
+    async def test_a_large_gather_does_not_begin_in_one_round_of_the_loop(self) -> None:
+        async def function(_: shoal.aio.Transaction) -> None:
+            begun.append(True)
+
+        begun: list[bool] = []
+        updates = asyncio.gather(*(self.db.update(function) for _ in range(300)))
+        while not begun:  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        self.assertLess(len(begun), 300)
+        await updates
+
+    async def test_the_calls_of_one_lease_do_not_fight_each_other(self) -> None:
+        attempts: list[shoal.Attempt] = []
+        self.db.on_attempt(attempts.append)
+        async with await self.db.lease(60) as lease:
+            await asyncio.gather(*(self.db.put(f"crowd/{i}", "1", lease=lease) for i in range(20)))
+            self.assertLessEqual(max(attempt.number for attempt in attempts), 2)
+            await asyncio.gather(*(lease.lock(f"free/{i}", timeout=0) for i in range(8)))

@@ -1,53 +1,81 @@
+import { randomUUID } from "node:crypto";
 import { InvalidError } from "./errors.js";
-import { Gateways, isTemporary, type Options } from "./gateways.js";
-import { Lease } from "./lease.js";
-import { Run, type WireRow } from "./run.js";
-import { Backoff, onAbort } from "./time.js";
-import { Snapshot, Transaction, type PutOptions, type Row, type ScanOptions } from "./transaction.js";
-import { decodeValue, encodeKey, toBound, toSeconds, type Data } from "./values.js";
+import { expect, expectResults, Gateways, undetermined, type Options, type Request } from "./gateways.js";
+import { grant, type Lease } from "./lease.js";
+import { Reader } from "./reader.js";
+import { Run } from "./run.js";
+import { inSteps, type Row, type ScanOptions } from "./scan.js";
+import type { CallOptions } from "./scope.js";
+import { Snapshot, type PutOptions, type Transaction } from "./transaction.js";
+import { Updates, type Attempt } from "./update.js";
+import * as values from "./values.js";
+import type { Data, RangeOptions } from "./values.js";
+import { watch, type Batch, type WatchOptions } from "./watch.js";
 
-export interface CallOptions {
-  /**
-   * Ends the call with the signal's reason, and then nothing was written. A commit that is on its way gets another
-   * second, and then ends with UndeterminedError.
-   */
-  signal?: AbortSignal;
+export interface ViewOptions extends CallOptions {
+  at?: bigint;
+  /** Reads a slightly old snapshot, which any replica serves. A number limits its age in milliseconds. */
+  stale?: boolean | number;
+  /** Lets the view last longer than gc's life time. It needs the right admin. */
+  hold?: boolean;
 }
 
-export interface Change {
-  key: Buffer;
-  /** Is undefined if the key was deleted. */
-  value: Buffer | undefined;
-}
-
-/** The changes of whole transactions, in the order of their commits. */
-export interface Batch {
-  changes: Change[];
-  /** A watch that begins after this moment misses no change, and repeats none. */
-  timestamp: bigint;
-}
-
-const POLL = 10_000;
+// One transaction of deleteRange deletes this many keys, or keys with this many bytes.
+const STEP_KEYS = 1000;
+const STEP_BYTES = 512 << 10;
+// A gateway keeps a snapshot for five minutes after each request.
+const HOLD_PAUSE = 60_000;
 
 /** Returns a DB that uses one of these gateways, and the next one after a failure. It sends no request. */
 export function connect(urls: string | readonly string[], options: Options = {}): DB {
   return new DB(new Gateways(urls, options));
 }
 
+function levelOf({ stale = false, at }: ViewOptions): Record<string, string> {
+  if (typeof stale === "boolean") return stale ? { stale: "true" } : {};
+  if (!(stale > 0) || at !== undefined) {
+    throw new InvalidError(`stale is ${stale}; it must be true, or without at an age above 0 milliseconds`);
+  }
+  return { stale: "true", max_stale: `${stale}ms` };
+}
+
+/** Keeps gc from passing a snapshot, until the returned timer is cleared. */
+async function hold(reader: Reader): Promise<NodeJS.Timeout> {
+  const [params, parse] = [{ at: String(await reader.timestamp()) }, (body: unknown) => expect(body === undefined)];
+  const request: Request<void> = { method: "POST", path: "/hold", params, parse, queued: false };
+  await reader.gateways.call(request, reader.scope);
+  // If the snapshot is lost, its reads report that.
+  return setInterval(() => void reader.gateways.call(request, reader.scope).catch(() => undefined), HOLD_PAUSE);
+}
+
+/** Deletes the first keys of a range, and returns them. */
+async function deleteFirst(tx: Transaction, { start, end }: values.Range): Promise<Buffer[]> {
+  const options = { start: values.bytesOf(start), end: values.bytesOf(end), limit: STEP_KEYS, keysOnly: true };
+  const keys = [];
+  let size = 0;
+  for await (const { key } of tx.snapshot().scan(options)) {
+    tx.delete(key);
+    keys.push(key);
+    size += key.length;
+    if (size >= STEP_BYTES) break;
+  }
+  return keys;
+}
+
 /** A client for one keyspace. Its calls may run concurrently. */
 export class DB implements AsyncDisposable {
   readonly #gateways: Gateways;
-  readonly #leases = new Set<Lease>();
+  readonly #updates: Updates;
 
   /** @internal */
   constructor(gateways: Gateways) {
     this.#gateways = gateways;
+    this.#updates = new Updates(gateways);
   }
 
   /** Closes the connections. Calls in progress fail. Leases are no longer renewed, and expire. */
-  async close(): Promise<void> {
-    for (const lease of this.#leases) lease.end("the lease is no longer renewed, because the DB is closed");
-    await this.#gateways.close();
+  close(): Promise<void> {
+    return this.#gateways.close();
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -60,36 +88,37 @@ export class DB implements AsyncDisposable {
    * If something that it has read changes, the function runs again, so it must have no other effects. The writes of at
    * most one run are applied. After any error but UndeterminedError, none are.
    */
-  async update<T>(fn: (tx: Transaction) => T | Promise<T>, { signal }: CallOptions = {}): Promise<T> {
-    const backoff = new Backoff(2, 250, this.#gateways.timeout);
-    for (let retry = false; ; retry = true) {
-      const run = new Run(this.#gateways, true, { signal });
-      let result: T, commit: object | undefined;
-      try {
-        result = await fn(new Transaction(run));
-        commit = await run.prepare();
-      } finally {
-        run.close();
-      }
-      try {
-        if (commit) await this.#gateways.commit({ ...commit, retry }, signal);
-        return result;
-      } catch (error) {
-        if (!isTemporary(error) || !(await backoff.pause(signal))) throw error;
-      }
-    }
+  async update<T>(fn: (tx: Transaction) => T | Promise<T>, options: CallOptions = {}): Promise<T> {
+    return this.#updates.run(fn, this.#gateways.scope.with(options));
+  }
+
+  /** Calls a hook after each run of an update. The hook is not awaited, and its exception only causes a warning. */
+  onAttempt(hook: (attempt: Attempt) => void): void {
+    this.#updates.attemptHooks.push(hook);
   }
 
   /** Runs a function once on a snapshot of the present, or of an earlier timestamp. It has no conflicts. */
-  async view<T>(fn: (snapshot: Snapshot) => T | Promise<T>, options: CallOptions & { at?: bigint } = {}): Promise<T> {
-    const run = new Run(this.#gateways, false, options);
+  async view<T>(fn: (snapshot: Snapshot) => T | Promise<T>, options: ViewOptions = {}): Promise<T> {
+    const at = options.at === undefined ? undefined : values.toTimestamp(options.at);
+    const run = this.#begin(options, levelOf(options), at);
+    const holding = options.hold ? await hold(run.reader) : undefined;
     try {
       const result = await fn(new Snapshot(run));
       run.check();
       return result;
     } finally {
+      clearInterval(holding);
       run.close();
     }
+  }
+
+  #begin(options: CallOptions, level?: Record<string, string>, at?: bigint): Run {
+    return new Run(new Reader(this.#gateways, this.#gateways.scope.with(options), { level, at }));
+  }
+
+  /** Returns a timestamp that includes all commits so far. */
+  now(options?: CallOptions): Promise<bigint> {
+    return this.view((snapshot) => snapshot.timestamp(), options);
   }
 
   /** Snapshot.get in a view of its own. */
@@ -97,9 +126,14 @@ export class DB implements AsyncDisposable {
     return this.view((snapshot) => snapshot.get(key), options);
   }
 
+  /** Snapshot.getMany in a view of its own. */
+  getMany(keys: readonly Data[], options?: CallOptions): Promise<(Buffer | undefined)[]> {
+    return this.view((snapshot) => snapshot.getMany(keys), options);
+  }
+
   /** Snapshot.scan in a view of its own. */
   scan(options: ScanOptions & CallOptions = {}): AsyncGenerator<Row, void> {
-    return new Snapshot(new Run(this.#gateways, false, { signal: options.signal })).scan(options);
+    return new Snapshot(this.#begin(options)).scan(options);
   }
 
   /** Transaction.put in a transaction of its own. */
@@ -117,40 +151,57 @@ export class DB implements AsyncDisposable {
     return this.update((tx) => tx.add(key, n), options);
   }
 
-  /**
-   * Yields each change of the keys with a prefix once, and continues through failures.
-   *
-   * Without `after`, the first batch is empty and names the present. While nothing changes, an empty batch arrives
-   * every ten seconds. TooOldError means that changes are missing: scan again, and watch from there.
-   */
-  async *watch(options: CallOptions & { prefix?: Data; after?: bigint } = {}): AsyncGenerator<Batch, void> {
-    if (typeof options !== "object" || options instanceof Uint8Array) {
-      throw new InvalidError('a watch takes options, such as { prefix: "user/" }');
-    }
-    const request = { method: "GET", path: "/watch", signal: options.signal, timeout: Infinity, wait: POLL } as const;
-    const prefix = encodeKey(toBound(options.prefix));
-    let timestamp = options.after;
-    if (timestamp === undefined) {
-      timestamp = await this.view((snapshot) => snapshot.timestamp(), { signal: options.signal });
-      yield { changes: [], timestamp };
-    }
-    for (;;) {
-      const params: Record<string, string> = { prefix, from: String(timestamp), wait: `${POLL}ms` };
-      const { body } = await this.#gateways.call<{ changes: WireRow[]; timestamp: string }>({ ...request, params });
-      timestamp = BigInt(body.timestamp);
-      const changes = body.changes.map((c) => ({ key: Buffer.from(c.key, "base64"), value: decodeValue(c.value) }));
-      yield { changes, timestamp };
+  /** Adds to a counter, and returns the sum. A key with a TTL keeps its deadline, and any other key gets ttlMs. */
+  async addWithTTL(key: Data, n: bigint | number, ttlMs: number, options?: CallOptions): Promise<bigint> {
+    const [name, ttl] = [values.toKey(key), values.toSeconds(ttlMs)];
+    const ops = [{ op: "add", key: values.encodeKey(name), by: String(values.int64(n, name)), ttl }];
+    const parse = ({ results }: { results: [{ key: string; value: string }] }) => {
+      expectResults(results, ops);
+      return BigInt(String(values.decodeValue(results[0].value)));
+    };
+    const headers = { "Idempotency-Key": randomUUID() };
+    const request: Request<bigint> = { method: "POST", path: "/atomic", headers, body: JSON.stringify({ ops }), parse };
+    try {
+      return await this.#gateways.call(request, this.#gateways.scope.with(options));
+    } catch (error) {
+      throw request.inDoubt ? undetermined("the addition may be applied now or later", error) : error;
     }
   }
 
+  /**
+   * Deletes any number of keys in many transactions, and returns their number. It is not atomic. If it fails after it
+   * has deleted some keys, it throws UndeterminedError, and can be repeated.
+   */
+  async deleteRange(options: RangeOptions & CallOptions): Promise<number> {
+    const [range, scope] = [values.toDeletedRange(options), this.#gateways.scope.with(options)];
+    let deleted = 0;
+    try {
+      // It uses transactions, because a delayed copy of a request for /delete_range could delete later writes.
+      for (;;) {
+        const keys = await this.#updates.run((tx) => deleteFirst(tx, range), scope);
+        if (keys.length === 0) return deleted;
+        deleted += keys.length;
+        range.start = values.toBound(keys.at(-1)) + "\0";
+      }
+    } catch (error) {
+      if (deleted === 0) throw error;
+      throw undetermined(`at least ${deleted} keys are deleted, and a repetition deletes the rest`, error);
+    }
+  }
+
+  /**
+   * Yields each change of a range or of one key once, and continues through failures.
+   *
+   * Without `after`, the first batch is empty and names the present. While nothing changes, an empty batch arrives
+   * every five seconds. TooOldError means that changes are missing: scan again, and watch from there.
+   */
+  watch(options: WatchOptions = {}): AsyncGenerator<Batch, void> {
+    const run = this.#begin({ signal: options.signal });
+    return inSteps(run, watch(run.reader, options));
+  }
+
   /** Makes a lease. ttlMs is whole seconds, and should exceed the outages that the lease must survive. */
-  async lease({ ttlMs = 10_000, signal }: CallOptions & { ttlMs?: number } = {}): Promise<Lease> {
-    // A grant whose answer is lost leaves a lease without keys, which expires unnoticed.
-    const body = JSON.stringify({ ttl: toSeconds(ttlMs) });
-    const answer = await this.#gateways.call<{ id: string }>({ method: "POST", path: "/leases", body, signal });
-    const lease = new Lease(this, this.#gateways, answer.body.id, ttlMs, answer.began);
-    this.#leases.add(lease);
-    onAbort(lease.signal, () => this.#leases.delete(lease));
-    return lease;
+  async lease(options: CallOptions & { ttlMs?: number } = {}): Promise<Lease> {
+    return grant(this.#gateways, options.ttlMs ?? 10_000, this.#gateways.scope.with(options));
   }
 }

@@ -1,9 +1,10 @@
 // Requests to a list of gateways, and the rules for their repetition.
 
-import { createSecureContext, type SecureContextOptions } from "node:tls";
-import { Agent, fetch } from "undici";
+import type { SecureContextOptions } from "node:tls";
 import * as errors from "./errors.js";
-import { Backoff, onAbort } from "./time.js";
+import { Address, type Header, type Message, type Response } from "./http.js";
+import { Queues } from "./queues.js";
+import { Backoff, Scope } from "./scope.js";
 
 export interface Options {
   /** The name of an existing keyspace. */
@@ -16,50 +17,62 @@ export interface Options {
   timeoutMs?: number;
 }
 
-export interface Request {
-  method: "GET" | "POST" | "DELETE";
+export interface Request<T> {
+  method: Message["method"];
   path: string;
+  /** Gets the JSON of a success. It throws unless that is a gateway's answer to this request. */
+  parse: (body: never, header: Header) => T;
   params?: Record<string, string>;
   body?: string;
-  signal?: AbortSignal | undefined;
-  timeout?: number;
+  headers?: Record<string, string>;
   /** How long a gateway may keep the request without an answer. */
   wait?: number;
-}
-
-export interface Answer<Body> {
-  body: Body;
-  headers: { get(name: string): string | null };
-  /** The monotonic time before the request. */
-  began: number;
+  /** False for renewals and long polls, which must neither wait for ordinary requests nor keep them waiting. */
+  queued?: boolean;
+  /** Is set to the monotonic time before each copy. */
+  began?: number;
+  /** Is set if a copy has an unknown outcome, and so may still be applied. */
+  inDoubt?: boolean;
 }
 
 interface Failure {
   error: errors.ShoalError;
-  /** False if the request has certainly reached nobody. */
   sent: boolean;
-  status?: number;
-  rolledBack?: boolean | undefined;
+  status: number;
+  /** Is undefined unless a gateway has answered. */
+  code?: string;
+  rolledBack?: boolean;
+  /** The address at which a proxy has answered. */
+  proxy?: Address;
 }
 
-interface Refusal {
-  code?: unknown;
-  error?: unknown;
-  key?: string;
-  rolled_back?: boolean;
-}
+type Result<T> = { value: T } | Failure;
 
 // One gateway gets a third of a call's time and at most ATTEMPT, so that a silent one leaves time for others.
-const ATTEMPT = 10_000;
-// How long a commit continues after its signal, to learn its outcome.
-const GRACE = 1000;
+// Both ATTEMPT and a long poll are below the ten seconds after which a strict proxy takes a gateway for dead.
+const ATTEMPT = 8000;
+export const POLL = 5000;
+// An ordinary call does not divide this much time, or a slow answer would fail each of its attempts.
+const SHORT_CALL = 2000;
+// A large request gets all of its call's time, because its progress is invisible once it lies in the network's buffers.
+const LARGE_BODY = 256 << 10;
+const LONGEST_ATTEMPT = 60_000;
 const MAX_BODY = 16 << 20;
+// How long a commit continues after the end of its call, to learn its outcome.
+export const GRACE = 1000;
+// The limit of ordinary requests in progress.
+const MAX_REQUESTS = 64;
 
-const BY_CODE: Record<string, typeof errors.ShoalError> = {
+/** The codes of the gateway's OpenAPI document. */
+export const BY_CODE: Record<string, typeof errors.ShoalError> = {
+  invalid: errors.InvalidError,
+  wrong_method: errors.UnsupportedError, // the gateway is older than this package
+  key_reused: errors.InvalidError,
+  check_failed: errors.LockedError, // only the requests for locks have checks
   changed: errors.ConflictError,
   conflict: errors.ConflictError,
   unavailable: errors.UnavailableError,
-  undetermined: errors.UnavailableError, // only a commit's caller needs to know, and commit decides that
+  undetermined: errors.UnavailableError, // the request is repeated, and Request.inDoubt records the doubt
   busy: errors.ThrottledError,
   full: errors.FullError,
   too_large: errors.TooLargeError,
@@ -71,67 +84,62 @@ const BY_CODE: Record<string, typeof errors.ShoalError> = {
   unsupported: errors.UnsupportedError,
   not_found: errors.LeaseEndedError, // this package reads keys in batches, where an absent key is no error
 };
-const PROXY_CODES: Record<number, string> = {
-  401: "denied",
-  403: "denied",
-  408: "unavailable",
-  413: "too_large",
-  429: "busy",
-  431: "too_large",
+const BY_PROXY_STATUS: Record<number, typeof errors.ShoalError> = {
+  401: errors.DeniedError,
+  403: errors.DeniedError,
+  408: errors.UnavailableError,
+  413: errors.TooLargeError,
+  414: errors.TooLargeError,
+  429: errors.ThrottledError,
+  431: errors.TooLargeError,
 };
 // These statuses refuse a request's form or sender. They meet each copy alike, unless the cluster changes in between.
 const REFUSALS = [400, 401, 403, 410, 413];
-const NOT_CONNECTED = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT"];
 
 export const isTemporary = (error: unknown) =>
   [errors.ConflictError, errors.UnavailableError, errors.ThrottledError].some((kind) => error instanceof kind);
 
-function parseObject(text: string): object | undefined {
-  try {
-    const value: unknown = JSON.parse(text);
-    return typeof value === "object" && value !== null ? value : undefined;
-  } catch {
-    return undefined;
-  }
+export function undetermined(what: string, cause: unknown): errors.UndeterminedError {
+  return new errors.UndeterminedError(`${what}: ${cause instanceof Error ? cause.message : String(cause)}`, { cause });
 }
 
-function refusal(host: string, status: number, text: string): Failure {
-  const body: Refusal = parseObject(text) ?? {};
-  const otherwise = status >= 300 && status < 500 ? errors.InvalidError : errors.UnavailableError;
-  if (typeof body.code !== "string" || typeof body.error !== "string") {
-    const Kind = BY_CODE[PROXY_CODES[status] ?? ""] ?? otherwise;
-    return { error: new Kind(`${host} answers with status ${status}: ${text.slice(0, 200)}`), sent: true, status };
-  }
-  const error = new (BY_CODE[body.code] ?? otherwise)(body.error);
+export function expect(condition: unknown): asserts condition {
+  if (!condition) throw new TypeError("the answer does not belong to the request");
+}
+
+/** Requires one result for each operation. */
+export function expectResults(results: { key: string }[], ops: { key: string }[]): void {
+  expect(results.length === ops.length && results.every((row, i) => row.key === ops[i]?.key));
+}
+
+function attemptTime({ body = "", queued = true }: Request<unknown>, available: number): number {
+  if (body.length > LARGE_BODY) return available;
+  const least = queued ? Math.min(available, SHORT_CALL) : 0;
+  return Math.max(least, Math.min(ATTEMPT, available / 3));
+}
+
+function parseRefusal(status: number, body: { code: string; error: string; key?: string; rolled_back?: boolean }) {
+  const Kind = BY_CODE[body.code];
+  expect(Kind && typeof body.error === "string");
+  const error = new Kind(body.error);
   if (error instanceof errors.ConflictError && body.key) error.key = Buffer.from(body.key, "base64");
-  return { error, sent: true, status, rolledBack: body.rolled_back };
-}
-
-function silence(host: string, thrown: unknown): Failure {
-  const cause = ((thrown as Error).cause ?? thrown) as NodeJS.ErrnoException;
-  const error = new errors.UnavailableError(`no answer from ${host}: ${cause.message || cause.code}`, { cause });
-  return { error, sent: !NOT_CONNECTED.includes(cause.code ?? "") };
-}
-
-function toRoot(url: string, keyspace: string | undefined): string {
-  if (!/^https?:\/\/[^?#@]+$/.test(url) || !URL.canParse(url)) {
-    throw new errors.InvalidError(`${JSON.stringify(url)} is not the URL of a gateway, such as http://127.0.0.1:8379`);
-  }
-  const root = url.replace(/(\/v1)?\/*$/, "") + "/v1";
-  return keyspace === undefined ? root : `${root}/keyspaces/${encodeURIComponent(keyspace)}/txn`;
+  return { error, sent: true, status, code: body.code, rolledBack: body.rolled_back };
 }
 
 export class Gateways {
   readonly timeout: number;
-  readonly #roots: string[];
-  readonly #headers: Record<string, string> = { "Content-Type": "application/json" };
-  readonly #agent: Agent;
+  readonly #closed = new AbortController();
+  readonly scope = new Scope([this.#closed.signal]);
+  readonly #addresses: Address[];
+  readonly #space: string;
+  readonly #headers: Record<string, string> = { "Content-Type": "application/json", "User-Agent": "shoal-typescript" };
+  readonly #requests = new Queues(MAX_REQUESTS);
   #current: number;
-  #closed = false;
+  #hasServed = false;
 
   constructor(urls: string | readonly string[], { keyspace, token, tls, timeoutMs = 30_000 }: Options) {
-    this.#roots = [urls].flat().map((url) => toRoot(url, keyspace));
-    if (this.#roots.length === 0 || !(timeoutMs > 0)) {
+    this.#addresses = [urls].flat().map((url) => new Address(url, tls));
+    if (this.#addresses.length === 0 || !(timeoutMs > 0)) {
       throw new errors.InvalidError("a DB needs at least one URL, and a timeout above 0");
     }
     if (token !== undefined) {
@@ -141,38 +149,59 @@ export class Gateways {
       this.#headers.Authorization = `Bearer ${token.trim()}`;
     }
     this.timeout = timeoutMs;
-    this.#current = Math.floor(Math.random() * this.#roots.length);
-    this.#agent = new Agent({ connect: { timeout: 3000, ...(tls && { secureContext: createSecureContext(tls) }) } });
+    this.#space = keyspace === undefined ? "" : `/keyspaces/${encodeURIComponent(keyspace)}/txn`;
+    this.#current = Math.floor(Math.random() * this.#addresses.length);
   }
 
   async close(): Promise<void> {
-    this.#closed = true;
-    await this.#agent.destroy();
+    this.#closed.abort(new errors.InvalidError("the DB is closed"));
+    await Promise.all(this.#addresses.map((address) => address.close()));
+  }
+
+  /** Returns the scope in which a call begins attempts. The DB's timeout cuts no transfer that makes progress. */
+  retries(scope: Scope): Scope {
+    return scope.deadline < Infinity ? scope : scope.with({ timeoutMs: this.timeout });
   }
 
   /** Repeats a request that is harmless to repeat. */
-  async call<Body>(request: Request): Promise<Answer<Body>> {
-    for (const backoff = new Backoff(20, 1000, request.timeout ?? this.timeout); ; ) {
-      const answer = await this.#send<Body>(request);
-      if (!("error" in answer)) return answer;
-      request.signal?.throwIfAborted();
-      if (!isTemporary(answer.error) || !(await backoff.pause(request.signal))) throw answer.error;
+  async call<T>(request: Request<T>, scope: Scope): Promise<T> {
+    scope.check();
+    const [retries, backoff, refusing] = [this.retries(scope), new Backoff(20, 1000), new Set<Address>()];
+    for (;;) {
+      const result = await this.#send(request, scope, retries);
+      if ("value" in result) return result.value;
+      if (!isTemporary(result.error)) {
+        if (result.proxy) refusing.add(result.proxy); // a proxy speaks only for its own address
+        if (!result.proxy || refusing.size === this.#addresses.length) throw result.error;
+      }
+      if (!(await backoff.pause(retries))) {
+        scope.throwIfAborted();
+        throw result.error;
+      }
     }
   }
 
   /** Returns the timestamp of a commit. After any error but UndeterminedError, it never takes effect. */
-  async commit(fields: object, signal: AbortSignal | undefined): Promise<bigint> {
+  async commit(fields: { ops: { key: string }[] }, scope: Scope): Promise<bigint> {
     const body = JSON.stringify(fields);
     if (body.length > MAX_BODY) {
       throw new errors.TooLargeError(`the reads and writes have more than ${MAX_BODY >> 20} MiB as JSON: divide them`);
     }
-    signal?.throwIfAborted();
+    const parse = (answer: { results: { key: string }[]; timestamp: string }) => {
+      expectResults(answer.results, fields.ops);
+      return BigInt(answer.timestamp);
+    };
+    scope.check();
     const late = new AbortController();
-    const forget = onAbort(signal, () => setTimeout(() => late.abort(signal?.reason), GRACE).unref());
+    const stop = scope.onEnd(() => setTimeout(() => late.abort(), GRACE).unref());
     try {
-      return await this.#settle({ method: "POST", path: "/atomic", body, signal: late.signal });
+      const settling = this.scope.with({ signal: late.signal, timeoutMs: scope.remaining + GRACE });
+      return await this.#settle({ method: "POST", path: "/atomic", body, parse }, settling);
+    } catch (error) {
+      if (isTemporary(error)) scope.throwIfAborted();
+      throw error;
     } finally {
-      forget();
+      stop();
     }
   }
 
@@ -180,55 +209,69 @@ export class Gateways {
    * All copies of a commit have one outcome, and only a success or an error with rolled_back reports it. Any other
    * error is about its own copy: 429 may be the answer to a repetition whose original has committed.
    */
-  async #settle(request: Request): Promise<bigint> {
-    let inDoubt = false;
-    for (const backoff = new Backoff(20, 1000, this.timeout); ; ) {
-      const answer = await this.#send<{ timestamp?: string }>(request);
-      if ("body" in answer && answer.body.timestamp) return BigInt(answer.body.timestamp);
-      const failure = "error" in answer ? answer : refusal("a proxy", 200, "no timestamp");
-      const { error, sent, status = 0, rolledBack } = failure;
-      if (rolledBack || (REFUSALS.includes(status) && !inDoubt)) throw error;
-      inDoubt ||= sent;
-      const hopeless = this.#closed || error instanceof errors.TooOldError;
-      if (hopeless || !(await backoff.pause(request.signal).catch(() => false))) {
-        if (!inDoubt) throw error;
-        const message = `the commit may be applied now or later: ${error.message}`;
-        throw new errors.UndeterminedError(message, { cause: error });
+  async #settle(request: Request<bigint>, scope: Scope): Promise<bigint> {
+    const [retries, backoff] = [this.retries(scope), new Backoff(20, 1000)];
+    for (let sent = false; ; ) {
+      const result = await this.#send(request, scope, retries);
+      if ("value" in result) return result.value;
+      if (result.rolledBack || (REFUSALS.includes(result.status) && !sent)) throw result.error;
+      sent ||= result.sent;
+      if (result.error instanceof errors.TooOldError || !(await backoff.pause(retries))) {
+        throw sent ? undetermined("the commit may be applied now or later", result.error) : result.error;
       }
     }
   }
 
-  async #send<Body>(request: Request): Promise<Answer<Body> | Failure> {
-    if (this.#closed) return { error: new errors.InvalidError("the DB is closed"), sent: false };
-    const index = this.#current;
-    const answer = await this.#fetch<Body>(new URL(this.#roots[index] + request.path), request);
-    const error = "error" in answer && !request.signal?.aborted && answer.error;
-    if (error instanceof errors.UnavailableError || error instanceof errors.ThrottledError) {
-      this.#current = (index + 1) % this.#roots.length;
+  /** Sends one copy of a request. */
+  async #send<T>(request: Request<T>, scope: Scope, retries: Scope): Promise<Result<T>> {
+    const leave = request.queued === false ? () => undefined : await this.#requests.enter(retries);
+    if (!leave) {
+      const text = `the call has waited behind ${MAX_REQUESTS} other requests of this DB until its time was over`;
+      return { error: new errors.UnavailableError(text), sent: false, status: 0 };
     }
-    return answer;
+    const index = this.#current;
+    request.began = performance.now();
+    const result = await this.#exchange(this.#addresses[index]!, request, scope).finally(leave);
+    if ("value" in result) {
+      this.#hasServed = true;
+      return result;
+    }
+    const { error, sent, status, code } = result;
+    request.inDoubt ||= sent && (!code || code === "undetermined") && !REFUSALS.includes(status);
+    const unfit = !code || error instanceof errors.UnavailableError || error instanceof errors.ThrottledError;
+    if (unfit && !scope.aborted) this.#current = (index + 1) % this.#addresses.length;
+    return result;
   }
 
-  async #fetch<Body>(url: URL, request: Request): Promise<Answer<Body> | Failure> {
-    const { method, params, body, timeout = this.timeout, wait = 0 } = request;
-    const limit = Math.ceil(Math.max(1, Math.min(ATTEMPT, timeout / 3)));
-    url.search = new URLSearchParams({ ...params, encoding: "base64", timeout: `${limit}ms` }).toString();
-    const attempt = new AbortController();
-    const timer = setTimeout(() => attempt.abort(new Error("the time is over")), wait + limit * 1.25);
-    const forget = onAbort(request.signal, () => attempt.abort(new Error("the call was aborted")));
-    try {
-      const began = performance.now();
-      const options = { headers: this.#headers, dispatcher: this.#agent, signal: attempt.signal };
-      const response = await fetch(url, { method, body, redirect: "manual", ...options });
-      const text = await response.text();
-      const parsed = response.status === 204 ? {} : response.ok && parseObject(text);
-      if (!parsed) return refusal(url.host, response.status, text);
-      return { body: parsed as Body, headers: response.headers, began };
-    } catch (thrown) {
-      return silence(url.host, thrown);
-    } finally {
-      clearTimeout(timer);
-      forget();
+  async #exchange<T>(address: Address, request: Request<T>, scope: Scope): Promise<Result<T>> {
+    const { method, params = {}, body, wait = 0 } = request;
+    const limit = Math.ceil(attemptTime(request, Math.max(250, this.retries(scope).remaining)));
+    let path = `${this.#space}${request.path}?encoding=base64&timeout=${Math.min(limit, LONGEST_ATTEMPT)}ms`;
+    for (const [name, value] of Object.entries(params)) path += `&${name}=${encodeURIComponent(value)}`;
+    const headers = { ...this.#headers, ...request.headers };
+    const response = await address.exchange({ method, path, headers, body }, scope, wait + limit * 1.25);
+    if ("cause" in response) {
+      const { cause, sent } = response;
+      const text = `no answer from ${address.name}: ${cause.message || cause.code}`;
+      return { error: new errors.UnavailableError(text, { cause }), sent, status: 0 };
     }
+    try {
+      const { status, header, text } = response;
+      const answer = (status === 204 ? undefined : JSON.parse(text)) as never;
+      return status < 300 ? { value: request.parse(answer, header) } : parseRefusal(status, answer);
+    } catch {
+      return this.#foreign(address, response);
+    }
+  }
+
+  /** A page "not found" means a wrong URL at first, and later a proxy that has lost its route for a while. */
+  #foreign(proxy: Address, { status, text }: Response): Failure {
+    const wrongURL = status >= 300 && status < 500 && !this.#hasServed;
+    const Kind = BY_PROXY_STATUS[status] ?? (wrongURL ? errors.InvalidError : errors.UnavailableError);
+    // The body of a success may have values, which do not belong in a log.
+    const advice = "a proxy must pass the gateway's answers on, with ETag and the headers that begin with Shoal-";
+    const detail = status < 300 ? advice : JSON.stringify(text.slice(0, 200));
+    const error = new Kind(`${proxy.name} answers with status ${status}, and not as a gateway: ${detail}`);
+    return { error, sent: true, status, proxy };
   }
 }

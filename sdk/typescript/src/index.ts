@@ -1,8 +1,14 @@
 /** A client for Shoal's HTTP gateway, with serializable transactions, watches, leases and locks. */
 
-export { connect, DB, type Batch, type CallOptions, type Change } from "./db.js";
+export { connect, DB, type ViewOptions } from "./db.js";
 export * from "./errors.js";
 export type { Options } from "./gateways.js";
-export { Lease, Lock } from "./lease.js";
-export { Snapshot, Transaction, type PutOptions, type Row, type ScanOptions } from "./transaction.js";
-export type { Data } from "./values.js";
+export { Lease } from "./lease.js";
+export { Lock } from "./locks.js";
+export type { Entry, Row, ScanOptions } from "./scan.js";
+export type { CallOptions } from "./scope.js";
+export { Snapshot, Transaction, type PutOptions } from "./transaction.js";
+export * as tuple from "./tuple.js";
+export type { Attempt } from "./update.js";
+export { timestampAt, type Data, type RangeOptions } from "./values.js";
+export type { Batch, Change, WatchOptions } from "./watch.js";

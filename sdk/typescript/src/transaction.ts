@@ -1,22 +1,10 @@
 import { InvalidError } from "./errors.js";
-import type { Lease, Lock } from "./lease.js";
-import type { Run, Write } from "./run.js";
+import type { Lease } from "./lease.js";
+import type { Lock } from "./locks.js";
+import { combine, type Run } from "./run.js";
+import { inSteps, scan, type Entry, type Row, type ScanOptions } from "./scan.js";
 import * as values from "./values.js";
-import type { Data } from "./values.js";
-
-export interface Row {
-  key: Buffer;
-  value: Buffer;
-}
-
-/** Selects the rows with a prefix, from start up to but excluding end. */
-export interface ScanOptions {
-  prefix?: Data;
-  start?: Data;
-  end?: Data;
-  reverse?: boolean;
-  limit?: number;
-}
+import type { Data, Operation, RangeOptions } from "./values.js";
 
 /** Without either option a key is permanent, also if it had one before. */
 export interface PutOptions {
@@ -29,25 +17,17 @@ export interface PutOptions {
 export class Snapshot {
   /** @internal */
   protected readonly run: Run;
+  readonly #conflicts: boolean;
 
   /** @internal */
-  constructor(run: Run) {
+  constructor(run: Run, conflicts = false) {
     this.run = run;
-  }
-
-  /** @internal */
-  protected async step<T>(work: () => Promise<T>): Promise<T> {
-    try {
-      this.run.check();
-      return await work();
-    } catch (error) {
-      this.run.fail(error);
-    }
+    this.#conflicts = conflicts;
   }
 
   /** Returns the moment of the snapshot, for `view` and `watch`. */
   timestamp(): Promise<bigint> {
-    return this.step(() => this.run.timestamp());
+    return this.run.asyncStep(() => this.run.reader.timestamp());
   }
 
   /** Returns the value of a key, or undefined if it is absent. */
@@ -57,68 +37,103 @@ export class Snapshot {
 
   /** Returns the values of keys in their order, with one request for up to 1,000. */
   getMany(keys: readonly Data[]): Promise<(Buffer | undefined)[]> {
-    return this.step(async () => (await this.run.get(keys.map(values.toKey))).map((stored) => stored.value));
+    return this.run.asyncStep(async () => {
+      if (!Array.isArray(keys)) throw new InvalidError("getMany takes an array of keys");
+      return (await this.run.get(keys.map(values.toKey), this.#conflicts)).map((stored) => stored.value);
+    });
+  }
+
+  /** Is `get`, with the version of the value. */
+  getEntry(key: Data): Promise<Entry | undefined> {
+    return this.run.asyncStep(async () => {
+      const name = values.toKey(key);
+      const [stored] = await this.run.get([name], this.#conflicts);
+      return stored?.value && { key: values.bytesOf(name), value: stored.value, version: stored.version };
+    });
   }
 
   /**
    * Yields rows in the order of their keys' bytes, and fetches them in pages. It sees the writes from before its first
    * row. A transaction depends only on the part of the range that it has seen.
    */
-  async *scan(options: ScanOptions = {}): AsyncGenerator<Row, void> {
-    try {
-      this.run.check();
-      if (typeof options !== "object" || options instanceof Uint8Array) {
-        throw new InvalidError('a scan takes options, such as { prefix: "user/" }');
-      }
-      const { prefix, start, end, reverse = false, limit } = options;
-      if (limit !== undefined && !(Number.isInteger(limit) && limit >= 0)) {
-        throw new InvalidError(`the limit is ${limit}; it must be an integer, and not negative`);
-      }
-      for await (const [key, value] of this.run.scan(values.toRange(prefix, start, end), reverse, limit)) {
-        yield { key: values.bytesOf(key), value };
-      }
-    } catch (error) {
-      this.run.fail(error);
-    }
+  scan(options: ScanOptions = {}): AsyncGenerator<Row, void> {
+    return inSteps(this.run, scan(this.run, options, this.#conflicts, false));
+  }
+
+  /** Is `scan`, with the version of each value. */
+  scanEntries(options: ScanOptions = {}): AsyncGenerator<Entry, void> {
+    return inSteps(this.run, scan(this.run, options, this.#conflicts, true));
   }
 }
 
 /** A snapshot with writes. They stay in memory until the commit, so they are not awaited. Its reads see them. */
 export class Transaction extends Snapshot {
-  #write(data: Data, write: (key: values.Key) => Write): void {
-    try {
-      this.run.check();
-      const key = values.toKey(data);
-      this.run.write(key, write(key));
-    } catch (error) {
-      this.run.fail(error);
-    }
+  /** The number of this run of the function, which is 1 for the first. */
+  get attempt(): number {
+    return this.run.attempt;
   }
 
-  /** Sets a value, which must not be empty. */
+  /** Returns reads that see the same keys and writes, but whose results may change before the commit. */
+  snapshot(): Snapshot {
+    return new Snapshot(this.run);
+  }
+
+  /** Sets a value, which may be empty. */
   put(key: Data, value: Data, { ttlMs, lease }: PutOptions = {}): void {
-    this.#write(key, (key) => {
-      const bytes = values.toBytes(value);
-      if (bytes.length === 0) {
-        throw new InvalidError(`the value of key ${values.quote(key)} is empty: store at least one byte, or delete it`);
-      }
+    this.run.step(() => {
       if (ttlMs !== undefined && lease) throw new InvalidError("a put can have a lease or ttlMs, not both");
-      return { op: "put", value: bytes, lease: lease?.id, ttl: ttlMs === undefined ? ttlMs : values.toSeconds(ttlMs) };
+      if (lease && !lease.id) throw new InvalidError("the option lease is no Lease: await db.lease()");
+      const ttl = ttlMs === undefined ? undefined : values.toSeconds(ttlMs);
+      this.run.write(values.toKey(key), { value: values.toBytes(value), lease: lease?.id, ttl });
     });
   }
 
   /** Deletes a key, which may be absent. */
   delete(key: Data): void {
-    this.#write(key, () => ({ op: "delete" }));
+    this.run.step(() => this.run.write(values.toKey(key), {}));
+  }
+
+  /** Deletes the keys that a scan finds, so it must be awaited. Each of them counts as a write. */
+  deleteRange(range: RangeOptions): Promise<void> {
+    return this.run.asyncStep(async () => {
+      const { start, end } = values.toDeletedRange(range);
+      const keys = this.scan({ start: values.bytesOf(start), end: values.bytesOf(end), keysOnly: true });
+      for await (const { key } of keys) this.delete(key);
+    });
   }
 
   /** Adds to a decimal integer of 64 bits. An absent key counts as 0. It does not read the key. */
   add(key: Data, n: bigint | number = 1): void {
-    this.#write(key, (key) => ({ op: "add", by: values.int64(n, key) }));
+    this.#compute(key, "add", n);
+  }
+
+  /** Raises an integer to n, if it is less or absent. Like `add`, it does not read the key. */
+  max(key: Data, n: bigint | number): void {
+    this.#compute(key, "max", n);
+  }
+
+  /** Lowers an integer to n, if it is greater or absent. Like `add`, it does not read the key. */
+  min(key: Data, n: bigint | number): void {
+    this.#compute(key, "min", n);
+  }
+
+  #compute(name: Data, op: Operation["op"], n: bigint | number): void {
+    this.run.step(() => {
+      const key = values.toKey(name);
+      this.run.write(key, combine(key, this.run.writes.get(key), { op, by: values.int64(n, key) }));
+    });
   }
 
   /** Lets the transaction commit only while a lock is held. Otherwise it throws LockLostError. */
   fence(lock: Lock): Promise<void> {
-    return this.step(() => lock.check(this.run));
+    return this.run.asyncStep(() => lock.check(this.run));
+  }
+
+  /**
+   * Calls a hook with the commit's timestamp if this run commits, before `update` returns. Without writes, the
+   * timestamp is that of the snapshot. The hook is not awaited, and its exception only causes a warning.
+   */
+  onCommit(hook: (timestamp: bigint) => void): void {
+    this.run.step(() => this.run.commitHooks.push(hook));
   }
 }

@@ -14,6 +14,26 @@ export interface Range {
   end: Key;
 }
 
+/** Selects the keys with a prefix, from start up to but excluding end. */
+export interface RangeOptions {
+  prefix?: Data;
+  start?: Data;
+  end?: Data;
+}
+
+export const OPERATIONS = {
+  add: (a: bigint, b: bigint) => a + b,
+  max: (a: bigint, b: bigint) => (a > b ? a : b),
+  min: (a: bigint, b: bigint) => (a < b ? a : b),
+};
+
+export interface Operation {
+  op: keyof typeof OPERATIONS;
+  by: bigint;
+}
+
+// A timestamp has the milliseconds since 1970 above a counter with this many bits.
+const LOGICAL_BITS = 18n;
 // The stores judge shorter keys, because their limit is a setting.
 const MAX_KEY = 32 << 10;
 const RESERVED = "\xff\xffshoal/";
@@ -42,7 +62,11 @@ export function toKey(data: Data): Key {
 }
 
 /** Returns the keys that all three select. */
-export function toRange(prefix?: Data, start?: Data, end?: Data): Range {
+export function toRange(options: RangeOptions): Range {
+  if (typeof options !== "object" || options === null || options instanceof Uint8Array) {
+    throw new InvalidError('a range is an object, such as { prefix: "user/" }');
+  }
+  const { prefix, start, end } = options;
   const first = toBound(prefix);
   let last = first.length - 1;
   while (first[last] === "\xff") last--;
@@ -50,6 +74,26 @@ export function toRange(prefix?: Data, start?: Data, end?: Data): Range {
   const [from, until] = [toBound(start), toBound(end)];
   return { start: from > first ? from : first, end: until === "" || (after !== "" && after < until) ? after : until };
 }
+
+export function toDeletedRange(options: RangeOptions): Range {
+  const range = toRange(options);
+  if (range.start === "" && range.end === "") {
+    // It may come from a variable that is undefined by mistake.
+    throw new InvalidError('deleteRange needs a prefix or a bound; { start: "\\0" } selects all keys');
+  }
+  return range;
+}
+
+/** Also accepts the digits as a string, in which JSON keeps them exactly. */
+export function toTimestamp(timestamp: bigint): bigint {
+  if (typeof timestamp === "number" || !/^[1-9][0-9]{0,19}$/.test(String(timestamp))) {
+    throw new InvalidError(`${timestamp} is no timestamp; keep a timestamp as a bigint, because a number rounds it`);
+  }
+  return BigInt(timestamp);
+}
+
+/** Returns the timestamp of a moment, for `view` and `watch`. */
+export const timestampAt = (moment: Date): bigint => toTimestamp(BigInt(moment.getTime()) << LOGICAL_BITS);
 
 export const contains = (range: Range, key: Key) => range.start <= key && (range.end === "" || key < range.end);
 
@@ -74,15 +118,16 @@ export function toSeconds(ms: number): string {
 
 export function int64(n: bigint | number, key: Key): bigint {
   const exact = typeof n === "bigint" ? BigInt.asIntN(64, n) === n : Number.isSafeInteger(n);
-  if (!exact) throw new NotIntegerError(`${n} is no exact integer of 64 bits, in an addition to key ${quote(key)}`);
+  if (!exact) throw new NotIntegerError(`${n} is no exact integer of 64 bits, for key ${quote(key)}`);
   return BigInt(n);
 }
 
-/** Returns the sum that a store would write. BigInt alone would also accept spaces and hexadecimal digits. */
-export function sum(key: Key, value: Buffer | undefined, by: bigint): Buffer {
-  const text = value?.toString("latin1") ?? "0";
+/** Returns the number that a store would write. BigInt alone would also accept spaces and hexadecimal digits. */
+export function compute(key: Key, value: Buffer | undefined, { op, by }: Operation): Buffer {
+  if (value === undefined) return Buffer.from(String(by));
+  const text = value.toString("latin1");
   if (!/^[+-]?0*[0-9]{1,19}$/.test(text)) {
     throw new NotIntegerError(`the value of key ${quote(key)} is no decimal integer of 64 bits`);
   }
-  return Buffer.from(int64(int64(BigInt(text), key) + by, key).toString());
+  return Buffer.from(int64(OPERATIONS[op](int64(BigInt(text), key), by), key).toString());
 }

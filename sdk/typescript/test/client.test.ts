@@ -34,7 +34,6 @@ void test("mistakes", async () => {
   await assert.rejects(db.put("mistake", "1", { ttlMs: 60 }), shoal.InvalidError);
   await assert.rejects(db.add("mistake", 2 ** 53), shoal.NotIntegerError);
   await assert.rejects(db.scan("user/" as never).next(), shoal.InvalidError);
-  await assert.rejects(db.scan({ prefix: Buffer.alloc(8190, "fbefbe", "hex") }).next(), shoal.TooLargeError);
   const failing = (tx: shoal.Transaction) => {
     tx.put("mistake", "1");
     throw new RangeError();
@@ -145,4 +144,67 @@ void test("a paused holder knows its loss at once", async (t) => {
   assert.ok(lock.signal.aborted);
   clock.mock.restore();
   await assert.rejects(db.update((tx) => tx.fence(lock)), shoal.LockLostError);
+});
+
+void test("a function that has not run to its end commits nothing", async () => {
+  for (const read of ["part/stored", "part/own"]) {
+    const forgetful = (tx: shoal.Transaction) => {
+      tx.put("part/own", "1");
+      tx.get(read).then(() => tx.put("part/late", "1")).catch(() => undefined);
+    };
+    await assert.rejects(db.update(forgetful), shoal.InvalidError);
+  }
+  await assert.rejects(db.update(function* (tx) { yield tx.put("part/own", "1"); }), shoal.InvalidError);
+  await assert.rejects(db.put("part/own", "1", { lease: Promise.resolve() as never }), shoal.InvalidError);
+  assert.deepEqual(await db.getMany(["part/own", "part/late"]), [undefined, undefined]);
+});
+
+void test("a rounded timestamp is refused, and a failed iterator never looks complete", async () => {
+  const rounded = Number(await db.now()) as never;
+  await assert.rejects(db.view(() => 0, { at: rounded }), shoal.InvalidError);
+  for (const items of [db.watch({ after: rounded }), db.scan({ limit: -1 })]) {
+    await assert.rejects(items.next(), shoal.InvalidError);
+    await assert.rejects(items.next(), shoal.InvalidError);
+  }
+});
+
+void test("the calls of one lease do not fight each other", async () => {
+  await using lease = await db.lease({ ttlMs: 60_000 });
+  const put = (key: string) => db.update((tx) => (tx.put(key, "1", { lease }), tx.attempt));
+  const attempts = await Promise.all(Array.from({ length: 20 }, (_, i) => put(`crowd/${i}`)));
+  assert.ok(Math.max(...attempts) <= 2);
+  await Promise.all(Array.from({ length: 8 }, (_, i) => lease.lock(`free/${i}`, { timeoutMs: 0 })));
+});
+
+void test("a holder learns that its key was deleted", async () => {
+  await using lease = await db.lease({ ttlMs: 60_000 });
+  const lock = await lease.lock("deleted");
+  await Promise.all([once(lock.signal, "abort"), db.delete("deleted")]);
+  assert.ok(lock.signal.reason instanceof shoal.LockLostError);
+  await lease.lock("deleted", { timeoutMs: 0 });
+});
+
+void test("hooks see each attempt, and a read of the snapshot has no conflict", async () => {
+  await using own = shoal.connect(url, options);
+  const [errors, commits]: [unknown[], bigint[]] = [[], []];
+  own.onAttempt(({ error }) => errors.push(error && String((error as shoal.ConflictError).key)));
+  await own.update(async (tx) => {
+    await (tx.attempt === 1 ? tx : tx.snapshot()).get("hooked/read");
+    await db.add("hooked/read");
+    tx.put("hooked/written", "");
+    tx.onCommit((timestamp) => commits.push(timestamp));
+  });
+  assert.deepEqual(errors, ["hooked/read", undefined]);
+  assert.deepEqual(commits, [(await db.view((snapshot) => snapshot.getEntry("hooked/written")))?.version]);
+});
+
+void test("a range is deleted in steps, beside a watch of one key", async () => {
+  await db.update((tx) => Array.from({ length: 1002 }, (_, i) => tx.put(`steps/${i}`, "")));
+  const batches = db.watch({ key: "steps/1", after: await db.now() });
+  await assert.rejects(db.deleteRange({ prefix: undefined }), shoal.InvalidError);
+  assert.equal(await db.deleteRange({ prefix: "steps/", start: "steps/1" }), 1001);
+  assert.deepEqual(await db.getMany(["steps/0", "steps/999"]), [Buffer.alloc(0), undefined]);
+  let changes: shoal.Change[] = [];
+  while (changes.length === 0) changes = (await batches.next()).value!.changes;
+  assert.deepEqual(changes, [{ key: Buffer.from("steps/1"), value: undefined }]);
 });

@@ -7,7 +7,8 @@ Module shoal.aio has the same interface for asyncio.
 """
 
 from . import aio
-from ._blocking import DB, Lease, Lock, Snapshot, Transaction, connect
+from . import tuple as tuple  # in __all__, it would hide the built-in type after `from shoal import *`
+from ._blocking import DB, Lease, Lock, Snapshot, Transaction, Watch, connect
 from ._errors import (
     ConflictError,
     DeniedError,
@@ -25,14 +26,16 @@ from ._errors import (
     UndeterminedError,
     UnsupportedError,
 )
-from ._values import Batch, Change, Row
+from ._values import Attempt, Batch, Change, Entry, Row, timestamp_at
 
 __all__ = [
     "DB",
+    "Attempt",
     "Batch",
     "Change",
     "ConflictError",
     "DeniedError",
+    "Entry",
     "Error",
     "FullError",
     "InvalidError",
@@ -51,6 +54,8 @@ __all__ = [
     "UnavailableError",
     "UndeterminedError",
     "UnsupportedError",
+    "Watch",
     "aio",
     "connect",
+    "timestamp_at",
 ]

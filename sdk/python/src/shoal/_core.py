@@ -1,219 +1,143 @@
-"""Retries, watches, leases and locks, for both runtimes."""
+"""The calls of a DB, for both runtimes."""
 
 import contextlib
-import math
-import os
+import inspect
+import logging
 import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterator
-from typing import TypeVar
+import uuid
+from collections.abc import Awaitable, Callable, Iterable
+from typing import Any, TypeVar
 
 from . import _errors as errors
 from . import _values as values
-from ._gateways import Gateways, pauses
+from ._gateways import Gateways, Headers, Request, expect, to_json
+from ._queues import Place, Queues
+from ._reader import Reader
+from ._runtime import PerProcess
+from ._scan import Scan
+from ._scope import Backoff, Scope, Signal
 from ._transaction import Run
-from ._values import Batch, Change, Data
+from ._values import Attempt, Data
 
 T = TypeVar("T")
 
-POLL_SECONDS = 10
-RENEWALS_PER_TTL = 3
-# The holder of a lease gives up a little early, because its clock may be slower than the scheduler's.
-USABLE_SHARE = 0.99
-# How long a gateway may keep a request for the turn at a lock, in seconds.
-TURN_WAIT = 1
+# One transaction of DB.delete_range deletes this many keys, or keys with this many bytes.
+STEP_KEYS, STEP_BYTES = 1000, 512 << 10
+# A gateway keeps a snapshot for five minutes after each request.
+HOLD_PAUSE = 60.0
+
+
+def check_result(result: object, tx: object, advice: str) -> None:
+    """Refuses the result of a function that has not run to its end."""
+    if inspect.iscoroutine(result):
+        result.close()
+        raise errors.InvalidError(f"the function has returned a coroutine: {advice}")
+    frame = result.gi_frame if inspect.isgenerator(result) else result.ag_frame if inspect.isasyncgen(result) else None
+    if frame and any(variable is tx for variable in frame.f_locals.values()):
+        raise errors.InvalidError("the function has returned a generator that still needs tx: use a loop or a list")
+
+
+def notify(hooks: Iterable[Callable[[T], object]], value: T) -> None:
+    """Only logs the exception of a hook. If update raised it, the caller would think that nothing was written."""
+    for hook in hooks:
+        try:
+            hook(value)
+        except Exception:
+            logging.getLogger("shoal").exception("a hook of an update has failed")
 
 
 class Core:
     def __init__(self, gateways: Gateways) -> None:
         self.gateways = gateways
-        self.leases: set[Lease] = set()
+        self.attempt_hooks: list[Callable[[Attempt], object]] = []
+        # Each put with a lease changes the lease's number of keys, so concurrent ones would conflict.
+        self._lease_writers = PerProcess(Queues)
 
-    async def close(self) -> None:
-        self.gateways.closed = True
-        for lease in list(self.leases):
-            lease.end("the lease is no longer renewed, because the DB is closed")
-        await self.gateways.runtime.close()
-
-    async def update(self, function: Callable[[Run], Awaitable[T]]) -> tuple[T, int | None]:
-        """Returns the result of the function's last run, and the timestamp of its commit."""
-        deadline, backoff, retry = time.monotonic() + self.gateways.timeout, pauses(0.002, 0.25), False
-        while True:
-            with contextlib.closing(Run(self.gateways, writes=True)) as run:
-                result = await function(run)
-                run.check()
+    async def update(self, function: Callable[[Run], Awaitable[T]], timeout: float | None) -> T:
+        scope = self.gateways.scope.within(timeout)
+        scope.check()
+        retries, backoff, number = self.gateways.retries(scope), Backoff(0.002, 0.25), 0
+        place: Place | None = None
+        with contextlib.ExitStack() as cleanup:
+            while True:
+                number, began, committing = number + 1, time.monotonic(), False
+                run = Run(Reader(self.gateways, scope, {"begin": "true"}), number)
                 try:
-                    return result, await run.commit(retry)
-                except errors.TEMPORARY:
-                    if not await self.gateways.pause(backoff, deadline):
+                    result = await function(run)
+                    await run.finish()
+                    if run.leases and not place:
+                        place = cleanup.enter_context(self._lease_writers.get().join(min(run.leases)))
+                        await place.wait(retries)  # the commit is safe without its turn too
+                    committing = True
+                    if run.writes or run.commit_hooks:
+                        notify(run.commit_hooks, await run.commit())
+                except BaseException as error:
+                    run.close()
+                    notify(self.attempt_hooks, Attempt(number, time.monotonic() - began, error))
+                    if not committing or not isinstance(error, errors.TEMPORARY) or not await backoff.pause(retries):
                         raise
-            retry = True
+                else:
+                    notify(self.attempt_hooks, Attempt(number, time.monotonic() - began, None))
+                    return result
 
-    @contextlib.contextmanager
-    def view(self, at: int | None) -> Iterator[Run]:
-        with contextlib.closing(Run(self.gateways, writes=False, at=at)) as run:
-            yield run
-            run.check()
+    def snapshot(self, timeout: float | None, at: int | None = None, stale: bool | float = False) -> Run:
+        level = {} if stale is False else {"stale": "true"}
+        if not isinstance(stale, bool):
+            if not isinstance(stale, int | float) or not stale > 0 or at is not None:
+                raise errors.InvalidError(f"stale is {stale!r}; it must be True, or without at an age above 0 seconds")
+            level["max_stale"] = f"{stale:f}s"
+        at = None if at is None else values.to_timestamp(at)
+        return Run(Reader(self.gateways, self.gateways.scope.within(timeout), level, at))
 
-    async def watch(self, prefix: Data, after: int | None) -> AsyncGenerator[Batch, None]:
-        params = {"prefix": values.encode(values.to_bound(prefix)), "wait": f"{POLL_SECONDS}s"}
-        if after is None:
-            after = await Run(self.gateways, writes=False).timestamp()
-            yield Batch([], after)
-        while True:
-            position = {"from": str(after)}
-            answer = await self.gateways.call("GET", "/watch", params | position, timeout=math.inf, wait=POLL_SECONDS)
-            changes = [
-                Change(values.decode(c["key"]), values.decode_optional(c["value"])) for c in answer.body["changes"]
-            ]
-            after = int(answer.body["timestamp"])
-            yield Batch(changes, after)
+    async def hold(self, run: Run) -> Callable[[], None]:
+        """Keeps gc from passing a snapshot, until the returned function is called."""
 
-    async def lease(self, ttl: int) -> "Lease":
-        # A grant whose answer is lost leaves a lease without keys, which expires unnoticed.
-        answer = await self.gateways.call("POST", "/leases", body={"ttl": values.to_seconds(ttl)})
-        lease = Lease(self, answer.body["id"], ttl, answer.began)
-        self.leases.add(lease)
-        self.gateways.runtime.spawn(lease.keep_alive())
-        return lease
+        async def renew(scope: Scope) -> None:
+            while await scope.sleep(HOLD_PAUSE):
+                with contextlib.suppress(errors.Error):  # if the snapshot is lost, its reads report that
+                    await self.gateways.call(request, scope)
 
+        params, ended = {"at": str(await run.timestamp())}, Signal()
+        request = Request("POST", "/hold", lambda body, _: expect(body is None), params, queued=False)
+        await self.gateways.call(request, run.reader.scope)
+        run.reader.scope.runtime.spawn(renew(run.reader.scope.until(ended)))
+        return lambda: ended.end(errors.InvalidError("the view has ended"))
 
-class Lease:
-    def __init__(self, core: Core, id: str, ttl: int, granted: float) -> None:
-        self.core, self.id, self._ttl = core, id, ttl
-        # _renewed is when the last successful request was sent, so the holder gives up before the cluster does.
-        self._renewed = granted
-        self._reason: str | None = None
-        self._ended = core.gateways.runtime.event()
-        self._pid = os.getpid()
+    async def delete_range(self, prefix: Data, start: Data, end: Data, timeout: float | None) -> int:
+        """Uses transactions, because a delayed copy of a request for /delete_range could delete later writes."""
+        keys, scope, deleted = values.to_deleted_range(prefix, start, end), self.gateways.scope.within(timeout), 0
 
-    def _remaining(self) -> float:
-        return self._renewed + USABLE_SHARE * self._ttl - time.monotonic()
+        async def step(run: Run) -> list[bytes]:
+            scan, size = Scan(run, False, (b"", keys.start, keys.end), limit=STEP_KEYS, keys_only=True), 0
+            while size < STEP_BYTES and (row := await scan.next_entry()):
+                run.delete(row.key)
+                size += len(row.key)
+            return list(run.writes)
 
-    def end(self, reason: str) -> None:
-        self._reason = self._reason or reason
-        self._ended.set()
-        self.core.leases.discard(self)
+        try:
+            while part := await self.update(step, scope.remaining()):
+                deleted, keys.start = deleted + len(part), part[-1] + b"\0"
+        except errors.Error as error:
+            if deleted:
+                text = f"at least {deleted} keys are deleted, and a repetition deletes the rest: {error}"
+                raise errors.UndeterminedError(text) from error
+            raise
+        return deleted
 
-    def has_ended(self) -> bool:
-        """Reads the clock itself, because the renewer may hang in a request, or may not have run since a pause."""
-        if self._remaining() <= 0:
-            self.end(f"no renewal of the lease has succeeded for its ttl of {self._ttl} s")
-        return self._reason is not None
-
-    async def wait(self, timeout: float | None) -> bool:
-        deadline = math.inf if timeout is None else time.monotonic() + timeout
-        while not self.has_ended() and time.monotonic() < deadline:
-            await self._ended.wait(min(self._remaining(), deadline - time.monotonic()))
-        return self.has_ended()
-
-    async def keep_alive(self) -> None:
-        pause = self._ttl / RENEWALS_PER_TTL
-        while not await self.wait(max(0.1, self._renewed + pause - time.monotonic())):
-            try:
-                path = f"/leases/{self.id}/renew"
-                answer = await self.core.gateways.call("POST", path, timeout=self._remaining())
-            except errors.LeaseEndedError as error:
-                self.end(str(error))
-            except errors.Error:
-                continue  # the lease lasts until its time is over
-            else:
-                if not self.has_ended():
-                    self._renewed = answer.began
-
-    async def revoke(self) -> None:
-        self.end("the lease was revoked")
-        with contextlib.suppress(errors.LeaseEndedError):
-            await self.core.gateways.call("DELETE", f"/leases/{self.id}")
-
-    def is_inherited(self) -> bool:
-        """Whether this is a forked process, which must leave the lease and its locks to its parent."""
-        return self._pid != os.getpid()
-
-    async def leave(self) -> None:
-        """Ends a with block. A lease that cannot be revoked expires."""
-        if not self.is_inherited():
-            with contextlib.suppress(errors.Error):
-                await self.revoke()
-
-    async def lock(self, name: Data, timeout: float | None) -> "Lock":
+    async def add_with_ttl(self, name: Data, n: int, ttl: int, timeout: float | None) -> int:
         key = values.to_key(name)
-        began, backoff = time.monotonic(), pauses(0.004, 0.1)
-        deadline = math.inf if timeout is None else began + timeout
-        while not self.has_ended():
-            token = await self._try_lock(key)
-            if token is not None:
-                return Lock(self, key, token)
-            if not await self.core.gateways.pause(backoff, deadline):
-                raise errors.LockedError(f"another holder has lock {key[:100]!r}")
-            if deadline - time.monotonic() > TURN_WAIT:
-                await self._await_turn(key, time.monotonic() - began)
-        raise errors.LeaseEndedError(self._reason)
+        op = {"op": "add", "key": values.encode(key), "by": str(values.int64(n, key)), "ttl": values.to_seconds(ttl)}
 
-    async def _await_turn(self, key: bytes, waited: float) -> None:
-        """Waits in the lock's queue, whose waiters would always be faster than one that only polls."""
-        params = {"key": values.encode(key), "waited": f"{int(waited * 1000) + 1}ms"}
-        with contextlib.suppress(errors.Error):  # the next attempt reports an error that lasts
-            await self.core.gateways.call("POST", "/turn", params, timeout=TURN_WAIT, wait=TURN_WAIT)
+        def parse(body: Any, _: Headers) -> int:
+            [row] = body["results"]
+            expect(row["key"] == op["key"])
+            return int(values.decode(row["value"]))
 
-    async def _try_lock(self, key: bytes) -> int | None:
-        """Uses a transaction, because a delayed copy of a conditional put could take the lock after its release."""
-        run = Run(self.core.gateways, writes=True)
-        if (await run.get([key]))[0].value is not None:
-            return None
-        run.put(key, self.id, None, self.id)
+        headers = {"Idempotency-Key": str(uuid.uuid4())}
+        request = Request("POST", "/atomic", parse, body=to_json({"ops": [op]}), headers=headers)
         try:
-            return await run.commit(retry=False)
-        except errors.TEMPORARY:
-            return None
-        except BaseException as error:
-            if isinstance(error, errors.UndeterminedError) or not isinstance(error, errors.Error):
-                self.abandon(key)
+            return await self.gateways.call(request, self.gateways.scope.within(timeout))
+        except errors.Error as error:
+            if request.in_doubt:
+                raise errors.UndeterminedError(f"the addition may be applied now or later: {error}") from error
             raise
-
-    def abandon(self, key: bytes) -> None:
-        """Lets the lease expire. Otherwise it could hold a lock that its program will never release."""
-        self.end(f"the lease is no longer renewed, because it is unknown whether it holds lock {key[:100]!r}")
-
-
-class Lock:
-    def __init__(self, lease: Lease, key: bytes, token: int) -> None:
-        self.lease, self.key, self.token = lease, key, token
-        self.released = False
-
-    def fence(self, run: Run) -> Coroutine[None, None, None]:
-        """Counts the fence at once, so that a caller who forgets to await it cannot commit."""
-        run.open_fences += 1
-        return self._check(run)
-
-    async def _check(self, run: Run) -> None:
-        with run.step():
-            if self.lease.has_ended() or (await run.get([self.key]))[0].version != str(self.token):
-                raise errors.LockLostError(
-                    f"lock {self.key[:100]!r} is no longer held: it was released or deleted, or its lease has ended"
-                )
-        run.open_fences -= 1
-
-    async def release(self) -> None:
-        async def delete(run: Run) -> None:
-            await self.fence(run)
-            run.delete(self.key)
-
-        try:
-            if not self.released:
-                await self.lease.core.update(delete)
-        except errors.LockLostError:
-            raise
-        except BaseException:
-            self.lease.abandon(self.key)
-            raise
-        self.released = True
-
-    async def leave(self, failed: bool) -> None:
-        """Ends a with block, and does not hide the block's own exception."""
-        if self.lease.is_inherited():
-            return
-        try:
-            await self.release()
-        except errors.Error:
-            if not failed:
-                raise

@@ -64,11 +64,16 @@ class LockLostError(Error):
     """The holder of a lock no longer holds it."""
 
 
+# The codes of the gateway's OpenAPI document.
 BY_CODE: dict[str, type[Error]] = {
+    "invalid": InvalidError,
+    "wrong_method": UnsupportedError,  # the gateway is older than this package
+    "key_reused": InvalidError,
+    "check_failed": LockedError,  # only the requests for locks have checks
     "changed": ConflictError,
     "conflict": ConflictError,
     "unavailable": UnavailableError,
-    "undetermined": UnavailableError,  # only a commit's caller needs to know, and Gateways.commit decides that
+    "undetermined": UnavailableError,  # the request is repeated, and Request.in_doubt records the doubt
     "busy": ThrottledError,
     "full": FullError,
     "too_large": TooLargeError,

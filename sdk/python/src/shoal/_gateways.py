@@ -6,171 +6,226 @@ import re
 import ssl
 import time
 import urllib.parse
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any
-
-import httpx
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from . import _errors as errors
-from ._runtime import Runtime
+from ._http import Address, NotSentError, Response
+from ._queues import Queues
+from ._runtime import PerProcess, Runtime
+from ._scope import Backoff, Scope, Signal
 from ._values import decode
 
+T = TypeVar("T")
+Headers = dict[bytes, bytes]
+
 # One gateway gets a third of a call's time and at most ATTEMPT seconds, so that a silent one leaves time for others.
-ATTEMPT = 10.0
-MAX_BODY = 16 << 20
-PROXY_CODES = {401: "denied", 403: "denied", 408: "unavailable", 413: "too_large", 429: "busy", 431: "too_large"}
+# Both ATTEMPT and a long poll are below the ten seconds after which a strict proxy takes a gateway for dead.
+ATTEMPT, POLL = 8.0, 5.0
+# An ordinary call does not divide this much time, or a slow answer would fail each of its attempts.
+SHORT_CALL = 2.0
+# A large request gets all of its call's time, because its progress is invisible once it lies in the network's buffers.
+LARGE_BODY, LONGEST_ATTEMPT, MAX_BODY = 256 << 10, 60.0, 16 << 20
+# How long a commit continues after its call's timeout, to learn its outcome.
+GRACE = 1.0
+# The limit of ordinary requests in progress.
+MAX_REQUESTS = 64
+BY_PROXY_STATUS: dict[int, type[errors.Error]] = {
+    401: errors.DeniedError,
+    403: errors.DeniedError,
+    408: errors.UnavailableError,
+    413: errors.TooLargeError,
+    414: errors.TooLargeError,
+    429: errors.ThrottledError,
+    431: errors.TooLargeError,
+}
 # These statuses refuse a request's form or sender. They meet each copy alike, unless the cluster changes in between.
 REFUSALS = {400, 401, 403, 410, 413}
+MALFORMED = (LookupError, TypeError, ValueError)
 
-
-def pauses(first: float, longest: float) -> Iterator[float]:
-    """Yields random pauses whose limit doubles."""
-    while True:
-        yield random.uniform(0, first)
-        first = min(2 * first, longest)
+to_json = json.JSONEncoder(separators=(",", ":")).encode
 
 
 @dataclass
-class Answer:
-    body: dict[str, Any] = field(default_factory=dict)
-    headers: httpx.Headers = field(default_factory=httpx.Headers)
-    error: errors.Error | None = None
-    status: int | None = None
-    """The HTTP status of an error."""
-    sent: bool = True
-    """False if the request has certainly reached nobody."""
+class Request(Generic[T]):
+    method: str
+    path: str
+    parse: Callable[[Any, Headers], T]
+    """Gets the JSON of a success. It raises one of MALFORMED unless that is a gateway's answer to this request."""
+    params: dict[str, str] = field(default_factory=dict)
+    body: str = ""
+    headers: dict[str, str] = field(default_factory=dict)
+    wait: float = 0
+    """How long a gateway may keep the request without an answer."""
+    queued: bool = True
+    """False for renewals and long polls, which must neither wait for ordinary requests nor keep them waiting."""
     began: float = 0
-    """The monotonic time before the request."""
+    """The monotonic time before the last copy."""
+    in_doubt: bool = False
+    """Whether a copy has an unknown outcome, and so may still be applied."""
 
 
-def parse(response: httpx.Response) -> Answer:
-    status = response.status_code
-    try:
-        body = {} if status == 204 else response.json()
-    except ValueError:
-        body = None
-    if response.is_success and isinstance(body, dict):
-        return Answer(body, response.headers)
-    if not isinstance(body, dict) or not isinstance(body.get("code"), str) or "error" not in body:
-        code = PROXY_CODES.get(status, "invalid" if 300 <= status < 500 else "unavailable")
-        body = {"code": code, "error": f"{response.url.host} answers with status {status}: {response.text[:200]!r}"}
-    error = errors.BY_CODE.get(body["code"], errors.InvalidError if status < 500 else errors.UnavailableError)
-    answer = Answer(body, error=error(body["error"]), status=status)
-    if isinstance(answer.error, errors.ConflictError) and "key" in body:
-        answer.error.key = decode(body["key"])
-    return answer
+class Failure(NamedTuple):
+    error: errors.Error
+    status: int = 0
+    code: str | None = None
+    """None unless a gateway has answered."""
+    rolled_back: bool = False
+    sent: bool = True
+
+    def leaves_doubt(self) -> bool:
+        return self.sent and self.code in (None, "undetermined") and self.status not in REFUSALS
 
 
-def to_root(url: str, keyspace: str | None) -> str:
-    try:
-        parsed = httpx.URL(url)
-    except httpx.InvalidURL:
-        parsed = httpx.URL()
-    if parsed.scheme not in ("http", "https") or not parsed.host or parsed.query or parsed.fragment:
-        raise errors.InvalidError(f"{url!r} is not the URL of a gateway, such as http://127.0.0.1:8379")
-    root = url.rstrip("/").removesuffix("/v1") + "/v1"
-    return root if keyspace is None else f"{root}/keyspaces/{urllib.parse.quote(keyspace, safe='')}/txn"
+def expect(condition: object) -> None:
+    if not condition:
+        raise ValueError("the answer does not belong to the request")
+
+
+def attempt_time(request: Request[T], available: float) -> float:
+    if len(request.body) > LARGE_BODY:
+        return available
+    least = min(available, SHORT_CALL) if request.queued else 0
+    return max(least, min(ATTEMPT, available / 3))
+
+
+def parse_refusal(status: int, body: Any) -> Failure:
+    error = errors.BY_CODE[body["code"]](body["error"])
+    if isinstance(error, errors.ConflictError) and "key" in body:
+        error.key = decode(body["key"])
+    return Failure(error, status, body["code"], body.get("rolled_back") is True)
 
 
 class Gateways:
     def __init__(
         self,
-        runtime: Callable[..., Runtime],
+        runtime: Runtime,
         urls: str | Sequence[str],
         keyspace: str | None,
         token: str | None,
         tls: ssl.SSLContext | None,
         timeout: float,
     ) -> None:
-        self._roots = [to_root(url, keyspace) for url in ([urls] if isinstance(urls, str) else urls)]
-        if not self._roots or not timeout > 0:
-            raise errors.InvalidError("a DB needs at least one URL, and a timeout above 0")
-        headers = {"Content-Type": "application/json"}
+        headers = {"Content-Type": "application/json", "User-Agent": "shoal-python"}
         if token is not None:
             if not re.fullmatch(r"[!-~]+", token.strip()):
                 raise errors.InvalidError("the token is empty, or has characters that no token has")
             headers["Authorization"] = f"Bearer {token.strip()}"
-        self._current = random.randrange(len(self._roots))
-        self.timeout, self.closed = timeout, False
-        # With a limit on connections, watches and slow calls would delay the renewals of leases.
-        limits = httpx.Limits(max_connections=None, max_keepalive_connections=32)
-        self.runtime = runtime(
-            headers=headers, verify=tls or ssl.create_default_context(), limits=limits, trust_env=False
-        )
+        self._addresses = [Address(url, tls, headers) for url in ([urls] if isinstance(urls, str) else urls)]
+        if not self._addresses or not timeout > 0:
+            raise errors.InvalidError("a DB needs at least one URL, and a timeout above 0")
+        self._space = "" if keyspace is None else f"/keyspaces/{urllib.parse.quote(keyspace, safe='')}/txn"
+        self._current, self._has_served = random.randrange(len(self._addresses)), False
+        self._requests = PerProcess(lambda: Queues(MAX_REQUESTS))
+        self._closed = Signal()
+        self.timeout, self.scope = timeout, Scope(runtime, (self._closed,))
 
-    async def call(
-        self,
-        method: str,
-        path: str,
-        params: dict[str, str] | None = None,
-        body: object = None,
-        *,
-        timeout: float | None = None,
-        wait: float = 0,
-    ) -> Answer:
-        """Repeats a request that is harmless to repeat. wait is how long a gateway may keep it without an answer."""
-        timeout = self.timeout if timeout is None else timeout
-        deadline, backoff = time.monotonic() + timeout, pauses(0.02, 1)
-        content = None if body is None else json.dumps(body).encode()
+    async def close(self) -> None:
+        self._closed.end(errors.InvalidError("the DB is closed"))
+        for address in self._addresses:
+            address.close()
+        await self.scope.runtime.close()
+
+    def retries(self, scope: Scope) -> Scope:
+        """Returns the scope in which a call begins attempts. The DB's timeout cuts no transfer that makes progress."""
+        return scope if scope.deadline < float("inf") else scope.within(self.timeout)
+
+    async def call(self, request: Request[T], scope: Scope) -> T:
+        """Repeats a request that is harmless to repeat."""
+        scope.check()
+        retries, backoff = self.retries(scope), Backoff(0.02, 1)
+        refusing: set[int] = set()
         while True:
-            answer = await self._send(method, path, params or {}, content, timeout, wait)
-            if answer.error is None:
-                return answer
-            if not isinstance(answer.error, errors.TEMPORARY) or not await self.pause(backoff, deadline):
-                raise answer.error
+            index, result = await self._send(request, scope, retries)
+            if not isinstance(result, Failure):
+                return result
+            if not isinstance(result.error, errors.TEMPORARY):
+                refusing.add(index)
+                if result.code or len(refusing) == len(self._addresses):  # a proxy speaks only for its own address
+                    raise result.error
+            if not await backoff.pause(retries):
+                raise scope.interruption() or result.error
 
-    async def commit(self, body: object) -> int:
+    async def commit(self, fields: dict[str, Any], scope: Scope) -> int:
         """Returns the timestamp of a commit. After any error but UndeterminedError, it never takes effect.
 
         All copies of the request have one outcome, and only a success or an error with rolled_back reports it. Any
         other error is about its own copy: 429 may be the answer to a repetition whose original has committed.
         """
-        content = json.dumps(body, separators=(",", ":")).encode()
-        if len(content) > MAX_BODY:
+
+        def parse(body: Any, _: Headers) -> int:
+            expect([row["key"] for row in body["results"]] == [op["key"] for op in fields["ops"]])
+            return int(body["timestamp"])
+
+        request = Request("POST", "/atomic", parse, body=to_json(fields))
+        if len(request.body) > MAX_BODY:
             raise errors.TooLargeError(f"the reads and writes have more than {MAX_BODY >> 20} MiB as JSON: divide them")
-        deadline, backoff, in_doubt = time.monotonic() + self.timeout, pauses(0.02, 1), False
+        scope.check()
+        late = scope._replace(deadline=scope.deadline + GRACE)
+        retries, backoff, sent = self.retries(late), Backoff(0.02, 1), False
         while True:
-            answer = await self._send("POST", "/atomic", {}, content, self.timeout, 0)
-            if answer.error is None and "timestamp" in answer.body:
-                return int(answer.body["timestamp"])
-            error = answer.error or errors.UnavailableError("the answer is not that of a gateway")
-            if answer.body.get("rolled_back") or (answer.status in REFUSALS and not in_doubt):
+            _, result = await self._send(request, late, retries)
+            if not isinstance(result, Failure):
+                return result
+            error = result.error
+            if result.rolled_back or (result.status in REFUSALS and not sent):
                 raise error
-            in_doubt = in_doubt or answer.sent
-            hopeless = self.closed or isinstance(error, errors.TooOldError)
-            if hopeless or not await self.pause(backoff, deadline):
-                if in_doubt:
+            sent = sent or result.sent
+            if isinstance(error, errors.TooOldError) or not await backoff.pause(retries):
+                if sent:
                     raise errors.UndeterminedError(f"the commit may be applied now or later: {error}") from error
-                raise error
+                raise scope.interruption() or error
 
-    async def pause(self, backoff: Iterator[float], deadline: float) -> bool:
-        """Waits before another attempt, and reports whether time remains for it."""
-        await self.runtime.sleep(max(0, min(next(backoff), deadline - time.monotonic())))
-        return time.monotonic() < deadline
+    async def _send(self, request: Request[T], scope: Scope, retries: Scope) -> tuple[int, T | Failure]:
+        """Sends one copy of a request, and returns the index of its address with the result."""
+        if not request.queued:
+            return await self._send_now(request, scope)
+        with self._requests.get().join() as place:
+            if await place.wait(retries):
+                return await self._send_now(request, scope)
+        text = f"the call has waited behind {MAX_REQUESTS} other requests of this DB until its time was over"
+        return self._current, Failure(errors.UnavailableError(text), sent=False)
 
-    async def _send(
-        self, method: str, path: str, params: dict[str, str], content: bytes | None, timeout: float, wait: float
-    ) -> Answer:
-        if self.closed:
-            return Answer(error=errors.InvalidError("the DB is closed"), sent=False)
-        index, limit, began = self._current, max(0.001, min(ATTEMPT, timeout / 3)), time.monotonic()
-        params = {**params, "encoding": "base64", "timeout": f"{int(limit * 1000)}ms"}
-        timeouts = httpx.Timeout(wait + limit * 1.25, connect=min(limit, 3))
+    async def _send_now(self, request: Request[T], scope: Scope) -> tuple[int, T | Failure]:
+        index, earlier_doubt = self._current, request.in_doubt
+        request.began, request.in_doubt = time.monotonic(), True  # a cancellation leaves the doubt
+        result = await self._exchange(self._addresses[index], request, scope)
+        if not isinstance(result, Failure):
+            request.in_doubt, self._has_served = earlier_doubt, True
+            return index, result
+        request.in_doubt = earlier_doubt or result.leaves_doubt()
+        unfit = not result.code or isinstance(result.error, errors.UnavailableError | errors.ThrottledError)
+        if unfit and not scope.interruption():
+            self._current = (index + 1) % len(self._addresses)
+        return index, result
+
+    async def _exchange(self, address: Address, request: Request[T], scope: Scope) -> T | Failure:
+        limit = attempt_time(request, max(0.25, self.retries(scope).remaining()))
+        timeout = f"{int(min(limit, LONGEST_ATTEMPT) * 1000)}ms"
+        query = "".join([f"&{name}={urllib.parse.quote(value, safe='')}" for name, value in request.params.items()])
+        target = f"{self._space}{request.path}?encoding=base64&timeout={timeout}{query}"
+        message = address.format(request.method, target, request.headers, request.body.encode())
         try:
-            answer = parse(
-                await self.runtime.request(
-                    method, self._roots[index] + path, params=params, content=content, timeout=timeouts
-                )
-            )
-        except httpx.InvalidURL as failure:  # only the bounds and the cursor of a scan can be so long
-            answer = Answer(error=errors.TooLargeError(f"the keys exceed a URL's 64 KiB: {failure}"), sent=False)
-        except (httpx.RequestError, OSError, RuntimeError) as failure:  # httpx raises RuntimeError after close
-            answer = Answer(
-                error=errors.UnavailableError(f"no answer from {httpx.URL(self._roots[index]).host}: {failure!r}"),
-                sent=not isinstance(failure, httpx.ConnectError | httpx.ConnectTimeout),
-            )
-        if isinstance(answer.error, errors.UnavailableError | errors.ThrottledError):
-            self._current = (index + 1) % len(self._roots)
-        answer.began = began
-        return answer
+            response = await address.exchange(message, scope, request.wait + limit * 1.25)
+        except OSError as failure:
+            error = errors.UnavailableError(f"no answer from {address.name}: {failure}")
+            return Failure(error, sent=not isinstance(failure, NotSentError))
+        try:
+            body = None if response.status == 204 else json.loads(response.body.decode())
+            if response.status < 300:
+                return request.parse(body, response.headers)
+            return parse_refusal(response.status, body)
+        except MALFORMED:
+            return self._foreign(address, response)
+
+    def _foreign(self, address: Address, response: Response) -> Failure:
+        """A page "not found" means a wrong URL at first, and later a proxy that has lost its route for a while."""
+        status = response.status
+        wrong_url = 300 <= status < 500 and not self._has_served
+        kind = BY_PROXY_STATUS.get(status, errors.InvalidError if wrong_url else errors.UnavailableError)
+        if status < 300:  # the body may have values, which do not belong in a log
+            detail = "a proxy must pass the gateway's answers on, with ETag and the headers that begin with Shoal-"
+        else:
+            detail = repr(response.body[:200].decode(errors="replace"))
+        return Failure(kind(f"{address.name} answers with status {status}, and not as a gateway: {detail}"), status)

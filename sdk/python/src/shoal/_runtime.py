@@ -5,31 +5,44 @@ All logic is written once, as coroutines on a Runtime. The coroutines of Threads
 but would not survive a fork.
 """
 
-import asyncio
-import contextlib
 import os
-import threading
-import time
-from collections.abc import Awaitable, Coroutine
-from typing import Any, Protocol, TypeVar
-
-import httpx
+import ssl
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, Generic, Protocol, TypeVar
 
 T = TypeVar("T")
 
 
-class Event(Protocol):
-    def set(self) -> None: ...
+class Wakeup(Protocol):
+    """Wakes one waiter. If nobody waits, the next wait returns at once."""
+
+    def wake(self) -> None: ...
     async def wait(self, seconds: float) -> None: ...
 
 
+class Connection(Protocol):
+    """A stream of bytes. Its methods raise OSError, which includes TimeoutError."""
+
+    async def send(self, data: memoryview, timeout: float) -> None: ...
+
+    async def receive(self, timeout: float) -> bytes:
+        """Returns no bytes at the end of the stream."""
+
+    def is_idle(self) -> bool:
+        """Whether the peer has neither closed the connection nor sent anything."""
+
+    def interrupt(self) -> None:
+        """Ends a send or a receive of another thread or task."""
+
+    def close(self) -> None: ...
+
+
 class Runtime(Protocol):
-    async def request(self, method: str, url: str, **options: Any) -> httpx.Response: ...
-    async def sleep(self, seconds: float) -> None: ...
-    async def close(self) -> None: ...
+    async def connect(self, host: str, port: int, tls: ssl.SSLContext | None, timeout: float) -> Connection: ...
+    def wakeup(self) -> Wakeup: ...
     def spawn(self, work: Coroutine[Any, Any, None]) -> None: ...
-    def event(self) -> Event: ...
-    def mutex(self) -> contextlib.AbstractAsyncContextManager[Any]: ...
+    async def let_others_run(self) -> None: ...
+    async def close(self) -> None: ...
 
 
 def finish(work: Awaitable[T]) -> T:
@@ -42,85 +55,19 @@ def finish(work: Awaitable[T]) -> T:
     raise AssertionError("a blocking call has suspended")
 
 
-class ThreadEvent:
-    def __init__(self) -> None:
-        self._event = threading.Event()
+class PerProcess(Generic[T]):
+    """State that a forked process makes again.
 
-    def set(self) -> None:
-        self._event.set()
+    With its parent's connections, it would read the answers to other processes' requests. In its parent's queues, it
+    would wait for threads that it does not have. os.register_at_fork would miss servers that fork in C.
+    """
 
-    async def wait(self, seconds: float) -> None:
-        self._event.wait(seconds)
+    def __init__(self, make: Callable[[], T]) -> None:
+        self._make = make
+        self._by_pid: dict[int, T] = {}
 
-
-class Threads:
-    def __init__(self, **options: Any) -> None:
-        self._options = options
-        self._client, self._pid = httpx.Client(**options), os.getpid()
-
-    def _own_client(self) -> httpx.Client:
-        # A forked process that used its parent's connections would read the answers to other processes' requests.
-        if self._pid != os.getpid():
-            self._client = httpx.Client(**self._options)
-            self._pid = os.getpid()
-        return self._client
-
-    async def request(self, method: str, url: str, **options: Any) -> httpx.Response:
-        return self._own_client().request(method, url, **options)
-
-    async def sleep(self, seconds: float) -> None:
-        time.sleep(seconds)  # noqa: ASYNC251
-
-    async def close(self) -> None:
-        self._own_client().close()
-
-    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        threading.Thread(target=finish, args=[work], name="shoal lease", daemon=True).start()
-
-    def event(self) -> Event:
-        return ThreadEvent()
-
-    def mutex(self) -> contextlib.AbstractAsyncContextManager[Any]:
-        return contextlib.nullcontext()  # it guards a transaction, which belongs to one thread
-
-
-class TaskEvent:
-    def __init__(self) -> None:
-        self._event = asyncio.Event()
-
-    def set(self) -> None:
-        self._event.set()
-
-    async def wait(self, seconds: float) -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await self._event.wait()
-
-
-class Tasks:
-    def __init__(self, **options: Any) -> None:
-        self._client = httpx.AsyncClient(**options)
-        self._tasks: set[asyncio.Task[None]] = set()
-
-    async def request(self, method: str, url: str, **options: Any) -> httpx.Response:
-        return await self._client.request(method, url, **options)
-
-    async def sleep(self, seconds: float) -> None:
-        await asyncio.sleep(seconds)
-
-    async def close(self) -> None:
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
-        await self._client.aclose()
-
-    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-
-    def event(self) -> Event:
-        return TaskEvent()
-
-    def mutex(self) -> contextlib.AbstractAsyncContextManager[Any]:
-        return asyncio.Lock()
+    def get(self) -> T:
+        pid = os.getpid()
+        if pid not in self._by_pid:
+            self._by_pid.setdefault(pid, self._make())  # of two threads, the first one wins
+        return self._by_pid[pid]

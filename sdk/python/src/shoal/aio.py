@@ -3,16 +3,23 @@
 A task that is cancelled during a commit does not learn its outcome, as after UndeterminedError.
 """
 
+import asyncio
 import contextlib
+import inspect
 import ssl
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
 from typing import Self, TypeVar
 
-from . import _core
-from ._gateways import Gateways
-from ._runtime import Tasks
+from . import _core, _lease, _locks
+from ._errors import Error, InvalidError
+from ._gateways import MAX_REQUESTS, Gateways
+from ._iterators import AsyncItems
+from ._scan import Scan, delete_range
+from ._tasks import Tasks
 from ._transaction import Run
-from ._values import Batch, Data, Row
+from ._values import Attempt, Batch, Data, Entry, Row
+from ._watch import Watcher
+from ._writes import _Writes
 
 __all__ = ["DB", "Lease", "Lock", "Snapshot", "Transaction", "connect"]
 
@@ -28,41 +35,62 @@ def connect(
     timeout: float = 30,
 ) -> "DB":
     """Returns a DB for the tasks of one event loop. The arguments are those of shoal.connect."""
-    return DB(_core.Core(Gateways(Tasks, urls, keyspace, token, tls, timeout)))
+    return DB(_core.Core(Gateways(Tasks(), urls, keyspace, token, tls, timeout)))
 
 
 class Snapshot:
     """The keys at one moment. Its reads may run concurrently."""
 
-    def __init__(self, run: Run) -> None:
-        self._run = run
+    def __init__(self, run: Run, conflicts: bool = False) -> None:
+        self._run, self._conflicts = run, conflicts
 
     async def timestamp(self) -> int:
         return await self._run.timestamp()
 
     async def get(self, key: Data) -> bytes | None:
-        return (await self.get_many([key]))[0]
+        return (await self._run.get([key], self._conflicts))[0].value
 
     async def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
-        return [stored.value for stored in await self._run.get(keys)]
+        return [stored.value for stored in await self._run.get(keys, self._conflicts)]
+
+    async def get_entry(self, key: Data) -> Entry | None:
+        return await self._run.get_entry(key, self._conflicts)
 
     def scan(
-        self, prefix: Data = b"", *, start: Data = b"", end: Data = b"", reverse: bool = False, limit: int | None = None
+        self,
+        prefix: Data = b"",
+        *,
+        start: Data = b"",
+        end: Data = b"",
+        reverse: bool = False,
+        limit: int | None = None,
+        keys_only: bool = False,
     ) -> AsyncGenerator[Row, None]:
-        return self._run.scan(prefix, start, end, reverse, limit)
+        scan = Scan(self._run, self._conflicts, (prefix, start, end), reverse, limit, keys_only)
+        return AsyncItems(scan.next_row)
+
+    def scan_entries(
+        self,
+        prefix: Data = b"",
+        *,
+        start: Data = b"",
+        end: Data = b"",
+        reverse: bool = False,
+        limit: int | None = None,
+        keys_only: bool = False,
+    ) -> AsyncGenerator[Entry, None]:
+        scan = Scan(self._run, self._conflicts, (prefix, start, end), reverse, limit, keys_only, versions=True)
+        return AsyncItems(scan.next_entry)
 
 
-class Transaction(Snapshot):
+class Transaction(Snapshot, _Writes):
     """A snapshot with writes. They stay in memory until the commit, so they are not awaited."""
 
-    def put(self, key: Data, value: Data, *, ttl: int | None = None, lease: "Lease | None" = None) -> None:
-        self._run.put(key, value, ttl, lease.id if lease else None)
+    def snapshot(self) -> Snapshot:
+        return Snapshot(self._run)
 
-    def delete(self, key: Data) -> None:
-        self._run.delete(key)
-
-    def add(self, key: Data, n: int = 1) -> None:
-        self._run.add(key, n)
+    def delete_range(self, prefix: Data = b"", *, start: Data = b"", end: Data = b"") -> Coroutine[None, None, None]:
+        return delete_range(self._run, prefix, start, end)
 
     def fence(self, lock: "Lock") -> Coroutine[None, None, None]:
         return lock._lock.fence(self._run)
@@ -72,7 +100,12 @@ class DB:
     """A client for one keyspace."""
 
     def __init__(self, core: _core.Core) -> None:
-        self._core = core
+        self._core, self._beginning = core, asyncio.Semaphore(MAX_REQUESTS)
+
+    async def _pace(self) -> None:
+        """Spreads the beginnings of a large gather over many rounds of the event loop, so renewals run between them."""
+        async with self._beginning:
+            await asyncio.sleep(0)
 
     async def __aenter__(self) -> Self:
         return self
@@ -81,52 +114,115 @@ class DB:
         await self.close()
 
     async def close(self) -> None:
-        await self._core.close()
+        await self._core.gateways.close()
 
-    async def update(self, function: Callable[[Transaction], Awaitable[T]]) -> T:
-        return (await self._core.update(lambda run: function(Transaction(run))))[0]
+    async def update(self, function: Callable[[Transaction], Awaitable[T]], *, timeout: float | None = None) -> T:
+
+        async def call(run: Run) -> T:
+            tx = Transaction(run, conflicts=True)
+            running = function(tx)
+            if not inspect.isawaitable(running):
+                raise InvalidError("the function of shoal.aio's update must be async, and must not yield")
+            result = await running
+            _core.check_result(result, tx, "await it")
+            return result
+
+        await self._pace()
+        return await self._core.update(call, timeout)
+
+    def on_attempt(self, hook: Callable[[Attempt], object]) -> None:
+        self._core.attempt_hooks.append(hook)
 
     @contextlib.asynccontextmanager
-    async def view(self, *, at: int | None = None) -> AsyncIterator[Snapshot]:
-        with self._core.view(at) as run:
+    async def view(
+        self, *, at: int | None = None, stale: bool | float = False, hold: bool = False, timeout: float | None = None
+    ) -> AsyncIterator[Snapshot]:
+        await self._pace()
+        run = self._core.snapshot(timeout, at, stale)
+        with contextlib.closing(run), contextlib.ExitStack() as cleanup:
+            if hold:
+                cleanup.callback(await self._core.hold(run))
             yield Snapshot(run)
+            run.check()
 
-    async def get(self, key: Data) -> bytes | None:
-        async with self.view() as snapshot:
-            return await snapshot.get(key)
+    async def now(self, *, timeout: float | None = None) -> int:
+        return await self._core.snapshot(timeout).timestamp()
+
+    async def get(self, key: Data, *, timeout: float | None = None) -> bytes | None:
+        await self._pace()
+        return await Snapshot(self._core.snapshot(timeout)).get(key)
+
+    async def get_many(self, keys: Iterable[Data], *, timeout: float | None = None) -> list[bytes | None]:
+        await self._pace()
+        return await Snapshot(self._core.snapshot(timeout)).get_many(keys)
 
     def scan(
-        self, prefix: Data = b"", *, start: Data = b"", end: Data = b"", reverse: bool = False, limit: int | None = None
+        self,
+        prefix: Data = b"",
+        *,
+        start: Data = b"",
+        end: Data = b"",
+        reverse: bool = False,
+        limit: int | None = None,
+        keys_only: bool = False,
+        timeout: float | None = None,
     ) -> AsyncGenerator[Row, None]:
-        return Run(self._core.gateways, writes=False).scan(prefix, start, end, reverse, limit)
+        snapshot = Snapshot(self._core.snapshot(timeout))
+        return snapshot.scan(prefix, start=start, end=end, reverse=reverse, limit=limit, keys_only=keys_only)
 
-    async def put(self, key: Data, value: Data, *, ttl: int | None = None, lease: "Lease | None" = None) -> None:
-        await self._write(lambda tx: tx.put(key, value, ttl=ttl, lease=lease))
+    async def put(
+        self,
+        key: Data,
+        value: Data,
+        *,
+        ttl: int | None = None,
+        lease: "Lease | None" = None,
+        timeout: float | None = None,
+    ) -> None:
+        await self._write(lambda tx: tx.put(key, value, ttl=ttl, lease=lease), timeout)
 
-    async def delete(self, key: Data) -> None:
-        await self._write(lambda tx: tx.delete(key))
+    async def delete(self, key: Data, *, timeout: float | None = None) -> None:
+        await self._write(lambda tx: tx.delete(key), timeout)
 
-    async def add(self, key: Data, n: int = 1) -> None:
-        await self._write(lambda tx: tx.add(key, n))
+    async def add(self, key: Data, n: int = 1, *, timeout: float | None = None) -> None:
+        await self._write(lambda tx: tx.add(key, n), timeout)
 
-    async def _write(self, write: Callable[[Transaction], None]) -> None:
+    async def _write(self, write: Callable[[Transaction], None], timeout: float | None) -> None:
         async def function(tx: Transaction) -> None:
             write(tx)
 
-        await self.update(function)
+        await self.update(function, timeout=timeout)
 
-    def watch(self, prefix: Data = b"", *, after: int | None = None) -> AsyncGenerator[Batch, None]:
-        return self._core.watch(prefix, after)
+    async def add_with_ttl(self, key: Data, n: int, ttl: int, *, timeout: float | None = None) -> int:
+        await self._pace()
+        return await self._core.add_with_ttl(key, n, ttl, timeout)
 
-    async def lease(self, ttl: int = 10) -> "Lease":
-        return Lease(await self._core.lease(ttl))
+    async def delete_range(
+        self, prefix: Data = b"", *, start: Data = b"", end: Data = b"", timeout: float | None = None
+    ) -> int:
+        return await self._core.delete_range(prefix, start, end, timeout)
+
+    def watch(
+        self,
+        prefix: Data = b"",
+        *,
+        start: Data = b"",
+        end: Data = b"",
+        key: Data | None = None,
+        after: int | None = None,
+    ) -> AsyncGenerator[Batch, None]:
+        watcher = Watcher(self._core.gateways, prefix, start, end, key, after)
+        return AsyncItems(watcher.next_batch, watcher.close)
+
+    async def lease(self, ttl: int = 10, *, timeout: float | None = None) -> "Lease":
+        return Lease(await _lease.grant(self._core.gateways, ttl, timeout))
 
 
 class Lease:
     """A lease that a task renews. It ends if the event loop is blocked for too long."""
 
-    def __init__(self, lease: _core.Lease) -> None:
-        self._lease = lease
+    def __init__(self, lease: _lease.Lease) -> None:
+        self._lease, self._locks = lease, _locks.Locks(lease)
         self.id = lease.id
 
     async def __aenter__(self) -> Self:
@@ -137,22 +233,26 @@ class Lease:
 
     @property
     def ended(self) -> bool:
-        return self._lease.has_ended()
+        return self.reason is not None
+
+    @property
+    def reason(self) -> Error | None:
+        return self._lease.reason()
 
     async def wait_ended(self, timeout: float | None = None) -> bool:
-        return await self._lease.wait(timeout)
+        return await self._lease.wait(self._lease.scope, timeout)
 
-    async def revoke(self) -> None:
-        await self._lease.revoke()
+    async def revoke(self, *, timeout: float | None = None) -> None:
+        await self._lease.revoke(timeout)
 
     async def lock(self, key: Data, *, timeout: float | None = None) -> "Lock":
-        return Lock(await self._lease.lock(key, timeout))
+        return Lock(await self._locks.take(key, timeout))
 
 
 class Lock:
     """A key that a lease holds."""
 
-    def __init__(self, lock: _core.Lock) -> None:
+    def __init__(self, lock: _locks.Lock) -> None:
         self._lock = lock
         self.token = lock.token
 
@@ -164,10 +264,10 @@ class Lock:
 
     @property
     def lost(self) -> bool:
-        return self._lock.lease.has_ended()
+        return self._lock.is_lost()
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
-        return await self._lock.lease.wait(timeout)
+        return await self._lock.wait_lost(timeout)
 
-    async def release(self) -> None:
-        await self._lock.release()
+    async def release(self, *, timeout: float | None = None) -> None:
+        await self._lock.release(timeout)

@@ -1,0 +1,114 @@
+"""The Runtime of asyncio."""
+
+import asyncio
+import contextlib
+import ssl
+from collections.abc import Coroutine
+from typing import Any, cast
+
+from ._runtime import Connection, Wakeup
+
+
+class TaskWakeup:
+    def __init__(self) -> None:
+        self._event = asyncio.Event()
+
+    def wake(self) -> None:
+        self._event.set()
+
+    async def wait(self, seconds: float) -> None:
+        timer = asyncio.get_running_loop().call_later(seconds, self.wake)
+        try:
+            await self._event.wait()
+        finally:
+            timer.cancel()
+            self._event.clear()
+
+
+class TaskConnection(asyncio.Protocol):
+    """asyncio's streams cannot report whether an unused connection has received bytes."""
+
+    def __init__(self) -> None:
+        self._loop, self._changed = asyncio.get_running_loop(), TaskWakeup()
+        self._received: list[bytes] = []
+        self._full = self._lost = False
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+
+    def connection_lost(self, _: Exception | None) -> None:
+        self._lost = True
+        self._changed.wake()
+
+    def data_received(self, data: bytes) -> None:
+        if self._received:  # nobody is reading
+            self._transport.pause_reading()
+        self._received.append(data)
+        self._changed.wake()
+
+    def pause_writing(self) -> None:
+        self._full = True
+
+    def resume_writing(self) -> None:
+        self._full = False
+        self._changed.wake()
+
+    async def _await_change(self, deadline: float) -> None:
+        remaining = deadline - self._loop.time()
+        if remaining <= 0:
+            raise TimeoutError("timed out")
+        await self._changed.wait(remaining)
+
+    async def send(self, data: memoryview, timeout: float) -> None:
+        if self._lost or self._transport.is_closing():
+            raise ConnectionError("the connection is closed")
+        self._transport.write(data)
+        deadline = self._loop.time() + timeout
+        while self._full and not self._lost:
+            await self._await_change(deadline)
+
+    async def receive(self, timeout: float) -> bytes:
+        deadline = self._loop.time() + timeout
+        while not self._received and not self._lost:
+            await self._await_change(deadline)
+        parts, self._received = self._received, []
+        if len(parts) > 1 and not self._lost:
+            self._transport.resume_reading()
+        return b"".join(parts)
+
+    def is_idle(self) -> bool:
+        return not self._lost and not self._received and self._loop is asyncio.get_running_loop()
+
+    def interrupt(self) -> None:
+        self.close()
+
+    def close(self) -> None:
+        if not self._lost:
+            with contextlib.suppress(RuntimeError):  # the connection has outlived its event loop
+                self._transport.abort()
+
+
+class Tasks:
+    def __init__(self) -> None:
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    async def connect(self, host: str, port: int, tls: ssl.SSLContext | None, timeout: float) -> Connection:
+        async with asyncio.timeout(timeout):
+            _, connection = await asyncio.get_running_loop().create_connection(TaskConnection, host, port, ssl=tls)
+        return connection
+
+    def wakeup(self) -> Wakeup:
+        return TaskWakeup()
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def let_others_run(self) -> None:
+        await asyncio.sleep(0)
+
+    async def close(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)

@@ -1,0 +1,170 @@
+"""A proxy before the gateway loses, delays and forges requests and answers."""
+
+import asyncio
+import contextlib
+import http.client
+import http.server
+import queue
+import threading
+import unittest
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+from test_client import OPTIONS, TLS, URL, connect, fill
+
+import shoal
+
+Answer = tuple[int, list[tuple[str, str]], bytes]
+NOTICE: Answer = (200, [], b'{"status":"maintenance","timestamp":"1"}')
+NOT_FOUND: Answer = (404, [], b"<html>")
+# Limits each wait for something that must happen.
+LONG = 60
+
+
+class Request(http.server.BaseHTTPRequestHandler):
+    server: "Proxy"
+
+    def forward(self) -> Answer:
+        with contextlib.closing(http.client.HTTPSConnection(URL.removeprefix("https://"), context=TLS)) as gateway:
+            gateway.request(self.command, self.path, self.body, dict(self.headers))
+            got = gateway.getresponse()
+            return got.status, [h for h in got.getheaders() if h[0] != "Transfer-Encoding"], got.read()
+
+    def do_GET(self) -> None:
+        self.body = self.rfile.read(int(self.headers["Content-Length"]))
+        if self.server.holds(self):
+            self.server.held.put(self)
+            self.rfile.read()  # until the client gives up
+            return
+        status, headers, body = self.server.answer(self)
+        self.send_response_only(status)
+        for header in headers:
+            self.send_header(*header)
+        self.end_headers()
+        self.wfile.write(body)
+
+    do_POST = do_PUT = do_DELETE = do_GET
+
+
+class Proxy(http.server.ThreadingHTTPServer):
+    request_queue_size = 128
+
+    def __init__(self, test: unittest.TestCase) -> None:
+        super().__init__(("127.0.0.1", 0), Request)
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.answer: Callable[[Request], Answer] = Request.forward
+        self.holds: Callable[[Request], bool] = lambda _: False
+        self.held: queue.Queue[Request] = queue.Queue()
+        threading.Thread(target=self.serve_forever, args=[0.02], daemon=True).start()
+        test.addCleanup(self.server_close)
+        test.addCleanup(self.shutdown)
+
+    def handle_error(self, *_: Any) -> None:
+        pass  # a client has left
+
+
+class Blocking(unittest.TestCase):
+    def setUp(self) -> None:
+        self.proxy, self.direct = Proxy(self), self.enterContext(connect())
+        self.db = self.enterContext(shoal.connect(self.proxy.url, **OPTIONS, timeout=3600))
+
+    def test_a_notice_answers_no_request(self) -> None:
+        lease = self.db.lease(4)
+        self.proxy.answer = lambda r: r.forward() if "/begin" in r.path else NOTICE
+        self.assertRaises(shoal.UnavailableError, self.db.get, "notice", timeout=0.1)
+        self.assertRaises(shoal.UnavailableError, list, self.db.scan("notice", timeout=0.1))
+        self.assertRaises(shoal.UnavailableError, self.db.lease, timeout=0.1)
+        self.assertRaises((shoal.UndeterminedError, shoal.UnavailableError), self.db.put, "notice", "1", timeout=1)
+        self.assertRaises(shoal.LeaseEndedError, lease.lock, "notice")
+        self.assertIn("no renewal", str(lease.reason))
+
+    def test_an_address_without_a_gateway_is_left(self) -> None:
+        self.proxy.answer = lambda _: NOT_FOUND
+        self.assertRaisesRegex(shoal.InvalidError, "404", self.db.get, "absent")
+        for _ in range(8):
+            with shoal.connect([self.proxy.url, URL], **OPTIONS) as db:
+                self.assertIsNone(db.get("absent"))
+
+    def test_a_silent_gateway_outlasts_no_timeout_and_fails_no_block(self) -> None:
+        with self.db.lease(6) as lease, lease.lock("silent"):
+            self.proxy.holds = lambda _: True
+            self.assertRaises(shoal.UnavailableError, self.db.get, "silent", timeout=0.05)
+            self.assertRaises(shoal.UnavailableError, self.db.put, "silent", "1", timeout=0.05)
+
+    def test_a_delayed_release_does_not_free_the_next_holder(self) -> None:
+        lease = self.db.lease(LONG)
+        first = lease.lock("delayed")
+        self.proxy.holds = lambda r: r.command == "DELETE" or "/batch" in r.path
+        self.assertRaises(shoal.UndeterminedError, first.release, timeout=2)
+        self.proxy.holds = lambda _: False
+        second = lease.lock("delayed")
+        while not self.proxy.held.empty():
+            self.proxy.held.get().forward()
+        self.assertGreater(second.token, first.token)
+        self.db.update(lambda tx: tx.fence(second))
+
+    def test_another_thread_ends_a_watch(self) -> None:
+        closed, orphaned = self.db.watch("idle/", after=1), self.db.watch("idle/", after=1)
+        self.proxy.holds = lambda _: True
+        with ThreadPoolExecutor() as threads:
+            first, second = threads.submit(lambda: list(closed)), threads.submit(lambda: list(orphaned))
+            for _ in range(2):
+                self.assertIn("wait=5s", self.proxy.held.get(timeout=LONG).path)
+            closed.close()
+            self.assertEqual(first.result(LONG), [])
+            self.db.close()
+            self.assertIsInstance(second.exception(LONG), shoal.InvalidError)
+
+    def test_long_keys_stay_out_of_the_url_of_a_scan(self) -> None:
+        keys = [b"long/%03d" % i + b"x" * 5000 for i in range(101)]
+        fill(self.direct, keys)
+        self.proxy.answer = lambda r: r.forward() if len(r.path) < 8000 else (414, [], b"")
+        self.assertEqual([row.key for row in self.db.scan("long/")], keys)
+
+
+class Asyncio(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self) -> None:
+        asyncio.get_running_loop().set_debug(False)
+        self.proxy = Proxy(self)
+        self.db = await self.enterAsyncContext(shoal.aio.connect(self.proxy.url, **OPTIONS))
+
+    async def held(self) -> Request:
+        return await asyncio.to_thread(self.proxy.held.get, timeout=LONG)
+
+    async def test_a_lock_that_arrives_after_its_cancellation_is_released(self) -> None:
+        lease, other = await self.db.lease(10 * LONG), await self.db.lease(LONG)
+        self.proxy.holds = lambda r: r.command == "PUT"
+        taking = asyncio.create_task(lease.lock("late"))
+        request = await self.held()
+        taking.cancel()
+        await asyncio.wait([taking])
+        self.proxy.holds = lambda _: False
+        self.assertEqual(request.forward()[0], 204)
+        await other.lock("late", timeout=LONG)
+        self.assertFalse(lease.ended)
+
+    async def test_a_renewal_does_not_wait_behind_reads(self) -> None:
+        await self.db.lease(6)
+        self.proxy.holds = lambda _: True
+        reads = asyncio.gather(*(self.db.get("burst") for _ in range(200)), return_exceptions=True)
+        earlier = 0
+        while "/renew" not in (await self.held()).path:
+            earlier += 1
+        self.assertLessEqual(earlier, 64)
+        await self.db.close()
+        self.assertEqual({type(error) for error in await reads}, {shoal.InvalidError})
+
+    async def test_a_cancellation_is_never_lost_and_cuts_no_scan(self) -> None:
+        await self.db.put("cancelled", "1")
+        rows = self.db.scan("cancelled")
+        self.proxy.holds = lambda _: True
+        for turns in range(16):
+            task = asyncio.ensure_future(anext(rows))
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            task.cancel()
+            await asyncio.wait([task])
+            self.assertTrue(task.cancelled())
+        self.proxy.holds = lambda _: False
+        self.assertEqual([row async for row in rows], [(b"cancelled", b"1")])

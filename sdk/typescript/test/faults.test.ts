@@ -1,0 +1,141 @@
+// A proxy before the gateway loses, delays and forges requests and answers.
+
+import assert from "node:assert/strict";
+import { EventEmitter, getEventListeners, once } from "node:events";
+import { readFileSync } from "node:fs";
+import { createServer, type OutgoingHttpHeaders } from "node:http";
+import type { AddressInfo } from "node:net";
+import { buffer } from "node:stream/consumers";
+import { after, test, type TestContext } from "node:test";
+import { Pool } from "undici";
+import * as shoal from "../src/index.js";
+
+const [url, ca] = [process.env.SHOAL_URL!, readFileSync(process.env.SHOAL_CA!)];
+const options = { keyspace: "typescript", token: process.env.SHOAL_TOKEN, tls: { ca }, timeoutMs: 3600_000 };
+const gateway = new Pool(url, { connect: { ca } });
+after(() => gateway.destroy());
+
+type Answer = [number, OutgoingHttpHeaders, string];
+type Forward = () => Promise<Answer>;
+
+/** Its rules get a request's method and path. A request that it holds gets no answer. */
+class Proxy extends EventEmitter {
+  holds?: RegExp;
+  forges?: [RegExp, Answer];
+  readonly held: { line: string; forward: Forward }[] = [];
+
+  async serve(line: string, forward: Forward): Promise<Answer> {
+    if (!this.holds?.test(line)) return this.forges?.[0].test(line) ? this.forges[1] : forward();
+    this.held.push({ line, forward });
+    this.emit("held");
+    return new Promise(() => undefined);
+  }
+
+  async arrival(pattern: RegExp): Promise<Forward> {
+    for (;;) {
+      const found = this.held.find(({ line }) => pattern.test(line));
+      if (found) return found.forward;
+      await once(this, "held");
+    }
+  }
+}
+
+async function start(t: TestContext) {
+  const proxy = new Proxy();
+  const server = createServer((request, response) => {
+    const { method, url: path = "", headers } = request;
+    const forward = async (body: Buffer): Promise<Answer> => {
+      const got = await gateway.request({ method: method as "GET", path, headers, body });
+      return [got.statusCode, got.headers, await got.body.text()];
+    };
+    buffer(request)
+      .then((body) => proxy.serve(`${method} ${path}`, () => forward(body)))
+      .then(([status, headers, text]) => response.writeHead(status, headers).end(text), () => response.destroy());
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const front = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const db = shoal.connect(front, options);
+  t.after(() => db.close().then(() => server.close().closeAllConnections()));
+  return { proxy, front, db };
+}
+
+void test("a notice answers no request", async (t) => {
+  const { proxy, db } = await start(t);
+  const [lease, soon] = [await db.lease({ ttlMs: 4000 }), { timeoutMs: 100 }];
+  proxy.forges = [/^(?!.*\/begin)/, [200, {}, '{"status":"maintenance","timestamp":"1"}']];
+  await assert.rejects(db.get("notice", soon), shoal.UnavailableError);
+  await assert.rejects(db.scan(soon).next(), shoal.UnavailableError);
+  await assert.rejects(db.lease(soon), shoal.UnavailableError);
+  await assert.rejects(db.put("notice", "1", { timeoutMs: 1000 }), { name: /Undetermined|Unavailable/ });
+  await assert.rejects(lease.lock("notice"), { name: "LeaseEndedError", message: /no renewal/ });
+});
+
+void test("an address without a gateway is left", async (t) => {
+  const { proxy, front, db } = await start(t);
+  proxy.forges = [/./, [404, {}, "<html>"]];
+  await assert.rejects(db.get("absent"), shoal.InvalidError);
+  for (let i = 0; i < 8; i++) {
+    await using both = shoal.connect([front, url], options);
+    assert.equal(await both.get("absent"), undefined);
+  }
+});
+
+void test("a silent gateway outlasts no timeout", async (t) => {
+  const { proxy, db } = await start(t);
+  const lease = await db.lease({ ttlMs: 3600_000 });
+  proxy.holds = /./;
+  await assert.rejects(db.put("silent", "1", { timeoutMs: 50 }), shoal.UnavailableError);
+  await assert.rejects(lease.lock("silent", { timeoutMs: 0 }), shoal.UnavailableError);
+});
+
+void test("a lock that arrives after its abort is released", async (t) => {
+  const { proxy, db } = await start(t);
+  const [lease, controller] = [await db.lease({ ttlMs: 600_000 }), new AbortController()];
+  proxy.holds = /^PUT/;
+  const taking = lease.lock("late", { signal: controller.signal });
+  const forward = await proxy.arrival(/^PUT/);
+  controller.abort(new shoal.LeaseEndedError("another lease has ended"));
+  await assert.rejects(taking, /another lease/);
+  delete proxy.holds;
+  assert.equal((await forward())[0], 204);
+  await (await db.lease()).lock("late", { timeoutMs: 60_000 });
+  assert.ok(!lease.signal.aborted);
+});
+
+void test("a delayed release does not free the next holder", async (t) => {
+  const { proxy, db } = await start(t);
+  const [lease, controller] = [await db.lease({ ttlMs: 60_000 }), new AbortController()];
+  const first = await lease.lock("delayed");
+  proxy.holds = /^DELETE/;
+  const releasing = first.release({ signal: controller.signal });
+  const forward = await proxy.arrival(/^DELETE/);
+  controller.abort();
+  await assert.rejects(releasing, shoal.UndeterminedError);
+  delete proxy.holds;
+  const second = await lease.lock("delayed");
+  assert.equal((await forward())[0], 412);
+  await db.update((tx) => tx.fence(second));
+});
+
+void test("a burst of reads shares one listener, and delays no renewal", async (t) => {
+  const { proxy, db } = await start(t);
+  const controller = new AbortController();
+  await db.lease({ ttlMs: 6000 });
+  proxy.holds = /./;
+  const reads = Array.from({ length: 200 }, () => db.get("burst", { signal: controller.signal }));
+  await proxy.arrival(/renew/);
+  assert.ok(proxy.held.length <= 65);
+  assert.equal(getEventListeners(controller.signal, "abort").length, 1);
+  controller.abort(new RangeError());
+  await Promise.all(reads.map((read) => assert.rejects(read, RangeError)));
+  assert.equal(getEventListeners(controller.signal, "abort").length, 0);
+});
+
+void test("long keys stay out of the URL of a scan", async (t) => {
+  const { proxy, db } = await start(t);
+  const keys = Array.from({ length: 101 }, (_, i) => `long/${100 + i}${"x".repeat(5000)}`);
+  await db.update((tx) => keys.forEach((key) => tx.put(key, "1")));
+  proxy.forges = [/^.{8000}/, [414, {}, ""]];
+  for await (const { key } of db.scan({ prefix: "long/" })) assert.equal(String(key), keys.shift());
+  assert.equal(keys.length, 0);
+});
