@@ -120,9 +120,10 @@ test-clients: build ## TiKV's real clients under faults; needs their toolchains,
 	test/clients/install.sh $(CLIENTS)
 	SHOAL_CLIENTS='$(CLIENTS)' $(TEST) -count=1 -parallel 3 -tags badger,clients ./test/clients
 
-test-sdk: build ## Shoal's clients for Python and TypeScript, with their linters and guides; needs Python and npm
+test-sdk: build ## Shoal's clients for Python and TypeScript, with their linters and guides; needs Python, npm and nginx
 	sdk/check.sh
 	$(TEST) -count=1 -parallel 8 -tags badger,clients ./test/sdk
+	$(TEST) -count=1 -tags badger,clients ./test/tester -run InSDKs
 
 test-long: $(if $(filter list,$(NAME)),,build) ## tests at full size, for many hours; NAME=TestBank selects one, NAME=list lists them
 	SHOAL_TEST_SIZE=full tools/tier.sh 'long:$(NAME)' $(TEST) -count=1 -p 1 -timeout 0 -v

@@ -16,10 +16,17 @@ type lifetimes struct {
 	values  map[Value]func(start uint64) uint64
 	// contenders has the leases that may have taken their lock.
 	contenders map[string]Key
+	// tidy has the leases of sdk/, which release a lock that they have taken for no caller. tokens has the
+	// tokens that callers have got.
+	tidy   map[string]bool
+	tokens map[Change]bool
 }
 
 func lifetimesOf(records []*Record) lifetimes {
-	l := lifetimes{map[string]uint64{}, map[uint64]uint64{}, map[Value]func(uint64) uint64{}, map[string]Key{}}
+	l := lifetimes{
+		leases: map[string]uint64{}, unlocks: map[uint64]uint64{}, values: map[Value]func(uint64) uint64{},
+		contenders: map[string]Key{}, tidy: map[string]bool{}, tokens: map[Change]bool{},
+	}
 	for _, r := range records {
 		switch r.Op {
 		case "lease":
@@ -29,7 +36,8 @@ func lifetimesOf(records []*Record) lifetimes {
 		case "unlock":
 			l.unlocks[r.Commit] = cmp.Or(l.unlocks[r.Commit], r.After)
 		case "lock": // the end of the lease may be reported instead of an unknown outcome
-			if r.Kind == succeeded || r.isOpen() || r.Kind == leaseEnded {
+			l.tidy[r.Lease], l.tokens[Change{r.Key, Value(r.Lease), r.Commit}] = isSDK(r.Client), true
+			if r.Kind == succeeded || r.isOpen() || r.Kind == leaseEnded || l.tidy[r.Lease] {
 				l.contenders[r.Lease] = r.Key
 			}
 		}
@@ -82,6 +90,8 @@ func (l lifetimes) allows(change, old Change, start uint64) bool {
 		return change.Value == "" && earliest != nil && change.Commit >= earliest(start)
 	case change.Value != "":
 		return l.contenders[string(change.Value)] == change.Key && (old.Value == "" || old.Value == change.Value)
+	case l.tidy[string(old.Value)] && !l.tokens[old]:
+		return true
 	}
 	unlocked, ok := l.unlocks[old.Commit]
 	return old.Value != "" && (ok && change.Commit > unlocked || change.Commit >= l.leases[string(old.Value)])

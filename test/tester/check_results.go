@@ -11,7 +11,7 @@ import (
 func checkResults(p *Plan, records []*Record) (failures []Failure) {
 	risky, seen := riskyCounters(records), map[[3]string]bool{}
 	for _, r := range records {
-		allowed := slices.Concat(r.Must, r.May, p.excuses(r.Client), []Kind{unfinished, gaveUp, repeated})
+		allowed := slices.Concat(r.Must, r.May, p.excuses(r.Client), sdkExcuses(r), []Kind{unfinished, gaveUp, repeated})
 		if len(r.Must) == 0 {
 			allowed = append(allowed, succeeded)
 		}
@@ -87,7 +87,7 @@ func (p *Plan) excuses(client string) (kinds []Kind) {
 	}
 	// Package shoal outlasts each outage, but cannot learn the outcome of a commit that gc has passed. A
 	// gateway cannot either, even without an outage: an earlier copy of the commit may have succeeded.
-	if p.has(outages...) && (client == httpClient || p.has("gc")) || client == httpClient && p.has("gc") {
+	if p.has(outages...) && (client == httpClient || p.has("gc")) || client != goClient && p.has("gc") {
 		kinds = append(kinds, undetermined)
 	}
 	if p.has(outages...) && client == httpClient {

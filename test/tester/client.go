@@ -15,6 +15,8 @@ type Access struct {
 	PD       string `json:"pd"`
 	HTTP     string `json:"http"`
 	Keyspace string `json:"keyspace,omitempty"`
+	// Proxy is the URL of a proxy before the gateway, for the clients in sdk/.
+	Proxy string `json:"proxy,omitempty"`
 	// TLS names the files of the programs' certificate.
 	TLS struct{ CA, Cert, Key string } `json:"tls,omitzero"`
 }
@@ -97,6 +99,8 @@ func openDriver(ctx context.Context, name string, a Access) (driver, error) {
 		return openHTTP(a)
 	case tikvClient:
 		return openTiKV(ctx, a)
+	case pythonClient, asyncioClient, typescriptClient:
+		return openSDK(ctx, name, a)
 	}
 	return nil, fmt.Errorf("there is no client %q", name)
 }

@@ -41,6 +41,8 @@ type Shape struct {
 	// Delay slows each link, and with Previous one store runs the previous release. Both need processes.
 	Delay    Micros `json:"delay,omitempty"`
 	Previous bool   `json:"previous,omitempty"`
+	// Proxy puts nginx between the gateway and the clients in sdk/.
+	Proxy bool `json:"proxy,omitempty"`
 }
 
 func (s Shape) maxKey() int { return cmp.Or(s.MaxKey, defaultMaxKey) }

@@ -1,4 +1,4 @@
-//go:build e2e || racetest
+//go:build e2e || racetest || clients
 
 package tester
 

@@ -39,6 +39,8 @@ type campaign struct {
 	without, never []string
 	// slowness multiplies the time without progress that is allowed.
 	slowness int
+	// adapt changes each plan that is drawn, unless it is nil.
+	adapt func(*Plan)
 }
 
 func (c *campaign) readFlags(t *testing.T) {
@@ -78,6 +80,9 @@ func (c campaign) run(t *testing.T) {
 					return
 				}
 				p := Draw(seed, slices.Concat(c.without, c.never)...)
+				if c.adapt != nil {
+					c.adapt(&p)
+				}
 				if !slices.ContainsFunc(names(*withFlag), func(name string) bool { return !slices.Contains(p.Features, name) }) {
 					commits.Add(uint64(c.runSeed(t, p)))
 					seeds.Add(1)
