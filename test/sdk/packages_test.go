@@ -201,7 +201,7 @@ func runFirstPrograms(t *testing.T, page string) {
 	}
 }
 
-// checkNodeProject requires that a project keeps its own copy of the package, and finds its types as CommonJS.
+// checkNodeProject requires that a project keeps its copy of the package, and finds its types as CommonJS.
 func checkNodeProject(t *testing.T, dir string) {
 	shell(t, dir, `npm install; test ! -L node_modules/shoal-kv
 		echo 'import { connect } from "shoal-kv"; void connect("").close();' >service.ts

@@ -1,4 +1,4 @@
-"""Performs the calls of test/tester, whose client_sdk_process.go describes the lines: for_tester.py blocking|asyncio."""
+"""Performs the calls of test/tester (see client_sdk_process.go): for_tester.py blocking|asyncio."""
 
 import asyncio
 import contextlib

@@ -1,6 +1,7 @@
 """What the shared scenarios of test/sdk do not cover. That package starts the cluster, and runs this file."""
 
 import asyncio
+import datetime
 import functools
 import multiprocessing
 import os
@@ -151,6 +152,20 @@ class Blocking(unittest.TestCase):
         self.assertEqual(len([asyncio.run(first()), *rows]), 3)
         for _ in range(2):
             self.assertRaises(shoal.InvalidError, next, failing)
+
+    def test_a_moment_has_a_timestamp(self) -> None:
+        self.assertEqual(shoal.timestamp_at(datetime.datetime.fromtimestamp(1.001, datetime.UTC)), 1001 << 18)
+
+    def test_different_operations_on_one_key(self) -> None:
+        def function(tx: shoal.Transaction) -> None:
+            tx.add("mixed", 5)
+            tx.min("mixed", 14)
+            tx.max("greatest", -3)
+            tx.max("greatest", -4)
+
+        self.db.put("mixed", "10")
+        self.db.update(function)
+        self.assertEqual(self.db.get_many(["mixed", "greatest"]), [b"14", b"-3"])
 
     def test_calls_log_nothing(self) -> None:
         with self.assertNoLogs(level="DEBUG"):

@@ -208,3 +208,16 @@ void test("a range is deleted in steps, beside a watch of one key", async () => 
   while (changes.length === 0) changes = (await batches.next()).value!.changes;
   assert.deepEqual(changes, [{ key: Buffer.from("steps/1"), value: undefined }]);
 });
+
+void test("a moment has a timestamp", () => assert.equal(shoal.timestampAt(new Date(1001)), 1001n << 18n));
+
+void test("different operations on one key", async () => {
+  await db.put("mixed", "10");
+  await db.update((tx) => {
+    tx.add("mixed", 5);
+    tx.min("mixed", 14);
+    tx.max("greatest", -3);
+    tx.max("greatest", -4);
+  });
+  assert.equal(String(await db.getMany(["mixed", "greatest"])), "14,-3");
+});
