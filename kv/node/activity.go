@@ -40,10 +40,10 @@ func processUsage() (cpu time.Duration, memory uint64) {
 
 // describeLoad returns what the scheduler needs to spread the work.
 func (n *Node) describeLoad() (l registration.Load) {
-	if use := n.cpu.Load(); use != nil {
+	if use := n.meters.cpu.Load(); use != nil {
 		l.Cores, l.Spare = use.cores, use.sparePercent()
 	}
-	l.Stalls, l.SinceStall = n.stalls.recent()
+	l.Stalls, l.SinceStall = n.meters.stalls.recent()
 	l.Window, l.Busiest = n.traffic.LastWindow()
 	if !n.config().Split.WhenShortOfCPU {
 		for i := range l.Busiest {

@@ -83,7 +83,7 @@ func (n *Node) dial(addr string) (*grpc.ClientConn, error) {
 // stats adds the disk's and the traffic's figures to a store heartbeat.
 func (n *Node) stats(s *pdpb.StoreStats) {
 	n.space.addStats(s)
-	s.CpuUsages = []*pdpb.RecordPair{{Key: "all cores", Value: n.cpu.Load().percent()}}
+	s.CpuUsages = []*pdpb.RecordPair{{Key: "all cores", Value: n.meters.cpu.Load().percent()}}
 	f := n.traffic.TakeStore()
 	s.BytesRead, s.KeysRead, s.BytesWritten, s.KeysWritten, s.Interval = f.Read.Bytes, f.Read.Keys, f.Written.Bytes,
 		f.Written.Keys, interval(f)
@@ -113,7 +113,7 @@ func (n *Node) serverDependencies(reg prometheus.Registerer, m *raftstore.Metric
 	return server.Dependencies{
 		ClusterID: n.identity.ClusterId, StoreID: n.identity.StoreId, Limits: serverLimits(n.cfg), Cores: n.cores,
 		TTL: n.cfg.Storage.EnableTTL, Wall: n.wall, BackupWall: n.copyTime, OnExpired: n.hintExpired,
-		Registry: reg, Logger: n.logger, LogTime: m.LogTime, Traffic: n.traffic,
+		Registry: reg, Logger: n.logger, LogTime: m.LogTime,
 		Access:     n.access(),
 		Overloaded: n.memory.check,
 		Serves:     n.serves, Reserved: n.kind.rejects.Load,

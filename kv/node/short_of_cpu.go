@@ -56,7 +56,7 @@ func (n *Node) watchCPU(ctx context.Context) {
 		before, since = now, time.Now()
 		if since.Sub(meter.began) >= cpuWindow {
 			next := startCPUMeter(n.cores)
-			n.cpu.Store(meter.until(next))
+			n.meters.cpu.Store(meter.until(next))
 			meter = next
 		}
 	}

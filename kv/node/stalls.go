@@ -64,9 +64,9 @@ func (s *stallCounter) recent() (count int, since time.Duration) {
 // watchStalls reports each stall to the scheduler at once, before the store can get its leaderships back.
 func (n *Node) watchStalls(ctx context.Context) {
 	for wait.Sleep(ctx, stallCheckEvery) {
-		isNew := n.stalls.check(time.Now(), n.store.Stalled())
+		isNew := n.meters.stalls.check(time.Now(), n.store.Stalled())
 		if isNew {
-			count, _ := n.stalls.recent()
+			count, _ := n.meters.stalls.recent()
 			n.logger.Warn("the store has stalled: its process did not run, or its disk did not answer",
 				zap.Int("recent stalls", count))
 			n.store.RequestHeartbeat()

@@ -14,7 +14,6 @@ import (
 	"github.com/shoal-kv/shoal/kv/server/cdc"
 	"github.com/shoal-kv/shoal/kv/server/closedts"
 	"github.com/shoal-kv/shoal/kv/storage"
-	"github.com/shoal-kv/shoal/kv/storage/traffic"
 	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/gc"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -39,8 +38,6 @@ type Dependencies struct {
 	BackupWall func() time.Time
 	// OnExpired receives the ranges in which expired values slow scans down. It must not block.
 	OnExpired func(*metapb.Region, engine.CF, engine.Range)
-	// Traffic learns which keys transactions use together.
-	Traffic *traffic.Recorder
 
 	// Registry exports the server's metrics. Without it they are only counted.
 	Registry prometheus.Registerer

@@ -1,9 +1,20 @@
 package server
 
+import "github.com/shoal-kv/shoal/kv/storage/traffic"
+
+// sampledStorage is a storage that samples its traffic.
+type sampledStorage interface {
+	Traffic() *traffic.Recorder
+}
+
 // sampleCommits records which keys the group's transactions use together. The storage samples all other
 // traffic, but it sees only the common batch of the group.
 func (r *groupRun) sampleCommits() {
-	recorder := r.server.deps.Traffic
+	sampled, ok := r.server.storage.(sampledStorage)
+	if !ok {
+		return
+	}
+	recorder := sampled.Traffic()
 	for _, t := range r.Tasks {
 		if t.Uses.Prewrite.StartTS != 0 && recorder.Chosen() {
 			recorder.AddCommit(r.Target.RegionID, t.Uses.Keys)

@@ -10,14 +10,22 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
+	"github.com/shoal-kv/shoal/kv/storage/standalone"
 	"github.com/shoal-kv/shoal/kv/storage/traffic"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
+type withTraffic struct {
+	*standalone.Storage
+	recorder *traffic.Recorder
+}
+
+func (s withTraffic) Traffic() *traffic.Recorder { return s.recorder }
+
 func TestTheSplitterLearnsWhichKeysAreUsedTogether(t *testing.T) {
 	recorder := traffic.NewRecorder(func() uint64 { return 0 }, time.Now) // samples everything
 	splitter := traffic.NewSplitter(recorder, traffic.Thresholds{}, nil)
-	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{Traffic: recorder})
+	_, conn := startServer(t, withTraffic{newStandalone(t, memdb.New()), recorder}, Dependencies{})
 	stream := newBatchClient(t, conn)
 	for window := range 2 {
 		for n := range 10 {

@@ -84,3 +84,11 @@ const LeaderWrites = 3
 
 // LeaderTime estimates the leader's whole CPU time, in microseconds.
 func (w Work) LeaderTime() float64 { return w.ReadTime() + LeaderWrites*w.WriteTime() }
+
+// Condition is how well a store keeps up with its requests.
+type Condition struct {
+	// Stuck is true while the store's own probe hangs on the path of requests.
+	Stuck bool `json:"stuck,omitempty"`
+	// Load is zero until the store serves, and from earlier releases.
+	Load Load `json:"load,omitzero"`
+}

@@ -49,8 +49,7 @@ type Store struct {
 	DamagedBlob string `json:"damaged_blob,omitempty"`
 	// LacksMemory is true if the store has been at its memory limit for seconds, and rejects requests.
 	LacksMemory bool `json:"lacks_memory,omitempty"`
-	// Stuck is true while the store's own probe hangs on the path of requests.
-	Stuck bool `json:"stuck,omitempty"`
+	Condition
 	// RegionMaxSize and RegionMaxKeys are the limits above which the store splits a region; 0 from earlier
 	// releases.
 	RegionMaxSize uint64 `json:"region_max_size,omitempty"`
@@ -99,8 +98,6 @@ type Store struct {
 	CannotErase bool `json:"cannot_erase,omitempty"`
 	// Activity is nil until the store serves, and from earlier releases.
 	Activity *Activity `json:"activity,omitempty"`
-	// Load is zero until the store serves, and from earlier releases.
-	Load Load `json:"load,omitzero"`
 	// CatchingUp is true from the store's start until it has caught up (caught_up.go).
 	CatchingUp bool `json:"catching_up,omitempty"`
 	// ReplacedBy is the store that has joined with an empty directory at this store's address, or 0. Only the

@@ -29,7 +29,7 @@ func TestCostSurvivesTransfersAndSplits(t *testing.T) {
 		for range 2 {
 			busy := registration.BusyRegion{ID: 10, Version: 1, Work: registration.Work{WrittenKeys: 1000}}
 			load := registration.Load{Window: 1, Busiest: []registration.BusyRegion{busy}}
-			p.DescribeStore(1, registration.Store{Load: load})
+			p.DescribeStore(1, registration.Store{Condition: registration.Condition{Load: load}})
 		}
 		require.Equal(t, []int64{3000, 1000}, costs())
 		require.EqualValues(t, 1, p.Region(10).Cost.Heat, "a window counts once")

@@ -38,6 +38,7 @@ func TestABusyRegionIsReplacedUnderTheLockOfRoutes(t *testing.T) {
 	p.PutRegion(r, change)
 
 	busiest := []registration.BusyRegion{{ID: 10, Version: 1, Work: registration.Work{WrittenKeys: 1000}}}
-	p.DescribeStore(1, registration.Store{Load: registration.Load{Window: 1, Busiest: busiest}})
+	load := registration.Load{Window: 1, Busiest: busiest}
+	p.DescribeStore(1, registration.Store{Condition: registration.Condition{Load: load}})
 	require.True(t, routes.released.Cost.Hot())
 }
