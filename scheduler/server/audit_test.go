@@ -67,6 +67,7 @@ var unrecorded = map[string]string{
 		RawCompareAndSwap RawGetKeyTTL KvGet KvBatchGet KvScan KvPrewrite KvCommit KvPessimisticLock
 		KVPessimisticRollback KvBatchRollback KvCleanup KvTxnHeartBeat KvCheckTxnStatus KvCheckSecondaryLocks
 		KvScanLock KvResolveLock MvccGetByKey MvccGetByStartTs GetLockWaitInfo RawCoprocessor`,
+	"shoal.GC":               "ResolvedRanges",
 	"deadlock.Deadlock":      "Detect GetWaitForEntries",
 	"cdcpb.ChangeData":       "EventFeed EventFeedV2",
 	"import_sstpb.ImportSST": "SwitchMode GetMode", // the mode has no effect
