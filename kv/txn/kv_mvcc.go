@@ -101,7 +101,7 @@ func history(ctx context.Context, r *request.Rules, snap storage.Snapshot, key [
 	if err := cmp.Or(locks.Close(), err); err != nil {
 		return nil, err
 	}
-	oldest := uint64(keys.MaxTimestamp) // the least start of the returned transactions
+	oldest := keys.MaxTimestamp // the least start of the returned transactions
 	if l != nil {
 		info.Lock, oldest = mvccLock(l), l.StartTS
 	}
