@@ -3,7 +3,7 @@
 version: "2"
 
 run:
-  timeout: 30m
+  timeout: 60m # the gate runs the linter at the lowest priority, so it mostly waits for a core
   tests: true
   build-tags: [badger, e2e, sim, racetest, clients]
 
