@@ -38,6 +38,27 @@ class Blocking(unittest.TestCase):
     def setUp(self) -> None:
         self.db = self.enterContext(connect())
 
+    def test_an_async_hook_is_refused(self) -> None:
+        async def hook(_: object) -> None:
+            pass
+
+        self.assertRaises(shoal.InvalidError, self.db.update, lambda tx: tx.on_commit(hook))
+        self.assertRaises(shoal.InvalidError, self.db.on_attempt, hook)
+        self.assertRaises(shoal.InvalidError, shoal.aio.connect(URL).on_attempt, hook)
+        with self.assertLogs("shoal"):
+            self.db.update(lambda tx: tx.on_commit(lambda timestamp: hook(timestamp)))
+
+    def test_an_error_shows_no_password(self) -> None:
+        for url in "http://ann:secret@localhost/?x", "ann:secret@localhost", "http://ann:@/secret@localhost":
+            self.assertRaisesRegex(shoal.InvalidError, "^(?!.*secret).*localhost", shoal.connect, url)
+
+    def test_a_pair_as_a_prefix_gets_advice(self) -> None:
+        self.assertRaisesRegex(shoal.InvalidError, "start=", self.db.delete_range, shoal.tuple.range("pair"))
+
+    def test_the_time_of_a_timestamp(self) -> None:
+        moment = datetime.datetime(2030, 1, 2, 3, 4, 5, 678000, datetime.UTC)
+        self.assertEqual(shoal.time_of(shoal.timestamp_at(moment) + 7), moment)
+
     def test_access(self) -> None:
         certified = ssl.create_default_context(cafile=os.environ["SHOAL_CA"])
         certified.load_cert_chain(os.environ["SHOAL_CERT"], os.environ["SHOAL_KEY"])

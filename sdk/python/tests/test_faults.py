@@ -4,22 +4,28 @@ import asyncio
 import contextlib
 import http.client
 import http.server
+import os
 import queue
+import socket
+import ssl
 import threading
 import unittest
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
+from unittest import mock
 
 from test_client import OPTIONS, TLS, URL, connect, fill
 
 import shoal
+from shoal import _http, _locks, _scope, _tasks
 
 Answer = tuple[int, list[tuple[str, str]], bytes]
 NOTICE: Answer = (200, [], b'{"status":"maintenance","timestamp":"1"}')
 NOT_FOUND: Answer = (404, [], b"<html>")
 # Limits each wait for something that must happen.
 LONG = 60
+BEGIN_WITH_FIRST_URL = mock.patch("random.randrange", return_value=0)
 
 
 class Request(http.server.BaseHTTPRequestHandler):
@@ -122,6 +128,30 @@ class Blocking(unittest.TestCase):
         self.proxy.answer = lambda r: r.forward() if len(r.path) < 8000 else (414, [], b"")
         self.assertEqual([row.key for row in self.db.scan("long/")], keys)
 
+    def test_a_large_commit_leaves_a_silent_gateway(self) -> None:
+        self.proxy.holds = lambda r: "/atomic" in r.path
+        with BEGIN_WITH_FIRST_URL, shoal.connect([self.proxy.url, URL], **OPTIONS, timeout=5) as db:
+            db.put("large commit", bytes(200_000))
+
+    def test_a_lock_without_a_timeout_outlasts_that_of_the_db(self) -> None:
+        db = self.enterContext(shoal.connect(self.proxy.url, **OPTIONS, timeout=0.001))
+        refusals: list[Answer] = [(502, [], b"")] * 3
+        self.proxy.answer = lambda r: refusals.pop() if r.command == "PUT" and refusals else r.forward()
+        db.lease(LONG, timeout=LONG).lock("patient")
+
+    def test_an_interrupt_strands_no_lock(self) -> None:
+        lease, other = self.direct.lease(10 * LONG), self.direct.lease(10 * LONG)
+        for step in "__init__", "leave", "release":
+            interrupt = mock.patch.object(_locks.Lock, step, side_effect=KeyboardInterrupt)
+            with interrupt, self.assertRaises(KeyboardInterrupt), lease.lock("interrupted", timeout=20):
+                pass
+            other.lock("interrupted", timeout=20).release()
+
+    def test_a_watch_reports_a_wrong_authority(self) -> None:
+        with ThreadPoolExecutor() as threads, connect(tls=None, timeout=0.1) as db:
+            first = threads.submit(next, db.watch("wary", after=1))
+            self.assertIsInstance(first.exception(20), shoal.UnavailableError)
+
 
 class Asyncio(unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self) -> None:
@@ -168,3 +198,38 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
             self.assertTrue(task.cancelled())
         self.proxy.holds = lambda _: False
         self.assertEqual([row async for row in rows], [(b"cancelled", b"1")])
+
+    async def test_callers_that_cancel_leave_a_silent_gateway(self) -> None:
+        self.proxy.holds = lambda _: True
+        with BEGIN_WITH_FIRST_URL:
+            db = await self.enterAsyncContext(shoal.aio.connect([self.proxy.url, URL], **OPTIONS))
+        for _ in range(20):
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(db.get("impatient"), 0.6)
+                return
+        self.fail("no read has reached the second gateway")
+
+    async def test_additions_to_one_key_delay_no_read(self) -> None:
+        self.proxy.holds = lambda r: "/atomic" in r.path
+        additions = asyncio.gather(*(self.db.add_with_ttl("hot", 1, LONG) for _ in range(100)), return_exceptions=True)
+        await self.held()
+        await self.db.get("cold", timeout=8)
+        await self.db.close()
+        self.assertEqual([type(error) for error in await additions].count(shoal.UndeterminedError), 1)
+
+    async def test_the_second_address_of_a_name_is_tried(self) -> None:
+        full = self.enterContext(socket.create_server(("127.0.0.1", 0), backlog=0))
+        self.enterContext(socket.create_connection(full.getsockname()))  # further connections get no answer
+        found = [(socket.AF_INET, socket.SOCK_STREAM, 0, "", s.getsockname()) for s in (full, self.proxy.socket)]
+        with mock.patch("socket.getaddrinfo", return_value=found):
+            (await _tasks.Tasks().connect("localhost", self.proxy.server_port, None, 3)).close()
+
+    async def test_a_large_request_on_a_closed_connection_logs_nothing(self) -> None:
+        tls, tasks = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), _tasks.Tasks()
+        tls.load_cert_chain(os.environ["SHOAL_CERT"], os.environ["SHOAL_KEY"])
+        server = self.enterContext(tls.wrap_socket(socket.create_server(("127.0.0.1", 0)), server_side=True))
+        connecting = tasks.connect("127.0.0.1", server.getsockname()[1], TLS, LONG)
+        connection, (peer, _) = await asyncio.gather(connecting, asyncio.to_thread(server.accept))
+        peer.close()
+        with self.assertNoLogs("asyncio"), contextlib.closing(connection):
+            await _http.send(connection, memoryview(bytes(1 << 20)), _scope.Scope(tasks, ()), LONG)

@@ -1,7 +1,8 @@
 import { randomUUID } from "node:crypto";
-import { InvalidError } from "./errors.js";
+import { InvalidError, UnavailableError } from "./errors.js";
 import { expect, expectResults, Gateways, undetermined, type Options, type Request } from "./gateways.js";
 import { grant, type Lease } from "./lease.js";
+import { Queues } from "./queues.js";
 import { Reader } from "./reader.js";
 import { Run } from "./run.js";
 import { inSteps, type Row, type ScanOptions } from "./scan.js";
@@ -66,6 +67,8 @@ async function deleteFirst(tx: Transaction, { start, end }: values.Range): Promi
 export class DB implements AsyncDisposable {
   readonly #gateways: Gateways;
   readonly #updates: Updates;
+  /** The cluster runs the additions to one key in turn. Here they wait without using up the DB's requests. */
+  readonly #adders = new Queues();
 
   /** @internal */
   constructor(gateways: Gateways) {
@@ -161,8 +164,15 @@ export class DB implements AsyncDisposable {
     };
     const headers = { "Idempotency-Key": randomUUID() };
     const request: Request<bigint> = { method: "POST", path: "/atomic", headers, body: JSON.stringify({ ops }), parse };
+    const scope = this.#gateways.scope.with(options);
+    const leave = await this.#adders.enter(this.#gateways.retries(scope), name);
+    if (!leave) {
+      scope.throwIfAborted();
+      const text = `the call has waited behind other additions to key ${values.quote(name)} until its time was over`;
+      throw new UnavailableError(text);
+    }
     try {
-      return await this.#gateways.call(request, this.#gateways.scope.with(options));
+      return await this.#gateways.call(request, scope).finally(leave);
     } catch (error) {
       throw request.inDoubt ? undetermined("the addition may be applied now or later", error) : error;
     }

@@ -52,12 +52,16 @@ type Result<T> = { value: T } | Failure;
 // Both ATTEMPT and a long poll are below the ten seconds after which a strict proxy takes a gateway for dead.
 const ATTEMPT = 8000;
 export const POLL = 5000;
-// An ordinary call does not divide this much time, or a slow answer would fail each of its attempts.
+// A gateway gets at least this time, if the call has it. A third of a short timeout could be too little for any answer.
 const SHORT_CALL = 2000;
-// A large request gets all of its call's time, because its progress is invisible once it lies in the network's buffers.
+// A large request needs more time, because its progress is invisible once it lies in the network's buffers.
+// Its first copy gets what a slow link needs, up to half of the call's time. After no answer, the next copy gets all.
 const LARGE_BODY = 256 << 10;
+const SLOW_BYTES_PER_MS = 128;
 const LONGEST_ATTEMPT = 60_000;
 const MAX_BODY = 16 << 20;
+// The client leaves a gateway when aborted requests have together waited this long for it since its last success.
+const ABORTED_SILENCE = 1000;
 // How long a commit continues after the end of its call, to learn its outcome.
 export const GRACE = 1000;
 // The limit of ordinary requests in progress.
@@ -93,7 +97,7 @@ const BY_PROXY_STATUS: Record<number, typeof errors.ShoalError> = {
   429: errors.ThrottledError,
   431: errors.TooLargeError,
 };
-// These statuses refuse a request's form or sender. They meet each copy alike, unless the cluster changes in between.
+// These statuses mean that the request is wrong or its sender lacks a right. The refused copy has had no effect.
 const REFUSALS = [400, 401, 403, 410, 413];
 
 export const isTemporary = (error: unknown) =>
@@ -112,10 +116,11 @@ export function expectResults(results: { key: string }[], ops: { key: string }[]
   expect(results.length === ops.length && results.every((row, i) => row.key === ops[i]?.key));
 }
 
-function attemptTime({ body = "", queued = true }: Request<unknown>, available: number): number {
-  if (body.length > LARGE_BODY) return available;
+function attemptTime({ body = "", queued = true, inDoubt }: Request<unknown>, available: number): number {
   const least = queued ? Math.min(available, SHORT_CALL) : 0;
-  return Math.max(least, Math.min(ATTEMPT, available / 3));
+  if (body.length <= LARGE_BODY) return Math.max(least, Math.min(ATTEMPT, available / 3));
+  if (inDoubt) return available;
+  return Math.max(least, Math.min(ATTEMPT + body.length / SLOW_BYTES_PER_MS, available / 2));
 }
 
 function parseRefusal(status: number, body: { code: string; error: string; key?: string; rolled_back?: boolean }) {
@@ -136,6 +141,7 @@ export class Gateways {
   readonly #requests = new Queues(MAX_REQUESTS);
   #current: number;
   #hasServed = false;
+  #silence = 0;
 
   constructor(urls: string | readonly string[], { keyspace, token, tls, timeoutMs = 30_000 }: Options) {
     this.#addresses = [urls].flat().map((url) => new Address(url, tls));
@@ -161,6 +167,13 @@ export class Gateways {
   /** Returns the scope in which a call begins attempts. The DB's timeout cuts no transfer that makes progress. */
   retries(scope: Scope): Scope {
     return scope.deadline < Infinity ? scope : scope.with({ timeoutMs: this.timeout });
+  }
+
+  /** Whether waiting can help. If no gateway has ever served the DB, a bad certificate means a wrong setting. */
+  isOutage(error: unknown): boolean {
+    if (!isTemporary(error)) return false;
+    const { cause } = error as { cause?: NodeJS.ErrnoException };
+    return this.#hasServed || !/CERT|UNABLE_TO_VERIFY/.test(cause?.code ?? "");
   }
 
   /** Repeats a request that is harmless to repeat. */
@@ -234,13 +247,26 @@ export class Gateways {
     const result = await this.#exchange(this.#addresses[index]!, request, scope).finally(leave);
     if ("value" in result) {
       this.#hasServed = true;
+      this.#silence = 0;
       return result;
     }
     const { error, sent, status, code } = result;
     request.inDoubt ||= sent && (!code || code === "undetermined") && !REFUSALS.includes(status);
     const unfit = !code || error instanceof errors.UnavailableError || error instanceof errors.ThrottledError;
-    if (unfit && !scope.aborted) this.#current = (index + 1) % this.#addresses.length;
+    if (scope.aborted) this.#countSilence(index, request);
+    else if (unfit) this.#moveOn(index);
     return result;
+  }
+
+  #countSilence(index: number, { began, wait = 0 }: Request<unknown>): void {
+    if (index !== this.#current) return;
+    this.#silence += performance.now() - began!;
+    if (this.#silence > wait + ABORTED_SILENCE) this.#moveOn(index);
+  }
+
+  #moveOn(failed: number): void {
+    this.#current = (failed + 1) % this.#addresses.length;
+    this.#silence = 0;
   }
 
   async #exchange<T>(address: Address, request: Request<T>, scope: Scope): Promise<Result<T>> {

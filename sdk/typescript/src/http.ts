@@ -53,7 +53,8 @@ export class Address {
 
   constructor(url: string, tls: SecureContextOptions | undefined) {
     if (!/^https?:\/\/[^?#@]+$/.test(url) || !URL.canParse(url)) {
-      throw new InvalidError(`${JSON.stringify(url)} is not the URL of a gateway, such as http://127.0.0.1:8379`);
+      const withoutPassword = JSON.stringify(String(url).replace(/^(\w+:\/\/)?.*@/s, "$1***@"));
+      throw new InvalidError(`${withoutPassword} is not the URL of a gateway, such as http://127.0.0.1:8379`);
     }
     const { host, origin, pathname } = new URL(url);
     this.name = host;

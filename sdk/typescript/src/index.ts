@@ -10,5 +10,5 @@ export type { CallOptions } from "./scope.js";
 export { Snapshot, Transaction, type PutOptions } from "./transaction.js";
 export * as tuple from "./tuple.js";
 export type { Attempt } from "./update.js";
-export { timestampAt, type Data, type RangeOptions } from "./values.js";
+export { timeOf, timestampAt, type Data, type RangeOptions } from "./values.js";
 export type { Batch, Change, WatchOptions } from "./watch.js";

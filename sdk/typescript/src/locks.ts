@@ -1,4 +1,7 @@
-// The locks of one lease. A gateway takes and releases them; docs/internals/client.md explains what is left to do.
+// The locks of one lease.
+//
+// A gateway takes and releases each lock. This module queues the lease's callers, notices lost locks, and deletes the
+// keys that unanswered requests leave behind. docs/internals/client.md gives the reasons.
 
 import { setMaxListeners } from "node:events";
 import { LeaseEndedError, LockedError, LockLostError } from "./errors.js";
@@ -72,11 +75,15 @@ export class Locks {
     const scope = new Scope(waiting.signals, Math.max(began, waiting.deadline) + ANSWER_TIME);
     for (;;) {
       const wait = Math.ceil(Math.max(0, Math.min(POLL, waiting.remaining)));
-      const token = await this.#put(key, wait, Math.floor(performance.now() - began), scope);
-      if (token && token <= this.#released(key)) {
-        await this.delete(key, token, scope);
-      } else if (token || waiting.ended) {
-        return token;
+      try {
+        const token = await this.#put(key, wait, Math.floor(performance.now() - began), scope);
+        if (token && token <= this.#released(key)) {
+          await this.delete(key, token, scope);
+        } else if (token || waiting.ended) {
+          return token;
+        }
+      } catch (error) {
+        if (!this.gateways.isOutage(error) || scope.ended) throw error;
       }
     }
   }
@@ -196,7 +203,7 @@ export class Lock implements AsyncDisposable {
     locks.held.add(this);
   }
 
-  /** Is aborted when the lock's lease ends, or somebody deletes or overwrites its key. */
+  /** Is aborted when the lock's lease ends, or somebody deletes or overwrites its key. A release does not abort it. */
   get signal(): AbortSignal {
     const { signal } = this.#locks.lease;
     if (signal.aborted) this.lose(signal.reason);

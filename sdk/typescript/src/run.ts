@@ -9,7 +9,7 @@ const MAX_ITEMS = 100_000;
 const MAX_BYTES = 8 << 20;
 const LIMITS = `at most ${MAX_ITEMS} keys with ${MAX_BYTES >> 20} MiB`;
 
-/** A put of a value, operations on the stored integer, or with neither a deletion. */
+/** A write puts its value, or applies its operations to the stored integer. Without either, it deletes the key. */
 export interface Write {
   value?: Buffer | undefined;
   lease?: string | undefined;
@@ -69,7 +69,7 @@ export class Run {
     }
   }
 
-  /** Is step for a call that the function must await. */
+  /** Works like `step` for an asynchronous call. It counts the open calls, so that `finish` notices a missing await. */
   async asyncStep<T>(work: () => Promise<T>): Promise<T> {
     this.#openSteps++;
     try {

@@ -46,7 +46,7 @@ export class Updates {
         try {
           const result = await fn(new Transaction(run, true));
           await run.finish();
-          // The commit is safe without its turn too.
+          // The queue only avoids conflicts, so the run also commits if the wait times out.
           if (run.lease) leave ??= await this.#leaseWriters.enter(retries, run.lease);
           committing = true;
           if (run.writes.size + run.commitHooks.length > 0) notify(run.commitHooks, await run.commit());

@@ -77,6 +77,9 @@ export function toRange(options: RangeOptions): Range {
 
 export function toDeletedRange(options: RangeOptions): Range {
   const range = toRange(options);
+  if ("limit" in options && options.limit !== undefined) {
+    throw new InvalidError("deleteRange takes no limit: scan with the limit, and delete the keys that you get");
+  }
   if (range.start === "" && range.end === "") {
     // It may come from a variable that is undefined by mistake.
     throw new InvalidError('deleteRange needs a prefix or a bound; { start: "\\0" } selects all keys');
@@ -94,6 +97,9 @@ export function toTimestamp(timestamp: bigint): bigint {
 
 /** Returns the timestamp of a moment, for `view` and `watch`. */
 export const timestampAt = (moment: Date): bigint => toTimestamp(BigInt(moment.getTime()) << LOGICAL_BITS);
+
+/** Returns the moment of a timestamp on the cluster's clock. */
+export const timeOf = (timestamp: bigint): Date => new Date(Number(toTimestamp(timestamp) >> LOGICAL_BITS));
 
 export const contains = (range: Range, key: Key) => range.start <= key && (range.end === "" || key < range.end);
 

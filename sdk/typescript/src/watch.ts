@@ -1,7 +1,7 @@
 // A watch, as a sequence of long polls.
 
 import { InvalidError } from "./errors.js";
-import { expect, isTemporary, POLL } from "./gateways.js";
+import { expect, POLL } from "./gateways.js";
 import type { Reader } from "./reader.js";
 import * as values from "./values.js";
 import type { Data, RangeOptions } from "./values.js";
@@ -60,7 +60,7 @@ async function poll({ gateways, scope }: Reader, keys: Record<string, string>, a
     try {
       return await gateways.call({ method: "GET", path: "/watch", params, parse, wait: POLL, queued: false }, scope);
     } catch (error) {
-      if (!isTemporary(error) || scope.ended) throw error;
+      if (!gateways.isOutage(error) || scope.ended) throw error;
     }
   }
 }

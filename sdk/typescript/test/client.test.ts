@@ -221,3 +221,20 @@ void test("different operations on one key", async () => {
   });
   assert.equal(String(await db.getMany(["mixed", "greatest"])), "14,-3");
 });
+
+void test("deleteRange refuses the limit of a scan", async () => {
+  const page = { prefix: "page/", limit: 10 };
+  await assert.rejects(db.deleteRange(page), shoal.InvalidError);
+  await assert.rejects(db.update((tx) => tx.deleteRange(page)), shoal.InvalidError);
+});
+
+void test("an error shows no password", () => {
+  for (const wrong of ["http://ann:secret@localhost", "ann:secret@localhost", "http://ann:@/secret@localhost"]) {
+    assert.throws(() => shoal.connect(wrong), /^(?!.*secret).*localhost/);
+  }
+});
+
+void test("the time of a timestamp", () => {
+  const moment = new Date("2030-01-02T03:04:05.678Z");
+  assert.deepEqual(shoal.timeOf(shoal.timestampAt(moment) + 7n), moment);
+});

@@ -139,3 +139,45 @@ void test("long keys stay out of the URL of a scan", async (t) => {
   for await (const { key } of db.scan({ prefix: "long/" })) assert.equal(String(key), keys.shift());
   assert.equal(keys.length, 0);
 });
+
+void test("callers that abort leave a silent gateway", async (t) => {
+  const { proxy, front } = await start(t);
+  proxy.holds = /./;
+  t.mock.method(Math, "random", () => 0, { times: 1 }); // the DB begins with the first URL
+  await using db = shoal.connect([front, url], options);
+  for (let i = 0; i < 20; i++) {
+    const [read] = await Promise.allSettled([db.get("impatient", { signal: AbortSignal.timeout(600) })]);
+    if (read.status === "fulfilled") return;
+  }
+  assert.fail("no read has reached the second gateway");
+});
+
+void test("a large commit leaves a silent gateway", async (t) => {
+  const { proxy, front } = await start(t);
+  proxy.holds = /atomic/;
+  t.mock.method(Math, "random", () => 0, { times: 1 });
+  await using db = shoal.connect([front, url], { ...options, timeoutMs: 5000 });
+  await db.put("large commit", Buffer.alloc(200_000));
+});
+
+void test("additions to one key delay no read", async (t) => {
+  const { proxy, db } = await start(t);
+  proxy.holds = /atomic/;
+  void Promise.allSettled(Array.from({ length: 100 }, () => db.addWithTTL("hot", 1, 60_000)));
+  await proxy.arrival(/atomic/);
+  await db.get("cold", { timeoutMs: 8000 });
+  assert.equal(proxy.held.length, 1);
+});
+
+void test("a lock without a timeout outlasts that of the DB", async (t) => {
+  const { proxy, front } = await start(t);
+  await using db = shoal.connect(front, { ...options, timeoutMs: 1 });
+  const lease = await db.lease({ ttlMs: 60_000, timeoutMs: 60_000 });
+  t.mock.method(proxy, "serve", () => Promise.resolve([502, {}, ""]), { times: 3 });
+  await lease.lock("patient");
+});
+
+void test("a watch reports a wrong authority", async () => {
+  await using db = shoal.connect(url, { timeoutMs: 100 });
+  await assert.rejects(db.watch({ after: 1n, signal: AbortSignal.timeout(20_000) }).next(), shoal.UnavailableError);
+});

@@ -26,7 +26,7 @@ from ._errors import (
     UndeterminedError,
     UnsupportedError,
 )
-from ._values import Attempt, Batch, Change, Entry, Row, timestamp_at
+from ._values import Attempt, Batch, Change, Entry, Row, time_of, timestamp_at
 
 __all__ = [
     "DB",
@@ -57,5 +57,6 @@ __all__ = [
     "Watch",
     "aio",
     "connect",
+    "time_of",
     "timestamp_at",
 ]

@@ -12,7 +12,7 @@ from ._iterators import BlockingItems
 from ._runtime import finish
 from ._scan import Scan, delete_range
 from ._threads import Threads
-from ._transaction import Run
+from ._transaction import Run, plain_hook
 from ._values import Attempt, Batch, Data, Entry, Row
 from ._watch import Watcher
 from ._writes import _Writes
@@ -148,7 +148,7 @@ class DB:
 
     def on_attempt(self, hook: Callable[[Attempt], object]) -> None:
         """Calls a plain function after each run of an update. An exception of the hook is only logged."""
-        self._core.attempt_hooks.append(hook)
+        self._core.attempt_hooks.append(plain_hook(hook))
 
     @contextlib.contextmanager
     def view(
@@ -303,11 +303,15 @@ class Lock:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        finish(self._lock.leave(failed=kind is not None))
+        try:
+            finish(self._lock.leave(failed=kind is not None))
+        except (KeyboardInterrupt, SystemExit):
+            self._lock.abandon()
+            raise
 
     @property
     def lost(self) -> bool:
-        """Whether the lock's lease has ended, or somebody has deleted or overwritten its key."""
+        """Whether the lock's lease has ended, or somebody has deleted or overwritten its key. A release is no loss."""
         return self._lock.is_lost()
 
     def wait_lost(self, timeout: float | None = None) -> bool:
@@ -316,4 +320,8 @@ class Lock:
 
     def release(self, *, timeout: float | None = None) -> None:
         """Deletes the key, or raises LockLostError. After UndeterminedError, the client continues in the background."""
-        finish(self._lock.release(timeout))
+        try:
+            finish(self._lock.release(timeout))
+        except (KeyboardInterrupt, SystemExit):
+            self._lock.abandon()
+            raise

@@ -41,7 +41,7 @@ def notify(hooks: Iterable[Callable[[T], object]], value: T) -> None:
     """Only logs the exception of a hook. If update raised it, the caller would think that nothing was written."""
     for hook in hooks:
         try:
-            hook(value)
+            check_result(hook(value), value, "a hook is never awaited")
         except Exception:
             logging.getLogger("shoal").exception("a hook of an update has failed")
 
@@ -52,6 +52,8 @@ class Core:
         self.attempt_hooks: list[Callable[[Attempt], object]] = []
         # Each put with a lease changes the lease's number of keys, so concurrent ones would conflict.
         self._lease_writers = PerProcess(Queues)
+        # The cluster runs the additions to one key in turn. Here they wait without using up the DB's requests.
+        self._adders = PerProcess(Queues)
 
     async def update(self, function: Callable[[Run], Awaitable[T]], timeout: float | None) -> T:
         scope = self.gateways.scope.within(timeout)
@@ -66,8 +68,9 @@ class Core:
                     result = await function(run)
                     await run.finish()
                     if run.leases and not place:
-                        place = cleanup.enter_context(self._lease_writers.get().join(min(run.leases)))
-                        await place.wait(retries)  # the commit is safe without its turn too
+                        place = cleanup.enter_context(self._lease_writers.get().place(min(run.leases)))
+                        # The queue only avoids conflicts, so the run also commits if the wait times out.
+                        await place.wait(retries)
                     committing = True
                     if run.writes or run.commit_hooks:
                         notify(run.commit_hooks, await run.commit())
@@ -135,8 +138,13 @@ class Core:
 
         headers = {"Idempotency-Key": str(uuid.uuid4())}
         request = Request("POST", "/atomic", parse, body=to_json({"ops": [op]}), headers=headers)
+        scope = self.gateways.scope.within(timeout)
         try:
-            return await self.gateways.call(request, self.gateways.scope.within(timeout))
+            with self._adders.get().place(key) as place:
+                if await place.wait(self.gateways.retries(scope)):
+                    return await self.gateways.call(request, scope)
+            text = f"the call has waited behind other additions to key {key[:100]!r} until its time was over"
+            raise scope.interruption() or errors.UnavailableError(text)
         except errors.Error as error:
             if request.in_doubt:
                 raise errors.UndeterminedError(f"the addition may be applied now or later: {error}") from error

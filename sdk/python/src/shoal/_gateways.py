@@ -23,10 +23,14 @@ Headers = dict[bytes, bytes]
 # One gateway gets a third of a call's time and at most ATTEMPT seconds, so that a silent one leaves time for others.
 # Both ATTEMPT and a long poll are below the ten seconds after which a strict proxy takes a gateway for dead.
 ATTEMPT, POLL = 8.0, 5.0
-# An ordinary call does not divide this much time, or a slow answer would fail each of its attempts.
+# A gateway gets at least this time, if the call has it. A third of a short timeout could be too little for any answer.
 SHORT_CALL = 2.0
-# A large request gets all of its call's time, because its progress is invisible once it lies in the network's buffers.
+# A large request needs more time, because its progress is invisible once it lies in the network's buffers.
+# Its first copy gets what a slow link needs, up to half of the call's time. After no answer, the next copy gets all.
 LARGE_BODY, LONGEST_ATTEMPT, MAX_BODY = 256 << 10, 60.0, 16 << 20
+SLOW_BYTES_PER_SECOND = 128 << 10
+# The client leaves a gateway when cancelled requests have together waited this long for it since its last success.
+CANCELLED_SILENCE = 1.0
 # How long a commit continues after its call's timeout, to learn its outcome.
 GRACE = 1.0
 # The limit of ordinary requests in progress.
@@ -40,7 +44,7 @@ BY_PROXY_STATUS: dict[int, type[errors.Error]] = {
     429: errors.ThrottledError,
     431: errors.TooLargeError,
 }
-# These statuses refuse a request's form or sender. They meet each copy alike, unless the cluster changes in between.
+# These statuses mean that the request is wrong or its sender lacks a right. The refused copy has had no effect.
 REFUSALS = {400, 401, 403, 410, 413}
 MALFORMED = (LookupError, TypeError, ValueError)
 
@@ -84,10 +88,12 @@ def expect(condition: object) -> None:
 
 
 def attempt_time(request: Request[T], available: float) -> float:
-    if len(request.body) > LARGE_BODY:
-        return available
     least = min(available, SHORT_CALL) if request.queued else 0
-    return max(least, min(ATTEMPT, available / 3))
+    if len(request.body) <= LARGE_BODY:
+        return max(least, min(ATTEMPT, available / 3))
+    if request.in_doubt:
+        return available
+    return max(least, min(ATTEMPT + len(request.body) / SLOW_BYTES_PER_SECOND, available / 2))
 
 
 def parse_refusal(status: int, body: Any) -> Failure:
@@ -117,6 +123,7 @@ class Gateways:
             raise errors.InvalidError("a DB needs at least one URL, and a timeout above 0")
         self._space = "" if keyspace is None else f"/keyspaces/{urllib.parse.quote(keyspace, safe='')}/txn"
         self._current, self._has_served = random.randrange(len(self._addresses)), False
+        self._silence = 0.0
         self._requests = PerProcess(lambda: Queues(MAX_REQUESTS))
         self._closed = Signal()
         self.timeout, self.scope = timeout, Scope(runtime, (self._closed,))
@@ -130,6 +137,11 @@ class Gateways:
     def retries(self, scope: Scope) -> Scope:
         """Returns the scope in which a call begins attempts. The DB's timeout cuts no transfer that makes progress."""
         return scope if scope.deadline < float("inf") else scope.within(self.timeout)
+
+    def is_outage(self, error: errors.Error) -> bool:
+        """Whether waiting can help. If no gateway has ever served the DB, a bad certificate means a wrong setting."""
+        untrusted = isinstance(error.__cause__, ssl.SSLCertVerificationError) and not self._has_served
+        return isinstance(error, errors.TEMPORARY) and not untrusted
 
     async def call(self, request: Request[T], scope: Scope) -> T:
         """Repeats a request that is harmless to repeat."""
@@ -181,7 +193,7 @@ class Gateways:
         """Sends one copy of a request, and returns the index of its address with the result."""
         if not request.queued:
             return await self._send_now(request, scope)
-        with self._requests.get().join() as place:
+        with self._requests.get().place() as place:
             if await place.wait(retries):
                 return await self._send_now(request, scope)
         text = f"the call has waited behind {MAX_REQUESTS} other requests of this DB until its time was over"
@@ -189,19 +201,33 @@ class Gateways:
 
     async def _send_now(self, request: Request[T], scope: Scope) -> tuple[int, T | Failure]:
         index, earlier_doubt = self._current, request.in_doubt
+        limit = attempt_time(request, max(0.25, self.retries(scope).remaining()))
         request.began, request.in_doubt = time.monotonic(), True  # a cancellation leaves the doubt
-        result = await self._exchange(self._addresses[index], request, scope)
+        try:
+            result = await self._exchange(self._addresses[index], request, scope, limit)
+        except BaseException:
+            self._count_silence(index, request)
+            raise
         if not isinstance(result, Failure):
-            request.in_doubt, self._has_served = earlier_doubt, True
+            request.in_doubt, self._has_served, self._silence = earlier_doubt, True, 0
             return index, result
         request.in_doubt = earlier_doubt or result.leaves_doubt()
-        unfit = not result.code or isinstance(result.error, errors.UnavailableError | errors.ThrottledError)
-        if unfit and not scope.interruption():
-            self._current = (index + 1) % len(self._addresses)
+        if scope.interruption():
+            self._count_silence(index, request)
+        elif not result.code or isinstance(result.error, errors.UnavailableError | errors.ThrottledError):
+            self._move_on(index)
         return index, result
 
-    async def _exchange(self, address: Address, request: Request[T], scope: Scope) -> T | Failure:
-        limit = attempt_time(request, max(0.25, self.retries(scope).remaining()))
+    def _count_silence(self, index: int, cancelled: Request[T]) -> None:
+        if index == self._current:
+            self._silence += time.monotonic() - cancelled.began
+            if self._silence > cancelled.wait + CANCELLED_SILENCE:
+                self._move_on(index)
+
+    def _move_on(self, failed: int) -> None:
+        self._current, self._silence = (failed + 1) % len(self._addresses), 0
+
+    async def _exchange(self, address: Address, request: Request[T], scope: Scope, limit: float) -> T | Failure:
         timeout = f"{int(min(limit, LONGEST_ATTEMPT) * 1000)}ms"
         query = "".join([f"&{name}={urllib.parse.quote(value, safe='')}" for name, value in request.params.items()])
         target = f"{self._space}{request.path}?encoding=base64&timeout={timeout}{query}"
@@ -210,6 +236,7 @@ class Gateways:
             response = await address.exchange(message, scope, request.wait + limit * 1.25)
         except OSError as failure:
             error = errors.UnavailableError(f"no answer from {address.name}: {failure}")
+            error.__cause__ = failure.__cause__
             return Failure(error, sent=not isinstance(failure, NotSentError))
         try:
             body = None if response.status == 204 else json.loads(response.body.decode())

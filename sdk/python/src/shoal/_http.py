@@ -6,6 +6,7 @@ on which the outcome of a commit depends, and another thread cannot interrupt it
 
 import collections
 import contextlib
+import re
 import ssl
 import time
 import urllib.parse
@@ -84,6 +85,8 @@ async def send(connection: Connection, message: memoryview, scope: Scope, silenc
     # A server that refuses a large request closes the connection, and its answer can still be read.
     with contextlib.suppress(ConnectionError, ssl.SSLError):
         for start in range(0, len(message), PART):
+            if start > 0:  # with TLS, asyncio notices a closed connection only when its loop runs
+                await scope.runtime.let_others_run()
             await connection.send(message[start : start + PART], step_timeout(scope, silence))
 
 
@@ -91,7 +94,8 @@ class Address:
     """The URL of a gateway, with its unused connections."""
 
     def __init__(self, url: str, tls: ssl.SSLContext | None, headers: dict[str, str]) -> None:
-        invalid = InvalidError(f"{url!r} is not the URL of a gateway, such as http://127.0.0.1:8379")
+        without_password = re.sub(r"(?s)^(\w+://)?.*@", r"\1***@", str(url))
+        invalid = InvalidError(f"{without_password!r} is not the URL of a gateway, such as http://127.0.0.1:8379")
         try:
             parts = urllib.parse.urlsplit(url)
             port, self.name = parts.port, parts.netloc.rpartition("@")[2].encode("idna").decode()

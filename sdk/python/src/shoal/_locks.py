@@ -1,4 +1,8 @@
-"""The locks of one lease. A gateway takes and releases them; docs/internals/client.md explains what is left to do."""
+"""The locks of one lease.
+
+A gateway takes and releases each lock. This module queues the lease's callers, notices lost locks, and deletes the
+keys that unanswered requests leave behind. docs/internals/client.md gives the reasons.
+"""
 
 import contextlib
 import threading
@@ -55,14 +59,16 @@ class Locks:
             raise errors.InvalidError("the lease belongs to the parent process: make another one after the fork")
         self._check_lease()
         self._begin_watching()
-        place = self._callers.join(key)
+        place = self._callers.place(key)
         try:
             token = await self._ask(key, waiting) if await place.wait(waiting) else None
             self._check_lease()
             if token is None:
                 raise errors.LockedError(f"another holder has lock {key[:100]!r}")
             return Lock(self, key, token, place)
-        except BaseException:
+        except BaseException as error:
+            if not isinstance(error, errors.Error):  # an interrupt can come after the gateway's answer
+                self.doubt(key)
             place.leave()
             raise
 
@@ -76,13 +82,15 @@ class Locks:
         began = time.monotonic()
         scope = waiting._replace(deadline=max(began, waiting.deadline) + ANSWER_SECONDS)
         while True:
-            token = await self._put(key, max(0, min(POLL, waiting.remaining())), time.monotonic() - began, scope)
-            with self._mutex:
-                released = self._doubts[key].released if key in self._doubts else 0
-            if token is not None and token <= released:
-                await self.delete(key, token, scope)
-            elif token is not None or waiting.has_ended():
-                return token
+            try:
+                token = await self._put(key, max(0, min(POLL, waiting.remaining())), time.monotonic() - began, scope)
+                if token is not None and token <= self._released(key):
+                    await self.delete(key, token, scope)
+                elif token is not None or waiting.has_ended():
+                    return token
+            except errors.Error as error:
+                if not self._gateways.is_outage(error) or scope.remaining() <= 0:
+                    raise
 
     async def _put(self, key: bytes, wait: float, waited: float, scope: Scope) -> int | None:
         params = {"key": values.encode(key), "lease": self.lease.id, "wait": f"{int(wait * 1000)}ms"}
@@ -97,7 +105,7 @@ class Locks:
             raise
         finally:
             if request.in_doubt:
-                self._doubt(key)
+                self.doubt(key)
 
     async def delete(self, key: bytes, token: int, scope: Scope) -> bool:
         """Returns False if the key no longer had the token. After an exception, the watcher deletes the key."""
@@ -108,14 +116,17 @@ class Locks:
         except errors.LockedError:
             return request.in_doubt  # an earlier copy may have deleted it
         except BaseException:
-            self._doubt(key, token)
+            self.doubt(key, token)
             raise
         return True
 
-    def _doubt(self, key: bytes, released: int = 0) -> None:
+    def _released(self, key: bytes) -> int:
         with self._mutex:
-            earlier = self._doubts[key].released if key in self._doubts else 0
-            self._doubts[key] = Doubt(time.monotonic(), released=max(earlier, released))
+            return self._doubts[key].released if key in self._doubts else 0
+
+    def doubt(self, key: bytes, released: int = 0) -> None:
+        with self._mutex:
+            self._doubts[key] = Doubt(time.monotonic(), released=max(self._released(key), released))
 
     def _begin_watching(self) -> None:
         with self._mutex:
@@ -170,6 +181,13 @@ class Lock:
     def lose(self) -> None:
         self._lost.end(self._loss())
         self._locks.held.discard(self)
+        self._place.leave()
+
+    def abandon(self) -> None:
+        """Leaves the release to the watcher, after an interrupt at any point of it."""
+        self._release_began = True
+        self._locks.held.discard(self)
+        self._locks.doubt(self.key, self.token)
         self._place.leave()
 
     def is_lost(self) -> bool:

@@ -1,4 +1,4 @@
-"""Queues of threads or tasks: for a connection, for a lock, for the puts of a lease, and for a snapshot."""
+"""Queues of threads or tasks: for a connection, a lock, the puts of a lease, a counter, and a snapshot."""
 
 import threading
 from collections import OrderedDict
@@ -17,13 +17,15 @@ class Queues:
         # Each key has its admitted places and its waiting places.
         self._by_key: dict[Hashable, tuple[set[Place], OrderedDict[Place, None]]] = {}
 
-    def join(self, key: Hashable = None) -> "Place":
-        place = Place(self, key)
+    def place(self, key: Hashable = None) -> "Place":
+        """The place joins its queue only in Place.wait, so an interrupt before its owner's with block leaks nothing."""
+        return Place(self, key)
+
+    def join(self, place: "Place") -> None:
         with self._mutex:
-            _, waiting = self._by_key.setdefault(key, (set(), OrderedDict()))
+            _, waiting = self._by_key.setdefault(place.key, (set(), OrderedDict()))
             waiting[place] = None
-            self._admit(key)
-        return place
+            self._admit(place.key)
 
     def leave(self, place: "Place") -> None:
         with self._mutex:
@@ -35,10 +37,11 @@ class Queues:
 
     def _admit(self, key: Hashable) -> None:
         admitted, waiting = self._by_key[key]
-        if waiting and len(admitted) < self._capacity:
-            place, _ = waiting.popitem(last=False)
+        while waiting and len(admitted) < self._capacity:
+            place = next(iter(waiting))
+            place.admit()  # in this order, a repetition after an interrupt still wakes the place
             admitted.add(place)
-            place.admit()
+            waiting.pop(place, None)
         if not admitted:
             del self._by_key[key]
 
@@ -56,11 +59,14 @@ class Place:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.leave()
+    def leave(self, *_: object) -> None:
+        try:
+            self._queues.leave(self)
+        except BaseException:  # an interrupt
+            self._queues.leave(self)
+            raise
 
-    def leave(self) -> None:
-        self._queues.leave(self)
+    __exit__ = leave
 
     def admit(self) -> None:
         self._admitted = True
@@ -68,7 +74,8 @@ class Place:
             self._wakeup.wake()
 
     async def wait(self, scope: Scope) -> bool:
-        """Reports whether the place is admitted before the scope ends."""
+        """Joins the queue, and reports whether the place is admitted before the scope ends."""
+        self._queues.join(self)
         if self._admitted:
             return True
         self._wakeup = scope.runtime.wakeup()

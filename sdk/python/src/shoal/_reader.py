@@ -54,7 +54,7 @@ class Reader:
             return await self.gateways.call(request, self.scope)
 
         if self.at is None:
-            with self._first_reads.join() as place:  # concurrent first reads must not choose different snapshots
+            with self._first_reads.place() as place:  # concurrent first reads must not choose different snapshots
                 await place.wait(self.scope)  # it fails only if the scope has ended, and then so does the request
                 if self.at is None:
                     return await send(self._level)
@@ -64,7 +64,7 @@ class Reader:
         if self.at is None and "stale" in self._level:
             await self.page(Range(b"", b"\0").fields(), {})  # no key is in this range
         if self.at is None:
-            with self._first_reads.join() as place:
+            with self._first_reads.place() as place:
                 await place.wait(self.scope)
                 if self.at is None:
                     begin = Request("POST", "/begin", lambda body, _: (body["transaction"], int(body["timestamp"])))

@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import ipaddress
+import socket
 import ssl
 from collections.abc import Coroutine
 from typing import Any, cast
@@ -88,14 +90,38 @@ class TaskConnection(asyncio.Protocol):
                 self._transport.abort()
 
 
+async def resolve(host: str, port: int) -> list[tuple[str, int]]:
+    with contextlib.suppress(ValueError):  # an IP address need not wait for a thread of the loop's executor
+        return [(str(ipaddress.ip_address(host)), port)]
+    found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    return [(str(address[0]), int(address[1])) for *_, address in found]
+
+
+async def open_connection(address: tuple[str, int], host: str, tls: ssl.SSLContext | None) -> Connection:
+    loop, name = asyncio.get_running_loop(), host if tls else None
+    _, connection = await loop.create_connection(TaskConnection, *address, ssl=tls, server_hostname=name)
+    return connection
+
+
 class Tasks:
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def connect(self, host: str, port: int, tls: ssl.SSLContext | None, timeout: float) -> Connection:
-        async with asyncio.timeout(timeout):
-            _, connection = await asyncio.get_running_loop().create_connection(TaskConnection, host, port, ssl=tls)
-        return connection
+        """Each address of the name gets half of the time that is left. uvloop has no happy_eyeballs_delay."""
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + timeout
+        async with asyncio.timeout_at(deadline):
+            *others, last = await resolve(host, port)
+            for address in others:
+                try:
+                    async with asyncio.timeout((deadline - clock()) / 2):
+                        return await open_connection(address, host, tls)
+                except ssl.SSLError:
+                    raise  # the error of a later address would hide a wrong certificate
+                except OSError:
+                    continue
+            return await open_connection(last, host, tls)
 
     def wakeup(self) -> Wakeup:
         return TaskWakeup()

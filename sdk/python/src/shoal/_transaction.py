@@ -1,20 +1,29 @@
 """One run of a transaction: it reads a snapshot, records what it has read, and keeps its writes until the commit."""
 
+import inspect
 from collections.abc import Callable, Iterable
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from . import _values as values
 from ._errors import Error, InvalidError, TooLargeError
 from ._reader import Reader, Stored
 from ._values import Data, Entry, Range, encode
 
+T = TypeVar("T")
+
 # A transaction that writes may have MAX_ITEMS writes with MAX_BYTES, and as many keys and ranges that it has read.
 MAX_ITEMS, MAX_BYTES = 100_000, 8 << 20
 LIMITS = f"at most {MAX_ITEMS} keys with {MAX_BYTES >> 20} MiB"
 
 
+def plain_hook(hook: Callable[[T], object]) -> Callable[[T], object]:
+    if inspect.iscoroutinefunction(hook):
+        raise InvalidError("a hook is never awaited, so it must not be async: let a plain function start a task")
+    return hook
+
+
 class Write(NamedTuple):
-    """A put of a value, operations on the stored integer, or with neither a deletion."""
+    """A write puts its value, or applies its operations to the stored integer. Without either, it deletes the key."""
 
     value: bytes | None = None
     operations: tuple[tuple[str, int], ...] = ()
@@ -136,7 +145,7 @@ class Run:
 
     def on_commit(self, hook: Callable[[int], object]) -> None:
         with self:
-            self.commit_hooks.append(hook)
+            self.commit_hooks.append(plain_hook(hook))
 
     async def commit(self) -> int:
         """Returns the timestamp of the commit, or of the snapshot if there is nothing to write."""

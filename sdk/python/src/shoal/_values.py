@@ -75,6 +75,11 @@ def timestamp_at(moment: datetime.datetime) -> int:
     return to_timestamp(round(moment.timestamp() * 1e6) // 1000 << LOGICAL_BITS)
 
 
+def time_of(timestamp: int) -> datetime.datetime:
+    """Returns the moment of a timestamp on the cluster's clock, in UTC and to the millisecond."""
+    return datetime.datetime.fromtimestamp((to_timestamp(timestamp) >> LOGICAL_BITS) / 1000, datetime.UTC)
+
+
 def to_timestamp(timestamp: int) -> int:
     if not re.fullmatch(r"[1-9][0-9]{0,19}", str(timestamp)):
         raise InvalidError(f"{timestamp!r} is no timestamp; keep a timestamp as an int, because a float rounds it")
@@ -83,7 +88,8 @@ def to_timestamp(timestamp: int) -> int:
 
 def to_bytes(data: Data) -> bytes:
     if not isinstance(data, Data):
-        raise InvalidError(f"keys and values are bytes or str, not {type(data).__name__}")
+        advice = ": pass a range as start= and end=, or use shoal.tuple.pack" if isinstance(data, tuple) else ""
+        raise InvalidError(f"keys and values are bytes or str, not {type(data).__name__}{advice}")
     try:
         return data.encode() if isinstance(data, str) else bytes(data)
     except UnicodeEncodeError as error:

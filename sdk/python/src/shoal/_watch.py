@@ -1,6 +1,5 @@
 """A watch, as a sequence of long polls."""
 
-import contextlib
 from typing import Any
 
 from . import _errors as errors
@@ -49,5 +48,8 @@ class Watcher:
         params = self._params | {"from": str(after), "wait": f"{POLL:.0f}s"}
         request = Request("GET", "/watch", parse, params, wait=POLL, queued=False)
         while True:
-            with contextlib.suppress(*errors.TEMPORARY):
+            try:
                 return await self._gateways.call(request, self._scope)
+            except errors.Error as error:
+                if not self._gateways.is_outage(error):
+                    raise

@@ -16,7 +16,7 @@ from ._gateways import MAX_REQUESTS, Gateways
 from ._iterators import AsyncItems
 from ._scan import Scan, delete_range
 from ._tasks import Tasks
-from ._transaction import Run
+from ._transaction import Run, plain_hook
 from ._values import Attempt, Batch, Data, Entry, Row
 from ._watch import Watcher
 from ._writes import _Writes
@@ -131,7 +131,7 @@ class DB:
         return await self._core.update(call, timeout)
 
     def on_attempt(self, hook: Callable[[Attempt], object]) -> None:
-        self._core.attempt_hooks.append(hook)
+        self._core.attempt_hooks.append(plain_hook(hook))
 
     @contextlib.asynccontextmanager
     async def view(
