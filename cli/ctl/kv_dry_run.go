@@ -33,6 +33,9 @@ func (i *imports) rehearse(ctx context.Context, cmd *cobra.Command, b *batcher) 
 	if err := i.checkFamily(b.limits.txn); err != nil {
 		return err
 	}
+	asking, cancel := context.WithTimeout(ctx, min(i.timeout, dryRunTimeout))
+	defer cancel()
+	_ = i.learnFeatures(asking, &b.limits) // targetSpace has warned if no scheduler answers
 	if i.ingest {
 		return checkSorted(ctx, b)
 	}

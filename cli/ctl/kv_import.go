@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -10,9 +11,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/cli/rowfile"
+	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/kv/config"
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
@@ -130,6 +133,9 @@ func (i *imports) run(cmd *cobra.Command, name string) error {
 	} else {
 		err = i.withKV(ctx, func(data records) error {
 			b.limits.txn, b.put = i.connection.own != nil, data.putAll
+			if err := i.learnFeatures(ctx, &b.limits); err != nil {
+				return err
+			}
 			if i.ingest {
 				return i.load(ctx, &b, cmd.Flags().Changed("timeout"), p.waiting)
 			}
@@ -155,6 +161,18 @@ func (i *imports) run(cmd *cobra.Command, name string) error {
 		return i.print(cmd.OutOrStdout(), o, nil)
 	}
 	return nil
+}
+
+// learnFeatures adds the limits of a cluster whose upgrade is not finished. A commit checks them too, but its
+// error names no row, and --ingest has no commits.
+func (i *imports) learnFeatures(ctx context.Context, l *rowLimits) error {
+	pd, err := i.api()
+	if err != nil || !l.txn {
+		return err
+	}
+	levels, err := pd.Cluster(ctx)
+	l.noEmptyValues = err == nil && !feature.EmptyValues.On(levels)
+	return err
 }
 
 // check completes the flags about the file and parses the prefix.
@@ -221,6 +239,8 @@ type rowLimits struct {
 	txn      bool
 	// besideKeyspaces is set if the keys belong to no keyspace, in a cluster that has keyspaces.
 	besideKeyspaces bool
+	// noEmptyValues is set if the cluster lacks feature.EmptyValues.
+	noEmptyValues bool
 }
 
 func defaultRowLimits() rowLimits {
@@ -238,6 +258,8 @@ func (l rowLimits) check(r rowfile.Row) error {
 	switch {
 	case n == 0:
 		return errors.New("the key is empty, perhaps by mistake; only client libraries write one")
+	case l.txn && l.noEmptyValues && len(r.Value) == 0:
+		return kvclient.ErrEmptyValue
 	case l.besideKeyspaces && reserved:
 		return errors.New("keys that begin with r or x belong to keyspaces: name one with --keyspace")
 	case n > l.key:

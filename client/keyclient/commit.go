@@ -85,6 +85,11 @@ func (c *Client) Commit(ctx context.Context, txn Commit) (commitTS uint64, err e
 	}
 	now := c.env.Now()
 	x := &committer{Client: c, ctx: ctx, Commit: c.fullCommit(txn), began: now - txn.Age}
+	if c.config.CheckEmptyValue != nil && slices.ContainsFunc(txn.Writes, putsEmptyValue) {
+		if err := c.config.CheckEmptyValue(ctx); err != nil {
+			return x.agree(0, err)
+		}
+	}
 	x.lockReads = now < time.Duration(c.oldStoreUntil.Load()) && x.canLockReads()
 	if x.isSmall() {
 		commitTS, err = x.commitAtOnce()
@@ -100,6 +105,8 @@ func (c *Client) Commit(ctx context.Context, txn Commit) (commitTS uint64, err e
 	}
 	return x.commitInTwoPhases()
 }
+
+func putsEmptyValue(w Write) bool { return w.Op == atomicpb.Put && len(w.Value) == 0 }
 
 // agree returns the outcome of all copies of a repeatable commit, after this copy has ended with an outcome.
 // Another copy may have committed at another timestamp, or may still commit after this one has failed.

@@ -412,3 +412,21 @@ func TestARefusalOutlastsTheLastAttempt(t *testing.T) {
 	require.Equal(t, errcode.Throttled, errcode.Of(err))
 	require.Equal(t, []string{"atomic", "atomic", "Cleanup", "Get"}, e.sent)
 }
+
+func TestARefusedEmptyValueIsNotSent(t *testing.T) {
+	c, e := newScripted(succeed)
+	refusal := errcode.Errorf(errcode.Unsupported, "not yet")
+	c.config.CheckEmptyValue = func(context.Context) error { return refusal }
+	txn := Commit{Start: 5, Writes: []Write{{Op: atomicpb.Delete, Key: []byte("a")}, {Key: []byte("b")}}}
+	_, err := c.Commit(t.Context(), txn)
+	require.Equal(t, refusal, err)
+	require.Empty(t, e.sent)
+
+	txn.Repeatable = true
+	_, err = c.Commit(t.Context(), txn)
+	require.Equal(t, refusal, err)
+	require.Contains(t, e.sent, "Cleanup", "no copy may commit after the upgrade")
+
+	_, err = c.Commit(t.Context(), Commit{Start: 6, Writes: txn.Writes[:1]})
+	require.NoError(t, err, "a deletion is no empty value")
+}

@@ -101,6 +101,9 @@ type Config struct {
 	Version  keyspace.Layout
 	Keyspace uint32
 	Raw      bool
+	// CheckEmptyValue is called before a commit with an empty value, and its error rejects the commit. It may
+	// be nil.
+	CheckEmptyValue func(context.Context) error
 }
 
 // Client is safe for concurrent use if its Env is.

@@ -44,6 +44,8 @@ func AsError(err error) *Error {
 	return &Error{Code: errcode.Of(err).Public(), Text: err.Error()}
 }
 
+var errSilentScheduler = errcode.Errorf(errcode.Unavailable, "the scheduler has not answered in time: try again")
+
 // schedulerError gives a code to a scheduler's error, which has only a text. It returns nil for nil.
 func schedulerError(err error) error {
 	if err == nil {

@@ -87,6 +87,7 @@ func Open(ctx context.Context, cluster *client.Cluster, o Options) (_ *Client, e
 		c.conn.Close(ctx)
 		return nil, schedulerError(errors.Annotate(err, "cannot connect to the cluster"))
 	}
+	config.CheckEmptyValue = (&emptyValues{levels: cluster.API().Cluster}).check
 	if c.reads.Env = c.conn; o.Wrap != nil {
 		c.reads.Env = o.Wrap(c.conn)
 	}

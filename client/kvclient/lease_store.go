@@ -152,7 +152,7 @@ func (s *leaseStore) Mark(ctx context.Context, since, now uint64) (lease.Mark, e
 	place := s.asking.Join(struct{}{}, 1)
 	defer place.Leave()
 	if !place.Wait(ctx) {
-		return lease.Mark{}, errcode.Errorf(errcode.Unavailable, "the scheduler has not answered in time: try again")
+		return lease.Mark{}, errSilentScheduler
 	}
 	if m := s.mark.Load(); m != nil && m.after >= since {
 		return m.Mark, nil

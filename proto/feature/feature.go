@@ -110,13 +110,17 @@ var (
 
 	// PresentReads: a leader serves gets and short scans without a timestamp (kv/request/present.go).
 	PresentReads = Feature{Name: "reads without a timestamp", Level: 9}
+
+	// EmptyValues: Shoal's own clients write empty values in transactions. An earlier gateway would find such a
+	// key absent, and an earlier scheduler would not delete it at the end of its TTL or lease.
+	EmptyValues = Feature{Name: "empty values in transactions", Level: 9, Closing: true}
 )
 
 // All lists the features since release 0.1.0, by level.
 func All() []Feature {
 	return []Feature{
 		DataLevel, StoreMessages, Transactions, BulkLoad, Segments, Healing, SeparateValues, Keyspaces, Access,
-		Safeguards, Encryption, Leases, GatheredLeaders, Bundles, Bounds, PresentReads,
+		Safeguards, Encryption, Leases, GatheredLeaders, Bundles, Bounds, PresentReads, EmptyValues,
 	}
 }
 

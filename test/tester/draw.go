@@ -90,9 +90,11 @@ var (
 	}
 )
 
-// beyondPrevious are the features that would find known faults of the previous release. For the same reason,
-// a plan with that release has one writer: a store of 0.6.0 can stop when a writer leaves a queue.
-var beyondPrevious = []string{"error", "panic", "cancel", "deadline", "lease", "wrong", "ahead", "limits", "rate"}
+// beyondPrevious are the features that the previous release lacks, or that would find its known faults. A
+// plan with that release also has one writer: a store of 0.6.0 can stop when a writer leaves a queue.
+var beyondPrevious = []string{
+	"error", "panic", "cancel", "deadline", "lease", "wrong", "ahead", "limits", "rate", "empty",
+}
 
 // Features returns the names that Draw can omit.
 func Features() (names []string) {
