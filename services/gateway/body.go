@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"net/http"
+	"os"
 	"strconv"
 	"time"
 
@@ -21,12 +22,21 @@ import (
 
 const maxBody = 16 << 20
 
+// wholeBodyTimeout limits the time for which a body holds its memory before it is complete. With only the
+// limit for each step, the largest body could take four hours.
+const wholeBodyTimeout = 5 * time.Minute
+
+var errSlowBody = errcode.Errorf(errcode.Invalid, "the body is incomplete: each %d KiB must arrive within %v, and all of it "+
+	"within %v; send smaller requests", writeStep>>10, bodyTimeout, wholeBodyTimeout)
+
 // byteOrderMark is what programs on Windows begin UTF-8 with.
 const byteOrderMark = "\ufeff"
 
 // bodyReader extends the deadline of a request while its client sends, as an answerWriter does for an answer.
 type bodyReader struct {
 	call *call
+	// end is the latest deadline.
+	end time.Time
 	// received counts the bytes since the deadline was set.
 	received int
 }
@@ -37,8 +47,9 @@ func (b *bodyReader) Read(p []byte) (int, error) {
 	b.received += n
 	if err == nil && b.received >= writeStep {
 		b.received = 0
+		remaining := min(bodyTimeout, time.Until(b.end))
 		// It fails only if the next read fails too.
-		_ = http.NewResponseController(b.call.w).SetReadDeadline(time.Now().Add(bodyTimeout))
+		_ = http.NewResponseController(b.call.w).SetReadDeadline(time.Now().Add(remaining))
 	}
 	return n, err
 }
@@ -56,7 +67,7 @@ func (c *call) readBody(limit int) ([]byte, error) {
 			"send all of it, without this header")
 	}
 	var body bytes.Buffer
-	sent := &bodyReader{call: c}
+	sent := &bodyReader{call: c, end: time.Now().Add(wholeBodyTimeout)}
 	// Each step tries to read one byte more than is expected, and so finds the end. A body of unknown length is
 	// expected to be small, and then twice as large.
 	expected := c.r.ContentLength
@@ -70,10 +81,13 @@ func (c *call) readBody(limit int) ([]byte, error) {
 		}
 		step := c.bodySize + 1 - body.Len()
 		body.Grow(step + bytes.MinRead)
-		if _, err := io.CopyN(&body, sent, int64(step)); err == io.EOF {
+		switch _, err := io.CopyN(&body, sent, int64(step)); {
+		case err == io.EOF:
 			c.body = body.Bytes()
 			return c.body, nil
-		} else if err != nil {
+		case stderrors.Is(err, os.ErrDeadlineExceeded):
+			return nil, errSlowBody
+		case err != nil:
 			return nil, errcode.Errorf(errcode.Invalid, "the body is incomplete: %v", err)
 		}
 	}

@@ -36,13 +36,24 @@ func (l *slowSender) Read(p []byte) (int, error) {
 
 func TestABodyMayArriveSlowlyButNotTrickle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for perSecond, arrives := range map[int]bool{4 << 10: true, 100: false} {
-			l := &slowSender{body: bytes.NewReader(make([]byte, 1<<20)), perSecond: perSecond}
+		for _, link := range []struct {
+			size, perSecond int
+			within          time.Duration
+			want            error
+		}{
+			{1 << 20, 4 << 10, wholeBodyTimeout, nil},
+			{6 << 20, 32 << 10, wholeBodyTimeout, nil},
+			{1 << 20, 100, bodyTimeout, errSlowBody},
+			{maxBody, 2 << 10, wholeBodyTimeout, errSlowBody},
+		} {
+			began := time.Now()
+			l := &slowSender{body: bytes.NewReader(make([]byte, link.size)), perSecond: link.perSecond}
 			l.deadline = time.Now().Add(bodyTimeout)
 			c := &call{gateway: &Gateway{limits: newLimits(0)}, w: &answerWriter{ResponseWriter: l}}
 			c.r = httptest.NewRequest(http.MethodPut, "/", l)
 			_, err := c.readBody(maxBody)
-			require.Equal(t, arrives, err == nil, err)
+			require.Equal(t, link.want, err)
+			require.LessOrEqual(t, time.Since(began), link.within+time.Second)
 		}
 	})
 }
