@@ -3,13 +3,10 @@ package shoal
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/client/kvclient"
-	"github.com/shoal-kv/shoal/internal/wait"
 )
 
 // A ViewOption selects the snapshot that [DB.View] reads.
@@ -33,7 +30,8 @@ func Stale(maxAge time.Duration) ViewOption {
 
 // Hold keeps the snapshot readable for as long as the View runs, such as for a dump. Meanwhile the whole
 // cluster deletes no version that the snapshot needs, nor any later one. So it needs the right admin if
-// grants are enforced. If the program dies, gc continues after five minutes.
+// grants are enforced. The hold also ends with the View's context. If the program dies or reaches no
+// scheduler, gc continues after five minutes.
 func Hold() ViewOption { return func(o *viewOptions) { o.hold = true } }
 
 // View runs fn once, in a transaction that only reads. It reads one snapshot, which has all commits that were
@@ -45,11 +43,11 @@ func (db *DB) View(ctx context.Context, fn func(tx *Tx) error, options ...ViewOp
 		return public(ctx, err)
 	}
 	if hold {
-		end, err := db.hold(ctx, snapshot.TS)
-		if err != nil {
+		held, end := context.WithCancel(ctx)
+		defer end()
+		if err := db.hold(held, db.kv, snapshot.TS); err != nil {
 			return public(ctx, err)
 		}
-		defer end()
 	}
 	tx := &Tx{db: db, ctx: ctx, txn: db.kv.Keys().View(snapshot), attempt: 1}
 	if err := tx.run(fn); err != nil {
@@ -57,26 +55,6 @@ func (db *DB) View(ctx context.Context, fn func(tx *Tx) error, options ...ViewOp
 	}
 	_, err = tx.commit()
 	return public(ctx, err)
-}
-
-// renewHoldEvery lets many renewals fail before a barrier expires.
-const renewHoldEvery = kvclient.HoldFor / 15
-
-// hold keeps gc from passing a snapshot until end is called, or the DB is closed.
-func (db *DB) hold(ctx context.Context, ts uint64) (end func(), err error) {
-	name := fmt.Sprintf("view-%016x", rand.Uint64())
-	if err := db.kv.Hold(ctx, name, ts); err != nil {
-		return nil, cmp.Or(db.checkUsable(ctx), err)
-	}
-	held, end := context.WithCancel(db.life)
-	return end, db.inBackground(func() {
-		for wait.Sleep(held, renewHoldEvery) {
-			_ = db.kv.Hold(held, name, ts) // if gc passes the snapshot, its reads fail
-		}
-		ending, cancel := context.WithTimeout(context.Background(), grace)
-		defer cancel()
-		db.kv.EndHold(ending, name)
-	})
 }
 
 // Now returns a timestamp that is at least that of each commit which was acknowledged before the call.
