@@ -3,6 +3,8 @@ package shoal_test
 import (
 	"bytes"
 	"context"
+	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -37,6 +39,8 @@ func TestTheInterfacesAgree(t *testing.T) {
 		require.NoError(t, resp.Body.Close())
 		return resp.StatusCode
 	}
+
+	t.Run("a delayed range deletion keeps later writes", func(t *testing.T) { testADelayedRangeDeletion(t, db, c.HTTP()) })
 
 	t.Run("an empty value exists", func(t *testing.T) {
 		require.NoError(t, db.Put(ctx, []byte("empty"), nil))
@@ -91,4 +95,30 @@ func createKeyspace(ctx context.Context, t *testing.T, c *shoaltest.Cluster, nam
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
 	return db
+}
+
+func testADelayedRangeDeletion(t *testing.T, db *shoal.DB, gateway string) {
+	put := func(key string) { require.NoError(t, db.Put(t.Context(), []byte(key), []byte("v"))) }
+	deleteUntil := func(ts shoal.Timestamp) string {
+		url := fmt.Sprint(gateway, "/v1/delete_range?until=", ts)
+		resp, err := http.Post(url, "application/json", strings.NewReader(`{"prefix":"cart/"}`))
+		require.NoError(t, err)
+		defer resp.Body.Close()
+		answer, err := io.ReadAll(resp.Body)
+		require.NoError(t, err)
+		return string(answer)
+	}
+	put("cart/a")
+	put("cart/b")
+	until := now(t, db)
+	put("cart/c")
+	require.JSONEq(t, `{"deleted":2,"cursor":null}`, deleteUntil(until))
+	put("cart/a")
+	require.JSONEq(t, `{"deleted":0,"cursor":null}`, deleteUntil(until))
+	require.Contains(t, deleteUntil(2*until), "in the future")
+	require.Contains(t, deleteUntil(0), `"code":"invalid"`)
+	require.NoError(t, db.View(t.Context(), func(tx *shoal.Tx) error {
+		require.Equal(t, []string{"cart/a=v", "cart/c=v"}, rowsOf(t, tx, shoal.Prefix("cart/")))
+		return nil
+	}))
 }

@@ -65,31 +65,6 @@ func (c *Client) Count(ctx context.Context, s Snapshot, q Scan) (n int, err erro
 	return n, err
 }
 
-// DeleteFirst deletes the first keys of a range in one request. last is the last of them if more keys follow,
-// and otherwise nil. The stores' own deletion of a range would be faster, but it leaves no records for
-// watchers, backups and older snapshots.
-func (c *Client) DeleteFirst(ctx context.Context, r keyrange.Range, admit Admit) (n int, last []byte, err error) {
-	s, err := c.Snapshot(ctx, Level{})
-	if err != nil {
-		return 0, nil, err
-	}
-	rows, more, err := c.Page(ctx, s, Scan{Range: r, KeysOnly: true, Admit: admit}, MaxOps)
-	if err != nil || len(rows) == 0 {
-		return 0, nil, err
-	}
-	ops := make([]Op, len(rows))
-	for i, row := range rows {
-		ops[i] = Op{Kind: Delete, Key: row.Key}
-	}
-	if _, err := c.Apply(ctx, &Request{Ops: ops}); err != nil {
-		return 0, nil, err
-	}
-	if more {
-		last = rows[len(rows)-1].Key
-	}
-	return len(rows), last, nil
-}
-
 // walk is keyclient.Client.Walk without the receipts. visit must stop when it has had limit rows; 0 means
 // all.
 func (c *Client) walk(ctx context.Context, s Snapshot, q Scan, limit int, visit func([]keyclient.Row) (bool, error),

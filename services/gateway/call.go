@@ -48,7 +48,7 @@ var routes = map[string]route{
 	"GET watch":   {(*call).watch, strings.Fields("key prefix start end from wait" + always)},
 	"POST hold":   {(*call).holdSnapshot, strings.Fields("at" + always)},
 
-	"POST delete_range": {(*call).deleteRange, strings.Fields(always)},
+	"POST delete_range": {(*call).deleteRange, strings.Fields("until" + always)},
 
 	"POST leases":            {(*call).grantLease, strings.Fields(always)},
 	"GET leases":             {(*call).listLeases, strings.Fields("limit cursor" + always)},

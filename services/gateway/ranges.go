@@ -62,9 +62,10 @@ func (c *call) deleteRange() error {
 	}
 	for _, header := range []string{"Idempotency-Key", "If-Match", "If-None-Match"} {
 		if c.r.Header[header] != nil {
-			p.invalid("delete_range takes no %s: it has no conditions, and may be repeated", header)
+			p.invalid("delete_range takes no %s: the parameter until makes it safe to repeat", header)
 		}
 	}
+	until := p.timestamp("until", p.values.Get("until"), p.has("until"))
 	q := kvclient.Scan{Range: asked}
 	if p.has("cursor") {
 		p.resume(&q, kvclient.Level{})
@@ -72,7 +73,7 @@ func (c *call) deleteRange() error {
 	if err := c.open(need{write: true, scans: []keyrange.Range{asked}}); err != nil {
 		return err
 	}
-	n, last, err := c.client.DeleteFirst(c.limited(), q.Range, c.hold)
+	n, last, err := c.deleteFirst(q.Range, until)
 	if err != nil {
 		return c.countUndetermined(err)
 	}
@@ -83,4 +84,11 @@ func (c *call) deleteRange() error {
 	c.begin(http.StatusOK, jsonType)
 	c.write(`{"deleted":` + strconv.Itoa(n) + `,"cursor":` + quotedOrNull(next) + "}\n")
 	return nil
+}
+
+func (c *call) deleteFirst(r keyrange.Range, until uint64) (n int, last []byte, err error) {
+	if until == 0 {
+		return c.client.DeleteFirst(c.limited(), r, c.hold)
+	}
+	return c.client.DeleteFirstUntil(c.limited(), r, until, c.hold)
 }
