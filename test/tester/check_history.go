@@ -186,21 +186,20 @@ func checkVersions(records []*Record, versions map[Key][]Change) error {
 }
 
 // checkDeletedRanges marks the commits that a delete-range may have made as optional. After its success, each
-// key that the range had at its beginning must have been deleted.
+// key that the range had at its beginning must have been deleted, or with KeepsLater at least changed.
 func checkDeletedRanges(records []*Record, commits []*commit, versions map[Key][]Change) error {
 	for _, r := range records {
 		if r.Op != "delete-range" {
 			continue
 		}
-		explains := func(c Change) bool {
-			return c.Value == "" && r.Span.contains(c.Key) && c.Commit > r.After && (r.Before == 0 || c.Commit <= r.Before)
-		}
+		during := func(c Change) bool { return c.Commit > r.After && (r.Before == 0 || c.Commit <= r.Before) }
+		explains := func(c Change) bool { return c.Value == "" && r.Span.contains(c.Key) && during(c) }
 		for _, c := range commits {
 			c.optional = c.optional || !slices.ContainsFunc(c.Changes, func(c Change) bool { return !explains(c) })
 		}
 		for key, changes := range versions {
 			due := r.Kind == succeeded && r.Span.contains(key) && newest(changes, r.After).Value != ""
-			if due && !slices.ContainsFunc(changes, explains) {
+			if due && !slices.ContainsFunc(changes, either(r.KeepsLater, during, explains)) {
 				return fmt.Errorf("%s has left %q", r, key)
 			}
 		}

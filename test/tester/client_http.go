@@ -297,9 +297,18 @@ func boundsOf(s *Step) (url.Values, object) {
 }
 
 func (d *httpDriver) deleteRange(ctx context.Context, s *Step) error {
-	for _, body := boundsOf(s); ; {
+	_, body := boundsOf(s)
+	deletion := request{method: http.MethodPost, path: "/delete_range", body: body, writes: true}
+	if s.KeepsLater {
+		var began struct{ Timestamp string }
+		if _, err := d.send(ctx, request{method: http.MethodPost, path: "/begin"}, &began); err != nil {
+			return err
+		}
+		deletion.query = url.Values{"until": {began.Timestamp}}
+	}
+	for {
 		var step struct{ Cursor string }
-		_, err := d.send(ctx, request{method: http.MethodPost, path: "/delete_range", body: body, writes: true}, &step)
+		_, err := d.send(ctx, deletion, &step)
 		if err != nil || step.Cursor == "" {
 			return err
 		}

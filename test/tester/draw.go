@@ -56,6 +56,7 @@ var features = []swarmFeature{
 	{"rivals", .6},
 	{"many-keys", .2},
 	{"edges", .3},
+	{"tuples", .3},
 	{"regions", .6},
 	{"wrong", .25},
 	{"sizes", .3},
@@ -245,7 +246,9 @@ func (g *generator) drawKeys() {
 	most := either(g.on["many-keys"], 300, g.most(5))
 	for i := range g.scale(1, most) {
 		key := Key(fmt.Sprint("k", i))
-		if g.sometimes("sizes", .3) {
+		if g.sometimes("tuples", .8) {
+			key = g.tupleKey()
+		} else if g.sometimes("sizes", .3) {
 			key = key.padded(pick(g, g.scale(3, g.maxKey), g.maxKey))
 		}
 		g.keys = append(g.keys, key)

@@ -104,7 +104,9 @@ func (g *generator) deleteRange() Step {
 func (g *generator) single(in scope) Call {
 	switch {
 	case g.sometimes("delete-range", .2):
-		return Call{Op: "delete-range", Steps: []Step{g.deleteRange()}, Ending: g.interruption()}
+		s := g.deleteRange()
+		s.KeepsLater = g.client == httpClient && g.chance(.5)
+		return Call{Op: "delete-range", Steps: []Step{s}, Ending: g.interruption()}
 	case g.on["add"] && g.sometimes("add-ttl", .3):
 		s := Step{Op: "add", Keys: []Key{g.key(g.counters)}, By: int64(g.IntN(21) - 10), Time: 3600 * second}
 		return Call{Op: "add", Steps: []Step{g.spoil(s)}, Ending: g.interruption()}
@@ -215,6 +217,10 @@ func (g *generator) read() Step {
 }
 
 func (g *generator) ranged(s Step) Step {
+	if g.sometimes("tuples", .5) {
+		s.Span = g.tupleSpan()
+		return s
+	}
 	a, b := g.boundary(), g.boundary()
 	switch g.IntN(5) {
 	case 0:

@@ -3,6 +3,7 @@ package tester
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -14,6 +15,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/tuple"
 )
 
 // drawnAs has, for each call and option of package shoal, what makes the Go client use it: a pattern in the
@@ -65,6 +68,31 @@ func TestEachCallOfPackageShoalIsDrawn(t *testing.T) {
 		require.True(t, used[name[strings.IndexByte(name, '.')+1:]], "client_go.go does not use %s", name)
 		require.True(t, regexp.MustCompile(drawnAs[name]).Match(drawn.Bytes()), "no seed draws %s", name)
 	}
+}
+
+func TestTuplesAreDrawnWithAllTypesAndWithTheirRanges(t *testing.T) {
+	types, ranged := map[string]bool{}, map[string]bool{}
+	table := tuple.Range(tupleTable)
+	for seed := range uint64(200) {
+		p := Draw(seed)
+		p.eachCall(func(c *Call) {
+			for _, s := range c.Steps {
+				if s.End == Key(table.End) {
+					ranged[c.Op] = true
+				}
+				if s.Op != "put" || !(Span{Key(table.Start), Key(table.End)}).contains(s.Keys[0]) {
+					continue
+				}
+				elements, err := tuple.Unpack([]byte(s.Keys[0]))
+				require.NoError(t, err)
+				for _, e := range elements {
+					types[fmt.Sprintf("%T", e)] = true
+				}
+			}
+		})
+	}
+	require.Len(t, types, 11, "all that Unpack returns")
+	require.True(t, ranged["view"] && ranged["update"] && ranged["watch"], ranged)
 }
 
 func parse(t *testing.T, name string) *ast.File {

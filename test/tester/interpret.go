@@ -294,6 +294,7 @@ func (t *thread) set(c *Call) {
 func (t *thread) deleteRange(c *Call) {
 	r := t.newRecord(c.Op)
 	r.Span, r.After = c.Steps[0].span(), issue(t.ctx, t.cluster)
+	r.KeepsLater = c.Steps[0].KeepsLater
 	t.report(*r)
 	a := t.begin(c.Ending).arm()
 	err := t.driver.(rangeDriver).deleteRange(a.ctx, &c.Steps[0])

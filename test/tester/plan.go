@@ -146,6 +146,8 @@ type Step struct {
 	// Consume makes the loop delete each row.
 	Consume  bool `json:"consume,omitempty"`
 	KeysOnly bool `json:"keys_only,omitempty"`
+	// KeepsLater makes the deletion of a range keep the keys that are written after its beginning.
+	KeepsLater bool `json:"keeps_later,omitempty"`
 
 	// Peek makes a read cause no conflict, and Versions lets it return versions.
 	Peek     bool `json:"peek,omitempty"`

@@ -82,6 +82,8 @@ type Record struct {
 	// Span and Batches are those of a watch, which has begun after Snapshot. A delete-range has a Span too.
 	Span    Span    `json:"span,omitzero"`
 	Batches []Batch `json:"batches,omitempty"`
+	// KeepsLater is that of a delete-range's Step.
+	KeepsLater bool `json:"keeps_later,omitempty"`
 }
 
 // Promise is what a client promises for a way to commit. The zero value is a serializable transaction.
