@@ -170,10 +170,10 @@ func (a *Access) ownerOf(ctx context.Context) string {
 
 var (
 	longReadsDesc = prometheus.NewDesc("shoal_server_long_reads",
-		"Reads that need more than a moment: those that run, those that wait for their turn, and how many may run.",
+		"Reads that need more than a moment: those that run, those that wait for a time slice, and how many may run.",
 		[]string{"state"}, nil)
 	longWaitsDesc = prometheus.NewDesc("shoal_server_long_read_waits_total",
-		"Times that a long read has waited for its turn.", nil, nil)
+		"Times that a long read has waited for a time slice.", nil, nil)
 	longPausesDesc = prometheus.NewDesc("shoal_server_long_read_pauses_total",
 		"Times that a long read has paused, to leave the CPU to writes and gets.", nil, nil)
 	processorWaitDesc = prometheus.NewDesc("shoal_server_processor_wait_seconds",

@@ -157,18 +157,18 @@ func (c *Cluster) each(ctx context.Context, spans []keyrange.Range, limit int,
 		return err
 	}
 	group, until := errgroup.WithContext(ctx)
-	turns := make(chan struct{}, max(2, c.stores))
+	slots := make(chan struct{}, max(2, c.stores))
 	group.SetLimit(limit)
 	for _, s := range spans {
 		for _, part := range divide(s, boundaries) {
 			if until.Err() != nil {
 				break
 			}
-			turns <- struct{}{}
-			endTurn := sync.OnceFunc(func() { <-turns })
+			slots <- struct{}{}
+			freeSlot := sync.OnceFunc(func() { <-slots })
 			group.Go(func() error {
-				defer endTurn()
-				return c.serve(until, part, endTurn, do)
+				defer freeSlot()
+				return c.serve(until, part, freeSlot, do)
 			})
 		}
 	}
@@ -213,8 +213,8 @@ func divide(s keyrange.Range, boundaries [][]byte) (parts []keyrange.Range) {
 }
 
 // serve calls do for the regions that now contain a part, one after the other. Regions may have been split or
-// merged since their boundaries were read. endTurn is called when do leaves its replica.
-func (c *Cluster) serve(ctx context.Context, part keyrange.Range, endTurn func(),
+// merged since their boundaries were read. freeSlot is called when do leaves its replica.
+func (c *Cluster) serve(ctx context.Context, part keyrange.Range, freeSlot func(),
 	do func(context.Context, *replica) error,
 ) error {
 	for {
@@ -222,7 +222,7 @@ func (c *Cluster) serve(ctx context.Context, part keyrange.Range, endTurn func()
 		attempts, failing := 0, time.Time{}
 		err := c.conn.OnRegion(ctx, part.Start, func(r client.Region) error {
 			end = part.Intersect(keyrange.Range{End: r.Meta.EndKey}).End
-			return c.attempt(ctx, r.Meta, c.choose(r, attempts), part, endTurn, do)
+			return c.attempt(ctx, r.Meta, c.choose(r, attempts), part, freeSlot, do)
 		}, func(err error) error {
 			attempts, failing = attempts+1, cmp.Or(failing, time.Now())
 			switch {
@@ -241,8 +241,8 @@ func (c *Cluster) serve(ctx context.Context, part keyrange.Range, endTurn func()
 }
 
 // attempt calls do for a chosen replica, with its region's share of a part.
-func (c *Cluster) attempt(ctx context.Context, r *metapb.Region, peer *metapb.Peer, part keyrange.Range, endTurn func(),
-	do func(context.Context, *replica) error,
+func (c *Cluster) attempt(ctx context.Context, r *metapb.Region, peer *metapb.Peer, part keyrange.Range,
+	freeSlot func(), do func(context.Context, *replica) error,
 ) error {
 	last := part.End
 	part = part.Intersect(keyrange.Range{End: r.EndKey})
@@ -255,8 +255,8 @@ func (c *Cluster) attempt(ctx context.Context, r *metapb.Region, peer *metapb.Pe
 	at := &replica{ClientConn: conn, store: peer.StoreId, region: r.Id}
 	at.leave = func() {
 		release()
-		if bytes.Equal(part.End, last) { // else the next region needs the turn
-			endTurn()
+		if bytes.Equal(part.End, last) { // else the next region needs the slot
+			freeSlot()
 		}
 	}
 	at.request = brpb.BackupRequest{
