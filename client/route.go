@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/region"
@@ -70,6 +71,9 @@ func (c *Cluster) Store(ctx context.Context, id uint64) (*grpc.ClientConn, error
 // OnRegion calls do for the region of a stored key, until it succeeds or ctx ends. After each failure it
 // calls giveUp, whose error ends the attempts. If do returns a *StoreError that names another leader or
 // region, the next attempt goes there, because the scheduler may not know it yet.
+//
+// It is for streams and large requests, and caches no routes. Each bulk load changes its region's epoch, and
+// a backup needs to know which replicas are behind at present.
 func (c *Cluster) OnRegion(ctx context.Context, key []byte, do func(Region) error, giveUp func(error) error) error {
 	pauses := wait.Backoff{First: 10 * time.Millisecond, Longest: time.Second}
 	for r := (Region{}); ; {
@@ -89,7 +93,7 @@ func (c *Cluster) OnRegion(ctx context.Context, key []byte, do func(Region) erro
 		if err := giveUp(err); err != nil {
 			return err
 		}
-		r = redirect(r, key, err)
+		r = redirect(ctx, r, key, err)
 		if !pauses.Sleep(ctx) {
 			return context.Cause(ctx)
 		}
@@ -110,16 +114,14 @@ func (c *Cluster) locate(ctx context.Context, key []byte) (Region, error) {
 }
 
 // redirect returns the place that an error names for a key. Otherwise the result has no leader.
-func redirect(from Region, key []byte, err error) Region {
+func redirect(ctx context.Context, from Region, key []byte, err error) Region {
 	refusal, ok := stderrors.AsType[*StoreError](err)
+	if !ok || refusal.Region == nil {
+		return Region{}
+	}
+	to, ok := keyclient.Redirect(ctx, keyclient.Located{Region: from.Meta, Leader: from.Leader}, key, refusal.Region)
 	if !ok {
 		return Region{}
 	}
-	for _, r := range refusal.Region.GetEpochNotMatch().GetCurrentRegions() {
-		if region.Contains(r, key) && !region.IsEpochStale(r.RegionEpoch, from.Meta.RegionEpoch) {
-			return Region{Meta: r, Leader: region.FindPeerOn(r, from.Leader.StoreId)}
-		}
-	}
-	from.Leader = refusal.Region.GetNotLeader().GetLeader()
-	return from
+	return Region{Meta: to.Region, Leader: to.Leader}
 }

@@ -72,3 +72,21 @@ func TestANamedLeaderGetsOneAttempt(t *testing.T) {
 	}, func(error) error { return nil }))
 	require.Equal(t, []uint64{1, 2, 1}, asked)
 }
+
+func TestARefusalLeadsToANewPlaceOrToTheScheduler(t *testing.T) {
+	peers := []*metapb.Peer{{Id: 1, StoreId: 1}, {Id: 2, StoreId: 2}}
+	from := Region{Meta: &metapb.Region{Id: 1, RegionEpoch: &metapb.RegionEpoch{Version: 2}, Peers: peers}, Leader: peers[1]}
+	after := func(e *errorpb.Error) Region { return redirect(t.Context(), from, []byte("k"), &StoreError{Region: e}) }
+	changedTo := func(version uint64, end string) *errorpb.Error {
+		r := &metapb.Region{Id: 1, EndKey: []byte(end), RegionEpoch: &metapb.RegionEpoch{Version: version}, Peers: peers}
+		return &errorpb.Error{EpochNotMatch: &errorpb.EpochNotMatch{CurrentRegions: []*metapb.Region{r}}}
+	}
+	split := changedTo(3, "m")
+	require.Equal(t, Region{Meta: split.EpochNotMatch.CurrentRegions[0], Leader: peers[1]}, after(split))
+	require.Equal(t, peers[0], after(&errorpb.Error{NotLeader: &errorpb.NotLeader{}}).Leader)
+	for _, e := range []*errorpb.Error{
+		nil, changedTo(1, "m"), changedTo(3, "c"), {DiskFull: &errorpb.DiskFull{}}, {RegionNotFound: &errorpb.RegionNotFound{}},
+	} {
+		require.Zero(t, after(e), e)
+	}
+}

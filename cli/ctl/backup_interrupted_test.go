@@ -56,7 +56,10 @@ func TestInterruptedReplayIsComparedAgain(t *testing.T) {
 	for _, key := range []string{"changed", "deleted", "saved"} {
 		ctl(t, "kv", "put", "--txn", key, "1")
 	}
+	putEmpty(t, client, "filled")
 	backUp(t, dir, "--keep", "1h")
+	putEmpty(t, client, "") // only TiKV's clients write the empty key
+	ctl(t, "kv", "put", "filled", "2")
 	ctl(t, "kv", "put", "changed", "2")
 	ctl(t, "kv", "put", "logged", "2")
 	ctl(t, "kv", "del", "deleted")

@@ -269,7 +269,6 @@ func TestSinceWithBulkLoadsAndEmptyValues(t *testing.T) {
 	open := func() *bulk.Loader {
 		loader, err := bulk.Open(t.Context(), connect.To(t, pd), bulk.Options{Txn: true})
 		require.NoError(t, err)
-		t.Cleanup(func() { loader.Close() })
 		return loader
 	}
 	ctl(t, "kv", "put", "--txn", "emptied", "1")

@@ -96,6 +96,7 @@ func TestADeletedRangeAndEmptyValuesReachAllCopies(t *testing.T) {
 	t.Setenv(endpointsVariable, to)
 	ctl(t, "restore", dir, "--until", "latest")
 	ctl(t, "kv", "import", csv, "--prefix", "csv/")
-	ctl(t, "kv", "import", ndjson, "--prefix", "ingested/", "--ingest")
+	_, err := runWith("kv import "+ndjson+" --prefix ingested/ --ingest\nkv get ingested/a\n", "shell")
+	require.NoError(t, err)
 	require.Equal(t, []string{"a=", "csv/a=", "csv/z=", "ingested/a=", "ingested/z=", "z="}, firstRows(t, openDB(t, to)))
 }

@@ -44,7 +44,7 @@ func TestATransactionWaitsForFreeSpace(t *testing.T) {
 	}})
 	require.NoError(t, err)
 	defer kv.Close(t.Context())
-	r := txnRecords{txnClient: &txnClient{kv}}
+	r := txnRecords{kv: kv}
 	put := func(timeout time.Duration, refusals int) error {
 		disks.refusals = refusals
 		return unlessFull(rememberRefusals(t.Context()), timeout, func(ctx context.Context) error {

@@ -132,7 +132,7 @@ func (i *imports) run(cmd *cobra.Command, name string) error {
 		err = i.rehearse(ctx, cmd, &b)
 	} else {
 		err = i.withKV(ctx, func(data records) error {
-			b.limits.txn, b.put = i.connection.own != nil, data.putAll
+			b.limits.txn, b.put = i.connection.txn != nil, data.putAll
 			if err := i.learnFeatures(ctx, &b.limits); err != nil {
 				return err
 			}

@@ -31,11 +31,11 @@ func (i *imports) load(ctx context.Context, b *batcher, chosen bool, waiting fun
 		return err
 	}
 	defer i.leave()
+	defer i.connection.close() // a shell must not keep a client of the closed cluster
 	loader, err := bulk.Open(ctx, cluster, opts)
 	if err != nil {
 		return err
 	}
-	defer loader.Close()
 	rows := sortedRows{b: b}
 	done, err := loader.Load(ctx, rows.next)
 	if err == nil {

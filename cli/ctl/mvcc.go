@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/tikv/client-go/v2/oracle"
 
-	"github.com/shoal-kv/shoal/client/keyinfo"
+	"github.com/shoal-kv/shoal/client/keyclient"
 )
 
 // mvccCommand shows the records that the stores have of a transactional key.
@@ -86,9 +86,9 @@ func (q *mvccQuery) read(ctx context.Context, o *options, c *connection, key []b
 	if err != nil {
 		return h, now, err
 	}
-	info, more, err := keyinfo.Newest(ctx, c.txn, slices.Concat(all.Start, key), q.limit)
+	info, more, err := newestRecords(ctx, c.txn.Keys(), slices.Concat(all.Start, key), q.limit)
 	if err != nil {
-		return h, now, err
+		return h, now, withoutAdvice(ctx, err)
 	}
 	if l := info.GetLock(); l != nil {
 		l.Primary = bytes.TrimPrefix(l.Primary, all.Start)
@@ -97,8 +97,28 @@ func (q *mvccQuery) read(ctx context.Context, o *options, c *connection, key []b
 		return h, now, err
 	}
 	h.More = more
-	ts, err := c.txn.GetTimestamp(ctx)
+	ts, err := c.txn.Timestamp(ctx)
 	return h, oracle.GetTimeFromTS(ts), err
+}
+
+// newestRecords returns at most limit commit records of a key; 0 means all. more is set if it has older ones.
+func newestRecords(ctx context.Context, keys *keyclient.Client, key []byte, limit uint32,
+) (info *kvrpcpb.MvccInfo, more bool, err error) {
+	if limit == 0 {
+		info, err = keys.Records(ctx, key, 0)
+		return info, false, err
+	}
+	info, err = keys.Records(ctx, key, limit+1)
+	if err != nil || len(info.GetWrites()) <= int(limit) {
+		return info, false, err
+	}
+	info.Writes = info.Writes[:limit]
+	kept := map[uint64]bool{info.Lock.GetStartTs(): true}
+	for _, w := range info.Writes {
+		kept[w.StartTs] = true
+	}
+	info.Values = slices.DeleteFunc(info.Values, func(v *kvrpcpb.MvccValue) bool { return !kept[v.StartTs] })
+	return info, true, nil
 }
 
 // history has the lock of a key, and then its records, the newest first.

@@ -20,18 +20,12 @@ import (
 	"github.com/shoal-kv/shoal/rpc"
 )
 
-// txnClient is Shoal's own client, for the keys of transactions.
-type txnClient struct{ kv *kvclient.Client }
-
-func openTxnClient(ctx context.Context, cluster *client.Cluster, keyspace string) (*txnClient, error) {
-	kv, err := kvclient.Open(ctx, cluster, kvclient.Options{
+// openTxnClient opens Shoal's own client, for the keys of transactions.
+func openTxnClient(ctx context.Context, cluster *client.Cluster, keyspace string) (*kvclient.Client, error) {
+	return kvclient.Open(ctx, cluster, kvclient.Options{
 		Keyspace: keyspace, UnlimitedReads: true, Grace: time.Second,
 		Wrap: func(env keyclient.Env) keyclient.Env { return notingEnv{env} },
 	})
-	if err != nil {
-		return nil, err
-	}
-	return &txnClient{kv}, nil
 }
 
 // withoutAdvice replaces the client's error at the end of ctx, because options.explain adds the stores'
@@ -46,7 +40,7 @@ func withoutAdvice(ctx context.Context, err error) error {
 // txnRecords accesses the keys of transactions for one command. All reads of the command see one snapshot,
 // and each write is a transaction.
 type txnRecords struct {
-	*txnClient
+	kv   *kvclient.Client
 	at   uint64    // the snapshot's timestamp; 0 before the first read
 	held time.Time // until then the snapshot's versions are kept anyway
 }

@@ -118,7 +118,6 @@ func (r *refusals) Wrap(next interceptor.RPCInterceptorFunc) interceptor.RPCInte
 		res, err := next(target, req)
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.noteTimestamp(timestampOf(req.Req))
 		mayHaveWritten := err != nil
 		if err == nil {
 			refused, _ := res.GetRegionError() // fails only for responses that have none
@@ -182,17 +181,6 @@ func keyErrors(response any) (all []*kvrpcpb.KeyError) {
 		}
 	}
 	return all
-}
-
-// timestampOf returns the timestamp of a transaction's request, or 0.
-func timestampOf(request any) uint64 {
-	switch r := request.(type) {
-	case interface{ GetStartVersion() uint64 }:
-		return r.GetStartVersion()
-	case interface{ GetVersion() uint64 }:
-		return r.GetVersion()
-	}
-	return 0
 }
 
 // describeLock names a lock's key, its owner, and the owner's age.

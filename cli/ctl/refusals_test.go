@@ -51,23 +51,13 @@ func TestALockIsDescribed(t *testing.T) {
 		Key: []byte("k"), PrimaryLock: []byte("p"), LockVersion: oracle.GoTimeToTS(began),
 	}}
 	now := oracle.GoTimeToTS(began.Add(time.Hour))
-	send := func(kind tikvrpc.CmdType, req, res any) {
-		_, err := interceptor.GetRPCInterceptorFromCtx(ctx).Wrap(
-			func(string, *tikvrpc.Request) (*tikvrpc.Response, error) { return &tikvrpc.Response{Resp: res}, nil },
-		)("b:2", tikvrpc.NewRequest(kind, req))
-		require.NoError(t, err)
-	}
-	for _, tc := range []struct {
-		kind     tikvrpc.CmdType
-		req, res any
-	}{
-		{tikvrpc.CmdGet, &kvrpcpb.GetRequest{Version: now}, &kvrpcpb.GetResponse{Error: lock}},
-		{tikvrpc.CmdScan, &kvrpcpb.ScanRequest{Version: now}, &kvrpcpb.ScanResponse{Pairs: []*kvrpcpb.KvPair{{Error: lock}}}},
-		{tikvrpc.CmdPrewrite, &kvrpcpb.PrewriteRequest{StartVersion: now}, &kvrpcpb.PrewriteResponse{
-			Errors: []*kvrpcpb.KeyError{lock},
-		}},
+	withRefusals(ctx, func(r *refusals) { r.noteTimestamp(now) })
+	for _, response := range []any{
+		&kvrpcpb.GetResponse{Error: lock},
+		&kvrpcpb.ScanResponse{Pairs: []*kvrpcpb.KvPair{{Error: lock}}},
+		&kvrpcpb.PrewriteResponse{Errors: []*kvrpcpb.KeyError{lock}},
 	} {
-		send(tc.kind, tc.req, tc.res)
+		withRefusals(ctx, func(r *refusals) { r.note(nil, 1, response, nil) })
 		require.Contains(t, lastRefusal(ctx), "which began 1h ago and has the primary key 'p'")
 	}
 	late := context.DeadlineExceeded

@@ -15,10 +15,6 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/spf13/cobra"
 	"github.com/tikv/client-go/v2/oracle"
-	"github.com/tikv/client-go/v2/tikv"
-	"github.com/tikv/client-go/v2/tikvrpc"
-	"github.com/tikv/client-go/v2/txnkv"
-	"github.com/tikv/client-go/v2/txnkv/txnlock"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/keyspace"
@@ -116,13 +112,12 @@ type openTxns struct {
 // listedKeys is the number of keys that are listed for a transaction.
 const listedKeys = 10
 
-// findOpenTxns searches all regions for locks, and asks all stores for waiting transactions. It computes ages
+// findOpenTxns searches all regions for locks, and their leaders for waiting transactions. It computes ages
 // from the scheduler's time, because timestamps contain this time. within is a keyspace, whose prefix it
 // removes from the keys, or empty.
 func findOpenTxns(ctx context.Context, c *connection, within keyrange.Range, olderThan time.Duration,
 ) (openTxns, error) {
-	client := c.txn
-	now, err := client.GetTimestamp(ctx)
+	now, err := c.txn.Timestamp(ctx)
 	if err != nil {
 		return openTxns{}, err
 	}
@@ -145,17 +140,13 @@ func findOpenTxns(ctx context.Context, c *connection, within keyrange.Range, old
 		}
 		return known[id]
 	}
-	err = eachLock(ctx, client, within, latest, func(l *txnlock.Lock) {
-		owner := at(l.TxnID, l.Key)
-		l.Key, l.Primary = bytes.TrimPrefix(l.Key, within.Start), bytes.TrimPrefix(l.Primary, within.Start)
+	waits, err := c.txn.Keys().Locks(ctx, within, latest, func(l *kvrpcpb.LockInfo) {
+		owner := at(l.LockVersion, l.Key)
+		l.Key, l.PrimaryLock = bytes.TrimPrefix(l.Key, within.Start), bytes.TrimPrefix(l.PrimaryLock, within.Start)
 		owner.holds(l)
 	})
 	if err != nil {
-		return openTxns{}, err
-	}
-	waits, err := lockWaits(ctx, client)
-	if err != nil {
-		return openTxns{}, err
+		return openTxns{}, errors.Annotate(withoutAdvice(ctx, err), "cannot list locks")
 	}
 	for _, w := range waits {
 		if w.Txn <= latest && bytes.HasPrefix(w.Key, within.Start) {
@@ -168,56 +159,16 @@ func findOpenTxns(ctx context.Context, c *connection, within keyrange.Range, old
 	return found, nil
 }
 
-func (o *openTxn) holds(l *txnlock.Lock) {
+func (o *openTxn) holds(l *kvrpcpb.LockInfo) {
 	o.locks++
-	o.primary, o.asyncCommit = l.Primary, o.asyncCommit || l.UseAsyncCommit
+	o.primary, o.asyncCommit = l.PrimaryLock, o.asyncCommit || l.UseAsyncCommit
 	if len(o.keys) < listedKeys {
 		o.keys = append(o.keys, l.Key)
 	}
 	// The client extends only the primary's lock, so the longest life counts.
-	if ends := oracle.GetTimeFromTS(l.TxnID).Add(time.Duration(l.TTL) * time.Millisecond); ends.After(o.ends) {
+	if ends := oracle.GetTimeFromTS(l.LockVersion).Add(time.Duration(l.LockTtl) * time.Millisecond); ends.After(o.ends) {
 		o.ends = ends
 	}
-}
-
-// eachLock visits the locks of all transactions that began by a timestamp. within must end where a region
-// does.
-func eachLock(ctx context.Context, client *txnkv.Client, within keyrange.Range, latest uint64,
-	visit func(*txnlock.Lock),
-) error {
-	const page = 1024
-	search := tikv.NewRegionLockResolver("shoal-ctl", client.KVStore)
-	for key := within.Start; ; {
-		locks, region, err := search.ScanLocksInOneRegion(tikv.NewGcResolveLockMaxBackoffer(ctx), key, latest, page)
-		if err != nil {
-			return errors.Annotate(err, "cannot list locks")
-		}
-		if key = region.EndKey; len(locks) >= page {
-			key = append(bytes.Clone(locks[len(locks)-1].Key), 0)
-		}
-		for _, l := range locks {
-			visit(l)
-		}
-		if len(key) == 0 || len(within.End) > 0 && bytes.Compare(key, within.End) >= 0 {
-			return nil
-		}
-	}
-}
-
-// lockWaits asks every store which transactions wait for locks there.
-func lockWaits(ctx context.Context, client *txnkv.Client) (all []*deadlock.WaitForEntry, err error) {
-	const timeout = 5 * time.Second
-	for _, store := range client.GetRegionCache().GetStoresByType(tikvrpc.TiKV) {
-		req := tikvrpc.NewRequest(tikvrpc.CmdLockWaitInfo, &kvrpcpb.GetLockWaitInfoRequest{})
-		resp, err := client.GetTiKVClient().SendRequest(ctx, store.GetAddr(), req, timeout)
-		if err != nil {
-			return nil, errors.Annotatef(err, "store %d does not say who waits for locks", store.StoreID())
-		}
-		if info, ok := resp.Resp.(*kvrpcpb.GetLockWaitInfoResponse); ok {
-			all = append(all, info.Entries...)
-		}
-	}
-	return all, nil
 }
 
 // openTxnJSON is an open transaction in the answer for programs.

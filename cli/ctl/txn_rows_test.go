@@ -10,7 +10,6 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
 	"github.com/tikv/client-go/v2/oracle"
-	"github.com/tikv/client-go/v2/txnkv/txnlock"
 
 	"github.com/shoal-kv/shoal/internal/form"
 )
@@ -20,7 +19,7 @@ func TestOpenTxnRows(t *testing.T) {
 	began := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
 	old := openTxn{start: oracle.GoTimeToTS(began)}
 	for _, key := range []string{"a", "b", "c\x00", "d"} {
-		old.holds(&txnlock.Lock{Key: []byte(key), Primary: []byte("a"), TxnID: old.start, TTL: 3000, LockType: kvrpcpb.Op_Put})
+		old.holds(&kvrpcpb.LockInfo{Key: []byte(key), PrimaryLock: []byte("a"), LockVersion: old.start, LockTtl: 3000})
 	}
 	later := openTxn{start: oracle.GoTimeToTS(began.Add(5 * time.Second)), waits: []*deadlock.WaitForEntry{
 		{WaitForTxn: old.start, Key: []byte("b")},

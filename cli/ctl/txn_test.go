@@ -105,8 +105,8 @@ func (c txnCluster) write(t require.TestingT, pairs map[string]string) {
 func (c txnCluster) repeatsAndKeeps(t *testing.T) {
 	own, err := openTxnClient(t.Context(), connect.To(t, os.Getenv(endpointsVariable)), "")
 	require.NoError(t, err)
-	defer own.kv.Close(t.Context())
-	r, again := txnRecords{txnClient: own}, []byte("again")
+	defer own.Close(t.Context())
+	r, again := txnRecords{kv: own}, []byte("again")
 	var rivals sync.WaitGroup
 	for range 4 { // they are too large for one request, so they commit in two phases, and conflict
 		rivals.Go(func() {

@@ -7,9 +7,6 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
-
-	"github.com/shoal-kv/shoal/client/keyinfo"
-	"github.com/shoal-kv/shoal/client/locks"
 )
 
 // removedLock is what -o json prints about a lock that was removed.
@@ -53,7 +50,7 @@ its keyspace, as "shoal ctl txn list" shows them.`,
 					return errors.New("the cluster holds no transactions, and other keys have no locks")
 				}
 				key := f.out.Show(words[0])
-				info, _, err := keyinfo.Newest(ctx, c.txn, words[0], 1)
+				info, err := c.txn.Keys().Records(ctx, words[0], 1)
 				switch {
 				case err != nil:
 					return err
@@ -66,7 +63,7 @@ its keyspace, as "shoal ctl txn list" shows them.`,
 					return errors.Errorf("if transaction %d is committed, its change of key '%s' would be lost: add --force",
 						start, key)
 				}
-				if err := locks.Unlock(ctx, c.txn, words[0], start); err != nil {
+				if err := c.txn.Keys().Unlock(ctx, words[0], start); err != nil {
 					return err
 				}
 				removed := removedLock{key, start, f.out.Show(info.Lock.Primary)}

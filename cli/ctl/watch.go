@@ -170,7 +170,7 @@ func (w *watching) timestamp(ctx context.Context, name, word string) (uint64, er
 	ctx, cancel := context.WithTimeout(ctx, w.options.timeout)
 	defer cancel()
 	err = w.connected(ctx, true, func(c *connection) (err error) {
-		now, err = c.txn.GetTimestamp(ctx)
+		now, err = c.txn.Timestamp(ctx)
 		return err
 	})
 	return oracle.GoTimeToTS(oracle.GetTimeFromTS(now).Add(-ago)), err

@@ -9,16 +9,22 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
-	pd "github.com/tikv/pd/client"
+
+	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"
 )
 
 // ErrGone means that gc has already deleted versions that the barrier was to keep.
 var ErrGone = errors.NewNoStackError("old versions are collected as garbage since then")
 
+// setTimeout limits the wait for a scheduler, so that During notices an outage before its barrier expires.
+const setTimeout = 10 * time.Second
+
 // Set makes the scheduler keep the versions that a reader at a timestamp needs, until ttl has passed. A ttl
 // of 0 removes the barrier.
-func Set(ctx context.Context, c pd.Client, name string, at uint64, ttl time.Duration) error {
-	least, err := c.UpdateServiceGCSafePoint(ctx, name, int64(ttl/time.Second), at)
+func Set(ctx context.Context, c *pdgrpc.Client, name string, at uint64, ttl time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, setTimeout)
+	defer cancel()
+	least, err := c.SetBarrier(ctx, name, at, ttl)
 	if err != nil {
 		return errors.Annotate(err, "old versions cannot be kept")
 	}
@@ -33,7 +39,7 @@ const renewEvery = time.Minute
 
 // During sets a barrier, and renews it while do runs. It cancels do if old versions are gone, or if no
 // renewal succeeds for half of the ttl. The barrier remains until ttl has passed.
-func During(ctx context.Context, c pd.Client, name string, at uint64, ttl time.Duration,
+func During(ctx context.Context, c *pdgrpc.Client, name string, at uint64, ttl time.Duration,
 	do func(context.Context) error,
 ) error {
 	if err := Set(ctx, c, name, at, ttl); err != nil {

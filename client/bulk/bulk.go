@@ -17,15 +17,12 @@ import (
 	"time"
 
 	"github.com/pingcap/errors"
-	"github.com/tikv/client-go/v2/tikv"
-	pd "github.com/tikv/pd/client"
 
 	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/barrier"
-	"github.com/shoal-kv/shoal/client/rawclient"
-	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/proto/keyspace"
+	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"
 )
 
 // Row is one key to write.
@@ -68,7 +65,7 @@ type Options struct {
 // Loader loads rows into one cluster. It is safe for concurrent use.
 type Loader struct {
 	opts     Options
-	pd       pd.Client
+	pd       *pdgrpc.Client
 	cluster  *client.Cluster
 	now      uint64    // a timestamp of the scheduler
 	opened   time.Time // when it was issued
@@ -80,23 +77,25 @@ type Loader struct {
 	progress sync.Mutex
 }
 
-// Open prepares loads into a cluster.
+// Open prepares loads into a cluster, which must stay open while they run.
 func Open(ctx context.Context, c *client.Cluster, opts Options) (_ *Loader, err error) {
 	opts.RetryTimeout = cmp.Or(opts.RetryTimeout, 2*time.Minute)
 	l := &Loader{opts: opts, cluster: c, partSize: partBytes}
-	if l.pd, err = rawclient.PD(ctx, c, tikv.ModeRaw, ""); err != nil {
+	ctx, cancel := context.WithTimeout(ctx, opts.RetryTimeout)
+	defer cancel()
+	if err := c.Check(ctx); err != nil {
 		return nil, err
 	}
-	physical, logical, err := l.pd.GetTS(ctx)
-	err = errors.Annotate(err, "the schedulers give no timestamp")
-	if err == nil {
-		err = l.findKeyspace(ctx)
-	}
-	if err != nil {
-		l.Close()
+	if l.pd, err = c.Scheduler(ctx); err != nil {
 		return nil, err
 	}
-	l.now, l.opened = timestamp.Compose(physical, logical), time.Now()
+	if err := l.findKeyspace(ctx); err != nil {
+		return nil, err
+	}
+	if l.now, err = l.pd.NextTimestamp(ctx); err != nil {
+		return nil, errors.Annotate(err, "the schedulers give no timestamp")
+	}
+	l.opened = time.Now()
 	if l.opts.CommitTS == 0 {
 		l.opts.CommitTS = l.now
 	}
@@ -108,7 +107,7 @@ func (l *Loader) findKeyspace(ctx context.Context) error {
 	if l.opts.Keyspace == "" {
 		return nil
 	}
-	meta, err := l.pd.LoadKeyspace(ctx, l.opts.Keyspace)
+	meta, err := l.pd.Keyspace(ctx, l.opts.Keyspace)
 	if err != nil {
 		return errors.Annotatef(err, "keyspace %q", l.opts.Keyspace)
 	}
@@ -122,9 +121,6 @@ func (l *Loader) findKeyspace(ctx context.Context) error {
 
 // user returns the user's part of a key.
 func (l *Loader) user(key []byte) []byte { return key[min(len(l.prefix), len(key)):] }
-
-// Close ends the loader. The cluster stays open.
-func (l *Loader) Close() { l.pd.Close() }
 
 // Result describes what a load has written.
 type Result struct {

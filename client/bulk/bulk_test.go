@@ -29,7 +29,6 @@ func open(t *testing.T, c *shoaltest.Cluster, opts Options) *Loader {
 	l, err := Open(context.Background(), connect.To(t, c.PD()), opts)
 	require.NoError(t, err)
 	l.partSize = 64 << 10
-	t.Cleanup(func() { l.Close() })
 	return l
 }
 

@@ -20,6 +20,7 @@
 //	parallel.go   the commit across regions that its prewrites decide
 //	queue.go      the queues for a user's lock and for a hot key
 //	raw.go        raw keys
+//	admin.go      locks and records, for backups and administrators
 //
 // Exported functions take and return users' keys. All others have the prefix of their keyspace.
 package keyclient

@@ -220,7 +220,8 @@ func (o *operation) doubtAfterRound(r *route) {
 	}
 }
 
-var errDisksFull = errcode.Errorf(errcode.Full, "the stores have no space for more data: delete keys, or add a store")
+// ErrDisksFull distinguishes full disks, which a flush may relieve in seconds, from a full keyspace.
+var ErrDisksFull = errcode.Errorf(errcode.Full, "the stores have no space for more data: delete keys, or add a store")
 
 // refused handles a region error of a store. It returns an error if the refusal is final.
 func (o *operation) refused(r *route, store uint64, e *errorpb.Error, code errcode.Code) error {
@@ -244,8 +245,8 @@ func (o *operation) refused(r *route, store uint64, e *errorpb.Error, code errco
 	case e.EpochNotMatch != nil:
 		o.reshape(r, store, e.EpochNotMatch)
 	case e.DiskFull != nil:
-		if o.why = errDisksFull; o.failures >= fullRetries {
-			return errDisksFull
+		if o.why = ErrDisksFull; o.failures >= fullRetries {
+			return ErrDisksFull
 		}
 	case e.NotLeader != nil, e.RegionNotFound != nil, e.KeyNotInRegion != nil,
 		e.StoreNotMatch != nil, e.MismatchPeerId != nil:

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
@@ -108,6 +109,23 @@ func (c *Client) locate(ctx context.Context, key []byte) (*route, error) {
 		return nil, errNoRegion
 	}
 	return r, err
+}
+
+// Redirect applies a client's rules for region errors for a caller that sends its own requests, and keeps no
+// routes. It returns the next place for a stored key, or false if the caller must ask the scheduler.
+func Redirect(ctx context.Context, from Located, stored []byte, refusal *errorpb.Error) (Located, bool) {
+	o := New(nil, Config{Raw: true}).begin(ctx) // it sends nothing, and takes keys as they are stored
+	old, err := o.learn(from.Region, from.Leader.StoreId)
+	if err != nil {
+		return Located{}, false
+	}
+	_ = o.refused(old, from.Leader.StoreId, refusal, errcode.Unavailable) // the caller decides when to give up
+	r := o.regions.find(stored)
+	if r == nil || r.doubted.Load() {
+		return Located{}, false
+	}
+	to := Located{r.meta, r.meta.Peers[r.leader.Load()]}
+	return to, r != old || to.Leader.Id != from.Leader.Id
 }
 
 // routesAtOnce is the number of regions that a client looks up when it reads them in order.

@@ -21,6 +21,7 @@ import (
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/internal/waitline"
 	"github.com/shoal-kv/shoal/proto/keyspace"
+	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"
 )
 
 // The limits of a request.
@@ -47,6 +48,8 @@ type Options struct {
 	// KnowsSafePoint is for a caller that follows the cluster's state, and sets the SafePoint of each Level.
 	// Otherwise the client asks the scheduler.
 	KnowsSafePoint bool
+	// Restores allows empty values during an upgrade. A backup may have those of TiKV's clients.
+	Restores bool
 	// Wrap may return an Env that observes the requests. It may be nil.
 	Wrap func(keyclient.Env) keyclient.Env
 }
@@ -87,7 +90,9 @@ func Open(ctx context.Context, cluster *client.Cluster, o Options) (_ *Client, e
 		c.conn.Close(ctx)
 		return nil, schedulerError(errors.Annotate(err, "cannot connect to the cluster"))
 	}
-	config.CheckEmptyValue = (&emptyValues{levels: cluster.API().Cluster}).check
+	if !o.Restores {
+		config.CheckEmptyValue = (&emptyValues{levels: cluster.API().Cluster}).check
+	}
 	if c.reads.Env = c.conn; o.Wrap != nil {
 		c.reads.Env = o.Wrap(c.conn)
 	}
@@ -141,6 +146,9 @@ func (c *Client) Raw() bool { return c.raw }
 
 // Keys returns the client below this one, which has transactions with ranges.
 func (c *Client) Keys() *keyclient.Client { return c.keys }
+
+// Scheduler returns the client of the schedulers.
+func (c *Client) Scheduler() *pdgrpc.Client { return c.conn.Scheduler() }
 
 // Timestamp returns a new timestamp.
 func (c *Client) Timestamp(ctx context.Context) (uint64, error) { return c.conn.Timestamp(ctx) }

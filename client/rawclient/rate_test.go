@@ -7,11 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pingcap/kvproto/pkg/errorpb"
-	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/stretchr/testify/require"
-	"github.com/tikv/client-go/v2/tikvrpc"
-	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 
 	"github.com/shoal-kv/shoal/kv/commands"
 	"github.com/shoal-kv/shoal/kv/request"
@@ -50,6 +46,7 @@ func TestACommitOutwaitsTheDebtsOfTwoStores(t *testing.T) {
 			}
 			return second
 		}
+		require.Equal(t, io.EOF, AtRate(ctx, func(context.Context) error { return io.EOF }))
 		require.NoError(t, a(40))
 		require.NoError(t, AtRate(ctx, commit))
 
@@ -58,23 +55,5 @@ func TestACommitOutwaitsTheDebtsOfTwoStores(t *testing.T) {
 		err := AtRate(short, commit)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.ErrorContains(t, err, "is above its limit")
-	})
-}
-
-func TestATimeoutIsRepeatedOnlyAfterARefusalForARate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := throttledStore(t.Context())
-		require.NoError(t, store(5))
-		reasons := []string{store(1).Error(), "the disk is full", "unused"}
-		err := AtRate(t.Context(), func(ctx context.Context) error {
-			_, err := interceptor.GetRPCInterceptorFromCtx(ctx).Wrap(func(string, *tikvrpc.Request) (*tikvrpc.Response, error) {
-				return &tikvrpc.Response{Resp: &kvrpcpb.ScanResponse{RegionError: &errorpb.Error{Message: reasons[0]}}}, nil
-			})("store", tikvrpc.NewRequest(tikvrpc.CmdScan, &kvrpcpb.ScanRequest{}))
-			require.NoError(t, err)
-			reasons = reasons[1:]
-			return io.ErrNoProgress
-		})
-		require.ErrorIs(t, err, io.ErrNoProgress)
-		require.Equal(t, []string{"unused"}, reasons)
 	})
 }

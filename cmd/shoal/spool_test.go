@@ -22,11 +22,12 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 	"golang.org/x/time/rate"
 
-	"github.com/shoal-kv/shoal/client/keyinfo"
+	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/shoaltest"
 	"github.com/shoal-kv/shoal/spool"
+	"github.com/shoal-kv/shoal/test/testkit/connect"
 	"github.com/shoal-kv/shoal/test/testkit/process"
 	"github.com/shoal-kv/shoal/test/testkit/size"
 )
@@ -77,8 +78,8 @@ func (s *spoolProcess) write(level, body string) (code int, answer string, err e
 }
 
 // history returns the values of a key, the oldest first, with their commit timestamps.
-func history(t testing.TB, client *txnkv.Client, key string) (values []string, commits []uint64) {
-	info, err := keyinfo.Of(t.Context(), client, []byte(key))
+func history(t testing.TB, client *kvclient.Client, key string) (values []string, commits []uint64) {
+	info, err := client.Keys().Records(t.Context(), []byte(key), 0)
 	require.NoError(t, err)
 	writes := info.GetWrites()
 	for i := len(writes) - 1; i >= 0; i-- {
@@ -157,8 +158,11 @@ func TestSpoolOutage(t *testing.T) {
 		ends[l.Value]++
 	}
 	require.Len(t, ends, int(status.Lost["newer"]))
+	own, err := kvclient.Open(t.Context(), connect.To(t, c.PD()), kvclient.Options{})
+	require.NoError(t, err)
+	defer own.Close(t.Context())
 	for n := range keys {
-		values, commits := history(t, client, fmt.Sprintf("k%d", n))
+		values, commits := history(t, own, fmt.Sprintf("k%d", n))
 		for i, v := range values {
 			ends[v]++
 			at, kept := keptAt[v]

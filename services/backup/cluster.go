@@ -15,29 +15,30 @@ import (
 	brpb "github.com/pingcap/kvproto/pkg/brpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
-	"github.com/tikv/client-go/v2/txnkv"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/shoal-kv/shoal/client"
+	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/pdapi"
-	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
+	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"
 	"github.com/shoal-kv/shoal/services/backup/storage"
 )
 
 // Cluster is a running cluster.
 type Cluster struct {
-	conn   *client.Cluster
-	pd     *pdapi.Client
-	client *txnkv.Client
-	id     uint64
+	conn      *client.Cluster
+	pd        *pdapi.Client
+	scheduler *pdgrpc.Client
+	client    *kvclient.Client
+	id        uint64
 
 	mu     sync.Mutex
 	busy   map[uint64]int // requests under way, by store
@@ -50,14 +51,16 @@ func Connect(ctx context.Context, conn *client.Cluster) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	txn, err := rawclient.Txn(ctx, conn, "")
-	if err != nil {
+	c := &Cluster{conn: conn, pd: conn.API(), stores: len(stores), busy: map[uint64]int{}}
+	if c.client, err = c.openKeys(ctx, ""); err != nil {
 		return nil, err
 	}
-	return &Cluster{
-		conn: conn, pd: conn.API(), client: txn, id: conn.ID(), stores: len(stores), busy: map[uint64]int{},
-	}, nil
+	c.id, c.scheduler = conn.ID(), c.client.Scheduler()
+	return c, nil
 }
+
+// Close closes the clients of Connect.
+func (c *Cluster) Close() { c.client.Close(context.Background()) } // it has no commits to wait for
 
 // otherDataError means that a backup is of another cluster, or of another kind of data.
 type otherDataError struct{ error }
@@ -103,12 +106,25 @@ func (c *Cluster) deletedKeyspace(ctx context.Context, m *Manifest) (string, err
 
 // hasTTL reports whether the stores keep raw values with their expiry.
 func (c *Cluster) hasTTL(ctx context.Context) (bool, error) {
-	stores, err := c.client.GetPDClient().GetAllStores(ctx)
+	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
+	defer cancel()
+	stores, err := c.scheduler.GetAllStores(ctx)
 	return slices.ContainsFunc(stores, registration.MarkedTTL), err
 }
 
-// Close closes the clients of Connect.
-func (c *Cluster) Close() { _ = c.client.Close() } // no request is under way
+// timestamp returns a new timestamp.
+func (c *Cluster) timestamp(ctx context.Context) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
+	defer cancel()
+	ts, err := c.scheduler.NextTimestamp(ctx)
+	return ts, errors.Annotate(err, "the schedulers give no timestamp")
+}
+
+// openKeys opens a client for the transactions of a keyspace, or for those outside of keyspaces. The client
+// repeats its requests until their context ends, so each call needs a timeout.
+func (c *Cluster) openKeys(ctx context.Context, keyspace string) (*kvclient.Client, error) {
+	return kvclient.Open(ctx, c.conn, kvclient.Options{Keyspace: keyspace, UnlimitedReads: true, Restores: true})
+}
 
 // replica is the replica of a region that serves a request.
 type replica struct {

@@ -99,7 +99,7 @@ func VerifyLog(ctx context.Context, c *Cluster, log *Changes, hold time.Duration
 	if err := c.check(ctx, log.m); err != nil {
 		return err
 	}
-	err := barrier.During(ctx, c.client.GetPDClient(), log.m.LogBarrier(), log.End, hold, func(ctx context.Context) error {
+	err := barrier.During(ctx, c.scheduler, log.m.LogBarrier(), log.End, hold, func(ctx context.Context) error {
 		return log.Verify(ctx, Latest)
 	})
 	if stderrors.Is(err, barrier.ErrGone) {
@@ -148,7 +148,7 @@ func (f *following) open(ctx context.Context) (err error) {
 	if f.settings, err = NewestSettings(ctx, m); err != nil {
 		f.Warn(err.Error()) // tend writes a new copy
 	}
-	if f.wanted, err = f.client.GetTimestamp(ctx); err != nil {
+	if f.wanted, err = f.timestamp(ctx); err != nil {
 		return err
 	}
 	o := watch.Options{

@@ -26,7 +26,6 @@ func (c *Cluster) ByIngest() Load {
 			row, err := p.Source()
 			return bulk.Row{Key: row.Key, Value: row.Value, Delete: row.Delete, TTL: row.TTL}, err
 		})
-		loader.Close()
 		return err
 	}
 }

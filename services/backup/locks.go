@@ -9,7 +9,6 @@ import (
 	"github.com/pingcap/errors"
 
 	"github.com/shoal-kv/shoal/client/barrier"
-	"github.com/shoal-kv/shoal/client/locks"
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/wait"
@@ -26,13 +25,18 @@ import (
 // before it have their commit records. It looks at the keys in a range; they are not in memcomparable form.
 func (c *Cluster) settle(ctx context.Context, keys keyrange.Range, at uint64) error {
 	for {
-		now, err := c.client.GetTimestamp(ctx)
+		now, err := c.timestamp(ctx)
 		if err != nil {
 			return err
 		}
 		sweep, undecided := gc.NewReaderSweep(at, now, keys.Start, keys.End), false
-		if err := locks.Sweep(ctx, c.client, sweep); err != nil {
-			return errors.Annotate(err, "the locks of transactions cannot be resolved")
+		for sweep.Next() != nil {
+			step, cancel := context.WithTimeout(ctx, retryTimeout)
+			err := c.client.Keys().Advance(step, sweep)
+			cancel()
+			if err != nil {
+				return errors.Annotate(err, "the locks of transactions cannot be resolved")
+			}
 		}
 		if keys.Start, keys.End, undecided = sweep.Undecided(); !undecided {
 			return nil
@@ -48,7 +52,7 @@ const lockPause = 50 * time.Millisecond
 
 // endHold removes a barrier.
 func (c *Cluster) endHold(ctx context.Context, name string) error {
-	return insist(ctx, func() error { return barrier.Set(ctx, c.client.GetPDClient(), name, 0, 0) })
+	return insist(ctx, func() error { return barrier.Set(ctx, c.scheduler, name, 0, 0) })
 }
 
 // insist repeats an idempotent request to the scheduler, so that an election does not fail it.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/pingcap/errors"
 
-	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/receipt"
@@ -144,27 +144,24 @@ func (p *moving) checkTarget(ctx context.Context) error {
 }
 
 func (p *moving) checkTargetEmpty(ctx context.Context) error {
-	client, err := rawclient.Txn(ctx, p.conn, p.Keyspace)
+	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
+	defer cancel()
+	client, err := p.openKeys(ctx, p.Keyspace)
 	if err != nil {
 		return err
 	}
-	defer client.Close()
-	now, err := client.GetTimestamp(ctx)
+	defer client.Close(ctx)
+	now, err := client.Snapshot(ctx, kvclient.Level{})
 	if err != nil {
 		return err
 	}
-	snapshot, target := client.GetSnapshot(now), keyrange.Prefix(p.ToPrefix)
-	snapshot.SetKeyOnly(true)
-	rows, err := snapshot.Iter(target.Start, target.End)
-	if err != nil {
+	target := kvclient.Scan{Range: keyrange.Prefix(p.ToPrefix), KeysOnly: true, Receipts: true}
+	rows, _, err := client.Page(ctx, now, target, 1)
+	if err != nil || len(rows) == 0 {
 		return err
 	}
-	defer rows.Close()
-	if rows.Valid() {
-		return p.blame(ctx, p.mark(),
-			errors.Errorf("the target is not empty: it has the key %q. Choose another --to-prefix or --to-keyspace", rows.Key()))
-	}
-	return nil
+	return p.blame(ctx, p.mark(),
+		errors.Errorf("the target is not empty: it has the key %q. Choose another --to-prefix or --to-keyspace", rows[0].Key))
 }
 
 // prepareTarget creates the keyspace, and sets the kind of data of an unused cluster.

@@ -3,18 +3,18 @@ package backup
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
+	"errors"
 	"io"
 	"sync"
 	"time"
 
 	"github.com/tikv/client-go/v2/rawkv"
-	"github.com/tikv/client-go/v2/tikvrpc"
-	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
-	"github.com/tikv/client-go/v2/txnkv"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/shoal-kv/shoal/client/keyclient"
+	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
@@ -57,11 +57,11 @@ func (b *batch) inHalves(write func(*batch) error) error {
 func (c *Cluster) ByPuts() Load {
 	return func(ctx context.Context, p Part) error {
 		if p.Data == registration.TxnData {
-			client, err := rawclient.Txn(ctx, c.conn, p.Keyspace)
+			client, err := c.openKeys(ctx, p.Keyspace)
 			if err != nil {
 				return err
 			}
-			defer client.Close()
+			defer client.Close(ctx)
 			return inBatches(ctx, p, func(ctx context.Context, b *batch) error { return commit(ctx, client, b) })
 		}
 		client, err := rawclient.Raw(ctx, c.conn, p.Keyspace)
@@ -110,7 +110,7 @@ func inBatches(ctx context.Context, p Part, write func(context.Context, *batch) 
 }
 
 // commitAgain writes a batch, also after errors for some time: writing it twice does no harm.
-func commitAgain(ctx context.Context, client *txnkv.Client, b *batch) error {
+func commitAgain(ctx context.Context, client *kvclient.Client, b *batch) error {
 	begun := time.Now()
 	for {
 		err := commit(ctx, client, b)
@@ -124,49 +124,24 @@ func commitAgain(ctx context.Context, client *txnkv.Client, b *batch) error {
 }
 
 // commit writes a batch in a transaction, as soon as the rates of its keyspace allow that.
-func commit(ctx context.Context, client *txnkv.Client, b *batch) error {
-	return rawclient.AtRate(ctx, func(ctx context.Context) error { return commitOnce(ctx, client, b) })
+func commit(ctx context.Context, client *kvclient.Client, b *batch) error {
+	return rawclient.AtRate(ctx, func(ctx context.Context) error { return replace(ctx, client, b) })
 }
 
-func commitOnce(ctx context.Context, client *txnkv.Client, b *batch) error {
-	txn, err := client.Begin()
-	if err != nil {
-		return err
-	}
-	// A lock is larger than a commit record, so a row that a client has committed in one phase may fit only so.
-	txn.SetEnable1PC(len(b.keys) == 1)
-	empty := []byte(rand.Text())
-	txn.SetRPCInterceptor(emptyValues(empty))
-	for i, key := range b.keys {
-		switch value := b.values[i]; {
-		case value == nil:
-			err = txn.Delete(key)
-		case len(value) == 0:
-			err = txn.Set(key, empty)
-		default:
-			err = txn.Set(key, value)
+// replace commits a batch, and begins again after a rollback and while the disks are full. Its writes
+// conflict with later ones. Otherwise a delayed commit could overwrite the next round's change of a key.
+func replace(ctx context.Context, client *kvclient.Client, b *batch) error {
+	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
+	defer cancel()
+	for repeated := false; ; repeated = true {
+		txn := client.Keys().BeginWith(keyclient.Terms{})
+		for i, key := range b.keys {
+			txn.Replace(key, b.values[i])
 		}
-		if err != nil {
-			_ = txn.Rollback() // nothing was sent yet
+		_, err := txn.Commit(ctx, repeated)
+		again := errcode.RolledBack(err) || errors.Is(err, keyclient.ErrDisksFull)
+		if !again || !wait.Sleep(ctx, firstPause) {
 			return err
 		}
 	}
-	return txn.Commit(ctx)
-}
-
-// emptyValues returns an interceptor that sends an empty value in place of a placeholder. Stores commit empty
-// values of other clients, and client-go refuses to buffer one.
-func emptyValues(placeholder []byte) interceptor.RPCInterceptor {
-	return interceptor.NewRPCInterceptor("empty values", func(next interceptor.RPCInterceptorFunc) interceptor.RPCInterceptorFunc {
-		return func(target string, req *tikvrpc.Request) (*tikvrpc.Response, error) {
-			if req.Type == tikvrpc.CmdPrewrite {
-				for _, m := range req.Prewrite().Mutations {
-					if bytes.Equal(m.Value, placeholder) {
-						m.Value = nil
-					}
-				}
-			}
-			return next(target, req)
-		}
-	})
 }

@@ -6,12 +6,11 @@ import (
 	"slices"
 
 	"github.com/pingcap/errors"
-	"github.com/tikv/client-go/v2/txnkv"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/barrier"
-	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/client/keyclient"
+	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
@@ -24,14 +23,14 @@ import (
 const maxClients = 16
 
 // committer writes a batch.
-type committer func(context.Context, *txnkv.Client, *batch) error
+type committer func(context.Context, *kvclient.Client, *batch) error
 
 // rounds writes rows by ordinary transactions.
 type rounds struct {
-	conn     *client.Cluster
+	cluster  *Cluster
 	commit   committer
 	progress func(rows, bytes uint64)
-	clients  map[string]*txnkv.Client
+	clients  map[string]*kvclient.Client
 	// next has the rows of the next round by keyspace and key. A nil value deletes the key.
 	next        map[string]map[string][]byte
 	rows, bytes uint64
@@ -47,11 +46,12 @@ type rounds struct {
 func (c *Cluster) inRounds(ctx context.Context, commit committer, progress func(rows, bytes uint64),
 	produce func(write func(keyspace string, r Row) error) error,
 ) (uint64, error) {
-	ctx, cancel := context.WithCancel(ctx)
 	w := &rounds{
-		conn: c.conn, commit: commit, progress: progress, clients: make(map[string]*txnkv.Client),
+		cluster: c, commit: commit, progress: progress, clients: make(map[string]*kvclient.Client),
 		next: make(map[string]map[string][]byte), running: new(errgroup.Group), done: func() {},
 	}
+	defer w.closeClients(ctx)
+	ctx, cancel := context.WithCancel(ctx)
 	err := produce(func(keyspace string, r Row) error { return w.add(ctx, keyspace, r) })
 	if err == nil {
 		err = w.start(ctx)
@@ -61,7 +61,6 @@ func (c *Cluster) inRounds(ctx context.Context, commit committer, progress func(
 	}
 	cancel()
 	_ = w.running.Wait() // err is the cause
-	w.closeClients()
 	return w.written, err
 }
 
@@ -102,7 +101,7 @@ func (w *rounds) start(ctx context.Context) (err error) {
 		return err
 	}
 	if len(w.clients) > maxClients {
-		w.closeClients()
+		w.closeClients(ctx)
 	}
 	rows, bytes := w.rows, w.bytes
 	w.done = func() {
@@ -114,7 +113,7 @@ func (w *rounds) start(ctx context.Context) (err error) {
 	for keyspace, values := range w.next {
 		client := w.clients[keyspace]
 		if client == nil {
-			if client, err = rawclient.Txn(ctx, w.conn, keyspace); err != nil {
+			if client, err = w.cluster.openKeys(ctx, keyspace); err != nil {
 				return err
 			}
 			w.clients[keyspace] = client
@@ -135,9 +134,9 @@ func (w *rounds) start(ctx context.Context) (err error) {
 	return nil
 }
 
-func (w *rounds) closeClients() {
+func (w *rounds) closeClients(ctx context.Context) {
 	for _, client := range w.clients {
-		_ = client.Close() // no transaction is under way
+		client.Close(ctx)
 	}
 	clear(w.clients)
 }
@@ -206,7 +205,7 @@ func (r *restoring) rewind(ctx context.Context) error {
 	}
 	r.Step("undoing the changes of the interrupted run")
 	m := r.interrupted[found]
-	err := barrier.During(ctx, r.client.GetPDClient(), m.String(), m.at, api.RestoreFor, func(ctx context.Context) error {
+	err := barrier.During(ctx, r.scheduler, m.String(), m.at, api.RestoreFor, func(ctx context.Context) error {
 		_, err := r.writeChanges(ctx, asOf(m.at), func(uint64, uint64) {})
 		return err
 	})
@@ -219,7 +218,7 @@ const readAtOnce = 32
 
 // asOf returns a committer that gives the keys of a batch the values that they had at a timestamp.
 func asOf(ts uint64) committer {
-	return func(ctx context.Context, client *txnkv.Client, b *batch) error {
+	return func(ctx context.Context, client *kvclient.Client, b *batch) error {
 		old := new(batch)
 		for keys := range slices.Chunk(b.keys, readAtOnce) {
 			if old.bytes >= batchBytes {
@@ -228,13 +227,18 @@ func asOf(ts uint64) committer {
 				}
 				old = new(batch)
 			}
-			values, err := client.GetSnapshot(ts).BatchGet(ctx, keys)
+			rows := make([]keyclient.Row, len(keys))
+			for i, key := range keys {
+				rows[i].Key = key
+			}
+			reading, cancel := context.WithTimeout(ctx, retryTimeout)
+			err := client.Keys().View(keyclient.Snapshot{TS: ts}).Fill(reading, rows)
+			cancel()
 			if err != nil {
 				return err
 			}
-			for _, key := range keys {
-				v, exists := values[string(key)]
-				old.add(Row{Key: key, Value: v.Value, Delete: !exists})
+			for _, row := range rows {
+				old.add(Row{Key: row.Key, Value: row.Value, Delete: row.Value == nil})
 			}
 		}
 		return commitAgain(ctx, client, old)

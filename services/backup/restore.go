@@ -96,7 +96,7 @@ func Restore(ctx context.Context, c *Cluster, chain []*Manifest, o RestoreOption
 	}
 	// A waiting backup service begins as soon as the mark is gone. If the cluster's history began after that
 	// backup's timestamp, its log would be refused as too old.
-	since, err := r.client.GetTimestamp(ctx)
+	since, err := r.timestamp(ctx)
 	if err != nil {
 		return done, adviseAgain(err, "all is loaded")
 	}
@@ -166,11 +166,11 @@ func (r *restoring) loadAndCompare(ctx context.Context) (total Total, err error)
 
 // during runs a step of a restore while the cluster has its mark.
 func (c *Cluster) during(ctx context.Context, m mark, do func(context.Context) error) error {
-	at, err := c.client.GetTimestamp(ctx)
+	at, err := c.timestamp(ctx)
 	if err != nil {
 		return err
 	}
-	return barrier.During(ctx, c.client.GetPDClient(), m.String(), at, api.RestoreFor, do)
+	return barrier.During(ctx, c.scheduler, m.String(), at, api.RestoreFor, do)
 }
 
 // held is the kind of data that the cluster must have.
@@ -303,7 +303,7 @@ func (r *restoring) sum(ctx context.Context, spans []keyrange.Range,
 	at := uint64(0)
 	if r.held().HasTransactions() {
 		var err error
-		if at, err = r.client.GetTimestamp(ctx); err != nil {
+		if at, err = r.timestamp(ctx); err != nil {
 			return err
 		}
 		all := everything

@@ -335,8 +335,7 @@ func (s *service) watchRestores(ctx context.Context) (ended bool, err error) {
 func (s *service) now(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, longestRetry)
 	defer cancel()
-	ts, err := s.client.GetTimestamp(ctx)
-	return ts, errors.Annotate(err, "the schedulers give no timestamp")
+	return s.timestamp(ctx)
 }
 
 // due reports whether a new generation must follow the last one.

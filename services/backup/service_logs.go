@@ -131,7 +131,7 @@ func (l *logs) release(ctx context.Context, names ...string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastWords)
 	defer cancel()
 	for _, name := range names {
-		_ = barrier.Set(ctx, l.service.client.GetPDClient(), name, 0, 0)
+		_ = barrier.Set(ctx, l.service.scheduler, name, 0, 0)
 	}
 }
 

@@ -74,7 +74,7 @@ func Sections() (names []string) {
 // readSettings returns the cluster's present settings.
 func (c *Cluster) readSettings(ctx context.Context) (s *Settings, err error) {
 	s = &Settings{Cluster: c.id}
-	if s.Timestamp, err = c.client.GetTimestamp(ctx); err != nil {
+	if s.Timestamp, err = c.timestamp(ctx); err != nil {
 		return nil, err
 	}
 	cluster, err := c.pd.Cluster(ctx)

@@ -172,7 +172,7 @@ func (w *writing) withVersions(ctx context.Context) error {
 	if w.base != nil {
 		oldest = m.Since
 	}
-	return barrier.During(ctx, w.client.GetPDClient(), barrierOf(m.ID), oldest, continueFor,
+	return barrier.During(ctx, w.scheduler, barrierOf(m.ID), oldest, continueFor,
 		func(ctx context.Context) error {
 			if err := w.settle(ctx, m.transactions(), m.Timestamp); err != nil {
 				return err
@@ -187,7 +187,7 @@ func (w *writing) keep(ctx context.Context) error {
 	if !m.Data.HasTransactions() {
 		return nil
 	}
-	err := barrier.Set(ctx, w.client.GetPDClient(), barrierOf(m.ID), m.Timestamp, w.Keep) // 0 removes it
+	err := barrier.Set(ctx, w.scheduler, barrierOf(m.ID), m.Timestamp, w.Keep) // 0 removes it
 	if w.Keep == 0 {
 		return nil // the barrier expires by itself
 	}
@@ -300,7 +300,7 @@ func (w *writing) create(ctx context.Context, data registration.Data) (err error
 	// The timestamp comes first: a keyspace that is created in between has no rows at that time.
 	if data.HasTransactions() {
 		if m.Timestamp = w.generation; m.Timestamp == 0 {
-			m.Timestamp, err = w.client.GetTimestamp(ctx)
+			m.Timestamp, err = w.timestamp(ctx)
 		}
 	}
 	switch {

@@ -19,7 +19,7 @@ import (
 
 // loggingRooms have the code that runs in stores, schedulers, gateways and spools.
 var loggingRooms = []string{
-	"kv", "raft", "scheduler", "proto", "client/kvclient", "client/lease", "client/locks",
+	"kv", "raft", "scheduler", "proto", "client/kvclient", "client/lease",
 	"client/keyclient", "services/gateway", "services/sweeper", "spool", "watch",
 }
 

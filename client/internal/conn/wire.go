@@ -60,6 +60,8 @@ func method(req keyclient.Request) (protowire.Number, func() response) {
 		return 7, as[kvrpcpb.BatchGetResponse]
 	case *kvrpcpb.BatchRollbackRequest:
 		return 8, as[kvrpcpb.BatchRollbackResponse]
+	case *kvrpcpb.ScanLockRequest:
+		return 9, as[kvrpcpb.ScanLockResponse]
 	case *kvrpcpb.ResolveLockRequest:
 		return 10, as[kvrpcpb.ResolveLockResponse]
 	case *kvrpcpb.RawGetRequest:

@@ -39,7 +39,7 @@ func TestTheFieldsAreThoseOfKvproto(t *testing.T) {
 		require.NotNil(t, decoded.Requests[1].GetEmpty())
 		require.Equal(t, responses[field.Name], reflect.TypeOf(responseTo(req)))
 	}
-	require.Equal(t, 17, carried)
+	require.Equal(t, 18, carried)
 }
 
 func FuzzIncoming(f *testing.F) {

@@ -14,9 +14,8 @@ import (
 
 	"github.com/shoal-kv/shoal/client/barrier"
 	"github.com/shoal-kv/shoal/client/pdapi"
-	"github.com/shoal-kv/shoal/client/rawclient"
-	"github.com/shoal-kv/shoal/rpc"
 	scheduler "github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/test/testkit/connect"
 )
 
 func TestLeasesWithOtherFeatures(t *testing.T) {
@@ -119,9 +118,8 @@ func testNothingExpiresDuringARestore(t *testing.T) {
 	c, dir := small(t, ""), filepath.Join(t.TempDir(), "backup")
 	c.Run("ctl", "keyspace", "create", "shop")
 	a := start(t, c).api(t).below(inKeyspace("shop"))
-	client, err := rawclient.OpenTxn(t.Context(), c.PD(), rpc.Files{}, false)
+	pd, err := connect.To(t, c.PD()).Scheduler(t.Context())
 	require.NoError(t, err)
-	defer client.Close()
 	id := a.grant("5s")
 	stop := (&drill{ctx: t.Context(), doors: []api{a}}).keepAlive(id)
 	defer stop()
@@ -131,10 +129,10 @@ func testNothingExpiresDuringARestore(t *testing.T) {
 	stop()
 	c.Run("ctl", "restore", dir, "--keyspace", "copy")
 
-	now, err := client.GetTimestamp(t.Context())
+	now, err := pd.NextTimestamp(t.Context())
 	require.NoError(t, err)
 	mark := fmt.Sprint(scheduler.RestoreBarrier, "interrupted.copy")
-	require.NoError(t, barrier.Set(t.Context(), client.GetPDClient(), mark, now, time.Hour))
+	require.NoError(t, barrier.Set(t.Context(), pd, mark, now, time.Hour))
 	b := a.below(inKeyspace("copy"))
 	b.is(b.do("POST", "/leases", `{"ttl":"5s"}`), 503, "unavailable")
 	b.is(b.renew(id), 503, "unavailable")
@@ -142,7 +140,7 @@ func testNothingExpiresDuringARestore(t *testing.T) {
 	a.awaitStatus("/keys/clock", 404)
 	b.is(b.get("/keys/leased"), 200)
 
-	require.NoError(t, barrier.Set(t.Context(), client.GetPDClient(), mark, now, 0))
+	require.NoError(t, barrier.Set(t.Context(), pd, mark, now, 0))
 	b.awaitStatus("/keys/session", 404)
 	b.awaitStatus("/keys/leased", 404)
 }

@@ -120,7 +120,6 @@ func (r *backupRig) ingest(mib int) {
 		_, err := rng.Read(row.Value[:len(row.Value)/2])
 		return row, err
 	})
-	loader.Close()
 	require.NoError(r.t, err)
 }
 

@@ -1,0 +1,109 @@
+package keyclient
+
+import (
+	"context"
+
+	"github.com/pingcap/kvproto/pkg/deadlock"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+
+	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
+	"github.com/shoal-kv/shoal/proto/gc"
+	"github.com/shoal-kv/shoal/proto/memcomparable"
+)
+
+// Backups and administrators work across keyspaces. So the calls of this file need a client without a
+// keyspace, and their keys include the prefix of their own.
+
+// Records returns the lock of a key, and its newest commit records with their values. A limit of 0 means all
+// records. A store of release 0.6.0 ignores the limit.
+func (c *Client) Records(ctx context.Context, key []byte, limit uint32) (*kvrpcpb.MvccInfo, error) {
+	o := c.begin(ctx)
+	o.option = atomicpb.WithRecordLimit(limit)
+	resp, err := sendRaw[*kvrpcpb.MvccGetByKeyResponse](&o, key, func(to *kvrpcpb.Context) Request {
+		return &kvrpcpb.MvccGetByKeyRequest{Context: to, Key: key}
+	})
+	return resp.GetInfo(), err
+}
+
+// Locks visits the locks in a range whose transactions began at or before a timestamp. It returns all waits
+// for locks in the stores that lead the range, also those at other keys.
+func (c *Client) Locks(ctx context.Context, in keyrange.Range, latest uint64, visit func(*kvrpcpb.LockInfo),
+) (waits []*deadlock.WaitForEntry, err error) {
+	const page = 1024
+	o, asked := c.begin(ctx), make(map[uint64]bool)
+	for more := true; more; more = len(in.Start) > 0 && !in.Empty() {
+		key := in.Start
+		locate := func() (*route, error) { return c.locate(ctx, key) }
+		call, err := o.send(locate, func(r *route, to *kvrpcpb.Context) Request {
+			in.Start = r.End
+			return &kvrpcpb.ScanLockRequest{Context: to, MaxVersion: latest, StartKey: key, EndKey: in.End, Limit: page}
+		})
+		if err != nil {
+			return nil, err
+		}
+		resp := call.Response.(*kvrpcpb.ScanLockResponse)
+		if resp.Error != nil {
+			return nil, call.keyFailure(resp.Error)
+		}
+		if len(resp.Locks) == page {
+			in.Start = keyrange.After(resp.Locks[page-1].Key)
+		}
+		for _, l := range resp.Locks {
+			visit(l)
+		}
+		if asked[call.store()] {
+			continue
+		}
+		call, err = o.sendTo(key, func(to *kvrpcpb.Context) Request { return &kvrpcpb.GetLockWaitInfoRequest{Context: to} })
+		if err != nil {
+			return nil, err
+		}
+		if !asked[call.store()] { // another store answers if the leader has failed meanwhile
+			waits = append(waits, call.Response.(*kvrpcpb.GetLockWaitInfoResponse).Entries...)
+		}
+		asked[call.store()] = true
+	}
+	return waits, nil
+}
+
+func (c *Call) store() uint64 { return c.Request.GetContext().Peer.StoreId }
+
+// Unlock removes a transaction's lock from a key, whatever the transaction's outcome is.
+func (c *Client) Unlock(ctx context.Context, key []byte, start uint64) error {
+	o := c.begin(ctx)
+	call, err := o.sendTo(key, func(to *kvrpcpb.Context) Request { return gc.Unlock(key, start).In(to).(Request) })
+	if err != nil {
+		return err
+	}
+	return call.keyFailure(call.Response.(*kvrpcpb.CheckTxnStatusResponse).Error)
+}
+
+// Advance performs a sweep until it has made progress or ended. After a failure, the sweep begins its page
+// again: the keys of the failed request may no longer be in one region.
+func (c *Client) Advance(ctx context.Context, s *gc.Sweep) error {
+	o := c.begin(ctx)
+	for done := s.Done(); s.Next() != nil && s.Done() == done; {
+		key, err := memcomparable.DecodeKey(s.Next().Key)
+		if err != nil {
+			return err
+		}
+		r, err := o.routeOf(key)
+		if err != nil {
+			return err
+		}
+		calls := []Call{{Request: s.Next().In(o.target(r)).(Request)}}
+		c.env.Exchange(ctx, calls)
+		answered, err := o.check(r, &calls[0])
+		if answered {
+			err = s.Answer(calls[0].Response, r.meta.EndKey)
+		} else if err == nil {
+			s.Again()
+			err = o.retry()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
