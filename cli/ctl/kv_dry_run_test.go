@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -9,6 +10,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/proto/feature"
+	"github.com/shoal-kv/shoal/proto/registration"
 )
 
 // schedulerWith starts a scheduler whose cluster holds a kind of data. With "none", it fails each request.
@@ -17,8 +21,11 @@ func schedulerWith(t *testing.T, data string) string {
 		switch name := path.Base(r.URL.Path); {
 		case data == "none":
 			http.Error(w, "no leader", http.StatusInternalServerError)
+		case data == "upgrading":
+			json.NewEncoder(w).Encode(registration.Cluster{Data: registration.TxnData, Known: feature.Latest})
 		case name == "cluster":
-			fmt.Fprintf(w, `{"data":%q}`, data)
+			finished := registration.Cluster{Data: registration.Data(data), Known: feature.Latest, Finished: feature.Latest}
+			json.NewEncoder(w).Encode(finished)
 		case name == "shop":
 			fmt.Fprint(w, `{"state":"ENABLED"}`)
 		case name == "closed":
@@ -46,6 +53,7 @@ func TestADryRunFailsWhereTheImportWould(t *testing.T) {
 		{"raw", "--txn", "a,1", "the cluster holds raw keys"},
 		{"raw", "--keyspace shop", "a,1", "has no keyspaces"},
 		{"transactional", "", "a,1 b,", ""},
+		{"upgrading", "", "a,1 b,", "row 2 (line 3): a value is empty"},
 		{"transactional", "--cf write", "a,1", "--cf is for raw keys"},
 		{"keyspaces", "", "a,1 red,2", "row 2 (line 3): keys that begin with r or x"},
 		{"keyspaces", "--keyspace shop", "a, red,2", ""},

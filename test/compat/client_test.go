@@ -17,7 +17,7 @@ import (
 
 	"github.com/shoal-kv/shoal"
 	"github.com/shoal-kv/shoal/proto/feature"
-	"github.com/shoal-kv/shoal/services/gateway"
+	httpgateway "github.com/shoal-kv/shoal/services/gateway"
 	"github.com/shoal-kv/shoal/test/testkit/process"
 )
 
@@ -106,7 +106,7 @@ func TestEmptyValuesWaitForTheUpgrade(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, db.Close()) }()
 	require.NoError(t, db.Put(ctx, []byte("first"), []byte("1")))
-	g, err := gateway.Start(gateway.Options{Addr: "127.0.0.1:0", PD: c.PD()})
+	g, err := httpgateway.Start(httpgateway.Options{Addr: "127.0.0.1:0", PD: c.PD()})
 	require.NoError(t, err)
 	defer g.Close()
 	ctl := func(args ...string) ([]byte, error) {
