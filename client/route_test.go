@@ -75,7 +75,8 @@ func TestANamedLeaderGetsOneAttempt(t *testing.T) {
 
 func TestARefusalLeadsToANewPlaceOrToTheScheduler(t *testing.T) {
 	peers := []*metapb.Peer{{Id: 1, StoreId: 1}, {Id: 2, StoreId: 2}}
-	from := Region{Meta: &metapb.Region{Id: 1, RegionEpoch: &metapb.RegionEpoch{Version: 2}, Peers: peers}, Leader: peers[1]}
+	from := Region{Leader: peers[1]}
+	from.Meta = &metapb.Region{Id: 1, RegionEpoch: &metapb.RegionEpoch{Version: 2}, Peers: peers}
 	after := func(e *errorpb.Error) Region { return redirect(t.Context(), from, []byte("k"), &StoreError{Region: e}) }
 	changedTo := func(version uint64, end string) *errorpb.Error {
 		r := &metapb.Region{Id: 1, EndKey: []byte(end), RegionEpoch: &metapb.RegionEpoch{Version: version}, Peers: peers}
