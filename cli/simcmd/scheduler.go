@@ -115,7 +115,8 @@ func (f *schedsimFlags) measure(t table.Writer) {
 	})
 	t.AppendRow(table.Row{"memory a region", fmt.Sprintf("%.0f bytes", perRegion)})
 
-	var desk sync.RWMutex
+	var routes sync.RWMutex
+	c.Term.Cluster.ShareRoutes(&routes)
 	var all sync.WaitGroup
 	stop := make(chan struct{})
 	beating, looked := 0, 0
@@ -126,17 +127,15 @@ func (f *schedsimFlags) measure(t table.Writer) {
 				return
 			default:
 			}
-			desk.Lock()
 			feed(i)
-			desk.Unlock()
 			beating++
 		}
 	})
 	began = time.Now()
 	for at := 0; time.Since(began) < 2*time.Second; at = (at + 7919) % f.regions {
-		desk.RLock()
+		routes.RLock()
 		r := c.Term.Cluster.RegionOf(paperKey(at))
-		desk.RUnlock()
+		routes.RUnlock()
 		if r != nil {
 			looked++
 		}

@@ -9,7 +9,6 @@
 package schedsim
 
 import (
-	"container/heap"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -66,6 +65,7 @@ type Cluster struct {
 	stores  map[uint64]*Store
 	regions map[uint64]*Region
 	events  events
+	beats   []event
 	seq     uint64
 	ticks   int
 	demand  []Demand
@@ -266,8 +266,7 @@ func (c *Cluster) elect(r *Region) {
 // Run returns false if done never returned true.
 func (c *Cluster) Run(d time.Duration, done func() bool) bool {
 	until := c.now.Add(d)
-	for len(c.events) > 0 && !c.events[0].at.After(until) {
-		e := heap.Pop(&c.events).(event)
+	for e, ok := c.nextEvent(until); ok; e, ok = c.nextEvent(until) {
 		c.now = e.at
 		tick := c.ticks
 		e.do()
@@ -382,7 +381,7 @@ func (c *Cluster) beat(id uint64, again bool) {
 	}
 	c.report(r)
 	if again {
-		c.at(c.cfg.RegionHeartbeat, func() { c.beat(id, true) })
+		c.afterHeartbeat(func() { c.beat(id, true) })
 	}
 }
 
@@ -422,35 +421,4 @@ func (c *Cluster) Settle() {
 	for save := c.Term.PendingRegions(); save != nil; save = c.Term.PendingRegions() {
 		save.Done(c.now)
 	}
-}
-
-// event happens at a given time. Events at the same time happen in the order in which they were planned.
-type event struct {
-	at  time.Time
-	seq uint64
-	do  func()
-}
-
-type events []event
-
-func (e events) Len() int      { return len(e) }
-func (e events) Swap(i, j int) { e[i], e[j] = e[j], e[i] }
-func (e events) Less(i, j int) bool {
-	return e[i].at.Before(e[j].at) || e[i].at.Equal(e[j].at) && e[i].seq < e[j].seq
-}
-
-// Push implements heap.Interface.
-func (e *events) Push(x any) { *e = append(*e, x.(event)) }
-
-// Pop implements heap.Interface.
-func (e *events) Pop() any {
-	last := len(*e) - 1
-	x := (*e)[last]
-	*e = (*e)[:last]
-	return x
-}
-
-func (c *Cluster) at(in time.Duration, do func()) {
-	c.seq++
-	heap.Push(&c.events, event{c.now.Add(in), c.seq, do})
 }
