@@ -12,6 +12,9 @@ const (
 	// conflictCost is a rough figure for the time that a transaction loses when it must run again. It only
 	// serves to rank conflicts among waits.
 	conflictCost = 10 * time.Millisecond
+	// The waits for a key are long if they reach both this mean and this sum. So neither a busy key with short
+	// waits counts, nor a single slow transaction.
+	longMeanWait, longTotalWait = time.Second, 15 * time.Second
 )
 
 // ContendedKey is a key at which transactions have delayed each other.
@@ -33,6 +36,13 @@ type ContendedKey struct {
 
 func (k *ContendedKey) cost() time.Duration {
 	return k.Waited + time.Duration(k.Conflicts)*conflictCost
+}
+
+// HasLongWaits reports whether transactions have waited long for one of the keys of a heartbeat.
+func HasLongWaits(keys []ContendedKey) bool {
+	return slices.ContainsFunc(keys, func(k ContendedKey) bool {
+		return k.Waited >= max(longTotalWait, time.Duration(k.Waits)*longMeanWait)
+	})
 }
 
 // Contention sums up ContendedKeys. The zero value is empty.

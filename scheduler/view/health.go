@@ -72,6 +72,7 @@ func Examine(l Leader, members []api.MemberHealth) api.Health {
 	e.failedGC(v)
 	e.interruptedBackups(v)
 	e.expiredLocks(v.Stores(), at.Now)
+	e.longWaits(v.Stores(), at.Now)
 	e.backups(v)
 	e.members(members)
 	e.space(members)

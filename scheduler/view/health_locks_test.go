@@ -2,9 +2,11 @@ package view_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -17,4 +19,21 @@ func TestHealthOfAnExpiredLock(t *testing.T) {
 	require.Equal(t, api.Waits, h.Level)
 	require.Equal(t, "an expired lock of transaction 4711 blocks other transactions in store 2", h.Findings[0].Text)
 	require.Equal(t, "shoal ctl txn list", h.Next)
+}
+
+func TestHealthOfAHotKey(t *testing.T) {
+	c := threeStores()
+	after := func(waits uint64, each time.Duration) api.Health {
+		self := c.Term.Cluster.Store(2).Self
+		self.LongWaits = registration.HasLongWaits([]registration.ContendedKey{
+			{Waits: waits, Waited: time.Duration(waits) * each},
+		})
+		c.Term.Cluster.DescribeStore(2, self)
+		return leader{c}.Health()
+	}
+	h := after(20, 2*time.Second)
+	require.Equal(t, api.Waits, h.Level)
+	require.Equal(t, "shoal ctl txn contention", h.Next)
+	require.Empty(t, after(50_000, 10*time.Millisecond).Findings, "many short waits")
+	require.Empty(t, after(1, 10*time.Second).Findings, "one long wait")
 }
