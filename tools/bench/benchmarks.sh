@@ -216,6 +216,7 @@ large_bank() {
 		compare large-list postgresql shoal ${baseline:+baseline}
 		clients=1 compare large-million postgresql shoal
 	done
+	wanted large-bank || return 0
 	for turn in $(seq "$turns"); do compare large-bank postgresql shoal ${baseline:+baseline}; done
 	check_postgres_total
 	check_total loopback
