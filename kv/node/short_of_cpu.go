@@ -51,6 +51,7 @@ func (n *Node) watchCPU(ctx context.Context) {
 	for wait.Sleep(ctx, cpuInterval) {
 		now := readCPUTimes()
 		short := isShortOfCPU(cpuTimes{now.ran - before.ran, now.waited - before.waited}, time.Since(since), meter.cores)
+		n.store.SetCores(meter.cores)
 		n.store.SetShortOfCPU(short)
 		n.server.SetShortOfCPU(short)
 		before, since = now, time.Now()

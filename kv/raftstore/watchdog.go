@@ -57,13 +57,16 @@ func (s *Store) watched(at *watchdog, w worker) worker { return &watchedWorker{w
 func (s *Store) tick() machine.Tick {
 	return machine.Tick{
 		Writing: s.writing.at(), Applying: s.applying.at(), Stuck: s.stuck.Load(),
-		ShortOfCPU: s.shortOfCPU.Load(), Waves: s.waves.Swap(false),
+		ShortOfCPU: s.shortOfCPU.Load(), Waves: s.waves.Swap(false), Slowdown: int(s.slowdown.Load()),
 	}
 }
 
 // SetShortOfCPU reports whether CPU time limits the store. Meanwhile its writes wait a little longer, so that
 // more of them share a sync.
 func (s *Store) SetShortOfCPU(short bool) { s.shortOfCPU.Store(short) }
+
+// SetCores reports how many cores the store may use. With half a core or less, those waits are longer.
+func (s *Store) SetCores(cores float64) { s.slowdown.Store(int64(1 / cores)) }
 
 // NoteWave reports that a client sends its writes in waves. Meanwhile the store waits for no further writes
 // before it proposes those that it has.

@@ -51,9 +51,13 @@ func (s *sharedSync) noteEntries(storeID uint64, now Instant) {
 	}
 }
 
+// forgetOrigins forgets the origins that have sent no entries since an instant.
+func (s *sharedSync) forgetOrigins(since Instant) {
+	s.origins = slices.DeleteFunc(s.origins, func(o origin) bool { return o.seenAt < since })
+}
+
 // isComplete reports whether enough origins share the next sync.
-func (s *sharedSync) isComplete(now Instant) bool {
-	s.origins = slices.DeleteFunc(s.origins, func(o origin) bool { return now-o.seenAt > maxGroupWait })
+func (s *sharedSync) isComplete() bool {
 	held := 0
 	for _, o := range s.origins {
 		if o.held {
@@ -72,8 +76,9 @@ func (m *RaftMachine) shareSync() {
 	if len(s.held) == 0 {
 		s.since = m.now
 	}
-	due := s.since + maxSyncWait
-	if m.stopped || !m.groups.joinsOthers(m.now) || m.now >= due || s.isComplete(m.now) || !s.admit(writes) {
+	s.forgetOrigins(m.now - m.groups.stretch(maxGroupWait))
+	due := s.since + m.groups.stretch(maxSyncWait)
+	if m.stopped || !m.groups.joinsOthers(m.now) || m.now >= due || s.isComplete() || !s.admit(writes) {
 		m.releaseWrites()
 		return
 	}

@@ -119,3 +119,14 @@ func TestAStoreThatIsShortOfCPUJoinsEachGroup(t *testing.T) {
 	require.Empty(t, s.written(2050, s.entryFrom(201, 0)), "that entry belongs to the last round")
 	require.Equal(t, []uint64{201, 201, 1}, s.written(2101, s.entryFrom(201, 0)))
 }
+
+func TestAStoreWithAPartOfACoreWaitsLonger(t *testing.T) {
+	const late = 2 * maxGroupWait // a store with a whole core would have forgotten its group and the origins
+	for slowdown, factor := range map[int]Instant{4: 4, 100: maxSlowdown} {
+		s := newSharing(t, 2)
+		s.Handle([]Mail{Tick{ShortOfCPU: true, Slowdown: slowdown}}, 1500)
+		require.Empty(t, s.written(late, s.entryFrom(201, 0)))
+		require.Empty(t, s.written(late+factor*maxSyncWait-1))
+		require.Equal(t, []uint64{201}, s.written(late+factor*maxSyncWait))
+	}
+}
