@@ -84,6 +84,7 @@ func startNginx(t testing.TB, gateway, logs string) string {
 	dir, addr := t.TempDir(), process.FreeAddresses(t, 1)[0]
 	settings := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindStringSubmatch(string(manual))[1]
 	settings = regexp.MustCompile(`(server [\d.]+:8379([^;]*); )+`).ReplaceAllString(settings, "server "+gateway+"$2; ")
+	require.NotContains(t, settings, "server 10.", "nginx must not contact the addresses of the manual")
 	settings = strings.Replace(settings, "listen 8080", "listen "+addr, 1)
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		settings += fmt.Sprintf("%s_temp_path %s;\n", kind, kind)

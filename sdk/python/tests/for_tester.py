@@ -55,6 +55,12 @@ def row(key: bytes, value: bytes | None, version: int | None = None) -> Fields:
     return {"key": b64encode(key).decode(), "value": text, "version": str(version or 0)}
 
 
+def key_of(text: str) -> bytes:
+    """Packs a tuple again, so that the history shows any difference from the bytes of Go."""
+    key = b64decode(text)
+    return shoal.tuple.pack(*shoal.tuple.unpack(key)) if key.startswith(shoal.tuple.pack("t")) else key
+
+
 def bounds(order: Fields) -> Fields:
     return {name: b64decode(order[name]) for name in ("prefix", "start", "end") if name in order}
 
@@ -173,7 +179,7 @@ class Call:
         self.forgotten = asyncio.gather(helper(), helper())
 
     async def step(self, on: Any, order: Fields) -> Fields:
-        key, limit = b64decode(order.get("key", "")), self.limit if on is db else {}
+        key, limit = key_of(order.get("key", "")), self.limit if on is db else {}
         if order.get("peek") and self.order["op"] == "update":
             on = on.snapshot()
         match order["op"]:
@@ -184,7 +190,7 @@ class Call:
             case "get":
                 return {"rows": [row(key, await result(on.get(key, **limit)))]}
             case "get-many":
-                return {"rows": [row(b"", value) for value in await result(on.get_many(map(b64decode, order["keys"])))]}
+                return {"rows": [row(b"", value) for value in await result(on.get_many(map(key_of, order["keys"])))]}
             case "scan":
                 options = {"reverse": order["reverse"], "limit": order["limit"] or None, "keys_only": order["keysOnly"]}
                 self.items = (on.scan_entries if order["versions"] else on.scan)(**bounds(order), **options, **limit)

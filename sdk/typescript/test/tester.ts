@@ -32,6 +32,12 @@ const described = (error: Error) => ({ error: error.constructor.name, text: erro
 const bounds = ({ prefix, start, end }: Order) =>
   prefix ? { prefix: bytes(prefix) } : { start: bytes(start), end: bytes(end) };
 
+/** Packs a tuple again, so that the history shows any difference from the bytes of Go. */
+function keyOf(text?: string): Buffer {
+  const key = bytes(text);
+  return key.indexOf(shoal.tuple.pack("t")) === 0 ? shoal.tuple.pack(...shoal.tuple.unpack(key)) : key;
+}
+
 function row({ key, value, version = 0n }: Partial<shoal.Entry>): object {
   return { key: key?.toString("base64"), value: value?.toString("base64"), version: String(version) };
 }
@@ -129,7 +135,7 @@ class Call {
   }
 
   async #step(on: shoal.DB | shoal.Transaction, order: Order): Promise<object | void> {
-    const [tx, key, name] = [on as shoal.Transaction, bytes(order.key), order.lease ?? ""];
+    const [tx, key, name] = [on as shoal.Transaction, keyOf(order.key), order.lease ?? ""];
     const reader = order.peek && on instanceof shoal.Transaction ? on.snapshot() : tx;
     switch (order.op) {
       case "timestamp":
@@ -138,7 +144,7 @@ class Call {
         if (order.versions) return { rows: [row({ key, ...(await reader.getEntry(key)) })] };
         return { rows: [row({ value: await (on === db ? db.get(key, this.#limit) : reader.get(key)) })] };
       case "get-many":
-        return { rows: (await reader.getMany(order.keys!.map(bytes))).map((value) => row({ value })) };
+        return { rows: (await reader.getMany(order.keys!.map(keyOf))).map((value) => row({ value })) };
       case "scan": {
         const { reverse, keysOnly, limit } = order;
         const options = { ...bounds(order), reverse, keysOnly, limit: limit || undefined, ...this.#limit };
