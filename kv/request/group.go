@@ -135,7 +135,17 @@ func (g *Group) Execute(ctx context.Context, snap storage.Snapshot, err error, n
 		g.Tasks[0].Execute(ctx, snap, err, now)
 		return true
 	}
-	limit, size, shared := math.MaxInt, 0, &sharedSnapshot{Snapshot: snap}
+	g.executeShared(ctx, snap, err, now)
+	all = g.executed == len(g.Tasks)
+	if all && err == nil {
+		_ = snap.Close() // an error does not invalidate what was read
+	}
+	return all
+}
+
+// executeShared executes the next commands with a shared iterator, and returns the size of their answers.
+func (g *Group) executeShared(ctx context.Context, snap storage.Snapshot, err error, now time.Time) (size int) {
+	limit, shared := math.MaxInt, &sharedSnapshot{Snapshot: snap}
 	if !g.Latched() {
 		limit = answersSize
 	}
@@ -155,11 +165,7 @@ func (g *Group) Execute(ctx context.Context, snap storage.Snapshot, err error, n
 			t.Execute(ctx, nil, failed, now)
 		}
 	}
-	all = g.executed == len(g.Tasks)
-	if all && err == nil {
-		_ = snap.Close() // an error does not invalidate what was read
-	}
-	return all
+	return size
 }
 
 // GroupExecuted continues the tasks that Execute has run.

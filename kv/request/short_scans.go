@@ -1,6 +1,7 @@
 package request
 
 import (
+	"cmp"
 	"context"
 	stderrors "errors"
 	"time"
@@ -45,6 +46,35 @@ func (g *Group) ShortScans() bool { return g.rows > 0 }
 func (g *Group) sharesScan(t *Task) bool {
 	return g.ShortScans() && g.rows+t.needs.Rows <= maxGroupRows && g.MaxDuration == t.MaxDuration &&
 		sameTarget(g.Target, t.Target) && g.Tasks[0].space() == t.space()
+}
+
+// SharedScans counts groups of short scans, usually of different regions, that run in one time slice. Its
+// zero value has none.
+type SharedScans struct {
+	first *Group
+	rows  uint32
+}
+
+// Fits reports whether a group that has not begun can join the others. The first one always can.
+func (s *SharedScans) Fits(g *Group) bool {
+	return s.first == nil || s.rows+g.rows <= maxGroupRows && g.MaxDuration == s.first.MaxDuration &&
+		g.Tasks[0].space() == s.first.Tasks[0].space()
+}
+
+// Add adds a group that fits.
+func (s *SharedScans) Add(g *Group) {
+	s.first = cmp.Or(s.first, g)
+	s.rows += g.rows
+}
+
+// StillShort reports whether the step Read of a group of short scans is that of its scans. The executor may
+// give a task other work first, which takes long.
+func (g *Group) StillShort() bool { return !g.Tasks[0].takesLong() }
+
+// ExecuteShort is Execute for a group of SharedScans, and returns the size of its answers. Even a single scan
+// ends at its first checkpoint, because other groups wait. The snapshot stays open.
+func (g *Group) ExecuteShort(ctx context.Context, snap storage.Snapshot, now time.Time) (size int) {
+	return g.executeShared(ctx, snap, nil, now)
 }
 
 // space returns the keyspace of the task's first key.

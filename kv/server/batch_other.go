@@ -142,15 +142,18 @@ func (st *stream) issueGroups(received, began time.Time) {
 		return 1
 	})
 	runs, targets := make([]*groupRun, 0, len(groups)), make([]storage.Target, 0, len(groups))
+	var scans []*groupRun
 	for _, g := range groups {
 		r := &groupRun{
 			Group: g, server: st.server, client: st, meters: st.meters, ctx: st.ctx, began: began,
 			spent: spent{until: received},
 		}
+		if g.ShortScans() {
+			scans = append(scans, r)
+			continue
+		}
 		if g.TakesLong() {
-			if !g.ShortScans() { // nothing refers to a scan that is answered without a wait
-				r.move()
-			}
+			r.move()
 			st.spawn(r.perform)
 			continue
 		}
@@ -161,6 +164,7 @@ func (st *stream) issueGroups(received, began time.Time) {
 		}
 		runs, targets = append(runs, r), append(targets, r.Target)
 	}
+	st.issueScans(scans)
 	snaps, end := st.server.readNow(targets) // after the check for writes in progress (T7)
 	defer end()
 	for i, r := range runs {
