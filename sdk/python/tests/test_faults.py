@@ -215,7 +215,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         await self.held()
         await self.db.get("cold", timeout=8)
         await self.db.close()
-        self.assertEqual([type(error) for error in await additions].count(shoal.UndeterminedError), 1)
+        self.assertIn([type(error) for error in await additions].count(shoal.UndeterminedError), range(1, 9))
 
     async def test_the_second_address_of_a_name_is_tried(self) -> None:
         full = self.enterContext(socket.create_server(("127.0.0.1", 0), backlog=0))

@@ -13,6 +13,9 @@ import * as values from "./values.js";
 import type { Data, RangeOptions } from "./values.js";
 import { watch, type Batch, type WatchOptions } from "./watch.js";
 
+// A few concurrent additions keep a key busy despite the network's delay.
+const ADDITIONS_PER_KEY = 8;
+
 export interface ViewOptions extends CallOptions {
   at?: bigint;
   /** Reads a slightly old snapshot, which any replica serves. A number limits its age in milliseconds. */
@@ -67,8 +70,8 @@ async function deleteFirst(tx: Transaction, { start, end }: values.Range): Promi
 export class DB implements AsyncDisposable {
   readonly #gateways: Gateways;
   readonly #updates: Updates;
-  /** The cluster runs the additions to one key in turn. Here they wait without using up the DB's requests. */
-  readonly #adders = new Queues();
+  /** The cluster runs the additions to one key in turn. Most wait here, without using up the DB's requests. */
+  readonly #adders = new Queues(ADDITIONS_PER_KEY);
 
   /** @internal */
   constructor(gateways: Gateways) {

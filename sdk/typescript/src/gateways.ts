@@ -55,7 +55,8 @@ export const POLL = 5000;
 // A gateway gets at least this time, if the call has it. A third of a short timeout could be too little for any answer.
 const SHORT_CALL = 2000;
 // A large request needs more time, because its progress is invisible once it lies in the network's buffers.
-// Its first copy gets what a slow link needs, up to half of the call's time. After no answer, the next copy gets all.
+// Its first copy gets what a slow link needs, up to half of the call's time. If that copy gets no answer,
+// the next one has all the remaining time.
 const LARGE_BODY = 256 << 10;
 const SLOW_BYTES_PER_MS = 128;
 const LONGEST_ATTEMPT = 60_000;
@@ -260,8 +261,8 @@ export class Gateways {
 
   #countSilence(index: number, { began, wait = 0 }: Request<unknown>): void {
     if (index !== this.#current) return;
-    this.#silence += performance.now() - began!;
-    if (this.#silence > wait + ABORTED_SILENCE) this.#moveOn(index);
+    this.#silence += Math.max(0, performance.now() - began! - wait);
+    if (this.#silence > ABORTED_SILENCE) this.#moveOn(index);
   }
 
   #moveOn(failed: number): void {

@@ -166,7 +166,7 @@ void test("additions to one key delay no read", async (t) => {
   void Promise.allSettled(Array.from({ length: 100 }, () => db.addWithTTL("hot", 1, 60_000)));
   await proxy.arrival(/atomic/);
   await db.get("cold", { timeoutMs: 8000 });
-  assert.equal(proxy.held.length, 1);
+  assert.ok(proxy.held.length <= 8);
 });
 
 void test("a lock without a timeout outlasts that of the DB", async (t) => {

@@ -26,6 +26,9 @@ STEP_KEYS, STEP_BYTES = 1000, 512 << 10
 # A gateway keeps a snapshot for five minutes after each request.
 HOLD_PAUSE = 60.0
 
+# A few concurrent additions keep a key busy despite the network's delay.
+ADDITIONS_PER_KEY = 8
+
 
 def check_result(result: object, tx: object, advice: str) -> None:
     """Refuses the result of a function that has not run to its end."""
@@ -52,8 +55,8 @@ class Core:
         self.attempt_hooks: list[Callable[[Attempt], object]] = []
         # Each put with a lease changes the lease's number of keys, so concurrent ones would conflict.
         self._lease_writers = PerProcess(Queues)
-        # The cluster runs the additions to one key in turn. Here they wait without using up the DB's requests.
-        self._adders = PerProcess(Queues)
+        # The cluster runs the additions to one key in turn. Most wait here, without using up the DB's requests.
+        self._adders = PerProcess(lambda: Queues(ADDITIONS_PER_KEY))
 
     async def update(self, function: Callable[[Run], Awaitable[T]], timeout: float | None) -> T:
         scope = self.gateways.scope.within(timeout)

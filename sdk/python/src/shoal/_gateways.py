@@ -26,7 +26,8 @@ ATTEMPT, POLL = 8.0, 5.0
 # A gateway gets at least this time, if the call has it. A third of a short timeout could be too little for any answer.
 SHORT_CALL = 2.0
 # A large request needs more time, because its progress is invisible once it lies in the network's buffers.
-# Its first copy gets what a slow link needs, up to half of the call's time. After no answer, the next copy gets all.
+# Its first copy gets what a slow link needs, up to half of the call's time. If that copy gets no answer,
+# the next one has all the remaining time.
 LARGE_BODY, LONGEST_ATTEMPT, MAX_BODY = 256 << 10, 60.0, 16 << 20
 SLOW_BYTES_PER_SECOND = 128 << 10
 # The client leaves a gateway when cancelled requests have together waited this long for it since its last success.
@@ -220,8 +221,8 @@ class Gateways:
 
     def _count_silence(self, index: int, cancelled: Request[T]) -> None:
         if index == self._current:
-            self._silence += time.monotonic() - cancelled.began
-            if self._silence > cancelled.wait + CANCELLED_SILENCE:
+            self._silence += max(0.0, time.monotonic() - cancelled.began - cancelled.wait)
+            if self._silence > CANCELLED_SILENCE:
                 self._move_on(index)
 
     def _move_on(self, failed: int) -> None:
