@@ -72,8 +72,8 @@ func (c *Cluster) Store(ctx context.Context, id uint64) (*grpc.ClientConn, error
 // calls giveUp, whose error ends the attempts. If do returns a *StoreError that names another leader or
 // region, the next attempt goes there, because the scheduler may not know it yet.
 //
-// It is for streams and large requests, and caches no routes. Each bulk load changes its region's epoch, and
-// a backup needs to know which replicas are behind at present.
+// It is for streams and large requests, and caches no routes, because each bulk load changes its region's
+// epoch, and a backup needs to know which replicas are behind at present.
 func (c *Cluster) OnRegion(ctx context.Context, key []byte, do func(Region) error, giveUp func(error) error) error {
 	pauses := wait.Backoff{First: 10 * time.Millisecond, Longest: time.Second}
 	for r := (Region{}); ; {

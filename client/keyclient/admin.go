@@ -13,7 +13,7 @@ import (
 )
 
 // Backups and administrators work across keyspaces. So the calls of this file need a client without a
-// keyspace, and their keys include the prefix of their own.
+// keyspace, and each key includes its keyspace's prefix.
 
 // Records returns the lock of a key, and its newest commit records with their values. A limit of 0 means all
 // records. A store of release 0.6.0 ignores the limit.

@@ -111,8 +111,8 @@ func (c *Client) locate(ctx context.Context, key []byte) (*route, error) {
 	return r, err
 }
 
-// Redirect applies a client's rules for region errors for a caller that sends its own requests, and keeps no
-// routes. It returns the next place for a stored key, or false if the caller must ask the scheduler.
+// Redirect applies the client's rules to a region error of a request that the caller has sent itself.
+// It returns the next place for a stored key, or false if the caller must ask the scheduler.
 func Redirect(ctx context.Context, from Located, stored []byte, refusal *errorpb.Error) (Located, bool) {
 	o := New(nil, Config{Raw: true}).begin(ctx) // it sends nothing, and takes keys as they are stored
 	old, err := o.learn(from.Region, from.Leader.StoreId)

@@ -34,7 +34,7 @@ func (c *Client) DeleteFirst(ctx context.Context, r keyrange.Range, admit Admit)
 }
 
 // DeleteFirstUntil is DeleteFirst, but it keeps the keys that were written after a timestamp. So a delayed
-// copy of a request cannot delete what its sender has written since. last may be such a key.
+// copy of a request cannot delete what its sender has written since. last may be a key that it has kept.
 //
 // It compares the present versions. A scan at the timestamp would fail as soon as gc has passed it.
 func (c *Client) DeleteFirstUntil(ctx context.Context, r keyrange.Range, until uint64, admit Admit,
@@ -45,6 +45,7 @@ func (c *Client) DeleteFirstUntil(ctx context.Context, r keyrange.Range, until u
 	if err := c.checkPast(ctx, until); err != nil {
 		return 0, nil, err
 	}
+	repeated := false
 	deleted, err := c.repeat(ctx, func() (Result, error) {
 		now, err := c.Timestamp(ctx)
 		if err != nil {
@@ -62,7 +63,8 @@ func (c *Client) DeleteFirstUntil(ctx context.Context, r keyrange.Range, until u
 		for i := range rows {
 			rows[i].Value = nil
 		}
-		_, err = c.commit(ctx, now, rows, nil, false)
+		_, err = c.commit(ctx, now, rows, nil, repeated)
+		repeated = true
 		return Result{Rows: rows}, err
 	})
 	if err != nil {

@@ -128,10 +128,13 @@ func commit(ctx context.Context, client *kvclient.Client, b *batch) error {
 	return rawclient.AtRate(ctx, func(ctx context.Context) error { return replace(ctx, client, b) })
 }
 
-// replace commits a batch, and begins again after a rollback and while the disks are full. Its writes
-// conflict with later ones. Otherwise a delayed commit could overwrite the next round's change of a key.
+// slowBytesPerSecond is one batch's share of a slow link. It extends the time limit of a large commit.
+const slowBytesPerSecond = 16 << 10
+
+// replace commits a batch, and begins again after a rollback and while the disks are full. The commit fails
+// if a key has changed since it began, so a delayed one cannot overwrite the next round's change.
 func replace(ctx context.Context, client *kvclient.Client, b *batch) error {
-	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, retryTimeout+time.Duration(b.bytes/slowBytesPerSecond)*time.Second)
 	defer cancel()
 	for repeated := false; ; repeated = true {
 		txn := client.Keys().BeginWith(keyclient.Terms{})
