@@ -65,7 +65,8 @@ func (s *Store) tick() machine.Tick {
 // more of them share a sync.
 func (s *Store) SetShortOfCPU(short bool) { s.shortOfCPU.Store(short) }
 
-// SetCores reports how many cores the store may use. With half a core or less, those waits are longer.
+// SetCores reports how many cores the store may use. With half a core or less, its writes may wait longer
+// for a shared sync.
 func (s *Store) SetCores(cores float64) { s.slowdown.Store(int64(1 / cores)) }
 
 // NoteWave reports that a client sends its writes in waves. Meanwhile the store waits for no further writes
