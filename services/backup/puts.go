@@ -49,6 +49,9 @@ func (b *batch) inHalves(write func(*batch) error) error {
 		if b.ttls != nil {
 			part.ttls = b.ttls[from:to]
 		}
+		for i, key := range part.keys {
+			part.bytes += len(key) + len(part.values[i])
+		}
 		return write(part)
 	})
 }
