@@ -9,7 +9,7 @@
 #   network        the round trips in a row of each operation, and the rate of a snapshot for a distant store
 #   hot-key        ten minutes of adds to one key, with each minute's rate and memory; FLAGS="RUNS DURATION MEMORY"
 #   capped         stores with 0.16 cores each: what more stores add, the balance of load, and the p99 during a repair;
-#                  needs root; 15 minutes; FLAGS="stores balance repair" selects parts
+#                  needs root; 30 minutes; FLAGS="stores balance repair" selects parts
 #   compare        Shoal beside etcd, with 1 to 256 clients
 #   loads          more keys, larger values and many regions, beside etcd
 #   growth         the cost of an operation by clients, values, regions and keys

@@ -2,15 +2,15 @@
 # Measures clusters whose stores are each capped at a small share of a core, so that one machine can show what more
 # stores add: capped.sh [PART...], by default all parts. It needs root, to create and remove control groups.
 #
-#   stores   transfers in 36 regions on three and on nine stores, with 32 clients for each store
+#   stores   transfers in 36 regions on three and on nine stores in turns, with 32 clients for each store
 #   balance  a new cluster of six stores without any setting, under uniform transfers and then under zipfian gets
 #   repair   the p99 of transfers at a fixed rate, before and while the replicas of a lost store are rebuilt
 #
 # The environment may set CORES of a store (0.16), the RUN of one figure in seconds (30), the ROUNDS of each load of
-# balance (10), the COUNTS of stores ("3 9"), and the stores' CPU WEIGHT beside other processes (100).
+# balance (20), the COUNTS of stores ("3 9"), and the stores' CPU WEIGHT beside other processes (100).
 set -euo pipefail
 export LC_ALL=C
-cores=${CORES:-0.16} run=${RUN:-30} rounds=${ROUNDS:-10} weight=${WEIGHT:-100} keys=100000 period=10000
+cores=${CORES:-0.16} run=${RUN:-30} rounds=${ROUNDS:-20} weight=${WEIGHT:-100} keys=100000 period=10000
 # shellcheck source=tools/bench/clusters.sh
 source "$(dirname "${BASH_SOURCE[0]}")/clusters.sh"
 needs curl jq
@@ -49,17 +49,19 @@ exec_in_group() {
 start_capped() {
 	offset=$((offset + 100))
 	local n port=$((2379 + offset)) host=127.0.0.1
+	stores=()
 	for n in $(seq "$1"); do
-		mkdir "$cgroups/shoal-$$-$n" || fail "This measurement needs root, and control groups with the controller cpu."
-		groups+=("$cgroups/shoal-$$-$n")
+		mkdir "$cgroups/shoal-$$-$port-$n" ||
+			fail "This measurement needs root, and control groups with the controller cpu."
+		groups+=("$cgroups/shoal-$$-$port-$n")
 	done
 	cap "$2"
 	pd[capped]=$host:$port
-	start scheduler "$shoal" scheduler --data-dir "$work/scheduler" --client-urls http://$host:$port \
+	start $port "$shoal" scheduler --data-dir "$work/$port" --client-urls http://$host:$port \
 		--peer-urls http://$host:$((port + 1))
 	for n in $(seq "$1"); do
-		start "store$n" exec_in_group "${groups[n - 1]}" "$shoal" store --pd $host:$port --data-dir "$work/store$n" \
-			--addr $host:$((port + 2 * n)) --status-addr $host:$((port + 2 * n + 1))
+		start "$port-$n" exec_in_group "$cgroups/shoal-$$-$port-$n" "$shoal" store --pd $host:$port \
+			--data-dir "$work/$port-$n" --addr $host:$((port + 2 * n)) --status-addr $host:$((port + 2 * n + 1))
 		stores+=("${started[-1]}")
 	done
 	retry has_three_replicas capped || fail "$(tail "$work"/*.log)"
@@ -109,14 +111,22 @@ row() {
 }
 
 part_stores() {
-	local count first=
-	heading transfers
-	for count in ${COUNTS:-3 9}; do
+	local count first turn pids=() counts=${COUNTS:-3 9}
+	for count in $counts; do
 		start_divided "$count" 36
 		run=10 transfers >/dev/null
-		row "$count stores" transfers
-		stop_capped
+		pd[$count]=${pd[capped]} pids[count]=${stores[*]}
 	done
+	heading transfers
+	for turn in 1 2 3 4 5; do
+		first=
+		for count in $counts; do
+			pd[capped]=${pd[$count]}
+			read -ra stores <<<"${pids[count]}"
+			row "turn $turn, $count stores" transfers
+		done
+	done
+	stop_capped
 }
 
 part_balance() {
@@ -135,7 +145,7 @@ part_balance() {
 
 # The regions exceed 1 MiB, so the stores' limits apply. The figures omit the elections after the kill.
 part_repair() {
-	local lost before during replicas began rate
+	local lost before without during replicas began rate
 	rate=$(jq -n "$cores * 312.5 | round")
 	local flags=(--value-size 1024 --rate "$rate" --clients 64 --warmup 1s)
 	start_divided 6 48 --value-size 1024
@@ -145,8 +155,10 @@ part_repair() {
 	lost=$(store_at capped "127.0.0.1:$((2379 + offset + 2))")
 	{ kill -KILL "${stores[0]}"; wait "${stores[0]}" || true; } 2>/dev/null
 	retry holds "store/$lost" '.store.state_name != "Up"'
+	without=$(figure p99_us "${flags[@]}" --duration "${run}s")
 	replicas=$(api "store/$lost" | jq .status.region_count) began=$SECONDS
 	printf '\np99 of %d transfers a second on six stores: %d ms\n' "$rate" $((before / 1000))
+	printf 'on five stores, before the repair: %d ms\n' $((without / 1000))
 	ctl capped config set max-store-down-time 10s >/dev/null
 	while holds "store/$lost" '.status.region_count > 0'; do
 		((SECONDS - began < 600)) || fail "$(ctl capped explain balance)"
