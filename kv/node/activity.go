@@ -21,7 +21,7 @@ func (n *Node) describeWithActivity() registration.Store {
 		self.LacksMemory = n.memory.persistsAt(time.Now())
 		self.Stuck = n.prober.stuckFor() > 0
 		self.ExpiredLockOwner = n.server.ExpiredLockOwner()
-		self.LongWaits = registration.HasLongWaits(a.Contended)
+		self.Load.LongWaits = registration.HasLongWaits(a.Contended)
 	}
 	return self
 }

@@ -53,25 +53,33 @@ func (s *Store) newWatchdog(worker string) *watchdog {
 // watched returns w as a worker that updates its watchdog at each step.
 func (s *Store) watched(at *watchdog, w worker) worker { return &watchedWorker{w, at, s.opts.Clock} }
 
+// batchHints decide how long writes wait for a batch. SetShortOfCPU, NoteWave and SetCores set them, and the
+// next tick takes them to the raft workers.
+type batchHints struct {
+	shortOfCPU, waves atomic.Bool
+	slowdown          atomic.Int64
+}
+
 // tick returns the mail for raft workers at each tick interval.
 func (s *Store) tick() machine.Tick {
 	return machine.Tick{
 		Writing: s.writing.at(), Applying: s.applying.at(), Stuck: s.stuck.Load(),
-		ShortOfCPU: s.shortOfCPU.Load(), Waves: s.waves.Swap(false), Slowdown: int(s.slowdown.Load()),
+		ShortOfCPU: s.hints.shortOfCPU.Load(), Waves: s.hints.waves.Swap(false),
+		Slowdown: int(s.hints.slowdown.Load()),
 	}
 }
 
 // SetShortOfCPU reports whether CPU time limits the store. Meanwhile its writes wait a little longer, so that
 // more of them share a sync.
-func (s *Store) SetShortOfCPU(short bool) { s.shortOfCPU.Store(short) }
+func (s *Store) SetShortOfCPU(short bool) { s.hints.shortOfCPU.Store(short) }
 
 // SetCores reports how many cores the store may use. With half a core or less, its writes may wait longer
 // for a shared sync.
-func (s *Store) SetCores(cores float64) { s.slowdown.Store(int64(1 / cores)) }
+func (s *Store) SetCores(cores float64) { s.hints.slowdown.Store(int64(1 / cores)) }
 
 // NoteWave reports that a client sends its writes in waves. Meanwhile the store waits for no further writes
 // before it proposes those that it has.
-func (s *Store) NoteWave() { s.waves.Store(true) }
+func (s *Store) NoteWave() { s.hints.waves.Store(true) }
 
 // SetStuck reports whether the store's server answers no request. Meanwhile the store lets other stores lead
 // its regions, as it does when its apply worker hangs.

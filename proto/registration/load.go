@@ -16,6 +16,8 @@ type Load struct {
 	// last stall.
 	Stalls     int           `json:"stalls,omitempty"`
 	SinceStall time.Duration `json:"since_stall,omitempty"`
+	// LongWaits is true if transactions have waited long for one key since the previous heartbeat.
+	LongWaits bool `json:"long_waits,omitempty"`
 }
 
 const (

@@ -58,8 +58,6 @@ type Store struct {
 	Encryption *Encryption `json:"encryption,omitempty"`
 	// ExpiredLockOwner is the start timestamp of a transaction whose expired lock keeps blocking others, or 0.
 	ExpiredLockOwner uint64 `json:"expired_lock_owner,omitempty"`
-	// LongWaits is true if transactions have waited long for one key since the previous heartbeat.
-	LongWaits bool `json:"long_waits,omitempty"`
 	// TTL is true if the store keeps raw values with their expiry.
 	TTL bool `json:"ttl,omitempty"`
 	// Claims is the kind of data that the store is about to serve, in a registration. It becomes the cluster's

@@ -67,7 +67,7 @@ func (t *Term) takeSelf(id uint64, self registration.Store) {
 func selfOp(id uint64, self registration.Store) Op {
 	self.Differences, self.Feeds, self.Members, self.Refusals = nil, nil, nil, nil // each heartbeat has them
 	self.Grants, self.Safeguards, self.Archived, self.Purged = "", nil, nil, nil
-	self.LacksMemory, self.Stuck, self.LongWaits = false, false, false
+	self.LacksMemory, self.Stuck = false, false
 	self.FullIn, self.Load = "", registration.Load{} // they have users' keys
 	return Op{selfKey(id), []byte(registration.Encode(self))}
 }

@@ -23,7 +23,7 @@ func (e *examination) expiredLocks(stores []*cluster.Store, now time.Time) {
 // longWaits adds one finding if transactions wait long for a key. It omits the key, because not all who may
 // read the health may see users' keys.
 func (e *examination) longWaits(stores []*cluster.Store, now time.Time) {
-	if slices.ContainsFunc(stores, func(s *cluster.Store) bool { return s.Self.LongWaits && !s.Silent(now) }) {
+	if slices.ContainsFunc(stores, func(s *cluster.Store) bool { return s.Self.Load.LongWaits && !s.Silent(now) }) {
 		e.find(api.Waits, time.Time{}, "shoal ctl txn contention",
 			"find the key with `shoal ctl txn contention`, and shorten the transactions that write it",
 			"transactions wait for more than a second at a hot key")

@@ -25,7 +25,7 @@ func TestHealthOfAHotKey(t *testing.T) {
 	c := threeStores()
 	after := func(waits uint64, each time.Duration) api.Health {
 		self := c.Term.Cluster.Store(2).Self
-		self.LongWaits = registration.HasLongWaits([]registration.ContendedKey{
+		self.Load.LongWaits = registration.HasLongWaits([]registration.ContendedKey{
 			{Waits: waits, Waited: time.Duration(waits) * each},
 		})
 		c.Term.Cluster.DescribeStore(2, self)
