@@ -9,6 +9,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/spf13/cobra"
 
+	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -35,7 +36,11 @@ func (i *imports) rehearse(ctx context.Context, cmd *cobra.Command, b *batcher) 
 	}
 	asking, cancel := context.WithTimeout(ctx, min(i.timeout, dryRunTimeout))
 	defer cancel()
-	_ = i.learnFeatures(asking, &b.limits) // targetSpace has warned if no scheduler answers
+	if b.limits.txn { // targetSpace has warned if no scheduler answers
+		if err := i.checkEmptyValues(asking); stderrors.Is(err, kvclient.ErrEmptyValue) {
+			b.limits.checkEmpty = func() error { return err }
+		}
+	}
 	if i.ingest {
 		return checkSorted(ctx, b)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync"
 	"sync/atomic"
 
 	"github.com/pingcap/errors"
@@ -133,9 +134,7 @@ func (i *imports) run(cmd *cobra.Command, name string) error {
 	} else {
 		err = i.withKV(ctx, func(data records) error {
 			b.limits.txn, b.put = i.connection.txn != nil, data.putAll
-			if err := i.learnFeatures(ctx, &b.limits); err != nil {
-				return err
-			}
+			b.limits.checkEmpty = sync.OnceValue(func() error { return i.checkEmptyValues(ctx) })
 			if i.ingest {
 				return i.load(ctx, &b, cmd.Flags().Changed("timeout"), p.waiting)
 			}
@@ -163,15 +162,17 @@ func (i *imports) run(cmd *cobra.Command, name string) error {
 	return nil
 }
 
-// learnFeatures adds the limits of a cluster whose upgrade is not finished. A commit checks them too, but its
-// error names no row, and --ingest has no commits.
-func (i *imports) learnFeatures(ctx context.Context, l *rowLimits) error {
+// checkEmptyValues returns kvclient.ErrEmptyValue if the cluster's upgrade is not finished. A commit checks
+// that too, but its error names no row, and --ingest has no commits.
+func (i *imports) checkEmptyValues(ctx context.Context) error {
 	pd, err := i.api()
-	if err != nil || !l.txn {
+	if err != nil {
 		return err
 	}
 	levels, err := pd.Cluster(ctx)
-	l.noEmptyValues = err == nil && !feature.EmptyValues.On(levels)
+	if err == nil && !feature.EmptyValues.On(levels) {
+		return kvclient.ErrEmptyValue
+	}
 	return err
 }
 
@@ -239,8 +240,8 @@ type rowLimits struct {
 	txn      bool
 	// besideKeyspaces is set if the keys belong to no keyspace, in a cluster that has keyspaces.
 	besideKeyspaces bool
-	// noEmptyValues is set if the cluster lacks feature.EmptyValues.
-	noEmptyValues bool
+	// checkEmpty returns an error if a transaction may not write an empty value. It may be nil.
+	checkEmpty func() error
 }
 
 func defaultRowLimits() rowLimits {
@@ -253,13 +254,16 @@ func defaultRowLimits() rowLimits {
 func (l rowLimits) fileRow() int { return 6*int(l.row) + 64<<10 }
 
 func (l rowLimits) check(r rowfile.Row) error {
+	if l.txn && l.checkEmpty != nil && len(r.Value) == 0 {
+		if err := l.checkEmpty(); err != nil {
+			return err
+		}
+	}
 	n, row := size(len(r.Key)), size(entry.OpSize(len(r.Key), len(r.Value)))
 	_, reserved := keyspace.ModeOf(r.Key)
 	switch {
 	case n == 0:
 		return errors.New("the key is empty, perhaps by mistake; only client libraries write one")
-	case l.txn && l.noEmptyValues && len(r.Value) == 0:
-		return kvclient.ErrEmptyValue
 	case l.besideKeyspaces && reserved:
 		return errors.New("keys that begin with r or x belong to keyspaces: name one with --keyspace")
 	case n > l.key:

@@ -77,11 +77,14 @@ type Loader struct {
 	progress sync.Mutex
 }
 
+// minOpenTimeout is the time that Open gives the schedulers, however short Options.RetryTimeout is.
+const minOpenTimeout = 10 * time.Second
+
 // Open prepares loads into a cluster, which must stay open while they run.
 func Open(ctx context.Context, c *client.Cluster, opts Options) (_ *Loader, err error) {
 	opts.RetryTimeout = cmp.Or(opts.RetryTimeout, 2*time.Minute)
 	l := &Loader{opts: opts, cluster: c, partSize: partBytes}
-	ctx, cancel := context.WithTimeout(ctx, opts.RetryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, max(opts.RetryTimeout, minOpenTimeout))
 	defer cancel()
 	if err := c.Check(ctx); err != nil {
 		return nil, err
