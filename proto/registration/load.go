@@ -2,7 +2,8 @@ package registration
 
 import "time"
 
-// Load is what the scheduler needs to know about a store to spread the work. It is never saved.
+// Load is what the scheduler needs to know about a store to spread the work, and to report a hot key. It is
+// never saved.
 type Load struct {
 	// Cores is the CPU time that the store may use; 0 until it has measured Spare.
 	Cores float64 `json:"cores,omitempty"`
