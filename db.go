@@ -225,7 +225,7 @@ func (db *DB) observe(ctx context.Context, number int) func(error) {
 // awaitRetry waits before the next attempt of a transaction, and reports whether ctx is still alive.
 func awaitRetry(ctx context.Context, held *updateTurn, err error, pauses *wait.Backoff) bool {
 	key := contendedKey(err)
-	if key == nil || held.isFor(key) { // the rival does not take turns here
+	if key == nil || held.isFor(key) { // the conflicting writer takes no turns in this DB
 		wait.Sleep(ctx, rand.N(pauses.Next()))
 	}
 	if key != nil {

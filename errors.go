@@ -33,7 +33,7 @@ var (
 	ErrTooLarge = errors.New("shoal: too large")
 	// ErrTooOld means that the history of a timestamp is gone, because of gc or a restore.
 	ErrTooOld = errors.New("shoal: the timestamp is too old")
-	// ErrNotInteger means that a counter is no decimal int64, or that a sum is none.
+	// ErrNotInteger means that a counter's value is not a decimal int64, or that a sum exceeds 64 bits.
 	ErrNotInteger = errors.New("shoal: the value is no integer of 64 bits")
 	// ErrInvalid means that the call can never succeed: an argument is wrong, the keyspace does not exist, or
 	// the DB is closed.

@@ -81,8 +81,9 @@ func (l *Lease) lockError(ctx context.Context, err error) error {
 	return errorf(ErrLocked, "another holder has the lock")
 }
 
-// lockTurns are the turns of a lock's holder. That of the DB orders the goroutines. That of the lease keeps
-// them apart although one of them has passed the DB's line: the cluster cannot tell them from each other.
+// lockTurns are the two turns that the holder of a lock has. ofDB orders the goroutines of the DB. ofLease
+// excludes the other goroutines with the same lease, even one that has bypassed the DB's line (regain),
+// because the cluster cannot distinguish goroutines that share a lease.
 type lockTurns struct{ ofDB, ofLease *waitline.Place[string] }
 
 func (t *lockTurns) release() {
@@ -122,9 +123,9 @@ func (k *Lock) acquire(ctx context.Context, held *lockTurns, waits bool) error {
 	return db.kv.NewLockWaiter(k.key).Acquire(ctx, func(how kvclient.Locking) error { return k.write(ctx, how) })
 }
 
-// regain tries a key that the lease may hold after a failed call, without the DB's turn. A goroutine with
-// another lease may have that turn and wait for the key, so that the two would wait for each other forever.
-// regain returns kvclient.ErrTaken if the caller must wait in line.
+// regain tries to lock a key that the lease may hold after a failed call, without the DB's turn. A goroutine
+// with another lease may have that turn and wait for the key, so that the two would wait for each other
+// forever. regain returns kvclient.ErrTaken if the caller must wait in line.
 func (k *Lock) regain(ctx context.Context) error {
 	if !k.isDoubtful() { // another goroutine has had the lease's turn meanwhile
 		return kvclient.ErrTaken
@@ -204,7 +205,7 @@ func (k *Lock) Unlock(ctx context.Context) error {
 	k.end()
 	defer k.release()
 	err := k.delete(ctx)
-	if err == nil || errors.Is(err, ErrLockLost) { // the doubt of another call remains
+	if err == nil || errors.Is(err, ErrLockLost) { // an entry of another call stays in doubtful
 		k.lease.doubtful.CompareAndDelete(string(k.key), k)
 	} else {
 		k.lease.doubtful.LoadOrStore(string(k.key), k)

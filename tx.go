@@ -27,7 +27,7 @@ type Tx struct {
 	db  *DB
 	ctx context.Context
 	txn *keyclient.Txn
-	// turn is nil in a View, and in the result of Snapshot, which sets peeks.
+	// turn is nil in a View, and in the result of Snapshot. peeks is set only in the result of Snapshot.
 	turn     *updateTurn
 	peeks    bool
 	attempt  int

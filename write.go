@@ -106,7 +106,7 @@ func (tx *Tx) Add(key []byte, n int64) error {
 }
 
 // Max is like [Tx.Add], but keeps the greater of the value and n. An absent key gets n. A transaction that
-// applies two different ones of Add, Max and Min to a key reads that key.
+// mixes Add, Max and Min on one key reads that key.
 func (tx *Tx) Max(key []byte, n int64) error {
 	return tx.write(keyclient.Write{Op: atomicpb.Max, Key: bytes.Clone(key), By: n})
 }

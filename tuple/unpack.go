@@ -25,7 +25,8 @@ func Unpack(key []byte) ([]any, error) {
 	return elements, nil
 }
 
-// decoder reads zeros after its first fault, which end each string and nested tuple.
+// decoder reads the elements of a key. After its first fault it reads only zeros, which end each open string
+// and nested tuple.
 type decoder struct {
 	rest  []byte
 	fault string
@@ -51,7 +52,8 @@ func (d *decoder) take(n byte) []byte {
 	return b
 }
 
-// skipEscape follows a zero, and reports whether that is content instead of an end.
+// skipEscape is called after a zero byte. It skips the escape that may follow, and reports whether there was
+// one: the zero is then content, and not the end of a string or a nested tuple.
 func (d *decoder) skipEscape() (found bool) {
 	d.rest, found = bytes.CutPrefix(d.rest, []byte{escape})
 	return found

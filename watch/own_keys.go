@@ -31,7 +31,7 @@ func (o *ownKeys) omits(key []byte) bool {
 	return prefixed && o.keyspaces.Load()
 }
 
-// nextOwn is Next without what belongs to keyspaces.
+// nextOwn is Next, but omits the changes and gaps that belong to keyspaces.
 func (w *Watcher) nextOwn(ctx context.Context) (Batch, error) {
 	o := &w.own
 	if o.unchecked == nil {

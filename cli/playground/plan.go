@@ -129,8 +129,8 @@ func addresses(specs []*spec) string {
 }
 
 // requireSameGroup refuses existing data that does not fit the requested cluster. Schedulers in a group of
-// another size would form a new cluster, to which the stores' data does not belong. And schedulers still
-// remember stores whose data was in memory and is gone.
+// another size would form a new cluster, to which the stores' data does not belong. It also refuses existing
+// data with the engine mem: the schedulers would still list stores whose data was in memory and is gone.
 func (o *Options) requireSameGroup(dir, engine string) error {
 	found, err := filepath.Glob(filepath.Join(dir, "scheduler*", "member"))
 	if err != nil || len(found) == 0 {

@@ -332,8 +332,8 @@ func (p *playground) printTable() {
 }
 
 // printStoreIDs prints the ID of each store. A process gets its name before the scheduler allocates the ID,
-// so a user who kills store-1 would otherwise look for the wrong store. The names are no words of their own
-// here, because scripts find a store's row of the table by that word.
+// so a user who kills store-1 would otherwise look for the wrong store. The line has the form name=ID,
+// because scripts find a store's row of the table by searching for the name as a separate word.
 func (p *playground) printStoreIDs(ctx context.Context) {
 	all := p.describe()
 	ids, _ := all.storeIDs(ctx) // without an answer, the line is omitted

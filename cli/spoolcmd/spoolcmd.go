@@ -188,7 +188,8 @@ func connect(ctx context.Context, c *client.Cluster, keyspace string) (*txnkv.Cl
 	if err := c.Follow(ctx, keyspace); err != nil {
 		return nil, err
 	}
-	// A scheduler of an earlier release shows the kind of data only to an admin. The first write then finds out.
+	// A scheduler of an earlier release shows the kind of data only to an admin. In that case a cluster of raw
+	// keys is detected only at the first write.
 	cluster, err := c.API().Cluster(ctx)
 	var refused *pdapi.Error
 	if err != nil && (!stderrors.As(err, &refused) || refused.Code != http.StatusForbidden) {

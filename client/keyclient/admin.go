@@ -79,8 +79,8 @@ func (c *Client) Unlock(ctx context.Context, key []byte, start uint64) error {
 	return call.keyFailure(call.Response.(*kvrpcpb.CheckTxnStatusResponse).Error)
 }
 
-// Advance performs a sweep until it has made progress or ended. After a failure, the sweep begins its page
-// again: the keys of the failed request may no longer be in one region.
+// Advance sends the requests of a sweep until the sweep has made progress or ended. After a failure, the
+// sweep begins its page again: the keys of the failed request may no longer be in one region.
 func (c *Client) Advance(ctx context.Context, s *gc.Sweep) error {
 	o := c.begin(ctx)
 	for done := s.Done(); s.Next() != nil && s.Done() == done; {

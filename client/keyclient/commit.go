@@ -53,15 +53,16 @@ type committer struct {
 	began time.Duration
 	// lockReads is set if a store cannot validate, so that the keys that were read must be locked instead.
 	lockReads bool
-	// above is 0 unless the transaction has locks in other regions. Then it is an issued timestamp, and a
-	// commit above this timestamp is above the readers that have missed these locks.
+	// above is 0 unless the transaction has locks in other regions. Then a commit above this timestamp is also
+	// above the versions of all readers that have missed these locks. It does not exceed the timestamps that the
+	// scheduler has issued.
 	above uint64
 	// bound is the greatest bound that a prewrite has returned (atomicpb.WithBound). unbounded is set if one has
 	// returned none.
 	bound     uint64
 	unbounded bool
-	// parallel is set if the prewrites decide (parallel.go). mayStillLock is set if a prewrite without a clear
-	// answer may have locked its keys, or may do so later.
+	// parallel is set if the prewrites alone decide the outcome (parallel.go). mayStillLock is set if a prewrite
+	// without a clear answer may have locked its keys, or may do so later.
 	parallel, mayStillLock bool
 	// settled is set once the outcome is that of the primary key.
 	settled bool
@@ -304,8 +305,9 @@ func (x *committer) settle(why error) (commitTS uint64, err error) {
 	return commitTS, nil
 }
 
-// settleLost is settle for the last request of an operation. If the time has run out during the repetition of
-// a request that stores have refused, such as in a throttled keyspace, that refusal is the reason.
+// settleLost is settle for the last request of an operation. If the time has run out while the operation was
+// repeating a request that stores refused, for example in a throttled keyspace, settleLost reports that
+// refusal as the reason of a rollback.
 func (x *committer) settleLost(o *operation) (uint64, error) {
 	if x.ctx.Err() != nil && errcode.Of(o.why) != errcode.Unavailable {
 		return x.settleRefusal(o.timeout())
@@ -334,9 +336,9 @@ func (x *committer) cleanUp(ctx context.Context) (commitTS uint64, err error) {
 	return resp.CommitVersion, call.keyFailure(resp.Error)
 }
 
-// checkKept returns an error if gc may have deleted the transaction's commit record, so that Cleanup has
-// taken a commit for a rollback. Stores reject every read at the transaction's start before they delete that
-// record.
+// checkKept returns an error if gc may have deleted the transaction's commit record, because Cleanup would
+// then report a committed transaction as rolled back. Stores reject every read at the transaction's start
+// before they delete that record.
 func (x *committer) checkKept(ctx context.Context) error {
 	o := x.begin(ctx)
 	o.option = atomicpb.OnlyVersion

@@ -11,9 +11,9 @@ import (
 // Other clients roll a transaction back once the TTL of its primary lock has ended. No fixed TTL suits every
 // commit: 8 MiB take twenty seconds on a link of 3 Mbit/s. So a commit extends its TTL while it works.
 //
-// It does not do so while it pauses, for another transaction's lock or for a region that refuses requests.
-// Its locks would otherwise block healthy keys for as long as that lasts, and a pessimistic transaction of
-// TiKV's clients that waits for one of them could form a cycle that nothing ends.
+// A commit sends no heartbeats while it waits for another transaction's lock, or for a region that refuses
+// requests. Its locks would otherwise block healthy keys for as long as that lasts, and a pessimistic
+// transaction of TiKV's clients that waits for one of them could form a cycle that nothing ends.
 
 const (
 	// A lock lives for baseTTL after its last heartbeat, and longer for each MiB that is written and each row
@@ -36,9 +36,9 @@ func (x *committer) ttl(size int) uint64 {
 	return uint64(ttl.Milliseconds())
 }
 
-// slowPrewrite is the slowest of the recent first prewrites of commits. No heartbeat can help such a request:
-// its locks do not exist while it travels, and may have expired when they arrive. So the transactions that
-// begin again add its time to their TTL.
+// slowPrewrite is the longest time that the first prewrite of a commit has recently taken. No heartbeat can
+// help such a request: its locks do not exist while it travels, and may have expired when they arrive. So the
+// transactions that begin again add its time to their TTL.
 type slowPrewrite struct{ took, until time.Duration }
 
 // noteFirstPrewrite records the time from a request to its answer, if that was long. Earlier requests that a

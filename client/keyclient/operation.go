@@ -38,7 +38,8 @@ type operation struct {
 	// the last failure.
 	failures int
 	why      error
-	// redirected is set if that failure has only named the leader. The leader's silence then explains more.
+	// redirected is set if the last failure was only a redirect to the leader. If the leader then does not
+	// answer, that replaces why, because it explains more.
 	redirected bool
 }
 
@@ -212,8 +213,9 @@ func (o *operation) tryNextPeer(r *route, store uint64) {
 	o.doubtAfterRound(r)
 }
 
-// doubtAfterRound asks the scheduler again once each peer has had its chance. The scheduler's answer replaces
-// the leader that a store has named, and may be outdated. If each failure led there, no hint would count.
+// doubtAfterRound marks a route as doubted once every peer could have been tried, so that the scheduler is
+// asked again. It does not do so after each failure: the scheduler's answer may be outdated, and would always
+// replace the leader that a store has just named.
 func (o *operation) doubtAfterRound(r *route) {
 	if n := len(r.contexts); o.failures%(n+1) == n {
 		r.doubted.Store(true)

@@ -3,7 +3,7 @@ package keyclient
 import "github.com/shoal-kv/shoal/proto/atomicpb"
 
 // sharedBytes is the size up to which the rows of a page share their memory. A program that keeps one value
-// keeps all of these. Keys have separate memory, because programs often keep only those.
+// therefore keeps this much memory alive. Keys have separate memory, because programs often keep only those.
 const sharedBytes = 8 << 10
 
 // chunk is the unused part of the memory that rows share.

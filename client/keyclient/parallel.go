@@ -24,12 +24,12 @@ import (
 // The primary lock of a parallel commit lists at most so many keys and bytes.
 const maxParallelKeys, maxParallelKeyBytes = 16, 4 << 10
 
-// mayCommitInParallel reports whether the prewrites alone can decide a transaction. It is asked only if the
-// transaction is small, and has no reads to validate outside the primary key's region.
+// mayCommitInParallel reports whether the prewrites alone can decide a transaction. The caller calls it only
+// if the transaction is small, and has no reads to validate outside the primary key's region.
 //
-// A prewrite fails at every newer record, while an atomic command adds to a key or overwrites it. It also
-// locks the primary region for one more replicated write. So additions never commit in parallel, and neither
-// does a transaction that has had a conflict.
+// A prewrite fails at every newer record, whereas an atomic command can add to such a key or overwrite it. A
+// parallel commit also keeps the keys of the primary region locked for one more replicated write. So
+// additions never commit in parallel, and neither does a transaction that has had a conflict.
 func (x *committer) mayCommitInParallel() bool {
 	if !x.upgraded.Load() || x.Repeated || len(x.Keys)+len(x.Ranges) > 0 || len(x.Writes) > maxParallelKeys {
 		return false

@@ -10,14 +10,14 @@ import (
 )
 
 // A long scan requests its next pages while its caller uses the present one. It requests several at once, for
-// consecutive ranges whose boundaries it guesses (stride.go). A store reads them in parallel only as far as
-// its other requests leave it cores (request.Turns).
+// consecutive ranges whose boundaries it guesses (stride.go). A store reads these pages in parallel only on
+// the cores that its other requests do not need (request.Turns).
 
 const (
 	// A caller that reads a page of prefetchRows rows or more probably wants the next page too.
 	prefetchRows = 1024
-	// maxAhead limits the pages that a scan requests for guessed ranges. It may hold one more for the rest of a
-	// range, and the one that its caller uses.
+	// maxAhead limits the pages that a scan requests for guessed ranges. In addition, a scan may hold one page
+	// for the remainder of a range, and the page that its caller is using.
 	maxAhead = 4
 )
 
@@ -25,7 +25,7 @@ const (
 type prefetches struct {
 	// ahead has disjoint ranges, in the order of the scan.
 	ahead []*prefetch
-	// stride is from the last full page, which had fullRows.
+	// stride was measured on the last full page, and fullRows is the number of rows of that page.
 	stride   stride
 	fullRows int
 }
@@ -54,7 +54,8 @@ func (w *walk) bounds(r keyrange.Range) (first, last []byte) {
 	return r.Start, r.End
 }
 
-// unasked returns the range up to the first request in progress. ok is false if there is no such range.
+// unasked returns the part of the remaining range that precedes the first request in progress. ok is false if
+// that part is empty.
 func (w *walk) unasked() (r keyrange.Range, ok bool) {
 	if len(w.ahead) == 0 {
 		return w.rest, true
@@ -118,8 +119,8 @@ func (w *walk) guess(r keyrange.Range) (first, rest keyrange.Range, ok bool) {
 	return r, rest, false
 }
 
-// sample returns keys from the first three quarters of a page. A guess that is too long costs a further
-// request.
+// sample returns keys from the first three quarters of a page. It omits the last quarter, because a guessed
+// range that exceeds one page costs a further request.
 func sample(page *atomicpb.Page) [][]byte {
 	rows := page.Rows()
 	keys := make([][]byte, 1+min(page.Len(), longestStep)*3/4)

@@ -10,9 +10,10 @@ import (
 	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
-// One request to one region needs no timestamp to be strictly serializable (T37). The leader confirms that it
-// has followed the rules for such a read. Without that, or after a lock, the client reads again with a
-// timestamp. It never continues a read of the present with a second request, which would see a later state.
+// A read that is one request to one region needs no timestamp to be strictly serializable (T37). It is called
+// a read of the present. The leader confirms that it has followed the rules for such a read. Without that
+// confirmation, or if the read meets a lock, the client reads again with a timestamp. It never continues a
+// read of the present with a second request, which would see a later state.
 
 const (
 	// presentRows is the greatest number of rows that a scan requests without a timestamp. A longer scan would

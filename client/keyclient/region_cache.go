@@ -51,8 +51,8 @@ func (c *regionCache) endsAt(key []byte) bool {
 	return r != nil && len(r.End) > 0 && bytes.Equal(r.End, key)
 }
 
-// skipKnown returns the end of the adjacent routes that begin with that of a key. It returns the key if that
-// has no route.
+// skipKnown returns the end of the gapless sequence of cached routes that begins with the route of a key. If
+// the key has no route, skipKnown returns the key itself.
 func (c *regionCache) skipKnown(key []byte) []byte {
 	first := c.find(key)
 	if first == nil {

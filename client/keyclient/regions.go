@@ -148,10 +148,10 @@ func (c *Client) learnFirst(ctx context.Context, in keyrange.Range) {
 	c.regions.put(unknown...)
 }
 
-// learnBefore adds regions of a range that a reverse scan enters after it has left a region. The scheduler
-// lists regions only in ascending order, and those at the start of a long range may never be needed. So the
-// list begins at a prefix of the region's boundaries, which its neighbours probably share. If one list does
-// not reach the scan, the next one continues it, until the two meet.
+// learnBefore caches the regions that a reverse scan will enter next. left is the region that the scan has
+// just finished. The scheduler lists regions only in ascending order, and those at the start of a long range
+// may never be needed. So the list begins at a prefix of the region's boundaries, which its neighbours
+// probably share. If one list does not reach the scan, the next one continues it, until the two meet.
 func (c *Client) learnBefore(ctx context.Context, left *route, in keyrange.Range) {
 	common := keyrange.CommonLength(left.Start, left.End)
 	near := in.Intersect(keyrange.Range{Start: left.Start[:max(common-1, 0)]})

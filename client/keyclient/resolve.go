@@ -60,7 +60,8 @@ func (c *Client) resolve(ctx context.Context, locks []*kvrpcpb.LockInfo, version
 	return passed, running, nil
 }
 
-// takeAlike separates the locks for which the status of the first one holds.
+// takeAlike divides locks into those that have the same transaction, primary key and kind (pessimistic or
+// not) as the first lock, and the others. One status request decides for all of the former.
 func takeAlike(locks []*kvrpcpb.LockInfo) (same, others []*kvrpcpb.LockInfo) {
 	first := locks[0]
 	for _, l := range locks {
@@ -128,9 +129,9 @@ func (c *Client) recoverAsync(ctx context.Context, primary *kvrpcpb.LockInfo,
 var errDecided = errors.NewNoStackError("a key without a lock has the outcome")
 
 // checkLocks examines keys of an asynchronous commit, and returns its outcome. The caller knows that all its
-// other keys are locked, and least is the greatest min_commit_ts of those. A key without a lock has the
-// outcome: unless it is committed, its store rolls it back, so that no late prewrite can lock it. If all keys
-// are locked, and one lock is an ordinary one, commitTS means nothing.
+// other keys are locked, and least is the greatest min_commit_ts of those. A key without a lock decides the
+// outcome: either the key is committed, or its store rolls it back, so that no late prewrite can lock it. If
+// all keys are locked, and one lock is an ordinary one, commitTS means nothing.
 func (c *Client) checkLocks(ctx context.Context, start uint64, keys [][]byte, least uint64,
 ) (commitTS uint64, ordinary bool, err error) {
 	o := c.begin(ctx)

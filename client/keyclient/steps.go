@@ -8,7 +8,7 @@ type Steps struct {
 	First         int
 	last, largest int
 	// most limits the steps after one was too large; 0 means no limit. untilTry is the number of steps until
-	// it doubles.
+	// that limit doubles.
 	most, untilTry int
 }
 

@@ -9,9 +9,9 @@ import (
 // stride guesses where the next pages of a long scan begin, so that the scan can request several at once. A
 // store could name such keys only by reading up to them, which is most of the work.
 //
-// Most keys end with a counter or with random digits. So a stride takes them for numbers, whose digits are
+// Most keys end with a counter or with random digits. So a stride treats keys as numbers, whose digits are
 // the bytes in which neighbouring keys differ, and measures the distance between two keys of a page. A wrong
-// guess only makes a page shorter, or leaves a rest for another request.
+// guess only makes a page shorter, or leaves some rows for another request.
 type stride struct {
 	// digits are in ascending order. They are nil if there is no guess.
 	digits []byte

@@ -30,9 +30,9 @@ import (
 //
 // A small transaction without any validation takes a shorter way (parallel.go).
 
-// Readers may push a transaction's commit timestamp so often. Then it begins again, and that attempt cannot
-// be pushed. Otherwise a reader whose clock is ahead would push it forever. A transaction that need not
-// validate again tolerates more pushes, because each costs it little.
+// maxPushes is how often readers may push a transaction's commit timestamp. After that the transaction begins
+// again, and the new attempt cannot be pushed. Otherwise a reader whose clock is ahead would push it forever.
+// A transaction that need not validate again tolerates maxCheapPushes, because a push costs it little.
 const maxPushes, maxCheapPushes = 2, 8
 
 func (x *committer) commitInTwoPhases() (commitTS uint64, err error) {
@@ -70,7 +70,8 @@ func (x *committer) commitInTwoPhases() (commitTS uint64, err error) {
 }
 
 // choosePrimary moves the shortest key of a large transaction to the front. With a primary key of 8 KiB,
-// 100,000 locks would have 800 MiB. The copies of a repeatable commit agree on the least key.
+// 100,000 locks would have 800 MiB. A repeatable commit keeps its least key as the primary key, so that all
+// its copies use the same one.
 func (x *committer) choosePrimary() {
 	if x.Repeatable || x.isSmall() {
 		return

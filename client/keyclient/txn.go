@@ -261,7 +261,7 @@ func (t *Txn) Compute(ctx context.Context, w Write) error {
 	return t.Write(w)
 }
 
-// then returns the one write that has the effect of w and a later one that computes.
+// then combines w with a later Add, Max or Min of its key, and returns one write with the effect of both.
 func (w *buffered) then(next Write) (Write, error) {
 	switch by := next.By; {
 	case w.hides():

@@ -34,7 +34,7 @@ func (c *Client) Apply(ctx context.Context, r *Request) (Result, error) {
 		c.onRetry()
 	}
 	var contended [][]byte
-	// A caller that joins the line for a lock only reads its key, and must not delay the handover.
+	// A Yield attempt only reads the key of its lock. It takes no turn, or it would delay the next holder.
 	if r.Writes() && r.Locking != Yield && (!c.Raw() || len(r.reads()) > 0) {
 		contended = r.Keys()
 	}

@@ -107,7 +107,9 @@ func Open(ctx context.Context, cluster *client.Cluster, o Options) (_ *Client, e
 	return c, nil
 }
 
-// askSafePoint counts a restore too. A read before it would find nothing, and no store would refuse it.
+// askSafePoint returns the oldest readable timestamp: gc's safe point or, if that is later, the end of a
+// restore or the creation of the keyspace. A read at an earlier timestamp would find nothing, and no store
+// would refuse it.
 func (c *Client) askSafePoint(ctx context.Context, o Options) (uint64, error) {
 	if o.KnowsSafePoint {
 		return 0, nil

@@ -24,7 +24,7 @@ const (
 	Try
 	LastTry
 	// Once is LastTry for a conditional put that may not be meant as a lock. It counts as a repetition only if
-	// the key also has its value.
+	// the key is bound to the put's lease and already has the put's value.
 	Once
 )
 
@@ -76,7 +76,8 @@ func (r *Request) countWrites(key []byte) (n int) {
 	return n
 }
 
-// errLongExpiringKey holds whatever limit the stores have, because the rows of leases contain their keys.
+// errLongExpiringKey applies even if the stores accept longer keys, because the rows of leases and TTLs
+// contain the user's key.
 var errLongExpiringKey = errcode.Errorf(errcode.TooLarge, "a key with a lease or a TTL has at most %d bytes", MaxKey)
 
 // leaseIDs returns the leases that the request names, in order.
@@ -163,8 +164,9 @@ func (l *leasing) adds() map[string]*lease.Put {
 	return adds
 }
 
-// keepDeadlines lets each add with a TTL keep the deadline of its row. If that has passed, it makes the row
-// absent. Otherwise a stream of adds could make each of the sweeper's deletions fail, and count on forever.
+// keepDeadlines lets each add with a TTL keep the deadline of its row. If that deadline has passed, the add
+// treats the row as absent. Otherwise a stream of adds could make each of the sweeper's deletions fail, and
+// the counter would never expire.
 func (l *leasing) keepDeadlines(ctx context.Context, own []Row) error {
 	adds := l.adds()
 	for i, row := range own {

@@ -121,7 +121,7 @@ const checkLockEvery = 250 * time.Millisecond
 // because they succeed also after somebody has deleted the key.
 func (c *Client) AwaitLockLoss(ctx context.Context, key []byte, token uint64) (lost bool) {
 	for !lost && wait.Sleep(ctx, checkLockEvery) {
-		lost, _ = c.IsLockLost(ctx, key, token) // in an outage, the renewals decide
+		lost, _ = c.IsLockLost(ctx, key, token) // during an outage, the lease's renewals detect the loss
 	}
 	return lost
 }

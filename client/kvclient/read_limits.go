@@ -35,8 +35,8 @@ func kindOf(req keyclient.Request) readKind {
 
 // valuesAtOnce limits the reads of each kind that wait for one region, because the size of an answer is
 // unknown until it has arrived. When a value of 8 MiB changes, its 10,000 long polls would otherwise ask for
-// 80 GiB at once. Scans and batches count as if they were in their first step. Half as many again may wait
-// for all regions of a store, so a region that hangs leaves room for the others.
+// 80 GiB at once. Scans and batches count as if they were in their first step. The limit for all regions of a
+// store together is 1.5 times this number, so a region that hangs leaves room for the others.
 const valuesAtOnce = 32
 
 // readLine names the reads that share a limit. A store that hangs must not delay the reads at other stores,

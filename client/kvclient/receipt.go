@@ -135,7 +135,7 @@ func (c *Client) replay(ctx context.Context, start uint64, r *Request, found Row
 	commitTS := leaseRows(found)[0].Version
 	restored, err := lease.Begin(c.leases, start).Restored(ctx, saved.Start, commitTS)
 	switch {
-	case err != nil && errcode.Of(err) != errcode.Unsupported: // an unfinished upgrade has no fencing tokens
+	case err != nil && errcode.Of(err) != errcode.Unsupported: // no fencing tokens exist before the upgrade
 		return Result{}, err
 	case restored && len(r.leaseIDs()) > 0:
 		return Result{}, lease.ErrRestored

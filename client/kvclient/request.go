@@ -211,8 +211,9 @@ func (r *Request) Validate(raw bool) error {
 // longestKey is the greatest value of the stores' setting storage.max-key-size.
 const longestKey = 32 << 10
 
-// CheckKey returns an error for a key that no request can name. The stores judge shorter keys, because their
-// limit is a setting. With a lower limit here, a scan could return a key that no get can read.
+// CheckKey returns an error for a key that no request can name. Keys up to longestKey are left for the stores
+// to check, because their limit is a setting. With a lower limit here, a scan could return a key that no get
+// can read.
 func CheckKey(key []byte) error {
 	if len(key) > longestKey {
 		return errcode.Errorf(errcode.TooLarge, "a key has %d bytes, and the limit is %d, or up to %d with the stores' storage.max-key-size",

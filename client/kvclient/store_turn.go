@@ -9,9 +9,9 @@ import (
 	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
-// StoreTurn is a transaction's turn at the leader of a key that it reads and writes. The turns within one
-// client do not protect it from other programs, whose blind writes of a hot key would make each of its
-// attempts fail.
+// StoreTurn is a transaction's turn at the leader of a key that it reads and writes. Turns within one client
+// are not enough: blind writes of a hot key by other programs would still make each attempt of the
+// transaction fail.
 type StoreTurn struct {
 	client *Client
 	// request has a Key while the transaction has the turn. Its Ticket stays for all attempts.
@@ -24,8 +24,8 @@ func (c *Client) NewStoreTurn() StoreTurn { return StoreTurn{client: c} }
 // Key returns the key at which the transaction has the turn, or nil.
 func (t *StoreTurn) Key() []byte { return t.request.Key }
 
-// Take reports whether the store has given the turn. The turn only advises, and the next attempt reports an
-// error that lasts.
+// Take waits for the turn at a key, and reports whether the store has granted it. Take drops errors: the turn
+// is only advisory, and the transaction's next attempt reports any error that persists.
 func (t *StoreTurn) Take(ctx context.Context, key []byte) bool {
 	ticket := cmp.Or(t.request.Ticket, t.client.newTicket())
 	t.request = atomicpb.QueueRequest{Key: bytes.Clone(key), Ticket: ticket, Action: atomicpb.Wait, ForUpdate: true}

@@ -178,7 +178,7 @@ func (t *Txn) Remove(ctx context.Context, id ID) error {
 func (t *Txn) remove(ctx context.Context, ids ...ID) (done int, err error) {
 	var keys [][]byte
 	for _, id := range ids {
-		keys = append(keys, RowKey(id), CountKey(id)) // the count also lets commitDeletions notice a new key
+		keys = append(keys, RowKey(id), CountKey(id)) // through the count, commitDeletions also notices a new key
 	}
 	rows, err := t.get(ctx, keys...)
 	if err != nil {

@@ -43,9 +43,11 @@ type Sweeper struct {
 	cursor []byte
 	// batch is the number of entries of the next step.
 	batch int
-	// rewound and restarted are the times at which the cursor last went back.
+	// rewound is the time at which the cursor last went back, and restarted the time at which it last went back
+	// to the beginning of the index (moveCursor).
 	rewound, restarted uint64
-	// skipped is the first entry since then that has failed and has found no room among the retries, or nil.
+	// skipped is the key of the first entry that has failed since the cursor last went back, and that did not
+	// fit into retries; nil if there is none. The next rewind goes back at least to this entry.
 	skipped []byte
 	retries retries
 	// latest is the timestamp of the last step.
@@ -172,13 +174,15 @@ func (s *Sweeper) present(ts uint64) uint64 {
 	return pastAt(ts, s.wall(), s.CaughtUp)
 }
 
-// pastAt returns the time that has passed by a timestamp and a clock together.
+// pastAt returns the time up to which deadlines have passed, given a timestamp and a wall clock. It is the
+// earlier of the two, but never before certainlyPast.
 func pastAt(ts uint64, wall time.Time, caughtUp uint64) uint64 {
 	return min(ts, max(timestamp.Compose(wall.UnixMilli(), 0), certainlyPast(ts, caughtUp)))
 }
 
-// certainlyPast returns the time that has passed at a timestamp, whatever the scheduler's clock shows. A
-// recovery of the schedulers skips more than maxAhead, and real time makes up for that until caughtUp.
+// certainlyPast returns a time that has certainly passed when ts is issued, whatever the scheduler's clock
+// shows. Timestamps are usually at most maxAhead ahead of real time. A recovery of the schedulers skips more,
+// and real time has caught up with that at the timestamp caughtUp.
 func certainlyPast(ts, caughtUp uint64) uint64 {
 	return ts - timestamp.Span(maxAhead+timestamp.Elapsed(ts, caughtUp))
 }

@@ -68,8 +68,8 @@ func (r Range) Overlaps(o Range) bool { return r.Contains(o.Start) || o.Contains
 // Empty reports whether the range contains no key.
 func (r Range) Empty() bool { return len(r.End) > 0 && bytes.Compare(r.Start, r.End) >= 0 }
 
-// Skip returns the range without the part with which a scan of it begins. ended is set if nothing remains.
-// The rest alone could not show that, because an empty End means no end.
+// Skip returns what remains of the range after a scan has read first, the part with which it begins. ended is
+// set if nothing remains. rest alone could not show that, because an empty End means no end.
 func (r Range) Skip(first Range, reverse bool) (rest Range, ended bool) {
 	if reverse {
 		return Range{r.Start, first.Start}, bytes.Equal(first.Start, r.Start)
