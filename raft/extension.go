@@ -30,8 +30,9 @@ func (rn *RawNode) AdvanceHeartbeat(ticks int) {
 // LeaseQuorum returns the number of other voters that must hold their votes for this leader's lease, and
 // reports whether the sender of a response counts among them. The answer is valid until LeaseEnd returns 0.
 //
-// No voter counts in a joint configuration. Nor does the response to a heartbeat that lacks a cancelled
-// transfer, even if the voter has answered a later one: it may have restarted between the two.
+// No voter counts in a joint configuration. A response does not count either if its heartbeat was sent before
+// the leader cancelled a transfer. That holds even if the voter has answered a later heartbeat, because it
+// may have restarted between the two.
 func (rn *RawNode) LeaseQuorum(h HeartbeatResponse) (needed int, counts bool) {
 	r := rn.Raft
 	voters := r.conf.Voters[0]

@@ -15,8 +15,8 @@ import (
 
 // Gc must resolve the old locks, which are those below the txn safe point. A store rules them out for the
 // regions that it leads, without waking these regions. To look into its engine is not enough: a hibernating
-// leader may be deposed, and lack a lock that its successor has written. Nor is a closed timestamp above the
-// safe point, because an old transaction may lock a key long after its start.
+// leader may be deposed, and lack a lock that its successor has written. A closed timestamp above the safe
+// point is not enough either, because an old transaction may lock a key long after its start.
 //
 // T39: after all stores have begun to reject such locks, the shell performs these steps in order.
 //

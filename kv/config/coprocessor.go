@@ -63,8 +63,8 @@ func defaultSplit() Split {
 	return Split{WhenShortOfCPU: true, QPSThreshold: 3000, ByteThreshold: 30 * MiB}
 }
 
-// applyOptOut turns all splits for load off if the administrator has set only enabled, to false. That is what
-// such a configuration means to releases without when-short-of-cpu.
+// applyOptOut turns all splits for load off if the administrator has set enabled to false, and has not set
+// when-short-of-cpu. Such a configuration has the same effect in releases that lack when-short-of-cpu.
 func (s *Split) applyOptOut(isSet func(key string) bool) {
 	if isSet("enabled") && !s.Enabled && !isSet("when-short-of-cpu") {
 		s.WhenShortOfCPU = false

@@ -110,7 +110,7 @@ var (
 func (m *Machine) Serves(kind registration.Data, write bool) (held registration.Data, claim bool, err error) {
 	held, err = m.Claimed(kind)
 	undetermined := m.answer != nil && m.answer.Data == "" && (m.held == "" || m.held.Serves(kind))
-	if !undetermined || held == "" { // the latter during a change
+	if !undetermined || held == "" { // held is empty during a change of the kind
 		return held, false, err
 	}
 	if write {

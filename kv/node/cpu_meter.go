@@ -61,7 +61,7 @@ func startCPUMeter(cores int) cpuMeter {
 	return m
 }
 
-// until returns the use between the beginnings of two windows.
+// until returns the CPU use from the start of m to the start of next.
 func (m cpuMeter) until(next cpuMeter) *cpuUse {
 	window := float64(next.began.Sub(m.began))
 	u := &cpuUse{cores: m.cores, capped: m.capped, used: float64(max(0, next.used-m.used)) / window, idle: m.cores}

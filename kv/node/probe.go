@@ -15,8 +15,8 @@ import (
 
 const (
 	probeEvery = time.Second
-	// stuckAfter is the number of ticks after which a probe hangs. Only ticks count, so a process that was
-	// suspended together with its probe is not stuck.
+	// stuckAfter is the number of ticks after which an unanswered probe counts as hanging. Only ticks count, so
+	// a process that was suspended together with its probe is not stuck.
 	stuckAfter = 5
 )
 

@@ -10,9 +10,10 @@ import (
 	"github.com/shoal-kv/shoal/internal/wait"
 )
 
-// A store that hangs for seconds loses its leaderships, and looks healthy a moment later. If it got them
-// back, their clients would wait again at each stall. So the store counts its stalls for the scheduler. A
-// count in the scheduler would miss the stalls between two heartbeats, and be lost in a failover.
+// A store that hangs for seconds loses its leaderships, and looks healthy a moment later. If it got the
+// leaderships back, the clients of these regions would wait again at each stall. So the store counts its
+// stalls for the scheduler. A count in the scheduler would miss the stalls between two heartbeats, and be
+// lost in a failover.
 
 const (
 	// stallCheckEvery is the interval of the checks. If one is late by longPause, the process did not run.

@@ -10,10 +10,11 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 )
 
-// Each refusal of a request is ordinary, so none is logged. But a region that only refuses must leave a
-// trace. Counting refusals would not do: a follower refuses everything, and so does a leader whose only
-// client has an old epoch. So after a refusal the store probes the region once a second, with a read that
-// any replica may serve. That read succeeds if this replica leads, or knows a leader that has a majority.
+// Each refusal of a request is ordinary, so none is logged. But a region that refuses all requests must
+// appear in the log. Counting refusals would not do: a follower refuses everything, and so does a leader
+// whose only client has an old epoch. So after a refusal the store probes the region once a second, with a
+// read that any replica may serve. That read succeeds if this replica leads, or knows a leader that has a
+// majority.
 //
 // Each replica that clients ask logs its own state, and what it knows of the others.
 
@@ -41,7 +42,8 @@ type refusalWatch struct {
 	lines   *rate.Limiter
 }
 
-// refusingRegion counts in probe intervals, so that a pause of the process does not count.
+// refusingRegion is the state of a watched region. Its times are counted in probe intervals, so that a pause
+// of the process does not count.
 type refusingRegion struct {
 	age, lastRefusal, logAt int
 	// served is set once a probe has succeeded, and probing while one has no answer. why is the last error.

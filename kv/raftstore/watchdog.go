@@ -77,8 +77,9 @@ func (s *Store) SetShortOfCPU(short bool) { s.hints.shortOfCPU.Store(short) }
 // for a shared sync.
 func (s *Store) SetCores(cores float64) { s.hints.slowdown.Store(int64(1 / cores)) }
 
-// NoteWave reports that a client sends its writes in waves. Meanwhile the store waits for no further writes
-// before it proposes those that it has.
+// NoteWave reports that a wave has arrived: a message in which a client has already gathered its writes
+// (client/internal/conn/waves.go). While waves arrive, the store proposes the writes that it has without
+// waiting for more.
 func (s *Store) NoteWave() { s.hints.waves.Store(true) }
 
 // SetStuck reports whether the store's server answers no request. Meanwhile the store lets other stores lead

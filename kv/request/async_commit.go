@@ -38,7 +38,7 @@ type asyncCommits struct {
 	// keys that they write to these tasks.
 	writers    map[*Task]struct{}
 	committing map[string]*Task
-	// optimisticScans have entered, and have not left yet.
+	// optimisticScans are the optimistic scans in progress (optimistic_scans.go).
 	optimisticScans map[*Task]struct{}
 }
 
@@ -115,7 +115,8 @@ func (k *leaderMemory) order(t *Task, issued uint64, chooses bool) {
 	}
 }
 
-// register makes a task a writer. It skips a task with an optional bound that would need a proof (T29).
+// register makes a task a writer. It does not register a task with Needs.OptionalBound that would have to
+// wait for a timestamp from the scheduler (T29).
 func (k *leaderMemory) register(t *Task, issued uint64) {
 	o := &t.order
 	o.least = max(issued+1, t.needs.Version+1, t.needs.Newest)

@@ -48,20 +48,21 @@ type batch struct {
 	members []member
 	// keys and size are the sums of the members, for the limits.
 	keys, size int
-	// first is the commit timestamp of the first member. The others count on from it.
+	// first is the commit timestamp of the first member. Member i commits at first+i.
 	first uint64
 	// abandoned is set if the head's caller has given up before the execution.
 	abandoned bool
 }
 
-// member is a command in a batch. The head's goroutine executes it without the executor, and does not use the
-// task, whose caller may give up at any time.
+// member is a command in a batch. The head's goroutine executes the command outside of the executor's
+// methods. Meanwhile the member's caller may give up, which changes the task. So that goroutine reads only
+// the copy of the needs, and never the task.
 type member struct {
 	task  *Task
 	needs Needs
 	// response is set if the member has writes in the entry.
 	response Response
-	// locked is its result if it has found another transaction's lock.
+	// locked is the member's result if it has found another transaction's lock.
 	locked *Result
 }
 
@@ -252,10 +253,10 @@ func (x *Executor) answerMembers(head *Task, err error) {
 	}
 }
 
-// endBatch follows the release of a task's latches, and continues the members of its batch that have no
-// answer. A member that has failed is executed once outside of any batch, or one that always fails would
-// never get its answer. The others may batch again: each that runs alone costs a raft entry, and ends the
-// batch before it.
+// endBatch is called after a task has released its latches, and continues the members of its batch that have
+// no answer. A member that has failed is executed once outside of any batch. Otherwise a member that always
+// fails would never get its answer. If the batch was abandoned, its members may join another batch, because
+// each command that runs alone costs a raft entry and ends the batch before it.
 func (x *Executor) endBatch(head *Task) {
 	b := head.batch
 	if b == nil {

@@ -270,7 +270,7 @@ func (x *Executor) AbandonGroup(g *Group) {
 
 // part separates the tasks that have ended, and those whose next step differs from that of the others.
 //
-// T33: it follows the step that the executor has returned for each task, and not the task's present state. A
+// T33: part uses the step that the executor has returned for each task, and not the task's present state. A
 // later task of the same event may already have woken a waiter, or taken it into a batch. That waiter must
 // still leave with the step Wait, or its call of Wake would be left over for some later wait.
 func (g *Group) part() (p Parted) {

@@ -15,7 +15,8 @@ import (
 // A scan of the present has no version that would hide later commits. It also notes the keys of all writes
 // that are proposed while it runs, and gives up instead of running again (T37).
 
-// maxPassed limits the writes that a scan notes. After more, it assumes that one has changed its rows.
+// maxPassed limits the writes that a scan notes. If there are more, the scan assumes that one of them has
+// changed its rows.
 const maxPassed = 1024
 
 // optimistic reports whether a task is a scan that does not wait for writers.
@@ -80,7 +81,8 @@ func (k *leaderMemory) endOptimistic(t *Task) {
 	}
 }
 
-// upTo returns the part that a scan has read if it has stopped at a key, and all if that is nil.
+// upTo returns the part of the range that a scan has read if it has stopped at the key last. If last is nil,
+// it returns the whole range.
 func (r KeyRange) upTo(last []byte) KeyRange {
 	switch {
 	case last == nil:
@@ -92,9 +94,9 @@ func (r KeyRange) upTo(last []byte) KeyRange {
 	return r
 }
 
-// scannedRanges has the parts that the latest optimistic scans have read. When a scan leaves the ring, it
-// counts as a reader of all keys. That seldom delays a writer, because by then most writers have a newer
-// timestamp than the scan.
+// scannedRanges has the parts that the latest optimistic scans have read. When a newer entry overwrites a
+// scan's entry in the ring, that scan counts as a reader of all keys. That seldom delays a writer, because by
+// then most writers have a newer timestamp than the scan.
 type scannedRanges struct {
 	ring [256]scanned
 	next int

@@ -67,8 +67,9 @@ func (s *SharedScans) Add(g *Group) {
 	s.rows += g.rows
 }
 
-// StillShort reports whether the step Read of a group of short scans is that of its scans. The executor may
-// give a task other work first, which takes long.
+// StillShort reports whether the next step Read of a group of short scans is still short. It is not if the
+// executor has given the first task other work that takes long, such as the search for all locks of its
+// region.
 func (g *Group) StillShort() bool { return !g.Tasks[0].takesLong() }
 
 // ExecuteShort is Execute for a group of SharedScans, and returns the size of its answers. Even a single scan

@@ -14,9 +14,9 @@ import (
 )
 
 // All keys of an asynchronous commit decide its outcome together, and TiKV's clients for Rust, Python and
-// Java cannot find it. Their reads wait or fail at the expired lock of its primary key. The gc of the client
-// for Rust does examine the other keys, but commits although one region has no lock, and at too low a
-// timestamp.
+// Java cannot determine that outcome. Their reads wait or fail at the expired lock of such a commit's primary
+// key. The gc of the client for Rust does examine the other keys, but commits although one region has no
+// lock, and at too low a timestamp.
 //
 // T35: so a store shows such a lock to none of them. It ends the transaction itself, and answers with the
 // outcome. These clients make a gRPC call for each request, and that identifies them even behind a proxy
@@ -38,8 +38,9 @@ func (s *Server) endAsyncCommit(ctx context.Context, r *received, resp request.R
 	return s.perform(ctx, r)
 }
 
-// expiredAsyncLock returns the lock of an asynchronous commit that the response to a request for a
-// transaction's outcome has, if it had expired at the caller's time. Otherwise it returns nil.
+// expiredAsyncLock examines the response to a CheckTxnStatus or a Cleanup. If it has the lock of an
+// asynchronous commit that had expired at the caller's timestamp, expiredAsyncLock returns that lock and that
+// timestamp. Otherwise it returns nil.
 func expiredAsyncLock(req request.Request, resp request.Response) (l *kvrpcpb.LockInfo, now uint64) {
 	switch q := req.(type) {
 	case *kvrpcpb.CheckTxnStatusRequest:

@@ -107,8 +107,8 @@ var methods = [numMethods]struct {
 	unsafeDestroyRange:    {"unsafe_destroy_range", txnData, writes, 0, nil},
 }
 
-// countsAsWrite reports whether the usage counts a method among the writes. A turn needs the right to write,
-// but changes nothing.
+// countsAsWrite reports whether the usage counts a method among the writes. A request for the turn at a key
+// needs the right to write, but changes nothing.
 func (m method) countsAsWrite() bool { return methods[m].writes && m != kvQueue }
 
 // The columns of methods.

@@ -61,7 +61,7 @@ const countEvery = 5 * time.Millisecond
 // begin begins a read for a client. The caller must call End.
 func (s *turns) begin(ctx context.Context, owner string) *longRead {
 	r := &longRead{Context: ctx, turns: s, woken: make(chan struct{}, 1), began: time.Now()}
-	r.state.Wake = func() { signal(r.woken) } // a read whose context has ended may not have received the last one
+	r.state.Wake = func() { signal(r.woken) } // if ctx has ended, the last signal may still be in the channel
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.machine.Begin(&r.state, owner, s.now())

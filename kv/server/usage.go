@@ -30,8 +30,8 @@ func (a *Access) clientOf(ctx context.Context) usage.Client {
 	return usage.Client{Address: from.Addr.String()}
 }
 
-// byKind keeps the usage of reads and of writes apart. A sum counts for one of its keys, and a program often
-// reads other keys than it writes.
+// byKind keeps the usage of reads and of writes apart. Each sum is attributed to one of the keys that it
+// covers, and a program often reads other keys than it writes.
 type byKind[T any] struct{ reads, writes T }
 
 func (k *byKind[T]) of(m method) *T {

@@ -279,7 +279,8 @@ func (c *kvAtomic) checkWritable(v *validation, w *atomicpb.Write, key []byte, r
 	}
 	newest, err := v.Newest(key, keys.MaxTimestamp)
 	if err == nil && newest != nil && newest.CommitTS >= c.commitTS {
-		// To count on from that record could exceed the timestamp of the next reader (T29).
+		// A commit just above that record could exceed the timestamp of the next reader, because the scheduler may
+		// not have issued the record's timestamp yet (T29).
 		result.Unissued = newest.CommitTS
 		return errTwoPhases
 	}

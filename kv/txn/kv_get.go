@@ -48,7 +48,7 @@ func (c kvGet) Execute(_ context.Context, snap storage.Snapshot, _ time.Time) (r
 }
 
 // awaited returns the key of a lock for whose end the get waits in the store, or nil. A read of the present
-// has no timestamp that would show the lock's age.
+// has no timestamp from which to compute the lock's age, so it treats the lock as new.
 func (c kvGet) awaited(refused *kvrpcpb.KeyError) []byte {
 	if c.at.present {
 		return committing(refused, refused.GetLocked().GetLockVersion()+1)
@@ -61,7 +61,8 @@ func (kvGet) Fail(f request.Failure) request.Response {
 }
 
 // kvCheckVersion is a get that only fails if gc has passed its version. A client sends it to learn whether it
-// can trust a rollback (T31). It returns no data, and so may pass where only the ends of transactions do.
+// can trust a rollback (T31). It returns no data, so it is admitted wherever the requests that end
+// transactions are.
 type kvCheckVersion struct{ kvGet }
 
 func (c kvCheckVersion) Needs() (request.Needs, error) {

@@ -77,8 +77,9 @@ func (s *scanning) readRun(run *newest.Run) (err error) {
 	return err
 }
 
-// takeLocked removes and returns the next key that may be locked, if the scan meets it within a run, and no
-// later than the change next. That is nil after the run's last change.
+// takeLocked removes and returns the next key that may be locked, if the scan reaches that key no later than
+// the change next. After the run's last change, next is nil, and the key must lie in the run's range.
+// Otherwise takeLocked returns nil.
 func (s *scanning) takeLocked(run *newest.Run, next *newest.Change) []byte {
 	n := len(s.mayBeLocked)
 	if n == 0 {

@@ -195,7 +195,7 @@ func (r *Rights) check(u Use, in space, within func(prefix []byte) bool) error {
 		}
 	}
 	may := string(u.right()) + " " + r.rules.describe(in)
-	if !u.V2 && in > space(keyspace.Default) && r.rules.keyspaces[uint32(in)] == "" { // an ordinary word, such as report
+	if !u.V2 && in > space(keyspace.Default) && r.rules.keyspaces[uint32(in)] == "" { // a plain key like "report"
 		may = string(u.right()) + " keys that begin with r or x, which belong to keyspaces"
 	}
 	if u.Raw && len(r.prefixes[in]) > 0 {

@@ -92,12 +92,13 @@ type Response struct {
 	TwoPhases bool
 	// Refused is another transaction's lock, or a conflict. Nothing was written.
 	Refused *kvrpcpb.KeyError
-	// Sums has each computed value, in their order, if the request is WithSums and has just committed.
+	// Sums has the results of the computing writes, in the order of these writes, if the request is WithSums and
+	// has just committed.
 	Sums [][]byte
 }
 
-// Compute returns the decimal int64 that Add, Max or Min makes of a value. That of an absent key is nil, and
-// becomes by. The key is only for errors.
+// Compute returns the decimal int64 that Add, Max or Min makes of a value. The value of an absent key is nil,
+// and the result is then by. The key is only for errors.
 func (op Op) Compute(key, value []byte, by int64) ([]byte, error) {
 	if value == nil {
 		return strconv.AppendInt(nil, by, 10), nil

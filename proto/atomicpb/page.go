@@ -114,7 +114,7 @@ func (p *Page) LastKey() ([]byte, error) {
 // Rows are the encoded rows of a page that were not read yet.
 type Rows []byte
 
-// Rows returns those of a page without locks.
+// Rows returns the rows of a page that has no locks.
 func (p *Page) Rows() Rows { return p.Body[pageHeaderLen:] }
 
 // Next returns the next row, which refers to the page. ok is false at the end, and if the page is malformed.

@@ -22,7 +22,8 @@ func (d Data) Serves(kind Data) bool { return d == kind || d == KeyspaceData && 
 // are in memcomparable form.
 func (d Data) HasTransactions() bool { return d == TxnData || d == KeyspaceData }
 
-// WayToChange advises an administrator how a cluster with this kind of data can come to serve another kind.
+// WayToChange returns advice for an administrator: how to make a cluster with this kind of data serve another
+// kind.
 func (d Data) WayToChange() string {
 	if d == TxnData {
 		return "add keyspaces, which hold both kinds, with `shoal ctl data keyspaces`"

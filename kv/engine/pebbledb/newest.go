@@ -15,7 +15,8 @@ import (
 func (s *snapshot) NewestChanges() newest.View { return s.newest }
 
 // announce reports a write to the cache before Pebble performs it. The caller calls end after the write. If
-// the write has poisoned the engine, no snapshot may have it, so the cache never trusts its changes.
+// the write has poisoned the engine, snapshots may lack it. Then end does nothing, so the cache never trusts
+// the write's changes.
 func (d *DB) announce(describe func(newest.Write)) (end func()) {
 	if d.newest == nil {
 		return func() {}

@@ -9,9 +9,9 @@ import (
 	"github.com/shoal-kv/shoal/kv/keys"
 )
 
-// A scan that misses the cache reads a page itself, which costs as much as a dozen short scans. So it does
-// that only while pages turn out to be useful. After a page that was not worth keeping, or that was lost
-// again, some misses pass before the next attempt.
+// A scan that misses the cache fills a page itself, which costs as much as a dozen short scans. So scans fill
+// pages only while pages turn out to be useful. After a page that was not worth keeping, or that was removed
+// again, the next misses do not try to fill one.
 
 const (
 	pauseAfterProbe, pauseAfterLoss = 128, 512
@@ -33,7 +33,8 @@ type Records interface {
 	Value() []byte
 }
 
-// plan is the range in which the next page may lie. Each write shortens it to end before the written key.
+// plan is the range in which the next page may lie. A write within that range shortens it, so that it ends
+// before the written key.
 type plan struct {
 	keyrange.Range
 	// after is the number of the last write that began before the plan. The page is read only once the writes up
@@ -134,8 +135,8 @@ func (s *search) run(it Records) {
 	}
 }
 
-// finish ends a plan, and adds the page if it is worth keeping. A few keys without old versions are worth it
-// if they let the scans of a neighbouring page continue.
+// finish ends a plan, and adds the page if it is worth keeping. A page without old versions is kept only if
+// it has few keys and adjoins another page, whose scans can then continue in the cache.
 func (c *Cache) finish(plan *plan, found *search, err error) (added bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -48,7 +48,7 @@ type Cache struct {
 	pending []uint64
 	// planned is the next page, or nil.
 	planned *plan
-	// size and limit are in bytes. hand is the index of the next page to evict.
+	// size and limit are in bytes. hand is the clock hand of evict: the index of the next page that it examines.
 	size, limit, hand int
 }
 
@@ -62,7 +62,7 @@ type page struct {
 	rows atomic.Pointer[[]atomic.Pointer[Change]]
 	// credit is the number of further writes after which the page is removed. Scans raise it.
 	credit atomic.Int64
-	// used is set if a scan has read the page since the hand has passed it.
+	// used is set if a scan has read the page since evict last examined it.
 	used atomic.Bool
 	size int
 }

@@ -92,7 +92,8 @@ func (r *Run) At(i int) (c *Change, known bool) {
 	return c, c.write <= r.committed
 }
 
-// Used reports the number of keys that the caller did not need to read from the snapshot.
+// Used records that the scan has read this number of keys from the run instead of the snapshot. That raises
+// the page's credit.
 func (r *Run) Used(keys int) {
 	p := r.page
 	if credit := p.credit.Load(); credit < maxCredit { // a lost race only forgets some writes

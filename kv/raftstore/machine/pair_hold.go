@@ -109,7 +109,8 @@ func (m *RaftMachine) setTime(p *peer) {
 	}
 }
 
-// followsByPair reports whether the last request of its leader's store counts as a heartbeat for a peer.
+// followsByPair reports whether a pair hold covers a follower, so that the last pair lease request from its
+// leader's store counts as a heartbeat of that leader.
 func (p *peer) followsByPair() bool {
 	c := &p.contact.cover
 	return c.hold != nil && c.hold.until <= c.limit && c.term == p.term() && p.node.Raft.Lead != raft.None

@@ -209,9 +209,9 @@ func (p *peer) extendLease(h raft.HeartbeatResponse, lease *pairLease, span Inst
 	p.leading.extension = &extension{followers: append(others, sender), needed: needed}
 }
 
-// showExtension adds a peer's extension to its next view, unless the lease is suspended. The extension must
-// not return when the suspension ends: it may count a voter that does not know of a cancelled transfer, or
-// that is no longer a member.
+// showExtension adds a peer's extension to its next view, unless the lease is suspended. In that case it
+// deletes the extension, which must not count again after the suspension: it may count a voter that does not
+// know of a cancelled transfer, or that is no longer a member.
 func (m *RaftMachine) showExtension(p *peer, next *RegionView) {
 	if next.LeaseEnd == 0 && p.leading.extension != nil {
 		p.leading.extension, p.slow.toSkip = nil, 0
@@ -222,7 +222,8 @@ func (m *RaftMachine) showExtension(p *peer, next *RegionView) {
 	}
 }
 
-// releaseFollowers follows the end of a leadership that has no successor. The requests for other regions
-// would keep its followers from voting until their spans end. A new session makes the other stores begin new
-// epochs, which cover only the regions that still send heartbeats.
+// releaseFollowers begins a new session. It is called when a leadership ends without a successor, because
+// this store's pair lease requests for its other regions would otherwise keep that region's followers from
+// voting until their spans end. A new session makes the other stores begin new epochs, which cover only the
+// regions that still send heartbeats.
 func (m *RaftMachine) releaseFollowers() { m.leases.sessions++ }

@@ -59,8 +59,8 @@ func (m *RaftMachine) countSkipped(p *peer) {
 	}
 }
 
-// reaches reports, during a peer's tick, whether this is the given tick or the first one after it that the
-// peer does not skip.
+// reaches reports whether the peer's current tick is the given one or, if the peer has skipped that one, the
+// first tick after it. Call it during a peer's tick.
 func (p *peer) reaches(tick uint64) bool {
 	return p.ticks >= tick && p.ticks-tick <= uint64(p.slow.skipped)
 }
@@ -70,9 +70,9 @@ func (p *peer) every(interval int) bool {
 	return interval > 0 && p.reaches(p.ticks-p.ticks%uint64(interval))
 }
 
-// ticksToSkip follows a peer's tick. A peer is dirty if the tick has found work for it. A leader begins to
-// skip only after a heartbeat, which announces its last commit. The region's ID spreads the peers over the
-// ticks.
+// ticksToSkip is called after a peer's tick, and returns how many of the following ticks the peer may skip. A
+// peer is dirty if the tick has found work for it. A leader begins to skip only after a heartbeat, which
+// announces its last commit. The region's ID spreads the peers over the ticks.
 func (m *RaftMachine) ticksToSkip(p *peer, sentHeartbeat bool) uint32 {
 	interval := uint64(m.cfg.ElectionTicks)
 	ticks := interval - (m.ticks+p.regionID)%interval

@@ -58,8 +58,9 @@ func (t *Transport) sendSnapshots() {
 }
 
 // transfer sends a snapshot and reports the result. Nothing can interrupt a read of the snapshot's data, so
-// the worker leaves a stalled transfer behind if Limits.SnapshotsStuck allows it. The report still waits for
-// the read: raft would try again at once, and the reads that hang would pile up.
+// the worker leaves a stalled transfer behind if Limits.SnapshotsStuck allows it. The result is still
+// reported only after the read has returned. Otherwise raft would try again at once, and the reads that hang
+// would pile up.
 func (t *Transport) transfer(m *raft_serverpb.RaftMessage) {
 	ctx, cancel := context.WithCancelCause(t.ctx)
 	done := make(chan struct{})
@@ -88,7 +89,8 @@ func (t *Transport) transfer(m *raft_serverpb.RaftMessage) {
 	}
 }
 
-// stuckAfter is the time within which a transfer returns after its end, unless a read of its data hangs.
+// stuckAfter is how long a worker waits for a cancelled transfer to return. If the transfer takes longer, a
+// read of its data hangs.
 const stuckAfter = time.Second
 
 func (t *Transport) reportSnapshot(m *raft_serverpb.RaftMessage, err error) {

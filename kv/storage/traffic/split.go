@@ -210,9 +210,9 @@ func (s *Splitter) EndWindow(ctx context.Context) {
 	s.recorder.setLastWindow(busiest)
 }
 
-// examine describes the load, and chooses a key for the next window. The description has the key of the
-// previous window if that still divides the load. With ascending keys it never does, and a split would only
-// leave an idle region behind.
+// examine describes a region's load, and chooses a split key for the next window to confirm. The description
+// has the key that the previous window chose, if that key still divides the load. With ascending keys it
+// never does, and a split would only leave an idle region behind.
 func (l *Load) examine(previous []byte) (b registration.BusyRegion, next []byte) {
 	b = registration.BusyRegion{ID: l.Region.Id, Version: l.Region.RegionEpoch.GetVersion(), Work: l.flow.work()}
 	next, obstacle := l.choose()

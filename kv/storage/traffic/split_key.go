@@ -52,7 +52,7 @@ func (l *Load) choose() (best []byte, _ registration.Obstacle) {
 	return best, ""
 }
 
-// whyUneven returns the probable cause in case no key divides the samples evenly.
+// whyUneven returns the probable cause when no key divides the samples evenly.
 func (l *Load) whyUneven() registration.Obstacle {
 	scans := 0
 	for _, s := range l.Samples {
@@ -72,8 +72,9 @@ func (l *Load) dividedBy(key []byte) bool {
 }
 
 // separatedBy reports whether a key lies between keys that transactions use together, such as a table and its
-// index: it cuts many transactions, and one side has almost none of its own. They would all need two phases.
-// Transactions on random keys are different, because each side keeps a quarter of them.
+// index: many transactions use both sides of the key, and one side has almost no transactions that use only
+// that side. After a split, nearly all transactions of that side would need two phases. Transactions on
+// random keys are different, because each side keeps a quarter of them.
 func (l *Load) separatedBy(key []byte) bool {
 	s := sidesOf(key, l.commits)
 	return l.cutBy(key) && min(s.left, s.right) < s.both/8
@@ -107,7 +108,8 @@ func sidesOf(key []byte, samples []Sample) (n sides) {
 // cut returns the share of the samples that lie on both sides.
 func (n sides) cut() float64 { return n.both / max(1, n.left+n.right+n.both) }
 
-// imbalance returns how unevenly the key divides the samples: 0 means evenly, and 1 not at all.
+// imbalance returns how unevenly the key divides the samples: 0 means evenly, and 1 that it does not divide
+// them at all.
 func (n sides) imbalance() float64 {
 	if n.left == 0 || n.right == 0 || n.cut() > maxContained {
 		return 1

@@ -110,7 +110,8 @@ func (r *Recorder) Add(of *metapb.Region, q Request) { r.add(of, q, sampleEvery,
 // samples of them would make regions with equal loads seem unequal.
 func (r *Recorder) AddWrite(of *metapb.Region, q Request) { r.add(of, q, 1, r.Chosen()) }
 
-// add counts a request several times, and may sample its key.
+// add counts a request as if it had occurred a number of times. With withKey, it may sample the request's
+// key.
 func (r *Recorder) add(of *metapb.Region, q Request, times uint64, withKey bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

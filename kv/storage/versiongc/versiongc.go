@@ -173,7 +173,8 @@ func (w *Worker) round(ctx context.Context) {
 	w.unsaved = false
 }
 
-// track gives each led region a progress. It forgets the other regions once they need a full pass anyway.
+// track creates the progress of each region that this store leads, and resets it if the region's version has
+// changed. It forgets the other regions once they need a full pass anyway.
 func (w *Worker) track(led []*metapb.Region, point uint64) {
 	leads := make(map[uint64]bool, len(led))
 	for _, r := range led {
