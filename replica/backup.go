@@ -35,8 +35,8 @@ func (g *Group) Snapshot(ctx context.Context, c Consistency, w io.Writer) (Statu
 	return s, errors.Annotate(err, "the snapshot was not written")
 }
 
-// awaitSnapshots repeats f, which takes a snapshot, while it fails with ErrSnapshotInProgress. It waits
-// without the turn, so commands continue.
+// awaitSnapshots repeats f, which takes a snapshot, while it fails with ErrSnapshotInProgress. It does not
+// hold Group.turn while it waits, so commands continue.
 func (g *Group) awaitSnapshots(ctx context.Context, f func() error) error {
 	err := f()
 	if !stderrors.Is(err, ErrSnapshotInProgress) {
@@ -184,8 +184,9 @@ type sender struct {
 	accepted bool
 }
 
-// repeat uploads the accepted state again, because an upload counts only in its term. A long trial on the
-// leader ends the term itself: the host hands the leadership over, so that other commands need not wait.
+// repeat uploads the accepted state again after the term has changed, because an upload counts only in its
+// own term. A long trial on the leader causes such a change: the host hands the leadership over, so that
+// other commands need not wait.
 func (s *sender) repeat(index uint64) (outcome machine.Outcome, err error) {
 	term, err := s.g.leaderTerm(s.ctx)
 	if err != nil {

@@ -81,9 +81,10 @@ type Settings struct {
 	// KeepBytes limits the log that is kept for a member that is behind (72 MiB). It receives a snapshot if it
 	// needs more.
 	KeepBytes uint64
-	// HangTimeout is the time without progress after which a state machine hangs (3 s). Then the commands that
-	// wait for it end as Undetermined, and another member leads. ApplyBatch has this time for each of its
-	// commands, and Restore has no limit. But after HangTimeout in either, a member that is ahead leads.
+	// HangTimeout is the time without progress after which a state machine counts as hanging (3 s). Then the
+	// commands that wait for it end as Undetermined, and another member leads. ApplyBatch has this time for each
+	// of its commands, and Restore has no limit. But if one of these two calls takes longer than HangTimeout, a
+	// member that has applied more takes over the leadership.
 	HangTimeout time.Duration
 }
 

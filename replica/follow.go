@@ -190,7 +190,7 @@ func (g *Group) observe() { g.h.store.Observe(g.region.Load(), apply.Observe{Obs
 
 // trim begins a snapshot if one is due. The caller has the turn.
 func (g *Group) trim(a *machine.Applier) {
-	if g.freezers.Load() > 0 { // under load, one snapshot of the host could follow the other without a pause
+	if g.freezers.Load() > 0 { // otherwise the host's own snapshots could starve these calls
 		return
 	}
 	var image *machine.Image

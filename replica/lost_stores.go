@@ -22,7 +22,8 @@ import (
 // again without its commands. Only the writer of the log uses it.
 type roster struct {
 	data engine.Engine
-	// listed are in the data engine. unlisted have a state that may not be durable yet.
+	// listed are the logs in the stored roster. unlisted are the logs that are not in it yet, because their
+	// state may not be durable.
 	listed, unlisted map[uint64]bool
 }
 
@@ -145,8 +146,9 @@ func (h *Host) watchStores() {
 	}
 }
 
-// watchStore makes the host fail when missing names something, or the store is gone. Other errors may pass,
-// and the calls that need the store report them.
+// watchStore makes the host fail when the function missing returns the name of something that the store has
+// lost, or when the store is gone. It ignores other errors: they may be temporary, and the calls that need
+// the store report them.
 func (h *Host) watchStore(name string, pause time.Duration, missing func() (string, error)) {
 	h.running.Go(func() {
 		for wait.Sleep(h.ctx, pause) {

@@ -36,9 +36,10 @@ const receivedPause = time.Second
 
 // storeReceived stores the snapshot of a message, and reports whether the raftstore may have the message.
 //
-// A leader that has waited too long for its transfer's end sends another snapshot. That one waits for the
-// first and is then dropped, or a slow store would get more and more work. It waits only as long as its
-// sender, or the received files would fill the disk while the store hangs.
+// A leader that has waited too long for its transfer's end sends another snapshot. The second snapshot waits
+// until the first is stored, and is then dropped. Otherwise a slow store would get more and more work. It
+// waits at most transferStall, like its sender. Otherwise the received files would fill the disk while the
+// store hangs.
 func (h *Host) storeReceived(m *raft_serverpb.RaftMessage) bool {
 	if h.outboard == nil {
 		return true
@@ -72,8 +73,8 @@ func (h *Host) storeReceived(m *raft_serverpb.RaftMessage) bool {
 	return false
 }
 
-// begin returns nil if the snapshot is stored, and otherwise the work to wait for. With begins, the caller
-// must do that work.
+// begin returns nil if the snapshot is stored, and otherwise the work to wait for. If begins is set, the
+// caller must do that work.
 func (r *received) begin(key snapfile.Key) (s *storing, begins bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -56,7 +56,7 @@ var errHangs = errors.New("the leader's state machine makes no progress")
 
 // progress is how far a state machine has come, and for how long it has been there.
 type progress struct {
-	// hidden is the number of steps that the present call may make unseen.
+	// hidden is the number of steps that the present call may make without raising steps (Applier.Hidden).
 	steps, hidden uint64
 	waited        time.Duration
 }
@@ -99,7 +99,7 @@ func (g *Group) noteHang(hangs bool) {
 func (g *Group) stalled() bool { return g.slow.Load() || g.Err() != nil }
 
 // shouldYieldTo reports whether another member would answer commands sooner than this stalled one. A member
-// that is no further may be busy with the same long call.
+// that has not applied more than this one may be busy with the same long call.
 func (g *Group) shouldYieldTo(there place) bool {
 	ahead := there.Applied == nil || *there.Applied > g.logApplied.Load()
 	return !there.Stalled && (ahead || g.stuck.Load() || g.Err() != nil)

@@ -11,8 +11,8 @@ import (
 	"github.com/shoal-kv/shoal/internal/files"
 )
 
-// guard returns an error where bbolt panics or reads beyond its file, which it does on damaged pages. It also
-// passes that error to failed.
+// guard calls f, and converts a panic or a memory fault into an error. bbolt causes both on damaged pages.
+// guard also passes that error to failed.
 func guard(failed func(error), f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -73,8 +73,9 @@ func verifyContent(tx *bbolt.Tx) error {
 
 // transact calls f in a transaction, and commits that if it is writable.
 //
-// A panic may leave one of bbolt's locks taken. So no call reaches bbolt after the first damage, and each
-// transaction has a goroutine of its own, for which a call that is already in progress need not wait.
+// A panic may leave one of bbolt's locks taken. So no call reaches bbolt after the first damage. And each
+// transaction runs on its own goroutine, so that a call that is already in progress can return even if its
+// transaction blocks on such a lock.
 func transact[T any](s *Store, writable bool, f func(*bbolt.Tx) (T, error)) (none T, _ error) {
 	if err := s.failure(); err != nil {
 		return none, err

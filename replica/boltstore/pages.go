@@ -50,8 +50,9 @@ func readMeta(file io.ReaderAt, offset uint64) (meta, error) {
 	return meta{uint64(order.Uint32(b[24:])), order.Uint64(b[32:]), order.Uint64(b[56:]), order.Uint64(b[64:])}, nil
 }
 
-// newestMeta needs both meta pages. bbolt takes a damaged one for a write that a crash has torn, and silently
-// returns to the transaction before it. But a meta page's content lies within one sector, and does not tear.
+// newestMeta returns the newer meta page, and fails unless both are intact. bbolt treats a damaged meta page
+// as a write that a crash has torn, and silently returns to the previous transaction. But a meta page's
+// content lies within one sector, and does not tear.
 func newestMeta(file io.ReaderAt) (meta, error) {
 	older, err := readMeta(file, 0)
 	if err != nil {

@@ -145,7 +145,8 @@ func (h *history) checkLog(ctx context.Context, s *source) error {
 	if _, knows := own[n.ID]; err != nil || knows {
 		return err
 	}
-	// The newest server has joined since, unless s has continued in a cluster without it.
+	// The newest server is not in the configuration of s. So it has joined later, or s has continued in a
+	// cluster without it.
 	if alone := slices.Equal(own.voters(), []raft.ServerID{s.ID}); alone || surplus {
 		return twoHistories(s, n, "%s may have committed entries with the voters %v", s.ID, own.voters())
 	}
@@ -202,7 +203,8 @@ func (h *history) candidates() []snapshot {
 	return append(append([]snapshot{base}, substitutes...), snapshot{})
 }
 
-// prove returns an error unless the newest log continues a snapshot up to its end.
+// prove returns an error unless the newest server's log continues a snapshot, from the snapshot's index to
+// the end of that log.
 func (h *history) prove(ctx context.Context, s snapshot) error {
 	n := h.newest
 	if err := cmp.Or(h.checkSnapshot(ctx, s), n.each(ctx, s, n.last.index, func(*raft.Log) {})); err != nil {

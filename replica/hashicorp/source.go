@@ -36,7 +36,7 @@ type source struct {
 	// snapshots begin with the newest, which is also base.
 	snapshots []snapshot
 	base      snapshot
-	// last is the position with which it would stand in an election.
+	// last is the position of the server's last entry, which an election would compare.
 	last position
 }
 
@@ -62,7 +62,8 @@ func readSource(server Server) (s *source, err error) {
 	if err := s.findLast(); err != nil {
 		return nil, err
 	}
-	// Each of these servers would count for the majority, although it may lack acknowledged commands.
+	// The servers that are rejected here would count for the majority, although they may lack acknowledged
+	// commands.
 	switch term := s.currentTerm(); {
 	case s.last.index == 0:
 		return nil, errors.New("it has neither a log nor a snapshot: is a path wrong?")
@@ -132,8 +133,9 @@ func (s *source) mustHave(index uint64) (*raft.Log, error) {
 	return log, err
 }
 
-// each visits the entries after a snapshot up to an index. If the snapshot is older than base, each compares
-// the entries with the snapshots that they have to stand in for.
+// each visits the entries after a snapshot up to an index. It fails if a term decreases, or if an entry has
+// another term than a snapshot of this server at the same index. The latter matters if the visit begins at a
+// snapshot older than base.
 func (s *source) each(ctx context.Context, after snapshot, upTo uint64, visit func(*raft.Log)) error {
 	term := after.Term
 	for index := after.Index + 1; index <= upTo; index++ {

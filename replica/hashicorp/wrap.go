@@ -48,7 +48,8 @@ type machine struct {
 	numbering
 	// frozen is set from a Snapshot of the FSM until its Release.
 	frozen atomic.Bool
-	// named is the time in the ID of the last sink.
+	// named is the time in the ID of the last sink, in milliseconds. It rises, so that no two sinks have the
+	// same ID.
 	named int64
 }
 

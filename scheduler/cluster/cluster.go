@@ -58,7 +58,7 @@ type Cluster struct {
 	reportedRegions int
 	// downAfter is the time of silence after which a store counts as down.
 	downAfter time.Duration
-	// routes is held while what clients look up changes (routes.go).
+	// routes is held during each change of the data that clients look up (routes.go).
 	routes Locker
 }
 

@@ -20,7 +20,7 @@ type Cost struct {
 }
 
 const (
-	// costMemory is the greatest weight of the averages beside a new report, in seconds.
+	// costMemory is the greatest number of seconds for which the old averages count when a new report is added.
 	costMemory = 20
 	// hotCost is the leader's cost at which a region is hot: about 100 small gets or 25 puts per second.
 	hotCost = 800
@@ -29,7 +29,7 @@ const (
 // Replica returns the cost of each replica.
 func (c Cost) Replica() int64 { return int64(c.Write) }
 
-// Leadership returns what the leader costs more than another replica.
+// Leadership returns how much more the leader costs than another replica.
 func (c Cost) Leadership() int64 {
 	return int64(c.Read) + (registration.LeaderWrites-1)*int64(c.Write)
 }
@@ -45,7 +45,7 @@ func (r *Region) CostOn(store uint64) int64 {
 	return r.Cost.Replica()
 }
 
-// after returns the cost after a report of the work in a time.
+// after returns the cost after a report of the work that was done in a number of seconds.
 func (c Cost) after(w registration.Work, seconds float64) Cost {
 	if seconds <= 0 {
 		return c

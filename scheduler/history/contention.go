@@ -13,7 +13,7 @@ import (
 const (
 	// contentionSpan is how long the contended keys of a heartbeat count. They never reach a file.
 	contentionSpan = 5 * time.Minute
-	// contentionReports limits these heartbeats. It is enough for 270 stores.
+	// contentionReports limits the number of heartbeats whose keys are kept. It is enough for 270 stores.
 	contentionReports = 8192
 )
 

@@ -33,7 +33,7 @@ type leaseMarks struct {
 	ByName map[string]api.LeaseMark `json:"marks"`
 	// Lost is set if the record may lack marks, because the schedulers were recovered.
 	Lost bool `json:"lost,omitempty"`
-	// CaughtUp is that of all marks.
+	// CaughtUp is copied into each mark; see api.LeaseMark.
 	CaughtUp uint64 `json:"caught_up,omitempty"`
 }
 

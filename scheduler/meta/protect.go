@@ -61,7 +61,8 @@ func (n *Member) checkHarmless(ctx context.Context, req any) error {
 			return refusal("Shoal's release determines the version of its etcd")
 		}
 	case *etcdserverpb.MemberAddRequest:
-		// etcd refuses a voter that would cost a larger group its majority. Release 0.1.0 joins as a voter.
+		// In a larger group, etcd itself refuses a new voter that would cost the group its majority. So only a
+		// second voter is refused here: a scheduler of release 0.1.0 joins as a voter.
 		voters := slices.DeleteFunc(n.Members(), func(m MemberInfo) bool { return m.Learner })
 		if !r.IsLearner && len(voters) == 1 {
 			return refusal("a second voter would stop the cluster until it runs; start a scheduler with --join")
@@ -118,7 +119,7 @@ func WritesOwnKeys(req any) bool {
 		if len(end) == 0 {
 			return bytes.HasPrefix(key, []byte(ownPrefix))
 		}
-		return string(key) < ownEnd && (string(end) > ownPrefix || string(end) == "\x00") // the latter means no end
+		return string(key) < ownEnd && (string(end) > ownPrefix || string(end) == "\x00") // "\x00" means no end
 	}
 	inOp := func(op *etcdserverpb.RequestOp) bool {
 		return WritesOwnKeys(op.GetRequestPut()) || WritesOwnKeys(op.GetRequestDeleteRange()) ||

@@ -45,7 +45,8 @@ func (hotRegion) schedule(j *job) {
 	}
 }
 
-// noteSource counts the event that fits most of a store's traffic.
+// noteSource counts the event read for a store that reads more bytes than it writes, and otherwise the event
+// write.
 func (j *job) noteSource(s *cluster.Store, read, write HotEvent) {
 	if t := j.cl.Tally(s.ID()); t.Read.Bytes > t.Write.Bytes {
 		j.choices.noteHot(read, s)
@@ -78,7 +79,8 @@ func (c *Coordinator) hot(heat uint8) bool {
 	return int(heat) >= max(1, c.cfg.HotRegionCacheHitsThreshold)
 }
 
-// hottest returns regions whose peers on a store cost much, from a position in the store's index on.
+// hottest returns the regions whose peers on a store are costly. It examines at most hotCandidates regions of
+// the store's index, beginning at the position first.
 func (c *Coordinator) hottest(s *cluster.Store, first int) (list []*cluster.Region) {
 	n := c.cl.CountOn(s.ID(), cluster.Costly)
 	for i := range min(n, hotCandidates) {

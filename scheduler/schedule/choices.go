@@ -76,7 +76,8 @@ type HotChoice struct {
 type HotEvent uint8
 
 // The results. ReadSource and WriteSource: the store has too much load, mostly from reads or from writes.
-// ReadEven and WriteEven: even the busiest store has not. The others: the store was chosen as a target.
+// ReadEven and WriteEven: not even the busiest store has too much load. The others: the store was chosen as a
+// target.
 const (
 	ReadSource HotEvent = iota
 	ReadEven

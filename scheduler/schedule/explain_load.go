@@ -88,7 +88,8 @@ func (c *Coordinator) hasHotRegions(s *cluster.Store) bool {
 	return c.cl.CountOn(s.ID(), cluster.Costly) > 0
 }
 
-// explain returns what relieves the source next, or else why its most costly region stays as it is.
+// explain describes the next move or split that can relieve the source, or else why its most costly region is
+// neither moved nor split.
 func (p *relief) explain() (why, do string) {
 	if m, ok := p.bestMove(); ok {
 		return fmt.Sprintf("Load of region %d can move to store %d", m.region.ID(), m.to.ID()), ""

@@ -9,8 +9,9 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/schedule/operator"
 )
 
-// A region that was moved for its load rests for hotRest, so that one that fails to move delays no other. It
-// does not return to the store that it left for noReturn, whatever its load does meanwhile (P7).
+// After a move for its load, a region is not moved again for hotRest, so that a region whose move fails does
+// not delay the others. For noReturn it does not return to the store that it left, whatever its load does
+// meanwhile (P7).
 const (
 	hotRest  = 30 * time.Second
 	noReturn = 10 * time.Minute

@@ -54,8 +54,9 @@ func (p *relief) splitObstacle(r *cluster.Region, b registration.BusyRegion) reg
 	return ""
 }
 
-// storesForTwoPhases is the number of stores with spare CPU time that justifies a split through many
-// transactions. These then cost about three times as much, so three stores would lose half of their rate.
+// storesForTwoPhases is the number of stores with spare CPU time that justifies a split after which many
+// transactions need two phases. Such transactions cost about three times as much, so three stores would lose
+// half of their rate.
 const storesForTwoPhases = 5
 
 func (p *relief) spareStores() (n int) {
@@ -67,8 +68,9 @@ func (p *relief) spareStores() (n int) {
 	return n
 }
 
-// weighsOn reports whether a cost could be a cause if a store is short of CPU: it is a twentieth of the
-// store's load, and a hundredth of its cores. A backup beside a few requests must not cause splits.
+// weighsOn reports whether a cost is large enough to contribute to a store's shortage of CPU: at least a
+// twentieth of the store's load, and a hundredth of its cores. A backup beside a few requests must not cause
+// splits.
 func (c *Coordinator) weighsOn(s *cluster.Store, cost int64) bool {
 	const core = 1e6 // microseconds per second
 	return 20*cost >= c.cl.Tally(s.ID()).Cost && 100*float64(cost) >= core*s.Self.Load.Cores

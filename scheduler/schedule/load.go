@@ -31,7 +31,8 @@ type loads struct {
 	stores []*cluster.Store
 	cost   map[uint64]int64
 	mean   float64
-	// knowsCores is false unless all stores report their cores. They then count as equal.
+	// knowsCores is false unless all stores report their cores. If it is false, all stores count as having the
+	// same number of cores.
 	knowsCores bool
 }
 
@@ -112,17 +113,20 @@ func (c *Coordinator) unsettlesLoad(r *cluster.Region, from, to *cluster.Store, 
 	return target > (1+storeNoise/2)*source || c.hotMoves.forbid(r, to, now)
 }
 
-// keepsLeader is unsettlesLoad for a transfer of leadership. A store without weight keeps no leader.
+// keepsLeader is unsettlesLoad for a transfer of leadership. It is false if the source has a leader weight of
+// 0, because such a store must give up all its leaders.
 func (j *job) keepsLeader(r *cluster.Region, from, to *cluster.Store) bool {
 	return from.Tuning.LeaderWeight > 0 && j.unsettlesLoad(r, from, to, r.Cost.Leadership(), j.now)
 }
 
-// keepsPeer is unsettlesLoad for the move of a peer. Space on the disk matters more than load.
+// keepsPeer is unsettlesLoad for the move of a peer. It is false if the source lacks space, because disk
+// space matters more than load.
 func (j *job) keepsPeer(r *cluster.Region, from, to *cluster.Store) bool {
 	return j.hasSpace(from) && j.unsettlesLoad(r, from, to, r.CostOn(from.ID()), j.now)
 }
 
-// hasSpace reports whether load may decide about a store's peers.
+// hasSpace reports whether a store has a region weight above 0 and enough free space. Only then may its load
+// decide whether its peers move.
 func (c *Coordinator) hasSpace(s *cluster.Store) bool {
 	return s.Tuning.RegionWeight > 0 && (s.Used() <= c.cfg.HighSpaceRatio || c.nearlyEmpty(s))
 }

@@ -57,11 +57,12 @@ func (k *ruleCheck) tolerance() int {
 	return cluster.Spare(k.r.Voters()) - dead
 }
 
-// reportCounts is the time for which a leader's report vouches for its peers. Leaders report once a minute.
+// reportCounts is how long a leader's report counts as evidence that its peers run. Leaders report once a
+// minute.
 const reportCounts = 2 * time.Minute
 
-// lives reports whether a peer probably runs. Its store may be cut off from the scheduler alone. Then the
-// leader still hears the peer, long after the store's last sign.
+// lives reports whether a peer probably runs. The peer's store may be cut off only from the scheduler. Then
+// the leader still hears from the peer, long after the scheduler last heard from the store.
 func (k *ruleCheck) lives(p *metapb.Peer) bool {
 	s := k.cl.Store(p.StoreId)
 	if s == nil {

@@ -44,7 +44,7 @@ func (c *Coordinator) holdsBack(s *cluster.Store) bool {
 // StallRemedy is the advice for a store that stalls.
 const StallRemedy = "look for swapping, an overloaded host or a hanging disk at the times of the stalls in the store's log"
 
-// evictStalling moves the leaders away that have outlasted the stalls of their stores.
+// evictStalling moves the remaining leaders away from the stores that holdsBack selects.
 func (j *job) evictStalling() {
 	for _, s := range j.alive() {
 		if j.holdsBack(s) && s.State(j.now) == cluster.Up {

@@ -10,8 +10,8 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/machine"
 )
 
-// regionView has the regions as a caller may see them (access.Rights.Shown). Its user holds
-// term.routes, but must get the view first.
+// regionView has the regions as a caller may see them (access.Rights.Shown). The caller must get the view
+// before it locks term.routes, and hold that lock while it uses the view.
 type regionView struct {
 	cluster *cluster.Cluster
 	rights  *access.Rights // nil if nothing is hidden

@@ -24,7 +24,8 @@ type sequencer struct {
 	// mu guards the machine and the queue of requests. It is never held during a write.
 	mu    sync.RWMutex
 	order machine.Sequencer
-	// saves counts the saves that have ended, for what is cached of the durable state. It changes under mu.
+	// saves counts the saves that have ended, so that a cache of the durable state can detect that it is
+	// outdated. It changes under mu.
 	saves atomic.Uint64
 }
 

@@ -141,7 +141,8 @@ const Unbounded = math.MaxUint64
 // commands of a batch after the first one, or Unbounded. It can be called at any time.
 func (a *Applier) Hidden() uint64 { return a.hidden.Load() }
 
-// hide sets the result of Hidden, and returns the former one. A call that begins or ends is a step.
+// hide sets the result of Hidden, and returns the former one. It also counts a step, because the beginning or
+// the end of a call of the state machine is progress.
 func (a *Applier) hide(steps uint64) (before uint64) {
 	a.moved.Add(1)
 	return a.hidden.Swap(steps)

@@ -26,8 +26,9 @@ import (
 // upload identifies the parts of a state.
 type upload struct{ term, number uint64 }
 
-// announced is set in the number of an upload that the state machine receives as an uploadReader. Releases
-// up to 0.6.0 never set it, so a replay of their Restores has the effect that it had on the other replicas.
+// announced is a bit in the number of an upload. If it is set, the state machine receives the upload as an
+// uploadReader. Releases up to 0.6.0 never set it, so a replay of their Restores has the effect that it had
+// on the other replicas.
 const announced = 1 << 63
 
 // uploadReader lets a state machine distinguish a state from outside from a snapshot of its own history.
