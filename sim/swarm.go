@@ -133,7 +133,7 @@ func drawMachine(rng *rand.Rand, cfg *Config) {
 	m.LogGC.Count = m.LogGC.Threshold * pick[uint64](rng, 1, 4, 20)
 	m.RegionHeartbeatTicks = pick(rng, 5, 20, 100)
 	m.HibernateTicks = pick(world.Stream(cfg.Seed, "swarm/sleep"), 0, 1, 3, m.ElectionTicks)
-	m.ManyAwake = pick(world.Stream(cfg.Seed, "swarm/cpu"), 0, 1) // 1 brings pair leases, and shortages of CPU
+	m.ManyAwake = pick(world.Stream(cfg.Seed, "swarm/cpu"), 0, 1) // 1 enables pair leases, and shortages of CPU
 	m.ApplyDelay = machine.Instant(pick(world.Stream(cfg.Seed, "swarm/apply"), 0, time.Millisecond, 300*time.Millisecond,
 		2*time.Second))
 	m.Raft = machine.RaftLimits{

@@ -108,8 +108,8 @@ func (h *History) checkReads() string {
 	return ""
 }
 
-// showsSnapshot reports whether the reads of a transaction are those at one timestamp from its start to its
-// until. Transactions can have the same commit timestamp, and the read may lie between two of them.
+// showsSnapshot reports whether all reads of a transaction match the state at one timestamp between t.start
+// and t.until. Transactions can have the same commit timestamp, and the read may lie between two of them.
 func (h *History) showsSnapshot(t *Txn) bool {
 	moments := []uint64{t.start}
 	for _, r := range t.reads {

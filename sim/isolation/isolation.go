@@ -44,7 +44,7 @@ type Txn struct {
 	ahead  bool
 	reads  []read
 	writes []Write
-	// byKey has the first of the writes of each key, because a transaction may have very many.
+	// byKey has the first write of each key. It saves a search, because a transaction may have very many writes.
 	byKey map[string]*Write
 }
 

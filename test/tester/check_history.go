@@ -129,7 +129,8 @@ func (h translation) describe(t *isolation.Txn, r *Record, c *commit) {
 	}
 }
 
-// stored returns the value that a read has found. If it fits several, that is the actual one.
+// stored returns the stored value that a read has found. If the read fits several stored values, and the
+// actual one is among them, stored returns the actual one.
 func (r Read) stored(actual Value) Value {
 	switch {
 	case r.OrAbsent && actual == "", r.Exists && actual != "":

@@ -16,8 +16,8 @@ type lifetimes struct {
 	values  map[Value]func(start uint64) uint64
 	// contenders has the leases that may have taken their lock.
 	contenders map[string]Key
-	// tidy has the leases of sdk/, which release a lock that they have taken for no caller. tokens has the
-	// tokens that callers have got.
+	// tidy has the leases of the clients in sdk/. Such a client releases a lock that it has taken after its
+	// caller has given up. tokens has the tokens that callers have received.
 	tidy   map[string]bool
 	tokens map[Change]bool
 }

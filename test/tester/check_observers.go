@@ -82,7 +82,9 @@ func expectedCounts(records []*Record) map[string]bounds {
 	}
 }
 
-// checkObservers needs servers that have counted from the beginning, in the present way.
+// checkObservers compares the servers' counters with the history. It checks only calm runs without the
+// previous release, because a restarted server has lost its counts, and an earlier release counts
+// differently.
 func (r *run) checkObservers(before counters) bool {
 	if !r.plan.isCalm() || r.plan.Cluster.Previous {
 		return true

@@ -23,8 +23,8 @@ func (p *Plan) isCalm() bool {
 		!slices.ContainsFunc(p.Programs, func(p Program) bool { return p.Kill+p.Close > 0 })
 }
 
-// checkLocks requires that clients which live remove their own locks. It cannot distinguish them from other
-// clients that meet a lock, but no program reads by now.
+// checkLocks requires that clients that do not die remove their own locks. Another client that meets a lock
+// would remove it too, and the check could not notice that. But no program reads any more at this point.
 func (r *run) checkLocks() bool {
 	return !r.plan.isCalm() || r.await("remains", "a transaction has left a lock", func() error {
 		locks, err := tikv.StoreProbe{KVStore: r.txn.KVStore}.ScanLocks(r.ctx, nil, []byte(aboveAllKeys), math.MaxUint64)
@@ -102,7 +102,7 @@ func (r *run) firstWaiter() error {
 	return err
 }
 
-// busy is the code in which a server has a goroutine only while it works for a client.
+// busy lists the packages and types that appear in a server's stacks only while it works for a client.
 var busy = []string{
 	"shoal/kv/server.(*groupRun)", "shoal/kv/request.", "shoal/kv/txn.",
 	"shoal/kv/commands.", "shoal/client/keyclient.",

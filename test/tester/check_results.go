@@ -36,8 +36,8 @@ func checkResults(p *Plan, records []*Record) (failures []Failure) {
 	return append(failures, checkRuns(p, records)...)
 }
 
-// checkRuns requires that a function is repeated only for a cause. Readers may cause one more run, and so
-// may a new leader on a slow machine. If nobody else writes, nothing explains three in a row.
+// checkRuns requires that a function is repeated only for a cause. Readers may cause one more run, and so may
+// a new leader on a slow machine. If nobody else writes, three repetitions in a row are a failure.
 func checkRuns(p *Plan, records []*Record) []Failure {
 	const tooMany, secondPhase = 3, int64(2 * time.Second)
 	if p.has(outages...) || p.has(moves...) || p.has("gc") || p.Cluster.SmallRegions {

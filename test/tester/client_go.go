@@ -53,7 +53,8 @@ var goKinds = map[error]Kind{
 	shoal.ErrLocked: locked, shoal.ErrLockLost: lockLost,
 }
 
-// kindOf requires a *shoal.Error of exactly one kind, which has a key only if it is a conflict.
+// kindOf returns the kind of an error. It returns unnamed unless the error is a *shoal.Error of exactly one
+// kind, which has a key only if it is a conflict.
 func (goDriver) kindOf(err error) Kind {
 	var found []Kind
 	for sentinel, kind := range goKinds {

@@ -126,7 +126,8 @@ func keyQuery(key Key) url.Values { return url.Values{"key": {encode(key)}} }
 
 func decimal(n uint64) string { return strconv.FormatUint(n, 10) }
 
-// send leaves a deadline to the gateway, and cuts the connection at a cancel. into may be nil.
+// send sends a request, and decodes the answer's JSON unless into is nil. The gateway enforces the deadline
+// of ctx. If ctx is cancelled, send closes the connection.
 func (d *httpDriver) send(ctx context.Context, r request, into any) (a answer, err error) {
 	err = d.stream(ctx, r, func(res *http.Response) (err error) {
 		a.header = res.Header
@@ -247,7 +248,7 @@ func (d *httpDriver) write(ctx context.Context, r request) (uint64, error) {
 	return result.Timestamp, err
 }
 
-// commit sends a write in the way of a call.
+// commit sends a write as the call's Mode and Twice demand.
 func (d *httpDriver) commit(ctx context.Context, c *Call, r request, hasID bool) (uint64, error) {
 	if c.Mode == "receipt" {
 		r.header = http.Header{"Idempotency-Key": {rand.Text()}}

@@ -43,7 +43,7 @@ func (d *httpDriver) transact(ctx context.Context, c *Call, at uint64, fn func(t
 		}
 		commit, err := tx.commit(run > 0)
 		e, _ := errors.AsType[*httpError](err)
-		// A copy that fails rolls the other one back.
+		// With Twice, a copy of the commit that fails rolls the other copy back.
 		again := e != nil && (e.Status == http.StatusPreconditionFailed ||
 			e.RolledBack && (e.Code == "conflict" || e.Code == "unavailable" && c.Twice))
 		if !again || !wait.Sleep(ctx, rand.N(time.Millisecond<<min(run, 7))) {

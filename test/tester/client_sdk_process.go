@@ -85,7 +85,7 @@ func startSDK(ctx context.Context, client string, a Access) (*sdkProcess, error)
 		defer close(p.exited)
 		p.deliver(json.NewDecoder(stdout))
 		_ = p.stdin.Close()
-		_ = cmd.Wait() // the calls report the process's last words
+		_ = cmd.Wait() // the calls report the process's stderr
 	}()
 	return p, nil
 }
@@ -116,7 +116,8 @@ type sdkCall struct {
 	stop   func() bool
 }
 
-// begin passes a deadline on as the call's timeout, and a cancel in the way of the language.
+// begin begins a call in the process. It passes the deadline of ctx as the call's timeout. If ctx is
+// cancelled, the process cancels the call as is usual in its language.
 func (p *sdkProcess) begin(ctx context.Context, o order) *sdkCall {
 	p.mu.Lock()
 	p.lastID++

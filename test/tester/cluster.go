@@ -22,7 +22,8 @@ type Cluster interface {
 	// Disturb begins an outage, and returns the function that ends it. The cluster may replace an outage that
 	// it cannot have by a similar one.
 	Disturb(e Event) (undo func())
-	// Interpret is the function of this name. It also kills the program, if that is its fate.
+	// Interpret runs a program as the package's function Interpret does. It also kills the program if
+	// Program.Kill is set.
 	Interpret(ctx context.Context, job Job, report func(Record), finished func()) error
 	// Goroutines returns the stacks of the servers, with an empty line after each one.
 	Goroutines() string

@@ -43,7 +43,7 @@ func StartLocal(t testing.TB, s Shape, logs string) Cluster {
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = file.Close() })
 	encoder := zapcore.NewConsoleEncoder(zap.NewDevelopmentEncoderConfig())
-	// A cluster that was abandoned loses its directory, which must not end the process.
+	// An abandoned cluster loses its directory. Its fatal log messages must not end the test's process.
 	options := []zap.Option{zap.WithFatalHook(zapcore.WriteThenGoexit), zap.ErrorOutput(zapcore.AddSync(io.Discard))}
 	o.Logger = zap.New(zapcore.NewCore(encoder, zapcore.Lock(file), zap.InfoLevel), options...).Named
 	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
@@ -88,7 +88,8 @@ func (c *localCluster) Disturb(e Event) (undo func()) {
 	return c.Heal
 }
 
-// Interpret closes a program that should be killed.
+// Interpret implements Cluster. It cannot kill a program in the test's process, so it closes the program's
+// connection instead.
 func (c *localCluster) Interpret(ctx context.Context, job Job, report func(Record), finished func()) error {
 	job.Program.Close = max(job.Program.Close, job.Program.Kill)
 	return Interpret(ctx, job, report, finished)

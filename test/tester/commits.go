@@ -68,7 +68,8 @@ func (r *run) startFeed() error {
 	return nil
 }
 
-// add skips the keys of keyspaces if it is told to, because a feed without a keyspace has all of them.
+// add records the changes of a batch. With skipKeyspaces it skips the keys of keyspaces, because a feed
+// without a keyspace has all of them.
 func (f *recorder) add(batch watch.Batch, skipKeyspaces bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -118,7 +119,8 @@ func byKey(a, b Change) int { return strings.Compare(string(a.Key), string(b.Key
 // Most clients do not return the timestamps of a commit, and two deletions or additions may look the same. So
 // commits and calls form a bipartite graph, with an edge where a call may have made a commit. A correct
 // history has a matching that covers all acknowledged writes, and all commits that the cluster has not made
-// itself. Such calls are interchangeable, so any of these matchings serves the further checks.
+// itself. Calls that may have made the same commits are interchangeable, so any of these matchings serves the
+// further checks.
 
 type matching struct {
 	// commits and records have the edges.

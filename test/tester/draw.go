@@ -84,7 +84,7 @@ var features = []swarmFeature{
 
 var (
 	limits = []string{"requests", "read-rate", "write-rate", "quota"}
-	// moves change regions, and outages are the faults of a Cluster.
+	// moves are the events that change regions, and outages are the faults of a Cluster.
 	moves   = []string{"split", "merge", "transfer"}
 	outages = []string{
 		"stop", "isolate", "kill", "pause", "cut", "lose-answers", "kill-scheduler", "pause-scheduler", "kill-gateway",
@@ -196,14 +196,14 @@ func (g *generator) enabled(names ...string) []string {
 
 func pick[T any](g *generator, among ...T) T { return among[g.IntN(len(among))] }
 
-// scale draws from a logarithmic scale, with both bounds.
+// scale draws a number between from and to, both included, on a logarithmic scale.
 func (g *generator) scale(from, to int) int {
 	return min(to, int(float64(from)*math.Pow(float64(to+1)/float64(from), g.Float64())))
 }
 
 func (g *generator) micros(from, to Micros) Micros { return Micros(g.scale(int(from), int(to))) }
 
-// most returns the upper bound of a number that is small in a simple plan.
+// most returns the upper bound for a number: n, or half of n in a simple plan.
 func (g *generator) most(n int) int {
 	if g.simple {
 		return n / 2
@@ -348,8 +348,8 @@ func (g *generator) program(client string, duration Micros) Program {
 	return p
 }
 
-// rivals are a thread that changes a key again and again, and one that seldom does. A crowd keeps the queue
-// of its key full. Here it fills and empties all the time.
+// rivals returns a thread that changes a key again and again, and a thread that seldom changes it. Many
+// threads on one key would keep its queue full. With these two, the queue fills and empties all the time.
 func (g *generator) rivals() []Thread {
 	key := []Key{Key(fmt.Sprint("j", g.IntN(100)))}
 	put := Step{Op: "put", Keys: key, Size: 24}
@@ -359,8 +359,9 @@ func (g *generator) rivals() []Thread {
 	return []Thread{busy, {Copies: 1, Rounds: 300, Calls: []Call{g.update([]Step{pause, put})}}}
 }
 
-// largeThread has an ordinary transaction with one step that is large in one respect, and reads what it has
-// written. Only a huge one goes to the limits of a transaction.
+// largeThread returns a thread with an ordinary transaction, of which one step is large in one respect. The
+// thread also reads what it has written. Only with the feature "huge" does the step reach the limits of a
+// transaction.
 func (g *generator) largeThread(s Shape) Thread {
 	large, most := Step{Op: "put", Keys: []Key{g.bulk}, Size: 1}, maxKeys
 	if s.Requests != 0 { // the manual has a rule for ten seconds of debt

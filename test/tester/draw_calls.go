@@ -92,7 +92,7 @@ func (g *generator) vary(s Step) Step {
 	return s
 }
 
-// deleteRange spares the keys of locks.
+// deleteRange draws the deletion of a range that contains no key of a lock.
 func (g *generator) deleteRange() Step {
 	s := g.ranged(Step{Op: "delete-range"})
 	if in := s.span(); in.contains(lockPrefix) || in.Start.isLock() {
@@ -294,7 +294,7 @@ func (g *generator) multiply(s Step) Step {
 	return s
 }
 
-// spoil may give a step an argument that the manual forbids.
+// spoil may give a step a key that the manual forbids.
 func (g *generator) spoil(s Step) Step {
 	if g.client == tikvClient || s.Count > 0 || !g.sometimes("wrong", .1) {
 		return s

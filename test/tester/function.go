@@ -34,7 +34,8 @@ func (k Key) isOfKeyspaces() bool { return k != "" && (k[0] == 'r' || k[0] == 'x
 
 func (k Key) isLock() bool { return strings.HasPrefix(string(k), lockPrefix) }
 
-// checkKey allows that a read finds a key absent which is too long to be written.
+// checkKey records the errors that a key must or may cause. The read of a key that is too long to be written
+// may fail, or find the key absent.
 func (t *thread) checkKey(r *Record, k Key, writes bool) {
 	switch {
 	case k.isReserved() && !writes && r.Client == httpClient: // a GET finds it absent, and a batch refuses it
@@ -111,7 +112,7 @@ type function struct {
 	// read has the keys that the commit depends on, and readBytes their size.
 	read             map[Key]bool
 	readBytes, scans int
-	// versions has those that the present step has returned.
+	// versions has the versions that the present step has returned.
 	versions map[Key]uint64
 }
 
@@ -232,8 +233,8 @@ func (f *function) note(w write) {
 	f.record.checkTotal(len(f.buffer), f.written, false)
 }
 
-// deleteRange learns the keys from a scan that causes no conflict, but records it like one that does. So the
-// history shows whether the deletion itself depends on its range.
+// deleteRange deletes a range. It finds the keys with a scan that causes no conflict (Peek), but records the
+// scan as an ordinary one. So the history shows whether the deletion itself depends on its range.
 func (f *function) deleteRange(s *Step) error {
 	r, reads := f.record, len(f.record.Reads)
 	if err := f.scan(&Step{Span: s.Span, Prefix: s.Prefix, KeysOnly: true, Peek: true}); err != nil {
@@ -302,7 +303,7 @@ func (f *function) saw(s *Step, buffer map[Key]write, key Key, data []byte) {
 	}
 }
 
-// willRead allows the errors of a read.
+// willRead records which errors a read may return.
 func (f *function) willRead() {
 	if f.call.Op == "update" {
 		f.record.checkTotal(len(f.read)+f.scans+several, f.readBytes, false)
@@ -315,7 +316,8 @@ func (f *function) willRead() {
 	}
 }
 
-// learnSnapshot comes after a read, because an earlier question would keep the client from taking a turn.
+// learnSnapshot records the timestamp of the snapshot. Call it only after a read: a client that has chosen
+// its snapshot no longer waits for the turn at a key.
 func (f *function) learnSnapshot() (err error) {
 	if f.record.Snapshot == 0 {
 		f.record.Snapshot, err = f.tx.timestamp()

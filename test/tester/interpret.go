@@ -243,8 +243,8 @@ func (t *thread) finish(a *attempt, r *Record, err error) {
 	t.report(*r)
 }
 
-// announce reports a record whose writes are about to be sent. If only their time can identify their commit,
-// it gets a timestamp before them, and finish gets one after them.
+// announce reports a record whose writes are about to be sent. If nothing but its time can identify their
+// commit, announce sets Record.After, and finish sets Record.Before.
 func (t *thread) announce(r *Record) {
 	identified := r.Promise.Exact && r.Snapshot != 0
 	for _, w := range r.Writes {
@@ -259,7 +259,7 @@ func (t *thread) announce(r *Record) {
 	t.report(*r)
 }
 
-// frame gives a read without a timestamp one from before it, and finish gives it one from after it.
+// frame sets Record.After before a read without a timestamp. After the read, finish sets Record.Before.
 func (t *thread) frame(c *Call, r *Record) {
 	if c.Mode == alone {
 		r.After = issue(t.ctx, t.cluster)
@@ -423,7 +423,7 @@ func (t *thread) transact(c *Call) {
 	t.finish(a, r, err)
 }
 
-// catch returns a panic with errGaveUp as that error.
+// catch calls a function, and converts a panic with errGaveUp into that error.
 func catch(call func() (uint64, error)) (_ uint64, err error) {
 	defer func() {
 		if p := recover(); p == errGaveUp {

@@ -116,7 +116,8 @@ type Ending struct {
 	Step  int    `json:"step,omitempty"`
 	Run   int    `json:"run,omitempty"`
 	After Micros `json:"after,omitempty"`
-	// Every spares the call in all rounds but every nth one, as a function that depends on its data does.
+	// Every, if above 1, ends the call early only in every nth round, like a function whose result depends on
+	// its data.
 	Every int `json:"every,omitempty"`
 }
 

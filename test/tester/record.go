@@ -64,7 +64,7 @@ type Record struct {
 	Snapshot uint64 `json:"snapshot,omitempty,string"`
 	Past     bool   `json:"past,omitempty"`
 	Reads    []Read `json:"reads,omitempty"`
-	// Scanned are the ranges in which the keys that Reads lacks were absent.
+	// Scanned are the ranges that scans have passed. Each key in them that is not in Reads was absent.
 	Scanned []Scanned `json:"scanned,omitempty"`
 	Writes  []Write   `json:"writes,omitempty"`
 	Promise Promise   `json:"promise,omitzero"`
@@ -103,7 +103,8 @@ type Read struct {
 	Value Value `json:"value"`
 	// OrAbsent is set if the reader could not distinguish 0 from an absent key, because it had added to it.
 	OrAbsent bool `json:"or_absent,omitempty"`
-	// Through is the reader's own max or min, whose result Value is. With Exists, the reader has got no value.
+	// Through is the reader's own max or min of the key, and Value is then its result. Exists is set if the
+	// reader has learned only that the key exists, and not its value.
 	Through *Write `json:"through,omitempty"`
 	Exists  bool   `json:"exists,omitempty"`
 	// Version is 0 unless the reader has asked for it. With Peek, the value may change before the commit.
@@ -128,7 +129,8 @@ type Write struct {
 	By    int64  `json:"by,omitempty,string"`
 	TTL   Micros `json:"ttl,omitempty"`
 	Lease string `json:"lease,omitempty"`
-	// Keeps is max or min if a write with Adds keeps that one of the value and By, instead of their sum.
+	// Keeps is "max" or "min" if a write with Adds keeps the greater or the smaller of the value and By, instead
+	// of their sum.
 	Keeps string `json:"keeps,omitempty"`
 }
 

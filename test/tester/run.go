@@ -110,8 +110,8 @@ func Run(t testing.TB, start Starter, p Plan, dir string, timeout time.Duration)
 	return result
 }
 
-// slowness multiplies the timeout. The locks of a client that has lost its store live for up to 20 seconds,
-// and a huge transaction needs seconds of processor time.
+// slowness returns the factor for the timeout of a run. The locks of a client that has lost its store live
+// for up to 20 seconds, and a huge transaction needs seconds of processor time.
 func (p *Plan) slowness() int {
 	factor := 1
 	if p.has(outages...) || slices.ContainsFunc(p.Programs, func(p Program) bool { return p.Kill+p.Close > 0 }) {

@@ -101,7 +101,8 @@ func clearAll[T any](e *editor, list *[]T) {
 	}
 }
 
-// remove removes any one item of a list that has more than least.
+// remove adds an edit for each item of a list, which removes that item. It adds none unless the list has more
+// than least items.
 func remove[T any](e *editor, list *[]T, least int) {
 	for i := range *list {
 		if len(*list) > least {

@@ -19,10 +19,11 @@ def limit_time() -> None:
 
 
 def await_joined_threads() -> None:
-    """Thread.join returns before OpenSSL has freed the thread's state, for which it takes a global lock.
+    """Waits until the joined threads have really ended.
 
-    A process that is forked meanwhile inherits that lock, and hangs in its first handshake. The tests of a release
-    cannot change, so this file waits for them.
+    Thread.join returns before OpenSSL has freed the thread's state, for which OpenSSL takes a global lock. A
+    process that is forked meanwhile inherits that lock, and hangs in its first handshake. The tests of a
+    release cannot be changed, so this file waits before each fork.
     """
     while os.path.isdir(THREADS) and len(os.listdir(THREADS)) > threading.active_count():
         time.sleep(0.001)

@@ -1,4 +1,5 @@
-// Command client leaves what a program with package shoal leaves if it dies during commits across regions.
+// Command client simulates a program with package shoal that dies during commits across regions, and leaves
+// the locks and records of these commits.
 //
 //	client scheduler
 //
