@@ -22,8 +22,8 @@ import (
 
 const maxBody = 16 << 20
 
-// wholeBodyTimeout limits the time for which a body holds its memory before it is complete. With only the
-// limit for each step, the largest body could take four hours.
+// wholeBodyTimeout limits the transfer of a request's body, of an answer, and of one event of a stream. With
+// only the limit for each step, a slow client could hold the memory of the largest body for four hours.
 const wholeBodyTimeout = 5 * time.Minute
 
 var errSlowBody = errcode.Errorf(errcode.Invalid, "the body is incomplete: each %d KiB must arrive within %v, and all of it "+

@@ -225,7 +225,7 @@ func (c *call) other() error {
 		c.w.Header().Set("Allow", allowed)
 		return errcode.Errorf(errcode.WrongMethod, "%.100q has no method %.10s, only %s", c.r.URL.Path, c.r.Method, allowed)
 	case c.r.URL.Path == "/metrics":
-		c.w.extendDeadline()
+		c.w.startTimeout()
 		c.status = http.StatusOK
 		c.gateway.metrics.page.ServeHTTP(c.w, c.r)
 	default:
@@ -258,7 +258,7 @@ func (c *call) begin(status int, contentType string) {
 	if contentType != "" {
 		c.w.Header().Set("Content-Type", contentType)
 	}
-	c.w.extendDeadline()
+	c.w.startTimeout()
 	c.status = status
 	c.w.WriteHeader(status)
 }

@@ -102,6 +102,30 @@ func TestAnAnswerLastsWhileItsClientReads(t *testing.T) {
 	})
 }
 
+func TestASlowReaderHoldsAnAnswerForALimitedTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testCall(&slowLink{ResponseRecorder: httptest.NewRecorder(), rate: 2 << 10}, "GET", "/v1/keys/a")
+		began := time.Now()
+		c.begin(http.StatusOK, "")
+		_, err := c.w.Write(make([]byte, 8<<20))
+		require.Equal(t, wholeBodyTimeout, time.Since(began))
+		require.Equal(t, os.ErrDeadlineExceeded, err)
+	})
+}
+
+func TestEachEventOfAStreamHasItsOwnTimeLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testCall(&slowLink{ResponseRecorder: httptest.NewRecorder(), rate: 4 << 10}, "GET", "/v1/watch")
+		c.beginStream()
+		for range 3 {
+			require.NoError(t, c.sendEvent("", func() {
+				_, err := c.w.Write(make([]byte, 1<<20))
+				require.NoError(t, err)
+			}))
+		}
+	})
+}
+
 func TestAnEventSourceThatHasMissedChangesCloses(t *testing.T) {
 	first, second := httptest.NewRecorder(), httptest.NewRecorder()
 	c := testCall(first, "GET", "/v1/watch?from=5")

@@ -251,7 +251,7 @@ func (c *call) beginStream() {
 
 // sendEvent sends the JSON that write writes, on one line. id may be empty.
 func (c *call) sendEvent(id string, write func()) error {
-	c.w.extendDeadline()
+	c.w.startTimeout()
 	if c.serverSentEvents() {
 		if id != "" {
 			c.write("id: " + id + "\n")

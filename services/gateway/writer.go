@@ -10,18 +10,28 @@ import (
 // writeStep is the number of bytes that a client must accept within writeTimeout.
 const writeStep = 32 << 10
 
-// answerWriter extends the deadline of an answer while its client reads. One deadline for the whole answer
-// would cut a large value on a slow link, and without any, a client that hangs would keep its memory.
+// answerWriter extends the deadline of an answer while its client reads, up to wholeBodyTimeout. A short
+// deadline for the whole answer would cut a large value on a slow link. With only a long one, a client that
+// hangs would hold the answer's memory for minutes.
 type answerWriter struct {
 	http.ResponseWriter
+	// end is the latest deadline.
+	end time.Time
 	// written counts the bytes since the deadline was set.
 	written int
 }
 
+// startTimeout must precede an answer, and each event of a stream.
+func (w *answerWriter) startTimeout() {
+	w.end = time.Now().Add(wholeBodyTimeout)
+	w.extendDeadline()
+}
+
 func (w *answerWriter) extendDeadline() {
 	w.written = 0
+	remaining := min(writeTimeout, time.Until(w.end))
 	// It fails only if the next write fails too.
-	_ = http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(writeTimeout))
+	_ = http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(remaining))
 }
 
 // announce precedes a write of a number of bytes.
