@@ -6,6 +6,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/deadlock"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 
+	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/proto/atomicpb"
 	"github.com/shoal-kv/shoal/proto/gc"
@@ -30,26 +31,19 @@ func (c *Client) Records(ctx context.Context, key []byte, limit uint32) (*kvrpcp
 // for locks in the stores that lead the range, also those at other keys.
 func (c *Client) Locks(ctx context.Context, in keyrange.Range, latest uint64, visit func(*kvrpcpb.LockInfo),
 ) (waits []*deadlock.WaitForEntry, err error) {
-	const page = 1024
-	o, asked := c.begin(ctx), make(map[uint64]bool)
+	o, asked, page := c.begin(ctx), make(map[uint64]bool), 1024
 	for more := true; more; more = len(in.Start) > 0 && !in.Empty() {
 		key := in.Start
-		locate := func() (*route, error) { return c.locate(ctx, key) }
-		call, err := o.send(locate, func(r *route, to *kvrpcpb.Context) Request {
-			in.Start = r.End
-			return &kvrpcpb.ScanLockRequest{Context: to, MaxVersion: latest, StartKey: key, EndKey: in.End, Limit: page}
-		})
+		call, next, err := o.scanLocks(in, latest, page)
+		for errcode.Of(err) == errcode.TooLarge && page > 1 { // a store refuses a large page, and never cuts it
+			page /= 2
+			call, next, err = o.scanLocks(in, latest, page)
+		}
 		if err != nil {
 			return nil, err
 		}
-		resp := call.Response.(*kvrpcpb.ScanLockResponse)
-		if resp.Error != nil {
-			return nil, call.keyFailure(resp.Error)
-		}
-		if len(resp.Locks) == page {
-			in.Start = keyrange.After(resp.Locks[page-1].Key)
-		}
-		for _, l := range resp.Locks {
+		in.Start = next
+		for _, l := range call.Response.(*kvrpcpb.ScanLockResponse).Locks {
 			visit(l)
 		}
 		if asked[call.store()] {
@@ -65,6 +59,25 @@ func (c *Client) Locks(ctx context.Context, in keyrange.Range, latest uint64, vi
 		asked[call.store()] = true
 	}
 	return waits, nil
+}
+
+// scanLocks requests the first locks of a range from one region. next is the start of the following page.
+func (o *operation) scanLocks(in keyrange.Range, latest uint64, limit int) (call *Call, next []byte, err error) {
+	locate := func() (*route, error) { return o.locate(o.ctx, in.Start) }
+	call, err = o.send(locate, func(r *route, to *kvrpcpb.Context) Request {
+		next = r.End
+		return &kvrpcpb.ScanLockRequest{
+			Context: to, MaxVersion: latest, StartKey: in.Start, EndKey: in.End, Limit: uint32(limit),
+		}
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	resp := call.Response.(*kvrpcpb.ScanLockResponse)
+	if len(resp.Locks) == limit {
+		next = keyrange.After(resp.Locks[limit-1].Key)
+	}
+	return call, next, call.keyFailure(resp.Error)
 }
 
 func (c *Call) store() uint64 { return c.Request.GetContext().Peer.StoreId }

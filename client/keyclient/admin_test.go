@@ -33,6 +33,30 @@ func TestLocksAreListedInPagesAndWaitsOnce(t *testing.T) {
 	require.Len(t, waits, 1)
 }
 
+func TestARefusedPageOfLocksShrinks(t *testing.T) {
+	refusal := &errorpb.Error{Message: "the response is too large", RaftEntryTooLarge: &errorpb.RaftEntryTooLarge{}}
+	for fitting, want := range map[uint32]int{100: 64, 0: 0} {
+		c, _ := newScripted(func(req Request) Response {
+			q, scans := req.(*kvrpcpb.ScanLockRequest)
+			if !scans {
+				return &kvrpcpb.GetLockWaitInfoResponse{}
+			}
+			if q.Limit == 0 || q.Limit > fitting {
+				return &kvrpcpb.ScanLockResponse{RegionError: refusal}
+			}
+			resp := new(kvrpcpb.ScanLockResponse)
+			for i := 0; len(q.StartKey) == 0 && i < int(q.Limit); i++ {
+				resp.Locks = append(resp.Locks, &kvrpcpb.LockInfo{Key: decimalKey(i)})
+			}
+			return resp
+		})
+		locks := 0
+		_, err := c.Locks(t.Context(), keyrange.Range{}, 5, func(*kvrpcpb.LockInfo) { locks++ })
+		require.Equal(t, want, locks)
+		require.Equal(t, fitting == 0, err != nil, err)
+	}
+}
+
 func TestASweepReadsItsPageAgainAfterARegionError(t *testing.T) {
 	refusal := &errorpb.Error{EpochNotMatch: &errorpb.EpochNotMatch{}}
 	lock := &kvrpcpb.LockInfo{Key: []byte("b"), PrimaryLock: []byte("a"), LockVersion: 3}
