@@ -133,6 +133,17 @@ class Blocking(unittest.TestCase):
         with BEGIN_WITH_FIRST_URL, shoal.connect([self.proxy.url, URL], **OPTIONS, timeout=5) as db:
             db.put("large commit", bytes(200_000))
 
+    def test_an_upload_may_use_all_of_its_timeout(self) -> None:
+        limits: list[int] = []
+
+        def refuse(request: Request) -> Answer:
+            limits.append(int(request.path.partition("timeout=")[2].removesuffix("ms")))
+            return 413, [], b""
+
+        self.proxy.answer = lambda r: refuse(r) if "/atomic" in r.path else r.forward()
+        self.assertRaises(shoal.TooLargeError, self.db.put, "upload", bytes(6 << 20), timeout=60)
+        self.assertGreater(limits[0], 31_000)
+
     def test_a_lock_without_a_timeout_outlasts_that_of_the_db(self) -> None:
         db = self.enterContext(shoal.connect(self.proxy.url, **OPTIONS, timeout=0.001))
         refusals: list[Answer] = [(502, [], b"")] * 3

@@ -55,8 +55,7 @@ export const POLL = 5000;
 // A gateway gets at least this time, if the call has it. A third of a short timeout could be too little for any answer.
 const SHORT_CALL = 2000;
 // A large request needs more time, because its progress is invisible once it lies in the network's buffers.
-// Its first copy gets what a slow link needs, up to half of the call's time. If that copy gets no answer,
-// the next one has all the remaining time.
+// Its first copy also gets the time that a slow link needs, and a later copy gets all the remaining time.
 const LARGE_BODY = 256 << 10;
 const SLOW_BYTES_PER_MS = 128;
 const LONGEST_ATTEMPT = 60_000;
@@ -117,11 +116,15 @@ export function expectResults(results: { key: string }[], ops: { key: string }[]
   expect(results.length === ops.length && results.every((row, i) => row.key === ops[i]?.key));
 }
 
-function attemptTime({ body = "", queued = true, inDoubt }: Request<unknown>, available: number): number {
+function attemptTime(request: Request<unknown>, available: number, hasDeadline: boolean): number {
+  const { body = "", queued = true, inDoubt } = request;
   const least = queued ? Math.min(available, SHORT_CALL) : 0;
-  if (body.length <= LARGE_BODY) return Math.max(least, Math.min(ATTEMPT, available / 3));
+  const ordinary = Math.max(least, Math.min(ATTEMPT, available / 3));
+  if (body.length <= LARGE_BODY) return ordinary;
   if (inDoubt) return available;
-  return Math.max(least, Math.min(ATTEMPT + body.length / SLOW_BYTES_PER_MS, available / 2));
+  // Without a deadline, the second copy gets the DB's whole timeout again, so the first copy may end early.
+  const most = hasDeadline ? available : Math.max(least, available / 2);
+  return Math.min(most, ordinary + body.length / SLOW_BYTES_PER_MS);
 }
 
 function parseRefusal(status: number, body: { code: string; error: string; key?: string; rolled_back?: boolean }) {
@@ -272,7 +275,8 @@ export class Gateways {
 
   async #exchange<T>(address: Address, request: Request<T>, scope: Scope): Promise<Result<T>> {
     const { method, params = {}, body, wait = 0 } = request;
-    const limit = Math.ceil(attemptTime(request, Math.max(250, this.retries(scope).remaining)));
+    const available = Math.max(250, this.retries(scope).remaining);
+    const limit = Math.ceil(attemptTime(request, available, scope.deadline < Infinity));
     let path = `${this.#space}${request.path}?encoding=base64&timeout=${Math.min(limit, LONGEST_ATTEMPT)}ms`;
     for (const [name, value] of Object.entries(params)) path += `&${name}=${encodeURIComponent(value)}`;
     const headers = { ...this.#headers, ...request.headers };

@@ -160,6 +160,14 @@ void test("a large commit leaves a silent gateway", async (t) => {
   await db.put("large commit", Buffer.alloc(200_000));
 });
 
+void test("an upload may use all of its timeout", async (t) => {
+  const { proxy, db } = await start(t);
+  proxy.forges = [/atomic/, [413, {}, ""]];
+  const { mock } = t.mock.method(proxy, "serve");
+  await assert.rejects(db.put("upload", Buffer.alloc(6 << 20), { timeoutMs: 60_000 }), shoal.TooLargeError);
+  assert.ok(Number(mock.calls.at(-1)?.arguments[0].match(/timeout=(\d+)ms/)?.[1]) > 31_000);
+});
+
 void test("additions to one key delay no read", async (t) => {
   const { proxy, db } = await start(t);
   proxy.holds = /atomic/;

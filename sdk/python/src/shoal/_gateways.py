@@ -26,8 +26,7 @@ ATTEMPT, POLL = 8.0, 5.0
 # A gateway gets at least this time, if the call has it. A third of a short timeout could be too little for any answer.
 SHORT_CALL = 2.0
 # A large request needs more time, because its progress is invisible once it lies in the network's buffers.
-# Its first copy gets what a slow link needs, up to half of the call's time. If that copy gets no answer,
-# the next one has all the remaining time.
+# Its first copy also gets the time that a slow link needs, and a later copy gets all the remaining time.
 LARGE_BODY, LONGEST_ATTEMPT, MAX_BODY = 256 << 10, 60.0, 16 << 20
 SLOW_BYTES_PER_SECOND = 128 << 10
 # The client leaves a gateway when cancelled requests have together waited this long for it since its last success.
@@ -88,13 +87,16 @@ def expect(condition: object) -> None:
         raise ValueError("the answer does not belong to the request")
 
 
-def attempt_time(request: Request[T], available: float) -> float:
+def attempt_time(request: Request[T], available: float, has_deadline: bool) -> float:
     least = min(available, SHORT_CALL) if request.queued else 0
+    ordinary = max(least, min(ATTEMPT, available / 3))
     if len(request.body) <= LARGE_BODY:
-        return max(least, min(ATTEMPT, available / 3))
+        return ordinary
     if request.in_doubt:
         return available
-    return max(least, min(ATTEMPT + len(request.body) / SLOW_BYTES_PER_SECOND, available / 2))
+    # Without a deadline, the second copy gets the DB's whole timeout again, so the first copy may end early.
+    most = available if has_deadline else max(least, available / 2)
+    return min(most, ordinary + len(request.body) / SLOW_BYTES_PER_SECOND)
 
 
 def parse_refusal(status: int, body: Any) -> Failure:
@@ -202,7 +204,7 @@ class Gateways:
 
     async def _send_now(self, request: Request[T], scope: Scope) -> tuple[int, T | Failure]:
         index, earlier_doubt = self._current, request.in_doubt
-        limit = attempt_time(request, max(0.25, self.retries(scope).remaining()))
+        limit = attempt_time(request, max(0.25, self.retries(scope).remaining()), scope.deadline < float("inf"))
         request.began, request.in_doubt = time.monotonic(), True  # a cancellation leaves the doubt
         try:
             result = await self._exchange(self._addresses[index], request, scope, limit)
