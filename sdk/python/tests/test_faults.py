@@ -18,7 +18,7 @@ from unittest import mock
 from test_client import OPTIONS, TLS, URL, connect, fill
 
 import shoal
-from shoal import _http, _locks, _scope, _tasks
+from shoal import _gateways, _http, _locks, _scope, _tasks
 
 Answer = tuple[int, list[tuple[str, str]], bytes]
 NOTICE: Answer = (200, [], b'{"status":"maintenance","timestamp":"1"}')
@@ -219,6 +219,23 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
                 await asyncio.wait_for(db.get("impatient"), 0.6)
                 return
         self.fail("no read has reached the second gateway")
+
+    async def test_a_burst_of_cancellations_leaves_no_gateway(self) -> None:
+        self.proxy.holds = lambda _: True
+        clock = self.enterContext(mock.patch.object(_gateways, "time")).monotonic
+        clock.return_value = 1.0
+        with BEGIN_WITH_FIRST_URL:
+            db = await self.enterAsyncContext(shoal.aio.connect([self.proxy.url, URL], **OPTIONS))
+        reads = [asyncio.create_task(db.get("burst")) for _ in range(20)]
+        for _ in reads:
+            await self.held()
+        clock.return_value = 1.1
+        for read in reads:
+            read.cancel()
+        await asyncio.wait(reads)
+        self.proxy.holds, self.proxy.answer = lambda _: False, mock.Mock(wraps=Request.forward)
+        await db.get("burst")
+        self.proxy.answer.assert_called()
 
     async def test_additions_to_one_key_delay_no_read(self) -> None:
         self.proxy.holds = lambda r: "/atomic" in r.path

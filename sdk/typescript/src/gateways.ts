@@ -60,7 +60,8 @@ const LARGE_BODY = 256 << 10;
 const SLOW_BYTES_PER_MS = 128;
 const LONGEST_ATTEMPT = 60_000;
 const MAX_BODY = 16 << 20;
-// The client leaves a gateway when aborted requests have together waited this long for it since its last success.
+// The client leaves a gateway when aborted requests have waited this long for it since its last answer.
+// Concurrent waits count once. Otherwise 64 requests that are aborted after 20 ms would exceed the limit.
 const ABORTED_SILENCE = 1000;
 // How long a commit continues after the end of its call, to learn its outcome.
 export const GRACE = 1000;
@@ -146,6 +147,7 @@ export class Gateways {
   #current: number;
   #hasServed = false;
   #silence = 0;
+  #countedUntil = 0;
 
   constructor(urls: string | readonly string[], { keyspace, token, tls, timeoutMs = 30_000 }: Options) {
     this.#addresses = [urls].flat().map((url) => new Address(url, tls));
@@ -249,9 +251,9 @@ export class Gateways {
     const index = this.#current;
     request.began = performance.now();
     const result = await this.#exchange(this.#addresses[index]!, request, scope).finally(leave);
+    if (index === this.#current && ("value" in result || result.code)) this.#resetSilence();
     if ("value" in result) {
       this.#hasServed = true;
-      this.#silence = 0;
       return result;
     }
     const { error, sent, status, code } = result;
@@ -263,14 +265,21 @@ export class Gateways {
   }
 
   #countSilence(index: number, { began, wait = 0 }: Request<unknown>): void {
-    if (index !== this.#current) return;
-    this.#silence += Math.max(0, performance.now() - began! - wait);
+    const [now, since] = [performance.now(), Math.max(this.#countedUntil, began! + wait)];
+    if (index !== this.#current || now <= since) return;
+    this.#silence += now - since;
+    this.#countedUntil = now;
     if (this.#silence > ABORTED_SILENCE) this.#moveOn(index);
+  }
+
+  #resetSilence(): void {
+    this.#silence = 0;
+    this.#countedUntil = performance.now();
   }
 
   #moveOn(failed: number): void {
     this.#current = (failed + 1) % this.#addresses.length;
-    this.#silence = 0;
+    this.#resetSilence();
   }
 
   async #exchange<T>(address: Address, request: Request<T>, scope: Scope): Promise<Result<T>> {

@@ -168,6 +168,26 @@ void test("an upload may use all of its timeout", async (t) => {
   assert.ok(Number(mock.calls.at(-1)?.arguments[0].match(/timeout=(\d+)ms/)?.[1]) > 31_000);
 });
 
+void test("a burst of aborts leaves no gateway", async (t) => {
+  const { proxy, front } = await start(t);
+  proxy.holds = /./;
+  t.mock.method(Math, "random", () => 0, { times: 1 });
+  await using db = shoal.connect([front, url], options);
+  let now = performance.now();
+  t.mock.method(performance, "now", () => now);
+  const controller = new AbortController();
+  const reads = Array.from({ length: 20 }, () => db.get("burst", { signal: controller.signal }));
+  while (proxy.held.length < reads.length) await once(proxy, "held");
+  now += 100;
+  controller.abort();
+  await Promise.allSettled(reads);
+  t.mock.restoreAll();
+  delete proxy.holds;
+  const { mock } = t.mock.method(proxy, "serve");
+  await db.get("burst");
+  assert.ok(mock.callCount() > 0);
+});
+
 void test("additions to one key delay no read", async (t) => {
   const { proxy, db } = await start(t);
   proxy.holds = /atomic/;

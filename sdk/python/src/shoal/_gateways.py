@@ -29,7 +29,8 @@ SHORT_CALL = 2.0
 # Its first copy also gets the time that a slow link needs, and a later copy gets all the remaining time.
 LARGE_BODY, LONGEST_ATTEMPT, MAX_BODY = 256 << 10, 60.0, 16 << 20
 SLOW_BYTES_PER_SECOND = 128 << 10
-# The client leaves a gateway when cancelled requests have together waited this long for it since its last success.
+# The client leaves a gateway when cancelled requests have waited this long for it since its last answer.
+# Concurrent waits count once. Otherwise 64 requests that are cancelled after 20 ms would exceed the limit.
 CANCELLED_SILENCE = 1.0
 # How long a commit continues after its call's timeout, to learn its outcome.
 GRACE = 1.0
@@ -126,7 +127,7 @@ class Gateways:
             raise errors.InvalidError("a DB needs at least one URL, and a timeout above 0")
         self._space = "" if keyspace is None else f"/keyspaces/{urllib.parse.quote(keyspace, safe='')}/txn"
         self._current, self._has_served = random.randrange(len(self._addresses)), False
-        self._silence = 0.0
+        self._silence = self._counted_until = 0.0
         self._requests = PerProcess(lambda: Queues(MAX_REQUESTS))
         self._closed = Signal()
         self.timeout, self.scope = timeout, Scope(runtime, (self._closed,))
@@ -211,8 +212,10 @@ class Gateways:
         except BaseException:
             self._count_silence(index, request)
             raise
+        if index == self._current and (not isinstance(result, Failure) or result.code):
+            self._reset_silence()
         if not isinstance(result, Failure):
-            request.in_doubt, self._has_served, self._silence = earlier_doubt, True, 0
+            request.in_doubt, self._has_served = earlier_doubt, True
             return index, result
         request.in_doubt = earlier_doubt or result.leaves_doubt()
         if scope.interruption():
@@ -222,13 +225,18 @@ class Gateways:
         return index, result
 
     def _count_silence(self, index: int, cancelled: Request[T]) -> None:
-        if index == self._current:
-            self._silence += max(0.0, time.monotonic() - cancelled.began - cancelled.wait)
+        now, since = time.monotonic(), max(self._counted_until, cancelled.began + cancelled.wait)
+        if index == self._current and now > since:
+            self._silence, self._counted_until = self._silence + now - since, now
             if self._silence > CANCELLED_SILENCE:
                 self._move_on(index)
 
+    def _reset_silence(self) -> None:
+        self._silence, self._counted_until = 0.0, time.monotonic()
+
     def _move_on(self, failed: int) -> None:
-        self._current, self._silence = (failed + 1) % len(self._addresses), 0
+        self._current = (failed + 1) % len(self._addresses)
+        self._reset_silence()
 
     async def _exchange(self, address: Address, request: Request[T], scope: Scope, limit: float) -> T | Failure:
         timeout = f"{int(min(limit, LONGEST_ATTEMPT) * 1000)}ms"
