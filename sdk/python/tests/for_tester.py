@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import contextvars
 import inspect
 import json
 import os
@@ -40,6 +41,9 @@ calls: dict[int, "Call"] = {}
 # Both are by the ID of a lease.
 leases: dict[str, Any] = {}
 locks: dict[str, Any] = {}
+# Each call has its own thread or task, and so its own list.
+attempts = contextvars.ContextVar[list[shoal.Attempt]]("attempts")
+db.on_attempt(lambda attempt: attempts.get([]).append(attempt))
 
 
 async def result(value: Any) -> Any:
@@ -65,6 +69,13 @@ def bounds(order: Fields) -> Fields:
     return {name: b64decode(order[name]) for name in ("prefix", "start", "end") if name in order}
 
 
+def watched(order: Fields) -> Fields:
+    """Selects a range of one key by that key, unless the key may be reserved."""
+    keys = bounds(order)
+    start = keys.get("start", b"")
+    return {"key": start} if b"" < start < b"r" and keys["end"] == start + b"\0" else keys
+
+
 def described(error: BaseException) -> Fields:
     return {"error": type(error).__name__, "text": str(error)}
 
@@ -74,8 +85,8 @@ class Call:
         self.id, self.order, self.limit = order["id"], order, {"timeout": order.get("timeout")}
         self.at = int(order["at"]) if "at" in order else None
         self.inbox: Any = queue.SimpleQueue() if BLOCKING else asyncio.Queue()
-        self.items: Any = db.watch(**bounds(order), after=self.at) if order["op"] == "watch" else None
-        self.committed, self.cancelled = 0, False
+        self.items: Any = db.watch(**watched(order), after=self.at) if order["op"] == "watch" else None
+        self.committed, self.runs, self.cancelled = 0, 0, False
 
     def start(self) -> None:
         if BLOCKING:
@@ -111,7 +122,10 @@ class Call:
                 await result(db.close())
             case "update":
                 function = (lambda tx: finish(self.function(tx))) if BLOCKING else self.function
+                attempts.set([])
                 await result(db.update(function, **self.limit))
+                seen = [(attempt.number, attempt.error is None) for attempt in attempts.get()]
+                assert seen == [(n, n == self.runs) for n in range(1, self.runs + 1)], seen
                 return {"timestamp": str(self.committed)}
             case "view":
                 stale = "stale" in order and (order["stale"] or True)
@@ -140,6 +154,8 @@ class Call:
 
     async def watch(self) -> None:
         while batch := await next_of(self.items):
+            with contextlib.suppress(shoal.Error):
+                assert shoal.timestamp_at(shoal.time_of(batch.timestamp)) <= await result(db.now(timeout=1))
             self.report("batch", {"timestamp": str(batch.timestamp), "rows": [row(*c) for c in batch.changes]})
             if (await result(self.inbox.get()))["op"] == "return":
                 return
@@ -147,6 +163,7 @@ class Call:
 
     async def function(self, tx: Any) -> Any:
         self.report("run", {})
+        self.runs += 1
         writes = False
         try:
             while (order := await result(self.inbox.get()))["op"] not in ("return", "raise", "mistake"):
@@ -187,6 +204,8 @@ class Call:
                 return {"timestamp": str(await result(on.timestamp()))}
             case "get" if order.get("versions"):
                 return {"rows": [row(*await result(on.get_entry(key)) or (key, None))]}
+            case "get" if on is db and self.id % 2:
+                return {"rows": [row(key, value) for value in await result(db.get_many([key], **limit))]}
             case "get":
                 return {"rows": [row(key, await result(on.get(key, **limit)))]}
             case "get-many":

@@ -1,6 +1,7 @@
 // Performs the calls of test/tester, whose client_sdk_process.go describes the lines.
 
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import * as shoal from "../src/index.js";
@@ -25,12 +26,20 @@ const db = shoal.connect(http, { keyspace, tls, timeoutMs: 60_000 });
 const calls = new Map<number, Call>();
 // Both are by the ID of a lease.
 const [leases, locks] = [new Map<string, shoal.Lease>(), new Map<string, shoal.Lock>()];
+const attempts = new AsyncLocalStorage<shoal.Attempt[]>();
+db.onAttempt((attempt) => attempts.getStore()?.push(attempt));
 
 const bytes = (text = "") => Buffer.from(text, "base64");
 const ms = (seconds?: number) => seconds && 1000 * seconds;
 const described = (error: Error) => ({ error: error.constructor.name, text: error.message });
 const bounds = ({ prefix, start, end }: Order) =>
   prefix ? { prefix: bytes(prefix) } : { start: bytes(start), end: bytes(end) };
+
+/** Selects a range of one key by that key, unless the key may be reserved. */
+function watched(order: Order): shoal.WatchOptions {
+  const [start, end] = [bytes(order.start).toString("latin1"), bytes(order.end).toString("latin1")];
+  return start !== "" && start < "r" && end === start + "\0" ? { key: bytes(order.start) } : bounds(order);
+}
 
 /** Packs a tuple again, so that the history shows any difference from the bytes of Go. */
 function keyOf(text?: string): Buffer {
@@ -48,6 +57,7 @@ class Call {
   deliver?: (order: Order) => void;
   #rows?: AsyncGenerator<shoal.Row, void>;
   #committed = 0n;
+  #runs = 0;
 
   constructor(private readonly order: Order) {
     this.#limit = { signal: this.controller.signal, timeoutMs: ms(order.timeout) };
@@ -72,9 +82,13 @@ class Call {
         return;
       case "close":
         return db.close();
-      case "update":
-        await db.update((tx) => this.#function(tx), this.#limit);
+      case "update": {
+        const seen: shoal.Attempt[] = [];
+        await attempts.run(seen, () => db.update((tx) => this.#function(tx), this.#limit));
+        const expected = Array.from({ length: this.#runs }, (_, i) => [i + 1, i + 1 === this.#runs]);
+        assert.deepEqual(seen.map(({ number, error }) => [number, error === undefined]), expected);
         return { timestamp: String(this.#committed) };
+      }
       case "view": {
         const options = { at, stale: order.stale === 0 || ms(order.stale), hold: order.hold, ...this.#limit };
         return db.view((snapshot) => this.#function(snapshot as shoal.Transaction), options);
@@ -82,7 +96,9 @@ class Call {
       case "alone":
         return this.#function(db);
       case "watch":
-        for await (const { changes, timestamp } of db.watch({ ...bounds(order), after: at, ...this.#limit })) {
+        for await (const { changes, timestamp } of db.watch({ ...watched(order), after: at, ...this.#limit })) {
+          const now = await db.now({ ...this.#limit, timeoutMs: 1000 }).catch(() => timestamp);
+          assert.ok(shoal.timestampAt(shoal.timeOf(timestamp)) <= now);
           const { op } = await this.#report("batch", { timestamp: String(timestamp), rows: changes.map(row) });
           if (op === "return") return;
         }
@@ -105,6 +121,7 @@ class Call {
 
   async #function(on: shoal.DB | shoal.Transaction): Promise<void> {
     const tx = on as shoal.Transaction;
+    this.#runs++;
     let [order, hooked] = [await this.#report("run"), false];
     while (!["return", "raise", "mistake"].includes(order.op)) {
       const fields = await this.#step(on, order).catch(described);
@@ -142,6 +159,7 @@ class Call {
         return { timestamp: String(await tx.timestamp()) };
       case "get":
         if (order.versions) return { rows: [row({ key, ...(await reader.getEntry(key)) })] };
+        if (on === db && order.id % 2) return { rows: [row({ value: (await db.getMany([key], this.#limit))[0] })] };
         return { rows: [row({ value: await (on === db ? db.get(key, this.#limit) : reader.get(key)) })] };
       case "get-many":
         return { rows: (await reader.getMany(order.keys!.map(keyOf))).map((value) => row({ value })) };
