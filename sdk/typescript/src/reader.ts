@@ -15,7 +15,7 @@ export interface Stored {
   version?: bigint | undefined;
 }
 
-export interface WireRow {
+interface WireRow {
   key: string;
   value?: string | null;
   version?: string | null;

@@ -75,10 +75,7 @@ class Run:
         """Makes an error permanent. A function that ignores a failed read or write must not commit the rest."""
         self.open_steps -= 1
         if isinstance(error, Error):
-            self.fail(error)
-
-    def fail(self, error: Error) -> None:
-        self._error = self._error or error
+            self._error = self._error or error
 
     def check(self) -> None:
         if self._error:
