@@ -19,7 +19,7 @@ import (
 // errUnfinished means that a command stopped waiting, while the scheduler continues the work.
 var errUnfinished = errors.New("the command stopped waiting (--timeout)")
 
-// explain adds advice to an error that occurred within ctx. Only --verbose shows the words of the libraries.
+// explain adds advice to an error that occurred within ctx. Only --verbose shows the libraries' own messages.
 func (o *options) explain(ctx context.Context, err error) error {
 	if err == nil || stderrors.Is(err, errUnfinished) {
 		return err
@@ -67,8 +67,8 @@ func unanswered(err error) bool {
 		stderrors.Is(err, tikverr.ErrTiKVServerBusy)
 }
 
-// undetermined adds to the error of a write whether the write may have taken effect, unless the error is a
-// store's final answer.
+// undetermined annotates the error of a write with whether the write may have taken effect, unless the error
+// is a store's final answer.
 func undetermined(ctx context.Context, err error) error {
 	inDoubt := tikverr.IsErrorUndetermined(err) || errcode.Of(err) == errcode.Undetermined
 	if err == nil || (ctx.Err() == nil && !unanswered(err) && !inDoubt) {
@@ -80,7 +80,7 @@ func undetermined(ctx context.Context, err error) error {
 	return fmt.Errorf("%w; the write may have happened or not", err)
 }
 
-// unknown replaces the scheduler's error 404 by one that names the command that lists the existing ids.
+// unknown replaces the scheduler's error 404 by an error that names the command for listing the existing IDs.
 func unknown(err error, what string, id uint64) error {
 	var refused *pdapi.Error
 	if stderrors.As(err, &refused) && refused.Code == http.StatusNotFound {
@@ -110,7 +110,7 @@ func onlySubcommands(cmd *cobra.Command, args []string) error {
 func help(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 
 // checkCertificate returns an error if the scheduler and this command refuse each other's certificates. A
-// client of gRPC would try again until its time is over, and name the cause last.
+// client of gRPC would retry until its timeout, and only then report the cause.
 func (o *options) checkCertificate(ctx context.Context) error {
 	pd, err := o.api()
 	if err != nil {

@@ -23,7 +23,7 @@ type connection struct {
 	raw     *rawkv.Client
 	txn     *kvclient.Client
 	data    registration.Data // empty while the cluster is unused, so that its kind may change
-	cluster string            // what the client was opened with
+	cluster string            // the result of options.cluster when the client was opened
 	verbose bool
 }
 

@@ -44,8 +44,8 @@ type options struct {
 	reached *client.Cluster
 	// keyspace is the keyspace of the command's keys; empty for keys of API version 1.
 	keyspace string
-	// kind is the cluster's kind of data if the command line states it. The scheduler is then not asked,
-	// which PD could not answer.
+	// kind is the cluster's kind of data if the command line states it. The command then does not ask the
+	// scheduler, because PD cannot answer that request.
 	kind registration.Data
 	// rawInUnused is set once the command has used raw keys in a cluster that held nothing.
 	rawInUnused bool
@@ -117,7 +117,8 @@ environment variable ` + endpointsVariable + `, or where "shoal playground" has 
 	return cmd, opts
 }
 
-// reach returns the command's connection to the cluster. A command that lets it route keys calls leave.
+// reach returns the command's connection to the cluster. A command that routes keys through the connection
+// must call leave.
 func (o *options) reach() (_ *client.Cluster, err error) {
 	if o.reached == nil {
 		o.reached, err = client.New(client.Options{PD: o.pd, Files: o.files, Verbose: o.verbose})
@@ -175,7 +176,7 @@ func (o *options) interruptible(cmd *cobra.Command) (context.Context, context.Ca
 	return rememberRefusals(ctx), stop
 }
 
-// context also ends after --timeout.
+// context returns a context that ends at the first Ctrl-C, or after --timeout.
 func (o *options) context(cmd *cobra.Command) (context.Context, context.CancelFunc) {
 	ctx, stop := o.interruptible(cmd)
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)

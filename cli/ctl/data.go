@@ -120,7 +120,7 @@ func (o *options) changingData(begin func(*pdapi.Client, context.Context) (api.D
 
 const (
 	changePoll = 200 * time.Millisecond
-	// noLeaderTimeout is how long a command that waits for a change accepts that no scheduler leads.
+	// noLeaderTimeout is how long a command keeps waiting for a change while no scheduler leads.
 	noLeaderTimeout = 30 * time.Second
 )
 

@@ -177,7 +177,7 @@ func point(sentence string) string {
 
 func upperFirst(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 
-// when returns the time since which, and until which, a finding holds.
+// when describes the period in which a finding holds.
 func when(f api.Finding, now time.Time) string {
 	var parts []string
 	if !f.Since.IsZero() {

@@ -13,11 +13,11 @@ import (
 )
 
 // Shoal's clients write only transactions, but released scripts expect these commands to use raw keys where
-// nothing else is known. So raw keys stay the default. The commands say when they have chosen them for a
-// cluster, and a keyspace can be created with the other default.
+// nothing else is known. So raw keys stay the default. A command prints a note when its write has made a
+// cluster hold raw keys, and a keyspace can be created with transactions as its default.
 
-// defaultKeys is the entry in a keyspace's configuration that has the value txnKeys if the commands use its
-// transactions by default.
+// defaultKeys is an entry in a keyspace's configuration. If its value is txnKeys, the commands use the
+// keyspace's transactions by default.
 const defaultKeys, txnKeys = "shoal_default_keys", "txn"
 
 // selectsTxn reports whether a command uses the transactions of a keyspace with a configuration. txn is the
@@ -44,13 +44,13 @@ func (o *options) keyspaceSelectsTxn(ctx context.Context, txn bool, flag *pflag.
 		return false, o.explain(ctx, err)
 	}
 	k, err := scheduler.Keyspace(ctx, o.keyspace)
-	if stderrors.As(err, new(*pdgrpc.Error)) { // the command meets the same refusal, and has advice for it
+	if stderrors.As(err, new(*pdgrpc.Error)) { // the command's own request gets the same refusal, with advice
 		return false, nil
 	}
 	return selectsTxn(txn, flag, k.GetConfig()), o.explain(ctx, err)
 }
 
-// chooseKeys applies the choice of a keyspace that was created for transactions.
+// chooseKeys sets k.txn if the command's keyspace has transactions as its default.
 func (k *kv) chooseKeys(ctx context.Context) (err error) {
 	k.txn, err = k.keyspaceSelectsTxn(ctx, k.txn, k.txnFlag)
 	return err
@@ -74,8 +74,8 @@ func (k *kv) otherKeys() string {
 	return "; these are the keyspace's raw keys, and --txn selects its transactions, which Shoal's clients write"
 }
 
-// noteChoiceOfRawKeys warns if a command's write has made an unused cluster hold raw keys. Stores with
-// storage.enable-ttl have had no other choice.
+// noteChoiceOfRawKeys warns if a command's write has made an unused cluster hold raw keys. It does not warn
+// if the stores have storage.enable-ttl, because such stores serve no transactions.
 func (k *kv) noteChoiceOfRawKeys(cmd *cobra.Command) {
 	if !k.rawInUnused {
 		return
@@ -86,7 +86,7 @@ func (k *kv) noteChoiceOfRawKeys(cmd *cobra.Command) {
 	if err != nil {
 		return
 	}
-	if space, _ := keySpaceOf(ctx, cluster.API()); space.data != registration.RawData { // also without an answer
+	if space, _ := keySpaceOf(ctx, cluster.API()); space.data != registration.RawData { // or no answer came
 		return
 	}
 	if scheduler, err := cluster.Scheduler(ctx); err == nil {

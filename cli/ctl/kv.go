@@ -22,11 +22,11 @@ type kv struct {
 	forms
 	cf  string
 	txn bool
-	// txnFlag is --txn. Unless it is given, a keyspace chooses.
+	// txnFlag is --txn. Without that flag, the keyspace's default applies.
 	txnFlag *pflag.Flag
 }
 
-// forms are the forms of keys and values in arguments and flags, and in answers.
+// forms are the encodings of keys and values: one for arguments and flags, and one for answers.
 type forms struct{ in, out form.Form }
 
 // flags adds the flags for the forms to a command.
@@ -120,7 +120,7 @@ func (k *kv) do(cmd *cobra.Command, words []string,
 	return k.withKV(ctx, func(r records) error { return action(ctx, r, parsed) })
 }
 
-// withKV is with, for the column family and the kind of data in the flags.
+// withKV calls options.with for the column family and the kind of data in the flags.
 func (k *kv) withKV(ctx context.Context, action func(r records) error) error {
 	if err := k.chooseKeys(ctx); err != nil {
 		return err

@@ -242,7 +242,7 @@ A VERSION is the fencing token of "shoal ctl lock", or an ETag of the HTTP gatew
 // readSteps parses the input of `kv atomic`.
 func (k *kv) readSteps(in io.Reader) (*kvclient.Request, error) {
 	r, lines := new(kvclient.Request), bufio.NewScanner(files.Text(in))
-	lines.Buffer(nil, 4*kvclient.MaxBytes) // an escaped byte has four
+	lines.Buffer(nil, 4*kvclient.MaxBytes) // an escaped byte has four characters
 	for n := 1; lines.Scan(); n++ {
 		words, err := shell.Split(lines.Text())
 		if err == nil && len(words) > 0 {

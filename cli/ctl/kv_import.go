@@ -249,8 +249,8 @@ func defaultRowLimits() rowLimits {
 	return rowLimits{key: size(c.Storage.MaxKeySize), row: size(c.Raftstore.RaftEntryMaxSize)}
 }
 
-// fileRow is the maximum length of a line with a row within the limits: JSON needs up to six bytes for one,
-// and 64 KiB are enough for the rest of the line.
+// fileRow is the maximum length of a line whose row is within the limits: JSON needs up to six characters for
+// a byte, and 64 KiB are enough for the rest of the line.
 func (l rowLimits) fileRow() int { return 6*int(l.row) + 64<<10 }
 
 func (l rowLimits) check(r rowfile.Row) error {

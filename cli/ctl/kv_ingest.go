@@ -51,7 +51,7 @@ func (i *imports) load(ctx context.Context, b *batcher, chosen bool, waiting fun
 type sortedRows struct {
 	b    *batcher
 	read int64
-	held *bulk.Row // read, but the next one may have the same key
+	held *bulk.Row // not yet returned, because the next row may have the same key
 	end  error
 }
 

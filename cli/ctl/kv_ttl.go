@@ -12,11 +12,11 @@ import (
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
-// Stores let raw keys expire. The keys of transactions expire by rows of their own, which package kvclient
-// writes and reads.
+// Stores let raw keys expire. For the keys of transactions, package kvclient records each expiry in a
+// separate row.
 
-// chooseKindForTTL sets k.txn if a command about a TTL concerns transactions. It does in an unused cluster,
-// unless the stores were made for raw keys with a TTL.
+// chooseKindForTTL sets k.txn if a command about a TTL concerns transactions. In an unused cluster it chooses
+// transactions, unless the stores were made for raw keys with a TTL.
 func (k *kv) chooseKindForTTL(cmd *cobra.Command) error {
 	ctx, cancel := k.context(cmd)
 	defer cancel()
@@ -71,7 +71,7 @@ func (k *kv) putWithLease(cmd *cobra.Command, key, value []byte, leaseID string)
 	return err
 }
 
-// remainingTTL returns what records.ttl does, for both kinds of data.
+// remainingTTL is records.ttl for both raw keys and transactions.
 func (k *kv) remainingTTL(cmd *cobra.Command, key []byte) (ttl *uint64, err error) {
 	if err := k.chooseKindForTTL(cmd); err != nil {
 		return nil, err

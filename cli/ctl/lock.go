@@ -124,7 +124,7 @@ func (l *locking) acquire(cmd *cobra.Command, name []byte) (lock kvclient.Row, e
 	}
 	for waiter := l.client.NewLockWaiter(name); ; {
 		last := waiting.Err() != nil
-		if last { // it takes a free lock, whoever has the turn
+		if last { // the last attempt takes a free lock even if another waiter has the turn
 			err = attempt(kvclient.Try)
 		} else {
 			err = waiter.Acquire(waiting, attempt)
@@ -154,7 +154,7 @@ func (l *locking) acquire(cmd *cobra.Command, name []byte) (lock kvclient.Row, e
 var errLockInterrupted = errors.NewNoStackError("interrupted; the command has not run")
 
 // try makes one attempt to take the lock. After an outage it fails until a renewal has succeeded, because the
-// command would otherwise be ended at once.
+// guard would otherwise end the command at once.
 func (l *locking) try(ctx context.Context, name []byte, how kvclient.Locking) (lock kvclient.Row, err error) {
 	ctx, cancel := context.WithTimeout(ctx, l.timeout)
 	defer cancel()

@@ -56,7 +56,7 @@ func (l *lockLease) keepAlive() {
 	}))
 }
 
-// lose keeps the first cause that is not nil.
+// lose records that the lock is lost. The first cause that is not nil remains.
 func (l *lockLease) lose(cause error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

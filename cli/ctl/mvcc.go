@@ -40,7 +40,7 @@ coming back. Old records are deleted: see "shoal ctl gc".`,
 				return err
 			}
 			if opts.output != asTable && !cmd.Flags().Changed("limit") {
-				q.limit = 0 // a script for an earlier release would take a part for the whole history
+				q.limit = 0 // released scripts expect the whole history
 			}
 			ctx, cancel := opts.context(cmd)
 			defer cancel()

@@ -42,7 +42,7 @@ func withoutAdvice(ctx context.Context, err error) error {
 type txnRecords struct {
 	kv   *kvclient.Client
 	at   uint64    // the snapshot's timestamp; 0 before the first read
-	held time.Time // until then the snapshot's versions are kept anyway
+	held time.Time // gc keeps the snapshot's versions until this time
 }
 
 // A barrier keeps the versions that a long read needs. It is renewed while the command reads, and expires
@@ -65,8 +65,8 @@ func (t *txnRecords) snapshot(ctx context.Context) (_ keyclient.Snapshot, err er
 	return keyclient.Snapshot{TS: t.at}, withoutAdvice(ctx, err)
 }
 
-// hold sets or renews the barrier. Without the right admin the command reads on like any client: stores
-// refuse a snapshot that gc has passed.
+// hold sets or renews the barrier. Without the right admin, the command continues without a barrier, like any
+// client: stores refuse a snapshot that gc has passed.
 func (t *txnRecords) hold(ctx context.Context) error {
 	err := t.kv.Hold(rpc.Optional(ctx), fmt.Sprintf("shoal-ctl-%d", t.at), t.at)
 	if errcode.Of(err) == errcode.Denied {
@@ -120,7 +120,7 @@ func visibleParts(of *pages) []keyrange.Range {
 	return kvclient.WithoutReceipts(r, of.reverse)
 }
 
-// errNoTTL follows a choice of chooseKindForTTL that is outdated.
+// errNoTTL means that the cluster has begun to hold transactions after chooseKindForTTL chose raw keys.
 var errNoTTL = errors.New("the cluster has just begun to hold transactions: run the command again")
 
 func (t *txnRecords) ttl(context.Context, []byte) (*uint64, error) { return nil, errNoTTL }
@@ -169,8 +169,8 @@ func (t *txnRecords) delRange(ctx context.Context, r keyrange.Range) error {
 // retryPause is the pause before a commit begins again.
 const retryPause = 50 * time.Millisecond
 
-// commit applies writes in one transaction; of several to one key, the last remains. They must not depend on
-// anything that was read, because it repeats them after a conflict, and while the disks are full.
+// commit applies writes in one transaction; of several writes to one key, the last one remains. The writes
+// must not depend on any read, because commit repeats them after a conflict, and while the disks are full.
 func (t *txnRecords) commit(ctx context.Context, writes []keyclient.Write) error {
 	for repeated := false; ; repeated = true {
 		txn := t.kv.Keys().BeginWith(keyclient.Terms{})

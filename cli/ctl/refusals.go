@@ -73,7 +73,7 @@ func lastRefusal(ctx context.Context) (why string) {
 	return why
 }
 
-// refusedByFullDisks reports whether that reason is a full disk.
+// refusedByFullDisks reports whether the reason for the last refusal is a full disk.
 func refusedByFullDisks(ctx context.Context) (full bool) {
 	withRefusals(ctx, func(r *refusals) { full = r.last.fullDisk })
 	return full

@@ -42,7 +42,8 @@ func (s *scope) txnFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&s.keyspace, "keyspace", "", keyspaceFlagHelp)
 }
 
-// whole returns all keys of the scope. Its start is their prefix. Without a keyspace, both bounds are empty.
+// whole returns the range of all keys of the scope, whose start is their prefix. Without a keyspace, both
+// bounds are empty.
 func (s *scope) whole(ctx context.Context, pd *pdapi.Client) (keyrange.Range, error) {
 	if s.keyspace == "" {
 		return keyrange.Range{}, nil

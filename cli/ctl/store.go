@@ -94,7 +94,8 @@ func (o *options) listStores(cmd *cobra.Command, all bool) error {
 	})
 }
 
-// storeRows names a release that all stores have once, below the table, which has no room for another column.
+// storeRows fills the table of stores. If all stores have the same release, the caption names it, because the
+// table has no room for another column.
 func storeRows(t table.Writer, stores []api.Store, now time.Time) {
 	head(t, "id>", "state", "address", "leaders>", "regions>", "size>", "free", "labels")
 	mixed := slices.ContainsFunc(stores, func(s api.Store) bool { return s.Store.Release != stores[0].Store.Release })
@@ -213,7 +214,7 @@ func storeFacts(t table.Writer, s api.Store, limit api.StoreLimit, now time.Time
 }
 
 func limitWords(limit api.StoreLimit) string {
-	if limit == (api.StoreLimit{}) { // that of a removed store
+	if limit == (api.StoreLimit{}) { // a removed store has no limit
 		return ""
 	}
 	return fmt.Sprintf("%g peers a minute may come, %g may go", limit.AddPeer, limit.RemovePeer)

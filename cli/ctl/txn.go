@@ -113,8 +113,8 @@ type openTxns struct {
 const listedKeys = 10
 
 // findOpenTxns searches all regions for locks, and their leaders for waiting transactions. It computes ages
-// from the scheduler's time, because timestamps contain this time. within is a keyspace, whose prefix it
-// removes from the keys, or empty.
+// from the scheduler's time, because timestamps contain this time. within is empty, or the range of a
+// keyspace, whose prefix is removed from the keys.
 func findOpenTxns(ctx context.Context, c *connection, within keyrange.Range, olderThan time.Duration,
 ) (openTxns, error) {
 	now, err := c.txn.Timestamp(ctx)
@@ -165,7 +165,7 @@ func (o *openTxn) holds(l *kvrpcpb.LockInfo) {
 	if len(o.keys) < listedKeys {
 		o.keys = append(o.keys, l.Key)
 	}
-	// The client extends only the primary's lock, so the longest life counts.
+	// The client extends only the primary's lock, so the latest expiry counts.
 	if ends := oracle.GetTimeFromTS(l.LockVersion).Add(time.Duration(l.LockTtl) * time.Millisecond); ends.After(o.ends) {
 		o.ends = ends
 	}

@@ -127,7 +127,8 @@ func (o *options) printContention(out io.Writer, c shownContention) error {
 	return err
 }
 
-// contendedKeyWidth is where a key wraps. It is not cut, because keys often differ only at their ends.
+// contendedKeyWidth is the width at which a key wraps. A key is never cut, because keys often differ only at
+// their ends.
 const contendedKeyWidth = 32
 
 func contentionRows(t table.Writer, keys []contendedKey) {

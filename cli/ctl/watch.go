@@ -134,7 +134,7 @@ func (p *changePrinter) end(cmd *cobra.Command, err error) error {
 	return p.advise(err)
 }
 
-// chooseKeys applies the choice of a keyspace that was created for transactions.
+// chooseKeys sets w.txn if the command's keyspace has transactions as its default.
 func (w *watching) chooseKeys(cmd *cobra.Command) (err error) {
 	ctx, cancel := w.context(cmd)
 	defer cancel()
@@ -176,7 +176,7 @@ func (w *watching) timestamp(ctx context.Context, name, word string) (uint64, er
 	return oracle.GoTimeToTS(oracle.GetTimeFromTS(now).Add(-ago)), err
 }
 
-// advise adds to an error of the watcher what the user can do.
+// advise adds advice to an error of the watcher.
 func (w *watching) advise(err error) error {
 	var limit *watch.LimitError
 	if stderrors.As(err, &limit) {
@@ -205,8 +205,8 @@ type changePrinter struct {
 	until, resolved uint64
 	// gaps are printed with the next resolved timestamp.
 	gaps []jsonGap
-	// printed is the newest change, and news is set if changes were printed since told, the last timestamp that
-	// was printed as resolved.
+	// printed is the timestamp of the newest printed change. told is the last timestamp that was printed as
+	// resolved, and news is set if changes were printed after that line.
 	printed, told uint64
 	toldAt        time.Time
 	news          bool

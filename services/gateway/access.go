@@ -17,8 +17,8 @@ import (
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
-// The gateway's certificate may do everything, and the stores see only that one. So this file is all that
-// stands between a caller and the keys of others.
+// The gateway's certificate may do everything, and the stores see only that one. So only the checks in this
+// file keep a caller from the keys of other callers.
 
 // authenticate returns the name of a request's sender, in a cluster with TLS. If the request has a token,
 // only the token counts: the certificate may be that of a load balancer.
@@ -41,7 +41,7 @@ func (s *state) authenticate(r *http.Request, now time.Time) (name string, err e
 	return name, nil
 }
 
-// need is what a request does with keys.
+// need describes the accesses of a request, which its caller's grants must allow.
 type need struct {
 	// admin is set if the request affects the whole cluster.
 	write, admin bool
@@ -50,8 +50,8 @@ type need struct {
 	scans []keyrange.Range
 }
 
-// check returns an *access.DeniedError unless the grants of a name allow what it needs. It asks package
-// access the same questions as a store does for a TiKV client.
+// check returns an *access.DeniedError unless the grants of a name allow the accesses. It applies the rules
+// of package access, as a store does for a TiKV client.
 func (s *state) check(name string, in space, n need) error {
 	if s.rules == nil || slices.Contains(s.Members, name) {
 		return nil
@@ -86,7 +86,7 @@ func (s *state) check(name string, in space, n need) error {
 	return nil
 }
 
-// authorize returns the space of the call's path, if its caller may do there what it needs.
+// authorize returns the space of the call's path, if the caller's grants allow the call's accesses there.
 func (c *call) authorize(n need) (space, error) {
 	s := c.state
 	in, err := s.space(c.keyspace, c.mode)
@@ -134,7 +134,7 @@ func (c *call) open(n need) error {
 	if err != nil {
 		return err
 	}
-	c.gateway.clients.leave(c.client) // that of an earlier attempt
+	c.gateway.clients.leave(c.client) // the client of an earlier attempt
 	c.need = n
 	c.client, err = c.gateway.clients.join(c, func(other *spaceClient) bool { return other.space == in },
 		func() *spaceClient { return &spaceClient{space: in} })

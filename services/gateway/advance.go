@@ -9,14 +9,14 @@ import (
 )
 
 // A watcher of transactions moves between feeds. It reads the live feed of its prefix while its position is
-// in that feed's log, and otherwise a feed of past changes. Other watchers share both, so both have other
-// keys too, and what is written to those keys must not end the watch.
+// in that feed's log, and otherwise a feed of past changes. Both feeds are shared, so they also contain other
+// watchers' keys. Writes to those keys must not end the watch.
 
 // catchUpRetry is the pause of a watcher that cannot get a feed at once.
 const catchUpRetry = 500 * time.Millisecond
 
-// next advances a watcher of transactions, and returns the changes of its next event; none if the time is
-// over first.
+// next advances a watcher of transactions, and returns the changes of its next event. It returns no changes
+// if the timer fires first.
 func (w *watcher) next(wait time.Duration) (changes []change, err error) {
 	timer, over := time.After(wait), false
 	for err = w.interrupted(); err == nil && len(changes) == 0; {
@@ -57,8 +57,8 @@ func (w *watcher) nextOfPoll(wait time.Duration) ([]change, error) {
 	}
 }
 
-// overwhelmed reports whether a feed has failed because of what was written to its keys: more changes than it
-// may keep, or a gap. A feed of fewer keys may then succeed.
+// overwhelmed reports whether a feed has failed because its keys had more changes than it may keep, or a gap.
+// A feed of fewer keys may then succeed.
 func overwhelmed(err error) bool {
 	code := errcode.Of(err)
 	return code == errcode.TooOld || code == errcode.Throttled
@@ -69,8 +69,9 @@ func (w *watcher) ownFeed() feedName {
 	return feedName{space: w.live.name.space, prefix: string(w.keys.CommonPrefix()), single: w.params.has("key")}
 }
 
-// abandon leaves a shared feed that other keys may have overwhelmed. The watcher passes their changes on a
-// feed of its own, and then shares again: there are far fewer feeds than watchers.
+// abandon leaves a shared feed that other keys may have overwhelmed. The watcher reads that period from a
+// feed of only its own keys. Then it returns to a shared feed, because the limit of feeds is far below that
+// of watchers.
 func (w *watcher) abandon(f *feed) error {
 	w.narrow = true
 	if f == w.past {
@@ -87,7 +88,8 @@ func (w *watcher) abandon(f *feed) error {
 }
 
 // catchUp joins a feed with the changes up to a timestamp. When a shared feed fails, all its watchers need
-// their own feeds at once, so those beyond the limit pause. over is set if the timer has fired by then.
+// their own feeds at once, so the watchers beyond the limit of feeds pause. over is set if the timer fires
+// during that pause.
 func (w *watcher) catchUp(until uint64, timer <-chan time.Time) (over bool, err error) {
 	name := w.live.name
 	if w.narrow {

@@ -29,7 +29,7 @@ const wholeBodyTimeout = 5 * time.Minute
 var errSlowBody = errcode.Errorf(errcode.Invalid, "the body is incomplete: each %d KiB must arrive within %v, and all of it "+
 	"within %v; send smaller requests", writeStep>>10, bodyTimeout, wholeBodyTimeout)
 
-// byteOrderMark is what programs on Windows begin UTF-8 with.
+// byteOrderMark begins the UTF-8 files of some programs on Windows.
 const byteOrderMark = "\ufeff"
 
 // bodyReader extends the deadline of a request while its client sends, as an answerWriter does for an answer.
@@ -138,7 +138,7 @@ func decode(text []byte, into any) error {
 	return err
 }
 
-// list has the checks, the operations, or the keys or ranges that were read.
+// list is a JSON array of checks, of operations, or of the keys or ranges that a transaction has read.
 type list []json.RawMessage
 
 // UnmarshalJSON counts the elements first, which takes no memory: a body can have millions of them.
@@ -280,7 +280,7 @@ func parseOp(text []byte, encoding form.Form) (op kvclient.Op, err error) {
 	case e.Op != kvclient.Get && e.Op != kvclient.Put && e.Op != kvclient.Delete && !e.Op.Computes():
 		return op, errors.Errorf("op is %.100q; it must be get, put, delete, add, max or min", e.Op)
 	case (e.Op == kvclient.Put) != (e.Value.text != nil):
-		return op, errors.New("a put needs a value, and no other op has one") // in a get it may be meant as a check
+		return op, errors.New("a put needs a value, and no other op has one") // a get's value may be meant as a check
 	case e.Op.Computes() != (e.By != nil):
 		return op, errors.New("an add needs by, as do max and min, and no other op has it")
 	case e.Op.Computes():

@@ -28,7 +28,7 @@ type route struct {
 	params []string
 }
 
-// always are the parameters of all routes, and levels those that select a read level.
+// always lists the parameters that all routes accept, and levels lists those that select a read level.
 const always, levels = " encoding timeout", " consistent stale max_stale at begin"
 
 // routes has the routes by method and name.
@@ -77,14 +77,15 @@ type call struct {
 	body     []byte
 	bodySize int
 
-	// name is empty without TLS. caller has usage of limits, or of the ordinary limits if that is nil.
+	// name is empty without TLS. usage is the share that the call has taken from the account of caller. That
+	// account is in limits, or in the gateway's ordinary limits if limits is nil.
 	name, caller string
 	limits       *limits
 	usage        usage
 	// need and client are set by open.
 	need   need
 	client *spaceClient
-	// cancel ends the last context of limited.
+	// cancel ends the context that limited has returned last.
 	cancel context.CancelFunc
 
 	// status is 0 until the answer has begun.
@@ -111,7 +112,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (c *call) end() {
 	c.cancel()
 	c.gateway.clients.leave(c.client)
-	_ = c.use(usage{}) // it only releases
+	_ = c.use(usage{}) // a release cannot fail
 }
 
 func (c *call) serve() error {
@@ -277,7 +278,7 @@ var statuses = map[errcode.Code]int{
 // fail answers with an error. In a stream that has begun, it is the last event.
 func (c *call) fail(err error) {
 	answer := *kvclient.AsError(err)
-	if answer.Code == errcode.Conflict && !c.need.write { // a read that has waited for a lock is promised a 503
+	if answer.Code == errcode.Conflict && !c.need.write { // the API promises 503 for a read that waits for a lock
 		answer.Code = errcode.Unavailable
 	}
 	if data := c.state.Cluster.Data; answer.Code == errcode.Unsupported && data == registration.RawData {

@@ -35,14 +35,14 @@ type spaceClient struct {
 	foundNoReceipts, writesReceipts atomic.Bool
 }
 
-// needless reports whether a client without users can be closed. It stays if it has receipts to delete,
-// which no other gateway may know of. The caller holds the pool's mu.
+// needless reports whether a client without users can be closed. The client stays open if it has receipts to
+// delete, because other gateways may not know of them. The caller holds the pool's mu.
 func (c *spaceClient) needless(now time.Time) bool {
 	return now.Sub(c.idleSince) >= clientLingers && c.foundNoReceipts.Load() && !c.writesReceipts.Load()
 }
 
-// lookForReceipts repeats its search until it has an answer. It skips raw keys, so that their client stays:
-// an open one works without schedulers, whereas a new one needs them.
+// lookForReceipts repeats its search until it has an answer. It skips raw keys, so that their client is never
+// closed: an open client works without schedulers, whereas a new client needs them.
 func (c *spaceClient) lookForReceipts(ctx context.Context) {
 	for !c.space.raw && wait.Sleep(ctx, clientLingers/2) {
 		limited, cancel := context.WithTimeout(ctx, clientLingers/2)

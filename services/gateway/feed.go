@@ -71,7 +71,8 @@ type view struct {
 	// done is set when a feed that catches up has ended, and err when a feed has failed.
 	done bool
 	err  error
-	// changed is closed when there is more to do for a watcher than to note a later resolved timestamp.
+	// changed is closed when a newer view wakes the watchers. A later resolved timestamp alone does not wake
+	// them.
 	changed chan struct{}
 }
 
@@ -182,8 +183,8 @@ func (f *feed) add(b *watch.Batch, keep int) error {
 	}
 	v := f.view()
 	var ready []change
-	// The batches of raw keys that begin again have present values, which watchers get from their own scans. A
-	// key that is deleted meanwhile has no change at all.
+	// When a feed of raw keys restarts, its batches contain present values, which watchers get from their own
+	// scans. The feed reports no change for a key that was deleted during the interruption.
 	restarts := f.name.raw && (len(b.Reset) > 0 || b.Resolved == 0 || v.resolved == 0)
 	switch {
 	case restarts:
@@ -236,8 +237,8 @@ func (f *feed) release(b *watch.Batch, before uint64) (ready []change) {
 	return ready
 }
 
-// trim drops the oldest positions of a log that is too large. It drops a quarter more than it must, because
-// it copies the rest: watchers may still read the old slice.
+// trim drops the oldest positions of a log that is too large. It must copy the remaining changes, because
+// watchers may still read the old slice. To copy rarely, it drops a quarter more than necessary.
 func (f *feed) trim(v *view, keep int) {
 	if f.logBytes <= keep {
 		return

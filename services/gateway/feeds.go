@@ -32,12 +32,12 @@ type feedName struct {
 }
 
 // nameFeed returns the feed for the watchers of a prefix. For transactions it ends after the first / or :, so
-// that the watchers of user/1 and user/2 share it. Leading separators count only if no other follows, or all
-// keys that look like paths would share one feed. A feed of raw keys begins with all their values, so it
-// covers no more than is needed.
+// that the watchers of user/1 and user/2 share it. Leading separators count only if no other separator
+// follows. Otherwise all keys that look like paths would share one feed. A feed of raw keys begins with all
+// their values, so it covers only the prefix itself.
 func nameFeed(in space, prefix []byte) feedName {
 	separators := "/:"
-	if bytes.HasPrefix(prefix, []byte{0x02}) { // a tuple that begins with a string, which a zero ends
+	if bytes.HasPrefix(prefix, []byte{0x02}) { // a tuple whose first element is a string, which ends with a zero byte
 		separators += "\x00"
 	}
 	leading := len(prefix) - len(bytes.TrimLeft(prefix, separators))
@@ -132,7 +132,7 @@ func (f *feed) run(ctx context.Context, g *Gateway) {
 }
 
 func (f *feed) fill(ctx context.Context, g *Gateway, opened func()) error {
-	// Without NoBarrier, any reader could hold back gc with the gateway's right.
+	// Without NoBarrier, any reader could use the gateway's right admin to hold back gc.
 	o := watch.Options{
 		Prefix: []byte(f.name.prefix), Keyspace: f.name.keyspace, Txn: !f.name.raw, From: f.from, Memory: maxPending,
 		OwnKeys: true, NoBarrier: true,
@@ -170,8 +170,8 @@ func (f *feed) fill(ctx context.Context, g *Gateway, opened func()) error {
 	return nil
 }
 
-// running returns the number of feeds that receive changes, and the least resolved timestamp of the present
-// ones; 0 if there is none.
+// running returns the number of feeds that receive changes, and the least resolved timestamp of the live
+// feeds, or 0 if no live feed has one.
 func (fs *feeds) running() (n int, least uint64) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()

@@ -28,7 +28,7 @@ func (c *call) health() error {
 		return errStopping
 	case c.state.other != nil:
 		return c.state.usable(secure, now)
-	case c.state.failsAlone(secure, now): // the reason is not for strangers
+	case c.state.failsAlone(secure, now): // /health needs no certificate, so it hides the reason
 		return errcode.Errorf(errcode.Unavailable, "this gateway cannot read the cluster's state: see its log")
 	case c.gateway.cutOff.Load():
 		return errcode.Errorf(errcode.Unavailable, "this gateway reaches no store, although stores run: see its log")
@@ -38,8 +38,9 @@ func (c *call) health() error {
 	return nil
 }
 
-// failsAlone reports whether the state is missing for a reason that other gateways may not have. Silence can
-// be a fault of this machine's network, so it counts once the gateway refuses requests because of it.
+// failsAlone reports whether the state is missing for a reason that other gateways may not have. A
+// scheduler's silence can be a fault of this machine's network, so it counts as soon as it makes the gateway
+// refuse requests.
 func (s *state) failsAlone(secure bool, now time.Time) bool {
 	refused, answered := stderrors.AsType[*pdapi.Error](s.err)
 	switch {
@@ -92,8 +93,9 @@ type silence struct {
 	changes    int
 }
 
-// observe records a probe, and reports whether stores have kept reporting during the silence. The first
-// change of the heartbeats is the series' beginning, and the second may be a store that is just starting.
+// observe records a probe, and reports whether stores have kept reporting during the silence. That needs
+// three changes of the heartbeats: the first probe of a series always counts as a change, and the second
+// change may come from a store that is just starting.
 func (s *silence) observe(stores []api.Store, err error) bool {
 	var heartbeats strings.Builder
 	for i := range stores {

@@ -67,13 +67,14 @@ func (e expiry) parse() (id lease.ID, seconds uint64, err error) {
 }
 
 // openLeases is open for the routes of leases, and returns the ID in the path, if there is one. A grant for
-// transactions covers their whole keyspace, so the right for a lease's row is also that for its keys.
+// transactions covers their whole keyspace, so a caller that may access a lease's row may also access the
+// lease's keys.
 func (c *call) openLeases(write bool) (lease.ID, error) {
 	id := c.params.leaseID(string(c.pathKey), c.pathKey != nil)
 	return id, c.open(need{write: write, keys: [][]byte{lease.RowKey(id)}})
 }
 
-// writeLease writes the fields of a lease, and leaves its object open.
+// writeLease writes the fields of a lease, without the closing brace of the JSON object.
 func (c *call) writeLease(l lease.Info) {
 	c.write(fmt.Sprintf(`{"id":"%s","ttl":"%ds","remaining_ms":%d`, l.ID, l.TTL/time.Second, l.Remaining.Milliseconds()))
 	if l.Restored {

@@ -25,8 +25,9 @@ const (
 // leaseRate is the least number of renewals and revocations a second that a rate limit leaves to a caller.
 const leaseRate = 500
 
-// allowances are limits beside the ordinary ones. Without them, a batch job would cost all programs with its
-// name or address their locks. A call that exceeds its allowance uses the ordinary limits.
+// allowances are separate limits for the calls that keep leases and locks. Without them, a batch job could
+// use up the limits of its name or address, and all programs that share these would lose their locks. A call
+// that exceeds its allowance uses the ordinary limits.
 type allowances struct {
 	// leases is for renewals and revocations. releases is for deletes with If-Match, which may release a lock
 	// but may also be a batch job.
@@ -109,7 +110,7 @@ func (l *limits) take(caller string, u usage) error {
 	return nil
 }
 
-// forgetIdle drops the accounts that equal new ones.
+// forgetIdle drops the accounts that have no usage and a full bucket.
 func (l *limits) forgetIdle() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -24,7 +24,7 @@ import (
 const (
 	// maxWaiters limits the line of one key. Waiters also count as watchers.
 	maxWaiters = 1000
-	// maxLockValue limits what a waiter keeps in memory.
+	// maxLockValue limits the value of a lock, which each waiter keeps in memory.
 	maxLockValue = 8 << 10
 	// checkLeasesEvery is the pause between two reads of the waiters' leases, or checkLeasesShare times the
 	// duration of the last read if that is longer. checkLeasesTimeout limits a read, and the pause.
@@ -40,7 +40,7 @@ type lockLines struct {
 
 type place = waitline.Place[string]
 
-// join adds a waiter to the line of a key, in which it may have waited before.
+// join adds a waiter to the line of a key. The time that its earlier requests have waited moves it forward.
 func (l *lockLines) join(key string, id lease.ID, waited time.Duration) (*place, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -55,8 +55,9 @@ func (l *lockLines) join(key string, id lease.ID, waited time.Duration) (*place,
 	return p, nil
 }
 
-// leave removes a waiter, and lets the first one try. If the waiter has got the lock, the others with its
-// lease try too: a client that has repeated its request must not wait for a lock that it holds.
+// leave removes a waiter, and admits the next waiter. If the leaving waiter holds the lock, all waiters for
+// that lock with the same lease are admitted too: a client that has repeated its request must not wait for a
+// lock that it holds.
 func (l *lockLines) leave(p *place, id lease.ID, holds bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -79,7 +80,7 @@ func (l *lockLines) leases() []lease.ID {
 	return slices.Sorted(maps.Keys(l.byLease))
 }
 
-// wake lets the waiters with these leases try at once.
+// wake admits the waiters with these leases at once, so that they try to take their locks.
 func (l *lockLines) wake(ids []lease.ID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -171,7 +172,7 @@ func (c *call) awaitLock(p *place, timeout time.Duration, attempt func(kvclient.
 		}
 	}
 	if waiting.Err() == nil {
-		_ = waiter.Acquire(waiting, try) // it ends with the last attempt's result, or with the time to wait
+		_ = waiter.Acquire(waiting, try) // try records each result, and the end of the wait is no error
 	}
 	if last != kvclient.ErrTaken {
 		return last

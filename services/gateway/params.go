@@ -23,7 +23,7 @@ type params struct {
 	err      error
 }
 
-// parseParams rejects what it does not know: a misspelled prefix would select all keys.
+// parseParams rejects unknown parameters: a misspelled prefix would select all keys.
 func parseParams(query string, allowed []string) params {
 	p := params{encoding: form.Text}
 	if query == "" {

@@ -13,8 +13,8 @@ import (
 // closes only those that have no user.
 type pool[M member] struct {
 	gateway *Gateway
-	// most limits all members, and own those in use that one caller has started. errLimit is the error beyond
-	// them. Renewals and releases may exceed both by spare.
+	// most limits the number of members. own limits the members in use that one caller has started. errLimit
+	// is the error at either limit. Renewals and releases may exceed both limits by spare.
 	most, own, spare int
 	errLimit         error
 
@@ -32,7 +32,7 @@ type member interface {
 	failure() error
 }
 
-// membership is what a pool knows of a member.
+// membership is a pool's state for one member.
 type membership struct {
 	// opened is closed when the member can be used, or has failed.
 	opened chan struct{}

@@ -53,7 +53,8 @@ func (p *params) addRange(text []byte) (all bool) {
 	return b.All
 }
 
-// deleteRange serves /delete_range. Its cursor saves the next request from passing the deleted keys again.
+// deleteRange serves /delete_range. The answer has a cursor, so that the next request need not scan the
+// deleted keys again.
 func (c *call) deleteRange() error {
 	p, all := &c.params, c.readRange()
 	asked := p.keyRange()

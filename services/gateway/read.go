@@ -133,8 +133,8 @@ func (t tags) match(r *kvclient.Row) bool {
 	return r.Value != nil && (slices.Contains(t, r.Version) || slices.Contains(t, "*"))
 }
 
-// changed reports whether a row is news for a client that knows these versions. One that knows none waits for
-// the key to exist.
+// changed reports whether a row differs from the versions that a client knows. A client that knows no version
+// waits for the key to exist.
 func (t tags) changed(r *kvclient.Row) bool { return !t.match(r) && (t != nil || r.Value != nil) }
 
 // versionOf returns the version in an ETag. Quotes are optional, and W/ is ignored, because a proxy that
@@ -157,7 +157,8 @@ func (c *call) entityTags(header string) (versions tags) {
 	return versions
 }
 
-// cursor is the position of a scan after a page. It proves nothing: each page is checked like a new scan.
+// cursor is the position of a scan after a page. It grants no access: each page is authorized like a new
+// scan.
 type cursor struct {
 	TS      uint64 `json:"t"`
 	Stale   bool   `json:"s,omitempty"`
@@ -241,7 +242,8 @@ func (c *call) count() error {
 // The scheduler keeps a barrier for each held snapshot, so a gateway limits the rate of /hold.
 const holdsPerSecond, holdsAtOnce = 3, 100
 
-// holdSnapshot serves /hold. All callers that hold one snapshot share its barrier, so none may remove it.
+// holdSnapshot serves /hold. All callers that hold one snapshot share its barrier, so no caller may remove
+// the barrier.
 func (c *call) holdSnapshot() error {
 	level := c.params.level()
 	if level.At == 0 {

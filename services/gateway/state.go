@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// readEvery is how often the gateway reads the cluster's state, and readAtMost how often it does when
-	// requests ask for it.
+	// readEvery is the interval at which the gateway reads the cluster's state. readAtMost is the shortest
+	// interval when requests ask for a fresh state.
 	readEvery, readAtMost = 5 * time.Second, 100 * time.Millisecond
 	// trustFor is how long a gateway that reaches no scheduler trusts its grants and tokens.
 	trustFor = 5 * time.Minute
@@ -30,7 +30,7 @@ const (
 // state is what the gateway knows of the cluster. It is immutable.
 type state struct {
 	api.Gateway
-	// id is that of the cluster. other is set once another cluster has answered, until a reading succeeds.
+	// id is the cluster's ID. other is set once another cluster has answered, until a reading succeeds.
 	id     uint64
 	other  *client.OtherClusterError
 	rules  *access.Rules        // nil if nothing is checked

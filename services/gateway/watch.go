@@ -24,11 +24,11 @@ const tooOldID = "too_old"
 // watcher is a call of /watch.
 type watcher struct {
 	*call
-	// keys is the range of the watched key, or that of the parameters.
+	// keys is the watched range, which may be a single key.
 	keys keyrange.Range
 	// narrow is set while the watcher catches up on a feed of only these keys (advance.go).
 	narrow bool
-	// live is the shared feed, and past the one on which the watcher catches up, or nil.
+	// live is the shared feed of present changes. past is the feed on which the watcher catches up, or nil.
 	live, past *feed
 	// at is the position up to which the watcher has its changes.
 	at uint64
@@ -274,7 +274,7 @@ func (w *watcher) send(changes []change, ts uint64, reset bool) error {
 	return w.sendEvent(id, func() { w.writeEvent(changes, ts, reset) })
 }
 
-// writeEvent writes those of the changes that are for the watcher's keys.
+// writeEvent writes an event with the changes that concern the watcher's keys.
 func (w *watcher) writeEvent(changes []change, ts uint64, reset bool) {
 	format, separator := changeFormat, ""
 	format.encoding = w.params.encoding

@@ -98,7 +98,7 @@ func (c *call) apply(r *kvclient.Request, level kvclient.Level) (res kvclient.Re
 	return res, c.countUndetermined(err)
 }
 
-// countUndetermined returns its argument.
+// countUndetermined counts an undetermined error in the metrics, and returns err unchanged.
 func (c *call) countUndetermined(err error) error {
 	if errcode.Of(err) == errcode.Undetermined {
 		c.gateway.metrics.undetermined.Inc()
@@ -106,7 +106,7 @@ func (c *call) countUndetermined(err error) error {
 	return err
 }
 
-// requireJSON demands a type of body that a form of a foreign page cannot have.
+// requireJSON requires a Content-Type that an HTML form on a foreign page cannot send.
 func (c *call) requireJSON() {
 	if kind, _, _ := mime.ParseMediaType(c.r.Header.Get("Content-Type")); kind != jsonType {
 		c.params.invalid("a POST needs the header Content-Type: application/json; curl sets it with --json")
@@ -139,7 +139,7 @@ func (c *call) post() error {
 	switch {
 	case err != nil:
 		return err
-	case c.route == "POST atomic": // it takes every request
+	case c.route == "POST atomic": // it accepts all checks and operations
 	case r.Transaction != nil:
 		c.params.invalid("read and transaction are for /atomic")
 	case len(r.Checks) > 0 || r.Computes() || r.Has(kvclient.Get) && r.Writes() || len(r.Keys()) < len(r.Ops):

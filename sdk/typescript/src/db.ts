@@ -43,7 +43,7 @@ function levelOf({ stale = false, at }: ViewOptions): Record<string, string> {
   return { stale: "true", max_stale: `${stale}ms` };
 }
 
-/** Keeps gc from passing a snapshot, until the returned timer is cleared. */
+/** Keeps gc from deleting the versions of a snapshot, until the returned timer is cleared. */
 async function hold(reader: Reader): Promise<NodeJS.Timeout> {
   const [params, parse] = [{ at: String(await reader.timestamp()) }, (body: unknown) => expect(body === undefined)];
   const request: Request<void> = { method: "POST", path: "/hold", params, parse, queued: false };
@@ -70,7 +70,7 @@ async function deleteFirst(tx: Transaction, { start, end }: values.Range): Promi
 export class DB implements AsyncDisposable {
   readonly #gateways: Gateways;
   readonly #updates: Updates;
-  /** The cluster runs the additions to one key in turn. Most wait here, without using up the DB's requests. */
+  /** The cluster serializes the additions to one key. They wait here, so that they do not use up MAX_REQUESTS. */
   readonly #adders = new Queues(ADDITIONS_PER_KEY);
 
   /** @internal */

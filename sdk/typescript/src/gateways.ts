@@ -20,7 +20,7 @@ export interface Options {
 export interface Request<T> {
   method: Message["method"];
   path: string;
-  /** Gets the JSON of a success. It throws unless that is a gateway's answer to this request. */
+  /** Parses the JSON of a success. It throws unless a gateway has answered this request. */
   parse: (body: never, header: Header) => T;
   params?: Record<string, string>;
   body?: string;
@@ -29,7 +29,7 @@ export interface Request<T> {
   wait?: number;
   /** False for renewals and long polls, which must neither wait for ordinary requests nor keep them waiting. */
   queued?: boolean;
-  /** Is set to the monotonic time before each copy. */
+  /** The monotonic time at which the last copy was sent. */
   began?: number;
   /** Is set if a copy has an unknown outcome, and so may still be applied. */
   inDoubt?: boolean;
@@ -48,11 +48,12 @@ interface Failure {
 
 type Result<T> = { value: T } | Failure;
 
-// One gateway gets a third of a call's time and at most ATTEMPT, so that a silent one leaves time for others.
-// Both ATTEMPT and a long poll are below the ten seconds after which a strict proxy takes a gateway for dead.
+// One attempt gets a third of a call's time and at most ATTEMPT, so that a silent gateway leaves time for others. Both
+// ATTEMPT and a long poll are below the ten seconds after which a strict proxy takes a gateway for dead.
 const ATTEMPT = 8000;
 export const POLL = 5000;
-// A gateway gets at least this time, if the call has it. A third of a short timeout could be too little for any answer.
+// An attempt gets at least this much of the call's remaining time, because a third of a short timeout may be too little
+// for any answer.
 const SHORT_CALL = 2000;
 // A large request needs more time, because its progress is invisible once it lies in the network's buffers.
 // Its first copy also gets the time that a slow link needs, and a later copy gets all the remaining time.
@@ -170,7 +171,7 @@ export class Gateways {
     await Promise.all(this.#addresses.map((address) => address.close()));
   }
 
-  /** Returns the scope in which a call begins attempts. The DB's timeout cuts no transfer that makes progress. */
+  /** Returns the scope in which a call may begin attempts. The DB's timeout ends no attempt in progress. */
   retries(scope: Scope): Scope {
     return scope.deadline < Infinity ? scope : scope.with({ timeoutMs: this.timeout });
   }
@@ -190,7 +191,7 @@ export class Gateways {
       const result = await this.#send(request, scope, retries);
       if ("value" in result) return result.value;
       if (!isTemporary(result.error)) {
-        if (result.proxy) refusing.add(result.proxy); // a proxy speaks only for its own address
+        if (result.proxy) refusing.add(result.proxy); // another URL may still work after a proxy's refusal
         if (!result.proxy || refusing.size === this.#addresses.length) throw result.error;
       }
       if (!(await backoff.pause(retries))) {
@@ -304,7 +305,7 @@ export class Gateways {
     }
   }
 
-  /** A page "not found" means a wrong URL at first, and later a proxy that has lost its route for a while. */
+  /** Classifies a proxy's answer. A 404 means a wrong URL before the first success, and an outage afterwards. */
   #foreign(proxy: Address, { status, text }: Response): Failure {
     const wrongURL = status >= 300 && status < 500 && !this.#hasServed;
     const Kind = BY_PROXY_STATUS[status] ?? (wrongURL ? errors.InvalidError : errors.UnavailableError);

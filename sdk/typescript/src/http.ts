@@ -67,7 +67,7 @@ export class Address {
     return this.#pool.destroy();
   }
 
-  /** Sends a request once. It gives up when the scope ends, or nothing has moved for the time in silence. */
+  /** Sends a request once. It gives up when the scope ends, or no byte moves for `silence` milliseconds. */
   exchange({ method, path, headers, body }: Message, scope: Scope, silence: number): Promise<Response | NoResponse> {
     const large = body !== undefined && body.length > PART;
     const request = {

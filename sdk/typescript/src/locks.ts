@@ -19,7 +19,8 @@ const ANSWER_TIME = 5000;
 // The pause between two reads of the locks' keys, which grows with their number.
 const WATCH_PAUSE = 300;
 const PAUSE_PER_LOCK = 5;
-// A key in doubt is read after pauses that double up to DOUBT_PAUSE, until no request can be on its way any more.
+// The pauses between the reads of a key in doubt double up to DOUBT_PAUSE. After DOUBT_TIME, no request for the key can
+// still be in flight, and the reads end.
 const DOUBT_PAUSE = 10_000;
 const DOUBT_TIME = 600_000;
 
@@ -27,7 +28,7 @@ const DOUBT_TIME = 600_000;
 interface Doubt {
   since: number;
   nextRead: number;
-  /** The greatest token whose deletion may still arrive. No caller may get it. */
+  /** The greatest token for which a delete may still arrive. No caller may get that token. */
   released: bigint;
 }
 
@@ -251,7 +252,7 @@ export class Lock implements AsyncDisposable {
     throw this.#loss();
   }
 
-  /** Releases the lock. An error would hide that of the block in a SuppressedError, so it throws none. */
+  /** Releases the lock. It never throws, because a SuppressedError would then hide the block's own error. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release({ timeoutMs: ANSWER_TIME }).catch(() => undefined);
   }

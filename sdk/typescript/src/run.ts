@@ -57,7 +57,7 @@ export class Run {
     readonly attempt = 1,
   ) {}
 
-  /** Runs a call of the user's function, and makes its error permanent: the rest of the function must not commit. */
+  /** Runs one call on tx, and makes its error permanent: a function that ignores the error must not commit. */
   step<T>(work: () => T): T {
     try {
       if (this.#closed) throw new InvalidError("the transaction has ended: use it only inside its function");

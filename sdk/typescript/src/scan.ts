@@ -1,4 +1,4 @@
-// Scans of a snapshot under the writes of its transaction.
+// Scans that merge a snapshot with the writes of its transaction.
 
 import { InvalidError } from "./errors.js";
 import type { Stored } from "./reader.js";
@@ -33,7 +33,7 @@ export function inSteps<T>(run: Run, items: AsyncGenerator<T, void>): AsyncGener
   return items;
 }
 
-/** Records only the part of the range that its caller has seen, before the caller sees it. */
+/** Yields rows. Before each row, it extends the transaction's read range up to that row. */
 export async function* scan(run: Run, options: ScanOptions, conflicts: boolean, versions: boolean) {
   const [whole, { reverse, limit }] = [values.toRange(options), options];
   if (limit !== undefined && !(Number.isInteger(limit) && limit >= 0)) {
@@ -53,7 +53,7 @@ export async function* scan(run: Run, options: ScanOptions, conflicts: boolean, 
   Object.assign(seen, whole);
 }
 
-/** Yields the stored rows under the writes from before the scan. A deleted key has no value. */
+/** Merges the stored rows with the writes from before the scan. A deleted key has no value. */
 async function* merge(run: Run, whole: Range, options: ScanOptions, versions: boolean): AsyncGenerator<[Key, Stored]> {
   const { reverse = false, keysOnly = false, limit = FIRST_PAGE } = options;
   const precedes = (a: Key, b: Key) => (reverse ? a > b : a < b);

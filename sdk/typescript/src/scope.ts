@@ -13,7 +13,7 @@ export interface CallOptions {
   timeoutMs?: number;
 }
 
-/** Node fires a longer timer at once. */
+/** The longest delay of setTimeout. Node fires a timer with a longer delay at once. */
 export const LONGEST_TIMER = 2 ** 31 - 1;
 
 /** All calls with one signal share one listener, because Node warns of a leak beyond ten. */
@@ -74,7 +74,7 @@ export class Scope {
     if (this.remaining <= 0) throw new UnavailableError("the call's timeout is over");
   }
 
-  /** Calls a listener once, when the scope ends, and never at once. It returns a function that ends the wait. */
+  /** Calls a listener once when the scope ends, and never synchronously. The returned function removes it. */
   onEnd(listener: () => void): () => void {
     let timer: NodeJS.Timeout | undefined;
     const stop = () => {
@@ -95,7 +95,7 @@ export class Scope {
     return stop;
   }
 
-  /** Reports whether the scope still lasts. */
+  /** Sleeps, and returns false if the scope has ended. */
   async sleep(timeoutMs: number): Promise<boolean> {
     await new Promise<void>((resolve) => this.with({ timeoutMs }).onEnd(resolve));
     return !this.ended;

@@ -43,7 +43,7 @@ export class Snapshot {
     });
   }
 
-  /** Is `get`, with the version of the value. */
+  /** Works like `get`, and also returns the version of the value. */
   getEntry(key: Data): Promise<Entry | undefined> {
     return this.run.asyncStep(async () => {
       const name = values.toKey(key);
@@ -60,7 +60,7 @@ export class Snapshot {
     return inSteps(this.run, scan(this.run, options, this.#conflicts, false));
   }
 
-  /** Is `scan`, with the version of each value. */
+  /** Works like `scan`, and also yields the version of each value. */
   scanEntries(options: ScanOptions = {}): AsyncGenerator<Entry, void> {
     return inSteps(this.run, scan(this.run, options, this.#conflicts, true));
   }
@@ -73,7 +73,7 @@ export class Transaction extends Snapshot {
     return this.run.attempt;
   }
 
-  /** Returns reads that see the same keys and writes, but whose results may change before the commit. */
+  /** Returns a view of the same keys and writes whose reads cause no conflict. */
   snapshot(): Snapshot {
     return new Snapshot(this.run);
   }

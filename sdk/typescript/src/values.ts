@@ -34,7 +34,7 @@ export interface Operation {
 
 // A timestamp has the milliseconds since 1970 above a counter with this many bits.
 const LOGICAL_BITS = 18n;
-// The stores judge shorter keys, because their limit is a setting.
+// No store accepts a longer key. The stores check their own limit, which is a setting.
 const MAX_KEY = 32 << 10;
 const RESERVED = "\xff\xffshoal/";
 
@@ -61,7 +61,7 @@ export function toKey(data: Data): Key {
   return key;
 }
 
-/** Returns the keys that all three select. */
+/** Returns the intersection of the prefix and the range from start to end. */
 export function toRange(options: RangeOptions): Range {
   if (typeof options !== "object" || options === null || options instanceof Uint8Array) {
     throw new InvalidError('a range is an object, such as { prefix: "user/" }');

@@ -55,7 +55,7 @@ class Snapshot:
         return [stored.value for stored in finish(self._run.get(keys, self._conflicts))]
 
     def get_entry(self, key: Data) -> Entry | None:
-        """Is get, with the version of the value."""
+        """Works like get, and also returns the version of the value."""
         return finish(self._run.get_entry(key, self._conflicts))
 
     def scan(
@@ -86,7 +86,7 @@ class Snapshot:
         limit: int | None = None,
         keys_only: bool = False,
     ) -> Iterator[Entry]:
-        """Is scan, with the version of each value."""
+        """Works like scan, and also yields the version of each value."""
         scan = Scan(self._run, self._conflicts, (prefix, start, end), reverse, limit, keys_only, versions=True)
         return BlockingItems(scan.next_entry)
 
@@ -95,7 +95,7 @@ class Transaction(Snapshot, _Writes):
     """A snapshot with writes, which stay in memory until the commit. Its reads see them."""
 
     def snapshot(self) -> Snapshot:
-        """Returns reads that see the same keys and writes, but whose results may change before the commit."""
+        """Returns a view of the same keys and writes whose reads cause no conflict."""
         return Snapshot(self._run)
 
     def delete_range(self, prefix: Data = b"", *, start: Data = b"", end: Data = b"") -> None:

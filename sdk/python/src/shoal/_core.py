@@ -55,7 +55,7 @@ class Core:
         self.attempt_hooks: list[Callable[[Attempt], object]] = []
         # Each put with a lease changes the lease's number of keys, so concurrent ones would conflict.
         self._lease_writers = PerProcess(Queues)
-        # The cluster runs the additions to one key in turn. Most wait here, without using up the DB's requests.
+        # The cluster serializes the additions to one key. They wait here, so that they do not use up MAX_REQUESTS.
         self._adders = PerProcess(lambda: Queues(ADDITIONS_PER_KEY))
 
     async def update(self, function: Callable[[Run], Awaitable[T]], timeout: float | None) -> T:
@@ -96,7 +96,7 @@ class Core:
         return Run(Reader(self.gateways, self.gateways.scope.within(timeout), level, at))
 
     async def hold(self, run: Run) -> Callable[[], None]:
-        """Keeps gc from passing a snapshot, until the returned function is called."""
+        """Keeps gc from deleting the versions of a snapshot, until the returned function is called."""
 
         async def renew(scope: Scope) -> None:
             while await scope.sleep(HOLD_PAUSE):

@@ -20,10 +20,11 @@ from ._values import decode
 T = TypeVar("T")
 Headers = dict[bytes, bytes]
 
-# One gateway gets a third of a call's time and at most ATTEMPT seconds, so that a silent one leaves time for others.
-# Both ATTEMPT and a long poll are below the ten seconds after which a strict proxy takes a gateway for dead.
+# One attempt gets a third of a call's time and at most ATTEMPT seconds, so that a silent gateway leaves time for
+# others. Both ATTEMPT and a long poll are below the ten seconds after which a strict proxy takes a gateway for dead.
 ATTEMPT, POLL = 8.0, 5.0
-# A gateway gets at least this time, if the call has it. A third of a short timeout could be too little for any answer.
+# An attempt gets at least this much of the call's remaining time, because a third of a short timeout may be too little
+# for any answer.
 SHORT_CALL = 2.0
 # A large request needs more time, because its progress is invisible once it lies in the network's buffers.
 # Its first copy also gets the time that a slow link needs, and a later copy gets all the remaining time.
@@ -57,7 +58,7 @@ class Request(Generic[T]):
     method: str
     path: str
     parse: Callable[[Any, Headers], T]
-    """Gets the JSON of a success. It raises one of MALFORMED unless that is a gateway's answer to this request."""
+    """Parses the JSON of a success. It raises one of MALFORMED unless a gateway has answered this request."""
     params: dict[str, str] = field(default_factory=dict)
     body: str = ""
     headers: dict[str, str] = field(default_factory=dict)
@@ -66,7 +67,7 @@ class Request(Generic[T]):
     queued: bool = True
     """False for renewals and long polls, which must neither wait for ordinary requests nor keep them waiting."""
     began: float = 0
-    """The monotonic time before the last copy."""
+    """The monotonic time at which the last copy was sent."""
     in_doubt: bool = False
     """Whether a copy has an unknown outcome, and so may still be applied."""
 
@@ -139,7 +140,7 @@ class Gateways:
         await self.scope.runtime.close()
 
     def retries(self, scope: Scope) -> Scope:
-        """Returns the scope in which a call begins attempts. The DB's timeout cuts no transfer that makes progress."""
+        """Returns the scope in which a call may begin attempts. The DB's timeout ends no attempt in progress."""
         return scope if scope.deadline < float("inf") else scope.within(self.timeout)
 
     def is_outage(self, error: errors.Error) -> bool:
@@ -158,7 +159,7 @@ class Gateways:
                 return result
             if not isinstance(result.error, errors.TEMPORARY):
                 refusing.add(index)
-                if result.code or len(refusing) == len(self._addresses):  # a proxy speaks only for its own address
+                if result.code or len(refusing) == len(self._addresses):  # another URL may still work after a proxy's refusal
                     raise result.error
             if not await backoff.pause(retries):
                 raise scope.interruption() or result.error
@@ -206,7 +207,7 @@ class Gateways:
     async def _send_now(self, request: Request[T], scope: Scope) -> tuple[int, T | Failure]:
         index, earlier_doubt = self._current, request.in_doubt
         limit = attempt_time(request, max(0.25, self.retries(scope).remaining()), scope.deadline < float("inf"))
-        request.began, request.in_doubt = time.monotonic(), True  # a cancellation leaves the doubt
+        request.began, request.in_doubt = time.monotonic(), True  # after a cancellation, in_doubt stays set
         try:
             result = await self._exchange(self._addresses[index], request, scope, limit)
         except BaseException:
@@ -258,7 +259,7 @@ class Gateways:
             return self._foreign(address, response)
 
     def _foreign(self, address: Address, response: Response) -> Failure:
-        """A page "not found" means a wrong URL at first, and later a proxy that has lost its route for a while."""
+        """Classifies a proxy's answer. A 404 means a wrong URL before the first success, and an outage afterwards."""
         status = response.status
         wrong_url = 300 <= status < 500 and not self._has_served
         kind = BY_PROXY_STATUS.get(status, errors.InvalidError if wrong_url else errors.UnavailableError)

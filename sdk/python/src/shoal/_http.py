@@ -31,7 +31,7 @@ class NotSentError(OSError):
 
 
 class Response:
-    """An answer. The parser calls the methods."""
+    """An HTTP response. The parser of httptools calls the on_ methods."""
 
     def __init__(self) -> None:
         self.status, self.body = 0, bytearray()
@@ -110,7 +110,7 @@ class Address:
         if parts.username:  # for a proxy
             credentials = urllib.parse.unquote_to_bytes(f"{parts.username}:{parts.password or ''}")
             self._headers["Authorization"] = f"Basic {encode(credentials)}"
-        # Each unused connection has the time of its last answer.
+        # Each unused connection is stored with the time of its last answer.
         self._idle: PerProcess[collections.deque[tuple[Connection, float]]] = PerProcess(collections.deque)
 
     def format(self, method: str, target: str, headers: dict[str, str], body: bytes) -> bytes:
@@ -118,7 +118,7 @@ class Address:
         return f"{method} {self._root}{target} HTTP/1.1\r\n{lines}Content-Length: {len(body)}\r\n\r\n".encode() + body
 
     async def exchange(self, message: bytes, scope: Scope, silence: float) -> Response:
-        """Sends a request once. It raises OSError when the scope ends, or nothing has moved for silence seconds."""
+        """Sends a request once. It raises OSError when the scope ends, or no byte moves for silence seconds."""
         connection = self._reuse() or await self._connect(scope, silence)
         response = Response()
         try:

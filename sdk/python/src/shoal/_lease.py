@@ -44,7 +44,7 @@ class Lease:
         self._ended.end(errors.LeaseEndedError(reason))
 
     def reason(self) -> errors.Error | None:
-        """Reads the clock itself, because the renewer may not have run since a pause."""
+        """Returns why the lease has ended, or None. It reads the clock, because a pause may delay the renewer."""
         if self.gateways.scope.has_ended():
             self.end("the lease is no longer renewed, because the DB is closed")
         elif self._remaining() <= 0:
@@ -52,7 +52,7 @@ class Lease:
         return self.scope.interruption()
 
     async def wait(self, scope: Scope, timeout: float | None) -> bool:
-        """Reports whether a scope within that of the lease ends before a timeout."""
+        """Waits until the lease or the scope ends, and returns False if the timeout comes first."""
         deadline = deadline_after(timeout)
         while not self.reason() and not scope.has_ended():
             if time.monotonic() >= deadline:

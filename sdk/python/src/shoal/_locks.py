@@ -25,7 +25,8 @@ from ._values import Data
 ANSWER_SECONDS = 5.0
 # The pause between two reads of the locks' keys, which grows with their number.
 WATCH_PAUSE, PAUSE_PER_LOCK = 0.3, 0.005
-# A key in doubt is read after pauses that double up to DOUBT_PAUSE, until no request can be on its way any more.
+# The pauses between the reads of a key in doubt double up to DOUBT_PAUSE. After DOUBT_SECONDS, no request for the key
+# can still be in flight, and the reads end.
 DOUBT_PAUSE, DOUBT_SECONDS = 10.0, 600.0
 
 
@@ -36,7 +37,7 @@ class Doubt:
     since: float
     next_read: float = 0
     released: int = 0
-    """The greatest token whose deletion may still arrive. No caller may get it."""
+    """The greatest token for which a delete may still arrive. No caller may get that token."""
 
 
 def parse_token(_: Any, headers: Headers) -> int:
@@ -184,7 +185,7 @@ class Lock:
         self._place.leave()
 
     def abandon(self) -> None:
-        """Leaves the release to the watcher, after an interrupt at any point of it."""
+        """Lets the watcher finish a release that was interrupted at any point."""
         self._release_began = True
         self._locks.held.discard(self)
         self._locks.doubt(self.key, self.token)
@@ -232,7 +233,7 @@ class Lock:
             raise self._loss()
 
     async def leave(self, failed: bool) -> None:
-        """Ends a with block. Any error but the loss of the lock would seem to be about the block's transactions."""
+        """Ends a with block. It raises only LockLostError: other errors would seem to come from the block's commits."""
         if self._locks.lease.is_inherited():
             return
         try:

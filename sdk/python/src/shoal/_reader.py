@@ -26,7 +26,7 @@ def version_of(row: Any) -> int | None:
 
 
 class Reader:
-    """Unless at is set, the first read chooses the snapshot, with the parameters in level."""
+    """Reads one snapshot. Unless at is set, the first read chooses it, with the query parameters in level."""
 
     def __init__(
         self,
@@ -72,7 +72,7 @@ class Reader:
         return self.at
 
     async def get(self, keys: list[bytes]) -> dict[bytes, Stored]:
-        """The keys must differ."""
+        """Reads keys in batches. The list must have no duplicates."""
         found: dict[bytes, Stored] = {}
         for i in range(0, len(keys), MAX_BATCH):
             found |= await self._batch(keys[i : i + MAX_BATCH])

@@ -56,10 +56,10 @@ def finish(work: Awaitable[T]) -> T:
 
 
 class PerProcess(Generic[T]):
-    """State that a forked process makes again.
+    """State that each forked process creates for itself.
 
-    With its parent's connections, it would read the answers to other processes' requests. In its parent's queues, it
-    would wait for threads that it does not have. os.register_at_fork would miss servers that fork in C.
+    With its parent's connections, a child would read the answers to other processes' requests. In its parent's queues,
+    it would wait for threads that it does not have. os.register_at_fork would miss servers that fork in C.
     """
 
     def __init__(self, make: Callable[[], T]) -> None:

@@ -1,4 +1,4 @@
-"""Scans of a snapshot under the writes of its transaction."""
+"""Scans that merge a snapshot with the writes of its transaction."""
 
 import collections
 from collections.abc import Coroutine
@@ -85,7 +85,7 @@ class Scan:
 
 
 def delete_range(run: Run, prefix: Data, start: Data, end: Data) -> Coroutine[None, None, None]:
-    """Counts as an open step from the call until its success, so that the deletion of a part cannot commit."""
+    """Counts as an open step until it succeeds, so that a partial or unawaited deletion cannot commit."""
 
     async def delete() -> None:
         while row := await scan.next_entry():

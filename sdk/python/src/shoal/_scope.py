@@ -67,7 +67,7 @@ class Scope(NamedTuple):
             raise self.interruption() or UnavailableError("the call's timeout is over")
 
     def listen(self, listener: Callable[[], None]) -> None:
-        """The caller must look at the scope afterwards, because it may have ended before."""
+        """Calls a listener when a signal ends. The caller must then check whether the scope has already ended."""
         for signal in self.signals:
             signal.listeners.add(listener)
 
@@ -86,7 +86,7 @@ class Scope(NamedTuple):
             self.forget(wakeup.wake)
 
     async def sleep(self, seconds: float | None) -> bool:
-        """Reports whether the scope still lasts."""
+        """Sleeps, and returns False if the scope has ended."""
         await self.within(seconds).wait_for(lambda: False, self.runtime.wakeup())
         return not self.has_ended()
 

@@ -53,7 +53,7 @@ class Write(NamedTuple):
 
 
 class Run:
-    """Each call of the user's function is a step, which runs in a with block of its Run."""
+    """Each call that the user's function makes on tx is a step, which runs in a with block of its Run."""
 
     def __init__(self, reader: Reader, attempt: int = 1) -> None:
         self.reader, self.attempt = reader, attempt

@@ -13,7 +13,7 @@ from ._errors import InvalidError, NotIntegerError, TooLargeError
 Data = bytes | bytearray | memoryview | str
 """A key or a value. Text is stored as UTF-8."""
 
-# The stores judge shorter keys, because their limit is a setting.
+# No store accepts a longer key. The stores check their own limit, which is a setting.
 MAX_KEY = 32 << 10
 RESERVED = b"\xff\xffshoal/"
 # A timestamp has the milliseconds since 1970 above a counter with this many bits.
@@ -113,7 +113,7 @@ def to_key(data: Data) -> bytes:
 
 
 def to_range(prefix: Data, start: Data, end: Data) -> Range:
-    """Returns the keys that all three select."""
+    """Returns the intersection of a prefix and the range from start to end."""
     first = to_bound(prefix)
     stem = first.rstrip(b"\xff")
     after = stem and stem[:-1] + bytes([stem[-1] + 1])
