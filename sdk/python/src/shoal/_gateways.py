@@ -159,7 +159,7 @@ class Gateways:
                 return result
             if not isinstance(result.error, errors.TEMPORARY):
                 refusing.add(index)
-                if result.code or len(refusing) == len(self._addresses):  # another URL may still work after a proxy's refusal
+                if result.code or len(refusing) == len(self._addresses):  # after a proxy's refusal, try the others
                     raise result.error
             if not await backoff.pause(retries):
                 raise scope.interruption() or result.error
