@@ -36,7 +36,7 @@ func (g *Group) Snapshot(ctx context.Context, c Consistency, w io.Writer) (Statu
 }
 
 // awaitSnapshots repeats f, which takes a snapshot, while it fails with ErrSnapshotInProgress. It waits
-// without the turn, so commands continue.
+// without applyLock, so commands continue.
 func (g *Group) awaitSnapshots(ctx context.Context, f func() error) error {
 	err := f()
 	if !stderrors.Is(err, ErrSnapshotInProgress) {
@@ -87,8 +87,8 @@ func (g *Group) abandon(write func(io.Writer) error, cause error) {
 	}
 }
 
-// delegate calls f in a goroutine, which takes over Group.turn from the caller and releases it after f. So
-// the caller can return when ctx ends, although the state machine hangs.
+// delegate calls f in a goroutine, which takes over Group.applyLock from the caller and releases it after f.
+// So the caller can return when ctx ends, although the state machine hangs.
 func (g *Group) delegate(ctx context.Context, f func() error) error {
 	done := make(chan error, 1)
 	g.running.Go(func() {

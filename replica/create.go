@@ -39,9 +39,8 @@ import (
 type creation struct {
 	members []string
 	calls   int
-	// turn is a lock that lets only one call at a time greet the other members. It contains a value while it is
-	// free.
-	turn chan struct{}
+	// greetLock lets only one call at a time greet the other members. It contains a value while it is free.
+	greetLock chan struct{}
 }
 
 type createRequest struct {
@@ -141,8 +140,8 @@ func (h *Host) expect(group uint64, members []string, from contact) (*creation, 
 	defer h.mu.Unlock()
 	c := h.pending[group]
 	if c == nil {
-		c = &creation{members: members, turn: make(chan struct{}, 1)}
-		c.turn <- struct{}{}
+		c = &creation{members: members, greetLock: make(chan struct{}, 1)}
+		c.greetLock <- struct{}{}
 		h.pending[group] = c
 	}
 	if !slices.Equal(c.members, members) {
@@ -222,8 +221,8 @@ func (h *Host) accepts(group uint64) bool { return h.only == 0 || h.only == grou
 // members.
 func (h *Host) found(ctx context.Context, group uint64, c *creation) ([]contact, error) {
 	select {
-	case <-c.turn:
-		defer func() { c.turn <- struct{}{} }()
+	case <-c.greetLock:
+		defer func() { c.greetLock <- struct{}{} }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}

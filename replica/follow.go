@@ -16,7 +16,8 @@ import (
 // raftstore in memory (machine.Feed), or reads them from the data engine if they are too many. So a state
 // machine that is slow, or hangs, delays neither the raftstore nor other groups.
 
-// sliceBytes limits the commands that are applied in one turn, so that reads need not wait for long.
+// sliceBytes limits the commands that are applied without a release of applyLock, so that reads need not
+// wait for long.
 const sliceBytes = 1 << 20
 
 // noteApplied runs on the apply worker after each of its batches.
@@ -86,8 +87,8 @@ func (g *Group) follow(region uint64, horizon machine.Horizon) {
 	}
 }
 
-// create creates the state machine, and then releases Group.turn, which is taken from the group's creation
-// on.
+// create creates the state machine, and then releases Group.applyLock, which is taken from the group's
+// creation on.
 func (g *Group) create(region uint64, horizon machine.Horizon) {
 	defer g.leave()
 	_ = g.guard(func() error {
@@ -102,7 +103,8 @@ func (g *Group) create(region uint64, horizon machine.Horizon) {
 	})
 }
 
-// catchUp applies all commands, in several turns. It reports whether the replica still works.
+// catchUp applies all commands, and releases applyLock between slices. It reports whether the replica still
+// works.
 func (g *Group) catchUp() bool {
 	for more := true; more; {
 		if g.enter(context.Background(), nil) != nil {
@@ -116,11 +118,11 @@ func (g *Group) catchUp() bool {
 	return true
 }
 
-// enter waits for the turn to use the state machine. It fails when ctx or the group ends. stopped is nil or
-// the channel from Done; with that channel, enter also fails when the replica stops.
+// enter takes applyLock, which guards the state machine. It fails when ctx or the group ends. stopped is nil
+// or the channel from Done; with that channel, enter also fails when the replica stops.
 func (g *Group) enter(ctx context.Context, stopped <-chan struct{}) error {
 	select {
-	case <-g.turn:
+	case <-g.applyLock:
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-stopped:
@@ -128,7 +130,7 @@ func (g *Group) enter(ctx context.Context, stopped <-chan struct{}) error {
 	case <-g.ended:
 		return g.cause()
 	}
-	g.turns.Add(1)
+	g.lockCount.Add(1)
 	err := g.cause() // the engine may be closed
 	if stopped != nil {
 		err = g.Err() // the state may be incomplete
@@ -139,9 +141,9 @@ func (g *Group) enter(ctx context.Context, stopped <-chan struct{}) error {
 	return err
 }
 
-func (g *Group) leave() { g.turn <- struct{}{} }
+func (g *Group) leave() { g.applyLock <- struct{}{} }
 
-// advance applies the next commands, and answers their callers. It ends the caller's turn.
+// advance applies the next commands, and answers their callers. It releases applyLock.
 func (g *Group) advance() (more bool, err error) {
 	defer g.leave()
 	defer g.moved.notify()
@@ -188,7 +190,7 @@ func (g *Group) applyNext(a *machine.Applier) (machine.Progress, error) {
 // observe asks the apply worker for the group's writes. It also makes the worker call noteApplied.
 func (g *Group) observe() { g.h.store.Observe(g.region.Load(), apply.Observe{Observer: 1}) }
 
-// trim begins a snapshot if one is due. The caller has the turn.
+// trim begins a snapshot if one is due. The caller holds applyLock.
 func (g *Group) trim(a *machine.Applier) {
 	if g.freezers.Load() > 0 { // under load, one snapshot of the host could follow the other without a pause
 		return

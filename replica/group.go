@@ -41,16 +41,16 @@ type Group struct {
 
 	feedMu sync.Mutex // guards feed; held briefly
 	feed   machine.Feed
-	// behind is set while the state machine lacks commands that the feed does not have. Only the goroutine that
-	// holds turn uses it.
+	// behind is set while the state machine lacks commands that the feed does not have. Only the goroutine
+	// that holds applyLock uses it.
 	behind bool
 
-	// turn is the lock for applier and the state machine: enter takes it, and leave releases it. It contains a
-	// value while it is free. Unlike a mutex, a caller can stop waiting for it.
-	turn    chan struct{}
-	turns   atomic.Uint64 // how often it was taken
-	machine StateMachine
-	applied atomic.Uint64
+	// applyLock is the lock for applier and the state machine: enter takes it, and leave releases it. It
+	// contains a value while it is free. Unlike a mutex, a caller can stop waiting for it.
+	applyLock chan struct{}
+	lockCount atomic.Uint64 // how often it was taken
+	machine   StateMachine
+	applied   atomic.Uint64
 	// freezers counts the calls that wait for the end of a snapshot to take their own.
 	freezers atomic.Int32
 	// moved informs the reads that wait for commands.
@@ -79,7 +79,8 @@ const retryPause = 20 * time.Millisecond
 
 func newGroup(h *Host, number uint64) *Group {
 	g := &Group{
-		h: h, number: number, ended: make(chan struct{}), turn: make(chan struct{}, 1), wake: make(chan struct{}, 1),
+		h: h, number: number, ended: make(chan struct{}),
+		applyLock: make(chan struct{}, 1), wake: make(chan struct{}, 1),
 		role: BecameFollower,
 	}
 	g.marks.g = g
@@ -252,7 +253,7 @@ func (g *Group) cause() error {
 // stop returns when the state machine is no longer in use. The group has ended.
 func (g *Group) stop() {
 	if g.region.Load() != 0 {
-		<-g.turn // never given back, so that nothing uses the engine any more
+		<-g.applyLock // never given back, so that nothing uses the engine any more
 	}
 	g.queue.close()
 	g.running.Wait()

@@ -46,7 +46,7 @@ func (g *Group) setHealthLocked(err error) {
 }
 
 // judge stops the replica after an error of the applier, and lets it continue when its state is whole again.
-// The caller has the turn.
+// The caller holds applyLock.
 func (g *Group) judge(a *machine.Applier, err error) {
 	switch {
 	case g.over() || err == nil && (g.Err() == nil || a.Partial()):

@@ -67,7 +67,7 @@ func (g *Group) checksumAt(ctx context.Context, mark uint64, ready func()) (none
 	}
 }
 
-// add begins to wait for a mark. The caller has the turn.
+// add begins to wait for a mark. The caller holds applyLock.
 func (m *marks) add(mark uint64, w *markWait) error {
 	if _, ok := m.g.machine.(ComparableMachine); !ok {
 		return errors.Errorf("its %T is no replica.ComparableMachine", m.g.machine)
@@ -80,7 +80,7 @@ func (m *marks) add(mark uint64, w *markWait) error {
 	return nil
 }
 
-// Marked freezes the state. Another goroutine computes the checksum without the turn, so that a large state
+// Marked freezes the state. Another goroutine computes the checksum without applyLock, so that a large state
 // neither delays commands nor counts as a hang.
 func (m *marks) Marked(mark, index uint64) {
 	found, ok := m.waiting.LoadAndDelete(mark)

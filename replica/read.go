@@ -27,7 +27,7 @@ func (g *Group) Read(ctx context.Context, c Consistency, view func()) (Status, e
 	return s, nil
 }
 
-// enterAt waits for a turn in which the state is as recent as c demands, and returns the level that it has
+// enterAt takes applyLock when the state is as recent as c demands, and returns the level that it has
 // reached.
 func (g *Group) enterAt(ctx context.Context, c Consistency) (Consistency, error) {
 	if c == Leased {
@@ -63,8 +63,8 @@ func (g *Group) enterAt(ctx context.Context, c Consistency) (Consistency, error)
 	return c, g.reach(ctx, c, g.h.data.NewSnapshot())
 }
 
-// reach waits until the group's goroutine has applied all commands in snap, which it closes. The caller has
-// the turn, and keeps it unless there is an error.
+// reach waits until the group's goroutine has applied all commands in snap, which it closes. The caller holds
+// applyLock, and keeps it unless there is an error.
 func (g *Group) reach(ctx context.Context, c Consistency, snap engine.Snapshot) error {
 	at, err := machine.LastPosition(snap, g.region.Load())
 	_ = snap.Close()

@@ -64,12 +64,12 @@ type progress struct {
 // progress reports whether the state machine is in use, for whatever call: Config.New, one of its methods, or
 // the view of a read.
 func (g *Group) progress() (now progress, busy bool) {
-	now.steps = g.turns.Load()
+	now.steps = g.lockCount.Load()
 	if a := g.applier.Load(); a != nil {
 		now.hidden = a.Hidden()
 		now.steps += a.Steps()
 	}
-	return now, g.region.Load() != 0 && len(g.turn) == 0 && !g.over()
+	return now, g.region.Load() != 0 && len(g.applyLock) == 0 && !g.over()
 }
 
 func (g *Group) noteSlow(slow bool) {

@@ -224,7 +224,7 @@ var regionBugs = []bug{
 	{
 		name: "wrong-replica-stays", pitfall: "S27", file: "kv/raftstore/machine/op_heal.go",
 		old: `	m.reportHealing(p, consistency.Rebuilding, v.Keys)`,
-		broken: `	if m.endTurn(p); p.id > 0 {
+		broken: `	if m.releasePermit(p); p.id > 0 {
 		return
 	}`,
 	},

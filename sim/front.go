@@ -33,7 +33,7 @@ type front struct {
 	rules    request.Rules
 	gate     commands.Gate
 	executor *request.Executor
-	turns    *request.Turns
+	slicer   *request.Turns
 	detector lockwait.Detector
 	clock    request.SchedulerClock
 	rng      *rand.Rand
@@ -73,7 +73,7 @@ func newFront(s *store) *front {
 			Keyspaces: func() bool { return s.c.cfg.Keyspaces },
 		},
 		executor: request.NewExecutor(64, 64),
-		turns:    request.NewTurns(1),
+		slicer:   request.NewTurns(1),
 		rng:      s.c.w.Rand(fmt.Sprint("front/", s.id, "/", s.c.w.Now())),
 		named:    make(map[meeting]bool),
 		rights:   make(map[uint32]*access.Rights),
@@ -238,7 +238,7 @@ func (f *front) issue() {
 			continue
 		}
 		f.start(g)
-		if g.Step() == request.Read && !takesTurns(g) {
+		if g.Step() == request.Read && !needsSlices(g) {
 			readers, targets = append(readers, g), append(targets, g.Target)
 		} else {
 			f.carryOut(g)
@@ -338,27 +338,28 @@ func (f *front) carryOut(g *request.Group) {
 	}
 }
 
-// takesTurns reports whether a group's read may take long, and holds no latches. Unlike Group.TakesTurns, it
+// needsSlices reports whether a group's read may take long, and holds no latches. Unlike Group.TakesTurns, it
 // includes small batch gets, because all simulated reads are small.
-func takesTurns(g *request.Group) bool { return g.TakesLong() && !g.Latched() }
+func needsSlices(g *request.Group) bool { return g.TakesLong() && !g.Latched() }
 
 // work is how long a long read works before its only checkpoint. It is longer than the time that needs no
 // place.
 const work = 2 * time.Millisecond
 
-// readInTurn is read for a group that takes turns with others. The reads of one region have one owner.
-func (f *front) readInTurn(g *request.Group, snap storage.Snapshot) {
+// readInSlices is read for a group that shares time slices with others. The reads of one region have one
+// owner.
+func (f *front) readInSlices(g *request.Group, snap storage.Snapshot) {
 	now := func() time.Duration { return time.Duration(f.s.p.Monotonic()) }
 	long := &request.LongRead{}
 	end := func() {
-		f.turns.End(long, now())
+		f.slicer.End(long, now())
 		f.execute(g, snap, nil)
 		f.s.pump()
 	}
 	long.Wake = func() { f.s.p.Soon(0, end) }
-	f.turns.Begin(long, fmt.Sprint(g.Target.RegionID), now())
+	f.slicer.Begin(long, fmt.Sprint(g.Target.RegionID), now())
 	f.s.p.After(work, func() {
-		if f.turns.Check(long, now()) == request.Continue {
+		if f.slicer.Check(long, now()) == request.Continue {
 			end()
 		}
 	})
@@ -366,8 +367,8 @@ func (f *front) readInTurn(g *request.Group, snap storage.Snapshot) {
 
 // read executes a group's commands on a snapshot, and performs the following steps.
 func (f *front) read(g *request.Group, snap storage.Snapshot, err error) {
-	if err == nil && takesTurns(g) {
-		f.readInTurn(g, snap)
+	if err == nil && needsSlices(g) {
+		f.readInSlices(g, snap)
 		return
 	}
 	f.execute(g, snap, err)

@@ -96,8 +96,8 @@ func doFlap(c *Cluster, s Step) (func(), bool) {
 	who := c.who(s, s.Who)
 	links := append(between(who, c.processes()), between(c.processes(), who)...)
 	heal, over := c.cut(links), false
-	var turn func()
-	turn = func() {
+	var toggle func()
+	toggle = func() {
 		if over {
 			return
 		}
@@ -107,9 +107,9 @@ func doFlap(c *Cluster, s Step) (func(), bool) {
 		} else {
 			heal = c.cut(links)
 		}
-		c.w.After(time.Duration(s.Amount*float64(time.Second)), turn)
+		c.w.After(time.Duration(s.Amount*float64(time.Second)), toggle)
 	}
-	c.w.After(time.Duration(s.Amount*float64(time.Second)), turn)
+	c.w.After(time.Duration(s.Amount*float64(time.Second)), toggle)
 	return func() {
 		over = true
 		if heal != nil {

@@ -16,7 +16,7 @@ const timeSlice = 500 * time.Microsecond
 // priority. The process gets no larger share of the cores, and needs no privilege. Linux before 6.12 ignores
 // the request.
 func UseShortSlices() {
-	// A new thread inherits the slice of its creator, which may not have had its turn here yet.
+	// A new thread inherits the slice of its creator, which this loop may not have reached yet.
 	done := make(map[string]bool)
 	for fresh := true; fresh; {
 		threads, _ := os.ReadDir("/proc/self/task") // the process works with the default as well

@@ -114,8 +114,8 @@ type Client struct {
 	// all has the client's keys. Its Start is their prefix.
 	all     keyrange.Range
 	regions regionCache
-	// turn chooses the replicas of stale reads.
-	turn atomic.Uint32
+	// nextReplica chooses the replicas of stale reads.
+	nextReplica atomic.Uint32
 	// oldStoreUntil is the time until which commits assume that some store is of an earlier release.
 	oldStoreUntil atomic.Int64
 	// unconfirmedUntil is the time until which all reads have a timestamp (present.go).

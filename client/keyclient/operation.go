@@ -127,7 +127,7 @@ func (o *operation) target(r *route) *kvrpcpb.Context {
 		return to
 	}
 	if o.stale && o.failures == 0 {
-		to = &r.contexts[int(o.turn.Add(1))%len(r.contexts)]
+		to = &r.contexts[int(o.nextReplica.Add(1))%len(r.contexts)]
 	} else if o.stale {
 		to = &r.contexts[(int(r.leader.Load())+o.failures-1)%len(r.contexts)]
 	}

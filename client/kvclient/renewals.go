@@ -21,7 +21,7 @@ const (
 )
 
 type renewals struct {
-	turn    waitline.Lines[struct{}]
+	line    waitline.Lines[struct{}]
 	running sync.WaitGroup
 	mu      sync.Mutex
 	// open is the group that the next renewal joins, or nil.
@@ -79,10 +79,10 @@ func (r *renewals) join(id lease.ID) (g *renewalGroup, first bool) {
 	return r.open, first
 }
 
-// begin waits for a group's turn, and then admits no more members. The TTL counts from the beginning of the
-// transaction, so the lease of a later member could expire early.
+// begin waits until a group is first in the line, and then admits no more members. The TTL counts from the
+// beginning of the transaction, so the lease of a later member could expire early.
 func (r *renewals) begin(ctx context.Context, g *renewalGroup) (end func(), err error) {
-	place := r.turn.Take(ctx, struct{}{})
+	place := r.line.Take(ctx, struct{}{})
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.open == g {

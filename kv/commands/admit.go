@@ -60,8 +60,9 @@ type Applicant struct {
 	Alone bool
 	// Splits is set for a split of a region.
 	Splits bool
-	// Staged is set for a row of a bulk load. The rates apply only to the request that makes the rows visible:
-	// all replicas receive the rows, and a load would never end if they took turns in rejecting it.
+	// Staged is set for a row of a bulk load. The rates apply only to the request that makes the rows
+	// visible: all replicas receive the rows, and a load would never end if they rejected it one after the
+	// other.
 	Staged bool
 
 	// Uses are the keys that the request names. If Point is set, it uses only Key instead, which needs no list.

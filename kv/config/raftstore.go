@@ -128,7 +128,7 @@ type Queues struct {
 	// ProposalSize is the maximum amount of data of writes that have arrived and are not answered. The writes of
 	// one region may take three quarters of it. 0 means a share of memory-usage-limit, at most 128 MiB.
 	ProposalSize Size `toml:"proposal-size"`
-	// ProposalWait is how long a write may wait for its turn in its region's log; then it is refused, and the
+	// ProposalWait is how long a write may wait for room in its region's log; then it is refused, and the
 	// client tries again. While less than a quarter of proposal-size is free, a new write waits for 100 ms at
 	// most.
 	ProposalWait Duration `toml:"proposal-wait"`

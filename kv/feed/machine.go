@@ -218,7 +218,7 @@ func (m *Machine) touch(r *registration) {
 	if !r.wantsPage() || r.waits {
 		return
 	}
-	// A scan that has begun goes first. If all scans took turns, none would end before all are nearly done.
+	// A scan that has begun goes first. If all scans alternated, none would end before all are nearly done.
 	if r.waits = true; r.number > 0 {
 		m.waiting = slices.Insert(m.waiting, 0, r)
 	} else {

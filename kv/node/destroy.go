@@ -91,7 +91,7 @@ type rangePart struct {
 }
 
 // partsOf divides ranges among the store's replicas. Those that the store leads come first: clients send the
-// same request to all stores, so the other parts are usually empty when their turn comes.
+// same request to all stores, so the other parts are usually empty when they are reached.
 func (n *Node) partsOf(ranges []engine.Range) []rangePart {
 	var led, others []rangePart
 	n.store.Views(func(_ uint64, v *machine.RegionView) bool {

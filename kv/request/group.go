@@ -108,7 +108,7 @@ func (g *Group) Latched() bool { return len(g.Tasks) > 0 && g.Tasks[0].Latched()
 // must not call it while the step is Wait: another goroutine may be waking the task, which changes it.
 func (g *Group) TakesLong() bool { return !g.short || len(g.Tasks) == 1 && g.Tasks[0].takesLong() }
 
-// TakesTurns reports whether the group reads in turns with other long reads (Turns). Such a group has one
+// TakesTurns reports whether the group shares time slices with other long reads (Turns). Such a group has one
 // task, or short scans.
 func (g *Group) TakesTurns() bool {
 	return len(g.Tasks) > 0 && !g.Latched() && !g.Tasks[0].needs.Short && !g.Tasks[0].needs.Point

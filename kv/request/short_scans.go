@@ -12,11 +12,11 @@ import (
 	"github.com/shoal-kv/shoal/proto/keyspace"
 )
 
-// A goroutine, a snapshot and a turn of its own would cost a scan of ten rows as much as its rows. So the
-// short scans of a message form groups too. They do not join the groups of gets, which run on the goroutine
-// that receives the client's messages: the number of rows does not limit the work of a scan, which may cross
-// any number of deleted keys. A group of scans takes turns like one long read (Turns). A scan that reaches a
-// checkpoint leaves the group and starts again alone, so that the others do not wait for it.
+// A goroutine, a snapshot and a time slice of its own would cost a scan of ten rows as much as its rows. So
+// the short scans of a message form groups too. They do not join the groups of gets, which run on the
+// goroutine that receives the client's messages: the number of rows does not limit the work of a scan, which
+// may cross any number of deleted keys. A group of scans gets time slices like one long read (Turns). A scan
+// that reaches a checkpoint leaves the group and starts again alone, so that the others do not wait for it.
 
 const (
 	// FewRows is the limit of rows up to which a scan shares a group. It is less than DeadlineStride, so such a
@@ -42,7 +42,7 @@ func (gs *Groups) addScan(t *Task) {
 // ShortScans reports whether the group began as one of short scans.
 func (g *Group) ShortScans() bool { return g.rows > 0 }
 
-// sharesScan reports whether a short scan can join the group. Each keyspace has its own turns.
+// sharesScan reports whether a short scan can join the group. Each keyspace has its own time slices.
 func (g *Group) sharesScan(t *Task) bool {
 	return g.ShortScans() && g.rows+t.needs.Rows <= maxGroupRows && g.MaxDuration == t.MaxDuration &&
 		sameTarget(g.Target, t.Target) && g.Tasks[0].space() == t.space()

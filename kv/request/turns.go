@@ -14,7 +14,7 @@ import (
 //     pages, so the time of a single request would show nothing.
 //  2. After that, a read needs a place. There are fewer places than processors while point requests arrive.
 //     The read gives its place up after slice if others wait.
-//  3. Each owner has a queue, and the owners take turns, however many reads each of them has.
+//  3. Each owner has a queue, and the owners alternate, however many reads each of them has.
 //  4. One place is still too many if the store has one core, or if other processes use its cores. While point
 //     requests arrive at such a store, its reads pause after each slice, and longer while Go's scheduling
 //     latency is high.
@@ -35,7 +35,7 @@ type Turns struct {
 	// reading counts the owners that have reads.
 	reading int
 	owners  map[string]*readOwner
-	// ring are the owners with waiting reads, in the order of their turns.
+	// ring are the owners with waiting reads, in the order in which they get places.
 	ring []*readOwner
 	// pause is the length of the pauses, or 0. worked is the time that reads with a place have used since the
 	// last one.
@@ -61,7 +61,7 @@ type LongRead struct {
 	Writes int
 
 	owner *readOwner
-	// seen is the time up to which the read's work is counted. The field until is the end of its turn.
+	// seen is the time up to which the read's work is counted. The field until is the end of its slice.
 	seen, until    time.Duration
 	placed, queued bool
 }
@@ -85,8 +85,8 @@ const (
 	// Pauses grow by pauseStep, and shrink ten times slower, because one calm interval may be an accident.
 	// longestPause leaves long reads a quarter of a core, so none starves.
 	pauseStep, longestPause = time.Millisecond, 3 * time.Millisecond
-	// giveWayFactor is the wait of rule 5 for each write, as a multiple of the work. It is above 1, because most
-	// of a short scan's cost lies outside its turn. maxGiveWay limits the wait.
+	// giveWayFactor is the wait of rule 5 for each write, as a multiple of the work. It is above 1, because
+	// most of a short scan's cost lies outside its slice. maxGiveWay limits the wait.
 	giveWayFactor, maxGiveWay = 3, 30 * time.Millisecond
 	// manyOwners is the size of the map of owners at which Begin deletes the owners that have no reads.
 	manyOwners = 256
@@ -95,7 +95,7 @@ const (
 	lateAbove, lateBelow = time.Millisecond, time.Millisecond / 2
 )
 
-// NewTurns returns the turns of a store with a number of processors.
+// NewTurns returns the Turns of a store with a number of processors.
 func NewTurns(processors int) *Turns {
 	return &Turns{places: max(1, processors), owners: make(map[string]*readOwner)}
 }
@@ -249,7 +249,7 @@ func (x *Turns) place(r *LongRead, now time.Duration) {
 	r.placed, r.seen, r.until = true, now, now+slice
 }
 
-// next gives free places to the owners whose turn it is.
+// next gives free places to the first owners of the ring.
 func (x *Turns) next(now time.Duration) {
 	for x.running < x.places && len(x.ring) > 0 {
 		o := x.ring[0]

@@ -111,10 +111,10 @@ func TestBackupsTakeTurns(t *testing.T) {
 		leave := crowd(t, srv, "")
 		sent, ended := false, make(chan error, 1)
 		to := hookedStream{ctx: t.Context(), send: func() {
-			srv.turns.mu.Lock()
-			defer srv.turns.mu.Unlock()
+			srv.timeSlices.mu.Lock()
+			defer srv.timeSlices.mu.Unlock()
 			sent = true
-			assert.Zero(t, srv.turns.machine.Running(), "%+v", c)
+			assert.Zero(t, srv.timeSlices.machine.Running(), "%+v", c)
 		}}
 		go func() {
 			req := &brpb.BackupRequest{IsRawKv: c.raw, EndVersion: 1, Context: &kvrpcpb.Context{RegionId: 1}}

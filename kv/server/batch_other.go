@@ -238,7 +238,7 @@ func (st *stream) release(tasks []*request.Task) {
 
 // room implements client. A read that still waits for its snapshot does not occupy a place, and neither does
 // a command with latches: it must not wait for a client that reads slowly. Point reads have their own places,
-// because a long read keeps its place while it waits for its turn.
+// because a long read keeps its place while it waits for a time slice.
 func (st *stream) room(ctx context.Context, long bool) (leave func(), err error) {
 	places := st.pointReads
 	if long {

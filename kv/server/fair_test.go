@@ -33,7 +33,7 @@ func TestEachClientGetsALineOfTheSlowLog(t *testing.T) {
 
 func TestALongReadCountsWhileItRuns(t *testing.T) {
 	var counted time.Duration
-	read := newTurns(func() uint64 { return 0 }).begin(t.Context(), "shop")
+	read := newTimeSlices(func() uint64 { return 0 }).begin(t.Context(), "shop")
 	defer read.End()
 	read.count = func(work time.Duration) { counted += work }
 	read.began, read.waited = time.Now().Add(-time.Hour), 59*time.Minute

@@ -19,7 +19,7 @@ func (s *Server) Probe(ctx context.Context) {
 	r := newReceived(kvGet, &kvrpcpb.GetRequest{Key: []byte("probe"), Version: keys.MaxTimestamp})
 	s.newTask(r)
 	s.perform(ctx, r)
-	s.turns.begin(ctx, "").End()
+	s.timeSlices.begin(ctx, "").End()
 	s.executor.tell(func(x *request.Executor) { s.expiredLockOwner.Store(x.ExpiredLockOwner()) })
 }
 

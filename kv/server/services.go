@@ -23,7 +23,7 @@ func (s *Server) newHost() service.Host {
 func (s *Server) backups() *backup.Service {
 	return &backup.Service{
 		Host:      &s.host,
-		BeginRead: func(ctx context.Context) backup.LongRead { return s.turns.begin(ctx, s.access.ownerOf(ctx)) },
+		BeginRead: func(ctx context.Context) backup.LongRead { return s.timeSlices.begin(ctx, s.access.ownerOf(ctx)) },
 		Now:       s.deps.BackupWall,
 	}
 }

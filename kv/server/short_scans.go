@@ -89,7 +89,7 @@ func (st *stream) answerScans(ready []readyScans) {
 // executeScans executes groups in one time slice until their answers are large, and returns those groups.
 func (st *stream) executeScans(ctx context.Context, ready []readyScans) (executed []readyScans) {
 	s := st.server
-	long := s.turns.begin(ctx, s.access.ownerOfKeys(st.ctx, ready[0].Tasks[0].Owner.(*received)))
+	long := s.timeSlices.begin(ctx, s.access.ownerOfKeys(st.ctx, ready[0].Tasks[0].Owner.(*received)))
 	defer long.End()
 	long.giveWay(s.writesShortOfCPU())
 	if err := long.Checkpoint(); err != nil {

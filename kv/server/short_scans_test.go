@@ -98,7 +98,7 @@ func TestShortScansOfSeveralRegionsRunTogether(t *testing.T) {
 	leave()
 	s.requireRows(t, 3, 1)
 	require.Zero(t, s.alone.Load())
-	require.EqualValues(t, 1, s.server.turns.waits.Load())
+	require.EqualValues(t, 1, s.server.timeSlices.waits.Load())
 }
 
 func TestWhichShortScansContinueAlone(t *testing.T) {

@@ -200,7 +200,7 @@ func (s *Store) Write(updates []replica.LogUpdate, _ bool) error {
 
 // tidy deletes at most budget compacted entries.
 func (s *Store) tidy(tx *bbolt.Tx, sum *uint32, budget int) error {
-	for n := range s.untidy { // order-free: each log gets its turn
+	for n := range s.untidy { // order-free: each log is visited
 		if l, ok := findLog(tx, sum, n); ok {
 			deleted, err := l.tidy(budget)
 			budget -= deleted

@@ -13,8 +13,8 @@ import (
 )
 
 // CalledBy records who requests a change that may move the txn safe point. It is called before the change, in
-// the same turn. client is the address of the client, empty if the scheduler itself requests the change. tidb
-// are the records of TiDB's servers, which were read for this change.
+// the same Proposal. client is the address of the client, empty if the scheduler itself requests the change.
+// tidb are the records of TiDB's servers, which were read for this change.
 func (t *Term) CalledBy(client string, tidb map[string][]byte) {
 	t.safe.caller, t.safe.tidb = client, nil
 	for _, key := range slices.Sorted(maps.Keys(tidb)) {

@@ -17,7 +17,7 @@ import "time"
 // Term and Timestamps have a Sequencer each, so that requests for timestamps wait for nothing else. Calls of
 // a Sequencer are serialized with those of its machine.
 type Sequencer struct {
-	// writing is true while a request has the turn to write.
+	// writing is true while a request has the permit to write.
 	writing bool
 	waiting []func()
 }
@@ -30,11 +30,11 @@ type Proposal func(Now) (*Save, error)
 type Kind uint8
 
 const (
-	// Change calls the machine in its turn to write, so that it finds all earlier changes durable. It is
-	// answered when its own Save is durable.
+	// Change calls the machine once it has the permit to write, so that it finds all earlier changes durable.
+	// It is answered when its own Save is durable.
 	Change Kind = iota
-	// Report is a change that rarely has anything to save. It calls the machine at once, and again in its turn
-	// if there is something to save.
+	// Report is a change that rarely has anything to save. It calls the machine at once, and again with the
+	// permit if there is something to save.
 	Report
 	// Allocation calls the machine at once, and again after each Save, until nothing must be saved first.
 	Allocation
@@ -46,8 +46,8 @@ type Request struct {
 	// Save is what to write in the step Write, and Failed the reason why it may not be durable.
 	Save   *Save
 	Failed error
-	// turn is true once the request has its turn, or waits for it.
-	turn bool
+	// entered is true once the request has the permit, or waits for it.
+	entered bool
 	// refused is the error that came with Save.
 	refused error
 	err     error
@@ -64,7 +64,7 @@ const (
 )
 
 // Next returns the next step of a request. The caller passes the same proposal each time. If the machine
-// panics, the request releases its turn, because a server may continue after the panic of one request.
+// panics, the request releases its permit, because a server may continue after the panic of one request.
 func (s *Sequencer) Next(r *Request, ask Proposal, at Now) Step {
 	panics := true
 	defer func() {
@@ -103,24 +103,24 @@ func (s *Sequencer) next(r *Request, ask Proposal, at Now) Step {
 	return Write
 }
 
-// enter reports whether a request has the turn to write. If not, the request must wait for it.
+// enter reports whether a request has the permit to write. If not, the request must wait for it.
 func (s *Sequencer) enter(r *Request) bool {
-	if r.turn {
+	if r.entered {
 		return true
 	}
-	r.turn = true
+	r.entered = true
 	free := !s.writing
 	s.writing = true
 	return free
 }
 
-// Await registers the function to call when the turn reaches a request whose step was Wait.
-func (s *Sequencer) Await(turn func()) { s.waiting = append(s.waiting, turn) }
+// Await registers the function to call when the permit reaches a request whose step was Wait.
+func (s *Sequencer) Await(wake func()) { s.waiting = append(s.waiting, wake) }
 
-// end passes a request's turn to the one that has waited longest.
+// end passes a request's permit to the request that has waited longest.
 func (s *Sequencer) end(r *Request) Step {
 	switch {
-	case !r.turn:
+	case !r.entered:
 	case len(s.waiting) == 0:
 		s.writing = false
 	default:

@@ -19,9 +19,10 @@ import (
 // member ignores that still hears the leader. Nor does a broken connection prove that the leader has stopped
 // issuing timestamps: the winner waits for the end of its lease as after any election (package election).
 
-// campaignTurn is the time between the campaigns of two followers. If they campaigned together, they would
-// split the vote. It is longer than a tick, so that a living leader's heartbeat precedes the first campaign.
-const campaignTurn = 3 * tick / 2
+// campaignInterval is the time between the campaigns of two followers. If they campaigned together, they
+// would split the vote. It is longer than a tick, so that a living leader's heartbeat precedes the first
+// campaign.
+const campaignInterval = 3 * tick / 2
 
 // watchLeader starts an election when the connections to etcd's leader break, until the member is closed.
 func (n *Member) watchLeader() {
@@ -48,9 +49,9 @@ func (n *Member) watchLeader() {
 	}
 }
 
-// replaceLeader lets this member vote at once, and campaigns in its turns. It returns when there is a leader,
-// or when a vote has begun, which another campaign would interrupt. After an election timeout, etcd campaigns
-// by itself.
+// replaceLeader lets this member vote at once, and campaigns in its rounds. It returns when there is a
+// leader, or when a vote has begun, which another campaign would interrupt. After an election timeout, etcd
+// campaigns by itself.
 func (n *Member) replaceLeader(node raft.Node, lost uint64) {
 	voters := slices.DeleteFunc(n.Members(), func(m MemberInfo) bool { return m.ID == lost || m.Learner })
 	before := node.Status()
@@ -59,11 +60,11 @@ func (n *Member) replaceLeader(node raft.Node, lost uint64) {
 	}
 	n.cfg.Logger.Info("the connection to the leading scheduler is broken; this member is ready to elect another one")
 	_ = node.ForgetLeader(n.ctx) // like Campaign, it fails only when the member stops
-	for turn := 0; turn < int(electionTimeout/campaignTurn) && wait.Sleep(n.ctx, campaignTurn); turn++ {
+	for round := 0; round < int(electionTimeout/campaignInterval) && wait.Sleep(n.ctx, campaignInterval); round++ {
 		if now := node.Status(); now.Lead != raft.None || now.Term != before.Term {
 			return
 		}
-		if voters[turn%len(voters)].ID == n.self.ID {
+		if voters[round%len(voters)].ID == n.self.ID {
 			_ = node.Campaign(n.ctx)
 		}
 	}

@@ -35,8 +35,8 @@ const (
 	// reclaimAgain is the pause after a compaction, because another one soon after it may find nothing.
 	reclaimAgain = time.Minute
 	reclaimBy    = 10 * time.Minute
-	// turnTTL is the time after which another member may defragment if this one has ended in the meantime.
-	turnTTL = 60 // seconds
+	// lockTTL is the time after which another member may defragment if this one has ended in the meantime.
+	lockTTL = 60 // seconds
 
 	// A start defragments a file with at least this much unused space, if this is half of the file, and if the
 	// data in use can be copied in a few seconds.
@@ -157,13 +157,13 @@ func (n *Member) reclaim(ctx context.Context, worthwhile func(Space) bool) error
 	return n.endAlarm(ctx)
 }
 
-// defragment waits for this member's turn, and defragments its file.
+// defragment waits until no other member defragments, and defragments its file.
 func (n *Member) defragment(ctx context.Context) error {
-	endTurn, err := n.takeTurn(ctx)
+	unlock, err := n.lockDefragmentation(ctx)
 	if err != nil {
 		return errors.Annotate(err, "etcd is not defragmented: it is not this member's turn")
 	}
-	defer endTurn()
+	defer unlock()
 	before := n.Space()
 	if before.InUse > copiedAtOnce && n.leadsEtcd() {
 		if err := n.etcd.Server.TryTransferLeadershipOnShutdown(); err != nil {
@@ -181,12 +181,13 @@ func (n *Member) defragment(ctx context.Context) error {
 	return nil
 }
 
-// takeTurn makes the members defragment one at a time: if two of three did it at once, the group would have
-// no majority. If etcd rejects all writes, the group does not work anyway, and no turn is necessary.
-func (n *Member) takeTurn(ctx context.Context) (end func(), err error) {
-	session, err := concurrency.NewSession(n.client, concurrency.WithTTL(turnTTL), concurrency.WithContext(ctx))
+// lockDefragmentation makes the members defragment one at a time: if two of three did it at once, the group
+// would have no majority. If etcd rejects all writes, the group does not work anyway, and no lock is
+// necessary.
+func (n *Member) lockDefragmentation(ctx context.Context) (end func(), err error) {
+	session, err := concurrency.NewSession(n.client, concurrency.WithTTL(lockTTL), concurrency.WithContext(ctx))
 	if err == nil {
-		end = func() { _ = session.Close() } // if this fails, the turn ends after turnTTL
+		end = func() { _ = session.Close() } // if this fails, the lock expires after lockTTL
 		if err = concurrency.NewMutex(session, n.key("defragment")).Lock(ctx); err == nil {
 			return end, nil
 		}

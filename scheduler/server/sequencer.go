@@ -68,10 +68,10 @@ func (d *sequencer) next(r *machine.Request, q proposal) machine.Step {
 	}
 	step := d.order.Next(r, q, at)
 	for step == machine.Wait {
-		turn := make(chan struct{})
-		d.order.Await(func() { close(turn) })
+		admitted := make(chan struct{})
+		d.order.Await(func() { close(admitted) })
 		d.mu.Unlock()
-		<-turn
+		<-admitted
 		at = d.lock()
 		step = d.order.Next(r, q, at)
 	}

@@ -157,7 +157,7 @@ func (s *service) work(ctx context.Context) error {
 	signal(s.sweepNow) // before the first write, which a full place refuses
 	r := newRun(s.place, fmt.Sprintf("service-%d-", s.id), s.Host)
 	defer r.end(ctx)
-	seen, err := s.awaitTurn(ctx, r, confirmed)
+	seen, err := s.awaitVacancy(ctx, r, confirmed)
 	if err != nil {
 		return err
 	}
@@ -182,9 +182,9 @@ func (s *service) work(ctx context.Context) error {
 	})
 }
 
-// awaitTurn is a standby until no other service works. Unless the command line is confirmed, the other
+// awaitVacancy is a standby until no other service works. Unless the command line is confirmed, the other
 // service's first generation may show that this service is no standby for it.
-func (s *service) awaitTurn(ctx context.Context, r *run, confirmed bool) (sighting, error) {
+func (s *service) awaitVacancy(ctx context.Context, r *run, confirmed bool) (sighting, error) {
 	var first *rival
 	seen, err := r.begin(ctx, func(other *rival) (err error) {
 		if !confirmed {

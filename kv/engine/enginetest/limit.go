@@ -68,8 +68,8 @@ func testKeyByKey(t *testing.T, f *fixture) {
 	it, err := s.NewIterator(engine.Write, engine.IterOptions{KeyByKey: true})
 	require.NoError(t, err)
 	defer closeAll(t, it, s)
-	for turn := range 40 {
-		i, found := turn/2*7%20, 0
+	for round := range 40 {
+		i, found := round/2*7%20, 0
 		it.SetLimit(keys.Version(key(i), 0))
 		for ok := it.SeekGE(keys.Version(key(i), 3)); ok && bytes.HasPrefix(it.Key(), key(i)); ok = it.Next() {
 			found++

@@ -46,8 +46,8 @@ func inLane(lane int, parts []part) []part {
 	return moved
 }
 
-// inTurns interleaves the parts of two lanes.
-func inTurns(a, b []part) (both []part) {
+// interleave interleaves the parts of two lanes.
+func interleave(a, b []part) (both []part) {
 	for i := range max(len(a), len(b)) {
 		both = append(both, a[min(i, len(a)):min(i+1, len(a))]...)
 		both = append(both, b[min(i, len(b)):min(i+1, len(b))]...)
@@ -66,7 +66,7 @@ func packed(t *testing.T, p engine.Packer, cf engine.CF, r engine.Range) ([]part
 	require.NoError(t, err)
 	parts := s[0].parts
 	for _, lane := range s[1:] { // the lanes in use
-		parts = inTurns(parts, lane.parts)
+		parts = interleave(parts, lane.parts)
 	}
 	require.NotEmpty(t, s[0].parts)
 	require.True(t, s[0].parts[len(s[0].parts)-1].end)
@@ -171,11 +171,11 @@ func testPackRefuses(t *testing.T, f *fixture) {
 	}{
 		"in one table":   {parts: good, good: true},
 		"in two tables":  {parts: slices.Concat(half, rest), good: true},
-		"in two lanes":   {parts: inTurns(half, inLane(1, rest)), good: true},
+		"in two lanes":   {parts: interleave(half, inLane(1, rest)), good: true},
 		"second lane":    {parts: inLane(1, good), good: true},
-		"lanes swapped":  {parts: inTurns(inLane(1, half), rest)},
-		"a gap of lanes": {parts: inTurns(half, inLane(1, behind))},
-		"lanes overlap":  {parts: inTurns(half, inLane(1, good))},
+		"lanes swapped":  {parts: interleave(inLane(1, half), rest)},
+		"a gap of lanes": {parts: interleave(half, inLane(1, behind))},
+		"lanes overlap":  {parts: interleave(half, inLane(1, good))},
 		"a lane ends":    {parts: slices.Concat(half, inLane(1, rest[:len(rest)-1]))},
 		"a lane of none": {also: func(s engine.TableStaged) error {
 			return s.PutTable(engine.Default, engine.TableLanes, good[0].data, false)

@@ -118,7 +118,7 @@ func (d *DB) awaitSnapshots(ctx context.Context) error {
 
 // RewriteBlobs lets pebble rewrite all blob files with garbage, until those of Erase have left the disk or
 // timeout has passed. It returns those that remain, also with an error. Pebble takes the file with the most
-// garbage first, so a file with little may never have its turn while large values are overwritten.
+// garbage first, so a file with little may never be chosen while large values are overwritten.
 //
 // An open iterator keeps the replaced files, so that their copies could fill the disk. The rewrites therefore
 // pause while such files have room bytes. Only one call may run at a time.

@@ -127,7 +127,7 @@ func (s *staged) putAll(cf engine.CF, open func(engine.CF) (engine.Source, error
 
 // Put adds a pair.
 func (s *staged) Put(cf engine.CF, key, value []byte) error {
-	f, err := s.turn(cf)
+	f, err := s.advanceTo(cf)
 	switch {
 	case err != nil:
 		return err
@@ -140,8 +140,8 @@ func (s *staged) Put(cf engine.CF, key, value []byte) error {
 	return s.make().put(s.key, value)
 }
 
-// turn changes to another column family, and ends the previous ones.
-func (s *staged) turn(cf engine.CF) (*family, error) {
+// advanceTo changes to another column family, and ends the previous ones.
+func (s *staged) advanceTo(cf engine.CF) (*family, error) {
 	for s.at < len(s.families) && s.families[s.at].cf != cf {
 		if err := s.leave(); err != nil {
 			return nil, err

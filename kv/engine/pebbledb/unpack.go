@@ -36,7 +36,7 @@ func (s *staged) PutTable(cf engine.CF, lane int, part []byte, end bool) error {
 	if lane < 0 || lane >= len(s.came) {
 		return errors.Errorf("a table of lane %d, where there are %d", lane, len(s.came))
 	}
-	f, err := s.turn(cf)
+	f, err := s.advanceTo(cf)
 	if err == nil && s.made != nil {
 		err = errors.Errorf("a table of column family %s, of which pairs have come", cf)
 	}

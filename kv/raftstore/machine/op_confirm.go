@@ -147,7 +147,7 @@ func (m *RaftMachine) settle(p *peer) {
 	if p.check.Copied || h.differsAt > 0 {
 		m.toApply(p, apply.Work{RegionID: p.regionID, PeerID: p.id, Finding: &apply.Finding{Index: p.check.Index}})
 	}
-	if h.differsAt > p.check.Index || h.turn {
+	if h.differsAt > p.check.Index || h.hasPermit {
 		return
 	}
 	h.differsAt, h.next, h.pause = 0, 0, 0

@@ -52,10 +52,10 @@ type healing struct {
 	// timeout is the number of ticks after which a repeated report of a difference begins the comparison again.
 	// It doubles each time, because large regions need long for their hashes.
 	timeout uint64
-	// order is the leader's order to rebuild this replica, while it waits for the store's turn. turn is true
-	// from then on, until the data is replaced or the order has become void.
-	order *storemsg.Healing
-	turn  bool
+	// order is the leader's order to rebuild this replica, while it waits for the store's permit. hasPermit
+	// is true from then on, until the data is replaced or the order has become void.
+	order     *storemsg.Healing
+	hasPermit bool
 }
 
 type hashReport struct {
@@ -82,7 +82,7 @@ type ReportHealing struct {
 func (ReportHealing) JobRegion() uint64 { return 0 }
 
 func (h *healing) busy(*peer) bool {
-	return h.next > 0 || h.collecting || h.order != nil || h.turn || h.unreported()
+	return h.next > 0 || h.collecting || h.order != nil || h.hasPermit || h.unreported()
 }
 
 func (h *healing) unreported() bool { return h.differsAt > 0 && !h.reported }
@@ -324,8 +324,8 @@ func (m *RaftMachine) takeVerdict(p *peer, v storemsg.Healing) {
 	m.effects.Mail = append(m.effects.Mail, Addressed{Store: true, Mail: awaitRebuild{p.regionID, p.id}})
 }
 
-// handleRebuildTurn begins the rebuild, if the order is still valid.
-func (m *RaftMachine) handleRebuildTurn(mail rebuildTurn) {
+// handleRebuildPermit begins the rebuild, if the order is still valid.
+func (m *RaftMachine) handleRebuildPermit(mail rebuildPermit) {
 	p := m.peers[mail.RegionID]
 	if p == nil || p.id != mail.PeerID || p.ending || p.heal.order == nil {
 		m.effects.Mail = append(m.effects.Mail, Addressed{Store: true, Mail: rebuildEnded(mail)})
@@ -333,9 +333,9 @@ func (m *RaftMachine) handleRebuildTurn(mail rebuildTurn) {
 	}
 	h := &p.heal
 	v := h.order
-	h.order, h.turn = nil, true
+	h.order, h.hasPermit = nil, true
 	if v.Term != p.term() || v.Index != p.check.Index || p.damage.reason != "" || !m.mayHeal() {
-		m.endTurn(p) // the replica repeats its report
+		m.releasePermit(p) // the replica repeats its report
 		return
 	}
 	m.reportHealing(p, consistency.Rebuilding, v.Keys)
@@ -344,10 +344,10 @@ func (m *RaftMachine) handleRebuildTurn(mail rebuildTurn) {
 	})
 }
 
-// endTurn lets the store rebuild its next replica.
-func (m *RaftMachine) endTurn(p *peer) {
-	if p.heal.turn {
-		p.heal.turn = false
+// releasePermit lets the store rebuild its next replica.
+func (m *RaftMachine) releasePermit(p *peer) {
+	if p.heal.hasPermit {
+		p.heal.hasPermit = false
 		m.effects.Mail = append(m.effects.Mail, Addressed{Store: true, Mail: rebuildEnded{p.regionID, p.id}})
 	}
 }
@@ -358,7 +358,7 @@ func (m *RaftMachine) endTurn(p *peer) {
 func (m *RaftMachine) voidMark(p *peer) {
 	p.damage.reason, p.damage.term = "", 0
 	m.keepLog(p, false)
-	m.endTurn(p)
+	m.releasePermit(p)
 	m.reportHealing(p, consistency.Interrupted, nil)
 	p.heal.next, p.heal.pause = p.ticks+1, firstPause*uint64(m.cfg.ElectionTicks)
 }
@@ -366,30 +366,30 @@ func (m *RaftMachine) voidMark(p *peer) {
 // healed handles the replacement of a replica's data, before its mark of damage is removed. A replica that
 // lags gets a snapshot without any verdict, and its data may have been the right one.
 func (m *RaftMachine) healed(p *peer) {
-	differed := p.heal.turn || p.heal.differsAt > 0
+	differed := p.heal.hasPermit || p.heal.differsAt > 0
 	if differed && p.damage.reason != "" {
 		m.reportHealing(p, consistency.Rebuilt, nil)
 	} else if differed {
 		m.reportHealing(p, consistency.Overwritten, nil)
 	}
-	m.endTurn(p)
+	m.releasePermit(p)
 	p.heal = healing{}
 	p.noteCopy(differed)
 }
 
 type (
-	// awaitRebuild asks the StoreMachine for this peer's turn to be rebuilt, and rebuildTurn is the answer.
-	// rebuildEnded gives the turn back.
-	awaitRebuild struct{ RegionID, PeerID uint64 }
-	rebuildTurn  struct{ RegionID, PeerID uint64 }
-	rebuildEnded struct{ RegionID, PeerID uint64 }
+	// awaitRebuild asks the StoreMachine for the permit to rebuild this peer, and rebuildPermit is the
+	// answer. rebuildEnded returns the permit.
+	awaitRebuild  struct{ RegionID, PeerID uint64 }
+	rebuildPermit struct{ RegionID, PeerID uint64 }
+	rebuildEnded  struct{ RegionID, PeerID uint64 }
 )
 
-func (awaitRebuild) IsMail() {}
-func (rebuildTurn) IsMail()  {}
-func (rebuildEnded) IsMail() {}
+func (awaitRebuild) IsMail()  {}
+func (rebuildPermit) IsMail() {}
+func (rebuildEnded) IsMail()  {}
 
-// rebuilds are the peers of a store that wait for their turn to be rebuilt. The first one has it.
+// rebuilds are the peers of a store that wait for the permit to be rebuilt. The first peer has it.
 type rebuilds []awaitRebuild
 
 func (r *rebuilds) add(round *Effects, wanted awaitRebuild) {
@@ -402,7 +402,7 @@ func (r *rebuilds) add(round *Effects, wanted awaitRebuild) {
 func (r *rebuilds) next(round *Effects) {
 	if len(*r) > 0 {
 		first := (*r)[0]
-		round.Mail = append(round.Mail, Addressed{RegionID: first.RegionID, Mail: rebuildTurn(first)})
+		round.Mail = append(round.Mail, Addressed{RegionID: first.RegionID, Mail: rebuildPermit(first)})
 	}
 }
 

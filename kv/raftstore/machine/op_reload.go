@@ -77,7 +77,7 @@ func (m *RaftMachine) handleReloaded(mail Reloaded) {
 	m.withdraw(old) // readers saw a state that was not yet durable: the new node may be in an earlier term
 	p.view, p.ticks, p.members, p.contact = &RegionView{}, old.ticks, old.members, old.contact
 	p.damage.reason, p.damage.stuck, p.damage.term = old.damage.reason, old.damage.stuck, old.damage.term
-	p.heal.turn, p.heal.differsAt, p.heal.reported = old.heal.turn, old.heal.differsAt, old.heal.reported
+	p.heal.hasPermit, p.heal.differsAt, p.heal.reported = old.heal.hasPermit, old.heal.differsAt, old.heal.reported
 	p.confirm = old.confirm
 	m.peers[p.regionID] = p
 	m.awake = append(m.awake, p)

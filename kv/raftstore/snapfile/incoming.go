@@ -169,7 +169,7 @@ func (in *incoming) acceptPairs(at int64, kind byte, payload []byte) error {
 	if packed {
 		cf = engine.CF(kind - kindPacked)
 	}
-	if err := in.turn(at, kind, cf); err != nil {
+	if err := in.advanceTo(at, kind, cf); err != nil {
 		return err
 	}
 	if in.packed[in.section] {
@@ -193,8 +193,8 @@ func (in *incoming) acceptPairs(at int64, kind byte, payload []byte) error {
 	return nil
 }
 
-// turn moves forward to the section of a column family.
-func (in *incoming) turn(at int64, kind byte, cf engine.CF) error {
+// advanceTo moves forward to the section of a column family.
+func (in *incoming) advanceTo(at int64, kind byte, cf engine.CF) error {
 	for in.sections[in.section].CF != cf {
 		if in.section == len(engine.DataCFs)-1 {
 			return in.corrupt(at, "unexpected block of kind %#x", kind)

@@ -31,7 +31,7 @@ func (in *incoming) beginPart(header [headerLen]byte) error {
 	case part.lane >= engine.TableLanes:
 		return in.corrupt(in.at, "unexpected block of kind %#x", kind)
 	}
-	if err := in.turn(in.at, kind, part.cf); err != nil {
+	if err := in.advanceTo(in.at, kind, part.cf); err != nil {
 		return err
 	}
 	if in.takePart == nil || in.pairs.count > 0 {

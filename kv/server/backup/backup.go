@@ -39,9 +39,9 @@ type Service struct {
 	Now func() time.Time
 }
 
-// LongRead is a read that takes turns with the other long reads of the store.
+// LongRead is a read that shares time slices with the other long reads of the store.
 type LongRead interface {
-	// Checkpoint waits while it is the turn of others.
+	// Checkpoint waits until the read has a time slice.
 	Checkpoint() error
 	End()
 }
@@ -64,14 +64,14 @@ func (s *Service) ReadRows(req *brpb.BackupRequest, to grpc.ServerStream, sum bo
 	watchdog := time.NewTimer(StallLimit) // not stopped at the end, because read may still reset it then
 	read := func() {
 		summary, err := s.readRows(to.Context(), req, func(part *metapb.Region, r *rows.Rows) error {
-			turn := &backupTurn{begin: s.BeginRead, ctx: to.Context()}
-			defer turn.end()
-			if r.Visit = turn.visit; sum {
+			read := &slicedRead{begin: s.BeginRead, ctx: to.Context()}
+			defer read.end()
+			if r.Visit = read.visit; sum {
 				return r.SumUp()
 			}
 			pace := backupPace(to.Context(), req.RateLimit)
 			file, err := snapfile.NewStream(part, r.Open, func(bytes int) error {
-				turn.end()
+				read.end()
 				return pace(bytes)
 			})
 			if err != nil {
@@ -98,18 +98,18 @@ func (s *Service) ReadRows(req *brpb.BackupRequest, to grpc.ServerStream, sum bo
 	}
 }
 
-// backupTurn lets a backup take turns with other long reads. Each block of the file is a read of its own,
-// which ends before the backup waits for its rate limit or its client. Otherwise a slow backup would occupy a
-// place that it does not use.
-type backupTurn struct {
+// slicedRead lets a backup share time slices with other long reads. Each block of the file is a read of its
+// own, which ends before the backup waits for its rate limit or its client. Otherwise a slow backup would
+// occupy a place that it does not use.
+type slicedRead struct {
 	begin func(context.Context) LongRead
 	ctx   context.Context
 	read  LongRead // nil between two blocks
 	keys  int      // visited by read
 }
 
-// visit is called before each key. It waits while it is the turn of others.
-func (b *backupTurn) visit() error {
+// visit is called before each key. It waits until the backup has a time slice.
+func (b *slicedRead) visit() error {
 	if b.read == nil {
 		b.read, b.keys = b.begin(b.ctx), 0
 	}
@@ -120,7 +120,7 @@ func (b *backupTurn) visit() error {
 }
 
 // end releases the backup's place until its next key.
-func (b *backupTurn) end() {
+func (b *slicedRead) end() {
 	if b.read != nil {
 		b.read.End()
 		b.read = nil

@@ -24,20 +24,20 @@ import (
 // of the turns, so the owner gets no further free time.
 func crowd(t *testing.T, s *Server, owner string) (leave func()) {
 	var clock atomic.Int64
-	s.turns.now = func() time.Duration { return time.Duration(clock.Load()) }
+	s.timeSlices.now = func() time.Duration { return time.Duration(clock.Load()) }
 	var reads []*longRead
 	for range runtime.GOMAXPROCS(0) {
-		reads = append(reads, s.turns.begin(t.Context(), owner))
+		reads = append(reads, s.timeSlices.begin(t.Context(), owner))
 	}
 	clock.Store(int64(2 * time.Millisecond))
 	for _, r := range reads {
 		require.NoError(t, r.Checkpoint())
 	}
 	return func() {
-		s.turns.mu.Lock() // all end before a waiting read continues
-		defer s.turns.mu.Unlock()
+		s.timeSlices.mu.Lock() // all end before a waiting read continues
+		defer s.timeSlices.mu.Unlock()
 		for _, r := range reads {
-			s.turns.machine.End(&r.state, s.turns.now())
+			s.timeSlices.machine.End(&r.state, s.timeSlices.now())
 		}
 	}
 }
@@ -45,9 +45,9 @@ func crowd(t *testing.T, s *Server, owner string) (leave func()) {
 // awaitWaiting returns when n reads wait for their turn.
 func awaitWaiting(t *testing.T, s *Server, n int) {
 	require.Eventually(t, func() bool {
-		s.turns.mu.Lock()
-		defer s.turns.mu.Unlock()
-		return s.turns.machine.Waiting() == n
+		s.timeSlices.mu.Lock()
+		defer s.timeSlices.mu.Unlock()
+		return s.timeSlices.machine.Waiting() == n
 	}, requestTimeout, time.Millisecond)
 }
 
@@ -106,10 +106,10 @@ func TestShortScansShareATurn(t *testing.T) {
 	for _, answer := range c.receive(scans) {
 		require.Len(t, answer.GetScan().Pairs[0].Value, len(value))
 	}
-	require.EqualValues(t, 1, srv.turns.waits.Load())
-	srv.turns.mu.Lock()
-	defer srv.turns.mu.Unlock()
-	require.Zero(t, srv.turns.machine.Running())
+	require.EqualValues(t, 1, srv.timeSlices.waits.Load())
+	srv.timeSlices.mu.Lock()
+	defer srv.timeSlices.mu.Unlock()
+	require.Zero(t, srv.timeSlices.machine.Running())
 }
 
 // A short scan pauses for a write in progress, but only while the store is short of CPU.
@@ -129,15 +129,15 @@ func TestShortScansGiveWayToWrites(t *testing.T) {
 		write := <-held
 
 		var clock atomic.Int64
-		srv.turns.now = func() time.Duration { return time.Duration(clock.Load()) }
-		earlier := srv.turns.begin(t.Context(), "keyspace 0")
+		srv.timeSlices.now = func() time.Duration { return time.Duration(clock.Load()) }
+		earlier := srv.timeSlices.begin(t.Context(), "keyspace 0")
 		earlier.giveWay(1)
 		clock.Store(int64(2 * time.Millisecond))
 		require.NoError(t, earlier.Checkpoint())
 		clock.Store(int64(4 * time.Millisecond))
 		earlier.End()
 		c.ask(kvScanCmd(v2, txnPrefix, 10))
-		require.Equal(t, short, srv.turns.pauses.Load() == 1)
+		require.Equal(t, short, srv.timeSlices.pauses.Load() == 1)
 		write()
 		c.receive(1)
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
-// turns makes request.Turns safe for concurrent use, and passes on how busy the processors are.
-type turns struct {
+// timeSlices makes request.Turns safe for concurrent use, and passes on how busy the processors are.
+type timeSlices struct {
 	mu      sync.Mutex
 	machine *request.Turns
 	now     func() time.Duration
@@ -33,20 +33,19 @@ type turns struct {
 // watchEvery is the interval at which the scheduling latencies are read while a long read runs.
 const watchEvery = 100 * time.Millisecond
 
-func newTurns(answered func() uint64) *turns {
+func newTimeSlices(answered func() uint64) *timeSlices {
 	began := time.Now()
 	now := func() time.Duration { return time.Since(began) }
-	return &turns{machine: request.NewTurns(runtime.GOMAXPROCS(0)), now: now, answered: answered}
+	return &timeSlices{machine: request.NewTurns(runtime.GOMAXPROCS(0)), now: now, answered: answered}
 }
 
-// longRead is the context of a read that may take long. It waits at checkpoints while it is the turn of
-// others.
+// longRead is the context of a read that may take long. It waits at checkpoints until it has a time slice.
 type longRead struct {
 	context.Context
-	turns *turns
-	state request.LongRead
-	woken chan struct{}
-	// waited is the time that the read has waited for its turns.
+	timeSlices *timeSlices
+	state      request.LongRead
+	woken      chan struct{}
+	// waited is the time that the read has waited for time slices.
 	waited time.Duration
 	// count, if not nil, receives the time that the read has worked since began, in parts. counted is their sum.
 	// Otherwise the usage would not show reads that take minutes until they end.
@@ -59,8 +58,8 @@ type longRead struct {
 const countEvery = 5 * time.Millisecond
 
 // begin begins a read for a client. The caller must call End.
-func (s *turns) begin(ctx context.Context, owner string) *longRead {
-	r := &longRead{Context: ctx, turns: s, woken: make(chan struct{}, 1), began: time.Now()}
+func (s *timeSlices) begin(ctx context.Context, owner string) *longRead {
+	r := &longRead{Context: ctx, timeSlices: s, woken: make(chan struct{}, 1), began: time.Now()}
 	r.state.Wake = func() { signal(r.woken) } // a read whose context has ended may not have received the last one
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -70,9 +69,9 @@ func (s *turns) begin(ctx context.Context, owner string) *longRead {
 
 // End gives the read's place to others.
 func (r *longRead) End() {
-	r.turns.mu.Lock()
-	defer r.turns.mu.Unlock()
-	r.turns.machine.End(&r.state, r.turns.now())
+	r.timeSlices.mu.Lock()
+	defer r.timeSlices.mu.Unlock()
+	r.timeSlices.machine.End(&r.state, r.timeSlices.now())
 }
 
 var errLongReads = &region.ServerIsBusyError{Reason: "too many long reads wait for a processor"}
@@ -83,15 +82,15 @@ func (r *longRead) Checkpoint() error {
 		r.counted += work
 		r.count(work)
 	}
-	s := r.turns
+	s := r.timeSlices
 	s.mu.Lock()
-	turn := s.machine.Check(&r.state, s.now())
+	next := s.machine.Check(&r.state, s.now())
 	if !s.watching && s.machine.Running() > 0 {
 		s.watching = true
 		time.AfterFunc(watchEvery, s.watch)
 	}
 	s.mu.Unlock()
-	switch turn {
+	switch next {
 	case request.RefuseRead:
 		return errLongReads
 	case request.WaitTurn:
@@ -109,7 +108,7 @@ func (r *longRead) Checkpoint() error {
 
 // pause leaves the core to point requests for a moment, if the store has none to spare.
 func (r *longRead) pause() {
-	s := r.turns
+	s := r.timeSlices
 	s.mu.Lock()
 	idle := s.machine.Pause(&r.state, s.now())
 	s.mu.Unlock()
@@ -118,7 +117,7 @@ func (r *longRead) pause() {
 
 // giveWay leaves the CPU to a number of writes for a moment. It precedes the first checkpoint.
 func (r *longRead) giveWay(writes int) {
-	s := r.turns
+	s := r.timeSlices
 	s.mu.Lock()
 	r.state.Writes = writes
 	idle := s.machine.GiveWay(&r.state, s.now())
@@ -130,14 +129,14 @@ func (r *longRead) sleep(idle time.Duration) {
 	if idle == 0 {
 		return
 	}
-	r.turns.pauses.Add(1)
+	r.timeSlices.pauses.Add(1)
 	began := time.Now()
 	time.Sleep(idle)
 	r.waited += time.Since(began)
 }
 
 // watch adapts the number of places to the load, and runs again while there are long reads.
-func (s *turns) watch() {
+func (s *timeSlices) watch() {
 	s.latencies.update(allLatencies())
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -149,8 +148,8 @@ func (s *turns) watch() {
 	}
 }
 
-// ownerOfKeys names the owner whose reads share one turn: the keyspace of the request's first key, or else
-// the client. So a team does not get more turns by starting more programs.
+// ownerOfKeys names the owner whose reads share one queue for time slices: the keyspace of the request's
+// first key, or else the client. So a team does not get more slices by starting more programs.
 func (a *Access) ownerOfKeys(ctx context.Context, r *received) string {
 	if r.req.GetContext().GetApiVersion() == keyspace.V2 {
 		if id, ok := keyspace.IDOf(r.task.Uses.First()); ok {
@@ -181,7 +180,7 @@ var (
 )
 
 // Describe implements prometheus.Collector.
-func (s *turns) Describe(ch chan<- *prometheus.Desc) {
+func (s *timeSlices) Describe(ch chan<- *prometheus.Desc) {
 	ch <- longReadsDesc
 	ch <- longWaitsDesc
 	ch <- longPausesDesc
@@ -189,7 +188,7 @@ func (s *turns) Describe(ch chan<- *prometheus.Desc) {
 }
 
 // Collect implements prometheus.Collector.
-func (s *turns) Collect(ch chan<- prometheus.Metric) {
+func (s *timeSlices) Collect(ch chan<- prometheus.Metric) {
 	s.mu.Lock()
 	running, waiting, places := s.machine.Running(), s.machine.Waiting(), s.machine.Places()
 	s.mu.Unlock()
