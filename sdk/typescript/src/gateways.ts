@@ -20,7 +20,7 @@ export interface Options {
 export interface Request<T> {
   method: Message["method"];
   path: string;
-  /** Gets the JSON of a success. It throws unless that is a gateway's answer to this request. */
+  /** Parses the JSON of a success. It throws unless a gateway has answered this request. */
   parse: (body: never, header: Header) => T;
   params?: Record<string, string>;
   body?: string;
@@ -29,7 +29,7 @@ export interface Request<T> {
   wait?: number;
   /** False for renewals and long polls, which must neither wait for ordinary requests nor keep them waiting. */
   queued?: boolean;
-  /** Is set to the monotonic time before each copy. */
+  /** The monotonic time at which the last copy was sent. */
   began?: number;
   /** Is set if a copy has an unknown outcome, and so may still be applied. */
   inDoubt?: boolean;
@@ -48,20 +48,21 @@ interface Failure {
 
 type Result<T> = { value: T } | Failure;
 
-// One gateway gets a third of a call's time and at most ATTEMPT, so that a silent one leaves time for others.
-// Both ATTEMPT and a long poll are below the ten seconds after which a strict proxy takes a gateway for dead.
+// One attempt gets a third of a call's time and at most ATTEMPT, so that a silent gateway leaves time for others. Both
+// ATTEMPT and a long poll are below the ten seconds after which a strict proxy takes a gateway for dead.
 const ATTEMPT = 8000;
 export const POLL = 5000;
-// A gateway gets at least this time, if the call has it. A third of a short timeout could be too little for any answer.
+// An attempt gets at least this much of the call's remaining time, because a third of a short timeout may be too little
+// for any answer.
 const SHORT_CALL = 2000;
 // A large request needs more time, because its progress is invisible once it lies in the network's buffers.
-// Its first copy gets what a slow link needs, up to half of the call's time. If that copy gets no answer,
-// the next one has all the remaining time.
+// Its first copy also gets the time that a slow link needs, and a later copy gets all the remaining time.
 const LARGE_BODY = 256 << 10;
 const SLOW_BYTES_PER_MS = 128;
 const LONGEST_ATTEMPT = 60_000;
 const MAX_BODY = 16 << 20;
-// The client leaves a gateway when aborted requests have together waited this long for it since its last success.
+// The client leaves a gateway when aborted requests have waited this long for it since its last answer.
+// Concurrent waits count once. Otherwise 64 requests that are aborted after 20 ms would exceed the limit.
 const ABORTED_SILENCE = 1000;
 // How long a commit continues after the end of its call, to learn its outcome.
 export const GRACE = 1000;
@@ -117,11 +118,15 @@ export function expectResults(results: { key: string }[], ops: { key: string }[]
   expect(results.length === ops.length && results.every((row, i) => row.key === ops[i]?.key));
 }
 
-function attemptTime({ body = "", queued = true, inDoubt }: Request<unknown>, available: number): number {
+function attemptTime(request: Request<unknown>, available: number, hasDeadline: boolean): number {
+  const { body = "", queued = true, inDoubt } = request;
   const least = queued ? Math.min(available, SHORT_CALL) : 0;
-  if (body.length <= LARGE_BODY) return Math.max(least, Math.min(ATTEMPT, available / 3));
+  const ordinary = Math.max(least, Math.min(ATTEMPT, available / 3));
+  if (body.length <= LARGE_BODY) return ordinary;
   if (inDoubt) return available;
-  return Math.max(least, Math.min(ATTEMPT + body.length / SLOW_BYTES_PER_MS, available / 2));
+  // Without a deadline, the second copy gets the DB's whole timeout again, so the first copy may end early.
+  const most = hasDeadline ? available : Math.max(least, available / 2);
+  return Math.min(most, ordinary + body.length / SLOW_BYTES_PER_MS);
 }
 
 function parseRefusal(status: number, body: { code: string; error: string; key?: string; rolled_back?: boolean }) {
@@ -143,6 +148,7 @@ export class Gateways {
   #current: number;
   #hasServed = false;
   #silence = 0;
+  #countedUntil = 0;
 
   constructor(urls: string | readonly string[], { keyspace, token, tls, timeoutMs = 30_000 }: Options) {
     this.#addresses = [urls].flat().map((url) => new Address(url, tls));
@@ -165,7 +171,7 @@ export class Gateways {
     await Promise.all(this.#addresses.map((address) => address.close()));
   }
 
-  /** Returns the scope in which a call begins attempts. The DB's timeout cuts no transfer that makes progress. */
+  /** Returns the scope in which a call may begin attempts. The DB's timeout ends no attempt in progress. */
   retries(scope: Scope): Scope {
     return scope.deadline < Infinity ? scope : scope.with({ timeoutMs: this.timeout });
   }
@@ -185,7 +191,7 @@ export class Gateways {
       const result = await this.#send(request, scope, retries);
       if ("value" in result) return result.value;
       if (!isTemporary(result.error)) {
-        if (result.proxy) refusing.add(result.proxy); // a proxy speaks only for its own address
+        if (result.proxy) refusing.add(result.proxy); // another URL may still work after a proxy's refusal
         if (!result.proxy || refusing.size === this.#addresses.length) throw result.error;
       }
       if (!(await backoff.pause(retries))) {
@@ -246,9 +252,9 @@ export class Gateways {
     const index = this.#current;
     request.began = performance.now();
     const result = await this.#exchange(this.#addresses[index]!, request, scope).finally(leave);
+    if (index === this.#current && ("value" in result || result.code)) this.#resetSilence();
     if ("value" in result) {
       this.#hasServed = true;
-      this.#silence = 0;
       return result;
     }
     const { error, sent, status, code } = result;
@@ -260,19 +266,27 @@ export class Gateways {
   }
 
   #countSilence(index: number, { began, wait = 0 }: Request<unknown>): void {
-    if (index !== this.#current) return;
-    this.#silence += Math.max(0, performance.now() - began! - wait);
+    const [now, since] = [performance.now(), Math.max(this.#countedUntil, began! + wait)];
+    if (index !== this.#current || now <= since) return;
+    this.#silence += now - since;
+    this.#countedUntil = now;
     if (this.#silence > ABORTED_SILENCE) this.#moveOn(index);
+  }
+
+  #resetSilence(): void {
+    this.#silence = 0;
+    this.#countedUntil = performance.now();
   }
 
   #moveOn(failed: number): void {
     this.#current = (failed + 1) % this.#addresses.length;
-    this.#silence = 0;
+    this.#resetSilence();
   }
 
   async #exchange<T>(address: Address, request: Request<T>, scope: Scope): Promise<Result<T>> {
     const { method, params = {}, body, wait = 0 } = request;
-    const limit = Math.ceil(attemptTime(request, Math.max(250, this.retries(scope).remaining)));
+    const available = Math.max(250, this.retries(scope).remaining);
+    const limit = Math.ceil(attemptTime(request, available, scope.deadline < Infinity));
     let path = `${this.#space}${request.path}?encoding=base64&timeout=${Math.min(limit, LONGEST_ATTEMPT)}ms`;
     for (const [name, value] of Object.entries(params)) path += `&${name}=${encodeURIComponent(value)}`;
     const headers = { ...this.#headers, ...request.headers };
@@ -291,7 +305,7 @@ export class Gateways {
     }
   }
 
-  /** A page "not found" means a wrong URL at first, and later a proxy that has lost its route for a while. */
+  /** Classifies a proxy's answer. A 404 means a wrong URL before the first success, and an outage afterwards. */
   #foreign(proxy: Address, { status, text }: Response): Failure {
     const wrongURL = status >= 300 && status < 500 && !this.#hasServed;
     const Kind = BY_PROXY_STATUS[status] ?? (wrongURL ? errors.InvalidError : errors.UnavailableError);

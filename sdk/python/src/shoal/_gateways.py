@@ -20,17 +20,18 @@ from ._values import decode
 T = TypeVar("T")
 Headers = dict[bytes, bytes]
 
-# One gateway gets a third of a call's time and at most ATTEMPT seconds, so that a silent one leaves time for others.
-# Both ATTEMPT and a long poll are below the ten seconds after which a strict proxy takes a gateway for dead.
+# One attempt gets a third of a call's time and at most ATTEMPT seconds, so that a silent gateway leaves time for
+# others. Both ATTEMPT and a long poll are below the ten seconds after which a strict proxy takes a gateway for dead.
 ATTEMPT, POLL = 8.0, 5.0
-# A gateway gets at least this time, if the call has it. A third of a short timeout could be too little for any answer.
+# An attempt gets at least this much of the call's remaining time, because a third of a short timeout may be too little
+# for any answer.
 SHORT_CALL = 2.0
 # A large request needs more time, because its progress is invisible once it lies in the network's buffers.
-# Its first copy gets what a slow link needs, up to half of the call's time. If that copy gets no answer,
-# the next one has all the remaining time.
+# Its first copy also gets the time that a slow link needs, and a later copy gets all the remaining time.
 LARGE_BODY, LONGEST_ATTEMPT, MAX_BODY = 256 << 10, 60.0, 16 << 20
 SLOW_BYTES_PER_SECOND = 128 << 10
-# The client leaves a gateway when cancelled requests have together waited this long for it since its last success.
+# The client leaves a gateway when cancelled requests have waited this long for it since its last answer.
+# Concurrent waits count once. Otherwise 64 requests that are cancelled after 20 ms would exceed the limit.
 CANCELLED_SILENCE = 1.0
 # How long a commit continues after its call's timeout, to learn its outcome.
 GRACE = 1.0
@@ -57,7 +58,7 @@ class Request(Generic[T]):
     method: str
     path: str
     parse: Callable[[Any, Headers], T]
-    """Gets the JSON of a success. It raises one of MALFORMED unless that is a gateway's answer to this request."""
+    """Parses the JSON of a success. It raises one of MALFORMED unless a gateway has answered this request."""
     params: dict[str, str] = field(default_factory=dict)
     body: str = ""
     headers: dict[str, str] = field(default_factory=dict)
@@ -66,7 +67,7 @@ class Request(Generic[T]):
     queued: bool = True
     """False for renewals and long polls, which must neither wait for ordinary requests nor keep them waiting."""
     began: float = 0
-    """The monotonic time before the last copy."""
+    """The monotonic time at which the last copy was sent."""
     in_doubt: bool = False
     """Whether a copy has an unknown outcome, and so may still be applied."""
 
@@ -88,13 +89,16 @@ def expect(condition: object) -> None:
         raise ValueError("the answer does not belong to the request")
 
 
-def attempt_time(request: Request[T], available: float) -> float:
+def attempt_time(request: Request[T], available: float, has_deadline: bool) -> float:
     least = min(available, SHORT_CALL) if request.queued else 0
+    ordinary = max(least, min(ATTEMPT, available / 3))
     if len(request.body) <= LARGE_BODY:
-        return max(least, min(ATTEMPT, available / 3))
+        return ordinary
     if request.in_doubt:
         return available
-    return max(least, min(ATTEMPT + len(request.body) / SLOW_BYTES_PER_SECOND, available / 2))
+    # Without a deadline, the second copy gets the DB's whole timeout again, so the first copy may end early.
+    most = available if has_deadline else max(least, available / 2)
+    return min(most, ordinary + len(request.body) / SLOW_BYTES_PER_SECOND)
 
 
 def parse_refusal(status: int, body: Any) -> Failure:
@@ -124,7 +128,7 @@ class Gateways:
             raise errors.InvalidError("a DB needs at least one URL, and a timeout above 0")
         self._space = "" if keyspace is None else f"/keyspaces/{urllib.parse.quote(keyspace, safe='')}/txn"
         self._current, self._has_served = random.randrange(len(self._addresses)), False
-        self._silence = 0.0
+        self._silence = self._counted_until = 0.0
         self._requests = PerProcess(lambda: Queues(MAX_REQUESTS))
         self._closed = Signal()
         self.timeout, self.scope = timeout, Scope(runtime, (self._closed,))
@@ -136,7 +140,7 @@ class Gateways:
         await self.scope.runtime.close()
 
     def retries(self, scope: Scope) -> Scope:
-        """Returns the scope in which a call begins attempts. The DB's timeout cuts no transfer that makes progress."""
+        """Returns the scope in which a call may begin attempts. The DB's timeout ends no attempt in progress."""
         return scope if scope.deadline < float("inf") else scope.within(self.timeout)
 
     def is_outage(self, error: errors.Error) -> bool:
@@ -155,7 +159,7 @@ class Gateways:
                 return result
             if not isinstance(result.error, errors.TEMPORARY):
                 refusing.add(index)
-                if result.code or len(refusing) == len(self._addresses):  # a proxy speaks only for its own address
+                if result.code or len(refusing) == len(self._addresses):  # after a proxy's refusal, try the others
                     raise result.error
             if not await backoff.pause(retries):
                 raise scope.interruption() or result.error
@@ -202,15 +206,17 @@ class Gateways:
 
     async def _send_now(self, request: Request[T], scope: Scope) -> tuple[int, T | Failure]:
         index, earlier_doubt = self._current, request.in_doubt
-        limit = attempt_time(request, max(0.25, self.retries(scope).remaining()))
-        request.began, request.in_doubt = time.monotonic(), True  # a cancellation leaves the doubt
+        limit = attempt_time(request, max(0.25, self.retries(scope).remaining()), scope.deadline < float("inf"))
+        request.began, request.in_doubt = time.monotonic(), True  # after a cancellation, in_doubt stays set
         try:
             result = await self._exchange(self._addresses[index], request, scope, limit)
         except BaseException:
             self._count_silence(index, request)
             raise
+        if index == self._current and (not isinstance(result, Failure) or result.code):
+            self._reset_silence()
         if not isinstance(result, Failure):
-            request.in_doubt, self._has_served, self._silence = earlier_doubt, True, 0
+            request.in_doubt, self._has_served = earlier_doubt, True
             return index, result
         request.in_doubt = earlier_doubt or result.leaves_doubt()
         if scope.interruption():
@@ -220,13 +226,18 @@ class Gateways:
         return index, result
 
     def _count_silence(self, index: int, cancelled: Request[T]) -> None:
-        if index == self._current:
-            self._silence += max(0.0, time.monotonic() - cancelled.began - cancelled.wait)
+        now, since = time.monotonic(), max(self._counted_until, cancelled.began + cancelled.wait)
+        if index == self._current and now > since:
+            self._silence, self._counted_until = self._silence + now - since, now
             if self._silence > CANCELLED_SILENCE:
                 self._move_on(index)
 
+    def _reset_silence(self) -> None:
+        self._silence, self._counted_until = 0.0, time.monotonic()
+
     def _move_on(self, failed: int) -> None:
-        self._current, self._silence = (failed + 1) % len(self._addresses), 0
+        self._current = (failed + 1) % len(self._addresses)
+        self._reset_silence()
 
     async def _exchange(self, address: Address, request: Request[T], scope: Scope, limit: float) -> T | Failure:
         timeout = f"{int(min(limit, LONGEST_ATTEMPT) * 1000)}ms"
@@ -248,7 +259,7 @@ class Gateways:
             return self._foreign(address, response)
 
     def _foreign(self, address: Address, response: Response) -> Failure:
-        """A page "not found" means a wrong URL at first, and later a proxy that has lost its route for a while."""
+        """Classifies a proxy's answer. A 404 means a wrong URL before the first success, and an outage afterwards."""
         status = response.status
         wrong_url = 300 <= status < 500 and not self._has_served
         kind = BY_PROXY_STATUS.get(status, errors.InvalidError if wrong_url else errors.UnavailableError)

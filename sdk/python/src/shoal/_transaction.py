@@ -53,7 +53,7 @@ class Write(NamedTuple):
 
 
 class Run:
-    """Each call of the user's function is a step, which runs in a with block of its Run."""
+    """Each call that the user's function makes on tx is a step, which runs in a with block of its Run."""
 
     def __init__(self, reader: Reader, attempt: int = 1) -> None:
         self.reader, self.attempt = reader, attempt
@@ -75,10 +75,7 @@ class Run:
         """Makes an error permanent. A function that ignores a failed read or write must not commit the rest."""
         self.open_steps -= 1
         if isinstance(error, Error):
-            self.fail(error)
-
-    def fail(self, error: Error) -> None:
-        self._error = self._error or error
+            self._error = self._error or error
 
     def check(self) -> None:
         if self._error:
