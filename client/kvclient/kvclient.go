@@ -48,6 +48,8 @@ type Options struct {
 	// KnowsSafePoint is for a caller that follows the cluster's state, and sets the SafePoint of each Level.
 	// Otherwise the client asks the scheduler.
 	KnowsSafePoint bool
+	// AllowEmptyValues permits them even during an upgrade, because a restore must write all of its backup.
+	AllowEmptyValues bool
 	// Wrap may return an Env that observes the requests. It may be nil.
 	Wrap func(keyclient.Env) keyclient.Env
 }
@@ -88,7 +90,9 @@ func Open(ctx context.Context, cluster *client.Cluster, o Options) (_ *Client, e
 		c.conn.Close(ctx)
 		return nil, schedulerError(errors.Annotate(err, "cannot connect to the cluster"))
 	}
-	config.CheckEmptyValue = (&emptyValues{levels: cluster.API().Cluster}).check
+	if !o.AllowEmptyValues {
+		config.CheckEmptyValue = (&emptyValues{levels: cluster.API().Cluster}).check
+	}
 	if c.reads.Env = c.conn; o.Wrap != nil {
 		c.reads.Env = o.Wrap(c.conn)
 	}

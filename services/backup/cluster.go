@@ -123,7 +123,7 @@ func (c *Cluster) timestamp(ctx context.Context) (uint64, error) {
 // openKeys opens a client for the transactions of a keyspace, or for those outside of keyspaces. The client
 // repeats its requests until their context ends, so each call needs a timeout.
 func (c *Cluster) openKeys(ctx context.Context, keyspace string) (*kvclient.Client, error) {
-	return kvclient.Open(ctx, c.conn, kvclient.Options{Keyspace: keyspace, UnlimitedReads: true})
+	return kvclient.Open(ctx, c.conn, kvclient.Options{Keyspace: keyspace, UnlimitedReads: true, AllowEmptyValues: true})
 }
 
 // replica is the replica of a region that serves a request.

@@ -117,8 +117,7 @@ func commitAgain(ctx context.Context, client *kvclient.Client, b *batch) error {
 	begun := time.Now()
 	for {
 		err := commit(ctx, client, b)
-		final := rawclient.ExceedsLimit(err) || errors.Is(err, kvclient.ErrEmptyValue)
-		if err == nil || final || ctx.Err() != nil || time.Since(begun) > retryTimeout {
+		if err == nil || ctx.Err() != nil || rawclient.ExceedsLimit(err) || time.Since(begun) > retryTimeout {
 			return err
 		}
 		if !wait.Sleep(ctx, longestPause) {

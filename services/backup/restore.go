@@ -15,7 +15,6 @@ import (
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/proto/backup"
-	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/services/backup/storage"
@@ -80,8 +79,7 @@ type restoring struct {
 // Restore loads a result of OpenChain into an empty cluster or keyspace.
 func Restore(ctx context.Context, c *Cluster, chain []*Manifest, o RestoreOptions) (done Restored, err error) {
 	r := &restoring{RestoreOptions: o, Cluster: c, chain: chain, expires: math.MaxInt64}
-	err = inOrder(ctx, r.chooseKeyspace, r.checkEmptyValues, r.checkCluster, r.checkSettings, r.endOthers, r.prepare)
-	if err != nil {
+	if err := inOrder(ctx, r.chooseKeyspace, r.checkCluster, r.checkSettings, r.endOthers, r.prepare); err != nil {
 		return done, err
 	}
 	if err := r.rewind(ctx); err != nil {
@@ -208,23 +206,6 @@ func (r *restoring) checkCluster(ctx context.Context) error {
 		return err
 	}
 	return r.checkEnabled()
-}
-
-// checkEmptyValues returns an error if the backups have empty values, and the cluster's upgrade is not
-// finished. A commit checks that too, but ingested tables have no commits.
-func (r *restoring) checkEmptyValues(ctx context.Context) error {
-	hasEmptyValues := func(m *Manifest) bool {
-		return slices.ContainsFunc(m.Files, func(f File) bool { return f.Empty > 0 && r.selects(f.rows) })
-	}
-	if !slices.ContainsFunc(r.chain, hasEmptyValues) {
-		return nil
-	}
-	cluster, err := r.pd.Cluster(ctx)
-	if err != nil || feature.EmptyValues.On(cluster) {
-		return err
-	}
-	return errors.New("the backup has empty values, which need a finished upgrade to release 0.7.0: upgrade all stores, " +
-		"schedulers and gateways and run `shoal ctl upgrade finish`, or restore into a new cluster")
 }
 
 func (r *restoring) endOthers(ctx context.Context) error { return r.endOverlapping(ctx, r.mark()) }

@@ -3,23 +3,16 @@ package backup
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/kv/request"
 	"github.com/shoal-kv/shoal/proto/backup"
-	"github.com/shoal-kv/shoal/proto/feature"
-	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
@@ -102,27 +95,6 @@ func TestRowsAboveALimit(t *testing.T) {
 		require.NotContains(t, err.Error(), "run the command again")
 	}
 	require.ErrorContains(t, load(errors.New("no leader")), "run the command again to continue")
-}
-
-func TestEmptyValuesAreNotRestoredDuringAnUpgrade(t *testing.T) {
-	scheduler := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		cluster := registration.Cluster{Known: feature.Latest, Finished: feature.EmptyValues.Level - 1}
-		assert.NoError(t, json.NewEncoder(w).Encode(cluster))
-	}))
-	defer scheduler.Close()
-	pd, err := pdapi.New(strings.TrimPrefix(scheduler.URL, "http://"))
-	require.NoError(t, err)
-	m := &Manifest{Data: registration.KeyspaceData, Files: []File{
-		{rows: space{keyspace: "plain"}}, {rows: space{keyspace: "index"}, Summary: backup.Summary{Empty: 1}},
-	}}
-	for keyspace, refused := range map[string]bool{"": true, "index": true, "plain": false} {
-		r := &restoring{Cluster: &Cluster{pd: pd}, chain: []*Manifest{m}, RestoreOptions: RestoreOptions{Keyspace: keyspace}}
-		err := r.checkEmptyValues(t.Context())
-		require.Equal(t, refused, err != nil, keyspace)
-		if refused {
-			require.ErrorContains(t, err, "shoal ctl upgrade finish")
-		}
-	}
 }
 
 // The range of a difference is that of the smallest part that no backup of the chain divides otherwise.

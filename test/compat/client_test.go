@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -115,11 +114,6 @@ func TestEmptyValuesWaitForTheUpgrade(t *testing.T) {
 		cmd.Stdin = strings.NewReader(`{"key":"k","value":""}`)
 		return cmd.CombinedOutput()
 	}
-	source, backup := process.StartCluster(t, today, 1), filepath.Join(t.TempDir(), "backup")
-	for _, args := range [][]string{{"ctl", "kv", "put", "--txn", "k", ""}, {"ctl", "backup", backup}} {
-		out, err := source.Command(args...).CombinedOutput()
-		require.NoError(t, err, "%s", out)
-	}
 	writeEmptyValues := func(accepted bool) {
 		check := func(succeeded bool, text string) {
 			require.Equal(t, accepted, succeeded, text)
@@ -136,10 +130,6 @@ func TestEmptyValuesWaitForTheUpgrade(t *testing.T) {
 			out, err := ctl(strings.Split(line, " ")...)
 			check(err == nil, string(out))
 		}
-		out, err := ctl("restore", backup, "--prefix", "k", "--to-prefix", "restored")
-		check(err == nil, string(out))
-		out, _ = ctl("restore", backup) // it also fails because the cluster is not empty
-		require.Equal(t, !accepted, strings.Contains(string(out), "the backup has empty values"), "%s", out)
 		_, err = db.Get(ctx, []byte("k"))
 		require.Equal(t, accepted, err == nil, err)
 	}
