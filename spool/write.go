@@ -119,7 +119,7 @@ func distinct(rows []Row) ([]Row, error) {
 		case len(r.Key) == 0:
 			return nil, errors.Annotatef(ErrRow, "the key of row %d is empty", i+1)
 		case len(r.Value) == 0:
-			return nil, errors.Annotatef(ErrRow, "the value of row %d is empty, which transactions do not have", i+1)
+			return nil, errors.Annotatef(ErrRow, "the value of row %d is empty, and the spool accepts no empty values", i+1)
 		case len(r.Key) > largestKey:
 			return nil, errors.Annotatef(ErrRow, "the key of row %d has %d bytes; the limit is %d", i+1, len(r.Key), largestKey)
 		case len(r.Value) > largestValue:

@@ -38,8 +38,9 @@ appear first, and again after an interruption, because there are no old ones;
 --from, --until, --old and --sorted are for transactions.
 
 In a cluster with keyspaces, --keyspace chooses one: its raw keys, or with --txn
-those of its transactions. Without it, the changes of all transactions appear, and
-their keys begin with the prefixes of their keyspaces.
+those of its transactions. A keyspace that was created with --txn shows its
+transactions by default. Without --keyspace, the changes of all transactions appear,
+and their keys begin with the prefixes of their keyspaces.
 
 Without --from, the changes from now on appear. --from takes a timestamp, or how
 long ago to begin, such as 10m. At its end the command prints the --from with
@@ -53,8 +54,9 @@ With -o json each change is one line. A line with "resolved" follows as soon as
 all changes up to this timestamp have appeared: a program that saves it can
 continue from there.
 
-A bulk load and the deletion of a range are not among the changes of transactions.
-The command warns of such a gap, and the next line with "resolved" has it in "gaps".`,
+A bulk load is not among the changes of transactions, nor is a range that a client of
+TiKV deletes. The command warns of such a gap, and the next line with "resolved" has
+it in "gaps".`,
 		Example: `  shoal ctl watch
   shoal ctl watch user/ --old
   shoal ctl watch user/ --from 10m -o json | program
