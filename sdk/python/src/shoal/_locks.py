@@ -1,7 +1,7 @@
 """The locks of one lease.
 
 A gateway takes and releases each lock. This module queues the lease's callers, notices lost locks, and deletes the
-keys that unanswered requests leave behind. docs/internals/client.md gives the reasons.
+keys that unanswered requests leave behind. The manual's page "The client" gives the reasons.
 """
 
 import contextlib
