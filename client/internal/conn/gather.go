@@ -9,9 +9,13 @@ import (
 // would cause a small message, and that would cause the next small answer. But a store that is short of CPU
 // and has many reads of this stream would not begin a further one anyway. So new reads wait until they are a
 // third of the stream's reads, much as in Nagle's algorithm. Any other request ends that wait.
+//
+// Beside writes, a read usually belongs to a transaction. If that read waits, its commit misses the raft entry
+// of the transactions that began with it, and needs a further sync. So each unanswered write raises the number
+// of reads from which new ones wait. The writes of a wave do not count, because a wave waits for such reads.
 
 const (
-	// manyReads is the number of unanswered reads from which new ones wait.
+	// manyReads is the number of unanswered reads from which new ones wait, if no write is unanswered.
 	manyReads = 8
 	// gatherShare is the divisor of the reads that are worth a message.
 	gatherShare = 3
@@ -23,8 +27,20 @@ const (
 type gathering struct {
 	// unanswered includes the unsent reads.
 	unanswered, unsent int
+	// writes is the number of other unanswered requests, without those of waves.
+	writes int
 	// shortOfCPU is what the store has reported with its last answer.
 	shortOfCPU bool
+}
+
+// count adds a waiter's request to the unanswered ones, or removes it if n is -1.
+func (g *gathering) count(w *waiter, n int) {
+	switch {
+	case w.isRead:
+		g.unanswered += n
+	case !w.held:
+		g.writes += n
+	}
 }
 
 // gathers reports whether the queue should wait for more reads.
@@ -33,7 +49,8 @@ func (st *stream) gathers() bool {
 	defer st.mu.Unlock()
 	g := &st.reads
 	onlyReads := len(st.queue) == 1 && st.queue[0].commands == g.unsent
-	return onlyReads && g.shortOfCPU && g.unanswered >= manyReads && g.unsent*gatherShare < g.unanswered
+	many := g.unanswered >= manyReads*(1+g.writes)
+	return onlyReads && g.shortOfCPU && many && g.unsent*gatherShare < g.unanswered
 }
 
 // gather returns when the queue should be sent. Each new request and each answer wakes it.

@@ -86,3 +86,36 @@ func TestWhenNoReadWaits(t *testing.T) {
 		}
 	})
 }
+
+func TestAnUnansweredWriteRaisesTheLimitOfReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		get := &kvrpcpb.GetRequest{}
+		besideAWrite := func(reads int) *recorded {
+			r := newRecorded(t, atomicpb.ShortOfCPU, reads, get)
+			r.ask(1, &kvrpcpb.PrewriteRequest{})
+			r.requireMessage(1, 0)
+			return r
+		}
+		r := besideAWrite(manyReads)
+		r.ask(1, get)
+		r.requireMessage(1, 0)
+
+		r.st.deliver(&incoming{load: atomicpb.ShortOfCPU, ids: []uint64{manyReads + 1}, answers: make([]answer, 1)})
+		r.ask(1, get)
+		r.requireMessage(1, maxGatherWait)
+
+		r = besideAWrite(2 * manyReads)
+		r.ask(1, get)
+		r.requireMessage(1, maxGatherWait)
+	})
+}
+
+func TestReadsAreGatheredBesideAWave(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		get := &kvrpcpb.GetRequest{}
+		r := newRecorded(t, atomicpb.ShortOfCPU, manyReads, get)
+		require.NoError(t, r.st.enqueue(1, &kvrpcpb.PrewriteRequest{}, &waiter{done: make(chan struct{}, 1), held: true}))
+		r.ask(1, get)
+		r.requireMessage(1, maxGatherWait)
+	})
+}
