@@ -7,12 +7,14 @@ import (
 	"time"
 )
 
-// writeStep is the number of bytes that a client must accept within writeTimeout.
+// writeStep is the number of bytes that the socket must accept within writeTimeout. A client may have to read
+// far more in that time, because the kernel wakes a blocked writer only when much of its buffer is free. So
+// the deadline can also cut a large answer whose client reads slowly but steadily.
 const writeStep = 32 << 10
 
-// answerWriter extends the deadline of an answer while its client reads, up to wholeBodyTimeout. A short
-// deadline for the whole answer would cut a large value on a slow link. With only a long one, a client that
-// hangs would hold the answer's memory for minutes.
+// answerWriter extends the deadline of an answer while the socket accepts data, up to wholeBodyTimeout. A
+// short deadline for the whole answer would cut a large value on a slow link. With only a long one, a client
+// that hangs would hold the answer's memory for minutes.
 type answerWriter struct {
 	http.ResponseWriter
 	// end is the latest deadline.
