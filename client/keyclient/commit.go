@@ -264,7 +264,8 @@ func (x *committer) refusal(call *Call, e *kvrpcpb.KeyError) error {
 	case e.Conflict != nil && e.Conflict.Reason != kvrpcpb.WriteConflict_SelfRolledBack:
 		return x.conflict(e.Conflict.Key)
 	case e.Conflict != nil || e.Retryable != "":
-		return rolledBack("its locks have expired, and another client has rolled it back")
+		return rolledBack("it was rolled back after its locks expired, " +
+			"or after another copy of its commit failed or was cancelled")
 	}
 	return call.keyFailure(e)
 }
