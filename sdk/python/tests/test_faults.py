@@ -1,6 +1,7 @@
 """A proxy before the gateway loses, delays and forges requests and answers."""
 
 import asyncio
+import base64
 import contextlib
 import http.client
 import http.server
@@ -143,6 +144,13 @@ class Blocking(unittest.TestCase):
         self.proxy.answer = lambda r: refuse(r) if "/atomic" in r.path else r.forward()
         self.assertRaises(shoal.TooLargeError, self.db.put, "upload", bytes(6 << 20), timeout=60)
         self.assertGreater(limits[0], 31_000)
+
+    def test_a_longer_timeout_gives_an_upload_more_time(self) -> None:
+        answer = mock.Mock(side_effect=lambda r: (413, [], b"") if "/atomic" in r.path else r.forward())
+        self.proxy.answer = answer
+        self.assertRaises(shoal.TooLargeError, self.db.put, "upload", bytes(300_000), timeout=100)
+        limit = int(answer.call_args.args[0].path.partition("timeout=")[2].removesuffix("ms"))
+        self.assertIn(limit, range(30_000, 51_000))
 
     def test_a_lock_without_a_timeout_outlasts_that_of_the_db(self) -> None:
         db = self.enterContext(shoal.connect(self.proxy.url, **OPTIONS, timeout=0.001))

@@ -124,9 +124,11 @@ function attemptTime(request: Request<unknown>, available: number, hasDeadline: 
   const ordinary = Math.max(least, Math.min(ATTEMPT, available / 3));
   if (body.length <= LARGE_BODY) return ordinary;
   if (inDoubt) return available;
+  const bySize = ordinary + body.length / SLOW_BYTES_PER_MS;
+  // A longer timeout must help a link that is even slower.
+  if (hasDeadline) return Math.min(available, Math.max(bySize, available / 2));
   // Without a deadline, the second copy gets the DB's whole timeout again, so the first copy may end early.
-  const most = hasDeadline ? available : Math.max(least, available / 2);
-  return Math.min(most, ordinary + body.length / SLOW_BYTES_PER_MS);
+  return Math.min(bySize, Math.max(least, available / 2));
 }
 
 function parseRefusal(status: number, body: { code: string; error: string; key?: string; rolled_back?: boolean }) {

@@ -168,6 +168,15 @@ void test("an upload may use all of its timeout", async (t) => {
   assert.ok(Number(mock.calls.at(-1)?.arguments[0].match(/timeout=(\d+)ms/)?.[1]) > 31_000);
 });
 
+void test("a longer timeout gives an upload more time", async (t) => {
+  const { proxy, db } = await start(t);
+  proxy.forges = [/atomic/, [413, {}, ""]];
+  const { mock } = t.mock.method(proxy, "serve");
+  await assert.rejects(db.put("upload", Buffer.alloc(300_000), { timeoutMs: 100_000 }), shoal.TooLargeError);
+  const limit = Number(mock.calls.at(-1)?.arguments[0].match(/timeout=(\d+)ms/)?.[1]);
+  assert.ok(limit >= 30_000 && limit < 51_000, `the first copy gets ${limit} ms`);
+});
+
 void test("a burst of aborts leaves no gateway", async (t) => {
   const { proxy, front } = await start(t);
   proxy.holds = /./;

@@ -96,9 +96,11 @@ def attempt_time(request: Request[T], available: float, has_deadline: bool) -> f
         return ordinary
     if request.in_doubt:
         return available
+    by_size = ordinary + len(request.body) / SLOW_BYTES_PER_SECOND
+    if has_deadline:  # a longer timeout must help a link that is even slower
+        return min(available, max(by_size, available / 2))
     # Without a deadline, the second copy gets the DB's whole timeout again, so the first copy may end early.
-    most = available if has_deadline else max(least, available / 2)
-    return min(most, ordinary + len(request.body) / SLOW_BYTES_PER_SECOND)
+    return min(by_size, max(least, available / 2))
 
 
 def parse_refusal(status: int, body: Any) -> Failure:
