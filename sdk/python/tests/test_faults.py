@@ -152,6 +152,24 @@ class Blocking(unittest.TestCase):
         limit = int(answer.call_args.args[0].path.partition("timeout=")[2].removesuffix("ms"))
         self.assertIn(limit, range(30_000, 51_000))
 
+    def test_one_short_timeout_leaves_no_gateway(self) -> None:
+        self.proxy.holds = lambda r: base64.b64encode(b"hasty") in r.body
+        self.enterContext(mock.patch.object(_gateways, "time")).monotonic.return_value = 1.0
+        with BEGIN_WITH_FIRST_URL, shoal.connect([self.proxy.url, URL], **OPTIONS) as db:
+            self.assertRaises(shoal.UnavailableError, db.get, "hasty", timeout=0.05)
+            self.proxy.answer = mock.Mock(wraps=Request.forward)
+            db.get("patient")
+        self.proxy.answer.assert_called()
+
+    def test_calls_with_short_timeouts_leave_a_silent_gateway(self) -> None:
+        self.proxy.holds = lambda _: True
+        with BEGIN_WITH_FIRST_URL, shoal.connect([self.proxy.url, URL], **OPTIONS) as db:
+            for _ in range(20):
+                with contextlib.suppress(shoal.UnavailableError):
+                    db.get("hasty", timeout=0.6)
+                    return
+        self.fail("no read has reached the second gateway")
+
     def test_a_lock_without_a_timeout_outlasts_that_of_the_db(self) -> None:
         db = self.enterContext(shoal.connect(self.proxy.url, **OPTIONS, timeout=0.001))
         refusals: list[Answer] = [(502, [], b"")] * 3

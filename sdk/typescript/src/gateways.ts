@@ -62,6 +62,7 @@ const SLOW_BYTES_PER_MS = 128;
 const LONGEST_ATTEMPT = 60_000;
 const MAX_BODY = 16 << 20;
 // The client leaves a gateway when aborted requests have waited this long for it since its last answer.
+// A request whose call's own timeout ends counts as aborted, because that may be too short for any gateway.
 // Concurrent waits count once. Otherwise 64 requests that are aborted after 20 ms would exceed the limit.
 const ABORTED_SILENCE = 1000;
 // How long a commit continues after the end of its call, to learn its outcome.
@@ -262,7 +263,7 @@ export class Gateways {
     const { error, sent, status, code } = result;
     request.inDoubt ||= sent && (!code || code === "undetermined") && !REFUSALS.includes(status);
     const unfit = !code || error instanceof errors.UnavailableError || error instanceof errors.ThrottledError;
-    if (scope.aborted) this.#countSilence(index, request);
+    if (scope.ended) this.#countSilence(index, request);
     else if (unfit) this.#moveOn(index);
     return result;
   }

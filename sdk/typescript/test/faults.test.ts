@@ -177,6 +177,36 @@ void test("a longer timeout gives an upload more time", async (t) => {
   assert.ok(limit >= 30_000 && limit < 51_000, `the first copy gets ${limit} ms`);
 });
 
+void test("one short timeout leaves no gateway", async (t) => {
+  const { proxy, front } = await start(t);
+  proxy.holds = /./;
+  t.mock.method(Math, "random", () => 0, { times: 1 });
+  await using db = shoal.connect([front, url], options);
+  let now = performance.now();
+  t.mock.method(performance, "now", () => now);
+  const read = db.get("hasty", { timeoutMs: 200 });
+  await proxy.arrival(/./);
+  now += 300;
+  await assert.rejects(read, shoal.UnavailableError);
+  t.mock.restoreAll();
+  delete proxy.holds;
+  const { mock } = t.mock.method(proxy, "serve");
+  await db.get("patient");
+  assert.ok(mock.callCount() > 0);
+});
+
+void test("calls with short timeouts leave a silent gateway", async (t) => {
+  const { proxy, front } = await start(t);
+  proxy.holds = /./;
+  t.mock.method(Math, "random", () => 0, { times: 1 });
+  await using db = shoal.connect([front, url], options);
+  for (let i = 0; i < 20; i++) {
+    const [read] = await Promise.allSettled([db.get("hasty", { timeoutMs: 600 })]);
+    if (read.status === "fulfilled") return;
+  }
+  assert.fail("no read has reached the second gateway");
+});
+
 void test("a burst of aborts leaves no gateway", async (t) => {
   const { proxy, front } = await start(t);
   proxy.holds = /./;

@@ -31,6 +31,7 @@ SHORT_CALL = 2.0
 LARGE_BODY, LONGEST_ATTEMPT, MAX_BODY = 256 << 10, 60.0, 16 << 20
 SLOW_BYTES_PER_SECOND = 128 << 10
 # The client leaves a gateway when cancelled requests have waited this long for it since its last answer.
+# A request whose call's own timeout ends counts as cancelled, because that may be too short for any gateway.
 # Concurrent waits count once. Otherwise 64 requests that are cancelled after 20 ms would exceed the limit.
 CANCELLED_SILENCE = 1.0
 # How long a commit continues after its call's timeout, to learn its outcome.
@@ -221,7 +222,7 @@ class Gateways:
             request.in_doubt, self._has_served = earlier_doubt, True
             return index, result
         request.in_doubt = earlier_doubt or result.leaves_doubt()
-        if scope.interruption():
+        if scope.has_ended():
             self._count_silence(index, request)
         elif not result.code or isinstance(result.error, errors.UnavailableError | errors.ThrottledError):
             self._move_on(index)
