@@ -106,11 +106,11 @@ func newestRecords(ctx context.Context, keys *keyclient.Client, key []byte, limi
 ) (info *kvrpcpb.MvccInfo, more bool, err error) {
 	if limit == 0 {
 		info, err = keys.Records(ctx, key, 0)
-		return info, false, err
+		return info, false, adviseLowerLimit(err)
 	}
 	info, err = keys.Records(ctx, key, limit+1)
 	if err != nil || len(info.GetWrites()) <= int(limit) {
-		return info, false, err
+		return info, false, adviseLowerLimit(err)
 	}
 	info.Writes = info.Writes[:limit]
 	kept := map[uint64]bool{info.Lock.GetStartTs(): true}
@@ -119,6 +119,15 @@ func newestRecords(ctx context.Context, keys *keyclient.Client, key []byte, limi
 	}
 	info.Values = slices.DeleteFunc(info.Values, func(v *kvrpcpb.MvccValue) bool { return !kept[v.StartTs] })
 	return info, true, nil
+}
+
+// adviseLowerLimit adds advice to the error of a store that refuses an answer as too large. A key that is too
+// large has the same code, so the function looks at the text.
+func adviseLowerLimit(err error) error {
+	if err != nil && strings.Contains(err.Error(), "max response size exceeded") {
+		return fmt.Errorf("%w: ask for fewer records with a lower --limit, such as --limit 1", err)
+	}
+	return err
 }
 
 // history has the lock of a key, and then its records, the newest first.
