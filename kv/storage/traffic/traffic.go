@@ -108,7 +108,12 @@ func (r *Recorder) Add(of *metapb.Region, q Request) { r.add(of, q, sampleEvery,
 
 // AddWrite records a write. Call it for each one: writes are batches of very different sizes, and a few
 // samples of them would make regions with equal loads seem unequal.
-func (r *Recorder) AddWrite(of *metapb.Region, q Request) { r.add(of, q, 1, r.Chosen()) }
+//
+// The chance that a write's key is sampled grows with its number of keys. A busy region has large batches, so
+// with one chance for each batch, a few reads would outweigh thousands of puts in the choice of a split key.
+func (r *Recorder) AddWrite(of *metapb.Region, q Request) {
+	r.add(of, q, 1, r.draw()%sampleEvery < q.Keys)
+}
 
 // add counts a request as if it had occurred a number of times. With withKey, it may sample the request's
 // key.

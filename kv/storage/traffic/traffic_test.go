@@ -107,10 +107,19 @@ func TestBusiestRegionsSinceTheLastCall(t *testing.T) {
 
 func TestWritesAreCountedExactly(t *testing.T) {
 	r := newRig()
-	r.TakeLoads()
 	for keys := range uint64(64) {
 		r.AddWrite(&metapb.Region{Id: 7}, traffic.Request{Write: true, Keys: keys, Bytes: 1})
 	}
 	require.Equal(t, traffic.Amount{Bytes: 64, Keys: 63 * 64 / 2}, r.TakeStore().Written)
-	require.Len(t, r.TakeLoads()[0].Samples, 2, "their keys are only sampled")
+}
+
+func TestWritesAreSampledByTheirKeys(t *testing.T) {
+	r := newRig()
+	r.TakeLoads()
+	for keysInABatch, samples := range map[uint64]int{1: 1, 8: 8, 500: 32} {
+		for range 32 {
+			r.AddWrite(&metapb.Region{Id: 7}, traffic.Request{Write: true, Keys: keysInABatch})
+		}
+		require.Len(t, r.TakeLoads()[0].Samples, samples)
+	}
 }
