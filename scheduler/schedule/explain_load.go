@@ -50,6 +50,10 @@ var obstacles = map[registration.Obstacle]struct{ why, do string }{
 		"its requests are too few to make the store short of CPU",
 		"look for other work on the store's machine, such as a backup or another process",
 	},
+	noKey: {
+		"its store has found no key that divides its requests, which needs about 50 requests a second for 20 seconds",
+		"if this lasts, look for a few costly requests with `shoal ctl top`, such as scans over many deleted keys",
+	},
 	measuring: {why: "it has changed, or its load has not lasted long enough yet"},
 }
 

@@ -22,6 +22,7 @@ const (
 	noTarget   registration.Obstacle = "no-target"
 	fewStores  registration.Obstacle = "few-stores"
 	minorLoad  registration.Obstacle = "minor-load"
+	noKey      registration.Obstacle = "no-key"
 	measuring  registration.Obstacle = "measuring"
 )
 
@@ -46,6 +47,8 @@ func (p *relief) splitObstacle(r *cluster.Region, b registration.BusyRegion) reg
 		return fewStores
 	case !p.weighsOn(p.from, r.CostOn(p.from.ID())):
 		return minorLoad
+	case len(b.SplitKey) == 0:
+		return noKey
 	case !p.hot(r.Cost.Heat) || !p.settled(r) || !p.splitsAt(r, b.SplitKey):
 		return measuring
 	case !slices.ContainsFunc(p.targets, takesPart):

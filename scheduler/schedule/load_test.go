@@ -161,6 +161,17 @@ func TestWhyAHotRegionIsNotSplit(t *testing.T) {
 	}
 }
 
+// A store reports neither a key nor an obstacle if it has sampled too few requests.
+func TestAFewCostlyRequestsGetAdvice(t *testing.T) {
+	c := withCores(3, 1)
+	c.SetDemand(demand(1, 200_000, 0, 0))
+	c.Watch(5 * time.Minute)
+	self := c.Term.Cluster.Store(1).Self
+	self.Load.Busiest[0].Obstacle = ""
+	c.Term.Cluster.DescribeStore(1, self)
+	require.Contains(t, balanceText(c), "scans over many deleted keys")
+}
+
 func TestWhyAHotRegionDoesNotMove(t *testing.T) {
 	c := withCores(3, 9)
 	require.NoError(t, c.Save(c.Term.SetBalancer(schedule.BalancerConfig{Name: api.EvictLeader, Stores: []uint64{2, 3}})))
