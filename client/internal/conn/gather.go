@@ -10,9 +10,10 @@ import (
 // and has many reads of this stream would not begin a further one anyway. So new reads wait until they are a
 // third of the stream's reads, much as in Nagle's algorithm. Any other request ends that wait.
 //
-// Beside writes, a read usually belongs to a transaction. If that read waits, its commit misses the raft entry
-// of the transactions that began with it, and needs a further sync. So each unanswered write raises the number
-// of reads from which new ones wait. The writes of a wave do not count, because a wave waits for such reads.
+// Beside writes, a read usually belongs to a transaction. If that read waits, the commit misses the raft
+// entry of the transactions that began with it, and needs a further sync. So each unanswered write raises the
+// number of reads from which new ones wait. The writes of a wave do not count, because a wave waits for the
+// transactions that still read.
 
 const (
 	// manyReads is the number of unanswered reads from which new ones wait, if no write is unanswered.
