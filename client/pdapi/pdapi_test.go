@@ -45,10 +45,17 @@ func TestAStoreIsNoScheduler(t *testing.T) {
 	s := grpc.NewServer()
 	go func() { _ = s.Serve(l) }()
 	t.Cleanup(s.Stop)
-	for range 100 { // the store or the client may send first
+	for checked := 0; checked < 100; { // the store or the client may send first
 		c, err := New(l.Addr().String())
 		require.NoError(t, err)
 		_, err = c.Stores(t.Context())
+		require.Error(t, err)
+		// Rarely, package net/http closes the connection just before it writes the request, and drops the cause.
+		// A scheduler that stops causes the same error.
+		if strings.Contains(err.Error(), net.ErrClosed.Error()) {
+			continue
+		}
+		checked++
 		require.ErrorContains(t, err, "no scheduler answers at http://"+l.Addr().String()+", but something else, maybe a store")
 	}
 }
