@@ -41,6 +41,7 @@ func main() {
 func writeManual(root string, all results) error {
 	for _, part := range []struct{ file, name, text string }{
 		{pageFile, "runs", all.method()},
+		{pageFile, "regions", all.table(manyRegions, cpuColumn)},
 		{pageFile, "postgresql", all.table(besidePostgreSQL, cpuColumn)},
 		{pageFile, "reads", all.table(reads, cpuColumn)},
 		{pageFile, "network", all.table(withNetwork, roundTripColumn)},

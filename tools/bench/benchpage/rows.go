@@ -12,10 +12,12 @@ type row struct {
 }
 
 var (
+	manyRegions = []row{
+		{subject{"large-bank", "shoal"}, "transfers among 5,000,000 accounts", postgreSQL("large-bank"), true},
+	}
 	besidePostgreSQL = []row{
 		{subject{"bank", "shoal"}, "transfers among 10,000 accounts", postgreSQL("bank"), true},
 		{subject{"bank", "client-go"}, "transfers among 10,000 accounts", postgreSQL("bank"), true},
-		{subject{"large-bank", "shoal"}, "transfers among 5,000,000 accounts", postgreSQL("large-bank"), true},
 		{subject{"get", "shoal"}, "gets", postgreSQL("get"), true},
 		{subject{"scan", "shoal"}, "scans of ten", postgreSQL("scan"), true},
 		{subject{"scan", "client-go"}, "scans of ten", postgreSQL("scan"), true},
@@ -24,12 +26,12 @@ var (
 		{subject{"add", "shoal"}, "adds to one key", postgreSQL("add"), true},
 	}
 	reads = []row{
-		{subject{"aged-scan", "shoal"}, "scans of ten with 50 versions", postgreSQL("aged-scan"), false},
-		{subject{"aged-reverse", "shoal"}, "scans of ten with 50 versions, backward", postgreSQL("aged-reverse"), false},
-		{subject{"aged-1000", "shoal"}, "scans of 1,000 with 50 versions", postgreSQL("aged-1000"), true},
 		{subject{"large-get", "shoal"}, "gets among 5,000,000 keys", postgreSQL("large-get"), true},
 		{subject{"large-list", "shoal"}, "scans of ten among 5,000,000 keys", postgreSQL("large-list"), true},
 		{subject{"large-million", "shoal"}, "scans of 1,000,000, one client", postgreSQL("large-million"), true},
+		{subject{"aged-scan", "shoal"}, "scans of ten with 50 versions", postgreSQL("aged-scan"), false},
+		{subject{"aged-reverse", "shoal"}, "scans of ten with 50 versions, backward", postgreSQL("aged-reverse"), false},
+		{subject{"aged-1000", "shoal"}, "scans of 1,000 with 50 versions", postgreSQL("aged-1000"), true},
 	}
 	withNetwork = []row{
 		{subject{"bank-2ms", "shoal"}, "transfers with round trips of 2 ms", postgreSQL("bank-2ms"), true},
@@ -37,11 +39,12 @@ var (
 		{subject{"get-2ms", "shoal"}, "gets with round trips of 2 ms, one client", postgreSQL("get-2ms"), true},
 	}
 	besideEtcd = []row{
-		{subject{"lock", "shoal"}, "handovers of one lock", subject{"lock", "etcd"}, true},
-		{subject{"raw-put", "client-go"}, "raw puts in one region", subject{"raw-put", "etcd"}, true},
-		{subject{"raw-get", "client-go"}, "raw gets in one region", subject{"raw-get", "etcd"}, true},
+		{subject{"lock", "shoal"}, "handovers of one lock", etcd("lock"), true},
+		{subject{"raw-put", "client-go"}, "raw puts in one region", etcd("raw-put"), true},
+		{subject{"raw-get", "client-go"}, "raw gets in one region", etcd("raw-get"), true},
 	}
-	allRows = slices.Concat(besidePostgreSQL, reads, withNetwork, besideEtcd)
+	// The README and the chart begin with many regions and large data, because Shoal exists for them.
+	allRows = slices.Concat(manyRegions, reads, besidePostgreSQL, withNetwork, besideEtcd)
 )
 
 // clientNames names Shoal's clients with their options, and peerNames the systems in the role of a peer.
@@ -55,13 +58,14 @@ var (
 )
 
 func postgreSQL(load string) subject { return subject{load, "postgresql"} }
+func etcd(load string) subject       { return subject{load, "etcd"} }
 
 // peerOf returns what a load is compared with. For a load that the manual does not show, that is etcd.
 func peerOf(load string) subject {
 	if i := slices.IndexFunc(allRows, func(r row) bool { return r.Load == load }); i >= 0 {
 		return allRows[i].peer
 	}
-	return subject{load, "etcd"}
+	return etcd(load)
 }
 
 // ratio returns Shoal's rate divided by its peer's, or 0 if one of them has no runs.
