@@ -77,8 +77,19 @@ func (a *audit) look() {
 	case a.Workload != Insert && a.result.Keys != a.Txn.Keys:
 		a.wrong("%d keys are there, %d were written", a.result.Keys, a.Txn.Keys)
 	case sum < least || sum > most:
-		a.wrong("the total of %d keys is %d; it must be between %d and %d", a.result.Keys, sum, least, most)
+		a.wrong("the total of %d keys is %d; it must be between %d and %d; %s", a.result.Keys, sum, least, most,
+			a.readAgain(txn))
 	}
+}
+
+// readAgain describes a second read of a snapshot with a wrong total. If the total is then right, the first
+// read was wrong. Otherwise the stored versions are.
+func (a *audit) readAgain(txn *txnkv.KVTxn) string {
+	_, sum, err := a.sum(txn)
+	if err != nil {
+		return fmt.Sprintf("a second read at timestamp %d has failed: %v", txn.StartTS(), err)
+	}
+	return fmt.Sprintf("a second read at timestamp %d gives %d", txn.StartTS(), sum)
 }
 
 func (a *audit) wrong(format string, args ...any) {

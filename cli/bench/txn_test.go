@@ -98,6 +98,7 @@ func TestAWrongTotalIsFound(t *testing.T) {
 		a.look()
 		require.ErrorContains(t, a.result.Err(), "the check failed: 1 violations")
 		require.Contains(t, a.result.Listed[0], "snapshot 2: the total of 20 keys is ")
+		require.Regexp(t, `a second read at timestamp \d+ gives \d+$`, a.result.Listed[0])
 	}
 }
 

@@ -68,7 +68,8 @@ func bank(t *testing.T, config string, ways ...int) {
 		}
 		r, err := bench.RunTxn(t.Context(), o)
 		require.NoError(t, err)
-		require.NoError(t, r.Check.Err(), "%s", strings.Join(r.Check.Listed, "\n"))
+		require.NoError(t, r.Check.Err(), "%+v, %d snapshots:\n%s", o.TxnMode, r.Check.Snapshots,
+			strings.Join(r.Check.Listed, "\n"))
 		for kind := range r.Total.ErrorsByKind {
 			require.Equal(t, "undetermined", kind, r.FirstError)
 		}
