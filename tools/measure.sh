@@ -1,44 +1,37 @@
 #!/usr/bin/env bash
 # Runs a measurement of the manual: make measure NAME=loads FLAGS="--turns 5". Measure on an idle machine.
 #
-#   benchmarks     all figures of docs/reference/benchmarks.md and of the README, which it rewrites; 45 minutes;
+#   benchmarks     all figures of docs/reference/benchmarks.md and of the README, which it rewrites; 55 minutes;
 #                  FLAGS=--help lists its flags
 #   postgresql     its transactions beside PostgreSQL, also with client-go's options; it rewrites nothing
 #   regions        writes and transactions in many regions, with raft's work for each; FLAGS="--baseline FILE"
 #   aged           scans of keys with 50 versions, and what they cost the writers of those keys; FLAGS="--baseline FILE"
 #   network        the round trips in a row of each operation, and the rate of a snapshot for a distant store
-#   hot-key        ten minutes of adds to one key, with each minute's rate and memory; FLAGS="RUNS DURATION MEMORY"
 #   capped         stores with 0.16 cores each: what more stores add, the balance of load, and the p99 during a repair;
 #                  needs root; 30 minutes; FLAGS="stores balance repair" selects parts
-#   compare        Shoal beside etcd, with 1 to 256 clients
-#   loads          more keys, larger values and many regions, beside etcd
 #   growth         the cost of an operation by clients, values, regions and keys
 #   encryption     the servers' CPU time with encryption at rest and without, for 128 bytes and 16 KiB; five minutes
 #   large          10,000,000 keys of 1 KiB with 2 GiB of memory for each store; an hour, and 20 GB of disk
-#   soak           twelve runs of five minutes, which show whether a cluster slows down; needs FLAGS="--rate N"
 #   aging          fifteen runs of the bank of one minute each, which show the cost of old versions and of gc
 #   scale          this build beside an earlier one, on large and old data; without FLAGS, it lists its parts
 #   client         package shoal beside client-go: transfers in one region and in 18, and gets and writes beside etcd too
 #   pieces         the Go benchmarks of each step of a request, for benchstat; FLAGS="-bench Router" selects some
-#   replica        package replica, also on bbolt, beside its last release, hashicorp/raft and Dragonboat
-#   resolved       the time from a commit until a watcher of 50 regions has resolved it
 #   snapshot-rate  how fast a region's data moves from disk to disk
 #   http           the HTTP gateway beside etcd's JSON gateway; needs wrk and etcd; FLAGS="SECONDS TURNS KEYS"
 #   leases         grants, renewals and handovers of a lock beside etcd; needs etcd; FLAGS="-living N" keeps N leases alive
 #
-# FLAGS are passed to the measuring program: `shoal bench compare` for compare, loads, growth, encryption, large and client.
+# FLAGS are passed to the measuring program: `shoal bench compare` for growth, encryption, large and client.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 name=${1:-}
 shift || true
 
 compare() { bin/shoal bench compare --turns 5 --rounds 1 --duration 10s --warmup 2s "$@"; }
-# other builds a program that has a module of its own.
-other() { (cd "tools/bench/$1" && GOFLAGS='' GOWORK=off go build -buildvcs=false -trimpath -o "../../../bin/$1" .); }
 
 case $name in
-benchmarks | postgresql | regions | aged | network | hot-key | compare | loads | growth | encryption | large | soak | aging | \
-	scale | client | http | leases | capped) make -s build ;;
+benchmarks | postgresql | regions | aged | network | growth | encryption | large | aging | scale | client | http | leases | capped)
+	make -s build
+	;;
 esac
 case $name in
 benchmarks) WRITE_PAGE=1 tools/bench/benchmarks.sh "$@" ;;
@@ -47,25 +40,15 @@ postgresql)
 	;;
 regions) tools/bench/benchmarks.sh --only 'large-bank.*|txn-200|raw-500|raw-3000' --results bin/regions.jsonl "$@" ;;
 aged) tools/bench/benchmarks.sh --only 'aged-.*' --results bin/aged.jsonl "$@" ;;
-network | hot-key | scale | http | leases) "tools/bench/$name.sh" "$@" ;;
+network | scale | http | leases) "tools/bench/$name.sh" "$@" ;;
 capped)
 	go build -o bin/zipfgets ./tools/bench/zipfgets
 	tools/bench/capped.sh "$@"
-	;;
-compare)
-	compare --peers shoal,etcd "$@"
-	compare --workload txn "$@"
 	;;
 client)
 	compare --clients 1,64 --keys 10000 --peers own,shoal --workload bank "$@"
 	compare --clients 1,64 --keys 10000 --peers own,shoal --workload bank --regions 18 "$@"
 	compare --clients 1,64 --keys 10000 --peers own,shoal,etcd --workload txn "$@"
-	;;
-loads)
-	for load in "--keys 1000000" "--value-size 1024" "--value-size 16384 --keys 20000" "--regions 48"; do
-		# shellcheck disable=SC2086 # a load is several arguments
-		compare --clients 64 $load "$@"
-	done
 	;;
 growth)
 	for point in "--clients 256,1,4,16,64,1024" "--clients 256 "{--value-size={1024,16384},--regions={8,48,500}} \
@@ -85,10 +68,6 @@ large)
 	compare --peers shoal --clients 64 --turns 1 --rounds 1 --duration 15m --keys 10000000 --value-size 1024 \
 		--kv.config bin/large.toml "$@"
 	;;
-soak)
-	[[ $* == *--rate* ]] || { echo 'Add FLAGS="--rate N", with 70 % of the highest rate of 256 clients.' >&2; exit 2; }
-	BENCH=$(for n in $(seq 12); do echo "raw --quiet --clients 256 --seed $n --duration 5m $*;"; done) tools/bench.sh
-	;;
 aging)
 	BENCH=$(for n in $(seq 15); do echo "txn --quiet --seed $n --duration 1m $([ "$n" = 1 ] || echo --loaded) $*;"; done) \
 		tools/bench.sh
@@ -96,17 +75,6 @@ aging)
 pieces)
 	go test -run '^$' -bench . -skip DestroyedRegions -benchmem -benchtime 200ms -count 6 "$@" ./raft ./rpc ./kv/keys \
 		./kv/{server,commands,request,test_raftstore} ./scheduler/cluster ./kv/raftstore/{.,logstore,machine,machine/apply,transport}
-	;;
-replica)
-	other replicabench
-	release=$(mktemp -d)
-	trap 'rm -rf "$release"' EXIT
-	git archive "$(grep -oE '\b[0-9a-f]{40}\b' proto/feature/release.go | tail -n 1)" | tar -x -C "$release"
-	(cd "$release" && other replicabench)
-	bin/replicabench -release "$release/bin/replicabench" "$@"
-	;;
-resolved)
-	SHOAL_TEST_SIZE=full go test -tags badger,e2e ./test/e2e/changes -run '^TestResolvedOnDemand$' -count 1 -v "$@"
 	;;
 snapshot-rate) go test ./kv/node -run '^$' -bench SnapshotRate -benchtime 3x "$@" ;;
 *)
