@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -60,7 +61,10 @@ func runOwnSuites(t *testing.T, packages clients) {
 	ctl("access audit")
 	ctl("access enforce")
 	own, writer := issue("gateway"), issue("writer")
+	expired, err := ca.IssueUntil(time.Now().Add(-time.Minute), "late")
+	require.NoError(t, err)
 	env := []string{
+		"SHOAL_EXPIRED_CERT=" + expired.Cert, "SHOAL_EXPIRED_KEY=" + expired.Key,
 		"SHOAL_TOKEN=" + ctl("access token create writer"), "SHOAL_READER=" + ctl("access token create reader"),
 		"SHOAL_CA=" + writer.CA, "SHOAL_CERT=" + writer.Cert, "SHOAL_KEY=" + writer.Key,
 		"SHOAL_TUPLES=" + inCheckout(t, "tuple/testdata/vectors.json"),

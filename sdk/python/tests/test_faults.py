@@ -26,6 +26,8 @@ NOTICE: Answer = (200, [], b'{"status":"maintenance","timestamp":"1"}')
 NOT_FOUND: Answer = (404, [], b"<html>")
 # Limits each wait for something that must happen.
 LONG = 60
+EXPIRED = ssl.create_default_context(cafile=os.environ["SHOAL_CA"])
+EXPIRED.load_cert_chain(os.environ["SHOAL_EXPIRED_CERT"], os.environ["SHOAL_EXPIRED_KEY"])
 BEGIN_WITH_FIRST_URL = mock.patch("random.randrange", return_value=0)
 
 
@@ -37,6 +39,10 @@ class Request(http.server.BaseHTTPRequestHandler):
             gateway.request(self.command, self.path, self.body, dict(self.headers))
             got = gateway.getresponse()
             return got.status, [h for h in got.getheaders() if h[0] != "Transfer-Encoding"], got.read()
+
+    def forward_to_raw_keys(self) -> Answer:
+        self.path = self.path.replace("/txn/", "/raw/")
+        return self.forward()
 
     def do_GET(self) -> None:
         self.body = self.rfile.read(int(self.headers["Content-Length"]))
@@ -185,9 +191,27 @@ class Blocking(unittest.TestCase):
             other.lock("interrupted", timeout=20).release()
 
     def test_a_watch_reports_a_wrong_authority(self) -> None:
-        with ThreadPoolExecutor() as threads, connect(tls=None, timeout=0.1) as db:
+        with ThreadPoolExecutor() as threads, connect(tls=None, timeout=LONG) as db:
             first = threads.submit(next, db.watch("wary", after=1))
             self.assertIsInstance(first.exception(20), shoal.UnavailableError)
+
+    def test_a_refused_certificate_is_no_outage(self) -> None:
+        with ThreadPoolExecutor() as threads, connect(tls=EXPIRED) as db:
+            self.assertIsInstance(threads.submit(next, db.watch("late", after=1)).exception(20), shoal.DeniedError)
+            self.assertRaisesRegex(shoal.DeniedError, "client's certificate", db.add_with_ttl, "late", 1, 60)
+
+    def test_the_timeout_does_not_hide_a_gateways_answer(self) -> None:
+        def throttle_once(_: Request) -> Answer:
+            self.proxy.holds = lambda _: True
+            return 429, [], b'{"code":"busy","error":"above its limit"}'
+
+        self.proxy.answer = throttle_once
+        self.assertRaises(shoal.ThrottledError, self.db.get, "throttled", timeout=2)
+
+    def test_raw_keys_are_unsupported(self) -> None:
+        self.proxy.answer = Request.forward_to_raw_keys
+        self.assertRaisesRegex(shoal.UnsupportedError, "data forget", self.db.get, "raw", timeout=20)
+        self.assertRaisesRegex(shoal.UnsupportedError, "data forget", list, self.db.scan("raw", timeout=20))
 
 
 class Asyncio(unittest.IsolatedAsyncioTestCase):
@@ -198,6 +222,11 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
 
     async def held(self) -> Request:
         return await asyncio.to_thread(self.proxy.held.get, timeout=LONG)
+
+    async def test_a_refused_certificate_is_no_outage(self) -> None:
+        async with shoal.aio.connect(URL, keyspace="python", tls=EXPIRED) as db:
+            with self.assertRaisesRegex(shoal.DeniedError, "client's certificate"):
+                await db.get("late", timeout=20)
 
     async def test_a_lock_that_arrives_after_its_cancellation_is_released(self) -> None:
         lease, other = await self.db.lease(10 * LONG), await self.db.lease(LONG)

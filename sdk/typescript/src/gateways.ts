@@ -2,7 +2,7 @@
 
 import type { SecureContextOptions } from "node:tls";
 import * as errors from "./errors.js";
-import { Address, type Header, type Message, type Response } from "./http.js";
+import { Address, refusesCertificate, type Header, type Message, type NoResponse, type Response } from "./http.js";
 import { Queues } from "./queues.js";
 import { Backoff, Scope } from "./scope.js";
 
@@ -42,8 +42,8 @@ interface Failure {
   /** Is undefined unless a gateway has answered. */
   code?: string;
   rolledBack?: boolean;
-  /** The address at which a proxy has answered. */
-  proxy?: Address;
+  /** The address of the attempt, unless a gateway has answered. */
+  address?: Address;
 }
 
 type Result<T> = { value: T } | Failure;
@@ -140,6 +140,15 @@ function parseRefusal(status: number, body: { code: string; error: string; key?:
   return { error, sent: true, status, code: body.code, rolledBack: body.rolled_back };
 }
 
+function noAnswer(address: Address, { cause, sent }: NoResponse): Failure {
+  if (refusesCertificate(cause)) {
+    const text = `${address.name} refuses the client's certificate, which must be valid and of the cluster's authority`;
+    return { error: new errors.DeniedError(`${text}: ${cause.code}`, { cause }), sent: false, status: 0, address };
+  }
+  const text = `no answer from ${address.name}: ${cause.message || cause.code}`;
+  return { error: new errors.UnavailableError(text, { cause }), sent, status: 0, address };
+}
+
 export class Gateways {
   readonly timeout: number;
   readonly #closed = new AbortController();
@@ -190,16 +199,18 @@ export class Gateways {
   async call<T>(request: Request<T>, scope: Scope): Promise<T> {
     scope.check();
     const [retries, backoff, refusing] = [this.retries(scope), new Backoff(20, 1000), new Set<Address>()];
-    for (;;) {
+    for (let error: errors.ShoalError | undefined; ; ) {
       const result = await this.#send(request, scope, retries);
       if ("value" in result) return result.value;
-      if (!isTemporary(result.error)) {
-        if (result.proxy) refusing.add(result.proxy); // another URL may still work after a proxy's refusal
-        if (!result.proxy || refusing.size === this.#addresses.length) throw result.error;
+      if (!this.isOutage(result.error)) {
+        if (result.address) refusing.add(result.address); // another URL may lead to a gateway
+        if (!result.address || refusing.size === this.#addresses.length) throw result.error;
       }
+      // An attempt that the timeout has cut short explains less than the previous one.
+      if (!error || result.code || !scope.ended) error = result.error;
       if (!(await backoff.pause(retries))) {
         scope.throwIfAborted();
-        throw result.error;
+        throw error;
       }
     }
   }
@@ -294,28 +305,25 @@ export class Gateways {
     for (const [name, value] of Object.entries(params)) path += `&${name}=${encodeURIComponent(value)}`;
     const headers = { ...this.#headers, ...request.headers };
     const response = await address.exchange({ method, path, headers, body }, scope, wait + limit * 1.25);
-    if ("cause" in response) {
-      const { cause, sent } = response;
-      const text = `no answer from ${address.name}: ${cause.message || cause.code}`;
-      return { error: new errors.UnavailableError(text, { cause }), sent, status: 0 };
-    }
+    if ("cause" in response) return noAnswer(address, response);
     try {
       const { status, header, text } = response;
       const answer = (status === 204 ? undefined : JSON.parse(text)) as never;
       return status < 300 ? { value: request.parse(answer, header) } : parseRefusal(status, answer);
-    } catch {
+    } catch (error) {
+      if (error instanceof errors.UnsupportedError) return { error, sent: true, status: 200, code: "unsupported" };
       return this.#foreign(address, response);
     }
   }
 
   /** Classifies a proxy's answer. A 404 means a wrong URL before the first success, and an outage afterwards. */
-  #foreign(proxy: Address, { status, text }: Response): Failure {
+  #foreign(address: Address, { status, text }: Response): Failure {
     const wrongURL = status >= 300 && status < 500 && !this.#hasServed;
     const Kind = BY_PROXY_STATUS[status] ?? (wrongURL ? errors.InvalidError : errors.UnavailableError);
     // The body of a success may have values, which do not belong in a log.
     const advice = "a proxy must pass the gateway's answers on, with ETag and the headers that begin with Shoal-";
     const detail = status < 300 ? advice : JSON.stringify(text.slice(0, 200));
-    const error = new Kind(`${proxy.name} answers with status ${status}, and not as a gateway: ${detail}`);
-    return { error, sent: true, status, proxy };
+    const error = new Kind(`${address.name} answers with status ${status}, and not as a gateway: ${detail}`);
+    return { error, sent: true, status, address };
   }
 }

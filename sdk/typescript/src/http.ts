@@ -3,7 +3,7 @@
 
 import { Readable } from "node:stream";
 import { createSecureContext, type SecureContextOptions } from "node:tls";
-import { Pool } from "undici";
+import { buildConnector, Pool } from "undici";
 import { InvalidError } from "./errors.js";
 import { LONGEST_TIMER, type Scope } from "./scope.js";
 
@@ -45,6 +45,25 @@ function find(namesAndValues: Buffer[], name: string): string | undefined {
   return at < 0 ? undefined : namesAndValues[at + 1]?.toString();
 }
 
+/**
+ * Whether the server has ended the handshake because of the client's certificate, and so has read no request. With
+ * TLS 1.3, the client learns that only when it reads the answer to its first request.
+ */
+export function refusesCertificate({ code = "" }: NodeJS.ErrnoException): boolean {
+  return /ALERT_.*(CERTIFICATE|UNKNOWN_CA)/.test(code);
+}
+
+function connector(tls: SecureContextOptions | undefined): buildConnector.connector {
+  const connect = buildConnector({ timeout: CONNECT_TIMEOUT, ...(tls && { secureContext: createSecureContext(tls) }) });
+  return (options, done) =>
+    connect(options, (...result) => {
+      // An alert of TLS does not close the socket, and undici would report only the end that follows.
+      const socket = result[1];
+      socket?.once("error", (error: Error) => socket.destroy(error));
+      done(...result);
+    });
+}
+
 /** The URL of a gateway, with its connections. */
 export class Address {
   readonly name: string;
@@ -59,7 +78,7 @@ export class Address {
     const { host, origin, pathname } = new URL(url);
     this.name = host;
     this.#root = pathname.replace(/(\/v1)?\/*$/, "") + "/v1";
-    const connect = { timeout: CONNECT_TIMEOUT, ...(tls && { secureContext: createSecureContext(tls) }) };
+    const connect = connector(tls);
     this.#pool = new Pool(origin, { connect, headersTimeout: 0, bodyTimeout: 0, maxResponseSize: MAX_ANSWER });
   }
 

@@ -1,4 +1,4 @@
-import { TooLargeError } from "./errors.js";
+import { TooLargeError, UnsupportedError } from "./errors.js";
 import { expect, expectResults, type Gateways, type Request } from "./gateways.js";
 import type { Header } from "./http.js";
 import type { Scope } from "./scope.js";
@@ -7,6 +7,9 @@ import { decodeKey, decodeValue, encodeKey, encodeRange, type Key } from "./valu
 const MAX_BATCH = 1000;
 // Longer bounds of a scan go into the body, because proxies limit a URL to about 8 KiB, and escapes may triple them.
 const MAX_URL_KEYS = 2 << 10;
+const HOLDS_RAW_KEYS =
+  "this client needs transactions, and the cluster holds raw keys: " +
+  "use another cluster, or delete all keys and run `shoal ctl data forget`";
 
 type Params = Record<string, string>;
 
@@ -50,7 +53,9 @@ export class Reader {
   }
 
   async #read<T>(request: Request<T>, firstLevel = this.#level): Promise<T> {
-    const parse = (body: { timestamp: string }, header: Header) => {
+    const parse = (body: { timestamp: string | null }, header: Header) => {
+      // A gateway also serves raw keys, which have no snapshots.
+      if (body.timestamp === null) throw new UnsupportedError(HOLDS_RAW_KEYS);
       const [result, at] = [request.parse(body as never, header), BigInt(body.timestamp)];
       expect(this.#at === undefined || this.#at === at);
       if (this.#at === undefined && this.#level.begin) {

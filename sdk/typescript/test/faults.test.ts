@@ -245,6 +245,29 @@ void test("a lock without a timeout outlasts that of the DB", async (t) => {
 });
 
 void test("a watch reports a wrong authority", async () => {
-  await using db = shoal.connect(url, { timeoutMs: 100 });
+  await using db = shoal.connect(url, { timeoutMs: 60_000 });
   await assert.rejects(db.watch({ after: 1n, signal: AbortSignal.timeout(20_000) }).next(), shoal.UnavailableError);
+});
+
+void test("a refused certificate is no outage", async () => {
+  const [cert, key] = [readFileSync(process.env.SHOAL_EXPIRED_CERT!), readFileSync(process.env.SHOAL_EXPIRED_KEY!)];
+  await using db = shoal.connect(url, { ...options, tls: { ca, cert, key } });
+  const signal = AbortSignal.timeout(20_000);
+  await assert.rejects(db.watch({ after: 1n, signal }).next(), shoal.DeniedError);
+  await assert.rejects(db.addWithTTL("late", 1, 60_000, { signal }), { name: "DeniedError", message: /client's/ });
+});
+
+void test("the timeout does not hide a gateway's answer", async (t) => {
+  const { proxy, db } = await start(t);
+  proxy.serve = () => {
+    proxy.serve = () => new Promise(() => undefined);
+    return Promise.resolve([429, {}, '{"code":"busy","error":"above its limit"}']);
+  };
+  await assert.rejects(db.get("throttled", { timeoutMs: 2000 }), shoal.ThrottledError);
+});
+
+void test("raw keys are unsupported", async (t) => {
+  const { proxy, db } = await start(t);
+  proxy.forges = [/./, [200, {}, '{"rows":[],"cursor":null,"timestamp":null}']];
+  await assert.rejects(db.scan({ timeoutMs: 20_000 }).next(), { name: "UnsupportedError", message: /data forget/ });
 });

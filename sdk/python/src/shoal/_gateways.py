@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from . import _errors as errors
-from ._http import Address, NotSentError, Response
+from ._http import Address, NotSentError, Response, refuses_certificate
 from ._queues import Queues
 from ._runtime import PerProcess, Runtime
 from ._scope import Backoff, Scope, Signal
@@ -111,6 +111,15 @@ def parse_refusal(status: int, body: Any) -> Failure:
     return Failure(error, status, body["code"], body.get("rolled_back") is True)
 
 
+def no_answer(address: Address, failure: OSError) -> Failure:
+    if refuses_certificate(failure.__cause__ or failure):
+        text = f"{address.name} refuses the client's certificate, which must be valid and of the cluster's authority"
+        return Failure(errors.DeniedError(f"{text}: {failure}"), sent=False)
+    error = errors.UnavailableError(f"no answer from {address.name}: {failure}")
+    error.__cause__ = failure.__cause__
+    return Failure(error, sent=not isinstance(failure, NotSentError))
+
+
 class Gateways:
     def __init__(
         self,
@@ -156,16 +165,19 @@ class Gateways:
         scope.check()
         retries, backoff = self.retries(scope), Backoff(0.02, 1)
         refusing: set[int] = set()
+        error: errors.Error | None = None
         while True:
             index, result = await self._send(request, scope, retries)
             if not isinstance(result, Failure):
                 return result
-            if not isinstance(result.error, errors.TEMPORARY):
+            if not self.is_outage(result.error):
                 refusing.add(index)
-                if result.code or len(refusing) == len(self._addresses):  # after a proxy's refusal, try the others
+                if result.code or len(refusing) == len(self._addresses):  # another URL may lead to a gateway
                     raise result.error
+            if error is None or result.code or not scope.has_ended():
+                error = result.error  # an attempt that the timeout has cut short explains less than the previous one
             if not await backoff.pause(retries):
-                raise scope.interruption() or result.error
+                raise scope.interruption() or error
 
     async def commit(self, fields: dict[str, Any], scope: Scope) -> int:
         """Returns the timestamp of a commit. After any error but UndeterminedError, it never takes effect.
@@ -250,14 +262,14 @@ class Gateways:
         try:
             response = await address.exchange(message, scope, request.wait + limit * 1.25)
         except OSError as failure:
-            error = errors.UnavailableError(f"no answer from {address.name}: {failure}")
-            error.__cause__ = failure.__cause__
-            return Failure(error, sent=not isinstance(failure, NotSentError))
+            return no_answer(address, failure)
         try:
             body = None if response.status == 204 else json.loads(response.body.decode())
             if response.status < 300:
                 return request.parse(body, response.headers)
             return parse_refusal(response.status, body)
+        except errors.UnsupportedError as error:
+            return Failure(error, response.status, "unsupported")
         except MALFORMED:
             return self._foreign(address, response)
 

@@ -30,6 +30,14 @@ class NotSentError(OSError):
     """The request has certainly reached nobody."""
 
 
+def refuses_certificate(error: BaseException | None) -> bool:
+    """Whether the server has ended the handshake because of the client's certificate, and so has read no request.
+
+    With TLS 1.3, the client learns that only when it reads the answer to its first request.
+    """
+    return isinstance(error, ssl.SSLError) and bool(re.search(r"ALERT_.*(CERTIFICATE|UNKNOWN_CA)", str(error)))
+
+
 class Response:
     """An HTTP response. The parser of httptools calls the on_ methods."""
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any, NamedTuple, TypeVar
 
-from ._errors import TooLargeError
+from ._errors import TooLargeError, UnsupportedError
 from ._gateways import Gateways, Headers, Request, expect, to_json
 from ._queues import Queues
 from ._scope import Scope
@@ -14,6 +14,10 @@ T = TypeVar("T")
 MAX_BATCH = 1000
 # Longer bounds of a scan go into the body, because proxies limit a URL to about 8 KiB, and escapes may triple them.
 MAX_URL_KEYS = 2 << 10
+HOLDS_RAW_KEYS = (
+    "this client needs transactions, and the cluster holds raw keys: "
+    "use another cluster, or delete all keys and run `shoal ctl data forget`"
+)
 
 
 class Stored(NamedTuple):
@@ -42,6 +46,8 @@ class Reader:
 
     async def _read(self, method: str, path: str, params: dict[str, str], body: str, parse: Callable[[Any], T]) -> T:
         def parse_with_snapshot(answer: Any, headers: Headers) -> T:
+            if answer["timestamp"] is None:  # a gateway also serves raw keys, which have no snapshots
+                raise UnsupportedError(HOLDS_RAW_KEYS)
             result, at = parse(answer), int(answer["timestamp"])
             expect(self.at in (None, at))
             if self.at is None and "begin" in self._level:

@@ -34,12 +34,13 @@ class TaskConnection(asyncio.Protocol):
         self._loop, self._changed = asyncio.get_running_loop(), TaskWakeup()
         self._received: list[bytes] = []
         self._full = self._lost = False
+        self._failure: Exception | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
 
-    def connection_lost(self, _: Exception | None) -> None:
-        self._lost = True
+    def connection_lost(self, failure: Exception | None) -> None:
+        self._lost, self._failure = True, failure
         self._changed.wake()
 
     def data_received(self, data: bytes) -> None:
@@ -73,6 +74,8 @@ class TaskConnection(asyncio.Protocol):
         deadline = self._loop.time() + timeout
         while not self._received and not self._lost:
             await self._await_change(deadline)
+        if not self._received and isinstance(self._failure, ssl.SSLError):
+            raise self._failure
         parts, self._received = self._received, []
         if len(parts) > 1 and not self._lost:
             self._transport.resume_reading()
