@@ -71,10 +71,11 @@ func Open(ctx context.Context, schedulers []string, o Options) (*DB, error) {
 	if err := checkContext(ctx); err != nil {
 		return nil, err
 	}
-	cluster, err := client.New(client.Options{
-		PD:    strings.Join(schedulers, ","),
-		Files: rpc.Files{CA: o.TLS.CA, Cert: o.TLS.Cert, Key: o.TLS.Key, Client: o.TLSConfig},
-	})
+	files := rpc.Files{CA: o.TLS.CA, Cert: o.TLS.Cert, Key: o.TLS.Key, Client: o.TLSConfig}
+	if err := files.Check("Options.TLS.CA", "Options.TLS.Cert", "Options.TLS.Key"); err != nil {
+		return nil, errorf(ErrInvalid, "%v", err)
+	}
+	cluster, err := client.New(client.Options{PD: strings.Join(schedulers, ","), Files: files})
 	if err != nil {
 		return nil, errorf(ErrInvalid, "%v", err)
 	}

@@ -250,6 +250,9 @@ func (e *HandshakeError) Error() string {
 // Unwrap returns the error of the TLS library.
 func (e *HandshakeError) Unwrap() error { return e.err }
 
+// RefusedByServer reports whether the server has rejected the certificate of this side.
+func (e *HandshakeError) RefusedByServer() bool { return isAlert(e.err) }
+
 // clientConn explains the errors of a connection. In TLS 1.3 a server may reject the client's certificate
 // after the client's part of the handshake has succeeded.
 type clientConn struct {

@@ -91,10 +91,12 @@ func (c *call) authorize(n need) (space, error) {
 	s := c.state
 	in, err := s.space(c.keyspace, c.mode)
 	if err != nil {
-		// A caller without a grant must not learn which keyspaces exist.
+		// A caller without a grant is refused whether or not the keyspace exists. The log gets no text of the caller.
 		if s.rules != nil && s.rules.Enforced && !slices.Contains(s.Members, c.name) &&
 			!s.Cluster.Access.Opens(c.name, c.keyspace) {
-			return in, c.judge(&access.DeniedError{Certificate: c.name, May: "open this keyspace"})
+			_ = c.judge(&access.DeniedError{Certificate: c.name, May: "open this keyspace"})
+			return in, outdated{errcode.Errorf(errcode.Denied,
+				"permission denied: %q has no grant for a keyspace %.100q: check the name", c.name, c.keyspace)}
 		}
 		return in, err
 	}

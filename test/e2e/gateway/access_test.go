@@ -3,13 +3,16 @@
 package gateway
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"net/http"
 	"os"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/zap"
@@ -106,6 +109,7 @@ func TestAccess(t *testing.T) {
 
 	t.Run("as-tikv-clients", func(t *testing.T) { testRights(t, s) })
 	t.Run("tls-config", func(t *testing.T) { testTLSConfig(t, s) })
+	t.Run("revoked-watcher", func(t *testing.T) { testWatchWithRevokedKey(t, s) })
 	t.Run("leases", func(t *testing.T) { testLeaseGrants(t, s) })
 
 	anonymous, admin := s.as(rpc.Files{}, ""), s.issue("ann")
@@ -117,7 +121,9 @@ func TestAccess(t *testing.T) {
 	secret := s.token("reader", "--expires", "1h")
 	reader := s.as(admin, secret).below(shop)
 	reader.is(reader.do("PUT", "/keys/k", "v"), 403, "denied") // only the token counts
-	reader.is(reader.below("/v1/keyspaces/none/txn").get("/count"), 403, "denied")
+	mistyped := reader.below("/v1/keyspaces/none/txn").get("/count")
+	reader.is(mistyped, 403, "denied")
+	require.Contains(t, mistyped.Error, `keyspace "none"`)
 
 	ann, writer := s.as(admin, "").below(shop), s.as(s.issue("writer"), "").below(shop)
 	hold := "/hold?at=" + *ann.get("/scan").Timestamp
@@ -250,4 +256,24 @@ func testTLSConfig(t *testing.T, s *secured) {
 	options.TLS.CA = files.CA
 	_, err = shoal.Open(ctx, s.Endpoints(), options)
 	require.ErrorIs(t, err, shoal.ErrInvalid)
+
+	options.TLSConfig = nil
+	_, err = shoal.Open(ctx, s.Endpoints(), options)
+	require.ErrorContains(t, err, `Options.TLS.Cert is ""`)
+}
+
+func testWatchWithRevokedKey(t *testing.T, s *secured) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	files, options := s.issue("reader"), shoal.Options{Keyspace: "shop"}
+	options.TLS.CA, options.TLS.Cert, options.TLS.Key = files.CA, files.Cert, files.Key
+	db, err := shoal.Open(ctx, s.Endpoints(), options)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, db.Close()) }()
+	revoke := sync.OnceFunc(func() { s.Run("ctl", "access", "revoke-cert", files.Cert) })
+	for _, err = range db.Watch(ctx, shoal.Prefix("revoked"), 0) {
+		revoke()
+	}
+	require.ErrorIs(t, err, shoal.ErrDenied)
+	require.ErrorContains(t, err, "revoked")
 }
