@@ -59,6 +59,16 @@ func TestStoresPreselectTransactions(t *testing.T) {
 	require.Equal(t, "the cluster holds transactional data\n", ctl(t, "data"))
 }
 
+func TestTransactionsAreChosenAgainAfterTheKindIsForgotten(t *testing.T) {
+	t.Setenv(endpointsVariable, shoaltest.Start(t, shoaltest.Stores(1), func(o *local.Options) {
+		o.Config = config.NewTestConfig()
+		o.Config.Storage.EnableTxn = true
+	}).PD())
+	ctl(t, "data", "forget")
+	_, _ = runWith("", "kv", "put", "a", "1") // it is refused if it still takes the cluster for unused
+	require.Equal(t, "the cluster holds transactional data\n", ctl(t, "data"))
+}
+
 func TestAKeyspaceForTransactions(t *testing.T) {
 	pd := shoaltest.Start(t, shoaltest.Stores(1)).PD()
 	t.Setenv(endpointsVariable, pd)

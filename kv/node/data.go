@@ -68,7 +68,12 @@ func (n *Node) serves(ctx context.Context, kind registration.Data, write bool) (
 	n.kind.claiming.Lock()
 	defer n.kind.claiming.Unlock()
 	claim := false
-	n.useKind(func(m *datakind.Machine) { held, claim, err = m.Serves(kind, write) })
+	n.useKind(func(m *datakind.Machine) {
+		held, claim, err = m.Serves(kind, write)
+		if claim && kind == registration.RawData && n.preselectsTxn() {
+			_, _, _ = m.Serves(registration.TxnData, true) // replaces the claim, so that the raw write is refused
+		}
+	})
 	if !claim {
 		return held, err
 	}
@@ -90,6 +95,15 @@ func (n *Node) checkKind() {
 	if n.stepKind(func(m *datakind.Machine) datakind.Effects { return m.Checked(c, found) }).Drain {
 		n.server.AwaitSubmitted()
 		n.useKind(func(m *datakind.Machine) { m.Drained(c) })
+	}
+}
+
+func (n *Node) preselectsTxn() bool { return n.cfg.Storage.EnableTxn && n.cfg.Storage.APIVersion != 2 }
+
+// claimAgain applies storage.enable-txn to a cluster that has forgotten its kind of data.
+func (n *Node) claimAgain(ctx context.Context) {
+	if c := n.scheduler.cluster.Load(); n.preselectsTxn() && c != nil && c.Data == "" && c.Emptying == 0 {
+		n.claimConfigured(ctx)
 	}
 }
 

@@ -124,6 +124,7 @@ func (n *Node) atHeartbeats(ctx context.Context) {
 			return
 		}
 		n.checkKind()
+		n.claimAgain(ctx)
 	}
 }
 
