@@ -20,9 +20,10 @@ func keyspaceCommand(opts *options) *cobra.Command {
 		Long: `Divide the cluster between teams or programs, which do not see each other's keys.
 
 A keyspace has raw keys and keys of transactions. Clients of API version 2 open it
-by its name; without a name they use DEFAULT. A cluster that holds data of API
-version 1 has no keyspaces.`,
-		Example: `  shoal ctl keyspace create shop
+by its name; without a name they use DEFAULT. A cluster that already holds
+transactions needs "shoal ctl data keyspaces" first, and one that holds raw keys
+cannot have keyspaces.`,
+		Example: `  shoal ctl keyspace create shop --txn
   shoal ctl keyspace list
   shoal ctl keyspace limit shop --space 100GiB --requests 5000
   shoal ctl keyspace disable shop

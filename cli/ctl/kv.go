@@ -282,7 +282,8 @@ many there are. "shoal ctl kv scan --prefix" shows them before. --all deletes th
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case all && k.keyspace == "":
-				return errors.New("--all deletes all keys of a keyspace: name it with --keyspace")
+				return errors.New("--all deletes all keys of a keyspace: name it with --keyspace; " +
+					"outside keyspaces, delete the keys with one --prefix after the other")
 			case all:
 				return k.done(cmd, k.deleteRange(cmd, keyrange.Range{}))
 			case cmd.Flags().Changed("prefix"):

@@ -81,7 +81,8 @@ func (t *Term) FinishReserving(at Now) (*Save, error) {
 	switch e.waits = waits; {
 	case full != nil:
 		return t.endReserving(t.data, fmt.Sprintf("store %d has %s: in a cluster with keyspaces, transactions of API version 1 "+
-			"cannot use keys that begin with r or x. Delete them, and their old versions (`shoal ctl gc run --keep 0s`)",
+			"cannot use keys that begin with r or x. Delete them, and their old versions (`shoal ctl gc run --keep 0s`), "+
+			"which the stores may take a few minutes to remove",
 			full.ID(), full.Self.FullIn)), nil
 	case waits == "":
 		return t.endReserving(registration.KeyspaceData, ""), nil
