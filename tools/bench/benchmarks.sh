@@ -4,9 +4,9 @@
 # file replace the figures of the page and of the README.
 #
 #   --only LOADS     a regular expression for whole names of loads: bank, get, scan, ten-keys, add, large-bank,
-#                    bank-2ms, bank-60ms, lock, raw, aged-scan, aged-reverse, aged-1000, get-2ms, large-get, large-list
-#                    and large-million; these are the default. The page does not show large-bank-2ms, txn-200, raw-500
-#                    and raw-3000, whose numbers count regions, nor the writes to aged keys: aged-bank, aged-mix and
+#                    bank-2ms, bank-60ms, lock, raw, aged-scan, aged-reverse, aged-1000, get-2ms, large-get, large-list,
+#                    large-million, txn-200 and raw-500, whose numbers count regions; these are the default. The page
+#                    does not show large-bank-2ms and raw-3000, nor the writes to aged keys: aged-bank, aged-mix and
 #                    aged-writers
 #   --turns N        runs of each row (default 5); 0 measures nothing, and uses the runs in the file
 #   --seconds N      measured time of a run (default 10)
@@ -19,7 +19,7 @@
 #
 # It needs Linux, PostgreSQL, etcd, curl and jq. SHOAL_BIN names the build to measure, and PORT_OFFSET moves the ports.
 set -euo pipefail
-only='bank.*|get.*|scan|aged-(scan|reverse|1000)|ten-keys|add|large-(bank|get|list|million)|lock|raw'
+only='bank.*|get.*|scan|aged-(scan|reverse|1000)|ten-keys|add|large-(bank|get|list|million)|lock|raw|txn-200|raw-500'
 turns=5 seconds=10 warmup=1 clients=64 modes='' baseline='' accounts=5000000 results=bin/benchmarks.jsonl
 while [ $# -gt 0 ]; do
 	case $1 in

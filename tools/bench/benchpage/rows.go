@@ -14,6 +14,8 @@ type row struct {
 var (
 	manyRegions = []row{
 		{subject{"large-bank", "shoal"}, "transfers among 5,000,000 accounts", postgreSQL("large-bank"), true},
+		{subject{"txn-200-txn", "shoal"}, "writes of two keys in 200 regions", etcd("txn-200-txn"), true},
+		{subject{"raw-500-put", "client-go"}, "raw puts in 500 regions", etcd("raw-500-put"), true},
 	}
 	besidePostgreSQL = []row{
 		{subject{"bank", "shoal"}, "transfers among 10,000 accounts", postgreSQL("bank"), true},
