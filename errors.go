@@ -38,7 +38,8 @@ var (
 	// ErrInvalid means that the call can never succeed: an argument is wrong, the keyspace does not exist, or
 	// the DB is closed.
 	ErrInvalid = errors.New("shoal: invalid call")
-	// ErrDenied means that the certificate lacks a grant, or that the keyspace is disabled.
+	// ErrDenied means that the certificate lacks a grant, or that the keyspace is disabled. It also ends a watch
+	// whose certificate has expired or is revoked.
 	ErrDenied = errors.New("shoal: denied")
 	// ErrUnsupported means that the cluster holds raw keys, or must be upgraded first.
 	ErrUnsupported = errors.New("shoal: the cluster does not support this")

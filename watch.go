@@ -6,9 +6,9 @@ import (
 	"iter"
 	"time"
 
+	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/wait"
-	"github.com/shoal-kv/shoal/rpc"
 	"github.com/shoal-kv/shoal/watch"
 )
 
@@ -34,8 +34,8 @@ type Batch struct {
 //
 // While nothing changes, a batch without changes arrives about once a second. The watch continues through the
 // failures of stores and schedulers. It ends only with an error, which is its last item: that of ctx,
-// [ErrTooOld] or [ErrGap] if the program must read the range again, [ErrDenied], or [ErrTooLarge] if it is
-// more than 256 MiB behind.
+// [ErrTooOld] or [ErrGap] if the program must read the range again, [ErrDenied] if its grant or
+// certificate is refused, or [ErrTooLarge] if it is more than 256 MiB behind.
 //
 // Package [github.com/shoal-kv/shoal/watch] has more options, such as the previous values.
 func (db *DB) Watch(ctx context.Context, r Range, after Timestamp) iter.Seq2[Batch, error] {
@@ -91,7 +91,7 @@ func (db *DB) watch(ctx context.Context, r keyrange.Range, after Timestamp, yiel
 // watchSilence is the time without a batch after which a watch checks its certificate.
 const watchSilence = 3 * time.Second
 
-// nextBatch is w.Next, but fails if the schedulers refuse the DB's certificate. The watcher cannot tell that
+// nextBatch is w.Next, but fails if all schedulers refuse the DB's certificate. The watcher cannot tell that
 // from an outage, and would wait without end.
 func (db *DB) nextBatch(ctx context.Context, w *watch.Watcher) (watch.Batch, error) {
 	waiting, cancel := context.WithCancelCause(ctx)
@@ -104,11 +104,11 @@ func (db *DB) nextBatch(ctx context.Context, w *watch.Watcher) (watch.Batch, err
 	return next, err
 }
 
-// awaitRefusal returns ErrDenied once the schedulers refuse the DB's certificate, or nil when ctx ends.
+// awaitRefusal returns ErrDenied once all schedulers refuse the DB's certificate, or nil when ctx ends.
 func (db *DB) awaitRefusal(ctx context.Context) error {
 	for {
 		_, err := db.cluster.API().Members(ctx)
-		if e, ok := errors.AsType[*rpc.HandshakeError](err); ok && e.RefusedByServer() {
+		if e, ok := errors.AsType[*pdapi.UnreachableError](err); ok && e.AllRefuse() {
 			return errorf(ErrDenied, "%v", err)
 		}
 		if !wait.Sleep(ctx, watchSilence) {

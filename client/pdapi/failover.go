@@ -40,6 +40,7 @@ func (c *Client) doAt(ctx context.Context, method, path string, body, into any) 
 		}
 	}
 	var tried []string
+	refusals := 0
 	for _, addr := range c.addresses.All() {
 		err := c.attempt(ctx, method, c.scheme+addr, path, text, into)
 		refused, answered := stderrors.AsType[*Error](err)
@@ -59,9 +60,12 @@ func (c *Client) doAt(ctx context.Context, method, path string, body, into any) 
 		if ctx.Err() != nil {
 			break
 		}
+		if e, ok := stderrors.AsType[*rpc.HandshakeError](err); ok && e.RefusedByServer() {
+			refusals++
+		}
 	}
 	if unreachable, ok := stderrors.AsType[*url.Error](best); ok {
-		return &UnreachableError{tried, unreachable.Err}
+		return &UnreachableError{tried, unreachable.Err, refusals}
 	}
 	return best
 }

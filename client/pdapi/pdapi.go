@@ -139,7 +139,12 @@ func (c *Client) tell(ctx context.Context, method, path string, body any) (strin
 type UnreachableError struct {
 	Endpoints []string
 	Err       error // the most useful one
+
+	refusals int
 }
+
+// AllRefuse reports whether each scheduler has rejected the client's certificate, so that waiting cannot help.
+func (e *UnreachableError) AllRefuse() bool { return e.refusals == len(e.Endpoints) }
 
 func (e *UnreachableError) Error() string {
 	var refused *rpc.HandshakeError

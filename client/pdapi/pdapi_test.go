@@ -84,6 +84,20 @@ func TestARefusedCertificateIsNamed(t *testing.T) {
 		require.ErrorContains(t, err, "no secure connection to the scheduler at https://"+l.Addr().String()+
 			": the server refuses the certificate 'guest' of this side")
 	}
+
+	down, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	require.NoError(t, down.Close())
+	for endpoints, all := range map[string]bool{
+		l.Addr().String(): true, l.Addr().String() + "," + down.Addr().String(): false,
+	} {
+		c, err := NewSecure(endpoints, guest)
+		require.NoError(t, err)
+		_, err = c.Stores(t.Context())
+		var unreachable *UnreachableError
+		require.ErrorAs(t, err, &unreachable)
+		require.Equal(t, all, unreachable.AllRefuse(), endpoints)
+	}
 }
 
 func TestAnswersAreRead(t *testing.T) {

@@ -71,7 +71,8 @@ func (n *Node) serves(ctx context.Context, kind registration.Data, write bool) (
 	n.useKind(func(m *datakind.Machine) {
 		held, claim, err = m.Serves(kind, write)
 		if claim && kind == registration.RawData && n.preselectsTxn() {
-			_, _, _ = m.Serves(registration.TxnData, true) // replaces the claim, so that the raw write is refused
+			// With storage.enable-txn, a raw write must not choose raw keys. The store claims transactions instead.
+			_, _, _ = m.Serves(registration.TxnData, true)
 		}
 	})
 	if !claim {

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	stderrors "errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -91,12 +92,16 @@ func (c *call) authorize(n need) (space, error) {
 	s := c.state
 	in, err := s.space(c.keyspace, c.mode)
 	if err != nil {
-		// A caller without a grant is refused whether or not the keyspace exists. The log gets no text of the caller.
+		// A caller without a grant gets the same refusal whether or not the keyspace exists. The log omits the
+		// name, because callers could invent any number of names.
 		if s.rules != nil && s.rules.Enforced && !slices.Contains(s.Members, c.name) &&
 			!s.Cluster.Access.Opens(c.name, c.keyspace) {
 			_ = c.judge(&access.DeniedError{Certificate: c.name, May: "open this keyspace"})
-			return in, outdated{errcode.Errorf(errcode.Denied,
-				"permission denied: %q has no grant for a keyspace %.100q: check the name", c.name, c.keyspace)}
+			right := access.Read
+			if n.write {
+				right = access.Write
+			}
+			return in, c.denied(fmt.Sprintf("%s keyspace '%.100s'", right, c.keyspace))
 		}
 		return in, err
 	}
@@ -124,7 +129,11 @@ func (c *call) judge(err error) error {
 		c.gateway.metrics.audited.Inc()
 		return nil
 	}
-	return outdated{errcode.Errorf(errcode.Denied, "permission denied: %q may not %s", c.name, denied.May)}
+	return c.denied(denied.May)
+}
+
+func (c *call) denied(may string) error {
+	return outdated{errcode.Errorf(errcode.Denied, "permission denied: %q may not %s", c.name, may)}
 }
 
 // open sets the call's client, after it has checked the caller's grants. Feeds need that client too.

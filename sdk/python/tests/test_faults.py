@@ -200,6 +200,12 @@ class Blocking(unittest.TestCase):
             self.assertIsInstance(threads.submit(next, db.watch("late", after=1)).exception(20), shoal.DeniedError)
             self.assertRaisesRegex(shoal.DeniedError, "client's certificate", db.add_with_ttl, "late", 1, 60)
 
+    def test_a_refusal_beside_an_outage_is_an_outage(self) -> None:
+        self.proxy.answer = lambda _: (503, [], b"down")
+        for _ in range(8):  # either URL may get the last attempt
+            with shoal.connect([URL, self.proxy.url], tls=EXPIRED) as db:
+                self.assertRaises(shoal.UnavailableError, db.get, "late", timeout=0.5)
+
     def test_the_timeout_does_not_hide_a_gateways_answer(self) -> None:
         def throttle_once(_: Request) -> Answer:
             self.proxy.holds = lambda _: True

@@ -42,7 +42,7 @@ interface Failure {
   /** Is undefined unless a gateway has answered. */
   code?: string;
   rolledBack?: boolean;
-  /** The address of the attempt, unless a gateway has answered. */
+  /** The address at which a proxy has answered, or nobody. It is undefined if a gateway has answered. */
   address?: Address;
 }
 
@@ -199,18 +199,19 @@ export class Gateways {
   async call<T>(request: Request<T>, scope: Scope): Promise<T> {
     scope.check();
     const [retries, backoff, refusing] = [this.retries(scope), new Backoff(20, 1000), new Set<Address>()];
-    for (let error: errors.ShoalError | undefined; ; ) {
+    for (let outage: errors.ShoalError | undefined; ; ) {
       const result = await this.#send(request, scope, retries);
       if ("value" in result) return result.value;
       if (!this.isOutage(result.error)) {
-        if (result.address) refusing.add(result.address); // another URL may lead to a gateway
+        // A proxy or a handshake refuses only at its own URL, so the other URLs may still work.
+        if (result.address) refusing.add(result.address);
         if (!result.address || refusing.size === this.#addresses.length) throw result.error;
+      } else if (!outage || result.code || !scope.ended) {
+        outage = result.error; // an attempt that the timeout has cut short explains less than the previous one
       }
-      // An attempt that the timeout has cut short explains less than the previous one.
-      if (!error || result.code || !scope.ended) error = result.error;
       if (!(await backoff.pause(retries))) {
         scope.throwIfAborted();
-        throw error;
+        throw outage ?? result.error;
       }
     }
   }

@@ -57,9 +57,10 @@ function connector(tls: SecureContextOptions | undefined): buildConnector.connec
   const connect = buildConnector({ timeout: CONNECT_TIMEOUT, ...(tls && { secureContext: createSecureContext(tls) }) });
   return (options, done) =>
     connect(options, (...result) => {
-      // An alert of TLS does not close the socket, and undici would report only the end that follows.
+      // An alert of TLS does not close the socket, and undici would report only the end that follows. The socket must
+      // stay open until that end: undici may not listen to it yet, and would then wait for it without end.
       const socket = result[1];
-      socket?.once("error", (error: Error) => socket.destroy(error));
+      socket?.once("error", (alert: Error) => socket.prependOnceListener("end", () => socket.destroy(alert)));
       done(...result);
     });
 }

@@ -249,8 +249,18 @@ void test("a watch reports a wrong authority", async () => {
   await assert.rejects(db.watch({ after: 1n, signal: AbortSignal.timeout(20_000) }).next(), shoal.UnavailableError);
 });
 
+const [cert, key] = [readFileSync(process.env.SHOAL_EXPIRED_CERT!), readFileSync(process.env.SHOAL_EXPIRED_KEY!)];
+
+void test("a refusal beside an outage is an outage", async (t) => {
+  const { proxy, front } = await start(t);
+  proxy.forges = [/./, [503, {}, "down"]];
+  for (let i = 0; i < 8; i++) {
+    await using db = shoal.connect([url, front], { tls: { ca, cert, key } }); // either URL may get the last attempt
+    await assert.rejects(db.get("late", { timeoutMs: 500 }), shoal.UnavailableError);
+  }
+});
+
 void test("a refused certificate is no outage", async () => {
-  const [cert, key] = [readFileSync(process.env.SHOAL_EXPIRED_CERT!), readFileSync(process.env.SHOAL_EXPIRED_KEY!)];
   await using db = shoal.connect(url, { ...options, tls: { ca, cert, key } });
   const signal = AbortSignal.timeout(20_000);
   await assert.rejects(db.watch({ after: 1n, signal }).next(), shoal.DeniedError);

@@ -123,7 +123,7 @@ func TestAccess(t *testing.T) {
 	reader.is(reader.do("PUT", "/keys/k", "v"), 403, "denied") // only the token counts
 	mistyped := reader.below("/v1/keyspaces/none/txn").get("/count")
 	reader.is(mistyped, 403, "denied")
-	require.Contains(t, mistyped.Error, `keyspace "none"`)
+	require.Contains(t, mistyped.Error, `"reader" may not read keyspace 'none'`)
 
 	ann, writer := s.as(admin, "").below(shop), s.as(s.issue("writer"), "").below(shop)
 	hold := "/hold?at=" + *ann.get("/scan").Timestamp

@@ -165,19 +165,20 @@ class Gateways:
         scope.check()
         retries, backoff = self.retries(scope), Backoff(0.02, 1)
         refusing: set[int] = set()
-        error: errors.Error | None = None
+        outage: errors.Error | None = None
         while True:
             index, result = await self._send(request, scope, retries)
             if not isinstance(result, Failure):
                 return result
             if not self.is_outage(result.error):
                 refusing.add(index)
-                if result.code or len(refusing) == len(self._addresses):  # another URL may lead to a gateway
+                # A proxy or a handshake refuses only at its own URL, so the other URLs may still work.
+                if result.code or len(refusing) == len(self._addresses):
                     raise result.error
-            if error is None or result.code or not scope.has_ended():
-                error = result.error  # an attempt that the timeout has cut short explains less than the previous one
+            elif outage is None or result.code or not scope.has_ended():
+                outage = result.error  # an attempt that the timeout has cut short explains less than the previous one
             if not await backoff.pause(retries):
-                raise scope.interruption() or error
+                raise scope.interruption() or outage or result.error
 
     async def commit(self, fields: dict[str, Any], scope: Scope) -> int:
         """Returns the timestamp of a commit. After any error but UndeterminedError, it never takes effect.
