@@ -39,7 +39,7 @@ var (
 	// the DB is closed.
 	ErrInvalid = errors.New("shoal: invalid call")
 	// ErrDenied means that the certificate lacks a grant, or that the keyspace is disabled. It also ends a watch
-	// whose certificate has expired or is revoked.
+	// whose certificate is refused at every scheduler's address.
 	ErrDenied = errors.New("shoal: denied")
 	// ErrUnsupported means that the cluster holds raw keys, or must be upgraded first.
 	ErrUnsupported = errors.New("shoal: the cluster does not support this")

@@ -34,8 +34,8 @@ type Batch struct {
 //
 // While nothing changes, a batch without changes arrives about once a second. The watch continues through the
 // failures of stores and schedulers. It ends only with an error, which is its last item: that of ctx,
-// [ErrTooOld] or [ErrGap] if the program must read the range again, [ErrDenied] if its grant or
-// certificate is refused, or [ErrTooLarge] if it is more than 256 MiB behind.
+// [ErrTooOld] or [ErrGap] if the program must read the range again, [ErrDenied] if it has no grant or all
+// schedulers refuse its certificate, or [ErrTooLarge] if it is more than 256 MiB behind.
 //
 // Package [github.com/shoal-kv/shoal/watch] has more options, such as the previous values.
 func (db *DB) Watch(ctx context.Context, r Range, after Timestamp) iter.Seq2[Batch, error] {

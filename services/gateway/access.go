@@ -92,8 +92,8 @@ func (c *call) authorize(n need) (space, error) {
 	s := c.state
 	in, err := s.space(c.keyspace, c.mode)
 	if err != nil {
-		// A caller without a grant gets the same refusal whether or not the keyspace exists. The log omits the
-		// name, because callers could invent any number of names.
+		// A caller without a grant is refused in the words that an existing keyspace would cause. The log omits
+		// the keyspace's name, because callers could invent any number of names.
 		if s.rules != nil && s.rules.Enforced && !slices.Contains(s.Members, c.name) &&
 			!s.Cluster.Access.Opens(c.name, c.keyspace) {
 			_ = c.judge(&access.DeniedError{Certificate: c.name, May: "open this keyspace"})

@@ -42,7 +42,7 @@ interface Failure {
   /** Is undefined unless a gateway has answered. */
   code?: string;
   rolledBack?: boolean;
-  /** The address at which a proxy has answered, or nobody. It is undefined if a gateway has answered. */
+  /** Is set if no gateway has answered: the address of a proxy, or of a connection that has failed. */
   address?: Address;
 }
 

@@ -68,6 +68,9 @@ func bank(t *testing.T, config string, ways ...int) {
 		}
 		r, err := bench.RunTxn(t.Context(), o)
 		require.NoError(t, err)
+		if r.Check.Err() != nil {
+			f.logVersions(o.Keys)
+		}
 		require.NoError(t, r.Check.Err(), "%+v, %d snapshots:\n%s", o.TxnMode, r.Check.Snapshots,
 			strings.Join(r.Check.Listed, "\n"))
 		for kind := range r.Total.ErrorsByKind {
@@ -102,6 +105,16 @@ func (f *fleet) loadBesideAccounts(ctx context.Context) (loaded []string) {
 		}
 	}
 	return loaded
+}
+
+// logVersions logs the lock and the newest records of each account. A wrong total may not come again, and the
+// test deletes its data.
+func (f *fleet) logVersions(accountCount int) {
+	for n := range accountCount {
+		key := fmt.Sprintf("%s%019d", accounts, n)
+		out, err := f.Command("ctl", "mvcc", key, "--limit", "8", "--show-as", "hex").CombinedOutput()
+		f.t.Logf("%s (%v):\n%s", key, err, out)
+	}
 }
 
 // accounts is the prefix of the accounts' keys.
