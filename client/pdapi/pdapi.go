@@ -143,7 +143,7 @@ type UnreachableError struct {
 	refusals int
 }
 
-// AllRefuse reports whether each scheduler has rejected the client's certificate, so that waiting cannot help.
+// AllRefuse reports whether each scheduler has rejected the client's certificate.
 func (e *UnreachableError) AllRefuse() bool { return e.refusals == len(e.Endpoints) }
 
 func (e *UnreachableError) Error() string {
