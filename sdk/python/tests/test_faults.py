@@ -19,7 +19,7 @@ from unittest import mock
 from test_client import OPTIONS, TLS, URL, connect, fill
 
 import shoal
-from shoal import _gateways, _http, _locks, _scope, _tasks
+from shoal import _gateways, _http, _locks, _runtime, _scope, _tasks, _threads
 
 Answer = tuple[int, list[tuple[str, str]], bytes]
 NOTICE: Answer = (200, [], b'{"status":"maintenance","timestamp":"1"}')
@@ -81,6 +81,16 @@ class Blocking(unittest.TestCase):
     def setUp(self) -> None:
         self.proxy, self.direct = Proxy(self), self.enterContext(connect())
         self.db = self.enterContext(shoal.connect(self.proxy.url, **OPTIONS, timeout=3600))
+
+    def test_a_wait_ends_although_its_time_is_over_before_it_begins(self) -> None:
+        def wait_briefly() -> None:
+            for nanoseconds in range(2000):
+                _runtime.finish(_threads.ThreadWakeup().wait(nanoseconds / 1e9))
+
+        waiter = threading.Thread(target=wait_briefly, daemon=True)
+        waiter.start()
+        waiter.join(LONG)
+        self.assertFalse(waiter.is_alive())
 
     def test_a_notice_answers_no_request(self) -> None:
         lease = self.db.lease(4)

@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import queue
 import select
 import socket
 import ssl
@@ -14,16 +13,22 @@ from ._runtime import Connection, Wakeup, finish
 
 
 class ThreadWakeup:
+    """A lock that is free while a wake is pending.
+
+    A signal handler may release a lock, whereas threading.Event.set could deadlock there. A queue.SimpleQueue is no
+    choice either: in Python 3.11, its get waits without end if the timeout passes before the wait has begun.
+    """
+
     def __init__(self) -> None:
-        # A signal handler may put into a SimpleQueue, whereas threading.Event.set could deadlock there.
-        self._wakes: queue.SimpleQueue[None] = queue.SimpleQueue()
+        self._lock = threading.Lock()
+        self._lock.acquire()
 
     def wake(self) -> None:
-        self._wakes.put(None)
+        with contextlib.suppress(RuntimeError):  # a wake is already pending
+            self._lock.release()
 
     async def wait(self, seconds: float) -> None:
-        with contextlib.suppress(queue.Empty):
-            self._wakes.get(timeout=seconds)
+        self._lock.acquire(timeout=seconds)
 
 
 class SocketConnection:
