@@ -27,7 +27,8 @@ type Lease struct {
 }
 
 // NewLease makes a lease. The TTL is whole seconds, from two seconds to a year. It should be longer than the
-// outages that the lease must survive; ten seconds cover the failure of a store. ctx limits only this call.
+// outages that the lease must survive; ten seconds usually cover the failure of a store. ctx limits only this
+// call.
 func (db *DB) NewLease(ctx context.Context, ttl time.Duration) (*Lease, error) {
 	if err := checkContext(ctx); err != nil {
 		return nil, err
