@@ -158,6 +158,8 @@ func (r *Raft) handleVoteRequest(m eraftpb.Message) {
 		resp.MsgType = eraftpb.MessageType_MsgRequestPreVoteResponse
 		if grant {
 			resp.Term = m.Term
+		} else if free {
+			r.hastenCampaign()
 		}
 	} else if grant {
 		r.clock.electionElapsed, r.clock.electionTimeout = 0, r.drawTimeout()
@@ -169,6 +171,15 @@ func (r *Raft) handleVoteRequest(m eraftpb.Message) {
 		r.attachCommit(&resp)
 	}
 	r.send(resp)
+}
+
+// hastenCampaign follows the refusal of a pre-vote to a node whose log is behind. If this follower has lost
+// the leader too, it campaigns at its next tick. Otherwise the group would wait for this node's timeout, which
+// may be the longest of all.
+func (r *Raft) hastenCampaign() {
+	if r.State == StateFollower && r.clock.electionElapsed >= r.cfg.ElectionTick {
+		r.clock.electionTimeout = r.clock.electionElapsed
+	}
 }
 
 // deferCampaign delays this node's next campaign, so that a candidate with a better log can win the next
