@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
@@ -308,11 +309,13 @@ func (w *logWriter) step() bool {
 	begin := time.Now()
 	w.begin()
 	w.begun = false
+	w.updates = slices.Grow(w.updates[:0], len(w.tasks))
 	after, mail, err := s.opts.Disk.WriteLog(w.tasks, w.updates)
 	if err != nil {
 		s.fail(err)
 		return false
 	}
+	clear(w.updates[:len(w.tasks)]) // they would keep their entries in memory
 	s.opts.Metrics.logWritten(begin, w.tasks)
 	for i := range w.tasks {
 		s.logBytes.Add(-sizeOf(&w.tasks[i].Update))
