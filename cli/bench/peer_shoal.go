@@ -16,8 +16,10 @@ import (
 	"github.com/shoal-kv/shoal/cli/playground"
 	"github.com/shoal-kv/shoal/client/pdapi"
 	"github.com/shoal-kv/shoal/client/rawclient"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/rpc"
+	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
 // shoalPeer is Shoal in a playground with one scheduler. binary is another build; empty means this program.
@@ -68,7 +70,7 @@ func (o *Compare) boundaries() (all [][]byte) {
 	return all
 }
 
-// divide splits the key space into the number of regions in the options.
+// divide splits the key space into the number of regions in the options, and lets their leaders spread.
 func (o *Compare) divide(ctx context.Context, pd string) error {
 	scheduler, err := pdapi.New(pd)
 	if err != nil {
@@ -83,6 +85,28 @@ func (o *Compare) divide(ctx context.Context, pd string) error {
 				return errors.Annotatef(err, "cannot split the keys into %d regions", o.Regions)
 			}
 			there = len(regions)
+		}
+	}
+	return errors.Annotate(awaitEvenLeaders(ctx, scheduler, o.Regions), "the leaders did not spread over the stores")
+}
+
+// fewRegions is the number of regions below which the scheduler may keep their leaders on one store.
+const fewRegions = 50
+
+// awaitEvenLeaders waits until each store leads nine tenths of its share of many regions. All new regions
+// begin with the same leader, so an earlier measurement would show the transfers instead of the load.
+func awaitEvenLeaders(ctx context.Context, scheduler *pdapi.Client, regions int) error {
+	for regions >= fewRegions {
+		stores, err := scheduler.Stores(ctx)
+		if err != nil {
+			return err
+		}
+		leadsFew := func(s api.Store) bool { return 10*s.Status.LeaderCount*len(stores) < 9*regions }
+		if !slices.ContainsFunc(stores, leadsFew) {
+			break
+		}
+		if !wait.Sleep(ctx, 200*time.Millisecond) {
+			return errors.WithStack(ctx.Err())
 		}
 	}
 	return nil
