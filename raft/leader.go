@@ -126,6 +126,15 @@ func (r *Raft) stepLeader(m eraftpb.Message) error {
 // propose appends entries to the log and sends them to the followers. If it returns an error, it has changed
 // nothing.
 func (r *Raft) propose(ents []*eraftpb.Entry) error {
+	if err := r.appendProposal(ents); err != nil {
+		return err
+	}
+	r.bcastAppend()
+	return nil
+}
+
+// appendProposal appends entries to the log, unless the leader must refuse them.
+func (r *Raft) appendProposal(ents []*eraftpb.Entry) error {
 	if len(ents) == 0 || !r.isVoter() || r.leadTransferee != None {
 		return ErrProposalDropped
 	}
@@ -149,7 +158,6 @@ func (r *Raft) propose(ents []*eraftpb.Entry) error {
 	r.leaderState.uncommittedSize += size
 	r.PendingConfIndex = confIndex
 	r.appendEntries(ents)
-	r.bcastAppend()
 	return nil
 }
 

@@ -134,6 +134,7 @@ func drawMachine(rng *rand.Rand, cfg *Config) {
 	m.RegionHeartbeatTicks = pick(rng, 5, 20, 100)
 	m.HibernateTicks = pick(world.Stream(cfg.Seed, "swarm/sleep"), 0, 1, 3, m.ElectionTicks)
 	m.ManyAwake = pick(world.Stream(cfg.Seed, "swarm/cpu"), 0, 1) // 1 enables pair leases, and shortages of CPU
+	m.MinConcurrent = pick(world.Stream(cfg.Seed, "swarm/groups"), 0, 1)
 	m.ApplyDelay = machine.Instant(pick(world.Stream(cfg.Seed, "swarm/apply"), 0, time.Millisecond, 300*time.Millisecond,
 		2*time.Second))
 	m.Raft = machine.RaftLimits{

@@ -9,16 +9,18 @@ const (
 	accountPrefix = "a/"
 	// In a bank of contendedAccounts, transfers often meet each other. In one of manyAccounts they seldom do.
 	contendedAccounts, manyAccounts = 1800, 100_000
-	bankRegions, tellers            = 18, 64
+	// With manyRegions, stores that are short of CPU send an entry to only a quorum at first.
+	fewRegions, manyRegions = 18, 100
+	tellers                 = 64
 )
 
 func account(i int) Key { return Key(fmt.Sprintf("%s%06d", accountPrefix, i)) }
 
 // addBank adds a program whose threads read two accounts and write both, beside an auditor that scans them.
 func (g *generator) addBank(p *Plan, duration Micros) {
-	accounts := pick(g, contendedAccounts, manyAccounts)
-	for i := 1; i < bankRegions; i++ {
-		p.Splits = append(p.Splits, account(i*accounts/bankRegions))
+	accounts, regions := pick(g, contendedAccounts, manyAccounts), pick(g, fewRegions, manyRegions)
+	for i := 1; i < regions; i++ {
+		p.Splits = append(p.Splits, account(i*accounts/regions))
 	}
 	g.client, g.early = goClient, g.early/10 // a bank that gave up as often as others would have no waves
 	bank := Program{Client: goClient, For: max(duration, 3*second)}
