@@ -95,8 +95,17 @@ const watchSilence = 3 * time.Second
 // from an outage, and would wait without end.
 func (db *DB) nextBatch(ctx context.Context, w *watch.Watcher) (watch.Batch, error) {
 	waiting, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer time.AfterFunc(watchSilence, func() { cancel(db.awaitRefusal(waiting)) }).Stop()
+	checked := make(chan struct{})
+	check := time.AfterFunc(watchSilence, func() {
+		defer close(checked)
+		cancel(db.awaitRefusal(waiting))
+	})
+	defer func() {
+		cancel(nil)
+		if hasBegun := !check.Stop(); hasBegun {
+			<-checked
+		}
+	}()
 	next, err := w.Next(waiting)
 	if err != nil && ctx.Err() == nil && waiting.Err() != nil {
 		err = context.Cause(waiting)
