@@ -7,9 +7,15 @@ import (
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	"github.com/shoal-kv/shoal/client/keyclient"
+	"github.com/shoal-kv/shoal/internal/errcode"
 )
 
 func TestOnlyTheCallerLimitsTheTimeForTheRecordsOfAKey(t *testing.T) {
@@ -34,4 +40,23 @@ func TestOnlyTheCallerLimitsTheTimeForTheRecordsOfAKey(t *testing.T) {
 		_, err = st.callAlone(t.Context(), &kvrpcpb.RawGetKeyTTLRequest{})
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 	})
+}
+
+// Otherwise the client would repeat the call until its deadline, and then blame the store.
+func TestADeniedCallIsNotRepeated(t *testing.T) {
+	deny := func(context.Context, string, any, any, *grpc.ClientConn, grpc.UnaryInvoker, ...grpc.CallOption) error {
+		return status.Error(codes.PermissionDenied, "this needs the right admin")
+	}
+	conn, err := grpc.NewClient("passthrough:///never-dialed", grpc.WithUnaryInterceptor(deny),
+		grpc.WithTransportCredentials(insecure.NewCredentials()))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, conn.Close()) }()
+	c, s := &Conn{life: t.Context()}, new(store)
+	s.open.Store(&stream{ctx: t.Context(), conn: conn})
+	c.stores.Store(uint64(1), s)
+	to := &kvrpcpb.Context{Peer: &metapb.Peer{StoreId: 1}}
+	calls := []keyclient.Call{{Request: &kvrpcpb.GetLockWaitInfoRequest{Context: to}}}
+	c.Exchange(t.Context(), calls)
+	require.Equal(t, errcode.Denied, errcode.Of(calls[0].Err))
+	require.True(t, calls[0].Unsent)
 }
