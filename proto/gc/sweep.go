@@ -18,6 +18,7 @@ package gc
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -75,6 +76,8 @@ type Sweep struct {
 	then func()
 	// ended contains the commit timestamp of each transaction whose outcome is known; 0 after a rollback.
 	ended map[transaction]uint64
+	// rolledBack contains the start timestamps of the transactions whose pessimistic locks were removed.
+	rolledBack map[uint64]bool
 	// alive contains the transactions whose locks stay, and whether each may commit at or below reader.
 	alive map[transaction]bool
 	// undecided is the result of Undecided.
@@ -87,7 +90,10 @@ type Sweep struct {
 }
 
 func newSweep(point, now uint64) *Sweep {
-	return &Sweep{point: point, now: now, ended: make(map[transaction]uint64), alive: make(map[transaction]bool)}
+	return &Sweep{
+		point: point, now: now,
+		ended: make(map[transaction]uint64), rolledBack: make(map[uint64]bool), alive: make(map[transaction]bool),
+	}
 }
 
 // NewSweep returns a sweep for the transactions that began before a timestamp. None began before 0.
@@ -180,7 +186,13 @@ func (s *Sweep) expired(start, ttl uint64) bool {
 func (s *Sweep) Next() *Request { return s.next }
 
 // Ended returns the number of transactions whose locks were found.
-func (s *Sweep) Ended() int { return len(s.ended) }
+func (s *Sweep) Ended() int {
+	onlyPessimistic := maps.Clone(s.rolledBack)
+	for t := range s.ended { // order-free: only deletions
+		delete(onlyPessimistic, t.start)
+	}
+	return len(s.ended) + len(onlyPessimistic)
+}
 
 // Alive returns the number of transactions whose locks were left because they are alive.
 func (s *Sweep) Alive() int { return len(s.alive) }
@@ -328,6 +340,7 @@ func (s *Sweep) rollBack() {
 		if len(resp.Errors) > 0 {
 			return refused(req, resp.Errors[0])
 		}
+		s.rolledBack[req.StartVersion] = true
 		s.done++
 		s.rollBack()
 		return nil

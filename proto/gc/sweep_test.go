@@ -295,3 +295,18 @@ func TestASweepSkipsOnlyResolvedRanges(t *testing.T) {
 		}
 	}
 }
+
+func TestATransactionWithOnlyPessimisticLocksCountsAsEnded(t *testing.T) {
+	s := newStore(t)
+	key := []byte("k")
+	s.user("k", &kvrpcpb.PessimisticLockRequest{
+		Mutations:   []*kvrpcpb.Mutation{{Op: kvrpcpb.Op_PessimisticLock, Key: key}},
+		PrimaryLock: key, StartVersion: 10, ForUpdateTs: 10, LockTtl: 1 << 20,
+	})
+	sweep := gc.NewSweep(point)
+	for sweep.Next() != nil {
+		region := s.at(sweep.Next().Key)
+		require.NoError(t, sweep.Answer(s.do(region, sweep.Next().In(&kvrpcpb.Context{})).(gc.Response), region.EndKey))
+	}
+	require.Equal(t, 1, sweep.Ended())
+}
