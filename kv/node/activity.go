@@ -22,6 +22,7 @@ func (n *Node) describeWithActivity() registration.Store {
 		self.Stuck = n.prober.stuckFor() > 0
 		self.ExpiredLockOwner = n.server.ExpiredLockOwner()
 		self.Load.LongWaits = registration.HasLongWaits(a.Contended)
+		self.Load.Throttled = n.keyspaces.throttled.take(monotonic())
 	}
 	return self
 }

@@ -22,6 +22,7 @@ import (
 type keyspaces struct {
 	restrictions commands.Restrictions
 	refused      *prometheus.CounterVec
+	throttled    throttled
 	// purged are the keyspaces that are being deleted, and of which the last look has found no keys.
 	purged atomic.Pointer[[]uint32]
 }
@@ -34,6 +35,7 @@ func (k *keyspaces) init() {
 	k.restrictions.Now = monotonic
 	k.restrictions.Refused = func(name string, limit commands.Limit) {
 		k.refused.WithLabelValues(name, string(limit)).Inc()
+		k.throttled.add(name, limit)
 	}
 }
 

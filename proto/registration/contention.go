@@ -14,7 +14,7 @@ const (
 	conflictCost = 10 * time.Millisecond
 	// The waits for a key are long if they reach both this mean and this sum. So neither a busy key with short
 	// waits counts, nor a single slow transaction.
-	longMeanWait, longTotalWait = time.Second, 15 * time.Second
+	longMeanWait, longTotalWait = time.Second / 4, 15 * time.Second
 )
 
 // ContendedKey is a key at which transactions have delayed each other.

@@ -19,6 +19,14 @@ type Load struct {
 	SinceStall time.Duration `json:"since_stall,omitempty"`
 	// LongWaits is true if transactions have waited long for one key since the previous heartbeat.
 	LongWaits bool `json:"long_waits,omitempty"`
+	// Throttled are the requests that rate limits have refused since the previous heartbeat.
+	Throttled Refusals `json:"throttled,omitzero"`
+}
+
+// Refusals is the rate of refused requests in all keyspaces, and the keyspace with most of them.
+type Refusals struct {
+	PerSecond uint64 `json:"per_second"`
+	Keyspace  string `json:"keyspace"`
 }
 
 const (

@@ -46,6 +46,10 @@ var obstacles = map[registration.Obstacle]struct{ why, do string }{
 		"many of its transactions would need two phases, which costs more CPU time than the other stores can add",
 		"add cores to the store, or let the program give a common prefix to the keys that it uses together",
 	},
+	throttling: {
+		"its store mostly refuses the requests of a keyspace that exceeds its rates",
+		"`shoal ctl health` names the keyspace; let its programs send less, or raise its rates with `shoal ctl keyspace limit`",
+	},
 	minorLoad: {
 		"its requests are too few to make the store short of CPU",
 		"look for other work on the store's machine, such as a backup or another process",

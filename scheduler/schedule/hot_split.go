@@ -22,9 +22,13 @@ const (
 	noTarget   registration.Obstacle = "no-target"
 	fewStores  registration.Obstacle = "few-stores"
 	minorLoad  registration.Obstacle = "minor-load"
+	throttling registration.Obstacle = "throttling"
 	noKey      registration.Obstacle = "no-key"
 	measuring  registration.Obstacle = "measuring"
 )
+
+// refusalCost is the approximate CPU time of a request that a rate limit refuses, in microseconds.
+const refusalCost = 10
 
 // maxHotBoundaries limits the boundaries that the coordinator remembers for merges.
 const maxHotBoundaries = 4096
@@ -41,6 +45,8 @@ func (p *relief) splitObstacle(r *cluster.Region, b registration.BusyRegion) reg
 		return b.Obstacle
 	case !p.from.ShortOfCPU():
 		return notShort
+	case int64(p.from.Self.Load.Throttled.PerSecond)*refusalCost > p.cl.Tally(p.from.ID()).Cost:
+		return throttling
 	case !slices.ContainsFunc(p.targets, (*cluster.Store).HasSpareCPU):
 		return noSpareCPU
 	case b.CutsTransactions && p.spareStores() < storesForTwoPhases:

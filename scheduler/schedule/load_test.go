@@ -2,6 +2,7 @@ package schedule_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -158,6 +159,18 @@ func TestWhyAHotRegionIsNotSplit(t *testing.T) {
 		require.Zero(t, c.Watch(10*time.Minute).Changes, why)
 		require.Contains(t, balanceText(c), "Store 1 has 3.0 times the mean load")
 		require.Contains(t, balanceText(c), why)
+	}
+}
+
+// Rates apply in each store, so a split would reward a keyspace for its flood of refused requests.
+func TestRefusedRequestsCauseNoSplit(t *testing.T) {
+	for refused, splits := range map[uint64]bool{100: true, 90_000: false} {
+		c := withCores(3, 1)
+		c.Store(1).OtherCPU = 90
+		c.Store(1).Self.Load.Throttled.PerSecond = refused
+		c.SetDemand(demand(64, 20_000, 0, 0))
+		require.Equal(t, splits, c.Watch(5*time.Minute).Changes > 0, refused)
+		require.Equal(t, !splits, strings.Contains(balanceText(c), "exceeds its rates"), refused)
 	}
 }
 

@@ -73,6 +73,7 @@ func Examine(l Leader, members []api.MemberHealth) api.Health {
 	e.interruptedBackups(v)
 	e.expiredLocks(v.Stores(), at.Now)
 	e.longWaits(v.Stores(), at.Now)
+	e.throttledKeyspaces(v.Stores(), at.Now)
 	e.backups(v)
 	e.members(members)
 	e.space(members)

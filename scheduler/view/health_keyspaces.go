@@ -2,10 +2,12 @@ package view
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/scheduler/cluster"
 )
 
 const (
@@ -56,4 +58,21 @@ func (e *examination) findKeyspaces(names []string, singular, plural, do string)
 	}
 	e.find(api.Waits, time.Time{}, "shoal ctl keyspace list", fmt.Sprintf(do, names[0]), "%s %s %s",
 		one(n, "keyspace", "keyspaces"), strings.Join(names, ", "), one(n, singular, plural))
+}
+
+// manyRefusals is the number of refusals in a second from which a store's rate limits noticeably delay a
+// keyspace.
+const manyRefusals = 10
+
+// throttledKeyspaces names the keyspace with most refusals in each store.
+func (e *examination) throttledKeyspaces(stores []*cluster.Store, now time.Time) {
+	var names []string
+	for _, s := range stores {
+		if r := s.Self.Load.Throttled; r.PerSecond >= manyRefusals && !s.Silent(now) {
+			names = append(names, r.Keyspace)
+		}
+	}
+	slices.Sort(names)
+	e.findKeyspaces(slices.Compact(names), "is slowed by its rate limits", "are slowed by their rate limits",
+		"let its programs send less, or raise its rates with `shoal ctl keyspace limit %s`")
 }

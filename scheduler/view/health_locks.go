@@ -26,6 +26,6 @@ func (e *examination) longWaits(stores []*cluster.Store, now time.Time) {
 	if slices.ContainsFunc(stores, func(s *cluster.Store) bool { return s.Self.Load.LongWaits && !s.Silent(now) }) {
 		e.find(api.Waits, time.Time{}, "shoal ctl txn contention",
 			"find the key with `shoal ctl txn contention`, and shorten the transactions that write it",
-			"transactions wait for more than a second at a hot key")
+			"transactions wait long at a hot key")
 	}
 }
