@@ -174,8 +174,8 @@ func (r *Raft) handleVoteRequest(m eraftpb.Message) {
 }
 
 // hastenCampaign follows the refusal of a pre-vote to a node whose log is behind. If this follower has lost
-// the leader too, it campaigns at its next tick. Otherwise the group would wait for this node's timeout, which
-// may be the longest of all.
+// the leader too, it campaigns at its next tick. The other node cannot win, so without this rule the group
+// would have no leader until this node's own timeout.
 func (r *Raft) hastenCampaign() {
 	if r.State == StateFollower && r.clock.electionElapsed >= r.cfg.ElectionTick {
 		r.clock.electionTimeout = r.clock.electionElapsed

@@ -11,10 +11,11 @@ import (
 // protocol it is only a slower network, so no rule of safety changes.
 //
 // A follower gets its deferred entries when they reach maxDeferredBytes, and with any other append: when it
-// answers a heartbeat, after an ordinary proposal, or for a transfer. So if one of the other followers
-// fails, a commit waits at most for the next heartbeat. An owner that cannot wait so long calls SendDeferred.
+// answers a heartbeat, after an ordinary proposal, or for a transfer. So if a follower of the
+// quorum fails, a commit waits at most for the next heartbeat. An owner that cannot wait so long calls
+// SendDeferred.
 
-// maxDeferredBytes is the size of entries beside which the cost of a message is small.
+// maxDeferredBytes limits the deferred entries of a follower. A larger append would save little more.
 const maxDeferredBytes = 64 << 10
 
 // ProposeDeferring is Propose, but does not send the entry to the named followers yet. It ignores those for

@@ -29,14 +29,15 @@ type Metrics struct {
 
 // shellMetrics measure the goroutines' work and the calls to the scheduler.
 type shellMetrics struct {
-	process        *prometheus.HistogramVec
-	ready, tick    prometheus.Observer // of process
-	criticals      *prometheus.CounterVec
-	beats, orders  *prometheus.CounterVec
-	schedulerCalls *prometheus.HistogramVec
-	regionSize     prometheus.Histogram
-	logLag         prometheus.Histogram
-	entryBytes     prometheus.Gauge
+	process           *prometheus.HistogramVec
+	ready, tick       prometheus.Observer // of process
+	criticals         *prometheus.CounterVec
+	beats, orders     *prometheus.CounterVec
+	schedulerCalls    *prometheus.HistogramVec
+	regionSize        prometheus.Histogram
+	logLag            prometheus.Histogram
+	entryBytes        prometheus.Gauge
+	deferred, overdue prometheus.Counter
 }
 
 // The reasons for which a store must stop, as labels of criticals.
@@ -69,6 +70,14 @@ func newShellMetrics() shellMetrics {
 			Help:    "Size in bytes of the regions that this store leads, at each heartbeat.",
 			Buckets: prometheus.ExponentialBuckets(1<<20, 2, 20),
 		}),
+		deferred: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "shoal_raftstore_deferred_entries_total",
+			Help: "Entries that leaders have sent to only a majority at first, because the store was short of CPU.",
+		}),
+		overdue: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "shoal_raftstore_overdue_entries_total",
+			Help: "Deferred entries that leaders have sent to all replicas, because their majority was late.",
+		}),
 		logLag: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "tikv_raftstore_log_lag",
 			Help:    "Entries that the slowest replica of a region with its leader here lacks, at each check of the log.",
@@ -90,6 +99,7 @@ func newShellMetrics() shellMetrics {
 func (m *shellMetrics) collectors() []prometheus.Collector {
 	return []prometheus.Collector{
 		m.process, m.criticals, m.beats, m.orders, m.schedulerCalls, m.regionSize, m.logLag, m.entryBytes,
+		m.deferred, m.overdue,
 	}
 }
 
@@ -102,10 +112,14 @@ func (m *Metrics) handled(began time.Time, ticked bool) {
 	}
 }
 
-// lagged records the replica lags of one round.
-func (m *Metrics) lagged(lags []uint64) {
-	for _, n := range lags {
+// replicated records the replica lags and the deferred entries of one round.
+func (m *Metrics) replicated(round *machine.Effects) {
+	for _, n := range round.ReplicaLags {
 		m.logLag.Observe(float64(n))
+	}
+	if round.Deferred+round.Overdue > 0 {
+		m.deferred.Add(float64(round.Deferred))
+		m.overdue.Add(float64(round.Overdue))
 	}
 }
 

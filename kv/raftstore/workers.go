@@ -193,7 +193,7 @@ func (w *raftWorker) handle(tick bool) {
 	w.m.Recycle(&round)
 	w.s.logBytes.Add(-received)
 	w.s.opts.Metrics.handled(began, tick)
-	w.s.opts.Metrics.lagged(round.ReplicaLags)
+	w.s.opts.Metrics.replicated(&round)
 	if tick {
 		w.weigh()
 	}

@@ -21,10 +21,10 @@ import (
 //   - The store measures how long each other store takes to acknowledge an append, and chooses only among the
 //     fast ones. Of these it prefers the next store IDs after its own, in a ring. That spreads the work
 //     evenly, and all regions with the same stores share their frames.
-//   - An entry that is not committed in the usual time is sent to all followers.
+//   - An entry is sent to all followers if its commit takes twice as long as a fast store may need.
 
-// delayTolerance is added to twice a quorum's delay to get the longest delay of a fast store. Without it, the
-// waits for a core and for a shared sync would change the chosen stores all the time.
+// A store counts as fast if its delay is at most twice that of the fastest quorum, plus delayTolerance.
+// Without that tolerance, the waits for a core and for a shared sync would often change the chosen stores.
 const delayTolerance = 3_000_000 // 3 ms
 
 // thrift is the state of a RaftMachine's thrifty replication.
@@ -69,13 +69,16 @@ func (d *ackDelay) at(now Instant) Instant {
 	return max(d.usual, now-d.sentAt)
 }
 
+// lostAfter is the time after which a measured append counts as lost.
+const lostAfter = 1_000_000_000 // 1 s
+
+// endMeasurement counts at most lostAfter. Otherwise a store would seem slow for a long time after an outage.
 func (d *ackDelay) endMeasurement(now Instant) {
-	d.usual += (now - d.sentAt - d.usual) / 8
+	d.usual += (min(now-d.sentAt, lostAfter) - d.usual) / 8
 	d.regionID = 0
 }
 
-// noteAppends measures an append to each receiver that has no measurement in progress. An append counts as
-// lost after an election timeout.
+// noteAppends measures an append to each receiver that has no measurement in progress.
 func (m *RaftMachine) noteAppends(sent []*raft_serverpb.RaftMessage) {
 	for _, env := range sent {
 		entries := env.Message.GetEntries()
@@ -87,7 +90,7 @@ func (m *RaftMachine) noteAppends(sent []*raft_serverpb.RaftMessage) {
 			d = new(ackDelay)
 			m.thrift.delays[env.ToPeer.StoreId] = d
 		}
-		if d.regionID != 0 && m.now-d.sentAt > Instant(m.cfg.ElectionTicks)*m.cfg.TickInterval {
+		if d.regionID != 0 && m.now-d.sentAt > lostAfter {
 			d.endMeasurement(m.now)
 		}
 		if d.regionID == 0 {
@@ -105,13 +108,14 @@ func (m *RaftMachine) noteAcknowledgement(ack *raft_serverpb.RaftMessage) {
 
 // proposeWrites appends an entry of writes to a leader's log, and sends it to all followers or to a quorum.
 func (m *RaftMachine) proposeWrites(p *peer, payload []byte) error {
-	followers, fast := m.followersToDefer(p)
+	followers, maxDelay := m.followersToDefer(p)
 	if err := p.node.ProposeDeferring(payload, followers); err != nil || len(followers) == 0 {
 		return err
 	}
-	due := m.now + min(2*fast, m.groups.stretch(maxGroupWait))
+	due := m.now + min(2*maxDelay, m.groups.stretch(maxGroupWait))
 	m.thrift.uncommitted = append(m.thrift.uncommitted, deferredEntry{p, p.node.Raft.RaftLog.LastIndex(), due})
 	m.wakeAt(due)
+	m.effects.Deferred++
 	return nil
 }
 
@@ -123,7 +127,7 @@ func (m *RaftMachine) isThrifty() bool {
 
 // followersToDefer returns the voters that a leader's next entry does not need, and the longest delay of a
 // fast store.
-func (m *RaftMachine) followersToDefer(p *peer) (followers []uint64, fast Instant) {
+func (m *RaftMachine) followersToDefer(p *peer) (followers []uint64, maxDelay Instant) {
 	if !m.groups.open || !m.isThrifty() {
 		return nil, 0
 	}
@@ -137,9 +141,9 @@ func (m *RaftMachine) followersToDefer(p *peer) (followers []uint64, fast Instan
 	if quorumDelay == unavailable {
 		return nil, 0
 	}
-	fast = 2*quorumDelay + m.groups.stretch(delayTolerance)
+	maxDelay = 2*quorumDelay + m.groups.stretch(delayTolerance)
 	rank := func(v voter) uint64 {
-		if v.delay > fast {
+		if v.delay > maxDelay {
 			return math.MaxUint64
 		}
 		return v.StoreId - m.cfg.StoreID // lower IDs wrap around, and so follow the higher ones
@@ -150,7 +154,7 @@ func (m *RaftMachine) followersToDefer(p *peer) (followers []uint64, fast Instan
 		followers = append(followers, v.Id)
 	}
 	m.thrift.deferred = followers
-	return followers, fast
+	return followers, maxDelay
 }
 
 // unavailable is the delay of a follower that could not acknowledge a new entry soon.
@@ -188,6 +192,7 @@ func (m *RaftMachine) sendOverdue() {
 		if waits {
 			e.peer.node.SendDeferred()
 			m.list(e.peer)
+			m.effects.Overdue++
 		}
 		done++
 	}

@@ -146,6 +146,7 @@ func TestAStoreThatHangsDelaysOneGroup(t *testing.T) {
 	require.Empty(t, s.appends())
 	s.now = due
 	require.Equal(t, all(3), s.appends())
+	require.Equal(t, minConcurrent, s.rounds[len(s.rounds)-1].Overdue)
 	s.acknowledge(3)
 	require.Zero(t, s.raft.groups.undecided)
 	require.Equal(t, all(3), s.group())
@@ -172,7 +173,7 @@ func TestASlowStoreIsNoPartOfTheQuorum(t *testing.T) {
 func TestALostAppendDoesNotExcludeAStoreForGood(t *testing.T) {
 	s := newThriftyStore(t, 1, 3)
 	s.raft.thrift.delays[2] = &ackDelay{regionID: 99, sentAt: s.now}
-	s.now += Instant(s.raft.cfg.ElectionTicks+1) * s.raft.cfg.TickInterval
+	s.now += 3600 * lostAfter
 	require.Equal(t, all(3), s.group())
 	for range 100 {
 		s.tick()
