@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/pingcap/kvproto/pkg/eraftpb"
@@ -129,4 +130,29 @@ func TestAStoreWithAPartOfACoreWaitsLonger(t *testing.T) {
 		require.Empty(t, s.written(late+factor*maxSyncWait-1))
 		require.Equal(t, []uint64{201}, s.written(late+factor*maxSyncWait))
 	}
+}
+
+func TestAStoreThatLeadsOneBusyRegionSharesItsSyncs(t *testing.T) {
+	for neighbours, want := range map[uint64][]uint64{0: {1}, 1: nil} {
+		s := newSharing(t, neighbours)
+		s.groups = crossRegionBatch{minWrites: minConcurrent, shortOfCPU: true, usualSize: minConcurrent/2 - 0.1}
+		s.groups.began = -maxGroupWait
+		writes := writeTo(slices.Repeat([]uint64{1}, minConcurrent)...)
+		settle(s.RaftMachine, s.Handle(writes, 2000), 2000)
+		require.Equal(t, neighbours > 0, s.groups.joinsOthers(2000), "a store alone gains nothing from groups")
+		require.Equal(t, want, s.written(3000, writes...))
+	}
+}
+
+func TestAStoreWithAPartOfACoreStartsFewerGroups(t *testing.T) {
+	s := newSharing(t, 0)
+	s.Handle([]Mail{Tick{ShortOfCPU: true, Slowdown: 4, Waves: true}}, 1500)
+	const due = 1000 + 4*slowGroupInterval
+	require.Equal(t, Instant(due), s.Handle(writeTo(1, 2), 2000).Wake)
+	require.Empty(t, s.written(due-1))
+	require.Equal(t, []uint64{1, 2}, s.written(due))
+
+	s = newSharing(t, 0)
+	s.Handle([]Mail{Tick{ShortOfCPU: true, Slowdown: 4, Waves: true}}, 1500)
+	require.Equal(t, []uint64{1, 2, 3}, s.written(2000, writeTo(1, 2, 3)...), "more regions do not wait")
 }
