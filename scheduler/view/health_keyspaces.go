@@ -61,8 +61,8 @@ func (e *examination) findKeyspaces(names []string, singular, plural, do string)
 }
 
 // manyRefusals is the number of refusals in a second from which a store's rate limits noticeably delay a
-// keyspace.
-const manyRefusals = 10
+// keyspace. It is low, because a lone client backs off after each refusal.
+const manyRefusals = 2
 
 // throttledKeyspaces names the keyspace with most refusals in each store.
 func (e *examination) throttledKeyspaces(stores []*cluster.Store, now time.Time) {
@@ -74,5 +74,5 @@ func (e *examination) throttledKeyspaces(stores []*cluster.Store, now time.Time)
 	}
 	slices.Sort(names)
 	e.findKeyspaces(slices.Compact(names), "is slowed by its rate limits", "are slowed by their rate limits",
-		"let its programs send less, or raise its rates with `shoal ctl keyspace limit %s`")
+		"let its programs send less, or raise the rate, as in `shoal ctl keyspace limit %s --requests NUMBER`")
 }
