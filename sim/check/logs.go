@@ -9,7 +9,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
 )
 
-// peerLog has the terms of the entries that a peer has passed to the log writer.
+// peerLog has the terms of the entries that a peer has passed to the log writer, or has sent as a leader.
 type peerLog struct {
 	base  logstore.EntryID // the last deleted entry
 	terms []uint64
@@ -143,6 +143,10 @@ func (c *Checker) sentAppend(st *store, rec *regionRecord, p *peer, m *eraftpb.M
 		c.agrees(st, rec, e, before)
 		c.complete(st, rec, m.Term, e.index, e.term)
 		before = e.term
+		// A shared sync can hold the leader's own write until its followers have committed the entry.
+		if e.index == p.log.last()+1 && e.term == p.term {
+			p.log.put(e.index, e.term)
+		}
 	}
 	c.claim(st, rec, p, m.Commit, m.Term)
 }
