@@ -30,8 +30,14 @@ const maxParallelKeys, maxParallelKeyBytes = 16, 4 << 10
 // A prewrite fails at every newer record, whereas an atomic command can add to such a key or overwrite it. A
 // parallel commit also keeps the keys of the primary region locked for one more replicated write. So
 // additions never commit in parallel, and neither does a transaction that has had a conflict.
+//
+// Its additional lock and commit record cost CPU time. So while writes mostly wait for the stores' CPU, a
+// parallel commit would make them slower.
 func (x *committer) mayCommitInParallel() bool {
 	if !x.upgraded.Load() || x.Repeated || len(x.Keys)+len(x.Ranges) > 0 || len(x.Writes) > maxParallelKeys {
+		return false
+	}
+	if x.config.Overloaded != nil && x.config.Overloaded() {
 		return false
 	}
 	size := 0

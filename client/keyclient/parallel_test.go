@@ -59,6 +59,11 @@ func TestWhatCommitsInParallel(t *testing.T) {
 		require.False(t, isParallel(c, e, txn), name)
 	}
 
+	for _, overloaded := range []bool{true, false} {
+		c.config.Overloaded = func() bool { return overloaded }
+		require.Equal(t, !overloaded, isParallel(c, e, writing("b", "z")), "overloaded: %t", overloaded)
+	}
+
 	c, e = newScripted(bounding(nil))
 	for range 2 {
 		require.False(t, isParallel(c, e, writing("b", "z")), "no store has returned a bound")

@@ -249,3 +249,18 @@ func TestExchangeHoldsWritesButNoReads(t *testing.T) {
 	require.Zero(t, c.waves.reading.Load())
 	require.Equal(t, []int{0, 0, 0}, []int{c.waves.writing, c.waves.held, c.waves.unanswered})
 }
+
+func TestOverloadNeedsManyWritersAndAShortageOfCPU(t *testing.T) {
+	s := newBusySea(t)
+	s.write(overloadWriters - manyWriters - 1)
+	require.False(t, s.overloaded())
+	s.write(1)
+	require.True(t, s.overloaded())
+
+	s.time += shortageLasts
+	require.False(t, s.overloaded(), "no store is short of CPU")
+	s.noteShortage()
+	require.True(t, s.overloaded())
+	s.endWrite(0)
+	require.False(t, s.overloaded())
+}
