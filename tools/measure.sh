@@ -5,6 +5,8 @@
 #                  FLAGS=--help lists its flags
 #   postgresql     its transactions beside PostgreSQL, also with client-go's options; it rewrites nothing
 #   regions        writes and transactions in many regions, with raft's work for each; FLAGS="--baseline FILE"
+#   guards         this build beside an earlier one where larger batches could harm: a lone client, the p99, twelve
+#                  stores, and a killed store; FLAGS=FILE names that build; 15 minutes
 #   aged           scans of keys with 50 versions, and what they cost the writers of those keys; FLAGS="--baseline FILE"
 #   network        the round trips in a row of each operation, and the rate of a snapshot for a distant store
 #   capped         stores with 0.16 cores each: what more stores add, the balance of load, and the p99 during a repair;
@@ -29,7 +31,8 @@ shift || true
 compare() { bin/shoal bench compare --turns 5 --rounds 1 --duration 10s --warmup 2s "$@"; }
 
 case $name in
-benchmarks | postgresql | regions | aged | network | growth | encryption | large | aging | scale | client | http | leases | capped)
+benchmarks | postgresql | regions | guards | aged | network | growth | encryption | large | aging | scale | client | http | \
+	leases | capped)
 	make -s build
 	;;
 esac
@@ -40,7 +43,7 @@ postgresql)
 	;;
 regions) tools/bench/benchmarks.sh --only 'large-bank.*|txn-200|raw-500|raw-3000' --results bin/regions.jsonl "$@" ;;
 aged) tools/bench/benchmarks.sh --only 'aged-.*' --results bin/aged.jsonl "$@" ;;
-network | scale | http | leases) "tools/bench/$name.sh" "$@" ;;
+guards | network | scale | http | leases) "tools/bench/$name.sh" "$@" ;;
 capped)
 	go build -o bin/zipfgets ./tools/bench/zipfgets
 	tools/bench/capped.sh "$@"

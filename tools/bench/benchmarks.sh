@@ -54,9 +54,6 @@ record() {
 		while read -r line; do progress "turn $turn  $line"; done
 }
 
-# in_order WORD... prints the words, and in every second turn in reverse, so that no system always follows another.
-in_order() { if ((turn % 2)); then printf '%s\n' "$@"; else printf '%s\n' "$@" | tac; fi; }
-
 # txn_flags LOAD prints the flags of `shoal bench txn` for a load.
 txn_flags() {
 	case $1 in

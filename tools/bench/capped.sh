@@ -64,15 +64,7 @@ start_capped() {
 			--data-dir "$work/$port-$n" --addr $host:$((port + 2 * n)) --status-addr $host:$((port + 2 * n + 1))
 		stores+=("${started[-1]}")
 	done
-	retry has_three_replicas capped || fail "$(tail "$work"/*.log)"
-	retry holds stores ".count == $1" || fail "$(tail "$work"/*.log)"
-}
-
-api() { curl -fsS "${pd[capped]}/pd/api/v1/$1"; }
-holds() { api "$1" | jq -e "$2" >/dev/null; }
-is_even() {
-	holds operators 'length == 0' &&
-		holds stores '[.stores[].status] | [map(.leader_count // 0), map(.region_count // 0)] | all(max - min <= 2)'
+	await_stores capped "$1"
 }
 
 bank() { "$shoal" bench txn --pd "${pd[capped]}" --client shoal --keys $keys -q -o json "$@"; }
@@ -86,11 +78,7 @@ zipfian_gets() { bin/zipfgets -pd "${pd[capped]}" -keys $keys -clients $((32 * $
 # start_divided N REGIONS [FLAG...] starts N stores, and caps them when the accounts are spread evenly.
 start_divided() {
 	start_capped "$1" 1
-	ctl capped kv put a 1 --txn >/dev/null
-	retry is_even
-	seq -f 'bench/%019.0f' $((keys / $2 + 1)) $((keys / $2 + 1)) $keys |
-		xargs "$shoal" ctl --pd "${pd[capped]}" --timeout 1m region split "$(api regions | jq '.regions[0].id')" >/dev/null
-	retry is_even || fail "$(ctl capped explain balance)"
+	divide_accounts capped $keys "$2"
 	load "${@:3}"
 	cap "$cores"
 }
@@ -104,7 +92,7 @@ row() {
 	before=$(cpu_ticks)
 	rate=$("$2")
 	first=${first:-$rate}
-	printf '%-18s %10d %7.2f %7d ' "$1" "$rate" "$(jq -n "$rate / $first")" "$(api regions | jq .count)"
+	printf '%-18s %10d %7.2f %7d ' "$1" "$rate" "$(jq -n "$rate / $first")" "$(api capped regions | jq .count)"
 	paste <(echo "$before") <(cpu_ticks) | awk -v cap="$(jq -n "$cores * ($EPOCHREALTIME - $began) * $(getconf CLK_TCK)")" '
 		{used = $2 - $1; sum += used; if (used > most) most = used; each = each sprintf(" %3d", 100 * used / cap)}
 		END {printf "%14.2f %s\n", most * NR / sum, each}'
@@ -150,17 +138,17 @@ part_repair() {
 	local flags=(--value-size 1024 --rate "$rate" --clients 64 --warmup 1s)
 	start_divided 6 48 --value-size 1024
 	figure p99_us "${flags[@]}" --duration 10s >/dev/null
-	retry holds operators 'length == 0'
+	retry holds capped operators 'length == 0'
 	before=$(figure p99_us "${flags[@]}" --duration "${run}s")
 	lost=$(store_at capped "127.0.0.1:$((2379 + offset + 2))")
 	{ kill -KILL "${stores[0]}"; wait "${stores[0]}" || true; } 2>/dev/null
-	retry holds "store/$lost" '.store.state_name != "Up"'
+	retry holds capped "store/$lost" '.store.state_name != "Up"'
 	without=$(figure p99_us "${flags[@]}" --duration "${run}s")
-	replicas=$(api "store/$lost" | jq .status.region_count) began=$SECONDS
+	replicas=$(api capped "store/$lost" | jq .status.region_count) began=$SECONDS
 	printf '\np99 of %d transfers a second on six stores: %d ms\n' "$rate" $((before / 1000))
 	printf 'on five stores, before the repair: %d ms\n' $((without / 1000))
 	ctl capped config set max-store-down-time 10s >/dev/null
-	while holds "store/$lost" '.status.region_count > 0'; do
+	while holds capped "store/$lost" '.status.region_count > 0'; do
 		((SECONDS - began < 600)) || fail "$(ctl capped explain balance)"
 		during=$(figure p99_us "${flags[@]}" --warmup 200ms --duration 10s)
 		printf 'until %d s of the repair of %d replicas: %d ms, %.2f times as much\n' $((SECONDS - began)) "$replicas" \

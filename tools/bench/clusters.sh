@@ -44,6 +44,9 @@ start() {
 	started+=($!)
 }
 
+# in_order WORD... prints the words, and in every second turn in reverse, so that no system always follows another.
+in_order() { if ((turn % 2)); then printf '%s\n' "$@"; else printf '%s\n' "$@" | tac; fi; }
+
 needs() {
 	for program; do
 		command -v "$program" >/dev/null || { echo "This measurement needs $program." >&2; exit 2; }
@@ -98,10 +101,36 @@ start_proxy() {
 }
 
 ctl() { "$shoal" ctl --pd "${pd[$1]}" "${@:2}"; }
-store_at() { curl -fsS "${pd[$1]}/pd/api/v1/stores" | jq --arg at "$2" '.stores[].store | select(.address == $at).id'; }
+api() { curl -fsS "${pd[$1]}/pd/api/v1/$2"; }
+# holds CLUSTER PATH CONDITION succeeds if the scheduler's answer meets a condition in jq's language.
+holds() { api "$1" "$2" | jq -e "$3" >/dev/null; }
+store_at() { api "$1" stores | jq --arg at "$2" '.stores[].store | select(.address == $at).id'; }
 has_three_replicas() {
 	curl -fs "${pd[$1]}/pd/api/v1/regions" |
 		jq -en 'input.regions[0] | [.peers[]? | select(.role_name == "Voter")] | length == 3' &>/dev/null
+}
+
+# await_stores CLUSTER N waits until a new cluster has N stores, and three replicas.
+await_stores() {
+	retry has_three_replicas "$1" || fail "$(tail "$work"/*.log)"
+	retry holds "$1" stores ".count == $2" || fail "$(tail "$work"/*.log)"
+}
+
+has_even_stores() {
+	holds "$1" operators 'length == 0' &&
+		holds "$1" stores '[.stores[].status] | [map(.leader_count // 0), map(.region_count // 0)] | all(max - min <= 2)'
+}
+
+# divide_accounts CLUSTER KEYS REGIONS splits a new cluster for the keys of `shoal bench txn`, and waits until the
+# regions have spread.
+divide_accounts() {
+	local size=$(($2 / $3 + 1)) region
+	ctl "$1" kv put a 1 --txn >/dev/null
+	retry has_even_stores "$1"
+	region=$(api "$1" regions | jq '.regions[0].id')
+	seq -f 'bench/%019.0f' $size $size "$2" |
+		xargs -r "$shoal" ctl --pd "${pd[$1]}" --timeout 1m region split "$region" >/dev/null
+	retry has_even_stores "$1" || fail "$(ctl "$1" explain balance)"
 }
 
 client() { echo "http://127.0.0.1:$((2400 + offset + $1))"; }
