@@ -250,17 +250,28 @@ func TestExchangeHoldsWritesButNoReads(t *testing.T) {
 	require.Equal(t, []int{0, 0, 0}, []int{c.waves.writing, c.waves.held, c.waves.unanswered})
 }
 
-func TestOverloadNeedsManyWritersAndAShortageOfCPU(t *testing.T) {
-	s := newBusySea(t)
-	s.write(overloadWriters - manyWriters - 1)
-	require.False(t, s.overloaded())
-	s.write(1)
-	require.True(t, s.overloaded())
+func TestOverloadNeedsAShortageOfCPUAndManyWritersForEachStore(t *testing.T) {
+	c, now := new(Conn), time.Minute
+	c.waves.now = func() time.Duration { return now }
+	connect := func(id uint64) *stream {
+		s := &store{id: id}
+		s.open.Store(newStream(t.Context(), nil))
+		c.stores.Store(id, s)
+		return s.open.Load()
+	}
+	connect(1)
+	connect(2)
+	c.waves.noteShortage()
+	times(2*overloadWriters-1, func() { c.waves.beginWrite(nil) })
+	require.False(t, c.Overloaded())
+	c.waves.beginWrite(nil)
+	require.True(t, c.Overloaded())
 
-	s.time += shortageLasts
-	require.False(t, s.overloaded(), "no store is short of CPU")
-	s.noteShortage()
-	require.True(t, s.overloaded())
-	s.endWrite(0)
-	require.False(t, s.overloaded())
+	third := connect(3)
+	require.False(t, c.Overloaded())
+	third.fail(ErrClosed)
+	require.True(t, c.Overloaded(), "a store without a stream does not count")
+
+	now += shortageLasts
+	require.False(t, c.Overloaded(), "no store is short of CPU")
 }
