@@ -45,6 +45,7 @@ start() {
 }
 
 # in_order WORD... prints the words, and in every second turn in reverse, so that no system always follows another.
+# shellcheck disable=SC2154 # the caller counts the turns
 in_order() { if ((turn % 2)); then printf '%s\n' "$@"; else printf '%s\n' "$@" | tac; fi; }
 
 needs() {
