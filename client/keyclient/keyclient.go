@@ -105,8 +105,8 @@ type Config struct {
 	// CheckEmptyValue is called before a commit with an empty value, and its error rejects the commit. It may
 	// be nil.
 	CheckEmptyValue func(context.Context) error
-	// Overloaded reports whether the client's writes mostly wait for the stores' CPU. It may be nil.
-	Overloaded func() bool
+	// CPUBound reports whether the client's writes mostly wait for the stores' CPU. It may be nil.
+	CPUBound func() bool
 }
 
 // Client is safe for concurrent use if its Env is.

@@ -59,9 +59,9 @@ func TestWhatCommitsInParallel(t *testing.T) {
 		require.False(t, isParallel(c, e, txn), name)
 	}
 
-	for _, overloaded := range []bool{true, false} {
-		c.config.Overloaded = func() bool { return overloaded }
-		require.Equal(t, !overloaded, isParallel(c, e, writing("b", "z")), "overloaded: %t", overloaded)
+	for _, cpuBound := range []bool{true, false} {
+		c.config.CPUBound = func() bool { return cpuBound }
+		require.Equal(t, !cpuBound, isParallel(c, e, writing("b", "z")), "CPU-bound: %t", cpuBound)
 	}
 
 	c, e = newScripted(bounding(nil))

@@ -1,15 +1,16 @@
 #!/usr/bin/env bash
 # Compares this build with an earlier one under loads that larger batches could harm: guards.sh BASELINE [PART...], by
-# default all parts. Each build uses its own package shoal, and the builds take turns.
+# default all parts. BASELINE is that build's program. Each build uses its own package shoal, and the builds take turns.
 #
 #   one       transfers in one region, with one client and with 64
 #   regions   transfers in 18 regions with one client and with 512, and the p99 at half of the baseline's capacity
 #   twelve    transfers in 36 regions on twelve stores
-#   kill      the longest transfer in 500 regions when one of three stores is killed
+#   kill      the longest transfer in 500 regions when one of three stores is killed; each run takes 8 s
 #
 # The environment may set the TURNS (7), the RUN of one figure in seconds (4), and the REGIONS of any part.
 set -euo pipefail
-[ $# -ge 1 ] || { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
+export LC_ALL=C
+[ -x "${1:-}" ] || { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
 turns=${TURNS:-7} run=${RUN:-4} keys=100000
 # shellcheck source=tools/bench/clusters.sh
 source "$(dirname "${BASH_SOURCE[0]}")/clusters.sh"

@@ -250,7 +250,7 @@ func TestExchangeHoldsWritesButNoReads(t *testing.T) {
 	require.Equal(t, []int{0, 0, 0}, []int{c.waves.writing, c.waves.held, c.waves.unanswered})
 }
 
-func TestOverloadNeedsAShortageOfCPUAndManyWritersForEachStore(t *testing.T) {
+func TestCPUBoundNeedsAShortageOfCPUAndManyWritersForEachStore(t *testing.T) {
 	c, now := new(Conn), time.Minute
 	c.waves.now = func() time.Duration { return now }
 	connect := func(id uint64) *stream {
@@ -262,16 +262,16 @@ func TestOverloadNeedsAShortageOfCPUAndManyWritersForEachStore(t *testing.T) {
 	connect(1)
 	connect(2)
 	c.waves.noteShortage()
-	times(2*overloadWriters-1, func() { c.waves.beginWrite(nil) })
-	require.False(t, c.Overloaded())
+	times(2*cpuBoundWriters-1, func() { c.waves.beginWrite(nil) })
+	require.False(t, c.CPUBound())
 	c.waves.beginWrite(nil)
-	require.True(t, c.Overloaded())
+	require.True(t, c.CPUBound())
 
 	third := connect(3)
-	require.False(t, c.Overloaded())
+	require.False(t, c.CPUBound())
 	third.fail(ErrClosed)
-	require.True(t, c.Overloaded(), "a store without a stream does not count")
+	require.True(t, c.CPUBound(), "a store without a stream does not count")
 
 	now += shortageLasts
-	require.False(t, c.Overloaded(), "no store is short of CPU")
+	require.False(t, c.CPUBound(), "no store is short of CPU")
 }
