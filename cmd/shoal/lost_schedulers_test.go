@@ -4,6 +4,7 @@ package main
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -18,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/test/testkit/settle"
 )
 
@@ -31,8 +33,8 @@ func TestTheSchedulerIsLost(t *testing.T) {
 	files := []string(nil)
 	require.Eventually(t, func() bool {
 		files, _ = filepath.Glob(filepath.Join(dir, "*", "CLUSTER"))
-		return len(files) == 3
-	}, time.Minute, 50*time.Millisecond, "every store keeps a record")
+		return len(files) == 3 && recordedStores(files[0]) == 3
+	}, time.Minute, 50*time.Millisecond, "every store keeps a record, and the first record names all stores")
 
 	pid, err := strconv.Atoi(c.waitFor(`scheduler +│ +(\d+) │`)[1])
 	require.NoError(t, err)
@@ -91,4 +93,14 @@ func recoverWhenSilent(t *testing.T, recovery []string) func() {
 		default:
 		}
 	}
+}
+
+// recordedStores returns the number of stores in a record, or 0 if it cannot be read. A record lacks the
+// stores that have joined since its store's last heartbeat.
+func recordedStores(file string) int {
+	var record registration.Record
+	if text, err := os.ReadFile(file); err != nil || json.Unmarshal(text, &record) != nil {
+		return 0
+	}
+	return len(record.Stores)
 }
