@@ -71,6 +71,16 @@ func (rn *RawNode) CampaignWithoutPreVote() {
 	}
 }
 
+// SetCampaignDelay replaces the random part of a follower's next election timeout: the node campaigns after
+// Config.ElectionTick ticks without a leader, plus the delay. Owners that know of the leader's failure can
+// give the followers different delays, and so prevent a split vote. The delay is limited to the range of the
+// random part. The call has no effect once ElectionTick ticks have passed, so repeating it postpones nothing.
+func (rn *RawNode) SetCampaignDelay(ticks int) {
+	if r := rn.Raft; r.State == StateFollower && r.clock.electionElapsed < r.cfg.ElectionTick {
+		r.clock.electionTimeout = r.cfg.ElectionTick + min(max(ticks, 0), r.cfg.ElectionTick-1)
+	}
+}
+
 // mayCampaign reports whether the node may campaign. R2: a node with an unapplied membership change must not
 // campaign, because it would count the votes of an outdated quorum, and two leaders could be elected in one
 // term. A removed node must not campaign either, nor must a node whose disk or state machine hangs.
@@ -173,11 +183,12 @@ func (r *Raft) handleVoteRequest(m eraftpb.Message) {
 	r.send(resp)
 }
 
-// hastenCampaign follows the refusal of a pre-vote to a node whose log is behind. If this follower has lost
-// the leader too, it campaigns at its next tick. The other node cannot win, so without this rule the group
-// would have no leader until this node's own timeout.
+// hastenCampaign follows the refusal of a pre-vote to a node whose log is behind. If this node has lost the
+// leader too, it campaigns at its next tick. The other node cannot win, so without this rule the group would
+// have no leader until this node's own timeout. A pre-candidate asks again, because the other node may have
+// ignored its request while it still held its vote.
 func (r *Raft) hastenCampaign() {
-	if r.State == StateFollower && r.clock.electionElapsed >= r.cfg.ElectionTick {
+	if r.State == StatePreCandidate || r.State == StateFollower && r.clock.electionElapsed >= r.cfg.ElectionTick {
 		r.clock.electionTimeout = r.clock.electionElapsed
 	}
 }

@@ -177,3 +177,41 @@ func TestLeadFirstTermOnlyOfANewGroup(t *testing.T) {
 		require.Equal(t, StateFollower, rn.Raft.State, name)
 	}
 }
+
+// newFollowerOfTerm2 returns node 2 of three, just after an append that node 3 lacks.
+func newFollowerOfTerm2(t *testing.T) *RawNode {
+	rn, s := asyncNode(t, 2, func(c *Config) { c.PreVote = true }, 1, 2, 3)
+	step(t, rn, eraftpb.Message{
+		MsgType: eraftpb.MessageType_MsgAppend, From: 1, Term: 2, Index: 1, LogTerm: 1, Commit: 1,
+		Entries: []*eraftpb.Entry{{Index: 2, Term: 2}},
+	})
+	workAll(t, rn, s)
+	return rn
+}
+
+func TestACampaignDelayStaysWithinTheRangeOfTimeouts(t *testing.T) {
+	for delay, want := range map[int]int{-5: 10, 3: 13, 100: 19} {
+		rn, ticks := newFollowerOfTerm2(t), 0
+		for ; rn.Raft.State == StateFollower && ticks < 100; ticks++ {
+			rn.SetCampaignDelay(delay)
+			rn.Tick()
+		}
+		require.Equal(t, want, ticks, "delay %d", delay)
+	}
+}
+
+// Node 3 has ignored the first request, because it still held its vote. Its own request shows that the hold
+// is over.
+func TestAPreCandidateWithABetterLogAsksAgain(t *testing.T) {
+	rn := newFollowerOfTerm2(t)
+	for rn.Raft.State == StateFollower {
+		rn.Tick()
+	}
+	step(t, rn, eraftpb.Message{MsgType: eraftpb.MessageType_MsgRequestPreVote, From: 3, Term: 3, Index: 1, LogTerm: 1})
+	rn.Ready()
+	rn.Tick()
+	rd := rn.Ready()
+	sent := append(rd.Messages, rd.PersistedMessages...)
+	require.Len(t, sent, 2)
+	require.Equal(t, eraftpb.MessageType_MsgRequestPreVote, sent[1].MsgType)
+}

@@ -97,12 +97,7 @@ func TestAProbedFollowerIsNotDeferred(t *testing.T) {
 // for that of the other follower.
 func TestAFollowerWithABetterLogCampaignsSooner(t *testing.T) {
 	for silence, want := range map[int]StateType{9: StateFollower, 10: StatePreCandidate} {
-		rn, s := asyncNode(t, 2, func(c *Config) { c.PreVote = true }, 1, 2, 3)
-		step(t, rn, eraftpb.Message{
-			MsgType: eraftpb.MessageType_MsgAppend, From: 1, Term: 2, Index: 1, LogTerm: 1, Commit: 1,
-			Entries: []*eraftpb.Entry{{Index: 2, Term: 2}},
-		})
-		workAll(t, rn, s)
+		rn := newFollowerOfTerm2(t)
 		rn.Raft.clock.electionTimeout = 19
 		for range silence {
 			rn.Tick()

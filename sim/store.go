@@ -62,7 +62,7 @@ type store struct {
 	answeredBeat world.Time
 
 	rivalry rivalry
-	random  *rand.Rand // for the numbers of starts
+	random  *rand.Rand // for the numbers of starts, and the delays of noticeLoss
 
 	// The state since the last start.
 	starts      *datadir.Starts
@@ -74,6 +74,8 @@ type store struct {
 	front       *front
 	feeds       *feeds // nil in a run without a watcher
 	ticker      ticker
+	// lost are the stores that the transport is about to report as unreachable.
+	lost map[uint64]bool
 	// looks counts the checks of the disk's usage.
 	looks uint64
 	// changed is, by region, the index of the last membership change that was passed to the log writer.
@@ -166,6 +168,7 @@ func (s *store) start() {
 	}
 	s.p.Start()
 	s.lives++
+	s.lost = make(map[uint64]bool)
 	s.drawSettings()
 	if err := s.open(); err != nil {
 		if !disk.IsFault(err) {
@@ -319,6 +322,9 @@ func (s *store) Send(msgs []*raft_serverpb.RaftMessage) {
 		to := s.c.storeWith(m.ToPeer.StoreId)
 		if s.dying || to == nil {
 			continue
+		}
+		if s.c.filter == nil { // a script decides for itself which peer campaigns
+			s.noticeLoss(to)
 		}
 		meant := raftMessages(m)
 		for _, one := range meant {

@@ -1,0 +1,74 @@
+package machine
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/pingcap/kvproto/pkg/raft_serverpb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/proto/feature"
+)
+
+// tickWithout runs a tick on two stores that cannot reach the third one, and delivers their other messages.
+// Both tick before any message arrives, so two campaigns in the same tick split the votes.
+func (stores trio) tickWithout(lost uint64) {
+	living := slices.DeleteFunc(stores[:], func(g *rig) bool { return g.raft.cfg.StoreID == lost })
+	for _, g := range living {
+		g.now += 100
+		g.run(Unreachable{StoreID: lost}, Tick{})
+	}
+	for len(living[0].sent)+len(living[1].sent) > 0 {
+		received := [][]*raft_serverpb.RaftMessage{living[1].sent, living[0].sent}
+		living[0].sent, living[1].sent = nil, nil
+		for i, g := range living {
+			for _, m := range received[i] {
+				if m.ToPeer.StoreId != lost {
+					g.run(Step{m})
+				}
+			}
+		}
+	}
+}
+
+func (g *rig) countLeaders() (n int) {
+	for _, p := range g.raft.peers {
+		if p.isLeader() {
+			n++
+		}
+	}
+	return n
+}
+
+func TestAllRegionsOfADeadStoreElectLeadersEarly(t *testing.T) {
+	const regions = 36
+	for name, stores := range map[string]trio{
+		"heartbeats":  newTrio(t, regions, feature.Bundles.Level),
+		"pair leases": newPairedTrio(t, regions),
+	} {
+		timeout := stores[0].raft.cfg.ElectionTicks
+		orphans, before := stores[0].countLeaders(), stores[1].countLeaders()
+		require.Greater(t, orphans, regions/5, name)
+		for range timeout - 1 {
+			stores.tickWithout(1)
+		}
+		require.Equal(t, regions-orphans, stores[1].countLeaders()+stores[2].countLeaders(), "%s: votes are held", name)
+		for range 1 + timeout/3 {
+			stores.tickWithout(1)
+		}
+		require.Equal(t, regions, stores[1].countLeaders()+stores[2].countLeaders(), name)
+		require.InEpsilon(t, orphans/2, stores[1].countLeaders()-before, 0.4, "%s: both stores get leaders", name)
+	}
+}
+
+func TestAWrongSuspicionCausesNoElection(t *testing.T) {
+	stores := newPairedTrio(t, 12)
+	before := stores[0].countLeaders()
+	require.NotZero(t, before)
+	for range 50 {
+		stores[1].run(Unreachable{StoreID: 1})
+		stores[2].run(Unreachable{StoreID: 1})
+		stores.ticks(1)
+	}
+	require.Equal(t, before, stores[0].countLeaders())
+}
