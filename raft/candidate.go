@@ -71,10 +71,11 @@ func (rn *RawNode) CampaignWithoutPreVote() {
 	}
 }
 
-// SetCampaignDelay replaces the random part of a follower's next election timeout: the node campaigns after
+// SetCampaignDelay replaces the random part of a follower's election timeout: the node campaigns after
 // Config.ElectionTick ticks without a leader, plus the delay. Owners that know of the leader's failure can
 // give the followers different delays, and so prevent a split vote. The delay is limited to the range of the
-// random part. The call has no effect once ElectionTick ticks have passed, so repeating it postpones nothing.
+// random part, and lasts until the node campaigns, votes, or follows a leader of a later term. The call has
+// no effect once ElectionTick ticks have passed without a leader.
 func (rn *RawNode) SetCampaignDelay(ticks int) {
 	if r := rn.Raft; r.State == StateFollower && r.clock.electionElapsed < r.cfg.ElectionTick {
 		r.clock.electionTimeout = r.cfg.ElectionTick + min(max(ticks, 0), r.cfg.ElectionTick-1)
@@ -185,8 +186,8 @@ func (r *Raft) handleVoteRequest(m eraftpb.Message) {
 
 // hastenCampaign follows the refusal of a pre-vote to a node whose log is behind. If this node has lost the
 // leader too, it campaigns at its next tick. The other node cannot win, so without this rule the group would
-// have no leader until this node's own timeout. A pre-candidate asks again, because the other node may have
-// ignored its request while it still held its vote.
+// have no leader until this node's own timeout. A pre-candidate asks again, because its first request may
+// have arrived during the other node's vote hold.
 func (r *Raft) hastenCampaign() {
 	if r.State == StatePreCandidate || r.State == StateFollower && r.clock.electionElapsed >= r.cfg.ElectionTick {
 		r.clock.electionTimeout = r.clock.electionElapsed

@@ -323,7 +323,7 @@ func (s *store) Send(msgs []*raft_serverpb.RaftMessage) {
 		if s.dying || to == nil {
 			continue
 		}
-		if s.c.filter == nil { // a script decides for itself which peer campaigns
+		if s.c.filter == nil { // only scripts have a filter, and they choose which peer campaigns
 			s.noticeLoss(to)
 		}
 		meant := raftMessages(m)

@@ -7,7 +7,7 @@ import (
 )
 
 // noticeLoss models the transport's report that it cannot reach a store. The report may be so late that the
-// store runs again. Every second death is that of a whole machine, whose connections do not break.
+// store runs again. Half of the crashes are those of a whole machine, whose connections do not break.
 func (s *store) noticeLoss(to *store) {
 	if to.p.Up() || (to.lives+s.c.cfg.Seed)%2 == 0 || s.lost[to.id] {
 		return

@@ -1,31 +1,35 @@
 package machine
 
-import (
-	"github.com/pingcap/kvproto/pkg/metapb"
-
-	"github.com/shoal-kv/shoal/raft"
-)
+import "github.com/pingcap/kvproto/pkg/metapb"
 
 // Raft draws each election timeout at random, so that two followers seldom campaign together. But a store
 // leads hundreds of regions. When it dies, the followers of some region have all drawn a long timeout, and
 // those of another region split their votes. A client with keys in many regions waits for the slowest region.
 //
-// So the followers of a dead store campaign in an order that each of them computes from the region: one voter
-// early in raft's range of timeouts, and the others in its second half. If the first voter's log is behind,
-// its pre-vote makes a better voter campaign (raft's hastenCampaign). The timeouts stay within raft's range
-// and votes are held as usual, so a wrong suspicion does not harm a living leader.
+// So if a leader is silent and its store is unreachable, the followers campaign in an order that each of them
+// computes from the region. The first voter gets a short timeout, and the others get long ones. If the first
+// voter's log is behind, its pre-vote makes a voter with a newer log campaign (raft's hastenCampaign). Safety
+// does not depend on the order: the timeouts stay within raft's range, and votes are held as usual.
+//
+// A store that only pauses is not unreachable, unless the queue of its messages overflows. So it loses its
+// leaders gradually, and keeps some of them after a short pause.
 
-// orderCampaign sets the election timeout of a follower whose leader is on a store that cannot be reached. A
-// store that only pauses keeps its connections, and so it still loses its leaders gradually.
-func (m *RaftMachine) orderCampaign(p *peer, lostStore uint64) {
-	if p.node.Raft.State != raft.StateFollower || p.leader().GetStoreId() != lostStore {
+// isUnreachable reports whether the transport has lost messages to a store in the last two election timeouts.
+func (m *RaftMachine) isUnreachable(storeID uint64) bool {
+	at, found := m.unreachableAt[storeID]
+	return found && m.ticks-at <= 2*uint64(m.cfg.ElectionTicks)
+}
+
+// orderCampaign sets a follower's election timeout if its leader's store is unreachable. Call it only when
+// the leader has been silent for nearly an election timeout. Raft keeps the timeout for the whole term, so an
+// earlier call would let one broken connection shorten the timeouts of a living leader's followers.
+func (m *RaftMachine) orderCampaign(p *peer) {
+	if !m.isUnreachable(p.leader().GetStoreId()) {
 		return
 	}
-	// Region IDs often have equal distances, so only their hash spreads the regions over stores and ticks.
-	hash := int(p.regionID * 0x9E3779B97F4A7C15 >> 40)
 	place, voters := -1, 0
 	for _, q := range p.region.Peers {
-		if q.StoreId == lostStore || q.Role == metapb.PeerRole_Learner {
+		if m.isUnreachable(q.StoreId) || q.Role == metapb.PeerRole_Learner {
 			continue
 		}
 		if q.Id == p.id {
@@ -36,11 +40,13 @@ func (m *RaftMachine) orderCampaign(p *peer, lostStore uint64) {
 	if place < 0 {
 		return
 	}
+	// Region IDs often rise in constant steps, so the ID itself could choose the same store for all regions.
+	hash := int(p.regionID * 0x9E3779B97F4A7C15 >> 40)
 	if rank := (place + hash) % voters; rank > 0 {
 		p.node.SetCampaignDelay(m.cfg.ElectionTicks/2 + rank)
 		return
 	}
-	// The delay is at least one tick, because the other voters ignore a campaign until their own timeouts have
-	// passed, and their stores tick at other moments.
+	// The other voters ignore a campaign while they hold their votes, and their stores tick at other moments.
+	// So the delay is at least one tick. The hash spreads the elections over a few ticks.
 	p.node.SetCampaignDelay(1 + hash/voters%max(m.cfg.ElectionTicks/3, 1))
 }

@@ -61,14 +61,29 @@ func TestAllRegionsOfADeadStoreElectLeadersEarly(t *testing.T) {
 	}
 }
 
-func TestAWrongSuspicionCausesNoElection(t *testing.T) {
-	stores := newPairedTrio(t, 12)
-	before := stores[0].countLeaders()
-	require.NotZero(t, before)
-	for range 50 {
-		stores[1].run(Unreachable{StoreID: 1})
-		stores[2].run(Unreachable{StoreID: 1})
-		stores.ticks(1)
+func TestABrokenConnectionToALivingLeaderChangesNoTimeout(t *testing.T) {
+	for follower := range uint64(2) {
+		ticksAfter := func(broken bool) int {
+			stores := newPairedTrio(t, 1)
+			leader := stores.leaderOf(1).raft.cfg.StoreID
+			g := stores[(leader+follower)%3]
+			if broken {
+				g.run(Unreachable{StoreID: leader})
+			}
+			stores.ticks(30)
+			return ticksUntilCampaign(g)
+		}
+		require.Equal(t, ticksAfter(false), ticksAfter(true))
 	}
-	require.Equal(t, before, stores[0].countLeaders())
+}
+
+// Each region's first voter must be on a store that lives.
+func TestTheOrderOfCampaignsSkipsAllUnreachableStores(t *testing.T) {
+	for follower := range uint64(2) {
+		stores := newTrio(t, 1, feature.Bundles.Level)
+		g := stores[(stores.leaderOf(1).raft.cfg.StoreID+follower)%3]
+		own, timeout := g.raft.cfg.StoreID, g.raft.cfg.ElectionTicks
+		g.run(Unreachable{StoreID: own%3 + 1}, Unreachable{StoreID: (own+1)%3 + 1})
+		require.LessOrEqual(t, ticksUntilCampaign(g), timeout+timeout/3)
+	}
 }

@@ -35,7 +35,7 @@ import (
 //   - The leader fails. Its store becomes silent, which the StoreMachine detects for all regions at once
 //     (liveness.go). Every region led from that store wakes, and so does every leader with a peer there. The
 //     ticks that passed during hibernation count (raft's AdvanceClock). So a new leader is elected within an
-//     election timeout of the silence, at a random time for each region, so that not all campaign at once. No
+//     election timeout of the silence, and not all regions campaign at once (campaign_order.go). No
 //     other peer rejects the campaign because it holds its vote: it detects the same silence.
 //   - The store restarts so fast that it is never silent. Its messages contain its boot ID, and a new boot ID
 //     has the same effect as a silence.
@@ -374,6 +374,7 @@ func (m *RaftMachine) wakeNeighboursOf(storeID uint64) {
 				m.markDirty(p)
 			}
 		case lead == nil || lead.StoreId == storeID:
+			m.orderCampaign(p)
 			p.node.AdvanceClock(m.ticks - p.hibernation.since)
 			m.markDirty(p)
 		}
