@@ -53,7 +53,7 @@ func (rn *RawNode) Beat() {
 func (rn *RawNode) SilentTicks() uint64 { return uint64(rn.Raft.clock.electionElapsed) }
 
 // AdvanceClock adds ticks that have passed on a follower while its group was hibernating. After ElectionTick
-// ticks, the node may vote for others, and it campaigns at a random time within the next election timeout.
+// ticks, the node may vote for others, and it campaigns within the next election timeout.
 // The owner must not add more ticks than have really passed since the last Tick, because a leader may rely on
 // the node's vote for that time.
 func (rn *RawNode) AdvanceClock(ticks uint64) {

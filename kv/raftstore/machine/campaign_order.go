@@ -11,8 +11,8 @@ import "github.com/pingcap/kvproto/pkg/metapb"
 // voter's log is behind, its pre-vote makes a voter with a newer log campaign (raft's hastenCampaign). Safety
 // does not depend on the order: the timeouts stay within raft's range, and votes are held as usual.
 //
-// A store that only pauses is not unreachable, unless the queue of its messages overflows. So it loses its
-// leaders gradually, and keeps some of them after a short pause.
+// A paused store stays reachable until the queue of its messages overflows. So the timeouts stay random, and
+// the store keeps some of its leaders after a short pause.
 
 // isUnreachable reports whether the transport has lost messages to a store in the last two election timeouts.
 func (m *RaftMachine) isUnreachable(storeID uint64) bool {

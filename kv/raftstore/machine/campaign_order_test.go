@@ -87,3 +87,23 @@ func TestTheOrderOfCampaignsSkipsAllUnreachableStores(t *testing.T) {
 		require.LessOrEqual(t, ticksUntilCampaign(g), timeout+timeout/3)
 	}
 }
+
+// The candidate's store has detected the silence of the leader's store before this one.
+func TestWhenAHibernatingFollowerGrantsAPreVote(t *testing.T) {
+	for _, c := range []struct {
+		slept               int
+		unreachable, grants bool
+	}{{20, true, true}, {20, false, false}, {3, true, false}} {
+		stores := newTrio(t, 1, feature.Bundles.Level)
+		g := stores.followerAfterHeartbeat()
+		g.raft.hibernate(g.raft.peers[1])
+		for range c.slept {
+			g.now += 100
+			g.run(Tick{})
+		}
+		if c.unreachable {
+			g.run(Unreachable{StoreID: stores.leaderOf(1).raft.cfg.StoreID})
+		}
+		require.Equal(t, c.grants, g.grantsPreVote(), "%+v", c)
+	}
+}

@@ -3,6 +3,7 @@ package machine
 import (
 	"encoding/binary"
 
+	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
@@ -35,8 +36,8 @@ import (
 //   - The leader fails. Its store becomes silent, which the StoreMachine detects for all regions at once
 //     (liveness.go). Every region led from that store wakes, and so does every leader with a peer there. The
 //     ticks that passed during hibernation count (raft's AdvanceClock). So a new leader is elected within an
-//     election timeout of the silence, and not all regions campaign at once (campaign_order.go). No
-//     other peer rejects the campaign because it holds its vote: it detects the same silence.
+//     election timeout of the silence, and not all regions campaign at once (campaign_order.go). The
+//     other followers seldom ignore the campaign, because their stores detect the same silence.
 //   - The store restarts so fast that it is never silent. Its messages contain its boot ID, and a new boot ID
 //     has the same effect as a silence.
 //   - The store itself was paused. The other stores considered it dead and may have elected new leaders, and
@@ -374,9 +375,22 @@ func (m *RaftMachine) wakeNeighboursOf(storeID uint64) {
 				m.markDirty(p)
 			}
 		case lead == nil || lead.StoreId == storeID:
-			m.orderCampaign(p)
-			p.node.AdvanceClock(m.ticks - p.hibernation.since)
-			m.markDirty(p)
+			m.wakeWithoutLeader(p)
 		}
 	}
+}
+
+// wakeWithoutLeader wakes a follower whose leader has probably failed. The ticks of its hibernation count
+// towards its election timeout.
+func (m *RaftMachine) wakeWithoutLeader(p *peer) {
+	m.orderCampaign(p)
+	p.node.AdvanceClock(m.ticks - p.hibernation.since)
+	m.markDirty(p)
+}
+
+// confirmsLossOfLeader reports whether a message is a pre-vote while the leader's store is unreachable. The
+// sender has then detected that store's silence first. After an ordinary wake-up, the follower would ignore
+// all campaigns for a whole election timeout.
+func (m *RaftMachine) confirmsLossOfLeader(p *peer, msg *eraftpb.Message) bool {
+	return msg.GetMsgType() == eraftpb.MessageType_MsgRequestPreVote && m.isUnreachable(p.leader().GetStoreId())
 }

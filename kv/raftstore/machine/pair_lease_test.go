@@ -78,9 +78,12 @@ func laterTerm(g *rig, kind eraftpb.MessageType) Step {
 
 // wouldVote reports whether the clock lets the follower vote. Its ticks prove nothing, and are advanced.
 func (s pair) wouldVote() bool {
-	g := s.follower
+	s.follower.raft.peers[1].node.AdvanceClock(100)
+	return s.follower.grantsPreVote()
+}
+
+func (g *rig) grantsPreVote() bool {
 	g.sent = nil
-	g.raft.peers[1].node.AdvanceClock(100)
 	g.run(laterTerm(g, eraftpb.MessageType_MsgRequestPreVote))
 	return slices.ContainsFunc(g.sent, func(m *raft_serverpb.RaftMessage) bool {
 		return m.Message.GetMsgType() == eraftpb.MessageType_MsgRequestPreVoteResponse && !m.Message.Reject
