@@ -20,9 +20,9 @@ func (m *RaftMachine) isUnreachable(storeID uint64) bool {
 	return found && m.ticks-at <= 2*uint64(m.cfg.ElectionTicks)
 }
 
-// orderCampaign sets a follower's election timeout if its leader's store is unreachable. Call it only when
-// the leader has been silent for nearly an election timeout. Raft keeps the timeout for the whole term, so an
-// earlier call would let one broken connection shorten the timeouts of a living leader's followers.
+// orderCampaign sets a follower's election timeout if its leader's store is unreachable. Call it only after a
+// second sign of a failure: the leader's silence, or another follower's campaign. Raft keeps the timeout for
+// the whole term, so otherwise one broken connection would shorten the timeouts under a living leader.
 func (m *RaftMachine) orderCampaign(p *peer) {
 	if !m.isUnreachable(p.leader().GetStoreId()) {
 		return

@@ -389,8 +389,8 @@ func (m *RaftMachine) wakeWithoutLeader(p *peer) {
 }
 
 // confirmsLossOfLeader reports whether a message is a pre-vote while the leader's store is unreachable. The
-// sender has then detected that store's silence first. After an ordinary wake-up, the follower would ignore
-// all campaigns for a whole election timeout.
+// sender has probably detected that store's silence first. After an ordinary wake-up, the follower would
+// ignore all campaigns for a whole election timeout.
 func (m *RaftMachine) confirmsLossOfLeader(p *peer, msg *eraftpb.Message) bool {
 	return msg.GetMsgType() == eraftpb.MessageType_MsgRequestPreVote && m.isUnreachable(p.leader().GetStoreId())
 }
