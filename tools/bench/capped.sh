@@ -3,6 +3,8 @@
 # stores add: capped.sh [PART...], by default all parts. It needs root, to create and remove control groups.
 #
 #   stores   transfers in 36 regions on three and on nine stores in turns, with 32 clients for each store
+#   ceiling  the same transfers in one cluster of three stores, and in three such clusters at once. They share only the
+#            machine, so the ratio of the two rates shows how much this machine lets three times the stores gain
 #   balance  a new cluster of six stores without any setting, under uniform transfers and then under zipfian gets
 #   repair   the p99 of transfers at a fixed rate, before and while the replicas of a lost store are rebuilt
 #
@@ -117,6 +119,36 @@ part_stores() {
 	stop_capped
 }
 
+# transfers_in CLUSTER... prints the sum of the rates of clusters that run at the same time.
+transfers_in() {
+	local cluster job jobs=()
+	rm -f "$work"/*.rate
+	for cluster; do
+		pd[capped]=${pd[$cluster]}
+		transfers >"$work/$cluster.rate" &
+		jobs+=($!)
+	done
+	for job in "${jobs[@]}"; do wait "$job" || return; done
+	jq -s add "$work"/*.rate
+}
+
+# A cap limits CPU time, but a busy machine does less in that time, because its cores share caches and memory.
+part_ceiling() {
+	local cluster turn alone together clusters=(a b c)
+	for cluster in "${clusters[@]}"; do
+		start_divided 3 36
+		pd[$cluster]=${pd[capped]}
+	done
+	run=10 transfers_in "${clusters[@]}" >/dev/null
+	printf '\n%-18s %12s %15s %7s\n' 'transfers a second' 'one cluster' 'three clusters' ratio
+	for turn in 1 2 3 4 5; do
+		alone=$(transfers_in "${clusters[turn % 3]}")
+		together=$(transfers_in "${clusters[@]}")
+		printf '%-18s %12d %15d %7.2f\n' "turn $turn" "$alone" "$together" "$(jq -n "$together / $alone")"
+	done
+	stop_capped
+}
+
 part_balance() {
 	local load round first
 	start_capped 6 1
@@ -157,7 +189,9 @@ part_repair() {
 	stop_capped
 }
 
-[ $# -gt 0 ] || set -- stores balance repair
-for part; do declare -F "part_$part" >/dev/null || fail "There is no part $part: choose stores, balance or repair."; done
+[ $# -gt 0 ] || set -- stores ceiling balance repair
+for part; do
+	declare -F "part_$part" >/dev/null || fail "There is no part $part: choose stores, ceiling, balance or repair."
+done
 echo "Each store may use $cores cores."
 for part; do "part_$part"; done
