@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -44,8 +43,7 @@ func (p program) ofRelease(t *testing.T, commit string) string {
 }
 
 func (p program) build(t *testing.T, dir, bin string) {
-	build := exec.Command("go", append([]string{"build", "-o", bin}, p.files...)...)
-	build.Dir, build.Env = dir, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+process.BuildFlags, "GOWORK=off")
+	build := process.GoBuild(dir, "off", append([]string{"-o", bin}, p.files...)...)
 	out, err := build.CombinedOutput()
 	require.NoError(t, err, string(out))
 }

@@ -9,13 +9,15 @@ licenses=$(realpath -e "${LICENSES:-bin/licenses}")
 here=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
 source=$here/../..
 "$here/check-licenses.sh" "$binary" "$licenses"
-nfpm=$(cd "$here" && GOWORK=off GOFLAGS='' go tool -n nfpm) # builds it, if need be
 VERSION=${VERSION:-$("$shoal" version | sed -n 's/^Release Version: *//p')}
 SOURCE_DATE_EPOCH=$(git -C "$source" log -1 --format=%ct)
 
 name=shoal-$VERSION-linux-$ARCH
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
+# These are the Makefile's flags. `go tool` would ignore them, and compile the standard library a second time.
+GOWORK=off GOBIN=$work GOFLAGS='-buildvcs=false -trimpath -gcflags=all=-dwarf=false' \
+	go install -C "$here" -ldflags=-w -toolexec 'env GOGC=off GOMEMLIMIT=1GiB' tool
 umask 022
 mkdir "$work/$name"
 cd "$work/$name"
@@ -34,7 +36,7 @@ mkdir -p usr/share/bash-completion/completions usr/share/zsh/vendor-completions 
 "$shoal" completion fish >usr/share/fish/vendor_completions.d/shoal.fish
 install "$here"/*install.sh "$here/preremove.sh" .
 find . -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
-"$nfpm" package --config "$here/nfpm.yaml" --packager deb --target "$out/shoal_${VERSION}_$ARCH.deb" >/dev/null
+"$work/nfpm" package --config "$here/nfpm.yaml" --packager deb --target "$out/shoal_${VERSION}_$ARCH.deb" >/dev/null
 
 rm preremove.sh
 cd ..

@@ -42,10 +42,18 @@ func BuildAt(t testing.TB, dir, bin string) {
 			workspace = path
 		}
 	}
-	cmd := exec.Command("go", "build", "-tags=badger", "-o", bin, "github.com/shoal-kv/shoal/cmd/shoal")
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+BuildFlags, "GOWORK="+workspace)
+	cmd := GoBuild(dir, workspace, "-tags=badger", "-o", bin, "github.com/shoal-kv/shoal/cmd/shoal")
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, string(out))
+}
+
+// GoBuild returns the command go build for a directory and a workspace file, which may be "off". Like the
+// Makefile, it saves the time of DWARF and of the compiler's garbage collection.
+func GoBuild(dir, workspace string, args ...string) *exec.Cmd {
+	quick := []string{"build", "-ldflags=-w", "-toolexec=env GOGC=off GOMEMLIMIT=1GiB"}
+	cmd := exec.Command("go", append(quick, args...)...)
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+BuildFlags, "GOWORK="+workspace)
+	return cmd
 }
 
 // BuildFlags are those of the Makefile, so that a test's build shares its build cache.
