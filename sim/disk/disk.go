@@ -42,6 +42,8 @@ type Disk struct {
 	tables map[string]engine.Range
 	// Reshaped is set after a region's state was written.
 	Reshaped bool
+	// failsStateSyncs is true while the syncs of State fail.
+	failsStateSyncs bool
 }
 
 // Directory returns the data directory on the disk. It fails if the raft log cannot be opened.

@@ -79,6 +79,7 @@ func (d *Disk) Fail(what string, err error) {
 		d.State.FailWrites(err)
 	case "state-sync":
 		d.State.FailSyncs(err)
+		d.failsStateSyncs = err != nil
 	case "files":
 		d.files = err
 	}

@@ -27,11 +27,13 @@ func (r *Rot) soundHash(hash uint64) uint64 {
 const RotMark = ','
 
 // Rot changes the value of a raw key, and reports whether it has. It needs a value with padding that has not
-// changed yet: Rotten cannot distinguish the replicas with one change from those with two.
+// changed yet: Rotten cannot distinguish the replicas with one change from those with two. It also needs a
+// working sync. After a failed one, the change could survive without a record. A later call could then make
+// the same change on a second disk, and the two would outvote the right replica.
 func (d *Disk) Rot(key []byte) bool {
 	value := d.valueOf(key)
 	at := bytes.Index(value, []byte(".."))
-	if at < 0 || d.Rotten(key) || d.State.Failed() {
+	if at < 0 || d.Rotten(key) || d.State.Failed() || d.failsStateSyncs {
 		return false
 	}
 	id := append([]byte{byte(engine.Default)}, key...)
