@@ -11,6 +11,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
+	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/raftstore/entry"
 )
 
@@ -106,4 +107,14 @@ func TestABatchHasFewDeletedRanges(t *testing.T) {
 	b.m.Handle([]Work{work}, batch)
 	require.NoError(t, batch.Close())
 	require.EqualValues(t, maxBatch/rangeWeight, a.applied.Index-before)
+}
+
+// Keys with equal heads must be compared as a whole, which is slower.
+func TestAnAppliedIndexDoesNotMakeTheHeadsOfOtherKeysEqual(t *testing.T) {
+	var b sortedBatch
+	b.Put(engine.Write, []byte("accounts/1"), nil)
+	b.Put(engine.Write, []byte("accounts/2"), nil)
+	b.Put(engine.Local, keys.ApplyState(1), nil)
+	b.sort()
+	require.Len(t, slices.CompactFunc(b.places, func(x, y place) bool { return x.head == y.head }), 3)
 }
