@@ -9,7 +9,9 @@ type mailbox[T any] struct {
 	items  []T
 	limit  int
 	closed bool
-	// wake has a token while there are items that the reader has not seen.
+	// corks counts the calls of cork that have had no uncork yet.
+	corks int
+	// wake has a token while there are items that the reader has not seen, unless they wait for an uncork.
 	wake chan struct{}
 }
 
@@ -27,6 +29,37 @@ func (b *mailbox[T]) put(items ...T) bool {
 	b.items = append(b.items, items...)
 	b.signal()
 	return true
+}
+
+// putCorkable is like put, but it does not wake the reader while the mailbox is corked. A reader that wakes
+// for another reason takes the item too.
+func (b *mailbox[T]) putCorkable(item T) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.closed {
+		return false
+	}
+	b.items = append(b.items, item)
+	if b.corks == 0 {
+		b.signal()
+	}
+	return true
+}
+
+func (b *mailbox[T]) cork() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.corks++
+}
+
+// uncork wakes the reader even if other corks remain. Otherwise overlapping corks could starve it.
+func (b *mailbox[T]) uncork() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.corks--
+	if len(b.items) > 0 {
+		b.signal()
+	}
 }
 
 // tryPut appends item unless the limit is reached or the mailbox is closed.

@@ -162,3 +162,40 @@ func TestWhenLeading(t *testing.T) {
 	show(6, 2, true)
 	require.Equal(t, [][2]uint64{{5, 1}, {5, 2}, {6, 2}}, led)
 }
+
+// woken takes the token with which a mailbox wakes its reader.
+func woken(box *mailbox[machine.Mail]) bool {
+	select {
+	case <-box.wake:
+		return true
+	default:
+		return false
+	}
+}
+
+func TestProposeTogetherWakesTheWorkerAfterTheLastProposal(t *testing.T) {
+	r := newRouter(1, 1, Limits{ProposalBytes: 1 << 20})
+	r.ProposeTogether(func() {
+		r.Propose(&machine.Proposal{RegionID: 1})
+		r.Propose(&machine.Proposal{RegionID: 2})
+		require.False(t, woken(r.raft[0]))
+	})
+	require.True(t, woken(r.raft[0]))
+	require.Len(t, r.raft[0].take(nil), 2)
+
+	r.Propose(&machine.Proposal{RegionID: 1})
+	require.True(t, woken(r.raft[0]), "a later proposal does not wait")
+}
+
+func TestProposeTogetherDelaysNeitherMessagesNorAnotherCall(t *testing.T) {
+	r := newRouter(1, 2, Limits{ProposalBytes: 1 << 20, MailboxMessages: 8, LogQueueBytes: 1})
+	beat := &raft_serverpb.RaftMessage{RegionId: 1, Message: &eraftpb.Message{MsgType: eraftpb.MessageType_MsgHeartbeat}}
+	r.ProposeTogether(func() {
+		r.ProposeTogether(func() { r.Propose(&machine.Proposal{RegionID: 1}) })
+		require.True(t, woken(r.owner(1)))
+		require.False(t, woken(r.raft[1-r.worker(1)]), "this worker has no mail")
+
+		r.Deliver([]*raft_serverpb.RaftMessage{beat})
+		require.True(t, woken(r.owner(1)))
+	})
+}

@@ -202,7 +202,7 @@ func (st *stream) handle(msg *batchRequest) error {
 	}
 	st.callers.usage.reads.addTo(st.meters.reads, now)
 	st.callers.usage.writes.addTo(st.meters.writes, now)
-	st.issueGroups(received, now)
+	st.issueGroups(received, now, msg.isWave)
 	return nil
 }
 

@@ -128,7 +128,7 @@ func (st *stream) blind(r *received) {
 
 // issueGroups performs the message's groups. It begins with the groups that write, because the others may
 // have to wait until the client reads their answers.
-func (st *stream) issueGroups(received, began time.Time) {
+func (st *stream) issueGroups(received, began time.Time, isWave bool) {
 	groups := st.callers.groups.All
 	if len(groups) == 0 {
 		return
@@ -167,9 +167,30 @@ func (st *stream) issueGroups(received, began time.Time) {
 	st.issueScans(scans)
 	snaps, end := st.server.readNow(targets) // after the check for writes in progress (T7)
 	defer end()
+	if writer, ok := st.server.storage.(storage.ManyWriter); ok && isWave {
+		n := advanceWriters(writer, runs, snaps)
+		runs, snaps = runs[n:], snaps[n:]
+	}
 	for i, r := range runs {
 		r.advance(snaps[i])
 	}
+}
+
+// advanceWriters advances the groups at the front of runs that hold latches, and returns their number. It
+// executes all of them before it submits the first write, so that the writes of a wave share a sync.
+func advanceWriters(writer storage.ManyWriter, runs []*groupRun, snaps []storage.Snapshot) (n int) {
+	ready := make([]*groupRun, 0, len(runs))
+	for ; n < len(runs) && runs[n].Latched(); n++ {
+		if runs[n].advanceToWrite(snaps[n]) {
+			ready = append(ready, runs[n])
+		}
+	}
+	writer.WriteTogether(func() {
+		for _, r := range ready {
+			r.write()
+		}
+	})
+	return n
 }
 
 // answer implements client.
