@@ -108,6 +108,7 @@ func (d *Disk) Crash() {
 		keep = func(n int) int { return d.Rand.IntN(n + 1) }
 	}
 	d.Log, d.State = d.Log.Crash(keep), d.State.Crash(keep)
+	d.failsStateSyncs = false // the new engine has no faults
 	d.segments.crash(keep)
 	d.Dir.Crash(keep)
 }

@@ -28,8 +28,8 @@ const RotMark = ','
 
 // Rot changes the value of a raw key, and reports whether it has. It needs a value with padding that has not
 // changed yet: Rotten cannot distinguish the replicas with one change from those with two. It also needs a
-// working sync. After a failed one, the change could survive without a record. A later call could then make
-// the same change on a second disk, and the two would outvote the right replica.
+// working sync. After a failed sync, the change could survive although Rot has returned false. A later call
+// could then make the same change on a second disk, and both wrong replicas would outvote the right one.
 func (d *Disk) Rot(key []byte) bool {
 	value := d.valueOf(key)
 	at := bytes.Index(value, []byte(".."))
