@@ -151,7 +151,8 @@ func (r rig) regions() {
 	left, middle := r.region("a").ID, r.region("m")
 	r.region("q") // the scheduler knows all new regions
 	r.does("region", "(first)", "(last)")
-	r.becomes(fmt.Sprintf("region %d", middle.ID), "leader") // the new region may be in an election
+	r.becomes(fmt.Sprintf("region %d", middle.ID), "│ leader") // the new region may be in an election
+	middle = r.region("m")
 	r.does(fmt.Sprintf("region %d", middle.ID), "'g'", "follower")
 	r.does(fmt.Sprintf("region sibling %d", middle.ID), fmt.Sprint(left))
 	r.does(fmt.Sprintf("region store %d", middle.Leader.StoreID), "(first)")
