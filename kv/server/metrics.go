@@ -30,6 +30,7 @@ type metrics struct {
 	bounced [numMethods]histogram
 	// shortOfCPU is the argument of the last SetShortOfCPU.
 	shortOfCPU atomic.Bool
+	waves      atomic.Uint64 // messages in which a client has gathered its writes
 
 	durationDesc, failureDesc, commandDesc *prometheus.Desc
 	writingDescs
@@ -94,6 +95,7 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	ch <- m.latchDesc
 	ch <- m.runningDesc
 	ch <- shortOfCPUDesc
+	ch <- wavesDesc
 	m.conflicts.Describe(ch)
 }
 
@@ -114,6 +116,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	ch <- m.latchWait.collect(m.latchDesc, "raw_atomic")
 	ch <- prometheus.MustNewConstMetric(m.runningDesc, prometheus.GaugeValue, float64(m.running.Load()))
 	ch <- m.collectShortOfCPU()
+	ch <- prometheus.MustNewConstMetric(wavesDesc, prometheus.CounterValue, float64(m.waves.Load()))
 	m.conflicts.Collect(ch)
 }
 

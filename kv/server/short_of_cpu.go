@@ -14,6 +14,13 @@ func (s *Server) SetShortOfCPU(short bool) { s.metrics.shortOfCPU.Store(short) }
 // The function must not block. Call this before the server serves.
 func (s *Server) WhenAWaveArrives(note func()) { s.onWave = note }
 
+func (s *Server) noteWave() {
+	s.metrics.waves.Add(1)
+	if s.onWave != nil {
+		s.onWave()
+	}
+}
+
 // load returns the transport_layer_load of a stream's next message.
 func (s *Server) load() uint64 {
 	if s.metrics.shortOfCPU.Load() {
@@ -29,6 +36,9 @@ func (s *Server) writesShortOfCPU() int {
 	}
 	return int(s.metrics.running.Load())
 }
+
+var wavesDesc = prometheus.NewDesc("shoal_server_waves_total",
+	"Messages in which a client has gathered the writes of many callers, because a store is short of CPU.", nil, nil)
 
 var shortOfCPUDesc = prometheus.NewDesc("shoal_server_short_of_cpu",
 	"1 while the store uses most of its cores or often waits for one. It then lets writes wait for larger batches.", nil, nil)

@@ -51,6 +51,7 @@ func TestAServerNotesWaves(t *testing.T) {
 		_, err := c.stream.Recv()
 		require.NoError(t, err)
 		require.EqualValues(t, 1, waves.Load())
+		require.EqualValues(t, 1, s.metrics.waves.Load())
 	}
 }
 
@@ -71,7 +72,9 @@ func (w tracedWriter) Read(ctx context.Context, at storage.Target, done func(sto
 	}
 }
 
-func (w tracedWriter) Write(ctx context.Context, at storage.Target, term uint64, batch []storage.Modify, done func(error)) {
+func (w tracedWriter) Write(ctx context.Context, at storage.Target, term uint64, batch []storage.Modify,
+	done func(error),
+) {
 	w.calls <- "write"
 	if at.RegionID == goneRegion {
 		done(&region.NotFoundError{RegionID: goneRegion})
