@@ -89,6 +89,7 @@ func (o *options) completeMany(offers ...offer) completion {
 }
 
 func (o *options) offered(cmd *cobra.Command, what offer) ([]string, cobra.ShellCompDirective) {
+	defer o.leave()
 	pd, err := o.api()
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveError

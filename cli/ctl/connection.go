@@ -9,6 +9,7 @@ import (
 	"github.com/pingcap/errors"
 	"github.com/tikv/client-go/v2/rawkv"
 
+	"github.com/shoal-kv/shoal/client"
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/proto/registration"
@@ -25,6 +26,11 @@ type connection struct {
 	data    registration.Data // empty while the cluster is unused, so that its kind may change
 	cluster string            // the result of options.cluster when the client was opened
 	verbose bool
+
+	// reached is the connection that the open client uses. It belongs to the command that opened the client.
+	// If that command ends while the client stays open, it sets ownsReached.
+	reached     *client.Cluster
+	ownsReached bool
 }
 
 // with runs an action on the cluster's records. cf is a column family of raw keys, or empty.
@@ -91,9 +97,11 @@ func (c *connection) openClient(ctx context.Context, o *options, txn bool) error
 	case err != nil:
 	case txn && c.txn == nil:
 		c.close()
+		c.reached = cluster
 		c.txn, err = openTxnClient(ctx, cluster, o.keyspace)
 	case !txn && c.raw == nil:
 		c.close()
+		c.reached = cluster
 		c.raw, err = rawclient.Raw(ctx, cluster, o.keyspace)
 	}
 	return err
@@ -122,5 +130,9 @@ func (c *connection) closeWithin(ctx context.Context) {
 	if c.raw != nil {
 		_ = c.raw.Close()
 	}
+	if c.ownsReached {
+		c.reached.Close()
+	}
 	c.raw, c.txn, c.data = nil, nil, ""
+	c.reached, c.ownsReached = nil, false
 }

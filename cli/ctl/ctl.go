@@ -59,6 +59,13 @@ const usualPD = "127.0.0.1:2379"
 
 // Command returns `shoal ctl`.
 func Command() *cobra.Command {
+	cmd := treeWithShell()
+	offerFlagValues(cmd)
+	return cmd
+}
+
+// treeWithShell returns all commands, with the defaults of the environment. Their flags have no completions.
+func treeWithShell() *cobra.Command {
 	defaults := options{
 		pd: os.Getenv(endpointsVariable), files: pdapi.SecurityFromEnvironment(), output: asTable, timeout: 10 * time.Second,
 		connection: &connection{},
@@ -68,7 +75,6 @@ func Command() *cobra.Command {
 	}
 	cmd, opts := tree(defaults)
 	cmd.AddCommand(shellCommand(opts))
-	offerFlagValues(cmd)
 	return cmd
 }
 
@@ -114,11 +120,25 @@ environment variable ` + endpointsVariable + `, or where "shoal playground" has 
 		watchCommand(opts), auditLogCommand(opts), leaseCommand(opts), lockCommand(opts), lockGuardCommand(),
 		debugCommand(opts), backupCommand(opts), restoreCommand(opts),
 	)
+	opts.leaveAfter(cmd)
 	return cmd, opts
 }
 
-// reach returns the command's connection to the cluster. A command that routes keys through the connection
-// must call leave.
+// leaveAfter makes each command of a tree call leave when it ends, because a shell runs any number of
+// commands in one process. Cobra's own hooks do not run after an error.
+func (o *options) leaveAfter(cmd *cobra.Command) {
+	if run := cmd.RunE; run != nil {
+		cmd.RunE = func(cmd *cobra.Command, args []string) error {
+			defer o.leave()
+			return run(cmd, args)
+		}
+	}
+	for _, sub := range cmd.Commands() {
+		o.leaveAfter(sub)
+	}
+}
+
+// reach returns the command's connection to the cluster.
 func (o *options) reach() (_ *client.Cluster, err error) {
 	if o.reached == nil {
 		o.reached, err = client.New(client.Options{PD: o.pd, Files: o.files, Verbose: o.verbose})
@@ -126,9 +146,16 @@ func (o *options) reach() (_ *client.Cluster, err error) {
 	return o.reached, err
 }
 
-// leave closes the connection of reach.
+// leave closes the connection of reach. If the client that a shell keeps still uses this connection, it is
+// closed later, together with that client.
 func (o *options) leave() {
-	o.reached.Close()
+	switch {
+	case o.reached == nil:
+	case o.connection != nil && o.connection.reached == o.reached:
+		o.connection.ownsReached = true
+	default:
+		o.reached.Close()
+	}
 	o.reached = nil
 }
 

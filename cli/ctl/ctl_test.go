@@ -60,7 +60,7 @@ func scheduler(t *testing.T) string {
 
 func run(t *testing.T, args ...string) (string, error) {
 	t.Helper()
-	cmd := Command()
+	cmd := treeFor(args)
 	var out bytes.Buffer
 	cmd.SetOut(&out)
 	cmd.SetErr(&out)

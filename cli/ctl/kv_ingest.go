@@ -30,8 +30,6 @@ func (i *imports) load(ctx context.Context, b *batcher, chosen bool, waiting fun
 	if err != nil {
 		return err
 	}
-	defer i.leave()
-	defer i.connection.close() // a shell must not keep a client of the closed cluster
 	loader, err := bulk.Open(ctx, cluster, opts)
 	if err != nil {
 		return err

@@ -2,8 +2,10 @@ package ctl
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 )
 
@@ -16,7 +18,7 @@ func ctl(t require.TestingT, args ...string) string {
 
 // runWith runs a command with this standard input.
 func runWith(in string, args ...string) (string, error) {
-	cmd := Command()
+	cmd := treeFor(args)
 	var out bytes.Buffer
 	cmd.SetIn(strings.NewReader(in))
 	cmd.SetOut(&out)
@@ -25,4 +27,13 @@ func runWith(in string, args ...string) (string, error) {
 	cmd.SilenceUsage = true
 	err := cmd.Execute()
 	return out.String(), err
+}
+
+// treeFor registers completions only if the arguments ask for some. Cobra never frees a tree that has
+// completions, and these tests run thousands of commands.
+func treeFor(args []string) *cobra.Command {
+	if slices.Contains(args, cobra.ShellCompRequestCmd) {
+		return Command()
+	}
+	return treeWithShell()
 }

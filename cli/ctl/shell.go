@@ -70,6 +70,7 @@ func (o *options) shellTree() *cobra.Command {
 
 // greet reports whether a cluster answers, and shows how to begin.
 func (o *options) greet(ctx context.Context, cmd *cobra.Command) {
+	defer o.leave()
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	pd, err := o.api()
