@@ -63,16 +63,18 @@ func TestWordsOfOtherToolsLeadToTheCommand(t *testing.T) {
 	}
 }
 
-// Help fits into a terminal of 100 columns; only examples may be longer.
+// Each command has help, which fits into a terminal of 100 columns; only examples may be longer.
 func TestHelpFits(t *testing.T) {
 	root := command()
 	finish(root)
 	walk(root, func(cmd *cobra.Command) {
+		require.NotEmpty(t, cmd.Short, cmd.CommandPath())
+		out, err := run(append(strings.Fields(cmd.CommandPath())[1:], "--help")...)
+		require.NoError(t, err)
+		require.Contains(t, out, "Usage:", cmd.CommandPath())
 		if !cmd.IsAvailableCommand() || cmd.Name() == "help" || cmd.HasParent() && cmd.Parent().Name() == "completion" {
 			return
 		}
-		out, err := run(append(strings.Fields(cmd.CommandPath())[1:], "--help")...)
-		require.NoError(t, err)
 		text, rest, _ := strings.Cut(out, "\nExamples:\n")
 		_, flags, _ := strings.Cut(rest, "\nFlags:\n")
 		for line := range strings.SplitSeq(text+flags, "\n") {
