@@ -34,22 +34,49 @@ type source struct {
 // for another system. It finds what a compiler rejects, such as a constant that only Linux has. The compiler
 // itself would take minutes, because its cache has nothing for other systems, not even the standard library.
 func CheckSystem(dir, pattern string, s System) ([]Violation, error) {
+	return newSyntaxCache().checkSystem(dir, pattern, s)
+}
+
+// syntaxCache lets the checks of several systems share their parsed files, because most files belong to all
+// systems. It does not notice if a file changes.
+type syntaxCache struct {
+	fset  *token.FileSet
+	files map[string]*ast.File // by path
+}
+
+func newSyntaxCache() syntaxCache {
+	return syntaxCache{token.NewFileSet(), map[string]*ast.File{}}
+}
+
+func (c syntaxCache) parse(path string) (*ast.File, error) {
+	if file := c.files[path]; file != nil {
+		return file, nil
+	}
+	file, err := parser.ParseFile(c.fset, path, nil, parser.SkipObjectResolution)
+	if err != nil {
+		return nil, err
+	}
+	c.files[path] = file
+	return file, nil
+}
+
+func (c syntaxCache) checkSystem(dir, pattern string, s System) ([]Violation, error) {
 	list, err := listSources(dir, pattern, s)
 	if err != nil {
 		return nil, err
 	}
-	c := systemCheck{
-		fset: token.NewFileSet(), sizes: types.SizesFor("gc", s.Arch),
+	run := systemCheck{
+		syntaxCache: c, sizes: types.SizesFor("gc", s.Arch),
 		done: map[string]*types.Package{"unsafe": types.Unsafe},
 	}
 	for _, p := range list {
 		if p.Error != nil {
-			c.bad = append(c.bad, Violation{p.ImportPath, p.Error.Err})
-		} else if c.done[p.ImportPath] == nil {
-			c.check(p)
+			run.bad = append(run.bad, Violation{p.ImportPath, p.Error.Err})
+		} else if run.done[p.ImportPath] == nil {
+			run.check(p)
 		}
 	}
-	return c.bad, nil
+	return run.bad, nil
 }
 
 // listSources returns each package after its imports.
@@ -82,7 +109,7 @@ func listSources(dir, pattern string, s System) ([]source, error) {
 
 // systemCheck type-checks packages in the order of their imports.
 type systemCheck struct {
-	fset  *token.FileSet
+	syntaxCache
 	sizes types.Sizes
 	done  map[string]*types.Package
 	bad   []Violation
@@ -92,7 +119,7 @@ type systemCheck struct {
 func (c *systemCheck) check(p source) {
 	files := make([]*ast.File, 0, len(p.GoFiles))
 	for _, name := range p.GoFiles {
-		f, err := parser.ParseFile(c.fset, filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution)
+		f, err := c.parse(filepath.Join(p.Dir, name))
 		if err != nil {
 			c.bad = append(c.bad, Violation{p.ImportPath, err.Error()})
 			return

@@ -15,6 +15,7 @@ import (
 // imports the package as a user's program does, from outside.
 func TestReplicaCompilesEverywhere(t *testing.T) {
 	readDirectories(t, "../..")
+	cache := newSyntaxCache()
 	for _, s := range []System{ // Linux on amd64 or arm64 is where all other tests run
 		{"linux", "arm64"},
 		{"darwin", "amd64"},
@@ -23,7 +24,7 @@ func TestReplicaCompilesEverywhere(t *testing.T) {
 		{"windows", "arm64"},
 	} {
 		t.Run(s.OS+"-"+s.Arch, func(t *testing.T) {
-			bad, err := CheckSystem("../../examples", "./...", s)
+			bad, err := cache.checkSystem("../../examples", "./...", s)
 			require.NoError(t, err)
 			require.Empty(t, bad)
 		})
