@@ -13,12 +13,13 @@ import (
 func init() { engines[config.EngineBadger] = openBadger }
 
 // openBadger uses small memtables, because six badger engines share this process.
-func openBadger(dir string, cacheBytes int64, _ *config.Config, logger *zap.Logger, onFatal func(error)) (engine.Engine,
+func openBadger(dir string, _ int64, _ *config.Config, logger *zap.Logger, onFatal func(error)) (engine.Engine,
 	func() uint64, error,
 ) {
 	db, err := badgerdb.Open(badgerdb.Options{
-		Dir: dir, BlockCacheBytes: cacheBytes, Logger: logger, OnFatal: onFatal,
-		MemTableBytes: 4 << 20,
+		Dir: dir, Logger: logger, OnFatal: onFatal, MemTableBytes: 4 << 20,
+		// At each start, badger allocates counters in proportion to its cache. For the default that takes seconds.
+		BlockCacheBytes: 16 << 20,
 	})
 	if err != nil {
 		return nil, nil, err
