@@ -12,6 +12,8 @@ description: |
   One binary with the store, the scheduler, the HTTP gateway and their tools.
 depends:
   - passwd
+deb:
+  compression: gzip:6 # the default level 9 takes several times as long, and saves less than 1 %
 contents:
   - src: usr
     dst: /usr
