@@ -100,7 +100,7 @@ CONCURRENT = ./kv/raftstore ./kv/raftstore/segmentlog ./kv/raftstore/snapfile ./
 	./services/gateway/... ./audit ./internal/encryption ./scheduler/history
 
 # These tests process much data on one goroutine, which the race detector makes twenty times slower.
-SEQUENTIAL = SizeComesFromTheTables|MergesInAnyOrder|CrashAnywhere|TestConvert|AgainstModel|SnapshotOfALargeValue|RecentIsBounded|OldFilesGo|SmallDiskIsNeverFull
+SEQUENTIAL = SizeComesFromTheTables|MergesInAnyOrder|CrashAnywhere|TestConvert|AgainstModel|SnapshotOfALargeValue|RecentIsBounded|FileIsCreatedAndRotated|OldFilesGo|SmallDiskIsNeverFull
 # These scenarios of kv/test_raftstore have only some of the faults of the last scenario of their stage.
 PARTIAL = (Basic|Clients?|Concurrent|Unreliable|Recover|PersistPartition)(2B|2C|3B)
 
@@ -164,8 +164,7 @@ measure: ## the measurement NAME of the manual; without NAME, their list
 
 # With the default GOGC, the linter's garbage collector would mark a large heap again and again.
 lint: tools ## the linter and go vet, on the code of all tiers
-	GOGC=$${GOGC:-400} GOMEMLIMIT=$${GOMEMLIMIT:-6GiB} GOLANGCI_LINT_CACHE=$(TOOLS)/cache \
-		$(TOOLS)/golangci-lint run --allow-parallel-runners ./...
+	GOGC=$${GOGC:-400} GOMEMLIMIT=$${GOMEMLIMIT:-6GiB} $(TOOLS)/golangci-lint run --allow-parallel-runners ./...
 	go vet $(QUICK) -tags badger,e2e,sim,racetest,clients ./...
 	cd examples && $(OTHER) go vet ./...
 	cd replica/hashicorp && $(OTHER) go vet ./...
