@@ -149,7 +149,7 @@ func readTrails(ctx context.Context, pd *pdapi.Client, members []api.Member, q a
 		}
 	}
 	stores, unlisted := pd.AllStores(ctx)
-	servers := statusServers{addresses: make(map[uint64]string), security: pd.Security(), http: pd.Security().HTTPClient()}
+	servers := statusServers{addresses: make(map[uint64]string), security: pd.Security(), http: pd.HTTPClient()}
 	listed := len(stores)
 	stores = slices.DeleteFunc(stores, func(s api.Store) bool { return s.Store.State == metapb.StoreState_Tombstone })
 	for _, s := range stores {

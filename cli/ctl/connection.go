@@ -3,6 +3,7 @@ package ctl
 import (
 	"cmp"
 	"context"
+	stderrors "errors"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/shoal-kv/shoal/client/kvclient"
 	"github.com/shoal-kv/shoal/client/rawclient"
 	"github.com/shoal-kv/shoal/proto/registration"
+	pdgrpc "github.com/shoal-kv/shoal/scheduler/client"
 )
 
 // connection is the client of one command, or of all commands of a shell.
@@ -27,8 +29,8 @@ type connection struct {
 	cluster string            // the result of options.cluster when the client was opened
 	verbose bool
 
-	// reached is the connection that the open client uses. It belongs to the command that opened the client.
-	// If that command ends while the client stays open, it sets ownsReached.
+	// reached is the Cluster that the open client uses. The command that opened the client normally closes the
+	// Cluster. If the client outlives that command, leave sets ownsReached, and closeWithin closes the Cluster.
 	reached     *client.Cluster
 	ownsReached bool
 }
@@ -102,9 +104,31 @@ func (c *connection) openClient(ctx context.Context, o *options, txn bool) error
 	case !txn && c.raw == nil:
 		c.close()
 		c.reached = cluster
-		c.raw, err = rawclient.Raw(ctx, cluster, o.keyspace)
+		c.raw, err = openRawClient(ctx, cluster, o.keyspace)
 	}
 	return err
+}
+
+// openRawClient opens TiKV's client for raw keys. It first looks the keyspace up, because that client leaves
+// its connections open if the keyspace does not exist.
+func openRawClient(ctx context.Context, cluster *client.Cluster, keyspace string) (*rawkv.Client, error) {
+	if keyspace == "" {
+		return rawclient.Raw(ctx, cluster, "")
+	}
+	if err := cluster.Check(ctx); err != nil {
+		return nil, err
+	}
+	scheduler, err := cluster.Scheduler(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := scheduler.Keyspace(ctx, keyspace); err != nil {
+		if refusal := new(pdgrpc.Error); stderrors.As(err, &refusal) {
+			err = errors.New(refusal.Message) // without the name of its type in the protocol
+		}
+		return nil, errors.Annotatef(err, "cannot use --keyspace %q", keyspace)
+	}
+	return rawclient.Raw(ctx, cluster, keyspace)
 }
 
 // cluster identifies the cluster, the certificates for it, and the keyspace.

@@ -78,7 +78,7 @@ func findStatusServers(ctx context.Context, pd *pdapi.Client) (statusServers, er
 	if err != nil {
 		return statusServers{}, err
 	}
-	servers := statusServers{make(map[uint64]string), pd.Security(), pd.Security().HTTPClient()}
+	servers := statusServers{make(map[uint64]string), pd.Security(), pd.HTTPClient()}
 	for _, s := range stores {
 		servers.addresses[s.Store.Id] = s.Store.StatusAddress
 	}

@@ -64,7 +64,8 @@ func Command() *cobra.Command {
 	return cmd
 }
 
-// treeWithShell returns all commands, with the defaults of the environment. Their flags have no completions.
+// treeWithShell returns all commands, with flag defaults from environment variables. It registers no
+// completions for flag values.
 func treeWithShell() *cobra.Command {
 	defaults := options{
 		pd: os.Getenv(endpointsVariable), files: pdapi.SecurityFromEnvironment(), output: asTable, timeout: 10 * time.Second,
@@ -125,7 +126,8 @@ environment variable ` + endpointsVariable + `, or where "shoal playground" has 
 }
 
 // leaveAfter makes each command of a tree call leave when it ends, because a shell runs any number of
-// commands in one process. Cobra's own hooks do not run after an error.
+// commands in one process. It wraps RunE, because cobra skips PostRun hooks after an error. A hook that calls
+// reach must call leave itself.
 func (o *options) leaveAfter(cmd *cobra.Command) {
 	if run := cmd.RunE; run != nil {
 		cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -146,8 +148,8 @@ func (o *options) reach() (_ *client.Cluster, err error) {
 	return o.reached, err
 }
 
-// leave closes the connection of reach. If the client that a shell keeps still uses this connection, it is
-// closed later, together with that client.
+// leave closes the Cluster that reach returned. If the shell's client still uses that Cluster, closing the
+// client closes it.
 func (o *options) leave() {
 	switch {
 	case o.reached == nil:

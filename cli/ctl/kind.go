@@ -82,6 +82,7 @@ func (k *kv) noteChoiceOfRawKeys(cmd *cobra.Command) {
 	}
 	ctx, cancel := k.context(cmd)
 	defer cancel()
+	defer k.leave()
 	cluster, err := k.reach()
 	if err != nil {
 		return

@@ -76,7 +76,7 @@ type collector struct {
 // Write writes the archive. It fails if no process answers.
 func Write(ctx context.Context, w io.Writer, o Options) (Summary, error) {
 	c := &collector{
-		Options: o, http: o.PD.Security().HTTPClient(), hide: newHider(), zip: zip.NewWriter(w),
+		Options: o, http: o.PD.HTTPClient(), hide: newHider(), zip: zip.NewWriter(w),
 		summary: Summary{Time: time.Now().UTC(), Build: version.Release + " " + version.Hash(), Missing: []Missing{}},
 	}
 	c.cluster(ctx)

@@ -33,6 +33,7 @@ func TestClusterWithTLS(t *testing.T) {
 	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{Level: zap.NewAtomicLevel()}) // the client's logger is global
 	c := startCluster(t, secret)
 	t.Run("mistakes", func(t *testing.T) { testMistakes(t, c) })
+	t.Run("shell", func(t *testing.T) { testShellClosesConnections(t, c) })
 	t.Run("replacement", func(t *testing.T) { testReplacement(t, c) })
 	c.tap.RequireHidden()
 }
