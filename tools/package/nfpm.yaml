@@ -13,7 +13,7 @@ description: |
 depends:
   - passwd
 deb:
-  compression: gzip:6 # the default level 9 takes several times as long, and saves less than 1 %
+  compression: gzip:6 # nfpm's default, level 9, takes more than twice as long and saves less than 1 %
 contents:
   - src: usr
     dst: /usr
