@@ -110,7 +110,7 @@ func (c *connection) openClient(ctx context.Context, o *options, txn bool) error
 }
 
 // openRawClient opens TiKV's client for raw keys. It first looks the keyspace up, because that client leaves
-// its connections open if the keyspace does not exist.
+// its connections open if the scheduler refuses the keyspace.
 func openRawClient(ctx context.Context, cluster *client.Cluster, keyspace string) (*rawkv.Client, error) {
 	if keyspace == "" {
 		return rawclient.Raw(ctx, cluster, "")

@@ -102,8 +102,8 @@ func (c *Client) Close() {
 // Security returns the client's certificates, which the other servers of the cluster accept too.
 func (c *Client) Security() rpc.Security { return c.security }
 
-// HTTPClient returns a client for the status ports of the cluster, without a timeout. It shares c's
-// transport, so Close also closes its connections.
+// HTTPClient returns a client for any HTTP port of the cluster, without a timeout. It shares c's
+// transport, so with TLS, Close also closes its idle connections.
 func (c *Client) HTTPClient() *http.Client { return &http.Client{Transport: c.http.Transport} }
 
 // Error is an answer with a status other than 200.

@@ -18,8 +18,8 @@ func openBadger(dir string, _ int64, _ *config.Config, logger *zap.Logger, onFat
 ) {
 	db, err := badgerdb.Open(badgerdb.Options{
 		Dir: dir, Logger: logger, OnFatal: onFatal, MemTableBytes: 4 << 20,
-		// At each start, badger clears counters in proportion to its cache. With the default cache size, that
-		// takes seconds.
+		// At each start, badger clears a table of counters whose size grows with the cache. With the default
+		// cache size, that takes seconds.
 		BlockCacheBytes: 16 << 20,
 	})
 	if err != nil {

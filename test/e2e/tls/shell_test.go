@@ -16,8 +16,8 @@ import (
 	"github.com/shoal-kv/shoal/test/testkit/capture"
 )
 
-// testShellClosesConnections repeats lines in one shell, and counts its open files. It needs TLS, because all
-// HTTP clients of a process share their connections in plain text. The cluster must be unused, and stays so.
+// testShellClosesConnections repeats lines in one shell, and counts its open files. Without TLS, all HTTP
+// clients of a process share one pool, which would hide a leak. The cluster must be unused, and stays so.
 func testShellClosesConnections(t *testing.T, c *cluster) {
 	const repeats = 20
 	var out capture.Buffer
@@ -45,10 +45,9 @@ func testShellClosesConnections(t *testing.T, c *cluster) {
 	}
 	for _, tc := range []struct{ line, prints string }{
 		{"store", "Up"},
-		{"audit-log", ""},
+		{"consistency-check --all", "equal"},
 		{"kv scan -o json", "[]"},
-		{"kv get a --txn", "there is no key"},
-		{"kv get a --txn --cf lock", "--cf is for raw keys"},
+		{"kv get a --txn\nkv get a --txn --cf lock", "--cf is for raw keys"}, // the shell keeps a client, and then closes it
 		{"kv get a --keyspace nosuch", `--keyspace "nosuch": keyspace does not exist`},
 	} {
 		before := openFilesAfter(tc.line + "\n")
