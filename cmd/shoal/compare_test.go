@@ -12,6 +12,7 @@ import (
 	"time"
 
 	psprocess "github.com/shirou/gopsutil/v4/process"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/cli/bench"
@@ -70,14 +71,15 @@ func TestAStoppedComparison(t *testing.T) {
 	require.NoError(t, err)
 	defer progress.Close()
 	var out strings.Builder
-	cmd := shoal("bench", "compare", "--clients", "2", "--duration", "100ms", "--rounds", "1000", "--keys", "300", "--dir",
-		dir)
+	// The command fails if no operation succeeds within the duration, and a busy disk can delay each put.
+	cmd := shoal("bench", "compare", "--clients", "2", "--duration", "2s", "--rounds", "1000", "--keys", "300", "--dir", dir)
 	cmd.Stdout, cmd.Stderr = &out, progress
 	require.NoError(t, cmd.Start())
 	defer func() { _ = cmd.Process.Kill() }()
-	require.Eventually(t, func() bool {
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		text, err := os.ReadFile(log)
-		return err == nil && strings.Contains(string(text), "turn 1/3")
+		require.NoError(t, err)
+		require.Contains(t, string(text), "turn 1/3")
 	}, time.Minute, 10*time.Millisecond)
 	require.NoError(t, cmd.Process.Signal(syscall.SIGINT))
 	require.NoError(t, cmd.Wait())
