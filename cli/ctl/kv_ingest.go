@@ -30,6 +30,7 @@ func (i *imports) load(ctx context.Context, b *batcher, chosen bool, waiting fun
 	if err != nil {
 		return err
 	}
+	defer i.connection.close() // the next line of a shell looks its keyspace up again
 	loader, err := bulk.Open(ctx, cluster, opts)
 	if err != nil {
 		return err
