@@ -20,8 +20,8 @@ func shellCommand(opts *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "shell",
 		Short: "Type commands one after the other, with history and completion",
-		Long: `Type commands one after the other, with history and completion, over one
-connection.
+		Long: `Type commands one after the other, with history and completion. Lines such as
+kv get and kv put reuse their connections to the cluster.
 
 A line is any "shoal ctl" command without those two words: kv get hello. The
 flags given to the shell itself hold for all lines that do not say otherwise.

@@ -38,7 +38,8 @@ func (s *Server) writesShortOfCPU() int {
 }
 
 var wavesDesc = prometheus.NewDesc("shoal_server_waves_total",
-	"Messages with writes that a client has held for a wave, including waves that were cut short.", nil, nil)
+	"Messages with writes that a client has delayed to send them together (a wave), because a store was short of CPU.",
+	nil, nil)
 
 var shortOfCPUDesc = prometheus.NewDesc("shoal_server_short_of_cpu",
 	"1 while the store uses most of its cores or often waits for one. It then lets writes wait for larger batches.", nil, nil)
