@@ -3,6 +3,7 @@ package conn
 import (
 	"bytes"
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -132,7 +133,7 @@ func TestAWriteThatHangsDelaysOneWave(t *testing.T) {
 	s := newBusySea(t)
 	s.gather(20)
 	next := s.write(5)
-	s.time += maxWaveWait - 1
+	s.time += waveWait - 1
 	s.expire()
 	require.Empty(t, s.sent())
 	s.time++
@@ -140,6 +141,42 @@ func TestAWriteThatHangsDelaysOneWave(t *testing.T) {
 	require.Equal(t, []int{5}, s.sent())
 	times(5, func() { s.endWrite(next) })
 	s.gather(5)
+}
+
+func TestTheTimeLimitOfAWaveFollowsTheLatencyOfTheLastOnes(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		latencies []time.Duration
+		want      time.Duration
+	}{
+		"fast":       {slices.Repeat([]time.Duration{5 * ms}, 50), waveWait},
+		"slow":       {slices.Repeat([]time.Duration{20 * ms}, 50), 80 * ms},
+		"very slow":  {slices.Repeat([]time.Duration{time.Second}, 50), maxWaveWait},
+		"fast again": {[]time.Duration{time.Hour, time.Hour, ms, ms, ms, ms, ms, ms}, waveWait},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newBusySea(t)
+			for _, latency := range c.latencies {
+				wave := s.gather(20)
+				s.time += latency
+				times(20-stragglers, func() { s.endWrite(wave) })
+				s.time += time.Second // the stragglers do not count
+				times(stragglers, func() { s.endWrite(wave) })
+				s.noteShortage()
+			}
+			var limit time.Duration
+			s.alarm = func(d time.Duration) { limit = d }
+			times(stragglers+1, s.beginRead)
+			s.write(1)
+			require.Equal(t, c.want, limit.Round(ms))
+			s.time += limit - 1
+			s.expire()
+			require.Empty(t, s.sent())
+			s.time++
+			s.expire()
+			require.Equal(t, []int{1}, s.sent())
+		})
+	}
 }
 
 func TestACallerThatGivesUpLeavesItsWave(t *testing.T) {
@@ -186,9 +223,9 @@ func TestRepeatedSetbacksPauseTheWaves(t *testing.T) {
 		require.Equal(t, []int{1}, s.sent())
 		since := s.time
 		for s.noteShortage(); !s.holdsWrites(); s.noteShortage() {
-			s.time += maxWaveWait
+			s.time += waveWait
 		}
-		return (s.time - since) / maxWaveWait
+		return (s.time - since) / waveWait
 	}
 	for _, want := range []time.Duration{0, 2, 6, 14, 30, 62, 126, 126} {
 		require.Equal(t, want, pauseAfterSetback())
