@@ -222,6 +222,9 @@ Every replica hashes what it holds at the same place of the region's log. With
 and its data is replaced by that of the others. A replica that was copied from another
 one since they last agreed does not count towards that majority.
 
+The exit code is 0 whatever the verdicts are, also if a region could not be compared.
+A script must check that the verdict of each region in -o json is "equal".
+
 Stores compare all replicas by themselves once a day, and rebuild one that is
 not like the majority. --history shows the replicas that differed, between which
 keys, and what became of them, since each store's start.`,
