@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/form"
 	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/proto/consistency"
 	"github.com/shoal-kv/shoal/rpc"
@@ -222,8 +223,8 @@ Every replica hashes what it holds at the same place of the region's log. With
 and its data is replaced by that of the others. A replica that was copied from another
 one since they last agreed does not count towards that majority.
 
-The exit code is 0 whatever the verdicts are, also if a region could not be compared.
-A script must check that the verdict of each region in -o json is "equal".
+The exit code is 0 even if replicas differ, or a region could not be compared.
+A script must use -o json, and check that each region's verdict is "equal".
 
 Stores compare all replicas by themselves once a day, and rebuild one that is
 not like the majority. --history shows the replicas that differed, between which
@@ -244,13 +245,7 @@ keys, and what became of them, since each store's start.`,
 			if all == (len(args) > 0) {
 				return errors.New("either the ID of a region or --all")
 			}
-			return opts.ask(cmd, args, func(ctx context.Context, pd *pdapi.Client, id uint64) error {
-				found, err := compareRegions(ctx, cmd.ErrOrStderr(), pd, id, opts.timeout, repair)
-				if err != nil {
-					return err
-				}
-				return opts.print(cmd.OutOrStdout(), found, func(t table.Writer) { comparisonRows(t, found) })
-			})
+			return opts.checkConsistency(cmd, args, repair)
 		},
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "all regions, one after the other")
@@ -279,44 +274,82 @@ func comparisonRows(t table.Writer, list []comparison) {
 	}
 }
 
-func compareRegions(ctx context.Context, progress io.Writer, pd *pdapi.Client, id uint64, each time.Duration,
-	repair bool,
-) ([]comparison, error) {
-	servers, err := findStatusServers(ctx, pd)
+// checkConsistency compares the replicas of the region in args, or of all regions, and prints the verdicts.
+// After Ctrl-C it prints the verdicts that are complete, and fails.
+func (o *options) checkConsistency(cmd *cobra.Command, args []string, repair bool) error {
+	ctx, stop := o.interruptible(cmd)
+	defer stop()
+	check := consistencyCheck{timeout: o.timeout, repair: repair}
+	if err := o.ask(cmd, args, check.findRegions); err != nil {
+		return err
+	}
+	found := check.run(ctx, cmd.ErrOrStderr())
+	if err := o.print(cmd.OutOrStdout(), found, func(t table.Writer) { comparisonRows(t, found) }); err != nil {
+		return err
+	}
+	if len(found) < len(check.regions) {
+		return errors.Errorf("interrupted after %d of %s", len(found), form.Count(len(check.regions), "region"))
+	}
+	return nil
+}
+
+// consistencyCheck compares the replicas of several regions, one region after the other.
+type consistencyCheck struct {
+	pd      *pdapi.Client
+	servers statusServers
+	regions []api.Region
+	// timeout applies to each region, because many regions together take longer.
+	timeout time.Duration
+	repair  bool
+}
+
+// findRegions selects the region with an ID, or all regions if the ID is 0.
+func (k *consistencyCheck) findRegions(ctx context.Context, pd *pdapi.Client, id uint64) (err error) {
+	k.pd = pd
+	if k.servers, err = findStatusServers(ctx, pd); err != nil {
+		return err
+	}
+	if id == 0 {
+		k.regions, err = pd.Regions(ctx)
+		return err
+	}
+	r, err := pd.Region(ctx, id)
 	if err != nil {
-		return nil, err
+		return unknown(err, "region", id)
 	}
-	var regions []api.Region
-	if id != 0 {
-		r, err := pd.Region(ctx, id)
-		if err != nil {
-			return nil, unknown(err, "region", id)
-		}
-		regions = append(regions, r)
-	} else if regions, err = pd.Regions(ctx); err != nil {
-		return nil, err
+	k.regions = []api.Region{r}
+	return nil
+}
+
+// run returns the comparisons that it has completed before ctx ends.
+func (k *consistencyCheck) run(ctx context.Context, progress io.Writer) []comparison {
+	if len(k.regions) <= 1 {
+		progress = io.Discard
 	}
-	ctx = context.WithoutCancel(ctx) // each region has its own timeout, because many take longer
-	found := make([]comparison, 0, len(regions))
-	for i, r := range regions {
-		if len(regions) > 1 {
-			fmt.Fprintf(progress, "\rcomparing %d of %d regions", i+1, len(regions))
+	defer fmt.Fprintln(progress)
+	found := make([]comparison, 0, len(k.regions))
+	for i, r := range k.regions {
+		fmt.Fprintf(progress, "\rcomparing %d of %d regions", i+1, len(k.regions))
+		c := k.checkRegion(ctx, r)
+		if ctx.Err() != nil {
+			break
 		}
-		once, end := context.WithTimeout(ctx, each)
-		if present, err := pd.Region(once, r.ID); err == nil { // its peers may have moved since the list was made
-			r = present
-		}
-		c := servers.compare(once, r)
-		if repair && len(c.Odd) > 0 {
-			c.Verdict = servers.repair(once, r, c)
-		}
-		end()
 		found = append(found, c)
 	}
-	if len(regions) > 1 {
-		fmt.Fprintln(progress)
+	return found
+}
+
+func (k *consistencyCheck) checkRegion(ctx context.Context, r api.Region) comparison {
+	ctx, cancel := context.WithTimeout(ctx, k.timeout)
+	defer cancel()
+	if present, err := k.pd.Region(ctx, r.ID); err == nil { // its peers may have moved since the list was made
+		r = present
 	}
-	return found, nil
+	c := k.servers.compare(ctx, r)
+	if k.repair && len(c.Odd) > 0 {
+		c.Verdict = k.servers.repair(ctx, r, c)
+	}
+	return c
 }
 
 // begin asks the leader of a region to start a comparison, and returns the least index that the comparison

@@ -1,6 +1,9 @@
 package ctl
 
 import (
+	"bytes"
+	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -93,6 +96,45 @@ func TestAComparisonIgnoresThePreviousOne(t *testing.T) {
 		require.EqualValues(t, 8, c.Index)
 		require.Equal(t, "new", c.Replicas[0].Peer.Consistency.Hash)
 	}
+}
+
+// Without its interruption, the command would wait for the timeout of each further region, and --repair would
+// go on rebuilding replicas.
+func TestAnInterruptedCheckPrintsItsVerdictsAndFails(t *testing.T) {
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	const region = `{"id":%d,"peers":[{"id":11,"store_id":1}],"leader":{"id":11,"store_id":1}}`
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/pd/api/v1/stores":
+			_, _ = fmt.Fprintf(w, `{"stores":[{"store":{"id":1,"status_address":%q}}]}`, r.Host)
+		case "/pd/api/v1/regions":
+			_, _ = fmt.Fprintf(w, `{"regions":[`+region+","+region+","+region+"]}", 7, 8, 9)
+		case "/region/7", "/region/7/consistency-check":
+			_, _ = io.WriteString(w, `{"peer":{"consistency":{"asked":1,"index":1,"hash":"ab"}}}`)
+		case "/region/8":
+			interrupt()
+			http.NotFound(w, r)
+		case "/region/9":
+			t.Error("the command has gone on after its interruption")
+		default:
+			http.NotFound(w, r)
+		}
+	}))
+	t.Cleanup(s.Close)
+
+	args := []string{"--pd", s.URL, "consistency-check", "--all", "-o", "json"}
+	cmd := treeFor(args)
+	var out bytes.Buffer
+	cmd.SetOut(&out)
+	cmd.SetErr(io.Discard)
+	cmd.SetArgs(args)
+	cmd.SilenceUsage = true
+	require.ErrorContains(t, cmd.ExecuteContext(ctx), "interrupted after 1 of 3 regions")
+	var found []comparison
+	require.NoError(t, json.Unmarshal(out.Bytes(), &found))
+	require.Len(t, found, 1)
+	require.Equal(t, "equal", found[0].Verdict)
 }
 
 // --repair overwrites the odd replicas, so a leader and its copy must not make the third replica odd.
