@@ -91,5 +91,9 @@ func TestAKeyspaceForTransactions(t *testing.T) {
 	require.Contains(t, errorOf(t, "kv get report --keyspace bank --txn=false"), "--txn selects its transactions")
 	require.Contains(t, errorOf(t, "kv get report --keyspace shop"), "--txn selects its transactions")
 	require.Contains(t, ctl(t, "kv", "scan", "--keyspace", "shop"), "--txn selects its transactions")
+	require.Equal(t, "0\n", ctl(t, "kv", "count", "--keyspace", "shop"))
+	withStderr, err := run(t, "kv", "count", "--keyspace", "shop")
+	require.NoError(t, err)
+	require.Contains(t, withStderr, "--txn selects its transactions")
 	require.Regexp(t, `"report" cannot be used .*--keyspace`, errorOf(t, "kv put report done"))
 }

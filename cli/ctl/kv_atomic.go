@@ -107,6 +107,9 @@ func (k *kv) countCommand() *cobra.Command {
 				if k.output == asJSON {
 					return k.print(cmd.OutOrStdout(), map[string]int{"count": n}, nil)
 				}
+				if n == 0 && k.keyspace != "" && !k.txnFlag.Changed {
+					fmt.Fprintln(cmd.ErrOrStderr(), "no keys"+k.otherKeys())
+				}
 				_, err = fmt.Fprintln(cmd.OutOrStdout(), n)
 				return err
 			})
