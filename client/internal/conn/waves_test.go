@@ -133,7 +133,7 @@ func TestAWriteThatHangsDelaysOneWave(t *testing.T) {
 	s := newBusySea(t)
 	s.gather(20)
 	next := s.write(5)
-	s.time += waveWait - 1
+	s.time += minWaveWait - 1
 	s.expire()
 	require.Empty(t, s.sent())
 	s.time++
@@ -149,10 +149,10 @@ func TestTheTimeLimitOfAWaveFollowsTheLatencyOfTheLastOnes(t *testing.T) {
 		latencies []time.Duration
 		want      time.Duration
 	}{
-		"fast":       {slices.Repeat([]time.Duration{5 * ms}, 50), waveWait},
+		"fast":       {slices.Repeat([]time.Duration{5 * ms}, 50), minWaveWait},
 		"slow":       {slices.Repeat([]time.Duration{20 * ms}, 50), 80 * ms},
 		"very slow":  {slices.Repeat([]time.Duration{time.Second}, 50), maxWaveWait},
-		"fast again": {[]time.Duration{time.Hour, time.Hour, ms, ms, ms, ms, ms, ms}, waveWait},
+		"fast again": {[]time.Duration{time.Hour, time.Hour, ms, ms, ms, ms, ms, ms}, minWaveWait},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newBusySea(t)
@@ -223,9 +223,9 @@ func TestRepeatedSetbacksPauseTheWaves(t *testing.T) {
 		require.Equal(t, []int{1}, s.sent())
 		since := s.time
 		for s.noteShortage(); !s.holdsWrites(); s.noteShortage() {
-			s.time += waveWait
+			s.time += minWaveWait
 		}
-		return (s.time - since) / waveWait
+		return (s.time - since) / minWaveWait
 	}
 	for _, want := range []time.Duration{0, 2, 6, 14, 30, 62, 126, 126} {
 		require.Equal(t, want, pauseAfterSetback())
