@@ -223,8 +223,9 @@ Every replica hashes what it holds at the same place of the region's log. With
 and its data is replaced by that of the others. A replica that was copied from another
 one since they last agreed does not count towards that majority.
 
-The exit code is 0 even if replicas differ, or a region could not be compared.
-A script must use -o json, and check that each region's verdict is "equal".
+--timeout applies to each region. The exit code is 0 even if replicas differ or a
+store does not answer. After Ctrl-C, the command prints the verdicts so far, and fails.
+A script must check the exit code, and that each verdict in -o json is "equal".
 
 Stores compare all replicas by themselves once a day, and rebuild one that is
 not like the majority. --history shows the replicas that differed, between which
@@ -265,8 +266,10 @@ func comparisonRows(t table.Writer, list []comparison) {
 			switch {
 			case r.Peer.Damaged != "":
 				word = "damaged"
-			case r.Error != "" || r.Peer.Consistency.Index != c.Index:
+			case r.Error != "":
 				word = "no answer"
+			case r.Peer.Consistency.Index != c.Index:
+				word = "no hash yet"
 			}
 			hashes = append(hashes, fmt.Sprintf("%d: %s", r.StoreID, word))
 		}
@@ -287,7 +290,7 @@ func (o *options) checkConsistency(cmd *cobra.Command, args []string, repair boo
 	if err := o.print(cmd.OutOrStdout(), found, func(t table.Writer) { comparisonRows(t, found) }); err != nil {
 		return err
 	}
-	if len(found) < len(check.regions) {
+	if ctx.Err() != nil {
 		return errors.Errorf("interrupted after %d of %s", len(found), form.Count(len(check.regions), "region"))
 	}
 	return nil
@@ -298,12 +301,12 @@ type consistencyCheck struct {
 	pd      *pdapi.Client
 	servers statusServers
 	regions []api.Region
-	// timeout applies to each region, because many regions together take longer.
+	// timeout applies to each region, so that a check of many regions can finish.
 	timeout time.Duration
 	repair  bool
 }
 
-// findRegions selects the region with an ID, or all regions if the ID is 0.
+// findRegions selects the region with the given ID, or all regions if id is 0.
 func (k *consistencyCheck) findRegions(ctx context.Context, pd *pdapi.Client, id uint64) (err error) {
 	k.pd = pd
 	if k.servers, err = findStatusServers(ctx, pd); err != nil {
@@ -321,7 +324,7 @@ func (k *consistencyCheck) findRegions(ctx context.Context, pd *pdapi.Client, id
 	return nil
 }
 
-// run returns the comparisons that it has completed before ctx ends.
+// run returns the comparisons that have a verdict when ctx ends.
 func (k *consistencyCheck) run(ctx context.Context, progress io.Writer) []comparison {
 	if len(k.regions) <= 1 {
 		progress = io.Discard
@@ -331,10 +334,13 @@ func (k *consistencyCheck) run(ctx context.Context, progress io.Writer) []compar
 	for i, r := range k.regions {
 		fmt.Fprintf(progress, "\rcomparing %d of %d regions", i+1, len(k.regions))
 		c := k.checkRegion(ctx, r)
-		if ctx.Err() != nil {
+		interrupted := ctx.Err() != nil
+		if !interrupted || len(c.Odd) > 0 { // a repair of the odd replica may have begun
+			found = append(found, c)
+		}
+		if interrupted {
 			break
 		}
-		found = append(found, c)
 	}
 	return found
 }

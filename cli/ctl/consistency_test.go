@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/scheduler/api"
@@ -135,6 +136,13 @@ func TestAnInterruptedCheckPrintsItsVerdictsAndFails(t *testing.T) {
 	require.NoError(t, json.Unmarshal(out.Bytes(), &found))
 	require.Len(t, found, 1)
 	require.Equal(t, "equal", found[0].Verdict)
+}
+
+// A store that hangs can use up the timeout before the other stores are asked again. They must not look silent.
+func TestAStoreThatAnswersWithoutAHashIsNotSilent(t *testing.T) {
+	rows := table.NewWriter()
+	comparisonRows(rows, []comparison{{Index: 5, Replicas: []replica{{StoreID: 1}, {StoreID: 2, Error: "timeout"}}}})
+	require.Contains(t, rows.Render(), "1: no hash yet, 2: no answer")
 }
 
 // --repair overwrites the odd replicas, so a leader and its copy must not make the third replica odd.

@@ -108,7 +108,7 @@ func (k *kv) countCommand() *cobra.Command {
 					return k.print(cmd.OutOrStdout(), map[string]int{"count": n}, nil)
 				}
 				if n == 0 && k.keyspace != "" && !k.txnFlag.Changed {
-					fmt.Fprintln(cmd.ErrOrStderr(), "no keys"+k.otherKeys())
+					fmt.Fprintln(cmd.ErrOrStderr(), "no keys match"+k.otherKeys())
 				}
 				_, err = fmt.Fprintln(cmd.OutOrStdout(), n)
 				return err

@@ -30,7 +30,7 @@ func (i *imports) load(ctx context.Context, b *batcher, chosen bool, waiting fun
 	if err != nil {
 		return err
 	}
-	defer i.connection.close() // a kept client would fail a shell's next line if the keyspace has been recreated
+	defer i.connection.close() // a shell's next command must look up the keyspace again: it may have been recreated
 	loader, err := bulk.Open(ctx, cluster, opts)
 	if err != nil {
 		return err

@@ -103,7 +103,7 @@ func (c *Client) Close() {
 func (c *Client) Security() rpc.Security { return c.security }
 
 // HTTPClient returns a client for any HTTP port of the cluster, without a timeout. It shares c's
-// transport. With TLS, c.Close therefore closes the idle connections of both clients.
+// transport. With TLS, c.Close therefore closes the idle connections of the returned client too.
 func (c *Client) HTTPClient() *http.Client { return &http.Client{Transport: c.http.Transport} }
 
 // Error is an answer with a status other than 200.
