@@ -138,7 +138,7 @@ func TestAnInterruptedCheckPrintsItsVerdictsAndFails(t *testing.T) {
 	require.Equal(t, "equal", found[0].Verdict)
 }
 
-// A store that hangs can use up the timeout before the other stores are asked again. They must not look silent.
+// A store that hangs can use up the timeout before the others are asked again. They must not look silent.
 func TestAStoreThatAnswersWithoutAHashIsNotSilent(t *testing.T) {
 	rows := table.NewWriter()
 	comparisonRows(rows, []comparison{{Index: 5, Replicas: []replica{{StoreID: 1}, {StoreID: 2, Error: "timeout"}}}})
