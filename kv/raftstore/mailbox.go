@@ -11,7 +11,9 @@ type mailbox[T any] struct {
 	closed bool
 	// corks counts the calls of cork that have had no uncork yet.
 	corks int
-	// wake has a token while there are items that the reader has not seen, unless they wait for an uncork.
+	// awaited is the argument of await.
+	awaited int
+	// wake has a token while there are items that the reader has not seen, unless putCorkable lets them wait.
 	wake chan struct{}
 }
 
@@ -31,8 +33,8 @@ func (b *mailbox[T]) put(items ...T) bool {
 	return true
 }
 
-// putCorkable is like put, but it does not wake the reader while the mailbox is corked. A reader that wakes
-// for another reason takes the item too.
+// putCorkable is like put, but it does not wake the reader while the mailbox is corked or has fewer items
+// than the reader awaits. A reader that wakes for another reason takes the item too.
 func (b *mailbox[T]) putCorkable(item T) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -40,10 +42,22 @@ func (b *mailbox[T]) putCorkable(item T) bool {
 		return false
 	}
 	b.items = append(b.items, item)
-	if b.corks == 0 {
+	b.signalIfAwaited()
+	return true
+}
+
+// await sets the number of items from which on putCorkable wakes the reader.
+func (b *mailbox[T]) await(n int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.awaited = n
+	b.signalIfAwaited()
+}
+
+func (b *mailbox[T]) signalIfAwaited() {
+	if b.corks == 0 && len(b.items) >= max(b.awaited, 1) {
 		b.signal()
 	}
-	return true
 }
 
 func (b *mailbox[T]) cork() {

@@ -189,6 +189,7 @@ func (w *raftWorker) handle(tick bool) {
 	received := entryBytes(w.mail)
 	round := w.m.Handle(w.mail, now)
 	w.due = round.Wake
+	w.box.await(round.AwaitedWrites)
 	w.s.carryOut(&round, &w.out)
 	w.m.Recycle(&round)
 	w.s.logBytes.Add(-received)

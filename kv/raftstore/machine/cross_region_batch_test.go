@@ -98,6 +98,32 @@ func TestExpectedWritesAreNotWaitedForForEver(t *testing.T) {
 	require.Len(t, m.Handle(writeTo(2), 1040).Write, 1)
 }
 
+func TestOneFastGroupDoesNotShortenTheWaitsOfAStoreThatIsShortOfCPU(t *testing.T) {
+	m, group := crowded(t)
+	m.groups.shortOfCPU, m.groups.usualDuration = true, 92
+	round := m.Handle(persisted(group), 1013)
+	require.Equal(t, Instant(82), m.groups.usualDuration, "the last group took 12")
+	require.Equal(t, Instant(1013+2*82), round.Wake)
+}
+
+func TestAStoreWithManyRegionsNeedsNoRoundUntilItsGroupIsComplete(t *testing.T) {
+	m, group := crowded(t)
+	m.groups.shortOfCPU, m.groups.usualSize = true, minConcurrent
+	require.Zero(t, m.Handle(nil, 1003).AwaitedWrites, "the store has few regions")
+
+	m.cfg.ManyAwake = minConcurrent
+	require.Equal(t, manyWrites, m.Handle(nil, 1004).AwaitedWrites, "the end of the last group will cause a round")
+	require.Equal(t, minConcurrent, m.Handle(persisted(group), 1013).AwaitedWrites)
+	require.Equal(t, minConcurrent-2, m.Handle(writeTo(1, 2), 1014).AwaitedWrites)
+
+	group = m.Handle(writeTo(from(3, minConcurrent)...), 1015)
+	require.Len(t, group.Write, minConcurrent+1)
+	round := m.Handle(persisted(group), 1025)
+	require.Equal(t, minConcurrent+1, round.AwaitedWrites)
+	require.Equal(t, Instant(1045), round.Wake, "the machine knows of no waiting write, but there may be some")
+	require.Zero(t, m.Handle(nil, 1045).AwaitedWrites, "the next write must not wait for a tick")
+}
+
 func TestNoWritesAreExpectedWhileWavesArrive(t *testing.T) {
 	m, group := crowded(t)
 	require.Empty(t, m.Handle([]Mail{Tick{Waves: true}}, 1010).Write, "the last group is not decided")

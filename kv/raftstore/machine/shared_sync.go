@@ -10,6 +10,10 @@ import "slices"
 // its own acknowledgements and its own round of the leader. So a store that forms groups and is short of CPU
 // holds the writes to its log until the other origins have sent their entries too.
 //
+// Thrifty replication (thrifty.go) changes that. A commit then needs each chosen follower, and a store starts
+// its next group only after that commit, so stores that held each other's entries could wait in a circle. A
+// store also gets the groups of fewer others. So a thrifty store syncs as soon as one of these arrives.
+//
 // To raft and to all operations this is only a slower log writer: the writes keep their order, and everything
 // that depends on one waits for its Persisted.
 
@@ -67,6 +71,15 @@ func (s *sharedSync) isComplete() bool {
 	return held >= min(len(s.origins), enoughOrigins)
 }
 
+// awaitsOrigins reports whether the next sync should wait for the entries of further origins.
+func (m *RaftMachine) awaitsOrigins() bool {
+	isHeldForOther := func(o origin) bool { return o.held && o.storeID != m.cfg.StoreID }
+	if m.isThrifty() && slices.ContainsFunc(m.sync.origins, isHeldForOther) {
+		return false
+	}
+	return !m.sync.isComplete()
+}
+
 // shareSync ends a round. It holds the round's writes, or passes them to the log writer after the held ones.
 func (m *RaftMachine) shareSync() {
 	s, writes := &m.sync, m.effects.Write
@@ -78,7 +91,7 @@ func (m *RaftMachine) shareSync() {
 	}
 	s.forgetOrigins(m.now - m.groups.stretch(maxGroupWait))
 	due := s.since + m.groups.stretch(maxSyncWait)
-	if m.stopped || !m.groups.joinsOthers(m.now) || m.now >= due || s.isComplete() || !s.admit(writes) {
+	if m.stopped || !m.groups.joinsOthers(m.now) || m.now >= due || !m.awaitsOrigins() || !s.admit(writes) {
 		m.releaseWrites()
 		return
 	}

@@ -73,6 +73,23 @@ func TestASyncWaitsForFewOfManyNeighbours(t *testing.T) {
 	require.Equal(t, []uint64{201, 202, 207}, s.written(2001, s.entryFrom(207, 0)))
 }
 
+// newThriftySharing is newSharing for a store that counts its regions as many.
+func newThriftySharing(t *testing.T, neighbours uint64) sharing {
+	s := newSharing(t, neighbours)
+	s.cfg.ManyAwake = minConcurrent
+	require.True(t, s.isThrifty())
+	return s
+}
+
+// The second neighbour has sent only a late entry, and each commit of the first one needs this store.
+func TestAThriftyStoreHoldsNoOtherStoresGroup(t *testing.T) {
+	s := newThriftySharing(t, 2)
+	own := from(1, minConcurrent)
+	require.Equal(t, []uint64{201}, s.written(2000, s.entryFrom(201, 0)))
+	require.Empty(t, s.written(2001, writeTo(own...)...), "its own group still waits")
+	require.Equal(t, append(own, 201), s.written(2002, s.entryFrom(201, 0)))
+}
+
 func TestWhatEndsTheWaitOfASync(t *testing.T) {
 	held := func() sharing {
 		s := newSharing(t, 2)
