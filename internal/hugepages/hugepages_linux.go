@@ -11,6 +11,7 @@ import (
 	"context"
 	"io/fs"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -27,17 +28,26 @@ const (
 	// hugePage is the only supported size. The copy of a larger page would block the process for too long.
 	hugePage  = 2 << 20
 	smallPage = 4 << 10
-	// minResident is the number of resident small pages from which on they become a huge one. So the process
-	// grows by at most 3 %.
+	// minResident is the minimum number of resident small pages that Collapse converts into a huge page. So the
+	// process grows by at most 3 %.
 	minResident = hugePage / smallPage * 31 / 32
 	// After workSlice of work, Collapse rests for restFactor times as long as that work took.
 	workSlice  = 2 * time.Millisecond
 	restFactor = 9
 )
 
-// Available reports whether this system lets Collapse help.
+// Available reports whether this system lets Collapse help, and the user has not turned huge pages off.
 func Available() bool {
-	return givesOnRequest(os.DirFS("/")) && collapse(0, 0) == 0 // kernels before Linux 6.1 reject the call
+	if isTurnedOff(os.Getenv("GODEBUG")) || !givesOnRequest(os.DirFS("/")) {
+		return false
+	}
+	return collapse(0, 0) == 0 // kernels before Linux 6.1 reject the call
+}
+
+// isTurnedOff reports whether the settings of Go's runtime forbid huge pages. The runtime itself protects
+// only the heap.
+func isTurnedOff(settings string) bool {
+	return slices.Contains(strings.Split(settings, ","), "disablethp=1")
 }
 
 // givesOnRequest reports whether the kernel's mode is "madvise". With "always", the process has huge pages
@@ -49,8 +59,8 @@ func givesOnRequest(root fs.FS) bool {
 	return strings.Contains(string(mode), "[madvise]") && strings.TrimSpace(string(size)) == strconv.Itoa(hugePage)
 }
 
-// Collapse passes once over the private memory of the process, in a tenth of one core's time. It ends early
-// if ctx ends, and with an error if the kernel has no more huge pages.
+// Collapse passes once over the private memory of the process, and rests for nine tenths of the time. It ends
+// early if ctx ends, and with an error if the kernel has no more huge pages.
 func Collapse(ctx context.Context) error {
 	self, err := procfs.Self()
 	if err != nil {
@@ -81,13 +91,15 @@ func Collapse(ctx context.Context) error {
 }
 
 // collapseIfResident makes one huge page. No content changes, so it does no harm if the address has been
-// mapped anew meanwhile. Other errors than a lack of memory concern only this page, and the next pass tries
+// mapped again meanwhile. Errors other than a lack of memory concern only this page, and the next pass tries
 // again.
 func collapseIfResident(at uintptr) error {
 	if residentPages(at) < minResident {
 		return nil
 	}
-	if errno := collapse(at, hugePage); errno == unix.ENOMEM || errno == unix.EBUSY {
+	errno := collapse(at, hugePage)
+	lacksMemory := errno == unix.EBUSY || errno == unix.ENOMEM && residentPages(at) > 0 // or it was unmapped
+	if lacksMemory {
 		return errors.Annotate(errno, "make a huge page")
 	}
 	return nil

@@ -28,6 +28,13 @@ func TestOnlyTheModeMadviseCallsForHugePages(t *testing.T) {
 	require.False(t, givesOnRequest(fstest.MapFS{}))
 }
 
+func TestTheSettingOfGoTurnsHugePagesOff(t *testing.T) {
+	require.False(t, isTurnedOff(""))
+	require.False(t, isTurnedOff("disablethp=0"))
+	t.Setenv("GODEBUG", "gctrace=0,disablethp=1")
+	require.False(t, Available())
+}
+
 // mapAligned returns the memory of one huge page, in a mapping of its own.
 func mapAligned(t *testing.T) (memory []byte, at uintptr) {
 	all, err := unix.Mmap(-1, 0, 3*hugePage, unix.PROT_NONE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -24,12 +25,13 @@ func (n *Node) useHugePages(ctx context.Context) {
 	if !hugepages.Available() {
 		return
 	}
+	var report sync.Once // fragmented memory can last as long as the store
 	for wait.Sleep(ctx, hugePagesInterval) {
 		if !n.meters.shortOfCPU.Load() {
 			continue
 		}
 		if err := hugepages.Collapse(ctx); err != nil {
-			n.logger.Debug("some memory stays in small pages", zap.Error(err))
+			report.Do(func() { n.logger.Info("the kernel has no free huge page, trying again later", zap.Error(err)) })
 			wait.Sleep(ctx, hugePagesRetry)
 		}
 	}
