@@ -11,7 +11,7 @@ type mailbox[T any] struct {
 	closed bool
 	// corks counts the calls of cork that have had no uncork yet.
 	corks int
-	// awaited is the argument of await.
+	// awaited is the minimum number of items at which putCorkable wakes the reader.
 	awaited int
 	// wake has a token while there are items that the reader has not seen, unless putCorkable lets them wait.
 	wake chan struct{}
@@ -46,7 +46,7 @@ func (b *mailbox[T]) putCorkable(item T) bool {
 	return true
 }
 
-// await sets the number of items from which on putCorkable wakes the reader.
+// await sets awaited, also for the items that have already arrived.
 func (b *mailbox[T]) await(n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -164,9 +164,11 @@ type raftWorker struct {
 	entryBytes float64
 }
 
-func (w *raftWorker) waiting() bool { return w.box.waiting() }
+// waiting is false for mail that has not woken the worker, so that the simulator delays it as run does.
+func (w *raftWorker) waiting() bool { return len(w.box.wake) > 0 && w.box.waiting() }
 
 func (w *raftWorker) step() bool {
+	<-w.box.wake
 	w.handle(false)
 	return true
 }

@@ -11,8 +11,9 @@ import "slices"
 // holds the writes to its log until the other origins have sent their entries too.
 //
 // Thrifty replication (thrifty.go) changes that. A commit then needs each chosen follower, and a store starts
-// its next group only after that commit, so stores that held each other's entries could wait in a circle. A
-// store also gets the groups of fewer others. So a thrifty store syncs as soon as one of these arrives.
+// its next group only after that commit, so stores that held each other's entries could wait in a cycle. A
+// thrifty store also receives entries from fewer stores. So it syncs as soon as another store's group
+// arrives.
 //
 // To raft and to all operations this is only a slower log writer: the writes keep their order, and everything
 // that depends on one waits for its Persisted.
