@@ -28,8 +28,8 @@ const (
 	// hugePage is the only supported size. The copy of a larger page would block the process for too long.
 	hugePage  = 2 << 20
 	smallPage = 4 << 10
-	// minResident is the minimum number of resident small pages that Collapse converts into a huge page. So the
-	// process grows by at most 3 %.
+	// minResident is the minimum number of small pages that must be resident before Collapse converts their
+	// range into a huge page. So the process grows by at most 3 %.
 	minResident = hugePage / smallPage * 31 / 32
 	// After workSlice of work, Collapse rests for restFactor times as long as that work took.
 	workSlice  = 2 * time.Millisecond
@@ -44,8 +44,8 @@ func Available() bool {
 	return collapse(0, 0) == 0 // kernels before Linux 6.1 reject the call
 }
 
-// isTurnedOff reports whether the settings of Go's runtime forbid huge pages. The runtime itself protects
-// only the heap.
+// isTurnedOff reports whether GODEBUG contains disablethp=1. Go's runtime applies that setting only to the
+// heap, and Collapse covers other mappings too.
 func isTurnedOff(settings string) bool {
 	return slices.Contains(strings.Split(settings, ","), "disablethp=1")
 }
@@ -60,7 +60,7 @@ func givesOnRequest(root fs.FS) bool {
 }
 
 // Collapse passes once over the private memory of the process, and rests for nine tenths of the time. It ends
-// early if ctx ends, and with an error if the kernel has no more huge pages.
+// early if ctx ends, and with an error if it cannot read the mappings or gets no memory for a huge page.
 func Collapse(ctx context.Context) error {
 	self, err := procfs.Self()
 	if err != nil {
@@ -98,8 +98,8 @@ func collapseIfResident(at uintptr) error {
 		return nil
 	}
 	errno := collapse(at, hugePage)
-	lacksMemory := errno == unix.EBUSY || errno == unix.ENOMEM && residentPages(at) > 0 // or it was unmapped
-	if lacksMemory {
+	// ENOMEM can also mean that the range is no longer mapped.
+	if errno == unix.EBUSY || (errno == unix.ENOMEM && residentPages(at) > 0) {
 		return errors.Annotate(errno, "make a huge page")
 	}
 	return nil

@@ -31,6 +31,7 @@ func TestOnlyTheModeMadviseCallsForHugePages(t *testing.T) {
 func TestTheSettingOfGoTurnsHugePagesOff(t *testing.T) {
 	require.False(t, isTurnedOff(""))
 	require.False(t, isTurnedOff("disablethp=0"))
+	require.True(t, isTurnedOff("gctrace=0,disablethp=1"))
 	t.Setenv("GODEBUG", "gctrace=0,disablethp=1")
 	require.False(t, Available())
 }

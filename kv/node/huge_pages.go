@@ -31,7 +31,7 @@ func (n *Node) useHugePages(ctx context.Context) {
 			continue
 		}
 		if err := hugepages.Collapse(ctx); err != nil {
-			report.Do(func() { n.logger.Info("the kernel has no free huge page, trying again later", zap.Error(err)) })
+			report.Do(func() { n.logger.Info("some memory stays in small pages, trying again later", zap.Error(err)) })
 			wait.Sleep(ctx, hugePagesRetry)
 		}
 	}

@@ -46,7 +46,7 @@ func (b *mailbox[T]) putCorkable(item T) bool {
 	return true
 }
 
-// await sets awaited, also for the items that have already arrived.
+// await sets awaited. It wakes the reader if that many items have arrived and the mailbox is not corked.
 func (b *mailbox[T]) await(n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -164,7 +164,8 @@ type raftWorker struct {
 	entryBytes float64
 }
 
-// waiting is false for mail that has not woken the worker, so that the simulator delays it as run does.
+// Only a Stepper calls waiting and step. Proposals that have not woken the worker are no work yet, as in run.
+// A Stepper has no alarm for due, so they wait for other mail or the next tick.
 func (w *raftWorker) waiting() bool { return len(w.box.wake) > 0 && w.box.waiting() }
 
 func (w *raftWorker) step() bool {

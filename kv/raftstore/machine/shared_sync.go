@@ -12,8 +12,8 @@ import "slices"
 //
 // Thrifty replication (thrifty.go) changes that. A commit then needs each chosen follower, and a store starts
 // its next group only after that commit, so stores that held each other's entries could wait in a cycle. A
-// thrifty store also receives entries from fewer stores. So it syncs as soon as another store's group
-// arrives.
+// thrifty store also receives entries from fewer stores than it would otherwise. So it syncs as soon as
+// another store's group arrives.
 //
 // To raft and to all operations this is only a slower log writer: the writes keep their order, and everything
 // that depends on one waits for its Persisted.
