@@ -52,7 +52,6 @@ func (n *Node) watchCPU(ctx context.Context) {
 		now := readCPUTimes()
 		short := isShortOfCPU(cpuTimes{now.ran - before.ran, now.waited - before.waited}, time.Since(since), meter.cores)
 		n.store.SetCores(meter.cores)
-		n.meters.shortOfCPU.Store(short)
 		n.store.SetShortOfCPU(short)
 		n.server.SetShortOfCPU(short)
 		before, since = now, time.Now()

@@ -290,7 +290,6 @@ func (n *Node) startWorkers(pins *files.Pins, reg prometheus.Registerer) {
 	n.prober.logger, n.prober.try, n.prober.changed = n.logger, n.tryRequest, n.setStuck
 	n.workers.run(n.prober.run)
 	n.workers.run(n.watchCPU)
-	n.workers.run(n.useHugePages)
 	n.workers.run(n.watchStalls)
 	n.workers.run(n.keepRecord)
 	n.workers.run(n.atHeartbeats)
