@@ -155,8 +155,8 @@ var bugs = []bug{
 	},
 	{
 		name: "acknowledged-when-proposed", pitfall: "S25", file: "kv/raftstore/machine/op_write.go",
-		old:    `		m.pend(p, logstore.EntryID{Index: p.node.Raft.RaftLog.LastIndex(), Term: p.term()}, callers)`,
-		broken: "		for _, done := range callers {\n			m.reply(done, nil)\n		}\n		m.pend(p, logstore.EntryID{Index: p.node.Raft.RaftLog.LastIndex(), Term: p.term()}, nil)",
+		old:    `		m.pend(p, p.proposals.take(n), version)`,
+		broken: "		for _, done := range p.proposals.take(n) {\n			m.reply(done, nil)\n		}\n		m.pend(p, nil, version)",
 	},
 	{
 		name: "undetermined-called-rejected", pitfall: "S25", file: "kv/raftstore/machine/op_write.go",

@@ -137,6 +137,7 @@ func drawMachine(rng *rand.Rand, cfg *Config) {
 	m.MinConcurrent = pick(world.Stream(cfg.Seed, "swarm/groups"), 0, 1)
 	m.ApplyDelay = machine.Instant(pick(world.Stream(cfg.Seed, "swarm/apply"), 0, time.Millisecond, 300*time.Millisecond,
 		2*time.Second))
+	m.EarlyPause = machine.Instant(pick(world.Stream(cfg.Seed, "swarm/early"), 0, 0, time.Second))
 	m.Raft = machine.RaftLimits{
 		MaxMemory:     pick[uint64](world.Stream(cfg.Seed, "swarm/memory"), 0, 1<<11, 1<<14, 1<<20),
 		MaxSizePerMsg: pick[uint64](rng, 1, 256, 1<<16), MaxCommittedPerReady: pick[uint64](rng, 1, 256, 1<<16),

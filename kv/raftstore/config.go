@@ -28,7 +28,7 @@ func MachineConfig(whole *config.Config, storeID, seed uint64) machine.Config {
 		ElectionTicks: cfg.ElectionTimeoutTicks, HeartbeatTicks: cfg.HeartbeatTicks,
 		TickInterval:  machine.Instant(cfg.BaseTickInterval.Duration),
 		LeaseDuration: machine.Instant(cfg.MaxLeaderLease.Duration), PreVote: cfg.Prevote,
-		ApplyDelay: applyDelay, ManyAwake: manyAwake,
+		ApplyDelay: applyDelay, EarlyPause: earlyPause, ManyAwake: manyAwake,
 		Settings: machineSettings(whole),
 		Raft: machine.RaftLimits{
 			MaxSizePerMsg: uint64(cfg.RaftMaxSizePerMsg), MaxCommittedPerReady: 4 << 20,
@@ -43,8 +43,12 @@ func MachineConfig(whole *config.Config, storeID, seed uint64) machine.Config {
 // (machine/pair_lease.go).
 const manyAwake = 256
 
-// applyDelay is how long followers delay plain writes (machine/lazy_apply.go). A longer delay saves nothing:
-// many writes fill a batch, and are applied earlier.
+// earlyPause limits the reads that wait for early answers (machine/early_answer.go): each region has one such
+// wait in this time.
+const earlyPause = machine.Instant(30 * time.Second)
+
+// applyDelay is the usual delay of plain writes (machine/lazy_apply.go). In few regions a longer one saves
+// nothing: many writes fill a batch, and are applied earlier.
 const applyDelay = machine.Instant(250 * time.Millisecond)
 
 // NewSettings derives the settings that can change while a store runs.
