@@ -33,8 +33,12 @@ type earlyAnswers struct {
 // lacksAnswered reports whether the engine may lack writes that this peer has answered.
 func (p *peer) lacksAnswered() bool { return p.proposals.early.index > p.applied.Index }
 
+// pauseEarlyAnswers is called for each read without a lease. Most of these have other causes, such as a new
+// leader, and say nothing about the region's readers.
 func (m *RaftMachine) pauseEarlyAnswers(p *peer) {
-	p.proposals.early.pausedUntil = m.now + m.cfg.EarlyPause
+	if p.lacksAnswered() {
+		p.proposals.early.pausedUntil = m.now + m.cfg.EarlyPause
+	}
 }
 
 // rawVersion returns the version of the range for which all these writes were checked. It returns 0 if they

@@ -68,7 +68,9 @@ func TestAThriftyLeaderAnswersRawWritesAtTheirCommit(t *testing.T) {
 
 func TestAReadSeesEarlyAnswersAndPausesThem(t *testing.T) {
 	l := newEarlyLeader(t)
-	require.True(t, l.isAnsweredEarly("a"))
+	l.run(Read{&ReadRequest{RegionID: 1, Version: 1, Grant: func(ReadGrant, error) {}}})
+	l.agree()
+	require.True(t, l.isAnsweredEarly("a"), "that read has not waited for an early answer")
 	granted := false
 	l.run(Read{&ReadRequest{RegionID: 1, Version: 1, Grant: func(_ ReadGrant, err error) {
 		require.NoError(t, err)
