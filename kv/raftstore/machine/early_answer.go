@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"sync/atomic"
+
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/logstore"
@@ -9,29 +11,29 @@ import (
 // A leader usually answers a write when it has applied it. In many regions, nearly every write then pays for
 // an applied index in the engine, a report of the apply machine and a new view. So a thrifty store
 // (thrifty.go) answers raw writes early, as soon as they are committed, and applies them later like a
-// follower (lazy_apply.go). A committed write is durable, so only two things could go wrong (S29):
+// follower (lazy_apply.go). A committed write is durable, but three other things could go wrong (S29):
 //
 //   - The apply machine could reject the write. So the leader answers early only if it knows the state in
 //     which the write will be applied: all earlier entries are applied, or are delayed plain writes.
 //   - A read could miss the write. So the region's view shows that the engine lacks answered writes, and
 //     reads then do not use the lease. They wait for the commit index (op_read.go), which ends the delay.
-//
-// Such a read is slower than one under the lease, so it pauses the region's early answers for
-// Config.EarlyPause.
+//     That is slower, so such a read pauses the region's early answers for Config.EarlyPause.
+//   - A change feed on a follower could report a timestamp as resolved before it has delivered the write. So
+//     a closed timestamp (package closed) names the last answered index if that is above the applied one.
 //
 // A region whose earlier entries are still in the apply machine answers in the usual way. So a slow engine
 // still slows the writers down.
 
 // earlyAnswers is the state of a peer's early answers.
 type earlyAnswers struct {
-	// index is the last entry that was answered early.
-	index uint64
+	// index is the last entry that was answered early. Views refer to it, so an answer needs no new view.
+	index atomic.Uint64
 	// pausedUntil is the time before which no further entry is answered early.
 	pausedUntil Instant
 }
 
 // lacksAnswered reports whether the engine may lack writes that this peer has answered.
-func (p *peer) lacksAnswered() bool { return p.proposals.early.index > p.applied.Index }
+func (p *peer) lacksAnswered() bool { return p.proposals.early.index.Load() > p.applied.Index }
 
 // pauseEarlyAnswers is called for each read without a lease. Most of these have other causes, such as a new
 // leader, and say nothing about the region's readers.
@@ -64,7 +66,7 @@ func (m *RaftMachine) answerEarly(p *peer, entries []eraftpb.Entry) bool {
 			m.effects.EarlyAnswers++
 		}
 	}
-	p.proposals.early.index = entries[len(entries)-1].Index
+	p.proposals.early.index.Store(entries[len(entries)-1].Index)
 	m.delay(p, entries)
 	return true
 }

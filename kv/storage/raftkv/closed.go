@@ -122,8 +122,9 @@ func (s *Storage) snapshotLed(before []*machine.RegionView) (engine.Snapshot, []
 		return nil, nil
 	}
 	snap := s.state.NewSnapshot()
-	after := make([]*machine.RegionView, len(before))
+	answered, after := make([]uint64, len(before)), make([]*machine.RegionView, len(before))
 	for i, v := range before {
+		answered[i] = v.Answered() // first, so that the next view shows a later term or range of this index
 		after[i] = s.router.View(v.Region.Id)
 	}
 	now, led := s.clock(), make([]machine.Led, 0, len(before))
@@ -132,7 +133,10 @@ func (s *Storage) snapshotLed(before []*machine.RegionView) (engine.Snapshot, []
 			continue
 		}
 		if applied, err := appliedBetween(snap, before[i], v); err == nil { // after an error the timestamp does not move
-			led = append(led, machine.Led{RegionView: v, Applied: applied, Leased: v.StillHolds(before[i], now)})
+			led = append(led, machine.Led{
+				RegionView: v, Applied: applied, Ahead: max(answered[i], applied) - applied,
+				Leased: v.StillLeased(before[i], now),
+			})
 		}
 	}
 	return snap, led
