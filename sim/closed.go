@@ -175,8 +175,8 @@ func (c *closer) publish(pairs []closed.Closed) {
 }
 
 // promises has what the leaders have closed, and the commits that any store has written. When a pair is
-// published, its leader has applied the pair's index. So a commit that no store has written yet follows in
-// the log.
+// published, its leader has applied all entries of transactions up to the pair's index. So a commit that no
+// store has written yet follows in the log.
 type promises struct {
 	closed []*closedRange
 	seen   map[string]struct{}

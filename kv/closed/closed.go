@@ -17,8 +17,8 @@
 package closed
 
 // Pair promises that after Index of a region's log, no entry adds a version with a commit timestamp at or
-// below Timestamp. Version is the version of the region's range: after a merge, the pair does not cover
-// the other region's keys.
+// below Timestamp, and no entry has a raw write that was acknowledged before Timestamp. Version is the
+// version of the region's range: after a merge, the pair does not cover the other region's keys.
 type Pair struct{ Index, Timestamp, Version uint64 }
 
 // Closed is a new pair of a region that a store leads in Term.

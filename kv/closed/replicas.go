@@ -13,7 +13,8 @@ import (
 )
 
 // Replicas has the closed timestamps of a store's replicas. A pair counts from the time when the replica has
-// applied its index and its region has the pair's version. Until then it waits.
+// applied its index and its region has the pair's version. Until then it waits. Publish has the one
+// exception.
 //
 //   - A split leaves the timestamp that counts to all parts: what is closed stays closed. Pairs that wait
 //     were computed for the whole region, and are dropped, because the other parts do not know their indexes.
@@ -61,7 +62,9 @@ func NewReplicas(storeID uint64, view func(regionID uint64) *machine.RegionView)
 	return &Replicas{storeID: storeID, view: view, regions: make(map[uint64]*replica), changed: true}
 }
 
-// Publish adds pairs of regions that this store leads. Their indexes are already applied.
+// Publish adds pairs of regions that this store leads. They count at once: their indexes are applied, except
+// for raw writes that were answered early (S29). No stale read returns raw keys, and a change feed waits for
+// the index itself.
 func (s *Replicas) Publish(closed []Closed) {
 	for _, c := range closed {
 		if r, v := s.look(c.RegionID); r != nil && v.Region.RegionEpoch.GetVersion() == c.Version {

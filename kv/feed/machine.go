@@ -103,7 +103,8 @@ type ObserveOrder struct {
 }
 
 // Pair promises that after Index of the region's log, no entry adds a version with a commit timestamp at or
-// below Timestamp, as long as the region has Version. Heard grows with each confirmation.
+// below Timestamp or has a raw write that was acknowledged before it, as long as the region has Version.
+// Heard grows with each confirmation.
 type Pair struct{ Index, Timestamp, Version, Heard uint64 }
 
 // Request is the request for a feed.

@@ -26,14 +26,24 @@ import (
 
 // earlyAnswers is the state of a peer's early answers.
 type earlyAnswers struct {
-	// index is the last entry that was answered early. Views refer to it, so an answer needs no new view.
-	index atomic.Uint64
+	// index is the last entry that was answered early. shown is its copy for the peer's views, so that an answer
+	// needs no new view. The first early answer creates it, and publishes a view anyway.
+	index uint64
+	shown *atomic.Uint64
 	// pausedUntil is the time before which no further entry is answered early.
 	pausedUntil Instant
 }
 
+func (e *earlyAnswers) advance(index uint64) {
+	if e.shown == nil {
+		e.shown = new(atomic.Uint64)
+	}
+	e.index = index
+	e.shown.Store(index)
+}
+
 // lacksAnswered reports whether the engine may lack writes that this peer has answered.
-func (p *peer) lacksAnswered() bool { return p.proposals.early.index.Load() > p.applied.Index }
+func (p *peer) lacksAnswered() bool { return p.proposals.early.index > p.applied.Index }
 
 // pauseEarlyAnswers is called for each read without a lease. Most of these have other causes, such as a new
 // leader, and say nothing about the region's readers.
@@ -66,7 +76,7 @@ func (m *RaftMachine) answerEarly(p *peer, entries []eraftpb.Entry) bool {
 			m.effects.EarlyAnswers++
 		}
 	}
-	p.proposals.early.index.Store(entries[len(entries)-1].Index)
+	p.proposals.early.advance(entries[len(entries)-1].Index)
 	m.delay(p, entries)
 	return true
 }

@@ -124,7 +124,9 @@ func (s *Storage) snapshotLed(before []*machine.RegionView) (engine.Snapshot, []
 	snap := s.state.NewSnapshot()
 	answered, after := make([]uint64, len(before)), make([]*machine.RegionView, len(before))
 	for i, v := range before {
-		answered[i] = v.Answered() // first, so that the next view shows a later term or range of this index
+		// The index comes first. If it belongs to a later term or range, the view shows that, and the region is
+		// skipped.
+		answered[i] = v.Answered()
 		after[i] = s.router.View(v.Region.Id)
 	}
 	now, led := s.clock(), make([]machine.Led, 0, len(before))
