@@ -77,11 +77,18 @@ func (m *RaftMachine) ticksToSkip(p *peer, sentHeartbeat bool) uint32 {
 	interval := uint64(m.cfg.ElectionTicks)
 	ticks := interval - (m.ticks+p.regionID)%interval
 	next := m.now + Instant(ticks)*m.cfg.TickInterval
-	follows := p.followsByPair() && !p.contact.cover.hold.ended && next < p.contact.cover.limit
-	if !p.dirty && (follows || sentHeartbeat && m.mayDelayHeartbeat(p, next)) {
+	if !p.dirty && (m.followsByPairUntil(p, next) || sentHeartbeat && m.mayDelayHeartbeat(p, next)) {
 		return uint32(ticks - 1)
 	}
 	return 0
+}
+
+// followsByPairUntil reports whether followsByPair still holds at a time, if the requests continue. Otherwise
+// all skipped ticks would count as silence at once, and the follower could campaign before it has sent a
+// wake-up to a leader that only hibernates.
+func (m *RaftMachine) followsByPairUntil(p *peer, next Instant) bool {
+	c := &p.contact.cover
+	return p.followsByPair() && !c.hold.ended && next+m.cfg.VoteHold() <= c.limit
 }
 
 // mayDelayHeartbeat reports whether neither a leader's lease nor any follower needs a heartbeat before a

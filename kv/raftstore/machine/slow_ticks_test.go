@@ -134,6 +134,28 @@ func TestSkippedTicksDoNotChangeTheTimeOfAnElection(t *testing.T) {
 	}
 }
 
+// A follower may be awake while its leader hibernates. The leader's store still requests the pair lease for
+// its other regions, for a while or forever.
+func TestAFollowerThatSkipsTicksWakesItsLeaderBeforeItCampaigns(t *testing.T) {
+	for _, requests := range []int{0, 5, 100} {
+		for phase := range uint64(10) {
+			s := newPair(t)
+			s.follower.raft.cfg.HibernateTicks = 1000
+			s.follower.raft.ticks += phase
+			for n := 0; len(s.follower.sent) == 0; n++ {
+				if s.wait(100); n < requests {
+					s.answer(s.request())
+				}
+				s.follower.run(Tick{})
+			}
+			first, silent := s.follower.sent[0], s.follower.raft.peers[1].node.SilentTicks()
+			require.NotNil(t, first.ExtraMsg, "%d requests, phase %d: %v", requests, phase, first)
+			require.Equal(t, raft_serverpb.ExtraMessageType_MsgRegionWakeUp, first.ExtraMsg.Type)
+			require.Less(t, int(silent), s.follower.raft.cfg.ElectionTicks, "%d requests, phase %d", requests, phase)
+		}
+	}
+}
+
 // The transferee answers heartbeats, but never acknowledges the last entry.
 func TestATransferUnderAPairLeaseEndsInTime(t *testing.T) {
 	stores := newPairedTrio(t, 1)
