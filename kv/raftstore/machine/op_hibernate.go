@@ -131,8 +131,7 @@ func (m *RaftMachine) considerHibernation(p *peer, began bool) {
 		if p.followsByPair() {
 			silent = min(silent, p.node.SilentTicks())
 		}
-		// A call that was due in a skipped tick is made now.
-		s.callLeader = silent >= m.callAfter() && silent%m.callAfter() <= uint64(p.slow.skipped)
+		s.callLeader = silent > 0 && silent%m.callAfter() == 0
 	}
 }
 

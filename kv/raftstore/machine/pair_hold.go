@@ -77,10 +77,15 @@ func (m *RaftMachine) endHold(storeID uint64) {
 	}
 }
 
-func (m *RaftMachine) endExpiredHolds() {
+// tickHolds ends the holds that have expired. When a store's requests have stopped for callAfter ticks, no
+// follower may skip the tick, because its wake-up for the leader is due (op_hibernate.go).
+func (m *RaftMachine) tickHolds() {
 	for storeID, h := range m.holds.byStore { // order-free: each hold ends by itself
-		if h.hasExpired(m.now) {
+		switch {
+		case h.hasExpired(m.now):
 			m.endHold(storeID)
+		case m.ticks-h.renewedAt == m.callAfter():
+			m.tickAll = true
 		}
 	}
 }

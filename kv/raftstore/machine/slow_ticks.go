@@ -14,6 +14,7 @@ import (
 //   - when it has had work (markDirty). While the store is short of CPU, plain writes do not count as work,
 //     and followers then learn of a commit up to an election timeout later.
 //   - when any pair lease or hold of the store begins or ends, so that a failure is noticed in time.
+//   - when the requests for a hold have stopped, so that a follower wakes its leader before it campaigns.
 //   - while the store stalls or is about to stop.
 //
 // Safety does not depend on ticks (op_hibernate.go). A skipped tick still counts in peer.ticks and in a

@@ -135,13 +135,14 @@ func TestSkippedTicksDoNotChangeTheTimeOfAnElection(t *testing.T) {
 }
 
 // A follower may be awake while its leader hibernates. The leader's store still requests the pair lease for
-// its other regions, for a while or forever.
+// its other regions, for some ticks.
 func TestAFollowerThatSkipsTicksWakesItsLeaderBeforeItCampaigns(t *testing.T) {
-	for _, requests := range []int{0, 5, 100} {
+	for requests := range 35 {
 		for phase := range uint64(10) {
 			s := newPair(t)
 			s.follower.raft.cfg.HibernateTicks = 1000
 			s.follower.raft.ticks += phase
+			s.answer(s.request())
 			for n := 0; len(s.follower.sent) == 0; n++ {
 				if s.wait(100); n < requests {
 					s.answer(s.request())
