@@ -78,7 +78,7 @@ func (m *RaftMachine) endHold(storeID uint64) {
 }
 
 // tickHolds ends the holds that have expired. When a store's requests have stopped for callAfter ticks, no
-// follower may skip the tick, because its wake-up for the leader is due (op_hibernate.go).
+// follower may skip the tick, because its wake-up for the leader may be due (op_hibernate.go).
 func (m *RaftMachine) tickHolds() {
 	for storeID, h := range m.holds.byStore { // order-free: each hold ends by itself
 		switch {

@@ -14,7 +14,7 @@ import (
 //   - when it has had work (markDirty). While the store is short of CPU, plain writes do not count as work,
 //     and followers then learn of a commit up to an election timeout later.
 //   - when any pair lease or hold of the store begins or ends, so that a failure is noticed in time.
-//   - when the requests for a hold have stopped, so that a follower wakes its leader before it campaigns.
+//   - while the requests for a hold are overdue, so that a follower wakes its leader before it campaigns.
 //   - while the store stalls or is about to stop.
 //
 // Safety does not depend on ticks (op_hibernate.go). A skipped tick still counts in peer.ticks and in a
@@ -84,12 +84,16 @@ func (m *RaftMachine) ticksToSkip(p *peer, sentHeartbeat bool) uint32 {
 	return 0
 }
 
-// followsByPairUntil reports whether followsByPair still holds at a time, if the requests continue. Otherwise
-// all skipped ticks would count as silence at once, and the follower could campaign before it has sent a
-// wake-up to a leader that only hibernates.
+// followsByPairUntil reports whether the pair lease requests arrive, and can stand in for a follower's
+// heartbeats until a time. A follower must not skip beyond that: all skipped ticks would count as silence at
+// once, and it could campaign before it has sent a wake-up to a leader that only hibernates.
 func (m *RaftMachine) followsByPairUntil(p *peer, next Instant) bool {
+	if !p.followsByPair() {
+		return false
+	}
 	c := &p.contact.cover
-	return p.followsByPair() && !c.hold.ended && next+m.cfg.VoteHold() <= c.limit
+	isRenewed := !c.hold.ended && m.ticks-c.hold.renewedAt < m.callAfter()
+	return isRenewed && next+m.cfg.VoteHold() <= c.limit
 }
 
 // mayDelayHeartbeat reports whether neither a leader's lease nor any follower needs a heartbeat before a

@@ -157,6 +157,20 @@ func TestAFollowerThatSkipsTicksWakesItsLeaderBeforeItCampaigns(t *testing.T) {
 	}
 }
 
+// A follower that has heard its leader after the last request owes its wake-up only at a later tick.
+func TestAFollowerSkipsNoTicksWhileTheRequestsAreOverdue(t *testing.T) {
+	for phase := range uint64(10) {
+		s := newPair(t)
+		m := s.follower.raft
+		m.ticks += phase
+		s.answer(s.request())
+		for range m.callAfter() {
+			s.follower.tickShortOfCPU()
+		}
+		require.Zero(t, m.peers[1].slow.toSkip, "phase %d", phase)
+	}
+}
+
 // The transferee answers heartbeats, but never acknowledges the last entry.
 func TestATransferUnderAPairLeaseEndsInTime(t *testing.T) {
 	stores := newPairedTrio(t, 1)
