@@ -105,8 +105,8 @@ var leaseBugs = []bug{
 			broken: `!needed`,
 			also: &bug{
 				file:   "kv/raftstore/machine/pair_hold.go",
-				old:    "if h.hasExpired(m.now) {\n\t\t\tm.endHold(storeID)",
-				broken: "if h.hasExpired(m.now) {\n\t\t\tm.tickAll = storeID > 0",
+				old:    "case h.hasExpired(m.now):\n\t\t\tm.endHold(storeID)",
+				broken: "case h.hasExpired(m.now):\n\t\t\tm.tickAll = storeID > 0",
 			},
 		},
 	},
