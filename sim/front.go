@@ -137,8 +137,8 @@ type served struct {
 	waited bool
 }
 
-// admit passes a request through the product's gate. reads must be charged with the size of its response.
-func (f *front) admit(t *request.Task, req request.Request) (reads *commands.Bucket, err error) {
+// admit passes a request through the product's gate.
+func (f *front) admit(t *request.Task, req request.Request) (commands.Admission, error) {
 	_, mode := commands.For(&f.rules, req, time.Time{})
 	q := &commands.Applicant{
 		Version: req.GetContext().GetApiVersion(), Mode: mode, Claims: t.Latched() || t.Blind(), Uses: t.Uses,
@@ -153,7 +153,7 @@ func (f *front) admit(t *request.Task, req request.Request) (reads *commands.Buc
 	if t.Client.Rights = q.Rights; admitted.NeedsRegion && !admitted.AsReader {
 		t.CheckRegion = func(r *metapb.Region) error { return f.gate.CheckRegion(q, r) }
 	}
-	return admitted.Reads, err
+	return admitted, err
 }
 
 // serves returns an error for a kind of data that a cluster with keyspaces rejects. Scripts send requests of
@@ -172,7 +172,7 @@ func (f *front) serves(_ context.Context, kind registration.Data, write bool) (r
 // the cluster's gathering time form one message, as if one client had sent them.
 func (f *front) handle(req any, answer func(resp any)) {
 	t, size := f.newTask(req.(request.Request)), 0
-	reads, err := f.admit(t, req.(request.Request))
+	admitted, err := f.admit(t, req.(request.Request))
 	if err != nil {
 		t.Refuse(err)
 	}
@@ -180,9 +180,10 @@ func (f *front) handle(req any, answer func(resp any)) {
 		size = m.Size()
 	}
 	f.serve(t, size, func(resp any) {
-		if r, ok := resp.(request.Response); ok && reads != nil {
-			reads.Take(r.Size())
+		if r, ok := resp.(request.Response); ok && admitted.Reads != nil {
+			admitted.Reads.Take(r.Size())
 		}
+		admitted.Charge.Settle(t)
 		answer(resp)
 	})
 }

@@ -87,6 +87,8 @@ type Admission struct {
 	AsReader bool
 	// Reads must be charged with the size of the response. It is nil without such a limit.
 	Reads *Bucket
+	// Charge must be settled with the answer. It is nil except for a commit in a keyspace with limits.
+	Charge *Charge
 }
 
 // ErrNoMemory rejects a request while the store lacks memory.
@@ -132,7 +134,7 @@ func (g *Gate) Admit(ctx context.Context, q *Applicant) (a Admission, err error)
 	if err := checkModes(q, &uses, table); err != nil || table == nil {
 		return a, err
 	}
-	a.Reads, err = table.checkLimits(q, &uses) // last, so that a rejected request costs its keyspace nothing
+	err = table.checkLimits(q, &uses, &a) // last, so that a rejected request costs its keyspace nothing
 	return a, err
 }
 

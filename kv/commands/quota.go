@@ -70,9 +70,10 @@ func (r *Restrictions) newQuota(k registration.Keyspace, old *quota) *quota {
 	}
 }
 
-// checkLimits returns an error if a request exceeds a limit of its keyspace, and otherwise charges it. reads
-// is Admission.Reads. The first key determines the keyspace, because a region has the keys of only one.
-func (t *KeyspaceTable) checkLimits(q *Applicant, uses *request.Uses) (reads *Bucket, err error) {
+// checkLimits returns an error if a request exceeds a limit of its keyspace, and otherwise charges it, and
+// sets Reads and Charge of its admission. The first key determines the keyspace, because a region has the
+// keys of only one.
+func (t *KeyspaceTable) checkLimits(q *Applicant, uses *request.Uses, a *Admission) error {
 	first := uses.First()
 	if first == nil {
 		first = q.Key
@@ -80,21 +81,22 @@ func (t *KeyspaceTable) checkLimits(q *Applicant, uses *request.Uses) (reads *Bu
 	id, ok := keyspace.IDOf(first)
 	k := t.quotas[id]
 	if k == nil || !ok || q.Version != keyspace.V2 || uses.Ends {
-		return nil, nil
+		return nil
 	}
 	switch allowance := k.leases.of(q, uses); {
 	case allowance != nil && !allowance.empty():
 		allowance.Take(max(sizeOfRecords(uses.Keys), recordOverhead) + uses.Adds)
-		return allowance, nil
+		a.Reads = allowance
+		return nil
 	case uses.Adds > 0 && k.Full && !uses.Prewrite.OnlyReceipt && allowance == nil:
-		return nil, k.refuse(LimitSpace, &request.KeyspaceFullError{Name: k.Name, Quota: k.Limits.Space})
+		return k.refuse(LimitSpace, &request.KeyspaceFullError{Name: k.Name, Quota: k.Limits.Space})
 	case q.Splits && (k.Fragmented || len(uses.Keys) > maxSplitKeys):
-		return nil, k.refuse(LimitRegions, &request.InvalidError{Reason: fmt.Sprintf(
+		return k.refuse(LimitRegions, &request.InvalidError{Reason: fmt.Sprintf(
 			"keyspace %q has limits, and may have at most %d regions more than its size needs", k.Name, maxSplitKeys)})
 	case q.Staged:
-		return nil, nil
+		return nil
 	}
-	var writes *Bucket
+	var reads, writes *Bucket
 	written := uses.Adds
 	switch {
 	case k.Full && q.Writes && uses.Prewrite.StartTS != 0:
@@ -107,13 +109,18 @@ func (t *KeyspaceTable) checkLimits(q *Applicant, uses *request.Uses) (reads *Bu
 	for _, b := range [...]*Bucket{k.requests, reads, writes} {
 		// In this order, a prewrite that sees the debt of its own commit also sees the admission.
 		if b.empty() && !k.commits.admitted(uses.Prewrite) {
-			return nil, k.refuse(b.limit, b.refusal(uses.Prewrite))
+			return k.refuse(b.limit, b.refusal(uses.Prewrite))
 		}
 	}
 	k.commits.admit(uses.Prewrite)
-	k.requests.Take(max(1, len(uses.Keys)+len(uses.Ranges)))
+	keys := max(1, len(uses.Keys)+len(uses.Ranges))
+	k.requests.Take(keys)
 	writes.Take(written)
-	return reads, nil
+	a.Reads = reads
+	if uses.Prewrite.StartTS != 0 {
+		a.Charge = &Charge{requests: k.requests, writes: writes, keys: keys, written: written}
+	}
+	return nil
 }
 
 func (k *quota) refuse(limit Limit, err error) error {
@@ -155,10 +162,22 @@ func (b *Bucket) Take(tokens int) {
 }
 
 func (b *Bucket) take(tokens int) {
-	cost := int64(min(float64(tokens)*float64(time.Second)/float64(b.rate), float64(longestDebt)))
+	cost := b.cost(tokens)
 	for now := int64(b.now()); ; {
 		if full := b.refilledAt.Load(); b.refilledAt.CompareAndSwap(full, max(full, now)+cost) {
 			return
 		}
 	}
+}
+
+// refund returns tokens that Take has charged.
+func (b *Bucket) refund(tokens int) {
+	if b != nil {
+		b.refilledAt.Add(-b.cost(tokens))
+	}
+}
+
+// cost returns the nanoseconds in which the bucket gains tokens.
+func (b *Bucket) cost(tokens int) int64 {
+	return int64(min(float64(tokens)*float64(time.Second)/float64(b.rate), float64(longestDebt)))
 }

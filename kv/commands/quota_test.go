@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/errorpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
@@ -323,4 +324,39 @@ func TestACommitThatHasBegunCanEnd(t *testing.T) {
 
 	require.ErrorContains(t, g.admit(t, validation(6)), "the transaction's locks would expire meanwhile")
 	require.Zero(t, g.admitted(t, 1, &kvrpcpb.GetRequest{Key: shopKey, Version: 5}))
+}
+
+func TestAStepThatItsClientRepeatsIsRefunded(t *testing.T) {
+	moved := &errorpb.Error{NotLeader: &errorpb.NotLeader{}}
+	locked := &kvrpcpb.KeyError{Locked: &kvrpcpb.LockInfo{LockVersion: 3}}
+	conflict := &kvrpcpb.KeyError{Conflict: &kvrpcpb.WriteConflict{StartTs: 10}}
+	atomic := func(r atomicpb.Response) request.Response { return &kvrpcpb.RawCoprocessorResponse{Data: r.Encode()} }
+	for _, c := range []struct {
+		answer                 request.Response
+		undetermined, refunded bool
+	}{
+		{answer: &kvrpcpb.PrewriteResponse{RegionError: moved}, refunded: true},
+		{answer: &kvrpcpb.PrewriteResponse{Errors: []*kvrpcpb.KeyError{locked}}, refunded: true},
+		{answer: &kvrpcpb.RawCoprocessorResponse{RegionError: moved}, refunded: true},
+		{answer: atomic(atomicpb.Response{Refused: locked}), refunded: true},
+		{answer: atomic(atomicpb.Response{TwoPhases: true}), refunded: true},
+
+		{answer: &kvrpcpb.PrewriteResponse{}},
+		{answer: &kvrpcpb.PrewriteResponse{Errors: []*kvrpcpb.KeyError{conflict}}},
+		{answer: &kvrpcpb.PrewriteResponse{RegionError: &errorpb.Error{StaleCommand: &errorpb.StaleCommand{}}}, undetermined: true},
+		{answer: atomic(atomicpb.Response{CommitTS: 11})},
+		{answer: atomic(atomicpb.Response{Refused: conflict})},
+	} {
+		for _, l := range []registration.KeyspaceLimits{{Requests: 100}, {WriteBandwidth: 100 * uint64(len(shopKey))}} {
+			g := newLimited(shopWith(l))
+			a, err := g.Admit(t.Context(), applicantOf(keyspace.V2, prewriteOf(10, 500)))
+			require.NoError(t, err)
+			a.Charge.Settle(&request.Task{Result: request.Result{Response: c.answer}, Undetermined: c.undetermined})
+			want := 0
+			if c.refunded {
+				want = 100
+			}
+			require.Equal(t, want, g.admitted(t, 1000, &kvrpcpb.RawPutRequest{Key: shopRaw}), "%v with %+v", c.answer, l)
+		}
+	}
 }

@@ -5,14 +5,21 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+
 	"github.com/shoal-kv/shoal/internal/errcode"
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 )
 
 // A client divides a large commit into many prewrites. If each of them had to wait for the keyspace's rate,
 // the locks of the first prewrite would expire before the last one passes, and every attempt would be rolled
 // back. So a store admits a commit as a whole: after one prewrite, the others and the validations pass too,
 // and the keyspace pays off the debt afterwards.
+//
+// A client sends such a step again if it meets a lock or an outdated route. The store then refunds the step's
+// charge. Repetitions do not wait for the debt, so they would otherwise add minutes to it within seconds, and
+// the lock's owner could not commit either.
 //
 // Stores do not know what other stores have admitted. A store whose debt would outlast the locks that a
 // commit may have elsewhere refuses the commit with a final error, which names the limit.
@@ -64,4 +71,31 @@ func (b *Bucket) refusal(p request.Prewrite) error {
 		"%s for another %s, and the transaction's locks would expire meanwhile: raise the limit, or begin it again then, "+
 			"and double the pause after each such error",
 		b.busy.Reason, debt.Round(time.Second))}
+}
+
+// Charge is what a step of a commit has taken from the rates of its keyspace.
+type Charge struct {
+	requests, writes *Bucket
+	keys, written    int
+}
+
+// Settle refunds the charge, which may be nil, if the answer to its task makes the client repeat the step.
+func (c *Charge) Settle(t *request.Task) {
+	if c != nil && !t.Undetermined && isPostponed(t.Result.Response) {
+		c.requests.refund(c.keys)
+		c.writes.refund(c.written)
+	}
+}
+
+// isPostponed reports whether a step has written nothing, for a reason that does not end its transaction.
+func isPostponed(resp request.Response) bool {
+	switch resp := resp.(type) {
+	case *kvrpcpb.PrewriteResponse:
+		return resp.RegionError != nil || len(resp.Errors) > 0 && resp.Errors[0].Locked != nil
+	case *kvrpcpb.RawCoprocessorResponse:
+		var answer atomicpb.Response
+		return resp.RegionError != nil ||
+			answer.Decode(resp.Data) == nil && (answer.TwoPhases || answer.Refused.GetLocked() != nil)
+	}
+	return false
 }

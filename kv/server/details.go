@@ -39,10 +39,11 @@ func (s *spent) noteIn(tasks []*request.Task) {
 	}
 }
 
-// ended records the end of a request in the metrics and, if it was slow, in the log. It adds the details to
-// the response that the client has asked for.
+// ended records the end of a request in the metrics and, if it was slow, in the log. It settles the charge
+// of a commit, and adds the details to the response that the client has asked for.
 func (s *Server) ended(r *received) {
 	took := time.Since(r.began)
+	r.admitted.Charge.Settle(&r.task)
 	s.metrics.done(r.kind(), 1, took, r.task.Failure)
 	if r.kind() == kvQueue {
 		waited := s.contention.countQueued(r)

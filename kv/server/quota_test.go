@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -56,4 +57,37 @@ func TestEveryPathChargesItsKeyspace(t *testing.T) {
 		require.Contains(t, refusal, "--"+path.limit)
 		require.Contains(t, refusal, "proposal_in_merging_mode", "clients wait for milliseconds")
 	}
+}
+
+// A large commit repeats its prewrite while it meets a lock. The lock's owner needs the rate meanwhile.
+func TestACommitThatMeetsALockLeavesNoDebt(t *testing.T) {
+	restrictions := &commands.Restrictions{Now: func() time.Duration { return time.Hour }}
+	restrictions.Hear(&registration.Cluster{Keyspaces: []registration.Keyspace{
+		{Name: keyspace.DefaultName, Limits: registration.KeyspaceLimits{Requests: 100}},
+	}})
+	held := registration.KeyspaceData
+	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{Serves: holding(&held), Restrictions: restrictions})
+	client, stream := tikvpb.NewTikvClient(conn), newBatchClient(t, conn)
+	prewrite := func(start uint64, first, keys int) *kvrpcpb.PrewriteRequest {
+		q := &kvrpcpb.PrewriteRequest{Context: &kvrpcpb.Context{ApiVersion: keyspace.V2}, StartVersion: start}
+		for i := range keys {
+			q.Mutations = append(q.Mutations, &kvrpcpb.Mutation{Key: fmt.Appendf(nil, "%sk%d", txnPrefix, first+i)})
+		}
+		q.PrimaryLock = q.Mutations[0].Key
+		return q
+	}
+	call := func(q *kvrpcpb.PrewriteRequest) string {
+		resp, err := client.KvPrewrite(t.Context(), q)
+		require.NoError(t, err)
+		return resp.String()
+	}
+	require.Empty(t, call(prewrite(5, 0, 1)))
+
+	large := prewrite(6, 0, 500)
+	require.Contains(t, call(large), "locked")
+	inStream := &streamRequest{Cmd: &tikvpb.BatchCommandsRequest_Request_Prewrite{Prewrite: large}}
+	require.Contains(t, stream.ask(inStream)[1].String(), "locked")
+
+	require.Empty(t, call(prewrite(7, 1, 500)))
+	require.Contains(t, call(prewrite(8, 1000, 1)), "--requests", "a prewrite that locks its keys is charged")
 }
