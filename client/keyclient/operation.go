@@ -53,8 +53,9 @@ const (
 	// follow at once: most of them go to a leader or a region that the previous answer has named.
 	firstPause, longestPause = 2 * time.Millisecond, 250 * time.Millisecond
 	freeRetries              = 2
-	// fullRetries is the number of attempts at full disks, in which a leader may move to a store with space.
-	fullRetries = 6
+	// fullRetries is the number of attempts at full disks. If only a minority of a region's stores is full,
+	// another store takes over as its leader, and handoverRetries allow several seconds for that.
+	fullRetries, handoverRetries = 6, 40
 )
 
 // pause waits before the n-th retry. It returns an error if no time remains.
@@ -247,7 +248,11 @@ func (o *operation) refused(r *route, store uint64, e *errorpb.Error, code errco
 	case e.EpochNotMatch != nil:
 		o.reshape(r, store, e.EpochNotMatch)
 	case e.DiskFull != nil:
-		if o.why = ErrDisksFull; o.failures >= fullRetries {
+		retries := fullRetries
+		if 2*len(e.DiskFull.StoreId) < len(r.contexts) {
+			retries = handoverRetries
+		}
+		if o.why = ErrDisksFull; o.failures >= retries {
 			return ErrDisksFull
 		}
 	case e.NotLeader != nil, e.RegionNotFound != nil, e.KeyNotInRegion != nil,

@@ -88,3 +88,17 @@ func TestATimeoutBlamesTheLeaderThatHangs(t *testing.T) {
 	})
 	require.ErrorContains(t, err, "has not answered in time (store 3")
 }
+
+func TestOnlyAMinorityOfFullDisksIsAwaited(t *testing.T) {
+	fullUntil := func(last int, stores ...uint64) error {
+		return getWithOutdatedScheduler(t, func(n int, _ uint64) Response {
+			if n > last {
+				return &kvrpcpb.GetResponse{}
+			}
+			return &kvrpcpb.GetResponse{RegionError: &errorpb.Error{DiskFull: &errorpb.DiskFull{StoreId: stores}}}
+		})
+	}
+	require.NoError(t, fullUntil(30, 1), "another store takes over")
+	require.Same(t, ErrDisksFull, fullUntil(10, 1, 2))
+	require.Same(t, ErrDisksFull, fullUntil(45, 1), "a region with one full and one dead store finds no other leader")
+}
