@@ -108,18 +108,20 @@ func (t *KeyspaceTable) checkLimits(q *Applicant, uses *request.Uses, a *Admissi
 	}
 	for _, b := range [...]*Bucket{k.requests, reads, writes} {
 		// In this order, a prewrite that sees the debt of its own commit also sees the admission.
-		if b.empty() && !k.commits.admitted(uses.Prewrite) {
+		if b.empty() && k.commits.admitted(uses.Prewrite) == nil {
 			return k.refuse(b.limit, b.refusal(uses.Prewrite))
 		}
 	}
-	k.commits.admit(uses.Prewrite)
-	keys := max(1, len(uses.Keys)+len(uses.Ranges))
-	k.requests.Take(keys)
-	writes.Take(written)
 	a.Reads = reads
-	if uses.Prewrite.StartTS != 0 {
-		a.Charge = &Charge{requests: k.requests, writes: writes, keys: keys, written: written}
+	keys := max(1, len(uses.Keys)+len(uses.Ranges))
+	if uses.Prewrite.StartTS == 0 {
+		k.requests.Take(keys)
+		writes.Take(written)
+		return nil
 	}
+	a.Charge = &Charge{commit: k.commits.admit(uses.Prewrite), requests: k.requests, writes: writes, keys: keys, written: written}
+	k.requests.reserve(keys)
+	writes.reserve(written)
 	return nil
 }
 
@@ -138,8 +140,10 @@ type Bucket struct {
 	now  func() time.Duration
 	// refilledAt is the time at which the bucket is full again.
 	refilledAt atomic.Int64
-	limit      Limit
-	busy       *region.ServerIsBusyError
+	// unsettled is the part of that time which may still be refunded (Charge). It is no reason for a final error.
+	unsettled atomic.Int64
+	limit     Limit
+	busy      *region.ServerIsBusyError
 }
 
 const (
@@ -167,13 +171,6 @@ func (b *Bucket) take(tokens int) {
 		if full := b.refilledAt.Load(); b.refilledAt.CompareAndSwap(full, max(full, now)+cost) {
 			return
 		}
-	}
-}
-
-// refund returns tokens that Take has charged.
-func (b *Bucket) refund(tokens int) {
-	if b != nil {
-		b.refilledAt.Add(-b.cost(tokens))
 	}
 }
 

@@ -48,8 +48,10 @@ func applicantOf(version keyspace.Layout, req request.Request) *Applicant {
 	}
 }
 
+// admit lets a request succeed if it is admitted.
 func (g *limited) admit(t *testing.T, req request.Request) error {
-	_, err := g.Admit(t.Context(), applicantOf(keyspace.V2, req))
+	a, err := g.Admit(t.Context(), applicantOf(keyspace.V2, req))
+	a.Charge.Settle(&request.Task{})
 	return err
 }
 
@@ -359,4 +361,31 @@ func TestAStepThatItsClientRepeatsIsRefunded(t *testing.T) {
 			require.Equal(t, want, g.admitted(t, 1000, &kvrpcpb.RawPutRequest{Key: shopRaw}), "%v with %+v", c.answer, l)
 		}
 	}
+}
+
+// meetLock admits a step of a commit. The result answers it with another transaction's lock.
+func (g *limited) meetLock(t *testing.T, step request.Request) (answer func()) {
+	a, err := g.Admit(t.Context(), applicantOf(keyspace.V2, step))
+	require.NoError(t, err)
+	locked := &kvrpcpb.PrewriteResponse{Errors: []*kvrpcpb.KeyError{{Locked: &kvrpcpb.LockInfo{}}}}
+	return func() { a.Charge.Settle(&request.Task{Result: request.Result{Response: locked}}) }
+}
+
+func TestCommitsThatWaitForALockDoNotPassTogether(t *testing.T) {
+	g := newLimited(shopWith(registration.KeyspaceLimits{Requests: 100}))
+	g.meetLock(t, prewriteOf(10, 500))()
+	g.meetLock(t, prewriteOf(11, 500))()
+	require.Equal(t, 1, g.admitted(t, 1, prewriteOf(10, 500)))
+	require.Zero(t, g.admitted(t, 1, prewriteOf(11, 500)))
+
+	g.meetLock(t, prewriteOf(10, 500))()
+	require.Equal(t, 1, g.admitted(t, 1, prewriteOf(10, 500)), "a commit with locks in this store stays admitted")
+}
+
+func TestADebtThatMayBeRefundedEndsNoCommit(t *testing.T) {
+	g := newLimited(shopWith(registration.KeyspaceLimits{Requests: 100}))
+	answer := g.meetLock(t, prewriteOf(10, 2500))
+	require.Zero(t, g.admitted(t, 1, prewriteOf(11, 1)), "it waits")
+	answer()
+	require.Equal(t, 1, g.admitted(t, 1, prewriteOf(11, 1)))
 }

@@ -19,7 +19,8 @@ import (
 //
 // A client sends such a step again if it meets a lock or an outdated route. The store then refunds the step's
 // charge. Repetitions do not wait for the debt, so they would otherwise add minutes to it within seconds, and
-// the lock's owner could not commit either.
+// the lock's owner could not commit either. A commit with only refunded steps is no longer admitted, or all
+// that wait for one lock would pass together.
 //
 // Stores do not know what other stores have admitted. A store whose debt would outlast the locks that a
 // commit may have elsewhere refuses the commit with a final error, which names the limit.
@@ -46,24 +47,34 @@ type commits struct {
 type admittedCommit struct {
 	startTS uint64
 	at      time.Duration
+	// steps counts those that are charged, and not refunded.
+	steps atomic.Int64
 }
 
-// admitted reports whether a request belongs to a commit that has been admitted.
-func (c *commits) admitted(p request.Prewrite) bool {
+// admitted returns the commit to which a request belongs, or nil unless that commit has been admitted.
+func (c *commits) admitted(p request.Prewrite) *admittedCommit {
 	a := c.slots[p.StartTS%commitSlots].Load()
-	return a != nil && a.startTS == p.StartTS && c.now()-a.at < commitTime
+	if a == nil || a.startTS != p.StartTS || a.steps.Load() == 0 || c.now()-a.at >= commitTime {
+		return nil
+	}
+	return a
 }
 
-// admit records the first prewrite of a commit. It ignores other requests.
-func (c *commits) admit(p request.Prewrite) {
-	if p.StartTS != 0 && !c.admitted(p) {
-		c.slots[p.StartTS%commitSlots].Store(&admittedCommit{p.StartTS, c.now()})
+// admit records a step of a commit, and returns the commit.
+func (c *commits) admit(p request.Prewrite) *admittedCommit {
+	if a := c.admitted(p); a != nil {
+		a.steps.Add(1)
+		return a
 	}
+	a := &admittedCommit{startTS: p.StartTS, at: c.now()}
+	a.steps.Store(1)
+	c.slots[p.StartTS%commitSlots].Store(a)
+	return a
 }
 
 // refusal returns the error for a request that finds the bucket empty.
 func (b *Bucket) refusal(p request.Prewrite) error {
-	debt := b.debt()
+	debt := b.debt() - time.Duration(b.unsettled.Load())
 	if !p.OthersExpire || debt <= longestCommitWait {
 		return b.busy
 	}
@@ -75,16 +86,41 @@ func (b *Bucket) refusal(p request.Prewrite) error {
 
 // Charge is what a step of a commit has taken from the rates of its keyspace.
 type Charge struct {
+	commit           *admittedCommit
 	requests, writes *Bucket
 	keys, written    int
 }
 
-// Settle refunds the charge, which may be nil, if the answer to its task makes the client repeat the step.
+// Settle must follow the answer to the step's task. It refunds the charge, which may be nil, if the answer
+// makes the client repeat the step.
 func (c *Charge) Settle(t *request.Task) {
-	if c != nil && !t.Undetermined && isPostponed(t.Result.Response) {
-		c.requests.refund(c.keys)
-		c.writes.refund(c.written)
+	if c == nil {
+		return
 	}
+	refund := !t.Undetermined && isPostponed(t.Result.Response)
+	c.requests.settle(c.keys, refund)
+	c.writes.settle(c.written, refund)
+	if refund {
+		c.commit.steps.Add(-1)
+	}
+}
+
+// reserve charges tokens that settle may refund.
+func (b *Bucket) reserve(tokens int) {
+	if b != nil {
+		b.unsettled.Add(b.cost(tokens))
+		b.take(tokens)
+	}
+}
+
+func (b *Bucket) settle(tokens int, refund bool) {
+	if b == nil {
+		return
+	}
+	if refund {
+		b.refilledAt.Add(-b.cost(tokens))
+	}
+	b.unsettled.Add(-b.cost(tokens))
 }
 
 // isPostponed reports whether a step has written nothing, for a reason that does not end its transaction.
