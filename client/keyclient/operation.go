@@ -248,11 +248,9 @@ func (o *operation) refused(r *route, store uint64, e *errorpb.Error, code errco
 	case e.EpochNotMatch != nil:
 		o.reshape(r, store, e.EpochNotMatch)
 	case e.DiskFull != nil:
-		retries := fullRetries
-		if 2*len(e.DiskFull.StoreId) < len(r.contexts) {
-			retries = handoverRetries
-		}
-		if o.why = ErrDisksFull; o.failures >= retries {
+		if 2*len(e.DiskFull.StoreId) < len(r.contexts) && o.failures < handoverRetries {
+			o.why = &errcode.Error{Code: errcode.Unavailable, Text: text}
+		} else if o.why = ErrDisksFull; o.failures >= fullRetries {
 			return ErrDisksFull
 		}
 	case e.NotLeader != nil, e.RegionNotFound != nil, e.KeyNotInRegion != nil,

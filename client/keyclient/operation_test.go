@@ -9,6 +9,8 @@ import (
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/internal/errcode"
 )
 
 // outdatedScheduler names store 1 as the leader of a region on three stores. Its context ends after 50
@@ -101,4 +103,15 @@ func TestOnlyAMinorityOfFullDisksIsAwaited(t *testing.T) {
 	require.NoError(t, fullUntil(30, 1), "another store takes over")
 	require.Same(t, ErrDisksFull, fullUntil(10, 1, 2))
 	require.Same(t, ErrDisksFull, fullUntil(45, 1), "a region with one full and one dead store finds no other leader")
+}
+
+func TestATimeoutDuringAHandoverDoesNotReportFullDisks(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	env := &outdatedScheduler{cancel: cancel, requests: 40, answer: func(int, uint64) Response {
+		return &kvrpcpb.GetResponse{RegionError: &errorpb.Error{Message: "full", DiskFull: &errorpb.DiskFull{StoreId: []uint64{1}}}}
+	}}
+	_, err := New(env, Config{}).Get(ctx, Snapshot{TS: 1}, []byte("k"))
+	require.ErrorContains(t, err, "(full)")
+	require.Equal(t, errcode.Unavailable, errcode.Of(err))
 }
