@@ -29,7 +29,8 @@ func throttledStore(ctx context.Context) func(seconds int) error {
 		start++
 		uses := request.OneKey(append(keyspace.Prefix(keyspace.Txn, 1), 'k'))
 		uses.Adds, uses.Prewrite = 1000*seconds, request.Prewrite{StartTS: start, OthersExpire: true}
-		_, err := gate.Admit(ctx, &commands.Applicant{Version: keyspace.V2, Mode: keyspace.Txn, Uses: uses, Writes: true})
+		a, err := gate.Admit(ctx, &commands.Applicant{Version: keyspace.V2, Mode: keyspace.Txn, Uses: uses, Writes: true})
+		a.Charge.Settle(&request.Task{})
 		return err
 	}
 }

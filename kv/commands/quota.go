@@ -119,7 +119,8 @@ func (t *KeyspaceTable) checkLimits(q *Applicant, uses *request.Uses, a *Admissi
 		writes.Take(written)
 		return nil
 	}
-	a.Charge = &Charge{commit: k.commits.admit(uses.Prewrite), requests: k.requests, writes: writes, keys: keys, written: written}
+	commit := k.commits.admit(uses.Prewrite)
+	a.Charge = &Charge{commit: commit, requests: k.requests, writes: writes, keys: keys, written: written}
 	k.requests.reserve(keys)
 	writes.reserve(written)
 	return nil
@@ -140,7 +141,7 @@ type Bucket struct {
 	now  func() time.Duration
 	// refilledAt is the time at which the bucket is full again.
 	refilledAt atomic.Int64
-	// unsettled is the part of that time which may still be refunded (Charge). It is no reason for a final error.
+	// unsettled is the part of that time which may still be refunded (Charge). It causes no final error.
 	unsettled atomic.Int64
 	limit     Limit
 	busy      *region.ServerIsBusyError

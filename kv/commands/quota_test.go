@@ -330,6 +330,7 @@ func TestACommitThatHasBegunCanEnd(t *testing.T) {
 
 func TestAStepThatItsClientRepeatsIsRefunded(t *testing.T) {
 	moved := &errorpb.Error{NotLeader: &errorpb.NotLeader{}}
+	lost := &errorpb.Error{StaleCommand: &errorpb.StaleCommand{}}
 	locked := &kvrpcpb.KeyError{Locked: &kvrpcpb.LockInfo{LockVersion: 3}}
 	conflict := &kvrpcpb.KeyError{Conflict: &kvrpcpb.WriteConflict{StartTs: 10}}
 	atomic := func(r atomicpb.Response) request.Response { return &kvrpcpb.RawCoprocessorResponse{Data: r.Encode()} }
@@ -345,7 +346,7 @@ func TestAStepThatItsClientRepeatsIsRefunded(t *testing.T) {
 
 		{answer: &kvrpcpb.PrewriteResponse{}},
 		{answer: &kvrpcpb.PrewriteResponse{Errors: []*kvrpcpb.KeyError{conflict}}},
-		{answer: &kvrpcpb.PrewriteResponse{RegionError: &errorpb.Error{StaleCommand: &errorpb.StaleCommand{}}}, undetermined: true},
+		{answer: &kvrpcpb.PrewriteResponse{RegionError: lost}, undetermined: true},
 		{answer: atomic(atomicpb.Response{CommitTS: 11})},
 		{answer: atomic(atomicpb.Response{Refused: conflict})},
 	} {

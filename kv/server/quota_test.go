@@ -66,7 +66,8 @@ func TestACommitThatMeetsALockLeavesNoDebt(t *testing.T) {
 		{Name: keyspace.DefaultName, Limits: registration.KeyspaceLimits{Requests: 100}},
 	}})
 	held := registration.KeyspaceData
-	_, conn := startServer(t, newStandalone(t, memdb.New()), Dependencies{Serves: holding(&held), Restrictions: restrictions})
+	d := Dependencies{Serves: holding(&held), Restrictions: restrictions}
+	_, conn := startServer(t, newStandalone(t, memdb.New()), d)
 	client, stream := tikvpb.NewTikvClient(conn), newBatchClient(t, conn)
 	prewrite := func(start uint64, first, keys int) *kvrpcpb.PrewriteRequest {
 		q := &kvrpcpb.PrewriteRequest{Context: &kvrpcpb.Context{ApiVersion: keyspace.V2}, StartVersion: start}
