@@ -19,8 +19,8 @@ import (
 //
 // A client sends such a step again if it meets a lock or an outdated route. The store then refunds the step's
 // charge. Repetitions do not wait for the debt, so they would otherwise add minutes to it within seconds, and
-// the lock's owner could not commit either. A commit with only refunded steps is no longer admitted, or all
-// that wait for one lock would pass together.
+// the lock's owner could not commit either. A commit with only refunded steps is no longer admitted.
+// Otherwise all commits that wait for one lock would pass together.
 //
 // Stores do not know what other stores have admitted. A store whose debt would outlast the locks that a
 // commit may have elsewhere refuses the commit with a final error, which names the limit.
@@ -47,7 +47,7 @@ type commits struct {
 type admittedCommit struct {
 	startTS uint64
 	at      time.Duration
-	// steps counts those that are charged, and not refunded.
+	// steps counts the commit's steps that are charged, and not refunded.
 	steps atomic.Int64
 }
 
