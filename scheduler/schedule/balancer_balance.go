@@ -78,6 +78,9 @@ func (j *job) balanceOneLeader() bool {
 			return true
 		}
 	}
+	if j.relayLeader(stores) {
+		return true
+	}
 	if len(why) == 0 {
 		j.idle("the leaders are balanced")
 	} else {
@@ -146,11 +149,7 @@ func (j *job) leaderTo(to *cluster.Store) bool {
 			return false
 		}
 		from := j.cl.Store(r.LeaderStore())
-		if from == nil || j.ctl.Has(r.ID()) || j.justSplit(r) || j.granted(from.ID()) ||
-			!slices.ContainsFunc(j.canLead(r), func(p *metapb.Peer) bool { return p.StoreId == to.ID() }) {
-			continue
-		}
-		if j.evensLeaders(from, to, r) && !j.keepsLeader(r, from, to) {
+		if from != nil && j.mayTransfer(r, from, to) && j.evensLeaders(from, to, r) && !j.keepsLeader(r, from, to) {
 			return j.add(transfer("balance-leader", operator.Low, operator.Leader, r, to.ID()))
 		}
 	}

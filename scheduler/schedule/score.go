@@ -67,10 +67,14 @@ func (c *Coordinator) regionTolerance(from *cluster.Store) float64 {
 
 // evensLeaders is evens for a leader.
 func (c *Coordinator) evensLeaders(from, to *cluster.Store, r *cluster.Region) bool {
-	one := int64(1)
 	if c.cfg.LeaderSchedulePolicy == "size" {
-		one = r.Weight()
+		return c.evensLeadersBy(from, to, r.Weight())
 	}
+	return c.evensLeadersBy(from, to, 1)
+}
+
+// evensLeadersBy is evensLeaders for a leader that adds one to a store's count or weight.
+func (c *Coordinator) evensLeadersBy(from, to *cluster.Store, one int64) bool {
 	if c.leaderScore(from, -one) < c.leaderScore(to, +one) {
 		return false
 	}
