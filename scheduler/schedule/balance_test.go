@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/schedsim"
@@ -125,4 +126,34 @@ func TestLeadersRestAfterASplit(t *testing.T) {
 		}
 	}
 	require.NotZero(t, moved)
+}
+
+// P7: each of these regions is reported at another time, and its weight then doubles or grows by half.
+func TestSmallRegionsThatGrowTogetherStay(t *testing.T) {
+	c := spread(schedsim.Config{}, 9, 36)
+	resize := func(size uint64) {
+		for _, r := range c.Regions() {
+			r.Load.Size = size
+		}
+		c.Run(2*time.Minute, nil)
+	}
+	for size := uint64(10); size > 0; size-- {
+		resize(size * mebibyte)
+	}
+	for size := uint64(2); size <= 5; size++ {
+		resize(size * mebibyte)
+	}
+	require.Zero(t, c.Orders["add"])
+}
+
+func TestEqualNumbersOfRegionsDoNotHideUnequalSizes(t *testing.T) {
+	c := spread(schedsim.Config{}, 9, 36)
+	for _, r := range c.Regions() {
+		if region.FindPeerOn(r.Meta, 1) != nil {
+			r.Load.Size = 20 * mebibyte
+		}
+	}
+	c.Run(10*time.Minute, nil)
+	mean := (12*20 + 24*10) * 3 / 9
+	require.LessOrEqual(t, c.Term.Cluster.Tally(1).RegionWeight, int64(mean+2*20))
 }

@@ -26,7 +26,11 @@ const leastWeight = 1e-6
 
 // regionScore returns a store's score for regions; more is added to the weight of its regions.
 func (c *Coordinator) regionScore(s *cluster.Store, more int64) float64 {
-	held := c.cl.Tally(s.ID()).RegionWeight + c.ctl.Influences().Of(s.ID()).RegionWeight + more
+	return c.scoreOf(s, c.cl.Tally(s.ID()).RegionWeight+c.ctl.Influences().Of(s.ID()).RegionWeight+more)
+}
+
+// scoreOf returns the score of a store whose regions have the weight held.
+func (c *Coordinator) scoreOf(s *cluster.Store, held int64) float64 {
 	score := float64(held) / max(s.Tuning.RegionWeight, leastWeight)
 	if used := s.Used(); used > c.cfg.HighSpaceRatio {
 		score *= 1 + 10*(used-c.cfg.HighSpaceRatio)/max(1-c.cfg.HighSpaceRatio, 0.01)
@@ -48,10 +52,27 @@ func (c *Coordinator) leaderScore(s *cluster.Store, more int64) float64 {
 // evens reports whether moving a region improves the balance of two stores by enough.
 func (c *Coordinator) evens(from, to *cluster.Store, r *cluster.Region) bool {
 	w := r.Weight()
-	if c.regionScore(from, -w) < c.regionScore(to, +w) {
+	if c.regionScore(from, -w) < c.regionScore(to, +w) || c.mayDifferByRounding(from, to, w) {
 		return false
 	}
 	return c.regionScore(from, 0)-c.regionScore(to, 0) > c.regionTolerance(from)
+}
+
+// mayDifferByRounding reports whether only the rounding of weights may justify a move of the weight w. Small
+// regions that grow together pass the next whole MiB at different times. The store that reports this first
+// then seems much fuller than the others, although it does not have more regions.
+func (c *Coordinator) mayDifferByRounding(from, to *cluster.Store, w int64) bool {
+	if c.countScore(from, -1) >= c.countScore(to, +1) {
+		return false
+	}
+	t := c.cl.Tally(from.ID())
+	rounding := min(int64(t.Regions), t.RegionWeight-int64(t.Regions)) // no region weighs less than 1
+	return c.regionScore(from, -w-rounding) < c.regionScore(to, +w)
+}
+
+// countScore is regionScore as if each region had the weight 1.
+func (c *Coordinator) countScore(s *cluster.Store, more int) float64 {
+	return c.scoreOf(s, int64(c.cl.Tally(s.ID()).Regions+c.ctl.Influences().Of(s.ID()).Regions+more))
 }
 
 // regionTolerance returns the difference between two stores' regions up to which nothing is moved.
