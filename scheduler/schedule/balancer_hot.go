@@ -18,6 +18,8 @@ const hotCandidates = 256
 
 func (hotRegion) schedule(j *job) {
 	j.hotMoves.dropOld(j.now)
+	l := j.loads(j.now)
+	j.watchOverloads(l)
 	if j.ctl.Room(operator.HotRegion) <= 0 {
 		j.idle("there are as many operators for hot regions as may be (hot-region-schedule-limit)")
 		return
@@ -27,16 +29,15 @@ func (hotRegion) schedule(j *job) {
 		return
 	}
 	j.idle("no store has much more load than the others, or moving its hot regions would not help")
-	l := j.loads(j.now)
 	for i, s := range l.stores {
 		if !j.hasHotRegions(s) || j.hotMoves.arriveAt(s) {
 			continue
 		}
 		p := j.reliefOf(s, l, j.now)
-		if len(p.targets) > 0 {
+		if len(p.targets) > 0 && j.overloadHasLasted(s, j.now) {
 			j.noteSource(s, ReadSource, WriteSource)
 			j.relieve(p)
-		} else if i == 0 {
+		} else if i == 0 && len(p.targets) == 0 {
 			j.noteSource(s, ReadEven, WriteEven)
 		}
 		if j.done > 0 {
@@ -164,6 +165,8 @@ func (p *relief) hindrance(m hotMove) string {
 		return "the region has an operator already"
 	case !p.hot(r.Cost.Heat):
 		return "the load has not lasted long enough yet (hot-region-cache-hits-threshold)"
+	case !p.overloadHasLasted(p.from, p.now):
+		return "the difference between the stores has not lasted long enough yet, or the requests have ended"
 	case p.hotMoves.forbid(r, m.to, p.now):
 		return "the region was moved for its load a short time ago"
 	case leads && p.granted(m.from.ID()):
