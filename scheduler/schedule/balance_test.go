@@ -157,3 +157,10 @@ func TestEqualNumbersOfRegionsDoNotHideUnequalSizes(t *testing.T) {
 	mean := (12*20 + 24*10) * 3 / 9
 	require.LessOrEqual(t, c.Term.Cluster.Tally(1).RegionWeight, int64(mean+2*20))
 }
+
+func TestALeaderWeightOfZeroLeavesNoLeader(t *testing.T) {
+	c := spread(schedsim.Config{}, 5, 20)
+	require.NoError(t, c.Save(c.Term.TuneStore(1, cluster.Tuning{RegionWeight: 1})))
+	c.Run(time.Minute, nil)
+	require.Equal(t, []int{0, 5, 5, 5, 5}, leaderCounts(c))
+}

@@ -34,10 +34,11 @@ func (hotRegion) schedule(j *job) {
 			continue
 		}
 		p := j.reliefOf(s, l, j.now)
-		if len(p.targets) > 0 && j.overloadHasLasted(s, j.now) {
+		p.targets = slices.DeleteFunc(p.targets, func(to *cluster.Store) bool { return !j.overloadHasLasted(s, to) })
+		if len(p.targets) > 0 {
 			j.noteSource(s, ReadSource, WriteSource)
 			j.relieve(p)
-		} else if i == 0 && len(p.targets) == 0 {
+		} else if i == 0 {
 			j.noteSource(s, ReadEven, WriteEven)
 		}
 		if j.done > 0 {
@@ -165,8 +166,8 @@ func (p *relief) hindrance(m hotMove) string {
 		return "the region has an operator already"
 	case !p.hot(r.Cost.Heat):
 		return "the load has not lasted long enough yet (hot-region-cache-hits-threshold)"
-	case !p.overloadHasLasted(p.from, p.now):
-		return "the difference between the stores has not lasted long enough yet, or the requests have ended"
+	case !p.overloadHasLasted(m.from, m.to) && p.balancesLoad(p.now):
+		return "the difference between the two stores has not lasted long enough yet (hot-region-cache-hits-threshold)"
 	case p.hotMoves.forbid(r, m.to, p.now):
 		return "the region was moved for its load a short time ago"
 	case leads && p.granted(m.from.ID()):

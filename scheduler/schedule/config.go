@@ -53,7 +53,7 @@ type Balance struct {
 	LowSpaceRatio  float64 `json:"low-space-ratio"`
 	HighSpaceRatio float64 `json:"high-space-ratio"`
 	// HotRegionCacheHitsThreshold is the number of reports in which a region must have been hot before it is
-	// moved because of its load.
+	// moved because of its load. The difference between the two stores must have lasted as long.
 	HotRegionCacheHitsThreshold int `json:"hot-region-cache-hits-threshold"`
 	// HaltScheduling stops all scheduling, except what an administrator requests.
 	HaltScheduling bool `json:"halt-scheduling"`

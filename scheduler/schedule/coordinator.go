@@ -60,8 +60,8 @@ type Coordinator struct {
 	// weakest has the regions whose repair comes first.
 	weakest  weakest
 	hotMoves hotMoves
-	// overloadedSince has the stores with too much load (overloads.go).
-	overloadedSince map[uint64]time.Time
+	// overloads has the differences of load that balance-hot-region has seen.
+	overloads overloads
 	// hotBoundaries are the keys at which this term has split regions for their load.
 	hotBoundaries map[string]bool
 	// cursor is the position of the patrol. lap is when it began, and how long the previous one took.

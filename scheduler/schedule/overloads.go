@@ -10,31 +10,51 @@ import (
 )
 
 // Stores and regions report their loads at different times. While an even load begins, changes or ends, the
-// stores therefore seem unevenly loaded, and moves would really make them so. So balance-hot-region relieves
-// a store only after it has had too much load for some time, in which requests have kept arriving (P7).
+// stores therefore seem unevenly loaded, and moves would really make them so. So balance-hot-region moves
+// load between two stores only after their difference has lasted for some time (P7).
 
-// overloadPatience returns that time: from the first to the last report that a region needs to be hot. So a
-// new hot spot is not relieved any later for it. By default, all stores report a whole window within it.
-func (c *Coordinator) overloadPatience() time.Duration {
-	return time.Duration(min(max(c.cfg.HotRegionCacheHitsThreshold, 1), math.MaxUint8)-1) * registration.LoadWindow
+// overloads measures that time for each pair of stores. One time for each source would not do: beside a store
+// that can take no load, all others have too much of it all the time.
+type overloads struct {
+	lasted    map[storePair]time.Duration
+	watchedAt time.Time
 }
 
-// watchOverloads records since when each store has had load that other stores should take.
+type storePair struct{ from, to uint64 }
+
+// overloadPatience returns the time from the first to the last report that a region needs to be hot. By
+// default, all stores report a whole window within it.
+func (c *Coordinator) overloadPatience() time.Duration {
+	reports := min(max(c.cfg.HotRegionCacheHitsThreshold, 1), math.MaxUint8)
+	return time.Duration(reports-1) * registration.LoadWindow
+}
+
+// watchOverloads adds the time since the balancer's last round to the differences that still exist. Time does
+// not count while the whole cluster is idle, because the costs of regions then fall only with their own
+// reports, once a minute. But the differences are kept, so that the bursts of a hot spot add up.
 func (j *job) watchOverloads(l *loads) {
-	before := j.overloadedSince
-	j.overloadedSince = make(map[uint64]time.Time, len(before))
-	if !slices.ContainsFunc(l.stores, mayHaveRequests) {
-		return // the costs of idle regions fall only with their own reports, once a minute
+	o := &j.overloads
+	before, passed := o.lasted, j.now.Sub(o.watchedAt)
+	if passed > 2*maxBackoff { // the balancer has not been running
+		before, o.lasted = nil, nil
 	}
-	for _, s := range l.stores {
-		if !j.hasHotRegions(s) || len(l.targets(s)) == 0 {
+	o.watchedAt = j.now
+	if !slices.ContainsFunc(l.stores, mayHaveRequests) {
+		return
+	}
+	o.lasted = make(map[storePair]time.Duration, len(before))
+	for _, from := range l.stores {
+		if !j.hasHotRegions(from) {
 			continue
 		}
-		since, known := before[s.ID()]
-		if !known {
-			since = j.now
+		for _, to := range l.targets(from) {
+			pair := storePair{from.ID(), to.ID()}
+			lasted, known := before[pair]
+			if known {
+				lasted += passed
+			}
+			o.lasted[pair] = lasted
 		}
-		j.overloadedSince[s.ID()] = since
 	}
 }
 
@@ -43,7 +63,7 @@ func mayHaveRequests(s *cluster.Store) bool {
 	return s.Self.Load.Window == 0 || len(s.Self.Load.Busiest) > 0
 }
 
-func (c *Coordinator) overloadHasLasted(s *cluster.Store, now time.Time) bool {
-	since, known := c.overloadedSince[s.ID()]
-	return known && now.Sub(since) >= c.overloadPatience()
+// overloadHasLasted reports whether the difference between two stores has lasted long enough for a move.
+func (c *Coordinator) overloadHasLasted(from, to *cluster.Store) bool {
+	return c.overloads.lasted[storePair{from.ID(), to.ID()}] >= c.overloadPatience()
 }

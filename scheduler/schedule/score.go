@@ -96,6 +96,9 @@ func (c *Coordinator) evensLeaders(from, to *cluster.Store, r *cluster.Region) b
 
 // evensLeadersBy is evensLeaders for a leader that adds one to a store's count or weight.
 func (c *Coordinator) evensLeadersBy(from, to *cluster.Store, one int64) bool {
+	if from.Tuning.LeaderWeight <= 0 && to.Tuning.LeaderWeight > 0 {
+		return c.leaderScore(from, 0) > 0 // by the scores, it would keep its last leader
+	}
 	if c.leaderScore(from, -one) < c.leaderScore(to, +one) {
 		return false
 	}
