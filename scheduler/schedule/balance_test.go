@@ -164,3 +164,24 @@ func TestALeaderWeightOfZeroLeavesNoLeader(t *testing.T) {
 	c.Run(time.Minute, nil)
 	require.Equal(t, []int{0, 5, 5, 5, 5}, leaderCounts(c))
 }
+
+// P7: by its score, a weight of 0 is no less than a tiny one.
+func TestALeaderWeightOfZeroIsLessThanAnyOther(t *testing.T) {
+	c := spread(schedsim.Config{}, 5, 20)
+	for id := uint64(1); id <= 5; id++ {
+		weight := min(float64(id-1), 1e-6)
+		require.NoError(t, c.Save(c.Term.TuneStore(id, cluster.Tuning{LeaderWeight: weight, RegionWeight: 1})))
+	}
+	c.Run(time.Minute, nil)
+	require.Zero(t, leaderCounts(c)[0])
+	require.Less(t, succeeded(c), 10)
+}
+
+func TestTheLeadersThatAWeightOfZeroLeavesAreExplained(t *testing.T) {
+	c := spread(schedsim.Config{}, 5, 20)
+	for id := uint64(1); id <= 4; id++ {
+		require.NoError(t, c.Save(c.Term.TuneStore(id, cluster.Tuning{RegionWeight: 1})))
+	}
+	c.Run(time.Minute, nil)
+	require.Contains(t, balanceText(c), "has a leader weight of 0, but keeps")
+}

@@ -34,11 +34,16 @@ func (hotRegion) schedule(j *job) {
 			continue
 		}
 		p := j.reliefOf(s, l, j.now)
+		isOverloaded := len(p.targets) > 0
 		p.targets = slices.DeleteFunc(p.targets, func(to *cluster.Store) bool { return !j.overloadHasLasted(s, to) })
-		if len(p.targets) > 0 {
+		switch {
+		case len(p.targets) > 0:
 			j.noteSource(s, ReadSource, WriteSource)
 			j.relieve(p)
-		} else if i == 0 {
+		case i > 0:
+		case isOverloaded:
+			j.idle("store %d has more load than others, but that has not lasted long enough yet", s.ID())
+		default:
 			j.noteSource(s, ReadEven, WriteEven)
 		}
 		if j.done > 0 {

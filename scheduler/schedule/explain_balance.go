@@ -117,8 +117,8 @@ func (c *Coordinator) leaderGap(now time.Time) ([]api.Finding, bool) {
 	}
 	f := api.Finding{
 		Level: api.Waits,
-		Text: fmt.Sprintf("Leaders are uneven: store %d leads %d regions, store %d leads %d", from.ID(),
-			c.cl.Tally(from.ID()).Leaders, to.ID(), c.cl.Tally(to.ID()).Leaders),
+		Text: fmt.Sprintf("Leaders are uneven: store %d leads %s, store %d leads %d", from.ID(),
+			plural(c.cl.Tally(from.ID()).Leaders, "region"), to.ID(), c.cl.Tally(to.ID()).Leaders),
 	}
 	switch why := c.mayLead(to, now).says(to); {
 	case why != "":
@@ -128,6 +128,9 @@ func (c *Coordinator) leaderGap(now time.Time) ([]api.Finding, bool) {
 	case c.granted(from.ID()):
 		f.Text += fmt.Sprintf(". Store %d keeps all its leaders (%s)", from.ID(), api.GrantLeader)
 		f.Do = fmt.Sprintf("take that back: `shoal ctl balancer remove grant-leader-scheduler-%d`", from.ID())
+	case from.Tuning.LeaderWeight <= 0:
+		f.Text += fmt.Sprintf(". Store %d has a leader weight of 0, but keeps the regions that no store with a "+
+			"higher weight may lead", from.ID())
 	case c.cl.CountOn(to.ID(), cluster.Follows) == 0:
 		f.Text += fmt.Sprintf(". Store %d has no replica that could lead: regions must come to it first", to.ID())
 	case c.hasHotRegions(from) && c.balancesLoad(now):

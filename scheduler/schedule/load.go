@@ -134,5 +134,6 @@ func (c *Coordinator) hasSpace(s *cluster.Store) bool {
 // balancesLoad reports whether balance-hot-region works.
 func (c *Coordinator) balancesLoad(now time.Time) bool {
 	runs := func(w *worker) bool { return w.cfg.Name == api.HotRegion && !now.Before(w.paused) }
-	return c.cfg.HotRegionScheduleLimit > 0 && slices.ContainsFunc(c.workers, runs) && !c.gathers(now)
+	allowed := c.cfg.HotRegionScheduleLimit > 0 && !c.cfg.HaltScheduling
+	return allowed && slices.ContainsFunc(c.workers, runs) && !c.gathers(now)
 }

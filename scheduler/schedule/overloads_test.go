@@ -1,6 +1,8 @@
 package schedule_test
 
 import (
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -68,4 +70,19 @@ func TestAPausedBalancerDoesNotWaitForADifferenceToLast(t *testing.T) {
 	c.SetDemand(demand(1, 5000, 0, 0, 6))
 	c.Run(2*time.Minute, nil)
 	require.Contains(t, balanceText(c), "can move to store")
+}
+
+func TestHaltedSchedulingDoesNotWaitForADifferenceToLast(t *testing.T) {
+	halted := configured(func(cfg *schedule.Config) { cfg.HaltScheduling = true })
+	c := spread(schedsim.Config{Schedule: halted, Cores: 1}, 6, 60)
+	c.SetDemand(demand(1, 5000, 0, 0, 6))
+	c.Run(2*time.Minute, nil)
+	require.Contains(t, balanceText(c), "can move to store")
+}
+
+func TestTheBalancerSaysThatItWaitsForADifferenceToLast(t *testing.T) {
+	c := withCores(6, 60)
+	c.SetDemand(demand(1, 5000, 0, 0, 6))
+	waits := func(b schedule.BalancerState) bool { return strings.Contains(b.Why, "has not lasted long enough") }
+	require.True(t, c.Run(time.Minute, func() bool { return slices.ContainsFunc(c.Term.Schedule.Balancers(), waits) }))
 }

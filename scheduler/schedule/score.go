@@ -96,8 +96,9 @@ func (c *Coordinator) evensLeaders(from, to *cluster.Store, r *cluster.Region) b
 
 // evensLeadersBy is evensLeaders for a leader that adds one to a store's count or weight.
 func (c *Coordinator) evensLeadersBy(from, to *cluster.Store, one int64) bool {
-	if from.Tuning.LeaderWeight <= 0 && to.Tuning.LeaderWeight > 0 {
-		return c.leaderScore(from, 0) > 0 // by the scores, it would keep its last leader
+	// The scores would leave a store with the weight 0 its last leader, or more beside a tiny weight.
+	if leaves := from.Tuning.LeaderWeight <= 0; leaves != (to.Tuning.LeaderWeight <= 0) {
+		return leaves && c.leaderScore(from, 0) > 0
 	}
 	if c.leaderScore(from, -one) < c.leaderScore(to, +one) {
 		return false
