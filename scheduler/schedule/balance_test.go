@@ -183,5 +183,14 @@ func TestTheLeadersThatAWeightOfZeroLeavesAreExplained(t *testing.T) {
 		require.NoError(t, c.Save(c.Term.TuneStore(id, cluster.Tuning{RegionWeight: 1})))
 	}
 	c.Run(time.Minute, nil)
-	require.Contains(t, balanceText(c), "has a leader weight of 0, but keeps")
+	require.Contains(t, balanceText(c), "has a leader weight of 0, and is to keep only")
+}
+
+func TestAnEmptyStoreWithAWeightOfZeroHidesNoUnevenLeaders(t *testing.T) {
+	stuck := configured(func(cfg *schedule.Config) { cfg.LeaderScheduleLimit = 0 })
+	c := schedsim.New(schedsim.Config{Schedule: stuck}, 3)
+	c.Split(9, 10*mebibyte, func(int) []uint64 { return []uint64{1, 2, 3} })
+	require.NoError(t, c.Save(c.Term.TuneStore(3, cluster.Tuning{RegionWeight: 1})))
+	c.Run(time.Minute, nil)
+	require.Contains(t, balanceText(c), "store 1 leads 9 regions, store 2 leads 0")
 }

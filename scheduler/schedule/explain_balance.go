@@ -107,7 +107,7 @@ func (c *Coordinator) leaderGap(now time.Time) ([]api.Finding, bool) {
 	if len(stores) < 2 || c.gathers(now) {
 		return nil, true
 	}
-	from, to := stores[0], stores[len(stores)-1]
+	from, to := c.leaderExtremes(stores)
 	r := &cluster.Region{}
 	if t := c.cl.Tally(from.ID()); t.Leaders > 0 {
 		r.Load.Size = t.LeaderSize / uint64(t.Leaders)
@@ -129,14 +129,29 @@ func (c *Coordinator) leaderGap(now time.Time) ([]api.Finding, bool) {
 		f.Text += fmt.Sprintf(". Store %d keeps all its leaders (%s)", from.ID(), api.GrantLeader)
 		f.Do = fmt.Sprintf("take that back: `shoal ctl balancer remove grant-leader-scheduler-%d`", from.ID())
 	case from.Tuning.LeaderWeight <= 0:
-		f.Text += fmt.Sprintf(". Store %d has a leader weight of 0, but keeps the regions that no store with a "+
-			"higher weight may lead", from.ID())
+		f.Text += fmt.Sprintf(". Store %d has a leader weight of 0, and is to keep only the regions that no store "+
+			"with a higher weight may lead", from.ID())
 	case c.cl.CountOn(to.ID(), cluster.Follows) == 0:
 		f.Text += fmt.Sprintf(". Store %d has no replica that could lead: regions must come to it first", to.ID())
 	case c.hasHotRegions(from) && c.balancesLoad(now):
 		f.Text += loadComesFirst
 	}
 	return []api.Finding{f}, false
+}
+
+// leaderExtremes returns the stores with the most and the least of their share of leaders. stores is ordered
+// by descending score. Beside other weights, the weight 0 has no share, whatever its score is.
+func (c *Coordinator) leaderExtremes(stores []*cluster.Store) (most, least *cluster.Store) {
+	hasNoShare := func(s *cluster.Store) bool { return s.Tuning.LeaderWeight <= 0 }
+	weighted := slices.DeleteFunc(slices.Clone(stores), hasNoShare)
+	if len(weighted) == 0 {
+		return stores[0], stores[len(stores)-1]
+	}
+	most, least = weighted[0], weighted[len(weighted)-1]
+	if at := slices.IndexFunc(stores, hasNoShare); at >= 0 && c.cl.Tally(stores[at].ID()).Leaders > 0 {
+		most = stores[at]
+	}
+	return most, least
 }
 
 // leadRemedy returns the advice for a store that gets no leaders.
