@@ -194,3 +194,15 @@ func TestAnEmptyStoreWithAWeightOfZeroHidesNoUnevenLeaders(t *testing.T) {
 	c.Run(time.Minute, nil)
 	require.Contains(t, balanceText(c), "store 1 leads 9 regions, store 2 leads 0")
 }
+
+func TestEqualWeightsOfZeroExplainNoUnevenLeaders(t *testing.T) {
+	stuck := configured(func(cfg *schedule.Config) { cfg.LeaderScheduleLimit = 0 })
+	c := schedsim.New(schedsim.Config{Schedule: stuck}, 3)
+	c.Split(9, 10*mebibyte, func(int) []uint64 { return []uint64{1, 2, 3} })
+	for id := uint64(1); id <= 3; id++ {
+		require.NoError(t, c.Save(c.Term.TuneStore(id, cluster.Tuning{RegionWeight: 1})))
+	}
+	c.Run(time.Minute, nil)
+	require.Contains(t, balanceText(c), "Leaders are uneven")
+	require.NotContains(t, balanceText(c), "leader weight of 0")
+}

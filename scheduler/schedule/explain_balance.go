@@ -128,7 +128,7 @@ func (c *Coordinator) leaderGap(now time.Time) ([]api.Finding, bool) {
 	case c.granted(from.ID()):
 		f.Text += fmt.Sprintf(". Store %d keeps all its leaders (%s)", from.ID(), api.GrantLeader)
 		f.Do = fmt.Sprintf("take that back: `shoal ctl balancer remove grant-leader-scheduler-%d`", from.ID())
-	case from.Tuning.LeaderWeight <= 0:
+	case from.Tuning.LeaderWeight <= 0 && to.Tuning.LeaderWeight > 0:
 		f.Text += fmt.Sprintf(". Store %d has a leader weight of 0, and is to keep only the regions that no store "+
 			"with a higher weight may lead", from.ID())
 	case c.cl.CountOn(to.ID(), cluster.Follows) == 0:
