@@ -19,6 +19,16 @@ var closedBugs = []bug{
 		broken: "	l.due, t.Raw = l.due[:0], true\n	for _, led",
 	},
 	{
+		name: "list-of-locks-from-any-leadership", pitfall: "T20", file: "kv/closed/leader.go",
+		old:    `ok && isListOf(list, s.led) {`,
+		broken: `ok {`,
+	},
+	{
+		name: "list-of-locks-is-empty", pitfall: "T20", file: "kv/request/lock_index.go",
+		old:    `		lists[id] = list`,
+		broken: `		lists[id] = storage.LockList{Term: r.term, Version: r.version}`,
+	},
+	{
 		name: "closed-at-the-index-of-a-view", pitfall: "T20", file: "kv/storage/raftkv/closed.go",
 		old:    `Applied: applied, `,
 		broken: `Applied: min(applied, v.Log.Applied), `,

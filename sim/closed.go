@@ -48,6 +48,7 @@ func (c *closer) begin() {
 		}
 		t := &closed.Tick{Timestamp: ts, Now: c.now()}
 		t.Writers = c.executor.Close(ts)
+		t.Locks = c.executor.LockLists(c.leader.Busy())
 		s.p.Soon(world.Between(s.disk.Rand, 0, stepDelay), func() {
 			c.read(t)
 			c.end(t)
@@ -118,6 +119,7 @@ func (c *closer) serveDemands() {
 		}
 		began = c.now()
 		t := &closed.Tick{Timestamp: ts, Now: c.now(), Writers: c.executor.Close(ts)}
+		t.Locks = c.executor.LockLists(led)
 		s.p.Soon(world.Between(s.disk.Rand, 0, stepDelay/10), func() {
 			defer done()
 			if t.Snapshot, t.Led = c.storage.LedOf(led); t.Snapshot != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
+	"github.com/shoal-kv/shoal/kv/storage"
 )
 
 // T20: at each tick, a store computes a pair for each region that it leads, in these steps. The shell
@@ -16,7 +17,8 @@ import (
 //  1. Get a timestamp from the scheduler. Without one, no timestamp moves.
 //  2. Tell the request executor that the timestamp will be closed (request.Executor.Close). From then on, the
 //     store chooses only commit timestamps above it. The executor returns the least ones of the writes in
-//     progress. Those that have ended before are in the snapshot.
+//     progress. Those that have ended before are in the snapshot. Then ask it which keys of the busy regions
+//     may be locked (request.Executor.LockLists).
 //  3. Take a snapshot, and then check which regions the store still leads (raftkv.Storage.Led). A later
 //     leader takes its first timestamp after it was elected, so above this one.
 //  4. Search the snapshot for the lock that limits the timestamp (locks.go).
@@ -25,7 +27,9 @@ import (
 //     still knows this leader (confirm.go).
 //
 // A lock that is written after the snapshot commits above the timestamp: in two phases, the client gets its
-// commit timestamp when the locks are applied, and all other commits are those of step 2.
+// commit timestamp when the locks are applied, and all other commits are those of step 2. The same holds for
+// a lock that is proposed after step 2, so the search need not look beyond the listed keys. The lists must
+// precede the snapshot: otherwise they could lack a key whose commit the snapshot lacks too.
 
 const (
 	// Every is the interval between two ticks, and EveryWatched that of a store with watched regions.
@@ -51,8 +55,11 @@ type leading struct {
 	// that of its last regular tick. Extra ticks must not postpone the next one, because they do less.
 	round         uint64
 	asked, ticked machine.Instant
-	// searched is the applied index at the last search for locks, which has found holder, and searching is set
-	// while a search continues in the background.
+	// tickedIndex is the applied index at the last regular tick. busy is set if the tick before had another one.
+	tickedIndex uint64
+	busy        bool
+	// holder is the result of the last search for locks, and searched the applied index at the last one that has
+	// seen all locks. searching is set while a search continues in the background.
 	searched  uint64
 	searching bool
 	holder    *Holder
@@ -71,12 +78,26 @@ func NewLeader(storeID uint64) *Leader {
 type Tick struct {
 	Timestamp uint64
 	// Writers has, by region, the greatest timestamp at or below which no write in progress commits.
-	Writers  map[uint64]uint64
+	Writers map[uint64]uint64
+	// Locks has the keys that may be locked, for any of the regions.
+	Locks    map[uint64]storage.LockList
 	Snapshot engine.Snapshot
 	Led      []machine.Led
 	Now      machine.Instant
 	// Raw is set in a cluster of raw keys, which has neither locks nor commit timestamps.
 	Raw bool
+}
+
+// Busy returns the regions that were written to between their last two ticks, in ascending order. Any other
+// region usually needs no search, and so no list of its locks.
+func (l *Leader) Busy() (regions []uint64) {
+	for id, r := range l.regions { // order-free: sorted below
+		if r.busy {
+			regions = append(regions, id)
+		}
+	}
+	slices.Sort(regions)
+	return regions
 }
 
 // Begin begins a tick. The caller then calls Due for each region that it leads.
@@ -100,6 +121,7 @@ func (l *Leader) Tick(t *Tick) (closed []Closed, long []*Search) {
 	for _, led := range t.Led {
 		r := l.region(led)
 		r.ticked, l.due = t.Now, append(l.due, r)
+		r.busy, r.tickedIndex = led.Applied != r.tickedIndex, led.Applied
 		switch s, done := r.search(t); {
 		case done:
 			closed = l.found(closed, s, t.Now)
@@ -146,7 +168,7 @@ func (r *leading) search(t *Tick) (s *Search, done bool) {
 	if r.searching {
 		return nil, false
 	}
-	done, err := s.begin(t.Snapshot)
+	done, err := s.begin(t)
 	if err != nil {
 		return nil, false
 	}
@@ -177,8 +199,8 @@ type Search struct {
 
 // begin searches for a short time, and reports whether the search is complete. It searches only if the result
 // may differ from that of the last search.
-func (s *Search) begin(snap engine.Snapshot) (done bool, err error) {
-	r := s.of
+func (s *Search) begin(t *Tick) (done bool, err error) {
+	r, snap := s.of, t.Snapshot
 	if r.searched == s.led.Applied {
 		s.least = r.holder
 		return true, nil
@@ -188,6 +210,11 @@ func (s *Search) begin(snap engine.Snapshot) (done bool, err error) {
 			s.least = r.holder
 			return true, err
 		}
+	}
+	if list, ok := t.Locks[s.led.Region.Id]; ok && isListOf(list, s.led) {
+		// The list lacks the latest locks of the snapshot, so the next tick must not reuse this result.
+		s.least, err = searchListed(snap, list.Keys, s.led.Region)
+		return true, err
 	}
 	s.from = s.led.Region.StartKey
 	return s.next(snap, maxLocks)

@@ -4,8 +4,13 @@ import (
 	"bytes"
 	"math"
 
+	"github.com/pingcap/kvproto/pkg/metapb"
+
+	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
+	"github.com/shoal-kv/shoal/kv/raftstore/machine"
+	"github.com/shoal-kv/shoal/kv/storage"
 )
 
 // A lock of a transaction that writes limits its region's closed timestamp, because the transaction may still
@@ -14,6 +19,10 @@ import (
 // timestamp cannot pass it, and the other locks do not matter. If several locks have this limit, the holder
 // is the last one, because transactions remove their locks in the order of their keys: then the locks of a
 // large transaction are searched only a few times.
+//
+// An iterator over the locks of a busy region crosses the tombstones of all its recent transactions, at each
+// tick. So if the request executor can list the few keys that may be locked (T16), the search reads only
+// these.
 
 // Holder is the lock that holds a region's closed timestamp back.
 type Holder struct {
@@ -59,15 +68,47 @@ func search(snap engine.Snapshot, from, end []byte, limit int, least *Holder) (_
 		if limit--; limit < 0 {
 			return least, bytes.Clone(it.Key()), nil
 		}
-		l, err := keys.DecodeLock(it.Value())
-		if err != nil {
+		if least, err = lesser(least, it.Key(), it.Value()); err != nil {
 			return nil, nil, err
-		}
-		if at := limitOf(&l); at < math.MaxUint64 && (least == nil || at <= least.limit) {
-			least = &Holder{bytes.Clone(it.Key()), l.StartTS, l.TTL, at}
 		}
 	}
 	return least, nil, nil
+}
+
+// isListOf reports whether a list belongs to a region's present leadership. An earlier one lacks the locks
+// that another leader, or another region, has written.
+func isListOf(list storage.LockList, led machine.Led) bool {
+	return list.Term == led.Term && list.Version == led.Region.RegionEpoch.GetVersion()
+}
+
+// searchListed returns the lock with the least limit among the listed keys of a region, or nil.
+func searchListed(snap engine.Snapshot, listed [][]byte, r *metapb.Region) (least *Holder, err error) {
+	inRegion := keyrange.Range{Start: r.StartKey, End: r.EndKey}
+	for _, key := range listed {
+		value, err := snap.Get(engine.Lock, key)
+		if err != nil {
+			return nil, err
+		}
+		if value == nil || !inRegion.Contains(key) {
+			continue
+		}
+		if least, err = lesser(least, key, value); err != nil {
+			return nil, err
+		}
+	}
+	return least, nil
+}
+
+// lesser returns the holder among least, which may be nil, and the lock of a later key.
+func lesser(least *Holder, key, lock []byte) (*Holder, error) {
+	l, err := keys.DecodeLock(lock)
+	if err != nil {
+		return nil, err
+	}
+	if at := limitOf(&l); at < math.MaxUint64 && (least == nil || at <= least.limit) {
+		return &Holder{bytes.Clone(key), l.StartTS, l.TTL, at}, nil
+	}
+	return least, nil
 }
 
 // holds reports whether the lock is in a snapshot and has the same limit. It updates the lock's lifetime.

@@ -1,8 +1,10 @@
 package request
 
 import (
+	"bytes"
 	"cmp"
 	"maps"
+	"slices"
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
@@ -70,8 +72,8 @@ const (
 	// While a region's index is not complete, one command in searchEvery searches for all locks of the region.
 	// The search is repeated because an earlier one may have failed.
 	searchEvery = 64
-	// maxListed is the number of a region's noted keys up to which a scan selects those of its range. The
-	// executor does nothing else meanwhile.
+	// maxListed is the number of a region's noted keys up to which they are listed, for a scan or for a closed
+	// timestamp. The executor does nothing else meanwhile.
 	maxListed = 256
 )
 
@@ -97,11 +99,8 @@ func (k *leaderMemory) listLocks(t *Task) {
 		return
 	}
 	r := k.completeIndex(t)
-	if r == nil || len(r.keys) > maxListed {
+	if r == nil || !r.prepareListing() {
 		return
-	}
-	if r.most > 4*maxListed { // a map never shrinks, and a loop over it visits its empty places too
-		r.keys, r.most = maps.Collect(maps.All(r.keys)), len(r.keys) // order-free: a copy
 	}
 	in := &t.needs.Ranges[0]
 	for key := range r.keys { // order-free: MayBeLocked sorts them
@@ -110,6 +109,36 @@ func (k *leaderMemory) listLocks(t *Task) {
 		}
 	}
 	t.recalled.listed = r
+}
+
+// prepareListing reports whether the keys are few enough for a loop over all of them.
+func (r *notedLocks) prepareListing() bool {
+	if len(r.keys) > maxListed {
+		return false
+	}
+	if r.most > 4*maxListed { // a map never shrinks, and a loop over it visits its empty places too
+		r.keys, r.most = maps.Collect(maps.All(r.keys)), len(r.keys) // order-free: a copy
+	}
+	return true
+}
+
+// LockLists returns the lists of regions, by ID. It omits a region if the index may lack one of its locks, or
+// has many of them.
+func (x *Executor) LockLists(regions []uint64) map[uint64]storage.LockList {
+	k, lists := &x.memory, make(map[uint64]storage.LockList)
+	for _, id := range regions {
+		r := k.noted[id]
+		if r == nil || !r.complete || !r.prepareListing() {
+			continue
+		}
+		list := storage.LockList{Term: r.term, Version: r.version}
+		for key := range r.keys { // order-free: sorted below
+			list.Keys = append(list.Keys, keys.EncodeBytes(nil, []byte(key)))
+		}
+		slices.SortFunc(list.Keys, bytes.Compare)
+		lists[id] = list
+	}
+	return lists
 }
 
 // scansAtLeader reports whether the task is a scan that may use the index, under the rules of knownUsers.

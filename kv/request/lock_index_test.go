@@ -2,6 +2,7 @@ package request
 
 import (
 	"context"
+	"strconv"
 	"testing"
 	"time"
 
@@ -139,4 +140,30 @@ func TestManyRegionsAreNotNoted(t *testing.T) {
 		require.LessOrEqual(t, index.size, maxNoted)
 	}
 	require.Nil(t, index.noted)
+}
+
+// T16: a region has a list only while the index has all its locks, and few of them.
+func TestWhichRegionsHaveALockList(t *testing.T) {
+	s := newIndexed(t)
+	lists := func() map[uint64]storage.LockList { return s.x.LockLists([]uint64{0, 99}) }
+	require.Empty(t, lists())
+	failed := s.start(onKey{key: "a"})
+	s.x.GiveUp(failed, context.Canceled)
+	s.end(s.begin("c"))
+	require.Empty(t, lists(), "the locks of earlier leaders are unknown")
+
+	for range searchEvery {
+		s.read("a")
+	}
+	proposed := s.begin("b")
+	shown := proposed.read.shown
+	locked := [][]byte{keys.EncodeBytes(nil, b("b")), keys.EncodeBytes(nil, b("c"))}
+	want := storage.LockList{Term: shown.term, Version: shown.version, Keys: locked}
+	require.Equal(t, map[uint64]storage.LockList{0: want}, lists())
+	s.end(proposed)
+
+	for i := range maxListed - 1 {
+		s.end(s.begin(strconv.Itoa(i)))
+	}
+	require.Empty(t, lists(), "too many keys")
 }

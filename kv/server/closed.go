@@ -24,6 +24,10 @@ func (s *Server) newClosed(o closedts.Options) *closedts.Service {
 			s.executor.tell(func(x *request.Executor) { w = x.Close(ts) })
 			return w
 		},
+		LockLists: func(regions []uint64) (lists map[uint64]storage.LockList) {
+			s.executor.tell(func(x *request.Executor) { lists = x.LockLists(regions) })
+			return lists
+		},
 		LockedInMemory: func(before uint64) (locked [][]byte) {
 			s.executor.tell(func(x *request.Executor) { locked = x.LockedInMemory(before) })
 			return locked

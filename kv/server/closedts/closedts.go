@@ -80,6 +80,8 @@ type Service struct {
 type Server struct {
 	// Close is request.Executor.Close.
 	Close func(ts uint64) map[uint64]uint64
+	// LockLists is request.Executor.LockLists.
+	LockLists func(regions []uint64) map[uint64]storage.LockList
 	// LockedInMemory is request.Executor.LockedInMemory.
 	LockedInMemory func(before uint64) [][]byte
 	// Call calls use with a connection to another store.
@@ -172,6 +174,7 @@ func (c *Service) tick(ctx context.Context) {
 	t := closed.Tick{Timestamp: ts, Now: now, Raw: !txn}
 	if txn {
 		t.Writers = c.server.Close(ts)
+		t.Locks = c.server.LockLists(c.leader.Busy())
 	}
 	c.leader.Begin()
 	t.Snapshot, t.Led = c.Led(func(v *machine.RegionView) bool {

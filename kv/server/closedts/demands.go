@@ -59,6 +59,7 @@ func (c *Service) serveDemands(ctx context.Context, again *time.Timer) {
 func (c *Service) tickOnDemand(ctx context.Context, regions []uint64, ts uint64) {
 	c.extraTicks.Add(1)
 	t := closed.Tick{Timestamp: ts, Now: c.Clock(), Writers: c.server.Close(ts)}
+	t.Locks = c.server.LockLists(regions)
 	if t.Snapshot, t.Led = c.LedOf(regions); t.Snapshot == nil {
 		return
 	}
