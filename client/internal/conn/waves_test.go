@@ -109,6 +109,61 @@ func TestAFullWaveWaitsForNothing(t *testing.T) {
 	require.Equal(t, []int{fullWave, fullWave}, s.sent())
 }
 
+func TestAFullWaveGrowsWithItsStores(t *testing.T) {
+	for stores, want := range map[int]int{3: fullWave, 9: 9 * writesPerStore} {
+		s := newBusySea(t)
+		times(100, s.beginRead)
+		var others []*stream
+		times(stores-1, func() { others = append(others, newStream(t.Context(), nil)) })
+		s.ride(others, nil)
+		s.write(want - 1)
+		require.Empty(t, s.sent())
+		s.write(1)
+		require.Equal(t, []int{want}, s.sent())
+	}
+}
+
+func TestAWaveToleratesAFewConflicts(t *testing.T) {
+	const tolerated = fullWave / writesPerConflict
+	s := newBusySea(t)
+	times(100, s.beginRead)
+	s.write(fullWave)
+	for range 3 {
+		require.Equal(t, []int{fullWave}, s.sent())
+		s.write(1)
+		times(tolerated, s.interrupt)
+		s.write(fullWave - 1)
+	}
+	require.Equal(t, []int{fullWave}, s.sent())
+	require.Zero(t, s.setbacks)
+
+	s.write(1)
+	times(tolerated+1, s.interrupt)
+	require.Equal(t, []int{1}, s.sent())
+	require.Equal(t, 1, s.setbacks)
+}
+
+func TestALargeWaveThatIsCutShortIsNoSetback(t *testing.T) {
+	s := newBusySea(t)
+	times(100, s.beginRead)
+	var others []*stream
+	times(8, func() { others = append(others, newStream(t.Context(), nil)) })
+	s.ride(others, nil)
+	s.write(fullWave)
+	s.time += maxWaveWait
+	s.expire()
+	require.Equal(t, []int{fullWave}, s.sent())
+	require.Zero(t, s.setbacks)
+}
+
+func TestFlushSendsTheLastCommits(t *testing.T) {
+	s := newBusySea(t)
+	s.gather(20)
+	s.ride(s.enqueue(), nil)
+	s.flush()
+	require.Equal(t, []int{1}, s.sent())
+}
+
 func TestWhenWritesAreNotHeld(t *testing.T) {
 	s := newBusySea(t)
 	require.True(t, s.holdsWrites())
@@ -219,7 +274,7 @@ func TestRepeatedSetbacksPauseTheWaves(t *testing.T) {
 	times(stragglers+1, s.beginRead)
 	pauseAfterSetback := func() time.Duration {
 		s.write(1)
-		s.interrupt()
+		times(s.size/writesPerConflict+1, s.interrupt)
 		require.Equal(t, []int{1}, s.sent())
 		since := s.time
 		for s.noteShortage(); !s.holdsWrites(); s.noteShortage() {
