@@ -58,10 +58,13 @@ func configMeanings() map[string]meaning {
 			"by how many average regions stores may differ; 0: by their number",
 			"a number that is not negative",
 		},
-		"low-space-ratio":                 {"a store this full gets no more peers", share},
-		"high-space-ratio":                {"a store this full counts as fuller than it is; at most low-space-ratio", share},
-		"hot-region-cache-hits-threshold": {"reports in a row for which a region must be hot to be moved", count},
-		"halt-scheduling":                 {"stop everything but what is asked for by hand", yesOrNo},
+		"low-space-ratio":  {"a store this full gets no more peers", share},
+		"high-space-ratio": {"a store this full counts as fuller than it is; at most low-space-ratio", share},
+		"halt-scheduling":  {"stop everything but what is asked for by hand", yesOrNo},
+		"hot-region-cache-hits-threshold": {
+			"reports in a row for which a region must be hot, and its store too busy, until the region is moved",
+			count,
+		},
 
 		"max-store-down-time": {
 			"how long a store may be silent until its replicas are replaced on other stores",
