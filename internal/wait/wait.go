@@ -1,4 +1,5 @@
-// Package wait (internal) has the pauses of shells: a sleep that ends with a context, and a back-off.
+// Package wait (internal) has the pauses of shells: a sleep that ends with a context, a back-off, and the
+// rests of background work.
 package wait
 
 import (

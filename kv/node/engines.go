@@ -4,6 +4,7 @@ import (
 	"context"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/pingcap/errors"
 	"go.uber.org/zap"
@@ -47,7 +48,8 @@ type engines struct {
 	atRest     atRest
 	damage     damageReports
 	fault      engineFault
-	compacting sync.Mutex // held while an administrator compacts the store
+	paced      atomic.Bool // see pacesBackgroundWork
+	compacting sync.Mutex  // held while an administrator compacts the store
 }
 
 // namedEngine is an engine with the name of its directory.
@@ -121,7 +123,7 @@ func (e *engines) openPebble(name string, cacheBytes int64, memTable config.Size
 	opts := pebbledb.Options{
 		Dir: dir, BlockCacheBytes: cacheBytes, Logger: e.logger.Named(name), OnFatal: e.fault.report,
 		MemTableBytes: int(memTable), MaxMemTables: config.MaxMemTables,
-		OnRest: e.onRest, MakeRoom: e.space.reserve.MakeRoom,
+		OnRest: e.onRest, MakeRoom: e.space.reserve.MakeRoom, Paced: e.paced.Load,
 		MayCompact:   func() bool { return e.space.reserve.MayCompact(e.space.flushes.Load()) },
 		MayReclaim:   func() bool { return e.space.reserve.MayReclaim(e.space.flushes.Load()) },
 		NoBlobFiles:  !e.cfg.Storage.SeparateLargeValues,

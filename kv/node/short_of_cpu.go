@@ -43,17 +43,24 @@ func isShortOfCPU(t cpuTimes, interval time.Duration, cores float64) bool {
 	return !isIdle && (usesMost || t.waited >= t.ran/4)
 }
 
+// pacesBackgroundWork reports whether flushes, compactions and counts of regions should rest most of the
+// time. Under a small quota each of them takes half of the store's CPU time while it runs. Clients of many
+// stores then gather at the slow one, and in a large cluster nearly always some store is slow.
+func pacesBackgroundWork(shortOfCPU bool, cores float64) bool { return shortOfCPU && cores <= 0.5 }
+
 // watchCPU reports after each interval whether the store is short of CPU, and measures the longer
 // windows for the scheduler.
 func (n *Node) watchCPU(ctx context.Context) {
 	before, since := readCPUTimes(), time.Now()
 	meter := startCPUMeter(n.cores)
+	defer n.engines.paced.Store(false) // the engines wait for their compactions when they close
 	for wait.Sleep(ctx, cpuInterval) {
 		now := readCPUTimes()
 		short := isShortOfCPU(cpuTimes{now.ran - before.ran, now.waited - before.waited}, time.Since(since), meter.cores)
 		n.store.SetCores(meter.cores)
 		n.store.SetShortOfCPU(short)
 		n.server.SetShortOfCPU(short)
+		n.engines.paced.Store(pacesBackgroundWork(short, meter.cores))
 		before, since = now, time.Now()
 		if since.Sub(meter.began) >= cpuWindow {
 			next := startCPUMeter(n.cores)

@@ -35,6 +35,12 @@ func TestACappedStoreIsShortOfCPU(t *testing.T) {
 	require.False(t, isShortOfCPU(cpuTimes{ran: 80 * time.Millisecond}, time.Second, 0.16))
 }
 
+func TestOnlyABusyStoreWithASmallQuotaPacesItsBackgroundWork(t *testing.T) {
+	require.True(t, pacesBackgroundWork(true, 0.5))
+	require.False(t, pacesBackgroundWork(true, 1))
+	require.False(t, pacesBackgroundWork(false, 0.16))
+}
+
 func TestSpareCPU(t *testing.T) {
 	for name, c := range map[string]struct {
 		use   cpuUse

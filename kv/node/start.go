@@ -244,7 +244,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 		Stats: n.stats, Flow: n.flow, Disk: disk, Scheduler: reporting{cp, n}, Clock: raftstore.Boottime,
 		Logger:    n.logger,
 		Metrics:   storeMetrics,
-		Transport: raftstore.TransportFunc(n.send), Observed: n.feeds.Observed,
+		Transport: raftstore.TransportFunc(n.send), Observed: n.feeds.Observed, Paced: n.engines.paced.Load,
 	})
 	if err != nil {
 		return err

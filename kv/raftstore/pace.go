@@ -6,6 +6,7 @@ import (
 	"github.com/pingcap/errors"
 	"golang.org/x/time/rate"
 
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 )
 
@@ -50,6 +51,17 @@ func (t throttle) pace(wanted func() bool) snapfile.Pace {
 			n -= part
 		}
 		return nil
+	}
+}
+
+// withRests adds rests to a pace, for the time in which Options.Paced asks for them.
+func (s *Store) withRests(pace snapfile.Pace) snapfile.Pace {
+	var pacer wait.Pacer
+	return func(n int) error {
+		if s.opts.Paced != nil && s.opts.Paced() {
+			pacer.Step()
+		}
+		return pace(n)
 	}
 }
 

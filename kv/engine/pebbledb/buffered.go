@@ -12,6 +12,7 @@ import (
 // multiple of its size, because then one large page of its cache holds the write.
 type bufferedFile struct {
 	vfs.File
+	disk *disk
 	// buf[from:to] is not written yet. buf is nil after Close.
 	buf      *[writeBuffer]byte
 	from, to int
@@ -33,7 +34,9 @@ func (d *disk) buffered(f vfs.File, err error) (vfs.File, error) {
 	if fs, ok := d.FS.(interface{ HeaderSize() int }); ok {
 		header = fs.HeaderSize()
 	}
-	return &bufferedFile{File: f, buf: writeBuffers.Get().(*[writeBuffer]byte), from: header, to: header}, nil
+	d.pacing.writing.Add(1)
+	buf := writeBuffers.Get().(*[writeBuffer]byte)
+	return &bufferedFile{File: f, disk: d, buf: buf, from: header, to: header}, nil
 }
 
 // Write adds to the buffer. After an error, all later writes and syncs return it.
@@ -41,6 +44,7 @@ func (f *bufferedFile) Write(p []byte) (done int, err error) {
 	if f.buf == nil {
 		return 0, os.ErrClosed
 	}
+	f.disk.pace()
 	for err = f.err; done < len(p) && err == nil; {
 		n := copy(f.buf[f.to:], p[done:])
 		if done, f.to = done+n, f.to+n; f.to == writeBuffer {
@@ -88,5 +92,6 @@ func (f *bufferedFile) Close() error {
 	err := firstError(f.flush(), f.File.Close())
 	writeBuffers.Put(f.buf)
 	f.buf = nil
+	f.disk.pacing.writing.Add(-1)
 	return err
 }

@@ -106,10 +106,10 @@ func (c *compactions) Done() {
 // Started is required for a permission. It does nothing.
 func (c *compactions) Started() {}
 
-// MeasureCPU is required for a permission. It does nothing, because compactions are not paced.
+// MeasureCPU is required for a permission. It does nothing; pacing.go paces compactions and flushes alike.
 func (c *compactions) MeasureCPU(pebble.CompactionGoroutineKind) {}
 
-// CumulativeStats is required for a permission. It does nothing, because compactions are not paced.
+// CumulativeStats is required for a permission. It does nothing.
 func (c *compactions) CumulativeStats(pebble.CompactionGrantHandleStats) {}
 
 // free returns how many more compactions may run. The caller holds mu.

@@ -87,7 +87,7 @@ func Open(opts Options) (*DB, error) {
 	d.disk = &disk{
 		FS: opts.FS, dir: opts.Dir, fault: d.fault, synced: synced, logger: opts.Logger,
 		makeRoom: opts.MakeRoom, mayCompact: opts.MayCompact, mayReclaim: opts.MayReclaim,
-		short: shortages{logger: opts.Logger}, seldomSynced: opts.SeldomSynced,
+		short: shortages{logger: opts.Logger}, seldomSynced: opts.SeldomSynced, pacing: pacing{wanted: opts.Paced},
 	}
 	d.reclaim.wake = make(chan struct{}, 1)
 	d.pin.age, d.restDetector.after = pinAge, restAfter

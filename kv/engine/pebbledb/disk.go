@@ -34,6 +34,7 @@ type disk struct {
 	logger *zap.Logger
 	short  shortages
 	spare  spareLog
+	pacing pacing
 	// serving is true while the engine is open.
 	serving atomic.Bool
 	// logWritten is called after each write to a log.
