@@ -105,17 +105,15 @@ func TestAWaveAnnouncesItself(t *testing.T) {
 func TestAFullWaveWaitsForNothing(t *testing.T) {
 	s := newBusySea(t)
 	times(100, s.beginRead)
-	s.write(2*fullWave + 1)
-	require.Equal(t, []int{fullWave, fullWave}, s.sent())
+	s.write(2*largeWave + 1)
+	require.Equal(t, []int{largeWave, largeWave}, s.sent())
 }
 
 func TestAFullWaveGrowsWithItsStores(t *testing.T) {
-	for stores, want := range map[int]int{3: fullWave, 9: 9 * writesPerStore} {
+	for stores, want := range map[int]int{3: largeWave, 9: 9 * writesPerStore} {
 		s := newBusySea(t)
-		times(100, s.beginRead)
-		var others []*stream
-		times(stores-1, func() { others = append(others, newStream(t.Context(), nil)) })
-		s.ride(others, nil)
+		s.gather(20)
+		s.addStores(stores - 1)
 		s.write(want - 1)
 		require.Empty(t, s.sent())
 		s.write(1)
@@ -124,17 +122,17 @@ func TestAFullWaveGrowsWithItsStores(t *testing.T) {
 }
 
 func TestAWaveToleratesAFewConflicts(t *testing.T) {
-	const tolerated = fullWave / writesPerConflict
+	const tolerated = largeWave / writesPerConflict
 	s := newBusySea(t)
 	times(100, s.beginRead)
-	s.write(fullWave)
+	s.write(largeWave)
 	for range 3 {
-		require.Equal(t, []int{fullWave}, s.sent())
+		require.Equal(t, []int{largeWave}, s.sent())
 		s.write(1)
 		times(tolerated, s.interrupt)
-		s.write(fullWave - 1)
+		s.write(largeWave - 1)
 	}
-	require.Equal(t, []int{fullWave}, s.sent())
+	require.Equal(t, []int{largeWave}, s.sent())
 	require.Zero(t, s.setbacks)
 
 	s.write(1)
@@ -143,17 +141,45 @@ func TestAWaveToleratesAFewConflicts(t *testing.T) {
 	require.Equal(t, 1, s.setbacks)
 }
 
-func TestALargeWaveThatIsCutShortIsNoSetback(t *testing.T) {
+// addStores makes the next wave go to n further stores.
+func (s *sea) addStores(n int) {
+	times(n, func() { s.ride([]*stream{newStream(s.t.Context(), nil)}, nil) })
+}
+
+// With too few writers for a full wave, steady readers would otherwise hold each wave until its time limit.
+func TestALargeWaveWaitsOnlyForTheLastOne(t *testing.T) {
 	s := newBusySea(t)
+	last := s.gather(20)
 	times(100, s.beginRead)
-	var others []*stream
-	times(8, func() { others = append(others, newStream(t.Context(), nil)) })
-	s.ride(others, nil)
-	s.write(fullWave)
+	s.addStores(8)
+	s.write(100)
+	require.Empty(t, s.sent())
+	times(20-stragglers, func() { s.endWrite(last) })
+	require.Equal(t, []int{100}, s.sent())
+
+	s.addStores(8)
+	s.write(100)
 	s.time += maxWaveWait
 	s.expire()
-	require.Equal(t, []int{fullWave}, s.sent())
-	require.Zero(t, s.setbacks)
+	require.Equal(t, []int{100}, s.sent())
+	require.Equal(t, 1, s.setbacks, "the time limit is a setback for a wave of any size")
+}
+
+func TestAWaveDoesNotWaitForTheReadsThatWaitForIt(t *testing.T) {
+	s, key := newBusySea(t), []byte("k")
+	last := s.gather(largeWave - 1)
+	times(largeWave-1, func() { s.endWrite(last) })
+	s.ride(s.enqueue(), []keyclient.Call{{Request: &kvrpcpb.CommitRequest{StartVersion: 5, Keys: [][]byte{key}}}})
+	times(stragglers+1, func() {
+		s.makeWay([]keyclient.Call{{Request: &kvrpcpb.GetRequest{Version: 7, Key: key}}})
+		s.beginRead()
+	})
+	times(stragglers+1, s.beginRead)
+	s.write(10)
+	require.Empty(t, s.sent())
+	s.endRead()
+	require.Equal(t, []int{1 + 10}, s.sent())
+	require.False(t, s.fewRead(), "the next wave waits for these reads")
 }
 
 func TestFlushSendsTheLastCommits(t *testing.T) {
@@ -285,7 +311,7 @@ func TestRepeatedSetbacksPauseTheWaves(t *testing.T) {
 	for _, want := range []time.Duration{0, 2, 6, 14, 30, 62, 126, 126} {
 		require.Equal(t, want, pauseAfterSetback())
 	}
-	s.write(maxSetbacks * fullWave)
+	s.write(maxSetbacks * largeWave)
 	s.sent()
 	require.Zero(t, pauseAfterSetback(), "the waves have worked since")
 }
