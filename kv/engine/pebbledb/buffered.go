@@ -34,7 +34,7 @@ func (d *disk) buffered(f vfs.File, err error) (vfs.File, error) {
 	if fs, ok := d.FS.(interface{ HeaderSize() int }); ok {
 		header = fs.HeaderSize()
 	}
-	d.pacing.writing.Add(1)
+	d.pacing.beginFile()
 	buf := writeBuffers.Get().(*[writeBuffer]byte)
 	return &bufferedFile{File: f, disk: d, buf: buf, from: header, to: header}, nil
 }
@@ -92,6 +92,6 @@ func (f *bufferedFile) Close() error {
 	err := firstError(f.flush(), f.File.Close())
 	writeBuffers.Put(f.buf)
 	f.buf = nil
-	f.disk.pacing.writing.Add(-1)
+	f.disk.pacing.endFile()
 	return err
 }

@@ -191,7 +191,7 @@ func (o Options) pebble(d *DB) *pebble.Options {
 				d.reclaim.sample.drop(&info)
 				d.reclaim.soon()
 			},
-			WALCreated:      func(pebble.WALCreateInfo) { d.disk.pacing.memTableFilled() },
+			WALCreated:      func(pebble.WALCreateInfo) { d.disk.pacing.endMemTable() },
 			BlobFileCreated: func(pebble.BlobFileCreateInfo) { d.writesBlobs.Store(true) },
 			WriteStallBegin: func(info pebble.WriteStallBeginInfo) {
 				d.stalls.Add(1)

@@ -10,8 +10,9 @@ import (
 // pacing makes flushes and compactions rest between their blocks (Options.Paced).
 //
 // Rests may only spread the work over the time in which the next memtable fills. Otherwise memtables and the
-// tables of level 0 would pile up, until the engine stops writes. So if a memtable becomes full while tables
-// are still being written, nothing rests until a later one becomes full after all that work has ended.
+// tables of level 0 would pile up, until the engine stops writes. So if a memtable ends, because it is full
+// or must be flushed, while tables are still being written, nothing rests until a later one ends after all
+// that work.
 type pacing struct {
 	// wanted is Options.Paced.
 	wanted func() bool
@@ -25,8 +26,19 @@ type pacing struct {
 	pacer wait.Pacer
 }
 
-// memTableFilled is called when the engine begins a new memtable.
-func (p *pacing) memTableFilled() { p.behind.Store(p.writing.Load() > 0) }
+// beginFile counts a new file. The time in which the engine has written none is no work.
+func (p *pacing) beginFile() {
+	if p.writing.Add(1) == 1 {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.pacer = wait.Pacer{}
+	}
+}
+
+func (p *pacing) endFile() { p.writing.Add(-1) }
+
+// endMemTable is called when the engine begins a new memtable.
+func (p *pacing) endMemTable() { p.behind.Store(p.writing.Load() > 0) }
 
 // pace precedes each block of a flush or compaction. On a full disk it never waits, because compactions may
 // free space.
