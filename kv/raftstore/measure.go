@@ -21,9 +21,10 @@ func (d *Disk) measure(t machine.MeasureRegion, pace snapfile.Pace) (found machi
 	snap := d.Data.NewSnapshot()
 	defer func() { _ = snap.Close() }()
 	if sizer, ok := d.Data.(engine.Sizer); ok && t.Background && !t.Exact {
-		tables := tableSize{sizer: sizer, snap: snap}
+		tables := tableSize{sizer: sizer, snap: snap, paced: pacedReader{pace: pace}}
 		size, ok, err := tables.ofRegion(t.Region)
-		found.Failed = pace != nil && pace(tables.cost) != nil
+		tables.paced.pay()
+		found.Failed = tables.paced.refused
 		if err != nil || found.Failed || ok && size.farBelow(&t.Limits) {
 			found.Size, found.Count = size.bytes, size.keys
 			return found, err
@@ -33,7 +34,7 @@ func (d *Disk) measure(t machine.MeasureRegion, pace snapfile.Pace) (found machi
 	if err != nil {
 		return found, err
 	}
-	scan.pace = pace
+	scan.paced.pace = pace
 	if t.Half {
 		found.Size, found.Count, found.Keys = scan.middle(t.Region)
 	} else {
@@ -41,7 +42,7 @@ func (d *Disk) measure(t machine.MeasureRegion, pace snapfile.Pace) (found machi
 		found.Size, found.Count, found.Keys = all.bytes, all.keys, at
 		found.ExemptSize, found.ExemptCount = all.bytes-counted.bytes, all.keys-counted.keys
 	}
-	found.Failed = scan.refused
+	found.Failed = scan.paced.refused
 	return found, scan.close()
 }
 
@@ -77,11 +78,7 @@ type regionScan struct {
 	its   []engine.Iterator
 	valid []bool
 	at    int // the iterator with the least key, -1 at the end
-	// pace, if not nil, is called after every paceStep bytes. If it returns an error, refused is set and the
-	// scan ends.
-	pace    snapfile.Pace
-	unpaid  int
-	refused bool
+	paced pacedReader
 	// lastKey is the previous key of each column family without its timestamp, and old counts old versions.
 	lastKey [len(engine.DataCFs)][]byte
 	old     [len(engine.DataCFs)]int
@@ -113,19 +110,14 @@ func (s *regionScan) choose() {
 }
 
 func (s *regionScan) next() {
-	if s.unpaid += int(s.size()) + pairCost; s.pace != nil && s.unpaid >= paceStep {
-		if s.refused = s.pace(s.unpaid) != nil; s.refused {
-			s.at = -1
-			return
-		}
-		s.unpaid = 0
+	s.paced.count(int(s.size()))
+	if s.paced.refused {
+		s.at = -1
+		return
 	}
 	s.valid[s.at] = s.its[s.at].Next()
 	s.choose()
 }
-
-// pairCost is the cost of moving to the next pair, as the number of bytes that can be read in the same time.
-const pairCost = 128
 
 func (s *regionScan) more() bool  { return s.at >= 0 }
 func (s *regionScan) key() []byte { return s.its[s.at].Key() }

@@ -8,23 +8,27 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/raftstore/machine"
+	"github.com/shoal-kv/shoal/kv/raftstore/snapfile"
 )
 
 func TestWhichCountsOfRegionsRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		const stint = 10 * time.Millisecond
 		paced := false
 		s := &Store{opts: Options{Paced: func() bool { return paced }}}
-		pace := s.paceOf(machine.MeasureRegion{})
-		rests := func() bool {
+		restFactor := func(pace snapfile.Pace) int {
 			require.NoError(t, pace(paceStep))
-			time.Sleep(time.Second) // on the clock of the bubble
+			time.Sleep(stint) // on the clock of the bubble
 			began := time.Now()
 			require.NoError(t, pace(paceStep))
-			return time.Since(began) > 0
+			return int(time.Since(began) / stint)
 		}
-		require.False(t, rests())
+		urgent := s.paceOf(machine.MeasureRegion{})
+		require.Zero(t, restFactor(urgent))
 		paced = true
-		require.True(t, rests())
+		require.Equal(t, urgentRestFactor, restFactor(urgent))
 		require.Nil(t, s.paceOf(machine.MeasureRegion{Half: true}))
 	})
+	require.Equal(t, backgroundRestFactor, restFactorOf(machine.MeasureRegion{Background: true}))
+	require.Equal(t, urgentRestFactor, restFactorOf(machine.MeasureRegion{Background: true, Exact: true}))
 }

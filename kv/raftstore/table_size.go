@@ -20,8 +20,7 @@ import (
 type tableSize struct {
 	sizer engine.Sizer
 	snap  engine.Snapshot
-	// cost is what the probes have read, in bytes plus pairCost for each pair. The caller throttles by it.
-	cost int
+	paced pacedReader
 }
 
 // A probe has at least probeBytes and probeKeys. The properties of a smaller range are too coarse, because
@@ -105,9 +104,13 @@ func (t *tableSize) probe(cf engine.CF, r engine.Range, fromEnd bool) (p probe, 
 	}
 	more := seek(nil)
 	for ; more && (p.live.bytes < probeBytes || p.live.keys < probeKeys); more = step() {
-		p.live = regionSize{p.live.bytes + uint64(len(it.Key())+it.ValueLen()), p.live.keys + 1}
+		size := len(it.Key()) + it.ValueLen()
+		p.live = regionSize{p.live.bytes + uint64(size), p.live.keys + 1}
+		t.paced.count(size)
+		if cf == engine.Lock { // thousands of released locks may lie before the next one
+			t.paced.pay()
+		}
 	}
-	t.cost += int(p.live.bytes + p.live.keys*pairCost)
 	if p.whole = !more; more {
 		*boundary = bytes.Clone(it.Key())
 	}

@@ -3,6 +3,7 @@ package raftstore_test
 import (
 	"fmt"
 	"math/rand"
+	"slices"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -137,4 +138,24 @@ func TestAnExactCountIgnoresTheTables(t *testing.T) {
 	estimate, _ := r.measure(true, 1<<30)
 	estimate.Task.Exact = true
 	require.EqualValues(t, largePairs-500, measure(t, &raftstore.Disk{Data: r.db}, estimate.Task).Count)
+}
+
+// A probe takes too long for a store with a small CPU quota to do it without a rest.
+func TestProbesKeepTheirPace(t *testing.T) {
+	const locks = 10
+	r := newLargeRegion(t)
+	r.each(0, locks, 1, func(b engine.Batch, key []byte) { b.Put(engine.Lock, key, []byte("lock")) })
+	var steps []int
+	mail, err := (&raftstore.Disk{Data: r.db}).RunJob(machine.MeasureRegion{
+		Region: &metapb.Region{}, Background: true, Limits: machine.SplitLimits{MaxSize: 1 << 30, MaxKeys: 1e6},
+	}, func(n int) error {
+		steps = append(steps, n)
+		return nil
+	})
+	require.NoError(t, err)
+	require.False(t, mail.(machine.Measured).Failed)
+	require.Less(t, len(steps), 100, "only the probes are read")
+	require.Less(t, slices.Max(steps), 70<<10)
+	small := slices.DeleteFunc(steps, func(n int) bool { return n > 1<<10 })
+	require.GreaterOrEqual(t, len(small), locks-1, "released locks may lie between any two locks")
 }

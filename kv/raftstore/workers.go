@@ -490,10 +490,11 @@ func (s *Store) paceOf(t machine.Job) snapfile.Pace {
 		return s.hashThrottle.pace(func() bool { return s.present(t.RegionID, t.PeerID) })
 	case machine.MeasureRegion:
 		if t.Background {
-			return s.withRests(s.hashThrottle.pace(func() bool { return s.leads(t.RegionID, t.PeerID) }))
+			leads := func() bool { return s.leads(t.RegionID, t.PeerID) }
+			return s.withRests(restFactorOf(t), s.hashThrottle.pace(leads))
 		}
 		if !t.Half { // an operator waits for the middle
-			return s.withRests(func(int) error { return nil })
+			return s.withRests(restFactorOf(t), func(int) error { return nil })
 		}
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 type bufferedFile struct {
 	vfs.File
 	disk *disk
+	work *pacedWork
 	// buf[from:to] is not written yet. buf is nil after Close.
 	buf      *[writeBuffer]byte
 	from, to int
@@ -24,9 +25,10 @@ const writeBuffer = 256 << 10
 
 var writeBuffers = sync.Pool{New: func() any { return new([writeBuffer]byte) }}
 
-// buffered wraps a file that was just created, or passes on the error. If the file system puts a header
-// before the content, the first write is that much shorter.
-func (d *disk) buffered(f vfs.File, err error) (vfs.File, error) {
+// buffered creates a file, and wraps it. If the file system puts a header before the content, the first write
+// is that much shorter.
+func (d *disk) buffered(work *pacedWork, create func() (vfs.File, error)) (vfs.File, error) {
+	f, err := create()
 	if err != nil {
 		return nil, err
 	}
@@ -34,9 +36,9 @@ func (d *disk) buffered(f vfs.File, err error) (vfs.File, error) {
 	if fs, ok := d.FS.(interface{ HeaderSize() int }); ok {
 		header = fs.HeaderSize()
 	}
-	d.pacing.beginFile()
+	work.beginFile()
 	buf := writeBuffers.Get().(*[writeBuffer]byte)
-	return &bufferedFile{File: f, disk: d, buf: buf, from: header, to: header}, nil
+	return &bufferedFile{File: f, disk: d, work: work, buf: buf, from: header, to: header}, nil
 }
 
 // Write adds to the buffer. After an error, all later writes and syncs return it.
@@ -44,7 +46,7 @@ func (f *bufferedFile) Write(p []byte) (done int, err error) {
 	if f.buf == nil {
 		return 0, os.ErrClosed
 	}
-	f.disk.pace()
+	f.disk.pace(f.work)
 	for err = f.err; done < len(p) && err == nil; {
 		n := copy(f.buf[f.to:], p[done:])
 		if done, f.to = done+n, f.to+n; f.to == writeBuffer {
@@ -92,6 +94,6 @@ func (f *bufferedFile) Close() error {
 	err := firstError(f.flush(), f.File.Close())
 	writeBuffers.Put(f.buf)
 	f.buf = nil
-	f.disk.pacing.endFile()
+	f.work.endFile()
 	return err
 }

@@ -29,6 +29,8 @@ func (f *countedFile) Write(p []byte) (int, error) {
 func (f *countedFile) SyncData() error { f.synced = f.bytes; return nil }
 func (f *countedFile) Close() error    { f.closes++; return nil }
 
+func creating(f vfs.File) func() (vfs.File, error) { return func() (vfs.File, error) { return f, nil } }
+
 // However pebble ends a table, its file is closed once. It is complete and durable if pebble sees no error.
 func TestBufferedFile(t *testing.T) {
 	const block, blocks = 8 << 10, 40
@@ -38,7 +40,7 @@ func TestBufferedFile(t *testing.T) {
 		abort bool
 	}{{nil, false}, {nil, true}, {full, false}, {full, true}} {
 		file := &countedFile{File: vfs.NewMemFile(nil)}
-		f, err := new(disk).buffered(file, nil)
+		f, err := new(disk).buffered(new(pacedWork), creating(file))
 		require.NoError(t, err)
 		table := objstorageprovider.NewFileWritable(vfs.NewSyncingFile(f, vfs.SyncingFileOptions{}))
 		for range blocks {
@@ -75,7 +77,7 @@ func (f *recordedFile) Write(p []byte) (int, error) {
 
 func TestWritesAreAlignedBehindAHeader(t *testing.T) {
 	file := &recordedFile{File: vfs.NewMemFile(nil)}
-	f, err := (&disk{FS: withHeader{}}).buffered(file, nil)
+	f, err := (&disk{FS: withHeader{}}).buffered(new(pacedWork), creating(file))
 	require.NoError(t, err)
 	content := make([]byte, 3*writeBuffer)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(content)

@@ -89,6 +89,8 @@ func Open(opts Options) (*DB, error) {
 		makeRoom: opts.MakeRoom, mayCompact: opts.MayCompact, mayReclaim: opts.MayReclaim,
 		short: shortages{logger: opts.Logger}, seldomSynced: opts.SeldomSynced, pacing: pacing{wanted: opts.Paced},
 	}
+	d.disk.pacing.flushes.restFactor = d.disk.pacing.restFactorOfFlushes
+	d.disk.pacing.compactions.restFactor = d.restFactorOfCompactions
 	d.reclaim.wake = make(chan struct{}, 1)
 	d.pin.age, d.restDetector.after = pinAge, restAfter
 	d.disk.logWritten, d.disk.blobDamaged = d.busy, d.blobDamaged

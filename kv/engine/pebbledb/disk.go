@@ -89,10 +89,12 @@ func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, er
 			}
 		}
 		if category == compactionCategory || category == rewriteCategory {
-			return d.buffered(d.createForCompaction(name, category == rewriteCategory || d.reclaiming.Load()))
+			return d.buffered(&d.pacing.compactions, func() (vfs.File, error) {
+				return d.createForCompaction(name, category == rewriteCategory || d.reclaiming.Load())
+			})
 		}
 		if category == flushCategory {
-			return d.buffered(d.create("create", name, create))
+			return d.buffered(&d.pacing.flushes, func() (vfs.File, error) { return d.create("create", name, create) })
 		}
 	}
 	return d.create("create", name, create)

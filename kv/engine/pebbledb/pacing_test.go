@@ -12,8 +12,9 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
-// rests reports whether a table's writer rests after a second of work on the clock of a bubble.
-func rests(t *testing.T, table vfs.File) bool {
+// restFactorOf returns how many times as long as its work a table's writer rests, on the clock of a bubble.
+func restFactorOf(t *testing.T, table vfs.File) int {
+	const stint = 10 * time.Millisecond
 	write := func() time.Duration {
 		began := time.Now()
 		_, err := table.Write([]byte("block"))
@@ -21,44 +22,74 @@ func rests(t *testing.T, table vfs.File) bool {
 		return time.Since(began)
 	}
 	write()
-	time.Sleep(time.Second)
-	return write() > 0
+	time.Sleep(stint)
+	return int(write() / stint)
 }
 
 func TestWhenTablesAreWrittenWithRests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var wanted atomic.Bool
 		d := &disk{pacing: pacing{wanted: wanted.Load}}
-		create := func() vfs.File {
-			f, err := d.buffered(new(countedFile), nil)
+		p := &d.pacing
+		p.flushes.restFactor = p.restFactorOfFlushes
+		p.compactions.restFactor = func() int { return 20 }
+		create := func(work *pacedWork) vfs.File {
+			f, err := d.buffered(work, creating(new(countedFile)))
 			require.NoError(t, err)
 			return f
 		}
-		table := create()
-		require.False(t, rests(t, table))
+		flushed, compacted := create(&p.flushes), create(&p.compactions)
+		require.Zero(t, restFactorOf(t, flushed))
+		require.Zero(t, restFactorOf(t, compacted))
 		wanted.Store(true)
-		require.True(t, rests(t, table))
+		require.Equal(t, flushRestFactor, restFactorOf(t, flushed))
+		require.Equal(t, 20, restFactorOf(t, compacted))
 
 		d.full.Store(true)
-		require.False(t, rests(t, table), "the disk is full")
+		require.Zero(t, restFactorOf(t, compacted), "the disk is full")
 		d.full.Store(false)
 
-		d.pacing.endMemTable()
-		require.False(t, rests(t, table), "the engine is behind")
-		require.NoError(t, table.Close())
-		table = create()
-		require.False(t, rests(t, table), "it may still be behind")
-		require.NoError(t, firstError(table.Close(), table.Close()))
+		p.endMemTable()
+		require.Zero(t, restFactorOf(t, flushed), "the flushes are behind")
+		require.Equal(t, 20, restFactorOf(t, compacted))
+		require.NoError(t, flushed.Close())
+		flushed = create(&p.flushes)
+		require.Zero(t, restFactorOf(t, flushed), "they may still be behind")
+		require.NoError(t, firstError(flushed.Close(), flushed.Close()))
 
-		d.pacing.endMemTable()
-		table = create()
+		p.endMemTable()
+		flushed = create(&p.flushes)
 		began := time.Now()
-		_, err := table.Write([]byte("block"))
+		_, err := flushed.Write([]byte("block"))
 		require.NoError(t, err)
 		require.Zero(t, time.Since(began), "the time between two tables is no work")
-		require.True(t, rests(t, table), "it has caught up")
-		require.NoError(t, table.Close())
+		require.Equal(t, flushRestFactor, restFactorOf(t, flushed), "a running compaction does not put them behind")
+		require.NoError(t, firstError(flushed.Close(), compacted.Close()))
 	})
+}
+
+func TestCompactionsRestLessAsLevelZeroGrows(t *testing.T) {
+	d, err := Open(Options{Dir: "/db", FS: vfs.NewMem()})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, d.Close()) }()
+	d.HoldCompactions(true)
+	factor := d.disk.pacing.compactions.restFactor
+	d.writesBlobs.Store(true)
+	require.Equal(t, reclaimRestFactor, factor(), "the garbage in blob files must not wait")
+	d.writesBlobs.Store(false)
+	d.disk.pacing.flushes.beginFile()
+	require.Equal(t, besideFlush*36, factor())
+	d.disk.pacing.flushes.endFile()
+
+	var factors []int
+	for range unpacedSublevels + 2 {
+		factors = append(factors, factor())
+		b := d.NewBatch()
+		b.Put(engine.Default, []byte("a"), nil)
+		require.NoError(t, firstError(b.Commit(false), b.Close()))
+		require.NoError(t, d.pdb.Flush())
+	}
+	require.Equal(t, []int{36, 33, 30, 27, 24, 21, 18, 15, 12, 9, 6, 3, 0, 0}, factors)
 }
 
 // Pebble's flushes ask for the pace, and its new memtables show whether the engine is behind.

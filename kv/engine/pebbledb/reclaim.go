@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/internal/wait"
 	"github.com/shoal-kv/shoal/kv/engine"
 )
 
@@ -35,6 +36,9 @@ const (
 	maxGarbage, leastGarbage = 0.2, 4 << 20
 	// The same on a full disk.
 	maxGarbageIfFull, leastGarbageIfFull = 0.05, 64 << 10
+	// leastGarbageIfPaced applies while compactions rest, if the disk has room. The tombstones of released locks
+	// alone would otherwise soon cause a compaction of level 0, and of all tables below it.
+	leastGarbageIfPaced = 64 << 20
 	// longLogIfFull is the size from which the log is flushed on a full disk.
 	longLogIfFull = 1 << 20
 )
@@ -56,8 +60,9 @@ type reclaimer struct {
 
 	// Only the goroutine uses the other fields. notes has what is known of tables, by their id.
 	notes map[uint64]*tableNote
-	// surveyed is the duration of the last estimate.
+	// surveyed is the duration of the last estimate, without the rests of pacer.
 	surveyed time.Duration
+	pacer    wait.Pacer
 	tooLarge tooLarge
 }
 
@@ -103,6 +108,9 @@ func (r *reclaimer) soon() {
 func (d *DB) garbageLimits() (share float64, least uint64) {
 	if d.disk.full.Load() || d.reclaim.thorough.Load() {
 		return maxGarbageIfFull, leastGarbageIfFull
+	}
+	if d.disk.rests() && d.reclaim.roomy.Load() {
+		return maxGarbage, leastGarbageIfPaced
 	}
 	return maxGarbage, leastGarbage
 }
@@ -175,10 +183,11 @@ func (d *DB) reclaimPass(ctx context.Context) (again bool) {
 		d.disk.dropSpare()
 	}
 	d.reschedule() // the limit for garbage in blob files may have fallen
+	r.pacer = wait.Pacer{}
 	began, all := time.Now(), d.levels()
 	flush := d.worthFlushing(all)
 	doomed, incomplete := d.survey(all)
-	r.surveyed = time.Since(began)
+	r.surveyed = time.Since(began) - r.pacer.Rested
 	d.disk.reclaiming.Store(len(doomed) > 0)
 	if flush {
 		for cf := range r.deletes {

@@ -190,6 +190,24 @@ func TestSnapshotDelaysReclaiming(t *testing.T) {
 	require.Zero(t, v.stored())
 }
 
+// While its compactions rest, an engine tolerates more garbage, unless its disk has little room.
+func TestAPacedEngineLeavesMoreGarbage(t *testing.T) {
+	for _, c := range []struct {
+		paced, roomy bool
+		stored       int
+	}{{true, true, 64}, {true, false, 0}, {false, true, 0}} {
+		v := openValues(t, 128<<10, func(o *pebbledb.Options) {
+			o.NoBlobFiles, o.Paced = true, func() bool { return c.paced }
+		})
+		v.SetRoomy(c.roomy)
+		v.fill(0, 64)
+		require.NoError(t, v.Compact(t.Context()))
+		v.deleteKeys(0, 64)
+		v.settle()
+		require.Equal(t, c.stored, v.stored(), "%+v", c)
+	}
+}
+
 // Little garbage is not worth a flush or a compaction, and released locks are not taken for deleted values.
 func TestLittleGarbageStays(t *testing.T) {
 	v := openValues(t, 128<<10, func(o *pebbledb.Options) { o.NoBlobFiles = true })
