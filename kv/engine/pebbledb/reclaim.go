@@ -109,7 +109,7 @@ func (d *DB) garbageLimits() (share float64, least uint64) {
 	if d.disk.full.Load() || d.reclaim.thorough.Load() {
 		return maxGarbageIfFull, leastGarbageIfFull
 	}
-	if d.disk.rests() && d.reclaim.roomy.Load() {
+	if d.reclaim.roomy.Load() && d.disk.rests() {
 		return maxGarbage, leastGarbageIfPaced
 	}
 	return maxGarbage, leastGarbage
