@@ -13,7 +13,7 @@ import (
 const (
 	// collectorVariable is the Go runtime's variable. A value that the user sets takes precedence.
 	collectorVariable = "GOGC"
-	// The heap may grow by maxHeapRoom, but only by 1/heapRoomShare of the memory limit.
+	// A small heap may grow by maxHeapRoom, or by 1/heapRoomShare of the memory limit if that is less.
 	maxHeapRoom, heapRoomShare = 320 << 20, 4
 	// usualPercent is Go's default: the heap may grow by as much as is in use.
 	usualPercent = 100

@@ -185,6 +185,7 @@ func (o Options) pebble(d *DB) *pebble.Options {
 			CompactionBegin: d.compacting, CompactionEnd: d.compacted,
 			BlobFileRewriteBegin: d.rewriting, BlobFileRewriteEnd: d.rewritten,
 			ManifestCreated: d.manifestCreated,
+			FlushBegin:      func(info pebble.FlushInfo) { d.disk.pacing.beginFlush(info.InputBytes, o.MemTableBytes) },
 			FlushEnd: func(info pebble.FlushInfo) {
 				d.flushed(info)
 				d.unflushed.drop(&info)

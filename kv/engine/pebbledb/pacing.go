@@ -25,8 +25,8 @@ const (
 	restFactorPerSublevel, unpacedSublevels = 3, 12
 	// Their rests are besideFlush times as long during a flush, so that the sum of both shares varies little.
 	besideFlush = 3
-	// reclaimRestFactor is the greatest factor of compactions while they may have to free space.
-	reclaimRestFactor = 3
+	// urgentRestFactor is the greatest factor of work for which something may be waiting.
+	urgentRestFactor = 3
 )
 
 // pacing is the state of these rests.
@@ -36,6 +36,9 @@ type pacing struct {
 	flushes, compactions pacedWork
 	// behind is set if the last memtable has ended during a flush.
 	behind atomic.Bool
+	// forced is set if the last flush began with a memtable that was not full. An ingest, or a store that
+	// lacks memory, may be waiting for such a flush.
+	forced atomic.Bool
 }
 
 // pacedWork is the writing of tables and blob files, either by flushes or by compactions.
@@ -83,9 +86,15 @@ func (d *disk) pace(w *pacedWork) {
 // endMemTable is called when the engine begins a new memtable.
 func (p *pacing) endMemTable() { p.behind.Store(p.flushes.files.Load() > 0) }
 
+// beginFlush is called with the bytes that a flush reads, and the size of a full memtable.
+func (p *pacing) beginFlush(bytes uint64, full int) { p.forced.Store(bytes < uint64(full)*7/8) }
+
 func (p *pacing) restFactorOfFlushes() int {
-	if p.behind.Load() {
+	switch {
+	case p.behind.Load():
 		return 0
+	case p.forced.Load():
+		return urgentRestFactor
 	}
 	return flushRestFactor
 }
@@ -96,7 +105,7 @@ func (d *DB) restFactorOfCompactions() int {
 	sublevels := len(d.pdb.DebugCurrentVersion().L0SublevelFiles)
 	factor := restFactorPerSublevel * max(0, unpacedSublevels-sublevels)
 	if d.writesBlobs.Load() || d.disk.reclaiming.Load() {
-		return min(factor, reclaimRestFactor)
+		return min(factor, urgentRestFactor)
 	}
 	if d.disk.pacing.flushes.files.Load() > 0 {
 		return besideFlush * factor

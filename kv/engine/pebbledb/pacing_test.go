@@ -75,7 +75,7 @@ func TestCompactionsRestLessAsLevelZeroGrows(t *testing.T) {
 	d.HoldCompactions(true)
 	factor := d.disk.pacing.compactions.restFactor
 	d.writesBlobs.Store(true)
-	require.Equal(t, reclaimRestFactor, factor(), "the garbage in blob files must not wait")
+	require.Equal(t, urgentRestFactor, factor(), "the garbage in blob files must not wait")
 	d.writesBlobs.Store(false)
 	d.disk.pacing.flushes.beginFile()
 	require.Equal(t, besideFlush*36, factor())
@@ -90,6 +90,26 @@ func TestCompactionsRestLessAsLevelZeroGrows(t *testing.T) {
 		require.NoError(t, d.pdb.Flush())
 	}
 	require.Equal(t, []int{36, 33, 30, 27, 24, 21, 18, 15, 12, 9, 6, 3, 0, 0}, factors)
+}
+
+func TestAForcedFlushRestsLess(t *testing.T) {
+	const memTable = 256 << 10
+	d, err := Open(Options{Dir: "/db", FS: vfs.NewMem(), MemTableBytes: memTable})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, d.Close()) }()
+	put := func(bytes int) {
+		for range bytes >> 10 {
+			b := d.NewBatch()
+			b.Put(engine.Default, []byte("a"), make([]byte, 1<<10))
+			require.NoError(t, firstError(b.Commit(false), b.Close()))
+		}
+	}
+	put(memTable / 2)
+	require.NoError(t, d.pdb.Flush())
+	require.Equal(t, urgentRestFactor, d.disk.pacing.restFactorOfFlushes())
+	put(memTable)
+	require.Eventually(t, func() bool { return d.disk.pacing.restFactorOfFlushes() == flushRestFactor },
+		time.Minute, time.Millisecond)
 }
 
 // Pebble's flushes ask for the pace, and its new memtables show whether the engine is behind.

@@ -109,11 +109,13 @@ func (d *DB) garbageLimits() (share float64, least uint64) {
 	if d.disk.full.Load() || d.reclaim.thorough.Load() {
 		return maxGarbageIfFull, leastGarbageIfFull
 	}
-	if d.reclaim.roomy.Load() && d.disk.rests() {
+	if d.postponesGarbage() {
 		return maxGarbage, leastGarbageIfPaced
 	}
 	return maxGarbage, leastGarbage
 }
+
+func (d *DB) postponesGarbage() bool { return d.reclaim.roomy.Load() && d.disk.rests() }
 
 // SetFull sets whether the disk is full. The engine then frees even little garbage, and keeps its logs short.
 func (d *DB) SetFull(full bool) {
@@ -184,9 +186,11 @@ func (d *DB) reclaimPass(ctx context.Context) (again bool) {
 	}
 	d.reschedule() // the limit for garbage in blob files may have fallen
 	r.pacer = wait.Pacer{}
+	postponed := d.postponesGarbage() // nothing else asks for a pass when that ends
 	began, all := time.Now(), d.levels()
 	flush := d.worthFlushing(all)
 	doomed, incomplete := d.survey(all)
+	postponed = postponed || d.postponesGarbage()
 	r.surveyed = time.Since(began) - r.pacer.Rested
 	d.disk.reclaiming.Store(len(doomed) > 0)
 	if flush {
@@ -200,7 +204,7 @@ func (d *DB) reclaimPass(ctx context.Context) (again bool) {
 	d.compactTables(ctx, doomed)
 	blocked := d.unblockRewrites(ctx)
 	scanned := !full && d.compactForScans(ctx)
-	return full || scanned || flush || incomplete || blocked || len(doomed) > 0
+	return full || postponed || scanned || flush || incomplete || blocked || len(doomed) > 0
 }
 
 // reschedule makes pebble look for a compaction, which it does when its oldest snapshot is closed.

@@ -192,19 +192,23 @@ func TestSnapshotDelaysReclaiming(t *testing.T) {
 
 // While its compactions rest, an engine tolerates more garbage, unless its disk has little room.
 func TestAPacedEngineLeavesMoreGarbage(t *testing.T) {
-	for _, c := range []struct {
-		paced, roomy bool
-		stored       int
-	}{{true, true, 64}, {true, false, 0}, {false, true, 0}} {
-		v := openValues(t, 128<<10, func(o *pebbledb.Options) {
-			o.NoBlobFiles, o.Paced = true, func() bool { return c.paced }
-		})
-		v.SetRoomy(c.roomy)
+	for _, roomy := range []bool{false, true} {
+		var paced atomic.Bool
+		v := openValues(t, 128<<10, func(o *pebbledb.Options) { o.NoBlobFiles, o.Paced = true, paced.Load })
+		v.SetRoomy(roomy)
 		v.fill(0, 64)
 		require.NoError(t, v.Compact(t.Context()))
+		paced.Store(true)
 		v.deleteKeys(0, 64)
+		if roomy {
+			for range 3 {
+				require.False(t, v.Settled(), "the passes go on until the rests end")
+			}
+			require.Equal(t, 64, v.stored())
+			paced.Store(false)
+		}
 		v.settle()
-		require.Equal(t, c.stored, v.stored(), "%+v", c)
+		require.Zero(t, v.stored())
 	}
 }
 
