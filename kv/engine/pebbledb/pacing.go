@@ -36,8 +36,8 @@ type pacing struct {
 	flushes, compactions pacedWork
 	// behind is set if the last memtable has ended during a flush.
 	behind atomic.Bool
-	// forced is set if the last flush began with a memtable that was not full. An ingest, or a store that
-	// lacks memory, may be waiting for such a flush.
+	// forced is set if the last flush began with less than 7/8 of a full memtable. Such a flush is usually
+	// forced, and an ingest or a store that lacks memory may be waiting for it.
 	forced atomic.Bool
 }
 

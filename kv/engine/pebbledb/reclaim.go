@@ -24,7 +24,7 @@ import (
 // Therefore one goroutine makes a pass soon after deletes, ingests and flushes. It estimates the deleted
 // bytes (garbage.go), flushes the memtable if its tombstones free enough, and compacts the tables that hold
 // much garbage. Pebble then removes or rewrites the blob files. The goroutine sleeps when nothing is left to
-// do.
+// do, unless it may have postponed garbage while compactions rest. Nothing tells it when these rests end.
 
 const (
 	// reclaimDelay is the least time between two passes.
@@ -186,11 +186,11 @@ func (d *DB) reclaimPass(ctx context.Context) (again bool) {
 	}
 	d.reschedule() // the limit for garbage in blob files may have fallen
 	r.pacer = wait.Pacer{}
-	postponed := d.postponesGarbage() // nothing else asks for a pass when that ends
+	postponed := d.postponesGarbage()
 	began, all := time.Now(), d.levels()
 	flush := d.worthFlushing(all)
 	doomed, incomplete := d.survey(all)
-	postponed = postponed || d.postponesGarbage()
+	postponed = postponed || d.postponesGarbage() // the rests may have begun during the estimate
 	r.surveyed = time.Since(began) - r.pacer.Rested
 	d.disk.reclaiming.Store(len(doomed) > 0)
 	if flush {
