@@ -1,19 +1,23 @@
 package request
 
 import (
+	"bytes"
+	"slices"
+
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/storage"
 )
 
 // A commit searches for the lock that this store has just written, and most reads search for the newest
-// version of a key. So a leader keeps the lock and the commit record that it applied last, for one key of
-// each latch. Keys with the same latch slot replace each other's entries, so the cache needs no LRU list. A
-// command that misses the cache searches the engine.
+// version of a key. So for each latch, a leader keeps the lock that it applied last, and the newest commit
+// records of the last two keys. Keys with the same latch slot replace each other's entries, so the cache
+// needs no LRU list. A command that misses the cache searches the engine.
 //
-// T24: an entry is dropped before a write of its column family is proposed under its latch, and is added only
-// when the write is applied. So it equals the engine's data for as long as it is in the cache. A task takes
-// its entries before its snapshot, and uses them only if the snapshot shows the leadership that wrote them.
+// T24: an entry is dropped before a write of its key and column family is proposed under its latch, and is
+// added only when the write is applied. So it equals the engine's data for as long as it is in the cache. A
+// task takes its entries before its snapshot, and uses them only if the snapshot shows the leadership that
+// wrote them.
 //
 // A command with latches keeps its keys from changing. A reader does not, and sees the keys as they were when
 // it took the entries, which is correct for the reason given in lock_index.go. But it must take lock and
@@ -32,7 +36,12 @@ type writeCache struct {
 	generation uint64
 }
 
-type cacheSlot struct{ lock, record *cached }
+type cacheSlot struct {
+	lock *cached
+	// records are of different keys, the later one first. With only one, two busy keys of a slot would always
+	// evict each other.
+	records [2]*cached
+}
 
 // cached is a stored lock, or the newest record of a key. It is immutable, so tasks read it without the
 // executor.
@@ -89,7 +98,7 @@ func (k *leaderMemory) recall(t *Task, users [][]byte) {
 	t.recalled.cached = t.recalled.few[:0]
 	for _, key := range users {
 		slot := &c.slots[k.latches.Slot(key)]
-		for _, e := range [...]*cached{slot.lock, slot.record} {
+		for _, e := range [...]*cached{slot.lock, slot.records[0], slot.records[1]} {
 			if e != nil && e.generation == c.generation {
 				t.recalled.cached = append(t.recalled.cached, e)
 			}
@@ -116,10 +125,21 @@ func (c *writeCache) drop(t *Task) {
 		if locks {
 			c.set(&c.slots[slot].lock, nil)
 		}
-		if records {
-			c.set(&c.slots[slot].record, nil)
+		for i, e := range c.slots[slot].records {
+			if records && e != nil && t.mayChangeRecordsOf(e.key) {
+				c.set(&c.slots[slot].records[i], nil)
+			}
 		}
 	}
+}
+
+// mayChangeRecordsOf reports whether a task may write a record of an encoded key. For a task with many
+// writes it is always true, because the comparisons would take too long.
+func (t *Task) mayChangeRecordsOf(key []byte) bool {
+	const fewWrites = 2 * FewKeys
+	return len(t.Result.Writes) > fewWrites || slices.ContainsFunc(t.Result.Writes, func(m storage.Modify) bool {
+		return m.CF == engine.Write && (m.Op == storage.DeleteRange || bytes.HasPrefix(m.Key, key))
+	})
 }
 
 // fill adds the locks and the newest records of an applied write.
@@ -148,14 +168,26 @@ func (k *leaderMemory) fill(t *Task) {
 		slot := &c.slots[k.latches.Slot(user)]
 		at := &slot.lock
 		if commitTS > 0 {
-			at = &slot.record
+			at = slot.placeOfRecord(key)
 		}
 		c.set(at, &cached{t.origin(), t.write.generation, key, m.Value, commitTS})
 	}
 	for ; c.size > c.limit; c.hand = (c.hand + 1) % len(c.slots) {
 		c.set(&c.slots[c.hand].lock, nil)
-		c.set(&c.slots[c.hand].record, nil)
+		c.set(&c.slots[c.hand].records[0], nil)
+		c.set(&c.slots[c.hand].records[1], nil)
 	}
+}
+
+// placeOfRecord returns the place for a key's new record. It holds the entry that must go, if any: the key's
+// previous record, or else the earlier one of two.
+func (s *cacheSlot) placeOfRecord(key []byte) **cached {
+	r := &s.records
+	isOfKey := func(e *cached) bool { return e != nil && bytes.Equal(e.key, key) }
+	if isOfKey(r[1]) || r[0] != nil && !isOfKey(r[0]) {
+		r[0], r[1] = r[1], r[0]
+	}
+	return &r[0]
 }
 
 // cacheable returns the key and the commit timestamp of a write that the cache keeps, or nil. It keeps no

@@ -11,6 +11,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/keys"
 	"github.com/shoal-kv/shoal/kv/request"
+	"github.com/shoal-kv/shoal/kv/request/latch"
 	"github.com/shoal-kv/shoal/proto/region"
 )
 
@@ -132,6 +133,49 @@ func TestChangesBesideTheCache(t *testing.T) {
 			}
 		})
 	}
+}
+
+// sharingALatch returns keys that have the same latch in a store of these tests.
+func sharingALatch(n int) (found []string) {
+	latches := latch.NewTable(64, 0)
+	for i := 0; len(found) < n; i++ {
+		if key := fmt.Sprint("k", i); latches.Slot(b(key)) == 0 {
+			found = append(found, key)
+		}
+	}
+	return found
+}
+
+// T24: two keys of one latch keep their records, and a write drops only those of its own keys.
+func TestKeysThatShareALatch(t *testing.T) {
+	s, k := cachedOld(t), sharingALatch(3)
+	s.runAll(write(30, 31, k[0], "a")...)
+	s.runAll(write(32, 33, k[1], "b")...)
+	s.runAll(write(34, 35, k[1], "c")...)
+	s.expect(k[0], 40, "a", false)
+	s.expect(k[1], 40, "c", false)
+
+	s.runAll(write(40, 41, k[2], "d")...)
+	s.expect(k[0], 50, "a", true)
+	s.expect(k[1], 50, "c", false)
+	s.expect(k[2], 50, "d", false)
+
+	long := strings.Repeat("v", keys.MaxShortValue+1) // so that no new entry replaces the old one
+	s.runAll(write(50, 51, k[1], long)...)
+	s.expect(k[1], 60, long, true)
+	s.expect(k[2], 60, "d", false)
+	s.runAll(write(60, 61, k[2], long)...)
+	s.expect(k[2], 70, long, true)
+
+	s.runAll(write(70, 71, k[0], "e")...)
+	s.expect(k[0], 80, "e", false)
+	large, names := prewriteOf(80, put(k[0], long)), []string{k[0]}
+	for i := range 2 * request.FewKeys {
+		names = append(names, fmt.Sprint("other", i))
+		large.Mutations = append(large.Mutations, put(names[i+1], "v"))
+	}
+	s.runAll(large, commitOf(80, 81, names...))
+	s.expect(k[0], 90, long, true)
 }
 
 // The cache fills again after a deleted range, and stays within its size.
