@@ -46,18 +46,13 @@ func isShortOfCPU(t cpuTimes, interval time.Duration, cores float64) bool {
 // pacesBackgroundWork reports whether flushes, compactions and counts of regions should rest most of the
 // time. Under a small quota each of them takes half of the store's CPU time while it runs. Clients of many
 // stores then gather at the slow one, and in a large cluster nearly always some store is slow.
-func pacesBackgroundWork(shortOfCPU bool, cores float64) bool {
-	return shortOfCPU && isSmallQuota(cores)
-}
-
-func isSmallQuota(cores float64) bool { return cores <= 0.5 }
+func pacesBackgroundWork(shortOfCPU bool, cores float64) bool { return shortOfCPU && cores <= 0.5 }
 
 // watchCPU reports after each interval whether the store is short of CPU, and measures the longer
 // windows for the scheduler.
 func (n *Node) watchCPU(ctx context.Context) {
 	before, since := readCPUTimes(), time.Now()
 	meter := startCPUMeter(n.cores)
-	var heap heapRoom
 	defer n.engines.paced.Store(false) // the engines wait for their compactions when they close
 	for wait.Sleep(ctx, cpuInterval) {
 		now := readCPUTimes()
@@ -66,8 +61,6 @@ func (n *Node) watchCPU(ctx context.Context) {
 		n.store.SetShortOfCPU(short)
 		n.server.SetShortOfCPU(short)
 		n.engines.paced.Store(pacesBackgroundWork(short, meter.cores))
-		used, _ := readMemory()
-		heap.adapt(meter.cores, used)
 		before, since = now, time.Now()
 		if since.Sub(meter.began) >= cpuWindow {
 			next := startCPUMeter(n.cores)
