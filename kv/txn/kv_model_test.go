@@ -553,11 +553,9 @@ func (m *model) scanAt(version uint64, c *kvrpcpb.Context, reverse bool) {
 
 // finish ends all transactions, and checks that all data is consistent with their outcomes.
 func (m *model) finish() {
-	for start := range uint64(lastTS) {
+	// The youngest ends first, because its rollback may replace an older one that hides an inherited lock (T25).
+	for _, start := range slices.Backward(slices.Sorted(maps.Keys(m.txns))) {
 		x := m.txns[start]
-		if x == nil {
-			continue
-		}
 		status := &kvrpcpb.CheckTxnStatusRequest{PrimaryKey: x.primary, LockTs: start, CurrentTs: keys.MaxTimestamp}
 		m.deliver(status)
 		if !x.final() {
