@@ -161,15 +161,39 @@ func TestAStoreThatLeadsOneBusyRegionSharesItsSyncs(t *testing.T) {
 	}
 }
 
+// A wave has few proposals, because its commands share them.
+func TestAStoreWithAPartOfACoreSharesTheSyncsOfWaves(t *testing.T) {
+	for tick, shares := range map[Tick]bool{
+		{ShortOfCPU: true, Slowdown: 4, Waves: true}: true,
+		{ShortOfCPU: true, Slowdown: 4}:              false,
+		{ShortOfCPU: true, Waves: true}:              false,
+		{Slowdown: 4, Waves: true}:                   false,
+	} {
+		s := newSharing(t, 1)
+		s.groups = crossRegionBatch{minWrites: minConcurrent, began: -maxSlowdown * maxGroupWait}
+		s.Handle([]Mail{tick}, 1500)
+		if !shares {
+			require.Equal(t, []uint64{1}, s.written(2000, writeTo(1)...), "%+v", tick)
+			continue
+		}
+		require.Empty(t, s.written(2000, writeTo(1)...))
+		require.Equal(t, []uint64{1, 201}, s.written(2001, s.entryFrom(201, 0)))
+	}
+}
+
 func TestAStoreWithAPartOfACoreStartsFewerGroups(t *testing.T) {
-	s := newSharing(t, 0)
-	s.Handle([]Mail{Tick{ShortOfCPU: true, Slowdown: 4, Waves: true}}, 1500)
+	slow := func(waves bool) sharing {
+		s := newSharing(t, 0)
+		s.Handle([]Mail{Tick{ShortOfCPU: true, Slowdown: 4, Waves: waves}}, 1500)
+		s.groups.expected = 0
+		return s
+	}
+	s := slow(false)
 	const due = 1000 + 4*slowGroupInterval
 	require.Equal(t, Instant(due), s.Handle(writeTo(1, 2), 2000).Wake)
 	require.Empty(t, s.written(due-1))
 	require.Equal(t, []uint64{1, 2}, s.written(due))
 
-	s = newSharing(t, 0)
-	s.Handle([]Mail{Tick{ShortOfCPU: true, Slowdown: 4, Waves: true}}, 1500)
-	require.Equal(t, []uint64{1, 2, 3}, s.written(2000, writeTo(1, 2, 3)...), "more regions do not wait")
+	require.Equal(t, []uint64{1, 2, 3}, slow(false).written(2000, writeTo(1, 2, 3)...), "more regions do not wait")
+	require.Equal(t, []uint64{1, 2}, slow(true).written(2000, writeTo(1, 2)...), "a wave does not wait")
 }
