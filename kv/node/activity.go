@@ -49,7 +49,8 @@ func (n *Node) describeLoad() (l registration.Load) {
 	l.Window, l.Busiest = n.traffic.LastWindow()
 	if !n.config().Split.WhenShortOfCPU {
 		for i := range l.Busiest {
-			l.Busiest[i].SplitKey, l.Busiest[i].Obstacle = nil, registration.SplitsOff
+			b := &l.Busiest[i]
+			b.SplitKey, b.Quantiles, b.Obstacle = nil, nil, registration.SplitsOff
 		}
 	}
 	return l

@@ -34,6 +34,8 @@ const (
 	LoadWindow = 10 * time.Second
 	// MaxBusy limits Load.Busiest.
 	MaxBusy = 16
+	// Slices is the number of equal parts into which BusyRegion.Quantiles divide a load. It has many divisors.
+	Slices = 60
 )
 
 // BusyRegion is the load of a region during a whole window, in which its range had this Version.
@@ -46,6 +48,9 @@ type BusyRegion struct {
 	Obstacle Obstacle `json:"obstacle,omitempty"`
 	// CutsTransactions is true if many transactions use keys on both sides of SplitKey.
 	CutsTransactions bool `json:"cuts_transactions,omitempty"`
+	// Quantiles are Slices-1 keys like SplitKey, in ascending order. A hot key can appear several times. A store
+	// reports them only for its busiest region, if CutsTransactions is true and it has enough samples.
+	Quantiles [][]byte `json:"quantiles,omitempty"`
 }
 
 // Obstacle is a reason why a region's load cannot be divided.

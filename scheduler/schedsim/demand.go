@@ -115,6 +115,9 @@ func (c *Cluster) measure(s *Store) {
 		b.Work = c.sampled(c.demandOf(r), registration.LoadWindow.Seconds())
 		b.SplitKey, b.Obstacle = middle(c.demandOf(r))
 		b.CutsTransactions = c.cfg.RandomTransactions && len(c.regions) == 1
+		if b.CutsTransactions {
+			b.Quantiles = quantiles(c.demandOf(r))
+		}
 		busiest = append(busiest, b)
 	}
 	slices.SortStableFunc(busiest, func(a, b registration.BusyRegion) int {
@@ -135,4 +138,16 @@ func middle(list []Demand) (key []byte, obstacle registration.Obstacle) {
 		left += workOf(list[i:i+1], 1).LeaderTime()
 	}
 	return key, obstacle
+}
+
+// quantiles returns the keys that divide the requests into registration.Slices equal parts.
+func quantiles(list []Demand) (keys [][]byte) {
+	slice, left := workOf(list, 1).LeaderTime()/registration.Slices, 0.0
+	for i, d := range list {
+		left += workOf(list[i:i+1], 1).LeaderTime()
+		for len(keys) < registration.Slices-1 && left > float64(len(keys)+1)*slice {
+			keys = append(keys, d.Key)
+		}
+	}
+	return keys
 }

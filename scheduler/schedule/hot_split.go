@@ -89,6 +89,29 @@ func (c *Coordinator) splitsAt(r *cluster.Region, key []byte) bool {
 	return bytes.Compare(key, r.Meta.StartKey) > 0 && region.Contains(r.Meta, key) && c.boundary(key) == nil
 }
 
+// maxHotParts limits the parts of one split. Each part then consists of at least five slices.
+const maxHotParts = 12
+
+// splitKeys returns the keys at which a busy region is split. Usually two parts are enough to begin with. But
+// if the split cuts transactions, two parts on two stores are slower than the whole region, and halves of
+// halves seldom fit the number of stores. So such a region gets one part for each store that can take one.
+func (p *relief) splitKeys(r *cluster.Region, b registration.BusyRegion) (list [][]byte) {
+	if b.CutsTransactions && len(b.Quantiles) == registration.Slices-1 {
+		parts := min(1+p.spareStores(), maxHotParts)
+		for i := 1; i < parts; i++ {
+			key := b.Quantiles[i*registration.Slices/parts-1]
+			ascends := len(list) == 0 || bytes.Compare(key, list[len(list)-1]) > 0
+			if ascends && p.splitsAt(r, key) {
+				list = append(list, key)
+			}
+		}
+	}
+	if len(list) == 0 {
+		return [][]byte{b.SplitKey}
+	}
+	return list
+}
+
 // splitHot splits the source's busiest region that should be split.
 func (j *job) splitHot(p *relief) {
 	for _, b := range p.from.Self.Load.Busiest {
@@ -99,11 +122,13 @@ func (j *job) splitHot(p *relief) {
 		if p.splitObstacle(r, b) != "" {
 			continue
 		}
-		step := operator.Split{Start: r.Meta.StartKey, End: r.Meta.EndKey, Keys: [][]byte{b.SplitKey}}
+		step := operator.Split{Start: r.Meta.StartKey, End: r.Meta.EndKey, Keys: p.splitKeys(r, b)}
 		brief := fmt.Sprintf("split: region %d, because store %d is short of CPU", r.ID(), p.from.ID())
 		added := j.add(operator.New("hot-split", brief, operator.HotRegion, operator.Medium, r, step))
-		if added && len(j.hotBoundaries) < maxHotBoundaries {
-			j.hotBoundaries[string(b.SplitKey)] = true
+		for _, key := range step.Keys {
+			if added && len(j.hotBoundaries) < maxHotBoundaries {
+				j.hotBoundaries[string(key)] = true
+			}
 		}
 		return
 	}

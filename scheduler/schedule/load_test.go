@@ -130,6 +130,34 @@ func TestOnlyManyStoresJustifyTwoPhases(t *testing.T) {
 	require.NotZero(t, run(9).Orders["split"])
 }
 
+func TestASplitThatCutsTransactionsGivesEachStoreOnePart(t *testing.T) {
+	c := spread(schedsim.Config{Schedule: schedule.DefaultConfig(), Cores: 1, RandomTransactions: true}, 6, 1)
+	c.Regions()[0].Load.Size = 250 * mebibyte // its parts are not small
+	c.SetDemand(demand(600, 60_000, 60_000, 0))
+	require.Zero(t, c.Watch(70*time.Minute).Returns)
+	require.Equal(t, 1, c.Orders["split"])
+	require.Len(t, c.Regions(), 6)
+	require.InDelta(t, 1, c.Imbalance(), 0.01)
+
+	c.SetDemand(nil)
+	require.True(t, c.Run(time.Hour, func() bool { return len(c.Regions()) == 1 }), "%d regions", len(c.Regions()))
+}
+
+func TestThePartsOfASplitThatCutsTransactions(t *testing.T) {
+	partsAfter := func(stores int, list []schedsim.Demand) int {
+		c := spread(schedsim.Config{Cores: 1, RandomTransactions: true}, stores, 1)
+		c.SetDemand(list)
+		require.True(t, c.Run(2*time.Minute, func() bool { return c.Orders["split"] > 0 }))
+		return len(c.Regions())
+	}
+	require.Equal(t, 7, partsAfter(7, demand(600, 0, 60_000, 0)))
+	require.Equal(t, 12, partsAfter(40, demand(600, 0, 60_000, 0)), "the limit")
+
+	list := demand(600, 0, 24_000, 0)
+	list[0].Puts = 16_000
+	require.Equal(t, 5, partsAfter(6, list), "two of the five quantiles are the same hot key")
+}
+
 func TestZipfianGetsAreSpread(t *testing.T) {
 	c := withCores(6, 1)
 	list := demand(1000, 0, 0, 0)

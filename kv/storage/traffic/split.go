@@ -16,11 +16,14 @@ import (
 )
 
 const (
-	// maxSamples limits the keys of a region, maxLoads the regions of a window.
-	maxSamples = 64
+	// maxSamples limits the keys of a region, maxLoads the regions of a window. With so many samples, a
+	// sixth of a region's load has an error of less than a tenth.
+	maxSamples = 1024
 	maxLoads   = 4096
 	// minSamples is the smallest number of samples from which a key is chosen.
 	minSamples = 16
+	// minSamplesOfQuantiles is the smallest number of samples that shows smaller parts than halves.
+	minSamplesOfQuantiles = 4 * registration.Slices
 )
 
 // Sample is a request for the key Start if End is empty, otherwise for the range [Start, End).
@@ -177,8 +180,9 @@ func (s *Splitter) run(ctx context.Context) {
 	}
 }
 
-// maxReportedKeys limits the bytes of the keys in a window's report, which must fit into a header.
-const maxReportedKeys = 10 << 10
+// These limit the bytes of the split keys and of the quantiles in a window's report, which must fit into a
+// header.
+const maxReportedKeys, maxReportedQuantiles = 10 << 10, 6 << 10
 
 // EndWindow ends the current window. It examines the busiest regions, and splits those above the thresholds.
 // It reports a region only from its second window on, because the first one may have begun before this store
@@ -201,6 +205,9 @@ func (s *Splitter) EndWindow(ctx context.Context) {
 		s.chosen[id] = next
 		if b.SplitKey != nil && s.limits.reachedBy(l) {
 			s.split(ctx, l.Region, b.SplitKey)
+		}
+		if rank == 0 && b.CutsTransactions {
+			b.Quantiles = l.quantiles()
 		}
 		keyBytes += len(b.SplitKey)
 		if known && rank < registration.MaxBusy && keyBytes <= maxReportedKeys {

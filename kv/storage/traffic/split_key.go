@@ -2,6 +2,7 @@ package traffic
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 
@@ -18,6 +19,9 @@ const (
 	maxContained                    = 0.5
 )
 
+// maxCandidates limits the keys that are tried, because each one is compared with all samples.
+const maxCandidates = 64
+
 // Choose returns the best key at which to split a region, or nil if no key is within these limits.
 func Choose(r *metapb.Region, samples []Sample) []byte {
 	key, _ := (&Load{Region: r, Samples: samples}).choose()
@@ -31,8 +35,9 @@ func (l *Load) choose() (best []byte, _ registration.Obstacle) {
 		return nil, ""
 	}
 	obstacle, least := l.whyUneven(), 0.0
-	for _, s := range l.Samples {
-		key := keys.SplitKey(s.Start)
+	candidates := min(len(l.Samples), maxCandidates)
+	for i := range candidates {
+		key := keys.SplitKey(l.Samples[i*len(l.Samples)/candidates].Start)
 		score := sidesOf(key, l.Samples).imbalance()
 		if !splits(l.Region, key) || score > maxImbalance {
 			continue
@@ -50,6 +55,25 @@ func (l *Load) choose() (best []byte, _ registration.Obstacle) {
 		return nil, obstacle
 	}
 	return best, ""
+}
+
+// quantiles returns registration.BusyRegion.Quantiles, or nil if there are too few samples or the keys are
+// too long for a report.
+func (l *Load) quantiles() [][]byte {
+	if len(l.Samples) < minSamplesOfQuantiles {
+		return nil
+	}
+	sorted := slices.Clone(l.Samples)
+	slices.SortFunc(sorted, func(a, b Sample) int { return bytes.Compare(a.Start, b.Start) })
+	list, size := make([][]byte, registration.Slices-1), 0
+	for i := range list {
+		list[i] = keys.SplitKey(sorted[(i+1)*len(sorted)/registration.Slices].Start)
+		size += len(list[i])
+	}
+	if size > maxReportedQuantiles {
+		return nil
+	}
+	return list
 }
 
 // whyUneven returns the probable cause when no key divides the samples evenly.

@@ -1,8 +1,12 @@
 package traffic
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -57,7 +61,30 @@ func TestWhatDividesALoad(t *testing.T) {
 			require.Equal(t, c.obstacle, busiest[0].Obstacle, c.name)
 			require.Equal(t, c.obstacle == "", busiest[0].SplitKey != nil, c.name)
 			require.Equal(t, c.name == "random transfers", busiest[0].CutsTransactions, c.name)
+			require.Equal(t, busiest[0].CutsTransactions, busiest[0].Quantiles != nil, c.name)
 			require.NotContains(t, string(busiest[0].SplitKey), "/b", "between the keys of one user")
 		}
 	}
+}
+
+func TestQuantiles(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	quantiles := func(samples int, suffix string) [][]byte {
+		rec := NewRecorder(rng.Uint64, time.Now)
+		rec.TakeLoads()
+		for range samples {
+			rec.Add(newRegion(1), get(fmt.Sprintf("%04d%s", rng.IntN(6000), suffix), 10))
+		}
+		return rec.TakeLoads()[0].quantiles()
+	}
+	list := quantiles(5000, "")
+	require.Len(t, list, registration.Slices-1)
+	require.True(t, slices.IsSortedFunc(list, bytes.Compare))
+	for i, key := range list {
+		n, err := strconv.Atoi(string(key))
+		require.NoError(t, err)
+		require.InDelta(t, 100*(i+1), n, 250)
+	}
+	require.Nil(t, quantiles(minSamplesOfQuantiles-1, ""))
+	require.Nil(t, quantiles(5000, strings.Repeat("x", 200)), "they would not fit into a report")
 }
