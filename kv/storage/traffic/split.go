@@ -65,6 +65,16 @@ func (r *Recorder) sample(of *metapb.Region, q Request, times uint64, withKey bo
 	}
 }
 
+// addKey samples a key of a request that is already counted.
+func (r *Recorder) addKey(region uint64, key []byte) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if l := r.loads[region]; l != nil {
+		l.seen++
+		l.Samples = r.keep(l.Samples, l.seen, key, nil)
+	}
+}
+
 // AddCommit records the users' keys of a transaction that Chosen selected, so that no split separates them.
 func (r *Recorder) AddCommit(region uint64, used [][]byte) {
 	if len(used) == 0 {

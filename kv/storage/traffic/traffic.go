@@ -115,6 +115,15 @@ func (r *Recorder) AddWrite(of *metapb.Region, q Request) {
 	r.add(of, q, 1, r.draw()%sampleEvery < q.Keys)
 }
 
+// SampleMore follows AddWrite. It samples further keys of a batch that is large enough for several samples.
+// A few large batches would otherwise leave too few samples to divide the load.
+func (r *Recorder) SampleMore(of *metapb.Region, keys int, keyAt func(i int) []byte) {
+	const most = 32 // a single large transaction must not choose the split key
+	for range min(keys/sampleEvery, most) - 1 {
+		r.addKey(of.Id, keyAt(r.Pick(keys)))
+	}
+}
+
 // add counts a request as if it had occurred a number of times. With withKey, it may sample the request's
 // key.
 func (r *Recorder) add(of *metapb.Region, q Request, times uint64, withKey bool) {

@@ -116,9 +116,11 @@ func TestWritesAreCountedExactly(t *testing.T) {
 func TestWritesAreSampledByTheirKeys(t *testing.T) {
 	r := newRig()
 	r.TakeLoads()
-	for keysInABatch, samples := range map[uint64]int{1: 1, 8: 8, 500: 32} {
+	for keysInABatch, samples := range map[uint64]int{1: 1, 8: 8, 32: 32, 512: 512} {
 		for range 32 {
-			r.AddWrite(&metapb.Region{Id: 7}, traffic.Request{Write: true, Keys: keysInABatch})
+			region := &metapb.Region{Id: 7}
+			r.AddWrite(region, traffic.Request{Write: true, Keys: keysInABatch})
+			r.SampleMore(region, int(keysInABatch), func(int) []byte { return []byte("k") })
 		}
 		require.Len(t, r.TakeLoads()[0].Samples, samples)
 	}
