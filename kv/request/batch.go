@@ -297,3 +297,20 @@ func (g *Group) Writers() []*Task {
 	}
 	return tasks
 }
+
+// EachTransaction calls do with the keys of each transaction that begins to write in the group's proposal.
+func (g *Group) EachTransaction(do func(keys [][]byte)) {
+	if b := g.Tasks[0].batch; b != nil {
+		for i := range b.members {
+			if m := &b.members[i]; m.response != nil {
+				do(m.needs.Keys)
+			}
+		}
+		return
+	}
+	for _, t := range g.Tasks {
+		if t.Uses.Prewrite.StartTS != 0 {
+			do(t.Uses.Keys)
+		}
+	}
+}

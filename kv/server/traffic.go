@@ -15,9 +15,9 @@ func (r *groupRun) sampleCommits() {
 		return
 	}
 	recorder := sampled.Traffic()
-	for _, t := range r.Tasks {
-		if t.Uses.Prewrite.StartTS != 0 && recorder.Chosen() {
-			recorder.AddCommit(r.Target.RegionID, t.Uses.Keys)
+	r.EachTransaction(func(keys [][]byte) {
+		if recorder.Chosen() {
+			recorder.AddCommit(r.Target.RegionID, keys)
 		}
-	}
+	})
 }

@@ -1,17 +1,21 @@
 package server
 
 import (
+	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
+	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
 	"github.com/shoal-kv/shoal/kv/storage/standalone"
 	"github.com/shoal-kv/shoal/kv/storage/traffic"
+	"github.com/shoal-kv/shoal/proto/atomicpb"
 	"github.com/shoal-kv/shoal/proto/registration"
 )
 
@@ -41,4 +45,34 @@ func TestTheSplitterLearnsWhichKeysAreUsedTogether(t *testing.T) {
 	}
 	_, busiest := recorder.LastWindow()
 	require.Equal(t, registration.UsedTogether, busiest[0].Obstacle)
+}
+
+// Each transaction adds to a fee and to an account. Nearly all of them wait for the fee, and join a batch.
+func TestTheMembersOfABatchAreSampled(t *testing.T) {
+	const transactions = 40
+	var samples atomic.Int64
+	recorder := traffic.NewRecorder(func() uint64 { samples.Add(1); return 1 }, time.Now) // counts each choice
+	var clock atomic.Uint64
+	clock.Store(1000)
+	var batches atomic.Int64
+	_, conn := startServer(t, withTraffic{newStandalone(t, memdb.New()), recorder}, Dependencies{
+		Timestamp: func(context.Context) (uint64, error) { return clock.Add(1), nil },
+		Timestamps: func(_ context.Context, count int) (uint64, error) {
+			batches.Add(1)
+			return clock.Add(uint64(count)), nil
+		},
+	})
+	var adds []*streamRequest
+	for n := range transactions {
+		q := atomicpb.Request{Start: uint64(100 + n), Writes: []atomicpb.Write{
+			{Op: atomicpb.Add, Key: fmt.Append(nil, "account/", n), By: -1},
+			{Op: atomicpb.Add, Key: []byte("fee"), By: 1},
+		}}
+		adds = append(adds, &streamRequest{Cmd: &tikvpb.BatchCommandsRequest_Request_RawCoprocessor{
+			RawCoprocessor: atomicOf(q),
+		}})
+	}
+	newBatchClient(t, conn).ask(adds...)
+	require.NotZero(t, batches.Load())
+	require.EqualValues(t, transactions, samples.Load())
 }

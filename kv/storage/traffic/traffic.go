@@ -119,7 +119,11 @@ func (r *Recorder) AddWrite(of *metapb.Region, q Request) {
 // A few large batches would otherwise leave too few samples to divide the load.
 func (r *Recorder) SampleMore(of *metapb.Region, keys int, keyAt func(i int) []byte) {
 	const most = 32 // a single large transaction must not choose the split key
-	for range min(keys/sampleEvery, most) - 1 {
+	if keys <= sampleEvery {
+		return
+	}
+	samples := (keys + r.Pick(sampleEvery)) / sampleEvery // rounded up or down at random
+	for range min(samples, most) - 1 {
 		r.addKey(of.Id, keyAt(r.Pick(keys)))
 	}
 }

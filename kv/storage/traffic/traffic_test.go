@@ -1,6 +1,7 @@
 package traffic_test
 
 import (
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -114,14 +115,24 @@ func TestWritesAreCountedExactly(t *testing.T) {
 }
 
 func TestWritesAreSampledByTheirKeys(t *testing.T) {
-	r := newRig()
+	r := traffic.NewRecorder(rand.New(rand.NewPCG(1, 2)).Uint64, time.Now)
 	r.TakeLoads()
-	for keysInABatch, samples := range map[uint64]int{1: 1, 8: 8, 32: 32, 512: 512} {
-		for range 32 {
-			region := &metapb.Region{Id: 7}
-			r.AddWrite(region, traffic.Request{Write: true, Keys: keysInABatch})
-			r.SampleMore(region, int(keysInABatch), func(int) []byte { return []byte("k") })
+	for _, c := range []struct{ keys, batches, samples int }{
+		{1, 16_000, 500}, {8, 2000, 500}, {48, 400, 600}, {512, 32, 512}, {100_000, 10, 320},
+	} {
+		region := &metapb.Region{Id: 7}
+		keyAt := func(i int) []byte { return []byte{byte(2 * i / c.keys)} } // 0 or 1
+		for range c.batches {
+			r.AddWrite(region, traffic.Request{Write: true, Start: keyAt(r.Pick(c.keys)), Keys: uint64(c.keys)})
+			r.SampleMore(region, c.keys, keyAt)
 		}
-		require.Len(t, r.TakeLoads()[0].Samples, samples)
+		samples, upperHalf := r.TakeLoads()[0].Samples, 0
+		require.InEpsilon(t, c.samples, len(samples), 0.1, "%+v", c)
+		for _, s := range samples {
+			upperHalf += int(s.Start[0])
+		}
+		if c.keys > 1 {
+			require.InEpsilon(t, c.samples/2, upperHalf, 0.2, "%+v", c)
+		}
 	}
 }
