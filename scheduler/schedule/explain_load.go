@@ -44,7 +44,8 @@ var obstacles = map[registration.Obstacle]struct{ why, do string }{
 	noTarget:   {why: "no store with CPU time to spare can take a part of it now"},
 	fewStores: {
 		"many of its transactions would need two phases, which costs more CPU time than the other stores can add",
-		"add cores to the store, or let the program give a common prefix to the keys that it uses together",
+		"add cores to the store, add stores until five others have CPU time to spare, " +
+			"or let the program give a common prefix to the keys that it uses together",
 	},
 	throttling: {
 		"its store mostly refuses the requests of a keyspace that exceeds its rates",

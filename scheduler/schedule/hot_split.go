@@ -89,25 +89,36 @@ func (c *Coordinator) splitsAt(r *cluster.Region, key []byte) bool {
 	return bytes.Compare(key, r.Meta.StartKey) > 0 && region.Contains(r.Meta, key) && c.boundary(key) == nil
 }
 
-// maxHotParts limits the parts of one split. Each part then consists of at least five slices.
+// maxHotParts limits the parts of one split. An equal part then consists of at least five slices.
 const maxHotParts = 12
 
 // splitKeys returns the keys at which a busy region is split. Usually two parts are enough to begin with. But
 // if the split cuts transactions, two parts on two stores are slower than the whole region, and halves of
 // halves seldom fit the number of stores. So such a region gets one part for each store that can take one.
-func (p *relief) splitKeys(r *cluster.Region, b registration.BusyRegion) (list [][]byte) {
+func (p *relief) splitKeys(r *cluster.Region, b registration.BusyRegion) [][]byte {
 	if b.CutsTransactions && len(b.Quantiles) == registration.Slices-1 {
-		parts := min(1+p.spareStores(), maxHotParts)
-		for i := 1; i < parts; i++ {
-			key := b.Quantiles[i*registration.Slices/parts-1]
-			ascends := len(list) == 0 || bytes.Compare(key, list[len(list)-1]) > 0
-			if ascends && p.splitsAt(r, key) {
-				list = append(list, key)
-			}
+		list := divide(b.Quantiles, min(1+p.spareStores(), maxHotParts))
+		list = slices.DeleteFunc(list, func(key []byte) bool { return !p.splitsAt(r, key) })
+		if len(list) > 0 {
+			return list
 		}
 	}
-	if len(list) == 0 {
-		return [][]byte{b.SplitKey}
+	return [][]byte{b.SplitKey}
+}
+
+// divide returns the quantiles between some parts of about equal load. A hot key fills several slices, which
+// must stay together. Its part is then larger, and the following parts share the rest.
+func divide(quantiles [][]byte, parts int) (list [][]byte) {
+	at := -1 // the quantile at which the last part has ended
+	for ; parts > 1; parts-- {
+		at += max(1, (len(quantiles)-at)/parts)
+		for at < len(quantiles) && bytes.Equal(quantiles[at], quantiles[at-1]) {
+			at++
+		}
+		if at >= len(quantiles) {
+			break
+		}
+		list = append(list, quantiles[at])
 	}
 	return list
 }

@@ -1,13 +1,17 @@
 package schedule_test
 
 import (
+	"bytes"
 	"fmt"
+	"math"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/cluster"
 	"github.com/shoal-kv/shoal/scheduler/schedsim"
@@ -144,18 +148,30 @@ func TestASplitThatCutsTransactionsGivesEachStoreOnePart(t *testing.T) {
 }
 
 func TestThePartsOfASplitThatCutsTransactions(t *testing.T) {
-	partsAfter := func(stores int, list []schedsim.Demand) int {
-		c := spread(schedsim.Config{Cores: 1, RandomTransactions: true}, stores, 1)
+	// shares returns the percentage of the puts in each part, for 600 keys of which one gets further puts.
+	shares := func(stores, hotKey int, further uint64) (percent []int) {
+		list := demand(600, 0, 24_000, 0)
+		list[hotKey].Puts += further
+		c := spread(schedsim.Config{Cores: 0.7, RandomTransactions: true}, stores, 1)
 		c.SetDemand(list)
 		require.True(t, c.Run(2*time.Minute, func() bool { return c.Orders["split"] > 0 }))
-		return len(c.Regions())
+		parts := c.Regions()
+		slices.SortFunc(parts, func(a, b *schedsim.Region) int { return bytes.Compare(a.Meta.StartKey, b.Meta.StartKey) })
+		for _, r := range parts {
+			var puts uint64
+			for _, d := range list {
+				if region.Contains(r.Meta, d.Key) {
+					puts += d.Puts
+				}
+			}
+			percent = append(percent, int(math.Round(100*float64(puts)/float64(24_000+further))))
+		}
+		return percent
 	}
-	require.Equal(t, 7, partsAfter(7, demand(600, 0, 60_000, 0)))
-	require.Equal(t, 12, partsAfter(40, demand(600, 0, 60_000, 0)), "the limit")
-
-	list := demand(600, 0, 24_000, 0)
-	list[0].Puts = 16_000
-	require.Equal(t, 5, partsAfter(6, list), "two of the five quantiles are the same hot key")
+	require.Equal(t, []int{13, 13, 13, 15, 15, 15, 15}, shares(7, 0, 0))
+	require.Equal(t, slices.Repeat([]int{8}, 12), shares(40, 0, 0), "the limit")
+	require.Equal(t, []int{42, 12, 12, 12, 12, 12}, shares(6, 0, 16_000))
+	require.Equal(t, []int{17, 17, 17, 50}, shares(6, 599, 13_000))
 }
 
 func TestZipfianGetsAreSpread(t *testing.T) {
