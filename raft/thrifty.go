@@ -55,6 +55,13 @@ func (rn *RawNode) SendDeferred() {
 	}
 }
 
+// HasDeferred reports whether a follower still lacks entries that ProposeDeferring has deferred.
+func (rn *RawNode) HasDeferred() bool {
+	r := rn.Raft
+	lacksDeferred := func(id uint64) bool { return r.Prs[id].deferredBytes > 0 }
+	return r.State == StateLeader && slices.ContainsFunc(r.peers, lacksDeferred)
+}
+
 // KeepsUp reports whether this leader could send a new entry to a follower at once. That is false while the
 // follower is probed, receives a snapshot or older entries, has a full inflight window, or reports a stall.
 func (rn *RawNode) KeepsUp(follower uint64) bool {

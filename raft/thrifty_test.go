@@ -51,6 +51,9 @@ func TestAQuorumCommitsDeferredEntries(t *testing.T) {
 	ack(t, l.RawNode, 3, 2)
 	require.Empty(t, l.appended(), "neither the commit nor an acknowledgement ends the deferral")
 	require.True(t, l.KeepsUp(3))
+	require.True(t, l.HasDeferred())
+	l.SendDeferred()
+	require.False(t, l.HasDeferred())
 }
 
 func TestWhatSendsDeferredEntries(t *testing.T) {

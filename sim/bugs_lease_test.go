@@ -96,6 +96,11 @@ var leaseBugs = []bug{
 		broken: `return f.lease.until()`,
 	},
 	{
+		name: "pair-lease-with-a-longer-span-than-its-hold", pitfall: "R17", file: "kv/raftstore/machine/bundles.go",
+		old:    `limit: m.now + hold.span`,
+		broken: `limit: m.now + m.usualSpan()`,
+	},
+	{
 		name: "pair-lease-renewed-after-a-gap", pitfall: "R17", file: "kv/raftstore/machine/pair_hold.go",
 		old:    `h == nil || h.hasExpired(m.now) ||`,
 		broken: `h == nil ||`,

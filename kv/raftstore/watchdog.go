@@ -65,7 +65,7 @@ func (s *Store) tick() machine.Tick {
 	return machine.Tick{
 		Writing: s.writing.at(), Applying: s.applying.at(), Stuck: s.stuck.Load(),
 		ShortOfCPU: s.hints.shortOfCPU.Load(), Waves: s.hints.waves.Swap(false),
-		Slowdown: int(s.hints.slowdown.Load()),
+		Slowdown: int(s.hints.slowdown.Load()), FollowerReads: s.followerReads.Swap(false),
 	}
 }
 

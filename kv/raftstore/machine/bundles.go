@@ -103,7 +103,7 @@ func (m *RaftMachine) handleBundle(msg *raft_serverpb.RaftMessage) {
 	for _, h := range bundle.Responses {
 		// A late response does not wake a leader.
 		if p := m.peers[h.RegionID]; p != nil && p.acceptsBundles(h.From, sender) && !p.hibernation.asleep {
-			m.stepHeartbeatResponse(p, h.HeartbeatResponse, lease, Instant(bundle.Grant.Span))
+			m.stepHeartbeatResponse(p, h.HeartbeatResponse, lease)
 		}
 	}
 }
@@ -123,7 +123,7 @@ func (m *RaftMachine) answerBundle(sender uint64, bundle *storemsg.Bundle) {
 		}
 		responses = append(responses, storemsg.HeartbeatResponse{RegionID: p.regionID, HeartbeatResponse: response})
 		if hold != nil {
-			p.contact.cover = cover{hold: hold, limit: m.now + m.span(), term: h.Term}
+			p.contact.cover = cover{hold: hold, limit: m.now + hold.span, term: h.Term}
 		}
 	}
 	if hold != nil || len(responses) > 0 {
@@ -157,14 +157,14 @@ func (m *RaftMachine) stepHeartbeat(p *peer, h raft.Heartbeat) (raft.HeartbeatRe
 	return response, true
 }
 
-func (m *RaftMachine) stepHeartbeatResponse(p *peer, h raft.HeartbeatResponse, lease *pairLease, span Instant) {
+func (m *RaftMachine) stepHeartbeatResponse(p *peer, h raft.HeartbeatResponse, lease *pairLease) {
 	m.setTime(p)
 	accepted := p.node.StepHeartbeatResponse(h)
 	if !accepted {
 		return
 	}
 	if lease != nil {
-		p.extendLease(h, lease, span)
+		p.extendLease(h, lease)
 	}
 	p.members.noteHeard(h.From, p.ticks)
 	m.listIfBusy(p)

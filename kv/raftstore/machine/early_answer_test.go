@@ -146,9 +146,15 @@ func TestEarlyAnswersDoNotCongestARegion(t *testing.T) {
 
 // Many puts of a region share one applied index, and no batch has the entries of all regions.
 func TestRegionsTakeTurnsAtTheApplyMachine(t *testing.T) {
+	takeTurns(t, false, lazyTurns)
+	takeTurns(t, true, rareTimeouts*lazyTurns)
+}
+
+func takeTurns(t *testing.T, rareTicks bool, putsInACycle int) {
 	s := newThriftyStore(t, 1, 3)
+	s.raft.rare.on = rareTicks
 	s.raft.cfg.ApplyDelay, s.rounds = testDelay, nil
-	const cycles, putsInACycle = 4, lazyTurns
+	const cycles = 4
 	for i := range cycles * putsInACycle {
 		var mail []Mail
 		for _, id := range from(1, minConcurrent) {

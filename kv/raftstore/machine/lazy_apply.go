@@ -17,7 +17,8 @@ import (
 //
 // In many regions, such a batch has only one or two entries of each. So on a thrifty store (thrifty.go) the
 // regions take turns: a batch is sent four times as often, and has only the regions whose turn it is. Each
-// region then collects entries for about three times ApplyDelay, and these share one applied index.
+// region then collects entries for about three times ApplyDelay, and these share one applied index. With rare
+// ticks (rare_ticks.go), it collects them for four times as long.
 //
 // A peer's entries are sent at once
 //
@@ -122,12 +123,13 @@ func (m *RaftMachine) applyNow(p *peer) {
 // applyDue sends the delayed entries that are due, and requests a call of the machine for the others.
 func (m *RaftMachine) applyDue() {
 	l := &m.lazy
-	interval, send := m.cfg.ApplyDelay, m.applyAll
+	interval, limit, send := m.cfg.ApplyDelay, lazyBytes, m.applyAll
 	if m.isThrifty() {
-		interval, send = interval/turnsPerDelay, m.applyTurn
+		factor := int(m.timeoutsPerTick())
+		interval, limit, send = Instant(factor)*interval/turnsPerDelay, factor*limit, m.applyTurn
 	}
 	for l.peers > 0 {
-		if due := l.since + interval; m.now < due && l.bytes < lazyBytes && !m.overBudget() {
+		if due := l.since + interval; m.now < due && l.bytes < limit && !m.overBudget() {
 			m.wakeAt(due)
 			return
 		}

@@ -80,9 +80,11 @@ func (p *peer) dropEntries() {
 	}
 }
 
-// dropIfIdle releases the entries of a peer once it has had no work for an election timeout.
+// dropIfIdle releases the entries of a peer once it has had no work for an election timeout. After a rare
+// tick, a leader still needs its deferred entries: it sends them when the heartbeat is answered.
 func (m *RaftMachine) dropIfIdle(p *peer) {
-	if p.reaches(p.hibernation.busyAt + uint64(m.cfg.ElectionTicks)) {
+	needed := int(p.slow.skipped) >= m.cfg.ElectionTicks && p.node.HasDeferred()
+	if !needed && p.reaches(p.hibernation.busyAt+uint64(m.cfg.ElectionTicks)) {
 		p.dropEntries()
 		m.updateMemory(p)
 	}

@@ -72,8 +72,7 @@ func (m *RaftMachine) compactTarget(p *peer) uint64 {
 func (m *RaftMachine) allHave(p *peer) (index uint64, shrunk bool) {
 	index = p.applied.Index
 	for id, pr := range p.node.GetProgress() { // order-free: a minimum
-		if silence := m.cfg.LogGC.Silence; id != p.id && silence > 0 &&
-			p.members.silence(id, p.leading.leadsSince, p.ticks) > silence {
+		if silence := m.cfg.LogGC.Silence; id != p.id && silence > 0 && m.followerSilence(p, id) > silence {
 			continue
 		}
 		has := max(pr.Match, pr.PendingSnapshot)

@@ -35,7 +35,7 @@ func (m *RaftMachine) proposeChange(p *peer, changes []entry.PeerChange, done fu
 		err = rules.CheckLeaderStays(p.region, next, p.id)
 	}
 	if err == nil {
-		err = p.checkMajorityLives(next, m.cfg.ElectionTicks)
+		err = m.checkMajorityLives(p, next)
 	}
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ const aliveFor = 2
 // checkMajorityLives rejects a change after which the region could permanently lose its quorum. For example,
 // the scheduler may promote a learner without knowing that its store has failed (P8). New peers count as
 // alive.
-func (p *peer) checkMajorityLives(next *metapb.Region, electionTicks int) error {
+func (m *RaftMachine) checkMajorityLives(p *peer, next *metapb.Region) error {
 	// Check the configurations before and after a joint change.
 	for _, without := range [2]metapb.PeerRole{metapb.PeerRole_IncomingVoter, metapb.PeerRole_DemotingVoter} {
 		voters, alive := 0, 0
@@ -76,8 +76,8 @@ func (p *peer) checkMajorityLives(next *metapb.Region, electionTicks int) error 
 				continue
 			}
 			voters++
-			if q.Id == p.id || region.FindPeer(p.region, q.Id) == nil ||
-				p.members.lately(q.Id, p.ticks, uint64(aliveFor*electionTicks)) {
+			if q.Id == p.id || region.FindPeer(p.region, q.Id) == nil || m.answers(p, q) ||
+				p.members.lately(q.Id, p.ticks, uint64(aliveFor*m.cfg.ElectionTicks)) {
 				alive++
 			}
 		}

@@ -81,7 +81,7 @@ func TestOnlyTheLivingAreCountedOn(t *testing.T) {
 	refused := func(changes ...entry.PeerChange) error {
 		next, err := rules.ChangeMembers(p.region, changes)
 		require.NoError(t, err)
-		return p.checkMajorityLives(next, limit)
+		return m.checkMajorityLives(p, next)
 	}
 	require.ErrorContains(t, refused(change(toVoter, 5, 5)), "only 2 of 4 voters")
 	require.ErrorContains(t, refused(change(toNothing, 3, 3)), "only 1 of 2 voters")

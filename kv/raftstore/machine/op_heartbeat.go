@@ -39,7 +39,7 @@ func (m *RaftMachine) lead(p *peer) {
 	}
 	m.retrySplit(p)
 	if p.leading.pending > 0 && p.leading.pending != len(p.pendingPeers()) ||
-		p.leading.down != len(p.downPeers(uint64(m.cfg.ElectionTicks))) {
+		p.leading.down != len(m.downPeers(p)) {
 		p.leading.reportNow = true
 	}
 }
@@ -57,7 +57,7 @@ func (m *RaftMachine) reportChange(p *peer) {
 	if p.leading.reported != p.term() {
 		p.leading.leadsSince = p.ticks
 	}
-	pending, down := p.pendingPeers(), p.downPeers(uint64(m.cfg.ElectionTicks))
+	pending, down := p.pendingPeers(), m.downPeers(p)
 	p.leading.reportNow, p.leading.reported, p.leading.pending, p.leading.down = false, p.term(), len(pending), len(down)
 	p.leading.reportedSize = p.size.now()
 	m.effects.Ask = append(m.effects.Ask, RegionHeartbeat{
@@ -88,11 +88,10 @@ func (p *peer) pendingPeers() []*metapb.Peer {
 const downAfter = 5
 
 // downPeers returns the peers that have not answered for a long time while this peer led.
-func (p *peer) downPeers(electionTicks uint64) []DownPeer {
+func (m *RaftMachine) downPeers(p *peer) []DownPeer {
 	var down []DownPeer
 	for _, q := range p.region.Peers {
-		if silent := p.members.silence(q.Id, p.leading.leadsSince, p.ticks); q.Id != p.id &&
-			silent > downAfter*electionTicks {
+		if silent := m.followerSilence(p, q.Id); q.Id != p.id && silent > downAfter*uint64(m.cfg.ElectionTicks) {
 			down = append(down, DownPeer{Peer: q, Ticks: silent})
 		}
 	}

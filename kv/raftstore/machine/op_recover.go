@@ -53,8 +53,7 @@ func (m *RaftMachine) handleRecover(f *apply.RecoverRequest) {
 		m.reply(f.Done, &region.MismatchPeerIDError{Requested: f.PeerID, Actual: p.id})
 	case p.isLeader() && f.GiveUp && p.damage.stuck: // it leads because no other peer has more data
 		m.recoverPeer(p, f)
-	case p.isLeader() ||
-		p.leader() != nil && p.ticks-p.contact.leaderSeenAt < uint64(quietBeforeRecover*m.cfg.ElectionTicks):
+	case p.isLeader() || p.leader() != nil && m.leaderSilence(p) < uint64(quietBeforeRecover*m.cfg.ElectionTicks):
 		m.reply(f.Done, errors.Errorf("region %d has a leader, or had one recently: it has not lost its majority", f.RegionID))
 	case p.snap.installing || p.snap.reserved:
 		m.reply(f.Done, errors.Errorf("region %d: peer %d is installing a snapshot, try again", f.RegionID, p.id))

@@ -13,9 +13,9 @@ import (
 // epochs too, and the hold that every new raft node keeps (op_vote_hold.go) outlasts the former ones. So
 // nothing here needs the disk.
 
-// spanTimeouts is the number of election timeouts for which a pair hold covers a follower after a heartbeat.
-// It allows for one lost heartbeat. Without a limit, a leader that has silently disappeared from a living
-// store would never be replaced.
+// spanTimeouts is the number of election timeouts for which a pair hold usually covers a follower after a
+// heartbeat. It allows for one lost heartbeat. Without a limit, a leader that has silently disappeared from a
+// living store would never be replaced.
 const spanTimeouts = 3
 
 // pairHolds is the state of a RaftMachine's grants.
@@ -28,7 +28,7 @@ type pairHolds struct {
 // pairHold is the hold of one epoch.
 type pairHold struct {
 	epoch, session uint64
-	until          Instant
+	until, span    Instant
 	// renewedAt is the machine's tick of the last request. ended is true if no request renews the hold again.
 	renewedAt uint64
 	ended     bool
@@ -45,25 +45,25 @@ type cover struct {
 // hasPairLeases reports whether the settings let this store request and grant pair leases.
 func (m *RaftMachine) hasPairLeases() bool { return m.cfg.ManyAwake > 0 && m.cfg.LeaseDuration > 0 }
 
-func (m *RaftMachine) spanTicks() uint64 { return spanTimeouts * uint64(m.cfg.ElectionTicks) }
-func (m *RaftMachine) span() Instant     { return Instant(m.spanTicks()) * m.cfg.TickInterval }
+func (m *RaftMachine) spanTicks() uint64  { return spanTimeouts * uint64(m.cfg.ElectionTicks) }
+func (m *RaftMachine) usualSpan() Instant { return Instant(m.spanTicks()) * m.cfg.TickInterval }
 
 // grantLease renews the hold for a store. It returns nil and no grant for a bundle without a request.
 func (m *RaftMachine) grantLease(storeID uint64, request storemsg.LeaseRequest) (*pairHold, storemsg.LeaseGrant) {
 	if request.Session == 0 || !m.hasPairLeases() {
 		return nil, storemsg.LeaseGrant{}
 	}
-	h := m.holds.byStore[storeID]
-	if h == nil || h.hasExpired(m.now) || h.session != request.Session {
+	h, span := m.holds.byStore[storeID], m.usualSpan()*Instant(m.timeoutsPerTick())
+	if h == nil || h.hasExpired(m.now) || h.session != request.Session || h.span != span {
 		m.endHold(storeID)
 		m.holds.epochs++
-		h = &pairHold{epoch: m.uniqueID(m.holds.epochs), session: request.Session}
+		h = &pairHold{epoch: m.uniqueID(m.holds.epochs), session: request.Session, span: span}
 		m.holds.byStore[storeID] = h
 	}
 	h.until, h.renewedAt = m.now+m.cfg.VoteHold(), m.ticks
 	return h, storemsg.LeaseGrant{
 		LeaseRequest: request, Epoch: h.epoch,
-		Hold: raft.ReliableHold(uint64(m.cfg.VoteHold())), Span: raft.ReliableHold(uint64(m.span())),
+		Hold: raft.ReliableHold(uint64(m.cfg.VoteHold())), Span: raft.ReliableHold(uint64(span)),
 	}
 }
 
@@ -119,4 +119,13 @@ func (m *RaftMachine) setTime(p *peer) {
 func (p *peer) followsByPair() bool {
 	c := &p.contact.cover
 	return c.hold != nil && c.hold.until <= c.limit && c.term == p.term() && p.node.Raft.Lead != raft.None
+}
+
+// leaderSilence returns the ticks since a follower has heard from its leader, or of it through a pair hold.
+func (m *RaftMachine) leaderSilence(p *peer) uint64 {
+	silent := p.ticks - p.contact.leaderSeenAt
+	if p.followsByPair() {
+		return min(silent, m.ticks-p.contact.cover.hold.renewedAt)
+	}
+	return silent
 }

@@ -14,7 +14,7 @@ import (
 //
 // This file is the side of the leaders, and pair_hold.go that of the followers. An epoch is a period in which
 // a store has granted a pair lease without interruption; it is unrelated to a region's epoch. A span is three
-// election timeouts.
+// election timeouts, or twelve with rare ticks (rare_ticks.go).
 //
 // request  A store with many awake peers adds a request to each bundle of heartbeats. It sends a bundle in
 //          each heartbeat interval, even if no region has a heartbeat.
@@ -52,6 +52,7 @@ type grantor struct {
 // it.
 type pairLease struct {
 	epoch uint64
+	span  Instant
 	end   atomic.Int64
 }
 
@@ -148,7 +149,7 @@ func (m *RaftMachine) tickLeases() {
 	s.wanted = m.hasPairLeases() && m.sendsBundles() && len(m.awake) >= many
 	kept := s.grantors[:0]
 	for _, g := range s.grantors {
-		needed := s.wanted && m.ticks-g.usedAt < m.spanTicks()
+		needed := s.wanted && m.ticks-g.usedAt < rareTimeouts*m.spanTicks()
 		if g.lease != nil && (!needed || m.now >= g.lease.until()) {
 			g.lease, m.tickAll = nil, true
 		}
@@ -190,7 +191,7 @@ func (m *RaftMachine) acceptGrant(storeID uint64, grant storemsg.LeaseGrant) *pa
 		return nil
 	}
 	if g.lease == nil || g.lease.epoch != grant.Epoch {
-		g.lease, m.tickAll = &pairLease{epoch: grant.Epoch}, true
+		g.lease, m.tickAll = &pairLease{epoch: grant.Epoch, span: Instant(grant.Span)}, true
 	}
 	g.newest = sentAt
 	g.lease.end.Store(int64(sentAt + min(Instant(grant.Hold), m.cfg.LeaseDuration)))
@@ -198,15 +199,26 @@ func (m *RaftMachine) acceptGrant(storeID uint64, grant storemsg.LeaseGrant) *pa
 }
 
 // extendLease records that a pair lease covers the sender of a response, for a span after the heartbeat.
-func (p *peer) extendLease(h raft.HeartbeatResponse, lease *pairLease, span Instant) {
+func (p *peer) extendLease(h raft.HeartbeatResponse, lease *pairLease) {
 	if p.leaseEnd() == 0 {
 		return
 	}
 	needed, counts := p.node.LeaseQuorum(h)
 	isSender := func(f coveredFollower) bool { return f.peerID == h.From }
 	others := slices.DeleteFunc(slices.Clone(p.leading.extension.all()), isSender)
-	sender := coveredFollower{peerID: h.From, lease: lease, limit: Instant(h.RoundStart) + span, counts: counts}
+	sender := coveredFollower{peerID: h.From, lease: lease, limit: Instant(h.RoundStart) + lease.span, counts: counts}
 	p.leading.extension = &extension{followers: append(others, sender), needed: needed}
+}
+
+// followerSilence returns the ticks since a leader has heard from a follower, or a pair lease has covered it.
+func (m *RaftMachine) followerSilence(p *peer, id uint64) uint64 {
+	silent := p.members.silence(id, p.leading.leadsSince, p.ticks)
+	for _, f := range p.leading.extension.all() {
+		if f.peerID == id {
+			return min(silent, uint64(max(m.now-f.until(), 0)/m.cfg.TickInterval))
+		}
+	}
+	return silent
 }
 
 // showExtension adds a peer's extension to its next view, unless the lease is suspended. In that case it
@@ -222,8 +234,8 @@ func (m *RaftMachine) showExtension(p *peer, next *RegionView) {
 	}
 }
 
-// releaseFollowers begins a new session. It is called when a leadership ends without a successor, because
-// this store's pair lease requests for its other regions would otherwise keep that region's followers from
-// voting until their spans end. A new session makes the other stores begin new epochs, which cover only the
-// regions that still send heartbeats.
+// releaseFollowers begins a new session. It is called when a leadership ends without a successor, or the
+// successor is not elected. Otherwise this store's pair lease requests for its other regions would keep that
+// region's followers from voting until their spans end. A new session makes the other stores begin new
+// epochs, which cover only the regions that still send heartbeats.
 func (m *RaftMachine) releaseFollowers() { m.leases.sessions++ }

@@ -9,10 +9,11 @@ import (
 // A region that is written to about once a second never hibernates. With thousands of these, ticks cost much
 // time, mostly because each peer's memory has left the processor's caches since its last tick. So the peers
 // that a pair lease covers (pair_lease.go) are ticked only once in an election timeout, and a leader sends
-// its heartbeat then. A peer receives the next tick again
+// its heartbeat then; rare_ticks.go can make that interval longer. A peer receives the next tick again
 //
 //   - when it has had work (markDirty). While the store is short of CPU, plain writes do not count as work,
-//     and followers then learn of a commit up to an election timeout later.
+//     and followers then learn of a commit only with the next heartbeat.
+//   - when its last entry is not committed after a tick, because a heartbeat repairs the loss of an append.
 //   - when any pair lease or hold of the store begins or ends, so that a failure is noticed in time.
 //   - while the requests for a hold are overdue, so that a follower wakes its leader before it campaigns.
 //   - while the store stalls or is about to stop.
@@ -41,6 +42,13 @@ func (m *RaftMachine) markWritten(p *peer) {
 	if m.groups.shortOfCPU {
 		p.slow.toSkip = toSkip
 	}
+}
+
+// skipsTick reports whether a peer may skip the current tick.
+func (m *RaftMachine) skipsTick(p *peer) bool {
+	w := &p.proposals
+	isLate := len(w.pending) > 0 && len(w.started) > 0 && m.now-w.started[len(w.started)-1].at > m.cfg.TickInterval
+	return p.slow.toSkip > 0 && !isLate
 }
 
 func (p *peer) skipTick() {
@@ -76,6 +84,9 @@ func (p *peer) every(interval int) bool {
 // announces its last commit. The region's ID spreads the peers over the ticks.
 func (m *RaftMachine) ticksToSkip(p *peer, sentHeartbeat bool) uint32 {
 	interval := uint64(m.cfg.ElectionTicks)
+	if m.hasRareTicks(p) {
+		interval *= rareTimeouts
+	}
 	ticks := interval - (m.ticks+p.regionID)%interval
 	next := m.now + Instant(ticks)*m.cfg.TickInterval
 	if !p.dirty && (m.followsByPairUntil(p, next) || sentHeartbeat && m.mayDelayHeartbeat(p, next)) {

@@ -39,7 +39,7 @@ const leaderless = 3
 // no other peer can win. So it campaigns if there is no leader for some time. As leader it reports the stall
 // again: it sends its entries to another peer, and transfers its leadership.
 func (m *RaftMachine) stallOf(p *peer) raft.Stall {
-	if p.damage.stuck && (p.isLeader() || p.ticks-p.contact.leaderSeenAt < uint64(leaderless*m.cfg.ElectionTicks)) {
+	if p.damage.stuck && (p.isLeader() || m.leaderSilence(p) < uint64(leaderless*m.cfg.ElectionTicks)) {
 		return max(m.stall.kind, raft.StallApply)
 	}
 	return m.stall.kind

@@ -28,6 +28,9 @@ func (s *Storage) ServeClosed(closed ClosedAt) { s.closed = closed }
 // the region.
 func (s *Storage) ClosedAt(at storage.Target) (ts uint64, leads bool, err error) {
 	v, ts, _, err := s.closedView(at)
+	if err == nil && !v.IsLeader {
+		s.router.NoteFollowerRead()
+	}
 	return ts, err == nil && v.IsLeader, err
 }
 
