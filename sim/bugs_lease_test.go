@@ -101,6 +101,14 @@ var leaseBugs = []bug{
 		broken: `limit: m.now + m.usualSpan()`,
 	},
 	{
+		name: "pair-lease-with-a-new-span-in-the-same-epoch", pitfall: "R17", file: "kv/raftstore/machine/pair_hold.go",
+		old: `	h, span := m.holds.byStore[storeID], m.usualSpan()*Instant(m.timeoutsPerTick())`,
+		broken: `	h, span := m.holds.byStore[storeID], m.usualSpan()*Instant(m.timeoutsPerTick())
+	if h != nil {
+		h.span = span
+	}`,
+	},
+	{
 		name: "pair-lease-renewed-after-a-gap", pitfall: "R17", file: "kv/raftstore/machine/pair_hold.go",
 		old:    `h == nil || h.hasExpired(m.now) ||`,
 		broken: `h == nil ||`,
