@@ -42,19 +42,6 @@ func (m *RaftMachine) noteTransfer(p *peer, msg *eraftpb.Message) {
 	}
 }
 
-// endSuccession runs when a peer's role or leader changes. If a former leader campaigns before it has heard
-// of a new one, its successor has failed.
-func (m *RaftMachine) endSuccession(p *peer, s *raft.SoftState) {
-	campaigns := s.RaftState == raft.StatePreCandidate || s.RaftState == raft.StateCandidate
-	if p.succession.to == raft.None || s.Lead == raft.None && !campaigns {
-		return
-	}
-	p.succession.to = raft.None
-	if campaigns {
-		m.releaseFollowers()
-	}
-}
-
 // successor returns the peer that is being elected because this one has transferred its leadership to it. It
 // returns nil if there is none, or if this peer knows the new leader.
 func (p *peer) successor() *metapb.Peer {

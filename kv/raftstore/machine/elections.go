@@ -26,7 +26,7 @@ func (m *RaftMachine) noteVote(p *peer, vote raft.VoteReport) {
 func (m *RaftMachine) noteRole(p *peer, s *raft.SoftState) {
 	if s != nil {
 		p.slow.toSkip = 0 // the number was computed for the former role or leader
-		m.endSuccession(p, s)
+		m.releaseFormerFollowers(p, s.RaftState)
 		m.effects.Elections = append(m.effects.Elections, Election{RegionID: p.regionID, Role: s.RaftState, Term: p.term()})
 	}
 }

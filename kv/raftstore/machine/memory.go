@@ -81,10 +81,13 @@ func (p *peer) dropEntries() {
 }
 
 // dropIfIdle releases the entries of a peer once it has had no work for an election timeout. After a rare
-// tick, a leader still needs its deferred entries: it sends them when the heartbeat is answered.
+// tick, a leader still needs its deferred entries, which it sends when the heartbeat is answered. It releases
+// them at its next tick.
 func (m *RaftMachine) dropIfIdle(p *peer) {
-	needed := int(p.slow.skipped) >= m.cfg.ElectionTicks && p.node.HasDeferred()
-	if !needed && p.reaches(p.hibernation.busyAt+uint64(m.cfg.ElectionTicks)) {
+	timeout := uint64(m.cfg.ElectionTicks)
+	idleAt := p.hibernation.busyAt + timeout
+	needed := uint64(p.slow.skipped) >= timeout && p.node.HasDeferred()
+	if p.reaches(idleAt) && !needed || p.reaches(idleAt+rareTimeouts*timeout) {
 		p.dropEntries()
 		m.updateMemory(p)
 	}

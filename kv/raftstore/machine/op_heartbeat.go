@@ -20,6 +20,8 @@ type leaderState struct {
 	leadsSince uint64
 	// extension is what pair leases add to this leader's lease (pair_lease.go).
 	extension *extension
+	// former describes the followers that this peer had when its last leadership ended.
+	former formerFollowers
 }
 
 func (s *leaderState) busy(p *peer) bool {

@@ -26,7 +26,7 @@ import (
 // suspend  A transfer, or a change of the members or of the range, suspends a region's lease. That also
 //          deletes the extension.
 //
-// A leader with an extension sends only one heartbeat in an election timeout (slow_ticks.go).
+// A leader with an extension sends at most one heartbeat in an election timeout (slow_ticks.go).
 
 // pairLeases is the state of a RaftMachine's requests.
 type pairLeases struct {
@@ -234,8 +234,28 @@ func (m *RaftMachine) showExtension(p *peer, next *RegionView) {
 	}
 }
 
-// releaseFollowers begins a new session. It is called when a leadership ends without a successor, or the
-// successor is not elected. Otherwise this store's pair lease requests for its other regions would keep that
-// region's followers from voting until their spans end. A new session makes the other stores begin new
-// epochs, which cover only the regions that still send heartbeats.
+// releaseFollowers begins a new session. It is called when a leadership ends without a successor, because
+// this store's pair lease requests for its other regions would otherwise keep that region's followers from
+// voting until their spans end. A new session makes the other stores begin new epochs, which cover only the
+// regions that still send heartbeats.
 func (m *RaftMachine) releaseFollowers() { m.leases.sessions++ }
+
+// formerFollowers may hold their votes for a former leader until a time, unless its session has ended.
+type formerFollowers struct {
+	session uint64
+	until   Instant
+}
+
+// releaseFormerFollowers runs when a peer's role or leader changes. If a former leader campaigns again, its
+// successor has failed, possibly before some followers have heard of it. A campaign for a transfer shows
+// no failure.
+func (m *RaftMachine) releaseFormerFollowers(p *peer, role raft.StateType) {
+	former := &p.leading.former
+	if p.view.IsLeader {
+		*former = formerFollowers{session: m.session(), until: m.now + rareTimeouts*m.usualSpan()}
+	}
+	campaigns := role == raft.StatePreCandidate || role == raft.StateCandidate
+	if campaigns && !p.electing() && former.session == m.session() && m.now < former.until {
+		m.releaseFollowers()
+	}
+}

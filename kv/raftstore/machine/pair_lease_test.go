@@ -218,3 +218,28 @@ func TestALeaderThatStepsDownReleasesItsFollowers(t *testing.T) {
 	s.renewFor(900)
 	require.True(t, s.wouldVote())
 }
+
+// The successor fails before the other follower has heard of it. The leader has got either its request for a
+// vote, or already its first heartbeat.
+func TestALeaderWhoseSuccessorFailsReleasesItsFollowers(t *testing.T) {
+	for _, last := range []eraftpb.MessageType{eraftpb.MessageType_MsgRequestVote, eraftpb.MessageType_MsgHeartbeat} {
+		s := newPair(t)
+		m, p := s.leader.raft, s.leader.raft.peers[1]
+		successor := p.region.Peers[(m.cfg.StoreID+1)%3]
+		p.node.TransferLeader(successor.Id)
+		later := laterTerm(s.leader, last)
+		later.Msg.FromPeer, later.Msg.Message.From = successor, successor.Id
+		if last == eraftpb.MessageType_MsgRequestVote {
+			later.Msg.Message.Context = binary.BigEndian.AppendUint64([]byte("CampaignTransfer"), 1)
+		}
+		s.leader.run(later)
+		require.False(t, p.isLeader(), last)
+		require.Zero(t, m.leases.sessions, last)
+		for range 2 * m.cfg.ElectionTicks {
+			s.leader.run(Tick{})
+			s.renewFor(100)
+		}
+		s.renewFor(900) // the span has not ended
+		require.True(t, s.wouldVote(), last)
+	}
+}

@@ -9,8 +9,8 @@ package machine
 // times as long, and a leader's ticks are rare only if all its followers have granted such a span. The span
 // is fixed for an epoch, because a leader that missed the change would keep relying on the longer one (R17).
 //
-// Stale reads and change feeds need followers that are up to date. So a store has no rare ticks while its
-// followers serve them.
+// Stale reads need followers that are up to date. So a store has no rare ticks while transactions read from
+// its followers, or one of these serves a change feed.
 
 // rareTimeouts is the number of election timeouts from one rare tick to the next.
 const rareTimeouts = 4

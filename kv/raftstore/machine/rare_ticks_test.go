@@ -3,7 +3,6 @@ package machine
 import (
 	"testing"
 
-	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 	"github.com/stretchr/testify/require"
 
@@ -168,21 +167,6 @@ func TestDeferredEntriesStayInMemoryUntilARareTick(t *testing.T) {
 	for _, round := range leader.rounds {
 		require.Empty(t, round.Jobs, "the leader has read its log")
 	}
-}
-
-// The successor's store fails after only the leader has got its request for a vote.
-func TestALeaderWhoseSuccessorFailsReleasesItsFollowers(t *testing.T) {
-	s := newRarePair(t)
-	p := s.leader.raft.peers[1]
-	successor := p.region.Peers[(s.leader.raft.cfg.StoreID+1)%3]
-	p.node.TransferLeader(successor.Id)
-	later := laterTerm(s.leader, eraftpb.MessageType_MsgAppendResponse)
-	later.Msg.FromPeer, later.Msg.Message.From = successor, successor.Id
-	s.leader.run(later)
-	require.NotNil(t, s.leader.views[1].Successor)
-	for range 3 * s.leader.raft.cfg.ElectionTicks {
-		s.leader.run(Tick{})
-		s.renewFor(100)
-	}
-	require.True(t, s.wouldVote())
+	stores.ticks(rareInterval)
+	require.Zero(t, p.node.EntryBytes())
 }

@@ -127,7 +127,7 @@ func (m *RaftMachine) mayDelayHeartbeat(p *peer, next Instant) bool {
 func (m *RaftMachine) needsHeartbeat(p *peer, q *metapb.Peer, next Instant) bool {
 	lease := m.leases.from(q.StoreId)
 	if lease == nil {
-		return p.members.silence(q.Id, p.leading.leadsSince, p.ticks) <= m.spanTicks()
+		return m.followerSilence(p, q.Id) <= m.spanTicks()
 	}
 	f, progress := p.leading.extension.find(q.Id, m.now), p.node.Raft.Prs[q.Id]
 	covered := f != nil && f.lease == lease && next < f.limit
