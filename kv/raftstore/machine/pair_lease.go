@@ -247,8 +247,8 @@ type formerFollowers struct {
 }
 
 // releaseFormerFollowers runs when a peer's role or leader changes. If a former leader campaigns again, its
-// successor has failed, possibly before some followers have heard of it. A campaign for a transfer shows
-// no failure.
+// successor may have failed before some followers have heard of it. A campaign for a transfer shows no
+// failure.
 func (m *RaftMachine) releaseFormerFollowers(p *peer, role raft.StateType) {
 	former := &p.leading.former
 	if p.view.IsLeader {
