@@ -329,3 +329,17 @@ func TestAClusterWithoutStoresAdvisesOurCommand(t *testing.T) {
 	})
 	require.EqualError(t, c.get(t.Context(), "/stores", nil), "the cluster has no store yet; start one with `shoal store`")
 }
+
+// A client that gave up first would never learn which regions are still missing.
+func TestASplitOutlastsTheWaitOfTheScheduler(t *testing.T) {
+	c := serve(t, http.StatusOK, map[string]string{api.Prefix + "/regions/split": `{"new-region-ids":[7]}`})
+	began := time.Now()
+	c.http.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
+		deadline, _ := r.Context().Deadline()
+		require.Greater(t, deadline.Sub(began), api.SplitWait)
+		return http.DefaultTransport.RoundTrip(r)
+	})
+	regions, err := c.SplitRegions(t.Context(), [][]byte{[]byte("a"), []byte("b")})
+	require.NoError(t, err)
+	require.Equal(t, []uint64{7}, regions)
+}

@@ -123,6 +123,10 @@ type Unmoved struct {
 	Why    string `json:"why"`
 }
 
+// SplitWait is how long a scheduler waits for the regions of a SplitRequest. It then answers with those that
+// exist.
+const SplitWait = 10 * time.Second
+
 // SplitRequest contains the keys at which regions must begin.
 type SplitRequest struct {
 	Keys    []string `json:"split_keys"` // hexadecimal digits

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// splitBy is how long a call waits for the requested regions, and splitPoll the interval of its checks.
-	splitBy, splitPoll = 10 * time.Second, 50 * time.Millisecond
+	// splitPoll is the interval at which a call checks whether the requested regions exist.
+	splitPoll = 50 * time.Millisecond
 	// splitRetries is the default number of retries for rejected keys.
 	splitRetries = 5
 )
@@ -73,7 +73,7 @@ func (t *term) Split(ctx context.Context, keys [][]byte, retries uint64) (ids []
 	if retries == 0 {
 		retries = splitRetries
 	}
-	ctx, cancel := context.WithTimeout(ctx, splitBy)
+	ctx, cancel := context.WithTimeout(ctx, api.SplitWait)
 	defer cancel()
 	for ask := true; ; {
 		if ask {
