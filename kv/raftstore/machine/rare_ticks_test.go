@@ -9,6 +9,8 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/proto/feature"
+	"github.com/shoal-kv/shoal/proto/region"
+	"github.com/shoal-kv/shoal/raft"
 )
 
 // rareInterval is the number of ticks from one rare tick to the next.
@@ -134,6 +136,31 @@ func TestPeersWithRareTicksCountAsAlive(t *testing.T) {
 	require.Empty(t, m.downPeers(p))
 	living.ticks(m.cfg.ElectionTicks)
 	require.Len(t, m.downPeers(p), 1)
+}
+
+func TestNoRuleTakesRareTicksForSilence(t *testing.T) {
+	stores := newRareTrio(t)
+	leader, follower := stores.leaderOf(1), stores.followerAfterHeartbeat()
+	stores.ticks(rareInterval - 1)
+	leading, following := leader.raft.peers[1], follower.raft.peers[1]
+
+	leader.raft.cfg.LogGC.Silence = uint64(leader.raft.cfg.ElectionTicks)
+	leading.node.Raft.Prs[following.id].Match--
+	allHave, _ := leader.raft.allHave(leading)
+	require.Less(t, allHave, leading.applied.Index, "the log keeps what the follower lacks")
+
+	leader.raft.leases.find(follower.raft.cfg.StoreID).lease = nil
+	member := region.FindPeer(leading.region, following.id)
+	require.True(t, leader.raft.needsHeartbeat(leading, member, leader.now), "its store is not down")
+
+	var refusal error
+	follower.run(Recover{&apply.RecoverRequest{
+		RegionID: 1, PeerID: following.id, Seen: following.confVer(), Next: 1000, Done: func(err error) { refusal = err },
+	}})
+	require.ErrorContains(t, refusal, "has not lost its majority")
+
+	following.damage.stuck = true
+	require.Equal(t, raft.StallApply, follower.raft.stallOf(following), "a peer that lacks data does not campaign")
 }
 
 func TestALeaderSoonRepeatsALostAppend(t *testing.T) {
