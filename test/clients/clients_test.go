@@ -108,6 +108,7 @@ func (c *cluster) run() {
 		c.workloads = append(c.workloads, b)
 		if s.keyspace == "" { // client-go has one setting of TLS for the whole process
 			checkDeadClient(b)
+			checkDeadShoalClient(b)
 		}
 	}
 	for _, f := range faults {
