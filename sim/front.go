@@ -78,8 +78,7 @@ func newFront(s *store) *front {
 		named:    make(map[meeting]bool),
 		rights:   make(map[uint32]*access.Rights),
 	}
-	// Runs with transactions have no upgrades, so some starts of a store stand in for a build of an earlier
-	// release, or for a store that has not heard of the finished upgrade.
+	// Without Uses, a start stands in for a store that has not heard the cluster's feature level yet.
 	if !world.Chance(f.rng, startsBehind) {
 		f.rules.Uses = func(used feature.Feature) bool { return used.Level <= s.level && used.On(s.cluster) }
 	}

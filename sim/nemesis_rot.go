@@ -10,6 +10,7 @@ import (
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/apply"
 	"github.com/shoal-kv/shoal/kv/raftstore/machine/storemsg"
 	"github.com/shoal-kv/shoal/proto/consistency"
+	"github.com/shoal-kv/shoal/proto/feature"
 	"github.com/shoal-kv/shoal/proto/keyspace"
 	"github.com/shoal-kv/shoal/proto/region"
 	"github.com/shoal-kv/shoal/sim/disk"
@@ -47,8 +48,10 @@ type rot struct {
 }
 
 // rots reports whether this run may corrupt values silently. It needs raw values, whose stored form the fault
-// knows, and stores that repair replicas, which the released build does not.
-func (c *Config) rots() bool { return c.Faults["rot"] > 0 && c.Faults["upgrade"] == 0 && !c.Txn }
+// knows, and stores that repair replicas, which the first release does not.
+func (c *Config) rots() bool {
+	return c.Faults["rot"] > 0 && c.firstLevel() >= feature.Healing.Level && !c.Txn
+}
 
 // padding returns the number of additional bytes in each value.
 func (c *Config) padding() int {

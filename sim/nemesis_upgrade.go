@@ -16,21 +16,28 @@ import (
 	control "github.com/shoal-kv/shoal/scheduler/machine"
 )
 
-// A rolling upgrade takes place together with other faults. The stores begin with a build of level 0, which
-// is the present build without the later messages, and are restarted with the latest build one after the
-// other. Some return to the earlier build. When all stores have the latest build, the upgrade is finished,
-// and none can return. An earlier build must never find anything unknown in its log or data.
+// A rolling upgrade takes place together with other faults. The stores begin with an earlier build, which is
+// the present one without the features and messages of later levels. They are restarted with the latest build
+// one after the other, and some return to the earlier build. When all stores have the latest build, the upgrade
+// is finished, and none can return. An earlier build must never find anything unknown in its log or data.
+
+// previousLevel is the feature level of release 0.6.0.
+const previousLevel = 8
 
 func upgradeNemeses() []nemesis {
 	return []nemesis{{name: "upgrade", every: 2 * time.Second, draw: drawUpgrade, do: doUpgrade}}
 }
 
-// firstLevel returns the level of the stores' build at the beginning of the run.
+// firstLevel returns the level of the stores' build at the beginning of the run. An upgrade begins at the first
+// release, unless the clients need something that it lacks.
 func (c *Config) firstLevel() uint32 {
-	if c.Faults["upgrade"] > 0 {
-		return 0
+	switch {
+	case c.Faults["upgrade"] == 0:
+		return feature.Latest
+	case c.Txn || c.Keyspaces:
+		return previousLevel
 	}
-	return feature.Latest
+	return 0
 }
 
 func drawUpgrade(d *draft) Step {
@@ -52,7 +59,7 @@ func doUpgrade(c *Cluster, step Step) (func(), bool) {
 			c.refuses(s)
 			return nil, true
 		default:
-			return c.rebuild(s, 0)
+			return c.rebuild(s, c.cfg.firstLevel())
 		}
 	}
 	return nil, false
@@ -101,12 +108,13 @@ func (c *Cluster) finishUpgrade() bool {
 // refuses tries to register an earlier build of a store after the schedulers were asked to finish the
 // upgrade. This may succeed only if the upgrade is not finished.
 func (c *Cluster) refuses(s *store) {
-	meta := s.meta()
+	meta, level := s.meta(), c.cfg.firstLevel()
 	c.sched.client(c.sched.founder).call(attemptBy, func(t *schedulerTerm, answer func(any)) {
 		finished := t.m.ClusterLevel().Finished
-		_, err := t.m.PutStore(meta, registration.Store{}, t.moment()) // the result is not saved
-		if finished > 0 && err == nil {
-			c.violate("store %d of level 0 may register in a cluster whose upgrade to level %d is finished", meta.Id, finished)
+		_, err := t.m.PutStore(meta, registration.Store{Level: level}, t.moment()) // the result is not saved
+		if finished > level && err == nil {
+			c.violate("store %d of level %d may register in a cluster whose upgrade to level %d is finished",
+				meta.Id, level, finished)
 		}
 		answer(true)
 	}, func(any) {})

@@ -33,7 +33,7 @@ import (
 //	versions 1                  seconds after which old versions of transactions' keys are deleted
 //	report 2                    ticks between a leader's reports to the schedulers
 //	measure 5                   ticks between two counts of a region's data; without it the size is unknown
-//	upgrade on                  the stores begin with the released build
+//	upgrade on                  the stores begin with an earlier build (firstLevel)
 //	rot on                      replicas are compared every 10 s, and a wrong one is rebuilt
 //	election 3 · leasems 160
 //		ticks of an election timeout, with a heartbeat each tick · a leader's longest lease

@@ -63,15 +63,12 @@ const kindSeeds = 50
 func (c *Config) SetTxn(txn bool) {
 	c.Txn, c.VersionLife, c.TTL, c.Watched, c.LocksInMemory = txn, 0, false, false, 0
 	c.ChangesKind, c.HotKeys = false, txn && pick(world.Stream(c.Seed, "swarm/hot"), false, false, false, true)
-	if c.Keyspaces = pick(world.Stream(c.Seed, "swarm/keyspaces"), false, false, true); c.Keyspaces {
-		delete(c.Faults, "upgrade") // the released build has no keyspaces
-	}
+	c.Keyspaces = pick(world.Stream(c.Seed, "swarm/keyspaces"), false, false, true)
 	if c.OwnClient = 0; txn {
 		c.OwnClient = pick(world.Stream(c.Seed, "swarm/own"), 0.1, 0.3, 0.5, 0.8)
 		c.Watched = pick(world.Stream(c.Seed, "swarm/watcher"), false, false, true)
 		c.TxnCache = pick(world.Stream(c.Seed, "swarm/cache"), 0, 1<<10, 1<<20, 1<<20)
 		c.LocksInMemory = pick(world.Stream(c.Seed, "swarm/locks"), 0, 0, 0, 1<<10, 1<<20, 1<<20)
-		delete(c.Faults, "upgrade") // the released build has no transactions
 		c.VersionLife = pick(world.Stream(c.Seed, "swarm/versions"), 0, 500*time.Millisecond, 2*time.Second, 5*time.Second)
 	} else {
 		c.TTL = pick(world.Stream(c.Seed, "swarm/expiry"), false, false, false, true)
@@ -82,7 +79,6 @@ func (c *Config) SetTxn(txn bool) {
 func (c *Config) SetKeyspaces() {
 	c.SetTxn(pick(world.Stream(c.Seed, "swarm/neighbours"), false, true, true))
 	c.Keyspaces = true
-	delete(c.Faults, "upgrade") // the released build has no keyspaces
 }
 
 // SetTenant makes the clients use keyspaces, beside one that has limits and is deleted again and again.
@@ -97,6 +93,7 @@ func (c *Config) SetTenant() {
 func (c *Config) SetCareless() {
 	c.SetTxn(true)
 	c.Careless, c.Keyspaces, c.Watched, c.OwnClient = true, false, false, 0
+	delete(c.Faults, "upgrade") // the latest features would be off for most of the run
 	c.Stores, c.Replicas, c.Schedulers, c.Clients = 3, 3, 1, 8
 	c.Think, c.Gather, c.Weather = 10*time.Millisecond, min(c.Gather, 5*time.Millisecond), world.Fair
 	c.Machine.Split, c.Limits = machine.SplitLimits{}, Default(c.Seed).Limits
