@@ -336,7 +336,7 @@ func TestASplitOutlastsTheWaitOfTheScheduler(t *testing.T) {
 	began := time.Now()
 	c.http.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
 		deadline, _ := r.Context().Deadline()
-		require.Greater(t, deadline.Sub(began), api.SplitWait)
+		require.Greater(t, deadline.Sub(began), api.SplitWait+time.Second)
 		return http.DefaultTransport.RoundTrip(r)
 	})
 	regions, err := c.SplitRegions(t.Context(), [][]byte{[]byte("a"), []byte("b")})

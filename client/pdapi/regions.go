@@ -73,8 +73,8 @@ func (c *Client) SplitRegions(ctx context.Context, keys [][]byte) ([]uint64, err
 	for _, key := range keys {
 		req.Keys = append(req.Keys, hex.EncodeToString(key))
 	}
-	patient := *c
-	patient.http.Timeout += api.SplitWait
+	withLongerTimeout := *c
+	withLongerTimeout.http.Timeout += api.SplitWait
 	var res api.Split
-	return res.Regions, patient.do(ctx, http.MethodPost, "/regions/split", req, &res)
+	return res.Regions, withLongerTimeout.do(ctx, http.MethodPost, "/regions/split", req, &res)
 }
