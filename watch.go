@@ -16,7 +16,7 @@ import (
 type Change struct {
 	// Value is nil if the key was deleted.
 	Key, Value []byte
-	// Timestamp is that of the commit.
+	// Timestamp is that of the commit. Concurrent transactions may have the same one.
 	Timestamp Timestamp
 }
 
