@@ -138,4 +138,44 @@ var leaseBugs = []bug{
 		old:    `next.LeaseEnd == 0 && p.leading.extension != nil`,
 		broken: `!next.IsLeader && p.leading.extension != nil`,
 	},
+	{
+		name: "pair-lease-longer-than-its-grant", pitfall: "R17", file: "kv/raftstore/machine/pair_lease.go",
+		old:    `sentAt + min(Instant(grant.Hold), m.cfg.LeaseDuration)`,
+		broken: `sentAt + 2*min(Instant(grant.Hold), m.cfg.LeaseDuration)`,
+	},
+	{
+		name: "pair-lease-repeats-an-epoch-after-a-restart", pitfall: "R17", file: "kv/raftstore/machine/pair_hold.go",
+		old:    `epoch: m.uniqueID(m.holds.epochs)`,
+		broken: `epoch: m.holds.epochs`,
+	},
+	{
+		name: "pair-lease-kept-through-a-reload", pitfall: "R17", file: "kv/raftstore/machine/op_reload.go",
+		old:    `m.endAllHolds()`,
+		broken: `old.contact.cover = cover{}`,
+	},
+	{
+		name: "pair-lease-of-a-minority", pitfall: "R17", file: "kv/raftstore/machine/pair_lease.go",
+		old:    `held > 0 && held >= e.needed`,
+		broken: `held > 0`,
+	},
+	{
+		name: "pair-lease-counts-a-learner", pitfall: "R17", file: "raft/extension.go",
+		old:    ` && voters.Contains(h.From)`,
+		broken: ``,
+	},
+	{
+		name: "pair-lease-from-before-a-cancelled-transfer", pitfall: "R6, R17", file: "raft/extension.go",
+		old:    ` && h.Round > r.transfer.cancelRound`,
+		broken: ``,
+	},
+	{
+		name: "pair-lease-released-by-a-later-term", pitfall: "R17", file: "kv/raftstore/machine/pair_hold.go",
+		old:    ` && (p.node.Raft.Lead != raft.None || p.node.Raft.Vote != raft.None)`,
+		broken: ``,
+	},
+	{
+		name: "pair-lease-never-released", pitfall: "R17", file: "kv/raftstore/machine/pair_lease.go",
+		old:    `m.leases.sessions++`,
+		broken: `m.leases.sessions = 0`,
+	},
 }

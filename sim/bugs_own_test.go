@@ -61,6 +61,22 @@ var ownBugs = []bug{
 		old: `req.Secondaries = x.secondaries()`, broken: `req.Secondaries = nil`,
 	},
 	{
+		name: "own-parallel-commit-takes-the-last-bound", pitfall: "T36", file: "client/keyclient/two_phases.go",
+		old: `max(x.bound, resp.MinCommitTs)`, broken: `resp.MinCommitTs`,
+	},
+	{
+		name: "own-parallel-commit-is-resolved-without-all-locks", pitfall: "T36", file: "client/keyclient/resolve.go",
+		old: `commitTS = resp.CommitTs`, broken: `commitTS = max(commitTS, resp.CommitTs)`,
+	},
+	{
+		name: "own-parallel-commit-is-resolved-below-a-bound", pitfall: "T36", file: "client/keyclient/resolve.go",
+		old: `commitTS = max(commitTS, l.MinCommitTs)`, broken: `commitTS = l.MinCommitTs`,
+	},
+	{
+		name: "own-rollback-is-trusted-after-gc", pitfall: "T31, T36", file: "client/keyclient/commit.go",
+		old: `err = x.checkKept(ctx)`, broken: `err = nil`,
+	},
+	{
 		name: "own-present-read-passes-a-primary-lock", pitfall: "T37", file: "kv/txn/kv_read.go",
 		old: ` && !v.present`, broken: ``,
 	},

@@ -18,8 +18,8 @@ import (
 
 // A rolling upgrade takes place together with other faults. The stores begin with an earlier build, which is
 // the present one without the features and messages of later levels. They are restarted with the latest build
-// one after the other, and some return to the earlier build. When all stores have the latest build, the upgrade
-// is finished, and none can return. An earlier build must never find anything unknown in its log or data.
+// one after the other, and some return to the earlier build. When all stores have the latest build, the
+// upgrade is finished, and none can return. An earlier build must never find unknown entries or data.
 
 // previousLevel is the feature level of release 0.6.0.
 const previousLevel = 8
@@ -28,8 +28,8 @@ func upgradeNemeses() []nemesis {
 	return []nemesis{{name: "upgrade", every: 2 * time.Second, draw: drawUpgrade, do: doUpgrade}}
 }
 
-// firstLevel returns the level of the stores' build at the beginning of the run. An upgrade begins at the first
-// release, unless the clients need something that it lacks.
+// firstLevel returns the level of the stores' build at the beginning of the run. An upgrade begins at the
+// first release, unless the clients need something that it lacks.
 func (c *Config) firstLevel() uint32 {
 	switch {
 	case c.Faults["upgrade"] == 0:
