@@ -422,3 +422,14 @@ func TestAPromotedLearnerHearsOfAnOutdatedCandidatesTerms(t *testing.T) {
 	nw.campaign(4)
 	require.Equal(t, StateLeader, promoted.State)
 }
+
+// R17: a pair lease checks only one majority, and a joint configuration needs two.
+func TestNoVoterExtendsALeaseInAJointConfiguration(t *testing.T) {
+	cs := &eraftpb.ConfState{Voters: []uint64{1, 2, 3}}
+	for _, outgoing := range [][]uint64{nil, {1, 2, 4}} {
+		cs.VotersOutgoing = outgoing
+		rn, _ := leadJoint(t, cs, 2)
+		_, counts := rn.LeaseQuorum(HeartbeatResponse{From: 2, Round: 1})
+		require.Equal(t, outgoing == nil, counts)
+	}
+}
