@@ -78,7 +78,7 @@ func newFront(s *store) *front {
 		named:    make(map[meeting]bool),
 		rights:   make(map[uint32]*access.Rights),
 	}
-	// Without Uses, a start stands in for a store that has not heard the cluster's feature level yet.
+	// If Uses is nil, the store uses no feature, like one that has not received the cluster's level yet.
 	if !world.Chance(f.rng, startsBehind) {
 		f.rules.Uses = func(used feature.Feature) bool { return used.Level <= s.level && used.On(s.cluster) }
 	}

@@ -48,7 +48,7 @@ type rot struct {
 }
 
 // rots reports whether this run may corrupt values silently. It needs raw values, whose stored form the fault
-// knows, and stores that repair replicas, which the first release does not.
+// knows, and stores that repair replicas. Release 0.1.0 does not repair them.
 func (c *Config) rots() bool {
 	return c.Faults["rot"] > 0 && c.firstLevel() >= feature.Healing.Level && !c.Txn
 }

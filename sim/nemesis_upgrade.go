@@ -29,7 +29,7 @@ func upgradeNemeses() []nemesis {
 }
 
 // firstLevel returns the level of the stores' build at the beginning of the run. An upgrade begins at the
-// first release, unless the clients need something that it lacks.
+// first release, unless the clients need transactions or keyspaces.
 func (c *Config) firstLevel() uint32 {
 	switch {
 	case c.Faults["upgrade"] == 0:

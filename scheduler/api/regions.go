@@ -123,8 +123,8 @@ type Unmoved struct {
 	Why    string `json:"why"`
 }
 
-// SplitWait is how long a scheduler waits for the regions of a SplitRequest. It then answers with those that
-// exist.
+// SplitWait is how long a scheduler waits for the regions of a SplitRequest. It then returns the regions
+// that exist.
 const SplitWait = 10 * time.Second
 
 // SplitRequest contains the keys at which regions must begin.

@@ -41,8 +41,8 @@ var deaths = []death{
 	{reachesOther: true},
 }
 
-// checkDeadShoalClient leaves the locks of each death. TiKV's client must then find exactly those transfers
-// that have reached both regions.
+// checkDeadShoalClient lets one transfer die at each of these moments. TiKV's client must then find exactly
+// those transfers that have reached both regions.
 func checkDeadShoalClient(b *bank) {
 	t := b.cluster.t
 	clientGo, err := txnkv.NewClient(b.cluster.Endpoints())
@@ -71,7 +71,7 @@ func checkDeadShoalClient(b *bank) {
 	b.checkRows(b.tellers[0].driver.must("scan", b.bounds()...))
 }
 
-// dyingEnv is as much of a keyclient.Env as a small commit needs.
+// dyingEnv implements the methods of keyclient.Env that a small commit needs.
 type dyingEnv struct {
 	keyclient.Env
 	t *testing.T
