@@ -77,11 +77,12 @@ func (c *Cluster) rebuild(s *store, level uint32) (func(), bool) {
 	if s.level == level {
 		return nil, false
 	}
+	wasUp := s.p.Up()
+	s.kill() // its last steps are still those of the former build
 	s.level = level
-	if !s.p.Up() {
+	if !wasUp {
 		return nil, true
 	}
-	s.kill()
 	return s.start, true
 }
 
