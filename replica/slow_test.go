@@ -80,14 +80,21 @@ func TestLongBatchIsNoHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := patientRig(t)
 		all := r.foundBatched()
+		term := all[0].Status().Term
+		// The burst gathers behind a slow command, so that each member applies it as one batch. A member that cut
+		// it differently could get ahead of the leader, and would rightly take over.
+		for _, m := range all {
+			m.delay("x", 2*time.Second)
+		}
+		slow := r.burst(all[0], 1)
+		time.Sleep(time.Second)
 		for _, m := range all {
 			m.delay("x", 100*time.Millisecond)
 		}
-		term := all[0].Status().Term
-		first := r.burst(all[0], 100)
-		time.Sleep(6 * time.Second)
-		second := r.burst(all[0], 10)
-		require.Zero(t, first()+second())
+		long := r.burst(all[0], 100)
+		time.Sleep(7 * time.Second)
+		waiting := r.burst(all[0], 10)
+		require.Zero(t, slow()+long()+waiting())
 		require.Equal(t, term, all[0].Status().Term)
 	})
 }
