@@ -6,7 +6,7 @@
 #   postgresql     its transactions beside PostgreSQL, also with client-go's options; it rewrites nothing
 #   regions        writes and transactions in many regions, with raft's work for each; FLAGS="--baseline FILE"
 #   guards         this build beside an earlier one where larger batches could harm: a lone client, the p99, twelve
-#                  stores, and a killed store; FLAGS=FILE names that build; 15 minutes
+#                  stores, and a killed store; FLAGS=FILE names that build; 20 minutes
 #   aged           scans of keys with 50 versions, and what they cost the writers of those keys; FLAGS="--baseline FILE"
 #   network        the round trips in a row of each operation, and the rate of a snapshot for a distant store
 #   capped         stores with 0.16 cores each: what more stores add, the balance of load, and the p99 during a repair;

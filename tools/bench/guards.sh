@@ -5,13 +5,13 @@
 #   one       transfers in one region, with one client and with 64
 #   regions   transfers in 18 regions with one client and with 512, and the p99 at half of the baseline's capacity
 #   twelve    transfers in 36 regions on twelve stores
-#   kill      the longest transfer in 500 regions when one of three stores is killed; each run takes 8 s
+#   kill      the longest transfer in 500 regions when one of three stores is killed in the middle of a run
 #
-# The environment may set the TURNS (7), the RUN of one figure in seconds (4), and the REGIONS of any part.
+# The environment may set the TURNS (5), the RUN of one figure in seconds (10), and the REGIONS of any part.
 set -euo pipefail
 export LC_ALL=C
 [ -x "${1:-}" ] || { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
-turns=${TURNS:-7} run=${RUN:-4} keys=100000
+turns=${TURNS:-5} run=${RUN:-10} keys=100000
 # shellcheck source=tools/bench/clusters.sh
 source "$(dirname "${BASH_SOURCE[0]}")/clusters.sh"
 needs curl jq
@@ -53,8 +53,8 @@ figure() {
 
 # longest_after_kill BUILD prints the longest transfer of a run in which a store is killed, and starts that store again.
 longest_after_kill() {
-	run=8 figure "$1" max_us &
-	sleep 4
+	figure "$1" max_us &
+	sleep $((run / 2))
 	{ kill -KILL "${first_store[$1]}"; wait "${first_store[$1]}" || true; } 2>/dev/null
 	wait $!
 	start_store "$1" 1
