@@ -164,6 +164,18 @@ var leaseBugs = []bug{
 		broken: ``,
 	},
 	{
+		// A leader proposes at once to leave a joint configuration, and that suspends its lease. The second change
+		// is harmless by itself, and lets the first one take effect.
+		name: "pair-lease-counts-one-half-of-a-joint-configuration", pitfall: "R14, R17", file: "raft/extension.go",
+		old:    `!r.conf.Joint() && `,
+		broken: ``,
+		also: &bug{
+			file:   "raft/vote_hold.go",
+			old:    `!r.confChangePending() && r.isVoter()`,
+			broken: `(!r.confChangePending() || r.conf.Joint()) && r.isVoter()`,
+		},
+	},
+	{
 		name: "pair-lease-from-before-a-cancelled-transfer", pitfall: "R6, R17", file: "raft/extension.go",
 		old:    ` && h.Round > r.transfer.cancelRound`,
 		broken: ``,

@@ -73,6 +73,22 @@ var ownBugs = []bug{
 		old: `commitTS = max(commitTS, l.MinCommitTs)`, broken: `commitTS = l.MinCommitTs`,
 	},
 	{
+		name: "own-parallel-commit-counts-an-ordinary-lock", pitfall: "T36", file: "client/keyclient/parallel.go",
+		old: `case x.unbounded:`, broken: `case false:`,
+	},
+	{
+		name: "own-parallel-commit-is-resolved-with-an-ordinary-lock", pitfall: "T36", file: "client/keyclient/resolve.go",
+		old: `ordinary = ordinary || !l.UseAsyncCommit`, broken: `ordinary = false`,
+	},
+	{
+		name: "own-parallel-commit-is-left-to-a-single-call", pitfall: "T35", file: "kv/commands/async_locks.go",
+		old: `q.Context.GetTxnSource() != atomicpb.OfSweep`, broken: `q.Context.GetTxnSource() == atomicpb.WithBound`,
+	},
+	{
+		name: "own-parallel-commit-is-missed-by-its-sweep", pitfall: "T35", file: "kv/commands/async_locks.go",
+		old: `append(slices.Clip(l.Key), 0)`, broken: `slices.Clip(l.Key)`,
+	},
+	{
 		name: "own-rollback-is-trusted-after-gc", pitfall: "T31, T36", file: "client/keyclient/commit.go",
 		old: `err = x.checkKept(ctx)`, broken: `err = nil`,
 	},

@@ -22,6 +22,9 @@ type client struct {
 	cache regionCache
 	// keys are the keys that the client uses. It is nil for the processes that end all clients' transactions.
 	keys *keySpace
+	// singleCalls is set if the client makes a gRPC call for each request, like TiKV's clients for Rust, Python
+	// and Java. It cannot end an asynchronous commit of another client.
+	singleCalls bool
 	// ownClient is nil until the client uses Shoal's own client (own_client.go).
 	ownClient *keyclient.Client
 	// known is the last value that the client saw of each key. A swap expects it.
@@ -47,6 +50,7 @@ func newClient(c *Cluster, i int) *client {
 	return &client{
 		c: c, id: i + 1, p: c.w.NewProcess(firstClient+i, name), rng: c.w.Rand(name),
 		known: make(map[string]string), timeout: clientTimeout, keys: c.spaces[i%len(c.spaces)],
+		singleCalls: i%3 == 1,
 	}
 }
 

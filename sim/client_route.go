@@ -153,12 +153,11 @@ func (e *errand) send(r *cachedRegion) {
 		return
 	}
 	e.cl.note(a.request)
-	c.call(e.cl.p, s.p, answerTimeout, func(answer func(any)) { s.front.handle(a.request, answer) }, func(resp any) {
-		e.received(r, a, resp)
-	})
+	serve := func(answer func(any)) { s.front.handleFrom(e.cl, a.request, answer) }
+	c.call(e.cl.p, s.p, answerTimeout, serve, func(resp any) { e.received(r, a, resp) })
 	if world.Chance(e.cl.rng, e.task.echoes) {
 		e.cl.p.After(world.Between(e.cl.rng, 0, longestEcho), func() {
-			c.call(e.cl.p, s.p, answerTimeout, func(answer func(any)) { s.front.handle(a.request, answer) }, func(any) {})
+			c.call(e.cl.p, s.p, answerTimeout, serve, func(any) {})
 		})
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gogo/protobuf/proto"
 	"github.com/pingcap/errors"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 
 	"github.com/shoal-kv/shoal/client/keyclient"
@@ -37,6 +38,8 @@ func (c *ownContext) on(t *thread) *ownContext { return &ownContext{c.Context, t
 const (
 	// ownLosses is the probability that the client gives up on a request which still arrives, possibly late.
 	ownLosses = 0.04
+	// ownFallbacks is the probability that a prewrite of a parallel commit gets ordinary locks (T36).
+	ownFallbacks = 0.08
 	// ownGrace is the time of keyclient.Env.Outlast.
 	ownGrace = 5 * time.Second
 )
@@ -101,6 +104,9 @@ func (e ownEnv) send(ctx *ownContext, call *keyclient.Call, done func()) {
 		call.Unsent = true
 		done()
 		return
+	}
+	if q, ok := req.(*kvrpcpb.PrewriteRequest); ok && q.UseAsyncCommit && world.Chance(e.cl.rng, ownFallbacks) {
+		q.MaxCommitTs = 1 // no store can choose such a commit timestamp
 	}
 	e.cl.note(req.(proto.Message))
 	serve := func(answer func(any)) { s.front.handle(req, answer) }

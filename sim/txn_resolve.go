@@ -98,6 +98,9 @@ func (t *thread) statusOf(l *kvrpcpb.LockInfo, caller uint64) (status, bool) {
 		st, found, ok := t.check(l, caller, now, tries > 0 && over, plain)
 		switch {
 		case ok && !plain && st.primary.GetUseAsyncCommit() && expired(l.LockVersion, st.ttl, now):
+			if t.cl.singleCalls {
+				t.cl.c.violate("client %d gets the expired lock %v, which it cannot resolve (T35)", t.cl.id, st.primary)
+			}
 			if st, plain, ok = t.recover(st.primary); !plain {
 				return st, ok
 			}

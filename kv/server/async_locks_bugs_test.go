@@ -8,7 +8,7 @@ import (
 	"github.com/shoal-kv/shoal/test/testkit/bugs"
 )
 
-// The simulator has neither single calls nor the clients that make them.
+// The simulator has a copy of these steps (sim/front_single.go), so it cannot find a bug in the server's.
 func TestDeliberateBugsOfAsynchronousLocks(t *testing.T) {
 	bugs.Catch(t, "TestAStoreEndsAnAsynchronousCommitForASingleCall", bugs.Bug{
 		Name: "the client sees the lock", File: "received.go",
