@@ -34,8 +34,8 @@ type operation struct {
 	// lost is set once that has happened to a request of any operation.
 	once, lost bool
 
-	// failures counts the rounds without an answer since the last one with an answer, and why is the reason of
-	// the last failure.
+	// failures counts the attempts in a row at which the same request has had no answer, and why is the reason
+	// of the last failure.
 	failures int
 	why      error
 	// redirected is set if the last failure was only a redirect to the leader. If the leader then does not
@@ -308,6 +308,8 @@ type span struct {
 	isRange bool
 	// index identifies the span for the caller, and size is the size of its value.
 	index, size int
+	// failures counts the requests in a row for this span that have had no answer. Only sendAll uses it.
+	failures int
 }
 
 func keySpans(keys [][]byte) []span {
@@ -355,25 +357,43 @@ func (o *operation) sendAll(todo []span, build func([]span, *kvrpcpb.Context) Re
 			calls[i].Request = build(b.spans, o.target(b.route))
 		}
 		o.env.Exchange(o.ctx, calls)
-		failed := false
+		worst := 0
 		for i, b := range batches {
 			again := b.spans
 			ok, err := o.check(b.route, &calls[i])
+			worst = max(worst, b.countFailures(ok))
 			if ok {
 				again, err = answered(b.spans, &calls[i])
 			}
 			if err != nil {
 				return err
 			}
-			failed, rest = failed || !ok, append(rest, again...)
+			rest = append(rest, again...)
 		}
-		if todo = rest; !failed {
+		if todo = rest; worst == 0 {
 			o.succeeded()
-		} else if err := o.retry(); err != nil {
+			continue
+		}
+		// After a store has died, each round meets further routes that still name it. These requests succeed at
+		// the next peer, so only a span that keeps failing may lengthen the pause.
+		o.failures = worst - 1
+		if err := o.retry(); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// countFailures records the result of a batch's request, and returns the most failures of one of its spans.
+func (b batch) countFailures(answered bool) (most int) {
+	for i := range b.spans {
+		s := &b.spans[i]
+		if s.failures++; answered {
+			s.failures = 0
+		}
+		most = max(most, s.failures)
+	}
+	return most
 }
 
 // divide returns the batches of a round for sorted spans, and the spans that remain. It cuts ranges at the

@@ -2,6 +2,7 @@ package keyclient
 
 import (
 	"context"
+	"io"
 	"testing"
 	"time"
 
@@ -11,6 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/internal/keyrange"
+	"github.com/shoal-kv/shoal/proto/memcomparable"
 )
 
 // outdatedScheduler names store 1 as the leader of a region on three stores. Its context ends after 50
@@ -114,4 +117,56 @@ func TestATimeoutDuringAHandoverDoesNotReportFullDisks(t *testing.T) {
 	_, err := New(env, Config{}).Get(ctx, Snapshot{TS: 1}, []byte("k"))
 	require.ErrorContains(t, err, "(full)")
 	require.Equal(t, errcode.Unavailable, errcode.Of(err))
+}
+
+// deadStore has a region for each key of one byte. Its routes name each store in turn, although store 1 is
+// dead, and store 3 leads all its former regions.
+type deadStore struct {
+	Env
+	// electing is the number of requests that the first region refuses.
+	electing int
+	paused   time.Duration
+}
+
+func (e *deadStore) Pause(_ context.Context, d time.Duration) bool {
+	e.paused += d
+	return true
+}
+
+func (*deadStore) LocateRange(context.Context, keyrange.Range, int) []Located { return nil }
+
+func (*deadStore) Locate(_ context.Context, stored []byte) (*metapb.Region, *metapb.Peer, error) {
+	n := stored[0]
+	start, end := memcomparable.Encode(nil, []byte{n}), memcomparable.Encode(nil, []byte{n + 1})
+	return &metapb.Region{Id: uint64(n), StartKey: start, EndKey: end, Peers: threePeers}, threePeers[n%3], nil
+}
+
+func (e *deadStore) Exchange(_ context.Context, calls []Call) {
+	for i := range calls {
+		to, resp := calls[i].Request.GetContext(), &kvrpcpb.BatchGetResponse{}
+		switch {
+		case to.Peer.StoreId == 1:
+			calls[i].Err, calls[i].Unsent = io.ErrClosedPipe, true
+			continue
+		case to.RegionId == 0 && e.electing > 0:
+			e.electing--
+			resp.RegionError = notLeader(nil)
+		case to.RegionId%3 == 0 && to.Peer.StoreId == 2:
+			resp.RegionError = notLeader(threePeers[2])
+		}
+		calls[i].Response = resp
+	}
+}
+
+func TestOnlyARequestThatKeepsFailingLengthensThePauses(t *testing.T) {
+	pausesOfARead := func(electing int) time.Duration {
+		env, rows := &deadStore{electing: electing}, make([]Row, 250)
+		for i := range rows {
+			rows[i].Key = []byte{byte(i)}
+		}
+		require.NoError(t, New(env, Config{}).Fill(t.Context(), Snapshot{TS: 1}, rows))
+		return env.paused
+	}
+	require.Zero(t, pausesOfARead(0), "each round meets the dead store, but each request finds its leader at once")
+	require.Greater(t, pausesOfARead(8), 2*longestPause)
 }

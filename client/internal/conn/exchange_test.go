@@ -2,6 +2,7 @@ package conn
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -59,4 +60,22 @@ func TestADeniedCallIsNotRepeated(t *testing.T) {
 	c.Exchange(t.Context(), calls)
 	require.Equal(t, errcode.Denied, errcode.Of(calls[0].Err))
 	require.True(t, calls[0].Unsent)
+}
+
+func TestAnExchangeWaitsOnlyOnceForAStoreThatDoesNotAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &Conn{life: t.Context()}
+		c.stores.Store(uint64(1), &store{latest: &stream{ctx: t.Context(), suspicion: errSilent}})
+		to := &kvrpcpb.Context{Peer: &metapb.Peer{StoreId: 1}}
+		for range 2 { // the next exchange tries again
+			calls := slices.Repeat([]keyclient.Call{{Request: &kvrpcpb.GetRequest{Context: to}}}, 10)
+			began := time.Now()
+			c.Exchange(t.Context(), calls)
+			require.Equal(t, suspectWait, time.Since(began))
+			for _, call := range calls {
+				require.Equal(t, errSilent, call.Err)
+				require.True(t, call.Unsent)
+			}
+		}
+	})
 }
