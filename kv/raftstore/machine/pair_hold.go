@@ -61,6 +61,11 @@ func (m *RaftMachine) grantLease(storeID uint64, request storemsg.LeaseRequest) 
 		m.holds.byStore[storeID] = h
 	}
 	h.until, h.renewedAt = m.now+m.cfg.VoteHold(), m.ticks
+	if m.rare.on {
+		m.effects.RareGrants++
+	} else {
+		m.effects.Grants++
+	}
 	return h, storemsg.LeaseGrant{
 		LeaseRequest: request, Epoch: h.epoch,
 		Hold: raft.ReliableHold(uint64(m.cfg.VoteHold())), Span: raft.ReliableHold(uint64(span)),

@@ -197,3 +197,23 @@ func TestDeferredEntriesStayInMemoryUntilARareTick(t *testing.T) {
 	stores.ticks(rareInterval)
 	require.Zero(t, p.node.EntryBytes())
 }
+
+func TestGrantsAreCountedByTheirSpan(t *testing.T) {
+	s := newRarePair(t)
+	counts := func() (usual, rare int) {
+		s.follower.rounds = nil
+		s.ticks(10)
+		for _, round := range s.follower.rounds {
+			usual, rare = usual+round.Grants, rare+round.RareGrants
+		}
+		return usual, rare
+	}
+	usual, rare := counts()
+	require.Zero(t, usual)
+	require.Positive(t, rare)
+
+	s.follower.run(Tick{FollowerReads: true})
+	usual, rare = counts()
+	require.Positive(t, usual)
+	require.Zero(t, rare)
+}
