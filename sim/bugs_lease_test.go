@@ -164,8 +164,8 @@ var leaseBugs = []bug{
 		broken: ``,
 	},
 	{
-		// A leader proposes at once to leave a joint configuration, and that suspends its lease. The second change
-		// is harmless by itself, and lets the first one take effect.
+		// A leader proposes at once to leave a joint configuration, and that suspends its lease. The edit in also
+		// removes this suspension. It is harmless by itself, and lets the bug take effect.
 		name: "pair-lease-counts-one-half-of-a-joint-configuration", pitfall: "R14, R17", file: "raft/extension.go",
 		old:    `!r.conf.Joint() && `,
 		broken: ``,

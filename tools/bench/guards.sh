@@ -5,7 +5,7 @@
 #   one       transfers in one region, with one client and with 64
 #   regions   transfers in 18 regions with one client and with 512, and the p99 at half of the baseline's capacity
 #   twelve    transfers in 36 regions on twelve stores
-#   kill      the longest transfer in 500 regions when one of three stores is killed in the middle of a run
+#   kill      the longest transfer in 500 regions when one of three stores is killed during a run
 #
 # The environment may set the TURNS (5), the RUN of one figure in seconds (10), and the REGIONS of any part.
 set -euo pipefail
