@@ -34,8 +34,8 @@ type operation struct {
 	// lost is set once that has happened to a request of any operation.
 	once, lost bool
 
-	// failures counts the attempts in a row at which the same request has had no answer, and why is the reason
-	// of the last failure.
+	// failures counts the attempts in a row at which the same request has had no answer, or a store was
+	// overloaded. why is the reason of the last failure.
 	failures int
 	why      error
 	// redirected is set if the last failure was only a redirect to the leader. If the leader then does not
@@ -357,7 +357,7 @@ func (o *operation) sendAll(todo []span, build func([]span, *kvrpcpb.Context) Re
 			calls[i].Request = build(b.spans, o.target(b.route))
 		}
 		o.env.Exchange(o.ctx, calls)
-		worst := 0
+		worst, overloaded := 0, slices.ContainsFunc(calls, isOverload)
 		for i, b := range batches {
 			again := b.spans
 			ok, err := o.check(b.route, &calls[i])
@@ -375,13 +375,25 @@ func (o *operation) sendAll(todo []span, build func([]span, *kvrpcpb.Context) Re
 			continue
 		}
 		// After a store has died, each round meets further routes that still name it. These requests succeed at
-		// the next peer, so only a span that keeps failing may lengthen the pause.
-		o.failures = worst - 1
+		// the next peer, so only a span that keeps failing may lengthen the pause. An overload is different,
+		// because it refuses other spans in each round.
+		if !overloaded {
+			o.failures = worst - 1
+		}
 		if err := o.retry(); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// isOverload reports whether a store has refused a call because it is busy, or because of a rate limit.
+func isOverload(call Call) bool {
+	if call.Response == nil {
+		return false
+	}
+	e := call.Response.GetRegionError()
+	return e.GetProposalInMergingMode() != nil || e.GetReadIndexNotReady() != nil || e.GetServerIsBusy() != nil
 }
 
 // countFailures records the result of a batch's request, and returns the most failures of one of its spans.

@@ -125,7 +125,9 @@ type deadStore struct {
 	Env
 	// electing is the number of requests that the first region refuses.
 	electing int
-	paused   time.Duration
+	// throttles makes all stores answer, but refuse the second half of each round.
+	throttles bool
+	paused    time.Duration
 }
 
 func (e *deadStore) Pause(_ context.Context, d time.Duration) bool {
@@ -145,6 +147,9 @@ func (e *deadStore) Exchange(_ context.Context, calls []Call) {
 	for i := range calls {
 		to, resp := calls[i].Request.GetContext(), &kvrpcpb.BatchGetResponse{}
 		switch {
+		case e.throttles && i > len(calls)/2:
+			resp.RegionError = &errorpb.Error{ProposalInMergingMode: &errorpb.ProposalInMergingMode{}}
+		case e.throttles:
 		case to.Peer.StoreId == 1:
 			calls[i].Err, calls[i].Unsent = io.ErrClosedPipe, true
 			continue
@@ -158,15 +163,16 @@ func (e *deadStore) Exchange(_ context.Context, calls []Call) {
 	}
 }
 
-func TestOnlyARequestThatKeepsFailingLengthensThePauses(t *testing.T) {
-	pausesOfARead := func(electing int) time.Duration {
-		env, rows := &deadStore{electing: electing}, make([]Row, 250)
+func TestWhatLengthensThePausesOfACallOverManyRegions(t *testing.T) {
+	pausesOfARead := func(env *deadStore) time.Duration {
+		rows := make([]Row, 250)
 		for i := range rows {
 			rows[i].Key = []byte{byte(i)}
 		}
 		require.NoError(t, New(env, Config{}).Fill(t.Context(), Snapshot{TS: 1}, rows))
 		return env.paused
 	}
-	require.Zero(t, pausesOfARead(0), "each round meets the dead store, but each request finds its leader at once")
-	require.Greater(t, pausesOfARead(8), 2*longestPause)
+	require.Zero(t, pausesOfARead(&deadStore{}), "each round meets the dead store, but each request finds its leader")
+	require.Greater(t, pausesOfARead(&deadStore{electing: 8}), 2*longestPause)
+	require.Greater(t, pausesOfARead(&deadStore{throttles: true}), 2*longestPause)
 }
