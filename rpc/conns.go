@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"context"
 	"sync"
 
 	"github.com/pingcap/errors"
@@ -45,6 +46,21 @@ func (p *Conns[K]) Get(key K, dial func(K) (*grpc.ClientConn, error)) (*grpc.Cli
 		p.open[key] = conn
 	}
 	return p.open[key], nil
+}
+
+// Use calls use with the connection of Get. If use fails before ctx has ended, Use drops the connection,
+// because the server may have another address now.
+func (p *Conns[K]) Use(ctx context.Context, key K, dial func(context.Context, K) (*grpc.ClientConn, error),
+	use func(*grpc.ClientConn) error,
+) error {
+	conn, err := p.Get(key, func(key K) (*grpc.ClientConn, error) { return dial(ctx, key) })
+	if err != nil {
+		return err
+	}
+	if err = use(conn); err != nil && ctx.Err() == nil {
+		p.Drop(key, conn)
+	}
+	return err
 }
 
 // Drop closes a connection that Get has returned, so that the next Get dials again.

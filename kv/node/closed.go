@@ -95,13 +95,12 @@ func (n *Node) askPrimary(ctx context.Context, q *gc.Request) (gc.Response, *met
 	if leader.GetStoreId() == 0 {
 		return nil, nil, errors.Errorf("no leader is known for the region with the %v", userdata.Key(q.Key))
 	}
-	conn, err := n.connect(ctx, leader.StoreId)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer conn.Close() // its only call has ended
-	resp, err := q.Send(ctx, tikvpb.NewTikvClient(conn),
-		&kvrpcpb.Context{RegionId: r.Id, RegionEpoch: r.RegionEpoch, Peer: leader})
+	var resp gc.Response
+	to := &kvrpcpb.Context{RegionId: r.Id, RegionEpoch: r.RegionEpoch, Peer: leader}
+	err = n.sweepConns.Use(ctx, leader.StoreId, n.connect, func(conn *grpc.ClientConn) (err error) {
+		resp, err = q.Send(ctx, tikvpb.NewTikvClient(conn), to)
+		return err
+	})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -54,14 +54,7 @@ func (l *leaders) scan(ctx context.Context, req *kvrpcpb.ScanRequest) (resp *kvr
 
 // call calls use with a connection to a store.
 func (l *leaders) call(ctx context.Context, storeID uint64, use func(tikvpb.TikvClient) error) error {
-	conn, err := l.conns.Get(storeID, func(id uint64) (*grpc.ClientConn, error) { return l.connect(ctx, id) })
-	if err != nil {
-		return err
-	}
-	if err = use(tikvpb.NewTikvClient(conn)); err != nil && ctx.Err() == nil {
-		l.conns.Drop(storeID, conn) // the store may have another address now
-	}
-	return err
+	return l.conns.Use(ctx, storeID, l.connect, func(c *grpc.ClientConn) error { return use(tikvpb.NewTikvClient(c)) })
 }
 
 // close closes the connections. It is called when no request needs them any more.

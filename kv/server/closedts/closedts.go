@@ -53,7 +53,8 @@ type Service struct {
 	// events carries callbacks to the run loop, the only goroutine that may use leader.
 	events chan func()
 	leader *closed.Leader
-	held   abandoned
+	// abandoned belongs to the run loop too.
+	abandoned abandoned
 	// stamping has the regions whose gaps are getting a timestamp (gaps.go).
 	stamping map[uint64]bool
 	// requestedAt is when this store last requested pairs of other leaders (requests.go).
