@@ -387,7 +387,8 @@ func (o *operation) sendAll(todo []span, build func([]span, *kvrpcpb.Context) Re
 	return nil
 }
 
-// isOverload reports whether a store has refused a call because it is busy, or because of a rate limit.
+// isOverload reports whether a call has one of the refusals that stores use when they are busy, or for a rate
+// limit.
 func isOverload(call Call) bool {
 	if call.Response == nil {
 		return false
