@@ -111,9 +111,7 @@ func NewSweepExcept(point uint64, resolved []keyrange.Range) (*Sweep, error) {
 	if point == 0 {
 		return s, nil
 	}
-	s.resolved = slices.SortedFunc(slices.Values(resolved), func(a, b keyrange.Range) int {
-		return bytes.Compare(a.Start, b.Start)
-	})
+	s.resolved = sortedByStart(resolved)
 	if err := s.continueAt(nil); err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package gc_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -151,8 +152,17 @@ func (s *store) leave(start uint64, r *rand.Rand) left {
 	return l
 }
 
-// A sweep removes every lock below the safe point, and no transaction is committed partially, although
-// regions are split in the meantime, and requests fail.
+// randomCuts returns up to three of the letters after the first, as stored keys in ascending order.
+func randomCuts(r *rand.Rand, letters int) (cuts [][]byte) {
+	for _, i := range r.Perm(letters - 1)[:r.IntN(4)] {
+		cuts = append(cuts, keys.EncodeBytes(nil, []byte{byte('b' + i)}))
+	}
+	slices.SortFunc(cuts, bytes.Compare)
+	return cuts
+}
+
+// The sweeps of gc remove every lock below the safe point, and no transaction is committed partially,
+// although their requests interleave, regions are split in the meantime, and requests fail.
 func TestSweepEndsOldTransactions(t *testing.T) {
 	committed := map[bool]int{}
 	for seed := range uint64(100) {
@@ -163,8 +173,15 @@ func TestSweepEndsOldTransactions(t *testing.T) {
 			all = append(all, s.leave(start, r))
 		}
 		young := s.leave(point, r)
-		sweep := gc.NewSweep(point)
-		for requests := 0; sweep.Next() != nil; requests++ {
+		sweeps, err := gc.NewSweeps(point, nil, randomCuts(r, 20))
+		require.NoError(t, err)
+		unfinished := func(sweep *gc.Sweep) bool { return sweep.Next() != nil }
+		for requests := 0; slices.ContainsFunc(sweeps, unfinished); {
+			sweep := sweeps[r.IntN(len(sweeps))]
+			if !unfinished(sweep) {
+				continue
+			}
+			requests++
 			require.Less(t, requests, 2000, "it does not end")
 			if r.IntN(20) == 0 {
 				s.split(string(rune('a' + r.IntN(20))))
@@ -177,6 +194,7 @@ func TestSweepEndsOldTransactions(t *testing.T) {
 			}
 			require.NoError(t, sweep.Answer(resp, region.EndKey), "seed %d", seed)
 		}
+		require.LessOrEqual(t, sweeps.Ended(), 1+len(all), "seed %d: a transaction in two parts counts once", seed)
 		for _, l := range all {
 			for _, key := range l.keys {
 				info := s.user(key, &kvrpcpb.MvccGetByKeyRequest{Key: []byte(key)}).(*kvrpcpb.MvccGetByKeyResponse).Info
@@ -260,7 +278,7 @@ func TestSweepStopsAtAnError(t *testing.T) {
 		"the answer to a *kvrpcpb.ScanLockRequest is a *kvrpcpb.GetResponse")
 }
 
-// T39: a sweep visits all keys that no resolved range has, whatever the regions are by then.
+// T39: the sweeps visit all keys that no resolved range has, whatever the parts and the regions are.
 func TestASweepSkipsOnlyResolvedRanges(t *testing.T) {
 	const letters = "abcdefgh"
 	boundary := func(i int) []byte {
@@ -281,17 +299,23 @@ func TestASweepSkipsOnlyResolvedRanges(t *testing.T) {
 		has := func(ranges []keyrange.Range, key []byte) bool {
 			return slices.ContainsFunc(ranges, func(r keyrange.Range) bool { return r.Contains(key) })
 		}
-		sweep, err := gc.NewSweepExcept(point, resolved)
+		sweeps, err := gc.NewSweeps(point, resolved, randomCuts(r, len(letters)))
 		require.NoError(t, err)
-		for sweep.Next() != nil {
-			from := sweep.Next().Key
-			require.False(t, has(resolved, from), "seed %d", seed)
-			scanned = append(scanned, keyrange.Range{Start: from, End: s.at(from).EndKey})
-			require.NoError(t, sweep.Answer(&kvrpcpb.ScanLockResponse{}, s.at(from).EndKey))
+		began := make(map[string]bool)
+		for _, sweep := range sweeps {
+			for sweep.Next() != nil {
+				from := sweep.Next().Key
+				require.False(t, has(resolved, from), "seed %d", seed)
+				require.False(t, began[string(from)], "seed %d: a sweep has left its part", seed)
+				began[string(from)] = true
+				scanned = append(scanned, keyrange.Range{Start: from, End: s.at(from).EndKey})
+				require.NoError(t, sweep.Answer(&kvrpcpb.ScanLockResponse{}, s.at(from).EndKey))
+			}
 		}
 		for _, letter := range []byte(letters) {
 			key := keys.EncodeBytes(nil, []byte{letter})
 			require.True(t, has(resolved, key) || has(scanned, key), "seed %d: %c", seed, letter)
+			require.NotEqual(t, has(resolved, key), has(gc.Unresolved(resolved), key), "seed %d: %c", seed, letter)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/profiling"
 	"github.com/shoal-kv/shoal/scheduler/api"
 	"github.com/shoal-kv/shoal/scheduler/dashboard"
+	"github.com/shoal-kv/shoal/scheduler/machine"
 )
 
 // Serves reports whether the HTTP API has a handler for a request.
@@ -56,4 +57,16 @@ func (s *Server) WhileTheMachineWorks(f func()) {
 	d.lock()
 	defer d.mu.Unlock()
 	f()
+}
+
+// EndOldLocks runs the sweeps of gc.
+func (s *Server) EndOldLocks(ctx context.Context, point uint64) error {
+	_, err := s.term.Load().endOldLocks(ctx, point)
+	return err
+}
+
+// GCWaitsFor returns the reason why gc waits, or "".
+func (s *Server) GCWaitsFor() (why string) {
+	s.term.Load().Read(func(m *machine.Term) { why = m.GCRun().Error })
+	return why
 }

@@ -1,0 +1,95 @@
+package server_test
+
+import (
+	"context"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pingcap/kvproto/pkg/errorpb"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/metapb"
+	"github.com/pingcap/kvproto/pkg/pdpb"
+	"github.com/pingcap/kvproto/pkg/tikvpb"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+
+	"github.com/shoal-kv/shoal/proto/memcomparable"
+)
+
+// sweptStore has no locks, and reports no resolved ranges. It records the regions that have answered a scan.
+type sweptStore struct {
+	tikvpb.UnimplementedTikvServer
+	unavailable atomic.Uint64 // the ID of a region
+	scanned     sync.Map
+}
+
+func (s *sweptStore) KvScanLock(_ context.Context, q *kvrpcpb.ScanLockRequest) (*kvrpcpb.ScanLockResponse, error) {
+	if q.Context.RegionId == s.unavailable.Load() {
+		return &kvrpcpb.ScanLockResponse{RegionError: &errorpb.Error{Message: "no majority"}}, nil
+	}
+	s.scanned.Store(q.Context.RegionId, true)
+	return &kvrpcpb.ScanLockResponse{}, nil
+}
+
+func (s *sweptStore) hasScanned(regions []uint64) bool {
+	for _, id := range regions {
+		if _, ok := s.scanned.Load(id); !ok {
+			return false
+		}
+	}
+	return true
+}
+
+// serveRegions starts a store that leads n regions, and returns their IDs in the order of their keys.
+func (r *rig) serveRegions(store tikvpb.TikvServer, n int) (ids []uint64) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(r.t, err)
+	g := grpc.NewServer()
+	tikvpb.RegisterTikvServer(g, store)
+	go func() { _ = g.Serve(listener) }() // it ends with Stop
+	r.t.Cleanup(g.Stop)
+
+	meta := firstStore()
+	meta.Address = listener.Addr().String()
+	_, err = r.pd.Bootstrap(r.ctx, &pdpb.BootstrapRequest{Header: r.header(), Store: meta, Region: firstRegion()})
+	require.NoError(r.t, err)
+	boundary := func(i int) []byte {
+		if i == 0 || i == n {
+			return nil
+		}
+		return memcomparable.Encode(nil, []byte{byte('a' + i)})
+	}
+	stream := r.heartbeats()
+	for i := range n {
+		id := uint64(100 + 2*i)
+		ids = append(ids, id)
+		r.report(stream, &metapb.Region{
+			Id: id, StartKey: boundary(i), EndKey: boundary(i + 1), RegionEpoch: &metapb.RegionEpoch{Version: 2, ConfVer: 1},
+			Peers: []*metapb.Peer{{Id: id + 1, StoreId: meta.Id}},
+		})
+	}
+	require.Eventually(r.t, func() bool { return r.region(ids[n-1]).Leader != nil }, time.Minute, time.Millisecond)
+	return ids
+}
+
+// Of sixteen regions, each part has two. The sweeps end only when the unavailable region has answered too.
+func TestAnUnavailableRegionStopsOnlyTheSweepOfItsPart(t *testing.T) {
+	r, store := newRig(t), new(sweptStore)
+	regions := r.serveRegions(store, 16)
+	store.unavailable.Store(regions[0])
+	ended := make(chan error, 1)
+	go func() { ended <- r.s.EndOldLocks(r.ctx, 1000) }()
+
+	require.Eventually(t, func() bool { return store.hasScanned(regions[2:]) && r.s.GCWaitsFor() != "" },
+		time.Minute, time.Millisecond)
+	require.Equal(t, "store 1, region 100: no majority", r.s.GCWaitsFor(), "the progress of others does not hide it")
+	require.Empty(t, ended)
+
+	store.unavailable.Store(0)
+	require.NoError(t, <-ended)
+	require.True(t, store.hasScanned(regions))
+	require.Empty(t, r.s.GCWaitsFor())
+}
