@@ -205,8 +205,10 @@ func collect(ctx context.Context, pd *pdapi.Client, keep time.Duration, report f
 	}
 	c, err := awaitCollection(ctx, pd, report)
 	switch {
-	case err != nil:
+	case err != nil && ctx.Err() != nil:
 		return errors.Annotate(err, "the collection goes on without this command")
+	case err != nil: // a run ends with its leader
+		return errors.Annotate(err, "the collection may have stopped; `shoal ctl gc` shows its state")
 	case c.Step == api.NotCollected:
 		return errors.New("another scheduler leads now, and does not know of the collection: run it again")
 	case c.Step == api.CollectFails:

@@ -387,8 +387,8 @@ func (o *operation) sendAll(todo []span, build func([]span, *kvrpcpb.Context) Re
 	return nil
 }
 
-// isOverload reports whether a call has one of the refusals that stores use when they are busy, or for a rate
-// limit.
+// isOverload reports whether the store has answered with a region error that it also uses for overload and
+// rate limits.
 func isOverload(call Call) bool {
 	if call.Response == nil {
 		return false

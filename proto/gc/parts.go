@@ -5,18 +5,24 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/pingcap/errors"
+
 	"github.com/shoal-kv/shoal/internal/keyrange"
 )
 
 // Gc divides the keys into parts, and runs a sweep for each part at the same time. The sweeps need no
-// coordination: if two of them meet locks of one transaction, the primary key gives both the same outcome.
+// coordination: a transaction's outcome is final before a sweep resolves any of its locks, so two sweeps that
+// meet the same transaction find the same outcome.
 
 // Sweeps are the sweeps of all parts.
 type Sweeps []*Sweep
 
-// NewSweeps is NewSweepExcept with a further part beginning at each cut. Cuts are stored keys in ascending
-// order, and not empty. They need not be the present boundaries of regions.
+// NewSweeps divides the keys at the cuts, and returns a sweep of NewSweepExcept for each part. The cuts are
+// stored keys in ascending order. They need not be the present boundaries of regions.
 func NewSweeps(point uint64, resolved []keyrange.Range, cuts [][]byte) (Sweeps, error) {
+	if slices.ContainsFunc(cuts, func(cut []byte) bool { return len(cut) == 0 }) {
+		return nil, errors.New("the keys cannot be divided at the empty key") // both of its parts would skip all keys
+	}
 	sweeps := make(Sweeps, len(cuts)+1)
 	for i := range sweeps {
 		skipped := slices.Clone(resolved)

@@ -320,6 +320,11 @@ func TestASweepSkipsOnlyResolvedRanges(t *testing.T) {
 	}
 }
 
+func TestAnEmptyCutIsRefused(t *testing.T) {
+	_, err := gc.NewSweeps(point, nil, [][]byte{nil})
+	require.ErrorContains(t, err, "empty key")
+}
+
 func TestATransactionWithOnlyPessimisticLocksCountsAsEnded(t *testing.T) {
 	s := newStore(t)
 	key := []byte("k")

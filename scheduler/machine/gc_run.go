@@ -50,6 +50,9 @@ type GCRun struct {
 	Ended int
 	// Error is the reason why the run has failed, or why it waits.
 	Error string
+	// LastFailure is the error of the latest run that has ended, or empty. The next run often begins directly
+	// after a failure, so that the step CollectFails is not seen.
+	LastFailure string
 	// due is the time at which the next run begins automatically.
 	due time.Time
 }
@@ -102,12 +105,12 @@ func (t *Term) BeginGC(keep time.Duration, at Now) (*Save, error) {
 	if t.gcRun.due.After(next) { // clients still have time to set their barriers again
 		next = t.gcRun.due
 	}
-	run := GCRun{Step: api.TellStores, Target: target, Point: reached, due: next}
+	run := GCRun{Step: api.TellStores, Target: target, Point: reached, LastFailure: t.gcRun.LastFailure, due: next}
 	if blocker != nil {
 		run.HeldBy = blocker.String()
 	}
 	if reached == 0 { // nothing may be deleted
-		run.Step = api.Collected
+		run.Step, run.LastFailure = api.Collected, ""
 	}
 	if reached == t.safe.txn {
 		t.gcRun = run
@@ -133,7 +136,8 @@ func (t *Term) GCWaits(why error) {
 func (t *Term) EndGC(ended int, err error) *Save {
 	c := &t.gcRun
 	t.GCWaits(err)
-	if c.Ended = ended; err != nil {
+	c.Ended, c.LastFailure = ended, c.Error
+	if err != nil {
 		c.Step = api.CollectFails
 		return nil
 	}

@@ -76,6 +76,13 @@ func TestTheStepsOfACollection(t *testing.T) {
 	require.Nil(t, m.EndGC(0, errors.New("no answer")))
 	require.Equal(t, api.CollectFails, m.GCRun().Step)
 	require.Equal(t, point, m.SafePoint(), "locks may be left")
+
+	at = later(11 * time.Minute)
+	require.Equal(t, api.TellStores, collect(at))
+	require.Equal(t, "no answer", m.GCRun().LastFailure, "the health reports it until a run succeeds")
+	require.Equal(t, api.ResolveLocks, collect(at))
+	d.save(t, m.EndGC(0, nil), nil)
+	require.Empty(t, m.GCRun().LastFailure)
 }
 
 // A barrier limits the scheduler's gc, as it limits a client's.

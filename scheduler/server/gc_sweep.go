@@ -12,6 +12,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/userdata"
@@ -35,7 +36,7 @@ const (
 )
 
 // endOldLocks removes the locks of the transactions that began below a timestamp. It returns the number of
-// these transactions. A sweep that waits for a region, or fails, does not stop the sweeps of the other parts.
+// these transactions. The first sweep that fails ends the others.
 func (t *term) endOldLocks(ctx context.Context, point uint64) (int, error) {
 	stores := new(rpc.Conns[string])
 	defer stores.Close()
@@ -44,28 +45,27 @@ func (t *term) endOldLocks(ctx context.Context, point uint64) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	var (
-		mu       sync.Mutex
-		failures = make([]error, len(sweeps)) // why each sweep waits, or has failed
-		running  sync.WaitGroup
-	)
+	var mu sync.Mutex
+	obstacles := make([]error, len(sweeps)) // why each sweep waits
+	running, ctx := errgroup.WithContext(ctx)
 	for i, s := range sweeps {
-		report := func(why error) {
+		waits := func(why error) {
 			mu.Lock()
 			defer mu.Unlock()
-			failures[i] = why
-			t.gcWaits(cmp.Or(failures...))
+			obstacles[i] = why
+			t.gcWaits(cmp.Or(obstacles...))
 		}
-		running.Go(func() { report(t.sweep(ctx, s, stores, report)) })
+		running.Go(func() error { return t.sweep(ctx, s, stores, waits) })
 	}
-	running.Wait()
-	return sweeps.Ended(), cmp.Or(failures...)
+	err = running.Wait()
+	return sweeps.Ended(), err
 }
 
-// cutsOf returns the keys that divide the regions of some ranges into at most maxSweeps equal parts.
-func (t *term) cutsOf(ranges []keyrange.Range) (cuts [][]byte) {
+// cutsOf returns the keys that divide the unresolved ranges into at most maxSweeps parts, each with about the
+// same number of regions.
+func (t *term) cutsOf(unresolved []keyrange.Range) (cuts [][]byte) {
 	regions := read(t, func(p *cluster.Cluster) []*cluster.Region {
-		list, _ := p.ScanRanges(ranges, 0) // a sweep also visits the keys whose region is unknown
+		list, _ := p.ScanRanges(unresolved, 0) // a sweep also visits the keys whose region is unknown
 		return list
 	})
 	parts := min(len(regions), maxSweeps)
@@ -171,7 +171,7 @@ func (t *term) askLeader(ctx context.Context, q *gc.Request, stores *rpc.Conns[s
 	resp, err := q.Send(ctx, tikvpb.NewTikvClient(conn),
 		&kvrpcpb.Context{RegionId: region.Id, RegionEpoch: region.RegionEpoch, Peer: leader})
 	if err != nil {
-		return nil, nil, errors.Annotatef(err, "store %d at %s", leader.StoreId, address)
+		return nil, nil, errors.Annotatef(err, "store %d at %s, region %d", leader.StoreId, address, region.Id)
 	}
 	if refusal := resp.GetRegionError(); refusal != nil {
 		return nil, nil, errors.Errorf("store %d, region %d: %s", leader.StoreId, region.Id, refusal.Message)

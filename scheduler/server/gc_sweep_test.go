@@ -22,13 +22,16 @@ import (
 // sweptStore has no locks, and reports no resolved ranges. It records the regions that have answered a scan.
 type sweptStore struct {
 	tikvpb.UnimplementedTikvServer
-	unavailable atomic.Uint64 // the ID of a region
-	scanned     sync.Map
+	unavailable, faulty atomic.Uint64 // the IDs of regions
+	scanned             sync.Map
 }
 
 func (s *sweptStore) KvScanLock(_ context.Context, q *kvrpcpb.ScanLockRequest) (*kvrpcpb.ScanLockResponse, error) {
 	if q.Context.RegionId == s.unavailable.Load() {
 		return &kvrpcpb.ScanLockResponse{RegionError: &errorpb.Error{Message: "no majority"}}, nil
+	}
+	if q.Context.RegionId == s.faulty.Load() {
+		return &kvrpcpb.ScanLockResponse{Error: &kvrpcpb.KeyError{Abort: "a damaged lock"}}, nil
 	}
 	s.scanned.Store(q.Context.RegionId, true)
 	return &kvrpcpb.ScanLockResponse{}, nil
@@ -76,7 +79,7 @@ func (r *rig) serveRegions(store tikvpb.TikvServer, n int) (ids []uint64) {
 }
 
 // Of sixteen regions, each part has two. The sweeps end only when the unavailable region has answered too.
-func TestAnUnavailableRegionStopsOnlyTheSweepOfItsPart(t *testing.T) {
+func TestTheSweepsOfGCRunAtTheSameTime(t *testing.T) {
 	r, store := newRig(t), new(sweptStore)
 	regions := r.serveRegions(store, 16)
 	store.unavailable.Store(regions[0])
@@ -92,4 +95,13 @@ func TestAnUnavailableRegionStopsOnlyTheSweepOfItsPart(t *testing.T) {
 	require.NoError(t, <-ended)
 	require.True(t, store.hasScanned(regions))
 	require.Empty(t, r.s.GCWaitsFor())
+}
+
+func TestASweepThatFailsEndsThoseThatWait(t *testing.T) {
+	r, store := newRig(t), new(sweptStore)
+	regions := r.serveRegions(store, 2)
+	store.unavailable.Store(regions[0])
+	store.faulty.Store(regions[1])
+	require.ErrorContains(t, r.s.EndOldLocks(r.ctx, 1000), "a damaged lock")
+	require.NoError(t, r.ctx.Err())
 }

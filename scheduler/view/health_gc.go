@@ -30,12 +30,13 @@ func (e *examination) collector(v View) {
 		"old versions are not deleted")
 }
 
-// failedGC adds a finding if the latest run of gc has failed. Its error names a lock that cannot be resolved.
+// failedGC adds a finding if the latest run of gc that has ended has failed. Its error names a lock that
+// cannot be resolved, or a region that does not answer.
 func (e *examination) failedGC(v View) {
 	var run machine.GCRun
 	v.Read(func(m *machine.Term) { run = m.GCRun() })
-	if run.Step == api.CollectFails {
-		e.find(api.Waits, time.Time{}, "shoal ctl gc", run.Error, "gc has failed, so old versions are not deleted")
+	if run.LastFailure != "" {
+		e.find(api.Waits, time.Time{}, "shoal ctl gc", run.LastFailure, "gc has failed, so old versions are not deleted")
 	}
 }
 
