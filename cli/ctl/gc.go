@@ -111,10 +111,18 @@ func gcRows(t table.Writer, s *shownGC) {
 	case s.Step == api.Collected:
 		t.SetCaption("the latest collection is done; transactions that it ended: %d%s", s.Ended, s.held())
 	case s.Error != "":
-		t.SetCaption("a collection is under way: %s, and waits: %s", s.Step, s.Error)
+		t.SetCaption("a collection is under way: %s, and waits: %s%s", s.Step, s.Error, s.previous())
 	default:
-		t.SetCaption("a collection is under way: %s%s", s.Step, s.held())
+		t.SetCaption("a collection is under way: %s%s%s", s.Step, s.held(), s.previous())
 	}
+}
+
+// previous returns a line with the failure of the previous run, if it failed.
+func (s *shownGC) previous() string {
+	if s.LastFailure == "" {
+		return ""
+	}
+	return "\nthe previous collection failed: " + s.LastFailure
 }
 
 // held names what kept a gc from reaching its target.
@@ -196,39 +204,59 @@ const (
 
 // collect starts a gc on the scheduler and waits for its end. It reports each step.
 func collect(ctx context.Context, pd *pdapi.Client, keep time.Duration, report func(api.GCStep)) error {
+	var last api.GCStep
+	reportOnce := func(step api.GCStep) {
+		if step != last {
+			report(step)
+		}
+		last = step
+	}
 	// A gc that is already running may keep more versions than this one should.
-	if _, err := awaitCollection(ctx, pd, func(api.GCStep) {}); err != nil {
+	_, err := awaitCollection(ctx, pd, func(api.GCRun) bool {
+		reportOnce("waiting for an earlier run")
+		return true
+	})
+	if err != nil {
 		return err
 	}
-	if _, err := pd.Collect(ctx, keep); err != nil {
+	own, err := pd.Collect(ctx, keep)
+	if err != nil {
 		return err
 	}
-	c, err := awaitCollection(ctx, pd, report)
+	// An automatic run can follow a failed one before the next poll.
+	followsFailure := func(c api.GCRun) bool { return c.Target != own.Target && c.LastFailure != "" }
+	c, err := awaitCollection(ctx, pd, func(c api.GCRun) bool {
+		if followsFailure(c) {
+			return false
+		}
+		reportOnce(c.Step)
+		return true
+	})
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return errors.Annotate(err, "the collection goes on without this command")
 	case err != nil: // a run ends with its leader
-		return errors.Annotate(err, "the collection may have stopped; `shoal ctl gc` shows its state")
+		return errors.Annotate(err, "gc may have stopped; `shoal ctl gc` shows its state")
 	case c.Step == api.NotCollected:
 		return errors.New("another scheduler leads now, and does not know of the collection: run it again")
-	case c.Step == api.CollectFails:
-		return errors.Errorf("the collection failed: %s", c.Error)
+	case c.Step == api.CollectFails, followsFailure(c):
+		return errors.Errorf("the collection failed: %s", cmp.Or(c.LastFailure, c.Error))
 	}
 	return nil
 }
 
-// awaitCollection waits until no gc is running, and returns the latest one.
-func awaitCollection(ctx context.Context, pd *pdapi.Client, report func(api.GCStep)) (api.GCRun, error) {
+// awaitCollection waits until no gc is running, and returns the latest one. It shows each state of a running
+// gc to goOn, and stops waiting if that returns false.
+func awaitCollection(ctx context.Context, pd *pdapi.Client, goOn func(api.GCRun) bool) (api.GCRun, error) {
 	poll := time.NewTicker(collectPoll)
 	defer poll.Stop()
-	for last := api.NotCollected; ; {
+	for {
 		c, err := pd.Collection(ctx)
 		if err != nil || c.Step != api.TellStores && c.Step != api.ResolveLocks {
 			return c, err
 		}
-		if c.Step != last {
-			last = c.Step
-			report(last)
+		if !goOn(c) {
+			return c, nil
 		}
 		select {
 		case <-ctx.Done():

@@ -24,6 +24,8 @@ type GCRun struct {
 	Ended int `json:"ended_transactions,omitempty"`
 	// Error is the reason why the run has failed, or why it waits.
 	Error string `json:"error,omitempty"`
+	// LastFailure is the error of the last finished run, if it failed. It stays during the next run.
+	LastFailure string `json:"last_failure,omitempty"`
 	// Txn is the txn safe point, Heard the one below which every store rejects reads, and GC the one below which
 	// old versions may be deleted.
 	Txn   uint64 `json:"txn_safe_point"`

@@ -24,7 +24,7 @@ func httpCollection(t *term, _ *http.Request) (any, error) {
 		c := m.GCRun()
 		res = api.GCRun{
 			Step: c.Step, Target: c.Target, Point: c.Point, HeldBy: c.HeldBy, Ended: c.Ended, Error: c.Error,
-			Txn: m.TxnSafePoint(), Heard: m.HeardPoint(), GC: m.SafePoint(),
+			LastFailure: c.LastFailure, Txn: m.TxnSafePoint(), Heard: m.HeardPoint(), GC: m.SafePoint(),
 			Collector: m.Collector(), Now: at.Wall.UTC(), Timestamp: at.Timestamp,
 		}
 	})

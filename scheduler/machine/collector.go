@@ -63,6 +63,7 @@ func (t *Term) clientCollects(s *Save, at Now) *Save {
 	s.take = func(now time.Time) {
 		take(now)
 		t.collector = next
+		t.gcRun.LastFailure = "" // no automatic run follows that could clear it
 	}
 	return s
 }

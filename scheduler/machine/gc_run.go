@@ -50,8 +50,8 @@ type GCRun struct {
 	Ended int
 	// Error is the reason why the run has failed, or why it waits.
 	Error string
-	// LastFailure is the error of the latest run that has ended, or empty. The next run often begins directly
-	// after a failure, so that the step CollectFails is not seen.
+	// LastFailure is the error of the last finished run, if it failed. The next run often begins directly after
+	// a failure, so that the step CollectFails is not seen.
 	LastFailure string
 	// due is the time at which the next run begins automatically.
 	due time.Time

@@ -41,7 +41,7 @@ func (t *term) runGC(ctx context.Context, lost <-chan struct{}) {
 			return
 		}
 		if err != nil {
-			t.log.Warn("old versions are not collected, because locks of old transactions remain", zap.Error(err))
+			t.log.Warn("old versions are not collected, because locks of old transactions may remain", zap.Error(err))
 		} else {
 			t.log.Info("old versions may be deleted", zap.Uint64("safe-point", run.Point), zap.Int("ended-transactions", ended),
 				zap.Duration("took", time.Since(began)))

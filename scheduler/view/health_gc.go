@@ -30,13 +30,15 @@ func (e *examination) collector(v View) {
 		"old versions are not deleted")
 }
 
-// failedGC adds a finding if the latest run of gc that has ended has failed. Its error names a lock that
-// cannot be resolved, or a region that does not answer.
+// failedGC adds a finding if the last finished run of gc failed. Its error names a lock that cannot be
+// resolved, or a region that did not answer.
 func (e *examination) failedGC(v View) {
 	var run machine.GCRun
 	v.Read(func(m *machine.Term) { run = m.GCRun() })
 	if run.LastFailure != "" {
-		e.find(api.Waits, time.Time{}, "shoal ctl gc", run.LastFailure, "gc has failed, so old versions are not deleted")
+		e.find(api.Waits, time.Time{}, "shoal ctl gc",
+			"run `shoal ctl gc run` when the cause is gone. The error was: "+run.LastFailure,
+			"gc has failed, so old versions are not deleted")
 	}
 }
 

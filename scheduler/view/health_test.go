@@ -196,16 +196,24 @@ func TestHealthOfACollectorThatIsSilent(t *testing.T) {
 	require.Equal(t, api.Well, view.Examine(aged{l, 24 * time.Hour}, nil).Level)
 }
 
-// The health names the lock that stops gc, until a run succeeds.
+// The health names the lock that stops gc, until a run succeeds or a client takes gc over.
 func TestHealthOfAFailedGC(t *testing.T) {
 	c := schedsim.New(schedsim.Config{}, 3)
 	c.Run(time.Minute, nil)
 	c.Term.EndGC(0, errors.New("the lock cannot be resolved"))
 	h := leader{c}.Health()
 	require.Equal(t, "1 region available; gc has failed, so old versions are not deleted", h.Headline)
-	require.Equal(t, "the lock cannot be resolved", h.Findings[0].Do)
+	require.Equal(t, "run `shoal ctl gc run` when the cause is gone. The error was: the lock cannot be resolved",
+		h.Findings[0].Do)
 	c.Term.EndGC(0, nil)
-	require.Equal(t, api.Well, leader{c}.Health().Level)
+	l := leader{c}
+	require.Equal(t, api.Well, l.Health().Level)
+
+	c.Term.EndGC(0, errors.New("no leader"))
+	require.NoError(t, c.Save(c.Term.PutStore(c.Term.Cluster.Store(1).Meta,
+		registration.Store{Level: feature.Latest, Claims: registration.TxnData}, l.Now())))
+	require.NoError(t, c.Save(c.Term.RaiseSafePoint(1, l.Now()), nil))
+	require.Equal(t, api.Well, l.Health().Level, "a client has taken gc over")
 }
 
 // The barrier of `backup --log` stays behind when the command ends or is stuck.
