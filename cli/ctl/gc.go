@@ -245,8 +245,8 @@ func collect(ctx context.Context, pd *pdapi.Client, keep time.Duration, report f
 	return nil
 }
 
-// awaitCollection waits until no gc is running, and returns the latest one. It shows each state of a running
-// gc to goOn, and stops waiting if that returns false.
+// awaitCollection waits until no gc is running, and returns the latest one. It calls goOn with each state
+// of a running gc, and stops waiting if goOn returns false.
 func awaitCollection(ctx context.Context, pd *pdapi.Client, goOn func(api.GCRun) bool) (api.GCRun, error) {
 	poll := time.NewTicker(collectPoll)
 	defer poll.Stop()

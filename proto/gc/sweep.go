@@ -1,6 +1,6 @@
 // Package gc (internal) ends old transactions, so that gc can delete old versions of keys.
 //
-// A Sweep visits all regions, and removes the locks of transactions that began below the txn safe point. It
+// A Sweep visits the regions, and removes the locks of transactions that began below the txn safe point. It
 // requests each transaction's outcome from the region of the transaction's primary key, and ends a
 // transaction that is still open. Stores reject new locks below the safe point, so no such lock is left
 // afterwards. The sweep skips the ranges for which a store has ruled out such locks (service.go).
