@@ -162,7 +162,7 @@ background.`,
 			if err != nil {
 				return err
 			}
-			err = collect(ctx, pd, keep, func(step api.GCStep) { cmd.PrintErrln(step + " …") })
+			err = collect(ctx, pd, keep, func(step string) { cmd.PrintErrln(step + " …") })
 			if err == nil {
 				err = opts.showGC(ctx, cmd, pd)
 			}
@@ -193,75 +193,5 @@ gc.life-time says, until a client runs gc the next time.`,
 				return opts.showGC(ctx, cmd, pd)
 			})
 		},
-	}
-}
-
-const (
-	collectPoll = 200 * time.Millisecond
-	// allTimestamps is about the age of the earliest possible timestamp, which is from 1970.
-	allTimestamps = 50 * 365 * 24 * time.Hour
-)
-
-// collect starts a gc on the scheduler and waits for its end. It reports each step.
-func collect(ctx context.Context, pd *pdapi.Client, keep time.Duration, report func(api.GCStep)) error {
-	var last api.GCStep
-	reportOnce := func(step api.GCStep) {
-		if step != last {
-			report(step)
-		}
-		last = step
-	}
-	// A gc that is already running may keep more versions than this one should.
-	_, err := awaitCollection(ctx, pd, func(api.GCRun) bool {
-		reportOnce("waiting for an earlier run")
-		return true
-	})
-	if err != nil {
-		return err
-	}
-	own, err := pd.Collect(ctx, keep)
-	if err != nil {
-		return err
-	}
-	// An automatic run can follow a failed one before the next poll.
-	followsFailure := func(c api.GCRun) bool { return c.Target != own.Target && c.LastFailure != "" }
-	c, err := awaitCollection(ctx, pd, func(c api.GCRun) bool {
-		if followsFailure(c) {
-			return false
-		}
-		reportOnce(c.Step)
-		return true
-	})
-	switch {
-	case err != nil && ctx.Err() != nil:
-		return errors.Annotate(err, "the collection goes on without this command")
-	case err != nil: // a run ends with its leader
-		return errors.Annotate(err, "gc may have stopped; `shoal ctl gc` shows its state")
-	case c.Step == api.NotCollected:
-		return errors.New("another scheduler leads now, and does not know of the collection: run it again")
-	case c.Step == api.CollectFails, followsFailure(c):
-		return errors.Errorf("the collection failed: %s", cmp.Or(c.LastFailure, c.Error))
-	}
-	return nil
-}
-
-// awaitCollection waits until no gc is running, and returns the latest one. It calls goOn with each state
-// of a running gc, and stops waiting if goOn returns false.
-func awaitCollection(ctx context.Context, pd *pdapi.Client, goOn func(api.GCRun) bool) (api.GCRun, error) {
-	poll := time.NewTicker(collectPoll)
-	defer poll.Stop()
-	for {
-		c, err := pd.Collection(ctx)
-		if err != nil || c.Step != api.TellStores && c.Step != api.ResolveLocks {
-			return c, err
-		}
-		if !goOn(c) {
-			return c, nil
-		}
-		select {
-		case <-ctx.Done():
-			return c, ctx.Err()
-		case <-poll.C:
-		}
 	}
 }

@@ -5,30 +5,55 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/shoal-kv/shoal/client/pdapi"
+	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/scheduler/api"
 )
 
 func TestGCRunReportsTheOutcomeOfItsOwnRun(t *testing.T) {
+	const waiting, resolving = "waiting for an earlier run", string(api.ResolveLocks)
+	automatic := api.GCRun{Step: api.ResolveLocks, Target: 1, Timestamp: timestamp.Span(10 * time.Minute)}
+	stuck := api.GCRun{Step: api.ResolveLocks, Target: 10, Error: "no leader"}
+	done := api.GCRun{Step: api.Collected, Target: 10}
 	own := api.GCRun{Step: api.ResolveLocks, Target: 10}
 	retry := api.GCRun{Step: api.ResolveLocks, Target: 10, LastFailure: "an older failure"}
 	for name, c := range map[string]struct {
 		answers []api.GCRun // in the order of the requests; then the scheduler is lost
-		steps   []api.GCStep
+		steps   []string
 		err     string
 	}{
 		"an automatic run follows its failure": {
 			[]api.GCRun{{}, own, own, {Step: api.TellStores, Target: 11, LastFailure: "no leader"}},
-			[]api.GCStep{api.ResolveLocks},
+			[]string{resolving},
 			"the collection failed: no leader",
 		},
 		"it succeeds after an earlier run has failed": {
-			[]api.GCRun{{Step: api.TellStores}, {Step: api.CollectFails}, retry, retry, {Step: api.Collected, Target: 10}},
-			[]api.GCStep{"waiting for an earlier run", api.ResolveLocks},
+			[]api.GCRun{{Step: api.TellStores}, {Step: api.CollectFails}, retry, retry, done},
+			[]string{waiting, resolving},
 			"",
+		},
+		"an automatic run follows its success": {
+			[]api.GCRun{{}, own, own, {Step: api.TellStores, Target: 11}}, []string{resolving}, "",
+		},
+		"an automatic run begins just before it": {
+			[]api.GCRun{{}, automatic, automatic, {Step: api.Collected, Target: 1}, own, own, done},
+			[]string{waiting, resolving},
+			"",
+		},
+		"automatic runs always begin first": {
+			[]api.GCRun{{}, automatic, {}, automatic, {}, automatic}, nil, "other runs always began first",
+		},
+		"earlier runs keep failing": {
+			[]api.GCRun{stuck, {Step: api.TellStores, Target: 11, LastFailure: "no leader"}},
+			[]string{waiting + ": no leader"},
+			"an earlier one has failed, and the scheduler is trying again: no leader",
+		},
+		"it says once why it waits": {
+			[]api.GCRun{{}, own, own, stuck, own, stuck, done}, []string{resolving, resolving + ": no leader"}, "",
 		},
 		"the scheduler is lost": {[]api.GCRun{{}, own}, nil, "gc may have stopped"},
 	} {
@@ -48,8 +73,8 @@ func TestGCRunReportsTheOutcomeOfItsOwnRun(t *testing.T) {
 			defer s.Close()
 			pd, err := pdapi.New(s.URL)
 			require.NoError(t, err)
-			var steps []api.GCStep
-			err = collect(t.Context(), pd, 0, func(step api.GCStep) { steps = append(steps, step) })
+			var steps []string
+			err = collect(t.Context(), pd, 0, func(step string) { steps = append(steps, step) })
 			require.Equal(t, c.steps, steps)
 			if c.err == "" {
 				require.NoError(t, err)

@@ -11,6 +11,7 @@ import (
 	"github.com/shoal-kv/shoal/internal/timestamp"
 	"github.com/shoal-kv/shoal/proto/registration"
 	"github.com/shoal-kv/shoal/scheduler/api"
+	"github.com/shoal-kv/shoal/scheduler/cluster"
 )
 
 // safePoints contains two timestamps, which only increase. Below the txn safe point, no transaction may read
@@ -173,11 +174,27 @@ const clientsKnow = 2 * time.Minute
 func (t *Term) HeardPoint() uint64 {
 	heard := t.safe.txn
 	for _, s := range t.Cluster.Stores() {
-		if s.MayComeBack() && s.Silence(t.now.Now) < clientsKnow {
+		if t.mustHear(s) {
 			heard = min(heard, s.Self.SafePoint)
 		}
 	}
 	return heard
+}
+
+func (t *Term) mustHear(s *cluster.Store) bool {
+	return s.MayComeBack() && s.Silence(t.now.Now) < clientsKnow
+}
+
+// silentStoreBelow returns an error that names a store which keeps HeardPoint below a point, and does not
+// report. It returns nil if the next reports of the stores will raise HeardPoint.
+func (t *Term) silentStoreBelow(point uint64) error {
+	for _, s := range t.Cluster.Stores() {
+		if t.mustHear(s) && s.Self.SafePoint < point && s.Silent(t.now.Now) {
+			return errors.Errorf("store %d does not report; gc continues without it when it has been silent for %v",
+				s.ID(), clientsKnow)
+		}
+	}
+	return nil
 }
 
 // mustJSON encodes values whose types always encode.

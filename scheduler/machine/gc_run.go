@@ -70,7 +70,9 @@ func (t *Term) AdvanceGC(at Now) (*Save, error) {
 	switch {
 	case !t.data.HasTransactions(), t.emptying.number != 0:
 	case c.Step == api.TellStores && t.HeardPoint() >= c.Point:
-		c.Step = api.ResolveLocks
+		c.Step, c.Error = api.ResolveLocks, ""
+	case c.Step == api.TellStores:
+		t.GCWaits(t.silentStoreBelow(c.Point))
 	case t.GCDue(at):
 		skipped := timestamp.Elapsed(at.Timestamp, t.leases.CaughtUp) // by a recovery, before this term
 		return t.BeginGC(t.gcConfig.LifeTime+t.jumps.sum+skipped, at)

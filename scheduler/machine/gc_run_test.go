@@ -85,6 +85,23 @@ func TestTheStepsOfACollection(t *testing.T) {
 	require.Empty(t, m.GCRun().LastFailure)
 }
 
+func TestACollectionNamesTheSilentStoreForWhichItWaits(t *testing.T) {
+	d, m := collecting(t)
+	hear(t, m, 0, now())
+	s, err := m.BeginGC(0, now())
+	d.save(t, s, err)
+	runAfter := func(silence time.Duration) GCRun {
+		m.now = later(silence)
+		_, err := m.AdvanceGC(m.now)
+		require.NoError(t, err)
+		return m.GCRun()
+	}
+	require.Empty(t, runAfter(time.Second).Error, "the store has had no time to report")
+	require.Contains(t, runAfter(time.Minute).Error, "store 1 does not report")
+	require.Equal(t, api.ResolveLocks, runAfter(clientsKnow).Step)
+	require.Empty(t, m.GCRun().Error)
+}
+
 // A barrier limits the scheduler's gc, as it limits a client's.
 func TestACollectionStopsAtBarriers(t *testing.T) {
 	d, m := collecting(t)
