@@ -195,6 +195,24 @@ func TestAnEmptyStoreWithAWeightOfZeroHidesNoUnevenLeaders(t *testing.T) {
 	require.Contains(t, balanceText(c), "store 1 leads 9 regions, store 2 leads 0")
 }
 
+func TestTinyRegionsAreExplainedByTheirNumber(t *testing.T) {
+	stuck := configured(func(cfg *schedule.Config) { cfg.RegionScheduleLimit = 0 })
+	c := schedsim.New(schedsim.Config{Schedule: stuck}, 4)
+	c.Split(12, 1024, func(int) []uint64 { return []uint64{1, 2, 3} })
+	c.Run(time.Minute, nil)
+	require.Contains(t, balanceText(c), "Data is uneven: store 1 has 12 small regions, store 4 has 0")
+}
+
+func TestLeadersThatCannotMoveAreNotCalledBalanced(t *testing.T) {
+	stuck := configured(func(cfg *schedule.Config) { cfg.RegionScheduleLimit = 0 })
+	c := schedsim.New(schedsim.Config{Schedule: stuck}, 4)
+	c.Split(30, 10*mebibyte, func(int) []uint64 { return []uint64{1, 2, 3} })
+	c.Run(5*time.Minute, nil)
+	require.Contains(t, balanceText(c), "Leaders are uneven")
+	require.Contains(t, balanceText(c), "it found no transfer that makes the leaders more even")
+	require.NotContains(t, balanceText(c), "are balanced")
+}
+
 func TestEqualWeightsOfZeroExplainNoUnevenLeaders(t *testing.T) {
 	stuck := configured(func(cfg *schedule.Config) { cfg.LeaderScheduleLimit = 0 })
 	c := schedsim.New(schedsim.Config{Schedule: stuck}, 3)

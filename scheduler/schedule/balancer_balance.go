@@ -82,9 +82,9 @@ func (j *job) balanceOneLeader() bool {
 		return true
 	}
 	if len(why) == 0 {
-		j.idle("the leaders are balanced")
+		j.idle("it found no transfer that makes the leaders more even")
 	} else {
-		j.idle("the leaders are balanced, apart from what cannot be changed: %s", strings.Join(why, "; "))
+		j.idle("it found no transfer that makes the leaders more even, and cannot choose %s", strings.Join(why, "; "))
 	}
 	return false
 }
@@ -206,9 +206,9 @@ func (j *job) balanceOneRegion() bool {
 		j.idle("there are fewer than two stores")
 	case j.w.idleReason != "":
 	case len(why) == 0:
-		j.idle("the stores are balanced")
+		j.idle("it found no move that makes the stores more even")
 	default:
-		j.idle("the stores are balanced, apart from what cannot be changed: %s", strings.Join(why, "; "))
+		j.idle("it found no move that makes the stores more even, and cannot choose %s", strings.Join(why, "; "))
 	}
 	return false
 }

@@ -196,6 +196,10 @@ func (c *Coordinator) regionGap(now time.Time) ([]api.Finding, bool) {
 			from.ID(), t.RegionSize>>20, plural(t.Regions, "region"), to.ID(), c.cl.Tally(to.ID()).RegionSize>>20,
 			plural(c.cl.Tally(to.ID()).Regions, "region")),
 	}
+	if t.RegionSize>>20 == 0 { // "0 MiB" would explain nothing
+		f.Text = fmt.Sprintf("Data is uneven: store %d has %s, store %d has %d", from.ID(),
+			plural(t.Regions, "small region"), to.ID(), c.cl.Tally(to.ID()).Regions)
+	}
 	heavy := &cluster.Region{Load: cluster.Load{Size: 1 << 30}} // large enough to count against the stores' limits
 	switch why := c.mayTake(to, &cluster.Region{}, now).says(to); {
 	case why != "":
