@@ -17,6 +17,10 @@ import (
 // maxWaitingShown is the maximum number of different reasons that are shown for waiting regions.
 const maxWaitingShown = 5
 
+// beforeOperators follows the present numbers of two stores. Their scores include the operators in flight, so
+// these numbers alone may look even.
+const beforeOperators = ", before the operators in flight have finished"
+
 const loadComesFirst = ". Hot regions stay where they are if a move would make the load uneven"
 
 // ExplainBalance explains whether the stores are balanced and, if not, why nothing moves.
@@ -60,7 +64,7 @@ func (c *Coordinator) standing(s *cluster.Store, l *loads, now time.Time) api.St
 		return standing
 	}
 	standing.CPU, standing.ShortOfCPU = float64(s.Stats.CPU)/100, s.ShortOfCPU()
-	if l.mean > 0 {
+	if l.mean > 0 && !c.holdsBack(s) {
 		standing.Load = l.of(s) / l.mean
 	}
 	return standing
@@ -71,7 +75,11 @@ func (c *Coordinator) storeFindings(now time.Time) (list []api.Finding) {
 	for _, s := range c.cl.Stores() {
 		if s.Silent(now) && s.Meta.State != metapb.StoreState_Tombstone {
 			do := "`shoal ctl explain region ID` shows what happens to its regions"
-			if s.MayComeBack() {
+			switch {
+			case !s.MayComeBack():
+			case s.State(now) == cluster.Down && c.cl.Tally(s.ID()).Regions == 0:
+				do = fmt.Sprintf("start store %d again, or remove it if it is lost: `shoal ctl store delete %[1]d`", s.ID())
+			default:
 				do = fmt.Sprintf("start store %d again; %s", s.ID(), do)
 			}
 			list = append(list, api.Finding{
@@ -119,6 +127,9 @@ func (c *Coordinator) leaderGap(now time.Time) ([]api.Finding, bool) {
 		Level: api.Waits,
 		Text: fmt.Sprintf("Leaders are uneven: store %d leads %s, store %d leads %d", from.ID(),
 			plural(c.cl.Tally(from.ID()).Leaders, "region"), to.ID(), c.cl.Tally(to.ID()).Leaders),
+	}
+	if c.ctl.Influences().Of(from.ID()).Leaders != 0 || c.ctl.Influences().Of(to.ID()).Leaders != 0 {
+		f.Text += beforeOperators
 	}
 	switch why := c.mayLead(to, now).says(to); {
 	case why != "":
@@ -199,6 +210,9 @@ func (c *Coordinator) regionGap(now time.Time) ([]api.Finding, bool) {
 	if t.RegionSize>>20 == 0 { // "0 MiB" would explain nothing
 		f.Text = fmt.Sprintf("Data is uneven: store %d has %s, store %d has %d", from.ID(),
 			plural(t.Regions, "small region"), to.ID(), c.cl.Tally(to.ID()).Regions)
+	}
+	if c.ctl.Influences().Of(from.ID()).RegionWeight != 0 || c.ctl.Influences().Of(to.ID()).RegionWeight != 0 {
+		f.Text += beforeOperators
 	}
 	heavy := &cluster.Region{Load: cluster.Load{Size: 1 << 30}} // large enough to count against the stores' limits
 	switch why := c.mayTake(to, &cluster.Region{}, now).says(to); {

@@ -313,3 +313,15 @@ func TestExplainLostMajorityOfStoresGivenUp(t *testing.T) {
 		require.NotContains(t, f.Do, "start store")
 	}
 }
+
+func TestExplainBalanceDuringAndAfterARepair(t *testing.T) {
+	c := withCores(4, 40)
+	set(t, c, "max-store-down-time", "1m")
+	c.Kill(4)
+	says := func(text string) func() bool {
+		return func() bool { return strings.Contains(balanceText(c), text) }
+	}
+	require.True(t, c.Run(time.Hour, says("before the operators in flight have finished")))
+	require.NotContains(t, balanceText(c), "store delete", "it still has replicas")
+	require.True(t, c.Run(time.Hour, says("remove it if it is lost: `shoal ctl store delete 4`")))
+}

@@ -25,7 +25,8 @@ const (
 	worthCopying = 5000
 )
 
-// loads compares the stores that are up.
+// loads compares the stores that are up. It omits a store that is held back for its stalls, which leads nothing
+// and is often paused, and so would always seem the best target.
 type loads struct {
 	// stores are ordered by descending load.
 	stores []*cluster.Store
@@ -40,7 +41,7 @@ type loads struct {
 func (c *Coordinator) loads(now time.Time) *loads {
 	l := &loads{cost: make(map[uint64]int64), knowsCores: true}
 	for _, s := range c.alive() {
-		if s.State(now) == cluster.Up {
+		if s.State(now) == cluster.Up && !c.holdsBack(s) {
 			l.stores = append(l.stores, s)
 			l.cost[s.ID()] = c.cl.Tally(s.ID()).Cost
 			l.knowsCores = l.knowsCores && s.Self.Load.Cores > 0

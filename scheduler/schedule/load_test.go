@@ -271,3 +271,26 @@ func TestAStoreThatStallsLeadsNothingForAGrowingTime(t *testing.T) {
 	c.Store(2).Self.Load.Stalls = 5
 	require.Equal(t, 10, leadersAfter(5, 0), "most stores stall")
 }
+
+func TestAnIdleClusterHasNoUnevenLoad(t *testing.T) {
+	c := withCores(3, 9)
+	c.SetDemand(demand(1, 5000, 0, 0))
+	c.Run(5*time.Minute, nil)
+	require.Contains(t, balanceText(c), "times the mean load")
+	c.SetDemand(nil)
+	c.Run(30*time.Second, nil)
+	require.NotContains(t, balanceText(c), "times the mean load")
+}
+
+func TestHotReplicasDoNotMoveToAStoreThatStalls(t *testing.T) {
+	c := withCores(8, 8)
+	c.Store(3).Self.Load.Stalls = 1000
+	c.Run(time.Minute, nil)
+	before := c.Term.Cluster.Tally(3).Regions
+	c.SetDemand(demand(1, 0, 3000, 0, 1, 2, 3, 4, 5, 6, 7))
+	c.Run(15*time.Minute, func() bool {
+		require.LessOrEqual(t, c.Term.Cluster.Tally(3).Regions, before)
+		return false
+	})
+	require.Contains(t, balanceText(c), "Store 3 has stalled")
+}
