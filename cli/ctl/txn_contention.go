@@ -60,6 +60,8 @@ security.redact-info-log = "on" names only their regions.`,
 type shownContention struct {
 	Seconds float64        `json:"seconds"`
 	Keys    []contendedKey `json:"contended"`
+	// withheld is set if the scheduler has replaced the keys, because the caller is no administrator.
+	withheld bool
 }
 
 type contendedKey struct {
@@ -82,6 +84,7 @@ func (q *contentionQuery) fetch(ctx context.Context, pd *pdapi.Client) (shownCon
 		if err != nil {
 			return shownContention{}, errors.Annotate(err, "the scheduler's answer")
 		}
+		c.withheld = c.withheld || string(key) == "??"
 		line := contendedKey{ContendedKey: k}
 		line.Key = q.out.Show(key)
 		if k.KeyspaceID != nil {
@@ -124,6 +127,9 @@ func (o *options) printContention(out io.Writer, c shownContention) error {
 	}
 	_, err = fmt.Fprintf(out, "The counts cover the last %s. Keep the transactions on these keys short, add to a counter\n"+
 		"without reading it, or spread a value over several keys.\n", span)
+	if err == nil && c.withheld {
+		_, err = fmt.Fprintln(out, "Keys appear as ?? unless your certificate has the right admin.")
+	}
 	return err
 }
 
