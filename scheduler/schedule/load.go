@@ -25,8 +25,8 @@ const (
 	worthCopying = 5000
 )
 
-// loads compares the stores that are up. It omits a store that is held back for its stalls, which leads nothing
-// and is often paused, and so would always seem the best target.
+// loads compares the stores that are up. It omits a store that is held back for its stalls, which leads
+// nothing and is often paused, and so would always seem the best target.
 type loads struct {
 	// stores are ordered by descending load.
 	stores []*cluster.Store
