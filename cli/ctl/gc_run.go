@@ -68,8 +68,8 @@ func collect(ctx context.Context, pd *pdapi.Client, keep time.Duration, report f
 	return nil
 }
 
-// beginCollection starts a run that keeps no more than keep. A run that is in progress may keep more, and so
-// may an automatic one that begins just before the request.
+// beginCollection starts a run, or joins one that begins at the same moment and keeps at most answerDelay
+// more than keep. It waits for every other run, because that may keep more.
 func beginCollection(ctx context.Context, pd *pdapi.Client, keep time.Duration, steps *gcSteps) (api.GCRun, error) {
 	for range startAttempts {
 		if err := awaitEarlierRun(ctx, pd, steps); err != nil {

@@ -64,7 +64,7 @@ func (c *Coordinator) standing(s *cluster.Store, l *loads, now time.Time) api.St
 		return standing
 	}
 	standing.CPU, standing.ShortOfCPU = float64(s.Stats.CPU)/100, s.ShortOfCPU()
-	if l.mean > 0 && !c.holdsBack(s) {
+	if l.mean > 0 {
 		standing.Load = l.of(s) / l.mean
 	}
 	return standing

@@ -25,10 +25,10 @@ const (
 	worthCopying = 5000
 )
 
-// loads compares the stores that are up. It omits a store that is held back for its stalls, which leads
-// nothing and is often paused, and so would always seem the best target.
+// loads compares the stores that are up.
 type loads struct {
-	// stores are ordered by descending load.
+	// stores are ordered by descending load. They and the mean omit a store that is held back for its stalls,
+	// which leads nothing and is often paused, and so would always seem the best target.
 	stores []*cluster.Store
 	cost   map[uint64]int64
 	mean   float64
@@ -41,12 +41,13 @@ type loads struct {
 func (c *Coordinator) loads(now time.Time) *loads {
 	l := &loads{cost: make(map[uint64]int64), knowsCores: true}
 	for _, s := range c.alive() {
-		if s.State(now) == cluster.Up && !c.holdsBack(s) {
+		if s.State(now) == cluster.Up {
 			l.stores = append(l.stores, s)
 			l.cost[s.ID()] = c.cl.Tally(s.ID()).Cost
 			l.knowsCores = l.knowsCores && s.Self.Load.Cores > 0
 		}
 	}
+	l.stores = slices.DeleteFunc(l.stores, c.holdsBack)
 	c.hotMoves.dropEnded(c.ctl)
 	for _, m := range c.hotMoves.inFlight {
 		l.cost[m.from.ID()] -= m.cost

@@ -293,4 +293,6 @@ func TestHotReplicasDoNotMoveToAStoreThatStalls(t *testing.T) {
 		return false
 	})
 	require.Contains(t, balanceText(c), "Store 3 has stalled")
+	stalling := c.Term.Schedule.ExplainBalance(c.Now()).Stores[2]
+	require.Positive(t, stalling.Load, "its followers still cost")
 }
