@@ -102,8 +102,8 @@ func awaitEarlierRun(ctx context.Context, pd *pdapi.Client, steps *gcSteps) erro
 	return err
 }
 
-// followsFailure reports whether c is a later run than another one, which has failed. An automatic run can
-// begin between two polls.
+// followsFailure reports whether a run has failed, and c is the next one. An automatic run can begin between
+// two polls.
 func followsFailure(c, earlier api.GCRun) bool {
 	return c.Target != earlier.Target && c.LastFailure != ""
 }

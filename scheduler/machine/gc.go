@@ -181,6 +181,7 @@ func (t *Term) HeardPoint() uint64 {
 	return heard
 }
 
+// mustHear reports whether gc waits until a store knows the txn safe point.
 func (t *Term) mustHear(s *cluster.Store) bool {
 	return s.MayComeBack() && s.Silence(t.now.Now) < clientsKnow
 }

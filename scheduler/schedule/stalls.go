@@ -26,8 +26,9 @@ func StallHold(s *cluster.Store) time.Duration {
 	return max(0, hold-load.SinceStall)
 }
 
-// holdsBack reports whether a store gets no leaders because of its stalls. That applies only while most
-// stores do not stall. Otherwise the cause is a common one, and the few other stores would get all the work.
+// holdsBack reports whether a store gets no leaders and no hot replicas because of its stalls. That applies
+// only while most stores do not stall. Otherwise the cause is a common one, and the few other stores would
+// get all the work.
 func (c *Coordinator) holdsBack(s *cluster.Store) bool {
 	if StallHold(s) == 0 || !slices.ContainsFunc(c.workers, func(w *worker) bool { return w.cfg.Name == api.EvictSlow }) {
 		return false
