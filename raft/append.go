@@ -201,9 +201,15 @@ func (r *Raft) heartbeat(to uint64) eraftpb.Message {
 	return m
 }
 
-// handleHeartbeatResponse records the heartbeat round that a follower has acknowledged. If the follower lags,
-// earlier messages may have been lost, and the leader sends to it again.
+// handleHeartbeatResponse handles the message with which a follower answers a heartbeat.
 func (r *Raft) handleHeartbeatResponse(m eraftpb.Message, pr *Progress) {
+	r.recordHeartbeatResponse(m, pr)
+	r.resend(m.From, pr)
+	r.announceRemoval()
+}
+
+// recordHeartbeatResponse records the heartbeat round that a follower has acknowledged.
+func (r *Raft) recordHeartbeatResponse(m eraftpb.Message, pr *Progress) {
 	pr.RecentActive = true
 	pr.Committed = max(pr.Committed, m.Commit)
 	pr.Stall = stallOf(&m)
@@ -212,13 +218,16 @@ func (r *Raft) handleHeartbeatResponse(m eraftpb.Message, pr *Progress) {
 		r.confirmReads()
 	}
 	pr.probing, pr.loading = false, false
+}
+
+// resend sends an append to a follower that lags, because earlier ones may have been lost.
+func (r *Raft) resend(to uint64, pr *Progress) {
 	switch {
 	case pr.State == ProgressReplicate && pr.inflight.full():
-		r.probeWindow(m.From, pr)
+		r.probeWindow(to, pr)
 	case pr.Match < r.RaftLog.LastIndex() || pr.State == ProgressProbe:
-		r.sendAppend(m.From)
+		r.sendAppend(to)
 	}
-	r.announceRemoval()
 }
 
 // probeWindow sends an empty append to a follower whose inflight window is full. If all appends in the window

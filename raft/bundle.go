@@ -8,8 +8,8 @@ import (
 
 // A process with thousands of groups spends most of its time on heartbeats if each of them is a message in a
 // Ready. So the owner may take the regular heartbeats as small values, and send those of all groups for one
-// process together, in a bundle. A bundled heartbeat and its response have exactly the effects of their
-// messages, so leases need no further rule (R11).
+// process together, in a bundle. A bundled heartbeat and its response have the same effects on votes and
+// leases as their messages, so leases need no further rule (R11).
 //
 // A bundle serves only the usual case, in which the receiver already follows the sender in this term. Any
 // other receiver ignores the heartbeat, as if it were lost. The leader then returns to messages, which can
@@ -98,8 +98,20 @@ func (rn *RawNode) StepHeartbeatResponse(h HeartbeatResponse) bool {
 	var context [16]byte
 	binary.BigEndian.PutUint64(context[:], h.Round)
 	binary.BigEndian.PutUint64(context[8:], h.RoundStart)
-	r.handleHeartbeatResponse(eraftpb.Message{
+	r.recordHeartbeatResponse(eraftpb.Message{
 		From: h.From, Context: context[:], Commit: h.Commit, Index: h.Hold, Priority: -int64(h.Stall),
 	}, pr)
+	if !r.seemsInFlight(pr) {
+		r.resend(h.From, pr)
+	}
+	pr.matchAtBundle = pr.Match
+	r.announceRemoval()
 	return true
+}
+
+// seemsInFlight reports whether all entries have been sent to a follower, and it has acknowledged some since
+// its last bundled response. A busy follower nearly always lags by an append that is on its way, so an empty
+// append to detect a loss would seldom find one. If an append is lost, the next response finds no progress.
+func (r *Raft) seemsInFlight(pr *Progress) bool {
+	return pr.State == ProgressReplicate && pr.Next > r.RaftLog.LastIndex() && pr.Match > pr.matchAtBundle
 }

@@ -83,6 +83,29 @@ func TestABundledHeartbeatCancelsATransfer(t *testing.T) {
 	require.Equal(t, StateFollower, follower.Raft.State)
 }
 
+func TestABundledResponseCausesAnAppendOnlyWithoutProgress(t *testing.T) {
+	leader, log := bundlingLeader(t)
+	respond := func() []eraftpb.Message {
+		require.True(t, leader.StepHeartbeatResponse(HeartbeatResponse{From: 2, To: 1, Term: 2}))
+		return workAll(t, leader, log)
+	}
+	propose := func() (index uint64) {
+		require.NoError(t, leader.Propose([]byte("x")))
+		workAll(t, leader, log)
+		return leader.Raft.RaftLog.LastIndex()
+	}
+	require.Empty(t, respond())
+	acknowledged, lost := propose(), propose()
+	step(t, leader, eraftpb.Message{MsgType: eraftpb.MessageType_MsgAppendResponse, From: 2, Term: 2, Index: acknowledged})
+	workAll(t, leader, log)
+	require.Empty(t, respond(), "the last append may be on its way")
+
+	probes := respond()
+	require.Len(t, probes, 1)
+	require.Equal(t, eraftpb.MessageType_MsgAppend, probes[0].MsgType)
+	require.Equal(t, lost, probes[0].Index)
+}
+
 func TestOnlyAFollowerOfTheSenderAnswersABundledHeartbeat(t *testing.T) {
 	usual := Heartbeat{From: 1, To: 2, Term: 2, Round: 7, Commit: 2}
 	for name, change := range map[string]func(*RawNode, *Heartbeat){

@@ -42,6 +42,8 @@ type Progress struct {
 	// heldUntil is the reading of the leader's clock until which the member holds its vote, as it reported
 	// with that round; 0 if it reported nothing.
 	heldUntil uint64
+	// matchAtBundle is Match at the last response to a bundled heartbeat.
+	matchAtBundle uint64
 	// probing is true while the last probe is unanswered.
 	probing bool
 	// requested is the minimum index of the snapshot that the member has requested and that is not sent yet.
