@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/shoal-kv/shoal/internal/wait"
+	"github.com/shoal-kv/shoal/kv/config"
 )
 
 // Larger batches save CPU time, but writes must wait for them. That pays only while CPU time is the limit. So
@@ -47,6 +48,19 @@ func isShortOfCPU(t cpuTimes, interval time.Duration, cores float64) bool {
 // time. Under a small quota each of them takes half of the store's CPU time while it runs. Clients of many
 // stores then gather at the slow one, and in a large cluster nearly always some store is slow.
 func pacesBackgroundWork(shortOfCPU bool, cores float64) bool { return shortOfCPU && cores <= 0.5 }
+
+// heartbeatDelay returns the transport's HeartbeatDelay. Heartbeats wait while the background work is paced.
+// A heartbeat and its response together wait for at most two fifths of an election timeout, so leases are
+// still renewed in time.
+func heartbeatDelay(c *config.Raftstore, paced func() bool) func() time.Duration {
+	electionTimeout := c.BaseTickInterval.Duration * time.Duration(c.ElectionTimeoutTicks)
+	return func() time.Duration {
+		if !paced() {
+			return 0
+		}
+		return electionTimeout / 5
+	}
+}
 
 // watchCPU reports after each interval whether the store is short of CPU, and measures the longer
 // windows for the scheduler.

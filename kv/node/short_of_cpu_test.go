@@ -1,10 +1,13 @@
 package node
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/shoal-kv/shoal/kv/config"
 )
 
 func TestWhenAStoreIsShortOfCPU(t *testing.T) {
@@ -39,6 +42,15 @@ func TestOnlyABusyStoreWithASmallQuotaPacesItsBackgroundWork(t *testing.T) {
 	require.True(t, pacesBackgroundWork(true, 0.5))
 	require.False(t, pacesBackgroundWork(true, 1))
 	require.False(t, pacesBackgroundWork(false, 0.16))
+}
+
+func TestHeartbeatsWaitOnlyOnAPacedStore(t *testing.T) {
+	var paced atomic.Bool
+	c := config.Raftstore{BaseTickInterval: config.Duration{Duration: 50 * time.Millisecond}, ElectionTimeoutTicks: 10}
+	delay := heartbeatDelay(&c, paced.Load)
+	require.Zero(t, delay())
+	paced.Store(true)
+	require.Equal(t, 100*time.Millisecond, delay())
 }
 
 func TestSpareCPU(t *testing.T) {

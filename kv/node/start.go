@@ -254,6 +254,7 @@ func (n *Node) assemble(disk *raftstore.Disk, cp ControlPlane, reg *prometheus.R
 		StoreID: id, ClusterID: n.identity.ClusterId, Start: n.identity.starts.Number(),
 		Resolver: resolver{cp}, Dial: n.dial, Snapshots: disk.Snapshots,
 		Handler: n.store.Router, Logger: n.logger, Metrics: reg, Limits: transportLimits(n.cfg),
+		HeartbeatDelay: heartbeatDelay(&n.cfg.Raftstore, n.engines.paced.Load),
 	})
 	if err != nil {
 		return err

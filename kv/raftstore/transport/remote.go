@@ -30,17 +30,15 @@ type remote struct {
 	transport *Transport
 	storeID   uint64
 	queue     *queue
+	piggyback piggyback
 
 	mu      sync.Mutex
 	address string // the last known one
 }
 
 func newRemote(t *Transport, storeID uint64) *remote {
-	return &remote{
-		transport: t,
-		storeID:   storeID,
-		queue:     newQueue(t.opts.Limits.QueueMessages, t.opts.Limits.QueueBytes),
-	}
+	q := newQueue(t.opts.Limits.QueueMessages, t.opts.Limits.QueueBytes)
+	return &remote{transport: t, storeID: storeID, queue: q, piggyback: piggyback{queue: q}}
 }
 
 func (r *remote) run() {
