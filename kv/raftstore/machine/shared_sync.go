@@ -24,7 +24,8 @@ const (
 	// maxHeldBytes is the size of the held entries at which a sync costs little in comparison.
 	maxHeldBytes = 256 << 10
 	// enoughOrigins is the number of origins for which a sync waits. In a larger cluster the groups of all
-	// stores seldom start together, and a sync that is shared three times has most of the gain.
+	// stores seldom start together, and a sync that is shared three times has most of the gain. A wave starts
+	// them all, so under a small quota its sync waits for all origins.
 	enoughOrigins = 3
 )
 
@@ -61,15 +62,15 @@ func (s *sharedSync) forgetOrigins(since Instant) {
 	s.origins = slices.DeleteFunc(s.origins, func(o origin) bool { return o.seenAt < since })
 }
 
-// isComplete reports whether enough origins share the next sync.
-func (s *sharedSync) isComplete() bool {
+// heldOrigins returns the number of origins that share the next sync.
+func (s *sharedSync) heldOrigins() int {
 	held := 0
 	for _, o := range s.origins {
 		if o.held {
 			held++
 		}
 	}
-	return held >= min(len(s.origins), enoughOrigins)
+	return held
 }
 
 // awaitsOrigins reports whether the next sync should wait for the entries of further origins.
@@ -78,7 +79,11 @@ func (m *RaftMachine) awaitsOrigins() bool {
 	if m.isThrifty() && slices.ContainsFunc(m.sync.origins, isHeldForOther) {
 		return false
 	}
-	return !m.sync.isComplete()
+	wanted := len(m.sync.origins)
+	if !m.groups.groupsWaves() {
+		wanted = min(wanted, enoughOrigins)
+	}
+	return m.sync.heldOrigins() < wanted
 }
 
 // shareSync ends a round. It holds the round's writes, or passes them to the log writer after the held ones.

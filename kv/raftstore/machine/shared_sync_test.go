@@ -73,6 +73,13 @@ func TestASyncWaitsForFewOfManyNeighbours(t *testing.T) {
 	require.Equal(t, []uint64{201, 202, 207}, s.written(2001, s.entryFrom(207, 0)))
 }
 
+func TestTheSyncOfAWaveWaitsForAllNeighbours(t *testing.T) {
+	s := newSharing(t, 3)
+	s.groups.waves, s.groups.slowdown = true, 4
+	require.Empty(t, s.written(2000, s.entryFrom(201, 0), s.entryFrom(202, 0), s.entryFrom(203, 0)))
+	require.Equal(t, []uint64{201, 202, 203, 1}, s.written(2001, writeTo(1)...))
+}
+
 // newThriftySharing is newSharing for a store that counts its regions as many.
 func newThriftySharing(t *testing.T, neighbours uint64) sharing {
 	s := newSharing(t, neighbours)
