@@ -125,20 +125,46 @@ func TestAWaveToleratesAFewConflicts(t *testing.T) {
 	const tolerated = largeWave / writesPerConflict
 	s := newBusySea(t)
 	times(100, s.beginRead)
-	s.write(largeWave)
+	wave := s.write(largeWave)
 	for range 3 {
 		require.Equal(t, []int{largeWave}, s.sent())
+		times(largeWave, func() { s.endWrite(wave) })
 		s.write(1)
 		times(tolerated, s.interrupt)
-		s.write(largeWave - 1)
+		wave = s.write(largeWave - 1)
 	}
 	require.Equal(t, []int{largeWave}, s.sent())
 	require.Zero(t, s.setbacks)
 
+	times(largeWave, func() { s.endWrite(wave) })
 	s.write(1)
 	times(tolerated+1, s.interrupt)
 	require.Equal(t, []int{1}, s.sent())
 	require.Equal(t, 1, s.setbacks)
+}
+
+// Otherwise each wave that is cut short would make the next one leave at its first conflict.
+func TestASmallWaveDoesNotLowerTheToleranceOfManyWriters(t *testing.T) {
+	s := newBusySea(t)
+	times(100, s.beginRead)
+	s.write(largeWave + 1)
+	s.flush()
+	require.Equal(t, []int{largeWave, 1}, s.sent())
+	s.write(1)
+	times(largeWave/writesPerConflict, s.interrupt)
+	require.Empty(t, s.sent())
+}
+
+func TestWavesThatOverlapRaiseTheTimeLimit(t *testing.T) {
+	s := newBusySea(t)
+	times(100, s.beginRead)
+	for range 50 {
+		s.write(largeWave)
+		require.Equal(t, []int{largeWave}, s.sent())
+		s.time += 40 * time.Millisecond
+		s.noteShortage()
+	}
+	require.Equal(t, 160*time.Millisecond, s.timeLimit().Round(time.Millisecond))
 }
 
 // addStores makes the next wave go to n further stores.
@@ -232,7 +258,7 @@ func TestTheTimeLimitOfAWaveFollowsTheLatencyOfTheLastOnes(t *testing.T) {
 	}{
 		"fast":       {slices.Repeat([]time.Duration{5 * ms}, 50), minWaveWait},
 		"slow":       {slices.Repeat([]time.Duration{20 * ms}, 50), 80 * ms},
-		"very slow":  {slices.Repeat([]time.Duration{time.Second}, 50), maxWaveWait},
+		"very slow":  {slices.Repeat([]time.Duration{time.Second}, 100), maxWaveWait},
 		"fast again": {[]time.Duration{time.Hour, time.Hour, ms, ms, ms, ms, ms, ms}, minWaveWait},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -270,7 +296,7 @@ func TestACallerThatGivesUpLeavesItsWave(t *testing.T) {
 	s.gather(5)
 }
 
-func TestAReadDoesNotWaitForAHeldCommit(t *testing.T) {
+func TestReadsThatMeetAHeldCommitEndItsWave(t *testing.T) {
 	a, m, z := []byte("a"), []byte("m"), []byte("z")
 	for _, c := range []struct {
 		read  keyclient.Request
@@ -289,7 +315,7 @@ func TestAReadDoesNotWaitForAHeldCommit(t *testing.T) {
 	} {
 		s := newBusySea(t)
 		s.ride(s.enqueue(), []keyclient.Call{{Request: &kvrpcpb.CommitRequest{StartVersion: 5, Keys: [][]byte{m}}}})
-		s.makeWay([]keyclient.Call{{Request: c.read}})
+		times(manyWriters/writesPerConflict+1, func() { s.makeWay([]keyclient.Call{{Request: c.read}}) })
 		require.Equal(t, c.meets, len(s.sent()) > 0, "%v", c.read)
 		require.Equal(t, c.meets, len(s.riding) == 0)
 	}
@@ -300,7 +326,7 @@ func TestRepeatedSetbacksPauseTheWaves(t *testing.T) {
 	times(stragglers+1, s.beginRead)
 	pauseAfterSetback := func() time.Duration {
 		s.write(1)
-		times(s.size/writesPerConflict+1, s.interrupt)
+		times(s.writers()/writesPerConflict+1, s.interrupt)
 		require.Equal(t, []int{1}, s.sent())
 		since := s.time
 		for s.noteShortage(); !s.holdsWrites(); s.noteShortage() {
@@ -327,7 +353,8 @@ func TestKindsOfRequests(t *testing.T) {
 		{t.Context(), &kvrpcpb.PrewriteRequest{}, smallWrite},
 		{t.Context(), &kvrpcpb.CommitRequest{}, smallWrite},
 		{background, &kvrpcpb.CommitRequest{}, rider},
-		{background, &kvrpcpb.BatchRollbackRequest{}, other},
+		{background, &kvrpcpb.BatchRollbackRequest{}, cleanup},
+		{t.Context(), &kvrpcpb.ResolveLockRequest{}, cleanup},
 		{t.Context(), &kvrpcpb.CheckTxnStatusRequest{}, other},
 		{t.Context(), &kvrpcpb.RawPutRequest{Value: make([]byte, smallBytes)}, other},
 	} {
@@ -358,12 +385,14 @@ func TestExchangeHoldsWritesButNoReads(t *testing.T) {
 		begin(&kvrpcpb.GetRequest{Context: to}, func() bool { return c.waves.reading.Load() == n })
 	}
 	begin(&kvrpcpb.PrewriteRequest{Context: to}, c.waves.holding.Load)
+	begin(&kvrpcpb.BatchRollbackRequest{Context: to}, func() bool { return c.waves.writersInShortage() == 2 })
+	require.Equal(t, 1, c.waves.conflicts)
 	st.mu.Lock()
-	require.Equal(t, []int{1 + stragglers + 1, 1}, []int{st.queue[0].commands, st.held[0].commands})
+	require.Equal(t, []int{1 + stragglers + 1, 2}, []int{st.queue[0].commands, st.held[0].commands})
 	st.mu.Unlock()
 
 	giveUp()
-	times(stragglers+2, func() { <-ended })
+	times(stragglers+3, func() { <-ended })
 	require.Zero(t, c.waves.reading.Load())
 	require.Equal(t, []int{0, 0, 0}, []int{c.waves.writing, c.waves.held, c.waves.unanswered})
 }
