@@ -120,10 +120,21 @@ func (a *account) conclude(list []api.Finding) {
 		if f.Level != api.Unavailable && len(list) > 0 && list[0].Level == api.Unavailable {
 			break // the region must be available before anything else
 		}
-		if f.Do != "" && !slices.Contains(a.Do, f.Do) {
-			a.Do = append(a.Do, f.Do)
-		}
+		a.advise(f.Do)
 	}
+}
+
+// advise adds advice, unless earlier advice includes it. It replaces earlier advice that it includes.
+func (a *account) advise(do string) {
+	includes := func(earlier string) bool { return strings.Contains(earlier, do) }
+	if do == "" || slices.ContainsFunc(a.Do, includes) {
+		return
+	}
+	if i := slices.IndexFunc(a.Do, func(earlier string) bool { return strings.Contains(do, earlier) }); i >= 0 {
+		a.Do[i] = do
+		return
+	}
+	a.Do = append(a.Do, do)
 }
 
 // narrate prints an explanation: the summary, the findings, a table, and what to do.

@@ -22,6 +22,12 @@ func answered(roles ...string) *explainedRegion {
 	return a
 }
 
+func TestAdviceIsGivenOnce(t *testing.T) {
+	var a account
+	a.conclude([]api.Finding{{Do: "wait"}, {Do: "add a store"}, {}, {Do: "wait; or start it"}, {Do: "start it"}})
+	require.Equal(t, []string{"wait; or start it", "add a store"}, a.Do)
+}
+
 // TestJudge covers store reports that are hard to cause in a real cluster.
 func TestJudge(t *testing.T) {
 	voters := []string{"Voter", "Voter", "Voter"}

@@ -37,6 +37,16 @@ func (c Cost) Leadership() int64 {
 // Hot reports whether the region costs enough to matter for the balance of load.
 func (c Cost) Hot() bool { return c.Replica()+c.Leadership() >= hotCost }
 
+// ServesHotRegion reports whether a region that the store leads was hot in the store's last window. It is
+// true for a store of an earlier release, which reports no windows.
+func (s *Store) ServesHotRegion() bool {
+	load := &s.Self.Load
+	if len(load.Busiest) == 0 {
+		return load.Window == 0
+	}
+	return load.Busiest[0].LeaderTime() >= hotCost*registration.LoadWindow.Seconds()
+}
+
 // CostOn returns the cost of the region's peer on a store.
 func (r *Region) CostOn(store uint64) int64 {
 	if store == r.LeaderStore() {

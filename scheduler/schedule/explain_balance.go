@@ -108,10 +108,16 @@ func (c *Coordinator) kindCounts() (list []api.KindCount) {
 	return list
 }
 
+// storesWithShares returns the stores that should have a share of the leaders and the data. It omits those
+// that are down, which have a finding of their own.
+func (c *Coordinator) storesWithShares(now time.Time) []*cluster.Store {
+	return slices.DeleteFunc(c.alive(), func(s *cluster.Store) bool { return s.State(now) == cluster.Down })
+}
+
 // leaderGap reports whether leaders are balanced and, if not, names the two stores with the largest
 // difference.
 func (c *Coordinator) leaderGap(now time.Time) ([]api.Finding, bool) {
-	stores := ranked(c.alive(), func(s *cluster.Store) float64 { return c.leaderScore(s, 0) })
+	stores := ranked(c.storesWithShares(now), func(s *cluster.Store) float64 { return c.leaderScore(s, 0) })
 	if len(stores) < 2 || c.gathers(now) {
 		return nil, true
 	}
@@ -188,7 +194,7 @@ func silentSince(s *cluster.Store, now time.Time) time.Time {
 // regionGap reports whether regions are balanced and, if not, names the two stores with the largest
 // difference.
 func (c *Coordinator) regionGap(now time.Time) ([]api.Finding, bool) {
-	stores := ranked(c.alive(), func(s *cluster.Store) float64 { return c.regionScore(s, 0) })
+	stores := ranked(c.storesWithShares(now), func(s *cluster.Store) float64 { return c.regionScore(s, 0) })
 	if len(stores) < 2 {
 		return nil, true
 	}

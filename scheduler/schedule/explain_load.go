@@ -65,7 +65,7 @@ var obstacles = map[registration.Obstacle]struct{ why, do string }{
 // loadGap reports whether the load is balanced. If not, it explains why the busiest stores keep their load.
 func (c *Coordinator) loadGap(l *loads, now time.Time) (list []api.Finding, even bool) {
 	// The costs of regions decay slowly, so their ratios outlast the requests.
-	if c.gathers(now) || !slices.ContainsFunc(l.stores, mayHaveRequests) {
+	if c.gathers(now) || !slices.ContainsFunc(l.stores, (*cluster.Store).ServesHotRegion) {
 		return nil, true
 	}
 	for _, s := range l.stores {

@@ -321,7 +321,11 @@ func TestExplainBalanceDuringAndAfterARepair(t *testing.T) {
 	says := func(text string) func() bool {
 		return func() bool { return strings.Contains(balanceText(c), text) }
 	}
-	require.True(t, c.Run(time.Hour, says("before the operators in flight have finished")))
+	require.True(t, c.Run(time.Hour, says("Store 4 is Down")))
 	require.NotContains(t, balanceText(c), "store delete", "it still has replicas")
 	require.True(t, c.Run(time.Hour, says("remove it if it is lost: `shoal ctl store delete 4`")))
+	c.Run(10*time.Minute, nil)
+	require.NotContains(t, balanceText(c), "uneven", "the lost store has no share")
+	c.Revive(4)
+	require.True(t, c.Run(time.Hour, says("before the operators in flight have finished")))
 }

@@ -273,13 +273,15 @@ func TestAStoreThatStallsLeadsNothingForAGrowingTime(t *testing.T) {
 }
 
 func TestAnIdleClusterHasNoUnevenLoad(t *testing.T) {
-	c := withCores(3, 9)
-	c.SetDemand(demand(1, 5000, 0, 0))
-	c.Run(5*time.Minute, nil)
-	require.Contains(t, balanceText(c), "times the mean load")
-	c.SetDemand(nil)
-	c.Run(30*time.Second, nil)
-	require.NotContains(t, balanceText(c), "times the mean load")
+	for name, later := range map[string][]schedsim.Demand{"no requests": nil, "a trickle": demand(1, 5, 0, 1)} {
+		c := withCores(3, 9)
+		c.SetDemand(demand(1, 5000, 0, 0))
+		c.Run(5*time.Minute, nil)
+		require.Contains(t, balanceText(c), "times the mean load")
+		c.SetDemand(later)
+		c.Run(30*time.Second, nil)
+		require.NotContains(t, balanceText(c), "times the mean load", name)
+	}
 }
 
 func TestHotReplicasDoNotMoveToAStoreThatStalls(t *testing.T) {
