@@ -261,6 +261,16 @@ func (q *Requirements) lacksRoom(r *cluster.Region) bool {
 	return voters > 0 && q.available(r)
 }
 
+// adviceForMissing also offers to remove the stores, once they are down and their replicas have been rebuilt.
+func (e *examination) adviceForMissing(all []*cluster.Store, missed map[uint64]bool, now time.Time) string {
+	do := "start " + storeList(missed) + " again"
+	isAwaited := func(s *cluster.Store) bool { return missed[s.ID()] && s.State(now) != cluster.Down }
+	if e.Unavailable+e.UnderReplicated > 0 || slices.ContainsFunc(all, isAwaited) {
+		return do
+	}
+	return do + ", or remove a store that is lost: `shoal ctl store delete ID`"
+}
+
 // stores adds findings about stores that are silent or full.
 func (e *examination) stores(all []*cluster.Store, low float64, now time.Time) {
 	const next = "shoal ctl store"
@@ -299,7 +309,7 @@ func (e *examination) stores(all []*cluster.Store, low float64, now time.Time) {
 	if n := e.Silent; n > 0 {
 		do := ""
 		if len(missed) > 0 {
-			do = "start " + storeList(missed) + " again"
+			do = e.adviceForMissing(all, missed, now)
 		} else if len(replaced) > 0 && e.Unavailable == 0 { // without a majority, nothing is rebuilt
 			do = "wait: the replicas of " + storeList(replaced) + " are being rebuilt, because a new store has the same address"
 		}

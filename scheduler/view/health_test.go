@@ -93,6 +93,19 @@ func TestHealthOfLostStores(t *testing.T) {
 	look(api.Well, "10 regions available; 3 stores up", "")
 }
 
+func TestHealthOffersToRemoveAStoreAfterItsRepair(t *testing.T) {
+	c := schedsim.New(schedsim.Config{Schedule: schedule.DefaultConfig()}, 4)
+	c.Split(10, 90<<20, func(int) []uint64 { return []uint64{1, 2, 3} })
+	c.Run(time.Minute, nil)
+	advice := func() string { return fmt.Sprint(leader{c}.Health().Findings) }
+	c.Kill(3)
+	c.Run(time.Minute, nil)
+	require.Contains(t, advice(), "start store 3 again")
+	require.NotContains(t, advice(), "store delete")
+	c.Run(time.Hour, nil)
+	require.Contains(t, advice(), "start store 3 again, or remove a store that is lost")
+}
+
 // A dead store that is marked as destroyed counts as dead, and the advice is not to start it.
 func TestHealthOfDrainedStores(t *testing.T) {
 	c := threeStores()
