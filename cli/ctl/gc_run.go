@@ -23,6 +23,8 @@ const (
 	answerDelay = 5 * time.Second
 	// startAttempts limits the requests for a run.
 	startAttempts = 3
+	// nextRunBegan precedes a state that is no longer that of the command's own run.
+	nextRunBegan = "the collection is done, and the scheduler has begun the next one"
 )
 
 // gcSteps reports each step of gc, and each reason for a wait, once.
@@ -64,6 +66,8 @@ func collect(ctx context.Context, pd *pdapi.Client, keep time.Duration, report f
 		return errors.New("another scheduler leads now, and does not know of the collection: run it again")
 	case c.Step == api.CollectFails, followsFailure(c, own):
 		return errors.Errorf("the collection failed: %s", cmp.Or(c.LastFailure, c.Error))
+	case c.Target != own.Target:
+		report(nextRunBegan)
 	}
 	return nil
 }

@@ -37,7 +37,7 @@ func TestGCRunReportsTheOutcomeOfItsOwnRun(t *testing.T) {
 			"",
 		},
 		"an automatic run follows its success": {
-			[]api.GCRun{{}, own, own, {Step: api.TellStores, Target: 11}}, []string{resolving}, "",
+			[]api.GCRun{{}, own, own, {Step: api.TellStores, Target: 11}}, []string{resolving, nextRunBegan}, "",
 		},
 		"an automatic run begins just before it": {
 			[]api.GCRun{{}, automatic, automatic, {Step: api.Collected, Target: 1}, own, own, done},

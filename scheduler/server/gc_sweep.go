@@ -13,6 +13,8 @@ import (
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/shoal-kv/shoal/internal/keyrange"
 	"github.com/shoal-kv/shoal/internal/userdata"
@@ -170,6 +172,10 @@ func (t *term) askLeader(ctx context.Context, q *gc.Request, stores *rpc.Conns[s
 	defer cancel()
 	resp, err := q.Send(ctx, tikvpb.NewTikvClient(conn),
 		&kvrpcpb.Context{RegionId: region.Id, RegionEpoch: region.RegionEpoch, Peer: leader})
+	if code := status.Code(errors.Cause(err)); code == codes.Unavailable || code == codes.DeadlineExceeded {
+		// The cause alone can mislead: a store that hangs fails the TLS handshake.
+		return nil, nil, errors.Annotatef(err, "store %d at %s does not answer", leader.StoreId, address)
+	}
 	if err != nil {
 		return nil, nil, errors.Annotatef(err, "store %d at %s, region %d", leader.StoreId, address, region.Id)
 	}

@@ -15,6 +15,8 @@ import (
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/shoal-kv/shoal/proto/memcomparable"
 )
@@ -22,13 +24,16 @@ import (
 // sweptStore has no locks, and reports no resolved ranges. It records the regions that have answered a scan.
 type sweptStore struct {
 	tikvpb.UnimplementedTikvServer
-	unavailable, faulty atomic.Uint64 // the IDs of regions
-	scanned             sync.Map
+	unavailable, faulty, silent atomic.Uint64 // the IDs of regions
+	scanned                     sync.Map
 }
 
 func (s *sweptStore) KvScanLock(_ context.Context, q *kvrpcpb.ScanLockRequest) (*kvrpcpb.ScanLockResponse, error) {
 	if q.Context.RegionId == s.unavailable.Load() {
 		return &kvrpcpb.ScanLockResponse{RegionError: &errorpb.Error{Message: "no majority"}}, nil
+	}
+	if q.Context.RegionId == s.silent.Load() {
+		return nil, status.Error(codes.Unavailable, "authentication handshake failed")
 	}
 	if q.Context.RegionId == s.faulty.Load() {
 		return &kvrpcpb.ScanLockResponse{Error: &kvrpcpb.KeyError{Abort: "a damaged lock"}}, nil
@@ -95,6 +100,17 @@ func TestTheSweepsOfGCRunAtTheSameTime(t *testing.T) {
 	require.NoError(t, <-ended)
 	require.True(t, store.hasScanned(regions))
 	require.Empty(t, r.s.GCWaitsFor())
+}
+
+func TestASweepSaysThatAStoreDoesNotAnswer(t *testing.T) {
+	r, store := newRig(t), new(sweptStore)
+	store.silent.Store(r.serveRegions(store, 1)[0])
+	ended := make(chan error, 1)
+	go func() { ended <- r.s.EndOldLocks(r.ctx, 1000) }()
+	require.Eventually(t, func() bool { return r.s.GCWaitsFor() != "" }, time.Minute, time.Millisecond)
+	require.Regexp(t, `^store 1 at \S+ does not answer: `, r.s.GCWaitsFor())
+	store.silent.Store(0)
+	require.NoError(t, <-ended)
 }
 
 func TestASweepThatFailsEndsThoseThatWait(t *testing.T) {
