@@ -8,6 +8,8 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/stretchr/testify/require"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/shoal-kv/shoal/kv/engine"
 	"github.com/shoal-kv/shoal/kv/engine/memdb"
@@ -21,6 +23,16 @@ func hashOf(t require.TestingT, db engine.Engine, parts bool) (uint64, []consist
 	sum, list, err := computeHash(&apply.ComputeHash{Region: r, Snapshot: db.NewSnapshot(), Parts: parts}, nil)
 	require.NoError(t, err)
 	return sum, list
+}
+
+func TestTheHashOfAReplicaThatHasLeftEndsWithoutAWarning(t *testing.T) {
+	db := memdb.New()
+	put(t, db, engine.Default, "k", string(make([]byte, paceStep)))
+	core, warnings := observer.New(zap.WarnLevel)
+	s := &Store{Router: newRouter(1, 1, Limits{}), opts: Options{Disk: &Disk{Data: db}, Logger: zap.New(core)}}
+	r := &metapb.Region{Id: 2, RegionEpoch: &metapb.RegionEpoch{Version: 1, ConfVer: 1}}
+	require.True(t, s.runTask(&apply.ComputeHash{RegionID: r.Id, PeerID: 3, Region: r, Snapshot: db.NewSnapshot()}))
+	require.Empty(t, warnings.All())
 }
 
 // The parts show where two replicas differ, however many keys they have and whatever the difference is. They

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	stderrors "errors"
 	"runtime"
 	"slices"
 	"time"
@@ -468,7 +469,9 @@ func (s *Store) runTask(t machine.Job) bool {
 		case machine.BuildSnapshot, machine.DropSnapshot:
 			s.opts.Logger.Warn("snapshot", zap.Any("task", t), zap.Error(err))
 		case *apply.ComputeHash:
-			s.opts.Logger.Warn("hash of a region", zap.Uint64("region", t.RegionID), zap.Error(err))
+			if !stderrors.Is(err, errUnwanted) { // a replica may move away at any time
+				s.opts.Logger.Warn("hash of a region", zap.Uint64("region", t.RegionID), zap.Error(err))
+			}
 		default:
 			s.fail(err)
 			return false
