@@ -50,15 +50,19 @@ func isShortOfCPU(t cpuTimes, interval time.Duration, cores float64) bool {
 func pacesBackgroundWork(shortOfCPU bool, cores float64) bool { return shortOfCPU && cores <= 0.5 }
 
 // heartbeatDelay returns the transport's HeartbeatDelay. Heartbeats wait while the background work is paced.
-// A heartbeat and its response together wait for at most two fifths of an election timeout, so leases are
-// still renewed in time.
+// The delay is short enough that no follower campaigns. A lease is renewed in time even if both the heartbeat
+// and its response wait.
 func heartbeatDelay(c *config.Raftstore, paced func() bool) func() time.Duration {
-	electionTimeout := c.BaseTickInterval.Duration * time.Duration(c.ElectionTimeoutTicks)
+	tick := c.BaseTickInterval.Duration
+	delay := tick * time.Duration(c.ElectionTimeoutTicks) / 5
+	if spare := c.MaxLeaderLease.Duration - tick*time.Duration(c.HeartbeatTicks); spare > 0 {
+		delay = min(delay, spare*2/5)
+	}
 	return func() time.Duration {
 		if !paced() {
 			return 0
 		}
-		return electionTimeout / 5
+		return delay
 	}
 }
 

@@ -53,6 +53,17 @@ func TestHeartbeatsWaitOnlyOnAPacedStore(t *testing.T) {
 	require.Equal(t, 100*time.Millisecond, delay())
 }
 
+func TestTheLeaseLimitsTheDelayOfHeartbeats(t *testing.T) {
+	const ms = time.Millisecond
+	for lease, want := range map[time.Duration]time.Duration{0: 800 * ms, 700 * ms: 200 * ms, 3000 * ms: 800 * ms} {
+		c := config.Raftstore{
+			BaseTickInterval: config.Duration{Duration: 100 * ms}, ElectionTimeoutTicks: 40, HeartbeatTicks: 2,
+			MaxLeaderLease: config.Duration{Duration: lease},
+		}
+		require.Equal(t, want, heartbeatDelay(&c, func() bool { return true })(), "a lease of %v", lease)
+	}
+}
+
 func TestSpareCPU(t *testing.T) {
 	for name, c := range map[string]struct {
 		use   cpuUse
