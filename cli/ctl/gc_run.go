@@ -3,6 +3,7 @@ package ctl
 import (
 	"cmp"
 	"context"
+	"regexp"
 	"time"
 
 	"github.com/pingcap/errors"
@@ -27,6 +28,9 @@ const (
 	nextRunBegan = "the collection is done, and the scheduler has begun the next one"
 )
 
+// localPort matches the part of a network error that changes with each connection.
+var localPort = regexp.MustCompile(`:\d+->`)
+
 // gcSteps reports each step of gc, and each reason for a wait, once.
 type gcSteps struct {
 	report   func(string)
@@ -37,8 +41,8 @@ func (p *gcSteps) note(step string, c api.GCRun) {
 	if c.Error != "" {
 		step += ": " + c.Error
 	}
-	if !p.reported[step] {
-		p.reported[step] = true
+	if key := localPort.ReplaceAllString(step, ""); !p.reported[key] {
+		p.reported[key] = true
 		p.report(step)
 	}
 }

@@ -55,6 +55,17 @@ func TestGCRunReportsTheOutcomeOfItsOwnRun(t *testing.T) {
 		"it says once why it waits": {
 			[]api.GCRun{{}, own, own, stuck, own, stuck, done}, []string{resolving, resolving + ": no leader"}, "",
 		},
+		"each connection fails with another port": {
+			[]api.GCRun{
+				{},
+				own,
+				{Step: own.Step, Target: 10, Error: "read tcp a:5001->b:20160"},
+				{Step: own.Step, Target: 10, Error: "read tcp a:5002->b:20160"},
+				done,
+			},
+			[]string{resolving + ": read tcp a:5001->b:20160"},
+			"",
+		},
 		"the scheduler is lost": {[]api.GCRun{{}, own}, nil, "gc may have stopped"},
 	} {
 		t.Run(name, func(t *testing.T) {

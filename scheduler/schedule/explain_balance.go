@@ -109,9 +109,9 @@ func (c *Coordinator) kindCounts() (list []api.KindCount) {
 }
 
 // storesWithShares returns the stores that should have a share of the leaders and the data. It omits those
-// that are down, which have a finding of their own.
+// that do not report, which have a finding of their own.
 func (c *Coordinator) storesWithShares(now time.Time) []*cluster.Store {
-	return slices.DeleteFunc(c.alive(), func(s *cluster.Store) bool { return s.State(now) == cluster.Down })
+	return slices.DeleteFunc(c.alive(), func(s *cluster.Store) bool { return s.Silent(now) })
 }
 
 // leaderGap reports whether leaders are balanced and, if not, names the two stores with the largest

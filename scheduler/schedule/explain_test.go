@@ -321,6 +321,8 @@ func TestExplainBalanceDuringAndAfterARepair(t *testing.T) {
 	says := func(text string) func() bool {
 		return func() bool { return strings.Contains(balanceText(c), text) }
 	}
+	require.True(t, c.Run(time.Hour, says("Store 4 is Disconnected")))
+	require.NotContains(t, balanceText(c), "gets no leaders", "the store has a finding of its own")
 	require.True(t, c.Run(time.Hour, says("Store 4 is Down")))
 	require.NotContains(t, balanceText(c), "store delete", "it still has replicas")
 	require.True(t, c.Run(time.Hour, says("remove it if it is lost: `shoal ctl store delete 4`")))

@@ -268,7 +268,8 @@ func (e *examination) adviceForMissing(all []*cluster.Store, missed map[uint64]b
 	if e.Unavailable+e.UnderReplicated > 0 || slices.ContainsFunc(all, isAwaited) {
 		return do
 	}
-	return do + ", or remove a store that is lost: `shoal ctl store delete ID`"
+	first := slices.Min(slices.Collect(maps.Keys(missed)))
+	return fmt.Sprintf("%s, or remove a store that is lost: `shoal ctl store delete %d`", do, first)
 }
 
 // stores adds findings about stores that are silent or full.

@@ -103,7 +103,7 @@ func TestHealthOffersToRemoveAStoreAfterItsRepair(t *testing.T) {
 	require.Contains(t, advice(), "start store 3 again")
 	require.NotContains(t, advice(), "store delete")
 	c.Run(time.Hour, nil)
-	require.Contains(t, advice(), "start store 3 again, or remove a store that is lost")
+	require.Contains(t, advice(), "start store 3 again, or remove a store that is lost: `shoal ctl store delete 3`")
 }
 
 // A dead store that is marked as destroyed counts as dead, and the advice is not to start it.
