@@ -124,7 +124,7 @@ func (a *account) conclude(list []api.Finding) {
 	}
 }
 
-// advise adds advice, unless earlier advice includes it. It replaces earlier advice that it includes.
+// advise adds advice to the list. If one text contains another, the list keeps only the longer one.
 func (a *account) advise(do string) {
 	includes := func(earlier string) bool { return strings.Contains(earlier, do) }
 	if do == "" || slices.ContainsFunc(a.Do, includes) {

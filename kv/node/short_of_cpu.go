@@ -50,8 +50,8 @@ func isShortOfCPU(t cpuTimes, interval time.Duration, cores float64) bool {
 func pacesBackgroundWork(shortOfCPU bool, cores float64) bool { return shortOfCPU && cores <= 0.5 }
 
 // heartbeatDelay returns the transport's HeartbeatDelay. Heartbeats wait while the background work is paced.
-// The delay is short enough that no follower campaigns. A lease is renewed in time even if both the heartbeat
-// and its response wait.
+// The delay is short enough that no follower campaigns. If a lease outlasts the heartbeat interval, it is
+// renewed in time even if both the heartbeat and its response wait.
 func heartbeatDelay(c *config.Raftstore, paced func() bool) func() time.Duration {
 	tick := c.BaseTickInterval.Duration
 	delay := tick * time.Duration(c.ElectionTimeoutTicks) / 5

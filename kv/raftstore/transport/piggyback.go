@@ -8,8 +8,8 @@ import (
 // Heartbeats ride in the frames of other messages (piggybacking).
 //
 // A store sends heartbeats and liveness messages to each of its neighbours several times a second, so their
-// cost grows with the cluster, and not with the load. Under a small quota they need as many frames as all
-// appends and acknowledgements. So they may wait in the queue until another message causes a frame, for at
+// cost grows with the cluster, and not with the load. Under a small quota they can cause a third of all
+// frames, or more. So they may wait in the queue until another message causes a frame, for at
 // most Options.HeartbeatDelay. If that time passes, later heartbeats leave at once, until there are other
 // messages again.
 //
