@@ -291,6 +291,9 @@ func (n *Node) startWorkers(pins *files.Pins, reg prometheus.Registerer) {
 	n.prober.logger, n.prober.try, n.prober.changed = n.logger, n.tryRequest, n.setStuck
 	n.workers.run(n.prober.run)
 	n.workers.run(n.watchCPU)
+	if n.ownsProcess {
+		n.workers.run(func(ctx context.Context) { newGoRuntime(ctx).collectTogether(n.engines.paced.Load) })
+	}
 	n.workers.run(n.watchStalls)
 	n.workers.run(n.keepRecord)
 	n.workers.run(n.atHeartbeats)

@@ -1,0 +1,113 @@
+package node
+
+import (
+	"context"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"time"
+
+	"github.com/shoal-kv/shoal/internal/wait"
+)
+
+// Stores with a small CPU quota run Go's garbage collections at the same time.
+//
+// A collection cannot rest as a compaction does. It takes the whole quota for a few tenths of a second, and
+// the clients of all stores soon wait for that one. If each store chose its own time, a cluster would lose
+// more time the more stores it has.
+//
+// The stores agree without any message. Among the seconds of Unix time before its heap is full, each store
+// chooses the roundest one: that which is divisible by the highest power of two. Stores with a similar load
+// thus choose the same seconds, and a store with less load chooses some of these. Clocks that differ by more
+// than a collection lasts only lose this gain. The runtime still collects whenever the heap is full.
+
+const (
+	// earlyGCPercent replaces Go's default of 100. A collection comes after half to all of the time that the
+	// heap could last, so with this value they are on average about as frequent as otherwise.
+	earlyGCPercent = 150
+	// The runtime begins a collection before the heap has reached its goal, so the heap counts as full at
+	// fullHeap of the way from its live bytes to that goal. Below emptyHeap a collection is not worth its cost.
+	emptyHeap, fullHeap = 0.15, 0.85
+)
+
+// heapState describes Go's heap, in bytes.
+type heapState struct {
+	// live is what the last collection has found, used includes the garbage since then, and goal is the size at
+	// which the next collection must have ended.
+	live, used, goal uint64
+	// allocated is the sum of all allocations of the process.
+	allocated uint64
+}
+
+func readHeap() heapState {
+	s := [...]metrics.Sample{
+		{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/goal:bytes"},
+		{Name: "/gc/heap/allocs:bytes"},
+	}
+	metrics.Read(s[:])
+	return heapState{s[0].Value.Uint64(), s[1].Value.Uint64(), s[2].Value.Uint64(), s[3].Value.Uint64()}
+}
+
+// collectionPlan chooses the seconds of the collections.
+type collectionPlan struct {
+	// second and allocated are those of the last call of isDue.
+	second    int64
+	allocated uint64
+	// rate is a moving average of the bytes that are allocated in a second.
+	rate float64
+}
+
+// isDue is called at the start of a second of Unix time. It reports whether the heap would be full before the
+// next rounder second.
+func (p *collectionPlan) isDue(second int64, h heapState) bool {
+	if p.second > 0 && second > p.second {
+		p.rate += (float64(h.allocated-p.allocated)/float64(second-p.second) - p.rate) / 4
+	}
+	p.second, p.allocated = second, h.allocated
+	room, garbage := float64(h.goal)-float64(h.live), float64(h.used)-float64(h.live)
+	untilRounder := float64(second & -second) // the lowest bit that is set
+	return garbage > emptyHeap*room && garbage+p.rate*untilRounder > fullHeap*room
+}
+
+// goRuntime is what collectTogether needs of Go's runtime and the clock.
+type goRuntime struct {
+	// nextSecond waits for the start of a second of Unix time. It returns false when the node stops.
+	nextSecond func() (int64, bool)
+	heap       func() heapState
+	collect    func()
+	setPercent func(int) (previous int)
+}
+
+// newGoRuntime returns the runtime of this process. GOGC in the environment takes precedence over
+// earlyGCPercent.
+func newGoRuntime(ctx context.Context) goRuntime {
+	r := goRuntime{heap: readHeap, collect: runtime.GC, setPercent: debug.SetGCPercent}
+	if os.Getenv("GOGC") != "" {
+		r.setPercent = func(int) int { return 0 }
+	}
+	r.nextSecond = func() (int64, bool) {
+		next := time.Now().Truncate(time.Second).Add(time.Second)
+		return next.Unix(), wait.Sleep(ctx, time.Until(next))
+	}
+	return r
+}
+
+// collectTogether starts the collections whenever the store paces its background work, until the node stops.
+func (r goRuntime) collectTogether(paced func() bool) {
+	for _, alive := r.nextSecond(); alive; _, alive = r.nextSecond() {
+		if paced() {
+			r.collectWhile(paced)
+		}
+	}
+}
+
+func (r goRuntime) collectWhile(paced func() bool) {
+	defer r.setPercent(r.setPercent(earlyGCPercent))
+	var plan collectionPlan
+	for second, alive := r.nextSecond(); alive && paced(); second, alive = r.nextSecond() {
+		if plan.isDue(second, r.heap()) {
+			r.collect()
+		}
+	}
+}
