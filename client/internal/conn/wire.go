@@ -90,7 +90,13 @@ func method(req keyclient.Request) (protowire.Number, func() response) {
 type outgoing struct {
 	data     []byte
 	commands int
+	// pooled is the buffer that data has last taken from the pool, or nil. A large request replaces data without
+	// the pool.
+	pooled *[]byte
 }
+
+// firstBuffer is the least size of a message's buffer. gRPC returns no buffer of 1 KiB or less to the pool.
+const firstBuffer = 2 << 10
 
 // add appends a request, which is nil for a ping. It returns the number of bytes.
 func (m *outgoing) add(id uint64, field protowire.Number, req keyclient.Request) int {
@@ -98,6 +104,7 @@ func (m *outgoing) add(id uint64, field protowire.Number, req keyclient.Request)
 	if req != nil {
 		size = req.Size()
 	}
+	m.grow(size + maxFraming)
 	b := protowire.AppendTag(m.data, commandsField, protowire.BytesType)
 	b = protowire.AppendVarint(b, uint64(protowire.SizeTag(field)+protowire.SizeBytes(size)))
 	b = protowire.AppendVarint(protowire.AppendTag(b, field, protowire.BytesType), uint64(size))
@@ -109,14 +116,36 @@ func (m *outgoing) add(id uint64, field protowire.Number, req keyclient.Request)
 	return len(m.data) - before
 }
 
+// maxFraming exceeds the tags, lengths and the ID of a request, together with the mark of a wave.
+const maxFraming = 64
+
+// grow makes room for n more bytes. Small messages would be a third of a client's garbage, so their buffers
+// come from the pool.
+func (m *outgoing) grow(n int) {
+	size := max(len(m.data)+n, firstBuffer)
+	if size <= cap(m.data) || size > rpc.MaxPooled {
+		return
+	}
+	larger := rpc.Buffers().Get(size)
+	m.data = append((*larger)[:0], m.data...)
+	if m.pooled != nil {
+		rpc.Buffers().Put(m.pooled)
+	}
+	m.pooled = larger
+}
+
 // markAsWave tells the store that the client has gathered its writes.
 func (m *outgoing) markAsWave() {
 	m.data = protowire.AppendVarint(protowire.AppendTag(m.data, atomicpb.WaveField, protowire.VarintType), 1)
 }
 
-// Encode implements rpc.Encoder.
+// Encode implements rpc.Encoder. It passes the buffer to gRPC, so it must be the last use of the message.
 func (m *outgoing) Encode() (mem.BufferSlice, error) {
-	return mem.BufferSlice{mem.SliceBuffer(m.data)}, nil
+	if m.pooled == nil || cap(m.data) > rpc.MaxPooled {
+		return mem.BufferSlice{mem.SliceBuffer(m.data)}, nil
+	}
+	*m.pooled = m.data
+	return mem.BufferSlice{mem.NewBuffer(m.pooled, rpc.Buffers())}, nil
 }
 
 // answer is a tikvpb.BatchCommandsResponse_Response. field is 0 if the store does not know the outcome.

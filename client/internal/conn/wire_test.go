@@ -1,6 +1,7 @@
 package conn
 
 import (
+	"bytes"
 	"reflect"
 	"testing"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/shoal-kv/shoal/client/keyclient"
 	"github.com/shoal-kv/shoal/internal/errcode"
+	"github.com/shoal-kv/shoal/rpc"
 )
 
 // The generated code reads each request as the command of its type, and writes its response in the same
@@ -40,6 +42,36 @@ func TestTheFieldsAreThoseOfKvproto(t *testing.T) {
 		require.Equal(t, responses[field.Name], reflect.TypeOf(responseTo(req)))
 	}
 	require.Equal(t, 18, carried)
+}
+
+// A message changes its buffer as it grows, and other messages reuse the buffers that it has left.
+func TestMessagesKeepTheirRequestsInPooledBuffers(t *testing.T) {
+	for _, sizes := range [][]int{
+		{1}, {firstBuffer - maxFraming, 1, 5000, 1}, {100, rpc.MaxPooled - maxFraming, 1}, {2 * rpc.MaxPooled, 1},
+	} {
+		var messages [3]outgoing
+		value := func(message, request int) []byte {
+			return bytes.Repeat([]byte{byte(10*message + request)}, sizes[request])
+		}
+		for request := range sizes {
+			for message := range messages {
+				put := &kvrpcpb.RawPutRequest{Value: value(message, request)}
+				messages[message].add(uint64(request), fieldOf(put), put)
+			}
+		}
+		for message := range messages {
+			messages[message].markAsWave()
+			encoded, err := messages[message].Encode()
+			require.NoError(t, err)
+			var decoded tikvpb.BatchCommandsRequest
+			require.NoError(t, decoded.Unmarshal(encoded.Materialize()))
+			encoded.Free()
+			require.Len(t, decoded.Requests, len(sizes))
+			for request, got := range decoded.Requests {
+				require.True(t, bytes.Equal(value(message, request), got.GetRawPut().Value), "sizes %v", sizes)
+			}
+		}
+	}
 }
 
 func FuzzIncoming(f *testing.F) {
