@@ -8,8 +8,9 @@
 #   balance  a new cluster of six stores without any setting, under uniform transfers and then under zipfian gets
 #   repair   the p99 of transfers at a fixed rate, before and while the replicas of a lost store are rebuilt
 #
-# The environment may set CORES of a store (0.16), the RUN of one figure in seconds (30), the ROUNDS of each load of
-# balance (20), the COUNTS of stores ("3 9"), and the stores' CPU WEIGHT beside other processes (100).
+# The environment may set CORES of a store (0.16), the RUN of one figure in seconds (30, and 10 in stores), the TURNS of
+# stores (21), the ROUNDS of each load of balance (20), the COUNTS of stores ("3 9"), and the stores' CPU WEIGHT beside
+# other processes (100).
 set -euo pipefail
 export LC_ALL=C
 cores=${CORES:-0.16} run=${RUN:-30} rounds=${ROUNDS:-20} weight=${WEIGHT:-100} keys=100000 period=10000
@@ -88,9 +89,9 @@ start_divided() {
 cpu_ticks() { for store in "${stores[@]}"; do awk '{print $14 + $15}' "/proc/$store/stat"; done; }
 heading() { printf '\n%-18s %10s %7s %7s %14s  %s\n' "$1" 'per second' '÷ first' regions 'busiest ÷ mean' '% of each cap'; }
 
-# row LABEL LOAD runs a load, and prints its rate and the stores' CPU time. It sets first if that is empty.
+# row LABEL LOAD runs a load, and prints its rate and the stores' CPU time. It sets rate, and first if that is empty.
 row() {
-	local before rate began=$EPOCHREALTIME
+	local before began=$EPOCHREALTIME
 	before=$(cpu_ticks)
 	rate=$("$2")
 	first=${first:-$rate}
@@ -100,21 +101,27 @@ row() {
 		END {printf "%14.2f %s\n", most * NR / sum, each}'
 }
 
+# A shared machine's speed can change by a third within a minute, so the turns are many and short.
 part_stores() {
-	local count first turn pids=() counts=${COUNTS:-3 9}
+	local count first turn pids=() counts=${COUNTS:-3 9} run=${RUN:-10}
 	for count in $counts; do
 		start_divided "$count" 36
 		run=10 transfers >/dev/null
 		pd[$count]=${pd[capped]} pids[count]=${stores[*]}
 	done
 	heading transfers
-	for turn in 1 2 3 4 5; do
+	for turn in $(seq "${TURNS:-21}"); do
 		first=
 		for count in $counts; do
 			pd[capped]=${pd[$count]}
 			read -ra stores <<<"${pids[count]}"
 			row "turn $turn, $count stores" transfers
+			echo "[$rate, $first]" >>"$work/$count.turns"
 		done
+	done
+	for count in $counts; do
+		jq -rs --arg count "$count" 'def median: sort[(length - 1) / 2 | floor]; "\($count) stores: median rate " +
+			"\(map(.[0]) | median), median ratio \(map(.[0] / .[1]) | median * 100 | round / 100)"' "$work/$count.turns"
 	done
 	stop_capped
 }
