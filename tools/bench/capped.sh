@@ -10,10 +10,10 @@
 #
 # The environment may set CORES of a store (0.16), the RUN of one figure in seconds (30, and 10 in stores), the TURNS of
 # stores (21), the ROUNDS of each load of balance (20), the COUNTS of stores ("3 9"), and the stores' CPU WEIGHT beside
-# other processes (100).
+# other processes (1000). With this weight, a store gets its quota before the clients get a core.
 set -euo pipefail
 export LC_ALL=C
-cores=${CORES:-0.16} run=${RUN:-30} rounds=${ROUNDS:-20} weight=${WEIGHT:-100} keys=100000 period=10000
+cores=${CORES:-0.16} run=${RUN:-30} rounds=${ROUNDS:-20} weight=${WEIGHT:-1000} keys=100000 period=10000
 # shellcheck source=tools/bench/clusters.sh
 source "$(dirname "${BASH_SOURCE[0]}")/clusters.sh"
 needs curl jq
