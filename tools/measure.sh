@@ -9,8 +9,8 @@
 #                  stores, and a killed store; FLAGS=FILE names that build; 20 minutes
 #   aged           scans of keys with 50 versions, and what they cost the writers of those keys; FLAGS="--baseline FILE"
 #   network        the round trips in a row of each operation, and the rate of a snapshot for a distant store
-#   capped         stores with 0.16 cores each: what more stores add, the balance of load, and the p99 during a repair;
-#                  needs root; 40 minutes; FLAGS="stores ceiling balance repair" selects parts
+#   capped         stores with a CPU quota: what more stores add, the balance of load, and the p99 during a repair;
+#                  needs root; 45 minutes; FLAGS="stores ceiling balance repair" selects parts
 #   growth         the cost of an operation by clients, values, regions and keys
 #   encryption     the servers' CPU time with encryption at rest and without, for 128 bytes and 16 KiB; five minutes
 #   large          10,000,000 keys of 1 KiB with 2 GiB of memory for each store; an hour, and 20 GB of disk

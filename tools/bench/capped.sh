@@ -8,12 +8,17 @@
 #   balance  a new cluster of six stores without any setting, under uniform transfers and then under zipfian gets
 #   repair   the p99 of transfers at a fixed rate, before and while the replicas of a lost store are rebuilt
 #
-# The environment may set CORES of a store (0.16), the RUN of one figure in seconds (30, and 10 in stores), the TURNS of
-# stores (21), the ROUNDS of each load of balance (20), the COUNTS of stores ("3 9"), and the stores' CPU WEIGHT beside
-# other processes (1000). With this weight, a store gets its quota before the clients get a core.
+# The environment may set:
+#
+#   CORES   the cap of a store: 0.16. In stores and ceiling it is 0.12, so that two cores have room for the clients
+#   RUN     the seconds of one figure: 30, and 10 in stores and ceiling
+#   TURNS   the turns of stores and ceiling: 21
+#   ROUNDS  the figures of each load of balance: 20
+#   COUNTS  the numbers of stores in stores: "3 9"
+#   WEIGHT  the stores' CPU weight beside other processes: 1000, so that they get their quotas before the clients run
 set -euo pipefail
 export LC_ALL=C
-cores=${CORES:-0.16} run=${RUN:-30} rounds=${ROUNDS:-20} weight=${WEIGHT:-1000} keys=100000 period=10000
+turns=${TURNS:-21} rounds=${ROUNDS:-20} weight=${WEIGHT:-1000} keys=100000 period=10000
 # shellcheck source=tools/bench/clusters.sh
 source "$(dirname "${BASH_SOURCE[0]}")/clusters.sh"
 needs curl jq
@@ -101,16 +106,22 @@ row() {
 		END {printf "%14.2f %s\n", most * NR / sum, each}'
 }
 
+# medians NAME FILE summarizes the turns in a file. Each line has a rate and the rate with which it is compared.
+medians() {
+	jq -rs --arg name "$1" 'def median: sort[(length - 1) / 2 | floor];
+		"\($name): median rate \(map(.[0]) | median), median ratio \(map(.[0] / .[1]) | median * 100 | round / 100)"' "$2"
+}
+
 # A shared machine's speed can change by a third within a minute, so the turns are many and short.
 part_stores() {
-	local count first turn pids=() counts=${COUNTS:-3 9} run=${RUN:-10}
+	local count first turn pids=() counts=${COUNTS:-3 9}
 	for count in $counts; do
 		start_divided "$count" 36
 		run=10 transfers >/dev/null
 		pd[$count]=${pd[capped]} pids[count]=${stores[*]}
 	done
 	heading transfers
-	for turn in $(seq "${TURNS:-21}"); do
+	for turn in $(seq "$turns"); do
 		first=
 		for count in $counts; do
 			pd[capped]=${pd[$count]}
@@ -119,10 +130,7 @@ part_stores() {
 			echo "[$rate, $first]" >>"$work/$count.turns"
 		done
 	done
-	for count in $counts; do
-		jq -rs --arg count "$count" 'def median: sort[(length - 1) / 2 | floor]; "\($count) stores: median rate " +
-			"\(map(.[0]) | median), median ratio \(map(.[0] / .[1]) | median * 100 | round / 100)"' "$work/$count.turns"
-	done
+	for count in $counts; do medians "$count stores" "$work/$count.turns"; done
 	stop_capped
 }
 
@@ -148,11 +156,13 @@ part_ceiling() {
 	done
 	run=10 transfers_in "${clusters[@]}" >/dev/null
 	printf '\n%-18s %12s %15s %7s\n' 'transfers a second' 'one cluster' 'three clusters' ratio
-	for turn in 1 2 3 4 5; do
+	for turn in $(seq "$turns"); do
 		alone=$(transfers_in "${clusters[turn % 3]}")
 		together=$(transfers_in "${clusters[@]}")
 		printf '%-18s %12d %15d %7.2f\n' "turn $turn" "$alone" "$together" "$(jq -n "$together / $alone")"
+		echo "[$together, $alone]" >>"$work/together.turns"
 	done
+	medians 'three clusters' "$work/together.turns"
 	stop_capped
 }
 
@@ -200,5 +210,11 @@ part_repair() {
 for part; do
 	declare -F "part_$part" >/dev/null || fail "There is no part $part: choose stores, ceiling, balance or repair."
 done
-echo "Each store may use $cores cores."
-for part; do "part_$part"; done
+for part; do
+	case $part in
+	stores | ceiling) cores=${CORES:-0.12} run=${RUN:-10} ;;
+	*) cores=${CORES:-0.16} run=${RUN:-30} ;;
+	esac
+	printf '\nIn the part %s, each store may use %s cores.\n' "$part" "$cores"
+	"part_$part"
+done
