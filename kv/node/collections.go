@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
@@ -21,6 +20,9 @@ import (
 // chooses the roundest one: that which is divisible by the highest power of two. Stores with a similar load
 // thus choose the same seconds, and a store with less load chooses some of these. Clocks that differ by more
 // than a collection lasts only lose this gain. The runtime still collects whenever the heap is full.
+//
+// Early collections need a larger heap, or they would be more frequent. So the runtime alone decides while the
+// limit of memory keeps the heap small, and if the environment sets GOGC.
 
 const (
 	// earlyGCPercent replaces Go's default of 100. A collection comes after half to all of the time that the
@@ -29,6 +31,8 @@ const (
 	// The runtime begins a collection before the heap has reached its goal, so the heap counts as full at
 	// fullHeap of the way from its live bytes to that goal. Below emptyHeap a collection is not worth its cost.
 	emptyHeap, fullHeap = 0.15, 0.85
+	// leastRoom is the room for garbage that early collections need, as a multiple of the live bytes.
+	leastRoom = 1.4
 )
 
 // heapState describes Go's heap, in bytes.
@@ -36,24 +40,29 @@ type heapState struct {
 	// live is what the last collection has found, used includes the garbage since then, and goal is the size at
 	// which the next collection must have ended.
 	live, used, goal uint64
-	// allocated is the sum of all allocations of the process.
-	allocated uint64
+	// allocated is the sum of all allocations of the process, and cycles the number of its finished collections.
+	allocated, cycles uint64
 }
 
 func readHeap() heapState {
 	s := [...]metrics.Sample{
 		{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/goal:bytes"},
-		{Name: "/gc/heap/allocs:bytes"},
+		{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/cycles/total:gc-cycles"},
 	}
 	metrics.Read(s[:])
-	return heapState{s[0].Value.Uint64(), s[1].Value.Uint64(), s[2].Value.Uint64(), s[3].Value.Uint64()}
+	return heapState{
+		live: s[0].Value.Uint64(), used: s[1].Value.Uint64(), goal: s[2].Value.Uint64(),
+		allocated: s[3].Value.Uint64(), cycles: s[4].Value.Uint64(),
+	}
 }
 
 // collectionPlan chooses the seconds of the collections.
 type collectionPlan struct {
-	// second and allocated are those of the last call of isDue.
-	second    int64
-	allocated uint64
+	// second and heap are those of the last call of isDue.
+	second int64
+	heap   heapState
+	// collectedAt is the sum of the allocations shortly before the end of the last collection.
+	collectedAt uint64
 	// rate is a moving average of the bytes that are allocated in a second.
 	rate float64
 }
@@ -62,10 +71,19 @@ type collectionPlan struct {
 // next rounder second.
 func (p *collectionPlan) isDue(second int64, h heapState) bool {
 	if p.second > 0 && second > p.second {
-		p.rate += (float64(h.allocated-p.allocated)/float64(second-p.second) - p.rate) / 4
+		p.rate += (float64(h.allocated-p.heap.allocated)/float64(second-p.second) - p.rate) / 4
 	}
-	p.second, p.allocated = second, h.allocated
-	room, garbage := float64(h.goal)-float64(h.live), float64(h.used)-float64(h.live)
+	if h.cycles != p.heap.cycles {
+		p.collectedAt = p.heap.allocated
+	}
+	p.second, p.heap = second, h
+	room := float64(h.goal) - float64(h.live)
+	// The garbage of the last collection counts as used until the runtime has swept it.
+	garbage := min(float64(h.used)-float64(h.live), float64(h.allocated-p.collectedAt))
+	isFull := garbage > fullHeap*room // the runtime may have begun a collection, and ours would follow it
+	if isFull || room < leastRoom*float64(h.live) {
+		return false
+	}
 	untilRounder := float64(second & -second) // the lowest bit that is set
 	return garbage > emptyHeap*room && garbage+p.rate*untilRounder > fullHeap*room
 }
@@ -79,13 +97,9 @@ type goRuntime struct {
 	setPercent func(int) (previous int)
 }
 
-// newGoRuntime returns the runtime of this process. GOGC in the environment takes precedence over
-// earlyGCPercent.
+// newGoRuntime returns the runtime of this process.
 func newGoRuntime(ctx context.Context) goRuntime {
 	r := goRuntime{heap: readHeap, collect: runtime.GC, setPercent: debug.SetGCPercent}
-	if os.Getenv("GOGC") != "" {
-		r.setPercent = func(int) int { return 0 }
-	}
 	r.nextSecond = func() (int64, bool) {
 		next := time.Now().Truncate(time.Second).Add(time.Second)
 		return next.Unix(), wait.Sleep(ctx, time.Until(next))

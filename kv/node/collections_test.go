@@ -21,6 +21,11 @@ const liveBytes = 100
 
 func (f *fakeRuntime) goal() uint64 { return liveBytes + uint64(f.percent) }
 
+func (f *fakeRuntime) heap() heapState {
+	cycles := uint64(len(f.planned) + f.forced)
+	return heapState{live: liveBytes, used: liveBytes + f.garbage, goal: f.goal(), allocated: f.sum, cycles: cycles}
+}
+
 func (f *fakeRuntime) nextSecond() (int64, bool) {
 	f.second++
 	f.garbage += f.rate
@@ -35,7 +40,7 @@ func (f *fakeRuntime) nextSecond() (int64, bool) {
 func (f *fakeRuntime) run(paced func() bool) {
 	goRuntime{
 		nextSecond: f.nextSecond,
-		heap:       func() heapState { return heapState{liveBytes, liveBytes + f.garbage, f.goal(), f.sum} },
+		heap:       f.heap,
 		collect:    func() { f.planned, f.garbage = append(f.planned, f.second), 0 },
 		setPercent: func(percent int) (previous int) {
 			previous, f.percent = f.percent, percent
@@ -78,11 +83,26 @@ func TestTheRuntimeChoosesTheCollectionsOfAStoreThatIsNotPaced(t *testing.T) {
 	require.Equal(t, []int{100, earlyGCPercent, 100}, []int{percents[1050], percents[1150], percents[1250]})
 }
 
+func TestNoCollectionIsAddedToThoseOfTheRuntime(t *testing.T) {
+	isDue := func(change func(*heapState)) bool {
+		var plan collectionPlan
+		plan.isDue(1023, heapState{live: 100, used: 200, goal: 250, allocated: 1000, cycles: 1})
+		h := heapState{live: 100, used: 210, goal: 250, allocated: 1010, cycles: 1}
+		change(&h)
+		return plan.isDue(1024, h)
+	}
+	require.True(t, isDue(func(*heapState) {}))
+	require.False(t, isDue(func(h *heapState) { h.cycles++ }), "a collection has ended, and is not swept yet")
+	require.False(t, isDue(func(h *heapState) { h.used = 240 }), "the runtime is collecting")
+	require.False(t, isDue(func(h *heapState) { h.used, h.goal = 150, 200 }), "the limit of memory leaves no room")
+}
+
 func TestTheHeapOfThisProcessIsKnown(t *testing.T) {
 	r := newGoRuntime(t.Context())
 	r.collect()
 	h := r.heap()
 	require.Positive(t, h.live)
+	require.Positive(t, h.cycles)
 	require.Greater(t, h.goal, h.live)
 	require.GreaterOrEqual(t, h.allocated, h.used)
 }

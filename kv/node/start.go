@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"runtime"
 	"time"
@@ -291,7 +292,7 @@ func (n *Node) startWorkers(pins *files.Pins, reg prometheus.Registerer) {
 	n.prober.logger, n.prober.try, n.prober.changed = n.logger, n.tryRequest, n.setStuck
 	n.workers.run(n.prober.run)
 	n.workers.run(n.watchCPU)
-	if n.ownsProcess {
+	if n.ownsProcess && os.Getenv("GOGC") == "" {
 		n.workers.run(func(ctx context.Context) { newGoRuntime(ctx).collectTogether(n.engines.paced.Load) })
 	}
 	n.workers.run(n.watchStalls)
