@@ -268,8 +268,11 @@ func (e *examination) adviceForMissing(all []*cluster.Store, missed map[uint64]b
 	if e.Unavailable+e.UnderReplicated > 0 || slices.ContainsFunc(all, isAwaited) {
 		return do
 	}
-	first := slices.Min(slices.Collect(maps.Keys(missed)))
-	return fmt.Sprintf("%s, or remove a store that is lost: `shoal ctl store delete %d`", do, first)
+	id := "ID" // only the administrator knows which of several stores is lost
+	if ids := slices.Collect(maps.Keys(missed)); len(ids) == 1 {
+		id = fmt.Sprint(ids[0])
+	}
+	return fmt.Sprintf("%s, or remove a store that is lost: `shoal ctl store delete %s`", do, id)
 }
 
 // stores adds findings about stores that are silent or full.

@@ -94,7 +94,7 @@ func TestHealthOfLostStores(t *testing.T) {
 }
 
 func TestHealthOffersToRemoveAStoreAfterItsRepair(t *testing.T) {
-	c := schedsim.New(schedsim.Config{Schedule: schedule.DefaultConfig()}, 4)
+	c := schedsim.New(schedsim.Config{Schedule: schedule.DefaultConfig()}, 5)
 	c.Split(10, 90<<20, func(int) []uint64 { return []uint64{1, 2, 3} })
 	c.Run(time.Minute, nil)
 	advice := func() string { return fmt.Sprint(leader{c}.Health().Findings) }
@@ -104,6 +104,9 @@ func TestHealthOffersToRemoveAStoreAfterItsRepair(t *testing.T) {
 	require.NotContains(t, advice(), "store delete")
 	c.Run(time.Hour, nil)
 	require.Contains(t, advice(), "start store 3 again, or remove a store that is lost: `shoal ctl store delete 3`")
+	c.Kill(2)
+	c.Run(time.Hour, nil)
+	require.Contains(t, advice(), "`shoal ctl store delete ID`", "either may be the one that is lost")
 }
 
 // A dead store that is marked as destroyed counts as dead, and the advice is not to start it.
