@@ -80,7 +80,9 @@ func (p *collectionPlan) isDue(second int64, h heapState) bool {
 	room := float64(h.goal) - float64(h.live)
 	// The garbage of the last collection counts as used until the runtime has swept it.
 	garbage := min(float64(h.used)-float64(h.live), float64(h.allocated-p.collectedAt))
-	isFull := garbage > fullHeap*room // the runtime may have begun a collection, and ours would follow it
+	// At a full heap the runtime may be collecting, and ours would follow directly. No metric shows a collection
+	// in progress, so that still happens if the runtime begins earlier, as it does when the load rises.
+	isFull := garbage > fullHeap*room
 	if isFull || room < leastRoom*float64(h.live) {
 		return false
 	}
