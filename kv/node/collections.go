@@ -21,8 +21,8 @@ import (
 // thus choose the same seconds, and a store with less load chooses some of these. Clocks that differ by more
 // than a collection lasts only lose this gain. The runtime still collects whenever the heap is full.
 //
-// Early collections need a larger heap, or they would be more frequent. So the runtime alone decides while the
-// limit of memory keeps the heap small, and if the environment sets GOGC.
+// Early collections need a larger heap, or they would be more frequent. So the runtime alone decides while
+// the limit of memory keeps the heap small, and if the environment sets GOGC.
 
 const (
 	// earlyGCPercent replaces Go's default of 100. A collection comes after half to all of the time that the
