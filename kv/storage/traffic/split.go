@@ -24,6 +24,8 @@ const (
 	minSamples = 16
 	// minSamplesOfQuantiles is the smallest number of samples that shows smaller parts than halves.
 	minSamplesOfQuantiles = 4 * registration.Slices
+	// minSamplesOfTrend is the smallest number of samples that are hardly ever uneven by chance.
+	minSamplesOfTrend = 128
 )
 
 // Sample is a request for the key Start if End is empty, otherwise for the range [Start, End).
@@ -236,8 +238,9 @@ func (l *Load) examine(previous []byte) (b registration.BusyRegion, next []byte)
 	switch {
 	case next == nil || previous == nil:
 		b.Obstacle = obstacle
-	case !l.dividedBy(previous):
+	case l.movedFrom(previous):
 		b.Obstacle = registration.MovingKeys
+	case !l.dividedBy(previous): // perhaps by chance, so no obstacle is blamed
 	case l.separatedBy(previous):
 		b.Obstacle = registration.UsedTogether
 	default:

@@ -95,6 +95,13 @@ func (l *Load) dividedBy(key []byte) bool {
 	return splits(l.Region, key) && sidesOf(key, l.Samples).imbalance() <= maxLaterImbalance
 }
 
+// movedFrom reports whether the load has moved to one side of the previous window's key. A few samples show
+// that only if none of them lies on the other side.
+func (l *Load) movedFrom(key []byte) bool {
+	imbalance := sidesOf(key, l.Samples).imbalance()
+	return imbalance == 1 || imbalance > maxLaterImbalance && len(l.Samples) >= minSamplesOfTrend
+}
+
 // separatedBy reports whether a key lies between keys that transactions use together, such as a table and its
 // index: many transactions use both sides of the key, and one side has almost no transactions that use only
 // that side. After a split, nearly all transactions of that side would need two phases. Transactions on

@@ -67,6 +67,33 @@ func TestWhatDividesALoad(t *testing.T) {
 	}
 }
 
+// With few samples, the next window often fails to confirm a key, also if the load is uniform.
+func TestChanceIsNotTakenForAscendingKeys(t *testing.T) {
+	const windows = 200
+	rng := rand.New(rand.NewPCG(1, 2))
+	blamed := func(samples int, key func(n int) int) (count int) {
+		rec := NewRecorder(rng.Uint64, time.Now)
+		s := NewSplitter(rec, Thresholds{}, nil)
+		for window := range 1 + windows {
+			for n := range samples {
+				rec.Add(newRegion(1), get(fmt.Sprintf("k%06d", key(samples*window+n)), 10))
+			}
+			s.EndWindow(t.Context())
+			if _, busiest := rec.LastWindow(); window > 0 && busiest[0].Obstacle == registration.MovingKeys {
+				count++
+			}
+		}
+		return count
+	}
+	uniform := func(int) int { return rng.IntN(1000) }
+	ascending := func(n int) int { return n }
+	mostlyAscending := func(n int) int { return n * min(1, n%10) }
+	require.Less(t, blamed(minSamples, uniform), windows/50)
+	require.Zero(t, blamed(minSamplesOfTrend, uniform))
+	require.Equal(t, windows, blamed(minSamples, ascending))
+	require.Equal(t, windows, blamed(minSamplesOfTrend, mostlyAscending))
+}
+
 func TestQuantiles(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	quantiles := func(samples int, suffix string) [][]byte {
