@@ -148,6 +148,7 @@ func (t *Task) Reset(r *Rules, command Command, c *kvrpcpb.Context) {
 	if t.needs.OnFullDisk {
 		t.Target.AllowedOn = disk_usage.DiskUsage_AlreadyFull
 	}
+	t.Target.Upkeep = t.needs.Upkeep
 	t.limitReplica()
 }
 

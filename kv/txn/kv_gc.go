@@ -68,9 +68,9 @@ type kvGC struct {
 
 func (c kvGC) Needs() (request.Needs, error) {
 	if c.req.DryRun {
-		return request.Needs{Snapshot: true, Committed: true, Version: c.req.SafePoint}, nil
+		return request.Needs{Snapshot: true, Committed: true, Version: c.req.SafePoint, Upkeep: true}, nil
 	}
-	return request.Needs{Snapshot: true, OnFullDisk: true}, nil
+	return request.Needs{Snapshot: true, OnFullDisk: true, Upkeep: true}, nil
 }
 
 func (c kvGC) Execute(ctx context.Context, snap storage.Snapshot, _ time.Time) (request.Result, error) {

@@ -114,3 +114,9 @@ func TestADryRunOfGC(t *testing.T) {
 	require.True(t, needsLeader(31, true), "the replica may lack a commit")
 	require.True(t, needsLeader(30, false))
 }
+
+func TestGCIsUpkeep(t *testing.T) {
+	require.True(t, newTask(plain, &GCPageRequest{SafePoint: 30}).Target.Upkeep)
+	require.True(t, newTask(plain, &GCPageRequest{SafePoint: 30, DryRun: true}).Target.Upkeep)
+	require.False(t, newTask(plain, &kvrpcpb.GetRequest{Key: []byte("k"), Version: 30}).Target.Upkeep)
+}

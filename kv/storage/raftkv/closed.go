@@ -76,7 +76,7 @@ func (s *Storage) readClosed(at storage.Target) (storage.Snapshot, error) {
 		_ = snap.Close() // nothing was read from it
 		return nil, err
 	}
-	return &snapshot{snap, s, v.Region, v.PeerID, v.Term}, nil
+	return &snapshot{snap, s, s.recorderOf(at), v.Region, v.PeerID, v.Term}, nil
 }
 
 // appliedIndex returns the index of the last entry of a region's log that is applied in a snapshot.

@@ -74,7 +74,7 @@ func (s *Storage) ReadNow(at []storage.Target) (snaps []storage.Snapshot, end fu
 	for i, v := range views {
 		if v != nil {
 			n++
-			all[i] = snapshot{shared, s, v.Region, v.PeerID, v.Term}
+			all[i] = snapshot{shared, s, s.recorderOf(at[i]), v.Region, v.PeerID, v.Term}
 			snaps[i] = &all[i]
 		}
 	}

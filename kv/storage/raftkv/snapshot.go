@@ -18,6 +18,8 @@ import (
 type snapshot struct {
 	engine.Snapshot
 	storage *Storage
+	// traffic is nil if the reads do not count.
+	traffic *traffic.Recorder
 	region  *metapb.Region
 	peerID  uint64
 	term    uint64
@@ -47,7 +49,7 @@ var _ storage.ReadCounter = (*snapshot)(nil)
 
 // CountRead implements storage.ReadCounter.
 func (s *snapshot) CountRead(key []byte, size int) {
-	if t := s.storage.traffic; t.Chosen() {
+	if t := s.traffic; t.Chosen() {
 		t.Add(s.region, traffic.Request{Start: key, Keys: 1, Bytes: uint64(size)})
 	}
 }
@@ -55,7 +57,7 @@ func (s *snapshot) CountRead(key []byte, size int) {
 // NewestChanges implements newest.Snapshot, and may sample the scan.
 func (s *snapshot) NewestChanges() newest.View {
 	v := newest.Of(s.Snapshot)
-	if t := s.storage.traffic; t.Chosen() {
+	if t := s.traffic; t.Chosen() {
 		v.Count = func(read keyrange.Range, keys, size int) {
 			t.Add(s.region, traffic.Request{Start: read.Start, End: read.End, Keys: uint64(keys), Bytes: uint64(size)})
 		}
@@ -70,7 +72,7 @@ func (s *snapshot) NewIterator(cf engine.CF, opts engine.IterOptions) (engine.It
 	if err != nil {
 		return nil, s.judge(err)
 	}
-	if s.storage.traffic.Chosen() {
+	if s.traffic.Chosen() {
 		c := &counted{Iterator: it, snap: s, read: traffic.Request{Start: opts.Lower, End: opts.Upper}}
 		c.single = len(opts.Lower) == 0 && len(opts.Upper) == 0
 		if len(opts.Upper) == 0 {
@@ -133,7 +135,7 @@ func (c *counted) report() {
 	default:
 		c.read.End = c.reached()
 	}
-	c.snap.storage.traffic.Add(c.snap.region, c.read)
+	c.snap.traffic.Add(c.snap.region, c.read)
 }
 
 // reached returns the key or the limit at which the last move has stopped.

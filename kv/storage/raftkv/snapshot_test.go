@@ -65,7 +65,7 @@ func TestWhatASampleCovers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			recorder := traffic.NewRecorder(func() uint64 { return 0 }, time.Now) // samples everything
 			recorder.TakeLoads()
-			s := &snapshot{Snapshot: db.NewSnapshot(), storage: &Storage{traffic: recorder}, region: &metapb.Region{Id: 1}}
+			s := &snapshot{Snapshot: db.NewSnapshot(), traffic: recorder, region: &metapb.Region{Id: 1}}
 			it, err := s.NewIterator(engine.Write, c.opts)
 			require.NoError(t, err)
 			c.read(it)

@@ -193,7 +193,7 @@ func (w *Worker) region(ctx context.Context, r *metapb.Region, layout keyspace.L
 	cfs ...engine.CF,
 ) (scanned, error) {
 	s := scanned{nextExpiry: math.MaxUint64}
-	at := storage.Target{RegionID: r.Id, Epoch: r.RegionEpoch}
+	at := storage.Target{RegionID: r.Id, Epoch: r.RegionEpoch, Upkeep: true}
 	part := engine.IterOptions{Lower: r.StartKey, Upper: r.EndKey}
 	if layout == keyspace.V2 { // all other keys are those of transactions
 		if part = rawPart(r); part.Lower == nil {

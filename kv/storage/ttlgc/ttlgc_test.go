@@ -31,6 +31,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type hooked struct {
 	storage.Storage
 	hook atomic.Pointer[func(batch []storage.Modify, write func(), done func(error))]
+	// upkeep counts the writes that are marked as such.
+	upkeep atomic.Int64
 }
 
 // onWrite makes fn answer writes. fn may call write to perform them.
@@ -39,6 +41,9 @@ func (h *hooked) onWrite(fn func(batch []storage.Modify, write func(), done func
 }
 
 func (h *hooked) Write(ctx context.Context, at storage.Target, term uint64, batch []storage.Modify, done func(error)) {
+	if at.Upkeep {
+		h.upkeep.Add(1)
+	}
 	write := func() { h.Storage.Write(ctx, at, term, batch, done) }
 	if fn := h.hook.Load(); fn != nil {
 		(*fn)(batch, write, done)
@@ -122,6 +127,13 @@ func (b *bed) metric(name string, label ...string) (sum float64) {
 		}
 	}
 	return sum
+}
+
+func TestAPassIsUpkeep(t *testing.T) {
+	b := newBed(t, time.Hour)
+	b.write(put(engine.Default, "expired", 500))
+	require.Zero(t, b.worker.Pass(t.Context()))
+	require.Positive(t, b.storage.upkeep.Load())
 }
 
 // As time passes, exactly the expired values are deleted, over many pages and all column families.
