@@ -24,8 +24,6 @@ const (
 	minSamples = 16
 	// minSamplesOfQuantiles is the smallest number of samples that shows smaller parts than halves.
 	minSamplesOfQuantiles = 4 * registration.Slices
-	// minSamplesOfTrend is the smallest number of samples that are hardly ever uneven by chance.
-	minSamplesOfTrend = 128
 )
 
 // Sample is a request for the key Start if End is empty, otherwise for the range [Start, End).
@@ -41,6 +39,9 @@ type Load struct {
 	// commits are samples of the ranges from the first to the last key of a transaction.
 	commits     []Sample
 	seenCommits uint64
+	// writes are samples of the written keys alone.
+	writes     []Sample
+	seenWrites uint64
 }
 
 // maxWeight is the most bytes that a sampled request counts for: a single large scan does not make a region
@@ -62,18 +63,25 @@ func (r *Recorder) sample(of *metapb.Region, q Request, times uint64, withKey bo
 	l.Bytes += times * min(q.Bytes, maxWeight)
 	l.flow.add(q, times)
 	if withKey {
-		l.seen++
-		l.Samples = r.keep(l.Samples, l.seen, q.Start, q.End)
+		r.sampleKeys(l, q)
 	}
 }
 
-// addKey samples a key of a request that is already counted.
+func (r *Recorder) sampleKeys(l *Load, q Request) {
+	l.seen++
+	l.Samples = r.keep(l.Samples, l.seen, q.Start, q.End)
+	if q.Write {
+		l.seenWrites++
+		l.writes = r.keep(l.writes, l.seenWrites, q.Start, nil)
+	}
+}
+
+// addKey samples a key of a write that is already counted.
 func (r *Recorder) addKey(region uint64, key []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if l := r.loads[region]; l != nil {
-		l.seen++
-		l.Samples = r.keep(l.Samples, l.seen, key, nil)
+		r.sampleKeys(l, Request{Write: true, Start: key})
 	}
 }
 
@@ -145,13 +153,23 @@ const Window = registration.LoadWindow
 
 type regionVersion struct{ id, version uint64 }
 
+// choice has the keys of a window with which the next window is compared. Each may be nil.
+type choice struct {
+	splitKey, medianWrite []byte
+	// confirmed counts the windows in which splitKey has divided the load beside ascending writes.
+	confirmed int
+}
+
+// trailingWindows is the number of windows that must confirm a split key beside ascending writes.
+const trailingWindows = 6
+
 // Splitter finds the keys that divide busy regions.
 type Splitter struct {
 	recorder *Recorder
 	limits   Thresholds
 	split    func(ctx context.Context, r *metapb.Region, key []byte)
-	// chosen has the keys from the last window for the examined regions; nil where there was none.
-	chosen map[regionVersion][]byte
+	// chosen has the keys from the last window for the examined regions.
+	chosen map[regionVersion]choice
 	stop   context.CancelFunc
 	done   sync.WaitGroup
 }
@@ -201,7 +219,7 @@ const maxReportedKeys, maxReportedQuantiles = 10 << 10, 6 << 10
 // led the region.
 func (s *Splitter) EndWindow(ctx context.Context) {
 	earlier, loads := s.chosen, s.recorder.TakeLoads()
-	s.chosen = make(map[regionVersion][]byte)
+	s.chosen = make(map[regionVersion]choice)
 	slices.SortStableFunc(loads, func(a, b *Load) int {
 		return cmp.Compare(b.flow.work().LeaderTime(), a.flow.work().LeaderTime())
 	})
@@ -212,8 +230,8 @@ func (s *Splitter) EndWindow(ctx context.Context) {
 			continue
 		}
 		id := regionVersion{l.Region.Id, l.Region.RegionEpoch.GetVersion()}
-		key, known := earlier[id]
-		b, next := l.examine(key)
+		previous, known := earlier[id]
+		b, next := l.examine(previous)
 		s.chosen[id] = next
 		if b.SplitKey != nil && s.limits.reachedBy(l) {
 			s.split(ctx, l.Region, b.SplitKey)
@@ -232,19 +250,31 @@ func (s *Splitter) EndWindow(ctx context.Context) {
 // examine describes a region's load, and chooses a split key for the next window to confirm. The description
 // has the key that the previous window chose, if that key still divides the load. With ascending keys it
 // never does, and a split would only leave an idle region behind.
-func (l *Load) examine(previous []byte) (b registration.BusyRegion, next []byte) {
+//
+// Reads of recent keys trail ascending writes, so a key may divide such a load for some windows. If the writes
+// cost most, the region is not split. Otherwise the key must last for longer, which it does if the reads stay.
+func (l *Load) examine(previous choice) (b registration.BusyRegion, next choice) {
 	b = registration.BusyRegion{ID: l.Region.Id, Version: l.Region.RegionEpoch.GetVersion(), Work: l.flow.work()}
-	next, obstacle := l.choose()
-	switch {
-	case next == nil || previous == nil:
+	best, obstacle := l.choose()
+	next = choice{splitKey: best, medianWrite: l.medianWrite()}
+	ascending := l.writesMovedFrom(previous.medianWrite)
+	mostlyWrites := 2*b.ReadTime() < b.LeaderTime()
+	switch key := previous.splitKey; {
+	case best == nil || key == nil:
 		b.Obstacle = obstacle
-	case l.movedFrom(previous):
+	case l.movedFrom(key), ascending && mostlyWrites:
 		b.Obstacle = registration.MovingKeys
-	case !l.dividedBy(previous): // perhaps by chance, so no obstacle is blamed
-	case l.separatedBy(previous):
+	case !l.dividedBy(key): // perhaps by chance, so no obstacle is blamed
+	case previous.medianWrite == nil && next.medianWrite != nil: // it is not known yet whether the writes ascend
+	case l.separatedBy(key):
 		b.Obstacle = registration.UsedTogether
 	default:
-		b.SplitKey, b.CutsTransactions = previous, l.cutBy(previous)
+		if ascending {
+			next.splitKey, next.confirmed = key, previous.confirmed+1
+		}
+		if !ascending || next.confirmed >= trailingWindows {
+			b.SplitKey, b.CutsTransactions = key, l.cutBy(key)
+		}
 	}
 	return b, next
 }

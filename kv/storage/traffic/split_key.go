@@ -2,6 +2,7 @@ package traffic
 
 import (
 	"bytes"
+	"math"
 	"slices"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
@@ -95,11 +96,36 @@ func (l *Load) dividedBy(key []byte) bool {
 	return splits(l.Region, key) && sidesOf(key, l.Samples).imbalance() <= maxLaterImbalance
 }
 
-// movedFrom reports whether the load has moved to one side of the previous window's key. A few samples show
-// that only if none of them lies on the other side.
+// beyondChance returns the imbalance that some samples of a steady load hardly ever reach: about three standard
+// deviations, or all samples on one side.
+func beyondChance(samples []Sample) float64 { return min(1, 4/math.Sqrt(float64(len(samples)))) }
+
+// movedFrom reports whether the load has moved to one side of the previous window's key.
 func (l *Load) movedFrom(key []byte) bool {
-	imbalance := sidesOf(key, l.Samples).imbalance()
-	return imbalance == 1 || imbalance > maxLaterImbalance && len(l.Samples) >= minSamplesOfTrend
+	return !l.dividedBy(key) && sidesOf(key, l.Samples).imbalance() >= beyondChance(l.Samples)
+}
+
+// medianWrite returns the middle one of the written keys, or nil if there are too few samples.
+func (l *Load) medianWrite() []byte {
+	if len(l.writes) < minSamples {
+		return nil
+	}
+	slices.SortFunc(l.writes, func(a, b Sample) int { return bytes.Compare(a.Start, b.Start) })
+	return keys.SplitKey(l.writes[len(l.writes)/2].Start)
+}
+
+// writesMovedFrom reports whether nearly all writes have moved to one side of the previous window's median,
+// as ascending or descending keys do. The writes of a hot key at the median lie on neither side.
+func (l *Load) writesMovedFrom(median []byte) bool {
+	const nearlyAll = 0.75 // the imbalance of seven eighths on one side
+	if median == nil || len(l.writes) < minSamples {
+		return false
+	}
+	sum := 0.0
+	for _, s := range l.writes {
+		sum += float64(bytes.Compare(keys.SplitKey(s.Start), median))
+	}
+	return math.Abs(sum)/float64(len(l.writes)) >= max(nearlyAll, beyondChance(l.writes))
 }
 
 // separatedBy reports whether a key lies between keys that transactions use together, such as a table and its

@@ -33,6 +33,19 @@ func TestWhatDividesALoad(t *testing.T) {
 	}{
 		{"one key", func(int) { commit([]byte("counter")) }, registration.OneKey},
 		{"ascending keys", func(n int) { commit(key("k%06d", n)) }, registration.MovingKeys},
+		{"ascending keys, and gets of recent ones", func(n int) {
+			commit(key("k%06d", 3000+n))
+			rec.Add(newRegion(1), get(fmt.Sprintf("k%06d", n+rng.IntN(3000)), 10))
+		}, registration.MovingKeys},
+		{"descending keys, and gets of recent ones", func(n int) {
+			commit(key("k%06d", 3000-n))
+			rec.Add(newRegion(1), get(fmt.Sprintf("k%06d", 3000-n+rng.IntN(3000)), 10))
+		}, registration.MovingKeys},
+		{"ascending keys of several sources", func(n int) { commit(fmt.Appendf(nil, "s%d/%06d", n%10, n)) }, ""},
+		{"gets beside one written key", func(int) {
+			commit([]byte("total"))
+			rec.Add(newRegion(1), get(fmt.Sprintf("k%06d", rng.IntN(1000)), 10))
+		}, ""},
 		{"a table and its index", func(int) { row() }, registration.UsedTogether},
 		{"wide scans", func(n int) {
 			rec.Add(newRegion(1), Request{Start: key("b%d", n%10), End: []byte("x")})
@@ -67,6 +80,35 @@ func TestWhatDividesALoad(t *testing.T) {
 	}
 }
 
+// Gets cause most of the load here, so a split helps unless they follow the writes.
+func TestGetsBesideAscendingWrites(t *testing.T) {
+	const perWindow, minute = 1000, 6 * 1000
+	rng := rand.New(rand.NewPCG(1, 2))
+	firstSplit := func(first int, read func(newest int) int) (window int) {
+		rec := NewRecorder(rng.Uint64, time.Now)
+		s := NewSplitter(rec, Thresholds{}, nil)
+		for window := range 50 {
+			for n := range min(perWindow, first+perWindow*window) {
+				newest := minute + perWindow*window + n
+				rec.Add(newRegion(1), get(fmt.Sprintf("k%06d", read(newest)), 10))
+				if n%20 == 0 {
+					rec.Add(newRegion(1), Request{Write: true, Start: fmt.Appendf(nil, "k%06d", newest), Keys: 1})
+				}
+			}
+			s.EndWindow(t.Context())
+			if _, busiest := rec.LastWindow(); window > 0 && busiest[0].SplitKey != nil {
+				return window
+			}
+		}
+		return -1
+	}
+	old := func(int) int { return rng.IntN(minute) }
+	recent := func(newest int) int { return newest - rng.IntN(minute) }
+	require.Equal(t, trailingWindows, firstSplit(perWindow, old))
+	require.Equal(t, -1, firstSplit(perWindow, recent))
+	require.Equal(t, -1, firstSplit(perWindow/5, recent), "the first window is incomplete")
+}
+
 // With few samples, the next window often fails to confirm a key, also if the load is uniform.
 func TestChanceIsNotTakenForAscendingKeys(t *testing.T) {
 	const windows = 200
@@ -89,9 +131,9 @@ func TestChanceIsNotTakenForAscendingKeys(t *testing.T) {
 	ascending := func(n int) int { return n }
 	mostlyAscending := func(n int) int { return n * min(1, n%10) }
 	require.Less(t, blamed(minSamples, uniform), windows/50)
-	require.Zero(t, blamed(minSamplesOfTrend, uniform))
+	require.Less(t, blamed(40, uniform), windows/50)
 	require.Equal(t, windows, blamed(minSamples, ascending))
-	require.Equal(t, windows, blamed(minSamplesOfTrend, mostlyAscending))
+	require.Equal(t, windows, blamed(40, mostlyAscending))
 }
 
 func TestQuantiles(t *testing.T) {
