@@ -53,7 +53,7 @@ var obstacles = map[registration.Obstacle]struct{ why, do string }{
 	},
 	minorLoad: {
 		"its requests are too few to make the store short of CPU",
-		"look for other work on the store's machine, such as a backup or another process",
+		"look for other work on the store's machine, such as gc (`shoal ctl gc`), expiring keys, a backup or another process",
 	},
 	noKey: {
 		"its store has found no key that divides its requests, which needs about 50 requests a second for 20 seconds",
