@@ -60,6 +60,7 @@ type Obstacle string
 const (
 	OneKey       Obstacle = "one-key"       // a single key gets too many of the requests
 	MovingKeys   Obstacle = "moving-keys"   // the key that divided one window did not divide the next
+	MovingWrites Obstacle = "moving-writes" // the writes ascend, and no key has divided the reads for long enough
 	WideScans    Obstacle = "wide-scans"    // most scans would read both parts
 	UsedTogether Obstacle = "used-together" // the transactions of one part would all need the other part
 	SplitsOff    Obstacle = "splits-off"    // the store's configuration forbids the split

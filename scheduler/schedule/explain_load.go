@@ -28,6 +28,10 @@ var obstacles = map[registration.Obstacle]struct{ why, do string }{
 		"its requests keep moving on to other keys, as with ascending keys, so one part would be idle",
 		"let the program begin its keys with something that varies, such as a hash or the source, instead of a time or a counter",
 	},
+	registration.MovingWrites: {
+		"its writes have ascending or descending keys, and no key has yet divided its requests for a whole minute",
+		"if this lasts, the reads follow the writes: let the program begin its keys with a hash or their source",
+	},
 	registration.WideScans: {
 		"most of its requests are scans that would read both parts", "let the program scan shorter ranges",
 	},

@@ -20,6 +20,8 @@ const (
 	// sixth of a region's load has an error of less than a tenth.
 	maxSamples = 1024
 	maxLoads   = 4096
+	// maxWrites limits the samples that show whether a region's writes ascend.
+	maxWrites = 64
 	// minSamples is the smallest number of samples from which a key is chosen.
 	minSamples = 16
 	// minSamplesOfQuantiles is the smallest number of samples that shows smaller parts than halves.
@@ -39,7 +41,7 @@ type Load struct {
 	// commits are samples of the ranges from the first to the last key of a transaction.
 	commits     []Sample
 	seenCommits uint64
-	// writes are samples of the written keys alone.
+	// writes are samples of one key of each write. Every write takes part, so that a few a second are enough.
 	writes     []Sample
 	seenWrites uint64
 }
@@ -63,25 +65,22 @@ func (r *Recorder) sample(of *metapb.Region, q Request, times uint64, withKey bo
 	l.Bytes += times * min(q.Bytes, maxWeight)
 	l.flow.add(q, times)
 	if withKey {
-		r.sampleKeys(l, q)
+		l.seen++
+		l.Samples = r.keep(l.Samples, maxSamples, l.seen, q.Start, q.End)
 	}
-}
-
-func (r *Recorder) sampleKeys(l *Load, q Request) {
-	l.seen++
-	l.Samples = r.keep(l.Samples, l.seen, q.Start, q.End)
 	if q.Write {
 		l.seenWrites++
-		l.writes = r.keep(l.writes, l.seenWrites, q.Start, nil)
+		l.writes = r.keep(l.writes, maxWrites, l.seenWrites, q.Start, nil)
 	}
 }
 
-// addKey samples a key of a write that is already counted.
+// addKey samples a key of a request that is already counted.
 func (r *Recorder) addKey(region uint64, key []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if l := r.loads[region]; l != nil {
-		r.sampleKeys(l, Request{Write: true, Start: key})
+		l.seen++
+		l.Samples = r.keep(l.Samples, maxSamples, l.seen, key, nil)
 	}
 }
 
@@ -96,16 +95,16 @@ func (r *Recorder) AddCommit(region uint64, used [][]byte) {
 	defer r.mu.Unlock()
 	if l := r.loads[region]; l != nil {
 		l.seenCommits++
-		l.commits = r.keep(l.commits, l.seenCommits, start, end)
+		l.commits = r.keep(l.commits, maxSamples, l.seenCommits, start, end)
 	}
 }
 
 // keep adds the nth sample to a list by reservoir sampling: each sample has the same chance to stay.
-func (r *Recorder) keep(list []Sample, n uint64, start, end []byte) []Sample {
-	if len(list) < maxSamples {
+func (r *Recorder) keep(list []Sample, limit, n uint64, start, end []byte) []Sample {
+	if uint64(len(list)) < limit {
 		return append(list, Sample{bytes.Clone(start), bytes.Clone(end)})
 	}
-	if at := r.draw() % n; at < maxSamples {
+	if at := r.draw() % n; at < limit {
 		list[at] = Sample{bytes.Clone(start), bytes.Clone(end)}
 	}
 	return list
@@ -251,30 +250,34 @@ func (s *Splitter) EndWindow(ctx context.Context) {
 // has the key that the previous window chose, if that key still divides the load. With ascending keys it
 // never does, and a split would only leave an idle region behind.
 //
-// Reads of recent keys trail ascending writes, so a key may divide such a load for some windows. If the writes
-// cost most, the region is not split. Otherwise the key must last for longer, which it does if the reads stay.
+// Reads of recent keys trail ascending writes, so a key may divide such a load for some windows. If the
+// writes cost most, the region is not split. Otherwise the key must last for longer, which it does if the
+// reads stay where they are.
 func (l *Load) examine(previous choice) (b registration.BusyRegion, next choice) {
 	b = registration.BusyRegion{ID: l.Region.Id, Version: l.Region.RegionEpoch.GetVersion(), Work: l.flow.work()}
 	best, obstacle := l.choose()
 	next = choice{splitKey: best, medianWrite: l.medianWrite()}
-	ascending := l.writesMovedFrom(previous.medianWrite)
-	mostlyWrites := 2*b.ReadTime() < b.LeaderTime()
-	switch key := previous.splitKey; {
-	case best == nil || key == nil:
+	key := previous.splitKey
+	if best == nil || key == nil {
 		b.Obstacle = obstacle
+		return b, next
+	}
+	ascending := l.writesMovedFrom(previous.medianWrite)
+	if ascending && l.dividedBy(key) && !l.separatedBy(key) {
+		next.splitKey, next.confirmed = key, previous.confirmed+1
+	}
+	mostlyWrites := 2*b.ReadTime() < b.LeaderTime()
+	switch {
 	case l.movedFrom(key), ascending && mostlyWrites:
 		b.Obstacle = registration.MovingKeys
+	case l.dividedBy(key) && l.separatedBy(key):
+		b.Obstacle = registration.UsedTogether
+	case ascending && next.confirmed < trailingWindows:
+		b.Obstacle = registration.MovingWrites
 	case !l.dividedBy(key): // perhaps by chance, so no obstacle is blamed
 	case previous.medianWrite == nil && next.medianWrite != nil: // it is not known yet whether the writes ascend
-	case l.separatedBy(key):
-		b.Obstacle = registration.UsedTogether
 	default:
-		if ascending {
-			next.splitKey, next.confirmed = key, previous.confirmed+1
-		}
-		if !ascending || next.confirmed >= trailingWindows {
-			b.SplitKey, b.CutsTransactions = key, l.cutBy(key)
-		}
+		b.SplitKey, b.CutsTransactions = key, l.cutBy(key)
 	}
 	return b, next
 }

@@ -96,8 +96,8 @@ func (l *Load) dividedBy(key []byte) bool {
 	return splits(l.Region, key) && sidesOf(key, l.Samples).imbalance() <= maxLaterImbalance
 }
 
-// beyondChance returns the imbalance that some samples of a steady load hardly ever reach: about three standard
-// deviations, or all samples on one side.
+// beyondChance returns the imbalance that some samples of a steady load hardly ever reach: about three
+// standard deviations, or all samples on one side.
 func beyondChance(samples []Sample) float64 { return min(1, 4/math.Sqrt(float64(len(samples)))) }
 
 // movedFrom reports whether the load has moved to one side of the previous window's key.

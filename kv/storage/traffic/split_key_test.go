@@ -91,13 +91,18 @@ func TestGetsBesideAscendingWrites(t *testing.T) {
 			for n := range min(perWindow, first+perWindow*window) {
 				newest := minute + perWindow*window + n
 				rec.Add(newRegion(1), get(fmt.Sprintf("k%06d", read(newest)), 10))
-				if n%20 == 0 {
-					rec.Add(newRegion(1), Request{Write: true, Start: fmt.Appendf(nil, "k%06d", newest), Keys: 1})
+				if n%50 == 0 {
+					rec.AddWrite(newRegion(1), Request{Write: true, Start: fmt.Appendf(nil, "k%06d", newest), Keys: 1})
 				}
 			}
 			s.EndWindow(t.Context())
-			if _, busiest := rec.LastWindow(); window > 0 && busiest[0].SplitKey != nil {
+			_, busiest := rec.LastWindow()
+			if window > 0 && busiest[0].SplitKey != nil {
 				return window
+			}
+			if window > 1 {
+				require.Contains(t, []registration.Obstacle{registration.MovingWrites, registration.MovingKeys},
+					busiest[0].Obstacle)
 			}
 		}
 		return -1
