@@ -30,7 +30,7 @@ var obstacles = map[registration.Obstacle]struct{ why, do string }{
 	},
 	registration.MovingWrites: {
 		"its writes have ascending or descending keys, and no key has yet divided its requests for a whole minute",
-		"if this lasts, the reads follow the writes: let the program begin its keys with a hash or their source",
+		"if the region is not split within some minutes, let the program begin its keys with a hash or their source",
 	},
 	registration.WideScans: {
 		"most of its requests are scans that would read both parts", "let the program scan shorter ranges",
